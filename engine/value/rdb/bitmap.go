@@ -8,120 +8,126 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// A bitmap of Redis 8.12 (type 33) is read as the string that it stands for. It is its length in bytes, and a string with the offsets of its set
-// bits in the portable format of Roaring bitmaps of 64 bits (github.com/RoaringBitmap/RoaringFormatSpec). Numbers are little-endian:
+// A Redis 8.12 bitmap (type 33) is read as the equivalent string. It consists of the string's length in bytes, and a string that
+// holds the offsets of the set bits in the portable format of 64-bit Roaring bitmaps (github.com/RoaringBitmap/RoaringFormatSpec).
+// Numbers are little-endian:
 //
-//	count of buckets u64, and for each the highest 32 bits of its offsets u32, and:
-//	  12346 u32, count of containers u32; or 12347 u16, that count less 1 u16, and a bit for each that says whether it has runs
-//	  for each container the next 16 bits of its offsets u16, and the count of its offsets less 1 u16
-//	  where each container begins u32; not after 12347 with fewer than 4 containers
-//	  containers, with the lowest 16 bits of their offsets:
-//	    runs    count u16, and for each the first offset u16 and the length less 1 u16
-//	    list    u16 each, if there are at most 4096
-//	    bits    8192 bytes, the lowest bit of a byte first
+//	number of buckets u64; for each bucket the high 32 bits of its offsets u32, and:
+//	  cookie      12346 u32 and the number of containers u32; or 12347 u16, that number minus 1 u16, and one bit per
+//	              container that is set for a run container
+//	  headers     for each container the next 16 bits of its offsets u16, and its cardinality minus 1 u16
+//	  positions   the start of each container u32; omitted after cookie 12347 with fewer than 4 containers
+//	  containers  the low 16 bits of the offsets, in one of three forms:
+//	    run       number of runs u16; for each run its first offset u16 and its length minus 1 u16
+//	    array     one u16 per offset, if there are at most 4096
+//	    bitset    8192 bytes, least significant bit of each byte first
 const (
-	roaringPlain    = 12346
-	roaringWithRuns = 12347
-	roaringMostList = 4096
-	containerBytes  = 8192
+	roaringCookieNoRuns = 12346
+	roaringCookieRuns   = 12347
+	roaringMaxArrayLen  = 4096
+	containerBytes      = 8192
 
 	// bitmapVersion is the first RDB version in which type 33 is a bitmap.
 	bitmapVersion = 16
 )
 
-// bitmap reads a bitmap. It checks all of it before it allocates the string.
-func (r *reader) bitmap() (Object, error) {
-	size, err := r.numeral()
+// readBitmap reads a bitmap as a string. It validates the whole bitmap before it allocates the string.
+func (r *reader) readBitmap() (Object, error) {
+	size, err := r.readNumber()
 	if err != nil {
 		return Object{}, err
 	}
 	if size > MaxString {
-		return Object{}, fmt.Errorf("%w: a bitmap of %d bytes", ErrFormat, size)
+		return Object{}, fmt.Errorf("%w: a bitmap of %d bytes exceeds the size limit", ErrFormat, size)
 	}
-	packed, err := r.str()
+	packed, err := r.readString()
 	if err != nil {
 		return Object{}, err
 	}
-	if err := (&roaring{b: packed, size: size}).read(); err != nil {
+	if err := (&roaringDecoder{b: packed, size: size}).decode(); err != nil {
 		return Object{}, err
 	}
-	b := roaring{b: packed, size: size, out: make([]byte, size)}
-	return Object{Kind: value.String, String: b.out}, b.read()
+	b := roaringDecoder{b: packed, size: size, out: make([]byte, size)}
+	return Object{Kind: value.String, String: b.out}, b.decode()
 }
 
-// roaring reads the offsets of a bitmap, which must ascend. So the work is bounded by the input and the length of the string.
-type roaring struct {
-	b    []byte
-	size uint64 // of the string, bytes
-	out  []byte // the string; nil: the offsets are only checked
-	next uint64 // the least offset that may follow
-	bad  bool
+// roaringDecoder decodes the offsets of a bitmap. They must ascend, so the work is bounded by the sizes of the input and the
+// output.
+type roaringDecoder struct {
+	b         []byte
+	size      uint64 // length of the string in bytes
+	out       []byte // the string, or nil to only validate the offsets
+	minOffset uint64 // the smallest offset that may follow
+	failed    bool
 }
 
-// take returns the next n bytes, or nil if they are not there.
-func (b *roaring) take(n uint64) (head []byte) {
-	if b.bad = b.bad || n > uint64(len(b.b)); !b.bad {
+// take consumes and returns the next n bytes. If there are too few, it sets b.failed and returns nil.
+func (b *roaringDecoder) take(n uint64) (head []byte) {
+	if b.failed = b.failed || n > uint64(len(b.b)); !b.failed {
 		head, b.b = b.b[:n], b.b[n:]
 	}
 	return head
 }
 
-func (b *roaring) number(width uint64) uint64 { return littleEndian(b.take(width)) }
+// readUint reads a little-endian integer of width bytes, or returns 0 after a failure.
+func (b *roaringDecoder) readUint(width uint64) uint64 { return littleEndian(b.take(width)) }
 
-func (b *roaring) read() error {
-	switch buckets := b.number(8); {
-	case buckets == 1 && b.number(4) == 0: // a string has at most 2³² bits
-		b.bucket()
+// decode consumes the whole input, and sets the bits in b.out.
+func (b *roaringDecoder) decode() error {
+	switch buckets := b.readUint(8); {
+	case buckets == 1 && b.readUint(4) == 0: // a string has at most 2³² bits
+		b.decodeBucket()
 	case buckets != 0:
-		b.bad = true
+		b.failed = true
 	}
-	if b.bad || len(b.b) > 0 {
-		return damaged("the offsets of a bitmap")
+	if b.failed || len(b.b) > 0 {
+		return formatError("invalid offsets in a bitmap")
 	}
 	return nil
 }
 
-func (b *roaring) bucket() {
+// decodeBucket decodes the containers of one bucket, which is a 32-bit Roaring bitmap.
+func (b *roaringDecoder) decodeBucket() {
 	var count uint64
-	var runs []byte
-	switch first := b.number(4); {
-	case first == roaringPlain:
-		count = b.number(4)
-	case first&0xffff == roaringWithRuns:
-		count = first>>16 + 1
-		runs = b.take((count + 7) / 8)
+	var runFlags []byte
+	switch cookie := b.readUint(4); {
+	case cookie == roaringCookieNoRuns:
+		count = b.readUint(4)
+	case cookie&0xffff == roaringCookieRuns:
+		count = cookie>>16 + 1
+		runFlags = b.take((count + 7) / 8)
 	default:
-		b.bad = true
+		b.failed = true
 	}
-	heads := b.take(4 * count)
-	if runs == nil || count >= 4 {
+	headers := b.take(4 * count)
+	if runFlags == nil || count >= 4 {
 		b.take(4 * count)
 	}
-	for i := uint64(0); i < count && !b.bad; i++ {
-		base := uint64(binary.LittleEndian.Uint16(heads[4*i:])) << 16
-		switch offsets := uint64(binary.LittleEndian.Uint16(heads[4*i+2:])) + 1; {
-		case runs != nil && runs[i/8]>>(i%8)&1 != 0:
-			for range b.number(2) {
-				first := base + b.number(2)
-				b.set(first, first+b.number(2))
+	for i := uint64(0); i < count && !b.failed; i++ {
+		base := uint64(binary.LittleEndian.Uint16(headers[4*i:])) << 16
+		switch cardinality := uint64(binary.LittleEndian.Uint16(headers[4*i+2:])) + 1; {
+		case runFlags != nil && runFlags[i/8]>>(i%8)&1 != 0:
+			for range b.readUint(2) {
+				first := base + b.readUint(2)
+				b.setRange(first, first+b.readUint(2))
 			}
-		case offsets <= roaringMostList:
-			for range offsets {
-				at := base + b.number(2)
-				b.set(at, at)
+		case cardinality <= roaringMaxArrayLen:
+			for range cardinality {
+				at := base + b.readUint(2)
+				b.setRange(at, at)
 			}
 		default:
-			b.copy(base, b.take(containerBytes))
+			b.copyBitset(base, b.take(containerBytes))
 		}
 	}
 }
 
-// set sets the bits from first to last. A string counts the highest bit of a byte first.
-func (b *roaring) set(first, last uint64) {
-	if b.bad = b.bad || first < b.next || last/8 >= b.size; b.bad {
+// setRange sets the bits from first to last inclusive. In a string, the most significant bit of each byte comes first.
+func (b *roaringDecoder) setRange(first, last uint64) {
+	if b.failed = b.failed || first < b.minOffset || last/8 >= b.size; b.failed {
 		return
 	}
-	b.next = last + 1
+	b.minOffset = last + 1
 	for at := first; at <= last && b.out != nil; {
 		n := min(8-at%8, last+1-at)
 		b.out[at/8] |= byte(0xff) << (8 - n) >> (at % 8)
@@ -129,13 +135,13 @@ func (b *roaring) set(first, last uint64) {
 	}
 }
 
-// copy takes a container of bits.
-func (b *roaring) copy(base uint64, container []byte) {
-	b.bad = b.bad || base < b.next
-	b.next = base + 8*containerBytes
+// copyBitset copies a bitset container whose first bit has offset base.
+func (b *roaringDecoder) copyBitset(base uint64, container []byte) {
+	b.failed = b.failed || base < b.minOffset
+	b.minOffset = base + 8*containerBytes
 	for i, c := range container {
 		at := base/8 + uint64(i)
-		if b.bad = b.bad || c != 0 && at >= b.size; b.bad {
+		if b.failed = b.failed || c != 0 && at >= b.size; b.failed {
 			return
 		}
 		if c != 0 && b.out != nil {
@@ -144,14 +150,15 @@ func (b *roaring) copy(base uint64, container []byte) {
 	}
 }
 
-// bitmapPart reads a bitmap of a file as a string.
-func (f *File) bitmapPart() error {
+// readBitmapPart reads a bitmap from the file, and makes the equivalent string the current item's Part. It marks the item as
+// Foreign if the string would exceed MaxString.
+func (f *File) readBitmapPart() error {
 	w := f.w
-	w.keep()
-	defer w.let()
-	size, err := w.number()
+	w.pin()
+	defer w.unpin()
+	size, err := w.readNumber()
 	if err == nil {
-		err = w.passString()
+		err = w.skipString()
 	}
 	if err != nil {
 		return err
@@ -160,18 +167,18 @@ func (f *File) bitmapPart() error {
 		f.item.Foreign = "bitmap of more than 512 MB"
 		return nil
 	}
-	o, err := (&reader{b: w.buf[w.kept:w.at]}).bitmap()
-	f.converted = appendPlain(f.converted[:0], o.String)
+	o, err := (&reader{b: w.buf[w.pinStart:w.pos]}).readBitmap()
+	f.converted = appendUncompressed(f.converted[:0], o.String)
 	f.item.Part = Part{typ: typeString, body: f.converted}
 	return err
 }
 
-// BitmapBytes is the length of the string that a payload with a bitmap of Redis 8.12 stands for, or 0 for any other payload.
+// BitmapBytes returns the length of the string to which a payload with a Redis 8.12 bitmap expands, or 0 for any other payload.
 func BitmapBytes(payload []byte) int64 {
 	w := windowOver(payload)
-	if typ, err := passKeyNotes(w); err != nil || typ != typeBitmap {
+	if typ, err := skipKeyPrefix(w); err != nil || typ != typeBitmap {
 		return 0
 	}
-	size, _ := w.number() // 0 if it is damaged
+	size, _ := w.readNumber() // 0 if the payload is malformed
 	return int64(min(size, MaxString))
 }

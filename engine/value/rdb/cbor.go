@@ -7,8 +7,9 @@ import (
 	"github.com/larder-db/larder/engine/value/document"
 )
 
-// Later versions of RedisJSON store documents as CBOR (RFC 8949) with definite lengths. Arrays of numbers of one type are a tag of RFC 8746 and their
-// bytes. Tag 6 before a string defines a shared one, which gets the next number, and tag 7 before a number stands for that string.
+// Later versions of RedisJSON store documents as CBOR (RFC 8949) with definite lengths. An array of numbers of one type is stored
+// as a typed array (RFC 8746): a tag, followed by the raw bytes. Tag 6 before a string defines a shared string and assigns it the
+// next number, and tag 7 before a number refers to that string.
 
 // The major types of CBOR.
 const (
@@ -23,23 +24,24 @@ const (
 )
 
 const (
-	tagDefine = 6
-	tagRefer  = 7
+	tagDefineString = 6
+	tagStringRef    = 7
 
-	// mostText is how long the text of a document may get: no element of a tree that is small enough needs more, but for escapes.
-	mostText = 4 * document.MostBytes
+	// maxDocumentText limits the JSON text of a document. Apart from escapes, no document within document.MostBytes needs more.
+	maxDocumentText = 4 * document.MostBytes
 )
 
-// sharedStrings are the strings that documents refer to by number.
+// sharedStrings is the table of strings that documents refer to by number. A nil table permits neither definitions nor references.
 type sharedStrings struct {
-	bytes   []byte
-	ends    []uint32
-	defined uint32 // how many there have been, the forgotten ones included
+	bytes   []byte   // the concatenated strings
+	ends    []uint32 // the offset in bytes at which each string ends
+	defined uint32   // total number of definitions, including those before the table was reset
 }
 
+// define adds text to the table, under the next number.
 func (s *sharedStrings) define(text []byte) error {
-	if s == nil || len(s.bytes)+len(text)+4*len(s.ends) > maxShared {
-		return damaged("too many strings are shared by documents")
+	if s == nil || len(s.bytes)+len(text)+4*len(s.ends) > maxSharedBytes {
+		return formatError("the shared strings of JSON documents are too large or not permitted here")
 	}
 	s.bytes = append(s.bytes, text...)
 	s.ends = append(s.ends, uint32(len(s.bytes)))
@@ -47,9 +49,10 @@ func (s *sharedStrings) define(text []byte) error {
 	return nil
 }
 
-func (s *sharedStrings) find(number uint64) ([]byte, error) {
+// lookup returns the string with the given number.
+func (s *sharedStrings) lookup(number uint64) ([]byte, error) {
 	if s == nil || number >= uint64(len(s.ends)) {
-		return nil, damaged("a document shares a string that is not there")
+		return nil, formatError("a JSON document refers to an undefined shared string")
 	}
 	from := uint32(0)
 	if number > 0 {
@@ -58,31 +61,32 @@ func (s *sharedStrings) find(number uint64) ([]byte, error) {
 	return s.bytes[from:s.ends[number]], nil
 }
 
-// cborReader turns CBOR into JSON text, which document.Parse checks afterwards.
+// cborReader converts CBOR to JSON text, which document.Parse validates afterwards.
 type cborReader struct {
 	r      reader
 	shared *sharedStrings
 	text   []byte
 }
 
-func cborText(b []byte, shared *sharedStrings) ([]byte, error) {
+// cborToJSON converts b, which must be exactly one CBOR value, to JSON text.
+func cborToJSON(b []byte, shared *sharedStrings) ([]byte, error) {
 	c := cborReader{r: reader{b: b}, shared: shared}
-	if err := c.value(document.MostDepth); err != nil {
+	if err := c.convertValue(document.MostDepth); err != nil {
 		return nil, err
 	}
 	if len(c.r.b) > 0 {
-		return nil, damaged("bytes after the end of a document")
+		return nil, formatError("trailing bytes after a JSON document")
 	}
 	return c.text, nil
 }
 
-// cborHead is the beginning of a value: its major type, and a number that has so many bytes of its own.
+// cborHead is the head of a CBOR value: its major type, and its argument n, which was encoded in width additional bytes.
 type cborHead struct {
 	major, width byte
 	n            uint64
 }
 
-func (c *cborReader) head() (h cborHead, err error) {
+func (c *cborReader) readHead() (h cborHead, err error) {
 	const firstWide, lastWide = 24, 27
 	b, err := c.r.take(1)
 	if err != nil {
@@ -93,7 +97,7 @@ func (c *cborReader) head() (h cborHead, err error) {
 	case h.n < firstWide:
 		return h, nil
 	case h.n > lastWide:
-		return h, damaged("a value of unknown length in a document")
+		return h, formatError("a value of indefinite length in a JSON document")
 	}
 	h.width, h.n = 1<<(h.n-firstWide), 0
 	b, err = c.r.take(uint64(h.width))
@@ -103,17 +107,17 @@ func (c *cborReader) head() (h cborHead, err error) {
 	return h, err
 }
 
-// expect reads the head of a value that must be of a major type.
+// expect reads a head of the given major type, and returns its argument.
 func (c *cborReader) expect(major byte) (uint64, error) {
-	h, err := c.head()
+	h, err := c.readHead()
 	if err == nil && h.major != major {
-		err = damaged("a tag before the wrong kind of value in a document")
+		err = formatError("a tag precedes a value of the wrong type in a JSON document")
 	}
 	return h.n, err
 }
 
-// content reads a string or bytes.
-func (c *cborReader) content(major byte) ([]byte, error) {
+// readBytes reads a text string or byte string of the given major type.
+func (c *cborReader) readBytes(major byte) ([]byte, error) {
 	n, err := c.expect(major)
 	if err != nil {
 		return nil, err
@@ -121,50 +125,52 @@ func (c *cborReader) content(major byte) ([]byte, error) {
 	return c.r.take(n)
 }
 
-func (c *cborReader) value(depth int) error {
-	h, err := c.head()
+// convertValue reads one value with at most depth levels of containers, and appends it to c.text.
+func (c *cborReader) convertValue(depth int) error {
+	h, err := c.readHead()
 	if err != nil {
 		return err
 	}
-	if len(c.text) > mostText {
-		return damaged("the document is too large")
+	if len(c.text) > maxDocumentText {
+		return formatError("the JSON document is too large")
 	}
 	switch h.major {
 	case cborUnsigned:
 		c.text = strconv.AppendUint(c.text, h.n, 10)
 	case cborNegative:
 		if h.n > math.MaxInt64 {
-			return damaged("an integer beyond 64 bits in a document")
+			return formatError("an integer in a JSON document exceeds 64 bits")
 		}
 		c.text = strconv.AppendInt(c.text, -1-int64(h.n), 10)
 	case cborString:
-		return c.quote(c.r.take(h.n))
+		return c.appendQuoted(c.r.take(h.n))
 	case cborArray:
-		return c.container("[]", h.n, depth)
+		return c.convertContainer("[]", h.n, depth)
 	case cborMap:
-		return c.container("{}", h.n, depth)
+		return c.convertContainer("{}", h.n, depth)
 	case cborTag:
-		return c.tagged(h.n)
+		return c.convertTagged(h.n)
 	case cborSimple:
-		return c.simple(h)
+		return c.convertSimple(h)
 	default:
-		return damaged("bytes without a tag in a document")
+		return formatError("an untagged byte string in a JSON document")
 	}
 	return nil
 }
 
-func (c *cborReader) quote(s []byte, err error) error {
+// appendQuoted appends s to c.text as a JSON string, and passes on err, the error of the call that produced s.
+func (c *cborReader) appendQuoted(s []byte, err error) error {
 	if err == nil && len(s) > document.MostBytes {
-		return damaged("the document is too large")
+		return formatError("the JSON document is too large")
 	}
 	c.text = document.AppendQuoted(c.text, s)
 	return err
 }
 
-// container reads n elements or members.
-func (c *cborReader) container(brackets string, n uint64, depth int) error {
+// convertContainer converts an array of n elements if brackets is "[]", or a map of n members if it is "{}".
+func (c *cborReader) convertContainer(brackets string, n uint64, depth int) error {
 	if depth == 0 {
-		return damaged("the document is too deep")
+		return formatError("the JSON document is nested too deeply")
 	}
 	c.text = append(c.text, brackets[0])
 	for i := range n {
@@ -172,12 +178,12 @@ func (c *cborReader) container(brackets string, n uint64, depth int) error {
 			c.text = append(c.text, ',')
 		}
 		if brackets[0] == '{' {
-			if err := c.value(0); err != nil {
+			if err := c.convertValue(0); err != nil {
 				return err
 			}
 			c.text = append(c.text, ':')
 		}
-		if err := c.value(depth - 1); err != nil {
+		if err := c.convertValue(depth - 1); err != nil {
 			return err
 		}
 	}
@@ -185,8 +191,8 @@ func (c *cborReader) container(brackets string, n uint64, depth int) error {
 	return nil
 }
 
-// simple reads a truth value, null, or a floating point number.
-func (c *cborReader) simple(h cborHead) error {
+// convertSimple converts a Boolean, null, or a floating-point number.
+func (c *cborReader) convertSimple(h cborHead) error {
 	const first = 20
 	words := [...]string{"false", "true", "null"}
 	switch {
@@ -199,44 +205,45 @@ func (c *cborReader) simple(h cborHead) error {
 	case h.width == 8:
 		c.text = appendFloat64(c.text, h.n)
 	default:
-		return damaged("an unknown value in a document")
+		return formatError("an unknown simple value in a JSON document")
 	}
 	return nil
 }
 
-// numberTypes are the tags of arrays of little-endian numbers.
-var numberTypes = map[uint64]struct {
+// typedArrays maps the tags of little-endian typed arrays to the width and formatter of their elements.
+var typedArrays = map[uint64]struct {
 	width  int
 	append func(dst []byte, bits uint64) []byte
 }{
 	64: {1, appendUnsigned}, 69: {2, appendUnsigned}, 70: {4, appendUnsigned}, 71: {8, appendUnsigned},
 	72: {1, appendSigned[int8]}, 77: {2, appendSigned[int16]}, 78: {4, appendSigned[int32]}, 79: {8, appendSigned[int64]},
 	84: {2, appendFloat16}, 85: {4, appendFloat32}, 86: {8, appendFloat64},
-	1 << 16: {2, func(dst []byte, bits uint64) []byte { return appendFloat32(dst, bits<<16) }}, // bfloat16, a tag of RedisJSON's own
+	1 << 16: {2, func(dst []byte, bits uint64) []byte { return appendFloat32(dst, bits<<16) }}, // bfloat16, a tag specific to RedisJSON
 }
 
-func (c *cborReader) tagged(tag uint64) error {
+// convertTagged converts the value after a tag: the definition of a shared string, a reference to one, or a typed array.
+func (c *cborReader) convertTagged(tag uint64) error {
 	switch tag {
-	case tagDefine:
-		s, err := c.content(cborString)
+	case tagDefineString:
+		s, err := c.readBytes(cborString)
 		if err == nil {
 			err = c.shared.define(s)
 		}
-		return c.quote(s, err)
-	case tagRefer:
+		return c.appendQuoted(s, err)
+	case tagStringRef:
 		number, err := c.expect(cborUnsigned)
 		if err != nil {
 			return err
 		}
-		return c.quote(c.shared.find(number))
+		return c.appendQuoted(c.shared.lookup(number))
 	}
-	b, err := c.content(cborBytes)
+	b, err := c.readBytes(cborBytes)
 	if err != nil {
 		return err
 	}
-	typ, known := numberTypes[tag]
+	typ, known := typedArrays[tag]
 	if !known || len(b)%typ.width != 0 || len(b)/typ.width > document.MostBytes/8 {
-		return damaged("an array of numbers in a document")
+		return formatError("an invalid array of numbers in a JSON document")
 	}
 	c.text = append(c.text, '[')
 	for at := 0; at < len(b); at += typ.width {
@@ -255,7 +262,8 @@ func appendSigned[N int8 | int16 | int32 | int64](dst []byte, bits uint64) []byt
 	return strconv.AppendInt(dst, int64(N(bits)), 10)
 }
 
-// appendFloat64 writes an exponent always, so that the number is not read as an integer. JSON has no infinities: they become null, as in Redis.
+// appendFloat64 formats the float64 with the given bits. It always writes an exponent, so that the number is not parsed as an
+// integer. JSON has no infinities or NaN, so they become null, as in Redis.
 func appendFloat64(dst []byte, bits uint64) []byte {
 	f := math.Float64frombits(bits)
 	if math.IsInf(f, 0) || math.IsNaN(f) {
@@ -268,7 +276,7 @@ func appendFloat32(dst []byte, bits uint64) []byte {
 	return appendFloat64(dst, math.Float64bits(float64(math.Float32frombits(uint32(bits)))))
 }
 
-// appendFloat16 takes a sign, 5 bits of an exponent and 10 of a fraction.
+// appendFloat16 formats a half-precision float: a sign, 5 bits of exponent and 10 bits of fraction.
 func appendFloat16(dst []byte, bits uint64) []byte {
 	f := float64(bits & 0x3ff)
 	switch exponent := int(bits >> 10 & 31); exponent {

@@ -310,7 +310,7 @@ func TestUnpackingIsBounded(t *testing.T) {
 func TestCollisionsAreNoDuplicates(t *testing.T) {
 	l := layouts[typeSet]
 	r := reader{b: body(typeSet, 3, "a", "b", "c")[1:]}
-	if err := l.unique(r, []uint64{7, 7, 7}); err != nil {
+	if err := l.checkUnique(r, []uint64{7, 7, 7}); err != nil {
 		t.Error(err)
 	}
 }
@@ -370,11 +370,11 @@ func verdict(t *testing.T, c *redis.Client, name string, b []byte) {
 // what stands after a zipmap, takes longer forms of an entry's length, and reads an object on into the footer.
 func known(b []byte, ours error) bool {
 	r := reader{b: seal(b, Version)[1:]}
-	_, err := r.object(b[0])
+	_, err := r.readObject(b[0])
 	if err == nil {
 		return true
 	}
-	for _, matter := range []string{"behind the end of a zipmap", "length behind an entry", "a score of"} {
+	for _, matter := range []string{"trailing bytes in a zipmap", "wrong back length", "invalid score"} {
 		if strings.Contains(ours.Error(), matter) || strings.Contains(err.Error(), matter) {
 			return true
 		}

@@ -5,101 +5,104 @@ import (
 	"strconv"
 )
 
-// Compact hashes of Redis 8.10 and later, as HIMPORT makes them, keep the names of their fields apart from the values, in a template:
+// The compact hashes of Redis 8.10 and later, which HIMPORT creates, store their field names separately from the values, in a
+// template:
 //
-//	opcode 242   a template of a file: its number, a count, and so many names
-//	29           names, and a listpack: a number without meaning here, and the values
-//	30           a listpack: the number of a template, and the values
-//	31           names, and a string for each value
-//	32           the number of a template, and a string for each value
+//	opcode 242   a template that the keys of a file share: its number, a count, and that many names
+//	type 29      names, and a listpack of an ignored number and the values
+//	type 30      a listpack of the template's number and the values
+//	type 31      names, and a string for each value
+//	type 32      the template's number, and a string for each value
 //
-//	names        0 and a listpack of them; or 1, a count, and so many strings
+//	names        0 and a listpack of the names; or 1, a count, and that many strings
 //
-// They are read as hashes of type 4, so that nothing beyond this file depends on a template.
+// They are converted to plain hashes (type 4) when they are read, so that no other code depends on templates.
 const (
 	namesPacked = 0
 	namesPlain  = 1
 )
 
-// template is the names of a hash's fields, each after its length.
+// template holds the field names of a compact hash, as consecutive uncompressed RDB strings.
 type template struct {
 	names []byte
 	count uint64
 }
 
-// compactHash is what is left to read of a compact hash.
+// compactHash holds the fields and values of a compact hash that have not been read yet.
 type compactHash struct {
 	template
 	values sequence
 }
 
-// windowStrings is a counted sequence of strings in a window. A string is valid until the next one.
+// windowStrings is a sequence of a known number of strings, read from a window. Each string is valid until the next is read.
 type windowStrings struct {
-	w    *window
-	left uint64
-	last []byte
+	w         *window
+	remaining uint64
+	last      []byte
 }
 
 func (s *windowStrings) next() (_ []byte, more bool, err error) {
-	if s.left == 0 {
+	if s.remaining == 0 {
 		return nil, false, nil
 	}
-	s.left--
-	s.last, err = s.w.str(s.last[:0])
+	s.remaining--
+	s.last, err = s.w.readStringInto(s.last[:0])
 	return s.last, true, err
 }
 
-func (w *window) countedStrings() (sequence, error) {
-	n, err := w.number()
-	return &windowStrings{w: w, left: n}, err
+// openCountedStrings reads a count, and returns the sequence of that many strings.
+func (w *window) openCountedStrings() (sequence, error) {
+	n, err := w.readNumber()
+	return &windowStrings{w: w, remaining: n}, err
 }
 
-func (w *window) listpack() (sequence, error) {
-	packed, err := w.str(nil)
+// readListpack reads a string that holds a listpack, and returns the sequence of its entries.
+func (w *window) readListpack() (sequence, error) {
+	packed, err := w.readStringInto(nil)
 	if err != nil {
 		return nil, err
 	}
 	return newListpack(packed)
 }
 
-// readTemplate reads names that take up at most so many bytes.
-func readTemplate(names sequence, most int) (t template, err error) {
+// readTemplate builds a template from names. It fails if there are none, or if they exceed limit bytes.
+func readTemplate(names sequence, limit int) (t template, err error) {
 	for {
 		name, more, err := names.next()
 		switch {
 		case err != nil:
 			return t, err
 		case !more && t.count == 0:
-			return t, damaged("a hash's template has no fields")
+			return t, formatError("a hash template has no fields")
 		case !more:
 			return t, nil
-		case len(t.names)+len(name) >= most:
-			return t, damaged("the templates of hashes are too large")
+		case len(t.names)+len(name) >= limit:
+			return t, formatError("the hash templates are too large")
 		}
-		t.names, t.count = appendPlain(t.names, name), t.count+1
+		t.names, t.count = appendUncompressed(t.names, name), t.count+1
 	}
 }
 
-// appendPlain appends a string without trying to compress it.
-func appendPlain(dst, s []byte) []byte { return append(appendLength(dst, uint64(len(s))), s...) }
+// appendUncompressed appends s as an RDB string in the plain form: its length and its bytes.
+func appendUncompressed(dst, s []byte) []byte { return append(appendLength(dst, uint64(len(s))), s...) }
 
-// templateOverhead is what a template takes up in memory besides its names, bytes.
+// templateOverhead is the memory of a template in addition to its names, in bytes.
 const templateOverhead = 64
 
-// template reads a template that later keys refer to.
-func (f *File) template() error {
-	number, err := f.w.number()
+// readTemplateRecord reads a shared template, and saves it for the keys that follow.
+func (f *File) readTemplateRecord() error {
+	number, err := f.w.readNumber()
 	if err != nil {
 		return err
 	}
-	if _, twice := f.templates[number]; twice {
-		return fmt.Errorf("%w: two templates of hashes have the number %d", ErrFormat, number)
+	if _, exists := f.templates[number]; exists {
+		return fmt.Errorf("%w: hash template %d is defined twice", ErrFormat, number)
 	}
-	names, err := f.w.countedStrings()
+	names, err := f.w.openCountedStrings()
 	if err != nil {
 		return err
 	}
-	t, err := readTemplate(names, f.templateRoom)
+	t, err := readTemplate(names, f.templateBudget)
 	if err != nil {
 		return err
 	}
@@ -107,50 +110,50 @@ func (f *File) template() error {
 		f.templates = map[uint64]template{}
 	}
 	f.templates[number] = t
-	f.templateRoom -= len(t.names) + templateOverhead
+	f.templateBudget -= len(t.names) + templateOverhead
 	return nil
 }
 
 func isCompact(typ byte) bool { return typ >= typeCompactPacked && typ <= typeCompactPlainRef }
 
-// openCompact reads a compact hash up to its first value.
+// openCompact reads a compact hash up to its first value. templates holds the file's shared templates, and is nil for a payload.
 func openCompact(w *window, typ byte, templates map[uint64]template) (h compactHash, err error) {
 	var number uint64
 	switch typ {
 	case typeCompactPacked, typeCompactPlain:
-		h.template, err = ownTemplate(w)
+		h.template, err = readInlineTemplate(w)
 	case typeCompactPlainRef:
-		number, err = w.number()
+		number, err = w.readNumber()
 	}
 	if err == nil && (typ == typeCompactPacked || typ == typeCompactPackedRef) {
-		h.values, number, err = packedValues(w)
+		h.values, number, err = openPackedValues(w)
 	}
 	if err != nil {
 		return h, err
 	}
 	if h.count == 0 {
 		if h.template = templates[number]; h.count == 0 {
-			return h, fmt.Errorf("%w: no template of hashes has the number %d", ErrFormat, number)
+			return h, fmt.Errorf("%w: hash template %d is not defined", ErrFormat, number)
 		}
 	}
 	if h.values == nil {
-		h.values = &windowStrings{w: w, left: h.count}
+		h.values = &windowStrings{w: w, remaining: h.count}
 	}
 	return h, nil
 }
 
-// ownTemplate reads the names that a hash has with it.
-func ownTemplate(w *window) (template, error) {
-	form, err := w.number()
+// readInlineTemplate reads the field names of a compact hash that does not use a shared template.
+func readInlineTemplate(w *window) (template, error) {
+	form, err := w.readNumber()
 	var names sequence
 	switch {
 	case err != nil:
 	case form == namesPacked:
-		names, err = w.listpack()
+		names, err = w.readListpack()
 	case form == namesPlain:
-		names, err = w.countedStrings()
+		names, err = w.openCountedStrings()
 	default:
-		err = damaged("unknown form of a hash's template")
+		err = formatError("unknown encoding of a hash template")
 	}
 	if err != nil {
 		return template{}, err
@@ -158,9 +161,10 @@ func ownTemplate(w *window) (template, error) {
 	return readTemplate(names, MaxString)
 }
 
-// packedValues opens a listpack of values, and takes the number of their template from its front.
-func packedValues(w *window) (values sequence, number uint64, err error) {
-	if values, err = w.listpack(); err != nil {
+// openPackedValues opens the listpack of a compact hash. It returns the sequence of values, and the template number that precedes
+// them.
+func openPackedValues(w *window) (values sequence, number uint64, err error) {
+	if values, err = w.readListpack(); err != nil {
 		return nil, 0, err
 	}
 	digits, _, err := values.next()
@@ -168,16 +172,17 @@ func packedValues(w *window) (values sequence, number uint64, err error) {
 		return nil, 0, err
 	}
 	if number, err = strconv.ParseUint(string(digits), 10, 64); err != nil {
-		return nil, 0, damaged("a compact hash without the number of its template")
+		return nil, 0, formatError("a compact hash has no template number")
 	}
 	return values, number, nil
 }
 
-// appendPairs appends fields and values as type 4 has them, until dst has enough bytes or none are left, and returns how many pairs these are.
-func (h *compactHash) appendPairs(dst []byte, enough int) (_ []byte, n uint64, err error) {
+// appendPairs appends fields and values in the encoding of type 4, until dst has at least targetSize bytes or the hash is
+// exhausted. It returns the number of pairs appended.
+func (h *compactHash) appendPairs(dst []byte, targetSize int) (_ []byte, n uint64, err error) {
 	names := reader{b: h.names}
-	for ; h.count > 0 && len(dst) < enough; h.count-- {
-		name, err := names.str()
+	for ; h.count > 0 && len(dst) < targetSize; h.count-- {
+		name, err := names.readString()
 		if err != nil {
 			return dst, n, err
 		}
@@ -186,38 +191,38 @@ func (h *compactHash) appendPairs(dst []byte, enough int) (_ []byte, n uint64, e
 			return dst, n, err
 		}
 		if !more {
-			return dst, n, damaged("a compact hash has fewer values than fields")
+			return dst, n, formatError("a compact hash has fewer values than fields")
 		}
-		dst, n = appendPlain(appendPlain(dst, name), val), n+1
+		dst, n = appendUncompressed(appendUncompressed(dst, name), val), n+1
 	}
 	if h.names = names.b; h.count > 0 {
 		return dst, n, nil
 	}
 	_, more, err := h.values.next()
 	if err == nil && more {
-		err = damaged("a compact hash has more values than fields")
+		err = formatError("a compact hash has more values than fields")
 	}
 	return dst, n, err
 }
 
-// compactPart makes the next part of a compact hash.
-func (f *File) compactPart() (err error) {
+// readCompactPart makes the next pairs of the current compact hash the current item's Part.
+func (f *File) readCompactPart() (err error) {
 	p := Part{typ: typeHash}
 	f.converted, p.count, err = f.compact.appendPairs(f.converted[:0], partBytes)
 	p.body = f.converted
-	f.item.Part, f.item.More, f.item.left = p, f.compact.count > 0, f.compact.count
+	f.item.Part, f.item.More, f.item.remaining = p, f.compact.count > 0, f.compact.count
 	return err
 }
 
-// appendCompact appends a payload's compact hash as an object of type 4, with its type.
+// appendCompact reads the compact hash of a payload, and appends it as an object of type 4, including the type byte.
 func appendCompact(dst []byte, w *window, typ byte) ([]byte, error) {
 	h, err := openCompact(w, typ, nil)
 	if err != nil {
 		return dst, err
 	}
-	dst, _, err = h.appendPairs(appendLength(append(dst, typeHash), h.count), maxUnpacked)
+	dst, _, err = h.appendPairs(appendLength(append(dst, typeHash), h.count), maxExpandedBytes)
 	if err == nil && h.count > 0 {
-		err = fmt.Errorf("%w: it unpacks to more than %d bytes", ErrFormat, maxUnpacked)
+		err = fmt.Errorf("%w: the value expands to more than %d bytes", ErrFormat, maxExpandedBytes)
 	}
 	return dst, err
 }

@@ -11,102 +11,104 @@ import (
 	"strconv"
 )
 
-// An RDB file is a header, opcodes and keys, and a checksum. Lengths and strings are those of payloads:
+// An RDB file consists of a header, a sequence of records, and a checksum. Lengths and strings are encoded as in payloads. The
+// header is "REDIS" and a version of 4 digits, or "VALKEY" and a version of 3 digits, from version 80 on. Each record begins with
+// an opcode or an object type:
 //
-//	REDIS and 4 digits   the version; VALKEY and 3 digits, from version 80 on
-//	then, until the end:
-//	255                  the end; from version 5 on, CRC-64 of everything before it follows, 0 where it was off
-//	254 length           the keys that follow are of this database
-//	253 u32, 252 u64     the next key's deadline: Unix seconds or milliseconds, little-endian
-//	251 two lengths      how many keys the database has, and how many of them have a deadline
-//	250 two strings      a name and a value, about the file or its server
-//	249 1 byte, 248 length   how often or how recently the next key was used
-//	247 …                what a module has beside the keys: its number, two marked numbers, and parts as in its values
-//	245 string           a library of functions
-//	244 three lengths    a slot of a cluster, its keys, and those with a deadline
-//	243 …                what modules note about the next key: a count, and for each 4 bytes and parts as in a module's values.
-//	                     In Valkey it is a slot that is on the move
-//	242 …                a template of hashes (compact.go); not in Valkey
+//	255                  end of file; from version 5 on, followed by the CRC-64 of all preceding bytes, or 0 if disabled
+//	254 length           the database of the keys that follow
+//	253 u32, 252 u64     the next key's deadline in Unix seconds or milliseconds, little-endian
+//	251 two lengths      the number of keys in the database, and the number of those with a deadline
+//	250 two strings      an auxiliary field: a name and a value that describe the file or its server
+//	249 byte, 248 length the next key's access frequency or idle time
+//	247 …                a module's auxiliary data: its ID, two tagged numbers, and fields as in a module value
+//	245 string           a function library
+//	244 three lengths    a cluster slot, its number of keys, and the number of those with a deadline
+//	243 …                module metadata of the next key: a count, and for each entry 4 bytes and fields as in a module
+//	                     value. In Valkey, this opcode describes a slot that is being migrated
+//	242 …                a hash template (compact.go); not in Valkey
 //	241                  the next key is protected from eviction; not in Valkey
 //	type, string, object a key and its value
 const (
-	opcodeFunctionOld = 246 // before the release of Redis 7.0
-	opcodeModule      = 247
-	opcodeIdle        = 248
-	opcodeFrequency   = 249
-	opcodeAux         = 250
-	opcodeSizes       = 251
-	opcodeMillis      = 252
-	opcodeSeconds     = 253
-	opcodeDatabase    = 254
-	opcodeEnd         = 255
-	opcodeSlot        = 244
-	opcodeNotes       = 243
-	opcodeTemplate    = 242
-	opcodeProtected   = 241
-	opcodeLeast       = 241 // opcodes begin here, types end before
+	opcodeFunctionOld   = 246 // used by release candidates of Redis 7.0
+	opcodeModuleAux     = 247
+	opcodeIdle          = 248
+	opcodeFrequency     = 249
+	opcodeAux           = 250
+	opcodeResizeDB      = 251
+	opcodeExpireMillis  = 252
+	opcodeExpireSeconds = 253
+	opcodeSelectDB      = 254
+	opcodeEOF           = 255
+	opcodeSlotInfo      = 244
+	opcodeKeyMetadata   = 243
+	opcodeTemplate      = 242
+	opcodeProtected     = 241
+	minOpcode           = 241 // lower numbers are object types
 )
 
 var (
-	// ErrNoFile reports a stream that does not begin as an RDB file.
+	// ErrNoFile is returned for input that does not begin with an RDB header.
 	ErrNoFile = errors.New("no RDB file")
-	// ErrChecksum reports a file that is not as it was written.
+	// ErrChecksum is returned for a file whose contents do not match its checksum.
 	ErrChecksum = errors.New("the checksum of the RDB file is wrong")
-	// ErrUnknown is wrapped by errors about types and opcodes of later versions, after which the file cannot be read on.
+	// ErrUnknown is wrapped by errors about the types and opcodes of later versions. The rest of the file cannot be read after such
+	// an error.
 	ErrUnknown = errors.New("unknown to this release")
 )
 
-// partBytes is the size from which on a part of a collection is complete.
+// partBytes is the size at which a large collection is split into parts. A part ends with the element that reaches it.
 const partBytes = 1 << 20
 
-// Item is what stands in a file: a key with its value or a part of it, or a library of functions. Its bytes are valid until the next one
-// is read.
+// Item is a record of an RDB file: a key with its value or a part of that value, a function library, or unsupported data. Its
+// slices are valid until the next item is read.
 type Item struct {
-	DB      int
-	Key     []byte // nil: it is none
-	Expire  int64  // Unix milliseconds; 0: never
-	Part    Part
-	Further bool // the part follows another one of the same key
-	More    bool // another part follows
-	left    uint64
+	DB        int
+	Key       []byte // nil if the item is not a key
+	Expire    int64  // Unix milliseconds, or 0 for none
+	Part      Part
+	Further   bool   // this part continues the previous item's value
+	More      bool   // the next item continues this value
+	remaining uint64 // number of elements in the later parts
 
 	Protected bool // from eviction, as by BLESS
 
-	Foreign string // what there is instead of a value, where none can be made of it: "stream"
-	Library []byte // the source of a library
+	Foreign string // describes unsupported data, such as "array"; if set, there is no Part
+	Library []byte // the source code of a function library
 }
 
-// File reads an RDB file as a stream. It holds one part of a value at a time, one string, and what later keys may refer to.
+// File reads an RDB file sequentially. It keeps in memory only one part of a value, one string, and the templates and shared
+// strings that later keys may refer to.
 type File struct {
 	w      *window
 	valkey bool
-	// Version is the file's. Versions of Valkey are 80 and higher.
+	// Version is the file's RDB version. Valkey's own versions are 80 and higher.
 	Version int
 	// Search describes the search indexes that have been read so far. It is complete at the end of the file.
 	Search SearchData
 
-	item   Item
-	key    []byte
-	typ    byte   // of the value that is being read
-	module uint64 // its number, if it is a value of a module
-	left   uint64 // elements of it to come
-	ended  bool
-	Sealed bool // the file has had a checksum, and it was right
+	item      Item
+	key       []byte
+	typ       byte   // object type of the current value
+	moduleID  uint64 // of the current value, if it belongs to a module
+	remaining uint64 // elements of the current value that have not been read
+	ended     bool
+	Sealed    bool // the file had a checksum, and it was correct
 
-	templates    map[uint64]template
-	templateRoom int // bytes that further templates may take up
-	compact      compactHash
-	shared       sharedStrings
-	converted    []byte // the body of a part that is given out as another type than the file has
+	templates      map[uint64]template
+	templateBudget int // bytes available for further templates
+	compact        compactHash
+	shared         sharedStrings
+	converted      []byte // buffer for the body of a part that is converted to another type
 }
 
-// magicBytes is how long the header is.
-const magicBytes = 9
+// fileHeaderSize is the size of the magic string and the version.
+const fileHeaderSize = 9
 
-// NewFile reads the header.
+// NewFile reads the header of an RDB file, and returns a File for its items.
 func NewFile(in io.Reader) (*File, error) {
-	f := &File{w: newWindow(in), templateRoom: maxShared}
-	magic, err := f.w.take(magicBytes)
+	f := &File{w: newWindow(in), templateBudget: maxSharedBytes}
+	magic, err := f.w.take(fileHeaderSize)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, ErrNoFile
 	}
@@ -124,21 +126,21 @@ func NewFile(in io.Reader) (*File, error) {
 	return f, nil
 }
 
-// Offset is how many bytes of the file have been read.
+// Offset returns the number of bytes of the file that have been consumed.
 func (f *File) Offset() uint64 { return f.w.offset() }
 
-// Rest is what follows the file's end, after io.EOF.
+// Rest returns a reader for the input that follows the file. Call it after Next has returned io.EOF.
 func (f *File) Rest() io.Reader {
-	return io.MultiReader(bytes.NewReader(f.w.buf[f.w.at:f.w.end]), f.w.in)
+	return io.MultiReader(bytes.NewReader(f.w.buf[f.w.pos:f.w.end]), f.w.in)
 }
 
-// Next returns the next item, and io.EOF at the end, if all of the file was there and its checksum is right. Errors about damage wrap
-// ErrFormat or are ErrChecksum.
+// Next returns the next item. It returns io.EOF at the end of a complete file whose checksum is correct or absent. Errors about
+// corruption wrap ErrFormat or are ErrChecksum.
 func (f *File) Next() (*Item, error) {
 	if f.ended {
 		return nil, io.EOF
 	}
-	err := f.next()
+	err := f.readItem()
 	switch {
 	case err == nil:
 		return &f.item, nil
@@ -153,10 +155,11 @@ func (f *File) Next() (*Item, error) {
 	return nil, err
 }
 
-func (f *File) next() error {
+// readItem reads the next part of the current value, or the records up to the next item, into f.item.
+func (f *File) readItem() error {
 	if f.item.More {
 		f.item.Further = true
-		return f.part()
+		return f.readPart()
 	}
 	f.item = Item{DB: f.item.DB}
 	if cap(f.converted) > 4*partBytes {
@@ -168,22 +171,22 @@ func (f *File) next() error {
 			return err
 		}
 		switch typ := opcode[0]; {
-		case typ == opcodeEnd:
-			return f.end()
+		case typ == opcodeEOF:
+			return f.readTrailer()
 		case typ == opcodeLibrary:
-			f.key, err = f.w.str(f.key[:0])
+			f.key, err = f.w.readStringInto(f.key[:0])
 			f.item.Library = f.key
 			return err
-		case typ == opcodeModule:
-			if err = f.moduleBeside(); err != nil || f.item.Foreign != "" {
+		case typ == opcodeModuleAux:
+			if err = f.readModuleAux(); err != nil || f.item.Foreign != "" {
 				return err
 			}
-		case typ >= opcodeLeast:
-			if err = f.opcode(typ); err != nil {
+		case typ >= minOpcode:
+			if err = f.readOpcode(typ); err != nil {
 				return err
 			}
 		default:
-			if err = f.value(typ); err != nil || typ != typeModule || !f.searchKey() {
+			if err = f.readKeyValue(typ); err != nil || typ != typeModule || !f.isSearchKey() {
 				return err
 			}
 			f.item = Item{DB: f.item.DB}
@@ -191,8 +194,8 @@ func (f *File) next() error {
 	}
 }
 
-// opcode reads what is no item.
-func (f *File) opcode(opcode byte) (err error) {
+// readOpcode reads a record that is not an item, and applies it to f or to the item that follows.
+func (f *File) readOpcode(opcode byte) (err error) {
 	w := f.w
 	if f.valkey && opcode <= opcodeTemplate {
 		return fmt.Errorf("%w: opcode %d of version %d", ErrUnknown, opcode, f.Version)
@@ -201,135 +204,137 @@ func (f *File) opcode(opcode byte) (err error) {
 	case opcodeProtected:
 		f.item.Protected = true
 	case opcodeTemplate:
-		err = f.template()
-	case opcodeDatabase:
+		err = f.readTemplateRecord()
+	case opcodeSelectDB:
 		var db uint64
-		if db, err = w.number(); err == nil && db > math.MaxInt32 {
-			return fmt.Errorf("%w: database %d", ErrFormat, db)
+		if db, err = w.readNumber(); err == nil && db > math.MaxInt32 {
+			return fmt.Errorf("%w: database number %d is out of range", ErrFormat, db)
 		}
 		f.item.DB = int(db)
-	case opcodeSeconds, opcodeMillis:
+	case opcodeExpireSeconds, opcodeExpireMillis:
 		var b []byte
-		if opcode == opcodeSeconds {
+		if opcode == opcodeExpireSeconds {
 			if b, err = w.take(4); err == nil {
 				f.item.Expire = int64(int32(binary.LittleEndian.Uint32(b))) * 1000
 			}
 		} else if b, err = w.take(8); err == nil {
 			f.item.Expire = int64(binary.LittleEndian.Uint64(b))
 		}
-		f.item.Expire = max(f.item.Expire, 1) // it has one, however long ago
+		f.item.Expire = max(f.item.Expire, 1) // 0 would mean that there is no deadline
 	case opcodeFrequency:
-		err = w.pass(1)
+		err = w.skip(1)
 	case opcodeIdle:
-		_, err = w.number()
-	case opcodeSizes:
-		err = passNumbers(2)(w)
-	case opcodeSlot:
-		err = passNumbers(3)(w)
+		_, err = w.readNumber()
+	case opcodeResizeDB:
+		err = skipNumbers(2)(w)
+	case opcodeSlotInfo:
+		err = skipNumbers(3)(w)
 	case opcodeAux:
-		err = f.auxField()
-	case opcodeNotes:
+		err = f.readAuxField()
+	case opcodeKeyMetadata:
 		if f.valkey {
-			return fmt.Errorf("%w: the file was written while slots moved between nodes", ErrUnknown)
+			return fmt.Errorf("%w: the file was written during a slot migration", ErrUnknown)
 		}
-		err = passNotes(w)
+		err = skipKeyMetadata(w)
 	case opcodeFunctionOld:
-		return fmt.Errorf("%w: functions of a Redis 7.0 before its release", ErrUnknown)
+		return fmt.Errorf("%w: functions in the format of a Redis 7.0 release candidate", ErrUnknown)
 	}
 	return err
 }
 
-// moduleBeside reads what a module keeps beside the keys. It sets f.item.Foreign, unless the data is a search module's.
-func (f *File) moduleBeside() error {
-	number, err := f.w.number()
+// readModuleAux reads a module's auxiliary data. It sets f.item.Foreign, unless the data belongs to a search module.
+func (f *File) readModuleAux() error {
+	moduleID, err := f.w.readNumber()
 	if err != nil {
 		return err
 	}
-	if isSearch, err := f.searchAux(number); isSearch {
+	if isSearch, err := f.readSearchAux(moduleID); isSearch {
 		return err
 	}
-	f.item.Foreign = "data beside the keys, of module " + moduleName(number)
-	return passModule(f.w) // the two numbers are marked as parts are
+	f.item.Foreign = "data beside the keys, of module " + moduleName(moduleID)
+	return skipModuleFields(f.w) // the two leading numbers are tagged like any other field
 }
 
-// value reads a key and its value, or the first part of that.
-func (f *File) value(typ byte) (err error) {
-	if f.key, err = f.w.str(f.key[:0]); err != nil {
+// readKeyValue reads a key and its value, or the first part of that value, into f.item. It skips an unsupported value, and sets
+// f.item.Foreign.
+func (f *File) readKeyValue(typ byte) (err error) {
+	if f.key, err = f.w.readStringInto(f.key[:0]); err != nil {
 		return err
 	}
-	f.item.Key, f.typ, f.left = f.key, typ, 0
+	f.item.Key, f.typ, f.remaining = f.key, typ, 0
 	if f.item.Key == nil {
 		f.item.Key = []byte{}
 	}
-	if f.valkey && typ == typeHashFieldsOld {
-		f.typ = typeValkeyFields
+	if f.valkey && typ == typeHashTTLRC {
+		f.typ = typeValkeyHashTTL
 	}
-	sh, known := shapes[f.typ]
+	fr, known := framings[f.typ]
 	switch {
 	case isCompact(typ) && !f.valkey:
 		if f.compact, err = openCompact(f.w, typ, f.templates); err != nil {
 			return err
 		}
 	case typ == typeBitmap && f.Version >= bitmapVersion && !f.valkey:
-		return f.bitmapPart()
-	case !known || f.valkey && typ > typeHashFieldsOld:
+		return f.readBitmapPart()
+	case !known || f.valkey && typ > typeHashTTLRC:
 		return fmt.Errorf("%w: type %d of version %d, of key %.100q", ErrUnknown, typ, f.Version, f.item.Key)
-	case sh.foreign != "":
+	case fr.unsupportedName != "":
 		name := ""
 		if typ == typeModule {
-			if f.module, err = f.w.number(); err != nil {
+			if f.moduleID, err = f.w.readNumber(); err != nil {
 				return err
 			}
-			if f.module == sharedDocumentType {
-				return f.documentPart()
+			if f.moduleID == sharedDocumentType {
+				return f.readDocumentPart()
 			}
-			if slices.Contains(knownModules, f.module) {
-				return f.part()
+			if slices.Contains(knownModules, f.moduleID) {
+				return f.readPart()
 			}
-			name = " " + foreignModule(f.module)
+			name = " " + describeModule(f.moduleID)
 		}
-		f.item.Foreign = sh.foreign + name
-		return sh.whole(f.w)
-	case sh.element != nil:
-		if f.left, _, err = f.w.length(); err != nil { // Redis takes x for the length if it is the special form
+		f.item.Foreign = fr.unsupportedName + name
+		return fr.skipValue(f.w)
+	case fr.skipElement != nil:
+		if f.remaining, _, err = f.w.readLength(); err != nil { // like Redis, treat the number of a special form as a length
 			return err
 		}
 	}
-	return f.part()
+	return f.readPart()
 }
 
-// part reads elements until there are enough, or all.
-func (f *File) part() error {
+// readPart reads the next part of the current value into f.item: about partBytes of elements, or the whole value if its type cannot
+// be split.
+func (f *File) readPart() error {
 	if isCompact(f.typ) {
-		return f.compactPart()
+		return f.readCompactPart()
 	}
-	w, element, whole := f.w, shapes[f.typ].element, shapes[f.typ].whole
-	w.keep()
-	defer w.let()
-	p := Part{typ: f.typ, module: f.module}
-	if element == nil {
-		if whole == nil {
-			whole = (*window).passString
+	w, skipElement, skipValue := f.w, framings[f.typ].skipElement, framings[f.typ].skipValue
+	w.pin()
+	defer w.unpin()
+	p := Part{typ: f.typ, moduleID: f.moduleID}
+	if skipElement == nil {
+		if skipValue == nil {
+			skipValue = (*window).skipString
 		}
-		if err := whole(w); err != nil {
+		if err := skipValue(w); err != nil {
 			return err
 		}
 	}
-	for ; f.left > 0 && w.at-w.kept < partBytes; f.left-- {
-		if err := element(w); err != nil {
+	for ; f.remaining > 0 && w.pos-w.pinStart < partBytes; f.remaining-- {
+		if err := skipElement(w); err != nil {
 			return err
 		}
 		p.count++
 	}
-	p.body = w.buf[w.kept:w.at]
-	f.item.Part, f.item.More, f.item.left = p, f.left > 0, f.left
+	p.body = w.buf[w.pinStart:w.pos]
+	f.item.Part, f.item.More, f.item.remaining = p, f.remaining > 0, f.remaining
 	return nil
 }
 
-// end compares the checksum.
-func (f *File) end() error {
-	const withChecksum = 5
-	if f.Version < withChecksum {
+// readTrailer reads and verifies the file's checksum. It returns io.EOF on success.
+func (f *File) readTrailer() error {
+	const firstVersionWithChecksum = 5
+	if f.Version < firstVersionWithChecksum {
 		return io.EOF
 	}
 	want := f.w.checksum()

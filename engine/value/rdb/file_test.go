@@ -107,7 +107,7 @@ func describeObject(o Object) string {
 // sealed is a file of these bytes between header and end.
 func sealed(version string, body ...[]byte) []byte {
 	b := append([]byte(version), bytes.Join(body, nil)...)
-	b = append(b, opcodeEnd)
+	b = append(b, opcodeEOF)
 	return binary.LittleEndian.AppendUint64(b, checksum(b))
 }
 
@@ -148,16 +148,16 @@ func everything() []byte {
 	return sealed("REDIS0012",
 		[]byte{opcodeAux}, str("redis-ver"), str("7.4.0"),
 		[]byte{opcodeLibrary}, str("#!lua name=x"),
-		[]byte{opcodeModule}, module, []byte{moduleNumber, 2, moduleString}, str("x"), []byte{moduleEnd},
-		[]byte{opcodeDatabase, 3, opcodeSizes, 9, 1, opcodeSlot, 1, 2, 3},
-		[]byte{opcodeMillis}, deadline, []byte{opcodeFrequency, 5}, record(typeString, "", str("empty key")),
-		[]byte{opcodeSeconds, 7, 0, 0, 0, opcodeIdle, 5}, record(typeString, "s", str("v")),
+		[]byte{opcodeModuleAux}, module, []byte{moduleUnsigned, 2, moduleString}, str("x"), []byte{moduleEnd},
+		[]byte{opcodeSelectDB, 3, opcodeResizeDB, 9, 1, opcodeSlotInfo, 1, 2, 3},
+		[]byte{opcodeExpireMillis}, deadline, []byte{opcodeFrequency, 5}, record(typeString, "", str("empty key")),
+		[]byte{opcodeExpireSeconds, 7, 0, 0, 0, opcodeIdle, 5}, record(typeString, "s", str("v")),
 		record(typeStream, "stream1", stream(1)),
 		record(typeStream2, "stream2", stream(2)),
 		record(typeStream3, "stream3", stream(3)),
 		record(typeModule, "m", module, []byte{moduleSigned, 1, moduleFloat, 0, 0, 0, 0, moduleDouble}, deadline, []byte{moduleEnd}),
-		record(typeHashFields, "h", deadline, []byte{1, 1}, str("f"), str("v")),
-		record(typeHashFieldPacked, "p", deadline, str(string(packedHash([]string{"f", "v"}, []int64{5000})))),
+		record(typeHashTTL, "h", deadline, []byte{1, 1}, str("f"), str("v")),
+		record(typeHashListpackTTL, "p", deadline, str(string(packedHash([]string{"f", "v"}, []int64{5000})))),
 		record(typeZSetText, "z", []byte{2}, str("a"), []byte{lengthInfinity}, str("b"), []byte{3}, []byte("1.5")),
 		record(typeList, "after", []byte{1}, str("x")),
 	)
@@ -197,7 +197,7 @@ func TestFileIsCheckedToItsLastByte(t *testing.T) {
 		damaged := bytes.Clone(whole)
 		damaged[n] ^= 1
 		_, err := read(bytes.NewReader(damaged))
-		if err == nil && n >= magicBytes { // the version says what is known, and no more
+		if err == nil && n >= fileHeaderSize { // the version says what is known, and no more
 			t.Errorf("byte %d may change", n)
 		}
 	}
@@ -213,7 +213,7 @@ func TestFilesOfLaterVersions(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	lines, err := read(bytes.NewReader(sealed("VALKEY080", record(typeHashFieldsOld, "h", []byte{1}, str("f"), str("v"), make([]byte, 8)))))
+	lines, err := read(bytes.NewReader(sealed("VALKEY080", record(typeHashTTLRC, "h", []byte{1}, str("f"), str("v"), make([]byte, 8)))))
 	if err != nil || len(lines) != 1 {
 		t.Errorf("a hash of Valkey: %q, %v", lines, err)
 	}
@@ -497,7 +497,7 @@ func TestDocumentsInFiles(t *testing.T) {
 		if err != nil || string(it.Key) != key || !bytes.Equal(back.String, tree) {
 			t.Errorf("%s is read as %v, %v", key, back, err)
 		}
-		if sealed := it.Part.AppendDump(nil); !bytes.Equal(sealed[:len(sealed)-footer], payload[:len(payload)-footer]) {
+		if sealed := it.Part.AppendDump(nil); !bytes.Equal(sealed[:len(sealed)-footerSize], payload[:len(payload)-footerSize]) {
 			t.Errorf("%q has the payload %q, want %q", it.Key, sealed, payload)
 		}
 	}
@@ -513,7 +513,7 @@ func TestDocumentsInFiles(t *testing.T) {
 func TestHostileFilters(t *testing.T) {
 	number := func(b []byte, list ...uint64) []byte {
 		for _, n := range list {
-			b = appendLength(appendLength(b, moduleNumber), n)
+			b = appendLength(appendLength(b, moduleUnsigned), n)
 		}
 		return b
 	}
@@ -521,11 +521,11 @@ func TestHostileFilters(t *testing.T) {
 	decay := append(appendLength(nil, moduleDouble), 0, 0, 0, 0, 0, 0, 0xe0, 0x3f)
 	for name, body := range map[string][]byte{
 		"cuckoo": text(number(text(number(text(number(appendLength(nil, cuckooType), 3, 1, 0, 0, 1, 1, 16384, 1), "x"), 1), ""), 1), ""),
-		"counts": text(number(appendLength(nil, countsType), 1<<26, 2, 0), ""),
-		"top":    text(text(text(append(number(appendLength(nil, topType), 1, 67108000, 1), decay...), ""), string(make([]byte, topSlot))), "\x00"),
+		"counts": text(number(appendLength(nil, countMinType), 1<<26, 2, 0), ""),
+		"top":    text(text(text(append(number(appendLength(nil, topKType), 1, 67108000, 1), decay...), ""), string(make([]byte, topKSlotSize))), "\x00"),
 	} {
 		r := reader{b: appendLength(body, moduleEnd)}
-		if o, err := r.module(); !errors.Is(err, ErrFormat) || len(r.b) > 0 {
+		if o, err := r.readModuleValue(); !errors.Is(err, ErrFormat) || len(r.b) > 0 {
 			t.Errorf("%s: %v, %v, %d bytes left", name, o.Kind, err, len(r.b))
 		}
 	}

@@ -8,57 +8,60 @@ import (
 )
 
 const (
-	// FileVersion is what a file without functions and streams says: all that Key writes exists since Redis 5.0 and earlier.
+	// FileVersion is the RDB version of Redis 5.0, which suffices for a file without functions, streams and deadlines of fields.
 	FileVersion = 9
-	// writeBytes is from how many bytes on they are handed on.
-	writeBytes = 64 << 10
+	// flushBytes is the size at which buffered output is written.
+	flushBytes = 64 << 10
 )
 
-// FileWriter writes an RDB file as a stream. It holds one element of a value at a time. An error of any method is final.
+// FileWriter writes an RDB file sequentially. It buffers little more than one element of a value. It must not be used after a
+// method has returned an error.
 type FileWriter struct {
 	out io.Writer
 	buf []byte
-	sum uint64
+	crc uint64
 	db  int
 }
 
-// NewFileWriter begins a file of a version: FileVersion, or Version where there are functions or streams.
+// NewFileWriter returns a writer for a file of the given version: FileVersion, Version if the file has functions or streams, or
+// TimedVersion if it has deadlines of fields.
 func NewFileWriter(out io.Writer, version int) *FileWriter {
-	return &FileWriter{out: out, buf: fmt.Appendf(nil, "REDIS%04d", version), sum: ^uint64(0), db: -1}
+	return &FileWriter{out: out, buf: fmt.Appendf(nil, "REDIS%04d", version), crc: ^uint64(0), db: -1}
 }
 
-// Aux notes something about the file, which readers may ignore.
+// Aux writes an auxiliary field, which readers may ignore.
 func (f *FileWriter) Aux(name, value string) error {
-	return f.spill(appendString(appendString(append(f.buf, opcodeAux), []byte(name)), []byte(value)))
+	return f.setBuffer(appendString(appendString(append(f.buf, opcodeAux), []byte(name)), []byte(value)))
 }
 
-// Library writes the source of a library of functions.
+// Library writes the source code of a function library.
 func (f *FileWriter) Library(source []byte) error {
-	return f.spill(appendString(append(f.buf, opcodeLibrary), source))
+	return f.setBuffer(appendString(append(f.buf, opcodeLibrary), source))
 }
 
-// Key writes a key of a database and its value. Expire is Unix milliseconds, or 0.
+// Key writes a key of database db and its value. expire is in Unix milliseconds, or 0 for none.
 func (f *FileWriter) Key(db int, key []byte, expire int64, o Object) error {
 	typ, err := objectType(o)
 	if err != nil {
 		return err
 	}
-	b, err := appendObject(f.head(&Item{DB: db, Key: key, Expire: expire}, typ), o, f.take)
+	b, err := appendObject(f.appendKeyHeader(&Item{DB: db, Key: key, Expire: expire}, typ), o, f.flushIfFull)
 	if err != nil {
 		return err
 	}
-	return f.spill(b)
+	return f.setBuffer(b)
 }
 
-// head begins a key.
-func (f *FileWriter) head(it *Item, typ byte) []byte {
+// appendKeyHeader returns f.buf followed by everything that precedes a value: the database if it changed, the deadline, the
+// eviction protection, the type and the key.
+func (f *FileWriter) appendKeyHeader(it *Item, typ byte) []byte {
 	b := f.buf
 	if it.DB != f.db {
-		b = appendLength(append(b, opcodeDatabase), uint64(it.DB))
+		b = appendLength(append(b, opcodeSelectDB), uint64(it.DB))
 		f.db = it.DB
 	}
 	if it.Expire != 0 {
-		b = binary.LittleEndian.AppendUint64(append(b, opcodeMillis), uint64(it.Expire))
+		b = binary.LittleEndian.AppendUint64(append(b, opcodeExpireMillis), uint64(it.Expire))
 	}
 	if it.Protected {
 		b = append(b, opcodeProtected)
@@ -66,7 +69,7 @@ func (f *FileWriter) head(it *Item, typ byte) []byte {
 	return appendString(append(b, typ), it.Key)
 }
 
-// Copy writes what another file has: a key and its value, or the next part of that, or a library.
+// Copy writes an item that was read from another file. The parts of a value must be copied in order.
 func (f *FileWriter) Copy(it *Item) error {
 	switch {
 	case it.Foreign != "":
@@ -76,40 +79,41 @@ func (f *FileWriter) Copy(it *Item) error {
 	}
 	b := f.buf
 	if !it.Further {
-		b = f.head(it, it.Part.typ)
+		b = f.appendKeyHeader(it, it.Part.typ)
 		if it.Part.typ == typeModule {
-			b = appendLength(b, it.Part.module)
+			b = appendLength(b, it.Part.moduleID)
 		}
-		if it.Part.counted() {
-			b = appendLength(b, it.Part.count+it.left)
+		if it.Part.hasCount() {
+			b = appendLength(b, it.Part.count+it.remaining)
 		}
 	}
-	return f.spill(append(b, it.Part.body...))
+	return f.setBuffer(append(b, it.Part.body...))
 }
 
-// Close writes the end. The stream beneath stays open.
+// Close writes the end marker and the checksum. It does not close the underlying writer.
 func (f *FileWriter) Close() error {
-	f.buf = append(f.buf, opcodeEnd)
-	f.sum = crc64.Update(f.sum, jones, f.buf)
-	f.buf = binary.LittleEndian.AppendUint64(f.buf, ^f.sum)
+	f.buf = append(f.buf, opcodeEOF)
+	f.crc = crc64.Update(f.crc, crcTable, f.buf)
+	f.buf = binary.LittleEndian.AppendUint64(f.buf, ^f.crc)
 	_, err := f.out.Write(f.buf)
 	f.buf = nil
 	return err
 }
 
-func (f *FileWriter) spill(b []byte) (err error) {
-	f.buf, err = f.take(b)
+// setBuffer makes b the buffered output, and flushes it if it is full.
+func (f *FileWriter) setBuffer(b []byte) (err error) {
+	f.buf, err = f.flushIfFull(b)
 	return err
 }
 
-// take hands b on if it is long enough, and returns where to go on.
-func (f *FileWriter) take(b []byte) ([]byte, error) {
-	if len(b) < writeBytes {
+// flushIfFull writes b if it has reached flushBytes, and returns the buffer to which the caller should append next.
+func (f *FileWriter) flushIfFull(b []byte) ([]byte, error) {
+	if len(b) < flushBytes {
 		return b, nil
 	}
-	f.sum = crc64.Update(f.sum, jones, b)
+	f.crc = crc64.Update(f.crc, crcTable, b)
 	_, err := f.out.Write(b)
-	if cap(b) > 16*writeBytes {
+	if cap(b) > 16*flushBytes {
 		return nil, err
 	}
 	return b[:0], err

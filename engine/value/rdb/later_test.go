@@ -43,7 +43,7 @@ func moduleOf(number uint64, parts ...any) []byte {
 	for _, part := range parts {
 		switch part := part.(type) {
 		case int:
-			b = appendLength(append(b, moduleNumber), uint64(part))
+			b = appendLength(append(b, moduleUnsigned), uint64(part))
 		case float64:
 			b = binary.LittleEndian.AppendUint64(append(b, moduleDouble), math.Float64bits(part))
 		case []byte:
@@ -91,7 +91,7 @@ func fileOfRedis812() []byte {
 		sharedDocument("h", "01 00000000 82 c6 6178 c6 6179"),
 		sharedDocument("i", "01 02000000 a1 c701 c700"),
 		sharedDocument("j", "02 02000000 82 c6 617a c700"),
-		record(typeModule, "k", moduleOf(moduleNumber9("ReJSON-RL", 6))))
+		record(typeModule, "k", moduleOf(makeModuleID("ReJSON-RL", 6))))
 }
 
 func TestFilesOfRedis812(t *testing.T) {
@@ -127,7 +127,7 @@ func TestFilesOfRedis812(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.templateRoom = templateOverhead
+	f.templateBudget = templateOverhead
 	if _, err := f.Next(); !errors.Is(err, ErrFormat) {
 		t.Errorf("more templates than there is room for: %v", err)
 	}
@@ -231,7 +231,7 @@ func TestLaterPayloads(t *testing.T) {
 
 func FuzzLaterPayloads(f *testing.F) {
 	for _, c := range laterPayloads() {
-		f.Add(c.payload[:len(c.payload)-footer])
+		f.Add(c.payload[:len(c.payload)-footerSize])
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		payload := appendFooter(bytes.Clone(body), 0, 17)
@@ -294,12 +294,12 @@ func TestSketchesOfRedis812(t *testing.T) {
 		body  []byte
 		cells string // empty if the payload is refused
 	}{
-		"cells of 1 byte":  {moduleOf(sizedCountsType, 2, 1, 3, 1, unhex("01 02")), "01 02"},
-		"cells of 4 bytes": {moduleOf(sizedCountsType, 2, 1, 3, 4, unhex("01000000 02000000")), "01000000 02000000"},
-		"cells of 8 bytes": {moduleOf(seededCountsType, 2, 1, 3, 8, unhex(wide), 0), wide},
-		"cells of 3 bytes": {moduleOf(sizedCountsType, 2, 1, 3, 3, unhex("010000 020000")), ""},
-		"a large count":    {moduleOf(sizedCountsType, 2, 1, 3, 8, unhex(large)), large},
-		"a seed":           {moduleOf(seededCountsType, 2, 1, 3, 1, unhex("01 02"), 7), ""},
+		"cells of 1 byte":  {moduleOf(sizedCountMinType, 2, 1, 3, 1, unhex("01 02")), "01 02"},
+		"cells of 4 bytes": {moduleOf(sizedCountMinType, 2, 1, 3, 4, unhex("01000000 02000000")), "01000000 02000000"},
+		"cells of 8 bytes": {moduleOf(seededCountMinType, 2, 1, 3, 8, unhex(wide), 0), wide},
+		"cells of 3 bytes": {moduleOf(sizedCountMinType, 2, 1, 3, 3, unhex("010000 020000")), ""},
+		"a large count":    {moduleOf(sizedCountMinType, 2, 1, 3, 8, unhex(large)), large},
+		"a seed":           {moduleOf(seededCountMinType, 2, 1, 3, 1, unhex("01 02"), 7), ""},
 	} {
 		o, err := ParseAnyDump(payloadOf(17, typeModule, c.body))
 		if (err == nil) != (c.cells != "") {

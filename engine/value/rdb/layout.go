@@ -11,17 +11,17 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// layout is how one object type lays a collection out. All are sequences of strings: a hash alternates fields and
-// values, a sorted set members and scores, of which score makes numbers.
+// layout describes how an object type encodes a collection. Every collection is read as a sequence of strings, in which a hash
+// alternates fields and values, and a sorted set members and scores.
 type layout struct {
-	kind  value.Kind
-	open  func(r *reader) (sequence, error)
-	score func(s []byte) (float64, error)
+	kind       value.Kind
+	open       func(r *reader) (sequence, error)
+	parseScore func(s []byte) (float64, error) // sorted sets only
 }
 
-// sequence is an object's strings, front to back.
+// sequence iterates over the strings of an object, in order.
 type sequence interface {
-	// next is the next string, and false after the last one. The string aliases the payload or belongs to the caller.
+	// next returns the next string, or more == false after the last one. The string aliases the payload or belongs to the caller.
 	next() (s []byte, more bool, err error)
 }
 
@@ -29,32 +29,32 @@ var layouts = map[byte]layout{
 	typeList:          {kind: value.List, open: openPlain(1)},
 	typeSet:           {kind: value.Set, open: openPlain(1)},
 	typeHash:          {kind: value.Hash, open: openPlain(2)},
-	typeZSet:          {kind: value.ZSet, open: openScored(binaryScore), score: fromBinary},
-	typeZSetText:      {kind: value.ZSet, open: openScored(textScore), score: fromText},
+	typeZSet:          {kind: value.ZSet, open: openScored(readBinaryScore), parseScore: parseBinaryScore},
+	typeZSetText:      {kind: value.ZSet, open: openScored(readTextScore), parseScore: parseTextScore},
 	typeHashZipmap:    {kind: value.Hash, open: openPacked(newZipmap)},
 	typeListZiplist:   {kind: value.List, open: openPacked(newZiplist)},
 	typeIntset:        {kind: value.Set, open: openPacked(newIntset)},
-	typeZSetZiplist:   {kind: value.ZSet, open: openPacked(newZiplist), score: fromText},
+	typeZSetZiplist:   {kind: value.ZSet, open: openPacked(newZiplist), parseScore: parseTextScore},
 	typeHashZiplist:   {kind: value.Hash, open: openPacked(newZiplist)},
-	typeListZiplists:  {kind: value.List, open: openNodes(false)},
+	typeListZiplists:  {kind: value.List, open: openQuicklist(false)},
 	typeHashListpack:  {kind: value.Hash, open: openListpack},
-	typeZSetListpack:  {kind: value.ZSet, open: openListpack, score: fromText},
-	typeListListpacks: {kind: value.List, open: openNodes(true)},
+	typeZSetListpack:  {kind: value.ZSet, open: openListpack, parseScore: parseTextScore},
+	typeListListpacks: {kind: value.List, open: openQuicklist(true)},
 	typeSetListpack:   {kind: value.Set, open: openListpack},
 
-	typeHashFieldsOld:   {kind: value.Hash, open: openCountedFields(false)},
-	typeListpackOld:     {kind: value.Hash, open: openPackedFields(false)},
-	typeHashFields:      {kind: value.Hash, open: openCountedFields(true)},
-	typeHashFieldPacked: {kind: value.Hash, open: openPackedFields(true)},
-	typeValkeyFields:    {kind: value.Hash, open: openValkeyFields},
-	typeSetPacked:       {kind: value.Set, open: openPackedMembers},
-	typeSetMembers:      {kind: value.Set, open: openCountedMembers},
+	typeHashTTLRC:         {kind: value.Hash, open: openCountedFields(false)},
+	typeHashListpackTTLRC: {kind: value.Hash, open: openPackedFields(false)},
+	typeHashTTL:           {kind: value.Hash, open: openCountedFields(true)},
+	typeHashListpackTTL:   {kind: value.Hash, open: openPackedFields(true)},
+	typeValkeyHashTTL:     {kind: value.Hash, open: openValkeyFields},
+	typeSetListpackTTL:    {kind: value.Set, open: openPackedMembers},
+	typeSetTTL:            {kind: value.Set, open: openCountedMembers},
 }
 
-// openPacked is a collection in one string.
+// openPacked returns the open function of a layout whose collection is packed into one string.
 func openPacked[S sequence](open func(packed []byte) (S, error)) func(*reader) (sequence, error) {
 	return func(r *reader) (sequence, error) {
-		packed, err := r.str()
+		packed, err := r.readString()
 		if err != nil {
 			return nil, err
 		}
@@ -62,8 +62,9 @@ func openPacked[S sequence](open func(packed []byte) (S, error)) func(*reader) (
 	}
 }
 
-// each calls visit for every element, field with its value (v), or member with its score (v).
-func (l *layout) each(r *reader, visit func(s, v []byte) (bool, error)) error {
+// forEach calls visit for each element s, until visit returns false or an error. v is the value of a hash field, or the encoded
+// score of a sorted-set member.
+func (l *layout) forEach(r *reader, visit func(s, v []byte) (bool, error)) error {
 	seq, err := l.open(r)
 	if err != nil {
 		return err
@@ -79,28 +80,28 @@ func (l *layout) each(r *reader, visit func(s, v []byte) (bool, error)) error {
 				return err
 			}
 			if !more {
-				return fmt.Errorf("%w: the last of the pairs is half", ErrFormat)
+				return fmt.Errorf("%w: a hash or sorted set has an odd number of entries", ErrFormat)
 			}
 		}
-		if goOn, err := visit(s, v); err != nil || !goOn {
+		if proceed, err := visit(s, v); err != nil || !proceed {
 			return err
 		}
 	}
 }
 
-// pairs are the fields and values, or members and scores, of an object that check found sound.
+// pairs iterates over the same elements as forEach. The object must have passed validate.
 func (l *layout) pairs(r reader) iter.Seq2[[]byte, []byte] {
 	return func(yield func(s, v []byte) bool) {
 		r := r
-		_ = l.each(&r, func(s, v []byte) (bool, error) { return yield(s, v), nil }) // there is none: check has been here
+		_ = l.forEach(&r, func(s, v []byte) (bool, error) { return yield(s, v), nil }) // cannot fail after validate
 	}
 }
 
-// check reads an object to its end and counts its elements, fields or members.
-func (l *layout) check(r *reader) (n int, err error) {
-	again := *r
+// validate reads and checks a whole object, and returns its number of elements, fields or members.
+func (l *layout) validate(r *reader) (n int, err error) {
+	start := *r
 	var hashes []uint64
-	err = l.each(r, func(s, v []byte) (bool, error) {
+	err = l.forEach(r, func(s, v []byte) (bool, error) {
 		n++
 		if l.kind != value.List {
 			hashes = append(hashes, xxh3.Hash(s))
@@ -108,7 +109,7 @@ func (l *layout) check(r *reader) (n int, err error) {
 		if l.kind != value.ZSet {
 			return true, nil
 		}
-		score, err := l.score(v)
+		score, err := l.parseScore(v)
 		if err == nil && math.IsNaN(score) {
 			err = fmt.Errorf("%w: a score is not a number", ErrFormat)
 		}
@@ -120,27 +121,27 @@ func (l *layout) check(r *reader) (n int, err error) {
 	if n == 0 {
 		return 0, ErrEmpty
 	}
-	return n, l.unique(again, hashes)
+	return n, l.checkUnique(start, hashes)
 }
 
-// unique refuses what has a field or member twice. Eight bytes are kept of each; only those whose hashes agree are
-// compared.
-func (l *layout) unique(r reader, hashes []uint64) error {
+// checkUnique returns an error if a field or member occurs twice. hashes has the hash of each, so that only those with equal hashes
+// need to be held in memory and compared. It sorts hashes.
+func (l *layout) checkUnique(r reader, hashes []uint64) error {
 	slices.Sort(hashes)
-	suspect := map[uint64]bool{}
+	collisions := map[uint64]bool{}
 	for i := 1; i < len(hashes); i++ {
 		if hashes[i] == hashes[i-1] {
-			suspect[hashes[i]] = true
+			collisions[hashes[i]] = true
 		}
 	}
-	if len(suspect) == 0 {
+	if len(collisions) == 0 {
 		return nil
 	}
 	seen := map[string]bool{}
-	return l.each(&r, func(s, _ []byte) (bool, error) {
-		if suspect[xxh3.Hash(s)] {
+	return l.forEach(&r, func(s, _ []byte) (bool, error) {
+		if collisions[xxh3.Hash(s)] {
 			if seen[string(s)] {
-				return false, fmt.Errorf("%w: a member or field stands there twice", ErrFormat)
+				return false, fmt.Errorf("%w: duplicate member or field", ErrFormat)
 			}
 			seen[string(s)] = true
 		}
@@ -148,79 +149,80 @@ func (l *layout) unique(r reader, hashes []uint64) error {
 	})
 }
 
-// plain is a counted sequence of strings.
-type plain struct {
-	r    *reader
-	left uint64
+// plainSequence is a sequence of a known number of RDB strings.
+type plainSequence struct {
+	r         *reader
+	remaining uint64
 }
 
-// openPlain opens a count and each strings for every one counted.
-func openPlain(each uint64) func(*reader) (sequence, error) {
+// openPlain returns the open function of a layout that is a count, followed by stringsPerElement strings for each element.
+func openPlain(stringsPerElement uint64) func(*reader) (sequence, error) {
 	return func(r *reader) (sequence, error) {
-		n, err := r.count(each)
-		return &plain{r, n * each}, err
+		n, err := r.readCount(stringsPerElement)
+		return &plainSequence{r, n * stringsPerElement}, err
 	}
 }
 
-// count reads how many elements of at least so many bytes follow.
-func (r *reader) count(bytes uint64) (uint64, error) {
-	n, _, err := r.length() // Redis takes x for the length if it is the special form
+// readCount reads a number of elements, and checks that the remaining input can hold them at minBytes each.
+func (r *reader) readCount(minBytes uint64) (uint64, error) {
+	n, _, err := r.readLength() // like Redis, treat the number of a special form as a length
 	if err != nil {
 		return 0, err
 	}
-	if n > uint64(len(r.b))/bytes {
-		return 0, fmt.Errorf("%w: %d elements announced where %d bytes are left", ErrFormat, n, len(r.b))
+	if n > uint64(len(r.b))/minBytes {
+		return 0, fmt.Errorf("%w: %d elements do not fit in the remaining %d bytes", ErrFormat, n, len(r.b))
 	}
 	return n, nil
 }
 
-func (p *plain) next() ([]byte, bool, error) {
-	if p.left == 0 {
+func (p *plainSequence) next() ([]byte, bool, error) {
+	if p.remaining == 0 {
 		return nil, false, nil
 	}
-	p.left--
-	s, err := p.r.str()
+	p.remaining--
+	s, err := p.r.readString()
 	return s, true, err
 }
 
-// scored is a counted sequence of members with a score after each.
-type scored struct {
-	plain
-	read func(r *reader) ([]byte, error)
+// scoredSequence is a sequence of a known number of members, each followed by its score.
+type scoredSequence struct {
+	plainSequence
+	readScore func(r *reader) ([]byte, error)
 }
 
+// openScored returns the open function of a sorted set's layout, whose scores read consumes.
 func openScored(read func(r *reader) ([]byte, error)) func(*reader) (sequence, error) {
 	return func(r *reader) (sequence, error) {
-		n, err := r.count(2)
-		return &scored{plain{r, 2 * n}, read}, err
+		n, err := r.readCount(2)
+		return &scoredSequence{plainSequence{r, 2 * n}, read}, err
 	}
 }
 
-func (s *scored) next() ([]byte, bool, error) {
-	if s.left%2 == 0 {
-		return s.plain.next()
+func (s *scoredSequence) next() ([]byte, bool, error) {
+	if s.remaining%2 == 0 {
+		return s.plainSequence.next()
 	}
-	s.left--
-	score, err := s.read(s.r)
+	s.remaining--
+	score, err := s.readScore(s.r)
 	return score, true, err
 }
 
-// binaryScore is 8 bytes, little-endian.
-func binaryScore(r *reader) ([]byte, error) { return r.take(8) }
+// readBinaryScore consumes a little-endian float64, and returns its bytes.
+func readBinaryScore(r *reader) ([]byte, error) { return r.take(8) }
 
-func fromBinary(s []byte) (float64, error) {
+func parseBinaryScore(s []byte) (float64, error) {
 	return math.Float64frombits(littleEndian(s)), nil
 }
 
-// The lengths that stand for scores without digits.
+// The special lengths of a text score, which have no digits after them.
 const (
 	lengthNaN         = 253
 	lengthInfinity    = 254
 	lengthNegInfinity = 255
 )
 
-// textScore is a length of one byte and so many digits.
-func textScore(r *reader) ([]byte, error) {
+// readTextScore consumes a one-byte length and that many characters, and returns the score's text. It rejects NaN.
+func readTextScore(r *reader) ([]byte, error) {
 	n, err := r.take(1)
 	if err != nil {
 		return nil, err
@@ -236,11 +238,11 @@ func textScore(r *reader) ([]byte, error) {
 	return r.take(uint64(n[0]))
 }
 
-// fromText reads a score as C prints one.
-func fromText(s []byte) (float64, error) {
+// parseTextScore parses a score in the format of C's printf.
+func parseTextScore(s []byte) (float64, error) {
 	score, ok := value.NearestDouble(s)
 	if !ok {
-		return 0, fmt.Errorf("%w: a score of %.40q", ErrFormat, s)
+		return 0, fmt.Errorf("%w: invalid score %.40q", ErrFormat, s)
 	}
 	return score, nil
 }

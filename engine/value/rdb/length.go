@@ -5,43 +5,43 @@ import (
 	"fmt"
 )
 
-// The forms of a length, by the two highest bits of its first byte or by that byte.
+// The encodings of a length, identified by the two highest bits of its first byte or by that whole byte.
 const (
-	len6       = 0 << 6
-	len14      = 1 << 6
-	lenSpecial = 3 << 6
-	lenForm    = 3 << 6
+	len6        = 0 << 6
+	len14       = 1 << 6
+	lenSpecial  = 3 << 6
+	lenFormMask = 3 << 6
 
 	len32 = 0x80
 	len64 = 0x81
 )
 
-// reader takes an object apart, front to back. Results alias its bytes where possible.
+// reader decodes an object in memory, from front to back. Its results alias the input where possible.
 type reader struct {
-	b        []byte
-	unpacked uint64 // bytes that compressed strings have unpacked to so far
-	recounts bool   // a stream may have other entries than it says
-	oldBacks bool   // listpacks must have the lengths that appendBackLength writes
+	b                 []byte
+	expandedBytes     uint64 // total size so far of decompressed strings and repeated stream field names
+	recountStreams    bool   // accept a stream whose stored length is wrong
+	strictBackLengths bool   // accept only the listpack back lengths that appendBackLength writes
 }
 
-// take splits off the next n bytes.
+// take consumes and returns the next n bytes.
 func (r *reader) take(n uint64) ([]byte, error) {
 	if n > uint64(len(r.b)) {
-		return nil, fmt.Errorf("%w: %d bytes announced where %d are left", ErrFormat, n, len(r.b))
+		return nil, fmt.Errorf("%w: %d bytes are needed, but only %d remain", ErrFormat, n, len(r.b))
 	}
 	head := r.b[:n:n]
 	r.b = r.b[n:]
 	return head, nil
 }
 
-// length reads a length; if special is true, n names a special form of a string instead.
-func (r *reader) length() (n uint64, special bool, err error) {
+// readLength reads a length. If special is true, n is instead the number of a special form of string.
+func (r *reader) readLength() (n uint64, special bool, err error) {
 	first, err := r.take(1)
 	if err != nil {
 		return 0, false, err
 	}
-	low := uint64(first[0] &^ lenForm)
-	switch first[0] & lenForm {
+	low := uint64(first[0] &^ lenFormMask)
+	switch first[0] & lenFormMask {
 	case len6:
 		return low, false, nil
 	case len14:

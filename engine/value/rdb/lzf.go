@@ -5,27 +5,28 @@ import (
 	"sync"
 )
 
-// LZF is a byte-wise Lempel-Ziv format without a header. It is a sequence of
+// LZF is a byte-oriented Lempel-Ziv format without a header. It is a sequence of tokens:
 //
-//	000nnnnn  n+1 bytes                  literals: the bytes follow
+//	000nnnnn  n+1 bytes                  a run of literal bytes
 //	lllooooo  oooooooo                   a copy of l+2 bytes, 1 ≤ l ≤ 6, from o+1 bytes back
 //	111ooooo  llllllll  oooooooo         a copy of l+9 bytes, from o+1 bytes back
 //
-// A copy may overlap what it produces.
+// A copy may overlap its own output.
 //
-// The compressor is greedy over a table of where each hashed triple of bytes was last seen. Its decisions (hash,
-// which positions enter the table, when it gives up) are those of Redis's, so that payloads and lengths are the same.
+// The compressor is greedy, and uses a hash table of the last position of each three-byte sequence. It makes the same decisions as
+// Redis's (the hash function, which positions enter the table, and when to give up), so that payloads and their lengths are
+// identical.
 const (
 	maxLiterals = 1 << 5
 	maxOffset   = 1 << 13
 	maxCopy     = 1<<8 + 1<<3
 	tableBits   = 16
 
-	unboundedMatch = 19
+	unboundedMatch = 19 // see matchLen
 )
 
-// compressor holds the table from one run to the next. Positions are stored with base added, and base grows beyond
-// all of them before the next run, so that the table need not be cleared.
+// compressor holds a hash table that is reused between calls. Positions are stored with base added, and base is raised above all of
+// them for the next call, so that the table need not be cleared.
 type compressor struct {
 	table [1 << tableBits]uint32
 	base  uint32
@@ -34,15 +35,16 @@ type compressor struct {
 
 var compressors = sync.Pool{New: func() any { return new(compressor) }}
 
-// maxScratch bounds the output buffer that a pooled compressor keeps, bytes.
-const maxScratch = 1 << 20
+// maxPooledBytes is the size of the largest output buffer that a compressor reuses.
+const maxPooledBytes = 1 << 20
 
-func slot(b []byte) uint32 {
+// hashSlot returns the index in the hash table for the first three bytes of b.
+func hashSlot(b []byte) uint32 {
 	h := uint32(b[0])<<16 | uint32(b[1])<<8 | uint32(b[2])
 	return (h>>(24-tableBits) - h*5) & (1<<tableBits - 1)
 }
 
-// compress packs src, which has at least 3 bytes, and says whether the result fits into limit bytes. The result is
+// compress compresses src, which must have at least 3 bytes. ok is false if the result does not fit in limit bytes. The result is
 // valid until the next call.
 func (c *compressor) compress(src []byte, limit int) (packed []byte, ok bool) {
 	if uint64(c.base)+uint64(len(src)) > math.MaxUint32 {
@@ -51,87 +53,90 @@ func (c *compressor) compress(src []byte, limit int) (packed []byte, ok bool) {
 	}
 	base := c.base
 	c.base += uint32(len(src))
-	if cap(c.out) > maxScratch {
+	if cap(c.out) > maxPooledBytes {
 		c.out = nil
 	}
-	out := literals{out: c.out[:0], limit: limit}
+	out := lzfWriter{out: c.out[:0], limit: limit}
 	defer func() { c.out = out.out }()
 
 	at := 0
 	for at < len(src)-2 {
-		entry := &c.table[slot(src[at:])]
-		seen := int64(*entry) - int64(base)
+		entry := &c.table[hashSlot(src[at:])]
+		candidate := int64(*entry) - int64(base)
 		*entry = base + uint32(at)
-		// The very first position counts as never seen, since an unused entry looks the same.
-		if seen <= 0 || at-int(seen) > maxOffset || [3]byte(src[seen:]) != [3]byte(src[at:]) {
-			if !out.literal(src[at]) {
+		// Position 0 never matches, because it is indistinguishable from an unused entry.
+		if candidate <= 0 || at-int(candidate) > maxOffset || [3]byte(src[candidate:]) != [3]byte(src[at:]) {
+			if !out.tryLiteral(src[at]) {
 				return nil, false
 			}
 			at++
 			continue
 		}
-		n := matchLen(src, int(seen), at)
-		if !out.copy(at-int(seen)-1, n) {
+		n := matchLen(src, int(candidate), at)
+		if !out.tryCopy(at-int(candidate)-1, n) {
 			return nil, false
 		}
 		at += n
 		if at >= len(src)-2 {
 			break
 		}
-		c.table[slot(src[at-2:])] = base + uint32(at-2)
-		c.table[slot(src[at-1:])] = base + uint32(at-1)
+		c.table[hashSlot(src[at-2:])] = base + uint32(at-2)
+		c.table[hashSlot(src[at-1:])] = base + uint32(at-1)
 	}
 	if !out.fits(3) {
 		return nil, false
 	}
 	for ; at < len(src); at++ {
-		out.add(src[at])
+		out.appendLiteral(src[at])
 	}
 	return out.out, true
 }
 
-// matchLen is how far the bytes at seen and at agree, of which three are known to. Two bytes are left over at the
-// end, except by a match of just the length up to which Redis compares without looking at the bound.
-func matchLen(src []byte, seen, at int) int {
-	most := min(len(src)-at-2, maxCopy)
-	if most > unboundedMatch-3 {
-		most = max(most, unboundedMatch)
+// matchLen returns the length of the match between src[candidate:] and src[at:], whose first three bytes are known to be equal. A
+// match normally ends at least two bytes before the end of src. The exception is a match of up to unboundedMatch bytes, which Redis
+// compares without checking that bound.
+func matchLen(src []byte, candidate, at int) int {
+	limit := min(len(src)-at-2, maxCopy)
+	if limit > unboundedMatch-3 {
+		limit = max(limit, unboundedMatch)
 	}
 	n := 3
-	for n < most && src[seen+n] == src[at+n] {
+	for n < limit && src[candidate+n] == src[at+n] {
 		n++
 	}
 	return n
 }
 
-// literals is the compressor's output. run is the number of literals in the run that is open at the end; its control
-// byte is written with its first literal, but counted from the end of the last run on.
-type literals struct {
+// lzfWriter builds the compressor's output, of at most limit bytes. run is the length of the open run of literals at its end. A
+// run's control byte is written with its first literal, but counts against the limit as soon as the previous token ends.
+type lzfWriter struct {
 	out   []byte
 	run   int
 	limit int
 }
 
-// size is the length of the output with the control byte of a run that has not begun.
-func (l *literals) size() int {
+// size returns the length of the output, including the control byte that is reserved for the next run.
+func (l *lzfWriter) size() int {
 	if l.run == 0 {
 		return len(l.out) + 1
 	}
 	return len(l.out)
 }
 
-// fits says whether n more bytes would.
-func (l *literals) fits(n int) bool { return l.size()+n <= l.limit }
+// fits reports whether n more bytes are within the limit.
+func (l *lzfWriter) fits(n int) bool { return l.size()+n <= l.limit }
 
-func (l *literals) literal(b byte) bool {
+// tryLiteral appends a literal byte if it fits, and reports whether it did.
+func (l *lzfWriter) tryLiteral(b byte) bool {
 	if !l.fits(1) {
 		return false
 	}
-	l.add(b)
+	l.appendLiteral(b)
 	return true
 }
 
-func (l *literals) add(b byte) {
+// appendLiteral appends a literal byte to the open run, or starts a new run. It does not check the limit.
+func (l *lzfWriter) appendLiteral(b byte) {
 	if l.run == 0 {
 		l.out = append(l.out, 0)
 	}
@@ -143,8 +148,9 @@ func (l *literals) add(b byte) {
 	}
 }
 
-// copy appends a copy of n bytes from offset+1 back. Room for a control byte more than it takes must be there.
-func (l *literals) copy(offset, n int) bool {
+// tryCopy appends a copy of n bytes from offset+1 bytes back, and reports whether it fit. It also requires room for the control
+// byte of a following run.
+func (l *lzfWriter) tryCopy(offset, n int) bool {
 	if len(l.out)+4 >= l.limit {
 		return false
 	}
@@ -157,9 +163,9 @@ func (l *literals) copy(offset, n int) bool {
 	return true
 }
 
-// token reads the control bytes at the head of packed: a run of n literals at packed[head:], or a copy of n bytes
-// from back bytes behind.
-func token(packed []byte) (head, n, back int, ok bool) {
+// readToken decodes the head control bytes at the start of packed. If distance is 0, the token is a run of n literals at
+// packed[head:], and otherwise a copy of n bytes from distance bytes back. ok is false if the control bytes are truncated.
+func readToken(packed []byte) (head, n, distance int, ok bool) {
 	c := int(packed[0])
 	if c < maxLiterals {
 		return 1, c + 1, 0, true
@@ -177,40 +183,41 @@ func token(packed []byte) (head, n, back int, ok bool) {
 	return head, n, (c&0x1f)<<8 + int(packed[head-1]) + 1, true
 }
 
-// unpackedLen walks packed and says how many bytes it unpacks to; ok is false where it is malformed or more than most.
-func unpackedLen(packed []byte, most int) (n int, ok bool) {
+// decompressedLen validates packed, and returns its decompressed length without allocating. ok is false if it is malformed or the
+// length exceeds limit.
+func decompressedLen(packed []byte, limit int) (n int, ok bool) {
 	for len(packed) > 0 {
-		head, run, back, ok := token(packed)
-		if !ok || back > n {
+		head, run, distance, ok := readToken(packed)
+		if !ok || distance > n {
 			return 0, false
 		}
 		packed = packed[head:]
-		if back == 0 {
+		if distance == 0 {
 			if run > len(packed) {
 				return 0, false
 			}
 			packed = packed[run:]
 		}
-		if n += run; n > most {
+		if n += run; n > limit {
 			return 0, false
 		}
 	}
 	return n, true
 }
 
-// unpack reverses compress for bytes that unpackedLen has found to be well formed and n bytes long.
-func unpack(packed []byte, n int) []byte {
+// decompress returns the n bytes that packed encodes. packed must have passed decompressedLen.
+func decompress(packed []byte, n int) []byte {
 	out := make([]byte, 0, n)
 	for len(packed) > 0 {
-		head, run, back, _ := token(packed)
+		head, run, distance, _ := readToken(packed)
 		packed = packed[head:]
-		if back == 0 {
+		if distance == 0 {
 			out = append(out, packed[:run]...)
 			packed = packed[run:]
 			continue
 		}
-		for from := len(out) - back; run > 0; {
-			k := min(run, len(out)-from) // an overlapping copy doubles what it can take each time
+		for from := len(out) - distance; run > 0; {
+			k := min(run, len(out)-from) // for an overlapping copy, the available bytes double in each step
 			out = append(out, out[from:from+k]...)
 			run -= k
 		}

@@ -5,14 +5,14 @@ import (
 	"slices"
 )
 
-// A module's value is the number of its type, parts that are marked with what they are, and an end. Redis stores JSON documents so, and
-// filters and sketches.
+// A module value consists of a module ID, which encodes the name and version of its type, a sequence of tagged fields, and an end
+// tag. Redis stores JSON documents, filters and sketches in this way.
 
-// moduleNumber9 is the number that moduleName reads.
-func moduleNumber9(name string, version uint64) (n uint64) {
+// makeModuleID returns the module ID for a nine-character type name and a version. moduleName is its inverse.
+func makeModuleID(name string, version uint64) (n uint64) {
 	for i := range name {
 		for letter := range uint64(64) {
-			if moduleLetters[letter] == name[i] {
+			if moduleNameAlphabet[letter] == name[i] {
 				n = n<<6 | letter
 			}
 		}
@@ -20,48 +20,49 @@ func moduleNumber9(name string, version uint64) (n uint64) {
 	return n<<10 | version
 }
 
-// knownModules are the numbers of the types of which a value can be made.
+// knownModules lists the IDs of the module types that can be decoded.
 var knownModules = []uint64{
-	documentType, binaryDocumentType, sharedDocumentType, filterType, countsType, sizedCountsType, seededCountsType, topType, seededTopType,
+	documentType, binaryDocumentType, sharedDocumentType, bloomType, countMinType, sizedCountMinType, seededCountMinType, topKType, seededTopKType,
 	cuckooType, tdigestType,
 }
 
-// foreignModule names a type of which no value can be made, with its version if other versions can be read.
-func foreignModule(number uint64) string {
-	if slices.ContainsFunc(knownModules, func(known uint64) bool { return known>>10 == number>>10 }) {
-		return fmt.Sprintf("%s in version %d", moduleName(number), number&1023)
+// describeModule returns the name of an unsupported module type for messages. It includes the version if other versions of the type
+// are supported.
+func describeModule(id uint64) string {
+	if slices.ContainsFunc(knownModules, func(known uint64) bool { return known>>10 == id>>10 }) {
+		return fmt.Sprintf("%s in version %d", moduleName(id), id&1023)
 	}
-	return moduleName(number)
+	return moduleName(id)
 }
 
-// module reads a module's value.
-func (r *reader) module() (Object, error) {
-	number, err := r.numeral()
+// readModuleValue reads a module ID and the value that follows it.
+func (r *reader) readModuleValue() (Object, error) {
+	id, err := r.readNumber()
 	if err != nil {
 		return Object{}, err
 	}
-	switch number {
+	switch id {
 	case documentType, binaryDocumentType, sharedDocumentType:
-		return r.document(number)
-	case filterType:
-		return r.filter()
-	case countsType, sizedCountsType, seededCountsType:
-		return r.counts(number)
+		return r.readDocument(id)
+	case bloomType:
+		return r.readBloom()
+	case countMinType, sizedCountMinType, seededCountMinType:
+		return r.readCountMin(id)
 	case cuckooType:
-		return r.cuckoo()
+		return r.readCuckoo()
 	case tdigestType:
-		return r.tdigest()
-	case topType, seededTopType:
-		return r.top(number)
+		return r.readTDigest()
+	case topKType, seededTopKType:
+		return r.readTopK(id)
 	}
-	return Object{}, fmt.Errorf("%w: a value of the module %s", ErrFormat, foreignModule(number))
+	return Object{}, fmt.Errorf("%w: a value of the unsupported module %s", ErrFormat, describeModule(id))
 }
 
-// numeral reads a number in the form of a length.
-func (r *reader) numeral() (uint64, error) {
-	n, special, err := r.length()
+// readNumber reads an integer that is encoded as a length. It rejects the special forms of a string.
+func (r *reader) readNumber() (uint64, error) {
+	n, special, err := r.readLength()
 	if err == nil && special {
-		err = fmt.Errorf("%w: a string where a number belongs", ErrFormat)
+		err = fmt.Errorf("%w: expected a number, found a string", ErrFormat)
 	}
 	return n, err
 }

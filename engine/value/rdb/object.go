@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// objectType is the type under which o is written.
+// objectType returns the RDB object type as which o is written.
 func objectType(o Object) (byte, error) {
 	switch o.Kind {
 	case value.String:
@@ -17,14 +17,14 @@ func objectType(o Object) (byte, error) {
 		return typeList, nil
 	case value.Set:
 		if o.Timed != nil {
-			return typeSetMembers, nil
+			return typeSetTTL, nil
 		}
 		return typeSet, nil
 	case value.ZSet:
 		return typeZSet, nil
 	case value.Hash:
 		if o.Timed != nil {
-			return typeHashFields, nil
+			return typeHashTTL, nil
 		}
 		return typeHash, nil
 	case value.Stream:
@@ -35,13 +35,14 @@ func objectType(o Object) (byte, error) {
 	return 0, fmt.Errorf("%w: %s", ErrKind, o.Kind)
 }
 
-// AppendObject appends o to dst without its type: what Redis counts as an object's serialized length.
+// AppendObject appends o to dst without its type byte. These are the bytes that Redis counts as an object's serialized length.
 func AppendObject(dst []byte, o Object) ([]byte, error) {
 	return appendObject(dst, o, func(dst []byte) ([]byte, error) { return dst, nil })
 }
 
-// appendObject is AppendObject in steps: after each element, spill may take what there is, and returns where it goes on.
-func appendObject(dst []byte, o Object, spill func(dst []byte) ([]byte, error)) (_ []byte, err error) {
+// appendObject is like AppendObject, but calls flush after each element. flush may consume the output so far, and returns the
+// buffer to append to.
+func appendObject(dst []byte, o Object, flush func(dst []byte) ([]byte, error)) (_ []byte, err error) {
 	if _, err := objectType(o); err != nil {
 		return dst, err
 	}
@@ -52,7 +53,7 @@ func appendObject(dst []byte, o Object, spill func(dst []byte) ([]byte, error)) 
 		return appendDocument(dst, o.String), nil
 	}
 	if o.Kind == value.Bloom {
-		return appendFilter(dst, sketchInMemory(o.String))
+		return appendBloom(dst, sketchInMemory(o.String))
 	}
 	if o.Kind == value.Cuckoo {
 		return appendCuckoo(dst, sketchInMemory(o.String))
@@ -61,35 +62,35 @@ func appendObject(dst []byte, o Object, spill func(dst []byte) ([]byte, error)) 
 		return appendTDigest(dst, o.String)
 	}
 	if o.Kind == value.Top {
-		return appendTop(dst, sketchInMemory(o.String))
+		return appendTopK(dst, sketchInMemory(o.String))
 	}
 	if o.Kind == value.Counts {
-		return appendCounts(dst, sketchInMemory(o.String))
+		return appendCountMin(dst, sketchInMemory(o.String))
 	}
 	if o.Kind == value.Stream {
-		return appendStream(dst, o.Len, o.Stream, spill)
+		return appendStream(dst, o.Len, o.Stream, flush)
 	}
 	if o.Timed != nil {
-		return appendFields(dst, o, spill)
+		return appendTimedCollection(dst, o, flush)
 	}
 	dst = appendLength(dst, uint64(o.Len))
 	switch o.Kind {
 	case value.Hash:
 		for f, v := range o.Fields {
-			if dst, err = spill(appendString(appendString(dst, f), v)); err != nil {
+			if dst, err = flush(appendString(appendString(dst, f), v)); err != nil {
 				return dst, err
 			}
 		}
 	case value.ZSet:
 		for m, score := range o.Scores {
 			dst = binary.LittleEndian.AppendUint64(appendString(dst, m), math.Float64bits(score))
-			if dst, err = spill(dst); err != nil {
+			if dst, err = flush(dst); err != nil {
 				return dst, err
 			}
 		}
 	default:
 		for e := range o.Elements {
-			if dst, err = spill(appendString(dst, e)); err != nil {
+			if dst, err = flush(appendString(dst, e)); err != nil {
 				return dst, err
 			}
 		}
@@ -97,48 +98,48 @@ func appendObject(dst []byte, o Object, spill func(dst []byte) ([]byte, error)) 
 	return dst, nil
 }
 
-// object reads one object of the given type.
-func (r *reader) object(typ byte) (Object, error) {
+// readObject reads and validates one object of the given type. The iterators of a collection decode its elements again on demand.
+func (r *reader) readObject(typ byte) (Object, error) {
 	if typ == typeString {
-		s, err := r.str()
+		s, err := r.readString()
 		return Object{Kind: value.String, String: s}, err
 	}
-	if _, ok := streamForms[typ]; ok {
-		return r.stream(typ)
+	if _, ok := streamVersions[typ]; ok {
+		return r.readStream(typ)
 	}
 	if typ == typeModule {
-		return r.module()
+		return r.readModuleValue()
 	}
 	l, ok := layouts[typ]
 	if !ok {
 		return Object{}, fmt.Errorf("%w: object type %d", ErrFormat, typ)
 	}
-	again := *r
-	n, err := l.check(r)
+	start := *r
+	n, err := l.validate(r)
 	if err != nil {
 		return Object{}, err
 	}
 	o := Object{Kind: l.kind, Len: n}
 	switch l.kind {
 	case value.Hash:
-		o.Fields = l.pairs(again)
-		if typ >= typeHashFieldsOld {
-			o.Timed = l.fields(again)
+		o.Fields = l.pairs(start)
+		if typ >= typeHashTTLRC {
+			o.Timed = l.timedFields(start)
 		}
 	case value.ZSet:
 		o.Scores = func(yield func(m []byte, score float64) bool) {
-			for m, s := range l.pairs(again) {
-				if score, _ := l.score(s); !yield(m, score) {
+			for m, s := range l.pairs(start) {
+				if score, _ := l.parseScore(s); !yield(m, score) {
 					return
 				}
 			}
 		}
 	default:
-		if typ >= typeSetPacked {
-			o.Timed = l.fields(again)
+		if typ >= typeSetListpackTTL {
+			o.Timed = l.timedFields(start)
 		}
 		o.Elements = func(yield func(e []byte) bool) {
-			for e := range l.pairs(again) {
+			for e := range l.pairs(start) {
 				if !yield(e) {
 					return
 				}

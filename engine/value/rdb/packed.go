@@ -6,60 +6,62 @@ import (
 	"strconv"
 )
 
-// Collections packed into one string. Numbers are little-endian unless noted.
+// The formats of collections that are packed into one string. Numbers are little-endian unless noted.
 //
-//	listpack  bytes u32, count u16 (0xffff: not known), entries, 0xff
-//	  entry   header and content as below, then their length, backwards: groups of 7 bits, highest first, all but the
-//	          first one with the high bit set
-//	            0xxxxxxx                 the number x
-//	            10xxxxxx                 x bytes
-//	            110xxxxx 8 bits          the number x, 13 bits with a sign, big-endian
-//	            1110xxxx 8 bits          x bytes, 12 bits, big-endian
-//	            0xf0 u32                 so many bytes
-//	            0xf1, f2, f3, f4         a number of 16, 24, 32, 64 bits
+//	listpack  total bytes u32, count u16 (0xffff: unknown), entries, 0xff
+//	  entry   header and content as below, then their size as a back length: groups of 7 bits, most significant first,
+//	          all but the first with the high bit set
+//	            0xxxxxxx                 the integer x
+//	            10xxxxxx                 a string of x bytes
+//	            110xxxxx 8 bits          the signed 13-bit integer x, big-endian
+//	            1110xxxx 8 bits          a string of x bytes; x has 12 bits, big-endian
+//	            0xf0 u32                 a string of that many bytes
+//	            0xf1, f2, f3, f4         an integer of 16, 24, 32, 64 bits
 //
-//	ziplist   bytes u32, place of the last entry u32, count u16 (0xffff: not known), entries, 0xff
-//	  entry   length of the entry before (1 byte below 254, or 254 and u32), header and content
-//	            00xxxxxx                 x bytes
-//	            01xxxxxx 8 bits          x bytes, 14 bits, big-endian
-//	            10______ u32             so many bytes, big-endian
-//	            0xc0, d0, e0, f0, fe     a number of 16, 32, 64, 24, 8 bits
-//	            0xf1 … 0xfd              the numbers 0 … 12
+//	ziplist   total bytes u32, offset of the last entry u32, count u16 (0xffff: unknown), entries, 0xff
+//	  entry   size of the previous entry (1 byte below 254, or 254 and u32), header and content
+//	            00xxxxxx                 a string of x bytes
+//	            01xxxxxx 8 bits          a string of x bytes; x has 14 bits, big-endian
+//	            10______ u32             a string of that many bytes, big-endian
+//	            0xc0, d0, e0, f0, fe     an integer of 16, 32, 64, 24, 8 bits
+//	            0xf1 … 0xfd              the integers 0 … 12
 //
-//	zipmap    count u8 (254: not known), pairs, 0xff
-//	  pair    length and field, length, u8 of unused bytes, value, the unused bytes
+//	zipmap    count u8 (254: unknown), pairs, 0xff
+//	  pair    field length, field, value length, padding size u8, value, padding
 //	            a length is 1 byte below 254, or 254 and u32
 //
-//	intset    width of a number in bytes u32 (2, 4, 8), count u32, numbers, ascending
+//	intset    bytes per integer u32 (2, 4 or 8), count u32, integers in ascending order
 //
-// Each is taken apart to its very last byte, and what is said twice must agree.
+// Each format is decoded to its last byte, and redundant sizes and counts must agree with the contents.
 
 const packedEnd = 0xff
 
-// packed are the entries of a packed string, with what its header said of them.
-type packed struct {
+// packedCursor is the state that the decoders of all packed formats share.
+type packedCursor struct {
 	r     reader
-	count int // as announced, -1: not known
-	seen  int
+	count int // number of entries according to the header, or -1 if unknown
+	seen  int // number of entries read
 }
 
-func damaged(what string) error { return fmt.Errorf("%w: %s", ErrFormat, what) }
+// formatError returns an error that wraps ErrFormat.
+func formatError(detail string) error { return fmt.Errorf("%w: %s", ErrFormat, detail) }
 
-// ended checks the end, where the reader has arrived.
-func (p *packed) ended(what string) error {
+// checkEnd is called at the end marker. It verifies that no bytes follow, and that the header's count was right. format names the
+// format in errors.
+func (p *packedCursor) checkEnd(format string) error {
 	if len(p.r.b) != 1 {
-		return damaged("bytes behind the end of a " + what)
+		return formatError("trailing bytes in a " + format)
 	}
 	if p.count >= 0 && p.count != p.seen {
-		return damaged("wrong count in a " + what)
+		return formatError("wrong count in a " + format)
 	}
 	return nil
 }
 
-// atEnd says whether the next byte is the end.
-func (p *packed) atEnd() bool { return len(p.r.b) > 0 && p.r.b[0] == packedEnd }
+// atEnd reports whether the next byte is the end marker.
+func (p *packedCursor) atEnd() bool { return len(p.r.b) > 0 && p.r.b[0] == packedEnd }
 
-// littleEndian reads a number of up to 8 bytes.
+// littleEndian decodes an unsigned integer of up to 8 bytes.
 func littleEndian(b []byte) (n uint64) {
 	for i := len(b) - 1; i >= 0; i-- {
 		n = n<<8 | uint64(b[i])
@@ -67,46 +69,47 @@ func littleEndian(b []byte) (n uint64) {
 	return n
 }
 
-// digits is the signed number in b, little-endian, in decimal.
-func digits(b []byte) []byte {
+// formatSigned returns the decimal text of the signed little-endian integer in b.
+func formatSigned(b []byte) []byte {
 	unused := 64 - 8*len(b)
 	return strconv.AppendInt(nil, int64(littleEndian(b)<<unused)>>unused, 10)
 }
 
-// number takes a number of n bytes and returns its digits.
-func (r *reader) number(n uint64) ([]byte, error) {
+// readIntAsText reads a signed little-endian integer of n bytes, and returns its decimal text.
+func (r *reader) readIntAsText(n uint64) ([]byte, error) {
 	b, err := r.take(n)
 	if err != nil {
 		return nil, err
 	}
-	return digits(b), nil
+	return formatSigned(b), nil
 }
 
-type listpack struct{ packed }
+// listpack is the sequence of a listpack's entries. Integers are returned as decimal text.
+type listpack struct{ packedCursor }
 
 const listpackHeader = 6
 
-// listpack opens a listpack that r has read.
-func (r *reader) listpack(b []byte) (*listpack, error) {
+// wrapListpack is like newListpack, but the listpack inherits r's strictBackLengths.
+func (r *reader) wrapListpack(b []byte) (*listpack, error) {
 	p, err := newListpack(b)
 	if err == nil {
-		p.r.oldBacks = r.oldBacks
+		p.r.strictBackLengths = r.strictBackLengths
 	}
 	return p, err
 }
 
-// openListpack is a collection in one listpack.
-func openListpack(r *reader) (sequence, error) { return openPacked(r.listpack)(r) }
+// openListpack is the open function of a collection that is stored as one listpack.
+func openListpack(r *reader) (sequence, error) { return openPacked(r.wrapListpack)(r) }
 
 func newListpack(b []byte) (*listpack, error) {
 	if len(b) <= listpackHeader || uint64(binary.LittleEndian.Uint32(b)) != uint64(len(b)) || b[len(b)-1] != packedEnd {
-		return nil, damaged("wrong frame of a listpack")
+		return nil, formatError("invalid header or end marker in a listpack")
 	}
-	return &listpack{packed{r: reader{b: b[listpackHeader:]}, count: announced(b[4:])}}, nil
+	return &listpack{packedCursor{r: reader{b: b[listpackHeader:]}, count: headerCount(b[4:])}}, nil
 }
 
-// announced is a count of 16 bits, -1 where it is not known.
-func announced(b []byte) int {
+// headerCount decodes the 16-bit count of a listpack or ziplist. It returns -1 if the count is unknown.
+func headerCount(b []byte) int {
 	if n := binary.LittleEndian.Uint16(b); n != 0xffff {
 		return int(n)
 	}
@@ -115,15 +118,15 @@ func announced(b []byte) int {
 
 func (p *listpack) next() (s []byte, more bool, err error) {
 	if p.atEnd() {
-		return nil, false, p.ended("listpack")
+		return nil, false, p.checkEnd("listpack")
 	}
 	before := p.r.b
-	if s, err = p.entry(); err != nil {
+	if s, err = p.readEntry(); err != nil {
 		return nil, false, err
 	}
 	var want [5]byte
 	back := appendBackLength(want[:0], len(before)-len(p.r.b))
-	if len(back) > 2 && back[0] == 0 && !p.r.oldBacks && len(p.r.b) > 0 && p.r.b[0] != 0 { // Redis 8.8 leaves out the byte that is not needed
+	if len(back) > 2 && back[0] == 0 && !p.r.strictBackLengths && len(p.r.b) > 0 && p.r.b[0] != 0 { // Redis 8.8 omits the redundant leading byte
 		back = back[1:]
 		back[0] &^= 0x80
 	}
@@ -132,14 +135,14 @@ func (p *listpack) next() (s []byte, more bool, err error) {
 		return nil, false, err
 	}
 	if string(got) != string(back) {
-		return nil, false, damaged("wrong length behind an entry of a listpack")
+		return nil, false, formatError("wrong back length in a listpack")
 	}
 	p.seen++
 	return s, true, nil
 }
 
-// entry reads header and content of an entry.
-func (p *listpack) entry() ([]byte, error) {
+// readEntry reads the header and content of an entry, but not its back length.
+func (p *listpack) readEntry() ([]byte, error) {
 	head, err := p.r.take(1)
 	if err != nil {
 		return nil, err
@@ -167,15 +170,15 @@ func (p *listpack) entry() ([]byte, error) {
 		}
 		return p.r.take(littleEndian(n))
 	case c <= 0xf3:
-		return p.r.number(c - 0xf0 + 1)
+		return p.r.readIntAsText(c - 0xf0 + 1)
 	case c == 0xf4:
-		return p.r.number(8)
+		return p.r.readIntAsText(8)
 	}
-	return nil, damaged("unknown entry of a listpack")
+	return nil, formatError("unknown entry encoding in a listpack")
 }
 
-// appendBackLength appends an entry's length in the form that can be read backwards. The bounds are those of Redis before 8.8, which
-// give the greatest lengths of two to four bytes one byte more than they need.
+// appendBackLength appends an entry's size in the form that can be read backwards. It uses the thresholds of Redis before 8.8,
+// which spend one more byte than necessary on the largest sizes that fit in two, three and four bytes.
 func appendBackLength(dst []byte, n int) []byte {
 	size := 1
 	switch {
@@ -198,65 +201,66 @@ func appendBackLength(dst []byte, n int) []byte {
 	return dst
 }
 
+// ziplist is the sequence of a ziplist's entries. Integers are returned as decimal text.
 type ziplist struct {
-	packed
-	size   int // of the whole
-	tail   int // place of the last entry, as announced
-	last   int // place of the last entry that was read
-	before int // its length
+	packedCursor
+	totalBytes int // size of the whole ziplist
+	tailOffset int // offset of the last entry, according to the header
+	lastOffset int // offset of the most recently read entry
+	lastSize   int // size of that entry
 }
 
 const ziplistHeader = 10
 
 func newZiplist(b []byte) (*ziplist, error) {
 	if len(b) <= ziplistHeader || uint64(binary.LittleEndian.Uint32(b)) != uint64(len(b)) || b[len(b)-1] != packedEnd {
-		return nil, damaged("wrong frame of a ziplist")
+		return nil, formatError("invalid header or end marker in a ziplist")
 	}
 	return &ziplist{
-		packed: packed{r: reader{b: b[ziplistHeader:]}, count: announced(b[8:])},
-		size:   len(b), tail: int(binary.LittleEndian.Uint32(b[4:])), last: ziplistHeader,
+		packedCursor: packedCursor{r: reader{b: b[ziplistHeader:]}, count: headerCount(b[8:])},
+		totalBytes:   len(b), tailOffset: int(binary.LittleEndian.Uint32(b[4:])), lastOffset: ziplistHeader,
 	}, nil
 }
 
 func (p *ziplist) next() (s []byte, more bool, err error) {
 	if p.atEnd() {
-		if p.tail != p.last {
-			return nil, false, damaged("wrong place of the last entry in a ziplist")
+		if p.tailOffset != p.lastOffset {
+			return nil, false, formatError("wrong offset of the last entry in a ziplist")
 		}
-		return nil, false, p.ended("ziplist")
+		return nil, false, p.checkEnd("ziplist")
 	}
 	left := len(p.r.b)
-	before, err := p.r.zipLength()
+	prevSize, err := p.r.readZipLength()
 	if err != nil {
 		return nil, false, err
 	}
-	if before != uint64(p.before) {
-		return nil, false, damaged("wrong length of the entry before in a ziplist")
+	if prevSize != uint64(p.lastSize) {
+		return nil, false, formatError("wrong size of the previous entry in a ziplist")
 	}
-	if s, err = p.entry(); err != nil {
+	if s, err = p.readEntry(); err != nil {
 		return nil, false, err
 	}
-	p.last, p.before = p.size-left, left-len(p.r.b)
+	p.lastOffset, p.lastSize = p.totalBytes-left, left-len(p.r.b)
 	p.seen++
 	return s, true, nil
 }
 
-// zipLength is a length of one byte, or of four after a mark.
-func (r *reader) zipLength() (uint64, error) {
-	const mark = 254
+// readZipLength reads a length in a ziplist or zipmap: one byte, or the byte 254 followed by four bytes.
+func (r *reader) readZipLength() (uint64, error) {
+	const tag = 254
 	first, err := r.take(1)
-	if err != nil || first[0] < mark {
+	if err != nil || first[0] < tag {
 		return littleEndian(first), err
 	}
-	if first[0] > mark {
-		return 0, damaged("bad length in a ziplist or zipmap")
+	if first[0] > tag {
+		return 0, formatError("bad length in a ziplist or zipmap")
 	}
 	n, err := r.take(4)
 	return littleEndian(n), err
 }
 
-// entry reads header and content of an entry.
-func (p *ziplist) entry() ([]byte, error) {
+// readEntry reads the header and content of an entry, after the size of the previous one.
+func (p *ziplist) readEntry() ([]byte, error) {
 	head, err := p.r.take(1)
 	if err != nil {
 		return nil, err
@@ -280,55 +284,56 @@ func (p *ziplist) entry() ([]byte, error) {
 	}
 	switch c {
 	case 0xc0:
-		return p.r.number(2)
+		return p.r.readIntAsText(2)
 	case 0xd0:
-		return p.r.number(4)
+		return p.r.readIntAsText(4)
 	case 0xe0:
-		return p.r.number(8)
+		return p.r.readIntAsText(8)
 	case 0xf0:
-		return p.r.number(3)
+		return p.r.readIntAsText(3)
 	case 0xfe:
-		return p.r.number(1)
+		return p.r.readIntAsText(1)
 	}
 	if 0xf1 <= c && c <= 0xfd {
 		return strconv.AppendUint(nil, uint64(c-0xf1), 10), nil
 	}
-	return nil, damaged("unknown entry of a ziplist")
+	return nil, formatError("unknown entry encoding in a ziplist")
 }
 
+// zipmap is the sequence of a zipmap's alternating fields and values.
 type zipmap struct {
-	packed
-	value bool // a value is next
+	packedCursor
+	valueNext bool
 }
 
 func newZipmap(b []byte) (*zipmap, error) {
 	const unknown = 254
 	if len(b) < 2 || b[len(b)-1] != packedEnd {
-		return nil, damaged("wrong frame of a zipmap")
+		return nil, formatError("invalid header or end marker in a zipmap")
 	}
 	n := int(b[0])
 	if n == unknown {
 		n = -1
 	}
-	return &zipmap{packed: packed{r: reader{b: b[1:]}, count: n}}, nil
+	return &zipmap{packedCursor: packedCursor{r: reader{b: b[1:]}, count: n}}, nil
 }
 
 func (p *zipmap) next() (s []byte, more bool, err error) {
-	if !p.value && p.atEnd() {
-		return nil, false, p.ended("zipmap")
+	if !p.valueNext && p.atEnd() {
+		return nil, false, p.checkEnd("zipmap")
 	}
-	n, err := p.r.zipLength()
+	n, err := p.r.readZipLength()
 	if err != nil {
 		return nil, false, err
 	}
 	unused := []byte{0}
-	if p.value {
+	if p.valueNext {
 		if unused, err = p.r.take(1); err != nil {
 			return nil, false, err
 		}
 		p.seen++
 	}
-	p.value = !p.value
+	p.valueNext = !p.valueNext
 	if s, err = p.r.take(n); err != nil {
 		return nil, false, err
 	}
@@ -336,8 +341,9 @@ func (p *zipmap) next() (s []byte, more bool, err error) {
 	return s, true, err
 }
 
+// intset is the sequence of an intset's members, as decimal text.
 type intset struct {
-	packed
+	packedCursor
 	width int
 	last  int64
 }
@@ -346,13 +352,13 @@ const intsetHeader = 8
 
 func newIntset(b []byte) (*intset, error) {
 	if len(b) < intsetHeader {
-		return nil, damaged("half an intset")
+		return nil, formatError("truncated intset header")
 	}
 	width, n := binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[4:])
 	if width != 2 && width != 4 && width != 8 || uint64(n)*uint64(width) != uint64(len(b)-intsetHeader) {
-		return nil, damaged("wrong frame of an intset")
+		return nil, formatError("invalid intset header")
 	}
-	return &intset{packed: packed{r: reader{b: b[intsetHeader:]}}, width: int(width)}, nil
+	return &intset{packedCursor: packedCursor{r: reader{b: b[intsetHeader:]}}, width: int(width)}, nil
 }
 
 func (p *intset) next() (s []byte, more bool, err error) {
@@ -366,7 +372,7 @@ func (p *intset) next() (s []byte, more bool, err error) {
 	unused := 64 - 8*p.width
 	n := int64(littleEndian(b)<<unused) >> unused
 	if p.seen > 0 && n <= p.last {
-		return nil, false, damaged("an intset is not ascending")
+		return nil, false, formatError("the members of an intset are not in ascending order")
 	}
 	p.seen++
 	p.last = n

@@ -10,20 +10,21 @@ import (
 )
 
 const (
-	// valkeyVersion is the first of Valkey's own versions.
+	// valkeyVersion is the first RDB version that is specific to Valkey.
 	valkeyVersion = 80
-	// uncheckedVersion is that of Redis 8.10, which sends HIMPORT to its replicas and its log as a RESTORE with 0 for the checksum.
+	// uncheckedVersion is the RDB version of Redis 8.10, which propagates HIMPORT to its replicas and its AOF as a RESTORE whose
+	// checksum is 0.
 	uncheckedVersion = 15
 )
 
-// Portable makes of a payload of any version one that RESTORE takes. It is the payload itself where that is taken already. Parts
-// that only later versions have are left out: a stream's IDs of messages that are sent again, and metadata about the key.
-// Errors wrap ErrFooter or ErrFormat, and ErrUnknown for an object that has no earlier type.
+// Portable converts a payload of any version to one that ParseDump accepts. It returns a payload of up to MaxVersion unchanged. It
+// drops data that only later versions have: the IDs with which a stream deduplicates messages, and the key's metadata. Errors wrap
+// ErrFooter or ErrFormat, or ErrUnknown for an object that no earlier type can represent.
 func Portable(payload []byte) ([]byte, error) {
-	if len(payload) < footer+1 {
+	if len(payload) < footerSize+1 {
 		return nil, fmt.Errorf("%w: %d bytes", ErrFooter, len(payload))
 	}
-	body, foot := payload[:len(payload)-footer], payload[len(payload)-footer:]
+	body, foot := payload[:len(payload)-footerSize], payload[len(payload)-footerSize:]
 	version, sum := binary.LittleEndian.Uint16(foot), binary.LittleEndian.Uint64(foot[2:])
 	if version <= MaxVersion {
 		return payload, nil
@@ -31,63 +32,64 @@ func Portable(payload []byte) ([]byte, error) {
 	if unchecked := sum == 0 && version >= uncheckedVersion && version < valkeyVersion; !unchecked && sum != checksum(payload[:len(payload)-8]) {
 		return nil, ErrFooter
 	}
-	earlier, err := portableBody(body, version)
+	converted, err := portableBody(body, version)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = damaged("the payload is cut off")
+		err = formatError("the payload is truncated")
 	}
-	return earlier, err
+	return converted, err
 }
 
-// portableBody is Portable for what a footer of a later version vouches for.
+// portableBody implements Portable for the body of a payload whose version exceeds MaxVersion and whose footer has been verified.
 func portableBody(body []byte, version uint16) (_ []byte, err error) {
 	w, typ := windowOver(body), body[0]
 	switch {
 	case version < valkeyVersion:
-		if typ, err = passKeyNotes(w); err != nil {
+		if typ, err = skipKeyPrefix(w); err != nil {
 			return nil, err
 		}
-		body = body[w.at-1:]
-	case typ == typeHashFieldsOld:
-		return convertBody(body[1:], typeValkeyFields)
-	case typ > typeHashFieldsOld:
+		body = body[w.pos-1:]
+	case typ == typeHashTTLRC:
+		return convertBody(body[1:], typeValkeyHashTTL)
+	case typ > typeHashTTLRC:
 		return nil, fmt.Errorf("%w: object type %d of version %d", ErrUnknown, typ, version)
 	}
 	if typ == typeModule {
-		if number, err := (&reader{b: body[1:]}).numeral(); err == nil && !slices.Contains(knownModules, number) {
-			return nil, fmt.Errorf("%w: a value of the module %s", ErrUnknown, foreignModule(number))
+		if moduleID, err := (&reader{b: body[1:]}).readNumber(); err == nil && !slices.Contains(knownModules, moduleID) {
+			return nil, fmt.Errorf("%w: a value of the module %s", ErrUnknown, describeModule(moduleID))
 		}
 	}
 	switch {
-	case typ < typeHashFieldsOld:
+	case typ < typeHashTTLRC:
 		return appendFooter(bytes.Clone(body), 0, version7_2), nil
-	case typ <= typeHashFieldPacked:
+	case typ <= typeHashListpackTTL:
 		return appendFooter(bytes.Clone(body), 0, TimedVersion), nil
 	case isCompact(typ):
 		if body, err = appendCompact(nil, w, typ); err != nil {
 			return nil, err
 		}
 		return appendFooter(body, 0, OldVersion), nil
-	case typ <= typeStream5 || typ == typeSetPacked || typ == typeSetMembers:
+	case typ <= typeStream5 || typ == typeSetListpackTTL || typ == typeSetTTL:
 		return convertBody(body[1:], typ)
 	case typ == typeBitmap && version >= bitmapVersion:
-		o, err := (&reader{b: body[1:]}).bitmap()
+		o, err := (&reader{b: body[1:]}).readBitmap()
 		if err != nil {
 			return nil, err
 		}
-		return appendFooter(appendPlain([]byte{typeString}, o.String), 0, OldVersion), nil
+		return appendFooter(appendUncompressed([]byte{typeString}, o.String), 0, OldVersion), nil
 	}
 	return nil, fmt.Errorf("%w: object type %d of version %d", ErrUnknown, typ, version)
 }
 
-// passKeyNotes goes over what a payload of Redis says about its key, and returns the type of the object that follows.
-func passKeyNotes(w *window) (typ byte, err error) {
+// skipKeyPrefix skips the key metadata and the eviction protection that may begin a payload of Redis. It consumes and returns the
+// object type that follows.
+func skipKeyPrefix(w *window) (typ byte, err error) {
 	for {
 		b, err := w.take(1)
 		switch {
 		case err != nil:
 			return 0, err
-		case b[0] == opcodeNotes:
-			if err := passNotes(w); err != nil {
+		case b[0] == opcodeKeyMetadata:
+			if err := skipKeyMetadata(w); err != nil {
 				return 0, err
 			}
 		case b[0] != opcodeProtected:
@@ -96,17 +98,18 @@ func passKeyNotes(w *window) (typ byte, err error) {
 	}
 }
 
-// convertBody reads an object, and writes it as a payload of an earlier type.
+// convertBody decodes an object of type typ, and returns it as a payload that ParseDump accepts.
 func convertBody(body []byte, typ byte) ([]byte, error) {
-	o, err := (&reader{b: body}).object(typ)
+	o, err := (&reader{b: body}).readObject(typ)
 	if err != nil {
 		return nil, err
 	}
-	return appendEarlier(nil, o)
+	return appendPortableDump(nil, o)
 }
 
-// appendEarlier appends a payload of an object that was read from a type which RESTORE does not take.
-func appendEarlier(dst []byte, o Object) ([]byte, error) {
+// appendPortableDump appends the payload of an object that was decoded from a type that ParseDump rejects. It computes
+// o.FirstDeadline, and writes a plain hash or set if no element has a deadline.
+func appendPortableDump(dst []byte, o Object) ([]byte, error) {
 	if o.Timed != nil {
 		for f := range o.Timed {
 			if f.Deadline != 0 && (o.FirstDeadline == 0 || f.Deadline < o.FirstDeadline) {

@@ -34,7 +34,7 @@ func streamBody(typ byte) []byte {
 
 // notes are what a module notes about a key, before it.
 func notes() []byte {
-	return bytes.Join([][]byte{{opcodeNotes, 1}, []byte("spec"), {moduleNumber, 5, moduleString}, str("x"), {moduleEnd}}, nil)
+	return bytes.Join([][]byte{{opcodeKeyMetadata, 1}, []byte("spec"), {moduleUnsigned, 5, moduleString}, str("x"), {moduleEnd}}, nil)
 }
 
 const (
@@ -82,7 +82,7 @@ func TestPortable(t *testing.T) {
 		{"a stream of Redis 8.6", payload(13, []byte{typeStream4}, streamBody(typeStream4)), "stream 5-1", nil},
 		{"a stream of Redis 8.8", payload(14, []byte{typeStream5}, streamBody(typeStream5)), "stream 5-1", nil},
 		{"a key with notes", payload(13, notes(), []byte{typeString}, str("hello")), `string "hello"`, nil},
-		{"a hash of Valkey 9", payload(80, []byte{typeHashFieldsOld, 2}, str("f"), str("v"), deadline(5000), str("g"), str("w"), deadline(-1)), `hash "f"="v" "g"="w"`, nil},
+		{"a hash of Valkey 9", payload(80, []byte{typeHashTTLRC, 2}, str("f"), str("v"), deadline(5000), str("g"), str("w"), deadline(-1)), `hash "f"="v" "g"="w"`, nil},
 		{"a type that is unknown", payload(14, []byte{28, 1}), "", ErrUnknown},
 		{"a type of Valkey's future", payload(81, []byte{23, 1}), "", ErrUnknown},
 		{"a damaged one", append(payload(13, []byte{typeString}, str("hello"))[:9], make([]byte, 8)...), "", ErrFooter},

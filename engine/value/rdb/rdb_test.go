@@ -26,7 +26,7 @@ func TestChecksumOfTheDigits(t *testing.T) {
 func TestLengthsReadBack(t *testing.T) {
 	for _, n := range []uint64{0, 1, 63, 64, 16383, 16384, math.MaxUint32, math.MaxUint32 + 1, math.MaxUint64} {
 		r := reader{b: appendLength(nil, n)}
-		if got, special, err := r.length(); got != n || special || err != nil || len(r.b) != 0 {
+		if got, special, err := r.readLength(); got != n || special || err != nil || len(r.b) != 0 {
 			t.Errorf("length %d reads back as %d, %v, %v", n, got, special, err)
 		}
 	}
@@ -39,7 +39,7 @@ func TestFooterIsChecked(t *testing.T) {
 	}
 	bad := map[string][]byte{
 		"empty":       nil,
-		"short":       make([]byte, footer-1),
+		"short":       make([]byte, footerSize-1),
 		"too new":     seal(good, MaxVersion+1),
 		"bad version": seal(good, math.MaxUint16),
 	}
@@ -118,7 +118,7 @@ func TestCompressorIsRepeatable(t *testing.T) {
 			t.Fatalf("%.60q packs to %x, %v and %x, %v", s, a, okA, b, okB)
 		}
 		if okA {
-			if n, ok := unpackedLen(a, len(s)); !ok || n != len(s) || string(unpack(a, n)) != s {
+			if n, ok := decompressedLen(a, len(s)); !ok || n != len(s) || string(decompress(a, n)) != s {
 				t.Fatalf("%.60q unpacks to something else", s)
 			}
 		}
@@ -128,9 +128,9 @@ func TestCompressorIsRepeatable(t *testing.T) {
 func TestCompressorBaseWraps(t *testing.T) {
 	c := &compressor{base: math.MaxUint32 - 50}
 	s := []byte(strings.Repeat("larder ", 20))
-	c.table[slot(s)] = math.MaxUint32 - 10
+	c.table[hashSlot(s)] = math.MaxUint32 - 10
 	packed, ok := c.compress(s, len(s)-minSaving)
-	if !ok || string(unpack(packed, len(s))) != string(s) {
+	if !ok || string(decompress(packed, len(s))) != string(s) {
 		t.Error("the run at the wrap is wrong")
 	}
 }
@@ -144,7 +144,7 @@ func FuzzStringRoundTrip(f *testing.F) {
 		if len(r.b) > len(s)+9 {
 			t.Fatalf("%d bytes became %d", len(s), len(r.b))
 		}
-		if back, err := r.str(); err != nil || string(back) != string(s) || len(r.b) != 0 {
+		if back, err := r.readString(); err != nil || string(back) != string(s) || len(r.b) != 0 {
 			t.Fatalf("%q goes round as %q, %v", s, back, err)
 		}
 	})

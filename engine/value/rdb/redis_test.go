@@ -95,7 +95,7 @@ func TestVerdictsAreRedis(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p := append([]byte(nil), whole[:len(whole)-footer]...)
+		p := append([]byte(nil), whole[:len(whole)-footerSize]...)
 		for range 1 + i%3 {
 			at := 1 + rng.IntN(len(p)-1)
 			if i%2 == 0 {
@@ -109,7 +109,7 @@ func TestVerdictsAreRedis(t *testing.T) {
 		p = seal(p, Version)
 		o, ours := ParseDump(p)
 		theirs := c.RestoreReplace(ctx, "r", 0, string(p)).Err()
-		if _, err := (&reader{b: p[1:]}).object(p[0]); ours != nil && err == nil {
+		if _, err := (&reader{b: p[1:]}).readObject(p[0]); ours != nil && err == nil {
 			continue // the object reaches into the footer, which only Redis takes for data
 		}
 		if n, _ := c.StrLen(ctx, "r").Result(); ours != nil && theirs == nil && n == 0 {

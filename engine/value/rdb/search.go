@@ -76,16 +76,16 @@ func (d *SearchData) add(x SearchIndex) {
 // Index writes the definition of one of Larder's search indexes. Other servers ignore it.
 func (f *FileWriter) Index(definition string) error { return f.Aux(indexField, definition) }
 
-// auxField reads an auxiliary field, and keeps its value if it is an index definition.
-func (f *File) auxField() error {
-	name, _, err := f.w.shortString(len(indexField))
+// readAuxField reads an auxiliary field, and keeps its value if it is an index definition.
+func (f *File) readAuxField() error {
+	name, _, err := f.w.readShortString(len(indexField))
 	if err != nil {
 		return err
 	}
 	if string(name) != indexField {
-		return f.w.passString()
+		return f.w.skipString()
 	}
-	definition, fits, err := f.w.shortString(maxSearchString)
+	definition, fits, err := f.w.readShortString(maxSearchString)
 	if !fits {
 		f.Search.Unnamed = true
 	} else if f.Search.reserve(len(definition)) {
@@ -94,35 +94,35 @@ func (f *File) auxField() error {
 	return err
 }
 
-// searchAux reads the auxiliary data of a module type if it belongs to a search module, and reports whether it does. A
-// layout that it does not recognize is not an error, because the parts of a module's data can always be skipped.
-func (f *File) searchAux(module uint64) (isSearch bool, err error) {
-	name := moduleName(module)
+// readSearchAux reads the auxiliary data of a module type if it belongs to a search module, and reports whether it does. An
+// unrecognized layout is not an error, because the tagged fields of a module's data can always be skipped.
+func (f *File) readSearchAux(moduleID uint64) (isSearch bool, err error) {
+	name := moduleName(moduleID)
 	if name != redisIndexType && name != redisDictionaryType && name != valkeySearchType {
 		return false, nil
 	}
-	p := &partReader{w: f.w}
+	p := &fieldScanner{w: f.w}
 	p.advance()
 	p.number() // whether the data precedes or follows the keys
 	switch {
-	case p.mark == moduleEnd: // some versions write nothing at one of the two places
+	case p.tag == moduleEnd: // some versions write nothing at one of the two positions
 	case name == redisIndexType:
-		p.redisIndexes(&f.Search, module&1023)
+		p.readRedisIndexes(&f.Search, moduleID&1023)
 	case name == valkeySearchType:
-		p.valkeyIndexes(&f.Search)
+		p.readValkeyIndexes(&f.Search)
 	case p.number() > 0:
 		f.Search.Dictionaries = true
 	}
-	for p.mark != moduleEnd {
+	for p.tag != moduleEnd {
 		p.advance()
 	}
 	return true, p.err
 }
 
-// searchKey reports whether the current key, a value of f.module, is part of an index of RediSearch 1. That version
-// stored each definition under the key "idx:NAME".
-func (f *File) searchKey() bool {
-	name := moduleName(f.module)
+// isSearchKey reports whether the current key, whose value belongs to f.moduleID, is part of an index of RediSearch 1. That version
+// stored each definition under the key "idx:NAME". For such a key, it also adds the index to f.Search.
+func (f *File) isSearchKey() bool {
+	name := moduleName(f.moduleID)
 	if name == redisIndexType {
 		f.Search.add(SearchIndex{Name: string(bytes.TrimPrefix(f.key, []byte("idx:")))})
 		return true
@@ -130,63 +130,63 @@ func (f *File) searchKey() bool {
 	return slices.Contains(redisPostingTypes, name)
 }
 
-// partReader reads the parts of a module's data with one part of lookahead. Once a part does not have the expected
-// type, mismatch is set and the reader stays at that part.
-type partReader struct {
+// fieldScanner reads the tagged fields of a module's data with one field of lookahead. Once a field does not have the expected tag,
+// mismatch is set and the scanner stays at that field.
+type fieldScanner struct {
 	w        *window
 	mismatch bool
 	err      error
 
-	// The next part. mark is moduleEnd after an error.
-	mark    uint64
+	// The next field. tag is moduleEnd after an error.
+	tag     uint64
 	integer uint64
 	text    []byte
 	tooLong bool // text was skipped
 }
 
-// advance reads the next part.
-func (p *partReader) advance() {
-	if p.mark, p.err = p.w.number(); p.err == nil {
-		switch p.mark {
+// advance reads the next field.
+func (p *fieldScanner) advance() {
+	if p.tag, p.err = p.w.readNumber(); p.err == nil {
+		switch p.tag {
 		case moduleEnd:
-		case moduleSigned, moduleNumber:
-			p.mark = moduleNumber
-			p.integer, p.err = p.w.number()
+		case moduleSigned, moduleUnsigned:
+			p.tag = moduleUnsigned
+			p.integer, p.err = p.w.readNumber()
 		case moduleFloat:
-			p.err = p.w.pass(4)
+			p.err = p.w.skip(4)
 		case moduleDouble:
-			p.err = p.w.pass(8)
+			p.err = p.w.skip(8)
 		case moduleString:
 			var fits bool
-			p.text, fits, p.err = p.w.shortString(maxSearchString)
+			p.text, fits, p.err = p.w.readShortString(maxSearchString)
 			p.tooLong = !fits
 		default:
-			p.err = fmt.Errorf("%w: unknown part of a module's value", ErrFormat)
+			p.err = fmt.Errorf("%w: unknown field tag in a module value", ErrFormat)
 		}
 	}
 	if p.err != nil {
-		p.mark = moduleEnd
+		p.tag = moduleEnd
 	}
 }
 
-// accept consumes the next part if it has the given mark, and reports whether it did.
-func (p *partReader) accept(mark uint64) bool {
-	if p.mismatch = p.mismatch || p.mark != mark; !p.mismatch {
+// accept consumes the next field if it has the given tag, and reports whether it did.
+func (p *fieldScanner) accept(tag uint64) bool {
+	if p.mismatch = p.mismatch || p.tag != tag; !p.mismatch {
 		p.advance()
 	}
 	return !p.mismatch
 }
 
-// number returns the next part, or 0 if it is not a number.
-func (p *partReader) number() uint64 {
-	if n := p.integer; p.accept(moduleNumber) {
+// number consumes the next field and returns its value, or returns 0 if it is not a number.
+func (p *fieldScanner) number() uint64 {
+	if n := p.integer; p.accept(moduleUnsigned) {
 		return n
 	}
 	return 0
 }
 
-// name returns the next part without its terminating zero byte. Any other part is a mismatch.
-func (p *partReader) name() string {
+// name consumes the next field and returns its text without the terminating zero byte. Any other field is a mismatch.
+func (p *fieldScanner) name() string {
 	text, terminated := bytes.CutSuffix(p.text, []byte{0})
 	p.mismatch = p.mismatch || !terminated
 	if !p.accept(moduleString) {
@@ -195,19 +195,19 @@ func (p *partReader) name() string {
 	return string(text)
 }
 
-// repeat reads a count, and calls read that many times or until a mismatch. read must consume a part.
-func (p *partReader) repeat(read func()) {
+// repeat reads a count, and calls read that many times or until a mismatch. read must consume a field.
+func (p *fieldScanner) repeat(read func()) {
 	for n := p.number(); n > 0 && !p.mismatch; n-- {
 		read()
 	}
 }
 
-func (p *partReader) skipString() { p.accept(moduleString) }
+func (p *fieldScanner) skipString() { p.accept(moduleString) }
 
-// redisIndexes reads the indexes of RediSearch 2 and Redis 8. After their number, each index has:
+// readRedisIndexes reads the indexes of RediSearch 2 and Redis 8. After their number, each index has:
 //
-//	name, flags, number of fields
-//	fields       their layout depends on their types and on the version
+//	name, flags, number of schema fields
+//	schema       the layout of its fields depends on their types and on the version
 //	rule         see skipRule
 //	stop words   if flagStopWords is set: a count, and the words
 //	synonyms     if flagSynonyms is set: a count, and for each a term, a count, and group names
@@ -215,7 +215,7 @@ func (p *partReader) skipString() { p.accept(moduleString) }
 //	aliases      a count, and the names
 //
 // Only the first name has a fixed position. The others are trusted only if all the data has this layout.
-func (p *partReader) redisIndexes(d *SearchData, version uint64) {
+func (p *fieldScanner) readRedisIndexes(d *SearchData, version uint64) {
 	const flagStopWords, flagSynonyms, versionWithIndexAll = 0x08, 0x100, 24
 	found := SearchData{size: d.size}
 	p.repeat(func() {
@@ -225,7 +225,7 @@ func (p *partReader) redisIndexes(d *SearchData, version uint64) {
 		}
 		flags := p.number()
 		p.number()
-		p.mismatch = p.mismatch || p.mark != moduleString // the name of the first field
+		p.mismatch = p.mismatch || p.tag != moduleString // the name of the first schema field
 		p.skipFieldsAndRule()
 		if version >= versionWithIndexAll {
 			p.number()
@@ -247,7 +247,7 @@ func (p *partReader) redisIndexes(d *SearchData, version uint64) {
 		})
 		found.add(x)
 	})
-	if p.mismatch || p.mark != moduleEnd {
+	if p.mismatch || p.tag != moduleEnd {
 		if d.Unnamed = true; len(found.Named) > 0 {
 			d.add(SearchIndex{Name: found.Named[0].Name})
 		}
@@ -259,11 +259,11 @@ func (p *partReader) redisIndexes(d *SearchData, version uint64) {
 	}
 }
 
-// skipFieldsAndRule skips parts until it has skipped a rule. A field named HASH or JSON is not mistaken for one,
+// skipFieldsAndRule skips an index's schema and the rule after it. A schema field named HASH or JSON is not mistaken for a rule,
 // because its types and options are two numbers in a row, of which the first is not 0.
-func (p *partReader) skipFieldsAndRule() {
-	for !p.mismatch && p.mark != moduleEnd {
-		isType := p.mark == moduleString && (string(p.text) == "HASH\x00" || string(p.text) == "JSON\x00")
+func (p *fieldScanner) skipFieldsAndRule() {
+	for !p.mismatch && p.tag != moduleEnd {
+		isType := p.tag == moduleString && (string(p.text) == "HASH\x00" || string(p.text) == "JSON\x00")
 		if p.advance(); isType && p.skipRule() {
 			return
 		}
@@ -271,9 +271,9 @@ func (p *partReader) skipFieldsAndRule() {
 	p.mismatch = true
 }
 
-// skipRule skips the parts that follow the key type of a rule: the prefixes, four optional strings, the default score
-// and the default language. If it finds other parts, it stops and returns false.
-func (p *partReader) skipRule() bool {
+// skipRule skips the fields that follow the key type of a rule: the prefixes, four optional strings, the default score and the
+// default language. If it finds other fields, it stops and returns false.
+func (p *fieldScanner) skipRule() bool {
 	p.repeat(p.skipString)
 	for range 4 {
 		if p.number() != 0 {
@@ -281,14 +281,14 @@ func (p *partReader) skipRule() bool {
 		}
 	}
 	p.accept(moduleDouble)
-	isRule := p.accept(moduleNumber)
+	isRule := p.accept(moduleUnsigned)
 	p.mismatch = false
 	return isRule
 }
 
-// valkeyIndexes reads the indexes of Valkey's search module. After a version and their number, each section is a
-// protocol buffer, followed by its supplements. A supplement is a header and chunks, of which the last is empty.
-func (p *partReader) valkeyIndexes(d *SearchData) {
+// readValkeyIndexes reads the indexes of Valkey's search module. After a version and their number, each section is a protocol
+// buffer, followed by its supplements. A supplement is a header and chunks, of which the last is empty.
+func (p *fieldScanner) readValkeyIndexes(d *SearchData) {
 	const supplementsField, schemaField, nameField = 2, 3, 1
 	p.number()
 	p.repeat(func() {
@@ -311,7 +311,7 @@ func (p *partReader) valkeyIndexes(d *SearchData) {
 			}
 		}
 	})
-	d.Unnamed = d.Unnamed || p.mismatch || p.mark != moduleEnd
+	d.Unnamed = d.Unnamed || p.mismatch || p.tag != moduleEnd
 }
 
 // protoField returns the integer or the bytes of a field of a protocol buffer. It returns zero values if the field is

@@ -19,7 +19,7 @@ func moduleParts(parts ...any) (b []byte) {
 	for _, part := range parts {
 		switch v := part.(type) {
 		case int:
-			b = appendLength(append(b, moduleNumber), uint64(v))
+			b = appendLength(append(b, moduleUnsigned), uint64(v))
 		case float64:
 			b = append(append(b, moduleDouble), make([]byte, 8)...)
 		case string:
@@ -33,7 +33,7 @@ func moduleParts(parts ...any) (b []byte) {
 
 func moduleAux(name string, version uint64, parts ...any) []byte {
 	const beforeKeys = 1
-	return slices.Concat(appendLength([]byte{opcodeModule}, moduleNumber9(name, version)), moduleParts(beforeKeys, parts), []byte{moduleEnd})
+	return slices.Concat(appendLength([]byte{opcodeModuleAux}, makeModuleID(name, version)), moduleParts(beforeKeys, parts), []byte{moduleEnd})
 }
 
 // redisIndex returns the parts of an index with a text, a tag and a vector field. Two of them are named like key types.
@@ -85,7 +85,7 @@ func TestSearchData(t *testing.T) {
 	plain := func(name string, version int) []any { return redisIndex(name, version, 0x53, -1000, 0) }
 	full := redisIndex("b", 27, 0x15b, 2, "a", "the", 1, "boy\x00", 2, "1\x00", "2\x00", 0, 2, "x\x00", "y\x00")
 	legacyKey := func(key, typ string) []byte {
-		return record(typeModule, key, appendLength(nil, moduleNumber9(typ, 1)), moduleParts(1, "x"), []byte{moduleEnd})
+		return record(typeModule, key, appendLength(nil, makeModuleID(typ, 1)), moduleParts(1, "x"), []byte{moduleEnd})
 	}
 	long := strings.Repeat("v", maxSearchString+1)
 	for _, c := range []struct {
@@ -100,7 +100,7 @@ func TestSearchData(t *testing.T) {
 		{"false count", moduleAux("ft_index0", 27, 1<<60, plain("a", 27)), "a[]+unnamed"},
 		{"no name", moduleAux("ft_index0", 27, 1, 5, "a\x00"), "+unnamed"},
 		{"dictionaries", moduleAux("scdtype00", 1, 1, "words\x00", 0), "+dictionaries"},
-		{"RediSearch 1", slices.Concat([]byte{opcodeSeconds, 7, 0, 0, 0}, legacyKey("idx:a", "ft_index0"), legacyKey("ft:a/word", "ft_invidx")), "a[]"},
+		{"RediSearch 1", slices.Concat([]byte{opcodeExpireSeconds, 7, 0, 0, 0}, legacyKey("idx:a", "ft_index0"), legacyKey("ft:a/word", "ft_invidx")), "a[]"},
 		{"Valkey", moduleAux("Vk-Search", 1, 0x10000, 3, valkeySection("a", 2), "header", long, "chunk", "", "header", "",
 			"\x08\x02\x22\x00", valkeySection("b", 0)), "a[]b[]"},
 		{"Valkey, unknown layout", moduleAux("Vk-Search", 2, 0x10000, 2, valkeySection("a", 0), 5), "a[]+unnamed"},

@@ -7,27 +7,28 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// streamForm says what a version of a stream's layout has.
-type streamForm struct{ figures, active, producers, released bool }
+// streamFeatures lists the optional data in a version of the stream layout: the counters of Redis 7.0, the consumers' active time,
+// the state of idempotent producers, and the entries released by XNACK.
+type streamFeatures struct{ counters, activeTime, producers, released bool }
 
-var streamForms = map[byte]streamForm{
-	typeStream: {}, typeStream2: {figures: true}, typeStream3: {figures: true, active: true},
-	typeStream4: {figures: true, active: true, producers: true},
-	typeStream5: {figures: true, active: true, producers: true, released: true},
+var streamVersions = map[byte]streamFeatures{
+	typeStream: {}, typeStream2: {counters: true}, typeStream3: {counters: true, activeTime: true},
+	typeStream4: {counters: true, activeTime: true, producers: true},
+	typeStream5: {counters: true, activeTime: true, producers: true, released: true},
 }
 
-// stream reads a stream to its end, and finds it sound before anything of it is given out.
-func (r *reader) stream(typ byte) (Object, error) {
-	form, s := streamForms[typ], &Stream{}
-	nodes, err := r.size(2)
+// readStream reads and validates a whole stream. The result's iterators decode its entries again on demand.
+func (r *reader) readStream(typ byte) (Object, error) {
+	features, s := streamVersions[typ], &Stream{}
+	nodes, err := r.readStrictCount(2)
 	if err != nil {
 		return Object{}, err
 	}
-	again, n, last := *r, uint64(0), value.EntryID{}
+	start, n, last := *r, uint64(0), value.EntryID{}
 	for range nodes {
-		err := r.streamNode(func(id value.EntryID, _ [][]byte) (bool, error) {
+		err := r.readStreamNode(func(id value.EntryID, _ [][]byte) (bool, error) {
 			if id.Compare(last) <= 0 {
-				return false, damaged("the entries of a stream are out of order")
+				return false, formatError("the entries of a stream are out of order")
 			}
 			last = id
 			n++
@@ -38,69 +39,70 @@ func (r *reader) stream(typ byte) (Object, error) {
 		}
 	}
 	s.Entries = func(yield func(value.EntryID, [][]byte) bool) {
-		r, more := again, true
+		r, more := start, true
 		for i := uint64(0); i < nodes && more; i++ {
-			_ = r.streamNode(func(id value.EntryID, fields [][]byte) (bool, error) { // there is no error: all was read before
+			_ = r.readStreamNode(func(id value.EntryID, fields [][]byte) (bool, error) { // cannot fail, since the nodes have been validated
 				more = yield(id, fields)
 				return more, nil
 			})
 		}
 	}
-	numbers, err := r.sizes(3)
+	numbers, err := r.readNumbers(3)
 	if err != nil {
 		return Object{}, err
 	}
 	s.Last, s.Added = value.EntryID{Ms: numbers[1], Seq: numbers[2]}, n
-	if numbers[0] != n && (!r.recounts || nodes == 0) || last.Compare(s.Last) > 0 {
-		return Object{}, damaged("a stream's figures disagree with its entries")
+	if numbers[0] != n && (!r.recountStreams || nodes == 0) || last.Compare(s.Last) > 0 {
+		return Object{}, formatError("a stream's length or last ID does not match its entries")
 	}
-	if form.figures {
-		if numbers, err = r.sizes(5); err != nil {
+	if features.counters {
+		if numbers, err = r.readNumbers(5); err != nil {
 			return Object{}, err
 		}
 		s.Deleted, s.Added = value.EntryID{Ms: numbers[2], Seq: numbers[3]}, numbers[4]
 	}
-	groups, err := r.size(4)
+	groups, err := r.readStrictCount(4)
 	for ; groups > 0 && err == nil; groups-- {
 		var g StreamGroup
-		if g, err = r.streamGroup(form); err == nil {
+		if g, err = r.readStreamGroup(features); err == nil {
 			s.Groups = append(s.Groups, g)
 		}
 	}
-	if err == nil && form.producers {
-		err = r.streamProducers()
+	if err == nil && features.producers {
+		err = r.skipStreamProducers()
 	}
-	if err == nil && repeats(s.Groups, func(g StreamGroup) []byte { return g.Name }) {
-		err = damaged("a stream has a group twice")
+	if err == nil && hasDuplicateNames(s.Groups, func(g StreamGroup) []byte { return g.Name }) {
+		err = formatError("a stream has two groups with the same name")
 	}
 	return Object{Kind: value.Stream, Len: int(n), Stream: s}, err
 }
 
-// size reads a number of what takes at least so many bytes each.
-func (r *reader) size(bytes uint64) (uint64, error) {
-	n, special, err := r.length()
-	if err == nil && (special || n > uint64(len(r.b))/bytes) {
-		err = damaged("more elements announced than there is room for")
+// readStrictCount is like readCount, but rejects the special forms of a string.
+func (r *reader) readStrictCount(minBytes uint64) (uint64, error) {
+	n, special, err := r.readLength()
+	if err == nil && (special || n > uint64(len(r.b))/minBytes) {
+		err = formatError("a count in a stream is invalid or exceeds the remaining data")
 	}
 	return n, err
 }
 
-// sizes reads numbers.
-func (r *reader) sizes(count int) (list []uint64, err error) {
+// readNumbers reads count integers that are encoded as lengths.
+func (r *reader) readNumbers(count int) (list []uint64, err error) {
 	for range count {
-		n, special, err := r.length()
+		n, special, err := r.readLength()
 		if err != nil {
 			return nil, err
 		}
 		if special {
-			return nil, damaged("bad length")
+			return nil, formatError("bad length")
 		}
 		list = append(list, n)
 	}
 	return list, nil
 }
 
-func (r *reader) rawID() (id value.EntryID, err error) {
+// readRawID reads an ID of 16 big-endian bytes.
+func (r *reader) readRawID() (id value.EntryID, err error) {
 	b, err := r.take(16)
 	if err == nil {
 		id = value.EntryID{Ms: binary.BigEndian.Uint64(b), Seq: binary.BigEndian.Uint64(b[8:])}
@@ -108,7 +110,8 @@ func (r *reader) rawID() (id value.EntryID, err error) {
 	return id, err
 }
 
-func (r *reader) time() (int64, error) {
+// readTimestamp reads 8 bytes of little-endian Unix milliseconds.
+func (r *reader) readTimestamp() (int64, error) {
 	b, err := r.take(8)
 	if err != nil {
 		return 0, err
@@ -116,38 +119,38 @@ func (r *reader) time() (int64, error) {
 	return int64(binary.LittleEndian.Uint64(b)), nil
 }
 
-// packedReader takes elements off a listpack.
-type packedReader struct {
+// streamNodeReader reads the listpack elements of a stream node. It keeps the first error in err, and then returns zero values.
+type streamNodeReader struct {
 	p   *listpack
 	err error
 }
 
-func (x *packedReader) text() []byte {
+func (x *streamNodeReader) nextString() []byte {
 	if x.err != nil {
 		return nil
 	}
 	text, more, err := x.p.next()
 	if err == nil && !more {
-		err = damaged("a node of a stream ends early")
+		err = formatError("a stream node is truncated")
 	}
 	x.err = err
 	return text
 }
 
-func (x *packedReader) number() int64 {
-	text := x.text()
+func (x *streamNodeReader) nextInt() int64 {
+	text := x.nextString()
 	n, ok := value.ParseInt(text)
 	if x.err == nil && !ok {
-		x.err = damaged("no number where a node of a stream has one")
+		x.err = formatError("expected an integer in a stream node")
 	}
 	return n
 }
 
-// count is a number of elements to come.
-func (x *packedReader) count() int {
-	n := x.number()
+// nextCount reads a count of following elements, and checks it against the remaining size of the node.
+func (x *streamNodeReader) nextCount() int {
+	n := x.nextInt()
 	if x.err == nil && (n < 0 || n > int64(len(x.p.r.b))) {
-		x.err = damaged("more elements announced than a node has room for")
+		x.err = formatError("a count in a stream node is invalid or exceeds the remaining data")
 	}
 	if x.err != nil {
 		return 0
@@ -156,142 +159,146 @@ func (x *packedReader) count() int {
 }
 
 const (
-	maxFields = 1 << 20 // of an entry: no command can have more
-	longNames = 1000    // bytes of names, from which on the entries of a stream do not share them
+	maxFields           = 1 << 20 // per entry; no command can add more
+	minChargedNameBytes = 1000    // shared field names of this total size count towards maxExpandedBytes for each entry
 )
 
-// streamNode takes a node off and visits its entries, as long as visit returns true.
-func (r *reader) streamNode(visit func(id value.EntryID, fields [][]byte) (bool, error)) error {
-	key, err := r.str()
+// readStreamNode reads one node, and calls visit for each entry that is not deleted, until visit returns false or an error. The
+// fields slice is reused between calls.
+func (r *reader) readStreamNode(visit func(id value.EntryID, fields [][]byte) (bool, error)) error {
+	key, err := r.readString()
 	if err != nil {
 		return err
 	}
-	packed, err := r.str()
+	packed, err := r.readString()
 	if err != nil {
 		return err
 	}
 	head := reader{b: key}
-	first, err := head.rawID()
+	first, err := head.readRawID()
 	if err != nil || len(head.b) > 0 {
-		return damaged("the ID of a stream's node")
+		return formatError("invalid ID of a stream node")
 	}
-	p, err := r.listpack(packed)
+	p, err := r.wrapListpack(packed)
 	if err != nil {
 		return err
 	}
-	x := &packedReader{p: p}
-	live, gone := x.count(), x.count()
-	n := x.count()
+	x := &streamNodeReader{p: p}
+	live, deleted := x.nextCount(), x.nextCount()
+	n := x.nextCount()
 	if n > maxFields {
-		return damaged("the names of a stream's node")
+		return formatError("too many field names in a stream node")
 	}
 	names := make([][]byte, n)
-	shared := 0 // bytes of them, which each entry may have once unpacked
+	nameBytes := 0 // every entry that shares the names expands by this much
 	for i := range names {
-		names[i] = x.text()
-		shared += len(names[i])
+		names[i] = x.nextString()
+		nameBytes += len(names[i])
 	}
-	if x.number() != 0 && x.err == nil {
-		return damaged("the names of a stream's node")
+	if x.nextInt() != 0 && x.err == nil {
+		return formatError("the field names of a stream node are not terminated")
 	}
 	var fields [][]byte
 	seen := 0
-	for range live + gone {
-		flags := x.number()
-		id := value.EntryID{Ms: first.Ms + uint64(x.number()), Seq: first.Seq + uint64(x.number())}
-		fields = x.fields(fields[:0], names, flags)
+	for range live + deleted {
+		flags := x.nextInt()
+		id := value.EntryID{Ms: first.Ms + uint64(x.nextInt()), Seq: first.Seq + uint64(x.nextInt())}
+		fields = x.readEntryFields(fields[:0], names, flags)
 		if x.err != nil {
 			return x.err
 		}
 		if flags&entryDeleted != 0 {
 			continue
 		}
-		if flags&entryAsFirst != 0 && shared >= longNames {
-			if r.unpacked += uint64(shared); r.unpacked > maxUnpacked {
-				return damaged("a stream whose names take up more than 1 GB")
+		if flags&entrySameFields != 0 && nameBytes >= minChargedNameBytes {
+			if r.expandedBytes += uint64(nameBytes); r.expandedBytes > maxExpandedBytes {
+				return formatError("the field names of a stream expand to more than 1 GB")
 			}
 		}
 		seen++
-		if goOn, err := visit(id, fields); err != nil || !goOn {
+		if proceed, err := visit(id, fields); err != nil || !proceed {
 			return err
 		}
 	}
 	if _, more, err := p.next(); err != nil || more || seen != live {
-		return damaged("a node of a stream has other entries than it says")
+		return formatError("the entries of a stream node do not match its count")
 	}
 	return nil
 }
 
-// fields reads an entry's fields with their values, and how many elements it had.
-func (x *packedReader) fields(fields, names [][]byte, flags int64) [][]byte {
+// readEntryFields appends an entry's alternating fields and values to fields, and verifies the element count that ends the entry.
+// names are the field names of the master entry.
+func (x *streamNodeReader) readEntryFields(fields, names [][]byte, flags int64) [][]byte {
 	n, elements := len(names), int64(3+len(names))
-	if flags&entryAsFirst == 0 {
-		n = x.count()
+	if flags&entrySameFields == 0 {
+		n = x.nextCount()
 		elements = int64(4 + 2*n)
 	}
 	for i := range n {
-		if flags&entryAsFirst != 0 {
+		if flags&entrySameFields != 0 {
 			fields = append(fields, names[i])
 		} else {
-			fields = append(fields, x.text())
+			fields = append(fields, x.nextString())
 		}
-		fields = append(fields, x.text())
+		fields = append(fields, x.nextString())
 		if x.err != nil {
 			return nil
 		}
 	}
-	if x.number() != elements && x.err == nil {
-		x.err = damaged("an entry of a stream has another length than it says")
+	if x.nextInt() != elements && x.err == nil {
+		x.err = formatError("a stream entry has the wrong element count")
 	}
 	return fields
 }
 
-// streamProducers passes over the messages by which a stream knows those that are sent again, and their bounds: no command tells them.
-func (r *reader) streamProducers() error {
-	if _, err := r.sizes(2); err != nil {
+// skipStreamProducers skips the IDs and limits with which a stream deduplicates the messages of idempotent producers. No command
+// exposes them.
+func (r *reader) skipStreamProducers() error {
+	if _, err := r.readNumbers(2); err != nil {
 		return err
 	}
-	producers, err := r.size(2)
+	producers, err := r.readStrictCount(2)
 	for ; producers > 0 && err == nil; producers-- {
 		var sent uint64
-		if _, err = r.str(); err == nil {
-			sent, err = r.size(3)
+		if _, err = r.readString(); err == nil {
+			sent, err = r.readStrictCount(3)
 		}
 		for ; sent > 0 && err == nil; sent-- {
-			if _, err = r.str(); err == nil {
-				_, err = r.sizes(2)
+			if _, err = r.readString(); err == nil {
+				_, err = r.readNumbers(2)
 			}
 		}
 	}
 	if err == nil {
-		_, err = r.sizes(2)
+		_, err = r.readNumbers(2)
 	}
 	return err
 }
 
-func (r *reader) streamGroup(form streamForm) (g StreamGroup, err error) {
-	if g.Name, err = r.str(); err != nil {
+// readStreamGroup reads a consumer group with its pending entries and consumers.
+func (r *reader) readStreamGroup(features streamFeatures) (g StreamGroup, err error) {
+	if g.Name, err = r.readString(); err != nil {
 		return g, err
 	}
-	numbers, err := r.sizes(2)
+	numbers, err := r.readNumbers(2)
 	if err != nil {
 		return g, err
 	}
 	g.Last, g.Read = value.EntryID{Ms: numbers[0], Seq: numbers[1]}, -1
-	if form.figures {
-		if numbers, err = r.sizes(1); err != nil {
+	if features.counters {
+		if numbers, err = r.readNumbers(1); err != nil {
 			return g, err
 		}
 		g.Read = max(int64(numbers[0]), -1)
 	}
-	pending, err := r.size(16 + 8 + 1)
+	pending, err := r.readStrictCount(16 + 8 + 1)
 	if err != nil {
 		return g, err
 	}
-	again := *r
+	start := *r
 	ids := make([]value.EntryID, 0, pending)
 	for range pending {
-		p, err := r.streamPending()
+		p, err := r.readPendingEntry()
 		if err != nil {
 			return g, err
 		}
@@ -299,113 +306,115 @@ func (r *reader) streamGroup(form streamForm) (g StreamGroup, err error) {
 	}
 	g.Count = len(ids)
 	g.Pending = func(yield func(StreamPending) bool) {
-		r := again
+		r := start
 		for range pending {
-			if p, _ := r.streamPending(); !yield(p) { // it was read before
+			if p, _ := r.readPendingEntry(); !yield(p) { // cannot fail, since it was read above
 				return
 			}
 		}
 	}
-	if g.Consumers, err = r.streamConsumers(ids, form); err != nil {
+	if g.Consumers, err = r.readConsumers(ids, features); err != nil {
 		return g, err
 	}
 	return g, nil
 }
 
-func (r *reader) streamPending() (p StreamPending, err error) {
-	if p.ID, err = r.rawID(); err != nil {
+func (r *reader) readPendingEntry() (p StreamPending, err error) {
+	if p.ID, err = r.readRawID(); err != nil {
 		return p, err
 	}
-	if p.Time, err = r.time(); err != nil {
+	if p.Time, err = r.readTimestamp(); err != nil {
 		return p, err
 	}
-	numbers, err := r.sizes(1)
+	numbers, err := r.readNumbers(1)
 	if err == nil {
 		p.Count = numbers[0]
 	}
 	return p, err
 }
 
-// streamConsumers reads a group's consumers. Each of the group's pending entries has to be one consumer's.
-func (r *reader) streamConsumers(ids []value.EntryID, form streamForm) (list []StreamConsumer, err error) {
-	n, err := r.size(1 + 8 + 1)
+// readConsumers reads a group's consumers. Each ID in ids, the group's pending entries, must belong to exactly one consumer or have
+// been released. It sorts ids.
+func (r *reader) readConsumers(ids []value.EntryID, features streamFeatures) (list []StreamConsumer, err error) {
+	n, err := r.readStrictCount(1 + 8 + 1)
 	if err != nil {
 		return nil, err
 	}
-	var held []value.EntryID
+	var owned []value.EntryID
 	for range n {
 		var c StreamConsumer
-		if c.Name, err = r.str(); err == nil {
-			c.Seen, err = r.time()
+		if c.Name, err = r.readString(); err == nil {
+			c.Seen, err = r.readTimestamp()
 		}
 		c.Active = c.Seen
-		if form.active && err == nil {
-			c.Active, err = r.time()
+		if features.activeTime && err == nil {
+			c.Active, err = r.readTimestamp()
 		}
 		if err != nil {
 			return nil, err
 		}
-		count, err := r.size(16)
+		count, err := r.readStrictCount(16)
 		if err != nil {
 			return nil, err
 		}
-		again := *r
+		start := *r
 		for range count {
-			id, err := r.rawID()
+			id, err := r.readRawID()
 			if err != nil {
 				return nil, err
 			}
-			held = append(held, id)
+			owned = append(owned, id)
 		}
 		c.Count = int(count)
 		c.Pending = func(yield func(value.EntryID) bool) {
-			r := again
+			r := start
 			for range count {
-				if id, _ := r.rawID(); !yield(id) { // it was read before
+				if id, _ := r.readRawID(); !yield(id) { // cannot fail, since it was read above
 					return
 				}
 			}
 		}
 		list = append(list, c)
 	}
-	if form.released {
-		free, err := r.releasedEntries()
+	if features.released {
+		released, err := r.readReleasedEntries()
 		if err != nil {
 			return nil, err
 		}
-		held, list = append(held, free...), WithReleased(list, free)
+		owned, list = append(owned, released...), WithReleased(list, released)
 	}
-	if repeats(list, func(c StreamConsumer) []byte { return c.Name }) {
-		return nil, damaged("a group has a consumer twice")
+	if hasDuplicateNames(list, func(c StreamConsumer) []byte { return c.Name }) {
+		return nil, formatError("a stream group has two consumers with the same name")
 	}
 	slices.SortFunc(ids, value.EntryID.Compare)
-	slices.SortFunc(held, value.EntryID.Compare)
-	if !slices.Equal(ids, held) || len(slices.Compact(held)) != len(ids) {
-		return nil, damaged("a group's pending entries are not those of its consumers")
+	slices.SortFunc(owned, value.EntryID.Compare)
+	if !slices.Equal(ids, owned) || len(slices.Compact(owned)) != len(ids) {
+		return nil, formatError("the pending entries of a stream group do not match those of its consumers")
 	}
 	return list, nil
 }
 
-// releasedConsumer gets the entries that consumers have released by XNACK, which belong to none. They were delivered in 1970, so that XAUTOCLAIM
-// takes them at once.
+// releasedConsumer is the name of the consumer that receives the entries released by XNACK, which in Redis have no owner. Their
+// delivery time is the Unix epoch, so XAUTOCLAIM claims them at once.
 const releasedConsumer = "xnack"
 
-// HasReleased says whether the consumer stands for those that have released its entries.
+// HasReleased reports whether c is the placeholder consumer that owns the entries released by XNACK.
 func (c *StreamConsumer) HasReleased() bool { return c.Seen == 0 && string(c.Name) == releasedConsumer }
 
-// releasedEntries reads them.
-func (r *reader) releasedEntries() (ids []value.EntryID, err error) {
-	n, err := r.size(16)
+// readReleasedEntries reads the IDs of a group's pending entries that were released by XNACK.
+func (r *reader) readReleasedEntries() (ids []value.EntryID, err error) {
+	n, err := r.readStrictCount(16)
 	for ; n > 0 && err == nil; n-- {
 		var id value.EntryID
-		if id, err = r.rawID(); err == nil {
+		if id, err = r.readRawID(); err == nil {
 			ids = append(ids, id)
 		}
 	}
 	return ids, err
 }
 
-// WithReleased are a group's consumers with the one that gets the released entries, which may be among them.
+// WithReleased assigns the released entries ids to the placeholder consumer, which it adds to list if necessary. It returns the
+// updated list.
 func WithReleased(list []StreamConsumer, ids []value.EntryID) []StreamConsumer {
 	if len(ids) == 0 {
 		return list
@@ -421,8 +430,8 @@ func WithReleased(list []StreamConsumer, ids []value.EntryID) []StreamConsumer {
 	return list
 }
 
-// repeats says whether two have the same name.
-func repeats[T any](list []T, name func(T) []byte) bool {
+// hasDuplicateNames reports whether two elements of list have the same name.
+func hasDuplicateNames[T any](list []T, name func(T) []byte) bool {
 	seen := make(map[string]bool, len(list))
 	for _, x := range list {
 		seen[string(name(x))] = true

@@ -18,17 +18,18 @@ const (
 )
 
 const (
-	// maxDigits is the length of the longest integer that has a form of its own: -2147483648.
-	maxDigits = 11
+	// maxIntText is the length of the longest integer that has a special form, -2147483648.
+	maxIntText = 11
 	// minCompress is the length that a string must exceed for compression to be tried.
 	minCompress = 20
-	// minSaving is by how many bytes compression must win.
+	// minSaving is the number of bytes that compression must save to be used.
 	minSaving = 4
 )
 
-// appendString appends s in the form that Redis would choose: an integer's, else compressed if that wins, else plain.
+// appendString appends s in the form that Redis would choose: as an integer if possible, compressed if that saves enough, and plain
+// otherwise.
 func appendString(dst, s []byte) []byte {
-	if len(s) <= maxDigits {
+	if len(s) <= maxIntText {
 		if n, ok := value.ParseInt(s); ok && math.MinInt32 <= n && n <= math.MaxInt32 {
 			return appendInteger(dst, int32(n))
 		}
@@ -46,6 +47,7 @@ func appendString(dst, s []byte) []byte {
 	return append(appendLength(dst, uint64(len(s))), s...)
 }
 
+// appendInteger appends n as a string in the shortest integer form.
 func appendInteger(dst []byte, n int32) []byte {
 	switch {
 	case n == int32(int8(n)):
@@ -56,28 +58,29 @@ func appendInteger(dst []byte, n int32) []byte {
 	return binary.LittleEndian.AppendUint32(append(dst, lenSpecial|formInt32), uint32(n))
 }
 
-// str reads a string in any form. Plain ones alias the reader's bytes.
-func (r *reader) str() ([]byte, error) {
-	n, special, err := r.length()
+// readString reads a string in any form. A plain string aliases the reader's input.
+func (r *reader) readString() ([]byte, error) {
+	n, special, err := r.readLength()
 	if err != nil {
 		return nil, err
 	}
 	if !special {
 		if n > MaxString {
-			return nil, fmt.Errorf("%w: a string of %d bytes", ErrFormat, n)
+			return nil, fmt.Errorf("%w: a string of %d bytes exceeds the size limit", ErrFormat, n)
 		}
 		return r.take(n)
 	}
 	switch n {
 	case formInt8, formInt16, formInt32:
-		return r.integer(n)
+		return r.readIntString(n)
 	case formLZF:
-		return r.compressed()
+		return r.readCompressed()
 	}
-	return nil, fmt.Errorf("%w: string form %d", ErrFormat, n)
+	return nil, fmt.Errorf("%w: unknown string encoding %d", ErrFormat, n)
 }
 
-func (r *reader) integer(form uint64) ([]byte, error) {
+// readIntString reads the integer of a string in the given special form, and returns its decimal text.
+func (r *reader) readIntString(form uint64) ([]byte, error) {
 	b, err := r.take(1 << form)
 	if err != nil {
 		return nil, err
@@ -94,12 +97,13 @@ func (r *reader) integer(form uint64) ([]byte, error) {
 	return strconv.AppendInt(nil, n, 10), nil
 }
 
-func (r *reader) compressed() ([]byte, error) {
-	packedLen, _, err := r.length() // Redis takes x for the length if it is the special form
+// readCompressed reads the lengths and bytes of an LZF string, and returns it decompressed.
+func (r *reader) readCompressed() ([]byte, error) {
+	packedLen, _, err := r.readLength() // like Redis, treat the number of a special form as a length
 	if err != nil {
 		return nil, err
 	}
-	n, _, err := r.length()
+	n, _, err := r.readLength()
 	if err != nil {
 		return nil, err
 	}
@@ -108,13 +112,13 @@ func (r *reader) compressed() ([]byte, error) {
 		return nil, err
 	}
 	if n > MaxString {
-		return nil, fmt.Errorf("%w: a string of %d bytes", ErrFormat, n)
+		return nil, fmt.Errorf("%w: a string of %d bytes exceeds the size limit", ErrFormat, n)
 	}
-	if r.unpacked += n; r.unpacked > maxUnpacked {
-		return nil, fmt.Errorf("%w: it unpacks to more than %d bytes", ErrFormat, maxUnpacked)
+	if r.expandedBytes += n; r.expandedBytes > maxExpandedBytes {
+		return nil, fmt.Errorf("%w: the value expands to more than %d bytes", ErrFormat, maxExpandedBytes)
 	}
-	if got, ok := unpackedLen(packed, int(n)); !ok || got != int(n) {
-		return nil, fmt.Errorf("%w: a compressed string does not unpack to %d bytes", ErrFormat, n)
+	if got, ok := decompressedLen(packed, int(n)); !ok || got != int(n) {
+		return nil, fmt.Errorf("%w: a compressed string does not decompress to %d bytes", ErrFormat, n)
 	}
-	return unpack(packed, int(n)), nil
+	return decompress(packed, int(n)), nil
 }

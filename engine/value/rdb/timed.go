@@ -9,118 +9,123 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Hashes some of whose fields have deadlines, as Redis 7.4 and later have them:
+// Redis 7.4 and later store hashes in which some fields have deadlines as follows:
 //
-//	24 (22)  the least deadline (8 bytes, little-endian milliseconds; not in 22), a count, and for each field a length, the field and its
-//	         value. The length is 0 where there is no deadline, else by how much it is after the least one, plus 1; in 22 the deadline
-//	25 (23)  the least deadline (not in 23), and a listpack of fields, each with its value and its deadline in digits, 0 for none
+//	type 24  the earliest deadline (8 bytes, little-endian Unix milliseconds), a count, and for each field a length,
+//	         the name and the value. The length is 0 if the field has no deadline, and otherwise 1 plus the
+//	         difference between its deadline and the earliest one
+//	type 25  the earliest deadline, and a listpack with the name, value and deadline (0 for none) of each field
 //
-// 22 and 23 are those of release candidates. Written is 24, in payloads and files of version 12.
+// Release candidates used types 22 and 23 instead. They lack the earliest deadline, and in type 22 the length is the deadline
+// itself. This package writes type 24, in payloads and files of version 12.
 //
-// Sets some of whose members have deadlines are laid out as 24 (in 35) and 25 (in 34), without values. Written is 35.
+// Sets in which some members have deadlines use the same layouts without values: type 35 corresponds to 24, and type 34 to 25. This
+// package writes type 35.
 
-// lastDeadline is the greatest deadline that Redis reads.
-const lastDeadline = 1<<48 - 2
+// maxDeadline is the greatest deadline that Redis accepts.
+const maxDeadline = 1<<48 - 2
 
-// timedFields is a sequence that knows the deadline of the field whose value it gave last.
-type timedFields interface {
+// timedSequence is a sequence whose deadline method returns the deadline of the last complete field or member, or 0 for none.
+type timedSequence interface {
 	sequence
 	deadline() int64
 }
 
-// countedFields are those of types 22 and 24.
+// countedFields is the timedSequence of types 22, 24 and 35.
 type countedFields struct {
-	r     *reader
-	left  uint64
-	least uint64 // 0: deadlines are absolute
-	at    int64
-	half  bool // a value is next
-	alone bool // there are no values
+	r            *reader
+	remaining    uint64
+	minDeadline  uint64 // 0 if the stored deadlines are absolute
+	lastDeadline int64
+	valueNext    bool
+	membersOnly  bool // a set, which has no values
 }
 
-// openCountedMembers opens those of type 35.
+// openCountedMembers is the open function of type 35.
 func openCountedMembers(r *reader) (sequence, error) {
 	b, err := r.take(8)
 	if err != nil {
 		return nil, err
 	}
-	n, err := r.count(2)
-	return &countedFields{r: r, left: n, least: binary.LittleEndian.Uint64(b), alone: true}, err
+	n, err := r.readCount(2)
+	return &countedFields{r: r, remaining: n, minDeadline: binary.LittleEndian.Uint64(b), membersOnly: true}, err
 }
 
-func openCountedFields(withLeast bool) func(r *reader) (sequence, error) {
+// openCountedFields returns the open function of type 24 if hasMinDeadline is set, and of type 22 otherwise.
+func openCountedFields(hasMinDeadline bool) func(r *reader) (sequence, error) {
 	return func(r *reader) (sequence, error) {
 		s := &countedFields{r: r}
-		if withLeast {
+		if hasMinDeadline {
 			b, err := r.take(8)
 			if err != nil {
 				return nil, err
 			}
-			s.least = binary.LittleEndian.Uint64(b)
+			s.minDeadline = binary.LittleEndian.Uint64(b)
 		}
 		var err error
-		s.left, err = r.count(3)
+		s.remaining, err = r.readCount(3)
 		return s, err
 	}
 }
 
 func (s *countedFields) next() (_ []byte, more bool, err error) {
-	if !s.half {
-		if s.left == 0 {
+	if !s.valueNext {
+		if s.remaining == 0 {
 			return nil, false, nil
 		}
-		s.left--
-		after, _, err := s.r.length()
+		s.remaining--
+		delta, _, err := s.r.readLength()
 		if err != nil {
 			return nil, false, err
 		}
-		if after > lastDeadline || s.least > lastDeadline {
-			return nil, false, damaged("a field's deadline is out of range")
+		if delta > maxDeadline || s.minDeadline > maxDeadline {
+			return nil, false, formatError("a field's deadline is out of range")
 		}
-		if s.at = int64(after); after != 0 && s.least != 0 {
-			s.at += int64(s.least) - 1
+		if s.lastDeadline = int64(delta); delta != 0 && s.minDeadline != 0 {
+			s.lastDeadline += int64(s.minDeadline) - 1
 		}
-		if s.at > lastDeadline {
-			return nil, false, damaged("a field's deadline is out of range")
+		if s.lastDeadline > maxDeadline {
+			return nil, false, formatError("a field's deadline is out of range")
 		}
 	}
-	s.half = !s.half && !s.alone
-	b, err := s.r.str()
+	s.valueNext = !s.valueNext && !s.membersOnly
+	b, err := s.r.readString()
 	return b, true, err
 }
 
-func (s *countedFields) deadline() int64 { return s.at }
+func (s *countedFields) deadline() int64 { return s.lastDeadline }
 
-// packedFields are those of types 23 and 25.
+// packedFields is the timedSequence of types 23, 25 and 34.
 type packedFields struct {
 	*listpack
-	at    int64
-	half  bool
-	alone bool // there are no values
+	lastDeadline int64
+	valueNext    bool
+	membersOnly  bool // a set, which has no values
 }
 
-// openPackedMembers opens those of type 34.
+// openPackedMembers is the open function of type 34.
 func openPackedMembers(r *reader) (sequence, error) {
 	s, err := openPackedFields(true)(r)
 	if err != nil {
 		return nil, err
 	}
-	s.(*packedFields).alone = true
+	s.(*packedFields).membersOnly = true
 	return s, nil
 }
 
-func openPackedFields(withLeast bool) func(r *reader) (sequence, error) {
+// openPackedFields returns the open function of type 25 if hasMinDeadline is set, and of type 23 otherwise.
+func openPackedFields(hasMinDeadline bool) func(r *reader) (sequence, error) {
 	return func(r *reader) (sequence, error) {
-		if withLeast {
+		if hasMinDeadline {
 			if _, err := r.take(8); err != nil {
 				return nil, err
 			}
 		}
-		b, err := r.str()
+		b, err := r.readString()
 		if err != nil {
 			return nil, err
 		}
-		p, err := r.listpack(b)
+		p, err := r.wrapListpack(b)
 		return &packedFields{listpack: p}, err
 	}
 }
@@ -129,63 +134,65 @@ func (s *packedFields) next() (b []byte, more bool, err error) {
 	if b, more, err = s.listpack.next(); err != nil || !more {
 		return nil, false, err
 	}
-	if s.half = !s.half && !s.alone; s.half {
+	if s.valueNext = !s.valueNext && !s.membersOnly; s.valueNext {
 		return b, true, nil
 	}
 	digits, more, err := s.listpack.next()
 	if err != nil {
 		return nil, false, err
 	}
-	if s.at, err = strconv.ParseInt(string(digits), 10, 64); !more || err != nil || s.at < 0 || s.at > lastDeadline {
-		return nil, false, damaged("a field has no deadline")
+	if s.lastDeadline, err = strconv.ParseInt(string(digits), 10, 64); !more || err != nil || s.lastDeadline < 0 || s.lastDeadline > maxDeadline {
+		return nil, false, formatError("a field's deadline is missing or invalid")
 	}
 	return b, true, nil
 }
 
-func (s *packedFields) deadline() int64 { return s.at }
+func (s *packedFields) deadline() int64 { return s.lastDeadline }
 
-// valkeyFields are a count, and for each field the field, its value and its deadline (8 bytes, little-endian milliseconds, -1 for none).
+// valkeyFields is the timedSequence of Valkey's type 22: a count, and for each field its name, value and deadline (8 bytes,
+// little-endian Unix milliseconds, -1 for none).
 type valkeyFields struct {
-	r    *reader
-	left uint64
-	at   int64
-	half bool // a value is next
+	r            *reader
+	remaining    uint64
+	lastDeadline int64
+	valueNext    bool
 }
 
 func openValkeyFields(r *reader) (sequence, error) {
-	n, err := r.count(2 + 8)
-	return &valkeyFields{r: r, left: n}, err
+	n, err := r.readCount(2 + 8)
+	return &valkeyFields{r: r, remaining: n}, err
 }
 
 func (s *valkeyFields) next() (b []byte, more bool, err error) {
-	if !s.half && s.left == 0 {
+	if !s.valueNext && s.remaining == 0 {
 		return nil, false, nil
 	}
-	if b, err = s.r.str(); err != nil {
+	if b, err = s.r.readString(); err != nil {
 		return nil, false, err
 	}
-	if s.half = !s.half; s.half {
+	if s.valueNext = !s.valueNext; s.valueNext {
 		return b, true, nil
 	}
-	s.left--
-	if s.at, err = s.r.time(); err != nil {
+	s.remaining--
+	if s.lastDeadline, err = s.r.readTimestamp(); err != nil {
 		return nil, false, err
 	}
-	if s.at < -1 || s.at > lastDeadline {
-		return nil, false, damaged("a field's deadline is out of range")
+	if s.lastDeadline < -1 || s.lastDeadline > maxDeadline {
+		return nil, false, formatError("a field's deadline is out of range")
 	}
-	s.at = max(s.at, 0)
+	s.lastDeadline = max(s.lastDeadline, 0)
 	return b, true, nil
 }
 
-func (s *valkeyFields) deadline() int64 { return s.at }
+func (s *valkeyFields) deadline() int64 { return s.lastDeadline }
 
-// fields are the fields of a hash, or the members of a set, that check found sound, with their deadlines.
-func (l *layout) fields(r reader) iter.Seq[value.Field] {
+// timedFields iterates over the fields of a hash, or the members of a set, with their deadlines. The object must have passed
+// validate.
+func (l *layout) timedFields(r reader) iter.Seq[value.Field] {
 	return func(yield func(f value.Field) bool) {
 		r := r
 		seq, err := l.open(&r)
-		for err == nil { // there is none: check has been here
+		for err == nil { // cannot fail after validate
 			var f value.Field
 			var more bool
 			if f.Name, more, err = seq.next(); err != nil || !more {
@@ -194,7 +201,7 @@ func (l *layout) fields(r reader) iter.Seq[value.Field] {
 			if l.kind == value.Hash {
 				f.Value, _, err = seq.next()
 			}
-			f.Deadline = seq.(timedFields).deadline()
+			f.Deadline = seq.(timedSequence).deadline()
 			if err != nil || !yield(f) {
 				return
 			}
@@ -202,22 +209,22 @@ func (l *layout) fields(r reader) iter.Seq[value.Field] {
 	}
 }
 
-// appendFields appends a hash some of whose fields, or a set some of whose members, have deadlines, without its type.
-func appendFields(dst []byte, o Object, spill func(dst []byte) ([]byte, error)) (_ []byte, err error) {
+// appendTimedCollection appends a hash or set with deadlines, without its type byte. flush is as for appendObject.
+func appendTimedCollection(dst []byte, o Object, flush func(dst []byte) ([]byte, error)) (_ []byte, err error) {
 	dst = appendLength(binary.LittleEndian.AppendUint64(dst, uint64(o.FirstDeadline)), uint64(o.Len))
 	for f := range o.Timed {
-		after := uint64(0)
+		delta := uint64(0)
 		if f.Deadline != 0 {
 			if f.Deadline < o.FirstDeadline {
 				return dst, fmt.Errorf("%w: a field ends at %d, before the first one", ErrKind, f.Deadline)
 			}
-			after = uint64(f.Deadline-o.FirstDeadline) + 1
+			delta = uint64(f.Deadline-o.FirstDeadline) + 1
 		}
-		dst = appendString(appendLength(dst, after), f.Name)
+		dst = appendString(appendLength(dst, delta), f.Name)
 		if o.Kind == value.Hash {
 			dst = appendString(dst, f.Value)
 		}
-		if dst, err = spill(dst); err != nil {
+		if dst, err = flush(dst); err != nil {
 			return dst, err
 		}
 	}

@@ -36,12 +36,12 @@ func field(name, val string, at int64) value.Field {
 
 func TestDeadlinesOfFieldsComeBack(t *testing.T) {
 	o := timedObject(1_700_000_000_000,
-		field("a", "1", 0), field("b", "", 1_700_000_000_000), field("", strings.Repeat("long", 100), 1_700_000_000_001), field("d", "12", lastDeadline))
+		field("a", "1", 0), field("b", "", 1_700_000_000_000), field("", strings.Repeat("long", 100), 1_700_000_000_001), field("d", "12", maxDeadline))
 	p, err := AppendDump(nil, o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if v := binary.LittleEndian.Uint16(p[len(p)-footer:]); p[0] != typeHashFields || v != 12 {
+	if v := binary.LittleEndian.Uint16(p[len(p)-footerSize:]); p[0] != typeHashTTL || v != 12 {
 		t.Errorf("type %d of version %d", p[0], v)
 	}
 	if old, err := AppendOldDump(nil, o); err != nil || string(old) != string(p) {
@@ -58,7 +58,7 @@ func TestDeadlinesOfFieldsComeBack(t *testing.T) {
 	if !slices.Equal(names, []string{"a", "b", "", "d"}) {
 		t.Errorf("the fields are %q", names)
 	}
-	for i := range len(p) - footer {
+	for i := range len(p) - footerSize {
 		if _, err := ParseDump(seal(p[:i], 12)); i > 0 && !errors.Is(err, ErrFormat) {
 			t.Errorf("%d bytes of it are read: %v", i, err)
 		}
@@ -96,10 +96,10 @@ func TestFormsOfFieldsWithDeadlines(t *testing.T) {
 	}
 	packed := packedHash(words, []int64{at, 0, at + 5})
 	for typ, body := range map[byte][]byte{
-		typeHashFieldsOld:   counted(at, 0, at+5),
-		typeHashFields:      append(slices.Clone(least), counted(1, 0, 6)...),
-		typeListpackOld:     appendString(nil, packed),
-		typeHashFieldPacked: append(slices.Clone(least), appendString(nil, packed)...),
+		typeHashTTLRC:         counted(at, 0, at+5),
+		typeHashTTL:           append(slices.Clone(least), counted(1, 0, 6)...),
+		typeHashListpackTTLRC: appendString(nil, packed),
+		typeHashListpackTTL:   append(slices.Clone(least), appendString(nil, packed)...),
 	} {
 		o, err := ParseDump(seal(append([]byte{typ}, body...), 12))
 		if err != nil || o.Kind != value.Hash || o.Len != 3 || o.Timed == nil || !sameFields(o.Timed, want) {
@@ -110,11 +110,11 @@ func TestFormsOfFieldsWithDeadlines(t *testing.T) {
 		}
 	}
 	for name, body := range map[string][]byte{
-		"a deadline out of range": append([]byte{typeHashFieldsOld}, counted(1<<48, 0, 0)...),
-		"a sum out of range":      append(append([]byte{typeHashFields}, least...), counted(lastDeadline, 0, 0)...),
-		"a field twice":           append([]byte{typeListpackOld}, appendString(nil, packedHash([]string{"a", "1", "a", "2"}, []int64{1, 2}))...),
-		"a negative deadline":     append([]byte{typeListpackOld}, appendString(nil, packedHash([]string{"a", "1"}, []int64{-1}))...),
-		"no field":                append([]byte{typeListpackOld}, appendString(nil, packedHash(nil, nil))...),
+		"a deadline out of range": append([]byte{typeHashTTLRC}, counted(1<<48, 0, 0)...),
+		"a sum out of range":      append(append([]byte{typeHashTTL}, least...), counted(maxDeadline, 0, 0)...),
+		"a field twice":           append([]byte{typeHashListpackTTLRC}, appendString(nil, packedHash([]string{"a", "1", "a", "2"}, []int64{1, 2}))...),
+		"a negative deadline":     append([]byte{typeHashListpackTTLRC}, appendString(nil, packedHash([]string{"a", "1"}, []int64{-1}))...),
+		"no field":                append([]byte{typeHashListpackTTLRC}, appendString(nil, packedHash(nil, nil))...),
 	} {
 		if _, err := ParseDump(seal(body, 12)); !errors.Is(err, ErrFormat) {
 			t.Errorf("%s: %v", name, err)

@@ -9,70 +9,71 @@ import (
 	"io"
 )
 
-// window is a stretch of a stream that is read front to back. Its buffer grows only as bytes arrive, so a false length costs nothing.
-// A stream that ends too early is io.ErrUnexpectedEOF.
+// window is a sliding buffer over an input stream. The buffer grows only as bytes arrive, so a corrupt length cannot cause a large
+// allocation. Its methods return io.ErrUnexpectedEOF if the stream ends early.
 type window struct {
-	in     io.Reader
-	buf    []byte
-	kept   int    // from here on bytes stay, as long as keeps is set
-	at     int    // what is read next
-	end    int    // what has come
-	before uint64 // bytes of the stream before buf
-	keeps  bool
+	in        io.Reader
+	buf       []byte
+	pinStart  int    // while pinned, fill retains the bytes from this index on
+	pos       int    // index in buf of the next byte to read
+	end       int    // index in buf after the last valid byte
+	discarded uint64 // number of bytes of the stream that precede buf
+	pinned    bool
 
-	summed int // the checksum has what is before
-	sum    uint64
+	crcPos int // crc covers the stream up to this index in buf
+	crc    uint64
 }
 
-// windowBytes is how much is read at a time, and what a window keeps of a buffer that a large string has made larger.
+// windowBytes is the normal size of a window's buffer, to which it shrinks again after a large string.
 const windowBytes = 256 << 10
 
 func newWindow(in io.Reader) *window {
-	return &window{in: in, buf: make([]byte, windowBytes), sum: ^uint64(0)}
+	return &window{in: in, buf: make([]byte, windowBytes), crc: ^uint64(0)}
 }
 
-// windowOver is a window on bytes in memory, which it does not change.
+// windowOver returns a window that reads b, without modifying it.
 func windowOver(b []byte) *window { return &window{buf: b, end: len(b)} }
 
-// offset is how many bytes have been read.
-func (w *window) offset() uint64 { return w.before + uint64(w.at) }
+// offset returns the number of bytes consumed.
+func (w *window) offset() uint64 { return w.discarded + uint64(w.pos) }
 
-// checksum is that of all bytes read.
+// checksum returns the checksum of all bytes consumed.
 func (w *window) checksum() uint64 {
-	w.sum = crc64.Update(w.sum, jones, w.buf[w.summed:w.at])
-	w.summed = w.at
-	return ^w.sum
+	w.crc = crc64.Update(w.crc, crcTable, w.buf[w.crcPos:w.pos])
+	w.crcPos = w.pos
+	return ^w.crc
 }
 
-// keep has what is read from now on stay, until let.
-func (w *window) keep() { w.kept, w.keeps = w.at, true }
+// pin retains the bytes that are consumed from now on, as w.buf[w.pinStart:w.pos], until unpin is called.
+func (w *window) pin() { w.pinStart, w.pinned = w.pos, true }
 
-// let gives up what was kept.
-func (w *window) let() { w.keeps = false }
+// unpin lets the next fill discard the pinned bytes.
+func (w *window) unpin() { w.pinned = false }
 
-// more reads on. Places in buf change.
-func (w *window) more() error {
+// fill reads at least one more byte from the stream. It discards the consumed bytes that are not pinned, and may resize the buffer,
+// so it invalidates all slices of and indexes into w.buf that the caller holds.
+func (w *window) fill() error {
 	if w.in == nil {
 		return io.ErrUnexpectedEOF
 	}
 	w.checksum()
-	from := w.at
-	if w.keeps {
-		from = w.kept
+	from := w.pos
+	if w.pinned {
+		from = w.pinStart
 	}
-	have := w.end - from
-	into := w.buf
+	buffered := w.end - from
+	dst := w.buf
 	switch {
-	case have > len(w.buf)/2:
-		into = make([]byte, 2*len(w.buf))
-	case len(w.buf) > windowBytes && have < windowBytes/2:
-		into = make([]byte, windowBytes)
+	case buffered > len(w.buf)/2:
+		dst = make([]byte, 2*len(w.buf))
+	case len(w.buf) > windowBytes && buffered < windowBytes/2:
+		dst = make([]byte, windowBytes)
 	}
-	copy(into, w.buf[from:w.end])
-	w.buf = into
-	w.before += uint64(from)
-	w.kept, w.at, w.end, w.summed = 0, w.at-from, have, w.at-from
-	for range 100 { // a reader may return nothing, but not forever
+	copy(dst, w.buf[from:w.end])
+	w.buf = dst
+	w.discarded += uint64(from)
+	w.pinStart, w.pos, w.end, w.crcPos = 0, w.pos-from, buffered, w.pos-from
+	for range 100 { // a reader may return no data and no error, but not forever
 		n, err := w.in.Read(w.buf[w.end:])
 		w.end += n
 		switch {
@@ -87,48 +88,48 @@ func (w *window) more() error {
 	return io.ErrNoProgress
 }
 
-// take returns the next n bytes, few of them. They are valid until anything else is read.
+// take consumes and returns the next n bytes, where n is small. They are valid until the next read.
 func (w *window) take(n int) ([]byte, error) {
-	for w.end-w.at < n {
-		if err := w.more(); err != nil {
+	for w.end-w.pos < n {
+		if err := w.fill(); err != nil {
 			return nil, err
 		}
 	}
-	w.at += n
-	return w.buf[w.at-n : w.at], nil
+	w.pos += n
+	return w.buf[w.pos-n : w.pos], nil
 }
 
-// pass goes over n bytes.
-func (w *window) pass(n uint64) error {
-	for uint64(w.end-w.at) < n {
-		n -= uint64(w.end - w.at)
-		w.at = w.end
-		if err := w.more(); err != nil {
+// skip consumes n bytes.
+func (w *window) skip(n uint64) error {
+	for uint64(w.end-w.pos) < n {
+		n -= uint64(w.end - w.pos)
+		w.pos = w.end
+		if err := w.fill(); err != nil {
 			return err
 		}
 	}
-	w.at += int(n)
+	w.pos += int(n)
 	return nil
 }
 
-// length reads a length, as reader.length does.
-func (w *window) length() (n uint64, special bool, err error) {
+// readLength is like reader.readLength.
+func (w *window) readLength() (n uint64, special bool, err error) {
 	first, err := w.take(1)
 	if err != nil {
 		return 0, false, err
 	}
 	c := first[0]
 	switch {
-	case c&lenForm == len6:
+	case c&lenFormMask == len6:
 		return uint64(c), false, nil
-	case c&lenForm == lenSpecial:
-		return uint64(c &^ lenForm), true, nil
-	case c&lenForm == len14:
+	case c&lenFormMask == lenSpecial:
+		return uint64(c &^ lenFormMask), true, nil
+	case c&lenFormMask == len14:
 		next, err := w.take(1)
 		if err != nil {
 			return 0, false, err
 		}
-		return uint64(c&^lenForm)<<8 | uint64(next[0]), false, nil
+		return uint64(c&^lenFormMask)<<8 | uint64(next[0]), false, nil
 	case c == len32:
 		b, err := w.take(4)
 		if err != nil {
@@ -145,79 +146,79 @@ func (w *window) length() (n uint64, special bool, err error) {
 	return 0, false, fmt.Errorf("%w: bad length", ErrFormat)
 }
 
-// number reads a length that is no special form.
-func (w *window) number() (uint64, error) {
-	n, special, err := w.length()
+// readNumber reads an integer that is encoded as a length. It rejects the special forms of a string.
+func (w *window) readNumber() (uint64, error) {
+	n, special, err := w.readLength()
 	if err == nil && special {
 		err = fmt.Errorf("%w: bad length", ErrFormat)
 	}
 	return n, err
 }
 
-// passString goes over a string in any form.
-func (w *window) passString() error {
-	n, special, err := w.length()
+// skipString consumes a string in any form, without decoding it.
+func (w *window) skipString() error {
+	n, special, err := w.readLength()
 	switch {
 	case err != nil:
 		return err
 	case special && n <= formInt32:
-		return w.pass(1 << n)
+		return w.skip(1 << n)
 	case special && n != formLZF:
-		return fmt.Errorf("%w: string form %d", ErrFormat, n)
+		return fmt.Errorf("%w: unknown string encoding %d", ErrFormat, n)
 	case special:
-		if n, err = w.number(); err != nil {
+		if n, err = w.readNumber(); err != nil {
 			return err
 		}
-		if _, err = w.number(); err != nil {
+		if _, err = w.readNumber(); err != nil {
 			return err
 		}
 	}
 	if n > MaxString {
-		return fmt.Errorf("%w: a string of %d bytes", ErrFormat, n)
+		return fmt.Errorf("%w: a string of %d bytes exceeds the size limit", ErrFormat, n)
 	}
-	return w.pass(n)
+	return w.skip(n)
 }
 
-// str appends a string to dst.
-func (w *window) str(dst []byte) ([]byte, error) {
-	w.keep()
-	defer w.let()
-	if err := w.passString(); err != nil {
+// readStringInto reads a string in any form, and appends it to dst.
+func (w *window) readStringInto(dst []byte) ([]byte, error) {
+	w.pin()
+	defer w.unpin()
+	if err := w.skipString(); err != nil {
 		return dst, err
 	}
-	r := reader{b: w.buf[w.kept:w.at]}
-	s, err := r.str()
+	r := reader{b: w.buf[w.pinStart:w.pos]}
+	s, err := r.readString()
 	return append(dst, s...), err
 }
 
-// shortString returns a copy of the next string. If the string is longer than limit, it is skipped and fits is false.
-func (w *window) shortString(limit int) (s []byte, fits bool, err error) {
-	w.keep()
-	defer w.let()
-	stored, special, err := w.length()
+// readShortString returns a copy of the next string. If the string is longer than limit, it is skipped and fits is false.
+func (w *window) readShortString(limit int) (s []byte, fits bool, err error) {
+	w.pin()
+	defer w.unpin()
+	stored, special, err := w.readLength()
 	size := stored
 	switch {
 	case err != nil || !special:
 	case stored <= formInt32:
 		stored = 1 << stored
 	case stored != formLZF:
-		err = fmt.Errorf("%w: string form %d", ErrFormat, stored)
+		err = fmt.Errorf("%w: unknown string encoding %d", ErrFormat, stored)
 	default:
-		if stored, err = w.number(); err == nil {
-			size, err = w.number()
+		if stored, err = w.readNumber(); err == nil {
+			size, err = w.readNumber()
 		}
 	}
 	if err != nil {
 		return nil, false, err
 	}
 	if max(stored, size) > uint64(limit) {
-		w.let()
-		return nil, false, w.pass(stored)
+		w.unpin()
+		return nil, false, w.skip(stored)
 	}
-	if err := w.pass(stored); err != nil {
+	if err := w.skip(stored); err != nil {
 		return nil, false, err
 	}
-	r := reader{b: w.buf[w.kept:w.at]}
-	s, err = r.str()
+	r := reader{b: w.buf[w.pinStart:w.pos]}
+	s, err = r.readString()
 	return bytes.Clone(s), err == nil, err
 }

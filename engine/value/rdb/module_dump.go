@@ -9,34 +9,36 @@ import (
 // A sketchSource is a filter or sketch that is being encoded.
 type sketchSource struct {
 	bloom.Store
-	// stream, if set, takes the encoded bytes before each array of bits or cells, and then that array, uncompressed.
+	// If stream is set, appendBytes passes it the output so far, and then each array of bits or cells, uncompressed.
 	stream func(part []byte)
 }
 
 func sketchInMemory(b []byte) sketchSource { return sketchSource{Store: (*bloom.Bytes)(&b)} }
 
-// streamedAtOnce is the size of the parts in which large values are encoded, in bytes.
-const streamedAtOnce = 64 << 10
+// streamChunkBytes is the size of the parts in which large values are encoded.
+const streamChunkBytes = 64 << 10
 
-// appendBytes appends the bytes from <= i < to as a string of a module's value.
+// appendBytes appends the range [from, to) of the sketch as a string field. If s.stream is set, it streams dst and the field
+// instead, and returns dst emptied.
 func (s sketchSource) appendBytes(dst []byte, from, to int) []byte {
 	dst = appendLength(dst, moduleString)
 	if s.stream == nil {
 		return appendString(dst, s.Part(from, to))
 	}
 	s.stream(appendLength(dst, uint64(to-from)))
-	for ; from < to; from += streamedAtOnce {
-		s.stream(s.Part(from, min(from+streamedAtOnce, to)))
+	for ; from < to; from += streamChunkBytes {
+		s.stream(s.Part(from, min(from+streamChunkBytes, to)))
 	}
 	return dst[:0]
 }
 
-// sketchEncoders has the kinds that may be larger than memory. A t-digest is not.
+// sketchEncoders has an encoder for each kind of sketch that may be larger than memory, which excludes t-digests.
 var sketchEncoders = map[value.Kind]func(dst []byte, s sketchSource) ([]byte, error){
-	value.Bloom: appendFilter, value.Cuckoo: appendCuckoo, value.Counts: appendCounts, value.Top: appendTop,
+	value.Bloom: appendBloom, value.Cuckoo: appendCuckoo, value.Counts: appendCountMin, value.Top: appendTopK,
 }
 
-// WriteSketchDump is WriteDump for a filter, count-min sketch or top-k list that is read part by part. Its cells are not compressed.
+// WriteSketchDump is like WriteDump, for a filter, count-min sketch or top-k sketch that is read incrementally. Its cells are not
+// compressed.
 func WriteSketchDump(kind value.Kind, s bloom.Store, write func(part []byte)) error {
 	typ, err := objectType(Object{Kind: kind})
 	if err != nil {
@@ -50,14 +52,14 @@ func WriteSketchDump(kind value.Kind, s bloom.Store, write func(part []byte)) er
 	return err
 }
 
-// WriteDocumentDump is WriteDump for a JSON document that is read part by part. Its text is not compressed.
+// WriteDocumentDump is like WriteDump, for a JSON document that is read incrementally. Its text is not compressed.
 func WriteDocumentDump(t *document.Tree, write func(part []byte)) error {
 	typ, err := objectType(Object{Kind: value.JSON})
 	if err != nil {
 		return err
 	}
 	printTo := func(flush func(part []byte)) (size int) {
-		p := document.Printer{Flush: flush, FlushSize: streamedAtOnce}
+		p := document.Printer{Flush: flush, FlushSize: streamChunkBytes}
 		p.Value(t, 0, 0)
 		flush(p.Text)
 		return p.Len()

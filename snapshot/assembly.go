@@ -35,7 +35,7 @@ type Assembly struct {
 	shard       uint32
 	replacement *store.Replacement
 	header      *Header // of the first part
-	last        []byte
+	lastKey     []byte
 	err         error
 }
 
@@ -52,7 +52,7 @@ func NewAssembly(e *engine.Engine, cluster string, shard uint32) (*Assembly, err
 func (a *Assembly) Header() *Header { return a.header }
 
 // Last returns the last stored key that has been added, after which the next part begins.
-func (a *Assembly) Last() []byte { return a.last }
+func (a *Assembly) Last() []byte { return a.lastKey }
 
 // Err returns the error of a failed write to the local disk. It ends the assembly.
 func (a *Assembly) Err() error { return a.err }
@@ -67,7 +67,7 @@ func (a *Assembly) Add(from io.Reader) error {
 	defer r.Close()
 	switch h := r.Header(); {
 	case h.Cluster != a.cluster || h.Shard != a.shard:
-		return fmt.Errorf("the records belong to shard %d of cluster %q", h.Shard, h.Cluster)
+		return fmt.Errorf("the replica sent records of another shard: shard %d of cluster %q", h.Shard, h.Cluster)
 	case a.header == nil:
 		a.header = &h
 	case h.Index != a.header.Index || h.Term != a.header.Term || !bytes.Equal(h.State, a.header.State):
@@ -84,7 +84,7 @@ func (a *Assembly) Add(from io.Reader) error {
 		if a.err = a.replacement.Add(key, value); a.err != nil {
 			return a.err
 		}
-		a.last = append(a.last[:0], key...)
+		a.lastKey = append(a.lastKey[:0], key...)
 	}
 }
 

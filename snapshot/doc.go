@@ -11,9 +11,10 @@
 //	version   1 byte    1, or 2: keys are compact
 //	frames:
 //	  kind    1 byte    1 header, 2 records, 3 trailer; bit 7: the payload continues in the next frame
+//	  kind    1 byte    1 header, 2 records, 3 trailer; bit 7: the payload continues in the next frame
 //	  raw     4 bytes   uncompressed payload length, at most 1 MiB
-//	  packed  4 bytes   compressed payload length
-//	  check   4 bytes   CRC-32C over the frame's number (8 bytes, from 0), kind, raw, packed and the zstd frame
+//	  size    4 bytes   compressed payload length
+//	  crc     4 bytes   CRC-32C over the frame's number (8 bytes, from 0), kind, raw, size and the zstd frame
 //	  zstd frame
 //
 //	header    cluster: length, bytes; shard; seed (8 bytes); index; term; configuration index;

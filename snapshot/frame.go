@@ -20,28 +20,28 @@ const (
 	magic = "LARDSNAP"
 
 	// Versions of the stream.
-	plain   = 1
-	compact = 2
+	versionPlain   = 1
+	versionCompact = 2
 
-	kindHeader  = 1
-	kindRecords = 2
-	kindTrailer = 3
-	kindDamage  = 4
-	goesOn      = 0x80
+	kindHeader    = 1
+	kindRecords   = 2
+	kindTrailer   = 3
+	kindDamage    = 4
+	flagContinued = 0x80
 
-	frameHead = 1 + 4 + 4 + 4
-	maxRaw    = 1 << 20         // maximum payload of a frame in bytes
-	frameSize = 64 << 10        // payload size when writing; small, because compressing a frame occupies a CPU
-	maxPacked = maxRaw + 64<<10 // incompressible data grows slightly
+	frameHeaderSize   = 1 + 4 + 4 + 4
+	maxPayloadSize    = 1 << 20                 // maximum payload of a frame in bytes
+	targetPayloadSize = 64 << 10                // payload size when writing; small, because compressing a frame occupies a CPU
+	maxCompressedSize = maxPayloadSize + 64<<10 // incompressible data grows slightly
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// check returns a frame's checksum. It covers the frame's number, so reordered or missing frames are detected.
-func check(number uint64, head, packed []byte) uint32 {
+// frameChecksum returns a frame's checksum. It covers the frame's number, so reordered or missing frames are detected.
+func frameChecksum(number uint64, header, compressed []byte) uint32 {
 	sum := crc32.Checksum(binary.LittleEndian.AppendUint64(nil, number), castagnoli)
-	sum = crc32.Update(sum, castagnoli, head[:frameHead-4])
-	return crc32.Update(sum, castagnoli, packed)
+	sum = crc32.Update(sum, castagnoli, header[:frameHeaderSize-4])
+	return crc32.Update(sum, castagnoli, compressed)
 }
 
 // frameWriter writes frames.
@@ -54,7 +54,7 @@ type frameWriter struct {
 
 func newFrameWriter(w io.Writer, version byte) (*frameWriter, error) {
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
-		zstd.WithEncoderCRC(false), zstd.WithWindowSize(frameSize))
+		zstd.WithEncoderCRC(false), zstd.WithWindowSize(targetPayloadSize))
 	if err != nil {
 		return nil, err
 	}
@@ -66,23 +66,24 @@ func newFrameWriter(w io.Writer, version byte) (*frameWriter, error) {
 
 // write writes a payload of the given kind, split into as many frames as needed.
 func (f *frameWriter) write(kind byte, raw []byte) error {
-	for len(raw) > frameSize {
-		if err := f.frame(kind|goesOn, raw[:frameSize]); err != nil {
+	for len(raw) > targetPayloadSize {
+		if err := f.writeFrame(kind|flagContinued, raw[:targetPayloadSize]); err != nil {
 			return err
 		}
-		raw = raw[frameSize:]
+		raw = raw[targetPayloadSize:]
 	}
-	return f.frame(kind, raw)
+	return f.writeFrame(kind, raw)
 }
 
-func (f *frameWriter) frame(kind byte, raw []byte) error {
-	f.out = append(f.out[:0], make([]byte, frameHead)...)
+// writeFrame compresses raw and writes it as one frame.
+func (f *frameWriter) writeFrame(kind byte, raw []byte) error {
+	f.out = append(f.out[:0], make([]byte, frameHeaderSize)...)
 	f.out = f.encoder.EncodeAll(raw, f.out)
-	head, packed := f.out[:frameHead], f.out[frameHead:]
-	head[0] = kind
-	binary.LittleEndian.PutUint32(head[1:], uint32(len(raw)))
-	binary.LittleEndian.PutUint32(head[5:], uint32(len(packed)))
-	binary.LittleEndian.PutUint32(head[9:], check(f.number, head, packed))
+	header, compressed := f.out[:frameHeaderSize], f.out[frameHeaderSize:]
+	header[0] = kind
+	binary.LittleEndian.PutUint32(header[1:], uint32(len(raw)))
+	binary.LittleEndian.PutUint32(header[5:], uint32(len(compressed)))
+	binary.LittleEndian.PutUint32(header[9:], frameChecksum(f.number, header, compressed))
 	f.number++
 	_, err := f.w.Write(f.out)
 	return err
@@ -90,81 +91,82 @@ func (f *frameWriter) frame(kind byte, raw []byte) error {
 
 // frameReader reads frames.
 type frameReader struct {
-	r       io.Reader
-	version byte
-	decoder *zstd.Decoder
-	number  uint64
-	head    [frameHead]byte
-	packed  []byte
-	raw     []byte
-	copy    io.Writer // receives each verified frame; may be nil
+	r        io.Reader
+	version  byte
+	decoder  *zstd.Decoder
+	number   uint64
+	header   [frameHeaderSize]byte
+	frameBuf []byte
+	raw      []byte
+	copyTo   io.Writer // receives each verified frame; may be nil
 }
 
+// newFrameReader reads and checks the magic and the version. If to is not nil, it receives a copy of the stream.
 func newFrameReader(r io.Reader, to io.Writer) (*frameReader, error) {
-	var opening [len(magic) + 1]byte
-	if _, err := io.ReadFull(r, opening[:]); err != nil {
-		return nil, cutOff(err)
+	var preamble [len(magic) + 1]byte
+	if _, err := io.ReadFull(r, preamble[:]); err != nil {
+		return nil, wrapTruncated(err)
 	}
-	if string(opening[:4]) == "age-" {
+	if string(preamble[:4]) == "age-" {
 		return nil, fmt.Errorf("%w: it is encrypted: decrypt it with age --decrypt first", ErrCorrupt)
 	}
-	if string(opening[:len(magic)]) != magic {
+	if string(preamble[:len(magic)]) != magic {
 		return nil, fmt.Errorf("%w: it is not in the snapshot format", ErrCorrupt)
 	}
-	version := opening[len(magic)]
-	if version != plain && version != compact {
-		return nil, fmt.Errorf("the snapshot has format version %d, but this release supports only %d and %d: use the release that wrote it", version, plain, compact)
+	version := preamble[len(magic)]
+	if version != versionPlain && version != versionCompact {
+		return nil, fmt.Errorf("the snapshot has format version %d, but this release supports only %d and %d: use the release that wrote it", version, versionPlain, versionCompact)
 	}
 	if to != nil {
-		if _, err := to.Write(opening[:]); err != nil {
+		if _, err := to.Write(preamble[:]); err != nil {
 			return nil, err
 		}
 	}
-	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxRaw),
-		zstd.WithDecoderMaxWindow(maxRaw))
+	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxPayloadSize),
+		zstd.WithDecoderMaxWindow(maxPayloadSize))
 	if err != nil {
 		return nil, err
 	}
-	return &frameReader{r: r, version: version, decoder: decoder, copy: to}, nil
+	return &frameReader{r: r, version: version, decoder: decoder, copyTo: to}, nil
 }
 
 // next reads one frame; raw is valid until the next call.
 func (f *frameReader) next() (kind byte, raw []byte, err error) {
-	if _, err := io.ReadFull(f.r, f.head[:]); err != nil {
-		return 0, nil, cutOff(err)
+	if _, err := io.ReadFull(f.r, f.header[:]); err != nil {
+		return 0, nil, wrapTruncated(err)
 	}
-	rawSize, packedSize := binary.LittleEndian.Uint32(f.head[1:]), binary.LittleEndian.Uint32(f.head[5:])
-	if rawSize > maxRaw || packedSize > maxPacked {
-		return 0, nil, fmt.Errorf("%w: frame %d is too large: %d bytes, %d compressed", ErrCorrupt, f.number, rawSize, packedSize)
+	rawSize, compressedSize := binary.LittleEndian.Uint32(f.header[1:]), binary.LittleEndian.Uint32(f.header[5:])
+	if rawSize > maxPayloadSize || compressedSize > maxCompressedSize {
+		return 0, nil, fmt.Errorf("%w: frame %d is too large: %d bytes, %d compressed", ErrCorrupt, f.number, rawSize, compressedSize)
 	}
-	if size := frameHead + int(packedSize); cap(f.packed) < size {
-		f.packed = make([]byte, size)
+	if size := frameHeaderSize + int(compressedSize); cap(f.frameBuf) < size {
+		f.frameBuf = make([]byte, size)
 	}
-	whole := f.packed[:frameHead+packedSize]
-	packed := whole[copy(whole, f.head[:]):]
-	if _, err := io.ReadFull(f.r, packed); err != nil {
-		return 0, nil, cutOff(err)
+	frame := f.frameBuf[:frameHeaderSize+compressedSize]
+	compressed := frame[copy(frame, f.header[:]):]
+	if _, err := io.ReadFull(f.r, compressed); err != nil {
+		return 0, nil, wrapTruncated(err)
 	}
-	if check(f.number, f.head[:], packed) != binary.LittleEndian.Uint32(f.head[9:]) {
+	if frameChecksum(f.number, f.header[:], compressed) != binary.LittleEndian.Uint32(f.header[9:]) {
 		return 0, nil, fmt.Errorf("%w: the checksum of frame %d does not match", ErrCorrupt, f.number)
 	}
-	f.raw, err = f.decoder.DecodeAll(packed, f.raw[:0])
+	f.raw, err = f.decoder.DecodeAll(compressed, f.raw[:0])
 	if err != nil || len(f.raw) != int(rawSize) {
 		return 0, nil, fmt.Errorf("%w: frame %d holds %d bytes instead of %d: %v", ErrCorrupt, f.number, len(f.raw), rawSize, err)
 	}
 	f.number++
-	if f.copy != nil {
-		if _, err := f.copy.Write(whole); err != nil {
+	if f.copyTo != nil {
+		if _, err := f.copyTo.Write(frame); err != nil {
 			return 0, nil, err
 		}
 	}
-	return f.head[0], f.raw, nil
+	return f.header[0], f.raw, nil
 }
 
 func (f *frameReader) close() { f.decoder.Close() }
 
-// cutOff converts an EOF into an error for a truncated snapshot, and returns other errors unchanged.
-func cutOff(err error) error {
+// wrapTruncated converts an EOF into an error for a truncated snapshot, and returns other errors unchanged.
+func wrapTruncated(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: it is truncated: %w", ErrCorrupt, io.ErrUnexpectedEOF)
 	}

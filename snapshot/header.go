@@ -17,8 +17,8 @@ type Header struct {
 	State              []byte // encoded keyspace state
 }
 
-// maxHeader is the maximum header size in bytes. The counts of 16,384 slots for each database take a few MiB.
-const maxHeader = 64 << 20
+// maxHeaderSize is the maximum header size in bytes. The counts of 16,384 slots for each database take a few MiB.
+const maxHeaderSize = 64 << 20
 
 func (h *Header) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(h.Cluster)))
@@ -35,13 +35,13 @@ func (h *Header) append(b []byte) []byte {
 
 // parser decodes fields from a byte slice, and sets bad if the input is malformed.
 type parser struct {
-	b   []byte
-	bad bool
+	b         []byte
+	malformed bool
 }
 
 func (p *parser) take(n uint64) []byte {
 	if n > uint64(len(p.b)) {
-		p.bad, p.b = true, nil
+		p.malformed, p.b = true, nil
 		return nil
 	}
 	b := p.b[:n:n]
@@ -52,7 +52,7 @@ func (p *parser) take(n uint64) []byte {
 func (p *parser) uvarint() uint64 {
 	v, n := binary.Uvarint(p.b)
 	if n <= 0 {
-		p.bad, p.b = true, nil
+		p.malformed, p.b = true, nil
 		return 0
 	}
 	p.b = p.b[n:]
@@ -78,7 +78,7 @@ func parseHeader(b []byte) (h Header, err error) {
 	h.Index, h.Term, h.ConfigurationIndex = p.uvarint(), p.uvarint(), p.uvarint()
 	h.Configuration = p.bytes()
 	h.State = p.b
-	if p.bad || shard>>32 != 0 {
+	if p.malformed || shard>>32 != 0 {
 		return Header{}, fmt.Errorf("%w: the header cannot be read", ErrCorrupt)
 	}
 	return h, nil
@@ -101,7 +101,7 @@ func parseTotals(b []byte) (t Totals, err error) {
 	p := parser{b: b}
 	t.Records, t.Bytes = p.uvarint(), p.uvarint()
 	digest := p.take(uint64(len(t.Digest)))
-	if p.bad || len(p.b) > 0 {
+	if p.malformed || len(p.b) > 0 {
 		return t, fmt.Errorf("%w: the trailer cannot be read", ErrCorrupt)
 	}
 	copy(t.Digest[:], digest)

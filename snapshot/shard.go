@@ -45,8 +45,10 @@ func (p *Pinned) Write(to io.Writer) (Totals, error) { return p.write(to, NewWri
 // WriteCompact writes the whole snapshot in the compact format (version 2).
 func (p *Pinned) WriteCompact(to io.Writer) (Totals, error) { return p.write(to, NewCompactWriter) }
 
-func (p *Pinned) write(to io.Writer, begin func(io.Writer, Header) (*Writer, error)) (Totals, error) {
-	w, err := begin(to, p.header)
+// write writes the snapshot with the Writer that open returns. If the store is damaged, the stream ends with a damage
+// frame.
+func (p *Pinned) write(to io.Writer, open func(io.Writer, Header) (*Writer, error)) (Totals, error) {
+	w, err := open(to, p.header)
 	if err != nil {
 		return Totals{}, err
 	}
@@ -84,13 +86,13 @@ func Stage(e *engine.Engine, cluster string, shard uint32, from io.Reader) (_ *S
 	if seed, err := engine.Seed(h.State); err != nil || seed != h.Seed {
 		return nil, errors.Join(fmt.Errorf("%w: the hash seeds of its state and its header differ", ErrCorrupt), err)
 	}
-	x, err := e.Store().NewReplacement()
+	replacement, err := e.Store().NewReplacement()
 	if err != nil {
 		return nil, err
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, x.Abort())
+			err = errors.Join(err, replacement.Abort())
 		}
 	}()
 	for {
@@ -101,17 +103,17 @@ func Stage(e *engine.Engine, cluster string, shard uint32, from io.Reader) (_ *S
 		if err != nil {
 			return nil, err
 		}
-		if err := x.Add(key, value); err != nil {
+		if err := replacement.Add(key, value); err != nil {
 			return nil, err
 		}
 	}
-	err = x.Finish(store.Meta{
+	err = replacement.Finish(store.Meta{
 		Index: h.Index, Term: h.Term, Configuration: h.Configuration, ConfigurationIndex: h.ConfigurationIndex, State: h.State,
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &Staged{header: h, engine: e, replacement: x}, nil
+	return &Staged{header: h, engine: e, replacement: replacement}, nil
 }
 
 // Header returns the snapshot's header.

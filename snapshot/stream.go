@@ -17,23 +17,23 @@ const MaxRecord = 1 << 30
 
 // Writer writes one snapshot. It is not safe for concurrent use, and must not be used after an error.
 type Writer struct {
-	frames *frameWriter
-	place  store.Place // nil unless the snapshot is compact
-	key    []byte
-	raw    []byte
-	totals Totals
-	digest *xxh3.Hasher
+	frames     *frameWriter
+	positionOf store.Place // nil unless the snapshot is compact
+	key        []byte
+	raw        []byte
+	totals     Totals
+	digest     *xxh3.Hasher
 }
 
 // NewWriter begins a snapshot on w.
-func NewWriter(w io.Writer, h Header) (*Writer, error) { return newWriter(w, h, plain) }
+func NewWriter(w io.Writer, h Header) (*Writer, error) { return newWriter(w, h, versionPlain) }
 
 // NewCompactWriter begins a snapshot in the compact format (version 2), which older releases cannot read.
-func NewCompactWriter(w io.Writer, h Header) (*Writer, error) { return newWriter(w, h, compact) }
+func NewCompactWriter(w io.Writer, h Header) (*Writer, error) { return newWriter(w, h, versionCompact) }
 
 func newWriter(w io.Writer, h Header, version byte) (*Writer, error) {
 	header := h.append(nil)
-	if len(header) > maxHeader {
+	if len(header) > maxHeaderSize {
 		return nil, fmt.Errorf("snapshot: the header is too large: %d bytes", len(header))
 	}
 	frames, err := newFrameWriter(w, version)
@@ -41,8 +41,8 @@ func newWriter(w io.Writer, h Header, version byte) (*Writer, error) {
 		return nil, err
 	}
 	x := &Writer{frames: frames, digest: xxh3.New()}
-	if version == compact {
-		x.place = keyspace.Places(h.Seed)
+	if version == versionCompact {
+		x.positionOf = keyspace.Places(h.Seed)
 	}
 	return x, frames.write(kindHeader, header)
 }
@@ -53,14 +53,14 @@ func (w *Writer) Add(key, value []byte) error {
 	if size > MaxRecord {
 		return fmt.Errorf("snapshot: a record is too large: %d bytes", size)
 	}
-	if w.place != nil {
+	if w.positionOf != nil {
 		var err error
-		if w.key, err = store.AppendCompact(w.key[:0], key, w.place); err != nil {
+		if w.key, err = store.AppendCompact(w.key[:0], key, w.positionOf); err != nil {
 			return fmt.Errorf("snapshot: %w", err)
 		}
 		key = w.key
 	}
-	if len(w.raw) > 0 && len(w.raw)+size+2*binary.MaxVarintLen64 > frameSize {
+	if len(w.raw) > 0 && len(w.raw)+size+2*binary.MaxVarintLen64 > targetPayloadSize {
 		if err := w.flush(); err != nil {
 			return err
 		}
@@ -74,10 +74,11 @@ func (w *Writer) Add(key, value []byte) error {
 	return nil
 }
 
+// flush writes the buffered records as one payload, and adds them to the digest.
 func (w *Writer) flush() error {
 	_, _ = w.digest.Write(w.raw) // it never fails
 	err := w.frames.write(kindRecords, w.raw)
-	if w.raw = w.raw[:0]; cap(w.raw) > 2*frameSize {
+	if w.raw = w.raw[:0]; cap(w.raw) > 2*targetPayloadSize {
 		w.raw = nil
 	}
 	return err
@@ -96,15 +97,15 @@ func (w *Writer) Close() (Totals, error) {
 
 // Reader reads one snapshot. It is not safe for concurrent use.
 type Reader struct {
-	frames *frameReader
-	header Header
-	place  store.Place // nil unless the snapshot is compact
-	key    []byte      // last expanded key of a compact snapshot
-	left   parser      // unread records of the current payload
-	long   []byte      // payload that spans several frames
-	totals Totals
-	digest *xxh3.Hasher
-	err    error
+	frames     *frameReader
+	header     Header
+	positionOf store.Place // nil unless the snapshot is compact
+	key        []byte      // last expanded key of a compact snapshot
+	unread     parser      // unread records of the current payload
+	joined     []byte      // payload that spans several frames
+	totals     Totals
+	digest     *xxh3.Hasher
+	err        error
 }
 
 // NewReader reads the header and returns a Reader, which never reads past the snapshot's end.
@@ -120,7 +121,7 @@ func newReader(r io.Reader, to io.Writer) (*Reader, error) {
 		return nil, err
 	}
 	x := &Reader{frames: frames, digest: xxh3.New()}
-	kind, raw, err := x.next(maxHeader)
+	kind, raw, err := x.readPayload(maxHeaderSize)
 	if err == nil && kind != kindHeader {
 		err = fmt.Errorf("%w: it does not begin with a header", ErrCorrupt)
 	}
@@ -131,8 +132,8 @@ func newReader(r io.Reader, to io.Writer) (*Reader, error) {
 		frames.close()
 		return nil, err
 	}
-	if frames.version == compact {
-		x.place = keyspace.Places(x.header.Seed)
+	if frames.version == versionCompact {
+		x.positionOf = keyspace.Places(x.header.Seed)
 	}
 	return x, nil
 }
@@ -140,30 +141,30 @@ func newReader(r io.Reader, to io.Writer) (*Reader, error) {
 // Header returns the snapshot's header.
 func (r *Reader) Header() Header { return r.header }
 
-// next reads one payload. If it spans several frames, its size must not exceed limit.
-func (r *Reader) next(limit int) (kind byte, raw []byte, err error) {
-	if cap(r.long) > 2*maxRaw {
-		r.long = nil
+// readPayload reads one payload. If it spans several frames, its size must not exceed limit.
+func (r *Reader) readPayload(limit int) (kind byte, raw []byte, err error) {
+	if cap(r.joined) > 2*maxPayloadSize {
+		r.joined = nil
 	}
-	r.long = r.long[:0]
+	r.joined = r.joined[:0]
 	for first := true; ; first = false {
 		k, raw, err := r.frames.next()
 		if err != nil {
 			return 0, nil, err
 		}
-		if !first && k&^goesOn != kind {
+		if !first && k&^flagContinued != kind {
 			return 0, nil, fmt.Errorf("%w: frame %d does not continue the previous frame", ErrCorrupt, r.frames.number-1)
 		}
-		kind = k &^ goesOn
-		if first && k&goesOn == 0 {
+		kind = k &^ flagContinued
+		if first && k&flagContinued == 0 {
 			return kind, raw, nil
 		}
-		if len(r.long)+len(raw) > limit {
+		if len(r.joined)+len(raw) > limit {
 			return 0, nil, fmt.Errorf("%w: the data continued in frame %d is too large", ErrCorrupt, r.frames.number-1)
 		}
-		r.long = append(r.long, raw...)
-		if k&goesOn == 0 {
-			return kind, r.long, nil
+		r.joined = append(r.joined, raw...)
+		if k&flagContinued == 0 {
+			return kind, r.joined, nil
 		}
 	}
 }
@@ -172,33 +173,34 @@ func (r *Reader) next(limit int) (kind byte, raw []byte, err error) {
 // snapshot is complete and intact.
 func (r *Reader) Next() (key, value []byte, err error) {
 	if r.err == nil {
-		key, value, r.err = r.record()
+		key, value, r.err = r.readRecord()
 	}
 	return key, value, r.err
 }
 
-func (r *Reader) record() (key, value []byte, err error) {
-	if len(r.left.b) == 0 {
-		kind, raw, err := r.next(MaxRecord + maxRaw)
+// readRecord decodes the next record, and first reads another payload if the current one is exhausted.
+func (r *Reader) readRecord() (key, value []byte, err error) {
+	if len(r.unread.b) == 0 {
+		kind, raw, err := r.readPayload(MaxRecord + maxPayloadSize)
 		switch {
 		case err != nil:
 			return nil, nil, err
 		case kind == kindTrailer:
-			return nil, nil, r.finish(raw)
+			return nil, nil, r.verifyTrailer(raw)
 		case kind == kindDamage:
 			return nil, nil, fmt.Errorf("%w: %.1000s", ErrSourceDamaged, raw)
 		case kind != kindRecords || len(raw) == 0:
 			return nil, nil, fmt.Errorf("%w: unexpected frame of kind %d with %d bytes", ErrCorrupt, kind, len(raw))
 		}
 		_, _ = r.digest.Write(raw) // it never fails
-		r.left = parser{b: raw}
+		r.unread = parser{b: raw}
 	}
-	key, value = r.left.bytes(), r.left.bytes()
-	if r.left.bad {
+	key, value = r.unread.bytes(), r.unread.bytes()
+	if r.unread.malformed {
 		return nil, nil, fmt.Errorf("%w: a record cannot be read", ErrCorrupt)
 	}
-	if r.place != nil {
-		if r.key, err = store.AppendStored(r.key[:0], key, r.place); err != nil {
+	if r.positionOf != nil {
+		if r.key, err = store.AppendStored(r.key[:0], key, r.positionOf); err != nil {
 			return nil, nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
 		key = r.key
@@ -208,14 +210,14 @@ func (r *Reader) record() (key, value []byte, err error) {
 	return key, value, nil
 }
 
-// finish verifies the trailer against the records read, and returns io.EOF if they match.
-func (r *Reader) finish(raw []byte) error {
+// verifyTrailer verifies the trailer against the records read, and returns io.EOF if they match.
+func (r *Reader) verifyTrailer(raw []byte) error {
 	r.totals.Digest = r.digest.Sum128().Bytes()
-	told, err := parseTotals(raw)
+	expected, err := parseTotals(raw)
 	if err != nil {
 		return err
 	}
-	if told != r.totals {
+	if expected != r.totals {
 		return fmt.Errorf("%w: counts or digest do not match", ErrCorrupt)
 	}
 	return io.EOF

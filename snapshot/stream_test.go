@@ -84,8 +84,8 @@ func TestStreamRoundTrip(t *testing.T) {
 	for i := range 100_000 {
 		many = append(many, record{fmt.Sprintf("key%09d", i), fmt.Sprint("value", i*i)})
 	}
-	large := slices.Concat(few, []record{{"d", random(5 << 20)}, {"e", "small"}, {random(3 << 20), random(maxRaw)},
-		{"f", random(maxRaw - 25)}, {"g", random(maxRaw + 1)}, {"h", ""}})
+	large := slices.Concat(few, []record{{"d", random(5 << 20)}, {"e", "small"}, {random(3 << 20), random(maxPayloadSize)},
+		{"f", random(maxPayloadSize - 25)}, {"g", random(maxPayloadSize + 1)}, {"h", ""}})
 	for _, records := range [][]record{nil, few, many, large} {
 		for _, h := range []Header{{}, testHeader, {State: []byte(random(5 << 20))}} {
 			stream := written(t, h, records)
@@ -171,7 +171,7 @@ func TestCopies(t *testing.T) {
 	for i := range 50_000 {
 		records = append(records, record{fmt.Sprintf("key%09d", i), fmt.Sprint("value", i*i)})
 	}
-	stream := written(t, testHeader, append(records, record{"long", random(3*maxRaw + 7)}, record{"z", ""}))
+	stream := written(t, testHeader, append(records, record{"long", random(3*maxPayloadSize + 7)}, record{"z", ""}))
 	copied := func(stream []byte) (c calls, err error) {
 		r, err := NewCopier(bytes.NewReader(stream), &c)
 		if err != nil {
@@ -188,7 +188,7 @@ func TestCopies(t *testing.T) {
 		t.Fatalf("%d bytes of %d: %v", len(bytes.Join(c, nil)), len(stream), err)
 	}
 	for i, frame := range c[1:] {
-		if size := binary.LittleEndian.Uint32(frame[5:]); int(size) != len(frame)-frameHead {
+		if size := binary.LittleEndian.Uint32(frame[5:]); int(size) != len(frame)-frameHeaderSize {
 			t.Fatalf("call %d has %d bytes, its frame %d", i+1, len(frame), size)
 		}
 	}
@@ -207,7 +207,7 @@ func TestDamagedStreamsAreTold(t *testing.T) {
 		records = append(records, record{fmt.Sprintf("key%09d", i), random(i)})
 	}
 	damage(t, records, 1)
-	damage(t, append(records, record{"long", random(2*maxRaw + 7)}), maxRaw/64+1)
+	damage(t, append(records, record{"long", random(2*maxPayloadSize + 7)}), maxPayloadSize/64+1)
 }
 
 func damage(t *testing.T, records []record, step int) {
@@ -229,7 +229,7 @@ func damage(t *testing.T, records []record, step int) {
 
 // Frames may be as long as they were in streams of earlier releases.
 func TestLongFramesAreRead(t *testing.T) {
-	want := record{"a", random(maxRaw - 10)}
+	want := record{"a", random(maxPayloadSize - 10)}
 	var b bytes.Buffer
 	w, err := NewWriter(&b, testHeader)
 	if err != nil {
@@ -239,7 +239,7 @@ func TestLongFramesAreRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _ = w.digest.Write(w.raw)
-	if err := w.frames.frame(kindRecords, w.raw); err != nil {
+	if err := w.frames.writeFrame(kindRecords, w.raw); err != nil {
 		t.Fatal(err)
 	}
 	w.raw = w.raw[:0]
@@ -252,11 +252,11 @@ func TestLongFramesAreRead(t *testing.T) {
 }
 
 func TestFramesKeepTheirPlaces(t *testing.T) {
-	records := []record{{"a", random(frameSize - 100)}, {"b", random(frameSize - 100)}, {"c", random(frameSize - 100)}}
+	records := []record{{"a", random(targetPayloadSize - 100)}, {"b", random(targetPayloadSize - 100)}, {"c", random(targetPayloadSize - 100)}}
 	stream := written(t, testHeader, records)
 	var frames [][]byte
 	for at := len(magic) + 1; at < len(stream); {
-		size := frameHead + int(stream[at+5]) + int(stream[at+6])<<8 + int(stream[at+7])<<16
+		size := frameHeaderSize + int(stream[at+5]) + int(stream[at+6])<<8 + int(stream[at+7])<<16
 		frames = append(frames, stream[at:at+size])
 		at += size
 	}
@@ -275,7 +275,7 @@ func TestFramesKeepTheirPlaces(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	if _, err := NewWriter(io.Discard, Header{State: make([]byte, maxHeader)}); err == nil {
+	if _, err := NewWriter(io.Discard, Header{State: make([]byte, maxHeaderSize)}); err == nil {
 		t.Fatal("a header without bound")
 	}
 	w, err := NewWriter(io.Discard, Header{})
@@ -287,12 +287,12 @@ func TestLimits(t *testing.T) {
 	}
 	// A header that never ends, of frames that take next to nothing.
 	var b bytes.Buffer
-	f, err := newFrameWriter(&b, plain)
+	f, err := newFrameWriter(&b, versionPlain)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range maxHeader/maxRaw + 1 {
-		if err := f.frame(kindHeader|goesOn, make([]byte, maxRaw)); err != nil {
+	for range maxHeaderSize/maxPayloadSize + 1 {
+		if err := f.writeFrame(kindHeader|flagContinued, make([]byte, maxPayloadSize)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -305,15 +305,15 @@ func TestLimits(t *testing.T) {
 func reframed(b []byte) []byte {
 	b = slices.Clone(b)
 	at := len(magic) + 1
-	for n := uint64(0); at+frameHead <= len(b); n++ {
-		head := b[at : at+frameHead]
+	for n := uint64(0); at+frameHeaderSize <= len(b); n++ {
+		head := b[at : at+frameHeaderSize]
 		size := int(head[5]) | int(head[6])<<8 | int(head[7])<<16
-		if at+frameHead+size > len(b) {
+		if at+frameHeaderSize+size > len(b) {
 			break
 		}
-		sum := check(n, head, b[at+frameHead:at+frameHead+size])
+		sum := frameChecksum(n, head, b[at+frameHeaderSize:at+frameHeaderSize+size])
 		head[9], head[10], head[11], head[12] = byte(sum), byte(sum>>8), byte(sum>>16), byte(sum>>24)
-		at += frameHead + size
+		at += frameHeaderSize + size
 	}
 	return b
 }

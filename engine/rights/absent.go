@@ -41,7 +41,7 @@ func (s *Selector) applyAbsent(name string, allow bool) bool {
 	default:
 		return false
 	}
-	s.note(name, allow)
+	s.recordRule(name, allow)
 	return true
 }
 

@@ -42,6 +42,7 @@ func NewTable(commands []*Command) *Table {
 	return t
 }
 
+// add assigns the command's ID and category mask, and adds it to the table.
 func (t *Table) add(c *Command) {
 	c.id = len(t.all)
 	for _, name := range c.Categories {
@@ -71,12 +72,12 @@ func (t *Table) In(category string) (names []string, ok bool) {
 	return names, bit != 0 || slices.Contains(absentCategories, strings.ToLower(category))
 }
 
-// bits is a set of commands by id.
-type bits []uint64
+// commandSet is a set of commands by id.
+type commandSet []uint64
 
-func (b bits) has(id int) bool { return b[id/64]&(1<<(id%64)) != 0 }
+func (b commandSet) has(id int) bool { return b[id/64]&(1<<(id%64)) != 0 }
 
-func (b bits) set(id int, on bool) {
+func (b commandSet) set(id int, on bool) {
 	if on {
 		b[id/64] |= 1 << (id % 64)
 	} else {

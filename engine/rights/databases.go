@@ -26,12 +26,12 @@ type DatabaseUse struct {
 
 // databaseSet holds the databases that a selector allows. The zero value allows all.
 type databaseSet struct {
-	bound bool
-	list  []int // sorted; never modified in place
+	restricted bool
+	list       []int // sorted; never modified in place
 }
 
 func (d *databaseSet) has(db int) bool {
-	if !d.bound {
+	if !d.restricted {
 		return true
 	}
 	_, found := slices.BinarySearch(d.list, db)
@@ -42,7 +42,7 @@ func (d *databaseSet) has(db int) bool {
 func (d *databaseSet) apply(rule string) (ok bool, err error) {
 	switch rule = strings.ToLower(rule); rule {
 	case "alldbs", "resetdbs":
-		*d = databaseSet{bound: rule == "resetdbs"}
+		*d = databaseSet{restricted: rule == "resetdbs"}
 		return true, nil
 	}
 	numbers, ok := strings.CutPrefix(rule, "db=")
@@ -67,7 +67,7 @@ func (d *databaseSet) apply(rule string) (ok bool, err error) {
 // rule returns the rule that recreates the set.
 func (d *databaseSet) rule() string {
 	switch {
-	case !d.bound:
+	case !d.restricted:
 		return "alldbs"
 	case len(d.list) == 0:
 		return "resetdbs"
@@ -94,16 +94,16 @@ func (d *databaseSet) allows(call *Call, at *int) bool {
 func (s *Selector) Databases() string { return s.databases.rule() }
 
 // Bound reports whether any selector is restricted to some databases. If not, Call.Databases may be left empty.
-func (r *Rights) Bound() bool { return r.bound }
+func (r *Rights) Bound() bool { return r.restricted }
 
 // Bound is Rights.Bound for limits.
 func (l *Limits) Bound() bool {
-	return slices.ContainsFunc(l.selectors, func(s limit) bool { return s.databases.bound })
+	return slices.ContainsFunc(l.selectors, func(s selectorLimits) bool { return s.databases.restricted })
 }
 
 // In returns the rights that apply within a database, or within AllDatabases.
 func (r *Rights) In(db int) *Rights {
-	if !r.bound {
+	if !r.restricted {
 		return r
 	}
 	return New(slices.DeleteFunc(slices.Clone(r.selectors), func(s *Selector) bool { return !s.databases.has(db) }))
@@ -111,9 +111,9 @@ func (r *Rights) In(db int) *Rights {
 
 // AllowsKeyIn is AllowsKey for a key of the database db.
 func (r *Rights) AllowsKeyIn(db int, c *Command, key []byte, access Access) bool {
-	left := mostCompared
+	budget := maxComparisons
 	for _, s := range r.selectors {
-		if s.allowed.has(c.id) && s.databases.has(db) && s.mayUse(key, access, &left) {
+		if s.allowed.has(c.id) && s.databases.has(db) && s.allowsKey(key, access, &budget) {
 			return true
 		}
 	}
@@ -122,14 +122,14 @@ func (r *Rights) AllowsKeyIn(db int, c *Command, key []byte, access Access) bool
 
 // MayKnowIn is MayKnow for a key of the database db.
 func (r *Rights) MayKnowIn(db int, key []byte) bool {
-	left := mostCompared
-	return slices.ContainsFunc(r.selectors, func(s *Selector) bool { return s.databases.has(db) && s.mayUse(key, 0, &left) })
+	budget := maxComparisons
+	return slices.ContainsFunc(r.selectors, func(s *Selector) bool { return s.databases.has(db) && s.allowsKey(key, 0, &budget) })
 }
 
 // MayHearIn reports whether the user may receive a notification about the database db on a channel.
 func (r *Rights) MayHearIn(db int, channel []byte) bool {
-	left := value.MostCompared
-	return slices.ContainsFunc(r.selectors, func(s *Selector) bool { return s.databases.has(db) && s.mayHear(channel, false, &left) })
+	budget := value.MostCompared
+	return slices.ContainsFunc(r.selectors, func(s *Selector) bool { return s.databases.has(db) && s.allowsChannel(channel, false, &budget) })
 }
 
 // LimitsIn returns the text of limits in which the selectors for other databases than db allow nothing.
@@ -153,7 +153,9 @@ func LimitsIn(limits string, db int) string {
 
 // ReadsAllIn is ReadsAll within the database db.
 func (l *Limits) ReadsAllIn(db int, name string, args [][]byte) bool {
-	return slices.ContainsFunc(l.selectors, func(s limit) bool { return s.databases.has(db) && s.readsAll() && s.mayRun(name, args) })
+	return slices.ContainsFunc(l.selectors, func(s selectorLimits) bool {
+		return s.databases.has(db) && s.allowsReadingAllKeys() && s.allowsCommand(name, args)
+	})
 }
 
 // outranks reports whether the denial d of one selector is reported rather than that of another. As in Valkey, a denied

@@ -22,7 +22,7 @@ import (
 type Limits struct {
 	text      string
 	user      string
-	selectors []limit
+	selectors []selectorLimits
 	originals map[string]string // original command names by new name; "" if the name was renamed away
 }
 
@@ -86,10 +86,11 @@ func (l *Limits) rename(rule string) {
 	}
 }
 
-type limit struct {
+// selectorLimits is one parsed line of Limits.
+type selectorLimits struct {
 	scope
-	all   bool
-	named map[string]bool
+	allowByDefault bool
+	commandRules   map[string]bool // whether a command is allowed, by name
 }
 
 // Limits encodes the permissions for ReadLimits. It returns "" if they are unrestricted.
@@ -99,34 +100,35 @@ func (r *Rights) Limits() string {
 	}
 	lines := make([]string, len(r.selectors))
 	for i, s := range r.selectors {
-		lines[i] = strings.Join(s.limits(), " ")
+		lines[i] = strings.Join(s.limitRules(), " ")
 	}
 	return strings.Join(lines, "\n")
 }
 
-func (s *Selector) limits() []string {
+// limitRules returns the selector's rules for Limits, with categories expanded to commands.
+func (s *Selector) limitRules() []string {
 	rules := append(s.Keys(), s.Channels()...)
-	if s.databases.bound {
+	if s.databases.restricted {
 		rules = append(rules, s.Databases())
 	}
 	sign := map[bool]string{true: "+", false: "-"}
-	rules = append(rules, sign[s.all]+"@all")
+	rules = append(rules, sign[s.allowByDefault]+"@all")
 	for _, c := range s.table.all {
 		if c.isSub {
 			continue
 		}
-		on := s.allowed.has(c.id)
-		if on != s.all {
-			rules = append(rules, sign[on]+c.Name)
+		allowed := s.allowed.has(c.id)
+		if allowed != s.allowByDefault {
+			rules = append(rules, sign[allowed]+c.Name)
 		}
 		for _, sub := range c.Subs {
-			if s.allowed.has(sub.id) != on {
-				rules = append(rules, sign[!on]+sub.Name)
+			if s.allowed.has(sub.id) != allowed {
+				rules = append(rules, sign[!allowed]+sub.Name)
 			}
 		}
-		for _, first := range s.first[c.id] {
-			if !HasSpace(first) {
-				rules = append(rules, "+"+c.Name+"|"+first)
+		for _, firstArg := range s.firstArgs[c.id] {
+			if !HasSpace(firstArg) {
+				rules = append(rules, "+"+c.Name+"|"+firstArg)
 			}
 		}
 	}
@@ -135,19 +137,19 @@ func (s *Selector) limits() []string {
 
 // recent caches parsed limits, indexed by a hash of their text.
 var (
-	recent     [64]atomic.Pointer[Limits]
-	recentSeed = maphash.MakeSeed()
+	limitsCache     [64]atomic.Pointer[Limits]
+	limitsCacheSeed = maphash.MakeSeed()
 )
 
 // ReadLimits parses encoded limits. Malformed rules allow nothing.
 func ReadLimits(text []byte) *Limits {
-	at := &recent[maphash.Bytes(recentSeed, text)%uint64(len(recent))]
-	if l := at.Load(); l != nil && l.text == string(text) {
+	slot := &limitsCache[maphash.Bytes(limitsCacheSeed, text)%uint64(len(limitsCache))]
+	if l := slot.Load(); l != nil && l.text == string(text) {
 		return l
 	}
 	l := &Limits{text: string(text)}
 	for line := range strings.SplitSeq(l.text, "\n") {
-		l.selectors = append(l.selectors, readLimit(line))
+		l.selectors = append(l.selectors, parseSelectorLimits(line))
 		for rule := range strings.SplitSeq(line, " ") {
 			switch {
 			case strings.HasPrefix(rule, "="):
@@ -157,12 +159,13 @@ func ReadLimits(text []byte) *Limits {
 			}
 		}
 	}
-	at.Store(l)
+	slot.Store(l)
 	return l
 }
 
-func readLimit(line string) limit {
-	l := limit{named: map[string]bool{}}
+// parseSelectorLimits parses one line of encoded limits.
+func parseSelectorLimits(line string) selectorLimits {
+	l := selectorLimits{commandRules: map[string]bool{}}
 	for rule := range strings.SplitSeq(line, " ") {
 		switch {
 		case rule == "":
@@ -171,16 +174,16 @@ func readLimit(line string) limit {
 		case rule == "&*":
 			l.allChannels = true
 		case rule == "+@all" || rule == "-@all":
-			l.all = rule[0] == '+'
+			l.allowByDefault = rule[0] == '+'
 		case rule == "resetdbs" || strings.HasPrefix(rule, "db="):
-			l.databases.bound = true
+			l.databases.restricted = true
 			_, _ = l.databases.apply(rule) // a malformed rule allows no database
 		case rule[0] == '~' || rule[0] == '%':
 			_ = l.addKeys(rule) // a malformed rule allows nothing
 		case rule[0] == '&':
 			_ = l.addChannels(rule)
 		case rule[0] == '+' || rule[0] == '-':
-			l.named[rule[1:]] = rule[0] == '+'
+			l.commandRules[rule[1:]] = rule[0] == '+'
 		}
 	}
 	return l
@@ -189,22 +192,22 @@ func readLimit(line string) limit {
 // Check is like Rights.Check. name is the command's full name in lower case.
 func (l *Limits) Check(name string, call *Call) (denied Denial, at int) {
 	denied = DeniedDatabase
-	last := 0
-	most := call.comparisons()
-	left := most
-	defer func() { call.Compared = most - left }()
+	deniedArg := 0
+	initialBudget := call.comparisonBudget()
+	budget := initialBudget
+	defer func() { call.Compared = initialBudget - budget }()
 	for i := range l.selectors {
-		s, why := &l.selectors[i], DeniedCommand
-		if !s.databases.allows(call, &last) {
-			why = DeniedDatabase
-		} else if s.mayRun(name, call.Args) {
-			why = s.check(call, &last, &left)
+		s, denial := &l.selectors[i], DeniedCommand
+		if !s.databases.allows(call, &deniedArg) {
+			denial = DeniedDatabase
+		} else if s.allowsCommand(name, call.Args) {
+			denial = s.checkKeysAndChannels(call, &deniedArg, &budget)
 		}
-		if why == Allowed {
+		if denial == Allowed {
 			return Allowed, 0
 		}
-		if why.outranks(denied) || why == denied && last > at {
-			denied, at = why, last
+		if denial.outranks(denied) || denial == denied && deniedArg > at {
+			denied, at = denial, deniedArg
 		}
 	}
 	return denied, at
@@ -212,30 +215,31 @@ func (l *Limits) Check(name string, call *Call) (denied Denial, at int) {
 
 // ReadsAll is like Rights.ReadsAll.
 func (l *Limits) ReadsAll(name string, args [][]byte) bool {
-	return slices.ContainsFunc(l.selectors, func(s limit) bool { return s.readsAll() && s.mayRun(name, args) })
+	return slices.ContainsFunc(l.selectors, func(s selectorLimits) bool { return s.allowsReadingAllKeys() && s.allowsCommand(name, args) })
 }
 
 // AllowsPrefix reports whether the named command may access every key that starts with prefix. It recognizes only
 // patterns that consist of plain text and a final star.
 func (l *Limits) AllowsPrefix(name string, args [][]byte, prefix string, access Access) bool {
-	return slices.ContainsFunc(l.selectors, func(s limit) bool {
-		return s.mayRun(name, args) && (s.allKeys || slices.ContainsFunc(s.keys, func(p keyPattern) bool {
+	return slices.ContainsFunc(l.selectors, func(s selectorLimits) bool {
+		return s.allowsCommand(name, args) && (s.allKeys || slices.ContainsFunc(s.keys, func(p keyPattern) bool {
 			return p.access&access == access && p.isPrefix && strings.HasPrefix(prefix, string(p.text[:len(p.text)-1]))
 		}))
 	})
 }
 
-func (l *limit) mayRun(name string, args [][]byte) bool {
-	on, ok := l.named[name]
+// allowsCommand reports whether the named command is allowed, either entirely or with the first argument in args.
+func (l *selectorLimits) allowsCommand(name string, args [][]byte) bool {
+	allowed, ok := l.commandRules[name]
 	container, _, isSub := strings.Cut(name, "|")
 	if !ok && isSub {
-		on, ok = l.named[container]
+		allowed, ok = l.commandRules[container]
 	}
 	if !ok {
-		on = l.all
+		allowed = l.allowByDefault
 	}
-	return on || !isSub && len(args) > 1 && len(args[1]) < maxFirst && l.named[name+"|"+string(bytes.ToLower(args[1]))]
+	return allowed || !isSub && len(args) > 1 && len(args[1]) < maxFirstArgLen && l.commandRules[name+"|"+string(bytes.ToLower(args[1]))]
 }
 
-// maxFirst bounds the length of a first argument that is matched against rules.
-const maxFirst = 1 << 10
+// maxFirstArgLen bounds the length of a first argument that is matched against rules.
+const maxFirstArgLen = 1 << 10

@@ -31,14 +31,14 @@ func newPattern(text string) pattern {
 	return pattern{[]byte(text), strings.IndexAny(text, `*?[\`) == len(text)-1 && strings.HasSuffix(text, "*")}
 }
 
-// matches reports whether name matches the pattern. It subtracts its byte comparisons from the budget left, and returns
-// false if the budget runs out.
-func (p *pattern) matches(name []byte, left *int) bool {
+// matches reports whether name matches the pattern. It subtracts its byte comparisons from budget, and returns false if
+// the budget runs out.
+func (p *pattern) matches(name []byte, budget *int) bool {
 	if p.isPrefix && len(name) > 0 { // in Glob, an empty name does not match
 		return bytes.HasPrefix(name, p.text[:len(p.text)-1])
 	}
-	ok, work := value.GlobWithin(p.text, name, *left)
-	*left -= work
+	ok, work := value.GlobWithin(p.text, name, *budget)
+	*budget -= work
 	return ok
 }
 
@@ -67,20 +67,21 @@ type scope struct {
 	databases   databaseSet
 }
 
-func (s *scope) mayUse(key []byte, access Access, left *int) bool {
+// allowsKey reports whether a key pattern matches key and grants all of access.
+func (s *scope) allowsKey(key []byte, access Access, budget *int) bool {
 	if s.allKeys {
 		return true
 	}
 	for i := range s.keys {
-		if p := &s.keys[i]; p.access&access == access && p.matches(key, left) {
+		if p := &s.keys[i]; p.access&access == access && p.matches(key, budget) {
 			return true
 		}
 	}
 	return false
 }
 
-// readsAll reports whether every key may be read.
-func (s *scope) readsAll() bool {
+// allowsReadingAllKeys reports whether every key may be read.
+func (s *scope) allowsReadingAllKeys() bool {
 	if s.allKeys {
 		return true
 	}
@@ -92,14 +93,14 @@ func (s *scope) readsAll() bool {
 	return false
 }
 
-// mayHear reports whether a channel is allowed. A channel pattern is allowed only if it equals a rule's pattern
+// allowsChannel reports whether a channel is allowed. A channel pattern is allowed only if it equals a rule's pattern
 // exactly.
-func (s *scope) mayHear(channel []byte, isPattern bool, left *int) bool {
+func (s *scope) allowsChannel(channel []byte, isPattern bool, budget *int) bool {
 	if s.allChannels {
 		return true
 	}
 	for i := range s.channels {
-		if p := &s.channels[i]; isPattern && bytes.Equal(p.text, channel) || !isPattern && p.matches(channel, left) {
+		if p := &s.channels[i]; isPattern && bytes.Equal(p.text, channel) || !isPattern && p.matches(channel, budget) {
 			return true
 		}
 	}
@@ -113,10 +114,10 @@ func (s *scope) addKeys(rule string) error {
 	}
 	access, text := Read|Write, rule[1:]
 	if rule[0] == '%' {
-		var which string
-		which, text, _ = strings.Cut(text, "~")
+		var letters string
+		letters, text, _ = strings.Cut(text, "~")
 		access = 0
-		for _, letter := range strings.ToUpper(which) {
+		for _, letter := range strings.ToUpper(letters) {
 			bit := map[rune]Access{'R': Read, 'W': Write}[letter]
 			if bit == 0 || access&bit != 0 {
 				return ErrSyntax

@@ -20,28 +20,28 @@ var (
 // Selector is a set of permissions for commands, keys, channels and databases. Only Apply modifies it.
 type Selector struct {
 	scope
-	table   *Table
-	all     bool     // the base rule is +@all, which includes commands of later releases
-	rules   []string // command rules since the last +@all or -@all
-	allowed bits
-	first   map[int][]string // allowed first arguments (lowercase) of otherwise denied commands, by id
-	free    bool             // all commands are allowed
+	table              *Table
+	allowByDefault     bool     // the base rule is +@all, which includes commands of later releases
+	commandRules       []string // command rules since the last +@all or -@all
+	allowed            commandSet
+	firstArgs          map[int][]string // allowed first arguments (lowercase) of otherwise denied commands, by id
+	allCommandsAllowed bool
 }
 
 // NewSelector returns a selector that allows no commands or keys, and either all channels or none.
 func NewSelector(t *Table, allChannels bool) *Selector {
-	return &Selector{scope: scope{allChannels: allChannels}, table: t, allowed: make(bits, len(t.all)/64+1)}
+	return &Selector{scope: scope{allChannels: allChannels}, table: t, allowed: make(commandSet, len(t.all)/64+1)}
 }
 
 // Clone returns a copy that can be modified independently.
 func (s *Selector) Clone() *Selector {
 	c := *s
 	c.keys, c.channels = slices.Clone(s.keys), slices.Clone(s.channels)
-	c.rules, c.allowed = slices.Clone(s.rules), slices.Clone(s.allowed)
-	if s.first != nil {
-		c.first = make(map[int][]string, len(s.first))
-		for id, args := range s.first {
-			c.first[id] = slices.Clone(args)
+	c.commandRules, c.allowed = slices.Clone(s.commandRules), slices.Clone(s.allowed)
+	if s.firstArgs != nil {
+		c.firstArgs = make(map[int][]string, len(s.firstArgs))
+		for id, args := range s.firstArgs {
+			c.firstArgs[id] = slices.Clone(args)
 		}
 	}
 	return &c
@@ -86,11 +86,11 @@ func (s *Selector) Apply(rule string) error {
 }
 
 // setAll allows all commands, or none.
-func (s *Selector) setAll(on bool) {
-	s.all, s.free, s.rules, s.first = on, on, nil, nil
+func (s *Selector) setAll(allow bool) {
+	s.allowByDefault, s.allCommandsAllowed, s.commandRules, s.firstArgs = allow, allow, nil, nil
 	for i := range s.allowed {
 		s.allowed[i] = 0
-		if on {
+		if allow {
 			s.allowed[i] = ^uint64(0)
 		}
 	}
@@ -108,79 +108,79 @@ func (s *Selector) applyCommand(name string, allow bool) error {
 		}
 		for _, c := range s.table.all {
 			if c.categories&bit != 0 {
-				s.change(c, allow)
+				s.setCommand(c, allow)
 			}
 		}
-		s.note(name, allow)
+		s.recordRule(name, allow)
 		return nil
 	}
 	c := s.table.byName[name]
 	if at := strings.LastIndexByte(name, '|'); allow && at >= 0 {
-		of := s.table.byName[name[:at]]
+		container := s.table.byName[name[:at]]
 		switch {
-		case of == nil:
+		case container == nil:
 			return ErrUnknown
-		case of.isSub:
+		case container.isSub:
 			return ErrFirstArg
 		case at == len(name)-1 || HasSpace(name):
 			return ErrSyntax
-		case len(of.Subs) == 0:
-			s.addFirst(of, name[at+1:])
-			s.note(name, true)
+		case len(container.Subs) == 0:
+			s.allowFirstArg(container, name[at+1:])
+			s.recordRule(name, true)
 			return nil
 		}
 	}
 	if c == nil {
 		return ErrUnknown
 	}
-	s.change(c, allow)
-	s.note(name, allow)
+	s.setCommand(c, allow)
+	s.recordRule(name, allow)
 	return nil
 }
 
-// change allows a command and its subcommands, or forbids them.
-func (s *Selector) change(c *Command, allow bool) {
+// setCommand allows a command and its subcommands, or forbids them.
+func (s *Selector) setCommand(c *Command, allow bool) {
 	s.allowed.set(c.id, allow)
-	s.free = s.free && allow
-	delete(s.first, c.id)
+	s.allCommandsAllowed = s.allCommandsAllowed && allow
+	delete(s.firstArgs, c.id)
 	for _, sub := range c.Subs {
 		s.allowed.set(sub.id, allow)
 	}
 }
 
-// addFirst allows a command with a first argument.
-func (s *Selector) addFirst(c *Command, arg string) {
-	if s.first == nil {
-		s.first = map[int][]string{}
+// allowFirstArg allows a command with a first argument.
+func (s *Selector) allowFirstArg(c *Command, arg string) {
+	if s.firstArgs == nil {
+		s.firstArgs = map[int][]string{}
 	}
-	if !slices.Contains(s.first[c.id], arg) {
-		s.first[c.id] = append(s.first[c.id], arg)
+	if !slices.Contains(s.firstArgs[c.id], arg) {
+		s.firstArgs[c.id] = append(s.firstArgs[c.id], arg)
 	}
 }
 
-// note records a command rule, and drops the earlier rules that it supersedes: those for the same name or its
+// recordRule records a command rule, and drops the earlier rules that it supersedes: those for the same name or its
 // subcommands.
-func (s *Selector) note(name string, allow bool) {
-	s.rules = slices.DeleteFunc(s.rules, func(rule string) bool {
+func (s *Selector) recordRule(name string, allow bool) {
+	s.commandRules = slices.DeleteFunc(s.commandRules, func(rule string) bool {
 		return rule[1:] == name || strings.HasPrefix(rule[1:], name+"|")
 	})
 	sign := "-"
 	if allow {
 		sign = "+"
 	}
-	s.rules = append(s.rules, sign+name)
+	s.commandRules = append(s.commandRules, sign+name)
 }
 
 // Commands returns the command rules, starting with +@all or -@all.
 func (s *Selector) Commands() []string {
-	if s.all {
-		return append([]string{"+@all"}, s.rules...)
+	if s.allowByDefault {
+		return append([]string{"+@all"}, s.commandRules...)
 	}
-	return append([]string{"-@all"}, s.rules...)
+	return append([]string{"-@all"}, s.commandRules...)
 }
 
 // String returns the rules that recreate the selector.
-func (s *Selector) String() string { return s.Describe(s.databases.bound) }
+func (s *Selector) String() string { return s.Describe(s.databases.restricted) }
 
 // Describe is String, with the rule about databases only if withDatabases is set.
 func (s *Selector) Describe(withDatabases bool) string {

@@ -40,33 +40,33 @@ type Call struct {
 	Databases []DatabaseUse
 }
 
-// mostCompared limits a check's byte comparisons to about half a second of work. Only patterns and names of thousands
+// maxComparisons limits a check's byte comparisons to about half a second of work. Only patterns and names of thousands
 // of bytes each, or thousands of patterns and a million names, can exceed it. Names that are unmatched at the limit are
 // denied.
-const mostCompared = 4 * value.MostCompared
+const maxComparisons = 4 * value.MostCompared
 
-// comparisons returns the check's budget of byte comparisons.
-func (c *Call) comparisons() int {
+// comparisonBudget returns the check's budget of byte comparisons.
+func (c *Call) comparisonBudget() int {
 	if c.Unbounded {
 		return math.MaxInt
 	}
-	return mostCompared
+	return maxComparisons
 }
 
 // Rights is a user's immutable list of selectors, starting with the root selector.
 type Rights struct {
 	selectors []*Selector
 	// Unlimited indicates that everything is allowed, so checks can be skipped.
-	Unlimited bool
-	bound     bool
+	Unlimited  bool
+	restricted bool
 }
 
 // New returns the permissions that the selectors grant. The selectors must not be modified afterwards.
 func New(selectors []*Selector) *Rights {
 	r := &Rights{selectors: selectors}
 	for _, s := range selectors {
-		r.Unlimited = r.Unlimited || s.free && s.allKeys && s.allChannels && !s.databases.bound
-		r.bound = r.bound || s.databases.bound
+		r.Unlimited = r.Unlimited || s.allCommandsAllowed && s.allKeys && s.allChannels && !s.databases.restricted
+		r.restricted = r.restricted || s.databases.restricted
 	}
 	return r
 }
@@ -75,22 +75,22 @@ func New(selectors []*Selector) *Rights {
 // of the denied argument.
 func (r *Rights) Check(c *Command, call *Call) (denied Denial, at int) {
 	denied = DeniedDatabase
-	last := 0 // as in Redis, not reset between selectors
-	most := call.comparisons()
-	left := most
-	defer func() { call.Compared = most - left }()
+	deniedArg := 0 // as in Redis, not reset between selectors
+	initialBudget := call.comparisonBudget()
+	budget := initialBudget
+	defer func() { call.Compared = initialBudget - budget }()
 	for _, s := range r.selectors {
-		why := DeniedCommand
-		if !s.databases.allows(call, &last) {
-			why = DeniedDatabase
-		} else if s.mayRun(c, call.Args) {
-			why = s.check(call, &last, &left)
+		denial := DeniedCommand
+		if !s.databases.allows(call, &deniedArg) {
+			denial = DeniedDatabase
+		} else if s.allowsCommand(c, call.Args) {
+			denial = s.checkKeysAndChannels(call, &deniedArg, &budget)
 		}
-		if why == Allowed {
+		if denial == Allowed {
 			return Allowed, 0
 		}
-		if why.outranks(denied) || why == denied && last > at {
-			denied, at = why, last
+		if denial.outranks(denied) || denial == denied && deniedArg > at {
+			denied, at = denial, deniedArg
 		}
 	}
 	return denied, at
@@ -98,9 +98,9 @@ func (r *Rights) Check(c *Command, call *Call) (denied Denial, at int) {
 
 // AllowsKey reports whether a command with one key and no channels is allowed. It ignores databases.
 func (r *Rights) AllowsKey(c *Command, key []byte, access Access) bool {
-	left := mostCompared
+	budget := maxComparisons
 	for _, s := range r.selectors {
-		if s.allowed.has(c.id) && s.mayUse(key, access, &left) {
+		if s.allowed.has(c.id) && s.allowsKey(key, access, &budget) {
 			return true
 		}
 	}
@@ -109,32 +109,32 @@ func (r *Rights) AllowsKey(c *Command, key []byte, access Access) bool {
 
 // MayKnow reports whether the user may read or write a key with any command, and therefore may see its name.
 func (r *Rights) MayKnow(key []byte) bool {
-	left := mostCompared
-	return slices.ContainsFunc(r.selectors, func(s *Selector) bool { return s.mayUse(key, 0, &left) })
+	budget := maxComparisons
+	return slices.ContainsFunc(r.selectors, func(s *Selector) bool { return s.allowsKey(key, 0, &budget) })
 }
 
-// mayRun reports whether the selector allows a command, regardless of its keys.
-func (s *Selector) mayRun(c *Command, args [][]byte) bool {
+// allowsCommand reports whether the selector allows a command, regardless of its keys.
+func (s *Selector) allowsCommand(c *Command, args [][]byte) bool {
 	if c.Free || s.allowed.has(c.id) {
 		return true
 	}
-	if s.first == nil || len(args) < 2 {
+	if s.firstArgs == nil || len(args) < 2 {
 		return false
 	}
-	for _, first := range s.first[c.id] {
-		if bytes.EqualFold(args[1], []byte(first)) {
+	for _, firstArg := range s.firstArgs[c.id] {
+		if bytes.EqualFold(args[1], []byte(firstArg)) {
 			return true
 		}
 	}
 	return false
 }
 
-// check checks a call's keys and channels. On a denial, it sets at to the argument's index. left is the remaining
-// budget of byte comparisons.
-func (s *scope) check(call *Call, at, left *int) Denial {
+// checkKeysAndChannels checks a call's keys and channels. On a denial, it sets at to the argument's index. budget is
+// the remaining number of byte comparisons.
+func (s *scope) checkKeysAndChannels(call *Call, at, budget *int) Denial {
 	if !s.allKeys {
 		for _, k := range call.Keys {
-			if !s.mayUse(call.Args[k.At], k.Access, left) {
+			if !s.allowsKey(call.Args[k.At], k.Access, budget) {
 				*at = k.At
 				return DeniedKey
 			}
@@ -142,7 +142,7 @@ func (s *scope) check(call *Call, at, left *int) Denial {
 	}
 	if !s.allChannels {
 		for i := call.Channels[0]; i < call.Channels[1]; i++ {
-			if !s.mayHear(call.Args[i], call.Patterns, left) {
+			if !s.allowsChannel(call.Args[i], call.Patterns, budget) {
 				*at = i
 				return DeniedChannel
 			}
@@ -155,7 +155,7 @@ func (s *scope) check(call *Call, at, left *int) Denial {
 func (r *Rights) RunsAll(category string) bool {
 	bit := categoryBit(category)
 	return slices.ContainsFunc(r.selectors, func(s *Selector) bool {
-		return !s.databases.bound && !slices.ContainsFunc(s.table.all, func(c *Command) bool { return c.categories&bit != 0 && !s.allowed.has(c.id) })
+		return !s.databases.restricted && !slices.ContainsFunc(s.table.all, func(c *Command) bool { return c.categories&bit != 0 && !s.allowed.has(c.id) })
 	})
 }
 
@@ -163,7 +163,7 @@ func (r *Rights) RunsAll(category string) bool {
 // derives from patterns.
 func (r *Rights) ReadsAll(c *Command, args [][]byte) bool {
 	for _, s := range r.selectors {
-		if s.readsAll() && s.mayRun(c, args) {
+		if s.allowsReadingAllKeys() && s.allowsCommand(c, args) {
 			return true
 		}
 	}
@@ -172,9 +172,9 @@ func (r *Rights) ReadsAll(c *Command, args [][]byte) bool {
 
 // MayHear reports whether a subscriber of a channel, or of a pattern of channels, may stay subscribed.
 func (r *Rights) MayHear(channel []byte, isPattern bool) bool {
-	left := value.MostCompared
+	budget := value.MostCompared
 	for _, s := range r.selectors {
-		if s.mayHear(channel, isPattern, &left) {
+		if s.allowsChannel(channel, isPattern, &budget) {
 			return true
 		}
 	}

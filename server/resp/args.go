@@ -5,15 +5,15 @@ import (
 	"strings"
 )
 
-// ShownBytes is how much of what a client sent an error repeats.
+// ShownBytes is the maximum number of bytes of a client's input that an error message quotes.
 const ShownBytes = 128
 
-// IsWord says whether an argument is the word, whatever its case.
+// IsWord reports whether arg equals word, ignoring case.
 func IsWord(arg []byte, word string) bool {
 	return len(arg) == len(word) && strings.EqualFold(string(arg), word)
 }
 
-// Shortened is the part of an argument that an error shows: up to a zero byte, as C's strings end, or to n bytes.
+// Shortened truncates arg for an error message: to n bytes, or at the first NUL byte, like a C string in Redis.
 func Shortened(arg []byte, n int) []byte {
 	arg = arg[:min(len(arg), n)]
 	if end := bytes.IndexByte(arg, 0); end >= 0 {
@@ -22,7 +22,8 @@ func Shortened(arg []byte, n int) []byte {
 	return arg
 }
 
-// CloneArgs copies arguments, which are the parser's only as long as Data runs.
+// CloneArgs returns a deep copy of args. Arguments from a Parser alias its buffers, so a handler must clone them to use
+// them after its Data method returns.
 func CloneArgs(args [][]byte) [][]byte {
 	n := 0
 	for _, a := range args {

@@ -5,49 +5,49 @@ import (
 	"sync"
 )
 
-// A block is a piece of memory that bytes are read into. Blocks up to maxPooled bytes have sizes that are powers
-// of two and are recycled; longer ones (made for one long argument) are unmapped, or left to the garbage collector.
+// A block is an input buffer. Blocks of up to maxPooledSize bytes have power-of-two sizes and are pooled. A larger
+// block holds one large argument, and is unmapped or garbage collected after use.
 type block struct {
-	b    []byte   // always of full length: what is used of it is the parser's business
-	argv [][]byte // room for argument slices, lent to the parser together with its first block
+	b    []byte   // always has its full length; the parser tracks the used part
+	argv [][]byte // pooled argument list, which a parser takes over with its first block
 
 	mapped bool // b is outside the Go heap
 }
 
 const (
-	minBlockBits = 14
-	maxBlockBits = 20
-	minBlock     = 1 << minBlockBits
-	maxPooled    = 1 << maxBlockBits
-	// maxKeptArgs is the longest argument list whose room is recycled.
-	maxKeptArgs = 1024
+	minBlockBits  = 14
+	maxBlockBits  = 20
+	minBlockSize  = 1 << minBlockBits
+	maxPooledSize = 1 << maxBlockBits
+	// maxPooledArgs is the maximum capacity of an argument list that is pooled.
+	maxPooledArgs = 1024
 )
 
 var blockPools [maxBlockBits - minBlockBits + 1]sync.Pool
 
-// newBlock returns a block of at least size bytes, and of exactly size bytes if that is more than maxPooled.
+// newBlock returns a block of at least size bytes. Above maxPooledSize, the block has exactly size bytes.
 func newBlock(size int) *block {
-	if size > maxPooled {
+	if size > maxPooledSize {
 		return &block{b: make([]byte, size)}
 	}
 	class := 0
-	if size > minBlock {
+	if size > minBlockSize {
 		class = bits.Len(uint(size-1)) - minBlockBits
 	}
-	if k, ok := blockPools[class].Get().(*block); ok {
-		return k
+	if blk, ok := blockPools[class].Get().(*block); ok {
+		return blk
 	}
-	return &block{b: make([]byte, minBlock<<class)}
+	return &block{b: make([]byte, minBlockSize<<class)}
 }
 
-// free gives the block back. Nothing may refer to its bytes any more.
-func (k *block) free() {
-	if k.mapped {
-		k.unmap()
+// free unmaps the block or returns it to its pool. The caller must hold no references to its bytes.
+func (blk *block) free() {
+	if blk.mapped {
+		blk.unmap()
 		return
 	}
-	if len(k.b) > maxPooled {
+	if len(blk.b) > maxPooledSize {
 		return
 	}
-	blockPools[bits.Len(uint(len(k.b)))-1-minBlockBits].Put(k)
+	blockPools[bits.Len(uint(len(blk.b)))-1-minBlockBits].Put(blk)
 }

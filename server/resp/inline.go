@@ -6,8 +6,9 @@ import (
 	"github.com/larder-db/larder/server/escapes"
 )
 
-// inline reads a command that is one line of words.
-func (p *Parser) inline(lim *Limits) (ok bool, err error) {
+// parseInline parses an inline command, which is one line of words, and appends the words to p.argv. ok is false if the
+// line is incomplete.
+func (p *Parser) parseInline(lim *Limits) (ok bool, err error) {
 	b := p.cur.b[p.r:p.w]
 	i := bytes.IndexByte(b[p.scanned:], '\n')
 	if i < 0 {
@@ -34,10 +35,12 @@ func (p *Parser) inline(lim *Limits) (ok bool, err error) {
 	return true, nil
 }
 
-// splitWords splits a line into words and appends them to argv. Quotes follow Redis's rules. Within double quotes
-// \n, \r, \t, \b, \a and \xHH are escapes, and a backslash makes any other character stand for itself. Within
-// single quotes only \' is an escape. A closing quote ends the word and must be followed by a space or the line's
-// end. Words are unquoted in place, which is possible because no word is longer than its quoted form.
+// splitWords splits a line into words and appends them to argv. ok is false if a quote is unbalanced.
+//
+// Quoting follows Redis's rules. Within double quotes, \n, \r, \t, \b, \a and \xHH are escapes, and a backslash before
+// any other character yields that character. Within single quotes, only \' is an escape. A closing quote ends the word,
+// and must be followed by a space or the end of the line. Words are unquoted in place, which is safe because unquoting
+// never lengthens a word.
 func splitWords(argv [][]byte, line []byte) (words [][]byte, ok bool) {
 	r := 0
 	for {
@@ -67,8 +70,9 @@ func splitWords(argv [][]byte, line []byte) (words [][]byte, ok bool) {
 	}
 }
 
-// unquote copies the quoted text at line[r:] to line[w:], up to the closing quote. It returns the place after that
-// quote and the end of the copy.
+// unquote unescapes the text from line[r:] to the closing quote, and writes it to line[w:]. It returns the offset after
+// the quote and the end offset of the output. ok is false if the quote is missing, or is followed by a character other
+// than a space.
 func unquote(line []byte, r, w int, quote byte) (nextR, nextW int, ok bool) {
 	for r < len(line) {
 		c := line[r]

@@ -5,28 +5,29 @@ import (
 	"math"
 )
 
-// Limits bound what a client may send. The session owns them and may change them between two calls of Next.
+// Limits restricts the size of a client's requests. The session owns the value, and may change it between calls to
+// Next.
 type Limits struct {
-	// MaxBulk is the longest argument in bytes (proto-max-bulk-len).
+	// MaxBulk is the maximum length of an argument in bytes (proto-max-bulk-len).
 	MaxBulk int
-	// MaxInline is the longest inline command, and the longest count line, in bytes.
+	// MaxInline is the maximum length in bytes of an inline command, and of a line that holds a count.
 	MaxInline int
-	// MaxArgs is the greatest number of arguments of one command.
+	// MaxArgs is the maximum number of arguments of a command.
 	MaxArgs int
-	// QueryBuffer bounds what a command that has not fully arrived may hold, in bytes, the headers of its
-	// arguments included (client-query-buffer-limit). 0 means no bound.
+	// QueryBuffer is the maximum memory in bytes that a partially received command may use, including the slice headers
+	// of its arguments (client-query-buffer-limit). 0 means no limit.
 	QueryBuffer int64
-	// Authenticated is false while the client must still log in: it may then send no more than
-	// 10 arguments of 16 KiB each.
+	// Authenticated is false until the client has authenticated. Until then, a command is limited to 10 arguments of 16
+	// KiB each.
 	Authenticated bool
 }
 
 const (
-	unauthenticatedArgs = 10
-	unauthenticatedBulk = 16 << 10
+	maxUnauthenticatedArgs = 10
+	maxUnauthenticatedBulk = 16 << 10
 )
 
-// DefaultLimits returns what redis-server 7.0 allows a logged-in client by default.
+// DefaultLimits returns redis-server 7.0's default limits for an authenticated client.
 func DefaultLimits() Limits {
 	return Limits{
 		MaxBulk:       512 << 20,
@@ -37,13 +38,13 @@ func DefaultLimits() Limits {
 	}
 }
 
-// ProtocolError is what a client did wrong, in Redis's words. The reply is "-ERR " and this text, and then the
-// connection is closed: nothing that follows can be understood.
+// ProtocolError describes a malformed request, with Redis's text. The server replies with "-ERR " and the message, and
+// then closes the connection, because the remaining input cannot be parsed.
 type ProtocolError string
 
 func (e ProtocolError) Error() string { return "Protocol error: " + string(e) }
 
-// ErrQueryBufferLimit says that an unfinished command grew past Limits.QueryBuffer. Redis closes the connection
+// ErrQueryBufferLimit is returned when an incomplete command exceeds Limits.QueryBuffer. Redis closes the connection
 // without a reply.
 var ErrQueryBufferLimit = errors.New("closing client that reached max query buffer length")
 

@@ -1,26 +1,29 @@
-// Package resp speaks the Redis protocol: a resumable Parser for what clients send, a Writer for what they get.
+// Package resp implements the Redis protocol. Parser parses requests incrementally, Writer encodes replies, and
+// ReplyScanner finds the boundaries of replies from another server.
 //
 // # Parser
 //
-// The parser never reads a byte of a command twice, however small the pieces in which it arrives. It copies
-// nothing as long as a command lies in one block. Its state is one block under way and the arguments found so far:
+// The parser never scans a byte twice, however fragmented the input is. It copies nothing as long as a command fits in
+// one block. Its state is the current block and the arguments parsed so far:
 //
-//	block   | args of finished commands | args of the command under way | token under way |   free   |
-//	        0                                                           r                 w         len
+//	block   | args of complete commands | args of the current command | current token |   free   |
+//	        0                                                         r               w         len
 //
-// The invariants:
+// Invariants:
 //
-//   - A token (a line, or an announced argument) lies in one block. When the block's end is near, the token, and
-//     only the token, moves to the front of the block or to a new one of at least twice its size. So all moves
-//     together copy about as many bytes as arrive. A long argument so gets a block of its own that grows towards
-//     the announced length; never is more allocated than about twice what has arrived, whatever was announced.
-//   - Arguments never move: a block that holds arguments of the command under way is set aside (spent) and freed
-//     when that command is done.
-//   - Blocks are changed or freed by Buffer and Release only, so what Next returned stays valid until then.
-//   - Whether a command is accepted depends on its bytes only, not on how they were split on arrival.
+//   - A token (a line, or a bulk argument) is contiguous in one block. When the block is nearly full, only the current
+//     token moves, either to the start of the block or to a new block of at least twice the token's size. The total
+//     number of bytes copied is therefore about the number received. A large argument gets its own block, which grows
+//     towards the declared length. Whatever length a client declares, the parser allocates at most about twice the
+//     bytes received.
+//   - Parsed arguments never move. A full block that holds arguments of the current command is retired, and is freed
+//     after the command completes.
+//   - Only Buffer, Release and Reset reuse or free blocks, so the results of Next stay valid until one of them is
+//     called.
+//   - Whether a command is accepted depends only on its bytes, not on how they were fragmented.
 //
-// Inline commands may hold zero bytes here (Redis waits forever after one), and counts and arguments must end with
-// CR LF (Redis skips any two bytes); all else is as in Redis 7.0.
+// The parser differs from Redis 7.0 in two ways. Inline commands may contain NUL bytes, after which Redis waits
+// forever. Counts and arguments must end with CRLF, whereas Redis skips any two bytes.
 package resp
 
 import (
@@ -28,41 +31,42 @@ import (
 	"math"
 )
 
-// Parser splits the bytes of one connection into commands. The zero value is ready; a parser at rest holds no
-// buffer. It is not safe for concurrent use.
+// Parser splits a connection's input into commands. The zero value is ready to use. After Release, a parser without
+// pending input holds no buffer. A Parser is not safe for concurrent use.
 type Parser struct {
-	// OffHeap keeps long arguments outside the Go heap, so that their memory is freed at once. The owner must call Reset in the end.
+	// OffHeap allocates large arguments outside the Go heap, so that their memory is freed immediately after use. The
+	// owner must call Reset before discarding the parser.
 	OffHeap bool
 
 	cur     *block
-	r, w    int // cur.b[r:w] is the token under way and what is after it
-	scanned int // cur.b[r:r+scanned] is known to hold no end of line
+	r, w    int // cur.b[r:w] is the unparsed input, starting with the current token
+	scanned int // cur.b[r:r+scanned] has been scanned and contains no line ending
 
-	missing int // arguments still to come of the command under way; 0: no multibulk is under way
-	bulk    int // length of the argument under way, if inBulk
-	inBulk  bool
+	remainingArgs int // unparsed arguments of the current command; 0 between commands
+	bulkLen       int // declared length of the current argument, if inBulk
+	inBulk        bool
 
-	argv  [][]byte // arguments of the commands returned since the last Buffer, then of the one under way
-	first int      // argv[first:] belong to the command under way
-	held  int64    // bytes in the finished arguments of the command under way
+	argv         [][]byte // arguments of the commands returned since the last Buffer, then of the current command
+	commandStart int      // argv[commandStart:] belongs to the current command
+	argBytes     int64    // total length of the current command's parsed arguments
 
-	spent []*block // blocks set aside, oldest first
-	done  int      // spent[:done] hold arguments of returned commands only
+	retired  []*block // earlier blocks that still hold arguments, oldest first
+	freeable int      // retired[:freeable] holds only arguments of returned commands
 
 	err error
 }
 
 const (
-	// argHeader is what an argument costs beside its bytes: a slice header.
-	argHeader = 24
-	// freeBulk is the announced length up to which an argument gets all its room at once.
-	freeBulk = 64 << 10
+	// argOverhead is the memory that an argument uses in addition to its bytes: one slice header.
+	argOverhead = 24
+	// maxPreallocatedBulk is the largest declared length for which an argument's whole buffer is allocated up front.
+	maxPreallocatedBulk = 64 << 10
 )
 
-// Buffer returns free space to read into: atLeast bytes or more, or what is left of the argument under way if that is
-// less. It ends the life of all arguments returned so far.
+// Buffer returns free space to read input into. It has at least atLeast bytes, or the remaining length of the current
+// argument if that is smaller. Buffer invalidates all arguments that Next has returned.
 func (p *Parser) Buffer(atLeast int) []byte {
-	p.forget()
+	p.dropReturned()
 	need := max(atLeast, 1)
 	if p.cur == nil {
 		p.cur = newBlock(need)
@@ -70,46 +74,46 @@ func (p *Parser) Buffer(atLeast int) []byte {
 		return p.cur.b
 	}
 	n := p.w - p.r
-	if rest := p.bulk + 2 - n; p.inBulk && rest > 0 {
+	if rest := p.bulkLen + 2 - n; p.inBulk && rest > 0 {
 		need = min(need, rest)
 	}
-	movable := len(p.argv) == 0 // nothing in the block is needed but the token
+	movable := len(p.argv) == 0 // only the current token in the block is still needed
 	if movable && n == 0 {
 		p.r, p.w = 0, 0
 	}
-	oversized := len(p.cur.b) > maxPooled && movable && n+need <= minBlock // made for an argument now gone
+	oversized := len(p.cur.b) > maxPooledSize && movable && n+need <= minBlockSize // allocated for a large argument that is no longer needed
 	switch {
 	case oversized:
-		p.move(n+need, false)
+		p.moveToken(n+need, false)
 	case len(p.cur.b)-p.w >= need:
 	case movable && n <= len(p.cur.b)/2 && n+need <= len(p.cur.b):
 		copy(p.cur.b, p.cur.b[p.r:p.w])
 		p.r, p.w = 0, n
 	default:
-		p.move(p.roomFor(n, need), !movable && p.r > 0)
+		p.moveToken(p.nextBlockSize(n, need), !movable && p.r > 0)
 	}
 	return p.cur.b[p.w:]
 }
 
-// Wrote says that the first n bytes of what Buffer returned have been filled.
+// Wrote records that the caller has filled the first n bytes of the slice from Buffer.
 func (p *Parser) Wrote(n int) { p.w += n }
 
-// Buffered returns how many bytes have arrived that are not part of a returned command.
+// Buffered returns the number of received bytes that do not belong to a command that Next has returned.
 func (p *Parser) Buffered() int {
-	return int(p.held) + p.w - p.r
+	return int(p.argBytes) + p.w - p.r
 }
 
-// Release gives memory back that is not needed to go on. That is all of it, unless a command has arrived in part or
-// waits to be taken by Next. It ends the life of all arguments returned so far.
+// Release frees the memory that the parser no longer needs. That is all of its memory, unless it holds a partial
+// command or one that Next has not returned yet. Release invalidates all arguments that Next has returned.
 func (p *Parser) Release() {
 	if p.cur == nil {
 		return
 	}
-	p.forget()
+	p.dropReturned()
 	if len(p.argv) > 0 || p.r < p.w {
 		return
 	}
-	if cap(p.argv) <= maxKeptArgs {
+	if cap(p.argv) <= maxPooledArgs {
 		p.cur.argv = p.argv
 	}
 	p.cur.free()
@@ -117,10 +121,10 @@ func (p *Parser) Release() {
 	p.r, p.w = 0, 0
 }
 
-// Reset drops everything: the parser is as new. It is for connections that are closed.
+// Reset discards all input, frees all memory and restores the initial state. It is called when the connection closes.
 func (p *Parser) Reset() {
-	for _, k := range p.spent {
-		k.free()
+	for _, blk := range p.retired {
+		blk.free()
 	}
 	if p.cur != nil {
 		p.cur.free()
@@ -128,72 +132,74 @@ func (p *Parser) Reset() {
 	*p = Parser{OffHeap: p.OffHeap}
 }
 
-// forget drops the arguments of returned commands and the blocks that held only those.
-func (p *Parser) forget() {
-	if p.first > 0 {
-		n := copy(p.argv, p.argv[p.first:])
+// dropReturned discards the arguments of commands that Next has returned, and frees the retired blocks that held only
+// those arguments.
+func (p *Parser) dropReturned() {
+	if p.commandStart > 0 {
+		n := copy(p.argv, p.argv[p.commandStart:])
 		clear(p.argv[n:])
-		p.argv, p.first = p.argv[:n], 0
+		p.argv, p.commandStart = p.argv[:n], 0
 	}
-	if p.done > 0 {
-		for _, k := range p.spent[:p.done] {
-			k.free()
+	if p.freeable > 0 {
+		for _, blk := range p.retired[:p.freeable] {
+			blk.free()
 		}
-		n := copy(p.spent, p.spent[p.done:])
-		clear(p.spent[n:])
-		p.spent, p.done = p.spent[:n], 0
+		n := copy(p.retired, p.retired[p.freeable:])
+		clear(p.retired[n:])
+		p.retired, p.freeable = p.retired[:n], 0
 	}
 }
 
-// roomFor returns the size of the block that a token of n bytes moves to, if need more bytes are wanted at once.
-func (p *Parser) roomFor(n, need int) int {
+// nextBlockSize returns the size of the new block for a token of which n bytes have been received, when the next read
+// requires need bytes of free space.
+func (p *Parser) nextBlockSize(n, need int) int {
 	size := max(2*n, n+need)
-	if !p.inBulk || n >= p.bulk+2 {
+	if !p.inBulk || n >= p.bulkLen+2 {
 		return size
 	}
-	total := p.bulk + 2
-	if total <= freeBulk {
+	total := p.bulkLen + 2
+	if total <= maxPreallocatedBulk {
 		return max(size, total)
 	}
-	if size = max(size, freeBulk); size > total-total/8 {
-		return total // one move less, most of all where total is just over a power of two
+	if size = max(size, maxPreallocatedBulk); size > total-total/8 {
+		return total // saves a move, notably when total is just above a power of two
 	}
 	return size
 }
 
-// move takes the token to a new block of at least size bytes. The old one is freed unless keep says that arguments
-// of the command under way lie in it.
-func (p *Parser) move(size int, keep bool) {
+// moveToken copies the unparsed input to a new block of at least size bytes. The old block is freed, unless retire is
+// set because it holds arguments of the current command.
+func (p *Parser) moveToken(size int, retire bool) {
 	next := p.newBlock(size)
 	n := copy(next.b, p.cur.b[p.r:p.w])
-	if keep {
-		p.spent = append(p.spent, p.cur)
+	if retire {
+		p.retired = append(p.retired, p.cur)
 	} else {
 		p.cur.free()
 	}
 	p.cur, p.r, p.w = next, 0, n
 }
 
-// Next returns the next command that has arrived in full; ok is false if there is none. The arguments stay valid
-// until the next call of Buffer or Release, over further calls of Next. An error is a ProtocolError or
-// ErrQueryBufferLimit; it is final.
+// Next returns the next complete command. ok is false if there is none. The arguments stay valid across calls to Next,
+// until Buffer or Release is called. An error is a ProtocolError or ErrQueryBufferLimit, and all later calls return it
+// too.
 func (p *Parser) Next(lim *Limits) (args [][]byte, ok bool, err error) {
 	if p.err != nil {
 		return nil, false, p.err
 	}
 	for p.r < p.w {
 		switch {
-		case p.missing > 0:
-			ok, err = p.bulks(lim)
+		case p.remainingArgs > 0:
+			ok, err = p.parseBulks(lim)
 		case p.cur.b[p.r] == '*':
-			ok, err = p.multibulkHeader(lim)
+			ok, err = p.parseMultibulkHeader(lim)
 			if ok && err == nil {
 				continue
 			}
 		default:
-			ok, err = p.inline(lim)
+			ok, err = p.parseInline(lim)
 		}
-		if err == nil && !ok && lim.QueryBuffer > 0 && p.footprint() > lim.QueryBuffer {
+		if err == nil && !ok && lim.QueryBuffer > 0 && p.pendingSize() > lim.QueryBuffer {
 			err = ErrQueryBufferLimit
 		}
 		if err != nil {
@@ -203,23 +209,24 @@ func (p *Parser) Next(lim *Limits) (args [][]byte, ok bool, err error) {
 		if !ok {
 			return nil, false, nil
 		}
-		args = p.argv[p.first:len(p.argv):len(p.argv)]
-		p.first, p.held, p.done = len(p.argv), 0, len(p.spent)
-		if len(args) > 0 { // else an empty line
+		args = p.argv[p.commandStart:len(p.argv):len(p.argv)]
+		p.commandStart, p.argBytes, p.freeable = len(p.argv), 0, len(p.retired)
+		if len(args) > 0 { // empty lines are skipped
 			return args, true, nil
 		}
 	}
 	return nil, false, nil
 }
 
-// footprint returns what the unfinished command holds, in bytes.
-func (p *Parser) footprint() int64 {
-	return p.held + int64(len(p.argv)-p.first)*argHeader + int64(p.w-p.r)
+// pendingSize returns the memory in bytes that the incomplete command uses.
+func (p *Parser) pendingSize() int64 {
+	return p.argBytes + int64(len(p.argv)-p.commandStart)*argOverhead + int64(p.w-p.r)
 }
 
-// multibulkHeader reads "*n\r\n". Counts below 1 announce no command at all.
-func (p *Parser) multibulkHeader(lim *Limits) (ok bool, err error) {
-	n, state := p.countLine('*', lim)
+// parseMultibulkHeader parses "*n\r\n", and records the argument count. A count below 1 is skipped without producing a
+// command. ok is false if the line is incomplete.
+func (p *Parser) parseMultibulkHeader(lim *Limits) (ok bool, err error) {
+	n, state := p.parseCountLine('*', lim)
 	switch {
 	case state == lineTooLong:
 		return false, errMultibulkCountLine
@@ -229,76 +236,79 @@ func (p *Parser) multibulkHeader(lim *Limits) (ok bool, err error) {
 		return false, errLineEnd
 	case state != lineNumber || n > int64(lim.MaxArgs):
 		return false, errMultibulkLength
-	case n > unauthenticatedArgs && !lim.Authenticated:
+	case n > maxUnauthenticatedArgs && !lim.Authenticated:
 		return false, errUnauthMultibulk
 	}
-	p.missing = int(max(n, 0))
+	p.remainingArgs = int(max(n, 0))
 	return true, nil
 }
 
-// bulks reads the arguments that are missing, as far as they have arrived.
-func (p *Parser) bulks(lim *Limits) (ok bool, err error) {
-	for p.missing > 0 {
+// parseBulks parses the current command's remaining arguments, as far as they have been received. ok reports whether
+// the command is complete.
+func (p *Parser) parseBulks(lim *Limits) (ok bool, err error) {
+	for p.remainingArgs > 0 {
 		if !p.inBulk {
-			n, state := p.countLine('$', lim)
+			n, state := p.parseCountLine('$', lim)
 			switch {
 			case state == lineTooLong:
 				return false, errBulkCountLine
 			case state == linePartial:
 				return false, nil
-			case state == lineForeign:
+			case state == lineWrongPrefix:
 				return false, expectedDollar(p.cur.b[p.r])
 			case state == lineBadEnd:
 				return false, errLineEnd
 			case state != lineNumber || n < 0 || n > int64(lim.MaxBulk):
 				return false, errBulkLength
-			case n > unauthenticatedBulk && !lim.Authenticated:
+			case n > maxUnauthenticatedBulk && !lim.Authenticated:
 				return false, errUnauthBulk
 			}
-			p.bulk, p.inBulk = int(n), true
+			p.bulkLen, p.inBulk = int(n), true
 		}
-		end := p.r + p.bulk
+		end := p.r + p.bulkLen
 		if p.w < end+2 {
 			return false, nil
 		}
-		if p.cur.b[end] != '\r' || p.cur.b[end+1] != '\n' { // the announced length is wrong
+		if p.cur.b[end] != '\r' || p.cur.b[end+1] != '\n' { // the declared length is wrong
 			return false, errLineEnd
 		}
 		p.argv = append(p.argv, p.cur.b[p.r:end:end])
-		p.held += int64(p.bulk)
+		p.argBytes += int64(p.bulkLen)
 		p.r = end + 2
 		p.inBulk = false
-		p.missing--
+		p.remainingArgs--
 	}
 	return true, nil
 }
 
+// expectedDollar returns Redis's error for an argument that starts with got instead of '$'.
 func expectedDollar(got byte) error {
 	switch got {
 	case 0:
-		return ProtocolError("expected '$', got '") // where Redis's C string ends
+		return ProtocolError("expected '$', got '") // Redis's C string ends at the NUL
 	case '\r', '\n':
 		got = ' '
 	}
 	return ProtocolError("expected '$', got '" + string([]byte{got}) + "'")
 }
 
-// The results of countLine.
+// lineState is the outcome of parseCountLine.
 type lineState int
 
 const (
 	linePartial lineState = iota
 	lineNumber
 	lineNotNumber
-	lineForeign // the line does not begin with the prefix
+	lineWrongPrefix // the line does not begin with the prefix
 	lineTooLong
 	lineBadEnd // CR is not followed by LF
 )
 
-// countLine reads a line made of prefix and a number. It consumes the line only if it is what it should be.
-func (p *Parser) countLine(prefix byte, lim *Limits) (n int64, state lineState) {
+// parseCountLine parses a line that consists of prefix and an integer. It consumes the line only if the result is
+// lineNumber.
+func (p *Parser) parseCountLine(prefix byte, lim *Limits) (n int64, state lineState) {
 	b := p.cur.b[p.r:p.w]
-	// The common case: up to nine digits and the whole line is there.
+	// Fast path: a complete line with up to nine digits.
 	if len(b) >= 4 && b[0] == prefix && b[1] >= '1' && b[1] <= '9' {
 		v, i := int64(b[1]-'0'), 2
 		for i < len(b) && i < 10 && b[i]-'0' <= 9 {
@@ -327,7 +337,7 @@ func (p *Parser) countLine(prefix byte, lim *Limits) (n int64, state lineState) 
 	case i+2 > len(b):
 		return 0, linePartial
 	case b[0] != prefix:
-		return 0, lineForeign
+		return 0, lineWrongPrefix
 	case b[i+1] != '\n':
 		return 0, lineBadEnd
 	}
@@ -340,7 +350,7 @@ func (p *Parser) countLine(prefix byte, lim *Limits) (n int64, state lineState) 
 	return n, lineNumber
 }
 
-// parseInt reads a 64-bit number in its one canonical form: no leading zeros, no plus sign, no minus zero.
+// parseInt parses a 64-bit integer in canonical form: without leading zeros, a plus sign or a negative zero.
 func parseInt(b []byte) (n int64, ok bool) {
 	negative := len(b) > 0 && b[0] == '-'
 	if negative {
@@ -349,7 +359,7 @@ func parseInt(b []byte) (n int64, ok bool) {
 	if len(b) == 1 && b[0] == '0' && !negative {
 		return 0, true
 	}
-	const maxDigits = 19 // which cannot overflow 64 bits without a sign
+	const maxDigits = 19 // 19 digits cannot overflow a uint64
 	if len(b) == 0 || len(b) > maxDigits || b[0] == '0' {
 		return 0, false
 	}

@@ -231,7 +231,7 @@ func TestLongArgumentIsLinear(t *testing.T) {
 			moved += p.w - p.r
 			grown += len(p.cur.b)
 		}
-		if len(p.cur.b) > 2*arrived+arrived/4+freeBulk {
+		if len(p.cur.b) > 2*arrived+arrived/4+maxPreallocatedBulk {
 			t.Fatalf("%d bytes arrived, block of %d", arrived, len(p.cur.b))
 		}
 		n := min(len(room), piece, size+2-arrived)
@@ -250,11 +250,11 @@ func TestLongArgumentIsLinear(t *testing.T) {
 		t.Errorf("moved %d bytes, allocated %d, for %d", moved, grown, size)
 	}
 	p.Buffer(1)
-	if len(p.cur.b) > minBlock {
+	if len(p.cur.b) > minBlockSize {
 		t.Errorf("keeps a block of %d", len(p.cur.b))
 	}
 	p.Release()
-	if p.cur != nil || p.argv != nil || len(p.spent) > 0 {
+	if p.cur != nil || p.argv != nil || len(p.retired) > 0 {
 		t.Error("a parser at rest holds memory")
 	}
 }
@@ -273,7 +273,7 @@ func TestLyingLengthsAllocateNothing(t *testing.T) {
 		p.Reset()
 	}
 	runtime.ReadMemStats(&after)
-	if got := after.TotalAlloc - before.TotalAlloc; got > 100*2*freeBulk {
+	if got := after.TotalAlloc - before.TotalAlloc; got > 100*2*maxPreallocatedBulk {
 		t.Errorf("allocated %d bytes", got)
 	}
 }
@@ -299,10 +299,10 @@ func FuzzParser(f *testing.F) {
 		if p.cur != nil {
 			held = len(p.cur.b)
 		}
-		for _, k := range p.spent {
+		for _, k := range p.retired {
 			held += len(k.b)
 		}
-		if held > 4*len(data)+4*freeBulk {
+		if held > 4*len(data)+4*maxPreallocatedBulk {
 			t.Fatalf("holds %d for %d bytes", held, len(data))
 		}
 	})

@@ -6,17 +6,17 @@ import (
 	"github.com/larder-db/larder/server/internal/spool"
 )
 
-// Reply is an encoded reply, or a part of one: the bytes of Spooled, followed by Bytes. A function that receives a Reply borrows it,
-// and calls Clone to keep it.
+// Reply is an encoded reply, or a part of one: the bytes of Spooled, followed by Bytes. A function that receives a
+// Reply borrows it, and must call Clone to retain it.
 type Reply struct {
-	Spooled *spool.Buffer // nil unless the reply, or the output around it, is large
+	Spooled *spool.Buffer // nil unless the reply, or the output that contains it, is large
 	Bytes   []byte
 }
 
 // Len returns the length in bytes.
 func (r Reply) Len() int { return r.Spooled.Len() + len(r.Bytes) }
 
-// Slice borrows the bytes from <= i < to.
+// Slice returns the byte range [from, to) without copying it. The result is valid as long as r is.
 func (r Reply) Slice(from, to int) Reply {
 	switch n := r.Spooled.Len(); {
 	case from >= n:
@@ -47,7 +47,7 @@ func (r Reply) Prefix(n int) []byte {
 	return prefix
 }
 
-// Clone returns a reply that stays valid until its Release.
+// Clone returns a copy that stays valid until its Release method is called.
 func (r Reply) Clone() Reply { return Reply{r.Spooled.Clone(), bytes.Clone(r.Bytes)} }
 
 // Release frees a reply that Clone has returned.

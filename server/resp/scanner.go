@@ -2,33 +2,34 @@ package resp
 
 import "errors"
 
-// ReplyScanner finds where replies end in what a server sends, however it was split on arrival, and keeps none of it. The
-// zero value is ready.
+// ReplyScanner finds the boundaries of replies in a server's output, however it is fragmented. It retains none of the
+// input. The zero value is ready to use.
 type ReplyScanner struct {
-	open   []int64 // elements still to come of the aggregates under way
-	skip   int64   // bytes still to come of the string under way, its line end included
-	inLine bool
-	kind   byte
-	number int64
-	minus  bool
-	err    error
+	remainingElements []int64 // for each unfinished aggregate, outermost first
+	remainingBytes    int64   // of the current bulk string, including its CRLF
+	inLine            bool
+	kind              byte // type byte of the current line
+	number            int64
+	negative          bool
+	err               error
 }
 
-var errReply = errors.New("resp: what arrived is no reply")
+var errMalformedReply = errors.New("resp: the server sent a malformed reply")
 
 const (
 	maxReplyDepth  = 1024
 	maxReplyNumber = 1 << 40
 )
 
-// Feed takes bytes that arrived and appends to ends the places after each reply that ends in them. An error is final.
+// Feed scans the next bytes of the stream. For each reply that ends in b, it appends the offset after the reply to
+// ends. After an error, all later calls fail.
 func (s *ReplyScanner) Feed(b []byte, ends []int) ([]int, error) {
 	for i := 0; i < len(b) && s.err == nil; {
-		if s.skip > 0 {
-			n := min(s.skip, int64(len(b)-i))
-			s.skip -= n
+		if s.remainingBytes > 0 {
+			n := min(s.remainingBytes, int64(len(b)-i))
+			s.remainingBytes -= n
 			i += int(n)
-			if s.skip == 0 && s.element() {
+			if s.remainingBytes == 0 && s.endElement() {
 				ends = append(ends, i)
 			}
 			continue
@@ -37,26 +38,26 @@ func (s *ReplyScanner) Feed(b []byte, ends []int) ([]int, error) {
 		i++
 		switch {
 		case !s.inLine:
-			s.inLine, s.kind, s.number, s.minus = true, c, 0, false
+			s.inLine, s.kind, s.number, s.negative = true, c, 0, false
 		case c == '\n':
 			s.inLine = false
-			if s.line() {
+			if s.endLine() {
 				ends = append(ends, i)
 			}
-		case !s.counts():
+		case !s.lineHasLength():
 		case c == '-':
-			s.minus = true
+			s.negative = true
 		case c >= '0' && c <= '9':
 			if s.number = s.number*10 + int64(c-'0'); s.number > maxReplyNumber {
-				s.err = errReply
+				s.err = errMalformedReply
 			}
 		}
 	}
 	return ends, s.err
 }
 
-// counts says whether the line under way holds a length.
-func (s *ReplyScanner) counts() bool {
+// lineHasLength reports whether the current line holds the length of a string or an aggregate.
+func (s *ReplyScanner) lineHasLength() bool {
 	switch s.kind {
 	case '$', '=', '!', '*', '~', '>', '%':
 		return true
@@ -64,58 +65,58 @@ func (s *ReplyScanner) counts() bool {
 	return false
 }
 
-// line takes the line that has ended, and returns whether the reply has.
-func (s *ReplyScanner) line() bool {
+// endLine processes a completed line, and reports whether it completes a reply.
+func (s *ReplyScanner) endLine() bool {
 	switch s.kind {
 	case '+', '-', ':', ',', '(', '#', '_':
-		return s.element()
+		return s.endElement()
 	case '$', '=', '!':
-		if s.minus {
-			return s.element()
+		if s.negative {
+			return s.endElement()
 		}
-		s.skip = s.number + 2
+		s.remainingBytes = s.number + 2
 		return false
 	case '%':
 		s.number *= 2
 	case '*', '~', '>':
 	default:
-		s.err = errReply
+		s.err = errMalformedReply
 		return false
 	}
-	if s.minus || s.number == 0 {
-		return s.element()
+	if s.negative || s.number == 0 {
+		return s.endElement()
 	}
-	if len(s.open) == maxReplyDepth {
-		s.err = errReply
+	if len(s.remainingElements) == maxReplyDepth {
+		s.err = errMalformedReply
 		return false
 	}
-	s.open = append(s.open, s.number)
+	s.remainingElements = append(s.remainingElements, s.number)
 	return false
 }
 
-// element counts an element, or a reply, that is complete, and returns whether the reply is.
-func (s *ReplyScanner) element() bool {
-	for len(s.open) > 0 {
-		top := &s.open[len(s.open)-1]
+// endElement counts a completed value towards the enclosing aggregates, and reports whether it completes a reply.
+func (s *ReplyScanner) endElement() bool {
+	for len(s.remainingElements) > 0 {
+		top := &s.remainingElements[len(s.remainingElements)-1]
 		if *top--; *top > 0 {
 			return false
 		}
-		s.open = s.open[:len(s.open)-1]
+		s.remainingElements = s.remainingElements[:len(s.remainingElements)-1]
 	}
 	return true
 }
 
-// ReplyLength returns the length of the reply that b begins with; ok is false if b holds no whole one.
+// ReplyLength returns the length of the first reply in b. ok is false if that reply is incomplete or malformed.
 func ReplyLength(b []byte) (n int, ok bool) {
 	var s ReplyScanner
 	for n < len(b) {
-		line := n + 1
-		for line < len(b) && b[line-1] != '\n' {
-			line++
+		lineEnd := n + 1
+		for lineEnd < len(b) && b[lineEnd-1] != '\n' {
+			lineEnd++
 		}
-		step := line - n
-		if s.skip > 0 {
-			step = int(min(s.skip, int64(len(b)-n)))
+		step := lineEnd - n
+		if s.remainingBytes > 0 {
+			step = int(min(s.remainingBytes, int64(len(b)-n)))
 		}
 		ends, err := s.Feed(b[n:n+step], nil)
 		n += step

@@ -11,63 +11,64 @@ import (
 	"github.com/larder-db/larder/server/internal/spool"
 )
 
-// Writer appends replies to Buf. It implements reply.Writer for both protocol versions: in RESP2, shapes that it does
-// not have take the form that Redis 7.0 gives them.
+// Writer appends encoded replies to Buf. It implements reply.Writer for both protocol versions. In RESP2, the types
+// that exist only in RESP3 are encoded as Redis 7.0 encodes them.
 //
-// Byte slices are copied. Without a Spool, the owner may take, replace or cut Buf at any time between two replies.
+// Writer copies the byte slices that it writes. Without a Spool, the owner may take, replace or truncate Buf between
+// replies.
 type Writer struct {
 	Buf []byte
 	// RESP3 selects the protocol version.
 	RESP3 bool
-	// Spool, if set, takes the output whenever Buf grows long. Buf then holds only the end of the output, and the owner uses EndReply,
-	// Output, Truncate and Reset.
+	// Spool, if set, receives the output whenever Buf grows large. Buf then holds only the tail of the output, so the
+	// owner must use EndReply, Output, Truncate and Reset.
 	Spool *spool.Pool
 
-	spooling
-	errors       int
+	spoolState
+	errorCount   int
 	errorCode    string
 	hits, misses int
 	messages     []Message
 	missed       []Missed
 	denied       []Denied
 	offer        Offer
-	offered      bool
+	hasOffer     bool
 	yielded      bool
 
-	// Calls is told of the commands that scripts call; nil: nobody is.
+	// Calls, if not nil, is notified of the commands that scripts call.
 	Calls Calls
 }
 
-// Calls takes what reply.Calls tells of calls.
+// Calls receives the notifications of reply.Calls: Calling before a script calls a command, and Called afterwards.
 type Calls interface {
 	Calling()
 	Called(db int, args [][]byte, ran bool, failure string)
 }
 
-// Offer is what a command has said of a value that the client may be given the right to build.
+// Offer describes a CACHE.FETCH reply for which the client may be granted a lease to build the value.
 type Offer struct {
-	At      int   // where in the output the token stands, and a time behind it
-	Missing bool  // there is no value
-	Left    int64 // for how many milliseconds there is one
-	Ends    int64 // when the key's time is over, Unix milliseconds; 0: there is no key
+	At      int   // output offset of the placeholder for the lease token, which a duration follows
+	Missing bool  // the key has no usable value
+	Left    int64 // remaining lifetime of the value in milliseconds
+	Ends    int64 // the key's expiry time in Unix milliseconds, or 0 if the key does not exist
 }
 
-// Denied is what a script's user was not allowed.
+// Denied describes a command, key or channel that a script's user had no permission for.
 type Denied struct {
-	Denial uint8 // of package rights
+	Denial uint8 // a rights.Denial
 	Object string
 }
 
-// mostDenied bounds what is kept of one script's denials.
-const mostDenied = 16
+// maxDenials is the maximum number of denials recorded for one script.
+const maxDenials = 16
 
-// Missed is a key that a read has not found.
+// Missed is a key that a read did not find.
 type Missed struct {
 	DB  int
 	Key []byte
 }
 
-// Message is what a script has published.
+// Message is a pub/sub message that a script published.
 type Message struct {
 	Shard         bool // Channel is a shard channel
 	Channel, Text []byte
@@ -75,14 +76,14 @@ type Message struct {
 
 var _ reply.Writer = (*Writer)(nil)
 
-// Errors returns how many errors have been written since the last ResetErrors.
-func (w *Writer) Errors() int { return w.errors }
+// Errors returns the number of errors written since the last ResetErrors.
+func (w *Writer) Errors() int { return w.errorCount }
 
-// ErrorCode returns the code of the last error ("WRONGTYPE"), as it is counted in INFO's errorstats, or "".
+// ErrorCode returns the last error's code for INFO errorstats, such as "WRONGTYPE", or "" if there is none to count.
 func (w *Writer) ErrorCode() string { return w.errorCode }
 
-// ResetErrors makes Errors count from zero again.
-func (w *Writer) ResetErrors() { w.errors, w.errorCode = 0, "" }
+// ResetErrors clears the error count and the error code.
+func (w *Writer) ResetErrors() { w.errorCount, w.errorCode = 0, "" }
 
 // Calling implements reply.Calls.
 func (w *Writer) Calling() {
@@ -98,20 +99,21 @@ func (w *Writer) Called(db int, args [][]byte, ran bool, failure string) {
 	}
 }
 
-// ErrorAgain implements reply.Calls. The error has no code, so that it is not counted once more.
+// ErrorAgain implements reply.Calls. It writes an error that has already been counted, and clears ErrorCode so that
+// errorstats does not count it twice.
 func (w *Writer) ErrorAgain(msg string) {
 	w.Error(msg)
 	w.errorCode = ""
 }
 
-// Denied implements reply.Denials: it keeps the first few.
+// Denied implements reply.Denials. It records up to maxDenials denials for TakeDenied.
 func (w *Writer) Denied(denial uint8, object string) {
-	if len(w.denied) < mostDenied {
+	if len(w.denied) < maxDenials {
 		w.denied = append(w.denied, Denied{denial, object})
 	}
 }
 
-// TakeDenied returns what Denied has kept since it was called last.
+// TakeDenied returns and clears the recorded denials.
 func (w *Writer) TakeDenied() (list []Denied) {
 	list, w.denied = w.denied, nil
 	return list
@@ -126,43 +128,43 @@ func (w *Writer) TakeYielded() (yielded bool) {
 	return yielded
 }
 
-// MayBuild implements reply.Builder: it keeps the offer.
+// MayBuild implements reply.Builder. It records an Offer at the current output offset.
 func (w *Writer) MayBuild(missing bool, left, ends int64) {
-	w.offer, w.offered = Offer{w.Len(), missing, left, ends}, true
+	w.offer, w.hasOffer = Offer{w.Len(), missing, left, ends}, true
 }
 
-// TakeOffer returns what MayBuild has kept since it was called last.
+// TakeOffer returns and clears the offer that MayBuild recorded. ok is false if there is none.
 func (w *Writer) TakeOffer() (o Offer, ok bool) {
-	o, ok = w.offer, w.offered
-	w.offered = false
+	o, ok = w.offer, w.hasOffer
+	w.hasOffer = false
 	return o, ok
 }
 
-// Looked implements reply.Lookups: it adds up.
+// Looked implements reply.Lookups. It adds to the counts of keyspace hits and misses.
 func (w *Writer) Looked(hits, misses int) { w.hits, w.misses = w.hits+hits, w.misses+misses }
 
-// TakeLookups returns what Looked has added up since it was called last.
+// TakeLookups returns and clears the counts of keyspace hits and misses.
 func (w *Writer) TakeLookups() (hits, misses int) {
 	hits, misses = w.hits, w.misses
 	w.hits, w.misses = 0, 0
 	return hits, misses
 }
 
-// Missed implements reply.Lookups: it keeps the key.
+// Missed implements reply.Lookups. It records the key for TakeMissed, without copying it.
 func (w *Writer) Missed(db int, key []byte) { w.missed = append(w.missed, Missed{db, key}) }
 
-// TakeMissed returns the keys that Missed has kept since it was called last.
+// TakeMissed returns and clears the keys that Missed recorded.
 func (w *Writer) TakeMissed() (keys []Missed) {
 	keys, w.missed = w.missed, nil
 	return keys
 }
 
-// Publish implements reply.Publisher: it keeps the message.
+// Publish implements reply.Publisher. It records a copy of the message for TakeMessages, and does not deliver it.
 func (w *Writer) Publish(shard bool, channel, text []byte) {
 	w.messages = append(w.messages, Message{shard, bytes.Clone(channel), bytes.Clone(text)})
 }
 
-// TakeMessages returns the messages that Publish has kept since it was called last.
+// TakeMessages returns and clears the messages that Publish recorded.
 func (w *Writer) TakeMessages() (list []Message) {
 	list, w.messages = w.messages, nil
 	return list
@@ -170,7 +172,7 @@ func (w *Writer) TakeMessages() (list []Message) {
 
 // Bulk implements reply.Writer.
 func (w *Writer) Bulk(b []byte) {
-	if w.overflows(len(b)) {
+	if w.needsSpill(len(b)) {
 		w.spillBulk(b)
 		return
 	}
@@ -179,27 +181,28 @@ func (w *Writer) Bulk(b []byte) {
 
 // BulkString implements reply.Writer.
 func (w *Writer) BulkString(s string) {
-	w.limitBuf()
+	w.spillIfFull()
 	w.Buf = redcon.AppendBulkString(w.Buf, s)
 }
 
 // Simple implements reply.Writer.
 func (w *Writer) Simple(s string) { w.Buf = redcon.AppendString(w.Buf, s) }
 
-// Error implements reply.Writer. Line ends within msg become spaces.
+// Error implements reply.Writer. It replaces CR and LF in msg with spaces.
 func (w *Writer) Error(msg string) {
-	w.errors++
+	w.errorCount++
 	w.errorCode = errorCode(msg)
 	w.Buf = redcon.AppendError(w.Buf, msg)
 }
 
-// ErrorCodeOf is the code that an error counts under.
+// ErrorCodeOf returns the code under which INFO errorstats counts an error message.
 func ErrorCodeOf(msg string) string { return errorCode(msg) }
 
-// errorCode returns the first word of msg; a message without one counts as ERR, as in Redis. Line ends are sent as spaces.
+// errorCode returns the first word of msg. As in Redis, it returns "ERR" if no space follows within maxCodeLen bytes.
+// CR and LF count as spaces, because they are sent as spaces.
 func errorCode(msg string) string {
-	const longest = 31
-	i := strings.IndexAny(msg[:min(len(msg), longest)], " \r\n")
+	const maxCodeLen = 31
+	i := strings.IndexAny(msg[:min(len(msg), maxCodeLen)], " \r\n")
 	if i < 0 {
 		return "ERR"
 	}
@@ -208,11 +211,11 @@ func errorCode(msg string) string {
 
 // Int implements reply.Writer.
 func (w *Writer) Int(n int64) {
-	w.limitBuf()
+	w.spillIfFull()
 	w.Buf = redcon.AppendInt(w.Buf, n)
 }
 
-// Double implements reply.Writer, with the fewest digits that say which number it is.
+// Double implements reply.Writer. It writes the shortest representation that parses back to f.
 func (w *Writer) Double(f float64) {
 	var digits [32]byte
 	w.Decimal(reply.AppendDouble(digits[:0], f))
@@ -223,7 +226,7 @@ func (w *Writer) Is3() bool { return w.RESP3 }
 
 // Decimal implements reply.Decimals.
 func (w *Writer) Decimal(digits []byte) {
-	w.limitBuf()
+	w.spillIfFull()
 	if !w.RESP3 {
 		w.Buf = redcon.AppendBulk(w.Buf, digits)
 		return
@@ -273,7 +276,7 @@ func (w *Writer) Map(n int) {
 	if !w.RESP3 {
 		n *= 2
 	}
-	w.aggregate('%', n)
+	w.aggregateHeader('%', n)
 }
 
 // Pairs implements reply.Writer.
@@ -292,7 +295,7 @@ func (w *Writer) Pair() {
 }
 
 // Keyed implements reply.Writer.
-func (w *Writer) Keyed(n int) { w.aggregate('%', n) }
+func (w *Writer) Keyed(n int) { w.aggregateHeader('%', n) }
 
 // Key implements reply.Writer.
 func (w *Writer) Key() {
@@ -302,13 +305,14 @@ func (w *Writer) Key() {
 }
 
 // Set implements reply.Writer.
-func (w *Writer) Set(n int) { w.aggregate('~', n) }
+func (w *Writer) Set(n int) { w.aggregateHeader('~', n) }
 
-// Push announces n elements that answer no command (pub/sub messages, invalidations): an array in RESP2.
-func (w *Writer) Push(n int) { w.aggregate('>', n) }
+// Push writes the header of an out-of-band message with n elements, such as a pub/sub message or an invalidation. In
+// RESP2 it writes an array header.
+func (w *Writer) Push(n int) { w.aggregateHeader('>', n) }
 
-// aggregate writes a header that is RESP3's only; in RESP2 it is an array's.
-func (w *Writer) aggregate(kind byte, n int) {
+// aggregateHeader writes the header of a RESP3 aggregate with the given type byte. In RESP2 it writes an array header.
+func (w *Writer) aggregateHeader(kind byte, n int) {
 	if !w.RESP3 {
 		kind = '*'
 	}
@@ -323,7 +327,7 @@ func (w *Writer) Verbatim(format, text string) {
 		w.Buf = redcon.AppendBulkString(w.Buf, text)
 		return
 	}
-	if len(format) != 3 { // a script may give any format, and clients expect three bytes
+	if len(format) != 3 { // a script may pass any format, but clients expect three bytes
 		format = (format + "   ")[:3]
 	}
 	w.Buf = append(w.Buf, '=')
@@ -335,7 +339,7 @@ func (w *Writer) Verbatim(format, text string) {
 	w.Buf = append(w.Buf, '\r', '\n')
 }
 
-// BigNumber writes an integer of any size, given in decimal: a bulk string in RESP2.
+// BigNumber writes an integer of any size, given in decimal. In RESP2 it writes a bulk string.
 func (w *Writer) BigNumber(decimal string) {
 	if !w.RESP3 {
 		w.Buf = redcon.AppendBulkString(w.Buf, decimal)

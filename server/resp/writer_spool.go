@@ -10,24 +10,25 @@ import (
 const (
 	// maxBuffered is the length beyond which a Writer with a Spool moves its output out of Buf.
 	maxBuffered = 256 << 10
-	// maxUnspooled is the length up to which a reply stays in Buf if the spool is full. So a short reply is never lost because of
-	// other replies in the same writer.
+	// maxUnspooled is the length up to which a reply stays in Buf if the spool is full, so that a short reply is never
+	// lost because of other replies in the same writer.
 	maxUnspooled = 4 << 10
 )
 
-// spooling is the state of a Writer whose output has outgrown Buf.
-type spooling struct {
-	spooled    *spool.Buffer // the output before Buf; nil: none
+// spoolState is the state of a Writer whose output has outgrown Buf.
+type spoolState struct {
+	spooled    *spool.Buffer // the output that precedes Buf, or nil
 	replyStart int           // offset of the current reply in the output
 	spoolErr   error         // why a part of the current reply was dropped
 }
 
 var _ reply.Spooler = (*Writer)(nil)
 
-// Len returns the length of the output, including the part that has left Buf.
+// Len returns the length of the output, including the spooled part.
 func (w *Writer) Len() int { return w.spooled.Len() + len(w.Buf) }
 
-// Output borrows the output until the next change of the writer. Once it has been cloned, the writer must be Reset before further use.
+// Output returns the output without copying it. The result is valid until the writer is next modified. If the caller
+// clones the result, it must Reset the writer before using it again.
 func (w *Writer) Output() Reply { return Reply{w.spooled, w.Buf} }
 
 // Truncate removes all but the first n bytes of the output.
@@ -43,7 +44,7 @@ func (w *Writer) Truncate(n int) {
 // Reset removes all output, and releases its blocks of the spool.
 func (w *Writer) Reset() {
 	w.spooled.Release()
-	w.Buf, w.spooling = w.Buf[:0], spooling{}
+	w.Buf, w.spoolState = w.Buf[:0], spoolState{}
 }
 
 // EndReply completes a reply. If the spool had no room for the reply, EndReply replaces it with an error and returns the cause.
@@ -58,19 +59,19 @@ func (w *Writer) EndReply() (err error) {
 	return err
 }
 
-// overflows reports whether n more bytes would make Buf too long.
-func (w *Writer) overflows(n int) bool { return len(w.Buf)+n > maxBuffered && w.Spool != nil }
+// needsSpill reports whether the writer has a Spool, and appending n bytes would make Buf exceed maxBuffered.
+func (w *Writer) needsSpill(n int) bool { return len(w.Buf)+n > maxBuffered && w.Spool != nil }
 
-// limitBuf is called before a short element is appended to Buf.
-func (w *Writer) limitBuf() {
-	if w.overflows(0) {
+// spillIfFull moves Buf to the spool if it exceeds maxBuffered. It is called before a short element is appended.
+func (w *Writer) spillIfFull() {
+	if w.needsSpill(0) {
 		w.spill(nil)
 	}
 }
 
 // Raw appends bytes that are already encoded.
 func (w *Writer) Raw(data []byte) {
-	if w.overflows(len(data)) {
+	if w.needsSpill(len(data)) {
 		w.spill(data)
 		return
 	}
@@ -102,7 +103,7 @@ func (w *Writer) spill(data []byte) {
 		}
 		w.spoolErr = err
 	}
-	w.Truncate(w.replyStart) // other replies may need the room
+	w.Truncate(w.replyStart) // other replies may need the space
 }
 
 // spillBulk is Bulk for a string that does not fit into Buf.

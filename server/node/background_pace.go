@@ -53,7 +53,7 @@ func (n *Node) newPace(cost float64) func() {
 // newUrgentPace is like newPace, for work that writes depend on: it frees memory or disk space, or catches up on
 // compactions. The budget does not apply while writes are waiting for such work, or are about to.
 func (n *Node) newUrgentPace() func() {
-	return n.newPaceUnless(normalCost, func() bool { return n.urgent.Load() || n.throttling.Load() })
+	return n.newPaceUnless(normalCost, func() bool { return n.urgent.Load() || n.checkpointLags.Load() || n.throttling.Load() })
 }
 
 // newIdleAwarePace is like newPace, for work that benefits clients later. The budget does not apply while no client is

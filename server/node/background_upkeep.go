@@ -42,8 +42,9 @@ func (n *Node) manageMemory(ctx context.Context) {
 			continue
 		case <-poll.C:
 		}
-		hold := false
-		n.Each(func(sh *Shard) { hold = sh.manageMemory() || hold })
+		hold, lagging := false, false
+		n.Each(func(sh *Shard) { hold, lagging = sh.manageMemory() || hold, lagging || sh.checkpointLags() })
+		n.checkpointLags.Store(lagging)
 		if system := n.Member.metaShard.Load(); system != nil && system.Use() {
 			system.manageMemory()
 			system.Unuse()

@@ -102,6 +102,7 @@ type Node struct {
 	Moving           atomic.Bool   // slots or replicas are moving between nodes, so background work slows down
 	urgent           atomic.Bool   // memory is short or compactions lag, so urgent work runs unpaced
 	throttling       atomic.Bool   // the writes of some shard have a rate limit, which has the same effect
+	checkpointLags   atomic.Bool   // see Shard.checkpointLags
 	yielder          *netYielder
 	WriteDelays      WriteDelays
 	loopsHeld        atomic.Bool // an event loop is holding back a batch; see resumeProposals

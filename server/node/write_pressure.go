@@ -18,6 +18,7 @@ const (
 	maxReplayTime      = 8 * targetReplayTime
 
 	// Dirty entries, as a share of the front's budget.
+	hurryDirtyShare    = 0.45 // not a pressure yet; see checkpointLags
 	throttleDirtyShare = 0.7
 	maxDirtyShare      = 1.15
 
@@ -74,6 +75,12 @@ func (sh *Shard) memoryPressure() float64 {
 		return 0
 	}
 	return ramp(keys.DirtyShare(), throttleDirtyShare, maxDirtyShare)
+}
+
+// checkpointLags reports whether the running checkpoint must not be paced, because writes would soon be delayed for it.
+func (sh *Shard) checkpointLags() bool {
+	keys := sh.Engine.Keys()
+	return keys.Checkpointing() && !keys.AllWarm() && keys.DirtyShare() > hurryDirtyShare
 }
 
 // WritePressure returns the highest pressure on any shard whose writes are being throttled.

@@ -38,6 +38,9 @@ func (s *steadySession) soak() error {
 	if err := s.prefill(g, t, leader.Load()); err != nil {
 		return err
 	}
+	if err := s.restFor(clusterPatience, c.nodes...); err != nil { // followers finish the prefill after the leader
+		return err
+	}
 
 	m := &sampler{session: s, servers: c.nodes, target: leader.Load}
 	m.sample()

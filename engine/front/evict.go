@@ -28,7 +28,7 @@ type rankedUse struct{ rank, use uint32 }
 const (
 	droppedPart       = 4 // a cycle drops 1/droppedPart of the clean entries
 	sampleSize        = 128
-	maxSampleEntries  = 1024      // that are examined for a sample, dirty ones included
+	maxSampleEntries  = 1024      // that are examined for a sample, dirty and spilled ones included
 	maxSampleSegments = 1 << 15   // likewise, empty ones included
 	maxThresholdUses  = 4096      // entries
 	sampleStride      = 1<<31 - 1 // between segments; a prime, so that all are visited
@@ -157,7 +157,7 @@ func (f *Front) sampleClean(rank func(use uint32) uint32) {
 			continue
 		}
 		for _, c := range f.cells(seg) {
-			if c == 0 || f.arena.isSpilled(cellRef(c)) {
+			if c == 0 {
 				continue
 			}
 			passed++
@@ -165,7 +165,7 @@ func (f *Front) sampleClean(rank func(use uint32) uint32) {
 				continue
 			}
 			examined++
-			if r := cellRef(c); tagOf(f.arena.meta(r)) == Clean {
+			if r := cellRef(c); !f.arena.isSpilled(r) && tagOf(f.arena.meta(r)) == Clean {
 				use := *f.arena.recency(r)
 				h.sample = append(h.sample, rankedUse{rank(use), use})
 			}

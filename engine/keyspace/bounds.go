@@ -67,6 +67,7 @@ func (tx *Tx) Recycle() {
 }
 
 // makeRoomLocked frees deleted data and evicts clean entries until the front is no longer full, or little is left to evict.
+// If it finds nothing to evict, it searches again only after the front's size has changed, and not for each command.
 func (ks *Keyspace) makeRoomLocked() {
 	f := ks.front
 	for ks.frontFull() && ks.freeDeadLocked(nodeStep) {
@@ -74,6 +75,10 @@ func (ks *Keyspace) makeRoomLocked() {
 	for ks.frontFull() && f.Free(freeStep) {
 	}
 	if !ks.frontFull() || f.Live()-f.DirtyBytes() < ks.budget.Load()/2 { // the few clean entries are in use
+		return
+	}
+	before := f.Live()
+	if change := before - ks.mu.fruitlessSize; -minEvictBytes < change && change < minEvictBytes {
 		return
 	}
 	over, rank := ks.overBudget()
@@ -85,6 +90,9 @@ func (ks *Keyspace) makeRoomLocked() {
 		if freed == 0 {
 			fruitless++
 		}
+	}
+	if ks.mu.fruitlessSize = 0; f.Live() == before {
+		ks.mu.fruitlessSize = before
 	}
 }
 

@@ -151,6 +151,8 @@ type Keyspace struct {
 
 		feedTracker *feedTracker // nil until there is a feed
 
+		fruitlessSize int64 // of the front, if makeRoomLocked last found nothing to evict; otherwise 0
+
 		migrations     []migration // current and past migrations of this shard, sorted by ID
 		lastForgotten  uint64      // highest ID that has been pruned from migrations
 		emptyingCursor emptyingCursor

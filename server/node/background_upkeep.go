@@ -15,6 +15,9 @@ const (
 	// how often the node checks the fronts' memory
 	MemoryLook       = 10 * time.Millisecond
 	segmentFillDelay = 25 * time.Millisecond // between steps of zero-filling the log's next segment
+
+	maxApplyYield  = 50 * time.Millisecond // see yieldToCheckpoint
+	applyYieldStep = time.Millisecond
 )
 
 // manageMemory runs Shard.manageMemory on all shards until ctx ends, and resumes held writes when no shard is short of
@@ -93,6 +96,20 @@ func (sh *Shard) manageMemory() (hold bool) {
 	}
 	sh.heldForMemory.Store(hold)
 	return hold && !sh.Checkpoints.Failing.Load()
+}
+
+// yieldToCheckpoint delays an entry of another node, by at most maxApplyYield, while the front is far over its budget and
+// a checkpoint or the upkeep is freeing memory. They get the engine's lock for only one step between two entries, so a
+// follower that never paused would spill its front, slow down, and fall behind for good. A leader delays its own writes
+// before it proposes them.
+func (sh *Shard) yieldToCheckpoint() {
+	keys := sh.Engine.Keys()
+	for range maxApplyYield / applyYieldStep {
+		if keys.Pressure() != keyspace.Hard || !keys.Checkpointing() && !sh.Runs(jobMemory) {
+			return
+		}
+		time.Sleep(applyYieldStep)
+	}
 }
 
 // buildFilters builds the filters of cold keys that lookups have shown to be worthwhile.

@@ -79,7 +79,7 @@ func (sh *Shard) stateMachine() raftfsm.Engine {
 	return indexedEngine{e, sh}
 }
 
-// indexedEngine keeps the log from running away from the search indexes.
+// indexedEngine keeps the log from running away from the search indexes and the checkpoints.
 type indexedEngine struct {
 	raftfsm.Engine
 	shard *Shard
@@ -87,6 +87,9 @@ type indexedEngine struct {
 
 func (e indexedEngine) Apply(index, term uint64, entry []byte, b *engine.Batch) error {
 	e.shard.Search.BeforeApply(index, term)
+	if b == nil {
+		e.shard.yieldToCheckpoint()
+	}
 	if err := e.shard.Engine.Apply(index, term, entry, b); err != nil {
 		return err
 	}

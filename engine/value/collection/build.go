@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/internal/scratch"
 )
 
-// fillMax is how full a leaf or a page is built, bytes: what comes later finds some room.
+// fillMax is the size in bytes up to which the builder fills a node. It leaves room for later insertions.
 const fillMax = leafMax * 7 / 8
 
 // scratch returns the space for the intermediate results of a build. A Home without one keeps them in memory.
@@ -18,32 +18,33 @@ func (c *core) scratch() scratch.Space {
 	return scratch.Space{}
 }
 
-// builder makes a run of elements that come in its order: leaf by leaf, and in the end the pages above them. That costs a
-// fraction of inserting each.
+// builder builds a tree from sorted elements: first the leaves, and then the pages above them. That is much cheaper
+// than inserting each element.
 type builder struct {
 	t      tree
-	leaf   []byte // the elements of the leaf that is being filled, back to back
+	leaf   []byte // the elements of the current leaf, back to back
 	ends   []int
-	big    bool          // it holds one big element
-	last   []byte        // the last element of the leaf before
-	leaves *scratch.List // see addChild; nil: there are none yet
+	big    bool          // the current leaf holds one big element
+	last   []byte        // the last element of the previous leaf
+	leaves *scratch.List // the finished leaves (see addChild); nil if there are none
 	count  int
 }
 
-// addChild appends a node to the list of one level's nodes. The record's key is the major of the node's lower bound. Its bytes are the
-// node's number (4 bytes), its count (8) and the rest of the bound.
+// addChild appends a node to the list of one level's nodes. The record's key is the major of the node's lower bound.
+// Its bytes are the node's ID (4 bytes), its count (8) and the bound's prefix.
 func addChild(level *scratch.List, c child) {
 	var head [4 + 8]byte
 	binary.LittleEndian.PutUint32(head[:], c.id)
 	binary.LittleEndian.PutUint64(head[4:], uint64(c.count))
-	level.Add(c.low.major, head[:], c.low.rest)
+	level.Add(c.low.major, head[:], c.low.prefix)
 }
 
+// readChild decodes a record that addChild wrote.
 func readChild(major uint64, b []byte) child {
 	return child{binary.LittleEndian.Uint32(b), int(binary.LittleEndian.Uint64(b[4:])), bound{major, bytes.Clone(b[4+8:])}}
 }
 
-// add puts an element after all others. e is only lent.
+// add appends a copy of e, which must sort after all previous elements.
 func (b *builder) add(e []byte) {
 	n := len(b.ends)
 	big := len(e) >= bigElement
@@ -56,10 +57,10 @@ func (b *builder) add(e []byte) {
 	b.count++
 }
 
-// buildPasses is how many elements a walk goes through while one is built: it is copied, hashed, and sorted.
+// buildPasses is the cost of building one element, in elements iterated over. The element is copied, hashed and sorted.
 const buildPasses = 4
 
-// flush writes the leaf.
+// flush writes the current leaf.
 func (b *builder) flush() {
 	n := len(b.ends)
 	low := bound{}
@@ -85,7 +86,7 @@ func (b *builder) flush() {
 	b.leaf, b.ends = b.leaf[:0], b.ends[:0]
 }
 
-// finish enters the run into the root. One without elements is an empty leaf.
+// finish builds the pages and records the tree in the root. A tree without elements is one empty leaf.
 func (b *builder) finish() {
 	b.t.home.Passed(b.count * buildPasses)
 	if len(b.ends) > 0 || b.leaves == nil {
@@ -97,11 +98,11 @@ func (b *builder) finish() {
 		level = b.pages(level, int(height))
 	}
 	for major, top := range level.All() {
-		b.t.root.roots[b.t.run], b.t.root.heights[b.t.run] = readChild(major, top).id, height
+		b.t.root.roots[b.t.treeID], b.t.root.heights[b.t.treeID] = readChild(major, top).id, height
 	}
 }
 
-// pages makes the pages above nodes of one level.
+// pages builds the pages of the given level over the nodes in below, and returns their list. It closes below.
 func (b *builder) pages(below *scratch.List, level int) *scratch.List {
 	defer below.Close()
 	above := b.t.scratch().List()
@@ -116,8 +117,8 @@ func (b *builder) pages(below *scratch.List, level int) *scratch.List {
 	}
 	for major, record := range below.All() {
 		c := readChild(major, record)
-		room := childSize + len(c.low.rest)
-		if len(p.ids) >= leastChildren && size+room > fillMax {
+		room := childSize + len(c.low.prefix)
+		if len(p.ids) >= minChildren && size+room > fillMax {
 			write()
 		}
 		if len(p.ids) == 0 {
@@ -130,22 +131,23 @@ func (b *builder) pages(below *scratch.List, level int) *scratch.List {
 	return above
 }
 
-// gathered sorts elements into the order of a large collection's run by hash.
-type gathered struct {
+// hashSorter sorts elements into the order of a tree that is ordered by hash.
+type hashSorter struct {
 	h    *hashed
 	list *scratch.List
 }
 
-func (h *hashed) gather() gathered {
+// newSorter returns an empty sorter for h's elements.
+func (h *hashed) newSorter() hashSorter {
 	shape := h.shape
-	return gathered{h, h.scratch().Sorted(func(a, b []byte) int { return bytes.Compare(shape.keyOf(a), shape.keyOf(b)) })}
+	return hashSorter{h, h.scratch().Sorted(func(a, b []byte) int { return bytes.Compare(shape.keyOf(a), shape.keyOf(b)) })}
 }
 
-// add copies an element.
-func (g *gathered) add(e []byte) { g.list.Add(g.h.home.Hash(g.h.shape.keyOf(e)), e) }
+// add adds a copy of e.
+func (g *hashSorter) add(e []byte) { g.list.Add(g.h.home.Hash(g.h.shape.keyOf(e)), e) }
 
-// build makes the elements, none of which has another's field or member, the run.
-func (g *gathered) build() {
+// build builds the tree from the elements, whose keys must be distinct.
+func (g *hashSorter) build() {
 	b := builder{t: g.h.tree()}
 	for _, e := range g.list.All() {
 		b.add(e)

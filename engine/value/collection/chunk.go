@@ -9,11 +9,11 @@ import (
 // chunk is a packed array of elements:
 //
 //	n       2 bytes    number of elements, little-endian
-//	starts  2 bytes n  where each element starts, counted from the end of the starts
+//	starts  2 bytes n  offset of each element, relative to the end of the starts
 //	elements           back to back
 //
-// The starts make any element one step away, for binary search and for ranks. They bound a chunk to 64 KiB before its last element;
-// inserts keep that bound (leafMax, bigElement).
+// The starts give constant-time access to any element, for searches and ranks. They limit the offset of the last
+// element to 64 KiB. Insertions respect that limit (leafMax, bigElement).
 type chunk []byte
 
 const (
@@ -26,7 +26,7 @@ var errChunk = errors.New("malformed chunk")
 // emptyChunk has no elements.
 var emptyChunk = chunk{0, 0}
 
-// count is the number of elements; nil, a chunk that could not be had, has none.
+// count returns the number of elements. A nil chunk, which stands for an unavailable one, has none.
 func (c chunk) count() int {
 	if c == nil {
 		return 0
@@ -44,10 +44,10 @@ func (c chunk) setStart(i, at int) {
 
 func (c chunk) setCount(n int) { binary.LittleEndian.PutUint16(c, uint16(n)) }
 
-// data is where the elements begin.
+// data returns the offset of the first element.
 func (c chunk) data() int { return chunkHeader + startSize*c.count() }
 
-// span is where element i stands.
+// span returns the offsets at which element i starts and ends.
 func (c chunk) span(i int) (from, to int) {
 	n := c.count()
 	data := chunkHeader + startSize*n
@@ -58,21 +58,21 @@ func (c chunk) span(i int) (from, to int) {
 	return from, len(c)
 }
 
-// elem is element i, 0 <= i < count.
+// elem returns element i, for 0 <= i < count.
 func (c chunk) elem(i int) []byte {
 	from, to := c.span(i)
 	return c[from:to:to]
 }
 
-// chunkRoom is what an element of n bytes takes up in a chunk.
+// chunkRoom returns the space that an element of n bytes takes in a chunk.
 func chunkRoom(n int) int { return startSize + n }
 
-// insert puts an element before element i of a chunk whose first old bytes are valid, and which has been made
-// chunkRoom(len(e)) bytes longer than them.
+// insert inserts e before element i. The first old bytes of c hold the chunk, and c must be chunkRoom(len(e)) bytes
+// longer than that.
 func (c chunk) insert(old, i int, e []byte) {
 	n := c.count()
 	data := chunkHeader + startSize*n
-	at := old - data // where e starts among the elements
+	at := old - data // the start of e
 	if i < n {
 		at = c.start(i)
 	}
@@ -80,7 +80,7 @@ func (c chunk) insert(old, i int, e []byte) {
 	move(c, data+startSize, data, at)
 	copy(c[data+startSize+at:], e)
 	move(c, chunkHeader+startSize*(i+1), chunkHeader+startSize*i, startSize*(n-i))
-	c.raise(i+1, n+1, len(e))
+	c.shiftStarts(i+1, n+1, len(e))
 	c.setStart(i, at)
 	c.setCount(n + 1)
 }
@@ -96,9 +96,9 @@ func move(b []byte, to, from, n int) {
 	copy(b[to:to+n], b[from:from+n])
 }
 
-// raise adds d, which may be negative, to the starts from <= i < to; four at a time, which do not carry into each other
-// as long as all stay starts.
-func (c chunk) raise(from, to, d int) {
+// shiftStarts adds d, which may be negative, to the starts in [from, to). It updates four starts with one addition. No
+// carry crosses between them as long as all results fit into 16 bits.
+func (c chunk) shiftStarts(from, to, d int) {
 	b := c[chunkHeader+startSize*from : chunkHeader+startSize*to]
 	four := uint64(int64(d)) * 0x0001_0001_0001_0001
 	for len(b) >= 8 {
@@ -111,7 +111,7 @@ func (c chunk) raise(from, to, d int) {
 	}
 }
 
-// remove takes elements from <= i < to out and returns how long the chunk is then.
+// remove deletes the elements in [from, to) and returns the chunk's new length.
 func (c chunk) remove(from, to int) int {
 	n := c.count()
 	data := chunkHeader + startSize*n
@@ -119,7 +119,7 @@ func (c chunk) remove(from, to int) int {
 	if to < n {
 		right = c.start(to)
 	}
-	c.raise(to, n, left-right)
+	c.shiftStarts(to, n, left-right)
 	move(c, chunkHeader+startSize*from, chunkHeader+startSize*to, startSize*(n-to))
 	moved := data - startSize*(to-from)
 	move(c, moved, data, left)
@@ -128,7 +128,8 @@ func (c chunk) remove(from, to int) int {
 	return moved + left + len(c) - data - right
 }
 
-// replace puts e, as long as the chunk has been made for it, in the place of element i. old is how long the chunk was.
+// replace overwrites element i with e. old is the chunk's previous length, and c must be long enough for both the old
+// and the new contents.
 func (c chunk) replace(old, i int, e []byte) {
 	n := c.count()
 	data := chunkHeader + startSize*n
@@ -139,13 +140,13 @@ func (c chunk) replace(old, i int, e []byte) {
 	d := len(e) - (to - from)
 	if d != 0 {
 		move(c, to+d, to, old-to)
-		c.raise(i+1, n, d)
+		c.shiftStarts(i+1, n, d)
 	}
 	copy(c[from:], e)
 }
 
-// part is the length of a chunk of elements from <= i < to.
-func (c chunk) part(from, to int) int {
+// rangeSize returns the length of a chunk of the elements in [from, to).
+func (c chunk) rangeSize(from, to int) int {
 	if from == to {
 		return chunkHeader
 	}
@@ -154,8 +155,8 @@ func (c chunk) part(from, to int) int {
 	return chunkHeader + startSize*(to-from) + last - first
 }
 
-// copyPart writes the chunk of elements from <= i < to of c to dst, which has the length that part says.
-func (c chunk) copyPart(dst chunk, from, to int) {
+// copyRange writes a chunk of the elements in [from, to) to dst, which must be rangeSize(from, to) bytes long.
+func (c chunk) copyRange(dst chunk, from, to int) {
 	dst.setCount(to - from)
 	if from == to {
 		return
@@ -169,8 +170,8 @@ func (c chunk) copyPart(dst chunk, from, to int) {
 	copy(dst[dst.data():], c[first:last])
 }
 
-// join appends the elements of d to c, whose first old bytes are valid and which has been made as much longer as d has
-// beyond its header.
+// join appends the elements of d to c. The first old bytes of c hold the chunk, and c must be len(d)-chunkHeader bytes
+// longer than that.
 func (c chunk) join(old int, d chunk) {
 	n, m := c.count(), d.count()
 	data := chunkHeader + startSize*n
@@ -183,23 +184,23 @@ func (c chunk) join(old int, d chunk) {
 	c.setCount(n + m)
 }
 
-// check says whether c is a chunk, so that the methods above stay within it whatever the bytes.
+// check returns an error if c is malformed. The methods of a chunk that passes stay within its bounds.
 func (c chunk) check() error {
 	if len(c) < chunkHeader {
-		return fmt.Errorf("%w: %d bytes", errChunk, len(c))
+		return fmt.Errorf("%w: truncated header (%d bytes)", errChunk, len(c))
 	}
 	n := c.count()
 	if len(c) < chunkHeader+startSize*n {
-		return fmt.Errorf("%w: %d elements in %d bytes", errChunk, n, len(c))
+		return fmt.Errorf("%w: %d elements do not fit into %d bytes", errChunk, n, len(c))
 	}
 	if n == 0 && len(c) > chunkHeader || n > 0 && c.start(0) != 0 {
-		return fmt.Errorf("%w: bytes before the first element", errChunk)
+		return fmt.Errorf("%w: unexpected bytes before the first element", errChunk)
 	}
 	last := 0
 	for i := range n {
 		s := c.start(i)
 		if s < last || s > len(c)-c.data() {
-			return fmt.Errorf("%w: element %d starts at %d of %d", errChunk, i, s, len(c)-c.data())
+			return fmt.Errorf("%w: element %d has invalid offset %d in %d bytes", errChunk, i, s, len(c)-c.data())
 		}
 		last = s
 	}

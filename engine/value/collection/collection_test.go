@@ -478,7 +478,7 @@ func TestNodeNumbersComeRound(t *testing.T) {
 	for range 50 {
 		l.Insert(l.Len(), v)
 	}
-	l.look()
+	l.load()
 	l.root.next = 1<<value.NodeBits - 3
 	l.saveRoot()
 	for range 500 {
@@ -522,8 +522,8 @@ func FuzzCheckNode(f *testing.F) {
 			return
 		}
 		p := page(b)
-		p.find(&probe{1 << 40, []byte("key")})
-		p.findPlace(1)
+		p.find(&searchKey{1 << 40, []byte("key")})
+		p.findIndex(1)
 		o := p.open()
 		if o.size() != len(b) {
 			return // bytes after the last bound

@@ -7,41 +7,42 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Bounds of what is kept in one chunk, in the key's own entry. They are Redis's defaults, so that a small collection has the order
-// that it has there; as constants they are part of the format. A collection that has outgrown them stays large, as in Redis.
+// Limits of a small collection, which is one chunk in its key's entry. They are Redis's defaults, so that a small
+// collection has the same order as in Redis. They are part of the stored format. As in Redis, a collection that has
+// exceeded them stays large.
 const (
 	SmallFields   = 512      // fields of a hash
 	SmallMembers  = 128      // members of a sorted set, or of a set
 	SmallElement  = 64       // bytes of each field, value or member
-	SmallIntegers = 512      // members of a set of integers alone
-	smallChunk    = 32 << 10 // bytes of a hash's or set's chunk, whatever the above says
+	SmallIntegers = 512      // members of a set that contains only integers
+	smallChunk    = 32 << 10 // bytes of a hash's or set's chunk, regardless of the limits above
 	smallList     = 2 << 10  // bytes of a list's chunk
 )
 
-// Bounds of nodes, in bytes: with its front entry's header a node fits into four KiB.
+// Size limits of nodes, in bytes. A node and the header of its front entry fit into 4 KiB.
 const (
 	leafMax    = 4000
 	pageMax    = 4000
-	bigElement = 1000 // an element from here on has a leaf to itself
+	bigElement = 1000 // an element of at least this size gets its own leaf
 )
 
-// root is what the entry of a large collection holds:
+// root is the decoded entry of a large collection. Its layout is (little-endian):
 //
 //	version     1 byte
-//	heights     1 byte each of two runs: 1 is a leaf alone; 0 no run
-//	marks       1 byte   1: node numbers have been used up once; 2: the size is estimated; 4: the members of a set are pairs (set_timed.go)
-//	collection  8 bytes  the number that leads its nodes' keys
-//	next        4 bytes  the next node's number
-//	nodes       4 bytes  how many there are
-//	roots       4 bytes each of two runs
-//	count       8 bytes  elements
-//	size        8 bytes  of nodes
-//	due         8 bytes  only of a hash or set some of whose fields or members have deadlines: the earliest, Unix milliseconds
+//	heights     1 byte for each of two trees; 0: no tree, 1: a single leaf
+//	flags       1 byte   1: node IDs have wrapped around; 2: size is an estimate; 4: a set's members are pairs (set_timed.go)
+//	collection  8 bytes  the collection's number, which prefixes the keys of its nodes
+//	next        4 bytes  the next node ID
+//	nodes       4 bytes  number of nodes
+//	roots       4 bytes for each of two trees
+//	count       8 bytes  number of elements
+//	size        8 bytes  total size of the nodes
+//	due         8 bytes  only in a hash or set with deadlines: the earliest one, in Unix milliseconds
 type root struct {
 	heights    [2]uint8
 	wrapped    bool
 	pairs      bool // the members of a set may have deadlines
-	estimated  bool // nodes were removed unread: since then, each that goes counts as the average
+	estimated  bool // nodes were removed unread; since then, each removed node is assumed to have the average size
 	collection uint64
 	next       uint32
 	nodes      uint32
@@ -55,24 +56,25 @@ const (
 	rootVersion = 1
 	rootSize    = value.TimedRootSize - value.DeadlineSize
 
-	markWrapped   = 1
-	markEstimated = 2
-	markPairs     = 4
+	flagWrapped   = 1
+	flagEstimated = 2
+	flagPairs     = 4
 )
 
 // NoRoot is the entry of a large collection that is about to be created.
 var NoRoot = append([]byte{rootVersion}, make([]byte, rootSize-1)...)
 
+// write encodes the root into b, which must have at least r.length() bytes.
 func (r *root) write(b []byte) {
 	b[0], b[1], b[2], b[3] = rootVersion, r.heights[0], r.heights[1], 0
 	if r.wrapped {
-		b[3] = markWrapped
+		b[3] = flagWrapped
 	}
 	if r.estimated {
-		b[3] |= markEstimated
+		b[3] |= flagEstimated
 	}
 	if r.pairs {
-		b[3] |= markPairs
+		b[3] |= flagPairs
 	}
 	binary.LittleEndian.PutUint64(b[4:], r.collection)
 	binary.LittleEndian.PutUint32(b[12:], r.next)
@@ -86,7 +88,7 @@ func (r *root) write(b []byte) {
 	}
 }
 
-// length is how many bytes write needs.
+// length returns the encoded size of the root.
 func (r *root) length() int {
 	if r.due != 0 {
 		return value.TimedRootSize
@@ -94,9 +96,10 @@ func (r *root) length() int {
 	return rootSize
 }
 
+// readRoot decodes the entry of a large collection.
 func readRoot(b []byte) root {
 	r := root{
-		heights: [2]uint8{b[1], b[2]}, wrapped: b[3]&markWrapped != 0, estimated: b[3]&markEstimated != 0, pairs: b[3]&markPairs != 0,
+		heights: [2]uint8{b[1], b[2]}, wrapped: b[3]&flagWrapped != 0, estimated: b[3]&flagEstimated != 0, pairs: b[3]&flagPairs != 0,
 		collection: binary.LittleEndian.Uint64(b[4:]),
 		next:       binary.LittleEndian.Uint32(b[12:]),
 		nodes:      binary.LittleEndian.Uint32(b[16:]),
@@ -110,7 +113,7 @@ func readRoot(b []byte) root {
 	return r
 }
 
-// CheckRoot says whether b is what an entry of this kind and encoding may hold.
+// CheckRoot returns an error unless b is a valid entry of the given kind and encoding.
 func CheckRoot(b []byte, kind value.Kind, enc value.Encoding) error {
 	if kind == value.Stream {
 		return checkStream(b, enc)
@@ -122,46 +125,48 @@ func CheckRoot(b []byte, kind value.Kind, enc value.Encoding) error {
 		return chunk(b).check()
 	}
 	if len(b) != rootSize && !value.HasDeadlines(kind, enc, len(b)) || b[0] != rootVersion || b[1] >= maxHeight || b[2] >= maxHeight {
-		return fmt.Errorf("%w: the root of a large collection of %d bytes", errChunk, len(b))
+		return fmt.Errorf("%w: invalid root of a large collection (%d bytes)", errChunk, len(b))
 	}
 	if r := readRoot(b); r.count < 0 || r.size < 0 {
-		return fmt.Errorf("%w: a large collection of %d elements in %d bytes", errChunk, r.count, r.size)
+		return fmt.Errorf("%w: root has invalid totals: %d elements, %d bytes", errChunk, r.count, r.size)
 	}
 	return nil
 }
 
-// Number is the number under which the nodes of a large collection's entry stand.
+// Number returns the collection number in the entry of a large collection.
 func Number(b []byte) uint64 { return binary.LittleEndian.Uint64(b[4:]) }
 
-// WithNumber is a copy of a large collection's entry whose nodes stand under another number.
+// WithNumber returns a copy of a large collection's entry with another collection number.
 func WithNumber(b []byte, number uint64) []byte {
 	b = append([]byte(nil), b...)
 	binary.LittleEndian.PutUint64(b[4:], number)
 	return b
 }
 
-// Nodes tells of a large collection's entry under which number its nodes stand, how many they are, and their size.
+// Nodes returns the collection number, the number of nodes and their total size, from the entry of a large collection.
 func Nodes(b []byte) (collection uint64, nodes uint32, size int64) {
 	r := readRoot(b)
 	return r.collection, r.nodes, r.size
 }
 
-// core is what all collections are built on: a chunk in the key's entry, or runs of leaves and pages.
+// core is the state that all collection types share. It gives access to a small collection's chunk, or to a large
+// collection's root and nodes.
 type core struct {
 	home Home
 	enc  value.Encoding
-	root root   // of a large collection, as of the last look; of a small hash or set with deadlines, the earliest alone
-	elem []byte // buffer of an element to be stored
+	root root   // as of the last load; for a small hash or set with deadlines, only due is set
+	elem []byte // buffer for encoding an element
 
-	leaf  []byte   // buffer of a leaf that is taken apart
-	parts [][]byte // its elements
+	leaf  []byte   // unpackLeaf's copy of a leaf
+	parts [][]byte // the elements of that copy
 }
 
-// Open makes the collection that lives in home; the kinds' own types embed it.
+// Open binds the collection to its home.
 func (c *core) Open(home Home) { c.home = home }
 
-// look reads the entry: the chunk of a small collection (empty if there is none), or, with large, the root.
-func (c *core) look() (small chunk, large bool) {
+// load reads the key's entry. For a large collection it decodes the root into c.root and sets large. Otherwise it
+// returns the chunk, which is empty if the key does not exist.
+func (c *core) load() (small chunk, large bool) {
 	b, enc := c.home.Root()
 	c.enc = enc
 	switch {
@@ -177,22 +182,22 @@ func (c *core) look() (small chunk, large bool) {
 	return b, false
 }
 
-// Large says whether the collection has outgrown one chunk.
+// Large reports whether the collection has outgrown a single chunk.
 func (c *core) Large() bool {
-	_, large := c.look()
+	_, large := c.load()
 	return large
 }
 
-// Len is the number of elements; 0 means that the key does not exist.
+// Len returns the number of elements, or 0 if the key does not exist.
 func (c *core) Len() int {
-	small, large := c.look()
+	small, large := c.load()
 	if large {
 		return c.root.count
 	}
 	return small.count()
 }
 
-// saveRoot writes the root back.
+// saveRoot writes c.root to the key's entry.
 func (c *core) saveRoot() {
 	c.root.write(c.home.ResizeRoot(c.root.length(), value.Large))
 	if c.root.due != 0 {
@@ -200,7 +205,7 @@ func (c *core) saveRoot() {
 	}
 }
 
-// resizeSmall makes the chunk of a small collection n bytes long, and gives write access.
+// resizeSmall resizes the chunk of a small collection to n bytes, and returns it for writing.
 func (c *core) resizeSmall(n int, enc value.Encoding) chunk {
 	if enc == value.Timed {
 		return c.home.ResizeRoot(value.DeadlineSize+n, enc)[value.DeadlineSize:]
@@ -208,13 +213,13 @@ func (c *core) resizeSmall(n int, enc value.Encoding) chunk {
 	return c.home.ResizeRoot(n, enc)
 }
 
-// insertSmall puts e before element i of the small collection.
+// insertSmall inserts e before element i of a small collection.
 func (c *core) insertSmall(small chunk, i int, e []byte, enc value.Encoding) {
 	old := len(small)
 	c.resizeSmall(old+chunkRoom(len(e)), enc).insert(old, i, e)
 }
 
-// removeSmall takes elements out; with the last one the key goes.
+// removeSmall deletes the elements in [from, to) of a small collection. It deletes the key if none remain.
 func (c *core) removeSmall(small chunk, from, to int) {
 	if to-from == small.count() {
 		c.home.Drop()
@@ -224,7 +229,7 @@ func (c *core) removeSmall(small chunk, from, to int) {
 	c.resizeSmall(b.remove(from, to), c.enc)
 }
 
-// replaceSmall puts e in the place of element i.
+// replaceSmall overwrites element i of a small collection with e.
 func (c *core) replaceSmall(small chunk, i int, e []byte) {
 	old := len(small)
 	n := old + len(e) - len(small.elem(i))
@@ -236,14 +241,15 @@ func (c *core) replaceSmall(small chunk, i int, e []byte) {
 	c.resizeSmall(n, c.enc)
 }
 
-// enlarge makes it a large collection, whose runs are built next, in place of a small one, whose elements the caller has
-// copied.
-func (c *core) enlarge() {
+// initLarge replaces the entry with the root of a large collection without trees. The caller has copied the small
+// collection's elements, and builds the trees next.
+func (c *core) initLarge() {
 	c.enc = value.Large
 	c.root = root{collection: c.home.NewCollection()}
-	c.saveRoot() // the collection's number has to be there before its nodes
+	c.saveRoot() // the root must hold the collection's number before nodes are added
 }
 
+// newNode adds a node of n zero bytes, and returns its ID and its contents for writing.
 func (c *core) newNode(n int) (uint32, []byte) {
 	r := &c.root
 	for {
@@ -260,6 +266,7 @@ func (c *core) newNode(n int) (uint32, []byte) {
 	}
 }
 
+// removeNode deletes a node of the given size, and updates the totals in c.root.
 func (c *core) removeNode(id uint32, size int) {
 	r := &c.root
 	if r.estimated {
@@ -271,13 +278,14 @@ func (c *core) removeNode(id uint32, size int) {
 	c.home.RemoveNode(id)
 }
 
+// resizeNode resizes a node from old to n bytes, updates the total in c.root, and returns the node for writing.
 func (c *core) resizeNode(id uint32, old, n int) []byte {
 	c.root.size = max(c.root.size+int64(n-old), 0)
 	return c.home.ResizeNode(id, n)
 }
 
-// apart are copies of a leaf's elements, good until the next call.
-func (c *core) apart(leaf chunk) [][]byte {
+// unpackLeaf returns copies of a leaf's elements. They are valid until the next call.
+func (c *core) unpackLeaf(leaf chunk) [][]byte {
 	c.leaf = append(c.leaf[:0], leaf...)
 	c.parts = c.parts[:0]
 	for i := range leaf.count() {
@@ -286,8 +294,8 @@ func (c *core) apart(leaf chunk) [][]byte {
 	return c.parts
 }
 
-// copies are copies of the chunk's elements, for moving them into a large collection.
-func (s chunk) copies() [][]byte {
+// cloneElements returns copies of the chunk's elements.
+func (s chunk) cloneElements() [][]byte {
 	all := append([]byte(nil), s...)
 	out := make([][]byte, s.count())
 	for i := range out {

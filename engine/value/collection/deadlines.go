@@ -10,31 +10,34 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Deadlines of a hash's fields.
+// Deadlines of hash fields.
 //
-// A field's deadline stands in its element, between field and value: 6 bytes, little-endian Unix milliseconds. The field's length says
-// that it is there, by one byte more than it needs (the last one is zero then). So a field without a deadline has no byte for it, and a
-// hash of ten million fields need not be written anew for the first one.
+// A field's deadline is stored in its element, between the field and the value, as 6 bytes of little-endian Unix
+// milliseconds. Its presence is signaled by the uvarint of the field's length, which then has a redundant last byte of
+// zero. So a field without a deadline needs no extra byte, and the first deadline in a hash of ten million fields does
+// not rewrite the hash.
 //
-// A small hash with a deadline is Timed, and has the earliest one before its chunk. A large one has a second run, in which the fields
-// that have deadlines stand in their order as those of a sorted set do, and the earliest one in its root. Both are as if they had never
-// been once no field has a deadline any more.
+// A small hash with deadlines has the encoding Timed, and stores the earliest deadline before its chunk. A large one
+// stores it in its root, and has a second tree, which orders the fields with deadlines like the members of a sorted
+// set. Both revert to their plain form once no field has a deadline.
 //
-// A field that has ended is there until Expire removes it, and nobody sees it: every method but Expire goes by the home's clock. The second
-// run tells how many there are, so that Len need not look at them.
+// An expired field is stored until Expire removes it, but is invisible: all other methods check deadlines against the
+// home's clock. The deadline tree gives the number of expired fields, so Len does not have to visit them.
 
 const (
 	deadlineSize = 6
-	// LastDeadline is the greatest that a client may give to a field, Unix milliseconds: Redis's own bound. There is room for four times that.
+	// LastDeadline is the greatest deadline that a client may set, in Unix milliseconds. It is Redis's limit. The
+	// format has room for four times as much.
 	LastDeadline = 1<<46 - 1
 
-	runDeadlines = 1
+	deadlineTree = 1
 
-	// manyEnded: where one field in so many has ended, all fields are looked at in order, rather than each of the ended ones by itself.
-	manyEnded = 64
+	// If more than one field in expiredScanRatio has expired, iterating over all fields is cheaper than searching for
+	// each expired one.
+	expiredScanRatio = 64
 )
 
-// appendTimedPair is appendPair with a deadline.
+// appendTimedPair is like appendPair with a deadline, or 0 for none.
 func appendTimedPair(b, key, val []byte, at int64) []byte {
 	if at == 0 {
 		return appendPair(b, key, val)
@@ -47,11 +50,11 @@ func appendTimedPair(b, key, val []byte, at int64) []byte {
 	return append(b, val...)
 }
 
-// openPair takes a pair apart; a pair without a deadline has 0 for it.
+// openPair decodes a pair. at is 0 if the pair has no deadline.
 func openPair(e []byte) (key, val []byte, at int64) {
 	n, k := binary.Uvarint(e)
 	if k <= 0 || n > uint64(len(e)-k) {
-		return nil, nil, 0 // not reached with bytes that this package wrote
+		return nil, nil, 0 // unreachable unless the element is damaged
 	}
 	key, val = e[k:k+int(n):k+int(n)], e[k+int(n):]
 	if k == 1 || e[k-1] != 0 || len(val) < deadlineSize {
@@ -61,6 +64,7 @@ func openPair(e []byte) (key, val []byte, at int64) {
 	return key, val[deadlineSize:], at
 }
 
+// deadlineOf returns the deadline of a pair, or 0 if it has none.
 func deadlineOf(e []byte) int64 {
 	if len(e) > 0 && e[0] < 0x80 {
 		return 0
@@ -69,45 +73,45 @@ func deadlineOf(e []byte) int64 {
 	return at
 }
 
-// checkTimed says whether b is what the entry of a small hash with deadlines may hold.
+// checkTimed is CheckRoot for a small hash or set with deadlines.
 func checkTimed(b []byte, kind value.Kind) error {
 	if kind != value.Hash && kind != value.Set || len(b) < value.DeadlineSize {
-		return fmt.Errorf("%w: %d bytes with deadlines, of a %s", errChunk, len(b), kind)
+		return fmt.Errorf("%w: invalid %s entry with deadlines (%d bytes)", errChunk, kind, len(b))
 	}
 	return chunk(b[value.DeadlineSize:]).check()
 }
 
-// timed says, after a look, whether a field may have a deadline.
+// timed reports whether any field may have a deadline. The entry must be loaded.
 func (h *Hash) timed(large bool) bool { return h.enc == value.Timed || large && h.root.due != 0 }
 
-// someEnded says, after a look, whether there are fields that have ended.
-func (h *Hash) someEnded(large bool) bool { return h.timed(large) && h.home.Now() > h.root.due }
+// anyExpired reports whether any stored field has expired. The entry must be loaded.
+func (h *Hash) anyExpired(large bool) bool { return h.timed(large) && h.home.Now() > h.root.due }
 
-// ended says whether an element is a field that has ended.
-func (h *Hash) ended(e []byte) bool {
+// expired reports whether e is an expired field.
+func (h *Hash) expired(e []byte) bool {
 	return len(e) > 0 && e[0] >= 0x80 && h.home.Over(deadlineOf(e))
 }
 
-// countEnded is, after a look, how many fields have ended.
-func (h *Hash) countEnded(small chunk, large bool) (n int) {
-	if !h.someEnded(large) {
+// countExpired returns the number of expired fields, given the results of load.
+func (h *Hash) countExpired(small chunk, large bool) (n int) {
+	if !h.anyExpired(large) {
 		return 0
 	}
 	if !large {
 		for i := range small.count() {
-			if h.ended(small.elem(i)) {
+			if h.expired(small.elem(i)) {
 				n++
 			}
 		}
 		return n
 	}
 	t := h.deadlines()
-	pl, _ := t.seek(&probe{uint64(h.home.Now()), nil})
-	if !pl.ok {
+	pos, _ := t.seek(&searchKey{uint64(h.home.Now()), nil})
+	if !pos.ok {
 		return 0
 	}
-	if n = t.rank(&pl); n > 0 {
-		last := t.seekPlace(n - 1)
+	if n = t.rank(&pos); n > 0 {
+		last := t.seekIndex(n - 1)
 		if e := last.elem(); e != nil {
 			h.home.Over(int64(scoreOf(e)))
 		}
@@ -115,51 +119,51 @@ func (h *Hash) countEnded(small chunk, large bool) (n int) {
 	return n
 }
 
-// endedPlaces are the places in order of the fields that have ended.
-func (h *Hash) endedPlaces() (places []int) {
-	small, large := h.look()
-	if !h.someEnded(large) {
+// expiredIndexes returns the indexes of the expired fields, in ascending order.
+func (h *Hash) expiredIndexes() (indexes []int) {
+	small, large := h.load()
+	if !h.anyExpired(large) {
 		return nil
 	}
-	if !large || h.countEnded(small, large) > h.root.count/manyEnded {
+	if !large || h.countExpired(small, large) > h.root.count/expiredScanRatio {
 		i := 0
 		h.each(func(e []byte) bool {
-			if h.ended(e) {
-				places = append(places, i)
+			if h.expired(e) {
+				indexes = append(indexes, i)
 			}
 			i++
 			return true
 		})
-		return places
+		return indexes
 	}
 	t, d := h.tree(), h.deadlines()
-	d.walk(d.seekPlace(0), 1, func(e []byte) bool {
+	d.walk(d.seekIndex(0), 1, func(e []byte) bool {
 		if !h.home.Over(int64(scoreOf(e))) {
 			return false
 		}
-		q := h.hashProbe(scored.keyOf(e))
-		pl, found := t.seek(&q)
+		q := h.hashKey(scored.keyOf(e))
+		pos, found := t.seek(&q)
 		if found {
-			places = append(places, t.rank(&pl))
+			indexes = append(indexes, t.rank(&pos))
 		}
-		return pl.ok
+		return pos.ok
 	})
-	slices.Sort(places)
-	return places
+	slices.Sort(indexes)
+	return indexes
 }
 
-// FirstDeadline is when a field ends next, Unix milliseconds; 0: none will.
+// FirstDeadline returns the earliest deadline of an unexpired field in Unix milliseconds, or 0 if there is none.
 func (h *Hash) FirstDeadline() (first int64) {
-	small, large := h.look()
+	small, large := h.load()
 	switch {
 	case !h.timed(large):
 		return 0
-	case !h.someEnded(large):
+	case !h.anyExpired(large):
 		return h.root.due
 	case large:
 		t := h.deadlines()
-		pl := t.seekPlace(h.countEnded(small, large))
-		if e := pl.elem(); e != nil {
+		pos := t.seekIndex(h.countExpired(small, large))
+		if e := pos.elem(); e != nil {
 			first = int64(scoreOf(e))
 		}
 		return first
@@ -167,7 +171,7 @@ func (h *Hash) FirstDeadline() (first int64) {
 	return earliest(small, h.home.Now())
 }
 
-// earliest is the first deadline from a time on in a small hash; 0: there is none.
+// earliest returns the earliest deadline in a small hash that is not before from, or 0 if there is none.
 func earliest(small chunk, from int64) (first int64) {
 	for i := range small.count() {
 		if at := deadlineOf(small.elem(i)); at >= from && at != 0 && (first == 0 || at < first) {
@@ -177,7 +181,7 @@ func earliest(small chunk, from int64) (first int64) {
 	return first
 }
 
-// Fields are All with their deadlines.
+// Fields is like All, but includes the deadlines.
 func (h *Hash) Fields() iter.Seq[value.Field] {
 	return func(yield func(f value.Field) bool) {
 		h.each(func(e []byte) bool {
@@ -187,19 +191,20 @@ func (h *Hash) Fields() iter.Seq[value.Field] {
 	}
 }
 
-// Deadline is when a field ends, Unix milliseconds; 0: never. ok is false if there is no such field.
+// Deadline returns a field's deadline in Unix milliseconds, or 0 if it has none. ok is false if the field does not
+// exist.
 func (h *Hash) Deadline(field []byte) (at int64, ok bool) {
 	e, ok := h.get(field)
-	if !ok || h.ended(e) {
+	if !ok || h.expired(e) {
 		return 0, false
 	}
 	return deadlineOf(e), true
 }
 
-// SetDeadline says when a field that is there is to end, from 1 to LastDeadline; 0: never.
+// SetDeadline sets the deadline of an existing field to at, from 1 to LastDeadline, or removes it if at is 0.
 func (h *Hash) SetDeadline(field []byte, at int64) {
 	e, ok := h.get(field)
-	if !ok || h.ended(e) {
+	if !ok || h.expired(e) {
 		return
 	}
 	if _, val, old := openPair(e); old != at {
@@ -208,33 +213,34 @@ func (h *Hash) SetDeadline(field []byte, at int64) {
 	}
 }
 
-// Update is Set for a field that keeps its deadline.
+// Update is like Set, but keeps the field's deadline.
 func (h *Hash) Update(field, val []byte) (added bool) {
-	if _, large := h.look(); h.timed(large) {
+	if _, large := h.load(); h.timed(large) {
 		at, _ := h.Deadline(field)
 		return h.SetUntil(field, val, at)
 	}
 	return h.Set(field, val)
 }
 
-// SetUntil is Set with a deadline, as SetDeadline takes it.
+// SetUntil is like Set, and gives the field a deadline like SetDeadline.
 func (h *Hash) SetUntil(field, val []byte, at int64) (added bool) {
 	e, _ := h.get(field)
-	old, ended := deadlineOf(e), h.ended(e)
+	old, expired := deadlineOf(e), h.expired(e)
 	h.elem = appendTimedPair(h.elem[:0], field, val, at)
-	return h.putTimed(field, old, at, max(len(field), len(val))) || ended
+	return h.putTimed(field, old, at, max(len(field), len(val))) || expired
 }
 
-// putTimed stores the element in h.elem, whose deadline is at, where the field had another one or none, or will.
-func (h *Hash) putTimed(field []byte, old, at int64, long int) (added bool) {
-	added = h.put(field, h.elem, long)
+// putTimed stores the element in h.elem, and reports whether it is new. old and at are the field's previous and new
+// deadlines; either may be 0.
+func (h *Hash) putTimed(field []byte, old, at int64, longest int) (added bool) {
+	added = h.put(field, h.elem, longest)
 	h.reschedule(field, old, at)
 	return added
 }
 
-// reschedule brings what is known of deadlines beside the elements up to date, after a field's has become at instead of old.
+// reschedule updates the earliest deadline and the deadline tree after a field's deadline has changed from old to at.
 func (h *Hash) reschedule(field []byte, old, at int64) {
-	small, large := h.look()
+	small, large := h.load()
 	if !large {
 		first := at
 		switch {
@@ -244,25 +250,25 @@ func (h *Hash) reschedule(field []byte, old, at int64) {
 		case at == 0 || h.root.due < at:
 			first = h.root.due
 		}
-		h.settleSmall(small, first)
+		h.saveSmallDeadline(small, first)
 		return
 	}
 	if old == at {
 		return
 	}
 	if old != 0 {
-		if pl, found := h.planned(old, field); found {
-			h.unplan(&pl, 1)
+		if pos, found := h.seekDeadline(old, field); found {
+			h.removeDeadlines(&pos, 1)
 		}
 	}
 	if at != 0 {
-		h.plan(field, at)
+		h.addDeadline(field, at)
 	}
-	h.settleLarge()
+	h.saveLargeDeadline()
 }
 
-// settleSmall writes the earliest deadline of a small hash. There is a place for it only while there is one.
-func (h *Hash) settleSmall(small chunk, first int64) {
+// saveSmallDeadline stores the earliest deadline of a small hash. If first is 0, it removes the space for the deadline.
+func (h *Hash) saveSmallDeadline(small chunk, first int64) {
 	n, timed := len(small), h.enc == value.Timed
 	if first == 0 && !timed {
 		return
@@ -280,67 +286,69 @@ func (h *Hash) settleSmall(small chunk, first int64) {
 	h.home.Due(first)
 }
 
-// settleLarge writes the earliest deadline of a large hash anew, with the rest of the root.
-func (h *Hash) settleLarge() {
+// saveLargeDeadline recomputes the earliest deadline of a large hash, and saves the root.
+func (h *Hash) saveLargeDeadline() {
 	h.root.due = 0
-	if h.root.heights[runDeadlines] > 0 {
+	if h.root.heights[deadlineTree] > 0 {
 		t := h.deadlines()
-		pl := t.seekPlace(0)
-		h.root.due = int64(scoreOf(pl.elem()))
+		pos := t.seekIndex(0)
+		h.root.due = int64(scoreOf(pos.elem()))
 	}
 	h.saveRoot()
 }
 
-// deadlines is the run of the fields of a large hash that have deadlines, in the order of these. Its elements are those of a sorted set,
-// with the deadline for a score.
-func (h *Hash) deadlines() tree { return tree{core: &h.core, run: runDeadlines, shape: scored} }
+// deadlines returns the deadline tree of a large hash. Its elements have the shape scored, with the deadline as the
+// score.
+func (h *Hash) deadlines() tree { return tree{core: &h.core, treeID: deadlineTree, shape: scored} }
 
-func appendPlanned(b []byte, at int64, field []byte) []byte {
+// appendDeadlineElem appends an element of the deadline tree to b.
+func appendDeadlineElem(b []byte, at int64, field []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(b, uint64(at)), field...)
 }
 
-// planned finds a field's place in the run of deadlines.
-func (h *Hash) planned(at int64, field []byte) (pl place, found bool) {
-	if h.root.heights[runDeadlines] == 0 {
-		return pl, false
+// seekDeadline returns a field's position in the deadline tree, and whether it is present.
+func (h *Hash) seekDeadline(at int64, field []byte) (pos position, found bool) {
+	if h.root.heights[deadlineTree] == 0 {
+		return pos, false
 	}
 	t := h.deadlines()
-	return t.seek(&probe{uint64(at), field})
+	return t.seek(&searchKey{uint64(at), field})
 }
 
-// plan enters a field into the run of deadlines, which it may begin.
-func (h *Hash) plan(field []byte, at int64) {
+// addDeadline adds a field to the deadline tree, and creates the tree if necessary.
+func (h *Hash) addDeadline(field []byte, at int64) {
 	t := h.deadlines()
-	h.elem = appendPlanned(h.elem[:0], at, field)
-	if h.root.heights[runDeadlines] == 0 {
+	h.elem = appendDeadlineElem(h.elem[:0], at, field)
+	if h.root.heights[deadlineTree] == 0 {
 		b := builder{t: t}
 		b.add(h.elem)
 		b.finish()
 		return
 	}
-	if pl, found := h.planned(at, field); pl.ok && !found {
-		t.insert(&pl, h.elem)
+	if pos, found := h.seekDeadline(at, field); pos.ok && !found {
+		t.insert(&pos, h.elem)
 	}
 }
 
-// unplan takes n elements of a leaf out of the run of deadlines. The run ends with its last one.
-func (h *Hash) unplan(pl *place, n int) {
+// removeDeadlines removes n elements of one leaf from the deadline tree, starting at pos. Removing the last element
+// removes the tree.
+func (h *Hash) removeDeadlines(pos *position, n int) {
 	t := h.deadlines()
-	if pl.depth == 0 && n >= pl.chunk.count() {
-		h.removeNode(pl.leaf, 1+len(pl.chunk))
-		h.root.heights[runDeadlines], h.root.roots[runDeadlines] = 0, 0
+	if pos.depth == 0 && n >= pos.chunk.count() {
+		h.removeNode(pos.leaf, 1+len(pos.chunk))
+		h.root.heights[deadlineTree], h.root.roots[deadlineTree] = 0, 0
 		return
 	}
-	t.remove(pl, n)
+	t.remove(pos, n)
 }
 
-// timedFields is how many fields of a large hash have deadlines.
+// timedFields returns the number of fields of a large hash that have deadlines.
 func (h *Hash) timedFields() int {
-	if h.root.heights[runDeadlines] == 0 {
+	if h.root.heights[deadlineTree] == 0 {
 		return 0
 	}
-	t, id := h.deadlines(), h.root.roots[runDeadlines]
-	if h.root.heights[runDeadlines] == 1 {
+	t, id := h.deadlines(), h.root.roots[deadlineTree]
+	if h.root.heights[deadlineTree] == 1 {
 		return t.leafOf(id).count()
 	}
 	if p := t.pageOf(id); p != nil {
@@ -349,10 +357,10 @@ func (h *Hash) timedFields() int {
 	return 0
 }
 
-// Over says whether all fields have ended: the key is there no more then.
+// Over reports whether all fields have expired, in which case the key no longer exists.
 func (h *Hash) Over() bool {
-	small, large := h.look()
-	if !h.someEnded(large) {
+	small, large := h.load()
+	if !h.anyExpired(large) {
 		return false
 	}
 	if large {
@@ -361,8 +369,8 @@ func (h *Hash) Over() bool {
 			return false
 		}
 		t := h.deadlines()
-		pl := t.seekPlace(n - 1)
-		e := pl.elem()
+		pos := t.seekIndex(n - 1)
+		e := pos.elem()
 		return e != nil && h.home.Over(int64(scoreOf(e)))
 	}
 	last := int64(0)
@@ -375,132 +383,133 @@ func (h *Hash) Over() bool {
 	return h.home.Over(last)
 }
 
-// Expire removes fields that have ended, those of the earliest deadlines first and about most of them, and returns how many. With the last
-// field the key goes.
-func (h *Hash) Expire(most int, gone func(field []byte)) (n int) {
-	return h.ExpireWithValues(most, withoutValue(gone))
+// Expire removes up to about limit expired fields, earliest deadline first, and returns the number removed. It calls
+// onRemove, which may be nil, for each. If all fields have expired, it deletes the key without calling onRemove.
+func (h *Hash) Expire(limit int, onRemove func(field []byte)) (n int) {
+	return h.ExpireWithValues(limit, withoutValue(onRemove))
 }
 
 // withoutValue adapts a callback of Expire, which may be nil, to ExpireWithValues.
-func withoutValue(gone func(field []byte)) func(field, val []byte) {
-	if gone == nil {
+func withoutValue(onRemove func(field []byte)) func(field, val []byte) {
+	if onRemove == nil {
 		return nil
 	}
-	return func(field, _ []byte) { gone(field) }
+	return func(field, _ []byte) { onRemove(field) }
 }
 
-// ExpireWithValues is like Expire, but also passes the value of each removed field to gone.
-func (h *Hash) ExpireWithValues(most int, gone func(field, val []byte)) (n int) {
-	small, large := h.look()
+// ExpireWithValues is like Expire, but also passes the value of each removed field to onRemove.
+func (h *Hash) ExpireWithValues(limit int, onRemove func(field, val []byte)) (n int) {
+	small, large := h.load()
 	switch {
-	case !h.someEnded(large):
+	case !h.anyExpired(large):
 		return 0
 	case h.Over():
 		n = h.core.Len()
 		h.home.Drop()
 		return n
 	case !large:
-		return h.expireSmall(small, gone)
+		return h.expireSmall(small, onRemove)
 	}
-	for n < most {
-		fields := h.takeEnded(most - n)
+	for n < limit {
+		fields := h.popExpired(limit - n)
 		if len(fields) == 0 {
 			break
 		}
 		for _, field := range fields {
-			q := h.hashProbe(field)
+			q := h.hashKey(field)
 			t := h.tree()
-			if pl, found := t.seek(&q); found {
-				if gone != nil {
-					gone(field, valueOf(pl.elem()))
+			if pos, found := t.seek(&q); found {
+				if onRemove != nil {
+					onRemove(field, valueOf(pos.elem()))
 				}
-				t.remove(&pl, 1)
+				t.remove(&pos, 1)
 				h.root.count--
 			}
 		}
 		n += len(fields)
 	}
-	h.settleLarge()
+	h.saveLargeDeadline()
 	return n
 }
 
-// expireSmall is Expire for a small hash, some of whose fields stay.
-func (h *Hash) expireSmall(small chunk, gone func(field, val []byte)) int {
-	left := slices.DeleteFunc(small.copies(), func(e []byte) bool {
-		ended := h.ended(e)
-		if ended && gone != nil {
-			gone(pairs.keyOf(e), valueOf(e))
+// expireSmall implements Expire for a small hash that has unexpired fields too.
+func (h *Hash) expireSmall(small chunk, onRemove func(field, val []byte)) int {
+	left := slices.DeleteFunc(small.cloneElements(), func(e []byte) bool {
+		expired := h.expired(e)
+		if expired && onRemove != nil {
+			onRemove(pairs.keyOf(e), valueOf(e))
 		}
-		return ended
+		return expired
 	})
 	n := small.count() - len(left)
 	small = h.resizeSmall(packedSize(left), h.enc)
 	pack(small, left)
-	h.settleSmall(small, earliest(small, 0))
+	h.saveSmallDeadline(small, earliest(small, 0))
 	return n
 }
 
-// takeEnded takes up to most fields that have ended out of the first leaf of the run of deadlines.
-func (h *Hash) takeEnded(most int) (fields [][]byte) {
-	if h.root.heights[runDeadlines] == 0 {
+// popExpired removes up to limit expired fields from the first leaf of the deadline tree, and returns them.
+func (h *Hash) popExpired(limit int) (fields [][]byte) {
+	if h.root.heights[deadlineTree] == 0 {
 		return nil
 	}
 	t := h.deadlines()
-	pl := t.seekPlace(0)
-	for i := range min(pl.chunk.count(), most) {
-		e := pl.chunk.elem(i)
+	pos := t.seekIndex(0)
+	for i := range min(pos.chunk.count(), limit) {
+		e := pos.chunk.elem(i)
 		if !h.home.Over(int64(scoreOf(e))) {
 			break
 		}
 		fields = append(fields, bytes.Clone(scored.keyOf(e)))
 	}
 	if len(fields) > 0 {
-		h.unplan(&pl, len(fields))
+		h.removeDeadlines(&pos, len(fields))
 	}
 	return fields
 }
 
-// Approach looks at the nodes that Expire needs for up to most fields that have ended, and returns for how many. It changes nothing.
-func (h *Hash) Approach(most int) (n int) {
-	small, large := h.look()
-	if !large || most <= 0 {
+// Approach reads the nodes that Expire needs for up to limit expired fields, and returns the number of those fields. It
+// modifies nothing.
+func (h *Hash) Approach(limit int) (n int) {
+	small, large := h.load()
+	if !large || limit <= 0 {
 		return 0
 	}
-	if most = min(most, h.countEnded(small, large)); most == 0 {
+	if limit = min(limit, h.countExpired(small, large)); limit == 0 {
 		return 0
 	}
 	t, d := h.tree(), h.deadlines()
-	for i := 0; i < most; i += 16 { // or a trial would miss one leaf at a time
-		d.seekPlace(i)
+	for i := 0; i < limit; i += 16 { // lets a trial find all cold leaves at once, instead of one at a time
+		d.seekIndex(i)
 	}
-	d.walk(d.seekPlace(0), 1, func(e []byte) bool {
-		q := h.hashProbe(scored.keyOf(e))
+	d.walk(d.seekIndex(0), 1, func(e []byte) bool {
+		q := h.hashKey(scored.keyOf(e))
 		t.seek(&q)
 		n++
-		return n < most
+		return n < limit
 	})
 	return n
 }
 
-// buildDeadlines makes the run of deadlines for the elements of a hash that has just been built.
-func (g *gathered) buildDeadlines() {
-	planned := g.h.scratch().Sorted(bytes.Compare)
+// buildDeadlines builds the deadline tree of a hash that has just been built from the sorter's elements.
+func (g *hashSorter) buildDeadlines() {
+	byDeadline := g.h.scratch().Sorted(bytes.Compare)
 	for _, e := range g.list.All() {
 		if at := deadlineOf(e); at != 0 {
-			planned.Add(uint64(at), pairs.keyOf(e))
+			byDeadline.Add(uint64(at), pairs.keyOf(e))
 		}
 	}
-	if planned.Len() == 0 {
+	if byDeadline.Len() == 0 {
 		return
 	}
-	b := builder{t: tree{core: &g.h.core, run: runDeadlines, shape: scored}}
+	b := builder{t: tree{core: &g.h.core, treeID: deadlineTree, shape: scored}}
 	var e []byte
 	first := int64(0)
-	for at, field := range planned.All() {
+	for at, field := range byDeadline.All() {
 		if b.count == 0 {
 			first = int64(at)
 		}
-		e = appendPlanned(e[:0], int64(at), field)
+		e = appendDeadlineElem(e[:0], int64(at), field)
 		b.add(e)
 	}
 	b.finish()

@@ -2,16 +2,17 @@ package collection
 
 import "github.com/larder-db/larder/engine/value"
 
-// Descent is the way from the entry of a large hash, set or sorted set to the leaf where a member stands, or would stand. With it a few
-// commands' leaves are fetched together before the commands run. It changes nothing. Nodes that it is given have passed CheckNode.
+// Descent is a search from the entry of a large hash, set or sorted set to the leaf in which a member belongs. It lets
+// the caller prefetch the leaves of several commands together before they run. It modifies nothing. The nodes passed to
+// it must have passed CheckNode.
 type Descent struct {
-	Collection uint64 // the number under which the nodes stand
-	Node       uint32 // the next to be looked at
+	Collection uint64 // the collection's number
+	Node       uint32 // the next node to visit
 	Path       Path   // the children taken so far
 
-	above       uint8 // pages that come before the leaf
-	probe       probe
-	least, most uint64 // the majors between which those below Node are
+	pagesLeft          uint8 // number of pages left before the leaf
+	searchKey          searchKey
+	minMajor, maxMajor uint64 // bounds of the majors below Node
 }
 
 // Path records the child that a Descent took in each page, one byte per page, starting with the leaf's parent in the lowest byte.
@@ -27,13 +28,14 @@ type pathSource interface {
 	PathTo(hash uint64) Path
 }
 
-// Descend begins at the entry. hash is the member's, as Home has it. ok is false if the entry holds something else.
+// Descend starts a descent at a key's entry. hash is the member's Home.Hash. ok is false if the entry is not a large
+// hash, set or sorted set.
 func Descend(kind value.Kind, enc value.Encoding, entry, member []byte, hash uint64) (d Descent, ok bool) {
-	run := 0
+	treeID := 0
 	switch kind {
 	case value.Hash, value.Set:
 	case value.ZSet:
-		run = runMembers
+		treeID = memberTree
 	default:
 		return d, false
 	}
@@ -41,38 +43,38 @@ func Descend(kind value.Kind, enc value.Encoding, entry, member []byte, hash uin
 		return d, false
 	}
 	r := readRoot(entry)
-	if r.heights[run] == 0 {
+	if r.heights[treeID] == 0 {
 		return d, false
 	}
-	return Descent{Collection: r.collection, Node: r.roots[run], above: r.heights[run] - 1, probe: probe{hash, member}, most: 1 << hashBits}, true
+	return Descent{Collection: r.collection, Node: r.roots[treeID], pagesLeft: r.heights[treeID] - 1, searchKey: searchKey{hash, member}, maxMajor: 1 << hashBits}, true
 }
 
-// AtLeaf says that Node is the leaf.
-func (d *Descent) AtLeaf() bool { return d.above == 0 }
+// AtLeaf reports whether Node is the leaf.
+func (d *Descent) AtLeaf() bool { return d.pagesLeft == 0 }
 
-// Pass goes on to the child of the page that Node is; false if it is none.
+// Pass advances the descent by one level, given the contents of Node. It returns false if the node is not a page.
 func (d *Descent) Pass(node []byte) bool {
 	if len(node) < pageHeader || node[0] == leafLevel || node[0] >= entryLevel {
 		return false
 	}
 	p := page(node)
-	i := p.find(&d.probe)
-	d.least, d.most = p.between(i, d.least, d.most)
+	i := p.find(&d.searchKey)
+	d.minMajor, d.maxMajor = p.majorBounds(i, d.minMajor, d.maxMajor)
 	d.Node = p.id(i)
-	d.above--
-	d.Path |= Path(uint8(i)) << (8 * d.above)
+	d.pagesLeft--
+	d.Path |= Path(uint8(i)) << (8 * d.pagesLeft)
 	return true
 }
 
-// Guess is about where in the leaf the search will look first; 0 if that cannot be said.
+// Guess returns the approximate offset in the leaf at which the search will start, or 0 if it is unknown.
 func (d *Descent) Guess(leaf []byte) (at int) {
 	if len(leaf) < 1+chunkHeader || leaf[0] != leafLevel {
 		return 0
 	}
 	c := chunk(leaf[1:])
 	n := c.count()
-	if n == 0 || d.probe.major <= d.least || d.probe.major >= d.most {
+	if n == 0 || d.searchKey.major <= d.minMajor || d.searchKey.major >= d.maxMajor {
 		return 0
 	}
-	return 1 + c.data() + c.start(guess(d.probe.major, d.least, d.most, n))
+	return 1 + c.data() + c.start(interpolate(d.searchKey.major, d.minMajor, d.maxMajor, n))
 }

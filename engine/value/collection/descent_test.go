@@ -53,15 +53,15 @@ func TestDescentEndsWhereTheSearchDoes(t *testing.T) {
 		far := 0
 		for i := range 2 * n {
 			member := fmt.Append(nil, "member", i)
-			in.look()
-			q := in.hashProbe(member)
+			in.load()
+			q := in.hashKey(member)
 			tree := in.tree()
-			pl, found := tree.seek(&q)
+			pos, found := tree.seek(&q)
 			leaf, at := descend(m, kind, member)
-			if leaf == nil || &leaf[0] != &m.nodes[pl.leaf][0] {
+			if leaf == nil || &leaf[0] != &m.nodes[pos.leaf][0] {
 				t.Fatalf("%v: %s stands in another leaf", kind, member)
 			}
-			if from, _ := pl.chunk.span(min(pl.at, pl.chunk.count()-1)); found && max(at-1-from, from-at+1) > 1000 {
+			if from, _ := pos.chunk.span(min(pos.at, pos.chunk.count()-1)); found && max(at-1-from, from-at+1) > 1000 {
 				far++
 			}
 		}
@@ -88,14 +88,14 @@ func TestPathDoesNotChangeSearch(t *testing.T) {
 	for i := range fields {
 		h.Set(fmt.Append(nil, "field", i), make([]byte, 400))
 	}
-	if h.look(); h.root.heights[0] < 3 {
+	if h.load(); h.root.heights[0] < 3 {
 		t.Fatalf("the tree has height %d, want at least 3", h.root.heights[0])
 	}
 	random := rand.New(rand.NewPCG(1, 2))
 	tree := h.tree()
 	var previous Path
 	for i := range 2 * fields {
-		q := h.hashProbe(fmt.Append(nil, "field", i))
+		q := h.hashKey(fmt.Append(nil, "field", i))
 		d, ok := Descend(value.Hash, home.enc, home.root, q.member, q.major)
 		for ok && !d.AtLeaf() {
 			ok = d.Pass(home.nodes[d.Node])

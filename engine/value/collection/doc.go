@@ -1,15 +1,16 @@
-// Package collection holds hashes, lists, sets, sorted sets and streams: orders over one container.
+// Package collection implements hashes, lists, sets, sorted sets, streams and long strings on one container.
 //
-// A small collection is one packed chunk (chunk.go) in its key's entry. Once it outgrows fixed bounds (core.go), the entry
-// is a root, and the elements stand in leaves, which are such chunks, under pages that know how many elements each child
-// has below it and where it begins (page.go, tree.go): a B+ tree for each run of elements. Hashes, sets and lists have one
-// run, sorted sets and streams two. Streams are never small (stream.go).
+// A small collection is one packed chunk (chunk.go) in its key's entry. Once it exceeds fixed limits (core.go), the
+// entry holds a root, and the elements move to a B+ tree (tree.go). The tree's leaves are chunks. Its inner nodes,
+// called pages, store the lower bound and the element count of each child (page.go). Hashes, sets and lists have one
+// tree. Sorted sets, streams, and hashes or sets with deadlines have two. Streams are never small (stream.go).
 //
-// Every node is an entry of its own for the memory front and the store: clean or dirty, resident or cold by itself. So a change of one
-// element of ten million changes one leaf, with the counts above where their number changes, and the rest may stay on disk. The
-// results of commands never depend on where nodes begin and end.
+// Every node is a separate entry of the front and record of the store, and is clean or dirty, resident or cold
+// independently of the others. Changing one element of ten million writes one leaf, and the counts on its path if the
+// number of elements changes. The other nodes may stay on disk. The results of commands never depend on node
+// boundaries.
 //
-// Nothing here knows a protocol, a key space or a file: a collection lives in a Home. A node that cannot be had (it is
-// cold, and the transaction may not wait) reads as if the collection ended there; the Home's owner knows, and drops what
-// came of it.
+// The package knows nothing of the protocol, the keyspace or files: a collection accesses its storage through a Home. A
+// node is unavailable if it is cold and the transaction must not block. The collection then behaves as if it ended at
+// that node. The Home's owner records the miss and discards the result.
 package collection

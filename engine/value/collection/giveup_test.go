@@ -111,7 +111,7 @@ func TestLongBoundsLeavePagesWide(t *testing.T) {
 		z.Set(fmt.Appendf(prefix[:1500:1500], "%08d", i), 0)
 	}
 	m.check(scored, pairs)
-	if height := readRoot(m.root).heights[runScored]; height > 8 {
+	if height := readRoot(m.root).heights[scoreTree]; height > 8 {
 		t.Fatalf("%d members need a tree of height %d", n, height)
 	}
 	for i := range n {

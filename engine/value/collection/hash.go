@@ -7,40 +7,42 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Hash is a map from fields to values. A small one (see SmallFields) keeps the order of insertion, as Redis's does; a large
-// one has the order of (hash of field, field).
+// Hash is a map from fields to values. A small hash (see SmallFields) keeps the order of insertion, as in Redis. A
+// large one is ordered by (hash of field, field).
 type Hash struct{ hashed }
 
-// Open makes it the hash that lives in home.
+// Open binds the hash to its home.
 func (h *Hash) Open(home Home) {
 	h.home = home
-	h.shape, h.most = pairs, SmallFields
+	h.shape, h.maxSmall = pairs, SmallFields
 }
 
 // Get returns a field's value.
 func (h *Hash) Get(field []byte) (val []byte, ok bool) {
 	e, ok := h.get(field)
-	if !ok || h.ended(e) {
+	if !ok || h.expired(e) {
 		return nil, false
 	}
 	return valueOf(e), true
 }
 
-// Set stores a field's value and says whether the field is new. It ends no more, if it was to. Neither argument may alias the collection.
+// Set stores a field's value, removes its deadline, and reports whether the field is new. The arguments must not alias
+// the collection.
 func (h *Hash) Set(field, val []byte) (added bool) {
 	h.elem = appendPair(h.elem[:0], field, val)
-	small, large := h.look()
+	small, large := h.load()
 	if h.timed(large) {
-		e, _ := h.getLooked(small, large, field)
-		old, ended := deadlineOf(e), h.ended(e)
-		return h.putTimed(field, old, 0, max(len(field), len(val))) || ended
+		e, _ := h.getLoaded(small, large, field)
+		old, expired := deadlineOf(e), h.expired(e)
+		return h.putTimed(field, old, 0, max(len(field), len(val))) || expired
 	}
-	return h.putLooked(small, large, field, h.elem, max(len(field), len(val)))
+	return h.putLoaded(small, large, field, h.elem, max(len(field), len(val)))
 }
 
-// Fill stores n fields with their values and deadlines, none twice, in a hash that does not exist. Those that have ended are left out.
+// Fill creates the hash, which must not exist, from n distinct fields with their values and deadlines. It skips expired
+// fields.
 func (h *Hash) Fill(n int, all iter.Seq[value.Field]) {
-	g := h.gather()
+	g := h.newSorter()
 	for f := range all {
 		switch {
 		case h.home.Over(f.Deadline):
@@ -58,70 +60,70 @@ func (h *Hash) Fill(n int, all iter.Seq[value.Field]) {
 	}
 }
 
-// Delete removes a field and says whether it was there. With the last field the key goes.
+// Delete removes a field and reports whether it existed. Removing the last field deletes the key.
 func (h *Hash) Delete(field []byte) bool {
-	small, large := h.look()
+	small, large := h.load()
 	if !h.timed(large) {
-		return h.deleteLooked(small, large, field)
+		return h.deleteLoaded(small, large, field)
 	}
-	e, found := h.getLooked(small, large, field)
-	if !found || h.ended(e) {
+	e, found := h.getLoaded(small, large, field)
+	if !found || h.expired(e) {
 		return false
 	}
 	at := deadlineOf(e)
-	if h.Len() == 1 { // the others have ended
+	if h.Len() == 1 { // all other fields have expired
 		h.home.Drop()
 		return true
 	}
-	h.deleteLooked(small, large, field)
+	h.deleteLoaded(small, large, field)
 	h.reschedule(field, at, 0)
 	return true
 }
 
-// Len is the number of fields; 0 means that the key does not exist.
+// Len returns the number of unexpired fields, or 0 if the key does not exist.
 func (h *Hash) Len() int {
-	small, large := h.look()
+	small, large := h.load()
 	if large {
-		return h.root.count - h.countEnded(small, large)
+		return h.root.count - h.countExpired(small, large)
 	}
-	return small.count() - h.countEnded(small, large)
+	return small.count() - h.countExpired(small, large)
 }
 
-// All are the fields and values in order. The hash must not be changed meanwhile.
+// All iterates over the fields and values in order. The hash must not be modified during the iteration.
 func (h *Hash) All() iter.Seq2[[]byte, []byte] {
 	return func(yield func(field, val []byte) bool) {
-		h.each(func(e []byte) bool { return h.ended(e) || yield(pairs.keyOf(e), valueOf(e)) })
+		h.each(func(e []byte) bool { return h.expired(e) || yield(pairs.keyOf(e), valueOf(e)) })
 	}
 }
 
-// Span is how many places the fields have, together with those that have ended.
+// Span returns the number of stored fields, including expired ones.
 func (h *Hash) Span() int { return h.core.Len() }
 
-// At is the field at one of Span places; ok is false if it has ended.
-func (h *Hash) At(place int) (field, val []byte, ok bool) {
-	e := h.elementAt(place)
-	if h.ended(e) {
+// At returns the stored field with the given index, for 0 <= index < Span. ok is false if the field has expired.
+func (h *Hash) At(index int) (field, val []byte, ok bool) {
+	e := h.elementAt(index)
+	if h.expired(e) {
 		return nil, nil, false
 	}
 	return pairs.keyOf(e), valueOf(e), true
 }
 
-// Places looks at all fields that have ended. It returns the fields by their places in order, from 0 to Len-1, for as long as the hash is not
-// changed.
+// Places returns a function that maps an index from 0 to Len-1 to the unexpired field with that index. It first visits
+// all expired fields. The function is valid until the hash is modified.
 func (h *Hash) Places() (at func(i int) (field, val []byte)) {
-	ended := h.endedPlaces()
+	expired := h.expiredIndexes()
 	return func(i int) (field, val []byte) {
-		i += sort.Search(len(ended), func(n int) bool { return ended[n]-n > i })
+		i += sort.Search(len(expired), func(n int) bool { return expired[n]-n > i })
 		e := h.elementAt(i)
 		return pairs.keyOf(e), valueOf(e)
 	}
 }
 
-// Scan visits the fields from a cursor on (0: the start), about count of them, and returns where to go on; 0: the end.
-// A small hash is visited whole. A field that is there throughout is visited exactly once.
+// Scan visits about count fields, starting at cursor, and returns the next cursor. Cursor 0 starts and ends an
+// iteration. A small hash is visited in one call. A field that exists throughout the iteration is visited exactly once.
 func (h *Hash) Scan(cursor uint64, count int, visit func(field, val []byte)) (next uint64) {
 	return h.scan(cursor, count, func(e []byte) {
-		if !h.ended(e) {
+		if !h.expired(e) {
 			visit(pairs.keyOf(e), valueOf(e))
 		}
 	})

@@ -6,18 +6,20 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// hashed is what hashes and sets share, and the part of a sorted set that finds a member's score: elements that are found
-// by a field or member and, once there are many, ordered by its hash.
+// hashed implements the operations that hashes, sets and the member index of sorted sets share. Elements are looked up
+// by key, which is a field or a member. A large collection orders them by the key's hash.
 type hashed struct {
 	core
-	shape shape
-	run   int
-	most  int // elements of a small one
+	shape    shape
+	treeID   int
+	maxSmall int // maximum number of elements in a small collection
 }
 
-func (h *hashed) tree() tree { return tree{core: &h.core, run: h.run, shape: h.shape} }
+// tree returns the tree that is ordered by hash.
+func (h *hashed) tree() tree { return tree{core: &h.core, treeID: h.treeID, shape: h.shape} }
 
-// find looks an element up in a small collection.
+// find returns the index of the element with the given key in a small collection, or the number of elements if there is
+// none.
 func (h *hashed) find(small chunk, key []byte) (at int, ok bool) {
 	for i := range small.count() {
 		if bytes.Equal(h.shape.keyOf(small.elem(i)), key) {
@@ -27,14 +29,14 @@ func (h *hashed) find(small chunk, key []byte) (at int, ok bool) {
 	return small.count(), false
 }
 
-// get is the element of a field or member; nil if there is none.
+// get returns the element with the given key, and whether it exists.
 func (h *hashed) get(key []byte) (e []byte, ok bool) {
-	small, large := h.look()
-	return h.getLooked(small, large, key)
+	small, large := h.load()
+	return h.getLoaded(small, large, key)
 }
 
-// getLooked is get after a look.
-func (h *hashed) getLooked(small chunk, large bool, key []byte) (e []byte, ok bool) {
+// getLoaded is like get, given the results of load.
+func (h *hashed) getLoaded(small chunk, large bool, key []byte) (e []byte, ok bool) {
 	if !large {
 		i, ok := h.find(small, key)
 		if !ok {
@@ -42,56 +44,57 @@ func (h *hashed) getLooked(small chunk, large bool, key []byte) (e []byte, ok bo
 		}
 		return small.elem(i), true
 	}
-	q := h.hashProbe(key)
+	q := h.hashKey(key)
 	t := h.tree()
-	pl, found := t.seek(&q)
+	pos, found := t.seek(&q)
 	if !found {
 		return nil, false
 	}
-	return pl.elem(), true
+	return pos.elem(), true
 }
 
-// put stores an element, whose field or member is key and part of it, and says whether it is new. long is the longest of
-// what SmallElement bounds.
-func (h *hashed) put(key, e []byte, long int) (added bool) {
-	small, large := h.look()
-	return h.putLooked(small, large, key, e, long)
+// put stores e and reports whether it is new. key is the field or member in e. longest is the length of the longest
+// part of e that SmallElement limits.
+func (h *hashed) put(key, e []byte, longest int) (added bool) {
+	small, large := h.load()
+	return h.putLoaded(small, large, key, e, longest)
 }
 
-// putLooked is put after a look.
-func (h *hashed) putLooked(small chunk, large bool, key, e []byte, long int) (added bool) {
+// putLoaded is like put, given the results of load.
+func (h *hashed) putLoaded(small chunk, large bool, key, e []byte, longest int) (added bool) {
 	if !large {
 		i, ok := h.find(small, key)
 		switch {
-		case ok && h.shape == members: // there is nothing to store
+		case ok && h.shape == members: // the member is the whole element
 			return false
-		case long > SmallElement || len(small)+chunkRoom(len(e)) > smallChunk:
+		case longest > SmallElement || len(small)+chunkRoom(len(e)) > smallChunk:
 		case ok:
 			h.replaceSmall(small, i, e)
 			return false
-		case small.count() < h.most:
-			h.insertSmall(small, i, e, h.enc&value.Timed) // else Natural: a set of integers is one no more
+		case small.count() < h.maxSmall:
+			h.insertSmall(small, i, e, h.enc&value.Timed) // Timed or Natural: the set no longer holds only integers
 			return true
 		}
-		h.grow(small.copies())
+		h.grow(small.cloneElements())
 	}
 	return h.putLarge(key, e)
 }
 
+// putLarge is like put for a large collection whose root is loaded.
 func (h *hashed) putLarge(key, e []byte) (added bool) {
-	q := h.hashProbe(key)
+	q := h.hashKey(key)
 	t := h.tree()
-	pl, found := t.seek(&q)
-	if !pl.ok {
+	pos, found := t.seek(&q)
+	if !pos.ok {
 		return !found
 	}
 	before := h.root
 	switch {
 	case found && h.shape == members:
 	case found:
-		t.replace(&pl, e)
+		t.replace(&pos, e)
 	default:
-		t.insert(&pl, e)
+		t.insert(&pos, e)
 		h.root.count++
 	}
 	if h.root != before {
@@ -100,18 +103,19 @@ func (h *hashed) putLarge(key, e []byte) (added bool) {
 	return !found
 }
 
-// grow makes a large collection of the elements of a small one.
+// grow converts a small collection with the given elements into a large one.
 func (h *hashed) grow(elems [][]byte) {
-	g := h.gather()
+	g := h.newSorter()
 	for _, e := range elems {
 		g.add(e)
 	}
 	h.buildAll(&g)
 }
 
-// buildAll makes the elements the only run of a large collection.
-func (h *hashed) buildAll(g *gathered) {
-	h.enlarge()
+// buildAll creates a large collection from the sorted elements, including the deadline tree if any element has a
+// deadline.
+func (h *hashed) buildAll(g *hashSorter) {
+	h.initLarge()
 	g.build()
 	h.root.count = g.list.Len()
 	if h.shape == pairs {
@@ -120,8 +124,9 @@ func (h *hashed) buildAll(g *gathered) {
 	h.saveRoot()
 }
 
-// deleteLooked removes the element of a field or member after a look; with the last one the key goes.
-func (h *hashed) deleteLooked(small chunk, large bool, key []byte) bool {
+// deleteLoaded deletes the element with the given key and reports whether it existed, given the results of load.
+// Deleting the last element deletes the collection.
+func (h *hashed) deleteLoaded(small chunk, large bool, key []byte) bool {
 	if !large {
 		i, ok := h.find(small, key)
 		if ok {
@@ -129,9 +134,9 @@ func (h *hashed) deleteLooked(small chunk, large bool, key []byte) bool {
 		}
 		return ok
 	}
-	q := h.hashProbe(key)
+	q := h.hashKey(key)
 	t := h.tree()
-	pl, found := t.seek(&q)
+	pos, found := t.seek(&q)
 	if !found {
 		return false
 	}
@@ -139,18 +144,18 @@ func (h *hashed) deleteLooked(small chunk, large bool, key []byte) bool {
 		h.home.Drop()
 		return true
 	}
-	t.remove(&pl, 1)
+	t.remove(&pos, 1)
 	h.root.count--
 	h.saveRoot()
 	return true
 }
 
-// each calls visit for all elements in order, until it returns false.
+// each calls visit for each element in order, until visit returns false.
 func (h *hashed) each(visit func(e []byte) bool) {
-	small, large := h.look()
+	small, large := h.load()
 	if large {
 		t := h.tree()
-		t.walk(t.seekPlace(0), 1, visit)
+		t.walk(t.seekIndex(0), 1, visit)
 		return
 	}
 	for i := range small.count() {
@@ -162,9 +167,9 @@ func (h *hashed) each(visit func(e []byte) bool) {
 	h.home.Passed(small.count())
 }
 
-// elementAt is the i-th element in order; nil if it cannot be had.
+// elementAt returns element i in order, or nil if it is unavailable.
 func (h *hashed) elementAt(i int) []byte {
-	small, large := h.look()
+	small, large := h.load()
 	if !large {
 		if i >= small.count() {
 			return nil
@@ -172,12 +177,12 @@ func (h *hashed) elementAt(i int) []byte {
 		return small.elem(i)
 	}
 	t := h.tree()
-	pl := t.seekPlace(i)
-	return pl.elem()
+	pos := t.seekIndex(i)
+	return pos.elem()
 }
 
-// scan is what the Scan methods do. A cursor is the hash from which on to go; only a large collection has any but 0.
-// If the home has a method CursorGroupBits, so many low bits of the returned cursor are zero.
+// scan implements the Scan methods. A cursor is the hash at which to resume, and is always 0 for a small collection. If
+// the home has a method CursorGroupBits, that many low bits of the returned cursor are zero.
 func (h *hashed) scan(cursor uint64, count int, visit func(e []byte)) (next uint64) {
 	if !h.Large() {
 		h.each(func(e []byte) bool { visit(e); return true })
@@ -187,11 +192,11 @@ func (h *hashed) scan(cursor uint64, count int, visit func(e []byte)) (next uint
 	if home, ok := h.home.(interface{ CursorGroupBits() uint }); ok {
 		bits = home.CursorGroupBits()
 	}
-	q := probe{cursor, nil}
+	q := searchKey{cursor, nil}
 	t := h.tree()
-	pl, _ := t.seek(&q)
+	pos, _ := t.seek(&q)
 	n, last := 0, uint64(0)
-	t.walk(pl, 1, func(e []byte) bool {
+	t.walk(pos, 1, func(e []byte) bool {
 		hash := h.home.Hash(h.shape.keyOf(e)) >> bits
 		if n >= count && hash != last {
 			next = hash << bits

@@ -2,49 +2,51 @@ package collection
 
 import "github.com/larder-db/larder/engine/value"
 
-// Home is where one collection lives: the bytes of its key's entry and, for a large one, numbered nodes beside it. A key
-// that does not exist is the home of an empty collection: the first Resize creates it, Drop removes it.
+// Home is the storage of one collection: its key's entry and, for a large collection, its nodes. A key that does not
+// exist holds an empty collection. The first ResizeRoot creates the key, and Drop deletes it.
 //
-// Slices alias the home's memory. They are valid until the next call of a method that changes the home.
+// Returned slices alias the home's memory. They are valid until the next call that modifies the home.
 type Home interface {
-	// Root is the entry's bytes and encoding; nil while there is no entry.
+	// Root returns the entry's contents and encoding, or nil if the key does not exist.
 	Root() ([]byte, value.Encoding)
-	// ResizeRoot makes the entry's bytes n long, creates the entry if need be, and gives write access. Old bytes stay, as far as they
-	// fit; new bytes are zero.
+	// ResizeRoot resizes the entry to n bytes, creating it if necessary, and returns it for writing. Existing bytes are
+	// preserved as far as they fit, and new bytes are zero.
 	ResizeRoot(n int, enc value.Encoding) []byte
-	// Due notes that the entry of a hash says now that a field's deadline is at, Unix milliseconds.
+	// Due notifies the home that the earliest field deadline in the entry is now at, in Unix milliseconds.
 	Due(at int64)
-	// Now is the time by which fields of hashes have ended or not, Unix milliseconds. It stands still while a command runs.
+	// Now returns the time against which field deadlines are checked, in Unix milliseconds. It is constant during a
+	// command.
 	Now() int64
-	// Over says whether a field with this deadline has ended, and notes that somebody wants to know. 0: it never ends.
+	// Over reports whether a field with this deadline has expired, and records that the command depends on the answer.
+	// A deadline of 0 never expires.
 	Over(deadline int64) bool
-	// Drop removes the entry with all nodes.
+	// Drop deletes the entry and all nodes.
 	Drop()
 
-	// Node is the bytes of a node; nil if they cannot be had now (the transaction then knows why).
+	// Node returns the contents of a node, or nil if it is unavailable. The transaction then records the reason.
 	Node(id uint32) []byte
-	// WriteNode gives write access to a node that could be had before.
+	// WriteNode returns a node for writing. Node must have returned it before.
 	WriteNode(id uint32) []byte
-	// ResizeNode is ResizeRoot for a node.
+	// ResizeNode is like ResizeRoot for a node.
 	ResizeNode(id uint32, n int) []byte
-	// NewCollection draws the number under which the collection's nodes stand from now on.
+	// NewCollection allocates a collection number, under which the nodes are stored from now on.
 	NewCollection() uint64
-	// AddNode makes a node of n zero bytes under an unused number.
+	// AddNode creates a node of n zero bytes with an unused ID, and returns it for writing.
 	AddNode(id uint32, n int) []byte
-	// HasNode says whether there is a node of that number.
+	// HasNode reports whether a node exists.
 	HasNode(id uint32) bool
-	// RemoveNode removes one, which need not have been read.
+	// RemoveNode deletes a node, which need not have been read.
 	RemoveNode(id uint32)
-	// Renew draws another number, under which the collection has these nodes alone from now on; the others are given up together. The
-	// root, which has to be as it was read last, is to be written with that number next.
+	// Renew moves the given nodes to a new collection number, which it returns, and discards all other nodes at once.
+	// The entry must be unchanged since it was last read. The caller must then save the root with the new number.
 	Renew(keep []uint32) uint64
-	// Unread notes that so many nodes, of so many bytes together, are gone without having been read.
+	// Unread records that nodes of the given number and total size were deleted without being read.
 	Unread(nodes int, size int64)
 
-	// Passed notes that a walk has gone through so many elements, or that so many were put into a new collection.
+	// Passed records that n elements were iterated over, or added to a new collection.
 	Passed(n int)
 
-	// Hash is the order of members within hashes and sets, hashBits bits, seeded.
+	// Hash returns the seeded hash, of hashBits bits, that orders the members of large hashes and sets.
 	Hash(member []byte) uint64
 }
 

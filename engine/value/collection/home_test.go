@@ -114,7 +114,7 @@ func (m *memory) check(shapes ...shape) {
 		return
 	}
 	c := core{home: m}
-	c.look()
+	c.load()
 	seen, size := 0, int64(0)
 	for run, s := range shapes {
 		n := c.checkNode(m, s, c.root.roots[run], int(c.root.heights[run])-1, nil, nil, &seen, &size)
@@ -122,8 +122,8 @@ func (m *memory) check(shapes ...shape) {
 			m.t.Fatalf("run %d has %d elements, the root says %d", run, n, c.root.count)
 		}
 	}
-	if due := c.root.due; due != 0 || len(shapes) == 1 && c.root.heights[runDeadlines] != 0 {
-		n := c.checkNode(m, scored, c.root.roots[runDeadlines], int(c.root.heights[runDeadlines])-1, nil, nil, &seen, &size)
+	if due := c.root.due; due != 0 || len(shapes) == 1 && c.root.heights[deadlineTree] != 0 {
+		n := c.checkNode(m, scored, c.root.roots[deadlineTree], int(c.root.heights[deadlineTree])-1, nil, nil, &seen, &size)
 		h := &Hash{hashed{core: c}}
 		if n == 0 || n != h.timedFields() || m.due != due {
 			m.t.Fatalf("%d fields have deadlines, from %d on; the home was told %d", n, due, m.due)
@@ -146,7 +146,7 @@ func (r *root) fits(size int64) bool {
 }
 
 // checkNode checks one node, all of whose order keys are to be in [low, high), and returns how many elements it has.
-func (c *core) checkNode(m *memory, s shape, id uint32, level int, low, high *probe, seen *int, size *int64) (n int) {
+func (c *core) checkNode(m *memory, s shape, id uint32, level int, low, high *searchKey, seen *int, size *int64) (n int) {
 	m.t.Helper()
 	b := m.Node(id)
 	*seen++
@@ -159,13 +159,13 @@ func (c *core) checkNode(m *memory, s shape, id uint32, level int, low, high *pr
 	}
 	if level == 0 {
 		leaf := chunk(b[1:])
-		var last *probe
+		var last *searchKey
 		for i := range leaf.count() {
 			e := leaf.elem(i)
 			if s != plain && (low != nil && c.compare(s, e, low) < 0 || high != nil && c.compare(s, e, high) >= 0 || last != nil && c.compare(s, e, last) <= 0) {
 				m.t.Fatalf("element %d of leaf %d is out of order", i, id)
 			}
-			last = &probe{c.majorOf(s, e), s.keyOf(e)}
+			last = &searchKey{c.majorOf(s, e), s.keyOf(e)}
 		}
 		if len(b) > leafMax && leaf.count() > 1 {
 			m.t.Fatalf("leaf of %d bytes with %d elements", len(b), leaf.count())
@@ -176,10 +176,10 @@ func (c *core) checkNode(m *memory, s shape, id uint32, level int, low, high *pr
 	for i := range p.children() {
 		from, to := low, high
 		if i > 0 {
-			from = &probe{p.major(i), p.rest(i)}
+			from = &searchKey{p.major(i), p.prefix(i)}
 		}
 		if i+1 < p.children() {
-			to = &probe{p.major(i + 1), p.rest(i + 1)}
+			to = &searchKey{p.major(i + 1), p.prefix(i + 1)}
 		}
 		if s == plain {
 			from, to = nil, nil

@@ -10,14 +10,14 @@ import (
 // List is a sequence of elements.
 type List struct{ core }
 
-// Open makes it the list that lives in home.
+// Open binds the list to its home.
 func (l *List) Open(home Home) { l.home = home }
 
 func (l *List) tree() tree { return tree{core: &l.core, shape: plain} }
 
-// At is the i-th element, 0 <= i < Len.
+// At returns element i, for 0 <= i < Len.
 func (l *List) At(i int) []byte {
-	small, large := l.look()
+	small, large := l.load()
 	if !large {
 		if i >= small.count() {
 			return nil
@@ -25,67 +25,69 @@ func (l *List) At(i int) []byte {
 		return small.elem(i)
 	}
 	t := l.tree()
-	pl := t.seekPlace(i)
-	return pl.elem()
+	pos := t.seekIndex(i)
+	return pos.elem()
 }
 
-// Set replaces the i-th element, 0 <= i < Len. v may not alias the list.
+// Set replaces element i, for 0 <= i < Len. v must not alias the list.
 func (l *List) Set(i int, v []byte) {
-	small, large := l.look()
+	small, large := l.load()
 	if !large {
 		if len(small)+len(v)-len(small.elem(i)) <= smallList {
 			l.replaceSmall(small, i, v)
 			return
 		}
-		l.grow(small.copies())
+		l.grow(small.cloneElements())
 	}
 	t := l.tree()
-	if pl := t.seekPlace(i); pl.ok {
-		t.replace(&pl, v)
+	if pos := t.seekIndex(i); pos.ok {
+		t.replace(&pos, v)
 		l.saveRoot()
 	}
 }
 
-// Insert puts v before the i-th element; with i == Len at the end. v may not alias the list.
+// Insert inserts v before element i, or at the end if i is Len. v must not alias the list.
 func (l *List) Insert(i int, v []byte) {
-	small, large := l.look()
+	small, large := l.load()
 	l.insert(small, large, i, v)
 }
 
-// Prepend puts v, which may not alias the list, before all others and returns how many elements there are.
+// Prepend inserts v at the head and returns the new length. v must not alias the list.
 func (l *List) Prepend(v []byte) int {
-	small, large := l.look()
+	small, large := l.load()
 	n := small.countOr(l.root.count, large)
 	l.insert(small, large, 0, v)
 	return n + 1
 }
 
-// Append puts v, which may not alias the list, after all others and returns how many elements there are.
+// Append inserts v at the tail and returns the new length. v must not alias the list.
 func (l *List) Append(v []byte) int {
-	small, large := l.look()
+	small, large := l.load()
 	n := small.countOr(l.root.count, large)
 	l.insert(small, large, n, v)
 	return n + 1
 }
 
+// insert is like Insert, given the results of load.
 func (l *List) insert(small chunk, large bool, i int, v []byte) {
 	if !large {
 		if len(small)+chunkRoom(len(v)) <= smallList {
 			l.insertSmall(small, i, v, value.Natural)
 			return
 		}
-		l.grow(small.copies())
+		l.grow(small.cloneElements())
 	}
 	t := l.tree()
-	if pl := t.seekPlace(i); pl.ok {
-		t.insert(&pl, v)
+	if pos := t.seekIndex(i); pos.ok {
+		t.insert(&pos, v)
 		l.root.count++
 		l.saveRoot()
 	}
 }
 
+// grow converts a small list with the given elements into a large one.
 func (l *List) grow(elems [][]byte) {
-	l.enlarge()
+	l.initLarge()
 	b := builder{t: l.tree()}
 	for _, e := range elems {
 		b.add(e)
@@ -93,15 +95,16 @@ func (l *List) grow(elems [][]byte) {
 	l.finish(&b)
 }
 
+// finish completes the tree that b is building, and saves the root.
 func (l *List) finish(b *builder) {
 	b.finish()
 	l.root.count = b.count
 	l.saveRoot()
 }
 
-// Fill puts elements into a list that does not exist.
+// Fill creates the list, which must not exist, from the given elements.
 func (l *List) Fill(all iter.Seq[[]byte]) {
-	var first [][]byte // as long as they make a small one
+	var first [][]byte // the elements so far, while they fit into a small list
 	var b *builder
 	size := chunkHeader
 	for e := range all {
@@ -110,7 +113,7 @@ func (l *List) Fill(all iter.Seq[[]byte]) {
 			continue
 		}
 		if b == nil {
-			l.enlarge()
+			l.initLarge()
 			b = &builder{t: l.tree()}
 			for _, e := range first {
 				b.add(e)
@@ -127,9 +130,9 @@ func (l *List) Fill(all iter.Seq[[]byte]) {
 	}
 }
 
-// RemoveRange removes the elements from <= i < to. With the last element the key goes.
+// RemoveRange removes the elements in [from, to). Removing the last element deletes the key.
 func (l *List) RemoveRange(from, to int) {
-	small, large := l.look()
+	small, large := l.load()
 	switch {
 	case from >= to:
 		return
@@ -147,11 +150,11 @@ func (l *List) RemoveRange(from, to int) {
 		return
 	}
 	for left := to - from; left > 0; {
-		pl := t.seekPlace(from)
-		if !pl.ok {
+		pos := t.seekIndex(from)
+		if !pos.ok {
 			return
 		}
-		n := t.remove(&pl, left)
+		n := t.remove(&pos, left)
 		if n == 0 {
 			return
 		}
@@ -161,9 +164,9 @@ func (l *List) RemoveRange(from, to int) {
 	l.saveRoot()
 }
 
-// Keep removes all but the elements from <= i < to. With the last element the key goes.
+// Keep removes all elements outside [from, to). Removing the last element deletes the key.
 func (l *List) Keep(from, to int) {
-	small, large := l.look()
+	small, large := l.load()
 	n := small.countOr(l.root.count, large)
 	if from >= to {
 		from, to = 0, 0
@@ -173,31 +176,32 @@ func (l *List) Keep(from, to int) {
 		l.saveRoot()
 		return
 	}
-	l.RemoveRange(to, n) // the tail first: it moves no places
+	l.RemoveRange(to, n) // the tail first, so that the other indexes stay valid
 	l.RemoveRange(0, from)
 }
 
-// From are places and elements in order, from the i-th on.
+// From iterates over the indexes and elements in order, starting at index i.
 func (l *List) From(i int) iter.Seq2[int, []byte] { return l.iterate(i, 1) }
 
-// Backward are places and elements in reverse order, from the i-th on.
+// Backward iterates over the indexes and elements in reverse order, starting at index i.
 func (l *List) Backward(i int) iter.Seq2[int, []byte] { return l.iterate(i, -1) }
 
 func (l *List) iterate(i, d int) iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
-		l.ordered(tree{core: &l.core, shape: plain}, i, d, yield)
+		l.walkFrom(tree{core: &l.core, shape: plain}, i, d, yield)
 	}
 }
 
-// ordered calls visit for places and elements from the i-th on, forward (d is 1) or backward (-1), until it returns false.
-func (c *core) ordered(t tree, i, d int, visit func(i int, e []byte) bool) {
-	small, large := c.look()
+// walkFrom calls visit for each index and element from index i on, forward (d is 1) or backward (d is -1), until visit
+// returns false. t is used if the collection is large.
+func (c *core) walkFrom(t tree, i, d int, visit func(i int, e []byte) bool) {
+	small, large := c.load()
 	n := small.countOr(c.root.count, large)
 	if i < 0 || i >= n {
 		return
 	}
 	if large {
-		t.walk(t.seekPlace(i), d, func(e []byte) bool {
+		t.walk(t.seekIndex(i), d, func(e []byte) bool {
 			i += d
 			return visit(i-d, e)
 		})
@@ -212,7 +216,7 @@ func (c *core) ordered(t tree, i, d int, visit func(i int, e []byte) bool) {
 	c.home.Passed(passed)
 }
 
-// countOr is the chunk's count, or n for a large collection, which has no chunk.
+// countOr returns n for a large collection, which has no chunk, and the chunk's count otherwise.
 func (c chunk) countOr(n int, large bool) int {
 	if large {
 		return n

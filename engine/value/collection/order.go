@@ -7,29 +7,29 @@ import (
 	"math"
 )
 
-// shape says how a run's elements are made up and ordered.
+// shape determines the layout and the order of a tree's elements.
 type shape uint8
 
 const (
-	members shape = iota // the element is a member; by (hash, member)
-	pairs                // length as uvarint, field or member, value or score (deadlines.go: or both); by (hash of the former, itself)
-	scored               // score as 8 sortable bytes, member; by (score, member)
-	plain                // anything; by place
-	grouped              // what is known of a stream's groups, see groups.go
-	entries              // of a stream, see entries.go; only in leaves of their own
+	members shape = iota // the member; ordered by (hash, member)
+	pairs                // key length (uvarint), key, optional deadline (deadlines.go), value or score; ordered by (hash of key, key)
+	scored               // score (8 sortable bytes), member; ordered by (score, member)
+	plain                // arbitrary bytes; ordered by index
+	grouped              // records of a stream's consumer groups (stream_groups.go)
+	entries              // stream entries, which have their own leaf format (stream_entries.go)
 )
 
-// keyOf is the field or member of an element.
+// keyOf returns the key of an element: its field or member.
 func (s shape) keyOf(e []byte) []byte {
 	switch s {
 	case pairs:
-		if len(e) > 0 && e[0] < 0x80 && int(e[0]) < len(e) { // the common case, in line
+		if len(e) > 0 && e[0] < 0x80 && int(e[0]) < len(e) { // fast path for a short key without a deadline
 			n := 1 + int(e[0])
 			return e[1:n:n]
 		}
 		n, k := binary.Uvarint(e)
 		if k <= 0 || n > uint64(len(e)-k) {
-			return nil // not reached with bytes that this package wrote
+			return nil // unreachable unless the element is damaged
 		}
 		return e[k : k+int(n) : k+int(n)]
 	case scored:
@@ -44,15 +44,16 @@ func (s shape) keyOf(e []byte) []byte {
 	return e
 }
 
-// valueOf is the value or score of a pair.
+// valueOf returns the value or score of a pair.
 func valueOf(e []byte) []byte {
-	if len(e) > 0 && e[0] < 0x80 && int(e[0]) < len(e) { // the common case, in line
+	if len(e) > 0 && e[0] < 0x80 && int(e[0]) < len(e) { // fast path for a short key without a deadline
 		return e[1+int(e[0]):]
 	}
 	_, val, _ := openPair(e)
 	return val
 }
 
+// appendPair appends a pair without a deadline to b.
 func appendPair(b, key, val []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(key)))
 	return append(append(b, key...), val...)
@@ -60,7 +61,7 @@ func appendPair(b, key, val []byte) []byte {
 
 const scoreSize = 8
 
-// sortable maps scores to numbers of the same order; -0 comes just before 0.
+// sortable maps a score to an integer with the same order. -0 sorts just before 0.
 func sortable(score float64) uint64 {
 	b := math.Float64bits(score)
 	if b>>63 != 0 {
@@ -69,6 +70,7 @@ func sortable(score float64) uint64 {
 	return b | 1<<63
 }
 
+// unsortable is the inverse of sortable.
 func unsortable(u uint64) float64 {
 	if u>>63 != 0 {
 		return math.Float64frombits(u &^ (1 << 63))
@@ -76,18 +78,20 @@ func unsortable(u uint64) float64 {
 	return math.Float64frombits(^u)
 }
 
-// level joins -0 with 0, which are equal scores.
-func level(u uint64) uint64 {
+// normalizeZero maps the sortable form of -0 to that of 0, because they are equal scores.
+func normalizeZero(u uint64) uint64 {
 	if u == 1<<63-1 {
 		return 1 << 63
 	}
 	return u
 }
 
+// appendScored appends an element of shape scored to b.
 func appendScored(b []byte, score float64, m []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(b, sortable(score)), m...)
 }
 
+// scoreOf returns the score of an element of shape scored, in sortable form.
 func scoreOf(e []byte) uint64 {
 	if len(e) < scoreSize {
 		return 0
@@ -95,20 +99,20 @@ func scoreOf(e []byte) uint64 {
 	return binary.BigEndian.Uint64(e)
 }
 
-// probe is what a run is searched for: an element's place in its order.
-type probe struct {
-	major  uint64 // hash, or score as level(sortable)
+// searchKey is a point in a tree's order. Keys are compared by major first, and then by member.
+type searchKey struct {
+	major  uint64 // a hash, a normalized sortable score, a deadline, a stream ID's ms, or a section of a stream's groups
 	member []byte
 }
 
-// hashProbe is the probe for a field or member in a run ordered by hash.
-func (c *core) hashProbe(m []byte) probe { return probe{c.home.Hash(m), m} }
+// hashKey returns the search key of a field or member in a tree that is ordered by hash.
+func (c *core) hashKey(m []byte) searchKey { return searchKey{c.home.Hash(m), m} }
 
-// majorOf is an element's part of probe.major.
+// majorOf returns the major of an element's search key.
 func (c *core) majorOf(s shape, e []byte) uint64 {
 	switch s {
 	case scored:
-		return level(scoreOf(e))
+		return normalizeZero(scoreOf(e))
 	case grouped:
 		major, _, _ := openGrouped(e)
 		return major
@@ -116,15 +120,15 @@ func (c *core) majorOf(s shape, e []byte) uint64 {
 	return c.home.Hash(s.keyOf(e))
 }
 
-// compare orders an element against the probe.
-func (c *core) compare(s shape, e []byte, q *probe) int {
+// compare returns -1, 0 or 1 if e is less than, equal to or greater than q.
+func (c *core) compare(s shape, e []byte, q *searchKey) int {
 	if o := cmp.Compare(c.majorOf(s, e), q.major); o != 0 {
 		return o
 	}
 	return bytes.Compare(s.keyOf(e), q.member)
 }
 
-// boundBetween is the shortest bound that is above left and not above right.
+// boundBetween returns the shortest bound that is greater than left and not greater than right.
 func (c *core) boundBetween(s shape, left, right []byte) bound {
 	if s == plain {
 		return bound{}

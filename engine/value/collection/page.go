@@ -7,20 +7,21 @@ import (
 	"slices"
 )
 
-// A node is a leaf or a page (or a piece of a long string, see string.go, or a leaf of a stream's entries, see entries.go). Its first byte is its level: 0 for a leaf, whose rest is a chunk; above for a page
-// (integers little-endian):
+// page is an inner node of a tree. The first byte of every node is its level. Level 0 is a leaf, whose remaining bytes
+// are a chunk. The two highest levels mark leaves of stream entries (stream_entries.go) and pieces of long strings
+// (string.go). All others are pages, with this layout (little-endian):
 //
-//	level   1 byte
-//	n       2 bytes    number of children
-//	majors  8 bytes n  of the children's lower bounds
-//	counts  8 bytes n  how many elements stand below each child
-//	ids     4 bytes n  their nodes
-//	ends    4 bytes n  where the rest of each one's lower bound ends, counted from the end of the ends
-//	rests              back to back
+//	level     1 byte
+//	n         2 bytes    number of children
+//	majors    8 bytes n  the major of each child's lower bound
+//	counts    8 bytes n  number of elements below each child
+//	ids       4 bytes n  node ID of each child
+//	ends      4 bytes n  end offset of each child's prefix, relative to the end of the ends
+//	prefixes             back to back
 //
-// The lower bound of a child, a major and a rest, is not above what stands below the child, and above what stands below the
-// children before: as short as that allows, so the rest is nearly always empty. The first child's does not count. Runs that
-// are ordered by place have zero bounds.
+// A child's lower bound consists of a major and a key prefix. It is not greater than any element below the child, and
+// greater than all elements below earlier children. It is as short as possible, so the prefix is nearly always empty.
+// The first child's bound is ignored. In trees that are ordered by index, all bounds are zero.
 type page []byte
 
 const (
@@ -29,9 +30,10 @@ const (
 	childSize  = 8 + 8 + 4 + 4
 	maxHeight  = 16
 
-	// leastChildren are left to each half of a page that is split, however long the bounds: so the tree stays low, whatever
-	// a client's members have in common. Should it become maxHeight-1 levels high all the same, its root grows instead.
-	leastChildren = 4
+	// minChildren is the number of children that each half of a split page has at least, however long their bounds are.
+	// It keeps the tree low even if members have long common prefixes. If a tree reaches maxHeight-1 levels
+	// nevertheless, its root page grows instead of splitting.
+	minChildren = 4
 )
 
 func (p page) level() int { return int(p[0]) }
@@ -57,8 +59,8 @@ func (p page) end(i int) int {
 	return int(binary.LittleEndian.Uint32(p[pageHeader+20*p.children()+4*i:]))
 }
 
-// rest is the rest of a child's lower bound.
-func (p page) rest(i int) []byte {
+// prefix returns the key prefix of child i's lower bound.
+func (p page) prefix(i int) []byte {
 	base := pageHeader + childSize*p.children()
 	from := base
 	if i > 0 {
@@ -67,8 +69,8 @@ func (p page) rest(i int) []byte {
 	return p[from : base+p.end(i)]
 }
 
-// find is the last child whose lower bound is not above the probe.
-func (p page) find(q *probe) int {
+// find returns the last child whose lower bound is not greater than q.
+func (p page) find(q *searchKey) int {
 	low, n := 0, p.children()
 	majors := p[pageHeader : pageHeader+8*n]
 	for n > 1 {
@@ -79,10 +81,10 @@ func (p page) find(q *probe) int {
 		}
 		n -= half
 	}
-	if low == 0 || p.major(low) < q.major || bytes.Compare(p.rest(low), q.member) <= 0 {
+	if low == 0 || p.major(low) < q.major || bytes.Compare(p.prefix(low), q.member) <= 0 {
 		return low
 	}
-	return p.findRest(low, q)
+	return p.findByPrefix(low, q)
 }
 
 // covers reports whether major lies strictly between the majors that bound child i. If so, find would return i.
@@ -91,13 +93,13 @@ func (p page) covers(i int, major uint64) bool {
 	return i < n && (i == 0 || p.major(i) < major) && (i == n-1 || major < p.major(i+1))
 }
 
-// findRest is find where the last child whose major is not above the probe's has the probe's own: of those that have it,
-// the rests decide.
-func (p page) findRest(last int, q *probe) int {
+// findByPrefix completes find if last, the last child whose major is not greater than q's, has q's major and a greater
+// prefix. It searches the children before last, comparing prefixes where the majors are equal.
+func (p page) findByPrefix(last int, q *searchKey) int {
 	low, high := 0, last
 	for high-low > 1 {
 		mid := int(uint(low+high) / 2)
-		if p.major(mid) < q.major || bytes.Compare(p.rest(mid), q.member) <= 0 {
+		if p.major(mid) < q.major || bytes.Compare(p.prefix(mid), q.member) <= 0 {
 			low = mid
 		} else {
 			high = mid
@@ -106,24 +108,24 @@ func (p page) findRest(last int, q *probe) int {
 	return low
 }
 
-// between are the majors between which those below child i are, given those between which the page's are.
-func (p page) between(i int, least, most uint64) (uint64, uint64) {
+// majorBounds returns the bounds of the majors below child i, given the bounds for the whole page.
+func (p page) majorBounds(i int, minMajor, maxMajor uint64) (uint64, uint64) {
 	if i > 0 {
-		least = p.major(i)
+		minMajor = p.major(i)
 	}
 	if i+1 < p.children() {
-		most = p.major(i + 1)
+		maxMajor = p.major(i + 1)
 	}
-	return least, most
+	return minMajor, maxMajor
 }
 
-// findPlace is the child that has the element of place i below it, and the place there; the last child for a place after
-// all.
-func (p page) findPlace(i int) (child, rest int) {
+// findIndex returns the child that contains element i of the page's subtree, and the element's index within that child.
+// An index beyond the end maps to the last child.
+func (p page) findIndex(i int) (child, rest int) {
 	n := p.children()
 	counts := p[pageHeader+8*n : pageHeader+16*n]
-	for ; child+placeStep < n; child += placeStep {
-		c := countsOf(counts[8*child:])
+	for ; child+countsPerSum < n; child += countsPerSum {
+		c := sumCounts(counts[8*child:])
 		if i < c {
 			break
 		}
@@ -139,22 +141,23 @@ func (p page) findPlace(i int) (child, rest int) {
 	return child, i
 }
 
-// placeStep is how many counts countsOf adds up.
-const placeStep = 8
+// countsPerSum is the number of counts that sumCounts adds.
+const countsPerSum = 8
 
-func countsOf(b []byte) int {
-	b = b[:8*placeStep]
+// sumCounts returns the sum of the first countsPerSum counts in b.
+func sumCounts(b []byte) int {
+	b = b[:8*countsPerSum]
 	le := binary.LittleEndian
 	return int(le.Uint64(b) + le.Uint64(b[8:]) + le.Uint64(b[16:]) + le.Uint64(b[24:]) +
 		le.Uint64(b[32:]) + le.Uint64(b[40:]) + le.Uint64(b[48:]) + le.Uint64(b[56:]))
 }
 
-// before is how many elements stand below the children before i.
+// before returns the number of elements below the children before i.
 func (p page) before(i int) (n int) {
 	counts := p[pageHeader+8*p.children():]
-	for ; i >= placeStep; i -= placeStep {
-		n += countsOf(counts)
-		counts = counts[8*placeStep:]
+	for ; i >= countsPerSum; i -= countsPerSum {
+		n += sumCounts(counts)
+		counts = counts[8*countsPerSum:]
 	}
 	for j := range i {
 		n += int(binary.LittleEndian.Uint64(counts[8*j:]))
@@ -162,29 +165,30 @@ func (p page) before(i int) (n int) {
 	return n
 }
 
+// check is CheckNode for a page.
 func (p page) check() error {
 	if len(p) < pageHeader {
-		return fmt.Errorf("%w: a page of %d bytes", errChunk, len(p))
+		return fmt.Errorf("%w: truncated page (%d bytes)", errChunk, len(p))
 	}
 	n := p.children()
 	if n == 0 || len(p) < pageHeader+childSize*n || p.level() >= maxHeight {
-		return fmt.Errorf("%w: a page of level %d with %d children in %d bytes", errChunk, p.level(), n, len(p))
+		return fmt.Errorf("%w: invalid page: level %d, %d children, %d bytes", errChunk, p.level(), n, len(p))
 	}
 	last := 0
 	for i := range n {
 		e := p.end(i)
 		if e < last || e > len(p)-pageHeader-childSize*n {
-			return fmt.Errorf("%w: bound %d of a page ends at %d", errChunk, i, e)
+			return fmt.Errorf("%w: bound %d of a page has invalid end offset %d", errChunk, i, e)
 		}
 		last = e
 	}
 	return nil
 }
 
-// CheckNode says whether b is a node, so that what reads it stays within its bytes.
+// CheckNode returns an error if b is not a well-formed node. Reads of a node that passes stay within its bounds.
 func CheckNode(b []byte) error {
 	if len(b) == 0 {
-		return fmt.Errorf("%w: an empty node", errChunk)
+		return fmt.Errorf("%w: empty node", errChunk)
 	}
 	switch b[0] {
 	case leafLevel:
@@ -200,14 +204,14 @@ func CheckNode(b []byte) error {
 // IsPage reports whether a node that has passed CheckNode is an inner node of a tree.
 func IsPage(b []byte) bool { return b[0] != leafLevel && b[0] < entryLevel }
 
-// insert enters a child after child i-1, 0 < i. The page's first old bytes are valid, and it has been made as much longer as
-// the child takes up.
+// insert inserts c as child i, for i > 0. The first old bytes of p hold the page, and p must be longer than that by the
+// size of the child.
 func (p page) insert(old, i int, c child) {
-	n, rest := p.children(), len(c.low.rest)
-	at := p.end(i - 1) // where the child's rest goes
-	counts, ids, ends, rests := pageHeader+8*n, pageHeader+16*n, pageHeader+20*n, pageHeader+childSize*n
-	move(p, rests+childSize+at+rest, rests+at, old-rests-at)
-	move(p, rests+childSize, rests, at)
+	n, prefixLen := p.children(), len(c.low.prefix)
+	at := p.end(i - 1) // offset of the new child's prefix
+	counts, ids, ends, prefixes := pageHeader+8*n, pageHeader+16*n, pageHeader+20*n, pageHeader+childSize*n
+	move(p, prefixes+childSize+at+prefixLen, prefixes+at, old-prefixes-at)
+	move(p, prefixes+childSize, prefixes, at)
 	move(p, ends+20+4*(i+1), ends+4*i, 4*(n-i))
 	move(p, ends+20, ends, 4*i)
 	move(p, ids+16+4*(i+1), ids+4*i, 4*(n-i))
@@ -221,13 +225,13 @@ func (p page) insert(old, i int, c child) {
 	binary.LittleEndian.PutUint64(p.countAt(i), uint64(c.count))
 	binary.LittleEndian.PutUint32(p[pageHeader+16*n+4*i:], c.id)
 	binary.LittleEndian.PutUint32(p[pageHeader+20*n+4*i:], uint32(at))
-	for j := i; rest > 0 && j < n; j++ {
-		binary.LittleEndian.PutUint32(p[pageHeader+20*n+4*j:], uint32(p.end(j)+rest))
+	for j := i; prefixLen > 0 && j < n; j++ {
+		binary.LittleEndian.PutUint32(p[pageHeader+20*n+4*j:], uint32(p.end(j)+prefixLen))
 	}
-	copy(p[pageHeader+childSize*n+at:], c.low.rest)
+	copy(p[pageHeader+childSize*n+at:], c.low.prefix)
 }
 
-// openPage is a page taken apart, for changes of its structure.
+// openPage is a decoded page, for structural changes.
 type openPage struct {
 	level  int
 	counts []int
@@ -235,19 +239,20 @@ type openPage struct {
 	bounds []bound
 }
 
-// bound is a lower bound.
+// bound is the lower bound of a child.
 type bound struct {
-	major uint64
-	rest  []byte
+	major  uint64
+	prefix []byte
 }
 
+// open decodes the page. The result does not alias p.
 func (p page) open() *openPage {
 	n := p.children()
-	const more = 2 // children that most changes add, at most
+	const more = 2 // most changes add at most this many children
 	o := &openPage{level: p.level(), counts: make([]int, n, n+more), ids: make([]uint32, n, n+more), bounds: make([]bound, n, n+more)}
 	for i := range n {
 		o.counts[i], o.ids[i] = p.count(i), p.id(i)
-		o.bounds[i] = bound{p.major(i), bytes.Clone(p.rest(i))}
+		o.bounds[i] = bound{p.major(i), bytes.Clone(p.prefix(i))}
 	}
 	return o
 }
@@ -264,14 +269,16 @@ func (o *openPage) remove(i int) {
 	o.bounds = slices.Delete(o.bounds, i, i+1)
 }
 
+// size returns the encoded size of the page.
 func (o *openPage) size() int {
 	n := pageHeader + childSize*len(o.ids)
 	for _, b := range o.bounds {
-		n += len(b.rest)
+		n += len(b.prefix)
 	}
 	return n
 }
 
+// total returns the number of elements below the page.
 func (o *openPage) total() (n int) {
 	for _, c := range o.counts {
 		n += c
@@ -279,7 +286,7 @@ func (o *openPage) total() (n int) {
 	return n
 }
 
-// split takes the upper half away.
+// split removes the upper half of the children, and returns them as a new page.
 func (o *openPage) split() *openPage {
 	at := len(o.ids) / 2
 	upper := &openPage{level: o.level, counts: o.counts[at:], ids: o.ids[at:], bounds: o.bounds[at:]}
@@ -287,7 +294,7 @@ func (o *openPage) split() *openPage {
 	return upper
 }
 
-// write encodes the page into dst, which has the size of it.
+// write encodes the page into dst, which must be o.size() bytes long.
 func (o *openPage) write(dst page) {
 	n := len(o.ids)
 	dst[0] = byte(o.level)
@@ -298,7 +305,7 @@ func (o *openPage) write(dst page) {
 		binary.LittleEndian.PutUint64(dst[pageHeader+8*i:], o.bounds[i].major)
 		binary.LittleEndian.PutUint64(dst[pageHeader+8*n+8*i:], uint64(o.counts[i]))
 		binary.LittleEndian.PutUint32(dst[pageHeader+16*n+4*i:], o.ids[i])
-		end += copy(dst[at+end:], o.bounds[i].rest)
+		end += copy(dst[at+end:], o.bounds[i].prefix)
 		binary.LittleEndian.PutUint32(dst[pageHeader+20*n+4*i:], uint32(end))
 	}
 }

@@ -9,30 +9,30 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Set is a set of members. A small one of integers is ordered by number, another small one by insertion; a large one by
-// (hash of member, member). Once a member is to end, the set is stored as a hash (set_timed.go).
+// Set is a set of members. A small set of integers is ordered by value, any other small set by insertion, and a large
+// set by (hash of member, member). A set in which a member has a deadline is stored as a hash (set_timed.go).
 type Set struct {
 	hashed
-	pairs Hash // the same set, as a hash
+	pairs Hash // the same set, viewed as a hash
 }
 
-// Open makes it the set that lives in home.
+// Open binds the set to its home.
 func (s *Set) Open(home Home) {
 	s.home = home
-	s.shape, s.most = members, SmallMembers
+	s.shape, s.maxSmall = members, SmallMembers
 	s.pairs.home = home
-	s.pairs.shape, s.pairs.most = pairs, SmallMembers
+	s.pairs.shape, s.pairs.maxSmall = pairs, SmallMembers
 }
 
-// Integers says whether it is a small set of integers alone, as an intset is in Redis.
+// Integers reports whether the set is small and contains only integers, like an intset in Redis.
 func (s *Set) Integers() bool {
-	s.look()
+	s.load()
 	return s.enc == value.Integers
 }
 
-// Has says whether m is a member.
+// Has reports whether m is a member.
 func (s *Set) Has(m []byte) bool {
-	small, large := s.look()
+	small, large := s.load()
 	if s.isTimed(large) {
 		_, ok := s.pairs.Get(m)
 		return ok
@@ -45,11 +45,11 @@ func (s *Set) Has(m []byte) bool {
 		_, ok = findInt(small, n)
 		return ok
 	}
-	_, ok := s.getLooked(small, large, m)
+	_, ok := s.getLoaded(small, large, m)
 	return ok
 }
 
-// findInt finds an integer in a chunk of integers in order.
+// findInt returns the index at which n is or belongs in a sorted chunk of integers, and whether it is present.
 func findInt(c chunk, n int64) (at int, ok bool) {
 	low, high := 0, c.count()
 	for low < high {
@@ -67,21 +67,21 @@ func findInt(c chunk, n int64) (at int, ok bool) {
 	return low, false
 }
 
-// Add makes m a member and says whether it was none before. m may not alias the set.
+// Add adds m and reports whether it is new. m must not alias the set.
 func (s *Set) Add(m []byte) bool {
-	small, large := s.look()
+	small, large := s.load()
 	if s.isTimed(large) {
 		return s.addPair(m)
 	}
 	if large || small.count() > 0 && s.enc != value.Integers {
-		return s.putLooked(small, large, m, m, len(m))
+		return s.putLoaded(small, large, m, m, len(m))
 	}
 	n, integer := value.ParseInt(m)
 	if !integer {
 		if small.count() == 0 {
-			return s.putLooked(small, false, m, m, len(m))
+			return s.putLoaded(small, false, m, m, len(m))
 		}
-		s.leaveIntegers(small, len(m))
+		s.convertIntegers(small, len(m))
 		return s.put(m, m, len(m))
 	}
 	at, ok := findInt(small, n)
@@ -89,14 +89,14 @@ func (s *Set) Add(m []byte) bool {
 		return false
 	}
 	if small.count() >= SmallIntegers {
-		s.grow(small.copies())
+		s.grow(small.cloneElements())
 		return s.putLarge(m, m)
 	}
 	s.insertSmall(small, at, m, value.Integers)
 	return true
 }
 
-// Fill adds n members, none twice, to a set that does not exist.
+// Fill creates the set, which must not exist, from n distinct members.
 func (s *Set) Fill(n int, all iter.Seq[[]byte]) {
 	if n <= SmallIntegers {
 		for m := range all {
@@ -104,36 +104,36 @@ func (s *Set) Fill(n int, all iter.Seq[[]byte]) {
 		}
 		return
 	}
-	g := s.gather()
+	g := s.newSorter()
 	for m := range all {
 		g.add(m)
 	}
 	s.buildAll(&g)
 }
 
-// leaveIntegers makes a set of integers one of anything, before something n bytes long comes in.
-func (s *Set) leaveIntegers(small chunk, n int) {
+// convertIntegers converts a set of integers to a general set, before a member of n bytes is added.
+func (s *Set) convertIntegers(small chunk, n int) {
 	if small.count() >= SmallMembers || n > SmallElement {
-		s.grow(small.copies())
+		s.grow(small.cloneElements())
 		return
 	}
 	s.home.ResizeRoot(len(small), value.Natural)
 }
 
-// Remove removes a member and says whether it was there. With the last member the key goes.
+// Remove removes a member and reports whether it existed. Removing the last member deletes the key.
 func (s *Set) Remove(m []byte) bool {
-	small, large := s.look()
+	small, large := s.load()
 	if !s.isTimed(large) {
-		return s.deleteLooked(small, large, m)
+		return s.deleteLoaded(small, large, m)
 	}
 	removed := s.pairs.Delete(m)
-	s.settle()
+	s.updateEncoding()
 	return removed
 }
 
-// Len is the number of members; 0 means that the key does not exist.
+// Len returns the number of members, or 0 if the key does not exist.
 func (s *Set) Len() int {
-	small, large := s.look()
+	small, large := s.load()
 	switch {
 	case s.isTimed(large):
 		return s.pairs.Len()
@@ -143,10 +143,10 @@ func (s *Set) Len() int {
 	return small.count()
 }
 
-// All are the members in order. The set must not be changed meanwhile.
+// All iterates over the members in order. The set must not be modified during the iteration.
 func (s *Set) All() iter.Seq[[]byte] {
 	return func(yield func(m []byte) bool) {
-		if _, large := s.look(); !s.isTimed(large) {
+		if _, large := s.load(); !s.isTimed(large) {
 			s.each(yield)
 			return
 		}
@@ -158,29 +158,29 @@ func (s *Set) All() iter.Seq[[]byte] {
 	}
 }
 
-// At is the i-th member in order, 0 <= i < Len.
+// At returns member i in order, for 0 <= i < Len.
 func (s *Set) At(i int) []byte {
-	if _, large := s.look(); !s.isTimed(large) {
+	if _, large := s.load(); !s.isTimed(large) {
 		return s.elementAt(i)
 	}
-	m, _ := s.pairs.Places()(i) // for a few places; see Timed
+	m, _ := s.pairs.Places()(i) // slow if called often; such callers use Timed
 	return m
 }
 
-// Scan visits the members from a cursor on (0: the start), about count of them, and returns where to go on; 0: the end.
-// A small set is visited whole. A member that is there throughout is visited exactly once.
+// Scan visits about count members, starting at cursor, and returns the next cursor. Cursor 0 starts and ends an
+// iteration. A small set is visited in one call. A member that exists throughout the iteration is visited exactly once.
 func (s *Set) Scan(cursor uint64, count int, visit func(m []byte)) (next uint64) {
-	if _, large := s.look(); s.isTimed(large) {
+	if _, large := s.load(); s.isTimed(large) {
 		return s.pairs.Scan(cursor, count, func(m, _ []byte) { visit(m) })
 	}
 	return s.scan(cursor, count, visit)
 }
 
-// mergeRatio is how many times smaller the smallest set must be for a search in the others to be better than going
-// through them.
+// mergeRatio is the ratio of sizes from which searching the larger set for each member of the smaller one is cheaper
+// than iterating over both.
 const mergeRatio = 16
 
-// Intersect are the members that all of the sets have, in the order of one of them.
+// Intersect iterates over the members that all sets have, in the order of the smallest set.
 func Intersect(sets []*Set) iter.Seq[[]byte] {
 	bySize := slices.Clone(sets)
 	slices.SortStableFunc(bySize, func(a, b *Set) int { return cmp.Compare(a.Len(), b.Len()) })
@@ -188,9 +188,9 @@ func Intersect(sets []*Set) iter.Seq[[]byte] {
 		if len(bySize) == 0 || bySize[0].Len() == 0 {
 			return
 		}
-		rest := make([]*sieve, len(bySize)-1)
+		rest := make([]*memberFilter, len(bySize)-1)
 		for i, s := range bySize[1:] {
-			rest[i] = newSieve(s, bySize[0])
+			rest[i] = newMemberFilter(s, bySize[0])
 		}
 	members:
 		for m := range bySize[0].All() {
@@ -206,9 +206,9 @@ func Intersect(sets []*Set) iter.Seq[[]byte] {
 	}
 }
 
-// sieve asks a set for one member after the other. Where the members come in the set's own order and are not few, it goes
-// along with them instead of searching for each.
-type sieve struct {
+// memberFilter tests a series of members against a set. If the members arrive in the set's own order and are numerous
+// enough, it iterates over the set alongside them instead of searching for each.
+type memberFilter struct {
 	set  *Set
 	next func() ([]byte, bool)
 	hash uint64
@@ -216,50 +216,53 @@ type sieve struct {
 	done bool
 }
 
-func newSieve(s, first *Set) *sieve {
-	v := &sieve{set: s}
+// newMemberFilter returns a filter that tests the members of first against s.
+func newMemberFilter(s, first *Set) *memberFilter {
+	v := &memberFilter{set: s}
 	if first.isPlain() && s.isPlain() && s.Len()/mergeRatio < first.Len() {
-		v.next = s.sequence()
-		v.step()
+		v.next = s.cursor()
+		v.advance()
 	}
 	return v
 }
 
-func (v *sieve) step() {
+// advance moves to the set's next member.
+func (v *memberFilter) advance() {
 	m, ok := v.next()
 	if v.done = !ok; ok {
 		v.m, v.hash = m, v.set.home.Hash(m)
 	}
 }
 
-func (v *sieve) has(m []byte) bool {
+// has reports whether the set contains m.
+func (v *memberFilter) has(m []byte) bool {
 	if v.next == nil {
 		return v.set.Has(m)
 	}
 	hash := v.set.home.Hash(m)
 	for !v.done && (v.hash < hash || v.hash == hash && bytes.Compare(v.m, m) < 0) {
-		v.step()
+		v.advance()
 	}
 	return !v.done && v.hash == hash && bytes.Equal(v.m, m)
 }
 
-// sequence returns the members of a large set one by one.
-func (s *Set) sequence() func() ([]byte, bool) {
-	s.look()
+// cursor returns a function that yields the next member of a large set on each call.
+func (s *Set) cursor() func() ([]byte, bool) {
+	s.load()
 	t := s.tree()
-	pl := t.seekPlace(0)
-	leaf := pl.chunk
+	pos := t.seekIndex(0)
+	leaf := pos.chunk
 	return func() ([]byte, bool) {
-		for leaf != nil && pl.at >= leaf.count() {
-			if !t.sideways(&pl, 1) {
+		for leaf != nil && pos.at >= leaf.count() {
+			if !t.stepLeaf(&pos, 1) {
 				return nil, false
 			}
-			leaf = pl.chunk
+			leaf = pos.chunk
 		}
 		if leaf == nil {
 			return nil, false
 		}
-		pl.at++
-		return leaf.elem(pl.at - 1), true
+		pos.at++
+		return leaf.elem(pos.at - 1), true
 	}
 }

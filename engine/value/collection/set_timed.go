@@ -6,61 +6,63 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// A set some of whose members have deadlines is stored as a hash is that has them for fields, without values (deadlines.go). A small one becomes a
-// plain set again once no member has a deadline any more, as a small hash does. A large one stays as it is, and its root says so.
+// A set in which members have deadlines is stored like a hash with field deadlines and empty values (deadlines.go). A
+// small set reverts to the plain form once no member has a deadline, as a small hash does. A large set keeps the form,
+// which a flag in its root records.
 
-// IsTimedSet says whether an entry holds a set that is stored as a hash.
+// IsTimedSet reports whether an entry holds a set that is stored as a hash.
 func IsTimedSet(kind value.Kind, enc value.Encoding, b []byte) bool {
-	return kind == value.Set && (enc == value.Timed || enc == value.Large && len(b) > 3 && b[3]&markPairs != 0)
+	return kind == value.Set && (enc == value.Timed || enc == value.Large && len(b) > 3 && b[3]&flagPairs != 0)
 }
 
-// isTimed says, after a look, whether the set is stored as a hash.
+// isTimed reports whether the set is stored as a hash. The entry must be loaded.
 func (s *Set) isTimed(large bool) bool { return s.enc == value.Timed || large && s.root.pairs }
 
-// Timed are the members as a hash, if the set is stored as one; else nil. It must not be changed.
+// Timed returns the set as a hash if it is stored as one, and nil otherwise. The caller must not modify the hash.
 func (s *Set) Timed() *Hash {
-	if _, large := s.look(); !s.isTimed(large) {
+	if _, large := s.load(); !s.isTimed(large) {
 		return nil
 	}
 	return &s.pairs
 }
 
-// HasEnded says whether a member has ended, and was not removed yet.
+// HasEnded reports whether m has expired but has not been removed yet.
 func (s *Set) HasEnded(m []byte) bool {
 	h := s.Timed()
 	if h == nil {
 		return false
 	}
-	small, large := h.look()
-	e, found := h.getLooked(small, large, m)
-	return found && h.ended(e)
+	small, large := h.load()
+	e, found := h.getLoaded(small, large, m)
+	return found && h.expired(e)
 }
 
-// isPlain says whether the set is large, and not stored as a hash.
+// isPlain reports whether the set is large and not stored as a hash.
 func (s *Set) isPlain() bool {
-	_, large := s.look()
+	_, large := s.load()
 	return large && !s.root.pairs
 }
 
-// addPair is Add for a set that is stored as a hash. A member that is there keeps its deadline.
+// addPair implements Add for a set that is stored as a hash. An existing member keeps its deadline.
 func (s *Set) addPair(m []byte) (added bool) {
-	if _, there := s.pairs.Get(m); there {
+	if _, exists := s.pairs.Get(m); exists {
 		return false
 	}
 	s.pairs.Set(m, nil)
-	s.settle()
+	s.updateEncoding()
 	return true
 }
 
-// settle is called after each change of a set that is stored as a hash. It makes a small set plain if it has no deadlines, and marks a large one.
-func (s *Set) settle() {
-	small, large := s.look()
+// updateEncoding must follow each change of a set that is stored as a hash. It converts a small set without deadlines
+// to the plain form, and sets the flag in the root of a large one.
+func (s *Set) updateEncoding() {
+	small, large := s.load()
 	switch {
 	case large && !s.root.pairs:
 		s.root.pairs = true
 		s.saveRoot()
 	case !large && s.enc == value.Natural && small.count() > 0:
-		all := small.copies()
+		all := small.cloneElements()
 		for i, e := range all {
 			all[i] = pairs.keyOf(e)
 		}
@@ -68,57 +70,60 @@ func (s *Set) settle() {
 	}
 }
 
-// MayEnd says whether members can be given deadlines. Otherwise the set has to be put together anew, by FillUntil.
+// MayEnd reports whether SetDeadline may be called. If not, the set must be rebuilt with FillUntil first.
 func (s *Set) MayEnd() bool {
-	small, large := s.look()
+	small, large := s.load()
 	return s.isTimed(large) || !large && small.count() <= SmallMembers
 }
 
-// FillUntil stores n members with their deadlines, none twice, in a set that does not exist. Those that have ended are left out.
+// FillUntil creates the set, which must not exist, from n distinct members and their deadlines. It skips expired
+// members.
 func (s *Set) FillUntil(n int, all iter.Seq[value.Field]) {
 	s.pairs.Fill(n, all)
-	s.settle()
+	s.updateEncoding()
 }
 
-// Deadline is when a member ends, Unix milliseconds; 0: never. ok is false if there is no such member.
+// Deadline returns a member's deadline in Unix milliseconds, or 0 if it has none. ok is false if the member does not
+// exist.
 func (s *Set) Deadline(m []byte) (at int64, ok bool) {
-	if _, large := s.look(); !s.isTimed(large) {
+	if _, large := s.load(); !s.isTimed(large) {
 		return 0, s.Has(m)
 	}
 	return s.pairs.Deadline(m)
 }
 
-// SetDeadline says when a member that is there is to end, from 1 to LastDeadline; 0: never. MayEnd has to be true.
+// SetDeadline sets the deadline of an existing member to at, from 1 to LastDeadline, or removes it if at is 0. MayEnd
+// must be true.
 func (s *Set) SetDeadline(m []byte, at int64) {
-	small, large := s.look()
+	small, large := s.load()
 	if !s.isTimed(large) {
 		if at == 0 || large || !s.Has(m) {
 			return
 		}
-		all := small.copies()
+		all := small.cloneElements()
 		for i, member := range all {
 			all[i] = appendPair(nil, member, nil)
 		}
 		pack(s.resizeSmall(packedSize(all), value.Natural), all)
 	}
 	s.pairs.SetDeadline(m, at)
-	s.settle()
+	s.updateEncoding()
 }
 
-// Delete is Remove.
+// Delete is the same as Remove.
 func (s *Set) Delete(m []byte) bool { return s.Remove(m) }
 
-// FirstDeadline is when a member ends next, Unix milliseconds; 0: none will.
+// FirstDeadline returns the earliest deadline of an unexpired member in Unix milliseconds, or 0 if there is none.
 func (s *Set) FirstDeadline() int64 {
-	if _, large := s.look(); !s.isTimed(large) {
+	if _, large := s.load(); !s.isTimed(large) {
 		return 0
 	}
 	return s.pairs.FirstDeadline()
 }
 
-// Members are All with their deadlines.
+// Members is like All, but includes the deadlines.
 func (s *Set) Members() iter.Seq[value.Field] {
-	if _, large := s.look(); s.isTimed(large) {
+	if _, large := s.load(); s.isTimed(large) {
 		return s.pairs.Fields()
 	}
 	return func(yield func(value.Field) bool) {
@@ -130,30 +135,30 @@ func (s *Set) Members() iter.Seq[value.Field] {
 	}
 }
 
-// Expire removes members that have ended, about most of them, and returns how many. With the last member the key goes.
-func (s *Set) Expire(most int, gone func(m []byte)) (n int) {
-	return s.ExpireWithValues(most, withoutValue(gone))
+// Expire is like Hash.Expire for the members of a set.
+func (s *Set) Expire(limit int, onRemove func(m []byte)) (n int) {
+	return s.ExpireWithValues(limit, withoutValue(onRemove))
 }
 
 // ExpireWithValues is Expire with the callback of Hash.ExpireWithValues. The values are empty.
-func (s *Set) ExpireWithValues(most int, gone func(m, val []byte)) (n int) {
-	if _, large := s.look(); s.isTimed(large) {
-		n = s.pairs.ExpireWithValues(most, gone)
-		s.settle()
+func (s *Set) ExpireWithValues(limit int, onRemove func(m, val []byte)) (n int) {
+	if _, large := s.load(); s.isTimed(large) {
+		n = s.pairs.ExpireWithValues(limit, onRemove)
+		s.updateEncoding()
 	}
 	return n
 }
 
-// Approach looks at the nodes that Expire needs for up to most members that have ended, and returns for how many.
-func (s *Set) Approach(most int) int {
-	if _, large := s.look(); !s.isTimed(large) {
+// Approach reads the nodes that Expire needs for up to limit expired members, and returns the number of those members.
+func (s *Set) Approach(limit int) int {
+	if _, large := s.load(); !s.isTimed(large) {
 		return 0
 	}
-	return s.pairs.Approach(most)
+	return s.pairs.Approach(limit)
 }
 
-// Over says whether all members have ended: the key is there no more then.
+// Over reports whether all members have expired, in which case the key no longer exists.
 func (s *Set) Over() bool {
-	_, large := s.look()
+	_, large := s.load()
 	return s.isTimed(large) && s.pairs.Over()
 }

@@ -111,7 +111,7 @@ func checkTimedSet(t *testing.T, s *Set, model map[string]int64) {
 	if seen != len(model) {
 		t.Fatalf("a scan has %d members of %d", seen, len(model))
 	}
-	if _, large := s.look(); len(model) > 0 && first == 0 && !large && s.enc == value.Timed {
+	if _, large := s.load(); len(model) > 0 && first == 0 && !large && s.enc == value.Timed {
 		t.Fatal("a small set without deadlines is not plain")
 	}
 }

@@ -8,39 +8,39 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Stream is a sequence of entries, ordered by ID, with groups of consumers. It has two runs: its entries (entries.go), and all that is
-// known of its groups (groups.go). One that exists is always large, and may be empty. Its root goes on after that of other
-// collections, whose version is 2 here (little-endian):
+// Stream is a sequence of entries ordered by ID, with consumer groups. It has two trees: one of entries
+// (stream_entries.go), and one of the groups' state (stream_groups.go). An existing stream is always large, and may be
+// empty. Its root has version 2, and extends the root of other collections with these fields (little-endian):
 //
-//	last     16 bytes  the last ID that was given, ms and seq
-//	deleted  16 bytes  the greatest ID that was deleted by name
-//	added    8 bytes   how many entries were ever added
+//	last     16 bytes  the last assigned ID, ms and seq
+//	deleted  16 bytes  the greatest explicitly deleted ID
+//	added    8 bytes   number of entries ever added
 //
-// The groups have no references from entries: to find those that have an entry pending, each is asked. A later version of the root may
-// say that there are some, in a part of the second run that groups.go leaves free.
+// Entries have no references to groups, so finding the groups in which an entry is pending takes a lookup in each.
+// Sections of the group tree are reserved for such references, which a later version of the root could announce.
 type Stream struct {
 	core
-	past StreamPast // as of the last look
+	past StreamPast // as of the last load
 	e    StreamEntry
 
-	names []byte // buffer of the names of an entry to be stored
-	key   []byte // and of an ID
-	old   []byte // and of what was replaced
+	names []byte // buffer for encoding an entry's field names
+	key   []byte // buffer for encoding an ID as a key
+	old   []byte // buffer for the value that putGrouped replaced
 
-	timedGroup uint32 // the number of the group that isTimed is about; 0: none
-	isTimed    bool   // it has its pending entries by time (waiting.go)
+	timedGroup uint32 // the number of the group that isTimed describes; 0 for none
+	isTimed    bool   // that group has a time index (stream_pending_times.go)
 }
 
-// StreamPast is what a stream remembers of entries that may be gone.
+// StreamPast is the history that a stream keeps even after entries are removed.
 type StreamPast struct {
-	Last    value.EntryID // the last ID that was given
-	Deleted value.EntryID // the greatest ID that was deleted by name
-	Added   uint64        // how many entries were ever added
+	Last    value.EntryID // the last assigned ID
+	Deleted value.EntryID // the greatest explicitly deleted ID
+	Added   uint64        // number of entries ever added
 }
 
 const (
-	runEntries = 0
-	runGroups  = 1
+	entryTree = 0
+	groupTree = 1
 
 	streamVersion  = 2
 	streamRootSize = rootSize + 16 + 16 + 8
@@ -58,19 +58,19 @@ func readID(b []byte) value.EntryID {
 // checkStream is CheckRoot for a stream.
 func checkStream(b []byte, enc value.Encoding) error {
 	if enc != value.Large || len(b) != streamRootSize || b[0] != streamVersion || b[1] >= maxHeight || b[2] >= maxHeight {
-		return fmt.Errorf("%w: the root of a stream of %d bytes", errChunk, len(b))
+		return fmt.Errorf("%w: invalid root of a stream (%d bytes)", errChunk, len(b))
 	}
-	if r := readRoot(b); r.count < 0 || r.size < 0 || r.count > 0 && r.heights[runEntries] == 0 {
-		return fmt.Errorf("%w: a stream of %d entries in %d bytes", errChunk, r.count, r.size)
+	if r := readRoot(b); r.count < 0 || r.size < 0 || r.count > 0 && r.heights[entryTree] == 0 {
+		return fmt.Errorf("%w: stream root has invalid totals: %d entries, %d bytes", errChunk, r.count, r.size)
 	}
 	return nil
 }
 
-// Open makes it the stream that lives in home.
+// Open binds the stream to its home.
 func (s *Stream) Open(home Home) { s.home, s.timedGroup = home, 0 }
 
-// look reads the root; false: the key does not exist.
-func (s *Stream) look() bool {
+// load reads the root, and reports whether the key exists.
+func (s *Stream) load() bool {
 	b, _ := s.home.Root()
 	if len(b) < streamRootSize {
 		s.root, s.past = root{}, StreamPast{}
@@ -82,7 +82,7 @@ func (s *Stream) look() bool {
 	return true
 }
 
-// save writes the root back.
+// save writes the root to the key's entry.
 func (s *Stream) save() {
 	b := s.home.ResizeRoot(streamRootSize, value.Large)
 	s.root.write(b)
@@ -92,103 +92,106 @@ func (s *Stream) save() {
 	binary.LittleEndian.PutUint64(b[rootSize+32:], s.past.Added)
 }
 
-// saveFrom writes the root back if it is not what it was before.
-func (s *Stream) saveFrom(before root) {
+// saveIfChanged saves the root if it differs from before.
+func (s *Stream) saveIfChanged(before root) {
 	if s.root != before {
 		s.save()
 	}
 }
 
-// Create makes an empty stream, if the key does not exist.
+// Create creates an empty stream if the key does not exist.
 func (s *Stream) Create() {
-	if !s.look() {
+	if !s.load() {
 		s.root = root{collection: s.home.NewCollection()}
-		s.save() // the collection's number has to be there before its nodes
+		s.save() // the root must hold the collection's number before nodes are added
 	}
 }
 
-// Len is the number of entries.
+// Len returns the number of entries.
 func (s *Stream) Len() int {
-	s.look()
+	s.load()
 	return s.root.count
 }
 
-// Past is what the stream remembers.
+// Past returns the stream's history.
 func (s *Stream) Past() StreamPast {
-	s.look()
+	s.load()
 	return s.past
 }
 
-// SetPast replaces it. No entry may be after p.Last.
+// SetPast replaces the stream's history. No entry may have an ID greater than p.Last.
 func (s *Stream) SetPast(p StreamPast) {
-	s.look()
+	s.load()
 	s.past = p
 	s.save()
 }
 
-func (s *Stream) entries() tree { return tree{core: &s.core, run: runEntries, shape: entries} }
+// entries returns the entry tree.
+func (s *Stream) entries() tree { return tree{core: &s.core, treeID: entryTree, shape: entries} }
 
-func idProbe(id value.EntryID) probe {
+// idSearchKey returns the search key of an ID in the pages of the entry tree.
+func idSearchKey(id value.EntryID) searchKey {
 	if id.Seq == 0 {
-		return probe{id.Ms, nil}
+		return searchKey{id.Ms, nil}
 	}
-	return probe{id.Ms, binary.BigEndian.AppendUint64(nil, id.Seq)}
+	return searchKey{id.Ms, binary.BigEndian.AppendUint64(nil, id.Seq)}
 }
 
-// seekID finds the first entry that is not before an ID, or the place after a leaf's last.
-func (s *Stream) seekID(t *tree, id value.EntryID) (pl place, found bool) {
-	if s.root.heights[runEntries] == 0 {
-		return pl, false
+// seekID returns the position of the first entry whose ID is not less than id, or the end of the leaf in which id
+// belongs. found reports whether the IDs are equal.
+func (s *Stream) seekID(t *tree, id value.EntryID) (pos position, found bool) {
+	if s.root.heights[entryTree] == 0 {
+		return pos, false
 	}
-	q := idProbe(id)
-	node := s.root.roots[runEntries]
-	for h := s.root.heights[runEntries]; h > 1; h-- {
+	q := idSearchKey(id)
+	node := s.root.roots[entryTree]
+	for h := s.root.heights[entryTree]; h > 1; h-- {
 		p := t.pageOf(node)
 		if p == nil {
-			return pl, false
+			return pos, false
 		}
 		i := p.find(&q)
-		pl.push(node, i)
+		pos.push(node, i)
 		node = p.id(i)
 	}
 	leaf := openEntries(s.home.Node(node))
 	if leaf.chunk == nil {
-		return pl, false
+		return pos, false
 	}
-	pl.leaf, pl.chunk, pl.ok = node, leaf.chunk, true
-	pl.at, found = leaf.search(id)
-	return pl, found
+	pos.leaf, pos.chunk, pos.ok = node, leaf.chunk, true
+	pos.at, found = leaf.search(id)
+	return pos, found
 }
 
-// edge is the first entry (d is 1), or the place after the last one (-1).
-func (s *Stream) edge(t *tree, d int) (pl place) {
-	if s.root.heights[runEntries] == 0 {
-		return pl
+// edge returns the position of the first entry (d is 1), or the position after the last entry (d is -1).
+func (s *Stream) edge(t *tree, d int) (pos position) {
+	if s.root.heights[entryTree] == 0 {
+		return pos
 	}
-	node := s.root.roots[runEntries]
-	for h := s.root.heights[runEntries]; h > 1; h-- {
+	node := s.root.roots[entryTree]
+	for h := s.root.heights[entryTree]; h > 1; h-- {
 		p := t.pageOf(node)
 		if p == nil {
-			return pl
+			return pos
 		}
 		i := 0
 		if d < 0 {
 			i = p.children() - 1
 		}
-		pl.push(node, i)
+		pos.push(node, i)
 		node = p.id(i)
 	}
-	if pl.chunk = t.leafOf(node); pl.chunk != nil {
-		pl.leaf, pl.ok = node, true
+	if pos.chunk = t.leafOf(node); pos.chunk != nil {
+		pos.leaf, pos.ok = node, true
 		if d < 0 {
-			pl.at = pl.chunk.count()
+			pos.at = pos.chunk.count()
 		}
 	}
-	return pl
+	return pos
 }
 
-// Append adds an entry after all others. Its fields stand alternately with their values, and may not alias the stream. The ID has to be
-// after the last one that was given.
+// Append adds an entry at the end. id must be greater than the last assigned ID. fields alternates names and values,
+// and must not alias the stream.
 func (s *Stream) Append(id value.EntryID, fields [][]byte) {
 	s.Create()
 	s.past.Last = id
@@ -199,43 +202,44 @@ func (s *Stream) Append(id value.EntryID, fields [][]byte) {
 	}
 }
 
+// appendEntry adds an entry to the tree, without saving the root. It returns false if a node is unavailable.
 func (s *Stream) appendEntry(id value.EntryID, fields [][]byte) bool {
 	s.names = appendNames(s.names[:0], fields)
-	if s.root.heights[runEntries] == 0 {
-		s.root.roots[runEntries] = s.newEntries(id, fields)
-		s.root.heights[runEntries] = 1
+	if s.root.heights[entryTree] == 0 {
+		s.root.roots[entryTree] = s.newEntryLeaf(id, fields)
+		s.root.heights[entryTree] = 1
 		return true
 	}
 	t := s.entries()
-	pl := s.edge(&t, -1)
-	if !pl.ok {
+	pos := s.edge(&t, -1)
+	if !pos.ok {
 		return false
 	}
-	node := s.home.Node(pl.leaf)
+	node := s.home.Node(pos.leaf)
 	leaf := openEntries(node)
 	s.elem = appendEntry(s.elem[:0], leaf.base, id, fields, string(leaf.names) == string(s.names))
 	old, room := len(node), chunkRoom(len(s.elem))
 	if old+room <= leafMax && len(s.elem) < bigElement {
-		b := s.resizeNode(pl.leaf, old, old+room)
-		chunk(b[old-len(leaf.chunk):]).insert(len(leaf.chunk), pl.at, s.elem)
-		t.bump(&pl, pl.depth, 1)
+		b := s.resizeNode(pos.leaf, old, old+room)
+		chunk(b[old-len(leaf.chunk):]).insert(len(leaf.chunk), pos.at, s.elem)
+		t.addCounts(&pos, pos.depth, 1)
 		return true
 	}
-	low, n := bound{major: id.Ms}, pl.at
+	low, n := bound{major: id.Ms}, pos.at
 	if n > 0 {
 		if last, _ := leaf.idOf(leaf.chunk.elem(n - 1)); last.Ms == id.Ms {
-			low.rest = idProbe(id).member
+			low.prefix = idSearchKey(id).member
 		}
 	}
-	t.addChildren(&pl, pl.depth-1, pl.leaf, n, []child{{s.newEntries(id, fields), 1, low}}, 1)
+	t.addChildren(&pos, pos.depth-1, pos.leaf, n, []child{{s.newEntryLeaf(id, fields), 1, low}}, 1)
 	return true
 }
 
-// newEntries makes a leaf of one entry, the names of whose fields are in s.names.
-func (s *Stream) newEntries(id value.EntryID, fields [][]byte) uint32 {
+// newEntryLeaf creates a leaf with one entry, and returns its ID. s.names must hold the entry's encoded field names.
+func (s *Stream) newEntryLeaf(id value.EntryID, fields [][]byte) uint32 {
 	names := s.names
 	if len(names) >= bigElement {
-		names = nil // an entry of its own has them
+		names = nil // the entry stores its names itself
 	}
 	s.elem = appendEntry(s.elem[:0], id, id, fields, names != nil)
 	head := entryHeader + len(names)
@@ -248,34 +252,34 @@ func (s *Stream) newEntries(id value.EntryID, fields [][]byte) uint32 {
 	return number
 }
 
-// remove takes up to n entries of a leaf out, from a place on, and returns how many that were.
-func (s *Stream) remove(t *tree, pl *place, n int) int {
-	node := s.home.Node(pl.leaf)
-	have, old := pl.chunk.count(), len(node)
-	if n = min(n, have-pl.at); n <= 0 || node == nil {
+// remove deletes up to n entries of one leaf, starting at pos, and returns the number deleted.
+func (s *Stream) remove(t *tree, pos *position, n int) int {
+	node := s.home.Node(pos.leaf)
+	have, old := pos.chunk.count(), len(node)
+	if n = min(n, have-pos.at); n <= 0 || node == nil {
 		return 0
 	}
 	s.root.count -= n
 	if n == have {
-		s.removeNode(pl.leaf, old)
-		if t.dropChild(pl, pl.depth-1, n); pl.depth == 0 || s.root.count == 0 {
-			s.root.heights[runEntries], s.root.roots[runEntries] = 0, 0
+		s.removeNode(pos.leaf, old)
+		if t.dropChild(pos, pos.depth-1, n); pos.depth == 0 || s.root.count == 0 {
+			s.root.heights[entryTree], s.root.roots[entryTree] = 0, 0
 		}
 		return n
 	}
-	head := old - len(pl.chunk)
-	b := s.home.WriteNode(pl.leaf)
-	s.resizeNode(pl.leaf, old, head+chunk(b[head:]).remove(pl.at, pl.at+n))
-	t.bump(pl, pl.depth, -n)
+	head := old - len(pos.chunk)
+	b := s.home.WriteNode(pos.leaf)
+	s.resizeNode(pos.leaf, old, head+chunk(b[head:]).remove(pos.at, pos.at+n))
+	t.addCounts(pos, pos.depth, -n)
 	return n
 }
 
-// Delete removes an entry by its ID and says whether it was there.
+// Delete removes the entry with the given ID, and reports whether it existed.
 func (s *Stream) Delete(id value.EntryID) bool {
-	s.look()
+	s.load()
 	t := s.entries()
-	pl, found := s.seekID(&t, id)
-	if !found || s.remove(&t, &pl, 1) == 0 {
+	pos, found := s.seekID(&t, id)
+	if !found || s.remove(&t, &pos, 1) == 0 {
 		return false
 	}
 	if id.Compare(s.past.Deleted) > 0 {
@@ -285,18 +289,19 @@ func (s *Stream) Delete(id value.EntryID) bool {
 	return true
 }
 
-// Trim removes the first n entries and returns how many that were. They do not count as deleted by name.
+// Trim removes the first n entries and returns the number removed. It does not change StreamPast.Deleted.
 func (s *Stream) Trim(n int) (removed int) {
-	s.look()
+	s.load()
 	if removed = s.removeRange(0, min(n, s.root.count)); removed > 0 {
 		s.save()
 	}
 	return removed
 }
 
-// DeleteRange removes the entries of places from <= i < to, and returns how many that were. They count as deleted by name.
+// DeleteRange removes the entries with indexes in [from, to), and returns the number removed. Like Delete, it updates
+// StreamPast.Deleted.
 func (s *Stream) DeleteRange(from, to int) (removed int) {
-	s.look()
+	s.load()
 	last := s.idAt(to - 1)
 	if removed = s.removeRange(from, to); removed > 0 {
 		if last.Compare(s.past.Deleted) > 0 {
@@ -307,18 +312,19 @@ func (s *Stream) DeleteRange(from, to int) (removed int) {
 	return removed
 }
 
-// removeRange removes entries from the runs, and leaves the root to be saved.
+// removeRange removes the entries with indexes in [from, to), and returns the number removed. The caller saves the
+// root.
 func (s *Stream) removeRange(from, to int) (removed int) {
 	t := s.entries()
 	if t.mayRemoveMany(to-from) && t.removeMany(span{from, to}) {
 		s.root.count -= to - from
 		return to - from
 	}
-	for removed < to-from && s.root.heights[runEntries] > 0 {
-		pl := t.seekPlace(from)
+	for removed < to-from && s.root.heights[entryTree] > 0 {
+		pos := t.seekIndex(from)
 		k := 0
-		if pl.ok {
-			k = s.remove(&t, &pl, to-from-removed)
+		if pos.ok {
+			k = s.remove(&t, &pos, to-from-removed)
 		}
 		if k == 0 {
 			break
@@ -328,77 +334,77 @@ func (s *Stream) removeRange(from, to int) (removed int) {
 	return removed
 }
 
-// idAt is the ID of the entry of a place, which there is.
+// idAt returns the ID of entry i, which must exist.
 func (s *Stream) idAt(i int) (id value.EntryID) {
-	if s.root.heights[runEntries] == 0 {
+	if s.root.heights[entryTree] == 0 {
 		return id
 	}
 	t := s.entries()
-	pl := t.seekPlace(i)
-	if e := pl.elem(); e != nil {
-		leaf := openEntries(s.home.Node(pl.leaf))
+	pos := t.seekIndex(i)
+	if e := pos.elem(); e != nil {
+		leaf := openEntries(s.home.Node(pos.leaf))
 		id, _ = leaf.idOf(e)
 	}
 	return id
 }
 
-// Before is how many entries come before an ID.
+// Before returns the number of entries whose ID is less than id.
 func (s *Stream) Before(id value.EntryID) int {
-	if !s.look() || id.Compare(s.past.Last) > 0 {
+	if !s.load() || id.Compare(s.past.Last) > 0 {
 		return s.root.count
 	}
 	t := s.entries()
-	pl, _ := s.seekID(&t, id)
-	if !pl.ok {
+	pos, _ := s.seekID(&t, id)
+	if !pos.ok {
 		return 0
 	}
-	return t.rank(&pl)
+	return t.rank(&pos)
 }
 
-// Has says whether there is an entry of that ID.
+// Has reports whether an entry with the given ID exists.
 func (s *Stream) Has(id value.EntryID) bool {
-	s.look()
+	s.load()
 	t := s.entries()
 	_, found := s.seekID(&t, id)
 	return found
 }
 
-// From are the entries from an ID on, in order.
+// From iterates over the entries whose ID is at least id, in ascending order.
 func (s *Stream) From(id value.EntryID) iter.Seq[*StreamEntry] { return s.iterate(id, 1) }
 
-// Backward are the entries from an ID down, in reverse order.
+// Backward iterates over the entries whose ID is at most id, in descending order.
 func (s *Stream) Backward(id value.EntryID) iter.Seq[*StreamEntry] { return s.iterate(id, -1) }
 
 func (s *Stream) iterate(id value.EntryID, d int) iter.Seq[*StreamEntry] {
 	return func(yield func(*StreamEntry) bool) {
-		s.look()
+		s.load()
 		t := s.entries()
-		pl, found := s.seekID(&t, id)
+		pos, found := s.seekID(&t, id)
 		if d < 0 && !found {
-			pl.at--
+			pos.at--
 		}
-		for pl.ok {
-			leaf := openEntries(s.home.Node(pl.leaf))
+		for pos.ok {
+			leaf := openEntries(s.home.Node(pos.leaf))
 			passed := 0
-			for n := leaf.chunk.count(); pl.at >= 0 && pl.at < n; pl.at += d {
-				s.e.open(&leaf, leaf.chunk.elem(pl.at))
+			for n := leaf.chunk.count(); pos.at >= 0 && pos.at < n; pos.at += d {
+				s.e.open(&leaf, leaf.chunk.elem(pos.at))
 				if passed++; !yield(&s.e) {
 					s.home.Passed(passed)
 					return
 				}
 			}
 			s.home.Passed(passed)
-			if !t.sideways(&pl, d) {
+			if !t.stepLeaf(&pos, d) {
 				return
 			}
 		}
 	}
 }
 
-// First is the ID of the first entry, and Last that of the last one; false: there is none.
+// First returns the ID of the first entry. ok is false if the stream is empty.
 func (s *Stream) First() (id value.EntryID, ok bool) { return firstOf(s.From(value.EntryID{})) }
 
-// Last is the ID of the last entry; false: there is none.
+// Last returns the ID of the last entry. ok is false if the stream is empty.
 func (s *Stream) Last() (id value.EntryID, ok bool) { return firstOf(s.Backward(value.LastEntryID)) }
 
 func firstOf(list iter.Seq[*StreamEntry]) (id value.EntryID, ok bool) {

@@ -22,11 +22,11 @@ type StreamTail struct {
 
 // OpenTail prepares t for entries that follow the stream's last one. The stream must not be used until CommitTail.
 func (s *Stream) OpenTail(t *StreamTail) {
-	s.look()
+	s.load()
 	*t = StreamTail{past: s.past, length: s.root.count, names: t.names[:0], elements: t.elements[:0], ends: t.ends[:0]}
 	entries := s.entries()
-	if pl := s.edge(&entries, -1); pl.ok {
-		node := s.home.Node(pl.leaf)
+	if pos := s.edge(&entries, -1); pos.ok {
+		node := s.home.Node(pos.leaf)
 		leaf := openEntries(node)
 		t.base, t.names, t.room = leaf.base, append(t.names, leaf.names...), leafMax-len(node)
 	}
@@ -78,16 +78,16 @@ func (t *StreamTail) hasNames(fields [][]byte) bool {
 // CommitTail appends the buffered entries. t must be opened again before further use.
 func (s *Stream) CommitTail(t *StreamTail) {
 	added := len(t.ends)
-	if added == 0 || !s.look() {
+	if added == 0 || !s.load() {
 		return
 	}
 	entries := s.entries()
-	pl := s.edge(&entries, -1)
-	if !pl.ok {
+	pos := s.edge(&entries, -1)
+	if !pos.ok {
 		return
 	}
-	old, had := len(s.home.Node(pl.leaf)), len(pl.chunk)
-	c := chunk(s.resizeNode(pl.leaf, old, old+added*startSize+len(t.elements))[old-had:])
+	old, had := len(s.home.Node(pos.leaf)), len(pos.chunk)
+	c := chunk(s.resizeNode(pos.leaf, old, old+added*startSize+len(t.elements))[old-had:])
 	count, data := c.count(), c.data()
 	size := copy(c[data+added*startSize:], c[data:had])
 	c.setCount(count + added)
@@ -97,7 +97,7 @@ func (s *Stream) CommitTail(t *StreamTail) {
 		c.setStart(count+i, size+start)
 		start = end
 	}
-	entries.bump(&pl, pl.depth, added)
+	entries.addCounts(&pos, pos.depth, added)
 	s.root.count += added
 	s.past = t.past
 	s.save()

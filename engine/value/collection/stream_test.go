@@ -168,17 +168,17 @@ func (m *memory) checkStream() {
 	}
 	var s Stream
 	s.Open(m)
-	s.look()
+	s.load()
 	seen, size := 0, int64(0)
-	if h := int(s.root.heights[runEntries]); h > 0 {
-		if n := s.checkEntries(m, s.root.roots[runEntries], h-1, value.EntryID{}, value.LastEntryID, &seen, &size); n != s.root.count {
+	if h := int(s.root.heights[entryTree]); h > 0 {
+		if n := s.checkEntries(m, s.root.roots[entryTree], h-1, value.EntryID{}, value.LastEntryID, &seen, &size); n != s.root.count {
 			m.t.Fatalf("%d entries, the root says %d", n, s.root.count)
 		}
 	} else if s.root.count != 0 {
 		m.t.Fatalf("the root says %d entries, and there is no run", s.root.count)
 	}
-	if h := int(s.root.heights[runGroups]); h > 0 {
-		s.checkNode(m, grouped, s.root.roots[runGroups], h-1, nil, nil, &seen, &size)
+	if h := int(s.root.heights[groupTree]); h > 0 {
+		s.checkNode(m, grouped, s.root.roots[groupTree], h-1, nil, nil, &seen, &size)
 	}
 	if seen != len(m.nodes) || seen != int(s.root.nodes) || !s.root.fits(size) {
 		m.t.Fatalf("%d nodes of %d bytes are reached, there are %d; the root says %d of %d", seen, size, len(m.nodes), s.root.nodes, s.root.size)
@@ -211,7 +211,7 @@ func (s *Stream) checkEntries(m *memory, id uint32, level int, low, high value.E
 	p := page(b)
 	bound := func(i int) value.EntryID {
 		id := value.EntryID{Ms: p.major(i)}
-		for _, c := range append(bytes.Clone(p.rest(i)), make([]byte, 8-len(p.rest(i)))...) {
+		for _, c := range append(bytes.Clone(p.prefix(i)), make([]byte, 8-len(p.prefix(i)))...) {
 			id.Seq = id.Seq<<8 | uint64(c)
 		}
 		return id

@@ -2,20 +2,21 @@ package collection
 
 import "iter"
 
-// String is a string that is too long for its key's entry: pieces of equal length, each a node under its own place. A piece
-// that was never written is no node, and all zero; so is what a piece lacks at its end.
+// String is a string that is too long for its key's entry. It is stored in pieces of equal length, and each piece is a
+// node whose ID is its index. A piece that was never written has no node and reads as zeros, as do bytes beyond the end
+// of a short piece.
 type String struct {
 	core
 	peeked [maxPeeked]byte
 }
 
-// A Peeker is a Home for which a few bytes of a node may be cheaper than the node.
+// A Peeker is a Home that can read a few bytes of a node more cheaply than the whole node.
 type Peeker interface {
 	// PeekNode fills dst with the bytes of a node from an offset on, and with zeros beyond its end. It returns false if the caller has to use Node instead.
 	PeekNode(dst []byte, id uint32, offset int) bool
 }
 
-// maxPeeked is the length up to which a range is read by PeekNode.
+// maxPeeked is the maximum length of a range that is read with PeekNode.
 const maxPeeked = 256
 
 // peek returns n bytes of a piece, which are valid until the next call, or nil if the piece has to be read.
@@ -27,37 +28,37 @@ func (s *String) peek(id uint32, at, n int) []byte {
 }
 
 const (
-	// LargeString is from which length on a string is stored in pieces, bytes.
+	// LargeString is the length in bytes beyond which a string is stored in pieces.
 	LargeString = 1 << 20
 	// pieceSize leaves room in a block of 16 KiB for an entry's header, the key and the level.
 	pieceSize = 16<<10 - 64
-	// pieceLevel stands where a leaf or a page has its level.
+	// pieceLevel is the first byte of a piece, in place of the level of a leaf or page.
 	pieceLevel = 0xff
 )
 
 var zeros [pieceSize]byte
 
-// Open makes it the string that lives in home, which holds a large one or does not exist.
+// Open binds the string to its home, whose key must hold a long string or not exist.
 func (s *String) Open(home Home) { s.home = home }
 
-// Len is the length, bytes.
+// Len returns the length in bytes.
 func (s *String) Len() int {
-	if _, large := s.look(); large {
+	if _, large := s.load(); large {
 		return s.root.count
 	}
 	return 0
 }
 
-// Create makes it a string of zeros, n bytes long, which take no room. The caller must have given up the key's old value.
+// Create creates a string of n zero bytes, which take no space. The caller must have released the key's old value.
 func (s *String) Create(n int) {
 	s.root = root{collection: s.home.NewCollection(), count: n}
 	s.saveRoot()
 }
 
-// Write overwrites what stands from a byte on, and makes the string longer if need be; between its end and from it is zero
-// then. data may not alias the string.
+// Write overwrites the bytes at offset from with data, and extends the string if necessary. A gap between the old end
+// and from reads as zeros. data must not alias the string.
 func (s *String) Write(from int, data []byte) {
-	if _, large := s.look(); !large {
+	if _, large := s.load(); !large {
 		return
 	}
 	before := s.root
@@ -73,7 +74,7 @@ func (s *String) Write(from int, data []byte) {
 	}
 }
 
-// piece gives write access to a piece, at least n bytes of it.
+// piece returns a piece for writing, after creating or extending it to at least n bytes.
 func (s *String) piece(id uint32, n int) []byte {
 	if !s.home.HasNode(id) {
 		s.root.nodes++
@@ -88,10 +89,11 @@ func (s *String) piece(id uint32, n int) []byte {
 	return b[1:]
 }
 
-// Range are the bytes from <= i < to, part by part; to is at most Len. A part is valid until the next one. The string must not be changed meanwhile.
+// Range iterates over the bytes in [from, to) in parts, for to <= Len. Each part is valid until the next. The string
+// must not be modified during the iteration.
 func (s *String) Range(from, to int) iter.Seq[[]byte] {
 	return func(yield func(part []byte) bool) {
-		s.look()
+		s.load()
 		for from < to {
 			id, at := uint32(from/pieceSize), from%pieceSize
 			n := min(to-from, pieceSize-at)
@@ -113,10 +115,11 @@ func (s *String) Range(from, to int) iter.Seq[[]byte] {
 	}
 }
 
-// HasBits says whether all bits are set that are given by their places, the lowest of a byte first. They are before Len.
-func (s *String) HasBits(places []uint64) bool {
-	s.look()
-	for _, x := range places {
+// HasBits reports whether all bits at the given offsets are set. Bit 0 is the lowest bit of the first byte. The bits
+// must lie within the string.
+func (s *String) HasBits(offsets []uint64) bool {
+	s.load()
+	for _, x := range offsets {
 		id, at := uint32(x>>3/pieceSize), int(x>>3%pieceSize)
 		if b := s.peek(id, at, 1); b != nil {
 			if b[0]>>(x&7)&1 == 0 {
@@ -134,13 +137,13 @@ func (s *String) HasBits(places []uint64) bool {
 	return true
 }
 
-// SetBits sets bits before Len.
-func (s *String) SetBits(places []uint64) {
-	if _, large := s.look(); !large {
+// SetBits sets the bits at the given offsets, which must lie within the string.
+func (s *String) SetBits(offsets []uint64) {
+	if _, large := s.load(); !large {
 		return
 	}
 	before := s.root
-	for _, x := range places {
+	for _, x := range offsets {
 		id, at := uint32(x>>3/pieceSize), int(x>>3%pieceSize)
 		s.piece(id, at+1)[at] |= 1 << (x & 7)
 	}
@@ -149,7 +152,7 @@ func (s *String) SetBits(places []uint64) {
 	}
 }
 
-// AppendTo appends the bytes from <= i < to to b.
+// AppendTo appends the bytes in [from, to) to b.
 func (s *String) AppendTo(b []byte, from, to int) []byte {
 	for part := range s.Range(from, to) {
 		b = append(b, part...)
@@ -157,8 +160,8 @@ func (s *String) AppendTo(b []byte, from, to int) []byte {
 	return b
 }
 
-// Piece returns the piece that contains an offset, and the offset of its first byte. The piece is nil if it was never written or cannot be had, and lacks
-// the zeros at its end. The caller has called Len since the last change of the key.
+// Piece returns the piece that contains offset at, and the offset of its first byte. The piece may lack trailing zeros,
+// and is nil if it was never written or is unavailable. The caller must have called Len since the key last changed.
 func (s *String) Piece(at int) (start int, piece []byte) {
 	id := uint32(at / pieceSize)
 	if s.home.HasNode(id) {
@@ -172,7 +175,7 @@ func (s *String) Piece(at int) (start int, piece []byte) {
 // PieceSize is the length of the pieces of a String, in bytes.
 const PieceSize = pieceSize
 
-// Move copies n bytes within the string, which becomes longer if need be. The ranges may overlap.
+// Move copies n bytes within the string, and extends it if necessary. The ranges may overlap.
 func (s *String) Move(to, from, n int) {
 	buffer := make([]byte, 0, min(n, 4*pieceSize))
 	for done := 0; done < n; done += len(buffer) {
@@ -186,9 +189,10 @@ func (s *String) Move(to, from, n int) {
 	}
 }
 
-// Truncate shortens the string to n bytes. Every byte of the string must have been written: the pieces that go are not read.
+// Truncate shortens the string to n bytes. Every byte of the string must have been written, because the removed pieces
+// are not read.
 func (s *String) Truncate(n int) {
-	if _, large := s.look(); !large || n >= s.root.count {
+	if _, large := s.load(); !large || n >= s.root.count {
 		return
 	}
 	for start := n - n%pieceSize; start < s.root.count; start += pieceSize {

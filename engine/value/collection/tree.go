@@ -8,35 +8,37 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// tree is one run of a large collection: leaves in order, under pages that know how many elements stand below each child
-// (a B+ tree). It changes path by path; nothing in it is in proportion to the whole.
+// tree is one B+ tree of a large collection: ordered leaves under pages that count the elements below each child. An
+// operation touches only the nodes on its path, so its cost is not proportional to the size of the tree.
 type tree struct {
 	*core
-	run   int
-	shape shape
+	treeID int
+	shape  shape
 }
 
-// place is an element's place: the pages on the way down with the child taken in each, the leaf, and the place in it.
-type place struct {
-	pages [maxHeight]step
+// position locates an element: the path of pages from the root, the leaf, and the index within the leaf.
+type position struct {
+	pages [maxHeight]pathStep
 	depth int
 	leaf  uint32
-	chunk chunk // the leaf's, as of the search: good until a change
+	chunk chunk // the leaf's contents; valid until the collection is modified
 	at    int
-	ok    bool // false: a node could not be had, and nothing may be done there
+	ok    bool // false if a node was unavailable; the position must then not be used
 }
 
-type step struct {
+// pathStep is a page on a path, and the index of the child that the path takes.
+type pathStep struct {
 	id uint32
 	at int32
 }
 
-func (pl *place) push(id uint32, at int) {
-	pl.pages[pl.depth] = step{id, int32(at)}
-	pl.depth++
+// push appends a page and a child index to the path.
+func (pos *position) push(id uint32, at int) {
+	pos.pages[pos.depth] = pathStep{id, int32(at)}
+	pos.depth++
 }
 
-// leafOf is a leaf's chunk; nil if it cannot be had.
+// leafOf returns the chunk of a leaf, or nil if the node is unavailable or not a leaf.
 func (t *tree) leafOf(id uint32) chunk {
 	b := t.home.Node(id)
 	if b == nil || b[0] != leafLevel {
@@ -45,7 +47,7 @@ func (t *tree) leafOf(id uint32) chunk {
 	return chunk(b[1:])
 }
 
-// pageOf is a page; nil if it cannot be had.
+// pageOf returns a page, or nil if the node is unavailable or not a page.
 func (t *tree) pageOf(id uint32) page {
 	b := t.home.Node(id)
 	if b == nil || b[0] == leafLevel || b[0] >= entryLevel {
@@ -54,55 +56,55 @@ func (t *tree) pageOf(id uint32) page {
 	return page(b)
 }
 
-// seek finds the first element that is not before the probe, or the place after its leaf's last; found says that it is
-// the probe's own.
-func (t *tree) seek(q *probe) (pl place, found bool) {
-	id := t.root.roots[t.run]
-	least, most := uint64(0), uint64(1)<<hashBits // the majors between which the leaf's are
+// seek returns the position of the first element that is not less than q, or the end of the leaf in which q belongs.
+// found reports whether the element equals q.
+func (t *tree) seek(q *searchKey) (pos position, found bool) {
+	id := t.root.roots[t.treeID]
+	minMajor, maxMajor := uint64(0), uint64(1)<<hashBits // bounds of the majors below the current node
 	var path Path
 	if t.shape == scored || t.shape == grouped {
-		most = math.MaxUint64
+		maxMajor = math.MaxUint64
 	} else if source, ok := t.home.(pathSource); ok {
 		path = source.PathTo(q.major)
 	}
-	for h := t.root.heights[t.run]; h > 1; h-- {
+	for h := t.root.heights[t.treeID]; h > 1; h-- {
 		p := t.pageOf(id)
 		if p == nil {
-			return pl, false
+			return pos, false
 		}
 		i := path.child(h - 1)
 		if path == 0 || !p.covers(i, q.major) {
 			i = p.find(q)
 		}
-		least, most = p.between(i, least, most)
-		pl.push(id, i)
+		minMajor, maxMajor = p.majorBounds(i, minMajor, maxMajor)
+		pos.push(id, i)
 		id = p.id(i)
 	}
 	leaf := t.leafOf(id)
 	if leaf == nil {
-		return pl, false
+		return pos, false
 	}
-	pl.leaf, pl.chunk, pl.ok = id, leaf, true
-	pl.at, found = t.search(leaf, q, least, most)
-	return pl, found
+	pos.leaf, pos.chunk, pos.ok = id, leaf, true
+	pos.at, found = t.search(leaf, q, minMajor, maxMajor)
+	return pos, found
 }
 
-// search is seek within a chunk whose majors are from least to most. Hashes are spread evenly, and scores often nearly so:
-// the first steps guess where the probe's would stand between those that are known.
-func (t *tree) search(leaf chunk, q *probe, least, most uint64) (at int, found bool) {
+// search is seek within one chunk, whose majors range from minMajor to maxMajor. The first steps interpolate instead of
+// bisecting, because hashes are uniformly distributed, and scores often nearly so.
+func (t *tree) search(leaf chunk, q *searchKey, minMajor, maxMajor uint64) (at int, found bool) {
 	const guesses = 5
 	low, high := 0, leaf.count()
 	for step := 0; low < high; step++ {
 		mid := int(uint(low+high) / 2)
-		if step < guesses && least < q.major && q.major < most {
-			mid = low + guess(q.major, least, most, high-low)
+		if step < guesses && minMajor < q.major && q.major < maxMajor {
+			mid = low + interpolate(q.major, minMajor, maxMajor, high-low)
 		}
 		e := leaf.elem(mid)
 		var major uint64
 		var key []byte
 		switch t.shape {
 		case scored:
-			major, key = level(scoreOf(e)), scored.keyOf(e)
+			major, key = normalizeZero(scoreOf(e)), scored.keyOf(e)
 		case grouped:
 			major, key, _ = openGrouped(e)
 		default:
@@ -121,44 +123,44 @@ func (t *tree) search(leaf chunk, q *probe, least, most uint64) (at int, found b
 			}
 		}
 		if o < 0 {
-			low, least = mid+1, major
+			low, minMajor = mid+1, major
 		} else {
-			high, most = mid, major
+			high, maxMajor = mid, major
 		}
 	}
 	return low, false
 }
 
-// guess is about where among n elements a major stands that is between least and most.
-func guess(major, least, most uint64, n int) int {
-	share := float64(int64((major-least)/2)) / float64(int64((most-least)/2))
+// interpolate estimates the index of major among n elements whose majors range from minMajor to maxMajor.
+func interpolate(major, minMajor, maxMajor uint64, n int) int {
+	share := float64(int64((major-minMajor)/2)) / float64(int64((maxMajor-minMajor)/2))
 	return min(int(share*float64(n)), n-1)
 }
 
-// seekPlace finds the i-th element, or with i the number of all the place after the last.
-func (t *tree) seekPlace(i int) (pl place) {
-	id := t.root.roots[t.run]
-	for h := t.root.heights[t.run]; h > 1; h-- {
+// seekIndex returns the position of element i. If i is the number of elements, it returns the end of the last leaf.
+func (t *tree) seekIndex(i int) (pos position) {
+	id := t.root.roots[t.treeID]
+	for h := t.root.heights[t.treeID]; h > 1; h-- {
 		p := t.pageOf(id)
 		if p == nil {
-			return pl
+			return pos
 		}
-		child, rest := p.findPlace(i)
-		pl.push(id, child)
+		child, rest := p.findIndex(i)
+		pos.push(id, child)
 		id, i = p.id(child), rest
 	}
 	leaf := t.leafOf(id)
 	if leaf == nil {
-		return pl
+		return pos
 	}
-	pl.leaf, pl.chunk, pl.at, pl.ok = id, leaf, min(i, leaf.count()), true
-	return pl
+	pos.leaf, pos.chunk, pos.at, pos.ok = id, leaf, min(i, leaf.count()), true
+	return pos
 }
 
-// rank is how many elements come before a place.
-func (t *tree) rank(pl *place) int {
-	n := pl.at
-	for _, s := range pl.pages[:pl.depth] {
+// rank returns the number of elements before a position.
+func (t *tree) rank(pos *position) int {
+	n := pos.at
+	for _, s := range pos.pages[:pos.depth] {
 		p := t.pageOf(s.id)
 		if p == nil {
 			return 0
@@ -168,21 +170,22 @@ func (t *tree) rank(pl *place) int {
 	return n
 }
 
-// elem is the element at a place, which nothing has changed since it was found; nil after a leaf's last.
-func (pl *place) elem() []byte {
-	if !pl.ok || pl.at >= pl.chunk.count() {
+// elem returns the element at the position, or nil at the end of a leaf. The collection must not have been modified
+// since the position was found.
+func (pos *position) elem() []byte {
+	if !pos.ok || pos.at >= pos.chunk.count() {
 		return nil
 	}
-	return pl.chunk.elem(pl.at)
+	return pos.chunk.elem(pos.at)
 }
 
-// sideways moves to the beginning of the next leaf (d is 1) or the last element of the one before (-1); false at the end,
-// or if it cannot be had.
-func (t *tree) sideways(pl *place, d int) bool {
+// stepLeaf moves pos to the first element of the next leaf (d is 1), or to the last element of the previous leaf (d is
+// -1). It returns false if there is no such leaf, or if a node is unavailable.
+func (t *tree) stepLeaf(pos *position, d int) bool {
 	var p page
-	depth := pl.depth
+	depth := pos.depth
 	for ; depth > 0; depth-- {
-		s := pl.pages[depth-1]
+		s := pos.pages[depth-1]
 		if p = t.pageOf(s.id); p == nil {
 			return false
 		}
@@ -193,11 +196,11 @@ func (t *tree) sideways(pl *place, d int) bool {
 	if depth == 0 {
 		return false
 	}
-	pages := pl.depth
-	pl.pages[depth-1].at += int32(d)
-	pl.depth = depth
-	id := p.id(int(pl.pages[depth-1].at))
-	for pl.depth < pages {
+	pages := pos.depth
+	pos.pages[depth-1].at += int32(d)
+	pos.depth = depth
+	id := p.id(int(pos.pages[depth-1].at))
+	for pos.depth < pages {
 		if p = t.pageOf(id); p == nil {
 			return false
 		}
@@ -205,74 +208,76 @@ func (t *tree) sideways(pl *place, d int) bool {
 		if d < 0 {
 			i = p.children() - 1
 		}
-		pl.push(id, i)
+		pos.push(id, i)
 		id = p.id(i)
 	}
 	leaf := t.leafOf(id)
 	if leaf == nil {
 		return false
 	}
-	pl.leaf, pl.chunk, pl.at = id, leaf, 0
+	pos.leaf, pos.chunk, pos.at = id, leaf, 0
 	if d < 0 {
-		pl.at = leaf.count() - 1
+		pos.at = leaf.count() - 1
 	}
 	return true
 }
 
-// bump adds d to the counts on the way down to a place, of the first depth pages.
-func (t *tree) bump(pl *place, depth, d int) {
-	for _, s := range pl.pages[:depth] {
+// addCounts adds d to the element counts along the first depth pages of a position's path.
+func (t *tree) addCounts(pos *position, depth, d int) {
+	for _, s := range pos.pages[:depth] {
 		page(t.home.WriteNode(s.id)).addCount(int(s.at), d)
 	}
 }
 
-// insert puts an element at a place, which nothing has changed since it was found.
-func (t *tree) insert(pl *place, e []byte) {
-	leaf := pl.chunk
+// insert inserts e at a position, and splits the leaf if necessary. The collection must not have been modified since
+// the position was found.
+func (t *tree) insert(pos *position, e []byte) {
+	leaf := pos.chunk
 	old := len(leaf)
 	n := old + chunkRoom(len(e))
 	if leaf.count() == 0 || 1+n <= leafMax && len(e) < bigElement {
-		b := t.resizeNode(pl.leaf, 1+old, 1+n)
-		chunk(b[1:]).insert(old, pl.at, e)
-		t.bump(pl, pl.depth, 1)
+		b := t.resizeNode(pos.leaf, 1+old, 1+n)
+		chunk(b[1:]).insert(old, pos.at, e)
+		t.addCounts(pos, pos.depth, 1)
 		return
 	}
-	t.parts = slices.Insert(t.apart(leaf), pl.at, e)
-	t.spread(pl, t.parts, 1)
+	t.parts = slices.Insert(t.unpackLeaf(leaf), pos.at, e)
+	t.splitLeaf(pos, t.parts, 1)
 }
 
-// replace puts an element in the place of the one that is there, which nothing has changed since it was found.
-func (t *tree) replace(pl *place, e []byte) {
-	leaf := pl.chunk
-	if pl.at >= leaf.count() {
+// replace overwrites the element at a position with e, and splits the leaf if necessary. The collection must not have
+// been modified since the position was found.
+func (t *tree) replace(pos *position, e []byte) {
+	leaf := pos.chunk
+	if pos.at >= leaf.count() {
 		return
 	}
 	old := len(leaf)
-	n := old + len(e) - len(leaf.elem(pl.at))
+	n := old + len(e) - len(leaf.elem(pos.at))
 	if leaf.count() > 1 && (1+n > leafMax || len(e) >= bigElement) {
-		elems := t.apart(leaf)
-		elems[pl.at] = e
-		t.spread(pl, elems, 0)
+		elems := t.unpackLeaf(leaf)
+		elems[pos.at] = e
+		t.splitLeaf(pos, elems, 0)
 		return
 	}
-	b := t.resizeNode(pl.leaf, 1+old, 1+max(old, n))
-	chunk(b[1:]).replace(old, pl.at, e)
+	b := t.resizeNode(pos.leaf, 1+old, 1+max(old, n))
+	chunk(b[1:]).replace(old, pos.at, e)
 	if n < old {
-		t.resizeNode(pl.leaf, 1+old, 1+n)
+		t.resizeNode(pos.leaf, 1+old, 1+n)
 	}
 }
 
-// child is a node that is to be entered into a page.
+// child describes a node that is about to be added to a page.
 type child struct {
 	id    uint32
 	count int
 	low   bound
 }
 
-// spread writes the elements of the leaf at a place, of which one is new, to that leaf and new ones after it. d is by
-// how many they have become more.
-func (t *tree) spread(pl *place, elems [][]byte, d int) {
-	cuts := t.cuts(pl, elems)
+// splitLeaf distributes elems over the leaf at pos and new leaves after it. elems are the leaf's elements, including
+// the new or replaced one at pos.at. d is the change in the number of elements.
+func (t *tree) splitLeaf(pos *position, elems [][]byte, d int) {
+	cuts := t.splitPoints(pos, elems)
 	first := elems[:cuts[0]]
 	added := make([]child, 0, 2)
 	for i, from := range cuts {
@@ -286,35 +291,37 @@ func (t *tree) spread(pl *place, elems [][]byte, d int) {
 		pack(chunk(b[1:]), part)
 		added = append(added, child{id, len(part), t.boundBetween(t.shape, elems[from-1], elems[from])})
 	}
-	old := t.leafOf(pl.leaf)
+	old := t.leafOf(pos.leaf)
 	if old == nil {
 		return
 	}
-	b := t.resizeNode(pl.leaf, 1+len(old), 1+packedSize(first))
+	b := t.resizeNode(pos.leaf, 1+len(old), 1+packedSize(first))
 	b[0] = leafLevel
 	pack(chunk(b[1:]), first)
-	clear(elems) // of which one is not ours
-	t.addChildren(pl, pl.depth-1, pl.leaf, len(first), added, d)
+	clear(elems) // one of the elements belongs to the caller
+	t.addChildren(pos, pos.depth-1, pos.leaf, len(first), added, d)
 }
 
-// cuts says where the elements of a leaf that is too full are cut, from 1 on: a big one stands alone; at the ends of the run, where
-// lists and rising keys grow, the new one; else the halves are about equal. The records of groups grow in the middle of their run too.
-func (t *tree) cuts(pl *place, elems [][]byte) []int {
+// splitPoints returns the indexes, all positive, at which the elements of an overfull leaf are split. A big element
+// gets its own leaf. So does a new element at either end of the tree, where lists and ascending keys grow. Records of
+// consumer groups also ascend in the middle of their tree, so for them the end of any leaf counts. Otherwise the leaf
+// is split into halves of about equal size.
+func (t *tree) splitPoints(pos *position, elems [][]byte) []int {
 	n := len(elems)
-	if len(elems[pl.at]) >= bigElement {
+	if len(elems[pos.at]) >= bigElement {
 		var cuts []int
-		if pl.at > 0 {
-			cuts = append(cuts, pl.at)
+		if pos.at > 0 {
+			cuts = append(cuts, pos.at)
 		}
-		if pl.at+1 < n {
-			cuts = append(cuts, pl.at+1)
+		if pos.at+1 < n {
+			cuts = append(cuts, pos.at+1)
 		}
 		return cuts
 	}
-	if pl.at == n-1 && (t.shape == grouped || t.atEdge(pl, 1)) {
+	if pos.at == n-1 && (t.shape == grouped || t.atEdge(pos, 1)) {
 		return []int{n - 1}
 	}
-	if pl.at == 0 && t.atEdge(pl, -1) {
+	if pos.at == 0 && t.atEdge(pos, -1) {
 		return []int{1}
 	}
 	half, sum := packedSize(elems)/2, 0
@@ -326,9 +333,9 @@ func (t *tree) cuts(pl *place, elems [][]byte) []int {
 	return []int{n - 1}
 }
 
-// atEdge says whether a place's leaf is the run's last (d is 1) or first (-1).
-func (t *tree) atEdge(pl *place, d int) bool {
-	for _, s := range pl.pages[:pl.depth] {
+// atEdge reports whether the leaf at pos is the tree's last (d is 1) or first (d is -1).
+func (t *tree) atEdge(pos *position, d int) bool {
+	for _, s := range pos.pages[:pos.depth] {
 		p := t.pageOf(s.id)
 		if p == nil || d > 0 && int(s.at) != p.children()-1 || d < 0 && s.at != 0 {
 			return false
@@ -337,6 +344,7 @@ func (t *tree) atEdge(pl *place, d int) bool {
 	return true
 }
 
+// packedSize returns the size of a chunk of elems, in bytes.
 func packedSize(elems [][]byte) int {
 	n := chunkHeader
 	for _, e := range elems {
@@ -345,7 +353,7 @@ func packedSize(elems [][]byte) int {
 	return n
 }
 
-// pack writes a chunk.
+// pack encodes elems into dst, which must be packedSize(elems) bytes long.
 func pack(dst chunk, elems [][]byte) {
 	dst.setCount(len(elems))
 	at, data := 0, chunkHeader+startSize*len(elems)
@@ -355,24 +363,24 @@ func pack(dst chunk, elems [][]byte) {
 	}
 }
 
-// addChildren enters new nodes after the child on the way to a place, in the page at depth; the child itself, whose node
-// is id, has count elements from now on. Above, counts grow by d.
-func (t *tree) addChildren(pl *place, depth int, id uint32, count int, added []child, d int) {
+// addChildren inserts new nodes into the page at the given depth of pos, after the child on the path, and splits the
+// page if necessary. That child is node id, and now has count elements. The counts in higher pages change by d.
+func (t *tree) addChildren(pos *position, depth int, id uint32, count int, added []child, d int) {
 	if depth < 0 {
 		t.newRoot(id, count, added)
 		return
 	}
-	s := pl.pages[depth]
+	s := pos.pages[depth]
 	old := t.pageOf(s.id)
 	if old == nil {
 		return
 	}
 	oldLen := len(old)
-	if room := childSize + len(added[0].low.rest); len(added) == 1 && oldLen+room <= pageMax {
+	if room := childSize + len(added[0].low.prefix); len(added) == 1 && oldLen+room <= pageMax {
 		p := page(t.resizeNode(s.id, oldLen, oldLen+room))
 		p.insert(oldLen, int(s.at)+1, added[0])
 		p.addCount(int(s.at), count-p.count(int(s.at)))
-		t.bump(pl, depth, d)
+		t.addCounts(pos, depth, d)
 		return
 	}
 	p := old.open()
@@ -380,9 +388,9 @@ func (t *tree) addChildren(pl *place, depth int, id uint32, count int, added []c
 	for i, c := range added {
 		p.insert(int(s.at)+1+i, c.id, c.count, c.low)
 	}
-	if p.size() <= pageMax || len(p.ids) < 2*leastChildren || depth == 0 && t.root.heights[t.run] == maxHeight-1 {
+	if p.size() <= pageMax || len(p.ids) < 2*minChildren || depth == 0 && t.root.heights[t.treeID] == maxHeight-1 {
 		p.write(page(t.resizeNode(s.id, oldLen, p.size())))
-		t.bump(pl, depth, d)
+		t.addCounts(pos, depth, d)
 		return
 	}
 	upper := p.split()
@@ -391,91 +399,94 @@ func (t *tree) addChildren(pl *place, depth int, id uint32, count int, added []c
 	upperID, b := t.newNode(upper.size())
 	upper.write(page(b))
 	p.write(page(t.resizeNode(s.id, oldLen, p.size())))
-	t.addChildren(pl, depth-1, s.id, p.total(), []child{{upperID, upper.total(), low}}, d)
+	t.addChildren(pos, depth-1, s.id, p.total(), []child{{upperID, upper.total(), low}}, d)
 }
 
-// newRoot puts a page above what has been the root until now.
+// newRoot adds a level to the tree: a page whose children are the previous root node id, with count elements, and the
+// added nodes.
 func (t *tree) newRoot(id uint32, count int, added []child) {
-	p := &openPage{level: int(t.root.heights[t.run])}
+	p := &openPage{level: int(t.root.heights[t.treeID])}
 	p.insert(0, id, count, bound{})
 	for i, c := range added {
 		p.insert(1+i, c.id, c.count, c.low)
 	}
 	root, b := t.newNode(p.size())
 	p.write(page(b))
-	t.root.roots[t.run] = root
-	t.root.heights[t.run]++
+	t.root.roots[t.treeID] = root
+	t.root.heights[t.treeID]++
 }
 
-// remove takes up to n elements out, from a place on within its leaf, and returns how many that were. Not all of the run
-// may go: that is the whole collection's end.
-func (t *tree) remove(pl *place, n int) int {
-	leaf := pl.chunk
+// remove deletes up to n elements of one leaf, starting at pos, and returns the number deleted. To delete a
+// collection's last elements, the caller must drop the collection instead.
+func (t *tree) remove(pos *position, n int) int {
+	leaf := pos.chunk
 	have, old := leaf.count(), len(leaf)
-	if n = min(n, have-pl.at); n <= 0 {
-		return 0 // a page has lied about its leaf
+	if n = min(n, have-pos.at); n <= 0 {
+		return 0 // the page's count does not match the leaf
 	}
 	if n == have {
-		t.removeNode(pl.leaf, 1+old)
-		t.dropChild(pl, pl.depth-1, n)
+		t.removeNode(pos.leaf, 1+old)
+		t.dropChild(pos, pos.depth-1, n)
 		return n
 	}
-	b := t.home.WriteNode(pl.leaf)
-	if chunk(b[1:]).count() != have { // memory could not be had, and the home knows
+	b := t.home.WriteNode(pos.leaf)
+	if chunk(b[1:]).count() != have { // an allocation failed, and the home has recorded the error
 		return n
 	}
-	size := chunk(b[1:]).remove(pl.at, pl.at+n)
-	t.resizeNode(pl.leaf, 1+old, 1+size)
-	t.bump(pl, pl.depth, -n)
+	size := chunk(b[1:]).remove(pos.at, pos.at+n)
+	t.resizeNode(pos.leaf, 1+old, 1+size)
+	t.addCounts(pos, pos.depth, -n)
 	if 1+size < leafMax/4 {
-		t.merge(pl)
+		t.merge(pos)
 	}
 	return n
 }
 
-// dropChild takes the child on the way to a place, which had n elements, out of the page at depth.
-func (t *tree) dropChild(pl *place, depth, n int) {
+// dropChild removes the child on the path of pos, which had n elements, from the page at the given depth. A page that
+// becomes empty is removed too.
+func (t *tree) dropChild(pos *position, depth, n int) {
 	if depth < 0 {
 		return
 	}
-	s := pl.pages[depth]
+	s := pos.pages[depth]
 	old := t.pageOf(s.id)
 	if old == nil {
 		return
 	}
 	if old.children() == 1 {
 		t.removeNode(s.id, len(old))
-		t.dropChild(pl, depth-1, n)
+		t.dropChild(pos, depth-1, n)
 		return
 	}
 	p, oldLen := old.open(), len(old)
 	p.remove(int(s.at))
 	p.bounds[0] = bound{}
 	p.write(page(t.resizeNode(s.id, oldLen, p.size())))
-	t.bump(pl, depth, -n)
-	t.lower()
+	t.addCounts(pos, depth, -n)
+	t.collapseRoot()
 }
 
-// lower takes pages with one child off the top.
-func (t *tree) lower() {
-	for t.root.heights[t.run] > 1 {
-		id := t.root.roots[t.run]
+// collapseRoot removes root pages that have only one child.
+func (t *tree) collapseRoot() {
+	for t.root.heights[t.treeID] > 1 {
+		id := t.root.roots[t.treeID]
 		p := t.pageOf(id)
 		if p == nil || p.children() > 1 {
 			return
 		}
-		t.root.roots[t.run] = p.id(0)
-		t.root.heights[t.run]--
+		t.root.roots[t.treeID] = p.id(0)
+		t.root.heights[t.treeID]--
 		t.removeNode(id, len(p))
 	}
 }
 
-// merge joins the leaf at a place, which has become small, with a neighbour under the same page if both fit well into one.
-func (t *tree) merge(pl *place) {
-	if pl.depth == 0 {
+// merge joins the underfull leaf at pos with a sibling under the same page, if together they fill at most three
+// quarters of a leaf.
+func (t *tree) merge(pos *position) {
+	if pos.depth == 0 {
 		return
 	}
-	s := pl.pages[pl.depth-1]
+	s := pos.pages[pos.depth-1]
 	p := t.pageOf(s.id)
 	if p == nil || p.children() == 1 {
 		return
@@ -505,31 +516,31 @@ func (t *tree) merge(pl *place) {
 	o.counts[at] += o.counts[at+1]
 	o.remove(at + 1)
 	o.write(page(t.resizeNode(s.id, oldLen, o.size())))
-	t.lower()
+	t.collapseRoot()
 }
 
-// walk calls visit for the elements from a place on, forward (d is 1) or backward (-1), until it returns false.
-func (t *tree) walk(pl place, d int, visit func(e []byte) bool) {
-	if !pl.ok {
+// walk calls visit for each element from pos on, forward (d is 1) or backward (d is -1), until visit returns false.
+func (t *tree) walk(pos position, d int, visit func(e []byte) bool) {
+	if !pos.ok {
 		return
 	}
 	for {
-		leaf, passed := pl.chunk, 0
-		for n := leaf.count(); pl.at >= 0 && pl.at < n; pl.at += d {
-			if passed++; !visit(leaf.elem(pl.at)) {
+		leaf, passed := pos.chunk, 0
+		for n := leaf.count(); pos.at >= 0 && pos.at < n; pos.at += d {
+			if passed++; !visit(leaf.elem(pos.at)) {
 				t.home.Passed(passed)
 				return
 			}
 		}
 		t.home.Passed(passed)
-		if !t.sideways(&pl, d) {
+		if !t.stepLeaf(&pos, d) {
 			return
 		}
 	}
 }
 
-// CopyLarge makes destination, where nothing is, the home of a copy of the large collection in source. Nodes keep their
-// numbers under the copy's own.
+// CopyLarge copies the large collection in source to destination, which must be empty. The copy gets a new collection
+// number, and its nodes keep their IDs.
 func CopyLarge(source, destination Home) {
 	b, _ := source.Root()
 	b = WithNumber(b, destination.NewCollection())
@@ -542,14 +553,14 @@ func CopyLarge(source, destination Home) {
 		copyPieces(source, destination, r.count)
 		return
 	}
-	for run, height := range r.heights {
+	for treeID, height := range r.heights {
 		if height > 0 {
-			copyNode(source, destination, r.roots[run], int(height))
+			copyNode(source, destination, r.roots[treeID], int(height))
 		}
 	}
 }
 
-// copyNode copies a node and what is below it, at most height levels: damaged pages may lead round in a circle.
+// copyNode copies a subtree. It descends at most height levels, because damaged pages may form a cycle.
 func copyNode(source, destination Home, id uint32, height int) {
 	node := slices.Clone(source.Node(id))
 	if node == nil {

@@ -10,24 +10,25 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// ZSet is a set of members with a score each, ordered by (score, member). A large one has two runs: one in that order,
-// and one that finds a member's score.
+// ZSet is a set of members with scores, ordered by (score, member). A large one has two trees: the score tree has that
+// order, and the member tree maps members to scores.
 type ZSet struct{ hashed }
 
 const (
-	runScored  = 0
-	runMembers = 1
+	scoreTree  = 0
+	memberTree = 1
 )
 
-// Open makes it the sorted set that lives in home.
+// Open binds the sorted set to its home.
 func (z *ZSet) Open(home Home) {
 	z.home = home
-	z.shape, z.run = pairs, runMembers
+	z.shape, z.treeID = pairs, memberTree
 }
 
-func (z *ZSet) scores() tree { return tree{core: &z.core, run: runScored, shape: scored} }
+// scores returns the score tree.
+func (z *ZSet) scores() tree { return tree{core: &z.core, treeID: scoreTree, shape: scored} }
 
-// findSmall is the place of a member in a small sorted set.
+// findSmall returns the index and score of a member of a small sorted set, and whether the member exists.
 func findSmall(small chunk, m []byte) (at int, score float64, ok bool) {
 	for i := range small.count() {
 		if e := small.elem(i); bytes.Equal(scored.keyOf(e), m) {
@@ -39,18 +40,19 @@ func findSmall(small chunk, m []byte) (at int, score float64, ok bool) {
 
 // Score returns a member's score.
 func (z *ZSet) Score(m []byte) (score float64, ok bool) {
-	small, large := z.look()
+	small, large := z.load()
 	if !large {
 		_, score, ok = findSmall(small, m)
 		return score, ok
 	}
-	e, ok := z.getLooked(nil, true, m)
+	e, ok := z.getLoaded(nil, true, m)
 	if !ok {
 		return 0, false
 	}
 	return pairScore(e), true
 }
 
+// pairScore returns the score in an element of the member tree.
 func pairScore(e []byte) float64 {
 	v := valueOf(e)
 	if len(v) != scoreSize {
@@ -59,55 +61,56 @@ func pairScore(e []byte) float64 {
 	return math.Float64frombits(binary.LittleEndian.Uint64(v))
 }
 
+// appendScorePair appends an element of the member tree to b.
 func appendScorePair(b, m []byte, score float64) []byte {
 	b = binary.AppendUvarint(b, uint64(len(m)))
 	return binary.LittleEndian.AppendUint64(append(b, m...), math.Float64bits(score))
 }
 
-// scoreProbe is the probe for a member's place in the order of scores.
-func (z *ZSet) scoreProbe(score float64, m []byte) probe {
-	return probe{level(sortable(score)), m}
+// scoreKey returns the search key of a member in the score tree.
+func (z *ZSet) scoreKey(score float64, m []byte) searchKey {
+	return searchKey{normalizeZero(sortable(score)), m}
 }
 
-// lower is the place in a small sorted set of the first element that is not before the probe.
-func (z *ZSet) lower(small chunk, q *probe) int {
+// lowerBound returns the index of the first element of a small sorted set that is not less than q.
+func (z *ZSet) lowerBound(small chunk, q *searchKey) int {
 	t := z.scores()
 	at, _ := t.search(small, q, 0, math.MaxUint64)
 	return at
 }
 
-// Set gives a member a score (never NaN) and says whether the member is new. m may not alias the set.
+// Set sets a member's score, which must not be NaN, and reports whether the member is new. m must not alias the set.
 func (z *ZSet) Set(m []byte, score float64) (added bool) {
-	small, large := z.look()
+	small, large := z.load()
 	if !large {
 		if z.setSmall(small, m, score, &added) {
 			return added
 		}
-		z.growScored(small.copies())
+		z.growScored(small.cloneElements())
 	}
-	q := z.hashProbe(m)
+	q := z.hashKey(m)
 	t := z.tree()
-	pl, found := t.seek(&q)
-	if !pl.ok {
+	pos, found := t.seek(&q)
+	if !pos.ok {
 		return false
 	}
 	z.elem = appendScorePair(z.elem[:0], m, score)
 	if found {
-		old := pairScore(pl.elem())
+		old := pairScore(pos.elem())
 		if math.Float64bits(old) == math.Float64bits(score) {
 			return false
 		}
-		t.replace(&pl, z.elem)
+		t.replace(&pos, z.elem)
 		z.removeScored(m, old)
 	} else {
-		t.insert(&pl, z.elem)
+		t.insert(&pos, z.elem)
 	}
-	q = z.scoreProbe(score, m)
+	q = z.scoreKey(score, m)
 	scores := z.scores()
-	place, _ := scores.seek(&q)
-	if place.ok {
+	target, _ := scores.seek(&q)
+	if target.ok {
 		z.elem = appendScored(z.elem[:0], score, m)
-		scores.insert(&place, z.elem)
+		scores.insert(&target, z.elem)
 	}
 	if !found {
 		z.root.count++
@@ -116,24 +119,25 @@ func (z *ZSet) Set(m []byte, score float64) (added bool) {
 	return !found
 }
 
-// removeScored takes a member out of the run ordered by score. While the run has no other element, its leaf stays.
+// removeScored removes a member from the score tree. If it is the only member, its empty leaf is kept for the insertion
+// that follows.
 func (z *ZSet) removeScored(m []byte, score float64) {
-	q := z.scoreProbe(score, m)
+	q := z.scoreKey(score, m)
 	scores := z.scores()
-	pl, found := scores.seek(&q)
+	pos, found := scores.seek(&q)
 	if !found {
 		return
 	}
 	if z.root.count > 1 {
-		scores.remove(&pl, 1)
+		scores.remove(&pos, 1)
 		return
 	}
-	old := len(pl.chunk)
-	b := z.home.WriteNode(pl.leaf)
-	z.resizeNode(pl.leaf, 1+old, 1+chunk(b[1:]).remove(0, 1))
+	old := len(pos.chunk)
+	b := z.home.WriteNode(pos.leaf)
+	z.resizeNode(pos.leaf, 1+old, 1+chunk(b[1:]).remove(0, 1))
 }
 
-// setSmall is Set in one chunk; false if it has to become large first.
+// setSmall implements Set for a small sorted set. It returns false if the set must become large first.
 func (z *ZSet) setSmall(small chunk, m []byte, score float64, added *bool) bool {
 	at, old, ok := findSmall(small, m)
 	*added = !ok
@@ -141,13 +145,13 @@ func (z *ZSet) setSmall(small chunk, m []byte, score float64, added *bool) bool 
 		return false
 	}
 	z.elem = appendScored(z.elem[:0], score, m)
-	q := z.scoreProbe(score, m)
-	to := z.lower(small, &q)
+	q := z.scoreKey(score, m)
+	to := z.lowerBound(small, &q)
 	switch {
 	case !ok:
 		z.insertSmall(small, to, z.elem, value.Natural)
 	case math.Float64bits(old) == math.Float64bits(score):
-	case to == at || to == at+1: // its neighbours stay
+	case to == at || to == at+1: // the member keeps its rank
 		z.replaceSmall(small, at, z.elem)
 	default:
 		b := chunk(z.home.ResizeRoot(len(small), z.enc))
@@ -160,38 +164,39 @@ func (z *ZSet) setSmall(small chunk, m []byte, score float64, added *bool) bool 
 	return true
 }
 
+// growScored converts a small sorted set with the given elements into a large one.
 func (z *ZSet) growScored(elems [][]byte) {
-	runs := z.newRuns()
+	trees := z.newBuilder()
 	for _, e := range elems {
-		runs.add(scored.keyOf(e), unsortable(scoreOf(e)))
+		trees.add(scored.keyOf(e), unsortable(scoreOf(e)))
 	}
-	z.enlarge()
-	runs.build()
+	z.initLarge()
+	trees.build()
 }
 
-// zsetRuns sorts members for both runs of a large sorted set.
-type zsetRuns struct {
+// zsetBuilder sorts members for both trees of a large sorted set.
+type zsetBuilder struct {
 	z       *ZSet
 	byScore *scratch.List
-	byHash  gathered
+	byHash  hashSorter
 	elem    []byte
 }
 
-func (z *ZSet) newRuns() zsetRuns {
+func (z *ZSet) newBuilder() zsetBuilder {
 	byMember := func(a, b []byte) int { return bytes.Compare(scored.keyOf(a), scored.keyOf(b)) }
-	return zsetRuns{z: z, byScore: z.scratch().Sorted(byMember), byHash: z.gather()}
+	return zsetBuilder{z: z, byScore: z.scratch().Sorted(byMember), byHash: z.newSorter()}
 }
 
-// add copies a member.
-func (r *zsetRuns) add(m []byte, score float64) {
+// add adds a copy of a member.
+func (r *zsetBuilder) add(m []byte, score float64) {
 	r.elem = appendScored(r.elem[:0], score, m)
-	r.byScore.Add(level(sortable(score)), r.elem)
+	r.byScore.Add(normalizeZero(sortable(score)), r.elem)
 	r.elem = appendScorePair(r.elem[:0], m, score)
 	r.byHash.add(r.elem)
 }
 
-// build makes both runs of a sorted set that has none.
-func (r *zsetRuns) build() {
+// build builds both trees, and saves the root. The sorted set must have no trees.
+func (r *zsetBuilder) build() {
 	b := builder{t: r.z.scores()}
 	for _, e := range r.byScore.All() {
 		b.add(e)
@@ -203,7 +208,7 @@ func (r *zsetRuns) build() {
 	r.z.saveRoot()
 }
 
-// Fill gives n members, none of which comes twice, their scores, in a sorted set that does not exist.
+// Fill creates the sorted set, which must not exist, from n distinct members and their scores.
 func (z *ZSet) Fill(n int, all iter.Seq2[[]byte, float64]) {
 	if n <= SmallMembers {
 		for m, score := range all {
@@ -211,17 +216,17 @@ func (z *ZSet) Fill(n int, all iter.Seq2[[]byte, float64]) {
 		}
 		return
 	}
-	runs := z.newRuns()
+	trees := z.newBuilder()
 	for m, score := range all {
-		runs.add(m, score)
+		trees.add(m, score)
 	}
-	z.enlarge()
-	runs.build()
+	z.initLarge()
+	trees.build()
 }
 
-// Remove removes a member and says whether it was there. With the last member the key goes.
+// Remove removes a member and reports whether it existed. Removing the last member deletes the key.
 func (z *ZSet) Remove(m []byte) bool {
-	small, large := z.look()
+	small, large := z.load()
 	if !large {
 		at, _, ok := findSmall(small, m)
 		if ok {
@@ -229,9 +234,9 @@ func (z *ZSet) Remove(m []byte) bool {
 		}
 		return ok
 	}
-	q := z.hashProbe(m)
+	q := z.hashKey(m)
 	t := z.tree()
-	pl, found := t.seek(&q)
+	pos, found := t.seek(&q)
 	if !found {
 		return false
 	}
@@ -239,17 +244,17 @@ func (z *ZSet) Remove(m []byte) bool {
 		z.home.Drop()
 		return true
 	}
-	score := pairScore(pl.elem())
-	t.remove(&pl, 1)
+	score := pairScore(pos.elem())
+	t.remove(&pos, 1)
 	z.removeScored(m, score)
 	z.root.count--
 	z.saveRoot()
 	return true
 }
 
-// Rank is a member's place in the order, from 0.
+// Rank returns a member's zero-based rank, and whether the member exists.
 func (z *ZSet) Rank(m []byte) (rank int, ok bool) {
-	small, large := z.look()
+	small, large := z.load()
 	if !large {
 		at, _, ok := findSmall(small, m)
 		return at, ok
@@ -258,10 +263,10 @@ func (z *ZSet) Rank(m []byte) (rank int, ok bool) {
 	if !ok {
 		return 0, false
 	}
-	return z.below(level(sortable(score)), m), true
+	return z.below(normalizeZero(sortable(score)), m), true
 }
 
-// At is the member of a rank, 0 <= rank < Len.
+// At returns the member with the given rank, for 0 <= rank < Len.
 func (z *ZSet) At(rank int) (m []byte, score float64) {
 	for m, score = range z.From(rank) {
 		break
@@ -269,43 +274,45 @@ func (z *ZSet) At(rank int) (m []byte, score float64) {
 	return m, score
 }
 
-// Below is how many members have a score < score, or <= score with orEqual: the rank of the first of the others.
+// Below returns the number of members whose score is less than score, or also equal to it if orEqual is set. That is
+// the rank of the first other member.
 func (z *ZSet) Below(score float64, orEqual bool) int {
-	major := level(sortable(score))
+	major := normalizeZero(sortable(score))
 	if orEqual {
-		major++ // the next score
+		major++ // the next greater score
 	}
 	return z.below(major, nil)
 }
 
-// BelowLex is how many members are < m, or <= m with orEqual, where all scores are equal: the rank of the first other.
+// BelowLex returns the number of members that are less than m, or also equal to it if orEqual is set. That is the rank
+// of the first other member. All scores must be equal.
 func (z *ZSet) BelowLex(m []byte, orEqual bool) int {
 	if z.Len() == 0 {
 		return 0
 	}
 	_, score := z.At(0)
 	if orEqual {
-		m = append(bytes.Clone(m), 0) // the next member
+		m = append(bytes.Clone(m), 0) // the next greater string
 	}
-	return z.below(level(sortable(score)), m)
+	return z.below(normalizeZero(sortable(score)), m)
 }
 
-// below is how many elements come before a place in the order of scores.
+// below returns the number of elements that are less than (major, m) in score order.
 func (z *ZSet) below(major uint64, m []byte) int {
-	small, large := z.look()
-	q := probe{major, m}
+	small, large := z.load()
+	q := searchKey{major, m}
 	if !large {
-		return z.lower(small, &q)
+		return z.lowerBound(small, &q)
 	}
 	t := z.scores()
-	pl, _ := t.seek(&q)
-	if !pl.ok {
+	pos, _ := t.seek(&q)
+	if !pos.ok {
 		return 0
 	}
-	return t.rank(&pl)
+	return t.rank(&pos)
 }
 
-// From are members and scores in order, beginning with the one of a rank.
+// From iterates over the members and scores in ascending order, starting at a rank.
 func (z *ZSet) From(rank int) iter.Seq2[[]byte, float64] { return z.iterate(rank, 1) }
 
 // ByHash yields the members and scores of a large sorted set in the order of the members' hashes. Looking them up in that order in other
@@ -316,20 +323,20 @@ func (z *ZSet) ByHash() iter.Seq2[[]byte, float64] {
 	}
 }
 
-// Backward are members and scores in reverse order, beginning with the one of a rank.
+// Backward iterates over the members and scores in descending order, starting at a rank.
 func (z *ZSet) Backward(rank int) iter.Seq2[[]byte, float64] { return z.iterate(rank, -1) }
 
 func (z *ZSet) iterate(rank, d int) iter.Seq2[[]byte, float64] {
 	return func(yield func([]byte, float64) bool) {
-		z.ordered(z.scores(), rank, d, func(_ int, e []byte) bool {
+		z.walkFrom(z.scores(), rank, d, func(_ int, e []byte) bool {
 			return yield(scored.keyOf(e), unsortable(scoreOf(e)))
 		})
 	}
 }
 
-// RemoveRange removes the members of ranks from <= rank < to.
+// RemoveRange removes the members with ranks in [from, to).
 func (z *ZSet) RemoveRange(from, to int) {
-	small, large := z.look()
+	small, large := z.load()
 	switch {
 	case from >= to:
 		return
@@ -340,71 +347,72 @@ func (z *ZSet) RemoveRange(from, to int) {
 		z.home.Drop()
 		return
 	}
-	if z.keepFewMembers(from, to) {
+	if z.rebuildWithout(from, to) {
 		return
 	}
 	t, scores := z.tree(), z.scores()
-	for left := to - from; left > 0; {
-		pl := scores.seekPlace(from)
-		if !pl.ok {
+	for remaining := to - from; remaining > 0; {
+		pos := scores.seekIndex(from)
+		if !pos.ok {
 			return
 		}
-		n := z.forget(&t, pl.chunk, pl.at, left)
-		if pl = scores.seekPlace(from); n == 0 || !pl.ok || scores.remove(&pl, n) != n {
+		n := z.removeFromMemberTree(&t, pos.chunk, pos.at, remaining)
+		if pos = scores.seekIndex(from); n == 0 || !pos.ok || scores.remove(&pos, n) != n {
 			return
 		}
 		z.root.count -= n
-		left -= n
+		remaining -= n
 	}
 	z.saveRoot()
 }
 
-// keepFewMembers removes the members of ranks from <= rank < to, if much goes and little stays: that is built anew, and the rest given up
-// unread.
-func (z *ZSet) keepFewMembers(from, to int) bool {
-	if to-from < manyLeaves {
+// rebuildWithout removes the members with ranks in [from, to) by rebuilding the set from the others, and discarding the
+// old nodes unread. It does so only if many members are removed and few remain, and reports whether it did.
+func (z *ZSet) rebuildWithout(from, to int) bool {
+	if to-from < minBulkLeaves {
 		return false
 	}
 	t := z.scores()
-	v := visit{tree: &t, gone: []span{{from, to}}, left: t.mayStay()}
-	v.stay(z.root.roots[runScored], int(z.root.heights[runScored]), 0)
+	v := survey{tree: &t, spans: []span{{from, to}}, budget: t.maxRemainder()}
+	v.collectRemaining(z.root.roots[scoreTree], int(z.root.heights[scoreTree]), 0)
 	if !v.readAll() {
 		return false
 	}
 	nodes, size := z.root.nodes, z.root.size
-	runs := z.newRuns()
+	trees := z.newBuilder()
 	for _, s := range [...]span{{0, from}, {to, z.root.count}} {
-		z.ordered(t, s.from, 1, func(i int, e []byte) bool {
+		z.walkFrom(t, s.from, 1, func(i int, e []byte) bool {
 			if i == s.to {
 				return false
 			}
-			runs.add(scored.keyOf(e), unsortable(scoreOf(e)))
+			trees.add(scored.keyOf(e), unsortable(scoreOf(e)))
 			return true
 		})
 	}
 	z.root = root{collection: z.home.Renew(nil)}
-	runs.build()
+	trees.build()
 	z.home.Unread(int(nodes-z.root.nodes), size-z.root.size)
 	return true
 }
 
-// forget takes up to n members of a leaf, from the at-th on, out of the run that finds scores, and returns how many that
-// were.
-func (z *ZSet) forget(t *tree, leaf chunk, at, n int) int {
+// removeFromMemberTree removes from t up to n members that are listed in a leaf of the score tree, starting at index
+// at. It returns their number.
+func (z *ZSet) removeFromMemberTree(t *tree, leaf chunk, at, n int) int {
 	n = max(min(n, leaf.count()-at), 0)
-	part := make([]byte, leaf.part(at, at+n))
-	leaf.copyPart(part, at, at+n)
+	part := make([]byte, leaf.rangeSize(at, at+n))
+	leaf.copyRange(part, at, at+n)
 	for i := range n {
-		q := z.hashProbe(scored.keyOf(chunk(part).elem(i)))
-		if pl, found := t.seek(&q); found {
-			t.remove(&pl, 1)
+		q := z.hashKey(scored.keyOf(chunk(part).elem(i)))
+		if pos, found := t.seek(&q); found {
+			t.remove(&pos, 1)
 		}
 	}
 	return n
 }
 
-// Scan visits the members from a cursor on (0: the start), about count of them, and returns where to go on; 0: the end.
-// A small sorted set is visited whole. A member that is there throughout is visited exactly once.
+// Scan visits about count members, starting at cursor, and returns the next cursor. Cursor 0 starts and ends an
+// iteration. A small sorted set is visited in one call. A member that exists throughout the iteration is visited
+// exactly once.
 func (z *ZSet) Scan(cursor uint64, count int, visit func(m []byte, score float64)) (next uint64) {
 	if !z.Large() {
 		for m, score := range z.From(0) {

@@ -8,35 +8,35 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Group is a group of consumers.
+// Group is a consumer group.
 type Group struct {
-	Last   value.EntryID // the ID that was delivered last
-	Read   int64         // how many entries were read, or EntriesUnknown
+	Last   value.EntryID // the last delivered ID
+	Read   int64         // number of entries read, or EntriesUnknown
 	number uint32
 }
 
-// EntriesUnknown stands for a number of entries that nobody knows.
+// EntriesUnknown is the value of Group.Read if the number is not known.
 const EntriesUnknown = -1
 
-// Consumer is one of a group's.
+// Consumer is a consumer of a group.
 type Consumer struct {
-	Seen   int64 // when it was named last, Unix milliseconds
-	Active int64 // when it was given an entry last, or NeverActive
+	Seen   int64 // time of the last command that named the consumer, in Unix milliseconds
+	Active int64 // time of the last delivery to the consumer, or NeverActive
 	number uint32
 }
 
-// NeverActive is when a consumer was active that has had no entry yet.
+// NeverActive is the value of Consumer.Active before the first delivery.
 const NeverActive = -1
 
-// Pending is an entry that was delivered and not acknowledged.
+// Pending is an entry that was delivered but not acknowledged.
 type Pending struct {
 	ID       value.EntryID
-	Time     int64  // of the last delivery, Unix milliseconds
-	Count    uint64 // of deliveries
+	Time     int64  // time of the last delivery, in Unix milliseconds
+	Count    uint64 // number of deliveries
 	consumer uint32
 }
 
-// HeldBy says whether the entry is pending for a consumer.
+// HeldBy reports whether the entry is pending for c.
 func (p *Pending) HeldBy(c Consumer) bool { return p.consumer == c.number }
 
 const (
@@ -44,6 +44,7 @@ const (
 	consumerRecord = 8 + 8 + 4
 )
 
+// record encodes the group.
 func (g Group) record() []byte {
 	b := make([]byte, groupRecord)
 	writeID(b, g.Last)
@@ -52,6 +53,7 @@ func (g Group) record() []byte {
 	return b
 }
 
+// groupOf decodes a group. It returns the zero value for a record of the wrong length.
 func groupOf(b []byte) (g Group) {
 	if len(b) == groupRecord {
 		g = Group{readID(b), int64(binary.LittleEndian.Uint64(b[16:])), binary.LittleEndian.Uint32(b[24:])}
@@ -59,6 +61,7 @@ func groupOf(b []byte) (g Group) {
 	return g
 }
 
+// record encodes the consumer.
 func (c Consumer) record() []byte {
 	b := make([]byte, consumerRecord)
 	binary.LittleEndian.PutUint64(b, uint64(c.Seen))
@@ -67,6 +70,7 @@ func (c Consumer) record() []byte {
 	return b
 }
 
+// consumerOf decodes a consumer. It returns the zero value for a record of the wrong length.
 func consumerOf(b []byte) (c Consumer) {
 	if len(b) == consumerRecord {
 		c = Consumer{int64(binary.LittleEndian.Uint64(b)), int64(binary.LittleEndian.Uint64(b[8:])), binary.LittleEndian.Uint32(b[16:])}
@@ -74,14 +78,14 @@ func consumerOf(b []byte) (c Consumer) {
 	return c
 }
 
-// newNumber is a number for another member of an owner: the one after the greatest, or, with those used up, the first that is free; 0:
-// there is none.
+// newNumber returns the number for a new member of an owner: the greatest number in use plus one or, if that would be
+// too large, the first free number. It returns 0 if there is none.
 func (s *Stream) newNumber(owner uint32) uint32 {
 	last := uint32(0)
 	if key := s.lastOf(majorIn(owner, sectionNumbers)); len(key) == 4 {
 		last = binary.BigEndian.Uint32(key)
 	}
-	if last < mostMembers {
+	if last < maxMemberNumber {
 		return last + 1
 	}
 	free := uint32(1)
@@ -94,25 +98,26 @@ func (s *Stream) newNumber(owner uint32) uint32 {
 	return 0
 }
 
-// addName enters a member into both sections.
+// addName adds a group or consumer to its owner's sections of names and of numbers.
 func (s *Stream) addName(owner uint32, name []byte, number uint32, record []byte) {
 	s.putGrouped(majorIn(owner, sectionNames), name, record...)
 	s.putGrouped(majorIn(owner, sectionNumbers), binary.BigEndian.AppendUint32(nil, number), name...)
 }
 
+// removeName is the inverse of addName.
 func (s *Stream) removeName(owner uint32, name []byte, number uint32) {
 	s.deleteGrouped(majorIn(owner, sectionNames), name)
 	s.deleteGrouped(majorIn(owner, sectionNumbers), binary.BigEndian.AppendUint32(nil, number))
 }
 
-// Group finds a group by its name.
+// Group returns the group with the given name, and whether it exists.
 func (s *Stream) Group(name []byte) (g Group, ok bool) {
-	s.look()
+	s.load()
 	b, ok := s.getGrouped(majorIn(0, sectionNames), name)
 	return groupOf(b), ok
 }
 
-// AddGroup makes a group, which has no consumers. There must be none of that name.
+// AddGroup creates a group without consumers, and the stream if necessary. The name must be unused.
 func (s *Stream) AddGroup(name []byte, last value.EntryID, read int64) Group {
 	s.Create()
 	g := Group{last, read, s.newNumber(0)}
@@ -121,35 +126,36 @@ func (s *Stream) AddGroup(name []byte, last value.EntryID, read int64) Group {
 	return g
 }
 
-// SetGroup stores what is known of a group.
+// SetGroup stores a group's state.
 func (s *Stream) SetGroup(name []byte, g Group) {
-	s.look()
+	s.load()
 	before := s.root
 	s.putGrouped(majorIn(0, sectionNames), name, g.record()...)
-	s.saveFrom(before)
+	s.saveIfChanged(before)
 }
 
-// RemoveGroup removes a group with all that is known of it.
+// RemoveGroup removes a group with its consumers and pending entries.
 func (s *Stream) RemoveGroup(name []byte, g Group) {
-	s.look()
+	s.load()
 	s.timedGroup = 0
 	s.clearGrouped(majorIn(g.number, 0), majorIn(g.number, 0)+1<<32)
 	s.removeName(0, name, g.number)
 	s.save()
 }
 
-// Groups are the groups in the order of their names.
+// Groups iterates over the groups in the order of their names.
 func (s *Stream) Groups() iter.Seq2[[]byte, Group] { return records(s, 0, groupOf) }
 
-// GroupCount is how many groups there are.
+// GroupCount returns the number of groups.
 func (s *Stream) GroupCount() int {
-	s.look()
+	s.load()
 	return s.countGrouped(majorIn(0, sectionNames))
 }
 
+// records iterates over an owner's groups or consumers in the order of their names, decoding each with open.
 func records[T any](s *Stream, owner uint32, open func(record []byte) T) iter.Seq2[[]byte, T] {
 	return func(yield func(name []byte, x T) bool) {
-		s.look()
+		s.load()
 		for name, b := range s.section(majorIn(owner, sectionNames), nil) {
 			if !yield(name, open(b)) {
 				return
@@ -158,33 +164,33 @@ func records[T any](s *Stream, owner uint32, open func(record []byte) T) iter.Se
 	}
 }
 
-// Consumer finds a consumer by its name.
+// Consumer returns the consumer with the given name, and whether it exists.
 func (s *Stream) Consumer(g Group, name []byte) (c Consumer, ok bool) {
-	s.look()
+	s.load()
 	b, ok := s.getGrouped(majorIn(g.number, sectionNames), name)
 	return consumerOf(b), ok
 }
 
-// AddConsumer makes a consumer. There must be none of that name.
+// AddConsumer creates a consumer. The name must be unused in the group.
 func (s *Stream) AddConsumer(g Group, name []byte, seen, active int64) Consumer {
-	s.look()
+	s.load()
 	c := Consumer{seen, active, s.newNumber(g.number)}
 	s.addName(g.number, name, c.number, c.record())
 	s.save()
 	return c
 }
 
-// SetConsumer stores what is known of a consumer.
+// SetConsumer stores a consumer's state.
 func (s *Stream) SetConsumer(g Group, name []byte, c Consumer) {
-	s.look()
+	s.load()
 	before := s.root
 	s.putGrouped(majorIn(g.number, sectionNames), name, c.record()...)
-	s.saveFrom(before)
+	s.saveIfChanged(before)
 }
 
-// RemoveConsumer removes a consumer. Its pending entries are pending no more.
+// RemoveConsumer removes a consumer and its pending entries.
 func (s *Stream) RemoveConsumer(g Group, name []byte, c Consumer) {
-	s.look()
+	s.load()
 	held, pending := majorIn(g.number, sectionHeld+uint64(c.number)), majorIn(g.number, sectionPending)
 	left := s.countGrouped(held)
 	if s.timed(g) {
@@ -193,7 +199,7 @@ func (s *Stream) RemoveConsumer(g Group, name []byte, c Consumer) {
 		}
 		left = 0
 	}
-	if left > 0 && left == s.countGrouped(pending) { // nobody else has any
+	if left > 0 && left == s.countGrouped(pending) { // no other consumer has pending entries
 		s.clearGrouped(held, held+1)
 		s.save()
 		s.clearGrouped(pending, pending+1)
@@ -213,7 +219,7 @@ func (s *Stream) RemoveConsumer(g Group, name []byte, c Consumer) {
 	s.save()
 }
 
-// firstKeys are copies of up to n first keys of a section.
+// firstKeys returns copies of the first n keys of a section, or of all if it has fewer.
 func (s *Stream) firstKeys(major uint64, n int) (keys [][]byte) {
 	for key := range s.section(major, nil) {
 		if keys = append(keys, bytes.Clone(key)); len(keys) == n {
@@ -223,20 +229,20 @@ func (s *Stream) firstKeys(major uint64, n int) (keys [][]byte) {
 	return keys
 }
 
-// Consumers are a group's consumers in the order of their names.
+// Consumers iterates over a group's consumers in the order of their names.
 func (s *Stream) Consumers(g Group) iter.Seq2[[]byte, Consumer] {
 	return records(s, g.number, consumerOf)
 }
 
-// ConsumerCount is how many consumers a group has.
+// ConsumerCount returns the number of consumers in a group.
 func (s *Stream) ConsumerCount(g Group) int {
-	s.look()
+	s.load()
 	return s.countGrouped(majorIn(g.number, sectionNames))
 }
 
-// Holder is the name of the consumer that has an entry pending.
+// Holder returns the name of the consumer for which an entry is pending.
 func (s *Stream) Holder(g Group, p Pending) []byte {
-	s.look()
+	s.load()
 	name, _ := s.getGrouped(majorIn(g.number, sectionNumbers), binary.BigEndian.AppendUint32(nil, p.consumer))
 	return name
 }

@@ -219,7 +219,7 @@ func TestNumbersAreGivenAgain(t *testing.T) {
 	for _, name := range []string{"1", "2", "3"} {
 		s.AddConsumer(g, []byte(name), 0, 0)
 	}
-	s.addName(g.number, []byte("last"), mostMembers, Consumer{number: mostMembers}.record())
+	s.addName(g.number, []byte("last"), maxMemberNumber, Consumer{number: maxMemberNumber}.record())
 	s.save()
 	if c := s.AddConsumer(g, []byte("4"), 0, 0); c.number != 4 {
 		t.Fatalf("number %d", c.number)

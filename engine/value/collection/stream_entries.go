@@ -9,35 +9,36 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// A leaf of a stream's entries (integers little-endian):
+// Layout of a leaf of stream entries (little-endian):
 //
 //	level   1 byte   0xfe
-//	ms, seq 8 bytes each: the base, which is not above the leaf's IDs
-//	length  2 bytes  of the names
-//	names            number of fields (a uvarint), and the names of the first entry's fields
-//	chunk            the entries, as elements in the order of their IDs
+//	ms, seq 8 bytes each: the base ID, which is not greater than any ID in the leaf
+//	length  2 bytes  length of the names
+//	names            number of fields (a uvarint), and the field names of the first entry
+//	chunk            the entries, ordered by ID
 //
-// An entry is numbers and texts:
+// Layout of an entry:
 //
-//	ms      uvarint  above the base's
-//	seq     uvarint  above the base's where ms is the same, else the whole number
-//	fields  uvarint  0: the fields have the leaf's names, and their values follow; else so many names, each with its value
+//	ms      uvarint  difference from the base's ms
+//	seq     uvarint  difference from the base's seq if ms equals the base's, otherwise the full value
+//	fields  uvarint  0: the entry has the leaf's field names, and only values follow; n: n names follow, each with its value
 //
-// A text is a uvarint n and bytes: n/2 of them if n is even. If n is odd, they are n/2 bytes of a number, of which the text
-// is the decimal digits: little-endian, the sign in the lowest bit. A number of fewer bytes than digits stands so.
+// Names and values are texts. A text is a uvarint n followed by n/2 bytes. If n is even, they are the text itself. If n
+// is odd, they are a little-endian integer with the sign in its lowest bit, and the text is its decimal form. That
+// encoding is used whenever it is shorter.
 const (
 	entryLevel  = 0xfe
 	entryHeader = 1 + 8 + 8 + 2
 )
 
-// entryLeaf is a leaf of entries, taken apart.
+// entryLeaf is a decoded leaf of stream entries.
 type entryLeaf struct {
 	base  value.EntryID
 	names []byte
 	chunk chunk
 }
 
-// chunkStart is where the chunk of a leaf stands; 0 if the node is none.
+// chunkStart returns the offset of a leaf's chunk, or 0 if the node is not a leaf.
 func chunkStart(node []byte) int {
 	switch {
 	case len(node) == 0:
@@ -49,6 +50,7 @@ func chunkStart(node []byte) int {
 	return 0
 }
 
+// openEntries decodes a leaf of stream entries. It returns the zero value for any other node.
 func openEntries(node []byte) (l entryLeaf) {
 	if len(node) < entryHeader || node[0] != entryLevel {
 		return l
@@ -59,14 +61,15 @@ func openEntries(node []byte) (l entryLeaf) {
 	return l
 }
 
+// checkEntries is CheckNode for a leaf of stream entries.
 func checkEntries(node []byte) error {
 	if len(node) < entryHeader || chunkStart(node) > len(node) {
-		return fmt.Errorf("%w: a leaf of entries of %d bytes", errChunk, len(node))
+		return fmt.Errorf("%w: truncated leaf of stream entries (%d bytes)", errChunk, len(node))
 	}
 	return chunk(node[chunkStart(node):]).check()
 }
 
-// idOf is the ID of an element, and where its fields stand.
+// idOf returns the ID of an element, and its encoded fields.
 func (l *entryLeaf) idOf(e []byte) (id value.EntryID, fields []byte) {
 	ms, n := binary.Uvarint(e)
 	e = e[max(n, 0):]
@@ -78,7 +81,7 @@ func (l *entryLeaf) idOf(e []byte) (id value.EntryID, fields []byte) {
 	return id, e[max(n, 0):]
 }
 
-// search is the place of the first entry that is not before an ID.
+// search returns the index of the first entry whose ID is not less than id, and whether the IDs are equal.
 func (l *entryLeaf) search(id value.EntryID) (at int, found bool) {
 	low, high := 0, l.chunk.count()
 	for low < high {
@@ -96,27 +99,28 @@ func (l *entryLeaf) search(id value.EntryID) (at int, found bool) {
 	return low, false
 }
 
-// appendEntry appends an entry, whose fields stand alternately with their values. same says that they have the leaf's names.
-func appendEntry(b []byte, base, id value.EntryID, fields [][]byte, same bool) []byte {
+// appendEntry appends an encoded entry to b. fields alternates names and values. If sameNames is set, the entry has the
+// leaf's field names, and they are omitted.
+func appendEntry(b []byte, base, id value.EntryID, fields [][]byte, sameNames bool) []byte {
 	b = binary.AppendUvarint(b, id.Ms-base.Ms)
 	if id.Ms == base.Ms {
 		id.Seq -= base.Seq
 	}
 	b = binary.AppendUvarint(b, id.Seq)
-	if same {
+	if sameNames {
 		b = append(b, 0)
 	} else {
 		b = binary.AppendUvarint(b, uint64(len(fields)/2))
 	}
 	for i, text := range fields {
-		if i%2 == 1 || !same {
+		if i%2 == 1 || !sameNames {
 			b = appendText(b, text)
 		}
 	}
 	return b
 }
 
-// appendNames appends the names of an entry's fields as a leaf has them.
+// appendNames appends an entry's field names to b, in the encoding of a leaf's header.
 func appendNames(b []byte, fields [][]byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(fields)/2))
 	for i := 0; i < len(fields); i += 2 {
@@ -125,6 +129,7 @@ func appendNames(b []byte, fields [][]byte) []byte {
 	return b
 }
 
+// appendText appends an encoded name or value to b.
 func appendText(b, text []byte) []byte {
 	if n, ok := value.ParseInt(text); ok {
 		u := uint64(n)<<1 ^ uint64(n>>63)
@@ -140,14 +145,14 @@ func appendText(b, text []byte) []byte {
 	return append(binary.AppendUvarint(b, 2*uint64(len(text))), text...)
 }
 
-// texts takes texts off the front of some bytes.
-type texts struct {
+// textReader decodes consecutive names and values.
+type textReader struct {
 	b      []byte
 	digits [value.MaxIntDigits]byte
 }
 
-// next is the next text, which is good until the call after; empty where the bytes end.
-func (t *texts) next() []byte {
+// next returns the next text, which is valid until the following call. It returns nil at the end of the input.
+func (t *textReader) next() []byte {
 	n, k := binary.Uvarint(t.b)
 	if k <= 0 || n/2 > uint64(len(t.b)-k) {
 		t.b = nil
@@ -165,36 +170,36 @@ func (t *texts) next() []byte {
 	return strconv.AppendInt(t.digits[:0], int64(u>>1)^-int64(u&1), 10)
 }
 
-// StreamEntry is an entry of a stream. It and its texts are good until the next one is visited.
+// StreamEntry is an entry of a stream. The entry, its names and its values are valid until the next entry is visited.
 type StreamEntry struct {
-	ID     value.EntryID
-	Len    int // number of fields
-	names  texts
-	values texts
-	same   bool // it has the leaf's names
+	ID        value.EntryID
+	Len       int // number of fields
+	names     textReader
+	values    textReader
+	sameNames bool // the entry has the leaf's field names
 }
 
-// open makes it an element of a leaf.
+// open decodes an element of a leaf into e.
 func (e *StreamEntry) open(l *entryLeaf, element []byte) {
 	id, fields := l.idOf(element)
 	n, k := binary.Uvarint(fields)
-	e.ID, e.values.b, e.same = id, fields[max(k, 0):], n == 0
-	if e.same {
+	e.ID, e.values.b, e.sameNames = id, fields[max(k, 0):], n == 0
+	if e.sameNames {
 		n, k = binary.Uvarint(l.names)
 		e.names.b = l.names[max(k, 0):]
 	}
 	e.Len = 0
-	if n <= uint64(len(e.values.b)) { // each has a byte at least
+	if n <= uint64(len(e.values.b)) { // each field takes at least one byte
 		e.Len = int(n)
 	}
 }
 
-// Fields are the entry's fields with their values, in order.
+// Fields iterates over the entry's field names and values, in order.
 func (e *StreamEntry) Fields(yield func(name, value []byte) bool) {
 	names, values := e.names.b, e.values.b
 	for range e.Len {
 		var name []byte
-		if e.same {
+		if e.sameNames {
 			name = e.names.next()
 		} else {
 			e.names.b = e.values.b

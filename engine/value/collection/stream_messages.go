@@ -8,129 +8,133 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// A stream knows the messages that producers have sent, so that one which is sent again is not added again. The sections belong to the stream
-// itself, owner 0:
+// A stream remembers the recent messages of idempotent producers, so that a message that is sent again is not added
+// twice. These sections belong to the stream itself, owner 0:
 //
-//	section  key              what stands under it
-//	5        nothing          for how many seconds messages are known, and how many of each producer (uvarints)
-//	6        producer, name   ID of the entry
-//	7        producer, ID     name
+//	section  key             value
+//	5        empty           the MessageRules: seconds, and messages per producer (uvarints)
+//	6        producer, name  time added, ID of the entry
+//	7        producer, ID    time added, name
 //
-// A producer is its length (4 bytes, big-endian) and its bytes.
+// A producer is encoded as its length (4 bytes, big-endian) followed by its bytes.
 const (
 	sectionMessageRules = 5
 	sectionMessages     = 6
 	sectionMessageOrder = 7
 )
 
-// MessageRules say which messages a stream knows.
+// MessageRules limit the messages that a stream remembers.
 type MessageRules struct {
-	Seconds int64 // since they were added
-	Most    int64 // of each producer
+	Seconds int64 // maximum age
+	Most    int64 // maximum number per producer
 }
 
-// CommonMessageRules are Redis's.
+// CommonMessageRules are the defaults, which are those of Redis.
 var CommonMessageRules = MessageRules{Seconds: 100, Most: 100}
 
+// producerKey encodes a producer as the prefix of its keys.
 func producerKey(producer []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(producer))), producer...)
 }
 
-// producerOf is the part of a key that says the producer.
+// producerOf returns the prefix of a key that encodes the producer.
 func producerOf(key []byte) []byte {
 	if len(key) < 4 || int(binary.BigEndian.Uint32(key)) > len(key)-4 {
-		return nil // not reached with bytes that this package wrote
+		return nil // unreachable unless the record is damaged
 	}
 	return key[:4+binary.BigEndian.Uint32(key)]
 }
 
-// MessageRules are those of the stream.
+// MessageRules returns the stream's rules.
 func (s *Stream) MessageRules() MessageRules {
-	s.look()
+	s.load()
 	b, ok := s.getGrouped(majorIn(0, sectionMessageRules), nil)
 	if !ok {
 		return CommonMessageRules
 	}
 	seconds, n := binary.Uvarint(b)
-	most, _ := binary.Uvarint(b[max(n, 0):])
-	return MessageRules{int64(min(seconds, math.MaxInt32)), int64(min(most, math.MaxInt32))}
+	limit, _ := binary.Uvarint(b[max(n, 0):])
+	return MessageRules{int64(min(seconds, math.MaxInt32)), int64(min(limit, math.MaxInt32))}
 }
 
-// SetMessageRules replaces them. The stream forgets all messages.
+// SetMessageRules replaces the stream's rules, and forgets all messages.
 func (s *Stream) SetMessageRules(r MessageRules) {
-	s.look()
+	s.load()
 	before := s.root
 	s.clearGrouped(majorIn(0, sectionMessages), majorIn(0, sectionMessageOrder+1))
 	s.putGrouped(majorIn(0, sectionMessageRules), nil, binary.AppendUvarint(binary.AppendUvarint(nil, uint64(r.Seconds)), uint64(r.Most))...)
-	s.saveFrom(before)
+	s.saveIfChanged(before)
 }
 
-// isKnown says whether a message is still known that was added at a time.
-func (r MessageRules) isKnown(at, now int64) bool { return at > now-r.Seconds*1000 }
+// retains reports whether a message that was added at the given time is still remembered at now.
+func (r MessageRules) retains(at, now int64) bool { return at > now-r.Seconds*1000 }
 
-// timeSize is the length of the time at which a message was added. It stands before the message's ID, and before its name.
+// timeSize is the length of the timestamp that starts the value of each message record.
 const timeSize = 8
 
-func appendTime(at int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(at)) }
+// encodeTime returns an encoded timestamp.
+func encodeTime(at int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(at)) }
 
-// splitTime takes the time off.
+// splitTime splits the value of a message record into its timestamp and the remainder.
 func splitTime(b []byte) (at int64, rest []byte) {
 	if len(b) < timeSize {
-		return 0, nil // not reached with bytes that this package wrote
+		return 0, nil // unreachable unless the record is damaged
 	}
 	return int64(binary.BigEndian.Uint64(b)), b[timeSize:]
 }
 
-// Message is the entry that a producer's message was added as; false: it is not known.
+// Message returns the ID of the entry that a producer's message created. ok is false if the message is not remembered.
 func (s *Stream) Message(producer, name []byte, now int64) (id value.EntryID, ok bool) {
-	s.look()
+	s.load()
 	b, ok := s.getGrouped(majorIn(0, sectionMessages), append(producerKey(producer), name...))
 	at, b := splitTime(b)
-	return idOfKey(b), ok && s.MessageRules().isKnown(at, now)
+	return idOfKey(b), ok && s.MessageRules().retains(at, now)
 }
 
-// AddMessage notes that a message was added as an entry, and forgets some that are too old, or too many.
+// AddMessage records that a message created the entry id. It also forgets the producer's excess messages, and a few
+// messages that are too old.
 func (s *Stream) AddMessage(producer, name []byte, id value.EntryID, now int64) {
-	s.look()
+	s.load()
 	before, rules := s.root, s.MessageRules()
 	key := producerKey(producer)
 	named := append(bytes.Clone(key), name...)
-	if old, had := s.putGrouped(majorIn(0, sectionMessages), named, appendIDKey(appendTime(now), id)...); had {
+	if old, had := s.putGrouped(majorIn(0, sectionMessages), named, appendIDKey(encodeTime(now), id)...); had {
 		_, old = splitTime(old)
 		s.deleteGrouped(majorIn(0, sectionMessageOrder), append(bytes.Clone(key), old...))
 	}
-	s.putGrouped(majorIn(0, sectionMessageOrder), appendIDKey(bytes.Clone(key), id), append(appendTime(now), name...)...)
+	s.putGrouped(majorIn(0, sectionMessageOrder), appendIDKey(bytes.Clone(key), id), append(encodeTime(now), name...)...)
 	for s.messagesOf(key) > int(rules.Most) && s.forgetFirst(key, math.MaxInt64, rules) {
 	}
 	for range 2 {
 		s.forgetFirst(key, now, rules)
 	}
-	if next := s.nextProducer(key); next != nil { // nobody else looks after producers that have gone
+	if next := s.nextProducer(key); next != nil { // nothing else cleans up after producers that have stopped sending
 		for range 2 {
 			s.forgetFirst(next, now, rules)
 		}
 	}
-	s.saveFrom(before)
+	s.saveIfChanged(before)
 }
 
-// messagesOf is how many messages of a producer are known. IDs begin with a byte of at most 8.
+// messagesOf returns the number of stored messages of the producer with the given key. The first byte of an encoded ID
+// is at most 8, so 9 sorts after all IDs.
 func (s *Stream) messagesOf(key []byte) int {
 	t, major := s.groups(), majorIn(0, sectionMessageOrder)
 	rank := func(key []byte) int {
-		pl, _ := s.seekGrouped(&t, major, key)
-		if !pl.ok {
+		pos, _ := s.seekGrouped(&t, major, key)
+		if !pos.ok {
 			return 0
 		}
-		return t.rank(&pl)
+		return t.rank(&pos)
 	}
 	return rank(append(bytes.Clone(key), 9)) - rank(key)
 }
 
-// forgetFirst forgets a producer's first message, if it is not known any more.
+// forgetFirst removes a producer's oldest message if it is too old at now, and reports whether it did.
 func (s *Stream) forgetFirst(key []byte, now int64, rules MessageRules) bool {
 	for order, name := range s.section(majorIn(0, sectionMessageOrder), key) {
 		at, name := splitTime(name)
-		if !bytes.Equal(producerOf(order), key) || rules.isKnown(at, now) {
+		if !bytes.Equal(producerOf(order), key) || rules.retains(at, now) {
 			return false
 		}
 		order, name = bytes.Clone(order), append(bytes.Clone(key), name...)
@@ -140,7 +144,8 @@ func (s *Stream) forgetFirst(key []byte, now int64, rules MessageRules) bool {
 	return false
 }
 
-// nextProducer is the one after another, or the first; nil: there is no other.
+// nextProducer returns the key of the producer that follows key, wrapping around at the end. It returns nil if there is
+// no other producer.
 func (s *Stream) nextProducer(key []byte) []byte {
 	for _, from := range [][]byte{append(bytes.Clone(key), 9), nil} {
 		for order := range s.section(majorIn(0, sectionMessageOrder), from) {
@@ -153,9 +158,9 @@ func (s *Stream) nextProducer(key []byte) []byte {
 	return nil
 }
 
-// MessageCount is how many producers there are, and how many of their messages are noted.
+// MessageCount returns the numbers of producers and of their stored messages.
 func (s *Stream) MessageCount() (producers, messages int) {
-	s.look()
+	s.load()
 	messages = s.countGrouped(majorIn(0, sectionMessageOrder))
 	from := []byte(nil)
 	for found := true; found; {

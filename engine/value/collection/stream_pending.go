@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// pendingOf takes apart what stands under a pending entry's ID.
+// pendingOf decodes a pending entry from the key and value of its record.
 func pendingOf(key, b []byte) Pending {
 	p := Pending{ID: idOfKey(key)}
 	consumer, n := binary.Uvarint(b)
@@ -18,28 +18,29 @@ func pendingOf(key, b []byte) Pending {
 	return p
 }
 
+// idKey encodes an ID as a key, which is valid until the next call.
 func (s *Stream) idKey(id value.EntryID) []byte {
 	s.key = appendIDKey(s.key[:0], id)
 	return s.key
 }
 
-// Pending finds a pending entry by its ID.
+// Pending returns the pending entry with the given ID, and whether it exists.
 func (s *Stream) Pending(g Group, id value.EntryID) (p Pending, ok bool) {
-	s.look()
+	s.load()
 	key := s.idKey(id)
 	b, ok := s.getGrouped(majorIn(g.number, sectionPending), key)
 	return pendingOf(key, b), ok
 }
 
-// Deliver makes an entry pending for a consumer, and takes it from any other one.
+// Deliver makes an entry pending for c, and removes it from any other consumer.
 func (s *Stream) Deliver(g Group, c Consumer, p Pending) {
 	p.consumer = c.number
 	s.SetPending(g, p)
 }
 
-// SetPending stores what is known of a pending entry, which Pending has found.
+// SetPending stores the state of a pending entry that Pending has returned.
 func (s *Stream) SetPending(g Group, p Pending) {
-	s.look()
+	s.load()
 	before := s.root
 	var room [3 * binary.MaxVarintLen64]byte
 	val := binary.AppendUvarint(room[:0], uint64(p.consumer))
@@ -60,33 +61,33 @@ func (s *Stream) SetPending(g Group, p Pending) {
 		}
 		s.putGrouped(majorIn(g.number, sectionTimes), timeKey(p))
 	}
-	s.saveFrom(before)
+	s.saveIfChanged(before)
 }
 
-// Acknowledge ends that an entry is pending, and says whether it was.
+// Acknowledge removes an entry from the group's pending list, and reports whether it was pending.
 func (s *Stream) Acknowledge(g Group, id value.EntryID) bool {
-	s.look()
+	s.load()
 	before := s.root
 	key, t := s.idKey(id), s.groups()
-	pl, found := s.seekGrouped(&t, majorIn(g.number, sectionPending), key)
+	pos, found := s.seekGrouped(&t, majorIn(g.number, sectionPending), key)
 	if !found {
 		return false
 	}
-	_, _, b := openGrouped(pl.elem())
+	_, _, b := openGrouped(pos.elem())
 	p := pendingOf(key, b)
-	s.removeGrouped(&t, &pl, 1)
+	s.removeGrouped(&t, &pos, 1)
 	s.deleteGrouped(majorIn(g.number, sectionHeld+uint64(p.consumer)), key)
 	if s.timed(g) {
 		s.deleteGrouped(majorIn(g.number, sectionTimes), timeKey(p))
 	}
-	s.saveFrom(before)
+	s.saveIfChanged(before)
 	return true
 }
 
-// PendingFrom are a group's pending entries from an ID on, in order.
+// PendingFrom iterates over a group's pending entries in ascending order of ID, starting at from.
 func (s *Stream) PendingFrom(g Group, from value.EntryID) iter.Seq[Pending] {
 	return func(yield func(Pending) bool) {
-		s.look()
+		s.load()
 		for key, b := range s.section(majorIn(g.number, sectionPending), appendIDKey(nil, from)) {
 			if !yield(pendingOf(key, b)) {
 				return
@@ -95,10 +96,10 @@ func (s *Stream) PendingFrom(g Group, from value.EntryID) iter.Seq[Pending] {
 	}
 }
 
-// HeldFrom are the IDs of the entries that are pending for a consumer, from one on, in order.
+// HeldFrom iterates over the IDs of a consumer's pending entries in ascending order, starting at from.
 func (s *Stream) HeldFrom(g Group, c Consumer, from value.EntryID) iter.Seq[value.EntryID] {
 	return func(yield func(value.EntryID) bool) {
-		s.look()
+		s.load()
 		for key := range s.section(majorIn(g.number, sectionHeld+uint64(c.number)), appendIDKey(nil, from)) {
 			if !yield(idOfKey(key)) {
 				return
@@ -107,21 +108,21 @@ func (s *Stream) HeldFrom(g Group, c Consumer, from value.EntryID) iter.Seq[valu
 	}
 }
 
-// LastPending is the greatest ID of a group's pending entries; false: there is none.
+// LastPending returns the greatest ID of a group's pending entries. ok is false if there are none.
 func (s *Stream) LastPending(g Group) (id value.EntryID, ok bool) {
-	s.look()
+	s.load()
 	key := s.lastOf(majorIn(g.number, sectionPending))
 	return idOfKey(key), key != nil
 }
 
-// PendingCount is how many entries are pending in a group.
+// PendingCount returns the number of pending entries in a group.
 func (s *Stream) PendingCount(g Group) int {
-	s.look()
+	s.load()
 	return s.countGrouped(majorIn(g.number, sectionPending))
 }
 
-// HeldCount is how many entries are pending for a consumer.
+// HeldCount returns the number of entries that are pending for a consumer.
 func (s *Stream) HeldCount(g Group, c Consumer) int {
-	s.look()
+	s.load()
 	return s.countGrouped(majorIn(g.number, sectionHeld+uint64(c.number)))
 }

@@ -32,11 +32,11 @@ const (
 	dense          = 0
 	sparse         = 1
 	headerSize     = 16
-	numRegisters   = 1 << indexBits
+	registers      = 1 << indexBits
 	indexBits      = 14
 	runBits        = 64 - indexBits // bits of the hash in which zeros are counted
 	registerBits   = 6              // in the dense encoding
-	denseSize      = headerSize + numRegisters*registerBits/8
+	denseSize      = headerSize + registers*registerBits/8
 	maxSparseBytes = 3000
 	staleFlag      = 0x80 // in the last byte of the header
 )
@@ -45,14 +45,14 @@ const (
 var ErrDamaged = errors.New("the sketch is damaged")
 
 // Registers holds the decoded registers of a sketch, or of the union of several.
-type Registers [numRegisters]uint8
+type Registers [registers]uint8
 
 // New returns an empty sparse sketch.
 func New() []byte {
 	b := append(make([]byte, 0, headerSize+2), magic...)
 	b = append(b, sparse)
 	b = b[:headerSize]
-	return appendZeros(b, numRegisters)
+	return appendZeros(b, registers)
 }
 
 // Is reports whether b has a valid header and, if it is dense, the right length. It does not check the runs of a sparse sketch.
@@ -69,7 +69,7 @@ const seed = 0xadc83b19
 // Place hashes element, and returns the index of its register and the value to which that register must be raised.
 func Place(element []byte) (register int, run uint8) {
 	h := value.Murmur(element, seed)
-	return int(h % numRegisters), uint8(bits.TrailingZeros64(h>>indexBits|1<<runBits)) + 1
+	return int(h % registers), uint8(bits.TrailingZeros64(h>>indexBits|1<<runBits)) + 1
 }
 
 // Get returns a register of the dense sketch b.
@@ -106,7 +106,7 @@ func (r *Registers) Merge(b []byte) error {
 	at := 0
 	for runs := b[headerSize:]; len(runs) > 0; {
 		run, size, ok := readRun(runs)
-		if !ok || at+run.length > numRegisters {
+		if !ok || at+run.length > registers {
 			return ErrDamaged
 		}
 		if run.value > 0 {
@@ -116,7 +116,7 @@ func (r *Registers) Merge(b []byte) error {
 		}
 		at, runs = at+run.length, runs[size:]
 	}
-	if at != numRegisters {
+	if at != registers {
 		return ErrDamaged
 	}
 	return nil
@@ -143,7 +143,7 @@ func (r *Registers) Count() uint64 {
 	for _, v := range r {
 		histogram[v]++
 	}
-	const m = float64(numRegisters)
+	const m = float64(registers)
 	z := m * tau((m-float64(histogram[runBits+1]))/m)
 	for k := runBits; k > 0; k-- {
 		z = (z + float64(histogram[k])) * 0.5

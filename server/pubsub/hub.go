@@ -8,244 +8,258 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Hub is what the loops share.
+// Hub holds the pub/sub state that all event loops share: the subscriber counts of each channel and pattern, and one
+// mailbox of undelivered messages per loop. It is safe for concurrent use.
 type Hub struct {
-	wake  func(loop int) // has the loop call its Index's Hear
-	limit int            // what subscriptions may take, bytes
+	wake     func(loop int) // makes the loop call Index.Hear
+	maxBytes int            // memory limit for all subscriptions
 
-	news     []atomic.Bool // by loop: there are messages for it
-	underway atomic.Int64  // bytes of messages that loops have not taken yet
+	hasMail     []atomic.Bool // by loop: whether its mailbox has messages
+	queuedBytes atomic.Int64  // total size of the messages in all mailboxes
 
-	relay *Relay // nil: there is none
+	relay *Relay // nil unless StartRelay was called
 
-	anybody atomic.Bool // there are subscribers to channels or patterns
+	hasSubscribers atomic.Bool // whether any channel or pattern has a subscriber
 
 	mu struct {
 		lock.Leaf
-		names [kinds]map[string]audience
-		shown [kinds]int // of the names, that clients are subscribed to
-		size  int        // what subscriptions take
-		boxes [][]message
+		names            [numKinds]map[string]subscriberCounts
+		namesWithClients [numKinds]int // number of names that have at least one client
+		usedBytes        int           // memory used by subscriptions
+		mailboxes        [][]message
 		encoder
 	}
 }
 
-// audience is the subscribers of a name.
-type audience struct {
-	name   string
-	own    int    // clients of this node
-	others int    // those of other nodes, as far as they count here
-	nodes  int    // other nodes that hear the name's messages
-	loops  uint64 // a bit for each loop that has some; loops that are 64 apart share one
+// subscriberCounts counts the subscribers of one channel or pattern.
+type subscriberCounts struct {
+	name          string
+	localClients  int    // clients of this node
+	remoteClients int    // clients of other nodes that are included in this node's counts
+	nodes         int    // other nodes that relay the name's messages
+	loopMask      uint64 // loopBit of each loop with subscribers
 }
 
-func (a *audience) clients() int { return a.own + a.others }
+func (a *subscriberCounts) clients() int { return a.localClients + a.remoteClients }
 
-// mostCompared bounds the comparisons of bytes that a message costs for one pattern: a longer pattern does not match longer channels.
-const mostCompared = 1 << 20
+// maxComparisonsPerPattern limits the byte comparisons for matching a channel against one pattern. A match that exceeds
+// the limit fails.
+const maxComparisonsPerPattern = 1 << 20
 
 const (
-	// subscriptionSize is what a subscription takes beside its name.
-	subscriptionSize = 256
-	// maxPatterns bounds the patterns: each message is compared with all of them.
+	// subscriptionOverhead is the memory in bytes that a subscription is charged in addition to its name.
+	subscriptionOverhead = 256
+	// maxPatterns limits the number of distinct patterns, because each message is matched against all of them.
 	maxPatterns = 1 << 16
-	// maxUnderway is from how many bytes on that loops have not taken yet clients should wait before they publish more.
-	maxUnderway = 16 << 20
+	// maxQueuedBytes is the total size of undelivered messages above which publishers should wait.
+	maxQueuedBytes = 16 << 20
 )
 
-// NewHub is the hub of so many loops. wake has a loop call its Index's Hear; it is called from any goroutine. limit bounds what all
-// subscriptions take, bytes.
+// NewHub returns a hub for the given number of event loops. limit is the maximum memory for all subscriptions, in
+// bytes. wake must make the given loop call Index.Hear, and may be called from any goroutine.
 func NewHub(loops, limit int, wake func(loop int)) *Hub {
-	h := &Hub{wake: wake, limit: limit, news: make([]atomic.Bool, loops)}
-	h.mu.boxes = make([][]message, loops)
-	for k := range h.mu.names {
-		h.mu.names[k] = map[string]audience{}
+	h := &Hub{wake: wake, maxBytes: limit, hasMail: make([]atomic.Bool, loops)}
+	h.mu.mailboxes = make([][]message, loops)
+	for l := range h.mu.names {
+		h.mu.names[l] = map[string]subscriberCounts{}
 	}
 	return h
 }
 
-func bit(loop int) uint64 { return 1 << (loop % 64) }
+// loopBit returns a loop's bit in a mask of loops. Loops whose numbers differ by a multiple of 64 share a bit.
+func loopBit(loop int) uint64 { return 1 << (loop % 64) }
 
-// Publish sends a message to all subscribers of a channel, or of a shard channel, and returns their number. Any goroutine may call it.
-// It keeps neither channel nor text.
+// Publish sends a message to all subscribers of a channel or shard channel, and returns their number. It may be called
+// from any goroutine, and retains neither channel nor text.
 func (h *Hub) Publish(kind Kind, channel, text []byte) (receivers int) {
 	return h.publish(kind, channel, text, nil, false)
 }
 
-// PublishHere sends a Sentinel event to this node's clients alone, with another text for those that use TLS.
+// PublishHere sends a Sentinel event to this node's clients only. Clients that use TLS receive secure instead of text.
 func (h *Hub) PublishHere(channel, text, secure []byte) {
 	h.publish(Channel, channel, text, secure, true)
 }
 
-// PublishOwn sends a message to this node's clients alone.
+// PublishOwn sends a message to this node's clients only. It is not relayed to other nodes.
 func (h *Hub) PublishOwn(channel, text []byte) { h.publish(Channel, channel, text, text, false) }
 
-// Anybody says whether a message to a channel may have a receiver.
-func (h *Hub) Anybody() bool { return h.anybody.Load() }
+// Anybody reports whether any channel or pattern has a subscriber. It ignores shard channels.
+func (h *Hub) Anybody() bool { return h.hasSubscribers.Load() }
 
-// pass sends a message of another node to the subscribers of a name: the channel, or a pattern that matches it.
-func (h *Hub) pass(kind Kind, name, channel, text []byte) {
+// publishRelayed delivers a message from another node to the local subscribers of name, which is either the channel or
+// a pattern that matches it.
+func (h *Hub) publishRelayed(kind Kind, name, channel, text []byte) {
 	h.mu.Lock()
-	var woken uint64
-	if to, ok := h.mu.names[kind][string(name)]; ok && to.own > 0 {
-		m := message{kind: kind, channel: to.name, direct: true, here: true, body: h.mu.encode(channel, text)}
+	var wakeMask uint64
+	if counts, ok := h.mu.names[kind][string(name)]; ok && counts.localClients > 0 {
+		m := message{kind: kind, channel: counts.name, toChannel: true, localOnly: true, body: h.mu.encode(channel, text)}
 		if kind == Pattern {
-			m.kind, m.direct, m.patterns = Channel, false, []string{to.name}
+			m.kind, m.toChannel, m.patterns = Channel, false, []string{counts.name}
 		}
-		woken = h.sendLocked(&m, to.loops)
+		wakeMask = h.enqueueLocked(&m, counts.loopMask)
 	}
 	h.mu.Unlock()
-	h.wakeAll(woken)
+	h.wakeLoops(wakeMask)
 }
 
-func (h *Hub) publish(kind Kind, channel, text, secure []byte, sentinel bool) (receivers int) {
-	var woken uint64
+// publish queues a message for the subscribers of the channel and of all matching patterns, and returns the number of
+// those clients. If tlsText is not nil, TLS clients receive it instead of text, and other nodes receive nothing.
+// sentinel marks a Sentinel event.
+func (h *Hub) publish(kind Kind, channel, text, tlsText []byte, sentinel bool) (receivers int) {
+	var wakeMask uint64
 	h.mu.Lock()
-	to, direct := h.mu.names[kind][string(channel)]
+	counts, direct := h.mu.names[kind][string(channel)]
 	var patterns []string
 	if kind == Channel {
 		for pattern, a := range h.mu.names[Pattern] {
-			if matches, _ := value.GlobWithin([]byte(pattern), channel, mostCompared); matches {
+			if matches, _ := value.GlobWithin([]byte(pattern), channel, maxComparisonsPerPattern); matches {
 				patterns = append(patterns, pattern)
-				to.own, to.others, to.nodes = to.own+a.own, to.others+a.others, to.nodes+a.nodes
-				to.loops |= a.loops
+				counts.localClients, counts.remoteClients, counts.nodes = counts.localClients+a.localClients, counts.remoteClients+a.remoteClients, counts.nodes+a.nodes
+				counts.loopMask |= a.loopMask
 			}
 		}
 	}
-	if to.own+to.nodes > 0 {
-		m := message{kind: kind, channel: to.name, direct: direct, patterns: patterns, body: h.mu.encode(channel, text)}
-		if secure != nil {
-			m.secure, m.here, m.sentinel = h.mu.encode(channel, secure), true, sentinel
+	if counts.localClients+counts.nodes > 0 {
+		m := message{kind: kind, channel: counts.name, toChannel: direct, patterns: patterns, body: h.mu.encode(channel, text)}
+		if tlsText != nil {
+			m.tlsBody, m.localOnly, m.sentinel = h.mu.encode(channel, tlsText), true, sentinel
 		}
-		woken = h.sendLocked(&m, to.loops)
+		wakeMask = h.enqueueLocked(&m, counts.loopMask)
 	}
 	h.mu.Unlock()
-	h.wakeAll(woken)
-	return to.clients()
+	h.wakeLoops(wakeMask)
+	return counts.clients()
 }
 
-func (h *Hub) wakeAll(loops uint64) {
-	for loop := range h.news {
-		if loops&bit(loop) != 0 {
+// wakeLoops wakes every loop whose bit is set in loops.
+func (h *Hub) wakeLoops(loops uint64) {
+	for loop := range h.hasMail {
+		if loops&loopBit(loop) != 0 {
 			h.wake(loop)
 		}
 	}
 }
 
-// sendLocked puts a message into the boxes of loops, and returns those that have to be woken.
-func (h *Hub) sendLocked(m *message, loops uint64) (woken uint64) {
-	for i := range h.mu.boxes {
-		if loops&bit(i) == 0 {
+// enqueueLocked appends m to the mailbox of every loop whose bit is set in loops. It returns the mask of the loops
+// whose mailboxes were empty, which the caller must wake.
+func (h *Hub) enqueueLocked(m *message, loops uint64) (wakeMask uint64) {
+	for i := range h.mu.mailboxes {
+		if loops&loopBit(i) == 0 {
 			continue
 		}
-		if len(h.mu.boxes[i]) == 0 {
-			h.news[i].Store(true)
-			woken |= bit(i)
+		if len(h.mu.mailboxes[i]) == 0 {
+			h.hasMail[i].Store(true)
+			wakeMask |= loopBit(i)
 		}
-		h.mu.boxes[i] = append(h.mu.boxes[i], *m)
-		h.underway.Add(int64(len(m.body)))
+		h.mu.mailboxes[i] = append(h.mu.mailboxes[i], *m)
+		h.queuedBytes.Add(int64(len(m.body)))
 	}
-	return woken
+	return wakeMask
 }
 
-// IsFull reports that loops lag behind: publishers should wait.
-func (h *Hub) IsFull() bool { return h.underway.Load() > maxUnderway }
+// IsFull reports whether the event loops are so far behind in delivering messages that publishers should wait.
+func (h *Hub) IsFull() bool { return h.queuedBytes.Load() > maxQueuedBytes }
 
-// take empties a loop's box, which becomes spare.
-func (h *Hub) take(loop int, spare []message) (list []message) {
+// drainMailbox removes and returns the messages in a loop's mailbox. The empty slice spare becomes the new mailbox.
+func (h *Hub) drainMailbox(loop int, spare []message) (list []message) {
 	h.mu.Lock()
-	list, h.mu.boxes[loop] = h.mu.boxes[loop], spare
-	h.news[loop].Store(false)
+	list, h.mu.mailboxes[loop] = h.mu.mailboxes[loop], spare
+	h.hasMail[loop].Store(false)
 	h.mu.Unlock()
-	taken := 0
+	size := 0
 	for i := range list {
-		taken += len(list[i].body)
+		size += len(list[i].body)
 	}
-	h.underway.Add(-int64(taken))
+	h.queuedBytes.Add(-int64(size))
 	return list
 }
 
-// weight is what a subscription counts for: a client, or another node with some.
-type weight struct{ own, others, nodes int }
+// contribution is the amount that one subscription adds to subscriberCounts: either one local client, or one node and
+// its clients.
+type contribution struct{ localClients, remoteClients, nodes int }
 
-var aClient = weight{own: 1}
+var oneLocalClient = contribution{localClients: 1}
 
-func (a *audience) add(w weight, sign int) {
-	a.own += sign * w.own
-	a.others += sign * w.others
+// add adds w to the counts if sign is 1, and subtracts it if sign is -1.
+func (a *subscriberCounts) add(w contribution, sign int) {
+	a.localClients += sign * w.localClients
+	a.remoteClients += sign * w.remoteClients
 	a.nodes += sign * w.nodes
 }
 
-// join counts a subscription in, unless there is no room for it. first says that it is the loop's first of that name.
-func (h *Hub) join(kind Kind, name string, w weight, loop int, first bool) bool {
+// addSubscription counts a new subscription. first indicates that it is the loop's first to this name. It returns false
+// if the subscription would exceed the memory limit or maxPatterns.
+func (h *Hub) addSubscription(kind Kind, name string, w contribution, loop int, first bool) bool {
 	h.mu.Lock()
-	a, known := h.mu.names[kind][name]
-	size := subscriptionSize + len(name)
-	if h.mu.size+size > h.limit || kind == Pattern && !known && len(h.mu.names[kind]) >= maxPatterns {
+	a, exists := h.mu.names[kind][name]
+	size := subscriptionOverhead + len(name)
+	if h.mu.usedBytes+size > h.maxBytes || kind == Pattern && !exists && len(h.mu.names[kind]) >= maxPatterns {
 		h.mu.Unlock()
 		return false
 	}
-	h.mu.size += size
+	h.mu.usedBytes += size
 	if a.name = name; first {
-		a.loops |= bit(loop)
+		a.loopMask |= loopBit(loop)
 	}
-	h.changeLocked(kind, a, w, 1)
+	h.updateCountsLocked(kind, a, w, 1)
 	h.mu.Unlock()
-	h.tell(kind, name, w)
+	h.notifyRelay(kind, name, w)
 	return true
 }
 
-// leave counts a subscription out. last says that it was the loop's last of that name.
-func (h *Hub) leave(kind Kind, name string, w weight, loop int, last bool) {
+// removeSubscription reverses addSubscription. last indicates that the subscription was the loop's last to this name.
+func (h *Hub) removeSubscription(kind Kind, name string, w contribution, loop int, last bool) {
 	h.mu.Lock()
 	a := h.mu.names[kind][name]
-	h.mu.size -= subscriptionSize + len(name)
-	if last && len(h.mu.boxes) <= 64 { // else another loop may have the same bit
-		a.loops &^= bit(loop)
+	h.mu.usedBytes -= subscriptionOverhead + len(name)
+	if last && len(h.mu.mailboxes) <= 64 { // with more loops, another one may share the bit
+		a.loopMask &^= loopBit(loop)
 	}
-	h.changeLocked(kind, a, w, -1)
+	h.updateCountsLocked(kind, a, w, -1)
 	h.mu.Unlock()
-	h.tell(kind, name, w)
+	h.notifyRelay(kind, name, w)
 }
 
-// countAnew notes that another node counts for more clients of a name than before, or for fewer. It stays subscribed meanwhile.
-func (h *Hub) countAnew(kind Kind, name string, more int) {
+// adjustRemoteClients adds delta to a name's count of clients on other nodes. The reporting node stays subscribed
+// throughout.
+func (h *Hub) adjustRemoteClients(kind Kind, name string, delta int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.changeLocked(kind, h.mu.names[kind][name], weight{others: more}, 1)
+	h.updateCountsLocked(kind, h.mu.names[kind][name], contribution{remoteClients: delta}, 1)
 }
 
-// changeLocked adds w to a name's audience, or takes it away.
-func (h *Hub) changeLocked(kind Kind, a audience, w weight, sign int) {
+// updateCountsLocked adds sign times w to a, and stores the result. It removes a name that has no subscribers left.
+func (h *Hub) updateCountsLocked(kind Kind, a subscriberCounts, w contribution, sign int) {
 	if a.clients() > 0 {
-		h.mu.shown[kind]--
+		h.mu.namesWithClients[kind]--
 	}
 	if a.add(w, sign); a.clients() > 0 {
-		h.mu.shown[kind]++
+		h.mu.namesWithClients[kind]++
 	}
-	if a.own+a.nodes == 0 {
+	if a.localClients+a.nodes == 0 {
 		delete(h.mu.names[kind], a.name)
 	} else {
 		h.mu.names[kind][a.name] = a
 	}
-	h.anybody.Store(len(h.mu.names[Channel])+len(h.mu.names[Pattern]) > 0)
+	h.hasSubscribers.Store(len(h.mu.names[Channel])+len(h.mu.names[Pattern]) > 0)
 }
 
-// tell has other nodes know that a client was counted in or out.
-func (h *Hub) tell(kind Kind, name string, w weight) {
-	if h.relay != nil && w.own > 0 {
-		h.relay.changed(kind, name)
+// notifyRelay makes the relay send the name's new client count to its sources, if w is a local client's subscription.
+func (h *Hub) notifyRelay(kind Kind, name string, w contribution) {
+	if h.relay != nil && w.localClients > 0 {
+		h.relay.subscriptionChanged(kind, name)
 	}
 }
 
-// own is how many clients of this node are subscribed to a name.
-func (h *Hub) own(kind Kind, name string) int {
+// localClients returns the number of this node's clients that are subscribed to a name.
+func (h *Hub) localClients(kind Kind, name string) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.mu.names[kind][name].own
+	return h.mu.names[kind][name].localClients
 }
 
-// Subscribers is how many clients are subscribed to a name.
+// Subscribers returns the number of clients that are subscribed to a name, including those that other nodes have
+// reported.
 func (h *Hub) Subscribers(kind Kind, name []byte) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -253,16 +267,16 @@ func (h *Hub) Subscribers(kind Kind, name []byte) int {
 	return a.clients()
 }
 
-// Count is how many names have subscribers.
+// Count returns the number of names of the given kind that have at least one subscribed client.
 func (h *Hub) Count(kind Kind) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.mu.shown[kind]
+	return h.mu.namesWithClients[kind]
 }
 
-// subscribed says whether this node's own clients have subscriptions.
-func (h *Hub) subscribed() bool {
-	for kind := range kinds {
+// hasClientSubscriptions reports whether any name has a subscribed client.
+func (h *Hub) hasClientSubscriptions() bool {
+	for kind := range numKinds {
 		if h.Count(kind) > 0 {
 			return true
 		}
@@ -270,8 +284,8 @@ func (h *Hub) subscribed() bool {
 	return false
 }
 
-// Names lists the names that have subscribers and match a pattern, in no order; nil: all. Names that the pattern takes too long to compare with do
-// not match.
+// Names returns the names that have subscribed clients and match pattern, in no particular order. A nil pattern matches
+// all names. A name is omitted if matching it exceeds the limit on comparisons.
 func (h *Hub) Names(kind Kind, pattern []byte) (list []string) {
 	h.mu.Lock()
 	list = make([]string, 0, len(h.mu.names[kind]))
@@ -284,10 +298,10 @@ func (h *Hub) Names(kind Kind, pattern []byte) (list []string) {
 	if pattern == nil {
 		return list
 	}
-	left := 8 * value.MostCompared // about a second
+	budget := 8 * value.MostCompared // about a second
 	return slices.DeleteFunc(list, func(name string) bool {
-		matches, work := value.GlobWithin(pattern, []byte(name), min(left, mostCompared))
-		left -= work
+		matches, work := value.GlobWithin(pattern, []byte(name), min(budget, maxComparisonsPerPattern))
+		budget -= work
 		return !matches
 	})
 }

@@ -8,203 +8,212 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// Index has the subscriptions of one event loop.
+// Index holds the subscriptions of one event loop. Only that loop's goroutine may use it.
 type Index struct {
 	hub   *Hub
 	loop  int
-	names [kinds]map[string][]*Subscriptions
-	spare []message // takes turns with the loop's box
+	names [numKinds]map[string][]*Subscriptions
+	spare []message // empty slice that is swapped with the loop's mailbox
 }
 
-// Index is the index of a loop, which has to be its only one.
+// Index creates the index of a loop. It must be called at most once per loop.
 func (h *Hub) Index(loop int) *Index {
 	x := &Index{hub: h, loop: loop}
-	for k := range x.names {
-		x.names[k] = map[string][]*Subscriptions{}
+	for l := range x.names {
+		x.names[l] = map[string][]*Subscriptions{}
 	}
 	return x
 }
 
-// Subscriptions is what one client is subscribed to.
+// Subscriptions holds the channels, patterns and shard channels that one client is subscribed to.
 type Subscriptions struct {
-	Who   Subscriber
-	Node  bool // it is another node, which passes messages on to its clients
-	names [kinds]map[string]place
-	count uint32 // of the subscriptions so far
+	Who     Subscriber
+	Node    bool // the client is another node, which relays messages to its own clients
+	names   [numKinds]map[string]subscription
+	lastSeq uint32 // sequence number of the latest subscription
 
 	// SentinelOnly limits the client to the Sentinel events of Hub.PublishHere.
 	SentinelOnly bool
 }
 
-// place is where a subscription stands.
-type place struct {
-	at     uint32 // in the index's list
-	number uint32 // in the client's order of asking
-	others uint32 // another node's: how many of its clients count here
+// subscription is one client's subscription to one name.
+type subscription struct {
+	index         uint32 // position in the Index's list of subscribers
+	seq           uint32 // orders the client's subscriptions by age
+	remoteClients uint32 // if the subscriber is a node, the number of its clients to count
 }
 
-func (p *Subscriptions) weight(others uint32) weight {
-	if p.Node {
-		return weight{nodes: 1, others: int(others)}
+// contribution returns the amount that one of this client's subscriptions adds to the hub's counts.
+func (subs *Subscriptions) contribution(remoteClients uint32) contribution {
+	if subs.Node {
+		return contribution{nodes: 1, remoteClients: int(remoteClients)}
 	}
-	return aClient
+	return oneLocalClient
 }
 
-// Count is how many subscriptions of a kind there are.
-func (p *Subscriptions) Count(kind Kind) int { return len(p.names[kind]) }
+// Count returns the number of subscriptions of the given kind.
+func (subs *Subscriptions) Count(kind Kind) int { return len(subs.names[kind]) }
 
-// Any says whether there are any.
-func (p *Subscriptions) Any() bool {
-	return len(p.names[Channel])+len(p.names[Pattern])+len(p.names[ShardChannel]) > 0
+// Any reports whether the client has any subscription.
+func (subs *Subscriptions) Any() bool {
+	return len(subs.names[Channel])+len(subs.names[Pattern])+len(subs.names[ShardChannel]) > 0
 }
 
-// Names lists the subscriptions of a kind, in the order of asking.
-func (p *Subscriptions) Names(kind Kind) []string {
-	list := make([]string, 0, len(p.names[kind]))
-	for name := range p.names[kind] {
+// Names returns the subscribed names of the given kind, oldest subscription first.
+func (subs *Subscriptions) Names(kind Kind) []string {
+	list := make([]string, 0, len(subs.names[kind]))
+	for name := range subs.names[kind] {
 		list = append(list, name)
 	}
-	slices.SortFunc(list, func(a, b string) int { return int(p.names[kind][a].number) - int(p.names[kind][b].number) })
+	slices.SortFunc(list, func(a, b string) int { return int(subs.names[kind][a].seq) - int(subs.names[kind][b].seq) })
 	return list
 }
 
-// Subscribe subscribes a client to a name. It returns false if there are too many subscriptions.
-func (x *Index) Subscribe(p *Subscriptions, kind Kind, name []byte) bool {
-	return x.subscribe(p, kind, name, 0)
+// Subscribe subscribes a client to a name, unless it is already subscribed. It returns false if the hub's limits do not
+// allow another subscription.
+func (x *Index) Subscribe(subs *Subscriptions, kind Kind, name []byte) bool {
+	return x.subscribe(subs, kind, name, 0)
 }
 
-// SubscribeNode subscribes another node to a name, or says anew for how many of its clients it counts.
-func (x *Index) SubscribeNode(p *Subscriptions, kind Kind, name []byte, clients uint32) bool {
-	p.Node = true
-	where, is := p.names[kind][string(name)]
-	if !is {
-		return x.subscribe(p, kind, name, clients)
+// SubscribeNode subscribes another node to a name on behalf of the given number of its clients. If the node is already
+// subscribed, it updates that number. It returns false if the hub's limits do not allow another subscription.
+func (x *Index) SubscribeNode(subs *Subscriptions, kind Kind, name []byte, clients uint32) bool {
+	subs.Node = true
+	sub, exists := subs.names[kind][string(name)]
+	if !exists {
+		return x.subscribe(subs, kind, name, clients)
 	}
-	if where.others != clients {
-		x.hub.countAnew(kind, string(name), int(clients)-int(where.others))
-		where.others = clients
-		p.names[kind][string(name)] = where
+	if sub.remoteClients != clients {
+		x.hub.adjustRemoteClients(kind, string(name), int(clients)-int(sub.remoteClients))
+		sub.remoteClients = clients
+		subs.names[kind][string(name)] = sub
 	}
 	return true
 }
 
-func (x *Index) subscribe(p *Subscriptions, kind Kind, name []byte, others uint32) bool {
+// subscribe delivers the pending messages, so that the new subscriber does not receive them, and then adds the
+// subscription.
+func (x *Index) subscribe(subs *Subscriptions, kind Kind, name []byte, remoteClients uint32) bool {
 	x.Hear()
-	if _, is := p.names[kind][string(name)]; is {
+	if _, exists := subs.names[kind][string(name)]; exists {
 		return true
 	}
 	key := string(name)
 	list := x.names[kind][key]
-	if !x.hub.join(kind, key, p.weight(others), x.loop, len(list) == 0) {
+	if !x.hub.addSubscription(kind, key, subs.contribution(remoteClients), x.loop, len(list) == 0) {
 		return false
 	}
-	if p.names[kind] == nil {
-		p.names[kind] = map[string]place{}
+	if subs.names[kind] == nil {
+		subs.names[kind] = map[string]subscription{}
 	}
-	p.count++
-	p.names[kind][key] = place{at: uint32(len(list)), number: p.count, others: others}
-	x.names[kind][key] = append(list, p)
+	subs.lastSeq++
+	subs.names[kind][key] = subscription{index: uint32(len(list)), seq: subs.lastSeq, remoteClients: remoteClients}
+	x.names[kind][key] = append(list, subs)
 	return true
 }
 
-// Unsubscribe ends a subscription, if there is one.
-func (x *Index) Unsubscribe(p *Subscriptions, kind Kind, name []byte) {
+// Unsubscribe delivers the pending messages, and then removes the subscription if it exists.
+func (x *Index) Unsubscribe(subs *Subscriptions, kind Kind, name []byte) {
 	x.Hear()
-	x.remove(p, kind, string(name))
+	x.remove(subs, kind, string(name))
 }
 
-func (x *Index) remove(p *Subscriptions, kind Kind, name string) {
-	where, is := p.names[kind][name]
-	if !is {
+// remove removes a subscription if it exists, without delivering pending messages.
+func (x *Index) remove(subs *Subscriptions, kind Kind, name string) {
+	sub, exists := subs.names[kind][name]
+	if !exists {
 		return
 	}
 	list := x.names[kind][name]
 	last := len(list) - 1
-	if moved := list[last]; moved != p { // it takes the place
-		list[where.at] = moved
-		to := moved.names[kind][name]
-		to.at = where.at
-		moved.names[kind][name] = to
+	if moved := list[last]; moved != subs { // move the last subscriber into the gap
+		list[sub.index] = moved
+		movedSub := moved.names[kind][name]
+		movedSub.index = sub.index
+		moved.names[kind][name] = movedSub
 	}
 	list[last] = nil
-	if delete(p.names[kind], name); last == 0 {
+	if delete(subs.names[kind], name); last == 0 {
 		delete(x.names[kind], name)
 	} else {
 		x.names[kind][name] = list[:last]
 	}
-	x.hub.leave(kind, name, p.weight(where.others), x.loop, last == 0)
+	x.hub.removeSubscription(kind, name, subs.contribution(sub.remoteClients), x.loop, last == 0)
 }
 
-// Names lists the names of a kind that clients of the loop are subscribed to, in no order.
+// Names returns the names of the given kind that have subscribers on this loop, in no particular order.
 func (x *Index) Names(kind Kind) []string { return slices.Collect(maps.Keys(x.names[kind])) }
 
-// Expel ends the subscriptions of clients to a shard channel, and tells them. Those that stays returns true for are left alone.
-func (x *Index) Expel(name string, stays func(who Subscriber) bool) {
+// Expel unsubscribes the loop's clients from a shard channel, and sends each an sunsubscribe message. It skips other
+// nodes, and clients for which keep returns true.
+func (x *Index) Expel(name string, keep func(who Subscriber) bool) {
 	x.Hear()
-	for _, p := range slices.Clone(x.names[ShardChannel][name]) {
-		if p.Node || stays(p.Who) {
+	for _, subs := range slices.Clone(x.names[ShardChannel][name]) {
+		if subs.Node || keep(subs.Who) {
 			continue
 		}
-		x.remove(p, ShardChannel, name)
-		body := redcon.AppendInt(redcon.AppendBulkString(nil, name), int64(p.Count(ShardChannel)))
-		p.Who.Deliver(expelHeads.of(p.Who), body)
+		x.remove(subs, ShardChannel, name)
+		body := redcon.AppendInt(redcon.AppendBulkString(nil, name), int64(subs.Count(ShardChannel)))
+		subs.Who.Deliver(sunsubscribeHeaders.forSubscriber(subs.Who), body)
 	}
 }
 
-// Forget ends all of a client's subscriptions.
-func (x *Index) Forget(p *Subscriptions) {
-	for kind := range p.names {
-		for name := range p.names[kind] {
-			x.remove(p, Kind(kind), name)
+// Forget removes all of a client's subscriptions, without notifying the client.
+func (x *Index) Forget(subs *Subscriptions) {
+	for kind := range subs.names {
+		for name := range subs.names[kind] {
+			x.remove(subs, Kind(kind), name)
 		}
-		p.names[kind] = nil
+		subs.names[kind] = nil
 	}
 }
 
-// Any says whether the loop has subscribers.
+// Any reports whether the loop has any subscriber.
 func (x *Index) Any() bool {
 	return len(x.names[Channel])+len(x.names[Pattern])+len(x.names[ShardChannel]) > 0
 }
 
-// Hear delivers the messages that have come.
+// Hear delivers the messages in the loop's mailbox to their subscribers.
 func (x *Index) Hear() {
-	if !x.hub.news[x.loop].Load() {
+	if !x.hub.hasMail[x.loop].Load() {
 		return
 	}
-	list := x.hub.take(x.loop, x.spare)
+	list := x.hub.drainMailbox(x.loop, x.spare)
 	for i := range list {
 		x.deliver(&list[i])
 	}
 	clear(list)
-	if x.spare = list[:0]; cap(list) > keptBox {
+	if x.spare = list[:0]; cap(list) > maxRetainedMailbox {
 		x.spare = nil
 	}
 }
 
-// keptBox is the length from which on a box is not kept for the next messages.
-const keptBox = 4096
+// maxRetainedMailbox is the maximum capacity of a mailbox slice that is reused.
+const maxRetainedMailbox = 4096
 
+// deliver sends m to the loop's subscribers of its channel and of its patterns.
 func (x *Index) deliver(m *message) {
-	h := &channelHeads
+	h := &messageHeaders
 	if m.kind == ShardChannel {
-		h = &shardHeads
+		h = &smessageHeaders
 	}
-	if m.direct {
+	if m.toChannel {
 		x.deliverTo(m.kind, m.channel, h, m)
 	}
 	for _, pattern := range m.patterns {
 		if len(x.names[Pattern][pattern]) > 0 {
-			h := patternHeads(pattern)
+			h := pmessageHeaders(pattern)
 			x.deliverTo(Pattern, pattern, &h, m)
 		}
 	}
 }
 
-// deliverTo goes backwards: a subscriber that is removed meanwhile gives its place to one that has the message.
-func (x *Index) deliverTo(kind Kind, name string, h *heads, m *message) {
+// deliverTo sends m to the loop's subscribers of one channel or pattern. It iterates backwards, so that a subscriber
+// that is removed during delivery is replaced by one that already has the message.
+func (x *Index) deliverTo(kind Kind, name string, h *pushHeaders, m *message) {
 	list, reserved := x.names[kind][name], m.reservedChannel()
 	for i := len(list) - 1; i >= 0; i-- {
-		if m.here && list[i].Node || list[i].SentinelOnly && !m.sentinel {
+		if m.localOnly && list[i].Node || list[i].SentinelOnly && !m.sentinel {
 			continue
 		}
 		who, body := list[i].Who, m.body
@@ -213,10 +222,10 @@ func (x *Index) deliverTo(kind Kind, name string, h *heads, m *message) {
 				continue
 			}
 		}
-		if m.secure != nil && who.Secure() {
-			body = m.secure
+		if m.tlsBody != nil && who.Secure() {
+			body = m.tlsBody
 		}
-		who.Deliver(h.of(who), body)
+		who.Deliver(h.forSubscriber(who), body)
 	}
 }
 

@@ -14,151 +14,156 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// HearCommand is what a node says to a source: the kind of a name, the name, and how many clients count there. Without a number nobody
-// is subscribed any more. The answer is OK, and messages come as RESP3 has them.
+// HearCommand is the command with which a node subscribes at a source. Its arguments are the kind, the name, and the
+// number of clients for the source to count. Without the number, it unsubscribes the node. The source replies OK, and
+// sends messages as RESP3 pushes.
 const HearCommand = "LARDER.HEAR"
 
-// Kinds are their names in HearCommand.
+// Kinds maps each Kind to its name in HearCommand.
 var Kinds = [...]string{Channel: "channel", Pattern: "pattern", ShardChannel: "shard"}
 
-// subject is a name of a kind.
-type subject struct {
+// topic identifies a channel, a pattern or a shard channel.
+type topic struct {
 	kind Kind
 	name string
 }
 
-// link is the connection to one source. Its goroutine dials again and again; while it is connected, another one writes.
+// link is the connection to one source. Its main goroutine dials, reads, and redials after a failure. While it is
+// connected, a second goroutine writes.
 type link struct {
-	relay *Relay
-	node  string
-	ctx   context.Context
-	stop  context.CancelFunc
-	wake  chan struct{} // something is stale
+	relay      *Relay
+	node       string
+	ctx        context.Context
+	stop       context.CancelFunc
+	wakeWriter chan struct{} // signals that unsent has entries
 
 	// The relay's lock guards the fields below.
-	connected bool                 // changes are noted
-	stale     map[subject]struct{} // what the source does not know yet
-	asked     []asked              // what it has not answered yet
-	known     uint64               // how many changes it knows of
-	heard     bool                 // it has answered since it was connected
-	failed    bool                 // it did not answer when that was tried last
+	connected    bool               // changes are recorded in unsent
+	unsent       map[topic]struct{} // topics whose client count must be sent to the source
+	unacked      []sentBatch        // batches that await replies, oldest first
+	ackedChanges uint64             // number of subscription changes that the source has acknowledged
+	replied      bool               // the source has replied on the current connection
+	unresponsive bool               // the source did not reply to the last attempt, so waiters ignore it
 }
 
-// asked is a run of commands that were sent together.
-type asked struct {
-	left    int    // answers to come
-	changes uint64 // known with the last of them
+// sentBatch describes commands that were sent in one write.
+type sentBatch struct {
+	pendingReplies int
+	changes        uint64 // the link's ackedChanges once all replies have arrived
 }
 
-func (k *link) signal() {
+// signalWriter wakes writeLoop without blocking.
+func (l *link) signalWriter() {
 	select {
-	case k.wake <- struct{}{}:
-	default: // it has been told already
+	case l.wakeWriter <- struct{}{}:
+	default: // a signal is already pending
 	}
 }
 
-// redialAfter is how soon a source is tried again.
-const redialAfter = 100 * time.Millisecond
+// redialDelay is the delay before reconnecting to a source.
+const redialDelay = 100 * time.Millisecond
 
-func (k *link) run() {
-	r := k.relay
-	for k.ctx.Err() == nil {
-		dialling, cancel := context.WithTimeout(k.ctx, relayPatience)
-		conn, err := r.o.Dial(dialling, k.node)
+// run connects to the source and serves the connection, and reconnects after each failure until the link is stopped.
+func (l *link) run() {
+	r := l.relay
+	for l.ctx.Err() == nil {
+		dialCtx, cancel := context.WithTimeout(l.ctx, relayTimeout)
+		conn, err := r.opts.Dial(dialCtx, l.node)
 		cancel()
 		if err == nil {
-			err = k.serve(conn)
+			err = l.serve(conn)
 		}
 		r.mu.Lock()
-		k.failed, k.heard, k.known = !k.heard, false, 0
-		k.connected, k.stale = false, map[subject]struct{}{}
+		l.unresponsive, l.replied, l.ackedChanges = !l.replied, false, 0
+		l.connected, l.unsent = false, map[topic]struct{}{}
 		r.mu.Unlock()
-		if k.ctx.Err() == nil {
-			r.o.Log.Debug("no messages come from a node", "node", k.node, "error", err)
+		if l.ctx.Err() == nil {
+			r.opts.Log.Debug("no pub/sub connection to a node; retrying", "node", l.node, "error", err)
 		}
-		r.release(time.Now())
+		r.releaseWaiters(time.Now())
 		select {
-		case <-k.ctx.Done():
-		case <-time.After(redialAfter):
+		case <-l.ctx.Done():
+		case <-time.After(redialDelay):
 		}
 	}
 }
 
-// serve tells the source of all subscriptions, and takes messages until the connection ends.
-func (k *link) serve(conn net.Conn) error {
-	k.begin()
-	ctx, cancel := context.WithCancel(k.ctx)
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // the other end notices
-	written := make(chan struct{})
-	k.relay.running.Go(func() {
-		defer close(written)
+// serve sends all subscriptions to the source, and then relays its messages until the connection fails or the link is
+// stopped. It closes conn.
+func (l *link) serve(conn net.Conn) error {
+	l.markAllUnsent()
+	ctx, cancel := context.WithCancel(l.ctx)
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // unblocks reads and writes
+	writerDone := make(chan struct{})
+	l.relay.running.Go(func() {
+		defer close(writerDone)
 		defer cancel()
-		k.write(ctx, conn)
+		l.writeLoop(ctx, conn)
 	})
-	err := k.read(bufio.NewReaderSize(conn, 64<<10))
+	err := l.readLoop(bufio.NewReaderSize(conn, 64<<10))
 	cancel()
 	_ = conn.Close()
-	<-written
+	<-writerDone
 	return err
 }
 
-// begin notes that the source knows nothing.
-func (k *link) begin() {
-	r := k.relay
+// markAllUnsent prepares the link for a new connection, on which the source has none of this node's subscriptions.
+func (l *link) markAllUnsent() {
+	r := l.relay
 	r.mu.Lock()
-	k.connected = true // before the names are looked at: what changes meanwhile is told as well
+	l.connected = true // before listing the names, so that concurrent changes are sent too
 	r.mu.Unlock()
-	var all []subject
-	for kind := range kinds {
+	var all []topic
+	for kind := range numKinds {
 		for _, name := range r.hub.Names(kind, nil) {
-			all = append(all, subject{kind, name})
+			all = append(all, topic{kind, name})
 		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	k.asked = nil
+	l.unacked = nil
 	for _, s := range all {
-		k.stale[s] = struct{}{}
+		l.unsent[s] = struct{}{}
 	}
-	k.signal()
+	l.signalWriter()
 }
 
-// linkPatience is how long a source may take nothing of what it is told.
-const linkPatience = 10 * time.Second
+// linkWriteTimeout is the timeout for writing one batch of commands to a source.
+const linkWriteTimeout = 10 * time.Second
 
-// mostAsked bounds the commands that are sent together.
-const mostAsked = 1024
+// maxBatchCommands is the maximum number of commands in one write.
+const maxBatchCommands = 1024
 
-// write tells the source what it does not know.
-func (k *link) write(ctx context.Context, conn net.Conn) {
-	r := k.relay
+// writeLoop sends the current client count of each unsent topic to the source, until ctx is done or a write fails.
+func (l *link) writeLoop(ctx context.Context, conn net.Conn) {
+	r := l.relay
 	var b []byte
 	for first := true; ; first = false {
-		list := make([]subject, 0, 16)
+		list := make([]topic, 0, 16)
 		r.mu.Lock()
-		for s := range k.stale {
-			if len(list) == mostAsked {
+		for s := range l.unsent {
+			if len(list) == maxBatchCommands {
 				break
 			}
 			list = append(list, s)
-			delete(k.stale, s)
+			delete(l.unsent, s)
 		}
-		more := len(k.stale) > 0
+		more := len(l.unsent) > 0
 		if n := len(list); n > 0 || first {
-			known := r.mu.changes
+			changes := r.mu.changes
 			if more {
-				known = k.known
+				changes = l.ackedChanges
 			}
-			k.asked = append(k.asked, asked{max(n, 1), known})
+			l.unacked = append(l.unacked, sentBatch{max(n, 1), changes})
 		}
 		r.mu.Unlock()
 		if b = b[:0]; first && len(list) == 0 {
-			b = appendHear(b, subject{}, 0, false) // the answer says that the source is there
+			b = appendHear(b, topic{}, 0, false) // a no-op, whose reply shows that the source is reachable
 		}
-		for _, s := range list { // after the lock was given back: what changes now is stale again
-			b = appendHear(b, s, r.hub.own(s.kind, s.name), r.o.Counts)
+		for _, s := range list { // the lock is released, but a concurrent change marks its topic unsent again
+			b = appendHear(b, s, r.hub.localClients(s.kind, s.name), r.opts.Counts)
 		}
-		_ = conn.SetWriteDeadline(time.Now().Add(linkPatience)) // one that is closed fails below
+		_ = conn.SetWriteDeadline(time.Now().Add(linkWriteTimeout)) // on a closed connection, Write fails too
 		if _, err := conn.Write(b); err != nil {
 			return
 		}
@@ -168,22 +173,24 @@ func (k *link) write(ctx context.Context, conn net.Conn) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-k.wake:
+		case <-l.wakeWriter:
 		}
 	}
 }
 
-func appendHear(b []byte, s subject, clients int, counts bool) []byte {
-	words := 3
+// appendHear appends a HearCommand to b. If clients is 0, the command unsubscribes. Otherwise it subscribes, and
+// reports clients as the count if reportCount is set, and 0 if not.
+func appendHear(b []byte, s topic, clients int, reportCount bool) []byte {
+	argc := 3
 	if clients > 0 {
-		words = 4
+		argc = 4
 	}
-	b = redcon.AppendArray(b, words)
+	b = redcon.AppendArray(b, argc)
 	b = redcon.AppendBulkString(b, HearCommand)
 	b = redcon.AppendBulkString(b, Kinds[s.kind])
 	b = redcon.AppendBulkString(b, s.name)
 	if clients > 0 {
-		if !counts {
+		if !reportCount {
 			clients = 0
 		}
 		b = redcon.AppendBulkString(b, strconv.Itoa(clients))
@@ -191,102 +198,105 @@ func appendHear(b []byte, s subject, clients int, counts bool) []byte {
 	return b
 }
 
-// read takes answers and messages. While the loops lag behind it rests, and the source has to wait.
-func (k *link) read(in *bufio.Reader) error {
-	h := k.relay.hub
+// readLoop handles the source's replies and messages until an error occurs. While the hub is full it stops reading,
+// which applies backpressure to the source.
+func (l *link) readLoop(in *bufio.Reader) error {
+	h := l.relay.hub
 	for {
-		words, err := readPush(in)
+		elements, err := readPush(in)
 		if err != nil {
 			return err
 		}
 		switch {
-		case words == nil:
-			k.answered()
-		case len(words) == 3 && string(words[0]) == "message":
-			h.pass(Channel, words[1], words[1], words[2])
-		case len(words) == 3 && string(words[0]) == "smessage":
-			h.pass(ShardChannel, words[1], words[1], words[2])
-		case len(words) == 3 && string(words[0]) == "sunsubscribe": // a node of an earlier release sends none of this channel's messages
-		case len(words) == 4 && string(words[0]) == "pmessage":
-			h.pass(Pattern, words[1], words[2], words[3])
+		case elements == nil:
+			l.handleReply()
+		case len(elements) == 3 && string(elements[0]) == "message":
+			h.publishRelayed(Channel, elements[1], elements[1], elements[2])
+		case len(elements) == 3 && string(elements[0]) == "smessage":
+			h.publishRelayed(ShardChannel, elements[1], elements[1], elements[2])
+		case len(elements) == 3 && string(elements[0]) == "sunsubscribe": // a node of an earlier release sends no messages for this channel
+		case len(elements) == 4 && string(elements[0]) == "pmessage":
+			h.publishRelayed(Pattern, elements[1], elements[2], elements[3])
 		default:
-			return fmt.Errorf("%w: %.40q", errPush, words[0])
+			return fmt.Errorf("%w: %.40q", errUnexpectedReply, elements[0])
 		}
-		for h.IsFull() && k.ctx.Err() == nil {
+		for h.IsFull() && l.ctx.Err() == nil {
 			time.Sleep(time.Millisecond)
 		}
 	}
 }
 
-// answered notes an answer.
-func (k *link) answered() {
-	r := k.relay
+// handleReply counts a reply from the source. If the reply completes a batch, it releases the waiters that the batch
+// satisfies.
+func (l *link) handleReply() {
+	r := l.relay
 	r.mu.Lock()
 	done := false
-	k.heard, k.failed = true, false
-	if len(k.asked) > 0 {
-		if k.asked[0].left--; k.asked[0].left == 0 {
-			k.known, done = k.asked[0].changes, true
-			k.asked = k.asked[1:]
+	l.replied, l.unresponsive = true, false
+	if len(l.unacked) > 0 {
+		if l.unacked[0].pendingReplies--; l.unacked[0].pendingReplies == 0 {
+			l.ackedChanges, done = l.unacked[0].changes, true
+			l.unacked = l.unacked[1:]
 		}
 	}
 	r.mu.Unlock()
 	if done {
-		r.release(time.Now())
+		r.releaseWaiters(time.Now())
 	}
 }
 
-var errPush = errors.New("a source says what it is not to say")
+var errUnexpectedReply = errors.New("unexpected reply on a pub/sub connection")
 
 const (
-	mostWords = 4
-	mostBytes = 1 << 30 // of a word; arguments are at most half as long
+	maxPushElements = 4
+	maxElementBytes = 1 << 30 // twice the default limit for an argument
 )
 
-// readPush reads a push of strings, or nil for an answer.
-func readPush(in *bufio.Reader) (words [][]byte, err error) {
-	n, kind, err := readHead(in)
+// readPush reads a RESP3 push and returns its elements, with nil for an integer. For a status reply, it returns nil.
+func readPush(in *bufio.Reader) (elements [][]byte, err error) {
+	n, kind, err := readHeader(in)
 	if err != nil || kind == '+' {
 		return nil, err
 	}
-	if kind != '>' || n < 3 || n > mostWords {
-		return nil, errPush
+	if kind != '>' || n < 3 || n > maxPushElements {
+		return nil, errUnexpectedReply
 	}
-	words = make([][]byte, n)
-	for i := range words {
-		size, kind, err := readHead(in)
+	elements = make([][]byte, n)
+	for i := range elements {
+		size, kind, err := readHeader(in)
 		if err != nil {
 			return nil, err
 		}
-		if kind == ':' { // how many subscriptions are left
+		if kind == ':' { // the number of remaining subscriptions
 			continue
 		}
-		if kind != '$' || size < 0 || size > mostBytes {
-			return nil, errPush
+		if kind != '$' || size < 0 || size > maxElementBytes {
+			return nil, errUnexpectedReply
 		}
-		var b bytes.Buffer // grows with what comes
+		var b bytes.Buffer // grows with the received bytes, not with the declared size
 		if _, err := io.CopyN(&b, in, int64(size)+2); err != nil {
 			return nil, err
 		}
-		words[i] = b.Bytes()[:size]
+		elements[i] = b.Bytes()[:size]
 	}
-	return words, nil
+	return elements, nil
 }
 
-// readHead reads a line: its first byte, and the number after it. Of a status there is none.
-func readHead(in *bufio.Reader) (n int, kind byte, err error) {
+// readHeader reads a RESP line, and returns the number in it and its type byte. For a status reply, n is 0. An error
+// reply is returned as an error.
+func readHeader(in *bufio.Reader) (n int, kind byte, err error) {
 	line, err := in.ReadSlice('\n')
 	if err != nil {
 		return 0, 0, err
 	}
 	if line = bytes.TrimSuffix(line, []byte("\r\n")); len(line) < 2 {
-		return 0, 0, errPush
+		return 0, 0, errUnexpectedReply
 	}
 	if kind = line[0]; kind == '+' {
 		return 0, kind, nil
 	}
 	if kind == '-' {
-		return 0, 0, fmt.Errorf("%w: %s", errPush, line)
+		return 0, 0, fmt.Errorf("%w: %s", errUnexpectedReply, line)
 	}
 	n, err = strconv.Atoi(string(line[1:]))
 	return n, kind, err

@@ -1,95 +1,105 @@
-// Package pubsub delivers messages to subscribers. Messages are not kept for later subscribers.
+// Package pubsub delivers published messages to subscribers. Messages are not stored for later subscribers. A name is a
+// channel, a pattern or a shard channel.
 //
-//	Hub    what the event loops share: which names have subscribers, and the messages that loops have not taken yet
-//	Index  the subscribers on one loop. It belongs to the loop's goroutine
+//	Hub    state shared by all event loops: subscriber counts, and each loop's undelivered messages
+//	Index  the subscribers of one event loop; owned by the loop's goroutine
+//	Relay  connections that bring messages from other nodes to this node's clients
 //
 // Invariants:
 //
-//   - There is one order of messages, that of the calls of Publish, and every subscriber gets its messages in it.
-//   - Every subscriber at the time of a call of Publish gets the message, and is counted, but for those that leave meanwhile.
-//   - A loop takes what has come before a subscription begins or ends there. So nobody gets a message from before its SUBSCRIBE, or
-//     misses one from before its UNSUBSCRIBE.
-//   - A message is encoded once, for all loops and both protocols.
+//   - Calls to Publish are totally ordered, and every subscriber receives its messages in that order.
+//   - Publish counts every client that is subscribed at the time of the call. Each of them receives the message, unless
+//     it disconnects first.
+//   - A loop delivers its pending messages before it adds or removes a subscription. A client therefore never receives
+//     a message from before its SUBSCRIBE, and never misses one from before its UNSUBSCRIBE.
+//   - A message is encoded once, for all loops and both protocol versions.
 package pubsub
 
 import "github.com/tidwall/redcon"
 
-// Kind is a way to be subscribed.
+// Kind is the type of a subscription.
 type Kind uint8
 
 const (
 	Channel      Kind = iota // SUBSCRIBE
 	Pattern                  // PSUBSCRIBE
 	ShardChannel             // SSUBSCRIBE
-	kinds
+	numKinds
 )
 
-// Subscriber is a client of the loop.
+// Subscriber is a client that receives messages. Its methods are called on its event loop.
 type Subscriber interface {
-	// RESP3 says in which protocol the client is written to.
+	// RESP3 reports whether the client uses RESP3.
 	RESP3() bool
-	// Secure says whether the client has come with TLS.
+	// Secure reports whether the client is connected over TLS.
 	Secure() bool
-	// Deliver sends the client what it did not ask for: head, and then body. It changes neither, and may keep body.
+	// Deliver sends head followed by body as an out-of-band message. It must not modify either slice, and may retain
+	// body.
 	Deliver(head, body []byte)
 }
 
 // Screen is implemented by subscribers that must not receive some of the server's own messages, whose channels start with two underscores.
 type Screen interface {
-	// Hides reports whether the messages of such a channel are withheld.
+	// Hides reports whether messages on the given channel must be withheld from the subscriber.
 	Hides(channel []byte) bool
 }
 
-// message is what is published, with the names that it reaches.
+// message is a published message, with the names whose subscribers receive it.
 type message struct {
-	kind     Kind // Channel or ShardChannel
-	channel  string
-	direct   bool // the channel itself has subscribers, and not patterns alone
-	patterns []string
-	body     []byte // the push's last two elements
-	here     bool   // it is for this node's clients alone
-	secure   []byte // for clients that use TLS; nil: body
-	sentinel bool   // it is a Sentinel event
+	kind      Kind // Channel or ShardChannel
+	channel   string
+	toChannel bool // the channel itself has subscribers, not only its patterns
+	patterns  []string
+	body      []byte // the encoded channel and payload, which end the push
+	localOnly bool   // not relayed to other nodes
+	tlsBody   []byte // if not nil, replaces body for TLS clients
+	sentinel  bool   // the message is a Sentinel event
 }
 
-// encoder makes bodies of pushes. Short ones share a buffer, which lives until the last of them has been delivered.
+// encoder encodes message bodies. Short bodies share a buffer, which stays allocated until the last of them has been
+// delivered.
 type encoder struct{ buffer []byte }
 
 const (
-	encoderBuffer = 32 << 10
-	longBody      = encoderBuffer / 8 // such a body has a buffer of its own
+	encoderBufferSize = 32 << 10
+	maxSharedBody     = encoderBufferSize / 8 // a longer body gets its own buffer
 )
 
+// encode returns channel and text as two RESP bulk strings.
 func (e *encoder) encode(channel, text []byte) []byte {
-	const heads = 2 * len("$1234567890\r\n\r\n")
-	size := len(channel) + len(text) + heads
-	if size > longBody {
+	const framingSize = 2 * len("$1234567890\r\n\r\n")
+	size := len(channel) + len(text) + framingSize
+	if size > maxSharedBody {
 		return redcon.AppendBulk(redcon.AppendBulk(make([]byte, 0, size), channel), text)
 	}
 	if len(e.buffer)+size > cap(e.buffer) {
-		e.buffer = make([]byte, 0, encoderBuffer)
+		e.buffer = make([]byte, 0, encoderBufferSize)
 	}
 	from := len(e.buffer)
 	e.buffer = redcon.AppendBulk(redcon.AppendBulk(e.buffer, channel), text)
 	return e.buffer[from:len(e.buffer):len(e.buffer)]
 }
 
-// heads are a push's first elements in RESP2 and RESP3.
-type heads [2][]byte
+// pushHeaders holds the encoded bytes that precede a message's body, for RESP2 and for RESP3.
+type pushHeaders [2][]byte
 
 var (
-	channelHeads = makeHeads("*3\r\n$7\r\nmessage\r\n")
-	shardHeads   = makeHeads("*3\r\n$8\r\nsmessage\r\n")
-	expelHeads   = makeHeads("*3\r\n$12\r\nsunsubscribe\r\n")
+	messageHeaders      = makePushHeaders("*3\r\n$7\r\nmessage\r\n")
+	smessageHeaders     = makePushHeaders("*3\r\n$8\r\nsmessage\r\n")
+	sunsubscribeHeaders = makePushHeaders("*3\r\n$12\r\nsunsubscribe\r\n")
 )
 
-func makeHeads(resp2 string) heads { return heads{[]byte(resp2), []byte(">" + resp2[1:])} }
-
-func patternHeads(pattern string) heads {
-	return makeHeads(string(redcon.AppendBulkString([]byte("*4\r\n$8\r\npmessage\r\n"), pattern)))
+// makePushHeaders returns the headers for both protocol versions, given the one for RESP2.
+func makePushHeaders(resp2 string) pushHeaders {
+	return pushHeaders{[]byte(resp2), []byte(">" + resp2[1:])}
 }
 
-func (h *heads) of(who Subscriber) []byte {
+func pmessageHeaders(pattern string) pushHeaders {
+	return makePushHeaders(string(redcon.AppendBulkString([]byte("*4\r\n$8\r\npmessage\r\n"), pattern)))
+}
+
+// forSubscriber returns the header for the subscriber's protocol version.
+func (h *pushHeaders) forSubscriber(who Subscriber) []byte {
 	if who.RESP3() {
 		return h[1]
 	}

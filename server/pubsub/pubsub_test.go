@@ -95,7 +95,7 @@ func TestWhoIsToldOfWhat(t *testing.T) {
 	y.Hear()
 	a.want(t)
 	b.want(t)
-	if x.Any() || y.Any() || a.Any() || b.Any() || h.mu.size != 0 || h.underway.Load() != 0 || len(h.Names(Channel, nil))+h.Count(Pattern)+h.Count(ShardChannel) != 0 {
+	if x.Any() || y.Any() || a.Any() || b.Any() || h.mu.usedBytes != 0 || h.queuedBytes.Load() != 0 || len(h.Names(Channel, nil))+h.Count(Pattern)+h.Count(ShardChannel) != 0 {
 		t.Errorf("something is left: %v", h)
 	}
 }
@@ -164,7 +164,7 @@ func TestSecureClientsGetTheirText(t *testing.T) {
 
 func TestSubscriptionsAreBounded(t *testing.T) {
 	t.Parallel()
-	h := NewHub(1, 10*(subscriptionSize+1), func(int) {})
+	h := NewHub(1, 10*(subscriptionOverhead+1), func(int) {})
 	x, c := h.Index(0), newClient()
 	for i := range 10 {
 		subscribe(t, x, c, Channel, fmt.Sprint(i))

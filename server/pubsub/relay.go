@@ -11,18 +11,21 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Relay brings messages that are published on other nodes to this node's clients. It keeps a connection to each such node, its source,
-// tells it which names clients are subscribed to here, and is sent their messages.
+// Relay delivers messages that are published on other nodes, its sources, to this node's clients. It keeps a connection
+// to each source, and subscribes there to the names that local clients are subscribed to.
 //
-//   - A subscription is confirmed to its client once all sources know of it, so that it misses nothing that is published afterwards.
-//     A source that cannot be reached is not waited for, and none for longer than patience.
-//   - A source sends messages in its order. Those of two sources have none.
-//   - While a source is not connected its messages are missed. When it is again, it is told everything anew.
-//   - Without a subscription for a minute, there are no connections: between hundreds of nodes they would cost more than all else.
+//   - A subscription is confirmed to the client only after all sources have acknowledged it, so the client misses no
+//     message that is published afterwards. The confirmation does not wait for unreachable sources, and waits at most
+//     relayTimeout for the others.
+//   - Messages from one source arrive in order. Messages from different sources are not ordered.
+//   - Messages that a source publishes while it is disconnected are lost. After reconnecting, the relay sends all
+//     subscriptions again.
+//   - After a minute without subscriptions, the relay closes its connections. In a cluster of hundreds of nodes, they
+//     would otherwise dominate the use of resources.
 type Relay struct {
-	hub  *Hub
-	o    RelayOptions
-	kick chan struct{} // the sources may be others
+	hub            *Hub
+	opts           RelayOptions
+	sourcesChanged chan struct{} // triggers an immediate poll of the sources
 
 	ctx     context.Context
 	stop    context.CancelFunc
@@ -30,129 +33,132 @@ type Relay struct {
 
 	mu struct {
 		lock.Leaf
-		changes uint64 // of subscriptions, so far
-		links   map[string]*link
-		sources []string  // as of the last look; without subscriptions none of them has a link
-		idle    time.Time // since when there are no subscriptions; zero: there are some
-		waiting []waiter  // in order
+		changes   uint64 // number of subscription changes so far
+		links     map[string]*link
+		sources   []string  // as of the last poll; they have no links while the relay is idle
+		idleSince time.Time // when a poll first found no subscriptions; zero while there are some
+		waiters   []waiter  // oldest first
 	}
 }
 
-// RelayOptions say where messages come from.
+// RelayOptions configures a Relay.
 type RelayOptions struct {
-	Sources func() []string // the nodes on which messages for this one's clients are published
+	Sources func() []string // returns the nodes that publish messages for this node's clients
 	Dial    func(ctx context.Context, node string) (net.Conn, error)
-	Counts  bool // this node's clients count at the sources as their own
+	Counts  bool // whether the sources include this node's clients in their subscriber counts
 	Log     *slog.Logger
 }
 
-// waiter is a confirmation that waits for the sources.
+// waiter is a pending call of WhenKnown.
 type waiter struct {
-	change uint64 // up to which they have to know everything
-	until  time.Time
-	then   func()
+	changes  uint64 // number of changes that the sources must acknowledge
+	deadline time.Time
+	callback func()
 }
 
 const (
-	relayLook     = 100 * time.Millisecond // how often is looked for other sources, and for waiters whose time has come
-	relayPatience = time.Second            // for dialling, and of waiters
-	relayRest     = time.Minute            // for which connections stay without subscriptions
+	relayPollInterval = 100 * time.Millisecond // for changed sources and expired waiters
+	relayTimeout      = time.Second            // for dialing, and for waiters
+	relayIdleTimeout  = time.Minute            // how long connections stay open without subscriptions
 )
 
-// StartRelay begins to bring messages from other nodes. The hub has no subscribers yet.
+// StartRelay starts relaying messages from other nodes. It must be called before the hub has subscribers.
 func (h *Hub) StartRelay(o RelayOptions) *Relay {
-	r := &Relay{hub: h, o: o, kick: make(chan struct{}, 1)}
+	r := &Relay{hub: h, opts: o, sourcesChanged: make(chan struct{}, 1)}
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.mu.links = map[string]*link{}
 	h.relay = r
-	r.running.Go(r.follow)
+	r.running.Go(r.run)
 	return r
 }
 
-// Close ends all connections and waits for their goroutines. Waiting calls end.
+// Close closes all connections and waits for the relay's goroutines. Pending callbacks of WhenKnown are called.
 func (r *Relay) Close() {
 	r.stop()
 	r.running.Wait()
 }
 
-// SourcesMoved has the relay look at once whether its sources are others. Any goroutine may call it.
+// SourcesMoved makes the relay poll its sources immediately. It may be called from any goroutine.
 func (r *Relay) SourcesMoved() {
 	select {
-	case r.kick <- struct{}{}:
-	default: // it is about to look
+	case r.sourcesChanged <- struct{}{}:
+	default: // a poll is already pending
 	}
 }
 
-// follow keeps one link to each source.
-func (r *Relay) follow() {
-	ticker := time.NewTicker(relayLook)
+// run polls the sources, updates the links and releases expired waiters, until the relay is closed.
+func (r *Relay) run() {
+	ticker := time.NewTicker(relayPollInterval)
 	defer ticker.Stop()
 	for r.ctx.Err() == nil {
-		r.connect(r.o.Sources(), r.hub.subscribed())
-		r.release(time.Now())
+		r.updateSources(r.opts.Sources(), r.hub.hasClientSubscriptions())
+		r.releaseWaiters(time.Now())
 		select {
 		case <-r.ctx.Done():
 		case <-ticker.C:
-		case <-r.kick:
+		case <-r.sourcesChanged:
 		}
 	}
-	r.connect(nil, false)
-	r.release(time.Now())
+	r.updateSources(nil, false)
+	r.releaseWaiters(time.Now())
 }
 
-// connect has a link to each source, if there are subscriptions or were some lately.
-func (r *Relay) connect(sources []string, subscribed bool) {
+// updateSources records the sources, and keeps a link to each of them if there are subscriptions or were some within
+// relayIdleTimeout. Otherwise it stops all links.
+func (r *Relay) updateSources(sources []string, subscribed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.sources = sources
 	switch now := time.Now(); {
 	case subscribed:
-		r.mu.idle = time.Time{}
+		r.mu.idleSince = time.Time{}
 	case len(r.mu.links) == 0:
 		sources = nil
-	case r.mu.idle.IsZero():
-		r.mu.idle = now
-	case now.Sub(r.mu.idle) >= relayRest:
+	case r.mu.idleSince.IsZero():
+		r.mu.idleSince = now
+	case now.Sub(r.mu.idleSince) >= relayIdleTimeout:
 		sources = nil
 	}
-	r.linkLocked(sources)
+	r.setLinksLocked(sources)
 }
 
-func (r *Relay) linkLocked(sources []string) {
-	for node, k := range r.mu.links {
+// setLinksLocked starts a link to each source that has none, and stops all links to other nodes.
+func (r *Relay) setLinksLocked(sources []string) {
+	for node, l := range r.mu.links {
 		if !slices.Contains(sources, node) {
-			k.stop()
+			l.stop()
 			delete(r.mu.links, node)
 		}
 	}
 	for _, node := range sources {
 		if r.mu.links[node] == nil {
-			k := &link{relay: r, node: node, wake: make(chan struct{}, 1), stale: map[subject]struct{}{}}
-			k.ctx, k.stop = context.WithCancel(r.ctx)
-			r.mu.links[node] = k
-			r.running.Go(k.run)
+			l := &link{relay: r, node: node, wakeWriter: make(chan struct{}, 1), unsent: map[topic]struct{}{}}
+			l.ctx, l.stop = context.WithCancel(r.ctx)
+			r.mu.links[node] = l
+			r.running.Go(l.run)
 		}
 	}
 }
 
-// changed has all sources told how many clients a name has now.
-func (r *Relay) changed(kind Kind, name string) {
+// subscriptionChanged schedules sending a name's current client count to all sources. It starts the links if the relay
+// was idle.
+func (r *Relay) subscriptionChanged(kind Kind, name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.changes++
-	r.mu.idle = time.Time{}
+	r.mu.idleSince = time.Time{}
 	if len(r.mu.links) == 0 && r.ctx.Err() == nil {
-		r.linkLocked(r.mu.sources) // the subscription is confirmed once they know of it
+		r.setLinksLocked(r.mu.sources) // now, so that the subscription's confirmation waits for the sources
 	}
-	for _, k := range r.mu.links {
-		if k.connected { // else it is told of all subscriptions later
-			k.stale[subject{kind, name}] = struct{}{}
-			k.signal()
+	for _, l := range r.mu.links {
+		if l.connected { // a disconnected link sends all subscriptions when it connects
+			l.unsent[topic{kind, name}] = struct{}{}
+			l.signalWriter()
 		}
 	}
 }
 
-// HasSources says whether messages come from other nodes.
+// HasSources reports whether this node relays messages from other nodes.
 func (h *Hub) HasSources() bool {
 	r := h.relay
 	if r == nil {
@@ -163,7 +169,9 @@ func (h *Hub) HasSources() bool {
 	return len(r.mu.sources) > 0
 }
 
-// WhenKnown calls then once the sources know of all subscriptions so far. It returns false, and then is not called, if they do already.
+// WhenKnown arranges for then to be called, on another goroutine, once all responsive sources have acknowledged the
+// current subscriptions or relayTimeout has passed. If there is nothing to wait for, it returns false and never calls
+// then.
 func (h *Hub) WhenKnown(then func()) (waits bool) {
 	r := h.relay
 	if r == nil {
@@ -171,47 +179,49 @@ func (h *Hub) WhenKnown(then func()) (waits bool) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.knownLocked(r.mu.changes) {
+	if r.ackedLocked(r.mu.changes) {
 		return false
 	}
-	r.mu.waiting = append(r.mu.waiting, waiter{r.mu.changes, time.Now().Add(relayPatience), then})
+	r.mu.waiters = append(r.mu.waiters, waiter{r.mu.changes, time.Now().Add(relayTimeout), then})
 	return true
 }
 
-// knownLocked says whether all sources that can be reached know of so many changes.
-func (r *Relay) knownLocked(changes uint64) bool {
-	for _, k := range r.mu.links {
-		if !k.failed && k.known < changes {
+// ackedLocked reports whether all responsive sources have acknowledged the given number of changes.
+func (r *Relay) ackedLocked(changes uint64) bool {
+	for _, l := range r.mu.links {
+		if !l.unresponsive && l.ackedChanges < changes {
 			return false
 		}
 	}
 	return true
 }
 
-// giveUpLocked has nobody wait any more for sources that lack a change, until they answer.
-func (r *Relay) giveUpLocked(change uint64) {
-	for _, k := range r.mu.links {
-		k.failed = k.failed || k.known < change
+// markUnresponsiveLocked marks the sources that have not acknowledged the given number of changes. Waiters ignore those
+// sources until they reply again.
+func (r *Relay) markUnresponsiveLocked(changes uint64) {
+	for _, l := range r.mu.links {
+		l.unresponsive = l.unresponsive || l.ackedChanges < changes
 	}
 }
 
-// release calls the waiters whose time has come.
-func (r *Relay) release(now time.Time) {
+// releaseWaiters removes the waiters whose changes are acknowledged or whose deadlines have passed, and calls their
+// callbacks in order. After Close, it releases all waiters.
+func (r *Relay) releaseWaiters(now time.Time) {
 	r.mu.Lock()
 	n := 0
-	for ; n < len(r.mu.waiting); n++ {
-		w := &r.mu.waiting[n]
-		if !now.Before(w.until) {
-			r.giveUpLocked(w.change)
+	for ; n < len(r.mu.waiters); n++ {
+		w := &r.mu.waiters[n]
+		if !now.Before(w.deadline) {
+			r.markUnresponsiveLocked(w.changes)
 		}
-		if r.ctx.Err() == nil && !r.knownLocked(w.change) {
+		if r.ctx.Err() == nil && !r.ackedLocked(w.changes) {
 			break
 		}
 	}
-	released := slices.Clone(r.mu.waiting[:n])
-	r.mu.waiting = slices.Delete(r.mu.waiting, 0, n)
+	released := slices.Clone(r.mu.waiters[:n])
+	r.mu.waiters = slices.Delete(r.mu.waiters, 0, n)
 	r.mu.Unlock()
 	for _, w := range released {
-		w.then()
+		w.callback()
 	}
 }

@@ -11,143 +11,147 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// Waiters are the clients that are blocked until a key of a shard holds something, as by BLPOP. Only the leader knows them, so a client that
-// waits in vain costs no log entry. The log has only the ordinary command that takes the element: LPOP for BLPOP.
+// Waiters tracks the clients that are blocked on a shard's keys by commands such as BLPOP. Only the leader tracks them,
+// so a client that times out costs no log entry. The log contains only the non-blocking command that removes the
+// element, such as LPOP for BLPOP. That command is called the pop below.
 //
-// Usually the write that fills the key serves them:
+// Usually a waiter is served in the same entry as the write that adds the element:
 //
-//  1. Add puts the client into the queue of each of its keys.
-//  2. Another client's write names one of the keys, for example RPUSH. Before the write is proposed, its session calls Feed, which adds an LPOP
-//     for the client that has waited longest to the same log entry (blocked_ride.go).
-//  3. Apply runs both commands, and the waiter's client gets the element (Client.Ended).
+//  1. Add appends the client to the queue of each of its keys.
+//  2. Another client writes one of the keys, for example with RPUSH. Before the write is proposed, its session calls
+//     Feed, which adds a pop for the oldest waiter to the same log entry (blocked_ride.go).
+//  3. Apply executes both commands, and the waiter's client receives the element (Client.Ended).
 //
-// Otherwise, for example after a script or if the key held something already:
+// Otherwise, for example after a script or if the key already had elements, a separate entry serves it:
 //
 //  1. Apply reports each key that it changes (Touched). A key with waiters is marked ready.
-//  2. After the entry, the goroutine that applies calls Serve, which proposes one entry for all ready keys, with as many commands as there are
-//     elements and waiters.
-//  3. If a command finds nothing, its client goes on waiting.
+//  2. After the entry, the applying goroutine calls Serve. Serve proposes one entry for all ready keys, with one pop
+//     for each waiter for which there are elements.
+//  3. If a pop finds no element, its client keeps waiting.
 //
-// A waiter in a proposed entry is claimed: no other entry serves it. If its time-out passes meanwhile, it is answered only once the entry is
-// applied, because it may get an element that must not be lost.
+// A waiter whose pop is in a proposed entry is claimed, and no other entry serves it. If it times out while claimed, it
+// gets its reply only after the entry is applied, because the pop may return an element that must not be lost.
 //
-// XREAD takes nothing. Its client is a waiter with Reads set. When the key is touched, Ended is called with nothing taken, and the client's session
-// runs the command again. Clients that wait for a lock (CACHE.LOCK) wait for the key to be deleted; the first one takes the lock, and the key
-// exists again for the others.
+// XREAD removes nothing. Its client is a reader: a waiter with Reads set. When the key changes, Ended is called with
+// Taken unset, and the session executes the command again. Clients that wait for a lock (CACHE.LOCK) wait for the key
+// to be deleted. The first of them acquires the lock, which recreates the key, and the others keep waiting.
 type Waiters struct {
 	keys  *keyspace.Keyspace
 	group Proposer
 
-	count         atomic.Int64 // of waiters
-	locks         atomic.Int64 // clients that wait for a lock
-	anyReady      atomic.Bool  // mu.ready may have queues
+	count         atomic.Int64 // number of waiters
+	lockWaiters   atomic.Int64 // number of waiters for locks
+	anyReady      atomic.Bool  // mu.readyQueues may be non-empty
 	importSkipped atomic.Bool  // a waiter was not served because an import was running
 
 	mu struct {
 		lock.Leaf
-		observed bool
-		queues   [keyspace.Databases]map[string]*queue
-		ready    []*queue // in the order in which they became so
-		serving  bool     // an entry is under way, or is being made
+		observed    bool // registered as an observer of the keyspace
+		queues      [keyspace.Databases]map[string]*queue
+		readyQueues []*queue // in the order in which they became ready
+		serving     bool     // Serve's entry is being built or is in flight
 	}
 
-	// Of the entry in flight; they belong to the goroutine in Serve.
+	// State of the entry in flight, owned by the goroutine that set mu.serving until the proposal completes.
 	proposal raftfsm.Proposal
 	claims   []claim
 }
 
-// Proposer is what the waiters need of their shard's raftfsm.Group.
+// Proposer is the subset of raftfsm.Group that Waiters uses.
 type Proposer interface {
 	Now() int64
 	Propose(p *raftfsm.Proposal)
 }
 
-// Waiter is a client that waits. Its owner fills in the first part.
+// Waiter is a blocked client. The caller sets the exported fields before calling Add.
 type Waiter struct {
 	DB     int
 	Wanted command.Wanted
-	Reads  bool // it takes nothing
-	// Group is the consumer group of a reader. An entry goes to one consumer of a group, so one of them is woken at a time. If that one does not
-	// read, or leaves entries, it calls Recheck.
+	Reads  bool // the client is only woken, and no pop is proposed for it
+	// Group is a reader's consumer group. Each stream entry goes to one consumer, so only one reader of a group is
+	// woken at a time. If that reader does not read, or leaves entries unread, it must call Recheck.
 	Group  string
 	Client Client
 
 	// Guarded by Waiters.mu.
-	places      []place
-	one         [1]place // room for places, for most waiters
-	claimed     bool     // it is in the entry under way, or Ended is about to be called
-	speculative bool     // it is claimed for a write that may bring nothing; waiters after it stay behind it
-	leaving     bool     // it has to be told when a claim comes to nothing
-	hasLeft     bool
-	wasMet      bool // one of its keys held something when it was added
+	queueNodes     []queueNode  // one per key
+	inlineNode     [1]queueNode // backs queueNodes for a single key, to avoid an allocation
+	claimed        bool         // its pop is in an entry in flight, or Ended is about to be called
+	speculative    bool         // it is claimed for a write that may add nothing; later waiters must not overtake it
+	leaveRequested bool         // Leave was called while it was claimed, so Ended is called even if the pop finds nothing
+	removed        bool
+	satisfiedOnAdd bool // one of its keys could serve it when it was added
 }
 
-// hasHungUp says whether nothing is to be taken for the client, since it has ended its connection while it waited. One that asks for what is
-// there, and ends its side at once, gets it.
-func (w *Waiter) hasHungUp() bool { return !w.wasMet && w.Client.HasHungUp() }
+// hasHungUp reports whether the client disconnected while waiting, so that no element may be popped for it. A client
+// that requests an existing element and immediately half-closes its connection still receives the element.
+func (w *Waiter) hasHungUp() bool { return !w.satisfiedOnAdd && w.Client.HasHungUp() }
 
-// seesDeletion returns whether the client is notified when its key is deleted.
-func (w *Waiter) seesDeletion() bool { return w.Reads || w.Wanted.Gone }
+// wakesOnDeletion reports whether the deletion of a key concerns the waiter.
+func (w *Waiter) wakesOnDeletion() bool { return w.Reads || w.Wanted.Gone }
 
-// Client is a waiter's client. Its methods are called by any goroutine and do not wait.
+// Client receives the result of a wait. Its methods may be called from any goroutine, and must not block.
 type Client interface {
-	// Reply is where the reply is written, by the goroutine that applies.
+	// Reply returns the writer for the pop's reply. The applying goroutine writes to it.
 	Reply() reply.Writer
-	// Ended says that the client waits no more.
-	Ended(how Ending)
-	// HasHungUp says whether the client's connection has ended, even if its loop has not noticed yet: then nothing is taken for it.
+	// Ended is called when the wait is over.
+	Ended(result Ending)
+	// HasHungUp reports whether the client has disconnected, even if its event loop has not noticed yet. No element is
+	// popped for such a client.
 	HasHungUp() bool
 }
 
-// Ending is how a waiter's wait has ended.
+// Ending describes how a wait ended.
 type Ending struct {
-	Taken bool  // the reply is written
-	Err   error // what became of the entry that was to take something: it was not applied, or may not have been
-	Moved bool  // the shard did not own the key's slot: the command is to be run anew
+	Taken bool  // the pop has written its reply
+	Err   error // the pop's entry failed, and was not or may not have been applied
+	Moved bool  // the shard did not own the key's slot, so the command must be executed again
 }
 
-// queue has the waiters of a key in the order of their arrival.
+// queue is a doubly linked list of one key's waiters, oldest first.
 type queue struct {
-	db          int
-	key         string
-	first, last *place
-	ready       bool // it is in Waiters.mu.ready
-	seeDeletion int  // waiters to notify when the key is deleted: with Reads, or Gone
-	locking     int  // those with Gone
-	inGroups    int  // those with Group
+	db              int
+	key             string
+	first, last     *queueNode
+	ready           bool // the queue is in Waiters.mu.readyQueues
+	deletionWaiters int  // number of waiters with Reads or Wanted.Gone
+	lockWaiters     int  // number of waiters with Wanted.Gone
+	groupReaders    int  // number of waiters with a Group
 }
 
-// place is a waiter's place in a queue.
-type place struct {
-	waiter         *Waiter
-	queue          *queue
-	before, behind *place
-	checked        bool // the key was looked at while the waiter was claimed: if nothing comes of that, it is looked at again
+// queueNode links a waiter into the queue of one of its keys.
+type queueNode struct {
+	waiter     *Waiter
+	queue      *queue
+	prev, next *queueNode
+	recheck    bool // the key was examined while the waiter was claimed, and must be examined again if the claim fails
 }
 
-// Entered is what became of an attempt to wait.
+// Entered is the result of Waiters.Add.
 type Entered uint8
 
 const (
-	Waits     Entered = iota
-	WrongType         // the first key that is there holds something else
-	Left              // the client has gone meanwhile
+	Waits     Entered = iota // the client is queued
+	WrongType                // the first existing key has the wrong type
+	Left                     // Leave was called before the client could be queued
 )
 
-// Add has a client wait, unless the first of its keys that is there holds something of another kind. If one holds what it wants, the caller
-// has to call Serve. With mayReadStore set, it reads cold keys from the store; otherwise done is false if a key is cold.
-func (r *Waiters) Add(w *Waiter, now int64, mayReadStore bool) (how Entered, done bool, err error) {
-	var room [1]keyspace.Key
-	keys := room[:0]
+// Add queues a waiter on all of its keys, unless the first existing key has the wrong type. If a key can already serve
+// the waiter, it is marked ready, and the caller must call Serve. If mayReadStore is set, Add loads cold keys from the
+// store. Otherwise, if a key is cold, it does nothing and done is false.
+func (r *Waiters) Add(w *Waiter, now int64, mayReadStore bool) (result Entered, done bool, err error) {
+	var buf [1]keyspace.Key
+	keys := buf[:0]
 	for _, key := range w.Wanted.Keys {
 		keys = append(keys, keyspace.Key{DB: w.DB, Key: key})
 	}
-	done, err = r.keys.Holdings(keys, now, mayReadStore, func(holdings []keyspace.Holding) { how = r.enter(w, holdings) })
-	return how, done, err
+	done, err = r.keys.Holdings(keys, now, mayReadStore, func(holdings []keyspace.Holding) { result = r.enqueue(w, holdings) })
+	return result, done, err
 }
 
-// enter is called while nothing is applied.
-func (r *Waiters) enter(w *Waiter, holdings []keyspace.Holding) Entered {
+// enqueue implements Add, given the type and length of each key. The caller holds the keyspace's lock, so no entry is
+// being applied.
+func (r *Waiters) enqueue(w *Waiter, holdings []keyspace.Holding) Entered {
 	for _, h := range holdings {
 		if h.Kind == w.Wanted.Kind || w.Reads {
 			break
@@ -158,45 +162,46 @@ func (r *Waiters) enter(w *Waiter, holdings []keyspace.Holding) Entered {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if w.hasLeft {
+	if w.removed {
 		return Left
 	}
-	if !r.mu.observed { // for good: to join and leave for each client would cost more
+	if !r.mu.observed { // permanently, which is cheaper than registering for each client
 		r.mu.observed = true
 		r.keys.Observe(r)
 	}
 	r.count.Add(1)
-	if w.places = w.one[:]; len(w.Wanted.Keys) != 1 {
-		w.places = make([]place, len(w.Wanted.Keys))
+	if w.queueNodes = w.inlineNode[:]; len(w.Wanted.Keys) != 1 {
+		w.queueNodes = make([]queueNode, len(w.Wanted.Keys))
 	}
 	for i, key := range w.Wanted.Keys {
-		q := r.queueLocked(w.DB, key)
-		w.places[i] = place{waiter: w, queue: q, before: q.last}
+		q := r.queueForLocked(w.DB, key)
+		w.queueNodes[i] = queueNode{waiter: w, queue: q, prev: q.last}
 		if q.last == nil {
-			q.first = &w.places[i]
+			q.first = &w.queueNodes[i]
 		} else {
-			q.last.behind = &w.places[i]
+			q.last.next = &w.queueNodes[i]
 		}
-		q.last = &w.places[i]
-		if w.seesDeletion() {
-			q.seeDeletion++
+		q.last = &w.queueNodes[i]
+		if w.wakesOnDeletion() {
+			q.deletionWaiters++
 		}
 		if w.Group != "" {
-			q.inGroups++
+			q.groupReaders++
 		}
 		if w.Wanted.Gone {
-			q.locking++
-			r.locks.Add(1)
+			q.lockWaiters++
+			r.lockWaiters.Add(1)
 		}
-		if w.Wanted.Met(holdings[i].Kind) && !w.Reads { // each of its keys that holds something, since another client may empty the first one; readers read by themselves
-			w.wasMet = true
-			r.readyLocked(q)
+		if w.Wanted.Met(holdings[i].Kind) && !w.Reads { // every such key, because another client may empty the first; readers check the keys themselves
+			w.satisfiedOnAdd = true
+			r.markReadyLocked(q)
 		}
 	}
 	return Waits
 }
 
-func (r *Waiters) queueLocked(db int, key []byte) *queue {
+// queueForLocked returns a key's queue, and creates it if needed.
+func (r *Waiters) queueForLocked(db int, key []byte) *queue {
 	queues := r.mu.queues[db]
 	if queues == nil {
 		queues = map[string]*queue{}
@@ -210,11 +215,11 @@ func (r *Waiters) queueLocked(db int, key []byte) *queue {
 	return q
 }
 
-// readyLocked notes that a key may hold something for its waiters.
-func (r *Waiters) readyLocked(q *queue) {
+// markReadyLocked schedules the queue's key to be examined by Serve.
+func (r *Waiters) markReadyLocked(q *queue) {
 	if !q.ready {
 		q.ready = true
-		r.mu.ready = append(r.mu.ready, q)
+		r.mu.readyQueues = append(r.mu.readyQueues, q)
 		r.anyReady.Store(true)
 	}
 }
@@ -224,24 +229,24 @@ func (r *Waiters) Recheck(db int, keys [][]byte) {
 	r.mu.Lock()
 	for _, key := range keys {
 		if q := r.mu.queues[db][string(key)]; q != nil {
-			r.readyLocked(q)
+			r.markReadyLocked(q)
 		}
 	}
 	r.mu.Unlock()
 	r.Serve()
 }
 
-// ServeLocks serves the waiters of locks that have expired. It is needed while expired keys are not deleted, so that no event
-// announces them.
+// ServeLocks serves the waiters of locks that have expired. It is needed while expired keys are not being deleted,
+// because no event reports the expiry then.
 func (r *Waiters) ServeLocks() {
-	if r.locks.Load() == 0 {
+	if r.lockWaiters.Load() == 0 {
 		return
 	}
 	r.mu.Lock()
 	for _, queues := range r.mu.queues {
 		for _, q := range queues {
-			if q.locking > 0 {
-				r.readyLocked(q)
+			if q.lockWaiters > 0 {
+				r.markReadyLocked(q)
 			}
 		}
 	}
@@ -249,55 +254,59 @@ func (r *Waiters) ServeLocks() {
 	r.Serve()
 }
 
-// Leave has a client wait no more, for good. It returns false if the client is claimed: then Ended follows.
+// Leave permanently removes a waiter. If the waiter is claimed, Leave returns false, and Client.Ended is called once
+// the claim is resolved.
 func (r *Waiters) Leave(w *Waiter) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if w.claimed {
-		w.leaving = true
+		w.leaveRequested = true
 		return false
 	}
 	r.removeLocked(w)
 	return true
 }
 
+// removeLocked unlinks a waiter from all queues, deletes the queues that become empty, and prevents the waiter from
+// being added later.
 func (r *Waiters) removeLocked(w *Waiter) {
-	w.hasLeft = true
-	if w.places == nil {
+	w.removed = true
+	if w.queueNodes == nil {
 		return
 	}
-	for i := range w.places {
-		p := &w.places[i]
+	for i := range w.queueNodes {
+		p := &w.queueNodes[i]
 		q := p.queue
-		if w.seesDeletion() {
-			q.seeDeletion--
+		if w.wakesOnDeletion() {
+			q.deletionWaiters--
 		}
 		if w.Group != "" {
-			q.inGroups--
+			q.groupReaders--
 		}
 		if w.Wanted.Gone {
-			q.locking--
-			r.locks.Add(-1)
+			q.lockWaiters--
+			r.lockWaiters.Add(-1)
 		}
-		if p.before == nil {
-			q.first = p.behind
+		if p.prev == nil {
+			q.first = p.next
 		} else {
-			p.before.behind = p.behind
+			p.prev.next = p.next
 		}
-		if p.behind == nil {
-			q.last = p.before
+		if p.next == nil {
+			q.last = p.prev
 		} else {
-			p.behind.before = p.before
+			p.next.prev = p.prev
 		}
 		if q.first == nil {
 			delete(r.mu.queues[q.db], q.key)
 		}
 	}
-	w.places = nil
+	w.queueNodes = nil
 	r.count.Add(-1)
 }
 
-// Look has all waiters checked again after an import, during which only readers are served.
+// Look re-examines all keys with waiters, if an import prevented serving a waiter and has since ended. Only readers are
+// served during an import.
 func (r *Waiters) Look() {
 	if !r.importSkipped.Load() || r.keys.Importing() {
 		return
@@ -306,29 +315,29 @@ func (r *Waiters) Look() {
 	r.mu.Lock()
 	for _, queues := range r.mu.queues {
 		for _, q := range queues {
-			r.readyLocked(q)
+			r.markReadyLocked(q)
 		}
 	}
 	r.mu.Unlock()
 	r.Serve()
 }
 
-// Any says whether somebody waits.
+// Any reports whether any client is blocked.
 func (r *Waiters) Any() bool { return r.count.Load() > 0 }
 
-// Waiting is how many clients wait for a key.
+// Waiting returns the number of clients that are blocked on a key.
 func (r *Waiters) Waiting(db int, key []byte) (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if q := r.mu.queues[db][string(key)]; q != nil {
-		for p := q.first; p != nil; p = p.behind {
+		for p := q.first; p != nil; p = p.next {
 			n++
 		}
 	}
 	return n
 }
 
-// Figures is for how many keys somebody waits.
+// Figures returns the number of keys on which clients are blocked.
 func (r *Waiters) Figures() (keys int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -344,7 +353,7 @@ func (r *Waiters) GroupKeys() (keys int) {
 	defer r.mu.Unlock()
 	for _, queues := range r.mu.queues {
 		for _, q := range queues {
-			if q.inGroups > 0 {
+			if q.groupReaders > 0 {
 				keys++
 			}
 		}
@@ -352,7 +361,7 @@ func (r *Waiters) GroupKeys() (keys int) {
 	return keys
 }
 
-// Touched implements keyspace.Observer.
+// Touched implements keyspace.Observer. It marks the key ready if it has waiters.
 func (r *Waiters) Touched(db int, key []byte) {
 	if !r.Any() {
 		return
@@ -360,11 +369,11 @@ func (r *Waiters) Touched(db int, key []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if q := r.mu.queues[db][string(key)]; q != nil {
-		r.readyLocked(q)
+		r.markReadyLocked(q)
 	}
 }
 
-// Regrouped implements keyspace.GroupObserver.
+// Regrouped implements keyspace.GroupObserver. It marks the key ready if a consumer group was deleted.
 func (r *Waiters) Regrouped(db int, key []byte, gone bool) {
 	if gone {
 		r.Touched(db, key)
@@ -374,7 +383,8 @@ func (r *Waiters) Regrouped(db int, key []byte, gone bool) {
 // Reaped implements keyspace.Observer.
 func (r *Waiters) Reaped(db int, key []byte) { r.Touched(db, key) }
 
-// Flushing implements keyspace.Observer. Readers of a stream's group are notified that it is deleted, and so are waiters of locks.
+// Flushing implements keyspace.Observer. It marks the keys with readers or lock waiters ready, so that those clients
+// notice the deletion.
 func (r *Waiters) Flushing(db int, _ keyspace.Look) {
 	if !r.Any() {
 		return
@@ -382,19 +392,19 @@ func (r *Waiters) Flushing(db int, _ keyspace.Look) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, q := range r.mu.queues[db] {
-		if q.seeDeletion > 0 {
-			r.readyLocked(q)
+		if q.deletionWaiters > 0 {
+			r.markReadyLocked(q)
 		}
 	}
 }
 
-// Swapping implements keyspace.Observer.
+// Swapping implements keyspace.Observer. It marks all keys with waiters in both databases ready.
 func (r *Waiters) Swapping(a, b int, _ keyspace.Look) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, db := range []int{a, b} {
 		for _, q := range r.mu.queues[db] {
-			r.readyLocked(q)
+			r.markReadyLocked(q)
 		}
 	}
 }

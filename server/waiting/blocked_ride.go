@@ -9,22 +9,23 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// Ride is a claim in the entry of the very write that feeds the key: the command that takes something for the waiter stands right
-// after that write, so that no other command comes in between, and one sync covers both. Whether the write will feed the key is a
-// guess. If it does not, the client goes on waiting. Serve serves the clients that get nothing this way.
+// Ride is a claim whose pop is in the same log entry as the write that adds the element. The pop directly follows the
+// write, so no other command can intervene, and one sync covers both. If the write turns out to add no element, the
+// client keeps waiting. Clients that a Ride does not serve are served by Serve.
 type Ride struct {
 	claim
 	waiters *Waiters
 }
 
-// Bounds of what is done for one write, within the lock.
+// Limits on the work that Feed does for one write while holding the lock.
 const (
-	mostPassed = 64  // waiters that are looked at in vain
-	mostRides  = 256 // waiters that are claimed
+	maxSkippedWaiters = 64  // waiters that are examined but not claimed
+	maxRidesPerWrite  = 256 // waiters that are claimed
 )
 
-// Feed claims the first waiters of the keys that a write may feed. add puts the command that takes it into the write's entry, and
-// returns false if there is no room. Settle is called for each ride that was added.
+// Feed claims the oldest waiters of a key to which a write may add elements. For each of them it calls add, which must
+// append the pop to the write's entry, or return false if the entry is full. The caller must later call Settle on each
+// Ride that it added.
 func (r *Waiters) Feed(f command.Feeding, add func(ride *Ride, row *command.Command, args [][]byte) bool) {
 	if r.keys.Importing() {
 		r.importSkipped.Store(true)
@@ -36,52 +37,54 @@ func (r *Waiters) Feed(f command.Feeding, add func(ride *Ride, row *command.Comm
 	if q == nil {
 		return
 	}
-	passed, rides := 0, 0
-	for p := q.first; p != nil && f.Most > 0 && passed < mostPassed && rides < mostRides; p = p.behind {
+	skipped, rides := 0, 0
+	for p := q.first; p != nil && f.Most > 0 && skipped < maxSkippedWaiters && rides < maxRidesPerWrite; p = p.next {
 		w := p.waiter
 		if w.claimed && !w.speculative || w.Reads || f.Kind != value.None && w.Wanted.Kind != f.Kind {
-			passed++
+			skipped++
 			continue
 		}
-		if w.claimed { // by an earlier write that may bring nothing: then this element is for that waiter, and Serve serves it
+		if w.claimed { // speculatively, by an earlier write; if that adds nothing, Serve gives this element to the waiter
 			return
 		}
-		if w.hasHungUp() || w.Wanted.Least > 1 { // how many elements there are shows once the write is applied
-			passed++
+		if w.hasHungUp() || w.Wanted.Least > 1 { // the number of elements is known only after the write is applied
+			skipped++
 			continue
 		}
 		row, args := w.Wanted.Pop([]byte(q.key))
 		if !add(&Ride{claim{waiter: w, queue: q}, r}, row, args) {
 			return
 		}
-		w.claimed, w.speculative, p.checked = true, f.Guess, true
+		w.claimed, w.speculative, p.recheck = true, f.Guess, true
 		f.Most -= w.Wanted.Most
 		rides++
 	}
 }
 
-// Feeds is what the ride brings to another key; ok is false if it brings nothing.
+// Feeds describes the elements that the pop adds to another key, as for BLMOVE. ok is false if it adds none.
 func (x *Ride) Feeds() (f command.Feeding, ok bool) {
 	f, ok = x.waiter.Wanted.Feeds(x.waiter.DB)
 	f.Guess = true // its client may leave before the entry is proposed
 	return f, ok
 }
 
-// Reply is where the command's reply is written, by the goroutine that applies.
-func (x *Ride) Reply() reply.Writer { return x.begin() }
+// Reply returns the writer for the pop's reply. It is called by the applying goroutine.
+func (x *Ride) Reply() reply.Writer { return x.beginReply() }
 
-// Settle says what became of the ride: err is its entry's; refused: the shard did not own the key's slot. It does not wait.
+// Settle resolves the claim with the outcome of its entry. err is the entry's error, and refused indicates that the
+// shard did not own the key's slot. It does not block.
 func (x *Ride) Settle(refused bool, err error) {
-	if errors.Is(err, raftfsm.ErrNoRoom) || errors.Is(err, raftfsm.ErrTooLarge) { // that is for the write's client
+	if errors.Is(err, raftfsm.ErrNoRoom) || errors.Is(err, raftfsm.ErrTooLarge) { // these concern only the writing client; the waiter keeps waiting
 		err = raftfsm.ErrNotLeader
 	}
-	x.waiters.settleClaim(&x.claim, refused, err)
+	x.waiters.resolveClaim(&x.claim, refused, err)
 }
 
-// Leaves says whether the client has gone, or its time has come, since it was claimed. Then the ride is settled, and the entry must not have its command.
+// Leaves reports whether the client has disconnected or timed out since it was claimed. If so, it settles the Ride, and
+// the caller must remove the pop from the entry.
 func (x *Ride) Leaves() bool {
 	x.waiters.mu.Lock()
-	leaves := x.waiter.leaving || x.waiter.hasHungUp()
+	leaves := x.waiter.leaveRequested || x.waiter.hasHungUp()
 	x.waiters.mu.Unlock()
 	if leaves {
 		x.Settle(false, raftfsm.ErrNotLeader)

@@ -11,56 +11,57 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// claim is a call of an entry, which takes something for a waiter.
+// claim is a pop that is proposed on behalf of a waiter.
 type claim struct {
-	waiter *Waiter
-	queue  *queue
-	known  bool // the key was looked at
-	answer *command.Answer
+	waiter       *Waiter
+	queue        *queue
+	keyInspected bool // the key's type was checked before the pop was proposed
+	answer       *command.Answer
 }
 
-// foundNothing returns whether the call has found nothing for the waiter. If the key was read before, it held the right type, so a type error can
-// only be about a move's destination.
+// foundNothing reports whether the pop found no element for the waiter. A type error counts as no element, except for a
+// move from an inspected key: that key had the right type, so the error is taken to be about the destination.
 func (c *claim) foundNothing() bool {
-	return c.answer.Nothing || c.answer.WrongType && !(c.known && c.waiter.Wanted.Moves())
+	return c.answer.Nothing || c.answer.WrongType && !(c.keyInspected && c.waiter.Wanted.Moves())
 }
 
-// mostClaims bounds the claims of an entry.
-const mostClaims = 4096
+// maxClaimsPerEntry limits the number of pops in an entry that Serve proposes.
+const maxClaimsPerEntry = 4096
 
-// NewWaiters returns the waiters of a shard. It serves none before SetGroup.
+// NewWaiters returns an empty set of waiters for a shard. SetGroup must be called before it is used.
 func NewWaiters(keys *keyspace.Keyspace) *Waiters {
 	r := &Waiters{keys: keys}
-	r.proposal = raftfsm.Proposal{Done: r.settle}
+	r.proposal = raftfsm.Proposal{Done: r.proposalDone}
 	return r
 }
 
-// SetGroup sets the group that orders the shard's entries, before any client waits.
+// SetGroup sets the Raft group to which pops are proposed. It must be called before the first Add.
 func (r *Waiters) SetGroup(group Proposer) { r.group = group }
 
-// Serve proposes an entry that takes available elements for their waiters. It does nothing if there is nothing, or if such an entry is
-// under way: then the goroutine that applies calls it again. The caller holds no lock.
+// Serve wakes the readers of all ready keys, and proposes one entry with pops for their other waiters. It does nothing
+// if no key is ready, or if such an entry is already in flight. In that case, the applying goroutine calls Serve again
+// afterwards. The caller must not hold any lock.
 func (r *Waiters) Serve() {
-	for r.anyReady.Load() && r.begin() {
+	for r.anyReady.Load() && r.claimReady() {
 		if len(r.claims) > 0 {
 			r.propose()
 			return
 		}
-		r.finish()
+		r.endServing()
 	}
 }
 
-// begin takes the keys that are ready, and claims their waiters. It returns false if there is none, or if another goroutine is in
-// Serve.
-func (r *Waiters) begin() bool {
+// claimReady sets mu.serving, claims the waiters of all ready keys and wakes their readers. It returns false and does
+// nothing if no key is ready or mu.serving is already set.
+func (r *Waiters) claimReady() bool {
 	r.mu.Lock()
-	if r.mu.serving || len(r.mu.ready) == 0 {
+	if r.mu.serving || len(r.mu.readyQueues) == 0 {
 		r.mu.Unlock()
 		return false
 	}
 	r.mu.serving = true
-	list := r.mu.ready
-	r.mu.ready = nil
+	list := r.mu.readyQueues
+	r.mu.readyQueues = nil
 	r.anyReady.Store(false)
 	keys := make([]keyspace.Key, len(list))
 	for i, q := range list {
@@ -73,13 +74,13 @@ func (r *Waiters) begin() bool {
 	var readers []*Waiter
 	for i, q := range list {
 		var h keyspace.Holding
-		known, err := r.keys.Holdings(keys[i:i+1], now, false, func(all []keyspace.Holding) { h = all[0] })
+		inMemory, err := r.keys.Holdings(keys[i:i+1], now, false, func(all []keyspace.Holding) { h = all[0] })
 		switch {
-		case err != nil: // the next command that needs the key ends the process
-		case known:
-			readers = r.choose(q, h, true, readers)
-		default: // it is cold: the first command finds out, and after that it is in memory
-			readers = r.choose(q, keyspace.Holding{Len: 1}, false, readers)
+		case err != nil: // the next command that needs the key reports the fatal error
+		case inMemory:
+			readers = r.claimWaiters(q, h, true, readers)
+		default: // the key is cold: propose one pop, which also loads it into memory
+			readers = r.claimWaiters(q, keyspace.Holding{Len: 1}, false, readers)
 		}
 	}
 	for _, w := range readers {
@@ -88,62 +89,63 @@ func (r *Waiters) begin() bool {
 	return true
 }
 
-// choose claims the first waiters of a key, as many as it has elements for. Those that take nothing stop waiting, and are added to
-// readers.
-func (r *Waiters) choose(q *queue, h keyspace.Holding, known bool, readers []*Waiter) []*Waiter {
+// claimWaiters claims the oldest waiters of a key, as many as it has elements for. It removes the readers that must be
+// woken from their queues, and returns readers with them appended. inspected is false if h is a guess because the key
+// is cold.
+func (r *Waiters) claimWaiters(q *queue, h keyspace.Holding, inspected bool, readers []*Waiter) []*Waiter {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if known && h.Kind == value.None && q.seeDeletion == 0 { // so it is after each pop that has emptied the key
+	if inspected && h.Kind == value.None && q.deletionWaiters == 0 { // the common case after a pop has emptied the key
 		return readers
 	}
-	left := int64(h.Len)
+	available := int64(h.Len)
 	if h.Kind == value.None {
-		left = 1 // it waits for the key to be deleted
+		available = 1 // one waiter can acquire a free lock
 	}
-	imports := r.keys.Importing()
-	var notified map[string]bool // groups
-	var next *place
+	importing := r.keys.Importing()
+	var wokenGroups map[string]bool
+	var next *queueNode
 	for p := q.first; p != nil; p = next {
-		next = p.behind
+		next = p.next
 		w := p.waiter
 		switch {
-		case known && !w.Wanted.Met(h.Kind) && !(w.Reads && (h.Kind == value.None || w.Group != "")): // a group goes with its stream, which its readers want to know
+		case inspected && !w.Wanted.Met(h.Kind) && !(w.Reads && (h.Kind == value.None || w.Group != "")): // group readers must learn that their group was deleted with its stream
 		case w.claimed:
-			if p.checked = true; w.speculative {
+			if p.recheck = true; w.speculative {
 				return readers
 			}
-		case w.Reads && notified[w.Group] && h.Kind == value.Stream:
+		case w.Reads && wokenGroups[w.Group] && h.Kind == value.Stream:
 		case w.Group != "" && w.hasHungUp():
 		case w.Reads:
 			if w.claimed = true; w.Group != "" {
-				if notified == nil {
-					notified = map[string]bool{}
+				if wokenGroups == nil {
+					wokenGroups = map[string]bool{}
 				}
-				notified[w.Group] = true
+				wokenGroups[w.Group] = true
 			}
 			r.removeLocked(w)
 			readers = append(readers, w)
-		case imports: // elements of an imported key are taken at its source
+		case importing: // during an import, elements are popped at the import's source
 			r.importSkipped.Store(true)
-		case left <= 0:
+		case available <= 0:
 			return readers
-		case len(r.claims) == mostClaims:
-			r.readyLocked(q)
+		case len(r.claims) == maxClaimsPerEntry:
+			r.markReadyLocked(q)
 			return readers
 		case w.hasHungUp():
-		case known && left < w.Wanted.Least: // there may be enough for the next waiter
+		case inspected && available < w.Wanted.Least: // there may be enough for the next waiter
 		default:
-			w.claimed, w.speculative, p.checked = true, false, true
-			r.claims = append(r.claims, claim{waiter: w, queue: q, known: known})
-			left -= w.Wanted.Most
+			w.claimed, w.speculative, p.recheck = true, false, true
+			r.claims = append(r.claims, claim{waiter: w, queue: q, keyInspected: inspected})
+			available -= w.Wanted.Most
 		}
 	}
 	return readers
 }
 
-// propose hands the claims to the group, as one entry.
+// propose proposes the pops of all claims as one log entry.
 func (r *Waiters) propose() {
-	b := &engine.Batch{Replies: r} // Raft may go on reading an entry after its proposal has ended
+	b := &engine.Batch{Replies: r} // not reused: Raft may still read an entry after its proposal has completed
 	for i := range r.claims {
 		c := &r.claims[i]
 		row, args := c.waiter.Wanted.Pop([]byte(c.queue.key))
@@ -155,84 +157,89 @@ func (r *Waiters) propose() {
 
 // Begin implements engine.Replies.
 func (r *Waiters) Begin(i int) reply.Writer {
-	return r.claims[i].begin()
+	return r.claims[i].beginReply()
 }
 
-func (c *claim) begin() reply.Writer {
+// beginReply returns a writer that converts the pop's reply into the reply of the blocking command.
+func (c *claim) beginReply() reply.Writer {
 	c.answer = c.waiter.Wanted.Answer([]byte(c.queue.key), c.waiter.Client.Reply())
 	return c.answer
 }
 
-// End implements engine.Replies. It calls the client's method EndReply, if it has one.
+// End implements engine.Replies. It calls the client's EndReply method, if it has one.
 func (r *Waiters) End(i int) {
 	if c, ok := r.claims[i].waiter.Client.(interface{ EndReply() }); ok {
 		c.EndReply()
 	}
 }
 
-// settle is the proposal's Done.
-func (r *Waiters) settle(p *raftfsm.Proposal, err error) {
+// proposalDone is called when Serve's entry has been applied or has failed. It resolves all claims.
+func (r *Waiters) proposalDone(p *raftfsm.Proposal, err error) {
 	for i := range r.claims {
 		_, refused := p.Batch.Refused(i)
-		r.settleClaim(&r.claims[i], refused, err)
+		r.resolveClaim(&r.claims[i], refused, err)
 	}
-	r.finish()
+	r.endServing()
 }
 
-// settleClaim ends a claim: err is its entry's, and refused says that the shard did not own the key's slot.
-func (r *Waiters) settleClaim(c *claim, refused bool, err error) {
-	how, again := Ending{}, false
+// resolveClaim determines the result of a claim from its pop's reply, and releases the claim. err is the entry's error,
+// and refused indicates that the shard did not own the key's slot.
+func (r *Waiters) resolveClaim(c *claim, refused bool, err error) {
+	result, markReady := Ending{}, false
 	switch {
-	case errors.Is(err, raftfsm.ErrNotLeader), errors.Is(err, raftfsm.ErrBusy): // it certainly was not applied
-		again = true
+	case errors.Is(err, raftfsm.ErrNotLeader), errors.Is(err, raftfsm.ErrBusy): // the entry was definitely not applied
+		markReady = true
 	case err != nil:
-		how.Err, again = err, true
+		result.Err, markReady = err, true
 	default:
-		how.Moved = refused
-		how.Taken = !how.Moved && !c.foundNothing() && !(c.answer.WrongType && r.changed(c))
-		again = !how.Moved && (c.answer.WrongType || !how.Taken && !c.known) // what a waiter could not take is another's
+		result.Moved = refused
+		result.Taken = !result.Moved && !c.foundNothing() && !(c.answer.WrongType && r.keyTypeChanged(c))
+		markReady = !result.Moved && (c.answer.WrongType || !result.Taken && !c.keyInspected) // another waiter may get the element that this one could not
 	}
-	r.release(c, how, again)
+	r.releaseClaim(c, result, markReady)
 }
 
-// changed returns whether a claim's key now holds another type than the waiter wants. Then a type error is about that key.
-func (r *Waiters) changed(c *claim) (changed bool) {
+// keyTypeChanged reports whether the claim's key now has a different type than the waiter wants. If so, the pop's type
+// error is about that key, not about a move's destination.
+func (r *Waiters) keyTypeChanged(c *claim) (changed bool) {
 	key := keyspace.Key{DB: c.queue.db, Key: []byte(c.queue.key)}
 	_, err := r.keys.Holdings([]keyspace.Key{key}, r.group.Now(), false, func(h []keyspace.Holding) {
-		changed = h[0].Kind != value.None && h[0].Kind != c.waiter.Wanted.Kind // one that is gone was emptied by the same entry
+		changed = h[0].Kind != value.None && h[0].Kind != c.waiter.Wanted.Kind // a missing key was emptied by the same entry
 	})
 	return changed && err == nil
 }
 
-// release ends a claim, and the waiter's wait if something has come of it. With again its key is still to be looked at, for others.
-func (r *Waiters) release(c *claim, how Ending, again bool) {
+// releaseClaim ends a claim. If result is not the zero value or Leave was called, it removes the waiter and notifies
+// its client. Otherwise the waiter keeps waiting. If markReady is set, the key is examined again for its remaining
+// waiters.
+func (r *Waiters) releaseClaim(c *claim, result Ending, markReady bool) {
 	w := c.waiter
 	r.mu.Lock()
-	ended := w.leaving || how != Ending{}
-	if !ended || w.speculative { // then others have waited for what becomes of the claim
-		for i := range w.places {
-			if p := &w.places[i]; p.checked {
-				p.checked = false
-				r.readyLocked(p.queue)
+	ended := w.leaveRequested || result != Ending{}
+	if !ended || w.speculative { // keys that were skipped because of this claim need another check
+		for i := range w.queueNodes {
+			if p := &w.queueNodes[i]; p.recheck {
+				p.recheck = false
+				r.markReadyLocked(p.queue)
 			}
 		}
 	}
 	if ended {
-		r.removeLocked(w) // and it stays claimed: what it has must not be lost if its time comes before its client knows
+		r.removeLocked(w) // it stays claimed, so that a timeout cannot discard the reply before the client is notified
 	} else {
 		w.claimed = false
 	}
-	if again && c.queue.first != nil {
-		r.readyLocked(c.queue)
+	if markReady && c.queue.first != nil {
+		r.markReadyLocked(c.queue)
 	}
 	r.mu.Unlock()
 	if ended {
-		w.Client.Ended(how)
+		w.Client.Ended(result)
 	}
 }
 
-// finish says that no entry is under way any more.
-func (r *Waiters) finish() {
+// endServing clears the claims, and allows Serve to propose the next entry.
+func (r *Waiters) endServing() {
 	clear(r.claims)
 	r.claims = r.claims[:0]
 	r.mu.Lock()

@@ -365,7 +365,7 @@ func TestLeavingOnARide(t *testing.T) {
 
 // TestEmptyKeyCostsNoWalk: each pop that empties a key has it looked at again, and many may wait for it. This one's waiter would panic.
 func TestEmptyKeyCostsNoWalk(t *testing.T) {
-	newOrder(t).choose(&queue{first: &place{}}, keyspace.Holding{}, true, nil)
+	newOrder(t).claimWaiters(&queue{first: &queueNode{}}, keyspace.Holding{}, true, nil)
 }
 
 // TestNobodyIsOvertakenByAGuess: a script may push to either key. Whoever waits for both, and came first, has what comes to the second.

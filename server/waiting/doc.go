@@ -1,9 +1,12 @@
-// Package waiting has the clients that wait for something to happen to a shard's keys. Only the leader knows them, and no log has them:
+// Package waiting tracks the clients that watch or wait for a shard's keys. This state exists only in the leader's
+// memory, and is never logged.
 //
-//	watch.go     WATCH: a client's transaction fails if another client touches the keys that it watches
-//	blocked.go   BLPOP, XREAD, CACHE.LOCK and others: a client is blocked until a key holds what it wants
-//	leases.go    CACHE.FETCH: one client builds a value that is missing, and the others wait for it
+//	watch.go          WATCH: a transaction fails if one of its watched keys has changed
+//	blocked.go        BLPOP, XREAD, CACHE.LOCK and others: a client blocks until a key can serve it
+//	blocked_ride.go   serving a blocked client in the log entry of the write that adds the element
+//	blocked_serve.go  serving blocked clients in a separate log entry
+//	leases.go         CACHE.FETCH: one client builds a missing value, and the others wait for it
 //
-// All three observe the key space (keyspace.Observer), which reports each key that Apply changes. They need its key space, the shard's
-// Raft group and a clock, so their tests run without a server.
+// Watches, Waiters and Leases implement keyspace.Observer, through which Apply reports each changed key. They depend
+// only on the keyspace, the shard's Raft group and a clock, so their tests run without a server.
 package waiting

@@ -11,47 +11,50 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// A lease lets one of many clients that miss a key build its value (CACHE.FETCH). The others wait. Only the leader knows the leases,
-// and no log has them.
+// Leases tracks a shard's CACHE.FETCH leases. When many clients miss a key, a lease lets one of them build the value
+// while the others wait. Leases exist only in the leader's memory, and are never logged. The command that stores the
+// value is called the fill.
 //
-//	Ask     grants a client the lease on a key, or has it wait for the client that has it. It is called while nothing is applied, right
-//	        after the read that missed the value.
-//	VoidBy  is called for each write before it is proposed. A write that names the key voids the lease, whether or not it changes
-//	        anything: a value that was built from older data must not be stored after it.
-//	Judge   checks the lease again when the value is about to be proposed, when no other write can come in between. So no write that
-//	        was proposed after the lease was granted is missed.
-//	Seen    A write may have been in flight already when the lease was granted. So Apply compares the key with the one that its
-//	        builder has seen.
-//	filling While the value is on its way into the log, no other client gets the lease, even if it ends: the value may be stored yet.
-//	woken   A waiting client runs its command again when the key is touched, or when the lease is over or void. The first one then
-//	        gets the next lease.
+//   - Ask grants a client the lease on a key, or makes it wait for the holder. It is called directly after the read
+//     that missed the value, with no entry applied in between.
+//   - VoidBy is called before each write is proposed. A write to the key voids the lease, even if it changes nothing,
+//     because a value that was built from older data must not be stored after the write.
+//   - Judge validates the lease just before the fill is proposed, when no other write can intervene. It therefore
+//     detects every write that was proposed after the lease was granted.
+//   - A write may already have been in flight when the lease was granted. Apply therefore compares the key with the
+//     state that the holder saw (Request.Seen).
+//   - While the fill is in flight, no other client gets the lease, even if it expires, because the fill may still
+//     succeed.
+//   - A waiting client executes its command again when the key changes, or when the lease ends or is voided. The first
+//     client to do so gets the next lease.
 //
-// A lease ends with its time, its client's connection, or the leader's term. One that is late, but that nobody has taken over, still holds.
+// A lease ends when its holder disconnects or the leader's term ends. Once it has expired, another client may take it
+// over. If none does, it stays valid for one more lease duration.
 //
-// The order of locks is that of the key space, then mu, which is a leaf.
+// The keyspace's lock is acquired before mu, which is a leaf.
 type Leases struct {
 	keys   *keyspace.Keyspace
 	random func() uint64
-	clock  func() time.Duration // monotonic
-	count  atomic.Int64         // of builds
-	cells  atomic.Pointer[[leaseCells]atomic.Int32]
-	term   atomic.Uint64 // of all leases
+	clock  func() time.Duration                          // monotonic
+	count  atomic.Int64                                  // number of builds
+	filter atomic.Pointer[[leaseFilterSize]atomic.Int32] // counts the builds by key hash, so that most writes need not lock mu
+	term   atomic.Uint64                                 // the term in which the current leases were granted
 
-	// Of the clients' commands, since the start.
+	// Counts since startup: leases granted, fills refused, and clients that had to wait.
 	Given, Refused, Waited atomic.Int64
 
 	mu struct {
 		lock.Leaf
-		observed bool
+		observed bool // registered as an observer of the keyspace
 		builds   map[buildKey]*build
 		owners   map[any]map[*build]struct{}
-		voided   []*build // by writes under way, while somebody waits
+		voided   []*build // builds with waiters that writes in flight have voided
 	}
 }
 
 const (
-	leaseCells = 1 << 14 // of a filter: most writes name no key that is being built
-	mostLeases = 1 << 20 // of a shard
+	leaseFilterSize = 1 << 14
+	maxLeases       = 1 << 20 // per shard
 )
 
 type buildKey struct {
@@ -59,148 +62,155 @@ type buildKey struct {
 	key string
 }
 
-// build is a value that somebody is to build.
+// build is the lease on one key, together with the clients that wait for the value.
 type build struct {
 	buildKey
-	token   uint64
-	term    uint64
-	seen    int64
-	owner   any
-	begun   time.Duration
-	length  time.Duration
-	until   time.Duration
-	void    bool // a write has named the key since
-	filling bool // the value is on its way into the log
-	late    bool // its time is over, and nobody has taken it over
-	timer   *time.Timer
-	waiters list.List // of *BuildWaiter
+	token      uint64
+	term       uint64
+	seenExpiry int64
+	owner      any
+	grantedAt  time.Duration
+	duration   time.Duration
+	expiresAt  time.Duration
+	voided     bool // a write to the key was proposed after the lease was granted
+	filling    bool // the fill is in flight
+	expired    bool // the lease has expired, and no other client has taken it over
+	timer      *time.Timer
+	waiters    list.List // of *BuildWaiter
 }
 
-// excludesOthers returns whether no other client may build the value.
+// excludesOthers reports whether the lease prevents granting another one: it is of the given term, and is either being
+// filled or is neither voided nor expired.
 func (b *build) excludesOthers(term uint64, now time.Duration) bool {
-	return b.term == term && (b.filling || !b.void && now < b.until)
+	return b.term == term && (b.filling || !b.voided && now < b.expiresAt)
 }
 
-// BuildWaiter is a client that waits for a value.
+// BuildWaiter is a client that waits for another client to build a value.
 type BuildWaiter struct {
-	Woken func() // called by any goroutine; it does not wait
+	Woken func() // may be called from any goroutine, and must not block
 
-	build *build
-	place *list.Element
+	build   *build
+	element *list.Element
 }
 
-// Request is that of a client that has found no value, or an old one.
+// Request is a lease request from a client that found a missing or stale value.
 type Request struct {
 	DB    int
 	Key   []byte
-	Term  uint64        // of this node's leadership
-	Seen  int64         // when the value ends that there is, Unix milliseconds; 0: there is none
-	Lease time.Duration // 0: it does not want to build
+	Term  uint64        // the term in which this node leads
+	Seen  int64         // expiry time of the existing value in Unix milliseconds, or 0 if there is none
+	Lease time.Duration // requested duration, or 0 if the client wants no lease
 	Owner any
-	Wait  *BuildWaiter // nil: it does not wait
+	Wait  *BuildWaiter // nil if the client does not want to wait
 }
 
-// NewLeases returns the leases of a shard. clock is monotonic.
+// NewLeases returns an empty set of leases for a shard. random generates tokens, and clock must be monotonic.
 func NewLeases(keys *keyspace.Keyspace, random func() uint64, clock func() time.Duration) *Leases {
 	return &Leases{keys: keys, random: random, clock: clock}
 }
 
-// Any says whether something is being built.
+// Any reports whether any value is being built.
 func (r *Leases) Any() bool { return r.count.Load() > 0 }
 
-// Building is how many values are being built.
+// Building returns the number of values that are being built.
 func (r *Leases) Building() int64 { return r.count.Load() }
 
-// Ask gives the client a token, or says for how long somebody else has the right to build the value; 0: nobody has. waits says that the
-// client waits: Woken is called once.
-func (r *Leases) Ask(a Request) (token uint64, left time.Duration, waits bool) {
-	k, now := buildKey{a.DB, string(a.Key)}, r.clock()
+// Ask requests the lease on a key. If it is granted, Ask returns a non-zero token and the lease's duration. If another
+// client holds it, Ask returns the remaining time of that lease. It then also queues req.Wait if that is set, and waits
+// reports that Woken will be called once. All results are zero if there is no holder, and either no lease was requested
+// or the shard has maxLeases.
+func (r *Leases) Ask(req Request) (token uint64, left time.Duration, waits bool) {
+	k, now := buildKey{req.DB, string(req.Key)}, r.clock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.term.Load() != a.Term {
+	if r.term.Load() != req.Term {
 		r.endWhereLocked(func(*build) bool { return true })
-		r.term.Store(a.Term)
+		r.term.Store(req.Term)
 	}
 	b := r.mu.builds[k]
-	if b != nil && b.excludesOthers(a.Term, now) {
-		if a.Wait != nil {
-			a.Wait.build, a.Wait.place = b, b.waiters.PushBack(a.Wait)
+	if b != nil && b.excludesOthers(req.Term, now) {
+		if req.Wait != nil {
+			req.Wait.build, req.Wait.element = b, b.waiters.PushBack(req.Wait)
 			r.Waited.Add(1)
 		}
-		return 0, max(b.until-now, 0), a.Wait != nil
+		return 0, max(b.expiresAt-now, 0), req.Wait != nil
 	}
-	if a.Lease == 0 || b == nil && len(r.mu.builds) >= mostLeases {
+	if req.Lease == 0 || b == nil && len(r.mu.builds) >= maxLeases {
 		return 0, 0, false
 	}
 	if b == nil {
 		b = r.addLocked(k)
 	} else {
-		r.disownLocked(b)
+		r.removeFromOwnerLocked(b)
 	}
-	b.token, b.term, b.seen, b.owner = r.random()>>11|1, a.Term, a.Seen, a.Owner // 53 bits are exact in every language
-	b.begun, b.length, b.until, b.void, b.filling, b.late = now, a.Lease, now+a.Lease, false, false, false
-	if r.mu.owners[a.Owner] == nil {
-		r.mu.owners[a.Owner] = map[*build]struct{}{}
+	b.token, b.term, b.seenExpiry, b.owner = r.random()>>11|1, req.Term, req.Seen, req.Owner // 53 bits are exact in a float64, and so in every client language
+	b.grantedAt, b.duration, b.expiresAt, b.voided, b.filling, b.expired = now, req.Lease, now+req.Lease, false, false, false
+	if r.mu.owners[req.Owner] == nil {
+		r.mu.owners[req.Owner] = map[*build]struct{}{}
 	}
-	r.mu.owners[a.Owner][b] = struct{}{}
-	b.timer.Reset(a.Lease)
+	r.mu.owners[req.Owner][b] = struct{}{}
+	b.timer.Reset(req.Lease)
 	r.Given.Add(1)
-	return b.token, a.Lease, false
+	return b.token, req.Lease, false
 }
 
-// addLocked enters a build whose timer is yet to be set.
+// addLocked creates and registers a build. The caller must fill in the lease and reset the timer.
 func (r *Leases) addLocked(k buildKey) *build {
-	if !r.mu.observed { // for good, as waiters do
+	if !r.mu.observed { // permanently, as in Waiters
 		r.mu.observed = true
 		r.mu.builds, r.mu.owners = map[buildKey]*build{}, map[any]map[*build]struct{}{}
-		r.cells.Store(new([leaseCells]atomic.Int32))
+		r.filter.Store(new([leaseFilterSize]atomic.Int32))
 		r.keys.Observe(r)
 	}
 	b := &build{buildKey: k}
-	b.timer = time.AfterFunc(time.Hour, func() { r.timeEnded(b) })
+	b.timer = time.AfterFunc(time.Hour, func() { r.onTimer(b) })
 	r.mu.builds[k] = b
 	r.count.Add(1)
-	r.cell([]byte(k.key)).Add(1)
+	r.filterCounter([]byte(k.key)).Add(1)
 	return b
 }
 
-func (r *Leases) cell(key []byte) *atomic.Int32 {
-	return &r.cells.Load()[engine.CellOf(key)%leaseCells]
+// filterCounter returns the filter's counter for a key. If it is 0, the key has no build.
+func (r *Leases) filterCounter(key []byte) *atomic.Int32 {
+	return &r.filter.Load()[engine.CellOf(key)%leaseFilterSize]
 }
 
-func (r *Leases) disownLocked(b *build) {
-	of := r.mu.owners[b.owner]
-	if delete(of, b); len(of) == 0 {
+// removeFromOwnerLocked removes a build from its holder's set of builds.
+func (r *Leases) removeFromOwnerLocked(b *build) {
+	owned := r.mu.owners[b.owner]
+	if delete(owned, b); len(owned) == 0 {
 		delete(r.mu.owners, b.owner)
 	}
 }
 
-// endLocked forgets a build, and wakes the clients that wait for it. While the value is on its way into the log, only Settled ends it.
+// endLocked removes a build and wakes its waiters. If the fill is in flight, it only wakes the waiters, and Settled
+// removes the build later.
 func (r *Leases) endLocked(b *build) {
 	if r.mu.builds[b.buildKey] != b {
 		return
 	}
 	if b.filling {
-		b.wake()
+		b.wakeWaiters()
 		return
 	}
 	delete(r.mu.builds, b.buildKey)
-	r.disownLocked(b)
+	r.removeFromOwnerLocked(b)
 	b.timer.Stop()
 	r.count.Add(-1)
-	r.cell([]byte(b.key)).Add(-1)
-	b.wake()
+	r.filterCounter([]byte(b.key)).Add(-1)
+	b.wakeWaiters()
 }
 
-// wake has all waiting clients look again. The caller may hold the key space's lock, under which nothing is sent.
-func (b *build) wake() {
+// wakeWaiters removes all waiters and calls their Woken functions. It does so on a new goroutine, because the caller
+// may hold the keyspace's lock, under which nothing may be sent.
+func (b *build) wakeWaiters() {
 	if b.waiters.Len() == 0 {
 		return
 	}
 	woken := make([]*BuildWaiter, 0, b.waiters.Len())
 	for e := b.waiters.Front(); e != nil; e = e.Next() {
 		w, _ := e.Value.(*BuildWaiter)
-		w.build, w.place = nil, nil
+		w.build, w.element = nil, nil
 		woken = append(woken, w)
 	}
 	b.waiters.Init()
@@ -211,31 +221,33 @@ func (b *build) wake() {
 	}()
 }
 
-// timeEnded is called when a lease's time has passed, and again after the same time. Then the lease is removed.
-func (r *Leases) timeEnded(b *build) {
+// onTimer handles a build's timer. When the lease expires, it marks the lease and wakes the waiters. After one more
+// lease duration, it removes the build.
+func (r *Leases) onTimer(b *build) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch left := b.until - r.clock(); {
+	switch left := b.expiresAt - r.clock(); {
 	case r.mu.builds[b.buildKey] != b:
-	case left > 0: // somebody has taken it over since
+	case left > 0: // another client has taken over the lease
 		b.timer.Reset(left)
-	case b.late:
+	case b.expired:
 		r.endLocked(b)
 	default:
-		b.late = true
-		b.timer.Reset(b.length)
-		b.wake()
+		b.expired = true
+		b.timer.Reset(b.duration)
+		b.wakeWaiters()
 	}
 }
 
-// Leave has a client wait no more, and says for how long somebody else still has the right to build the value. It may be woken all the same.
+// Leave removes a waiter, and returns the remaining time of the lease that it waited for. A concurrent call of Woken is
+// still possible.
 func (r *Leases) Leave(w *BuildWaiter) (left time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if b := w.build; b != nil {
-		left = max(b.until-r.clock(), 0)
-		b.waiters.Remove(w.place)
-		w.build, w.place = nil, nil
+		left = max(b.expiresAt-r.clock(), 0)
+		b.waiters.Remove(w.element)
+		w.build, w.element = nil, nil
 	}
 	return left
 }
@@ -249,7 +261,8 @@ func (r *Leases) EndOwner(owner any) {
 	}
 }
 
-// GiveUp ends a lease whose client has failed to build the value, and says whether it held.
+// GiveUp ends the lease with the given token, whose holder failed to build the value. It reports whether that lease
+// existed and had not been voided.
 func (r *Leases) GiveUp(db int, key []byte, token uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -257,35 +270,38 @@ func (r *Leases) GiveUp(db int, key []byte, token uint64) bool {
 	if b == nil || b.token != token {
 		return false
 	}
-	held := !b.void
+	held := !b.voided
 	r.endLocked(b)
 	return held
 }
 
-// EndTerm ends what was given in another term than this one; 0: this node does not lead any more.
+// EndTerm ends all leases that were granted in other terms than term. The caller passes 0 if this node is no longer the
+// leader.
 func (r *Leases) EndTerm(term uint64) {
 	if r.Any() && r.term.Load() != term {
 		r.endWhere(func(b *build) bool { return b.term != term })
 	}
 }
 
-func (r *Leases) endWhere(which func(b *build) bool) {
+// endWhere ends every build for which match returns true.
+func (r *Leases) endWhere(match func(b *build) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.endWhereLocked(which)
+	r.endWhereLocked(match)
 }
 
-func (r *Leases) endWhereLocked(which func(b *build) bool) {
+func (r *Leases) endWhereLocked(match func(b *build) bool) {
 	for _, b := range r.mu.builds {
-		if which(b) {
+		if match(b) {
 			r.endLocked(b)
 		}
 	}
 }
 
-// VoidBy voids the leases on the keys that a write names. It is called before the write is proposed. If it returns true, a client waits for
-// one of their values: then WakeVoided has to be called once the write is applied, or has failed. places are those of the write's keys.
-func (r *Leases) VoidBy(row *command.Command, db int, args [][]byte, places []int) (waits bool) {
+// VoidBy voids the leases on a write's keys, whose argument indexes are keyPositions. It must be called before the
+// write is proposed. If it returns true, a voided lease has waiters, and the caller must call WakeVoided after the
+// write has been applied or has failed.
+func (r *Leases) VoidBy(row *command.Command, db int, args [][]byte, keyPositions []int) (waits bool) {
 	if !r.Any() {
 		return false
 	}
@@ -294,8 +310,8 @@ func (r *Leases) VoidBy(row *command.Command, db int, args [][]byte, places []in
 	}
 	switch row = row.Resolve(args); {
 	case row == command.Exec():
-		_ = command.EachNested(args, func(c command.Nested) error { // Apply reports it
-			if c.Row != nil && c.Row != row && c.Row.Flags&command.Write != 0 && r.VoidBy(c.Row, c.DB, c.Args, placesOf(c.Row.Resolve(c.Args), c.Args)) {
+		_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
+			if c.Row != nil && c.Row != row && c.Row.Flags&command.Write != 0 && r.VoidBy(c.Row, c.DB, c.Args, keyPositionsOf(c.Row.Resolve(c.Args), c.Args)) {
 				waits = true
 			}
 			return nil
@@ -307,21 +323,23 @@ func (r *Leases) VoidBy(row *command.Command, db int, args [][]byte, places []in
 			waits = r.voidLocked(b) || waits
 		}
 	default:
-		for _, i := range places {
+		for _, i := range keyPositions {
 			waits = r.voidKey(db, args[i]) || waits
 		}
 	}
 	return waits
 }
 
-// placesOf returns the places of a write's keys. Where the arguments are wrong, the write changes nothing.
-func placesOf(row *command.Command, args [][]byte) []int {
-	places, _ := row.KeyPositions(args, nil)
-	return places
+// keyPositionsOf returns the argument indexes of a write's keys. It ignores invalid arguments, with which the write
+// changes nothing.
+func keyPositionsOf(row *command.Command, args [][]byte) []int {
+	positions, _ := row.KeyPositions(args, nil)
+	return positions
 }
 
+// voidKey voids the lease on a key, if there is one, and reports whether it has waiters.
 func (r *Leases) voidKey(db int, key []byte) (waits bool) {
-	if r.cell(key).Load() == 0 {
+	if r.filterCounter(key).Load() == 0 {
 		return false
 	}
 	r.mu.Lock()
@@ -330,20 +348,21 @@ func (r *Leases) voidKey(db int, key []byte) (waits bool) {
 	return b != nil && r.voidLocked(b)
 }
 
+// voidLocked voids a lease and reports whether it has waiters. If so, it queues the build for WakeVoided.
 func (r *Leases) voidLocked(b *build) (waits bool) {
-	if b.void = true; b.waiters.Len() == 0 {
+	if b.voided = true; b.waiters.Len() == 0 {
 		return false
 	}
 	r.mu.voided = append(r.mu.voided, b)
 	return true
 }
 
-// WakeVoided wakes the clients whose awaited value was voided by a write that is now applied.
+// WakeVoided ends the leases that VoidBy voided while they had waiters, and wakes those waiters.
 func (r *Leases) WakeVoided() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, b := range r.mu.voided {
-		if b.void { // else somebody builds it anew
+		if b.voided { // otherwise the lease has been granted again
 			r.endLocked(b)
 		}
 	}
@@ -351,48 +370,53 @@ func (r *Leases) WakeVoided() {
 	r.mu.voided = r.mu.voided[:0]
 }
 
-// Judge says in a batch that is about to be proposed which of the leases that its fills name hold. term is that of this node's leadership.
+// Judge validates the lease of each fill in a batch that is about to be proposed, and writes the result into the fill's
+// arguments. term is the term in which this node leads.
 func (r *Leases) Judge(batch *engine.Batch, term uint64) {
-	eachFill(batch, func(db int, args [][]byte, token uint64) { command.Grant(args, r.judge(db, args[1], token, term)) })
+	eachFill(batch, func(db int, args [][]byte, token uint64) {
+		command.Grant(args, r.validateLease(db, args[1], token, term))
+	})
 }
 
-// eachFill calls fn for each command of a batch that stores a value by a lease. The arguments alias the batch's entry.
+// eachFill calls fn for each fill in a batch, including those in transactions. The arguments alias the batch's entry.
 func eachFill(batch *engine.Batch, fn func(db int, args [][]byte, token uint64)) {
-	one := func(row *command.Command, db int, args [][]byte) {
+	visit := func(row *command.Command, db int, args [][]byte) {
 		if token, ok := command.LeaseOf(row, args); ok {
 			fn(db, args, token)
 		}
 	}
 	batch.EachWrite(func(row *command.Command, db int, args [][]byte) {
 		if row != command.Exec() {
-			one(row, db, args)
+			visit(row, db, args)
 			return
 		}
-		_ = command.EachNested(args, func(c command.Nested) error { // Apply reports it
-			one(c.Row, c.DB, c.Args)
+		_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
+			visit(c.Row, c.DB, c.Args)
 			return nil
 		})
 	})
 }
 
-// judge says under which lease a value may be stored; none: under none.
-func (r *Leases) judge(db int, key []byte, token, term uint64) (none command.Lease) {
+// validateLease returns the lease for a fill's token, and marks it as being filled. It returns the zero Lease if the
+// token is unknown, voided or from another term.
+func (r *Leases) validateLease(db int, key []byte, token, term uint64) (none command.Lease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	b := r.mu.builds[buildKey{db, string(key)}]
 	switch {
 	case b == nil || b.token != token || term == 0:
-	case b.void || b.term != term:
+	case b.voided || b.term != term:
 		r.endLocked(b)
 	default:
 		b.filling = true
-		return command.Lease{Term: term, Cost: max((r.clock() - b.begun).Milliseconds(), 1), Seen: b.seen}
+		return command.Lease{Term: term, Cost: max((r.clock() - b.grantedAt).Milliseconds(), 1), Seen: b.seenExpiry}
 	}
 	r.Refused.Add(1)
 	return none
 }
 
-// Settled says that a batch which was to store values is applied, or will not be. Leases are over by which nothing was stored, too.
+// Settled ends the leases of all fills in a batch, whether or not they stored a value. It must be called once the batch
+// has been applied or has failed.
 func (r *Leases) Settled(batch *engine.Batch) {
 	eachFill(batch, func(db int, args [][]byte, token uint64) {
 		r.mu.Lock()
@@ -404,9 +428,9 @@ func (r *Leases) Settled(batch *engine.Batch) {
 	})
 }
 
-// Touched implements keyspace.Observer.
+// Touched implements keyspace.Observer. It ends the lease on the key.
 func (r *Leases) Touched(db int, key []byte) {
-	if !r.Any() || r.cell(key).Load() == 0 {
+	if !r.Any() || r.filterCounter(key).Load() == 0 {
 		return
 	}
 	r.mu.Lock()
@@ -416,30 +440,31 @@ func (r *Leases) Touched(db int, key []byte) {
 	}
 }
 
-// Reaped implements keyspace.Observer: a value may end while its successor is being built.
+// Reaped implements keyspace.Observer. It does nothing, because an old value may expire while its replacement is being
+// built.
 func (r *Leases) Reaped(int, []byte) {}
 
-// Flushing implements keyspace.Observer.
+// Flushing implements keyspace.Observer. It ends all leases in the database.
 func (r *Leases) Flushing(db int, _ keyspace.Look) { r.Swapping(db, db, nil) }
 
-// Swapping implements keyspace.Observer.
+// Swapping implements keyspace.Observer. It ends all leases in both databases.
 func (r *Leases) Swapping(a, b int, _ keyspace.Look) {
 	if r.Any() {
 		r.endWhere(func(x *build) bool { return x.db == a || x.db == b })
 	}
 }
 
-// Leaving implements keyspace.SlotObserver.
+// Leaving implements keyspace.SlotObserver. It ends all leases in the slots that leave the shard.
 func (r *Leases) Leaving(leaves func(slot uint16) bool) {
 	if r.Any() {
 		r.endWhere(func(x *build) bool { return leaves(keyspace.Slot([]byte(x.key))) })
 	}
 }
 
-// Replaced implements keyspace.ReplacementObserver.
+// Replaced implements keyspace.ReplacementObserver. It ends all leases.
 func (r *Leases) Replaced() { r.EndTerm(0) }
 
-// Building is a value that is being built.
+// Building describes a value that is being built.
 type Building struct {
 	DB          int
 	Key         string
@@ -448,16 +473,16 @@ type Building struct {
 	Waiting     int
 }
 
-// List lists up to most values that are being built.
-func (r *Leases) List(most int) (list []Building) {
+// List returns up to limit values that are being built, in no particular order.
+func (r *Leases) List(limit int) (list []Building) {
 	now := r.clock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, b := range r.mu.builds {
-		if len(list) >= most {
+		if len(list) >= limit {
 			break
 		}
-		list = append(list, Building{b.db, b.key, b.owner, now - b.begun, max(b.until-now, 0), b.waiters.Len()})
+		list = append(list, Building{b.db, b.key, b.owner, now - b.grantedAt, max(b.expiresAt-now, 0), b.waiters.Len()})
 	}
 	return list
 }

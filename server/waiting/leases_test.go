@@ -66,9 +66,9 @@ func TestNobodyBuildsWhatIsBeingStored(t *testing.T) {
 		"its client":       func(x *leaseTest, token uint64) { x.GiveUp(0, del[1], token) },
 		"its time": func(x *leaseTest, _ uint64) {
 			b := x.mu.builds[buildKey{0, "k"}]
-			b.until = 0 // long ago
-			x.timeEnded(b)
-			x.timeEnded(b)
+			b.expiresAt = 0 // long ago
+			x.onTimer(b)
+			x.onTimer(b)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -9,76 +9,78 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Watches are the keys of a shard that clients watch (WATCH). Only this node knows them, and keys have no versions for it: Apply
-// reports every key that it changes, and the clients that watch it are marked. Entries that are not applied yet are checked by the
-// filter in raftfsm: a transaction is proposed only once nothing in flight can touch what its client watches.
+// Watches tracks the keys of a shard that clients watch with WATCH. The state is local to this node, and keys need no
+// version numbers: Apply reports every key that it changes, and the key's watchers are marked dirty. The filter in
+// raftfsm covers entries that are not applied yet: a transaction is proposed only when no entry in flight can change a
+// key that its client watches.
 type Watches struct {
 	keys  *keyspace.Keyspace
 	group watchedGroup
-	ctx   context.Context // ends with the shard
+	ctx   context.Context // canceled when the shard closes
 
-	Holding atomic.Int64 // transactions that hold up all other writes
+	Holding atomic.Int64 // number of transactions that block all other writes
 
 	mu struct {
 		lock.Leaf
-		stop     func() // ends the observation of the keys; set while a client watches
-		byKey    [keyspace.Databases]map[string]map[*Watcher]*Watch
-		watchers int
-		total    int
+		stopObserving func() // unregisters the keyspace observer; valid while there are watchers
+		byKey         [keyspace.Databases]map[string]map[*Watcher]*Watch
+		watcherCount  int
+		watchCount    int
 	}
 }
 
-// watchedGroup is what watches need of their shard's raftfsm.Group.
+// watchedGroup is the subset of raftfsm.Group that Watches uses.
 type watchedGroup interface {
 	Now() int64
 	LeaderTerm() uint64
 	SetWatched(watched bool)
 }
 
-// NewWatches returns a shard's watches. ctx ends when the shard is about to close.
+// NewWatches returns an empty set of watches for a shard. ctx must be canceled before the shard closes.
 func NewWatches(ctx context.Context, keys *keyspace.Keyspace, group watchedGroup) *Watches {
 	return &Watches{ctx: ctx, keys: keys, group: group}
 }
 
-// Watcher is what one client watches, from its first WATCH until EXEC, DISCARD or UNWATCH.
+// Watcher holds one client's watched keys, from its first WATCH until EXEC, DISCARD or UNWATCH.
 type Watcher struct {
 	watches *Watches
-	Term    uint64      // of leadership at the first WATCH
-	Dirty   atomic.Bool // a watched key was touched
-	Whole   bool        // changes of a stream's groups count, too
+	Term    uint64      // the leader's term at the first WATCH
+	Dirty   atomic.Bool // a watched key has changed
+	Whole   bool        // changes to a stream's consumer groups also set Dirty
 
-	// Guarded by watches.mu, and the loop's while no WATCH is under way.
+	// Guarded by watches.mu. The client's event loop may also access these fields while no WATCH is in progress.
 	List     []*Watch
 	Cells    []uint16
-	Deadline int64 // when the first of the keys ends, or a field of one; 0: never
-	gone     bool
+	Deadline int64 // earliest expiry time of a watched key or one of its fields, or 0 if there is none
+	removed  bool
 }
 
-// Watch is one key that is watched.
+// Watch is one client's watch on one key.
 type Watch struct {
 	db    int
 	Key   string
-	Stale bool // its time had come before it was watched: the removal changes nothing
+	Stale bool // the key had already expired when it was watched, so its removal is not a change
 
-	// Fields of the hash had ended before it was watched. They are removed in parts, and none changes anything. Watcher.Deadline
-	// covers fields that expire later.
-	endedFields bool
+	// hadExpiredFields is set if fields of the hash had already expired when it was watched. They are removed in
+	// several steps, none of which counts as a change. Watcher.Deadline covers fields that expire later.
+	hadExpiredFields bool
 }
 
-// NewWatcher returns a client that watches nothing yet, in this term of leadership.
+// NewWatcher returns a watcher without keys. term is the term in which this node leads.
 func (r *Watches) NewWatcher(term uint64) *Watcher { return &Watcher{watches: r, Term: term} }
 
-// Add has w watch keys that are in these states. Nothing is applied while Add runs.
+// Add adds keys to a watcher, given their current states. It does nothing after Remove. The caller must ensure that no
+// entry is applied concurrently.
 func (r *Watches) Add(w *Watcher, keys []keyspace.Key, states []keyspace.KeyState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if w.gone {
+	if w.removed {
 		return
 	}
 	if len(w.List) == 0 {
-		if r.mu.watchers++; r.mu.watchers == 1 {
+		if r.mu.watcherCount++; r.mu.watcherCount == 1 {
 			r.group.SetWatched(true)
-			r.mu.stop = r.keys.Observe(r)
+			r.mu.stopObserving = r.keys.Observe(r)
 		}
 	}
 	for i, k := range keys {
@@ -87,31 +89,31 @@ func (r *Watches) Add(w *Watcher, keys []keyspace.Key, states []keyspace.KeyStat
 			byKey = map[string]map[*Watcher]*Watch{}
 			r.mu.byKey[k.DB] = byKey
 		}
-		of := byKey[string(k.Key)]
-		if of[w] != nil {
+		watchers := byKey[string(k.Key)]
+		if watchers[w] != nil {
 			continue
 		}
 		x := &Watch{db: k.DB, Key: string(k.Key)}
-		if of == nil {
-			of = map[*Watcher]*Watch{}
-			byKey[x.Key] = of
+		if watchers == nil {
+			watchers = map[*Watcher]*Watch{}
+			byKey[x.Key] = watchers
 		}
-		of[w] = x
-		r.mu.total++
+		watchers[w] = x
+		r.mu.watchCount++
 		w.List = append(w.List, x)
 		w.Cells = append(w.Cells, engine.CellOf(k.Key))
-		x.Stale, x.endedFields = states[i].Due, states[i].EndedFields
+		x.Stale, x.hadExpiredFields = states[i].Due, states[i].EndedFields
 		if next := states[i].Next; next != 0 && (w.Deadline == 0 || next < w.Deadline) {
 			w.Deadline = next
 		}
 	}
 }
 
-// Remove has w watch nothing any more, for good.
+// Remove removes all of a watcher's keys, and makes later calls of Add ignore the watcher.
 func (r *Watches) Remove(w *Watcher) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w.gone = true
+	w.removed = true
 	if len(w.List) == 0 {
 		return
 	}
@@ -121,42 +123,42 @@ func (r *Watches) Remove(w *Watcher) {
 			delete(byKey, x.Key)
 		}
 	}
-	r.mu.total -= len(w.List)
+	r.mu.watchCount -= len(w.List)
 	w.List = nil
-	if r.mu.watchers--; r.mu.watchers == 0 {
-		r.mu.stop()
+	if r.mu.watcherCount--; r.mu.watcherCount == 0 {
+		r.mu.stopObserving()
 		r.group.SetWatched(false)
 	}
 }
 
-// Count is how many keys a client watches.
+// Count returns the number of keys that w watches.
 func (r *Watches) Count(w *Watcher) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(w.List)
 }
 
-// Figures is how many clients watch, and how many keys they watch together.
+// Figures returns the number of watching clients, and the sum of their watched keys.
 func (r *Watches) Figures() (clients, keys int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.mu.watchers, r.mu.total
+	return r.mu.watcherCount, r.mu.watchCount
 }
 
-// TouchAll marks all clients: the data was loaded again.
+// TouchAll marks all watchers dirty. It is called when the data has been reloaded.
 func (r *Watches) TouchAll() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, byKey := range r.mu.byKey {
-		for _, of := range byKey {
-			for w := range of {
+		for _, watchers := range byKey {
+			for w := range watchers {
 				w.Dirty.Store(true)
 			}
 		}
 	}
 }
 
-// Regrouped implements keyspace.GroupObserver.
+// Regrouped implements keyspace.GroupObserver. It marks the key's watchers dirty if they have Whole set.
 func (r *Watches) Regrouped(db int, key []byte, _ bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -167,7 +169,7 @@ func (r *Watches) Regrouped(db int, key []byte, _ bool) {
 	}
 }
 
-// Touched implements keyspace.Observer.
+// Touched implements keyspace.Observer. It marks the key's watchers dirty.
 func (r *Watches) Touched(db int, key []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -176,19 +178,20 @@ func (r *Watches) Touched(db int, key []byte) {
 	}
 }
 
-// Reaped implements keyspace.Observer.
+// Reaped implements keyspace.Observer. It marks the key's watchers dirty, unless the key or some of its fields had
+// already expired when they watched it.
 func (r *Watches) Reaped(db int, key []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for w, x := range r.mu.byKey[db][string(key)] {
-		if !x.endedFields {
-			w.removed(x)
+		if !x.hadExpiredFields {
+			w.keyRemoved(x)
 		}
 	}
 }
 
-// removed handles the removal of a watched key.
-func (w *Watcher) removed(x *Watch) {
+// keyRemoved marks the watcher dirty after a key's removal, unless the key had already expired when it was watched.
+func (w *Watcher) keyRemoved(x *Watch) {
 	if x.Stale {
 		x.Stale = false // the next change counts
 		return
@@ -197,52 +200,54 @@ func (w *Watcher) removed(x *Watch) {
 }
 
 // Flushing implements keyspace.Observer. It does not mark watchers of a key that does not exist.
-func (r *Watches) Flushing(db int, look keyspace.Look) {
+func (r *Watches) Flushing(db int, lookup keyspace.Look) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for key, of := range r.mu.byKey[db] {
-		if there, _ := look(db, []byte(key)); !there {
+	for key, watchers := range r.mu.byKey[db] {
+		if exists, _ := lookup(db, []byte(key)); !exists {
 			continue
 		}
-		for w, x := range of {
-			w.removed(x)
+		for w, x := range watchers {
+			w.keyRemoved(x)
 		}
 	}
 }
 
-// Swapping implements keyspace.Observer. Clients watch a key of a database's number, which after the swap may be there
-// or not, another one, or one whose time has come.
-func (r *Watches) Swapping(a, b int, look keyspace.Look) {
+// Swapping implements keyspace.Observer. A watch refers to a database number, so after the swap it refers to the other
+// database's key, which may be missing or expired. Swapped decides whether that is a change.
+func (r *Watches) Swapping(a, b int, lookup keyspace.Look) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, d := range [][2]int{{a, b}, {b, a}} {
-		for key, of := range r.mu.byKey[d[0]] {
-			before, _ := look(d[0], []byte(key))
-			after, due := look(d[1], []byte(key))
-			for w, x := range of {
-				w.Swapped(x, before, after, due)
+		for key, watchers := range r.mu.byKey[d[0]] {
+			existedBefore, _ := lookup(d[0], []byte(key))
+			existsAfter, expired := lookup(d[1], []byte(key))
+			for w, x := range watchers {
+				w.Swapped(x, existedBefore, existsAfter, expired)
 			}
 		}
 	}
 }
 
-// Swapped notes what a SWAPDB means for a watched key: whether it was there before, and is there now, or due.
-func (w *Watcher) Swapped(x *Watch, before, after, due bool) {
+// Swapped updates a watch for SWAPDB, given whether the key existed before the swap, exists after it, and has then
+// expired. It marks the watcher dirty unless the key is missing or expired both before and after.
+func (w *Watcher) Swapped(x *Watch, existedBefore, existsAfter, expired bool) {
 	switch {
-	case !before && !after:
-	case x.Stale && !after:
+	case !existedBefore && !existsAfter:
+	case x.Stale && !existsAfter:
 		x.Stale = false
-	case x.Stale && due:
-	case !x.Stale && !before && due:
+	case x.Stale && expired:
+	case !x.Stale && !existedBefore && expired:
 		x.Stale = true
 	default:
 		w.Dirty.Store(true)
 	}
 }
 
-// Spoilt returns whether a watched key was touched, or may have been: the shard has closed, or this node has stopped leading it since. With
-// now, a key that has expired counts, too.
-func (w *Watcher) Spoilt(now bool) bool {
+// Spoilt reports whether the watcher's transaction must fail: a watched key has changed, or may have changed because
+// the shard has closed or the leader's term has ended. If checkExpiry is set, the expiry of a watched key or field
+// counts too.
+func (w *Watcher) Spoilt(checkExpiry bool) bool {
 	g := w.watches.group
-	return w.Dirty.Load() || w.watches.ctx.Err() != nil || g.LeaderTerm() != w.Term || now && w.Deadline != 0 && g.Now() > w.Deadline
+	return w.Dirty.Load() || w.watches.ctx.Err() != nil || g.LeaderTerm() != w.Term || checkExpiry && w.Deadline != 0 && g.Now() > w.Deadline
 }

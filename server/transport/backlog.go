@@ -23,13 +23,13 @@ func (s *Server) openSocket(network, addr string) (net.Listener, error) {
 	if s.opts.Backlog == nil || !ok {
 		return ln, nil
 	}
-	var refused error
+	var listenErr error
 	raw, err := sc.SyscallConn()
 	if err == nil {
-		err = raw.Control(func(fd uintptr) { refused = unix.Listen(int(fd), *s.opts.Backlog) })
+		err = raw.Control(func(fd uintptr) { listenErr = unix.Listen(int(fd), *s.opts.Backlog) })
 	}
 	if err == nil {
-		err = refused
+		err = listenErr
 	}
 	if err != nil {
 		_ = ln.Close()

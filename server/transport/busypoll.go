@@ -51,8 +51,8 @@ func (l *Loop) busyPoll(idleSince time.Time) bool {
 
 func (l *Loop) shouldStopPolling() bool { return l.hasPosted() || time.Since(l.polling.deadline) >= 0 }
 
-// noteWait records a wait that began at idleSince and has just ended.
-func (l *Loop) noteWait(idleSince time.Time, parked bool) {
+// recordWait records a wait that began at idleSince and has just ended.
+func (l *Loop) recordWait(idleSince time.Time, parked bool) {
 	b := &l.polling
 	if b.poller == nil {
 		return

@@ -50,7 +50,7 @@ func TestBusyPoll(t *testing.T) {
 				}
 
 				l.now = time.Now()
-				l.noteWait(idleSince, !found)
+				l.recordWait(idleSince, !found)
 				*poller = scriptedPoller{eventAfter: 1}
 				if again := l.busyPoll(time.Now()); again != found {
 					t.Errorf("the next poll found work: %v, want %v", again, found)

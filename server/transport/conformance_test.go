@@ -99,7 +99,7 @@ func TestShortPiecesTakeLittleMemory(t *testing.T) {
 		for range n {
 			onLoop(t, conn, func() bool { conn.Write(piece); return true })
 		}
-		if waits := onLoop(t, conn, conn.OutputBuffered); h.server.Unread() > int64(waits+waits/4+2*spooledFrom) {
+		if waits := onLoop(t, conn, conn.OutputBuffered); h.server.Unread() > int64(waits+waits/4+2*spoolThreshold) {
 			t.Errorf("%d bytes of output take up %d", waits, h.server.Unread())
 		}
 		c.expect(strings.Repeat(string(piece), n))

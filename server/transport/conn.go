@@ -26,29 +26,29 @@ type Conn struct {
 	trusted bool
 	sysfd   int // the socket's descriptor, valid while the connection is open; -1 if unknown
 
-	out  output
-	last time.Time
+	out      output
+	lastRead time.Time
 
 	received uint64 // bytes
 	sent     uint64 // bytes, including those queued in the link
 
-	dirty    bool // in loop.dirty
-	paused   bool
-	ended    bool  // the peer has closed its write side and all input has been read
-	hungUp   bool  // the peer has closed its write side, and HungUp was called during a pause
-	waited   bool  // output has backed up since the last Drained call
-	flushing bool  // close once the output is flushed
-	closing  bool  // close at the end of the turn
-	closed   bool  // Closed has been called
-	reason   error // for Closed
+	dirty           bool // in loop.dirty
+	paused          bool
+	sawEOF          bool  // the peer has closed its write side and all input has been read
+	hungUp          bool  // the peer has closed its write side, and HungUp was called during a pause
+	backedUp        bool  // output has backed up since the last Drained call
+	closeAfterFlush bool  // close once the output is flushed
+	closing         bool  // close at the end of the turn
+	closed          bool  // Closed has been called
+	closeErr        error // for Closed
 }
 
 // A link carries a connection's bytes. Its methods are called on the loop.
 type link interface {
-	// settle writes as much of c.out as possible without blocking. If output remains, drained is false and settle will
-	// be called again. It also pauses or resumes reading according to c.wantsData.
-	settle(c *Conn) (drained bool, err error)
-	// tryWrite writes a prefix of p without blocking, and returns its length. Errors are left for settle to find.
+	// flush writes as much of c.out as possible without blocking. If output remains, drained is false and flush will be
+	// called again. It also pauses or resumes reading according to c.wantsData.
+	flush(c *Conn) (drained bool, err error)
+	// tryWrite writes a prefix of p without blocking, and returns its length. Errors are left for flush to report.
 	tryWrite(p []byte) int
 	// unsent returns the number of bytes taken from c.out that have not been written yet.
 	unsent() int
@@ -61,21 +61,21 @@ type link interface {
 // adopt registers c with its loop and creates its handler, unless c is rejected. It runs on the loop.
 func (c *Conn) adopt() {
 	l := c.loop
-	c.last = l.now
+	c.lastRead = l.now
 	l.conns[c.id] = c
 	if l.server.closing.Load() {
 		c.closeForServer()
 		return
 	}
 	if accept := l.server.opts.Accept; accept != nil {
-		if refusal, ok := accept(c); !ok {
-			c.Write(refusal)
+		if reply, ok := accept(c); !ok {
+			c.Write(reply)
 			c.CloseAfterFlush()
 			return
 		}
 	}
 	c.handler = l.server.opts.NewHandler(c)
-	c.touch()
+	c.markDirty()
 }
 
 // ID returns the connection's number, unique within the server, from 1. Any goroutine may call it.
@@ -105,13 +105,13 @@ func (c *Conn) Traffic() (received, sent uint64) {
 }
 
 // LastInteraction returns when bytes last arrived.
-func (c *Conn) LastInteraction() time.Time { return c.last }
+func (c *Conn) LastInteraction() time.Time { return c.lastRead }
 
 // Out returns the buffer to append output to, and schedules a flush at the end of the turn. The pointer is valid until
 // the next call of any method.
 func (c *Conn) Out() *[]byte {
-	c.touch()
-	return c.out.open()
+	c.markDirty()
+	return c.out.writableTail()
 }
 
 // Write appends a copy of p to the output, to be flushed at the end of the turn.
@@ -119,8 +119,8 @@ func (c *Conn) Write(p []byte) {
 	if len(p) == 0 || c.closed {
 		return
 	}
-	c.touch()
-	tail := c.out.open()
+	c.markDirty()
+	tail := c.out.writableTail()
 	*tail = append(*tail, p...)
 }
 
@@ -128,7 +128,7 @@ func (c *Conn) Write(p []byte) {
 // immediately, which saves copying a large reply.
 func (c *Conn) WriteNow(p []byte) {
 	if !c.dirty && !c.Closing() && c.out.size() == 0 {
-		c.touch()
+		c.markDirty()
 		p = p[c.link.tryWrite(p):]
 	}
 	c.Write(p)
@@ -136,14 +136,14 @@ func (c *Conn) WriteNow(p []byte) {
 
 // WriteOwned appends p to the output and takes ownership of it. A large p is not copied.
 func (c *Conn) WriteOwned(p []byte) {
-	if len(p) < smallOwned {
+	if len(p) < minOwnedSize {
 		c.Write(p)
 		return
 	}
 	if c.closed {
 		return
 	}
-	c.touch()
+	c.markDirty()
 	c.out.pushOwned(p)
 }
 
@@ -158,9 +158,9 @@ func (c *Conn) WriteSpooled(b *spool.Buffer) {
 		}
 		return
 	}
-	c.touch()
+	c.markDirty()
 	c.out.seal()
-	c.out.push(chunk{spooled: b.Clone(), from: fromOwner})
+	c.out.push(chunk{spooled: b.Clone(), origin: fromOwner})
 }
 
 // OutputBuffered returns the number of output bytes not yet written to the socket (client-output-buffer-limit).
@@ -171,7 +171,7 @@ func (c *Conn) OutputBuffered() int { return c.out.size() + c.link.unsent() }
 func (c *Conn) PauseReading() {
 	if !c.paused {
 		c.paused = true
-		c.touch()
+		c.markDirty()
 	}
 }
 
@@ -180,7 +180,7 @@ func (c *Conn) PauseReading() {
 func (c *Conn) ResumeReading() {
 	if c.paused {
 		c.paused = false
-		c.touch()
+		c.markDirty()
 	}
 }
 
@@ -189,71 +189,71 @@ func (c *Conn) ReadingPaused() bool { return c.paused }
 
 // CloseAfterFlush closes the connection as soon as all output has been written. Nothing more is read.
 func (c *Conn) CloseAfterFlush() {
-	c.flushing = true
-	c.touch()
+	c.closeAfterFlush = true
+	c.markDirty()
 }
 
 // Close drops the output and closes the connection at the end of the turn.
 func (c *Conn) Close() {
 	c.closing = true
-	c.touch()
+	c.markDirty()
 }
 
 // Closing reports whether the connection is closed or about to close. If so, Data will not be called again.
-func (c *Conn) Closing() bool { return c.closing || c.flushing || c.closed }
+func (c *Conn) Closing() bool { return c.closing || c.closeAfterFlush || c.closed }
 
 // HasHungUp asks the kernel whether the peer has closed its write side, which the loop may not have seen yet. Any
 // goroutine may call it. If c is already closed, the result may refer to another connection that reuses the descriptor.
 func (c *Conn) HasHungUp() bool { return c.sysfd >= 0 && hasHungUp(c.sysfd) }
 
 // wantsData reports whether the connection should be read from.
-func (c *Conn) wantsData() bool { return !c.paused && !c.ended && !c.Closing() }
+func (c *Conn) wantsData() bool { return !c.paused && !c.sawEOF && !c.Closing() }
 
-// touch marks the connection dirty, so that the loop settles it at the end of the turn.
-func (c *Conn) touch() {
+// markDirty queues the connection, so that the loop flushes or closes it at the end of the turn.
+func (c *Conn) markDirty() {
 	if !c.dirty && !c.closed {
 		c.dirty = true
 		c.loop.dirty = append(c.loop.dirty, c)
 	}
 }
 
-// arrived notifies the handler that n more bytes are in the parser.
-func (c *Conn) arrived(n int) {
+// handleInput notifies the handler that n more bytes are in the parser.
+func (c *Conn) handleInput(n int) {
 	l := c.loop
-	c.count(n)
+	c.recordRead(n)
 	c.handler.Data(c)
 	c.Parser.Release()
-	if left := c.Parser.Buffered(); left > 0 {
-		l.traffic.recentIn.note(l.now, left)
+	if buffered := c.Parser.Buffered(); buffered > 0 {
+		l.traffic.recentIn.record(l.now, buffered)
 	}
 }
 
-// count records a read of n bytes.
-func (c *Conn) count(n int) {
-	c.last = c.loop.now
+// recordRead records a read of n bytes.
+func (c *Conn) recordRead(n int) {
+	c.lastRead = c.loop.now
 	c.received += uint64(n)
 	c.loop.traffic.In += uint64(n)
 	c.loop.traffic.Reads++
 }
 
-// end handles EOF: it notifies an EOFHandler, or else closes the connection after flushing.
-func (c *Conn) end() {
-	if c.ended || c.Closing() {
+// handleEOF handles EOF: it notifies an EOFHandler, or else closes the connection after flushing.
+func (c *Conn) handleEOF() {
+	if c.sawEOF || c.Closing() {
 		return
 	}
-	c.ended = true
-	c.touch()
+	c.sawEOF = true
+	c.markDirty()
 	if h, ok := c.handler.(EOFHandler); ok {
 		h.EOF(c)
 		return
 	}
-	c.reason = io.EOF
-	c.flushing = true
+	c.closeErr = io.EOF
+	c.closeAfterFlush = true
 }
 
-// hangUp notifies a HangUpHandler, once, that the peer has closed its write side while input may still be unread.
-func (c *Conn) hangUp() {
-	if c.hungUp || c.ended || c.Closing() {
+// handleHangUp notifies a HangUpHandler, once, that the peer has closed its write side while input may still be unread.
+func (c *Conn) handleHangUp() {
+	if c.hungUp || c.sawEOF || c.Closing() {
 		return
 	}
 	c.hungUp = true
@@ -264,15 +264,15 @@ func (c *Conn) hangUp() {
 
 // fail closes the connection because of err.
 func (c *Conn) fail(err error) {
-	if c.reason == nil && !c.closing {
-		c.reason = err
+	if c.closeErr == nil && !c.closing {
+		c.closeErr = err
 	}
 	c.closing = true
-	c.touch()
+	c.markDirty()
 }
 
-// settle flushes the output, and then completes a pending close or notifies a DrainHandler.
-func (c *Conn) settle() {
+// finishTurn flushes the output, and then completes a pending close or notifies a DrainHandler.
+func (c *Conn) finishTurn() {
 	if c.closed {
 		return
 	}
@@ -280,20 +280,20 @@ func (c *Conn) settle() {
 	drained := false
 	if !c.closing {
 		var err error
-		if drained, err = c.link.settle(c); err != nil {
+		if drained, err = c.link.flush(c); err != nil {
 			c.fail(err)
 		}
 	}
 	switch {
-	case c.closing || c.flushing && drained:
-		c.takeDown()
+	case c.closing || c.closeAfterFlush && drained:
+		c.destroy()
 	case !drained:
-		c.waited = true
-		c.loop.traffic.recentOut.note(c.loop.now, c.OutputBuffered())
-	case c.waited || c.paused && wrote:
-		c.waited = false
+		c.backedUp = true
+		c.loop.traffic.recentOut.record(c.loop.now, c.OutputBuffered())
+	case c.backedUp || c.paused && wrote:
+		c.backedUp = false
 		if h, ok := c.handler.(DrainHandler); ok {
-			c.loop.again = true
+			c.loop.needsTurn = true
 			h.Drained(c)
 		}
 	}
@@ -301,22 +301,22 @@ func (c *Conn) settle() {
 
 // closeForServer closes the connection after flushing, because the server is shutting down.
 func (c *Conn) closeForServer() {
-	if c.reason == nil && !c.Closing() {
-		c.reason = ErrServerClosed
+	if c.closeErr == nil && !c.Closing() {
+		c.closeErr = ErrServerClosed
 	}
 	c.CloseAfterFlush()
 }
 
-// takeDown closes the link, frees the buffers and calls Handler.Closed.
-func (c *Conn) takeDown() {
+// destroy closes the link, frees the buffers and calls Handler.Closed.
+func (c *Conn) destroy() {
 	c.closing, c.closed = true, true
 	c.link.close()
 	c.out.drop()
 	c.Parser.Reset()
 	delete(c.loop.conns, c.id)
 	if c.handler != nil {
-		c.loop.again = true
-		c.handler.Closed(c, c.reason)
+		c.loop.needsTurn = true
+		c.handler.Closed(c, c.closeErr)
 	}
-	c.loop.server.left(c)
+	c.loop.server.connClosed(c)
 }

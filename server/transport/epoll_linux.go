@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A pollee handles the events of a file descriptor that is registered with a loop.
-type pollee interface {
+// An eventHandler handles the events of a file descriptor that is registered with a loop.
+type eventHandler interface {
 	// ready is called with the events that epoll reported.
 	ready(events uint32)
 }
@@ -32,22 +32,22 @@ type epoll struct {
 	collectReady func(uintptr) bool // collect, as the callback of raw
 	parked       bool               // the current call of block found no event at first
 	detached     bool               // the outer instance ignores epfd
-	pollees      []pollee           // by file descriptor
+	handlers     []eventHandler     // by file descriptor
 	events       []unix.EpollEvent
 	n            int         // events collected and not yet dispatched
-	atTick       []func()    // callbacks for the next tick
-	together     *together   // io_uring batching; nil if not in use
-	single       func(error) // called with the reason when io_uring cannot be used
+	onNextTick   []func()    // callbacks for the next tick
+	batcher      *ioBatcher  // io_uring batching; nil if not in use
+	onFallback   func(error) // called with the reason when io_uring cannot be used
 }
 
 const maxEvents = 512
 
-// expired is a read deadline that ends a wait.
-var expired = time.Unix(1, 0)
+// expiredDeadline is a read deadline that ends a wait.
+var expiredDeadline = time.Unix(1, 0)
 
 func newPoller(o Options) (poller, error) {
 	if o.Network != nil {
-		return newPosts(), nil
+		return newPostPoller(), nil
 	}
 	p, err := newEpoll(o.OnSingleCalls)
 	if err != nil {
@@ -59,9 +59,9 @@ func newPoller(o Options) (poller, error) {
 // epollOf returns the poller of a loop that uses the system's network.
 func epollOf(l *Loop) *epoll { return l.poll.(*epoll) }
 
-// newEpoll creates a poller. If single is not nil, the poller batches I/O with io_uring, or calls single with the
-// reason why it cannot.
-func newEpoll(single func(error)) (*epoll, error) {
+// newEpoll creates a poller. If onFallback is not nil, the poller batches I/O with io_uring, or calls onFallback with
+// the reason why it cannot.
+func newEpoll(onFallback func(error)) (*epoll, error) {
 	epfd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, fmt.Errorf("transport: epoll_create1: %w", err)
@@ -85,9 +85,9 @@ func newEpoll(single func(error)) (*epoll, error) {
 		p.close()
 		return nil, fmt.Errorf("transport: setting up epoll: %w", err)
 	}
-	if p.single = single; single != nil {
-		if p.together, err = newTogether(); err != nil {
-			single(err)
+	if p.onFallback = onFallback; onFallback != nil {
+		if p.batcher, err = newIOBatcher(); err != nil {
+			onFallback(err)
 		}
 	}
 	return p, nil
@@ -112,12 +112,12 @@ func newOuterEpoll(inner int) (int, error) {
 func (p *epoll) detach() {
 	if !p.detached {
 		p.detached = true
-		p.forward(0)
+		p.setOuterEvents(0)
 	}
 }
 
-// forward sets the events of the inner instance that the outer one reports.
-func (p *epoll) forward(events uint32) {
+// setOuterEvents sets the events of the inner instance that the outer one reports.
+func (p *epoll) setOuterEvents(events uint32) {
 	// Modifying a registration allocates nothing, and fails only for descriptors that are closed or not registered.
 	_ = unix.EpollCtl(p.outerfd, unix.EPOLL_CTL_MOD, p.epfd, &unix.EpollEvent{Events: events})
 }
@@ -134,15 +134,15 @@ func (p *epoll) pollUntil(stop func() bool) {
 func (p *epoll) hasEvents() bool { return p.n > 0 }
 
 // add registers fd, level-triggered.
-func (p *epoll) add(fd int, events uint32, who pollee) error {
+func (p *epoll) add(fd int, events uint32, handler eventHandler) error {
 	ev := unix.EpollEvent{Events: events, Fd: int32(fd)}
 	if err := unix.EpollCtl(p.epfd, unix.EPOLL_CTL_ADD, fd, &ev); err != nil {
 		return fmt.Errorf("transport: epoll_ctl: %w", err)
 	}
-	for fd >= len(p.pollees) {
-		p.pollees = append(p.pollees, nil)
+	for fd >= len(p.handlers) {
+		p.handlers = append(p.handlers, nil)
 	}
-	p.pollees[fd] = who
+	p.handlers[fd] = handler
 	return nil
 }
 
@@ -159,7 +159,7 @@ func (p *epoll) modify(fd int, events uint32) error {
 func (p *epoll) remove(fd int) {
 	// The call can fail only if fd was not registered.
 	_ = unix.EpollCtl(p.epfd, unix.EPOLL_CTL_DEL, fd, &unix.EpollEvent{})
-	p.pollees[fd] = nil
+	p.handlers[fd] = nil
 }
 
 // collect implements poller.
@@ -175,7 +175,7 @@ func (p *epoll) block() (parked bool) {
 			return false
 		}
 		p.detached = false
-		p.forward(unix.EPOLLIN)
+		p.setOuterEvents(unix.EPOLLIN)
 	}
 	p.parked = false
 	// Any error is an expired deadline: the file is open, and newEpoll has verified that the runtime polls it.
@@ -185,18 +185,18 @@ func (p *epoll) block() (parked bool) {
 	return p.parked
 }
 
-// dispatch calls the pollees of the collected events, skipping those removed since. A descriptor cannot have been
-// reused for a new pollee, because only posted functions add pollees.
+// dispatch calls the handlers of the collected events, skipping those removed since. A descriptor cannot have been
+// reused for a new handler, because only posted functions add handlers.
 func (p *epoll) dispatch() {
-	n, ahead := p.n, 0
+	n, batchEnd := p.n, 0
 	p.n = 0
 	for i := range p.events[:n] {
-		if i == ahead && n > i+1 && p.together != nil {
-			ahead += p.readAhead(p.events[i:n])
+		if i == batchEnd && n > i+1 && p.batcher != nil {
+			batchEnd += p.readBatch(p.events[i:n])
 		}
 		ev := &p.events[i]
-		if fd := int(ev.Fd); fd < len(p.pollees) && p.pollees[fd] != nil {
-			p.pollees[fd].ready(ev.Events)
+		if fd := int(ev.Fd); fd < len(p.handlers) && p.handlers[fd] != nil {
+			p.handlers[fd].ready(ev.Events)
 		}
 	}
 }
@@ -204,22 +204,22 @@ func (p *epoll) dispatch() {
 // wake implements poller.
 func (p *epoll) wake() {
 	// It can only fail on a file that is closed or not polled by the runtime.
-	_ = p.file.SetReadDeadline(expired)
+	_ = p.file.SetReadDeadline(expiredDeadline)
 }
 
-// tick runs the callbacks in atTick.
+// tick runs the callbacks in onNextTick.
 func (p *epoll) tick() {
-	fns := p.atTick
-	p.atTick = nil
+	fns := p.onNextTick
+	p.onNextTick = nil
 	for _, fn := range fns {
 		fn()
 	}
 }
 
 func (p *epoll) close() {
-	if p.together != nil {
-		p.together.ring.close()
-		p.together = nil
+	if p.batcher != nil {
+		p.batcher.ring.close()
+		p.batcher = nil
 	}
 	_ = p.file.Close() // nothing was written to it that could be lost
 	unix.Close(p.epfd)

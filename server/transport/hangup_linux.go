@@ -17,8 +17,8 @@ func hasHungUp(fd int) bool {
 	return err == nil && n > 0
 }
 
-// watch registers the stream with its loop for a hang-up event.
-func (st *stream) watch() {
+// watchHangUp registers the stream with its loop for a hang-up event.
+func (st *stream) watchHangUp() {
 	p, ok := st.c.loop.poll.(*epoll)
 	if st.watched || !ok {
 		return
@@ -26,29 +26,29 @@ func (st *stream) watch() {
 	st.watched = true
 	withDescriptor(st.conn, func(fd int) {
 		if p.add(fd, unix.EPOLLRDHUP|unix.EPOLLONESHOT, st) == nil { // on failure, EOF is seen when reading resumes
-			st.watchedAs = fd
+			st.watchedFd = fd
 		}
 	})
 }
 
-// unwatch undoes watch. The socket may already be closed, and its descriptor reused by another connection.
-func (st *stream) unwatch() {
-	if st.watchedAs == 0 {
+// unwatchHangUp undoes watchHangUp. The socket may already be closed, and its descriptor reused by another connection.
+func (st *stream) unwatchHangUp() {
+	if st.watchedFd == 0 {
 		return
 	}
-	if p := epollOf(st.c.loop); p.pollees[st.watchedAs] == pollee(st) {
-		p.remove(st.watchedAs)
+	if p := epollOf(st.c.loop); p.handlers[st.watchedFd] == eventHandler(st) {
+		p.remove(st.watchedFd)
 	}
 }
 
-// ready implements pollee.
+// ready implements eventHandler.
 func (st *stream) ready(events uint32) {
-	if events&(unix.EPOLLHUP|unix.EPOLLERR) != 0 && st.holding {
+	if events&(unix.EPOLLHUP|unix.EPOLLERR) != 0 && st.inputHeld {
 		st.c.fail(io.EOF)
 		return
 	}
-	st.left = true
-	if st.holding {
-		st.c.hangUp()
+	st.hungUp = true
+	if st.inputHeld {
+		st.c.handleHangUp()
 	}
 }

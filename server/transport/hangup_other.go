@@ -11,6 +11,6 @@ func hasHungUp(fd int) bool {
 	return n == 0 && err == nil
 }
 
-func (st *stream) watch() {}
+func (st *stream) watchHangUp() {}
 
-func (st *stream) unwatch() {}
+func (st *stream) unwatchHangUp() {}

@@ -365,7 +365,7 @@ func TestConnectionsSpreadOverSomeLoops(t *testing.T) {
 	for _, c := range []struct{ spread, want int }{{3, 3}, {1, 1}, {2, 2}, {0, 1}, {9, 3}} {
 		s.Spread(c.spread)
 		for _, l := range s.loops {
-			l.load.Store(0)
+			l.connCount.Store(0)
 		}
 		used := map[int]int{}
 		for range 6 {

@@ -12,8 +12,8 @@ import (
 const (
 	// watchInterval is how often the watchdog checks the loops. A job delays its loop for at most two intervals.
 	watchInterval = 5 * time.Millisecond
-	// idleWatches is the number of checks without any job after which the watchdog sleeps.
-	idleWatches = 100
+	// maxIdleChecks is the number of checks without any job after which the watchdog sleeps.
+	maxIdleChecks = 100
 )
 
 // jobs holds a loop's pending jobs and the ownership of the loop.
@@ -63,33 +63,33 @@ func (s *Server) runWatchdog() {
 		for s.watchUntilIdle(states) {
 			s.watchdog.awake.Store(false)
 			// A loop that has just begun a job may have found the watchdog awake.
-			if !s.rescueLoops(states) || !s.watchdog.awake.CompareAndSwap(false, true) {
+			if !s.takeOverBlockedLoops(states) || !s.watchdog.awake.CompareAndSwap(false, true) {
 				break
 			}
 		}
 	}
 }
 
-// watchUntilIdle returns true after idleWatches checks without a job, or false when the server stops.
+// watchUntilIdle returns true after maxIdleChecks checks without a job, or false when the server stops.
 func (s *Server) watchUntilIdle(states []uint64) bool {
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
-	for idle := 0; idle < idleWatches; idle++ {
+	for idle := 0; idle < maxIdleChecks; idle++ {
 		select {
 		case <-ticker.C:
 		case <-s.stop:
 			return false
 		}
-		if s.rescueLoops(states) {
+		if s.takeOverBlockedLoops(states) {
 			idle = 0
 		}
 	}
 	return true
 }
 
-// rescueLoops starts a goroutine for each loop that is in the same job as at the previous call, whose observations are
-// in states. It reports whether any job has run since that call.
-func (s *Server) rescueLoops(states []uint64) (active bool) {
+// takeOverBlockedLoops starts a goroutine for each loop that is in the same job as at the previous call, whose
+// observations are in states. It reports whether any job has run since that call.
+func (s *Server) takeOverBlockedLoops(states []uint64) (active bool) {
 	for i, l := range s.loops {
 		state := l.jobs.state.Load()
 		if state != states[i] {

@@ -29,7 +29,7 @@ type acceptor struct {
 	loop   *Loop
 	ln     net.Listener // keeps the socket open, and removes a Unix socket's file
 	sysfd  int
-	unix   bool
+	isUnix bool
 	closed bool
 }
 
@@ -38,7 +38,7 @@ func (s *Server) openAcceptor(network, addr string) (listener, net.Addr, error) 
 	if err != nil {
 		return nil, nil, err
 	}
-	a := &acceptor{server: s, loop: s.loops[0], ln: ln, unix: network == "unix"}
+	a := &acceptor{server: s, loop: s.loops[0], ln: ln, isUnix: network == "unix"}
 	if err := a.register(); err != nil {
 		ln.Close()
 		return nil, nil, err
@@ -46,7 +46,7 @@ func (s *Server) openAcceptor(network, addr string) (listener, net.Addr, error) 
 	return a, ln.Addr(), nil
 }
 
-// register has the loop wait for connections.
+// register adds the listening socket to the loop's epoll instance.
 func (a *acceptor) register() error {
 	sc, ok := a.ln.(syscall.Conn)
 	if !ok {
@@ -66,50 +66,50 @@ func (a *acceptor) register() error {
 	return <-result
 }
 
-// ready implements pollee.
+// ready implements eventHandler.
 func (a *acceptor) ready(uint32) {
 	for range acceptsPerTurn {
 		if a.server.full() {
-			a.rest()
+			a.pauseUntilTick()
 			return
 		}
 		fd, peer, err := unix.Accept4(a.sysfd, unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
 		switch {
 		case err == nil:
-			a.take(fd, peer)
+			a.assignToLoop(fd, peer)
 		case errors.Is(err, unix.EAGAIN):
 			return
 		case errors.Is(err, unix.EINTR) || errors.Is(err, unix.ECONNABORTED):
 		default: // probably out of descriptors; the socket stays ready, so the loop would spin
-			a.server.acceptError(fmt.Errorf("transport: accept: %w", err))
-			a.rest()
+			a.server.reportAcceptError(fmt.Errorf("transport: accept: %w", err))
+			a.pauseUntilTick()
 			return
 		}
 	}
 }
 
-// rest stops accepting until the next tick.
-func (a *acceptor) rest() {
+// pauseUntilTick stops accepting until the next tick.
+func (a *acceptor) pauseUntilTick() {
 	poll := epollOf(a.loop)
 	if err := poll.modify(a.sysfd, 0); err != nil {
-		a.server.acceptError(err)
+		a.server.reportAcceptError(err)
 	}
-	poll.atTick = append(poll.atTick, func() {
+	poll.onNextTick = append(poll.onNextTick, func() {
 		if a.closed {
 			return
 		}
 		if err := poll.modify(a.sysfd, unix.EPOLLIN); err != nil {
-			a.server.acceptError(err)
+			a.server.reportAcceptError(err)
 		}
 	})
 }
 
-// take assigns an accepted socket to a loop.
-func (a *acceptor) take(fd int, peer unix.Sockaddr) {
+// assignToLoop assigns an accepted socket to a loop.
+func (a *acceptor) assignToLoop(fd int, peer unix.Sockaddr) {
 	s := a.server
 	local := a.ln.Addr()
-	if !a.unix {
-		s.tune(fd)
+	if !a.isUnix {
+		s.setTCPOptions(fd)
 		if sa, err := unix.Getsockname(fd); err == nil {
 			local = netAddr(sa)
 		}
@@ -119,17 +119,17 @@ func (a *acceptor) take(fd int, peer unix.Sockaddr) {
 	c.link, c.sysfd = sock, fd
 	c.loop.Post(func() {
 		if err := sock.attach(); err != nil {
-			s.acceptError(err)
+			s.reportAcceptError(err)
 			unix.Close(fd)
-			s.left(c)
+			s.connClosed(c)
 			return
 		}
 		c.adopt()
 	})
 }
 
-// tune sets TCP_NODELAY and the keep-alive options. Errors are ignored, because they are harmless and have no remedy.
-func (s *Server) tune(fd int) {
+// setTCPOptions sets TCP_NODELAY and the keep-alive options. Errors are ignored, because they are harmless and have no remedy.
+func (s *Server) setTCPOptions(fd int) {
 	_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
 	idle := int(time.Duration(s.keepAlive.Load()) / time.Second)
 	if idle <= 0 {

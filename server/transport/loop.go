@@ -21,24 +21,24 @@ type Loop struct {
 		fns     []func()
 		stopped bool
 	}
-	asleep atomic.Bool // the loop is waiting or about to wait, and has not been woken yet
-	ticks  atomic.Bool // a tick is queued
-	load   atomic.Int64
-	turned atomic.Uint64 // ticks so far
-	ended  atomic.Bool
-	jobs   jobs
+	asleep     atomic.Bool // the loop is waiting or about to wait, and has not been woken yet
+	tickQueued atomic.Bool // a tick is queued
+	connCount  atomic.Int64
+	tickCount  atomic.Uint64 // ticks so far
+	ended      atomic.Bool
+	jobs       jobs
 
 	// The rest belongs to the loop's goroutine.
-	running     []func() // swapped with posted.fns to reuse both slices
-	conns       map[uint64]*Conn
-	dirty       []*Conn
-	now         time.Time
-	nextLookout time.Time // when the loop posts the lookout, unless it parks first
-	polling     busyPolling
-	traffic     traffic
-	tickFn      func()
-	again       bool // a handler was called after OnTurnEnd: turn once more before waiting
-	quit        bool
+	running         []func() // swapped with posted.fns to reuse both slices
+	conns           map[uint64]*Conn
+	dirty           []*Conn
+	now             time.Time
+	nextNetpollWake time.Time // when the loop next calls wakeNetpoll, unless it parks first
+	polling         busyPolling
+	traffic         traffic
+	tickFn          func()
+	needsTurn       bool // a handler was called after OnTurnEnd: turn once more before waiting
+	quit            bool
 }
 
 func newLoop(id int, s *Server) (*Loop, error) {
@@ -47,7 +47,7 @@ func newLoop(id int, s *Server) (*Loop, error) {
 		return nil, err
 	}
 	l := &Loop{id: id, server: s, poll: p, conns: make(map[uint64]*Conn), now: time.Now()}
-	l.tickFn, l.traffic.woke = l.tick, l.now
+	l.tickFn, l.traffic.wokeAt = l.tick, l.now
 	if b, ok := p.(busyPoller); ok && s.opts.BusyPoll != nil {
 		l.polling.poller, l.polling.stop = b, l.shouldStopPolling
 	}
@@ -108,11 +108,11 @@ func (l *Loop) run() {
 			break
 		}
 		if l.wait() {
-			l.nextLookout = l.now.Add(lookoutAfter)
-		} else if l.now.After(l.nextLookout) {
-			l.nextLookout = l.now.Add(lookoutInterval)
+			l.nextNetpollWake = l.now.Add(netpollWakeDelay)
+		} else if l.now.After(l.nextNetpollWake) {
+			l.nextNetpollWake = l.now.Add(netpollWakeInterval)
 			l.poll.detach()
-			l.server.postLookout()
+			l.server.wakeNetpoll()
 		}
 		l.traffic.Turns++
 		l.runPosted()
@@ -122,13 +122,13 @@ func (l *Loop) run() {
 	l.ended.Store(true)
 	l.posted.Lock()
 	l.posted.stopped = true
-	rest := l.posted.fns
+	remaining := l.posted.fns
 	l.posted.fns = nil
 	l.posted.Unlock()
-	for _, fn := range rest {
+	for _, fn := range remaining {
 		fn()
 	}
-	l.settle()
+	l.flushDirty()
 	l.poll.close()
 }
 
@@ -138,18 +138,18 @@ func (l *Loop) finishTurn() {
 	if l.server.opts.OnTurnEnd != nil {
 		l.server.opts.OnTurnEnd(l)
 	}
-	l.settle()
+	l.flushDirty()
 }
 
 // wait returns when a socket is ready or a function is posted. It reports whether the loop's goroutine had to park.
 func (l *Loop) wait() (parked bool) {
-	if l.again || l.hasPosted() {
+	if l.needsTurn || l.hasPosted() {
 		l.poll.collect()
-		l.again, l.now = false, time.Now()
+		l.needsTurn, l.now = false, time.Now()
 		return false
 	}
 	idleSince := time.Now()
-	l.traffic.Busy += idleSince.Sub(l.traffic.woke)
+	l.traffic.Busy += idleSince.Sub(l.traffic.wokeAt)
 	if !l.busyPoll(idleSince) {
 		l.asleep.Store(true) // from here on a post wakes the loop
 		if !l.hasPosted() {
@@ -158,8 +158,8 @@ func (l *Loop) wait() (parked bool) {
 		l.asleep.Store(false)
 	}
 	l.now = time.Now()
-	l.traffic.woke = l.now
-	l.noteWait(idleSince, parked)
+	l.traffic.wokeAt = l.now
+	l.recordWait(idleSince, parked)
 	return parked
 }
 
@@ -182,32 +182,32 @@ func (l *Loop) runPosted() {
 
 // Ticks returns the number of ticks so far, and whether the loop has exited. A running loop ticks once per
 // TickInterval, or once per turn if turns take longer. It may be called from any goroutine.
-func (l *Loop) Ticks() (n uint64, ended bool) { return l.turned.Load(), l.ended.Load() }
+func (l *Loop) Ticks() (n uint64, ended bool) { return l.tickCount.Load(), l.ended.Load() }
 
 func (l *Loop) tick() {
-	l.ticks.Store(false)
-	l.turned.Add(1)
+	l.tickQueued.Store(false)
+	l.tickCount.Add(1)
 	l.poll.tick()
 	if l.server.opts.OnTick != nil {
 		l.server.opts.OnTick(l)
 	}
 }
 
-// requestTick is called by the server's ticker.
+// requestTick posts a tick, unless one is already queued. The server's ticker calls it.
 func (l *Loop) requestTick() {
-	if l.ticks.CompareAndSwap(false, true) {
+	if l.tickQueued.CompareAndSwap(false, true) {
 		l.Post(l.tickFn)
 	}
 }
 
-// settle flushes or closes every connection that was marked dirty in this turn.
-func (l *Loop) settle() {
-	l.poll.sendAhead(l.dirty)
+// flushDirty flushes or closes every connection that was marked dirty in this turn.
+func (l *Loop) flushDirty() {
+	l.poll.sendBatch(l.dirty)
 	for i := 0; i < len(l.dirty); i++ { // handlers may make more connections dirty
 		c := l.dirty[i]
 		l.dirty[i] = nil
 		c.dirty = false
-		c.settle()
+		c.finishTurn()
 	}
 	l.dirty = l.dirty[:0]
 }

@@ -24,10 +24,10 @@ func Pair() (a, b net.Conn, err error) {
 	var ends [2]net.Conn
 	for i, fd := range fds {
 		f := os.NewFile(uintptr(fd), "pair")
-		conn, wrong := net.FileConn(f) // duplicates the descriptor
-		_ = f.Close()                  // nothing was written to it
-		if wrong != nil {
-			err = fmt.Errorf("transport: socketpair: %w", wrong)
+		conn, fileErr := net.FileConn(f) // duplicates the descriptor
+		_ = f.Close()                    // nothing was written to it
+		if fileErr != nil {
+			err = fmt.Errorf("transport: socketpair: %w", fileErr)
 			continue
 		}
 		ends[i] = conn
@@ -45,12 +45,12 @@ func Pair() (a, b net.Conn, err error) {
 
 // EndWriting closes the write side of conn and of the connections that it wraps; reading remains possible. It returns
 // false if none of them supports that.
-func EndWriting(conn net.Conn) (told bool) {
-	for ; conn != nil; conn = beneath(conn) {
+func EndWriting(conn net.Conn) (closed bool) {
+	for ; conn != nil; conn = unwrapConn(conn) {
 		if c, ok := conn.(interface{ CloseWrite() error }); ok {
 			_ = c.CloseWrite() // fails only if the peer is gone
-			told = true
+			closed = true
 		}
 	}
-	return told
+	return closed
 }

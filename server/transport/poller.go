@@ -15,38 +15,38 @@ type poller interface {
 	wake()
 	// tick is called about every TickInterval.
 	tick()
-	// sendAhead may write the output of connections before each is settled.
-	sendAhead(dirty []*Conn)
+	// sendBatch may write the output of several connections at once, before each of them is flushed.
+	sendBatch(dirty []*Conn)
 	close()
 }
 
-// posts is a poller that waits only for posted functions. Its loop's connections are served by goroutines.
-type posts struct {
-	awake chan struct{}
+// postPoller is a poller that waits only for posted functions. Its loop's connections are served by goroutines.
+type postPoller struct {
+	wakeCh chan struct{}
 }
 
-func newPosts() posts { return posts{awake: make(chan struct{}, 1)} }
+func newPostPoller() postPoller { return postPoller{wakeCh: make(chan struct{}, 1)} }
 
-func (p posts) collect() bool { return false }
+func (p postPoller) collect() bool { return false }
 
-func (p posts) block() (parked bool) {
-	<-p.awake
+func (p postPoller) block() (parked bool) {
+	<-p.wakeCh
 	return true
 }
 
-func (p posts) detach() {}
+func (p postPoller) detach() {}
 
-func (p posts) dispatch() {}
+func (p postPoller) dispatch() {}
 
-func (p posts) wake() {
+func (p postPoller) wake() {
 	select {
-	case p.awake <- struct{}{}:
+	case p.wakeCh <- struct{}{}:
 	default:
 	}
 }
 
-func (p posts) tick() {}
+func (p postPoller) tick() {}
 
-func (p posts) sendAhead([]*Conn) {}
+func (p postPoller) sendBatch([]*Conn) {}
 
-func (p posts) close() {}
+func (p postPoller) close() {}

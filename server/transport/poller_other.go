@@ -2,4 +2,4 @@
 
 package transport
 
-func newPoller(Options) (poller, error) { return newPosts(), nil }
+func newPoller(Options) (poller, error) { return newPostPoller(), nil }

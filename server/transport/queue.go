@@ -20,8 +20,8 @@ type queueMemory struct {
 	spool *spool.Pool
 }
 
-// count adds a chunk's heap memory to the total, or subtracts it if sign is -1.
-func (m *queueMemory) count(k *chunk, sign int64) {
+// track adds a chunk's heap memory to the total, or subtracts it if sign is -1.
+func (m *queueMemory) track(k *chunk, sign int64) {
 	m.heap.Add(sign * int64(cap(k.b)))
 }
 
@@ -30,7 +30,7 @@ type chunk struct {
 	b       []byte
 	off     int
 	spooled *spool.Buffer
-	from    origin
+	origin  origin
 }
 
 // unwritten returns the number of bytes that are still to be written.
@@ -64,12 +64,12 @@ const (
 	fromSpool        // spooled by the queue itself
 )
 
-// spooledFrom is the queue length at which further output goes to the spool.
-const spooledFrom = 256 << 10
+// spoolThreshold is the queue length at which further output goes to the spool.
+const spoolThreshold = 256 << 10
 
 // originOf returns the origin of a buffer from outPool, which append may have reallocated on the heap.
 func originOf(b []byte) origin {
-	if cap(b) == outChunk {
+	if cap(b) == outBufferSize {
 		return fromPool
 	}
 	return fromHeap
@@ -77,20 +77,20 @@ func originOf(b []byte) origin {
 
 // push appends an entirely unwritten chunk, coalescing or spooling it where possible.
 func (q *queue) push(k chunk) {
-	if k.from == fromOwner || k.from == fromSpool {
+	if k.origin == fromOwner || k.origin == fromSpool {
 		q.add(k)
 		return
 	}
 	b, n := k.b, len(q.chunks)
 	if n > 0 {
-		if last := &q.chunks[n-1]; last.from != fromOwner && cap(last.b)-len(last.b) >= len(b) {
+		if last := &q.chunks[n-1]; last.origin != fromOwner && cap(last.b)-len(last.b) >= len(b) {
 			last.b = append(last.b, b...)
 			q.bytes += len(b)
 			k.recycle()
 			return
 		}
 	}
-	if q.bytes >= spooledFrom && q.appendToSpool(b) {
+	if q.bytes >= spoolThreshold && q.appendToSpool(b) {
 		k.recycle()
 		return
 	}
@@ -100,7 +100,7 @@ func (q *queue) push(k chunk) {
 // appendToSpool appends all of b to the queue, or nothing, and reports which.
 func (q *queue) appendToSpool(b []byte) bool {
 	buffer := q.chunks[len(q.chunks)-1].spooled
-	extends := q.chunks[len(q.chunks)-1].from == fromSpool
+	extends := q.chunks[len(q.chunks)-1].origin == fromSpool
 	if !extends {
 		buffer = q.memory.spool.NewBuffer()
 	}
@@ -112,7 +112,7 @@ func (q *queue) appendToSpool(b []byte) bool {
 	if extends {
 		q.bytes += len(b)
 	} else {
-		q.add(chunk{spooled: buffer, from: fromSpool})
+		q.add(chunk{spooled: buffer, origin: fromSpool})
 	}
 	return true
 }
@@ -120,11 +120,11 @@ func (q *queue) appendToSpool(b []byte) bool {
 func (q *queue) add(k chunk) {
 	q.chunks = append(q.chunks, k)
 	q.bytes += k.unwritten()
-	q.memory.count(&k, 1)
+	q.memory.track(&k, 1)
 }
 
-// take removes the first n bytes, which have been written.
-func (q *queue) take(n int) {
+// consume removes the first n bytes, which have been written.
+func (q *queue) consume(n int) {
 	q.bytes -= n
 	i := 0
 	for i < len(q.chunks) && n >= q.chunks[i].unwritten() {
@@ -132,9 +132,9 @@ func (q *queue) take(n int) {
 		q.free(&q.chunks[i])
 		i++
 	}
-	rest := copy(q.chunks, q.chunks[i:])
-	clear(q.chunks[rest:])
-	q.chunks = q.chunks[:rest]
+	remaining := copy(q.chunks, q.chunks[i:])
+	clear(q.chunks[remaining:])
+	q.chunks = q.chunks[:remaining]
 	if n > 0 {
 		q.chunks[0].advance(n)
 	}
@@ -143,14 +143,14 @@ func (q *queue) take(n int) {
 // moveTo hands all chunks to another queue.
 func (q *queue) moveTo(other *queue) {
 	for _, k := range q.chunks {
-		q.memory.count(&k, -1) // push counts it again unless it is coalesced
+		q.memory.track(&k, -1) // push counts it again unless it is coalesced
 		other.push(k)
 	}
-	q.empty()
+	q.clearChunks()
 }
 
-// empty removes all chunks without freeing them.
-func (q *queue) empty() {
+// clearChunks removes all chunks without freeing them.
+func (q *queue) clearChunks() {
 	clear(q.chunks)
 	q.chunks, q.bytes = q.chunks[:0], 0
 }
@@ -165,14 +165,14 @@ func (q *queue) drop() {
 
 // free subtracts a chunk's memory from the total and releases it.
 func (q *queue) free(k *chunk) {
-	q.memory.count(k, -1)
+	q.memory.track(k, -1)
 	k.recycle()
 }
 
 // recycle releases a chunk's memory without updating the total.
 func (k *chunk) recycle() {
-	if k.from == fromPool {
-		outPool.Put((*[outChunk]byte)(k.b[:outChunk]))
+	if k.origin == fromPool {
+		outPool.Put((*[outBufferSize]byte)(k.b[:outBufferSize]))
 	}
 	k.spooled.Release()
 	*k = chunk{}

@@ -14,77 +14,77 @@ import (
 // non-blocking, and all are complete when submit returns. A ring belongs to a loop's goroutine, on whichever thread
 // that runs.
 //
-// Three memory regions are shared with the kernel: the submission entries (calls), the array that orders them, and the
-// completion entries (results). Each side advances its own index of each queue.
+// Three memory regions are shared with the kernel: the submission entries (SQEs), the submission queue that orders
+// them, and the completion queue with its entries (CQEs). Each side advances its own index of each queue.
 type ring struct {
-	fd       int
-	mapped   [][]byte // calls, order, results
-	calls    []ringCall
-	results  []ringResult
-	taken    *uint32 // submission head, advanced by the kernel
-	given    *uint32 // submission tail
-	read     *uint32 // completion head
-	written  *uint32 // completion tail, advanced by the kernel
-	callMask uint32
-	lastMask uint32
-	next     uint32 // index of the next call
-	waiting  int    // calls since the last submit
-	trial    [8]byte
+	fd          int
+	mapped      [][]byte // the shared regions
+	sqes        []ringSQE
+	cqes        []ringCQE
+	sqHead      *uint32 // submission head, advanced by the kernel
+	sqTail      *uint32 // submission tail
+	cqHead      *uint32 // completion head
+	cqTail      *uint32 // completion tail, advanced by the kernel
+	sqMask      uint32
+	cqMask      uint32
+	nextSQE     uint32 // index of the next submission entry
+	queued      int    // operations added since the last submit
+	selfTestBuf [8]byte
 }
 
-// ringCall is io_uring_sqe.
-type ringCall struct {
-	opcode  uint8
-	_       uint8
-	_       uint16
-	fd      int32
-	_       uint64
-	address uint64
-	length  uint32
-	flags   uint32
-	who     uint64
-	_       [3]uint64
+// ringSQE is io_uring_sqe.
+type ringSQE struct {
+	opcode   uint8
+	_        uint8
+	_        uint16
+	fd       int32
+	_        uint64
+	address  uint64
+	length   uint32
+	flags    uint32
+	userData uint64
+	_        [3]uint64
 }
 
-// ringResult is io_uring_cqe.
-type ringResult struct {
-	who    uint64
-	result int32
-	_      uint32
+// ringCQE is io_uring_cqe.
+type ringCQE struct {
+	userData uint64
+	result   int32
+	_        uint32
 }
 
 // ringParams is io_uring_params.
 type ringParams struct {
-	calls, results, flags uint32
-	_                     [7]uint32
-	call                  struct{ head, tail, mask, _, _, _, order, _, _, _ uint32 }
-	result                struct{ head, tail, mask, _, _, entries, _, _, _, _ uint32 }
+	sqEntries, cqEntries, flags uint32
+	_                           [7]uint32
+	sqOff                       struct{ head, tail, mask, _, _, _, array, _, _, _ uint32 }
+	cqOff                       struct{ head, tail, mask, _, _, cqes, _, _, _, _ uint32 }
 }
 
 const (
-	ringCalls = 128 // maximum operations per submit
+	ringEntries = 128 // maximum operations per submit
 
 	ringSend = 26
 	ringRecv = 27
 
-	ringOrderAt   = 0 // mmap offsets of the shared regions
-	ringResultsAt = 0x8000000
-	ringCallsAt   = 0x10000000
+	ringSQOffset   = 0 // mmap offsets of the shared regions
+	ringCQOffset   = 0x8000000
+	ringSQEsOffset = 0x10000000
 
 	ringCoopTaskrun = 1 << 8 // do not interrupt threads; all operations complete within the system call
 	ringGetEvents   = 1
-	ringTries       = 100 // attempts without progress before submit fails
+	maxRingAttempts = 100 // attempts without progress before submit fails
 )
 
-var errRing = errors.New("transport: io_uring failed the self-test of its socket operations")
+var errRingSelfTest = errors.New("transport: io_uring failed the self-test of its socket operations")
 
-// newRing fails where the kernel has no io_uring, or forbids it, as containers often do.
+// newRing creates and tests a ring. It fails if the kernel has no io_uring or forbids it, as containers often do.
 func newRing() (_ *ring, err error) {
 	p := ringParams{flags: ringCoopTaskrun}
-	fd, _, errno := unix.Syscall(unix.SYS_IO_URING_SETUP, ringCalls, uintptr(unsafe.Pointer(&p)), 0)
+	fd, _, errno := unix.Syscall(unix.SYS_IO_URING_SETUP, ringEntries, uintptr(unsafe.Pointer(&p)), 0)
 	if errno == unix.EINVAL { // before Linux 5.19
 		p = ringParams{}
-		fd, _, errno = unix.Syscall(unix.SYS_IO_URING_SETUP, ringCalls, uintptr(unsafe.Pointer(&p)), 0)
+		fd, _, errno = unix.Syscall(unix.SYS_IO_URING_SETUP, ringEntries, uintptr(unsafe.Pointer(&p)), 0)
 	}
 	if errno != 0 {
 		return nil, fmt.Errorf("transport: io_uring_setup: %w", errno)
@@ -95,32 +95,33 @@ func newRing() (_ *ring, err error) {
 			r.close()
 		}
 	}()
-	order, err := r.share(ringOrderAt, int(p.call.order+4*p.calls))
+	sq, err := r.mapRegion(ringSQOffset, int(p.sqOff.array+4*p.sqEntries))
 	if err != nil {
 		return nil, err
 	}
-	results, err := r.share(ringResultsAt, int(p.result.entries)+int(p.results)*int(unsafe.Sizeof(ringResult{})))
+	cq, err := r.mapRegion(ringCQOffset, int(p.cqOff.cqes)+int(p.cqEntries)*int(unsafe.Sizeof(ringCQE{})))
 	if err != nil {
 		return nil, err
 	}
-	calls, err := r.share(ringCallsAt, int(p.calls)*int(unsafe.Sizeof(ringCall{})))
+	sqes, err := r.mapRegion(ringSQEsOffset, int(p.sqEntries)*int(unsafe.Sizeof(ringSQE{})))
 	if err != nil {
 		return nil, err
 	}
-	number := func(b []byte, at uint32) *uint32 { return (*uint32)(unsafe.Pointer(&b[at])) }
-	r.taken, r.given, r.callMask = number(order, p.call.head), number(order, p.call.tail), *number(order, p.call.mask)
-	r.read, r.written, r.lastMask = number(results, p.result.head), number(results, p.result.tail), *number(results, p.result.mask)
-	r.calls = unsafe.Slice((*ringCall)(unsafe.Pointer(&calls[0])), p.calls)
-	r.results = unsafe.Slice((*ringResult)(unsafe.Pointer(&results[p.result.entries])), p.results)
-	for i := range p.calls { // entries are always submitted in index order
-		*number(order, p.call.order+4*i) = i
+	uint32At := func(b []byte, offset uint32) *uint32 { return (*uint32)(unsafe.Pointer(&b[offset])) }
+	r.sqHead, r.sqTail, r.sqMask = uint32At(sq, p.sqOff.head), uint32At(sq, p.sqOff.tail), *uint32At(sq, p.sqOff.mask)
+	r.cqHead, r.cqTail, r.cqMask = uint32At(cq, p.cqOff.head), uint32At(cq, p.cqOff.tail), *uint32At(cq, p.cqOff.mask)
+	r.sqes = unsafe.Slice((*ringSQE)(unsafe.Pointer(&sqes[0])), p.sqEntries)
+	r.cqes = unsafe.Slice((*ringCQE)(unsafe.Pointer(&cq[p.cqOff.cqes])), p.cqEntries)
+	for i := range p.sqEntries { // entries are always submitted in index order
+		*uint32At(sq, p.sqOff.array+4*i) = i
 	}
-	r.next = atomic.LoadUint32(r.given)
-	return r, r.try()
+	r.nextSQE = atomic.LoadUint32(r.sqTail)
+	return r, r.selfTest()
 }
 
-func (r *ring) share(at int64, size int) ([]byte, error) {
-	b, err := unix.Mmap(r.fd, at, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_POPULATE)
+// mapRegion maps one of the regions that are shared with the kernel.
+func (r *ring) mapRegion(offset int64, size int) ([]byte, error) {
+	b, err := unix.Mmap(r.fd, offset, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_POPULATE)
 	if err != nil {
 		return nil, fmt.Errorf("transport: mapping the memory of io_uring: %w", err)
 	}
@@ -128,15 +129,15 @@ func (r *ring) share(at int64, size int) ([]byte, error) {
 	return b, nil
 }
 
-// try tests the ring on a socket pair: a send, a receive, and a receive that must fail with EAGAIN.
-func (r *ring) try() error {
+// selfTest tests the ring on a socket pair: a send, a receive, and a receive that must fail with EAGAIN.
+func (r *ring) selfTest() error {
 	ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return fmt.Errorf("transport: socketpair: %w", err)
 	}
 	defer unix.Close(ends[0])
 	defer unix.Close(ends[1])
-	out, in := r.trial[:4], r.trial[4:]
+	out, in := r.selfTestBuf[:4], r.selfTestBuf[4:]
 	copy(out, "ring")
 	for _, c := range []struct {
 		opcode uint8
@@ -149,51 +150,51 @@ func (r *ring) try() error {
 			return err
 		}
 		if got != c.want {
-			return errRing
+			return errRingSelfTest
 		}
 	}
 	if string(in) != "ring" {
-		return errRing
+		return errRingSelfTest
 	}
 	return nil
 }
 
 // full reports whether submit must be called before the next add.
-func (r *ring) full() bool { return r.waiting == len(r.calls) }
+func (r *ring) full() bool { return r.queued == len(r.sqes) }
 
 // add queues an operation. b must be on the heap, so that it cannot move, and the caller must keep it alive until
 // submit returns.
-func (r *ring) add(opcode uint8, fd int, b []byte, who int) {
-	r.calls[r.next&r.callMask] = ringCall{
+func (r *ring) add(opcode uint8, fd int, b []byte, userData int) {
+	r.sqes[r.nextSQE&r.sqMask] = ringSQE{
 		opcode: opcode, fd: int32(fd), address: uint64(uintptr(unsafe.Pointer(unsafe.SliceData(b)))), length: uint32(len(b)),
-		flags: unix.MSG_DONTWAIT | unix.MSG_NOSIGNAL, who: uint64(who),
+		flags: unix.MSG_DONTWAIT | unix.MSG_NOSIGNAL, userData: uint64(userData),
 	}
-	r.next++
-	r.waiting++
+	r.nextSQE++
+	r.queued++
 }
 
 // submit performs the queued operations, and calls done with each result: a length or a negated errno. After an error
 // the ring is unusable, and operations without a result were not performed.
-func (r *ring) submit(done func(who int, result int32)) error {
-	left := r.waiting
-	r.waiting = 0
-	atomic.StoreUint32(r.given, r.next)
-	for tries := 0; left > 0; {
+func (r *ring) submit(done func(userData int, result int32)) error {
+	remaining := r.queued
+	r.queued = 0
+	atomic.StoreUint32(r.sqTail, r.nextSQE)
+	for tries := 0; remaining > 0; {
 		// The call never blocks, so it bypasses the scheduler (see syscall_linux.go).
-		_, _, errno := unix.RawSyscall6(unix.SYS_IO_URING_ENTER, uintptr(r.fd), uintptr(r.next-atomic.LoadUint32(r.taken)), uintptr(left), ringGetEvents, 0, 0)
-		before := left
-		at := *r.read
-		for end := atomic.LoadUint32(r.written); at != end; at++ {
-			c := &r.results[at&r.lastMask]
-			left--
-			done(int(c.who), c.result)
+		_, _, errno := unix.RawSyscall6(unix.SYS_IO_URING_ENTER, uintptr(r.fd), uintptr(r.nextSQE-atomic.LoadUint32(r.sqHead)), uintptr(remaining), ringGetEvents, 0, 0)
+		before := remaining
+		head := *r.cqHead
+		for end := atomic.LoadUint32(r.cqTail); head != end; head++ {
+			c := &r.cqes[head&r.cqMask]
+			remaining--
+			done(int(c.userData), c.result)
 		}
-		atomic.StoreUint32(r.read, at)
-		if left < before {
+		atomic.StoreUint32(r.cqHead, head)
+		if remaining < before {
 			tries = 0
 			continue
 		}
-		if tries++; tries == ringTries || errno != 0 && errno != unix.EINTR && errno != unix.EAGAIN && errno != unix.EBUSY {
+		if tries++; tries == maxRingAttempts || errno != 0 && errno != unix.EINTR && errno != unix.EAGAIN && errno != unix.EBUSY {
 			return fmt.Errorf("transport: io_uring_enter: %w", errno)
 		}
 		runtime.Gosched()

@@ -56,8 +56,8 @@ func TestRingMakesManyCalls(t *testing.T) {
 		if result == -int32(unix.EAGAIN) {
 			empty++
 		}
-	}); err != nil || empty != ringCalls {
-		t.Fatalf("%d of %d calls found nothing, %v", empty, ringCalls, err)
+	}); err != nil || empty != ringEntries {
+		t.Fatalf("%d of %d calls found nothing, %v", empty, ringEntries, err)
 	}
 	unix.Close(ends[1])
 }
@@ -77,9 +77,9 @@ func TestReadAheadOfTheTurn(t *testing.T) {
 		loop.Post(func() {
 			close(ready)
 			<-arrived // in one turn for all
-			if broken && epollOf(loop).together != nil {
-				unix.Close(epollOf(loop).together.ring.fd)
-				epollOf(loop).together.ring.fd = -1
+			if broken && epollOf(loop).batcher != nil {
+				unix.Close(epollOf(loop).batcher.ring.fd)
+				epollOf(loop).batcher.ring.fd = -1
 			}
 		})
 		<-ready
@@ -95,7 +95,7 @@ func TestReadAheadOfTheTurn(t *testing.T) {
 		}
 		loop.Post(func() { conns[1].User.(*session).resume(conns[1]) })
 		clients[1].expect("*1\r\n$4\r\nPING\r\n")
-		if together := onLoop(t, conns[0], func() bool { return epollOf(loop).together != nil }); broken && together {
+		if together := onLoop(t, conns[0], func() bool { return epollOf(loop).batcher != nil }); broken && together {
 			t.Error("a broken ring is still in use")
 		}
 	}

@@ -32,10 +32,10 @@ type Server struct {
 	loops        []*Loop
 	keepAlive    atomic.Int64 // time.Duration
 	lastID       atomic.Uint64
-	alive        atomic.Int64  // connections, including those not yet adopted by their loop
-	trusted      atomic.Int64  // subset of alive with trusted peers
-	unread       queueMemory   // memory of unwritten output
-	spread       atomic.Int32  // number of loops that receive new connections
+	openConns    atomic.Int64  // connections, including those not yet adopted by their loop
+	trustedConns atomic.Int64  // subset of openConns with trusted peers
+	outputMemory queueMemory   // memory of unwritten output
+	activeLoops  atomic.Int32  // number of loops that receive new connections
 	pollingLoops atomic.Int32  // loops that are busy polling
 	wakeups      atomic.Uint64 // posts that found their loop asleep
 	closing      atomic.Bool
@@ -44,9 +44,9 @@ type Server struct {
 
 	stopAccepting chan struct{} // closed when the listeners end
 
-	lookout    chan struct{} // wakes runLookout
-	watchdog   watchdog
-	goroutines sync.WaitGroup
+	netpollWake chan struct{} // wakes runNetpollWaker
+	watchdog    watchdog
+	goroutines  sync.WaitGroup
 
 	mu struct {
 		lock.Mutex[serverLock]
@@ -67,9 +67,9 @@ func New(opts Options) (*Server, error) {
 	if err := opts.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Server{opts: opts, idle: make(chan struct{}, 1), stop: make(chan struct{}), stopAccepting: make(chan struct{}), lookout: make(chan struct{}, 1)}
+	s := &Server{opts: opts, idle: make(chan struct{}, 1), stop: make(chan struct{}), stopAccepting: make(chan struct{}), netpollWake: make(chan struct{}, 1)}
 	s.watchdog.wake = make(chan struct{}, 1)
-	s.unread.spool = opts.Spool
+	s.outputMemory.spool = opts.Spool
 	s.SetKeepAlive(opts.KeepAlive)
 	for id := range opts.Loops {
 		l, err := newLoop(id, s)
@@ -90,19 +90,19 @@ func (s *Server) Loops() []*Loop { return s.loops }
 
 // Connections returns the number of open connections, refused ones included until they are gone. Any goroutine may
 // call it.
-func (s *Server) Connections() int { return int(s.alive.Load()) }
+func (s *Server) Connections() int { return int(s.openConns.Load()) }
 
 // Strangers returns the number of untrusted connections. Any goroutine may call it.
-func (s *Server) Strangers() int { return int(s.alive.Load() - s.trusted.Load()) }
+func (s *Server) Strangers() int { return int(s.openConns.Load() - s.trustedConns.Load()) }
 
 // Unread returns the bytes of memory that unwritten output occupies. Any goroutine may call it.
-func (s *Server) Unread() int64 { return s.unread.heap.Load() + s.Mapped() }
+func (s *Server) Unread() int64 { return s.outputMemory.heap.Load() + s.Mapped() }
 
 // UnreadInHeap returns the part of Unread that is on the Go heap. Any goroutine may call it.
-func (s *Server) UnreadInHeap() int64 { return s.unread.heap.Load() }
+func (s *Server) UnreadInHeap() int64 { return s.outputMemory.heap.Load() }
 
 // Mapped returns the part of Unread that is outside the Go heap. Any goroutine may call it.
-func (s *Server) Mapped() int64 { return s.unread.spool.InMemory() }
+func (s *Server) Mapped() int64 { return s.outputMemory.spool.InMemory() }
 
 // SetKeepAlive changes Options.KeepAlive for new connections. Any goroutine may call it.
 func (s *Server) SetKeepAlive(d time.Duration) { s.keepAlive.Store(int64(d)) }
@@ -119,7 +119,7 @@ func (s *Server) Start() {
 		s.goFunc(l.run)
 	}
 	s.goFunc(s.runTicker)
-	s.goFunc(s.runLookout)
+	s.goFunc(s.runNetpollWaker)
 	s.goFunc(s.runWatchdog)
 }
 
@@ -147,30 +147,30 @@ func (s *Server) runTicker() {
 	}
 }
 
-// A busy loop wakes the lookout goroutine lookoutAfter after it last parked, and then once per lookoutInterval.
+// A busy loop calls wakeNetpoll netpollWakeDelay after it last parked, and then once per netpollWakeInterval.
 const (
-	lookoutAfter    = 200 * time.Microsecond
-	lookoutInterval = 5 * time.Millisecond
+	netpollWakeDelay    = 200 * time.Microsecond
+	netpollWakeInterval = 5 * time.Millisecond
 )
 
-// runLookout does no work: waking it makes the Go scheduler poll the network. When a thread leaves the runtime's poller
-// to run a loop, no other thread takes its place. If that loop stays busy, events for other loops go unnoticed despite
-// idle CPUs, until the runtime's monitor polls 10 to 20 ms later. The thread that is woken for this goroutine finds no
-// other work, and blocks in the poller.
-func (s *Server) runLookout() {
+// runNetpollWaker does no work: waking it makes the Go scheduler poll the network. When a thread leaves the runtime's
+// poller to run a loop, no other thread takes its place. If that loop stays busy, events for other loops go unnoticed
+// despite idle CPUs, until the runtime's monitor polls 10 to 20 ms later. The thread that is woken for this goroutine
+// finds no other work, and blocks in the poller.
+func (s *Server) runNetpollWaker() {
 	for {
 		select {
-		case <-s.lookout:
+		case <-s.netpollWake:
 		case <-s.stop:
 			return
 		}
 	}
 }
 
-// postLookout wakes the lookout goroutine, which runs if a CPU is idle.
-func (s *Server) postLookout() {
+// wakeNetpoll wakes runNetpollWaker, which runs if a CPU is idle.
+func (s *Server) wakeNetpoll() {
 	select {
-	case s.lookout <- struct{}{}:
+	case s.netpollWake <- struct{}{}:
 	default: // the previous wake-up is still pending, so no CPU is idle
 	}
 }
@@ -210,7 +210,7 @@ func (s *Server) addListener(open func() (listener, net.Addr, error)) (net.Addr,
 
 func (s *Server) full() bool { return s.opts.Full != nil && s.opts.Full() }
 
-func (s *Server) acceptError(err error) {
+func (s *Server) reportAcceptError(err error) {
 	if s.opts.OnAcceptError != nil {
 		s.opts.OnAcceptError(err)
 	}
@@ -218,33 +218,33 @@ func (s *Server) acceptError(err error) {
 
 // Spread assigns new connections only to the given number of loops, by default all. Existing connections do not move.
 // It may be called from any goroutine.
-func (s *Server) Spread(loops int) { s.spread.Store(int32(max(1, min(loops, len(s.loops))))) }
+func (s *Server) Spread(loops int) { s.activeLoops.Store(int32(max(1, min(loops, len(s.loops))))) }
 
 // newConn creates a connection on the eligible loop with the fewest connections.
 func (s *Server) newConn(remote, local net.Addr, trusted bool) *Conn {
 	best := s.loops[0]
-	for _, l := range s.loops[1:s.spread.Load()] {
-		if l.load.Load() < best.load.Load() {
+	for _, l := range s.loops[1:s.activeLoops.Load()] {
+		if l.connCount.Load() < best.connCount.Load() {
 			best = l
 		}
 	}
-	best.load.Add(1)
-	if trusted { // before alive, so that Strangers never counts it
-		s.trusted.Add(1)
+	best.connCount.Add(1)
+	if trusted { // before openConns, so that Strangers never counts it
+		s.trustedConns.Add(1)
 	}
-	s.alive.Add(1)
+	s.openConns.Add(1)
 	c := &Conn{id: s.lastID.Add(1), loop: best, remote: remote, local: local, trusted: trusted}
-	c.out.memory = &s.unread
-	c.Parser.OffHeap = true // takeDown resets it
+	c.out.memory = &s.outputMemory
+	c.Parser.OffHeap = true // destroy resets it
 	return c
 }
 
-// left updates the counts for a closed connection, and wakes Close after the last one.
-func (s *Server) left(c *Conn) {
-	c.loop.load.Add(-1)
-	last := s.alive.Add(-1) == 0
+// connClosed updates the counts for a closed connection, and wakes Close after the last one.
+func (s *Server) connClosed(c *Conn) {
+	c.loop.connCount.Add(-1)
+	last := s.openConns.Add(-1) == 0
 	if c.trusted {
-		s.trusted.Add(-1)
+		s.trustedConns.Add(-1)
 	}
 	if last && s.closing.Load() {
 		select {
@@ -304,7 +304,7 @@ func (s *Server) eachConn(fn func(c *Conn)) {
 func (s *Server) waitIdle(ctx context.Context) error {
 	var err error
 	done := ctx.Done()
-	for s.alive.Load() > 0 {
+	for s.openConns.Load() > 0 {
 		select {
 		case <-s.idle:
 		case <-done:

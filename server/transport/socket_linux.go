@@ -20,44 +20,44 @@ const (
 
 // socket is the link of a connection whose socket is registered with its loop's epoll instance.
 type socket struct {
-	c       *Conn
-	poll    *epoll
-	sysfd   int
-	events  uint32 // registered events; an input event is unregistered when it fires during a pause
-	roomFor int    // minimum buffer size for the next read
-	asked   int    // buffer size of the last read
+	c            *Conn
+	poll         *epoll
+	sysfd        int
+	events       uint32 // registered events; an input event is unregistered when it fires during a pause
+	minReadSize  int    // minimum buffer size for the next read
+	lastReadSize int    // buffer size of the last read
 
-	received, sent madeCall // results of batched io_uring operations
+	received, sent batchResult // results of batched io_uring operations
 }
 
 // attach registers the socket.
 func (s *socket) attach() error {
-	s.roomFor = 1
+	s.minReadSize = 1
 	s.events = unix.EPOLLIN | unix.EPOLLRDHUP
 	return s.poll.add(s.sysfd, s.events, s)
 }
 
-// input is the set of events that signal readable data or EOF.
-const input = unix.EPOLLIN | unix.EPOLLRDHUP
+// inputEvents is the set of events that signal readable data or EOF.
+const inputEvents = unix.EPOLLIN | unix.EPOLLRDHUP
 
-// ready implements pollee.
+// ready implements eventHandler.
 func (s *socket) ready(events uint32) {
-	const dead = unix.EPOLLHUP | unix.EPOLLERR
+	const errorEvents = unix.EPOLLHUP | unix.EPOLLERR
 	c := s.c
 	if events&unix.EPOLLOUT != 0 {
-		c.touch()
+		c.markDirty()
 	}
 	switch {
-	case s.received.made || c.wantsData() && events&(input|dead) != 0:
+	case s.received.pending || c.wantsData() && events&(inputEvents|errorEvents) != 0:
 		s.read()
-	case events&dead != 0: // the peer is gone; epoll reports this regardless of the registration
+	case events&errorEvents != 0: // the peer is gone; epoll reports this regardless of the registration
 		c.fail(s.lastError())
-	case events&input != 0: // unregister lazily: most pauses end before input arrives
-		if err := s.register(s.events &^ (events & input)); err != nil {
+	case events&inputEvents != 0: // unregister lazily: most pauses end before input arrives
+		if err := s.register(s.events &^ (events & inputEvents)); err != nil {
 			c.fail(err)
 		}
 		if events&unix.EPOLLRDHUP != 0 {
-			c.hangUp()
+			c.handleHangUp()
 		}
 	}
 }
@@ -81,49 +81,50 @@ func (s *socket) lastError() error {
 	return io.EOF
 }
 
-// room returns the buffer for the next read.
-func (s *socket) room() []byte {
-	room := s.c.Parser.Buffer(s.roomFor)
-	room = room[:min(len(room), maxRead)]
-	s.asked = len(room)
-	return room
+// readBuffer returns the buffer for the next read.
+func (s *socket) readBuffer() []byte {
+	buf := s.c.Parser.Buffer(s.minReadSize)
+	buf = buf[:min(len(buf), maxRead)]
+	s.lastReadSize = len(buf)
+	return buf
 }
 
+// read reads once, or takes the result of a batched read, and passes the input, EOF or error to the connection.
 func (s *socket) read() {
 	c := s.c
-	n, errno, ahead := s.received.take()
-	if !ahead {
-		if n, errno = readNonblock(s.sysfd, s.room()); n > 0 {
+	n, errno, batched := s.received.take()
+	if !batched {
+		if n, errno = readNonblock(s.sysfd, s.readBuffer()); n > 0 {
 			c.Parser.Wrote(n)
 		}
 	}
 	switch {
 	case !c.wantsData(): // another connection's handler has paused or ended this one after the read
 		if n > 0 {
-			c.count(n)
+			c.recordRead(n)
 		}
 	case errno == unix.EAGAIN || errno == unix.EINTR:
 		c.Parser.Release()
 	case errno != 0:
 		c.fail(fmt.Errorf("transport: read: %w", errno))
 	case n == 0:
-		c.end()
+		c.handleEOF()
 	default:
-		s.roomFor = 1
-		if n == s.asked {
-			s.roomFor = eagerRead
+		s.minReadSize = 1
+		if n == s.lastReadSize {
+			s.minReadSize = eagerRead
 		}
-		c.arrived(n)
+		c.handleInput(n)
 	}
 }
 
-// settle implements link.
-func (s *socket) settle(c *Conn) (drained bool, err error) {
-	if err := s.flush(&c.out); err != nil {
+// flush implements link.
+func (s *socket) flush(c *Conn) (drained bool, err error) {
+	if err := s.writeOutput(&c.out); err != nil {
 		return false, err
 	}
 	drained = c.out.size() == 0
-	want := s.events & input
+	want := s.events & inputEvents
 	if c.wantsData() {
 		want |= unix.EPOLLIN
 	}
@@ -133,8 +134,8 @@ func (s *socket) settle(c *Conn) (drained bool, err error) {
 	return drained, s.register(want)
 }
 
-// flush writes until the output is empty, the socket is full, or maxFlush bytes have been written.
-func (s *socket) flush(out *output) error {
+// writeOutput writes until the output is empty, the socket is full, or maxFlush bytes have been written.
+func (s *socket) writeOutput(out *output) error {
 	n, errno, written := s.sent.take()
 	if !written && len(out.chunks) == 0 && len(out.tail) > 0 { // the common case: one short buffer
 		n, errno = writeNonblock(s.sysfd, out.tail)
@@ -143,15 +144,15 @@ func (s *socket) flush(out *output) error {
 	if written {
 		if errno == 0 && n == len(out.tail) && len(out.chunks) == 0 { // handlers may have appended since a batched send
 			out.recycleTail()
-			s.c.wrote(n)
+			s.c.recordWrite(n)
 			return nil
 		}
 		out.seal()
 		if errno == 0 {
-			out.take(n)
-			s.c.wrote(n)
+			out.consume(n)
+			s.c.recordWrite(n)
 		} else if errno != unix.EINTR {
-			return blocked(errno)
+			return writeError(errno)
 		}
 	}
 	out.seal()
@@ -164,17 +165,17 @@ func (s *socket) flush(out *output) error {
 			return fmt.Errorf("transport: %w", err)
 		}
 		if errno != 0 && errno != unix.EINTR {
-			return blocked(errno)
+			return writeError(errno)
 		}
-		out.take(n)
-		s.c.wrote(n)
+		out.consume(n)
+		s.c.recordWrite(n)
 		written += n
 	}
 	return nil
 }
 
-// blocked converts a write's errno to an error, or to nil if the socket is merely full.
-func blocked(errno unix.Errno) error {
+// writeError converts a write's errno to an error, or to nil if the socket is merely full.
+func writeError(errno unix.Errno) error {
 	if errno == unix.EAGAIN {
 		return nil
 	}
@@ -208,7 +209,7 @@ func (s *socket) writeChunks(chunks []chunk) (n int, errno unix.Errno) {
 func (s *socket) tryWrite(p []byte) int {
 	n, _ := writeNonblock(s.sysfd, p[:min(len(p), maxFlush)])
 	if n > 0 {
-		s.c.wrote(n)
+		s.c.recordWrite(n)
 	}
 	return n
 }

@@ -16,7 +16,7 @@ func TestPauseWaitsForWhatIsNotWanted(t *testing.T) {
 		c.send("PAUSE\r\n")
 		c.expect("+OK\r\n")
 		for start := h.turns.Load(); h.turns.Load() < start+3; {
-			if got := waitedFor(); got != input {
+			if got := waitedFor(); got != inputEvents {
 				t.Fatalf("events %#x in a pause", got)
 			}
 		}
@@ -24,7 +24,7 @@ func TestPauseWaitsForWhatIsNotWanted(t *testing.T) {
 		waitFor(t, "what came not to be waited for", func() bool { return waitedFor() == unix.EPOLLRDHUP })
 		conn.Loop().Post(func() { conn.User.(*session).resume(conn) })
 		c.expect("*1\r\n$4\r\nPING\r\n")
-		if got := waitedFor(); got != input {
+		if got := waitedFor(); got != inputEvents {
 			t.Fatalf("events %#x after a pause", got)
 		}
 	}

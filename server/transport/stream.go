@@ -16,57 +16,58 @@ import (
 )
 
 const (
-	// idleRead and busyRead are the read buffer sizes for a quiet and a busy peer.
-	idleRead = 1 << 10
-	busyRead = 32 << 10
+	// idleReadSize and busyReadSize are the read buffer sizes for a quiet and a busy peer.
+	idleReadSize = 1 << 10
+	busyReadSize = 32 << 10
 	// maxWrite bounds one write, and thereby the granularity of the unsent count.
 	maxWrite = 256 << 10
-	// softUnsent is the number of unsent bytes at which the connection counts as slow.
-	softUnsent = 64 << 10
+	// slowPeerThreshold is the number of unsent bytes at which the connection counts as slow.
+	slowPeerThreshold = 64 << 10
 )
 
 // stream is the link of a connection that has a reading and a writing goroutine.
 //
-// The reader owns in until it posts arrived; from then on the loop does, until it sends to more.
+// The reader owns in until it posts deliverInput. The loop then owns it until it sends to resumeRead.
 type stream struct {
 	c      *Conn
 	server *Server
 	conn   net.Conn
 	sysfd  int
 
-	in      []byte        // input not yet copied to the parser
-	holding bool          // the loop owns in, and reading is paused
-	left    bool          // epoll has reported a hang-up
-	more    chan struct{} // capacity 1; lets the reader continue
-	gone    chan struct{} // closed by close
+	in         []byte        // input not yet copied to the parser
+	inputHeld  bool          // the loop owns in, and reading is paused
+	hungUp     bool          // epoll has reported a hang-up
+	resumeRead chan struct{} // capacity 1; lets the reader continue
+	done       chan struct{} // closed by close
 
-	watched   bool // watch was called
-	watchedAs int  // descriptor registered with the loop, or 0
+	watched   bool // watchHangUp was called
+	watchedFd int  // descriptor registered with the loop, or 0
 
-	arrivedFn func()
-	settleFn  func()
+	deliverInputFn func()
+	markDirtyFn    func()
 
 	mu struct {
 		lock.Mutex[streamLock]
-		wake   sync.Cond // the writer waits for the queue, or for closed
-		queue  queue
-		unsent int  // bytes not yet written, including those the writer has dequeued
-		notify bool // notify the loop when unsent reaches 0
-		closed bool
-		broken bool // a write has failed, and the writer has ended
+		wake        sync.Cond // the writer waits for the queue, or for closed
+		queue       queue
+		unsent      int  // bytes not yet written, including those the writer has dequeued
+		notify      bool // notify the loop when unsent reaches 0
+		closed      bool
+		writeFailed bool // a write has failed, and the writer has ended
 	}
 }
 
+// startStream assigns conn to a loop, and starts its reading and writing goroutines.
 func startStream(s *Server, conn net.Conn, trusted bool, user any) {
 	c := s.newConn(conn.RemoteAddr(), conn.LocalAddr(), trusted)
 	c.User = user
 	st := &stream{
 		c: c, server: s, conn: conn, sysfd: descriptor(conn),
-		more: make(chan struct{}, 1), gone: make(chan struct{}),
+		resumeRead: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 	st.mu.wake.L = &st.mu
-	st.mu.queue.memory = &s.unread
-	st.arrivedFn, st.settleFn = st.arrived, c.touch
+	st.mu.queue.memory = &s.outputMemory
+	st.deliverInputFn, st.markDirtyFn = st.deliverInput, c.markDirty
 	if t, ok := conn.(*tls.Conn); ok {
 		c.secure = true
 		// The deadline covers reads and writes, because either can start the handshake.
@@ -75,8 +76,8 @@ func startStream(s *Server, conn net.Conn, trusted bool, user any) {
 	c.link, c.sysfd = st, st.sysfd
 	c.loop.Post(func() {
 		c.adopt()
-		s.goFunc(st.read)
-		s.goFunc(st.write)
+		s.goFunc(st.readLoop)
+		s.goFunc(st.writeLoop)
 	})
 }
 
@@ -96,101 +97,101 @@ func withDescriptor(conn net.Conn, fn func(fd int)) {
 			}
 			return
 		}
-		conn = beneath(conn)
+		conn = unwrapConn(conn)
 	}
 }
 
-// beneath returns the connection that conn wraps, as a TLS connection does, or nil.
-func beneath(conn net.Conn) net.Conn {
+// unwrapConn returns the connection that conn wraps, as a TLS connection does, or nil.
+func unwrapConn(conn net.Conn) net.Conn {
 	if w, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		return w.NetConn()
 	}
 	return nil
 }
 
-// read is the reading goroutine.
-func (st *stream) read() {
+// readLoop completes the TLS handshake, if any, and then passes input to the loop until the connection ends.
+func (st *stream) readLoop() {
 	if t, ok := st.conn.(*tls.Conn); ok {
 		err := t.HandshakeContext(context.Background()) // bounded by the deadline that startStream set
 		if err == nil {
 			err = t.SetDeadline(time.Time{})
 		}
 		if err != nil {
-			st.failed(fmt.Errorf("transport: TLS handshake: %w", err))
+			st.postReadError(fmt.Errorf("transport: TLS handshake: %w", err))
 			return
 		}
 	}
-	small := make([]byte, idleRead)
+	small := make([]byte, idleReadSize)
 	buf := small
 	var big []byte
 	for {
 		n, err := st.conn.Read(buf)
 		if n > 0 {
 			st.in = buf[:n]
-			if !st.c.loop.Post(st.arrivedFn) {
+			if !st.c.loop.Post(st.deliverInputFn) {
 				return
 			}
 			select {
-			case <-st.more:
-			case <-st.gone:
+			case <-st.resumeRead:
+			case <-st.done:
 				return
 			}
 			switch {
 			case n == len(buf) && big == nil:
-				big = make([]byte, busyRead)
+				big = make([]byte, busyReadSize)
 				buf = big
-			case n <= idleRead/2:
+			case n <= idleReadSize/2:
 				buf, big = small, nil
 			}
 		}
 		if err != nil {
-			st.failed(err)
+			st.postReadError(err)
 			return
 		}
 	}
 }
 
-// failed posts a read error or EOF to the loop.
-func (st *stream) failed(err error) {
+// postReadError posts a read error or EOF to the loop.
+func (st *stream) postReadError(err error) {
 	st.c.loop.Post(func() {
 		if err == io.EOF { // a wrapped EOF is a failure: a truncated handshake
-			st.c.end()
+			st.c.handleEOF()
 			return
 		}
 		st.c.fail(err)
 	})
 }
 
-// arrived copies the reader's input to the parser, and lets the reader continue once all is consumed. It runs on the
+// deliverInput copies the reader's input to the parser, and lets the reader continue once all is consumed. It runs on the
 // loop.
-func (st *stream) arrived() {
+func (st *stream) deliverInput() {
 	c := st.c
-	st.holding = false
+	st.inputHeld = false
 	for len(st.in) > 0 {
-		if c.Closing() || c.ended {
+		if c.Closing() || c.sawEOF {
 			return
 		}
 		if c.paused {
-			st.holding = true
-			st.watch()
-			if st.left {
-				c.hangUp()
+			st.inputHeld = true
+			st.watchHangUp()
+			if st.hungUp {
+				c.handleHangUp()
 			}
 			return
 		}
 		n := copy(c.Parser.Buffer(1), st.in)
 		st.in = st.in[n:]
 		c.Parser.Wrote(n)
-		c.arrived(n)
+		c.handleInput(n)
 	}
 	select {
-	case st.more <- struct{}{}:
+	case st.resumeRead <- struct{}{}:
 	default: // the reader has its token already, or is gone
 	}
 }
 
-// settle implements link.
-func (st *stream) settle(c *Conn) (drained bool, err error) {
+// flush implements link. It moves the output to the writer's queue.
+func (st *stream) flush(c *Conn) (drained bool, err error) {
 	c.out.seal()
 	st.mu.Lock()
 	if n := c.out.bytes; n > 0 {
@@ -199,20 +200,20 @@ func (st *stream) settle(c *Conn) (drained bool, err error) {
 		c.sent += uint64(n)
 		st.mu.wake.Signal()
 	}
-	drained = st.mu.unsent == 0 || st.mu.unsent < softUnsent && !c.waited && !c.flushing
+	drained = st.mu.unsent == 0 || st.mu.unsent < slowPeerThreshold && !c.backedUp && !c.closeAfterFlush
 	st.mu.notify = !drained
 	st.mu.Unlock()
-	if st.holding && c.wantsData() {
-		st.holding = false
-		c.loop.Post(st.arrivedFn) // posted, because Data must be called before OnTurnEnd
+	if st.inputHeld && c.wantsData() {
+		st.inputHeld = false
+		c.loop.Post(st.deliverInputFn) // posted, because Data must be called before OnTurnEnd
 	}
 	return drained, nil
 }
 
-// write is the writing goroutine.
-func (st *stream) write() {
-	taken := queue{memory: &st.server.unread} // private to this goroutine
-	defer taken.drop()
+// writeLoop writes the queued output until the stream is closed or a write fails.
+func (st *stream) writeLoop() {
+	batch := queue{memory: &st.server.outputMemory} // private to this goroutine
+	defer batch.drop()
 	for {
 		st.mu.Lock()
 		for len(st.mu.queue.chunks) == 0 && !st.mu.closed {
@@ -223,20 +224,20 @@ func (st *stream) write() {
 			st.mu.Unlock()
 			return
 		}
-		taken, st.mu.queue = st.mu.queue, taken
+		batch, st.mu.queue = st.mu.queue, batch
 		st.mu.Unlock()
-		for i := range taken.chunks {
-			if err := st.writeChunk(&taken.chunks[i]); err != nil {
+		for i := range batch.chunks {
+			if err := st.writeChunk(&batch.chunks[i]); err != nil {
 				st.mu.Lock()
-				st.mu.broken = true
+				st.mu.writeFailed = true
 				st.mu.queue.drop()
 				st.mu.Unlock()
 				st.c.loop.Post(func() { st.c.fail(fmt.Errorf("transport: write: %w", err)) })
 				return
 			}
-			taken.free(&taken.chunks[i])
+			batch.free(&batch.chunks[i])
 		}
-		taken.empty()
+		batch.clearChunks()
 	}
 }
 
@@ -250,13 +251,13 @@ func (st *stream) writeChunk(k *chunk) error {
 		}
 		k.advance(n)
 		st.c.loop.traffic.written.bytes.Add(uint64(n))
-		st.c.loop.traffic.written.pieces.Add(1)
+		st.c.loop.traffic.written.writes.Add(1)
 		st.mu.Lock()
 		st.mu.unsent -= n
-		tell := st.mu.unsent == 0 && st.mu.notify
+		notify := st.mu.unsent == 0 && st.mu.notify
 		st.mu.Unlock()
-		if tell {
-			st.c.loop.Post(st.settleFn)
+		if notify {
+			st.c.loop.Post(st.markDirtyFn)
 		}
 	}
 	return nil
@@ -277,15 +278,15 @@ func (st *stream) fd() int { return st.sysfd }
 
 // close implements link. Closing a TLS connection writes, which may block: a goroutine does it.
 func (st *stream) close() {
-	st.unwatch()
+	st.unwatchHangUp()
 	st.mu.Lock()
 	st.mu.closed = true
-	if st.mu.broken {
+	if st.mu.writeFailed {
 		st.mu.queue.drop()
 	}
 	st.mu.wake.Signal()
 	st.mu.Unlock()
-	close(st.gone)
+	close(st.done)
 	st.server.goFunc(func() {
 		_ = st.conn.Close() // there is no caller to report an error to
 	})
@@ -320,13 +321,14 @@ func (s *Server) ServeTrusted(ln net.Listener) error {
 }
 
 // Adopt serves a connection with a trusted peer, or closes it if the server is not running.
-func (s *Server) Adopt(conn net.Conn) { s.take(conn, true, nil) }
+func (s *Server) Adopt(conn net.Conn) { s.serveConn(conn, true, nil) }
 
 // Admit serves an untrusted connection that did not come from a listener, or closes it if the server is not running.
 // user becomes its Conn.User.
-func (s *Server) Admit(conn net.Conn, user any) { s.take(conn, false, user) }
+func (s *Server) Admit(conn net.Conn, user any) { s.serveConn(conn, false, user) }
 
-func (s *Server) take(conn net.Conn, trusted bool, user any) {
+// serveConn serves an established connection, or closes it if the server is not running.
+func (s *Server) serveConn(conn net.Conn, trusted bool, user any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.closed || !s.mu.started {
@@ -351,7 +353,7 @@ func (sl *streamListener) run() {
 	s := sl.server
 	for {
 		if s.full() {
-			if !s.pause() {
+			if !s.sleepOneTick() {
 				return
 			}
 			continue
@@ -361,8 +363,8 @@ func (sl *streamListener) run() {
 			return
 		}
 		if err != nil { // probably out of descriptors; wait for some to be freed
-			s.acceptError(fmt.Errorf("transport: accept: %w", err))
-			if !s.pause() {
+			s.reportAcceptError(fmt.Errorf("transport: accept: %w", err))
+			if !s.sleepOneTick() {
 				return
 			}
 			continue
@@ -382,8 +384,8 @@ func (s *Server) keepAliveConfig() net.KeepAliveConfig {
 	return net.KeepAliveConfig{Enable: d > 0, Idle: d, Interval: max(d/keepAliveProbes, time.Second), Count: keepAliveProbes}
 }
 
-// pause sleeps for TickInterval. It returns false if the server closes first.
-func (s *Server) pause() bool {
+// sleepOneTick sleeps for TickInterval. It returns false if the server closes first.
+func (s *Server) sleepOneTick() bool {
 	t := time.NewTimer(s.opts.TickInterval)
 	defer t.Stop()
 	select {

@@ -20,32 +20,32 @@ type Traffic struct {
 // traffic holds a loop's counters. Except for written, only the loop's goroutine accesses them.
 type traffic struct {
 	Traffic
-	woke                time.Time // end of the loop's last wait
+	wokeAt              time.Time // end of the loop's last wait
 	recentIn, recentOut recentMax
 
-	written struct{ bytes, pieces atomic.Uint64 } // updated by the streams' writer goroutines
+	written struct{ bytes, writes atomic.Uint64 } // updated by the streams' writer goroutines
 }
 
 // Traffic returns the statistics since the loop started or since ResetTraffic. It must be called on the loop.
 func (l *Loop) Traffic() Traffic {
 	t := l.traffic.Traffic
 	t.Out += l.traffic.written.bytes.Load()
-	t.Writes += l.traffic.written.pieces.Load()
-	t.Busy += time.Since(l.traffic.woke)
-	t.LargestIn, t.LargestOut = l.traffic.recentIn.at(l.now), l.traffic.recentOut.at(l.now)
+	t.Writes += l.traffic.written.writes.Load()
+	t.Busy += time.Since(l.traffic.wokeAt)
+	t.LargestIn, t.LargestOut = l.traffic.recentIn.peakAt(l.now), l.traffic.recentOut.peakAt(l.now)
 	return t
 }
 
 // ResetTraffic resets the statistics. It must be called on the loop.
 func (l *Loop) ResetTraffic() {
 	t := &l.traffic
-	t.Traffic, t.woke, t.recentIn, t.recentOut = Traffic{}, time.Now(), recentMax{}, recentMax{}
+	t.Traffic, t.wokeAt, t.recentIn, t.recentOut = Traffic{}, time.Now(), recentMax{}, recentMax{}
 	t.written.bytes.Store(0)
-	t.written.pieces.Store(0)
+	t.written.writes.Store(0)
 }
 
-// wrote records that the loop wrote n bytes to the connection's socket.
-func (c *Conn) wrote(n int) {
+// recordWrite records that the loop wrote n bytes to the connection's socket.
+func (c *Conn) recordWrite(n int) {
 	c.sent += uint64(n)
 	c.loop.traffic.Out += uint64(n)
 	c.loop.traffic.Writes++
@@ -57,21 +57,21 @@ const recentSeconds = 8
 // recentMax tracks the maximum value over a sliding window.
 type recentMax [recentSeconds]struct {
 	second int64
-	most   int
+	peak   int
 }
 
-func (r *recentMax) note(now time.Time, n int) {
+func (r *recentMax) record(now time.Time, n int) {
 	second := now.Unix()
-	if at := &r[second%recentSeconds]; at.second != second || n > at.most {
-		at.second, at.most = second, n
+	if slot := &r[second%recentSeconds]; slot.second != second || n > slot.peak {
+		slot.second, slot.peak = second, n
 	}
 }
 
-func (r *recentMax) at(now time.Time) (most int) {
+func (r *recentMax) peakAt(now time.Time) (peak int) {
 	for _, s := range r {
 		if s.second > now.Unix()-recentSeconds {
-			most = max(most, s.most)
+			peak = max(peak, s.peak)
 		}
 	}
-	return most
+	return peak
 }

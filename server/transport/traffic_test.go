@@ -41,11 +41,11 @@ func TestRecentMax(t *testing.T) {
 	var r recentMax
 	at := time.Unix(1000, 0)
 	for i, n := range []int{5, 3, 9, 1} {
-		r.note(at.Add(time.Duration(i)*time.Second), n)
+		r.record(at.Add(time.Duration(i)*time.Second), n)
 	}
-	r.note(at.Add(2*time.Second), 7)
+	r.record(at.Add(2*time.Second), 7)
 	for after, want := range map[int]int{3: 9, 9: 9, 10: 1, 11: 0, 100: 0} {
-		if got := r.at(at.Add(time.Duration(after) * time.Second)); got != want {
+		if got := r.peakAt(at.Add(time.Duration(after) * time.Second)); got != want {
 			t.Errorf("after %d s: %d, want %d", after, got, want)
 		}
 	}

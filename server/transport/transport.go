@@ -11,7 +11,7 @@
 //	read every ready socket once (at most maxRead bytes) and call Handler.Data
 //	run the functions posted since
 //	OnTurnEnd                         the owner seals its batches
-//	settle every dirty connection     flush its output (writev), change its interest, or close it
+//	flush every dirty connection      write its output (writev), change its interest, or close it
 //	run the jobs of RunAfterTurn      another goroutine continues the loop if one blocks (jobs.go)
 //
 // The invariants:
@@ -137,15 +137,15 @@ func (o *Options) EnsureDefaults() {
 
 // Validate returns an error that lists every invalid option.
 func (o *Options) Validate() error {
-	var faults []error
+	var errs []error
 	if o.Loops < 1 {
-		faults = append(faults, errors.New("transport: Loops must be at least 1"))
+		errs = append(errs, errors.New("transport: Loops must be at least 1"))
 	}
 	if o.NewHandler == nil {
-		faults = append(faults, errors.New("transport: NewHandler is missing"))
+		errs = append(errs, errors.New("transport: NewHandler is missing"))
 	}
 	if o.TickInterval < 0 || o.KeepAlive < 0 || o.HandshakeTimeout < 0 {
-		faults = append(faults, errors.New("transport: TickInterval, KeepAlive and HandshakeTimeout must not be negative"))
+		errs = append(errs, errors.New("transport: TickInterval, KeepAlive and HandshakeTimeout must not be negative"))
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }

@@ -194,12 +194,12 @@ func TestFollowRefuses(t *testing.T) {
 		says   string
 		flags  []string
 	}{
-		{old.addr(), larder, "wants a password", nil},
-		{"ada:wrong@" + old.addr(), larder, "knows no such user", nil},
+		{old.addr(), larder, "requires a password", nil},
+		{"ada:wrong@" + old.addr(), larder, "check the user name", nil},
 		{":secret@" + old.addr() + "/3", larder, "without a database", nil},
 		{":secret@" + old.addr(), full, "already has keys", nil},
 		{":secret@" + old.addr(), larder, "only for files", []string{"--existing", "keep"}},
-		{orphan.addr(), larder, "without its master", nil},
+		{orphan.addr(), larder, "disconnected from its master", nil},
 		{own.addr(), full, "a replica of the target", []string{"--existing", "replace"}},
 		{"127.0.0.1:" + strconv.Itoa(freePort(t)), larder, "refused", nil},
 	} {

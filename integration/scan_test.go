@@ -147,7 +147,7 @@ func TestScan(t *testing.T) {
 	from.want(t, "+OK\r\n", "SELECT", "9")
 	from.want(t, "+OK\r\n", "FLUSHDB")
 	from.want(t, "+OK\r\n", "SELECT", "0")
-	if code := p.interrupt(t); code != 0 || !strings.Contains(p.output.String(), "lets nobody follow") {
+	if code := p.interrupt(t); code != 0 || !strings.Contains(p.output.String(), "does not allow replication") {
 		t.Fatalf("%d: %s", code, p.output.String())
 	}
 	mustBeAlike(t, from, to)
@@ -216,7 +216,7 @@ func TestScanRefuses(t *testing.T) {
 		says  string
 		flags []string
 	}{
-		{larder, 2, "lets nobody follow", []string{"--by", "psync"}},
+		{larder, 2, "does not allow replication", []string{"--by", "psync"}},
 		{larder, 2, "only for files", []string{"--by", "scan", "--existing", "keep"}},
 		{full, 2, "already has keys", []string{"--by", "scan"}},
 		{larder, 1, "TSDB-TYPE", nil},

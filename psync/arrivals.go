@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// arrivalStep is the resolution of arrival times, and mostArrivals the maximum number of samples. At the maximum,
-	// every second sample is dropped.
-	arrivalStep  = 100 * time.Millisecond
-	mostArrivals = 1 << 15
+	// arrivalResolution is the resolution of arrival times, and maxArrivals the maximum number of samples. At the
+	// maximum, every second sample is dropped.
+	arrivalResolution = 100 * time.Millisecond
+	maxArrivals       = 1 << 15
 )
 
 // arrivals records the arrival times of bytes that have not been applied yet.
@@ -22,33 +22,34 @@ type arrivals struct {
 	}
 }
 
-// arrival is the approximate arrival time of the bytes after the previous sample, up to offset to.
+// arrival is the approximate arrival time of the bytes after the previous sample, up to endOffset.
 type arrival struct {
-	to uint64
-	at time.Time
+	endOffset uint64
+	at        time.Time
 }
 
-func (a *arrivals) add(to uint64, at time.Time) {
+// add records that the bytes up to endOffset have arrived at the given time.
+func (a *arrivals) add(endOffset uint64, at time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if n := len(a.mu.list); n > 0 && at.Sub(a.mu.list[n-1].at) < arrivalStep {
-		a.mu.list[n-1].to = to
+	if n := len(a.mu.list); n > 0 && at.Sub(a.mu.list[n-1].at) < arrivalResolution {
+		a.mu.list[n-1].endOffset = endOffset
 		return
 	}
-	if len(a.mu.list) >= mostArrivals {
-		for i := range mostArrivals / 2 {
+	if len(a.mu.list) >= maxArrivals {
+		for i := range maxArrivals / 2 {
 			a.mu.list[i] = a.mu.list[2*i+1]
 		}
-		a.mu.list = a.mu.list[:mostArrivals/2]
+		a.mu.list = a.mu.list[:maxArrivals/2]
 	}
-	a.mu.list = append(a.mu.list, arrival{to, at})
+	a.mu.list = append(a.mu.list, arrival{endOffset, at})
 }
 
-// of returns the arrival time of the byte at offset, and discards earlier samples.
-func (a *arrivals) of(offset uint64) (at time.Time, known bool) {
+// timeOf returns the arrival time of the byte at offset, and discards earlier samples.
+func (a *arrivals) timeOf(offset uint64) (at time.Time, known bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	i := slices.IndexFunc(a.mu.list, func(one arrival) bool { return one.to >= offset })
+	i := slices.IndexFunc(a.mu.list, func(sample arrival) bool { return sample.endOffset >= offset })
 	if i < 0 {
 		return at, false
 	}

@@ -56,8 +56,8 @@ func (f *File) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// end marks the end of the file. If err is not nil, readers get it instead of io.EOF.
-func (f *File) end(err error) {
+// finish marks the end of the file. If err is not nil, readers get it instead of io.EOF.
+func (f *File) finish(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.mu.ended {
@@ -78,29 +78,29 @@ func (f *File) Close() error { return f.file.Close() }
 
 // Reader returns a reader that starts at the beginning of the file, and blocks until more data is written or the file
 // ends.
-func (f *File) Reader() io.Reader { return &fileReader{of: f} }
+func (f *File) Reader() io.Reader { return &fileReader{file: f} }
 
 type fileReader struct {
-	of *File
-	at int64
+	file   *File
+	offset int64
 }
 
 func (r *fileReader) Read(b []byte) (int, error) {
-	f := r.of
+	f := r.file
 	f.mu.Lock()
-	for f.mu.size == r.at && !f.mu.ended {
+	for f.mu.size == r.offset && !f.mu.ended {
 		f.changed.Wait()
 	}
-	left, err := f.mu.size-r.at, f.mu.err
+	available, err := f.mu.size-r.offset, f.mu.err
 	f.mu.Unlock()
-	if left == 0 {
+	if available == 0 {
 		if err == nil {
 			err = io.EOF
 		}
 		return 0, err
 	}
-	n, err := f.file.ReadAt(b[:min(int64(len(b)), left)], r.at)
-	r.at += int64(n)
+	n, err := f.file.ReadAt(b[:min(int64(len(b)), available)], r.offset)
+	r.offset += int64(n)
 	if n > 0 {
 		err = nil
 	}

@@ -14,122 +14,123 @@ import (
 )
 
 const (
-	dialTime  = 10 * time.Second
-	readBytes = 256 << 10
-	// longestSave bounds the wait for the start of the RDB file. A source that first saves the file to disk sends none
+	dialTimeout    = 10 * time.Second
+	readBufferSize = 256 << 10
+	// maxSaveWait bounds the wait for the start of the RDB file. A source that first saves the file to disk sends none
 	// of it until then.
-	longestSave = 12 * time.Hour
-	// idBytes is the maximum length of a replication ID. Redis uses 40 characters.
-	idBytes = 64
+	maxSaveWait = 12 * time.Hour
+	// maxReplicationIDLen is the maximum length of a replication ID. Redis uses 40 characters.
+	maxReplicationIDLen = 64
 )
 
-// wire is a connection to a source with an I/O timeout. It is closed when the context passed to connect is done.
-type wire struct {
+// sourceConn is a connection to a source with an I/O timeout. It is closed when the context passed to connect is done.
+type sourceConn struct {
 	net.Conn
-	in      *bufio.Reader
-	psyncAs string // the source's name for PSYNC
-	silence time.Duration
-	unhook  func() bool
+	in            *bufio.Reader
+	psyncCommand  string // the source's name for PSYNC
+	timeout       time.Duration
+	stopAutoClose func() bool
 }
 
 // Read implements io.Reader, for in.
-func (w *wire) Read(b []byte) (int, error) {
-	if err := w.SetReadDeadline(time.Now().Add(w.silence)); err != nil {
+func (w *sourceConn) Read(b []byte) (int, error) {
+	if err := w.SetReadDeadline(time.Now().Add(w.timeout)); err != nil {
 		return 0, err
 	}
 	return w.Conn.Read(b)
 }
 
-func (w *wire) end() {
-	w.unhook()
+func (w *sourceConn) close() {
+	w.stopAutoClose()
 	_ = w.Close()
 }
 
-// say sends a command.
-func (w *wire) say(words ...string) error {
-	b := fmt.Appendf(nil, "*%d\r\n", len(words))
-	for _, word := range words {
+// send sends a command.
+func (w *sourceConn) send(args ...string) error {
+	b := fmt.Appendf(nil, "*%d\r\n", len(args))
+	for _, word := range args {
 		b = fmt.Appendf(b, "$%d\r\n%s\r\n", len(word), word)
 	}
-	if err := w.SetWriteDeadline(time.Now().Add(w.silence)); err != nil {
+	if err := w.SetWriteDeadline(time.Now().Add(w.timeout)); err != nil {
 		return err
 	}
 	_, err := w.Write(b)
 	return err
 }
 
-// lines returns a function that reads one line, and that fails if it is called after until.
-func (w *wire) lines(until time.Time) func() ([]byte, error) {
+// lineReader returns a function that reads one line, and that fails if it is called after deadline.
+func (w *sourceConn) lineReader(deadline time.Time) func() ([]byte, error) {
 	return func() ([]byte, error) {
-		if time.Now().After(until) {
-			return nil, errors.New("the source has not begun to send, and there is no time left")
+		if time.Now().After(deadline) {
+			return nil, errors.New("timed out waiting for the source to start sending")
 		}
 		line, err := w.in.ReadSlice('\n')
 		switch {
 		case errors.Is(err, bufio.ErrBufferFull):
-			err = errReply
+			err = errUnexpectedReply
 		case errors.Is(err, io.EOF):
-			err = fmt.Errorf("the source has ended the connection: %w", err)
+			err = fmt.Errorf("the source closed the connection: %w", err)
 		}
 		return line, err
 	}
 }
 
-// ask sends a command and reads a one-line reply. An error reply is returned as Refused.
-func (w *wire) ask(words ...string) error {
-	if err := w.say(words...); err != nil {
+// roundTrip sends a command and reads a one-line reply. An error reply is returned as Refused.
+func (w *sourceConn) roundTrip(args ...string) error {
+	if err := w.send(args...); err != nil {
 		return err
 	}
-	line, err := w.lines(time.Now().Add(w.silence))()
+	line, err := w.lineReader(time.Now().Add(w.timeout))()
 	switch {
 	case err != nil:
 		return err
 	case line[0] == '-':
 		return Refused(bytes.TrimRight(line[1:], "\r\n"))
 	case line[0] != '+':
-		return errReply
+		return errUnexpectedReply
 	}
 	return nil
 }
 
 // connect dials the source, authenticates, and announces this replica's capabilities.
-func (o *Options) connect(ctx context.Context) (*wire, error) {
-	limited, cancel := context.WithTimeout(ctx, dialTime)
+func (o *Options) connect(ctx context.Context) (*sourceConn, error) {
+	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	conn, err := o.Dial(limited)
+	conn, err := o.Dial(dialCtx)
 	if err != nil {
 		return nil, err
 	}
-	w := &wire{Conn: conn, psyncAs: o.Command, silence: o.Silence, unhook: context.AfterFunc(ctx, func() { _ = conn.Close() })}
-	w.in = bufio.NewReaderSize(w, readBytes)
-	if err := o.logIn(w); err != nil {
-		w.end()
+	w := &sourceConn{Conn: conn, psyncCommand: o.Command, timeout: o.Silence, stopAutoClose: context.AfterFunc(ctx, func() { _ = conn.Close() })}
+	w.in = bufio.NewReaderSize(w, readBufferSize)
+	if err := o.handshake(w); err != nil {
+		w.close()
 		return nil, err
 	}
 	return w, nil
 }
 
-func (o *Options) logIn(w *wire) (err error) {
+// handshake authenticates, checks that the source replies to PING, and announces this replica's capabilities.
+func (o *Options) handshake(w *sourceConn) (err error) {
 	switch {
 	case o.Password == "":
 	case o.User == "":
-		err = w.ask("AUTH", o.Password)
+		err = w.roundTrip("AUTH", o.Password)
 	default:
-		err = w.ask("AUTH", o.User, o.Password)
+		err = w.roundTrip("AUTH", o.User, o.Password)
 	}
 	if err == nil {
-		err = w.ask("PING")
+		err = w.roundTrip("PING")
 	}
 	var refused Refused
 	if err != nil && !errors.As(err, &refused) {
-		return fmt.Errorf("it does not answer as a Redis server does; is it a port for TLS? (%w)", err)
+		return fmt.Errorf("the source does not reply like a Redis server; check the address, and whether the port requires TLS (%w)", err)
 	}
 	if err != nil {
 		return err
 	}
 	for _, words := range [][]string{{"version", valkeyVersion}, {"capa", "eof", "capa", "psync2"}} {
 		// Older servers reject these options but can still be replicated.
-		if err = w.ask(append([]string{"REPLCONF"}, words...)...); err != nil && !errors.As(err, &refused) {
+		if err = w.roundTrip(append([]string{"REPLCONF"}, words...)...); err != nil && !errors.As(err, &refused) {
 			return err
 		}
 	}
@@ -146,16 +147,16 @@ type Position struct {
 	Offset  uint64 // offset of the last byte before the position
 }
 
-// psync requests the stream after from, or a full resynchronization if from is nil. whole reports whether the source
+// psync requests the stream after from, or a full resynchronization if from is nil. full reports whether the source
 // starts a full resynchronization, at the returned position.
-func (w *wire) psync(from *Position, until time.Time) (at Position, whole bool, err error) {
+func (w *sourceConn) psync(from *Position, deadline time.Time) (at Position, full bool, err error) {
 	if from == nil {
-		err = w.say(w.psyncAs, "?", "-1")
+		err = w.send(w.psyncCommand, "?", "-1")
 	} else {
 		at = *from
-		err = w.say(w.psyncAs, from.History, strconv.FormatUint(from.Offset+1, 10))
+		err = w.send(w.psyncCommand, from.History, strconv.FormatUint(from.Offset+1, 10))
 	}
-	for next := w.lines(until); err == nil; {
+	for next := w.lineReader(deadline); err == nil; {
 		var line []byte
 		if line, err = next(); err != nil {
 			break
@@ -164,21 +165,21 @@ func (w *wire) psync(from *Position, until time.Time) (at Position, whole bool, 
 		if text == "" {
 			continue
 		}
-		if refused, is := strings.CutPrefix(text, "-"); is {
-			if forbids(Refused(refused)) {
+		if refused, isError := strings.CutPrefix(text, "-"); isError {
+			if isForbidden(Refused(refused)) {
 				return at, false, fmt.Errorf("%w: %w", ErrForbidden, Refused(refused))
 			}
 			return at, false, Refused(refused)
 		}
 		if text[0] == '$' { // redis-server compares the command's name, and treats a renamed PSYNC as SYNC
-			return at, false, fmt.Errorf("%w: it takes %.100q for SYNC, behind which nobody can go on", ErrForbidden, w.psyncAs)
+			return at, false, fmt.Errorf("%w: it treats %.100q as SYNC, which cannot be resumed", ErrForbidden, w.psyncCommand)
 		}
 		words := strings.Fields(text)
 		if len(words) > 1 {
 			at.History = words[1]
 		}
 		switch {
-		case len(at.History) > idBytes:
+		case len(at.History) > maxReplicationIDLen:
 		case len(words) == 3 && words[0] == "+FULLRESYNC":
 			at.Offset, err = strconv.ParseUint(words[2], 10, 63)
 			if err == nil {
@@ -187,40 +188,40 @@ func (w *wire) psync(from *Position, until time.Time) (at Position, whole bool, 
 		case len(words) < 3 && words[0] == "+CONTINUE" && from != nil:
 			return at, false, nil
 		}
-		err = fmt.Errorf("%w: %.100q to PSYNC", errReply, text)
+		err = fmt.Errorf("%w: %.100q in reply to PSYNC", errUnexpectedReply, text)
 	}
 	return at, false, err
 }
 
 // remedies maps lowercase phrases in error replies to advice. The first match is used.
-var remedies = []struct{ says, do string }{
-	{"wrongpass", "the source knows no such user, or the password is another one"},
-	{"invalid password", "the password of the source is another one"},
-	{"no password is set", "the source has no password: leave it out"},
-	{"noauth", "the source wants a password: redis://user:password@host:port"},
-	{"noperm", "at the source, the user needs: ACL SETUSER name +ping +replconf +psync +cluster|slots"},
-	{"loading", "the source is still reading its own data: try again when it has finished"},
-	{"not connected with my master", "the source is a replica without its master: follow the master, or wait until the source has found it again"},
-	{"masterdown", "the source is a replica without its master: follow the master, or wait until the source has found it again"},
+var remedies = []struct{ phrase, advice string }{
+	{"wrongpass", "check the user name and the password for the source"},
+	{"invalid password", "check the password for the source"},
+	{"no password is set", "the source has no password: connect without one"},
+	{"noauth", "the source requires a password: use redis://user:password@host:port, or masterauth for REPLICAOF"},
+	{"noperm", "grant the user these permissions on the source: ACL SETUSER name +ping +replconf +psync +cluster|slots"},
+	{"loading", "the source is still loading its data: try again when it has finished"},
+	{"not connected with my master", "the source is a replica that is disconnected from its master: replicate from the master, or wait until the source has reconnected"},
+	{"masterdown", "the source is a replica that is disconnected from its master: replicate from the master, or wait until the source has reconnected"},
 }
 
-// explain appends advice to a known error reply.
-func explain(err error) error {
+// withAdvice appends advice to a known error reply.
+func withAdvice(err error) error {
 	var refused Refused
 	if !errors.As(err, &refused) {
 		return err
 	}
 	text := strings.ToLower(string(refused))
 	for _, r := range remedies {
-		if strings.Contains(text, r.says) {
-			return fmt.Errorf("%w; %s", err, r.do)
+		if strings.Contains(text, r.phrase) {
+			return fmt.Errorf("%w; %s", err, r.advice)
 		}
 	}
 	return err
 }
 
-// passes reports whether err may be transient.
-func passes(err error) bool {
+// isTransient reports whether err may be transient.
+func isTransient(err error) bool {
 	var refused Refused
 	if !errors.As(err, &refused) {
 		return true

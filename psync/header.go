@@ -14,10 +14,10 @@ type Refused string
 
 func (r Refused) Error() string { return string(r) }
 
-// errReply is wrapped by errors for replies that violate the replication protocol.
-var errReply = errors.New("the reply makes no sense")
+// errUnexpectedReply is wrapped by errors for replies that violate the replication protocol.
+var errUnexpectedReply = errors.New("unexpected reply from the source")
 
-const markBytes = 40
+const eofMarkLen = 40
 
 // FileHeader reads the line that precedes an RDB file, and returns the file's size or its end marker. next returns one
 // line. Empty lines, which the server sends until it is ready, are skipped.
@@ -34,13 +34,13 @@ func FileHeader(next func() ([]byte, error)) (size int64, mark []byte, err error
 		if line[0] == '-' {
 			return 0, nil, Refused(line[1:])
 		}
-		if mark, marked := bytes.CutPrefix(line, []byte("$EOF:")); marked && len(mark) == markBytes {
+		if mark, marked := bytes.CutPrefix(line, []byte("$EOF:")); marked && len(mark) == eofMarkLen {
 			return 0, bytes.Clone(mark), nil
 		}
 		if size, err := strconv.ParseInt(string(line[1:]), 10, 64); err == nil && line[0] == '$' && size >= 0 {
 			return size, nil, nil
 		}
-		return 0, nil, fmt.Errorf("%w: %.100q instead of a file", errReply, line)
+		return 0, nil, fmt.Errorf("%w: %.100q instead of an RDB file", errUnexpectedReply, line)
 	}
 }
 
@@ -50,13 +50,13 @@ func copyToMark(out io.Writer, in *bufio.Reader, mark []byte) error {
 		if _, err := in.Peek(len(mark)); err != nil {
 			return err
 		}
-		have, _ := in.Peek(in.Buffered())
-		at := bytes.Index(have, mark)
+		buffered, _ := in.Peek(in.Buffered())
+		at := bytes.Index(buffered, mark)
 		found := at >= 0
 		if !found {
-			at = len(have) - len(mark) + 1 // the remaining bytes may be a prefix of the mark
+			at = len(buffered) - len(mark) + 1 // the remaining bytes may be a prefix of the mark
 		}
-		if _, err := out.Write(have[:at]); err != nil {
+		if _, err := out.Write(buffered[:at]); err != nil {
 			return err
 		}
 		if found {

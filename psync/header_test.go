@@ -11,7 +11,7 @@ import (
 )
 
 // theMark is one that a source might choose. It begins as it goes on, so that a piece of it looks like its beginning.
-var theMark = strings.Repeat("ab", markBytes/2-1) + "xy"
+var theMark = strings.Repeat("ab", eofMarkLen/2-1) + "xy"
 
 func TestFileHeaders(t *testing.T) {
 	for text, want := range map[string]int64{
@@ -35,10 +35,10 @@ func TestFileHeaders(t *testing.T) {
 // FuzzMark: a file ends at its mark, wherever that is torn, and what follows stays to be read.
 func FuzzMark(f *testing.F) {
 	f.Add([]byte("file"), []byte("more"), 1)
-	f.Add([]byte(theMark[:markBytes-2]), []byte(theMark), 7)
+	f.Add([]byte(theMark[:eofMarkLen-2]), []byte(theMark), 7)
 	f.Add([]byte("ab"+theMark[:10]), []byte(""), 64)
 	f.Fuzz(func(t *testing.T, file, more []byte, piece int) {
-		if bytes.Contains(append(bytes.Clone(file), theMark[:markBytes-1]...), []byte(theMark)) {
+		if bytes.Contains(append(bytes.Clone(file), theMark[:eofMarkLen-1]...), []byte(theMark)) {
 			t.Skip("the file has the mark in it")
 		}
 		all := bytes.Join([][]byte{file, []byte(theMark), more}, nil)
@@ -70,7 +70,7 @@ func (p *pieces) Read(b []byte) (int, error) {
 }
 
 func TestMarkThatDoesNotCome(t *testing.T) {
-	in := bufio.NewReader(iotest.OneByteReader(strings.NewReader("file" + theMark[:markBytes-1])))
+	in := bufio.NewReader(iotest.OneByteReader(strings.NewReader("file" + theMark[:eofMarkLen-1])))
 	if err := copyToMark(io.Discard, in, []byte(theMark)); !errors.Is(err, io.EOF) {
 		t.Error(err)
 	}

@@ -57,11 +57,11 @@ func (o *Options) EnsureDefaults() {
 }
 
 // ErrGone is wrapped by errors for sources whose backlog no longer has the commands missed during a disconnection.
-var ErrGone = errors.New("the source no longer has the commands that came while the connection was lost")
+var ErrGone = errors.New("the source no longer has the commands that it executed while disconnected")
 
 // Link replicates from a source. The caller reads File first, if there is one, and then Stream.
 type Link struct {
-	o       Options
+	opts    Options
 	ctx     context.Context
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -74,15 +74,15 @@ type Link struct {
 	spool    *spool
 	arrivals arrivals
 
-	at      Position      // replication ID; the current offset is in offset
-	offset  atomic.Uint64 // offset of the last byte received
-	applied atomic.Uint64 // offset up to which commands have been applied
-	asked   chan struct{} // requests an immediate acknowledgement
+	position Position      // replication ID; the current offset is in offset
+	offset   atomic.Uint64 // offset of the last byte received
+	applied  atomic.Uint64 // offset up to which commands have been applied
+	ackNow   chan struct{} // requests an immediate acknowledgement
 
 	mu struct {
 		lock.Leaf
-		lost    error
-		history string
+		connErr       error
+		replicationID string
 	}
 }
 
@@ -90,46 +90,46 @@ type Link struct {
 // stream ends after the bytes already received.
 func Follow(ctx context.Context, o Options) (*Link, error) {
 	o.EnsureDefaults()
-	l := &Link{o: o, asked: make(chan struct{}, 1)}
+	l := &Link{opts: o, ackNow: make(chan struct{}, 1)}
 	l.ctx, l.cancel = context.WithCancel(ctx)
 	l.failed, l.fail = context.WithCancelCause(context.Background())
 	w, err := o.connect(l.ctx)
 	if err != nil {
 		l.cancel()
-		return nil, explain(err)
+		return nil, withAdvice(err)
 	}
-	until := time.Now().Add(longestSave)
-	var whole bool
+	deadline := time.Now().Add(maxSaveWait)
+	var full bool
 	var mark []byte
-	l.at, whole, err = w.psync(o.From, until)
+	l.position, full, err = w.psync(o.From, deadline)
 	switch {
 	case err != nil:
-	case o.From != nil && whole:
-		err = goneBehind(o.From.Offset)
+	case o.From != nil && full:
+		err = backlogGoneError(o.From.Offset)
 	case o.From != nil:
-	case whole:
-		if l.size, mark, err = FileHeader(w.lines(until)); err == nil {
+	case full:
+		if l.size, mark, err = FileHeader(w.lineReader(deadline)); err == nil {
 			l.file, err = newFile(o.Dir)
 		}
 	default:
-		err = errReply
+		err = errUnexpectedReply
 	}
 	if err != nil {
-		w.end()
+		w.close()
 		l.cancel()
-		return nil, explain(err)
+		return nil, withAdvice(err)
 	}
 	l.spool = newSpool(o.Dir, o.Room, segmentBytes)
-	l.start, l.mu.history = l.at.Offset, l.at.History
+	l.start, l.mu.replicationID = l.position.Offset, l.position.History
 	l.offset.Store(l.start)
 	l.applied.Store(l.start)
 	l.running.Go(func() { l.run(w, mark) })
 	return l, nil
 }
 
-// goneBehind returns the error for a source that cannot resume after offset.
-func goneBehind(offset uint64) error {
-	return fmt.Errorf("%w: it was started anew, or more than its repl-backlog-size has come since offset %d", ErrGone, offset)
+// backlogGoneError returns the error for a source that cannot resume after offset.
+func backlogGoneError(offset uint64) error {
+	return fmt.Errorf("%w: it has restarted, or the writes since offset %d exceed its repl-backlog-size", ErrGone, offset)
 }
 
 // File returns the RDB file, or nil if the source sends none. The file can be read while it is received. Closing it
@@ -151,7 +151,7 @@ func (l *Link) Start() uint64 { return l.start }
 func (l *Link) History() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mu.history
+	return l.mu.replicationID
 }
 
 // Received returns the offset of the last byte received.
@@ -159,7 +159,7 @@ func (l *Link) Received() uint64 { return l.offset.Load() }
 
 // Arrived returns the arrival time of the byte at offset, if it has arrived. Later calls for earlier offsets return the
 // same time.
-func (l *Link) Arrived(offset uint64) (at time.Time, known bool) { return l.arrivals.of(offset) }
+func (l *Link) Arrived(offset uint64) (at time.Time, known bool) { return l.arrivals.timeOf(offset) }
 
 // Failed returns a context that is cancelled when replication fails permanently, with the error as its cause. The
 // stream ends with the same error, but only after all received data.
@@ -170,7 +170,7 @@ func (l *Link) Failed() context.Context { return l.failed }
 func (l *Link) Lost() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mu.lost
+	return l.mu.connErr
 }
 
 // Applied records the offset up to which commands are applied. The next periodic acknowledgement reports it.
@@ -179,7 +179,7 @@ func (l *Link) Applied(offset uint64) { l.applied.Store(offset) }
 // Acknowledge triggers an immediate acknowledgement of the applied offset.
 func (l *Link) Acknowledge() {
 	select {
-	case l.asked <- struct{}{}:
+	case l.ackNow <- struct{}{}:
 	default:
 	}
 }
@@ -198,26 +198,27 @@ func (l *Link) Close() {
 }
 
 // run receives the RDB file, if any, and then the command stream.
-func (l *Link) run(w *wire, mark []byte) {
+func (l *Link) run(w *sourceConn, mark []byte) {
 	var err error
 	if l.file != nil {
 		err = l.copyFile(w, mark)
-		l.file.end(err)
+		l.file.finish(err)
 	}
 	if err != nil {
-		w.end()
+		w.close()
 	} else {
-		err = l.follow(w)
+		err = l.receiveLoop(w)
 	}
 	if l.ctx.Err() != nil {
 		err = io.EOF
 	} else {
 		l.fail(err)
 	}
-	l.spool.end(err)
+	l.spool.finish(err)
 }
 
-func (l *Link) copyFile(w *wire, mark []byte) (err error) {
+// copyFile receives the RDB file, which ends at mark or, if mark is nil, after the announced size.
+func (l *Link) copyFile(w *sourceConn, mark []byte) (err error) {
 	if mark != nil {
 		err = copyToMark(l.file, w.in, mark)
 	} else {
@@ -229,43 +230,43 @@ func (l *Link) copyFile(w *wire, mark []byte) (err error) {
 	case l.ctx.Err() != nil:
 		return l.ctx.Err()
 	case errors.Is(err, io.EOF):
-		return errors.New("the source has ended the connection before its file was there; if its log says that the output buffer was full, raise its client-output-buffer-limit for replicas")
+		return errors.New("the source closed the connection before it had sent the whole RDB file; if its log reports a full output buffer, raise its client-output-buffer-limit for replicas")
 	}
-	return fmt.Errorf("the source's file is not complete: %w", err)
+	return fmt.Errorf("cannot receive the source's RDB file: %w", err)
 }
 
-// follow receives commands, and reconnects whenever the connection is lost.
-func (l *Link) follow(w *wire) error {
+// receiveLoop receives commands, and reconnects whenever the connection is lost.
+func (l *Link) receiveLoop(w *sourceConn) error {
 	for {
 		lost, err := l.receive(w)
 		if err != nil {
-			l.setLost(err)
+			l.setConnErr(err)
 			return err
 		}
 		if l.ctx.Err() != nil { // the cancellation closed the connection
 			return l.ctx.Err()
 		}
-		l.setLost(lost)
+		l.setConnErr(lost)
 		if w, err = l.resume(); err != nil {
 			return err
 		}
-		l.setLost(nil)
+		l.setConnErr(nil)
 	}
 }
 
-func (l *Link) setLost(why error) {
+func (l *Link) setConnErr(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.lost = why
+	l.mu.connErr = err
 }
 
 // receive spools the stream until the connection fails, and returns that failure as lost. A non-nil err ends the link.
-func (l *Link) receive(w *wire) (lost, err error) {
+func (l *Link) receive(w *sourceConn) (lost, err error) {
 	done := make(chan struct{})
 	var acks sync.WaitGroup
-	acks.Go(func() { l.acknowledge(w, done) })
+	acks.Go(func() { l.ackLoop(w, done) })
 	defer acks.Wait()
-	defer w.end()
+	defer w.close()
 	defer close(done)
 	for {
 		if _, lost := w.in.Peek(1); lost != nil {
@@ -274,8 +275,8 @@ func (l *Link) receive(w *wire) (lost, err error) {
 		b, _ := w.in.Peek(w.in.Buffered())
 		to := l.offset.Add(uint64(len(b)))
 		l.arrivals.add(to, time.Now())
-		if err := l.spool.write(l.ctx, b, l.o.Patience); err != nil {
-			return nil, fmt.Errorf("what the source sends cannot be kept: %w", err)
+		if err := l.spool.write(l.ctx, b, l.opts.Patience); err != nil {
+			return nil, fmt.Errorf("cannot buffer the source's commands on disk: %w", err)
 		}
 		if _, err := w.in.Discard(len(b)); err != nil {
 			return nil, err
@@ -283,12 +284,12 @@ func (l *Link) receive(w *wire) (lost, err error) {
 	}
 }
 
-// acknowledge sends the applied offset periodically and on request, until done is closed or a write fails.
-func (l *Link) acknowledge(w *wire, done <-chan struct{}) {
-	tick := time.NewTicker(l.o.Pause)
+// ackLoop sends the applied offset periodically and on request, until done is closed or a write fails.
+func (l *Link) ackLoop(w *sourceConn, done <-chan struct{}) {
+	tick := time.NewTicker(l.opts.Pause)
 	defer tick.Stop()
 	for {
-		if err := w.say("REPLCONF", "ACK", strconv.FormatUint(l.applied.Load(), 10)); err != nil {
+		if err := w.send("REPLCONF", "ACK", strconv.FormatUint(l.applied.Load(), 10)); err != nil {
 			// Close only after a timeout. A source that has exited may have sent data that cannot be fetched again, so
 			// receive must read to the end.
 			if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -300,40 +301,40 @@ func (l *Link) acknowledge(w *wire, done <-chan struct{}) {
 		case <-done:
 			return
 		case <-tick.C:
-		case <-l.asked:
+		case <-l.ackNow:
 		}
 	}
 }
 
 // resume reconnects and continues after the last byte received. It retries transient errors for Options.Patience.
-func (l *Link) resume() (*wire, error) {
-	for until := time.Now().Add(l.o.Patience); ; {
-		w, err := l.o.connect(l.ctx)
+func (l *Link) resume() (*sourceConn, error) {
+	for deadline := time.Now().Add(l.opts.Patience); ; {
+		w, err := l.opts.connect(l.ctx)
 		if err == nil {
-			var whole bool
-			l.at.Offset = l.offset.Load()
+			var full bool
+			l.position.Offset = l.offset.Load()
 			var at Position
-			if at, whole, err = w.psync(&l.at, until); err == nil && !whole {
-				l.at = at
+			if at, full, err = w.psync(&l.position, deadline); err == nil && !full {
+				l.position = at
 				l.mu.Lock()
-				l.mu.history = at.History
+				l.mu.replicationID = at.History
 				l.mu.Unlock()
 				return w, nil
 			}
-			w.end()
+			w.close()
 		}
 		switch {
 		case l.ctx.Err() != nil:
 			return nil, l.ctx.Err()
 		case err == nil:
-			return nil, goneBehind(l.at.Offset)
-		case !passes(err):
-			return nil, explain(err)
-		case time.Now().After(until):
-			return nil, fmt.Errorf("the connection to the source was lost, and there was none for %s: %w", l.o.Patience, err)
+			return nil, backlogGoneError(l.position.Offset)
+		case !isTransient(err):
+			return nil, withAdvice(err)
+		case time.Now().After(deadline):
+			return nil, fmt.Errorf("lost the connection to the source, and could not reconnect within %s: %w", l.opts.Patience, err)
 		}
 		select {
-		case <-time.After(l.o.Pause):
+		case <-time.After(l.opts.Pause):
 		case <-l.ctx.Done():
 		}
 	}

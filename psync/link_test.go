@@ -119,7 +119,7 @@ const history, newHistory = "0123456789012345678901234567890123456789", "9876543
 // TestFollows: the file and all commands arrive whole and once, though the mark is torn, the source keeps this end waiting, waits itself
 // for the first acknowledgement, and loses the connection twice.
 func TestFollows(t *testing.T) {
-	file := "REDIS" + theMark[:markBytes-1] + "..." + theMark[:7]
+	file := "REDIS" + theMark[:eofMarkLen-1] + "..." + theMark[:7]
 	o := source(t, func(p *peer) {
 		p.want("PSYNC ? -1")
 		p.say("\n\n")
@@ -293,12 +293,12 @@ func TestLinksThatEnd(t *testing.T) {
 		"another password": {parts: []func(p *peer){begin, func(p *peer) {
 			p.command()
 			p.say("-NOAUTH Authentication required.\r\n")
-		}}, says: "wants a password"},
-		"a source that is gone": {parts: []func(p *peer){begin}, tries: 100 * time.Millisecond, says: "there was none for"},
+		}}, says: "requires a password"},
+		"a source that is gone": {parts: []func(p *peer){begin}, tries: 100 * time.Millisecond, says: "could not reconnect"},
 		"a source that hangs": {parts: []func(p *peer){func(p *peer) {
 			begin(p)
 			p.untilClosed()
-		}}, silence: 5 * time.Second, tries: 100 * time.Millisecond, says: "there was none for"},
+		}}, silence: 5 * time.Second, tries: 100 * time.Millisecond, says: "could not reconnect"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -355,15 +355,15 @@ func TestWhatIsMissedIsTold(t *testing.T) {
 // TestSourcesThatRefuse: what a source or a service says is passed on, with what one can do.
 func TestSourcesThatRefuse(t *testing.T) {
 	for reply, says := range map[string]string{
-		"-NOMASTERLINK Can't SYNC while not connected with my master\r\n":     "without its master",
+		"-NOMASTERLINK Can't SYNC while not connected with my master\r\n":     "disconnected from its master",
 		"-LOADING Redis is loading the dataset in memory\r\n":                 "try again",
 		"-NOPERM this user has no permissions to run the 'psync' command\r\n": "ACL SETUSER",
-		"+CONTINUE\r\n":                     "makes no sense",
-		"+FULLRESYNC " + history + " x\r\n": "makes no sense",
-		"+FULLRESYNC " + strings.Repeat("a", 100) + " 1\r\n$1\r\nx":  "makes no sense",
-		"+FULLRESYNC " + history + " 1\r\n+what\r\n":                 "instead of a file",
+		"+CONTINUE\r\n":                     "unexpected reply",
+		"+FULLRESYNC " + history + " x\r\n": "unexpected reply",
+		"+FULLRESYNC " + strings.Repeat("a", 100) + " 1\r\n$1\r\nx":  "unexpected reply",
+		"+FULLRESYNC " + history + " 1\r\n+what\r\n":                 "instead of an RDB file",
 		"+FULLRESYNC " + history + " 1\r\n-ERR no more children\r\n": "no more children",
-		strings.Repeat("x", 2*readBytes):                             "makes no sense",
+		strings.Repeat("x", 2*readBufferSize):                        "unexpected reply",
 		"":                                                           "EOF",
 	} {
 		o := source(t, func(p *peer) {
@@ -378,9 +378,9 @@ func TestSourcesThatRefuse(t *testing.T) {
 		}
 	}
 	for reply, says := range map[string]string{
-		"-WRONGPASS invalid username-password pair or user is disabled.\r\n": "another one",
-		"-ERR Client sent AUTH, but no password is set\r\n":                  "leave it out",
-		"\x15\x03\x01\x00\x02\x02\n":                                         "a port for TLS",
+		"-WRONGPASS invalid username-password pair or user is disabled.\r\n": "check the user name",
+		"-ERR Client sent AUTH, but no password is set\r\n":                  "connect without one",
+		"\x15\x03\x01\x00\x02\x02\n":                                         "requires TLS",
 	} {
 		o := source(t, func(p *peer) {
 			if got := p.command(); got != "AUTH ada secret" {

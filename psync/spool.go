@@ -8,49 +8,49 @@ import (
 	"time"
 )
 
-// errFull is returned when a spool has been full for too long.
-var errFull = errors.New("what waits to be applied takes up all the room that it may, and for long nothing of it was applied")
+// errSpoolFull is returned when a spool has been full for too long.
+var errSpoolFull = errors.New("the buffer has reached its size limit, and the target has stopped applying commands: check that the target accepts writes")
 
 // segmentBytes is the file size at which a link's spool starts a new file.
 const segmentBytes = 32 << 20
 
 // spool is a byte queue on disk, whose files are deleted once they have been read. It has one writer and one reader.
 type spool struct {
-	dir     string
-	segment int64      // file size at which a new file is started
-	files   chan *File // its capacity enforces the size limit
-	last    *File
-	size    int64 // of last
+	dir         string
+	segmentSize int64      // file size at which a new file is started
+	files       chan *File // its capacity enforces the size limit
+	writing     *File
+	size        int64 // of writing
 
 	reading *File
-	from    io.Reader
+	reader  io.Reader
 	err     error // returned after the last byte; set before files is closed
 }
 
-func newSpool(dir string, room, segment int64) *spool {
-	return &spool{dir: dir, segment: segment, files: make(chan *File, max(room/segment, 2)-1)}
+func newSpool(dir string, maxBytes, segmentSize int64) *spool {
+	return &spool{dir: dir, segmentSize: segmentSize, files: make(chan *File, max(maxBytes/segmentSize, 2)-1)}
 }
 
-// write appends b. If the spool or the disk is full, it waits for up to patience.
-func (s *spool) write(ctx context.Context, b []byte, patience time.Duration) error {
-	if s.last == nil || s.size >= s.segment {
+// write appends b. If the spool or the disk is full, it waits for up to timeout.
+func (s *spool) write(ctx context.Context, b []byte, timeout time.Duration) error {
+	if s.writing == nil || s.size >= s.segmentSize {
 		next, err := newFile(s.dir)
 		if err != nil {
 			return err
 		}
-		if s.last != nil {
-			s.last.end(nil)
+		if s.writing != nil {
+			s.writing.finish(nil)
 		}
-		s.last, s.size = next, 0
-		if err := s.queue(ctx, next, patience); err != nil {
-			s.last = nil
+		s.writing, s.size = next, 0
+		if err := s.enqueue(ctx, next, timeout); err != nil {
+			s.writing = nil
 			return errors.Join(err, next.Close())
 		}
 	}
-	for until := time.Now().Add(patience); ; {
-		n, err := s.last.Write(b)
+	for deadline := time.Now().Add(timeout); ; {
+		n, err := s.writing.Write(b)
 		b, s.size = b[n:], s.size+int64(n)
-		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) || time.Now().After(until) {
+		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) || time.Now().After(deadline) {
 			return err
 		}
 		select { // the reader may free some space
@@ -61,8 +61,8 @@ func (s *spool) write(ctx context.Context, b []byte, patience time.Duration) err
 	}
 }
 
-// queue passes a new file to the reader. If the queue stays full for longer than patience, it returns errFull.
-func (s *spool) queue(ctx context.Context, next *File, patience time.Duration) error {
+// enqueue passes a new file to the reader. If the queue stays full for longer than timeout, it returns errSpoolFull.
+func (s *spool) enqueue(ctx context.Context, next *File, timeout time.Duration) error {
 	select {
 	case s.files <- next: // try first: after a process pause, the timeout could fire although there is room
 		return nil
@@ -73,15 +73,15 @@ func (s *spool) queue(ctx context.Context, next *File, patience time.Duration) e
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(patience):
-		return errFull
+	case <-time.After(timeout):
+		return errSpoolFull
 	}
 }
 
-// end closes the spool for writing. The reader gets err after the last byte.
-func (s *spool) end(err error) {
-	if s.last != nil {
-		s.last.end(nil)
+// finish closes the spool for writing. The reader gets err after the last byte.
+func (s *spool) finish(err error) {
+	if s.writing != nil {
+		s.writing.finish(nil)
 	}
 	s.err = err
 	close(s.files)
@@ -95,9 +95,9 @@ func (s *spool) Read(b []byte) (int, error) {
 			if !more {
 				return 0, s.err
 			}
-			s.reading, s.from = next, next.Reader()
+			s.reading, s.reader = next, next.Reader()
 		}
-		n, err := s.from.Read(b)
+		n, err := s.reader.Read(b)
 		if n > 0 || !errors.Is(err, io.EOF) {
 			return n, err
 		}
@@ -108,7 +108,7 @@ func (s *spool) Read(b []byte) (int, error) {
 	}
 }
 
-// close frees the spool's disk space. It must be called after end, and after the last read.
+// close frees the spool's disk space. It must be called after finish, and after the last read.
 func (s *spool) close() {
 	if s.reading != nil {
 		_ = s.reading.Close()

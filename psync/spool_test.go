@@ -30,7 +30,7 @@ func TestSpool(t *testing.T) {
 			}
 			left = left[n:]
 		}
-		s.end(io.ErrClosedPipe)
+		s.finish(io.ErrClosedPipe)
 	}()
 	got, err := io.ReadAll(s)
 	<-ended
@@ -62,34 +62,34 @@ func TestFullSpool(t *testing.T) {
 	if err := <-full; !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
-	s.size = s.segment
-	if err := s.write(t.Context(), []byte("x"), time.Millisecond); !errors.Is(err, errFull) {
+	s.size = s.segmentSize
+	if err := s.write(t.Context(), []byte("x"), time.Millisecond); !errors.Is(err, errSpoolFull) {
 		t.Error(err)
 	}
-	s.end(io.EOF)
+	s.finish(io.EOF)
 	s.close()
 }
 
 func TestArrivals(t *testing.T) {
 	var a arrivals
-	if _, known := a.of(1); known {
+	if _, known := a.timeOf(1); known {
 		t.Error("nothing has come yet")
 	}
 	begun := time.Unix(1e9, 0)
-	const all = 3 * mostArrivals
+	const all = 3 * maxArrivals
 	for i := range all {
-		a.add(uint64(10*i+10), begun.Add(time.Duration(i)*arrivalStep))
+		a.add(uint64(10*i+10), begun.Add(time.Duration(i)*arrivalResolution))
 	}
-	if n := len(a.mu.list); n > mostArrivals {
+	if n := len(a.mu.list); n > maxArrivals {
 		t.Errorf("%d moments are kept", n)
 	}
-	for _, i := range []int{0, 1000, mostArrivals, all - 1} {
-		at, known := a.of(uint64(10*i + 1))
-		if off := at.Sub(begun) - time.Duration(i)*arrivalStep; !known || off < 0 || off > 32*arrivalStep {
+	for _, i := range []int{0, 1000, maxArrivals, all - 1} {
+		at, known := a.timeOf(uint64(10*i + 1))
+		if off := at.Sub(begun) - time.Duration(i)*arrivalResolution; !known || off < 0 || off > 32*arrivalResolution {
 			t.Errorf("%d came %s too late, %v", i, off, known)
 		}
 	}
-	if _, known := a.of(10*all + 1); known {
+	if _, known := a.timeOf(10*all + 1); known {
 		t.Error("it has not come yet")
 	}
 }

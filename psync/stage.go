@@ -38,7 +38,7 @@ func (s *Stage) String() string {
 }
 
 // ErrStage is returned for a stage that this release cannot have written.
-var ErrStage = errors.New("the server has noted an import of another release of larder: go on with that one, or end it by CONFIG SET import-mode no")
+var ErrStage = errors.New("the server has an unfinished import from another release of Larder: resume it with that release, or cancel it with CONFIG SET import-mode no")
 
 // ImportGivenUp is the reply to CLIENT IMPORT-SOURCE ON between CONFIG SET import-mode no and the deletion of the import's stage.
 const ImportGivenUp = "ERR Server is not in import mode: the import was given up"
@@ -50,13 +50,13 @@ func ParseStage(text string) (*Stage, error) {
 		return nil, ErrStage
 	}
 	s := &Stage{Alone: words[3] == "alone", Source: words[4]}
-	var wrong [2]error
-	s.Offset, wrong[0] = strconv.ParseUint(words[1], 10, 64)
-	s.DB, wrong[1] = strconv.Atoi(words[2])
+	var errs [2]error
+	s.Offset, errs[0] = strconv.ParseUint(words[1], 10, 64)
+	s.DB, errs[1] = strconv.Atoi(words[2])
 	if s.History = words[0]; s.History == "copying" {
 		s.History = ""
 	}
-	if errors.Join(wrong[:]...) != nil || s.DB < 0 {
+	if errors.Join(errs[:]...) != nil || s.DB < 0 {
 		return nil, ErrStage
 	}
 	return s, nil

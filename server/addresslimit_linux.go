@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// addressLimit returns the process's address space limit in bytes.
-func addressLimit() uint64 {
+// addressSpaceLimit returns the process's address space limit in bytes.
+func addressSpaceLimit() uint64 {
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_AS, &limit) != nil {
 		return math.MaxUint64

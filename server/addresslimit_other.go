@@ -4,5 +4,5 @@ package server
 
 import "math"
 
-// addressLimit reports no limit on systems other than Linux.
-func addressLimit() uint64 { return math.MaxUint64 }
+// addressSpaceLimit reports no limit on systems other than Linux.
+func addressSpaceLimit() uint64 { return math.MaxUint64 }

@@ -21,7 +21,7 @@ const alertRules = "../deploy/alerts.yml"
 
 // scrape is what a server's /metrics answers, with replacements in what INFO says.
 func scrape(ts *testServer, instead ...string) string {
-	source := ts.figures()
+	source := ts.metricsSource()
 	info := source.Info
 	source.Info = func() string { return strings.NewReplacer(instead...).Replace(info()) }
 	w := httptest.NewRecorder()

@@ -19,14 +19,14 @@ func (srv *Server) openAudit(v *config.Values) (err error) {
 	if err != nil {
 		return err
 	}
-	called := func(r *http.Request, status int) {
+	recordCall := func(r *http.Request, status int) {
 		outcome := "done"
 		if status >= http.StatusBadRequest {
 			outcome = "refused"
 		}
 		srv.audit.Add(&audit.Record{Event: "admin", User: srv.callerOf(r), Addr: r.RemoteAddr, Command: audit.Text(r.Method + " " + r.URL.Path), Outcome: outcome})
 	}
-	srv.host.Node.AdminCalled.Store(&called)
+	srv.host.Node.AdminCalled.Store(&recordCall)
 	return srv.host.SetAudit(srv.audit, strings.Fields(v.AuditCommands))
 }
 

@@ -37,5 +37,5 @@ var errNoListener = errors.New("configured to not listen anywhere: set bind and 
 
 // newCommandTable returns the table of all commands under the configuration's names.
 func newCommandTable(c *config.Config, p *commands.Process) *session.Table {
-	return session.NewTable(renames(c.Load().RenameCommands), func() command.Thresholds { return session.Thresholds(c.Load()) }, p.Families()...)
+	return session.NewTable(renameLookup(c.Load().RenameCommands), func() command.Thresholds { return session.Thresholds(c.Load()) }, p.Families()...)
 }

@@ -19,8 +19,8 @@ func (srv *Server) openConsole(v *config.Values) {
 	}
 	c := console.New(console.Options{Host: srv.host, Dial: srv.dialForward, Guarded: v.Cluster.AdminToken != "", Page: console.Page()})
 	srv.console.Store(c)
-	shown := node.Console(c)
-	n.Console.Store(&shown)
+	handler := node.Console(c)
+	n.Console.Store(&handler)
 }
 
 // closeConsole stops the web console. It must be called before the sessions are closed.
@@ -31,10 +31,10 @@ func (srv *Server) closeConsole() {
 	}
 }
 
-// admitDefault installs the check for admin API calls without credentials. Like client connections, they get the
+// installDefaultUserCheck installs the check for admin API calls without credentials. Like client connections, they get the
 // permissions of the default user, provided that it needs no password.
-func (srv *Server) admitDefault() {
-	judge := func(changes bool) *cluster.Refusal {
+func (srv *Server) installDefaultUserCheck() {
+	authorize := func(changes bool) *cluster.Refusal {
 		if srv.host.Config.Load().Cluster.AdminTrustLoopback {
 			return nil // cluster.Access has already rejected remote hosts and browsers
 		}
@@ -49,7 +49,7 @@ func (srv *Server) admitDefault() {
 		}
 		return nil
 	}
-	srv.host.Node.DefaultMayCall.Store(&judge)
+	srv.host.Node.DefaultMayCall.Store(&authorize)
 }
 
 // callerOf returns the name of the user who made an admin API call, or "" if the call used a token.

@@ -55,9 +55,9 @@ func Restore(ctx context.Context, c *config.Config, o RestoreOptions, log *slog.
 }
 
 // ProveBackups rebuilds the latest complete backup from the previous one and the log, and compares all client-visible
-// data. It works in its own subdirectory of dir, and calls told for each shard that matches.
-func ProveBackups(ctx context.Context, dir string, h *backup.History, log *slog.Logger, told func(shard uint32, entries uint64)) error {
-	return recovery.Prove(ctx, dir, h, log, told)
+// data. It works in its own subdirectory of dir, and calls onVerified for each shard that matches.
+func ProveBackups(ctx context.Context, dir string, h *backup.History, log *slog.Logger, onVerified func(shard uint32, entries uint64)) error {
+	return recovery.Prove(ctx, dir, h, log, onVerified)
 }
 
 // RestoresFirst reports whether the server will restore a backup at startup, which can be slow.

@@ -11,16 +11,16 @@ func TestFilesAreDivided(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		what string
-		use  fileUse
+		use  fileUsage
 		room int64
 	}{
-		{"alone", fileUse{limit: 1024, tables: 48, stores: 2}, 868},
-		{"its clients are there", fileUse{limit: 1024, tables: 48, stores: 2, sockets: 869}, -1},
-		{"of three nodes", fileUse{limit: 1024, tables: 48, stores: 2, peers: 2}, 852},
-		{"clients of a follower", fileUse{limit: 1024, tables: 48, stores: 2, peers: 2, sockets: 426, strangers: 426}, 0},
-		{"many shards", fileUse{limit: 1024, tables: 48, stores: 33, peers: 2}, 170},
+		{"alone", fileUsage{limit: 1024, tables: 48, stores: 2}, 868},
+		{"its clients are there", fileUsage{limit: 1024, tables: 48, stores: 2, sockets: 869}, -1},
+		{"of three nodes", fileUsage{limit: 1024, tables: 48, stores: 2, peers: 2}, 852},
+		{"clients of a follower", fileUsage{limit: 1024, tables: 48, stores: 2, peers: 2, sockets: 426, untrustedSockets: 426}, 0},
+		{"many shards", fileUsage{limit: 1024, tables: 48, stores: 33, peers: 2}, 170},
 	} {
-		if got := c.use.room(); got != c.room {
+		if got := c.use.available(); got != c.room {
 			t.Errorf("%s: room for %d, want %d", c.what, got, c.room)
 		}
 	}

@@ -21,47 +21,48 @@ func (srv *Server) listenMetrics(v *config.Values) error {
 		return nil
 	}
 	api := &http.Server{
-		Handler:     metrics.Handler(srv.figures()),
+		Handler:     metrics.Handler(srv.metricsSource()),
 		ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 16 << 10,
 	}
 	node.LimitVisitors(api, node.WebFiles/4)
 	srv.metrics = api
-	return eachAddress(v.Bind, v.MetricsPort, func(network, address string) (net.Addr, error) {
-		on, err := srv.listenWeb(network, address)
+	return listenOnEach(v.Bind, v.MetricsPort, func(network, address string) (net.Addr, error) {
+		listener, err := srv.listenHTTP(network, address)
 		if err != nil {
 			return nil, err
 		}
 		srv.running.Go(func() {
-			if err := api.Serve(on); !errors.Is(err, http.ErrServerClosed) {
+			if err := api.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 				srv.host.Log.Error("the metrics listener failed", "error", err)
 			}
 		})
-		return on.Addr(), nil
+		return listener.Addr(), nil
 	}, func(address string, err error) {
 		srv.host.Log.Debug("not serving metrics on an optional address", "addr", address, "error", err)
 	})
 }
 
-// listenWeb opens a listener for an HTTP server.
-func (srv *Server) listenWeb(network, address string) (net.Listener, error) {
+// listenHTTP opens a listener for an HTTP server.
+func (srv *Server) listenHTTP(network, address string) (net.Listener, error) {
 	if srv.network != nil {
 		return srv.network.Listen(context.Background(), network, address)
 	}
 	return net.Listen(network, address)
 }
 
-// figures returns the data source of the metrics port.
-func (srv *Server) figures() metrics.Source {
+// metricsSource returns the data source of the metrics port.
+func (srv *Server) metricsSource() metrics.Source {
 	return metrics.Source{
 		Info:     func() string { return srv.process.Figures(srv.host) },
-		Commands: srv.commandTimes,
+		Commands: srv.commandStats,
 		SlowLog:  srv.host.Slow.Len,
-		Stuck:    srv.stuck,
+		Stuck:    srv.stalledSubject,
 		Ready:    srv.readiness,
 	}
 }
 
-func (srv *Server) commandTimes() (list []metrics.Command) {
+// commandStats returns the statistics of the commands whose latency has been measured.
+func (srv *Server) commandStats() (list []metrics.Command) {
 	for id, stat := range srv.host.Totals().Stats {
 		if stat.Timed() > 0 {
 			list = append(list, metrics.Command{Name: srv.host.Table.Names[id], CommandStat: stat})
@@ -70,11 +71,11 @@ func (srv *Server) commandTimes() (list []metrics.Command) {
 	return list
 }
 
-// stuck returns the name of the event loop or shard that the watchdog considers deadlocked, or "".
-func (srv *Server) stuck() string {
+// stalledSubject returns the name of the event loop or shard that the watchdog considers deadlocked, or "".
+func (srv *Server) stalledSubject() string {
 	if w := srv.watchdog; w != nil {
-		if what := w.stuck.Load(); what != nil {
-			return *what
+		if name := w.stalled.Load(); name != nil {
+			return *name
 		}
 	}
 	return ""
@@ -103,9 +104,9 @@ func (srv *Server) readiness() []metrics.Check {
 	return []metrics.Check{started, cluster, shards, keys}
 }
 
-// eachAddress calls listen for each bind address; the list may be empty. An address with a leading dash is optional:
-// its error is passed to missing. At least one address of a non-empty list must succeed.
-func eachAddress(bind []string, port int, listen func(network, address string) (net.Addr, error), missing func(address string, err error)) error {
+// listenOnEach calls listen for each bind address; the list may be empty. An address with a leading dash is optional:
+// its error is passed to onSkipped. At least one address of a non-empty list must succeed.
+func listenOnEach(bind []string, port int, listen func(network, address string) (net.Addr, error), onSkipped func(address string, err error)) error {
 	n := 0
 	for _, b := range bind {
 		host, optional := strings.CutPrefix(b, "-")
@@ -118,7 +119,7 @@ func eachAddress(bind []string, port int, listen func(network, address string) (
 		}
 		if _, err := listen(network, net.JoinHostPort(host, strconv.Itoa(port))); err != nil {
 			if optional {
-				missing(host, err)
+				onSkipped(host, err)
 				continue
 			}
 			return fmt.Errorf("cannot listen on %s port %d: %w", host, port, err)
@@ -126,7 +127,7 @@ func eachAddress(bind []string, port int, listen func(network, address string) (
 		n++
 	}
 	if n == 0 && len(bind) > 0 {
-		return fmt.Errorf("cannot listen on port %d: none of the bind addresses exists", port)
+		return fmt.Errorf("cannot listen on port %d: none of the bind addresses exists; set bind to an address of this machine", port)
 	}
 	return nil
 }

@@ -97,7 +97,7 @@ func TestHealth(t *testing.T) {
 	}
 	what := "event loop 0"
 	servertest.Eventually(t, "what has stopped is told", func() bool {
-		ts.watchdog.stuck.Store(&what) // until the watchdog looks itself
+		ts.watchdog.stalled.Store(&what) // until the watchdog looks itself
 		status, text := get(t, port, "/livez")
 		return status == http.StatusServiceUnavailable && strings.Contains(text, "[-]moves failed: event loop 0 has stopped\n")
 	})

@@ -12,40 +12,40 @@ import (
 )
 
 func TestThrift(t *testing.T) {
-	x := newProcessorLimit(8)
+	x := newCPULimiter(8)
 	look := func(want int, replicated bool, used float64, times int) {
 		t.Helper()
 		for i := range times {
-			if got := x.look(replicated, used); got != want {
+			if got := x.recordUsage(replicated, used); got != want {
 				t.Fatalf("%d processors instead of %d after %d looks", got, want, i+1)
 			}
 		}
 	}
 	look(8, false, 0, 100) // alone: all
-	look(8, true, 0.5, easyLooks-1)
+	look(8, true, 0.5, quietSamples-1)
 	look(4, true, 0.5, 1)
 	look(4, true, 3.7, 100) // between the marks nothing changes
-	look(4, true, 3.9, busyLooks-1)
+	look(4, true, 3.9, busySamples-1)
 	look(4, true, 3.7, 1)
-	look(4, true, 3.9, busyLooks-1)
+	look(4, true, 3.9, busySamples-1)
 	look(8, true, 3.9, 1)
 	look(8, true, 3.7, 100)
-	look(8, true, 3.5, easyLooks-1)
+	look(8, true, 3.5, quietSamples-1)
 	look(8, true, 3.7, 1)
-	look(8, true, 3.5, easyLooks-1)
+	look(8, true, 3.5, quietSamples-1)
 	look(4, true, 3.5, 1)
 	look(8, false, 3.5, 1) // alone again
-	if x := newProcessorLimit(1); x.few != 1 {
-		t.Fatal(x.few)
+	if x := newCPULimiter(1); x.reducedCPUs != 1 {
+		t.Fatal(x.reducedCPUs)
 	}
 }
 
 func TestSlowDisk(t *testing.T) {
-	x := newProcessorLimit(2)
+	x := newCPULimiter(2)
 	look := func(want bool, n uint64, each time.Duration, times int) {
 		t.Helper()
 		for i := range times {
-			if got := x.synced(n, time.Duration(n)*each, processorLook); got != want {
+			if got := x.recordSyncs(n, time.Duration(n)*each, cpuSampleInterval); got != want {
 				t.Fatalf("slow: %v after %d looks", got, i+1)
 			}
 		}
@@ -62,7 +62,7 @@ func TestSlowDisk(t *testing.T) {
 	look(true, 45, 2*time.Millisecond, 100)
 	look(true, 0, 0, 5)
 	for range 20 {
-		x.synced(400, 80*time.Millisecond, processorLook)
+		x.recordSyncs(400, 80*time.Millisecond, cpuSampleInterval)
 	}
 	look(false, 400, 200*time.Microsecond, 1)
 }

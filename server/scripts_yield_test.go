@@ -83,16 +83,16 @@ func TestOvertakenScriptGetsTryAgain(t *testing.T) {
 }
 
 func TestWatchdogWaitsForScripts(t *testing.T) {
-	w := newWatchdog(slog.New(slog.DiscardHandler), func() []subject { return []subject{{name: "shard 1"}} }, nil)
+	w := newWatchdog(slog.New(slog.DiscardHandler), func() []watchdogSubject { return []watchdogSubject{{name: "shard 1"}} }, nil)
 	var polls uint64
-	w.working, w.scriptPolls = func() bool { return true }, func() uint64 { return polls }
-	for range 3 * mostLooks {
+	w.anyActive, w.scriptPolls = func() bool { return true }, func() uint64 { return polls }
+	for range 3 * maxStalledChecks {
 		polls++
-		if w.look(); !w.moves.Load() {
+		if w.check(); !w.progressing.Load() {
 			t.Fatal("the service manager gets no keepalive while a script runs")
 		}
 	}
-	if w.look(); w.moves.Load() {
+	if w.check(); w.progressing.Load() {
 		t.Error("a shard whose script has stalled counts as making progress")
 	}
 }

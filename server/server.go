@@ -55,32 +55,32 @@ import (
 
 // Server is one running server.
 type Server struct {
-	host    *session.Host
-	network transport.Network // nil means the system's network
-	late    func(node.Point)  // Options.Late
-	exit    func(status int)
-	process *commands.Process
-	search  *search.Service // nil until the server listens
-	ports   []net.Addr
-	metrics *http.Server                    // nil if disabled
-	audit   *audit.Log                      // nil if disabled
-	console atomic.Pointer[console.Console] // nil if disabled
+	host      *session.Host
+	network   transport.Network // nil means the system's network
+	delayHook func(node.Point)  // Options.Late
+	exit      func(status int)
+	process   *commands.Process
+	search    *search.Service // nil until the server listens
+	addrs     []net.Addr
+	metrics   *http.Server                    // nil if disabled
+	audit     *audit.Log                      // nil if disabled
+	console   atomic.Pointer[console.Console] // nil if disabled
 
-	announced atomic.Pointer[node.ClusterNode] // the leader last announced to Sentinel clients
+	announcedLeader atomic.Pointer[node.ClusterNode] // the leader last announced to Sentinel clients
 
-	end     context.CancelFunc // cancels the background goroutines
-	running sync.WaitGroup
+	cancelBackground context.CancelFunc // cancels the background goroutines
+	running          sync.WaitGroup
 
-	watchdog *watchdog
-	endWatch context.CancelFunc // nil if the watchdog is not running
-	watched  sync.WaitGroup
+	watchdog        *watchdog
+	stopWatchdog    context.CancelFunc // nil if the watchdog is not running
+	watchdogRunning sync.WaitGroup
 
 	fileLimit atomic.Int64 // open file limit of the process
 
-	serving  atomic.Bool // the event loops are running, so INFO can be computed
-	stopping sync.Once
-	stopped  chan struct{} // closed by Stop
-	stop     chan stopRequest
+	serving      atomic.Bool // the event loops are running, so INFO can be computed
+	stopOnce     sync.Once
+	stopped      chan struct{} // closed by Stop
+	stopRequests chan stopRequest
 }
 
 // stopRequest holds the arguments of Stop.
@@ -125,19 +125,19 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	if o.Exit == nil {
 		o.Exit = os.Exit
 	}
-	srv := &Server{network: o.Network, late: o.Late, exit: o.Exit, stopped: make(chan struct{}), stop: make(chan stopRequest, 1)}
+	srv := &Server{network: o.Network, delayHook: o.Late, exit: o.Exit, stopped: make(chan struct{}), stopRequests: make(chan stopRequest, 1)}
 	srv.process = commands.NewProcess(srv.Stop)
 	srv.host = session.NewHost(c, log, newCommandTable(c, srv.process))
-	if err := checkAddresses(addressLimit()); err != nil {
+	if err := checkAddressSpace(addressSpaceLimit()); err != nil {
 		return nil, err
 	}
 	if err := srv.fitMaxClients(); err != nil {
 		return nil, err
 	}
-	if err := srv.fitArguments(); err != nil {
+	if err := srv.fitMaxBulkLen(); err != nil {
 		return nil, err
 	}
-	options := node.Options{Network: peers(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, LeaseClock: o.LeaseClock,
+	options := node.Options{Network: peerNetwork(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, LeaseClock: o.LeaseClock,
 		OneOfMany: o.OneOfMany, SmallFiles: o.SmallFiles}
 	options.Debug = srv.debugHandler()
 	if err := recovery.First(ctx, c, options, log); err != nil {
@@ -148,16 +148,16 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	}
 	srv.host.Topology = srv.host.Node.Member
 	if err := srv.host.SeedUsers(ctx); err != nil {
-		closing, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		closeCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
-		return nil, errors.Join(err, srv.host.Node.Close(closing, false))
+		return nil, errors.Join(err, srv.host.Node.Close(closeCtx, false))
 	}
-	srv.admitDefault()
+	srv.installDefaultUserCheck()
 	srv.host.Node.StartHeap, _ = node.GoMemory()
 	if err := srv.openAudit(v); err != nil {
-		closing, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		closeCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
-		err = errors.Join(err, srv.host.Node.Close(closing, false))
+		err = errors.Join(err, srv.host.Node.Close(closeCtx, false))
 		srv.closeAudit()
 		return nil, err
 	}
@@ -165,44 +165,46 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 		srv.host.Successor = o.Successor(srv)
 	}
 	if err := srv.listen(v); err != nil {
-		closing, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		closeCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
-		return nil, errors.Join(err, srv.close(closing, false))
+		return nil, errors.Join(err, srv.close(closeCtx, false))
 	}
-	watching, endWatch := context.WithCancel(context.Background())
-	srv.watchdog, srv.endWatch = newWatchdog(log, srv.subjects, srv.endStuck), endWatch
+	watchdogCtx, stopWatchdog := context.WithCancel(context.Background())
+	srv.watchdog, srv.stopWatchdog = newWatchdog(log, srv.watchdogSubjects, srv.exitDeadlocked), stopWatchdog
 	srv.watchdog.scriptPolls = srv.scriptPolls
-	srv.watched.Go(func() { srv.watchdog.run(watching) })
+	srv.watchdogRunning.Go(func() { srv.watchdog.run(watchdogCtx) })
 	if err := srv.listenMetrics(v); err != nil {
-		closing, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		closeCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
-		return nil, errors.Join(err, srv.close(closing, false))
+		return nil, errors.Join(err, srv.close(closeCtx, false))
 	}
 	srv.serving.Store(true)
 	srv.openConsole(v)
 	background, stop := context.WithCancel(context.Background())
-	srv.end = stop
+	srv.cancelBackground = stop
 	srv.running.Go(func() { srv.host.Node.Member.FollowUsers(background, srv.host.TakeUsers) })
 	srv.running.Go(func() { srv.host.RenewUsers(background) })
 	if o.SpareProcessors {
 		srv.running.Go(func() { srv.SpareProcessors(background) })
 	}
 	if !srv.host.Node.Clustered {
-		known := srv.host.Topology
-		srv.running.Go(func() { srv.followTopology(background, known) })
+		topology := srv.host.Topology
+		srv.running.Go(func() { srv.pollTopology(background, topology) })
 	}
 	return srv, nil
 }
 
-// peers converts n to the network interface of package peer.
-func peers(n transport.Network) peer.Network {
+// peerNetwork converts n to the network interface of package peer.
+func peerNetwork(n transport.Network) peer.Network {
 	if n == nil {
 		return nil // not an interface value that holds nil
 	}
 	return n
 }
 
-func renames(list []config.Rename) func(string) (string, bool) {
+// renameLookup returns a function that maps a lowercase command name to its name after rename-command, and reports
+// whether the command was renamed.
+func renameLookup(list []config.Rename) func(string) (string, bool) {
 	to := map[string]string{}
 	for _, r := range list {
 		to[strings.ToLower(r.From)] = r.To
@@ -213,8 +215,8 @@ func renames(list []config.Rename) func(string) (string, bool) {
 	}
 }
 
-// watchConfig registers the hooks that apply CONFIG SET to directives that are not re-read on each use.
-func (srv *Server) watchConfig() {
+// registerConfigHooks registers the hooks that apply CONFIG SET to directives that are not re-read on each use.
+func (srv *Server) registerConfigHooks() {
 	srv.host.Config.OnRewrite(srv.host.Accounts.Configured)
 	srv.host.Config.OnChange(func(_, new *config.Values) error {
 		if err := srv.host.Node.AOF.SetPolicy(node.LogPolicy(new.AppendFsync)); err != nil {
@@ -261,30 +263,31 @@ func (srv *Server) reloadTLS(_, new *config.Values) error {
 	return nil
 }
 
+// listen starts the event loops, search and forwarding, and opens all client ports.
 func (srv *Server) listen(v *config.Values) error {
 	var err error
-	var together func(error)
+	var onSingleCalls func(error)
 	if v.IOUring {
-		var told sync.Once
-		together = func(err error) {
-			told.Do(func() { srv.host.Log.Info("not using io_uring: each read and write is a system call", "reason", err) })
+		var logOnce sync.Once
+		onSingleCalls = func(err error) {
+			logOnce.Do(func() { srv.host.Log.Info("not using io_uring: each read and write is a system call", "reason", err) })
 		}
 	}
 	turnEnd := srv.host.TurnEnd
-	if srv.late != nil {
+	if srv.delayHook != nil {
 		turnEnd = func(l *transport.Loop) {
 			srv.host.TurnEnd(l)
-			srv.late(node.PointTurn)
+			srv.delayHook(node.PointTurn)
 		}
 	}
 	srv.host.Net, err = transport.New(transport.Options{
 		Network:       srv.network,
 		Spool:         srv.host.Spool,
-		OnSingleCalls: together,
+		OnSingleCalls: onSingleCalls,
 		Loops:         srv.host.Node.Threads,
 		NewHandler:    srv.host.NewSession,
 		Accept:        srv.accept,
-		Full:          srv.full,
+		Full:          srv.filesExhausted,
 		OnTurnEnd:     turnEnd,
 		BusyPoll:      srv.host.BusyPoll,
 		OnTick:        srv.host.Tick,
@@ -298,7 +301,7 @@ func (srv *Server) listen(v *config.Values) error {
 	srv.search = srv.process.StartSearch(srv.host)
 	srv.host.Open(srv.host.Net)
 	srv.host.Net.Start()
-	srv.watchConfig() // before any client is served, or CONFIG SET requirepass would change only the directive
+	srv.registerConfigHooks() // before any client is served, or CONFIG SET requirepass would change only the directive
 	if err := srv.startForwarding(); err != nil {
 		return err
 	}
@@ -319,13 +322,13 @@ func (srv *Server) listen(v *config.Values) error {
 	if err := srv.listenExtraPorts(v); err != nil {
 		return err
 	}
-	others, srv.ports = append(srv.ports, others...), nil
+	others, srv.addrs = append(srv.addrs, others...), nil
 	if v.Port != 0 {
 		if err := srv.listenTCP(v.Bind, v.Port, srv.host.Net.Listen); err != nil {
 			return err
 		}
 	}
-	if srv.ports = append(srv.ports, others...); len(srv.ports) == 0 {
+	if srv.addrs = append(srv.addrs, others...); len(srv.addrs) == 0 {
 		return errNoListener
 	}
 	return nil
@@ -333,10 +336,10 @@ func (srv *Server) listen(v *config.Values) error {
 
 // listenTCP listens on all bind addresses.
 func (srv *Server) listenTCP(bind []string, port int, listen func(network, addr string) (net.Addr, error)) error {
-	return eachAddress(bind, port, func(network, address string) (net.Addr, error) {
+	return listenOnEach(bind, port, func(network, address string) (net.Addr, error) {
 		addr, err := listen(network, address)
 		if err == nil {
-			srv.ports = append(srv.ports, addr)
+			srv.addrs = append(srv.addrs, addr)
 		}
 		return addr, err
 	}, func(address string, err error) {
@@ -345,25 +348,25 @@ func (srv *Server) listenTCP(bind []string, port int, listen func(network, addr 
 }
 
 const (
-	denied  = "-DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user. In this mode connections are only accepted from the loopback interface. If you want to connect from external computers, either disable protected mode by 'CONFIG SET protected-mode no' from the loopback interface, set protected-mode to no in the configuration file, or set a password with requirepass.\r\n"
-	tooMany = "-ERR max number of clients reached\r\n"
+	protectedModeReply = "-DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user. In this mode connections are only accepted from the loopback interface. If you want to connect from external computers, either disable protected mode by 'CONFIG SET protected-mode no' from the loopback interface, set protected-mode to no in the configuration file, or set a password with requirepass.\r\n"
+	maxClientsReply    = "-ERR max number of clients reached\r\n"
 )
 
 // accept admits a new connection, or returns the error reply to reject it with.
 func (srv *Server) accept(c *transport.Conn) (reply []byte, ok bool) {
-	room := srv.fileRoom() >= 0
+	hasFiles := srv.availableFiles() >= 0
 	if c.Trusted() {
-		return nil, room
+		return nil, hasFiles
 	}
 	srv.process.Accepted.Add(1)
 	v := srv.host.Config.Load()
 	if v.ProtectedMode && srv.host.Accounts.Default().AnyPassword() && !session.IsLocal(c.RemoteAddr()) {
 		srv.process.Refused.Add(1)
-		return []byte(denied), false
+		return []byte(protectedModeReply), false
 	}
-	if !room || int64(srv.host.Net.Strangers()) > v.MaxClients { // forwarded clients count on their own node
+	if !hasFiles || int64(srv.host.Net.Strangers()) > v.MaxClients { // forwarded clients count on their own node
 		srv.process.Refused.Add(1)
-		return []byte(tooMany), false
+		return []byte(maxClientsReply), false
 	}
 	return nil, true
 }
@@ -384,9 +387,9 @@ func (srv *Server) fatal(err error) {
 
 // Stop requests a shutdown, which Wait carries out. If save is true, a checkpoint is taken first.
 func (srv *Server) Stop(save bool) {
-	srv.stopping.Do(func() {
+	srv.stopOnce.Do(func() {
 		close(srv.stopped)
-		srv.stop <- stopRequest{save: save}
+		srv.stopRequests <- stopRequest{save: save}
 	})
 }
 
@@ -395,7 +398,7 @@ func (srv *Server) Stopping() <-chan struct{} { return srv.stopped }
 
 // Wait blocks until Stop is called, and then shuts the server down.
 func (srv *Server) Wait() error {
-	r := <-srv.stop
+	r := <-srv.stopRequests
 	srv.host.Log.Info("stopping", "checkpoint", r.save)
 	ctx, cancel := context.WithTimeout(context.Background(), max(srv.host.Config.Load().ShutdownTimeout, 5*time.Second))
 	defer cancel()
@@ -406,6 +409,7 @@ func (srv *Server) Wait() error {
 	return err
 }
 
+// close stops all components that have been started, and closes the node. If save is true, it takes a checkpoint first.
 func (srv *Server) close(ctx context.Context, save bool) error {
 	var err error
 	srv.host.Node.Pause.End()
@@ -414,8 +418,8 @@ func (srv *Server) close(ctx context.Context, save bool) error {
 	if srv.metrics != nil {
 		_ = srv.metrics.Close() // only closes connections
 	}
-	if srv.end != nil {
-		srv.end()
+	if srv.cancelBackground != nil {
+		srv.cancelBackground()
 	}
 	srv.running.Wait()
 	if srv.search != nil {
@@ -431,15 +435,15 @@ func (srv *Server) close(ctx context.Context, save bool) error {
 	}
 	err = errors.Join(err, srv.host.Node.Close(ctx, save))
 	srv.closeAudit()
-	if srv.endWatch != nil { // last, because the shutdown can deadlock too
-		srv.endWatch()
-		srv.watched.Wait()
+	if srv.stopWatchdog != nil { // last, because the shutdown can deadlock too
+		srv.stopWatchdog()
+		srv.watchdogRunning.Wait()
 	}
 	return err
 }
 
 // Addrs returns the addresses that the server listens on.
-func (srv *Server) Addrs() []net.Addr { return srv.ports }
+func (srv *Server) Addrs() []net.Addr { return srv.addrs }
 
 // SetSupervisor sets the name of the service manager that INFO reports.
 func (srv *Server) SetSupervisor(name string) { srv.process.SetSupervisor(name) }

@@ -140,7 +140,7 @@ func TestMaxClientsOfALeader(t *testing.T) {
 	a.Must("CONFIG SET maxclients 2", "+OK\r\n")
 	b := leader.dial()
 	b.Must("PING", "+PONG\r\n")
-	leader.dial().Want(tooMany)
+	leader.dial().Want(maxClientsReply)
 	for _, c := range theirs {
 		c.Must("GET a", servertest.Bulk("1"))
 	}
@@ -262,7 +262,7 @@ func TestProtectedMode(t *testing.T) {
 		return servertest.NewClient(t, conn)
 	}
 	c := dial(outside)
-	c.Want(denied)
+	c.Want(protectedModeReply)
 	c.WantEnd()
 	local := dial(net.IPv4(127, 0, 0, 1))
 	local.Must("CONFIG SET protected-mode no", "+OK\r\n")

@@ -4,12 +4,12 @@ import "net"
 
 // Dial opens an in-process client connection with all permissions.
 func (srv *Server) Dial() (net.Conn, error) {
-	here, there, err := srv.host.Net.Pair()
+	clientEnd, serverEnd, err := srv.host.Net.Pair()
 	if err != nil {
 		return nil, err
 	}
-	srv.host.Net.Admit(there, srv.host.OwnLogin())
-	return here, nil
+	srv.host.Net.Admit(serverEnd, srv.host.OwnLogin())
+	return clientEnd, nil
 }
 
 // Import returns the recorded progress of an import into this server, or "" if there is none. leads reports whether

@@ -19,7 +19,7 @@ import (
 func (srv *Server) startForwarding() error {
 	m := srv.host.Node.Member
 	if srv.host.Node.Clustered {
-		return srv.serveOthers()
+		return srv.servePeers()
 	}
 	f := session.NewForwarding(m.ID.Node, srv.host.Log)
 	f.Leads = func() bool {
@@ -37,11 +37,11 @@ func (srv *Server) startForwarding() error {
 	f.Dial = srv.dialForward
 	f.Pair, f.Adopt = srv.host.Net.Pair, srv.host.Net.Adopt
 	srv.host.Forwarding = f
-	return srv.serveOthers()
+	return srv.servePeers()
 }
 
-// serveOthers starts the pub/sub relay, and serves search requests and forwarded sessions from other nodes.
-func (srv *Server) serveOthers() error {
+// servePeers starts the pub/sub relay, and serves search requests and forwarded sessions from other nodes.
+func (srv *Server) servePeers() error {
 	m := srv.host.Node.Member
 	if m.Endpoint == nil {
 		return nil
@@ -90,14 +90,14 @@ func (srv *Server) dialForward(ctx context.Context, node string) (net.Conn, erro
 	return m.Endpoint.DialNode(ctx, v.Address(cluster.NodeID(node)), node, peer.Service{Kind: peer.Forward})
 }
 
-// leaderLook is how often the server checks whether its only shard has a new leader.
-const leaderLook = 50 * time.Millisecond
+// leaderPollInterval is how often the server checks whether its only shard has a new leader.
+const leaderPollInterval = 50 * time.Millisecond
 
-// followTopology polls the cluster map and notifies clients of changes until ctx is done.
-func (srv *Server) followTopology(ctx context.Context, known node.Topology) {
-	before := known.Map()
-	for range node.Every(ctx, leaderLook, nil) {
-		after := known.Map()
+// pollTopology polls the cluster map and notifies clients of changes until ctx is done.
+func (srv *Server) pollTopology(ctx context.Context, topology node.Topology) {
+	before := topology.Map()
+	for range node.Every(ctx, leaderPollInterval, nil) {
+		after := topology.Map()
 		srv.topologyChanged(before, after)
 		before = after
 	}
@@ -111,7 +111,7 @@ func (srv *Server) topologyChanged(before, after *node.ClusterMap) {
 	}
 	a, b := &before.Shards[0], &after.Shards[0]
 	if to := after.Node(b.Leader); b.Led && to != nil {
-		from := srv.announced.Swap(to)
+		from := srv.announcedLeader.Swap(to)
 		if from == nil { // no leader has been announced yet
 			from = before.Node(a.Leader)
 		}

@@ -17,90 +17,90 @@ import (
 // watchdog exits the process when an event loop or a shard's apply loop is deadlocked. Otherwise clients would wait
 // forever, and other nodes would keep following an unresponsive leader. The service manager restarts the process.
 //
-// Once a second, the watchdog checks each subject for progress. After mostLooks checks without progress, it also
+// Once a second, the watchdog checks each subject for progress. After maxStalledChecks checks without progress, it also
 // inspects the goroutines. During a slow command or a disk stall, some goroutine is running or in a system call, and
-// the watchdog keeps waiting. After another mostLooks consecutive checks in which all goroutines are blocked, it
+// the watchdog keeps waiting. After another maxStalledChecks consecutive checks in which all goroutines are blocked, it
 // declares a deadlock.
 //
 // A late check means that the whole process was suspended, so the counts are reset.
 type watchdog struct {
-	every    time.Duration
-	log      *slog.Logger
-	subjects func() []subject
-	working  func() bool // reports whether any goroutine is active
-	end      func(stuck string)
+	interval   time.Duration
+	log        *slog.Logger
+	subjects   func() []watchdogSubject
+	anyActive  func() bool // reports whether any goroutine is active
+	onDeadlock func(stuck string)
 
 	scriptPolls func() uint64 // changes while a script runs inside Apply; may be nil
 	lastPolls   uint64
 
-	seen  map[string]sighting
-	quiet int // consecutive checks with a stalled subject and no active goroutine
-	moves atomic.Bool
-	stuck atomic.Pointer[string] // name of the stalled subject while no goroutine is active, or nil
+	progress      map[string]progressSample
+	blockedChecks int // consecutive checks with a stalled subject and no active goroutine
+	progressing   atomic.Bool
+	stalled       atomic.Pointer[string] // name of the stalled subject while no goroutine is active, or nil
 }
 
-// subject is an event loop or a shard that must make progress.
-type subject struct {
-	name string
-	at   uint64 // progress counter
-	idle bool   // the subject has no work
+// watchdogSubject is an event loop or a shard that must make progress.
+type watchdogSubject struct {
+	name    string
+	counter uint64 // progress counter
+	idle    bool   // the subject has no work
 }
 
-type sighting struct {
-	at   uint64
-	late int // consecutive checks without progress
+type progressSample struct {
+	counter       uint64
+	stalledChecks int // consecutive checks without progress
 }
 
 const (
-	watchEvery = time.Second
-	mostLooks  = 5
+	watchdogInterval = time.Second
+	maxStalledChecks = 5
 )
 
-func newWatchdog(log *slog.Logger, subjects func() []subject, end func(stuck string)) *watchdog {
-	w := &watchdog{every: watchEvery, log: log, subjects: subjects, working: anyAtWork, end: end}
-	w.moves.Store(true)
+func newWatchdog(log *slog.Logger, subjects func() []watchdogSubject, onDeadlock func(stuck string)) *watchdog {
+	w := &watchdog{interval: watchdogInterval, log: log, subjects: subjects, anyActive: anyGoroutineActive, onDeadlock: onDeadlock}
+	w.progressing.Store(true)
 	return w
 }
 
 // run checks periodically until ctx is done or a deadlock is found.
 func (w *watchdog) run(ctx context.Context) {
 	last := time.Now()
-	for range node.Every(ctx, w.every, nil) {
+	for range node.Every(ctx, w.interval, nil) {
 		now := time.Now()
-		if now.Sub(last) > 2*w.every {
-			w.seen, w.quiet = nil, 0
+		if now.Sub(last) > 2*w.interval {
+			w.progress, w.blockedChecks = nil, 0
 		}
 		last = now
-		if stuck := w.look(); stuck != "" {
-			w.end(stuck)
+		if stuck := w.check(); stuck != "" {
+			w.onDeadlock(stuck)
 			return
 		}
 	}
 }
 
-// look performs one check, and returns the name of a deadlocked subject, or "".
-func (w *watchdog) look() string {
-	late := w.late()
-	if w.scriptRuns() { // it blocks its shard and the event loops, but will end; a restart would only run it again
-		late = ""
+// check performs one check, and returns the name of a deadlocked subject, or "".
+func (w *watchdog) check() string {
+	stalled := w.findStalled()
+	if w.scriptProgressed() { // it blocks its shard and the event loops, but will end; a restart would only run it again
+		stalled = ""
 	}
-	if moves := late == ""; w.moves.Swap(moves) && !moves {
-		w.log.Warn("no progress for several seconds: a slow command, a stalled disk, or a deadlock", "what", late)
+	if progressing := stalled == ""; w.progressing.Swap(progressing) && !progressing {
+		w.log.Warn("no progress for several seconds: a slow command, a stalled disk, or a deadlock", "component", stalled)
 	}
-	if late == "" || w.working() {
-		w.quiet = 0
-		w.stuck.Store(nil)
+	if stalled == "" || w.anyActive() {
+		w.blockedChecks = 0
+		w.stalled.Store(nil)
 		return ""
 	}
-	w.stuck.Store(&late)
-	if w.quiet++; w.quiet < mostLooks {
+	w.stalled.Store(&stalled)
+	if w.blockedChecks++; w.blockedChecks < maxStalledChecks {
 		return ""
 	}
-	return late
+	return stalled
 }
 
-// scriptRuns reports whether a script in a log entry has made progress since the last call.
-func (w *watchdog) scriptRuns() bool {
+// scriptProgressed reports whether a script in a log entry has made progress since the last call.
+func (w *watchdog) scriptProgressed() bool {
 	if w.scriptPolls == nil {
 		return false
 	}
@@ -117,32 +117,33 @@ func (srv *Server) scriptPolls() (sum uint64) {
 	return sum
 }
 
-// late samples the subjects, and returns the name of one that has made no progress for mostLooks checks, or "".
-func (w *watchdog) late() (name string) {
-	seen := make(map[string]sighting, len(w.seen))
+// findStalled samples the subjects, and returns the name of one that has made no progress for maxStalledChecks checks,
+// or "".
+func (w *watchdog) findStalled() (name string) {
+	samples := make(map[string]progressSample, len(w.progress))
 	for _, s := range w.subjects() {
-		before, known := w.seen[s.name]
-		now := sighting{at: s.at}
-		if known && !s.idle && before.at == s.at {
-			now.late = before.late + 1
+		before, known := w.progress[s.name]
+		now := progressSample{counter: s.counter}
+		if known && !s.idle && before.counter == s.counter {
+			now.stalledChecks = before.stalledChecks + 1
 		}
-		if now.late >= mostLooks {
+		if now.stalledChecks >= maxStalledChecks {
 			name = s.name
 		}
-		seen[s.name] = now
+		samples[s.name] = now
 	}
-	w.seen = seen
+	w.progress = samples
 	return name
 }
 
 // Moves reports whether all event loops and shards were making progress at the watchdog's last check.
-func (srv *Server) Moves() bool { return srv.watchdog.moves.Load() }
+func (srv *Server) Moves() bool { return srv.watchdog.progressing.Load() }
 
-// subjects returns the event loops and the open local shards.
-func (srv *Server) subjects() (list []subject) {
+// watchdogSubjects returns the event loops and the open local shards.
+func (srv *Server) watchdogSubjects() (list []watchdogSubject) {
 	for _, l := range srv.host.Net.Loops() {
 		ticks, ended := l.Ticks()
-		list = append(list, subject{name: "event loop " + strconv.Itoa(l.ID()), at: ticks, idle: ended})
+		list = append(list, watchdogSubject{name: "event loop " + strconv.Itoa(l.ID()), counter: ticks, idle: ended})
 	}
 	for _, sh := range srv.host.Node.All() {
 		if !sh.Use() { // the shard is closing
@@ -152,64 +153,66 @@ func (srv *Server) subjects() (list []subject) {
 		if !applying {
 			calls += sh.LockHad.Load()
 		}
-		list = append(list, subject{name: "shard " + strconv.Itoa(int(sh.ID)), at: calls, idle: sh.LockIsFree() && !applying})
+		list = append(list, watchdogSubject{name: "shard " + strconv.Itoa(int(sh.ID)), counter: calls, idle: sh.LockIsFree() && !applying})
 		sh.Unuse()
 	}
 	return list
 }
 
-// handOverWithin bounds how long a deadlocked server tries to transfer leadership.
-const handOverWithin = 2 * time.Second
+// handOverTimeout bounds how long a deadlocked server tries to transfer leadership.
+const handOverTimeout = 2 * time.Second
 
-// endStuck tries to transfer leadership, and then panics with a dump of all goroutines.
-func (srv *Server) endStuck(stuck string) {
+// exitDeadlocked tries to transfer leadership, and then panics with a dump of all goroutines.
+func (srv *Server) exitDeadlocked(stuck string) {
 	srv.host.Log.Error("exiting after a deadlock; a goroutine dump follows; every acknowledged write is in the log", "stuck", stuck)
-	handed := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(handed)
+		defer close(done)
 		srv.host.Node.HandOver()
 	}()
 	select {
-	case <-handed:
-	case <-time.After(handOverWithin):
+	case <-done:
+	case <-time.After(handOverTimeout):
 	}
 	debug.SetTraceback("all")
 	panic(stuck + " is deadlocked")
 }
 
-// mostStacks is the maximum size of a goroutine dump in bytes.
-const mostStacks = 64 << 20
+// maxStackDumpSize is the maximum size of a goroutine dump in bytes.
+const maxStackDumpSize = 64 << 20
 
 // stackSamples is how many consecutive dumps must show an active goroutine. The periods of the server's tickers divide
 // the watchdog's period, so a ticker may briefly wake its goroutine at every check.
 const stackSamples = 3
 
-// anyAtWork reports whether any goroutine other than the caller is running, in a system call or sleeping, as opposed to
-// blocked on a channel, socket or lock.
-func anyAtWork() bool {
+// anyGoroutineActive reports whether any goroutine other than the caller is running, in a system call or sleeping, as
+// opposed to blocked on a channel, socket or lock.
+func anyGoroutineActive() bool {
 	for range stackSamples {
 		runtime.Gosched()
-		if !atWork(allStacks()) {
+		if !hasActiveGoroutine(allStacks()) {
 			return false
 		}
 	}
 	return true
 }
 
+// allStacks returns the stack traces of all goroutines, truncated to maxStackDumpSize.
 func allStacks() []byte {
 	for size := 1 << 20; ; size *= 4 {
 		buf := make([]byte, size)
-		if n := runtime.Stack(buf, true); n < size || size >= mostStacks {
+		if n := runtime.Stack(buf, true); n < size || size >= maxStackDumpSize {
 			return buf[:n]
 		}
 	}
 }
 
-// signals identifies the runtime's signal goroutine, which is always in a system call.
-var signals = []byte("os/signal.signal_recv(")
+// signalReceiverFrame identifies the runtime's signal goroutine, which is always in a system call.
+var signalReceiverFrame = []byte("os/signal.signal_recv(")
 
-// atWork reports whether the output of runtime.Stack shows an active goroutine other than the first, the caller's.
-func atWork(stacks []byte) bool {
+// hasActiveGoroutine reports whether the output of runtime.Stack shows an active goroutine other than the first, the
+// caller's.
+func hasActiveGoroutine(stacks []byte) bool {
 	for i, stack := range bytes.Split(stacks, []byte("\n\n")) {
 		header, calls, _ := bytes.Cut(stack, []byte("\n"))
 		_, state, ok := bytes.Cut(header, []byte(" ["))
@@ -219,7 +222,7 @@ func atWork(stacks []byte) bool {
 		state, _, _ = bytes.Cut(bytes.TrimRight(state, "]:"), []byte(","))
 		switch strings.TrimSuffix(string(state), " (durable)") {
 		case "running", "runnable", "syscall", "sleep", "preempted", "GC assist wait":
-			if !bytes.HasPrefix(calls, signals) {
+			if !bytes.HasPrefix(calls, signalReceiverFrame) {
 				return true
 			}
 		}

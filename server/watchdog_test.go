@@ -18,9 +18,9 @@ import (
 // watchClosely has another watchdog look at the server in place of its own, nine times as often, which calls end.
 func watchClosely(t *testing.T, srv *Server, end func(what string)) {
 	t.Helper()
-	srv.endWatch()
-	w := newWatchdog(slog.New(slog.DiscardHandler), srv.subjects, end)
-	w.every = 110 * time.Millisecond // a loop ticks in between
+	srv.stopWatchdog()
+	w := newWatchdog(slog.New(slog.DiscardHandler), srv.watchdogSubjects, end)
+	w.interval = 110 * time.Millisecond // a loop ticks in between
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -66,7 +66,7 @@ const endsStuck = "LARDER_ENDS_STUCK"
 func TestWatchdogEndsTheProcess(t *testing.T) {
 	if os.Getenv(endsStuck) != "" {
 		ts := start(t)
-		watchClosely(t, ts.Server, ts.endStuck)
+		watchClosely(t, ts.Server, ts.exitDeadlocked)
 		ts.host.Node.Sole().Engine.Keys().Lock()
 		select {}
 	}
@@ -138,15 +138,15 @@ func TestWatchdogSeesALockGoRound(t *testing.T) {
 }
 
 func TestWatchdogCounts(t *testing.T) {
-	var list []subject
+	var list []watchdogSubject
 	working := false
-	w := newWatchdog(slog.New(slog.DiscardHandler), func() []subject { return list }, nil)
-	w.working = func() bool { return working }
-	look := func(times int, s ...subject) (stuck string) {
+	w := newWatchdog(slog.New(slog.DiscardHandler), func() []watchdogSubject { return list }, nil)
+	w.anyActive = func() bool { return working }
+	look := func(times int, s ...watchdogSubject) (stuck string) {
 		t.Helper()
 		list = s
 		for range times {
-			if stuck = w.look(); stuck != "" {
+			if stuck = w.check(); stuck != "" {
 				return stuck
 			}
 		}
@@ -155,28 +155,28 @@ func TestWatchdogCounts(t *testing.T) {
 	moved := uint64(0)
 	for range 50 {
 		moved++
-		if stuck := look(1, subject{name: "a", at: moved}, subject{name: "idle", idle: true}); stuck != "" {
+		if stuck := look(1, watchdogSubject{name: "a", counter: moved}, watchdogSubject{name: "idle", idle: true}); stuck != "" {
 			t.Fatalf("%s moves, or has nothing to do", stuck)
 		}
 	}
-	if !w.moves.Load() {
+	if !w.progressing.Load() {
 		t.Error("all of it moves")
 	}
-	if stuck := look(2*mostLooks-2, subject{name: "a"}); stuck != "" {
+	if stuck := look(2*maxStalledChecks-2, watchdogSubject{name: "a"}); stuck != "" {
 		t.Fatalf("%s is given up early", stuck)
 	}
-	if w.moves.Load() {
+	if w.progressing.Load() {
 		t.Error("a does not move")
 	}
 	working = true
-	if stuck := look(10*mostLooks, subject{name: "a"}); stuck != "" {
+	if stuck := look(10*maxStalledChecks, watchdogSubject{name: "a"}); stuck != "" {
 		t.Fatalf("%s is given up while somebody works", stuck)
 	}
 	working = false
-	if stuck := look(mostLooks-1, subject{name: "a"}); stuck != "" {
+	if stuck := look(maxStalledChecks-1, watchdogSubject{name: "a"}); stuck != "" {
 		t.Fatalf("%s is given up early", stuck)
 	}
-	if stuck := look(1, subject{name: "a"}); stuck != "a" {
+	if stuck := look(1, watchdogSubject{name: "a"}); stuck != "a" {
 		t.Fatalf("%q is given up, not a", stuck)
 	}
 }

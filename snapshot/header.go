@@ -33,7 +33,7 @@ func (h *Header) append(b []byte) []byte {
 	return append(b, h.State...)
 }
 
-// parser decodes fields from a byte slice, and sets bad if the input is malformed.
+// parser decodes fields from a byte slice, and sets malformed if the input is invalid.
 type parser struct {
 	b         []byte
 	malformed bool

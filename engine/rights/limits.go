@@ -72,8 +72,8 @@ func (l *Limits) Original(name []byte) (original []byte, ok bool) {
 	return []byte(old), old != ""
 }
 
-// rename records a rule from Renamed, given without its leading "=".
-func (l *Limits) rename(rule string) {
+// addRename records a rule from Renamed, given without its leading "=".
+func (l *Limits) addRename(rule string) {
 	from, to, _ := strings.Cut(rule, "|")
 	if l.originals == nil {
 		l.originals = map[string]string{}
@@ -135,7 +135,7 @@ func (s *Selector) limitRules() []string {
 	return rules
 }
 
-// recent caches parsed limits, indexed by a hash of their text.
+// limitsCache caches parsed limits, indexed by a hash of their text.
 var (
 	limitsCache     [64]atomic.Pointer[Limits]
 	limitsCacheSeed = maphash.MakeSeed()
@@ -153,7 +153,7 @@ func ReadLimits(text []byte) *Limits {
 		for rule := range strings.SplitSeq(line, " ") {
 			switch {
 			case strings.HasPrefix(rule, "="):
-				l.rename(rule[1:])
+				l.addRename(rule[1:])
 			case strings.HasPrefix(rule, "@") && l.user == "":
 				l.user = rule[1:]
 			}

@@ -14,26 +14,27 @@ import (
 // MaxUsers is the maximum number of users.
 const MaxUsers = 4096
 
-// maxFaults is the maximum number of errors reported for one file.
-const maxFaults = 20
+// maxFileErrors is the maximum number of errors reported for one file.
+const maxFileErrors = 20
 
 // Read parses a user from the result of User.String.
-func (r Rules) Read(name, line string) (*User, error) { return r.readWords(name, splitWords(line)) }
+func (r Rules) Read(name, line string) (*User, error) { return r.parseWords(name, splitWords(line)) }
 
 // ReadDirective parses the rules of a user directive. A quoted word is one rule, such as a password with spaces. If
 // that yields no valid user, quoted words are split into several rules.
 func (r Rules) ReadDirective(name string, words []string) (*User, error) {
-	u, err := r.readWords(name, words)
+	u, err := r.parseWords(name, words)
 	if err == nil {
 		return u, nil
 	}
-	if u, looseErr := r.readWords(name, strings.Fields(strings.Join(words, " "))); looseErr == nil {
+	if u, looseErr := r.parseWords(name, strings.Fields(strings.Join(words, " "))); looseErr == nil {
 		return u, nil
 	}
 	return nil, err
 }
 
-func (r Rules) readWords(name string, words []string) (*User, error) {
+// parseWords returns a new user with the rules in words, in which a selector may span several words.
+func (r Rules) parseWords(name string, words []string) (*User, error) {
 	rules, open := Merge(words)
 	if open != "" {
 		return nil, &RuleError{open, errors.New("Unmatched parenthesis in selector definition")}
@@ -66,40 +67,40 @@ func (r Rules) ReadKept(name, line string) *User {
 // name as the file's name.
 func (r Rules) ReadFile(name, text string) ([]*User, error) {
 	var users []*User
-	var faults []string
+	var problems []string
 	for i, line := range strings.Split(text, "\n") {
-		words := r.wordsOfLine(line)
-		if len(words) == 0 || words[0][0] == '#' || len(faults) >= maxFaults {
+		words := r.splitFileLine(line)
+		if len(words) == 0 || words[0][0] == '#' || len(problems) >= maxFileErrors {
 			continue
 		}
-		fault := func(format string, args ...any) {
-			faults = append(faults, fmt.Sprintf("%s:%d: ", name, i+1)+fmt.Sprintf(format, args...))
+		report := func(format string, args ...any) {
+			problems = append(problems, fmt.Sprintf("%s:%d: ", name, i+1)+fmt.Sprintf(format, args...))
 		}
 		if words[0] != "user" || len(words) < 2 {
-			fault("should start with user keyword followed by the username")
+			report("should start with user keyword followed by the username")
 			continue
 		}
 		if err := CheckName(words[1]); err != nil {
-			fault("%v", err)
+			report("%v", err)
 			continue
 		}
 		if slices.ContainsFunc(users, func(u *User) bool { return u.Name == words[1] }) {
-			fault("Duplicate user '%s' found", words[1])
+			report("Duplicate user '%s' found", words[1])
 			continue
 		}
-		u, err := r.readWords(words[1], words[2:])
-		var wrong *RuleError
+		u, err := r.parseWords(words[1], words[2:])
+		var ruleErr *RuleError
 		switch {
-		case errors.As(err, &wrong):
-			fault("%s", reasonFor(wrong))
+		case errors.As(err, &ruleErr):
+			report("%s", redactedReason(ruleErr))
 		case len(users) >= MaxUsers:
-			fault("too many users: the limit is %d", MaxUsers)
+			report("too many users: the limit is %d", MaxUsers)
 		default:
 			users = append(users, u)
 		}
 	}
-	if len(faults) > 0 {
-		return nil, errors.New(strings.Join(faults, ". "))
+	if len(problems) > 0 {
+		return nil, errors.New(strings.Join(problems, ". "))
 	}
 	return users, nil
 }
@@ -109,15 +110,15 @@ func splitWords(line string) []string {
 	return strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || r >= '\t' && r <= '\r' })
 }
 
-// wordsOfLine splits a line of a file as Redis does. If that gives no valid user, other kinds of space separate words too, as in
+// splitFileLine splits a line of a file as Redis does. If that gives no valid user, other kinds of space separate words too, as in
 // text that was pasted from a web page.
-func (r Rules) wordsOfLine(line string) []string {
+func (r Rules) splitFileLine(line string) []string {
 	words, loose := splitWords(line), strings.Fields(line)
 	if slices.Equal(words, loose) {
 		return words
 	}
 	if len(words) > 2 && words[0] == "user" {
-		if _, err := r.readWords(words[1], words[2:]); err == nil {
+		if _, err := r.parseWords(words[1], words[2:]); err == nil {
 			return words
 		}
 	}
@@ -125,17 +126,17 @@ func (r Rules) wordsOfLine(line string) []string {
 }
 
 // Redacted returns the reason, and the rule unless it may be a password. It is for rules from files, whose errors are logged.
-func (e *RuleError) Redacted() string { return reasonFor(e) }
+func (e *RuleError) Redacted() string { return redactedReason(e) }
 
-// reasonFor returns the error's reason, followed by the rule unless that may be a password.
-func reasonFor(e *RuleError) string {
+// redactedReason returns the error's reason, followed by the rule unless that may be a password.
+func redactedReason(e *RuleError) string {
 	if e.Rule == "" || strings.ContainsAny(e.Rule, "><") || errors.Is(e, rights.ErrSyntax) && !strings.ContainsAny(e.Rule[:1], "~%&+-(") {
 		return e.Reason.Error()
 	}
 	return fmt.Sprintf("%s: '%.100s'", e.Reason, e.Rule)
 }
 
-const maxName = 255
+const maxNameLen = 255
 
 // CheckName returns an error if name is not a valid user name.
 func CheckName(name string) error {
@@ -144,8 +145,8 @@ func CheckName(name string) error {
 		return errors.New("Usernames can't be empty")
 	case rights.HasSpace(name):
 		return errors.New("Usernames can't contain spaces or null characters")
-	case len(name) > maxName:
-		return fmt.Errorf("Usernames can't be longer than %d bytes", maxName)
+	case len(name) > maxNameLen:
+		return fmt.Errorf("Usernames can't be longer than %d bytes", maxNameLen)
 	}
 	return nil
 }

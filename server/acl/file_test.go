@@ -9,7 +9,7 @@ import (
 
 func TestFilesOfOtherServers(t *testing.T) {
 	r := Rules{Commands: rights.NewTable(commands())}
-	password := "#" + hashOf([]byte("a\u00a0b"))
+	password := "#" + hashPassword([]byte("a\u00a0b"))
 	for text, want := range map[string]string{
 		"# staff\n  #more\nuser a on\n":                          "on resetchannels -@all",
 		"user a +@all -@array -@search -ft.search":               "off resetchannels +@all -@array -@search -ft.search",

@@ -14,7 +14,7 @@ type Log struct {
 	mu struct {
 		lock.Leaf
 		entries []Entry // oldest first
-		next    int64   // ID of the next entry
+		nextID  int64   // ID of the next entry
 	}
 }
 
@@ -32,11 +32,11 @@ type Entry struct {
 }
 
 const (
-	together = time.Minute
-	// lookBack is the number of recent entries that a new denial may be merged with.
-	lookBack = 10
-	// maxText is the length in bytes to which an entry's Object, User and Client are truncated.
-	maxText = 1 << 10
+	mergeWindow = time.Minute
+	// maxMergeCandidates is the number of recent entries that a new denial may be merged with.
+	maxMergeCandidates = 10
+	// maxFieldLen is the length in bytes to which an entry's Object, User and Client are truncated.
+	maxFieldLen = 1 << 10
 	// maxEntries bounds the log regardless of acllog-max-len.
 	maxEntries = 1 << 16
 )
@@ -48,44 +48,45 @@ func Reason(d rights.Denial) string {
 }
 
 // Add records a denial, and trims the log to the given number of entries.
-func (l *Log) Add(e Entry, most int64) {
+func (l *Log) Add(e Entry, limit int64) {
 	for _, text := range []*string{&e.Object, &e.User, &e.Client} { // client-supplied, so of any length
-		*text = strings.Clone((*text)[:min(len(*text), maxText)])
+		*text = strings.Clone((*text)[:min(len(*text), maxFieldLen)])
 	}
 	e.Count, e.Created = 1, e.At
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	e.ID = l.mu.next
+	e.ID = l.mu.nextID
 	list := l.mu.entries
-	for i := len(list) - 1; i >= max(0, len(list)-lookBack); i-- {
-		if list[i].isLike(&e) {
+	for i := len(list) - 1; i >= max(0, len(list)-maxMergeCandidates); i-- {
+		if list[i].canMerge(&e) {
 			e.Count, e.ID, e.Created = list[i].Count+1, list[i].ID, list[i].Created
 			list = slices.Delete(list, i, i+1)
 			break
 		}
 	}
-	if e.ID == l.mu.next {
-		l.mu.next++
+	if e.ID == l.mu.nextID {
+		l.mu.nextID++
 	}
 	list = append(list, e)
-	if over := len(list) - int(max(0, min(most, maxEntries))); over > 0 {
-		clear(list[:over])
-		list = list[over:]
+	if excess := len(list) - int(max(0, min(limit, maxEntries))); excess > 0 {
+		clear(list[:excess])
+		list = list[excess:]
 	}
 	l.mu.entries = list
 }
 
-func (e *Entry) isLike(other *Entry) bool {
+// canMerge reports whether two denials are of the same kind, object and user, and at most mergeWindow apart.
+func (e *Entry) canMerge(other *Entry) bool {
 	return e.Reason == other.Reason && e.Context == other.Context && e.Object == other.Object && e.User == other.User &&
-		other.At.Sub(e.At).Abs() <= together
+		other.At.Sub(e.At).Abs() <= mergeWindow
 }
 
 // List returns up to the given number of entries, newest first.
-func (l *Log) List(most int64) []Entry {
+func (l *Log) List(limit int64) []Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	list := l.mu.entries
-	list = slices.Clone(list[len(list)-int(max(0, min(most, int64(len(list))))):])
+	list = slices.Clone(list[len(list)-int(max(0, min(limit, int64(len(list))))):])
 	slices.Reverse(list)
 	return list
 }

@@ -17,13 +17,13 @@ import (
 // DefaultName is the name of the user that clients have before they authenticate. That user always exists.
 const DefaultName = "default"
 
-// maxRules is the maximum length of a user's rules in bytes.
-const maxRules = 64 << 10
+// maxRulesLen is the maximum length of a user's rules in bytes.
+const maxRulesLen = 64 << 10
 
 var (
-	errNoPassword = errors.New("The password you are trying to remove from the user does not exist")
-	errHash       = errors.New("The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters")
-	errTooMuch    = fmt.Errorf("The rules of a user must not exceed %d bytes", maxRules)
+	errNoPassword   = errors.New("The password you are trying to remove from the user does not exist")
+	errHash         = errors.New("The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters")
+	errRulesTooLong = fmt.Errorf("The rules of a user must not exceed %d bytes", maxRulesLen)
 )
 
 // Rules holds the context in which ACL rules are interpreted.
@@ -33,13 +33,13 @@ type Rules struct {
 	AllChannels bool
 }
 
-// sanitizing is a user's sanitize-payload flag. It has no effect: Larder always fully validates DUMP payloads.
-type sanitizing uint8
+// sanitizeFlag is a user's sanitize-payload flag. It has no effect: Larder always fully validates DUMP payloads.
+type sanitizeFlag uint8
 
 const (
-	sanitizeUnsaid sanitizing = iota
+	sanitizeUnset sanitizeFlag = iota
 	sanitizeSkip
-	sanitize
+	sanitizeOn
 )
 
 // User is an immutable ACL user. Rules.Apply returns a modified copy.
@@ -50,36 +50,36 @@ type User struct {
 	// Quota limits the user's connections and command rate.
 	Quota Quota
 
-	on, noPass bool
-	sanitizing sanitizing
-	passwords  []string // SHA-256 hashes in hexadecimal
-	selectors  []*rights.Selector
-	limits     string
-	text       string
+	enabled, noPass bool
+	sanitize        sanitizeFlag
+	passwords       []string // SHA-256 hashes in hexadecimal
+	selectors       []*rights.Selector
+	limits          string
+	text            string
 }
 
 // New returns a disabled user without permissions for any command or key.
 func (r Rules) New(name string) *User {
 	u := &User{Name: name, selectors: []*rights.Selector{rights.NewSelector(r.Commands, r.AllChannels)}}
-	u.seal()
+	u.precompute()
 	return u
 }
 
 // Default returns the default user with all permissions. An empty password means nopass.
 func (r Rules) Default(password string) *User {
-	login := "nopass"
+	passwordRule := "nopass"
 	if password != "" {
-		login = ">" + password
+		passwordRule = ">" + password
 	}
-	u, err := r.Apply(r.New(DefaultName), []string{"on", login, "~*", "&*", "+@all"})
+	u, err := r.Apply(r.New(DefaultName), []string{"on", passwordRule, "~*", "&*", "+@all"})
 	if err != nil {
 		panic("acl: the default user's rules: " + err.Error())
 	}
 	return u
 }
 
-// seal precomputes the fields that derive from the user's rules.
-func (u *User) seal() {
+// precompute precomputes the fields that derive from the user's rules.
+func (u *User) precompute() {
 	u.Rights = rights.New(u.selectors)
 	u.limits = rights.Named(u.Rights.Limits(), u.Name)
 	u.text = u.describe()
@@ -99,10 +99,10 @@ func (e *RuleError) Unwrap() error { return e.Reason }
 
 // Apply returns a copy of u with the rules applied in order. The error is a *RuleError.
 func (r Rules) Apply(u *User, list []string) (*User, error) {
-	said := 0
+	size := 0
 	for _, rule := range list {
-		if said += len(rule) + 1; said > 2*maxRules {
-			return nil, &RuleError{fmt.Sprintf("%.100s", rule), errTooMuch}
+		if size += len(rule) + 1; size > 2*maxRulesLen {
+			return nil, &RuleError{fmt.Sprintf("%.100s", rule), errRulesTooLong}
 		}
 	}
 	next := *u
@@ -114,8 +114,8 @@ func (r Rules) Apply(u *User, list []string) (*User, error) {
 			return nil, &RuleError{rule, err}
 		}
 	}
-	if next.seal(); max(len(next.text), len(next.limits)) > maxRules {
-		return nil, &RuleError{list[len(list)-1], errTooMuch}
+	if next.precompute(); max(len(next.text), len(next.limits)) > maxRulesLen {
+		return nil, &RuleError{list[len(list)-1], errRulesTooLong}
 	}
 	return &next, nil
 }
@@ -126,10 +126,10 @@ func (r Rules) apply(u *User, rule string) error {
 	case "":
 		return nil
 	case "on":
-		u.on = true
+		u.enabled = true
 		return nil
 	case "off":
-		u.on = false
+		u.enabled = false
 		return nil
 	case "nopass":
 		u.noPass, u.passwords = true, nil
@@ -138,16 +138,16 @@ func (r Rules) apply(u *User, rule string) error {
 		u.noPass, u.passwords = false, nil
 		return nil
 	case "sanitize-payload":
-		u.sanitizing = sanitize
+		u.sanitize = sanitizeOn
 		return nil
 	case "skip-sanitize-payload":
-		u.sanitizing = sanitizeSkip
+		u.sanitize = sanitizeSkip
 		return nil
 	case "clearselectors":
 		u.selectors = u.selectors[:1:1]
 		return nil
 	case "reset":
-		*u = User{Name: u.Name, sanitizing: sanitize, selectors: r.New("").selectors}
+		*u = User{Name: u.Name, sanitize: sanitizeOn, selectors: r.New("").selectors}
 		return nil
 	}
 	if ok, err := u.Quota.apply(rule); ok {
@@ -176,7 +176,7 @@ func (r Rules) apply(u *User, rule string) error {
 func (u *User) applyPassword(rule string) error {
 	hash := rule[1:]
 	if rule[0] == '>' || rule[0] == '<' {
-		hash = hashOf([]byte(hash))
+		hash = hashPassword([]byte(hash))
 	} else if len(hash) != 2*sha256.Size || strings.Trim(hash, "0123456789abcdef") != "" {
 		return errHash
 	}
@@ -195,7 +195,7 @@ func (u *User) applyPassword(rule string) error {
 	return nil
 }
 
-func hashOf(password []byte) string {
+func hashPassword(password []byte) string {
 	sum := sha256.Sum256(password)
 	return hex.EncodeToString(sum[:])
 }
@@ -206,21 +206,21 @@ func (u *User) Denied(verb, object, kind string) string {
 }
 
 // Open reports whether the user is enabled and needs no password.
-func (u *User) Open() bool { return u.on && u.noPass }
+func (u *User) Open() bool { return u.enabled && u.noPass }
 
 // IsOn reports whether the user is enabled.
-func (u *User) IsOn() bool { return u.on }
+func (u *User) IsOn() bool { return u.enabled }
 
 // AnyPassword reports whether the user has the nopass flag. A disabled user still cannot authenticate.
 func (u *User) AnyPassword() bool { return u.noPass }
 
 // MayLogIn reports whether the user is enabled and accepts the password. The comparison takes constant time.
 func (u *User) MayLogIn(password []byte) bool {
-	hash, right := []byte(hashOf(password)), 0
+	hash, matched := []byte(hashPassword(password)), 0
 	for _, p := range u.passwords {
-		right |= subtle.ConstantTimeCompare(hash, []byte(p))
+		matched |= subtle.ConstantTimeCompare(hash, []byte(p))
 	}
-	return u.on && (u.noPass || right == 1)
+	return u.enabled && (u.noPass || matched == 1)
 }
 
 // Limits returns the permissions for the user's scripts, encoded for rights.ReadLimits, or "" if they are unrestricted.
@@ -229,16 +229,16 @@ func (u *User) Limits() string { return u.limits }
 // Flags returns the user's flags, such as on and nopass.
 func (u *User) Flags() []string {
 	flags := []string{"off"}
-	if u.on {
+	if u.enabled {
 		flags[0] = "on"
 	}
 	if u.noPass {
 		flags = append(flags, "nopass")
 	}
-	switch u.sanitizing {
+	switch u.sanitize {
 	case sanitizeSkip:
 		flags = append(flags, "skip-sanitize-payload")
-	case sanitize:
+	case sanitizeOn:
 		flags = append(flags, "sanitize-payload")
 	}
 	return flags
@@ -253,15 +253,16 @@ func (u *User) Selectors() []*rights.Selector { return u.selectors }
 // String returns the rules that recreate the user after a reset.
 func (u *User) String() string { return u.text }
 
+// describe formats the user's rules for String.
 func (u *User) describe() string {
 	words := u.Flags()
 	for _, p := range u.passwords {
 		words = append(words, "#"+p)
 	}
-	bound := u.Rights.Bound() // as in Redis, other users have no rules about databases
-	words = append(append(words, u.Quota.rules()...), u.selectors[0].Describe(bound))
+	withDatabases := u.Rights.Bound() // as in Redis, other users have no rules about databases
+	words = append(append(words, u.Quota.rules()...), u.selectors[0].Describe(withDatabases))
 	for _, s := range u.selectors[1:] {
-		words = append(words, "("+s.Describe(bound)+")")
+		words = append(words, "("+s.Describe(withDatabases)+")")
 	}
 	return strings.Join(words, " ")
 }
@@ -272,21 +273,21 @@ func (u *User) Line() string { return "user " + u.Name + " " + u.String() }
 // Merge joins the words of each parenthesized selector into one rule. If a selector is not closed, open is its first
 // word.
 func Merge(words []string) (rules []string, open string) {
-	at := -1
+	start := -1
 	for i, word := range words {
 		switch {
-		case at >= 0 && strings.HasSuffix(word, ")"):
-			rules = append(rules, strings.Join(words[at:i+1], " "))
-			at = -1
-		case at >= 0:
+		case start >= 0 && strings.HasSuffix(word, ")"):
+			rules = append(rules, strings.Join(words[start:i+1], " "))
+			start = -1
+		case start >= 0:
 		case strings.HasPrefix(word, "(") && !strings.HasSuffix(word, ")"):
-			at = i
+			start = i
 		default:
 			rules = append(rules, word)
 		}
 	}
-	if at >= 0 {
-		return nil, words[at]
+	if start >= 0 {
+		return nil, words[start]
 	}
 	return rules, ""
 }

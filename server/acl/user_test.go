@@ -105,11 +105,11 @@ func TestUsersAreBounded(t *testing.T) {
 				u = next
 			}
 		}
-		if !errors.Is(err, errTooMuch) || rules.ReadKept("u", u.String()).String() != u.String() {
+		if !errors.Is(err, errRulesTooLong) || rules.ReadKept("u", u.String()).String() != u.String() {
 			t.Errorf("%s: %v; what was kept is not read again", name, err)
 		}
 	}
-	if _, err := rules.Apply(rules.New("u"), slices.Repeat([]string{"on"}, 1e6)); !errors.Is(err, errTooMuch) {
+	if _, err := rules.Apply(rules.New("u"), slices.Repeat([]string{"on"}, 1e6)); !errors.Is(err, errRulesTooLong) {
 		t.Errorf("a million rules: %v", err)
 	}
 }
@@ -124,7 +124,7 @@ func TestLogIsBounded(t *testing.T) {
 	if list := l.List(10); len(list) != 2 || list[0].Object != "xxx" || list[1].Object != "xx" {
 		t.Errorf("%v", list)
 	}
-	l.Add(Entry{Reason: "key", Object: "xx", At: at.Add(2 * together)}, 2)
+	l.Add(Entry{Reason: "key", Object: "xx", At: at.Add(2 * mergeWindow)}, 2)
 	if list := l.List(1); list[0].Count != 1 {
 		t.Errorf("denials long after one another are one entry: %v", list)
 	}
@@ -139,14 +139,14 @@ func TestLogKeepsLittleOfLongTexts(t *testing.T) {
 	var l Log
 	long := strings.Repeat("x", 1<<20)
 	l.Add(Entry{Reason: "auth", Object: long, User: long, Client: long}, 1)
-	if e := l.List(1)[0]; max(len(e.Object), len(e.User), len(e.Client)) > maxText {
+	if e := l.List(1)[0]; max(len(e.Object), len(e.User), len(e.Client)) > maxFieldLen {
 		t.Errorf("%d, %d and %d bytes are kept", len(e.Object), len(e.User), len(e.Client))
 	}
 }
 
 // TestNamesFitIntoFiles, where white space ends them.
 func TestNamesFitIntoFiles(t *testing.T) {
-	for _, name := range []string{"", "a b", "a\n", strings.Repeat("x", maxName+1)} {
+	for _, name := range []string{"", "a b", "a\n", strings.Repeat("x", maxNameLen+1)} {
 		if CheckName(name) == nil {
 			t.Errorf("%q may be the name of a user", name)
 		}

@@ -11,10 +11,10 @@ import (
 
 // Config is a server's configuration. All methods may be called from any goroutine.
 type Config struct {
-	file   string // absolute; "" if the server was started without one
-	memory int64
-	start  string // working directory at startup
-	values atomic.Pointer[Values]
+	file     string // absolute; "" if the server was started without one
+	memory   int64
+	startDir string // working directory at startup
+	values   atomic.Pointer[Values]
 
 	mu struct {
 		lock.Mutex[setLock] // serializes Set, Rewrite and OnChange
@@ -49,7 +49,7 @@ func (c *Config) File() string { return c.file }
 // OnChange registers a hook that is called once per Set that changes any of the named directives. It panics if a
 // directive does not exist.
 func (c *Config) OnChange(hook Hook, names ...string) {
-	r := registrationOf(hook, names)
+	r := newRegistration(hook, names)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.hooks = append(c.mu.hooks, r)
@@ -57,14 +57,14 @@ func (c *Config) OnChange(hook Hook, names ...string) {
 
 // OnSet registers a callback that is called once per Set that includes any of the named directives, after the change is
 // committed.
-func (c *Config) OnSet(told func(v *Values), names ...string) {
-	r := registrationOf(func(_, v *Values) error { told(v); return nil }, names)
+func (c *Config) OnSet(callback func(v *Values), names ...string) {
+	r := newRegistration(func(_, v *Values) error { callback(v); return nil }, names)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.afterChange = append(c.mu.afterChange, r)
 }
 
-func registrationOf(hook Hook, names []string) registration {
+func newRegistration(hook Hook, names []string) registration {
 	r := registration{make(map[string]bool), hook}
 	for _, name := range names {
 		d := Lookup(name)
@@ -94,13 +94,14 @@ func (c *Config) Get(patterns ...string) []Pair {
 		}
 		for _, name := range append([]string{d.Name}, d.Aliases...) {
 			if spelled, ok := firstMatch(patterns, name); ok {
-				pairs = append(pairs, Pair{spelled, shownValue(d.Name, d.setting.get(v))})
+				pairs = append(pairs, Pair{spelled, redactedValue(d.Name, d.setting.get(v))})
 			}
 		}
 	}
 	return pairs
 }
 
+// firstMatch reports whether a pattern matches name, and returns the name as CONFIG GET spells it.
 func firstMatch(patterns []string, name string) (spelled string, ok bool) {
 	for _, p := range patterns {
 		if !strings.ContainsAny(p, "[*?") {
@@ -152,18 +153,18 @@ func (c *Config) Alone(change func(set func(pairs []Pair, local bool) error)) {
 
 // Check validates the pairs as Set does, without calling hooks or changing anything.
 func (c *Config) Check(pairs []Pair, local bool) error {
-	_, _, err := c.change(c.Load(), pairs, local)
+	_, _, err := c.withChanges(c.Load(), pairs, local)
 	return err
 }
 
-// change returns the directives that the pairs name, and a copy of old with the pairs applied.
-func (c *Config) change(old *Values, pairs []Pair, local bool) (targets []*Directive, next *Values, err error) {
+// withChanges returns the directives that the pairs name, and a copy of old with the pairs applied.
+func (c *Config) withChanges(old *Values, pairs []Pair, local bool) (targets []*Directive, next *Values, err error) {
 	if targets, err = resolve(pairs, old, local); err != nil {
 		return nil, nil, err
 	}
 	next = old.clone()
 	for i, d := range targets {
-		if err := d.change(next, pairs[i].Value, c.memory); err != nil {
+		if err := d.setFromCommand(next, pairs[i].Value, c.memory); err != nil {
 			return nil, nil, &SetError{strings.ToLower(pairs[i].Name), err}
 		}
 	}
@@ -172,7 +173,7 @@ func (c *Config) change(old *Values, pairs []Pair, local bool) (targets []*Direc
 
 func (c *Config) setLocked(pairs []Pair, local bool) error {
 	old := c.Load()
-	targets, next, err := c.change(old, pairs, local)
+	targets, next, err := c.withChanges(old, pairs, local)
 	if err != nil {
 		return err
 	}
@@ -185,7 +186,7 @@ func (c *Config) setLocked(pairs []Pair, local bool) error {
 		names[i] = d.Name
 	}
 	for _, r := range c.mu.afterChange {
-		if r.first(names) != "" {
+		if r.firstWatched(names) != "" {
 			_ = r.hook(old, next) // OnSet callbacks cannot fail
 		}
 	}
@@ -196,8 +197,8 @@ func (c *Config) setLocked(pairs []Pair, local bool) error {
 func (c *Config) Idle(pairs []Pair) (warnings []Warning) {
 	v := c.Load()
 	for _, p := range pairs {
-		if d := Lookup(p.Name); d != nil && d.idle(v) != "" {
-			warnings = append(warnings, Warning{Source: "CONFIG SET", Name: d.Name, Reason: d.idle(v)})
+		if d := Lookup(p.Name); d != nil && d.inertWarning(v) != "" {
+			warnings = append(warnings, Warning{Source: "CONFIG SET", Name: d.Name, Reason: d.inertWarning(v)})
 		}
 	}
 	return warnings
@@ -230,23 +231,23 @@ func (c *Config) applyLocked(targets []*Directive, old, next *Values) error {
 	changed := make(map[string]bool)
 	var order []string
 	for _, d := range targets {
-		if d.Flags&Volatile != 0 || !d.same(old, next) {
+		if d.Flags&Volatile != 0 || !d.equal(old, next) {
 			changed[d.Name] = true
 			order = append(order, d.Name)
 		}
 	}
 	for i, r := range c.mu.hooks {
-		blame := r.first(order)
-		if blame == "" {
+		name := r.firstWatched(order)
+		if name == "" {
 			continue
 		}
 		err := r.hook(old, next)
 		if err == nil {
 			continue
 		}
-		failure := error(&SetError{blame, err})
+		failure := error(&SetError{name, err})
 		for j := i - 1; j >= 0; j-- {
-			if undo := c.mu.hooks[j]; undo.first(order) != "" {
+			if undo := c.mu.hooks[j]; undo.firstWatched(order) != "" {
 				if err := undo.hook(next, old); err != nil {
 					failure = errors.Join(failure, fmt.Errorf("rolling back: %w", err))
 				}
@@ -257,8 +258,8 @@ func (c *Config) applyLocked(targets []*Directive, old, next *Values) error {
 	return nil
 }
 
-// first returns the first of the changed directives that the hook is for.
-func (r registration) first(changed []string) string {
+// firstWatched returns the first of the changed directives that the hook is for.
+func (r registration) firstWatched(changed []string) string {
 	for _, name := range changed {
 		if r.names[name] {
 			return name

@@ -444,7 +444,7 @@ func TestMachineMemory(t *testing.T) {
 		"unbounded":           {fstest.MapFS{"proc/sys/vm/overcommit_memory": file("0\n")}, 4 << 30},
 		"what others leave":   {fstest.MapFS{"proc/sys/vm/overcommit_memory": file("2\n")}, 384 << 20},
 		"ulimit -d":           {fstest.MapFS{"proc/self/limits": file("Max data size  536870912  unlimited  bytes\n")}, 128 << 20},
-		"ulimit -d, very low": {fstest.MapFS{"proc/self/limits": file("Max data size  1000  unlimited  bytes\n")}, leastMemory},
+		"ulimit -d, very low": {fstest.MapFS{"proc/self/limits": file("Max data size  1000  unlimited  bytes\n")}, minWritableMemory},
 	} {
 		test.files["proc/meminfo"] = file(large)
 		if got, err := MachineMemory(test.files); err != nil || got != test.want {

@@ -72,7 +72,7 @@ func parseDatabasePolicy(s string) (*string, error) {
 	}
 	p, ok := ParsePolicy(s)
 	if !ok {
-		return nil, fmt.Errorf("POLICY: %w, %s", policyKind.errNone(), DefaultPolicyName)
+		return nil, fmt.Errorf("POLICY: %w, %s", policyKind.errInvalidChoice(), DefaultPolicyName)
 	}
 	name := p.String()
 	return &name, nil

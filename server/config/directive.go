@@ -38,8 +38,8 @@ type Directive struct {
 	// Inert directives have no effect, and About gives the reason.
 	Inert bool
 
-	also    string // the default of another release, which needs no warning either
-	setting setting
+	altDefault string // the default of another release, which needs no warning either
+	setting    setting
 }
 
 var (
@@ -50,7 +50,7 @@ var (
 // directives lists all directives sorted by name. byName indexes them by name and alias.
 var (
 	directives = makeTable()
-	byName     = index(directives)
+	byName     = indexByName(directives)
 	defaults   = makeDefaults()
 )
 
@@ -65,7 +65,7 @@ func makeTable() []*Directive {
 		for _, row := range group.rows {
 			table = append(table, &Directive{
 				Name: row.name, Aliases: row.aliases, Flags: row.flags, Default: row.value,
-				About: group.reason, Inert: true, also: otherDefaults[row.name], setting: inert{row.name, row.kind},
+				About: group.reason, Inert: true, altDefault: otherDefaults[row.name], setting: inert{row.name, row.kind},
 			})
 		}
 	}
@@ -73,7 +73,7 @@ func makeTable() []*Directive {
 	return table
 }
 
-func index(table []*Directive) map[string]*Directive {
+func indexByName(table []*Directive) map[string]*Directive {
 	m := make(map[string]*Directive)
 	for _, d := range table {
 		for _, name := range append([]string{d.Name}, d.Aliases...) {
@@ -102,7 +102,7 @@ func makeDefaults() *Values {
 
 func (d *Directive) dependsOnMachine() bool { return d.Name == "maxmemory" || d.Name == "dir" }
 
-func (d *Directive) setDefault(v *Values, machine int64) error {
+func (d *Directive) setDefault(v *Values, machineMemory int64) error {
 	if d.Default == "" {
 		return nil
 	}
@@ -110,7 +110,7 @@ func (d *Directive) setDefault(v *Values, machine int64) error {
 	if err != nil {
 		return err
 	}
-	return d.setting.set(v, input{args: args, machine: machine})
+	return d.setting.set(v, input{args: args, machineMemory: machineMemory})
 }
 
 // load sets the directive from the arguments of a configuration line.
@@ -126,8 +126,8 @@ func (d *Directive) load(v *Values, in input) error {
 	return d.setting.set(v, in)
 }
 
-// change sets the directive from the one value of CONFIG SET.
-func (d *Directive) change(v *Values, value string, machine int64) error {
+// setFromCommand sets the directive from the one value of CONFIG SET.
+func (d *Directive) setFromCommand(v *Values, value string, machineMemory int64) error {
 	args := []string{value}
 	if d.setting.isList() {
 		args = nil
@@ -135,16 +135,17 @@ func (d *Directive) change(v *Values, value string, machine int64) error {
 			args = strings.Split(value, " ")
 		}
 	}
-	return d.setting.set(v, input{args: args, machine: machine})
+	return d.setting.set(v, input{args: args, machineMemory: machineMemory})
 }
 
-func (d *Directive) same(a, b *Values) bool {
+// equal reports whether the directive has the same value in a and b.
+func (d *Directive) equal(a, b *Values) bool {
 	return slices.Equal(d.setting.lines(a), d.setting.lines(b))
 }
 
-// idle returns a warning if the directive is inert and has a non-default value, and otherwise "".
-func (d *Directive) idle(v *Values) string {
-	if !d.Inert || d.same(v, defaults) || d.setting.get(v) == d.also {
+// inertWarning returns a warning if the directive is inert and has a non-default value, and otherwise "".
+func (d *Directive) inertWarning(v *Values) string {
+	if !d.Inert || d.equal(v, defaults) || d.setting.get(v) == d.altDefault {
 		return ""
 	}
 	return "no effect: " + d.About

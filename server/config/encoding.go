@@ -6,7 +6,7 @@ import "os"
 func ReadText(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return "", cause(err)
+		return "", underlyingError(err)
 	}
 	defer f.Close()
 	return readBounded(f)

@@ -12,8 +12,8 @@ import (
 // from a Service's name.
 const EnvironmentPrefix = "LARDER_CONF_"
 
-// environment loads directives from environment variables. Every other source overrides them.
-func (l *loader) environment(variables []string) {
+// loadEnvironment loads directives from environment variables. Every other source overrides them.
+func (l *loader) loadEnvironment(variables []string) {
 	values := map[string]string{}
 	for _, v := range variables {
 		if name, value, ok := strings.Cut(v, "="); ok && strings.HasPrefix(name, EnvironmentPrefix) {
@@ -21,9 +21,9 @@ func (l *loader) environment(variables []string) {
 		}
 	}
 	for _, variable := range slices.Sorted(maps.Keys(values)) {
-		l.variable(variable, values[variable])
+		l.loadVariable(variable, values[variable])
 		if d := Lookup(directiveName(variable)); d != nil && d.Flags&Sensitive != 0 && values[variable] == "" && values[variable+"_FILE"] == "" {
-			l.warn(Fault{Source: environment}, d.Name, variable+" is empty, so it sets no secret")
+			l.warn(Fault{Source: environmentSource}, d.Name, variable+" is empty, so it sets no secret")
 		}
 	}
 	for name := range l.seen { // repeatable directives replace these values instead of appending
@@ -31,24 +31,25 @@ func (l *loader) environment(variables []string) {
 	}
 }
 
-func (l *loader) variable(variable, value string) {
-	at := Fault{Source: environment, Text: variable}
-	name := directiveName(variable)
-	if of, ok := strings.CutSuffix(name, "-file"); ok && Lookup(name) == nil && Lookup(of) != nil {
+// loadVariable sets the directive that one environment variable names.
+func (l *loader) loadVariable(loadVariable, value string) {
+	at := Fault{Source: environmentSource, Text: loadVariable}
+	name := directiveName(loadVariable)
+	if base, ok := strings.CutSuffix(name, "-file"); ok && Lookup(name) == nil && Lookup(base) != nil {
 		text, err := ReadText(value)
 		if err != nil {
 			at.Reason = "can't open the file '" + value + "': " + err.Error()
-			l.fault(at)
+			l.addFault(at)
 			return
 		}
 		if strings.TrimSpace(text) == "" { // a secret that was not mounted or not generated
-			at.Reason = "the file '" + value + "' is empty: write the value of " + of + " into it, or unset the variable"
-			l.fault(at)
+			at.Reason = "the file '" + value + "' is empty: write the value of " + base + " into it, or unset the variable"
+			l.addFault(at)
 			return
 		}
-		name, value = of, strings.TrimRight(text, "\r\n")
-		if Lookup(of).Flags&(Sensitive|FileOnly) == Sensitive && (value != strings.TrimSpace(value) || strings.Contains(value, "\n")) {
-			l.warn(at, of, "the file of "+variable+" contains several lines or surrounding whitespace, which become part of the secret")
+		name, value = base, strings.TrimRight(text, "\r\n")
+		if Lookup(base).Flags&(Sensitive|FileOnly) == Sensitive && (value != strings.TrimSpace(value) || strings.Contains(value, "\n")) {
+			l.warn(at, base, "the file of "+loadVariable+" contains several lines or surrounding whitespace, which become part of the secret")
 		}
 	}
 	args := []string{value}
@@ -56,11 +57,11 @@ func (l *loader) variable(variable, value string) {
 		var err error
 		if args, err = SplitArgs(value); err != nil {
 			at.Reason = err.Error()
-			l.fault(at)
+			l.addFault(at)
 			return
 		}
 	}
-	l.directive(at, name, args, 0)
+	l.loadDirective(at, name, args, 0)
 }
 
 func directiveName(variable string) string {

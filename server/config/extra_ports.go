@@ -9,13 +9,13 @@ type ExtraPorts struct {
 
 var extraPortsTable = []Directive{
 	{Name: "sentinel-port", Default: "0", About: "TCP port on which the node answers as a Redis Sentinel; 0 disables it. Its distance from port must be the same on all nodes. Only with cluster-enabled no.",
-		setting: at(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.ExtraPorts.Sentinel })},
+		setting: bindField(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.ExtraPorts.Sentinel })},
 	{Name: "tls-sentinel-port", Default: "0", About: "Like sentinel-port, for TLS clients. It requires tls-port.",
-		setting: at(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.ExtraPorts.TLSSentinel })},
+		setting: bindField(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.ExtraPorts.TLSSentinel })},
 	{Name: "primary-port", Default: "0", About: "TCP port for clients on which every node reports itself as a master, for use behind a load balancer; 0 disables it. Only with cluster-enabled no.",
-		setting: at(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.ExtraPorts.Primary })},
+		setting: bindField(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.ExtraPorts.Primary })},
 	{Name: "tls-primary-port", Default: "0", About: "Like primary-port, for TLS clients. It requires tls-port.",
-		setting: at(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.ExtraPorts.TLSPrimary })},
+		setting: bindField(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.ExtraPorts.TLSPrimary })},
 }
 
 // checkExtraPorts records a fault for each extra port that cannot work with the other directives.
@@ -44,7 +44,7 @@ func (l *loader) checkExtraPorts() {
 			at.Reason = p.name + " must differ from " + used[p.port]
 		}
 		if used[p.port] = p.name; at.Reason != "" {
-			l.fault(at)
+			l.addFault(at)
 		}
 	}
 }

@@ -15,9 +15,9 @@ type Fault struct {
 	Reason string
 }
 
-// place returns the fault's location for use in messages.
-func (f Fault) place() string {
-	if f.Source == commandLine || f.Source == environment {
+// location returns the fault's location for use in messages.
+func (f Fault) location() string {
+	if f.Source == commandLine || f.Source == environmentSource {
 		return f.Source
 	}
 	return fmt.Sprintf("%s, line %d", cmp.Or(f.Source, "the configuration file"), f.Line)
@@ -30,7 +30,7 @@ type LoadError struct {
 	Dropped int // faults beyond those listed
 }
 
-const commandLine, standardInput, environment = "command line", "standard input", "environment"
+const commandLine, standardInput, environmentSource = "command line", "standard input", "environment"
 
 func (e *LoadError) Error() string {
 	var b strings.Builder
@@ -41,7 +41,7 @@ func (e *LoadError) Error() string {
 			fmt.Fprintf(&b, "Reading the configuration file, at line %d\n", f.Line)
 		case commandLine:
 			b.WriteString("Reading the command line\n")
-		case environment:
+		case environmentSource:
 			b.WriteString("Reading the environment\n")
 		case standardInput:
 			fmt.Fprintf(&b, "Reading standard input, at line %d\n", f.Line)
@@ -85,4 +85,4 @@ const (
 	maxFaultText    = 512
 )
 
-var errTooMuch = errors.New("configuration too large")
+var errTooLarge = errors.New("configuration too large")

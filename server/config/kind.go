@@ -11,11 +11,11 @@ import (
 
 // input holds a directive's arguments and the context for parsing them.
 type input struct {
-	args    []string
-	loading bool                     // from a file or the command line, not from CONFIG SET
-	again   bool                     // the directive already appeared in this load, so lists append
-	machine int64                    // bytes of memory that percentages refer to
-	find    func(path string) string // makes a relative path absolute
+	args          []string
+	loading       bool                     // from a file or the command line, not from CONFIG SET
+	repeated      bool                     // the directive already appeared in this load, so lists append
+	machineMemory int64                    // bytes of memory that percentages refer to
+	resolvePath   func(path string) string // makes a relative path absolute
 }
 
 // kind parses and formats values of type T. A kind that checks its own argument count also implements listKind. A kind
@@ -39,22 +39,22 @@ type setting interface {
 }
 
 type field[T any] struct {
-	kind kind[T]
-	at   func(*Values) *T
+	kind    kind[T]
+	pointer func(*Values) *T
 }
 
 func (f field[T]) set(v *Values, in input) error {
-	parsed, err := f.kind.parse(*f.at(v), in)
+	parsed, err := f.kind.parse(*f.pointer(v), in)
 	if err != nil {
 		return err
 	}
-	*f.at(v) = parsed
+	*f.pointer(v) = parsed
 	return nil
 }
 
-func (f field[T]) get(v *Values) string { return f.kind.show(*f.at(v)) }
+func (f field[T]) get(v *Values) string { return f.kind.show(*f.pointer(v)) }
 
-func (f field[T]) lines(v *Values) []string { return fileForm(f.kind, *f.at(v)) }
+func (f field[T]) lines(v *Values) []string { return fileForm(f.kind, *f.pointer(v)) }
 
 func (f field[T]) isList() bool { _, ok := f.kind.(listKind); return ok }
 
@@ -121,18 +121,18 @@ func (frequency) parse(_ int, in input) (int, error) {
 
 func (frequency) show(v int) string { return strconv.Itoa(v) }
 
-// replicaCount is the kind of a shard's replica count, at most mostReplicas. Values up to acceptedReplicas are clamped
-// rather than rejected, because existing members may be configured with them.
+// replicaCount is the kind of a shard's replica count, at most maxReplicas. Values up to maxAcceptedReplicas are
+// clamped rather than rejected, because existing members may be configured with them.
 type replicaCount struct{}
 
-const mostReplicas, acceptedReplicas = 7, 9
+const maxReplicas, maxAcceptedReplicas = 7, 9
 
 func (replicaCount) parse(_ int, in input) (int, error) {
 	n, err := parseInt(in.args[0])
-	if err == nil && (n < 1 || n > acceptedReplicas) {
-		err = errRange(1, mostReplicas)
+	if err == nil && (n < 1 || n > maxAcceptedReplicas) {
+		err = errRange(1, maxReplicas)
 	}
-	return int(min(n, mostReplicas)), err
+	return int(min(n, maxReplicas)), err
 }
 
 func (replicaCount) show(v int) string { return strconv.Itoa(v) }
@@ -197,10 +197,10 @@ func (k choice[T]) parse(_ T, in input) (T, error) {
 		}
 	}
 	var none T
-	return none, k.errNone()
+	return none, k.errInvalidChoice()
 }
 
-func (k choice[T]) errNone() error {
+func (k choice[T]) errInvalidChoice() error {
 	names := make([]string, len(k))
 	for i, o := range k {
 		names[i] = o.name
@@ -217,21 +217,22 @@ func (k choice[T]) show(v T) string {
 	return ""
 }
 
-// newer is a choice that also accepts words from later releases of Redis and Valkey. Error messages do not list those.
-type newer[T comparable] struct{ choice, more choice[T] }
+// extendedChoice is a choice that also accepts words from later releases of Redis and Valkey. Error messages do not
+// list those.
+type extendedChoice[T comparable] struct{ choice, extra choice[T] }
 
-func (k newer[T]) parse(old T, in input) (T, error) {
-	if v, err := k.more.parse(old, in); err == nil {
+func (k extendedChoice[T]) parse(old T, in input) (T, error) {
+	if v, err := k.extra.parse(old, in); err == nil {
 		return v, nil
 	}
 	return k.choice.parse(old, in)
 }
 
-func (k newer[T]) show(v T) string {
+func (k extendedChoice[T]) show(v T) string {
 	if s := k.choice.show(v); s != "" {
 		return s
 	}
-	return k.more.show(v)
+	return k.extra.show(v)
 }
 
 // anyText is a string, validated by check if that is set.
@@ -273,15 +274,15 @@ func (textList) show(v []string) string { return strings.Join(v, " ") }
 
 func (textList) file(v []string) []string { return []string{wordsLine(v)} }
 
-// only is a kind with a single valid value. reason is the error message for other values.
-type only[T any] struct {
+// fixedValue is a kind with a single valid value. reason is the error message for other values.
+type fixedValue[T any] struct {
 	kind[T]
 	value, reason string
 	// lenient ignores other values during a load, with a warning.
 	lenient bool
 }
 
-func (k only[T]) parse(old T, in input) (T, error) {
+func (k fixedValue[T]) parse(old T, in input) (T, error) {
 	v, err := k.kind.parse(old, in)
 	if err != nil {
 		return v, err

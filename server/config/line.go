@@ -38,7 +38,7 @@ func nextWord(line string) (word, rest string, err error) {
 		case ' ', '\t', '\r', '\n', 0:
 			return b.String(), line[i+1:], nil
 		case '"', '\'':
-			n, ok := quoted(&b, line[i+1:], c)
+			n, ok := unquote(&b, line[i+1:], c)
 			i += 1 + n
 			if !ok || i < len(line) && !escapes.IsSpace(line[i]) {
 				return "", "", errUnbalancedQuotes
@@ -52,8 +52,8 @@ func nextWord(line string) (word, rest string, err error) {
 	return b.String(), "", nil
 }
 
-// quoted unescapes s into b up to the closing quote, and returns the bytes consumed, including that quote.
-func quoted(b *strings.Builder, s string, quote byte) (used int, ok bool) {
+// unquote unescapes s into b up to the closing quote, and returns the bytes consumed, including that quote.
+func unquote(b *strings.Builder, s string, quote byte) (used int, ok bool) {
 	for i := 0; i < len(s); {
 		if c, n := escapes.Read(s[i:]); n > 0 && quote == '"' {
 			b.WriteByte(c)

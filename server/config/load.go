@@ -43,7 +43,7 @@ func Load(o Options) (*Config, []Warning, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	l.environment(o.Environ)
+	l.loadEnvironment(o.Environ)
 	if file != "" {
 		if file, err = filepath.Abs(file); err != nil {
 			return nil, nil, fmt.Errorf("cannot determine the working directory: %w", err)
@@ -65,14 +65,14 @@ func Load(o Options) (*Config, []Warning, error) {
 	l.checkUsers()
 	l.checkExtraPorts()
 	if o.Memory <= 0 && !l.seen["maxmemory"] {
-		return nil, nil, fmt.Errorf("%w: set maxmemory", errNoMemory)
+		return nil, nil, fmt.Errorf("%w: set maxmemory", errUnknownMemory)
 	}
 	if len(l.faults) > 0 {
 		return nil, nil, &LoadError{Version: o.Version, Faults: l.faults, Dropped: l.dropped}
 	}
-	l.findFiles()
+	l.resolveFilePaths()
 	l.warnCombinations()
-	c := &Config{file: file, memory: o.Memory, start: start}
+	c := &Config{file: file, memory: o.Memory, startDir: start}
 	c.values.Store(l.values)
 	return c, l.warnings, nil
 }
@@ -119,47 +119,48 @@ func splitCommandLine(args []string) (file string, stdin bool, options string) {
 
 // loader builds one configuration from several sources.
 type loader struct {
-	values   *Values
-	seen     map[string]bool  // directives that were set, by name
-	included map[string]bool  // those of them that an included file set
-	setAt    map[string]Fault // where each directive was last set, without a reason
-	faults   []Fault
-	dropped  int
-	warnings []Warning
-	machine  int64
-	start    string // working directory at startup
-	files    int
-	bytes    int
+	values        *Values
+	seen          map[string]bool  // directives that were set, by name
+	included      map[string]bool  // those of them that an included file set
+	setAt         map[string]Fault // where each directive was last set, without a reason
+	faults        []Fault
+	dropped       int
+	warnings      []Warning
+	machineMemory int64
+	startDir      string // working directory at startup
+	files         int
+	bytes         int
 }
 
-func newLoader(machine int64, start string) (*loader, error) {
+func newLoader(machineMemory int64, start string) (*loader, error) {
 	l := &loader{
-		values:   defaults.clone(),
-		seen:     make(map[string]bool),
-		included: make(map[string]bool),
-		setAt:    make(map[string]Fault),
-		machine:  machine,
-		start:    start,
+		values:        defaults.clone(),
+		seen:          make(map[string]bool),
+		included:      make(map[string]bool),
+		setAt:         make(map[string]Fault),
+		machineMemory: machineMemory,
+		startDir:      start,
 	}
-	l.values.Dir, l.values.machineMemory = start, machine
-	if machine > 0 {
-		if err := Lookup("maxmemory").setDefault(l.values, machine); err != nil {
+	l.values.Dir, l.values.machineMemory = start, machineMemory
+	if machineMemory > 0 {
+		if err := Lookup("maxmemory").setDefault(l.values, machineMemory); err != nil {
 			return nil, fmt.Errorf("default of maxmemory: %w", err)
 		}
 	}
 	return l, nil
 }
 
+// readBounded reads and decodes up to maxLoadBytes of text. A nil reader yields "".
 func readBounded(r io.Reader) (string, error) {
 	if r == nil {
 		return "", nil
 	}
 	b, err := io.ReadAll(io.LimitReader(r, maxLoadBytes+1))
 	if err != nil {
-		return "", cause(err)
+		return "", underlyingError(err)
 	}
 	if len(b) > maxLoadBytes {
-		return "", errTooMuch
+		return "", errTooLarge
 	}
 	return textfile.Decode(b)
 }
@@ -168,7 +169,7 @@ func readBounded(r io.Reader) (string, error) {
 func (l *loader) load(source, text string, depth int) {
 	l.bytes += len(text)
 	if l.bytes > maxLoadBytes {
-		l.fault(Fault{source, 1, "", errTooMuch.Error()})
+		l.addFault(Fault{source, 1, "", errTooLarge.Error()})
 		return
 	}
 	number := 0
@@ -178,14 +179,14 @@ func (l *loader) load(source, text string, depth int) {
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		at := Fault{Source: source, Line: number, Text: line} // fault removes secrets from the text
+		at := Fault{Source: source, Line: number, Text: line} // addFault removes secrets from the text
 		if source == commandLine {
 			at.Line = 0
 		}
 		args, err := SplitArgs(line)
 		if err != nil {
 			at.Reason = err.Error()
-			l.fault(at)
+			l.addFault(at)
 			continue
 		}
 		if len(args) == 0 {
@@ -194,14 +195,15 @@ func (l *loader) load(source, text string, depth int) {
 		if source != commandLine && !utf8.ValidString(line) {
 			l.warn(at, strings.ToLower(args[0]), "the line is not valid UTF-8: its bytes are used unchanged")
 		}
-		l.directive(at, strings.ToLower(args[0]), args[1:], depth)
+		l.loadDirective(at, strings.ToLower(args[0]), args[1:], depth)
 	}
 }
 
-func (l *loader) directive(at Fault, name string, args []string, depth int) {
-	if reason, ok := refused[name]; ok {
+// loadDirective applies one parsed line, and records its fault or warning. depth is the nesting level of includes.
+func (l *loader) loadDirective(at Fault, name string, args []string, depth int) {
+	if reason, ok := rejectedDirectives[name]; ok {
 		at.Reason = reason
-		l.fault(at)
+		l.addFault(at)
 		return
 	}
 	if name == "include" && len(args) == 1 {
@@ -222,10 +224,10 @@ func (l *loader) directive(at Fault, name string, args []string, depth int) {
 	}
 	if d == nil {
 		at.Reason = errBadDirective.Error() + suggestion(name)
-		l.fault(at)
+		l.addFault(at)
 		return
 	}
-	err := d.load(l.values, input{args: args, again: l.seen[d.Name], machine: l.machine, find: l.find})
+	err := d.load(l.values, input{args: args, repeated: l.seen[d.Name], machineMemory: l.machineMemory, resolvePath: l.resolvePath})
 	l.seen[d.Name], l.setAt[d.Name] = true, at
 	if depth > 0 {
 		l.included[d.Name] = true
@@ -236,14 +238,14 @@ func (l *loader) directive(at Fault, name string, args []string, depth int) {
 	}
 	if err != nil {
 		at.Reason = err.Error()
-		l.fault(at)
+		l.addFault(at)
 		return
 	}
 	if n := len(l.values.Users); name == "user" && n > 0 {
 		l.values.UserLines = true
-		l.values.Users[n-1].At = at.place()
+		l.values.Users[n-1].At = at.location()
 	}
-	if reason := d.idle(l.values); reason != "" {
+	if reason := d.inertWarning(l.values); reason != "" {
 		l.warn(at, d.Name, reason)
 	}
 }
@@ -262,7 +264,7 @@ func (l *loader) nearestPolicy(at Fault, policy string) string {
 func (l *loader) include(at Fault, pattern string, depth int) {
 	fail := func(format string, a ...any) {
 		at.Reason = fmt.Sprintf(format, a...)
-		l.fault(at)
+		l.addFault(at)
 	}
 	if l.files > maxFiles {
 		return
@@ -285,7 +287,7 @@ func (l *loader) include(at Fault, pattern string, depth int) {
 			fail("more than %d files are included", maxFiles)
 			return
 		}
-		text, err := ReadText(l.find(path))
+		text, err := ReadText(l.resolvePath(path))
 		if err != nil {
 			fail("can't open config file '%s': %v", path, err)
 			continue
@@ -294,12 +296,13 @@ func (l *loader) include(at Fault, pattern string, depth int) {
 	}
 }
 
-func (l *loader) fault(f Fault) {
+// addFault records a fault with its secrets redacted, or only counts it if there are already maxFaults.
+func (l *loader) addFault(f Fault) {
 	if len(l.faults) >= maxFaults {
 		l.dropped++
 		return
 	}
-	if f.Source != environment { // there the text is the name of a variable
+	if f.Source != environmentSource { // there the text is the name of a variable
 		f.Reason += invisibleSpaceHint(f.Text)
 		f.Text = redact(f.Text)
 	}
@@ -326,8 +329,8 @@ func (l *loader) warnCombinations() {
 	}
 }
 
-// cause strips the operation and the path from a file system error, like C's strerror.
-func cause(err error) error {
+// underlyingError strips the operation and the path from a file system error, like C's strerror.
+func underlyingError(err error) error {
 	var pathError *os.PathError
 	if errors.As(err, &pathError) {
 		return pathError.Err

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-var errNoMemory = errors.New("cannot determine this machine's memory size")
+var errUnknownMemory = errors.New("cannot determine this machine's memory size")
 
 // MachineMemory returns the bytes of memory that this process may use: the minimum of the machine's memory, the limits
 // of its cgroup (v1 or v2) and that group's ancestors, and any limit on writable memory. root is the root of the file
@@ -36,8 +36,8 @@ func MachineMemory(root fs.FS) (int64, error) {
 }
 
 const (
-	threadStacks = 256 << 20 // allowance for memory that is writable but never touched
-	leastMemory  = 48 << 20  // lower bound of writableMemory's result
+	untouchedAllowance = 256 << 20 // allowance for memory that is writable but never touched
+	minWritableMemory  = 48 << 20  // lower bound of writableMemory's result
 )
 
 // writableMemory returns the usable memory if the system limits writable mappings rather than resident memory, as
@@ -46,24 +46,24 @@ const (
 func writableMemory(root fs.FS) (limit int64, ok bool) {
 	limit = math.MaxInt64
 	if text, err := fs.ReadFile(root, "proc/self/limits"); err == nil {
-		if n, found := figure(string(text), "Max data size"); found {
+		if n, found := procValue(string(text), "Max data size"); found {
 			limit = n
 		}
 	}
 	if mode, err := fs.ReadFile(root, "proc/sys/vm/overcommit_memory"); err == nil && strings.TrimSpace(string(mode)) == "2" {
 		if text, err := fs.ReadFile(root, "proc/meminfo"); err == nil {
-			all, found := figure(string(text), "CommitLimit:")
-			used, foundToo := figure(string(text), "Committed_AS:")
-			if found && foundToo {
-				limit = min(limit, (all-used)<<10)
+			commitLimit, found := procValue(string(text), "CommitLimit:")
+			used, foundUsed := procValue(string(text), "Committed_AS:")
+			if found && foundUsed {
+				limit = min(limit, (commitLimit-used)<<10)
 			}
 		}
 	}
-	return max((limit-threadStacks)/2, leastMemory), limit < math.MaxInt64
+	return max((limit-untouchedAllowance)/2, minWritableMemory), limit < math.MaxInt64
 }
 
-// figure returns the first number after name on the line that starts with name.
-func figure(text, name string) (n int64, ok bool) {
+// procValue returns the first number after name on the line that starts with name.
+func procValue(text, name string) (n int64, ok bool) {
 	for line := range strings.Lines(text) {
 		if rest, found := strings.CutPrefix(line, name); found {
 			if words := strings.Fields(rest); len(words) > 0 {
@@ -81,7 +81,7 @@ func totalMemory(root fs.FS) (int64, error) {
 		return systemMemory()
 	}
 	if err != nil {
-		return 0, fmt.Errorf("%w: %w", errNoMemory, err)
+		return 0, fmt.Errorf("%w: %w", errUnknownMemory, err)
 	}
 	for line := range strings.Lines(string(info)) {
 		rest, ok := strings.CutPrefix(line, "MemTotal:")
@@ -98,7 +98,7 @@ func totalMemory(root fs.FS) (int64, error) {
 		}
 		return n << 10, nil
 	}
-	return 0, fmt.Errorf("%w: proc/meminfo has no MemTotal", errNoMemory)
+	return 0, fmt.Errorf("%w: proc/meminfo has no MemTotal", errUnknownMemory)
 }
 
 // limitFiles lists the cgroup files that may hold a memory limit for this process.
@@ -117,18 +117,18 @@ func limitFiles(root fs.FS) []string {
 		switch {
 		case parts[0] == "0" && parts[1] == "":
 			for _, name := range []string{"memory.max", "memory.high"} { // above memory.high the kernel throttles the process
-				files = append(files, upwards("sys/fs/cgroup", parts[2], name)...)
-				files = append(files, upwards("sys/fs/cgroup/unified", parts[2], name)...)
+				files = append(files, ancestorPaths("sys/fs/cgroup", parts[2], name)...)
+				files = append(files, ancestorPaths("sys/fs/cgroup/unified", parts[2], name)...)
 			}
 		case strings.Contains(","+parts[1]+",", ",memory,"):
-			files = append(files, upwards("sys/fs/cgroup/memory", parts[2], "memory.limit_in_bytes")...)
+			files = append(files, ancestorPaths("sys/fs/cgroup/memory", parts[2], "memory.limit_in_bytes")...)
 		}
 	}
 	return files
 }
 
-// upwards returns the path of name in the group's directory and in each ancestor up to base.
-func upwards(base, group, name string) []string {
+// ancestorPaths returns the path of name in the group's directory and in each ancestor up to base.
+func ancestorPaths(base, group, name string) []string {
 	var files []string
 	for group = path.Clean("/" + group); ; group = path.Dir(group) {
 		files = append(files, path.Join(base, group, name))

@@ -9,7 +9,7 @@ import (
 func systemMemory() (int64, error) {
 	n, err := unix.SysctlUint64("hw.memsize")
 	if err != nil {
-		return 0, fmt.Errorf("%w: %w", errNoMemory, err)
+		return 0, fmt.Errorf("%w: %w", errUnknownMemory, err)
 	}
 	return int64(n), nil
 }

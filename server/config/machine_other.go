@@ -2,4 +2,4 @@
 
 package config
 
-func systemMemory() (int64, error) { return 0, errNoMemory }
+func systemMemory() (int64, error) { return 0, errUnknownMemory }

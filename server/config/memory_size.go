@@ -89,10 +89,10 @@ func (memoryShare) parse(_ MemorySize, in input) (MemorySize, error) {
 	if percent < 1 || percent > 100 {
 		return MemorySize{}, errors.New("percentage argument must be between 1 and 100")
 	}
-	if in.machine <= 0 {
+	if in.machineMemory <= 0 {
 		return MemorySize{}, errors.New("this machine's memory size is unknown: specify a number of bytes instead of a percentage")
 	}
-	return MemorySize{Bytes: in.machine / 100 * percent, Percent: int(percent)}, nil
+	return MemorySize{Bytes: in.machineMemory / 100 * percent, Percent: int(percent)}, nil
 }
 
 func (memoryShare) show(v MemorySize) string { return strconv.FormatInt(v.Bytes, 10) }

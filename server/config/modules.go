@@ -18,7 +18,7 @@ func (l *loader) loadModule(at Fault, file string, args []string) {
 	switch {
 	case !slices.Contains(builtInModules, name):
 		at.Reason = "Larder loads no modules, and only those for JSON, Bloom filters and search are built in: remove the line if no application uses this module"
-		l.fault(at)
+		l.addFault(at)
 	case len(args) > 0:
 		l.warn(at, "loadmodule", "no effect: the module is built in, and takes no arguments")
 	}
@@ -33,7 +33,7 @@ func moduleSetting(name string) string {
 	case strings.HasPrefix(name, "ts-"):
 		return "Larder has no time series"
 	case strings.HasPrefix(name, "bf."):
-		return filterDefaults
+		return filterDefaultsReason
 	case strings.HasPrefix(name, "json."):
 		return "the limits of JSON documents are fixed"
 	}

@@ -6,17 +6,17 @@ import (
 	"strings"
 )
 
-// find makes a path absolute. A relative path is resolved against the current value of dir, as in redis-server, which
+// resolvePath makes a path absolute. A relative path is resolved against the current value of dir, as in redis-server, which
 // changes directory as soon as it reads that line. If the file is not there, the working directory at startup is tried.
-func (l *loader) find(path string) string {
+func (l *loader) resolvePath(path string) string {
 	if filepath.IsAbs(path) {
 		return filepath.Clean(path)
 	}
-	here := filepath.Join(l.values.Dir, path)
-	if there := filepath.Join(l.start, path); !exists(here) && exists(there) {
-		return there
+	inDir := filepath.Join(l.values.Dir, path)
+	if inStartDir := filepath.Join(l.startDir, path); !exists(inDir) && exists(inStartDir) {
+		return inStartDir
 	}
-	return here
+	return inDir
 }
 
 func exists(path string) bool {
@@ -24,30 +24,30 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// plainPath escapes the glob metacharacters in a path.
-var plainPath = strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`)
+// globEscaper escapes the glob metacharacters in a path.
+var globEscaper = strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`)
 
-// glob lists the files that match a pattern, searching the same directories as find.
+// glob lists the files that match a pattern, searching the same directories as resolvePath.
 func (l *loader) glob(pattern string) ([]string, error) {
 	if filepath.IsAbs(pattern) {
 		return filepath.Glob(pattern)
 	}
-	paths, err := filepath.Glob(filepath.Join(plainPath.Replace(l.values.Dir), pattern))
+	paths, err := filepath.Glob(filepath.Join(globEscaper.Replace(l.values.Dir), pattern))
 	if len(paths) == 0 && err == nil {
-		paths, err = filepath.Glob(filepath.Join(plainPath.Replace(l.start), pattern))
+		paths, err = filepath.Glob(filepath.Join(globEscaper.Replace(l.startDir), pattern))
 	}
 	return paths, err
 }
 
-// findFiles makes the paths of aclfile and the tls-* directives absolute if their files are found only in the working
+// resolveFilePaths makes the paths of aclfile and the tls-* directives absolute if their files are found only in the working
 // directory at startup. Other relative paths are resolved against dir when they are used.
-func (l *loader) findFiles() {
+func (l *loader) resolveFilePaths() {
 	t := &l.values.TLS
 	for _, path := range []*string{&l.values.ACLFile, &t.CertFile, &t.KeyFile, &t.CACertFile, &t.CACertDir} {
 		if *path == "" || filepath.IsAbs(*path) {
 			continue
 		}
-		if found := l.find(*path); found != filepath.Join(l.values.Dir, *path) {
+		if found := l.resolvePath(*path); found != filepath.Join(l.values.Dir, *path) {
 			*path = found
 		}
 	}

@@ -11,9 +11,9 @@ import (
 var (
 	// leadingName matches the directive's name even if a quote precedes it, or something other than a space follows it.
 	leadingName = regexp.MustCompile(`^["'-]*([A-Za-z0-9_-]*)`)
-	// secretMark matches signs of a secret in a line that does not begin with a Sensitive directive: a misspelled name,
+	// secretPattern matches signs of a secret in a line that does not begin with a Sensitive directive: a misspelled name,
 	// two lines that were joined, a password rule of a user, or a URL with user information or a query string.
-	secretMark = regexp.MustCompile(`(?i)requ|pass|secret|token|(master|primary)[-_]?a|[\s\pZ][<>]\S|://.*[@?]`)
+	secretPattern = regexp.MustCompile(`(?i)requ|pass|secret|token|(master|primary)[-_]?a|[\s\pZ][<>]\S|://.*[@?]`)
 	// validName matches a directive's name as the whole first word.
 	validName = regexp.MustCompile(`^[A-Za-z0-9_-]+([ \t]|$)`)
 )
@@ -27,13 +27,13 @@ func redact(line string) string {
 	case d != nil && d.Flags&Sensitive != 0:
 		return d.Name + " (hidden)"
 	case d != nil || name == "include" || name == "loadmodule":
-		if secretMark.MatchString(rest) {
+		if secretPattern.MatchString(rest) {
 			return name + " (hidden)"
 		}
 		return line
 	case !validName.MatchString(line), rest == "", beginsWithSensitive(name): // perhaps a password on a line of its own, or joined to its directive
 		return "(hidden)"
-	case secretMark.MatchString(line):
+	case secretPattern.MatchString(line):
 		return name + " (hidden)"
 	}
 	return line

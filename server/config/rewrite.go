@@ -23,7 +23,7 @@ func (c *Config) Rewrite() error {
 		return errNoFile
 	}
 	if err := c.rewriteLocked(); err != nil {
-		return fmt.Errorf("ERR Rewriting config file: %w", cause(err))
+		return fmt.Errorf("ERR Rewriting config file: %w", underlyingError(err))
 	}
 	return nil
 }
@@ -49,45 +49,47 @@ func (c *Config) rewriteLocked() error {
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
-	after, err := c.rewrittenLocked(before)
+	after, err := c.rewriteTextLocked(before)
 	if err != nil {
 		return err
 	}
 	return ReplaceFile(path, after)
 }
 
-// rewrittenLocked returns the file's new text, with the line ends of the old one.
-func (c *Config) rewrittenLocked(text string) (string, error) {
+// rewriteTextLocked returns the file's new text, with the line ends of the old one.
+func (c *Config) rewriteTextLocked(text string) (string, error) {
 	if n := strings.Count(text, "\n"); n > 0 && n == strings.Count(text, "\r\n") {
-		text, err := c.updatedLocked(strings.ReplaceAll(text, "\r\n", "\n"))
+		text, err := c.updateTextLocked(strings.ReplaceAll(text, "\r\n", "\n"))
 		return strings.ReplaceAll(text, "\n", "\r\n"), err
 	}
-	return c.updatedLocked(text)
+	return c.updateTextLocked(text)
 }
 
-func (c *Config) updatedLocked(text string) (string, error) {
+// updateTextLocked returns text, which has LF line endings, updated to the current configuration. It fails unless
+// loading the result yields that configuration.
+func (c *Config) updateTextLocked(text string) (string, error) {
 	current := c.Load()
 	if c.mu.users != nil && current.ACLFile == "" {
 		current = current.clone()
-		current.Users = withoutRepeated(c.mu.users(), current.RequirePass)
+		current.Users = withoutRedundantDefault(c.mu.users(), current.RequirePass)
 	}
-	read, err := c.evaluate(text)
+	loaded, err := c.evaluate(text)
 	if err != nil {
 		return "", err
 	}
-	text = replaceInPlace(text, current, read.values.RequirePass, func(d *Directive) bool {
-		return !d.same(read.values, current) && !read.included[d.Name]
+	text = replaceInPlace(text, current, loaded.values.RequirePass, func(d *Directive) bool {
+		return !d.equal(loaded.values, current) && !loaded.included[d.Name]
 	})
-	if read, err = c.evaluate(text); err != nil {
+	if loaded, err = c.evaluate(text); err != nil {
 		return "", err
 	}
-	text = appendMissing(text, current, read.values)
-	if read, err = c.evaluate(text); err != nil {
+	text = appendMissing(text, current, loaded.values)
+	if loaded, err = c.evaluate(text); err != nil {
 		return "", err
 	}
 	for _, d := range directives {
-		if !d.same(read.values, current) {
-			return "", fmt.Errorf("cannot write %s because of conflicting settings in included files", d.Name)
+		if !d.equal(loaded.values, current) {
+			return "", fmt.Errorf("cannot write %s because of conflicting settings in included files: change the directive there", d.Name)
 		}
 	}
 	return text, nil
@@ -95,7 +97,7 @@ func (c *Config) updatedLocked(text string) (string, error) {
 
 // evaluate loads text and its includes, without the environment or the command line.
 func (c *Config) evaluate(text string) (*loader, error) {
-	l, err := newLoader(c.memory, c.start)
+	l, err := newLoader(c.memory, c.startDir)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +107,7 @@ func (c *Config) evaluate(text string) (*loader, error) {
 		f := l.faults[0]
 		return nil, fmt.Errorf("the file no longer loads: line %d: %s", f.Line, f.Reason)
 	}
-	l.findFiles()
+	l.resolveFilePaths()
 	return l, nil
 }
 
@@ -116,7 +118,7 @@ func replaceInPlace(text string, current *Values, password string, stale func(*D
 	owner := make([]*Directive, len(lines))
 	last := make(map[*Directive]int)
 	for i, line := range lines {
-		if d := lineOwner(line, password); d != nil && stale(d) {
+		if d := directiveOfLine(line, password); d != nil && stale(d) {
 			owner[i] = d
 			last[d] = i
 		}
@@ -142,8 +144,8 @@ func replaceInPlace(text string, current *Values, password string, stale func(*D
 	return strings.Join(out, "\n")
 }
 
-// lineOwner returns the directive that a line sets, nil for comments and the like.
-func lineOwner(line, password string) *Directive {
+// directiveOfLine returns the directive that a line sets, nil for comments and the like.
+func directiveOfLine(line, password string) *Directive {
 	line = strings.Trim(line, " \t\r\n")
 	if line == "" || line[0] == '#' {
 		return nil
@@ -162,7 +164,7 @@ func lineOwner(line, password string) *Directive {
 func appendMissing(text string, current, read *Values) string {
 	var added []string
 	for _, d := range directives {
-		if d.same(read, current) {
+		if d.equal(read, current) {
 			continue
 		}
 		if d.Name == "save" {
@@ -202,7 +204,7 @@ func ReplaceFile(path, text string) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(fillFile(tmp, text, old), tmp.Close())
+	err = errors.Join(writeAndSync(tmp, text, old), tmp.Close())
 	if err == nil {
 		err = os.Rename(tmp.Name(), path)
 	}
@@ -212,8 +214,8 @@ func ReplaceFile(path, text string) error {
 	return SyncFolder(filepath.Dir(path))
 }
 
-// fillFile writes text to f and syncs it. f gets the mode and owner of old, unless old is nil.
-func fillFile(f *os.File, text string, old fs.FileInfo) error {
+// writeAndSync writes text to f and syncs it. f gets the mode and owner of old, unless old is nil.
+func writeAndSync(f *os.File, text string, old fs.FileInfo) error {
 	mode := fs.FileMode(0o644)
 	if old != nil {
 		mode = old.Mode().Perm()

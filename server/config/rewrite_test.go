@@ -191,7 +191,7 @@ func TestRewriteRoundTrip(t *testing.T) {
 			t.Fatalf("%v\nwant %v\n%s", got, want, first)
 		}
 		for _, d := range directives {
-			if !d.same(c.Load(), again.Load()) {
+			if !d.equal(c.Load(), again.Load()) {
 				t.Fatalf("%s: %s", d.Name, first)
 			}
 		}
@@ -224,7 +224,7 @@ func FuzzParse(f *testing.F) {
 			t.Fatal(err)
 		}
 		l.load("", string(data), 0)
-		l.findFiles()
+		l.resolveFilePaths()
 		if len(l.faults) > maxFaults || len(l.warnings) > maxWarnings {
 			t.Fatal("no bound")
 		}
@@ -232,13 +232,13 @@ func FuzzParse(f *testing.F) {
 			_ = (&LoadError{Faults: l.faults, Dropped: l.dropped}).Error()
 			return
 		}
-		c := &Config{memory: testMemory, start: "/"}
+		c := &Config{memory: testMemory, startDir: "/"}
 		c.values.Store(l.values)
-		unchanged, err := c.rewrittenLocked(string(data))
+		unchanged, err := c.rewriteTextLocked(string(data))
 		if err != nil || unchanged != string(data) {
 			t.Fatalf("%q became %q, %v", data, unchanged, err)
 		}
-		if fresh, err := c.rewrittenLocked(""); err != nil {
+		if fresh, err := c.rewriteTextLocked(""); err != nil {
 			t.Fatalf("%q: %v", fresh, err)
 		}
 	})

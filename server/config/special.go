@@ -32,7 +32,7 @@ func (savePoints) parse(old []SavePoint, in input) ([]SavePoint, error) {
 		return nil, errSave
 	}
 	var points []SavePoint
-	if in.again {
+	if in.repeated {
 		points = slices.Clone(old)
 	}
 	for pair := range slices.Chunk(in.args, 2) {
@@ -229,7 +229,7 @@ var shutdownWords = words("default", "save", "nosave", "now", "force")
 func (shutdownOptions) parse(_ ShutdownOptions, in input) (ShutdownOptions, error) {
 	var o ShutdownOptions
 	if len(in.args) == 0 {
-		return o, shutdownWords.errNone()
+		return o, shutdownWords.errInvalidChoice()
 	}
 	for _, arg := range in.args {
 		if strings.EqualFold(arg, "safe") || strings.EqualFold(arg, "failover") {
@@ -263,17 +263,17 @@ func (shutdownOptions) show(v ShutdownOptions) string {
 	return strings.Join(on, " ")
 }
 
-// folder is a directory path. It is made absolute when parsed, so that its meaning cannot change later.
-type folder struct{}
+// directory is a directory path. It is made absolute when parsed, so that its meaning cannot change later.
+type directory struct{}
 
-func (folder) parse(_ string, in input) (string, error) {
+func (directory) parse(_ string, in input) (string, error) {
 	if in.args[0] == "" {
 		return "", errors.New("argument must be the path of a directory")
 	}
-	return in.find(in.args[0]), nil
+	return in.resolvePath(in.args[0]), nil
 }
 
-func (folder) show(v string) string { return v }
+func (directory) show(v string) string { return v }
 
 // Rename is one rename-command line; an empty To disables the command.
 type Rename struct{ From, To string }

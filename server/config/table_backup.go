@@ -41,29 +41,29 @@ func (b *Backup) FoundingName() string {
 
 var backupTable = []Directive{
 	{Name: "backup-to", Flags: Mutable | Protected, Default: `""`, About: "Backup location: a directory that all nodes share, or s3://BUCKET/PREFIX. Empty disables automatic backups.",
-		setting: at(anyText{checkPlace}, func(v *Values) *string { return &v.Backup.To })},
+		setting: bindField(anyText{checkBackupLocation}, func(v *Values) *string { return &v.Backup.To })},
 	{Name: "backup-interval", Flags: Mutable, Default: "86400", About: "Seconds between automatic backups; 0 disables them.",
-		setting: at(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.Interval })},
+		setting: bindField(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.Interval })},
 	{Name: "backup-log-interval", Flags: Mutable, Default: "10", About: "Seconds between uploads of new log entries to the backup location; 0 disables log archiving.",
-		setting: at(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.LogInterval })},
+		setting: bindField(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.LogInterval })},
 	{Name: "backup-retention", Flags: Mutable, Default: "604800", About: "Seconds for which any point in time stays restorable; 0 keeps everything.",
-		setting: at(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.Retention })},
+		setting: bindField(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.Retention })},
 	{Name: "backup-encrypt-to", Flags: Mutable | Protected, Default: `""`, About: "Public age keys to encrypt backups for; empty disables encryption.",
-		setting: at(textList{}, func(v *Values) *[]string { return &v.Backup.EncryptTo })},
+		setting: bindField(textList{}, func(v *Values) *[]string { return &v.Backup.EncryptTo })},
 	{Name: "backup-bandwidth", Flags: Mutable, Default: "0", About: "Maximum bytes per second that each node sends to the backup location; 0 means no limit.",
-		setting: at(memory{0, math.MaxInt64}, func(v *Values) *int64 { return &v.Backup.Bandwidth })},
+		setting: bindField(memory{0, math.MaxInt64}, func(v *Values) *int64 { return &v.Backup.Bandwidth })},
 	{Name: "restore-from", Default: `""`, About: "Backup location from which a new cluster is restored, including one that several nodes bootstrap together. If the restore fails, no cluster is created. A data directory that has data is left unchanged.",
-		setting: at(anyText{checkPlace}, func(v *Values) *string { return &v.Backup.RestoreFrom })},
+		setting: bindField(anyText{checkBackupLocation}, func(v *Values) *string { return &v.Backup.RestoreFrom })},
 	{Name: "restore-at", Default: `""`, About: "Point in time to restore, such as 2026-12-18 03:40:00 (UTC); empty means the latest state.",
-		setting: at(anyText{}, func(v *Values) *string { return &v.Backup.RestoreAt })},
+		setting: bindField(anyText{}, func(v *Values) *string { return &v.Backup.RestoreAt })},
 	{Name: "follow-from", Flags: Mutable | Protected, Default: `""`, About: "Makes this cluster a standby of another: that cluster's backup-to, or larder://HOST:PORT of its admin API. A node of a normal cluster rejects it.",
-		setting: at(anyText{checkPlace}, func(v *Values) *string { return &v.Backup.FollowFrom })},
+		setting: bindField(anyText{checkBackupLocation}, func(v *Values) *string { return &v.Backup.FollowFrom })},
 	{Name: "follow-delay", Flags: Mutable, Default: "0", About: "Seconds by which a standby deliberately lags behind its source.",
-		setting: at(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.FollowDelay })},
+		setting: bindField(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.FollowDelay })},
 }
 
-// shownValue returns the value of a directive without the parts of a backup location that may be secret.
-func shownValue(name, value string) string {
+// redactedValue returns the value of a directive without the parts of a backup location that may be secret.
+func redactedValue(name, value string) string {
 	if name == "backup-to" || name == "restore-from" || name == "follow-from" {
 		return urlredact.Location(value)
 	}
@@ -74,14 +74,14 @@ func shownValue(name, value string) string {
 func IsSecret(name, value string) bool {
 	d := Lookup(strings.ToLower(name))
 	if d == nil {
-		return secretMark.MatchString(name + " " + value)
+		return secretPattern.MatchString(name + " " + value)
 	}
-	return d.Flags&Sensitive != 0 || shownValue(d.Name, value) != value
+	return d.Flags&Sensitive != 0 || redactedValue(d.Name, value) != value
 }
 
-// checkPlace rejects credentials in a backup location, because the directive's value is not kept secret.
-func checkPlace(place string) error {
-	scheme, rest, isURL := strings.Cut(place, "://")
+// checkBackupLocation rejects credentials in a backup location, because the directive's value is not kept secret.
+func checkBackupLocation(location string) error {
+	scheme, rest, isURL := strings.Cut(location, "://")
 	path, _, hasQuery := strings.Cut(rest, "?")
 	if isURL && strings.Contains(path, "@") {
 		return errors.New("the URL must not contain credentials: set them in the environment")

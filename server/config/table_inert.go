@@ -19,8 +19,8 @@ type inertRow struct {
 }
 
 const (
-	noScripts      = "scripts are limited by script-max-steps"
-	filterDefaults = "the defaults for filters are fixed: pass other values to BF.RESERVE or CF.RESERVE"
+	scriptLimitReason    = "scripts are limited by script-max-steps"
+	filterDefaultsReason = "the defaults for filters are fixed: pass other values to BF.RESERVE or CF.RESERVE"
 )
 
 // inertTable groups the inert directives by the reason why they have no effect.
@@ -125,14 +125,14 @@ var inertTable = []struct {
 		{"commandlog-large-reply-max-len", "128", Mutable, size, nil},
 	}},
 	{"Larder serves clients over TCP, TLS and Unix sockets only", []inertRow{
-		{"rdma-port", "0", 0, text(only[int64]{kind: number[int64]{0, 65535, 1}, value: "0", reason: "Larder does not support RDMA: the value must be 0"}), nil},
+		{"rdma-port", "0", 0, text(fixedValue[int64]{kind: number[int64]{0, 65535, 1}, value: "0", reason: "Larder does not support RDMA: the value must be 0"}), nil},
 		{"rdma-bind", `""`, 0, text(textList{}), nil},
 		{"rdma-rx-size", "1048576", 0, byteCount, nil},
 		{"rdma-completion-vector", "-1", 0, fromMinusOne, nil},
-		{"unixsocketgroup", `""`, 0, text(only[string]{kind: anyText{},
+		{"unixsocketgroup", `""`, 0, text(fixedValue[string]{kind: anyText{},
 			reason: "Larder does not change the group of its socket: use unixsocketperm, or the permissions of its directory"}), nil},
 	}},
-	{noScripts, []inertRow{
+	{scriptLimitReason, []inertRow{
 		{"lua-replicate-commands", "yes", FileOnly, anyWord, nil},
 	}},
 	{"Larder loads no modules", []inertRow{
@@ -149,10 +149,10 @@ var inertTable = []struct {
 		{"tls-auto-reload-interval", "0", Mutable, count, nil},
 	}},
 	{"a client's certificate does not select a user", []inertRow{
-		{"tls-auth-clients-user", "off", Mutable, text(only[string]{kind: words("CN", "URI", "off"), value: "off",
+		{"tls-auth-clients-user", "off", Mutable, text(fixedValue[string]{kind: words("CN", "URI", "off"), value: "off",
 			reason: "a client's certificate does not select a user in Larder: set 'off', and have clients send AUTH"}), nil},
 	}},
-	{filterDefaults, []inertRow{
+	{filterDefaultsReason, []inertRow{
 		{"bf-error-rate", "0.01", Mutable, text(anyText{checkErrorRate}), nil},
 		{"bf-initial-size", "100", Mutable, between(1, 1<<30), nil},
 		{"bf-expansion-factor", "2", Mutable, upTo(32768), nil},
@@ -196,13 +196,13 @@ var inertTable = []struct {
 
 var replicationRows = []inertRow{
 	{"replicaof", `""`, 0, text[string](noMaster{}), []string{"slaveof"}},
-	{"min-replicas-to-write", "0", Mutable, text(only[int64]{kind: number[int64]{0, maxInt, 1}, value: "0",
+	{"min-replicas-to-write", "0", Mutable, text(fixedValue[int64]{kind: number[int64]{0, maxInt, 1}, value: "0",
 		reason: "Larder uses Raft instead of Redis replication: the value must be 0"}), []string{"min-slaves-to-write"}},
 	{"min-replicas-max-lag", "10", Mutable, count, []string{"min-slaves-max-lag"}},
 	{"repl-backlog-size", "1048576", Mutable, text(memory{1, math.MaxInt64}), nil},
 	{"repl-backlog-ttl", "3600", Mutable, size, nil},
 	{"repl-disable-tcp-nodelay", "no", Mutable, bools, nil},
-	{"repl-diskless-load", "disabled", Mutable, text(newer[string]{words("disabled", "on-empty-db", "swapdb"), words("flush-before-load", "flushdb")}), nil},
+	{"repl-diskless-load", "disabled", Mutable, text(extendedChoice[string]{words("disabled", "on-empty-db", "swapdb"), words("flush-before-load", "flushdb")}), nil},
 	{"repl-diskless-sync", "yes", Mutable, bools, nil},
 	{"repl-diskless-sync-delay", "5", Mutable, count, nil},
 	{"repl-diskless-sync-max-replicas", "0", Mutable, count, nil},
@@ -289,9 +289,9 @@ func upTo(high int64) textKind { return between(0, high) }
 
 func between(low, high int64) textKind { return text(number[int64]{low, high, 1}) }
 
-// refused are directives that a file may not contain at all, with the reason.
-var refused = map[string]string{
-	"sentinel": "Larder is not a Sentinel",
+// rejectedDirectives are directives that a file may not contain at all, with the reason.
+var rejectedDirectives = map[string]string{
+	"sentinel": "Larder is not a Sentinel: remove the sentinel directives, and set sentinel-port to serve Sentinel clients",
 }
 
 // noMaster is the kind of replicaof, which accepts only "no one".
@@ -300,9 +300,9 @@ type noMaster struct{}
 func (noMaster) list() {}
 
 func (noMaster) parse(_ string, in input) (string, error) {
-	asked := strings.ToLower(strings.Join(in.args, " "))
+	target := strings.ToLower(strings.Join(in.args, " "))
 	switch {
-	case asked == "" || asked == "no one":
+	case target == "" || target == "no one":
 		return "", nil
 	case len(in.args) != 2:
 		return "", errArgCount

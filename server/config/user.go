@@ -60,32 +60,33 @@ func repeatsPassword(u User, requirePass string) bool {
 		sum := sha256.Sum256([]byte(requirePass))
 		want = "#" + hex.EncodeToString(sum[:])
 	}
-	said := map[string]bool{}
+	rules := map[string]bool{}
 	for _, rule := range u.Rules {
 		switch lower := strings.ToLower(rule); lower {
 		case "sanitize-payload", "skip-sanitize-payload", "alldbs":
 		case "allkeys":
-			said["~*"] = true
+			rules["~*"] = true
 		case "allchannels":
-			said["&*"] = true
+			rules["&*"] = true
 		case "allcommands":
-			said["+@all"] = true
+			rules["+@all"] = true
 		default:
-			said[lower] = true
+			rules[lower] = true
 		}
 	}
-	return len(said) == 5 && said["on"] && said[want] && said["~*"] && said["&*"] && said["+@all"]
+	return len(rules) == 5 && rules["on"] && rules[want] && rules["~*"] && rules["&*"] && rules["+@all"]
 }
 
-func withoutRepeated(list []User, requirePass string) []User {
+// withoutRedundantDefault returns a copy of list without a default user that only repeats requirepass.
+func withoutRedundantDefault(list []User, requirePass string) []User {
 	return slices.DeleteFunc(slices.Clone(list), func(u User) bool { return repeatsPassword(u, requirePass) })
 }
 
 // checkUsers drops a user directive that only repeats requirepass, and rejects user directives combined with aclfile.
 func (l *loader) checkUsers() {
 	v := l.values
-	v.Users = withoutRepeated(v.Users, v.RequirePass)
+	v.Users = withoutRedundantDefault(v.Users, v.RequirePass)
 	if v.ACLFile != "" && len(v.Users) > 0 {
-		l.fault(Fault{Text: "aclfile (and user)", Reason: "define users either in the aclfile or with user directives, not both"})
+		l.addFault(Fault{Text: "aclfile (and user)", Reason: "define users either in the aclfile or with user directives, not both"})
 	}
 }

@@ -286,7 +286,7 @@ var (
 	supervisorKind = choice[Supervisor]{
 		{"upstart", SupervisedUpstart}, {"systemd", SupervisedSystemd}, {"auto", SupervisedAuto}, {"no", SupervisedNo},
 	}
-	logFormatKind = newer[LogFormat]{choice[LogFormat]{{"text", LogText}, {"json", LogJSON}},
+	logFormatKind = extendedChoice[LogFormat]{choice[LogFormat]{{"text", LogText}, {"json", LogJSON}},
 		choice[LogFormat]{{"legacy", LogText}, {"logfmt", LogText}}}
 	facilityKind = choice[int]{
 		{"user", 1}, {"local0", 16}, {"local1", 17}, {"local2", 18}, {"local3", 19}, {"local4", 20}, {"local5", 21}, {"local6", 22}, {"local7", 23},

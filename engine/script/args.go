@@ -2,13 +2,13 @@ package script
 
 import "strconv"
 
-// call is one call of a library function: n arguments, which begin at a place of the thread's stack.
+// call is one invocation of a native function. Its n arguments start at index base of the thread's stack.
 type call struct {
 	*thread
 	base, n int
 }
 
-// arg is the i-th argument from 0 on; what is missing is nil.
+// arg returns argument i, counted from 0, or nil if the caller did not pass it.
 func (c call) arg(i int) Value {
 	if i < c.n {
 		return c.stack[c.base+i]
@@ -16,42 +16,44 @@ func (c call) arg(i int) Value {
 	return Value{}
 }
 
-// give returns one result.
-func (c call) give(v Value) int {
+// returnOne stores v as the only result and returns the result count.
+func (c call) returnOne(v Value) int {
 	c.stack[c.base-1] = v
 	return 1
 }
 
-func (c call) giveTwo(v, w Value) int {
+// returnTwo stores v and w as the results and returns the result count.
+func (c call) returnTwo(v, w Value) int {
 	c.stack[c.base-1], c.stack[c.base] = v, w
 	return 2
 }
 
-// giveAll returns any number of results.
-func (c call) giveAll(all []Value) int {
-	c.ensure(c.base + len(all))
+// returnAll stores the values as the results and returns the result count.
+func (c call) returnAll(all []Value) int {
+	c.ensureStack(c.base + len(all))
 	copy(c.stack[c.base-1:], all)
 	return len(all)
 }
 
-// giveBuilt returns a string that was written to the State's buffer. A short one is copied, so that the buffer serves again.
-func (c call) giveBuilt(b []byte) int {
-	if len(b) <= shortBuffer {
+// returnBuffer stores b, which was built in State.buffer, as a string result and returns the result count. A short
+// string is copied, so that the buffer can be reused.
+func (c call) returnBuffer(b []byte) int {
+	if len(b) <= maxReusedBuffer {
 		c.state.buffer = b[:0]
-		return c.give(c.state.bytesValue(b))
+		return c.returnOne(c.state.bytesValue(b))
 	}
 	c.state.buffer = nil
-	return c.give(c.state.textValue(alias(b).str()))
+	return c.returnOne(c.state.stringValue(alias(b).str()))
 }
 
-const shortBuffer = 4096
+const maxReusedBuffer = 4096
 
-// badArgument ends with Lua's words for an argument that the function cannot take.
+// badArgument raises Lua's "bad argument" error for argument i.
 func (c call) badArgument(i int, message string) {
 	i++
 	kind, name := "", ""
 	if f := c.frames; len(f) > 0 && f[len(f)-1].function != nil {
-		kind, name = c.operand(0)
+		kind, name = c.operandName(0)
 	}
 	if kind == "" {
 		name = "?"
@@ -64,6 +66,7 @@ func (c call) badArgument(i int, message string) {
 	c.fail("bad argument #" + strconv.Itoa(i) + " to '" + name + "' (" + message + ")")
 }
 
+// wrongType raises the error for an argument that is not of the expected type.
 func (c call) wrongType(i int, expected string) {
 	got := "no value"
 	if i < c.n {
@@ -72,12 +75,14 @@ func (c call) wrongType(i int, expected string) {
 	c.badArgument(i, expected+" expected, got "+got)
 }
 
-func (c call) present(i int) {
+// checkAny raises an error if argument i is absent. An explicit nil is accepted.
+func (c call) checkAny(i int) {
 	if i >= c.n {
 		c.badArgument(i, "value expected")
 	}
 }
 
+// tableArg returns argument i, or raises an error if it is not a table.
 func (c call) tableArg(i int) *table {
 	v := c.arg(i)
 	if !v.isTable() {
@@ -86,6 +91,7 @@ func (c call) tableArg(i int) *table {
 	return v.table()
 }
 
+// functionArg returns argument i, or raises an error if it is not a function.
 func (c call) functionArg(i int) Value {
 	v := c.arg(i)
 	if !v.isFunction() {
@@ -94,6 +100,7 @@ func (c call) functionArg(i int) Value {
 	return v
 }
 
+// numberArg returns argument i, which must be a number or a numeric string.
 func (c call) numberArg(i int) float64 {
 	v := c.arg(i)
 	if v.isNumber() {
@@ -106,60 +113,64 @@ func (c call) numberArg(i int) float64 {
 	return f
 }
 
-// intArg is a number as a C int: cut to 64 bits and then to 32.
+// intArg returns argument i as a C int, truncated first to 64 bits and then to 32.
 func (c call) intArg(i int) int { return int(int32(c.longArg(i))) }
 
-// longArg is a number as a C integer of 64 bits.
-func (c call) longArg(i int) int64 { return truncated(c.numberArg(i)) }
+// longArg returns argument i as a 64-bit C integer.
+func (c call) longArg(i int) int64 { return toInt64(c.numberArg(i)) }
 
-func (c call) intOr(i, missing int) int {
+// intOr is like intArg, but returns fallback for a nil or absent argument.
+func (c call) intOr(i, fallback int) int {
 	if c.arg(i).isNil() {
-		return missing
+		return fallback
 	}
 	return c.intArg(i)
 }
 
-func (c call) longOr(i int, missing int64) int64 {
+// longOr is like longArg, but returns fallback for a nil or absent argument.
+func (c call) longOr(i int, fallback int64) int64 {
 	if c.arg(i).isNil() {
-		return missing
+		return fallback
 	}
 	return c.longArg(i)
 }
 
-// textArg is a string, or the text of a number.
-func (c call) textArg(i int) Value {
+// stringArg returns argument i, which must be a string or a number, as a string. It spends steps for a long string.
+func (c call) stringArg(i int) Value {
 	v := c.arg(i)
 	if v.isString() {
-		c.state.read(v, bytesPerStep)
+		c.state.spendRead(v, bytesPerStep)
 		return v
 	}
 	if !v.isNumber() {
 		c.wrongType(i, "string")
 	}
-	return c.toText(v)
+	return c.numberToString(v)
 }
 
-func (c call) textOr(i int, missing string) Value {
+// stringOr is like stringArg, but returns fallback for a nil or absent argument.
+func (c call) stringOr(i int, fallback string) Value {
 	if c.arg(i).isNil() {
-		return text(missing)
+		return text(fallback)
 	}
-	return c.textArg(i)
+	return c.stringArg(i)
 }
 
-// writable is a table that the function may change.
-func (c call) writable(t *table) *table {
+// checkWritable returns t, or raises an error if t is read-only.
+func (c call) checkWritable(t *table) *table {
 	if t.readonly {
 		c.throw("Attempt to modify a readonly table")
 	}
 	return t
 }
 
-// put is a raw assignment from a library function, whose errors have no place in the source.
-func (c call) put(t *table, key, v Value) {
-	c.writable(t)
+// rawSet assigns t[key] = v without metamethods. It raises an error, without a source position, for a read-only table
+// and for a nil or NaN key.
+func (c call) rawSet(t *table, key, v Value) {
+	c.checkWritable(t)
 	key = c.state.hashed(key)
-	if place := t.find(c.state, key); place != nil {
-		*place = v
+	if slot := t.find(c.state, key); slot != nil {
+		*slot = v
 		return
 	}
 	if key.isNil() {

@@ -1,36 +1,36 @@
 package script
 
-// The parser turns a source into the trees below, and the compiler turns those into instructions. That takes two passes
-// because only the end of a function shows which of its variables are captured by closures.
+// The parser turns source code into the syntax trees below, and the compiler turns those into instructions. Two passes
+// are needed because only at the end of a function is it known which of its variables are captured by closures.
 
-// variable is a local one.
+// variable is a local variable.
 type variable struct {
 	name     string
-	captured bool // by a closure: its register holds a cell
+	captured bool // a closure captures it, so its register holds a cell
 	register int
 }
 
-// scope is what the parser knows of a function while it reads it, and what the compiler needs.
+// scope is the parser's state for one function, and the compiler's input.
 type scope struct {
-	outer    *scope
-	line     int // where it begins, or 0 for a whole source
-	lastLine int
-	params   []*variable
-	variadic bool
-	usesDots bool
-	argument *variable // the table that Lua 5.0 had instead of dots
-	body     []statement
+	outer       *scope
+	line        int // first line, or 0 for the main chunk
+	lastLine    int
+	params      []*variable
+	variadic    bool
+	usesVarargs bool
+	argTable    *variable // "arg", the table that Lua 5.0 had instead of "..."
+	body        []statement
 
-	active   []*variable // those in scope, innermost last
-	captures []capture
+	active   []*variable // variables in scope, innermost last
+	upvalues []upvalueRef
 	loops    int
 }
 
-// capture says where a closure finds a variable of an enclosing function when it is made.
-type capture struct {
+// upvalueRef locates a variable of an enclosing function at the time a closure is created.
+type upvalueRef struct {
 	name  string
-	local *variable // of the function directly around, or
-	outer int       // the index among what that function has captured itself
+	local *variable // a local of the directly enclosing function, or nil
+	outer int       // if local is nil, the index among that function's upvalues
 }
 
 type expression any
@@ -38,7 +38,7 @@ type expression any
 type (
 	literal struct{ v Value }
 
-	dots struct{}
+	varargExpr struct{}
 
 	closureExpr struct {
 		scope *scope
@@ -47,7 +47,7 @@ type (
 
 	localExpr struct{ v *variable }
 
-	capturedExpr struct {
+	upvalueExpr struct {
 		index int
 		name  string
 	}
@@ -64,7 +64,7 @@ type (
 
 	callExpr struct {
 		function expression
-		method   string // function is the object then
+		method   string // if set, function is the receiver
 		args     []expression
 		line     int
 	}
@@ -87,16 +87,16 @@ type (
 		line    int
 	}
 
-	// singleExpr is a call or dots in parentheses: one value.
-	singleExpr struct{ inner expression }
+	// parenExpr is an expression in parentheses, which yields exactly one value.
+	parenExpr struct{ inner expression }
 
 	tableExpr struct {
-		items []tableItem // in the order of the source
+		items []tableItem // in source order
 		line  int
 	}
 
 	tableItem struct {
-		key, value expression // no key: the next one of the list
+		key, value expression // key is nil for a positional item
 		line       int
 	}
 )
@@ -143,14 +143,14 @@ type (
 		lines      []int
 	}
 
-	countStat struct {
+	numericForStat struct {
 		variable          *variable
 		first, last, step expression // step may be nil
 		body              []statement
 		line, doLine      int
 	}
 
-	eachStat struct {
+	genericForStat struct {
 		variables []*variable
 		values    []expression
 		body      []statement

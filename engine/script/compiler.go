@@ -2,90 +2,93 @@ package script
 
 import "slices"
 
-// Proto is a compiled function. It never changes, and any number of States may run it at the same time.
+// Proto is a compiled function. It is immutable, so any number of States may run it concurrently.
 type Proto struct {
-	code      []instruction
-	constants []Value
-	inner     []*Proto
-	captures  []place // where its closures find their cells
-	params    int
-	registers int
-	variadic  bool
-	steps     int  // beside that of a call
-	argument  bool // a table of the extra arguments is wanted in the register after the parameters
+	code          []instruction
+	constants     []Value
+	inner         []*Proto
+	upvalues      []upvalueDesc // where a new closure finds its cells
+	params        int
+	registers     int
+	variadic      bool
+	steps         int  // cost of entering the function, in addition to the call's step
+	needsArgTable bool // the register after the parameters gets a table of the varargs
 
-	source string // the name of the source, as errors show it
-	origin string // the name as it was given
-	lines  []int32
-	names  []operandName
+	source       string // chunk name as shown in errors
+	origin       string // chunk name as passed to Compile
+	lines        []int32
+	operandNames []operandName
 }
 
-// size is about what the function takes, with those inside it, bytes. Its strings are extra: a source has them too.
+// size estimates the memory of p and its nested functions, in bytes. It excludes strings, which are counted with the
+// source.
 func (p *Proto) size() int {
 	const fixed, perInstruction, perName = 256, 8 + 4, 40
-	n := fixed + perInstruction*cap(p.code) + valueSize*cap(p.constants) + perName*cap(p.names)
+	n := fixed + perInstruction*cap(p.code) + valueSize*cap(p.constants) + perName*cap(p.operandNames)
 	for _, inner := range p.inner {
 		n += inner.size()
 	}
 	return n
 }
 
-// place is a register of the function around, or the index of a cell that it has captured itself.
-type place struct {
-	register bool
-	index    uint8
+// upvalueDesc identifies a register or an upvalue of the enclosing function.
+type upvalueDesc struct {
+	inRegister bool
+	index      uint8
 }
 
-// operandName tells errors what the source calls an operand of an instruction. They are in the order of the code.
+// operandName records the source name of an instruction's operand, for error messages. A Proto's entries are sorted by
+// pc.
 type operandName struct {
-	at, slot int32
+	pc, slot int32
 	kind     string
 	name     string
 }
 
 const (
-	maxRegisters = 250
-	maxTreeDepth = 10_000    // of an expression: the compiler's own recursion
-	maxCode      = 1<<31 - 2 // instructions and constants are counted in 32 bits
-	listFlush    = 50        // values of a table constructor that wait in registers
-	wideOperands = 1 << 16   // constants from here on are loaded before they are compared
+	maxRegisters    = 250
+	maxTreeDepth    = 10_000    // limits the compiler's recursion into an expression
+	maxCode         = 1<<31 - 2 // instructions and constants have 32-bit indexes
+	listFlush       = 50        // items of a table constructor that are buffered in registers
+	maxWideOperands = 1 << 16   // constants with this index or higher are loaded before a comparison
 )
 
+// compiler generates the code of one function.
 type compiler struct {
 	*Proto
-	free    int // the first register that is not in use
-	active  int // registers of variables in scope are below
-	line    int // of what is being compiled
-	unit    *unit
-	breaks  [][]int // for each loop around, the jumps to its end
+	free    int // first unused register
+	active  int // registers below this one hold variables in scope
+	line    int // source line of the instructions being emitted
+	unit    *compileUnit
+	breaks  [][]int // for each enclosing loop, the jumps to its end
 	strings map[string]int
 	numbers map[Value]int
 }
 
-// unit is what the functions of one source share while they are compiled.
-type unit struct {
-	chunk  string // the name of the source in syntax errors
-	source string // and in those of the script when it runs
+// compileUnit is the state that all functions of a chunk share during compilation.
+type compileUnit struct {
+	chunk  string // chunk name in syntax errors
+	source string // chunk name in runtime errors
 	origin string
-	depth  int // of the compiler's recursion
+	depth  int // current recursion depth of the compiler
 }
 
-// compile turns a function's tree into instructions.
-func compile(s *scope, u *unit) *Proto {
+// compile translates a function's syntax tree into instructions. It panics with a syntaxError if a limit is exceeded.
+func compile(s *scope, u *compileUnit) *Proto {
 	c := &compiler{Proto: &Proto{source: u.source, origin: u.origin, variadic: s.variadic}, unit: u}
 	c.params = len(s.params)
-	for _, captured := range s.captures {
+	for _, captured := range s.upvalues {
 		if captured.local != nil {
-			c.captures = append(c.captures, place{true, uint8(captured.local.register)})
+			c.upvalues = append(c.upvalues, upvalueDesc{true, uint8(captured.local.register)})
 		} else {
-			c.captures = append(c.captures, place{false, uint8(captured.outer)})
+			c.upvalues = append(c.upvalues, upvalueDesc{false, uint8(captured.outer)})
 		}
 	}
 	c.line = s.line
 	c.bind(s.params)
-	if s.argument != nil {
-		c.argument = !s.usesDots
-		c.bind([]*variable{s.argument})
+	if s.argTable != nil {
+		c.needsArgTable = !s.usesVarargs
+		c.bind([]*variable{s.argTable})
 	}
 	c.block(s.body)
 	c.line = s.lastLine
@@ -95,11 +98,13 @@ func compile(s *scope, u *unit) *Proto {
 	return c.Proto
 }
 
+// fail panics with a syntaxError at the current line.
 func (c *compiler) fail(message string) {
 	l := lexer{chunk: c.unit.chunk, line: c.line}
 	l.fail(message, "")
 }
 
+// emit appends an instruction and returns its index.
 func (c *compiler) emit(op opcode, a, b, x, d int) int {
 	if len(c.code) >= maxCode {
 		c.fail("control structure too long")
@@ -109,18 +114,19 @@ func (c *compiler) emit(op opcode, a, b, x, d int) int {
 	return len(c.code) - 1
 }
 
-// patch lets the jumps lead to the next instruction.
+// patch points the given jumps at the next instruction to be emitted.
 func (c *compiler) patch(jumps []int) {
 	for _, at := range jumps {
 		c.code[at] = c.code[at]&(1<<32-1) | instruction(uint32(int32(len(c.code)-at-1)))<<32
 	}
 }
 
+// jumpBack emits a jump instruction to the earlier index target.
 func (c *compiler) jumpBack(op opcode, a, x, target int) {
 	c.emit(op, a, 0, x, target-len(c.code)-1)
 }
 
-// constant is the index of v among the constants.
+// constant returns the index of v in the constant table, adding v if necessary.
 func (c *compiler) constant(v Value) int {
 	i := len(c.constants)
 	if v.isString() {
@@ -132,23 +138,23 @@ func (c *compiler) constant(v Value) int {
 		}
 		c.strings[v.str()] = i
 	} else {
-		place := v
+		key := v
 		if v.isNumber() && v.float() == 0 {
-			place = number(0) // Lua takes 0 and -0 for the same constant: the first one counts
+			key = number(0) // as in Lua, 0 and -0 share a constant, and the first one wins
 		}
-		if known, ok := c.numbers[place]; ok {
+		if known, ok := c.numbers[key]; ok {
 			return known
 		}
 		if c.numbers == nil {
 			c.numbers = map[Value]int{}
 		}
-		c.numbers[place] = i
+		c.numbers[key] = i
 	}
 	c.constants = append(c.constants, v)
 	return i
 }
 
-// reserve takes the next n registers and returns the first.
+// reserve allocates the next n registers and returns the first.
 func (c *compiler) reserve(n int) int {
 	first := c.free
 	c.free += n
@@ -159,7 +165,8 @@ func (c *compiler) reserve(n int) int {
 	return first
 }
 
-// bind gives variables their registers: the next ones, where their values may be already.
+// bind assigns the next registers to the variables and boxes the captured ones. The registers may already hold the
+// initial values.
 func (c *compiler) bind(variables []*variable) {
 	for _, v := range variables {
 		if v.register = c.active; v.register >= c.free {
@@ -172,6 +179,7 @@ func (c *compiler) bind(variables []*variable) {
 	}
 }
 
+// block compiles statements and then frees the registers of their variables.
 func (c *compiler) block(body []statement) {
 	free, active := c.free, c.active
 	for _, s := range body {
@@ -185,7 +193,7 @@ func (c *compiler) statement(s statement) {
 	switch s := s.(type) {
 	case *localStat:
 		c.line = s.line
-		c.list(s.values, len(s.variables))
+		c.pushAdjusted(s.values, len(s.variables))
 		c.bind(s.variables)
 	case *localFunctionStat:
 		c.line = s.line
@@ -210,7 +218,7 @@ func (c *compiler) statement(s statement) {
 		c.ifStatement(s)
 	case *whileStat:
 		start := len(c.code)
-		exits := c.jump(s.condition, false)
+		exits := c.jumpIf(s.condition, false)
 		c.loop(s.body, func() {
 			c.line = s.line
 			c.jumpBack(opLoop, 0, 0, start)
@@ -218,10 +226,10 @@ func (c *compiler) statement(s statement) {
 		})
 	case *repeatStat:
 		c.repeatStatement(s)
-	case *countStat:
-		c.countStatement(s)
-	case *eachStat:
-		c.eachStatement(s)
+	case *numericForStat:
+		c.numericFor(s)
+	case *genericForStat:
+		c.genericFor(s)
 	case *returnStat:
 		c.returnStatement(s)
 	case *breakStat:
@@ -231,7 +239,7 @@ func (c *compiler) statement(s statement) {
 	}
 }
 
-// loop compiles a body, then what follows it inside the loop, and lets the breaks lead to its end.
+// loop compiles a loop body, calls after to emit the loop's tail, and points the body's break statements past it.
 func (c *compiler) loop(body []statement, after func()) {
 	c.breaks = append(c.breaks, nil)
 	c.block(body)
@@ -243,7 +251,7 @@ func (c *compiler) loop(body []statement, after func()) {
 func (c *compiler) ifStatement(s *ifStat) {
 	var ends []int
 	for i, condition := range s.conditions {
-		others := c.jump(condition, false)
+		others := c.jumpIf(condition, false)
 		c.free = c.active
 		c.block(s.bodies[i])
 		if i+1 < len(s.bodies) {
@@ -266,7 +274,7 @@ func (c *compiler) repeatStatement(s *repeatStat) {
 		c.free = c.active
 	}
 	c.line = s.line
-	exits := c.jump(s.until, true)
+	exits := c.jumpIf(s.until, true)
 	c.jumpBack(opLoop, 0, 0, start)
 	c.patch(exits)
 	c.patch(c.breaks[len(c.breaks)-1])
@@ -274,7 +282,7 @@ func (c *compiler) repeatStatement(s *repeatStat) {
 	c.free, c.active = free, active
 }
 
-func (c *compiler) countStatement(s *countStat) {
+func (c *compiler) numericFor(s *numericForStat) {
 	free, active := c.free, c.active
 	base := c.push(s.first)
 	c.push(s.last)
@@ -297,22 +305,22 @@ func (c *compiler) countStatement(s *countStat) {
 	c.free, c.active = free, active
 }
 
-func (c *compiler) eachStatement(s *eachStat) {
+func (c *compiler) genericFor(s *genericForStat) {
 	free, active := c.free, c.active
 	base := c.free
 	c.line = s.line
-	c.list(s.values, hidden)
+	c.pushAdjusted(s.values, loopStateVariables)
 	c.active = c.free
 	first := c.emit(opJump, 0, 0, 0, 0)
 	start := len(c.code)
-	c.reserve(max(len(s.variables), hidden)) // a call of the iterator needs as many
+	c.reserve(max(len(s.variables), loopStateVariables)) // the iterator call needs this many
 	c.bind(s.variables)
 	c.free = c.active
 	c.loop(s.body, func() {
 		c.line = s.line
 		c.patch([]int{first})
 		c.jumpBack(opForEach, base, len(s.variables), start)
-		c.names = append(c.names, operandName{int32(len(c.code) - 1), 0, "local", "(for generator)"})
+		c.operandNames = append(c.operandNames, operandName{int32(len(c.code) - 1), 0, "local", "(for generator)"})
 	})
 	c.free, c.active = free, active
 }
@@ -326,15 +334,15 @@ func (c *compiler) returnStatement(s *returnStat) {
 			c.emit(opReturn, int(c.code[at].a()), 0, 0, 0)
 			return
 		}
-		if _, ok := s.values[0].(*dots); !ok {
-			r := c.any(s.values[0])
+		if _, ok := s.values[0].(*varargExpr); !ok {
+			r := c.toAnyRegister(s.values[0])
 			c.line = s.line
 			c.emit(opReturnOne, r, 0, 0, 0)
 			return
 		}
 	}
 	first := c.free
-	n := c.openList(s.values)
+	n := c.pushList(s.values)
 	c.line = s.line
 	c.emit(opReturn, first, n+1, 0, 0)
 }
@@ -345,59 +353,59 @@ func (c *compiler) assign(target, v expression) {
 	switch t := target.(type) {
 	case *localExpr:
 		if !t.v.captured {
-			c.to(v, t.v.register)
+			c.toRegister(v, t.v.register)
 			return
 		}
-		r := c.any(v)
+		r := c.toAnyRegister(v)
 		c.emit(opSetCell, t.v.register, r, 0, 0)
-	case *capturedExpr:
-		c.emit(opCapture, t.index, c.any(v), 0, 0)
+	case *upvalueExpr:
+		c.emit(opSetUpvalue, t.index, c.toAnyRegister(v), 0, 0)
 	case *globalExpr:
-		r := c.any(v)
+		r := c.toAnyRegister(v)
 		c.line = line
 		c.emit(opSetGlobal, r, 0, 0, c.constant(t.name))
 	case *indexExpr:
-		// A captured variable is read when the value is there, which may have changed it.
+		// A captured variable is read after the value has been evaluated, which may modify the variable.
 		object, key := -1, -1
 		if !isCapturedLocal(t.object) {
-			object = c.any(t.object)
+			object = c.toAnyRegister(t.object)
 		}
 		_, isLiteral := t.key.(*literal)
 		if !isLiteral && !isCapturedLocal(t.key) {
-			key = c.any(t.key)
+			key = c.toAnyRegister(t.key)
 		}
-		r := c.any(v)
+		r := c.toAnyRegister(v)
 		if object < 0 {
-			object = c.any(t.object)
+			object = c.toAnyRegister(t.object)
 		}
 		c.line = line
 		c.setIndex(t, object, key, r)
 	}
 }
 
-// isShort says whether v is a string that instructions look up and compare without taking a step. Others are put into a register
-// first, where all strings are alike.
-func isShort(v Value) bool { return v.isString() && v.len() <= bytesPerStep }
+// isShortString reports whether v is a string that instructions can look up and compare without spending a step. Longer
+// constants are first loaded into a register, where they cost the same as any other string.
+func isShortString(v Value) bool { return v.isString() && v.len() <= bytesPerStep }
 
-// setIndex stores R[r]. The key is in a register, or is still to be evaluated when that is -1.
+// setIndex emits R[object][R[key]] = R[r]. If key is -1, t.key has not been evaluated yet.
 func (c *compiler) setIndex(t *indexExpr, object, key, r int) {
 	if l, ok := t.key.(*literal); ok && key < 0 {
-		if isShort(l.v) {
+		if isShortString(l.v) {
 			c.emit(opSetField, object, r, 0, c.constant(l.v))
-			c.mention(0, t.object)
+			c.nameOperand(0, t.object)
 			return
 		}
 		if i := arrayIndex(l.v); i > 0 {
 			c.emit(opSetInt, object, r, 0, i)
-			c.mention(0, t.object)
+			c.nameOperand(0, t.object)
 			return
 		}
 	}
 	if key < 0 {
-		key = c.any(t.key)
+		key = c.toAnyRegister(t.key)
 	}
 	c.emit(opSetIndex, object, r, key, 0)
-	c.mention(0, t.object)
+	c.nameOperand(0, t.object)
 }
 
 // assignMany evaluates everything on both sides, then assigns from the last target to the first.
@@ -406,14 +414,14 @@ func (c *compiler) assignMany(s *assignStat) {
 	all := make([]ready, len(s.targets))
 	for i, target := range s.targets {
 		if t, ok := target.(*indexExpr); ok {
-			all[i].object, all[i].key = c.untouched(t.object, s.targets), -1
+			all[i].object, all[i].key = c.toSafeRegister(t.object, s.targets), -1
 			if _, isLiteral := t.key.(*literal); !isLiteral {
-				all[i].key = c.untouched(t.key, s.targets)
+				all[i].key = c.toSafeRegister(t.key, s.targets)
 			}
 		}
 	}
 	first := c.free
-	c.list(s.values, len(s.targets))
+	c.pushAdjusted(s.values, len(s.targets))
 	c.line = s.line
 	for i, target := range slices.Backward(s.targets) {
 		r := first + i
@@ -424,8 +432,8 @@ func (c *compiler) assignMany(s *assignStat) {
 			} else {
 				c.emit(opMove, t.v.register, r, 0, 0)
 			}
-		case *capturedExpr:
-			c.emit(opCapture, t.index, r, 0, 0)
+		case *upvalueExpr:
+			c.emit(opSetUpvalue, t.index, r, 0, 0)
 		case *globalExpr:
 			c.emit(opSetGlobal, r, 0, 0, c.constant(t.name))
 		case *indexExpr:
@@ -434,8 +442,8 @@ func (c *compiler) assignMany(s *assignStat) {
 	}
 }
 
-// untouched is a register with the expression's value that no assignment to the targets changes.
-func (c *compiler) untouched(e expression, targets []expression) int {
+// toSafeRegister evaluates e and returns a register that the assignments to targets do not overwrite.
+func (c *compiler) toSafeRegister(e expression, targets []expression) int {
 	if l, ok := e.(*localExpr); ok {
 		for _, target := range targets {
 			if t, ok := target.(*localExpr); ok && t.v == l.v {
@@ -443,5 +451,5 @@ func (c *compiler) untouched(e expression, targets []expression) int {
 			}
 		}
 	}
-	return c.any(e)
+	return c.toAnyRegister(e)
 }

@@ -1,15 +1,15 @@
 package script
 
-// to evaluates an expression into a register, which is written to only when all operands have been read.
-func (c *compiler) to(e expression, r int) {
+// toRegister evaluates e into register r, which is written only after all operands have been read.
+func (c *compiler) toRegister(e expression, r int) {
 	if c.unit.depth++; c.unit.depth > maxTreeDepth {
 		c.fail("function or expression too complex")
 	}
 	switch e := e.(type) {
 	case *literal:
 		c.literal(e.v, r)
-	case *dots:
-		c.emit(opDots, r, 2, 0, 0)
+	case *varargExpr:
+		c.emit(opVararg, r, 2, 0, 0)
 	case *closureExpr:
 		c.inner = append(c.inner, compile(e.scope, c.unit))
 		c.line = e.line
@@ -20,27 +20,28 @@ func (c *compiler) to(e expression, r int) {
 		} else if e.v.register != r {
 			c.emit(opMove, r, e.v.register, 0, 0)
 		}
-	case *capturedExpr:
-		c.emit(opCaptured, r, e.index, 0, 0)
+	case *upvalueExpr:
+		c.emit(opGetUpvalue, r, e.index, 0, 0)
 	case *globalExpr:
 		c.line = e.line
 		c.emit(opGetGlobal, r, 0, 0, c.constant(e.name))
 	case *indexExpr:
 		c.index(e, r)
 	case *callExpr, *tableExpr:
-		c.atTop(e, r)
+		c.buildAtTop(e, r)
 	case *binaryExpr:
 		c.binary(e, r)
 	case *logicExpr:
 		c.logic(e, r)
 	case *unaryExpr:
 		c.unary(e, r)
-	case *singleExpr:
-		c.to(e.inner, r)
+	case *parenExpr:
+		c.toRegister(e.inner, r)
 	}
 	c.unit.depth--
 }
 
+// literal emits a load of v into register r.
 func (c *compiler) literal(v Value, r int) {
 	switch v.kind() {
 	case kindNil:
@@ -52,26 +53,26 @@ func (c *compiler) literal(v Value, r int) {
 	}
 }
 
-// push evaluates an expression into the next free register.
+// push evaluates e into the next free register and returns that register.
 func (c *compiler) push(e expression) int {
 	r := c.reserve(1)
-	c.to(e, r)
+	c.toRegister(e, r)
 	return r
 }
 
-// any is a register with the value of the expression: a variable's own, or a new one.
-func (c *compiler) any(e expression) int {
-	e = bare(e)
+// toAnyRegister returns a register that holds the value of e: a local variable's own register, or a new one.
+func (c *compiler) toAnyRegister(e expression) int {
+	e = stripParens(e)
 	if l, ok := e.(*localExpr); ok && !l.v.captured {
 		return l.v.register
 	}
 	return c.push(e)
 }
 
-// bare is the expression without parentheses around it.
-func bare(e expression) expression {
+// stripParens returns e without enclosing parentheses.
+func stripParens(e expression) expression {
 	for {
-		single, ok := e.(*singleExpr)
+		single, ok := e.(*parenExpr)
 		if !ok {
 			return e
 		}
@@ -84,19 +85,20 @@ func isCapturedLocal(e expression) bool {
 	return ok && l.v.captured
 }
 
-// pair evaluates two operands. If the right one changes a variable on the left, the new value counts, as in Lua, whose operands are
-// the variables' own registers.
-func (c *compiler) pair(left, right expression) (l, r int) {
+// operands evaluates two operands and returns their registers. If the right operand modifies the variable on the left,
+// the new value is used, as in Lua, whose instructions read a variable's register directly.
+func (c *compiler) operands(left, right expression) (l, r int) {
 	if isCapturedLocal(left) {
-		r = c.any(right)
-		return c.any(left), r
+		r = c.toAnyRegister(right)
+		return c.toAnyRegister(left), r
 	}
-	l = c.any(left)
-	return l, c.any(right)
+	l = c.toAnyRegister(left)
+	return l, c.toAnyRegister(right)
 }
 
-// atTop evaluates what has to be built in the topmost registers, and moves it from there if need be.
-func (c *compiler) atTop(e expression, r int) {
+// buildAtTop evaluates a call or a table constructor, which need the topmost registers, and moves the result to r if
+// necessary.
+func (c *compiler) buildAtTop(e expression, r int) {
 	free := c.free
 	target := free
 	if r == free-1 && r >= c.active {
@@ -114,102 +116,104 @@ func (c *compiler) atTop(e expression, r int) {
 	}
 }
 
+// index evaluates a table access into register r.
 func (c *compiler) index(e *indexExpr, r int) {
 	free := c.free
 	if l, ok := e.key.(*literal); ok {
-		if i := arrayIndex(l.v); i > 0 || isShort(l.v) {
-			object := c.any(e.object)
+		if i := arrayIndex(l.v); i > 0 || isShortString(l.v) {
+			object := c.toAnyRegister(e.object)
 			c.line = e.line
 			if i > 0 {
 				c.emit(opGetInt, r, object, 0, i)
 			} else {
 				c.emit(opGetField, r, object, 0, c.constant(l.v))
 			}
-			c.mention(0, e.object)
+			c.nameOperand(0, e.object)
 			c.free = free
 			return
 		}
 	}
-	object, key := c.pair(e.object, e.key)
+	object, key := c.operands(e.object, e.key)
 	c.line = e.line
 	c.emit(opGetIndex, r, object, key, 0)
-	c.mention(0, e.object)
+	c.nameOperand(0, e.object)
 	c.free = free
 }
 
-// call compiles a call at the top of the registers and returns where its instruction is. There are results-1 results.
+// call compiles a call in the topmost registers and returns the index of the call instruction. The call yields
+// results-1 values, or all of its values if results is 0.
 func (c *compiler) call(e *callExpr, results int) int {
 	base := c.reserve(1)
 	if e.method != "" {
-		object := c.any(e.function)
+		object := c.toAnyRegister(e.function)
 		if c.free == base+1 {
 			c.reserve(1)
 		}
 		c.line = e.line
 		c.emit(opSelf, base, object, 0, c.constant(nameValue(e.method)))
-		c.mention(0, e.function)
+		c.nameOperand(0, e.function)
 		c.free = base + 2
 	} else {
-		c.to(e.function, base)
+		c.toRegister(e.function, base)
 	}
-	n := c.openList(e.args)
+	n := c.pushList(e.args)
 	if n >= 0 && e.method != "" {
 		n++
 	}
 	c.line = e.line
 	at := c.emit(opCall, base, n+1, results, 0)
 	if e.method != "" {
-		c.names = append(c.names, operandName{int32(at), 0, "method", e.method})
+		c.operandNames = append(c.operandNames, operandName{int32(at), 0, "method", e.method})
 	} else {
-		c.mention(0, e.function)
+		c.nameOperand(0, e.function)
 	}
 	c.free = base
 	c.reserve(max(results-1, 0))
 	return at
 }
 
-// isOpen says whether the expression can give any number of values.
-func isOpen(e expression) bool {
+// isMultiValue reports whether e can yield any number of values.
+func isMultiValue(e expression) bool {
 	switch e.(type) {
-	case *callExpr, *dots:
+	case *callExpr, *varargExpr:
 		return true
 	}
 	return false
 }
 
-// openList evaluates a list into the next registers. It returns how many values there are, or -1 when the last
-// expression gives all it has, up to the top.
-func (c *compiler) openList(all []expression) int {
+// pushList evaluates expressions into the next registers. It returns the number of values, or -1 if the last expression
+// is multi-valued, in which case the values end at the stack top.
+func (c *compiler) pushList(all []expression) int {
 	for i, e := range all {
-		if i < len(all)-1 || !isOpen(e) {
+		if i < len(all)-1 || !isMultiValue(e) {
 			c.push(e)
 			continue
 		}
-		c.open(e)
+		c.pushMultiValue(e)
 		return -1
 	}
 	return len(all)
 }
 
-// open evaluates a call or dots at the top of the registers, with all its results.
-func (c *compiler) open(e expression) {
+// pushMultiValue evaluates a call or "..." in the topmost registers and keeps all of its values.
+func (c *compiler) pushMultiValue(e expression) {
 	if call, ok := e.(*callExpr); ok {
 		c.call(call, 0)
 		return
 	}
-	c.emit(opDots, c.reserve(1), 0, 0, 0)
+	c.emit(opVararg, c.reserve(1), 0, 0, 0)
 }
 
-// list evaluates a list into the next n registers: what is missing is nil, what is too much is dropped.
-func (c *compiler) list(all []expression, n int) {
+// pushAdjusted evaluates expressions into exactly n new registers. It pads with nil and drops excess values.
+func (c *compiler) pushAdjusted(all []expression, n int) {
 	first := c.free
 	for i, e := range all {
 		switch more := n - i; {
-		case i == len(all)-1 && more > 1 && isOpen(e):
+		case i == len(all)-1 && more > 1 && isMultiValue(e):
 			if call, ok := e.(*callExpr); ok {
 				c.call(call, more+1)
 			} else {
-				c.emit(opDots, c.reserve(more), more+1, 0, 0)
+				c.emit(opVararg, c.reserve(more), more+1, 0, 0)
 			}
 		default:
 			c.push(e)
@@ -221,6 +225,7 @@ func (c *compiler) list(all []expression, n int) {
 	c.free = first + n
 }
 
+// binary evaluates an arithmetic operation, a concatenation or a comparison into register r.
 func (c *compiler) binary(e *binaryExpr, r int) {
 	op := opcode(0)
 	switch e.op {
@@ -240,8 +245,8 @@ func (c *compiler) binary(e *binaryExpr, r int) {
 		c.concat(e, r)
 		return
 	default:
-		// A comparison: its value is made from a jump.
-		isTrue := c.jump(e, true)
+		// A comparison yields its boolean through a jump.
+		isTrue := c.jumpIf(e, true)
 		c.emit(opBoolean, r, 0, 1, 0)
 		c.patch(isTrue)
 		c.emit(opBoolean, r, 1, 0, 0)
@@ -249,21 +254,21 @@ func (c *compiler) binary(e *binaryExpr, r int) {
 	}
 	free := c.free
 	if l, ok := e.right.(*literal); ok && l.v.isNumber() {
-		left := c.any(e.left)
+		left := c.toAnyRegister(e.left)
 		c.line = e.line
 		c.emit(op+opAddConstant-opAdd, r, left, 0, c.constant(l.v))
-		c.mention(0, e.left)
+		c.nameOperand(0, e.left)
 	} else {
-		left, right := c.pair(e.left, e.right)
+		left, right := c.operands(e.left, e.right)
 		c.line = e.line
 		c.emit(op, r, left, right, 0)
-		c.mention(0, e.left)
-		c.mention(1, e.right)
+		c.nameOperand(0, e.left)
+		c.nameOperand(1, e.right)
 	}
 	c.free = free
 }
 
-// concat joins a whole chain at once.
+// concat compiles a chain of ".." operators into one instruction with result register r.
 func (c *compiler) concat(e *binaryExpr, r int) {
 	all := []expression{e.left}
 	var last expression = e
@@ -283,14 +288,14 @@ func (c *compiler) concat(e *binaryExpr, r int) {
 	c.line = e.line
 	c.emit(opConcat, r, first, first+len(all)-1, 0)
 	for i, operand := range all {
-		c.mention(i, operand)
+		c.nameOperand(i, operand)
 	}
 	c.free = first
 }
 
 func (c *compiler) unary(e *unaryExpr, r int) {
 	free := c.free
-	operand := c.any(e.operand)
+	operand := c.toAnyRegister(e.operand)
 	c.line = e.line
 	switch e.op {
 	case '-':
@@ -300,61 +305,61 @@ func (c *compiler) unary(e *unaryExpr, r int) {
 	default:
 		c.emit(opNot, r, operand, 0, 0)
 	}
-	c.mention(0, e.operand)
+	c.nameOperand(0, e.operand)
 	c.free = free
 }
 
-// table compiles a constructor at the top of the registers.
+// table compiles a table constructor into the next free register.
 func (c *compiler) table(e *tableExpr) {
 	r := c.reserve(1)
 	listed, keyed := 0, 0
 	for i, item := range e.items {
 		if item.key != nil {
 			keyed++
-		} else if i < len(e.items)-1 || !isOpen(item.value) {
+		} else if i < len(e.items)-1 || !isMultiValue(item.value) {
 			listed++
 		}
 	}
 	c.line = e.line
-	c.emit(opTable, r, shortSize(listed), shortSize(keyed), 0)
-	done, waiting := 0, 0
+	c.emit(opTable, r, encodeSize(listed), encodeSize(keyed), 0)
+	done, pending := 0, 0
 	for i, item := range e.items {
-		if waiting == listFlush {
-			c.emit(opSetList, r, waiting, 0, done)
-			done, waiting, c.free = done+waiting, 0, r+1
+		if pending == listFlush {
+			c.emit(opSetList, r, pending, 0, done)
+			done, pending, c.free = done+pending, 0, r+1
 		}
 		switch {
 		case item.key != nil:
 			free := c.free
 			key, v := -1, 0
 			if _, ok := item.key.(*literal); ok {
-				v = c.any(item.value)
+				v = c.toAnyRegister(item.value)
 			} else {
-				key, v = c.pair(item.key, item.value)
+				key, v = c.operands(item.key, item.value)
 			}
 			c.line = item.line
 			c.setIndex(&indexExpr{nil, item.key, item.line}, r, key, v)
 			c.free = free
-		case i == len(e.items)-1 && isOpen(item.value):
-			c.open(item.value)
+		case i == len(e.items)-1 && isMultiValue(item.value):
+			c.pushMultiValue(item.value)
 			c.emit(opSetList, r, 0, 0, done)
-			waiting = 0
+			pending = 0
 		default:
 			c.push(item.value)
-			waiting++
+			pending++
 		}
 	}
-	if waiting > 0 {
-		c.emit(opSetList, r, waiting, 0, done)
+	if pending > 0 {
+		c.emit(opSetList, r, pending, 0, done)
 	}
 	c.free = r + 1
 }
 
-// jumpsOut follows a condition as Lua does when it looks for a name: as if every jump was taken. It says whether that
-// leads out of the expression where its truth is as given, and not to what comes next. So "a and b or c" is called c, and
-// "a or b" nothing.
+// jumpsOut traces a condition as Lua does when it looks for an operand's name: as if every jump were taken. It reports
+// whether control then leaves e through the exit for the truth value when, instead of falling through. As a result,
+// errors name "a and b or c" c, and give "a or b" no name.
 func jumpsOut(e expression, when bool) bool {
-	switch e := bare(e).(type) {
+	switch e := stripParens(e).(type) {
 	case *logicExpr:
 		if jumpsOut(e.left, e.or) {
 			return e.or == when
@@ -368,30 +373,30 @@ func jumpsOut(e expression, when bool) bool {
 	return true
 }
 
-// mention notes what the source calls an operand of the last instruction.
-func (c *compiler) mention(slot int, e expression) {
+// nameOperand records the source name of e, if it has one, for operand slot of the last instruction.
+func (c *compiler) nameOperand(slot int, e expression) {
 	at := int32(len(c.code) - 1)
 	add := func(kind, name string) {
-		c.names = append(c.names, operandName{at, int32(slot), kind, name})
+		c.operandNames = append(c.operandNames, operandName{at, int32(slot), kind, name})
 	}
 	switch e := e.(type) {
 	case *localExpr:
 		add("local", e.v.name)
-	case *capturedExpr:
+	case *upvalueExpr:
 		add("upvalue", e.name)
 	case *globalExpr:
 		add("global", e.name.str())
 	case *indexExpr:
 		if l, ok := e.key.(*literal); ok && l.v.isString() {
-			add("field", cText(l.v.str()))
+			add("field", cString(l.v.str()))
 		} else {
 			add("field", "?")
 		}
 	case *logicExpr:
 		if !jumpsOut(e.left, e.or) {
-			c.mention(slot, e.right)
+			c.nameOperand(slot, e.right)
 		}
-	case *singleExpr:
-		c.mention(slot, e.inner)
+	case *parenExpr:
+		c.nameOperand(slot, e.inner)
 	}
 }

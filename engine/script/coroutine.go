@@ -1,12 +1,12 @@
 package script
 
-// status is what coroutine.status says.
+// status is the state of a coroutine, as reported by coroutine.status.
 type status uint8
 
 const (
 	suspended status = iota
 	running
-	normal // it has resumed another one
+	normal // has resumed another coroutine
 	dead
 )
 
@@ -17,16 +17,17 @@ const (
 	threadSteps = 40
 )
 
+// newThread creates a suspended coroutine that will run body, and charges for it.
 func (s *State) newThread(body Value) *thread {
 	s.charge(threadSize)
-	s.work(threadSteps)
-	t := &thread{state: s, id: s.newID(), body: body, room: firstRoom}
-	t.ensure(0)
+	s.spendSteps(threadSteps)
+	t := &thread{state: s, id: s.newID(), body: body, maxPaidFrames: initialFrames}
+	t.ensureStack(0)
 	return t
 }
 
-// resume runs a coroutine until it yields, returns or fails. The values that it gives stay on its stack.
-func (t *thread) resume(co *thread, args []Value) (given []Value, failure *scriptError) {
+// resume runs co until it yields, returns or fails. The results alias co's stack.
+func (t *thread) resume(co *thread, args []Value) (results []Value, failure *scriptError) {
 	s := t.state
 	if co.status != suspended {
 		return nil, &scriptError{text("cannot resume " + statusNames[co.status].str() + " coroutine")}
@@ -38,20 +39,20 @@ func (t *thread) resume(co *thread, args []Value) (given []Value, failure *scrip
 		if s.nested >= maxNested {
 			co.throw("C stack overflow")
 		}
-		s.work(1)
-		co.ensure(len(args) + 1)
+		s.spendSteps(1)
+		co.ensureStack(len(args) + 1)
 		if len(co.frames) == 0 {
 			copy(co.stack[1:], args)
 			co.enter(co.body.function(), 0, len(args), 0)
 		} else {
-			co.proceed(args)
+			co.finishYield(args)
 		}
 		if co.execute(1) {
 			co.status = dead
-			given = co.stack[:co.top]
+			results = co.stack[:co.top]
 		} else {
 			co.status = suspended
-			given = co.yielded
+			results = co.yielded
 		}
 	}, nil)
 	s.nested--
@@ -59,24 +60,25 @@ func (t *thread) resume(co *thread, args []Value) (given []Value, failure *scrip
 	if failure != nil {
 		co.status = dead
 	}
-	return given, failure
+	return results, failure
 }
 
-// proceed lets the call of coroutine.yield return the values given.
-func (t *thread) proceed(args []Value) {
+// finishYield makes args the results of the pending call to coroutine.yield.
+func (t *thread) finishYield(args []Value) {
 	f := &t.frames[len(t.frames)-1]
 	i := f.function.proto.code[f.pc-1]
 	at := int(f.base) + int(i.a())
-	t.ensure(at + len(args))
+	t.ensureStack(at + len(args))
 	want := int(i.c()) - 1
 	if want < 0 {
 		t.top = at + len(args)
 		want = len(args)
 	}
 	copy(t.stack[at:at+want], args)
-	t.fill(at, min(len(args), want), want)
+	t.padWithNil(at, min(len(args), want), want)
 }
 
+// coroutineYield implements coroutine.yield. Its result count of -1 makes execute suspend the thread.
 func coroutineYield(c call) int {
 	if c.thread == c.state.main || c.depth != c.state.nested {
 		c.throw("attempt to yield across metamethod/C-call boundary")
@@ -90,7 +92,7 @@ func coroutineCreate(c call) int {
 	if !f.isFunction() || f.function().native != nil {
 		c.badArgument(0, "Lua function expected")
 	}
-	return c.give(threadValue(c.state.newThread(f)))
+	return c.returnOne(threadValue(c.state.newThread(f)))
 }
 
 func (c call) threadArg(i int) *thread {
@@ -103,21 +105,21 @@ func (c call) threadArg(i int) *thread {
 
 func coroutineResume(c call) int {
 	co := c.threadArg(0)
-	given, failure := c.resume(co, c.stack[c.base+1:c.base+c.n])
+	results, failure := c.resume(co, c.stack[c.base+1:c.base+c.n])
 	if failure != nil {
-		return c.giveTwo(falseValue, failure.value)
+		return c.returnTwo(falseValue, failure.value)
 	}
-	c.ensure(c.base + len(given))
+	c.ensureStack(c.base + len(results))
 	c.stack[c.base-1] = trueValue
-	copy(c.stack[c.base:], given)
-	return 1 + len(given)
+	copy(c.stack[c.base:], results)
+	return 1 + len(results)
 }
 
 func coroutineWrap(c call) int {
 	coroutineCreate(c)
 	co := c.stack[c.base-1].thread()
-	return c.give(holding(c.state.nativeValue(func(c call) int {
-		given, failure := c.resume(co, c.stack[c.base:c.base+c.n])
+	return c.returnOne(holding(c.state.nativeValue(func(c call) int {
+		results, failure := c.resume(co, c.stack[c.base:c.base+c.n])
 		if failure != nil {
 			v := failure.value
 			if v.isString() || v.isNumber() {
@@ -125,21 +127,21 @@ func coroutineWrap(c call) int {
 			}
 			panic(&scriptError{v})
 		}
-		c.ensure(c.base + len(given))
-		copy(c.stack[c.base-1:], given)
-		return len(given)
+		c.ensureStack(c.base + len(results))
+		copy(c.stack[c.base-1:], results)
+		return len(results)
 	}), threadValue(co)))
 }
 
 func coroutineStatus(c call) int {
-	return c.give(statusNames[c.threadArg(0).status])
+	return c.returnOne(statusNames[c.threadArg(0).status])
 }
 
 func coroutineRunning(c call) int {
 	if c.thread == c.state.main {
-		return c.give(Value{})
+		return c.returnOne(Value{})
 	}
-	return c.give(threadValue(c.thread))
+	return c.returnOne(threadValue(c.thread))
 }
 
 var coroutineLibrary = library{

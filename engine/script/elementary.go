@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// The functions of the math library. They are ours because those of Go may change with a release, and differ between
-// processors. Special cases are those of C.
+// This file implements the elementary functions of Lua's math library. Go's versions are not used because their results
+// may change between releases and differ between CPUs. Special cases follow C.
 
 func exp(x float64) float64 {
 	switch {
@@ -18,8 +18,8 @@ func exp(x float64) float64 {
 	case x < -746:
 		return 0
 	}
-	p, k := exponential(precise{x, 0})
-	return math.Ldexp(p.plus(unit1).double(), k)
+	p, k := exponential(doubleDouble{x, 0})
+	return math.Ldexp(p.plus(oneDD).double(), k)
 }
 
 func log(x float64) float64 {
@@ -33,9 +33,10 @@ func log10(x float64) float64 {
 	if v, ok := logSpecial(x); ok {
 		return v
 	}
-	return logarithm(x).times(perLn10).double()
+	return logarithm(x).times(invLn10).double()
 }
 
+// logSpecial returns the logarithm of x and true if x is negative, zero, infinite or NaN.
 func logSpecial(x float64) (float64, bool) {
 	switch {
 	case x < 0 || x != x:
@@ -48,6 +49,7 @@ func logSpecial(x float64) (float64, bool) {
 	return 0, false
 }
 
+// power returns x^y, like C's pow.
 func power(x, y float64) float64 {
 	switch {
 	case y == 0 || x == 1:
@@ -66,14 +68,15 @@ func power(x, y float64) float64 {
 	case size == 1 && y-y != 0:
 		return 1
 	case size == 0 || size > math.MaxFloat64 || y-y != 0:
-		// Of infinities and zeros only those come that C has: the result grows when base and exponent do.
+		// The result is infinity or zero, as in C: infinity if the base is above 1 and the exponent positive, or
+		// neither.
 		if (size > 1) == (y > 0) {
 			result = math.Inf(1)
 		}
 	case x < 0 && y != math.Trunc(y):
 		return nan
 	default:
-		result = powerOf(size, y)
+		result = positivePower(size, y)
 	}
 	if negative {
 		return -result
@@ -81,15 +84,16 @@ func power(x, y float64) float64 {
 	return result
 }
 
-func powerOf(x, y float64) float64 {
+// positivePower returns x^y for finite x > 0 and finite y.
+func positivePower(x, y float64) float64 {
 	exponent := logarithm(x)
 	if estimate := exponent.high * y; estimate > 710 {
 		return math.Inf(1)
 	} else if estimate < -746 {
 		return 0
 	}
-	p, k := exponential(exponent.times(precise{y, 0}))
-	return math.Ldexp(p.plus(unit1).double(), k)
+	p, k := exponential(exponent.times(doubleDouble{y, 0}))
+	return math.Ldexp(p.plus(oneDD).double(), k)
 }
 
 func sin(x float64) float64 {
@@ -119,7 +123,7 @@ func tan(x float64) float64 {
 		return x
 	}
 	s, c := sineCosine(x)
-	return s.over(c).double()
+	return s.dividedBy(c).double()
 }
 
 func asin(x float64) float64 {
@@ -129,7 +133,7 @@ func asin(x float64) float64 {
 	if math.Abs(x) < 0x1p-500 {
 		return x
 	}
-	return angle(precise{x, 0}, leg(x)).double()
+	return angle(doubleDouble{x, 0}, sqrtOneMinusSquare(x)).double()
 }
 
 func acos(x float64) float64 {
@@ -139,11 +143,11 @@ func acos(x float64) float64 {
 	if x == 1 {
 		return 0
 	}
-	return angle(leg(x), precise{x, 0}).double()
+	return angle(sqrtOneMinusSquare(x), doubleDouble{x, 0}).double()
 }
 
-// leg is the other leg of a right triangle with a hypotenuse of 1.
-func leg(x float64) precise { return sum(1, x).times(sum(1, -x)).root() }
+// sqrtOneMinusSquare returns sqrt(1 - x²).
+func sqrtOneMinusSquare(x float64) doubleDouble { return sum(1, x).times(sum(1, -x)).sqrt() }
 
 func atan(x float64) float64 { return atan2(x, 1) }
 
@@ -153,25 +157,25 @@ func atan2(y, x float64) float64 {
 	}
 	if y == 0 {
 		if math.Signbit(x) {
-			return math.Copysign(quarter.scaled(2).double(), y)
+			return math.Copysign(halfPiDD.scaled(2).double(), y)
 		}
 		return y
 	}
 	if y-y != 0 && x-x != 0 {
 		y, x = math.Copysign(1, y), math.Copysign(1, x)
 	}
-	_, up := math.Frexp(y)
-	_, right := math.Frexp(x)
+	_, yExp := math.Frexp(y)
+	_, xExp := math.Frexp(x)
 	switch {
-	case x == 0 || y-y != 0 || x-x == 0 && up-right > 200:
-		return math.Copysign(quarter.double(), y)
-	case x-x != 0 || right-up > 200:
+	case x == 0 || y-y != 0 || x-x == 0 && yExp-xExp > 200:
+		return math.Copysign(halfPiDD.double(), y)
+	case x-x != 0 || xExp-yExp > 200:
 		if x < 0 {
-			return math.Copysign(quarter.scaled(2).double(), y)
+			return math.Copysign(halfPiDD.scaled(2).double(), y)
 		}
 		return y / x
 	}
-	return angle(precise{math.Ldexp(y, -right), 0}, precise{math.Ldexp(x, -right), 0}).double()
+	return angle(doubleDouble{math.Ldexp(y, -xExp), 0}, doubleDouble{math.Ldexp(x, -xExp), 0}).double()
 }
 
 func sinh(x float64) float64 {
@@ -181,12 +185,12 @@ func sinh(x float64) float64 {
 	case size < 0x1p-300 || size > 711:
 		return x * math.Max(1, size*math.MaxFloat64)
 	}
-	p, k := exponential(precise{math.Abs(x), 0})
+	p, k := exponential(doubleDouble{math.Abs(x), 0})
 	if k == 0 {
-		return math.Copysign(p.plus(p.over(p.plus(unit1))).double()/2, x)
+		return math.Copysign(p.plus(p.dividedBy(p.plus(oneDD))).double()/2, x)
 	}
-	e := p.plus(unit1)
-	other := unit1.over(e).scaled(math.Ldexp(1, max(-2*k, -1000)))
+	e := p.plus(oneDD)
+	other := oneDD.dividedBy(e).scaled(math.Ldexp(1, max(-2*k, -1000)))
 	return math.Copysign(math.Ldexp(e.minus(other).double(), k-1), x)
 }
 
@@ -197,9 +201,9 @@ func cosh(x float64) float64 {
 	case size > 711:
 		return math.Inf(1)
 	}
-	p, k := exponential(precise{math.Abs(x), 0})
-	e := p.plus(unit1)
-	other := unit1.over(e).scaled(math.Ldexp(1, max(-2*k, -1000)))
+	p, k := exponential(doubleDouble{math.Abs(x), 0})
+	e := p.plus(oneDD)
+	other := oneDD.dividedBy(e).scaled(math.Ldexp(1, max(-2*k, -1000)))
 	return math.Ldexp(e.plus(other).double(), k-1)
 }
 
@@ -212,17 +216,17 @@ func tanh(x float64) float64 {
 	case size > 22:
 		return math.Copysign(1, x)
 	}
-	p, k := exponential(precise{2 * math.Abs(x), 0})
+	p, k := exponential(doubleDouble{2 * math.Abs(x), 0})
 	if k != 0 {
-		p = p.plus(unit1).scaled(math.Ldexp(1, k)).minus(unit1)
+		p = p.plus(oneDD).scaled(math.Ldexp(1, k)).minus(oneDD)
 	}
-	return math.Copysign(p.over(p.plus(precise{2, 0})).double(), x)
+	return math.Copysign(p.dividedBy(p.plus(doubleDouble{2, 0})).double(), x)
 }
 
-// piBits is how many bits of pi it takes to reduce the largest double.
+// piBits is the precision of pi that is needed to reduce the largest double.
 const piBits = 1300
 
-// bigHalfPi is half of pi, by Machin's formula.
+// bigHalfPi returns pi/2, computed with Machin's formula.
 var bigHalfPi = sync.OnceValue(func() *big.Float {
 	one := new(big.Int).Lsh(big.NewInt(1), piBits+32)
 	arctangent := func(n int64) *big.Int {
@@ -244,8 +248,9 @@ var bigHalfPi = sync.OnceValue(func() *big.Float {
 	return f.SetMantExp(f, -piBits-32)
 })
 
-// reduceLarge splits an angle into quarters of a turn and a rest between -pi/4 and pi/4.
-func reduceLarge(x float64) (rest precise, quarters int) {
+// reduceLarge splits an angle into a multiple of pi/2, which it returns modulo 4, and a remainder between -pi/4 and
+// pi/4.
+func reduceLarge(x float64) (remainder doubleDouble, quadrant int) {
 	exact := new(big.Float).SetPrec(piBits).SetFloat64(x)
 	ratio := new(big.Float).SetPrec(piBits).Quo(exact, bigHalfPi())
 	half := big.NewFloat(math.Copysign(0.5, x))
@@ -253,5 +258,5 @@ func reduceLarge(x float64) (rest precise, quarters int) {
 	exact.Sub(exact, new(big.Float).SetPrec(piBits).Mul(new(big.Float).SetPrec(piBits).SetInt(n), bigHalfPi()))
 	high, _ := exact.Float64()
 	low, _ := exact.Sub(exact, big.NewFloat(high)).Float64()
-	return precise{high, low}, int(new(big.Int).And(n, big.NewInt(3)).Int64())
+	return doubleDouble{high, low}, int(new(big.Int).And(n, big.NewInt(3)).Int64())
 }

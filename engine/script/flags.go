@@ -2,10 +2,11 @@ package script
 
 import "slices"
 
-// Flags say what a script or a function does, and where it may run. Stored states have them.
+// Flags describe what a script or a function does and where it may run. Their values are persisted.
 type Flags uint8
 
-// The flags of redis-server, in the order of flagNames. Declared: it has a first line that says so, though it may name none.
+// The flags of redis-server, in the order of flagNames. Declared means that the script has a shebang line, even one
+// without flags.
 const (
 	NoWrites Flags = 1 << iota
 	AllowOOM
@@ -15,10 +16,10 @@ const (
 	Declared
 )
 
-// flagNames are those of scripts and functions.
+// flagNames lists the flags that scripts and functions can declare.
 var flagNames = []string{"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
 
-// FlagsOf are the flags of these names.
+// FlagsOf returns the named flags together with Declared. It ignores unknown names.
 func FlagsOf(names []string) Flags {
 	f := Declared
 	for i, name := range flagNames {
@@ -29,7 +30,7 @@ func FlagsOf(names []string) Flags {
 	return f
 }
 
-// Names are the names of the flags.
+// Names returns the names of the flags that are set.
 func (f Flags) Names() (names []string) {
 	for i, name := range flagNames {
 		if f&(1<<i) != 0 {

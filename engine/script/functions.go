@@ -6,52 +6,52 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// Function is one that a library has registered.
+// Function is a function that a library has registered.
 type Function struct {
 	Name, Description string
-	Described         bool // the description was given, though it may be empty
+	Described         bool // a description was given, possibly an empty one
 	Flags             []string
 	callback          Value
 }
 
-// Load runs the source of a library, as FUNCTION LOAD does, and returns what it registers. The error is in the words of
-// redis-server, but for the code in front.
+// Load runs a library's top-level code, as FUNCTION LOAD does, and returns the functions that it registers. Errors have
+// redis-server's text without the leading error code.
 func (s *State) Load(p *Proto, limits Limits) ([]Function, error) {
 	var all []Function
-	var refused refusal
-	s.wanted = wanted{}
-	err := s.run("", limits, &refused, func(t *thread) int {
-		t.register(p)
+	var recorder errorRecorder
+	s.target = targetFunction{}
+	err := s.run("", limits, &recorder, func(t *thread) int {
+		t.runLibrary(p)
 		all = s.registered
 		return 0
 	})
 	switch {
 	case err != nil:
 		return nil, err
-	case refused.message != "":
-		return nil, Error("Error registering functions: " + refused.message)
+	case recorder.message != "":
+		return nil, Error("Error registering functions: " + recorder.message)
 	case len(all) == 0:
 		return nil, Error("No functions registered")
 	}
 	for i := range all {
-		all[i].callback = Value{} // it does not outlive the run
+		all[i].callback = Value{} // must not outlive the run
 	}
 	return all, nil
 }
 
-// RunFunction calls a function of a library with its keys and arguments, as FCALL does. The library is loaded first, each
-// time: so no call sees what an earlier one has left in a variable, on a replica that has it as little as on one that has
-// just started.
+// RunFunction calls a library's function with keys and arguments, as FCALL does. It reloads the library for every call,
+// so no call sees variables that an earlier one has set, and a long-running replica behaves like one that has just
+// started.
 func (s *State) RunFunction(library *Proto, name string, keys, args [][]byte, limits Limits, to reply.Writer) error {
-	s.wanted = wanted{name: name}
+	s.target = targetFunction{name: name}
 	err := s.run(name, limits, to, func(t *thread) int {
-		t.register(library)
-		f := s.wanted.callback
-		if s.wanted = (wanted{}); f.isNil() {
-			panic(stopped{errNoFunction})
+		t.runLibrary(library)
+		f := s.target.callback
+		if s.target = (targetFunction{}); f.isNil() {
+			panic(abort{errNoFunction})
 		}
-		s.keys.list(s, keys)
-		s.argv.list(s, args)
+		s.keys.fill(s, keys)
+		s.argv.fill(s, args)
 		t.stack[0], t.stack[1], t.stack[2] = f, tableValue(s.keys.table), tableValue(s.argv.table)
 		return t.call(0, 2)
 	})
@@ -64,26 +64,29 @@ func (s *State) RunFunction(library *Proto, name string, keys, args [][]byte, li
 
 const errNoFunction = Error("Function not found")
 
-// register runs a library with the few global variables that it has then.
-func (t *thread) register(p *Proto) {
+// runLibrary runs a library's top-level code with the restricted load-time globals, then switches to the globals for
+// functions.
+func (t *thread) runLibrary(p *Proto) {
 	s := t.state
-	s.globals = s.ofLibraries
+	s.globals = s.loadGlobals
 	t.start(p)
-	s.globals = s.ofFunctions
+	s.globals = s.functionGlobals
 }
 
-// refusal is a reply.Writer that keeps an error, without the place that run adds.
-type refusal struct {
+// errorRecorder is a reply.Writer that records an error message, without the source position that run appends.
+type errorRecorder struct {
 	reply.Writer
 	message string
 }
 
-func (r *refusal) Error(message string) { r.message, _, _ = strings.Cut(message, " script: , on ") }
+func (r *errorRecorder) Error(message string) {
+	r.message, _, _ = strings.Cut(message, " script: , on ")
+}
 
-func (r *refusal) Null() {}
+func (r *errorRecorder) Null() {}
 
-// openRegistry makes the variables of a library that is being loaded.
-func (s *State) openRegistry() {
+// openLoadAPI adds the redis and server tables that a library sees while it is loaded to the current globals.
+func (s *State) openLoadAPI() {
 	t := s.newTable(0, 0)
 	s.install(t, library{{"register_function", registerFunction}, {"log", redisLog}})
 	for i, name := range []string{"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"} {
@@ -97,21 +100,22 @@ func (s *State) openRegistry() {
 	s.globals.set(s, nameValue("server"), tableValue(t))
 }
 
-// wanted is the function that is about to be called. While the library is loaded for that, the others are passed over: they were
-// looked at when it was loaded first.
-type wanted struct {
+// targetFunction is the function that RunFunction is about to call. While the library is reloaded for the call, other
+// registrations are ignored: Load has already validated them.
+type targetFunction struct {
 	name     string
 	callback Value
 }
 
+// registerFunction implements redis.register_function. During RunFunction it only records the target's callback.
 func registerFunction(c call) int {
 	s := c.state
-	if s.globals != s.ofLibraries {
+	if s.globals != s.loadGlobals {
 		c.raise("ERR redis.register_function can only be called on FUNCTION LOAD command")
 	}
-	if name := s.wanted.name; name != "" && c.n == 2 {
-		if given := c.arg(0); given.isString() && given.str() == name || given.isNumber() && c.textArg(0).str() == name {
-			s.wanted.callback = c.arg(1)
+	if name := s.target.name; name != "" && c.n == 2 {
+		if given := c.arg(0); given.isString() && given.str() == name || given.isNumber() && c.stringArg(0).str() == name {
+			s.target.callback = c.arg(1)
 		}
 		return 0
 	}
@@ -125,7 +129,7 @@ func registerFunction(c call) int {
 		f = c.namedArguments(c.arg(0).table())
 	case 2:
 		if name := c.arg(0); name.isString() || name.isNumber() {
-			f.Name = c.textArg(0).owned()
+			f.Name = c.stringArg(0).owned()
 		} else {
 			c.raise("ERR first argument to redis.register_function must be a string")
 		}
@@ -135,9 +139,9 @@ func registerFunction(c call) int {
 	default:
 		c.raise("ERR wrong number of arguments to redis.register_function")
 	}
-	if s.wanted.name != "" {
-		if f.Name == s.wanted.name {
-			s.wanted.callback = f.callback
+	if s.target.name != "" {
+		if f.Name == s.target.name {
+			s.target.callback = f.callback
 		}
 		return 0
 	}
@@ -148,12 +152,13 @@ func registerFunction(c call) int {
 
 const registeredSize = 128
 
+// checkFunction raises an error if f's name is invalid or already registered, and charges for the registration.
 func (c call) checkFunction(f Function) {
 	if !isLibraryName(f.Name) {
-		c.raise("ERR " + string(badName))
+		c.raise("ERR " + string(errInvalidName))
 	}
 	c.state.charge(registeredSize)
-	c.state.work(len(c.state.registered) / 16)
+	c.state.spendSteps(len(c.state.registered) / 16)
 	for _, other := range c.state.registered {
 		if other.Name == f.Name {
 			c.raise("ERR Function already exists in the library")
@@ -161,7 +166,7 @@ func (c call) checkFunction(f Function) {
 	}
 }
 
-// namedArguments reads the form with one table.
+// namedArguments parses the table form of redis.register_function.
 func (c call) namedArguments(t *table) Function {
 	var f Function
 	for k, v, _ := t.next(c.state, Value{}); !k.isNil(); k, v, _ = t.next(c.state, k) {
@@ -170,9 +175,9 @@ func (c call) namedArguments(t *table) Function {
 		}
 		isText := v.isString() || v.isNumber()
 		if v.isNumber() {
-			v = c.toText(v)
+			v = c.numberToString(v)
 		}
-		switch strings.ToLower(c.describe(k).str()) {
+		switch strings.ToLower(c.toString(k).str()) {
 		case "function_name":
 			if !isText {
 				c.raise("ERR function_name argument given to redis.register_function must be a string")
@@ -192,7 +197,7 @@ func (c call) namedArguments(t *table) Function {
 			if !v.isTable() {
 				c.raise("ERR flags argument to redis.register_function must be a table representing function flags")
 			}
-			f.Flags = c.flags(v.table())
+			f.Flags = c.parseFlags(v.table())
 		default:
 			c.raise("ERR unknown argument given to redis.register_function")
 		}
@@ -206,7 +211,8 @@ func (c call) namedArguments(t *table) Function {
 	return f
 }
 
-func (c call) flags(t *table) []string {
+// parseFlags returns the canonical names of the flags listed in t. It raises an error for an unknown flag.
+func (c call) parseFlags(t *table) []string {
 	var all []string
 	for i := 1; !t.at(c.state, i).isNil(); i++ {
 		v, known := t.at(c.state, i), false

@@ -5,13 +5,13 @@ import (
 	"strings"
 )
 
-// Error is a text of redis-server, without the code in front.
+// Error is an error message of redis-server, without the leading error code.
 type Error string
 
 func (e Error) Error() string { return string(e) }
 
-// SplitScript takes the first line from the source of a script if it is one such as "#!lua flags=no-writes". Without one
-// there are no flags, and has is false. The body begins with the line's end, so that lines keep their numbers.
+// SplitScript splits a shebang line such as "#!lua flags=no-writes" off a script's source. Without one, there are no
+// flags and has is false. The body starts with the line's newline, which preserves line numbers.
 func SplitScript(source string) (flags []string, has bool, body string, err error) {
 	if !strings.HasPrefix(source, "#!") {
 		return nil, false, source, nil
@@ -45,7 +45,7 @@ func SplitScript(source string) (flags []string, has bool, body string, err erro
 	return flags, true, source[end:], nil
 }
 
-// SplitLibrary takes the first line, such as "#!lua name=mylib", from the source of a library.
+// SplitLibrary splits the shebang line, such as "#!lua name=mylib", off a library's source.
 func SplitLibrary(source string) (name, body string, err error) {
 	if !strings.HasPrefix(source, "#!") {
 		return "", "", Error("Missing library metadata")
@@ -72,7 +72,7 @@ func SplitLibrary(source string) (name, body string, err error) {
 		return "", "", Error("Library name was not given")
 	}
 	if !isLibraryName(name) {
-		return "", "", badName
+		return "", "", errInvalidName
 	}
 	if engine := words[0][len("#!"):]; !strings.EqualFold(engine, "lua") {
 		return "", "", Error("Engine '" + engine + "' not found")
@@ -80,9 +80,9 @@ func SplitLibrary(source string) (name, body string, err error) {
 	return name, source[end:], nil
 }
 
-const badName = Error("Library names can only contain letters, numbers, or underscores(_) and must be at least one character long")
+const errInvalidName = Error("Library names can only contain letters, numbers, or underscores(_) and must be at least one character long")
 
-// isLibraryName is for names of functions too.
+// isLibraryName reports whether name is a valid library or function name.
 func isLibraryName(name string) bool {
 	for i := range len(name) {
 		if !isDigit(name[i]) && !isLetter(name[i]) && name[i] != '_' {
@@ -92,7 +92,8 @@ func isLibraryName(name string) bool {
 	return name != ""
 }
 
-// splitWords splits a line at its spaces. Quotes, in which a backslash keeps the next character, hold a word together.
+// splitWords splits a line at white space outside quotes. Inside quotes, a backslash escapes the next character. ok is
+// false if a quote is not closed, or is closed in the middle of a word.
 func splitWords(line string) (words []string, ok bool) {
 	for {
 		line = strings.TrimLeft(line, " \t\r\v\f")

@@ -6,19 +6,19 @@ import (
 	"unicode/utf8"
 )
 
-// jsonDecoder reads JSON as cjson does: with its errors, and the numbers that JSON does not have.
+// jsonDecoder parses JSON as cjson does, with the same error messages and the same nonstandard numbers.
 type jsonDecoder struct {
-	c     call
-	o     *jsonOptions
-	s     string
-	at    int
-	depth int
-	used  int // places of Lua's stack
+	c         call
+	o         *jsonOptions
+	s         string
+	pos       int
+	depth     int
+	stackUsed int // Lua stack slots that redis-server would be using
 
-	token jsonToken
-	value Value
-	from  int    // where the token begins
-	fault string // of tokenFault
+	token      jsonToken
+	value      Value
+	tokenStart int    // offset of the current token
+	errorText  string // set if the token is jsonError
 }
 
 type jsonToken int
@@ -28,14 +28,14 @@ const (
 	jsonObjectEnd
 	jsonArray
 	jsonArrayEnd
-	jsonText
+	jsonString
 	jsonNumber
 	jsonBoolean
 	jsonNull
 	jsonColon
 	jsonComma
 	jsonEnd
-	jsonFault
+	jsonError
 )
 
 var jsonTokenNames = [...]string{
@@ -43,32 +43,35 @@ var jsonTokenNames = [...]string{
 	"T_COMMA", "T_END",
 }
 
+// jsonDecode implements cjson.decode.
 func jsonDecode(c call, o *jsonOptions) int {
 	if c.n != 1 {
 		c.badArgument(0, "expected 1 argument")
 	}
-	d := jsonDecoder{c: c, o: o, used: 1, s: c.textArg(0).str()}
+	d := jsonDecoder{c: c, o: o, stackUsed: 1, s: c.stringArg(0).str()}
 	if len(d.s) >= 2 && (d.s[0] == 0 || d.s[1] == 0) {
 		c.fail("JSON parser does not support UTF-16 or UTF-32")
 	}
-	c.state.work(len(d.s) / 16)
-	c.state.extra(len(d.s) / searchedPerExtra)
+	c.state.spendSteps(len(d.s) / 16)
+	c.state.spendExtra(len(d.s) / searchedPerExtra)
 	d.next()
 	v := d.element()
 	if d.next(); d.token != jsonEnd {
 		d.unexpected("the end")
 	}
-	return c.give(v)
+	return c.returnOne(v)
 }
 
+// unexpected raises an error that names the expected and the current token.
 func (d *jsonDecoder) unexpected(expected string) {
-	found := d.fault
-	if d.token != jsonFault {
+	found := d.errorText
+	if d.token != jsonError {
 		found = jsonTokenNames[d.token]
 	}
-	d.c.fail("Expected " + expected + " but found " + found + " at character " + strconv.Itoa(d.from+1))
+	d.c.fail("Expected " + expected + " but found " + found + " at character " + strconv.Itoa(d.tokenStart+1))
 }
 
+// byteAt returns the input byte at offset i, or 0 past the end.
 func (d *jsonDecoder) byteAt(i int) byte {
 	if i < len(d.s) {
 		return d.s[i]
@@ -76,52 +79,54 @@ func (d *jsonDecoder) byteAt(i int) byte {
 	return 0
 }
 
-func (d *jsonDecoder) fail(fault string) {
-	d.token, d.fault, d.from = jsonFault, fault, d.at
+// fail makes the current token an error token. It does not raise the error.
+func (d *jsonDecoder) fail(message string) {
+	d.token, d.errorText, d.tokenStart = jsonError, message, d.pos
 }
 
-// next reads a token. A zero byte ends the text.
+// next reads the next token. A zero byte ends the input.
 func (d *jsonDecoder) next() {
-	for c := d.byteAt(d.at); c == ' ' || c == '\t' || c == '\n' || c == '\r'; c = d.byteAt(d.at) {
-		d.at++
+	for c := d.byteAt(d.pos); c == ' ' || c == '\t' || c == '\n' || c == '\r'; c = d.byteAt(d.pos) {
+		d.pos++
 	}
-	d.from = d.at
-	c := d.byteAt(d.at)
+	d.tokenStart = d.pos
+	c := d.byteAt(d.pos)
 	if i := strings.IndexByte("{}[]:,", c); c != 0 && i >= 0 {
 		d.token = [...]jsonToken{jsonObject, jsonObjectEnd, jsonArray, jsonArrayEnd, jsonColon, jsonComma}[i]
-		d.at++
+		d.pos++
 		return
 	}
-	rest := d.s[min(d.at, len(d.s)):]
+	rest := d.s[min(d.pos, len(d.s)):]
 	switch {
 	case c == 0:
 		d.token = jsonEnd
 	case c == '"':
 		d.string()
 	case c == '-' || isDigit(c):
-		if !d.o.decodeInvalid && isInvalidJSON(rest) {
+		if !d.o.decodeInvalid && isNonstandardNumber(rest) {
 			d.fail("invalid number")
 			return
 		}
 		d.number(rest)
 	case strings.HasPrefix(rest, "true"):
 		d.token, d.value = jsonBoolean, trueValue
-		d.at += 4
+		d.pos += 4
 	case strings.HasPrefix(rest, "false"):
 		d.token, d.value = jsonBoolean, falseValue
-		d.at += 5
+		d.pos += 5
 	case strings.HasPrefix(rest, "null"):
 		d.token, d.value = jsonNull, nullValue
-		d.at += 4
-	case d.o.decodeInvalid && strings.IndexByte("iInN+", c) >= 0 && isInvalidJSON(rest):
+		d.pos += 4
+	case d.o.decodeInvalid && strings.IndexByte("iInN+", c) >= 0 && isNonstandardNumber(rest):
 		d.number(rest)
 	default:
 		d.fail("invalid token")
 	}
 }
 
-// isInvalidJSON says whether a number is one that C has and JSON has not: hexadecimal, with a zero in front, or none.
-func isInvalidJSON(s string) bool {
+// isNonstandardNumber reports whether s starts with a number that C accepts and JSON does not: one with a plus sign or
+// a leading zero, a hexadecimal number, infinity or NaN.
+func isNonstandardNumber(s string) bool {
 	if strings.HasPrefix(s, "+") {
 		return true
 	}
@@ -132,6 +137,7 @@ func isInvalidJSON(s string) bool {
 	return len(s) >= 3 && (strings.EqualFold(s[:3], "inf") || strings.EqualFold(s[:3], "nan"))
 }
 
+// number reads a number token from rest, the unread input.
 func (d *jsonDecoder) number(rest string) {
 	n := numberPrefix(rest)
 	if n == 0 {
@@ -140,10 +146,10 @@ func (d *jsonDecoder) number(rest string) {
 	}
 	f, _ := parseNumber(rest[:n])
 	d.token, d.value = jsonNumber, number(f)
-	d.at += n
+	d.pos += n
 }
 
-// numberPrefix is how many bytes C's strtod takes from the start of s.
+// numberPrefix returns the number of bytes at the start of s that C's strtod would consume.
 func numberPrefix(s string) int {
 	i := 0
 	if s != "" && (s[0] == '-' || s[0] == '+') {
@@ -184,41 +190,42 @@ func numberPrefix(s string) int {
 	return i
 }
 
+// string reads a string token, starting at its opening quote.
 func (d *jsonDecoder) string() {
-	d.at++
+	d.pos++
 	var b []byte
-	start := d.at
+	start := d.pos
 	for {
-		switch c := d.byteAt(d.at); c {
+		switch c := d.byteAt(d.pos); c {
 		case 0:
 			d.fail("unexpected end of string")
 			return
 		case '"':
-			d.token = jsonText
+			d.token = jsonString
 			if b == nil {
-				d.value = d.c.state.substring(d.s[start:d.at])
+				d.value = d.c.state.substring(d.s[start:d.pos])
 			} else {
-				d.c.state.charge(len(b) + d.at - start)
-				d.value = alias(append(b, d.s[start:d.at]...))
+				d.c.state.charge(len(b) + d.pos - start)
+				d.value = alias(append(b, d.s[start:d.pos]...))
 			}
-			d.at++
+			d.pos++
 			return
 		case '\\':
-			b = append(b, d.s[start:d.at]...)
+			b = append(b, d.s[start:d.pos]...)
 			if b = d.escape(b); b == nil {
 				return
 			}
-			start = d.at
+			start = d.pos
 		default:
-			d.at++
+			d.pos++
 		}
 	}
 }
 
-// escape appends what an escape stands for, or returns nil with a fault as the token.
+// escape decodes an escape sequence and appends it to b. For an invalid one it sets an error token and returns nil.
 func (d *jsonDecoder) escape(b []byte) []byte {
 	d.c.state.charge(4)
-	c := d.byteAt(d.at + 1)
+	c := d.byteAt(d.pos + 1)
 	switch i := strings.IndexByte(`"\/bfnrt`, c); {
 	case c == 'u':
 		char, size := d.unicode()
@@ -226,17 +233,18 @@ func (d *jsonDecoder) escape(b []byte) []byte {
 			d.fail("invalid unicode escape code")
 			return nil
 		}
-		d.at += size
+		d.pos += size
 		return utf8.AppendRune(b, char)
 	case c == 0 || i < 0:
 		d.fail("invalid escape code")
 		return nil
 	default:
-		d.at += 2
+		d.pos += 2
 		return append(b, "\"\\/\b\f\n\r\t"[i])
 	}
 }
 
+// fourHex parses four hexadecimal digits at the given offset.
 func (d *jsonDecoder) fourHex(at int) (rune, bool) {
 	if at+4 > len(d.s) {
 		return 0, false
@@ -250,28 +258,29 @@ func (d *jsonDecoder) fourHex(at int) (rune, bool) {
 	return rune(n), err == nil
 }
 
-// unicode reads \u1234, or two of them for a character beyond 16 bits. The size is 0 when it is none.
+// unicode decodes \u1234, or a surrogate pair of two such escapes, and returns its size in the input. The size is 0 if
+// it is invalid.
 func (d *jsonDecoder) unicode() (char rune, size int) {
-	high, ok := d.fourHex(d.at + 2)
+	high, ok := d.fourHex(d.pos + 2)
 	if !ok {
 		return 0, 0
 	}
 	if high&0xf800 != 0xd800 {
 		return high, 6
 	}
-	low, ok := d.fourHex(d.at + 8)
-	if high&0x400 != 0 || !ok || d.s[d.at+6:d.at+8] != `\u` || low&0xfc00 != 0xdc00 {
+	low, ok := d.fourHex(d.pos + 8)
+	if high&0x400 != 0 || !ok || d.s[d.pos+6:d.pos+8] != `\u` || low&0xfc00 != 0xdc00 {
 		return 0, 0
 	}
 	return 0x10000 + (high&0x3ff)<<10 + low&0x3ff, 12
 }
 
-// element is the value that begins with the current token.
+// element parses the value that starts with the current token.
 func (d *jsonDecoder) element() Value {
-	d.c.state.work(1)
-	d.c.state.extra(1)
+	d.c.state.spendSteps(1)
+	d.c.state.spendExtra(1)
 	switch d.token {
-	case jsonText:
+	case jsonString:
 		d.c.state.charge(d.value.len())
 		return d.value
 	case jsonNumber, jsonBoolean, jsonNull:
@@ -285,13 +294,14 @@ func (d *jsonDecoder) element() Value {
 	return Value{}
 }
 
-// enter goes a level deeper, for which redis-server takes so many places of Lua's stack.
-func (d *jsonDecoder) enter(places int) {
-	if d.depth++; d.depth > d.o.decodeDepth || d.used+places+1 > maxUnpacked {
-		d.c.fail("Found too many nested data structures (" + strconv.Itoa(d.depth) + ") at character " + strconv.Itoa(d.at))
+// enter descends one nesting level, for which redis-server uses the given number of Lua stack slots. It raises an error
+// if the nesting is too deep.
+func (d *jsonDecoder) enter(slots int) {
+	if d.depth++; d.depth > d.o.decodeDepth || d.stackUsed+slots+1 > maxNativeStack {
+		d.c.fail("Found too many nested data structures (" + strconv.Itoa(d.depth) + ") at character " + strconv.Itoa(d.pos))
 	}
-	d.used += places
-	d.c.state.work(2)
+	d.stackUsed += slots
+	d.c.state.spendSteps(2)
 }
 
 func (d *jsonDecoder) object() Value {
@@ -299,7 +309,7 @@ func (d *jsonDecoder) object() Value {
 	t := d.c.state.newTable(0, 0)
 	d.next()
 	for first := true; d.token != jsonObjectEnd || !first; first = false {
-		if d.token != jsonText {
+		if d.token != jsonString {
 			d.unexpected("object key string")
 		}
 		key := d.value
@@ -317,7 +327,7 @@ func (d *jsonDecoder) object() Value {
 		d.next()
 	}
 	d.depth--
-	d.used -= 2
+	d.stackUsed -= 2
 	return tableValue(t)
 }
 
@@ -336,6 +346,6 @@ func (d *jsonDecoder) array() Value {
 		d.next()
 	}
 	d.depth--
-	d.used--
+	d.stackUsed--
 	return tableValue(t)
 }

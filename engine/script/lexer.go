@@ -33,13 +33,13 @@ const (
 	tokenConcat
 	tokenDots
 	tokenEqual
-	tokenAtLeast
-	tokenAtMost
-	tokenUnequal
+	tokenGreaterEqual
+	tokenLessEqual
+	tokenNotEqual
 	tokenNumber
 	tokenName
 	tokenString
-	tokenEnds
+	tokenEOF
 )
 
 var tokenTexts = [...]string{
@@ -66,31 +66,31 @@ func (t token) String() string {
 	return string([]byte{byte(t)})
 }
 
-// lexer turns the source into tokens. The current one is in the fields token, text and number.
+// lexer splits source code into tokens. The fields token, text and number describe the current one.
 type lexer struct {
-	source string
-	chunk  string // the name of the source, as errors show it
-	at     int    // the next byte
-	line   int    // of the last byte read
-	last   int    // the line of the token before the current one
+	source   string
+	chunk    string // chunk name as shown in errors
+	pos      int    // offset of the next byte
+	line     int    // line of the last byte read
+	lastLine int    // line of the previous token
 
 	token  token
-	text   string  // of a name or a string: its value
-	number float64 // of a number
-	raw    string  // of a name, a string or a number: what errors show
+	text   string  // value of a name or a string
+	number float64 // value of a number
+	raw    string  // a name, string or number as shown in errors
 
-	ahead bool // the token after the current one has been read already
-	next  struct {
+	hasLookahead bool // next holds the token after the current one
+	next         struct {
 		token     token
 		text, raw string
 		number    float64
 	}
 }
 
-// syntaxError is what a source that is no program ends with.
+// syntaxError is the panic value with which the lexer, parser and compiler reject a source.
 type syntaxError string
 
-// fail reports the message with the place in the source; near is what it is said to be near to, if anything.
+// fail panics with a syntaxError at the current line. near, if not empty, is the source text that the message quotes.
 func (l *lexer) fail(message, near string) {
 	message = l.chunk + ":" + strconv.Itoa(l.line) + ": " + message
 	if near != "" {
@@ -99,20 +99,20 @@ func (l *lexer) fail(message, near string) {
 	panic(syntaxError(message))
 }
 
-// unexpected reports the message near the current token.
+// unexpected panics with a syntaxError that quotes the current token.
 func (l *lexer) unexpected(message string) {
 	near := ""
 	if l.token != 0 {
 		near = l.token.String()
 	}
 	if l.token == tokenName || l.token == tokenString || l.token == tokenNumber {
-		near = cText(l.raw)
+		near = cString(l.raw)
 	}
 	l.fail(message, near)
 }
 
-// cText is s up to its first zero byte, which is where C's formatted output ends.
-func cText(s string) string {
+// cString returns s up to its first zero byte, where a C string would end.
+func cString(s string) string {
 	if end := strings.IndexByte(s, 0); end >= 0 {
 		return s[:end]
 	}
@@ -121,9 +121,9 @@ func cText(s string) string {
 
 // advance makes the next token the current one.
 func (l *lexer) advance() {
-	l.last = l.line
-	if l.ahead {
-		l.ahead = false
+	l.lastLine = l.line
+	if l.hasLookahead {
+		l.hasLookahead = false
 		l.token, l.text, l.raw, l.number = l.next.token, l.next.text, l.next.raw, l.next.number
 		return
 	}
@@ -132,46 +132,47 @@ func (l *lexer) advance() {
 
 // peek returns the token after the current one.
 func (l *lexer) peek() token {
-	if l.ahead {
+	if l.hasLookahead {
 		return l.next.token
 	}
 	current, text, raw, number := l.token, l.text, l.raw, l.number
 	l.next.token = l.scan()
 	l.next.text, l.next.raw, l.next.number = l.text, l.raw, l.number
 	l.token, l.text, l.raw, l.number = current, text, raw, number
-	l.ahead = true
+	l.hasLookahead = true
 	return l.next.token
 }
 
-// byteAt is the i-th byte after the current place, or -1 at the end of the source.
+// byteAt returns the byte i positions after pos, or -1 past the end of the source.
 func (l *lexer) byteAt(i int) int {
-	if l.at+i < len(l.source) {
-		return int(l.source[l.at+i])
+	if l.pos+i < len(l.source) {
+		return int(l.source[l.pos+i])
 	}
 	return -1
 }
 
-// endLine takes a line break: any of \n, \r, \r\n and \n\r.
-func (l *lexer) endLine() {
-	c := l.source[l.at]
-	l.at++
+// skipNewline consumes one line break: \n, \r, \r\n or \n\r.
+func (l *lexer) skipNewline() {
+	c := l.source[l.pos]
+	l.pos++
 	if next := l.byteAt(0); (next == '\n' || next == '\r') && next != int(c) {
-		l.at++
+		l.pos++
 	}
 	l.line++
 }
 
+// scan skips white space and comments, and reads the next token.
 func (l *lexer) scan() token {
-	for l.at < len(l.source) {
-		c := l.source[l.at]
+	for l.pos < len(l.source) {
+		c := l.source[l.pos]
 		switch {
 		case c == '\n' || c == '\r':
-			l.endLine()
+			l.skipNewline()
 		case isSpace(c):
-			l.at++
+			l.pos++
 		case c == '-' && l.byteAt(1) == '-':
-			l.at += 2
-			l.comment()
+			l.pos += 2
+			l.skipComment()
 		case isLetter(c) || c == '_':
 			return l.word()
 		case isDigit(c) || c == '.' && l.byteAt(1) >= '0' && l.byteAt(1) <= '9':
@@ -182,27 +183,29 @@ func (l *lexer) scan() token {
 			return l.symbol(c)
 		}
 	}
-	return tokenEnds
+	return tokenEOF
 }
 
-func (l *lexer) comment() {
+// skipComment consumes the rest of a comment after its "--".
+func (l *lexer) skipComment() {
 	if l.byteAt(0) == '[' {
-		if level := l.bracket(); level >= 0 {
-			l.long(level, "comment")
+		if level := l.openLongBracket(); level >= 0 {
+			l.longString(level, "comment")
 			return
 		}
 	}
-	for l.at < len(l.source) && l.source[l.at] != '\n' && l.source[l.at] != '\r' {
-		l.at++
+	for l.pos < len(l.source) && l.source[l.pos] != '\n' && l.source[l.pos] != '\r' {
+		l.pos++
 	}
 }
 
+// word reads a name or a keyword.
 func (l *lexer) word() token {
-	from := l.at
-	for l.at < len(l.source) && (isLetter(l.source[l.at]) || isDigit(l.source[l.at]) || l.source[l.at] == '_') {
-		l.at++
+	from := l.pos
+	for l.pos < len(l.source) && (isLetter(l.source[l.pos]) || isDigit(l.source[l.pos]) || l.source[l.pos] == '_') {
+		l.pos++
 	}
-	l.text = l.source[from:l.at]
+	l.text = l.source[from:l.pos]
 	if t, ok := keywords[l.text]; ok {
 		return t
 	}
@@ -210,21 +213,22 @@ func (l *lexer) word() token {
 	return tokenName
 }
 
+// numeral reads a number literal.
 func (l *lexer) numeral() token {
-	from := l.at
-	for l.at < len(l.source) && (isDigit(l.source[l.at]) || l.source[l.at] == '.') {
-		l.at++
+	from := l.pos
+	for l.pos < len(l.source) && (isDigit(l.source[l.pos]) || l.source[l.pos] == '.') {
+		l.pos++
 	}
 	if c := l.byteAt(0); c == 'e' || c == 'E' {
-		l.at++
+		l.pos++
 		if c := l.byteAt(0); c == '+' || c == '-' {
-			l.at++
+			l.pos++
 		}
 	}
-	for l.at < len(l.source) && (isDigit(l.source[l.at]) || isLetter(l.source[l.at]) || l.source[l.at] == '_') {
-		l.at++
+	for l.pos < len(l.source) && (isDigit(l.source[l.pos]) || isLetter(l.source[l.pos]) || l.source[l.pos] == '_') {
+		l.pos++
 	}
-	l.raw = l.source[from:l.at]
+	l.raw = l.source[from:l.pos]
 	f, ok := parseNumber(l.raw)
 	if !ok {
 		l.fail("malformed number", l.raw)
@@ -233,116 +237,119 @@ func (l *lexer) numeral() token {
 	return tokenNumber
 }
 
+// symbol reads the operator, punctuation or long string that starts with c.
 func (l *lexer) symbol(c byte) token {
 	two := token(0)
 	switch next := l.byteAt(1); {
 	case c == '=' && next == '=':
 		two = tokenEqual
 	case c == '<' && next == '=':
-		two = tokenAtMost
+		two = tokenLessEqual
 	case c == '>' && next == '=':
-		two = tokenAtLeast
+		two = tokenGreaterEqual
 	case c == '~' && next == '=':
-		two = tokenUnequal
+		two = tokenNotEqual
 	case c == '.' && next == '.':
 		if l.byteAt(2) == '.' {
-			l.at += 3
+			l.pos += 3
 			return tokenDots
 		}
 		two = tokenConcat
 	case c == '[':
-		from := l.at
-		if level := l.bracket(); level >= 0 {
-			return l.long(level, "string")
+		from := l.pos
+		if level := l.openLongBracket(); level >= 0 {
+			return l.longString(level, "string")
 		} else if level < -1 {
-			l.fail("invalid long string delimiter", l.source[from:l.at])
+			l.fail("invalid long string delimiter", l.source[from:l.pos])
 		}
 	}
 	if two != 0 {
-		l.at += 2
+		l.pos += 2
 		return two
 	}
-	l.at++
+	l.pos++
 	return token(c)
 }
 
-// bracket takes the opening of a long string, such as [==[, and returns its number of equals signs. It takes nothing
-// and returns -1 for a single bracket; -2 or less is one that is followed by equals signs only.
-func (l *lexer) bracket() int {
+// openLongBracket consumes an opening long bracket such as [==[ and returns its number of equals signs. For a single
+// bracket it consumes nothing and returns -1. It returns -2 or less if equals signs follow but the second bracket is
+// missing.
+func (l *lexer) openLongBracket() int {
 	level := 0
 	for l.byteAt(1+level) == '=' {
 		level++
 	}
 	if l.byteAt(1+level) == '[' {
-		l.at += level + 2
+		l.pos += level + 2
 		return level
 	}
 	if level > 0 {
-		l.at += level + 1
+		l.pos += level + 1
 	}
 	return -level - 1
 }
 
-// long reads a long string or comment up to the bracket that closes it.
-func (l *lexer) long(level int, what string) token {
-	from := l.at - level - 2
+// longString reads a long string or comment through its closing bracket.
+func (l *lexer) longString(level int, what string) token {
+	from := l.pos - level - 2
 	if c := l.byteAt(0); c == '\n' || c == '\r' {
-		l.endLine()
+		l.skipNewline()
 	}
 	var b strings.Builder
-	start := l.at
-	for l.at < len(l.source) {
-		switch c := l.source[l.at]; c {
+	start := l.pos
+	for l.pos < len(l.source) {
+		switch c := l.source[l.pos]; c {
 		case ']':
-			end := l.at
-			l.at++
+			end := l.pos
+			l.pos++
 			for i := 0; i < level && l.byteAt(0) == '='; i++ {
-				l.at++
+				l.pos++
 			}
-			if l.at-end == level+1 && l.byteAt(0) == ']' {
-				l.at++
+			if l.pos-end == level+1 && l.byteAt(0) == ']' {
+				l.pos++
 				b.WriteString(l.source[start:end])
-				l.text, l.raw = b.String(), l.source[from:l.at]
+				l.text, l.raw = b.String(), l.source[from:l.pos]
 				return tokenString
 			}
 		case '[':
-			l.at++
+			l.pos++
 			if level == 0 && l.byteAt(0) == '[' {
 				l.fail("nesting of [[...]] is deprecated", "[")
 			}
 		case '\n', '\r':
-			b.WriteString(l.source[start:l.at])
+			b.WriteString(l.source[start:l.pos])
 			b.WriteByte('\n')
-			l.endLine()
-			start = l.at
+			l.skipNewline()
+			start = l.pos
 		default:
-			l.at++
+			l.pos++
 		}
 	}
 	l.fail("unfinished long "+what, "<eof>")
 	return 0
 }
 
+// quoted reads a string literal in single or double quotes.
 func (l *lexer) quoted(delimiter byte) token {
 	b := []byte{delimiter}
-	l.at++
+	l.pos++
 	for {
-		if l.at >= len(l.source) {
+		if l.pos >= len(l.source) {
 			l.fail("unfinished string", "<eof>")
 		}
-		switch c := l.source[l.at]; c {
+		switch c := l.source[l.pos]; c {
 		case delimiter:
-			l.at++
+			l.pos++
 			l.text = string(b[1:])
 			l.raw = string(append(b, c))
 			return tokenString
 		case '\n', '\r':
-			l.fail("unfinished string", cText(string(b)))
+			l.fail("unfinished string", cString(string(b)))
 		case '\\':
-			l.at++
+			l.pos++
 			b = l.escape(b)
 		default:
-			l.at++
+			l.pos++
 			b = append(b, c)
 		}
 	}
@@ -350,28 +357,28 @@ func (l *lexer) quoted(delimiter byte) token {
 
 var escapes = map[byte]byte{'a': '\a', 'b': '\b', 'f': '\f', 'n': '\n', 'r': '\r', 't': '\t', 'v': '\v'}
 
-// escape appends what the characters after a backslash stand for.
+// escape decodes the escape sequence after a backslash and appends it to b.
 func (l *lexer) escape(b []byte) []byte {
-	if l.at >= len(l.source) {
-		return b // the caller complains
+	if l.pos >= len(l.source) {
+		return b // the caller reports the unfinished string
 	}
-	c := l.source[l.at]
+	c := l.source[l.pos]
 	switch {
 	case c == '\n' || c == '\r':
-		l.endLine()
+		l.skipNewline()
 		return append(b, '\n')
 	case isDigit(c):
 		n := 0
-		for i := 0; i < 3 && l.at < len(l.source) && isDigit(l.source[l.at]); i++ {
-			n = n*10 + int(l.source[l.at]-'0')
-			l.at++
+		for i := 0; i < 3 && l.pos < len(l.source) && isDigit(l.source[l.pos]); i++ {
+			n = n*10 + int(l.source[l.pos]-'0')
+			l.pos++
 		}
 		if n > 255 {
-			l.fail("escape sequence too large", cText(string(b)))
+			l.fail("escape sequence too large", cString(string(b)))
 		}
 		return append(b, byte(n))
 	}
-	l.at++
+	l.pos++
 	if plain, ok := escapes[c]; ok {
 		c = plain
 	}

@@ -2,7 +2,7 @@ package script
 
 import "strconv"
 
-// library is the functions of a table, in the order in which they are put there.
+// library lists the native functions of a library table, in insertion order.
 type library []struct {
 	name string
 	f    native
@@ -17,9 +17,9 @@ var baseLibrary = library{
 }
 
 func baseAssert(c call) int {
-	c.present(0)
+	c.checkAny(0)
 	if c.arg(0).falsy() {
-		c.fail(cText(c.textOr(1, "assertion failed!").str()))
+		c.fail(cString(c.stringOr(1, "assertion failed!").str()))
 	}
 	copy(c.stack[c.base-1:], c.stack[c.base:c.base+c.n])
 	return c.n
@@ -28,7 +28,7 @@ func baseAssert(c call) int {
 func baseError(c call) int {
 	v, level := c.arg(0), c.intOr(1, 1)
 	if (v.isString() || v.isNumber()) && level > 0 {
-		c.state.work(min(level, len(c.frames)) / 16)
+		c.state.spendSteps(min(level, len(c.frames)) / 16)
 		v = c.join([]Value{text(c.where(level)), v})
 	}
 	panic(&scriptError{v})
@@ -37,15 +37,15 @@ func baseError(c call) int {
 var nameMetatable = constant("__metatable")
 
 func baseGetMetatable(c call) int {
-	c.present(0)
+	c.checkAny(0)
 	meta := c.metatable(c.arg(0))
 	if meta == nil {
-		return c.give(Value{})
+		return c.returnOne(Value{})
 	}
 	if shown := meta.field(c.state, nameMetatable); !shown.isNil() {
-		return c.give(shown)
+		return c.returnOne(shown)
 	}
-	return c.give(tableValue(meta))
+	return c.returnOne(tableValue(meta))
 }
 
 func baseSetMetatable(c call) int {
@@ -57,11 +57,11 @@ func baseSetMetatable(c call) int {
 	if t.meta != nil && !t.meta.field(c.state, nameMetatable).isNil() {
 		c.fail("cannot change a protected metatable")
 	}
-	c.writable(t).meta = nil
+	c.checkWritable(t).meta = nil
 	if meta.isTable() {
 		t.meta = meta.table()
 	}
-	return c.give(tableValue(t))
+	return c.returnOne(tableValue(t))
 }
 
 func baseNext(c call) int {
@@ -70,47 +70,47 @@ func baseNext(c call) int {
 		c.throw("invalid key to 'next'")
 	}
 	if k.isNil() {
-		return c.give(k)
+		return c.returnOne(k)
 	}
-	return c.giveTwo(k, v)
+	return c.returnTwo(k, v)
 }
 
 func basePairs(c call) int {
 	t := c.tableArg(0)
-	c.stack[c.base-1], c.stack[c.base], c.stack[c.base+1] = functionValue(c.state.nexts), tableValue(t), Value{}
+	c.stack[c.base-1], c.stack[c.base], c.stack[c.base+1] = functionValue(c.state.pairsIterator), tableValue(t), Value{}
 	return 3
 }
 
 func baseIpairs(c call) int {
 	t := c.tableArg(0)
-	c.stack[c.base-1], c.stack[c.base], c.stack[c.base+1] = functionValue(c.state.counts), tableValue(t), number(0)
+	c.stack[c.base-1], c.stack[c.base], c.stack[c.base+1] = functionValue(c.state.ipairsIterator), tableValue(t), number(0)
 	return 3
 }
 
-// baseCount is the iterator that ipairs returns.
-func baseCount(c call) int {
+// ipairsNext is the iterator that ipairs returns.
+func ipairsNext(c call) int {
 	i := c.intArg(1) + 1
 	v := c.tableArg(0).at(c.state, i)
 	if v.isNil() {
 		return 0
 	}
-	return c.giveTwo(integer(i), v)
+	return c.returnTwo(integer(i), v)
 }
 
 func basePcall(c call) int {
 	if c.n == 0 {
-		return c.giveTwo(falseValue, text("attempt to call a boolean value")) // redis-server's own words
+		return c.returnTwo(falseValue, text("attempt to call a boolean value")) // redis-server's message
 	}
 	got := 0
 	if failure := c.protect(func() { got = c.callBack(c.base, c.n-1) }, nil); failure != nil {
 		v := failure.value
 		if v.isTable() {
-			// Redis hides its own errors, which are tables: scripts have always got a text.
-			if message := c.indexed(v, fieldErr); !message.isNil() {
+			// Redis's own errors are tables, but pcall returns their message, as scripts have always expected.
+			if message := c.indexFromNative(v, fieldErr); !message.isNil() {
 				v = message
 			}
 		}
-		return c.giveTwo(falseValue, v)
+		return c.returnTwo(falseValue, v)
 	}
 	c.stack[c.base-1] = trueValue
 	return 1 + got
@@ -126,43 +126,43 @@ func baseXpcall(c call) int {
 			return text("error in error handling")
 		}
 		var handled Value
-		if failure := c.protect(func() { handled = c.invoke(handler, v) }, nil); failure != nil {
+		if failure := c.protect(func() { handled = c.callMetamethod(handler, v) }, nil); failure != nil {
 			return text("error in error handling")
 		}
 		return handled
 	})
 	if failure != nil {
-		return c.giveTwo(falseValue, failure.value)
+		return c.returnTwo(falseValue, failure.value)
 	}
 	c.stack[c.base-1] = trueValue
 	return 1 + got
 }
 
 func baseRawEqual(c call) int {
-	c.present(0)
-	c.present(1)
-	return c.give(boolean(c.state.same(c.arg(0), c.arg(1))))
+	c.checkAny(0)
+	c.checkAny(1)
+	return c.returnOne(boolean(c.state.rawEqual(c.arg(0), c.arg(1))))
 }
 
 func baseRawGet(c call) int {
 	t := c.tableArg(0)
-	c.present(1)
-	c.state.extra(extraIndex)
-	return c.give(t.get(c.state, c.state.hashed(c.arg(1))))
+	c.checkAny(1)
+	c.state.spendExtra(extraIndex)
+	return c.returnOne(t.get(c.state, c.state.hashed(c.arg(1))))
 }
 
 func baseRawSet(c call) int {
 	t := c.tableArg(0)
-	c.present(1)
-	c.present(2)
-	c.state.extra(extraIndex)
-	c.put(t, c.arg(1), c.arg(2))
-	return c.give(tableValue(t))
+	c.checkAny(1)
+	c.checkAny(2)
+	c.state.spendExtra(extraIndex)
+	c.rawSet(t, c.arg(1), c.arg(2))
+	return c.returnOne(tableValue(t))
 }
 
 func baseSelect(c call) int {
 	if v := c.arg(0); v.isString() && v.len() > 0 && v.str()[0] == '#' {
-		return c.give(integer(c.n - 1))
+		return c.returnOne(integer(c.n - 1))
 	}
 	i := c.intArg(0)
 	if i < 0 {
@@ -180,32 +180,32 @@ func baseSelect(c call) int {
 func baseToNumber(c call) int {
 	base := c.intOr(1, 10)
 	if base == 10 {
-		c.present(0)
+		c.checkAny(0)
 		f, ok := c.state.toNumber(c.arg(0))
 		if !ok {
-			return c.give(Value{})
+			return c.returnOne(Value{})
 		}
-		return c.give(number(f))
+		return c.returnOne(number(f))
 	}
-	s := c.textArg(0).str()
-	c.state.work(len(s) / parsedPerStep)
+	s := c.stringArg(0).str()
+	c.state.spendSteps(len(s) / parsedPerStep)
 	if base < 2 || base > 36 {
 		c.badArgument(1, "base out of range")
 	}
-	n, rest, ok := parseUnsigned(cText(s), base)
+	n, rest, ok := parseUnsigned(cString(s), base)
 	for ok && rest != "" {
 		if !isSpace(rest[0]) {
-			return c.give(Value{})
+			return c.returnOne(Value{})
 		}
 		rest = rest[1:]
 	}
 	if !ok {
-		return c.give(Value{})
+		return c.returnOne(Value{})
 	}
-	return c.give(number(float64(n)))
+	return c.returnOne(number(float64(n)))
 }
 
-// parseUnsigned reads an integer as C's strtoul does: a minus wraps it around, and what is too large is the largest.
+// parseUnsigned parses an integer as C's strtoul does: a negative number wraps around, and overflow yields the maximum.
 func parseUnsigned(s string, base int) (n uint64, rest string, ok bool) {
 	for s != "" && isSpace(s[0]) {
 		s = s[1:]
@@ -242,23 +242,24 @@ func parseUnsigned(s string, base int) (n uint64, rest string, ok bool) {
 }
 
 func baseToString(c call) int {
-	c.present(0)
-	return c.give(c.describe(c.arg(0)))
+	c.checkAny(0)
+	return c.returnOne(c.toString(c.arg(0)))
 }
 
 var nameToString = constant("__tostring")
 
-// describe is what tostring returns. Tables and functions have a serial number in place of an address.
-func (t *thread) describe(v Value) Value {
+// toString implements tostring, including __tostring. Tables, functions and coroutines show a serial number in place of
+// an address.
+func (t *thread) toString(v Value) Value {
 	if f := t.metamethod(v, nameToString); !f.isNil() {
-		return t.invokeBack(f, v)
+		return t.callMetamethodFromNative(f, v)
 	}
 	id := uint32(0)
 	switch v.kind() {
 	case kindString:
 		return v
 	case kindNumber:
-		return t.toText(v)
+		return t.numberToString(v)
 	case kindNil, kindFalse, kindTrue:
 		return [...]Value{kindNil: kindNames[kindNil], kindFalse: constant("false"), kindTrue: constant("true")}[v.kind()]
 	case kindUserdata:
@@ -271,7 +272,7 @@ func (t *thread) describe(v Value) Value {
 		id = v.thread().id
 	}
 	b := append(make([]byte, 0, maxNumberText), v.typeName()...)
-	b = append(b, ": 0x0000"...) // as long as an address
+	b = append(b, ": 0x0000"...) // pad to the length of an address
 	for shift := 28; shift >= 0; shift -= 4 {
 		b = append(b, hexDigits[id>>shift&15])
 	}
@@ -279,12 +280,12 @@ func (t *thread) describe(v Value) Value {
 }
 
 func baseType(c call) int {
-	c.present(0)
-	return c.give(kindNames[c.arg(0).kind()])
+	c.checkAny(0)
+	return c.returnOne(kindNames[c.arg(0).kind()])
 }
 
-// maxUnpacked is how many values a library function may have in use.
-const maxUnpacked = 8000
+// maxNativeStack is the number of stack slots that a native function may use.
+const maxNativeStack = 8000
 
 func baseUnpack(c call) int {
 	t := c.tableArg(0)
@@ -299,11 +300,11 @@ func baseUnpack(c call) int {
 		return 0
 	}
 	n := to - from + 1
-	if n+c.n > maxUnpacked {
+	if n+c.n > maxNativeStack {
 		c.fail("too many results to unpack")
 	}
-	c.state.visited(t, from, to)
-	c.ensure(c.base + n)
+	c.state.spendRange(t, from, to)
+	c.ensureStack(c.base + n)
 	for i := range n {
 		c.stack[c.base-1+i] = t.at(c.state, from+i)
 	}

@@ -5,14 +5,14 @@ import (
 	"strconv"
 )
 
-// jsonOptions are what a script can set with the functions of cjson. They last until the script ends.
+// jsonOptions holds the settings that a script can change through cjson. They last until the script ends.
 type jsonOptions struct {
-	sparseConvert bool // an array that is mostly holes becomes an object
+	sparseConvert bool // encode an excessively sparse array as an object
 	sparseRatio   int
 	sparseSafe    int
 	encodeDepth   int
 	decodeDepth   int
-	encodeInvalid int // what is not a finite number: 0 is an error, 1 is written, 2 is null
+	encodeInvalid int // for NaN and infinities: 0 fails, 1 writes them, 2 writes null
 	decodeInvalid bool
 	keepBuffer    bool
 	precision     int
@@ -22,7 +22,7 @@ var defaultJSON = jsonOptions{
 	sparseRatio: 2, sparseSafe: 10, encodeDepth: 1000, decodeDepth: 1000, decodeInvalid: true, keepBuffer: true, precision: 14,
 }
 
-// openJSON makes a cjson table. Each has options of its own.
+// openJSON creates a cjson table whose functions use and modify the options o.
 func (s *State) openJSON(o *jsonOptions) *table {
 	t := s.newTable(0, 0)
 	s.install(t, library{
@@ -32,13 +32,13 @@ func (s *State) openJSON(o *jsonOptions) *table {
 		{"encode_max_depth", func(c call) int { return c.setInt(&o.encodeDepth, 0, 1, math.MaxInt32) }},
 		{"decode_max_depth", func(c call) int { return c.setInt(&o.decodeDepth, 0, 1, math.MaxInt32) }},
 		{"encode_number_precision", func(c call) int { return c.setInt(&o.precision, 0, 1, 14) }},
-		{"encode_keep_buffer", func(c call) int { return c.setSwitch(&o.keepBuffer) }},
+		{"encode_keep_buffer", func(c call) int { return c.setBool(&o.keepBuffer) }},
 		{"encode_invalid_numbers", o.setEncodeInvalid},
-		{"decode_invalid_numbers", func(c call) int { return c.setSwitch(&o.decodeInvalid) }},
+		{"decode_invalid_numbers", func(c call) int { return c.setBool(&o.decodeInvalid) }},
 		{"new", func(c call) int {
 			own := defaultJSON
-			c.state.work(threadSteps)
-			return c.give(tableValue(c.state.openJSON(&own)))
+			c.state.spendSteps(threadSteps)
+			return c.returnOne(tableValue(c.state.openJSON(&own)))
 		}},
 	})
 	t.set(s, nameValue("null"), nullValue)
@@ -47,31 +47,34 @@ func (s *State) openJSON(o *jsonOptions) *table {
 	return t
 }
 
-// most ends when a function has been given more arguments than it takes.
-func (c call) most(n int) {
+// checkMaxArgs raises an error if the function received more than n arguments.
+func (c call) checkMaxArgs(n int) {
 	if c.n > n {
 		c.badArgument(n, "found too many arguments")
 	}
 }
 
-func (c call) integerSetting(o *int, i, least, most int) {
+// integerSetting stores argument i in *o unless it is nil. The argument must be between low and high.
+func (c call) integerSetting(o *int, i, low, high int) {
 	if c.arg(i).isNil() {
 		return
 	}
 	n := c.intArg(i)
-	if n < least || n > most {
-		c.badArgument(0, "expected integer between "+strconv.Itoa(least)+" and "+strconv.Itoa(most))
+	if n < low || n > high {
+		c.badArgument(0, "expected integer between "+strconv.Itoa(low)+" and "+strconv.Itoa(high))
 	}
 	*o = n
 }
 
-func (c call) setInt(o *int, i, least, most int) int {
-	c.most(1)
-	c.integerSetting(o, i, least, most)
-	return c.give(integer(*o))
+// setInt implements a cjson function that optionally sets an integer option and returns its value to the script.
+func (c call) setInt(o *int, i, low, high int) int {
+	c.checkMaxArgs(1)
+	c.integerSetting(o, i, low, high)
+	return c.returnOne(integer(*o))
 }
 
-func (c call) switchSetting(o *bool, i int) {
+// boolSetting stores argument i in *o unless it is nil. The argument must be a boolean, "on" or "off".
+func (c call) boolSetting(o *bool, i int) {
 	switch v := c.arg(i); v.kind() {
 	case kindNil:
 	case kindTrue, kindFalse:
@@ -81,22 +84,25 @@ func (c call) switchSetting(o *bool, i int) {
 	}
 }
 
-func (c call) setSwitch(o *bool) int {
-	c.most(1)
-	c.switchSetting(o, 0)
-	return c.give(boolean(*o))
+// setBool implements a cjson function that optionally sets a boolean option and returns its value to the script.
+func (c call) setBool(o *bool) int {
+	c.checkMaxArgs(1)
+	c.boolSetting(o, 0)
+	return c.returnOne(boolean(*o))
 }
 
+// setSparse implements cjson.encode_sparse_array.
 func (o *jsonOptions) setSparse(c call) int {
-	c.most(3)
-	c.switchSetting(&o.sparseConvert, 0)
+	c.checkMaxArgs(3)
+	c.boolSetting(&o.sparseConvert, 0)
 	c.integerSetting(&o.sparseRatio, 1, 0, math.MaxInt32)
 	c.integerSetting(&o.sparseSafe, 2, 0, math.MaxInt32)
-	return c.giveAll([]Value{boolean(o.sparseConvert), integer(o.sparseRatio), integer(o.sparseSafe)})
+	return c.returnAll([]Value{boolean(o.sparseConvert), integer(o.sparseRatio), integer(o.sparseSafe)})
 }
 
+// setEncodeInvalid implements cjson.encode_invalid_numbers.
 func (o *jsonOptions) setEncodeInvalid(c call) int {
-	c.most(1)
+	c.checkMaxArgs(1)
 	names := []string{"off", "on", "null"}
 	switch v := c.arg(0); v.kind() {
 	case kindNil:
@@ -111,9 +117,9 @@ func (o *jsonOptions) setEncodeInvalid(c call) int {
 		}
 	}
 	if o.encodeInvalid == 2 {
-		return c.give(text(names[2]))
+		return c.returnOne(text(names[2]))
 	}
-	return c.give(boolean(o.encodeInvalid == 1))
+	return c.returnOne(boolean(o.encodeInvalid == 1))
 }
 
 type jsonEncoder struct {
@@ -122,23 +128,25 @@ type jsonEncoder struct {
 	b []byte
 }
 
+// jsonEncode implements cjson.encode.
 func jsonEncode(c call, o *jsonOptions) int {
 	if c.n != 1 {
 		c.badArgument(0, "expected 1 argument")
 	}
 	e := jsonEncoder{c: c, o: o, b: c.state.buffer[:0]}
 	e.value(c.arg(0), 0, 1)
-	return c.giveBuilt(e.b)
+	return c.returnBuffer(e.b)
 }
 
-func (e *jsonEncoder) refuse(v Value, reason string) {
+// fail raises the error for a value that cannot be encoded.
+func (e *jsonEncoder) fail(v Value, reason string) {
 	e.c.fail("Cannot serialise " + v.typeName() + ": " + reason)
 }
 
-// value writes one. Used is how many places of Lua's stack redis-server has taken by now.
+// value appends the encoding of v. used is the number of Lua stack slots that redis-server would be using.
 func (e *jsonEncoder) value(v Value, depth, used int) {
-	e.c.makes(8)
-	e.c.state.work(1)
+	e.c.chargeString(8)
+	e.c.state.spendSteps(1)
 	switch v.kind() {
 	case kindString:
 		e.string(v.str())
@@ -151,7 +159,7 @@ func (e *jsonEncoder) value(v Value, depth, used int) {
 	case kindNil, kindUserdata:
 		e.b = append(e.b, "null"...)
 	case kindTable:
-		if depth++; depth > e.o.encodeDepth || used+3 > maxUnpacked {
+		if depth++; depth > e.o.encodeDepth || used+3 > maxNativeStack {
 			e.c.fail("Cannot serialise, excessive nesting (" + strconv.Itoa(depth) + ")")
 		}
 		if n := e.arrayLength(v); n > 0 {
@@ -160,7 +168,7 @@ func (e *jsonEncoder) value(v Value, depth, used int) {
 			e.object(v.table(), depth, used)
 		}
 	default:
-		e.refuse(v, "type not supported")
+		e.fail(v, "type not supported")
 	}
 }
 
@@ -169,7 +177,7 @@ func (e *jsonEncoder) number(v Value) {
 	if f-f != 0 {
 		switch e.o.encodeInvalid {
 		case 0:
-			e.refuse(v, "must not be NaN or Inf")
+			e.fail(v, "must not be NaN or Inf")
 		case 2:
 			e.b = append(e.b, "null"...)
 			return
@@ -179,13 +187,13 @@ func (e *jsonEncoder) number(v Value) {
 			return
 		}
 	}
-	e.c.state.extraText(f)
-	e.b = appendSpecial(e.b, f, 'g', e.o.precision)
+	e.c.state.spendNumberFormat(f)
+	e.b = appendFloat(e.b, f, 'g', e.o.precision)
 }
 
 const hexDigits = "0123456789abcdef"
 
-// plainInJSON are the bytes that a JSON string has as they are.
+// plainInJSON marks the bytes that need no escaping in a JSON string.
 var plainInJSON = func() (plain [256]bool) {
 	for c := range plain {
 		plain[c] = c >= ' ' && c != 127 && c != '"' && c != '\\' && c != '/'
@@ -194,8 +202,8 @@ var plainInJSON = func() (plain [256]bool) {
 }()
 
 func (e *jsonEncoder) string(s string) {
-	e.c.makes(len(s))
-	e.c.state.work(len(s) / 32)
+	e.c.chargeString(len(s))
+	e.c.state.spendSteps(len(s) / 32)
 	e.b = append(e.b, '"')
 	from, escapes := 0, 0
 	for i := range len(s) {
@@ -207,8 +215,8 @@ func (e *jsonEncoder) string(s string) {
 		}
 	}
 	e.b = append(append(e.b, s[from:]...), '"')
-	e.c.state.work(escapes / 8)
-	e.c.state.extra(escapes / escapesPerExtra)
+	e.c.state.spendSteps(escapes / 8)
+	e.c.state.spendExtra(escapes / escapesPerExtra)
 }
 
 func (e *jsonEncoder) escape(c byte) {
@@ -231,11 +239,12 @@ func (e *jsonEncoder) escape(c byte) {
 	}
 }
 
-// arrayLength is the largest key if all are positive integers, else -1. It is a C int: a key that does not fit makes it
-// negative, until a later one does fit.
+// arrayLength returns the table's largest key, or -1 if the table must be encoded as an object: it has a key that is
+// not a positive integer, or is too sparse. The latter is an error without sparseConvert. As in cjson, the maximum is a
+// C int: a key that overflows makes it negative until a later key fits.
 func (e *jsonEncoder) arrayLength(v Value) int {
 	t := v.table()
-	e.c.state.work((len(t.array) + len(t.nodes)) / 16)
+	e.c.state.spendSteps((len(t.array) + len(t.nodes)) / 16)
 	items, last := 0, 0
 	for k, _, _ := t.next(e.c.state, Value{}); !k.isNil(); k, _, _ = t.next(e.c.state, k) {
 		if !k.isNumber() || k.float() < 1 || k.float() != math.Floor(k.float()) {
@@ -243,12 +252,12 @@ func (e *jsonEncoder) arrayLength(v Value) int {
 		}
 		items++
 		if k.float() > float64(last) {
-			last = truncated32(k.float())
+			last = toInt32(k.float())
 		}
 	}
 	if e.o.sparseRatio > 0 && last > items*e.o.sparseRatio && last > e.o.sparseSafe {
 		if !e.o.sparseConvert {
-			e.refuse(v, "excessively sparse array")
+			e.fail(v, "excessively sparse array")
 		}
 		return -1
 	}
@@ -274,7 +283,7 @@ func (e *jsonEncoder) object(t *table, depth, used int) {
 			e.b = append(e.b, ',')
 		}
 		first = false
-		e.c.state.extra(extraIndex)
+		e.c.state.spendExtra(extraIndex)
 		switch {
 		case k.isNumber():
 			e.b = append(e.b, '"')
@@ -283,7 +292,7 @@ func (e *jsonEncoder) object(t *table, depth, used int) {
 		case k.isString():
 			e.string(k.str())
 		default:
-			e.refuse(k, "table key must be a number or string")
+			e.fail(k, "table key must be a number or string")
 		}
 		e.b = append(e.b, ':')
 		e.value(v, depth, used+2)

@@ -11,9 +11,10 @@ var cmsgpackLibrary = library{
 	{"unpack_limit", building(cmsgpackUnpackLimit)},
 }
 
-// maxPackDepth is how deep tables are packed: those below are nil.
+// maxPackDepth is the maximum nesting of packed tables. Deeper tables are packed as nil.
 const maxPackDepth = 16
 
+// packer encodes Lua values as MessagePack into b.
 type packer struct {
 	c call
 	b []byte
@@ -27,13 +28,14 @@ func cmsgpackPack(c call) int {
 	for i := range c.n {
 		p.value(c.arg(i), 0)
 	}
-	return c.giveBuilt(p.b)
+	return c.returnBuffer(p.b)
 }
 
-// sized writes one of several codes and a length, in as few bytes as it takes. Below most it is part of the first code.
-func (p *packer) sized(n, most int, short byte, codes [3]byte) {
+// header appends a type code and n in the shortest form. If n is below fixLimit, it is merged into the code short.
+// Otherwise codes gives the codes for 8, 16 and 32 bits; 0 means that the type has no 8-bit form.
+func (p *packer) header(n, fixLimit int, short byte, codes [3]byte) {
 	switch {
-	case n < most:
+	case n < fixLimit:
 		p.b = append(p.b, short|byte(n))
 	case n <= math.MaxUint8 && codes[0] != 0:
 		p.b = append(p.b, codes[0], byte(n))
@@ -45,12 +47,12 @@ func (p *packer) sized(n, most int, short byte, codes [3]byte) {
 }
 
 func (p *packer) value(v Value, depth int) {
-	p.c.makes(2)
-	p.c.state.work(1)
+	p.c.chargeString(2)
+	p.c.state.spendSteps(1)
 	switch v.kind() {
 	case kindString:
-		p.c.makes(v.len())
-		p.sized(v.len(), 32, 0xa0, [3]byte{0xd9, 0xda, 0xdb})
+		p.c.chargeString(v.len())
+		p.header(v.len(), 32, 0xa0, [3]byte{0xd9, 0xda, 0xdb})
 		p.b = append(p.b, v.str()...)
 	case kindNumber:
 		p.c.state.charge(8)
@@ -70,6 +72,7 @@ func (p *packer) value(v Value, depth int) {
 	}
 }
 
+// number appends f as an integer if possible, and otherwise as the smallest float that holds it exactly.
 func (p *packer) number(f float64) {
 	if f >= -(1<<63) && f < 1<<63 && f == math.Trunc(f) {
 		p.integer(int64(f))
@@ -86,7 +89,7 @@ func (p *packer) integer(n int64) {
 	switch {
 	case n >= 0:
 		if n <= math.MaxUint32 {
-			p.sized(int(n), 128, 0, [3]byte{0xcc, 0xcd, 0xce})
+			p.header(int(n), 128, 0, [3]byte{0xcc, 0xcd, 0xce})
 			return
 		}
 		p.b = binary.BigEndian.AppendUint64(append(p.b, 0xcf), uint64(n))
@@ -103,8 +106,9 @@ func (p *packer) integer(n int64) {
 	}
 }
 
+// table appends t as an array if its keys are 1 to n, and as a map otherwise.
 func (p *packer) table(t *table, depth int) {
-	p.c.state.work((len(t.array) + len(t.nodes)) / 16)
+	p.c.state.spendSteps((len(t.array) + len(t.nodes)) / 16)
 	count, last := 0, 0.0
 	isArray := true
 	for k, _, _ := t.next(p.c.state, Value{}); !k.isNil(); k, _, _ = t.next(p.c.state, k) {
@@ -117,13 +121,13 @@ func (p *packer) table(t *table, depth int) {
 	}
 	if isArray && last == float64(count) {
 		n := t.length(p.c.state)
-		p.sized(n, 16, 0x90, [3]byte{0, 0xdc, 0xdd})
+		p.header(n, 16, 0x90, [3]byte{0, 0xdc, 0xdd})
 		for i := range n {
 			p.value(t.at(p.c.state, i+1), depth)
 		}
 		return
 	}
-	p.sized(count, 16, 0x80, [3]byte{0, 0xde, 0xdf})
+	p.header(count, 16, 0x80, [3]byte{0, 0xde, 0xdf})
 	for k, v, _ := t.next(p.c.state, Value{}); !k.isNil(); k, v, _ = t.next(p.c.state, k) {
 		p.value(k, depth)
 		p.value(v, depth)
@@ -139,17 +143,18 @@ func cmsgpackUnpackLimit(c call) int {
 	return c.unpack(limit, from, limit == 0 && from == 0)
 }
 
-// unpack reads up to limit values, or all. Unless it is all, the place to go on from comes first, -1 at the end.
-func (c call) unpack(limit, from int64, all bool) int {
-	s := c.textArg(0).str()
-	shown := strconv.Itoa(int(int32(from)))
-	if from < 0 || limit < 0 {
+// unpack decodes up to limit values from the first argument, starting at offset, or every value if all is set. Unless
+// all is set, the first result is the offset at which to resume, or -1 at the end of the input.
+func (c call) unpack(limit, offset int64, all bool) int {
+	s := c.stringArg(0).str()
+	shown := strconv.Itoa(int(int32(offset)))
+	if offset < 0 || limit < 0 {
 		c.fail("Invalid request to unpack with offset of " + shown + " and limit of " + strconv.Itoa(len(s)) + ".")
 	}
-	if from > int64(len(s)) {
+	if offset > int64(len(s)) {
 		c.fail("Start offset " + shown + " greater than input length " + strconv.Itoa(len(s)) + ".")
 	}
-	u := unpacker{c: c, rest: s[from:]}
+	u := unpacker{c: c, rest: s[offset:]}
 	used := 1
 	if all {
 		used = c.n
@@ -159,13 +164,13 @@ func (c call) unpack(limit, from int64, all bool) int {
 		out = append(out, u.value(used+n))
 	}
 	if all {
-		return c.giveAll(out)
+		return c.returnAll(out)
 	}
 	at := integer(len(s) - len(u.rest))
 	if u.rest == "" {
 		at = number(-1)
 	}
-	return c.giveAll(append([]Value{at}, out...))
+	return c.returnAll(append([]Value{at}, out...))
 }
 
 type unpacker struct {
@@ -173,6 +178,7 @@ type unpacker struct {
 	rest string
 }
 
+// take consumes n bytes, or raises an error if fewer remain.
 func (u *unpacker) take(n int) string {
 	if n > len(u.rest) {
 		u.c.fail("Missing bytes in input.")
@@ -182,7 +188,7 @@ func (u *unpacker) take(n int) string {
 	return taken
 }
 
-// unsigned reads an integer of n bytes.
+// unsigned reads a big-endian integer of n bytes.
 func (u *unpacker) unsigned(n int) uint64 {
 	all := uint64(0)
 	for _, b := range []byte(u.take(n)) {
@@ -191,11 +197,12 @@ func (u *unpacker) unsigned(n int) uint64 {
 	return all
 }
 
-// value reads one value. Used is how many places of Lua's stack are taken, which limits how deep values nest.
+// value decodes one value. used is the number of Lua stack slots that redis-server would be using, which limits
+// nesting.
 func (u *unpacker) value(used int) Value {
-	u.c.state.work(1)
-	u.c.state.extra(extraValue)
-	if used+1 > maxUnpacked {
+	u.c.state.spendSteps(1)
+	u.c.state.spendExtra(extraValue)
+	if used+1 > maxNativeStack {
 		u.c.fail("stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)")
 	}
 	code := u.take(1)[0]
@@ -203,9 +210,9 @@ func (u *unpacker) value(used int) Value {
 	case code < 0x80:
 		return integer(int(code))
 	case code < 0x90:
-		return u.pairs(int(code&15), used)
+		return u.mapTable(int(code&15), used)
 	case code < 0xa0:
-		return u.list(int(code&15), used)
+		return u.array(int(code&15), used)
 	case code < 0xc0:
 		return u.c.state.substring(u.take(int(code & 31)))
 	case code >= 0xe0:
@@ -230,16 +237,17 @@ func (u *unpacker) value(used int) Value {
 	case 0xd9, 0xda, 0xdb:
 		return u.c.state.substring(u.take(int(u.unsigned(1 << (code - 0xd9)))))
 	case 0xdc, 0xdd:
-		return u.list(int(u.unsigned(2<<(code-0xdc))), used)
+		return u.array(int(u.unsigned(2<<(code-0xdc))), used)
 	case 0xde, 0xdf:
-		return u.pairs(int(u.unsigned(2<<(code-0xde))), used)
+		return u.mapTable(int(u.unsigned(2<<(code-0xde))), used)
 	}
 	u.c.fail("Bad data format in input.")
 	return Value{}
 }
 
-func (u *unpacker) list(n, used int) Value {
-	if used+2 > maxUnpacked {
+// array decodes n elements into a table.
+func (u *unpacker) array(n, used int) Value {
+	if used+2 > maxNativeStack {
 		u.c.fail("stack overflow (in function mp_decode_to_lua_array)")
 	}
 	t := u.c.state.newTable(0, 0)
@@ -249,11 +257,12 @@ func (u *unpacker) list(n, used int) Value {
 	return tableValue(t)
 }
 
-func (u *unpacker) pairs(n, used int) Value {
+// mapTable decodes n key-value pairs into a table.
+func (u *unpacker) mapTable(n, used int) Value {
 	t := u.c.state.newTable(0, 0)
 	for range n {
 		k := u.value(used + 1)
-		u.c.put(t, k, u.value(used+2))
+		u.c.rawSet(t, k, u.value(used+2))
 	}
 	return tableValue(t)
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// format is one item of a format string, as C's printf reads it.
+// format holds the flags, width and precision of a printf conversion.
 type format struct {
 	minus, plus, space, sharp, zero bool
 	width                           int
@@ -16,7 +16,7 @@ type format struct {
 
 const maxFormatFlags = 5
 
-// parseFormat reads what is between the percent sign and the letter. It returns the rest.
+// parseFormat parses the part of a conversion between the percent sign and the letter, and returns the rest of s.
 func (c call) parseFormat(s string) (f format, rest string) {
 	f.precision = -1
 	i := 0
@@ -47,6 +47,7 @@ func (c call) parseFormat(s string) (f format, rest string) {
 	return f, s
 }
 
+// twoDigits parses up to two leading digits of s.
 func twoDigits(s string) (n int, rest string) {
 	for i := 0; i < 2 && s != "" && isDigit(s[0]); i++ {
 		n = n*10 + int(s[0]-'0')
@@ -56,7 +57,7 @@ func twoDigits(s string) (n int, rest string) {
 }
 
 func stringFormat(c call) int {
-	s := c.textArg(0).str()
+	s := c.stringArg(0).str()
 	b := bytes.NewBuffer(c.state.buffer[:0])
 	arg := 0
 	for {
@@ -65,8 +66,8 @@ func stringFormat(c call) int {
 		if !found {
 			break
 		}
-		c.state.work(1)
-		c.state.extra(extraValue)
+		c.state.spendSteps(1)
+		c.state.spendExtra(extraValue)
 		if strings.HasPrefix(after, "%") {
 			b.WriteByte('%')
 			s = after[1:]
@@ -81,42 +82,43 @@ func stringFormat(c call) int {
 			letter, rest = rest[0], rest[1:]
 		}
 		c.formatOne(b, f, letter, arg)
-		c.makes(f.width + max(f.precision, 0))
-		c.state.work(max(f.precision, 0) / 4)
+		c.chargeString(f.width + max(f.precision, 0))
+		c.state.spendSteps(max(f.precision, 0) / 4)
 		s = rest
 	}
-	c.makes(b.Len())
-	return c.giveBuilt(b.Bytes())
+	c.chargeString(b.Len())
+	return c.returnBuffer(b.Bytes())
 }
 
+// formatOne writes argument arg to b, formatted with the conversion given by f and letter.
 func (c call) formatOne(b *bytes.Buffer, f format, letter byte, arg int) {
 	var buffer [64]byte
 	out := buffer[:0]
 	switch letter {
 	case 'c':
-		if char := byte(truncated32(c.numberArg(arg))); char != 0 {
+		if char := byte(toInt32(c.numberArg(arg))); char != 0 {
 			f.pad(b, "", []byte{char}, false)
 		} else if !f.minus {
-			f.width-- // C's string ends at the zero byte
+			f.width-- // the C string ends at the zero byte
 			f.pad(b, "", nil, false)
 		}
 	case 'd', 'i':
-		n := truncated(c.numberArg(arg))
+		n := toInt64(c.numberArg(arg))
 		digits := uint64(n)
 		if n < 0 {
 			digits = -digits
 		}
 		f.integer(b, f.sign(n < 0), strconv.AppendUint(out, digits, 10))
 	case 'u':
-		f.integer(b, "", strconv.AppendUint(out, unsigned(c.numberArg(arg)), 10))
+		f.integer(b, "", strconv.AppendUint(out, toUint64(c.numberArg(arg)), 10))
 	case 'o':
-		out = strconv.AppendUint(out, unsigned(c.numberArg(arg)), 8)
+		out = strconv.AppendUint(out, toUint64(c.numberArg(arg)), 8)
 		if f.sharp && out[0] != '0' && f.precision <= len(out) {
 			f.precision = len(out) + 1
 		}
 		f.integer(b, "", out)
 	case 'x', 'X':
-		n := unsigned(c.numberArg(arg))
+		n := toUint64(c.numberArg(arg))
 		prefix := ""
 		if f.sharp && n != 0 {
 			prefix = "0" + string(letter)
@@ -129,20 +131,20 @@ func (c call) formatOne(b *bytes.Buffer, f format, letter byte, arg int) {
 	case 'e', 'E', 'f', 'g', 'G':
 		before := b.Len()
 		f.float(b, letter, c.numberArg(arg))
-		c.state.extra(extraNumber + b.Len() - before)
+		c.state.spendExtra(extraNumber + b.Len() - before)
 	case 'q':
-		s := c.textArg(arg).str()
-		c.makes(2 * len(s))
-		c.state.work(len(s) / quotedPerStep)
+		s := c.stringArg(arg).str()
+		c.chargeString(2 * len(s))
+		c.state.spendSteps(len(s) / quotedPerStep)
 		quote(b, s)
 	case 's':
-		s := c.textArg(arg).str()
+		s := c.stringArg(arg).str()
 		if f.precision < 0 && len(s) >= 100 {
 			c.state.charge(len(s))
 			b.WriteString(s)
 			return
 		}
-		s = cText(s)
+		s = cString(s)
 		if f.precision >= 0 && f.precision < len(s) {
 			s = s[:f.precision]
 		}
@@ -156,22 +158,23 @@ func (c call) formatOne(b *bytes.Buffer, f format, letter byte, arg int) {
 	}
 }
 
-// truncated32 is f as a C int on x86-64.
-func truncated32(f float64) int {
-	if n := truncated(f); n >= math.MinInt32 && n <= math.MaxInt32 {
+// toInt32 converts f to a C int as on x86-64.
+func toInt32(f float64) int {
+	if n := toInt64(f); n >= math.MinInt32 && n <= math.MaxInt32 {
 		return int(n)
 	}
 	return math.MinInt32
 }
 
-// unsigned is f as a C unsigned integer of 64 bits on x86-64.
-func unsigned(f float64) uint64 {
+// toUint64 converts f to a 64-bit unsigned C integer as on x86-64.
+func toUint64(f float64) uint64 {
 	if f >= 1<<63 {
-		return uint64(truncated(f-1<<63)) ^ 1<<63
+		return uint64(toInt64(f-1<<63)) ^ 1<<63
 	}
-	return uint64(truncated(f))
+	return uint64(toInt64(f))
 }
 
+// sign returns the sign prefix that the flags call for.
 func (f format) sign(negative bool) string {
 	switch {
 	case negative:
@@ -184,7 +187,7 @@ func (f format) sign(negative bool) string {
 	return ""
 }
 
-// pad writes the prefix and the text, filled up to the width.
+// pad writes prefix and text, padded to the width with spaces or zeros.
 func (f format) pad(b *bytes.Buffer, prefix string, text []byte, zeros bool) {
 	missing := f.width - len(prefix) - len(text)
 	fill := func(c byte) {
@@ -205,6 +208,7 @@ func (f format) pad(b *bytes.Buffer, prefix string, text []byte, zeros bool) {
 	}
 }
 
+// integer writes prefix and digits, applying the precision and the width.
 func (f format) integer(b *bytes.Buffer, prefix string, digits []byte) {
 	if f.precision == 0 && string(digits) == "0" {
 		digits = nil
@@ -215,6 +219,7 @@ func (f format) integer(b *bytes.Buffer, prefix string, digits []byte) {
 	f.pad(b, prefix, digits, f.zero && f.precision < 0)
 }
 
+// float writes n with the conversion %e, %E, %f, %g or %G.
 func (f format) float(b *bytes.Buffer, letter byte, n float64) {
 	negative := n < 0 || n == 0 && 1/n < 0 || n != n
 	lower := letter | 0x20
@@ -222,7 +227,7 @@ func (f format) float(b *bytes.Buffer, letter byte, n float64) {
 	finite := n-n == 0
 	switch {
 	case !finite:
-		out = []byte(strings.TrimPrefix(string(appendSpecial(nil, n, 'g', 1)), "-"))
+		out = []byte(strings.TrimPrefix(string(appendFloat(nil, n, 'g', 1)), "-"))
 	default:
 		if negative {
 			n = -n
@@ -232,7 +237,7 @@ func (f format) float(b *bytes.Buffer, letter byte, n float64) {
 			precision = 6
 		}
 		if lower == 'g' {
-			out = f.shortest(n, max(precision, 1))
+			out = f.general(n, max(precision, 1))
 		} else {
 			out = strconv.AppendFloat(nil, n, lower, precision, 64)
 			if f.sharp && precision == 0 {
@@ -246,8 +251,8 @@ func (f format) float(b *bytes.Buffer, letter byte, n float64) {
 	f.pad(b, f.sign(negative), out, f.zero && finite)
 }
 
-// shortest is C's %g. With the flag # it keeps the zeros at the end.
-func (f format) shortest(n float64, precision int) []byte {
+// general formats n like C's %g. With the # flag it keeps trailing zeros.
+func (f format) general(n float64, precision int) []byte {
 	out := strconv.AppendFloat(nil, n, 'g', precision, 64)
 	if !f.sharp {
 		return out
@@ -265,7 +270,7 @@ func (f format) shortest(n float64, precision int) []byte {
 	return withPoint(out, precision-digits)
 }
 
-// withPoint adds a point if there is none, and zeros, before the exponent.
+// withPoint inserts a decimal point, if there is none, and the given number of zeros before the exponent.
 func withPoint(number []byte, zeros int) []byte {
 	mantissa, exponent := string(number), ""
 	if i := strings.IndexByte(mantissa, 'e'); i >= 0 {
@@ -277,9 +282,9 @@ func withPoint(number []byte, zeros int) []byte {
 	return []byte(mantissa + strings.Repeat("0", max(zeros, 0)) + exponent)
 }
 
-const quotedPerStep = 64 // bytes for the price of a step
+const quotedPerStep = 64 // bytes that %q quotes for one step
 
-// quote writes a string as a literal that Lua reads back.
+// quote writes s as a Lua string literal.
 func quote(b *bytes.Buffer, s string) {
 	b.WriteByte('"')
 	for i := range len(s) {

@@ -2,30 +2,31 @@ package script
 
 import "strings"
 
-// compileBytes is about what it takes to compile a byte.
+// compileBytes estimates the memory that compilation needs per byte of source.
 const compileBytes = 100
 
-// load compiles a source inside a script. Errors of the source give nil and a message.
+// load compiles source for a running script. The results are the function, or nil and a message if compilation fails.
 func (c call) load(source, name string) int {
 	s := c.state
 	s.Retain(compileBytes * len(source))
-	s.work(len(source))
+	s.spendSteps(len(source))
 	p, err := compileSource(source, strings.Clone(name), s.nested)
 	if err != nil {
-		return c.giveTwo(Value{}, c.state.bytesValue([]byte(err.Error())))
+		return c.returnTwo(Value{}, c.state.bytesValue([]byte(err.Error())))
 	}
-	return c.give(functionValue(&function{proto: p, id: s.newID()}))
+	return c.returnOne(functionValue(&function{proto: p, id: s.newID()}))
 }
 
 func baseLoadString(c call) int {
-	source := c.textArg(0).str()
-	return c.load(source, cText(c.textOr(1, source).str()))
+	source := c.stringArg(0).str()
+	return c.load(source, cString(c.stringOr(1, source).str()))
 }
 
-// baseLoad joins the pieces that a function returns until it gives none.
+// baseLoad implements load. It calls the reader function until that returns nil or "", and compiles the concatenated
+// pieces.
 func baseLoad(c call) int {
 	f := c.functionArg(0)
-	name := cText(c.textOr(1, "=(load)").str())
+	name := cString(c.stringOr(1, "=(load)").str())
 	var source []byte
 	failure := c.protect(func() {
 		for {
@@ -43,46 +44,48 @@ func baseLoad(c call) int {
 				c.fail("reader function must return a string")
 			}
 			if piece.isNumber() {
-				piece = c.toText(piece)
+				piece = c.numberToString(piece)
 			}
 			c.state.charge(piece.len())
 			source = append(source, piece.str()...)
 		}
-	}, c.handler) // Lua leaves it in place here
+	}, c.handler) // Lua keeps the current error handler here
 	if failure != nil {
-		return c.giveTwo(Value{}, failure.value)
+		return c.returnTwo(Value{}, failure.value)
 	}
 	return c.load(string(source), name)
 }
 
 var collectOptions = []string{"stop", "restart", "collect", "count", "step", "setpause", "setstepmul"}
 
-// baseCollect collects nothing: memory is the host's business. The count is of the bytes that the script has allocated.
+// baseCollect implements collectgarbage. It collects nothing, because the host manages memory. "count" reports the
+// kilobytes that the script has allocated.
 func baseCollect(c call) int {
 	switch option := c.optionArg(0, "collect", collectOptions); option {
 	case "count":
-		return c.give(number(float64(c.state.allocated()) / 1024))
+		return c.returnOne(number(float64(c.state.allocated()) / 1024))
 	case "step":
-		return c.give(falseValue)
+		return c.returnOne(falseValue)
 	case "setpause", "setstepmul":
-		return c.give(number(200))
+		return c.returnOne(number(200))
 	}
-	return c.give(number(0))
+	return c.returnOne(number(0))
 }
 
-func baseGCInfo(c call) int { return c.give(integer(c.state.allocated() / 1024)) }
+func baseGCInfo(c call) int { return c.returnOne(integer(c.state.allocated() / 1024)) }
 
-// stepsPerSecond is how fast time goes for a script: a real clock would show another time on each replica.
+// stepsPerSecond converts steps to the time that os.clock reports. A real clock would differ between replicas.
 const stepsPerSecond = 10_000_000
 
 func osClock(c call) int {
 	s := c.state
-	return c.give(number(float64(s.budget.Steps-s.reserve-s.steps) / stepsPerSecond))
+	return c.returnOne(number(float64(s.budget.Steps-s.reserve-s.steps) / stepsPerSecond))
 }
 
-// optionArg is a string that has to be one of a few.
-func (c call) optionArg(i int, missing string, options []string) string {
-	given := cText(c.textOr(i, missing).str())
+// optionArg returns argument i, or fallback if it is nil or absent. It raises an error unless the result is one of
+// options.
+func (c call) optionArg(i int, fallback string, options []string) string {
+	given := cString(c.stringOr(i, fallback).str())
 	for _, option := range options {
 		if given == option {
 			return option

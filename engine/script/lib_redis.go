@@ -9,14 +9,14 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// Host is what scripts reach outside of their State.
+// Host is a script's interface to the server.
 type Host interface {
 	// Call runs a command for redis.call and writes its reply. The arguments must not be changed, and are valid only
 	// until it returns.
 	Call(args [][]byte, to reply.Writer)
-	// Log takes what redis.log is given, at a level from 0, debug, to 3, warning.
+	// Log receives a message from redis.log. The level ranges from LogDebug to LogWarning.
 	Log(level int, message string)
-	// Allows says whether the script's user may run the command; there may be no such command.
+	// Allows reports whether the script's user may run the command, and whether the command exists.
 	Allows(args [][]byte) (allowed, exists bool)
 }
 
@@ -28,14 +28,15 @@ const (
 	LogWarning
 )
 
-// The version of Redis that scripts are told.
+// The Redis version that scripts see.
 const (
 	redisVersion       = "7.0.15"
 	redisVersionNumber = 0x0007000f
 )
 
-// openRedis fills the table in the order of redis-server, which pairs shows.
-func (s *State) openRedis(ofScripts bool) {
+// openRedis adds the redis table, and its alias server, to the current globals. It inserts the fields in redis-server's
+// order, which pairs exposes. forEval adds the functions that only EVAL scripts have.
+func (s *State) openRedis(forEval bool) {
 	t := s.newTable(0, 0)
 	constants := func(all ...any) {
 		for i := 0; i < len(all); i += 2 {
@@ -52,27 +53,29 @@ func (s *State) openRedis(ofScripts bool) {
 	})
 	constants("REPL_NONE", 0, "REPL_AOF", 1, "REPL_SLAVE", 2, "REPL_REPLICA", 2, "REPL_ALL", 3)
 	s.install(t, library{{"acl_check_cmd", redisACLCheck}})
-	if ofScripts {
+	if forEval {
 		s.install(t, library{{"breakpoint", redisFalse}, {"debug", redisNothing}, {"replicate_commands", redisTrue}})
 	}
 	s.globals.set(s, nameValue("redis"), tableValue(t))
 	s.globals.set(s, nameValue("server"), tableValue(t))
 }
 
-// raise ends with an error that is a table, as all of Redis's own are.
+// raise raises message as an error table, the form of all of Redis's own errors.
 func (c call) raise(message string) {
 	panic(&scriptError{tableValue(c.errorTable(message))})
 }
 
+// errorTable returns the table {err = message}.
 func (c call) errorTable(message string) *table {
 	c.state.charge(len(message))
 	t := c.state.newTable(0, 0)
-	t.set(c.state, fieldErr, c.state.textValue(message))
+	t.set(c.state, fieldErr, c.state.stringValue(message))
 	return t
 }
 
-// command collects the arguments of a command, or returns what is wrong with them.
-func (c call) command() (args [][]byte, fault string) {
+// commandArgs converts the call's arguments to those of a Redis command, or returns an error message. The next call
+// reuses args.
+func (c call) commandArgs() (args [][]byte, errorText string) {
 	if c.n == 0 {
 		return nil, "ERR Please specify at least one argument for this redis lib call"
 	}
@@ -93,39 +96,41 @@ func (c call) command() (args [][]byte, fault string) {
 	return s.args, ""
 }
 
+// redisCall implements redis.call, which raises an error reply as a Lua error.
 func redisCall(c call) int {
-	args, fault := c.command()
-	if fault != "" {
-		c.raise(fault)
+	args, errorText := c.commandArgs()
+	if errorText != "" {
+		c.raise(errorText)
 	}
 	r := c.state.callHost(args)
 	if r.failed {
 		panic(&scriptError{r.result})
 	}
-	return c.give(r.result)
+	return c.returnOne(r.result)
 }
 
+// redisPcall implements redis.pcall, which returns an error reply as a table.
 func redisPcall(c call) int {
-	args, fault := c.command()
-	if fault != "" {
-		return c.give(tableValue(c.errorTable(fault)))
+	args, errorText := c.commandArgs()
+	if errorText != "" {
+		return c.returnOne(tableValue(c.errorTable(errorText)))
 	}
-	return c.give(c.state.callHost(args).result)
+	return c.returnOne(c.state.callHost(args).result)
 }
 
 func redisACLCheck(c call) int {
-	args, fault := c.command()
-	if fault != "" {
-		c.raise(fault)
+	args, errorText := c.commandArgs()
+	if errorText != "" {
+		c.raise(errorText)
 	}
 	allowed, exists := c.state.host.Allows(args)
 	if !exists {
 		c.raise("ERR Invalid command passed to redis.acl_check_cmd()")
 	}
-	return c.give(boolean(allowed))
+	return c.returnOne(boolean(allowed))
 }
 
-// logSteps is the price of a line in the server's log.
+// logSteps is the cost of a line in the server's log.
 const logSteps = 100
 
 func redisLog(c call) int {
@@ -136,17 +141,17 @@ func redisLog(c call) int {
 	if !ok {
 		c.raise("ERR First argument must be a number (log level).")
 	}
-	n := truncated(level)
+	n := toInt64(level)
 	if n < LogDebug || n > LogWarning {
 		c.raise("ERR Invalid debug level.")
 	}
 	var parts []string
 	for i := 1; i < c.n; i++ {
 		if v := c.arg(i); v.isString() || v.isNumber() {
-			parts = append(parts, cText(c.textArg(i).owned()))
+			parts = append(parts, cString(c.stringArg(i).owned()))
 		}
 	}
-	c.state.work(logSteps)
+	c.state.spendSteps(logSteps)
 	c.state.host.Log(int(n), strings.Join(parts, " "))
 	return 0
 }
@@ -163,11 +168,12 @@ func redisSetresp(c call) int {
 	return 0
 }
 
+// redisSetRepl implements redis.set_repl. It validates its argument and has no other effect.
 func redisSetRepl(c call) int {
 	if c.n != 1 {
 		c.raise("ERR redis.set_repl() requires two arguments.")
 	}
-	if flags, ok := c.state.toNumber(c.arg(0)); ok && truncated(flags)&^3 != 0 {
+	if flags, ok := c.state.toNumber(c.arg(0)); ok && toInt64(flags)&^3 != 0 {
 		c.raise("ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.")
 	}
 	return 0
@@ -179,36 +185,36 @@ func redisSha1hex(c call) int {
 	}
 	var s string
 	if v := c.arg(0); v.isString() || v.isNumber() {
-		s = c.textArg(0).str()
+		s = c.stringArg(0).str()
 	}
-	c.state.work(len(s) / 16)
-	c.state.extra(extraHash)
+	c.state.spendSteps(len(s) / 16)
+	c.state.spendExtra(extraHash)
 	sum := sha1.Sum([]byte(s))
-	return c.give(c.state.bytesValue(hex.AppendEncode(nil, sum[:])))
+	return c.returnOne(c.state.bytesValue(hex.AppendEncode(nil, sum[:])))
 }
 
 func redisErrorReply(c call) int {
 	if c.n != 1 || !c.arg(0).isString() {
-		return c.give(tableValue(c.errorTable("ERR wrong number or type of arguments")))
+		return c.returnOne(tableValue(c.errorTable("ERR wrong number or type of arguments")))
 	}
-	message := strings.TrimPrefix(cText(c.textArg(0).str()), "-")
+	message := strings.TrimPrefix(cString(c.stringArg(0).str()), "-")
 	if !strings.Contains(message, " ") {
 		message = "ERR " + message
 	}
-	return c.give(tableValue(c.errorTable(message)))
+	return c.returnOne(tableValue(c.errorTable(message)))
 }
 
 func redisStatusReply(c call) int {
 	if c.n != 1 || !c.arg(0).isString() {
-		return c.give(tableValue(c.errorTable("ERR wrong number or type of arguments")))
+		return c.returnOne(tableValue(c.errorTable("ERR wrong number or type of arguments")))
 	}
 	t := c.state.newTable(0, 0)
 	t.set(c.state, fieldOK, c.arg(0))
-	return c.give(tableValue(t))
+	return c.returnOne(tableValue(t))
 }
 
-func redisTrue(c call) int { return c.give(trueValue) }
+func redisTrue(c call) int { return c.returnOne(trueValue) }
 
-func redisFalse(c call) int { return c.give(falseValue) }
+func redisFalse(c call) int { return c.returnOne(falseValue) }
 
 func redisNothing(call) int { return 0 }

@@ -11,40 +11,41 @@ var stringLibrary = library{
 	{"rep", stringRep}, {"reverse", stringReverse}, {"sub", stringSub}, {"upper", stringUpper},
 }
 
-// fromEnd turns an index that may count from the end into one from the start.
-func fromEnd(at int64, length int) int64 {
+// absoluteIndex converts a string index that is negative when it counts from the end to one that counts from the start.
+// The result is at least 0.
+func absoluteIndex(at int64, length int) int64 {
 	if at < 0 {
 		at += int64(length) + 1
 	}
 	return max(at, 0)
 }
 
-func stringLen(c call) int { return c.give(integer(c.textArg(0).len())) }
+func stringLen(c call) int { return c.returnOne(integer(c.stringArg(0).len())) }
 
 func stringSub(c call) int {
-	s := c.textArg(0)
-	from, to := fromEnd(c.longArg(1), s.len()), fromEnd(c.longOr(2, -1), s.len())
+	s := c.stringArg(0)
+	from, to := absoluteIndex(c.longArg(1), s.len()), absoluteIndex(c.longOr(2, -1), s.len())
 	from, to = max(from, 1), min(to, int64(s.len()))
 	if from > to {
-		return c.give(text(""))
+		return c.returnOne(text(""))
 	}
-	return c.give(c.state.substring(s.str()[from-1 : to]))
+	return c.returnOne(c.state.substring(s.str()[from-1 : to]))
 }
 
 func stringByte(c call) int {
-	s := c.textArg(0).str()
-	from := fromEnd(c.longOr(1, 1), len(s))
-	to := fromEnd(c.longOr(2, from), len(s))
+	s := c.stringArg(0).str()
+	from := absoluteIndex(c.longOr(1, 1), len(s))
+	to := absoluteIndex(c.longOr(2, from), len(s))
 	from, to = max(from, 1), min(to, int64(len(s)))
 	if from > to {
 		return 0
 	}
 	n := int(to - from + 1)
-	if n+c.n > maxUnpacked {
+	if n+c.n > maxNativeStack {
 		c.fail("stack overflow (string slice too long)")
 	}
-	c.state.copied(n)
-	c.ensure(c.base + n)
+	c.state.spendCopy(n)
+	c.ensureStack(c.base + n)
 	for i := range n {
 		c.stack[c.base-1+i] = integer(int(s[int(from)-1+i]))
 	}
@@ -61,11 +62,11 @@ func stringChar(c call) int {
 		b[i] = byte(n)
 	}
 	c.state.charge(len(b))
-	c.state.extra(len(b) / movedPerExtra)
-	return c.give(alias(b))
+	c.state.spendExtra(len(b) / movedPerExtra)
+	return c.returnOne(alias(b))
 }
 
-// stringDump has nothing to give: there are no binary chunks.
+// stringDump implements string.dump, which always fails: binary chunks are not supported.
 func stringDump(c call) int {
 	c.functionArg(0)
 	c.fail("unable to dump given function")
@@ -73,37 +74,38 @@ func stringDump(c call) int {
 }
 
 func stringRep(c call) int {
-	s, n := c.textArg(0).str(), c.intArg(1)
+	s, n := c.stringArg(0).str(), c.intArg(1)
 	if n <= 0 || s == "" {
-		return c.give(text(""))
+		return c.returnOne(text(""))
 	}
 	if n > maxStringLen/len(s) {
 		c.throw("not enough memory")
 	}
-	c.makes(n * len(s))
-	return c.give(text(strings.Repeat(s, n)))
+	c.chargeString(n * len(s))
+	return c.returnOne(text(strings.Repeat(s, n)))
 }
 
-// makes charges for a string of n bytes and the work of writing it.
-func (c call) makes(n int) {
+// chargeString charges the memory and the steps for writing a string of n bytes.
+func (c call) chargeString(n int) {
 	c.state.charge(n)
-	c.state.work(n / bytesPerStep)
+	c.state.spendSteps(n / bytesPerStep)
 }
 
-// mapped is the string that f makes of each byte of the first argument.
-func (c call) mapped(f func(i int, s string) byte) int {
-	s := c.textArg(0).str()
-	c.makes(len(s))
-	c.state.work(len(s) / bytesPerStep * 4)
+// mapBytes stores as the result a string as long as the first argument s, whose byte i is f(i, s). It returns the
+// result count.
+func (c call) mapBytes(f func(i int, s string) byte) int {
+	s := c.stringArg(0).str()
+	c.chargeString(len(s))
+	c.state.spendSteps(len(s) / bytesPerStep * 4)
 	b := make([]byte, len(s))
 	for i := range b {
 		b[i] = f(i, s)
 	}
-	return c.give(alias(b))
+	return c.returnOne(alias(b))
 }
 
 func stringLower(c call) int {
-	return c.mapped(func(i int, s string) byte {
+	return c.mapBytes(func(i int, s string) byte {
 		if 'A' <= s[i] && s[i] <= 'Z' {
 			return s[i] + 'a' - 'A'
 		}
@@ -112,7 +114,7 @@ func stringLower(c call) int {
 }
 
 func stringUpper(c call) int {
-	return c.mapped(func(i int, s string) byte {
+	return c.mapBytes(func(i int, s string) byte {
 		if 'a' <= s[i] && s[i] <= 'z' {
 			return s[i] - 'a' + 'A'
 		}
@@ -121,56 +123,57 @@ func stringUpper(c call) int {
 }
 
 func stringReverse(c call) int {
-	return c.mapped(func(i int, s string) byte { return s[len(s)-1-i] })
+	return c.mapBytes(func(i int, s string) byte { return s[len(s)-1-i] })
 }
 
 func stringFind(c call) int { return c.search(true) }
 
 func stringMatch(c call) int { return c.search(false) }
 
-const patternBytes = "^$*+?.([%-"
+const patternSpecials = "^$*+?.([%-"
 
+// search implements string.find if find is set, and string.match otherwise.
 func (c call) search(find bool) int {
-	s, p := c.textArg(0).str(), c.textArg(1).str()
-	from := min(max(int(fromEnd(c.longOr(2, 1), len(s)))-1, 0), len(s))
-	if find && (!c.arg(3).falsy() || !strings.ContainsAny(cText(p), patternBytes)) {
-		c.state.work((len(s) - from) / bytesPerStep)
-		c.state.extra((len(s) - from) / searchedPerExtra)
+	s, p := c.stringArg(0).str(), c.stringArg(1).str()
+	from := min(max(int(absoluteIndex(c.longOr(2, 1), len(s)))-1, 0), len(s))
+	if find && (!c.arg(3).falsy() || !strings.ContainsAny(cString(p), patternSpecials)) {
+		c.state.spendSteps((len(s) - from) / bytesPerStep)
+		c.state.spendExtra((len(s) - from) / searchedPerExtra)
 		at := strings.Index(s[from:], p)
 		if at < 0 {
-			return c.give(Value{})
+			return c.returnOne(Value{})
 		}
-		return c.giveTwo(integer(from+at+1), integer(from+at+len(p)))
+		return c.returnTwo(integer(from+at+1), integer(from+at+len(p)))
 	}
-	m := matcher{c: c, s: s, p: cText(p)}
-	anchored := m.anchor()
+	m := matcher{c: c, s: s, p: cString(p)}
+	anchored := m.stripAnchor()
 	for ; from <= len(s); from++ {
-		if end := m.try(from); end >= 0 {
+		if end := m.matchAt(from); end >= 0 {
 			if find {
 				c.stack[c.base-1], c.stack[c.base] = integer(from+1), integer(end)
-				return 2 + m.give(from, end, c.base+1, false)
+				return 2 + m.storeCaptures(from, end, c.base+1, false)
 			}
-			return m.give(from, end, c.base-1, true)
+			return m.storeCaptures(from, end, c.base-1, true)
 		}
 		if anchored {
 			break
 		}
 	}
-	return c.give(Value{})
+	return c.returnOne(Value{})
 }
 
 func stringGmatch(c call) int {
-	s, p := c.textArg(0), c.textArg(1)
+	s, p := c.stringArg(0), c.stringArg(1)
 	from := 0
-	return c.give(holding(c.state.nativeValue(func(c call) int {
-		m := matcher{c: c, s: s.str(), p: cText(p.str())}
+	return c.returnOne(holding(c.state.nativeValue(func(c call) int {
+		m := matcher{c: c, s: s.str(), p: cString(p.str())}
 		for ; from <= len(m.s); from++ {
-			if end := m.try(from); end >= 0 {
+			if end := m.matchAt(from); end >= 0 {
 				start := from
 				if from = end; end == start {
 					from++
 				}
-				return m.give(start, end, c.base-1, true)
+				return m.storeCaptures(start, end, c.base-1, true)
 			}
 		}
 		return 0
@@ -178,24 +181,24 @@ func stringGmatch(c call) int {
 }
 
 func stringGsub(c call) int {
-	s, p := c.textArg(0).str(), c.textArg(1).str()
-	with := c.arg(2)
-	most := c.intOr(3, len(s)+1)
-	if !with.isNumber() && !with.isString() && !with.isTable() && !with.isFunction() {
+	s, p := c.stringArg(0).str(), c.stringArg(1).str()
+	replacement := c.arg(2)
+	limit := c.intOr(3, len(s)+1)
+	if !replacement.isNumber() && !replacement.isString() && !replacement.isTable() && !replacement.isFunction() {
 		c.badArgument(2, "string/function/table expected")
 	}
-	if with.isNumber() {
-		with = c.toText(with)
+	if replacement.isNumber() {
+		replacement = c.numberToString(replacement)
 	}
-	m := matcher{c: c, s: s, p: cText(p)}
-	anchored := m.anchor()
+	m := matcher{c: c, s: s, p: cString(p)}
+	anchored := m.stripAnchor()
 	var b bytes.Buffer
 	from, n := 0, 0
-	for n < most {
-		end := m.try(from)
+	for n < limit {
+		end := m.matchAt(from)
 		if end >= 0 {
 			n++
-			m.replace(&b, with, from, end)
+			m.replace(&b, replacement, from, end)
 		}
 		if end > from {
 			from = end
@@ -212,26 +215,26 @@ func stringGsub(c call) int {
 	if from < len(s) {
 		b.WriteString(s[from:])
 	}
-	c.makes(b.Len())
-	return c.giveTwo(c.state.textValue(alias(b.Bytes()).str()), integer(n))
+	c.chargeString(b.Len())
+	return c.returnTwo(c.state.stringValue(alias(b.Bytes()).str()), integer(n))
 }
 
-// replace writes what takes the place of a match.
-func (m *matcher) replace(b *bytes.Buffer, with Value, from, end int) {
+// replace writes gsub's replacement for the match s[from:end] to b. The replacement is a string, a table or a function.
+func (m *matcher) replace(b *bytes.Buffer, replacement Value, from, end int) {
 	c := m.c
-	c.state.extra(extraValue)
+	c.state.spendExtra(extraValue)
 	var v Value
 	switch {
-	case with.isString():
-		m.expand(b, with.str(), from, end)
+	case replacement.isString():
+		m.expand(b, replacement.str(), from, end)
 		return
-	case with.isTable():
-		v = c.indexed(with, m.capture(0, from, end))
+	case replacement.isTable():
+		v = c.indexFromNative(replacement, m.capture(0, from, end))
 	default:
 		c.top = c.base + c.n + 1
 		at := c.top
-		c.stack[at] = with
-		n := m.give(from, end, at+1, true)
+		c.stack[at] = replacement
+		n := m.storeCaptures(from, end, at+1, true)
 		c.top = at + 1 + n
 		if c.callBackBuilding(at, n) > 0 {
 			v = c.stack[at]
@@ -241,7 +244,7 @@ func (m *matcher) replace(b *bytes.Buffer, with Value, from, end int) {
 	case v.falsy():
 		v = text(m.s[from:end])
 	case v.isNumber():
-		v = c.toText(v)
+		v = c.numberToString(v)
 	case !v.isString():
 		c.fail("invalid replacement value (a " + v.typeName() + ")")
 	}
@@ -249,8 +252,8 @@ func (m *matcher) replace(b *bytes.Buffer, with Value, from, end int) {
 	b.WriteString(v.str())
 }
 
-// indexed is v[key] as a library function sees it: errors have no place in the source.
-func (c call) indexed(v, key Value) Value {
+// indexFromNative returns v[key], following __index, for a native function. Its errors have no source position.
+func (c call) indexFromNative(v, key Value) Value {
 	c.top = c.base + c.n + 1
 	c.frames = append(c.frames, frame{})
 	found := c.index(v, key, -1)
@@ -258,20 +261,20 @@ func (c call) indexed(v, key Value) Value {
 	return found
 }
 
-// expand writes a replacement in which %1 is the first capture, %0 the whole match.
-func (m *matcher) expand(b *bytes.Buffer, with string, from, end int) {
-	m.c.state.charge(len(with))
-	for i := 0; i < len(with); i++ {
-		c := with[i]
+// expand writes a replacement string to b, substituting the whole match for %0 and the captures for %1 to %9.
+func (m *matcher) expand(b *bytes.Buffer, replacement string, from, end int) {
+	m.c.state.charge(len(replacement))
+	for i := 0; i < len(replacement); i++ {
+		c := replacement[i]
 		if c != '%' {
 			b.WriteByte(c)
 			continue
 		}
-		if i++; i == len(with) {
-			b.WriteByte(0) // as C's strings end
+		if i++; i == len(replacement) {
+			b.WriteByte(0) // Lua reads the C string's terminator here
 			break
 		}
-		if c = with[i]; !isDigit(c) {
+		if c = replacement[i]; !isDigit(c) {
 			b.WriteByte(c)
 			continue
 		}
@@ -280,7 +283,7 @@ func (m *matcher) expand(b *bytes.Buffer, with string, from, end int) {
 			v = m.capture(int(c-'1'), from, end)
 		}
 		if v.isNumber() {
-			v = m.c.toText(v)
+			v = m.c.numberToString(v)
 		}
 		m.c.state.charge(v.len())
 		b.WriteString(v.str())

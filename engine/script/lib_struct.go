@@ -11,30 +11,31 @@ import (
 
 var structLibrary = library{{"pack", building(structPack)}, {"unpack", building(structUnpack)}, {"size", structSize}}
 
-// layout reads the format of the struct library, an option at a time.
+// layout parses a format string of the struct library, one option at a time.
 type layout struct {
-	c      call
-	rest   string
-	big    bool
-	align  int
-	option byte
-	size   int
+	c         call
+	rest      string
+	bigEndian bool
+	align     int
+	option    byte
+	size      int
 }
 
 const (
 	maxStructInt = 32
-	structAlign  = 8 // what ! alone means
+	structAlign  = 8 // alignment for "!" without a number
 )
 
-func (c call) layout() *layout { return &layout{c: c, rest: cText(c.textArg(0).str()), align: 1} }
+// layout returns a parser for the format string in the first argument.
+func (c call) layout() *layout { return &layout{c: c, rest: cString(c.stringArg(0).str()), align: 1} }
 
 // next reads an option and its size. It returns false at the end.
 func (l *layout) next() bool {
 	if l.rest == "" {
 		return false
 	}
-	l.c.state.work(1)
-	l.c.state.extra(extraValue)
+	l.c.state.spendSteps(1)
+	l.c.state.spendExtra(extraValue)
 	l.option, l.rest = l.rest[0], l.rest[1:]
 	l.size = 0
 	switch l.option {
@@ -56,10 +57,10 @@ func (l *layout) next() bool {
 	return true
 }
 
-// count reads the digits that follow an option.
-func (l *layout) count(missing int) int {
+// count parses the digits after an option, or returns fallback if there are none.
+func (l *layout) count(fallback int) int {
 	if l.rest == "" || !isDigit(l.rest[0]) {
-		return missing
+		return fallback
 	}
 	n := 0
 	for l.rest != "" && isDigit(l.rest[0]) {
@@ -73,7 +74,7 @@ func (l *layout) count(missing int) int {
 	return n
 }
 
-// padding is what the option's alignment takes at a place.
+// padding returns the number of bytes that align the current option at the given offset.
 func (l *layout) padding(at int) int {
 	if l.size == 0 || l.option == 'c' {
 		return 0
@@ -82,14 +83,14 @@ func (l *layout) padding(at int) int {
 	return (size - at&(size-1)) & (size - 1)
 }
 
-// control does an option that stands for no value.
+// control applies an option that sets the byte order or the alignment. It ignores a space and rejects any other option.
 func (l *layout) control() {
 	switch l.option {
 	case ' ':
 	case '>':
-		l.big = true
+		l.bigEndian = true
 	case '<':
-		l.big = false
+		l.bigEndian = false
 	case '!':
 		if l.align = l.count(structAlign); l.align <= 0 || l.align&(l.align-1) != 0 {
 			l.c.fail("alignment " + strconv.Itoa(l.align) + " is not a power of 2")
@@ -99,9 +100,9 @@ func (l *layout) control() {
 	}
 }
 
-// ordered are the bytes in the order of the format.
-func (l *layout) ordered(b []byte) []byte {
-	if l.big {
+// applyByteOrder converts b in place between little-endian and the format's byte order, and returns it.
+func (l *layout) applyByteOrder(b []byte) []byte {
+	if l.bigEndian {
 		slices.Reverse(b)
 	}
 	return b
@@ -114,7 +115,7 @@ func structPack(c call) int {
 	next := func() int {
 		if arg++; arg == c.n {
 			c.stack[c.base+c.n] = Value{}
-			c.n++ // redis-server takes the place after the arguments for a nil
+			c.n++ // redis-server treats the slot after the arguments as nil
 		}
 		return arg
 	}
@@ -125,22 +126,22 @@ func structPack(c call) int {
 		switch l.option {
 		case 'b', 'B', 'h', 'H', 'l', 'L', 'T', 'i', 'I':
 			f := c.numberArg(next())
-			n := uint64(truncated(f))
+			n := uint64(toInt64(f))
 			if f >= 0 {
-				n = unsigned(f)
+				n = toUint64(f)
 			}
 			var whole [maxStructInt]byte
 			binary.LittleEndian.PutUint64(whole[:], n)
-			b.Write(l.ordered(whole[:l.size]))
+			b.Write(l.applyByteOrder(whole[:l.size]))
 		case 'x':
 			b.WriteByte(0)
 		case 'f':
 			f := float32(c.numberArg(next()))
-			b.Write(l.ordered(binary.LittleEndian.AppendUint32(nil, math.Float32bits(f))))
+			b.Write(l.applyByteOrder(binary.LittleEndian.AppendUint32(nil, math.Float32bits(f))))
 		case 'd':
-			b.Write(l.ordered(binary.LittleEndian.AppendUint64(nil, doubleBits(c.numberArg(next())))))
+			b.Write(l.applyByteOrder(binary.LittleEndian.AppendUint64(nil, doubleBits(c.numberArg(next())))))
 		case 'c', 's':
-			s := c.textArg(next()).str()
+			s := c.stringArg(next()).str()
 			size := l.size
 			if size == 0 {
 				size = len(s)
@@ -148,7 +149,7 @@ func structPack(c call) int {
 			if size > len(s) {
 				c.badArgument(arg+1, "string too short")
 			}
-			c.makes(size)
+			c.chargeString(size)
 			b.WriteString(s[:size])
 			if l.option == 's' {
 				b.WriteByte(0)
@@ -156,12 +157,12 @@ func structPack(c call) int {
 		default:
 			l.control()
 		}
-		c.makes(l.size)
+		c.chargeString(l.size)
 	}
-	return c.giveBuilt(b.Bytes())
+	return c.returnBuffer(b.Bytes())
 }
 
-// doubleBits are those of f, the same on every machine for what is not a number.
+// doubleBits returns the IEEE bits of f, with one canonical NaN on every machine.
 func doubleBits(f float64) uint64 {
 	if f != f {
 		f = nan
@@ -171,7 +172,7 @@ func doubleBits(f float64) uint64 {
 
 func structUnpack(c call) int {
 	l := c.layout()
-	data := c.textArg(1).str()
+	data := c.stringArg(1).str()
 	at := int(c.longOr(2, 1))
 	if at == 0 {
 		c.badArgument(2, "offset must be 1 or greater")
@@ -180,8 +181,8 @@ func structUnpack(c call) int {
 	var out []Value
 	for l.next() {
 		at += l.padding(at)
-		l.within(data, at, l.size)
-		if len(out)+c.n+2 > maxUnpacked {
+		l.checkBounds(data, at, l.size)
+		if len(out)+c.n+2 > maxNativeStack {
 			c.fail("stack overflow (too many results)")
 		}
 		size := l.size
@@ -190,19 +191,19 @@ func structUnpack(c call) int {
 			out = append(out, number(l.integer(data[at:at+size])))
 		case 'x':
 		case 'f':
-			bits := binary.LittleEndian.Uint32(l.ordered([]byte(data[at : at+size])))
+			bits := binary.LittleEndian.Uint32(l.applyByteOrder([]byte(data[at : at+size])))
 			out = append(out, number(float64(math.Float32frombits(bits))))
 		case 'd':
-			bits := binary.LittleEndian.Uint64(l.ordered([]byte(data[at : at+size])))
+			bits := binary.LittleEndian.Uint64(l.applyByteOrder([]byte(data[at : at+size])))
 			out = append(out, number(math.Float64frombits(bits)))
 		case 'c':
 			if size == 0 {
 				if len(out) == 0 || !out[len(out)-1].isNumber() {
 					c.fail("format 'c0' needs a previous size")
 				}
-				size = int(truncated(out[len(out)-1].float()))
+				size = int(toInt64(out[len(out)-1].float()))
 				out = out[:len(out)-1]
-				l.within(data, at, size)
+				l.checkBounds(data, at, size)
 			}
 			out = append(out, c.state.substring(data[at:at+size]))
 		case 's':
@@ -217,17 +218,19 @@ func structUnpack(c call) int {
 		}
 		at += size
 	}
-	return c.giveAll(append(out, integer(at+1)))
+	return c.returnAll(append(out, integer(at+1)))
 }
 
-func (l *layout) within(data string, at, size int) {
+// checkBounds raises an error unless data has size bytes at the given offset.
+func (l *layout) checkBounds(data string, at, size int) {
 	if size < 0 || size > len(data) || at < 0 || at > len(data)-size {
 		l.c.badArgument(1, "data string too short")
 	}
 }
 
+// integer decodes b as an integer, which is unsigned if the current option is a capital letter.
 func (l *layout) integer(b string) float64 {
-	whole := l.ordered([]byte(b))
+	whole := l.applyByteOrder([]byte(b))
 	n := uint64(0)
 	for _, c := range slices.Backward(whole) {
 		n = n<<8 | uint64(c)
@@ -256,5 +259,5 @@ func structSize(c call) int {
 		}
 		total += l.size
 	}
-	return c.give(integer(total))
+	return c.returnOne(integer(total))
 }

@@ -8,7 +8,7 @@ var tableLibrary = library{
 }
 
 func tableConcat(c call) int {
-	separator := c.textOr(1, "").str()
+	separator := c.stringOr(1, "").str()
 	t := c.tableArg(0)
 	from, to := c.intOr(2, 1), 0
 	if c.arg(3).isNil() {
@@ -20,10 +20,10 @@ func tableConcat(c call) int {
 	for i := from; i <= to; i++ {
 		v := t.at(c.state, i)
 		size := len(b)
-		c.state.extra(1)
+		c.state.spendExtra(1)
 		switch {
 		case v.isNumber():
-			c.state.extraText(v.float())
+			c.state.spendNumberFormat(v.float())
 			b = appendNumber(b, v.float())
 		case v.isString():
 			b = append(b, v.str()...)
@@ -33,17 +33,17 @@ func tableConcat(c call) int {
 		if i < to {
 			b = append(b, separator...)
 		}
-		c.makes(len(b) - size + 1)
+		c.chargeString(len(b) - size + 1)
 		if i%8 == 0 {
-			c.state.work(1)
-			c.state.visited(t, i-8, i)
+			c.state.spendSteps(1)
+			c.state.spendRange(t, i-8, i)
 		}
 	}
-	return c.giveBuilt(b)
+	return c.returnBuffer(b)
 }
 
-// each calls the second argument with a key and its value. It returns what the function gives unless that is nil.
-func (c call) each(k, v Value) Value {
+// visitPair calls the function in the second argument with k and v, and returns its first result or nil.
+func (c call) visitPair(k, v Value) Value {
 	at := c.base + c.n
 	c.stack[at], c.stack[at+1], c.stack[at+2] = c.arg(1), k, v
 	c.top = at + 3
@@ -58,8 +58,8 @@ func tableForeach(c call) int {
 	c.functionArg(1)
 	k, v, ok := t.next(c.state, Value{})
 	for ; !k.isNil(); k, v, ok = t.next(c.state, k) {
-		if found := c.each(k, v); !found.isNil() {
-			return c.give(found)
+		if found := c.visitPair(k, v); !found.isNil() {
+			return c.returnOne(found)
 		}
 	}
 	if !ok {
@@ -73,14 +73,14 @@ func tableForeachi(c call) int {
 	n := t.length(c.state)
 	c.functionArg(1)
 	for i := 1; i <= n; i++ {
-		if found := c.each(integer(i), t.at(c.state, i)); !found.isNil() {
-			return c.give(found)
+		if found := c.visitPair(integer(i), t.at(c.state, i)); !found.isNil() {
+			return c.returnOne(found)
 		}
 	}
 	return 0
 }
 
-func tableGetn(c call) int { return c.give(integer(c.tableArg(0).length(c.state))) }
+func tableGetn(c call) int { return c.returnOne(integer(c.tableArg(0).length(c.state))) }
 
 func tableSetn(c call) int {
 	c.tableArg(0)
@@ -90,20 +90,20 @@ func tableSetn(c call) int {
 
 func tableMaxn(c call) int {
 	t := c.tableArg(0)
-	c.state.work((len(t.array) + len(t.nodes)) / 16)
-	c.state.extra((len(t.array) + len(t.nodes)) / movedPerExtra)
-	most := 0.0
+	c.state.spendSteps((len(t.array) + len(t.nodes)) / 16)
+	c.state.spendExtra((len(t.array) + len(t.nodes)) / movedPerExtra)
+	largest := 0.0
 	for i, v := range t.array {
 		if !v.isNil() {
-			most = float64(i + 1)
+			largest = float64(i + 1)
 		}
 	}
 	for i := range t.nodes {
-		if n := &t.nodes[i]; !n.val.isNil() && n.key.isNumber() && n.key.float() > most {
-			most = n.key.float()
+		if n := &t.nodes[i]; !n.val.isNil() && n.key.isNumber() && n.key.float() > largest {
+			largest = n.key.float()
 		}
 	}
-	return c.give(number(most))
+	return c.returnOne(number(largest))
 }
 
 func tableInsert(c call) int {
@@ -115,14 +115,14 @@ func tableInsert(c call) int {
 	case 3:
 		at = c.intArg(1)
 		end = max(end, at)
-		c.state.visited(t, at, end)
+		c.state.spendRange(t, at, end)
 		for i := end; i > at; i-- {
-			c.writable(t).setAt(c.state, i, t.at(c.state, i-1))
+			c.checkWritable(t).setAt(c.state, i, t.at(c.state, i-1))
 		}
 	default:
 		c.fail("wrong number of arguments to 'insert'")
 	}
-	c.writable(t).setAt(c.state, at, c.arg(c.n-1))
+	c.checkWritable(t).setAt(c.state, at, c.arg(c.n-1))
 	return 0
 }
 
@@ -133,21 +133,22 @@ func tableRemove(c call) int {
 	if at < 1 || at > end {
 		return 0
 	}
-	c.writable(t)
-	c.state.visited(t, at, end)
+	c.checkWritable(t)
+	c.state.spendRange(t, at, end)
 	v := t.at(c.state, at)
 	for ; at < end; at++ {
 		t.setAt(c.state, at, t.at(c.state, at+1))
 	}
 	t.setAt(c.state, end, Value{})
-	return c.give(v)
+	return c.returnOne(v)
 }
 
-// sorter is Lua's own quicksort: which pairs it compares, and so the order of equals, is part of what scripts see.
+// sorter implements Lua's quicksort exactly, because scripts can observe which pairs it compares and the order of equal
+// elements.
 type sorter struct {
 	c    call
 	t    *table
-	less Value // nil for the operator
+	less Value // nil means the < operator
 }
 
 func tableSort(c call) int {
@@ -156,30 +157,31 @@ func tableSort(c call) int {
 	if !s.less.isNil() {
 		c.functionArg(1)
 	}
-	c.frames = append(c.frames, frame{}) // errors of comparisons have no place in the source
+	c.frames = append(c.frames, frame{}) // errors in comparisons have no source position
 	s.sort(1, n)
 	c.frames = c.frames[:len(c.frames)-1]
 	return 0
 }
 
+// before reports whether a sorts before b.
 func (s *sorter) before(a, b Value) bool {
 	c := s.c
 	c.top = c.base + c.n + 1
 	if s.less.isNil() {
-		c.state.work(1)
-		c.state.extra(1)
+		c.state.spendSteps(1)
+		c.state.spendExtra(1)
 		return c.thread.less(a, b)
 	}
-	c.state.extra(extraEvent)
+	c.state.spendExtra(extraEvent)
 	at := c.top
 	c.stack[at], c.stack[at+1], c.stack[at+2] = s.less, a, b
 	c.top = at + 3
 	return c.call(at, 2) > 0 && !c.stack[at].falsy()
 }
 
-func (s *sorter) put(i int, v Value) { s.c.writable(s.t).setAt(s.c.state, i, v) }
+func (s *sorter) put(i int, v Value) { s.c.checkWritable(s.t).setAt(s.c.state, i, v) }
 
-// order swaps two places unless they are in order already.
+// order swaps the elements at low and high if they are out of order, and reports whether it did.
 func (s *sorter) order(low, high int) bool {
 	a, b := s.t.at(s.c.state, low), s.t.at(s.c.state, high)
 	if !s.before(b, a) {
@@ -190,6 +192,7 @@ func (s *sorter) order(low, high int) bool {
 	return true
 }
 
+// sort sorts the elements from low through high.
 func (s *sorter) sort(low, high int) {
 	for low < high {
 		s.order(low, high)
@@ -206,8 +209,8 @@ func (s *sorter) sort(low, high int) {
 		pivot := s.t.at(s.c.state, middle)
 		s.put(middle, s.t.at(s.c.state, high-1))
 		s.put(high-1, pivot)
-		i := s.split(low, high, pivot)
-		// The smaller part is done first, in a call: so they never nest deep.
+		i := s.partition(low, high, pivot)
+		// Recursing only into the smaller part keeps the recursion shallow.
 		if i-low < high-i {
 			s.sort(low, i-1)
 			low = i + 1
@@ -218,8 +221,9 @@ func (s *sorter) sort(low, high int) {
 	}
 }
 
-// split moves what is less than the pivot before it, and returns the pivot's place. The pivot is at high-1.
-func (s *sorter) split(low, high int, pivot Value) int {
+// partition moves the elements that are less than the pivot before it, and returns the pivot's new index. The pivot
+// starts at high-1.
+func (s *sorter) partition(low, high int, pivot Value) int {
 	i, j := low, high-1
 	for {
 		var a, b Value
@@ -228,7 +232,7 @@ func (s *sorter) split(low, high int, pivot Value) int {
 				break
 			}
 			if i > high {
-				s.invalid()
+				s.failInvalidOrder()
 			}
 		}
 		for j--; ; j-- {
@@ -236,7 +240,7 @@ func (s *sorter) split(low, high int, pivot Value) int {
 				break
 			}
 			if j < low {
-				s.invalid()
+				s.failInvalidOrder()
 			}
 		}
 		if j < i {
@@ -251,7 +255,8 @@ func (s *sorter) split(low, high int, pivot Value) int {
 	return i
 }
 
-func (s *sorter) invalid() {
+// failInvalidOrder raises the error for an inconsistent comparison function.
+func (s *sorter) failInvalidOrder() {
 	c := s.c
 	c.frames = c.frames[:len(c.frames)-1]
 	c.fail("invalid order function for sorting")

@@ -2,52 +2,52 @@ package script
 
 import "math"
 
-// The first releases counted too few steps for much of what the library does: a pattern could take ten seconds of processor time within
-// the budget. Their logs hold scripts that have to end where they ended then, so the difference is counted apart, where Limits.Measured
-// asks for it. BenchmarkBudget lists what a budget lasts for.
+// The first releases counted too few steps for many library functions: a pattern match could take ten seconds of CPU
+// time within the budget. Scripts in their logs must still stop at the same point on replay, so the missing steps are
+// counted separately, and only with Limits.Measured. BenchmarkBudget reports how long a budget lasts.
 //
-// A step is worth some ten nanoseconds.
+// A step corresponds to roughly ten nanoseconds.
 
-// extra takes the steps by which something takes longer than the first releases counted.
-func (s *State) extra(n int) {
+// spendExtra spends n steps that the first releases did not count. It does nothing without Limits.Measured.
+func (s *State) spendExtra(n int) {
 	if s.measured {
-		s.work(n)
+		s.spendSteps(n)
 	}
 }
 
-// Memory and time of library functions that the first releases did not count.
+// Costs that the first releases did not count, in steps or in units per step.
 const (
-	extraIndex       = 4   // a key of a table that is not found at its usual place
-	extraEvent       = 2   // a metamethod, or another function that a library function calls
+	extraIndex       = 4   // a table access outside the fast path
+	extraEvent       = 2   // a call of a metamethod, or a callback from a native function
 	extraValue       = 4   // a value that is packed, unpacked, or replaces a match
 	extraElement     = 3   // an element of a reply to redis.call
-	extraReply       = 10  // an array, a map or an error in it
+	extraReply       = 10  // an array, a map or an error in such a reply
 	extraArgument    = 4   // an argument of redis.call
-	extraHash        = 10  // a SHA-1 digest, beside its bytes
-	extraCurve       = 40  // a function of the math library that is made of series
-	extraReduction   = 500 // an angle of a million or more, of which a double has no exact quarters
-	extraNumber      = 6   // a number with a fraction that is written
+	extraHash        = 10  // a SHA-1 digest, in addition to its input bytes
+	extraSeries      = 40  // a math function that evaluates a series
+	extraReduction   = 500 // reducing an angle of largeAngle or more, which needs big.Float
+	extraNumber      = 6   // formatting a number with a fraction
 	largeAngle       = 1 << 20
-	searchedPerExtra = 8 // bytes that a plain text is searched in, or JSON is read from
-	parsedPerExtra   = 4 // bytes of a number that is read
-	skippedPerExtra  = 8 // empty places of a table
-	movedPerExtra    = 4 // places of a table that are read or moved
-	escapesPerExtra  = 4 // characters that JSON escapes
+	searchedPerExtra = 8 // bytes searched for a plain string, or parsed as JSON
+	parsedPerExtra   = 4 // bytes parsed as a number
+	skippedPerExtra  = 8 // empty table slots skipped
+	movedPerExtra    = 4 // table slots read or moved
+	escapesPerExtra  = 4 // characters escaped for JSON
 )
 
-// extraText takes the steps for writing a number.
-func (s *State) extraText(f float64) {
+// spendNumberFormat spends the extra steps for formatting f, if it has a fraction.
+func (s *State) spendNumberFormat(f float64) {
 	if s.measured && f != math.Trunc(f) {
-		s.work(extraNumber)
+		s.spendSteps(extraNumber)
 	}
 }
 
-// turned is curve for functions of an angle.
-func turned(f func(x float64) float64) native {
+// trigFunc is like seriesFunc, but also spends the extra steps for reducing a large angle.
+func trigFunc(f func(x float64) float64) native {
 	return func(c call) int {
 		if x := c.numberArg(0); math.Abs(x) >= largeAngle {
-			c.state.extra(extraReduction)
+			c.state.spendExtra(extraReduction)
 		}
-		return curve(f)(c)
+		return seriesFunc(f)(c)
 	}
 }

@@ -54,11 +54,11 @@ func (s *State) overdrawn(n int) {
 	case !m.reclaims:
 		s.halt(&BudgetError{"bytes"})
 		return
-	case s.late != nil:
+	case s.deferredErr != nil:
 		return
 	case !m.leftPools:
 		m.leftPools = true
-		s.texts.bypass()
+		s.stringBytes.bypass()
 		s.values.bypass()
 		s.nodes.bypass()
 		s.tables.bypass()
@@ -126,14 +126,14 @@ func (s *State) substring(part string) Value {
 	if !s.memory.reclaims {
 		return v
 	}
-	s.work(len(part) / bytesPerStep)
+	s.spendSteps(len(part) / bytesPerStep)
 	return s.bytesValue(v.bytes())
 }
 
 // holding records the values that a native function's Go closure refers to, so that a census finds them.
 func holding(f Value, values ...Value) Value {
 	for _, v := range values {
-		f.function().captured = append(f.function().captured, &cell{v})
+		f.function().upvalues = append(f.function().upvalues, &cell{v})
 	}
 	return f
 }
@@ -157,7 +157,7 @@ type span struct {
 func (s *State) census() int {
 	s.memory.epoch = max(s.memory.epoch+1, 1) // new objects have mark 0
 	c := heapCensus{epoch: s.memory.epoch, strings: map[span]struct{}{}}
-	for _, args := range [][]Value{s.keys.places, s.argv.places} {
+	for _, args := range [][]Value{s.keys.slots, s.argv.slots} {
 		for _, v := range args {
 			if v.isString() { // the bytes belong to the command
 				c.strings[span{v.p, v.len()}] = struct{}{}
@@ -165,7 +165,7 @@ func (s *State) census() int {
 		}
 	}
 	c.thread(s.main)
-	c.values(s.result, s.reply.result, s.wanted.callback, tableValue(s.keys.table), tableValue(s.argv.table))
+	c.values(s.result, s.reply.result, s.target.callback, tableValue(s.keys.table), tableValue(s.argv.table))
 	for _, l := range s.reply.open {
 		c.values(l.key)
 	}
@@ -176,7 +176,7 @@ func (s *State) census() int {
 	c.values(s.values.first...)
 	c.nodes(s.nodes.first)
 	c.drain()
-	s.work(c.visits + int(s.serial-s.memory.lastSerial)*stepsPerObject)
+	s.spendSteps(c.visits + int(s.serial-s.memory.lastSerial)*stepsPerObject)
 	s.memory.lastSerial = s.serial
 	return c.bytes
 }
@@ -196,8 +196,8 @@ func (c *heapCensus) drain() {
 			}
 		case kindFunction:
 			f := v.function()
-			c.bytes += functionSize + 8*len(f.captured)
-			for _, captured := range f.captured {
+			c.bytes += functionSize + 8*len(f.upvalues)
+			for _, captured := range f.upvalues {
 				c.values(cellValue(captured))
 			}
 		default:
@@ -207,7 +207,7 @@ func (c *heapCensus) drain() {
 }
 
 func (c *heapCensus) thread(t *thread) {
-	c.bytes += threadSize + len(t.stack)*valueSize + t.room*frameSize
+	c.bytes += threadSize + len(t.stack)*valueSize + t.maxPaidFrames*frameSize
 	c.values(t.body)
 	c.values(t.stack...)
 	for _, f := range t.frames {

@@ -8,19 +8,19 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// nan is the one value that is not a number: its sign differs between processors, so nothing may show it.
+// nan is the canonical NaN. The sign of a computed NaN differs between CPUs, so scripts must never observe it.
 var nan = math.Float64frombits(0xfff8000000000000)
 
-// appendNumber writes f as C's "%.14g" does, which is how Lua turns numbers into strings.
+// appendNumber appends f in C's "%.14g" format, which Lua uses to convert numbers to strings.
 func appendNumber(b []byte, f float64) []byte {
 	if n := int64(f); float64(n) == f && -1e14 < f && f < 1e14 && (n != 0 || !math.Signbit(f)) {
 		return strconv.AppendInt(b, n, 10)
 	}
-	return appendSpecial(b, f, 'g', 14)
+	return appendFloat(b, f, 'g', 14)
 }
 
-// appendSpecial is strconv.AppendFloat with C's words for infinities and for what is not a number.
-func appendSpecial(b []byte, f float64, format byte, precision int) []byte {
+// appendFloat is strconv.AppendFloat with C's spelling of infinities and NaN.
+func appendFloat(b []byte, f float64, format byte, precision int) []byte {
 	switch {
 	case f != f:
 		return append(b, "-nan"...)
@@ -40,7 +40,8 @@ func isLetter(c byte) bool { c |= 0x20; return 'a' <= c && c <= 'z' }
 
 func isHexDigit(c byte) bool { return isDigit(c) || isLetter(c) && c|0x20 <= 'f' }
 
-// parseNumber reads a number as C's strtod does, spaces around it allowed. A zero byte ends the text, as in C.
+// parseNumber parses a number as C's strtod does, and allows surrounding white space. As in C, a zero byte ends the
+// string.
 func parseNumber(s string) (float64, bool) {
 	if f, ok := parseDigits(s); ok {
 		return f, true
@@ -60,7 +61,7 @@ func parseNumber(s string) (float64, bool) {
 	return nan, isNaNText(s)
 }
 
-// parseDigits reads the common case: up to 15 digits, which a double holds exactly.
+// parseDigits is the fast path of parseNumber. It accepts up to 15 digits, which a double holds exactly.
 func parseDigits(s string) (float64, bool) {
 	if s == "" || len(s) > 15 {
 		return 0, false
@@ -75,7 +76,7 @@ func parseDigits(s string) (float64, bool) {
 	return float64(n), true
 }
 
-// isNaNText says whether s is one of strtod's words for what is not a number: nan, -nan, nan(x_1).
+// isNaNText reports whether s is one of strtod's spellings of NaN, such as nan, -nan or nan(x_1).
 func isNaNText(s string) bool {
 	if s != "" && (s[0] == '-' || s[0] == '+') {
 		s = s[1:]
@@ -98,23 +99,24 @@ func isNaNText(s string) bool {
 	return true
 }
 
-const parsedPerStep = 16 // bytes of a number for the price of a step
+const parsedPerStep = 16 // bytes parsed as a number for one step
 
-// toNumber is the number that v is, or that the string v stands for.
+// toNumber converts a number or a numeric string to a float, and reports whether it could.
 func (s *State) toNumber(v Value) (float64, bool) {
 	if v.isNumber() {
 		return v.float(), true
 	}
 	if v.isString() {
-		s.work(1 + v.len()/parsedPerStep)
-		s.extra(1 + v.len()/parsedPerExtra)
+		s.spendSteps(1 + v.len()/parsedPerStep)
+		s.spendExtra(1 + v.len()/parsedPerExtra)
 		return parseNumber(v.str())
 	}
 	return 0, false
 }
 
-// truncated is f as a C integer of 64 bits on x86-64: without its fraction, and the least one for all that do not fit.
-func truncated(f float64) int64 {
+// toInt64 converts f to a 64-bit C integer as on x86-64: it drops the fraction, and returns math.MinInt64 for NaN and
+// on overflow.
+func toInt64(f float64) int64 {
 	if f >= -(1<<63) && f < 1<<63 {
 		return int64(f)
 	}

@@ -1,7 +1,8 @@
 package script
 
-// instruction is an operation in its lowest byte, the operands a, b and c of a byte each, and d of 32 bits with a sign.
-// R are the registers of the running function, K its constants. A jump's d is relative to the next instruction.
+// instruction holds, from the lowest byte up, an opcode, the one-byte operands a, b and c, and the signed 32-bit
+// operand d. Below, R denotes the registers of the running function and K its constants. A jump's d is relative to the
+// next instruction.
 type instruction uint64
 
 type opcode uint8
@@ -12,11 +13,11 @@ const (
 	opNil                    // R[a] … R[a+b] = nil
 	opBoolean                // R[a] = b ≠ 0; if c ≠ 0, skip the next instruction
 
-	opBox      // R[a] = a cell with R[a]: the variable is captured by closures
-	opGetCell  // R[a] = the value of the cell R[b]
-	opSetCell  // the value of the cell R[a] = R[b]
-	opCaptured // R[a] = the value of the function's cell b
-	opCapture  // the value of the function's cell a = R[b]
+	opBox        // R[a] = a new cell that holds R[a], for a captured variable
+	opGetCell    // R[a] = the value of the cell R[b]
+	opSetCell    // the value of the cell R[a] = R[b]
+	opGetUpvalue // R[a] = the value of upvalue b
+	opSetUpvalue // the value of upvalue a = R[b]
 
 	opGetGlobal // R[a] = the global variable K[d]
 	opSetGlobal // the global variable K[d] = R[a]
@@ -28,7 +29,7 @@ const (
 	opSetIndex  // R[a][R[c]] = R[b]
 	opSelf      // R[a+1] = R[b]; R[a] = R[b][K[d]]
 
-	// R[a] = R[b] op R[c], in the order of the arithmetic functions.
+	// R[a] = R[b] op R[c], in the order of arithmeticOps.
 	opAdd
 	opSub
 	opMul
@@ -49,46 +50,49 @@ const (
 	opLength // R[a] = #R[b]
 	opConcat // R[a] = R[b] .. … .. R[c]
 
-	opJump // forward
-	opLoop // back: it costs a step for each 16 instructions that it goes back, as all loops do
+	opJump // jump forward by d
+	opLoop // jump back by d; like all loops, costs a step per 16 instructions
 
-	// Jumps by d. A comparison's second operand is b + 256·c, a register or, where the name says so, a constant.
+	// Conditional jumps by d. A comparison's second operand is b + 256·c: a constant if the name ends in Constant,
+	// otherwise a register.
 	opIfTrue
 	opIfFalse
 	opIfEqual
-	opIfUnequal
+	opIfNotEqual
 	opIfEqualConstant
-	opIfUnequalConstant
+	opIfNotEqualConstant
 	opIfLess
 	opIfNotLess
-	opIfAtMost
-	opIfNotAtMost
+	opIfLessEqual
+	opIfNotLessEqual
 	opIfLessConstant
 	opIfNotLessConstant
-	opIfAtMostConstant
-	opIfNotAtMostConstant
-	opIfMoreConstant // K < R[a], and so on
-	opIfNotMoreConstant
-	opIfAtLeastConstant
-	opIfNotAtLeastConstant
+	opIfLessEqualConstant
+	opIfNotLessEqualConstant
+	opIfGreaterConstant // K < R[a], and so on
+	opIfNotGreaterConstant
+	opIfGreaterEqualConstant
+	opIfNotGreaterEqualConstant
 
-	// R[a] is called with b-1 arguments from R[a+1] on, and gives c-1 results from R[a] on. 0 means up to the top.
+	// Calls R[a] with b-1 arguments starting at R[a+1], and stores c-1 results starting at R[a]. If b or c is 0, the
+	// values extend to the stack top.
 	opCall
-	opTailCall // and its results are returned
-	opReturn   // b-1 values from R[a] on
+	opTailCall // like opCall, and returns the results
+	opReturn   // returns b-1 values starting at R[a]
 	opReturnOne
 
-	opForPrepare // the loop of R[a], its limit and its step; jumps by d to opForLoop
-	opForLoop    // adds the step, sets R[a+3] and jumps back by d unless it is past the limit
+	opForPrepare // R[a], R[a+1], R[a+2] are start, limit and step; jumps by d to opForLoop
+	opForLoop    // adds the step; unless past the limit, sets R[a+3] and jumps back by d
 	opForEach    // R[a+3] … = R[a](R[a+1], R[a+2]), c values; jumps by d when the first is not nil
 
 	opClosure // R[a] = a closure of the d-th inner function
-	opDots    // R[a] … = the b-1 first extra arguments
-	opTable   // R[a] = a table; b and c are its sizes in short form
+	opVararg  // R[a] … = the first b-1 varargs
+	opTable   // R[a] = a new table; b and c are its sizes (see encodeSize)
 	opSetList // R[a][d+1] … = R[a+1] …, b values; 0 means up to the top
 )
 
-// codeShift makes steps of instructions: a function costs one for each 16 that it has, and a loop for each 16 in its body.
+// codeShift converts instructions to steps: a call costs one step per 16 instructions of the function, and a loop
+// iteration one per 16 instructions of the body.
 const codeShift = 4
 
 func encode(op opcode, a, b, c, d int) instruction {
@@ -102,12 +106,11 @@ func (i instruction) b() uint8   { return uint8(i >> 16) }
 func (i instruction) c() uint8   { return uint8(i >> 24) }
 func (i instruction) d() int     { return int(int32(i >> 32)) }
 
-// wide is the second operand of a comparison.
+// wide returns the second operand of a comparison, b + 256·c.
 func (i instruction) wide() int { return int(uint16(i >> 16)) }
 
-// shortSize rounds the size of a new table up to four significant bits, as Lua's own instruction does, and
-// longSize is what comes out of it.
-func shortSize(n int) int {
+// encodeSize packs the size of a new table into a byte. Like Lua, it rounds up to four significant bits.
+func encodeSize(n int) int {
 	exponent := 0
 	for ; n >= 16; exponent++ {
 		n = (n + 1) / 2
@@ -118,7 +121,8 @@ func shortSize(n int) int {
 	return (exponent+1)<<3 | (n - 8)
 }
 
-func longSize(short uint8) int {
+// decodeSize returns the size that encodeSize has packed.
+func decodeSize(short uint8) int {
 	if exponent := short >> 3; exponent > 0 {
 		return (int(short&7) + 8) << (exponent - 1)
 	}

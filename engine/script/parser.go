@@ -2,10 +2,10 @@ package script
 
 import "strconv"
 
-// Limits of a function in Lua 5.1, and of the nesting of a source.
+// Lua 5.1's limits on the variables of a function and on syntactic nesting.
 const (
 	maxLocals   = 200
-	maxCaptures = 60
+	maxUpvalues = 60
 	maxNesting  = 200
 )
 
@@ -15,18 +15,19 @@ type parser struct {
 	depth int
 }
 
-// parse reads a whole source, or panics with a syntaxError.
+// parse returns the syntax tree of a chunk, or panics with a syntaxError. depth is the initial nesting level.
 func parse(source, chunk string, depth int) *scope {
-	p := &parser{lexer: lexer{source: source, chunk: chunk, line: 1, last: 1}, depth: depth}
+	p := &parser{lexer: lexer{source: source, chunk: chunk, line: 1, lastLine: 1}, depth: depth}
 	main := &scope{variadic: true}
 	p.scope = main
 	p.advance()
 	main.body = p.block()
-	p.expect(tokenEnds)
+	p.expect(tokenEOF)
 	main.lastLine = p.line
 	return main
 }
 
+// enter descends one nesting level, and fails beyond maxNesting.
 func (p *parser) enter() {
 	if p.depth++; p.depth > maxNesting {
 		p.fail("chunk has too many syntax levels", "")
@@ -35,6 +36,7 @@ func (p *parser) enter() {
 
 func (p *parser) leave() { p.depth-- }
 
+// accept consumes the current token if it is t, and reports whether it did.
 func (p *parser) accept(t token) bool {
 	if p.token != t {
 		return false
@@ -43,25 +45,28 @@ func (p *parser) accept(t token) bool {
 	return true
 }
 
+// check fails unless the current token is t.
 func (p *parser) check(t token) {
 	if p.token != t {
 		p.unexpected("'" + t.String() + "' expected")
 	}
 }
 
+// expect consumes the current token, which must be t.
 func (p *parser) expect(t token) {
 	p.check(t)
 	p.advance()
 }
 
-// close expects the token that ends what another one began at a line.
-func (p *parser) close(t, opening token, line int) {
+// expectClosing consumes t, which must close the token opening on the given line.
+func (p *parser) expectClosing(t, opening token, line int) {
 	if p.token != t && line != p.line {
 		p.unexpected("'" + t.String() + "' expected (to close '" + opening.String() + "' at line " + strconv.Itoa(line) + ")")
 	}
 	p.expect(t)
 }
 
+// name consumes a name and returns it.
 func (p *parser) name() string {
 	p.check(tokenName)
 	name := p.text
@@ -69,39 +74,42 @@ func (p *parser) name() string {
 	return name
 }
 
-// limit ends the parse when a function has more of something than it may.
-func (p *parser) limit(s *scope, n, most int, what string) {
-	if n <= most {
+// checkLimit fails if n exceeds limit. The message names the function s and the counted items, what.
+func (p *parser) checkLimit(s *scope, n, limit int, what string) {
+	if n <= limit {
 		return
 	}
 	where := "main function"
 	if s.line > 0 {
 		where = "function at line " + strconv.Itoa(s.line)
 	}
-	p.fail(where+" has more than "+strconv.Itoa(most)+" "+what, "")
+	p.fail(where+" has more than "+strconv.Itoa(limit)+" "+what, "")
 }
 
-// declare makes variables that come into scope when the caller activates them; pending is how many already wait.
+// declare creates a local variable, which is not in scope until the caller activates it. pending is the number of
+// variables that are declared but not yet active.
 func (p *parser) declare(name string, pending int) *variable {
-	p.limit(p.scope, len(p.scope.active)+pending+1, maxLocals, "local variables")
+	p.checkLimit(p.scope, len(p.scope.active)+pending+1, maxLocals, "local variables")
 	return &variable{name: name}
 }
 
+// activate brings variables into scope.
 func (p *parser) activate(variables ...*variable) {
 	p.scope.active = append(p.scope.active, variables...)
 }
 
-// resolve finds what a name means here.
+// resolve returns the local variable, upvalue or global that name refers to in the current scope.
 func (p *parser) resolve(name string) expression {
 	if v := p.scope.local(name); v != nil {
 		return &localExpr{v}
 	}
-	if i := p.captured(p.scope, name); i >= 0 {
-		return &capturedExpr{i, name}
+	if i := p.resolveUpvalue(p.scope, name); i >= 0 {
+		return &upvalueExpr{i, name}
 	}
-	return &globalExpr{nameValue(name), p.last}
+	return &globalExpr{nameValue(name), p.lastLine}
 }
 
+// local returns the innermost active local variable with the given name, or nil.
 func (s *scope) local(name string) *variable {
 	for i := len(s.active) - 1; i >= 0; i-- {
 		if s.active[i].name == name {
@@ -111,41 +119,43 @@ func (s *scope) local(name string) *variable {
 	return nil
 }
 
-// captured is the index of an outer function's variable among what the function captures, or -1 for a global one.
-func (p *parser) captured(s *scope, name string) int {
+// resolveUpvalue returns the index of name among the upvalues of s, adding it to s and the enclosing functions as
+// needed. It returns -1 for a global.
+func (p *parser) resolveUpvalue(s *scope, name string) int {
 	if s.outer == nil {
 		return -1
 	}
-	found := capture{name: name}
+	found := upvalueRef{name: name}
 	if v := s.outer.local(name); v != nil {
 		v.captured = true
 		found.local = v
-	} else if found.outer = p.captured(s.outer, name); found.outer < 0 {
+	} else if found.outer = p.resolveUpvalue(s.outer, name); found.outer < 0 {
 		return -1
 	}
-	for i, c := range s.captures {
+	for i, c := range s.upvalues {
 		if c == found {
 			return i
 		}
 	}
-	p.limit(s, len(s.captures)+1, maxCaptures, "upvalues")
-	s.captures = append(s.captures, found)
-	return len(s.captures) - 1
+	p.checkLimit(s, len(s.upvalues)+1, maxUpvalues, "upvalues")
+	s.upvalues = append(s.upvalues, found)
+	return len(s.upvalues) - 1
 }
 
-func (p *parser) ends() bool {
+// atBlockEnd reports whether the current token ends a block.
+func (p *parser) atBlockEnd() bool {
 	switch p.token {
-	case tokenElse, tokenElseif, tokenEnd, tokenEnds, tokenUntil:
+	case tokenElse, tokenElseif, tokenEnd, tokenEOF, tokenUntil:
 		return true
 	}
 	return false
 }
 
-// statements reads statements into the scope that is open.
+// statements parses statements up to the end of the block. Their variables stay in scope.
 func (p *parser) statements() []statement {
 	p.enter()
 	var all []statement
-	for last := false; !last && !p.ends(); {
+	for last := false; !last && !p.atBlockEnd(); {
 		var s statement
 		s, last = p.statement()
 		if s != nil {
@@ -157,7 +167,7 @@ func (p *parser) statements() []statement {
 	return all
 }
 
-// block reads statements with a scope of their own.
+// block parses statements in a scope of their own.
 func (p *parser) block() []statement {
 	active := len(p.scope.active)
 	all := p.statements()
@@ -165,7 +175,7 @@ func (p *parser) block() []statement {
 	return all
 }
 
-// statement reads one, and says whether it has to be the last of its block.
+// statement parses one statement, and reports whether it must be the last in its block.
 func (p *parser) statement() (s statement, last bool) {
 	line := p.line
 	switch p.token {
@@ -175,13 +185,13 @@ func (p *parser) statement() (s statement, last bool) {
 		p.advance()
 		condition := p.expression()
 		p.expect(tokenDo)
-		body := p.loop()
-		p.close(tokenEnd, tokenWhile, line)
-		return &whileStat{condition, body, p.last}, false
+		body := p.loopBody()
+		p.expectClosing(tokenEnd, tokenWhile, line)
+		return &whileStat{condition, body, p.lastLine}, false
 	case tokenDo:
 		p.advance()
 		body := p.block()
-		p.close(tokenEnd, tokenDo, line)
+		p.expectClosing(tokenEnd, tokenDo, line)
 		return &blockStat{body}, false
 	case tokenFor:
 		return p.forStatement(line), false
@@ -194,28 +204,29 @@ func (p *parser) statement() (s statement, last bool) {
 		if p.accept(tokenFunction) {
 			v := p.declare(p.name(), 0)
 			p.activate(v)
-			return &localFunctionStat{v, p.function(false, p.line), p.last}, false
+			return &localFunctionStat{v, p.function(false, p.line), p.lastLine}, false
 		}
 		return p.localStatement(), false
 	case tokenReturn:
 		p.advance()
 		r := &returnStat{}
-		if !p.ends() && p.token != ';' {
+		if !p.atBlockEnd() && p.token != ';' {
 			r.values = p.expressions()
 		}
-		r.line = p.last
+		r.line = p.lastLine
 		return r, true
 	case tokenBreak:
 		p.advance()
 		if p.scope.loops == 0 {
 			p.unexpected("no loop to break")
 		}
-		return &breakStat{p.last}, true
+		return &breakStat{p.lastLine}, true
 	}
 	return p.assignment(), false
 }
 
-func (p *parser) loop() []statement {
+// loopBody parses a block in which break is allowed.
+func (p *parser) loopBody() []statement {
 	p.scope.loops++
 	body := p.block()
 	p.scope.loops--
@@ -229,12 +240,12 @@ func (p *parser) ifStatement(line int) statement {
 		s.conditions = append(s.conditions, p.expression())
 		p.expect(tokenThen)
 		s.bodies = append(s.bodies, p.block())
-		s.lines = append(s.lines, p.last)
+		s.lines = append(s.lines, p.lastLine)
 	}
 	if p.accept(tokenElse) {
 		s.bodies = append(s.bodies, p.block())
 	}
-	p.close(tokenEnd, tokenIf, line)
+	p.expectClosing(tokenEnd, tokenIf, line)
 	return s
 }
 
@@ -243,11 +254,11 @@ func (p *parser) repeatStatement(line int) statement {
 	active := len(p.scope.active)
 	p.scope.loops++
 	body := p.statements()
-	p.close(tokenUntil, tokenRepeat, line)
-	until := p.expression() // it sees the variables of the body
+	p.expectClosing(tokenUntil, tokenRepeat, line)
+	until := p.expression() // the body's variables are still in scope
 	p.scope.loops--
 	p.scope.active = p.scope.active[:active]
-	return &repeatStat{body, until, p.last}
+	return &repeatStat{body, until, p.lastLine}
 }
 
 func (p *parser) forStatement(line int) statement {
@@ -257,22 +268,23 @@ func (p *parser) forStatement(line int) statement {
 	var s statement
 	switch p.token {
 	case '=':
-		s = p.countStatement(name, line)
+		s = p.numericFor(name, line)
 	case ',', tokenIn:
-		s = p.eachStatement(name)
+		s = p.genericFor(name)
 	default:
 		p.unexpected("'=' or 'in' expected")
 	}
-	p.close(tokenEnd, tokenFor, line)
+	p.expectClosing(tokenEnd, tokenFor, line)
 	p.scope.active = p.scope.active[:active]
 	return s
 }
 
-// hidden is how many variables a loop keeps its state in: they count against the limit.
-const hidden = 3
+// loopStateVariables is the number of hidden variables of a for loop. They count against maxLocals.
+const loopStateVariables = 3
 
-func (p *parser) countStatement(name string, line int) statement {
-	s := &countStat{line: line, variable: p.declare(name, hidden)}
+// numericFor parses "= first, last, step do body" after the loop variable's name.
+func (p *parser) numericFor(name string, line int) statement {
+	s := &numericForStat{line: line, variable: p.declare(name, loopStateVariables)}
 	p.advance()
 	s.first = p.expression()
 	p.expect(',')
@@ -281,16 +293,17 @@ func (p *parser) countStatement(name string, line int) statement {
 		s.step = p.expression()
 	}
 	p.expect(tokenDo)
-	s.doLine = p.last
+	s.doLine = p.lastLine
 	p.activate(&variable{}, &variable{}, &variable{}, s.variable)
-	s.body = p.loop()
+	s.body = p.loopBody()
 	return s
 }
 
-func (p *parser) eachStatement(name string) statement {
-	s := &eachStat{variables: []*variable{p.declare(name, hidden)}}
+// genericFor parses the rest of a "for ... in" loop after the first variable's name, up to its "end".
+func (p *parser) genericFor(name string) statement {
+	s := &genericForStat{variables: []*variable{p.declare(name, loopStateVariables)}}
 	for p.accept(',') {
-		s.variables = append(s.variables, p.declare(p.name(), hidden+len(s.variables)))
+		s.variables = append(s.variables, p.declare(p.name(), loopStateVariables+len(s.variables)))
 	}
 	p.expect(tokenIn)
 	s.line = p.line
@@ -298,7 +311,7 @@ func (p *parser) eachStatement(name string) statement {
 	p.expect(tokenDo)
 	p.activate(&variable{}, &variable{}, &variable{})
 	p.activate(s.variables...)
-	s.body = p.loop()
+	s.body = p.loopBody()
 	return s
 }
 
@@ -309,7 +322,7 @@ func (p *parser) functionStatement(line int) statement {
 	for p.token == '.' || p.token == ':' {
 		method = p.token == ':'
 		p.advance()
-		target = &indexExpr{target, &literal{nameValue(p.name())}, p.last}
+		target = &indexExpr{target, &literal{nameValue(p.name())}, p.lastLine}
 		if method {
 			break
 		}
@@ -326,12 +339,12 @@ func (p *parser) localStatement() statement {
 	if p.accept('=') {
 		s.values = p.expressions()
 	}
-	s.line = p.last
+	s.line = p.lastLine
 	p.activate(s.variables...)
 	return s
 }
 
-// assignment reads a call or an assignment.
+// assignment parses an assignment or a call statement.
 func (p *parser) assignment() statement {
 	first := p.suffixed()
 	if call, ok := first.(*callExpr); ok {
@@ -340,7 +353,7 @@ func (p *parser) assignment() statement {
 	s := &assignStat{targets: []expression{first}}
 	for {
 		switch s.targets[len(s.targets)-1].(type) {
-		case *localExpr, *capturedExpr, *globalExpr, *indexExpr:
+		case *localExpr, *upvalueExpr, *globalExpr, *indexExpr:
 		default:
 			p.unexpected("syntax error")
 		}
@@ -348,10 +361,10 @@ func (p *parser) assignment() statement {
 			break
 		}
 		s.targets = append(s.targets, p.suffixed())
-		p.limit(p.scope, len(s.targets), maxNesting-p.depth, "variables in assignment")
+		p.checkLimit(p.scope, len(s.targets), maxNesting-p.depth, "variables in assignment")
 	}
 	p.expect('=')
 	s.values = p.expressions()
-	s.line = p.last
+	s.line = p.lastLine
 	return s
 }

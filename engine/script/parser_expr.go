@@ -1,86 +1,88 @@
 package script
 
-// expressions reads a list with at least one.
+// expressions parses a non-empty, comma-separated list of expressions.
 func (p *parser) expressions() []expression {
 	all := []expression{p.expression()}
 	for p.accept(',') {
-		p.settle(all[len(all)-1])
+		p.fixAccessLine(all[len(all)-1])
 		all = append(all, p.expression())
 	}
 	return all
 }
 
-func (p *parser) expression() expression { return p.operation(0) }
+func (p *parser) expression() expression { return p.subexpression(0) }
 
-// settle puts an access down to the line of the last token. Lua makes the instruction when it knows what becomes of the
-// value: for an operand that is after the operator, for an argument after the comma.
-func (p *parser) settle(e expression) {
+// fixAccessLine attributes e, if it is a table or global access, to the line of the previous token. Lua emits the
+// access only once it knows how the value is used: after the operator for an operand, and after the comma for an
+// argument.
+func (p *parser) fixAccessLine(e expression) {
 	switch e := e.(type) {
 	case *indexExpr:
-		e.line = p.last
+		e.line = p.lastLine
 	case *globalExpr:
-		e.line = p.last
+		e.line = p.lastLine
 	}
 }
 
-// binding is how strongly an operator binds what is on its left and on its right.
-type binding struct{ left, right int }
+// precedence is an operator's binding strength to its left and to its right.
+type precedence struct{ left, right int }
 
-const unaryBinding = 8
+const unaryPrecedence = 8
 
-var bindings = map[token]binding{
+var precedences = map[token]precedence{
 	tokenOr: {1, 1}, tokenAnd: {2, 2},
-	'<': {3, 3}, '>': {3, 3}, tokenAtMost: {3, 3}, tokenAtLeast: {3, 3}, tokenUnequal: {3, 3}, tokenEqual: {3, 3},
+	'<': {3, 3}, '>': {3, 3}, tokenLessEqual: {3, 3}, tokenGreaterEqual: {3, 3}, tokenNotEqual: {3, 3}, tokenEqual: {3, 3},
 	tokenConcat: {5, 4}, '+': {6, 6}, '-': {6, 6}, '*': {7, 7}, '/': {7, 7}, '%': {7, 7}, '^': {10, 9},
 }
 
-// operation reads an expression up to an operator that binds no stronger than the limit.
-func (p *parser) operation(limit int) expression {
+// subexpression parses an expression up to the first operator whose left precedence is at most limit.
+func (p *parser) subexpression(limit int) expression {
 	p.enter()
 	var left expression
 	switch op := p.token; op {
 	case tokenNot, '-', '#':
 		p.advance()
-		left = foldUnary(op, p.operation(unaryBinding), p.last)
+		left = foldUnary(op, p.subexpression(unaryPrecedence), p.lastLine)
 	default:
 		left = p.simple()
 	}
 	for {
 		op := p.token
-		b, ok := bindings[op]
+		b, ok := precedences[op]
 		if !ok || b.left <= limit {
 			break
 		}
 		p.advance()
-		p.settle(left)
-		right := p.operation(b.right)
+		p.fixAccessLine(left)
+		right := p.subexpression(b.right)
 		if op == tokenAnd || op == tokenOr {
 			left = foldLogic(op == tokenOr, left, right)
 		} else {
-			left = foldBinary(op, left, right, p.last)
+			left = foldBinary(op, left, right, p.lastLine)
 		}
 	}
 	p.leave()
 	return left
 }
 
-// single is an expression in parentheses.
-func single(e expression) expression {
+// parenthesize returns e limited to one value, as if it were in parentheses.
+func parenthesize(e expression) expression {
 	if l, ok := e.(*literal); ok {
 		return l
 	}
-	return &singleExpr{e}
+	return &parenExpr{e}
 }
 
-// foldLogic drops a left operand that never decides. One value remains, and errors call it by its name.
+// foldLogic builds an "and" or "or" expression. It drops a constant left operand that cannot be the result, so that
+// errors use the name of the right operand, which still yields one value.
 func foldLogic(or bool, left, right expression) expression {
 	if l, ok := left.(*literal); ok && l.v.falsy() == or {
-		return single(right)
+		return parenthesize(right)
 	}
 	return &logicExpr{or, left, right}
 }
 
-// foldUnary folds what is constant.
+// foldUnary builds a unary expression, folding "-" and "not" on constants.
 func foldUnary(op token, operand expression, line int) expression {
 	if l, ok := operand.(*literal); ok && op == '-' && l.v.isNumber() && l.v.float() == l.v.float() {
 		return &literal{number(-l.v.float())}
@@ -91,7 +93,8 @@ func foldUnary(op token, operand expression, line int) expression {
 	return &unaryExpr{op, operand, line}
 }
 
-// foldBinary folds what is constant, but for what no number comes of.
+// foldBinary builds a binary expression. It folds arithmetic on numeric constants, unless that divides by zero or
+// yields NaN.
 func foldBinary(op token, left, right expression, line int) expression {
 	a, ok := left.(*literal)
 	b, both := right.(*literal)
@@ -105,6 +108,7 @@ func foldBinary(op token, left, right expression, line int) expression {
 	return &binaryExpr{op, left, right, line}
 }
 
+// simple parses an operand: a literal, "...", a table constructor, a function or a suffixed expression.
 func (p *parser) simple() expression {
 	var e expression
 	switch p.token {
@@ -122,8 +126,8 @@ func (p *parser) simple() expression {
 		if !p.scope.variadic {
 			p.unexpected("cannot use '...' outside a vararg function")
 		}
-		p.scope.usesDots = true
-		e = &dots{}
+		p.scope.usesVarargs = true
+		e = &varargExpr{}
 	case '{':
 		return p.table()
 	case tokenFunction:
@@ -136,7 +140,7 @@ func (p *parser) simple() expression {
 	return e
 }
 
-// suffixed reads a name or an expression in parentheses, with the indexes and calls that follow.
+// suffixed parses a primary expression and the indexes and calls that follow it.
 func (p *parser) suffixed() expression {
 	e := p.primary()
 	for {
@@ -144,16 +148,16 @@ func (p *parser) suffixed() expression {
 		switch p.token {
 		case '.':
 			p.advance()
-			e = &indexExpr{e, &literal{nameValue(p.name())}, p.last}
+			e = &indexExpr{e, &literal{nameValue(p.name())}, p.lastLine}
 		case '[':
 			p.advance()
 			key := p.expression()
 			p.expect(']')
-			e = &indexExpr{e, key, p.last}
+			e = &indexExpr{e, key, p.lastLine}
 		case ':':
 			p.advance()
 			method := p.name()
-			p.settle(e)
+			p.fixAccessLine(e)
 			line = p.line
 			e = &callExpr{e, method, p.arguments(), line}
 		case '(', tokenString, '{':
@@ -164,15 +168,16 @@ func (p *parser) suffixed() expression {
 	}
 }
 
+// primary parses a name or an expression in parentheses.
 func (p *parser) primary() expression {
 	switch p.token {
 	case '(':
 		line := p.line
 		p.advance()
 		e := p.expression()
-		p.close(')', '(', line)
-		p.settle(e)
-		return single(e)
+		p.expectClosing(')', '(', line)
+		p.fixAccessLine(e)
+		return parenthesize(e)
 	case tokenName:
 		return p.resolve(p.name())
 	}
@@ -180,11 +185,12 @@ func (p *parser) primary() expression {
 	return nil
 }
 
+// arguments parses the arguments of a call: a list in parentheses, a table constructor or a string.
 func (p *parser) arguments() []expression {
 	line := p.line
 	switch p.token {
 	case '(':
-		if line != p.last {
+		if line != p.lastLine {
 			p.unexpected("ambiguous syntax (function call x new statement)")
 		}
 		p.advance()
@@ -192,8 +198,8 @@ func (p *parser) arguments() []expression {
 			return nil
 		}
 		args := p.expressions()
-		p.close(')', '(', line)
-		p.settle(args[len(args)-1])
+		p.expectClosing(')', '(', line)
+		p.fixAccessLine(args[len(args)-1])
 		return args
 	case '{':
 		return []expression{p.table()}
@@ -210,10 +216,10 @@ func (p *parser) table() expression {
 	line := p.line
 	t := &tableExpr{line: line}
 	p.expect('{')
-	var waiting expression // the last value of the list
+	var pending expression // the previous item's value, if it was positional
 	for p.token != '}' {
-		p.settle(waiting)
-		waiting = nil
+		p.fixAccessLine(pending)
+		pending = nil
 		item := tableItem{}
 		switch {
 		case p.token == tokenName && p.peek() == '=':
@@ -226,21 +232,21 @@ func (p *parser) table() expression {
 			p.expect('=')
 		}
 		item.value = p.expression()
-		item.line = p.last
+		item.line = p.lastLine
 		if item.key == nil {
-			waiting = item.value
+			pending = item.value
 		}
 		t.items = append(t.items, item)
 		if !p.accept(',') && !p.accept(';') {
 			break
 		}
 	}
-	p.close('}', '{', line)
-	p.settle(waiting)
+	p.expectClosing('}', '{', line)
+	p.fixAccessLine(pending)
 	return t
 }
 
-// function reads one from its parameters on.
+// function parses a function's parameters and body. A method gets the implicit parameter self.
 func (p *parser) function(method bool, line int) expression {
 	s := &scope{outer: p.scope, line: line}
 	p.scope = s
@@ -257,7 +263,7 @@ func (p *parser) function(method bool, line int) expression {
 		case tokenDots:
 			p.advance()
 			s.variadic = true
-			s.argument = p.declare("arg", len(params))
+			s.argTable = p.declare("arg", len(params))
 		default:
 			p.unexpected("<name> or '...' expected")
 		}
@@ -271,12 +277,12 @@ func (p *parser) function(method bool, line int) expression {
 	s.params = append(s.params, params...)
 	p.activate(params...)
 	if s.variadic {
-		p.activate(s.argument)
+		p.activate(s.argTable)
 	}
 	p.expect(')')
 	s.body = p.statements()
 	s.lastLine = p.line
-	p.close(tokenEnd, tokenFunction, line)
+	p.expectClosing(tokenEnd, tokenFunction, line)
 	p.scope = s.outer
-	return &closureExpr{s, p.last}
+	return &closureExpr{s, p.lastLine}
 }

@@ -2,51 +2,54 @@ package script
 
 import "strings"
 
-// matcher matches Lua's patterns. The end of the pattern is where a C string would end.
+// matcher matches the Lua pattern p against the subject s. As in C, a zero byte ends the pattern. Unless noted
+// otherwise, its methods take offsets s and p into these strings, and return the end of the match in the subject or -1.
 type matcher struct {
-	c        call
-	s, p     string
-	captures [maxCapturesInPattern]struct{ start, length int }
-	level    int // captures that have begun
-	depth    int
-	effort   int
+	c           call
+	s, p        string
+	captures    [maxCapturesInPattern]struct{ start, length int }
+	level       int // number of captures started
+	depth       int
+	comparisons int
 }
 
 const (
 	maxCapturesInPattern = 32
 	maxPatternDepth      = 10_000
 
-	unfinished = -1
-	position   = -2
+	captureUnfinished = -1
+	capturePosition   = -2
 
-	effortPerStep = 16 // comparisons for the price of one step
+	comparisonsPerStep = 16 // comparisons that cost one step
 )
 
-// anchor takes a ^ from the start of the pattern.
-func (m *matcher) anchor() bool {
+// stripAnchor removes a leading ^ from the pattern, and reports whether there was one.
+func (m *matcher) stripAnchor() bool {
 	p, anchored := strings.CutPrefix(m.p, "^")
 	m.p = p
 	return anchored
 }
 
-// try returns the end of a match that begins at from, or -1.
-func (m *matcher) try(from int) int {
+// matchAt discards all captures and returns the end of a match that starts at from, or -1.
+func (m *matcher) matchAt(from int) int {
 	m.level = 0
 	return m.match(from, 0)
 }
 
+// spend accounts for n comparisons. Each costs a step with Limits.Measured, and otherwise comparisonsPerStep of them
+// do.
 func (m *matcher) spend(n int) {
 	if m.c.state.measured {
-		m.c.state.work(n)
+		m.c.state.spendSteps(n)
 		return
 	}
-	if m.effort += n; m.effort >= effortPerStep {
-		m.c.state.work(m.effort / effortPerStep)
-		m.effort %= effortPerStep
+	if m.comparisons += n; m.comparisons >= comparisonsPerStep {
+		m.c.state.spendSteps(m.comparisons / comparisonsPerStep)
+		m.comparisons %= comparisonsPerStep
 	}
 }
 
-// at is a byte of the pattern, 0 at its end.
+// at returns the pattern's byte at offset p, or 0 past its end.
 func (m *matcher) at(p int) byte {
 	if p < len(m.p) {
 		return m.p[p]
@@ -54,17 +57,18 @@ func (m *matcher) at(p int) byte {
 	return 0
 }
 
-// match matches the pattern from p on with the subject from s on.
+// match matches the pattern from offset p against the subject from offset s. It limits the recursion depth.
 func (m *matcher) match(s, p int) int {
 	if m.depth++; m.depth > maxPatternDepth {
 		m.c.fail("pattern too complex")
 	}
-	m.c.state.extra(1)
+	m.c.state.spendExtra(1)
 	end := m.run(s, p)
 	m.depth--
 	return end
 }
 
+// run is match without the depth check.
 func (m *matcher) run(s, p int) int {
 	for {
 		m.spend(1)
@@ -73,11 +77,11 @@ func (m *matcher) run(s, p int) int {
 			return s
 		case '(':
 			if m.at(p+1) == ')' {
-				return m.open(s, p+2, position)
+				return m.startCapture(s, p+2, capturePosition)
 			}
-			return m.open(s, p+1, unfinished)
+			return m.startCapture(s, p+1, captureUnfinished)
 		case ')':
-			return m.close(s, p+1)
+			return m.endCapture(s, p+1)
 		case '$':
 			if p+1 == len(m.p) {
 				if s == len(m.s) {
@@ -86,7 +90,7 @@ func (m *matcher) run(s, p int) int {
 				return -1
 			}
 		case '%':
-			next, advance, ok := m.special(s, p)
+			next, advance, ok := m.matchEscape(s, p)
 			if ok {
 				if next < 0 {
 					return -1
@@ -98,23 +102,23 @@ func (m *matcher) run(s, p int) int {
 		end := m.classEnd(p)
 		switch m.at(end) {
 		case '?':
-			if m.single(s, p, end) {
+			if m.matchByte(s, p, end) {
 				if e := m.match(s+1, end+1); e >= 0 {
 					return e
 				}
 			}
 			p = end + 1
 		case '*':
-			return m.most(s, p, end)
+			return m.matchGreedy(s, p, end)
 		case '+':
-			if !m.single(s, p, end) {
+			if !m.matchByte(s, p, end) {
 				return -1
 			}
-			return m.most(s+1, p, end)
+			return m.matchGreedy(s+1, p, end)
 		case '-':
-			return m.least(s, p, end)
+			return m.matchLazy(s, p, end)
 		default:
-			if !m.single(s, p, end) {
+			if !m.matchByte(s, p, end) {
 				return -1
 			}
 			s, p = s+1, end
@@ -122,11 +126,12 @@ func (m *matcher) run(s, p int) int {
 	}
 }
 
-// special matches %b, %f and %1. It is not ok for other escapes.
-func (m *matcher) special(s, p int) (next, advance int, ok bool) {
+// matchEscape matches %b, %f or a back-reference such as %1. It returns the next offsets in the subject (-1 for a
+// mismatch) and in the pattern. ok is false for any other escape.
+func (m *matcher) matchEscape(s, p int) (next, advance int, ok bool) {
 	switch c := m.at(p + 1); {
 	case c == 'b':
-		return m.balance(s, p+2), p + 4, true
+		return m.matchBalanced(s, p+2), p + 4, true
 	case c == 'f':
 		p += 2
 		if m.at(p) != '[' {
@@ -146,10 +151,10 @@ func (m *matcher) special(s, p int) (next, advance int, ok bool) {
 		return s, end, true
 	case isDigit(c):
 		i := int(c) - '1'
-		if i < 0 || i >= m.level || m.captures[i].length == unfinished {
+		if i < 0 || i >= m.level || m.captures[i].length == captureUnfinished {
 			m.c.fail("invalid capture index")
 		}
-		// A position has no length that a subject could have.
+		// A position capture has a negative length and never matches.
 		n := m.captures[i].length
 		m.spend(max(n, 0) / 64)
 		if n >= 0 && strings.HasPrefix(m.s[s:], m.s[m.captures[i].start:][:n]) {
@@ -160,7 +165,9 @@ func (m *matcher) special(s, p int) (next, advance int, ok bool) {
 	return 0, 0, false
 }
 
-func (m *matcher) open(s, p, length int) int {
+// startCapture opens a capture at s and matches the rest of the pattern. length is captureUnfinished or
+// capturePosition.
+func (m *matcher) startCapture(s, p, length int) int {
 	if m.level >= maxCapturesInPattern {
 		m.c.fail("too many captures")
 	}
@@ -173,9 +180,10 @@ func (m *matcher) open(s, p, length int) int {
 	return end
 }
 
-func (m *matcher) close(s, p int) int {
+// endCapture closes the innermost open capture at s and matches the rest of the pattern.
+func (m *matcher) endCapture(s, p int) int {
 	i := m.level - 1
-	for i >= 0 && m.captures[i].length != unfinished {
+	for i >= 0 && m.captures[i].length != captureUnfinished {
 		i--
 	}
 	if i < 0 {
@@ -184,15 +192,16 @@ func (m *matcher) close(s, p int) int {
 	m.captures[i].length = s - m.captures[i].start
 	end := m.match(s, p)
 	if end < 0 {
-		m.captures[i].length = unfinished
+		m.captures[i].length = captureUnfinished
 	}
 	return end
 }
 
-// most matches as many of a class as it can, and gives back one after the other.
-func (m *matcher) most(s, p, end int) int {
+// matchGreedy matches as many repetitions of the class between p and end as possible, then backtracks until the rest of
+// the pattern matches.
+func (m *matcher) matchGreedy(s, p, end int) int {
 	n := 0
-	for m.single(s+n, p, end) {
+	for m.matchByte(s+n, p, end) {
 		n++
 		m.spend(1)
 	}
@@ -204,21 +213,21 @@ func (m *matcher) most(s, p, end int) int {
 	return -1
 }
 
-// least matches as few of a class as it can.
-func (m *matcher) least(s, p, end int) int {
+// matchLazy matches the fewest repetitions of the class between p and end with which the rest of the pattern matches.
+func (m *matcher) matchLazy(s, p, end int) int {
 	for {
 		if e := m.match(s, end+1); e >= 0 {
 			return e
 		}
-		if !m.single(s, p, end) {
+		if !m.matchByte(s, p, end) {
 			return -1
 		}
 		s++
 	}
 }
 
-// balance matches %bxy, whose characters are at p.
-func (m *matcher) balance(s, p int) int {
+// matchBalanced matches only the item %bxy, whose x and y start at offset p.
+func (m *matcher) matchBalanced(s, p int) int {
 	if m.at(p) == 0 || m.at(p+1) == 0 {
 		m.c.fail("unbalanced pattern")
 	}
@@ -240,7 +249,7 @@ func (m *matcher) balance(s, p int) int {
 	return -1
 }
 
-// classEnd is the place after the class that begins at p.
+// classEnd returns the pattern offset after the character class that starts at p.
 func (m *matcher) classEnd(p int) int {
 	c, from := m.at(p), p
 	p++
@@ -270,8 +279,8 @@ func (m *matcher) classEnd(p int) int {
 	return p
 }
 
-// single says whether the class between p and end has the byte at s.
-func (m *matcher) single(s, p, end int) bool {
+// matchByte reports whether the subject's byte at s is in the class between p and end.
+func (m *matcher) matchByte(s, p, end int) bool {
 	if s >= len(m.s) {
 		return false
 	}
@@ -287,7 +296,7 @@ func (m *matcher) single(s, p, end int) bool {
 	return m.p[p] == c
 }
 
-// inSet says whether the set that begins at p, and whose closing bracket is at end, has the byte.
+// inSet reports whether c is in the set whose brackets are at offsets p and end.
 func (m *matcher) inSet(c byte, p, end int) bool {
 	m.spend((end - p) / 8)
 	found := true
@@ -314,9 +323,10 @@ func (m *matcher) inSet(c byte, p, end int) bool {
 	return !found
 }
 
-func isPrinted(c byte) bool { return '!' <= c && c <= '~' }
+func isGraphic(c byte) bool { return '!' <= c && c <= '~' }
 
-// inClass says whether the class that the letter stands for has the byte; a capital letter is for all others.
+// inClass reports whether c matches the escape %class. A capital letter denotes the complement, and a character that
+// names no class matches itself.
 func inClass(c, class byte) bool {
 	found := false
 	switch class | 0x20 {
@@ -329,7 +339,7 @@ func inClass(c, class byte) bool {
 	case 'l':
 		found = 'a' <= c && c <= 'z'
 	case 'p':
-		found = isPrinted(c) && !isLetter(c) && !isDigit(c)
+		found = isGraphic(c) && !isLetter(c) && !isDigit(c)
 	case 's':
 		found = isSpace(c)
 	case 'u':
@@ -346,7 +356,7 @@ func inClass(c, class byte) bool {
 	return found == (class&0x20 != 0)
 }
 
-// capture is the i-th capture of a match, or the whole match when the pattern has none.
+// capture returns capture i of the match s[from:end], or the whole match if the pattern has no captures.
 func (m *matcher) capture(i, from, end int) Value {
 	if i >= m.level {
 		if i > 0 {
@@ -356,16 +366,17 @@ func (m *matcher) capture(i, from, end int) Value {
 	}
 	found := m.captures[i]
 	switch found.length {
-	case unfinished:
+	case captureUnfinished:
 		m.c.fail("unfinished capture")
-	case position:
+	case capturePosition:
 		return integer(found.start + 1)
 	}
 	return m.c.state.substring(m.s[found.start : found.start+found.length])
 }
 
-// give puts all captures at a place of the stack and returns how many there are. Without any it can be the whole match.
-func (m *matcher) give(from, end, at int, whole bool) int {
+// storeCaptures writes all captures to the stack, starting at index at, and returns their number. If there are none and
+// whole is set, it writes the whole match.
+func (m *matcher) storeCaptures(from, end, at int, whole bool) int {
 	n := m.level
 	if n == 0 && whole {
 		n = 1

@@ -1,12 +1,13 @@
 package script
 
-// pool hands out small pieces of blocks. No value of a script outlives its run, so the first block serves every script
-// anew, and most need no other: they leave nothing for the garbage collector.
+// pool allocates small slices from larger blocks. No value outlives the run of its script, so every run reuses the
+// first block. Most scripts need no other block and produce no garbage.
 type pool[T any] struct {
 	first, rest []T
-	bypassed    bool // each piece is an allocation of its own
+	bypassed    bool // allocate each slice separately
 }
 
+// take returns n zeroed elements. When the current block runs out, it allocates one of the given size.
 func (p *pool[T]) take(n, block int) []T {
 	if len(p.rest) < n {
 		if p.bypassed {
@@ -19,13 +20,13 @@ func (p *pool[T]) take(n, block int) []T {
 	return taken
 }
 
-// begin makes the first block. Values that were taken before stay valid.
+// begin allocates the first block. Slices that were taken earlier stay valid.
 func (p *pool[T]) begin(block int) {
 	p.first = make([]T, block)
 	p.rest = p.first
 }
 
-// reset takes everything back. The next pieces are zero again.
+// reset zeroes the first block and makes it available again, which invalidates the slices taken from it.
 func (p *pool[T]) reset() {
 	used := len(p.first)
 	if len(p.rest) > 0 && &p.rest[len(p.rest)-1] == &p.first[used-1] {
@@ -35,10 +36,10 @@ func (p *pool[T]) reset() {
 	p.rest, p.bypassed = p.first, false
 }
 
-// bypass stops handing out pieces of blocks until the next reset.
+// bypass makes take allocate each slice separately until the next reset.
 func (p *pool[T]) bypass() { p.rest, p.bypassed = nil, true }
 
-// How many pieces a block has, and which pieces are too large for one.
+// The number of elements in each pool's blocks, and the largest sizes that are allocated from the pools.
 const (
 	byteBlock  = 4096
 	valueBlock = 256

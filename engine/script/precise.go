@@ -2,94 +2,99 @@ package script
 
 import "math"
 
-// precise is the unevaluated sum of two doubles, with about 106 bits. The functions below are made of additions,
-// multiplications and math.FMA alone, each of which has one exact result on every machine. Products that are added are
-// converted first, which keeps a compiler from joining the two steps into one.
-type precise struct{ high, low float64 }
+// doubleDouble is the unevaluated sum of two doubles, with about 106 bits of precision. The functions below use only
+// basic IEEE operations and math.FMA, whose results are the same on every machine. A product is explicitly converted to
+// float64 before it is added, which prevents the compiler from fusing the two operations.
+type doubleDouble struct{ high, low float64 }
 
-func sum(a, b float64) precise {
+// sum returns a + b exactly.
+func sum(a, b float64) doubleDouble {
 	s := a + b
 	part := s - a
-	return precise{s, (a - (s - part)) + (b - part)}
+	return doubleDouble{s, (a - (s - part)) + (b - part)}
 }
 
-func product(a, b float64) precise {
+// product returns a · b exactly.
+func product(a, b float64) doubleDouble {
 	p := float64(a * b)
-	return precise{p, math.FMA(a, b, -p)}
+	return doubleDouble{p, math.FMA(a, b, -p)}
 }
 
-func (a precise) plus(b precise) precise {
+func (a doubleDouble) plus(b doubleDouble) doubleDouble {
 	s, t := sum(a.high, b.high), sum(a.low, b.low)
 	s = sum(s.high, s.low+t.high)
 	return sum(s.high, s.low+t.low)
 }
 
-func (a precise) negative() precise { return precise{-a.high, -a.low} }
+func (a doubleDouble) negative() doubleDouble { return doubleDouble{-a.high, -a.low} }
 
-func (a precise) minus(b precise) precise { return a.plus(b.negative()) }
+func (a doubleDouble) minus(b doubleDouble) doubleDouble { return a.plus(b.negative()) }
 
-func (a precise) times(b precise) precise {
+func (a doubleDouble) times(b doubleDouble) doubleDouble {
 	p := product(a.high, b.high)
 	return sum(p.high, p.low+(float64(a.high*b.low)+float64(a.low*b.high)))
 }
 
-func (a precise) scaled(power float64) precise {
-	return precise{float64(a.high * power), float64(a.low * power)}
+// scaled returns a multiplied by a power of two.
+func (a doubleDouble) scaled(power float64) doubleDouble {
+	return doubleDouble{float64(a.high * power), float64(a.low * power)}
 }
 
-func (a precise) over(b precise) precise {
+func (a doubleDouble) dividedBy(b doubleDouble) doubleDouble {
 	first := a.high / b.high
-	rest := a.minus(b.times(precise{first, 0}))
+	rest := a.minus(b.times(doubleDouble{first, 0}))
 	second := rest.high / b.high
-	rest = rest.minus(b.times(precise{second, 0}))
-	return sum(first, second).plus(precise{rest.high / b.high, 0})
+	rest = rest.minus(b.times(doubleDouble{second, 0}))
+	return sum(first, second).plus(doubleDouble{rest.high / b.high, 0})
 }
 
-func (a precise) root() precise {
+// sqrt returns the square root of a, or 0 if a is not positive.
+func (a doubleDouble) sqrt() doubleDouble {
 	if a.high <= 0 {
-		return precise{}
+		return doubleDouble{}
 	}
 	r := math.Sqrt(a.high)
 	rest := a.minus(product(r, r))
 	return sum(r, rest.high/(2*r))
 }
 
-func (a precise) double() float64 { return a.high + a.low }
+// double rounds a to a float64.
+func (a doubleDouble) double() float64 { return a.high + a.low }
 
 var (
 	ln2 = [3]float64{0x1.62e42fefa39efp-1, 0x1.abc9e3b39803fp-56, 0x1.7b57a079a1934p-111}
-	// halfPi has enough bits for angles that are close to one of its multiples.
+	// halfPi has enough bits to reduce angles that are close to one of its multiples.
 	halfPi    = [4]float64{0x1.921fb54442d18p+0, 0x1.1a62633145c07p-54, -0x1.f1976b7ed8fbcp-110, 0x1.4cf98e804177dp-164}
-	perLn10   = precise{0x1.bcb7b1526e50ep-2, 0x1.95355baaafad3p-57}
-	perHalfPi = 0x1.45f306dc9c883p-1
-	quarter   = precise{halfPi[0], halfPi[1]} // of a turn
-	unit1     = precise{1, 0}
+	invLn10   = doubleDouble{0x1.bcb7b1526e50ep-2, 0x1.95355baaafad3p-57}
+	invHalfPi = 0x1.45f306dc9c883p-1
+	halfPiDD  = doubleDouble{halfPi[0], halfPi[1]}
+	oneDD     = doubleDouble{1, 0}
 )
 
-// factorials are the inverses of n!.
-var factorials = func() (all [32]precise) {
-	all[0] = unit1
+// inverseFactorials holds 1/n! at index n.
+var inverseFactorials = func() (all [32]doubleDouble) {
+	all[0] = oneDD
 	for n := 1; n < len(all); n++ {
-		all[n] = all[n-1].over(precise{float64(n), 0})
+		all[n] = all[n-1].dividedBy(doubleDouble{float64(n), 0})
 	}
 	return all
 }()
 
-// without is x less n times a constant that is given in parts.
-func without(x precise, n float64, parts []float64) precise {
+// subtractMultiple returns x - n·c, where the constant c is the sum of parts.
+func subtractMultiple(x doubleDouble, n float64, parts []float64) doubleDouble {
 	for _, part := range parts {
 		x = x.minus(product(n, part))
 	}
 	return x
 }
 
-// exponential is e^x as (1+p)·2^k. It is for x of which the result is not far out of range.
-func exponential(x precise) (p precise, k int) {
+// exponential returns p and k such that e^x = (1+p)·2^k. The result must not be far outside the range of a double.
+func exponential(x doubleDouble) (p doubleDouble, k int) {
 	n := math.RoundToEven(x.high / ln2[0])
 	const halvings = 9
-	r := without(x, n, ln2[:]).scaled(1.0 / (1 << halvings))
+	r := subtractMultiple(x, n, ln2[:]).scaled(1.0 / (1 << halvings))
 	for i := 10; i > 0; i-- {
-		p = p.plus(factorials[i]).times(r)
+		p = p.plus(inverseFactorials[i]).times(r)
 	}
 	for range halvings {
 		p = p.scaled(2).plus(p.times(p))
@@ -97,50 +102,50 @@ func exponential(x precise) (p precise, k int) {
 	return p, int(n)
 }
 
-// logarithm is the natural one of a positive, finite number.
-func logarithm(x float64) precise {
+// logarithm returns the natural logarithm of a positive, finite x.
+func logarithm(x float64) doubleDouble {
 	m, k := math.Frexp(x)
 	if m < math.Sqrt2/2 {
 		m, k = 2*m, k-1
 	}
-	// A series gives all bits of a double, and one step of Halley's method thrice as many.
+	// The series yields the precision of a double, and one step of Halley's method triples it.
 	s := (m - 1) / (m + 1)
 	square, series := float64(s*s), 0.0
 	for i := 25; i > 0; i -= 2 {
 		series = float64(series*square) + 1/float64(i)
 	}
-	y := precise{2 * float64(s*series), 0}
+	y := doubleDouble{2 * float64(s*series), 0}
 	p, n := exponential(y)
 	if n != 0 {
-		p = p.plus(unit1).scaled(math.Ldexp(1, n)).minus(unit1)
+		p = p.plus(oneDD).scaled(math.Ldexp(1, n)).minus(oneDD)
 	}
-	rest := precise{m - 1, 0}.minus(p)
-	y = y.plus(rest.scaled(2).over(sum(m, 1).plus(p)))
+	rest := doubleDouble{m - 1, 0}.minus(p)
+	y = y.plus(rest.scaled(2).dividedBy(sum(m, 1).plus(p)))
 	return y.plus(product(float64(k), ln2[0])).plus(product(float64(k), ln2[1]))
 }
 
-// turn is the sine and the cosine of an angle of at most a quarter of pi or so.
-func turn(x precise) (sine, cosine precise) {
+// sinCosSeries returns the sine and cosine of x, whose magnitude must be at most about pi/4.
+func sinCosSeries(x doubleDouble) (sine, cosine doubleDouble) {
 	square := x.times(x).negative()
 	for i := 28; i >= 0; i -= 2 {
-		cosine = cosine.times(square).plus(factorials[i])
-		sine = sine.times(square).plus(factorials[i+1])
+		cosine = cosine.times(square).plus(inverseFactorials[i])
+		sine = sine.times(square).plus(inverseFactorials[i+1])
 	}
 	return sine.times(x), cosine
 }
 
-// sineCosine is for any finite angle.
-func sineCosine(x float64) (sine, cosine precise) {
-	var r precise
-	quarters := 0
+// sineCosine returns the sine and cosine of any finite x.
+func sineCosine(x float64) (sine, cosine doubleDouble) {
+	var r doubleDouble
+	quadrant := 0
 	if math.Abs(x) < 1<<20 {
-		n := math.RoundToEven(x * perHalfPi)
-		r, quarters = without(precise{x, 0}, n, halfPi[:]), int(n)
+		n := math.RoundToEven(x * invHalfPi)
+		r, quadrant = subtractMultiple(doubleDouble{x, 0}, n, halfPi[:]), int(n)
 	} else {
-		r, quarters = reduceLarge(x)
+		r, quadrant = reduceLarge(x)
 	}
-	sine, cosine = turn(r)
-	switch quarters & 3 {
+	sine, cosine = sinCosSeries(r)
+	switch quadrant & 3 {
 	case 1:
 		return cosine, sine.negative()
 	case 2:
@@ -151,14 +156,15 @@ func sineCosine(x float64) (sine, cosine precise) {
 	return sine, cosine
 }
 
-// angle is the one of the point (x, y), as C's atan2 has it. Neither may be near the ends of the range.
-func angle(y, x precise) precise {
+// angle returns the angle of the point (x, y), like C's atan2. Neither coordinate may be close to overflow or
+// underflow.
+func angle(y, x doubleDouble) doubleDouble {
 	low, high := math.Abs(y.high), math.Abs(x.high)
 	steep := low > high
 	if steep {
 		low, high = high, low
 	}
-	// Halving the angle three times lets a short series do.
+	// After the angle is halved three times, a short series suffices.
 	t := low / high
 	for range 3 {
 		t /= 1 + math.Sqrt(1+float64(t*t))
@@ -178,6 +184,6 @@ func angle(y, x precise) precise {
 		a = -a
 	}
 	sine, cosine := sineCosine(a)
-	rest := y.times(cosine).minus(x.times(sine)).over(x.times(cosine).plus(y.times(sine)))
-	return precise{a, 0}.plus(rest)
+	rest := y.times(cosine).minus(x.times(sine)).dividedBy(x.times(cosine).plus(y.times(sine)))
+	return doubleDouble{a, 0}.plus(rest)
 }

@@ -10,65 +10,66 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Program is a compiled script, or library of functions. Any number of States run it at a time.
+// Program is a compiled script or function library. Any number of States may run it concurrently.
 type Program struct {
 	Proto *Proto
-	Hash  string // of a script: SHA-1, in hexadecimal
-	Name  string // of a library; empty: its first line is wrong
-	Wrong string // why it cannot run, as EVAL answers
-	Flags Flags  // of a script: what its first line says
+	Hash  string // a script's SHA-1, in hexadecimal
+	Name  string // a library's name; empty if its shebang line is invalid
+	Wrong string // the error reply if the source is invalid, otherwise empty
+	Flags Flags  // the flags in a script's shebang line
 
-	source string
-	size   int // bytes
-	writes atomic.Int32
+	source            string
+	size              int // estimated memory, in bytes
+	runsUntilReadOnly atomic.Int32
 }
 
-// untilTried is how many runs without a change make it likely that the next one has none.
-const untilTried = 16
+// readOnlyStreak is the number of consecutive runs without a write after which the next run is expected not to write.
+const readOnlyStreak = 16
 
-// Ran notes whether a run has changed anything.
+// Ran records whether a run of the program has modified data.
 func (p *Program) Ran(changed bool) {
 	if changed {
-		if p.writes.Load() != untilTried {
-			p.writes.Store(untilTried)
+		if p.runsUntilReadOnly.Load() != readOnlyStreak {
+			p.runsUntilReadOnly.Store(readOnlyStreak)
 		}
-	} else if n := p.writes.Load(); n > 0 {
-		p.writes.CompareAndSwap(n, n-1)
+	} else if n := p.runsUntilReadOnly.Load(); n > 0 {
+		p.runsUntilReadOnly.CompareAndSwap(n, n-1)
 	}
 }
 
-// Reads says whether the script will probably change nothing: it never has, or not for a while.
-func (p *Program) Reads() bool { return p.writes.Load() == 0 }
+// Reads reports whether the script is likely to be read-only: it has never written, or not in its recent runs.
+func (p *Program) Reads() bool { return p.runsUntilReadOnly.Load() == 0 }
 
-// programCache holds the programs that were compiled last. Whether one is here changes nothing but the time that it takes.
+// programCache is an LRU cache of compiled programs. A hit or a miss affects only speed, never a result.
 type programCache struct {
 	lock.Shared
 	bySource map[string]*list.Element
-	byHash   map[string]*list.Element // of scripts
-	recent   list.List                // of *Program, the one used last first
+	byHash   map[string]*list.Element // for scripts
+	lru      list.List                // of *Program, most recently used first
 	bytes    int
 }
 
 const (
-	// maxPrograms bounds what each of them takes, bytes.
-	maxPrograms = 64 << 20
-	// programSize is what one takes beside its source and its functions: its places in the map and in the list.
-	programSize = 512
+	// maxCacheBytes limits the memory of each programCache.
+	maxCacheBytes = 64 << 20
+	// programOverhead is a program's memory apart from its source and code: its entries in the maps and the list.
+	programOverhead = 512
 )
 
 var compiledScripts, compiledLibraries programCache
 
-// ProgramOf is the program of a script's source.
-func ProgramOf(source []byte) *Program { return compiledScripts.of(source, compileScript) }
+// ProgramOf returns the compiled script for source, from the cache if possible. Program.Wrong reports compile errors.
+func ProgramOf(source []byte) *Program { return compiledScripts.getOrCompile(source, compileScript) }
 
-// KeptProgram is the program of a script's source, given its hash: it is found without a look at the source, if that is the program's own.
+// KeptProgram is like ProgramOf for a script whose hash is known. If source is the string that Program.Source returned,
+// a cached program is found without reading the source.
 func KeptProgram(hash, source string) *Program {
 	c := &compiledScripts
 	c.Lock()
 	e := c.byHash[hash]
 	if e != nil {
 		if p, _ := e.Value.(*Program); p.source == source {
-			c.recent.MoveToFront(e)
+			c.lru.MoveToFront(e)
 			c.Unlock()
 			return p
 		}
@@ -77,17 +78,19 @@ func KeptProgram(hash, source string) *Program {
 	return ProgramOf([]byte(source))
 }
 
-// Source is the program's source.
+// Source returns the program's source code.
 func (p *Program) Source() string { return p.source }
 
-// LibraryOf is the program of a library's source.
-func LibraryOf(source []byte) *Program { return compiledLibraries.of(source, compileLibrary) }
+// LibraryOf is like ProgramOf for the source of a function library.
+func LibraryOf(source []byte) *Program { return compiledLibraries.getOrCompile(source, compileLibrary) }
 
-func (c *programCache) of(source []byte, compile func(source string) *Program) *Program {
+// getOrCompile returns the cached program for source. On a miss it compiles and caches it, and evicts the least
+// recently used programs.
+func (c *programCache) getOrCompile(source []byte, compile func(source string) *Program) *Program {
 	c.Lock()
 	e := c.bySource[string(source)]
 	if e != nil {
-		c.recent.MoveToFront(e)
+		c.lru.MoveToFront(e)
 	}
 	c.Unlock()
 	if e != nil {
@@ -97,17 +100,17 @@ func (c *programCache) of(source []byte, compile func(source string) *Program) *
 	p := compile(string(source))
 	c.Lock()
 	defer c.Unlock()
-	if c.bySource[p.source] != nil { // another goroutine was quicker
+	if c.bySource[p.source] != nil { // another goroutine cached it first
 		return p
 	}
 	if c.bySource == nil {
 		c.bySource, c.byHash = map[string]*list.Element{}, map[string]*list.Element{}
 	}
-	e = c.recent.PushFront(p)
+	e = c.lru.PushFront(p)
 	c.bySource[p.source], c.byHash[p.Hash] = e, e
 	c.bytes += p.size
-	for c.bytes > maxPrograms && c.recent.Len() > 1 {
-		old, _ := c.recent.Remove(c.recent.Back()).(*Program)
+	for c.bytes > maxCacheBytes && c.lru.Len() > 1 {
+		old, _ := c.lru.Remove(c.lru.Back()).(*Program)
 		delete(c.bySource, old.source)
 		if c.byHash[old.Hash] != nil && c.byHash[old.Hash].Value == old {
 			delete(c.byHash, old.Hash)
@@ -117,14 +120,14 @@ func (c *programCache) of(source []byte, compile func(source string) *Program) *
 	return p
 }
 
-// Hash is the name that EVALSHA knows a script by.
+// Hash returns the hexadecimal SHA-1 of source, which identifies a script in EVALSHA.
 func Hash(source []byte) string {
 	sum := sha1.Sum(source)
 	return hex.EncodeToString(sum[:])
 }
 
 func compileScript(source string) *Program {
-	p := &Program{source: source, Hash: Hash([]byte(source)), size: programSize + len(source)}
+	p := &Program{source: source, Hash: Hash([]byte(source)), size: programOverhead + len(source)}
 	flags, flagged, body, err := SplitScript(source)
 	if err != nil {
 		p.Wrong = "ERR " + err.Error()
@@ -142,7 +145,7 @@ func compileScript(source string) *Program {
 }
 
 func compileLibrary(source string) *Program {
-	p := &Program{source: source, size: programSize + len(source)}
+	p := &Program{source: source, size: programOverhead + len(source)}
 	name, body, err := SplitLibrary(source)
 	if err != nil {
 		p.Wrong = "ERR " + err.Error()
@@ -157,17 +160,18 @@ func compileLibrary(source string) *Program {
 	return p
 }
 
-// states wait for their next script.
+// states holds idle States for reuse.
 var states = sync.Pool{New: func() any { return NewState(nil) }}
 
-// Borrow gives a State for a host. If it is not given back, the garbage collector frees it.
+// Borrow returns an idle or a new State that uses host. Calling GiveBack is optional: the garbage collector frees a
+// State that is not returned.
 func Borrow(host Host) *State {
 	s, _ := states.Get().(*State)
 	s.host = host
 	return s
 }
 
-// GiveBack ends the use of a State from Borrow. No script may be running.
+// GiveBack returns a State from Borrow to the pool. No script may be running.
 func (s *State) GiveBack() {
 	s.host = nil
 	states.Put(s)

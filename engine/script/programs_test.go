@@ -41,7 +41,7 @@ func TestProgramsAreShared(t *testing.T) {
 
 // TestTinyProgramsAreBounded: what counts is what a compiled script takes, and not its source alone.
 func TestTinyProgramsAreBounded(t *testing.T) {
-	const many = maxPrograms/programSize + 100
+	const many = maxCacheBytes/programOverhead + 100
 	for i := range many {
 		if p := ProgramOf([]byte("=" + strconv.Itoa(i))); p.Wrong == "" {
 			t.Fatal("it is no program")
@@ -49,7 +49,7 @@ func TestTinyProgramsAreBounded(t *testing.T) {
 	}
 	compiledScripts.Lock()
 	defer compiledScripts.Unlock()
-	if n := compiledScripts.recent.Len(); n >= many-100 || n != len(compiledScripts.bySource) || compiledScripts.bytes > maxPrograms {
+	if n := compiledScripts.lru.Len(); n >= many-100 || n != len(compiledScripts.bySource) || compiledScripts.bytes > maxCacheBytes {
 		t.Errorf("%d programs of %d bytes are kept, %d of them known by their source", n, compiledScripts.bytes, len(compiledScripts.bySource))
 	}
 }
@@ -67,7 +67,7 @@ func TestSizesOfPrograms(t *testing.T) {
 		runtime.GC()
 		runtime.ReadMemStats(&after)
 		takes := int(after.HeapAlloc-before.HeapAlloc) / len(all)
-		if said := all[0].size; said < takes || said > 3*takes+programSize {
+		if said := all[0].size; said < takes || said > 3*takes+programOverhead {
 			t.Errorf("%.40q takes %d bytes, and is said to take %d", source, takes, said)
 		}
 	}

@@ -122,7 +122,7 @@ func (w *wire) BulkString(s string)     { w.Bulk([]byte(s)) }
 func (w *wire) Simple(s string)         { fmt.Fprintf(w, "+%s\r\n", s) }
 func (w *wire) Error(s string)          { fmt.Fprintf(w, "-%s\r\n", s) }
 func (w *wire) Int(n int64)             { fmt.Fprintf(w, ":%d\r\n", n) }
-func (w *wire) Double(f float64)        { w.BulkString(string(appendSpecial(nil, f, 'g', 17))) }
+func (w *wire) Double(f float64)        { w.BulkString(string(appendFloat(nil, f, 'g', 17))) }
 func (w *wire) Null()                   { w.WriteString("$-1\r\n") }
 func (w *wire) NullArray()              { w.WriteString("*-1\r\n") }
 func (w *wire) Array(n int)             { fmt.Fprintf(w, "*%d\r\n", n) }

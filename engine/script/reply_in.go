@@ -6,23 +6,23 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// in makes Lua values of the reply to redis.call. It is a reply.Writer.
-type in struct {
-	s      *State
-	resp3  bool
-	result Value
-	failed bool // the reply is an error
-	reason string
-	open   []level
+// replyBuilder is a reply.Writer that converts the reply to redis.call into a Lua value.
+type replyBuilder struct {
+	s         *State
+	resp3     bool
+	result    Value
+	failed    bool // the reply is an error
+	errorText string
+	open      []aggregate
 }
 
-// level is an array, a map or a set that still waits for elements.
-type level struct {
-	into    *table
-	missing int // elements, or keys and values of a map
-	next    int // the index of the next element of an array
-	shape   shape
-	key     Value
+// aggregate is an array, a map or a set that is not yet complete.
+type aggregate struct {
+	table     *table
+	remaining int // elements still expected; a map's keys and values count separately
+	next      int // number of array elements stored so far
+	shape     shape
+	key       Value
 }
 
 type shape uint8
@@ -33,69 +33,72 @@ const (
 	shapeSet
 )
 
-func (r *in) reset(resp3 bool) {
-	r.resp3, r.result, r.failed, r.reason = resp3, Value{}, false, ""
+func (r *replyBuilder) reset(resp3 bool) {
+	r.resp3, r.result, r.failed, r.errorText = resp3, Value{}, false, ""
 	r.open = r.open[:0]
 }
 
-// hasRoom says whether so many bytes more may be allocated, and ends the script otherwise: after a Hold, later.
-func (r *in) hasRoom(n int) bool {
+// hasRoom reports whether the script may allocate n more bytes. If not, it aborts the script, or after Hold returns
+// false and defers the abort.
+func (r *replyBuilder) hasRoom(n int) bool {
 	if n > r.s.bytes {
 		r.s.charge(n)
 		r.s.bytes += n // the allocation itself is charged later
 	}
-	return r.s.late == nil
+	return r.s.deferredErr == nil
 }
 
-// put takes a complete value.
-func (r *in) put(v Value) {
-	if r.s.late != nil {
+// put adds v to the innermost open aggregate, or makes it the result if none is open.
+func (r *replyBuilder) put(v Value) {
+	if r.s.deferredErr != nil {
 		return
 	}
-	r.s.extra(extraElement)
+	r.s.spendExtra(extraElement)
 	if len(r.open) == 0 {
 		r.result = v
 		return
 	}
 	l := &r.open[len(r.open)-1]
 	r.element(l, v)
-	if l.missing--; l.missing == 0 {
+	if l.remaining--; l.remaining == 0 {
 		r.open = r.open[:len(r.open)-1]
 	}
 }
 
-func (r *in) element(l *level, v Value) {
+// element stores v as the next element of l.
+func (r *replyBuilder) element(l *aggregate, v Value) {
 	switch l.shape {
 	case shapeArray:
 		l.next++
-		l.into.setAt(r.s, l.next, v)
+		l.table.setAt(r.s, l.next, v)
 	case shapeSet:
-		l.into.put(r.s, v, trueValue)
+		l.table.setIfValidKey(r.s, v, trueValue)
 	case shapeMap:
-		if l.missing%2 == 0 {
+		if l.remaining%2 == 0 {
 			l.key = v
 		} else {
-			l.into.put(r.s, l.key, v)
+			l.table.setIfValidKey(r.s, l.key, v)
 		}
 	}
 }
 
-// put is set for a key that may be nil, which has no place.
-func (t *table) put(s *State, key, v Value) {
+// setIfValidKey is like set, but ignores a nil or NaN key.
+func (t *table) setIfValidKey(s *State, key, v Value) {
 	if !key.isNil() && (!key.isNumber() || key.float() == key.float()) {
 		t.set(s, key, v)
 	}
 }
 
-// begin opens an aggregate of n elements. It is an element of the one around already; its own elements follow.
-func (r *in) begin(shape shape, name Value, n int) {
+// begin opens an aggregate of n elements, wrapped in {name = ...} unless name is nil. The aggregate is added to its
+// parent immediately, and the next n values fill it.
+func (r *replyBuilder) begin(shape shape, name Value, n int) {
 	if !r.hasRoom(n * valueSize) {
 		return
 	}
-	r.s.extra(extraReply)
+	r.s.spendExtra(extraReply)
 	t := r.s.newTable(0, 0)
 	if n > shortArray && r.s.memory.reclaims {
-		t = &table{id: t.id} // a table of the pool would keep its elements in memory until the script ends
+		t = &table{id: t.id} // a pooled table would keep its elements in memory until the script ends
 	}
 	v := tableValue(t)
 	if !name.isNil() {
@@ -104,16 +107,16 @@ func (r *in) begin(shape shape, name Value, n int) {
 		v = tableValue(outer)
 	}
 	if shape == shapeArray && n > 0 {
-		t.resize(r.s, arrayFor(n), 0)
+		t.resize(r.s, grownArraySize(n), 0)
 	}
 	r.put(v)
 	if n > 0 {
-		r.open = append(r.open, level{into: t, missing: n, shape: shape})
+		r.open = append(r.open, aggregate{table: t, remaining: n, shape: shape})
 	}
 }
 
-// arrayFor is the size that an array has grown to when n elements have been added one after the other.
-func arrayFor(n int) int {
+// grownArraySize returns the size of a table's array part after n elements have been appended one by one.
+func grownArraySize(n int) int {
 	size := 1
 	for size < n {
 		size *= 2
@@ -121,8 +124,9 @@ func arrayFor(n int) int {
 	return size
 }
 
-func (r *in) named(name, v Value) {
-	if r.s.late != nil {
+// putWrapped puts the table {name = v}.
+func (r *replyBuilder) putWrapped(name, v Value) {
+	if r.s.deferredErr != nil {
 		return
 	}
 	t := r.s.newTable(0, 1)
@@ -130,51 +134,51 @@ func (r *in) named(name, v Value) {
 	r.put(tableValue(t))
 }
 
-func (r *in) Bulk(b []byte) {
+func (r *replyBuilder) Bulk(b []byte) {
 	if r.hasRoom(len(b)) {
 		r.put(r.s.bytesValue(b))
 	}
 }
 
-func (r *in) BulkString(s string) { r.Bulk([]byte(s)) }
-func (r *in) Simple(s string)     { r.named(fieldOK, r.text(s)) }
-func (r *in) Int(n int64)         { r.put(number(float64(n))) }
+func (r *replyBuilder) BulkString(s string) { r.Bulk([]byte(s)) }
+func (r *replyBuilder) Simple(s string)     { r.putWrapped(fieldOK, r.text(s)) }
+func (r *replyBuilder) Int(n int64)         { r.put(number(float64(n))) }
 
-// text is a string that the host has made.
-func (r *in) text(s string) Value {
+// text charges for a string from the host and returns it as a Value.
+func (r *replyBuilder) text(s string) Value {
 	r.s.charge(len(s))
-	return r.s.textValue(s)
+	return r.s.stringValue(s)
 }
 
-func (r *in) Error(message string) {
+func (r *replyBuilder) Error(message string) {
 	if r.failed = len(r.open) == 0; r.failed {
-		r.reason = message
+		r.errorText = message
 	}
-	r.s.extra(2 * extraReply)
+	r.s.spendExtra(2 * extraReply)
 	t := r.s.newTable(0, 0)
 	t.set(r.s, fieldErr, r.text(message))
-	t.set(r.s, fieldUncount, trueValue)
+	t.set(r.s, fieldIgnoreStats, trueValue)
 	r.put(tableValue(t))
 }
 
-func (r *in) Double(f float64) {
+func (r *replyBuilder) Double(f float64) {
 	if r.resp3 {
-		r.named(fieldDouble, number(f))
+		r.putWrapped(fieldDouble, number(f))
 		return
 	}
 	if math.IsNaN(f) {
 		r.BulkString("nan")
 		return
 	}
-	r.s.extra(extraNumber)
-	if r.s.measured { // in entries of level 1, scripts got the 17 digits of Redis 7.0
+	r.s.spendExtra(extraNumber)
+	if r.s.measured { // in entries of feature level 1, scripts got Redis 7.0's 17 digits
 		r.Bulk(reply.AppendDouble(nil, f))
 		return
 	}
-	r.Bulk(appendSpecial(nil, f, 'g', 17))
+	r.Bulk(appendFloat(nil, f, 'g', 17))
 }
 
-func (r *in) Null() {
+func (r *replyBuilder) Null() {
 	if r.resp3 {
 		r.put(Value{})
 	} else {
@@ -182,9 +186,9 @@ func (r *in) Null() {
 	}
 }
 
-func (r *in) NullArray() { r.Null() }
+func (r *replyBuilder) NullArray() { r.Null() }
 
-func (r *in) Bool(b bool) {
+func (r *replyBuilder) Bool(b bool) {
 	switch {
 	case r.resp3:
 		r.put(boolean(b))
@@ -195,9 +199,9 @@ func (r *in) Bool(b bool) {
 	}
 }
 
-func (r *in) Array(n int) { r.begin(shapeArray, Value{}, n) }
+func (r *replyBuilder) Array(n int) { r.begin(shapeArray, Value{}, n) }
 
-func (r *in) Map(n int) {
+func (r *replyBuilder) Map(n int) {
 	if r.resp3 {
 		r.begin(shapeMap, fieldMap, 2*n)
 	} else {
@@ -205,7 +209,7 @@ func (r *in) Map(n int) {
 	}
 }
 
-func (r *in) Pairs(n int) {
+func (r *replyBuilder) Pairs(n int) {
 	if r.resp3 {
 		r.Array(n)
 	} else {
@@ -213,13 +217,13 @@ func (r *in) Pairs(n int) {
 	}
 }
 
-func (r *in) Pair() {
+func (r *replyBuilder) Pair() {
 	if r.resp3 {
 		r.Array(2)
 	}
 }
 
-func (r *in) Keyed(n int) {
+func (r *replyBuilder) Keyed(n int) {
 	if r.resp3 {
 		r.Map(n)
 	} else {
@@ -227,13 +231,13 @@ func (r *in) Keyed(n int) {
 	}
 }
 
-func (r *in) Key() {
+func (r *replyBuilder) Key() {
 	if !r.resp3 {
 		r.Array(2)
 	}
 }
 
-func (r *in) Set(n int) {
+func (r *replyBuilder) Set(n int) {
 	if r.resp3 {
 		r.begin(shapeSet, fieldSet, n)
 	} else {
@@ -241,7 +245,7 @@ func (r *in) Set(n int) {
 	}
 }
 
-func (r *in) Verbatim(format, s string) {
+func (r *replyBuilder) Verbatim(format, s string) {
 	if !r.resp3 {
 		r.BulkString(s)
 		return
@@ -249,16 +253,16 @@ func (r *in) Verbatim(format, s string) {
 	t := r.s.newTable(0, 2)
 	t.set(r.s, fieldString, r.text(s))
 	t.set(r.s, fieldFormat, r.text(format))
-	r.named(fieldVerbatim, tableValue(t))
+	r.putWrapped(fieldVerbatim, tableValue(t))
 }
 
-// appendArgument writes a number as an argument of a command, as Redis does from 7.2 on.
+// appendArgument formats a number as a command argument, as Redis 7.2 and later do.
 func appendArgument(b []byte, f float64) []byte {
 	switch {
 	case f == 0:
 		return append(b, '0') // also -0
 	case f-f != 0:
-		return appendSpecial(b, f, 'g', 17)
+		return appendFloat(b, f, 'g', 17)
 	}
 	return reply.AppendDouble(b, f)
 }

@@ -7,71 +7,73 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// The fields of a table that stands for a reply of another shape than an array.
+// The fields that mark a table as a reply type other than an array.
 var (
-	fieldErr      = constant("err")
-	fieldOK       = constant("ok")
-	fieldDouble   = constant("double")
-	fieldMap      = constant("map")
-	fieldSet      = constant("set")
-	fieldBig      = constant("big_number")
-	fieldVerbatim = constant("verbatim_string")
-	fieldFormat   = constant("format")
-	fieldString   = constant("string")
-	fieldUncount  = constant("ignore_error_stats_update")
+	fieldErr         = constant("err")
+	fieldOK          = constant("ok")
+	fieldDouble      = constant("double")
+	fieldMap         = constant("map")
+	fieldSet         = constant("set")
+	fieldBig         = constant("big_number")
+	fieldVerbatim    = constant("verbatim_string")
+	fieldFormat      = constant("format")
+	fieldString      = constant("string")
+	fieldIgnoreStats = constant("ignore_error_stats_update")
 )
 
 const (
-	// outPlaces is how many places redis-server's conversion may use of Lua's stack. A table takes one, a map three.
-	outPlaces  = 8000
-	outReserve = 4
-	outFirst   = 2
+	// replyStackSlots is the number of Lua stack slots that redis-server's conversion may use. Each level of an array
+	// takes one, and each level of a map three.
+	replyStackSlots   = 8000
+	replyStackReserve = 4
+	replyStackBase    = 2
 
-	outHeader = 16 // bytes that a number takes in a reply, or the header of a text
+	replyHeaderSize = 16 // bytes charged for a number in a reply, or for a string's header
 )
 
-// out writes what a script returns as a reply.
-type out struct {
-	s     *State
-	to    reply.Writer
-	resp3 bool // the script has called redis.setresp(3)
-	dry   bool
+// replyEncoder writes a script's return value as a reply.
+type replyEncoder struct {
+	s      *State
+	to     reply.Writer
+	resp3  bool // the script has called redis.setresp(3)
+	dryRun bool
 }
 
-// writeReply converts a value, as redis-server does it. A dry run comes first and pays for all: a reply can be much larger than
-// the table that it is made of, which may hold the same string or itself many times over. Nothing stops the second run, so
-// no reply ends half-way.
+// writeReply converts v to a reply as redis-server does. A reply can be much larger than its table, which may refer to
+// one string or to itself many times, so a dry run first charges the whole cost. The second pass cannot be aborted, so
+// no reply is left incomplete.
 func (s *State) writeReply(v Value, to reply.Writer) {
-	o := out{s: s, to: to, resp3: s.resp3}
+	o := replyEncoder{s: s, to: to, resp3: s.resp3}
 	if v.isTable() {
-		o.to, o.dry = &s.toll, true
-		o.value(v, outFirst)
-		o.to, o.dry = to, false
+		o.to, o.dryRun = &s.meter, true
+		o.value(v, replyStackBase)
+		o.to, o.dryRun = to, false
 	}
 	steps := s.steps
 	s.steps = math.MaxInt
-	o.value(v, outFirst)
+	o.value(v, replyStackBase)
 	s.steps = steps
 }
 
-// toll is the dry run's reply.Writer: it charges for texts.
-type toll struct {
+// replyMeter is the reply.Writer of the dry run. It charges for strings and writes nothing.
+type replyMeter struct {
 	reply.Writer
 	s *State
 }
 
-func (t *toll) Bulk(b []byte)             { t.s.charge(len(b)) }
-func (t *toll) BulkString(s string)       { t.s.charge(len(s)) }
-func (t *toll) Simple(s string)           { t.s.charge(len(s)) }
-func (t *toll) Error(message string)      { t.s.charge(len(message)) }
-func (t *toll) Verbatim(format, s string) { t.s.charge(len(format) + len(s)) }
+func (t *replyMeter) Bulk(b []byte)             { t.s.charge(len(b)) }
+func (t *replyMeter) BulkString(s string)       { t.s.charge(len(s)) }
+func (t *replyMeter) Simple(s string)           { t.s.charge(len(s)) }
+func (t *replyMeter) Error(message string)      { t.s.charge(len(message)) }
+func (t *replyMeter) Verbatim(format, s string) { t.s.charge(len(format) + len(s)) }
 
-func (o *out) value(v Value, used int) {
-	if o.dry {
-		o.s.work(1)
-		o.s.charge(outHeader)
+// value writes v. used is the number of Lua stack slots that redis-server would be using.
+func (o *replyEncoder) value(v Value, used int) {
+	if o.dryRun {
+		o.s.spendSteps(1)
+		o.s.charge(replyHeaderSize)
 	}
-	if used+outReserve > outPlaces {
+	if used+replyStackReserve > replyStackSlots {
 		o.to.Error("ERR reached lua stack limit")
 		return
 	}
@@ -79,7 +81,7 @@ func (o *out) value(v Value, used int) {
 	case kindString:
 		o.to.Bulk(v.bytes())
 	case kindNumber:
-		o.to.Int(truncated(v.float()))
+		o.to.Int(toInt64(v.float()))
 	case kindTrue, kindFalse:
 		o.boolean(v.kind() == kindTrue)
 	case kindTable:
@@ -89,7 +91,7 @@ func (o *out) value(v Value, used int) {
 	}
 }
 
-func (o *out) boolean(b bool) {
+func (o *replyEncoder) boolean(b bool) {
 	switch {
 	case o.resp3:
 		o.to.Bool(b)
@@ -100,17 +102,19 @@ func (o *out) boolean(b bool) {
 	}
 }
 
-// answerError answers an error that a table stands for. That of a call was told when the host answered it.
-func answerError(to reply.Writer, t *table, message string) {
-	if calls, ok := to.(reply.Calls); ok && t.isFailure() {
+// writeError writes message as the reply for the error table t. The error of a redis.call is marked as a repeat,
+// because it was already reported when the host returned it.
+func writeError(to reply.Writer, t *table, message string) {
+	if calls, ok := to.(reply.Calls); ok && t.isCallError() {
 		calls.ErrorAgain(message)
 		return
 	}
 	to.Error(message)
 }
 
-// isFailure says whether the table is the error of a call. It takes no steps: other replicas do not ask.
-func (t *table) isFailure() bool {
+// isCallError reports whether t is the error reply of a redis.call. It spends no steps, because not every replica calls
+// it.
+func (t *table) isCallError() bool {
 	for i := range t.nodes {
 		if n := &t.nodes[i]; n.key.isString() && n.key.str() == "ignore_error_stats_update" && !n.val.falsy() {
 			return true
@@ -119,18 +123,19 @@ func (t *table) isFailure() bool {
 	return false
 }
 
-// oneLine is what a status or an error can hold.
+// oneLine makes s valid in a status or an error reply: it cuts s at a zero byte and replaces line breaks with spaces.
 func oneLine(s string) string {
-	if s = cText(s); strings.ContainsAny(s, "\r\n") {
+	if s = cString(s); strings.ContainsAny(s, "\r\n") {
 		return strings.NewReplacer("\r", " ", "\n", " ").Replace(s)
 	}
 	return s
 }
 
-func (o *out) table(t *table, used int) {
+// table writes t as the reply type that its fields select, or else as an array that ends before the first nil.
+func (o *replyEncoder) table(t *table, used int) {
 	if len(t.nodes) > 0 {
 		if v := t.field(o.s, fieldErr); v.isString() {
-			answerError(o.to, t, oneLine(v.owned()))
+			writeError(o.to, t, oneLine(v.owned()))
 			return
 		}
 		if v := t.field(o.s, fieldOK); v.isString() {
@@ -173,7 +178,8 @@ func (o *out) table(t *table, used int) {
 	}
 }
 
-func (o *out) count(t *table) int {
+// count returns the number of keys in t.
+func (o *replyEncoder) count(t *table) int {
 	n := 0
 	for k, _, _ := t.next(o.s, Value{}); !k.isNil(); k, _, _ = t.next(o.s, k) {
 		n++
@@ -181,7 +187,8 @@ func (o *out) count(t *table) int {
 	return n
 }
 
-func (o *out) pairs(t *table, used int, withValues bool) {
+// pairs writes the keys of t, each followed by its value if withValues is set.
+func (o *replyEncoder) pairs(t *table, used int, withValues bool) {
 	for k, v, _ := t.next(o.s, Value{}); !k.isNil(); k, v, _ = t.next(o.s, k) {
 		if withValues {
 			o.value(k, used+4)

@@ -1,6 +1,6 @@
-// Package script runs Lua 5.1 as redis-server 7.0 offers it, inside a replicated state machine: everything that a script
-// can observe is a function of its source, its arguments and what the host answers. No clock, no address, no order of a
-// Go map and no version of Go shows.
+// Package script runs Lua 5.1, as provided by redis-server 7.0, inside a replicated state machine. Everything that a
+// script can observe is a function of its source, its arguments and the host's replies. Clocks, memory addresses, the
+// iteration order of Go maps and the Go version have no visible effect.
 package script
 
 import (
@@ -9,13 +9,14 @@ import (
 	"strings"
 )
 
-// Compile turns a source into a program. The name is what errors call it: one that begins with @ or = is shown without
-// that. The error is in the words of Lua, with the place in the source.
+// Compile compiles Lua source code. name is the chunk name in error messages, where a leading @ or = is omitted. A
+// syntax error has Lua's text, including the source position.
 func Compile(source, name string) (*Proto, error) { return compileSource(source, name, compileNesting) }
 
-// compileNesting is how deep redis-server is in calls when it compiles a script: the source may nest that much less.
+// compileNesting is redis-server's call depth when it compiles a script. It counts against maxNesting.
 const compileNesting = 1
 
+// compileSource is Compile with the given initial nesting level.
 func compileSource(source, name string, nesting int) (p *Proto, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -29,28 +30,29 @@ func compileSource(source, name string, nesting int) (p *Proto, err error) {
 	if len(source) > maxSource {
 		return nil, errors.New("the source has more than " + strconv.Itoa(maxSource) + " bytes")
 	}
-	chunk := chunkName(name, syntaxName)
-	return compile(parse(source, chunk, nesting), &unit{chunk, chunkName(name, runtimeName), name, 0}), nil
+	chunk := chunkName(name, syntaxNameSize)
+	return compile(parse(source, chunk, nesting), &compileUnit{chunk, chunkName(name, runtimeNameSize), name, 0}), nil
 }
 
-// maxSource bounds what a compilation takes, which is about a hundred times as much.
+// maxSource limits the size of a source, because compilation needs about a hundred times as much memory.
 const maxSource = 4 << 20
 
-// The room for the name of a source, with the zero byte of a C string, in errors of the parser and of a script that runs.
+// The sizes of Lua's buffers for a chunk name, including the terminating zero byte, in syntax errors and in runtime
+// errors.
 const (
-	syntaxName  = 80
-	runtimeName = 60
+	syntaxNameSize  = 80
+	runtimeNameSize = 60
 )
 
-// chunkName is the name of a source as errors show it.
-func chunkName(name string, room int) string {
+// chunkName formats a chunk name for error messages as Lua does, shortened to fit a buffer of the given size.
+func chunkName(name string, size int) string {
 	switch {
 	case strings.HasPrefix(name, "="):
-		return name[1:min(len(name), room)]
+		return name[1:min(len(name), size)]
 	case strings.HasPrefix(name, "@"):
 		name = name[1:]
-		if most := room - 8; len(name) > most {
-			return "..." + name[len(name)-most:]
+		if limit := size - 8; len(name) > limit {
+			return "..." + name[len(name)-limit:]
 		}
 		return name
 	}
@@ -58,8 +60,8 @@ func chunkName(name string, room int) string {
 	if before, _, found := strings.Cut(line, "\r"); found {
 		line, cut = before, true
 	}
-	if most := room - 17; len(line) > most {
-		line, cut = line[:most], true
+	if limit := size - 17; len(line) > limit {
+		line, cut = line[:limit], true
 	}
 	if cut {
 		line += "..."

@@ -1,11 +1,11 @@
 package script
 
-// slow does any instruction that execute has no quick way for. For jumps it says whether to jump, for a tail call
-// whether another function is to be run.
+// slow executes an instruction for which execute has no fast path. For a jump it reports whether to take it, and for a
+// tail call whether a new Lua function has been entered.
 func (t *thread) slow(i instruction) bool {
 	f := &t.frames[len(t.frames)-1]
 	p, base := f.function.proto, int(f.base)
-	open := t.top // the end of open results, for the few instructions that take them
+	open := t.top // end of a multi-value result, for the instructions that consume one
 	t.top = base + p.registers
 	a := base + int(i.a())
 	b := base + int(i.b())
@@ -18,8 +18,8 @@ func (t *thread) slow(i instruction) bool {
 	case opNil:
 		clear(t.stack[a : a+int(i.b())+1])
 		return false
-	case opCapture:
-		f.function.captured[i.a()].v = t.stack[b]
+	case opSetUpvalue:
+		f.function.upvalues[i.a()].v = t.stack[b]
 		return false
 	case opGetGlobal:
 		v = t.index(tableValue(t.state.globals), p.constants[i.d()], -1)
@@ -28,7 +28,7 @@ func (t *thread) slow(i instruction) bool {
 	case opGetInt:
 		v = t.index(t.stack[b], integer(i.d()), 0)
 	case opGetIndex:
-		v = t.index(t.stack[b], t.key(base+int(i.c())), 0)
+		v = t.index(t.stack[b], t.hashedKey(base+int(i.c())), 0)
 	case opSelf:
 		object := t.stack[b]
 		t.stack[a+1] = object
@@ -43,14 +43,14 @@ func (t *thread) slow(i instruction) bool {
 		t.setIndex(t.stack[a], integer(i.d()), t.stack[b])
 		return false
 	case opSetIndex:
-		t.setIndex(t.stack[a], t.key(base+int(i.c())), t.stack[b])
+		t.setIndex(t.stack[a], t.hashedKey(base+int(i.c())), t.stack[b])
 		return false
 	case opAdd, opSub, opMul, opDiv, opMod, opPow:
 		v = t.arithmetic(i.op()-opAdd, t.stack[b], t.stack[base+int(i.c())])
 	case opAddConstant, opSubConstant, opMulConstant, opDivConstant, opModConstant, opPowConstant:
 		v = t.arithmetic(i.op()-opAddConstant, t.stack[b], p.constants[i.d()])
 	case opMinus:
-		v = t.minus(t.stack[b])
+		v = t.negate(t.stack[b])
 	case opLength:
 		v = t.length(t.stack[b])
 	case opConcat:
@@ -58,7 +58,7 @@ func (t *thread) slow(i instruction) bool {
 	case opClosure:
 		v = t.closure(p.inner[i.d()], base)
 	case opTable:
-		v = tableValue(t.state.newTable(longSize(i.b()), longSize(i.c())))
+		v = tableValue(t.state.newTable(decodeSize(i.b()), decodeSize(i.c())))
 	default:
 		return t.slowFlow(i, p, base, open)
 	}
@@ -66,55 +66,55 @@ func (t *thread) slow(i instruction) bool {
 	return false
 }
 
-// key is the value of a register that is about to be a key. A string keeps its hash there for the next time.
-func (t *thread) key(at int) Value {
+// hashedKey returns the value at a stack index for use as a table key. It caches a string's hash in the stack slot.
+func (t *thread) hashedKey(at int) Value {
 	if v := t.stack[at]; v.isString() {
 		t.stack[at] = t.state.hashed(v)
 	}
 	return t.stack[at]
 }
 
-// slowFlow is the part of slow that calls and compares.
+// slowFlow is the part of slow that handles comparisons, calls, loops, varargs and opSetList.
 func (t *thread) slowFlow(i instruction, p *Proto, base, open int) bool {
 	a := base + int(i.a())
 	switch i.op() {
 	case opIfEqual:
 		return t.equal(t.stack[a], t.stack[base+i.wide()])
-	case opIfUnequal:
+	case opIfNotEqual:
 		return !t.equal(t.stack[a], t.stack[base+i.wide()])
 	case opIfEqualConstant:
-		return t.state.same(t.stack[a], p.constants[i.wide()])
-	case opIfUnequalConstant:
-		return !t.state.same(t.stack[a], p.constants[i.wide()])
+		return t.state.rawEqual(t.stack[a], p.constants[i.wide()])
+	case opIfNotEqualConstant:
+		return !t.state.rawEqual(t.stack[a], p.constants[i.wide()])
 	case opIfLess, opIfNotLess:
 		return t.less(t.stack[a], t.stack[base+i.wide()]) == (i.op() == opIfLess)
-	case opIfAtMost, opIfNotAtMost:
-		return t.atMost(t.stack[a], t.stack[base+i.wide()]) == (i.op() == opIfAtMost)
+	case opIfLessEqual, opIfNotLessEqual:
+		return t.lessEqual(t.stack[a], t.stack[base+i.wide()]) == (i.op() == opIfLessEqual)
 	case opIfLessConstant, opIfNotLessConstant:
 		return t.less(t.stack[a], p.constants[i.wide()]) == (i.op() == opIfLessConstant)
-	case opIfAtMostConstant, opIfNotAtMostConstant:
-		return t.atMost(t.stack[a], p.constants[i.wide()]) == (i.op() == opIfAtMostConstant)
-	case opIfMoreConstant, opIfNotMoreConstant:
-		return t.less(p.constants[i.wide()], t.stack[a]) == (i.op() == opIfMoreConstant)
-	case opIfAtLeastConstant, opIfNotAtLeastConstant:
-		return t.atMost(p.constants[i.wide()], t.stack[a]) == (i.op() == opIfAtLeastConstant)
+	case opIfLessEqualConstant, opIfNotLessEqualConstant:
+		return t.lessEqual(t.stack[a], p.constants[i.wide()]) == (i.op() == opIfLessEqualConstant)
+	case opIfGreaterConstant, opIfNotGreaterConstant:
+		return t.less(p.constants[i.wide()], t.stack[a]) == (i.op() == opIfGreaterConstant)
+	case opIfGreaterEqualConstant, opIfNotGreaterEqualConstant:
+		return t.lessEqual(p.constants[i.wide()], t.stack[a]) == (i.op() == opIfGreaterEqualConstant)
 	case opCall:
-		t.callOther(i, a, open)
+		t.callNonFunction(i, a, open)
 	case opTailCall:
 		return t.tailCall(i, a, open)
 	case opForPrepare:
 		t.prepareLoop(a)
 		return true
 	case opForEach:
-		t.state.work(-(i.d() + 1) >> codeShift) // its first step is that of the iterator
+		t.state.spendSteps(-(i.d() + 1) >> codeShift) // the iterator's call pays the first step
 		return t.forEach(a, int(i.c()))
-	case opDots:
-		t.dots(i, a)
+	case opVararg:
+		t.copyVarargs(i, a)
 	case opSetList:
 		n := int(i.b())
 		if n == 0 {
 			n = open - a - 1
-			t.state.copied(n)
+			t.state.spendCopy(n)
 		}
 		list := t.stack[a].table()
 		if last := i.d() + n; last > len(list.array) {
@@ -130,52 +130,53 @@ const (
 	functionSize = 64
 )
 
-// box puts the value of a register into a new cell.
+// box replaces the value at a stack index with a new cell that holds it.
 func (t *thread) box(at int) {
 	t.stack[at] = cellValue(&cell{t.stack[at]})
 }
 
+// closure creates a closure of p in the running function, whose registers start at base.
 func (t *thread) closure(p *Proto, base int) Value {
 	s := t.state
-	s.charge(functionSize + 8*len(p.captures))
+	s.charge(functionSize + 8*len(p.upvalues))
 	f := &function{proto: p, id: s.newID()}
-	if len(p.captures) > 0 {
-		outer := t.frames[len(t.frames)-1].function.captured
-		f.captured = make([]*cell, len(p.captures))
-		for i, c := range p.captures {
-			if c.register {
-				f.captured[i] = (*cell)(t.stack[base+int(c.index)].p)
+	if len(p.upvalues) > 0 {
+		outer := t.frames[len(t.frames)-1].function.upvalues
+		f.upvalues = make([]*cell, len(p.upvalues))
+		for i, c := range p.upvalues {
+			if c.inRegister {
+				f.upvalues[i] = (*cell)(t.stack[base+int(c.index)].p)
 			} else {
-				f.captured[i] = outer[c.index]
+				f.upvalues[i] = outer[c.index]
 			}
 		}
 	}
 	return functionValue(f)
 }
 
-// callOther calls a value that is no function.
-func (t *thread) callOther(i instruction, at, open int) {
+// callNonFunction executes the call instruction i through the __call metamethod of the value at stack index at.
+func (t *thread) callNonFunction(i instruction, at, open int) {
 	n := int(i.b()) - 1
 	if n < 0 {
 		n = open - at - 1
 	}
-	n = t.callable(at, n, 0)
+	n = t.insertCallMetamethod(at, n, 0)
 	t.top = max(t.top, at+1+n)
 	got := t.call(at, n)
 	if want := int(i.c()) - 1; want >= 0 {
-		t.fill(at, got, want)
+		t.padWithNil(at, got, want)
 	}
 }
 
-// tailCall lets a Lua function take the place of the one that runs. One of the library is called like any other: the next
-// instruction returns its results.
+// tailCall replaces the running frame with a Lua function and returns true. A native function is called normally:
+// tailCall returns false, and the next instruction returns the results.
 func (t *thread) tailCall(i instruction, at, open int) bool {
 	n := int(i.b()) - 1
 	if n < 0 {
 		n = open - at - 1
 	}
 	if !t.stack[at].isFunction() {
-		n = t.callable(at, n, 0)
+		n = t.insertCallMetamethod(at, n, 0)
 	}
 	fn := t.stack[at].function()
 	if fn.native != nil {
@@ -186,10 +187,12 @@ func (t *thread) tailCall(i instruction, at, open int) bool {
 	copy(t.stack[f.result:], t.stack[at:at+1+n])
 	t.frames = t.frames[:len(t.frames)-1]
 	t.enter(fn, int(f.result), n, int(f.want))
-	t.frames[len(t.frames)-1].tails = f.tails + 1
+	t.frames[len(t.frames)-1].tailCalls = f.tailCalls + 1
 	return true
 }
 
+// prepareLoop converts the start, limit and step of a numeric for loop to numbers, and subtracts one step from the
+// start.
 func (t *thread) prepareLoop(at int) {
 	for i, what := range [...]string{"initial value", "limit", "step"} {
 		f, ok := t.state.toNumber(t.stack[at+i])
@@ -201,12 +204,12 @@ func (t *thread) prepareLoop(at int) {
 	t.stack[at] = number(t.stack[at].float() - t.stack[at+2].float())
 }
 
-// forEach takes the next step of a generic loop and says whether there was one.
+// forEach advances a generic for loop with want variables, and reports whether the loop continues.
 func (t *thread) forEach(at, want int) bool {
-	k, v, ok := t.step(at)
+	k, v, ok := t.stepBuiltinIterator(at)
 	if !ok {
 		copy(t.stack[at+3:at+6], t.stack[at:at+3])
-		t.fill(at+3, t.call(at+3, 2), want)
+		t.padWithNil(at+3, t.call(at+3, 2), want)
 		t.stack[at+2] = t.stack[at+3]
 		return !t.stack[at+3].isNil()
 	}
@@ -216,28 +219,28 @@ func (t *thread) forEach(at, want int) bool {
 	t.stack[at+2], t.stack[at+3] = k, k
 	if want > 1 {
 		t.stack[at+4] = v
-		t.fill(at+3, 2, want)
+		t.padWithNil(at+3, 2, want)
 	}
 	return true
 }
 
-// step does what the iterators of pairs and ipairs do, without a call. It is not ok for others.
-func (t *thread) step(at int) (k, v Value, ok bool) {
+// stepBuiltinIterator advances the iterator of pairs or ipairs without a call. ok is false for any other iterator.
+func (t *thread) stepBuiltinIterator(at int) (k, v Value, ok bool) {
 	s, f, control := t.state, t.stack[at], t.stack[at+2]
 	if !f.isFunction() || !t.stack[at+1].isTable() {
 		return Value{}, Value{}, false
 	}
 	list := t.stack[at+1].table()
 	switch {
-	case f.function() == s.nexts:
-		s.work(1)
+	case f.function() == s.pairsIterator:
+		s.spendSteps(1)
 		if k, v, ok = list.next(s, control); !ok {
 			t.throw("invalid key to 'next'")
 		}
 		return k, v, true
-	case f.function() == s.counts && control.isNumber():
-		s.work(1)
-		i := int(int32(truncated(control.float()))) + 1
+	case f.function() == s.ipairsIterator && control.isNumber():
+		s.spendSteps(1)
+		i := int(int32(toInt64(control.float()))) + 1
 		if v = list.at(t.state, i); !v.isNil() {
 			k = integer(i)
 		}
@@ -246,17 +249,18 @@ func (t *thread) step(at int) (k, v Value, ok bool) {
 	return Value{}, Value{}, false
 }
 
-func (t *thread) dots(i instruction, at int) {
+// copyVarargs executes opVararg: it copies the running function's varargs to stack index at.
+func (t *thread) copyVarargs(i instruction, at int) {
 	f := &t.frames[len(t.frames)-1]
 	n := int(i.b()) - 1
 	if n < 0 {
-		n = int(f.extra)
-		t.ensure(at + n)
+		n = int(f.varargs)
+		t.ensureStack(at + n)
 		t.top = at + n
-		t.state.copied(n)
+		t.state.spendCopy(n)
 	}
-	have := min(n, int(f.extra))
-	from := int(f.base - f.extra)
+	have := min(n, int(f.varargs))
+	from := int(f.base - f.varargs)
 	copy(t.stack[at:], t.stack[from:from+have])
-	t.fill(at, have, n)
+	t.padWithNil(at, have, n)
 }

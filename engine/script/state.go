@@ -7,107 +7,109 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// State runs scripts, one at a time. Its tables, stacks and buffers serve again for the next script.
+// State runs scripts, one at a time. It reuses its tables, stacks and buffers from one script to the next.
 type State struct {
-	// steps and bytes are what is left of the budgets. Steps come in portions, between which the host is asked whether
-	// to go on; reserve is what has not been portioned out.
+	// steps and bytes are the remaining budgets. Steps are granted in batches of pollInterval, with a call to poll
+	// between batches; reserve holds the steps that have not been granted yet.
 	steps   int
 	reserve int
 	bytes   int
 	poll    func() error
 
-	// The global variables: those in use, and what they are for EVAL, for functions, and while a library is loaded.
-	globals, ofScripts, ofFunctions, ofLibraries *table
-	registered                                   []Function
-	wanted                                       wanted
+	// The current globals, and the globals for EVAL, for function calls and for loading a library.
+	globals, scriptGlobals, functionGlobals, loadGlobals *table
+	registered                                           []Function
+	target                                               targetFunction
 
-	strings *table // the metatable of strings
-	main    *thread
-	nested  int       // calls from Go into Lua that are under way
-	serial  uint32    // of the latest object
-	nexts   *function // next, as pairs returns it
-	counts  *function // what ipairs returns
-	random  random
-	host    Host
-	json    jsonOptions
-	resp3   bool // redis.setresp(3) was called
-	reply   in
-	toll    toll
-	args    [][]byte // of redis.call, and the numbers among them
-	digits  []byte
-	keys    arguments
-	argv    arguments
-	buffer  []byte // for library functions that write a string
-	texts   pool[byte]
-	values  pool[Value]
-	nodes   pool[node]
-	tables  pool[table]
-	entry   function // the program that runs
-	result  Value
-	runs    int
-	budget  Budget // what the script began with
-	held    bool   // see Hold
-	late    error  // why the script ends when the host returns
+	stringMeta     *table // metatable of all strings
+	main           *thread
+	nested         int       // depth of calls from Go into Lua
+	serial         uint32    // ID of the most recently created object
+	pairsIterator  *function // the function that pairs returns
+	ipairsIterator *function // the function that ipairs returns
+	random         random
+	host           Host
+	json           jsonOptions
+	resp3          bool // redis.setresp(3) was called
+	reply          replyBuilder
+	meter          replyMeter
+	args           [][]byte // arguments of redis.call; digits backs the formatted numbers
+	digits         []byte
+	keys           arguments
+	argv           arguments
+	buffer         []byte // scratch space for native functions that build a string
+	stringBytes    pool[byte]
+	values         pool[Value]
+	nodes          pool[node]
+	tables         pool[table]
+	entry          function // the running main chunk
+	result         Value
+	runs           int
+	budget         Budget // the initial budget of the run
+	held           bool   // see Hold
+	deferredErr    error  // aborts the script when the host returns
 
 	measured bool // see Limits
-	granted  int  // bytes that the script was allowed to allocate so far
+	granted  int  // total bytes granted to the script so far
 	memory   memory
 }
 
-// install puts functions into a table.
+// install adds native functions to t.
 func (s *State) install(t *table, functions library) {
 	for _, f := range functions {
 		t.set(s, nameValue(f.name), s.nativeValue(f.f))
 	}
 }
 
-// nativeSize is what a function of the library takes with the variables that it captures, bytes.
+// nativeSize is the memory charged for a native function and its captured variables, in bytes.
 const nativeSize = 128
 
+// nativeValue wraps f as a Lua function and charges for it.
 func (s *State) nativeValue(f native) Value {
 	s.charge(nativeSize)
 	return functionValue(&function{native: f, id: s.newID()})
 }
 
-// allocated is how many bytes the script has allocated so far.
+// allocated returns the number of bytes that the script has allocated so far.
 func (s *State) allocated() int { return s.granted - s.bytes }
 
-// NewState makes a State with all of the library.
+// NewState returns a State with all libraries loaded.
 func NewState(host Host) *State {
 	s := &State{steps: math.MaxInt, bytes: math.MaxInt, budget: Budget{Bytes: math.MaxInt}, host: host}
-	s.reply.s, s.toll = s, toll{reply.Discard, s}
+	s.reply.s, s.meter = s, replyMeter{reply.Discard, s}
 	s.main = s.newThread(Value{})
-	s.nexts, s.counts = s.nativeValue(baseNext).function(), s.nativeValue(baseCount).function()
-	s.ofScripts = s.openGlobals()
+	s.pairsIterator, s.ipairsIterator = s.nativeValue(baseNext).function(), s.nativeValue(ipairsNext).function()
+	s.scriptGlobals = s.openGlobals()
 	s.openRedis(true)
 	s.keys.table, s.argv.table = s.newTable(0, 0), s.newTable(0, 0)
 	s.globals.set(s, nameKEYS, tableValue(s.keys.table))
 	s.globals.set(s, nameARGV, tableValue(s.argv.table))
 	s.seal()
-	s.ofFunctions = s.openGlobals()
+	s.functionGlobals = s.openGlobals()
 	s.openRedis(false)
 	s.seal()
-	s.ofLibraries = s.newTable(0, 0)
-	s.globals = s.ofLibraries
-	s.openRegistry()
+	s.loadGlobals = s.newTable(0, 0)
+	s.globals = s.loadGlobals
+	s.openLoadAPI()
 	s.seal()
-	s.globals = s.ofScripts
+	s.globals = s.scriptGlobals
 	if s.serial >= firstSerial {
 		panic("the library has more objects than numbers")
 	}
-	s.texts.begin(byteBlock)
+	s.stringBytes.begin(byteBlock)
 	s.values.begin(valueBlock)
 	s.nodes.begin(nodeBlock)
 	s.tables.begin(tableBlock)
-	s.keys.forget() // a new State must count the same memory as a reused one
-	s.argv.forget()
+	s.keys.reset() // a new State must count the same memory as a reused one
+	s.argv.reset()
 	return s
 }
 
-// firstSerial is the number of the first object of a script. It leaves room for the library to grow.
+// firstSerial is where the IDs of a script's objects start. The gap below it lets the libraries grow without changing
+// those IDs.
 const firstSerial = 1 << 12
 
-// openGlobals makes a table of global variables with all that is not Redis's own, and lets it be the one in use.
+// openGlobals creates a globals table with all libraries except redis, makes it current and returns it.
 func (s *State) openGlobals() *table {
 	s.globals = s.newTable(0, 0)
 	s.install(s.globals, baseLibrary)
@@ -118,9 +120,9 @@ func (s *State) openGlobals() *table {
 	m.set(s, nameValue("huge"), number(math.Inf(1)))
 	m.set(s, nameValue("mod"), m.field(s, constant("fmod")))
 	l := s.openLibrary("string", stringLibrary)
-	if s.strings == nil {
-		s.strings = s.newTable(0, 1)
-		s.strings.set(s, eventIndex, tableValue(l))
+	if s.stringMeta == nil {
+		s.stringMeta = s.newTable(0, 1)
+		s.stringMeta.set(s, eventIndex, tableValue(l))
 	}
 	s.openLibrary("os", library{{"clock", osClock}})
 	s.openLibrary("bit", bitLibrary)
@@ -136,37 +138,39 @@ func (s *State) openGlobals() *table {
 	return s.globals
 }
 
-// seal lets no script change the global variables, nor read one that is not there.
+// seal makes the current globals read-only, and makes reading an undefined global an error.
 func (s *State) seal() {
 	s.globals.meta = s.newTable(0, 1)
 	s.globals.meta.set(s, eventIndex, s.nativeValue(missingGlobal))
-	protect(s.globals)
-	protect(s.strings)
+	makeReadOnly(s.globals)
+	makeReadOnly(s.stringMeta)
 }
 
-// protect makes a table and all that it leads to read-only.
-func protect(t *table) {
+// makeReadOnly marks t read-only, and recursively its metatable and the tables in its hash part.
+func makeReadOnly(t *table) {
 	if t == nil || t.readonly {
 		return
 	}
 	t.readonly = true
-	protect(t.meta)
+	makeReadOnly(t.meta)
 	for i := range t.nodes {
 		if v := t.nodes[i].val; v.isTable() {
-			protect(v.table())
+			makeReadOnly(v.table())
 		}
 	}
 }
 
+// missingGlobal is the __index metamethod that raises the error for an undefined global.
 func missingGlobal(c call) int {
 	name := c.arg(1)
 	if !name.isString() && !name.isNumber() {
 		c.fail("Second argument to luaProtectedTableError must be a string or number")
 	}
-	c.fail("Script attempted to access nonexistent global variable '" + cText(c.textArg(1).str()) + "'")
+	c.fail("Script attempted to access nonexistent global variable '" + cString(c.stringArg(1).str()) + "'")
 	return 0
 }
 
+// openLibrary creates a table of functions, stores it in the named global and returns it.
 func (s *State) openLibrary(name string, functions library) *table {
 	t := s.newTable(0, len(functions))
 	s.install(t, functions)
@@ -174,125 +178,126 @@ func (s *State) openLibrary(name string, functions library) *table {
 	return t
 }
 
-// Budget is the limit of one script. Its units are counted the same way on every machine.
+// Budget limits the resources of one run. Its units are counted identically on every machine.
 type Budget struct {
-	Steps int // loops, calls, and the work that library functions do
-	Bytes int // of all that it allocates, whether still in use or not; but see Limits.Reclaims
+	Steps int // loop iterations, calls, and the work of library functions
+	Bytes int // total allocations, live or not; but see Limits.Reclaims
 }
 
-// portion is how many steps are done between two questions to the host.
-const portion = 10_000
+// pollInterval is the number of steps between two calls to Limits.Poll.
+const pollInterval = 10_000
 
-// BudgetError says which budget a script has used up.
+// BudgetError reports which budget a script has exhausted.
 type BudgetError struct{ What string }
 
 func (e *BudgetError) Error() string { return "script used up its budget of " + e.What }
 
-// ErrElsewhere ends a script that begins anew somewhere else. Nobody sees what it has answered or logged.
+// ErrElsewhere aborts a script that will be restarted elsewhere. Its reply and its log messages are discarded.
 var ErrElsewhere = errors.New("to be run elsewhere")
 
-// stopped ends a script whatever it says: pcall does not catch it.
-type stopped struct{ err error }
+// abort is the panic value that ends a script unconditionally: pcall does not catch it.
+type abort struct{ err error }
 
-// work takes n steps.
-func (s *State) work(n int) {
+// spendSteps deducts n steps, and aborts the script if its budget is exhausted.
+func (s *State) spendSteps(n int) {
 	if s.steps -= n; s.steps < 0 {
 		s.refill()
 	}
 }
 
-// Spend takes steps and bytes for what the host does in a call. It does not return where they are used up, unless Hold was called.
+// Spend deducts steps and bytes for the host's work during a call. If that exhausts the budget, Spend does not return,
+// unless Hold was called.
 func (s *State) Spend(steps, bytes int) {
-	s.work(steps)
+	s.spendSteps(steps)
 	s.charge(bytes)
 }
 
-// Hold has the end of the budget wait until the host has returned from Call: a change must not stay half done. Further parts of the
-// reply are dropped.
+// Hold defers any abort until the host returns from Call, so that a write is not left half done. Once an abort is
+// pending, the rest of the reply is dropped.
 func (s *State) Hold() { s.held = true }
 
-// Stop ends the script, whatever it says, from within a call of the host's. Run returns the error.
+// Stop aborts the script from within Host.Call. The script cannot catch the error, and Run returns it.
 func (s *State) Stop(err error) { s.halt(err) }
 
-// halt ends the script.
+// halt aborts the script with err. After Hold, it only records the first such error.
 func (s *State) halt(err error) {
 	if !s.held {
-		panic(stopped{err})
+		panic(abort{err})
 	}
-	if s.late == nil {
-		s.late = err
+	if s.deferredErr == nil {
+		s.deferredErr = err
 	}
 }
 
-// callHost has the host run a command.
-func (s *State) callHost(args [][]byte) *in {
-	s.extra(len(args) * extraArgument)
+// callHost runs a command on the host and returns the converted reply. It carries out an abort that Hold has deferred.
+func (s *State) callHost(args [][]byte) *replyBuilder {
+	s.spendExtra(len(args) * extraArgument)
 	r := &s.reply
 	r.reset(s.resp3)
 	s.host.Call(args, r)
 	s.held = false
-	if s.late != nil {
-		panic(stopped{s.late})
+	if s.deferredErr != nil {
+		panic(abort{s.deferredErr})
 	}
 	return r
 }
 
-// read takes the steps for going through a long string.
-func (s *State) read(v Value, bytesPerStep int) {
+// spendRead spends the steps for reading v, if it is a long string.
+func (s *State) spendRead(v Value, bytesPerStep int) {
 	if v.n&kindMask == uint64(kindString) && v.len() > bytesPerStep && !v.isNumber() {
-		s.work(v.len() / bytesPerStep)
+		s.spendSteps(v.len() / bytesPerStep)
 	}
 }
 
-// same is raw equality, with the steps that it takes.
-func (s *State) same(x, y Value) bool {
+// rawEqual compares x and y without metamethods, and spends the steps for doing so.
+func (s *State) rawEqual(x, y Value) bool {
 	if x.isString() && y.isString() && x.len() == y.len() {
-		s.compared(x, y)
+		s.spendCompare(x, y)
 	}
 	return equal(x, y)
 }
 
-// compared takes the steps for comparing two strings. That they may share their bytes makes no difference.
-func (s *State) compared(x, y Value) {
+// spendCompare spends the steps for comparing two strings. The cost does not depend on whether they share memory.
+func (s *State) spendCompare(x, y Value) {
 	if n := min(x.len(), y.len()); n > bytesPerStep {
-		s.work(n / bytesPerStep)
+		s.spendSteps(n / bytesPerStep)
 	}
 }
 
-// skipped takes the steps for empty places of a table.
-func (s *State) skipped(n int) {
-	if n >= placesPerStep {
-		s.work(n / placesPerStep)
+// spendSkip spends the steps for skipping n empty table slots.
+func (s *State) spendSkip(n int) {
+	if n >= slotsPerStep {
+		s.spendSteps(n / slotsPerStep)
 	}
 	if n >= skippedPerExtra {
-		s.extra(n / skippedPerExtra)
+		s.spendExtra(n / skippedPerExtra)
 	}
 }
 
-// copied takes the steps for a long list of arguments or results.
-func (s *State) copied(n int) {
+// spendCopy spends the steps for copying n arguments or results.
+func (s *State) spendCopy(n int) {
 	if n >= valuesPerStep {
-		s.work(n / valuesPerStep)
+		s.spendSteps(n / valuesPerStep)
 	}
 }
 
 const (
-	placesPerStep = 64
+	slotsPerStep  = 64
 	valuesPerStep = 16
 )
 
-// hashed is a key with its hash known.
+// hashed returns key with its hash cached if it is a string, and spends the steps for computing the hash.
 func (s *State) hashed(key Value) Value {
 	if key.isString() && key.n>>hashShift == 0 {
-		s.read(key, hashedPerStep)
+		s.spendRead(key, hashedPerStep)
 		return key.hashed()
 	}
 	return key
 }
 
-const hashedPerStep = 32 // bytes for the price of a step
+const hashedPerStep = 32 // bytes hashed for one step
 
-// refill hands out the next portion.
+// refill calls poll and grants the next batch of steps. It aborts the script if poll fails or no steps remain.
 func (s *State) refill() {
 	if s.poll != nil {
 		if err := s.poll(); err != nil {
@@ -303,23 +308,24 @@ func (s *State) refill() {
 	if s.reserve <= 0 {
 		s.halt(&BudgetError{"steps"})
 	}
-	s.steps = min(s.reserve, portion)
+	s.steps = min(s.reserve, pollInterval)
 	s.reserve -= s.steps
 }
 
-// charge takes n bytes.
+// charge deducts n bytes from the memory budget, and aborts the script if the limit is exceeded.
 func (s *State) charge(n int) {
 	if s.bytes -= n; s.bytes < 0 {
 		s.overdrawn(n)
 	}
 }
 
+// newID returns the next object ID. IDs stand in for addresses in hashing and in tostring.
 func (s *State) newID() uint32 {
 	s.serial++
 	return s.serial
 }
 
-// newTable makes a table with room for so many places in its array and so many other keys.
+// newTable creates a table with the given capacities of its array part and its hash part.
 func (s *State) newTable(array, keys int) *table {
 	s.charge(tableSize)
 	t := &s.tables.take(1, tableBlock)[0]
@@ -330,7 +336,7 @@ func (s *State) newTable(array, keys int) *table {
 	return t
 }
 
-// bytesValue is a string with a copy of b.
+// bytesValue returns a Lua string with a copy of b, and charges for it.
 func (s *State) bytesValue(b []byte) Value {
 	n := len(b)
 	if n <= 1 {
@@ -338,7 +344,7 @@ func (s *State) bytesValue(b []byte) Value {
 	}
 	s.charge(n)
 	if n <= shortString {
-		copied := s.texts.take(n, byteBlock)
+		copied := s.stringBytes.take(n, byteBlock)
 		copy(copied, b)
 		return alias(copied)
 	}
@@ -348,24 +354,25 @@ func (s *State) bytesValue(b []byte) Value {
 	return text(string(b))
 }
 
-// textValue is a string that shares the bytes of t, which never change.
-func (s *State) textValue(t string) Value {
+// stringValue returns a Lua string that shares the bytes of t, which must never change. It does not charge for them.
+func (s *State) stringValue(t string) Value {
 	if len(t) > maxStringLen {
 		s.throw("string length overflow")
 	}
 	return text(t)
 }
 
+// throw raises a Lua error without a source position.
 func (s *State) throw(message string) { panic(&scriptError{value: text(message)}) }
 
-// scriptError is an error that a script can catch. It may be any value.
+// scriptError is the panic value of a Lua error, which a script can catch. The error may be any Lua value.
 type scriptError struct{ value Value }
 
-// Failure is the error that the host has answered in the latest call, or "".
-func (s *State) Failure() string { return s.reply.reason }
+// Failure returns the host's error reply to the latest call, or "" if the call succeeded.
+func (s *State) Failure() string { return s.reply.errorText }
 
-// Steps is how many steps the last script has taken.
+// Steps returns the number of steps that the last script has spent.
 func (s *State) Steps() int { return s.budget.Steps - s.reserve - s.steps }
 
-// Left is what the last script has left of its budget.
+// Left returns the unused budget of the last script.
 func (s *State) Left() Budget { return Budget{s.reserve + s.steps, s.bytes} }

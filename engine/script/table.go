@@ -5,18 +5,18 @@ import (
 	"math/bits"
 )
 
-// table is a Lua table: keys 1 to len(array) are in the array, all others in the nodes. The sizes of both parts and the
-// place of each node are those of Lua 5.1, because scripts see them: pairs and next go through the array and then
-// through the nodes, and the length of a table with holes depends on where its array ends.
+// table is a Lua table. Keys 1 to len(array) are in the array part, and all others in the hash part, nodes. The sizes
+// of both parts and the position of each node match Lua 5.1, because scripts can observe them: pairs and next traverse
+// the array and then the nodes, and the length of a table with holes depends on the size of its array.
 //
-// A node's main position follows from its key's hash. Nodes whose main position is taken are chained to the one that has
-// it, and live in a free place, searched from the end of the nodes downward.
+// A key's hash determines its main position. A colliding key is stored in a free node, found by scanning down from the
+// end, and is chained to the node in its main position.
 type table struct {
 	array    []Value
-	nodes    []node // none, or a power of two
+	nodes    []node // the length is zero or a power of two
 	meta     *table
-	free     int // free places are below this one
-	cursor   int // the node that next came to last: a hint
+	free     int // all free nodes are below this index
+	cursor   int // hint: the node that next returned last
 	readonly bool
 	mark     uint16 // see memory.epoch
 	id       uint32
@@ -32,29 +32,30 @@ const (
 	nodeSize  = 40
 	tableSize = 96
 
-	maxArrayBits = 26 // an array part has at most 2^26 places, and so have the nodes
+	maxArrayBits = 26 // the array part and the hash part each have at most 2^26 slots
 )
 
-// shortChain is how many nodes a lookup passes for nothing. Keys can be chosen so that a chain holds all nodes of a table.
+// shortChain is the number of chained nodes that a lookup traverses per step; fewer are free. Crafted keys can put all
+// nodes of a table into one chain.
 const shortChain = 8
 
-// passed takes the steps for the nodes of a chain, or those for reading long strings again.
-func (s *State) passed(nodes int) {
+// spendChain spends the steps for traversing the given number of nodes in a collision chain.
+func (s *State) spendChain(nodes int) {
 	if nodes >= shortChain {
-		s.work(nodes / shortChain)
+		s.spendSteps(nodes / shortChain)
 	}
 }
 
-// visited takes the steps for going from one index of a table to another. A place among the nodes takes longer.
-func (s *State) visited(t *table, from, to int) {
+// spendRange spends the steps for accessing the integer keys of t between from and to. Keys in the hash part cost more.
+func (s *State) spendRange(t *table, from, to int) {
 	if to > from {
-		s.work((to-from)/16 + max(to-max(from, len(t.array)), 0)/4)
-		s.extra((to - from) / movedPerExtra)
+		s.spendSteps((to-from)/16 + max(to-max(from, len(t.array)), 0)/4)
+		s.spendExtra((to - from) / movedPerExtra)
 	}
 }
 
-// str is the place of the value of a string key whose hash is known, or nil.
-func (t *table) str(s *State, key Value) *Value {
+// findString returns a pointer to the value of a string key, or nil. The key's hash must be cached.
+func (t *table) findString(s *State, key Value) *Value {
 	if len(t.nodes) == 0 {
 		return nil
 	}
@@ -63,15 +64,15 @@ func (t *table) str(s *State, key Value) *Value {
 		n := &t.nodes[i]
 		if n.key.n == key.n && !n.key.isNumber() {
 			if key.len() > bytesPerStep {
-				s.work(key.len() / bytesPerStep)
+				s.spendSteps(key.len() / bytesPerStep)
 			}
 			if n.key.p == key.p || n.key.str() == key.str() {
-				s.passed(passed)
+				s.spendChain(passed)
 				return &n.val
 			}
 		}
 		if n.next == 0 {
-			s.passed(passed)
+			s.spendChain(passed)
 			return nil
 		}
 		i = int(n.next) - 1
@@ -79,9 +80,10 @@ func (t *table) str(s *State, key Value) *Value {
 	}
 }
 
-// quick is the place of a value that is not nil under a short constant that the table knows by the same bytes. It is small enough to
-// be part of execute. For keys that it finds, str needs no step.
-func (t *table) quick(key *Value) *Value {
+// findConstant is the fast path for looking up a short constant string. It returns a pointer to the value only if the
+// value is not nil and the stored key shares the constant's bytes. It is small enough to be inlined into execute. It
+// finds only keys for which findString would spend no step.
+func (t *table) findConstant(key *Value) *Value {
 	for i, passed := int(key.n>>hashShift), 0; len(t.nodes) > 0 && passed < shortChain; passed++ {
 		n := &t.nodes[i&(len(t.nodes)-1)]
 		if n.key == *key && !n.val.isNil() {
@@ -94,30 +96,30 @@ func (t *table) quick(key *Value) *Value {
 	return nil
 }
 
-// field is the value of a string key whose hash is known.
+// field returns the value of a string key, whose hash must be cached.
 func (t *table) field(s *State, key Value) Value {
-	if p := t.str(s, key); p != nil {
+	if p := t.findString(s, key); p != nil {
 		return *p
 	}
 	return Value{}
 }
 
-// at is the value of an integer key.
+// at returns the value of the integer key i.
 func (t *table) at(s *State, i int) Value {
 	if uint(i-1) < uint(len(t.array)) {
 		return t.array[i-1]
 	}
-	if p := t.scan(s, integer(i)); p != nil {
+	if p := t.findInNodes(s, integer(i)); p != nil {
 		return *p
 	}
 	return Value{}
 }
 
-// find is the place of the key's value, or nil when the key has none.
+// find returns a pointer to the key's value, or nil if the key has no slot. The value itself may be nil.
 func (t *table) find(s *State, key Value) *Value {
 	switch key.kind() {
 	case kindString:
-		return t.str(s, s.hashed(key))
+		return t.findString(s, s.hashed(key))
 	case kindNumber:
 		if i := arrayIndex(key); uint(i-1) < uint(len(t.array)) {
 			return &t.array[i-1]
@@ -125,26 +127,27 @@ func (t *table) find(s *State, key Value) *Value {
 	case kindNil:
 		return nil
 	}
-	return t.scan(s, key)
+	return t.findInNodes(s, key)
 }
 
-// scan looks for a key that is no string among the nodes.
-func (t *table) scan(s *State, key Value) *Value {
+// findInNodes is like find for a non-string key, but searches only the hash part.
+func (t *table) findInNodes(s *State, key Value) *Value {
 	if len(t.nodes) == 0 {
 		return nil
 	}
 	passed := 0
-	for i := t.main(key) + 1; i != 0; i = int(t.nodes[i-1].next) {
+	for i := t.mainPosition(key) + 1; i != 0; i = int(t.nodes[i-1].next) {
 		if n := &t.nodes[i-1]; equal(n.key, key) {
-			s.passed(passed)
+			s.spendChain(passed)
 			return &n.val
 		}
 		passed++
 	}
-	s.passed(passed)
+	s.spendChain(passed)
 	return nil
 }
 
+// get returns t[key] without metamethods.
 func (t *table) get(s *State, key Value) Value {
 	if p := t.find(s, key); p != nil {
 		return *p
@@ -152,7 +155,7 @@ func (t *table) get(s *State, key Value) Value {
 	return Value{}
 }
 
-// arrayIndex is the integer that the key is, or 0 when it can be in no array.
+// arrayIndex returns key as an integer, or 0 if it cannot be an index of an array part.
 func arrayIndex(key Value) int {
 	if !key.isNumber() {
 		return 0
@@ -166,8 +169,8 @@ func arrayIndex(key Value) int {
 	return 0
 }
 
-// main is the index of the key's main position. A string's hash is known.
-func (t *table) main(key Value) int {
+// mainPosition returns the index of the node that key hashes to. A string's hash must be cached.
+func (t *table) mainPosition(key Value) int {
 	mask := len(t.nodes) - 1
 	switch key.kind() {
 	case kindString:
@@ -199,6 +202,7 @@ func (t *table) set(s *State, key, v Value) {
 	t.add(s, key, v)
 }
 
+// setAt stores v under the integer key i.
 func (t *table) setAt(s *State, i int, v Value) {
 	if uint(i-1) < uint(len(t.array)) {
 		t.array[i-1] = v
@@ -207,32 +211,32 @@ func (t *table) setAt(s *State, i int, v Value) {
 	t.set(s, integer(i), v)
 }
 
-// add stores a value under a key that find does not know. Lua takes a place for it even when the value is nil.
+// add inserts a key for which find has returned nil. As in Lua, the key takes a slot even if v is nil.
 func (t *table) add(s *State, key, v Value) {
 	if key.isString() {
 		key = s.hashed(key)
 	}
 	if len(t.nodes) == 0 {
-		t.grow(s, key)
+		t.rehash(s, key)
 		t.set(s, key, v)
 		return
 	}
-	at := t.main(key)
+	at := t.mainPosition(key)
 	if !t.nodes[at].val.isNil() {
-		free := t.freePlace()
+		free := t.freeNode()
 		if free < 0 {
-			t.grow(s, key)
+			t.rehash(s, key)
 			t.set(s, key, v)
 			return
 		}
 		taken := &t.nodes[at]
-		if other := t.main(taken.key); other != at {
-			// The node that is in the way is not in its own main position: it moves to the free place.
+		if other := t.mainPosition(taken.key); other != at {
+			// The colliding node is not in its own main position, so it moves to the free node.
 			passed := 0
 			for ; int(t.nodes[other].next)-1 != at; passed++ {
 				other = int(t.nodes[other].next) - 1
 			}
-			s.passed(passed)
+			s.spendChain(passed)
 			t.nodes[other].next = int32(free) + 1
 			t.nodes[free] = *taken
 			taken.next = 0
@@ -245,8 +249,8 @@ func (t *table) add(s *State, key, v Value) {
 	t.nodes[at].key, t.nodes[at].val = key, v
 }
 
-// freePlace is the next node that has never had a key, or -1.
-func (t *table) freePlace() int {
+// freeNode returns the index of the next node that has never held a key, or -1.
+func (t *table) freeNode() int {
 	for t.free > 0 {
 		t.free--
 		if t.nodes[t.free].key.isNil() {
@@ -256,10 +260,11 @@ func (t *table) freePlace() int {
 	return -1
 }
 
-// census counts integer keys by their size: the i-th count is of those above 2^(i-1) and up to 2^i.
-type census [maxArrayBits + 1]int
+// keyHistogram counts integer keys by magnitude: bucket i has the keys in (2^(i-1), 2^i].
+type keyHistogram [maxArrayBits + 1]int
 
-func (c *census) count(key Value) int {
+// count adds key to the histogram and returns 1 if it could be an array index. Otherwise it returns 0.
+func (c *keyHistogram) count(key Value) int {
 	i := arrayIndex(key)
 	if i == 0 {
 		return 0
@@ -268,8 +273,9 @@ func (c *census) count(key Value) int {
 	return 1
 }
 
-// arraySize is the largest power of two of which more than half would be in use, and how many keys it takes in.
-func (c *census) arraySize(integers int) (size, within int) {
+// arraySize returns the largest power of two for which an array part would be more than half full, and the number of
+// keys in that array. integers is the histogram's total.
+func (c *keyHistogram) arraySize(integers int) (size, within int) {
 	below := 0
 	for i, power := 0, 1; power/2 < integers && i < len(c); i, power = i+1, power*2 {
 		below += c[i]
@@ -283,9 +289,9 @@ func (c *census) arraySize(integers int) (size, within int) {
 	return size, within
 }
 
-// grow makes room for one more key: both parts get the sizes that fit what is in use now.
-func (t *table) grow(s *State, extra Value) {
-	var c census
+// rehash resizes both parts to fit the keys that have values, plus newKey.
+func (t *table) rehash(s *State, newKey Value) {
+	var c keyHistogram
 	integers, total := 0, 1
 	low := 0
 	for i := range c {
@@ -304,13 +310,14 @@ func (t *table) grow(s *State, extra Value) {
 			total++
 		}
 	}
-	integers += c.count(extra)
+	integers += c.count(newKey)
 	size, within := c.arraySize(integers)
-	s.work(len(t.array)/8 + len(t.nodes)/4)
+	s.spendSteps(len(t.array)/8 + len(t.nodes)/4)
 	t.resize(s, size, total-within)
 }
 
-// resize gives the table an array of the given size and as many nodes as the power of two that holds so many keys.
+// resize sets the size of the array part, sizes the hash part to the smallest power of two that holds the given number
+// of keys, and reinserts the entries.
 func (t *table) resize(s *State, array, keys int) {
 	nodes := 0
 	if keys > 0 {
@@ -361,14 +368,14 @@ func (t *table) resize(s *State, array, keys int) {
 // resizeArray grows the array and leaves the number of nodes as it is.
 func (t *table) resizeArray(s *State, array int) { t.resize(s, array, len(t.nodes)) }
 
-// next returns the first pair after the key, or the very first for nil. A nil key says that there is none. It is not ok
-// when the table does not know the key.
+// next returns the entry after key, or the first entry if key is nil. k is nil at the end of the table. ok is false if
+// key is not in the table.
 func (t *table) next(s *State, key Value) (k, v Value, ok bool) {
 	i := 0
 	if !key.isNil() {
 		if i = arrayIndex(key); i == 0 || i > len(t.array) {
-			s.extra(extraIndex)
-			if i = t.place(s, key); i < 0 {
+			s.spendExtra(extraIndex)
+			if i = t.nodeIndex(s, key); i < 0 {
 				return Value{}, Value{}, false
 			}
 			i += len(t.array) + 1
@@ -377,44 +384,45 @@ func (t *table) next(s *State, key Value) (k, v Value, ok bool) {
 	from := i
 	for ; i < len(t.array); i++ {
 		if !t.array[i].isNil() {
-			s.skipped(i - from)
+			s.spendSkip(i - from)
 			return integer(i + 1), t.array[i], true
 		}
 	}
 	for i -= len(t.array); i < len(t.nodes); i++ {
 		if n := &t.nodes[i]; !n.val.isNil() {
 			t.cursor = i
-			s.skipped(i + len(t.array) - from)
+			s.spendSkip(i + len(t.array) - from)
 			return n.key, n.val, true
 		}
 	}
-	s.skipped(i + len(t.array) - from)
+	s.spendSkip(i + len(t.array) - from)
 	return Value{}, Value{}, true
 }
 
-// place is the index of the key's node, or -1.
-func (t *table) place(s *State, key Value) int {
+// nodeIndex returns the index of the key's node, or -1.
+func (t *table) nodeIndex(s *State, key Value) int {
 	if len(t.nodes) == 0 {
 		return -1
 	}
-	s.read(key, bytesPerStep)
+	s.spendRead(key, bytesPerStep)
 	if last := t.nodes[t.cursor].key; last == key || equal(last, key) {
 		return t.cursor
 	}
 	key = s.hashed(key)
 	passed := 0
-	for i := t.main(key) + 1; i != 0; i = int(t.nodes[i-1].next) {
+	for i := t.mainPosition(key) + 1; i != 0; i = int(t.nodes[i-1].next) {
 		if equal(t.nodes[i-1].key, key) {
-			s.passed(passed)
+			s.spendChain(passed)
 			return i - 1
 		}
 		passed++
 	}
-	s.passed(passed)
+	s.spendChain(passed)
 	return -1
 }
 
-// length is a border: a key with a value whose successor has none. Of several, it is the one that Lua's search finds.
+// length returns a border: an index n such that t[n+1] is nil, and t[n] is not unless n is 0. If there are several, it
+// returns the one that Lua's search finds.
 func (t *table) length(s *State) int {
 	high := len(t.array)
 	low := 0
@@ -430,10 +438,10 @@ func (t *table) length(s *State) int {
 				return t.firstBorder(s)
 			}
 		}
-		s.work(bits.Len(uint(high-low)) / 8) // each of them a lookup among the nodes
+		s.spendSteps(bits.Len(uint(high-low)) / 8) // each probe below is a hash lookup
 	}
-	s.work(1)
-	s.extra(1)
+	s.spendSteps(1)
+	s.spendExtra(1)
 	for high-low > 1 {
 		middle := int(uint(low+high) / 2)
 		if middle <= len(t.array) && t.array[middle-1].isNil() || middle > len(t.array) && t.at(s, middle).isNil() {
@@ -445,12 +453,13 @@ func (t *table) length(s *State) int {
 	return low
 }
 
-// firstBorder is for tables made to mislead the search above.
+// firstBorder returns the lowest border by linear search. It is the fallback for tables that are crafted to overflow
+// the search in length.
 func (t *table) firstBorder(s *State) int {
 	i := 1
 	for ; !t.at(s, i).isNil(); i++ {
 		if i%8 == 0 {
-			s.work(1)
+			s.spendSteps(1)
 		}
 	}
 	return i - 1

@@ -6,11 +6,11 @@ import (
 	"unsafe"
 )
 
-// Value is any Lua value in 16 bytes, so that a number costs no allocation. The zero Value is nil.
+// Value represents any Lua value in 16 bytes, so that numbers need no allocation. The zero Value is nil.
 //
-// A number has &numberTag as its pointer and its IEEE bits in n. For all else the low three bits of n are the kind. A
-// string has its length in the next 29 bits and its hash, or 0 while that is unknown, in the upper 32; the pointer is to
-// its bytes, which never change. The pointer of a table, a function, a thread or a userdata is to the object.
+// For a number, p is &numberTag and n holds the IEEE bits. For all other values, the low three bits of n are the kind.
+// A string has its length in the next 29 bits and its hash, or 0 if not yet computed, in the upper 32; p points to its
+// immutable bytes. For a table, a function, a thread or a userdata, p points to the object.
 type Value struct {
 	p unsafe.Pointer
 	n uint64
@@ -27,21 +27,21 @@ const (
 	kindFunction
 	kindThread
 	kindUserdata
-	kindNumber // never in n: the pointer says it
+	kindNumber // never stored in n: p identifies numbers
 )
 
 const (
 	kindMask     = 7
 	lengthShift  = 3
 	hashShift    = 32
-	maxStringLen = 1<<29 - 1 // bytes of a string
+	maxStringLen = 1<<29 - 1 // in bytes
 	withoutHash  = 1<<hashShift - 1
 )
 
 var numberTag, nullTag byte
 
-// bytesOf has every string of one byte, and at its start the pointer for the empty string.
-var bytesOf = func() (all [256]byte) {
+// singleBytes backs all one-byte strings. The empty string points to its start.
+var singleBytes = func() (all [256]byte) {
 	for i := range all {
 		all[i] = byte(i)
 	}
@@ -51,12 +51,13 @@ var bytesOf = func() (all [256]byte) {
 var (
 	falseValue = Value{n: uint64(kindFalse)}
 	trueValue  = Value{n: uint64(kindTrue)}
-	nullValue  = Value{unsafe.Pointer(&nullTag), uint64(kindUserdata)} // the null of JSON
+	nullValue  = Value{unsafe.Pointer(&nullTag), uint64(kindUserdata)} // cjson.null
 )
 
 func number(f float64) Value { return Value{unsafe.Pointer(&numberTag), math.Float64bits(f)} }
 
-// setNumber makes v a number. It leaves the pointer alone when it can, which saves the garbage collector's barrier.
+// setNumber sets v to f. It writes the pointer only if that changes, which avoids the garbage collector's write
+// barrier.
 func (v *Value) setNumber(f float64) {
 	v.n = math.Float64bits(f)
 	if v.p != unsafe.Pointer(&numberTag) {
@@ -79,32 +80,32 @@ func functionValue(f *function) Value { return Value{unsafe.Pointer(f), uint64(k
 
 func threadValue(t *thread) Value { return Value{unsafe.Pointer(t), uint64(kindThread)} }
 
-// cellValue is what the register of a captured variable holds. No script sees it.
+// cellValue wraps c for the register of a captured variable. Scripts never see such a value.
 func cellValue(c *cell) Value { return Value{p: unsafe.Pointer(c)} }
 
-// text makes a string value that shares the bytes of s.
+// text returns a Lua string that shares the bytes of s.
 func text(s string) Value {
 	if len(s) <= 1 {
 		if s == "" {
-			return Value{unsafe.Pointer(&bytesOf), uint64(kindString)}
+			return Value{unsafe.Pointer(&singleBytes), uint64(kindString)}
 		}
 		return oneByte(s[0])
 	}
 	return Value{unsafe.Pointer(unsafe.StringData(s)), uint64(len(s))<<lengthShift | uint64(kindString)}
 }
 
-// alias makes a string value of bytes that the caller leaves alone for as long as the value is in use.
+// alias returns a Lua string that shares b. The caller must not modify b while the value is in use.
 func alias(b []byte) Value { return text(unsafe.String(unsafe.SliceData(b), len(b))) }
 
 func oneByte(c byte) Value {
-	return Value{unsafe.Pointer(&bytesOf[c]), 1<<lengthShift | uint64(kindString)}
+	return Value{unsafe.Pointer(&singleBytes[c]), 1<<lengthShift | uint64(kindString)}
 }
 
-// constant is text with the hash already known, for names that are looked up often.
+// constant is like text, but precomputes the hash, for names that are looked up often.
 func constant(s string) Value { return text(s).hashed() }
 
-// names are those that most scripts look up. The library's tables and all programs share their bytes, so that finding one
-// takes no comparison of texts.
+// names interns the names that most scripts use. The library tables and all programs share these bytes, so a lookup
+// compares only pointers.
 var names = func() map[string]Value {
 	all := map[string]Value{}
 	for _, s := range strings.Fields(`redis call pcall error_reply status_reply sha1hex KEYS ARGV ok err
@@ -116,7 +117,7 @@ var names = func() map[string]Value {
 	return all
 }()
 
-// nameValue is constant, with the bytes that all share if there are any.
+// nameValue is like constant, but returns the interned string if s is in names.
 func nameValue(s string) Value {
 	if v, ok := names[s]; ok {
 		return v
@@ -128,7 +129,7 @@ func (v Value) isNumber() bool { return v.p == unsafe.Pointer(&numberTag) }
 
 func (v Value) isNil() bool { return v.p == nil && v.n == 0 }
 
-// falsy says whether v is nil or false.
+// falsy reports whether v is nil or false.
 func (v Value) falsy() bool { return v.p == nil && v.n <= uint64(kindFalse) }
 
 func (v Value) isString() bool { return v.n&kindMask == uint64(kindString) && !v.isNumber() }
@@ -154,14 +155,14 @@ func (v Value) thread() *thread { return (*thread)(v.p) }
 
 func (v Value) len() int { return int(uint32(v.n) >> lengthShift) }
 
-// str is the string that v holds; it shares the value's bytes.
+// str returns the string in v without copying it.
 func (v Value) str() string { return unsafe.String((*byte)(v.p), v.len()) }
 
-// bytes are the bytes of the string that v holds. Nobody may write to them.
+// bytes returns the bytes of the string in v. The caller must not modify them.
 func (v Value) bytes() []byte { return unsafe.Slice((*byte)(v.p), v.len()) }
 
-// hashed is the string v with its hash known. The hash is Lua's own, taken over every byte: it decides the order in
-// which pairs and next go.
+// hashed returns the string v with its hash cached. It uses Lua's hash function over every byte, because the hash
+// determines the iteration order of pairs and next.
 func (v Value) hashed() Value {
 	if v.n>>hashShift != 0 {
 		return v
@@ -175,7 +176,7 @@ func (v Value) hashed() Value {
 	return v
 }
 
-// equal is raw equality, without metamethods.
+// equal reports whether a and b are equal without metamethods.
 func equal(a, b Value) bool {
 	if a.isNumber() || b.isNumber() {
 		return a.p == b.p && a.float() == b.float()
@@ -198,19 +199,21 @@ var kindNames = [...]Value{
 
 func (v Value) typeName() string { return kindNames[v.kind()].str() }
 
-// owned is a Go string that outlives the script whose value it was.
+// owned returns a copy of the string in v that stays valid after the script ends.
 func (v Value) owned() string { return strings.Clone(v.str()) }
 
-// function is a closure over a compiled prototype, or one of the library's functions.
+// function is a closure of a Proto, or a native function.
 type function struct {
 	proto    *Proto
 	native   native
-	captured []*cell
+	upvalues []*cell
 	id       uint32
 	mark     uint16 // see memory.epoch
 }
 
-// native is a function of the library. It returns how many results it has put where c.give puts them.
+// native is a library function written in Go. It stores its results starting at stack index c.base-1 and returns their
+// number, or -1 to yield. It raises errors by panicking. Most are named after their Lua function: stringRep implements
+// string.rep.
 type native func(c call) int
 
 // cell holds a local variable that a closure captures.

@@ -1,26 +1,26 @@
 package script
 
-// context is what execute has to know after a call. It is in memory on purpose: a variable in a register that outlasts
-// calls would be written to memory at every instruction.
-type context struct {
+// execState holds the variables that execute needs after a call. They are in memory on purpose: a variable in a CPU
+// register that is live across calls would be spilled at every instruction.
+type execState struct {
 	code []instruction
 	k    []Value // the constants
-	base int     // of the registers
+	base int     // stack index of the first register
 	pc   int     // the next instruction
-	at   int     // the place of the function that is called
+	at   int     // stack index of the function being called
 }
 
-// execute runs the topmost frame until the one at the given depth returns; the results are then between its place and the
-// top. It returns false when a coroutine yields instead.
+// execute runs the topmost frame until the frame at the given depth returns. The results then lie between that
+// function's stack index and top. It returns false if the coroutine yields instead.
 //
-// This is the one function of the package that is longer than others: it has the quick way through every instruction. Instructions
-// that need metamethods, conversions or errors continue in slow. Nothing but t and c is used on both sides of a call.
+// execute is the package's one long function, because it contains the fast paths of all instructions. Instructions that
+// need metamethods, conversions or errors continue in slow. Only t and c are live across calls.
 func (t *thread) execute(depth int) bool {
 	var (
-		c    context
+		c    execState
 		code []instruction
 		k    []Value
-		r    *[window]Value
+		r    *[registerWindow]Value
 		pc   int
 		i    instruction
 	)
@@ -32,7 +32,7 @@ enter:
 	}
 proceed:
 	code, k, pc = c.code, c.k, c.pc
-	r = (*[window]Value)(t.stack[c.base:])
+	r = (*[registerWindow]Value)(t.stack[c.base:])
 	for {
 		i = code[pc]
 		pc++
@@ -58,24 +58,24 @@ proceed:
 		case opSetCell:
 			(*cell)(r[i.a()].p).v = r[i.b()]
 			continue
-		case opCaptured:
-			r[i.a()] = t.frames[len(t.frames)-1].function.captured[i.b()].v
+		case opGetUpvalue:
+			r[i.a()] = t.frames[len(t.frames)-1].function.upvalues[i.b()].v
 			continue
 		case opGetGlobal:
-			if v := t.state.globals.quick(&k[i.d()]); v != nil {
+			if v := t.state.globals.findConstant(&k[i.d()]); v != nil {
 				r[i.a()] = *v
 				continue
 			}
 		case opGetField:
 			if o := &r[i.b()]; o.isTable() {
-				if v := o.table().quick(&k[i.d()]); v != nil {
+				if v := o.table().findConstant(&k[i.d()]); v != nil {
 					r[i.a()] = *v
 					continue
 				}
 			}
 		case opSetField:
 			if o := &r[i.a()]; o.isTable() && !o.table().readonly {
-				if v := o.table().quick(&k[i.d()]); v != nil {
+				if v := o.table().findConstant(&k[i.d()]); v != nil {
 					*v = r[i.b()]
 					continue
 				}
@@ -161,7 +161,7 @@ proceed:
 				pc += i.d()
 			}
 			continue
-		case opIfEqual, opIfUnequal:
+		case opIfEqual, opIfNotEqual:
 			if x, y := &r[i.a()], &r[i.b()]; x.isNumber() && y.isNumber() {
 				if (x.float() == y.float()) == (i.op() == opIfEqual) {
 					pc += i.d()
@@ -175,7 +175,7 @@ proceed:
 				}
 				continue
 			}
-		case opIfUnequalConstant:
+		case opIfNotEqualConstant:
 			if x, y := &r[i.a()], &k[i.wide()]; x.p == y.p {
 				if uint32(x.n) != uint32(y.n) && !x.isNumber() || x.isNumber() && x.float() != y.float() {
 					pc += i.d()
@@ -189,9 +189,9 @@ proceed:
 				}
 				continue
 			}
-		case opIfAtMost, opIfNotAtMost:
+		case opIfLessEqual, opIfNotLessEqual:
 			if x, y := &r[i.a()], &r[i.b()]; x.isNumber() && y.isNumber() {
-				if (x.float() <= y.float()) == (i.op() == opIfAtMost) {
+				if (x.float() <= y.float()) == (i.op() == opIfLessEqual) {
 					pc += i.d()
 				}
 				continue
@@ -221,7 +221,7 @@ proceed:
 					if want := int(c.code[c.pc-1].c()) - 1; want < 0 {
 						t.top = c.at + got
 					} else if got < want {
-						t.fill(c.at, got, want)
+						t.padWithNil(c.at, got, want)
 					}
 					goto proceed
 				}
@@ -238,14 +238,14 @@ proceed:
 			if want < 0 {
 				t.top = at + 1
 			} else if want > 1 {
-				t.fill(at, 1, want)
+				t.padWithNil(at, 1, want)
 			}
 			if len(t.frames) < depth {
 				return true
 			}
 			goto enter
 		case opReturn:
-			t.giveBack(c.base+int(i.a()), int(i.b())-1)
+			t.returnValues(c.base+int(i.a()), int(i.b())-1)
 			if len(t.frames) < depth {
 				return true
 			}
@@ -253,11 +253,11 @@ proceed:
 		case opForLoop:
 			x, step := &r[i.a()], r[i.a()+2].float()
 			next, limit := x.float()+step, r[i.a()+1].float()
-			goesOn := next <= limit
+			inRange := next <= limit
 			if step <= 0 {
-				goesOn = next >= limit
+				inRange = next >= limit
 			}
-			if !goesOn {
+			if !inRange {
 				continue
 			}
 			if t.state.steps > 0 {
@@ -268,11 +268,11 @@ proceed:
 				continue
 			}
 		}
-		// The instruction did not get through, or is a rare one.
+		// The fast path did not apply, or the instruction has none.
 		t.frames[len(t.frames)-1].pc = int32(pc)
 		if c.pc = pc; t.state.steps <= 0 {
 			t.state.refill()
-			c.pc-- // once more
+			c.pc-- // retry the instruction
 			goto proceed
 		}
 		if t.slow(i) {
@@ -285,26 +285,27 @@ proceed:
 	}
 }
 
-// giveBack ends the topmost frame with the n results at a place of the stack, or with all up to the top.
-func (t *thread) giveBack(from, n int) {
+// returnValues pops the topmost frame and moves its n results, which start at stack index from, to the caller. If n is
+// negative, the results extend to top.
+func (t *thread) returnValues(from, n int) {
 	if n < 0 {
 		n = t.top - from
-		t.state.copied(n)
+		t.state.spendCopy(n)
 	}
 	f := &t.frames[len(t.frames)-1]
 	at, want := int(f.result), int(f.want)-1
 	t.frames = t.frames[:len(t.frames)-1]
 	if want >= 0 {
 		copy(t.stack[at:], t.stack[from:from+min(n, want)])
-		t.fill(at, n, want)
+		t.padWithNil(at, n, want)
 		return
 	}
 	copy(t.stack[at:], t.stack[from:from+n])
 	t.top = at + n
 }
 
-// fill makes n results of a call as many as are wanted.
-func (t *thread) fill(at, n, want int) {
+// padWithNil extends the n values at stack index at to want values by appending nils.
+func (t *thread) padWithNil(at, n, want int) {
 	for ; n < want; n++ {
 		t.stack[at+n] = Value{}
 	}

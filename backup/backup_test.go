@@ -246,7 +246,7 @@ func TestChoice(t *testing.T) {
 	if got, err := choose(objects, "", ""); got != names[0] {
 		t.Errorf("the newest whole one: %s, %v", got, err)
 	}
-	if _, err := choose(objects, "", names[1]); err == nil || !strings.Contains(err.Error(), names[0]+" is whole") {
+	if _, err := choose(objects, "", names[1]); err == nil || !strings.Contains(err.Error(), names[0]+" is complete") {
 		t.Errorf("a damaged one: %v", err)
 	}
 	other := newSource(t)

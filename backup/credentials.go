@@ -11,7 +11,7 @@ import (
 )
 
 // ErrCredentials means that no S3 credentials were found.
-var ErrCredentials = errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or have them in ~/.aws/credentials")
+var ErrCredentials = errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add them to ~/.aws/credentials")
 
 // credentialsTimeout limits a request to a credentials service.
 const credentialsTimeout = 10 * time.Second

@@ -249,7 +249,7 @@ func (m *Manifest) objects() iter.Seq2[string, int64] {
 func (m *Manifest) logOf(s *Shard) (list []Stretch, err error) {
 	at := Position{Index: s.Index, Term: s.Term}
 	if (m.Marked == 0) != (s.Mark == Position{}) || s.Mark == (Position{}) && len(s.Log) > 0 {
-		return nil, errors.New("a log without a mark, or a mark without a log")
+		return nil, errors.New("the manifest has a log without a restore point, or a restore point without a log")
 	}
 	piece := 0 // the last piece seen of an incomplete entry, or 0
 	for _, p := range s.Log {
@@ -265,7 +265,7 @@ func (m *Manifest) logOf(s *Shard) (list []Stretch, err error) {
 		list = append(list, l)
 	}
 	if m.Marked != 0 && (at != s.Mark || piece != 0) {
-		return nil, fmt.Errorf("the log ends at entry %d of term %d, and not at the mark", at.Index, at.Term)
+		return nil, fmt.Errorf("the log ends at entry %d of term %d, not at the restore point", at.Index, at.Term)
 	}
 	return list, nil
 }

@@ -47,8 +47,8 @@ var markNamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
 // Errors for an invalid or unknown restore point name.
 var (
-	ErrMarkName = errors.New("a mark's name has 1 to 64 letters, digits, dots, underscores and hyphens, and begins with a letter or a digit")
-	ErrNoMark   = errors.New("there is no such mark")
+	ErrMarkName = errors.New("a restore point's name must have 1 to 64 letters, digits, dots, underscores and hyphens, and begin with a letter or a digit")
+	ErrNoMark   = errors.New("there is no such restore point")
 )
 
 // CheckMarkName returns an error if name is not a valid name for a restore point.
@@ -69,11 +69,11 @@ func (m *Mark) validate() error {
 		return err
 	}
 	if m.Time < 0 || m.Time > maxMarkTime || len(m.Shards) == 0 {
-		return fmt.Errorf("mark %s: time %d, %d shards", m.Name, m.Time, len(m.Shards))
+		return fmt.Errorf("restore point %s: time %d, %d shards", m.Name, m.Time, len(m.Shards))
 	}
 	for shard, at := range m.Shards {
 		if shard == 0 || at.Index == 0 || at.Term == 0 {
-			return fmt.Errorf("mark %s: shard %d at index %d of term %d", m.Name, shard, at.Index, at.Term)
+			return fmt.Errorf("restore point %s: shard %d at index %d of term %d", m.Name, shard, at.Index, at.Term)
 		}
 	}
 	return nil
@@ -163,7 +163,7 @@ func (p *Place) Marks(ctx context.Context, clusterID string) (marks []Mark, err 
 			return nil, context.Cause(ctx)
 		}
 		if err == nil && m.ID() != id {
-			err = fmt.Errorf("%w: it is mark %s", ErrDamaged, m.ID())
+			err = fmt.Errorf("%w: it contains restore point %s", ErrDamaged, m.ID())
 		}
 		switch {
 		case err == nil:

@@ -77,7 +77,7 @@ func open(ctx context.Context, b Bucket, pause time.Duration) (*Place, error) {
 		return nil, fmt.Errorf("%s: %s is damaged; it should contain %s: %w", b.Describe(), markerName, markerText(), errors.Join(err, ErrNoPlace))
 	}
 	if m.Format > placeFormat {
-		return nil, fmt.Errorf("%s: %w: its backups have format %d, this build knows %d", b.Describe(), ErrNewer, m.Format, placeFormat)
+		return nil, fmt.Errorf("%s: %w: its backups have format %d, but this release supports format %d", b.Describe(), ErrNewer, m.Format, placeFormat)
 	}
 	return p, nil
 }
@@ -292,7 +292,7 @@ const maxFaults = 10
 func (b *Backup) Instead(all []*Backup) string {
 	for _, other := range slices.Backward(all) {
 		if other.Cluster == b.Cluster && other.Name != b.Name && other.Whole() {
-			return fmt.Sprintf("; backup %s is whole", other.Name)
+			return fmt.Sprintf("; backup %s is complete", other.Name)
 		}
 	}
 	return ""

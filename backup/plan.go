@@ -222,7 +222,7 @@ func (h *History) findPlan(ctx context.Context, t Target) (*Plan, error) {
 	}
 	if why == nil {
 		last := h.Backups[len(h.Backups)-1]
-		return nil, fmt.Errorf("%s: %w: none is whole, so a copy of one is needed; backup %s: %w", h.place.bucket.Describe(), ErrNoBackup, last.Name, last.Fault)
+		return nil, fmt.Errorf("%s: %w: no backup is complete, so a copy from elsewhere is needed; backup %s: %w", h.place.bucket.Describe(), ErrNoBackup, last.Name, last.Fault)
 	}
 	return nil, fmt.Errorf("%s: %w: %w%s", t, ErrNoMoment, why, h.restorableHint())
 }
@@ -311,7 +311,7 @@ var errBeforeBackup = errors.New("it is earlier than the first backup")
 func (h *History) planFrom(b *Backup, t Target, mark *Mark) (*Plan, error) {
 	p := Alone(b)
 	if t.Index > 0 && len(p.Shards) > 1 {
-		return nil, fmt.Errorf("each of the %d shards has its own log indexes: specify a time or a mark", len(p.Shards))
+		return nil, fmt.Errorf("each of the %d shards has its own log indexes: specify a time or a restore point", len(p.Shards))
 	}
 	limit := h.spanOf(b) // without an explicit target, all shards stop at the earliest hole
 	for i := range p.Shards {
@@ -330,7 +330,7 @@ func (h *History) planFrom(b *Backup, t Target, mark *Mark) (*Plan, error) {
 		case mark != nil:
 			at, ok := mark.Shards[s.State.ID]
 			if !ok {
-				return nil, fmt.Errorf("mark %s does not include shard %d", mark.Name, s.State.ID)
+				return nil, fmt.Errorf("restore point %s does not include shard %d", mark.Name, s.State.ID)
 			}
 			err = s.cutAtEntry(at, r)
 		case !limit.Newest && r.endClock > limit.To:
@@ -346,7 +346,7 @@ func (h *History) planFrom(b *Backup, t Target, mark *Mark) (*Plan, error) {
 	}
 	p.Exact = mark != nil || b.Manifest.Marked != 0 && !slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return s.Cut.Index != s.State.Mark.Index })
 	if mark != nil && len(mark.Shards) > len(p.Shards) {
-		return nil, fmt.Errorf("mark %s has %d shards, but backup %s has %d", mark.Name, len(mark.Shards), b.Name, len(p.Shards))
+		return nil, fmt.Errorf("restore point %s has %d shards, but backup %s has %d", mark.Name, len(mark.Shards), b.Name, len(p.Shards))
 	}
 	return p, nil
 }
@@ -364,7 +364,7 @@ func (h *History) Proof() (last *Backup, p *Plan, err error) {
 		}
 	}
 	if before == nil {
-		return nil, nil, fmt.Errorf("%w: it takes two whole backups, and the log between them", ErrUnproven)
+		return nil, nil, fmt.Errorf("%w: two complete backups and the log between them are required", ErrUnproven)
 	}
 	m := &Mark{Name: "of backup " + last.Name, Shards: map[uint32]Position{}}
 	for _, s := range last.Manifest.Shards {
@@ -386,7 +386,7 @@ func (s *ShardPlan) cutAtTime(at int64, r *run) error {
 	case s.State.Clock > at:
 		return errBeforeBackup
 	case at > r.endClock && !s.Newest:
-		return fmt.Errorf("the log has a hole after entry %d, of %s", r.last.Index, Moment(r.endClock))
+		return fmt.Errorf("the log has a gap after entry %d, written at %s", r.last.Index, Moment(r.endClock))
 	}
 	s.Cut, s.Newest, s.Clock = Cut{Until: at}, s.Newest && at >= r.endClock, min(at, r.endClock)
 	return nil
@@ -400,9 +400,9 @@ func (s *ShardPlan) cutAtEntry(at Position, r *run) error {
 	case s.State.Index > at.Index:
 		return errBeforeBackup
 	case !ok && s.Newest:
-		return fmt.Errorf("the log ends at entry %d, of %s", r.last.Index, Moment(r.endClock))
+		return fmt.Errorf("the log ends at entry %d, written at %s", r.last.Index, Moment(r.endClock))
 	case !ok:
-		return fmt.Errorf("the log has a hole after entry %d, of %s", r.last.Index, Moment(r.endClock))
+		return fmt.Errorf("the log has a gap after entry %d, written at %s", r.last.Index, Moment(r.endClock))
 	case at.Term != 0 && at.Term != term:
 		return fmt.Errorf("entry %d of term %d: %w", at.Index, at.Term, ErrBranch)
 	}

@@ -53,12 +53,12 @@ func TestPlan(t *testing.T) {
 		"after all":               {plain, second(90), "6 9 10", 0},
 		"before all":              {plain, second(-1), "earlier than the first backup", 0},
 		"a later backup's":        {plain, backup.Target{Backup: "x", At: second(1).At}, "no such backup", 0},
-		"two shards and an entry": {plain, backup.Target{Index: 7}, "specify a time or a mark", 0},
+		"two shards and an entry": {plain, backup.Target{Index: 7}, "specify a time or a restore point", 0},
 		"overlap":                 {[]string{"1-7 0 2 5", "3-8 2 2 10", "6-6 2 2 3", "7-12 2 2 30"}, backup.Target{}, "3 7", 0},
 		"a side branch":           {[]string{"1-5 0 2 0", "6-9 2 2 20", "8-12 2 3 30"}, backup.Target{}, "6 8", 2},
 		"a longer side branch":    {[]string{"6-99 2 2 20", "8-12 2 3 30"}, backup.Target{}, "6 8", 2},
 		"a hole":                  {[]string{"6-8 2 2 10", "10-12 2 2 30"}, backup.Target{}, "6", 0},
-		"after a hole":            {[]string{"6-8 2 2 10", "10-12 2 2 30"}, second(15), "hole after entry 8, of 2023-11-14 22:13:30.000", 0},
+		"after a hole":            {[]string{"6-8 2 2 10", "10-12 2 2 30"}, second(15), "gap after entry 8, written at 2023-11-14 22:13:30.000", 0},
 		"before a hole":           {[]string{"6-8 2 2 10", "10-12 2 2 30"}, second(9), "6", 0},
 	} {
 		t.Run(what, func(t *testing.T) {

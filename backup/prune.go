@@ -62,12 +62,12 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 	}
 	for _, b := range backups {
 		if b.Manifest == nil && !errors.Is(b.Fault, ErrUnfinished) && !errors.Is(b.Fault, ErrManifest) {
-			return done, fmt.Errorf("nothing is deleted while a backup cannot be read, since it may need the log: %w", b.Fault)
+			return done, fmt.Errorf("nothing was deleted, because an unreadable backup may need the log: %w", b.Fault)
 		}
 	}
 	marks, err := p.Marks(ctx, o.Cluster)
 	if err != nil {
-		return done, fmt.Errorf("nothing is deleted while a mark cannot be read, since it may need it: %w", err)
+		return done, fmt.Errorf("nothing was deleted, because an unreadable restore point may need the data: %w", err)
 	}
 	logs := map[uint32][]Stretch{}
 	for _, shard := range shardsOf(backups) {

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrUnavailable is wrapped by transient errors of a bucket: it is unreachable or is throttling requests.
-var ErrUnavailable = errors.New("not available for now")
+var ErrUnavailable = errors.New("temporarily unavailable")
 
 // A failed operation is retried with exponential backoff. The factors are multiples of the location's initial delay,
 // which is initialRetryDelay except in tests.
@@ -34,7 +34,7 @@ func (r Retry) String() string {
 	if r.Pause == 0 {
 		return fmt.Sprintf("%v; starting over", r.Err)
 	}
-	return fmt.Sprintf("%v; the next attempt is in %s, the last one %s after the first failure", r.Err, r.Pause.Round(100*time.Millisecond), r.Patience)
+	return fmt.Sprintf("%v; retrying in %s, for up to %s after the first failure", r.Err, r.Pause.Round(100*time.Millisecond), r.Patience)
 }
 
 // Retries is a retry policy, attached to a context with WithRetries.

@@ -56,7 +56,7 @@ func openS3(location string) (*S3, error) {
 		return nil, errors.New("the backup location is not a valid URL: write s3://BUCKET/PREFIX") // err may quote secrets
 	}
 	if u.User != nil {
-		return nil, errors.New("credentials are not part of the URL, which others can see: they are taken from the environment")
+		return nil, errors.New("the URL must not contain credentials, because other users can see it: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment")
 	}
 	shown := redact.Location(location)
 	prefix := strings.Trim(u.Path, "/")
@@ -116,7 +116,7 @@ func translateS3Error(op, name string, err error) error {
 	case response.Code == minio.NoSuchBucket:
 		err = fmt.Errorf("there is no such bucket: %w", err)
 	case response.StatusCode == http.StatusForbidden:
-		err = fmt.Errorf("the credentials are refused, or lack permission: %w", err)
+		err = fmt.Errorf("the credentials were rejected, or lack permission: %w", err)
 	case isOutage(err, &response):
 		err = fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}

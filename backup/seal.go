@@ -44,7 +44,7 @@ func parsePublicKeys(texts []string) (found []age.Recipient, err error) {
 		source := fmt.Sprintf("the public key %.100s", text)
 		switch {
 		case strings.HasPrefix(text, "AGE-SECRET-KEY-"):
-			return nil, errors.New("a backup is encrypted for public keys, age1…; this is a private one, which should not be known here")
+			return nil, errors.New("this is a private key, which must be kept secret: specify its public key, age1…, which age-keygen -y prints")
 		case !strings.HasPrefix(text, "age1"):
 			file, err := textfile.ReadKeys(text)
 			if err != nil {
@@ -78,7 +78,7 @@ func (p *Place) Unlock(file string) error {
 		return fmt.Errorf("the private keys cannot be read: %w", err)
 	}
 	if bytes.HasPrefix(text, []byte(ageMagic)) || bytes.HasPrefix(text, []byte("-----BEGIN AGE")) {
-		return fmt.Errorf("the private keys in %s are encrypted themselves: age --decrypt makes a file that can be used", file)
+		return fmt.Errorf("the private keys in %s are themselves encrypted: decrypt the file with age --decrypt first", file)
 	}
 	private, err := age.ParseIdentities(bytes.NewReader(text))
 	if err != nil {
@@ -146,7 +146,7 @@ func (k *keyring) decrypt(name string, object []byte) (io.Reader, error) {
 	}
 	content, err := age.Decrypt(from, k.private...)
 	if _, other := errors.AsType[*age.NoIdentityMatchError](err); other {
-		return nil, fmt.Errorf("%s: %w for another key than those in %s", name, ErrLocked, k.identityFile)
+		return nil, fmt.Errorf("%s: %w for a key that is not in %s", name, ErrLocked, k.identityFile)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s cannot be decrypted: %w", ErrDamaged, name, err)

@@ -80,7 +80,7 @@ func TestEncryptedBackup(t *testing.T) {
 			t.Errorf("shard %d, decrypted by age: %d records, %v", s.ID, totals.Records, err)
 		}
 	}
-	for file, want := range map[string]string{ourKey: "", otherKey: "", "": "--identity", strangersKey(t): "another key"} {
+	for file, want := range map[string]string{ourKey: "", otherKey: "", "": "--identity", strangersKey(t): "a key that is not in"} {
 		place, err := backup.Open(ctx, b)
 		if err == nil {
 			err = place.Unlock(file)

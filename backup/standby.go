@@ -62,7 +62,7 @@ func (p *Place) readComplete(ctx context.Context, clusterID string, at int64) (*
 	name := completeName(clusterID, time.UnixMilli(at)) + markSuffix
 	m, err := p.readMark(ctx, name)
 	if err == nil && m.Time != at {
-		err = fmt.Errorf("%w: it is the mark of %s", ErrDamaged, Moment(m.Time))
+		err = fmt.Errorf("%w: it contains the restore point at %s", ErrDamaged, Moment(m.Time))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
@@ -129,7 +129,7 @@ func (p *Place) PruneCompleteSince(ctx context.Context, clusterID string, lastRu
 var (
 	ErrLogHole   = errors.New("a part of the log after it is missing")
 	ErrLogBranch = errors.New("the source has lost this entry and continued without it")
-	ErrLogShort  = errors.New("the log has not arrived up to the mark")
+	ErrLogShort  = errors.New("the log has not been archived up to the restore point")
 )
 
 // Tail reads a shard's archived log from a position that only advances. It remembers where its next listing starts, and

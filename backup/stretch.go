@@ -194,7 +194,7 @@ func (s *Stretch) verify(object []byte) error {
 		return s.damaged("is not a log chunk, or is truncated")
 	}
 	if v := object[len(chunkMagic)]; v > chunkVersion {
-		return fmt.Errorf("%s: %w: it has version %d, this build knows %d", s.Name(), ErrNewer, v, chunkVersion)
+		return fmt.Errorf("%s: %w: it has version %d, but this release supports version %d", s.Name(), ErrNewer, v, chunkVersion)
 	}
 	body, sum := object[:len(object)-sha256.Size], object[len(object)-sha256.Size:]
 	if now := sha256InSteps(body); !bytes.Equal(now[:], sum) {

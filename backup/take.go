@@ -201,7 +201,7 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 	}
 	for name, size := range m.objects() {
 		if stored[name] != size {
-			return fmt.Errorf("%s was stored with %d bytes, and has %d", name, size, stored[name])
+			return fmt.Errorf("%s was written with %d bytes, but is listed with %d", name, size, stored[name])
 		}
 	}
 	return t.place.bucket.put(ctx, m.dir()+"/"+manifestName, text)
@@ -237,7 +237,7 @@ func (t *backupJob) backUpShard(ctx context.Context, s cluster.Shard) (*Shard, e
 			return taken, err
 		}
 		if report := retriesOf(ctx).Report; report != nil {
-			report(Retry{Err: fmt.Errorf("the stream of shard %d broke off: %w", s.ID, err)})
+			report(Retry{Err: fmt.Errorf("the stream of shard %d was interrupted: %w", s.ID, err)})
 		}
 		if err := t.deleteParts(ctx, s.ID); err != nil {
 			return nil, err
@@ -339,7 +339,7 @@ func (t *backupJob) cleanUp(ctx context.Context) error {
 		err = b.Remove(removeCtx)
 	}
 	if err != nil {
-		return fmt.Errorf("the parts that were stored are still there; larder backup list shows them: %w", err)
+		return fmt.Errorf("the parts that were already stored remain; larder backup list shows them: %w", err)
 	}
 	return nil
 }

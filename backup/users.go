@@ -50,7 +50,7 @@ func (m *Mark) HasUsers() bool { return len(m.users) > 0 }
 
 // UsersOf decrypts and decodes the users of a restore point for which HasUsers is true.
 func (p *Place) UsersOf(m *Mark) (users [][]byte, err error) {
-	name := "the users of the mark of " + Moment(m.Time)
+	name := "the users of the restore point at " + Moment(m.Time)
 	packed, err := p.keys.decrypt(name, m.users)
 	if err != nil {
 		return nil, err

@@ -267,7 +267,7 @@ func (a admin) checkClusterMode(ctx context.Context) error {
 	if len(nodes) == 0 {
 		return nil
 	}
-	return adminError(refuse("%s, and would serve no clients beside a second shard. "+
+	return adminError(refuse("%s, and would stop serving clients if there were a second shard. "+
 		"Start all nodes with cluster-enabled yes first; applications then need a client for Redis Cluster", sentenceFor(nodes, "has cluster-enabled no", "have cluster-enabled no")))
 }
 

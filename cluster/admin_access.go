@@ -68,11 +68,11 @@ func (a *Access) authorize(r *http.Request) *Refusal {
 	}
 	switch {
 	case a.Token != "":
-		return &Refusal{http.StatusUnauthorized, "the admin-token is needed: give it to larder's commands in LARDER_ADMIN_TOKEN, and elsewhere as Authorization: Bearer"}
+		return &Refusal{http.StatusUnauthorized, "the admin-token is required: set LARDER_ADMIN_TOKEN for larder commands, or send the header Authorization: Bearer TOKEN"}
 	case r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "":
-		return &Refusal{http.StatusForbidden, "not for browsers unless admin-token is set"}
+		return &Refusal{http.StatusForbidden, "requests from browsers are refused unless admin-token is set"}
 	case !IsLoopbackHost(r.Host): // guards against DNS rebinding
-		return &Refusal{http.StatusForbidden, "to be called by a loopback address unless admin-token is set"}
+		return &Refusal{http.StatusForbidden, "the admin API must be called at a loopback address unless admin-token is set"}
 	case a.Default != nil:
 		r.Header.Del("Authorization") // so that the audit log names the default user, not the invalid token
 		return a.Default(changes)

@@ -72,7 +72,7 @@ type Backups interface {
 }
 
 // ErrNoBackups is returned when no backup location is configured.
-var ErrNoBackups = refusal{"the cluster keeps no backups: set backup-to"}
+var ErrNoBackups = refusal{"the cluster has no backup location: set backup-to"}
 
 // pathBackups is the control API's path for a backupRequest.
 const pathBackups = "/v1/backups"

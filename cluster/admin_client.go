@@ -125,7 +125,7 @@ func responseError(answer *http.Response, b []byte) error {
 	}
 	if json.Unmarshal(b, &problem) != nil || problem.Detail == "" {
 		text := strings.TrimSpace(string(b[:min(len(b), 200)]))
-		return fmt.Errorf("the admin API answers %s: %s", answer.Status, text)
+		return fmt.Errorf("the admin API returned %s: %s", answer.Status, text)
 	}
 	for _, e := range problem.Errors {
 		problem.Detail += "; " + strings.TrimSpace(e.Location+" "+e.Message)

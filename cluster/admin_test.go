@@ -82,7 +82,7 @@ func testAdmin(t *testing.T, w *world) {
 
 	var migration Accepted
 	call(http.MethodPost, "/v1/migrations", StartMigration{1, 2, []Range{{From: 0, To: 99}}}, &migration)
-	refused("is in progress", http.MethodPost, "/v1/migrations", StartMigration{1, 2, []Range{{From: 99, To: 100}}})
+	refused("is already moving", http.MethodPost, "/v1/migrations", StartMigration{1, 2, []Range{{From: 99, To: 100}}})
 	path := "/v1/migrations/" + itoa(migration.ID)
 	call(http.MethodPost, path+"/pause", nil, nil)
 	var m Migration

@@ -152,7 +152,7 @@ func (c *Client) send(ctx context.Context, method, address, path string, changes
 		return fmt.Errorf("call node %s: %w", address, err)
 	}
 	if response.StatusCode != http.StatusOK {
-		f := wireError{Message: fmt.Sprintf("node %s answers %s", address, response.Status)}
+		f := wireError{Message: fmt.Sprintf("node %s returned %s", address, response.Status)}
 		if err := json.Unmarshal(answer, &f); err != nil {
 			return errors.New(f.Message)
 		}

@@ -129,9 +129,9 @@ func testJoinIsRefused(t *testing.T, w *world) {
 	w.eventually("the second node knows the document", func() bool { return len(b.document().Nodes) == 2 })
 	ctx := context.Background()
 	for want, self := range map[string]func(*Node){
-		"has the address": func(n *Node) { n.Client = a.self.Client },
-		"do not match":    func(n *Node) { n.FeatureLevel = 9 },
-		"not host:port":   func(n *Node) { n.Peer = "x" },
+		"has the address":      func(n *Node) { n.Client = a.self.Client },
+		"use the same release": func(n *Node) { n.FeatureLevel = 9 },
+		"not host:port":        func(n *Node) { n.Peer = "x" },
 	} {
 		n := aNode(3, "")
 		self(&n)

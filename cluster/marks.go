@@ -190,7 +190,7 @@ func (m *Marker) Cut(ctx context.Context) (Cut, error) {
 			return cut, err
 		}
 		if try == maxMarkAttempts {
-			return Cut{}, fmt.Errorf("%w in %d tries: %w", ErrNoMark, try, err)
+			return Cut{}, fmt.Errorf("%w in %d attempts: %w", ErrNoMark, try, err)
 		}
 		// The clock supplies jitter, so that two nodes that create restore points concurrently do not keep colliding.
 		if pause = min(2*pause, maxMarkBackoff); m.Clock().Sub(begun) >= maxHoldTime {
@@ -212,7 +212,7 @@ func (m *Marker) attempt(ctx context.Context, leaders map[uint32]NodeID) (cut Cu
 	}
 	for _, moving := range v.Document.Migrations {
 		if moving.State != MigrationCopying {
-			return cut, fmt.Errorf("slots are changing hands: migration %d is %s", moving.ID, moving.State)
+			return cut, fmt.Errorf("slots are moving between shards: migration %d is %s", moving.ID, moving.State)
 		}
 	}
 	none := map[uint32]raftfsm.Hold{}
@@ -285,7 +285,7 @@ func (m *Marker) broadcastStep(ctx context.Context, v *View, path string, shards
 				return
 			}
 			if errs[i] = m.Client.call(ctx, http.MethodPost, v.Address(id), path, false, steps[id], &answers[i]); errs[i] == nil && len(answers[i]) != len(steps[id].Holds) {
-				errs[i] = fmt.Errorf("node %.8s answers for %d shards of %d", id, len(answers[i]), len(steps[id].Holds))
+				errs[i] = fmt.Errorf("node %.8s replied for %d of %d shards", id, len(answers[i]), len(steps[id].Holds))
 			}
 		})
 	}
@@ -339,7 +339,7 @@ func (all markResults) checkOwners() error {
 		return fmt.Errorf("%w: slot %d", errTwoOwners, slot)
 	}
 	if slot := slices.Index(owners[:], 0); slot >= 0 {
-		return fmt.Errorf("slot %d is changing hands", slot)
+		return fmt.Errorf("slot %d is moving between shards", slot)
 	}
 	return nil
 }

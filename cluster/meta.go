@@ -23,7 +23,7 @@ import (
 // applied.
 var (
 	// ErrNoLeader means that no leader of the meta group could be reached in time.
-	ErrNoLeader = errors.New("the meta group has no leader at the moment")
+	ErrNoLeader = errors.New("the meta group currently has no leader")
 	// ErrNoDocument means that this node has not received the metadata yet.
 	ErrNoDocument = errors.New("this node has not received the cluster metadata yet")
 )

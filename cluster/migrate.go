@@ -94,7 +94,7 @@ func (g *Migrator) Sent() int64 { return g.sent.Load() }
 // ErrPaused is returned by Migrator.Run when an operator has paused the migration.
 var ErrPaused = errors.New("the migration is paused")
 
-var errNoView = errors.New("the cluster metadata is not known here yet")
+var errNoView = errors.New("this node does not have the cluster metadata yet")
 
 // Run starts a new attempt of a migration, and drives it until it ends, is paused or fails. After a pause or a failure
 // it may be called again. Only the source's leader may call it, with a ctx that ends when its leadership does.
@@ -177,7 +177,7 @@ func (r *migrationRun) copyAndCommit(ctx context.Context) error {
 		return err
 	}
 	if _, err := r.migrator.opts.Document.Do(ctx, Look{}); err != nil { // do not freeze if the decision could not be committed
-		return fmt.Errorf("look for the meta group's leader: %w", err)
+		return fmt.Errorf("contact the meta group's leader: %w", err)
 	}
 	if err := r.catchUp(ctx, x); err != nil {
 		return err
@@ -279,7 +279,7 @@ func (r *migrationRun) catchUp(ctx context.Context, x *keyspace.SlotExport) erro
 		}
 		if round%roundsPerRelaxation == 0 && (few < 64*r.migrator.opts.Few || little < MaxLogRequest) {
 			few, little = min(2*few, 64*r.migrator.opts.Few), min(2*little, MaxLogRequest)
-			r.migrator.opts.Logger.Warn("slots change faster than they are sent; they will be frozen with more left to send", "migration", r.m.ID, "records", few, "bytes", little)
+			r.migrator.opts.Logger.Warn("slots change faster than they are sent; they will be frozen with a larger backlog", "migration", r.m.ID, "records", few, "bytes", little)
 		}
 	}
 }

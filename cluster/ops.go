@@ -182,7 +182,7 @@ func clientVisible(d *Document) (v struct {
 // Found returns the metadata of a new cluster with a single node, which bootstraps all shards.
 func Found(clusterID string, seed uint64, first Node, shards, replicationFactor int) (Document, error) {
 	if shards < 1 || shards > MaxShards {
-		return Document{}, refuse("%d shards: 1 … %d are possible", shards, MaxShards)
+		return Document{}, refuse("invalid number of shards %d: must be from 1 to %d", shards, MaxShards)
 	}
 	first.State = NodeUp
 	d := Document{
@@ -230,7 +230,7 @@ type SetReplicationFactor struct {
 // Apply implements Op.
 func (o SetReplicationFactor) Apply(d Document) (Document, error) {
 	if most := MaxReplicas - d.ReadReplicas; o.Replicas < 1 || o.Replicas > most {
-		return d, refuse("%d replicas: 1 … %d are possible", o.Replicas, most)
+		return d, refuse("invalid number of replicas %d: must be from 1 to %d", o.Replicas, most)
 	}
 	d.ReplicationFactor = o.Replicas
 	return d, nil
@@ -247,7 +247,7 @@ const readReplicasLevel = 3
 // Apply implements Op.
 func (o SetReadReplicas) Apply(d Document) (Document, error) {
 	if most := MaxReplicas - d.ReplicationFactor; o.Replicas < 0 || o.Replicas > most {
-		return d, refuse("%d read replicas: 0 … %d are possible beside %d others", o.Replicas, most, d.ReplicationFactor)
+		return d, refuse("invalid number of read replicas %d: must be from 0 to %d, because there are %d other replicas", o.Replicas, most, d.ReplicationFactor)
 	}
 	if old := find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < readReplicasLevel }); old != nil {
 		return d, refuse("node %s does not support read replicas: upgrade it first", old.Client)
@@ -268,7 +268,7 @@ func (o AddShards) Apply(d Document) (Document, error) {
 		return d, errStandbyShards
 	}
 	if o.Count < 1 || o.Count > MaxShards-len(d.Shards) {
-		return d, refuse("%d more shards: there are %d, and at most %d are possible", o.Count, len(d.Shards), MaxShards)
+		return d, refuse("cannot add %d shards: there are %d, and the maximum is %d", o.Count, len(d.Shards), MaxShards)
 	}
 	ring := NewRing(d.upNodes())
 	if ring.Len() == 0 {

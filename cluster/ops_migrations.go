@@ -32,13 +32,13 @@ func (o MigrateSlots) Apply(d Document) (Document, error) {
 	case to == nil:
 		return d, refuse("there is no shard %d", o.To)
 	case from == to:
-		return d, refuse("shard %d has the slots already", o.To)
+		return d, refuse("shard %d already owns the slots", o.To)
 	case !from.Born:
 		return d, refuse("shard %d has not been bootstrapped yet", o.From)
 	case !to.Born:
 		return d, refuse("shard %d has not been bootstrapped yet", o.To)
 	case len(o.Slots) == 0:
-		return d, refuse("no slots are named")
+		return d, refuse("no slots were specified")
 	case len(o.Slots) > Slots:
 		return d, refuse("%d ranges of slots, more than there are slots", len(o.Slots))
 	case len(d.Migrations) == MaxMigrations:
@@ -46,16 +46,16 @@ func (o MigrateSlots) Apply(d Document) (Document, error) {
 	}
 	for _, r := range o.Slots {
 		if r.From > r.To || r.To >= Slots {
-			return d, refuse("there are no slots %d to %d", r.From, r.To)
+			return d, refuse("invalid slot range %d to %d", r.From, r.To)
 		}
 	}
 	slots := union(o.Slots, nil)
 	for _, m := range d.Migrations {
 		if m.ID+keyspace.RememberedMigrations/2 <= d.NextID {
-			return d, refuse("migration %d began long ago: resume or cancel it before starting others", m.ID)
+			return d, refuse("migration %d is too old: resume or cancel it before starting others", m.ID)
 		}
 		if overlap(m.Slots, slots) {
-			return d, refuse("migration %d of some of these slots is in progress", m.ID)
+			return d, refuse("migration %d is already moving some of these slots", m.ID)
 		}
 	}
 	if foreign := without(slots, from.Slots); len(foreign) > 0 {

@@ -29,7 +29,7 @@ func (o MoveReplica) Apply(d Document) (Document, error) {
 	case !slices.Contains(s.Replicas, o.From):
 		return d, refuse("node %.40s has no replica of shard %d", o.From, o.Shard)
 	case slices.Contains(s.Replicas, o.To):
-		return d, refuse("node %s has a replica of shard %d already", o.To, o.Shard)
+		return d, refuse("node %s already has a replica of shard %d", o.To, o.Shard)
 	}
 	if len(d.Moves) == MaxMoves {
 		return d, refuse("%d moves are already in progress", MaxMoves)
@@ -100,7 +100,7 @@ func (o CancelMove) Apply(d Document) (Document, error) {
 		return d, refuse("move %d changes how many replicas shard %d has: set the number of replicas instead", m.ID, m.Shard)
 	}
 	if from := d.Node(m.From); from == nil || from.State != NodeUp {
-		return d, refuse("node %s, from which move %d takes the replica, cannot keep it: it is leaving or gone", m.From, m.ID)
+		return d, refuse("node %s, the source of move %d, cannot keep the replica: it is leaving or has left the cluster", m.From, m.ID)
 	}
 	d = d.Clone()
 	d.Shard(m.Shard).Pinned = true

@@ -39,7 +39,7 @@ func (o Join) Apply(d Document) (Document, error) {
 	}
 	for _, other := range d.Nodes {
 		if other.ID != n.ID && other.State != NodeGone && (other.Peer == n.Peer || other.Client == n.Client) {
-			return d, refuse("node %s has the address %s or %s already", other.ID, n.Peer, n.Client)
+			return d, refuse("node %s already has the address %s or %s", other.ID, n.Peer, n.Client)
 		}
 	}
 	if known != nil {
@@ -48,7 +48,7 @@ func (o Join) Apply(d Document) (Document, error) {
 		return d, nil
 	}
 	if len(d.Nodes) == MaxNodes {
-		return d, refuse("there are %d nodes already", MaxNodes)
+		return d, refuse("the cluster already has the maximum of %d nodes", MaxNodes)
 	}
 	d.Nodes = append(d.Nodes, n)
 	return d, nil
@@ -70,7 +70,7 @@ func (o Join) checkCompatible(d *Document, known *Node) error {
 			continue
 		}
 		if o.Node.FeatureLevel < other.FeatureLevel || known == nil && o.Node.FeatureLevel > other.FeatureLevel {
-			return refuse("the node's release %q has feature level %d, node %s with release %q has level %d: they do not match",
+			return refuse("the node's release %q has feature level %d, but node %s with release %q has level %d: use the same release as the cluster",
 				o.Node.Release, o.Node.FeatureLevel, other.ID, other.Release, other.FeatureLevel)
 		}
 	}
@@ -98,7 +98,7 @@ func (o Drain) Apply(d Document) (Document, error) {
 		left--
 	}
 	if left == 0 {
-		return d, refuse("node %s is the last one: nothing could take its replicas", o.Node)
+		return d, refuse("node %s is the last one, so no other node can take its replicas: add a node first", o.Node)
 	}
 	for _, s := range d.Shards {
 		if len(s.Replicas) > left {
@@ -169,7 +169,7 @@ func (d *Document) checkRemovable(id NodeID) error {
 	}
 	for _, m := range d.Moves {
 		if m.From == id {
-			return refuse("move %d takes a replica of shard %d away from node %s and is still in progress", m.ID, m.Shard, id)
+			return refuse("move %d, which removes a replica of shard %d from node %s, is still in progress", m.ID, m.Shard, id)
 		}
 	}
 	if slices.Contains(d.Voters, id) {

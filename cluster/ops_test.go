@@ -53,7 +53,7 @@ func TestRefusals(t *testing.T) {
 		{d, Recover{ClusterID: strings.Repeat("0", 40), Self: id(9)}, "not a member"},
 		{d, Join{Node: Node{ID: "x"}}, "not 40 hexadecimal digits"},
 		{d, Join{Node: at(aNode(5, ""), aNode(1, "").Peer)}, "has the address"},
-		{d, Join{Node: level(aNode(5, ""), 2)}, "they do not match"},
+		{d, Join{Node: level(aNode(5, ""), 2)}, "use the same release"},
 		{d, Join{Node: level(aNode(5, ""), 0)}, "the feature level 0"},
 		{d, Drain{id(9)}, "not a member"},
 		{one, Drain{id(1)}, "the last one"},
@@ -64,8 +64,8 @@ func TestRefusals(t *testing.T) {
 		{lastVoter(t), Remove{id(1)}, "is the last voter of the meta group"},
 		{three(t, 1), Remove{id(1)}, "has a replica of shard 1"},
 		{must(t, one, Join{Node: aNode(2, "")}), Remove{id(1)}, "the only replica of shard 1"},
-		{d, SetReplicationFactor{0}, "0 replicas"},
-		{d, AddShards{0}, "0 more shards"},
+		{d, SetReplicationFactor{0}, "number of replicas 0"},
+		{d, AddShards{0}, "cannot add 0 shards"},
 		{d, RemoveShard{9}, "no shard 9"},
 		{d, RemoveShard{1}, "owns 8192 slots"},
 		{d, SetBorn{9, id(1)}, "no shard 9"},
@@ -83,9 +83,9 @@ func TestRefusals(t *testing.T) {
 		{d, MigrateSlots{From: 1, To: 9, Slots: []Range{{From: 10, To: 10}}}, "no shard 9"},
 		{d, MigrateSlots{From: 9, To: 1, Slots: []Range{{From: 10, To: 10}}}, "no shard 9"},
 		{d, MigrateSlots{From: 1, To: 1, Slots: []Range{{From: 10, To: 10}}}, "already"},
-		{d, MigrateSlots{From: 1, To: 2}, "no slots are named"},
-		{d, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 1, To: 0}}}, "no slots 1 to 0"},
-		{d, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 9, To: 10}}}, "is in progress"},
+		{d, MigrateSlots{From: 1, To: 2}, "no slots were specified"},
+		{d, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 1, To: 0}}}, "invalid slot range 1 to 0"},
+		{d, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 9, To: 10}}}, "is already moving"},
 		{d, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 10, To: 8192}}}, "does not own the slots 8192 to 8192"},
 		{d, AttemptMigration{d.Migrations[0].ID, 7}, "not the current one"},
 		{d, FlipMigration{d.Migrations[0].ID, 0}, "is copying"},
@@ -329,7 +329,7 @@ func TestCancelMove(t *testing.T) {
 	}
 	d = must(t, d, MoveReplica{Shard: 1, From: from, To: id(4)}, Undrain{from})
 	d.Node(from).State = NodeGone
-	if _, err := (CancelMove{d.Moves[0].ID}).Apply(d); err == nil || !strings.Contains(err.Error(), "leaving or gone") {
+	if _, err := (CancelMove{d.Moves[0].ID}).Apply(d); err == nil || !strings.Contains(err.Error(), "leaving or has left") {
 		t.Errorf("canceled back to a node that is gone: %v", err)
 	}
 }

@@ -29,12 +29,12 @@ func (r *Report) Outlook() string {
 	case o.tolerated == 0:
 		fmt.Fprintf(&b, "The loss of one more node may stop %s.", joinWords(o.fragile))
 	case o.tolerated == 1:
-		b.WriteString("Any one node may be lost: the others go on, with all data.")
+		b.WriteString("Any one node may be lost: the others continue, with all data.")
 	default:
-		fmt.Fprintf(&b, "Any %d nodes may be lost: the others go on, with all data.", o.tolerated)
+		fmt.Fprintf(&b, "Any %d nodes may be lost: the others continue, with all data.", o.tolerated)
 	}
 	if o.metaLeaderless && len(o.stopped) == 0 {
-		b.WriteString(" The meta group has no leader: until it has, the cluster cannot be changed.")
+		b.WriteString(" The meta group has no leader: the cluster cannot be changed until one is elected.")
 	}
 	return b.String() + r.zoneWarning()
 }

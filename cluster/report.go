@@ -242,7 +242,7 @@ func (r *Report) reportMove(m Move) MoveReport {
 	case m.Paused:
 		out.Step = "paused"
 	case m.Canceled:
-		out.Step = "is taken back"
+		out.Step = "is being rolled back"
 	case g == nil || g.Leader == "":
 		out.Step = "waits for a leader of the shard"
 	case m.To != "" && (to == nil || to.Role == "missing"):
@@ -250,7 +250,7 @@ func (r *Report) reportMove(m Move) MoveReport {
 	case to != nil && to.Role == "learner" && !g.Settled:
 		out.Step = "the new replica catches up"
 	case from != nil && from.Role == "leader":
-		out.Step = "hands the leadership on"
+		out.Step = "transfers the leadership"
 	case from != nil && from.Role != "missing":
 		out.Step = "removes the old replica"
 	default:

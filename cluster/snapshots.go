@@ -124,7 +124,7 @@ func (c *Client) stream(ctx context.Context, address, path string) (Snapshot, er
 	}
 	answer, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	_ = response.Body.Close() // read errors are checked
-	f := wireError{Message: fmt.Sprintf("node %s answers %s", address, response.Status)}
+	f := wireError{Message: fmt.Sprintf("node %s returned %s", address, response.Status)}
 	if err != nil || json.Unmarshal(answer, &f) != nil {
 		return nil, errors.New(f.Message)
 	}

@@ -229,7 +229,7 @@ func (d *Document) isCaughtUp(shards map[uint32]StandbyShard) bool {
 // promotionAdvice returns the suffix for the error of a promotion that is not ready, and whether an attempt to catch up
 // has failed.
 func (d *Document) promotionAdvice(shards map[uint32]StandbyShard) (advice string, failing bool) {
-	const force = ". Repair that and promote again, or use --force to do without the writes that the standby lacks"
+	const force = ". Fix the cause and promote again, or use --force to give up the writes that the standby lacks"
 	advice = "; " + catchingUpSuffix
 	for _, s := range d.Shards {
 		switch at, known := shards[s.ID]; {

@@ -80,9 +80,9 @@ func (d *Document) whyNotAtMark(shards map[uint32]StandbyShard) string {
 		switch at, known := shards[s.ID]; {
 		case d.Mark.Lacks(s.ID):
 		case !known:
-			return fmt.Sprintf("shard %d has no leader that answers", s.ID)
+			return fmt.Sprintf("shard %d has no reachable leader", s.ID)
 		case at.Ended:
-			return fmt.Sprintf("shard %d has yet to begin", s.ID)
+			return fmt.Sprintf("shard %d has not started following yet", s.ID)
 		case at.Beyond || at.Moment < d.Mark.Moment():
 			return fmt.Sprintf("shard %d is between two restore points", s.ID)
 		}

@@ -71,7 +71,7 @@ func (o ChangeUsers) Apply(d Document) (Document, error) {
 		now = *d.Users
 	}
 	if now.Version != o.Version {
-		return d, refuse("the users are at version %d, not at %d", now.Version, o.Version)
+		return d, refuse("the users were changed concurrently: their version is %d, not %d", now.Version, o.Version)
 	}
 	if err := o.checkNotFollowed(&now); err != nil {
 		return d, err

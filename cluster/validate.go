@@ -32,7 +32,7 @@ func (d *Document) Validate() error {
 	f.check(isHexID(d.ClusterID), "the cluster's ID %.50q is not 40 hexadecimal digits", d.ClusterID)
 	f.check(d.ReplicationFactor >= 1 && d.ReplicationFactor <= MaxReplicas,
 		"the replication factor %d is not within 1 … %d", d.ReplicationFactor, MaxReplicas)
-	f.check(d.ReadReplicas >= 0 && d.totalReplicas() <= MaxReplicas, "%d read replicas beside %d others: more than %d", d.ReadReplicas, d.ReplicationFactor, MaxReplicas)
+	f.check(d.ReadReplicas >= 0 && d.totalReplicas() <= MaxReplicas, "%d read replicas and %d other replicas exceed the maximum of %d", d.ReadReplicas, d.ReplicationFactor, MaxReplicas)
 	f.check(len(d.Nodes) <= MaxNodes, "%d nodes, more than %d", len(d.Nodes), MaxNodes)
 	f.check(len(d.Shards) <= MaxShards, "%d shards, more than %d", len(d.Shards), MaxShards)
 	f.check(len(d.Moves) <= MaxMoves, "%d moves, more than %d", len(d.Moves), MaxMoves)
@@ -83,7 +83,7 @@ func (n *Node) validate(f *problems) {
 	f.check(isPrintable(n.Zone), "node %.50s: the zone %.300q is not plain text of up to %d bytes", n.ID, n.Zone, MaxText)
 	f.check(isPrintable(n.Release), "node %.50s: the release %.300q is not plain text of up to %d bytes", n.ID, n.Release, MaxText)
 	f.check(n.FeatureLevel >= 1 && n.FeatureLevel <= 255, "node %.50s: the feature level %d is not within 1 … 255", n.ID, n.FeatureLevel)
-	f.check(slices.Contains([]NodeState{NodeUp, NodeDraining, NodeGone}, n.State), "node %.50s: there is no state %.50q", n.ID, n.State)
+	f.check(slices.Contains([]NodeState{NodeUp, NodeDraining, NodeGone}, n.State), "node %.50s: unknown state %.50q", n.ID, n.State)
 }
 
 // validateMembers checks that list contains only members, and no duplicates. owner prefixes the messages.
@@ -120,7 +120,7 @@ func (d *Document) validateShards(f *problems, members map[NodeID]bool) {
 		}
 		validateMembers(f, whose, s.Replicas, members)
 		if !s.Born && !slices.Contains(s.Replicas, s.Founder) {
-			f.add("%s: its founder %.50q is not one of its replicas", whose, s.Founder)
+			f.add("%s: its bootstrap node %.50q is not one of its replicas", whose, s.Founder)
 		}
 		validateRanges(f, whose, s.Slots)
 		for _, r := range s.Slots {
@@ -143,7 +143,7 @@ func (d *Document) validateShards(f *problems, members map[NodeID]bool) {
 func validateRanges(f *problems, owner string, ranges []Range) {
 	for i, r := range ranges {
 		if r.From > r.To || r.To >= Slots {
-			f.add("%s: there are no slots %d to %d", owner, r.From, r.To)
+			f.add("%s: invalid slot range %d to %d", owner, r.From, r.To)
 		}
 		if i > 0 && int(r.From) <= int(ranges[i-1].To)+1 {
 			f.add("%s: the slots from %d on are not sorted, or are adjacent", owner, r.From)
@@ -164,9 +164,9 @@ func (d *Document) validateMoves(f *problems) {
 		ids[m.ID] = true
 		s := d.Shard(m.Shard)
 		f.check(s != nil, "%s: there is no shard %d", whose, m.Shard)
-		f.check(m.From != "" || m.To != "", "%s: it moves nothing", whose)
+		f.check(m.From != "" || m.To != "", "%s: it has neither a source nor a destination", whose)
 		for _, id := range []NodeID{m.From, m.To} {
-			f.check(id == "" || !taken[place{m.Shard, id}], "%s: another move of the shard is about %.50q", whose, id)
+			f.check(id == "" || !taken[place{m.Shard, id}], "%s: another move of the shard involves node %.50q", whose, id)
 			taken[place{m.Shard, id}] = true
 		}
 		if s != nil {
@@ -194,7 +194,7 @@ func (d *Document) validateMigrations(f *problems) {
 		validateRanges(f, whose, m.Slots)
 		owner, known := map[MigrationState]uint32{MigrationCopying: m.From, MigrationOwned: m.From,
 			MigrationFlipped: m.To, MigrationCanceled: m.From}[m.State]
-		f.check(known, "%s: there is no state %.50q", whose, m.State)
+		f.check(known, "%s: unknown state %.50q", whose, m.State)
 		if s := d.Shard(owner); s != nil {
 			f.check(len(without(m.Slots, s.Slots)) == 0, "%s: shard %d does not own all of its slots", whose, owner)
 		}

@@ -100,7 +100,7 @@ func TestBackupOfShardsUnderLoad(t *testing.T) {
 	if out := larder("backup", "mark", "--addr", members[0].addr()); strings.Count(out, "deploy") != 1 {
 		t.Error(out)
 	}
-	if out, err := runTool(t, nil, larderProgram, "backup", "mark", "no/name", "--addr", members[0].addr()); err == nil || !strings.Contains(out, "a mark's name has") {
+	if out, err := runTool(t, nil, larderProgram, "backup", "mark", "no/name", "--addr", members[0].addr()); err == nil || !strings.Contains(out, "a restore point's name must have") {
 		t.Error(out)
 	}
 	writers.more(10)

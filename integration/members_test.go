@@ -342,7 +342,7 @@ func TestWhatMembersRefuse(t *testing.T) {
 	refusedBy(t, first, "is the last one", "drain", first.addr())
 
 	stranger := newMember(t, first, "--cluster-secret", "another")
-	if said := stranger.refused(); !strings.Contains(said, "does not prove that it shares the cluster's secret") {
+	if said := stranger.refused(); !strings.Contains(said, "the peer failed authentication") {
 		t.Errorf("a node with a wrong secret says:\n%s", said)
 	}
 	first.awaitLog(t, "a peer was refused")
@@ -389,11 +389,11 @@ func TestWhatMembersRefuse(t *testing.T) {
 	}
 	refusedBy(t, first, "is not a member", "move-shard", "--shard", "1", "--from", holder, "--to", "127.0.0.1:1")
 	refusedBy(t, first, "has no replica", "move-shard", "--shard", "1", "--from", free, "--to", free)
-	refusedBy(t, first, "has a replica of shard 1 already", "move-shard", "--shard", "1", "--from", holder, "--to", holder)
+	refusedBy(t, first, "already has a replica of shard 1", "move-shard", "--shard", "1", "--from", holder, "--to", holder)
 	refusedBy(t, first, "there is no shard 7", "move-shard", "--shard", "7", "--from", holder, "--to", free)
 	refusedBy(t, first, "drain the node first", "remove", holder)
 	refusedBy(t, first, "is not a member", "remove", "127.0.0.1:1")
-	refusedBy(t, first, "replicas: 1", "replicas", "9")
+	refusedBy(t, first, "invalid number of replicas 9", "replicas", "9")
 
 	// A move to a node that does not answer goes on for as long as nobody takes it back.
 	for _, n := range []*server{second, third, spare} {
@@ -497,7 +497,7 @@ func TestMembersOverTLS(t *testing.T) {
 	plain := newMember(t, others[0])
 	plain.process = startProcess(t, exec.Command(plain.program, plain.args(freePort(t))...))
 	eventually(t, "a node without TLS tells why it does not join", func() bool {
-		return strings.Contains(plain.output.String(), "does one of the two use TLS")
+		return strings.Contains(plain.output.String(), "check that tls-cluster is the same")
 	})
 	if got := len(status(t, others[0]).Nodes); got != 3 {
 		t.Errorf("%d nodes", got)

@@ -168,7 +168,7 @@ func TestMarkIsRestored(t *testing.T) {
 	tell(t, s, "later", "x")
 	restored := newMember(t, nil)
 	restore := []string{"restore", place, "--dir", restored.dir, "--mark"}
-	if out, err := runTool(t, nil, larderProgram, append(restore, "before-lunch")...); err == nil || !strings.Contains(out, `"before-lunch": there is no such mark`) {
+	if out, err := runTool(t, nil, larderProgram, append(restore, "before-lunch")...); err == nil || !strings.Contains(out, `"before-lunch": there is no such restore point`) {
 		t.Errorf("%v: %s", err, out)
 	}
 	eventually(t, "the log is stored up to the mark", func() bool {

@@ -189,7 +189,7 @@ func TestDisasterRecoveryAsWritten(t *testing.T) {
 	second.start(section.block("follow-from"))
 	section.catchUpAt(second.addr())
 	first.kill()
-	section.printed("the cluster takes writes", section.run("larder cluster promote", "promote", "promote --addr "+second.addr()))
+	section.printed("the cluster accepts writes", section.run("larder cluster promote", "promote", "promote --addr "+second.addr()))
 	if out := second.asShop("GET shop:1", "SET shop:2 pear", "SET other 1"); !strings.HasPrefix(out, "apple\nOK\nNOPERM") {
 		t.Errorf("the application's user is answered\n%s", out)
 	}

@@ -71,13 +71,13 @@ func TestRestoresThatAreRefused(t *testing.T) {
 		what, place, dir string
 		want             []string
 	}{
-		{what: "cut off", place: with(part, func(b []byte) []byte { return b[:len(b)-1] }), want: []string{part, "instead of", "a copy of one is needed"}},
+		{what: "cut off", place: with(part, func(b []byte) []byte { return b[:len(b)-1] }), want: []string{part, "instead of", "a copy from elsewhere is needed"}},
 		{what: "one bit changed", place: with(part, func(b []byte) []byte { b[len(b)/2] ^= 1; return b }), want: []string{part, "is corrupt", "look for a copy"}},
 		{what: "another folder", place: filepath.Dir(place), want: []string{"larder.json is missing", "check the path"}},
 		{what: "a newer format", place: with("larder.json", func([]byte) []byte { return []byte(`{"format": 99}`) }), want: []string{"a newer release is needed", "format 99"}},
 		{what: "another bucket", place: in(store.URL, "bucket"), want: []string{"larder.json is missing", "check the path"}},
 		{what: "no bucket", place: in(store.URL, "backet"), want: []string{"s3://backet/larder", "there is no such bucket"}},
-		{what: "wrong credentials", place: in(guarded.URL, "bucket"), want: []string{"s3://bucket/larder", "the credentials are refused"}},
+		{what: "wrong credentials", place: in(guarded.URL, "bucket"), want: []string{"s3://bucket/larder", "the credentials were rejected"}},
 		{what: "a folder that is not empty", place: place, dir: full, want: []string{full, "is not empty", "thesis.txt"}},
 	} {
 		t.Run(c.what, func(t *testing.T) {

@@ -118,7 +118,7 @@ func TestSecondRegionAsWritten(t *testing.T) {
 		n.kill()
 	}
 	begun = time.Now()
-	moment := p.printed("the cluster takes writes", p.run("larder cluster promote", "promote", "promote --addr "+standby[0].addr()))
+	moment := p.printed("the cluster accepts writes", p.run("larder cluster promote", "promote", "promote --addr "+standby[0].addr()))
 	knows(t, standby[0], "kept", "1")
 	knows(t, standby[0], "cart:17", "")
 	tell(t, standby[0], "after", "1")

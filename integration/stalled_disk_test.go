@@ -81,7 +81,7 @@ func stallLeader(t *testing.T, directives ...string) (old, next *nodes.Node, con
 		t.Log("it did not lead any more: ", replies[1].Text)
 	}
 	next = leadingNode(t, c, old)
-	if said, err := os.ReadFile(old.Said); err != nil || !strings.Contains(string(said), "the disk does not answer") {
+	if said, err := os.ReadFile(old.Said); err != nil || !strings.Contains(string(said), "the disk is unresponsive") {
 		t.Errorf("it does not tell of its disk: %v:\n%s", err, said)
 	}
 	t.Cleanup(func() {

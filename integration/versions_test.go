@@ -59,8 +59,8 @@ func TestReleasesThatDoNotMatch(t *testing.T) {
 	first.start()
 	ahead := newMember(t, first)
 	ahead.program = newer
-	above, below := fmt.Sprintf("has feature level %d, node", engine.FeatureLevel+1), fmt.Sprintf("has feature level %d, node", engine.FeatureLevel)
-	if said := ahead.refused(); !strings.Contains(said, above) || !strings.Contains(said, "they do not match") {
+	above, below := fmt.Sprintf("has feature level %d, but node", engine.FeatureLevel+1), fmt.Sprintf("has feature level %d, but node", engine.FeatureLevel)
+	if said := ahead.refused(); !strings.Contains(said, above) || !strings.Contains(said, "use the same release") {
 		t.Errorf("a node of a newer release says:\n%s", said)
 	}
 	first.terminate()
@@ -70,7 +70,7 @@ func TestReleasesThatDoNotMatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	behind := newMember(t, first)
-	if said := behind.refused(); !strings.Contains(said, below) || !strings.Contains(said, "they do not match") {
+	if said := behind.refused(); !strings.Contains(said, below) || !strings.Contains(said, "use the same release") {
 		t.Errorf("a node of an older release says:\n%s", said)
 	}
 	first.kill()

@@ -235,7 +235,7 @@ func batchOf(p *Proposal) *engine.Batch {
 func applyError(group uint32, l *raft.Log, err error) error {
 	if errors.Is(err, engine.ErrFeatureLevel) {
 		return fmt.Errorf("shard %d, entry %d: a newer release wrote this entry; install that release (or a later one) "+
-			"on this node and start it again, its data is untouched: %w", group, l.Index, err)
+			"on this node and start it again; its data is untouched: %w", group, l.Index, err)
 	}
 	return fmt.Errorf("shard %d: apply entry %d of term %d: %w", group, l.Index, l.Term, err)
 }

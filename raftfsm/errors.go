@@ -27,7 +27,7 @@ var (
 var ErrBehind = errors.New("the replica has to catch up first")
 
 // ErrNoRoom means that the batch could not be stored because the disk is full. It is never applied.
-var ErrNoRoom = errors.New("no room on the disk")
+var ErrNoRoom = errors.New("not enough disk space")
 
 // ErrTooLarge means that the batch exceeds the maximum size of a log entry. It is never applied.
 var ErrTooLarge = aof.ErrTooLarge
@@ -35,7 +35,7 @@ var ErrTooLarge = aof.ErrTooLarge
 // MaxEntry is the size in bytes of the largest entry that the log accepts.
 const MaxEntry = aof.MaxEntrySize
 
-var errStalled = errors.New("the disk does not answer")
+var errStalled = errors.New("the disk is unresponsive")
 
 // proposalError maps the result of the Raft future of a proposal that the FSM did not complete to the error for
 // Proposal.Done.

@@ -153,7 +153,7 @@ func (g *Group) WaitReady(ctx context.Context) error {
 		case <-g.closing:
 			return ErrClosed
 		case <-ctx.Done():
-			return fmt.Errorf("wait for shard %d to serve: %w", g.opts.Group, context.Cause(ctx))
+			return fmt.Errorf("wait for shard %d to become ready: %w", g.opts.Group, context.Cause(ctx))
 		}
 	}
 }

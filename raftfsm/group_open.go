@@ -15,7 +15,7 @@ var (
 )
 
 // ReplaceDataDirectory is the remedy for damage that neither other replicas nor `larder repair` can undo.
-const ReplaceDataDirectory = "move the data directory away; then start a member of a cluster again with cluster-join, " +
+const ReplaceDataDirectory = "move the data directory aside; then restart a cluster member with cluster-join, " +
 	"or restore a single node with `larder restore`"
 
 var errStoreLost = errors.New("the store's directory was damaged, removed or replaced")
@@ -61,7 +61,7 @@ func reconcile(o *Options) (lossReason string, err error) {
 	}
 	if first > index+1 {
 		return "", fmt.Errorf("the log begins at entry %d but the store's checkpoint is at %d: the entries between are "+
-			"missing, the store is older than the log: %w", first, index, errStoreLost)
+			"missing, because the store is older than the log: %w", first, index, errStoreLost)
 	}
 	var at raft.Log
 	switch err := o.Log.GetLog(index, &at); {

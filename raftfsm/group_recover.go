@@ -14,7 +14,7 @@ import (
 // distinguish the two (see package server/recovery).
 
 // ErrNothingHeld means that a replica has neither a log nor a checkpoint.
-var ErrNothingHeld = errors.New("the replica holds nothing")
+var ErrNothingHeld = errors.New("the replica has neither a log nor a checkpoint")
 
 // Remains describes the persistent state of a closed replica.
 type Remains struct {

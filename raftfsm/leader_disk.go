@@ -115,11 +115,11 @@ func (g *Group) stalled() bool { return g.disk.isStalled() && !g.IsSoleVoter() }
 func (g *Group) checkDiskStall(wasStalled bool) (stalled bool) {
 	stalled = g.stalled()
 	if stalled && !wasStalled {
-		g.opts.Logger.Error("the disk does not answer: this replica cannot lead until it does", "shard", g.opts.Group,
+		g.opts.Logger.Error("the disk is unresponsive: this replica cannot lead until it recovers; check the disk", "shard", g.opts.Group,
 			"longer-than", g.opts.Timeouts.Disk)
 	}
 	if wasStalled && !stalled {
-		g.opts.Logger.Warn("the disk answers again", "shard", g.opts.Group)
+		g.opts.Logger.Warn("the disk is responsive again", "shard", g.opts.Group)
 	}
 	if stalled != wasStalled {
 		select {

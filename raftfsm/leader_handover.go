@@ -27,7 +27,7 @@ import (
 
 var (
 	// ErrNotReady means that a replica cannot take over leadership now, because it is unresponsive or has to catch up.
-	ErrNotReady = errors.New("the replica does not answer or has to catch up first")
+	ErrNotReady = errors.New("the replica is unresponsive or has to catch up first")
 	// ErrNoVote means that the replica is a learner and cannot lead.
 	ErrNoVote = errors.New("the replica has no vote")
 

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrUnproven means that the leader could not confirm its leadership within Timeouts.Proof.
-var ErrUnproven = errors.New("the shard's leader does not reach a quorum")
+var ErrUnproven = errors.New("the shard's leader cannot reach a quorum")
 
 // confirmer tracks the time up to which this replica's leadership is confirmed, for linearizable reads (Raft's read
 // index).

@@ -191,7 +191,7 @@ func (s *logStore) DeleteRange(from, to uint64) error {
 	case !ok || from > durable:
 		if applied := s.engine.AppliedIndex(); from <= applied {
 			err := fmt.Errorf("the leader lacks entries from %d on, and this replica has applied them up to %d: a majority of the "+
-				"group has lost what was committed. This replica will restart from its checkpoint", from, applied)
+				"group has lost committed entries. This replica will restart from its checkpoint", from, applied)
 			s.fatal(err)
 			return err
 		}

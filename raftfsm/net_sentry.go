@@ -553,7 +553,7 @@ func (s fencedStable) SetUint64(key []byte, v uint64) error {
 	s.fence.mu.Lock()
 	defer s.fence.mu.Unlock()
 	if current := s.fence.term.Load(); v < current {
-		return fmt.Errorf("the term would go back from %d to %d", current, v)
+		return fmt.Errorf("the term would decrease from %d to %d", current, v)
 	}
 	if err := s.StableStore.SetUint64(key, v); err != nil {
 		return err

@@ -113,7 +113,7 @@ func (g *Group) beginTask() bool {
 // result. If staging fails it sends no reply, because the sender may still be writing.
 func (g *Group) receiveSnapshot(ctx context.Context, conn io.ReadWriteCloser, o offer, watch *stallWatch) error {
 	if o.shard != g.opts.Group {
-		v := failedReply(fmt.Errorf("a snapshot of shard %d came to shard %d", o.shard, g.opts.Group))
+		v := failedReply(fmt.Errorf("a snapshot of shard %d was sent to shard %d", o.shard, g.opts.Group))
 		return v.write(conn)
 	}
 	release, ok := g.receiveSlot.acquire(o.term, func() { _ = conn.Close() })

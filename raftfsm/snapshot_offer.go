@@ -48,7 +48,7 @@ func readOffer(r io.Reader) (o offer, err error) {
 		return o, err
 	}
 	if b[0] != offerVersion {
-		return o, fmt.Errorf("a snapshot is offered in version %d, this build knows %d", b[0], offerVersion)
+		return o, fmt.Errorf("the snapshot offer has version %d, but this release supports version %d", b[0], offerVersion)
 	}
 	o.shard = binary.LittleEndian.Uint32(b[1:])
 	o.term = binary.LittleEndian.Uint64(b[5:])

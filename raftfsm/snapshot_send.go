@@ -112,7 +112,7 @@ func (g *Group) runSendProtocol(conn io.Reader, w *snapshotWriter, o offer, x *o
 	}
 	w.watch.noteProgress()
 	if v, err = readOfferReply(conn); err == nil && v.kind == replySend {
-		err = errors.New("the follower asks for the snapshot twice")
+		err = errors.New("the follower requested the snapshot twice")
 	}
 	return v, err
 }

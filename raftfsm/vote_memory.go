@@ -233,7 +233,7 @@ func (g *Group) recheckSuspicion() {
 		return
 	}
 	if g.CanRead() {
-		g.lossGuard.clearSuspicion("it leads")
+		g.lossGuard.clearSuspicion("it is the leader")
 		return
 	}
 	g.lossGuard.clearIfCaughtUp()

@@ -68,7 +68,7 @@ func (s *groupStable) Set(key, value []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.mu.hasVoteTerm {
-		return errors.New("a vote's candidate without its term")
+		return errors.New("the candidate of a vote was stored before its term")
 	}
 	s.mu.hasVoteTerm = false
 	return s.write(keyVote, append(binary.LittleEndian.AppendUint64(nil, s.mu.voteTerm), value...))

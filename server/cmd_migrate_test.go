@@ -209,7 +209,7 @@ func TestMigrateKeepsWhatIsWritten(t *testing.T) {
 	c.Must("SET busy 1", "+OK\r\n")
 	c.Must("SET quiet 1", "+OK\r\n")
 	got := c.Do("MIGRATE", "127.0.0.1", port, "", "0", "60000", "KEYS", "busy", "quiet")
-	if !strings.HasPrefix(got, "-ERR the key 'busy' was written to while it was sent") {
+	if !strings.HasPrefix(got, "-ERR the key 'busy' was modified during the transfer") {
 		t.Errorf("MIGRATE: %q", got)
 	}
 	c.Must("GET busy", servertest.Bulk("2"))

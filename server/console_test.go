@@ -287,7 +287,7 @@ func TestConsoleKeepsStrangersOut(t *testing.T) {
 	b.wants(http.StatusForbidden, "loopback", "POST", run, body, "Host", "example.com")
 	b.wants(http.StatusForbidden, "cross-origin", "GET", "/v1/status", "", "Origin", "http://example.com")
 	b.wants(http.StatusForbidden, "loopback", "GET", "/v1/status", "", "Host", "example.com")
-	b.wants(http.StatusForbidden, "not for browsers", "GET", "/v1/status", "", "Larder-Console", "")
+	b.wants(http.StatusForbidden, "requests from browsers are refused", "GET", "/v1/status", "", "Larder-Console", "")
 }
 
 // TestConsoleBehindAToken: who gets in has a password, since a proxy may call from here for anybody. Nobody gets in while anybody may make users.

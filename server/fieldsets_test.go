@@ -13,7 +13,7 @@ func TestFieldsets(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := s.dial()
 			c.Must("HIMPORT SET k u a b", "-ERR no such fieldset on this connection: name its fields with HIMPORT PREPARE first\r\n")
-			c.Must("HIMPORT PREPARE u name email name", "-ERR a fieldset has each field once\r\n")
+			c.Must("HIMPORT PREPARE u name email name", "-ERR a fieldset cannot contain duplicate fields\r\n")
 			c.Must("HIMPORT PREPARE u name email", "+OK\r\n")
 			c.Must("SET k v EX 100", "+OK\r\n")
 			c.Must("HIMPORT SET k u alice a@x", "+OK\r\n")

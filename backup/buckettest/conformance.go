@@ -28,7 +28,7 @@ func Conforms(t *testing.T, b backup.Bucket) {
 		t.Fatalf("an empty bucket has %q", got)
 	}
 	if _, err := b.Get(ctx, "a/b"); !errors.Is(err, backup.ErrNotFound) {
-		t.Fatalf("an object that is not there: %v", err)
+		t.Fatalf("reading a missing object: %v", err)
 	}
 	for _, name := range []string{"top", "a/b", "a/c/d", "a/c/e", "ab/f"} {
 		if err := put(name, "text of "+name, true); err != nil {
@@ -36,7 +36,7 @@ func Conforms(t *testing.T, b backup.Bucket) {
 		}
 	}
 	if err := put("a/b", "other", true); !errors.Is(err, backup.ErrExists) {
-		t.Fatalf("an object that is there already: %v", err)
+		t.Fatalf("creating an existing object: %v", err)
 	}
 	if got, err := b.Get(ctx, "a/b"); err != nil || string(got) != "text of a/b" {
 		t.Fatalf("%q, %v", got, err)
@@ -72,14 +72,14 @@ func Conforms(t *testing.T, b backup.Bucket) {
 	}
 	for _, name := range []string{"", "/a", "../a", "a/../b", "a//b", ".a", "a/.b", `a\b`, "a/"} {
 		if err := put(name, "x", false); err == nil {
-			t.Errorf("%q is taken for a name", name)
+			t.Errorf("the invalid name %q was accepted", name)
 		}
 	}
 	if err := b.Delete(ctx, "a/b", "a/c/d", "a/c/e", "never"); err != nil {
 		t.Fatal(err)
 	}
 	if got := list("", ""); !slices.Equal(got, []string{"ab/f", "large", "top"}) {
-		t.Fatalf("what is left: %q", got)
+		t.Fatalf("remaining objects: %q", got)
 	}
 	if err := put("a/c", "a folder's name is free again", true); err != nil {
 		t.Fatal(err)

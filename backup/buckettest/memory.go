@@ -27,7 +27,7 @@ const (
 )
 
 // ErrFault is the error of an injected fault.
-var ErrFault = errors.New("a fault of the bucket")
+var ErrFault = errors.New("injected bucket fault")
 
 // Memory is an in-memory backup.Bucket. The zero value is an empty bucket.
 type Memory struct {

@@ -38,7 +38,7 @@ func interruptible() (context.Context, context.CancelFunc) {
 
 type backupNowCmd struct {
 	adminTarget
-	To        string   `help:"Backup location: a directory or s3://BUCKET/PREFIX, which is empty or holds backups. By default the cluster takes the backup to its backup-to." placeholder:"PLACE"`
+	To        string   `help:"Backup location: a directory or s3://BUCKET/PREFIX, which is empty or holds backups. By default the cluster takes the backup to its backup-to." placeholder:"LOCATION"`
 	EncryptTo []string `name:"encrypt-to" help:"Encrypt the backup for these age public keys, or for the keys in these files." placeholder:"KEY"`
 }
 
@@ -97,7 +97,7 @@ type privateKeys struct {
 
 // locationFlags holds the flags that select a backup location and a cluster in it.
 type locationFlags struct {
-	From    string `help:"Backup location: a directory or s3://BUCKET/PREFIX." required:"" placeholder:"PLACE"`
+	From    string `help:"Backup location: a directory or s3://BUCKET/PREFIX." required:"" placeholder:"LOCATION"`
 	Cluster string `help:"Only the backups of the cluster with this ID or ID prefix." placeholder:"ID"`
 }
 
@@ -219,7 +219,7 @@ func printBackups(w io.Writer, list []listedBackup) error {
 
 type backupStatusCmd struct {
 	adminTarget
-	From    string        `help:"Backup location: a directory or s3://BUCKET/PREFIX. By default the cluster reports on its own backups." placeholder:"PLACE"`
+	From    string        `help:"Backup location: a directory or s3://BUCKET/PREFIX. By default the cluster reports on its own backups." placeholder:"LOCATION"`
 	Cluster string        `help:"With --from, only the backups of the cluster with this ID or ID prefix." placeholder:"ID"`
 	MaxAge  time.Duration `name:"max-age" help:"Maximum age of the last complete backup; 0 disables the check." default:"26h"`
 }

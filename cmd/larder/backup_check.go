@@ -93,7 +93,7 @@ const maxListedAside = 20
 // error if the newest part of the log cannot be restored.
 func printLogProblems(h *backup.History) (err error) {
 	for _, hole := range h.Holes() {
-		fmt.Printf("cluster %.8s, shard %d: the log has a hole from entry %d at %s to entry %d", h.Cluster, hole.Shard, hole.After.Index, backup.Moment(hole.From), hole.Next.Index+1)
+		fmt.Printf("cluster %.8s, shard %d: the log has a gap from entry %d at %s to entry %d", h.Cluster, hole.Shard, hole.After.Index, backup.Moment(hole.From), hole.Next.Index+1)
 		if hole.To > 0 {
 			fmt.Printf(" at %s: no point in between can be restored\n", backup.Moment(hole.To))
 			continue

@@ -31,7 +31,7 @@ func (c *backupNowCmd) runOnCluster() error {
 	if err := client.Call(ctx, http.MethodPost, "/v1/backups", nil, &begun); err != nil {
 		return fmt.Errorf("backup failed: %w", err)
 	}
-	fmt.Printf("backup %s begins\n", begun.Name)
+	fmt.Printf("backup %s started\n", begun.Name)
 	for done, waits := 0, false; ; {
 		select {
 		case <-time.After(backupPollInterval):
@@ -44,12 +44,12 @@ func (c *backupNowCmd) runOnCluster() error {
 			return fmt.Errorf("cannot get the status of backup %s: %w", begun.Name, err)
 		case err != nil || s == nil: // for example during an election
 		case s.Last == begun.Name:
-			fmt.Printf("backup %s is taken\n", begun.Name)
+			fmt.Printf("backup %s completed\n", begun.Name)
 			return nil
 		case s.Queued == begun.Name:
 			if !waits {
 				waits = true
-				fmt.Println("it waits for the backup in progress")
+				fmt.Println("waiting for the backup in progress")
 			}
 		case s.Running != nil && s.Running.Name == begun.Name:
 			if s.Running.Done > done {
@@ -66,7 +66,7 @@ func (c *backupNowCmd) runOnCluster() error {
 func (c *backupNowCmd) reportOutcome(ctx context.Context, client *cluster.AdminClient, name string, s *cluster.BackupStatus) error {
 	var b cluster.BackupReport
 	if err := client.Call(ctx, http.MethodGet, cluster.BackupPath(name), nil, &b); err == nil && b.State == "whole" {
-		fmt.Printf("backup %s is taken\n", name)
+		fmt.Printf("backup %s completed\n", name)
 		return nil
 	}
 	if s.Error == "" {
@@ -88,7 +88,7 @@ func (c *backupStatusCmd) runOnCluster(w io.Writer, now time.Time) error {
 		return err
 	}
 	if r.Backups == nil {
-		return errors.New("the cluster has no automatic backups: set backup-to, or use --from PLACE")
+		return errors.New("the cluster has no automatic backups: set backup-to, or use --from LOCATION")
 	}
 	p := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format, args...) } // output errors do not affect the result
 	p("%s\n", backupLine(&r, now))

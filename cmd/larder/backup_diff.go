@@ -53,7 +53,7 @@ func (c *backupDiffCmd) Run() error {
 // printLogEnds prints where the stored log ends, since later writes cannot be listed.
 func printLogEnds(w io.Writer, d *backup.Diff) {
 	for _, end := range d.Ends {
-		_, _ = fmt.Fprintf(w, "shard %d: the stored log ends at entry %d, of %s\n", end.Shard, end.Index, backup.Moment(end.Clock))
+		_, _ = fmt.Fprintf(w, "shard %d: the stored log ends at entry %d, written at %s\n", end.Shard, end.Index, backup.Moment(end.Clock))
 	}
 	if len(d.Ends) == 0 {
 		_, _ = fmt.Fprintln(w, "no log is stored")

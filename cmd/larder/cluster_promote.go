@@ -30,14 +30,14 @@ func (c *clusterPromoteCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	later := "nothing later"
+	later := "no later writes"
 	if p.Force {
 		later = "possibly some later writes"
 	}
 	for _, warning := range p.Warnings {
 		fmt.Fprintln(os.Stderr, "warning:", warning)
 	}
-	_, err = fmt.Fprintf(os.Stdout, "the cluster takes writes. It has all that its source had at %s, and %s\n", backup.Moment(p.Moment), later)
+	_, err = fmt.Fprintf(os.Stdout, "the cluster accepts writes. It has all of its source's writes up to %s, and %s\n", backup.Moment(p.Moment), later)
 	return err
 }
 

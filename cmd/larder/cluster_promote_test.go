@@ -35,7 +35,7 @@ func TestPromoteWaitsWhileCatchingUp(t *testing.T) {
 func TestDiffPrintsTheEndOfTheLog(t *testing.T) {
 	var out strings.Builder
 	printLogEnds(&out, &backup.Diff{Ends: []backup.LogEnd{{Shard: 2, Index: 9, Clock: 1000}}})
-	if want := "shard 2: the stored log ends at entry 9, of 1970-01-01 00:00:01.000 UTC\n"; out.String() != want {
+	if want := "shard 2: the stored log ends at entry 9, written at 1970-01-01 00:00:01.000 UTC\n"; out.String() != want {
 		t.Errorf("got %q, want %q", out.String(), want)
 	}
 }

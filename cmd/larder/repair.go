@@ -16,7 +16,7 @@ type repairCmd struct {
 	privateKeys
 	Config      string `arg:"" optional:"" help:"The server's configuration file, for dir and backup-to." type:"existingfile" placeholder:"larder.conf"`
 	Dir         string `help:"Data directory (dir) of the server, which must be stopped." type:"existingdir"`
-	From        string `help:"Backup location: a directory or s3://BUCKET/PREFIX. Defaults to backup-to." xor:"backup" placeholder:"PLACE"`
+	From        string `help:"Backup location: a directory or s3://BUCKET/PREFIX. Defaults to backup-to." xor:"backup" placeholder:"LOCATION"`
 	NoBackup    bool   `name:"no-backup" help:"Do not read backup-to." xor:"backup"`
 	AcceptOlder bool   `name:"accept-older" help:"Take lost keys from a backup even if they may have changed since."`
 	DropLost    bool   `name:"drop-lost" help:"Drop the keys and log entries that cannot be restored."`

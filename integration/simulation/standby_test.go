@@ -457,7 +457,7 @@ func TestStandbyOfRestoredSource(t *testing.T) {
 		standby.wipe("--follow-from", place)
 		n := standby.Members[0]
 		_, err := (&process{node: n, host: standby.Net.Host(n.ip), disk: n.disk}).start(t.Context())
-		if !errors.Is(err, backup.ErrClusters) || !strings.Contains(err.Error(), "follow-from PLACE#ID") {
+		if !errors.Is(err, backup.ErrClusters) || !strings.Contains(err.Error(), "follow-from LOCATION#ID") {
 			t.Fatalf("a place with two clusters: %v", err)
 		}
 		standby.wipe("--follow-from", place+"#"+id[:8])

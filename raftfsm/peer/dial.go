@@ -118,9 +118,9 @@ func (e *Endpoint) newConn(raw, c net.Conn, self, peer statement, s Service) *Co
 		version: min(self.maxVersion, peer.maxVersion), counted: s.isReplication()}
 }
 
-var errNoTLS = errors.New("the peer closed the connection during the TLS handshake (does one of the two use TLS, and the other not?)")
+var errNoTLS = errors.New("the peer closed the connection during the TLS handshake (check that tls-cluster is the same on both nodes)")
 
-var errNoKeyingMaterial = errors.New("the TLS session offers no keying material: both ends have to speak TLS 1.3")
+var errNoKeyingMaterial = errors.New("the TLS session offers no keying material: both nodes must use TLS 1.3")
 
 // channelBinding exports keying material that only the two ends of the TLS session know.
 func channelBinding(c *tls.Conn) ([]byte, error) {

@@ -10,7 +10,7 @@ import (
 // authenticated peer.
 var (
 	// ErrSecret means that the two ends have different secrets, or that the other end is not a Larder node.
-	ErrSecret = errors.New("the peer does not prove that it shares the cluster's secret")
+	ErrSecret = errors.New("the peer failed authentication: cluster-secret must be the same on all nodes")
 	// ErrOtherCluster means that the peer is a member of another cluster.
 	ErrOtherCluster = errors.New("the peer belongs to another cluster")
 	// ErrVersion means that the two ends have no protocol version in common.
@@ -33,7 +33,7 @@ func verdictError(self, peer statement) error {
 	case verdictOtherCluster:
 		return fmt.Errorf("%w: it is in %q, this node in %q", ErrOtherCluster, peer.cluster, self.cluster)
 	case verdictOtherVersion:
-		return fmt.Errorf("%w: it speaks %d … %d, this node %d … %d", ErrVersion,
+		return fmt.Errorf("%w: it supports versions %d to %d, and this node %d to %d", ErrVersion,
 			peer.minVersion, peer.maxVersion, self.minVersion, self.maxVersion)
 	case verdictUnknownService:
 		return fmt.Errorf("%w: %v", ErrUnknownService, self.service)

@@ -205,7 +205,7 @@ func (t *transcript) dial(rw io.ReadWriter, random io.Reader, self statement) (t
 	}
 	if _, err = io.ReadFull(rw, t.acceptorNonce[:]); err != nil {
 		if errors.Is(err, io.EOF) || isReset(err) {
-			err = fmt.Errorf("the peer closed the connection without a reply (does one of the two use TLS, and the other not?): %w", err)
+			err = fmt.Errorf("the peer closed the connection without a reply (check that tls-cluster is the same on both nodes): %w", err)
 		}
 		return theirs, err
 	}

@@ -141,7 +141,7 @@ func TestVersionsThatDoNotOverlap(t *testing.T) {
 	for _, v := range [][2]uint16{{0, 0}, {2, 9}} {
 		a.minVersion, a.maxVersion = v[0], v[1]
 		_, err := dial(t, a, b, Service{Raft, 1})
-		if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "it speaks 1 … 1") {
+		if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "it supports versions 1 to 1") {
 			t.Fatal(err)
 		}
 	}

@@ -150,5 +150,5 @@ const noKey = "NOKEY"
 
 // changedError returns the error for a key that was not deleted because it was modified during the migration.
 func changedError(key []byte) error {
-	return fmt.Errorf("ERR the key '%s' was written to while it was sent, so it stays here; the target has it as it was before", resp.Shortened(key, resp.ShownBytes))
+	return fmt.Errorf("ERR the key '%s' was modified during the transfer, so it was not deleted here; the target has its earlier value", resp.Shortened(key, resp.ShownBytes))
 }

@@ -140,7 +140,7 @@ func findInitialPlan(ctx context.Context, c *config.Config, network peer.Network
 	}
 	h, err := place.Catalog(ctx, clusterID, id.Restoring)
 	if errors.Is(err, backup.ErrClusters) {
-		err = fmt.Errorf("%w; in the configuration, write %s PLACE#ID", err, v.Backup.FoundingName())
+		err = fmt.Errorf("%w; in the configuration, write %s LOCATION#ID", err, v.Backup.FoundingName())
 	}
 	if err != nil {
 		return nil, err

@@ -163,7 +163,7 @@ func (r *recoveryJob) printPlan() error {
 	}
 	p("\nSHARD\tTHIS NODE\tENDS AT ENTRY\tOF TERM\tVOTERS\n")
 	for _, g := range r.replicas {
-		name, role := fmt.Sprint(g.group), "is no member"
+		name, role := fmt.Sprint(g.group), "not a member"
 		if g.group == cluster.MetaGroup {
 			name = "meta"
 		}
@@ -182,7 +182,7 @@ func (r *recoveryJob) printPlan() error {
 		p("%s\t%s\t%d\t%d\t%s\n", name, role, g.LastIndex, g.LastTerm, strings.Join(voters, " "))
 	}
 	for _, id := range r.missingShards {
-		p("%d\thas nothing\t-\t-\t-\n", id)
+		p("%d\tno replica\t-\t-\t-\n", id)
 	}
 	p("\nTHIS MAY LOSE ACKNOWLEDGED WRITES: any that the other voters of a shard acknowledged after this node's last entry.\n")
 	p("If another node has survived, check it too, and recover the one whose shards end at the higher term, then at the higher entry.\n")

@@ -186,7 +186,7 @@ func (r *repairJob) rebuild(ctx context.Context, group uint32, e *engine.Engine)
 	}
 	index, term, _, _, _ := e.Durable()
 	if index < last || last == 0 {
-		return fmt.Errorf("no backup leads up to the log, so the store cannot be rebuilt: name a backup location with --from, or %s", raftfsm.ReplaceDataDirectory)
+		return fmt.Errorf("no backup reaches the start of the log, so the store cannot be rebuilt: name a backup location with --from, or %s", raftfsm.ReplaceDataDirectory)
 	}
 	r.say("%s: rebuilt up to entry %d; no write is lost", groupName(group), index)
 	return r.checkpointAlone(e, backup.Position{Index: index, Term: term})

@@ -80,7 +80,7 @@ func PlanRestore(ctx context.Context, c *config.Config, h *backup.History, t bac
 
 // conflictingRestoreError reports that dir holds an interrupted restore of a different backup or target.
 func conflictingRestoreError(dir, name, target string) error {
-	return fmt.Errorf("%s: a restore with backup %s was begun there, and its target was %s: finish it by running it again with the same options, or remove the directory", dir, name, target)
+	return fmt.Errorf("%s has an unfinished restore of backup %s, whose target was %s: run it again with the same options, or remove the directory", dir, name, target)
 }
 
 // CheckRestore returns an error if the plan cannot be run in the configured data directory, because it is in use or
@@ -421,7 +421,7 @@ func checkDiskSpace(dir string, p *backup.Plan) error {
 	}
 	free, need := node.FreeOnDisk(dir), p.Size()*restoreFactor
 	if free >= 0 && free+used < need {
-		return fmt.Errorf("the disk of %s has %d MB free, and the backup needs %d MB: make room, or choose a directory on another disk", dir, free>>20, need>>20)
+		return fmt.Errorf("the disk of %s has %d MB free, but the backup needs %d MB: free up space, or choose a directory on another disk", dir, free>>20, need>>20)
 	}
 	return nil
 }

@@ -281,7 +281,7 @@ func TestProve(t *testing.T) {
 	maps.DeleteFunc(objects, func(name string, _ []byte) bool {
 		return strings.Contains(name, "/log/") && strings.Contains(name, "0021-")
 	})
-	if _, err := prove(objects); !errors.Is(err, backup.ErrUnproven) || !strings.Contains(err.Error(), "hole after entry") {
+	if _, err := prove(objects); !errors.Is(err, backup.ErrUnproven) || !strings.Contains(err.Error(), "gap after entry") {
 		t.Errorf("with a hole: %v", err)
 	}
 	// Another entry in the place of one that was applied: as if a replica had gone its own way.

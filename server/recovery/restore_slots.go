@@ -87,7 +87,7 @@ func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*cluster.Do
 	}
 	for slot := range has { // further replay may have moved a slot that was already assigned
 		if owner, _, err := o.ownerOf(uint16(slot)); err != nil || owner != has[slot] {
-			return nil, errors.Join(fmt.Errorf("%w: slot %d moves on to another shard; choose another time", errSlotOwnership, slot), err)
+			return nil, errors.Join(fmt.Errorf("%w: slot %d migrates again, to another shard; choose another time", errSlotOwnership, slot), err)
 		}
 	}
 	if err := r.saveCuts(o); err != nil {

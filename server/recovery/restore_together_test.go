@@ -81,7 +81,7 @@ func TestRestoreWithoutRoom(t *testing.T) {
 		"look":    CheckRestore(c, p),
 		"restore": Restore(t.Context(), c, RestoreOptions{Plan: p, Out: io.Discard}, slog.New(slog.DiscardHandler)),
 	} {
-		if err == nil || !strings.Contains(err.Error(), filepath.Dir(dir)) || !strings.Contains(err.Error(), "MB free") || !strings.Contains(err.Error(), "make room") {
+		if err == nil || !strings.Contains(err.Error(), filepath.Dir(dir)) || !strings.Contains(err.Error(), "MB free") || !strings.Contains(err.Error(), "free up space") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

@@ -45,7 +45,7 @@ func chooseStandbyBackup(h *backup.History, restoring string, until time.Time) (
 	if name != "" {
 		return name, nil
 	}
-	return "", cmp.Or(err, fmt.Errorf("%w: none is whole", backup.ErrNoBackup))
+	return "", cmp.Or(err, fmt.Errorf("%w: no backup is complete", backup.ErrNoBackup))
 }
 
 // backupTime returns the time up to which a backup has all writes, in Unix milliseconds.

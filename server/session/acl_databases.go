@@ -131,7 +131,7 @@ func checkUserLevels(v *cluster.View, self string, users []*acl.User) error {
 	for _, n := range v.Document.Nodes {
 		i := slices.IndexFunc(users, func(u *acl.User) bool { return u.Level() > n.FeatureLevel })
 		if i >= 0 && n.State != cluster.NodeGone && string(n.ID) != self {
-			return fmt.Errorf("node %s does not know the database rules or limits of user '%s' yet: upgrade all nodes to this release first", n.Client, users[i].Name)
+			return fmt.Errorf("node %s does not support the database rules or limits of user '%s' yet: upgrade all nodes to this release first", n.Client, users[i].Name)
 		}
 	}
 	return nil

@@ -34,7 +34,7 @@ func sizeOfFieldset(name string, fields [][]byte) int {
 func (c Client) Prepare(name []byte, fields [][]byte) string {
 	sorted := slices.SortedFunc(slices.Values(fields), bytes.Compare)
 	if len(slices.CompactFunc(sorted, bytes.Equal)) < len(fields) {
-		return "ERR a fieldset has each field once"
+		return "ERR a fieldset cannot contain duplicate fields"
 	}
 	s := c.s
 	if s.fieldsets == nil {

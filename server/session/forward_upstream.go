@@ -106,7 +106,7 @@ var (
 	IndeterminateReply = []byte("-INDETERMINATE the outcome of this command is not known: it may or may not have been applied\r\n")
 )
 
-var errAnotherLeads = errors.New("another node leads")
+var errAnotherLeads = errors.New("another node is the leader")
 
 // maxForwardedBytes limits the size of a session's unanswered requests. Beyond it, further commands wait.
 const maxForwardedBytes = 1 << 20

@@ -18,7 +18,7 @@ func TestOutcomesInWords(t *testing.T) {
 		{raftfsm.ErrNotLeader, "-" + NoLeader.Error() + "\r\n"},
 		{raftfsm.ErrClosed, "-ERR the server is shutting down\r\n"},
 		{fmt.Errorf("%w: %w", raftfsm.ErrIndeterminate, raftfsm.ErrClosed), string(IndeterminateReply)},
-		{fmt.Errorf("%w: %w", raftfsm.ErrIndeterminate, errors.New("the disk does not answer")), string(IndeterminateReply)},
+		{fmt.Errorf("%w: %w", raftfsm.ErrIndeterminate, errors.New("the disk is unresponsive")), string(IndeterminateReply)},
 	} {
 		if got := string(ErrorReply(c.err)); got != c.want {
 			t.Errorf("%v: %q, want %q", c.err, got, c.want)

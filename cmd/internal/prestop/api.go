@@ -84,5 +84,5 @@ func (a *API) get(ctx context.Context, group, resource, name string) (o object, 
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound:
 		return o, errGone
 	}
-	return o, fmt.Errorf("the Kubernetes API answers %s", response.Status)
+	return o, fmt.Errorf("the Kubernetes API returned %s", response.Status)
 }

@@ -68,7 +68,7 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 	case op == opQuery:
 		r, rest, err = s.startQuery(sh, req, name, slots, deadline)
 	default:
-		err = fmt.Errorf("a node does not know search operation %d; upgrade all nodes", req.Op)
+		err = fmt.Errorf("a node does not support search operation %d; upgrade all nodes", req.Op)
 	}
 	if errors.Is(err, replica.ErrNoIndex) && req.target(sh) != target {
 		err = errReplaced

@@ -247,7 +247,7 @@ func (s *Service) accept(ln net.Listener) {
 }
 
 // errYielded answers the next read of a cursor whose part on this node has been closed.
-var errYielded = retryError{replyError("TRYAGAIN another query has needed the memory of the idle cursor")}
+var errYielded = retryError{replyError("TRYAGAIN the idle cursor was closed to free memory for another query")}
 
 // receive waits for the next request of a connection. If idle is not nil, a query that needs its memory may close it
 // meanwhile, which is reported as yielded.

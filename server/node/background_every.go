@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"time"
+
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // Every returns an iterator for polling loops. It yields once per period, and immediately when it receives from wake,
@@ -10,27 +12,14 @@ import (
 //
 //	for range Every(ctx, evictPollInterval, n.evictNow) {
 func Every(ctx context.Context, period time.Duration, wake <-chan struct{}) func(yield func() bool) {
-	return func(yield func() bool) {
-		ticker := time.NewTicker(period)
-		defer ticker.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-ticker.C:
-			case <-wake:
-			}
-			if ctx.Err() != nil || !yield() {
-				return
-			}
-		}
-	}
+	return background.Every(ctx, period, wake)
 }
 
 // signal wakes the loop that receives from wake, unless a wake-up is already pending.
-func signal(wake chan<- struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
+func signal(wake chan<- struct{}) { background.Signal(wake) }
+
+// Shortly returns a context that times out after d, which should be short. It releases its resources when it ends, so
+// the caller need not cancel it.
+func Shortly(ctx context.Context, d time.Duration) context.Context {
+	return background.Shortly(ctx, d)
 }

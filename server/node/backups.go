@@ -2,525 +2,113 @@ package node
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io"
-	"log/slog"
-	"math/rand/v2"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/internal/redact"
-	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/server/internal/backups"
+	"github.com/larder-db/larder/server/internal/standby"
 )
 
-// The meta group's leader takes the cluster's backups. Once a second it checks for these conditions:
-//
-//	due        the newest complete backup, by any leader, started at least backup-interval ago
-//	gap        the archived log has a gap after that backup (backups_gaps.go)
-//	postponed  slots are migrating between shards, which a backup cannot capture
-//	failed     the backup is retried with exponential backoff
-//	late       it is overdue by a quarter of the interval; a warning is logged hourly
-//
-// A round lists the backup location, takes a backup if one is due, and prunes obsolete data. It runs on its own
-// goroutine, so that a slow or unreachable location does not delay the warnings, and is cancelled when the node loses
-// leadership.
+// This file connects the node to packages backups and standby.
 
-const (
-	backupPollInterval     = time.Second
-	minBackupBackoff       = 5 * time.Second // after the first failure; doubles with each further one
-	maxBackupBackoff       = 5 * time.Minute
-	backupPostponeDelay    = 30 * time.Second // retry delay while slots are migrating
-	pruneInterval          = 24 * time.Hour   // between prunings if no backup is taken
-	pruneIntervalOnFailure = time.Hour        // between prunings while backups fail, perhaps because the location is full
-	backupWarnInterval     = time.Hour        // between warnings that the backup is late
-	backupStopTimeout      = 2 * time.Second  // how long a stopping node waits for a round
-	backupStartTimeout     = 10 * time.Second // how long a request waits for its backup to get a name
-	maxBackupPartBytes     = 16 << 20         // a part is held in memory
-	minBackupPartBytes     = 1 << 20
-	backupPartSeconds      = 4 // seconds of backup-bandwidth that one part may use
-)
+// OpenBucket opens the bucket for a backup location. Tests replace it. Relative paths are rejected.
+var OpenBucket = backups.OpenBucket
 
-// backupDeps holds the dependencies of the backup scheduler, so that tests can replace them.
-type backupDeps struct {
-	config       func() *config.Backup
-	leads        func() bool // reports whether this node leads the meta group
-	clusterID    func() string
-	openLocation func(ctx context.Context) (*backup.Place, backup.Bucket, error)
-	source       func() backup.Source
-	collectGaps  func(ctx context.Context) map[uint32]uint64 // collects logGaps.minIndexes from the shard leaders
-	clock        func() time.Time
-	random       func() uint64
-	log          *slog.Logger
+// ErrNoBackupTo is returned when an operation needs a backup location and none is configured.
+var ErrNoBackupTo = backups.ErrNoLocation
+
+// ArchivedLog is the archiving status of a shard that this node leads.
+type ArchivedLog = backups.ArchivedLog
+
+// StandbyFigures is the status of a standby cluster, as seen by this node.
+type StandbyFigures = standby.Status
+
+// ArchivedLogs returns the archiving status of the shards that this node leads, or nil if archiving is disabled.
+func (n *Node) ArchivedLogs() []ArchivedLog { return n.backups.ArchivedLogs() }
+
+// ArchiveFigures returns the archive fields of INFO: the age in seconds of the oldest unarchived write (-1 if archiving
+// is disabled), and the error of a shard whose last upload failed.
+func (n *Node) ArchiveFigures() (behind int64, failed string) { return n.backups.ArchiveSummary() }
+
+// BackupIsLate reports whether the cluster's next backup is overdue, as far as this node knows.
+func (n *Node) BackupIsLate() bool {
+	s := n.backups.Status()
+	return s != nil && s.Late
 }
 
-// backups schedules and takes the cluster's backups while this node leads the meta group.
-type backups struct {
-	backupDeps
-	wake        chan struct{}
-	rounds      sync.WaitGroup
-	storedBytes atomic.Int64 // bytes uploaded for the backup in progress
-
-	mu struct {
-		lock.Leaf
-		backupState
+// BackupFigures returns the backup fields of INFO: the age of the last complete backup in seconds (-1 if none is
+// known), the last error, and whether a backup is in progress.
+func (n *Node) BackupFigures() (age int64, failed string, taking bool) {
+	s := n.backups.Status()
+	if s == nil {
+		return -1, "", false
 	}
+	age = -1
+	if s.LastOK > 0 {
+		age = max(int64(time.Since(time.UnixMilli(s.LastOK))/time.Second), 0)
+	}
+	return age, s.Error, s.Running != nil
 }
 
-// backupState is the scheduler's state. It is reset whenever leadership or the backup location changes.
-type backupState struct {
-	// backup-to; "" if this node is not in charge of backups
-	location    string
-	since       time.Time // when the state was reset, or the newest backup was deleted
-	hasListed   bool      // the backups at the location have been listed
-	gaps        logGaps
-	lastName    string         // name of the newest known complete backup
-	lastStart   time.Time      // start time of that backup; zero if there is none
-	request     *backupRequest // pending request for an immediate backup, or nil
-	queued      string         // name of the backup that was requested during the running one, or ""
-	retryAt     time.Time      // no scheduled round starts before this time
-	failures    int            // consecutive failed rounds
-	err         string         // error of the last round
-	lastPrune   time.Time
-	lastWarning time.Time
-	cancelRound context.CancelCauseFunc // cancels the running round; nil if there is none
-	progress    *cluster.BackupProgress // the backup in progress, or nil
+// Standby returns the node's standby status, or nil if no local shard follows another cluster.
+func (n *Node) Standby() *StandbyFigures { return n.standby.Status() }
+
+// serviceHost implements backups.Node and standby.Node, which document its methods.
+type serviceHost struct{ node *Node }
+
+func (h serviceHost) ID() string        { return h.node.Member.ID.Node }
+func (h serviceHost) ClusterID() string { return *h.node.Member.clusterID.Load() }
+func (h serviceHost) Predecessor() string {
+	return loadPredecessor(h.node.config.Load().Dir, h.ClusterID())
+}
+func (h serviceHost) NewToken() string                     { return RandomHex() }
+func (h serviceHost) View() *cluster.View                  { return h.node.Member.View() }
+func (h serviceHost) Meta() *cluster.Meta                  { return h.node.Member.Meta.Load() }
+func (h serviceHost) Source() cluster.Source               { return h.node.Member.backupSource() }
+func (h serviceHost) LeaderLog(id uint32) cluster.ShardLog { return h.node.Member.leaderLog(id) }
+func (h serviceHost) NewPace() func()                      { return h.node.newPace(lowPriorityCost) }
+func (h serviceHost) Network() peer.Network                { return h.node.options.Network }
+func (h serviceHost) Uptime() time.Duration                { return h.node.uptime() }
+func (h serviceHost) UnarchivedLogLimit() int64            { return h.node.unarchivedLogLimit() }
+
+func (h serviceHost) OpenBucket(location string) (backup.Bucket, error) { return OpenBucket(location) }
+
+func (h serviceHost) LeadsMeta() bool {
+	meta := h.Meta()
+	return meta != nil && meta.Leads()
 }
 
-// backupRequest is a request for an immediate backup. done is closed when the backup has a name or the attempt has
-// failed.
-type backupRequest struct {
-	done chan struct{}
-	name string
-	err  error
+func (h serviceHost) LatestUsers(ctx context.Context) (*cluster.Users, error) {
+	return h.node.Member.LatestUsers(ctx)
 }
 
-// answerRequest completes the pending backup request, if any. The caller holds backups.mu.
-func (s *backupState) answerRequest(name string, err error) {
-	if s.request != nil {
-		s.request.name, s.request.err = name, err
-		close(s.request.done)
-		s.request = nil
-	}
+func (h serviceHost) Statuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {
+	return h.node.Member.collectStatuses(ctx, v)
 }
 
-func newBackups(p backupDeps) *backups {
-	return &backups{backupDeps: p, wake: make(chan struct{}, 1)}
-}
-
-// run runs the scheduler until ctx ends.
-func (b *backups) run(ctx context.Context) {
-	for range Every(ctx, backupPollInterval, b.wake) {
-		b.poll(ctx)
-	}
-	b.mu.Lock()
-	b.resetLocked(context.Canceled)
-	b.mu.Unlock()
-	ended := make(chan struct{})
-	go func() {
-		b.rounds.Wait()
-		close(ended)
-	}()
-	select {
-	case <-ended:
-	case <-time.After(backupStopTimeout): // I/O on an unreachable file system cannot be cancelled
-		b.log.Warn("backup-to does not answer: the node stops without waiting for it", "to", redact.Location(b.config().To))
-	}
-}
-
-var errLostLeadership = errors.New("another node now leads the meta group and takes over backups")
-
-// resetLocked cancels the running round with the given cause, fails the pending request, and clears the state.
-func (b *backups) resetLocked(why error) {
-	if b.mu.cancelRound != nil {
-		b.mu.cancelRound(why)
-	}
-	b.mu.answerRequest("", raftfsm.ErrNotLeader)
-	b.mu.backupState = backupState{}
-}
-
-// poll starts a round if there is work to do, and warns if the backup is late.
-func (b *backups) poll(ctx context.Context) {
-	v, now, leads := b.config(), b.clock(), b.leads()
-	if late := b.schedule(ctx, v, now, leads && v.To != ""); late != nil {
-		b.log.Warn("the cluster's backup is late", "to", redact.Location(late.location), "last", late.lastName, "begun", late.lastStart, "error", late.err)
-	}
-}
-
-// schedule starts a round and a query for log gaps, if they are due. inCharge reports whether this node is in charge of
-// backups. If a warning about a late backup is due, schedule returns a copy of the state, and otherwise nil.
-func (b *backups) schedule(ctx context.Context, v *config.Backup, now time.Time, inCharge bool) (late *backupState) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	s := &b.mu.backupState
-	if s.location != "" && (!inCharge || s.location != v.To) {
-		b.resetLocked(errLostLeadership)
-	}
-	if !inCharge {
-		return nil
-	}
-	if s.location == "" {
-		s.location, s.since, s.lastPrune = v.To, now, now
-	}
-	if s.isLate(v, now) && now.Sub(s.lastWarning) >= backupWarnInterval {
-		s.lastWarning = now
-		copied := *s
-		late = &copied
-	}
-	if s.gaps.startQuery(v, now) {
-		since, backups := s.since, s.gaps.backups
-		b.rounds.Go(func() { b.queryGaps(ctx, since, backups) })
-	}
-	if s.cancelRound != nil || s.request == nil && s.queued == "" && (now.Before(s.retryAt) || s.hasListed && !s.isDue(v, now) && !s.isPruneDue(v, now)) {
-		return late
-	}
-	round, end := context.WithCancelCause(ctx)
-	s.cancelRound = end
-	b.rounds.Go(func() {
-		defer end(nil)
-		b.runRound(round, *v)
-	})
-	return late
-}
-
-// isDue reports whether a backup should start, because of backup-interval or a gap in the archived log.
-func (s *backupState) isDue(v *config.Backup, now time.Time) bool {
-	return v.Interval > 0 && (s.lastStart.IsZero() || now.Sub(s.lastStart) >= v.Interval || s.gaps.needBackup(now))
-}
-
-// isPruneDue reports whether backup-retention is set and pruneInterval has passed since the last pruning.
-func (s *backupState) isPruneDue(v *config.Backup, now time.Time) bool {
-	return v.Retention > 0 && now.Sub(s.lastPrune) >= pruneInterval
-}
-
-// isLate reports whether a backup is overdue by a quarter of the interval.
-func (s *backupState) isLate(v *config.Backup, now time.Time) bool {
-	from := s.lastStart
-	if from.IsZero() {
-		from = s.since.Add(-v.Interval) // the first backup was due immediately
-	}
-	return v.Interval > 0 && now.Sub(from) >= v.Interval+v.Interval/4
-}
-
-// update calls change under the lock and returns true, unless the round's context has been cancelled. The state may
-// then belong to a later leadership or location.
-func (b *backups) update(ctx context.Context, change func(s *backupState)) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if ctx.Err() != nil {
-		return false
-	}
-	change(&b.mu.backupState)
-	return true
-}
-
-// runRound runs one round, records its result, and schedules a retry if it failed.
-func (b *backups) runRound(ctx context.Context, v config.Backup) {
-	queued := b.queuedName()
-	err := b.backUpAndPrune(backup.WithRetries(ctx, &backup.Retries{
-		Random: rand.Float64,
-		Report: func(r backup.Retry) {
-			b.log.Warn("the backup location is unavailable; retrying", "to", redact.Location(v.To), "error", r.Err, "pause", r.Pause, "patience", r.Patience)
-			b.update(ctx, func(s *backupState) { s.err = oneLine(r.Err.Error()) })
-		},
-	}), &v)
-	now := b.clock()
-	previousErr := ""
-	if !b.update(ctx, func(s *backupState) {
-		previousErr = s.err
-		s.cancelRound, s.progress = nil, nil
-		if err != nil { // on success, the next round serves requests that arrived during this one
-			s.answerRequest("", err)
-		}
-		if err != nil && queued != "" && s.queued == queued { // it could not start
-			s.queued, s.err = "", oneLine(err.Error())
-		}
-		switch {
-		case err == nil:
-			s.failures, s.err = 0, ""
-		case errors.Is(err, backup.ErrMoving):
-			s.retryAt = now.Add(backupPostponeDelay)
-		default:
-			s.retryAt = now.Add(min(minBackupBackoff<<min(s.failures, 10), maxBackupBackoff))
-			s.failures, s.err = s.failures+1, oneLine(err.Error())
-		}
-	}) {
-		return // the code that cancelled the round knows the cause
-	}
-	switch {
-	case err == nil:
-	case errors.Is(err, backup.ErrMoving):
-		b.log.Info("the backup is postponed: slots are moving between shards")
-	case oneLine(err.Error()) != previousErr:
-		b.log.Warn("the cluster's backup failed; retrying", "to", redact.Location(v.To), "error", err)
-	}
-}
-
-// backUpAndPrune does the work of a round: it lists the existing backups, takes one if it is due or requested, and
-// prunes.
-func (b *backups) backUpAndPrune(ctx context.Context, v *config.Backup) error {
-	place, bucket, err := b.openLocation(ctx)
-	if err != nil {
-		return err
-	}
-	list, needs, err := b.listBackups(ctx, v, place)
-	if err != nil {
-		return err
-	}
-	take, tidy, room, now := false, false, false, b.clock()
-	if !b.update(ctx, func(s *backupState) {
-		s.hasListed, s.lastName, s.lastStart = true, "", time.Time{}
-		for _, found := range list {
-			if found.Whole() {
-				s.lastName, s.lastStart = found.Name, found.Manifest.Time()
-				s.gaps.setBackup(found.Manifest)
-			}
-		}
-		s.gaps.add(needs)
-		if s.lastStart.After(now) { // clock skew between nodes
-			s.lastStart = now
-		}
-		take, tidy, room = s.request != nil || s.queued != "" || s.isDue(v, now), s.isPruneDue(v, now), now.Sub(s.lastPrune) >= pruneIntervalOnFailure
-	}) {
-		return context.Cause(ctx)
-	}
-	if take {
-		if err = b.takeBackup(ctx, v, bucket); ctx.Err() != nil {
-			return err
-		}
-		tidy = tidy || err == nil || room && !errors.Is(err, backup.ErrMoving)
-	}
-	if v.Retention <= 0 || !tidy {
-		return err
-	}
-	return errors.Join(err, b.prune(ctx, v, place))
-}
-
-// prune deletes the data that backup-retention no longer requires.
-func (b *backups) prune(ctx context.Context, v *config.Backup, place *backup.Place) error {
-	done, err := place.Prune(ctx, backup.PruneOptions{Cluster: b.clusterID(), Keep: v.Retention, Now: b.clock()})
-	if len(done.Backups)+len(done.Parts) > 0 {
-		b.log.Info("pruned old backups", "ended", len(done.Backups), "deleted", len(done.Parts), "bytes", done.Bytes)
-	}
-	if err == nil {
-		b.update(ctx, func(s *backupState) { s.lastPrune = b.clock() })
-	}
+func (h serviceHost) RequestBackup(ctx context.Context) error {
+	_, err := h.node.backups.Begin(ctx)
 	return err
 }
 
-// partSize returns the size of a backup's parts in bytes. Parts are smaller if backup-bandwidth is low.
-func partSize(v *config.Backup) int {
-	if v.Bandwidth == 0 {
-		return maxBackupPartBytes
-	}
-	return int(min(max(min(v.Bandwidth, maxBackupPartBytes)*backupPartSeconds, minBackupPartBytes), maxBackupPartBytes))
+func (h serviceHost) EachArchive(visit func(*backups.Archive)) {
+	h.node.Each(func(sh *Shard) { visit(sh.archive) })
 }
 
-// takeBackup takes a backup into the bucket, and publishes its progress in the state.
-func (b *backups) takeBackup(ctx context.Context, v *config.Backup, to backup.Bucket) error {
-	begun := b.clock()
-	b.storedBytes.Store(0)
-	m, err := backup.Take(ctx, b.source(), countedBucket{to, &b.storedBytes}, backup.Options{
-		Release: Version, Clock: b.clock, Random: b.random, EncryptTo: v.EncryptTo, PartSize: partSize(v), Name: b.queuedName(), ReleaseLog: true,
-		Begins: func(name string, shards int) {
-			b.update(ctx, func(s *backupState) {
-				s.progress = &cluster.BackupProgress{Name: name, Begun: begun.UnixMilli(), Shards: shards}
-				s.queued = ""
-				s.answerRequest(name, nil)
-			})
-		},
-		Told: func(*backup.Shard) { b.update(ctx, func(s *backupState) { s.progress.Done++ }) },
-	})
-	if err != nil {
-		return err
+func (h serviceHost) Shards() (list []standby.Shard) {
+	for _, sh := range h.node.Local() {
+		list = append(list, standbyShard{sh})
 	}
-	b.log.Info("backup completed", "backup", m.Name, "keys", m.Keys(), "bytes", m.Size(), "took", b.clock().Sub(begun).Round(time.Millisecond))
-	b.update(ctx, func(s *backupState) {
-		s.lastName, s.lastStart, s.progress = m.Name, m.Time(), nil
-		s.gaps.noteBackupTaken(m, b.clock())
-	})
-	return nil
+	return list
 }
 
-// queuedName returns the name of the queued backup, or "".
-func (b *backups) queuedName() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.mu.queued
-}
+// standbyShard implements standby.Shard.
+type standbyShard struct{ *Shard }
 
-// countedBucket is a bucket that counts the bytes successfully stored in it.
-type countedBucket struct {
-	backup.Bucket
-	stored *atomic.Int64
-}
-
-// Put implements backup.Bucket.
-func (c countedBucket) Put(ctx context.Context, name string, data []byte, ifAbsent bool) error {
-	err := c.Bucket.Put(ctx, name, data, ifAbsent)
-	if err == nil {
-		c.stored.Add(int64(len(data)))
-	}
-	return err
-}
-
-// status returns the scheduler's status, or nil if this node does not lead the meta group or backup-to is not set.
-func (b *backups) status() *cluster.BackupStatus {
-	v, now := b.config(), b.clock()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	s := &b.mu.backupState
-	if s.location == "" {
-		return nil
-	}
-	out := &cluster.BackupStatus{To: redact.Location(s.location), Last: s.lastName, Late: s.isLate(v, now), Error: s.err, Queued: s.queued}
-	if !s.lastStart.IsZero() {
-		out.LastOK = s.lastStart.UnixMilli()
-	}
-	if s.progress != nil {
-		running := *s.progress
-		running.Bytes = b.storedBytes.Load()
-		out.Running = &running
-	}
-	return out
-}
-
-// requestBackup requests an immediate backup and returns its name once it has started. A backup that is already in
-// progress may lack recent writes, so the new one is then queued behind it, and its name is returned at once.
-func (b *backups) requestBackup(ctx context.Context) (string, error) {
-	switch {
-	case b.config().To == "":
-		return "", cluster.ErrNoBackups
-	case !b.leads():
-		return "", raftfsm.ErrNotLeader
-	}
-	b.mu.Lock()
-	s := &b.mu.backupState
-	if s.location == "" { // the scheduler has not noticed the new leadership yet
-		b.mu.Unlock()
-		b.wakeUp()
-		return "", raftfsm.ErrNotLeader
-	}
-	if s.progress != nil || s.queued != "" {
-		defer b.mu.Unlock()
-		if s.queued == "" {
-			s.queued = backup.NewName(b.clock(), b.random())
-		}
-		return s.queued, nil
-	}
-	if s.request == nil {
-		s.request = &backupRequest{done: make(chan struct{})}
-	}
-	ask := s.request
-	b.mu.Unlock()
-	b.wakeUp()
-	select {
-	case <-ask.done:
-		return ask.name, ask.err
-	case <-time.After(backupStartTimeout):
-		return "", errors.New("the backup begins once backup-to answers; see backup-status")
-	case <-ctx.Done():
-		return "", context.Cause(ctx)
-	}
-}
-
-// wakeUp makes the scheduler poll at once. It does not block.
-func (b *backups) wakeUp() {
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
-}
-
-var errBackupAborted = errors.New("the backup was cancelled by request")
-
-// remove aborts the named backup if it is in progress, and otherwise deletes it.
-func (b *backups) remove(ctx context.Context, name string) error {
-	switch {
-	case b.config().To == "":
-		return cluster.ErrNoBackups
-	case !b.leads():
-		return raftfsm.ErrNotLeader
-	}
-	if b.abort(name) {
-		return nil
-	}
-	place, _, err := b.openLocation(ctx)
-	if err != nil {
-		return err
-	}
-	list, err := place.List(ctx, b.clusterID())
-	if err != nil {
-		return err
-	}
-	for _, found := range list {
-		if found.Name != name {
-			continue
-		}
-		err := found.Remove(ctx)
-		b.forgetBackup(name) // even a failed deletion may have invalidated the backup
-		return err
-	}
-	return fmt.Errorf("%.50q: %w", name, backup.ErrNoBackup)
-}
-
-// forgetBackup makes the next round determine the newest backup again, if the named one was the newest.
-func (b *backups) forgetBackup(name string) {
-	now := b.clock()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if s := &b.mu.backupState; s.lastName == name {
-		s.hasListed, s.lastName, s.lastStart, s.since = false, "", time.Time{}, now
-	}
-}
-
-// abort cancels the named backup and reports whether it was queued or in progress. The next backup starts in an hour, or on
-// request.
-func (b *backups) abort(name string) bool {
-	now := b.clock()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	s := &b.mu.backupState
-	if s.queued == name && name != "" {
-		s.queued, s.err = "", errBackupAborted.Error()
-		return true
-	}
-	if s.progress == nil || s.progress.Name != name {
-		return false
-	}
-	s.cancelRound(errBackupAborted)
-	s.cancelRound, s.progress, s.err, s.retryAt = nil, nil, errBackupAborted.Error(), now.Add(backupWarnInterval)
-	return true
-}
-
-// pacedSource is a backup source whose snapshots are read at the pace of background work.
-type pacedSource struct {
-	*cluster.Source
-	pace func()
-}
-
-// Snapshot implements backup.Source.
-func (s pacedSource) Snapshot(ctx context.Context, shard uint32) (io.ReadCloser, error) {
-	from, err := s.Source.Snapshot(ctx, shard)
-	if err != nil {
-		return nil, err
-	}
-	return pacedReader{from, s.pace}, nil
-}
-
-// pacedReader calls pace before each read.
-type pacedReader struct {
-	io.ReadCloser
-	pace func()
-}
-
-// Read implements io.Reader.
-func (r pacedReader) Read(b []byte) (int, error) {
-	r.pace()
-	return r.ReadCloser.Read(b)
-}
+func (s standbyShard) ID() uint32                 { return s.Shard.ID }
+func (s standbyShard) Keys() *keyspace.Keyspace   { return s.Engine.Keys() }
+func (s standbyShard) Leadership() (uint64, bool) { return s.Group.Leadership() }
+func (s standbyShard) Context() context.Context   { return s.Ctx }

@@ -142,13 +142,3 @@ func (n *Node) ConfigureDatabase(ctx context.Context, db int, s config.DatabaseS
 	}
 	return nil
 }
-
-// followDatabases gives a standby the settings of its source's databases.
-func (n *Node) followDatabases(ctx context.Context, list []cluster.DatabaseConfig) error {
-	d, o := n.Member.View().Document, cluster.FollowDatabases{Databases: list}
-	if next, err := o.Apply(*d); err != nil || slices.Equal(next.Databases, d.Databases) {
-		return nil // during an upgrade, the data follows first
-	}
-	_, err := n.Member.Meta.Load().Do(ctx, o)
-	return err
-}

@@ -1,13 +1,11 @@
 package node
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 
-	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -23,18 +21,11 @@ func SavePredecessor(dir, clusterID, predecessorID string) error {
 	return nil
 }
 
-// publishPredecessor stores the cluster's predecessor at a backup location, if this node knows it. A failure is logged,
-// and the next renewal of the claim tries again.
-func (n *Node) publishPredecessor(ctx context.Context, place *backup.Place, clusterID string) {
-	if n.claims.published.Load() == place {
-		return
-	}
-	text, _ := os.ReadFile(filepath.Join(n.config.Load().Dir, predecessorFile)) // most nodes have no such file
+// loadPredecessor returns the ID that SavePredecessor has recorded for a cluster, or "" if there is none.
+func loadPredecessor(dir, clusterID string) string {
+	text, _ := os.ReadFile(filepath.Join(dir, predecessorFile)) // most nodes have no such file
 	if predecessor, ok := strings.CutPrefix(string(text), clusterID+" "); ok && isHex40(predecessor) {
-		if err := place.PutPredecessor(ctx, clusterID, predecessor); err != nil {
-			n.log.Warn("cannot record the cluster's predecessor at backup-to", "error", err)
-			return
-		}
+		return predecessor
 	}
-	n.claims.published.Store(place)
+	return ""
 }

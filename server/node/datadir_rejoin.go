@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/backups"
+	"github.com/larder-db/larder/server/internal/standby"
 )
 
 // removedFile holds the ID of a node that has learned of its removal from the cluster. A cluster removes only nodes
@@ -66,7 +68,7 @@ func deleteNodeFiles(dir string) error {
 	for _, e := range entries {
 		name := e.Name()
 		shard, isHot := strings.CutPrefix(name, hotPrefix)
-		if name == claimFile || name == followFromFile || isHot && strings.Trim(shard, "0123456789") == "" {
+		if name == backups.ClaimFile || name == standby.FollowFromFile || isHot && strings.Trim(shard, "0123456789") == "" {
 			if err := os.Remove(filepath.Join(dir, name)); err != nil {
 				return err
 			}

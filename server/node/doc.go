@@ -14,8 +14,6 @@
 //	member      cluster membership: bootstrap, joining, replicas, liveness, migrations, users
 //	topology    the cluster as clients see it, and leadership transfers
 //	admin       HTTP plumbing of the admin port
-//	backups     scheduled backups, the snapshots for them, and named restore points
-//	archive     uploading logs and complete restore points to the backup location
-//	standby     following another cluster, and promotion
+//	backups     the adapter to server/internal/backups and server/internal/standby
 //	clock       the monotonic clock, and a wall clock that tests can shift
 package node

@@ -64,8 +64,6 @@ type Member struct {
 	migrations     migrations
 	sharedSettings sharedSettings
 	exports        atomic.Int32 // number of snapshots open for export
-	backups        *backups
-	backupStatus   atomic.Pointer[cluster.BackupStatus] // last status from the meta group's leader; nil without backups
 }
 
 // Pseudo event loop IDs in the origin of entries that are not proposed by an event loop.
@@ -89,7 +87,6 @@ const maxSecretFailures = 5
 func (n *Node) openMember(ctx context.Context) error {
 	m := &Member{node: n}
 	m.migrations.member = m
-	m.backups = m.newBackups()
 	n.Member = m
 	v := n.config.Load()
 	if err := MayHavePeers(v); err != nil {
@@ -128,7 +125,7 @@ func (n *Node) openMember(ctx context.Context) error {
 		return err
 	}
 	m.lackedMetadata = m.View() == nil
-	if err := m.guardFollowFrom(); err != nil {
+	if err := n.standby.GuardFollowFrom(); err != nil {
 		return err
 	}
 	if err := m.openInitialReplicas(ctx); err != nil {
@@ -251,7 +248,7 @@ func (m *Member) listen(v *config.Values) error {
 	}
 	m.control = &http.Server{Handler: cluster.Control(cluster.ControlOptions{
 		Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load, Replicas: m.replicas, Log: m.localLog, Drives: m.migrationStatus, OneShard: !m.node.Clustered, Silent: m.unresponsiveFollowers, Hear: m.mergeSettings,
-		Snapshots: m.openSnapshot, Markable: m.markable, Backups: backupService{m}, Standby: standbyService{m.node}, Meet: m.handleMeet, TakeUsers: m.loadLatestUsers,
+		Snapshots: m.openSnapshot, Markable: m.markable, Backups: m.node.backups, Standby: m.node.standby, Meet: m.handleMeet, TakeUsers: m.loadLatestUsers,
 		SyncLog:  m.syncLog,
 		Scrubber: scrubService{m.node},
 	}), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
@@ -421,14 +418,6 @@ func (c metadataObserver) Reaped(int, []byte)               {}
 func (c metadataObserver) Flushing(int, keyspace.Look)      {}
 func (c metadataObserver) Swapping(int, int, keyspace.Look) {}
 
-// Shortly returns a context that times out after d, which should be short. It releases its resources when it ends, so
-// the caller need not cancel it.
-func Shortly(ctx context.Context, d time.Duration) context.Context {
-	short, cancel := context.WithTimeout(ctx, d)
-	context.AfterFunc(short, cancel)
-	return short
-}
-
 // Seed returns the cluster's key hash seed.
 func (m *Member) Seed() uint64 { return m.ID.Seed }
 
@@ -525,12 +514,16 @@ func (m *Member) start(known bool) (err error) {
 		m.running.Go(func() { m.watchLiveness(ctx) })
 	}
 	m.running.Go(func() { m.driveMigrations(ctx) })
-	m.running.Go(func() { m.backups.run(ctx) })
-	m.running.Go(func() { m.createRestorePoints(ctx) })
-	m.running.Go(func() { m.coordinateStandby(ctx) })
-	m.running.Go(func() { m.watchStandbyTarget(ctx) })
+	m.running.Go(func() { m.node.backups.ScheduleBackups(ctx) })
+	m.running.Go(func() { m.node.backups.CreateRestorePoints(ctx) })
+	m.running.Go(func() { m.node.standby.Coordinate(ctx) })
+	m.running.Go(func() { m.node.standby.WatchMetadata(ctx) })
 	if m.lackedMetadata {
-		m.running.Go(func() { m.checkFollowFromLater(ctx) })
+		m.running.Go(func() {
+			if err := m.node.standby.CheckFollowFromLater(ctx); err != nil {
+				m.node.Fatal(err)
+			}
+		})
 	}
 	if known {
 		m.running.Go(func() { m.announce(ctx) })
@@ -572,7 +565,7 @@ func (m *Member) openAdmin() error {
 		m.node.log.Warn("cannot write the admin token file: admin API calls need a user or the admin-token", "error", err)
 	}
 	handler, err := cluster.Admin(cluster.AdminOptions{
-		Source: m.backupSource(), Drives: m.migrationStatus, OneShard: !m.node.Clustered, Marks: restorePointService{m}, Backups: backupService{m}, Standby: standbyService{m.node}, Release: Version,
+		Source: m.backupSource(), Drives: m.migrationStatus, OneShard: !m.node.Clustered, Marks: m.node.backups.RestorePoints(), Backups: m.node.backups, Standby: m.node.standby, Release: Version,
 		Access: cluster.Access{Token: v.Cluster.AdminToken, File: m.tokenFile, Users: m.node.authorizeUser, Default: m.node.authorizeDefault},
 		Debug:  m.node.options.Debug, Scrubber: scrubService{m.node},
 	})

@@ -81,7 +81,7 @@ func (m *Member) queryUnresponsive(ctx context.Context) []cluster.NodeID {
 	_, id := m.metaShard.Load().Group.Leader()
 	if leader := cluster.NodeID(id); leader != "" && string(leader) != m.ID.Node {
 		if p, ok := m.ping(ctx, v, leader); ok && p.Leads {
-			m.backupStatus.Store(p.Backups)
+			m.node.backups.SetLeaderStatus(p.Backups)
 			return p.Silent
 		}
 	}

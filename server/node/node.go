@@ -19,7 +19,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/aof"
-	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/search/budget"
@@ -28,6 +27,8 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/backups"
+	"github.com/larder-db/larder/server/internal/standby"
 )
 
 // Node owns a data directory: the shared log, Raft's stable store, and the shard replicas, which open and close while
@@ -77,12 +78,8 @@ type Node struct {
 	WarnedDatabases atomic.Bool  // NoteDatabases has logged its warning
 	usedDatabases   atomic.Int32 // see HiddenDatabases
 
-	backupLocation   atomic.Pointer[openedLocation] // nil until the location is opened
-	archives         archives
-	backupPacer      backup.Pacer // enforces backup-bandwidth
-	locationRequests atomic.Int32 // admin API requests that are waiting for backup-to
-	standby          standby
-	claims           claims
+	backups *backups.Service
+	standby *standby.Service
 
 	stop       context.CancelFunc
 	background sync.WaitGroup
@@ -143,9 +140,7 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n := &Node{config: c, log: log, Fatal: fatal, Threads: eventLoopCount(c.Load()), Clustered: c.Load().Cluster.Enabled, checkNow: make(chan struct{}, 1), evictNow: make(chan struct{}, 1)}
 	n.databaseChanges = make(chan chan struct{})
 	n.Disk.wake, n.Disk.evictNow, n.Disk.compactNow = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
-	n.archives.wake, n.archives.inFlight = make(chan struct{}, 1), new(atomic.Int32)
-	n.standby.wake, n.standby.progress = make(chan struct{}, 1), make(chan struct{}, 1)
-	n.backupPacer.Rate, n.backupPacer.Clock = func() int64 { return c.Load().Backup.Bandwidth }, time.Now
+	n.backups, n.standby = backups.New(serviceHost{n}, c, log, Version), standby.New(serviceHost{n}, c, log)
 	n.damage.repaired = make(chan struct{}, 1)
 	n.Shards.Store(&[]*Shard{})
 	n.Serve(noSessions{})
@@ -213,10 +208,10 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	n.background.Go(func() { n.runScrubs(background, &n.scrubber.files, n.scrubFiles) })
 	n.background.Go(func() { n.runScrubs(background, &n.scrubber.digests, n.compareReplicas) })
 	n.background.Go(func() { n.keepAllInMemory(background) })
-	n.background.Go(func() { n.archiveLogs(background) })
+	n.background.Go(func() { n.backups.ArchiveLogs(background) })
 	n.background.Go(func() { n.saveHotListsPeriodically(background) })
-	n.background.Go(func() { n.followSource(background) })
-	n.background.Go(func() { n.renewClaims(background) })
+	n.background.Go(func() { n.standby.Follow(background) })
+	n.background.Go(func() { n.backups.RenewClaims(background) })
 	return n, nil
 }
 

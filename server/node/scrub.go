@@ -171,7 +171,7 @@ func (n *Node) saveScrub() {
 func (n *Node) StartScrub() {
 	for _, r := range []*scrubRequests{&n.scrubber.files, &n.scrubber.digests} {
 		r.received.Add(1)
-		notify(r.wake)
+		signal(r.wake)
 	}
 }
 
@@ -237,7 +237,7 @@ func (n *Node) runScrubs(ctx context.Context, requests *scrubRequests, scrub fun
 		scrub(ctx, r)
 		n.saveScrub()
 		if requests.ended.Store(r.received); requests.pending() {
-			notify(requests.wake)
+			signal(requests.wake)
 		}
 	}
 }

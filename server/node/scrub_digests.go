@@ -13,6 +13,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // A shard's leader compares the replicas one range of records at a time. It asks them to prepare, and proposes an empty
@@ -83,7 +84,7 @@ type replicaDigest struct {
 
 // noteProblem shows a problem in the status, and logs it unless it is known.
 func (c *comparison) noteProblem(problem string) {
-	if problem = oneLine(problem); c.node.scrubber.digestPass(c.shard.ID).Problem != problem {
+	if problem = background.OneLine(problem); c.node.scrubber.digestPass(c.shard.ID).Problem != problem {
 		c.node.log.Warn("scrub: " + problem)
 		c.node.updateDigestPass(c.shard.ID, func(p *digestPass) { p.Problem = problem })
 	}

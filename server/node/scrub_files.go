@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // minScrubRate is the lowest rate of a scheduled verification, in bytes per second. A large node reads faster, so that a
@@ -52,7 +53,7 @@ func (n *Node) scrubFiles(ctx context.Context, r *scrubRun) {
 		f.pass.complete(time.Now())
 		n.log.Info("the scrub has verified all files", "damaged", f.pass.LastFindings, "took", time.Since(f.pass.Begun).Round(time.Millisecond))
 	case ctx.Err() == nil && !errors.Is(err, errScrubInterrupted):
-		if problem := oneLine("a file cannot be verified: " + err.Error()); problem != f.pass.Problem {
+		if problem := background.OneLine("a file cannot be verified: " + err.Error()); problem != f.pass.Problem {
 			f.pass.Problem = problem
 			n.log.Warn("a file cannot be verified; the scrub will try again", "error", err)
 		}
@@ -116,7 +117,7 @@ func (f *fileScrub) verifyAll(ctx context.Context, next func(uncached.Pace) (mor
 		more, damage, err := next(pace)
 		if damage != nil {
 			f.node.log.Error("the scrub has found a damaged file", "error", damage)
-			f.pass.Findings, f.pass.Problem = f.pass.Findings+1, oneLine(damage.Error())
+			f.pass.Findings, f.pass.Problem = f.pass.Findings+1, background.OneLine(damage.Error())
 			more = repair(damage)
 		}
 		if f.publish(); !more || err != nil {

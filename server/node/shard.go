@@ -23,6 +23,7 @@ import (
 	"github.com/larder-db/larder/internal/search/replica"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/backups"
 	"github.com/larder-db/larder/server/waiting"
 )
 
@@ -68,7 +69,7 @@ type Shard struct {
 
 	LockHad atomic.Uint64 // incremented whenever the job of LockIsFree acquires the keyspace lock
 
-	archive *logArchive // nil for the meta group
+	archive *backups.Archive // nil for the meta group
 
 	digests       digestJobs
 	followerSpace followerSpace

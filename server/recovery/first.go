@@ -14,6 +14,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/standby"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -113,7 +114,7 @@ func planInitialRestore(ctx context.Context, c *config.Config, network peer.Netw
 // state or, for a standby, to the state of one backup.
 func findInitialPlan(ctx context.Context, c *config.Config, network peer.Network, log *slog.Logger) (*backup.Plan, error) {
 	v := c.Load()
-	at, clusterID := node.PlaceOf(v.Backup.Founding())
+	at, clusterID := standby.SplitLocation(v.Backup.Founding())
 	target := backup.Target{Now: time.Now()}
 	if v.Backup.RestoreAt != "" {
 		var err error
@@ -176,7 +177,7 @@ func latestCluster(ctx context.Context, place *backup.Place, prefix string, at t
 // openSource opens the backup location from which a new cluster is restored, and loads the private keys. If at names a
 // running cluster, it opens a local backup of that cluster instead (see copySource).
 func openSource(ctx context.Context, c *config.Config, network peer.Network, at string) (*backup.Place, error) {
-	if api := node.DirectSource(at, network); api != nil {
+	if api := standby.DirectSource(at, network); api != nil {
 		return copySource(ctx, c, api)
 	}
 	open := node.OpenBucket

@@ -1,4 +1,4 @@
-package node
+package standby
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // A standby cluster copies the source's ACL users from each restore point before its shards advance to it. If that
@@ -15,7 +16,7 @@ var errNoUsers = errors.New("the source has an earlier release, which does not s
 
 // usersOpForRestorePoint is usersOp for the users that a restore point holds. It fails with errNoUsers if the source
 // did not store any.
-func (n *Node) usersOpForRestorePoint(follower *backup.Follower, mark *backup.Mark) (*cluster.FollowUsers, error) {
+func (s *Service) usersOpForRestorePoint(follower *backup.Follower, mark *backup.Mark) (*cluster.FollowUsers, error) {
 	if !mark.HasUsers() {
 		return nil, errNoUsers
 	}
@@ -23,13 +24,13 @@ func (n *Node) usersOpForRestorePoint(follower *backup.Follower, mark *backup.Ma
 	if err != nil {
 		return nil, err
 	}
-	return n.usersOp(lines)
+	return s.usersOp(lines)
 }
 
 // usersOp returns the operation that gives the standby the source's users, in the form of cluster.Users.Lines, or nil
 // if it already has them. It tries the operation on the local metadata, and fails if it would be refused.
-func (n *Node) usersOp(lines [][]byte) (*cluster.FollowUsers, error) {
-	d, o := n.Member.View().Document, &cluster.FollowUsers{Users: lines}
+func (s *Service) usersOp(lines [][]byte) (*cluster.FollowUsers, error) {
+	d, o := s.node.View().Document, &cluster.FollowUsers{Users: lines}
 	next, err := o.Apply(*d)
 	if err != nil || next.Users == d.Users {
 		return nil, err
@@ -40,21 +41,21 @@ func (n *Node) usersOp(lines [][]byte) (*cluster.FollowUsers, error) {
 // applyUsers takes both results of usersOp or usersOpForRestorePoint. It records problem for the status report (nil
 // clears it), and commits o to the cluster metadata unless o is nil. It returns only the error of that commit, never
 // problem.
-func (n *Node) applyUsers(ctx context.Context, o *cluster.FollowUsers, problem error) error {
-	n.standby.setUsersProblem(problem)
+func (s *Service) applyUsers(ctx context.Context, o *cluster.FollowUsers, problem error) error {
+	s.setUsersProblem(problem)
 	if o == nil {
 		return nil
 	}
-	_, err := n.Member.Meta.Load().Do(ctx, o)
+	_, err := s.node.Meta().Do(ctx, o)
 	return err
 }
 
 // setUsersProblem records why the source's users cannot be copied. nil clears the problem.
-func (s *standby) setUsersProblem(problem error) {
+func (s *Service) setUsersProblem(problem error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.usersProblem = ""
 	if problem != nil {
-		s.mu.usersProblem = "ACL users do not follow the source: " + oneLine(problem.Error())
+		s.mu.usersProblem = "ACL users do not follow the source: " + background.OneLine(problem.Error())
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package backups
 
 import (
 	"bytes"
@@ -19,11 +19,11 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// replicaLog is a replica's log, as a group gives it out. Its clock is at 1000 times the number of the last entry.
+// replicaLog implements Log in memory. Its clock is 1000 times the index of the last entry.
 type replicaLog struct {
-	first   uint64 // 1 at first
+	first   uint64 // initially 1
 	entries []raft.Log
-	term    uint64 // 0: it does not lead
+	term    uint64 // 0 if the replica does not lead
 	kept    uint64
 }
 
@@ -59,7 +59,7 @@ func (l *replicaLog) ReadSettled(index uint64, size int, rest func()) (before ui
 	return before, list, nil
 }
 
-// append adds a command of so many bytes, or with 0 an entry that is none.
+// append adds a command of the given size, or a no-op entry if size is 0.
 func (l *replicaLog) append(size int) {
 	e := raft.Log{Index: l.last() + 1, Term: l.term, Type: raft.LogNoop}
 	if size > 0 {
@@ -71,7 +71,7 @@ func (l *replicaLog) append(size int) {
 	l.entries = append(l.entries, e)
 }
 
-// elect makes it the leader of a term.
+// elect makes the replica the leader of a term.
 func (l *replicaLog) elect(term uint64) {
 	l.term = term
 	l.append(0)
@@ -79,13 +79,13 @@ func (l *replicaLog) elect(term uint64) {
 
 const testCluster = "0123456789012345678901234567890123456789"
 
-func archiveOf(l *replicaLog) *logArchive {
-	return &logArchive{log: l, cluster: testCluster, shard: 3, logger: slog.New(slog.DiscardHandler), pace: func() {},
+func archiveOf(l *replicaLog) *Archive {
+	return &Archive{log: l, cluster: testCluster, shard: 3, logger: slog.New(slog.DiscardHandler), pace: func() {},
 		timeout: func(int) time.Duration { return time.Hour }, use: func() (func(), bool) { return func() {}, true }}
 }
 
-// run does all steps that are due at a moment, and says whether all of the log is there.
-func (a *logArchive) run(t *testing.T, place *backup.Place) bool {
+// run performs all uploads that are due now, and reports whether the whole log is archived.
+func (a *Archive) run(t *testing.T, place *backup.Place) bool {
 	t.Helper()
 	for now := time.Now(); ; {
 		if _, ok := a.poll(now, 1<<20); !ok {
@@ -99,7 +99,7 @@ func (a *logArchive) run(t *testing.T, place *backup.Place) bool {
 	}
 }
 
-// holds wants the place to have the log from an entry on.
+// holds checks that the backup location has the log from the given index on.
 func (l *replicaLog) holds(t *testing.T, place *backup.Place, from uint64) {
 	t.Helper()
 	got, err := buckettest.Log(context.Background(), place, testCluster, 3)
@@ -109,7 +109,7 @@ func (l *replicaLog) holds(t *testing.T, place *backup.Place, from uint64) {
 	for i, e := range got {
 		want := l.entries[from-1+uint64(i)]
 		if e.Index != want.Index || e.Term != want.Term || !bytes.Equal(e.Data, want.Data) {
-			t.Fatalf("entry %d of term %d stands for entry %d of term %d", e.Index, e.Term, want.Index, want.Term)
+			t.Fatalf("entry %d of term %d was archived instead of entry %d of term %d", e.Index, e.Term, want.Index, want.Term)
 		}
 	}
 }
@@ -123,26 +123,26 @@ func placeOf(t *testing.T, b backup.Bucket) *backup.Place {
 	return place
 }
 
-// TestArchiveIsTheLog: whatever goes wrong with the bucket, and whoever leads, the stretches are the log in the end.
+// TestArchiveIsTheLog checks that the archived chunks eventually equal the log, despite bucket faults and leader changes.
 func TestArchiveIsTheLog(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				random := rand.New(rand.NewPCG(seed, 17))
-				b, away := &buckettest.Memory{}, 0
+				b, outage := &buckettest.Memory{}, 0
 				place := placeOf(t, b)
 				b.Fault = func(int, string) buckettest.Fault {
-					if away--; away > 0 {
+					if outage--; outage > 0 {
 						return buckettest.Fails
 					}
 					if random.IntN(300) == 0 {
-						away = random.IntN(30)
+						outage = random.IntN(30)
 					}
 					return buckettest.Fault(max(random.IntN(12)-8, 0))
 				}
 				l := &replicaLog{first: 1}
 				l.elect(1)
-				leaders := []*logArchive{archiveOf(l), archiveOf(l), archiveOf(l)}
+				leaders := []*Archive{archiveOf(l), archiveOf(l), archiveOf(l)}
 				leader := leaders[0]
 				for range 200 {
 					switch dice := random.IntN(100); {
@@ -150,13 +150,13 @@ func TestArchiveIsTheLog(t *testing.T) {
 						l.append(1 + random.IntN(100))
 					case dice == 60 && random.IntN(4) == 0:
 						l.append(maxChunkBytes + random.IntN(maxChunkBytes))
-					case dice < 65: // the others know nothing of what this one has sent since they led
+					case dice < 65: // the new leader does not know of the previous leader's uploads
 						leader = leaders[random.IntN(len(leaders))]
 						l.elect(l.term + 1)
 					default:
 						time.Sleep(time.Duration(random.IntN(20)) * time.Second)
 						leader.run(t, place)
-						l.first = max(l.first, l.kept) // a checkpoint cuts it
+						l.first = max(l.first, l.kept) // a checkpoint truncates the log
 					}
 				}
 				for !leader.run(t, place) {
@@ -168,7 +168,7 @@ func TestArchiveIsTheLog(t *testing.T) {
 	}
 }
 
-// TestArchiveAfterALossOfPower: the log has lost entries that the place has, and gives their indexes to others.
+// TestArchiveAfterALossOfPower covers a log that has lost archived entries, and reuses their indexes.
 func TestArchiveAfterALossOfPower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &buckettest.Memory{}
@@ -183,14 +183,14 @@ func TestArchiveAfterALossOfPower(t *testing.T) {
 				}
 				time.Sleep(time.Minute)
 				if !a.run(t, place) {
-					t.Fatal("it was not stored")
+					t.Fatal("the log was not archived")
 				}
 			}
 			before := b.Objects()
 			l.entries = l.entries[:l.last()-5]
 			l.elect(l.term + 1)
 			if a = archiveOf(l); !a.run(t, place) {
-				t.Fatal("it was not stored")
+				t.Fatal("the log was not archived")
 			}
 			l.holds(t, place, 1)
 			for name, data := range before {
@@ -202,7 +202,7 @@ func TestArchiveAfterALossOfPower(t *testing.T) {
 	})
 }
 
-// TestArchiveWithAHole: the bucket was away for longer than the log is kept.
+// TestArchiveWithAHole covers a bucket that was unreachable for longer than the log is retained.
 func TestArchiveWithAHole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &buckettest.Memory{}
@@ -210,26 +210,26 @@ func TestArchiveWithAHole(t *testing.T) {
 		l := &replicaLog{first: 1}
 		l.elect(1)
 		a := archiveOf(l)
-		var said bytes.Buffer
-		a.logger = slog.New(slog.NewTextHandler(&said, nil))
+		var logged bytes.Buffer
+		a.logger = slog.New(slog.NewTextHandler(&logged, nil))
 		l.append(10)
-		if !a.run(t, place) || said.Len() > 0 {
-			t.Fatal("it was not stored: ", said.String())
+		if !a.run(t, place) || logged.Len() > 0 {
+			t.Fatal("the log was not archived: ", logged.String())
 		}
 		for range 10 {
 			l.append(10)
 		}
-		for _, leader := range []*logArchive{a, archiveOf(l)} { // one that knows how far it was, and one that looks
+		for _, leader := range []*Archive{a, archiveOf(l)} { // the second leader has to list the location
 			leader.logger = a.logger
-			said.Reset()
+			logged.Reset()
 			l.first = l.last() - 3
 			time.Sleep(time.Minute)
 			if !leader.run(t, place) {
-				t.Fatal("it does not go on")
+				t.Fatal("archiving does not resume after a gap")
 			}
 			l.holds(t, place, l.first+1)
-			if needs := leader.state().minBackupIndex; needs != l.first || !strings.Contains(said.String(), "next backup") {
-				t.Errorf("a restore needs a backup from %d on, and it said %d: %s", l.first, needs, said.String())
+			if needs := leader.state().minBackupIndex; needs != l.first || !strings.Contains(logged.String(), "next backup") {
+				t.Errorf("want minBackupIndex %d and a warning, got %d: %s", l.first, needs, logged.String())
 			}
 			for range 10 {
 				l.append(10)
@@ -238,7 +238,7 @@ func TestArchiveWithAHole(t *testing.T) {
 	})
 }
 
-// TestPiecesThatAreMissing: a large entry was interrupted, and another leader does not take it for stored.
+// TestPiecesThatAreMissing checks that the next leader repeats the interrupted upload of a large entry.
 func TestPiecesThatAreMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &buckettest.Memory{}
@@ -254,77 +254,77 @@ func TestPiecesThatAreMissing(t *testing.T) {
 		l.elect(1)
 		l.append(backup.StretchSize + 1)
 		if a := archiveOf(l); a.run(t, place) || a.state().last.index != 1 {
-			t.Fatal("half of an entry is taken for the whole")
+			t.Fatal("a partly uploaded entry counts as archived")
 		}
 		broken = false
 		l.elect(2)
 		if !archiveOf(l).run(t, place) {
-			t.Fatal("it was not stored")
+			t.Fatal("the log was not archived")
 		}
 		l.holds(t, place, 1)
 	})
 }
 
-// TestHowFarTheArchiveIs: the age of the oldest write that is not there, as the shard's clock has it.
+// TestHowFarTheArchiveIs checks the reported age of the oldest unarchived write, by the shard's clock.
 func TestHowFarTheArchiveIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &buckettest.Memory{}
-		place, away := placeOf(t, b), false
+		place, outage := placeOf(t, b), false
 		b.Fault = func(int, string) buckettest.Fault {
-			if away {
+			if outage {
 				return buckettest.Fails
 			}
 			return buckettest.None
 		}
 		l := &replicaLog{first: 1}
 		a := archiveOf(l)
-		look := func() ArchivedLog {
+		status := func() ArchivedLog {
 			t.Helper()
 			s, ok := a.status(time.Now())
 			if !ok {
-				t.Fatal("it does not lead")
+				t.Fatal("the leader has no status")
 			}
 			return s
 		}
 		l.elect(1)
 		l.append(10)
 		a.run(t, place)
-		if s := look(); s.Index != 2 || s.Time.UnixMilli() != 2000 || s.Behind != 0 || s.Error != "" || !s.Failing.IsZero() {
+		if s := status(); s.Index != 2 || s.Time.UnixMilli() != 2000 || s.Behind != 0 || s.Error != "" || !s.Failing.IsZero() {
 			t.Errorf("%+v", s)
 		}
-		away = true
+		outage = true
 		for range 3 {
 			l.append(10)
 			time.Sleep(time.Minute)
 			a.run(t, place)
 		}
-		if s := look(); s.Index != 2 || s.Behind != 2*time.Second || !strings.Contains(s.Error, "fault") || time.Since(s.Failing) < 2*time.Minute {
+		if s := status(); s.Index != 2 || s.Behind != 2*time.Second || !strings.Contains(s.Error, "fault") || time.Since(s.Failing) < 2*time.Minute {
 			t.Errorf("%+v", s)
 		}
-		away = false
+		outage = false
 		time.Sleep(time.Minute)
-		if a.run(t, place); look().Behind != 0 || look().Error != "" {
-			t.Errorf("%+v", look())
+		if a.run(t, place); status().Behind != 0 || status().Error != "" {
+			t.Errorf("%+v", status())
 		}
 		a.beginUpload(time.Now())
 		time.Sleep(3 * time.Hour)
-		if s := look(); !strings.Contains(s.Error, "no answer") {
+		if s := status(); !strings.Contains(s.Error, "no answer") {
 			t.Errorf("%+v", s)
 		}
 		l.term = 0
 		if _, ok := a.status(time.Now()); ok {
-			t.Error("it leads no more")
+			t.Error("a former leader has a status")
 		}
 	})
 }
 
 func TestArchiveAlarm(t *testing.T) {
-	var said bytes.Buffer
-	log := slog.New(slog.NewTextHandler(&said, nil))
+	var logged bytes.Buffer
+	log := slog.New(slog.NewTextHandler(&logged, nil))
 	var a archiveAlarm
 	start := time.Unix(1e9, 0)
 	for _, c := range []struct {
-		after, failing time.Duration // failing 0: all is well
+		after, failing time.Duration // failing is 0 if uploads succeed
 		want           string
 	}{
 		{0, 0, ""},
@@ -335,20 +335,20 @@ func TestArchiveAlarm(t *testing.T) {
 		{64 * time.Minute, 0, "again"},
 		{65 * time.Minute, 0, ""},
 	} {
-		said.Reset()
+		logged.Reset()
 		list := []ArchivedLog{{Shard: 1}, {Shard: 2}}
 		now := start.Add(c.after)
 		if c.failing > 0 {
 			list[1].Failing = now.Add(-c.failing)
 		}
-		if a.check(log, now, list); !strings.Contains(said.String(), c.want) || (c.want == "") != (said.Len() == 0) {
-			t.Errorf("after %v it says %q, not %q", c.after, said.String(), c.want)
+		if a.check(log, now, list); !strings.Contains(logged.String(), c.want) || (c.want == "") != (logged.Len() == 0) {
+			t.Errorf("after %v: logged %q, want %q", c.after, logged.String(), c.want)
 		}
 	}
 }
 
-// TestFoldersForBackupsHaveWholePaths: a server runs in its data folder, and would keep them there.
-func TestFoldersForBackupsHaveWholePaths(t *testing.T) {
+// TestBackupDirectoryMustBeAbsolute checks that relative paths are rejected. They would point into the data directory.
+func TestBackupDirectoryMustBeAbsolute(t *testing.T) {
 	if b, err := OpenBucket("backups"); err == nil {
 		t.Errorf("backups go to %s", b.Describe())
 	}

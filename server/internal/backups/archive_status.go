@@ -1,10 +1,11 @@
-package node
+package backups
 
 import (
 	"fmt"
 	"log/slog"
-	"strings"
 	"time"
+
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // ArchivedLog is the archiving status of a shard that this node leads.
@@ -19,14 +20,14 @@ type ArchivedLog struct {
 }
 
 // ArchivedLogs returns the archiving status of the shards that this node leads, or nil if archiving is disabled.
-func (n *Node) ArchivedLogs() []ArchivedLog {
-	if !archivingEnabled(&n.config.Load().Backup) {
+func (s *Service) ArchivedLogs() []ArchivedLog {
+	if !archivingEnabled(&s.config.Load().Backup) {
 		return nil
 	}
 	list := []ArchivedLog{}
 	now := time.Now()
-	n.Each(func(sh *Shard) {
-		if l, ok := sh.archive.status(now); ok {
+	s.node.EachArchive(func(a *Archive) {
+		if l, ok := a.status(now); ok {
 			list = append(list, l)
 		}
 	})
@@ -34,7 +35,7 @@ func (n *Node) ArchivedLogs() []ArchivedLog {
 }
 
 // status returns the shard's archiving status. ok is false if this node does not lead the shard.
-func (a *logArchive) status(now time.Time) (l ArchivedLog, ok bool) {
+func (a *Archive) status(now time.Time) (l ArchivedLog, ok bool) {
 	if _, leads := a.log.Leadership(); !leads {
 		return l, false
 	}
@@ -51,25 +52,20 @@ func (a *logArchive) status(now time.Time) (l ArchivedLog, ok bool) {
 	}
 	switch {
 	case s.err != nil:
-		l.Error, l.Failing = oneLine(s.err.Error()), s.failingSince
+		l.Error, l.Failing = background.OneLine(s.err.Error()), s.failingSince
 	case !s.uploadStart.IsZero() && now.After(s.uploadDeadline):
 		l.Error, l.Failing = fmt.Sprintf("no answer since %s", s.uploadStart.UTC().Format(time.DateTime)), s.uploadStart
 	}
 	return l, true
 }
 
-// oneLine replaces line breaks and other control characters with "; ", so that text fits into an INFO field.
-func oneLine(text string) string {
-	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r < ' ' }), "; ")
-}
-
 // lagSeconds returns Behind in seconds, rounded up so that 0 means fully archived.
 func (l *ArchivedLog) lagSeconds() int64 { return int64((l.Behind + time.Second - 1) / time.Second) }
 
-// ArchiveFigures summarizes ArchivedLogs for INFO. It returns the age in seconds of the oldest unarchived write, or -1
+// ArchiveSummary summarizes ArchivedLogs for INFO. It returns the age in seconds of the oldest unarchived write, or -1
 // if archiving is disabled, and the error of a shard whose last upload failed.
-func (n *Node) ArchiveFigures() (behind int64, failed string) {
-	list := n.ArchivedLogs()
+func (s *Service) ArchiveSummary() (behind int64, failed string) {
+	list := s.ArchivedLogs()
 	if list == nil {
 		return -1, ""
 	}

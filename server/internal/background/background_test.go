@@ -1,4 +1,4 @@
-package node
+package background
 
 import (
 	"context"
@@ -12,14 +12,14 @@ func TestEvery(t *testing.T) {
 	wake := make(chan struct{}, 1)
 	wake <- struct{}{}
 	woken := 0
-	for range Every(ctx, time.Hour, wake) { // no tick comes in time: only wake can have it look
+	for range Every(ctx, time.Hour, wake) { // the period is too long for a tick, so only wake yields
 		if woken++; woken == 3 {
 			cancel()
 		}
 		wake <- struct{}{}
 	}
 	if woken != 3 {
-		t.Errorf("looked %d times, want 3: what wakes a loop whose context has ended has it look no more", woken)
+		t.Errorf("yielded %d times, want 3: a wake-up after the context has ended must not yield", woken)
 	}
 	ticks := 0
 	for range Every(t.Context(), time.Millisecond, nil) {

@@ -1,4 +1,4 @@
-package node
+package backups
 
 import (
 	"context"
@@ -90,13 +90,13 @@ func (l *logGaps) needBackup(now time.Time) bool {
 // queryGaps asks all shard leaders for gaps, and wakes the scheduler if it learns of an uncovered one. since and
 // backups are the state's values when the query was started. The result is discarded if the state has been reset, or if
 // another backup has been taken, which may cover the gaps.
-func (b *backups) queryGaps(ctx context.Context, since time.Time, backups int) {
+func (b *scheduler) queryGaps(ctx context.Context, since time.Time, backups int) {
 	ctx, cancel := context.WithTimeout(ctx, gapQueryInterval)
 	defer cancel()
 	needs := b.collectGaps(ctx)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s := &b.mu.backupState
+	s := &b.mu.schedulerState
 	if s.location == "" || !s.since.Equal(since) || s.gaps.backups != backups {
 		return
 	}
@@ -110,7 +110,7 @@ func (b *backups) queryGaps(ctx context.Context, since time.Time, backups int) {
 
 // listBackups lists the cluster's backups. The first call after a reset also scans the archived log, and returns its
 // gaps in the form of logGaps.minIndexes.
-func (b *backups) listBackups(ctx context.Context, v *config.Backup, place *backup.Place) ([]*backup.Backup, map[uint32]uint64, error) {
+func (b *scheduler) listBackups(ctx context.Context, v *config.Backup, place *backup.Place) ([]*backup.Backup, map[uint32]uint64, error) {
 	b.mu.Lock()
 	listed := b.mu.hasListed
 	b.mu.Unlock()
@@ -132,9 +132,9 @@ func (b *backups) listBackups(ctx context.Context, v *config.Backup, place *back
 }
 
 // collectLogGaps asks the shard leaders for the lowest index from which each archived log has no gaps.
-func (m *Member) collectLogGaps(ctx context.Context) map[uint32]uint64 {
+func (s *Service) collectLogGaps(ctx context.Context) map[uint32]uint64 {
 	needs := map[uint32]uint64{}
-	for shard, l := range m.collectArchivedLogs(ctx) {
+	for shard, l := range s.collectArchivedLogs(ctx) {
 		needs[shard] = l.Needs
 	}
 	return needs
@@ -142,7 +142,7 @@ func (m *Member) collectLogGaps(ctx context.Context) map[uint32]uint64 {
 
 // collectArchivedLogs asks all nodes for the archiving status of the shards that they lead. If two nodes claim the same
 // shard, the higher values win.
-func (m *Member) collectArchivedLogs(ctx context.Context) map[uint32]cluster.ArchivedLog {
+func (s *Service) collectArchivedLogs(ctx context.Context) map[uint32]cluster.ArchivedLog {
 	logs := map[uint32]cluster.ArchivedLog{}
 	add := func(list []cluster.ArchivedLog) {
 		for _, l := range list {
@@ -151,13 +151,13 @@ func (m *Member) collectArchivedLogs(ctx context.Context) map[uint32]cluster.Arc
 			logs[l.Shard] = l
 		}
 	}
-	add(backupService{m}.Logs())
-	v := m.View()
+	add(s.Logs())
+	v := s.node.View()
 	if v == nil {
 		return logs
 	}
-	for _, s := range m.collectStatuses(ctx, v) {
-		add(s.Logs)
+	for _, status := range s.node.Statuses(ctx, v) {
+		add(status.Logs)
 	}
 	return logs
 }

@@ -1,4 +1,4 @@
-package node
+package backups
 
 import (
 	"cmp"
@@ -17,23 +17,24 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// archivable is the part of raftfsm.Group that log archiving uses (raftfsm/log_archive.go).
-type archivable interface {
+// Log is the part of raftfsm.Group that log archiving uses (raftfsm/log_archive.go).
+type Log interface {
 	Leadership() (term uint64, ok bool)
 	Settled() uint64
 	FirstIndex() (uint64, error)
 	TermAt(index uint64) (uint64, error)
-	ReadSettled(index uint64, bytes int, rest func()) (before uint64, entries []raft.Log, err error)
+	ReadSettled(index uint64, bytes int, pace func()) (before uint64, entries []raft.Log, err error)
 	KeepForArchive(index uint64, bytes int64)
 	KeepNoneForArchive()
 	Now() int64
 }
 
-// logArchive uploads a shard's log to backup-to while this node leads the shard. Uploads run one at a time, and each
+// Archive uploads a shard's log to backup-to while this node leads the shard. Uploads run one at a time, and each
 // stores one log chunk. If two leaders upload the same range, its entries are identical, so no lock is needed between
 // nodes.
-type logArchive struct {
-	log     archivable
+type Archive struct {
+	ctx     context.Context // ends when the shard begins to close
+	log     Log
 	cluster string
 	shard   uint32
 	logger  *slog.Logger
@@ -83,7 +84,7 @@ const (
 
 // poll reports whether an upload should start now, and when it became due. It also tells the log to retain up to keep
 // bytes of unarchived entries.
-func (a *logArchive) poll(now time.Time, keep int64) (due time.Time, ok bool) {
+func (a *Archive) poll(now time.Time, keep int64) (due time.Time, ok bool) {
 	term, leads := a.log.Leadership()
 	settled, clock := a.log.Settled(), a.log.Now()
 	a.mu.Lock()
@@ -109,21 +110,21 @@ func (a *logArchive) poll(now time.Time, keep int64) (due time.Time, ok bool) {
 
 // noteRestorePoint schedules the log up to index for upload without waiting for backup-log-interval. A standby cluster
 // cannot use a restore point until its entries are archived.
-func (a *logArchive) noteRestorePoint(index uint64) {
+func (a *Archive) noteRestorePoint(index uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.mu.restorePointIndex = max(a.mu.restorePointIndex, index)
 }
 
 // reset discards the state because the backup location has changed or was removed.
-func (a *logArchive) reset() {
+func (a *Archive) reset() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.mu.archiveState = archiveState{generation: a.mu.generation + 1} // an upload in flight to the old location must not block the new one
 }
 
 // beginUpload records the start of an upload.
-func (a *logArchive) beginUpload(now time.Time) {
+func (a *Archive) beginUpload(now time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.mu.uploadStart, a.mu.uploadDeadline = now, now.Add(2*a.timeout(0))
@@ -132,18 +133,18 @@ func (a *logArchive) beginUpload(now time.Time) {
 // endUpload records the result of an upload and schedules the next one: at once if more entries were waiting, with
 // exponential backoff after an error, and otherwise after interval. jitter is a random number in [0, 1). Results from
 // an earlier generation are ignored.
-func (a *logArchive) endUpload(generation uint64, now time.Time, interval time.Duration, more bool, err error, jitter float64) {
+func (a *Archive) endUpload(generation uint64, now time.Time, interval time.Duration, more bool, err error, jitter float64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	s := &a.mu.archiveState
 	if s.generation != generation {
 		return
 	}
-	begun, sent := s.uploadStart, s.uploadingIndex > 0
+	start, sent := s.uploadStart, s.uploadingIndex > 0
 	s.uploadStart, s.uploadingIndex = time.Time{}, 0
 	if s.err = err; err != nil {
 		if s.failures == 0 {
-			s.failingSince = begun
+			s.failingSince = start
 		}
 		pause := min(minUploadBackoff<<min(s.failures, 10), maxUploadBackoff)
 		s.failures++
@@ -155,20 +156,20 @@ func (a *logArchive) endUpload(generation uint64, now time.Time, interval time.D
 	if sent {
 		s.pendingSince, s.nextPendingSince = s.nextPendingSince, 0
 	}
-	if s.nextUpload = begun.Add(interval); more {
+	if s.nextUpload = start.Add(interval); more {
 		s.nextUpload = now
 	}
 }
 
 // state returns a copy of the current state.
-func (a *logArchive) state() archiveState {
+func (a *Archive) state() archiveState {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.mu.archiveState
 }
 
 // update modifies the state, unless the backup location has changed since the given generation.
-func (a *logArchive) update(generation uint64, modify func(s *archiveState)) {
+func (a *Archive) update(generation uint64, modify func(s *archiveState)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.generation == generation {
@@ -180,7 +181,7 @@ var errShardClosing = errors.New("the shard is about to close")
 
 // upload stores the entries that follow the last archived one as one log chunk. The first call in a term lists the
 // backup location to find that entry. more reports whether another upload should follow at once.
-func (a *logArchive) upload(ctx context.Context, place *backup.Place) (more bool, err error) {
+func (a *Archive) upload(ctx context.Context, place *backup.Place) (more bool, err error) {
 	term, leads := a.log.Leadership()
 	if !leads {
 		return false, nil
@@ -226,7 +227,7 @@ func (a *logArchive) upload(ctx context.Context, place *backup.Place) (more bool
 // chunks. It compares terms as well as indexes, because a cluster that has lost its last writes reuses their indexes.
 // If there is no common entry, archiving restarts at the oldest local entry; hasOlder reports whether the location holds
 // older entries, so that this leaves a gap.
-func (a *logArchive) findResumePoint(generation, term uint64, list []backup.Stretch, hasOlder bool) error {
+func (a *Archive) findResumePoint(generation, term uint64, list []backup.Stretch, hasOlder bool) error {
 	unuse, ok := a.use()
 	if !ok {
 		return errShardClosing
@@ -256,7 +257,7 @@ func (a *logArchive) findResumePoint(generation, term uint64, list []backup.Stre
 }
 
 // lastIndexOfTerm returns the index of the last applied entry that has the term, or 0 if there is none.
-func (a *logArchive) lastIndexOfTerm(term uint64) (uint64, error) {
+func (a *Archive) lastIndexOfTerm(term uint64) (uint64, error) {
 	first, err := a.log.FirstIndex()
 	if err != nil {
 		return 0, err
@@ -294,7 +295,7 @@ func completeChunks(list []backup.Stretch) []backup.Stretch {
 // resumeAtOldestEntry restarts archiving at the oldest entry still in the log, because earlier entries are neither
 // there nor archived. In a truncated log the term before the first entry may be unknown, so the upload starts with the
 // second entry. gap reports whether this leaves a gap after entries that were archived earlier.
-func (a *logArchive) resumeAtOldestEntry(generation, term uint64, gap bool) error {
+func (a *Archive) resumeAtOldestEntry(generation, term uint64, gap bool) error {
 	first, err := a.log.FirstIndex()
 	if err != nil {
 		return err
@@ -325,7 +326,7 @@ func (a *logArchive) resumeAtOldestEntry(generation, term uint64, gap bool) erro
 
 // shouldWarnOfGap reports whether gap is true and no gap was logged within archiveWarnDelay. If so, it records the
 // time.
-func (a *logArchive) shouldWarnOfGap(gap bool) bool {
+func (a *Archive) shouldWarnOfGap(gap bool) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !gap || time.Since(a.mu.lastGapWarning) < archiveWarnDelay {
@@ -338,7 +339,7 @@ func (a *logArchive) shouldWarnOfGap(gap bool) bool {
 // readChunk reads the entries for the next log chunk, which all have the same term, records them as being uploaded, and
 // returns them with the chunk's description. It returns no entries if there are no new ones, leadership was lost, or
 // the resume point has to change. more reports whether the caller should try again at once.
-func (a *logArchive) readChunk(s *archiveState) (chunk backup.Stretch, entries []backup.Entry, more bool, err error) {
+func (a *Archive) readChunk(s *archiveState) (chunk backup.Stretch, entries []backup.Entry, more bool, err error) {
 	unuse, ok := a.use()
 	if !ok {
 		return chunk, nil, false, errShardClosing

@@ -1,4 +1,4 @@
-package node
+package backups
 
 import (
 	"context"
@@ -14,20 +14,21 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // A node stores a claim at backup-to before it writes there (backup/writer.go). Of two copies of a data directory, the first to store a claim keeps
 // writing, and the other reports backup.ErrOtherWriter. A running node renews its claim, so that a snapshot of its disk is soon out of date.
 
-const (
-	claimFile     = "backup-claim.json"
-	claimInterval = time.Minute
-)
+// ClaimFile is the file in the data directory that holds the node's last claim.
+const ClaimFile = "backup-claim.json"
+
+const claimInterval = time.Minute // between renewals
 
 // claims serializes a node's claims.
 type claims struct {
 	gate   atomic.Pointer[claimGate]
-	fileMu lock.Leaf // held while claimFile is replaced
+	fileMu lock.Leaf // held while ClaimFile is replaced
 
 	published atomic.Pointer[backup.Place] // the location at which publishPredecessor has succeeded
 }
@@ -68,15 +69,15 @@ func loadClaim(path string) (c backup.Claim, err error) {
 	return c, nil
 }
 
-// advance saves the successor of the saved claim, and returns it.
-func (c *claims) advance(path string) (backup.Claim, error) {
+// advance saves the successor of the saved claim, with a new random token, and returns it.
+func (c *claims) advance(path, token string) (backup.Claim, error) {
 	c.fileMu.Lock()
 	defer c.fileMu.Unlock()
 	last, err := loadClaim(path)
 	if err != nil {
 		return last, err
 	}
-	next := backup.Claim{Sequence: last.Sequence + 1, Token: RandomHex()}
+	next := backup.Claim{Sequence: last.Sequence + 1, Token: token}
 	text, err := json.Marshal(next)
 	if err != nil {
 		return next, err
@@ -86,8 +87,8 @@ func (c *claims) advance(path string) (backup.Claim, error) {
 
 // claim checks that no copy of the data directory has written to a location, and stores a new claim. A failure to store
 // it is ignored, unless another writer or the end of ctx caused it. The caller has entered the location's gate.
-func (n *Node) claim(ctx context.Context, place *backup.Place) error {
-	path, clusterID, nodeID := filepath.Join(n.config.Load().Dir, claimFile), *n.Member.clusterID.Load(), n.Member.ID.Node
+func (s *Service) claim(ctx context.Context, place *backup.Place) error {
+	path, clusterID, nodeID := filepath.Join(s.config.Load().Dir, ClaimFile), s.node.ClusterID(), s.node.ID()
 	ctx = backup.WithRetries(ctx, &backup.Retries{Brief: true}) // other writers wait at the gate
 	last, err := loadClaim(path)
 	if err == nil {
@@ -96,10 +97,10 @@ func (n *Node) claim(ctx context.Context, place *backup.Place) error {
 	if err != nil {
 		return err
 	}
-	n.publishPredecessor(ctx, place, clusterID)
-	next, err := n.claims.advance(path)
+	s.publishPredecessor(ctx, place, clusterID)
+	next, err := s.claims.advance(path, s.node.NewToken())
 	if err != nil {
-		n.log.Debug("the claim at backup-to is not renewed", "error", err)
+		s.log.Debug("the claim at backup-to is not renewed", "error", err)
 		return nil // a full disk must not stop backups, and the last claim still holds
 	}
 	if err := place.PutClaim(ctx, clusterID, nodeID, next); errors.Is(err, backup.ErrOtherWriter) || ctx.Err() != nil {
@@ -108,17 +109,17 @@ func (n *Node) claim(ctx context.Context, place *backup.Place) error {
 	return nil // a full bucket has to be opened to be pruned; the next write reports other failures
 }
 
-// renewClaims renews the claim at backup-to until ctx ends.
-func (n *Node) renewClaims(ctx context.Context) {
-	running, atOnce := make(chan struct{}, 1), make(chan struct{}, 1)
-	notify(atOnce)
-	for range Every(ctx, claimInterval, atOnce) {
+// RenewClaims renews the claim at backup-to until ctx ends.
+func (s *Service) RenewClaims(ctx context.Context) {
+	running, immediately := make(chan struct{}, 1), make(chan struct{}, 1)
+	background.Signal(immediately)
+	for range background.Every(ctx, claimInterval, immediately) {
 		select {
 		case running <- struct{}{}:
 			go func() {
 				defer func() { <-running }()
-				if err := n.renewClaim(ctx); errors.Is(err, backup.ErrOtherWriter) {
-					n.reportUnusableLocation(err)
+				if err := s.renewClaim(ctx); errors.Is(err, backup.ErrOtherWriter) {
+					s.reportUnusableLocation(err)
 				}
 			}()
 		default:
@@ -126,28 +127,43 @@ func (n *Node) renewClaims(ctx context.Context) {
 	}
 	select {
 	case running <- struct{}{}:
-	case <-time.After(remoteStopTimeout): // I/O on an unreachable file system cannot be cancelled
+	case <-time.After(background.RemoteStopTimeout):
 	}
 }
 
 // renewClaim stores a new claim at backup-to, opening the location first if necessary. After backup.ErrOtherWriter it
 // drops the cached location, so that all writers get that error.
-func (n *Node) renewClaim(ctx context.Context) error {
+func (s *Service) renewClaim(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), claimInterval)
 	defer cancel()
-	p := n.backupLocation.Load()
-	if !p.matches(&n.config.Load().Backup) {
-		_, err := n.openBackupLocation(ctx)
+	p := s.location.Load()
+	if !p.matches(&s.config.Load().Backup) {
+		_, err := s.openLocation(ctx)
 		return err
 	}
-	leave, err := n.claims.enter(ctx, p.to)
+	leave, err := s.claims.enter(ctx, p.to)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	err = n.claim(ctx, p.Place)
+	err = s.claim(ctx, p.Place)
 	if errors.Is(err, backup.ErrOtherWriter) {
-		n.backupLocation.CompareAndSwap(p, nil) // all writers open the location again, and get the error
+		s.location.CompareAndSwap(p, nil) // all writers open the location again, and get the error
 	}
 	return err
+}
+
+// publishPredecessor stores the cluster's predecessor at a backup location, if this node knows it. A failure is logged,
+// and the next renewal of the claim tries again.
+func (s *Service) publishPredecessor(ctx context.Context, place *backup.Place, clusterID string) {
+	if s.claims.published.Load() == place {
+		return
+	}
+	if predecessor := s.node.Predecessor(); predecessor != "" {
+		if err := place.PutPredecessor(ctx, clusterID, predecessor); err != nil {
+			s.log.Warn("cannot record the cluster's predecessor at backup-to", "error", err)
+			return
+		}
+	}
+	s.claims.published.Store(place)
 }

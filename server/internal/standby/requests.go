@@ -1,4 +1,4 @@
-package node
+package standby
 
 import (
 	"context"
@@ -15,21 +15,21 @@ import (
 // in flight, because I/O on an unreachable file system cannot be cancelled.
 
 const (
-	standbyOverdue        = 15 * time.Second // for listings and small objects
-	standbyRequestTimeout = time.Minute      // cancels such a request
-	standbyLogOverdue     = 2 * time.Minute  // for a log chunk; the round's timeout cancels the request
+	requestOverdue = 15 * time.Second // for listings and small objects
+	requestTimeout = time.Minute      // cancels such a request
+	logOverdue     = 2 * time.Minute  // for a log chunk; the round's timeout cancels the request
 )
 
 // watchRequest counts a request as overdue from the given delay until done is called.
-func (n *Node) watchRequest(overdue time.Duration) (done func()) {
+func (s *Service) watchRequest(overdue time.Duration) (done func()) {
 	timer := time.AfterFunc(overdue, func() {
-		if n.standby.overdueRequests.Add(1) == 1 {
-			n.log.Warn("follow-from does not answer: reads return an older state", "waited", overdue)
+		if s.overdueRequests.Add(1) == 1 {
+			s.log.Warn("follow-from does not answer: reads return an older state", "waited", overdue)
 		}
 	})
 	return func() {
 		if !timer.Stop() {
-			n.standby.overdueRequests.Add(-1)
+			s.overdueRequests.Add(-1)
 		}
 	}
 }
@@ -37,17 +37,17 @@ func (n *Node) watchRequest(overdue time.Duration) (done func()) {
 // watchedBucket wraps the source's bucket to add timeouts and to report overdue requests.
 type watchedBucket struct {
 	backup.Bucket
-	node *Node
+	service *Service
 }
 
 // beginShort starts watching a request that should take only a few round trips, and returns its context. The caller
 // calls done afterwards.
 func (b watchedBucket) beginShort(ctx context.Context) (_ context.Context, done func()) {
-	ctx, cancel := context.WithTimeoutCause(ctx, standbyRequestTimeout, errSourceUnresponsive)
-	unwatch := b.node.watchRequest(standbyOverdue)
+	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errSourceUnresponsive)
+	unwatch := b.service.watchRequest(requestOverdue)
 	return ctx, func() {
 		if errors.Is(context.Cause(ctx), errSourceUnresponsive) { // keep the error visible during the retries
-			b.node.recordFollowResult(b.node.sourceClusterID(), fmt.Errorf("%w within %s", errSourceUnresponsive, standbyRequestTimeout))
+			b.service.recordFollowResult(b.service.sourceClusterID(), fmt.Errorf("%w within %s", errSourceUnresponsive, requestTimeout))
 		}
 		unwatch()
 		cancel()
@@ -57,7 +57,7 @@ func (b watchedBucket) beginShort(ctx context.Context) (_ context.Context, done 
 // Get implements backup.Bucket.
 func (b watchedBucket) Get(ctx context.Context, name string) ([]byte, error) {
 	if strings.HasSuffix(name, ".log") {
-		defer b.node.watchRequest(standbyLogOverdue)()
+		defer b.service.watchRequest(logOverdue)()
 		return b.Bucket.Get(ctx, name)
 	}
 	ctx, done := b.beginShort(ctx)

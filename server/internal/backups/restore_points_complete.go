@@ -1,10 +1,11 @@
-package node
+package backups
 
 import (
 	"context"
 	"time"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // Standby clusters follow this cluster from one complete restore point to the next (backup/standby.go). If log
@@ -32,22 +33,22 @@ type restorePointState struct {
 	lastWarning     string    // suppresses repeated warnings
 }
 
-// createRestorePoints creates complete restore points while this node leads the meta group, until ctx ends.
-func (m *Member) createRestorePoints(ctx context.Context) {
-	s, rounds := &restorePointState{pruneTimerStart: time.Now()}, make(chan struct{}, 1) // rounds is full while a round runs and owns s
-	for range Every(ctx, restorePointPollInterval, nil) {
+// CreateRestorePoints creates complete restore points while this node leads the meta group, until ctx ends.
+func (s *Service) CreateRestorePoints(ctx context.Context) {
+	state, rounds := &restorePointState{pruneTimerStart: time.Now()}, make(chan struct{}, 1) // rounds is full while a round runs and owns state
+	for range background.Every(ctx, restorePointPollInterval, nil) {
 		select {
 		case rounds <- struct{}{}:
 		default:
 			continue
 		}
-		v := &m.node.config.Load().Backup
-		switch leads := m.backups.leads(); {
+		v := &s.config.Load().Backup
+		switch leads := s.node.LeadsMeta(); {
 		case !archivingEnabled(v) || !leads:
-			s.last = backup.Mark{}
-		case !time.Now().Before(s.nextRound):
+			state.last = backup.Mark{}
+		case !time.Now().Before(state.nextRound):
 			go func() {
-				m.runRestorePointRound(ctx, s, v.LogInterval)
+				s.runRestorePointRound(ctx, state, v.LogInterval)
 				<-rounds
 			}()
 			continue
@@ -56,83 +57,83 @@ func (m *Member) createRestorePoints(ctx context.Context) {
 	}
 	select {
 	case rounds <- struct{}{}:
-	case <-time.After(remoteStopTimeout): // I/O on an unreachable file system cannot be cancelled
+	case <-time.After(background.RemoteStopTimeout):
 	}
 }
 
 // runRestorePointRound creates one restore point, schedules the next round, and occasionally prunes old restore points.
-func (m *Member) runRestorePointRound(ctx context.Context, s *restorePointState, interval time.Duration) {
+func (s *Service) runRestorePointRound(ctx context.Context, state *restorePointState, interval time.Duration) {
 	// Allow half a poll of slack, or the poll at the end of the interval would come just too early.
-	s.nextRound = time.Now().Add(interval - restorePointPollInterval/2)
-	made, err := m.createRestorePoint(ctx, &s.last)
+	state.nextRound = time.Now().Add(interval - restorePointPollInterval/2)
+	point, err := s.createRestorePoint(ctx, &state.last)
 	if err != nil {
-		s.backoff = min(max(2*s.backoff, restorePointPollInterval), maxRestorePointBackoff)
-		s.nextRound = time.Now().Add(s.backoff)
-		if text := oneLine(err.Error()); text != s.lastWarning && ctx.Err() == nil {
-			s.lastWarning = text
-			m.node.log.Warn("cannot store a complete restore point, so standby clusters cannot advance; retrying", "error", err)
+		state.backoff = min(max(2*state.backoff, restorePointPollInterval), maxRestorePointBackoff)
+		state.nextRound = time.Now().Add(state.backoff)
+		if text := background.OneLine(err.Error()); text != state.lastWarning && ctx.Err() == nil {
+			state.lastWarning = text
+			s.log.Warn("cannot store a complete restore point, so standby clusters cannot advance; retrying", "error", err)
 		}
 		return
 	}
-	s.last, s.backoff, s.lastWarning = *made, 0, ""
-	if now := time.Now(); now.Sub(s.pruneTimerStart) >= restorePointPruneInterval && m.pruneRestorePoints(ctx, s.lastPrune) == nil {
-		s.pruneTimerStart, s.lastPrune = now, now
+	state.last, state.backoff, state.lastWarning = *point, 0, ""
+	if now := time.Now(); now.Sub(state.pruneTimerStart) >= restorePointPruneInterval && s.pruneRestorePoints(ctx, state.lastPrune) == nil {
+		state.pruneTimerStart, state.lastPrune = now, now
 	}
 }
 
 // createRestorePoint creates and stores a complete restore point. last is the previous one that this node created, or
 // the zero Mark.
-func (m *Member) createRestorePoint(ctx context.Context, last *backup.Mark) (*backup.Mark, error) {
+func (s *Service) createRestorePoint(ctx context.Context, last *backup.Mark) (*backup.Mark, error) {
 	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), restorePointTimeout)
 	defer cancel()
-	place, err := m.node.BackupPlace(ctx)
+	place, err := s.Location(ctx)
 	if err != nil {
 		return nil, err
 	}
-	made := &backup.Mark{Time: time.Now().UnixMilli(), Shards: last.Shards}
-	idle := m.isIdleSince(ctx, last)
+	point := &backup.Mark{Time: time.Now().UnixMilli(), Shards: last.Shards}
+	idle := s.isIdleSince(ctx, last)
 	if !idle {
-		source := m.backupSource()
+		source := s.node.Source()
 		cut, err := source.Cut(ctx)
 		if err != nil {
 			return nil, err
 		}
-		made = &backup.Mark{Time: cut.Time, Shards: map[uint32]backup.Position{}}
+		point = &backup.Mark{Time: cut.Time, Shards: map[uint32]backup.Position{}}
 		for shard, at := range cut.Shards {
-			made.Shards[shard] = backup.Position(at)
+			point.Shards[shard] = backup.Position(at)
 		}
 	}
-	users, err := m.LatestUsers(ctx) // read after the timestamp is taken, so that no earlier change is missing
+	users, err := s.node.LatestUsers(ctx) // read after the timestamp is taken, so that no earlier change is missing
 	if err == nil && !idle {
-		err = m.waitArchived(ctx, made)
+		err = s.waitArchived(ctx, point)
 	}
 	if err != nil {
 		return nil, err
 	}
-	mark := *made
-	mark.SetDatabases(m.View().Document.Databases) // at least as recent as the users
-	return made, place.PutCompleteWithUsers(ctx, *m.clusterID.Load(), mark, users.Lines())
+	mark := *point
+	mark.SetDatabases(s.node.View().Document.Databases) // at least as recent as the users
+	return point, place.PutCompleteWithUsers(ctx, s.node.ClusterID(), mark, users.Lines())
 }
 
 // pruneRestorePoints deletes obsolete complete restore points, even if backups are kept forever. lastRun is the start
 // of the previous successful call, or zero.
-func (m *Member) pruneRestorePoints(ctx context.Context, lastRun time.Time) error {
+func (s *Service) pruneRestorePoints(ctx context.Context, lastRun time.Time) error {
 	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), restorePointTimeout)
 	defer cancel()
-	place, err := m.node.BackupPlace(ctx)
+	place, err := s.Location(ctx)
 	if err != nil {
 		return err
 	}
 	now, before := time.Now(), time.Time{}
-	if keep := m.node.config.Load().Backup.Retention; keep > 0 {
+	if keep := s.config.Load().Backup.Retention; keep > 0 {
 		before = now.Add(-keep)
 	}
-	return place.PruneCompleteSince(ctx, *m.clusterID.Load(), lastRun, now, before)
+	return place.PruneCompleteSince(ctx, s.node.ClusterID(), lastRun, now, before)
 }
 
 // isIdleSince reports whether no shard has been written to since the restore point.
-func (m *Member) isIdleSince(ctx context.Context, last *backup.Mark) bool {
-	logs := m.collectArchivedLogs(ctx)
+func (s *Service) isIdleSince(ctx context.Context, last *backup.Mark) bool {
+	logs := s.collectArchivedLogs(ctx)
 	if len(last.Shards) == 0 || len(logs) != len(last.Shards) {
 		return false
 	}
@@ -145,9 +146,9 @@ func (m *Member) isIdleSince(ctx context.Context, last *backup.Mark) bool {
 }
 
 // waitArchived waits until the logs of all shards are archived up to the restore point.
-func (m *Member) waitArchived(ctx context.Context, mark *backup.Mark) error {
-	for range Every(ctx, archivedPollInterval, nil) {
-		logs, stored := m.collectArchivedLogs(ctx), 0
+func (s *Service) waitArchived(ctx context.Context, mark *backup.Mark) error {
+	for range background.Every(ctx, archivedPollInterval, nil) {
+		logs, stored := s.collectArchivedLogs(ctx), 0
 		for shard, at := range mark.Shards {
 			if l, known := logs[shard]; known && l.Index >= at.Index {
 				stored++

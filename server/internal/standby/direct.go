@@ -1,4 +1,4 @@
-package node
+package standby
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // A single-shard standby cluster can follow a node's admin API instead of a bucket: follow-from larder://HOST:PORT. It
@@ -36,8 +37,8 @@ const (
 // Credentials come from the same environment variables as for the larder command. If network is nil, the OS network is
 // used.
 func DirectSource(from string, network peer.Network) *cluster.AdminClient {
-	address, is := strings.CutPrefix(from, directScheme)
-	if !is {
+	address, ok := strings.CutPrefix(from, directScheme)
+	if !ok {
 		return nil
 	}
 	api := &cluster.AdminClient{Address: strings.TrimSuffix(address, "/"), Token: os.Getenv("LARDER_ADMIN_TOKEN"),
@@ -58,31 +59,32 @@ var (
 
 // followDirect applies the entries that the source node has logged since the last round. During a promotion hold, only
 // one round catches up. If the node is unreachable then, the shard counts as caught up.
-func (n *Node) followDirect(ctx context.Context, source string, api *cluster.AdminClient, hold uint64) error {
-	shards := n.ledPositions()
-	if n.standby.isChecked(shards, hold) {
+func (s *Service) followDirect(ctx context.Context, source string, api *cluster.AdminClient, hold uint64) error {
+	shards := s.ledPositions()
+	if s.isChecked(shards, hold) {
 		return errPromotionHold
 	}
-	err := n.catchUpDirect(ctx, source, api, hold)
+	err := s.catchUpDirect(ctx, source, api, hold)
 	_, unreachable := errors.AsType[*url.Error](err)
 	if hold != 0 && ctx.Err() == nil && (err == nil || unreachable) {
-		n.standby.recordChecked(shards, hold)
+		s.recordChecked(shards, hold)
 	}
 	return err
 }
 
 // catchUpDirect checks the source's identity, copies its users, and applies its entries up to the time of the call. It
 // does nothing unless this node leads the shard.
-func (n *Node) catchUpDirect(ctx context.Context, source string, api *cluster.AdminClient, hold uint64) error {
-	sh := n.Sole()
-	if sh == nil || len(n.Member.View().Document.Shards) != 1 {
+func (s *Service) catchUpDirect(ctx context.Context, source string, api *cluster.AdminClient, hold uint64) error {
+	local := s.node.Shards()
+	if len(local) != 1 || len(s.node.View().Document.Shards) != 1 {
 		return errDirectShards
 	}
-	if _, leads := sh.Group.Leadership(); !leads || n.promotion() != nil {
+	sh := local[0]
+	if _, leads := sh.Leadership(); !leads || s.promotion() != nil {
 		return nil
 	}
-	begun := time.Now().UnixMilli()
-	d, err := api.Document(Shortly(ctx, directTimeout))
+	start := time.Now().UnixMilli()
+	d, err := api.Document(background.Shortly(ctx, directTimeout))
 	switch {
 	case err != nil:
 		return err
@@ -91,25 +93,25 @@ func (n *Node) catchUpDirect(ctx context.Context, source string, api *cluster.Ad
 	case len(d.Shards) != 1:
 		return errDirectShards
 	}
-	users, problem := n.usersOp(d.Users.Lines())
-	if err := n.applyUsers(Shortly(ctx, directTimeout), users, problem); err != nil {
+	users, problem := s.usersOp(d.Users.Lines())
+	if err := s.applyUsers(background.Shortly(ctx, directTimeout), users, problem); err != nil {
 		return fmt.Errorf("the users of the source: %w", err)
 	}
-	if err := n.followDatabases(Shortly(ctx, directTimeout), d.Databases); err != nil {
+	if err := s.followDatabases(background.Shortly(ctx, directTimeout), d.Databases); err != nil {
 		return fmt.Errorf("the limits and policies of the source's databases: %w", err)
 	}
 	for {
-		before := sh.Engine.Keys().Following()
+		before := sh.Keys().Following()
 		if before == nil {
 			return nil
 		}
-		err := n.fetchAndApply(ctx, sh, before, api, hold)
-		switch at := sh.Engine.Keys().Following(); {
+		err := s.fetchAndApply(ctx, sh, before, api, hold)
+		switch at := sh.Keys().Following(); {
 		case errors.Is(err, errDelayed):
 			return nil
 		case errors.Is(err, cluster.ErrLogGone) || errors.Is(err, backup.ErrLogBranch):
 			return fmt.Errorf("%w: %w", err, errStandbyDiverged)
-		case err != nil || at == nil || at.Index == before.Index || at.Clock > begun: // a busy source always has more entries
+		case err != nil || at == nil || at.Index == before.Index || at.Clock > start: // a busy source always has more entries
 			return err
 		}
 	}
@@ -117,18 +119,18 @@ func (n *Node) catchUpDirect(ctx context.Context, source string, api *cluster.Ad
 
 // fetchAndApply requests the source's entries after the position at, and applies those that are older than
 // follow-delay.
-func (n *Node) fetchAndApply(ctx context.Context, sh *Shard, at *keyspace.Followed, api *cluster.AdminClient, hold uint64) error {
-	defer n.watchRequest(standbyLogOverdue)()
-	begun, until := time.Now(), int64(math.MaxInt64)
-	if delay := n.config.Load().Backup.FollowDelay; delay > 0 {
-		until = begun.Add(-delay).UnixMilli()
+func (s *Service) fetchAndApply(ctx context.Context, sh Shard, at *keyspace.Followed, api *cluster.AdminClient, hold uint64) error {
+	defer s.watchRequest(logOverdue)()
+	start, until := time.Now(), int64(math.MaxInt64)
+	if delay := s.config.Load().Backup.FollowDelay; delay > 0 {
+		until = start.Add(-delay).UnixMilli()
 	}
-	stream, err := api.Log(ctx, sh.ID, at.Index+1, math.MaxUint64)
+	stream, err := api.Log(ctx, sh.ID(), at.Index+1, math.MaxUint64)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = stream.Close() }() // the entries have their own checks
-	next, part, size := *at, []engine.Foreign{}, 0
+	next, batch, size := *at, []engine.Foreign{}, 0
 	first := at.Index
 	next.Beyond = false // following a bucket earlier may have left the shard between two restore points
 	flush := func() error {
@@ -136,10 +138,10 @@ func (n *Node) fetchAndApply(ctx context.Context, sh *Shard, at *keyspace.Follow
 			return nil
 		}
 		next.Moment = max(next.Moment, next.Clock-1) // a later write may have the same timestamp
-		if err := n.standby.applyUnlessHeld(n.uptime, hold, func() error { return sh.applySourceEntries(ctx, at, part, next) }); err != nil {
+		if err := s.applyUnlessHeld(hold, func() error { return s.applySourceEntries(ctx, sh, at, batch, next) }); err != nil {
 			return err
 		}
-		at, part, size = new(next), nil, 0
+		at, batch, size = new(next), nil, 0
 		return nil
 	}
 	err = cluster.DecodeLog(stream, at.Index+1, func(e cluster.LogEntry) error {
@@ -155,9 +157,9 @@ func (n *Node) fetchAndApply(ctx context.Context, sh *Shard, at *keyspace.Follow
 				return errDelayed
 			}
 			next.Clock = max(next.Clock, h.Clock)
-			part, size = append(part, engine.Foreign{Index: e.Index, Term: e.Term, Data: e.Data}), size+len(e.Data)
+			batch, size = append(batch, engine.Foreign{Index: e.Index, Term: e.Term, Data: e.Data}), size+len(e.Data)
 		}
-		if next.Index, next.Term = e.Index, e.Term; size >= standbyBatchBytes || len(part) >= standbyBatchEntries {
+		if next.Index, next.Term = e.Index, e.Term; size >= maxBatchBytes || len(batch) >= maxBatchEntries {
 			return flush()
 		}
 		return nil
@@ -166,23 +168,23 @@ func (n *Node) fetchAndApply(ctx context.Context, sh *Shard, at *keyspace.Follow
 	// request.
 	complete := err == nil && next.Index == first || errors.Is(err, errDelayed)
 	if complete {
-		next.Moment = max(next.Moment, min(begun.UnixMilli()-1, until))
+		next.Moment = max(next.Moment, min(start.UnixMilli()-1, until))
 	}
 	if failed := flush(); failed != nil {
 		return failed
 	}
 	if complete {
-		n.standby.directCaughtUp.Store(&backup.Mark{Time: next.Moment, Shards: map[uint32]backup.Position{sh.ID: {Index: next.Index, Term: next.Term}}})
+		s.directCaughtUp.Store(&backup.Mark{Time: next.Moment, Shards: map[uint32]backup.Position{sh.ID(): {Index: next.Index, Term: next.Term}}})
 	}
 	return err
 }
 
 // applyUnlessHeld calls do, or returns errPromotionHold if a hold has begun since the round started. A promotion that
-// begins during the call waits for it; see standbyService.Shards.
-func (s *standby) applyUnlessHeld(now func() time.Duration, roundHold uint64, do func() error) error {
+// begins during the call waits for it; see Service.Shards.
+func (s *Service) applyUnlessHeld(roundHold uint64, do func() error) error {
 	s.applying.Store(true)
 	defer s.applying.Store(false)
-	if hold := s.activeHold(now()); hold != 0 && hold != roundHold {
+	if hold := s.activeHold(s.node.Uptime()); hold != 0 && hold != roundHold {
 		return errPromotionHold
 	}
 	return do()

@@ -1,4 +1,4 @@
-package node
+package standby
 
 import (
 	"context"
@@ -9,22 +9,22 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
-// standbyGapGrace is how long log chunks before a restore point may be missing until that is reported. A replicated
+// gapGrace is how long log chunks before a restore point may be missing until that is reported. A replicated
 // bucket receives objects in any order.
-const standbyGapGrace = 30 * time.Second
+const gapGrace = 30 * time.Second
 
-// errLogLate wraps the reason why restore points have been unreachable for standbyGapGrace.
+// errLogLate wraps the reason why restore points have been unreachable for gapGrace.
 var errLogLate = errors.New("the standby waits for objects that follow-from does not have")
 
 // searchRestorePoint finds and records the newest restore point after current up to which the logs of the locally led
 // shards are archived. During a promotion hold it also verifies that the bucket has no later writes. It returns an
 // error if the source has stalled or its log has a lasting gap.
-func (n *Node) searchRestorePoint(ctx context.Context, follower *backup.Follower, current *cluster.StandbyMark, hold uint64) error {
-	s := &n.standby
-	until := time.Now().Add(-n.config.Load().Backup.FollowDelay)
-	search := backup.Search{After: current.Time, Until: until.UnixMilli(), Positions: n.ledPositions(), LastShard: n.Member.View().Document.LastShard}
+func (s *Service) searchRestorePoint(ctx context.Context, follower *backup.Follower, current *cluster.StandbyMark, hold uint64) error {
+	until := time.Now().Add(-s.config.Load().Backup.FollowDelay)
+	search := backup.Search{After: current.Time, Until: until.UnixMilli(), Positions: s.ledPositions(), LastShard: s.node.View().Document.LastShard}
 	found, err := follower.Search(ctx, search)
 	if err != nil {
 		return err
@@ -39,10 +39,10 @@ func (n *Node) searchRestorePoint(ctx context.Context, follower *backup.Follower
 			return err
 		}
 		reached = *mark
-		_, err = n.usersOpForRestorePoint(follower, mark)
+		_, err = s.usersOpForRestorePoint(follower, mark)
 		s.setUsersProblem(err)
 	}
-	stalledFor := s.recordSearch(search, found, n.uptime())
+	stalledFor := s.recordSearch(search, found, s.node.Uptime())
 	if hold != 0 && !found.More {
 		if err := checkNothingLater(ctx, follower, found, reached, search.Until); err != nil {
 			return err
@@ -52,9 +52,9 @@ func (n *Node) searchRestorePoint(ctx context.Context, follower *backup.Follower
 	switch newest := max(found.Newest, current.Time); {
 	case found.Reachable == 0 && errors.Is(found.Missing, backup.ErrLogBranch):
 		return fmt.Errorf("%w: %w: %w", errLogLate, found.Missing, errStandbyDiverged)
-	case stalledFor >= standbyGapGrace:
+	case stalledFor >= gapGrace:
 		return fmt.Errorf("%w: %w; if the bucket is a replica they may still arrive, and otherwise a new standby is needed", errLogLate, found.Missing)
-	case found.Missing == nil && !found.More && until.Sub(time.UnixMilli(newest)) > standbySourceTimeout:
+	case found.Missing == nil && !found.More && until.Sub(time.UnixMilli(newest)) > sourceTimeout:
 		return fmt.Errorf("%w since %s: it is down, has no backup-log-interval, or was restored as a new cluster", errNoRestorePoints, backup.Moment(newest))
 	}
 	return nil
@@ -84,22 +84,22 @@ func checkHasSource(ctx context.Context, place *backup.Place, source string) err
 }
 
 // ledPositions returns the position in the source's log of each following shard that this node leads.
-func (n *Node) ledPositions() map[uint32]backup.Position {
+func (s *Service) ledPositions() map[uint32]backup.Position {
 	positions := map[uint32]backup.Position{}
-	for _, sh := range n.Local() {
-		at := sh.Engine.Keys().Following()
-		if _, leads := sh.Group.Leadership(); leads && at != nil {
-			positions[sh.ID] = backup.Position{Index: at.Index, Term: at.Term}
+	for _, sh := range s.node.Shards() {
+		at := sh.Keys().Following()
+		if _, leads := sh.Leadership(); leads && at != nil {
+			positions[sh.ID()] = backup.Position{Index: at.Index, Term: at.Term}
 		}
 	}
 	return positions
 }
 
-// recordSearch stores the result of a search, and wakes coordinateStandby if a restore point is reachable. It returns
+// recordSearch stores the result of a search, and wakes Coordinate if a restore point is reachable. It returns
 // for how long restore points have existed without any being reachable.
-func (s *standby) recordSearch(search backup.Search, found backup.Found, now time.Duration) (stalledFor time.Duration) {
+func (s *Service) recordSearch(search backup.Search, found backup.Found, now time.Duration) (stalledFor time.Duration) {
 	if found.Reachable != 0 {
-		defer notify(s.progress)
+		defer background.Signal(s.progress)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,4 +1,4 @@
-package node
+package standby
 
 import (
 	"context"
@@ -9,38 +9,39 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
-// coordinateStandby updates the metadata of a standby cluster as its shards reach restore points, while this node leads
+// Coordinate updates the metadata of a standby cluster as its shards reach restore points, while this node leads
 // the meta group. It runs until ctx ends.
-func (m *Member) coordinateStandby(ctx context.Context) {
+func (s *Service) Coordinate(ctx context.Context) {
 	warned := ""
-	for range Every(ctx, standbyPollInterval, m.node.standby.progress) {
-		v := m.View()
-		if v == nil || v.Document.Source == "" || !m.backups.leads() {
+	for range background.Every(ctx, pollInterval, s.progress) {
+		v := s.node.View()
+		if v == nil || v.Document.Source == "" || !s.node.LeadsMeta() {
 			continue
 		}
-		err := m.advanceMetadata(ctx, v)
+		err := s.advanceMetadata(ctx, v)
 		if err != nil && err.Error() != warned && ctx.Err() == nil {
 			warned = err.Error()
-			m.node.log.Warn("a step of the standby cluster has failed", "error", err)
+			s.log.Warn("a step of the standby cluster has failed", "error", err)
 		}
 	}
 }
 
 // advanceMetadata takes the coordinator's next step, if one is due: it assigns orphaned slots, mirrors changes of the
 // source's shards, completes a promotion, or publishes the next restore point.
-func (m *Member) advanceMetadata(background context.Context, v *cluster.View) error {
-	ctx, cancel := context.WithTimeout(background, 10*time.Second)
+func (s *Service) advanceMetadata(loopCtx context.Context, v *cluster.View) error {
+	ctx, cancel := context.WithTimeout(loopCtx, 10*time.Second)
 	defer cancel()
-	d, shards := v.Document, m.collectStandbyShards(ctx, v)
+	d, shards := v.Document, s.collectShards(ctx, v)
 	if o := d.FollowShards(shards); o != nil && len(o.Orphans) > 0 {
-		m.adoptOrphans(ctx, o.Orphans)
+		s.adoptOrphans(ctx, o.Orphans)
 		return nil
 	} else if o != nil {
-		_, err := m.Meta.Load().Do(ctx, o)
-		if err == nil && o.End && m.backups.config().To != "" { // a standby of this cluster needs a backup from after the promotion
-			_, err = m.backups.requestBackup(ctx)
+		_, err := s.node.Meta().Do(ctx, o)
+		if err == nil && o.End && s.config.Load().Backup.To != "" { // a standby of this cluster needs a backup from after the promotion
+			err = s.node.RequestBackup(ctx)
 		}
 		return err
 	}
@@ -48,30 +49,30 @@ func (m *Member) advanceMetadata(background context.Context, v *cluster.View) er
 	if next == 0 {
 		return nil
 	}
-	follower, mark := m.node.cachedRestorePoint(next)
+	follower, mark := s.cachedRestorePoint(next)
 	if mark == nil {
-		m.node.fetchRestorePoint(background, d.Source, next)
+		s.fetchRestorePoint(loopCtx, d.Source, next)
 		return nil
 	}
-	users, problem := m.node.usersOpForRestorePoint(follower, mark)
-	if err := m.node.applyUsers(ctx, users, problem); err != nil {
+	users, problem := s.usersOpForRestorePoint(follower, mark)
+	if err := s.applyUsers(ctx, users, problem); err != nil {
 		return err
 	}
-	if err := m.node.followDatabases(ctx, mark.Databases()); err != nil {
+	if err := s.followDatabases(ctx, mark.Databases()); err != nil {
 		return err
 	}
 	o := cluster.FollowMark{StandbyMark: cluster.StandbyMark{Cut: cluster.Cut{Time: next, Shards: map[uint32]cluster.Position{}}, Before: d.Mark.Moment()}}
 	for shard, at := range mark.Shards {
 		o.Shards[shard] = cluster.Position(at)
 	}
-	_, err := m.Meta.Load().Do(ctx, o)
+	_, err := s.node.Meta().Do(ctx, o)
 	return err
 }
 
 // cachedRestorePoint returns the source's complete restore point with the given timestamp, or a nil Mark if this node
 // has not read it yet.
-func (n *Node) cachedRestorePoint(moment int64) (*backup.Follower, *backup.Mark) {
-	p := n.standby.location.Load()
+func (s *Service) cachedRestorePoint(moment int64) (*backup.Follower, *backup.Mark) {
+	p := s.location.Load()
 	if p == nil {
 		return nil, nil
 	}
@@ -80,62 +81,62 @@ func (n *Node) cachedRestorePoint(moment int64) (*backup.Follower, *backup.Mark)
 
 // fetchRestorePoint reads a restore point into the cache in the background, because a forced promotion must not wait
 // for an unreachable file system.
-func (n *Node) fetchRestorePoint(ctx context.Context, source string, moment int64) {
-	if !n.standby.fetching.CompareAndSwap(false, true) {
+func (s *Service) fetchRestorePoint(ctx context.Context, source string, moment int64) {
+	if !s.fetching.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {
-		defer n.standby.fetching.Store(false)
+		defer s.fetching.Store(false)
 		ctx := backup.WithRetries(ctx, &backup.Retries{Brief: true})
-		follower, err := n.openSourceLocation(ctx, source)
+		follower, err := s.openSourceLocation(ctx, source)
 		if err == nil {
 			_, err = follower.Mark(ctx, moment)
 		}
 		if err == nil {
-			notify(n.standby.progress)
+			background.Signal(s.progress)
 		} else if ctx.Err() == nil {
-			n.recordFollowResult(source, err)
+			s.recordFollowResult(source, err)
 		}
 	}()
 }
 
-// watchStandbyTarget wakes followSource whenever the metadata gets a new restore point or a promotion, until ctx ends.
-func (m *Member) watchStandbyTarget(ctx context.Context) {
+// WatchMetadata wakes Follow whenever the metadata gets a new restore point or a promotion, until ctx ends.
+func (s *Service) WatchMetadata(ctx context.Context) {
 	mark, promoted := int64(0), false
-	for v := range m.Meta.Load().Views(ctx, time.Hour) {
+	for v := range s.node.Meta().Views(ctx, time.Hour) {
 		if d := v.Document; d.Mark.Moment() != mark || (d.Promoted != nil) != promoted {
 			mark, promoted = d.Mark.Moment(), d.Promoted != nil
-			notify(m.node.standby.wake)
+			background.Signal(s.wake)
 		}
 	}
 }
 
 // adoptOrphans assigns slots that have no owner after a forced promotion. It tries the candidates in order, starting
 // with those that preserve the slots' data, and stops at the first success. The next poll handles the remaining slots.
-func (m *Member) adoptOrphans(ctx context.Context, orphans []cluster.Orphan) {
+func (s *Service) adoptOrphans(ctx context.Context, orphans []cluster.Orphan) {
 	for _, o := range orphans {
-		replies, err := m.leaderLog(o.Shard).Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsOwn, o.Migration, o.Attempt, o.Slots)})
+		replies, err := s.node.LeaderLog(o.Shard).Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsOwn, o.Migration, o.Attempt, o.Slots)})
 		if err == nil {
 			err = replies[0].Err()
 		}
 		if err == nil {
-			m.node.log.Warn("assigned an owner to slots whose migration was interrupted", "shard", o.Shard, "slots", o.Slots)
+			s.log.Warn("assigned an owner to slots whose migration was interrupted", "shard", o.Shard, "slots", o.Slots)
 			return
 		}
 	}
 }
 
-// collectStandbyShards asks all nodes for the positions of the shards that they lead.
-func (m *Member) collectStandbyShards(ctx context.Context, v *cluster.View) map[uint32]cluster.StandbyShard {
+// collectShards asks all nodes for the positions of the shards that they lead.
+func (s *Service) collectShards(ctx context.Context, v *cluster.View) map[uint32]cluster.StandbyShard {
 	shards := map[uint32]cluster.StandbyShard{}
 	add := func(list []cluster.StandbyShard) {
-		for _, s := range list {
-			shards[s.Shard] = s
+		for _, report := range list {
+			shards[report.Shard] = report
 		}
 	}
-	add(standbyService{m.node}.Shards())
-	for _, s := range m.collectStatuses(ctx, v) {
-		add(s.Standby)
+	add(s.Shards())
+	for _, status := range s.node.Statuses(ctx, v) {
+		add(status.Standby)
 	}
 	return shards
 }
@@ -170,4 +171,14 @@ func unfinishedImports(keys *keyspace.Keyspace) (list []cluster.StandbyImport) {
 		}
 	}
 	return list
+}
+
+// followDatabases gives a standby the settings of its source's databases.
+func (s *Service) followDatabases(ctx context.Context, list []cluster.DatabaseConfig) error {
+	d, o := s.node.View().Document, cluster.FollowDatabases{Databases: list}
+	if next, err := o.Apply(*d); err != nil || slices.Equal(next.Databases, d.Databases) {
+		return nil // during an upgrade, the data follows first
+	}
+	_, err := s.node.Meta().Do(ctx, o)
+	return err
 }

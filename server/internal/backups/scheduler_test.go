@@ -1,4 +1,4 @@
-package node
+package backups
 
 import (
 	"bytes"
@@ -25,20 +25,20 @@ import (
 	"github.com/larder-db/larder/snapshot"
 )
 
-// backupWorld is a cluster of one shard and a place, with a clock that moves when the test says so.
+// backupWorld simulates a single-shard cluster and its backup location, with a manual clock.
 type backupWorld struct {
-	t      *testing.T
-	now    time.Time
-	leads  atomic.Bool
-	away   atomic.Bool // the place
-	conf   config.Backup
-	bucket *buckettest.Memory
-	doc    cluster.Document
-	stream []byte
-	hold   chan struct{} // nil: snapshots are given at once
-	log    bytes.Buffer
-	drawn  uint64
-	needs  map[uint32]uint64 // of the log at the place
+	t           *testing.T
+	now         time.Time
+	leads       atomic.Bool
+	unreachable atomic.Bool // the backup location is unreachable
+	conf        config.Backup
+	bucket      *buckettest.Memory
+	doc         cluster.Document
+	stream      []byte
+	hold        chan struct{} // if not nil, Snapshot blocks until it is closed
+	log         bytes.Buffer
+	drawn       uint64
+	needs       map[uint32]uint64 // gaps in the archived log; see logGaps.minIndexes
 }
 
 func (w *backupWorld) Document(context.Context) (cluster.Document, error) { return w.doc.Clone(), nil }
@@ -54,7 +54,7 @@ func (w *backupWorld) Snapshot(ctx context.Context, _ uint32) (io.ReadCloser, er
 	return io.NopCloser(bytes.NewReader(w.stream)), nil
 }
 
-// Cut implements backup.Source. A shard alone needs neither a mark nor its log.
+// Cut implements backup.Source. A single shard needs neither a restore point nor its log.
 func (w *backupWorld) Cut(context.Context) (cluster.Cut, error) {
 	return cluster.Cut{}, cluster.ErrNoMark
 }
@@ -99,15 +99,15 @@ func (w *backupWorld) must(err error) {
 	}
 }
 
-var errAway = errors.New("the place is away")
+var errUnreachable = errors.New("the location is unreachable")
 
-// leader is a node that begins to lead.
-func (w *backupWorld) leader() *backups {
-	return newBackups(backupDeps{
+// leader returns the scheduler of a node that has just become the leader.
+func (w *backupWorld) leader() *scheduler {
+	return newScheduler(schedulerDeps{
 		config: func() *config.Backup { return &w.conf }, leads: w.leads.Load, clusterID: func() string { return w.doc.ClusterID },
 		openLocation: func(ctx context.Context) (*backup.Place, backup.Bucket, error) {
-			if w.away.Load() {
-				return nil, nil, errAway
+			if w.unreachable.Load() {
+				return nil, nil, errUnreachable
 			}
 			p, err := backup.Create(ctx, w.bucket, nil)
 			return p, w.bucket, err
@@ -117,8 +117,8 @@ func (w *backupWorld) leader() *backups {
 	})
 }
 
-// after moves the clock, has the node look, waits for what it does then, and wants so many backups to be there.
-func (w *backupWorld) after(d time.Duration, b *backups, want int) {
+// after advances the clock, polls, waits for the round, and checks the number of backups.
+func (w *backupWorld) after(d time.Duration, b *scheduler, want int) {
 	w.t.Helper()
 	w.now = w.now.Add(d)
 	b.poll(w.t.Context())
@@ -145,7 +145,7 @@ func TestBackupsAreTakenWhenDue(t *testing.T) {
 	w.after(24*time.Hour-2*time.Second, a, 1)
 	w.after(time.Second, a, 2)
 	w.after(12*time.Hour, a, 2)
-	other := w.leader() // which has to look at the place first
+	other := w.leader() // has to list the location first
 	w.after(time.Second, other, 2)
 	w.after(12*time.Hour, other, 3)
 	w.conf.Interval = 0
@@ -155,19 +155,19 @@ func TestBackupsAreTakenWhenDue(t *testing.T) {
 	w.leads.Store(false)
 	w.after(100*time.Hour, other, 2)
 	if s := other.status(); s != nil {
-		t.Errorf("a follower says %+v", s)
+		t.Errorf("a follower has the status %+v", s)
 	}
 	if _, err := other.requestBackup(t.Context()); !errors.Is(err, raftfsm.ErrNotLeader) {
 		t.Errorf("a follower begins a backup: %v", err)
 	}
 }
 
-// TestBackupsFail: pauses grow, the log warns when a backup is late and then hourly, and what is wrong is shown until it is over.
+// TestBackupsFail checks the backoff, the hourly warning about a late backup, and the error in the status.
 func TestBackupsFail(t *testing.T) {
 	w := newBackupWorld(t)
 	b := w.leader()
 	w.after(0, b, 1)
-	w.away.Store(true)
+	w.unreachable.Store(true)
 	w.now = w.now.Add(24 * time.Hour)
 	rounds, fails := 0, 0
 	for range 10 * 3600 {
@@ -179,13 +179,13 @@ func TestBackupsFail(t *testing.T) {
 		}
 	}
 	s := b.status()
-	if rounds < 20 || rounds > 130 || !s.Late || !strings.Contains(s.Error, "away") || s.LastOK == 0 {
+	if rounds < 20 || rounds > 130 || !s.Late || !strings.Contains(s.Error, "unreachable") || s.LastOK == 0 {
 		t.Errorf("%d rounds in ten hours, %+v", rounds, s)
 	}
 	if late, failed := strings.Count(w.log.String(), "is late"), strings.Count(w.log.String(), "backup failed"); late < 4 || late > 5 || failed != 1 {
 		t.Errorf("%d warnings of being late, %d of failures", late, failed)
 	}
-	w.away.Store(false)
+	w.unreachable.Store(false)
 	w.after(10*time.Minute, b, 2)
 	if s := b.status(); s.Late || s.Error != "" {
 		t.Errorf("%+v", s)
@@ -198,14 +198,14 @@ func TestBackupsWaitForSlots(t *testing.T) {
 	b := w.leader()
 	w.after(0, b, 0)
 	if s := b.status(); s.Error != "" {
-		t.Errorf("put off, not failed: %+v", s)
+		t.Errorf("a postponed backup has an error: %+v", s)
 	}
 	w.doc.Migrations = nil
 	w.after(time.Second, b, 0)
 	w.after(backupPostponeDelay, b, 1)
 }
 
-// TestBackupsOnRequest has one taken and one ended while the node looks by itself.
+// TestBackupsOnRequest requests and aborts backups while the scheduler runs.
 func TestBackupsOnRequest(t *testing.T) {
 	w := newBackupWorld(t)
 	w.conf.Interval = 0
@@ -230,7 +230,7 @@ func TestBackupsOnRequest(t *testing.T) {
 		t.Errorf("ended: %+v", s)
 	}
 	if err := b.remove(t.Context(), first); !errors.Is(err, backup.ErrNoBackup) {
-		t.Errorf("one that is not there: %v", err)
+		t.Errorf("removing a missing backup: %v", err)
 	}
 	second, err := b.requestBackup(t.Context())
 	w.must(err)
@@ -252,27 +252,27 @@ func TestBackupsOnRequest(t *testing.T) {
 	stop()
 	<-ended
 	if fmt.Sprint(b.status()) != "<nil>" {
-		t.Error("it ended, and has a state")
+		t.Error("a stopped scheduler has a status")
 	}
 }
 
-// TestBackupHealsTheLog: after a hole in the log a backup is taken at once, and then not again and again.
+// TestBackupHealsTheLog checks that a gap in the archived log causes a backup at once, but at most one per hour.
 func TestBackupHealsTheLog(t *testing.T) {
 	w := newBackupWorld(t)
 	w.conf.LogInterval = 10 * time.Second
 	b := w.leader()
 	w.after(0, b, 1)
 	w.after(time.Minute, b, 1)
-	w.needs = map[uint32]uint64{1: 5} // the backup is of this entry
+	w.needs = map[uint32]uint64{1: 5} // the index of the backup
 	w.after(time.Minute, b, 1)
 	w.after(time.Second, b, 1)
 	w.needs = map[uint32]uint64{1: 9}
-	w.after(gapQueryInterval, b, 1) // now it knows
+	w.after(gapQueryInterval, b, 1) // the scheduler learns of the gap
 	w.after(time.Second, b, 2)
 	if !strings.Contains(w.log.String(), "has a gap") {
 		t.Error(w.log.String())
 	}
-	for range 50 { // the new backup does not heal it either
+	for range 50 { // the new backup does not cover the gap either
 		w.after(time.Minute, b, 2)
 	}
 	w.after(10*time.Minute, b, 3)
@@ -284,7 +284,7 @@ func TestBackupHealsTheLog(t *testing.T) {
 	w.after(time.Minute, b, 3)
 }
 
-// TestHolesOfEarlierLeaders are seen in the names of what is at the place.
+// TestHolesOfEarlierLeaders checks that a new leader detects gaps from the object names.
 func TestHolesOfEarlierLeaders(t *testing.T) {
 	w := newBackupWorld(t)
 	w.conf.LogInterval = 10 * time.Second
@@ -306,7 +306,7 @@ func TestHolesOfEarlierLeaders(t *testing.T) {
 	w.after(time.Minute, w.leader(), 2)
 }
 
-// TestFullPlaceIsCleared: where there is no room for a backup, those go that are no longer needed.
+// TestFullPlaceIsCleared checks that obsolete backups are pruned when the location has no room for a new one.
 func TestFullPlaceIsCleared(t *testing.T) {
 	w := newBackupWorld(t)
 	b := w.leader()
@@ -326,7 +326,8 @@ func TestFullPlaceIsCleared(t *testing.T) {
 	}
 }
 
-// TestNewLeaderKnowsBackups that were taken on request alone, and forgets one that is deleted, whatever becomes of its parts.
+// TestNewLeaderKnowsBackups checks that a new leader lists backups even without backup-interval, and forgets a deleted one
+// even if its parts remain.
 func TestNewLeaderKnowsBackups(t *testing.T) {
 	w := newBackupWorld(t)
 	w.after(0, w.leader(), 1)
@@ -335,7 +336,7 @@ func TestNewLeaderKnowsBackups(t *testing.T) {
 	w.after(time.Minute, b, 1)
 	last := b.status().Last
 	if last == "" {
-		t.Fatal("it knows of no backup")
+		t.Fatal("the new leader knows of no backup")
 	}
 	w.bucket.Fault = func(_ int, what string) buckettest.Fault {
 		if strings.HasPrefix(what, "delete ") && strings.Contains(what, ".part") {

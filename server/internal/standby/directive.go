@@ -1,4 +1,4 @@
-package node
+package standby
 
 import (
 	"context"
@@ -18,34 +18,32 @@ import (
 // believes it to be a standby, so it rejects the directive. The exception is a promoted standby whose configuration
 // still names its former source.
 
-// followFromFile is the file in the data directory that records the follow-from value with which the node was last a
+// FollowFromFile is the file in the data directory that records the follow-from value with which the node was last a
 // standby.
-const followFromFile = "follow-from"
+const FollowFromFile = "follow-from"
 
-// guardFollowFrom calls checkFollowFrom now, if the node has the metadata, and registers it to reject later changes of
+// GuardFollowFrom calls checkFollowFrom now, if the node has the metadata, and registers it to reject later changes of
 // follow-from.
-func (m *Member) guardFollowFrom() error {
-	m.node.config.OnChange(func(_, v *config.Values) error { return m.checkFollowFrom(v, m.View()) }, "follow-from")
-	if view := m.View(); view != nil {
-		return m.checkFollowFrom(m.node.config.Load(), view)
+func (s *Service) GuardFollowFrom() error {
+	s.config.OnChange(func(_, v *config.Values) error { return s.checkFollowFrom(v, s.node.View()) }, "follow-from")
+	if view := s.node.View(); view != nil {
+		return s.checkFollowFrom(s.config.Load(), view)
 	}
 	return nil
 }
 
-// checkFollowFromLater waits for the cluster metadata on a node that started without it, and then checks follow-from. A
-// failure is fatal.
-func (m *Member) checkFollowFromLater(ctx context.Context) {
-	for view := range m.Meta.Load().Views(ctx, time.Hour) {
-		if err := m.checkFollowFrom(m.node.config.Load(), view); err != nil {
-			m.node.Fatal(err)
-		}
-		return
+// CheckFollowFromLater waits for the cluster metadata on a node that started without it, and then checks follow-from. It
+// returns nil if ctx ends first.
+func (s *Service) CheckFollowFromLater(ctx context.Context) error {
+	for view := range s.node.Meta().Views(ctx, time.Hour) {
+		return s.checkFollowFrom(s.config.Load(), view)
 	}
+	return nil
 }
 
 // checkFollowFrom returns an error if follow-from is set but would have no effect. It records an accepted value in
-// followFromFile.
-func (m *Member) checkFollowFrom(v *config.Values, view *cluster.View) error {
+// FollowFromFile.
+func (s *Service) checkFollowFrom(v *config.Values, view *cluster.View) error {
 	from := v.Backup.FollowFrom
 	if from == "" {
 		return nil
@@ -53,7 +51,7 @@ func (m *Member) checkFollowFrom(v *config.Values, view *cluster.View) error {
 	if view == nil {
 		return cluster.ErrNoDocument
 	}
-	path := filepath.Join(v.Dir, followFromFile)
+	path := filepath.Join(v.Dir, FollowFromFile)
 	recorded, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -66,11 +64,11 @@ func (m *Member) checkFollowFrom(v *config.Values, view *cluster.View) error {
 	case len(recorded) > 0 && string(recorded) != from: // without a record, the node joined after the promotion or had an earlier release
 		return fmt.Errorf("follow-from is set, but %s belongs to a cluster that followed %s and was promoted: %s", v.Dir, redact.Location(string(recorded)), remedy)
 	default:
-		m.node.log.Warn("follow-from has no effect, because this cluster was promoted and accepts writes: remove the directive")
+		s.log.Warn("follow-from has no effect, because this cluster was promoted and accepts writes: remove the directive")
 	}
 	if string(recorded) != from {
 		if err := config.ReplaceFile(path, from); err != nil { // a full disk must not prevent a start
-			m.node.log.Warn("follow-from cannot be recorded in the data directory", "error", err)
+			s.log.Warn("follow-from cannot be recorded in the data directory", "error", err)
 		}
 	}
 	return nil

@@ -1,0 +1,73 @@
+// Package background has the building blocks of a node's background loops: polling, waking, stopping, and reporting
+// errors in INFO.
+package background
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Every returns an iterator for polling loops. It yields once per period, and immediately when it receives from wake,
+// until ctx ends. wake may be nil.
+//
+//	for range background.Every(ctx, pollInterval, wake) {
+func Every(ctx context.Context, period time.Duration, wake <-chan struct{}) func(yield func() bool) {
+	return func(yield func() bool) {
+		ticker := time.NewTicker(period)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-ticker.C:
+			case <-wake:
+			}
+			if ctx.Err() != nil || !yield() {
+				return
+			}
+		}
+	}
+}
+
+// Signal wakes the loop that receives from wake, a channel of capacity 1, unless a wake-up is already pending.
+func Signal(wake chan<- struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
+// Shortly returns a context that times out after d, which should be short. It releases its resources when it ends, so
+// the caller need not cancel it.
+func Shortly(ctx context.Context, d time.Duration) context.Context {
+	short, cancel := context.WithTimeout(ctx, d)
+	context.AfterFunc(short, cancel)
+	return short
+}
+
+// RemoteStopTimeout is how long a stopping node waits for requests to remote storage. I/O on an unreachable file system
+// cannot be cancelled, so the node then stops without them.
+const RemoteStopTimeout = 2 * time.Second
+
+// WaitRemote waits for a group of goroutines that access remote storage, and reports whether they have ended within
+// RemoteStopTimeout.
+func WaitRemote(group *sync.WaitGroup) bool {
+	ended := make(chan struct{})
+	go func() {
+		group.Wait()
+		close(ended)
+	}()
+	select {
+	case <-ended:
+		return true
+	case <-time.After(RemoteStopTimeout):
+		return false
+	}
+}
+
+// OneLine replaces line breaks and other control characters with "; ", so that text fits into an INFO field.
+func OneLine(text string) string {
+	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r < ' ' }), "; ")
+}

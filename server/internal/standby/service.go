@@ -1,0 +1,110 @@
+package standby
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/server/config"
+)
+
+// Node is the node that a Service runs on. Its methods must be safe for concurrent use.
+type Node interface {
+	// View returns the node's copy of the cluster metadata, or nil if it has none yet.
+	View() *cluster.View
+	// Meta returns the node's access to the meta group.
+	Meta() *cluster.Meta
+	// LeadsMeta reports whether the node leads the meta group.
+	LeadsMeta() bool
+	// Statuses returns the statuses of the other nodes in v that answer in time.
+	Statuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus
+
+	// Shards returns the open shards sorted by ID, without the meta group.
+	Shards() []Shard
+	// LeaderLog returns a handle for proposing to a shard, on whichever node leads it.
+	LeaderLog(shard uint32) cluster.ShardLog
+
+	// OpenBucket opens the bucket for a backup location.
+	OpenBucket(location string) (backup.Bucket, error)
+	// Network returns the network over which a source node is reached, or nil for the OS network.
+	Network() peer.Network
+	// RequestBackup starts a backup of this cluster.
+	RequestBackup(ctx context.Context) error
+	// Uptime returns the monotonic time since the process started.
+	Uptime() time.Duration
+}
+
+// Shard is a shard replica on the node.
+type Shard interface {
+	// ID returns the shard's ID.
+	ID() uint32
+	// Keys returns the replica's keyspace.
+	Keys() *keyspace.Keyspace
+	// Leads reports whether the replica believes that it is the leader.
+	Leads() bool
+	// Leadership is raftfsm.Group.Leadership.
+	Leadership() (term uint64, ok bool)
+	// HoldWrites reports whether writes have to wait for background work.
+	HoldWrites() bool
+	// ProposeAndWait proposes a batch and waits for its outcome, even if ctx ends.
+	ProposeAndWait(ctx context.Context, b *engine.Batch) error
+
+	// Context returns a context that ends when the shard begins to close.
+	Context() context.Context
+	// Use keeps the shard open until Unuse is called. It returns false if the shard is closing.
+	Use() bool
+	Unuse()
+}
+
+// Service is a node's state in a standby cluster. It implements cluster.Standby. Every node runs its three loops, Follow,
+// Coordinate and WatchMetadata, which are idle unless the cluster is a standby.
+//
+// The node works in rounds; see advanceAndSearch. A promotion starts with a hold, which makes every node search once more
+// and then keep its position.
+type Service struct {
+	node   Node
+	config *config.Config
+	log    *slog.Logger
+
+	rounds   sync.WaitGroup
+	busy     atomic.Bool   // a round is running
+	wake     chan struct{} // wakes Follow: the metadata has a new restore point, or a promotion begins
+	progress chan struct{} // wakes Coordinate: a local shard has progress to report
+
+	applying       atomic.Bool            // entries from a directly followed node are being applied (direct.go)
+	ending         atomic.Bool            // endFollowing is running
+	fetching       atomic.Bool            // fetchRestorePoint is running
+	lastFailure    atomic.Pointer[string] // error of the last round; nil if it succeeded
+	stalled        atomic.Bool            // that error is errNoRestorePoints, which needs no backoff
+	location       atomic.Pointer[sourceLocation]
+	directCaughtUp atomic.Pointer[backup.Mark] // the last time at which a directly followed node had nothing after this position
+
+	overdueRequests atomic.Int32  // see requests.go
+	appliedBatches  atomic.Uint64 // number of batches of source entries applied
+
+	mu struct {
+		lock.Leaf
+		holds      uint64            // number of the latest hold
+		heldUntil  time.Duration     // uptime at which that hold expires
+		holdFailed bool              // its last round failed
+		checked    map[uint32]uint64 // by shard: the last hold during which a search succeeded
+
+		nextMarks    map[uint32]int64 // cluster.StandbyShard.Next by shard
+		unreachable  string           // cluster.StandbyShard.Unreachable
+		usersProblem string           // cluster.StandbyShard.UsersError
+		stalledSince time.Duration    // uptime since which restore points exist but none is reachable; otherwise 0
+	}
+}
+
+// New returns the Service of a node. It does not call the node.
+func New(node Node, c *config.Config, log *slog.Logger) *Service {
+	return &Service{node: node, config: c, log: log, wake: make(chan struct{}, 1), progress: make(chan struct{}, 1)}
+}

@@ -29,7 +29,7 @@ type layer struct {
 }
 
 // layers encodes the import rules of docs/architecture.md. The first entry that matches a package applies. No other layer
-// may import integration, benchmarks or cmd. Every package may import lock, internal/redact, internal/textfile and internal/uncached.
+// may import integration, benchmarks or cmd. Every package may also import those in leafPackages.
 var layers = []layer{
 	{dir: "cmd", imports: []string{"server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client", "internal/diagnostics", "internal/search/schema"}, within: true},
 	{dir: "server/commands", imports: []string{"server/internal/search", "server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
@@ -76,6 +76,9 @@ var layers = []layer{
 	{dir: "internal/search", imports: []string{"engine"}, within: true},
 	{dir: "internal/test", within: true},
 }
+
+// leafPackages lists the small packages that every layer may import.
+var leafPackages = []string{"lock", "internal/fsutil", "internal/redact", "internal/textfile", "internal/uncached"}
 
 // testSupport lists the packages that every test may import. They import no production code.
 var testSupport = []string{"internal/test/long", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors"}
@@ -191,7 +194,7 @@ func TestImportsRunDownward(t *testing.T) {
 		from := path.Dir(s.path)
 		for _, imported := range s.imports(t) {
 			to, ours := strings.CutPrefix(imported, module+"/")
-			if !ours || to == "lock" || to == "internal/redact" || to == "internal/textfile" || to == "internal/uncached" || s.isTest && from == to || mayImport(from, to) {
+			if !ours || slices.Contains(leafPackages, to) || s.isTest && from == to || mayImport(from, to) {
 				continue
 			}
 			if s.isTest && slices.Contains(testSupport, to) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -142,11 +143,7 @@ func (l *Log) open() error {
 
 // syncParent syncs the parent directory, to make the creation of the log directory durable.
 func (l *Log) syncParent() error {
-	parent, err := l.opts.FS.OpenDir(l.opts.FS.PathDir(l.opts.Dir))
-	if err != nil {
-		return fmt.Errorf("opening the parent of the log directory: %w", err)
-	}
-	if err := errors.Join(parent.Sync(), parent.Close()); err != nil {
+	if err := fsutil.SyncDir(l.opts.FS.OpenDir, l.opts.FS.PathDir(l.opts.Dir)); err != nil {
 		return fmt.Errorf("syncing the parent of the log directory: %w", err)
 	}
 	return nil

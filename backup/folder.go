@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/lock"
 )
@@ -54,7 +55,7 @@ func (f *Folder) put(ctx context.Context, name string, data []byte, ifAbsent boo
 	}
 	err = f.publish(tmpPath, f.path(name), ifAbsent)
 	if errors.Is(err, ErrExists) { // an earlier attempt may have created the file and failed to sync the directory
-		if failed := errors.Join(f.syncDir(f.fs.PathDir(f.path(name))), f.removeFile(tmpPath)); failed != nil {
+		if failed := errors.Join(fsutil.SyncDir(f.fs.OpenDir, f.fs.PathDir(f.path(name))), f.removeFile(tmpPath)); failed != nil {
 			return fmt.Errorf("store %s: %w", f.path(name), failed)
 		}
 		return fmt.Errorf("store %s: %w", f.path(name), err)
@@ -62,7 +63,7 @@ func (f *Folder) put(ctx context.Context, name string, data []byte, ifAbsent boo
 	if err != nil {
 		return errors.Join(fmt.Errorf("store %s: %w", f.path(name), err), f.removeFile(tmpPath))
 	}
-	return f.syncDir(f.fs.PathDir(f.path(name)))
+	return fsutil.SyncDir(f.fs.OpenDir, f.fs.PathDir(f.path(name)))
 }
 
 // publish gives a temporary file its final name. With ifAbsent it uses a hard link, which unlike a rename fails if the
@@ -124,7 +125,7 @@ func (f *Folder) makeDir(name string) error {
 			return err
 		}
 	}
-	if err := f.syncDir(parent); err != nil && !errors.Is(err, fs.ErrPermission) { // the parent may be writable but not readable
+	if err := fsutil.SyncDir(f.fs.OpenDir, parent); err != nil && !errors.Is(err, fs.ErrPermission) { // the parent may be writable but not readable
 		return err
 	}
 	if f.syncedDirs == nil {
@@ -132,14 +133,6 @@ func (f *Folder) makeDir(name string) error {
 	}
 	f.syncedDirs[name] = true
 	return nil
-}
-
-func (f *Folder) syncDir(dir string) error {
-	d, err := f.fs.OpenDir(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 // get is Get without a timeout.

@@ -1,11 +1,11 @@
 package psync
 
 import (
-	"errors"
 	"io"
 	"os"
 	"sync"
 
+	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -26,20 +26,17 @@ type File struct {
 // image that holds only the program.
 func ScratchFolder() string {
 	dir := os.TempDir()
-	if file, err := os.CreateTemp(dir, "larder-import-*"); err == nil {
-		_ = errors.Join(file.Close(), os.Remove(file.Name())) // it was empty
+	if file, err := fsutil.CreateUnlinked(dir, "larder-import-*"); err == nil {
+		_ = file.Close() // it was empty
 		return dir
 	}
 	return "."
 }
 
 func newFile(dir string) (*File, error) {
-	file, err := os.CreateTemp(dir, "larder-import-*")
+	file, err := fsutil.CreateUnlinked(dir, "larder-import-*")
 	if err != nil {
 		return nil, err
-	}
-	if err := os.Remove(file.Name()); err != nil {
-		return nil, errors.Join(err, file.Close())
 	}
 	f := &File{file: file}
 	f.changed = sync.NewCond(&f.mu)

@@ -12,6 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
+
+	"github.com/larder-db/larder/internal/fsutil"
 )
 
 // StableFile is a node's stable store: one bbolt file, synced on every write.
@@ -65,11 +67,7 @@ func createStableFile(path string) error {
 		_ = os.Remove(tmpPath) // it may occupy the last free space on the disk
 		return err
 	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return fsutil.SyncDir(os.Open, filepath.Dir(path))
 }
 
 // openBolt opens or creates a bbolt file, waiting up to fileLockTimeout for its lock. If bbolt panics on the file, the

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -125,13 +126,7 @@ func (f *files) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	return compactedFile{&readAheadFile{File: file}, f}, nil
 }
 
-func (f *files) syncDir(name string) error {
-	dir, err := f.OpenDir(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
+func (f *files) syncDir(name string) error { return fsutil.SyncDir(f.OpenDir, name) }
 
 // OpenDir opens a directory for syncing. A failed sync is fatal.
 func (f *files) OpenDir(name string) (vfs.File, error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
 )
@@ -71,20 +72,11 @@ func makeDirSynced(on vfs.FS, path string) error {
 	if err := on.MkdirAll(path, 0o750); err != nil { // fails if path is not a directory
 		return err
 	}
-	err = syncDir(on, parent)
+	err = fsutil.SyncDir(on.OpenDir, parent)
 	if errors.Is(err, fs.ErrPermission) || existed && isSyncUnsupported(err) { // a parent may be writable without being readable
 		return nil
 	}
 	return err
-}
-
-// syncDir syncs a directory's entries to stable storage.
-func syncDir(on vfs.FS, path string) error {
-	d, err := on.OpenDir(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 // isSyncUnsupported reports whether err means that the file system cannot sync directories. Existing parent directories

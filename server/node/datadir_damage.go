@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -33,7 +34,7 @@ func (n *Node) setAside(path string) (string, error) {
 	if err := n.files().Rename(path, aside); err != nil {
 		return "", err
 	}
-	return aside, syncDir(n.files(), dir)
+	return aside, fsutil.SyncDir(n.files().OpenDir, dir)
 }
 
 func (n *Node) exists(path string) bool {
@@ -80,7 +81,7 @@ func (n *Node) takeBackStore(o engine.Options) error {
 	if err := deleteDir(n.files(), o.Store.Dir, n.files().RemoveAll); err != nil {
 		return err
 	}
-	return errors.Join(n.files().Rename(aside, o.Store.Dir), syncDir(n.files(), dir))
+	return errors.Join(n.files().Rename(aside, o.Store.Dir), fsutil.SyncDir(n.files().OpenDir, dir))
 }
 
 // openLog opens the node's log, or an empty one if the log is damaged and other voters have its entries.

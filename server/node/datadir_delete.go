@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/larder-db/larder/internal/fsutil"
 )
 
 // deletedPrefix marks a directory that is being deleted. A partly deleted store would keep the node from starting, so
@@ -27,7 +29,7 @@ func deleteDir(on vfs.FS, path string, remove func(path string) error) error {
 	} else if err != nil {
 		return err
 	}
-	if err := syncDir(on, dir); err != nil {
+	if err := fsutil.SyncDir(on.OpenDir, dir); err != nil {
 		return err
 	}
 	return remove(aside)

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
 )
@@ -58,7 +59,7 @@ func (n *Node) replaceDir(damaged, repaired string) error {
 	if err := n.files().Rename(repaired, damaged); err != nil {
 		return err
 	}
-	return syncDir(n.files(), filepath.Dir(damaged))
+	return fsutil.SyncDir(n.files().OpenDir, filepath.Dir(damaged))
 }
 
 // LogLoss describes the entries of a group that remain in a damaged log.

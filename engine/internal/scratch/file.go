@@ -6,10 +6,11 @@
 package scratch
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"os"
+
+	"github.com/larder-db/larder/internal/fsutil"
 )
 
 // Space specifies where temporary data goes. The zero value keeps all data in memory.
@@ -50,19 +51,7 @@ func (s Space) create() *os.File {
 }
 
 // Create returns an empty file without a name in the file system of dir.
-func Create(dir string) (*os.File, error) {
-	if f, err := createUnnamed(dir); err == nil {
-		return f, nil
-	}
-	f, err := os.CreateTemp(dir, "scratch-*.tmp")
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
+func Create(dir string) (*os.File, error) { return fsutil.CreateUnlinked(dir, "scratch-*.tmp") }
 
 // tape is an append-only sequence of bytes: a file, followed in memory by the bytes that could not be written to the file.
 type tape struct {

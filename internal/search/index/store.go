@@ -19,6 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/internal/search/vector"
 	"github.com/larder-db/larder/lock"
 )
@@ -219,11 +220,7 @@ func Remove(on vfs.FS, dir string) error {
 	if err := on.RemoveAll(dir); err != nil {
 		return err
 	}
-	parent, err := on.OpenDir(on.PathDir(dir))
-	if err != nil {
-		return err
-	}
-	return errors.Join(parent.Sync(), parent.Close())
+	return fsutil.SyncDir(on.OpenDir, on.PathDir(dir))
 }
 
 // Progress returns the progress of the last Batch.

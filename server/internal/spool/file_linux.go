@@ -6,14 +6,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// createUnlinked creates a file in dir that has no name.
-func createUnlinked(dir string) (*os.File, error) {
-	if f, err := os.OpenFile(dir, os.O_RDWR|unix.O_TMPFILE, 0o600); err == nil {
-		return f, nil
-	}
-	return createAndUnlink(dir) // not all file systems support O_TMPFILE
-}
-
 // punchHole frees the disk space of a range, if the file system supports that.
 func punchHole(f *os.File, offset, length int64) {
 	if raw, err := f.SyscallConn(); err == nil {

@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -138,7 +139,7 @@ func (p *Pool) allocateOnDiskLocked() (storage, error) {
 	case p.diskUsed.Load()+BlockSize > p.diskLimit.Load():
 		return storage{}, ErrLimit
 	case p.mu.file == nil:
-		f, err := createUnlinked(p.dir)
+		f, err := fsutil.CreateUnlinked(p.dir, "replies-*.tmp")
 		if err != nil {
 			return storage{}, fmt.Errorf("creating a file for replies: %w", err)
 		}
@@ -250,16 +251,4 @@ func pop[T any](list *[]T) (last T, ok bool) {
 	}
 	last, *list = (*list)[n-1], (*list)[:n-1]
 	return last, true
-}
-
-// createAndUnlink creates a temporary file in dir and removes its name.
-func createAndUnlink(dir string) (*os.File, error) {
-	f, err := os.CreateTemp(dir, "replies-*.tmp")
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
 }

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/larder-db/larder/internal/backoff"
 )
 
 // ErrUnavailable is wrapped by transient errors of a bucket: it is unreachable or is throttling requests.
@@ -105,17 +107,15 @@ func retry(ctx context.Context, pause time.Duration, isFinal, isTransient func(e
 				r.Report(Retry{err, wait, pause * retryTimeoutFactor})
 			}
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return errors.Join(err, context.Cause(ctx))
+		if cause := backoff.Sleep(ctx, wait); cause != nil {
+			return errors.Join(err, cause)
 		}
 	}
 }
 
 // backoff returns the delay after the given number of consecutive failures.
 func (r *Retries) backoff(first time.Duration, failures int) time.Duration {
-	wait := first * time.Duration(min(1<<min(failures-1, 10), maxDelayFactor))
+	wait := backoff.After(failures, first, first*maxDelayFactor)
 	if r.Random != nil {
 		wait = time.Duration(float64(wait) * (0.5 + r.Random()/2))
 	}

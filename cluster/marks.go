@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -193,13 +194,11 @@ func (m *Marker) Cut(ctx context.Context) (Cut, error) {
 			return Cut{}, fmt.Errorf("%w in %d attempts: %w", ErrNoMark, try, err)
 		}
 		// The clock supplies jitter, so that two nodes that create restore points concurrently do not keep colliding.
-		if pause = min(2*pause, maxMarkBackoff); m.Clock().Sub(begun) >= maxHoldTime {
+		if pause = backoff.Next(pause, minMarkBackoff, maxMarkBackoff); m.Clock().Sub(begun) >= maxHoldTime {
 			pause = max(pause, backoffAfterHold) // a leader did not answer, and all others held their writes meanwhile
 		}
-		select {
-		case <-time.After(pause/2 + time.Duration(m.Clock().UnixNano())%pause):
-		case <-ctx.Done():
-			return Cut{}, fmt.Errorf("%w: %w", ErrNoMark, errors.Join(context.Cause(ctx), err))
+		if cause := backoff.Sleep(ctx, pause/2+time.Duration(m.Clock().UnixNano())%pause); cause != nil {
+			return Cut{}, fmt.Errorf("%w: %w", ErrNoMark, errors.Join(cause, err))
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/backoff"
 )
 
 // A replica is in one of three conditions:
@@ -245,7 +246,7 @@ func (g *Group) runRepairs() {
 			}
 			g.noteRepairFailure(err)
 			retry = time.After(max(delay, repairIdleFactor*r.readTime))
-			attempt, delay = attempt+1, min(2*delay, maxRepairDelay)
+			attempt, delay = attempt+1, backoff.Next(delay, minRepairDelay, maxRepairDelay)
 		}
 		select {
 		case <-d.wakeRepair:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/aof"
+	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -199,7 +200,7 @@ func (sh *Shard) reclaimGarbage(idle bool) {
 	if after := sh.Engine.Store().Metrics(); size-(after.DiskBytes-after.TransientBytes) >= m.GarbageBytes/4 {
 		b.delay = 0
 	}
-	b.delay = min(max(2*b.delay, minReclaimBackoff), maxReclaimBackoff)
+	b.delay = backoff.Next(b.delay, minReclaimBackoff, maxReclaimBackoff)
 	b.until = n.uptime() + max(b.delay, reclaimDelayFactor*(n.uptime()-began))
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
 )
@@ -161,7 +162,7 @@ const maxTransferBackoff = time.Second
 // before it is asked. Unless patient is true, retryTransfer gives up after the leader's first failed attempt.
 func (m *Member) retryTransfer(ctx context.Context, id uint32, to string, patient bool) error {
 	first := cluster.NodeID("")
-	for pause := shortRetryDelay; ; pause = min(2*pause, maxTransferBackoff) {
+	for pause := shortRetryDelay; ; pause = backoff.Next(pause, shortRetryDelay, maxTransferBackoff) {
 		v := m.View()
 		leader, _ := m.LeaderOf(v, id)
 		if first == "" {
@@ -174,10 +175,8 @@ func (m *Member) retryTransfer(ctx context.Context, id uint32, to string, patien
 		if err == nil || errors.Is(err, cluster.ErrRefused) || !patient && !errors.Is(err, raftfsm.ErrNotLeader) {
 			return err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return errors.Join(err, context.Cause(ctx))
+		if cause := backoff.Sleep(ctx, pause); cause != nil {
+			return errors.Join(err, cause)
 		}
 	}
 }

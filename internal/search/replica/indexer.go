@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/internal/search/schema"
 	"github.com/larder-db/larder/internal/search/source"
@@ -280,7 +281,7 @@ func (x *indexer) fail(err error) {
 	if time.Since(x.lastFailure) > 2*maxRebuildDelay {
 		x.rebuildDelay = 0
 	} else {
-		x.rebuildDelay = min(max(2*x.rebuildDelay, minRebuildDelay), maxRebuildDelay)
+		x.rebuildDelay = backoff.Next(x.rebuildDelay, minRebuildDelay, maxRebuildDelay)
 		x.setFailure(err)
 	}
 	x.lastFailure = time.Now()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -146,8 +147,8 @@ func (a *Archive) endUpload(generation uint64, now time.Time, interval time.Dura
 		if s.failures == 0 {
 			s.failingSince = start
 		}
-		pause := min(minUploadBackoff<<min(s.failures, 10), maxUploadBackoff)
 		s.failures++
+		pause := backoff.After(s.failures, minUploadBackoff, maxUploadBackoff)
 		s.nextPendingSince = 0
 		s.nextUpload = now.Add(time.Duration(float64(pause) * (0.75 + jitter/2)))
 		return

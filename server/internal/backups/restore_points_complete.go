@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/server/internal/background"
 )
 
@@ -67,7 +68,7 @@ func (s *Service) runRestorePointRound(ctx context.Context, state *restorePointS
 	state.nextRound = time.Now().Add(interval - restorePointPollInterval/2)
 	point, err := s.createRestorePoint(ctx, &state.last)
 	if err != nil {
-		state.backoff = min(max(2*state.backoff, restorePointPollInterval), maxRestorePointBackoff)
+		state.backoff = backoff.Next(state.backoff, restorePointPollInterval, maxRestorePointBackoff)
 		state.nextRound = time.Now().Add(state.backoff)
 		if text := background.OneLine(err.Error()); text != state.lastWarning && ctx.Err() == nil {
 			state.lastWarning = text

@@ -13,6 +13,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
@@ -240,8 +241,8 @@ func (b *scheduler) runRound(ctx context.Context, v config.Backup) {
 		case errors.Is(err, backup.ErrMoving):
 			s.retryAt = now.Add(backupPostponeDelay)
 		default:
-			s.retryAt = now.Add(min(minBackupBackoff<<min(s.failures, 10), maxBackupBackoff))
 			s.failures, s.err = s.failures+1, background.OneLine(err.Error())
+			s.retryAt = now.Add(backoff.After(s.failures, minBackupBackoff, maxBackupBackoff))
 		}
 	}) {
 		return // the code that cancelled the round knows the cause

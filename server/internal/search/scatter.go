@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/internal/search/replica"
 )
@@ -23,7 +24,7 @@ const (
 // retry calls attempt until it returns an error that does not allow a retry, or time is up.
 func (s *Service) retry(deadline time.Time, attempt func() error) error {
 	var until time.Time
-	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
+	for delay := minRetryDelay; ; delay = backoff.Next(delay, minRetryDelay, maxRetryDelay) {
 		err := attempt()
 		if err == nil || !mayRetry(err) {
 			return err
@@ -31,12 +32,7 @@ func (s *Service) retry(deadline time.Time, attempt func() error) error {
 		if until.IsZero() {
 			until = time.Now().Add(min(time.Until(deadline), maxRetryTime))
 		}
-		if time.Until(until) < delay {
-			return err
-		}
-		select {
-		case <-time.After(delay):
-		case <-s.ctx.Done():
+		if time.Until(until) < delay || backoff.Sleep(s.ctx, delay) != nil {
 			return err
 		}
 	}

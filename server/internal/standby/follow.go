@@ -13,6 +13,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/server/internal/background"
 )
 
@@ -113,7 +114,7 @@ func (s *Service) Follow(ctx context.Context) {
 		if s.lastFailure.Load() == nil || s.stalled.Load() {
 			failures = 0
 		} else if failures++; failures > 1 {
-			next = time.Now().Add(min(pollInterval<<min(failures, 10), maxBackoff))
+			next = time.Now().Add(backoff.After(failures, 2*pollInterval, maxBackoff))
 		}
 		round, cancel := context.WithTimeout(ctx, roundTimeout)
 		endRound, roundHold = cancel, hold

@@ -6,12 +6,12 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/psync"
 )
 
@@ -264,45 +264,34 @@ func appendCommand(b []byte, args ...[]byte) []byte {
 	return b
 }
 
-var errBadReply = errors.New("malformed reply from the server")
-
-// readLine returns the next line without its CRLF. The result is valid until the next read.
-func (c *conn) readLine() ([]byte, error) {
-	line, err := c.in.ReadSlice('\n')
-	if err != nil {
-		return nil, err
-	}
-	if len(line) < 3 || line[len(line)-2] != '\r' {
-		return nil, errBadReply
-	}
-	return line[:len(line)-2], nil
-}
+var errBadReply = replyio.ErrMalformed
 
 // read reads one reply with arrays nested at most depth levels deep. The text of a top-level reply is valid only until
 // the next read; the elements of arrays are copies.
 func (c *conn) read(depth int) (r reply, err error) {
-	line, err := c.readLine()
+	kind, text, err := replyio.ReadHeader(c.in, 0)
 	if err != nil {
 		return r, err
 	}
-	switch line[0] {
+	switch kind {
 	case '+':
-		return reply{text: line[1:]}, nil
+		return reply{text: text}, nil
 	case '-':
-		return r, ServerError(line[1:])
+		return r, ServerError(text)
 	}
-	if r.n, err = strconv.ParseInt(string(line[1:]), 10, 64); err != nil {
+	if r.n, err = strconv.ParseInt(string(text), 10, 64); err != nil {
 		return r, errBadReply
 	}
 	switch {
-	case line[0] == ':':
+	case kind == ':':
 		return r, nil
-	case r.n == -1 && (line[0] == '$' || line[0] == '*'):
+	case r.n == -1 && (kind == '$' || kind == '*'):
 		return reply{null: true}, nil
 	case r.n < 0 || r.n > maxReplyBytes:
-	case line[0] == '$':
-		return c.readBulk(r.n)
-	case line[0] == '*' && depth > 0:
+	case kind == '$':
+		text, err = replyio.ReadBulk(c.in, int(r.n))
+		return reply{text: text}, err
+	case kind == '*' && depth > 0:
 		for range r.n {
 			one, err := c.read(depth - 1)
 			var refused ServerError
@@ -315,16 +304,4 @@ func (c *conn) read(depth int) (r reply, err error) {
 		return r, nil
 	}
 	return r, errBadReply
-}
-
-// readBulk reads the body of a bulk string of n bytes. It allocates memory as the data arrives instead of trusting n.
-func (c *conn) readBulk(n int64) (reply, error) {
-	text, err := io.ReadAll(io.LimitReader(c.in, n))
-	if err == nil && int64(len(text)) < n {
-		err = io.ErrUnexpectedEOF
-	}
-	if err == nil {
-		_, err = c.in.Discard(2)
-	}
-	return reply{text: text}, err
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/rdb"
+	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -225,27 +226,16 @@ func readCommand(in *bufio.Reader) ([][]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		arg, err := readArg(in, size+2)
+		arg, err := replyio.ReadBulk(in, size)
+		if errors.Is(err, io.ErrUnexpectedEOF) {
+			err = errTruncated
+		}
 		if err != nil {
 			return nil, err
 		}
-		args = append(args, arg[:size])
+		args = append(args, arg)
 	}
 	return args, nil
-}
-
-// readArg reads exactly size bytes. For a large size it allocates memory as the data arrives.
-func readArg(in *bufio.Reader, size int) (arg []byte, err error) {
-	if size <= ioBufferBytes {
-		arg = make([]byte, size)
-		_, err = io.ReadFull(in, arg)
-	} else if arg, err = io.ReadAll(io.LimitReader(in, int64(size))); err == nil && len(arg) < size {
-		err = errTruncated
-	}
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = errTruncated
-	}
-	return arg, err
 }
 
 // parseLength parses a RESP header line, which consists of prefix and a length of at most limit. err is the error from

@@ -2,7 +2,6 @@ package commands
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
@@ -417,8 +417,8 @@ func (g *migrateConn) readLine() (string, error) {
 			return "", err
 		}
 	}
-	line, err := g.in.ReadSlice('\n') // a line longer than the buffer is an error; RESTORE never replies with one
-	return string(bytes.TrimRight(line, "\r\n")), err
+	line, err := replyio.ReadLine(g.in) // a line longer than the buffer is an error; RESTORE never replies with one
+	return string(line), err
 }
 
 // expectReply sends a command to this server and returns an error unless the reply line is want: the error reply if

@@ -5,10 +5,11 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"io"
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/larder-db/larder/internal/replyio"
 )
 
 // replies reads RESP3, and writes what it reads as JSON to out:
@@ -38,7 +39,7 @@ const (
 // maxSafeInteger is the largest magnitude of an integer that JavaScript represents exactly.
 const maxSafeInteger = 1 << 53
 
-var errReply = errors.New("malformed reply from the server")
+var errReply = replyio.ErrMalformed
 
 // next converts one reply to at most limit bytes of JSON. An error reply is returned as fault and not written. Push
 // messages and attributes are skipped.
@@ -73,24 +74,11 @@ func (r *replies) next(limit int) (fault string, err error) {
 
 // line reads a line, and returns its type byte and the rest.
 func (r *replies) line() (kind byte, text string, err error) {
-	var all []byte
-	for {
-		part, err := r.in.ReadSlice('\n')
-		all = append(all, part...)
-		if err == nil {
-			break
-		}
-		if !errors.Is(err, bufio.ErrBufferFull) {
-			return 0, "", err
-		}
-		if len(all) > maxLineBytes {
-			return 0, "", errReply
-		}
+	kind, b, err := replyio.ReadHeader(r.in, maxLineBytes)
+	if errors.Is(err, bufio.ErrBufferFull) {
+		err = errReply
 	}
-	if len(all) < 3 || all[len(all)-2] != '\r' {
-		return 0, "", errReply
-	}
-	return all[0], string(all[1 : len(all)-2]), nil
+	return kind, string(b), err
 }
 
 // bulk reads the body of a bulk string, or discards it if it exceeds the limit.
@@ -103,9 +91,7 @@ func (r *replies) bulk(length string) ([]byte, error) {
 		_, err = r.in.Discard(n + 2)
 		return nil, err
 	}
-	b := make([]byte, n+2)
-	_, err = io.ReadFull(r.in, b)
-	return b[:n], err
+	return replyio.ReadBulk(r.in, n)
 }
 
 // put appends to the output, unless that would exceed the limit.

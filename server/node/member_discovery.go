@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
@@ -65,29 +66,24 @@ func queryAddresses(ctx context.Context, on peer.Network, node string, secure *t
 		return "", "", err
 	}
 	r := bufio.NewReaderSize(c, 1<<10)
-	line, err := readLine(r)
+	line, err := replyio.ReadLine(r)
 	if err != nil {
 		return "", "", noRESPError{fmt.Errorf("%s does not answer: %w", node, err)}
 	}
-	if reason, refused := strings.CutPrefix(line, "-"); refused {
+	if reason, refused := strings.CutPrefix(string(line), "-"); refused {
 		return "", "", fmt.Errorf("%s refuses: %s", node, reason)
 	}
-	if line != "*2" {
+	if string(line) != "*2" {
 		return "", "", noRESPError{fmt.Errorf("%s is not a Larder server", node)}
 	}
 	for _, into := range []*string{&peer, &admin} {
-		if _, err = readLine(r); err == nil { // skip the length; an address contains no line break
-			*into, err = readLine(r)
+		if _, err = replyio.ReadLine(r); err == nil { // skip the length; an address contains no line break
+			line, err = replyio.ReadLine(r)
+			*into = string(line)
 		}
 		if err != nil {
 			return "", "", fmt.Errorf("%s does not answer: %w", node, err)
 		}
 	}
 	return peer, admin, nil
-}
-
-// readLine returns the next line without its CRLF. It fails if the line exceeds r's buffer.
-func readLine(r *bufio.Reader) (string, error) {
-	line, err := r.ReadSlice('\n') // bounded by the buffer size
-	return strings.TrimSuffix(string(line), "\r\n"), err
 }

@@ -101,17 +101,13 @@ func isDeferrable(args [][]byte) bool {
 		return false
 	}
 	cmd := command.Lookup(args[0])
-	if cmd == nil || !cmd.ArityOK(len(args)) {
+	switch {
+	case cmd == nil || !cmd.Has(command.Deferrable) || !cmd.ArityOK(len(args)):
 		return false
-	}
-	switch cmd.Name {
-	case "SET", "SETEX", "PSETEX", "SETNX", "GETSET", "GETDEL", "INCR", "INCRBY", "DECR", "DECRBY",
-		"EXPIRE", "PEXPIRE", "EXPIREAT", "PEXPIREAT", "PERSIST":
-		return !slices.ContainsFunc(args[1:], func(a []byte) bool { return len(a) > collection.LargeString })
-	case "DEL", "UNLINK", "LARDER.EXPIRE":
+	case cmd.Keys[0].Last < 0: // all arguments are keys
 		return len(args) == 2
 	}
-	return false
+	return !slices.ContainsFunc(args[1:], func(a []byte) bool { return len(a) > collection.LargeString })
 }
 
 // tryDefer adds an entry to the backlog and advances the applied index, if all its commands are deferrable and the backlog has
@@ -397,7 +393,7 @@ func (e *Engine) settleFor(commands []byte, b *Batch) error {
 // postponed deletion in any slot may change.
 func mayDisplace(cmd *command.Command, args [][]byte) (displaces bool) {
 	if cmd != command.Exec() {
-		return slices.Contains([]string{"RENAME", "RENAMENX", "MOVE", "LARDER.MOVE"}, cmd.Name)
+		return cmd.Has(command.Renames)
 	}
 	_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
 		displaces = displaces || c.Row != nil && c.Row != cmd && mayDisplace(c.Row, c.Args)

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/larder-db/larder/engine/command"
@@ -42,17 +41,7 @@ func (e *Engine) traceCommand(s *keyspace.Salvage, cmd *command.Command, db int,
 	}
 	for _, k := range keys {
 		if isLost(k) || !cmd.Blind(args) {
-			s.SetLost(e.keys, k, !overwrites(cmd, args))
+			s.SetLost(e.keys, k, !cmd.Overwrites(args))
 		}
 	}
-}
-
-// overwrites reports whether a command's effect is independent of the earlier state of its keys.
-func overwrites(cmd *command.Command, args [][]byte) bool {
-	if cmd.Name == "SET" {
-		return !slices.ContainsFunc(args[3:], func(option []byte) bool {
-			return bytes.EqualFold(option, []byte("NX")) || bytes.EqualFold(option, []byte("XX")) || bytes.EqualFold(option, []byte("KEEPTTL"))
-		}) && cmd.Blind(args)
-	}
-	return slices.Contains([]string{"SETEX", "PSETEX", "MSET", "DEL", "UNLINK"}, cmd.Name)
 }

@@ -15,12 +15,28 @@ func (c *Command) UseOf(k *KeySpec, args [][]byte) KeyUse {
 		return k.Use | Access
 	case k.Use&VariableFlags == 0:
 		return k.Use
-	case c.Name == "SET" && !slices.ContainsFunc(args[min(3, len(args)):], func(arg []byte) bool { return isWord(arg, "GET") }):
-		return OW | Update
-	case c.Name == "BITFIELD" && bitFieldOnlyReads(args[min(2, len(args)):]):
-		return RO | Access
+	case c.variableUse != nil:
+		if use := c.variableUse(args); use != 0 {
+			return use
+		}
 	}
 	return k.Use &^ VariableFlags
+}
+
+// setKeyUse is the variableUse of SET, which reads its key only with GET.
+func setKeyUse(args [][]byte) KeyUse {
+	if slices.ContainsFunc(args[min(3, len(args)):], func(arg []byte) bool { return isWord(arg, "GET") }) {
+		return 0
+	}
+	return OW | Update
+}
+
+// bitFieldKeyUse is the variableUse of BITFIELD.
+func bitFieldKeyUse(args [][]byte) KeyUse {
+	if bitFieldOnlyReads(args[min(2, len(args)):]) {
+		return RO | Access
+	}
+	return 0
 }
 
 func (c *Command) writesJSON() bool { return c.Flags&Write != 0 && c.Group == "json" }
@@ -32,7 +48,7 @@ func (c *Command) hasFilterPath(args [][]byte) bool {
 		if document.MayHaveCondition(args[i]) {
 			return true
 		}
-		if c.Name != "JSON.MSET" {
+		if c.Keys[0].Last >= 0 { // only JSON.MSET has further keys, each with a path
 			break
 		}
 	}
@@ -44,8 +60,8 @@ func (c *Command) applyLegacyAccess(keys []rights.Key) {
 	for i := range keys {
 		if c.writesJSON() {
 			keys[i].Access = c.Keys[0].Use.access()
-		} else if c.Name == "TDIGEST.ADD" {
-			keys[i].Access |= rights.Read
+		} else {
+			keys[i].Access |= c.legacyAccess
 		}
 	}
 }
@@ -108,8 +124,7 @@ func (c *Command) KeyAccess(args [][]byte, dst []rights.Key) []rights.Key {
 			dst = append(dst, rights.Key{At: at, Access: access})
 		}
 	}
-	// the key argument is an empty placeholder for KEYS
-	if c.Name == "MIGRATE" && len(dst) > begin+1 && len(args[dst[begin].At]) == 0 {
+	if c.Has(KeyPlaceholder) && len(dst) > begin+1 && len(args[dst[begin].At]) == 0 {
 		return slices.Delete(dst, begin, begin+1)
 	}
 	return dst
@@ -124,7 +139,7 @@ const (
 // DeniedToLimited returns the error for a command that requires permission to read all keys, or "" for any other
 // command. Only SORT with BY or GET does, because it reads keys that no argument names.
 func (c *Command) DeniedToLimited(args [][]byte) string {
-	if c.Name != "SORT" && c.Name != "SORT_RO" {
+	if !c.Has(readsPatterns) {
 		return ""
 	}
 	for i := 2; i < len(args); i++ {

@@ -11,15 +11,15 @@ import (
 //
 // Valkey 9.1 checks only the destination of MOVE and COPY, which lets a user copy keys out of any selected database.
 func (c *Command) DatabaseAccess(args [][]byte, selected, databases int, dst []rights.DatabaseUse) []rights.DatabaseUse {
-	switch c.Name {
-	case "FLUSHALL":
+	switch {
+	case c.Has(usesAllDatabases):
 		return append(dst, rights.DatabaseUse{DB: rights.AllDatabases})
-	case "SELECT", "SWAPDB":
+	case c.Has(SelectsDatabase) || c.databaseArgs != nil && !c.Has(CrossesDatabases): // uses only the databases that it names
 	default:
 		dst = append(dst, rights.DatabaseUse{DB: selected})
 	}
 	before := len(dst)
-	for _, i := range c.databaseArgs(args) {
+	for _, i := range c.databasePositions(args) {
 		if i >= len(args) {
 			break
 		}

@@ -16,6 +16,7 @@ var bitmapCommands = []Command{
 	},
 	{
 		Name: "BITFIELD", Arity: -2, Flags: Write | DenyOOM, Grows: GrowsToOffset, Do: bitField,
+		variableUse: bitFieldKeyUse, offset: bitFieldOffset, record: verbatim,
 		Keys: []KeySpec{{
 			First: 1, Last: 1, Step: 1, Use: RW | Access | Update | VariableFlags,
 			Notes: "This command allows both access and modification of the key",
@@ -49,6 +50,7 @@ var bitmapCommands = []Command{
 	},
 	{
 		Name: "SETBIT", Arity: 4, Flags: Write | DenyOOM, Grows: GrowsToOffset, Keys: oneKey(RW | Access | Update), Do: setBit,
+		offset: setBitOffset, record: verbatim,
 		Group: "bitmap", Since: "2.2.0", Summary: "Sets or clears the bit at an offset in a string and returns its previous value.",
 		Syntax: "key offset value:integer", Complexity: "O(1)",
 	},

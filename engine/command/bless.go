@@ -8,7 +8,7 @@ import (
 // blessCommands protect keys from eviction.
 var blessCommands = []Command{
 	{
-		Name: "BLESS", Arity: -2,
+		Name: "BLESS", Arity: -2, record: byHandler,
 		Group: "generic", Since: "8.12.0", Summary: "Manages the protection of keys from eviction.",
 		Sub: []Command{
 			{

@@ -1,15 +1,27 @@
 package command
 
+import (
+	"bytes"
+	"slices"
+)
+
 // Blind reports whether the command needs at most the types, TTLs and lengths of its keys, and not their values. The
 // values of cold keys are then not prefetched. This is only a hint: a handler that does need a value loads it.
-func (c *Command) Blind(args [][]byte) bool {
-	switch c.Name {
-	case "SET":
-		o, ok := parseSetOptions(args[min(3, len(args)):])
-		return ok && !o.get && !o.condition.isSet()
-	case "SETEX", "PSETEX", "SETNX", "MSET", "MSETNX", "DEL", "UNLINK", "EXISTS", "TYPE", "STRLEN", "TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME",
-		internalPrefix + "EVICT", internalPrefix + "EXPIRE":
-		return true
-	}
-	return false
+func (c *Command) Blind(args [][]byte) bool { return c.blind != nil && c.blind(args) }
+
+// Overwrites reports whether the command's effect is independent of the earlier state of its keys. The caller has
+// checked the arity.
+func (c *Command) Overwrites(args [][]byte) bool { return c.overwrites != nil && c.overwrites(args) }
+
+// setIsBlind implements Blind for SET.
+func setIsBlind(args [][]byte) bool {
+	o, ok := parseSetOptions(args[min(3, len(args)):])
+	return ok && !o.get && !o.condition.isSet()
+}
+
+// setOverwrites implements Overwrites for SET.
+func setOverwrites(args [][]byte) bool {
+	return !slices.ContainsFunc(args[3:], func(option []byte) bool {
+		return bytes.EqualFold(option, []byte("NX")) || bytes.EqualFold(option, []byte("XX")) || bytes.EqualFold(option, []byte("KEEPTTL"))
+	}) && setIsBlind(args)
 }

@@ -13,7 +13,7 @@ import (
 // bloomCommands operate on Bloom filters. Sizes, replies and errors match RedisBloom.
 var bloomCommands = []Command{
 	{
-		Name: "BF.ADD", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: bfAdd, Event: "bf.add",
+		Name: "BF.ADD", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: bfAdd, Event: "bf.add", record: verbatimIfLarge,
 		Group: "bloom", Since: "8.0.0", Summary: "Adds an item to a Bloom filter, creating the filter if needed.", Syntax: "key item", Complexity: "O(K)",
 	},
 	{
@@ -34,16 +34,16 @@ var bloomCommands = []Command{
 		Syntax: "key [field{CAPACITY|SIZE|FILTERS|ITEMS|EXPANSION}]", Complexity: "O(1)",
 	},
 	{
-		Name: "BF.INSERT", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: bfInsert, Event: "bf.add",
+		Name: "BF.INSERT", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: bfInsert, Event: "bf.add", record: verbatimIfLarge,
 		Group: "bloom", Since: "8.0.0", Summary: "Adds items to a Bloom filter, creating the filter with the given options if needed.",
 		Syntax: "key [CAPACITY capacity:integer] [ERROR error:double] [EXPANSION expansion:integer] [NOCREATE] [NONSCALING] ITEMS item...", Complexity: "O(N*K)",
 	},
 	{
-		Name: "BF.LOADCHUNK", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey(RW | Update), Do: bfLoadChunk, Event: "bf.loadchunk",
+		Name: "BF.LOADCHUNK", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey(RW | Update), Do: bfLoadChunk, Event: "bf.loadchunk", record: verbatimIfLarge,
 		Group: "bloom", Since: "8.0.0", Summary: "Restores a chunk of a Bloom filter that was saved with BF.SCANDUMP.", Syntax: "key iterator:integer data", Complexity: "O(N)",
 	},
 	{
-		Name: "BF.MADD", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: bfMAdd, Event: "bf.add",
+		Name: "BF.MADD", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: bfMAdd, Event: "bf.add", record: verbatimIfLarge,
 		Group: "bloom", Since: "8.0.0", Summary: "Adds multiple items to a Bloom filter, creating the filter if needed.", Syntax: "key item...", Complexity: "O(N*K)",
 	},
 	{

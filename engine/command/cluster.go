@@ -2,21 +2,21 @@ package command
 
 import "bytes"
 
-// OtherInCluster lists the commands that DeniedInCluster may reject.
-var OtherInCluster = []string{"MOVE", "SWAPDB", "COPY", "SORT", "SORT_RO"}
-
 // DeniedInCluster returns the error for a call that is not allowed in cluster mode, or "". Handlers cannot make this
 // check, because they may depend only on the state and the log entry.
 func DeniedInCluster(cmd *Command, args [][]byte) string {
-	switch cmd.Name {
-	case "MOVE", "SWAPDB":
-		return "ERR " + cmd.Name + " is not allowed in cluster mode"
-	case "COPY":
-		return copyClusterError(args)
-	case "SORT", "SORT_RO":
-		return sortClusterError(args)
+	if cmd.clusterError == nil {
+		return ""
 	}
-	return ""
+	return cmd.clusterError(args)
+}
+
+// RestrictedInCluster reports whether DeniedInCluster may reject a call of the command.
+func (c *Command) RestrictedInCluster() bool { return c.clusterError != nil }
+
+// notInCluster returns the clusterError of a command that cluster mode never allows.
+func notInCluster(name string) func([][]byte) string {
+	return func([][]byte) string { return "ERR " + name + " is not allowed in cluster mode" }
 }
 
 // copyClusterError rejects a COPY to a database other than 0.

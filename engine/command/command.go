@@ -34,12 +34,13 @@
 //
 // Feeds record a command's changes automatically (feeds_run.go). A handler that changes an unbounded number of keys
 // calls Tx.Recycle or Tx.RecordChanges between them. A command that changes only the fields or members that it names
-// belongs in namedElements, or else its records have the whole collection.
+// sets Command.elements, or else its records have the whole collection.
 package command
 
 import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/rights"
 )
 
 // Handler runs one command inside a transaction. args[0] is the command name as the client sent it, and args[1] is the
@@ -136,18 +137,30 @@ func (s *KeySpec) hasNoPositions() bool { return s.First == 0 && s.Numkeys == 0 
 
 // Command is the descriptor of a command: one entry in the command table.
 type Command struct {
-	Name  string // upper case
-	Arity int    // number of arguments, including the name; -n means at least n
-	Flags Flags
-	Keys  []KeySpec
-	Do    Handler
-	Gets  bool // a write whose key lookups count as hits and misses, like those of a read
-	Tried bool // a write that is often a no-op; it runs as a read first, and is logged only if it calls deferToLog
+	Name   string // upper case
+	Arity  int    // number of arguments, including the name; -n means at least n
+	Flags  Flags
+	Traits Traits
+	Keys   []KeySpec
+	Do     Handler
+	Gets   bool // a write whose key lookups count as hits and misses, like those of a read
+	Tried  bool // a write that is often a no-op; it runs as a read first, and is logged only if it calls deferToLog
 
 	Builds bool // a read that may grant its client a lease to compute a value (cache.go)
 	Fills  bool // a write that may use such a lease
 
-	Grows Growth // what determines the size of a write's result
+	Grows  Growth                    // what determines the size of a write's result
+	offset func(args [][]byte) int64 // implements Offset; set for GrowsToOffset
+
+	// These properties depend on the arguments, whose arity the caller has checked. Each may be nil.
+	blind        func(args [][]byte) bool   // implements Blind
+	overwrites   func(args [][]byte) bool   // implements Overwrites
+	variableUse  func(args [][]byte) KeyUse // narrows a key specification with VariableFlags, or returns 0
+	databaseArgs func(args [][]byte) []int  // returns the positions of database numbers, which the caller must not modify
+	clusterError func(args [][]byte) string // implements DeniedInCluster
+	elements     elementsFunc               // for feeds; nil if the command may change any part of a collection
+
+	record recordMode // how a Recording captures the command's effects; subcommands use that of their container
 
 	Event         string         // keyspace event for the key at position 1; if empty, the handler emits the events
 	event         keyspace.Event // Event with its class
@@ -158,7 +171,9 @@ type Command struct {
 	blockSpec *blockingSpec // nil unless the command blocks
 	feed      feedTraits
 
-	legacyRejection *Command // used by Resolve to replay a call that older releases rejected; nil if the handler rejects it
+	extended        *extendedForm // arguments that early releases rejected (logged_names.go); nil if there are none, or only databaseArgs
+	legacyAccess    rights.Access // permissions that entries below levelExactModules require in addition
+	legacyRejection *Command      // used by Resolve to replay a call that older releases rejected; nil if the handler rejects it
 
 	generation ScriptOptions // first generation of scripts that can call the command (scripts_generations.go)
 

@@ -15,7 +15,7 @@ import (
 // countMinCommands operate on count-min sketches. Replies and errors match RedisBloom.
 var countMinCommands = []Command{
 	{
-		Name: "CMS.INCRBY", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Access | Update), Do: cmsIncrBy, Event: "cms.incrby",
+		Name: "CMS.INCRBY", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Access | Update), Do: cmsIncrBy, Event: "cms.incrby", record: byCountsIfLarge,
 		Group: "cms", Since: "8.0.0", Summary: "Increments the counts of items in a count-min sketch.", Syntax: "key pair(item increment:integer)...", Complexity: "O(N)",
 	},
 	{

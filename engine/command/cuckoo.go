@@ -13,11 +13,11 @@ import (
 // cuckooCommands operate on cuckoo filters. Replies and errors match RedisBloom.
 var cuckooCommands = []Command{
 	{
-		Name: "CF.ADD", Arity: 3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfAdd(false), Event: "cf.add",
+		Name: "CF.ADD", Arity: 3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfAdd(false), Event: "cf.add", record: verbatimIfLarge,
 		Group: "cuckoo", Since: "8.0.0", Summary: "Adds an item to a cuckoo filter, creating the filter if needed.", Syntax: "key item", Complexity: "O(K+I)",
 	},
 	{
-		Name: "CF.ADDNX", Arity: 3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfAdd(true), Event: "cf.add",
+		Name: "CF.ADDNX", Arity: 3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfAdd(true), Event: "cf.add", record: verbatimIfLarge,
 		Group: "cuckoo", Since: "8.0.0", Summary: "Adds an item to a cuckoo filter unless it appears to be present, creating the filter if needed.", Syntax: "key item",
 		Complexity: "O(K+I)",
 	},
@@ -34,7 +34,7 @@ var cuckooCommands = []Command{
 		Group: "cuckoo", Since: "8.0.0", Summary: "Returns a line of internal details about a cuckoo filter.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "CF.DEL", Arity: 3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: cfDel, Event: "cf.del",
+		Name: "CF.DEL", Arity: 3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: cfDel, Event: "cf.del", record: verbatimIfLarge,
 		Group: "cuckoo", Since: "8.0.0", Summary: "Deletes one occurrence of an item from a cuckoo filter.", Syntax: "key item", Complexity: "O(K)",
 	},
 	{
@@ -46,17 +46,17 @@ var cuckooCommands = []Command{
 		Group: "cuckoo", Since: "8.0.0", Summary: "Returns the size, parameters and item count of a cuckoo filter.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "CF.INSERT", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfInsert(false), Event: "cf.add",
+		Name: "CF.INSERT", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfInsert(false), Event: "cf.add", record: verbatimIfLarge,
 		Group: "cuckoo", Since: "8.0.0", Summary: "Adds multiple items to a cuckoo filter, creating the filter if needed.",
 		Syntax: "key [CAPACITY capacity:integer] [NOCREATE] ITEMS item...", Complexity: "O(N*(K+I))",
 	},
 	{
-		Name: "CF.INSERTNX", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfInsert(true), Event: "cf.add",
+		Name: "CF.INSERTNX", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfInsert(true), Event: "cf.add", record: verbatimIfLarge,
 		Group: "cuckoo", Since: "8.0.0", Summary: "Adds the items that a cuckoo filter does not appear to contain, creating the filter if needed.",
 		Syntax: "key [CAPACITY capacity:integer] [NOCREATE] ITEMS item...", Complexity: "O(N*(K+I))",
 	},
 	{
-		Name: "CF.LOADCHUNK", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey(RW | Update), Do: cfLoadChunk, Event: "cf.loadchunk",
+		Name: "CF.LOADCHUNK", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey(RW | Update), Do: cfLoadChunk, Event: "cf.loadchunk", record: verbatimIfLarge,
 		Group: "cuckoo", Since: "8.0.0", Summary: "Restores a chunk of a cuckoo filter that was saved with CF.SCANDUMP.", Syntax: "key iterator:integer data", Complexity: "O(N)",
 	},
 	{

@@ -9,3 +9,8 @@ import "strconv"
 func FieldDeadline(key, field []byte, at int64) [][]byte {
 	return [][]byte{[]byte("EVAL"), []byte(TimeField), []byte("1"), key, field, strconv.AppendInt(nil, at, 10)}
 }
+
+// OtherInCluster lists the commands that DeniedInCluster may reject.
+//
+// Deprecated: Use [Command.RestrictedInCluster].
+var OtherInCluster = []string{"MOVE", "SWAPDB", "COPY", "SORT", "SORT_RO"}

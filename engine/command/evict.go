@@ -14,7 +14,7 @@ import (
 // keys that no longer have a TTL.
 var evictCommands = []Command{
 	{
-		Name: internalPrefix + "EVICT", Arity: -3, Flags: Write, Keys: []KeySpec{{First: 2, Last: -1, Step: 1, Use: RM | Delete}}, Do: evict,
+		Name: internalPrefix + "EVICT", Arity: -3, Flags: Write, Keys: []KeySpec{{First: 2, Last: -1, Step: 1, Use: RM | Delete}}, Do: evict, blind: always,
 		Group: "generic", Since: "7.0.0", Summary: "Evicts keys to free space.",
 	},
 }

@@ -12,53 +12,59 @@ import (
 var expireCommands = []Command{
 	{
 		Name: "EXPIRE", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: expire,
+		Traits: Deferrable | ignoresStreams, record: byDeadline, elements: noElements,
 		Group: "generic", Since: "1.0.0", Summary: "Sets the TTL of a key in seconds.",
 		Syntax: "key seconds [condition{NX|XX|GT|LT}@7.0.0]", Complexity: "O(1)",
 	},
 	{
 		Name: "EXPIREAT", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: expireAt,
+		Traits: Deferrable | ignoresStreams, record: byDeadline, elements: noElements,
 		Group: "generic", Since: "1.2.0", Summary: "Makes a key expire at a Unix timestamp in seconds.",
 		Syntax: "key unix-time-seconds [condition{NX|XX|GT|LT}@7.0.0]", Complexity: "O(1)",
 	},
 	{
-		Name: "EXPIRETIME", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: expireTime,
+		Name: "EXPIRETIME", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: expireTime, blind: always,
 		Group: "generic", Since: "7.0.0", Summary: "Returns the Unix timestamp in seconds at which a key expires.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "PERSIST", Arity: 2, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: persist, Event: "persist",
+		Traits: Deferrable, record: byDeadline, elements: noElements,
 		Group: "generic", Since: "2.2.0", Summary: "Removes the TTL of a key.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "PEXPIRE", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: pExpire,
+		Traits: Deferrable | ignoresStreams, record: byDeadline, elements: noElements,
 		Group: "generic", Since: "2.6.0", Summary: "Sets the TTL of a key in milliseconds.",
 		Syntax: "key milliseconds [condition{NX|XX|GT|LT}@7.0.0]", Complexity: "O(1)",
 	},
 	{
 		Name: "PEXPIREAT", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: pExpireAt,
+		Traits: Deferrable | ignoresStreams, record: byDeadline, elements: noElements,
 		Group: "generic", Since: "2.6.0", Summary: "Makes a key expire at a Unix timestamp in milliseconds.",
 		Syntax: "key unix-time-milliseconds [condition{NX|XX|GT|LT}@7.0.0]", Complexity: "O(1)",
 	},
 	{
-		Name: "PEXPIRETIME", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: pExpireTime,
+		Name: "PEXPIRETIME", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: pExpireTime, blind: always,
 		Group: "generic", Since: "7.0.0", Summary: "Returns the Unix timestamp in milliseconds at which a key expires.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "PTTL", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: pTTL,
+		Name: "PTTL", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: pTTL, blind: always,
 		Group: "generic", Since: "2.6.0", Summary: "Returns the remaining TTL of a key in milliseconds.",
 		Syntax: "key", Complexity: "O(1)",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
-		Name: "TTL", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: ttl,
+		Name: "TTL", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: ttl, blind: always,
 		Group: "generic", Since: "1.0.0", Summary: "Returns the remaining TTL of a key in seconds.",
 		Syntax: "key", Complexity: "O(1)",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: internalPrefix + "EXPIRE", Arity: -2, Flags: Write, Keys: allKeys(RM | Delete), Do: deleteExpired,
+		Traits: Deferrable, blind: always, elements: noElements,
 		Group: "generic", Since: "7.0.0", Summary: "Deletes the given keys if they have expired.",
 	},
 }

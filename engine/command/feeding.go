@@ -63,7 +63,7 @@ func Feedings(list []Feeding, cmd *Command, db int, args [][]byte) []Feeding {
 
 // deletedKeyCount returns the number of keys that a DEL, UNLINK, DELEX or DELIFEQ names, up to maxFeedings.
 func deletedKeyCount(cmd *Command, args [][]byte) int {
-	if cmd.Name == "DEL" || cmd.Name == "UNLINK" {
+	if cmd.Keys[0].Last < 0 { // all arguments are keys
 		return min(len(args)-1, maxFeedings)
 	}
 	return 1
@@ -91,11 +91,7 @@ func feedingsOfExec(list []Feeding, args [][]byte) []Feeding {
 
 // markUncertain sets Guess on the feedings that c, a later write in the same transaction, may undo.
 func markUncertain(list []Feeding, c Nested) {
-	switch c.Row.Name {
-	case "LPUSH", "RPUSH", "ZADD", "ZINCRBY":
-		return
-	}
-	if len(list) == 0 {
+	if len(list) == 0 || c.Row.Has(onlyAdds) {
 		return
 	}
 	at, err := c.Row.KeyPositions(c.Args, nil)

@@ -31,9 +31,9 @@ func (c *Command) runWithFeeds(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if r != nil {
 		r.depth++ // the records are atomic with the command's own effects
 	}
-	changes := keyspace.FeedCommand{Event: c.feed.fallback, Formats: feedFormats, Partial: c.feed.elements != nil}
+	changes := keyspace.FeedCommand{Event: c.feed.fallback, Formats: feedFormats, Partial: c.elements != nil}
 	if changes.Partial {
-		changes.Elements, changes.Step = c.feed.elements(args)
+		changes.Elements, changes.Step = c.elements(args)
 	}
 	tx.BeginChanges(changes)
 	if errMsg := c.feedRefusal(tx, tx.DB(), args, c.feed.guardsStreams); errMsg != "" {
@@ -61,7 +61,7 @@ func (c *Command) feedRefusal(tx *keyspace.Tx, db int, args [][]byte, guardStrea
 		return ""
 	case c == execCommand:
 		return execFeedRefusal(tx, args)
-	case c.feed.crossesDatabases:
+	case c.Has(CrossesDatabases):
 		to, key := c.destination(db, args)
 		if errMsg = keyFeedRefusal(tx, to, key, guardStreams); errMsg != "" || c.Arity < 0 { // COPY leaves its source alone
 			return errMsg
@@ -105,36 +105,28 @@ func keyFeedRefusal(tx *keyspace.Tx, db int, key []byte, guardStreams bool) stri
 // destination returns the key that COPY or MOVE writes.
 func (c *Command) destination(db int, args [][]byte) (to int, key []byte) {
 	plain := Lookup([]byte(strings.TrimPrefix(c.Name, internalPrefix)))
-	for _, i := range plain.databaseArgs(args) {
+	for _, i := range plain.databasePositions(args) {
 		if n, ok := value.ParseInt(args[i]); ok && n >= 0 && n < keyspace.Databases {
 			db = int(n)
 		}
 	}
-	if plain.Name == "MOVE" {
-		return db, args[1]
-	}
-	return db, args[2]
+	return db, args[c.Keys[len(c.Keys)-1].First]
 }
 
 // feedTraits describes how feeds treat a command.
 type feedTraits struct {
-	fallback         keyspace.Event // names a change for which the command emits no event
-	refusable        bool           // a full feed refuses the command
-	guardsStreams    bool           // the command must not name the stream of a feed as a key that it writes
-	crossesDatabases bool
-	singleKey        bool         // the command uses no key but its first argument
-	ignoresStreams   bool         // the command itself never reads the entries of a stream
-	elements         elementsFunc // nil if the command may change any part of a collection
+	fallback       keyspace.Event // names a change for which the command emits no event
+	refusable      bool           // a full feed refuses the command
+	guardsStreams  bool           // the command must not name the stream of a feed as a key that it writes
+	singleKey      bool           // the command uses no key but its first argument
+	ignoresStreams bool           // the command itself never reads the entries of a stream
 }
 
 // elementsFunc returns the fields or members that a command names, which are at every step-th index of the list.
 type elementsFunc func(args [][]byte) (list [][]byte, step int)
 
-// The frequent commands that need not wait for buffered records; see keyspace.Tx.CommitRecords.
-var (
-	streamlessGroups   = []string{"string", "bitmap", "hash", "list", "set", "sorted-set", "json", "scripting", "transactions"}
-	streamlessCommands = []string{"DEL", "UNLINK", "EXISTS", "PEXPIRE", "PEXPIREAT", "EXPIRE", "EXPIREAT"}
-)
+// streamlessGroups lists the groups of frequent commands that need not wait for buffered records; see keyspace.Tx.CommitRecords.
+var streamlessGroups = []string{"string", "bitmap", "hash", "list", "set", "sorted-set", "json", "scripting", "transactions"}
 
 // initFeeds sets the feedTraits of c and its subcommands.
 func (c *Command) initFeeds() {
@@ -143,44 +135,26 @@ func (c *Command) initFeeds() {
 	}
 	name := strings.TrimPrefix(c.Name, internalPrefix)
 	background := c.Internal() && (strings.HasPrefix(name, "EVICT") || strings.HasPrefix(name, "EXPIRE"))
-	consumes := c.Group == "stream" && name != "XADD" && name != "XSETID" && name != "XCFGSET"
+	consumes := c.Group == "stream" && !c.Has(producesStream)
 	c.feed = feedTraits{
-		fallback:         keyspace.Event{Class: max(groupClasses[c.Group], keyspace.ClassGeneric), Name: name},
-		refusable:        c.Flags&Write != 0 && !background,
-		guardsStreams:    !consumes && c.Flags&RunsScript == 0,
-		crossesDatabases: name == "COPY" || name == "MOVE",
-		elements:         namedElements(name),
+		fallback:      keyspace.Event{Class: max(groupClasses[c.Group], keyspace.ClassGeneric), Name: name},
+		refusable:     c.Flags&Write != 0 && !background,
+		guardsStreams: !consumes && c.Flags&RunsScript == 0,
 	}
-	c.feed.singleKey = len(c.Keys) == 1 && c.Keys[0].isSingleKey() && !c.feed.crossesDatabases
-	c.feed.ignoresStreams = background || slices.Contains(streamlessGroups, c.Group) || slices.Contains(streamlessCommands, name)
+	c.feed.singleKey = len(c.Keys) == 1 && c.Keys[0].isSingleKey() && !c.Has(CrossesDatabases)
+	c.feed.ignoresStreams = background || slices.Contains(streamlessGroups, c.Group) || c.Has(ignoresStreams)
 }
 
-// namedElements returns the elementsFunc of a command that changes only the elements that it names, or only a TTL.
-func namedElements(name string) elementsFunc {
-	switch name {
-	case "EXPIRE", "EXPIREAT", "PEXPIRE", "PEXPIREAT", "PERSIST":
-		return func([][]byte) ([][]byte, int) { return nil, 1 }
-	case "HDEL", "SADD", "SREM", "ZREM":
-		return elementsFrom(2, 1)
-	case "HSET", "HMSET", "HSETNX", "HINCRBY", "HINCRBYFLOAT":
-		return elementsFrom(2, 2)
-	case "SMOVE", "ZINCRBY":
-		return elementsFrom(3, 1)
-	case "HSETEX":
-		return elementsAfter("FIELDS", 2)
-	case "HGETEX", "HGETDEL", "HEXPIRE", "HEXPIREAT", "HPEXPIRE", "HPEXPIREAT", "HPERSIST":
-		return elementsAfter("FIELDS", 1)
-	case "SADDEX", "SEXPIRE", "SEXPIREAT", "SPEXPIRE", "SPEXPIREAT", "SPERSIST":
-		return elementsAfter("MEMBERS", 1)
-	case "ZADD":
-		return func(args [][]byte) ([][]byte, int) {
-			_, pairs := parseZAddOptions(args[2:])
-			return pairs[min(len(pairs), 1):], 2
-		}
-	}
-	return nil
+// noElements is the elementsFunc of a command that changes only a TTL.
+func noElements([][]byte) ([][]byte, int) { return nil, 1 }
+
+// zAddElements is the elementsFunc of ZADD.
+func zAddElements(args [][]byte) ([][]byte, int) {
+	_, pairs := parseZAddOptions(args[2:])
+	return pairs[min(len(pairs), 1):], 2
 }
 
+// elementsFrom returns the elementsFunc of a command whose elements are at every step-th argument from first on.
 func elementsFrom(first, step int) elementsFunc {
 	return func(args [][]byte) ([][]byte, int) { return args[first:], step }
 }

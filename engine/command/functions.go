@@ -50,12 +50,12 @@ var functionCommands = []Command{
 		},
 	},
 	{
-		Name: "FCALL", Arity: -3, Flags: Write | scriptFlags, Grows: GrowsByScript, Keys: scriptKeys, Do: scriptHandler(fcall).plain,
+		Name: "FCALL", Arity: -3, Flags: Write | scriptFlags, Grows: GrowsByScript, Keys: scriptKeys, Do: scriptHandler(fcall).plain, Traits: takesFunction,
 		Group: "scripting", Since: "7.0.0", Summary: "Calls a function of a loaded library.",
 		Syntax: "function numkeys [key...] [arg...]", Complexity: "depends on the function",
 	},
 	{
-		Name: "FCALL_RO", Arity: -3, Flags: ReadOnly | scriptFlags, Keys: scriptKeysRead, Do: scriptHandler(fcallReadOnly).plain,
+		Name: "FCALL_RO", Arity: -3, Flags: ReadOnly | scriptFlags, Keys: scriptKeysRead, Do: scriptHandler(fcallReadOnly).plain, Traits: takesFunction,
 		Group: "scripting", Since: "7.0.0", Summary: "Calls a read-only function of a loaded library.",
 		Syntax: "function numkeys [key...] [arg...]", Complexity: "depends on the function",
 	},
@@ -73,7 +73,7 @@ func fcallReadOnly(tx *keyspace.Tx, args [][]byte, o scriptContext, w reply.Writ
 }
 
 // ByFunction reports whether the command is FCALL or FCALL_RO.
-func (c *Command) ByFunction() bool { return c.Name == "FCALL" || c.Name == "FCALL_RO" }
+func (c *Command) ByFunction() bool { return c.Has(takesFunction) }
 
 // FunctionReads reports whether the named function exists and has the no-writes flag.
 func FunctionReads(x *keyspace.Libraries, name []byte) bool {

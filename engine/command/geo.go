@@ -17,7 +17,7 @@ import (
 // commands are in geo_search.go.
 var geoCommands = []Command{
 	{
-		Name: "GEOADD", Arity: -5, Flags: Write | DenyOOM, Keys: oneKey(RW | Update), Do: geoAdd, Event: "zadd",
+		Name: "GEOADD", Arity: -5, Flags: Write | DenyOOM, Keys: oneKey(RW | Update), Do: geoAdd, Event: "zadd", record: verbatim,
 		Group: "geo", Since: "3.2.0", Summary: "Adds members with their longitude and latitude to a geospatial index, or updates their positions.",
 		Syntax:     "key [condition{NX|XX}@6.2.0] [change=CH@6.2.0] longitude_latitude_member(longitude:double latitude:double member)...",
 		Complexity: "O(M*log(N))",

@@ -40,7 +40,7 @@ func (c *Command) Growth(args [][]byte) int64 {
 	case GrowsByPayload:
 		return decompressedSize(args[3])
 	case GrowsByKeys:
-		if c.Name == "SORT" && c.Copies(args) && containsWord(args, "GET") { // each result element may be the value of any other key
+		if c.Has(readsPatterns) && c.Copies(args) && containsWord(args, "GET") { // each result element may be the value of any other key
 			return UnknownGrowth
 		}
 	}
@@ -68,24 +68,31 @@ func containsWord(args [][]byte, word string) bool {
 const maxPieceOverhead = 16 << 10
 
 // Offset returns the largest byte offset that a GrowsToOffset command names, clamped to [0, MaxString].
-func (c *Command) Offset(args [][]byte) (offset int64) {
-	switch c.Name {
-	case "SETRANGE":
-		offset, _ = strconv.ParseInt(string(args[2]), 10, 64)
-	case "SETBIT":
-		offset, _ = strconv.ParseInt(string(args[2]), 10, 64)
-		offset /= 8
-	case "BITFIELD": // in "type offset", an offset of #n is n times the width of the type
-		for i, a := range args[2:] {
-			a, times := bytes.CutPrefix(a, []byte("#"))
-			n, _ := strconv.ParseInt(string(a), 10, 64)
-			if times {
-				n = min(n, UnknownGrowth/64) * bitWidth(args[1+i])
-			}
-			offset = max(offset, n/8)
-		}
+func (c *Command) Offset(args [][]byte) int64 {
+	if c.offset == nil {
+		return 0
 	}
-	return min(max(offset, 0), MaxString)
+	return min(max(c.offset(args), 0), MaxString)
+}
+
+func setRangeOffset(args [][]byte) int64 {
+	offset, _ := strconv.ParseInt(string(args[2]), 10, 64)
+	return offset
+}
+
+func setBitOffset(args [][]byte) int64 { return setRangeOffset(args) / 8 }
+
+// bitFieldOffset implements Offset for BITFIELD. In "type offset", an offset of #n is n times the width of the type.
+func bitFieldOffset(args [][]byte) (offset int64) {
+	for i, a := range args[2:] {
+		a, times := bytes.CutPrefix(a, []byte("#"))
+		n, _ := strconv.ParseInt(string(a), 10, 64)
+		if times {
+			n = min(n, UnknownGrowth/64) * bitWidth(args[1+i])
+		}
+		offset = max(offset, n/8)
+	}
+	return offset
 }
 
 // bitWidth returns the width of a BITFIELD type such as u8. For an invalid type it returns the maximum, 64.

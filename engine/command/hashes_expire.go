@@ -12,11 +12,13 @@ import (
 var hashExpireCommands = []Command{
 	{
 		Name: "HEXPIRE", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: hExpire,
+		record: byFields, elements: elementsAfter("FIELDS", 1),
 		Group: "hash", Since: "7.4.0", Summary: "Sets the TTL of hash fields in seconds.",
 		Syntax: "key seconds " + conditionalFieldsSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HEXPIREAT", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: hExpireAt,
+		record: byFields, elements: elementsAfter("FIELDS", 1),
 		Group: "hash", Since: "7.4.0", Summary: "Makes hash fields expire at a Unix timestamp in seconds.",
 		Syntax: "key unix-time-seconds " + conditionalFieldsSyntax, Complexity: "O(M*log(N))",
 	},
@@ -27,16 +29,19 @@ var hashExpireCommands = []Command{
 	},
 	{
 		Name: "HPERSIST", Arity: -5, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: hPersist,
+		record: byFields, elements: elementsAfter("FIELDS", 1),
 		Group: "hash", Since: "7.4.0", Summary: "Removes the TTL of hash fields.",
 		Syntax: "key " + fieldsSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HPEXPIRE", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: hPExpire,
+		record: byFields, elements: elementsAfter("FIELDS", 1),
 		Group: "hash", Since: "7.4.0", Summary: "Sets the TTL of hash fields in milliseconds.",
 		Syntax: "key milliseconds " + conditionalFieldsSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HPEXPIREAT", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: hPExpireAt,
+		record: byFields, elements: elementsAfter("FIELDS", 1),
 		Group: "hash", Since: "7.4.0", Summary: "Makes hash fields expire at a Unix timestamp in milliseconds.",
 		Syntax: "key unix-time-milliseconds " + conditionalFieldsSyntax, Complexity: "O(M*log(N))",
 	},

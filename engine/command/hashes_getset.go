@@ -12,16 +12,19 @@ import (
 var hashGetSetCommands = []Command{
 	{
 		Name: "HGETDEL", Arity: -5, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: hGetDel,
+		record: byFields, elements: elementsAfter("FIELDS", 1),
 		Group: "hash", Since: "8.0.0", Summary: "Returns the values of hash fields and deletes the fields.",
 		Syntax: "key " + fieldsSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HGETEX", Arity: -5, Flags: Write | Fast, Keys: oneKey(RW | Access | Update), Do: hGetEx,
+		record: byFields, elements: elementsAfter("FIELDS", 1),
 		Group: "hash", Since: "8.0.0", Summary: "Returns the values of hash fields and optionally sets or removes their TTL.",
 		Syntax: "key [expiration{" + fieldExpirySyntax + "|PERSIST}] " + fieldsSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HSETEX", Arity: -6, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: hSetEx,
+		record: byFields, elements: elementsAfter("FIELDS", 2),
 		Group: "hash", Since: "8.0.0", Summary: "Sets hash fields and their TTL, optionally only if all or none of them exist.",
 		Syntax:     "key [condition{FNX|FXX}] [expiration{" + fieldExpirySyntax + "|KEEPTTL}] FIELDS fields(numfields:integer data(field value)...)",
 		Complexity: "O(M*log(N))",

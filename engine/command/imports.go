@@ -17,7 +17,7 @@ var importCommands = []Command{
 		Group: "server", Since: "0.2.0", Summary: "Returns the progress that an importer has stored.", Syntax: "key", Complexity: "O(1)", Extra: "dangerous",
 	},
 	{
-		Name: "IMPORT.SET", Arity: 3, Flags: Write | Fast | NoScript, Keys: oneKey(OW | Update), Do: importSet,
+		Name: "IMPORT.SET", Arity: 3, Flags: Write | Fast | NoScript, Keys: oneKey(OW | Update), Do: importSet, Traits: AllowedDuringImport,
 		Group: "server", Since: "0.2.0", Summary: "Stores the progress of an import. An empty value marks the import as finished.",
 		Syntax: "key progress", Complexity: "O(1)", Extra: "dangerous",
 	},

@@ -13,49 +13,56 @@ import (
 var keyCommands = []Command{
 	{
 		Name: "COPY", Arity: -3, Flags: Write | DenyOOM, Grows: GrowsByKeys, Keys: twoKeys(RO|Access, OW|Update), Do: copyKey,
+		Traits: CrossesDatabases, databaseArgs: copyDatabaseArgs, clusterError: copyClusterError, record: verbatim,
 		Group: "generic", Since: "6.2.0", Summary: "Copies the value of a key to another key.",
 		Syntax: "source destination [DB destination-db] [REPLACE]", Complexity: "O(N)",
 	},
 	{
 		Name: "DEL", Arity: -2, Flags: Write, Keys: allKeys(RM | Delete), Do: del,
+		Traits: Deferrable | FreesSpace | ignoresStreams, blind: always, overwrites: always,
 		Group: "generic", Since: "1.0.0", Summary: "Deletes keys and returns the number deleted.",
 		Syntax: "key...", Complexity: "O(N)",
 		Tips: []string{"request_policy:multi_shard", "response_policy:agg_sum"},
 	},
 	{
 		Name: "EXISTS", Arity: -2, Flags: ReadOnly | Fast, Keys: allKeys(RO), Do: exists,
+		Traits: ignoresStreams, blind: always,
 		Group: "generic", Since: "1.0.0", Summary: "Counts how many of the given keys exist. A repeated key counts each time.",
 		Syntax: "key...", Complexity: "O(N)",
 		Tips: []string{"request_policy:multi_shard", "response_policy:agg_sum"},
 	},
 	{
 		Name: "MOVE", Arity: 3, Flags: Write | Fast, Keys: oneKey(RW | Access | Update), Do: moveKey,
+		Traits: Renames | CrossesDatabases, databaseArgs: argsAt(2), clusterError: notInCluster("MOVE"), record: verbatim,
 		Group: "generic", Since: "1.0.0", Summary: "Moves a key from the selected database to another one.",
 		Syntax: "key db", Complexity: "O(1)",
 	},
 	{
 		Name: "RENAME", Arity: 3, Flags: Write, Keys: twoKeys(RW|Access|Delete, OW|Update), Do: rename,
+		Traits: Renames, record: verbatim,
 		Group: "generic", Since: "1.0.0", Summary: "Renames a key, overwriting the destination if it exists.",
 		Syntax: "key newkey", Complexity: "O(1)",
 	},
 	{
 		Name: "RENAMENX", Arity: 3, Flags: Write | Fast, Keys: twoKeys(RW|Access|Delete, OW|Insert), Do: renameNX,
+		Traits: Renames, record: verbatim,
 		Group: "generic", Since: "1.0.0", Summary: "Renames a key unless the destination exists.",
 		Syntax: "key newkey", Complexity: "O(1)",
 	},
 	{
-		Name: "TOUCH", Arity: -2, Flags: ReadOnly | Fast, Keys: allKeys(RO), Do: touch,
+		Name: "TOUCH", Arity: -2, Flags: ReadOnly | Fast, Keys: allKeys(RO), Do: touch, Traits: AlwaysTouches,
 		Group: "generic", Since: "3.2.1", Summary: "Updates the last access time of keys and returns how many exist.",
 		Syntax: "key...", Complexity: "O(N)",
 		Tips: []string{"request_policy:multi_shard", "response_policy:agg_sum"},
 	},
 	{
-		Name: "TYPE", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: typeOf,
+		Name: "TYPE", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: typeOf, blind: always,
 		Group: "generic", Since: "1.0.0", Summary: "Returns the data type of a key.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "UNLINK", Arity: -2, Flags: Write | Fast, Keys: allKeys(RM | Delete), Do: del,
+		Traits: Deferrable | FreesSpace | ignoresStreams, blind: always, overwrites: always,
 		Group: "generic", Since: "4.0.0", Summary: "Deletes keys. Equivalent to DEL.",
 		Syntax: "key...", Complexity: "O(N)",
 		Tips: []string{"request_policy:multi_shard", "response_policy:agg_sum"},

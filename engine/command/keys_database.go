@@ -15,19 +15,20 @@ var databaseCommands = []Command{
 		Complexity: "O(1)", Extra: "keyspace", Tips: []string{"request_policy:all_shards", "response_policy:agg_sum"},
 	},
 	{
-		Name: "FLUSHALL", Arity: -1, Flags: Write | TouchesAll, Do: flushAll,
+		Name: "FLUSHALL", Arity: -1, Flags: Write | TouchesAll, Do: flushAll, Traits: FreesSpace | AllowedDuringImport | usesAllDatabases,
 		Group: "server", Since: "1.0.0", Summary: "Deletes all keys in all databases.",
 		Syntax: "[async{ASYNC@4.0.0|SYNC@6.2.0}]", Complexity: "O(N)",
 		Extra: "keyspace dangerous", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"},
 	},
 	{
-		Name: "FLUSHDB", Arity: -1, Flags: Write | TouchesAll, Do: flushDB,
+		Name: "FLUSHDB", Arity: -1, Flags: Write | TouchesAll, Do: flushDB, Traits: FreesSpace,
 		Group: "server", Since: "1.0.0", Summary: "Deletes all keys in the selected database.",
 		Syntax: "[async{ASYNC@4.0.0|SYNC@6.2.0}]", Complexity: "O(N)",
 		Extra: "keyspace dangerous", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"},
 	},
 	{
 		Name: "SWAPDB", Arity: 3, Flags: Write | Fast | TouchesAll, Do: swapDB,
+		databaseArgs: argsAt(1, 2), clusterError: notInCluster("SWAPDB"),
 		Group: "server", Since: "4.0.0", Summary: "Swaps the contents of two databases for all clients.",
 		Syntax: "index1 index2", Complexity: "O(N)",
 		Extra: "keyspace dangerous",

@@ -20,12 +20,12 @@ var dumpCommands = []Command{
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
-		Name: "RESTORE", Arity: -4, Flags: Write | DenyOOM, Grows: GrowsByPayload, Keys: oneKey(OW | Update), Do: restore,
+		Name: "RESTORE", Arity: -4, Flags: Write | DenyOOM, Grows: GrowsByPayload, Keys: oneKey(OW | Update), Do: restore, extended: &extendedRestore,
 		Group: "generic", Since: "2.6.0", Summary: "Creates a key from a DUMP payload.", Extra: "dangerous",
 		Syntax: restoreSyntax, Complexity: "O(N)",
 	},
 	{
-		Name: "RESTORE-ASKING", Arity: -4, Flags: Write | DenyOOM | Asking, Keys: oneKey(OW | Update), Do: restore,
+		Name: "RESTORE-ASKING", Arity: -4, Flags: Write | DenyOOM | Asking, Keys: oneKey(OW | Update), Do: restore, extended: &extendedRestore,
 		Group: "server", Since: "3.0.0", Summary: "Creates a key from a DUMP payload. Variant of RESTORE that MIGRATE sends in Redis Cluster.", Extra: "keyspace dangerous",
 		Syntax: restoreSyntax, Complexity: "O(N)",
 	},

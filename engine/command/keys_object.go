@@ -23,13 +23,13 @@ var objectCommands = []Command{
 		Group: "generic", Since: "2.2.3", Summary: "Inspects the internals of a key.",
 		Sub: []Command{
 			{
-				Name: "ENCODING", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: objectEncoding,
+				Name: "ENCODING", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: objectEncoding, Traits: InspectsKey,
 				Group: "generic", Since: "2.2.3", Summary: "Returns the name of the encoding of a key's value.",
 				Syntax: "key", Complexity: "O(1)",
 				Tips: []string{"nondeterministic_output"},
 			},
 			{
-				Name: "FREQ", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: objectFreq,
+				Name: "FREQ", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: objectFreq, Traits: InspectsKey | dependsOnNode,
 				Group: "generic", Since: "4.0.0", Summary: "Returns the logarithmic access frequency counter of a key.",
 				Syntax: "key", Complexity: "O(1)",
 				Tips: []string{"nondeterministic_output"},
@@ -40,13 +40,13 @@ var objectCommands = []Command{
 				Complexity: "O(1)",
 			},
 			{
-				Name: "IDLETIME", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: objectIdleTime,
+				Name: "IDLETIME", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: objectIdleTime, Traits: InspectsKey | dependsOnNode,
 				Group: "generic", Since: "2.2.3", Summary: "Returns the number of seconds since a key was last accessed.",
 				Syntax: "key", Complexity: "O(1)",
 				Tips: []string{"nondeterministic_output"},
 			},
 			{
-				Name: "REFCOUNT", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: objectRefCount,
+				Name: "REFCOUNT", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: objectRefCount, Traits: InspectsKey,
 				Group: "generic", Since: "2.2.3", Summary: "Returns the reference count of a key's value, which is always 1.",
 				Syntax: "key", Complexity: "O(1)",
 				Tips: []string{"nondeterministic_output"},

@@ -4,7 +4,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
@@ -26,53 +25,78 @@ import (
 // The number of databases that a client may use is configuration, on which Apply must not depend. The node that the
 // client is connected to enforces it with LimitDatabases.
 
-// hasDatabaseArgs reports whether the named command takes database numbers as arguments. SELECT is not included.
-func hasDatabaseArgs(name string) bool { return name == "COPY" || name == "MOVE" || name == "SWAPDB" }
-
-// hasExtendedForm reports whether the named command accepts arguments that early releases rejected.
-func hasExtendedForm(name string) bool {
-	return name == "SET" || isRestore(name) || hasDatabaseArgs(name)
+// extendedForm describes arguments, other than database numbers, that early releases rejected. They follow the third
+// argument.
+type extendedForm struct {
+	applies    func(options [][]byte) bool // reports whether args[3:], which is not empty, has such arguments
+	reject     Handler                     // replays the rejection
+	generation ScriptOptions               // first generation of scripts in which the arguments are accepted
 }
 
-func isRestore(name string) bool { return name == "RESTORE" || name == "RESTORE-ASKING" }
+var (
+	extendedSet = extendedForm{
+		applies: hasValueCondition,
+		reject:  func(_ *keyspace.Tx, _ [][]byte, w reply.Writer) { w.Error(reply.Syntax) },
+	}
+	extendedRestore = extendedForm{
+		applies:    func(options [][]byte) bool { return rdb.AsTimed(options[0]) },
+		reject:     restoreRejectingPayload,
+		generation: redis74PayloadGeneration,
+	}
+)
+
+// hasExtendedForm reports whether the command accepts arguments that early releases rejected.
+func (c *Command) hasExtendedForm() bool { return c.extended != nil || c.databaseArgs != nil }
 
 // NamesDatabases reports whether a client's arguments must be passed through LimitDatabases and Logged before the
 // command runs.
-func (c *Command) NamesDatabases() bool { return c.Name == "SELECT" || hasExtendedForm(c.Name) }
+func (c *Command) NamesDatabases() bool { return c.Has(SelectsDatabase) || c.hasExtendedForm() }
 
 // Beyond reports whether c is the logged form of a client command: one with extended arguments, or a script with
 // options.
-func (c *Command) Beyond() bool {
-	name, ok := strings.CutPrefix(c.Name, internalPrefix)
-	return ok && (hasExtendedForm(name) || c.Flags&RunsScript != 0)
+func (c *Command) Beyond() bool { return c.Has(isLoggedForm) }
+
+// loggedForm returns a copy of a client command's descriptor, with prefix before its name. The copy has the same effects.
+// It lacks the properties that concern a client's call or its arguments, and the shortcuts of the plain command.
+func (c *Command) loggedForm(prefix string) Command {
+	logged := *c
+	logged.Name, logged.Traits = prefix+c.Name, c.Traits&(Renames|CrossesDatabases)|isLoggedForm
+	logged.extended, logged.databaseArgs, logged.clusterError, logged.variableUse, logged.blind, logged.overwrites = nil, nil, nil, nil, nil, nil
+	return logged
 }
 
 // extendedCommands returns the LARDER.<name> descriptors for the commands that Logged renames.
 func extendedCommands(commands []Command) (list []Command) {
 	for _, c := range commands {
-		if hasExtendedForm(c.Name) {
-			c.Name = internalPrefix + c.Name
-			list = append(list, c)
+		if c.hasExtendedForm() {
+			list = append(list, c.loggedForm(internalPrefix))
 		}
 	}
 	return list
 }
 
-// databaseArgs returns the positions of the database numbers in args. The caller has checked the arity.
-func (c *Command) databaseArgs(args [][]byte) (at []int) {
-	switch c.Name {
-	case "SELECT":
+// databasePositions returns the positions of the database numbers in args. The caller has checked the arity.
+func (c *Command) databasePositions(args [][]byte) []int {
+	switch {
+	case c.databaseArgs != nil:
+		return c.databaseArgs(args)
+	case c.Has(SelectsDatabase):
 		return []int{1}
-	case "MOVE":
-		return []int{2}
-	case "SWAPDB":
-		return []int{1, 2}
-	case "COPY":
-		for i := 3; i+1 < len(args); i++ {
-			if isWord(args[i], "DB") {
-				i++
-				at = append(at, i)
-			}
+	}
+	return nil
+}
+
+// argsAt returns the databaseArgs of a command whose database numbers have fixed positions.
+func argsAt(positions ...int) func([][]byte) []int {
+	return func([][]byte) []int { return positions }
+}
+
+// copyDatabaseArgs is the databaseArgs of COPY.
+func copyDatabaseArgs(args [][]byte) (at []int) {
+	for i := 3; i+1 < len(args); i++ {
+		if isWord(args[i], "DB") {
+			i++
+			at = append(at, i)
 		}
 	}
 	return at
@@ -82,7 +106,7 @@ func (c *Command) databaseArgs(args [][]byte) (at []int) {
 // beyond the limit is replaced by one that is always out of range.
 func (c *Command) LimitDatabases(args [][]byte, databases int) [][]byte {
 	cloned := false
-	for _, i := range c.databaseArgs(args) {
+	for _, i := range c.databasePositions(args) {
 		if n, ok := value.ParseInt(args[i]); ok && n >= int64(databases) && n < keyspace.Databases {
 			if !cloned {
 				args, cloned = slices.Clone(args), true
@@ -106,30 +130,22 @@ func (c *Command) Logged(args [][]byte) [][]byte {
 // name. These are a database number of keyspace.FirstDatabases or above, a condition on the value, and a Redis 7.4
 // payload.
 func (c *Command) RefusedAsLogged(args [][]byte) bool {
-	switch {
-	case c.Name == "SET":
-		return len(args) > 3 && hasValueCondition(args[3:])
-	case isRestore(c.Name) && c.Flags&Libraries == 0: // FUNCTION RESTORE is a different command
-		return len(args) > 3 && rdb.AsTimed(args[3])
+	if c.extended != nil {
+		return len(args) > 3 && c.extended.applies(args[3:])
 	}
-	return c.ArityOK(len(args)) && slices.ContainsFunc(c.databaseArgs(args), func(i int) bool {
+	return c.ArityOK(len(args)) && slices.ContainsFunc(c.databasePositions(args), func(i int) bool {
 		n, ok := value.ParseInt(args[i])
 		return ok && n >= keyspace.FirstDatabases && n < keyspace.Databases
 	})
 }
 
-// initLegacyRejection gives SET and RESTORE the descriptor that replays their rejected calls.
+// initLegacyRejection gives a command with an extendedForm the descriptor that replays its rejected calls.
 func (c *Command) initLegacyRejection() {
-	cmd := *c
-	switch {
-	case c.Name == "SET":
-		cmd.Do = func(_ *keyspace.Tx, _ [][]byte, w reply.Writer) { w.Error(reply.Syntax) }
-	case isRestore(c.Name):
-		cmd.Do = restoreRejectingPayload
-	default:
-		return
+	if c.extended != nil {
+		rejecting := *c
+		rejecting.Do = c.extended.reject
+		c.legacyRejection = &rejecting
 	}
-	c.legacyRejection = &cmd
 }
 
 // Unlogged reverses Logged, LoggedScript and Leased: it returns the command as a client would send it.

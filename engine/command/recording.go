@@ -73,57 +73,40 @@ func recordingOf(tx *keyspace.Tx) *Recording {
 type recordMode uint8
 
 const (
-	byValue            recordMode = iota // the new values of the changed keys
-	verbatim                             // the command itself
-	byDeadline                           // the TTLs of the changed keys
-	byField                              // the state of the field in args[2]
-	byFields                             // the state of the fields in the FIELDS clause
-	byPoppedMembers                      // the members that SPOP removed
-	byNamedMembers                       // the state of the members in the MEMBERS clause
-	verbatimOrUnlink                     // the command itself, or UNLINK if it deleted the key
-	verbatimThenUnlink                   // the command itself, followed by UNLINK if it deleted its first key
-	byEntry                              // the entry that XADD appended
-	byLength                             // the stream's new length
-	verbatimIfLarge                      // the command itself if the key held a large filter or sketch, otherwise byValue
-	byCounts                             // the increments of CMS.INCRBY that succeeded
-	byHandler                            // the handler records its own effects
+	byValue             recordMode = iota // the new values of the changed keys
+	verbatim                              // the command itself, which Redis 7.0 must support with the same effects
+	byDeadline                            // the TTLs of the changed keys
+	byField                               // the state of the field in args[2]
+	byFields                              // the state of the fields in the FIELDS clause
+	byPoppedMembers                       // the members that SPOP removed
+	byNamedMembers                        // the state of the members in the MEMBERS clause
+	verbatimOrUnlink                      // the command itself, or UNLINK if it deleted the key
+	verbatimThenUnlink                    // the command itself, followed by UNLINK if it deleted its first key
+	byEntry                               // the entry that XADD appended
+	byLength                              // the stream's new length
+	verbatimIfLarge                       // the command itself if the key held a large filter or sketch, otherwise byValue
+	byCounts                              // the increments of CMS.INCRBY that succeeded
+	byHandler                             // the handler records its own effects
+	byCountsIfLarge                       // byCounts if the key held a large sketch, otherwise byValue
+	byHandlerAcrossKeys                   // byHandler, or byValue if the source and the destination are the same key
 )
 
-// recordModes lists the commands that are not recorded byValue. Redis 7.0 supports all verbatim ones, with the same
-// effects.
-var recordModes = map[string]recordMode{
-	"APPEND": verbatim, "SETRANGE": verbatim, "SETBIT": verbatim, "BITFIELD": verbatim,
-	"COPY": verbatim, "MOVE": verbatim, "RENAME": verbatim, "RENAMENX": verbatim, internalPrefix + "COPY": verbatim, internalPrefix + "MOVE": verbatim,
-	"LPUSH": verbatim, "LPUSHX": verbatim, "RPUSH": verbatim, "RPUSHX": verbatim, "LPOP": verbatim, "RPOP": verbatim, "LMPOP": verbatim,
-	"LSET": verbatim, "LTRIM": verbatim, "LREM": verbatim, "LINSERT": verbatim, "LMOVE": verbatim, "RPOPLPUSH": verbatim,
-	"SADD": verbatim, "SREM": verbatimOrUnlink, "SMOVE": verbatimThenUnlink, "SPOP": byPoppedMembers,
-	"SADDEX": byNamedMembers, "SEXPIRE": byNamedMembers, "SEXPIREAT": byNamedMembers, "SPEXPIRE": byNamedMembers, "SPEXPIREAT": byNamedMembers,
-	"SPERSIST": byNamedMembers,
-	"ZADD":     verbatim, "ZINCRBY": verbatim, "ZREM": verbatim, "ZREMRANGEBYLEX": verbatim, "ZREMRANGEBYRANK": verbatim, "ZREMRANGEBYSCORE": verbatim,
-	"ZPOPMIN": verbatim, "ZPOPMAX": verbatim, "ZMPOP": verbatim, "GEOADD": verbatim,
-	"HSET": verbatim, "HMSET": verbatim, "HDEL": verbatimOrUnlink,
-	"HSETNX": byField, "HINCRBY": byField, "HINCRBYFLOAT": byField, "HSETEX": byFields, "HGETEX": byFields, "HGETDEL": byFields,
-	"HEXPIRE": byFields, "HEXPIREAT": byFields, "HPEXPIRE": byFields, "HPEXPIREAT": byFields, "HPERSIST": byFields,
-	"EXPIRE": byDeadline, "EXPIREAT": byDeadline, "PEXPIRE": byDeadline, "PEXPIREAT": byDeadline, "PERSIST": byDeadline, "GETEX": byDeadline,
-	"XADD": byEntry, "XTRIM": byLength, "XDEL": verbatim, "XSETID": verbatim, "XACK": verbatim,
-	"LMOVEM": byHandler, "BLMOVEM": byHandler, "ZMOVE": byHandler, "BZMOVE": byHandler, "ZMOVEMEMBER": byHandler, "XNACK": byHandler, "XCFGSET": byHandler,
-	"XREADGROUP": byHandler, "XCLAIM": byHandler, "XAUTOCLAIM": byHandler,
-	"BF.ADD": verbatimIfLarge, "BF.MADD": verbatimIfLarge, "BF.INSERT": verbatimIfLarge, "BF.LOADCHUNK": verbatimIfLarge, "CMS.INCRBY": verbatimIfLarge,
-	"CF.ADD": verbatimIfLarge, "CF.ADDNX": verbatimIfLarge, "CF.INSERT": verbatimIfLarge, "CF.INSERTNX": verbatimIfLarge, "CF.DEL": verbatimIfLarge, "CF.LOADCHUNK": verbatimIfLarge,
+// initRecordModes passes a container's mode on to its subcommands.
+func (c *Command) initRecordModes() {
+	for i := range c.Sub {
+		c.Sub[i].record = c.record
+	}
 }
 
 // recordMode returns how a call of c is recorded.
 func (c *Command) recordMode(args [][]byte) recordMode {
-	if isWord(args[0], "XGROUP") { // c is the subcommand, whose name is ambiguous
-		return verbatim
-	}
-	if isWord(args[0], "BLESS") {
-		return byHandler
-	}
-	if isMoveWithinList(c.Name, args) {
+	switch {
+	case c.record != byHandlerAcrossKeys:
+		return c.record
+	case bytes.Equal(args[1], args[2]):
 		return byValue
 	}
-	return recordModes[c.Name]
+	return byHandler
 }
 
 // run calls the handler of c and records its effects.
@@ -133,10 +116,10 @@ func (r *Recording) run(c *Command, tx *keyspace.Tx, args [][]byte, w reply.Writ
 	if mode == byPoppedMembers {
 		w = popCapture{w, r}
 	}
-	if mode == verbatimIfLarge {
+	if mode == verbatimIfLarge || mode == byCountsIfLarge {
 		mode = r.filterRecordMode(db, args[1], tx.Now())
 	}
-	if mode == verbatim && c.Name == "CMS.INCRBY" {
+	if mode == verbatim && c.record == byCountsIfLarge {
 		mode, r.incrementOK = byCounts, r.incrementOK[:0]
 		w = incrementCapture{w, r}
 	}

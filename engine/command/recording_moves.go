@@ -13,12 +13,6 @@ import (
 // This file records commands that Redis 7.0 lacks and that change a small part of a large value, in terms of commands
 // that it has.
 
-// isMoveWithinList reports whether the command is an LMOVEM or BLMOVEM whose source and destination are the same. Such
-// a call is recorded byValue.
-func isMoveWithinList(name string, args [][]byte) bool {
-	return (name == "LMOVEM" || name == "BLMOVEM") && bytes.Equal(args[1], args[2])
-}
-
 // recordMovedElements records an LMOVEM between two lists as a pop and a push. pushed holds the elements in push order.
 func recordMovedElements(tx *keyspace.Tx, source, destination []byte, from, to listEnd, pushed *scratch.List) {
 	r := recordingOf(tx)

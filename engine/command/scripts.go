@@ -18,22 +18,22 @@ import (
 // repeatedly, the replicated state retains it (see keyspace.Tx.KeepScript).
 var scriptCommands = []Command{
 	{
-		Name: "EVAL", Arity: -3, Flags: Write | scriptFlags, Grows: GrowsByScript, Keys: scriptKeys, Do: scriptHandler(eval).plain,
+		Name: "EVAL", Arity: -3, Flags: Write | scriptFlags, Grows: GrowsByScript, Keys: scriptKeys, Do: scriptHandler(eval).plain, Traits: takesSource,
 		Group: "scripting", Since: "2.6.0", Summary: "Runs a Lua script.",
 		Syntax: "script numkeys [key...] [arg...]", Complexity: "depends on the script",
 	},
 	{
-		Name: "EVAL_RO", Arity: -3, Flags: ReadOnly | scriptFlags, Keys: scriptKeysRead, Do: scriptHandler(evalReadOnly).plain,
+		Name: "EVAL_RO", Arity: -3, Flags: ReadOnly | scriptFlags, Keys: scriptKeysRead, Do: scriptHandler(evalReadOnly).plain, Traits: takesSource,
 		Group: "scripting", Since: "7.0.0", Summary: "Runs a read-only Lua script.",
 		Syntax: "script numkeys [key...] [arg...]", Complexity: "depends on the script",
 	},
 	{
-		Name: "EVALSHA", Arity: -3, Flags: Write | scriptFlags, Grows: GrowsByScript, Keys: withoutNotes(scriptKeys), Do: replyNoScript,
+		Name: "EVALSHA", Arity: -3, Flags: Write | scriptFlags, Grows: GrowsByScript, Keys: withoutNotes(scriptKeys), Do: replyNoScript, Traits: takesSHA,
 		Group: "scripting", Since: "2.6.0", Summary: "Runs a cached Lua script, identified by its SHA-1 digest.",
 		Syntax: "sha1 numkeys [key...] [arg...]", Complexity: "depends on the script",
 	},
 	{
-		Name: "EVALSHA_RO", Arity: -3, Flags: ReadOnly | scriptFlags, Keys: withoutNotes(scriptKeysRead), Do: replyNoScript,
+		Name: "EVALSHA_RO", Arity: -3, Flags: ReadOnly | scriptFlags, Keys: withoutNotes(scriptKeysRead), Do: replyNoScript, Traits: takesSHA,
 		Group: "scripting", Since: "7.0.0", Summary: "Runs a cached read-only Lua script, identified by its SHA-1 digest.",
 		Syntax: "sha1 numkeys [key...] [arg...]", Complexity: "depends on the script",
 	},
@@ -64,10 +64,10 @@ const NoSuchScript = "NOSCRIPT No matching script. Please use EVAL."
 func replyNoScript(_ *keyspace.Tx, _ [][]byte, w reply.Writer) { w.Error(NoSuchScript) }
 
 // BySHA reports whether the command identifies its script by hash.
-func (c *Command) BySHA() bool { return c.Name == "EVALSHA" || c.Name == "EVALSHA_RO" }
+func (c *Command) BySHA() bool { return c.Has(takesSHA) }
 
 // HasSource reports whether the command's first argument is the source of a script.
-func (c *Command) HasSource() bool { return c.Name == "EVAL" || c.Name == "EVAL_RO" }
+func (c *Command) HasSource() bool { return c.Has(takesSource) }
 
 // ReadingScript returns the descriptor of the read-only variant of a script command, such as EVAL_RO for EVAL.
 func ReadingScript(cmd *Command) *Command {

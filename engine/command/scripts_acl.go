@@ -75,7 +75,7 @@ func (r *scriptRunner) evaluateACL(cmd *Command, args [][]byte) (denied rights.D
 			}
 		}
 	}
-	if r.limits.Bound() && (cmd.Do != nil || cmd.Name == "SELECT") { // other server commands access no data
+	if r.limits.Bound() && (cmd.Do != nil || cmd.Has(SelectsDatabase)) { // other server commands access no data
 		call.Databases = cmd.DatabaseAccess(args, r.db, keyspace.Databases, nil)
 	}
 	denied, at := r.limits.Check(name, &call)

@@ -103,7 +103,7 @@ func (r *scriptRunner) findCommand(args [][]byte) *Command {
 	switch {
 	case !r.canSee(cmd):
 		return nil
-	case r.generation < redis74PayloadGeneration && isRestore(cmd.Name) && cmd.RefusedAsLogged(args):
+	case cmd.extended != nil && r.generation < cmd.extended.generation && cmd.RefusedAsLogged(args):
 		return cmd.legacyRejection
 	}
 	return cmd

@@ -191,7 +191,7 @@ func (r *scriptRunner) checkCall(cmd *Command, args [][]byte) string {
 	switch {
 	case !cmd.ArityOK(len(args)) || cmd.Do == nil:
 		return errArityInScript
-	case cmd.Flags&NoScript != 0 && !(cmd.blockSpec != nil && r.tx.Level() >= 2) || dependsOnNode(cmd):
+	case cmd.Flags&NoScript != 0 && !(cmd.blockSpec != nil && r.tx.Level() >= 2) || cmd.Has(dependsOnNode):
 		return errNotFromScript
 	}
 	if r.limits != nil {
@@ -234,9 +234,6 @@ func (r *scriptRunner) checkState(cmd *Command, args [][]byte) string {
 	return r.checkSlots(cmd, args)
 }
 
-// dependsOnNode reports whether the command is OBJECT FREQ or OBJECT IDLETIME, whose replies differ between replicas.
-func dependsOnNode(cmd *Command) bool { return cmd.Name == "FREQ" || cmd.Name == "IDLETIME" }
-
 // checkSlots returns an error if a key of the command is not in this shard, or is in a second slot when the script is
 // restricted to one. Otherwise it returns "". The keys need not have been declared.
 func (r *scriptRunner) checkSlots(cmd *Command, args [][]byte) string {
@@ -261,6 +258,15 @@ func (r *scriptRunner) checkSlots(cmd *Command, args [][]byte) string {
 // and rejects all other server commands.
 var builtinCommands = map[string]int{"PING": -1, "ECHO": 2, "SELECT": 2, "TIME": 1, "PUBLISH": 3, "SPUBLISH": 3, "WAIT": 3, "WAITAOF": 4}
 
+// serverDescriptor returns a descriptor of a server command that suffices for permission checks.
+func serverDescriptor(name string, arity int) Command {
+	cmd := Command{Name: name, Arity: arity}
+	if name == "SELECT" {
+		cmd.Traits = SelectsDatabase
+	}
+	return cmd
+}
+
 // callBuiltin handles a call of a command that is not in the command table. It checks and runs one of builtinCommands,
 // or writes an error.
 func (r *scriptRunner) callBuiltin(args [][]byte, to reply.Writer) {
@@ -268,7 +274,7 @@ func (r *scriptRunner) callBuiltin(args [][]byte, to reply.Writer) {
 		if !isWord(args[0], name) || strings.HasPrefix(name, "WAIT") && r.tx.Level() < levelScriptsMayWait {
 			continue
 		}
-		cmd := Command{Name: name, Arity: arity}
+		cmd := serverDescriptor(name, arity)
 		if !cmd.ArityOK(len(args)) {
 			to.Error(errArityInScript)
 			return
@@ -428,7 +434,7 @@ func (r *scriptRunner) Allows(args [][]byte) (allowed, exists bool) {
 	}
 	switch {
 	case !r.canSee(cmd):
-		cmd = &Command{Name: strings.ToUpper(string(args[0]))}
+		cmd = new(serverDescriptor(strings.ToUpper(string(args[0])), 0))
 	case len(cmd.Sub) > 0 && len(args) > 1 && r.canSee(cmd.Subcommand(args[1])):
 		cmd = cmd.Subcommand(args[1])
 	}

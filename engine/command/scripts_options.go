@@ -153,10 +153,10 @@ func loggedScriptCommands(commands []Command) (list []Command) {
 			prefix string
 			run    Handler
 		}{{internalPrefix, h.withOptions}, {limitedPrefix, h.withLimits}} {
-			logged, keys := c, c.Keys[0]
-			head := extraScriptArgs([]byte(form.prefix + c.Name))
+			logged, keys := c.loggedForm(form.prefix), c.Keys[0]
+			head := extraScriptArgs([]byte(logged.Name))
 			keys.Numkeys += head
-			logged.Name, logged.Arity, logged.Keys, logged.Do = form.prefix+c.Name, c.Arity-head, []KeySpec{keys}, form.run
+			logged.Arity, logged.Keys, logged.Do = c.Arity-head, []KeySpec{keys}, form.run
 			list = append(list, logged)
 		}
 	}

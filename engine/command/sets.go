@@ -13,6 +13,7 @@ import (
 var setCommands = []Command{
 	{
 		Name: "SADD", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: sAdd, probe: probeSetMembers, Event: "sadd",
+		record: verbatim, elements: elementsFrom(2, 1),
 		Group: "set", Since: "1.0.0", Summary: "Adds members to a set, creating the set if needed.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},
@@ -67,11 +68,12 @@ var setCommands = []Command{
 	},
 	{
 		Name: "SMOVE", Arity: 4, Flags: Write | Fast, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: sMove,
+		record: verbatimThenUnlink, elements: elementsFrom(3, 1),
 		Group: "set", Since: "1.0.0", Summary: "Moves a member from a source set to a destination set.",
 		Syntax: "source destination member", Complexity: "O(log(N))",
 	},
 	{
-		Name: "SPOP", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: sPop, Event: "spop",
+		Name: "SPOP", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: sPop, Event: "spop", record: byPoppedMembers,
 		Group: "set", Since: "1.0.0", Summary: "Removes and returns random members of a set.",
 		Syntax: "key [count@3.2.0]", Complexity: "O(M*log(N))",
 		Tips: []string{"nondeterministic_output"},
@@ -84,6 +86,7 @@ var setCommands = []Command{
 	},
 	{
 		Name: "SREM", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: sRem, probe: probeSetMembers, Event: "srem",
+		Traits: FreesSpace, record: verbatimOrUnlink, elements: elementsFrom(2, 1),
 		Group: "set", Since: "1.0.0", Summary: "Removes members from a set. Deletes the key when the set becomes empty.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},

@@ -16,17 +16,20 @@ import (
 var setExpireCommands = []Command{
 	{
 		Name: "SADDEX", Arity: -5, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: sAddEx,
+		record: byNamedMembers, elements: elementsAfter("MEMBERS", 1),
 		Group: "set", Since: "8.12.0", Summary: "Adds members to a set and sets their TTL, optionally only if all or none of them exist.",
 		Syntax:     "key [condition{MNX|MXX}] [expiration{" + fieldExpirySyntax + "|KEEPTTL}] " + membersSyntax,
 		Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "SEXPIRE", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: sExpire,
+		record: byNamedMembers, elements: elementsAfter("MEMBERS", 1),
 		Group: "set", Since: "8.12.0", Summary: "Sets the TTL of set members in seconds.",
 		Syntax: "key seconds " + conditionalMembersSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "SEXPIREAT", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: sExpireAt,
+		record: byNamedMembers, elements: elementsAfter("MEMBERS", 1),
 		Group: "set", Since: "8.12.0", Summary: "Makes set members expire at a Unix timestamp in seconds.",
 		Syntax: "key unix-time-seconds " + conditionalMembersSyntax, Complexity: "O(M*log(N))",
 	},
@@ -37,16 +40,19 @@ var setExpireCommands = []Command{
 	},
 	{
 		Name: "SPERSIST", Arity: -5, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: sPersist,
+		record: byNamedMembers, elements: elementsAfter("MEMBERS", 1),
 		Group: "set", Since: "8.12.0", Summary: "Removes the TTL of set members.",
 		Syntax: "key " + membersSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "SPEXPIRE", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: sPExpire,
+		record: byNamedMembers, elements: elementsAfter("MEMBERS", 1),
 		Group: "set", Since: "8.12.0", Summary: "Sets the TTL of set members in milliseconds.",
 		Syntax: "key milliseconds " + conditionalMembersSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "SPEXPIREAT", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: sPExpireAt,
+		record: byNamedMembers, elements: elementsAfter("MEMBERS", 1),
 		Group: "set", Since: "8.12.0", Summary: "Makes set members expire at a Unix timestamp in milliseconds.",
 		Syntax: "key unix-time-milliseconds " + conditionalMembersSyntax, Complexity: "O(M*log(N))",
 	},

@@ -30,12 +30,14 @@ var sortKeySpecs = []KeySpec{
 var sortCommands = []Command{
 	{
 		Name: "SORT", Arity: -2, Flags: Write | DenyOOM | MovableKeys, Grows: GrowsByKeys, Keys: sortKeySpecs, Do: sortAny, Gets: true,
+		Traits: readsPatterns, clusterError: sortClusterError,
 		Group: "generic", Since: "1.0.0", Summary: "Sorts the elements of a list, set or sorted set, and returns or stores the result.",
 		Syntax: "key [BY pattern#1] [LIMIT offset_count(offset count)] [GET... pattern#1] [order{ASC|DESC}] [sorting=ALPHA] [STORE destination]", Complexity: "O(N+M*log(M))",
 		Extra: "-keyspace set sortedset list dangerous",
 	},
 	{
 		Name: "SORT_RO", Arity: -2, Flags: ReadOnly | MovableKeys, Keys: sortKeySpecs[:2], Do: sortReadOnly,
+		Traits: readsPatterns, clusterError: sortClusterError,
 		Group: "generic", Since: "7.0.0", Summary: "Returns the sorted elements of a list, set or sorted set. Read-only variant of SORT.",
 		Syntax: "key [BY pattern#1] [LIMIT offset_count(offset count)] [GET... pattern#1] [order{ASC|DESC}] [sorting=ALPHA]", Complexity: "O(N+M*log(M))",
 		Extra: "-keyspace set sortedset list dangerous",

@@ -11,6 +11,7 @@ import (
 var streamCommands = []Command{
 	{
 		Name: "XADD", Arity: -5, Flags: Write | DenyOOM | Fast, Do: xAdd, probe: probeXAdd,
+		Traits: producesStream, record: byEntry,
 		Keys: []KeySpec{{
 			First: 1, Last: 1, Step: 1, Use: RW | Update, Notes: "UPDATE instead of INSERT because of the optional trimming feature",
 		}},
@@ -20,6 +21,7 @@ var streamCommands = []Command{
 	},
 	{
 		Name: "XDEL", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: xDel, Event: "xdel",
+		Traits: FreesSpace, record: verbatim,
 		Group: "stream", Since: "5.0.0", Summary: "Deletes stream entries by ID and returns the number deleted.",
 		Syntax: "key id...", Complexity: "O(M*log(N))",
 	},
@@ -40,12 +42,14 @@ var streamCommands = []Command{
 	},
 	{
 		Name: "XSETID", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: xSetID, Event: "xsetid",
+		Traits: producesStream, record: verbatim,
 		Group: "stream", Since: "5.0.0", Summary: "Sets the last generated ID of a stream.",
 		Syntax:     "key last-id [ENTRIESADDED entries_added:integer@7.0.0] [MAXDELETEDID max_deleted_entry_id@7.0.0]",
 		Complexity: "O(log(N))",
 	},
 	{
 		Name: "XTRIM", Arity: -4, Flags: Write, Keys: oneKey(RW | Delete), Do: xTrim, Event: "xtrim",
+		Traits: FreesSpace, record: byLength,
 		Group: "stream", Since: "5.0.0", Summary: "Deletes the oldest entries of a stream, by maximum length or minimum ID.",
 		Syntax: "key " + trimSyntax + " [" + refsSyntax + "]", Complexity: "O(log(N)+M)", Tips: []string{"nondeterministic_output"},
 	},

@@ -10,24 +10,24 @@ import (
 // streamGroupCommands operate on consumer groups.
 var streamGroupCommands = []Command{
 	{
-		Name: "XACK", Arity: -4, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: xAck, Gets: true,
+		Name: "XACK", Arity: -4, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: xAck, Gets: true, record: verbatim,
 		Group: "stream", Since: "5.0.0", Summary: "Acknowledges entries and removes them from the group's pending list.",
 		Syntax: "key group id...", Complexity: "O(M*log(N))",
 	},
 	{
-		Name: "XAUTOCLAIM", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: xAutoClaim, Gets: true,
+		Name: "XAUTOCLAIM", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: xAutoClaim, Gets: true, record: byHandler,
 		Group: "stream", Since: "6.2.0", Summary: "Scans a group's pending list from an ID and transfers idle entries to a consumer.",
 		Syntax: "key group consumer min-idle-time start:string [COUNT count] [JUSTID]", Complexity: "O(M*log(N))",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
-		Name: "XCLAIM", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: xClaim, Gets: true,
+		Name: "XCLAIM", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: xClaim, Gets: true, record: byHandler,
 		Group: "stream", Since: "5.0.0", Summary: "Transfers pending entries to a consumer if they have been idle long enough.",
 		Syntax:     "key group consumer min-idle-time id... [IDLE ms:integer] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
 		Complexity: "O(M*log(N))", Tips: []string{"nondeterministic_output"},
 	},
 	{
-		Name: "XGROUP", Arity: -2,
+		Name: "XGROUP", Arity: -2, record: verbatim,
 		Group: "stream", Since: "5.0.0", Summary: "Manages consumer groups and consumers.",
 		Sub: []Command{
 			{

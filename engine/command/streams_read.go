@@ -14,12 +14,13 @@ import (
 // streamReadCommands read entries from one or more streams.
 var streamReadCommands = []Command{
 	{
-		Name: "XREAD", Arity: -4, Flags: ReadOnly | Blocking | MovableKeys, Keys: streamKeys(1), Do: xRead,
+		Name: "XREAD", Arity: -4, Flags: ReadOnly | Blocking | MovableKeys, Keys: streamKeys(1), Do: xRead, Traits: readsStreams,
 		Group: "stream", Since: "5.0.0", Summary: "Returns the entries after given IDs from one or more streams. Can block until entries arrive.",
 		Syntax: "[COUNT count] [MAXCOUNT maxcount:integer@8.10.0] [MAXSIZE maxsize:integer@8.10.0] [BLOCK milliseconds] STREAMS streams(key... id...)", Complexity: "O(K*log(N)+M)",
 	},
 	{
 		Name: "XREADGROUP", Arity: -7, Flags: Write | Blocking | MovableKeys, Keys: streamKeys(4, Operands{"GROUP", 2}), Do: xReadGroup,
+		Traits: readsStreams, record: byHandler,
 		Group: "stream", Since: "5.0.0", Summary: "Delivers new entries to a consumer of a group, or returns its pending entries. Can block until entries arrive.",
 		Syntax: "GROUP group_consumer(group consumer) [COUNT count] [MAXCOUNT maxcount:integer@8.10.0] [MAXSIZE maxsize:integer@8.10.0] [BLOCK milliseconds] " +
 			"[CLAIM min-idle-time:integer@8.4.0] [NOACK] STREAMS streams(key... id...)",
@@ -372,10 +373,10 @@ type StreamWaiter interface {
 // WantsEntries parses an XREAD or XREADGROUP with BLOCK. The caller has checked the arity. ok is false for other
 // commands, without BLOCK, or if the arguments are invalid, which the handler then reports.
 func WantsEntries(cmd *Command, args [][]byte) (x Wanted, ok bool) {
-	if cmd.Name != "XREAD" && cmd.Name != "XREADGROUP" {
+	if !cmd.Has(readsStreams) {
 		return x, false
 	}
-	r := streamRead{grouped: cmd.Name == "XREADGROUP"}
+	r := streamRead{grouped: cmd.Flags&Write != 0}
 	if !r.parse(args, reply.Discard) || !r.blocks {
 		return x, false
 	}

@@ -15,11 +15,12 @@ import (
 var streamReleaseCommands = []Command{
 	{
 		Name: "XCFGSET", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: xCfgSet,
+		Traits: producesStream, record: byHandler,
 		Group: "stream", Since: "8.6.0", Summary: "Sets how long a stream remembers idempotent IDs, and how many per producer.",
 		Syntax: "key [IDMP-DURATION idmp-duration:integer] [IDMP-MAXSIZE idmp-maxsize:integer]", Complexity: "O(N), where N is the number of messages that the stream knows",
 	},
 	{
-		Name: "XNACK", Arity: -7, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: xNack,
+		Name: "XNACK", Arity: -7, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: xNack, record: byHandler,
 		Group: "stream", Since: "8.8.0", Summary: "Releases pending entries so that another consumer can claim them immediately.",
 		Syntax: "key group mode{SILENT|FAIL|FATAL} IDS ids(numids:integer id...) [RETRYCOUNT count] [FORCE]", Complexity: "O(M*log(N))",
 	},

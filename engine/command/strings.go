@@ -1,27 +1,28 @@
 package command
 
 import (
+	"slices"
+
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
-	"slices"
 )
 
 // stringCommands are the basic commands on strings. The options of SET and GETEX are parsed in strings_options.go. The
 // handlers for numbers, ranges and LCS have their own files.
 var stringCommands = []Command{
 	{
-		Name: "APPEND", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: appendString, Event: "append",
+		Name: "APPEND", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: appendString, Event: "append", record: verbatim,
 		Group: "string", Since: "2.0.0", Summary: "Appends bytes to a string, creating the key if needed.",
 		Syntax: "key value", Complexity: "O(N)",
 	},
 	{
-		Name: "DECR", Arity: 2, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: decr, Event: "incrby",
+		Name: "DECR", Arity: 2, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: decr, Event: "incrby", Traits: Deferrable,
 		Group: "string", Since: "1.0.0", Summary: "Decrements the integer in a string by one.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "DECRBY", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: decrBy, Event: "incrby",
+		Name: "DECRBY", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: decrBy, Event: "incrby", Traits: Deferrable,
 		Group: "string", Since: "1.0.0", Summary: "Decrements the integer in a string by a given amount.",
 		Syntax: "key decrement", Complexity: "O(1)",
 	},
@@ -31,12 +32,12 @@ var stringCommands = []Command{
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "GETDEL", Arity: 2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: getDel, Gets: true,
+		Name: "GETDEL", Arity: 2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: getDel, Gets: true, Traits: Deferrable | FreesSpace,
 		Group: "string", Since: "6.2.0", Summary: "Returns the value of a string key and deletes the key.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "GETEX", Arity: -2, Flags: Write | Fast, Do: getEx, Gets: true,
+		Name: "GETEX", Arity: -2, Flags: Write | Fast, Do: getEx, Gets: true, record: byDeadline,
 		Keys: []KeySpec{{
 			First: 1, Last: 1, Step: 1, Use: RW | Access | Update, Notes: "RW and UPDATE because it changes the TTL",
 		}},
@@ -49,17 +50,17 @@ var stringCommands = []Command{
 		Syntax: "key start end", Complexity: "O(N)",
 	},
 	{
-		Name: "GETSET", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: getSet, Gets: true,
+		Name: "GETSET", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: getSet, Gets: true, Traits: Deferrable,
 		Group: "string", Since: "1.0.0", Summary: "Sets a string key and returns its previous value.",
 		Syntax: "key value", Complexity: "O(1)",
 	},
 	{
-		Name: "INCR", Arity: 2, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: incr, Event: "incrby",
+		Name: "INCR", Arity: 2, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: incr, Event: "incrby", Traits: Deferrable,
 		Group: "string", Since: "1.0.0", Summary: "Increments the integer in a string by one.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "INCRBY", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: incrBy, Event: "incrby",
+		Name: "INCRBY", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: incrBy, Event: "incrby", Traits: Deferrable,
 		Group: "string", Since: "1.0.0", Summary: "Increments the integer in a string by a given amount.",
 		Syntax: "key increment", Complexity: "O(1)",
 	},
@@ -82,13 +83,14 @@ var stringCommands = []Command{
 	},
 	{
 		Name: "MSET", Arity: -3, Flags: Write | DenyOOM, Do: mSet,
+		blind: always, overwrites: always,
 		Keys:  []KeySpec{{First: 1, Last: -1, Step: 2, Use: OW | Update}},
 		Group: "string", Since: "1.0.1", Summary: "Sets multiple string keys in one atomic step.",
 		Syntax: "key_value(key value)...", Complexity: "O(N)",
 		Tips: []string{"request_policy:multi_shard", "response_policy:all_succeeded"},
 	},
 	{
-		Name: "MSETNX", Arity: -3, Flags: Write | DenyOOM, Do: mSetNX,
+		Name: "MSETNX", Arity: -3, Flags: Write | DenyOOM, Do: mSetNX, blind: always,
 		Keys:  []KeySpec{{First: 1, Last: -1, Step: 2, Use: OW | Insert}},
 		Group: "string", Since: "1.0.1", Summary: "Atomically sets multiple string keys, only if none of them exists.",
 		// no multi_shard tip: splitting the command would break its all-or-nothing condition
@@ -96,11 +98,13 @@ var stringCommands = []Command{
 	},
 	{
 		Name: "PSETEX", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey(OW | Update), Do: pSetEx,
+		Traits: Deferrable, blind: always, overwrites: always,
 		Group: "string", Since: "2.6.0", Summary: "Sets a string key with a TTL in milliseconds.",
 		Syntax: "key milliseconds value", Complexity: "O(1)",
 	},
 	{
 		Name: "SET", Arity: -3, Flags: Write | DenyOOM, Do: set,
+		Traits: Deferrable, blind: setIsBlind, overwrites: setOverwrites, variableUse: setKeyUse, extended: &extendedSet,
 		Keys: []KeySpec{{
 			First: 1, Last: 1, Step: 1, Use: RW | Access | Update | VariableFlags,
 			Notes: "RW and ACCESS due to the optional `GET` argument",
@@ -110,21 +114,24 @@ var stringCommands = []Command{
 	},
 	{
 		Name: "SETEX", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey(OW | Update), Do: setEx,
+		Traits: Deferrable, blind: always, overwrites: always,
 		Group: "string", Since: "2.0.0", Summary: "Sets a string key with a TTL in seconds.",
 		Syntax: "key seconds value", Complexity: "O(1)",
 	},
 	{
 		Name: "SETNX", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Insert), Do: setNX,
+		Traits: Deferrable, blind: always,
 		Group: "string", Since: "1.0.0", Summary: "Sets a string key unless it already exists.",
 		Syntax: "key value", Complexity: "O(1)",
 	},
 	{
 		Name: "SETRANGE", Arity: 4, Flags: Write | DenyOOM, Grows: GrowsToOffset, Keys: oneKey(RW | Update), Do: setRange, Event: "setrange",
+		offset: setRangeOffset, record: verbatim,
 		Group: "string", Since: "2.2.0", Summary: "Overwrites part of a string, starting at a byte offset.",
 		Syntax: "key offset value", Complexity: "O(N)",
 	},
 	{
-		Name: "STRLEN", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: strLen,
+		Name: "STRLEN", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: strLen, blind: always,
 		Group: "string", Since: "2.2.0", Summary: "Returns the length of a string in bytes.",
 		Syntax: "key", Complexity: "O(1)",
 	},

@@ -13,12 +13,12 @@ import (
 // stringCompareCommands compute the digest of a string, or delete a key depending on its value.
 var stringCompareCommands = []Command{
 	{
-		Name: "DELEX", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: delEx,
+		Name: "DELEX", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: delEx, Traits: FreesSpace,
 		Group: "string", Since: "8.4.0", Summary: "Deletes a key, optionally only if its value or digest meets a condition.",
 		Syntax: "key [condition{IFEQ ifeq-value|IFNE ifne-value|IFDEQ ifdeq-digest:integer|IFDNE ifdne-digest:integer}]", Complexity: "O(N)",
 	},
 	{
-		Name: "DELIFEQ", Arity: 3, Flags: Write, Keys: oneKey(RM | Access | Delete), Do: delIfEq,
+		Name: "DELIFEQ", Arity: 3, Flags: Write, Keys: oneKey(RM | Access | Delete), Do: delIfEq, Traits: FreesSpace,
 		Group: "string", Since: "9.0.0", Summary: "Deletes a key if its value equals a given string.",
 		Syntax: "key value", Complexity: "O(N)",
 	},

@@ -91,6 +91,7 @@ func init() {
 	for i := range commandTable {
 		commandTable[i].initEvents()
 		commandTable[i].initFeeds()
+		commandTable[i].initRecordModes()
 		commandTable[i].initGeneration()
 		commandTable[i].initLegacyRejection()
 	}

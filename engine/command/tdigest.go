@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/bloom"
 	"github.com/larder-db/larder/engine/value/tdigest"
@@ -14,7 +15,7 @@ import (
 // tdigestCommands operate on t-digests. Replies and errors match RedisBloom.
 var tdigestCommands = []Command{
 	{
-		Name: "TDIGEST.ADD", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: tdigestAdd, Event: "tdigest.add",
+		Name: "TDIGEST.ADD", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: tdigestAdd, Event: "tdigest.add", legacyAccess: rights.Read,
 		Group: "tdigest", Since: "8.0.0", Summary: "Adds observations to a t-digest.", Syntax: "key value:double...", Complexity: "O(N)",
 	},
 	{

@@ -9,17 +9,17 @@ import (
 // zsetPopCommands remove and return the members with the lowest or highest scores.
 var zsetPopCommands = []Command{
 	{
-		Name: "ZMPOP", Arity: -4, Flags: Write | MovableKeys, Keys: numKeysSpec(1, RW|Access|Delete), Do: zMPop,
+		Name: "ZMPOP", Arity: -4, Flags: Write | MovableKeys, Keys: numKeysSpec(1, RW|Access|Delete), Do: zMPop, record: verbatim,
 		Group: "sorted-set", Since: "7.0.0", Summary: "Pops the lowest- or highest-scoring members of the first non-empty sorted set.",
 		Syntax: "numkeys key... where{MIN|MAX} [COUNT count]", Complexity: "O(K+M*log(N))",
 	},
 	{
-		Name: "ZPOPMAX", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: zPopMax, Event: "zpopmax",
+		Name: "ZPOPMAX", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: zPopMax, Event: "zpopmax", record: verbatim,
 		Group: "sorted-set", Since: "5.0.0", Summary: "Removes and returns the highest-scoring members of a sorted set.",
 		Syntax: "key [count]", Complexity: "O(M*log(N))",
 	},
 	{
-		Name: "ZPOPMIN", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: zPopMin, Event: "zpopmin",
+		Name: "ZPOPMIN", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: zPopMin, Event: "zpopmin", record: verbatim,
 		Group: "sorted-set", Since: "5.0.0", Summary: "Removes and returns the lowest-scoring members of a sorted set.",
 		Syntax: "key [count]", Complexity: "O(M*log(N))",
 	},

@@ -40,16 +40,19 @@ var zsetRangeCommands = []Command{
 	},
 	{
 		Name: "ZREMRANGEBYLEX", Arity: 4, Flags: Write, Keys: oneKey(RW | Delete), Do: zRemRangeByLex, Event: "zremrangebylex",
+		Traits: FreesSpace, record: verbatim,
 		Group: "sorted-set", Since: "2.8.9", Summary: "Removes the members of a sorted set in a lexicographical range.",
 		Syntax: "key min max", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "ZREMRANGEBYRANK", Arity: 4, Flags: Write, Keys: oneKey(RW | Delete), Do: zRemRangeByRank, Event: "zremrangebyrank",
+		Traits: FreesSpace, record: verbatim,
 		Group: "sorted-set", Since: "2.0.0", Summary: "Removes the members of a sorted set in a rank range.",
 		Syntax: "key start stop", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "ZREMRANGEBYSCORE", Arity: 4, Flags: Write, Keys: oneKey(RW | Delete), Do: zRemRangeByScore, Event: "zremrangebyscore",
+		Traits: FreesSpace, record: verbatim,
 		Group: "sorted-set", Since: "1.2.0", Summary: "Removes the members of a sorted set in a score range.",
 		Syntax: "key min:double max:double", Complexity: "O(log(N)+M)",
 	},

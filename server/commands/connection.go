@@ -17,7 +17,7 @@ var connectionRows = []session.Row{
 		Summary: "Returns PONG, or the given message.", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"}}, Run: ping, Denied: session.Client.RoutingError, Anytime: true, Subscribed: true},
 	{Command: command.Command{Name: "ECHO", Arity: 2, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Group: "connection", Since: "1.0.0",
 		Summary: "Returns the given message."}, Run: echo, Anytime: true},
-	{Command: command.Command{Name: "SELECT", Arity: 2, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Group: "connection", Since: "1.0.0",
+	{Command: command.Command{Name: "SELECT", Arity: 2, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Traits: command.SelectsDatabase, Group: "connection", Since: "1.0.0",
 		Summary: "Selects the database for this connection."}, Run: selectDB, Anytime: true},
 	{Command: command.Command{Name: "QUIT", Arity: -1, Flags: command.AllowBusy | command.NoScript | command.Loading | command.Stale | command.Fast | command.NoAuth, Group: "connection", Since: "1.0.0",
 		Summary: "Closes this connection after sending its pending replies."}, Run: quit, InMulti: true, Subscribed: true},

@@ -15,7 +15,7 @@ import (
 func (p *Process) migrateRows() []session.Row {
 	return []session.Row{{
 		Command: command.Command{
-			Name: "MIGRATE", Arity: -6, Flags: command.Write | command.MovableKeys, Group: "generic", Since: "2.6.0", Extra: "keyspace dangerous",
+			Name: "MIGRATE", Arity: -6, Flags: command.Write | command.MovableKeys, Traits: command.KeyPlaceholder, Group: "generic", Since: "2.6.0", Extra: "keyspace dangerous",
 			Keys: []command.KeySpec{
 				{First: 3, Last: 3, Step: 1, Use: command.RW | command.Access | command.Delete},
 				{

@@ -1,7 +1,6 @@
 package commands
 
 import (
-	"slices"
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
@@ -32,7 +31,7 @@ func (p *Process) searchRows() []session.Row {
 			Syntax: "index [ON type{HASH|JSON}] [PREFIX count:integer prefix...] [LANGUAGE language] [STOPWORDS count:integer stopword...] SCHEMA field...", Complexity: "O(1), then O(N) in the background",
 		})),
 		p.searchRow((*search.Service).DropIndex, command.Command{
-			Name: "FT.DROPINDEX", Arity: -2, Flags: searchWriteFlags, Extra: "dangerous", Summary: "Deletes a search index and, with DD, its documents.",
+			Name: "FT.DROPINDEX", Arity: -2, Flags: searchWriteFlags, Traits: command.FreesSpace, Extra: "dangerous", Summary: "Deletes a search index and, with DD, its documents.",
 			Syntax: "index [DD]", Complexity: "O(1), or O(N) with DD",
 		}),
 		p.searchRow((*search.Service).Drop, command.Command{
@@ -46,11 +45,11 @@ func (p *Process) searchRows() []session.Row {
 			Name: "FT.INFO", Arity: 2, Flags: searchReadFlags, Summary: "Returns the definition and the statistics of a search index.", Syntax: "index", Complexity: "O(1)",
 		}),
 		p.searchRow((*search.Service).Search, command.Command{
-			Name: "FT.SEARCH", Arity: -3, Flags: searchReadFlags, Summary: "Returns the documents that match a query.", Complexity: "O(N)",
+			Name: "FT.SEARCH", Arity: -3, Flags: searchReadFlags, Traits: command.RunsQuery, Summary: "Returns the documents that match a query.", Complexity: "O(N)",
 			Syntax: "index query [NOCONTENT] [VERBATIM] [WITHSCORES] [RETURN count:integer field...] [SCORER scorer] [SORTBY field] [order{ASC|DESC}] [LIMIT limit(offset:integer count:integer)] " + searchParams,
 		}),
 		p.searchRow((*search.Service).Aggregate, command.Command{
-			Name: "FT.AGGREGATE", Arity: -3, Flags: searchReadFlags, Summary: "Groups, transforms and sorts the documents that match a query.", Complexity: "O(N)",
+			Name: "FT.AGGREGATE", Arity: -3, Flags: searchReadFlags, Traits: command.RunsQuery, Summary: "Groups, transforms and sorts the documents that match a query.", Complexity: "O(N)",
 			Syntax: "index query [VERBATIM] [ADDSCORES] [step...] [WITHCURSOR] " + searchParams,
 		}),
 		{
@@ -64,7 +63,7 @@ func (p *Process) searchRows() []session.Row {
 					Run:     cursorHelp,
 				},
 				withoutResend(p.searchRow((*search.Service).ReadCursor, command.Command{
-					Name: "READ", Arity: -4, Flags: searchReadFlags, Summary: "Returns the next rows of a cursor.",
+					Name: "READ", Arity: -4, Flags: searchReadFlags, Traits: command.RunsQuery, Summary: "Returns the next rows of a cursor.",
 					Syntax: "index cursor-id:integer [COUNT count:integer]", Complexity: "O(M)",
 				})),
 			},
@@ -90,11 +89,11 @@ func (p *Process) newerSearchRows() []session.Row {
 			Name: "FT.ALIASDEL", Arity: 2, Flags: searchWriteFlags, Summary: "Deletes an alias of a search index.", Syntax: "alias", Complexity: "O(1)",
 		}),
 		p.searchRow((*search.Service).Hybrid, command.Command{
-			Name: "FT.HYBRID", Arity: -7, Flags: searchReadFlags, Summary: "Combines the best hits of a text query and a vector query.", Complexity: "O(N)",
+			Name: "FT.HYBRID", Arity: -7, Flags: searchReadFlags, Traits: command.RunsQuery, Summary: "Combines the best hits of a text query and a vector query.", Complexity: "O(N)",
 			Syntax: "index SEARCH query [SCORER scorer] VSIM field vector [clause...] [step...] " + searchParams,
 		}),
 		p.searchRow((*search.Service).TagValues, command.Command{
-			Name: "FT.TAGVALS", Arity: 3, Flags: searchReadFlags, Extra: "dangerous", Summary: "Lists the distinct tags of a field.", Syntax: "index field", Complexity: "O(N)",
+			Name: "FT.TAGVALS", Arity: 3, Flags: searchReadFlags, Traits: command.RunsQuery, Extra: "dangerous", Summary: "Lists the distinct tags of a field.", Syntax: "index field", Complexity: "O(N)",
 		}),
 		p.searchRow((*search.Service).Explain, command.Command{
 			Name: "FT.EXPLAIN", Arity: -3, Flags: searchReadFlags, Summary: "Shows how a query is parsed.", Syntax: "index query " + searchParams, Complexity: "O(1)",
@@ -146,7 +145,7 @@ var documentAccess = map[string]func(args [][]byte) bool{
 func (p *Process) searchRow(h search.Handler, c command.Command) session.Row {
 	c.Group, c.Since = "search", "8.0.0"
 	start := session.Client.Coordinate // so that an index can be inspected and dropped while queries wait for it
-	if slices.Contains([]string{"FT.SEARCH", "FT.AGGREGATE", "FT.HYBRID", "FT.TAGVALS", "READ"}, c.Name) {
+	if c.Has(command.RunsQuery) {
 		start = session.Client.Search
 	}
 	return session.Row{Command: c, AtLeader: true, AccessesData: documentAccess[c.Name], Run: func(c session.Client, args [][]byte, _ *resp.Writer) {

@@ -240,7 +240,7 @@ func (c *Console) checkCommand(args [][]byte, changes bool) string {
 // isStateless reports whether a command leaves the session's state unchanged.
 func (c *Console) isStateless(args [][]byte) bool {
 	e := c.Host.Table.Called(args)
-	return e == nil || e.Own == nil || e.OnlyTells(args) && e.Row.Name != "SELECT"
+	return e == nil || e.Own == nil || e.OnlyTells(args) && !e.Row.Has(command.SelectsDatabase)
 }
 
 // batch is the state of one request while its calls run.

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -66,13 +65,6 @@ func (n *Node) logIsExhausted() bool {
 	return log.PrepareErr != nil && log.Room < r.fileSize
 }
 
-// deletionCommands are the commands that remove data and need next to no space.
-var deletionCommands = map[string]bool{
-	"DEL": true, "UNLINK": true, "DELEX": true, "DELIFEQ": true, "GETDEL": true, "FLUSHDB": true, "FLUSHALL": true, "FT.DROPINDEX": true,
-	"HDEL": true, "SREM": true, "LPOP": true, "RPOP": true, "LTRIM": true, "XDEL": true, "XTRIM": true,
-	"ZREM": true, "ZREMRANGEBYRANK": true, "ZREMRANGEBYSCORE": true, "ZREMRANGEBYLEX": true,
-}
-
 // refusesGrowth reports whether writes that add data are refused, because this node or its quorum lacks disk space, or
 // because failing checkpoints have exhausted the memory.
 func (sh *Shard) refusesGrowth() bool {
@@ -91,8 +83,8 @@ func (sh *Shard) cannotPersist(row *command.Command) bool {
 		return false
 	}
 	stopsWrites := n.config.Load().StopWritesOnBgsaveError
-	if deletionCommands[row.Name] {
-		return stopsWrites && !n.shortOfSpace() || !strings.HasPrefix(row.Name, "FLUSH") && n.logIsExhausted()
+	if row.Has(command.FreesSpace) {
+		return stopsWrites && !n.shortOfSpace() || row.Flags&command.TouchesAll == 0 && n.logIsExhausted()
 	}
 	return stopsWrites || failing && sh.Engine.Keys().Pressure() == keyspace.Hard
 }

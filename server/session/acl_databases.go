@@ -73,7 +73,7 @@ func (s *session) nextDB() int {
 
 // followSelect updates the open transaction's database if a queued command is a valid SELECT.
 func (s *session) followSelect(q *queuedCommand) {
-	if q.entry.Row.Name == "SELECT" {
+	if q.entry.Row.Has(command.SelectsDatabase) {
 		if db, errText := s.parseDBIndex(q.args[1]); errText == "" {
 			s.multi.db = db
 		}

@@ -18,7 +18,7 @@ func (s *session) isImporter() bool {
 // tryRead runs a read on the loop's reader and returns the writer with its reply. On a replica, and while the shard
 // does not delete expired keys (as during an import), such keys count as absent and the outcome is never engine.Due.
 func (s *session) tryRead(ls *loopShard, row *command.Command, args [][]byte) (w *resp.Writer, outcome engine.Outcome, err error) {
-	ls.reader.SetNoTouch(s.client.NoTouch && row.Name != "TOUCH")
+	ls.reader.SetNoTouch(s.client.NoTouch && !row.Has(command.AlwaysTouches))
 	ls.reader.SetImporter(s.isImporter())
 	w = s.writer()
 	if ls.shard.Leads() || !s.mayReadStale() {
@@ -43,7 +43,7 @@ func WriteRefusal(sh *node.Shard, row *command.Command, importer bool) string {
 	if at := sh.Engine.Keys().Following(); at != nil && row.Flags&command.Write != 0 {
 		return fmt.Sprintf("%s It is a standby of cluster %.8s.", command.ReadOnlyReplica, at.Cluster)
 	}
-	if row.Flags&command.Write != 0 && sh.Engine.Keys().Importing() && !importer && row.Name != "FLUSHALL" && row.Name != "IMPORT.SET" {
+	if row.Flags&command.Write != 0 && sh.Engine.Keys().Importing() && !importer && !row.Has(command.AllowedDuringImport) {
 		return command.ReadOnlyReplica
 	}
 	return sh.Refuse(row)

@@ -125,7 +125,7 @@ func NewTable(renames func(name string) (string, bool), thresholds func() comman
 		e.access, e.oneKey = e.Row.OneKey()
 		if e.Own == nil {
 			e.fanOut = fanOuts[strings.ToUpper(name)]
-			e.differsInCluster = e.fanOut != nil || slices.Contains(command.OtherInCluster, e.Row.Name)
+			e.differsInCluster = e.fanOut != nil || e.Row.RestrictedInCluster()
 		}
 		e.quickRead = e.Own == nil && !e.Container() && e.Row.Flags&(command.Write|command.LongRead|command.RunsScript) == 0
 	}

@@ -12,7 +12,7 @@ func (s *session) callRefusal(sh *node.Shard, row *command.Command, args [][]byt
 		return why
 	}
 	db := s.nextDB()
-	if row.Name == "COPY" || row.Name == "MOVE" { // only the destination grows
+	if row.Has(command.CrossesDatabases) { // only the destination grows
 		var buffer [2]rights.DatabaseUse
 		uses := row.DatabaseAccess(args, db, s.host.Config.Load().Databases, buffer[:0])
 		db = uses[len(uses)-1].DB

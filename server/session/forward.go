@@ -155,7 +155,7 @@ func (s *session) forwardExec(e *Entry) bool {
 	c.skippedReplies = 1
 	for i := range x.steps {
 		step := &x.steps[i]
-		moves := step.entry.Row.Name == "SELECT" || step.entry.Row.Name == "HELLO" && len(step.args) == 2
+		moves := step.entry.Row.Has(command.SelectsDatabase) || step.entry.Row.Name == "HELLO" && len(step.args) == 2
 		if step.forwarded = !step.isData && step.entry.AtLeader(); !step.isData && !step.forwarded && !moves {
 			continue
 		}

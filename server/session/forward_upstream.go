@@ -509,7 +509,7 @@ func (u *upstream) mayBlock() bool {
 				return false
 			}
 			row := c.entry.Row
-			return row.Flags&command.Blocking != 0 || row.Name == "WAIT" || row.Name == "WAITAOF"
+			return row.Flags&command.Blocking != 0 || row.Has(command.WaitsForReplicas)
 		}
 	}
 	return false

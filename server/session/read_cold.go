@@ -48,7 +48,7 @@ func (s *session) awaitColdTransaction(ls *loopShard) bool {
 	for _, q := range s.multi.queue {
 		if q.entry.Own == nil {
 			ls.reader.CollectCold(&ls.cold, q.entry.Row, db, q.args)
-		} else if q.entry.Row.Name == "SELECT" {
+		} else if q.entry.Row.Has(command.SelectsDatabase) {
 			if n, wrong := s.parseDBIndex(q.args[1]); wrong == "" {
 				db = n
 			}

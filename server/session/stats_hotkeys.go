@@ -1,7 +1,6 @@
 package session
 
 import (
-	"strings"
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
@@ -17,7 +16,7 @@ func (h *Host) ConfigureHotKeys(v *config.Values) {
 // countKeys adds the keys of a completed command to the hot key counters selected by counts. reply is the size of the
 // reply in bytes.
 func (l *Loop) countKeys(counts uint32, db int, e *Entry, args [][]byte, took time.Duration, reply int) {
-	if strings.HasPrefix(e.Name, "object|") { // commands that only inspect a key do not count as uses
+	if e.Row.Has(command.InspectsKey) {
 		counts &^= hotkeys.Used
 	}
 	places, whole := l.keyIndexes.lookup(e.Row, args)

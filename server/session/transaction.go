@@ -234,7 +234,7 @@ func (s *session) newExecution(e *Entry) *execution {
 				x.hasFills = x.hasFills || leased
 			}
 			data = command.AppendNested(data, db, args)
-		case q.entry.Row.Name == "SELECT":
+		case q.entry.Row.Has(command.SelectsDatabase):
 			if n, err := s.parseDBIndex(q.args[1]); err == "" {
 				db = n
 			}

@@ -1,0 +1,42 @@
+package command
+
+// Traits are the properties of a command that select how Larder treats it. Unlike Flags, they have no counterpart in
+// Redis, and a transaction does not combine those of its commands. Code outside a handler tests a trait or another
+// descriptor field instead of the command's name, which a subcommand may share.
+type Traits uint32
+
+// Command traits.
+const (
+	// Deferrable marks a write that a restart may replay out of order with those of other slots. It must use no random
+	// numbers and allocate no collection number. Only calls with one key are deferred.
+	Deferrable Traits = 1 << iota
+
+	Renames             // moves a value to another key or database
+	CrossesDatabases    // may write a key in another database than the selected one
+	SelectsDatabase     // selects the database in args[1] for the client's later commands
+	FreesSpace          // removes data and needs next to no space, so it is allowed on a full disk
+	AllowedDuringImport // a write that any client may run during an import from a running server
+	AlwaysTouches       // updates the access times of its keys even after CLIENT NO-TOUCH
+	InspectsKey         // reports on a key without using it, so the key does not become hot
+	WaitsForReplicas    // may delay its reply like a Blocking command
+	RunsQuery           // evaluates a search query, so it queues for a search worker
+	KeyPlaceholder      // its first key argument is empty, and not a key, if further keys follow
+
+	takesSource      // args[1] is the source of a script
+	takesSHA         // args[1] is the hash of a script
+	takesFunction    // args[1] is the name of a function
+	isLoggedForm     // the LARDER.<name> form of a client command; see loggedForm
+	dependsOnNode    // its reply differs between replicas, so scripts cannot call it
+	usesAllDatabases // needs permission for every database
+	readsPatterns    // reads the keys that its BY and GET patterns yield
+	readsStreams     // has the options of XREAD, or of XREADGROUP if it is a write
+	onlyAdds         // never removes elements that a blocked client waits for
+	producesStream   // writes a stream as its producer, which the stream of a feed does not allow
+	ignoresStreams   // never reads the entries of a stream, although its group may; see feedTraits
+)
+
+// Has reports whether the command has any of the traits.
+func (c *Command) Has(t Traits) bool { return c.Traits&t != 0 }
+
+// always is the predicate of a property that does not depend on the arguments.
+func always([][]byte) bool { return true }

@@ -137,9 +137,6 @@ func (f *Front) dropFilters(sp *Space, keep int64) {
 	}
 }
 
-// FilterBytes returns the memory that the filters use.
-func (f *Front) FilterBytes() int64 { return f.filters.bytes }
-
 // HasFilterBuilds reports whether BeginFilterBuild may have work.
 func (f *Front) HasFilterBuilds() bool { return len(f.filters.queue) > 0 }
 

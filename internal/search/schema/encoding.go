@@ -70,15 +70,6 @@ func argumentLists(spec []byte) ([][][]byte, error) {
 	return lists, nil
 }
 
-// Args is the inverse of Encode. It ignores the fields that Alter has added. The arguments share memory with spec.
-func Args(spec []byte) ([][]byte, error) {
-	lists, err := argumentLists(spec)
-	if err != nil {
-		return nil, err
-	}
-	return lists[0], nil
-}
-
 // Decode parses the result of Encode or Alter. The definition shares no memory with spec.
 func Decode(spec []byte) (*Definition, error) {
 	lists, err := argumentLists(spec)

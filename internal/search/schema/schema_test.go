@@ -182,8 +182,8 @@ func TestFrozenEncoding(t *testing.T) {
 		},
 	}
 	spec := []byte(frozenSpec)
-	args, _ := Args(spec)
-	if got := string(Encode(args)); got != frozenSpec {
+	lists, _ := argumentLists(spec)
+	if got := string(Encode(lists[0])); got != frozenSpec {
 		t.Errorf("got %q, want %q", got, frozenSpec)
 	}
 	got, err := Decode(spec)
@@ -192,8 +192,8 @@ func TestFrozenEncoding(t *testing.T) {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
 	for _, corrupt := range []string{"", "\x02" + frozenSpec[1:], frozenSpec[:len(frozenSpec)-1], "\x01" + strings.Repeat("\xff", 9) + "\x01"} {
-		if _, err := Args([]byte(corrupt)); err == nil {
-			t.Errorf("Args(%q) succeeded, want an error", corrupt)
+		if _, err := argumentLists([]byte(corrupt)); err == nil {
+			t.Errorf("argumentLists(%q) succeeded, want an error", corrupt)
 		}
 	}
 }

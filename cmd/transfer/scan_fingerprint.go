@@ -46,9 +46,11 @@ func (p *fingerprint) add(o rdb.Object) {
 		p.n++
 		p.sum += sum // independent of the order
 	}
-	switch o.Kind {
-	case value.String, value.JSON, value.Bloom, value.Counts, value.Top, value.Cuckoo, value.TDigest:
+	if o.Kind.IsWhole() {
 		each(mix(1, o.String))
+		return
+	}
+	switch o.Kind {
 	case value.List:
 		for e := range o.Elements {
 			p.n++

@@ -51,12 +51,19 @@ func (d *Digest) mixNumber(n uint32) {
 	d.mix(b[:])
 }
 
-// redisTypes maps each type to Redis's type number, which is part of a digest.
-var redisTypes = [...]uint32{value.String: 0, value.List: 1, value.Set: 2, value.ZSet: 3, value.Hash: 4, value.JSON: 5, value.Bloom: 5, value.Counts: 5, value.Top: 5, value.Cuckoo: 5, value.TDigest: 5, value.Stream: 6}
+// redisTypes maps each type that is not a module type to Redis's type number, which is part of a digest.
+var redisTypes = [...]uint32{value.String: 0, value.List: 1, value.Set: 2, value.ZSet: 3, value.Hash: 4, value.Stream: 6}
+
+// redisModuleType is Redis's type number of all module types.
+const redisModuleType = 5
 
 // mixValue adds the type and value of entry e at key, and whether it has a TTL.
 func (d *Digest) mixValue(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) {
-	d.mixNumber(redisTypes[e.Kind])
+	if e.Kind.IsModule() {
+		d.mixNumber(redisModuleType)
+	} else {
+		d.mixNumber(redisTypes[e.Kind])
+	}
 	if e.Kind == value.Stream {
 		d.mixStream(tx.Stream(db, key))
 		if e.Expire != 0 {

@@ -40,12 +40,13 @@ const embstrLimit = 44
 
 // encodingName returns the reply of OBJECT ENCODING for entry e at key.
 func encodingName(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry, t Thresholds) string {
+	if e.Kind.IsModule() {
+		return "raw"
+	}
 	stored, large := storedThresholds, e.Enc == value.Large
 	switch e.Kind {
 	case value.String:
 		return stringEncoding(e)
-	case value.JSON, value.Bloom, value.Counts, value.Top, value.Cuckoo, value.TDigest:
-		return "raw"
 	case value.List:
 		if large && tx.Level() >= levelListpackEncodings {
 			_, _, size := collection.Nodes(e.Value)

@@ -80,14 +80,6 @@ var (
 	}
 )
 
-// groupClasses maps a command group to the class of the events that its descriptors name in Command.Event.
-var groupClasses = map[string]keyspace.Class{
-	"generic": keyspace.ClassGeneric, "string": keyspace.ClassString, "bitmap": keyspace.ClassString, "hash": keyspace.ClassHash,
-	"list": keyspace.ClassList, "set": keyspace.ClassSet, "sorted-set": keyspace.ClassZSet, "hyperloglog": keyspace.ClassString, "geo": keyspace.ClassZSet,
-	"stream": keyspace.ClassStream, "cache": keyspace.ClassString,
-	"json": keyspace.ClassModule, "bloom": keyspace.ClassModule, "cms": keyspace.ClassModule, "topk": keyspace.ClassModule, "cuckoo": keyspace.ClassModule, "tdigest": keyspace.ClassModule,
-}
-
 // initEvents sets event and reportsMisses, which Run needs, for c and its subcommands.
 func (c *Command) initEvents() {
 	c.reportsMisses = c.Gets || slices.ContainsFunc(c.Keys, func(s KeySpec) bool { return s.Use&RO != 0 })
@@ -95,7 +87,7 @@ func (c *Command) initEvents() {
 		c.Sub[i].initEvents()
 	}
 	if c.Event != "" {
-		c.event = keyspace.Event{Class: groupClasses[c.Group], Name: c.Event}
+		c.event = keyspace.Event{Class: groups[c.Group].class, Name: c.Event}
 	}
 }
 

@@ -137,7 +137,7 @@ func (c *Command) initFeeds() {
 	background := c.Internal() && (strings.HasPrefix(name, "EVICT") || strings.HasPrefix(name, "EXPIRE"))
 	consumes := c.Group == "stream" && !c.Has(producesStream)
 	c.feed = feedTraits{
-		fallback:      keyspace.Event{Class: max(groupClasses[c.Group], keyspace.ClassGeneric), Name: name},
+		fallback:      keyspace.Event{Class: max(groups[c.Group].class, keyspace.ClassGeneric), Name: name},
 		refusable:     c.Flags&Write != 0 && !background,
 		guardsStreams: !consumes && c.Flags&RunsScript == 0,
 	}

@@ -68,7 +68,7 @@ func dumpLarge(tx *keyspace.Tx, key []byte, e keyspace.Entry, w reply.Spooler) e
 		payload.Raw(part)
 	}
 	var err error
-	switch streams := e.Long() && e.Kind != value.TDigest && tx.LongString(tx.DB(), key).Len() > maxCompressedDump; {
+	switch streams := e.Long() && rdb.HasIncrementalDump(e.Kind) && tx.LongString(tx.DB(), key).Len() > maxCompressedDump; {
 	case !streams:
 		err = rdb.WriteDump(objectAt(tx, tx.DB(), key, e), write)
 	case e.Kind == value.String:

@@ -12,9 +12,11 @@ import (
 // valid only until the current command ends.
 func objectAt(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) rdb.Object {
 	o := rdb.Object{Kind: e.Kind}
-	switch e.Kind {
-	case value.String, value.JSON, value.Bloom, value.Counts, value.Top, value.Cuckoo, value.TDigest:
+	if e.Kind.IsWhole() {
 		o.String = tx.Whole(db, key, e)
+		return o
+	}
+	switch e.Kind {
 	case value.List:
 		l := tx.List(db, key)
 		o.Len, o.Elements = l.Len(), elementsOf(l.From(0))

@@ -29,13 +29,6 @@ var useNames = []bitName[KeyUse]{
 	{Delete, "delete"}, {NotKey, "not_key"}, {Incomplete, "incomplete"}, {VariableFlags, "variable_flags"},
 }
 
-// groupCategories maps a command group to the ACL category that it implies.
-var groupCategories = map[string]string{
-	"generic": "keyspace", "string": "string", "bitmap": "bitmap", "hash": "hash", "list": "list", "set": "set",
-	"sorted-set": "sortedset", "stream": "stream", "hyperloglog": "hyperloglog", "geo": "geo", "json": "json", "bloom": "bloom", "cms": "cms", "topk": "topk", "cuckoo": "cuckoo", "tdigest": "tdigest",
-	"connection": "connection", "cache": "string", "transactions": "transaction", "scripting": "scripting", "search": "search",
-}
-
 // namesOfBits returns the names of the bits in set.
 func namesOfBits[T Flags | KeyUse](set T, names []bitName[T]) []string {
 	var out []string
@@ -88,7 +81,7 @@ func (c *Command) Categories() []string {
 	} else {
 		has["slow"] = true
 	}
-	if g := groupCategories[c.Group]; g != "" && c.Sub == nil {
+	if g := groups[c.Group].category; g != "" && c.Sub == nil {
 		has[g] = true
 	}
 	for _, word := range strings.Fields(c.Extra) {

@@ -3,13 +3,15 @@ package rights
 import (
 	"slices"
 	"strings"
+
+	"github.com/larder-db/larder/engine/value"
 )
 
 // Categories lists the ACL command categories in Redis's order.
-var Categories = []string{
+var Categories = slices.Concat([]string{
 	"keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo",
-	"stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting", "json", "bloom", "cms", "topk", "cuckoo", "tdigest", "search",
-}
+	"stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
+}, value.ModuleGroups(), []string{"search"})
 
 // Command is a command or subcommand that rules can refer to.
 type Command struct {

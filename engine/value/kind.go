@@ -23,19 +23,46 @@ const (
 	Newest = TDigest
 )
 
+// kinds is the table of data types. The module types, which Redis implements in modules, come last. Other packages
+// derive their replies, ACL categories and keyspace events for those types from this table.
+var kinds = [Newest + 1]struct {
+	name  string // the reply of TYPE
+	group string // of a module type: the group of its commands, which is also their ACL category
+}{
+	None:    {name: "none"},
+	String:  {name: "string"},
+	List:    {name: "list"},
+	Set:     {name: "set"},
+	ZSet:    {name: "zset"},
+	Hash:    {name: "hash"},
+	Stream:  {name: "stream"},
+	JSON:    {name: "ReJSON-RL", group: "json"},
+	Bloom:   {name: "MBbloom--", group: "bloom"},
+	Counts:  {name: "CMSk-TYPE", group: "cms"},
+	Top:     {name: "TopK-TYPE", group: "topk"},
+	Cuckoo:  {name: "MBbloomCF", group: "cuckoo"},
+	TDigest: {name: "TDIS-TYPE", group: "tdigest"},
+}
+
+// IsModule reports whether Redis implements the kind in a module. Such a value is stored like a string; see IsWhole.
+func (k Kind) IsModule() bool { return k >= JSON && k <= Newest }
+
+// ModuleGroups returns the command groups of the module types, in the order of their kinds.
+func ModuleGroups() (groups []string) {
+	for _, k := range kinds[JSON:] {
+		groups = append(groups, k.group)
+	}
+	return groups
+}
+
 // IsWhole reports whether values of this kind are flat byte sequences, stored in one piece or in pieces of equal length, rather
 // than collections.
 func (k Kind) IsWhole() bool { return k == String || k >= JSON }
 
-var kindNames = [...]string{
-	None: "none", String: "string", List: "list", Set: "set", ZSet: "zset", Hash: "hash", Stream: "stream", JSON: "ReJSON-RL", Bloom: "MBbloom--",
-	Counts: "CMSk-TYPE", Top: "TopK-TYPE", Cuckoo: "MBbloomCF", TDigest: "TDIS-TYPE",
-}
-
 // String returns the kind's name as the TYPE command reports it.
 func (k Kind) String() string {
-	if int(k) < len(kindNames) {
-		return kindNames[k]
+	if k <= Newest {
+		return kinds[k].name
 	}
 	return "unknown"
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"slices"
 	"strconv"
 )
 
@@ -287,7 +286,7 @@ func (f *File) readKeyValue(typ byte) (err error) {
 			if f.moduleID == sharedDocumentType {
 				return f.readDocumentPart()
 			}
-			if slices.Contains(knownModules, f.moduleID) {
+			if findModuleType(f.moduleID) != nil {
 				return f.readPart()
 			}
 			name = " " + describeModule(f.moduleID)

@@ -32,7 +32,7 @@ func appendCuckoo(dst []byte, s sketchSource) ([]byte, error) {
 }
 
 // readCuckoo reads the fields of a cuckoo filter.
-func (r *reader) readCuckoo() (Object, error) {
+func (r *reader) readCuckoo(uint64) (Object, error) {
 	in := moduleReader{reader: r}
 	n, buckets, items, removed := in.readUnsigned(), in.readUnsigned(), in.readUnsigned(), in.readUnsigned()
 	readUint16 := func() uint16 { return uint16(min(in.readUnsigned(), math.MaxUint16)) }

@@ -32,9 +32,10 @@ func (s sketchSource) appendBytes(dst []byte, from, to int) []byte {
 	return dst[:0]
 }
 
-// sketchEncoders has an encoder for each kind of sketch that may be larger than memory, which excludes t-digests.
-var sketchEncoders = map[value.Kind]func(dst []byte, s sketchSource) ([]byte, error){
-	value.Bloom: appendBloom, value.Cuckoo: appendCuckoo, value.Counts: appendCountMin, value.Top: appendTopK,
+// HasIncrementalDump reports whether a value of the kind can be encoded without reading it into one buffer: with
+// WriteStringDump, WriteDocumentDump or WriteSketchDump.
+func HasIncrementalDump(kind value.Kind) bool {
+	return kind == value.String || kind == value.JSON || kind.IsModule() && moduleTypes[kind].appendSketch != nil
 }
 
 // WriteSketchDump is like WriteDump, for a filter, count-min sketch or top-k sketch that is read incrementally. Its cells are not
@@ -45,7 +46,7 @@ func WriteSketchDump(kind value.Kind, s bloom.Store, write func(part []byte)) er
 		return err
 	}
 	d := newDumpWriter(write)
-	last, err := sketchEncoders[kind]([]byte{typ}, sketchSource{s, d.emit})
+	last, err := moduleTypes[kind].appendSketch([]byte{typ}, sketchSource{s, d.emit})
 	if err == nil {
 		d.finish(last, payloadVersion(typ, Version))
 	}

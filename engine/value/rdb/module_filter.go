@@ -146,7 +146,7 @@ func (p *moduleReader) readText() (b []byte) {
 }
 
 // readBloom reads the fields of a Bloom filter.
-func (r *reader) readBloom() (Object, error) {
+func (r *reader) readBloom(uint64) (Object, error) {
 	in := moduleReader{reader: r}
 	items, n, options, growth := in.readUnsigned(), in.readUnsigned(), in.readUnsigned(), in.readUnsigned()
 	var (

@@ -49,7 +49,7 @@ func appendTDigest(dst, digest []byte) ([]byte, error) {
 }
 
 // readTDigest reads the fields of a t-digest.
-func (r *reader) readTDigest() (Object, error) {
+func (r *reader) readTDigest(uint64) (Object, error) {
 	in := moduleReader{reader: r}
 	compression, minValue, maxValue := in.readDouble(), in.readDouble(), in.readDouble()
 	in.readUnsigned() // the capacity, which follows from the compression

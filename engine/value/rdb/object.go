@@ -29,7 +29,8 @@ func objectType(o Object) (byte, error) {
 		return typeHash, nil
 	case value.Stream:
 		return typeStream2, nil
-	case value.JSON, value.Bloom, value.Counts, value.Top, value.Cuckoo, value.TDigest:
+	}
+	if o.Kind.IsModule() {
 		return typeModule, nil
 	}
 	return 0, fmt.Errorf("%w: %s", ErrKind, o.Kind)
@@ -49,23 +50,8 @@ func appendObject(dst []byte, o Object, flush func(dst []byte) ([]byte, error)) 
 	if o.Kind == value.String {
 		return appendString(dst, o.String), nil
 	}
-	if o.Kind == value.JSON {
-		return appendDocument(dst, o.String), nil
-	}
-	if o.Kind == value.Bloom {
-		return appendBloom(dst, sketchInMemory(o.String))
-	}
-	if o.Kind == value.Cuckoo {
-		return appendCuckoo(dst, sketchInMemory(o.String))
-	}
-	if o.Kind == value.TDigest {
-		return appendTDigest(dst, o.String)
-	}
-	if o.Kind == value.Top {
-		return appendTopK(dst, sketchInMemory(o.String))
-	}
-	if o.Kind == value.Counts {
-		return appendCountMin(dst, sketchInMemory(o.String))
+	if o.Kind.IsModule() {
+		return appendModuleValue(dst, o)
 	}
 	if o.Kind == value.Stream {
 		return appendStream(dst, o.Len, o.Stream, flush)

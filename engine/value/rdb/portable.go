@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 )
 
 const (
@@ -54,7 +53,7 @@ func portableBody(body []byte, version uint16) (_ []byte, err error) {
 		return nil, fmt.Errorf("%w: object type %d of version %d", ErrUnknown, typ, version)
 	}
 	if typ == typeModule {
-		if moduleID, err := (&reader{b: body[1:]}).readNumber(); err == nil && !slices.Contains(knownModules, moduleID) {
+		if moduleID, err := (&reader{b: body[1:]}).readNumber(); err == nil && findModuleType(moduleID) == nil {
 			return nil, fmt.Errorf("%w: a value of the module %s", ErrUnknown, describeModule(moduleID))
 		}
 	}

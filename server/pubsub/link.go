@@ -2,16 +2,16 @@ package pubsub
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"strconv"
 	"time"
 
 	"github.com/tidwall/redcon"
+
+	"github.com/larder-db/larder/internal/replyio"
 )
 
 // HearCommand is the command with which a node subscribes at a source. Its arguments are the kind, the name, and the
@@ -273,11 +273,9 @@ func readPush(in *bufio.Reader) (elements [][]byte, err error) {
 		if kind != '$' || size < 0 || size > maxElementBytes {
 			return nil, errUnexpectedReply
 		}
-		var b bytes.Buffer // grows with the received bytes, not with the declared size
-		if _, err := io.CopyN(&b, in, int64(size)+2); err != nil {
+		if elements[i], err = replyio.ReadBulk(in, size); err != nil {
 			return nil, err
 		}
-		elements[i] = b.Bytes()[:size]
 	}
 	return elements, nil
 }
@@ -285,19 +283,13 @@ func readPush(in *bufio.Reader) (elements [][]byte, err error) {
 // readHeader reads a RESP line, and returns the number in it and its type byte. For a status reply, n is 0. An error
 // reply is returned as an error.
 func readHeader(in *bufio.Reader) (n int, kind byte, err error) {
-	line, err := in.ReadSlice('\n')
-	if err != nil {
-		return 0, 0, err
+	kind, text, err := replyio.ReadHeader(in, 0)
+	switch {
+	case err != nil || kind == '+':
+		return 0, kind, err
+	case kind == '-':
+		return 0, 0, fmt.Errorf("%w: -%s", errUnexpectedReply, text)
 	}
-	if line = bytes.TrimSuffix(line, []byte("\r\n")); len(line) < 2 {
-		return 0, 0, errUnexpectedReply
-	}
-	if kind = line[0]; kind == '+' {
-		return 0, kind, nil
-	}
-	if kind == '-' {
-		return 0, 0, fmt.Errorf("%w: %s", errUnexpectedReply, line)
-	}
-	n, err = strconv.Atoi(string(line[1:]))
+	n, err = strconv.Atoi(string(text))
 	return n, kind, err
 }

@@ -341,7 +341,7 @@ func (m *Member) joinOnce(ctx context.Context, v *config.Values, member string) 
 	}
 	address, _, err := discoverAddresses(ctx, m.node.network(), member, own...)
 	if err == nil && address == "" {
-		err = errors.New("it has no cluster port: it needs cluster-secret, the same as here")
+		err = errors.New("it has no cluster port: set the same cluster-secret on it as on this node")
 	}
 	if err != nil {
 		return cluster.Document{}, err

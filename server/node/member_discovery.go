@@ -35,7 +35,7 @@ func discoverAddresses(ctx context.Context, on peer.Network, node string, own ..
 	secure := &tls.Config{InsecureSkipVerify: true, Certificates: own, MinVersion: tls.VersionTLS12}
 	peer, admin, e := queryAddresses(ctx, on, node, secure)
 	if e != nil {
-		e = fmt.Errorf("%w; nor with TLS: %w", err, e)
+		e = fmt.Errorf("%w; with TLS: %w", err, e)
 	}
 	return peer, admin, e
 }

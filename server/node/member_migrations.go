@@ -211,7 +211,7 @@ func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
 				return cluster.Busy("shard %d is short of memory", sh.ID)
 			}
 			if why := sh.Refuse(command.Lookup(args[0])); why != "" {
-				return cluster.Busy("shard %d answers: %.80s", sh.ID, why)
+				return cluster.Busy("shard %d refuses the write: %.80s", sh.ID, why)
 			}
 		}
 		if id, ok := command.SlotStepOf(args, command.SlotsState); ok && sh.Engine.Keys().ImportCatchesUp(id) && sh.Search.ScansSlots() {

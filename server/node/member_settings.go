@@ -92,7 +92,7 @@ func (m *Member) adoptSetting(s cluster.Setting) {
 		m.sharedSettings.receiving = true
 		defer func() { m.sharedSettings.receiving = false }()
 		if err := set([]config.Pair{{Name: s.Name, Value: s.Value}}, true); err != nil {
-			m.node.log.Warn("a directive that was set at another node cannot be set here", "directive", s.Name, "error", err)
+			m.node.log.Warn("cannot apply a directive that was set on another node", "directive", s.Name, "error", err)
 		}
 	})
 }

@@ -138,7 +138,7 @@ func (m *Member) SeedUsers(ctx context.Context, lines [][]byte, files bool) (cur
 		}
 	}
 	if _, err := meta.Do(ctx, o); err != nil {
-		return false, fmt.Errorf("the users of this node's files: %w", err)
+		return false, fmt.Errorf("import the users from this node's files: %w", err)
 	}
 	return true, nil
 }

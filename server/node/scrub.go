@@ -163,7 +163,7 @@ func (n *Node) saveScrub() {
 	s.saveMu.Lock()
 	defer s.saveMu.Unlock()
 	if err = errors.Join(err, config.ReplaceFile(filepath.Join(n.config.Load().Dir, scrubFile), string(text))); err != nil {
-		n.log.Debug("the progress of scrubbing is not saved", "error", err)
+		n.log.Debug("cannot save the scrub's progress", "error", err)
 	}
 }
 

@@ -288,7 +288,7 @@ func (sh *Shard) applyBacklog(ctx context.Context) {
 		}
 	}
 	sh.Node.freeMemory() // the memory that the backlog occupied
-	sh.Node.log.Info("all of the log is applied", "shard", sh.ID, "keys", sh.keyCount(), "took", time.Since(begun).Round(time.Millisecond))
+	sh.Node.log.Info("the log backlog has been applied", "shard", sh.ID, "keys", sh.keyCount(), "took", time.Since(begun).Round(time.Millisecond))
 }
 
 // addressSpace returns how many bytes of virtual address space a shard's front may reserve, so that all fronts of the
@@ -455,7 +455,7 @@ func (n *Node) RefuseUnsupported(row *command.Command, name string) string {
 	if n.allNodesSupport(row) {
 		return ""
 	}
-	return "ERR not all nodes of the cluster know " + name + " yet: upgrade them to this release first"
+	return "ERR not all nodes of the cluster support " + name + " yet: upgrade them to this release first"
 }
 
 // stopsWritesForCheckpointError reports whether checkpoints are failing and stop-writes-on-bgsave-error is on.

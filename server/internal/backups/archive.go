@@ -49,7 +49,7 @@ func (s *Service) ArchiveLogs(ctx context.Context) {
 		s.startDueUploads(v, time.Now())
 	}
 	if !background.WaitRemote(&a.uploads) {
-		s.log.Warn("backup-to does not answer: the node stops without waiting for it", "to", redact.Location(a.settings.To))
+		s.log.Warn("backup-to is unresponsive: the node stops without waiting for it", "to", redact.Location(a.settings.To))
 	}
 }
 
@@ -136,7 +136,7 @@ func (s *Service) uploadLogChunk(a *Archive, v *config.Backup) {
 func (s *Service) reportUnusableLocation(err error) {
 	text := err.Error()
 	if previous := s.archives.lastWarning.Swap(&text); previous == nil || *previous != text {
-		s.log.Error("backup-to cannot be used: nothing is stored there", "error", err)
+		s.log.Error("backup-to cannot be used: backups and the log are not being stored", "error", err)
 	}
 }
 

@@ -54,7 +54,7 @@ func (a *Archive) status(now time.Time) (l ArchivedLog, ok bool) {
 	case s.err != nil:
 		l.Error, l.Failing = background.OneLine(s.err.Error()), s.failingSince
 	case !s.uploadStart.IsZero() && now.After(s.uploadDeadline):
-		l.Error, l.Failing = fmt.Sprintf("no answer since %s", s.uploadStart.UTC().Format(time.DateTime)), s.uploadStart
+		l.Error, l.Failing = fmt.Sprintf("no response since %s", s.uploadStart.UTC().Format(time.DateTime)), s.uploadStart
 	}
 	return l, true
 }

@@ -308,7 +308,7 @@ func TestHowFarTheArchiveIs(t *testing.T) {
 		}
 		a.beginUpload(time.Now())
 		time.Sleep(3 * time.Hour)
-		if s := status(); !strings.Contains(s.Error, "no answer") {
+		if s := status(); !strings.Contains(s.Error, "no response") {
 			t.Errorf("%+v", s)
 		}
 		l.term = 0

@@ -50,7 +50,7 @@ func (c *claims) enter(ctx context.Context, to string) (leave func(), err error)
 	case gate.busy <- struct{}{}:
 		return func() { <-gate.busy }, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("backup-to does not answer: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("backup-to is unresponsive: %w", context.Cause(ctx))
 	}
 }
 
@@ -100,7 +100,7 @@ func (s *Service) claim(ctx context.Context, place *backup.Place) error {
 	s.publishPredecessor(ctx, place, clusterID)
 	next, err := s.claims.advance(path, s.node.NewToken())
 	if err != nil {
-		s.log.Debug("the claim at backup-to is not renewed", "error", err)
+		s.log.Debug("cannot renew the claim at backup-to", "error", err)
 		return nil // a full disk must not stop backups, and the last claim still holds
 	}
 	if err := place.PutClaim(ctx, clusterID, nodeID, next); errors.Is(err, backup.ErrOtherWriter) || ctx.Err() != nil {

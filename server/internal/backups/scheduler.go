@@ -124,7 +124,7 @@ func (b *scheduler) run(ctx context.Context) {
 	b.resetLocked(context.Canceled)
 	b.mu.Unlock()
 	if !background.WaitRemote(&b.rounds) {
-		b.log.Warn("backup-to does not answer: the node stops without waiting for it", "to", redact.Location(b.config().To))
+		b.log.Warn("backup-to is unresponsive: the node stops without waiting for it", "to", redact.Location(b.config().To))
 	}
 }
 
@@ -418,7 +418,7 @@ func (b *scheduler) requestBackup(ctx context.Context) (string, error) {
 	case <-request.done:
 		return request.name, request.err
 	case <-time.After(backupStartTimeout):
-		return "", errors.New("the backup begins once backup-to answers; see backup-status")
+		return "", errors.New("the backup will start once backup-to responds; see backup-status")
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}

@@ -125,7 +125,7 @@ func (s *Service) Follow(ctx context.Context) {
 		})
 	}
 	if !background.WaitRemote(&s.rounds) {
-		s.log.Warn("follow-from does not answer: the node stops without waiting for it")
+		s.log.Warn("follow-from is unresponsive: the node stops without waiting for it")
 	}
 }
 
@@ -159,16 +159,16 @@ func (s *Service) recordFollowResult(source string, err error) {
 	}
 	text := background.OneLine(err.Error())
 	if s.lastFailure.Store(&text); before == nil || *before != text {
-		s.log.Warn("the standby cluster does not follow its source: reads return an older state", "source", source, "error", err)
+		s.log.Warn("the standby cluster cannot follow its source: reads return stale data", "source", source, "error", err)
 	}
 }
 
 // Reasons why a standby cluster cannot follow its source.
 var (
-	errNoFollowFrom       = errors.New("follow-from is not set: it names the backup-to of the source")
+	errNoFollowFrom       = errors.New("follow-from is not set: set it to the source's backup-to")
 	errNoRestorePoints    = errors.New("the source has stored no complete restore points")
 	errStandbyDiverged    = errors.New("the standby cannot continue: it keeps its data and can be promoted; create a new standby beside it")
-	errSourceUnresponsive = errors.New("follow-from does not answer")
+	errSourceUnresponsive = errors.New("follow-from is unresponsive")
 	errNotApplied         = errors.New("the entry was not applied")
 )
 

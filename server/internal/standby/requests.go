@@ -24,7 +24,7 @@ const (
 func (s *Service) watchRequest(overdue time.Duration) (done func()) {
 	timer := time.AfterFunc(overdue, func() {
 		if s.overdueRequests.Add(1) == 1 {
-			s.log.Warn("follow-from does not answer: reads return an older state", "waited", overdue)
+			s.log.Warn("follow-from is unresponsive: reads return stale data", "waited", overdue)
 		}
 	})
 	return func() {

@@ -32,7 +32,7 @@ func (srv *Server) closeConsole() {
 }
 
 // installDefaultUserCheck installs the check for admin API calls without credentials. Like client connections, they get the
-// permissions of the default user, provided that it needs no password.
+// permissions of the default user, provided that it needs no password. With admin-trust-loopback, the check allows every call.
 func (srv *Server) installDefaultUserCheck() {
 	authorize := func(changes bool) *cluster.Refusal {
 		if srv.host.Config.Load().Cluster.AdminTrustLoopback {
@@ -52,7 +52,8 @@ func (srv *Server) installDefaultUserCheck() {
 	srv.host.Node.DefaultMayCall.Store(&authorize)
 }
 
-// callerOf returns the name of the user who made an admin API call, or "" if the call used a token.
+// callerOf returns the name of the user who made an admin API call, or "" if the call used a token. A call without credentials is
+// attributed to the default user.
 func (srv *Server) callerOf(r *http.Request) string {
 	if r.Header.Get("Authorization") == "" && r.Header.Get("Larder-Console") == "" {
 		return acl.DefaultName

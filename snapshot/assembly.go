@@ -11,8 +11,8 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// WritePart writes a valid stream with the records above the stored key after, or from the first record if after is
-// empty. If it meets damage in the store, it ends the stream there and returns the damage as its first result.
+// WritePart writes a valid stream of the records whose stored keys are greater than after, or of all records if after
+// is empty. If it finds corruption in the store, it ends the stream there and returns that error as damage.
 func (p *Pinned) WritePart(to io.Writer, after []byte) (damage, err error) {
 	w, err := NewWriter(to, p.header)
 	if err != nil {
@@ -39,7 +39,7 @@ type Assembly struct {
 	err         error
 }
 
-// NewAssembly begins an assembly, which must be discarded.
+// NewAssembly begins an assembly. The caller must call Discard when it is done.
 func NewAssembly(e *engine.Engine, cluster string, shard uint32) (*Assembly, error) {
 	r, err := e.Store().NewReplacement()
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 // ErrCorrupt is wrapped by every error for a corrupt or truncated stream.
 var ErrCorrupt = errors.New("snapshot is damaged")
 
-// ErrSourceDamaged is wrapped by the error for a stream whose writer has met damage in its store.
+// ErrSourceDamaged is wrapped by the error for a stream whose writer found corruption in its store.
 var ErrSourceDamaged = errors.New("the node that sends the snapshot cannot read its data")
 
 const (

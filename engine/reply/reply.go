@@ -1,119 +1,124 @@
-// Package reply says what a command answers, in the shapes of the Redis protocol, without saying how it is written.
+// Package reply describes command replies in terms of the Redis protocol's types, independently of their encoding.
 //
-// Handlers write to a Writer and know neither a socket nor a protocol version: RESP2 and RESP3 forms of the same
-// shape (a map is a flat array in RESP2, a null is `$-1` or `_`) are the business of the implementation. On a
-// follower, and when the log is replayed, the writer is Discard.
+// Handlers write to a Writer, and depend on neither a socket nor a protocol version. The Writer's implementation
+// chooses between the RESP2 and RESP3 forms of a type: a map is a flat array in RESP2, and a null is `$-1` or `_`. On a
+// follower, and during log replay, the writer is Discard.
 package reply
 
-// Writer receives one reply, shape by shape: an aggregate's header is followed by exactly as many elements as it
-// announced (a Map of n by n keys and n values). Byte slices are copied before the call returns.
+// Writer receives one reply, value by value. An aggregate's header must be followed by exactly the number of elements
+// that it declares: for Map(n), n keys and n values. Byte slices are copied before the call returns.
 type Writer interface {
 	// Bulk writes a binary-safe string.
 	Bulk(b []byte)
 	// BulkString is Bulk for a string.
 	BulkString(s string)
-	// Simple writes a status such as OK; s holds neither CR nor LF.
+	// Simple writes a status such as OK. s must not contain CR or LF.
 	Simple(s string)
-	// Error writes an error: its code, a space, its text, without the leading dash ("ERR syntax error").
+	// Error writes an error. msg is the code, a space and the text, without the leading dash: "ERR syntax error".
 	Error(msg string)
 	// Int writes an integer.
 	Int(n int64)
-	// Double writes a floating point number; in RESP2 it is a bulk string with up to 17 significant digits.
+	// Double writes a floating-point number. In RESP2, it is a bulk string with up to 17 significant digits.
 	Double(f float64)
-	// Null writes the absent value: a null bulk string in RESP2.
+	// Null writes a null. In RESP2, it is a null bulk string.
 	Null()
-	// NullArray writes the absent aggregate: a null array in RESP2, the same null as Null in RESP3.
+	// NullArray writes a null array in RESP2, and is the same as Null in RESP3.
 	NullArray()
-	// Bool writes a truth value: 1 or 0 in RESP2.
+	// Bool writes a Boolean. In RESP2, it is 1 or 0.
 	Bool(b bool)
-	// Array announces n elements.
+	// Array begins an array of n elements.
 	Array(n int)
-	// Map announces n pairs: a flat array of 2n elements in RESP2.
+	// Map begins a map of n pairs. In RESP2, it is a flat array of 2n elements.
 	Map(n int)
-	// Pairs announces n pairs whose order counts, each begun with Pair: an array of arrays of two, in RESP2 a flat array
-	// of 2n elements.
+	// Pairs begins an ordered list of n pairs, each of which starts with a call to Pair. It is an array of two-element
+	// arrays in RESP3, and a flat array of 2n elements in RESP2.
 	Pairs(n int)
-	// Pair announces the two elements of one of the Pairs: it writes nothing in RESP2.
+	// Pair begins one pair of Pairs. It writes nothing in RESP2.
 	Pair()
-	// Keyed announces n keys, each begun with Key, with one value for each: a map, in RESP2 an array of arrays of two.
+	// Keyed begins n key-value pairs, each of which starts with a call to Key. It is a map in RESP3, and an array of
+	// two-element arrays in RESP2.
 	Keyed(n int)
-	// Key announces one of the Keyed with its value: it writes nothing in RESP3.
+	// Key begins one key-value pair of Keyed. It writes nothing in RESP3.
 	Key()
-	// Set announces n distinct elements: an array in RESP2.
+	// Set begins a set of n distinct elements. In RESP2, it is an array.
 	Set(n int)
-	// Verbatim writes a text with its three-letter format ("txt"): a bulk string in RESP2.
+	// Verbatim writes text with a three-letter format, such as "txt". In RESP2, it is a bulk string.
 	Verbatim(format, text string)
 }
 
-// Parts is a Writer that wants to know where the reply of each command of a transaction begins.
+// Parts is implemented by a Writer that tracks where the reply of each command in a transaction begins.
 type Parts interface {
-	// Part says that what follows is the reply of the i-th command, from 0.
+	// Part marks the start of the reply of command i, counting from 0.
 	Part(i int)
 }
 
-// Lookups is a Writer that wants to know how many keys a read has looked up.
+// Lookups is implemented by a Writer that counts the key lookups of reads.
 type Lookups interface {
-	// Looked says how many were there, and how many were not.
+	// Looked records the numbers of keys that were found and not found.
 	Looked(hits, misses int)
-	// Missed says that a key was not there, if somebody wants to know of such keys. It keeps key.
+	// Missed records a key that was not found. It is called only if a listener has subscribed to key misses. It retains
+	// key.
 	Missed(db int, key []byte)
 }
 
-// Publisher is a Writer that takes the messages that scripts publish.
+// Publisher is implemented by a Writer that accepts the messages that scripts publish.
 type Publisher interface {
-	// Publish takes a message for a channel, or with shard for a shard channel. It keeps neither slice.
+	// Publish accepts a message for a channel, or for a shard channel if shard is set. It retains neither slice.
 	Publish(shard bool, channel, text []byte)
 }
 
-// Calls is a Writer that wants to know of the commands that scripts call.
+// Calls is implemented by a Writer that observes the commands that scripts call.
 type Calls interface {
-	// Calling says that a script calls a command.
+	// Calling is called before a script calls a command.
 	Calling()
-	// Called says what became of it: ran is false if it was refused before it ran, and failure is the error that the script got, or "". The
-	// command has the name that it has where nobody renamed it. Called keeps nothing.
+	// Called records the outcome of the call. ran is false if the command was rejected before it ran. failure is the
+	// error that the script received, or "". args has the command's original name, even if it was renamed. Called does
+	// not retain its arguments.
 	Called(db int, args [][]byte, ran bool, failure string)
-	// ErrorAgain is Error for the failure of a call, which was told already.
+	// ErrorAgain is like Error, for a failure that was already passed to Called.
 	ErrorAgain(msg string)
 }
 
-// Denials is a Writer that wants to know what a script's user was not allowed.
+// Denials is implemented by a Writer that records the ACL denials of a script's user.
 type Denials interface {
-	// Denied takes a denial of package rights, and the command, key or channel that it is about.
+	// Denied records a rights.Denial, and the command, key or channel that was denied.
 	Denied(denial uint8, object string)
 }
 
-// Yields is a Writer whose client can run a script again after it has yielded.
+// Yields is implemented by a Writer whose client can rerun a script that has yielded.
 type Yields interface {
 	// Yield is called before the error of a script that has yielded. A script cannot imitate the call.
 	Yield()
 }
 
-// Builder is a Writer whose client may be given the right to build a value.
+// Builder is implemented by a Writer whose client may be granted a lease to build a value.
 type Builder interface {
-	// MayBuild is called before the token of that right is written, as 0, and then a time. missing: there is no value; left: for how many
-	// milliseconds there is one; ends: when the key's time is over, Unix milliseconds, or 0 if there is no key.
+	// MayBuild is called before the lease token is written, as the placeholder 0, followed by a time. missing indicates
+	// that there is no value. left is the value's remaining lifetime in milliseconds. ends is the key's expiry time in
+	// Unix milliseconds, or 0 if the key does not exist.
 	MayBuild(missing bool, left, ends int64)
 }
 
-// Versioned is a Writer that knows the version of the protocol, for the few replies that have other shapes in RESP3 than in RESP2.
+// Versioned is implemented by a Writer that exposes its protocol version, for the few replies whose structure differs
+// between RESP2 and RESP3.
 type Versioned interface {
-	// Is3 says whether the client speaks RESP3.
+	// Is3 reports whether the client uses RESP3.
 	Is3() bool
 }
 
-// Is3 says whether the writer's client speaks RESP3.
+// Is3 reports whether the writer's client uses RESP3.
 func Is3(w Writer) bool {
 	v, ok := w.(Versioned)
 	return ok && v.Is3()
 }
 
-// Decimals is a Writer that has numbers with more digits than a Double.
+// Decimals is implemented by a Writer that supports numbers with more digits than Double can write.
 type Decimals interface {
 	// Decimal writes a number that is given in plain decimal notation.
 	Decimal(digits []byte)
 }
 
-// Decimal writes a number in plain decimal notation; without Decimals, and in RESP2, it is a bulk string.
+// Decimal writes a number in plain decimal notation. It is a bulk string in RESP2, or if w does not implement Decimals.
 func Decimal(w Writer, digits []byte) {
 	if d, ok := w.(Decimals); ok {
 		d.Decimal(digits)
@@ -122,7 +127,7 @@ func Decimal(w Writer, digits []byte) {
 	w.Bulk(digits)
 }
 
-// Discard drops all it is given.
+// Discard is a Writer that ignores all output.
 var Discard Writer = discard{}
 
 type discard struct{}
@@ -145,7 +150,7 @@ func (discard) Key()                    {}
 func (discard) Set(int)                 {}
 func (discard) Verbatim(string, string) {}
 
-// The error texts that several families share, in Redis's words.
+// Reply texts that several command families share. They match Redis's.
 const (
 	OK           = "OK"
 	WrongType    = "WRONGTYPE Operation against a key holding the wrong kind of value"

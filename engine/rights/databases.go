@@ -101,7 +101,7 @@ func (l *Limits) Bound() bool {
 	return slices.ContainsFunc(l.selectors, func(s selectorLimits) bool { return s.databases.restricted })
 }
 
-// In returns the rights that apply within a database, or within AllDatabases.
+// In returns the permissions that apply within a database, or within AllDatabases.
 func (r *Rights) In(db int) *Rights {
 	if !r.restricted {
 		return r
@@ -120,7 +120,7 @@ func (r *Rights) AllowsKeyIn(db int, c *Command, key []byte, access Access) bool
 	return false
 }
 
-// MayKnowIn is MayKnow for a key of the database db.
+// MayKnowIn reports whether the user may read or write a key of the database db, and therefore may see its name.
 func (r *Rights) MayKnowIn(db int, key []byte) bool {
 	budget := maxComparisons
 	return slices.ContainsFunc(r.selectors, func(s *Selector) bool { return s.databases.has(db) && s.allowsKey(key, 0, &budget) })
@@ -151,7 +151,7 @@ func LimitsIn(limits string, db int) string {
 	return strings.Join(lines, "\n")
 }
 
-// ReadsAllIn is ReadsAll within the database db.
+// ReadsAllIn reports whether a selector allows the database db, the named command, and reading every key.
 func (l *Limits) ReadsAllIn(db int, name string, args [][]byte) bool {
 	return slices.ContainsFunc(l.selectors, func(s selectorLimits) bool {
 		return s.databases.has(db) && s.allowsReadingAllKeys() && s.allowsCommand(name, args)

@@ -32,7 +32,8 @@ type valueWriter struct {
 	start, compressed, pointer []byte
 }
 
-// separates reports whether a value goes to a value file. The key is stored a second time there, so a long key needs a longer value.
+// separates reports whether a value goes to a value file. The key is stored a second time there, so a long key needs a longer
+// value. A value that begins with pointerTag always goes there, because it would be mistaken for a pointer in a table.
 func (s *Store) separates(stored, value []byte) bool {
 	return len(value) >= s.options.MinValueSize && len(stored) <= max(len(value), DefaultMinValueSize) || isPointer(value)
 }

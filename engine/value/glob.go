@@ -4,7 +4,7 @@ import "math"
 
 // Glob reports whether s matches a Redis glob pattern: * matches any run of bytes, ? any one byte, and [abc], [a-z] and [^x] one
 // byte of a class. A backslash escapes the next byte. No pattern is invalid: an unclosed class extends to the end of the pattern,
-// and a trailing backslash matches itself.
+// and a trailing backslash matches itself. As in Redis, the empty string matches only the empty pattern, not even "*".
 //
 // Every element except * matches exactly one byte, so a mismatch needs to backtrack only to the last *. The work is therefore
 // bounded by len(pattern) × len(s), regardless of the number of stars.

@@ -78,7 +78,7 @@ func (r Rules) Default(password string) *User {
 	return u
 }
 
-// precompute precomputes the fields that derive from the user's rules.
+// precompute sets the fields that derive from the user's rules: Rights, limits and text.
 func (u *User) precompute() {
 	u.Rights = rights.New(u.selectors)
 	u.limits = rights.Named(u.Rights.Limits(), u.Name)

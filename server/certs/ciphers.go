@@ -10,12 +10,12 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// cipherSuites are the suites of TLS 1.2 that tls-ciphers may name, by OpenSSL's names for them, the better ones first.
-// Those with RC4 and 3DES, which the library has too, are left out: they are broken.
+// cipherSuites lists the TLS 1.2 suites that tls-ciphers accepts, by their OpenSSL names, best first. crypto/tls also
+// implements suites with RC4 and 3DES, which are omitted because they are insecure.
 var cipherSuites = []struct {
 	name   string
 	id     uint16
-	chosen bool // one of DEFAULT and HIGH
+	chosen bool // included in DEFAULT and HIGH
 }{
 	{"ECDHE-ECDSA-AES128-GCM-SHA256", tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, true},
 	{"ECDHE-RSA-AES128-GCM-SHA256", tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, true},
@@ -36,11 +36,13 @@ var cipherSuites = []struct {
 	{"AES256-SHA", tls.TLS_RSA_WITH_AES_256_CBC_SHA, false},
 }
 
-// neverUsed are families of ciphers of which the chosen ones have none, so that excluding them says nothing.
+// neverUsed lists the OpenSSL cipher families that contain none of the suites in DEFAULT and HIGH. Excluding one is
+// accepted, and has no effect.
 var neverUsed = strings.Fields("aNULL eNULL NULL COMPLEMENTOFDEFAULT COMPLEMENTOFALL EXP EXPORT LOW MEDIUM MD5 RC2 RC4 DES 3DES IDEA SEED CAMELLIA ARIA DSS aDSS PSK SRP ADH AECDH DH DHE EDH kRSA")
 
-// ciphers reads tls-ciphers: OpenSSL's names, or DEFAULT or HIGH, with colons between, and what is excluded after an
-// exclamation mark. nil leaves the choice to the library.
+// ciphers parses tls-ciphers: a list of OpenSSL suite names, DEFAULT or HIGH, separated by colons, commas or spaces. A
+// leading exclamation mark excludes the named suites. For an empty list it returns nil, which selects the defaults of
+// crypto/tls.
 func ciphers(list string) ([]uint16, error) {
 	words := strings.FieldsFunc(list, func(r rune) bool { return r == ':' || r == ',' || r == ' ' })
 	if len(words) == 0 {
@@ -66,7 +68,7 @@ func ciphers(list string) ([]uint16, error) {
 	return ids, nil
 }
 
-// suitesNamed are the suites that a word of tls-ciphers stands for.
+// suitesNamed returns the suites that one word of tls-ciphers selects, or nil if it selects none.
 func suitesNamed(name string) (ids []uint16) {
 	for _, s := range cipherSuites {
 		if s.name == name || s.chosen && (name == "DEFAULT" || name == "HIGH") {
@@ -76,7 +78,8 @@ func suitesNamed(name string) (ids []uint16) {
 	return ids
 }
 
-// checkCipherSuites refuses a choice among the suites of TLS 1.3: the library offers all three and lets nobody choose.
+// checkCipherSuites returns an error unless tls-ciphersuites is empty or lists exactly the three TLS 1.3 suites,
+// because crypto/tls always offers all three. The setting is ignored if newest, the maximum version, excludes TLS 1.3.
 func checkCipherSuites(t config.TLS, newest uint16) error {
 	words := strings.FieldsFunc(t.CipherSuites, func(r rune) bool { return r == ':' || r == ',' || r == ' ' })
 	if len(words) == 0 || newest != 0 && newest < tls.VersionTLS13 {
@@ -96,7 +99,8 @@ func checkCipherSuites(t config.TLS, newest uint16) error {
 	return nil
 }
 
-// versions reads tls-protocols; 0 is the library's choice.
+// versions parses tls-protocols into the minimum and maximum TLS versions. If it is empty, oldest is TLS 1.2 and newest
+// is 0, which selects the default of crypto/tls.
 func versions(t config.TLS) (oldest, newest uint16, err error) {
 	known := map[string]uint16{"TLSv1": tls.VersionTLS10, "TLSv1.1": tls.VersionTLS11, "TLSv1.2": tls.VersionTLS12, "TLSv1.3": tls.VersionTLS13}
 	var named []uint16

@@ -285,7 +285,8 @@ func (h *Hub) hasClientSubscriptions() bool {
 }
 
 // Names returns the names that have subscribed clients and match pattern, in no particular order. A nil pattern matches
-// all names. A name is omitted if matching it exceeds the limit on comparisons.
+// all names. A name is omitted if matching it exceeds the limit on comparisons, either for one name or for the whole
+// call.
 func (h *Hub) Names(kind Kind, pattern []byte) (list []string) {
 	h.mu.Lock()
 	list = make([]string, 0, len(h.mu.names[kind]))

@@ -48,6 +48,7 @@ func (o *output) recycleTail() {
 	o.tail = nil
 }
 
+// pushOwned seals the tail, and queues p after it without copying. It takes ownership of p.
 func (o *output) pushOwned(p []byte) {
 	o.seal()
 	o.push(chunk{b: p, origin: fromOwner})

@@ -380,7 +380,8 @@ func (r *Waiters) Regrouped(db int, key []byte, gone bool) {
 	}
 }
 
-// Reaped implements keyspace.Observer.
+// Reaped implements keyspace.Observer. It marks a key ready if it has waiters, after the key or some of its fields have
+// expired.
 func (r *Waiters) Reaped(db int, key []byte) { r.Touched(db, key) }
 
 // Flushing implements keyspace.Observer. It marks the keys with readers or lock waiters ready, so that those clients

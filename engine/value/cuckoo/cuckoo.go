@@ -175,7 +175,7 @@ func (f *Filter) findInBucket(bucket int, fingerprint byte) int {
 	return -1
 }
 
-// findInPart is like findInBucket, but searches both buckets that ih selects in p.
+// findInPart is like findInBucket, but searches both buckets that m selects in p.
 func (f *Filter) findInPart(p *Part, m itemHash, fingerprint byte) int {
 	for _, bucket := range f.bucketOffsets(p, m) {
 		if at := f.findInBucket(bucket, fingerprint); at >= 0 {

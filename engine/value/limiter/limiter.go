@@ -79,7 +79,7 @@ func (l *Limit) capacity() int64 {
 
 // Verdict is the result of a request. Times are in milliseconds from now.
 type Verdict struct {
-	Granted   bool
+	Granted   bool  // always false if Request.Tokens is 0
 	Which     int   // index of the limit that the fields below describe: the tightest one, or the one with the longest Retry
 	Remaining int64 // tokens that are available now
 	Retry     int64 // time until the request can be granted, or -1 if it exceeds the limit's capacity

@@ -196,7 +196,8 @@ func (t *Top) readCell(item []byte, row uint32) (at int, fp, count uint32) {
 	return at, binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[4:])
 }
 
-// Count returns the estimated count of item, which may be too low.
+// Count returns the estimated count of item, which may be too low: the highest count among the cells that it owns. If item is in
+// the heap, cells below the heap's lowest count are ignored.
 func (t *Top) Count(item []byte) (maxCount uint32) {
 	fp := fingerprint(item)
 	inHeap := t.find(item, fp) >= 0

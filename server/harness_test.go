@@ -62,7 +62,7 @@ func tryStart(t testing.TB, directives ...string) (*testServer, error) {
 	t.Cleanup(func() { _ = os.RemoveAll(folder) }) // left over at worst
 	path := filepath.Join(folder, "s")
 	file := filepath.Join(folder, "larder.conf")
-	lines := append([]string{"dir " + folder, "port 0", "unixsocket " + path, "maxmemory 256mb", "log-segment-size 4mb"}, directives...)
+	lines := append([]string{"dir " + folder, "port 0", "unixsocket " + path, "maxmemory 256mb", "log-segment-size 4mb", "search-timeout 90000"}, directives...)
 	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -73,6 +73,7 @@ func TestScrubFindsDamageInEveryKindOfFile(t *testing.T) {
 			c.Do("HSET", "person:1", "mail", small)
 			c.Do("SET", "large", large)
 			setRandom(c, 0, 20)
+			c.Do("FT.SEARCH", "people", "*") // waits for the indexer, so that SAVE writes the document's postings
 			c.Must("SAVE", "+OK\r\n")
 			if kind == "dead value" {
 				c.Must("DEL large", ":1\r\n")

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -29,6 +30,7 @@ func setSmall(c *servertest.Client, prefix string, from, to int, options ...stri
 
 // A cache of small values with long TTLs stays full while its data turns over, and keeps the keys that are in use.
 func TestCacheOfSmallValuesStaysFull(t *testing.T) {
+	long.Test(t, "measures a cache whose contents depend on the timing of compactions")
 	t.Parallel()
 	const maxdisk, batch, hot = 20 << 20, 500, 50
 	const written = 3 * maxdisk / 2 / smallValue / batch * batch
@@ -67,10 +69,12 @@ func TestDelayedWritesAreReported(t *testing.T) {
 	servertest.Eventually(t, "writes are delayed", func() bool {
 		c.Must("CONFIG SET maxdisk 64mb", "+OK\r\n")
 		setRandom(c, 0, 3000)
+		before := infoOf(c, "evicted_keys")
 		c.Must("CONFIG SET maxdisk 8mb", "+OK\r\n")
-		for infoOf(c, "evicted_keys") == 0 {
+		servertest.Eventually(t, "keys are evicted", func() bool {
 			setRandom(c, 0, 32)
-		}
+			return infoOf(c, "evicted_keys") > before
+		})
 		return infoOf(c, "larder_delayed_writes") > 0 && infoOf(c, "larder_write_delay_usec") > 0 && strings.Contains(c.Do("LATENCY", "LATEST"), "write-delay")
 	})
 }

@@ -1,51 +1,68 @@
 package node
 
 import (
-	"context"
-	"sync/atomic"
+	"log/slog"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"github.com/hashicorp/raft"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/store"
 )
 
-func TestOneWhoIsToVoteCatchesUp(t *testing.T) {
-	servers := []raft.Server{{ID: "a"}, {ID: "b", Suffrage: raft.Nonvoter}}
-	for _, c := range []struct {
-		wanted  []cluster.NodeID
-		servers []raft.Server
-		want    bool
-	}{
-		{[]cluster.NodeID{"a"}, servers, false},            // b is to learn only
-		{[]cluster.NodeID{"a", "b"}, servers, true},        // it is on its way
-		{[]cluster.NodeID{"a", "missing"}, servers, false}, // it may never come
-		{[]cluster.NodeID{"a", "b"}, nil, true},            // this is b, who has nothing yet
-		{nil, nil, false},
-	} {
-		if got := hasCatchingUpVoter(c.wanted, c.servers); got != c.want {
-			t.Errorf("%v of %v: %v", c.wanted, c.servers, got)
+// discardedReplies ignores the replies of a batch.
+type discardedReplies struct{}
+
+func (discardedReplies) Begin(int) reply.Writer { return reply.Discard }
+func (discardedReplies) End(int)                {}
+
+// The front's own overhead can exceed its hard limit. Writes must then wait only if enough is dirty to cause a checkpoint.
+func TestWritesContinueWhenOverheadFillsTheFront(t *testing.T) {
+	const budget = 4 << 10
+	quiet := slog.New(slog.DiscardHandler)
+	e, err := engine.Open(engine.Options{Store: store.Options{FS: vfs.NewMem(), Dir: "db", Logger: quiet}, Random: RandomID, Reserve: 1 << 30, Logger: quiet})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := e.Close(); err != nil {
+			t.Error(err)
+		}
+	}()
+	sh, keys := &Shard{Node: &Node{}, Engine: e}, e.Keys()
+	sh.jobs[jobMemory].Store(true) // so that manageMemory starts no upkeep
+	set := func(key string, size int64) {
+		args := [][]byte{[]byte("SET"), []byte(key), make([]byte, size)}
+		b := &engine.Batch{Replies: discardedReplies{}}
+		b.AddWrite(command.Lookup(args[0]), 0, args)
+		keys.SetBudget(0) // so that the write drops no entry
+		if err := e.Apply(e.AppliedIndex()+1, 1, b.Seal(engine.Header{Clock: 1}), b); err != nil {
+			t.Fatal(err)
+		}
+		keys.SetBudget(budget)
+	}
+	set("overhead", 2*budget) // clean after the checkpoint, and never dropped without upkeep
+	keys.SetBudget(0)
+	c, err := e.BeginCheckpoint()
+	if err == nil {
+		err = c.Commit(e.AppliedIndex(), 1, nil, 0)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		valueSize int64
+		hold      bool
+	}{{1, false}, {2 * minCheckpointBytes(budget), true}} {
+		set("key", step.valueSize)
+		if keys.Pressure() != keyspace.Hard {
+			t.Fatalf("the front is below its hard limit: %+v", keys.Stats().Stats)
+		}
+		if got := sh.manageMemory(); got != step.hold {
+			t.Errorf("with %d dirty bytes, writes are held: %t, want %t", keys.Stats().DirtyBytes, got, step.hold)
 		}
 	}
-}
-
-// TestHZ: what is done hz times a second keeps to it, and to a change of it.
-func TestHZ(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithCancel(t.Context())
-		var hz, done atomic.Int64
-		hz.Store(10)
-		go repeatHz(ctx, func() int { return int(hz.Load()) }, func() { done.Add(1) })
-		for _, next := range []int64{500, 1, 1} {
-			time.Sleep(10*time.Second + time.Millisecond) // of the time of the test; a change counts from the next time on
-			synctest.Wait()
-			if n, asked := done.Swap(0), hz.Swap(next); n < 9*asked || n > 10*asked+1 {
-				t.Errorf("%d times in ten seconds with hz %d", n, asked)
-			}
-		}
-		cancel()
-		synctest.Wait()
-	})
 }

@@ -46,8 +46,7 @@ func startSharded(t testing.TB, o nodes.Options, shards int) *sharded {
 	o.Program = larderProgram
 	o.Directives = append(o.Directives, "--cluster-enabled", "yes", "--shards", strconv.Itoa(shards))
 	c := &sharded{Cluster: nodes.Start(t, o), t: t, ctx: context.Background()}
-	seed := uint64(time.Now().UnixNano())
-	t.Log("seed", seed)
+	seed := newSeed(t)
 	c.rng = rand.New(rand.NewPCG(seed, 1))
 	var addrs []string
 	for _, n := range c.Nodes {

@@ -152,8 +152,7 @@ func TestFollowCluster(t *testing.T) {
 	for name, directives := range map[string][]string{"a lone server": nil, "a cluster": {"--cluster-enabled", "yes", "--shards", "2"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			seed := uint64(time.Now().UnixNano())
-			t.Log("seed", seed)
+			seed := newSeed(t)
 			c := &counting{startRedisCluster(t, 3), rand.New(rand.NewPCG(seed, 5)), 3}
 			c.change(500)
 			larder := startLarder(t, append(directives, "--checkpoint-log-bytes", "1mb")...)
@@ -199,8 +198,7 @@ func (i *importing) takeOver() {
 func TestFollowClusterThatFailsOver(t *testing.T) {
 	long.Test(t, "waits for a Redis Cluster to fail over")
 	t.Parallel()
-	seed := uint64(time.Now().UnixNano())
-	t.Log("seed", seed)
+	seed := newSeed(t)
 	c := &counting{startRedisCluster(t, 3, failsOver...), rand.New(rand.NewPCG(seed, 6)), 3}
 	c.join(failsOver...)
 	c.meet()

@@ -103,8 +103,7 @@ func awaitWord(t *testing.T, from, to *wire, word string) {
 func TestFollow(t *testing.T) {
 	t.Parallel()
 	old := startRedis(t, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
-	seed := uint64(time.Now().UnixNano())
-	t.Log("seed", seed)
+	seed := newSeed(t)
 	manyKinds(t, old, seed, long.Or(manyMembers, 5000))
 	from := connect(t, old)
 	from.want(t, "+OK\r\n", "DEBUG", "POPULATE", long.Or("100000", "20000"), "key", "100")

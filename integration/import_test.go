@@ -71,14 +71,14 @@ func runImport(t *testing.T, s *server, file string, flags ...string) (code int,
 func TestImport(t *testing.T) {
 	t.Parallel()
 	old := startRedis(t, "--databases", "128", "--hash-max-listpack-entries", "64")
-	seed := uint64(time.Now().UnixNano())
-	t.Log("seed", seed)
-	manyKinds(t, old, seed, manyMembers)
+	seed := newSeed(t)
+	members := long.Or(manyMembers, 5000)
+	manyKinds(t, old, seed, members)
 	from := connect(t, old)
 	from.want(t, "+OK\r\n", "XGROUP", "CREATE", "largestream", "readers", "0")
 	from.do(t, "XREADGROUP", "GROUP", "readers", "first", "COUNT", "1500", "STREAMS", "largestream", ">")
 	from.want(t, ":1\r\n", "XACK", "largestream", "readers", "7-1")
-	from.want(t, ":1\r\n", "XDEL", "largestream", "69999-1")
+	from.want(t, ":1\r\n", "XDEL", "largestream", fmt.Sprint(members-1, "-1"))
 	from.want(t, "+OK\r\n", "SAVE")
 	file := filepath.Join(old.dir, "dump.rdb")
 

@@ -25,8 +25,7 @@ func TestDataOfRedis(t *testing.T) {
 					time.Sleep(time.Millisecond)
 				}
 			}
-			seed := uint64(time.Now().UnixNano())
-			t.Log("seed", seed)
+			seed := newSeed(t)
 			manyKinds(t, old, seed, long.Or(manyMembers, 5000))
 			// When the log is read, this key's time has come before the second addition.
 			from.want(t, ":1\r\n", "INCR", "counter")

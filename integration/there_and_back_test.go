@@ -91,8 +91,7 @@ func countOf(t *testing.T, w *wire) int {
 func TestThereAndBack(t *testing.T) {
 	long.Test(t, "kills processes at random for many seconds")
 	t.Parallel()
-	seed := uint64(time.Now().UnixNano())
-	t.Log("seed", seed)
+	seed := newSeed(t)
 	rng := rand.New(rand.NewPCG(seed, 5))
 	old := startRedis(t, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb", "--appendonly", "yes", "--appendfsync", "always")
 	members := startMembers(t, 3, failover, "--checkpoint-log-bytes", "1mb")

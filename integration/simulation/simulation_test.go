@@ -83,9 +83,15 @@ func one(t *testing.T, seed uint64, wide bool) (well bool) {
 	})
 }
 
-// TestSimulatedHistories runs histories with new seeds for a while. LARDER_SIMULATION_SEED repeats the plan of one that went wrong.
+// TestSimulatedHistories runs histories with new seeds for a minute, or with two fixed seeds in make test. LARDER_SIMULATION_SEED repeats
+// the plan of one that failed.
 func TestSimulatedHistories(t *testing.T) {
 	needsLocks(t)
+	if !long.All() && os.Getenv("LARDER_SIMULATION_SEED") == "" {
+		one(t, 1, false) // with lease reads
+		one(t, 2, false)
+		return
+	}
 	seed, end := firstSeed(t), time.Now().Add(long.Or(time.Minute, 20*time.Second))
 	t.Logf("LARDER_SIMULATION_SEED=%d", seed)
 	for one(t, seed, long.All()) && time.Now().Before(end) {

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -195,7 +196,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 		t.Fatal("the workload retires no segment")
 	}
 	must(t, l.Close())
-	for i := 0; i < len(stops); i += race.Factor {
+	for i := 0; i < len(stops); i += long.Or(race.Factor, 31) {
 		s := stops[i]
 		if !t.Run(s.name, func(t *testing.T) { verify(t, s.fs, s.allowed) }) {
 			return
@@ -208,7 +209,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 // without having lost anything, or is dead, and what was acknowledged is there afterwards.
 func TestErrorAtEveryOperation(t *testing.T) {
 	const tooMany = 10_000
-	for k := int32(0); k < tooMany; k += race.Factor {
+	for k := int32(0); k < tooMany; k += long.Or[int32](race.Factor, 23) {
 		mem, tr := vfs.NewCrashableMem(), newTracker()
 		index := errorfs.OnIndex(k)
 		opts, fatal := testOptions(errorfs.Wrap(mem, index))

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof/storetest"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -641,6 +642,7 @@ func TestSegmentsAreAllocatedUnlessEachAppendSyncs(t *testing.T) {
 }
 
 func TestMuchUnsyncedDataIsSyncedEarly(t *testing.T) {
+	long.Test(t, "writes large segments, which is slow with the race detector")
 	synctest.Test(t, func(t *testing.T) {
 		opts, _ := testOptions(vfs.NewMem())
 		opts.Policy = EverySec

@@ -13,6 +13,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -179,7 +180,7 @@ func (p *past) at(clock int64) map[uint32]uint64 {
 // lost with the power, and a bucket with faults. Whatever is pruned, and when: each moment since the horizon and each mark that
 // could be restored can still be. And what is kept does not grow.
 func TestPruneKeepsWhatIsNeeded(t *testing.T) {
-	for seed := range uint64(1 + 5/race.Factor) {
+	for seed := range uint64(1 + long.Or(5, 1)/race.Factor) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			p := newPast(t)
 			random := rand.New(rand.NewPCG(seed, 1))

@@ -19,6 +19,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -91,7 +92,7 @@ func TestObjectStoreFails(t *testing.T) {
 	from := newSource(t)
 	for _, fault := range []buckettest.Fault{buckettest.Fails, buckettest.Late, buckettest.Half} {
 		for _, lasts := range []int{1, 1 << 30} {
-			for n := 0; ; n += race.Factor {
+			for n := long.Or(0, int(fault)); ; n += long.Or(1, 5) * race.Factor {
 				s, place := startStore(t)
 				var fired atomic.Bool
 				fails := func(at int) buckettest.Fault {

@@ -283,7 +283,10 @@ func TestMigrationSurvivesFailures(t *testing.T) {
 	for how := range failures {
 		t.Run(fmt.Sprint(how), func(t *testing.T) {
 			for at := 1; ; at++ {
-				if at > 20 && at < whole.asked-25 && at%(long.Or(7, 21)*race.Factor) != 0 {
+				if at > 20 && at < whole.asked-25 && at%(7*race.Factor) != 0 {
+					continue
+				}
+				if !long.All() && (at+int(how))%3 != 0 { // each step still meets several kinds of failure
 					continue
 				}
 				fired := false

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -58,7 +59,7 @@ func TestWhatIsExpectedChangesNoAnswer(t *testing.T) {
 		}
 		ahead := w.plain.NewReader()
 		answered, e := 0, w.plain
-		for i := range 150 / race.Factor {
+		for i := range long.Or(150, 60) / race.Factor {
 			for range w.g.r.IntN(8) {
 				w.apply()
 			}
@@ -103,7 +104,7 @@ func TestWhatIsExpectedChangesNoAnswer(t *testing.T) {
 				}
 			}
 		}
-		if answered < 200/race.Factor {
+		if answered < long.Or(200, 80)/race.Factor {
 			t.Errorf("only %d reads were answered", answered)
 		}
 		w.plain.close()

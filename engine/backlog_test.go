@@ -11,7 +11,7 @@ import (
 // E6, E8: what a start puts off changes nothing that anybody can see, whoever asks first.
 func TestTwinsPutOff(t *testing.T) {
 	behind := 0
-	for seed := range uint64(4) {
+	for seed := range long.Or[uint64](4, 2) {
 		w := newTwins(t, seed, []int{3000, 60, 800, 10}[seed])
 		w.g.short = true
 		for i := range long.Or(24, 10) / race.Factor {

@@ -201,7 +201,7 @@ func TestCrashAtEveryWrite(t *testing.T) {
 		t.Fatalf("checkpoint at %d of %d, %d crashes", now.committed, len(w.log), len(all))
 	}
 	t.Logf("%d crashes", len(all))
-	for i := 0; i < len(all); i += long.Or(1, 5) * race.Factor { // each step of a crash has a turn
+	for i := 0; i < len(all); i += long.Or(1, 13) * race.Factor { // each step of a crash has a turn
 		w.recover(t, all[i].FS, all[i].Before.committed, all[i].After.begun, all[i].What)
 	}
 }
@@ -209,7 +209,7 @@ func TestCrashAtEveryWrite(t *testing.T) {
 // E3, E4: an error at every file operation in turn. What a failed checkpoint had is in the next one; then a crash.
 func TestErrorAtEveryOperation(t *testing.T) {
 	w := newWorkload(t)
-	for n := 0; ; n += long.Or(1, 6) * race.Factor {
+	for n := 0; ; n += long.Or(1, 13) * race.Factor {
 		disk := vfs.NewCrashableMem()
 		fs, failed := crashtest.FailAt(disk, n)
 		w.mu.Lock()

@@ -92,7 +92,7 @@ func (e *testEngine) leftIn(ranges []keyspace.SlotRange) (n int) {
 
 // E8: as TestTwins, while slots leave and come back.
 func TestTwinsMoveSlots(t *testing.T) {
-	for seed := range long.Or[uint64](3, 2) {
+	for _, seed := range long.Or([]uint64{0, 1, 2}, []uint64{1}) {
 		w := newTwins(t, seed+100, []int{800, 60, 2000}[seed])
 		w.trip = &roundTrip{}
 		for i := range long.Or(100, 12) / race.Factor {

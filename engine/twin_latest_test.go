@@ -57,11 +57,11 @@ func (g *generator) queueOf(x string) []string {
 // TestTwinsOfLatestTypes is TestTwinsMoveSlots with the latest types alone. In make test-all it draws a million commands,
 // and fewer under the race detector.
 func TestTwinsOfLatestTypes(t *testing.T) {
-	const seeds = 10
+	seeds := long.Or(10, 4)
 	for seed := range uint64(seeds) {
 		w := newTwins(t, seed+300, 100)
 		w.trip, w.g.latest = &roundTrip{}, true
-		for i := 0; w.g.drawn < long.Or(1_000_000, 5_000)/race.Factor/seeds; i++ {
+		for i := 0; w.g.drawn < long.Or(1_000_000, 2_000)/race.Factor/seeds; i++ {
 			for range w.g.r.IntN(long.Or(200, 40)) {
 				w.apply()
 			}

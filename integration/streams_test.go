@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestStreamsSurvive: each entry is delivered to one consumer, and acknowledged once, through kills and checkpoints; what is trimmed
@@ -13,7 +15,8 @@ func TestStreamsSurvive(t *testing.T) {
 	s := startLarder(t)
 	conn := connect(t, s)
 	conn.want(t, "+OK\r\n", "XGROUP", "CREATE", "jobs", "workers", "$", "MKSTREAM")
-	const rounds, each = 4, 1500
+	const each = 1500
+	rounds := long.Or(4, 2)
 	seen := 0
 	for round := range rounds {
 		for i := range each {

@@ -75,10 +75,14 @@ use_race_server() {
 # shellcheck disable=SC2086 # Lists of import paths are split into words on purpose.
 case ${1:-} in
 packages)
-  # Each package runs once, the concurrent ones with the race detector. The packages named below are too slow for
-  # that, and are left to race-unit. Many tests mostly wait, so the parallelism exceeds the number of CPUs.
+  # Each package runs once, the concurrent ones with the race detector. The packages named below are too slow for that, or
+  # gain little from it, and are left to race-unit. Many tests mostly wait, so the parallelism exceeds the number of CPUs.
   use_memory_tmpdir
-  raced=$(concurrent_packages | grep -vxE "$module/(server|cluster|backup|engine(/.*)?|internal/search/(vector|replica))")
+  if [ "${LARDER_TEST_ALL:-}" != 1 ]; then # property tests draw fewer cases, and always the same
+    export RAPID_SEED=${RAPID_SEED:-1} RAPID_CHECKS=${RAPID_CHECKS:-40}
+  fi
+  unraced='server(/config|/recovery)?|cluster|backup|engine(/.*)?|internal/search/(vector|replica)|benchmarks|cmd/.*|internal/test/.*'
+  raced=$(concurrent_packages | grep -vxE "$module/($unraced)")
   others=$(unit_packages | grep -vxF -e "$raced" -e "$module/server")
   go_test -tags lockorder -p 4 -parallel 16 -timeout 20m "$module/server" $others
   go_race test -vet=off -tags lockorder -p 4 -timeout 20m $raced

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -339,7 +340,7 @@ func TestHugeValues(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	c := ts.dial()
-	value := strings.Repeat("0123456789abcdef", 4<<20)
+	value := strings.Repeat("0123456789abcdef", long.Or(4<<20, 1<<20))
 	go func() { // the reader notices if it fails
 		_, _ = io.WriteString(c.Conn, servertest.Encode("SET", "huge", value)+servertest.Line("GET huge")+servertest.Line("STRLEN huge")+servertest.Line("GET huge")+servertest.Line("PING"))
 	}()

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func TestBitmapsTable(t *testing.T) { newOracle(t).Table("bitmaps.txt") }
@@ -15,7 +17,7 @@ func TestBitRanges(t *testing.T) {
 	bitmaps := map[string]string{"empty": "", "zero": "\x00\x00", "full": "\xff\xff", "mixed": "\x0f\x81\xf0"}
 	for _, key := range []string{"empty", "zero", "full", "mixed"} {
 		o.Do("SET", key, bitmaps[key])
-		for from := -27; from <= 27; from += 3 {
+		for from := -27; from <= 27; from += long.Or(3, 9) {
 			first := strconv.Itoa(from)
 			o.Do("BITPOS", key, "0", first)
 			o.Do("BITPOS", key, "1", first)
@@ -35,7 +37,7 @@ func TestBitRanges(t *testing.T) {
 func TestBitmapsRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(7, 8))
-	for i := range 12_000 {
+	for i := range long.Or(12_000, 3_000) {
 		if i%50 == 0 {
 			o.RESP(2 + r.IntN(2))
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
@@ -194,7 +195,7 @@ func TestEventsOfTransactions(t *testing.T) {
 		o.exec(lines...)
 	}
 	r := rand.New(rand.NewPCG(11, 12))
-	for i := range 1500 {
+	for i := range long.Or(1500, 400) {
 		if i%100 == 0 {
 			o.Flush()
 		}

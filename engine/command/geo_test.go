@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func TestGeoAgainstRedis(t *testing.T) { newOracle(t).Table("geo.txt") }
@@ -30,7 +32,7 @@ func TestGeoSearchesAgainstRedis(t *testing.T) {
 		o.Do("GEOADD", "g", longitude, latitude, "m"+strconv.Itoa(i))
 	}
 	units := []string{"m", "km", "mi", "ft"}
-	for range 1200 {
+	for range long.Or(1200, 400) {
 		args := []string{"GEOSEARCH", "g", "FROMMEMBER", "m" + strconv.Itoa(r.IntN(400))}
 		if r.IntN(2) == 0 {
 			longitude, latitude := place()

@@ -102,7 +102,7 @@ func TestHashBounds(t *testing.T) {
 func TestHashesRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(7, 8))
-	for i := range long.Or(6_000, 2_500) {
+	for i := range long.Or(6_000, 1_000) {
 		if i%50 == 0 {
 			o.RESP(2 + r.IntN(2))
 		}
@@ -288,7 +288,7 @@ func (o *oracle) scanAll(r *rand.Rand, command, k string) {
 // chance that a fair draw strays so far is below one in a million, and the seeds are fixed.
 func TestDrawsAreEven(t *testing.T) {
 	o := newOracle(t)
-	for _, n := range []int{10, 300} {
+	for _, n := range []int{10, long.Or(300, 150)} {
 		for i := range n {
 			o.Ours("HSET", "h", strconv.Itoa(i), "v")
 			o.Ours("SADD", "s", "m"+strconv.Itoa(i))

@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func TestHyperLogLogAgainstRedis(t *testing.T) { newOracle(t).Table("hyperloglog.txt") }
@@ -13,7 +15,7 @@ func TestHyperLogLogBytesAreRedis(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(3, 4))
 	keys := []string{"a", "b", "c", "d"}
-	for step := range 1500 {
+	for step := range long.Or(1500, 500) {
 		key := keys[r.IntN(len(keys))]
 		switch r.IntN(12) {
 		case 0:

@@ -129,7 +129,7 @@ func (g *listStream) command() []string {
 // them cold.
 func TestRandomListsAgainstRedis(t *testing.T) {
 	o := newOracle(t)
-	steps := long.Or(20_000, 3_000)
+	steps := long.Or(20_000, 1_500)
 	for seed := range uint64(3) {
 		g := &listStream{rng: rand.New(rand.NewPCG(seed, 7)), lengths: map[string]int{}}
 		o.Flush()

@@ -32,7 +32,7 @@ func (o *oracle) compareSet(key string) {
 // Both sides of the bounds of a set of integers, and back: a set that has become one of anything stays so.
 func TestSetBounds(t *testing.T) {
 	o := newOracle(t)
-	for _, n := range []int{127, 128, 129, 511, 512, 513, 1000} {
+	for _, n := range long.Or([]int{127, 128, 129, 511, 512, 513, 1000}, []int{128, 129, 512, 513}) {
 		for _, form := range []string{"%d", "m%d"} {
 			o.Do("DEL", "s")
 			for i := range n {
@@ -150,7 +150,7 @@ func without(a, b []string) (rest []string) {
 func TestSetsRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(9, 10))
-	for i := range long.Or(6000, 2000) {
+	for i := range long.Or(6000, 1000) {
 		if i%50 == 0 {
 			o.RESP(2 + r.IntN(2))
 		}

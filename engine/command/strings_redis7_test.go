@@ -6,13 +6,16 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestForRedis7 gives redis-server 7.0 what ForRedis7 makes of random commands: it has the same data afterwards.
 func TestForRedis7(t *testing.T) {
 	o, r := newOracle(t), rand.New(rand.NewPCG(8, 8))
 	now, told := int64(2_000_000_000_000), 0
-	for i := range 4000 {
+	steps := long.Or(4000, 1000)
+	for i := range steps {
 		args := randomLaterString(r)
 		if row := Lookup([]byte(args[0])); row.Name == "SET" && !row.RefusedAsLogged(rawArgs(args)) {
 			continue // a condition of one word
@@ -42,7 +45,7 @@ func TestForRedis7(t *testing.T) {
 			}
 		}
 	}
-	if told < 2000 {
+	if told < steps/2 {
 		t.Errorf("only %d commands were told", told)
 	}
 }

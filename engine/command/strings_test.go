@@ -10,6 +10,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func TestStringsTable(t *testing.T) { newOracle(t).Table("strings.txt") }
@@ -34,7 +35,7 @@ func TestSetOptions(t *testing.T) {
 		last = next
 	}
 	for i, options := range sequences {
-		if len(options) > 20 && i%4 != 0 { // the long ones are many; a quarter of them will do
+		if len(options) > 20 && i%long.Or(4, 17) != 0 { // a sample of the long sequences
 			continue
 		}
 		o.RESP(2 + i%2)
@@ -69,7 +70,7 @@ func TestGetRangePlaces(t *testing.T) {
 func TestIncrByFloatRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(1, 2))
-	for i := range 6000 {
+	for i := range long.Or(6000, 1200) {
 		if i%4 == 0 {
 			o.Do("SET", "f", randomFloat(r))
 		}
@@ -104,7 +105,7 @@ func randomFloat(r *rand.Rand) string {
 func TestLCSRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(3, 4))
-	for i := range 1500 {
+	for i := range long.Or(1500, 400) {
 		alphabet := "abcdefgh"[:1+r.IntN(8)]
 		most := 12
 		if i%10 == 0 {
@@ -121,6 +122,7 @@ func TestLCSRandom(t *testing.T) {
 
 // Redis's table may have 2^27 cells: 6710·20001 is just below, 6711·20001 just above.
 func TestLCSMemoryLimit(t *testing.T) {
+	long.Test(t, "makes redis-server allocate 512 MB")
 	o := newOracle(t)
 	o.Do("SET", "long", strings.Repeat("ab", 10_000))
 	o.Do("SET", "fits", strings.Repeat("a", 6709))
@@ -135,7 +137,7 @@ func TestLCSMemoryLimit(t *testing.T) {
 func TestStringsRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(5, 6))
-	for i := range 12_000 {
+	for i := range long.Or(12_000, 3_000) {
 		if i%50 == 0 {
 			o.RESP(2 + r.IntN(2))
 		}

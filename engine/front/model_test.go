@@ -537,7 +537,7 @@ func TestFrontIsItsModelForLong(t *testing.T) {
 	for seed := range long.Or[uint64](4, 2) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		m := newModel(t, r.IntN, []int{20, 400, 3000, 6000}[seed], []func([]byte) uint64{strongHash, weakHash, strongHash, strongHash}[seed])
-		for i := range 40000 / raceFactor {
+		for i := range long.Or(40000, 20000) / raceFactor {
 			m.step()
 			if i%4000 == 0 {
 				m.checkAll()

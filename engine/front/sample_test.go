@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestSampleMeetsAllOnce goes once round from any place: every live entry comes up once, those with a time to live alone
@@ -84,7 +85,7 @@ func TestSampleGoesOn(t *testing.T) {
 
 // TestRandomPlacesAreFair: samples of a few come upon all keys about equally often.
 func TestRandomPlacesAreFair(t *testing.T) {
-	for _, n := range []int{50, 20_000} {
+	for _, n := range []int{50, long.Or(20_000, 5_000)} {
 		f := newFront(t, strongHash, func(k []byte) uint16 { return uint16(strongHash(k)>>20) % Slots })
 		sp := f.AddSpace(0, nil, 0)
 		for i := range n {

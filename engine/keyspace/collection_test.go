@@ -302,7 +302,7 @@ func (w *world) upkeep() {
 }
 
 func TestCollectionsAreTheirModel(t *testing.T) {
-	const steps = 700 / raceFactor
+	steps := long.Or(700, 350) / raceFactor
 	for seed := range uint64(long.Or(4, 1)) {
 		w := &world{house: open(t, vfs.NewMem()), r: rand.New(rand.NewPCG(seed, 77))}
 		w.model = cloneModel(w.model)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -624,7 +625,8 @@ func TestRandomKeyIsRoughlyEven(t *testing.T) {
 	for _, tag := range []string{"", "{one slot}"} {
 		for _, cold := range []bool{false, true} {
 			h := open(t, vfs.NewMem())
-			const n, draws = 1000 / raceFactor, 8000 / raceFactor
+			n := long.Or(1000, 400) / raceFactor
+			draws := 8 * n
 			for i := range n {
 				h.set(fmt.Sprint(tag, i), "v", 0)
 				h.set(fmt.Sprint(tag, "gone", i), "v", 0)

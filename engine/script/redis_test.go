@@ -182,7 +182,7 @@ func programs() int {
 	if n, err := strconv.Atoi(os.Getenv("LARDER_PROGRAMS")); err == nil {
 		return n
 	}
-	return 3000 / race.Factor
+	return long.Or(3000, 800) / race.Factor
 }
 
 // TestScriptsDoWhatRedisDoes runs every program of testdata in both. A line is a program; one that begins with a space

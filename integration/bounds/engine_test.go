@@ -19,6 +19,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 const (
@@ -31,11 +32,14 @@ const (
 )
 
 // TestCommandsStayWithinTheBudget runs each case on values of at least eight times the front's budget. The reply and the result must be those of an
-// engine without a budget.
+// engine without a budget. make test runs every fifth case.
 func TestCommandsStayWithinTheBudget(t *testing.T) {
 	dir := t.TempDir()
 	createData(t, dir)
-	for _, c := range allCases(t) {
+	for i, c := range allCases(t) {
+		if i%long.Or(1, 5) != 0 {
+			continue
+		}
 		t.Run(c.name, func(t *testing.T) {
 			got := runCase(t, dir, &c, smallBudget)
 			c.checkError(t, got.err)

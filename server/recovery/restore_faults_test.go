@@ -55,7 +55,7 @@ func TestRestoreGoesOnInItsLog(t *testing.T) {
 	objects, want := b.Objects(), digestOf(t, l.shards[1].Engine)
 	target := backup.Target{At: time.UnixMilli(l.shards[1].clock)}
 	begun := 0
-	for n := 0; ; n++ {
+	for n := 0; ; n += long.Or(1, 2) {
 		whole, left := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "data")
 		fired := false
 		away := buckettest.Of(objects)
@@ -91,7 +91,7 @@ func TestRestoreGoesOnInItsLog(t *testing.T) {
 			}
 		}
 	}
-	if begun < 4 {
+	if begun < long.Or(4, 2) {
 		t.Errorf("only %d restores had begun", begun)
 	}
 }
@@ -206,7 +206,7 @@ func (f *filling) on(t *testing.T, fs vfs.FS) (sum string, err error) {
 func TestErrorInALog(t *testing.T) {
 	f := newFilling(t)
 	ended := 0
-	for n := 0; ; n += long.Or(1, 2) * race.Factor {
+	for n := 0; ; n += long.Or(race.Factor, 9) {
 		disk := vfs.NewCrashableMem()
 		fs, failed := crashtest.FailAt(disk, n)
 		got, err := f.on(t, fs)
@@ -225,7 +225,7 @@ func TestErrorInALog(t *testing.T) {
 			t.Fatalf("after %s another run ends with %v, the digest %s instead of %s", failed(), err, got, f.want)
 		}
 	}
-	if ended < 20/race.Factor {
+	if ended < long.Or(20/race.Factor, 4) {
 		t.Errorf("only %d errors ended the restore", ended)
 	}
 }
@@ -249,7 +249,7 @@ func TestCrashInALog(t *testing.T) {
 	if len(all) < 20 {
 		t.Errorf("only %d crashes", len(all))
 	}
-	for i := 0; i < len(all); i += max(3, race.Factor*long.Or(1, 3)) { // a sample of the operations, and of what was not synced
+	for i := 0; i < len(all); i += max(3, long.Or(race.Factor, 13)) { // a sample of the operations, and of what was not synced
 		c := all[i]
 		if got := fill(c.FS); got != f.want {
 			t.Fatalf("%s: the digest is %s instead of %s", c.What, got, f.want)

@@ -89,7 +89,8 @@ func TestOutputLimit(t *testing.T) {
 
 // Many short pieces of output, each of a turn of its own, take up little more than their bytes.
 func TestShortPiecesTakeLittleMemory(t *testing.T) {
-	const size, n = 500, 20_000
+	const size = 500
+	n := long.Or(20_000, 5_000)
 	eachTransport(t, func(t *testing.T, h *house) {
 		c := h.client()
 		c.send("PING\r\n")

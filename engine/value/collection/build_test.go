@@ -8,10 +8,11 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // fillSizes are numbers of elements on both sides of what fits into one chunk, one leaf, one page, two levels of pages.
-var fillSizes = []int{0, 1, SmallMembers, SmallMembers + 1, SmallIntegers, SmallIntegers + 1, SmallFields + 1, 3000, 40000}
+var fillSizes = []int{0, 1, SmallMembers, SmallMembers + 1, SmallIntegers, SmallIntegers + 1, SmallFields + 1, 3000, long.Or(40000, 12000)}
 
 func distinct(r *rand.Rand, n int) map[string]string {
 	all := map[string]string{}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // endingField is a field of the model: its value, and when it ends.
@@ -40,7 +41,7 @@ func (h endingHash) expire(now int64, ended map[string]bool) {
 
 // TestDeadlinesAreTheirModel: fields that have ended are as if they were not there, be they removed or not.
 func TestDeadlinesAreTheirModel(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range long.Or[uint64](6, 3) {
 		r := rand.New(rand.NewPCG(seed, 9))
 		m := newMemory(t)
 		var h Hash

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // hostile is a home whose nodes pass CheckNode but need not fit together. A node that is not there reads as one that cannot
@@ -50,7 +51,7 @@ func spoil(m *memory, r *rand.Rand) {
 
 // TestLyingNodes: nodes that pass CheckNode, but lie about what is below them, make no command panic or go on forever.
 func TestLyingNodes(t *testing.T) {
-	for seed := range uint64(150) {
+	for seed := range long.Or[uint64](150, 36) {
 		r := rand.New(rand.NewPCG(seed, 5))
 		m := newMemory(t)
 		home := hostile{m}
@@ -115,7 +116,7 @@ func useZSet(z *ZSet, r *rand.Rand, m []byte) {
 
 // TestLyingStreams is TestLyingNodes for streams with groups.
 func TestLyingStreams(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range long.Or[uint64](60, 15) {
 		r := rand.New(rand.NewPCG(seed, 6))
 		m := newMemory(t)
 		home := hostile{m}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 type modelPending struct {
@@ -35,7 +36,7 @@ func randomID(r *rand.Rand) value.EntryID {
 }
 
 func TestGroupsAreTheirModel(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range long.Or[uint64](4, 1) {
 		r := rand.New(rand.NewPCG(seed, 12))
 		m := newMemory(t)
 		var s Stream

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/lock"
@@ -36,6 +37,10 @@ type slewState struct {
 	firstReading time.Time     // first reading of the system clock
 	elapsed      time.Duration // monotonic time from firstReading to the latest reading
 	now          int64         // Unix nanoseconds
+
+	// Copies of now and elapsed for readers without the lock. They are updated about once per millisecond.
+	publishedMillis  atomic.Int64
+	publishedElapsed atomic.Int64
 }
 
 // maxUnslewedJump is the largest forward jump that the clock follows immediately.
@@ -83,6 +88,19 @@ func (c *slewedClock) read(floor int64) (now int64, since time.Duration) {
 	return now / int64(time.Millisecond), since
 }
 
+// millis is like read without the monotonic time. Every event loop calls it for its reads, so it takes the lock only if
+// the result would differ from the last one, or the clock is slewing.
+func (c *slewedClock) millis(floor int64) int64 {
+	t, wall := c.readSource()
+	s := &c.state
+	now := s.publishedMillis.Load()
+	if now == wall/int64(time.Millisecond) && now >= floor && t.Sub(s.firstReading)-time.Duration(s.publishedElapsed.Load()) < time.Millisecond {
+		return now
+	}
+	now, _ = s.advance(t, wall, floor*int64(time.Millisecond))
+	return now / int64(time.Millisecond)
+}
+
 // advance slews the clock for the time elapsed until reading t, and raises it to at least floor. It returns the new
 // value and the monotonic time since the first reading. wall, floor and now are Unix nanoseconds.
 func (s *slewState) advance(t time.Time, wall, floor int64) (now int64, since time.Duration) {
@@ -93,6 +111,10 @@ func (s *slewState) advance(t time.Time, wall, floor int64) (now int64, since ti
 	}
 	s.now = max(slew(s.now, wall, t.Sub(s.firstReading)-s.elapsed), floor)
 	s.elapsed = max(s.elapsed, t.Sub(s.firstReading)) // concurrent readings may arrive out of order
+	if millis := s.now / int64(time.Millisecond); millis != s.publishedMillis.Load() {
+		s.publishedElapsed.Store(int64(s.elapsed))
+		s.publishedMillis.Store(millis)
+	}
 	return s.now, s.elapsed
 }
 

@@ -111,3 +111,24 @@ func TestReplicaOpenedAfterALeap(t *testing.T) {
 		})
 	}
 }
+
+// The path without the lock follows the path with it, and never goes backward.
+func TestClockMillisFollowsRead(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		at, shift := time.UnixMilli(1_000_000), time.Duration(0)
+		source, shifted := func() time.Time { return at }, func(time.Time) time.Duration { return shift }
+		fast, exact := newSlewedClock(source, shifted, new(NodeClock)), newSlewedClock(source, shifted, new(NodeClock))
+		for last, i := int64(0), 0; i < 30; i++ {
+			at = at.Add(rapid.SampledFrom([]time.Duration{0, 100 * time.Microsecond, time.Millisecond, 10 * time.Second}).Draw(t, "passed"))
+			shift += rapid.SampledFrom([]time.Duration{0, 0, 0, -10 * time.Second, time.Hour}).Draw(t, "jump")
+			floor := rapid.SampledFrom([]int64{0, 0, last + 1}).Draw(t, "floor")
+			got := fast.millis(floor)
+			want, _ := exact.read(floor)
+			// A skipped reading lets up to a millisecond before a jump be slewed too.
+			if got < max(last, floor) || got < want-int64(i) || got > want+int64(i) {
+				t.Fatalf("reading %d: got %d after %d with floor %d, want %d", i, got, last, floor, want)
+			}
+			last = got
+		}
+	})
+}

@@ -130,10 +130,7 @@ func Open(o Options) (*Group, error) {
 
 // Now returns the shard's clock in Unix milliseconds: the timestamp that an entry proposed now would get. It never goes
 // backward, is never behind an applied entry's timestamp, and smooths out jumps of the wall clock (clock.go).
-func (g *Group) Now() int64 {
-	now, _ := g.clock.read(g.opts.Engine.Clock())
-	return now
-}
+func (g *Group) Now() int64 { return g.clock.millis(g.opts.Engine.Clock()) }
 
 // MaxInFlight returns the maximum number of batches in flight, across all event loops.
 func (g *Group) MaxInFlight() int { return g.opts.MaxInFlight }

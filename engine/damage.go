@@ -143,7 +143,7 @@ func (e *Engine) writeNeeds(cmd *command.Command, db int, args [][]byte) (n need
 func (e *Engine) NeedsStore(cmd *command.Command, db int, args [][]byte) bool {
 	n := e.writeNeeds(cmd, db, args)
 	var cold keyspace.ColdSet
-	e.keys.RLock()
+	e.keys.RLockDuringEntry()
 	defer e.keys.RUnlock()
 	e.keys.CollectCold(&cold, n.values)
 	e.keys.CollectColdHeads(&cold, n.heads)

@@ -234,6 +234,7 @@ type entryID struct {
 // runEntry executes the commands of an entry at time now. An error marks the engine as broken.
 func (e *Engine) runEntry(at entryID, now int64, h Header, rest []byte, b *Batch) (err error) {
 	e.tx.Begin(e.keys, keyspace.Writing, 0, now, mixSeed(h.Seed, at.index))
+	e.tx.AllowReaders()
 	e.tx.SetTerm(at.term)
 	e.tx.SetIndex(at.localIndex)
 	e.tx.SetLevel(h.Level)

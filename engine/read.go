@@ -10,6 +10,8 @@ import (
 
 // Reader serves reads from memory on an event loop. It takes the shared lock once for a series of commands. It is owned by one
 // loop.
+//
+// A Reader does not wait for a long log entry, such as a slow script, unless a read Conflicts with that entry.
 type Reader struct {
 	engine  *Engine
 	tx      keyspace.Tx
@@ -24,7 +26,7 @@ func (e *Engine) NewReader() *Reader { return &Reader{engine: e} }
 // Begin takes the shared lock. now is the time against which deadlines are checked, in Unix milliseconds. seed seeds commands
 // such as RANDOMKEY.
 func (r *Reader) Begin(now int64, seed uint64) {
-	r.engine.keys.RLock()
+	r.engine.keys.RLockDuringEntry()
 	r.tx.Begin(r.engine.keys, keyspace.Reading, 0, now, seed)
 }
 
@@ -61,7 +63,24 @@ const (
 	Changes
 )
 
-// Do runs one read between Begin and End.
+// Conflicts reports whether a read may depend on the changes of a long log entry that has not ended yet. It is called
+// between Begin and End.
+func (r *Reader) Conflicts(cmd *command.Command, db int, args [][]byte) bool {
+	return r.engine.keys.InLongEntry() && r.mayReadChanges(cmd.Resolve(args), db, args)
+}
+
+func (r *Reader) mayReadChanges(cmd *command.Command, db int, args [][]byte) bool {
+	if !cmd.NamesAll(args) {
+		return true
+	}
+	r.finder.keys = r.finder.add(r.finder.keys[:0], cmd, db, args)
+	return !r.engine.keys.Unchanged(r.finder.keys)
+}
+
+// AwaitEntry waits for the end of a long log entry. No read conflicts from then until End.
+func (r *Reader) AwaitEntry() { r.tx.AwaitEntry() }
+
+// Do runs one read between Begin and End. If the read Conflicts, Do first calls AwaitEntry.
 func (r *Reader) Do(cmd *command.Command, db int, args [][]byte, w reply.Writer) (Outcome, error) {
 	return r.do(cmd, db, args, false, w)
 }
@@ -72,6 +91,9 @@ func (r *Reader) DoPast(cmd *command.Command, db int, args [][]byte, w reply.Wri
 }
 
 func (r *Reader) do(cmd *command.Command, db int, args [][]byte, past bool, w reply.Writer) (Outcome, error) {
+	if r.Conflicts(cmd, db, args) {
+		r.AwaitEntry()
+	}
 	r.tx.Again(keyspace.Reading, db)
 	cmd = cmd.Resolve(args)
 	var refused bool

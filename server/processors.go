@@ -17,13 +17,16 @@ import (
 // A leader uses all CPUs while slots or replicas are moving. Moves do much file I/O, and a goroutine blocked on a file
 // holds its P for up to 10 ms, until the runtime's monitor retakes it. Without a spare P, clients wait too. A node that
 // leads no shard keeps the limit: it delays clients only as one of several voters, and would otherwise take CPU time
-// from other programs. All CPUs are also used while log syncs are slow, because these delay reads in the same way.
+// from other programs. All CPUs are also used while log syncs are slow, because these delay reads in the same way, and for
+// a while after a long script, which occupies one P.
 const (
 	cpuSampleInterval = 100 * time.Millisecond
 	busyUtilization   = 0.95 // utilization of the reduced CPU count above which it is too low
 	quietUtilization  = 0.9  // utilization of the reduced CPU count below which it suffices
 	busySamples       = 3    // consecutive busy samples before the limit is lifted
 	quietSamples      = 20   // consecutive quiet samples before the limit is applied
+
+	longScriptPolls = 50 // polls of scripts between two samples from which they count as long: a few milliseconds
 
 	slowSyncThreshold   = 500 * time.Microsecond
 	maxSlowSyncFraction = 0.1 // fraction of time in slow syncs above which all CPUs are used
@@ -82,7 +85,7 @@ func (srv *Server) SpareProcessors(ctx context.Context) {
 	t := newCPULimiter(runtime.GOMAXPROCS(0))
 	spread := srv.host.Config.Load().IOThreads == 0
 	current, prevCPU, prevStats := t.totalCPUs, cpuTime(), srv.host.Node.AOF.Stats()
-	prevTime := time.Now()
+	prevTime, prevPolls := time.Now(), srv.scriptPolls()
 	for range node.Every(ctx, cpuSampleInterval, nil) {
 		replicated := srv.host.Node.Replicated.Load()
 		if spread {
@@ -92,13 +95,16 @@ func (srv *Server) SpareProcessors(ctx context.Context) {
 			}
 			srv.host.Net.Spread(loops)
 		}
+		polls := srv.scriptPolls()
+		longScripts := polls > prevPolls+longScriptPolls
+		prevPolls = polls
 		if !replicated && current == t.totalCPUs {
 			continue
 		}
 		cpu, now, stats := cpuTime(), time.Now(), srv.host.Node.AOF.Stats()
 		interval := now.Sub(prevTime)
 		slow := t.recordSyncs(stats.Syncs-prevStats.Syncs, stats.SyncTime-prevStats.SyncTime, interval)
-		target := t.recordUsage(replicated && !slow && !srv.host.Node.MovesAsLeader(), (cpu-prevCPU)/interval.Seconds())
+		target := t.recordUsage(replicated && !slow && !longScripts && !srv.host.Node.MovesAsLeader(), (cpu-prevCPU)/interval.Seconds())
 		prevCPU, prevTime, prevStats = cpu, now, stats
 		if target != current {
 			current = target

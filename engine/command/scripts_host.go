@@ -44,6 +44,8 @@ type scriptRunner struct {
 	allowance  int
 	isFunction bool
 	progress   *keyspace.LongScript // as last published, or nil
+	inCommand  bool                 // a handler is running, and may hold slices of the front
+	admittedAt int                  // the script's steps when it last admitted readers
 }
 
 // newScriptRunner returns a runner for a script with flags f, and borrows a Lua state for it. The caller must call
@@ -168,12 +170,16 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 	}
 	// past this cost, Spend stops the script, so it never sees a truncated reply
 	r.tx.SetPatience((r.state.Left().Steps + 1) * bytesPerStep)
-	r.callRan = true
+	r.callRan, r.inCommand = true, true
 	cmd.Run(r.tx, args, to)
+	r.inCommand = false
 	if r.mode == keyspace.Reading && (r.tx.Cold() || r.tx.Due()) {
 		r.abortToRerun()
 	}
 	r.state.Spend(r.tx.Effort()/bytesPerStep, 0)
+	if r.progress != nil && r.state.Steps()-r.admittedAt >= admitSteps {
+		r.admitReaders()
+	}
 }
 
 const (

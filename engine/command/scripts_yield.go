@@ -52,7 +52,7 @@ func (o *scriptContext) takeAllowance(tx *keyspace.Tx) {
 }
 
 // pollInApply is called at fixed intervals of steps while a script runs inside Apply. It publishes the script's
-// progress, and returns errYielded once the allowance is used up.
+// progress, admits readers, and returns errYielded once the allowance is used up.
 func (r *scriptRunner) pollInApply() error {
 	progress := r.tx.LongScripts()
 	progress.Polls.Add(1)
@@ -64,7 +64,20 @@ func (r *scriptRunner) pollInApply() error {
 	if now.MayYield && r.state.Steps() > r.allowance {
 		return errYielded
 	}
+	if !r.inCommand {
+		r.admitReaders()
+	}
 	return nil
+}
+
+// admitSteps is the number of steps after which a long script admits readers again. Doing so after every call would make
+// the script wait for the readers once per call.
+const admitSteps = 800
+
+// admitReaders releases the keyspace's lock until the script calls its next command, or ends.
+func (r *scriptRunner) admitReaders() {
+	r.admittedAt = r.state.Steps()
+	r.tx.AdmitReaders()
 }
 
 // endInApply withdraws the script's published progress. If err is errYielded, it writes the reply and returns true.

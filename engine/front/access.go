@@ -87,6 +87,7 @@ func (f *Front) Recency(l *Loc) uint32 { return atomic.LoadUint32(f.arena.recenc
 // Put sets the key's contents and marks the entry dirty. it.Value may alias the entry's own bytes. If the key has no
 // entry, the caller must have verified that it is absent from the store.
 func (f *Front) Put(l *Loc, it Item, clock uint32) error {
+	f.noteChange(l)
 	if l.slot == nil {
 		l.slot = l.Space.slotFor(l.Slot)
 	}
@@ -260,6 +261,7 @@ func (f *Front) Fill(l *Loc, it Item, clock uint32) error {
 // Remove deletes a live key. It leaves a dirty tombstone if the store may have the key, and otherwise drops the
 // entry.
 func (f *Front) Remove(l *Loc, clock uint32) error {
+	f.noteChange(l)
 	if l.slot.stored == 0 && !f.checkpointing() {
 		m := f.arena.meta(l.ref)
 		l.countLive(true, m&expireBit != 0, -1)
@@ -274,6 +276,7 @@ func (f *Front) Remove(l *Loc, clock uint32) error {
 
 // RemoveStored deletes a live key without a TTL that is in the store but has no entry in the front.
 func (f *Front) RemoveStored(l *Loc, clock uint32) error {
+	f.noteChange(l)
 	if err := f.add(l, Item{Tombstone: true}, f.cur, clock); err != nil {
 		return err
 	}
@@ -298,6 +301,7 @@ func (f *Front) dropEntry(l *Loc) {
 // Grow resizes the string at l to n bytes, in place where its block allows, and returns its bytes, dirty and
 // writable. New bytes are zero.
 func (f *Front) Grow(l *Loc, n int, enc value.Encoding, clock uint32) ([]byte, error) {
+	f.noteChange(l)
 	old := f.arena.meta(l.ref)
 	at, k, have := f.arena.layout(l.ref, old)
 	f.supersede(l, old, 0) // the caller may change the deadlines of fields

@@ -204,6 +204,6 @@ func (a *arena) write(r Ref, key []byte, it Item, n int, tag Tag, recency uint32
 	if it.Value != nil {
 		copy(a.at(r, off+len(key), n), it.Value)
 	}
-	atomic.StoreUint32(a.recency(r), recency)
-	a.setMeta(r, m)
+	// Under the exclusive lock, plain stores suffice. Atomic ones would wait for the cache misses of the copies.
+	*a.recency(r), *(*uint32)(a.ptr(r)) = recency, m
 }

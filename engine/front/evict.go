@@ -3,6 +3,7 @@ package front
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 )
 
 // evictHand is a clock hand that cycles over the segments and drops the clean entries that rank above a threshold.
@@ -11,7 +12,7 @@ import (
 // cycle.
 type evictHand struct {
 	next int
-	idle int // segments visited since an entry was last dropped
+	idle int // segments visited since an entry was last chosen
 
 	threshold uint32  // a recency word, because ranks change with the clock
 	dropsAll  bool    // the sample had no clean entry, so there is no threshold
@@ -21,6 +22,8 @@ type evictHand struct {
 
 	sampleAt int // the segment that was sampled last
 	sample   []rankedUse
+
+	victims Victims // used by Evict
 }
 
 type rankedUse struct{ rank, use uint32 }
@@ -42,32 +45,64 @@ const emptySegments = 64
 // tombstones and nothing else. Eviction is local to the replica and loses nothing, because a clean entry equals its
 // stored form (E2). Spilled entries are left to Drain.
 func (f *Front) Evict(want int64, segments int, rank func(use uint32) uint32) (freed int64) {
-	before := f.arena.live
-	for steps := segments * emptySegments; steps > 0 && before-f.arena.live < want && len(f.segments) > 0; {
+	for steps := segments * emptySegments; steps > 0 && freed < want && len(f.segments) > 0; {
+		steps = f.choose(&f.hand.victims, want-freed, steps, rank)
+		freed += f.DropVictims(&f.hand.victims, rank)
+	}
+	return freed
+}
+
+// Evictable reports whether Evict may find more to drop. It is false after a full cycle that found nothing. It needs the
+// exclusive lock.
+func (f *Front) Evictable() bool { return f.hand.idle <= len(f.segments) }
+
+// Victims lists entries that have been chosen for eviction. The front may change before they are dropped. The zero value
+// is an empty list.
+type Victims struct {
+	list     []victim
+	bytes    int64
+	prefetch uint64 // meaningless; keeps the compiler from eliminating loads
+}
+
+type victim struct {
+	cell cell
+	seg  int32
+	use  uint32 // the recency word when the entry was chosen
+}
+
+// Len returns the number of entries.
+func (v *Victims) Len() int { return len(v.list) }
+
+// Reset empties the list.
+func (v *Victims) Reset() { v.list, v.bytes = v.list[:0], 0 }
+
+// ChooseVictims is the first half of Evict: it replaces v with the entries to drop, and prefetches the memory that dropping
+// them writes to. The shared lock is sufficient, but calls must not be concurrent.
+func (f *Front) ChooseVictims(v *Victims, want int64, segments int, rank func(use uint32) uint32) {
+	f.choose(v, want, segments*emptySegments, rank)
+}
+
+// choose moves the hand by at most one cycle, and returns how many of the steps remain. An empty segment costs one step.
+func (f *Front) choose(v *Victims, want int64, steps int, rank func(use uint32) uint32) (stepsLeft int) {
+	v.Reset()
+	for visits := len(f.segments); visits > 0 && steps > 0 && v.bytes < want; visits-- {
 		if f.hand.next >= len(f.segments) {
 			f.hand.next = 0
 		}
+		f.hand.idle++
 		if f.segments[f.hand.next].table == 0 {
 			steps--
-			f.hand.idle++
 		} else {
 			steps -= emptySegments
-			entries := f.entries
-			f.evictFrom(int32(f.hand.next), rank)
-			if f.hand.idle++; f.entries < entries {
-				f.hand.idle = 0
-			}
+			f.chooseFrom(v, int32(f.hand.next), rank)
 		}
 		f.hand.next++
 	}
-	return before - f.arena.live
+	return steps
 }
 
-// Evictable reports whether Evict may find more to drop. It is false after a full cycle that dropped nothing.
-func (f *Front) Evictable() bool { return f.hand.idle <= len(f.segments) }
-
-// evictFrom drops the clean entries of a segment that rank above the threshold.
-func (f *Front) evictFrom(si int32, rank func(use uint32) uint32) {
+// chooseFrom adds the clean entries of a segment that rank above the threshold to v.
+func (f *Front) chooseFrom(v *Victims, si int32, rank func(use uint32) uint32) {
 	seg, h := &f.segments[si], &f.hand
 	if !f.isEvictable(seg) {
 		return
@@ -80,29 +115,97 @@ func (f *Front) evictFrom(si int32, rank func(use uint32) uint32) {
 		h.validFor -= int64(seg.n)
 		limit = rank(h.threshold)
 	}
-	sp := f.spaces[seg.space]
-	for i := cellsOf(seg.homes) - 1; i >= 0; i-- {
-		if seg.table == 0 || i >= cellsOf(seg.homes) {
-			return // the table shrank; the next cycle handles the remaining cells
+	cells := f.cells(seg)
+	for _, c := range cells { // without branches on the loaded words, the cache misses overlap
+		if r := cellRef(c); !f.arena.isSpilled(r) {
+			v.prefetch += uint64(f.arena.meta(r)) // an empty cell refers to the arena's unused first word
 		}
-		c := f.cells(seg)[i]
-		if c == 0 || f.arena.isSpilled(cellRef(c)) {
+	}
+	sp := f.spaces[seg.space]
+	for _, c := range slices.Backward(cells) {
+		r := cellRef(c)
+		if c == 0 || f.arena.isSpilled(r) {
 			continue
 		}
-		r := cellRef(c)
-		m, use := f.arena.meta(r), *f.arena.recency(r)
+		m, use := f.arena.meta(r), atomic.LoadUint32(f.arena.recency(r))
 		if tagOf(m) != Clean || rank == nil && blockType(m) != blockTombstone || rank != nil && !h.drops(rank(use), limit) {
 			continue
 		}
-		key := f.arena.key(r)
-		l := Loc{Space: sp, Slot: seg.slot, Hash: f.hash(sp, key), Key: key, slot: sp.slotFor(seg.slot), seg: si, cell: int32(i), ref: r}
+		v.list = append(v.list, victim{cell: c, seg: si, use: use})
+		v.bytes += int64(blockSize(f.arena.blockLen(r)))
+		v.prefetch += f.prefetchColdRecords(&Loc{Space: sp, Slot: seg.slot, Hash: f.hash(sp, f.arena.key(r))})
+		h.idle = 0
+	}
+}
+
+// prefetchColdRecords loads the cache lines that record the key at l once it is cold.
+func (f *Front) prefetchColdRecords(l *Loc) uint64 {
+	age, _ := f.ColdAge(l)
+	use, _ := f.PastUse(l)
+	sum := uint64(age + use + l.Space.Epoch(l.Slot))
+	if filter := l.Space.filters[l.Slot/pageSlots].current; filter != nil {
+		block, _ := filter.locate(l.Slot, l.Hash)
+		sum += block[0]
+	}
+	return sum
+}
+
+// PrefetchBlocks loads the blocks of the last n victims into the CPU's cache, for a caller that adds n entries right after
+// dropping them. New entries of the same size reuse those blocks. It needs the shared lock.
+func (f *Front) PrefetchBlocks(v *Victims, n int) {
+	const line, maxBytes = 64, 2 << 10
+	for i := max(len(v.list)-n, 0); i < len(v.list); i++ {
+		if l, ok := f.locateVictim(&v.list[i]); ok {
+			block := f.arena.bytes(l.ref, min(f.arena.blockLen(l.ref), maxBytes))
+			for at := len(block) - 1; at >= entryHeader; at -= line {
+				v.prefetch += uint64(block[at])
+			}
+		}
+	}
+}
+
+// DropVictims is the second half of Evict: it drops those entries of v that are still clean and have not been used since
+// they were chosen, and returns the bytes freed.
+func (f *Front) DropVictims(v *Victims, rank func(use uint32) uint32) (freed int64) {
+	before := f.arena.live
+	for i := range v.list {
+		l, ok := f.locateVictim(&v.list[i])
+		if !ok {
+			continue
+		}
+		m, use := f.arena.meta(l.ref), *f.arena.recency(l.ref)
+		if tagOf(m) != Clean || use != v.list[i].use || rank == nil && blockType(m) != blockTombstone {
+			continue
+		}
+		l.Key = f.arena.key(l.ref)
+		l.Hash, l.slot = f.hash(l.Space, l.Key), l.Space.slotFor(l.Slot)
 		if blockType(m) == blockEntry {
 			f.markCold(&l)
 			f.ages.add(&l)
 			f.history.add(&l, use, rank)
 		}
+		r := l.ref
 		f.dropEntry(&l)
+		f.arena.reuseNext(r)
 	}
+	v.Reset()
+	return before - f.arena.live
+}
+
+// locateVictim returns the location, without key and hash, of the entry that the victim's cell refers to now. ok is false
+// if the segment no longer has that cell.
+func (f *Front) locateVictim(x *victim) (l Loc, ok bool) {
+	if int(x.seg) >= len(f.segments) || !f.isEvictable(&f.segments[x.seg]) {
+		return l, false
+	}
+	seg := &f.segments[x.seg]
+	cells := f.cells(seg)
+	for i := home(cellFP(x.cell), seg.homes); i < len(cells) && cells[i] != 0 && cellFP(cells[i]) <= cellFP(x.cell); i++ {
+		if cells[i] == x.cell {
+			return Loc{Space: f.spaces[seg.space], Slot: seg.slot, seg: x.seg, cell: int32(i), ref: cellRef(x.cell)}, true
+		}
+	}
+	return l, false
 }
 
 func (f *Front) isEvictable(seg *segment) bool {
@@ -166,7 +269,7 @@ func (f *Front) sampleClean(rank func(use uint32) uint32) {
 			}
 			examined++
 			if r := cellRef(c); !f.arena.isSpilled(r) && tagOf(f.arena.meta(r)) == Clean {
-				use := *f.arena.recency(r)
+				use := atomic.LoadUint32(f.arena.recency(r))
 				h.sample = append(h.sample, rankedUse{rank(use), use})
 			}
 		}

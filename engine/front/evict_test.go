@@ -90,3 +90,45 @@ func TestHistory(t *testing.T) {
 		})
 	}
 }
+
+func TestVictimsThatChangeAreKept(t *testing.T) {
+	const entries = 300
+	f := newFront(t, strongHash, oneSlot)
+	rank := func(use uint32) uint32 { return Idle(use, 2) }
+	chooseInNewFront := func(v *Victims) *Space {
+		f.Clear()
+		sp := f.AddSpace(0, nil, 0)
+		fillNumbered(t, f, sp, entries, func(int) uint32 { return FreshUse(1) })
+		if f.ChooseVictims(v, 1<<20, 8, rank); v.Len() == 0 {
+			t.Fatal("no victims were chosen")
+		}
+		return sp
+	}
+	var v Victims
+	for name, change := range map[string]func(l *Loc) error{
+		"used": func(l *Loc) error {
+			f.Touch(l, FreshUse(2))
+			return nil
+		},
+		"written": func(l *Loc) error {
+			_, err := f.Grow(l, 100, value.Natural, f.Recency(l))
+			return err
+		},
+	} {
+		sp := chooseInNewFront(&v)
+		for i := range entries {
+			l := locate(f, sp, number(i))
+			if err := change(&l); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if freed := f.DropVictims(&v, rank); freed != 0 || f.Stats().Entries != entries {
+			t.Errorf("%s: %d bytes were freed and %d entries are left, want 0 and %d", name, freed, f.Stats().Entries, entries)
+		}
+	}
+	chooseInNewFront(&v)
+	f.Clear()
+	if freed := f.DropVictims(&v, rank); freed != 0 {
+		t.Errorf("%d bytes were freed in an empty front", freed)
+	}
+}

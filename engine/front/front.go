@@ -13,7 +13,8 @@
 // front in position order, in bounded steps.
 //
 // A Front has no lock of its own. Methods that modify it require the owner's exclusive lock, and methods that read it
-// require the shared lock. Recency words are the exception: they are written atomically under the shared lock.
+// require the shared lock. Recency words are an exception: they are written atomically under the shared lock. The eviction
+// hand is another (ChooseVictims).
 package front
 
 import (
@@ -71,6 +72,7 @@ type Front struct {
 	compactSlab   int32 // the slab that Compact is emptying, or -1
 	compactCursor int   // the next block of that slab to examine
 	sample        int   // the slab that pickSlab examined last
+	changes       changeSet
 }
 
 // Space is the part of the front that belongs to one namespace. It holds either keys, or the nodes of large
@@ -204,6 +206,7 @@ func (f *Front) addSpace(sp *Space, stored []uint32) *Space {
 // DropSpace drops a namespace and its node namespace. Later calls to Free release the memory, once no walk needs it.
 func (f *Front) DropSpace(sp *Space) {
 	sp.dead = true
+	f.NoteAllChanged()
 	f.growth.Dropped += sp.live
 	f.dropFilters(sp, 0)
 	f.incomplete.Add(-sp.incompleteSlots)

@@ -1,10 +1,6 @@
 package keyspace
 
-import (
-	"sync/atomic"
-
-	"github.com/larder-db/larder/lock"
-)
+import "sync/atomic"
 
 // Backlog is the tail of the log that was read at startup but has not been applied yet. Its commands are applied when
 // their slot is first accessed, so to all other code the state appears up to date.
@@ -18,20 +14,20 @@ type Backlog interface {
 }
 
 // stateLock is the lock of Keyspace.mu. Lock and RLock first apply the whole backlog, which may be slow. Callers that
-// handle the backlog themselves, or do not depend on it, lock the embedded RWMutex directly.
+// handle the backlog themselves, or do not depend on it, lock the embedded shardLock directly.
 type stateLock struct {
-	lock.RWMutex[keysLock]
+	shardLock
 	backlog atomic.Pointer[Backlog] // nil if there is no backlog
 }
 
 func (l *stateLock) Lock() {
 	l.applyAllBacklog()
-	l.RWMutex.Lock()
+	l.shardLock.Lock()
 }
 
 func (l *stateLock) RLock() {
 	l.applyAllBacklog()
-	l.RWMutex.RLock()
+	l.shardLock.RLock()
 }
 
 func (l *stateLock) applyAllBacklog() {

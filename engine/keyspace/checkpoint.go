@@ -161,6 +161,7 @@ func (c *Checkpoint) finish(durable bool) {
 			ks.mu.toDrop = append(c.droppedCollections, ks.mu.toDrop...)
 			c.droppedSpaces, c.droppedCollections = nil, nil
 		}
+		ks.mu.settleSteps++
 		more = c.walk.Settle(durable, settleStep)
 		ks.mu.Unlock()
 		if more && !c.interrupted.Load() {

@@ -55,8 +55,8 @@ func (ks *Keyspace) databaseSizeLocked(db int) DatabaseSize {
 
 // WatchSizes sets the databases for which WatchedBytes is kept current. The keyspace retains the slice.
 func (ks *Keyspace) WatchSizes(databases []int) {
-	ks.mu.RWMutex.Lock()
-	defer ks.Unlock()
+	ks.mu.shardLock.Lock()
+	defer ks.publishAndUnlock()
 	ks.watched.databases = databases
 }
 
@@ -121,8 +121,8 @@ func (ks *Keyspace) MeasureDatabase(db int, want front.Accuracy, proceed func() 
 	if keys > measureStep {
 		growth = int64(weightedGrowth / float64(keys))
 	}
-	ks.mu.RWMutex.Lock()
-	defer ks.Unlock()
+	ks.mu.shardLock.Lock()
+	defer ks.publishAndUnlock()
 	if complete {
 		sp.SetInitialSize(bytes-growth, front.Counted)
 	} else {

@@ -130,7 +130,7 @@ func (ks *Keyspace) copyKeys(tx *Tx, keys []Key, ignoreExpired bool) (due bool, 
 			return false, err
 		}
 		read := Tx{}
-		ks.mu.RWMutex.RLock()
+		ks.mu.shardLock.RLock()
 		read.Begin(ks, Reading, tx.db, tx.beginTime(), tx.lfuRandState)
 		read.noTouch, read.seesImporting = tx.noTouch, tx.seesImporting
 		large := tx.copyFrom(&read, keys)
@@ -151,7 +151,7 @@ func (ks *Keyspace) copyKeys(tx *Tx, keys []Key, ignoreExpired bool) (due bool, 
 // anyExpired reports whether one of the resident keys has expired and must be deleted first.
 func (tx *Tx) anyExpired(keys []Key) bool {
 	ks := tx.ks
-	ks.mu.RWMutex.RLock()
+	ks.mu.shardLock.RLock()
 	defer ks.mu.RUnlock()
 	read := Tx{}
 	read.Begin(ks, Reading, tx.db, tx.beginTime(), 0)
@@ -181,7 +181,7 @@ func (ks *Keyspace) copyUndeclared(tx *Tx, k Key) error {
 		return err
 	}
 	read := Tx{}
-	ks.mu.RWMutex.RLock()
+	ks.mu.shardLock.RLock()
 	read.Begin(ks, Reading, tx.db, tx.beginTime(), 0)
 	e, ok := read.Peek(k.DB, k.Key)
 	e.Value = bytes.Clone(e.Value)
@@ -196,7 +196,7 @@ func (ks *Keyspace) copyUndeclared(tx *Tx, k Key) error {
 // copyExclusive adds copies of the keys under the exclusive lock. It loads cold keys, and opens a node view for each
 // large collection.
 func (ks *Keyspace) copyExclusive(tx *Tx, keys []Key) error {
-	ks.mu.RWMutex.Lock()
+	ks.mu.shardLock.Lock()
 	defer ks.mu.Unlock()
 	var read Tx
 	read.Begin(ks, Riding, tx.db, tx.beginTime(), 0)
@@ -278,7 +278,7 @@ func (v *nodeView) node(slot uint16, hash uint64, key []byte) ([]byte, error) {
 		}
 	}
 	ks := v.ks
-	ks.mu.RWMutex.RLock()
+	ks.mu.shardLock.RLock()
 	it, known := v.walk.Lookup(v.space, slot, hash, key)
 	node := bytes.Clone(it.Value)
 	err := v.walk.Err()
@@ -330,7 +330,7 @@ func (v *nodeView) close() error {
 	if v.shared {
 		return nil
 	}
-	v.ks.mu.RWMutex.Lock()
+	v.ks.mu.shardLock.Lock()
 	v.walk.End()
 	v.ks.mu.Unlock()
 	return v.store.Close()
@@ -339,7 +339,7 @@ func (v *nodeView) close() error {
 // prefetchNode starts loading a node into the front, without waiting.
 func (ks *Keyspace) prefetchNode(sp *front.Space, key []byte) {
 	var set ColdSet
-	ks.mu.RWMutex.RLock()
+	ks.mu.shardLock.RLock()
 	ks.addIfColdLocked(&set, sp, key)
 	ks.mu.RUnlock()
 	ks.StartFetch(&set, nil)

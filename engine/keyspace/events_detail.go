@@ -33,6 +33,7 @@ func (tx *Tx) notifySubkeys(db int, key []byte, e Event, subkeys [][]byte) {
 	}
 	for _, m := range tx.notify.subscribers.listeners {
 		if l, ok := m.listener.(SubkeyListener); ok && m.classes&e.Class != 0 && m.classes&ClassSubkeys != 0 {
+			tx.ks.front.NoteAllChanged() // see admit.go
 			l.SubkeysChanged(db, key, e, subkeys)
 		}
 	}

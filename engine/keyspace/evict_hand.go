@@ -215,8 +215,8 @@ func (ks *Keyspace) keepHeads(records []scoredRecord, stored *StoredData) {
 	if len(records) == 0 {
 		return
 	}
-	ks.mu.RWMutex.Lock()
-	defer ks.Unlock()
+	ks.mu.shardLock.Lock()
+	defer ks.publishAndUnlock()
 	sp := ks.mu.dbs[records[0].db]
 	if ks.stored.Load() != stored || sp.Number != records[0].position.Namespace {
 		return

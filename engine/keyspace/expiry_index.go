@@ -231,7 +231,7 @@ func (s *indexSearch) examine(records []store.DueKey) (earliest int64, found boo
 // examineResident decides the candidates for which the front has the answer, and returns the others.
 func (s *indexSearch) examineResident(candidates []dueCandidate) (cold []*dueCandidate) {
 	ks := s.ks
-	ks.mu.RWMutex.RLock()
+	ks.mu.shardLock.RLock()
 	defer ks.mu.RUnlock()
 	for i := range candidates {
 		c := &candidates[i]
@@ -288,8 +288,8 @@ func (s *indexSearch) examineCold(cold []*dueCandidate) error {
 	}); err != nil || len(matches) == 0 {
 		return err
 	}
-	ks.mu.RWMutex.Lock()
-	defer ks.Unlock()
+	ks.mu.shardLock.Lock()
+	defer ks.publishAndUnlock()
 	for _, m := range matches {
 		if m.db = slices.Index(ks.mu.dbs[:], m.space); m.db < 0 {
 			continue

@@ -22,6 +22,9 @@ import (
 // checkpoint wrote would still be resident, or its eviction would have incremented the epoch. A placeholder entry would
 // give the same guarantee for one key, but the epoch covers a whole slot, as most fills do, and takes no memory.
 //
+// Batches of keys evict entries themselves, so within one slot they would keep invalidating each other. They also accept
+// a record if no checkpoint has marked entries clean in the meantime: a changed entry cannot have been evicted then.
+//
 // If all data fits into memory, a fill loads the key's whole slot, which is one contiguous range of a few pages. The
 // slot is then complete: a key without an entry in the front is known to be absent.
 
@@ -62,7 +65,7 @@ func (ks *Keyspace) Prefetch(keys []Key) {
 		return
 	}
 	var set ColdSet
-	ks.mu.RWMutex.RLock()
+	ks.mu.rLockDuringEntry()
 	ks.CollectCold(&set, keys[:min(len(keys), maxFillsPerCall)])
 	ks.mu.RUnlock()
 	ks.StartFetch(&set, nil)
@@ -95,7 +98,7 @@ func (ks *Keyspace) Fetch(keys []Key) error {
 func (ks *Keyspace) fetchChunk(keys []Key) error {
 	var set ColdSet
 	for try, previous := 0, 0; try < maxFillAttempts; try++ {
-		ks.mu.RWMutex.RLock()
+		ks.mu.rLockDuringEntry()
 		ks.CollectCold(&set, keys)
 		ks.mu.RUnlock()
 		cold := set.Len()
@@ -132,26 +135,32 @@ func (ks *Keyspace) insertRecordLocked(l *front.Loc, record []byte, found bool) 
 
 // insertRecordWithUseLocked is insertRecordLocked with an explicit recency word.
 func (ks *Keyspace) insertRecordWithUseLocked(l *front.Loc, record []byte, found bool, use uint32) error {
-	it := front.Item{Tombstone: true}
-	if found {
-		var err error
-		if it, err = decodeRecord(record); err != nil {
-			return err
-		}
+	it, err := checkRecord(l.Space, record, found)
+	return ks.insertItemLocked(l, it, err, use)
+}
+
+// checkRecord decodes and validates a store record of a namespace. If found is false, it returns a tombstone.
+func checkRecord(sp *front.Space, record []byte, found bool) (it front.Item, err error) {
+	if !found {
+		return front.Item{Tombstone: true}, nil
 	}
-	if l.Space.OfNodes() {
-		if ks.isDeadNodeLocked(l.Space.Number, l.Slot, l.Hash) {
-			return nil
-		}
-		if found {
-			if err := collection.CheckNode(it.Value); err != nil {
-				return err
-			}
-		}
-	} else if it.Kind > value.String || it.Enc == value.Large {
-		if err := checkValue(it); err != nil {
-			return err
-		}
+	switch it, err = decodeRecord(record); {
+	case err != nil:
+	case sp.OfNodes():
+		err = collection.CheckNode(it.Value)
+	case it.Kind > value.String || it.Enc == value.Large:
+		err = checkValue(it)
+	}
+	return it, err
+}
+
+// insertItemLocked inserts the result of checkRecord at l, or returns its error. Nodes of deleted collections are skipped.
+func (ks *Keyspace) insertItemLocked(l *front.Loc, it front.Item, checkErr error, use uint32) error {
+	if l.Space.OfNodes() && ks.isDeadNodeLocked(l.Space.Number, l.Slot, l.Hash) {
+		return nil
+	}
+	if checkErr != nil {
+		return checkErr
 	}
 	return ks.front.Fill(l, it, use)
 }
@@ -161,7 +170,7 @@ func (ks *Keyspace) insertRecordWithUseLocked(l *front.Loc, record []byte, found
 func (ks *Keyspace) fetchKey(sp *front.Space, key []byte) error {
 	slot, hash := ks.front.Place(sp, key)
 	for range maxFillAttempts {
-		ks.mu.RWMutex.RLock()
+		ks.mu.rLockDuringEntry()
 		epoch := sp.Epoch(slot)
 		ks.mu.RUnlock()
 		record, found, err := ks.store.Get(store.Position{Namespace: sp.Number, Slot: slot, Hash: hash}, key, nil)
@@ -184,8 +193,8 @@ func (ks *Keyspace) fetchKey(sp *front.Space, key []byte) error {
 // withEpoch runs fn under the exclusive lock if the slot's epoch still equals epoch. done is false if the epoch has
 // changed and the caller should retry. If the namespace has been dropped, done is true but fn is not called.
 func (ks *Keyspace) withEpoch(sp *front.Space, slot uint16, epoch uint32, fn func() error) (done bool, err error) {
-	ks.mu.RWMutex.Lock()
-	defer ks.Unlock()
+	ks.mu.lockDuringEntry()
+	defer ks.publishAndUnlock()
 	if sp.Dead() {
 		return true, nil
 	}
@@ -232,7 +241,7 @@ func (ks *Keyspace) fetchSlot(sp *front.Space, slot uint16, key []byte) error {
 	x := loadedPool.Get().(*loadedSlot)
 	defer x.release()
 	for range maxFillAttempts {
-		ks.mu.RWMutex.RLock()
+		ks.mu.rLockDuringEntry()
 		epoch := sp.Epoch(slot)
 		ks.mu.RUnlock()
 		x.bytes, x.keys = x.bytes[:0], x.keys[:0]

@@ -92,6 +92,9 @@ type fillBuffers struct {
 	reads   []fillRead
 	lookups []store.Lookup // one for each read
 	records []byte
+	victims front.Victims
+
+	settleSteps uint64 // Keyspace.mu.settleSteps before the lookups
 }
 
 // fillRead is the lookup of one entry in the store.
@@ -100,6 +103,11 @@ type fillRead struct {
 	epoch    uint32 // the slot's epoch before the lookup
 	found    bool
 	from, to int // offsets of the record in fillBuffers.records
+
+	// Set by prepareInserts.
+	item front.Item
+	err  error
+	use  uint32
 }
 
 // maxBatchBytes is the total record size at which a batch stops reading and inserts the records read so far.
@@ -141,8 +149,9 @@ func (ks *Keyspace) fillBatch(entries []coldEntry, b *fillBuffers) (err error) {
 // prepareReads builds the store lookups for the pending reads, and saves the epochs of their slots.
 func (ks *Keyspace) prepareReads(b *fillBuffers) {
 	b.lookups, b.records = b.lookups[:0], b.records[:0]
-	ks.mu.RWMutex.RLock()
+	ks.mu.rLockDuringEntry()
 	defer ks.mu.RUnlock()
+	b.settleSteps = ks.mu.settleSteps
 	for i := range b.reads {
 		r := &b.reads[i]
 		r.epoch, r.found = r.space.Epoch(r.slot), false
@@ -170,30 +179,64 @@ func (ks *Keyspace) readRecords(b *fillBuffers) error {
 	return err
 }
 
-// insertRecords inserts the results into the front and removes their reads from b. A read stays pending if its slot's
-// epoch has changed, or if it has no result and the lookups were not complete.
-func (ks *Keyspace) insertRecords(b *fillBuffers, complete bool) (err error) {
-	ks.mu.RWMutex.Lock()
-	defer ks.Unlock()
-	b.reads = slices.DeleteFunc(b.reads, func(r fillRead) bool {
-		if r.space.Dead() {
-			return true
-		}
-		l := ks.front.Find(r.space, r.slot, r.hash, r.key)
-		if l.Known() {
-			return true
-		}
-		if !r.found && !complete || r.space.Epoch(r.slot) != r.epoch {
-			return false
-		}
+// prepareInserts does the part of insertRecords that needs no exclusive lock. It validates the records, chooses the
+// entries that make room for them, and loads the memory that both involve into the CPU's cache.
+func (ks *Keyspace) prepareInserts(b *fillBuffers) {
+	bytes := int64(0)
+	for i := range b.reads {
+		r := &b.reads[i]
 		var record []byte
 		if r.found {
 			record = b.records[r.from:r.to]
 		}
-		err = cmp.Or(err, ks.insertRecordLocked(&l, record, r.found))
-		return true
-	})
-	if ks.excessBytes() > maxWindowBytes { // fills are outpacing Upkeep
+		r.item, r.err = checkRecord(r.space, record, r.found)
+		bytes += front.EntryBytes(len(r.key), len(r.item.Value), r.item.Expire)
+	}
+	// Twice the size makes up for the batches that find another one choosing. A segment may have a single entry, and
+	// only a quarter of the entries are chosen.
+	ks.chooseVictims(&b.victims, 2*bytes, 8*min(len(b.reads), maxBatchKeys), true)
+	ks.mu.rLockDuringEntry()
+	defer ks.mu.RUnlock()
+	ks.front.PrefetchBlocks(&b.victims, len(b.reads))
+	var window [front.Window]front.Loc
+	for reads := range slices.Chunk(b.reads, len(window)) {
+		locs := window[:0]
+		for i := range reads {
+			r := &reads[i]
+			l := front.Loc{Space: r.space, Slot: r.slot, Hash: r.hash, Key: r.key}
+			if r.use = ks.filledUse(&l); !r.space.Dead() {
+				locs = append(locs, l)
+			}
+		}
+		ks.front.FindTogether(locs)
+	}
+}
+
+// insertRecords inserts the results into the front and removes their reads from b. A read stays pending if its result may
+// be stale, or if it has no result and the lookups were not complete.
+func (ks *Keyspace) insertRecords(b *fillBuffers, complete bool) (err error) {
+	ks.prepareInserts(b)
+	ks.mu.lockDuringEntry()
+	defer ks.publishAndUnlock()
+	ks.dropVictimsLocked(&b.victims)
+	settled, pending := ks.mu.settleSteps != b.settleSteps, b.reads[:0]
+	for i := range b.reads {
+		r := &b.reads[i]
+		if r.space.Dead() {
+			continue
+		}
+		switch l := ks.front.Find(r.space, r.slot, r.hash, r.key); {
+		case l.Known():
+		case !r.found && !complete, settled && r.space.Epoch(r.slot) != r.epoch:
+			pending = append(pending, *r)
+		default:
+			if insertErr := ks.insertItemLocked(&l, r.item, r.err, r.use); err == nil {
+				err = insertErr
+			}
+		}
+	}
+	b.reads = pending
+	if ks.excessBytes() > maxWindowBytes { // fills are outpacing eviction
 		ks.makeRoomLocked()
 	}
 	return err

@@ -34,7 +34,7 @@ func (ks *Keyspace) StoredData() StoredData { return *ks.stored.Load() }
 
 // Growth returns running totals of the changes in the size of the data, excluding the backlog.
 func (ks *Keyspace) Growth() front.Growth {
-	ks.mu.RWMutex.RLock()
+	ks.mu.shardLock.RLock()
 	defer ks.mu.RUnlock()
 	return ks.front.Growth()
 }

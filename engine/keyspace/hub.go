@@ -222,6 +222,7 @@ func (tx *Tx) emitWithDetail(db int, key []byte, e Event) {
 func (tx *Tx) emit(db int, key []byte, e Event) {
 	for _, m := range tx.notify.subscribers.listeners {
 		if m.classes&e.Class != 0 {
+			tx.ks.front.NoteAllChanged() // see admit.go
 			m.listener.Happened(db, key, e)
 		}
 	}

@@ -60,7 +60,7 @@ func (ks *Keyspace) SetIndexListener(l IndexListener) []IndexDefinition {
 
 // Indexes returns the definitions, sorted by name. The caller must not modify the slice.
 func (ks *Keyspace) Indexes() []IndexDefinition {
-	ks.mu.RWMutex.RLock()
+	ks.mu.shardLock.RLock()
 	defer ks.mu.RUnlock()
 	return ks.mu.indexes
 }

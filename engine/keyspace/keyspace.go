@@ -4,7 +4,8 @@
 //
 // The package deals with keys, databases and time, and is independent of commands, the log format and Raft. One lock
 // guards the whole state. Apply holds it exclusively for each log entry, and readers share it. Background work
-// (checkpoints, fills, eviction, freeing) takes it for bounded steps only.
+// (checkpoints, fills, eviction, freeing) takes it for bounded steps only. A long entry admits fills, and reads of the
+// keys that it has not changed.
 //
 // # Terms
 //
@@ -17,6 +18,8 @@
 // # Files
 //
 //	tx.go          transactions: a command's view of the state
+//	locks.go       the lock
+//	admit.go       reads and fills during a long log entry
 //	collection.go  access to collections and their nodes
 //	detach.go      reads on workers, over snapshots
 //	fill*.go       loading cold keys into the front, in batches
@@ -25,6 +28,7 @@
 //	checkpoint.go  writing the front's changes to the store
 //	scan.go        iterating over keys in position order
 //	upkeep.go      dropping clean entries, compaction, freeing
+//	evict_clean.go choosing clean entries to drop, under the shared lock
 //	expiry*.go     finding expired keys
 //	filter.go      building the filters that answer for absent keys
 //	fields.go      expiry of hash fields and set members
@@ -83,6 +87,7 @@ import (
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/lock"
 )
 
 // Databases is the number of databases. It is a constant because Apply must not depend on the configuration, which may
@@ -107,7 +112,7 @@ type Options struct {
 	Reserve int64         // address space to reserve for the front; 0 for the default
 	Workers int           // maximum number of concurrent cold reads; 0 for DefaultFillWorkers
 
-	// Clock is a monotonic clock that times cold reads, in order to size their batches. It affects no result. Optional.
+	// Clock is a monotonic clock that times the exclusive lock, and cold reads in order to size their batches. It affects no result. Optional.
 	Clock func() time.Duration
 
 	// SpillDir is the directory of the temporary files for data beyond the budget. Without it, one entry may take any amount of memory.
@@ -136,7 +141,8 @@ type Keyspace struct {
 		nextSpace     uint32   // number of the next new namespace
 		droppedSpaces []uint32 // namespaces that the next checkpoint removes from the store
 		seed          uint64
-		changes       int64 // see Changes
+		changes       int64  // see Changes
+		settleSteps   uint64 // number of steps in which checkpoints have marked entries clean (fill.go)
 
 		lastCollection   uint64                    // number of the most recently created large collection
 		dead             map[collectionID]struct{} // deleted collections with nodes left in the front or store
@@ -179,6 +185,8 @@ type Keyspace struct {
 	scripts   atomic.Pointer[keptScripts] // likewise
 	feeds     atomic.Pointer[FeedSet]     // likewise
 
+	admission          admission
+	eviction           lock.Mutex[evictionLock] // held while victims are chosen under the shared lock
 	usage              usageTracker
 	memory             memoryState
 	fills              fillScheduler
@@ -202,6 +210,7 @@ func Open(o Options) (*Keyspace, error) {
 	}
 	ks := &Keyspace{store: o.Store, scriptLog: o.ScriptLog, spillDir: o.SpillDir}
 	ks.fills.init(o.Workers, o.Clock)
+	ks.mu.clock = o.Clock
 	m, ok := o.Store.Meta()
 	if !ok {
 		ks.mu.seed = o.Random()
@@ -714,7 +723,7 @@ func (ks *Keyspace) Stored() int64 { return ks.storedKeys.Load() }
 
 // UsedDatabases returns one more than the number of the highest non-empty database, or 0 if all are empty.
 func (ks *Keyspace) UsedDatabases() int {
-	ks.mu.RWMutex.RLock()
+	ks.mu.shardLock.RLock()
 	defer ks.mu.RUnlock()
 	return ks.usedDatabasesLocked()
 }
@@ -753,7 +762,7 @@ func (ks *Keyspace) Len(db int) int64 {
 
 // Stats returns the keyspace's statistics. They do not include the backlog.
 func (ks *Keyspace) Stats() Stats {
-	ks.mu.RWMutex.RLock()
+	ks.mu.shardLock.RLock()
 	defer ks.mu.RUnlock()
 	s := Stats{Stats: ks.front.Stats(), Budget: ks.budget.Load(), Evicted: ks.evictedBytes.Load(), Misses: ks.fills.requests.Load(), Cold: !ks.front.AllComplete()}
 	for _, sp := range ks.mu.dbs[Databases:] {

@@ -45,7 +45,7 @@ const minSampleEntries = 1 << 16
 // Measure updates the estimate of whether all data would fit into the budget. The owner of the keyspace calls it
 // periodically.
 func (ks *Keyspace) Measure() {
-	ks.mu.RWMutex.RLock()
+	ks.mu.shardLock.RLock()
 	all, s := int64(0), ks.front.Stats()
 	for _, sp := range ks.mu.dbs {
 		all += sp.Len() + sp.Nodes.Len()
@@ -87,7 +87,7 @@ func (ks *Keyspace) DirtyShare() float64 {
 	if budget == 0 {
 		return 0
 	}
-	ks.mu.RWMutex.RLock()
+	ks.mu.shardLock.RLock()
 	defer ks.mu.RUnlock()
 	return float64(withSlack(ks.front.DirtyBytes())) / float64(budget)
 }
@@ -116,7 +116,7 @@ func (ks *Keyspace) InMemory(keys []Key) int64 { return ks.weigh(keys, 0) }
 
 // weigh implements Weigh. Each cold key counts as cold bytes.
 func (ks *Keyspace) weigh(keys []Key, cold int64) (total int64) {
-	ks.mu.RWMutex.RLock()
+	ks.mu.rLockDuringEntry()
 	defer ks.mu.RUnlock()
 	for _, k := range keys {
 		sp := ks.mu.dbs[k.DB]

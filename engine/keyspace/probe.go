@@ -104,7 +104,7 @@ func (ks *Keyspace) WarmFor(db int, stamp int64, run func(tx *Tx)) error {
 // runTrial resets tx and runs a command under the shared lock, up to its first write or a limit. It leaves the misses
 // in tx.trialMisses. It returns the transaction's error only if the command ran to its end.
 func (ks *Keyspace) runTrial(tx *Tx, db int, stamp int64, run func(tx *Tx)) error {
-	ks.mu.RWMutex.RLock()
+	ks.mu.shardLock.RLock()
 	defer ks.mu.RUnlock()
 	tx.Begin(ks, Trying, db, max(stamp, ks.clock.Load()), 0)
 	defer tx.EndCommand()
@@ -122,7 +122,7 @@ func (ks *Keyspace) runTrial(tx *Tx, db int, stamp int64, run func(tx *Tx)) erro
 // fetchMisses loads the misses of a trial into the front, and waits for them.
 func (ks *Keyspace) fetchMisses(list []trialMiss) error {
 	var set ColdSet
-	ks.mu.RWMutex.RLock()
+	ks.mu.shardLock.RLock()
 	for _, m := range list[:min(len(list), maxFillsPerCall)] {
 		ks.addIfColdLocked(&set, m.space, m.key)
 	}
@@ -139,7 +139,7 @@ func (ks *Keyspace) AnyLarge(keys []Key) bool { return ks.anyLarge(keys, false) 
 // Bytes returns the total size of the values of the resident keys. For a large collection or string, only the root
 // counts.
 func (ks *Keyspace) Bytes(keys []Key) (n int) {
-	ks.mu.RWMutex.RLock()
+	ks.mu.rLockDuringEntry()
 	defer ks.mu.RUnlock()
 	for _, k := range keys {
 		sp := ks.mu.dbs[k.DB]
@@ -156,7 +156,7 @@ func (ks *Keyspace) HasColdNodes(keys []Key) bool { return ks.anyLargeLocked(key
 
 // anyLarge is anyLargeLocked under the shared lock.
 func (ks *Keyspace) anyLarge(keys []Key, onlyCold bool) bool {
-	ks.mu.RWMutex.RLock()
+	ks.mu.rLockDuringEntry()
 	defer ks.mu.RUnlock()
 	return ks.anyLargeLocked(keys, onlyCold)
 }

@@ -29,7 +29,7 @@ func (ks *Keyspace) CopyKey(key []byte, now int64, touch bool, run func(tx *Tx))
 	defer ks.copiers.Put(c)
 	for range maxCopyAttempts {
 		c.cold.entries, c.cold.keys = c.cold.entries[:0], c.cold.keys[:0]
-		ks.mu.RWMutex.RLock()
+		ks.mu.shardLock.RLock()
 		c.tx.Begin(ks, Reading, IndexedDB, now, uint64(now))
 		c.tx.noTouch, c.tx.collected = !touch, &c.cold
 		run(&c.tx)

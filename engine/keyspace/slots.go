@@ -286,6 +286,7 @@ func (ks *Keyspace) setSlots(t *SlotTable) {
 		t = nil
 	}
 	ks.slots.Store(t)
+	ks.front.NoteAllChanged()
 	ks.front.Unsettle() // invalidate cached key locations, which skip the check for hidden slots
 }
 

@@ -122,7 +122,7 @@ func (ks *Keyspace) PrefetchHeads(keys []Key) {
 		return
 	}
 	var set ColdSet
-	ks.mu.RWMutex.RLock()
+	ks.mu.rLockDuringEntry()
 	ks.CollectColdHeads(&set, keys[:min(len(keys), maxFillsPerCall, ks.stubLimit())])
 	ks.mu.RUnlock()
 	ks.StartFetch(&set, nil)
@@ -147,7 +147,7 @@ func (ks *Keyspace) FetchHeads(keys []Key) error {
 	}
 	for chunk := range slices.Chunk(keys, maxFillsPerCall) {
 		var set ColdSet
-		ks.mu.RWMutex.RLock()
+		ks.mu.shardLock.RLock()
 		ks.CollectColdHeads(&set, chunk)
 		ks.mu.RUnlock()
 		if err := ks.fetchAndWait(&set); err != nil {
@@ -193,8 +193,8 @@ func (ks *Keyspace) fillHeads(b *fillBuffers) error {
 
 // insertHeads is insertRecords for heads. A read stays pending if its whole record must be loaded.
 func (ks *Keyspace) insertHeads(b *fillBuffers, sizes []int) (err error) {
-	ks.mu.RWMutex.Lock()
-	defer ks.Unlock()
+	ks.mu.lockDuringEntry()
+	defer ks.publishAndUnlock()
 	remaining := b.reads[:0]
 	for i, r := range b.reads {
 		if r.space.Dead() || r.space.Epoch(r.slot) != r.epoch {

@@ -84,8 +84,9 @@ type Tx struct {
 	fullView       *fullView // Detached: snapshot for lookups by name
 	stop           func() error
 
-	yieldedModes uint8 // see Yielded
-	changes      changeCount
+	admitsReaders bool  // see AllowReaders
+	yieldedModes  uint8 // see Yielded
+	changes       changeCount
 
 	wouldChange bool
 	pools       collectionPools // collection handles, for reuse
@@ -152,9 +153,12 @@ func (tx *Tx) Begin(ks *Keyspace, mode Mode, db int, now int64, seed uint64) {
 }
 
 // Again prepares tx for the next command of the same log entry or read batch. It sets the mode and database and resets
-// the per-command state, but keeps the clock and the random generators. Inside Apply, it makes room if the front is
-// full.
+// the per-command state, but keeps the clock and the random generators. Inside Apply, it may admit readers, and makes
+// room if the front is full.
 func (tx *Tx) Again(mode Mode, db int) {
+	if tx.admitsReaders {
+		tx.ks.beforeCommand()
+	}
 	tx.mode, tx.db, tx.cold, tx.due, tx.countedHash = mode, db, false, false, 0
 	tx.wouldChange, tx.nested, tx.called, tx.effortLimit = false, false, false, 0
 	tx.pools.reset()
@@ -202,7 +206,11 @@ func (tx *Tx) Err() error { return tx.err }
 func (tx *Tx) ClearErr() { tx.err = nil }
 
 // Work records that the command has cost as much as n additional short commands.
-func (tx *Tx) Work(n int) { tx.worked += n }
+func (tx *Tx) Work(n int) {
+	if tx.worked += n; tx.admitsReaders {
+		tx.ks.admission.commands += n
+	}
+}
 
 // Worked returns the total passed to Work since the previous call, and resets it.
 func (tx *Tx) Worked() (n int) {
@@ -578,6 +586,7 @@ func (tx *Tx) Swap(a, b int) {
 	if l := tx.ks.indexListenerLocked(); l != nil && (a == IndexedDB || b == IndexedDB) {
 		l.AllChanged(tx.index)
 	}
+	tx.ks.front.NoteAllChanged()
 	dbs := &tx.ks.mu.dbs
 	dbs[a], dbs[b] = dbs[b], dbs[a]
 	if a, b = notesDB(a), notesDB(b); dbs[a].Len()+dbs[b].Len() > 0 {

@@ -24,7 +24,7 @@ func (ks *Keyspace) Upkeep() (more bool) {
 		return more
 	}
 	empty := ks.front.Discard(freed)
-	ks.mu.RWMutex.Lock()
+	ks.mu.shardLock.Lock()
 	defer ks.mu.Unlock()
 	ks.front.Reuse(empty)
 	return true
@@ -32,14 +32,15 @@ func (ks *Keyspace) Upkeep() (more bool) {
 
 // upkeepStep frees, evicts and compacts under the exclusive lock. It returns the memory that can be released to the OS.
 func (ks *Keyspace) upkeepStep() (freed []front.Freed, more bool) {
-	ks.mu.RWMutex.Lock()
-	defer ks.Unlock()
+	var victims front.Victims
+	ks.chooseVictims(&victims, math.MaxInt64, evictStep, false)
+	ks.mu.shardLock.Lock()
+	defer ks.publishAndUnlock()
 	f := ks.front
 	more = f.Free(freeStep)
 	more = ks.freeDeadLocked(nodeStep) || more
-	if over, rank := ks.overBudget(); over > 0 {
-		freed := f.Evict(over, evictStep, rank)
-		ks.evictedBytes.Add(freed)
+	if over, _ := ks.overBudget(); over > 0 {
+		ks.dropVictimsLocked(&victims)
 		more = more || f.Evictable()
 	}
 	if f.Wasteful() {
@@ -53,7 +54,7 @@ func (ks *Keyspace) drainSpill() (more bool) {
 	if !ks.front.HasSpill() {
 		return false
 	}
-	ks.mu.RWMutex.Lock()
+	ks.mu.shardLock.Lock()
 	maxResident := int64(math.MaxInt64)
 	if budget := ks.budget.Load(); budget > 0 {
 		maxResident = budget - budget/8 // below the eviction target, so that draining evicts nothing
@@ -125,13 +126,6 @@ func (ks *Keyspace) Pressure() Pressure {
 	return Hard
 }
 
-// Lock takes the exclusive lock in order to apply a log entry, and sets the entry's memory limit. It does not apply the
-// backlog: the caller must have done so for the entry's keys.
-func (ks *Keyspace) Lock() {
-	ks.mu.RWMutex.Lock()
-	ks.front.SetEntryLimit(entryLimit(ks.budget.Load(), ks.front.Resident()))
-}
-
 // Advance moves the state's clock forward to a log entry's timestamp, if that is later, and returns the time that the
 // entry's commands see. The caller holds the exclusive lock.
 func (ks *Keyspace) Advance(stamp int64) (now int64) {
@@ -142,20 +136,3 @@ func (ks *Keyspace) Advance(stamp int64) (now int64) {
 	}
 	return now
 }
-
-// Unlock publishes the front's memory use and releases the exclusive lock.
-func (ks *Keyspace) Unlock() {
-	ks.front.SetEntryLimit(0)
-	ks.publishMemoryLocked()
-	ks.mu.Unlock()
-}
-
-// RLock takes the shared lock for a Reading transaction. It does not apply the backlog, so the caller must check
-// Behind.
-func (ks *Keyspace) RLock() { ks.mu.RWMutex.RLock() }
-
-// TryRLock is like RLock, but returns false instead of blocking.
-func (ks *Keyspace) TryRLock() bool { return ks.mu.TryRLock() }
-
-// RUnlock releases the shared lock.
-func (ks *Keyspace) RUnlock() { ks.mu.RUnlock() }

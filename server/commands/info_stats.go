@@ -123,6 +123,11 @@ func infoLoops(f *infoSnapshot, b *infoText) {
 	b.int("eventloop_duration_cmd_sum", commands.Microseconds())
 	b.rounded("instantaneous_eventloop_cycles_per_sec", turns)
 	b.rounded("instantaneous_eventloop_duration_usec", busy/1000/max(turns, 1))
+	locked := time.Duration(0)
+	for i := range f.shards {
+		locked += f.shards[i].ExclusiveTime
+	}
+	b.int("larder_exclusive_lock_usec", locked.Microseconds())
 }
 
 // infoCommandStats writes the Commandstats section. See server/session/stats_timing.go for how commands are timed.

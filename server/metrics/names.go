@@ -153,6 +153,8 @@ var larderNames = map[string]metric{
 	"larder_disk_size":            gauge("disk_size_bytes").withHelp("Size of the disk, or maxdisk, in bytes."),
 	"restart_msec":                gauge("restart_expected_seconds").in(millis).withHelp("Estimated duration of a restart, in seconds."),
 
+	"larder_exclusive_lock_usec": counter("exclusive_lock_seconds_total").in(micros).withHelp("Total time for which the shards' locks were held exclusively, in seconds."),
+
 	"larder_delayed_writes":      counter("delayed_writes_total").withHelp("Number of write commands that waited for background work to catch up."),
 	"larder_write_delay_usec":    counter("write_delay_seconds_total").in(micros).withHelp("Total time for which batches of writes were held back, in seconds."),
 	"larder_write_pressure":      gauge("write_pressure").withHelp("How far background work is behind the writes: 0 if it keeps up, 1 at a hard limit."),

@@ -17,7 +17,8 @@ type ShardFigures struct {
 	Budget  int64
 	restart replayCost
 
-	ColdReads keyspace.ColdReadStats
+	ColdReads     keyspace.ColdReadStats
+	ExclusiveTime time.Duration // see keyspace.Keyspace.ExclusiveTime
 }
 
 // replayCost is the estimated replay time after a restart: of the commands alone, and including the cold reads that
@@ -29,7 +30,7 @@ func (n *Node) ShardFigures() (list []ShardFigures) {
 	n.Each(func(sh *Shard) {
 		f := ShardFigures{ID: sh.ID, Raft: sh.Group.Stats(), Store: sh.Engine.Store().Metrics(), Keys: sh.keyCount(), Budget: sh.Engine.Keys().Stats().Budget}
 		f.Store.DiskBytes += sh.Search.DiskBytes()
-		f.ColdReads = sh.Engine.Keys().ColdReads()
+		f.ColdReads, f.ExclusiveTime = sh.Engine.Keys().ColdReads(), sh.Engine.Keys().ExclusiveTime()
 		f.restart.Commands, f.restart.All = sh.Engine.ReplayCost()
 		list = append(list, f)
 	})

@@ -36,6 +36,7 @@ type batch struct {
 	scriptCalls    scriptCalls
 	reservedGrowth int64 // bytes that the calls may add to memory beyond the entry's size
 	hasRides       bool  // some calls serve blocked clients; see addRides
+	hasScripts     bool  // some calls are scripts or transactions
 	hasFills       bool  // some calls store values under a cache lease
 	voidsLeases    bool  // some calls void a cache lease whose value other clients wait for
 }
@@ -192,6 +193,9 @@ func (b *batch) answerSessions() {
 			n.session.completeCall(n.seq, n.slot, encoded(reply))
 			continue
 		}
+		if b.hasScripts && n.took >= slowScript {
+			l.host.slowScriptsUntil.Store(int64(node.Monotonic() + slowScriptMemory))
+		}
 		reply := b.out.Output().Slice(start, n.end)
 		start = n.end
 		l.metrics.lookups[calls[i].DB].add(int(n.hits), int(n.misses))
@@ -274,6 +278,7 @@ func (b *batch) proposalDone(_ *raftfsm.Proposal, err error) {
 // a value under a lease.
 func (b *batch) addWrite(c engine.Call, args [][]byte, fills bool) {
 	b.hasFills = b.hasFills || fills
+	b.hasScripts = b.hasScripts || c.Row.Flags&command.RunsScript != 0 || c.Row == command.Exec()
 	if leases := b.owner.shard.Leases; leases.Any() {
 		places, _ := b.loop.keyIndexes.lookup(c.Row.Resolve(args), args)
 		b.voidsLeases = leases.VoidBy(c.Row, c.DB, args, places) || b.voidsLeases
@@ -373,6 +378,7 @@ func (b *batch) reset() {
 	clear(b.pending)
 	b.pending = b.pending[:0]
 	b.err, b.owner, b.args, b.messages, b.denials, b.hasFills, b.voidsLeases = nil, nil, nil, nil, nil, false, false
+	b.hasScripts = false
 	b.out.TakeLookups()
 	b.scriptCalls.reset()
 	if b.out.Reset(); cap(b.out.Buf) > maxRetainedBuffer {

@@ -70,8 +70,15 @@ func (s *session) releaseLeases() {
 // retried later.
 func (s *session) finishCacheFetch(ls *loopShard, slot int, e *Entry, args [][]byte, w *resp.Writer) bool {
 	s.coldFetches = 0
-	s.loop.metrics.fetched.count(w.Output().Prefix(maxHeaderLine))
 	offer, offered := w.TakeOffer()
+	if offered && ls.shard.Engine.Keys().InLongEntry() { // the entry might not report a change of the key to the leases
+		if s.awaitLongEntry(ls) {
+			return false
+		}
+		ls.reader.AwaitEntry()
+		return s.read(ls, slot, e, args)
+	}
+	s.loop.metrics.fetched.count(w.Output().Prefix(maxHeaderLine))
 	if !offered {
 		s.finishLoopRead(ls, e, args, w)
 		return true
@@ -223,6 +230,9 @@ func (s *session) awaitLock(e *Entry, args [][]byte) bool {
 		return done
 	}
 	s.loop.beginRead(ls)
+	if ls.reader.Conflicts(e.Row, s.db, args) && s.awaitLongEntry(ls) {
+		return false
+	}
 	w := s.writer()
 	outcome, err := ls.reader.Do(e.Row, s.db, command.AskLock(args), w)
 	if err != nil {

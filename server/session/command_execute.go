@@ -20,7 +20,7 @@ func (s *session) runCommand(e *Entry, args [][]byte) (done bool) {
 	}
 	if done {
 		s.commandCount++
-		s.coldRounds, s.writeChecked = 0, false
+		s.coldRounds, s.writeChecked, s.awaitedEntry = 0, false, false
 	}
 	return done
 }

@@ -20,7 +20,7 @@
 //	client*                 the API for handlers of server commands; per-client settings
 //	command_*               the command table; parsing, admission, routing and dispatch; commands on all shards
 //	batch*                  the commands of one event loop iteration as one log entry
-//	read*                   reads: leadership confirmation, cold keys, reads on replicas
+//	read*                   reads: leadership confirmation, cold keys, long log entries, reads on replicas
 //	reply_*                 reply order, large replies, output limits
 //	wait*                   blocking; wait.go explains how to add a kind of wait
 //	worker_*                work that must not run on an event loop

@@ -53,6 +53,8 @@ type Host struct {
 	syncAlways   atomic.Bool   // appendfsync always
 	expireRow    *command.Command
 	expireEntry  *Entry
+
+	slowScriptsUntil atomic.Int64 // node.Monotonic until which scripts count as slow (loop_latency.go)
 }
 
 // NewHost returns a Host without event loops. The caller must set Node and then call Open.

@@ -3,6 +3,7 @@ package session
 import (
 	"time"
 
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -16,6 +17,10 @@ const (
 	maxInlineBytes = 16 << 10
 	// soleClientAfter is how long the other clients of a loop must have sent nothing before the loop waits for a sync.
 	soleClientAfter = 100 * time.Millisecond
+	// After a script or transaction has taken slowScript, no loop commits any itself for slowScriptMemory. Its other clients
+	// would wait until the transport's watchdog has replaced its goroutine.
+	slowScript       = time.Millisecond
+	slowScriptMemory = time.Minute
 )
 
 // loopLatency is a loop's state for these decisions.
@@ -41,6 +46,8 @@ func (ls *loopShard) mayCommitInline(b *batch) bool {
 	l := ls.loop
 	switch {
 	case !l.endingIteration || !ls.shard.Engine.Keys().AllWarm(): // cold keys would be read from the disk
+		return false
+	case ls.shard.Engine.Keys().InLongEntry(), b.hasScripts && int64(node.Monotonic()) < l.host.slowScriptsUntil.Load():
 		return false
 	case l.host.SyncsAlways(): // the loop would serve no other request during the sync
 		return len(b.pending) == 1 && b.pending[0].session.unfinished() == 1 && b.commands.EntrySize() <= maxInlineBytes &&

@@ -32,6 +32,8 @@ type loopShard struct {
 	cold         keyspace.ColdSet // keys to fetch for the reads of this iteration
 	awaitingCold []wait           // sessions that wait for those keys
 
+	awaitingEntry []wait // sessions that wait for the end of a long log entry
+
 	confirmedUntil       time.Duration // group uptime up to which this node's leadership is confirmed
 	leasedUntil          time.Duration // group uptime after which the lease was last found valid
 	awaitingConfirmation []wait        // sessions whose confirmation has not been requested yet
@@ -136,6 +138,10 @@ func (ls *loopShard) answerReads(b *batch) bool {
 	defer func() { b.onLoop = false }()
 	ls.reader.SetNoTouch(false)
 	for i, c := range b.commands.Calls() {
+		if ls.reader.Conflicts(c.Row, c.DB, c.Args) { // in the log, the batch waits without blocking the loop
+			b.dropReplies()
+			return false
+		}
 		ls.reader.SetImporter(c.Importer)
 		outcome, err := ls.reader.Do(c.Row, c.DB, c.Args, b.Begin(i))
 		if err != nil || outcome != engine.Answered {
@@ -193,6 +199,7 @@ func (ls *loopShard) shutDown() {
 	parked := append(ls.awaitingConfirmation, ls.awaitingCold...)
 	ls.awaitingConfirmation, ls.awaitingCold = nil, nil
 	endAll(parked)
+	ls.resumeAfterEntry()
 	ls.loop.endShardWaits(ls.shard)
 }
 

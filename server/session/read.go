@@ -73,6 +73,16 @@ func (s *session) read(ls *loopShard, slot int, e *Entry, args [][]byte) bool {
 		return true
 	}
 	s.loop.beginRead(ls)
+	if ls.reader.Conflicts(e.Row, s.db, args) {
+		if s.awaitLongEntry(ls) {
+			return false
+		}
+		if !e.Row.Builds { // only the loop grants leases
+			s.loop.stats[e.ID].Calls++
+			s.readOnWorker(ls, slot, e, args)
+			return true
+		}
+	}
 	w, outcome, err := s.tryRead(ls, e.Row, args)
 	if err != nil {
 		return s.failRead(e, err)
@@ -131,6 +141,9 @@ func (s *session) tryAsRead(e *Entry, args [][]byte) bool {
 		return s.write(e, args)
 	}
 	s.loop.beginRead(ls)
+	if ls.reader.Conflicts(e.Row, s.db, args) {
+		return s.write(e, args)
+	}
 	ls.reader.SetNoTouch(s.client.NoTouch)
 	ls.reader.SetImporter(s.isImporter())
 	w := s.writer()
@@ -164,6 +177,7 @@ func (s *session) addReadToBatch(ls *loopShard, slot int, e *Entry, row *command
 	if b == nil {
 		return s.awaitBatchRoom(ls)
 	}
+	b.hasScripts = b.hasScripts || row.Flags&command.RunsScript != 0
 	b.commands.Add(engine.Call{Row: row, DB: s.db, Local: true, Importer: s.isImporter()}, args)
 	s.expectReply(b, slot, e)
 	return true

@@ -57,6 +57,9 @@ func (s *session) runScript(e *Entry, args [][]byte) bool {
 		return true
 	}
 	s.loop.beginRead(ls)
+	if s.awaitLongEntry(ls) { // a script may read any key
+		return false
+	}
 	s.loop.scriptCalls.reads = s.scriptReads
 	w, outcome, err := s.tryRead(ls, logged, asLogged)
 	s.loop.scriptCalls.reads = nil

@@ -51,6 +51,7 @@ type blockState struct {
 	leaseShards   []*node.Shard // shards in which the session may hold cache leases
 	expiryRounds  int           // how often the next CACHE.FETCH has found its key expired
 	coldRounds    int           // how often the next command has waited for cold keys
+	awaitedEntry  bool          // the next command has waited for a long log entry
 	writeChecked  bool          // checkWrite has read the records of the next command
 	coldFetches   int           // how often the next CACHE.FETCH or CACHE.LOCK has found its key cold
 }

@@ -109,7 +109,8 @@ func (s *session) canInspectKeys(e *Entry, args [][]byte) (here, done bool) {
 	}
 	switch {
 	case ls.shard.Group.CanRead():
-		return true, true
+		here = !s.awaitLongEntry(ls)
+		return here, here
 	case ls.shard.Leads():
 		return false, s.awaitConfirmation(ls)
 	}

@@ -144,6 +144,9 @@ func (s *session) awaitKeys(e *Entry, args [][]byte) bool {
 	if term == 0 { // a new leader may not have applied all entries of earlier terms yet
 		return s.awaitConfirmation(ls)
 	}
+	if s.awaitLongEntry(ls) {
+		return false
+	}
 	s.loop.endRead()
 	s.commandStart = node.Monotonic()
 	s.loop.stats[e.ID].Calls++
@@ -168,15 +171,19 @@ func (s *session) awaitKeys(e *Entry, args [][]byte) bool {
 	return true
 }
 
-// register checks the keys and adds the client to their waiters, on a worker if a key is cold.
+// register checks the keys and adds the client to their waiters, on a worker if a key is cold or a long log entry
+// is being applied.
 func (x *keyWait) register() {
 	s, sh, now := x.session, x.shard, x.shard.Group.Now()
-	how, done, err := sh.Waiters.Add(&x.Waiter, now, false)
-	if done || err != nil {
-		x.afterRegistered(how, err)
-		return
+	if !sh.Engine.Keys().InLongEntry() {
+		if how, done, err := sh.Waiters.Add(&x.Waiter, now, false); done || err != nil {
+			x.afterRegistered(how, err)
+			return
+		}
 	}
-	s.runOnWorker(func() { // a key is cold
+	var how waiting.Entered
+	var err error
+	s.runOnWorker(func() {
 		if err = errClosing; sh.Use() {
 			defer sh.Unuse()
 			how, _, err = sh.Waiters.Add(&x.Waiter, now, true)

@@ -1,0 +1,157 @@
+package keyspace
+
+import (
+	"sync/atomic"
+
+	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/collection"
+	"github.com/larder-db/larder/lock"
+)
+
+// A long log entry admits readers and fills: it releases the latch between commands, and while a script computes. It
+// keeps shardLock.entry, so all other users of the lock still wait for its end. Invariants:
+//
+//   - The latch is released only where the entry may evict, so the entry holds no slice of the front that a fill could
+//     invalidate. Tx.Again takes the latch back before the next command.
+//   - An admitted read uses only keys that the entry has not changed so far, which the front records. So the read sees
+//     the state before the entry, and is ordered before it. No client has a reply from the entry yet.
+//   - Once the entry has emitted a keyspace event, a client may know of it, and all keys count as changed.
+//   - The entry notifies only the subscribers that existed at its start. After a later subscription all keys count as
+//     changed too, because the subscriber would miss a change of a key that it has read.
+//
+// Admitting changes neither the result of the entry nor the steps of a script.
+
+// admitInterval is the number of short commands after which an entry admits the readers that wait. Each time may cost two
+// goroutine switches.
+const admitInterval = 1024
+
+// admission is the state of the log entry that is being applied.
+type admission struct {
+	// inLongEntry is set from the first release of the latch until the entry ends. It changes under the exclusive lock.
+	inLongEntry atomic.Bool
+	subscribers *subscriberSet // at the start of the entry
+
+	waiters struct {
+		lock.Leaf
+		list []func()
+	}
+
+	_ cacheLinePad
+	// Only the applying goroutine uses these fields.
+	released bool // it does not hold the latch
+	commands int  // since it last released the latch
+}
+
+func (ks *Keyspace) beginEntryLocked() {
+	a := &ks.admission
+	if s := ks.hub.subscribers.Load(); s != a.subscribers {
+		a.subscribers = s
+	}
+	a.commands = 0
+	ks.front.ResetChanges()
+}
+
+// endEntry makes the applying goroutine hold the latch, and returns the functions that were passed to AfterLongEntry.
+func (ks *Keyspace) endEntry() (waiters []func()) {
+	a := &ks.admission
+	if !a.inLongEntry.Load() {
+		return nil
+	}
+	ks.retakeLatch()
+	a.waiters.Lock()
+	defer a.waiters.Unlock()
+	a.inLongEntry.Store(false)
+	waiters, a.waiters.list = a.waiters.list, nil
+	return waiters
+}
+
+func (ks *Keyspace) releaseLatch() {
+	a := &ks.admission
+	if a.released {
+		return
+	}
+	ks.front.PublishChanges()
+	if !a.inLongEntry.Load() {
+		a.inLongEntry.Store(true)
+	}
+	a.released, a.commands = true, 0
+	ks.mu.Unlock()
+}
+
+func (ks *Keyspace) retakeLatch() {
+	if a := &ks.admission; a.released {
+		ks.mu.lockDuringEntry()
+		a.released = false
+	}
+}
+
+// beforeCommand takes the latch for the next command of an entry, and first admits the waiting readers if that is due.
+func (ks *Keyspace) beforeCommand() {
+	a := &ks.admission
+	if a.commands++; a.commands >= admitInterval {
+		ks.releaseLatch()
+	}
+	ks.retakeLatch()
+}
+
+// AllowReaders lets the transaction admit readers, until the next Begin. The caller has called Keyspace.Lock, or is
+// being called by Reload, which admits none.
+func (tx *Tx) AllowReaders() { tx.admitsReaders = !tx.ks.mu.replaying }
+
+// AdmitReaders releases the lock until the next call of Again, if AllowReaders has permitted that. It must be called
+// between commands. Until Again, the caller may not access any key.
+func (tx *Tx) AdmitReaders() {
+	if tx.admitsReaders {
+		tx.ks.releaseLatch()
+	}
+}
+
+// InLongEntry reports whether a log entry has admitted readers and has not ended yet. The result remains valid while the
+// caller holds the lock.
+func (ks *Keyspace) InLongEntry() bool { return ks.admission.inLongEntry.Load() }
+
+// AfterLongEntry arranges for wake to be called when the current long entry has ended. It returns false instead if there
+// is none. wake runs on the applying goroutine, and must not block.
+func (ks *Keyspace) AfterLongEntry(wake func()) bool {
+	a := &ks.admission
+	a.waiters.Lock()
+	defer a.waiters.Unlock()
+	if !a.inLongEntry.Load() {
+		return false
+	}
+	a.waiters.list = append(a.waiters.list, wake)
+	return true
+}
+
+// Unchanged reports whether the keys, their notes and their nodes are the same as before the current long entry. It may
+// return false negatives. The caller holds the shared lock.
+func (ks *Keyspace) Unchanged(keys []Key) bool {
+	f := ks.front
+	if ks.hub.subscribers.Load() != ks.admission.subscribers || f.AllChanged() {
+		return false
+	}
+	for _, k := range keys {
+		hash := ks.hash(k.Key)
+		if f.KeyChanged(hash) {
+			return false
+		}
+		l := f.Find(ks.mu.dbs[k.DB], Slot(k.Key), hash, k.Key)
+		if !l.Known() { // a read of a cold key reaches no node
+			continue
+		}
+		if it := f.Item(&l); !it.Tombstone && it.Enc == value.Large && f.NodesChanged(collection.Number(it.Value)) {
+			return false
+		}
+	}
+	return true
+}
+
+// AwaitEntry makes a Reading transaction that was admitted by a long entry wait for the end of that entry. It releases
+// the shared lock in the meantime.
+func (tx *Tx) AwaitEntry() {
+	tx.ks.RUnlock()
+	tx.ks.RLock()
+	if !tx.importer {
+		tx.resetExpiryClock() // the log's clock may have advanced
+	}
+}

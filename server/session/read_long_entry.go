@@ -1,0 +1,32 @@
+package session
+
+// While a shard applies a long log entry, such as a slow script, the loops continue to answer reads of the keys that the
+// entry has not changed. Other commands that need the shard's lock must wait for the end of the entry. Their sessions
+// are blocked, so that the loop can serve its other clients.
+//
+// By the time a session resumes, the next long entry may have begun. A command is therefore blocked only once. After
+// that it queues for the lock, which is fair: a read does so on a worker, and any other command on the loop.
+
+var forLongEntry = &waitKind{name: "entry"}
+
+// awaitLongEntry blocks the session until the shard's current long entry ends, after which the command must be retried.
+// It returns false, without blocking, if there is no such entry or the command has already waited for one.
+func (s *session) awaitLongEntry(ls *loopShard) bool {
+	keys := ls.shard.Engine.Keys()
+	if s.awaitedEntry || !keys.InLongEntry() {
+		return false
+	}
+	if len(ls.awaitingEntry) == 0 && !keys.AfterLongEntry(func() { ls.loop.transport.Post(ls.resumeAfterEntry) }) {
+		return false
+	}
+	s.awaitedEntry = true
+	ls.awaitingEntry = append(ls.awaitingEntry, s.block(forLongEntry, nil))
+	return true
+}
+
+// resumeAfterEntry resumes the sessions that awaitLongEntry has blocked.
+func (ls *loopShard) resumeAfterEntry() {
+	waits := ls.awaitingEntry
+	ls.awaitingEntry = nil
+	endAll(waits)
+}

@@ -67,6 +67,18 @@ func (f *Front) Plain(l *Loc) (kind value.Kind, enc value.Encoding, v []byte, ok
 	return kindOf(m), encOf(m), f.arena.at(l.ref, at+k, n), blockType(m) == blockEntry && m&expireBit == 0
 }
 
+// StringOf returns the value, encoding and expiry time of the entry at l. ok reports whether the entry is a live string,
+// and has the given key.
+func (f *Front) StringOf(l *Loc, key []byte) (v []byte, enc value.Encoding, expire int64, ok bool) {
+	a := f.arena
+	m := a.meta(l.ref)
+	if blockType(m) != blockEntry || kindOf(m) != value.String {
+		return nil, 0, 0, false
+	}
+	at, k, n := a.layout(l.ref, m)
+	return a.at(l.ref, at+k, n), encOf(m), a.expire(l.ref, m), string(a.at(l.ref, at, k)) == string(key)
+}
+
 // Key returns the key of the entry at l. The result aliases the arena.
 func (f *Front) Key(l *Loc) []byte { return f.arena.key(l.ref) }
 

@@ -9,42 +9,65 @@ const Window = 16
 // that their cache misses overlap. It also prefetches the first bytes of the values. The result is meaningless; it
 // only keeps the compiler from eliminating the loads.
 func (f *Front) FindTogether(keys []Loc) (sum uint64) {
+	for len(keys) > Window {
+		sum += f.FindTogether(keys[:Window])
+		keys = keys[Window:]
+	}
+	var lines [2 * Window]Ref // to load next, as offsets into the arena
+	n := 0
 	for i := range keys {
 		k := &keys[i]
 		k.seg, k.cell, k.ref = -1, -1, 0
 		if k.slot = k.Space.slot(k.Slot); k.slot != nil {
-			k.seg = f.segmentOf(k.Space, k.slot, k.Hash)
+			sum += uint64(k.slot.seg)
+		}
+	}
+	for i := range keys {
+		if k := &keys[i]; k.slot != nil {
+			if k.seg = f.segmentOf(k.Space, k.slot, k.Hash); k.seg >= 0 {
+				sum += uint64(f.segments[k.seg].table)
+			}
 		}
 	}
 	for i := range keys {
 		if k := &keys[i]; k.seg >= 0 {
 			if s := &f.segments[k.seg]; s.table != 0 {
 				k.cell = int32(home(s.fingerprint(k.Hash), s.homes))
+				cell := s.table + tableHeader/8 + Ref(k.cell)
+				lines[n], lines[n+1] = cell, cell+2 // every table has at least three overflow cells
+				n += 2
 			}
 		}
 	}
+	sum += f.arena.loadWords(lines[:n])
+	n = 0
 	for i := range keys {
 		if k := &keys[i]; k.cell >= 0 {
-			f.findFingerprint(k)
+			if f.findFingerprint(k); k.cell >= 0 {
+				lines[n] = k.ref
+				n++
+			}
 		}
 	}
+	sum += f.arena.loadWords(lines[:n])
 	for i := range keys {
-		if k := &keys[i]; k.cell >= 0 {
-			sum += uint64(f.arena.meta(k.ref))
-		}
-	}
-	for i := range keys {
-		k := &keys[i]
-		if k.cell < 0 {
-			continue
-		}
-		if string(f.arena.key(k.ref)) != string(k.Key) { // fingerprint collision
-			*k = f.Find(k.Space, k.Slot, k.Hash, k.Key)
-			continue
-		}
-		if !k.Space.nodes { // a search reads only a small part of a node
+		if k := &keys[i]; k.cell >= 0 && !k.Space.nodes { // a search reads only a small part of a node
 			sum += f.arena.fetch(k.ref)
 		}
+	}
+	for i := range keys {
+		if k := &keys[i]; k.cell >= 0 && string(f.arena.key(k.ref)) != string(k.Key) { // fingerprint collision
+			*k = f.Find(k.Space, k.Slot, k.Hash, k.Key)
+		}
+	}
+	return sum
+}
+
+// loadWords loads four bytes at each offset. The loop is short and does not branch on them, so all its cache misses are in
+// flight together.
+func (a *arena) loadWords(offsets []Ref) (sum uint64) {
+	for _, r := range offsets {
+		sum += uint64(*(*uint32)(a.ptr(r)))
 	}
 	return sum
 }

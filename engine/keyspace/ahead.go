@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/value"
 )
 
 // Window is the maximum number of keys that Expect queues for one batched lookup.
@@ -95,4 +96,29 @@ func (tx *Tx) locateKey(sp *front.Space, key []byte) front.Loc {
 		}
 	}
 	return f.Find(sp, Slot(key), tx.ks.hash(key), key)
+}
+
+// getExpectedString is the fast path of get for the reads of an event loop. It stores the key's entry in e if the key is
+// the next one that Approach has located, and holds an unexpired string. Otherwise it returns false, and e is undefined.
+func (tx *Tx) getExpectedString(db int, key []byte, e *Entry) bool {
+	ks, a := tx.ks, tx.lookahead
+	if a == nil || !a.resolved || a.next >= a.count || a.moves != ks.front.Moves() {
+		return false
+	}
+	l := &a.keys[a.next]
+	if !l.Known() || l.Space != ks.mu.dbs[db] || tx.hides(l.Slot) {
+		return false
+	}
+	var ok bool
+	if e.Value, e.Enc, e.Expire, ok = ks.front.StringOf(l, key); !ok || e.Expire != 0 && tx.expiryClock > e.Expire {
+		return false
+	}
+	e.Kind = value.String
+	a.next++
+	tx.lastFound.loc, tx.lastFound.moves, tx.lastFound.liveAt = *l, a.moves, 0
+	tx.lookups.count(l.Hash, true)
+	if !tx.noTouch {
+		tx.touch(l)
+	}
+	return true
 }

@@ -382,7 +382,10 @@ func (tx *Tx) GetPart(db int, key []byte) (Entry, bool) {
 }
 
 // get is Get without charging effort.
-func (tx *Tx) get(db int, key []byte) (Entry, bool) {
+func (tx *Tx) get(db int, key []byte) (e Entry, ok bool) {
+	if tx.mode == Reading && tx.getExpectedString(db, key, &e) {
+		return e, true
+	}
 	if tx.mode == Detached {
 		return tx.detachedEntry(db, key)
 	}

@@ -9,6 +9,8 @@
 // The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
 // These two and "disk" run only if -only names them.
 //
+// The part "cores" measures one shard on 1, 2, 4 … CPUs, and its reads beside a slow script (cores.go).
+//
 // One server is measured at a time, after the others have become idle. All traffic is on the loopback interface, the run has a time
 // limit, and every process that it starts is stopped.
 package main
@@ -41,6 +43,7 @@ type bench struct {
 	report report
 
 	peerOptions   peerOptions
+	coresOptions  coresOptions
 	diskOptions   diskOptions
 	searchOptions searchOptions
 	steadyOptions steadyOptions
@@ -84,6 +87,7 @@ type measurement struct {
 
 var measurements = []measurement{
 	{"peers", (*bench).peers},
+	{"cores", (*bench).cores},
 	{"memory", (*bench).memoryAndRestart},
 	{"tenfold", (*bench).tenfold},
 	{"overflow", (*bench).overflow},
@@ -140,6 +144,8 @@ func run() error {
 	disk.register()
 	var peers peerOptions
 	peers.register()
+	var cores coresOptions
+	cores.register()
 	var search searchOptions
 	search.register()
 	var steady steadyOptions
@@ -152,6 +158,9 @@ func run() error {
 		return err
 	}
 	if err := peers.complete(*quick); err != nil {
+		return err
+	}
+	if err := cores.complete(*quick); err != nil {
 		return err
 	}
 	if err := disk.complete(*quick, *rounds); err != nil {
@@ -167,6 +176,7 @@ func run() error {
 	defer cancel()
 
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
+	b.coresOptions = cores
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}

@@ -337,11 +337,13 @@ func pinLoadGenerator() (launcher []string, unpin func() error, err error) {
 	if len(cpus) < 2 {
 		return nil, nil, errors.New("pinning the server and the load generator needs two cores")
 	}
-	pin := func(list string) error {
-		if output, err := exec.Command("taskset", "--all-tasks", "--cpu-list", "--pid", list, strconv.Itoa(os.Getpid())).CombinedOutput(); err != nil {
-			return fmt.Errorf("taskset: %w: %s", err, output)
-		}
-		return nil
+	return []string{"taskset", "--cpu-list", cpus[0]}, func() error { return pinSelf(allowed) }, pinSelf(cpus[len(cpus)-1])
+}
+
+// pinSelf restricts this process to a list of CPUs, such as "0-3,8".
+func pinSelf(list string) error {
+	if output, err := exec.Command("taskset", "--all-tasks", "--cpu-list", "--pid", list, strconv.Itoa(os.Getpid())).CombinedOutput(); err != nil {
+		return fmt.Errorf("taskset: %w: %s", err, output)
 	}
-	return []string{"taskset", "--cpu-list", cpus[0]}, func() error { return pin(allowed) }, pin(cpus[len(cpus)-1])
+	return nil
 }

@@ -54,6 +54,20 @@ func (l *Log) append(buf []byte, entries int, how room, acknowledge bool) (appen
 	return w, err
 }
 
+// acknowledgeAfter waits until the log is as durable up to position as the sync policy requires. If that takes a sync,
+// it first calls beforeSync, without the lock.
+func (l *Log) acknowledgeAfter(beforeSync func(), position int64) error {
+	if l.syncsEachAppend.Load() {
+		beforeSync()
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.policy != Always {
+		return nil
+	}
+	return l.awaitSyncLocked(position)
+}
+
 // appendIn is like append without acknowledge, but returns errRotated unless the records would go to segment seq.
 func (l *Log) appendIn(seq uint32, buf []byte, entries int) (appendResult, error) {
 	l.mu.Lock()

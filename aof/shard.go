@@ -252,7 +252,12 @@ func (s *ShardLog) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Lo
 
 // StoreLogs appends entries, which must directly follow the last entry. On success, all of them are as durable as the
 // sync policy requires. On error, either none was stored or the log has failed.
-func (s *ShardLog) StoreLogs(logs []*raft.Log) error {
+func (s *ShardLog) StoreLogs(logs []*raft.Log) error { return s.StoreLogsNotifying(logs, nil) }
+
+// StoreLogsNotifying is like StoreLogs. Under the policy Always it also calls beforeSync, if that is not nil, once all
+// entries are written and before it waits for their sync. From then on it fails only if the log fails. Readers do not
+// see the entries yet, and beforeSync must not change the shard's log.
+func (s *ShardLog) StoreLogsNotifying(logs []*raft.Log, beforeSync func()) error {
 	if len(logs) == 0 {
 		return nil
 	}
@@ -263,7 +268,7 @@ func (s *ShardLog) StoreLogs(logs []*raft.Log) error {
 	}
 	b := pool.Get().(*buffers)
 	defer b.free()
-	if err := s.writeEntries(logs, b); err != nil {
+	if err := s.writeEntries(logs, b, beforeSync); err != nil {
 		return fmt.Errorf("storing entries %d to %d of shard %d: %w", logs[0].Index, logs[len(logs)-1].Index, s.id, err)
 	}
 	return nil
@@ -289,7 +294,7 @@ func (s *ShardLog) validateBatch(logs []*raft.Log) error {
 
 // writeEntries appends the batch, in a single write unless it exceeds maxWrite, and makes it visible to readers once
 // it can be acknowledged.
-func (s *ShardLog) writeEntries(logs []*raft.Log, b *buffers) error {
+func (s *ShardLog) writeEntries(logs []*raft.Log, b *buffers, beforeSync func()) error {
 	var segments [1]*segment
 	used := segments[:0] // the segment of each write; there is rarely more than one
 	for i := 0; i < len(logs); {
@@ -302,7 +307,10 @@ func (s *ShardLog) writeEntries(logs []*raft.Log, b *buffers) error {
 			b.locations = append(b.locations, newLocation(0, int64(start), int64(len(b.bytes)-start)))
 			i++
 		}
-		w, err := s.log.append(b.bytes, len(b.locations)-from, waitForRoom, i == len(logs))
+		w, err := s.log.append(b.bytes, len(b.locations)-from, waitForRoom, i == len(logs) && beforeSync == nil)
+		if err == nil && i == len(logs) && beforeSync != nil {
+			err = s.log.acknowledgeAfter(beforeSync, w.position)
+		}
 		if err != nil {
 			if from > 0 {
 				err = s.rollBackBatch(logs[0].Index, b.locations[:from], used, err)

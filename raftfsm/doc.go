@@ -15,7 +15,7 @@
 // A batch takes this path:
 //
 //	event loop      Propose: stamp the entry, register the batch under its number, raft.Apply
-//	raft, main      logStore.StoreLogs: start prefetching the entry's keys, write and sync
+//	raft, main      logStore.StoreLogs: start prefetching the entry's keys, write, send to the voters, sync
 //	raft, FSM       fsm.ApplyBatch: take the batch from the registry; Engine.Apply writes the replies
 //	raft, FSM       Proposal.Done: return the batch to the event loop
 //

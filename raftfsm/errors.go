@@ -46,7 +46,7 @@ func proposalError(err error) error {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress),
 		errors.Is(err, raft.ErrEnqueueTimeout):
 		return ErrNotLeader
-	case errors.Is(err, aof.ErrNoRoom): // nothing was written, and a leader replicates only entries in its own log
+	case errors.Is(err, aof.ErrNoRoom): // nothing was written, and a leader sends only entries that it has written
 		return fmt.Errorf("%w: %w", ErrNoRoom, err)
 	case errors.Is(err, ErrTooLarge): // likewise
 		return err

@@ -27,6 +27,7 @@ type logStore struct {
 	logger           *slog.Logger
 	pacer            *applyPacer                       // nil if applying is not throttled
 	followerDiskFull func() bool                       // reports that the disk is full and this replica does not lead; may be nil
+	appendLogs       func([]*raft.Log) error           // appends entries for Raft; if nil, Log.StoreLogs is used
 	onStored         func(commands int)                // called after commands are stored; may be nil
 	onConfigRejected func()                            // called when a configuration entry could not be stored
 	checkReports     func([]*raft.Log) error           // validates reports of direct entries
@@ -87,8 +88,12 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	for _, l := range logs {
 		s.prefetchKeys(l)
 	}
+	appendLogs := s.appendLogs
+	if appendLogs == nil {
+		appendLogs = s.Log.StoreLogs
+	}
 	err := s.disk.track(&s.disk.log, bytes, func() error {
-		if err := s.Log.StoreLogs(logs); err != nil || !configuration {
+		if err := appendLogs(logs); err != nil || !configuration {
 			return err
 		}
 		return s.sync()

@@ -39,19 +39,3 @@ func (t *instanceTransport) delayLearner(id raft.ServerID, q *raft.AppendEntries
 	case <-t.instance.context.Done():
 	}
 }
-
-// delayingPipeline is a pipeline that calls delayLearner after each request.
-type delayingPipeline struct {
-	raft.AppendPipeline
-	transport *instanceTransport
-	to        raft.ServerID
-}
-
-// AppendEntries sends a request and returns when the next one may be sent.
-func (p delayingPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	f, err := p.AppendPipeline.AppendEntries(q, a)
-	if err == nil {
-		p.transport.delayLearner(p.to, q)
-	}
-	return f, err
-}

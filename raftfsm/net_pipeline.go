@@ -18,11 +18,19 @@ type observedPipeline struct {
 	load      entryLoader
 
 	failed     atomic.Bool // a request failed, after which Raft reads no more responses
-	sendTimes  chan time.Duration
+	unanswered atomic.Int32
+	standing   followerStanding
+	requests   chan sentRequest
 	responses  chan raft.AppendFuture
 	stop       chan struct{}
 	once       sync.Once
 	goroutines sync.WaitGroup
+}
+
+// sentRequest describes a request that awaits its response.
+type sentRequest struct {
+	at     time.Duration
+	stored <-chan struct{} // if not nil, the response is withheld until this is closed (net_early.go)
 }
 
 // pipelineDepth exceeds the number of requests that a transport keeps in flight.
@@ -35,7 +43,8 @@ func newObservedPipeline(inner raft.AppendPipeline, p *confirmer, d *diskMonitor
 		disk:      d,
 		to:        to,
 		load:      load,
-		sendTimes: make(chan time.Duration, pipelineDepth),
+		standing:  followerStanding{wake: make(chan struct{}, 1)},
+		requests:  make(chan sentRequest, pipelineDepth),
 		responses: make(chan raft.AppendFuture, pipelineDepth),
 		stop:      make(chan struct{}),
 	}
@@ -47,12 +56,12 @@ func newObservedPipeline(inner raft.AppendPipeline, p *confirmer, d *diskMonitor
 // parts are sent, q.Entries is trimmed to them, which tells Raft where to continue.
 func (n *observedPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (f raft.AppendFuture, err error) {
 	if !needsParts(q) {
-		return n.send(q, a)
+		return n.send(q, a, nil)
 	}
 	since, sent := n.confirmer.now(), 0
 	for m, err := range requestParts(q, n.load) {
 		if err == nil {
-			f, err = n.send(m, new(raft.AppendEntriesResponse))
+			f, err = n.send(m, new(raft.AppendEntriesResponse), nil)
 		}
 		if err != nil {
 			return nil, err
@@ -67,14 +76,15 @@ func (n *observedPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.A
 }
 
 // send records the send time and sends one request. It fails while the disk is stalled. Raft abandons the pipeline
-// after an error, so a leftover send time is harmless.
-func (n *observedPipeline) send(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+// after an error, so a leftover sentRequest is harmless.
+func (n *observedPipeline) send(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse, stored <-chan struct{}) (raft.AppendFuture, error) {
 	if n.disk.isStalled() {
 		return nil, errStalled
 	}
 	n.confirmer.noteSend(q)
+	n.unanswered.Add(1)
 	select {
-	case n.sendTimes <- n.confirmer.now():
+	case n.requests <- sentRequest{n.confirmer.now(), stored}:
 	case <-n.stop:
 		return nil, raft.ErrPipelineShutdown
 	}
@@ -86,13 +96,15 @@ func (n *observedPipeline) relayResponses() {
 	for {
 		select {
 		case f := <-n.inner.Consumer():
-			sent := <-n.sendTimes
-			if f.Error() == nil {
-				n.confirmer.noteResponse(n.to, sent, f.Request(), f.Response())
+			sent := <-n.requests
+			if sent.stored != nil {
+				select {
+				case <-sent.stored:
+				case <-n.stop:
+					return
+				}
 			}
-			if !f.Response().Success {
-				n.failed.Store(true)
-			}
+			n.observe(f, sent.at)
 			select {
 			case n.responses <- f:
 			case <-n.stop:
@@ -103,6 +115,24 @@ func (n *observedPipeline) relayResponses() {
 		}
 	}
 }
+
+// observe records the response to a request that was sent at the given time.
+func (n *observedPipeline) observe(f raft.AppendFuture, sent time.Duration) {
+	q, a := f.Request(), f.Response()
+	if f.Error() == nil {
+		if a.Success && len(q.Entries) > 0 {
+			n.standing.set(n.confirmer.roleInCommit(n.to, q.Term, lastIndexOf(q)))
+		}
+		n.confirmer.noteResponse(n.to, sent, q, a)
+	}
+	if !a.Success {
+		n.failed.Store(true)
+	}
+	n.unanswered.Add(-1)
+}
+
+// lastIndexOf returns the index up to which a follower's log matches the leader's once it has accepted q.
+func lastIndexOf(q *raft.AppendEntriesRequest) uint64 { return q.PrevLogEntry + uint64(len(q.Entries)) }
 
 // Consumer returns the channel from which Raft reads responses.
 func (n *observedPipeline) Consumer() <-chan raft.AppendFuture { return n.responses }

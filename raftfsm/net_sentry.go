@@ -55,6 +55,7 @@ type sentry struct {
 	// Timeouts.Beat
 	skipWindow time.Duration
 	lastIndex  func() uint64 // returns the last index of this replica's log
+	pipelines  pipelineSet
 	skipped    skippedHeartbeats
 	ballots    ballots
 	backlog    backlog
@@ -437,7 +438,7 @@ func (s *sentry) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.
 			return nil
 		}
 		m := *q
-		m.Addr = leaderProgress{s.lastIndex(), s.confirmer.matchIndex(id, q.Term)}.prependTo(q.Addr)
+		m.Addr = leaderProgress{max(s.lastIndex(), s.pipelines.lastEarlyIndex(q.Term)), s.confirmer.matchIndex(id, q.Term)}.prependTo(q.Addr)
 		q = &m
 	}
 	sent := s.confirmer.now()
@@ -449,7 +450,7 @@ func (s *sentry) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.
 }
 
 // openPipeline opens a pipeline whose responses are reported to the confirmer.
-func (s *sentry) openPipeline(id raft.ServerID, to raft.ServerAddress, load entryLoader) (raft.AppendPipeline, error) {
+func (s *sentry) openPipeline(id raft.ServerID, to raft.ServerAddress, load entryLoader) (*observedPipeline, error) {
 	inner, err := s.inner.AppendEntriesPipeline(id, to)
 	if err != nil {
 		return nil, err

@@ -55,6 +55,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 		}
 	}
 	store.onStored = g.gate.noteStored
+	store.appendLogs = func(logs []*raft.Log) error { return g.appendAndSend(i, logs) }
 	store.checkReports = func(logs []*raft.Log) error { return i.direct.Load().checkReports(logs) }
 	store.onConfigRejected = func() { g.onConfigRejected(i) }
 	i.context, i.cancel = context.WithCancel(context.Background())
@@ -238,7 +239,7 @@ func (t *instanceTransport) AppendEntriesPipeline(id raft.ServerID, to raft.Serv
 	if err != nil {
 		return nil, err
 	}
-	return delayingPipeline{p, t, id}, nil
+	return newFollowerPipeline(p, t), nil
 }
 
 // InstallSnapshot sends the follower the checkpoint that snapshotStore.Open returned.

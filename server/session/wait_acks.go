@@ -120,6 +120,7 @@ func (s *session) awaitAcks(w *resp.Writer, a *ackSnapshot, x *Acknowledgement, 
 		x.Answer(w, local, replicas)
 		return
 	}
+	a.expedite(x)
 	a.requestSyncs(x)
 	s.blockUntil(forReplicas, x, until)
 }
@@ -215,6 +216,15 @@ func (a *ackSnapshot) count(x *Acknowledgement) (local, replicas int64, enough b
 		}
 	}
 	return local, replicas, replicas >= x.Replicas && (!x.Local || local > 0)
+}
+
+// expedite makes the shards of x replicate without pauses, if x waits for replicas.
+func (a *ackSnapshot) expedite(x *Acknowledgement) {
+	for _, pos := range x.positions {
+		if sh := a.host.Node.Shard(pos.shard); sh != nil && x.Replicas > 0 {
+			sh.Group.Expedite()
+		}
+	}
 }
 
 // requestSyncs asks the nodes that have the writes of x, but are not known to have synced them, to do so now.

@@ -1,0 +1,220 @@
+package raftfsm
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/aof"
+)
+
+// pipelinedWire is a wire with pipelines. It records the leaderProgress of the last heartbeat that it sent.
+type pipelinedWire struct {
+	*wire
+	progress atomic.Pointer[leaderProgress]
+}
+
+func (w *pipelinedWire) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
+	p, err := w.InmemTransport.AppendEntriesPipeline(id, to)
+	return cuttablePipeline{p, w.wire, to}, err
+}
+
+func (w *pipelinedWire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
+	if p, _, ok := decodeProgress(q.Addr); ok {
+		w.progress.Store(&p)
+	}
+	return w.wire.AppendEntries(id, to, q, a)
+}
+
+type cuttablePipeline struct {
+	raft.AppendPipeline
+	wire *wire
+	to   raft.ServerAddress
+}
+
+func (p cuttablePipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if p.wire.isCut(p.to) {
+		return nil, errNoWay
+	}
+	return p.AppendPipeline.AppendEntries(q, a)
+}
+
+// diskVoter is a replica with a real log, on a disk whose syncs take simulated time.
+type diskVoter struct {
+	*node
+	fs       *vfs.MemFS
+	aof      *aof.Log
+	wire     *pipelinedWire
+	syncTime atomic.Int64
+	jam      jam // blocks syncs
+	full     atomic.Bool
+}
+
+func (v *diskVoter) inject(op errorfs.Op) error {
+	switch {
+	case op.Kind == errorfs.OpFileSyncData:
+		v.jam.wait()
+		time.Sleep(time.Duration(v.syncTime.Load()))
+	case op.Kind == errorfs.OpFileWriteAt && v.full.Load():
+		return syscall.ENOSPC
+	}
+	return nil
+}
+
+func openTestLog(t *testing.T, fs vfs.FS) *aof.Log {
+	t.Helper()
+	l, err := aof.Open(aof.Options{FS: fs, Dir: "log", SegmentSize: 128 << 10, Ticks: make(chan time.Time), Fatal: func(err error) { t.Error(err) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+// diskVoters starts three voters with open pipelines and the given sync times. The leader is the first.
+func diskVoters(t *testing.T, syncTimes ...time.Duration) (net *network, voters []*diskVoter) {
+	byNode := map[*node]*diskVoter{}
+	net, leader, others := threeVoters(t, func(n *node) {
+		v := &diskVoter{node: n, fs: vfs.NewCrashableMem(), wire: &pipelinedWire{wire: n.opts.Transport.(*wire)}}
+		v.aof = openTestLog(t, errorfs.Wrap(v.fs, errorfs.InjectorFunc(v.inject)))
+		t.Cleanup(func() { _ = v.aof.Close() })
+		n.opts.Log, n.opts.Sync, n.opts.Transport = v.aof.Shard(7), v.aof.Sync, v.wire
+		n.opts.Timeouts = Timeouts{}
+		byNode[n] = v
+	})
+	time.Sleep(time.Second)
+	for i, n := range append([]*node{leader}, others...) {
+		voters = append(voters, byNode[n])
+		byNode[n].syncTime.Store(int64(syncTimes[i]))
+	}
+	voters[0].timeWrite(t, "first") // shows which followers are voters
+	time.Sleep(20 * time.Millisecond)
+	return net, voters
+}
+
+// timeWrite commits a command and returns the simulated time that this took.
+func (v *diskVoter) timeWrite(t *testing.T, command string) time.Duration {
+	t.Helper()
+	began := time.Now()
+	if err := v.propose(command).wait(t); err != nil {
+		t.Fatalf("%.20s: %v", command, err)
+	}
+	return time.Since(began)
+}
+
+// hasSynced reports whether the command would be in the log after a power failure.
+func (v *diskVoter) hasSynced(t *testing.T, command string) bool {
+	l := openTestLog(t, v.fs.CrashClone(vfs.CrashCloneCfg{}))
+	defer l.Close()
+	var e raft.Log
+	for index, _ := l.Shard(7).LastIndex(); l.Shard(7).GetLog(index, &e) == nil; index-- {
+		if bytes.HasSuffix(e.Data, []byte(command)) {
+			return true
+		}
+	}
+	return false
+}
+
+func TestLeaderSyncOverlapsFollowerSyncs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const sync = time.Millisecond
+		_, voters := diskVoters(t, sync, sync, sync)
+		for i := range 20 {
+			if took := voters[0].timeWrite(t, fmt.Sprint("small", i)); took != sync {
+				t.Fatalf("write %d took %v, want %v", i, took, sync)
+			}
+			synctest.Wait()
+		}
+		time.Sleep(20 * time.Millisecond)
+		if took := voters[0].timeWrite(t, strings.Repeat("x", maxEarlyBytes)); took != 2*sync {
+			t.Errorf("a large write took %v, want %v", took, 2*sync)
+		}
+	})
+}
+
+func TestAcknowledgedWritesAreSyncedOnAQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, voters := diskVoters(t, 0, 0, 0)
+		random := rand.New(rand.NewPCG(1, 2))
+		for i := range 40 {
+			for _, v := range voters {
+				v.syncTime.Store(random.Int64N(int64(time.Millisecond)))
+			}
+			command, copies := fmt.Sprintf("<%d>", i), 0
+			voters[0].timeWrite(t, command)
+			for _, v := range voters { // no simulated time passes here, so no further sync ends
+				if v.hasSynced(t, command) {
+					copies++
+				}
+			}
+			if copies < 2 {
+				t.Fatalf("write %d was acknowledged with %d synced copies, want at least 2", i, copies)
+			}
+		}
+	})
+}
+
+// The leader's sync never ends in its term. The followers have the entry, so the next leader commits it.
+func TestEarlyEntryOutlivesItsLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, voters := diskVoters(t, 0, 0, 0)
+		leader := voters[0]
+		release := leader.jam.begin()
+		defer release()
+		last := leader.group.LastIndex()
+		o := leader.propose("early")
+		time.Sleep(defaultHeartbeat)
+		for i, v := range voters {
+			if got := v.hasSynced(t, "early"); got != (i > 0) || slices.Contains(v.engine.commands(), "early") {
+				t.Errorf("voter %d: synced %v, applied %q", i, got, v.engine.commands())
+			}
+		}
+		if got, want := *leader.wire.progress.Load(), (leaderProgress{last + 1, last}); got != want {
+			t.Errorf("heartbeats report %+v, want %+v", got, want)
+		}
+		if err := o.wait(t); !errors.Is(err, ErrIndeterminate) {
+			t.Fatalf("got %v, want ErrIndeterminate", err)
+		}
+		takes(t, []*node{voters[1].node, voters[2].node}, "next")
+		release()
+		for _, v := range voters {
+			eventually(t, "all apply both writes", v.stateIs("first", "early", "next"))
+		}
+	})
+}
+
+func TestEntryWithoutRoomReachesNoFollower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, voters := diskVoters(t, 0, 0, 0)
+		voters[0].full.Store(true)
+		if err := voters[0].propose("refused").wait(t); !errors.Is(err, ErrNoRoom) {
+			t.Fatalf("got %v, want ErrNoRoom", err)
+		}
+		voters[0].full.Store(false)
+		takes(t, []*node{voters[0].node, voters[1].node, voters[2].node}, "next")
+		for _, v := range voters {
+			eventually(t, "all apply only the accepted writes", v.stateIs("first", "next"))
+		}
+	})
+}
+
+func TestReplicationResumesAfterAFailedEarlyRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net, voters := diskVoters(t, 0, 0, 0)
+		net.isolate(raft.ServerAddress(voters[1].opts.ID))
+		voters[0].timeWrite(t, "missed")
+		net.heal()
+		eventually(t, "the follower catches up", voters[1].stateIs("first", "missed"))
+	})
+}

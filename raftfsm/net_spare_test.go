@@ -1,0 +1,112 @@
+package raftfsm
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const fastSync, slowSync = 200 * time.Microsecond, 300 * time.Microsecond
+
+func TestRoleInCommit(t *testing.T) {
+	three := []raft.Server{voter("self"), voter("a"), voter("b"), nonvoter("x")}
+	five := append([]raft.Server{voter("c"), voter("d")}, three...)
+	for _, test := range []struct {
+		name    string
+		servers []raft.Server
+		earlier []raft.ServerID // have acknowledged the entry
+		id      raft.ServerID
+		want    commitRole
+	}{
+		{"first of three", three, nil, "a", roleNeeded},
+		{"second of three", three, []raft.ServerID{"b"}, "a", roleSpare},
+		{"after a learner", three, []raft.ServerID{"x"}, "a", roleNeeded},
+		{"a learner", three, []raft.ServerID{"a", "b"}, "x", roleNone},
+		{"two voters", three[:2], nil, "a", roleNeeded},
+		{"the leader is being removed", three[1:], []raft.ServerID{"b"}, "a", roleNeeded},
+		{"second of five", five, []raft.ServerID{"b"}, "a", roleNeeded},
+		{"third of five", five, []raft.ServerID{"b", "c"}, "a", roleSpare},
+	} {
+		c := newCourt(t, test.servers...)
+		q := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 10}
+		c.noteSend(q)
+		for _, id := range test.earlier {
+			c.noteResponse(id, 0, q, &raft.AppendEntriesResponse{Term: 3, Success: true})
+		}
+		if got := c.roleInCommit(test.id, 3, 10); got != test.want {
+			t.Errorf("%s: got role %d, want %d", test.name, got, test.want)
+		}
+	}
+}
+
+// countSyncs commits writes one after the other, and returns how often the follower synced in that time.
+func countSyncs(t *testing.T, leader, follower *diskVoter, writes int) int {
+	before := follower.aof.Stats().Syncs
+	for i := range writes {
+		leader.timeWrite(t, fmt.Sprint("write", i))
+		synctest.Wait()
+	}
+	return int(follower.aof.Stats().Syncs - before)
+}
+
+func TestSpareVoterStoresBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const writes = 100
+		_, voters := diskVoters(t, fastSync, fastSync, slowSync)
+		leader, spare := voters[0], voters[2]
+		began := time.Now()
+		if got, limit := countSyncs(t, leader, spare, writes), int(writes*fastSync/spareBatchDelay)+1; got > limit {
+			t.Errorf("the spare voter synced %d times, want at most %d", got, limit)
+		}
+		if took := time.Since(began); took != writes*fastSync {
+			t.Errorf("the writes took %v, want %v", took, writes*fastSync)
+		}
+		time.Sleep(spareBatchDelay + slowSync)
+		if got, want := spare.group.LastIndex(), leader.group.LastIndex(); got != want {
+			t.Errorf("after one pause the spare voter's log ends at %d, want %d", got, want)
+		}
+
+		leader.group.Expedite()
+		if got := countSyncs(t, leader, spare, writes); got < writes/2 {
+			t.Errorf("after Expedite the spare voter synced %d times, want at least %d", got, writes/2)
+		}
+		time.Sleep(expediteDuration)
+		if got := countSyncs(t, leader, spare, writes); got > writes/4 {
+			t.Errorf("after the end of Expedite the spare voter synced %d times, want at most %d", got, writes/4)
+		}
+	})
+}
+
+func TestSpareVoterReplacesAStalledOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, voters := diskVoters(t, fastSync, fastSync, slowSync)
+		leader := voters[0]
+		countSyncs(t, leader, voters[2], 25)
+		defer voters[1].jam.begin()()
+		if took, limit := leader.timeWrite(t, "stalled"), spareBatchDelay+slowSync; took > limit {
+			t.Errorf("the first write took %v, want at most %v", took, limit)
+		}
+		for i := range 10 {
+			synctest.Wait()
+			if took := leader.timeWrite(t, "later"); took != slowSync {
+				t.Errorf("write %d took %v, want %v", i, took, slowSync)
+			}
+		}
+	})
+}
+
+func TestSpareVoterThatBecomesFasterTakesOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, voters := diskVoters(t, fastSync, fastSync, slowSync)
+		leader := voters[0]
+		countSyncs(t, leader, voters[2], 25)
+		voters[1].syncTime.Store(int64(3 * slowSync))
+		countSyncs(t, leader, voters[2], 25)
+		if took := leader.timeWrite(t, "last"); took != slowSync {
+			t.Errorf("a write took %v, want %v", took, slowSync)
+		}
+	})
+}

@@ -102,6 +102,7 @@ var measurements = []measurement{
 	{"backup", (*bench).backup},
 	{"standby", (*bench).standby},
 	{"replication", (*bench).replication},
+	{"writes", (*bench).replicatedWrites},
 	{"lease", (*bench).leaseReads},
 	{"distance", (*bench).distance},
 	{"failover", (*bench).failover},

@@ -1,0 +1,91 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// replicatedLoad is a run of unpipelined SETs by redis-benchmark.
+type replicatedLoad struct {
+	name     string
+	clients  int
+	rate     float64 // the expected requests per second, which determines the number of requests
+	minRatio float64
+}
+
+var replicatedLoads = []replicatedLoad{{"one client", 1, 2500, 0.75}, {"50 clients", clients, 40_000, 0.9}}
+
+// replicatedWrites compares SET on three voters with SET on a Redis that has two asynchronous replicas. All six servers have
+// appendfsync always. Redis replies after its own sync, and Larder after the syncs of a quorum.
+func (b *bench) replicatedWrites() error {
+	c, err := b.startCluster(voters, voters)
+	if err != nil {
+		return err
+	}
+	defer c.end()
+	redis, err := b.startReplicatedRedis(voters - 1)
+	for _, s := range redis {
+		defer s.end()
+	}
+	if err != nil {
+		return err
+	}
+	primaries := []func() (*server, error){c.leader, func() (*server, error) { return redis[0], nil }}
+	for _, l := range replicatedLoads {
+		var samples [2][]sample           // Larder's and Redis's
+		for round := range b.rounds + 1 { // the first round is a warm-up
+			for turn := range 2 {
+				side := (round + turn) % 2
+				one, err := b.runReplicatedLoad(l, primaries[side], slices.Concat(c.nodes, redis))
+				if err != nil {
+					return fmt.Errorf("%w; %s", err, c.said())
+				}
+				if round > 0 {
+					samples[side] = append(samples[side], one)
+				}
+			}
+		}
+		name, ours, theirs := "SET on three nodes, "+l.name, samples[0], samples[1]
+		b.report.ratioOfRounds(name, "/s", column(ours, sample.perSecond), column(theirs, sample.perSecond), l.minRatio, false)
+		b.report.figureOfRounds("p50 of "+name, "ms", column(ours, sample.middle), column(theirs, sample.middle), 0)
+		b.report.figureOfRounds("p99 of "+name, "ms", column(ours, sample.slow), column(theirs, sample.slow), 0)
+	}
+	return nil
+}
+
+// runReplicatedLoad waits until all servers are idle, and then runs the load on the server that primary returns.
+func (b *bench) runReplicatedLoad(l replicatedLoad, primary func() (*server, error), all []*server) (sample, error) {
+	if err := b.rest(all...); err != nil {
+		return sample{}, err
+	}
+	s, err := primary()
+	if err != nil {
+		return sample{}, err
+	}
+	return b.redisBenchmarkWith(s, "-t", "set", "-c", strconv.Itoa(l.clients), "-n", strconv.Itoa(int(l.rate*b.sizes.seconds.Seconds())),
+		"-r", strconv.Itoa(b.sizes.keys), "-d", strconv.Itoa(valueBytes))
+}
+
+// startReplicatedRedis starts a primary and its replicas, and waits until they are online. The primary is the first of the
+// servers, which the caller must end even after an error.
+func (b *bench) startReplicatedRedis(replicas int) (servers []*server, err error) {
+	for range 1 + replicas {
+		directives := []string{"--appendfsync", "always", "--repl-diskless-sync-delay", "0"}
+		if len(servers) > 0 {
+			directives = append(directives, "--replicaof", "127.0.0.1 "+strconv.Itoa(servers[0].port))
+		}
+		s, err := b.startRedis(directives...)
+		if servers = append(servers, s); err != nil {
+			return servers, err
+		}
+	}
+	err = b.poll(clusterPatience, 20*time.Millisecond, func() (bool, error) {
+		return servers[0].askOnce(fmt.Sprintf("WAIT %d 100\r\n", replicas), fmt.Sprintf(":%d", replicas)) == nil, nil
+	})
+	if err != nil {
+		return servers, fmt.Errorf("the replicas of redis-server do not connect: %w", err)
+	}
+	return servers, nil
+}

@@ -11,6 +11,7 @@ type Descent struct {
 	Path       Path   // the children taken so far
 
 	pagesLeft          uint8 // number of pages left before the leaf
+	exceedsCache       bool  // see root.exceedsCache
 	searchKey          searchKey
 	minMajor, maxMajor uint64 // bounds of the majors below Node
 }
@@ -46,7 +47,10 @@ func Descend(kind value.Kind, enc value.Encoding, entry, member []byte, hash uin
 	if r.heights[treeID] == 0 {
 		return d, false
 	}
-	return Descent{Collection: r.collection, Node: r.roots[treeID], pagesLeft: r.heights[treeID] - 1, searchKey: searchKey{hash, member}, maxMajor: 1 << hashBits}, true
+	return Descent{
+		Collection: r.collection, Node: r.roots[treeID], pagesLeft: r.heights[treeID] - 1, exceedsCache: r.exceedsCache(),
+		searchKey: searchKey{hash, member}, maxMajor: 1 << hashBits,
+	}, true
 }
 
 // AtLeaf reports whether Node is the leaf.
@@ -66,15 +70,18 @@ func (d *Descent) Pass(node []byte) bool {
 	return true
 }
 
-// Guess returns the approximate offset in the leaf at which the search will start, or 0 if it is unknown.
+// Guess returns the approximate offset of the member in the leaf, or 0 if it is unknown. In a collection of at least
+// minPrefetchSize bytes, it starts prefetching the elements around that offset.
 func (d *Descent) Guess(leaf []byte) (at int) {
 	if len(leaf) < 1+chunkHeader || leaf[0] != leafLevel {
 		return 0
 	}
-	c := chunk(leaf[1:])
-	n := c.count()
-	if n == 0 || d.searchKey.major <= d.minMajor || d.searchKey.major >= d.maxMajor {
+	c, major := chunk(leaf[1:]), d.searchKey.major
+	switch {
+	case c.count() == 0 || major <= d.minMajor || major >= d.maxMajor:
 		return 0
+	case d.exceedsCache:
+		return 1 + c.prefetchAround(major, d.minMajor, d.maxMajor)
 	}
-	return 1 + c.data() + c.start(interpolate(d.searchKey.major, d.minMajor, d.maxMajor, n))
+	return 1 + c.data() + c.start(interpolate(major, d.minMajor, d.maxMajor, c.count()))
 }

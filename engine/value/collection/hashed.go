@@ -94,6 +94,7 @@ func (h *hashed) putLarge(key, e []byte) (added bool) {
 	case found:
 		t.replace(&pos, e)
 	default:
+		h.prefetchLeaf(pos.chunk)
 		t.insert(&pos, e)
 		h.root.count++
 	}

@@ -14,6 +14,8 @@ type tree struct {
 	*core
 	treeID int
 	shape  shape
+
+	willModify bool // the caller will shift the elements of each leaf that it seeks, so seek prefetches the whole leaf
 }
 
 // position locates an element: the path of pages from the root, the leaf, and the index within the leaf.
@@ -85,6 +87,11 @@ func (t *tree) seek(q *searchKey) (pos position, found bool) {
 		return pos, false
 	}
 	pos.leaf, pos.chunk, pos.ok = id, leaf, true
+	if t.willModify {
+		t.prefetchLeaf(leaf)
+	} else if path == 0 && t.root.exceedsCache() { // with a path, a Descent has prefetched the elements
+		leaf.prefetchAround(q.major, minMajor, maxMajor)
+	}
 	pos.at, found = t.search(leaf, q, minMajor, maxMajor)
 	return pos, found
 }

@@ -103,10 +103,12 @@ func (z *ZSet) Set(m []byte, score float64) (added bool) {
 		t.replace(&pos, z.elem)
 		z.removeScored(m, old)
 	} else {
+		z.prefetchLeaf(pos.chunk)
 		t.insert(&pos, z.elem)
 	}
 	q = z.scoreKey(score, m)
 	scores := z.scores()
+	scores.willModify = true
 	target, _ := scores.seek(&q)
 	if target.ok {
 		z.elem = appendScored(z.elem[:0], score, m)
@@ -124,6 +126,7 @@ func (z *ZSet) Set(m []byte, score float64) (added bool) {
 func (z *ZSet) removeScored(m []byte, score float64) {
 	q := z.scoreKey(score, m)
 	scores := z.scores()
+	scores.willModify = true
 	pos, found := scores.seek(&q)
 	if !found {
 		return

@@ -271,16 +271,6 @@ func (a *arena) release(r Ref) {
 	}
 }
 
-// reuseNext makes the next allocation of its size class take the block r, which has just been released and so is in the
-// CPU's cache. It does nothing unless r is in the first unit of a slab. r must not be spilled.
-func (a *arena) reuseNext(r Ref) {
-	si := int32(int64(r) << 3 / slabUnit)
-	if s := &a.slabs[si]; s.listed && s.prev >= 0 {
-		a.unlist(si)
-		a.list(si)
-	}
-}
-
 func (a *arena) addSlab(ci int) error {
 	c := &a.class[ci]
 	at, err := a.takeRange(int64(c.units) * slabUnit)

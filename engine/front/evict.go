@@ -151,7 +151,7 @@ func (f *Front) prefetchColdRecords(l *Loc) uint64 {
 }
 
 // PrefetchBlocks loads the blocks of the last n victims into the CPU's cache, for a caller that adds n entries right after
-// dropping them. New entries of the same size reuse those blocks. It needs the shared lock.
+// dropping them. New entries of the same size often reuse those blocks. It needs the shared lock.
 func (f *Front) PrefetchBlocks(v *Victims, n int) {
 	const line, maxBytes = 64, 2 << 10
 	for i := max(len(v.list)-n, 0); i < len(v.list); i++ {
@@ -184,9 +184,7 @@ func (f *Front) DropVictims(v *Victims, rank func(use uint32) uint32) (freed int
 			f.ages.add(&l)
 			f.history.add(&l, use, rank)
 		}
-		r := l.ref
 		f.dropEntry(&l)
-		f.arena.reuseNext(r)
 	}
 	v.Reset()
 	return before - f.arena.live

@@ -72,7 +72,7 @@ var layers = []layer{
 	{dir: "engine/reply"},
 	{dir: "engine", imports: []string{"engine/command", "engine/keyspace", "engine/front", "engine/store", "engine/value", "engine/reply"}},
 	{dir: "integration", imports: []string{"aof", "backup", "cluster", "engine", "server", "internal/test"}, within: true},
-	{dir: "benchmarks", imports: []string{"internal/test/vectors"}, within: true},
+	{dir: "benchmarks", imports: []string{"internal/test/pagecache", "internal/test/vectors"}, within: true},
 	{dir: "internal/search", imports: []string{"engine"}, within: true},
 	{dir: "internal/test", within: true},
 }
@@ -81,7 +81,7 @@ var layers = []layer{
 var leafPackages = []string{"lock", "internal/backoff", "internal/fsutil", "internal/redact", "internal/replyio", "internal/textfile", "internal/uncached"}
 
 // testSupport lists the packages that every test may import. They import no production code.
-var testSupport = []string{"internal/test/long", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors"}
+var testSupport = []string{"internal/test/damage", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors"}
 
 // deterministicDirs must have their clocks and random sources injected, so that a replay repeats the original run.
 var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup"}

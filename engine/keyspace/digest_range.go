@@ -56,6 +56,7 @@ const (
 	digestResidentEntries = 1024 // hashed under the lock, up to about 1 MB
 	digestRecords         = 4096
 	digestBytes           = 8 << 20
+	digestReads           = 512 // from the disk, one after the other
 )
 
 // RangeCapture is a range of records at one point in time. The caller must Close it.
@@ -147,17 +148,15 @@ func (c *RangeCapture) add(d *RangeDigest, p store.Position, sum uint64) {
 	d.Sums = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(d.Sums, p.Slot), p.Hash), sum)
 }
 
-// Digest reads the cold records of the range, or of its beginning if they are many. It leaves them cold.
+// Digest reads the cold records of the range, or of its beginning if they are many. It changes no cache.
 func (c *RangeCapture) Digest() (d RangeDigest, err error) {
 	d.Counts, d.End = c.counts, DigestPosition{c.from.Space, c.end.Slot, c.end.Hash}
 	if c.end.Slot >= front.Slots {
 		d.End = DigestPosition{Space: c.from.Space + 1}
 	}
-	var it *store.Iter
+	var it *store.UncachedIter
 	if c.view != nil {
-		if it, err = c.view.Iter(store.InNamespace(c.start.Namespace).From(c.start)); err != nil {
-			return d, err
-		}
+		it = c.view.UncachedIter(store.InNamespace(c.start.Namespace).From(c.start))
 		defer func() { err = errors.Join(err, it.Close()) }()
 	}
 	end, last := store.Position{Namespace: c.end.Space, Slot: c.end.Slot, Hash: c.end.Hash}, c.start
@@ -173,12 +172,12 @@ func (c *RangeCapture) Digest() (d RangeDigest, err error) {
 		if order > 0 {
 			next = residentSum{position: it.Position()}
 		}
-		if (records >= digestRecords || size >= digestBytes) && next.position != last {
+		if (records >= digestRecords || size >= digestBytes || stored && it.Reads() >= digestReads) && next.position != last {
 			d.End = DigestPosition{c.from.Space, next.position.Slot, next.position.Hash}
 			break
 		}
 		if last = next.position; order > 0 {
-			record, err := it.UncachedValue()
+			record, err := it.Value()
 			if err != nil {
 				return d, err
 			}

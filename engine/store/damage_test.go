@@ -131,8 +131,7 @@ func verdict(t *testing.T, what, name string, state, want []string, err error) (
 		return false
 	case err == nil:
 		t.Errorf("%s: silently another state", what)
-	case IsDataFile(name) &&
-		!(errors.Is(err, ErrCorrupt) && strings.Contains(err.Error(), strings.TrimSuffix(name, ".sst")) && strings.Contains(err.Error(), advice)):
+	case !errors.Is(err, ErrCorrupt), IsDataFile(name) && !(strings.Contains(err.Error(), strings.TrimSuffix(name, ".sst")) && strings.Contains(err.Error(), advice)):
 		t.Errorf("%s: %v", what, err)
 	}
 	return true

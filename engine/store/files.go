@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// files wraps the file system that Pebble uses. It adds five behaviors.
+// files wraps the file system that Pebble uses. It copies the MANIFEST (manifest.go), and adds six behaviors.
 //
 // Removals are deferred until Open has verified that the MANIFEST is complete. Pebble reads a MANIFEST up to the first bad
 // record, and removes as obsolete every table that is not listed by then.
@@ -30,6 +30,9 @@ import (
 //
 // All writes fail once the store has failed. Pebble's in-memory state may then lag behind the MANIFEST, and a further version
 // edit (for example, one that removes a table again) would make the MANIFEST unreadable.
+//
+// OPTIONS files read as empty. They have no checksum, and a flipped bit in one would keep Pebble from opening an intact store. It
+// reads them only to compare names that the MANIFEST and the tables have too.
 type files struct {
 	vfs.FS
 	yield   func()               // called before each write of a table, and each read of a compaction
@@ -39,6 +42,7 @@ type files struct {
 	written          atomic.Int64 // bytes, since Open
 	stepBytes        atomic.Int64 // see Store.SetCrowded
 	abortCompactions atomic.Bool  // reads and writes of compactions fail
+	manifest         manifestCopy
 
 	mu struct {
 		lock.Leaf
@@ -49,7 +53,7 @@ type files struct {
 }
 
 func newFiles(fs vfs.FS, fatal func(string), failure func() error, yield func()) *files {
-	return &files{FS: fs, fatal: fatal, failure: failure, yield: yield}
+	return &files{FS: fs, fatal: fatal, failure: failure, yield: yield, manifest: manifestCopy{busy: make(chan struct{}, 1)}}
 }
 
 // resolveRemovals stops deferring removals. It removes the pending files, unless keep is set, in which case all pending and
@@ -68,6 +72,13 @@ func (f *files) resolveRemovals(keep bool) error {
 		}
 	}
 	return nil
+}
+
+// isOpening reports whether the store is still being opened.
+func (f *files) isOpening() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return !f.mu.checked
 }
 
 // cancelRemovals discards the removals that have been deferred so far.
@@ -112,6 +123,10 @@ func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 	}
 	if IsDataFile(name) {
 		file = &bufferedFile{File: file}
+	} else if category == manifestCategory {
+		w := &manifestWriter{file, &f.manifest}
+		f.manifest.begin(name, w)
+		file = w
 	}
 	return writtenFile{file, f, category == compactionCategory, !strings.HasSuffix(name, ".log")}, nil
 }
@@ -119,7 +134,14 @@ func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 // Open opens a file. Only compactions open files for sequential reads (see Store.pebbleOptions), so such files read ahead, yield
 // the CPU and can be aborted.
 func (f *files) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	if strings.HasPrefix(f.PathBase(name), "OPTIONS-") {
+		return vfs.NewMemFile(nil), nil
+	}
 	file, err := f.FS.Open(name, opts...)
+	if err == nil && strings.HasPrefix(f.PathBase(name), "MANIFEST-") && f.isOpening() {
+		f.manifest.begin(name, nil)
+		return manifestReader{file, &f.manifest}, nil
+	}
 	if err != nil || !slices.Contains(opts, vfs.SequentialReadsOption) {
 		return file, err
 	}

@@ -200,6 +200,9 @@ func walk(t *rapid.T, v *View) (out []string) {
 		out = append(out, fmt.Sprintf("%d/%d/%x %s=%s", p.Namespace, p.Slot, p.Hash, it.Key(), value))
 	}
 	check(t, it.Close())
+	if got, err := listUncached(v.UncachedIter(All())); err != nil || !slices.Equal(got, out) {
+		t.Fatalf("UncachedIter returned %v and error %v, want %v", got, err, out)
+	}
 	return out
 }
 

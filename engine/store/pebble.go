@@ -52,7 +52,7 @@ func (s *Store) pebbleOptions(cache *Cache) *pebble.Options {
 		L0CompactionThreshold:       2 * l0Sublevels,
 		L0StopWritesThreshold:       math.MaxInt32, // never stall; callers check Busy instead
 		LBaseMaxBytes:               s.options.BaseLevelSize,
-		MaxManifestFileSize:         1 << 20,
+		MaxManifestFileSize:         maxManifestSize,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, maxCompactions() },
 	}
 	o.Experimental.CompactionScheduler = &s.compactions

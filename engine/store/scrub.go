@@ -6,26 +6,31 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"github.com/larder-db/larder/internal/uncached"
 )
 
 // ScrubCursor is the progress of the verification of a store's files. The zero value is at the start.
 type ScrubCursor struct {
+	Manifest   bool            `json:"manifest,omitempty"` // it has been verified
 	Tables     uncached.Cursor `json:"tables"`
 	ValueFiles uncached.Cursor `json:"value_files"`
 }
 
-// ScrubNext verifies the checksums of the next table or value file. It reads from the disk, bypassing all caches, and
+// ScrubNext verifies the next file: the MANIFEST, a table or a value file. It reads from the disk, bypassing all caches, and
 // calls pace after each read. more is false if no file was left. If the file has damage that affects a key, damage wraps
-// ErrCorrupt. After an error the cursor is unchanged.
+// ErrCorrupt. Any other damage has been repaired. After an error the cursor is unchanged.
 func (s *Store) ScrubNext(c *ScrubCursor, pace func(bytes int) error) (more bool, damage, err error) {
 	if err := s.usable(); err != nil {
 		return false, nil, err
 	}
+	if !c.Manifest {
+		damage, err = s.scrubManifest(pace)
+		c.Manifest = err == nil
+		return err == nil, damage, err
+	}
 	tables := uncached.Tables{
-		FS: s.options.FS, Dir: s.options.Dir, Reader: sstable.ReaderOptions{Comparer: comparer, KeySchemas: sstable.MakeKeySchemas(&keySchema)},
+		FS: s.options.FS, Dir: s.options.Dir, Reader: tableReaderOptions(),
 		List: func() ([][]pebble.SSTableInfo, error) { return s.tablesByLevel() },
 	}
 	if more, damage, err = tables.VerifyNext(&c.Tables, pace); damage != nil {
@@ -142,27 +147,4 @@ func (s *Store) readRecordsOf(f *valueFile, from []byte, buffers *readBuffers) (
 		}
 	}
 	return nil, nil
-}
-
-// UncachedValue is Value, but does not add the value's pages to the page cache.
-func (it *Iter) UncachedValue() (value []byte, err error) {
-	defer it.store.recovered("read", &err)
-	raw, err := it.rawValue()
-	if err != nil || !isPointer(raw) {
-		return raw, err
-	}
-	at, err := it.files.locate(raw)
-	if err != nil {
-		return nil, err
-	}
-	h, err := it.store.openHandle(at.valueFile)
-	if err != nil {
-		return nil, err
-	}
-	defer h.release()
-	var probe [1]byte
-	if cached, supported := readNoWait(h.file, probe[:], int64(at.offset+at.recordSize-1)); supported && !cached {
-		defer uncached.Drop(h.file, int64(at.offset), int64(at.recordSize))
-	}
-	return it.value(it.buffers)
 }

@@ -12,14 +12,15 @@ import (
 )
 
 const (
-	alignment  = 4096 // of the offsets, lengths and buffers of direct I/O
-	windowSize = 256 << 10
+	alignment  = 4096      // of the offsets, lengths and buffers of direct I/O
+	windowSize = 256 << 10 // the largest read
 )
 
 // Pace is called after each read from the disk, with its size in bytes. It may sleep. An error ends the reading.
 type Pace func(bytes int) error
 
-// File is a file that is read mostly in order. It is not safe for concurrent use.
+// File is a file that is open for reading. It reads further ahead the longer it is read in order. It is not safe for
+// concurrent use.
 type File struct {
 	file   vfs.File
 	size   int64
@@ -41,9 +42,7 @@ func Open(fs vfs.FS, path string, pace Pace) (*File, error) {
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	buffer := make([]byte, windowSize+alignment)
-	skip := int(-uintptr(unsafe.Pointer(&buffer[0])) & (alignment - 1))
-	return &File{file: file, size: info.Size(), pace: pace, direct: setDirect(file, true), buffer: buffer[skip : skip+windowSize]}, nil
+	return &File{file: file, size: info.Size(), pace: pace, direct: setDirect(file, true)}, nil
 }
 
 // Size returns the size that the file had when it was opened.
@@ -61,7 +60,7 @@ func (f *File) ReadAt(p []byte, offset int64) (n int, err error) {
 			return n, io.EOF
 		}
 		if at < f.start || at >= f.start+int64(len(f.window)) {
-			if err := f.fill(at &^ (alignment - 1)); err != nil {
+			if err := f.fill(at&^(alignment-1), offset+int64(len(p))); err != nil {
 				return n, err
 			}
 		}
@@ -70,14 +69,24 @@ func (f *File) ReadAt(p []byte, offset int64) (n int, err error) {
 	return n, nil
 }
 
-// fill moves the window to an aligned offset.
-func (f *File) fill(start int64) error {
+// fill moves the window to an aligned offset. It reaches to end, unless that is too far.
+func (f *File) fill(start, end int64) error {
+	size := end - start
+	if ahead := 2 * int64(len(f.window)); start >= f.start && start <= f.start+ahead {
+		size = max(size, ahead)
+	}
+	size = min((size+alignment-1)&^(alignment-1), windowSize)
+	if int64(len(f.buffer)) < size {
+		b := make([]byte, size+alignment)
+		skip := int64(-uintptr(unsafe.Pointer(&b[0])) & (alignment - 1))
+		f.buffer = b[skip : skip+size]
+	}
 	f.window = nil
-	want := int(min(windowSize, f.size-start))
-	n, err := f.file.ReadAt(f.buffer, start)
+	want := int(min(size, f.size-start))
+	n, err := f.file.ReadAt(f.buffer[:size], start)
 	if n < want && f.direct && errors.Is(err, syscall.EINVAL) { // the device needs a larger alignment
 		f.direct = !setDirect(f.file, false)
-		n, err = f.file.ReadAt(f.buffer, start)
+		n, err = f.file.ReadAt(f.buffer[:size], start)
 	}
 	if n < want {
 		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.EIO) && !errors.Is(err, syscall.EBADMSG) {

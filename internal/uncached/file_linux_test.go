@@ -7,10 +7,10 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"testing"
-	"unsafe"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"golang.org/x/sys/unix"
+
+	"github.com/larder-db/larder/internal/test/pagecache"
 )
 
 func TestReadsLeaveThePageCacheAlone(t *testing.T) {
@@ -25,12 +25,7 @@ func TestReadsLeaveThePageCacheAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	Drop(file, 0, int64(len(content)))
-	mapped, err := unix.Mmap(int(file.Fd()), 0, len(content), unix.PROT_READ, unix.MAP_SHARED)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = unix.Munmap(mapped) }()
-	before, paced := cachedPages(t, mapped), 0
+	before, paced := cachedBytes(t, path), 0
 	f, err := Open(vfs.Default, path, func(bytes int) error { paced += bytes; return nil })
 	if err != nil {
 		t.Fatal(err)
@@ -40,15 +35,15 @@ func TestReadsLeaveThePageCacheAlone(t *testing.T) {
 	if err != nil || !bytes.Equal(got, content) || paced != len(content) {
 		t.Errorf("read %d bytes and paced %d (%v), want the file's %d", len(got), paced, err, len(content))
 	}
-	if after := cachedPages(t, mapped); f.direct && after > before {
-		t.Errorf("%d pages are cached after the reads, and %d before", after, before)
+	if after := cachedBytes(t, path); f.direct && after > before {
+		t.Errorf("%d bytes are cached after the reads, and %d before", after, before)
 	}
 }
 
-func cachedPages(t *testing.T, mapped []byte) int {
-	pages := make([]byte, len(mapped)/unix.Getpagesize()+1)
-	if _, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&mapped[0])), uintptr(len(mapped)), uintptr(unsafe.Pointer(&pages[0]))); errno != 0 {
-		t.Fatal(errno)
+func cachedBytes(t *testing.T, path string) int64 {
+	resident, _, err := pagecache.Resident(path)
+	if err != nil {
+		t.Fatal(err)
 	}
-	return bytes.Count(pages, []byte{1})
+	return resident
 }

@@ -62,7 +62,7 @@ func (t Tables) VerifyNext(c *Cursor, pace Pace) (more bool, damage, err error) 
 	if !ok {
 		return false, nil, nil
 	}
-	path := t.FS.PathJoin(t.Dir, fmt.Sprintf("%06d.sst", number))
+	path := TablePath(t.FS, t.Dir, number)
 	switch f, err := Open(t.FS, path, pace); {
 	case errors.Is(err, fs.ErrNotExist):
 		damage = err
@@ -94,11 +94,21 @@ func verifyTable(f *File, options sstable.ReaderOptions) (err error) {
 	}()
 	filter := bloom.FilterPolicy(1) // without a policy of that name, the reader ignores the filter block
 	options.Filters = map[string]sstable.FilterPolicy{filter.Name(): filter}
-	r, err := sstable.NewReader(context.Background(), readable{f}, options)
+	r, err := f.Table(options)
 	if err != nil {
 		return err
 	}
 	return errors.Join(r.ValidateBlockChecksums(), r.Close())
+}
+
+// TablePath returns the path of a table of the Pebble database in dir.
+func TablePath(fs vfs.FS, dir string, number uint64) string {
+	return fs.PathJoin(dir, fmt.Sprintf("%06d.sst", number))
+}
+
+// Table returns a reader of the file as a table. Closing the reader leaves the file open.
+func (f *File) Table(options sstable.ReaderOptions) (*sstable.Reader, error) {
+	return sstable.NewReader(context.Background(), readable{f}, options)
 }
 
 // readable adapts a File to objstorage.Readable. It does not close the File.

@@ -99,7 +99,12 @@ func (f *fileScrub) verifyShard(ctx context.Context, sh *Shard) error {
 	defer cancel()
 	defer context.AfterFunc(sh.Ctx, cancel)()
 	err := f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) { return sh.Engine.Store().ScrubNext(&f.pass.Store, pace) },
-		func(damage error) bool { sh.ReportDamage(damage); return true })
+		func(damage error) bool {
+			if errors.Is(damage, store.ErrCorrupt) {
+				sh.ReportDamage(damage)
+			}
+			return true
+		})
 	if err != nil || sh.Search == nil {
 		return err
 	}

@@ -77,6 +77,9 @@ func write(fs vfs.FS, path string, b []byte, offset int) error {
 // File damages a file at a random offset before its trailing zeros. A process that has the file open keeps seeing the
 // old contents after Truncate and Remove.
 func File(fs vfs.FS, path string, kind Kind, rng *rand.Rand) error {
+	if kind == Remove {
+		return fs.Remove(path)
+	}
 	b, err := read(fs, path)
 	used := len(bytes.TrimRight(b, "\x00"))
 	if err != nil || used == 0 {
@@ -86,7 +89,7 @@ func File(fs vfs.FS, path string, kind Kind, rng *rand.Rand) error {
 	if kind == Flip {
 		return write(fs, path, []byte{b[at] ^ 1<<rng.IntN(8)}, at)
 	}
-	if err := fs.Remove(path); err != nil || kind == Remove {
+	if err := fs.Remove(path); err != nil {
 		return err
 	}
 	return write(fs, path, b[:at], 0)

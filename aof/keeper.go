@@ -256,6 +256,9 @@ func (l *Log) recycleOrRemove(s *segment, keep bool) (spare, error) {
 	file := s.file
 	s.file = nil
 	s.pin.Unlock()
+	if _, err := l.opts.FS.Stat(s.path); oserror.IsNotExist(err) { // damage, which no longer matters
+		return spare{}, file.Close()
+	}
 	size := max(s.size, s.end)
 	if keep && size <= 2*l.segmentSize.Load() {
 		sp := spare{name: spareName(s.seq), file: file, size: size}

@@ -249,10 +249,7 @@ func (l *Log) writeClosedLocked() error {
 
 func (l *Log) closeFiles() error {
 	l.mu.Lock()
-	all := slices.Clone(l.mu.segments)
-	if l.mu.next != nil {
-		all = append(all, l.mu.next)
-	}
+	all := l.allSegmentsLocked()
 	spares := l.mu.spares
 	l.mu.spares = nil
 	l.mu.Unlock()

@@ -9,13 +9,14 @@ import (
 	"github.com/larder-db/larder/internal/uncached"
 )
 
-// ScrubNext verifies the header and the synced records of the next segment. It reads from the disk, bypassing the page
-// cache, and calls pace after each read. more is false if no segment was left. damage wraps ErrDamaged. After an error
-// the cursor is unchanged.
+// ScrubNext verifies the header and the synced records of the next segment, which may be the prepared one. It reads from
+// the disk, bypassing the page cache, and calls pace after each read. more is false if no segment was left. damage
+// wraps ErrDamaged. After an error the cursor is unchanged.
 func (l *Log) ScrubNext(c *uncached.Cursor, pace func(bytes int) error) (more bool, damage, err error) {
 	l.mu.Lock()
-	numbers := make([]uint64, len(l.mu.segments))
-	for i, s := range l.mu.segments {
+	segments := l.allSegmentsLocked()
+	numbers := make([]uint64, len(segments))
+	for i, s := range segments {
 		numbers[i] = uint64(s.seq)
 	}
 	number, ok := c.Next(numbers)
@@ -23,7 +24,7 @@ func (l *Log) ScrubNext(c *uncached.Cursor, pace func(bytes int) error) (more bo
 		l.mu.Unlock()
 		return false, nil, nil
 	}
-	s := l.mu.segments[slices.Index(numbers, number)]
+	s := segments[slices.Index(numbers, number)]
 	end := max(min(s.end, l.mu.synced-s.base), segmentHeaderSize)
 	if s != l.currentLocked() {
 		end = s.end
@@ -36,10 +37,19 @@ func (l *Log) ScrubNext(c *uncached.Cursor, pace func(bytes int) error) (more bo
 	c.Done = number
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !slices.Contains(l.mu.segments, s) { // it has been retired, and its file may have been reused
+	if !slices.Contains(l.allSegmentsLocked(), s) { // it has been retired, and its file may have been reused
 		damage = nil
 	}
 	return true, damage, nil
+}
+
+// allSegmentsLocked returns the log's segments, followed by the prepared one.
+func (l *Log) allSegmentsLocked() []*segment {
+	all := slices.Clone(l.mu.segments)
+	if l.mu.next != nil {
+		all = append(all, l.mu.next)
+	}
+	return all
 }
 
 // verifySegment verifies a segment up to end, through a descriptor of its own.

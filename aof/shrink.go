@@ -3,6 +3,8 @@ package aof
 import (
 	"errors"
 	"fmt"
+
+	"github.com/cockroachdb/errors/oserror"
 )
 
 // SetSegmentSize sets the size of the segments that are prepared from now on. The size is clamped to the range that
@@ -69,7 +71,10 @@ func (l *Log) withdrawNextLocked() error {
 	l.mu.next = nil
 	sp := spare{name: spareName(0), file: s.file, size: s.size} // new files are named after their segments, which start at 1
 	l.mu.Unlock()
-	if err := l.opts.FS.Rename(s.path, l.opts.FS.PathJoin(l.opts.Dir, sp.name)); err != nil {
+	if err := l.opts.FS.Rename(s.path, l.opts.FS.PathJoin(l.opts.Dir, sp.name)); oserror.IsNotExist(err) {
+		defer l.mu.Lock()
+		return s.file.Close()
+	} else if err != nil {
 		l.mu.Lock()
 		l.mu.next = s
 		return fmt.Errorf("renaming %s: %w", s.path, err)

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/larder-db/larder/engine/store"
 )
 
 // tableRetryDelay is how long a failed write of a table blocks. Pebble retries flushes and compactions without a pause.
@@ -37,6 +39,30 @@ func (fs files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 		return vfs.NewMem().Create("discarded", category)
 	}
 	return metadataFile{f, fs.store}, nil
+}
+
+// Open implements vfs.FS.
+func (fs files) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.Open(name, options...)
+	if err != nil {
+		return nil, err
+	}
+	return readFile{f, fs.store}, nil
+}
+
+// readFile is a file that is open for reading. Pebble does not count a read error of the disk as damage, and would retry
+// a compaction forever.
+type readFile struct {
+	vfs.File
+	store *Store
+}
+
+func (f readFile) ReadAt(p []byte, offset int64) (int, error) {
+	n, err := f.File.ReadAt(p, offset)
+	if store.IsMediaError(err) {
+		f.store.fail(err)
+	}
+	return n, err
 }
 
 // Rename implements vfs.FS. Pebble renames its OPTIONS file late in Open, where an error would leak a goroutine.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"io/fs"
 	"slices"
 	"strings"
 	"syscall"
@@ -80,6 +81,26 @@ func TestDamagedFilesAreRebuilt(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestUnreadableTablesAreRebuilt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newBuiltShard(t)
+		w.restart()
+		synctest.Wait()
+		w.setFault(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileReadAt && strings.HasPrefix(op.Path, searchDir) && w.rebuilds.Load() == 0 {
+				return &fs.PathError{Op: "read", Path: op.Path, Err: syscall.EIO}
+			}
+			return nil
+		})
+		for _, x := range modelIndexes { // a query that meets the error fails
+			_, _, _ = w.search(x.name, Query{Text: "*", Limit: -1}, nil)
+			synctest.Wait()
+		}
+		w.checkAll(2)
+		w.wantRebuilds(1)
+	})
 }
 
 func (s *shard) damage(name, how string) {

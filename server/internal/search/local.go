@@ -14,6 +14,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/internal/search/replica"
@@ -29,6 +30,7 @@ var (
 	errNoLeader   = retryError{replyError(session.NoLeader.Error())}
 	errSlotsMoved = retryError{replyError("TRYAGAIN slots have moved during the query")}
 	errReplaced   = retryError{replyError("TRYAGAIN the index was closed during the query")}
+	errDamaged    = retryError{replyError("TRYAGAIN documents cannot be read from the disk of a shard's leader; see larder cluster status")}
 )
 
 // execute runs a request on a shard that this node leads. For a query with more pages, it returns a pager, which the
@@ -66,7 +68,12 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 		r = &response{}
 		r.Info, err = sh.Search.Info(name, sh.Queries.Done())
 	case op == opQuery:
-		r, rest, err = s.startQuery(sh, req, name, slots, deadline)
+		if r, rest, err = s.startQuery(sh, req, name, slots, deadline); needsIntactReplica(sh, err) {
+			if rest != nil {
+				rest.close()
+			}
+			err = errDamaged
+		}
 	default:
 		err = fmt.Errorf("a node does not support search operation %d; upgrade all nodes", req.Op)
 	}
@@ -80,6 +87,12 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 	}
 	r.Slots, r.Target = slots, target
 	return r, rest, nil
+}
+
+// needsIntactReplica reports whether a query that has ended with err should be repeated on another voter, because it has met
+// damage, or because the index may lack documents that could not be read.
+func needsIntactReplica(sh *node.Shard, err error) bool {
+	return sh.Group.IsDamaged() && !sh.Group.IsSoleVoter() && (errors.Is(err, store.ErrCorrupt) || sh.Search.Usage().Failures > 0)
 }
 
 // target returns the index for which the request's name stands on a shard, or "" if the name is no alias.

@@ -161,7 +161,7 @@ func TestIslandsAreFound(t *testing.T) {
 }
 
 func TestHistoryOfThreeNodes(t *testing.T) {
-	c := nodes.Start(t, nodes.Options{Program: larder(), Count: 3, Failover: true, DiskSize: diskSize, Seed: 1})
+	c := nodes.Start(t, nodes.Options{Program: larder(), Count: 3, Failover: true, DiskSize: diskSize, Seed: 1, Damage: long.All()})
 	length := long.Or(shortRun, 5*time.Second)
 	check(t, &Run{Cluster: c, Seed: setting(t, "LARDER_HISTORY_SEED", 1), Length: length, Faults: Faults(c), Clients: 8}, keepIn("three-nodes"))
 }
@@ -171,7 +171,7 @@ func TestHistoryOfThreeNodes(t *testing.T) {
 func TestEveryFault(t *testing.T) {
 	long.Test(t, "takes a second or more for each fault")
 	t.Parallel()
-	c := nodes.Start(t, nodes.Options{Program: larder(), Count: 3, Failover: true, DiskSize: diskSize, Seed: 1})
+	c := nodes.Start(t, nodes.Options{Program: larder(), Count: 3, Failover: true, DiskSize: diskSize, Seed: 1, Damage: true})
 	faults := Faults(c)
 	documented(t, c, faults)
 	var steps []Step
@@ -211,7 +211,7 @@ func documented(t *testing.T, c *nodes.Cluster, faults []Fault) {
 			t.Errorf("docs/testing.md does not tell of the fault %s", name)
 		}
 	}
-	if c.Net == nil || !c.OwnDisks() {
+	if c.Net == nil || !c.OwnDisks() || !c.CanFailReads() {
 		return
 	}
 	for _, line := range strings.Split(table, "\n") {
@@ -233,11 +233,11 @@ func TestLongHistory(t *testing.T) {
 	}
 	seed := setting(t, "LARDER_HISTORY_SEED", uint64(time.Now().Unix()))
 	t.Run("one-shard", func(t *testing.T) {
-		c := nodes.Start(t, nodes.Options{Program: larder(), Count: 3, Failover: true, DiskSize: 4 * diskSize, Seed: seed})
+		c := nodes.Start(t, nodes.Options{Program: larder(), Count: 3, Failover: true, DiskSize: 4 * diskSize, Seed: seed, Damage: true})
 		rounds(t, c, Faults(c), seed, length/2)
 	})
 	t.Run("moves", func(t *testing.T) {
-		c := startMoving(t, nodes.Options{Seed: seed, DiskSize: 4 * diskSize, Failover: true})
+		c := startMoving(t, nodes.Options{Seed: seed, DiskSize: 4 * diskSize, Failover: true, Damage: true})
 		rounds(t, c, movingFaults(c), seed, length/2)
 	})
 }

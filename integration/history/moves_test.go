@@ -195,7 +195,7 @@ func movingFaults(c *nodes.Cluster) []Fault {
 func TestHistoryWithMoves(t *testing.T) {
 	long.Test(t, "moves slots or replicas of a cluster under load for many seconds")
 	t.Parallel()
-	c := startMoving(t, nodes.Options{Seed: 1, DiskSize: diskSize, Failover: true})
+	c := startMoving(t, nodes.Options{Seed: 1, DiskSize: diskSize, Failover: true, Damage: true})
 	check(t, &Run{Cluster: c, Seed: setting(t, "LARDER_HISTORY_SEED", 1), Length: shortRun, Faults: movingFaults(c), Clients: 8}, keepIn("moves"))
 }
 

@@ -20,13 +20,14 @@ type Fault struct {
 	// What it takes: a network of the nodes' own, disks of their own, and how many nodes.
 	Links, Disks bool
 	Nodes        int
+	Damages      bool // it needs nodes.Options.Damage
 	// Do breaks the cluster as the step says. It returns what it did, in words, and how it is undone.
 	Do func(c *nodes.Cluster, s Step) (what string, undo func() error, err error)
 }
 
 // allFaults are those that can be had somewhere.
 func allFaults() []Fault {
-	return []Fault{
+	return append([]Fault{
 		{Name: "kill", Weight: 6, Do: kill},
 		{Name: "pause", Weight: 4, Do: pause},
 		{Name: "restart", Weight: 2, Do: restart},
@@ -40,8 +41,6 @@ func allFaults() []Fault {
 		atLeader(Fault{Name: "stall-disk", Weight: 2, Nodes: 3, Do: stallDisk}),
 		{Name: "hand-over", Weight: 4, Nodes: 3, Do: handOver},
 		{Name: "wipe", Weight: 1, Alone: true, Nodes: 3, Do: wipe},
-		{Name: "damage-store", Weight: 3, Nodes: 3, Do: damageStore},
-		{Name: "damage-log", Weight: 1, Alone: true, Nodes: 3, Do: damageLog},
 		{Name: "rolling", Weight: 1, Alone: true, Nodes: 3, Do: rollingRestart},
 		{Name: "isolate", Weight: 4, Links: true, Nodes: 3, Do: isolate},
 		{Name: "one-way", Weight: 4, Links: true, Nodes: 3, Do: oneWay},
@@ -50,7 +49,7 @@ func allFaults() []Fault {
 		{Name: "bridge", Weight: 3, Links: true, Nodes: 3, Do: bridge},
 		{Name: "slow", Weight: 2, Links: true, Nodes: 3, Do: slow},
 		{Name: "lossy", Weight: 2, Links: true, Nodes: 3, Do: lossy},
-	}
+	}, damageFaults()...)
 }
 
 // Faults are those that can be had in the cluster.
@@ -67,6 +66,10 @@ func (f Fault) lacks(c *nodes.Cluster) error {
 		return fmt.Errorf("%s cannot be had: %w", f.Name, c.Why)
 	case f.Disks && !c.OwnDisks():
 		return fmt.Errorf("%s cannot be had: no disks of the nodes' own", f.Name)
+	case f.Damages && !c.MayBeDamaged():
+		return fmt.Errorf("%s needs a cluster that may be damaged", f.Name)
+	case strings.HasPrefix(f.Name, readErrors) && !c.CanFailReads():
+		return fmt.Errorf("%s needs seccomp filters", f.Name)
 	}
 	return nil
 }

@@ -58,7 +58,8 @@ func (s system) Find(addr string) int {
 // wrong beside the history: a cluster that does not come back, a process that ended, replicas that differ.
 func (r *Run) Do() (*History, *Verdict, error) {
 	w := &Workload{System: system{r.Cluster}, Clients: r.Clients, Seed: r.Seed, Prefix: r.Prefix,
-		Timeout: clientPatience, Pause: clientPause}
+		Timeout: clientPatience, Pause: clientPause, Documents: r.Cluster.MayBeDamaged()}
+	w.Indexed = w.Documents && r.Seed%2 == 1 // a shard with an index defers no entries at startup
 	loaded := w.Load(healPatience)
 	h := New()
 	w.History = h
@@ -89,6 +90,9 @@ func (r *Run) Do() (*History, *Verdict, error) {
 	if err == nil {
 		_, err = r.Cluster.AwaitSameData()
 	}
+	if err == nil {
+		err = w.AwaitIndexes(min(len(r.Cluster.Nodes), 3), healPatience)
+	}
 	return h, h.Check(), errors.Join(err, r.Cluster.Fault())
 }
 
@@ -99,6 +103,11 @@ func (r *Run) recover(w *Workload) error {
 	}
 	if err := r.Cluster.AwaitWhole(); err != nil {
 		return fmt.Errorf("the healed cluster is not whole: %w", err)
+	}
+	if r.Cluster.Damaged != nil {
+		if err := r.Cluster.AwaitIntact(healPatience); err != nil {
+			return err
+		}
 	}
 	enough := w.Acknowledged() + served
 	for deadline := time.Now().Add(healPatience); w.Acknowledged() < enough; time.Sleep(10 * time.Millisecond) {

@@ -109,7 +109,9 @@ const probes = 50
 func (w *Workload) Load(patience time.Duration) error {
 	for deadline := time.Now().Add(patience); ; time.Sleep(troubled) {
 		missing := w.unloaded()
-		if missing == nil {
+		if missing == nil && w.Documents {
+			return w.loadDocuments(patience)
+		} else if missing == nil {
 			return nil
 		}
 		if time.Now().After(deadline) {

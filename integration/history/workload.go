@@ -24,6 +24,8 @@ type Workload struct {
 	Timeout time.Duration
 	// Pause is about how long a client rests between two operations; with 0 it does not.
 	Pause time.Duration
+	// Documents adds the client of documents.go, and Indexed a search index over its keys.
+	Documents, Indexed bool
 
 	mu struct {
 		sync.Mutex
@@ -32,8 +34,9 @@ type Workload struct {
 		values int
 		keys   []keyOf
 	}
-	acked counter
-	rows  rows // what values are built from
+	documents *documents // nil without Documents
+	acked     counter
+	rows      rows // what values are built from
 }
 
 // place is where a key of a kind is in use at a time.
@@ -95,6 +98,10 @@ func (w *Workload) Run(stop <-chan struct{}) {
 	}
 	for i := range w.Readers {
 		clients.Go(func() { w.client(w.Clients+1+consumers+cacheClients+i, w.nextRead, stop) })
+	}
+	if w.Documents {
+		w.documents.history = w.History
+		clients.Go(func() { w.documents.work(stop) })
 	}
 	clients.Go(func() { w.watchTerms(stop) })
 	clients.Wait()
@@ -263,6 +270,9 @@ func (w *Workload) ReadAll(patience time.Duration) error {
 				time.Sleep(troubled)
 			}
 		}
+	}
+	if w.Documents {
+		return w.documents.readAll(deadline)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (c *Cluster) AwaitWhole() error {
 	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
 		r, err := c.Report(commandPatience, c.Nodes[0])
 		if err == nil {
-			if err = silentVoter(&r); err == nil {
+			if err = CheckReplicas(&r); err == nil {
 				return nil
 			}
 		}
@@ -56,8 +56,8 @@ func (c *Cluster) AwaitWhole() error {
 	}
 }
 
-// silentVoter is an error if a voter does not answer, or a replica is damaged.
-func silentVoter(r *cluster.Report) error {
+// CheckReplicas returns an error if a voter does not answer, or a replica is damaged.
+func CheckReplicas(r *cluster.Report) error {
 	for _, g := range r.Groups {
 		for _, v := range g.Replicas {
 			if v.Votes() && !v.Answers {

@@ -37,6 +37,8 @@ type Options struct {
 	DiskSize   int64    // bytes of each node's own disk; 0, or where none can be mounted: ordinary folders
 	Seed       uint64   // of the frames that lossy links lose
 	Failover   bool     // leaders are to be replaced as soon as in production; otherwise SteadyLeaders holds
+	Metrics    bool     // the nodes serve metrics at Node.MetricsAddr
+	Damage     bool     // faults may damage files, and make reads fail; every read is then slower
 }
 
 // SteadyLeaders is the environment of servers whose leaders stay when a busy machine does not run them for seconds. A leader that
@@ -51,6 +53,8 @@ type Cluster struct {
 	Why error
 	// Folder holds the nodes' data and what they said.
 	Folder string
+	// Damaged is the only node whose files may be damaged, or nil. AwaitIntact resets it.
+	Damaged *Node
 
 	options Options
 	network *network
@@ -122,13 +126,21 @@ func (c *Cluster) connect(t testing.TB) {
 }
 
 func (c *Cluster) add(t testing.TB, index int) error {
-	n := &Node{Index: index, cluster: c, port: 6379, peerPort: 16379}
+	n := &Node{Index: index, cluster: c, port: 6379, peerPort: 16379, metricsPort: 9121}
 	n.Dir = filepath.Join(c.Folder, n.Name())
 	n.Said = filepath.Join(c.Folder, n.Name()+".log")
 	if c.network != nil {
 		n.place, n.ip = c.network.places[index], c.network.ip(index)
 	} else if err := n.settleOnLoopback(); err != nil {
 		return err
+	}
+	if c.options.Damage {
+		var err error
+		if n.reads, err = newReadFilter(n.place); err != nil {
+			t.Logf("READ ERRORS ARE NOT TESTED: %v", err)
+		} else {
+			n.place = n.reads.place
+		}
 	}
 	if index > 0 {
 		n.mu.by = c.Nodes[0]
@@ -153,6 +165,9 @@ func (n *Node) settleOnLoopback() (err error) {
 		if n.port, err = FreePort(n.ip); err == nil {
 			n.peerPort, err = FreePort(n.ip)
 		}
+		if err == nil && n.cluster.options.Metrics {
+			n.metricsPort, err = FreePort(n.ip)
+		}
 		if err == nil {
 			return nil
 		}
@@ -171,6 +186,9 @@ func (c *Cluster) args(n *Node, by *Node) []string {
 		args = append(args, "--cluster-port", strconv.Itoa(n.peerPort), "--cluster-secret", secret,
 			"--replicas", strconv.Itoa(c.options.Replicas), "--replace-after", "5",
 			"--admin-bind", n.ip, "--admin-token", secret)
+	}
+	if c.options.Metrics {
+		args = append(args, "--metrics-port", strconv.Itoa(n.metricsPort))
 	}
 	if by != nil {
 		args = append(args, "--cluster-join", by.Addr())
@@ -296,6 +314,9 @@ func (c *Cluster) Describe(err error) error {
 func (c *Cluster) close() {
 	for _, n := range c.Nodes {
 		n.Kill()
+		if n.reads != nil {
+			n.reads.close()
+		}
 		if c.OwnDisks() {
 			unmount(n.Dir)
 		}

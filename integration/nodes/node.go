@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -30,6 +31,10 @@ type Node struct {
 	port     int
 	peerPort int
 
+	metricsPort int
+	reads       *readFilter // nil if reads cannot fail
+	failsReads  atomic.Bool
+
 	mu struct {
 		sync.Mutex
 		process *process // nil while none runs
@@ -46,12 +51,17 @@ type process struct {
 	ended chan struct{}
 	err   error // of Wait, once ended is closed
 
+	outputStart int64 // offset in Node.Said
+
 	// Under the node's mu: it may end by itself, since its disk is full, or since it is taken out of the cluster.
 	sawFullDisk, leaves bool
 }
 
 // Addr is where clients reach the node.
 func (n *Node) Addr() string { return net.JoinHostPort(n.ip, strconv.Itoa(n.port)) }
+
+// MetricsAddr is where the node serves its metrics, with Options.Metrics.
+func (n *Node) MetricsAddr() string { return net.JoinHostPort(n.ip, strconv.Itoa(n.metricsPort)) }
 
 // Name is how logs call the node: n1, n2, ….
 func (n *Node) Name() string { return "n" + strconv.Itoa(n.Index+1) }
@@ -79,6 +89,10 @@ func (n *Node) startLocked() error {
 		return err
 	}
 	defer said.Close()
+	outputStart, err := said.Seek(0, io.SeekEnd)
+	if err != nil {
+		return err
+	}
 	cmd := exec.Command(n.cluster.options.Program, n.cluster.args(n, n.mu.by)...)
 	cmd.Stdout, cmd.Stderr = said, said
 	if !n.cluster.options.Failover {
@@ -91,14 +105,14 @@ func (n *Node) startLocked() error {
 	if err := spawn.Within(cmd, within); err != nil {
 		return err
 	}
-	p := &process{cmd: cmd, ended: make(chan struct{}), sawFullDisk: n.mu.full}
+	p := &process{cmd: cmd, ended: make(chan struct{}), sawFullDisk: n.mu.full, outputStart: outputStart}
 	n.mu.process, n.mu.paused = p, false
 	go n.watch(p)
 	return nil
 }
 
 // watch waits until the process ends. That nobody asked for it, is a fault, unless its disk has been full: then another
-// is started, when there is room. Locks that were taken against their order are a fault in any case.
+// is started, when there is room. The same goes for an unreadable log. Locks that were taken against their order are a fault in any case.
 func (n *Node) watch(p *process) {
 	p.err = p.cmd.Wait()
 	n.mu.Lock()
@@ -112,6 +126,8 @@ func (n *Node) watch(p *process) {
 		switch {
 		case p.leaves:
 			fault = nil
+		case n.exitedForItsLog(p):
+			fault = n.startLocked()
 		case p.sawFullDisk:
 			fault = nil
 			if !n.mu.full {

@@ -22,12 +22,15 @@ type place struct {
 	done sync.WaitGroup
 }
 
-func newPlace() (*place, error) {
+func newPlace() (*place, error) { return startPlace(unix.CLONE_NEWNET) }
+
+// startPlace starts a thread that has the given namespaces for itself.
+func startPlace(namespaces int) (*place, error) {
 	p := &place{work: make(chan func())}
 	made := make(chan error)
 	p.done.Go(func() {
 		runtime.LockOSThread() // and never unlocked: the thread ends with this goroutine, and the namespace with it
-		err := unix.Unshare(unix.CLONE_NEWNET)
+		err := unix.Unshare(namespaces)
 		made <- err
 		if err != nil {
 			return

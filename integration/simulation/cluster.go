@@ -44,7 +44,8 @@ type Cluster struct {
 	pace    *pace
 	shards  int // 1: every node serves all clients; more: clients are redirected
 
-	leaseReads bool // the servers run with lease-reads yes
+	leaseReads bool  // the servers run with lease-reads yes
+	damaged    *Node // the only node whose files may be damaged, or nil
 
 	clients *Host
 	mu      sync.Mutex
@@ -80,6 +81,7 @@ type process struct {
 	ended chan struct{}
 
 	lackedRoom atomic.Bool // it has ended by itself for a cause in endsWithoutRoom
+	lostLog    atomic.Bool // it has ended because its log is unreadable
 }
 
 // newCluster prepares machines with folders below dir. No server runs yet.
@@ -219,7 +221,8 @@ func (p *process) exit(status int) {
 	if said := p.node.said.String(); endsWithoutRoom.MatchString(said[max(strings.LastIndex(said, "exiting after a fatal error"), 0):]) {
 		p.lackedRoom.Store(true)
 	}
-	if p.disk.broken() || status == server.ExitRemoved && p.node.leaves.Load() {
+	p.lostLog.Store(nodes.ExitedForItsLog(p.node.said.String()))
+	if p.disk.broken() || p.lostLog.Load() || status == server.ExitRemoved && p.node.leaves.Load() {
 		return // as it has to
 	}
 	p.node.cluster.fault(fmt.Errorf("%s has ended by itself with status %d", p.node.name(), status))
@@ -317,6 +320,7 @@ func (c *Cluster) whole() error {
 func (c *Cluster) AwaitWhole() error {
 	return eventually("the cluster is not whole", func() error {
 		c.resumeLeft()
+		c.restartExited()
 		return c.whole()
 	})
 }

@@ -1,85 +1,120 @@
 package simulation
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
-	"github.com/larder-db/larder/integration/history"
-	"github.com/larder-db/larder/internal/test/damage"
-)
+	"github.com/cockroachdb/pebble/v2/vfs"
 
-// Damage may stay unnoticed for the rest of a history. It hits only the first node, so that every record keeps an
-// intact copy even if another node loses its disk.
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/integration/history"
+	"github.com/larder-db/larder/integration/nodes"
+)
 
 // dataDir is the node's current data directory.
 func (n *Node) dataDir() string { return filepath.Join(n.dir, strconv.Itoa(n.lives)) }
 
-// damageFile damages one of the node's files, and describes what it did.
-func (n *Node) damageFile(paths []string, rng *rand.Rand) string {
-	if len(paths) == 0 {
-		return "no file to damage"
+// damageFaults are history.DamageFaults for simulated nodes. As on real processes, one node at a time is damaged.
+func damageFaults() (list []fault) {
+	for _, d := range history.DamageFaults() {
+		f := fault{Fault: d.Fault, do: func(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
+			if n := c.Members[s.Nodes[0]]; c.damaged == nil || c.damaged != n && c.awaitIntact(history.ScrubTime) == nil {
+				c.damaged = n
+			}
+			what, undo, _ := d.Damage(machine{c.damaged}, rng) // no method of machine fails
+			return what, func() {
+				_ = undo()
+				c.restartExited()
+			}
+		}}
+		list = append(list, f, atLeader(f))
 	}
-	path, kind := paths[rng.IntN(len(paths))], damage.Kinds[rng.IntN(len(damage.Kinds))]
-	n.disk.links.Lock()
-	defer n.disk.links.Unlock()
-	_ = damage.File(n.disk.files, path, kind, rng) // the node may have removed the file
-	return fmt.Sprintf("%s %s", kind, path)
+	return list
 }
 
-// damageStore damages a file of a store after a checkpoint. A compaction or a restart then reads the file.
-func damageStore(c *Cluster, _ history.Step, rng *rand.Rand) (string, func()) {
-	n := c.Members[0]
-	_, _ = n.Command("SAVE") // it may be down
-	what := n.damageFile(damage.StoreFiles(n.disk.files, n.dataDir()), rng)
-	if rng.IntN(3) == 0 {
-		_, _ = n.Command("COMPACT")
-		return what, nothing
-	}
-	if n.up {
+// restartExited restarts the damaged node if it has exited because of its log, as a service manager would.
+func (c *Cluster) restartExited() {
+	if n := c.damaged; n != nil && n.up && n.process.lostLog.Load() {
 		n.Kill()
 		n.Start()
 	}
-	return what + " and restart", nothing
 }
 
-// readErrors makes reads of the tables and value files fail, while a compaction or a restart needs them.
-func readErrors(c *Cluster, _ history.Step, rng *rand.Rand) (string, func()) {
-	n := c.Members[0]
-	_, _ = n.Command("SAVE") // it may be down
-	restart := n.up && rng.IntN(2) == 0
-	if restart {
-		n.Kill()
-	}
-	disk, bad := n.disk, map[string]bool{}
-	for _, path := range damage.StoreFiles(disk.files, n.dataDir()) {
-		bad[path] = filepath.Ext(path) != "" && rng.IntN(2) == 0
-	}
-	disk.unreadable.Store(&bad)
-	if restart {
-		n.Start()
-	} else {
-		_, _ = n.Command("COMPACT")
-	}
-	return "read errors on " + n.name(), func() { disk.unreadable.Store(nil) }
+// machine is a node as a history.Machine.
+type machine struct{ *Node }
+
+func (m machine) Name() string { return m.name() }
+
+func (m machine) Start() error {
+	m.Node.Start()
+	return nil
 }
 
-// damageLog damages a log segment of a stopped node. The node does not vote until it has caught up, so the other voters
-// must stay.
-func damageLog(c *Cluster, _ history.Step, rng *rand.Rand) (string, func()) {
-	n := c.Members[0]
-	if err := c.AwaitWhole(); err != nil {
-		c.fault(err)
-	}
-	n.Stop()
-	what := n.damageFile(damage.LogFiles(n.disk.files, n.dataDir()), rng)
-	n.Start()
-	return what, func() {
-		time.Sleep(time.Second) // a lost last segment shows only in the leader's heartbeats
-		if err := c.AwaitWhole(); err != nil {
-			c.fault(fmt.Errorf("after damage to the log of %s: %w", n.name(), err))
+func (m machine) Stop() error {
+	m.Node.Stop()
+	return nil
+}
+
+func (m machine) TryCommand(args ...string) (nodes.Reply, error) { return m.Command(args...) }
+
+func (m machine) StartScrub() { _ = m.call(http.MethodPost, "/v1/scrub", nil, nil) }
+
+func (m machine) WithFiles(use func(vfs.FS, string)) {
+	m.disk.links.Lock()
+	defer m.disk.links.Unlock()
+	use(m.disk.files, m.dataDir())
+}
+
+func (m machine) FailReads(paths []string) { m.disk.unreadable.Store(&paths) }
+
+// scrubPollInterval is how often awaitIntact checks the cluster.
+const scrubPollInterval = 100 * time.Millisecond
+
+// awaitIntact repeats scrubs until one finds nothing in a cluster that is whole.
+func (c *Cluster) awaitIntact(patience time.Duration) error {
+	for deadline := time.Now().Add(patience); ; time.Sleep(scrubPollInterval) {
+		c.restartExited()
+		err := errors.New("a node is down, or its reads fail")
+		if !slices.ContainsFunc(c.Members, func(n *Node) bool { return !n.up || len(n.disk.unreadablePaths()) > 0 }) {
+			err = c.scrub(deadline)
 		}
+		if err == nil {
+			c.damaged = nil
+			return nil
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("the cluster is not intact after %v: %w", patience, err)
+		}
+	}
+}
+
+// scrub runs a scrub, and returns an error unless it has covered all nodes and found nothing.
+func (c *Cluster) scrub(deadline time.Time) error {
+	through, begun := c.Members[0], time.Now().UnixMilli()
+	var started cluster.ScrubStarted
+	if err := through.call(http.MethodPost, "/v1/scrub", nil, &started); err != nil || len(started.Skipped) > 0 {
+		return errors.Join(fmt.Errorf("the scrub has not started on %v", started.Skipped), err)
+	}
+	for {
+		time.Sleep(scrubPollInterval)
+		r, err := through.report()
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(r.Nodes, func(n cluster.NodeReport) bool { return n.Scrub != nil && n.Scrub.Requested }) && time.Now().Before(deadline) {
+			continue
+		}
+		for _, n := range r.Nodes {
+			if s := n.Scrub; s == nil || s.Requested || s.Verified < begun || s.DamagedFiles > 0 || s.Mismatches > 0 || s.Problem != "" {
+				return fmt.Errorf("the scrub of %s: %+v", n.ID, s)
+			}
+		}
+		return nodes.CheckReplicas(&r)
 	}
 }

@@ -207,6 +207,35 @@ func TestDamageAtStartupIsRepaired(t *testing.T) {
 	}
 }
 
+// The server has the files open, so only a scrub can notice before the next start.
+func TestScrubReplacesMissingFiles(t *testing.T) {
+	long.Test(t, "starts a cluster for each file")
+	for _, pattern := range []string{"shard-1/MANIFEST-*", "log/*.log"} {
+		t.Run(pattern, func(t *testing.T) {
+			simulated(t, func(t *testing.T) {
+				r := newFilledRegion(t, 3)
+				n := r.Members[1]
+				time.Sleep(time.Second) // the newest log segment is then the one that is prepared for later
+				dir, name := filepath.Split(pattern)
+				check(t, n.disk.files.Remove(slices.Max(damage.Files(n.disk.files, filepath.Join(n.dataDir(), dir), name))))
+				if err := r.scrub(time.Now().Add(time.Minute)); err == nil {
+					t.Error("the scrub has found nothing")
+				}
+				check(t, r.awaitIntact(time.Minute))
+				for i := range 400 { // more than a segment
+					r.must("OK", "SET", "later", damageValue(i))
+				}
+				n.Stop()
+				r.start()
+				if found := n.info("larder_damage_found"); found != "0" {
+					t.Errorf("the next start has found damage %s times", found)
+				}
+				r.awaitRepaired(0)
+			})
+		})
+	}
+}
+
 // eventuallyOn repeats a command on a node until it succeeds.
 func (r *region) eventuallyOn(n *Node, args ...string) {
 	r.t.Helper()
@@ -315,5 +344,32 @@ func TestIndexCountsADamagedDocumentAsAFailure(t *testing.T) {
 			}
 		}
 		t.Errorf("FT.INFO counts no failure: %v", info)
+	})
+}
+
+// No intact voter can take over, so the leader's index stays incomplete.
+func TestDamagedLeaderReturnsNoPartialSearchResult(t *testing.T) {
+	long.Test(t, "waits for failed repairs")
+	simulated(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1)
+		r.start()
+		for i := range 3 {
+			r.must("2", "HSET", "doc:"+strconv.Itoa(i), "n", "1", "body", damageValue(i))
+		}
+		check(t, awaitSameData(r.Members))
+		for _, n := range r.Members {
+			r.on(n, "SAVE")
+			r.flip(n, 1)
+		}
+		r.must("OK", "FT.CREATE", "docs", "PREFIX", "1", "doc:", "SCHEMA", "n", "NUMERIC")
+		search := []string{"FT.SEARCH", "docs", "@n:[1 1]", "NOCONTENT"}
+		if found, err := r.do(search...); err == nil {
+			t.Errorf("the search has found %s of 3 documents", found.Elements[0].Text)
+		}
+		r.eventuallyOn(r.Members[0], "DEL", "doc:1")
+		r.await("the other documents are found", func() bool {
+			found, err := r.do(search...)
+			return err == nil && found.Elements[0].Text == "2"
+		})
 	})
 }

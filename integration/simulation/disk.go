@@ -3,6 +3,7 @@ package simulation
 import (
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -30,7 +31,7 @@ type disk struct {
 	hit   atomic.Bool  // one has
 	pace  *pace
 
-	unreadable atomic.Pointer[map[string]bool] // paths whose reads fail
+	unreadable atomic.Pointer[[]string] // paths whose reads fail
 }
 
 func newDisk(files *vfs.MemFS, pace *pace) *disk {
@@ -52,9 +53,14 @@ func (d *disk) fault(op errorfs.Op) error {
 			d.hit.Store(true)
 			return syscall.EIO
 		}
-	case errorfs.OpFileReadAt:
-		if bad := d.unreadable.Load(); bad != nil && (*bad)[op.Path] {
+	case errorfs.OpFileRead, errorfs.OpFileReadAt:
+		if slices.Contains(d.unreadablePaths(), op.Path) {
 			return &fs.PathError{Op: "read", Path: op.Path, Err: syscall.EIO}
+		}
+	case errorfs.OpRename, errorfs.OpRemove, errorfs.OpRemoveAll: // a new file of the same name has other sectors
+		if old := d.unreadable.Load(); old != nil {
+			rest := slices.DeleteFunc(slices.Clone(*old), func(path string) bool { return path == op.Path || filepath.Dir(path) == op.Path })
+			d.unreadable.CompareAndSwap(old, &rest)
 		}
 	case errorfs.OpCreate, errorfs.OpMkdirAll, errorfs.OpFileWrite, errorfs.OpFilePreallocate:
 		if d.full.Load() {
@@ -66,6 +72,13 @@ func (d *disk) fault(op errorfs.Op) error {
 				return syscall.ENOSPC
 			}
 		}
+	}
+	return nil
+}
+
+func (d *disk) unreadablePaths() []string {
+	if paths := d.unreadable.Load(); paths != nil {
+		return *paths
 	}
 	return nil
 }
@@ -85,5 +98,7 @@ func (d *disk) free() {
 func (d *disk) left(kept int, seed uint64) *disk {
 	d.links.Lock()
 	defer d.links.Unlock()
-	return newDisk(crashtest.Left(d.files, kept, seed, 0), d.pace)
+	next := newDisk(crashtest.Left(d.files, kept, seed, 0), d.pace)
+	next.unreadable.Store(d.unreadable.Load())
+	return next
 }

@@ -14,6 +14,7 @@
 //	pace.go      how long syncs take, and where servers are held up
 //	cluster.go   servers on that network, each with a data folder of its own
 //	faults.go    what may happen to them; links.go and leaders.go have those of the network and of the leadership
+//	damage.go    damaged and unreadable files, and the scrubs that prove their repair
 //	leases.go    drifting lease clocks and suspended nodes
 //	moves.go     what administrators ask of a cluster with several shards
 //	backups.go   backups that are taken amid faults, and the standby that checks them

@@ -42,9 +42,6 @@ func faults(shards int) []fault {
 		{Fault: history.Fault{Name: "clients", Weight: 2}, do: clientLinks},
 		{Fault: history.Fault{Name: "suspend", Weight: 3}, do: suspend},
 		{Fault: history.Fault{Name: "wipe", Weight: 1, Alone: true}, do: wipe},
-		{Fault: history.Fault{Name: "damage-store", Weight: 5}, do: damageStore},
-		{Fault: history.Fault{Name: "read-errors", Weight: 2}, do: readErrors},
-		{Fault: history.Fault{Name: "damage-log", Weight: 2, Alone: true}, do: damageLog},
 	}
 	for _, f := range list {
 		switch f.Name {
@@ -52,6 +49,7 @@ func faults(shards int) []fault {
 			list = append(list, atLeader(f))
 		}
 	}
+	list = append(list, damageFaults()...)
 	if shards > 1 {
 		list = append(list, moves()...)
 	}

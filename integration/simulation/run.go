@@ -24,6 +24,8 @@ type Run struct {
 	Faults     []string      // names of those that may come; nil: all
 	Backups    time.Duration // between two backups, beside which the logs are archived; 0: there are none
 	LeaseReads bool          // the servers use lease reads, and their lease clocks drift within the margin
+	Documents  bool          // a client uses cold documents, which damage can hit
+	Indexed    bool          // the documents have a search index
 	Folder     string        // for the nodes' data; it is there
 	Keep       string        // where what went wrong is kept; "": nowhere
 }
@@ -120,7 +122,8 @@ func (r *Run) run(c *Cluster, steps []history.Step) (*history.History, error) {
 	if err := c.AwaitWhole(); err != nil {
 		return h, err
 	}
-	w := &history.Workload{System: c, Clients: clients, Readers: r.Count, Seed: r.Seed, Timeout: patience, Pause: clientPause}
+	w := &history.Workload{System: c, Clients: clients, Readers: r.Count, Seed: r.Seed, Timeout: patience, Pause: clientPause,
+		Documents: r.Documents, Indexed: r.Indexed}
 	if err := w.Load(healPatience); err != nil {
 		return h, err
 	}
@@ -141,6 +144,9 @@ func (r *Run) run(c *Cluster, steps []history.Step) (*history.History, error) {
 	if err == nil {
 		err = awaitSameData(c.Members)
 	}
+	if err == nil {
+		err = w.AwaitIndexes(c.replicas(), healPatience)
+	}
 	if err == nil && r.Backups > 0 {
 		err = r.checkBackups(c)
 	}
@@ -156,6 +162,11 @@ func (r *Run) recover(c *Cluster, w *history.Workload) error {
 	}
 	if err := c.AwaitWhole(); err != nil {
 		return err
+	}
+	if c.damaged != nil {
+		if err := c.awaitIntact(wholePatience); err != nil {
+			return err
+		}
 	}
 	enough := w.Acknowledged() + served
 	for deadline := time.Now().Add(healPatience); w.Acknowledged() < enough; time.Sleep(10 * time.Millisecond) {
@@ -225,7 +236,8 @@ func (r *Run) keep(out *Result, steps []history.Step, c *Cluster) error {
 }
 
 func (r *Run) describe(steps []history.Step) string {
-	lines := []string{fmt.Sprintf("seed %d, %d nodes, %d shards, %v, backups every %v, lease reads: %t", r.Seed, r.Count, r.Shards, r.Length, r.Backups, r.LeaseReads)}
+	lines := []string{fmt.Sprintf("seed %d, %d nodes, %d shards, %v, backups every %v, lease reads: %t, an index: %t",
+		r.Seed, r.Count, r.Shards, r.Length, r.Backups, r.LeaseReads, r.Indexed)}
 	for _, s := range steps {
 		lines = append(lines, s.String())
 	}

@@ -36,11 +36,12 @@ const ordinary = "kill power failed-sync full-disk restart save-kill clock stall
 	"kill-leader power-leader stall-disk-leader isolate-leader one-way-leader suspend-leader"
 
 // newRun is the history of a seed. With wide set all faults may come, and one cluster in three has several shards, and moves. One in four
-// takes backups. Two seeds in five use lease reads.
+// takes backups, and four in seven have a search index. Two seeds in five use lease reads.
 func newRun(seed uint64, wide bool) *Run {
 	r := &Run{Seed: seed, Length: planLength, Count: 3, Shards: 1, Faults: strings.Fields(ordinary), LeaseReads: seed%5 < 2}
 	if wide {
 		r.Faults = strings.Fields(os.Getenv("LARDER_SIMULATION_FAULTS"))
+		r.Documents, r.Indexed = true, seed%7 < 4 // a shard with an index defers no entries at startup
 	}
 	if wide && seed%3 == 0 {
 		r.Count, r.Shards = 4, 2

@@ -1,0 +1,258 @@
+package history
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/larder-db/larder/integration/nodes"
+)
+
+// The other workloads use few small keys, which stay in memory. Documents give damage something to hit: they are many,
+// are large enough for value files, and are cold after a restart. One client reads them, increments their versions, and
+// searches for them. It knows the bounds of each version, so it checks each reply at once.
+
+const (
+	documentCount  = 200
+	documentGroups = 20
+	documentBytes  = 600
+	documentIndex  = "documents"
+	// documentPause is the client's pause, as a multiple of Workload.Pause.
+	documentPause = 3
+)
+
+// documents is the client of the documents.
+type documents struct {
+	*client
+	versions [documentCount]versionBounds
+	owners   [documentCount]int // the node to which a redirect has led, plus one
+	conns    map[int]Conn
+}
+
+// versionBounds are the latest version that the client has seen, and the highest that its increments can have produced.
+type versionBounds struct{ min, max int }
+
+func (d *documents) key(i int) string { return d.workload.Prefix + "document:" + strconv.Itoa(i) }
+
+// documentBody is incompressible, and the same in all versions.
+func documentBody(i int) string {
+	b := make([]byte, documentBytes)
+	_, _ = rand.NewChaCha8([32]byte{byte(i), byte(i >> 8)}).Read(b) // it never fails
+	return string(b)
+}
+
+// send sends a command to a node once. A reply that is an error is also returned as one.
+func (d *documents) send(node int, args ...string) (reply nodes.Reply, err error) {
+	if d.conns[node] == nil {
+		conn, err := d.system.Dial(node)
+		if err != nil {
+			return reply, err
+		}
+		d.conns[node] = conn
+	}
+	replies, err := d.conns[node].Do(d.timeout, args)
+	if err != nil {
+		_ = d.conns[node].Close()
+		delete(d.conns, node)
+		return reply, err
+	}
+	if reply = replies[0]; reply.IsError() {
+		err = errors.New(reply.Text)
+	}
+	return reply, err
+}
+
+func (d *documents) hangUp() {
+	for _, conn := range d.conns {
+		_ = conn.Close()
+	}
+	clear(d.conns)
+}
+
+// sendFor sends a command on document i. refused reports that it has certainly not been executed.
+func (d *documents) sendFor(i int, command string, args ...string) (reply nodes.Reply, refused bool, err error) {
+	node := d.owners[i] - 1
+	if d.owners[i] = 0; node < 0 {
+		node = d.rng.IntN(d.system.Nodes())
+	}
+	if reply, err = d.send(node, append([]string{command, d.key(i)}, args...)...); err == nil {
+		d.owners[i] = node + 1
+	}
+	if !reply.IsError() {
+		return reply, false, err
+	}
+	outcome, odd := meaning(reply.Text)
+	if odd {
+		d.history.Odd("%s %s on %s was answered %q", command, d.key(i), nodeName(node), reply.Text)
+	}
+	if fields := strings.Fields(reply.Text); len(fields) == 3 && fields[0] == "MOVED" {
+		d.owners[i] = d.system.Find(fields[2]) + 1
+	}
+	return reply, outcome == Failed, err
+}
+
+// retryUntil calls try until it succeeds or the deadline has passed.
+func retryUntil(deadline time.Time, try func() error) error {
+	for attempt := 0; ; attempt++ {
+		if err := try(); err == nil || time.Now().After(deadline) {
+			return err
+		} else if attempt > 0 { // the first failure is usually a redirect
+			time.Sleep(troubled)
+		}
+	}
+}
+
+// loadDocuments writes the documents, and replaces the index of an earlier workload.
+func (w *Workload) loadDocuments(patience time.Duration) error {
+	d := &documents{client: w.newClient(-1), conns: map[int]Conn{}}
+	w.documents, d.history = d, New()
+	defer d.hangUp()
+	deadline := time.Now().Add(patience)
+	err := retryUntil(deadline, func() error {
+		node := d.rng.IntN(d.system.Nodes())
+		list, err := d.send(node, "FT._LIST")
+		if len(list.Elements) > 0 {
+			_, err = d.send(node, "FT.DROPINDEX", documentIndex)
+		}
+		if err == nil && w.Indexed {
+			_, err = d.send(node, "FT.CREATE", documentIndex, "PREFIX", "1", w.Prefix+"document:", "SCHEMA", "group", "TAG", "version", "NUMERIC")
+		}
+		return err
+	})
+	for i := 0; i < documentCount && err == nil; i++ {
+		err = retryUntil(deadline, func() error {
+			_, _, err := d.sendFor(i, "HSET", "group", strconv.Itoa(i%documentGroups), "version", "0", "body", documentBody(i))
+			return err
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("the documents cannot be loaded: %w", err)
+	}
+	return nil
+}
+
+// work uses random documents until stop is closed.
+func (d *documents) work(stop <-chan struct{}) {
+	defer d.hangUp()
+	for {
+		select {
+		case <-stop:
+			return
+		case <-time.After(documentPause * d.workload.Pause):
+		}
+		use := []func(int) error{d.read, d.increment, d.search}[d.rng.IntN(3)]
+		if use(d.rng.IntN(documentCount)) != nil {
+			time.Sleep(troubled)
+		}
+	}
+}
+
+// observe checks a version of document i that a reply has shown.
+func (d *documents) observe(i int, text string, atLeast int) {
+	v := &d.versions[i]
+	version, err := strconv.Atoi(text)
+	if err != nil || version < atLeast || version > v.max {
+		d.history.Odd("%s has the version %q, want %d to %d", d.key(i), text, atLeast, v.max)
+		return
+	}
+	v.min = version
+}
+
+func (d *documents) read(i int) error {
+	reply, _, err := d.sendFor(i, "HMGET", "version", "body")
+	if err != nil {
+		return err
+	}
+	fields := words(reply)
+	if len(fields) != 2 || fields[1] != documentBody(i) {
+		d.history.Odd("%s has wrong contents: %.60q", d.key(i), fields)
+		return nil
+	}
+	d.observe(i, fields[0], d.versions[i].min)
+	return nil
+}
+
+func (d *documents) increment(i int) error {
+	reply, refused, err := d.sendFor(i, "HINCRBY", "version", "1")
+	if !refused {
+		d.versions[i].max++
+	}
+	if err == nil {
+		d.observe(i, reply.Text, d.versions[i].min+1)
+	}
+	return err
+}
+
+// search looks for the documents in the group of document i that have at least its version. It may fail in many ways while
+// an index is damaged, but its results must be right.
+func (d *documents) search(i int) error {
+	if !d.workload.Indexed {
+		return nil
+	}
+	group, version := i%documentGroups, d.versions[i].min
+	query := fmt.Sprintf("@group:{%d} @version:[%d +inf]", group, version)
+	reply, err := d.send(d.rng.IntN(d.system.Nodes()), "FT.SEARCH", documentIndex, query, "NOCONTENT", "LIMIT", "0", strconv.Itoa(documentCount))
+	if err != nil {
+		return err
+	}
+	found := words(reply)[1:]
+	for j := group; j < documentCount; j += documentGroups {
+		at, v := slices.Index(found, d.key(j)), d.versions[j]
+		if at >= 0 && v.max >= version {
+			found = slices.Delete(found, at, at+1)
+		} else if v.min == v.max && v.min >= version { // a document that changes during a search may be left out
+			d.history.Odd("the search for %s misses %s, which has the version %d", query, d.key(j), v.min)
+		}
+	}
+	if len(found) > 0 {
+		d.history.Odd("the search for %s also finds %q", query, found)
+	}
+	return nil
+}
+
+// readAll reads each document, and searches each group.
+func (d *documents) readAll(deadline time.Time) error {
+	defer d.hangUp()
+	for i := range documentCount {
+		err := retryUntil(deadline, func() error { return d.read(i) })
+		if err == nil && i >= documentCount-documentGroups {
+			err = retryUntil(deadline, func() error { return d.search(i) })
+		}
+		if err != nil {
+			return fmt.Errorf("%s cannot be read or found after all is healed: %w", d.key(i), err)
+		}
+	}
+	return nil
+}
+
+// AwaitIndexes waits until each of a shard's replicas has indexed all of its documents. Searches use only the leaders'
+// indexes.
+func (w *Workload) AwaitIndexes(replicas int, patience time.Duration) error {
+	if !w.Indexed {
+		return nil
+	}
+	d := w.documents
+	defer d.hangUp()
+	return retryUntil(time.Now().Add(patience), func() error {
+		var counts []int
+		total := 0
+		for node := range d.system.Nodes() {
+			info, err := d.send(node, "INFO", "search")
+			if err != nil {
+				return err
+			}
+			_, rest, _ := strings.Cut(info.Text, "search_total_num_docs_in_indexes:")
+			line, _, _ := strings.Cut(rest, "\r\n")
+			count, _ := strconv.Atoi(line)
+			counts, total = append(counts, count), total+count
+		}
+		if total != replicas*documentCount {
+			return fmt.Errorf("the nodes have indexed %v documents, want %d times %d in all", counts, replicas, documentCount)
+		}
+		return nil
+	})
+}

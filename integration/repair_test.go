@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -177,24 +178,33 @@ func infoOfNode(n *nodes.Node, field string) string {
 	return value
 }
 
+// The leader is damaged three times. Clients see only failovers, the alert fires and clears, and the replicas end up equal.
 func TestFlippedBitsOnTheLeaderUnderLoad(t *testing.T) {
 	long.Test(t, "runs three processes under load")
 	const keys, size, clients = 600, 40_000, 4 // several times maxmemory
-	c := nodes.Start(t, nodes.Options{Program: larderProgram, Count: 3, Directives: []string{"--maxmemory", "9mb"}})
+	c := nodes.Start(t, nodes.Options{Program: larderProgram, Count: 3, Metrics: true, Directives: []string{"--maxmemory", "9mb"}})
 	for i := range keys {
 		if _, err := c.Nodes[0].Command("SET", strconv.Itoa(i), noise(i, size)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	var stop atomic.Bool
+	var seen clientView
 	var load sync.WaitGroup
 	defer load.Wait()
-	defer stop.Store(true)
+	defer seen.stop.Store(true)
 	for client := range clients {
 		load.Go(func() {
-			readAndCount(t, c.Nodes[client%len(c.Nodes)], "count:"+strconv.Itoa(client), keys, size, &stop)
+			readAndCount(t, c.Nodes[client%len(c.Nodes)], "count:"+strconv.Itoa(client), keys, size, &seen)
 		})
 	}
+	alerts := &alertRecorder{t: t, cluster: c, alert: "LarderReplicaIsDamaged", series: map[string]map[int]string{}}
+	awaitService := func() {
+		enough := seen.served.Load() + 200
+		awaitCondition(t, c, "clients are served", func() bool { alerts.scrapeIfDue(); return seen.served.Load() > enough || t.Failed() })
+	}
+	awaitService()
+	alerts.expect(0)
+	var damaged []string
 	for round := range 3 {
 		var leader *nodes.Node
 		awaitCondition(t, c, "a node leads", func() bool {
@@ -218,12 +228,24 @@ func TestFlippedBitsOnTheLeaderUnderLoad(t *testing.T) {
 			}
 		}
 		awaitCondition(t, c, "the leader is repaired", func() bool {
+			alerts.scrapeIfDue()
 			now := infoOfNode(leader, "larder_repairs")
 			return now != "" && now != repairs && infoOfNode(leader, "larder_damaged_replicas") == "0"
 		})
+		if !slices.Contains(damaged, leader.Name()) {
+			damaged = append(damaged, leader.Name())
+		}
+		alerts.expect(0, damaged...)
+		awaitService()
 	}
-	stop.Store(true)
+	if err := c.AwaitIntact(3 * time.Minute); err != nil { // `larder cluster scrub` compares the digests under load
+		t.Fatal(c.Describe(err))
+	}
+	seen.stop.Store(true)
 	load.Wait()
+	t.Logf("%d pipelines were served, and %d met a failover", seen.served.Load(), seen.failed.Load())
+	alerts.expect(16 * time.Minute)
+	t.Run("alert", alerts.check)
 	if _, err := c.AwaitSameData(); err != nil || c.Fault() != nil {
 		t.Fatal(err, c.Fault())
 	}
@@ -238,16 +260,22 @@ func awaitCondition(t *testing.T, c *nodes.Cluster, what string, is func() bool)
 	}
 }
 
-// readAndCount reads random keys and increments a counter through a node until stop is set. It accepts only the right
-// replies, and the errors of a failover.
-func readAndCount(t *testing.T, n *nodes.Node, counter string, keys, size int, stop *atomic.Bool) {
+// clientView is shared by the clients of a test.
+type clientView struct {
+	stop           atomic.Bool
+	served, failed atomic.Int64 // pipelines
+}
+
+// readAndCount reads random keys and increments a counter through a node until it is stopped. It accepts only the right
+// replies, and the errors of a failover. Its connection must stay open.
+func readAndCount(t *testing.T, n *nodes.Node, counter string, keys, size int, seen *clientView) {
 	conn, err := n.Dial(time.Minute)
 	if err != nil {
 		t.Error(err)
 		return
 	}
 	defer conn.Close()
-	for acknowledged, unknown := 0, 0; !stop.Load(); {
+	for acknowledged, unknown := 0, 0; !seen.stop.Load(); {
 		key := rand.IntN(keys)
 		replies, err := conn.Do(time.Minute, []string{"GET", strconv.Itoa(key)}, []string{"INCR", counter})
 		if err != nil {
@@ -258,6 +286,11 @@ func readAndCount(t *testing.T, n *nodes.Node, counter string, keys, size int, s
 			if code, _, _ := strings.Cut(r.Text, " "); r.IsError() && code != "TRYAGAIN" && code != "INDETERMINATE" && code != "CLUSTERDOWN" {
 				t.Errorf("%s: %s", n.Name(), r.Text)
 			}
+		}
+		if slices.ContainsFunc(replies, nodes.Reply.IsError) {
+			seen.failed.Add(1)
+		} else {
+			seen.served.Add(1)
 		}
 		if !replies[0].IsError() && replies[0].Text != noise(key, size) {
 			t.Errorf("key %d has a wrong value", key)

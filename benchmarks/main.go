@@ -5,7 +5,7 @@
 //
 // The part "peers" compares in-memory throughput with Redis 8.8 and Valkey 9.1 (peers.go), and "disk" compares with Kvrocks (disk.go).
 // Both generate their own load (disk_load.go). The other parts compare with the installed redis-server, mostly through
-// redis-benchmark. Those from "replication" to "migration" run several Larder processes (cluster.go).
+// redis-benchmark. Those from "replication" to "scrub" run several Larder processes (cluster.go).
 // The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
 // These two and "disk" run only if -only names them.
 //
@@ -108,6 +108,7 @@ var measurements = []measurement{
 	{"failover", (*bench).failover},
 	{"catchup", (*bench).catchup},
 	{"migration", (*bench).migration},
+	{"scrub", (*bench).scrub},
 	{"search", (*bench).search},
 	{"disk", (*bench).disk},
 	{"steady", (*bench).steady},

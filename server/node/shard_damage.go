@@ -84,10 +84,10 @@ func (n *Node) HasDamage() bool {
 	return n.damage.everFound.Load() && slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Group.IsDamaged() })
 }
 
-// FailUnlessDamaged handles the error of a read. Damage has been reported by the store, and affects only that read. Any
-// other error ends the process.
+// FailUnlessDamaged handles the error of a read. Damage has been reported by the store, and affects only that read. So
+// does a store that is being replaced, by a repair or a snapshot. Any other error ends the process.
 func (n *Node) FailUnlessDamaged(err error) {
-	if !errors.Is(err, store.ErrCorrupt) {
+	if !errors.Is(err, store.ErrCorrupt) && !errors.Is(err, store.ErrReplacing) {
 		n.Fatal(err)
 	}
 }

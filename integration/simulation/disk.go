@@ -44,8 +44,9 @@ func newDisk(files *vfs.MemFS, pace *pace) *disk {
 func (d *disk) fault(op errorfs.Op) error {
 	switch op.Kind {
 	case errorfs.OpFileSync, errorfs.OpFileSyncData:
-		// Pebble syncs its empty write-ahead log while it holds a mutex, and waiting for that would stop simulated time.
-		if filepath.Ext(op.Path) != ".log" || filepath.Base(filepath.Dir(op.Path)) == "log" {
+		// Pebble syncs its empty write-ahead log while it holds a mutex, and waiting for that would stop simulated time. The same
+		// goes for the directory of a search index, whose compaction scheduler takes that mutex periodically.
+		if (filepath.Ext(op.Path) != ".log" || filepath.Base(filepath.Dir(op.Path)) == "log") && !isIndexMetadata(op.Path) {
 			d.pace.sync()
 		}
 		// A store that cannot sync while it opens or closes leaves goroutines behind, since the process is to end. Here they would stay.
@@ -74,6 +75,11 @@ func (d *disk) fault(op errorfs.Op) error {
 		}
 	}
 	return nil
+}
+
+// isIndexMetadata reports whether path is the directory of a search index, or a file in it other than a table.
+func isIndexMetadata(path string) bool {
+	return filepath.Base(path) == "search" || filepath.Base(filepath.Dir(path)) == "search" && filepath.Ext(path) != ".sst"
 }
 
 func (d *disk) unreadablePaths() []string {

@@ -5,6 +5,8 @@ package uncached
 import (
 	"errors"
 	"io"
+	"math/bits"
+	"sync"
 	"syscall"
 	"unsafe"
 
@@ -77,9 +79,8 @@ func (f *File) fill(start, end int64) error {
 	}
 	size = min((size+alignment-1)&^(alignment-1), windowSize)
 	if int64(len(f.buffer)) < size {
-		b := make([]byte, size+alignment)
-		skip := int64(-uintptr(unsafe.Pointer(&b[0])) & (alignment - 1))
-		f.buffer = b[skip : skip+size]
+		f.recycleBuffer()
+		f.buffer = newBuffer(int(size))
 	}
 	f.window = nil
 	want := int(min(size, f.size-start))
@@ -103,4 +104,32 @@ func (f *File) fill(start, end int64) error {
 }
 
 // Close closes the file.
-func (f *File) Close() error { return f.file.Close() }
+func (f *File) Close() error {
+	f.recycleBuffer()
+	return f.file.Close()
+}
+
+// buffers has a pool for each power of two from alignment to windowSize. A comparison of digests may open a file for each
+// record, and the garbage collector's CPU time would escape its pacing.
+var buffers [7]sync.Pool
+
+// bufferClass returns the index of the first pool whose buffers have at least size bytes.
+func bufferClass(size int) int { return bits.Len(uint(size-1) / alignment) }
+
+// newBuffer returns an aligned buffer of at least size bytes.
+func newBuffer(size int) []byte {
+	class := bufferClass(size)
+	if b, ok := buffers[class].Get().(*[]byte); ok {
+		return *b
+	}
+	b := make([]byte, alignment<<class+alignment)
+	skip := int(-uintptr(unsafe.Pointer(&b[0])) & (alignment - 1))
+	return b[skip : skip+alignment<<class]
+}
+
+func (f *File) recycleBuffer() {
+	if b := f.buffer; b != nil {
+		buffers[bufferClass(len(b))].Put(&b)
+	}
+	f.buffer, f.window = nil, nil
+}

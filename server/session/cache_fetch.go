@@ -167,7 +167,7 @@ func (s *session) warmKeyAndRetry(ls *loopShard, e *Entry, args [][]byte) {
 		if err != nil {
 			s.host.Log.Error("read failed: stored data is unreadable", "command", e.Name, "error", err)
 			s.coldFetches = 0
-			s.reject(e, Unreadable)
+			s.reject(e, unreadableOn(sh, err))
 			return
 		}
 		s.requeue(args)

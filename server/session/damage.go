@@ -1,12 +1,24 @@
 package session
 
 import (
+	"errors"
+
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
 
 // unreadableHere is the error for a read that has met damage and can be repeated on another replica.
 const unreadableHere = "TRYAGAIN the data cannot be read from this node's disk; another replica is taking over"
+
+// unreadableOn returns the error for a command that has failed to read from a shard, and has had no effect.
+func unreadableOn(sh *node.Shard, err error) string {
+	if errors.Is(err, store.ErrCorrupt) && !sh.Group.IsSoleVoter() {
+		return unreadableHere
+	}
+	return Unreadable
+}
 
 var _ engine.ReadFailures = (*batch)(nil)
 

@@ -196,7 +196,7 @@ func (s *session) finishWatch(before int, err error, w *resp.Writer) {
 	if err != nil {
 		s.host.Log.Error("WATCH failed: stored data is unreadable", "error", err)
 		s.watcher.Dirty.Store(true)
-		w.Error(Unreadable)
+		w.Error(unreadableOn(s.watcher.Shard, err))
 		return
 	}
 	w.Simple(reply.OK)

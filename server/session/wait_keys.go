@@ -230,7 +230,7 @@ func (x *keyWait) afterRegistered(how waiting.Entered, err error) {
 	w := s.writer()
 	if err != nil {
 		s.host.Log.Error("blocking command failed: stored data is unreadable", "command", x.entry.Name, "error", err)
-		w.Error(Unreadable)
+		w.Error(unreadableOn(x.shard, err))
 	} else {
 		w.Error(reply.WrongType)
 	}

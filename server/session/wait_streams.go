@@ -319,7 +319,7 @@ func (x *keyWait) writeStreamReply(found *streamReply, err error) {
 		w.Buf = append(w.Buf, ErrorReply(err)...)
 	case err != nil:
 		s.host.Log.Error("read failed: stored data is unreadable", "command", x.entry.Name, "error", err)
-		w.Error(Unreadable)
+		w.Error(unreadableOn(x.shard, err))
 	default:
 		if found.wrote {
 			s.lastWrites.record(logPosition{x.shard.ID, x.shard.Engine.AppliedIndex()})

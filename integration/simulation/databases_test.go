@@ -1,6 +1,15 @@
 package simulation
 
-import "testing"
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+)
 
 // Limits and policies of databases reach a standby and a restore, whether they were set before or after the backup.
 func TestDatabaseLimitsSurviveStandbyAndRestore(t *testing.T) {
@@ -30,4 +39,33 @@ func TestDatabaseLimitsSurviveStandbyAndRestore(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A shard's part of a limit follows its slots, so the limit of the whole database survives a migration.
+func TestDatabaseLimitSurvivesMigration(t *testing.T) {
+	const limit = 200 << 10
+	simulated(t, func(t *testing.T) {
+		r := newRegion(t, 1, 2)
+		r.start()
+		r.must("OK", "DB.CONFIG", "0", "MAXBYTES", fmt.Sprint(limit), "POLICY", "allkeys-lru")
+		do := r.Members[0].session(t)
+		overfill := func(prefix string) {
+			t.Helper()
+			for i := range 3 * limit / 1000 {
+				r.must("OK", "SET", fmt.Sprint(prefix, i), strings.Repeat("v", 1000))
+			}
+			time.Sleep(5 * time.Second)
+			info := do("INFO dbstats")
+			found := regexp.MustCompile(`dbstat_0:(?:\S*,)?bytes=(\d+)`).FindStringSubmatch(info)
+			if found == nil {
+				t.Fatalf("no size in %q", info)
+			}
+			if size, _ := strconv.Atoi(found[1]); size < limit*85/100 || size > limit*105/100 {
+				t.Errorf("%s: the database has %d bytes, want about %d", prefix, size, limit)
+			}
+		}
+		overfill("before")
+		r.migrate(1, 2, cluster.Range{From: 0, To: 4095})
+		overfill("after")
+	})
 }

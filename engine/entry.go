@@ -17,7 +17,7 @@ import (
 //	                  or followedLevel if it has another cluster's entries
 //	clock   8 bytes   the proposer's clock, Unix milliseconds
 //	seed    8 bytes   seed of the commands' random numbers
-//	origin 24 bytes   its proposer: node, start, loop and batch
+//	origin 24 bytes   its proposer: node (8), loop (4), shard (4) and batch (8)
 //	then, until the end, one record per command:
 //	db      uvarint   selected database; plus importerDB if the command treats no key as expired (keyspace.Tx.SetImporter)
 //	argc    uvarint   number of arguments, the command's name included
@@ -99,6 +99,7 @@ func DecodeHeader(entry []byte) (h Header, commands []byte, err error) {
 }
 
 // NextCommand decodes the first command of b, and returns the remaining bytes. The arguments are appended to args and alias b.
+// A renamed container command gets its original name back (command.Unrename), which does not alias b.
 func NextCommand(b []byte, args [][]byte) (db int, _ [][]byte, rest []byte, err error) {
 	d, b, err := uvarint(b, math.MaxInt32, "database")
 	if err != nil {

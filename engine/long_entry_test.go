@@ -319,3 +319,19 @@ func TestReadersNeverSeePartOfAnEntry(t *testing.T) {
 		}
 	}
 }
+
+type ignoredChanges struct{}
+
+func (ignoredChanges) Touched(int, []byte)              {}
+func (ignoredChanges) Reaped(int, []byte)               {}
+func (ignoredChanges) Flushing(int, keyspace.Look)      {}
+func (ignoredChanges) Swapping(int, int, keyspace.Look) {}
+
+// A tracking client hears of a feed's record while the record is still buffered.
+func TestObservedFeedConflictsWithItsBufferedRecords(t *testing.T) {
+	e := openWithFeed(t, testFeed("f"))
+	e.do("SET", "first", "v")
+	e.Keys().Observe(ignoredChanges{})
+	defer e.applyPaused(&Batch{}, "redis.call('SET', 'k', 'v')"+breakpoint)()
+	e.wantConflict("XLEN f")
+}

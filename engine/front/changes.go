@@ -31,10 +31,16 @@ func filterBits(id uint64) (word, bits uint64) {
 
 // noteChange records a change of the key or node at l.
 func (f *Front) noteChange(l *Loc) {
-	c, id := &f.changes, l.Hash
+	id := l.Hash
 	if l.Space.nodes {
 		id >>= value.NodeBits
 	}
+	f.NoteKeyChanged(id)
+}
+
+// NoteKeyChanged records a change of the key with the given hash that has not reached the front yet.
+func (f *Front) NoteKeyChanged(id uint64) {
+	c := &f.changes
 	c.recent[c.count] = id
 	if c.count++; c.count == len(c.recent) {
 		f.PublishChanges()

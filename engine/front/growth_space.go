@@ -16,7 +16,8 @@ const (
 // Growth returns the bytes by which a namespace of keys, including its nodes, has grown since the front was created.
 func (sp *Space) Growth() int64 { return sp.growth + sp.Nodes.growth }
 
-// Size returns the bytes of a namespace of keys, including its nodes, in the unit of Growth.
+// Size returns the bytes of a namespace of keys, including its nodes, in the unit of Growth. Until SetInitialSize has been
+// called, a namespace with keys is Unmeasured, and its size is 0.
 func (sp *Space) Size() (bytes int64, accuracy Accuracy) {
 	switch {
 	case sp.live == 0:

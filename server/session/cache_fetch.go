@@ -254,7 +254,7 @@ func (s *session) awaitLock(e *Entry, args [][]byte) bool {
 // writeLockHolder writes the timeout reply of CACHE.LOCK, which names the current holder if that is in memory.
 func (x *keyWait) writeLockHolder(w *resp.Writer) {
 	s := x.session
-	if ls := s.loop.findShardState(x.shard); ls != nil {
+	if ls := s.loop.findShardState(x.shard); ls != nil && !x.shard.Engine.Keys().InLongEntry() {
 		s.loop.beginRead(ls)
 		outcome, err := ls.reader.Do(x.entry.Row, x.DB, command.AskLock(x.args), w)
 		s.loop.endRead()

@@ -136,6 +136,9 @@ func (ls *loopShard) answerReads(b *batch) bool {
 	defer ls.loop.endRead()
 	b.onLoop = true
 	defer func() { b.onLoop = false }()
+	if ls.shard.Engine.Keys().InLongEntry() && b.hasForwardedCalls() { // see conflictsWithEntry
+		return false
+	}
 	ls.reader.SetNoTouch(false)
 	for i, c := range b.commands.Calls() {
 		if ls.reader.Conflicts(c.Row, c.DB, c.Args) { // in the log, the batch waits without blocking the loop

@@ -73,7 +73,7 @@ func (s *session) read(ls *loopShard, slot int, e *Entry, args [][]byte) bool {
 		return true
 	}
 	s.loop.beginRead(ls)
-	if ls.reader.Conflicts(e.Row, s.db, args) {
+	if s.conflictsWithEntry(ls, e.Row, args) {
 		if s.awaitLongEntry(ls) {
 			return false
 		}
@@ -82,6 +82,7 @@ func (s *session) read(ls *loopShard, slot int, e *Entry, args [][]byte) bool {
 			s.readOnWorker(ls, slot, e, args)
 			return true
 		}
+		ls.reader.AwaitEntry()
 	}
 	w, outcome, err := s.tryRead(ls, e.Row, args)
 	if err != nil {
@@ -141,7 +142,7 @@ func (s *session) tryAsRead(e *Entry, args [][]byte) bool {
 		return s.write(e, args)
 	}
 	s.loop.beginRead(ls)
-	if ls.reader.Conflicts(e.Row, s.db, args) {
+	if s.conflictsWithEntry(ls, e.Row, args) {
 		return s.write(e, args)
 	}
 	ls.reader.SetNoTouch(s.client.NoTouch)

@@ -1,5 +1,7 @@
 package session
 
+import "github.com/larder-db/larder/engine/command"
+
 // While a shard applies a long log entry, such as a slow script, the loops continue to answer reads of the keys that the
 // entry has not changed. Other commands that need the shard's lock must wait for the end of the entry. Their sessions
 // are blocked, so that the loop can serve its other clients.
@@ -8,6 +10,24 @@ package session
 // that it queues for the lock, which is fair: a read does so on a worker, and any other command on the loop.
 
 var forLongEntry = &waitKind{name: "entry"}
+
+// conflictsWithEntry reports whether a read must wait for the end of a long log entry. The loop holds the shard's lock.
+//
+// A forwarded read always waits. The follower that tracks its key may be further into the entry than this node, and would
+// never invalidate a value from before the entry.
+func (s *session) conflictsWithEntry(ls *loopShard, cmd *command.Command, args [][]byte) bool {
+	return ls.reader.Conflicts(cmd, s.db, args) || s.origin != nil && ls.shard.Engine.Keys().InLongEntry()
+}
+
+// hasForwardedCalls reports whether another node has forwarded any of the batch's calls.
+func (b *batch) hasForwardedCalls() bool {
+	for i := range b.pending {
+		if s := b.pending[i].session; s != nil && s.origin != nil {
+			return true
+		}
+	}
+	return false
+}
 
 // awaitLongEntry blocks the session until the shard's current long entry ends, after which the command must be retried.
 // It returns false, without blocking, if there is no such entry or the command has already waited for one.

@@ -63,7 +63,7 @@ func (s *session) execAtReplica(ls *loopShard, e *Entry) bool {
 	s.watcher = watcher
 	s.loop.stats[e.ID].Calls++
 	s.client.skipNext = false
-	if !long {
+	if !long && !ls.shard.Engine.Keys().InLongEntry() { // the loop must not wait for the entry
 		s.loop.beginRead(ls)
 		ls.reader.SetNoTouch(s.client.NoTouch)
 		ls.reader.SetImporter(s.isImporter())

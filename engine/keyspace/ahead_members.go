@@ -83,6 +83,9 @@ func (tx *Tx) prefetchLeaves() {
 // descendToLeaf advances d through the pages of the collection at k, and reports whether it reached a leaf. It reads
 // resident pages only.
 func (tx *Tx) descendToLeaf(k *front.Loc, d *collection.Descent) bool {
+	if tx.mode == Reading {
+		d.Skip(&tx.ks.directories)
+	}
 	for !d.AtLeaf() {
 		l := &tx.locateNode(k.Space.Nodes, k.Slot, front.NodeHash(d.Collection, d.Node)).loc
 		if !l.Known() {

@@ -44,6 +44,7 @@ func (ks *Keyspace) abandonNodesLocked(l *front.Loc) {
 	at := ks.takePlacementLocked(l)
 	ks.front.Forget(at.nodes, at.slot, nodes)
 	ks.front.NoteRemoved(at.nodes, front.NodeDataBytes(nodes, size))
+	ks.directories.Remove(number)
 	d := deadCollection{at.nodes, at.slot, number}
 	ks.mu.dead[d.id()] = struct{}{}
 	ks.trackCollectionDelete(d)

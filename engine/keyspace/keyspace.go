@@ -87,6 +87,7 @@ import (
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -134,6 +135,8 @@ type Keyspace struct {
 
 	shortCursors func() bool // see SetShortCursors; may be nil
 	longScripts  LongScripts
+
+	directories collection.Directories // see directories.go
 
 	mu struct {
 		stateLock
@@ -317,6 +320,7 @@ func (ks *Keyspace) Clock() int64 { return ks.clock.Load() }
 
 // SetBudget sets the memory budget of the front in bytes. 0 means no limit.
 func (ks *Keyspace) SetBudget(n int64) {
+	ks.limitDirectories(n)
 	ks.budget.Store(n)
 	ks.front.SetLimit(spillLimit(n))
 	ks.fills.setBudget(n)
@@ -384,6 +388,7 @@ func (ks *Keyspace) resetState(before, after func() error) error {
 	}
 	defer ks.hub.notifyReplaced()
 	ks.memory.resets.Add(1)
+	ks.directories.Clear()
 	ks.mu.replaying = true
 	defer func() { ks.mu.replaying = false }()
 	return after()

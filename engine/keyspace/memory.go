@@ -28,7 +28,7 @@ func (ks *Keyspace) Anew() uint64 { return ks.memory.resets.Load() }
 
 // publishMemoryLocked updates ks.memory. It is called before the exclusive lock is released.
 func (ks *Keyspace) publishMemoryLocked() {
-	ks.memory.used.Store(withSlack(ks.front.Live() - ks.front.Returning()))
+	ks.memory.used.Store(withSlack(ks.front.Live()-ks.front.Returning()) + ks.directories.Bytes())
 	if spilled := ks.front.Spilled(); spilled > 0 || ks.memory.spilledDirty.Load() > 0 {
 		ks.memory.spilledDirty.Store(min(spilled, ks.front.DirtyBytes()))
 	}
@@ -77,8 +77,8 @@ func (ks *Keyspace) Fits(before bool) bool {
 // (see softLimit), and the caller loads cold data with LoadSome.
 func (ks *Keyspace) SetWhole(on bool) { ks.memory.allInMemory.Store(on) }
 
-// Used returns the memory used by the front's data in bytes. It excludes memory that the next checkpoint or the end of
-// a long read will release.
+// Used returns the memory used by the front's data and the directories, in bytes. It excludes memory that the next
+// checkpoint or the end of a long read will release.
 func (ks *Keyspace) Used() int64 { return ks.memory.used.Load() }
 
 // DirtyShare returns the size of the entries that await a checkpoint as a share of the budget, or 0 without a budget.

@@ -578,6 +578,7 @@ func (ks *Keyspace) replaceSpace(db int) {
 		return
 	}
 	ks.front.DropSpace(sp)
+	ks.directories.Clear()
 	ks.mu.droppedSpaces = append(ks.mu.droppedSpaces, sp.Number)
 	ks.mu.dbs[db] = ks.newSpace()
 }

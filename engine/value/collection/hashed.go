@@ -45,12 +45,7 @@ func (h *hashed) getLoaded(small chunk, large bool, key []byte) (e []byte, ok bo
 		return small.elem(i), true
 	}
 	q := h.hashKey(key)
-	t := h.tree()
-	pos, found := t.seek(&q)
-	if !found {
-		return nil, false
-	}
-	return pos.elem(), true
+	return h.getLarge(&q)
 }
 
 // put stores e and reports whether it is new. key is the field or member in e. longest is the length of the longest

@@ -26,6 +26,8 @@ type position struct {
 	chunk chunk // the leaf's contents; valid until the collection is modified
 	at    int
 	ok    bool // false if a node was unavailable; the position must then not be used
+
+	minMajor, maxMajor uint64 // bounds of the majors in the leaf; set only by seek
 }
 
 // pathStep is a page on a path, and the index of the child that the path takes.
@@ -66,8 +68,8 @@ func (t *tree) seek(q *searchKey) (pos position, found bool) {
 	var path Path
 	if t.shape == scored || t.shape == grouped {
 		maxMajor = math.MaxUint64
-	} else if source, ok := t.home.(pathSource); ok {
-		path = source.PathTo(q.major)
+	} else {
+		path = t.pathTo(q.major)
 	}
 	for h := t.root.heights[t.treeID]; h > 1; h-- {
 		p := t.pageOf(id)
@@ -87,6 +89,7 @@ func (t *tree) seek(q *searchKey) (pos position, found bool) {
 		return pos, false
 	}
 	pos.leaf, pos.chunk, pos.ok = id, leaf, true
+	pos.minMajor, pos.maxMajor = minMajor, maxMajor
 	if t.willModify {
 		t.prefetchLeaf(leaf)
 	} else if path == 0 && t.root.exceedsCache() { // with a path, a Descent has prefetched the elements
@@ -94,6 +97,14 @@ func (t *tree) seek(q *searchKey) (pos position, found bool) {
 	}
 	pos.at, found = t.search(leaf, q, minMajor, maxMajor)
 	return pos, found
+}
+
+// pathTo returns the path of a recent Descent to a member with this hash, or 0 if none is known.
+func (t *tree) pathTo(hash uint64) Path {
+	if source, ok := t.home.(pathSource); ok {
+		return source.PathTo(hash)
+	}
+	return 0
 }
 
 // search is seek within one chunk, whose majors range from minMajor to maxMajor. The first steps interpolate instead of

@@ -11,7 +11,6 @@
 //	version   1 byte    1, or 2: keys are compact
 //	frames:
 //	  kind    1 byte    1 header, 2 records, 3 trailer; bit 7: the payload continues in the next frame
-//	  kind    1 byte    1 header, 2 records, 3 trailer; bit 7: the payload continues in the next frame
 //	  raw     4 bytes   uncompressed payload length, at most 1 MiB
 //	  size    4 bytes   compressed payload length
 //	  crc     4 bytes   CRC-32C over the frame's number (8 bytes, from 0), kind, raw, size and the zstd frame

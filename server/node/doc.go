@@ -7,9 +7,12 @@
 //	shard       one replica, which opens and closes while the node runs
 //	routing     which shard runs a command, by slot
 //	background  periodic work for all shards, including key expiry, and its CPU budget
-//	checkpoint  when checkpoints are taken, and write throttling when they lag
+//	checkpoint  when checkpoints are taken
+//	write       delaying writes when background work lags
 //	memory      the maxmemory budget, the block cache and eviction
 //	disk        the disk bound, reclaiming space, and surviving a full disk
+//	database    the size limits and eviction policies of databases
+//	scrub       verifying files, and comparing replicas
 //	warmup      reloading hot keys after a restart, and preloading them on followers
 //	member      cluster membership: bootstrap, joining, replicas, liveness, migrations, users
 //	topology    the cluster as clients see it, and leadership transfers

@@ -36,27 +36,45 @@ func softHeapLimit(maxmemory, machine int64) int64 {
 	if maxmemory == 0 {
 		return math.MaxInt64
 	}
-	return min(heapTarget(maxmemory, runtimeInUse()), server.HeapLimit(maxmemory, machine)+server.HeapGrowth())
+	return min(heapTarget(maxmemory, readRuntimeMemory()), server.HeapLimit(maxmemory, machine)+server.HeapGrowth())
 }
 
-// heapTarget returns the soft limit for a runtime that has inUse bytes of live objects, stacks and metadata. It is the
-// runtime's share of the resident size limit, unless that leaves so little room for garbage that the collector would
-// run continuously. In builds without cgo, such as releases, inUse includes the block cache. That takes less than half of
+// runtimeMemory describes the memory that the runtime counts towards its limit, besides garbage and free pages.
+type runtimeMemory struct {
+	live       int64 // objects that the last collection found reachable
+	metadata   int64 // stacks and the runtime's own structures
+	fragmented int64 // unused room in spans that hold objects
+}
+
+// minGarbage is the least room for garbage. It includes the megabyte that the runtime keeps as headroom.
+const minGarbage = 3 << 20
+
+// heapTarget returns the soft limit. It is the runtime's share of the resident size limit, unless that leaves so little
+// room for garbage that the collector would run continuously.
+//
+// In builds without cgo, such as releases, the live objects include the block cache. That takes less than half of
 // maxmemory, so its allowance for garbage stays within the quarter by which the resident size may exceed maxmemory.
-func heapTarget(maxmemory, inUse int64) int64 {
-	return max(maxmemory/8+26<<20, inUse+inUse/2)
+// Fragmentation normally counts against that allowance. No collection reduces it, so it must not take all of it.
+func heapTarget(maxmemory int64, m runtimeMemory) int64 {
+	inUse := m.live + m.metadata
+	return max(maxmemory/8+26<<20, inUse+inUse/2, inUse+m.fragmented+max(m.live/8, minGarbage))
 }
 
-func runtimeInUse() (bytes int64) {
+func readRuntimeMemory() runtimeMemory {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"},
+		{Name: "/memory/classes/heap/unused:bytes"},
 		{Name: "/memory/classes/heap/stacks:bytes"},
 		{Name: "/memory/classes/metadata/other:bytes"},
+		{Name: "/memory/classes/metadata/mspan/inuse:bytes"},
+		{Name: "/memory/classes/metadata/mspan/free:bytes"},
+		{Name: "/memory/classes/profiling/buckets:bytes"},
 		{Name: "/memory/classes/other:bytes"},
 	}
 	metrics.Read(samples)
-	for _, s := range samples {
-		bytes += int64(s.Value.Uint64())
+	m := runtimeMemory{live: int64(samples[0].Value.Uint64()), fragmented: int64(samples[1].Value.Uint64())}
+	for _, s := range samples[2:] {
+		m.metadata += int64(s.Value.Uint64())
 	}
-	return bytes
+	return m
 }

@@ -1,0 +1,34 @@
+package main
+
+import "testing"
+
+// With a limit below the memory that a collection cannot free, the collector runs continuously, even on an idle server.
+func TestHeapTargetLeavesRoomForGarbage(t *testing.T) {
+	const mib = 1 << 20
+	for _, maxmemory := range []int64{16 * mib, 64 * mib, 8192 * mib} {
+		for _, live := range []int64{mib, 17 * mib, 900 * mib} {
+			for _, fragmented := range []int64{0, live / 2, 3 * live} {
+				m := runtimeMemory{live: live, metadata: 8 * mib, fragmented: fragmented}
+				room := heapTarget(maxmemory, m) - m.live - m.metadata - m.fragmented
+				if want := max(live/8, minGarbage); room < want {
+					t.Errorf("maxmemory %d, %+v: room for %d bytes of garbage, want at least %d", maxmemory, m, room, want)
+				}
+			}
+		}
+	}
+}
+
+func TestModerateFragmentationDoesNotRaiseHeapTarget(t *testing.T) {
+	compact := runtimeMemory{live: 100 << 20, metadata: 8 << 20}
+	fragmented := compact
+	fragmented.fragmented = compact.live / 4
+	if got, want := heapTarget(256<<20, fragmented), heapTarget(256<<20, compact); got != want {
+		t.Errorf("the target is %d, want %d", got, want)
+	}
+}
+
+func TestReadRuntimeMemory(t *testing.T) {
+	if m := readRuntimeMemory(); m.metadata <= 0 || m.live < 0 || m.fragmented < 0 {
+		t.Errorf("readRuntimeMemory() = %+v", m)
+	}
+}

@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/internal/test/pagecache"
 )
 
-// Scrubbing: what a whole scrub does to the caches of three nodes whose data is four times their memory, and how much CPU
+// Scrubbing: what a whole scrub does to the caches of three nodes whose data is ten times their memory, and how much CPU
 // time a scheduled one takes. Half of the values are in tables, and half in value files.
 
 const (
@@ -24,7 +24,7 @@ var scrubCommand = []string{"scrub", "--addr", "ADDR"}
 
 func (b *bench) scrub() error {
 	n := b.sizes.keys / 4 // of each size
-	maxmemory := max(n*(scrubSmallValue+scrubLargeValue)/4/(1<<20), 16) << 20
+	maxmemory := max(n*(scrubSmallValue+scrubLargeValue)/10>>20, 16) << 20
 	c, err := b.startCluster(3, 3, "--appendfsync", "everysec", "--maxmemory", fmt.Sprint(maxmemory))
 	if err != nil {
 		return err

@@ -33,8 +33,9 @@ const (
 	firstScrubDelay   = time.Hour // after the start of a node that has never scrubbed
 	scrubLateFactor   = 3         // of scrub-interval
 
-	// A scheduled scrub rests for this multiple of the CPU time that it has used, so that each goroutine takes 0.75 % of a core.
-	scrubRestFactor = 133
+	// A scheduled scrub rests for this multiple of the CPU time that it has used, so that each of its two parts takes
+	// 0.5 % of a core. Wake-ups and garbage collection, which the meter does not see, add a third to that.
+	scrubRestFactor = 200
 	// A requested scrub rests for this multiple.
 	requestedRestFactor = 2
 )

@@ -198,6 +198,11 @@ func TestFullFeedRejectsWrites(t *testing.T) {
 	e.want(":2", "XLEN", "f")
 }
 
+// exceedMemoryInRead returns a script that sets the key a, and is then aborted while GET writes the value of key.
+func exceedMemoryInRead(key string) []string {
+	return words(withAllowance("redis.call('SET', 'a', 1) local t = {} for i = 1, 100 do t[i] = redis.call('GET', '"+key+"') end", 0))
+}
+
 // BenchmarkFeedSet applies SETs of 64 bytes: without a feed, beside a feed that they do not match, and with feeds that
 // record them.
 func BenchmarkFeedSet(b *testing.B) {

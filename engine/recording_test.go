@@ -264,3 +264,19 @@ func TestRecordingOfFields(t *testing.T) {
 	x.do(1_000_100, "RPUSH", "fields", "b")
 	agree()
 }
+
+// A script that is aborted in the middle of a read does not leave the recording inside a command.
+func TestRecordingContinuesAfterAbortedScript(t *testing.T) {
+	for _, withFeed := range []bool{false, true} {
+		x := newCopying(t)
+		if withFeed {
+			x.do(1000, createFeed(testFeed("changes"))...)
+		}
+		x.do(1000, "SET", "big", strings.Repeat("v", 100_000))
+		for _, args := range [][]string{exceedMemoryInRead("big"), {"SET", "b", "1"}} {
+			if effects := x.do(1000, args...); x.ends != 1 {
+				t.Errorf("%.40q is recorded as %d units with %q, want 1", args, x.ends, effects)
+			}
+		}
+	}
+}

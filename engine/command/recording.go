@@ -124,7 +124,9 @@ func (r *Recording) run(c *Command, tx *keyspace.Tx, args [][]byte, w reply.Writ
 		w = incrementCapture{w, r}
 	}
 	r.depth++
+	depth := r.depth
 	c.Do(tx, args, w)
+	r.depth = depth // a script's abort unwinds the read that it interrupts, which then never reaches endCommand
 	if now := tx.Libraries(); now != libraries {
 		r.recordLibraries(now)
 	}

@@ -138,6 +138,14 @@ func TestDirectoriesAreCountedAndFreed(t *testing.T) {
 		"flush":        func(h *house) { h.write(func(tx *Tx) { tx.Flush(0) }) },
 		"reload":       reload,
 		"lower budget": func(h *house) { h.SetBudget(1000) },
+		"flush with a feed": func(h *house) {
+			h.write(func(tx *Tx) {
+				if _, err := tx.CreateFeed(FeedDefinition{Name: "feed", Prefixes: []string{""}, Classes: FeedClasses}); err != nil {
+					h.t.Fatal(err)
+				}
+				tx.Flush(0)
+			})
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := open(t, vfs.NewMem())

@@ -339,6 +339,7 @@ func (tx *Tx) flushExceptFeeds(db int) {
 			tx.copyStream(old, fresh, key)
 		}
 		ks.front.DropSpace(old)
+		ks.directories.Clear()
 		ks.mu.dbs[db], ks.mu.droppedSpaces = fresh, append(ks.mu.droppedSpaces, old.Number)
 		for _, f := range tx.Feeds().list() {
 			if f.DB == db && f.active != "" {

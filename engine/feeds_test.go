@@ -198,6 +198,32 @@ func TestFullFeedRejectsWrites(t *testing.T) {
 	e.want(":2", "XLEN", "f")
 }
 
+// A script pays for the values that a feed reads, even if they end up in no record. Its reads cost the feed nothing.
+func TestScriptsPayForFeedValues(t *testing.T) {
+	cost := func(prefix string, oldValues bool, call string) int64 {
+		d := testFeed("f", prefix)
+		d.NewValues, d.OldValues, d.MaxValue = !oldValues, oldValues, 20_000
+		e := openWithFeed(t, d)
+		e.want(":5000", append([]string{"RPUSH", "list"}, slices.Repeat([]string{"x"}, 5000)...)...)
+		before := e.done.commands.Load()
+		e.want("_", "EVAL", "for i = 1, 20 do redis.call("+call+") end", "0")
+		return e.done.commands.Load() - before
+	}
+	for _, c := range []struct {
+		call            string
+		oldValues, pays bool
+	}{
+		{"'LSET', 'list', 0, i", false, true},
+		{"'LPOP', 'list', 0", true, true}, // changes nothing
+		{"'LLEN', 'list'", true, false},
+	} {
+		plain, matching := cost("other", c.oldValues, c.call), cost("list", c.oldValues, c.call)
+		if c.pays && matching < 10*plain || !c.pays && matching > 2*plain {
+			t.Errorf("%s is worth %d SETs, and %d if no feed matches", c.call, matching, plain)
+		}
+	}
+}
+
 // exceedMemoryInRead returns a script that sets the key a, and is then aborted while GET writes the value of key.
 func exceedMemoryInRead(key string) []string {
 	return words(withAllowance("redis.call('SET', 'a', 1) local t = {} for i = 1, 100 do t[i] = redis.call('GET', '"+key+"') end", 0))

@@ -34,6 +34,8 @@ func (c *Command) runWithFeeds(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	changes := keyspace.FeedCommand{Event: c.feed.fallback, Formats: feedFormats, Partial: c.elements != nil}
 	if changes.Partial {
 		changes.Elements, changes.Step = c.elements(args)
+	} else if c.IsRead() { // in a script; it changes no element, so no old one is captured
+		changes.Partial = true
 	}
 	tx.BeginChanges(changes)
 	if errMsg := c.feedRefusal(tx, tx.DB(), args, c.feed.guardsStreams); errMsg != "" {

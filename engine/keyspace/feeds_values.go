@@ -98,6 +98,7 @@ func (t *feedTracker) read(v *recordValue, c *change, names *valueNames, limit i
 	default:
 		t.readAllElements(v, c, names, limit)
 	}
+	t.tx.effort += len(v.text) + effortOfElement*len(v.ends)/2 // a script also pays for a value that ends up in no record
 	t.endSide(r)
 }
 

@@ -229,15 +229,50 @@ func exceedMemoryInRead(key string) []string {
 	return words(withAllowance("redis.call('SET', 'a', 1) local t = {} for i = 1, 100 do t[i] = redis.call('GET', '"+key+"') end", 0))
 }
 
-// BenchmarkFeedSet applies SETs of 64 bytes: without a feed, beside a feed that they do not match, and with feeds that
+func TestFeedContinuesAfterAbortedScript(t *testing.T) {
+	e := openWithFeed(t, testFeed("f", "a"))
+	e.do("SET", "big", strings.Repeat("v", 100_000))
+	exec := command.BeginExec(command.Guard{}, 2)
+	exec = command.AppendNested(exec, 0, byteArgs(exceedMemoryInRead("big")...))
+	exec = command.AppendNested(exec, 0, byteArgs("SET", "a", "2"))
+	if got := e.do(words(exec)...); !strings.Contains(got, "memory") {
+		t.Fatalf("got %.200q, want an error about the script's memory", got)
+	}
+	e.wantRecords("f", "event=set key=a type=string value=1", "event=set key=a type=string value=2")
+}
+
+func TestFeedWithManyPrefixes(t *testing.T) {
+	prefixes := []string{"ba", "abc", "ab", "bcb", "c", "aab", "ca", "bb"}
+	e := openWithFeed(t, testFeed("f", prefixes...))
+	keys := []string{""}
+	for i := 0; len(keys[i]) < 4; i++ {
+		keys = append(keys, keys[i]+"a", keys[i]+"b", keys[i]+"c")
+	}
+	var want []string
+	for _, key := range keys {
+		if e.do("SET", key, "1"); slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(key, p) }) {
+			want = append(want, "event=set key="+key+" type=string value=1")
+		}
+	}
+	e.wantRecords("f", want...)
+}
+
+// BenchmarkFeedSet applies SETs of 64 bytes: without a feed, beside feeds that they do not match, and with feeds that
 // record them.
 func BenchmarkFeedSet(b *testing.B) {
 	withOld := testFeed("changes", "key")
 	withOld.OldValues = true
+	var similar []string
+	for i := range keyspace.MaxFeedPrefixes {
+		similar = append(similar, fmt.Sprint("key:", i))
+	}
 	for _, c := range []struct {
 		name string
 		feed keyspace.FeedDefinition
-	}{{name: "plain"}, {"unmatched", testFeed("changes", "session:")}, {"new", testFeed("changes", "key")}, {"both", withOld}} {
+	}{
+		{name: "plain"}, {"unmatched", testFeed("changes", "session:")}, {"similar", testFeed("changes", similar...)},
+		{"new", testFeed("changes", "key")}, {"both", withOld},
+	} {
 		b.Run(c.name, func(b *testing.B) {
 			e := openTest(b, vfs.NewMem())
 			defer e.close()

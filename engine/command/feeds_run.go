@@ -23,7 +23,13 @@ func (c *Command) runWithFeeds(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !c.feed.ignoresStreams {
 		tx.CommitRecords()
 	}
-	if tx.Mode() != keyspace.Writing || c.feed.singleKey && !tx.Feeds().Concerns(tx.DB(), args[1]) {
+	if tx.Mode() != keyspace.Writing {
+		c.run(tx, args, w)
+		return
+	}
+	if c.feed.singleKey && !tx.Feeds().Concerns(tx.DB(), args[1]) {
+		tx.SuspendChanges()
+		defer tx.ResumeChanges() // a script's abort may unwind the command
 		c.run(tx, args, w)
 		return
 	}

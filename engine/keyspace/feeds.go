@@ -103,13 +103,28 @@ func (f *feed) addStream(key string) {
 	}
 }
 
-func (f *feed) matches(key []byte) bool {
-	for _, p := range f.Prefixes {
-		if hasPrefix(key, p) {
-			return true
+// prefixList is a sorted list of at least one prefix, none of which starts with another.
+type prefixList []string
+
+func newPrefixList(prefixes []string) (list prefixList) {
+	for _, p := range slices.Sorted(slices.Values(prefixes)) {
+		if len(list) == 0 || !strings.HasPrefix(p, list[len(list)-1]) {
+			list = append(list, p)
 		}
 	}
-	return false
+	return list
+}
+
+// matches reports whether key starts with one of the prefixes. Only the last one that does not sort after key can match.
+func (list prefixList) matches(key []byte) bool {
+	for len(list) > 1 {
+		if mid := len(list) / 2; string(key) < list[mid] {
+			list = list[:mid]
+		} else {
+			list = list[mid:]
+		}
+	}
+	return hasPrefix(key, list[0])
 }
 
 func hasPrefix(key []byte, prefix string) bool {
@@ -123,7 +138,8 @@ func (m feedMask) first() int { return bits.TrailingZeros32(uint32(m)) }
 
 // FeedSet is an immutable snapshot of a shard's feeds. A nil set is empty.
 type FeedSet struct {
-	all       []*feed // sorted by database and name
+	all       []*feed      // sorted by database and name
+	prefixes  []prefixList // of each feed
 	byDB      [Databases]feedMask
 	byByte    [256]feedMask // the feeds whose name or one of whose prefixes allows this first byte of a key
 	oldValues feedMask
@@ -137,6 +153,7 @@ func newFeedSet(all []*feed) *FeedSet {
 	s := &FeedSet{all: all}
 	for i, f := range all {
 		bit := feedMask(1) << i
+		s.prefixes = append(s.prefixes, newPrefixList(f.Prefixes))
 		s.byDB[f.DB] |= bit
 		s.byByte[f.Name[0]] |= bit
 		for _, p := range f.Prefixes {
@@ -194,11 +211,10 @@ func (s *FeedSet) candidates(db int, key []byte) feedMask {
 // match returns the feeds that record the changes of key. No feed records those of a feed's stream.
 func (s *FeedSet) match(db int, key []byte) (matching feedMask, isStream bool) {
 	for m := s.candidates(db, key); m != 0; m &= m - 1 {
-		f := s.all[m.first()]
-		if f.hasStream(key) {
+		if s.all[m.first()].hasStream(key) {
 			return 0, true
 		}
-		if f.matches(key) {
+		if s.prefixes[m.first()].matches(key) {
 			matching |= m & -m
 		}
 	}

@@ -105,6 +105,18 @@ func (tx *Tx) trackChanges() {
 // matching key must then be enclosed in BeginChanges and EndChanges.
 func (tx *Tx) TracksChanges() bool { return tx.feeds != nil }
 
+// SuspendChanges stops the tracking until ResumeChanges, for a command whose keys concern no feed.
+func (tx *Tx) SuspendChanges() {
+	tx.feeds = nil
+	tx.notify.classes &^= classFeeds
+}
+
+// ResumeChanges undoes SuspendChanges.
+func (tx *Tx) ResumeChanges() {
+	tx.feeds = tx.ks.mu.feedTracker
+	tx.notify.classes |= classFeeds
+}
+
 // BeginChanges announces a command to the feeds.
 func (tx *Tx) BeginChanges(c FeedCommand) {
 	if tx.feeds.command = c; !tx.nested {

@@ -53,7 +53,9 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 	case op == opDeleteDocuments:
 		r, err = s.deleteDocuments(sh, req, name, deadline)
 	case op == opCreateFeed || op == opDropFeed || op == opListFeeds:
-		r, err = executeFeedOp(sh, req)
+		if r, err = executeFeedOp(sh, req); err == nil && op == opListFeeds && s.slots.of(sh) != slots {
+			err = errSlotsMoved // a migrating stream could be listed by both shards, or by neither
+		}
 	case op.writes():
 		r, err = changeDefinitions(sh, req)
 	case op == opList:

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -35,7 +36,7 @@ func (b *bench) scrub() error {
 		err = errors.Join(b.fill(leader, n, keyOf, scrubSmallValue), b.fill(leader, n, shortKeyOf, scrubLargeValue), c.caughtUp())
 	}
 	if err == nil {
-		err = errors.Join(c.askAll("SAVE"), b.rest(c.nodes...))
+		err = errors.Join(c.askAll("SAVE"), b.rest(c.nodes...), b.awaitStableStore(leader))
 	}
 	if err == nil {
 		b.report.note("Scrubbing: three nodes with %s keys, and maxmemory %d MiB.", number(float64(2*n)), maxmemory>>20)
@@ -61,6 +62,29 @@ func (c *cluster) askAll(command ...string) error {
 	return nil
 }
 
+// awaitStableStore waits until a node has written no table or value file for a while. The compactions after a load may
+// start seconds after the node has become idle, and they change the caches too.
+func (b *bench) awaitStableStore(s *server) error {
+	var files []string
+	var changed time.Time
+	return b.poll(scrubStartTime, time.Second, func() (bool, error) {
+		if now := storeFiles(s); !slices.Equal(now, files) {
+			files, changed = now, time.Now()
+		}
+		return time.Since(changed) > b.sizes.trickle/3, nil
+	})
+}
+
+// storeFiles returns the paths of a node's tables and value files.
+func storeFiles(s *server) (paths []string) {
+	eachFile(s.dir, func(path string, _ int64) {
+		if strings.HasSuffix(path, ".sst") || strings.HasSuffix(path, ".val") {
+			paths = append(paths, path)
+		}
+	})
+	return paths
+}
+
 // cacheState describes the caches of a node.
 type cacheState struct {
 	hotHits           float64 // percent of the hot keys that are in the front
@@ -70,15 +94,9 @@ type cacheState struct {
 
 // readCaches returns the state of a node's caches. It reads the hot keys last.
 func (b *bench) readCaches(s *server, hot int) (state cacheState, err error) {
-	var paths []string
-	eachFile(s.dir, func(path string, _ int64) {
-		if strings.HasSuffix(path, ".sst") || strings.HasSuffix(path, ".val") {
-			paths = append(paths, path)
-		}
-	})
 	var errs [5]error
 	var before, after int
-	state.pages, state.storeBytes, errs[0] = pagecache.Resident(paths...)
+	state.pages, state.storeBytes, errs[0] = pagecache.Resident(storeFiles(s)...)
 	state.blocks, errs[1] = s.info("larder_cache")
 	before, errs[2] = s.info("front_misses")
 	errs[3] = b.readAll(s, hot, keyOf, scrubSmallValue)

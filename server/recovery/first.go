@@ -200,6 +200,6 @@ type logWriter struct{ log *slog.Logger }
 
 // Write implements io.Writer.
 func (l logWriter) Write(b []byte) (int, error) {
-	l.log.Info("restored", "what", strings.TrimSpace(string(b)))
+	l.log.Info("restored", "progress", strings.TrimSpace(string(b)))
 	return len(b), nil
 }

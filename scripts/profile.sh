@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: scripts/profile.sh
 #
-# Records cmd/larder/release.pgo, the CPU profile with which release builds are optimized. It needs redis-benchmark, curl,
+# Records cmd/larder/release.pgo, the CPU profile with which release builds are optimized. It needs redis-benchmark, redis-cli, curl,
 # and two free ports from $PORT on (default 16379).
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
@@ -44,6 +44,16 @@ record 16 HSET user:$n name "$value" visits $n
 record 16 SADD set member:$n:$n
 record 16 ZADD zset $n member:$n:$n
 record 16 LPUSH list "$value"
+
+# Data beyond memory adds checkpoints, compactions, cold reads and expiry.
+redis-cli -p "$port" FLUSHALL >/dev/null
+redis-cli -p "$port" CONFIG SET maxmemory 16mb >/dev/null
+value=$(head -c 75 /dev/urandom | base64 -w0)
+timeout 120 redis-benchmark -p "$port" -q -r 300000 -P 16 -n 900000 SET cold:$n "$value" >/dev/null
+record 16 SET cold:$n "$value"
+record 16 GET cold:$n
+record 1 GET cold:$n
+record 16 SET short:$n "$value" EX 1
 
 # Naming the binary replaces its absolute path in the profile.
 "$pprof" -proto -output "$output" larder profile*

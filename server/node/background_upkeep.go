@@ -102,10 +102,13 @@ func (sh *Shard) manageMemory() (hold bool) {
 // a checkpoint or the upkeep is freeing memory. They get the engine's lock for only one step between two entries, so a
 // follower that never paused would spill its front, slow down, and fall behind for good. A leader delays its own writes
 // before it proposes them.
+//
+// A checkpoint that has only begun does not count. It waits for Raft's main goroutine, which on a new leader with a long
+// backlog waits for these entries.
 func (sh *Shard) yieldToCheckpoint() {
 	keys := sh.Engine.Keys()
 	for range maxApplyYield / applyYieldStep {
-		if keys.Pressure() != keyspace.Hard || !keys.Checkpointing() && !sh.Runs(jobMemory) {
+		if keys.Pressure() != keyspace.Hard || !sh.Checkpoints.committing.Load() && !sh.Runs(jobMemory) {
 			return
 		}
 		time.Sleep(applyYieldStep)

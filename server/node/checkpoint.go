@@ -15,7 +15,8 @@ import (
 
 // checkpoints tracks the status of a shard's checkpoints.
 type checkpoints struct {
-	Failing atomic.Bool // the last checkpoint failed
+	Failing    atomic.Bool // the last checkpoint failed
+	committing atomic.Bool // a checkpoint is being written; see yieldToCheckpoint
 
 	mu struct {
 		lock.Leaf

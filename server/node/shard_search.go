@@ -115,6 +115,8 @@ type indexedCheckpoint struct {
 }
 
 func (c indexedCheckpoint) Commit(index, term uint64, configuration []byte, configurationIndex uint64) error {
+	c.shard.Checkpoints.committing.Store(true)
+	defer c.shard.Checkpoints.committing.Store(false)
 	if err := c.shard.Search.BeforeCheckpoint(c.ctx, index); err != nil && c.ctx.Err() == nil {
 		c.shard.Node.log.Warn("cannot flush the search indexes: a restart before the next checkpoint rebuilds them", "shard", c.shard.ID, "error", err)
 	}

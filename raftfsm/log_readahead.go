@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"slices"
+	"sort"
 	"sync/atomic"
 	"time"
 
@@ -18,7 +20,7 @@ type readAhead struct {
 
 	mu struct {
 		lock.Leaf
-		unapplied []readEntry
+		unapplied []readEntry // sorted by index; a leader also reads entries for its followers, in any order
 		bytes     int64
 	}
 }
@@ -43,14 +45,14 @@ func (r *readAhead) isFull(index, applied uint64) bool {
 	return r.dropApplied(applied) > r.limit
 }
 
-// add accounts for an entry that was read. During a replay it blocks while the limit is exceeded and the FSM is making
-// progress.
+// add accounts for an entry that was read. During a replay it blocks while the entries up to this one exceed the limit
+// and the FSM is making progress. Later entries do not count, because the FSM needs this one first.
 func (r *readAhead) add(l *raft.Log, applied func() uint64) {
 	if !r.running.Load() || l.Index > r.lastAtOpen && len(l.Data) <= maxEagerBytes || l.Index <= applied() {
 		return
 	}
 	r.mu.Lock()
-	r.mu.unapplied = append(r.mu.unapplied, readEntry{l.Index, int64(len(l.Data))})
+	r.mu.unapplied = slices.Insert(r.mu.unapplied, r.firstAfterLocked(l.Index), readEntry{l.Index, int64(len(l.Data))})
 	r.mu.bytes += int64(len(l.Data))
 	r.mu.Unlock()
 	if l.Index > r.lastAtOpen {
@@ -59,7 +61,7 @@ func (r *readAhead) add(l *raft.Log, applied func() uint64) {
 	before := applied()
 	for idle := 0; idle < maxIdlePolls; idle++ {
 		now := applied()
-		if r.dropApplied(now) <= r.limit {
+		if bytes := r.dropApplied(now); bytes <= r.limit || bytes-r.bytesAfter(l.Index) <= r.limit {
 			return
 		}
 		if now != before {
@@ -67,6 +69,21 @@ func (r *readAhead) add(l *raft.Log, applied func() uint64) {
 		}
 		time.Sleep(readAheadPollInterval)
 	}
+}
+
+// firstAfterLocked returns the position in unapplied of the first entry after index.
+func (r *readAhead) firstAfterLocked(index uint64) int {
+	return sort.Search(len(r.mu.unapplied), func(n int) bool { return r.mu.unapplied[n].index > index })
+}
+
+// bytesAfter returns the size of the unapplied entries after index that were read.
+func (r *readAhead) bytesAfter(index uint64) (bytes int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range r.mu.unapplied[r.firstAfterLocked(index):] {
+		bytes += e.bytes
+	}
+	return bytes
 }
 
 // dropApplied forgets the entries up to applied and returns the size of the remaining ones.

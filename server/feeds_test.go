@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -10,7 +11,12 @@ import (
 func TestFeedCommands(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
+	var tooManyPrefixes strings.Builder
+	for i := range 65 {
+		fmt.Fprintf(&tooManyPrefixes, " PREFIX p%d:", i)
+	}
 	runExchanges(c, `
+		FEED.CREATE f`+tooManyPrefixes.String()+` -> -ERR a feed can have 1 to 64 prefixes
 		FEED.CREATE f BOGUS 1 -> -ERR unknown option 'BOGUS'…
 		FEED.CREATE f PREFIX -> -ERR PREFIX needs an argument
 		FEED.CREATE f EVENTS K -> -ERR EVENTS must consist of…

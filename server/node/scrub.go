@@ -34,10 +34,13 @@ const (
 	scrubLateFactor   = 3         // of scrub-interval
 
 	// A scheduled scrub rests for this multiple of the CPU time that it has used, so that each of its two parts takes
-	// 0.5 % of a core. Wake-ups and garbage collection, which the meter does not see, add a third to that.
+	// 0.5 % of a core, not counting garbage collection.
 	scrubRestFactor = 200
 	// A requested scrub rests for this multiple.
 	requestedRestFactor = 2
+	// minScheduledRest is the shortest sleep of a scheduled scrub. Shorter rests add up, because each wake-up costs CPU
+	// time on other threads, which the meter does not see.
+	minScheduledRest = time.Second
 )
 
 // scrubState is the content of scrubFile.
@@ -228,6 +231,7 @@ type scrubRun struct {
 	requests  *scrubRequests
 	received  int64
 	requested bool
+	owedRest  time.Duration // less than minScheduledRest between calls of rest
 }
 
 // runScrubs calls scrub once per poll interval and after each request, until ctx ends.
@@ -245,13 +249,17 @@ func (n *Node) runScrubs(ctx context.Context, requests *scrubRequests, scrub fun
 
 // rest sleeps in proportion to the CPU time used, and at least for minRest in a scheduled run.
 func (r *scrubRun) rest(ctx context.Context, cpu, minRest time.Duration) error {
-	delay := max(cpu*scrubRestFactor, minRest)
-	if r.requested {
-		delay = cpu * requestedRestFactor
+	delay := cpu * requestedRestFactor
+	if !r.requested {
+		r.owedRest += max(cpu*scrubRestFactor, minRest)
+		if r.owedRest < minScheduledRest && !r.interrupted() {
+			return context.Cause(ctx)
+		}
+		delay, r.owedRest = r.owedRest, 0
 	}
 	timer := time.NewTimer(delay)
 	defer timer.Stop()
-	for r.requests.received.Load() == r.received && (r.requested || r.node.config.Load().ScrubInterval > 0) {
+	for !r.interrupted() {
 		select {
 		case <-timer.C:
 			return nil
@@ -261,6 +269,11 @@ func (r *scrubRun) rest(ctx context.Context, cpu, minRest time.Duration) error {
 		}
 	}
 	return errScrubInterrupted
+}
+
+// interrupted reports whether a newer request has arrived, or scheduled scrubbing has been disabled.
+func (r *scrubRun) interrupted() bool {
+	return r.requests.received.Load() != r.received || !r.requested && r.node.config.Load().ScrubInterval == 0
 }
 
 // cpuMeter measures the CPU time of the goroutine that has started it.

@@ -264,6 +264,9 @@ func (sp *Space) slotFor(n uint16) *slot {
 // Len returns the number of live keys in the front and the store together.
 func (sp *Space) Len() int64 { return sp.live }
 
+// Emptied reports whether the namespace has no live keys, but may have tombstones.
+func (sp *Space) Emptied() bool { return sp.live == 0 && sp.pageTable != &noPages }
+
 // SlotLen returns the number of live keys in slot n.
 func (sp *Space) SlotLen(n uint16) uint32 {
 	if s := sp.slot(n); s != nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"math"
+	"slices"
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/front"
@@ -18,6 +19,7 @@ type Checkpoint struct {
 	walk               *front.Walk
 	state              checkpointState
 	droppedSpaces      []uint32
+	emptiedSpaces      []uint32                  // see emptiedSpacesLocked
 	droppedCollections []deadCollection          // collections to remove from the store
 	deadCollections    map[collectionID]struct{} // deleted collections, whose nodes the walk skips
 	// the store's expiry index can be trimmed up to this time; 0 for no trimming
@@ -25,6 +27,7 @@ type Checkpoint struct {
 	earliestDeadline int64 // of the records that the checkpoint adds to that index
 	stored           StoredData
 	ended            bool
+	failed           bool   // Commit has failed without an interruption
 	Pace             func() // if not nil, called between bounded steps of work to throttle the checkpoint
 
 	interrupted atomic.Bool
@@ -54,7 +57,23 @@ func (ks *Keyspace) BeginCheckpoint() (*Checkpoint, error) {
 	c.stored, c.earliestDeadline = ks.measureStoredLocked(), math.MaxInt64
 	c.droppedCollections, c.deadCollections = ks.mu.toDrop, maps.Clone(ks.mu.dead)
 	ks.mu.droppedSpaces, ks.mu.toDrop = nil, nil
+	c.emptiedSpaces = ks.emptiedSpacesLocked()
 	return c, nil
+}
+
+// emptiedSpacesLocked returns the namespaces whose tombstones a checkpoint replaces by one range deletion, which fits
+// on a full disk. It returns none unless the last checkpoint has failed, because such a deletion clears the store's
+// location cache.
+func (ks *Keyspace) emptiedSpacesLocked() (numbers []uint32) {
+	if !ks.mu.commitFailed {
+		return nil
+	}
+	for _, sp := range ks.mu.dbs {
+		if sp.Emptied() {
+			numbers = append(numbers, sp.Number)
+		}
+	}
+	return numbers
 }
 
 // Commit writes the changes to the store and atomically makes them durable as the state at index. If it fails, the
@@ -70,6 +89,7 @@ func (c *Checkpoint) Commit(index, term uint64, configuration []byte, configurat
 		c.ks.storedKeys.Store(c.state.keys)
 		c.ks.publishStored(index, c.stored)
 	}
+	c.failed = err != nil && !errors.Is(err, ErrInterrupted)
 	c.finish(err == nil)
 	return err
 }
@@ -104,6 +124,9 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 		out.DropNamespace(ns)
 		out.DropNamespace(ns | store.Nodes)
 	}
+	for _, ns := range c.emptiedSpaces {
+		out.DropNamespace(ns)
+	}
 	for _, d := range c.droppedCollections {
 		out.DropRun(d.space.Number, d.slot, d.number<<value.NodeBits, (d.number+1)<<value.NodeBits)
 	}
@@ -113,7 +136,7 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 	for _, d := range c.walk.Superseded() {
 		out.DeleteDue(store.DueKey{At: d.At, Position: store.Position{Namespace: d.Space, Slot: d.Slot, Hash: d.Hash}})
 	}
-	batch := recordBatch{dead: c.deadCollections}
+	batch := recordBatch{dead: c.deadCollections, emptied: c.emptiedSpaces}
 	for more := true; more; {
 		if c.interrupted.Load() {
 			return ErrInterrupted
@@ -161,6 +184,7 @@ func (c *Checkpoint) finish(durable bool) {
 			ks.mu.toDrop = append(c.droppedCollections, ks.mu.toDrop...)
 			c.droppedSpaces, c.droppedCollections = nil, nil
 		}
+		ks.mu.commitFailed = c.failed
 		ks.mu.settleSteps++
 		more = c.walk.Settle(durable, settleStep)
 		ks.mu.Unlock()
@@ -181,9 +205,10 @@ func (ks *Keyspace) Checkpointing() bool { return ks.checkpointing.Load() }
 // recordBatch holds encoded copies of the entries from one step of a checkpoint's walk, so that they can be written
 // without the lock.
 type recordBatch struct {
-	list []copiedRecord
-	buf  []byte
-	dead map[collectionID]struct{}
+	list    []copiedRecord
+	buf     []byte
+	dead    map[collectionID]struct{}
+	emptied []uint32 // namespaces
 }
 
 type copiedRecord struct {
@@ -196,8 +221,11 @@ type copiedRecord struct {
 
 func (r *recordBatch) reset() { r.list, r.buf = r.list[:0], r.buf[:0] }
 
-// add appends a copy of x, unless x is a node of a deleted collection.
+// add appends a copy of x, unless x is a node of a deleted collection or a tombstone in an emptied namespace.
 func (r *recordBatch) add(x front.Record) {
+	if x.Tombstone && slices.Contains(r.emptied, x.Space) {
+		return
+	}
 	if x.Space&store.Nodes != 0 && len(r.dead) > 0 {
 		if _, dead := r.dead[collectionID{x.Space, x.Slot, x.Hash >> value.NodeBits}]; dead {
 			return

@@ -143,6 +143,7 @@ type Keyspace struct {
 		dbs           [totalDatabases]*front.Space
 		nextSpace     uint32   // number of the next new namespace
 		droppedSpaces []uint32 // namespaces that the next checkpoint removes from the store
+		commitFailed  bool     // the last checkpoint could not be written
 		seed          uint64
 		changes       int64  // see Changes
 		settleSteps   uint64 // number of steps in which checkpoints have marked entries clean (fill.go)

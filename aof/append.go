@@ -126,8 +126,11 @@ func (l *Log) writeLocked(buf []byte) error {
 // ErrNoRoom. Any other error fails the log.
 func (l *Log) writeAtLocked(s *segment, buf []byte) error {
 	n, err := s.file.WriteAt(buf, s.end)
-	maxWritten := n
-	for IsNoSpace(err) && l.opts.NoRoom() {
+	maxWritten, freeSpace := n, l.opts.NoRoom
+	if len(buf) > minFill {
+		freeSpace = l.opts.NoRoomForLarge
+	}
+	for IsNoSpace(err) && freeSpace() {
 		n, err = s.file.WriteAt(buf, s.end)
 		maxWritten = max(maxWritten, n)
 	}

@@ -90,6 +90,36 @@ func TestNoRoomForRecords(t *testing.T) {
 	}
 }
 
+func TestLargeAppendLeavesRoomForTruncation(t *testing.T) {
+	var full atomic.Int64
+	full.Store(-1)
+	opts, fatal := testOptions(copyingFS{vfs.NewMem(), &full})
+	reserve := 1
+	opts.NoRoomForLarge = func() bool { return false }
+	opts.NoRoom = func() bool {
+		if reserve == 0 {
+			return false
+		}
+		reserve--
+		full.Store(minFill)
+		return true
+	}
+	l := mustOpen(t, opts)
+	defer func() { must(t, l.Close()) }()
+	s := l.Shard(1)
+	l.settle()
+	must(t, s.StoreLog(longEntry(1, 100)))
+	full.Store(1000)
+	if err := s.StoreLog(longEntry(2, 2*minFill)); !errors.Is(err, ErrNoRoom) || reserve != 1 {
+		t.Fatalf("large append: %v, reserve %d; want ErrNoRoom, reserve 1", err, reserve)
+	}
+	full.Store(0)
+	must(t, s.DeleteRange(1, 1))
+	if errs := fatal.all(); len(errs) > 0 {
+		t.Errorf("fatal errors: %v", errs)
+	}
+}
+
 // TestBatchWithoutRoomForItsEnd: the first part of a large batch, which is written by itself, is void if the second has no room.
 func TestBatchWithoutRoomForItsEnd(t *testing.T) {
 	var full atomic.Int64

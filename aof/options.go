@@ -63,6 +63,9 @@ type Options struct {
 	// for. It reports whether it freed space, in which case the write is retried. It may run with the log's lock
 	// held, and must not call the log.
 	NoRoom func() bool
+	// NoRoomForLarge, if set, replaces NoRoom for a write of more than 16 KiB. Such a write can take all the space that
+	// is freed and still fail, which would leave none for the record that truncates the log.
+	NoRoomForLarge func() bool
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 	// BootID identifies the current boot of the machine. The default comes from the operating system. If it is
@@ -105,6 +108,9 @@ func (o *Options) EnsureDefaults() {
 	}
 	if o.NoRoom == nil {
 		o.NoRoom = func() bool { return false }
+	}
+	if o.NoRoomForLarge == nil {
+		o.NoRoomForLarge = o.NoRoom
 	}
 	if o.BootID == "" {
 		o.BootID = systemBootID()

@@ -49,7 +49,7 @@ const (
 const (
 	checkpointReserveFloor = 24 // a large checkpoint, which may keep the space; the rest is for deletions
 	deletionReserveFloor   = 16 // deletions other than FLUSHDB and FLUSHALL
-	followerReserveFloor   = 12 // the entries that a follower receives
+	followerReserveFloor   = 12 // the entries that a follower receives, and any large append
 	transientReserveFloor  = 4  // compactions and small checkpoints, which free more than they take
 )
 
@@ -88,6 +88,9 @@ func (r *diskReserve) filePath(i int) string { return filepath.Join(r.dir, strco
 // release marks the disk as full, which refuses client writes, and deletes one reserve file. It returns false if none
 // is left.
 func (r *diskReserve) release() bool { return r.releaseAbove(0) }
+
+// releaseForLargeAppend implements aof.Options.NoRoomForLarge.
+func (r *diskReserve) releaseForLargeAppend() bool { return r.releaseAbove(followerReserveFloor) }
 
 // releaseAbove is like release, but leaves floor files.
 func (r *diskReserve) releaseAbove(floor int) bool {

@@ -242,7 +242,8 @@ func (n *Node) openFiles() (err error) {
 	if n.options.Files != nil {
 		allocate = nil
 	}
-	n.AOF, err = n.openLog(aof.Options{NoRoom: n.reserve.release, FS: stallingFS{n.files(), &n.DiskStall}, Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.segmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
+	n.AOF, err = n.openLog(aof.Options{NoRoom: n.reserve.release, NoRoomForLarge: n.reserve.releaseForLargeAppend,
+		FS: stallingFS{n.files(), &n.DiskStall}, Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.segmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
 		Synced: func(took time.Duration) { n.Delayed(EventSync, took) }, Rest: func() { time.Sleep(segmentFillDelay) }})
 	if err != nil {
 		return err

@@ -20,9 +20,8 @@ func shardFolder(n *server, shard uint32) string {
 	return filepath.Join(n.dir, "shard-"+strconv.FormatUint(uint64(shard), 10))
 }
 
-// TestReplicaThatCannotBeOpened: while the node runs, and the shard is new to it, the node tells of it, serves what it has
-// and tries again; the shard's other replicas go on. At a start, damage ends the process with the reason, as it does with one
-// shard: what a replica has promised is not passed over in silence.
+// A node that cannot open a new replica logs the error, serves its other shards, and retries. A store that is too damaged
+// to open at a start is replaced from the other replicas.
 func TestReplicaThatCannotBeOpened(t *testing.T) {
 	long.Test(t, "waits until a node tries again to open a shard")
 	t.Parallel()
@@ -76,15 +75,9 @@ func TestReplicaThatCannotBeOpened(t *testing.T) {
 	if err != nil || damaged == "" {
 		t.Fatal(damaged, err)
 	}
-	if said := stuck.refusedLater(); !strings.Contains(said, "shard 2 cannot be opened") {
-		t.Errorf("a start with a damaged shard says:\n%s", said)
-	}
-	works(nodes[0])
-	if err := os.RemoveAll(stuck.dir); err != nil {
-		t.Fatal(err)
-	}
-	stuck.restart() // as a new node in the old one's place
-	eventually(t, "the new node has what the old one had", func() bool {
+	stuck.restart()
+	stuck.awaitLog(t, "the replica is repaired")
+	eventually(t, "all shards have three voters", func() bool {
 		r := status(t, nodes[0])
 		return r.Settled && len(r.Nodes) == 3 && !slices.ContainsFunc(r.Groups, func(g cluster.GroupReport) bool { return g.Voters < 3 })
 	})

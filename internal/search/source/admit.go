@@ -19,30 +19,66 @@ var (
 	hugeReads  = make(chan struct{}, 1)
 )
 
-// admit waits until the query with the budget b may read a document of the given size. Unless it fails, the caller must
-// call release after the read. If b is nil, it does not wait.
-func admit(size int64, b *budget.Budget) (release func(), err error) {
-	if b == nil || size <= maxCopiedBytes {
-		return func() {}, nil
+// turn is a query's permission to read a large document. The caller must release it.
+type turn struct {
+	budget *budget.Budget // nil for the indexer, which needs no turn
+	held   chan struct{}  // largeReads, hugeReads or nil
+}
+
+// needs returns the semaphore that the query must acquire to read a document of the given size, or nil if it may read.
+func (t *turn) needs(size int64) chan struct{} {
+	switch {
+	case t.budget == nil || size <= maxCopiedBytes || t.held == hugeReads:
+		return nil
+	case size > hugeBytes:
+		return hugeReads
+	case t.held == nil:
+		return largeReads
 	}
-	reads := largeReads
-	if size > hugeBytes {
-		reads = hugeReads
+	return nil
+}
+
+// tryAcquire reports whether the query may read a document of the given size without waiting.
+func (t *turn) tryAcquire(size int64) bool {
+	reads := t.needs(size)
+	if reads == nil {
+		return true
 	}
+	t.release()
+	select {
+	case reads <- struct{}{}:
+		t.held = reads
+		return true
+	default:
+		return false
+	}
+}
+
+// acquire waits until the query may read a document of the given size.
+func (t *turn) acquire(size int64) error {
+	reads := t.needs(size)
+	if reads == nil {
+		return nil
+	}
+	t.release()
 	var expired <-chan time.Time
-	if deadline := b.Deadline(); !deadline.IsZero() {
+	if deadline := t.budget.Deadline(); !deadline.IsZero() {
 		expired = time.After(time.Until(deadline))
 	}
 	select {
 	case reads <- struct{}{}:
-		if err := b.Check(); err != nil {
-			<-reads
-			return nil, err
-		}
-		return func() { <-reads }, nil
+		t.held = reads
+		return t.budget.Check()
 	case <-expired:
-	case <-b.Cancelled():
-	case <-b.Abandoned():
+	case <-t.budget.Cancelled():
+	case <-t.budget.Abandoned():
 	}
-	return nil, budget.ErrTimeout
+	return budget.ErrTimeout
+}
+
+func (t *turn) release() {
+	if t.held != nil {
+		<-t.held
+		t.held = nil
+	}
 }

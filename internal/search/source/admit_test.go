@@ -9,20 +9,30 @@ import (
 )
 
 func TestQueriesTakeTurnsForHugeDocuments(t *testing.T) {
-	mustAdmit := func(size int64, b *budget.Budget) func() {
+	first, second, indexer := turn{budget: new(budget.Budget)}, turn{budget: new(budget.Budget)}, turn{}
+	defer first.release()
+	defer second.release()
+	check := func(name string, q *turn, size int64, want bool) {
 		t.Helper()
-		release, err := admit(size, b)
-		if err != nil {
-			t.Fatal(err)
+		if got := q.tryAcquire(size); got != want {
+			t.Fatalf("%s: tryAcquire(%d) = %t, want %t", name, size, got, want)
 		}
-		return release
 	}
-	release := mustAdmit(hugeBytes+1, new(budget.Budget))
-	mustAdmit(hugeBytes, new(budget.Budget))()
-	mustAdmit(hugeBytes+1, nil)()
-	if _, err := admit(hugeBytes+1, budget.New(nil, time.Now().Add(time.Millisecond), nil)); !errors.Is(err, budget.ErrTimeout) {
-		t.Errorf("a second query got %v, want a timeout", err)
+	check("first query", &first, hugeBytes+1, true)
+	check("first query, after its document has shrunk", &first, hugeBytes, true)
+	check("indexer", &indexer, hugeBytes+1, true)
+	check("second query", &second, hugeBytes, true)
+	check("second query, after its document has grown", &second, hugeBytes+1, false)
+	if len(largeReads) != 0 {
+		t.Errorf("a waiting query holds %d turns for large documents, want none", len(largeReads))
 	}
-	release()
-	mustAdmit(hugeBytes+1, new(budget.Budget))()
+	late := turn{budget: budget.New(nil, time.Now().Add(time.Millisecond), nil)}
+	if err := late.acquire(hugeBytes + 1); !errors.Is(err, budget.ErrTimeout) {
+		t.Errorf("a query with a deadline got %v, want a timeout", err)
+	}
+	first.release()
+	if err := second.acquire(hugeBytes + 1); err != nil {
+		t.Fatal(err)
+	}
+	check("second query, after its wait", &second, hugeBytes+1, true)
 }

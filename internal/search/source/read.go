@@ -93,41 +93,55 @@ func (r *reader) copy(tx *keyspace.Tx, key []byte) (fits bool) {
 // document have not arrived, and the caller must discard the values that visit has seen.
 func ReadImporting(ks *keyspace.Keyspace, key []byte, visit func(d *Document) error) (complete bool, err error) {
 	var visitErr error
-	complete, err = ks.ReadImportingKey(key, readSnapshot(key, nil, visit, &visitErr))
+	complete, err = ks.ReadImportingKey(key, func(tx *keyspace.Tx) {
+		e, _ := tx.Peek(keyspace.IndexedDB, key)
+		visitErr = visitSnapshot(tx, key, e, visit)
+	})
 	return complete, cmp.Or(err, visitErr)
 }
 
-// readLarge is Read from a snapshot of the key.
+// readLarge is Read from a snapshot of the key. A query closes its snapshot while it waits for its turn, because each
+// open snapshot keeps its own copy of the nodes that leave the front. It waits at most twice, if the document grows.
 func readLarge(ks *keyspace.Keyspace, key []byte, now int64, touch bool, b *budget.Budget, visit func(d *Document) error) error {
-	var visitErr error
-	err := ks.ReadKey(key, now, touch, readSnapshot(key, b, visit, &visitErr))
-	return cmp.Or(err, visitErr)
+	t := turn{budget: b}
+	defer t.release()
+	for {
+		var visitErr error
+		var size int64
+		admitted := true
+		err := ks.ReadKey(key, now, touch, func(tx *keyspace.Tx) {
+			e, _ := tx.Peek(keyspace.IndexedDB, key)
+			size = documentBytes(tx, key, e)
+			if admitted = t.tryAcquire(size); admitted {
+				visitErr = visitSnapshot(tx, key, e, visit)
+			}
+		})
+		if err != nil || admitted {
+			return cmp.Or(err, visitErr)
+		}
+		if err := t.acquire(size); err != nil {
+			return err
+		}
+		touch = false
+	}
 }
 
-// readSnapshot returns a function that passes the document in a snapshot of key to visit, and stores the error.
-func readSnapshot(key []byte, b *budget.Budget, visit func(d *Document) error, visitErr *error) func(tx *keyspace.Tx) {
-	return func(tx *keyspace.Tx) {
-		e, _ := tx.Peek(keyspace.IndexedDB, key)
-		release, err := admit(documentBytes(tx, key, e), b)
-		if err != nil {
-			*visitErr = err
-			return
-		}
-		defer release()
-		d := Document{key: key, expire: e.Expire}
-		switch {
-		case e.Kind == value.Hash:
-			d.hash = tx.Hash(keyspace.IndexedDB, key)
-			d.fieldExpire = value.FirstDeadline(e.Kind, e.Enc, e.Value)
-		case e.Kind != value.JSON:
-			return
-		case !e.Long() || tx.LongString(keyspace.IndexedDB, key).Len() <= MaxJSONBytes:
-			d.tree = tx.Whole(keyspace.IndexedDB, key, e)
-		}
-		if tx.Err() == nil {
-			*visitErr = visit(&d)
-		}
+// visitSnapshot passes the document in e, which is the entry of key in a snapshot, to visit.
+func visitSnapshot(tx *keyspace.Tx, key []byte, e keyspace.Entry, visit func(d *Document) error) error {
+	d := Document{key: key, expire: e.Expire}
+	switch {
+	case e.Kind == value.Hash:
+		d.hash = tx.Hash(keyspace.IndexedDB, key)
+		d.fieldExpire = value.FirstDeadline(e.Kind, e.Enc, e.Value)
+	case e.Kind != value.JSON:
+		return nil
+	case !e.Long() || tx.LongString(keyspace.IndexedDB, key).Len() <= MaxJSONBytes:
+		d.tree = tx.Whole(keyspace.IndexedDB, key, e)
 	}
+	if tx.Err() != nil {
+		return nil // the read of the snapshot returns the error
+	}
+	return visit(&d)
 }
 
 // documentBytes returns the stored size of the document in e.

@@ -77,9 +77,19 @@ func TestReplicaThatCannotBeOpened(t *testing.T) {
 	}
 	stuck.restart()
 	stuck.awaitLog(t, "the replica is repaired")
-	eventually(t, "all shards have three voters", func() bool {
+	hasAllVoters := func() bool {
 		r := status(t, nodes[0])
 		return r.Settled && len(r.Nodes) == 3 && !slices.ContainsFunc(r.Groups, func(g cluster.GroupReport) bool { return g.Voters < 3 })
-	})
+	}
+	eventually(t, "all shards have three voters", hasAllVoters)
+	works(stuck)
+
+	stuck.terminate()
+	works(nodes[0])
+	if err := os.RemoveAll(stuck.dir); err != nil {
+		t.Fatal(err)
+	}
+	stuck.restart()
+	eventually(t, "an empty node at the same address has replaced the old one", hasAllVoters)
 	works(stuck)
 }

@@ -77,21 +77,28 @@ func TestEmptiedDatabaseNeedsNoRoomForTombstones(t *testing.T) {
 	h.checkpoint()
 	h.reopen()
 	h.want("key:1", "new")
+	if got, want := fmt.Sprint(h.storedKeyNames()), "[key:1 other]"; got != want {
+		t.Errorf("the store has %.100s, want %s", got, want)
+	}
+}
+
+// storedKeyNames returns the keys of all records in the store.
+func (h *house) storedKeyNames() (names []string) {
+	h.t.Helper()
 	v, err := h.store.View()
 	if err != nil {
-		t.Fatal(err)
+		h.t.Fatal(err)
 	}
 	defer v.Close()
 	it, err := v.Iter(store.All())
 	if err != nil {
-		t.Fatal(err)
+		h.t.Fatal(err)
 	}
-	defer it.Close()
-	var stored []string
 	for it.Next() {
-		stored = append(stored, string(it.Key()))
+		names = append(names, string(it.Key()))
 	}
-	if got, want := fmt.Sprint(stored), "[key:1 other]"; got != want {
-		t.Errorf("the store has %.100s, want %s", got, want)
+	if err := it.Close(); err != nil {
+		h.t.Fatal(err)
 	}
+	return names
 }

@@ -847,19 +847,7 @@ func TestFlushedNamespaceLeavesTheStore(t *testing.T) {
 		full.Store(false)
 	}
 	h.checkpoint()
-	v, err := h.store.View()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer v.Close()
-	it, err := v.Iter(store.All())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if it.Next() {
-		t.Errorf("%q is left", it.Key())
-	}
-	if err := it.Close(); err != nil {
-		t.Fatal(err)
+	if left := h.storedKeyNames(); len(left) > 0 {
+		t.Errorf("the store has %q, want no keys", left)
 	}
 }

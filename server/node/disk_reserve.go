@@ -49,8 +49,8 @@ const (
 const (
 	checkpointReserveFloor = 24 // a large checkpoint, which may keep the space; the rest is for deletions
 	deletionReserveFloor   = 16 // deletions other than FLUSHDB and FLUSHALL
-	followerReserveFloor   = 12 // the entries that a follower receives, and any large append
-	transientReserveFloor  = 4  // compactions and small checkpoints, which free more than they take
+	followerReserveFloor   = 12 // the entries that a follower receives
+	transientReserveFloor  = 4  // compactions and small checkpoints, which free more than they take; large appends
 )
 
 // lendToTables calls do, during which writes to tables and value files may use all but floor files. Calls must not overlap.
@@ -89,8 +89,9 @@ func (r *diskReserve) filePath(i int) string { return filepath.Join(r.dir, strco
 // is left.
 func (r *diskReserve) release() bool { return r.releaseAbove(0) }
 
-// releaseForLargeAppend implements aof.Options.NoRoomForLarge.
-func (r *diskReserve) releaseForLargeAppend() bool { return r.releaseAbove(followerReserveFloor) }
+// releaseForLargeAppend implements aof.Options.NoRoomForLarge. It goes below followerReserveFloor, because a full
+// follower exits if it cannot store the entries that replace a conflicting suffix.
+func (r *diskReserve) releaseForLargeAppend() bool { return r.releaseAbove(transientReserveFloor) }
 
 // releaseAbove is like release, but leaves floor files.
 func (r *diskReserve) releaseAbove(floor int) bool {

@@ -59,3 +59,22 @@ func TestReserve(t *testing.T) {
 		}
 	}
 }
+
+// A follower that rejects new entries must still store those that replace a conflicting suffix, or it exits.
+func TestLargeAppendsLeaveOnlyTheLastReserveFiles(t *testing.T) {
+	t.Parallel()
+	r := &diskReserve{}
+	if err := r.open(t.TempDir(), 64<<20, func() (int64, error) { return 1 << 30, nil }); err != nil {
+		t.Fatal(err)
+	}
+	for r.releaseAbove(followerReserveFloor) {
+	}
+	if !r.releaseForLargeAppend() {
+		t.Error("a large append gets no space at the follower's floor")
+	}
+	for r.releaseForLargeAppend() {
+	}
+	if !r.release() {
+		t.Error("large appends have left no space for a truncation")
+	}
+}

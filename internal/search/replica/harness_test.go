@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"go.uber.org/goleak"
@@ -62,6 +63,7 @@ type shard struct {
 	fault    atomic.Pointer[func(errorfs.Op) error] // called before each file operation
 	diskFull atomic.Bool                            // pauses scans
 	gate     atomic.Pointer[chan struct{}]          // blocks the indexer before its next scan, until it is closed
+	blocks   *pebble.Cache                          // of the indexes; if nil, Pebble's default
 	resumes  atomic.Int32
 	rebuilds rebuildCounter
 }
@@ -118,7 +120,7 @@ func (s *shard) openWithoutReplay(disk *vfs.MemFS) {
 	s.replica = Open(Options{
 		Engine: s.engine,
 		Store: index.Options{
-			FS: fs, Dir: searchDir, Vectors: vector.NewCache(), MemTableSize: 256 << 10,
+			FS: fs, Dir: searchDir, Blocks: s.blocks, Vectors: vector.NewCache(), MemTableSize: 256 << 10,
 			Logger: slog.New(slog.NewTextHandler(&s.rebuilds, nil)), Yield: func() {},
 		},
 		LastIndex: uint64(len(s.log)),

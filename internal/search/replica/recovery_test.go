@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
@@ -86,6 +87,8 @@ func TestDamagedFilesAreRebuilt(t *testing.T) {
 func TestUnreadableTablesAreRebuilt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newBuiltShard(t)
+		w.blocks = pebble.NewCache(0) // startup would otherwise cache the blocks that the queries read
+		defer w.blocks.Unref()
 		w.restart()
 		synctest.Wait()
 		w.setFault(func(op errorfs.Op) error {
@@ -98,6 +101,7 @@ func TestUnreadableTablesAreRebuilt(t *testing.T) {
 			_, _, _ = w.search(x.name, Query{Text: "*", Limit: -1}, nil)
 			synctest.Wait()
 		}
+		w.wantRebuilds(1)
 		w.checkAll(2)
 		w.wantRebuilds(1)
 	})

@@ -64,7 +64,7 @@ type victim struct {
 const (
 	evictionPoolSize = 16
 	pickStep         = 16   // keys chosen per acquisition of the shared lock
-	maxSampleScan    = 1024 // entries examined in one search for keys with a TTL
+	maxSampleScan    = 1024 // entries that one sample may skip: tombstones, and under a volatile policy keys without a TTL
 	sparseTTLRatio   = 32   // if fewer than one in this many keys have a TTL, searches resume at a cursor
 	coldRunLength    = 64   // consecutive store records that are read from a random position
 )
@@ -299,15 +299,11 @@ func (v *Victims) sampleLocked(db, samples int) {
 		return
 	}
 	visit := func(s front.Sampled) { v.offerToPool(db, s) }
-	maxScan := samples
-	if v.rule.Timed {
-		maxScan = maxSampleScan
-		if n < sp.Len()/sparseTTLRatio {
-			v.ttlCursors[db] = f.SampleFrom(sp, v.ttlCursors[db], samples, maxScan, true, visit)
-			return
-		}
+	if v.rule.Timed && n < sp.Len()/sparseTTLRatio {
+		v.ttlCursors[db] = f.SampleFrom(sp, v.ttlCursors[db], samples, maxSampleScan, true, visit)
+		return
 	}
-	f.SampleFrom(sp, f.RandomPlace(sp, v.random(), v.random()), samples, maxScan+samples, v.rule.Timed, visit)
+	f.SampleFrom(sp, f.RandomPlace(sp, v.random(), v.random()), samples, maxSampleScan+samples, v.rule.Timed, visit)
 }
 
 // offerToPool adds an evictable key to the pool if the pool has room, or else in place of a key with a lower score.

@@ -105,6 +105,37 @@ func TestVictimsFitTheRule(t *testing.T) {
 	}
 }
 
+// Evicted keys stay in the front as tombstones until a checkpoint. If checkpoints lag, the tombstones outnumber the live
+// keys, and must not take their place in the samples.
+func TestTombstonesDoNotShrinkSamples(t *testing.T) {
+	const live, entriesPerLiveKey = 1000, 10
+	const n = live * entriesPerLiveKey
+	h := open(t, vfs.NewMem())
+	defer h.close()
+	h.populate(n, never)
+	h.checkpoint()
+	h.write(func(tx *Tx) {
+		for i := range n {
+			if i%entriesPerLiveKey != 0 {
+				tx.Delete(i%2, fmt.Appendf(nil, "k%d", i))
+			}
+		}
+	})
+	if got := h.Stats().Entries; got != n {
+		t.Fatalf("the front has %d entries, want %d including the tombstones", got, n)
+	}
+	recent := 0
+	names := h.chosen(newVictims(h), EvictionRule{Prefer: LeastRecent, Samples: 5}, live/4)
+	for _, name := range names {
+		if numberOf(name) >= n/2 {
+			recent++
+		}
+	}
+	if len(names) != live/4 || recent > live/100 {
+		t.Errorf("%d of %d victims are in the recently used half, want at most %d of %d", recent, len(names), live/100, live/4)
+	}
+}
+
 // TestLeastFrequentGoesFirst: keys that were used often stay, however long ago within the minute.
 func TestLeastFrequentGoesFirst(t *testing.T) {
 	const n = 2000

@@ -21,10 +21,7 @@ import (
 // otherwise wait for the end of the scheduler's time slice (10 ms). Compactions also yield on reads, because they may read
 // millions of deleted records without a write.
 //
-// The directory entry of a new MANIFEST is synced before the marker that points to it is created. Pebble covers both with one
-// directory sync, so a power failure could persist the marker but not the MANIFEST, and the store could not be opened. The
-// journals of ext4, XFS and Btrfs preserve the order of directory entries, and the MANIFEST itself has been synced by then, but
-// other file systems give no such guarantee.
+// The directory entry of a new MANIFEST is synced before the marker that points to it is created.
 //
 // A failed directory sync is fatal. Pebble would panic in some of these cases, on its own goroutines.
 //
@@ -107,15 +104,10 @@ const compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
 
 var errCompactionAborted = errors.New("the store is closing")
 
-// manifestMarker is the name prefix of the marker files that identify the current MANIFEST.
-const manifestMarker = "marker.manifest."
-
 // Create creates a file whose writes yield the CPU. It syncs the directory before it creates a MANIFEST marker.
 func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	if strings.HasPrefix(f.PathBase(name), manifestMarker) {
-		if err := f.syncDir(f.PathDir(name)); err != nil {
-			return nil, err
-		}
+	if err := fsutil.SyncBeforeManifestMarker(f.OpenDir, name); err != nil {
+		return nil, err
 	}
 	file, err := f.FS.Create(name, category)
 	if err != nil {

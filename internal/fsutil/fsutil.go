@@ -5,6 +5,8 @@ package fsutil
 import (
 	"errors"
 	"os"
+	"path/filepath"
+	"strings"
 )
 
 // CreateUnlinked returns an empty file without a name in the file system of dir. The system reclaims its space when it
@@ -42,4 +44,17 @@ func SyncDir[D Dir](open func(path string) (D, error), path string) error {
 		return err
 	}
 	return errors.Join(dir.Sync(), dir.Close())
+}
+
+// SyncBeforeManifestMarker syncs the directory of path if path names one of the marker files that identify Pebble's current
+// MANIFEST. A file system that is given to Pebble calls it before it creates a file.
+//
+// Pebble covers a new MANIFEST and its marker with one directory sync, so a power failure could persist the marker but not
+// the MANIFEST, and the database could not be opened. The journals of ext4, XFS and Btrfs preserve the order of directory
+// entries, and the MANIFEST itself has been synced by then, but other file systems give no such guarantee.
+func SyncBeforeManifestMarker[D Dir](open func(path string) (D, error), path string) error {
+	if !strings.HasPrefix(filepath.Base(path), "marker.manifest.") {
+		return nil
+	}
+	return SyncDir(open, filepath.Dir(path))
 }

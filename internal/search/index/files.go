@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/fsutil"
 )
 
 // tableRetryDelay is how long a failed write of a table blocks. Pebble retries flushes and compactions without a pause.
@@ -27,6 +28,7 @@ func (fs files) Unwrap() vfs.FS { return fs.FS }
 
 // Create implements vfs.FS.
 func (fs files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	fs.store.fail(fsutil.SyncBeforeManifestMarker(fs.FS.OpenDir, name))
 	f, err := fs.FS.Create(name, category)
 	if strings.HasSuffix(name, ".sst") {
 		if err != nil {

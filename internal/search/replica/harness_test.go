@@ -69,10 +69,14 @@ type shard struct {
 }
 
 // rebuildCounter counts the log messages that announce a rebuild.
-type rebuildCounter struct{ atomic.Int32 }
+type rebuildCounter struct {
+	atomic.Int32
+	lastMessage atomic.Value
+}
 
 func (c *rebuildCounter) Write(line []byte) (int, error) {
 	if strings.Contains(string(line), "rebuil") {
+		c.lastMessage.Store(string(line))
 		c.Add(1)
 	}
 	return len(line), nil
@@ -341,6 +345,6 @@ func (s *shard) wantTotal(name, text string, want int) {
 func (s *shard) wantRebuilds(want int32) {
 	s.t.Helper()
 	if got := s.rebuilds.Load(); got != want {
-		s.t.Fatalf("got %d rebuilds, want %d", got, want)
+		s.t.Fatalf("got %d rebuilds, want %d; the last one: %v", got, want, s.rebuilds.lastMessage.Load())
 	}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -189,33 +188,6 @@ func (b *bench) time(s *server, command string) (time.Duration, error) {
 	}
 	err = skipReply(in)
 	return time.Since(begun), err
-}
-
-// skipReply reads a reply of any form; an error is one.
-func skipReply(in *bufio.Reader) error {
-	line, err := in.ReadSlice('\n')
-	if err != nil {
-		return err
-	}
-	switch line[0] {
-	case '-':
-		return fmt.Errorf("answered %.80q", line)
-	case '$', '*':
-		n, err := strconv.Atoi(string(bytes.TrimSpace(line[1:])))
-		if err != nil {
-			return err
-		}
-		if line[0] == '$' && n >= 0 {
-			_, err = in.Discard(n + 2)
-			return err
-		}
-		for ; n > 0; n-- {
-			if err := skipReply(in); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }
 
 // memberFloor is what a member may take up, relative to redis-server's.

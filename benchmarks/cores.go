@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"flag"
@@ -297,13 +296,10 @@ func (b *bench) infoCounters(s *server) (map[string]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := conns.list[0].send("INFO", "everything"); err != nil {
-		return nil, err
-	}
-	info, err := appendReply(conns.list[0].in, nil)
+	info, err := conns.list[0].info("everything")
 	counters := map[string]float64{}
-	for line := range bytes.Lines(info) {
-		name, text, _ := strings.Cut(strings.TrimSpace(string(line)), ":")
+	for line := range strings.Lines(info) {
+		name, text, _ := strings.Cut(strings.TrimSpace(line), ":")
 		if n, err := strconv.ParseFloat(text, 64); err == nil {
 			counters[name] = n
 		}

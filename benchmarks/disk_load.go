@@ -159,32 +159,6 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 	return time.Since(sent), nil
 }
 
-// discardReply consumes one reply without allocating. It fails if the reply contains an error or a null.
-func discardReply(in *bufio.Reader) error {
-	line, err := in.ReadSlice('\n')
-	if err != nil {
-		return err
-	}
-	switch line[0] {
-	case '+', ':':
-		return nil
-	case '$', '*':
-		n, err := strconv.Atoi(string(bytes.TrimSpace(line[1:])))
-		if err != nil || n < 0 {
-			break
-		}
-		if line[0] == '$' {
-			_, err = in.Discard(n + 2)
-			return err
-		}
-		for ; n > 0 && err == nil; n-- {
-			err = discardReply(in)
-		}
-		return err
-	}
-	return fmt.Errorf("answered %.120q", line)
-}
-
 // measure runs a workload and records it with the server's costs.
 func (d *diskSession) measure(name string, w workload) (s diskSample, err error) {
 	stop := func() {}

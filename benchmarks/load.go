@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -111,26 +110,6 @@ func appendCommand(out []byte, args ...[]byte) []byte {
 		out = append(append(out, "\r\n"...), a...)
 	}
 	return append(out, "\r\n"...)
-}
-
-// readReply reads a simple reply or a string.
-func readReply(in *bufio.Reader, reply []byte) ([]byte, error) {
-	line, err := in.ReadSlice('\n')
-	if err != nil {
-		return nil, err
-	}
-	reply = append(reply, line...)
-	if line[0] != '$' || line[1] == '-' {
-		return reply, nil
-	}
-	n, err := strconv.Atoi(string(line[1 : len(line)-2]))
-	if err != nil {
-		return nil, err
-	}
-	from := len(reply)
-	reply = append(reply, make([]byte, n+2)...)
-	_, err = io.ReadFull(in, reply[from:])
-	return reply, err
 }
 
 // mix sends GET and SET by turns over all connections at a rate, for a while, and returns the latencies, sorted. They

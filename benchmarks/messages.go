@@ -151,7 +151,7 @@ func consume(i int, c *talker) error {
 		ids = ids[:0]
 		for range each {
 			var err error
-			if reply, err = appendReply(c.in, reply[:0]); err != nil {
+			if reply, err = readReply(c.in, reply[:0]); err != nil {
 				return err
 			}
 			if bytes.HasPrefix(reply, []byte("*-1")) {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"flag"
@@ -308,10 +307,7 @@ func (b *bench) awaitIdle(s *server) error {
 			return err
 		}
 		time.Sleep(idlePollInterval)
-		if err := conn.send("INFO", "persistence"); err != nil {
-			return err
-		}
-		info, err := appendReply(conn.in, nil)
+		info, err := conn.info("persistence")
 		if err != nil {
 			return err
 		}
@@ -319,7 +315,7 @@ func (b *bench) awaitIdle(s *server) error {
 		if err != nil {
 			return err
 		}
-		if after-before <= idlePollInterval/4 && !bytes.Contains(info, []byte("aof_rewrite_in_progress:1")) {
+		if after-before <= idlePollInterval/4 && !strings.Contains(info, "aof_rewrite_in_progress:1") {
 			break
 		}
 	}

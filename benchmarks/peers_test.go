@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -62,17 +61,5 @@ func TestTemplate(t *testing.T) {
 	first, second := string(push.appendRequest(nil, random, nil)), string(push.appendRequest(nil, random, nil))
 	if head := "*3\r\n$5\r\nLPUSH\r\n$1\r\nl\r\n$16\r\n"; first == second || !strings.HasPrefix(second, head) || len(second) != len(head)+18 {
 		t.Errorf("got %q and %q, want different values of 16 bytes after %q", first, second, head)
-	}
-}
-
-func TestDiscardReply(t *testing.T) {
-	for reply, wantOK := range map[string]bool{
-		"+OK\r\n": true, ":1\r\n": true, "*2\r\n$1\r\na\r\n$0\r\n\r\n": true,
-		"-ERR no\r\n": false, "$-1\r\n": false, "*2\r\n$1\r\na\r\n$-1\r\n": false, "$5\r\nab": false, "\n": false,
-	} {
-		in := bufio.NewReader(strings.NewReader(reply))
-		if err := discardReply(in); (err == nil) != wantOK || wantOK && in.Buffered() > 0 {
-			t.Errorf("%q: got error %v with %d bytes unread, want success: %v", reply, err, in.Buffered(), wantOK)
-		}
 	}
 }

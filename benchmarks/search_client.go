@@ -1,10 +1,7 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -31,36 +28,6 @@ func encodeCommand(words ...string) []byte {
 		args[i] = []byte(word)
 	}
 	return appendCommand(nil, args...)
-}
-
-// readValue reads a RESP2 reply. An array becomes a []any, a null becomes nil, and any other value a string.
-func readValue(in *bufio.Reader) (any, error) {
-	line, err := in.ReadBytes('\n')
-	if err != nil {
-		return nil, err
-	}
-	text := string(bytes.TrimSpace(line[1:]))
-	if line[0] == '+' || line[0] == ':' {
-		return text, nil
-	}
-	length, err := strconv.Atoi(text)
-	switch {
-	case err != nil || line[0] != '$' && line[0] != '*':
-		return nil, fmt.Errorf("answered %.200q", line)
-	case length < 0:
-		return nil, nil
-	case line[0] == '$':
-		data := make([]byte, length+2)
-		_, err := io.ReadFull(in, data)
-		return string(data[:length]), err
-	}
-	elements := make([]any, length)
-	for i := range elements {
-		if elements[i], err = readValue(in); err != nil {
-			return nil, err
-		}
-	}
-	return elements, nil
 }
 
 // roundTrip sends an encoded command and returns its reply.

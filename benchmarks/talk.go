@@ -4,9 +4,7 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"io"
 	"net"
-	"strconv"
 	"sync"
 )
 
@@ -74,11 +72,7 @@ func (t *talkers) all(talk func(i int, c *talker) error) error {
 
 // send sends a command.
 func (c *talker) send(command ...string) error {
-	var args [][]byte
-	for _, word := range command {
-		args = append(args, []byte(word))
-	}
-	_, err := c.Write(appendCommand(nil, args...))
+	_, err := c.Write(encodeCommand(command...))
 	return err
 }
 
@@ -90,33 +84,9 @@ func (c *talker) ask(command ...string) error {
 	return skipReply(c.in)
 }
 
-// appendReply appends a reply of any form to b; an error is one.
-func appendReply(in *bufio.Reader, b []byte) ([]byte, error) {
-	from := len(b)
-	line, err := in.ReadSlice('\n')
-	if err != nil {
-		return b, err
-	}
-	b = append(b, line...)
-	switch line[0] {
-	case '-':
-		return b, fmt.Errorf("answered %.80q", line)
-	case '$', '*':
-		n, err := strconv.Atoi(string(b[from+1 : len(b)-2]))
-		if err != nil {
-			return b, err
-		}
-		if b[from] == '$' && n >= 0 {
-			from = len(b)
-			b = append(b, make([]byte, n+2)...)
-			_, err = io.ReadFull(in, b[from:])
-			return b, err
-		}
-		for ; n > 0; n-- {
-			if b, err = appendReply(in, b); err != nil {
-				return b, err
-			}
-		}
-	}
-	return b, nil
+// info returns a section of INFO.
+func (c *talker) info(section string) (string, error) {
+	reply, err := c.roundTrip(encodeCommand("INFO", section))
+	text, _ := reply.(string)
+	return text, err
 }

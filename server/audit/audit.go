@@ -1,5 +1,6 @@
-// Package audit writes the audit log: a line of JSON for each login, for chosen commands, and for calls of the administrators' API. No
-// value and no password is in it. Writing slows nobody: what the file cannot take in time is lost, and counted.
+// Package audit writes the audit log: one line of JSON for each login, selected command and admin API call. It contains
+// no values or passwords. Logging never blocks a client: records that cannot be written in time are dropped and
+// counted.
 package audit
 
 import (
@@ -13,30 +14,30 @@ import (
 	"time"
 )
 
-// Record is a line. Empty fields are left out.
+// Record is one line of the audit log. Empty optional fields are omitted.
 type Record struct {
 	Time    time.Time `json:"time"`
 	Event   string    `json:"event"` // "login", "command" or "admin"
 	User    string    `json:"user,omitempty"`
 	Client  uint64    `json:"client,omitempty"`
 	Addr    string    `json:"addr,omitempty"`
-	Command string    `json:"command,omitempty"` // or the method and path of a call
+	Command string    `json:"command,omitempty"` // or the method and path of an admin API call
 	DB      int       `json:"db,omitempty"`
 	Keys    []string  `json:"keys,omitempty"`
 	About   []string  `json:"about,omitempty"` // directives or users that the command names
 	Outcome string    `json:"outcome"`
 }
 
-// Bounds of what a record keeps: clients give keys and names of any number and length.
+// Limits of a record. Clients can send any number of keys and names, of any length.
 const (
-	mostNames = 16
-	mostText  = 256
+	maxNames     = 16
+	maxTextBytes = 256
 )
 
-// Names are the first few of many, shortened.
+// Names returns up to maxNames truncated names, followed by the number of omitted ones, if any.
 func Names(all [][]byte) (list []string) {
 	for i, name := range all {
-		if i == mostNames {
+		if i == maxNames {
 			return append(list, fmt.Sprintf("... and %d more", len(all)-i))
 		}
 		list = append(list, Text(string(name)))
@@ -44,34 +45,35 @@ func Names(all [][]byte) (list []string) {
 	return list
 }
 
-// Text is a text as far as a record keeps it.
-func Text(s string) string { return strings.Clone(s[:min(len(s), mostText)]) }
+// Text returns a copy of s, truncated to maxTextBytes.
+func Text(s string) string { return strings.Clone(s[:min(len(s), maxTextBytes)]) }
 
-// Stdout is the name of the standard output.
+// Stdout is the path that selects standard output.
 const Stdout = "stdout"
 
-// waiting is how many records may wait for the file.
-const waiting = 8192
+// maxQueuedRecords limits the records that wait to be written.
+const maxQueuedRecords = 8192
 
-// Log takes records. Its methods may be called by any goroutine.
+// Log writes records in the background. It is safe for concurrent use.
 type Log struct {
-	Lost atomic.Int64 // records
+	Lost atomic.Int64 // number of dropped records
 
 	path    string
 	records chan *Record
-	ended   chan struct{}
-	stopped sync.WaitGroup
-	fault   func(error)
+	closing chan struct{}
+	writer  sync.WaitGroup
+	onError func(error)
 }
 
-// Open opens the file, or makes it. A file that was renamed or deleted is made anew. fault is told when the file fails.
-func Open(path string, fault func(error)) (*Log, error) {
-	l := &Log{path: path, records: make(chan *Record, waiting), ended: make(chan struct{}), fault: fault}
+// Open opens or creates the log file, which is recreated if it is later renamed or deleted. onError is called for the
+// first of consecutive write failures.
+func Open(path string, onError func(error)) (*Log, error) {
+	l := &Log{path: path, records: make(chan *Record, maxQueuedRecords), closing: make(chan struct{}), onError: onError}
 	file, err := l.open()
 	if err != nil {
 		return nil, fmt.Errorf("audit-log: %w", err)
 	}
-	l.stopped.Go(func() { l.write(file) })
+	l.writer.Go(func() { l.writeLoop(file) })
 	return l, nil
 }
 
@@ -82,7 +84,7 @@ func (l *Log) open() (*os.File, error) {
 	return os.OpenFile(l.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 }
 
-// Add writes a record soon.
+// Add timestamps a record and queues it, or drops it if the queue is full.
 func (l *Log) Add(r *Record) {
 	r.Time = time.Now().UTC()
 	select {
@@ -92,18 +94,18 @@ func (l *Log) Add(r *Record) {
 	}
 }
 
-// Close writes what waits, and closes the file. Nobody may call Add any more.
+// Close writes the queued records and closes the file. Add must not be called afterwards.
 func (l *Log) Close() {
-	close(l.ended)
-	l.stopped.Wait()
+	close(l.closing)
+	l.writer.Wait()
 }
 
-func (l *Log) write(file *os.File) {
+func (l *Log) writeLoop(file *os.File) {
 	out := bufio.NewWriter(file)
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	failed := false
-	put := func(r *Record) {
+	writeRecord := func(r *Record) {
 		text, err := json.Marshal(r)
 		if err == nil {
 			_, err = out.Write(append(text, '\n'))
@@ -115,29 +117,29 @@ func (l *Log) write(file *os.File) {
 	flush := func() {
 		err := out.Flush()
 		if err != nil && !failed {
-			l.fault(err)
+			l.onError(err)
 		}
 		if failed = err != nil; failed {
-			out.Reset(file) // else it would refuse everything from now on
+			out.Reset(file) // clears the writer's sticky error
 		}
 	}
 	for {
 		select {
 		case r := <-l.records:
-			put(r)
+			writeRecord(r)
 			if len(l.records) == 0 {
 				flush()
 			}
 		case <-tick.C:
-			if moved := l.moved(file); moved != nil {
+			if reopened := l.reopenIfRotated(file); reopened != nil {
 				flush()
 				_ = file.Close()
-				file = moved
+				file = reopened
 				out.Reset(file)
 			}
-		case <-l.ended:
+		case <-l.closing:
 			for len(l.records) > 0 {
-				put(<-l.records)
+				writeRecord(<-l.records)
 			}
 			flush()
 			if l.path != Stdout {
@@ -148,19 +150,19 @@ func (l *Log) write(file *os.File) {
 	}
 }
 
-// moved is a new file if the name does not lead to the old one any more, else nil.
-func (l *Log) moved(file *os.File) *os.File {
+// reopenIfRotated opens the log's path again if it no longer refers to file. Otherwise it returns nil.
+func (l *Log) reopenIfRotated(file *os.File) *os.File {
 	if l.path == Stdout {
 		return nil
 	}
-	now, err := os.Stat(l.path)
+	current, err := os.Stat(l.path)
 	old, err2 := file.Stat()
-	if err2 != nil || err == nil && os.SameFile(now, old) {
+	if err2 != nil || err == nil && os.SameFile(current, old) {
 		return nil
 	}
 	next, err := l.open()
 	if err != nil {
-		return nil // the old file is better than none
+		return nil // keep writing to the old file
 	}
 	return next
 }

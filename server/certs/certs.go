@@ -1,7 +1,7 @@
-// Package certs makes the settings of TLS connections from the tls-* directives and the files that they name.
+// Package certs builds TLS configurations from the tls-* directives and the files that they name.
 //
 //	certs.go    one configuration for clients, and one for other nodes
-//	renewal.go  both are made again when a file has changed; the end of the certificate
+//	renewal.go  reloading of changed files, and expiry warnings
 //	key.go      the certificate, and its private key
 //	ciphers.go  tls-ciphers and tls-protocols
 package certs
@@ -19,18 +19,18 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Listening is the configuration for a listener of clients: each handshake takes the current settings.
+// Listening returns the configuration for a client listener. Each handshake uses the current settings.
 func (s *Settings) Listening() *tls.Config {
 	return &tls.Config{
-		MinVersion:         tls.VersionTLS12, // the settings decide
+		MinVersion:         tls.VersionTLS12, // overridden by the current settings
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.clients.Load(), nil },
 	}
 }
 
-// Peers is the current configuration for a connection with another node, in either direction; nil without tls-cluster.
+// Peers returns the current configuration for connections to and from other nodes, or nil without tls-cluster.
 func (s *Settings) Peers() *tls.Config { return s.peers.Load() }
 
-// forClients is how a server talks to clients, by Redis's directives.
+// forClients builds the configuration for client connections from Redis's TLS directives.
 func forClients(t config.TLS) (*tls.Config, error) {
 	if t.CertFile == "" || t.KeyFile == "" {
 		return nil, errors.New("tls-port needs tls-cert-file and tls-key-file")
@@ -62,8 +62,8 @@ func forClients(t config.TLS) (*tls.Config, error) {
 	return c, nil
 }
 
-// forPeers is how nodes talk to each other with tls-cluster. Both sides show the certificate, which an authority of
-// tls-ca-cert-file or tls-ca-cert-dir has to have signed.
+// forPeers builds the mutual TLS configuration for tls-cluster. Both nodes must present a certificate signed by a CA in
+// tls-ca-cert-file or tls-ca-cert-dir.
 func forPeers(t config.TLS) (*tls.Config, error) {
 	if t.CertFile == "" || t.KeyFile == "" || t.CACertFile == "" && t.CACertDir == "" {
 		return nil, errors.New("tls-cluster needs tls-cert-file, tls-key-file and tls-ca-cert-file or tls-ca-cert-dir")
@@ -72,18 +72,18 @@ func forPeers(t config.TLS) (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	authorities, err := clientCAs(t)
+	caPool, err := clientCAs(t)
 	if err != nil {
 		return nil, err
 	}
 	return &tls.Config{
-		Certificates: []tls.Certificate{cert}, RootCAs: authorities, ClientCAs: authorities,
+		Certificates: []tls.Certificate{cert}, RootCAs: caPool, ClientCAs: caPool,
 		ClientAuth: tls.RequireAndVerifyClientCert, MinVersion: tls.VersionTLS12,
 	}, nil
 }
 
-// authorityFiles are the files with the authorities that client certificates must come from.
-func authorityFiles(t config.TLS) (files []string, err error) {
+// caFiles returns the paths of the configured CA certificate files.
+func caFiles(t config.TLS) (files []string, err error) {
 	if t.CACertDir != "" {
 		if files, err = filesIn(t.CACertDir); err != nil {
 			return nil, fmt.Errorf("tls-ca-cert-dir cannot be read: %w", err)
@@ -95,12 +95,12 @@ func authorityFiles(t config.TLS) (files []string, err error) {
 	return files, nil
 }
 
-// clientCAs reads the authorities that client certificates must come from.
+// clientCAs loads the CA certificates against which client certificates are verified.
 func clientCAs(t config.TLS) (*x509.CertPool, error) {
 	if t.CACertFile == "" && t.CACertDir == "" {
 		return nil, errors.New("tls-auth-clients needs tls-ca-cert-file or tls-ca-cert-dir; or set tls-auth-clients no")
 	}
-	files, err := authorityFiles(t)
+	files, err := caFiles(t)
 	if err != nil {
 		return nil, err
 	}
@@ -118,8 +118,8 @@ func clientCAs(t config.TLS) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// filesIn lists a folder's regular files, and the links to such. Kubernetes mounts Secrets with links to folders beside the files. A folder
-// that does not exist has no files.
+// filesIn lists the regular files in dir, following symbolic links. It skips links to directories, which Kubernetes
+// creates in mounted Secrets. A missing directory counts as empty.
 func filesIn(dir string) (files []string, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -127,7 +127,7 @@ func filesIn(dir string) (files []string, err error) {
 	}
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
-		if about, err := os.Stat(path); err == nil && about.Mode().IsRegular() { // a link may lead nowhere
+		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // skips dangling links
 			files = append(files, path)
 		}
 	}

@@ -46,7 +46,7 @@ func TestEncryptedKeys(t *testing.T) {
 	}
 	want := parsed.(*ecdsa.PrivateKey)
 	for i, form := range forms[:5] {
-		got, err := plainKey(form, "secret")
+		got, err := decryptKey(form, "secret")
 		if err != nil {
 			t.Errorf("form %d: %v", i, err)
 			continue
@@ -63,16 +63,16 @@ func TestEncryptedKeys(t *testing.T) {
 		}
 	}
 	for i, form := range forms[1:] {
-		if _, err := plainKey(form, ""); err == nil || !strings.Contains(err.Error(), "set tls-key-file-pass") {
+		if _, err := decryptKey(form, ""); err == nil || !strings.Contains(err.Error(), "set tls-key-file-pass") {
 			t.Errorf("form %d without a password: %v", i+1, err)
 		}
 	}
 	for i, form := range forms[5:] {
-		if _, err := plainKey(form, "secret"); err == nil || !strings.Contains(err.Error(), "openssl pkcs8 -topk8") {
+		if _, err := decryptKey(form, "secret"); err == nil || !strings.Contains(err.Error(), "openssl pkcs8 -topk8") {
 			t.Errorf("form %d: %v", i+5, err)
 		}
 	}
-	if got, err := plainKey(forms[0], "not used"); err != nil || !bytes.Equal(got, forms[0]) {
+	if got, err := decryptKey(forms[0], "not used"); err != nil || !bytes.Equal(got, forms[0]) {
 		t.Errorf("a plain key: %v", err)
 	}
 }

@@ -13,9 +13,9 @@ import (
 // cipherSuites lists the TLS 1.2 suites that tls-ciphers accepts, by their OpenSSL names, best first. crypto/tls also
 // implements suites with RC4 and 3DES, which are omitted because they are insecure.
 var cipherSuites = []struct {
-	name   string
-	id     uint16
-	chosen bool // included in DEFAULT and HIGH
+	name        string
+	id          uint16
+	recommended bool // included in DEFAULT and HIGH
 }{
 	{"ECDHE-ECDSA-AES128-GCM-SHA256", tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, true},
 	{"ECDHE-RSA-AES128-GCM-SHA256", tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, true},
@@ -51,12 +51,12 @@ func ciphers(list string) ([]uint16, error) {
 	var ids, excluded []uint16
 	for _, word := range words {
 		name, exclude := strings.CutPrefix(word, "!")
-		of := suitesNamed(name)
+		suites := suitesNamed(name)
 		switch {
-		case exclude && (of != nil || slices.Contains(neverUsed, name)):
-			excluded = append(excluded, of...)
-		case !exclude && of != nil:
-			ids = append(ids, of...)
+		case exclude && (suites != nil || slices.Contains(neverUsed, name)):
+			excluded = append(excluded, suites...)
+		case !exclude && suites != nil:
+			ids = append(ids, suites...)
 		default:
 			return nil, fmt.Errorf("tls-ciphers: unsupported cipher %q: use the OpenSSL names of TLS 1.2 ciphers with ECDHE or RSA and AES or CHACHA20, or DEFAULT or HIGH for the recommended ones", word)
 		}
@@ -71,7 +71,7 @@ func ciphers(list string) ([]uint16, error) {
 // suitesNamed returns the suites that one word of tls-ciphers selects, or nil if it selects none.
 func suitesNamed(name string) (ids []uint16) {
 	for _, s := range cipherSuites {
-		if s.name == name || s.chosen && (name == "DEFAULT" || name == "HIGH") {
+		if s.name == name || s.recommended && (name == "DEFAULT" || name == "HIGH") {
 			ids = append(ids, s.id)
 		}
 	}

@@ -20,16 +20,16 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Own reads the node's own certificate: tls-cert-file and tls-key-file.
+// Own loads the node's certificate and private key from tls-cert-file and tls-key-file.
 func Own(t config.TLS) (tls.Certificate, error) {
-	cert, err := own(t)
+	cert, err := loadKeyPair(t)
 	if err != nil {
 		return cert, fmt.Errorf("tls-cert-file and tls-key-file cannot be used: %w", err)
 	}
 	return cert, nil
 }
 
-func own(t config.TLS) (tls.Certificate, error) {
+func loadKeyPair(t config.TLS) (tls.Certificate, error) {
 	var cert tls.Certificate
 	certPEM, err := textfile.ReadKeys(t.CertFile)
 	if err != nil {
@@ -39,23 +39,23 @@ func own(t config.TLS) (tls.Certificate, error) {
 	if err != nil {
 		return cert, err
 	}
-	if keyPEM, err = plainKey(keyPEM, t.KeyFilePass); err != nil {
+	if keyPEM, err = decryptKey(keyPEM, t.KeyFilePass); err != nil {
 		return cert, fmt.Errorf("%s: %w", t.KeyFile, err)
 	}
 	return tls.X509KeyPair(certPEM, keyPEM)
 }
 
-// plainKey decrypts a private key if it is encrypted, in either of the ways that OpenSSL does it: the old one with a
-// DEK-Info header, and PKCS #8. A password is not used for a key that is not encrypted.
-func plainKey(text []byte, password string) ([]byte, error) {
+// decryptKey decrypts a private key in either of OpenSSL's formats: legacy PEM with a DEK-Info header, or PKCS #8. An
+// unencrypted key is returned unchanged, and the password is ignored.
+func decryptKey(text []byte, password string) ([]byte, error) {
 	for rest := text; ; {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
 			return text, nil
 		}
-		//lint:ignore SA1019 the format is weak, but keys are kept in it
-		old := x509.IsEncryptedPEMBlock(block)
-		if !old && block.Type != "ENCRYPTED PRIVATE KEY" {
+		//lint:ignore SA1019 the format is weak, but existing keys use it
+		legacy := x509.IsEncryptedPEMBlock(block)
+		if !legacy && block.Type != "ENCRYPTED PRIVATE KEY" {
 			continue
 		}
 		if password == "" {
@@ -63,7 +63,7 @@ func plainKey(text []byte, password string) ([]byte, error) {
 		}
 		var der []byte
 		var err error
-		if old {
+		if legacy {
 			//lint:ignore SA1019 see above
 			der, err = x509.DecryptPEMBlock(block, []byte(password))
 		} else {
@@ -103,7 +103,7 @@ var (
 	idPBKDF2 = asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 5, 12}
 )
 
-// keyHashes are what PBKDF2 may be built on; SHA-1 where nothing is said.
+// keyHashes maps OIDs to the supported hash functions of PBKDF2. The default is SHA-1.
 var keyHashes = map[string]func() hash.Hash{
 	"":                    sha1.New,
 	"1.2.840.113549.2.7":  sha1.New,
@@ -112,7 +112,7 @@ var keyHashes = map[string]func() hash.Hash{
 	"1.2.840.113549.2.11": sha512.New,
 }
 
-// keyCiphers are what a key may be encrypted with, all in CBC mode.
+// keyCiphers maps OIDs to the supported ciphers for private keys, all in CBC mode.
 var keyCiphers = map[string]struct {
 	keyLength int
 	block     func([]byte) (cipher.Block, error)
@@ -123,8 +123,8 @@ var keyCiphers = map[string]struct {
 	"1.2.840.113549.3.7":      {24, des.NewTripleDESCipher},
 }
 
-// mostIterations bounds how long a key file can keep the start busy.
-const mostIterations = 100_000_000
+// maxIterations limits how long key derivation can delay startup.
+const maxIterations = 100_000_000
 
 // decryptPKCS8 decrypts an EncryptedPrivateKeyInfo.
 func decryptPKCS8(der []byte, password string) ([]byte, error) {
@@ -151,7 +151,7 @@ func decryptPKCS8(der []byte, password string) ([]byte, error) {
 	if !ok || !known {
 		return nil, fmt.Errorf("its hash %v or cipher %v is not supported", k.PRF.ID, p.Cipher.ID)
 	}
-	if k.Iterations < 1 || k.Iterations > mostIterations {
+	if k.Iterations < 1 || k.Iterations > maxIterations {
 		return nil, fmt.Errorf("its key derivation has an unsupported iteration count of %d", k.Iterations)
 	}
 	var iv []byte
@@ -178,7 +178,7 @@ func decodeAll(der []byte, into any) error {
 	return err
 }
 
-// decryptCBC decrypts and takes the padding off (RFC 8018, section 6.1.1, step 4).
+// decryptCBC decrypts data and removes the padding (RFC 8018, section 6.1.1, step 4).
 func decryptCBC(block cipher.Block, iv, data []byte) ([]byte, error) {
 	size := block.BlockSize()
 	if len(iv) != size || len(data) == 0 || len(data)%size != 0 {

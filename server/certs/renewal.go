@@ -18,33 +18,33 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Settings are the TLS settings of new connections, with clients and with other nodes. Each handshake takes the current ones. They are
-// replaced by Load, when a directive has changed, and by Renew, when one of the files has.
+// Settings holds the TLS configurations for new connections with clients and other nodes. Each handshake uses the
+// current one. Load replaces them when a directive changes, and Renew when a file changes.
 type Settings struct {
 	clients, peers atomic.Pointer[tls.Config]
 	validity       atomic.Pointer[validity]
 
 	mu struct {
 		lock.Leaf
-		tls      config.TLS
-		cluster  bool              // tls-cluster
-		contents [sha256.Size]byte // of all files, when they were read last
-		reminder reminder
+		tls       config.TLS
+		cluster   bool              // tls-cluster
+		filesHash [sha256.Size]byte // hash of all files when they were last read
+		reminder  reminder
 	}
 }
 
-// validity is the time in which a certificate can be used.
-type validity struct{ begins, ends time.Time }
+// validity is the validity period of a certificate.
+type validity struct{ notBefore, notAfter time.Time }
 
-// Load makes the settings of the configuration the current ones, or changes nothing.
+// Load applies the TLS directives of v. On error, the settings are unchanged.
 func (s *Settings) Load(v *config.Values) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	contents := contentsOf(v.TLS) // first: Renew notices a change between this and the next line
+	filesHash := hashFiles(v.TLS) // before loading, so that Renew detects a concurrent change
 	if err := s.loadLocked(v.TLS, v.Cluster.TLS); err != nil {
 		return err
 	}
-	s.mu.tls, s.mu.cluster, s.mu.contents = v.TLS, v.Cluster.TLS, contents
+	s.mu.tls, s.mu.cluster, s.mu.filesHash = v.TLS, v.Cluster.TLS, filesHash
 	return nil
 }
 
@@ -61,7 +61,7 @@ func (s *Settings) loadLocked(t config.TLS, cluster bool) (err error) {
 		if peers, err = forPeers(t); err != nil {
 			return err
 		}
-		valid = validityOf(&peers.Certificates[0], authorities(t))
+		valid = validityOf(&peers.Certificates[0], caCertificates(t))
 	}
 	s.clients.Store(clients)
 	s.peers.Store(peers)
@@ -69,26 +69,26 @@ func (s *Settings) loadLocked(t config.TLS, cluster bool) (err error) {
 	return nil
 }
 
-// Renew loads the files again if one of them has changed since they were read. If they cannot be used, the settings stay as they are until
-// a file changes again: a certificate may be written before its key.
+// Renew reloads the files if any has changed. If they are invalid, for example because a certificate was written before
+// its key, the previous settings remain in use until a file changes again.
 func (s *Settings) Renew() (renewed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.clients.Load() == nil && s.peers.Load() == nil {
 		return false, nil
 	}
-	contents := contentsOf(s.mu.tls)
-	if contents == s.mu.contents {
+	filesHash := hashFiles(s.mu.tls)
+	if filesHash == s.mu.filesHash {
 		return false, nil
 	}
-	s.mu.contents = contents
+	s.mu.filesHash = filesHash
 	err = s.loadLocked(s.mu.tls, s.mu.cluster)
 	return err == nil, err
 }
 
-// contentsOf is a hash over all files that the directives name, and over the errors of those that cannot be read.
-func contentsOf(t config.TLS) (sum [sha256.Size]byte) {
-	files, err := authorityFiles(t)
+// hashFiles hashes the contents of all configured TLS files, and any errors from reading them.
+func hashFiles(t config.TLS) (sum [sha256.Size]byte) {
+	files, err := caFiles(t)
 	h := sha256.New()
 	for _, name := range append(files, t.CertFile, t.KeyFile) {
 		text, e := os.ReadFile(name)
@@ -100,18 +100,18 @@ func contentsOf(t config.TLS) (sum [sha256.Size]byte) {
 	return sum
 }
 
-// Expires is when the certificate ends that is shown to clients and nodes; zero: there is none. With tls-cluster, nodes refuse it as soon as
-// the authority's certificate has ended, so the earlier of the two counts.
+// Expires returns the expiry time of the node's certificate, or the zero time if there is none. With tls-cluster, nodes
+// also reject it once the CA certificate has expired, so the earlier of the two times is returned.
 func (s *Settings) Expires() time.Time {
 	if v := s.validity.Load(); v != nil {
-		return v.ends
+		return v.notAfter
 	}
 	return time.Time{}
 }
 
-// authorities are the certificates of the authorities. Files that cannot be read have none.
-func authorities(t config.TLS) (list []*x509.Certificate) {
-	files, _ := authorityFiles(t) // they have just been read
+// caCertificates returns the configured CA certificates, skipping unreadable files.
+func caCertificates(t config.TLS) (list []*x509.Certificate) {
+	files, _ := caFiles(t) // the caller has just loaded them successfully
 	for _, name := range files {
 		rest, _ := textfile.ReadKeys(name)
 		for {
@@ -127,33 +127,34 @@ func authorities(t config.TLS) (list []*x509.Certificate) {
 	return list
 }
 
-// longestChain bounds the search for a certificate's authorities.
-const longestChain = 8
+// maxChainDepth limits the number of intermediate certificates that chainExpiry follows.
+const maxChainDepth = 8
 
 func validityOf(cert *tls.Certificate, roots []*x509.Certificate) *validity {
-	var between []*x509.Certificate
+	var intermediates []*x509.Certificate
 	for _, der := range cert.Certificate[1:] {
 		if c, err := x509.ParseCertificate(der); err == nil {
-			between = append(between, c)
+			intermediates = append(intermediates, c)
 		}
 	}
-	return &validity{cert.Leaf.NotBefore, endOf(cert.Leaf, between, roots, longestChain)}
+	return &validity{cert.Leaf.NotBefore, chainExpiry(cert.Leaf, intermediates, roots, maxChainDepth)}
 }
 
-// endOf is when no chain from the certificate to a root is valid any more. Without a known root the certificates between count alone.
-func endOf(c *x509.Certificate, between, roots []*x509.Certificate, longest int) time.Time {
+// chainExpiry returns the time at which the last valid chain from c to a root expires. If no root is known, it
+// considers only c and the intermediates.
+func chainExpiry(c *x509.Certificate, intermediates, roots []*x509.Certificate, maxDepth int) time.Time {
 	var latest time.Time
-	signed := func(a *x509.Certificate) bool {
+	signedBy := func(a *x509.Certificate) bool {
 		return bytes.Equal(c.RawIssuer, a.RawSubject) && !a.Equal(c) && c.CheckSignatureFrom(a) == nil
 	}
 	for _, a := range roots {
-		if signed(a) && a.NotAfter.After(latest) {
+		if signedBy(a) && a.NotAfter.After(latest) {
 			latest = a.NotAfter
 		}
 	}
-	for _, a := range between {
-		if longest > 0 && signed(a) {
-			if end := endOf(a, between, roots, longest-1); end.After(latest) {
+	for _, a := range intermediates {
+		if maxDepth > 0 && signedBy(a) {
+			if end := chainExpiry(a, intermediates, roots, maxDepth-1); end.After(latest) {
 				latest = end
 			}
 		}
@@ -164,12 +165,13 @@ func endOf(c *x509.Certificate, between, roots []*x509.Certificate, longest int)
 	return latest
 }
 
-// renewEvery is how often the files are compared with what is in use.
-const renewEvery = 10 * time.Second
+// renewInterval is how often the files are checked for changes.
+const renewInterval = 10 * time.Second
 
-// Keep renews the settings whenever a file has changed, and warns before the certificate ends. It returns when ctx ends.
+// Keep reloads the settings whenever a file changes, and warns before the certificate expires. It returns when ctx is
+// done.
 func (s *Settings) Keep(ctx context.Context, log *slog.Logger) {
-	tick := time.NewTicker(renewEvery)
+	tick := time.NewTicker(renewInterval)
 	defer tick.Stop()
 	for {
 		switch renewed, err := s.Renew(); {
@@ -178,7 +180,7 @@ func (s *Settings) Keep(ctx context.Context, log *slog.Logger) {
 		case renewed:
 			log.Info("reloaded the changed TLS files: new connections use them", "expires", s.Expires())
 		}
-		s.warnOfEnd(log, time.Now())
+		s.warnOfExpiry(log, time.Now())
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -187,8 +189,8 @@ func (s *Settings) Keep(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-// warnOfEnd logs that the certificate ends soon, or has ended, if it is time to.
-func (s *Settings) warnOfEnd(log *slog.Logger, now time.Time) {
+// warnOfExpiry logs that the certificate expires soon or has expired, if a reminder is due.
+func (s *Settings) warnOfExpiry(log *slog.Logger, now time.Time) {
 	v := s.validity.Load()
 	if v == nil {
 		return
@@ -199,32 +201,34 @@ func (s *Settings) warnOfEnd(log *slog.Logger, now time.Time) {
 	if !due {
 		return
 	}
-	if now.Before(v.ends) {
-		log.Warn("the TLS certificate expires soon: renew tls-cert-file, which is reloaded automatically", "expires", v.ends)
+	if now.Before(v.notAfter) {
+		log.Warn("the TLS certificate expires soon: renew tls-cert-file, which is reloaded automatically", "expires", v.notAfter)
 		return
 	}
 	log.Error("the TLS certificate has expired, so clients and nodes reject new connections: renew tls-cert-file, and also tls-ca-cert-file if the CA certificate has expired",
-		"expired", v.ends)
+		"expired", v.notAfter)
 }
 
-// reminder decides when the log says that a certificate ends.
+// reminder schedules the warnings about a certificate's expiry.
 type reminder struct {
-	of   time.Time // the end that was warned of
-	next time.Time
+	warnedExpiry time.Time // expiry time in the last warning
+	next         time.Time
 }
 
-// remindWithin is how long before its end a certificate should have been renewed. One that lives shorter should be within its last quarter.
+// remindWithin is how long before expiry the warnings start. For a short-lived certificate, they start in the last
+// quarter of its validity period.
 const remindWithin = 14 * 24 * time.Hour
 
-// due says whether to warn now: first when renewal is late, then each time that half of the rest has passed, at the end, and each hour after it.
+// due reports whether to warn now, and if so schedules the next warning. Warnings repeat when half of the remaining
+// time has passed (at most hourly), at expiry, and hourly after that.
 func (r *reminder) due(v validity, now time.Time) bool {
-	left := v.ends.Sub(now)
-	if left > min(remindWithin, v.ends.Sub(v.begins)/4) || v.ends.Equal(r.of) && now.Before(r.next) {
+	remaining := v.notAfter.Sub(now)
+	if remaining > min(remindWithin, v.notAfter.Sub(v.notBefore)/4) || v.notAfter.Equal(r.warnedExpiry) && now.Before(r.next) {
 		return false
 	}
-	r.of, r.next = v.ends, now.Add(max(left/2, time.Hour))
-	if left > 0 && r.next.After(v.ends) {
-		r.next = v.ends
+	r.warnedExpiry, r.next = v.notAfter, now.Add(max(remaining/2, time.Hour))
+	if remaining > 0 && r.next.After(v.notAfter) {
+		r.next = v.notAfter
 	}
 	return true
 }

@@ -126,8 +126,8 @@ func TestEndOfACertificate(t *testing.T) {
 		{list(short, long), now.Add(day)},
 		{list(short.Renewed(t, now.Add(9*day)), short), now.Add(5 * day)},
 	} {
-		if v := validityOf(&own, c.authorities); !v.ends.Equal(c.want) {
-			t.Errorf("with %d authorities it ends at %v, not at %v", len(c.authorities), v.ends, c.want)
+		if v := validityOf(&own, c.authorities); !v.notAfter.Equal(c.want) {
+			t.Errorf("with %d authorities it ends at %v, not at %v", len(c.authorities), v.notAfter, c.want)
 		}
 	}
 	file := filepath.Join(t.TempDir(), "ca.pem")
@@ -135,7 +135,7 @@ func TestEndOfACertificate(t *testing.T) {
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := authorities(config.TLS{CACertFile: file}); len(got) != 1 || !got[0].Equal(short.Certificate) {
+	if got := caCertificates(config.TLS{CACertFile: file}); len(got) != 1 || !got[0].Equal(short.Certificate) {
 		t.Errorf("%d authorities are read", len(got))
 	}
 }
@@ -154,9 +154,9 @@ func TestReminder(t *testing.T) {
 		var r reminder
 		v := validity{begins, begins.Add(c.life)}
 		var got []time.Duration
-		for now := begins; !now.After(v.ends.Add(time.Hour)); now = now.Add(time.Minute) {
+		for now := begins; !now.After(v.notAfter.Add(time.Hour)); now = now.Add(time.Minute) {
 			if r.due(v, now) {
-				got = append(got, v.ends.Sub(now))
+				got = append(got, v.notAfter.Sub(now))
 			}
 		}
 		for i := range max(len(got), len(c.want)) {
@@ -165,8 +165,8 @@ func TestReminder(t *testing.T) {
 				break
 			}
 		}
-		renewed := validity{begins, v.ends.Add(c.life)}
-		if r.due(renewed, v.ends) {
+		renewed := validity{begins, v.notAfter.Add(c.life)}
+		if r.due(renewed, v.notAfter) {
 			t.Error("warned of a renewed certificate")
 		}
 	}

@@ -1,11 +1,11 @@
-// Package escapes knows what the words of configuration files and inline commands are made of.
+// Package escapes parses the whitespace and escape sequences of configuration files and inline commands.
 package escapes
 
-// IsSpace says whether a byte parts words.
+// IsSpace reports whether c is ASCII whitespace, which separates words.
 func IsSpace(c byte) bool { return c == ' ' || c >= '\t' && c <= '\r' }
 
-// Read reads the escape that text within double quotes begins with: the byte that it stands for and how many it takes.
-// length is 0 if the text begins with none.
+// Read decodes the escape sequence at the start of text, which is part of a double-quoted string. It returns the
+// decoded byte and the length of the sequence, which is 0 if text does not start with one.
 func Read[T string | []byte](text T) (c byte, length int) {
 	switch {
 	case len(text) < 2 || text[0] != '\\':

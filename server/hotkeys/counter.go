@@ -8,46 +8,46 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// Bounds of what an event loop keeps.
+// Limits of each event loop's summaries.
 const (
-	roomPerKey   = 8    // keys for each that may be shown,
-	mostKeys     = 2048 // but no more than so many, or than may be shown
-	mostKeyBytes = 1024 // longer keys are left out
+	capacityFactor = 8    // tracked keys per reported key
+	maxKeys        = 2048 // limit on tracked keys, unless more are to be reported
+	maxKeyBytes    = 1024 // longer keys are ignored
 )
 
-// roomFor is how many keys are kept where so many may be shown.
-func roomFor(shown int) int { return max(min(roomPerKey*shown, mostKeys), shown) }
+// capacityFor returns the number of keys to track in order to report topK keys.
+func capacityFor(topK int) int { return max(min(capacityFactor*topK, maxKeys), topK) }
 
-// sampler picks some of many at random. For the others it only counts down.
+// sampler selects events at random. It draws the gap to the next sample, so a skipped event costs only a decrement.
 type sampler struct{ skip int }
 
-func (s *sampler) draw(part float64) {
+func (s *sampler) drawSkip(sampleRate float64) {
 	s.skip = 0
-	if part < 1 {
-		s.skip = int(min(rand.ExpFloat64()/-math.Log1p(-part), math.MaxInt32))
+	if sampleRate < 1 {
+		s.skip = int(min(rand.ExpFloat64()/-math.Log1p(-sampleRate), math.MaxInt32))
 	}
 }
 
-func (s *sampler) next(part float64) bool {
+func (s *sampler) next(sampleRate float64) bool {
 	if s.skip > 0 {
 		s.skip--
 		return false
 	}
-	s.draw(part)
+	s.drawSkip(sampleRate)
 	return true
 }
 
-// Counter is what an event loop has counted. It belongs to the loop's goroutine.
+// Counter holds the statistics of one event loop. Only the loop's goroutine may use it.
 type Counter struct {
 	settings *Settings
 	now      func() time.Time
 
-	rules   *rules
-	sampler sampler
-	live    *summary
-	samples uint64
-	begun   time.Time
-	last    Window
+	usageConfig *usageConfig
+	sampler     sampler
+	usage       *summary
+	samples     uint64
+	windowStart time.Time
+	lastWindow  Window
 
 	session        *Session
 	sessionSampler sampler
@@ -55,17 +55,17 @@ type Counter struct {
 	cpu, net       *summary
 }
 
-// Window is what was counted in a window of hotkeys-window.
+// Window holds the results of one tracking window.
 type Window struct {
-	Keys    []Count // a thousand times their uses per second
+	Keys    []Count // accesses per second, multiplied by 1000
 	Samples uint64
-	Lasted  time.Duration // 0: there was none
+	Lasted  time.Duration // 0 if there is no completed window
 }
 
-// SessionCost is what commands with keys have cost since a session began. Slots covers those whose slots were chosen.
+// SessionCost is the total cost of commands with keys since a session began. Slots covers only the selected slots.
 type SessionCost struct{ All, Slots, Sampled Cost }
 
-// Cost is processor time and bytes of requests and replies.
+// Cost is the CPU time of commands, and the size of their requests and replies.
 type Cost struct {
 	Time  time.Duration
 	Bytes uint64
@@ -83,112 +83,114 @@ func (c *SessionCost) Add(d SessionCost) {
 	c.Sampled.add(d.Sampled)
 }
 
-// Share is a loop's part of a session.
+// Share holds one event loop's results for a session.
 type Share struct {
 	Cost     SessionCost
-	CPU, Net []Count // nanoseconds; bytes
+	CPU, Net []Count // in nanoseconds and bytes, respectively
 }
 
-// NewCounter returns a counter that goes by the settings. now is the loop's clock.
+// NewCounter returns a counter that uses the settings s. now is the event loop's clock.
 func NewCounter(s *Settings, now func() time.Time) Counter { return Counter{settings: s, now: now} }
 
-// Wants returns for what the next command is to be counted: Used, Charged, both or 0.
+// Wants returns the modes in which to record the next command: Used, Charged, both or 0.
 func (c *Counter) Wants() uint32 {
-	counts := c.settings.counts.Load()
-	if counts&Used == 0 {
-		return counts
+	modes := c.settings.modes.Load()
+	if modes&Used == 0 {
+		return modes
 	}
-	return c.sample(counts)
+	return c.sample(modes)
 }
 
-func (c *Counter) sample(counts uint32) uint32 {
+func (c *Counter) sample(modes uint32) uint32 {
 	if c.sampler.skip > 0 {
 		c.sampler.skip--
-		return counts &^ Used
+		return modes &^ Used
 	}
-	if r := c.settings.rules.Load(); r != c.rules {
-		c.follow(r)
+	if r := c.settings.usageConfig.Load(); r != c.usageConfig {
+		c.applyConfig(r)
 	}
-	if c.rules == nil || !c.sampler.next(c.rules.part) {
-		counts &^= Used
+	if c.usageConfig == nil || !c.sampler.next(c.usageConfig.sampleRate) {
+		modes &^= Used
 	}
-	return counts
+	return modes
 }
 
-// follow goes by new rules. The current window begins anew, and the last one stays.
-func (c *Counter) follow(r *rules) {
-	c.rules = r
-	if c.live = nil; r == nil {
-		c.last = Window{}
+// applyConfig switches to a new configuration and restarts the current window. It keeps the last completed window,
+// unless r is nil.
+func (c *Counter) applyConfig(r *usageConfig) {
+	c.usageConfig = r
+	if c.usage = nil; r == nil {
+		c.lastWindow = Window{}
 		return
 	}
-	c.last.Keys = Merge(r.most, c.last.Keys)
-	c.begin()
+	c.lastWindow.Keys = Merge(r.topK, c.lastWindow.Keys)
+	c.startWindow()
 }
 
-func (c *Counter) begin() {
-	c.live, c.samples, c.begun = newSummary(roomFor(c.rules.most)), 0, c.now()
-	c.sampler.draw(c.rules.part)
+func (c *Counter) startWindow() {
+	c.usage, c.samples, c.windowStart = newSummary(capacityFor(c.usageConfig.topK)), 0, c.now()
+	c.sampler.drawSkip(c.usageConfig.sampleRate)
 }
 
-// Turn ends the window if its time is over. If it has lasted much longer, because the loop was held up, its rates mean nothing and it is dropped.
+// Turn starts a new window if the current one has elapsed. A window that has lasted more than twice its length, because
+// the loop stalled, has meaningless rates and is discarded.
 func (c *Counter) Turn() {
-	if r := c.settings.rules.Load(); r != c.rules {
-		c.follow(r)
+	if r := c.settings.usageConfig.Load(); r != c.usageConfig {
+		c.applyConfig(r)
 	}
-	if c.rules == nil {
+	if c.usageConfig == nil {
 		return
 	}
-	lasted := c.now().Sub(c.begun)
-	if lasted < c.rules.window {
+	elapsed := c.now().Sub(c.windowStart)
+	if elapsed < c.usageConfig.window {
 		return
 	}
-	c.last = Window{}
-	if lasted <= 2*c.rules.window {
-		c.last = Window{c.live.counts(), c.samples, lasted}
-		for i := range c.last.Keys {
-			k := &c.last.Keys[i]
-			k.Least = uint64(1000 * float64(k.Least) / c.rules.part / lasted.Seconds())
+	c.lastWindow = Window{}
+	if elapsed <= 2*c.usageConfig.window {
+		c.lastWindow = Window{c.usage.counts(), c.samples, elapsed}
+		for i := range c.lastWindow.Keys {
+			k := &c.lastWindow.Keys[i]
+			k.Least = uint64(1000 * float64(k.Least) / c.usageConfig.sampleRate / elapsed.Seconds())
 		}
 	}
-	c.begin()
+	c.startWindow()
 }
 
-// Add counts the keys of a command that was answered, for what Wants has returned. They are at these places of the arguments.
-func (c *Counter) Add(counts uint32, db int, args [][]byte, places []int, cost Cost) {
-	if len(places) == 0 {
+// Add records a completed command in the modes that Wants returned. keyIndexes holds the positions of its keys in args.
+func (c *Counter) Add(modes uint32, db int, args [][]byte, keyIndexes []int, cost Cost) {
+	if len(keyIndexes) == 0 {
 		return
 	}
-	if counts&Used != 0 {
-		c.addUse(db, args, places)
+	if modes&Used != 0 {
+		c.addUse(db, args, keyIndexes)
 	}
-	if counts&Charged != 0 {
-		c.addCost(args, places, cost)
+	if modes&Charged != 0 {
+		c.addCost(args, keyIndexes, cost)
 	}
 }
 
-func (c *Counter) addUse(db int, args [][]byte, places []int) {
+func (c *Counter) addUse(db int, args [][]byte, keyIndexes []int) {
 	c.samples++
-	for _, i := range places {
-		if len(args[i]) <= mostKeyBytes {
-			c.live.add(db, args[i], 1)
+	for _, i := range keyIndexes {
+		if len(args[i]) <= maxKeyBytes {
+			c.usage.add(db, args[i], 1)
 		}
 	}
 }
 
-// addCost counts what a command has cost, for the session that runs.
-func (c *Counter) addCost(args [][]byte, places []int, cost Cost) {
+// addCost adds a command's cost to the current session, divided evenly among its keys.
+func (c *Counter) addCost(args [][]byte, keyIndexes []int, cost Cost) {
 	x := c.settings.session.Load()
 	if x == nil {
 		return
 	}
 	if c.session != x {
 		c.session, c.cost = x, SessionCost{}
-		c.cpu, c.net = newSummary(roomFor(x.Most)), newSummary(roomFor(x.Most))
-		c.sessionSampler.draw(1 / float64(x.Ratio))
+		c.cpu, c.net = newSummary(capacityFor(x.Most)), newSummary(capacityFor(x.Most))
+		c.sessionSampler.drawSkip(1 / float64(x.Ratio))
 	}
 	c.cost.All.add(cost)
-	if x.chosen != nil && !x.chosen[keyspace.Slot(args[places[0]])] {
+	if x.selectedSlots != nil && !x.selectedSlots[keyspace.Slot(args[keyIndexes[0]])] {
 		return
 	}
 	c.cost.Slots.add(cost)
@@ -196,9 +198,9 @@ func (c *Counter) addCost(args [][]byte, places []int, cost Cost) {
 		return
 	}
 	c.cost.Sampled.add(cost)
-	n := uint64(len(places))
-	for _, i := range places {
-		if len(args[i]) > mostKeyBytes {
+	n := uint64(len(keyIndexes))
+	for _, i := range keyIndexes {
+		if len(args[i]) > maxKeyBytes {
 			continue
 		}
 		if x.CPU {
@@ -210,10 +212,10 @@ func (c *Counter) addCost(args [][]byte, places []int, cost Cost) {
 	}
 }
 
-// LastWindow returns the last window that has ended.
+// LastWindow returns the last completed window.
 func (c *Counter) LastWindow() Window {
 	c.Turn()
-	return c.last
+	return c.lastWindow
 }
 
 // Reset drops all counts.
@@ -222,7 +224,7 @@ func (c *Counter) Reset() {
 	c.Turn()
 }
 
-// Share returns what the loop has counted for a session.
+// Share returns this event loop's results for the session x.
 func (c *Counter) Share(x *Session) Share {
 	if c.session != x {
 		return Share{}

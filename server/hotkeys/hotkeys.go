@@ -1,11 +1,11 @@
-// Package hotkeys counts which keys are used most, for HOTKEYS, INFO and the console. It counts in two ways: all the time, by how often
-// a key is used (hotkeys-top-k), and in a session between HOTKEYS START and STOP, by what the commands cost.
+// Package hotkeys tracks the most used keys, for HOTKEYS, INFO and the console. It has two modes: continuous tracking
+// by access frequency (hotkeys-top-k), and tracking by command cost in a session between HOTKEYS START and STOP.
 //
-//	hotkeys.go   Settings: what all event loops count
-//	counter.go   Counter: what one event loop has counted, a sample of the commands that it has answered
-//	summary.go   the keys with the greatest sums, in bounded room
+//	hotkeys.go   Settings: the configuration that all event loops share
+//	counter.go   Counter: the statistics of one event loop, from a sample of its commands
+//	summary.go   the keys with the highest sums, in bounded memory
 //
-// While nothing is counted, a command pays for one load.
+// While both modes are off, the overhead is one atomic load per command.
 package hotkeys
 
 import (
@@ -15,114 +15,116 @@ import (
 	"github.com/larder-db/larder/engine/front"
 )
 
-// Settings say what is counted. All event loops share them.
+// Settings configures tracking. All event loops share one instance.
 type Settings struct {
-	counts  atomic.Uint32 // Used and Cost: what is counted now
-	rules   atomic.Pointer[rules]
-	session atomic.Pointer[Session]
+	modes       atomic.Uint32 // the active modes: Used, Charged, both or 0
+	usageConfig atomic.Pointer[usageConfig]
+	session     atomic.Pointer[Session]
 }
 
-// rules are those of the directives.
-type rules struct {
-	most   int
-	part   float64 // of all commands
-	window time.Duration
+// usageConfig holds the values of the hotkeys-* directives.
+type usageConfig struct {
+	topK       int
+	sampleRate float64 // fraction of commands that are sampled
+	window     time.Duration
 }
 
-// These flags say which statistics count a command.
+// Tracking modes, as bit flags.
 const (
-	Used    = 1 << iota // by how often: hotkeys-top-k
-	Charged             // by its cost: HOTKEYS START
+	Used    = 1 << iota // by access frequency: hotkeys-top-k
+	Charged             // by cost: HOTKEYS START
 )
 
-// Session is what HOTKEYS START asks for. It stays, with what was counted, until RESET.
+// Session holds the options of HOTKEYS START. It is kept, with its results, until HOTKEYS RESET.
 type Session struct {
 	CPU, Net bool
 	Most     int
-	Ratio    int           // one command in so many is counted
-	Slots    []uint16      // ascending; nil: all
-	Duration time.Duration // 0: until STOP
+	Ratio    int           // one in Ratio commands is sampled
+	Slots    []uint16      // ascending; nil means all slots
+	Duration time.Duration // 0 means until HOTKEYS STOP
 	Begun    time.Time
-	// System and User are the seconds of a processor that the process had used by then.
+	// System and User are the CPU seconds that the process had used when the session began.
 	System, User float64
 
-	chosen *[front.Slots]bool // nil: all
-	ended  atomic.Int64       // how long it took, time.Duration; 0: it runs
+	selectedSlots *[front.Slots]bool // nil means all slots
+	finalDuration atomic.Int64       // a time.Duration; 0 while the session is running
 }
 
-// Configure has keys counted as the directives say: the most used ones, by a part of all commands, in windows of this length. With most 0 none are.
-func (s *Settings) Configure(most int, part float64, window time.Duration) {
-	var r *rules
-	if most > 0 {
-		r = &rules{most, part, window}
+// Configure tracks the topK most used keys per window, sampling the fraction sampleRate of all commands. A topK of 0
+// disables this mode.
+func (s *Settings) Configure(topK int, sampleRate float64, window time.Duration) {
+	var r *usageConfig
+	if topK > 0 {
+		r = &usageConfig{topK, sampleRate, window}
 	}
-	s.rules.Store(r)
-	s.update()
+	s.usageConfig.Store(r)
+	s.updateModes()
 }
 
-// update sets counts. Of several callers at once, the last one sees the changes of all.
-func (s *Settings) update() {
+// updateModes recomputes modes. It retries until the value is stable, so that concurrent callers cannot leave a stale
+// one.
+func (s *Settings) updateModes() {
 	for {
-		now := s.wanted()
-		if s.counts.Store(now); now == s.wanted() {
+		modes := s.activeModes()
+		if s.modes.Store(modes); modes == s.activeModes() {
 			return
 		}
 	}
 }
 
-func (s *Settings) wanted() (counts uint32) {
-	if s.rules.Load() != nil {
-		counts |= Used
+func (s *Settings) activeModes() (modes uint32) {
+	if s.usageConfig.Load() != nil {
+		modes |= Used
 	}
-	if x := s.session.Load(); x != nil && x.ended.Load() == 0 {
-		counts |= Charged
+	if x := s.session.Load(); x != nil && x.finalDuration.Load() == 0 {
+		modes |= Charged
 	}
-	return counts
+	return modes
 }
 
-// Session returns the session that was started last; nil: there is none. It ends the session if its time is over.
+// Session returns the most recent session, or nil. It ends the session if its duration has elapsed.
 func (s *Settings) Session() *Session {
 	x := s.session.Load()
-	if x != nil && x.Duration > 0 && x.ended.Load() == 0 && time.Since(x.Begun) >= x.Duration {
+	if x != nil && x.Duration > 0 && x.finalDuration.Load() == 0 && time.Since(x.Begun) >= x.Duration {
 		s.end(x, x.Duration)
 	}
 	return x
 }
 
-// Start begins a session, unless one runs.
+// Start starts a session. It returns false if another one is running.
 func (s *Settings) Start(x *Session) bool {
 	old := s.Session()
-	if old != nil && old.ended.Load() == 0 {
+	if old != nil && old.finalDuration.Load() == 0 {
 		return false
 	}
 	if x.Slots != nil {
-		x.chosen = new([front.Slots]bool)
+		x.selectedSlots = new([front.Slots]bool)
 		for _, slot := range x.Slots {
-			x.chosen[slot] = true
+			x.selectedSlots[slot] = true
 		}
 	}
 	ok := s.session.CompareAndSwap(old, x)
-	s.update()
+	s.updateModes()
 	return ok
 }
 
-// Stop ends the session; false: none runs.
+// Stop ends the running session. It returns false if there is none.
 func (s *Settings) Stop() bool {
 	x := s.Session()
 	return x != nil && s.end(x, time.Since(x.Begun))
 }
 
-func (s *Settings) end(x *Session, took time.Duration) bool {
-	defer s.update()
-	return x.ended.CompareAndSwap(0, int64(max(took, 1)))
+func (s *Settings) end(x *Session, elapsed time.Duration) bool {
+	defer s.updateModes()
+	return x.finalDuration.CompareAndSwap(0, int64(max(elapsed, 1)))
 }
 
-// Forget drops a session that has ended, with its counts.
+// Forget discards a finished session and its results.
 func (s *Settings) Forget(x *Session) { s.session.CompareAndSwap(x, nil) }
 
-// Took returns how long the session has taken, and whether it still runs.
-func (x *Session) Took() (d time.Duration, runs bool) {
-	if d = time.Duration(x.ended.Load()); d > 0 {
+// Took returns the session's elapsed time, and whether it is still running.
+func (x *Session) Took() (d time.Duration, running bool) {
+	if d = time.Duration(x.finalDuration.Load()); d > 0 {
 		return d, false
 	}
 	return time.Since(x.Begun), true

@@ -7,18 +7,18 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// summary keeps those keys that have the greatest part of a sum, in bounded room (the Space-Saving algorithm of Metwally, Agrawal and
-// El Abbadi). A key that is new takes the place of the one with the least, and that one's sum as its own possible error. So no key is said
-// to have more than it has: Least leaves the error out. Most keys that come once are not seen again soon, and to let each of them in would
-// be most of the work. So once all room is taken, a key has to come twice.
+// summary tracks the keys with the highest sums in bounded memory, with the Space-Saving algorithm of Metwally, Agrawal
+// and El Abbadi. A new key replaces the key with the lowest sum, and inherits that sum as its error bound. Count.Least
+// excludes the error, so it never overestimates. Most keys do not recur soon, and admitting them all would dominate the
+// cost, so a full summary admits a key only on its second occurrence.
 type summary struct {
-	room     int
-	seenOnce []uint32 // parts of hashes of keys that came once; nil: there is room
+	capacity int
+	seenOnce []uint32 // fingerprints of recently seen keys; nil until the summary is full
 	byKey    map[dbKey]*entry
-	heap     []*entry // the least sum first
+	heap     []*entry // min-heap by sum
 }
 
-// dbKey is a key of a database.
+// dbKey identifies a key across databases.
 type dbKey struct {
 	db  int
 	key string
@@ -26,19 +26,19 @@ type dbKey struct {
 
 type entry struct {
 	dbKey
-	sum, error uint64
-	at         int // in the heap
+	sum, maxError uint64
+	heapIndex     int
 }
 
-// Count is a key and at least how much it has of a sum.
+// Count holds a key and a lower bound of its sum.
 type Count struct {
 	DB    int
 	Key   string
 	Least uint64
 }
 
-func newSummary(room int) *summary {
-	return &summary{room: room, byKey: map[dbKey]*entry{}}
+func newSummary(capacity int) *summary {
+	return &summary{capacity: capacity, byKey: map[dbKey]*entry{}}
 }
 
 // add adds to a key's sum. The key is cloned if it is kept.
@@ -49,81 +49,81 @@ func (s *summary) add(db int, key []byte, n uint64) {
 	c := s.byKey[dbKey{db, string(key)}]
 	switch {
 	case c != nil:
-	case len(s.heap) < s.room:
-		c = &entry{dbKey: dbKey{db, string(key)}, at: len(s.heap)}
+	case len(s.heap) < s.capacity:
+		c = &entry{dbKey: dbKey{db, string(key)}, heapIndex: len(s.heap)}
 		s.byKey[c.dbKey] = c
 		s.heap = append(s.heap, c)
-		s.rise(c) // with nothing yet, it stands first
+		s.siftUp(c) // its sum is still 0, so it becomes the root
 	case !s.seenBefore(key):
 		return
 	default:
 		c = s.heap[0]
 		delete(s.byKey, c.dbKey)
-		c.db, c.key, c.error = db, string(key), c.sum
+		c.db, c.key, c.maxError = db, string(key), c.sum
 		s.byKey[c.dbKey] = c
 	}
 	c.sum += n
-	s.sink(c)
+	s.siftDown(c)
 }
 
-// seenBefore returns whether a key was added lately, and remembers it.
+// seenBefore reports whether a key was seen recently, and records its fingerprint.
 func (s *summary) seenBefore(key []byte) bool {
 	if s.seenOnce == nil {
-		s.seenOnce = make([]uint32, 8*s.room)
+		s.seenOnce = make([]uint32, 8*s.capacity)
 	}
 	h := xxh3.Hash(key)
-	at := &s.seenOnce[h%uint64(len(s.seenOnce))]
-	before := *at == uint32(h>>32)
-	*at = uint32(h >> 32)
-	return before
+	slot := &s.seenOnce[h%uint64(len(s.seenOnce))]
+	seen := *slot == uint32(h>>32)
+	*slot = uint32(h >> 32)
+	return seen
 }
 
-func (s *summary) rise(c *entry) {
-	for c.at > 0 {
-		above := s.heap[(c.at-1)/2]
-		if above.sum <= c.sum {
+func (s *summary) siftUp(c *entry) {
+	for c.heapIndex > 0 {
+		parent := s.heap[(c.heapIndex-1)/2]
+		if parent.sum <= c.sum {
 			return
 		}
-		s.swap(above, c)
+		s.swap(parent, c)
 	}
 }
 
-func (s *summary) sink(c *entry) {
+func (s *summary) siftDown(c *entry) {
 	for {
-		i := 2*c.at + 1
+		i := 2*c.heapIndex + 1
 		if i >= len(s.heap) {
 			return
 		}
-		below := s.heap[i]
-		if i+1 < len(s.heap) && s.heap[i+1].sum < below.sum {
-			below = s.heap[i+1]
+		child := s.heap[i]
+		if i+1 < len(s.heap) && s.heap[i+1].sum < child.sum {
+			child = s.heap[i+1]
 		}
-		if below.sum >= c.sum {
+		if child.sum >= c.sum {
 			return
 		}
-		s.swap(c, below)
+		s.swap(c, child)
 	}
 }
 
-func (s *summary) swap(above, below *entry) {
-	above.at, below.at = below.at, above.at
-	s.heap[above.at], s.heap[below.at] = above, below
+func (s *summary) swap(parent, child *entry) {
+	parent.heapIndex, child.heapIndex = child.heapIndex, parent.heapIndex
+	s.heap[parent.heapIndex], s.heap[child.heapIndex] = parent, child
 }
 
-// counts lists all that is kept.
+// counts returns all tracked keys, unsorted.
 func (s *summary) counts() []Count {
 	if s == nil {
 		return nil
 	}
 	list := make([]Count, len(s.heap))
 	for i, c := range s.heap {
-		list[i] = Count{c.db, c.key, c.sum - c.error}
+		list[i] = Count{c.db, c.key, c.sum - c.maxError}
 	}
 	return list
 }
 
-// Merge adds up the counts of several loops, and returns the keys with the greatest sums, the greatest first.
-func Merge(most int, lists ...[]Count) []Count {
+// Merge adds up the counts of several event loops, and returns the topK keys in descending order of their sums.
+func Merge(topK int, lists ...[]Count) []Count {
 	sums := map[dbKey]uint64{}
 	for _, list := range lists {
 		for _, c := range list {
@@ -137,5 +137,5 @@ func Merge(most int, lists ...[]Count) []Count {
 	slices.SortFunc(all, func(a, b Count) int {
 		return cmp.Or(cmp.Compare(b.Least, a.Least), cmp.Compare(a.DB, b.DB), cmp.Compare(a.Key, b.Key))
 	})
-	return all[:min(most, len(all))]
+	return all[:min(topK, len(all))]
 }

@@ -33,7 +33,7 @@ func TestSamplerTakesItsPart(t *testing.T) {
 	t.Parallel()
 	for _, part := range []float64{1, 0.5, 0.01} {
 		var s sampler
-		s.draw(part)
+		s.drawSkip(part)
 		const n = 1_000_000
 		taken := 0
 		for range n {

@@ -11,8 +11,8 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// collector makes metrics from the fields of INFO, at each scrape: nothing is counted for it alone. It implements
-// prometheus.Collector. Its metrics depend on the server's commands and databases, so Describe sends none.
+// collector implements prometheus.Collector. It derives its metrics from INFO at each scrape, and keeps no counters of
+// its own. The set of metrics depends on the server's commands and databases, so Describe sends none.
 type collector struct{ source Source }
 
 func (c collector) Describe(chan<- *prometheus.Desc) {}
@@ -34,7 +34,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 		s.fields[field] = value
 		s.field(section, field, value)
 	}
-	s.sums()
+	s.sendDerived()
 	s.send("redis_slowlog_length", "Number of entries in the slow log.", prometheus.GaugeValue, float64(c.source.SlowLog()), nil)
 	for _, x := range s.list {
 		to <- x.metric()
@@ -46,14 +46,14 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
-// scrape is one scrape.
+// scrape holds the state of one call of Collect.
 type scrape struct {
-	fields map[string]string // of INFO
+	fields map[string]string // INFO's values, by field name
 	list   []*series
 	known  map[string]*series // by name and labels
 }
 
-// series is a name with its labels, and the value to send. Prometheus takes each series once.
+// series is a metric name with its labels and value. Prometheus rejects duplicate series.
 type series struct {
 	name, help     string
 	kind           prometheus.ValueType
@@ -70,8 +70,8 @@ func (x *series) metric() prometheus.Metric {
 	return m
 }
 
-// add takes another value of the same series. Clients and other nodes choose some labels, and may choose equal ones: errors of one code are added
-// up, and of replicas behind one address the one that is furthest behind counts.
+// add merges a duplicate value into the series. Duplicates occur because clients and other nodes choose some labels.
+// Error counts with the same code are summed; among replicas with the same address, the one that lags most is reported.
 func (x *series) add(value float64) {
 	switch {
 	case x.kind == prometheus.CounterValue:
@@ -91,7 +91,7 @@ func (s *scrape) send(name, help string, kind prometheus.ValueType, value float6
 	for _, l := range labels {
 		text := labelText(l.value)
 		x.labels, x.values = append(x.labels, l.name), append(x.values, text)
-		key += "\xff" + text // which no text has
+		key += "\xff" + text // the separator cannot occur in valid UTF-8
 	}
 	if same := s.known[key]; same != nil {
 		same.add(value)
@@ -101,7 +101,8 @@ func (s *scrape) send(name, help string, kind prometheus.ValueType, value float6
 	s.list = append(s.list, x)
 }
 
-// labelText makes valid UTF-8 of any bytes, and different texts of different ones: a byte that is none is written as \xff, and a backslash twice.
+// labelText converts arbitrary bytes to valid UTF-8, keeping distinct values distinct: an invalid byte is escaped as in
+// \xff, and a backslash is doubled.
 func labelText(value string) string {
 	if utf8.ValidString(value) && !strings.Contains(value, `\`) {
 		return value
@@ -122,7 +123,7 @@ func labelText(value string) string {
 	return text.String()
 }
 
-// number reads a value of INFO.
+// number parses the value of an INFO field.
 func number(value string) (n float64, ok bool) {
 	switch value {
 	case "ok":
@@ -134,14 +135,14 @@ func number(value string) (n float64, ok bool) {
 	return n, err == nil
 }
 
-func (s *scrape) named(prefix string, m metric, field string, n float64) {
+func (s *scrape) sendField(prefix string, m metric, field string, n float64) {
 	if m.scale != 0 {
 		n *= m.scale
 	}
 	s.send(prefix+m.name, m.helpText(field), m.kind, n, nil)
 }
 
-// field sends what a line of INFO tells.
+// field sends the metrics for one line of INFO.
 func (s *scrape) field(section, field, value string) {
 	switch {
 	case section == "Commandstats":
@@ -196,20 +197,20 @@ func (s *scrape) field(section, field, value string) {
 		return
 	}
 	if m, known := redisNames[field]; known {
-		s.named("redis_", m, field, n)
+		s.sendField("redis_", m, field, n)
 	} else if m, known := larderNames[field]; known && !isAbsent(field, n) {
-		s.named("larder_", m, field, n)
+		s.sendField("larder_", m, field, n)
 	} else if state, ok := strings.CutPrefix(field, "cache_fetched_"); ok {
 		s.send("larder_cache_fetch_total", "Number of CACHE.FETCH replies, by state.", prometheus.CounterValue, n, []label{{"cluster", s.fields["larder_cluster"]}, {"state", state}})
 	}
 }
 
-// isAbsent says that a field stands for something that does not exist: a backup, or a certificate.
+// isAbsent reports whether a field's value means that there is no backup or no certificate.
 func isAbsent(field string, n float64) bool {
 	return n < 0 && strings.HasPrefix(field, "backup_") || n == 0 && field == "tls_certificate_expires"
 }
 
-// parts reads name=value,name=value.
+// parts parses a list of the form name=value,name=value.
 func parts(value string) map[string]string {
 	all := map[string]string{}
 	for part := range strings.SplitSeq(value, ",") {
@@ -221,7 +222,7 @@ func parts(value string) map[string]string {
 }
 
 func (s *scrape) command(field, value string) {
-	cmd, of := []label{{"cmd", strings.TrimPrefix(field, "cmdstat_")}}, parts(value)
+	cmd, values := []label{{"cmd", strings.TrimPrefix(field, "cmdstat_")}}, parts(value)
 	for _, p := range []struct {
 		part, name, help string
 		scale            float64
@@ -231,14 +232,14 @@ func (s *scrape) command(field, value string) {
 		{"rejected_calls", "redis_commands_rejected_calls_total", "Number of calls rejected before execution, by command.", 1},
 		{"failed_calls", "redis_commands_failed_calls_total", "Number of calls that failed during execution, by command.", 1},
 	} {
-		if n, ok := number(of[p.part]); ok {
+		if n, ok := number(values[p.part]); ok {
 			s.send(p.name, p.help, prometheus.CounterValue, n*p.scale, cmd)
 		}
 	}
 }
 
 func (s *scrape) database(field, value string) {
-	db, of := []label{{"db", field}}, parts(value)
+	db, values := []label{{"db", field}}, parts(value)
 	for _, p := range []struct {
 		part, name, help string
 		scale            float64
@@ -247,7 +248,7 @@ func (s *scrape) database(field, value string) {
 		{"expires", "redis_db_keys_expiring", "Number of keys with a TTL, by database.", 1},
 		{"avg_ttl", "redis_db_avg_ttl_seconds", "Average TTL of the keys that have one, by database.", millis},
 	} {
-		if n, ok := number(of[p.part]); ok {
+		if n, ok := number(values[p.part]); ok {
 			s.send(p.name, p.help, prometheus.GaugeValue, n*p.scale, db)
 		}
 	}
@@ -256,38 +257,38 @@ func (s *scrape) database(field, value string) {
 const replicaOffset = "redis_connected_slave_offset_bytes"
 
 func (s *scrape) replica(value string) {
-	of := parts(value)
-	who := []label{{"slave_ip", of["ip"]}, {"slave_port", of["port"]}, {"slave_state", of["state"]}}
-	if n, ok := number(of["offset"]); ok {
+	values := parts(value)
+	who := []label{{"slave_ip", values["ip"]}, {"slave_port", values["port"]}, {"slave_state", values["state"]}}
+	if n, ok := number(values["offset"]); ok {
 		s.send(replicaOffset, "Replication offset of each replica.", prometheus.GaugeValue, n, who)
 	}
-	if n, ok := number(of["lag"]); ok && n >= 0 {
+	if n, ok := number(values["lag"]); ok && n >= 0 {
 		s.send("redis_connected_slave_lag_seconds", "Seconds since the last contact with each replica.", prometheus.GaugeValue, n, who)
 	}
 }
 
 func (s *scrape) shard(id, value string) {
-	shard, of, leads := []label{{"cluster", s.fields["larder_cluster"]}, {"shard", id}}, parts(value), 0.0
-	if of["state"] == "leader" {
+	shard, values, leads := []label{{"cluster", s.fields["larder_cluster"]}, {"shard", id}}, parts(value), 0.0
+	if values["state"] == "leader" {
 		leads = 1
 	}
 	s.send("larder_shard_leader", "Whether this node leads the shard.", prometheus.GaugeValue, leads, shard)
 	for part, m := range shardNames {
-		if n, ok := number(of[part]); ok {
+		if n, ok := number(values[part]); ok {
 			s.send(m.name, m.help, m.kind, n, shard)
 		}
 	}
 }
 
-// sums sends what several fields tell together.
-func (s *scrape) sums() {
+// sendDerived sends the metrics that are derived from INFO as a whole.
+func (s *scrape) sendDerived() {
 	info := []label{}
 	for _, field := range []string{"role", "redis_version", "redis_build_id", "redis_mode", "os", "maxmemory_policy", "tcp_port", "run_id", "process_id", "master_replid"} {
 		info = append(info, label{field, s.fields[field]})
 	}
 	s.send("redis_instance_info", "Information about the server, in labels; always 1.", prometheus.GaugeValue, 1, info)
 	s.send("larder_info", "Larder's version and the cluster ID, in labels; always 1.", prometheus.GaugeValue, 1, []label{{"version", s.fields["larder_version"]}, {"cluster", s.fields["larder_cluster"]}})
-	if n, ok := number(s.fields["mem_fragmentation_ratio"]); ok { // as some dashboards call it
+	if n, ok := number(s.fields["mem_fragmentation_ratio"]); ok { // some dashboards use this name
 		s.send("redis_memory_fragmentation_ratio", "Value of mem_fragmentation_ratio in INFO.", prometheus.GaugeValue, n, nil)
 	}
 	if n, ok := number(s.fields["maxmemory"]); ok {
@@ -313,7 +314,7 @@ func (s *scrape) sums() {
 	}
 }
 
-// histogram is how long the calls of a command have taken.
+// histogram returns the latency histogram of a command.
 func histogram(c *Command) prometheus.Metric {
 	buckets, sum := map[float64]uint64{}, uint64(0)
 	for class, n := range c.Histogram[:len(c.Histogram)-1] {

@@ -1,8 +1,8 @@
-// Package metrics tells other programs how a server fares, over HTTP and without a password:
+// Package metrics serves a server's metrics and health checks over HTTP, without authentication:
 //
-//	/metrics  for Prometheus: names.go says what is called how
-//	/livez    whether a restart would help: only then it fails
-//	/readyz   whether clients should be sent here; ?verbose lists the checks, and ?exclude=NAME leaves one out
+//	/metrics  Prometheus metrics, whose names are in names.go
+//	/livez    liveness: fails only if a restart would help
+//	/readyz   readiness for clients; ?verbose lists the checks, and ?exclude=NAME skips one
 package metrics
 
 import (
@@ -19,57 +19,57 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// Source is where all of it comes from. Its functions are called by many goroutines, and may wait for the event loops.
+// Source provides the data for the endpoints. Its functions are called concurrently, and may wait for the event loops.
 type Source struct {
 	Info     func() string // all sections of INFO, and in a cluster CLUSTER INFO's fields
 	Commands func() []Command
 	SlowLog  func() int
-	Stuck    func() string // what has stopped for good; "": nothing has
+	Stuck    func() string // describes a permanently stalled component, or returns ""
 	Ready    func() []Check
 }
 
-// Command is how long the calls of a command have taken.
+// Command holds the latency distribution of a command.
 type Command struct {
 	Name string
 	session.CommandStat
 }
 
-// Check is a condition for being ready.
+// Check is the result of one health check.
 type Check struct {
 	Name  string
-	Fault string // why it is not met; "": it is
-	Asked bool   // it counts only where ?NAME asks for it
+	Fault string // reason for the failure, or "" if the check passed
+	Asked bool   // the check applies only if the request has the parameter ?NAME
 
 	Warning string // a problem that is always shown, but does not fail the check
 }
 
 const (
-	scrapesAtOnce = 4
-	scrapeWithin  = 10 * time.Second
+	maxConcurrentScrapes = 4
+	scrapeTimeout        = 10 * time.Second
 )
 
-// Handler answers the paths of the package.
+// Handler returns the handler for the package's endpoints.
 func Handler(s Source) http.Handler {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collector{s}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(r, promhttp.HandlerOpts{
-		MaxRequestsInFlight: scrapesAtOnce, Timeout: scrapeWithin,
-		ErrorHandling: promhttp.ContinueOnError, Registry: r, // a faulty series is left out, and counted
+		MaxRequestsInFlight: maxConcurrentScrapes, Timeout: scrapeTimeout,
+		ErrorHandling: promhttp.ContinueOnError, Registry: r, // an invalid series is omitted and counted
 	}))
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, r *http.Request) {
 		check := Check{Name: "moves"}
-		if what := s.Stuck(); what != "" {
-			check.Fault = what + " has stopped"
+		if component := s.Stuck(); component != "" {
+			check.Fault = component + " has stopped"
 		}
-		answer(w, r, "livez", []Check{check})
+		writeChecks(w, r, "livez", []Check{check})
 	})
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { answer(w, r, "readyz", s.Ready()) })
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { writeChecks(w, r, "readyz", s.Ready()) })
 	return mux
 }
 
-// answer tells the outcome of checks as Kubernetes does.
-func answer(w http.ResponseWriter, r *http.Request, name string, checks []Check) {
+// writeChecks responds with the results of checks, in the format of Kubernetes health endpoints.
+func writeChecks(w http.ResponseWriter, r *http.Request, name string, checks []Check) {
 	q := r.URL.Query()
 	ready, verbose, text := true, q.Has("verbose"), strings.Builder{}
 	for _, c := range checks {

@@ -1,4 +1,4 @@
-// Package crashtest lets tests stop the machine at every operation on files, or have every one fail.
+// Package crashtest simulates a machine crash, or injects an error, at each file system operation of a test.
 package crashtest
 
 import (
@@ -10,61 +10,62 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// Kept is how much of what was not synced a crash leaves on the disk, in percent: nothing, all, and parts drawn at random,
-// in any order, blocks of files as well as names. A name that was removed is back unless its folder was synced. Under the
-// race detector tests look at every tenth crash only: seven of them, so that all have a turn.
+// Kept lists the percentages of unsynced data that survive a simulated crash. The surviving file blocks and directory
+// entries are chosen at random, regardless of write order. A removed entry reappears unless its directory was synced.
+// Under the race detector, tests check only every tenth crash; the list has seven elements so that each is still used.
 var Kept = []int{0, 100, 20, 50, 50, 80, 35}
 
-// Crash is what is on the disk after one.
+// Crash is the state of the disk after a simulated crash.
 type Crash[S any] struct {
 	FS            *vfs.MemFS
-	Before, After S // what the test knew just before and just after the disk was copied
+	Before, After S // the test's state just before and just after the disk was cloned
 	What          string
 }
 
-// Crashes are those of one run.
+// Crashes collects the simulated crashes of one test run.
 type Crashes[S any] struct {
 	disk  *vfs.MemFS
 	state func() S
 	mu    struct {
 		sync.Mutex
-		points uint64
-		all    []Crash[S]
+		crashPoints uint64
+		all         []Crash[S]
 	}
 }
 
-// Watch returns a file system on disk which copies it before every operation that changes something. state is what the
-// test knows at a moment.
+// Watch wraps disk in a file system that records one crash per element of Kept before every write operation. state
+// returns the test's current state.
 func Watch[S any](disk *vfs.MemFS, state func() S) (vfs.FS, *Crashes[S]) {
 	c := &Crashes[S]{disk: disk, state: state}
-	return errorfs.Wrap(LockedLinks{disk, &c.mu.Mutex}, errorfs.InjectorFunc(c.copy)), c
+	return errorfs.Wrap(LockedLinks{disk, &c.mu.Mutex}, errorfs.InjectorFunc(c.recordCrashes)), c
 }
 
-// All lists the crashes.
+// All returns the recorded crashes.
 func (c *Crashes[S]) All() []Crash[S] { return c.mu.all }
 
-func (c *Crashes[S]) copy(op errorfs.Op) error {
+func (c *Crashes[S]) recordCrashes(op errorfs.Op) error {
 	if op.Kind.ReadOrWrite() != errorfs.OpIsWrite {
 		return nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.points++
+	c.mu.crashPoints++
 	for seed, kept := range Kept {
-		before := c.state() // what is there by then is in the copy
-		fs := Left(c.disk, kept, c.mu.points, uint64(seed))
+		before := c.state() // everything that is durable by now is in the clone
+		fs := Left(c.disk, kept, c.mu.crashPoints, uint64(seed))
 		c.mu.all = append(c.mu.all, Crash[S]{fs, before, c.state(),
-			fmt.Sprintf("crash %d.%d before %v of %s, %d%% kept", c.mu.points, seed, op.Kind, op.Path, kept)})
+			fmt.Sprintf("crash %d.%d before %v of %s, %d%% kept", c.mu.crashPoints, seed, op.Kind, op.Path, kept)})
 	}
 	return nil
 }
 
-// Left is a disk after a crash that leaves so much of what was not synced.
+// Left returns a clone of disk after a crash that preserves kept percent of the unsynced data.
 func Left(disk *vfs.MemFS, kept int, seed, stream uint64) *vfs.MemFS {
 	return disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rand.New(rand.NewPCG(seed, stream))})
 }
 
-// LockedLinks keeps MemFS from dead-locking: its Link takes a read lock twice, and CrashClone wants to write in between.
+// LockedLinks prevents a deadlock in MemFS: its Link acquires a read lock twice, and CrashClone may request the write
+// lock in between.
 type LockedLinks struct {
 	*vfs.MemFS
 	Mu *sync.Mutex
@@ -77,9 +78,9 @@ func (l LockedLinks) Link(from, to string) error {
 	return l.MemFS.Link(from, to)
 }
 
-// FailAt returns a file system on disk whose n-th operation fails, from 0 on, reads included. what says which that was; ""
-// if it has not come.
-func FailAt(disk vfs.FS, n int) (fs vfs.FS, what func() string) {
+// FailAt wraps disk in a file system whose n-th operation fails, counting from 0 and including reads. failedOp
+// describes that operation, or returns "" if it has not been reached.
+func FailAt(disk vfs.FS, n int) (fs vfs.FS, failedOp func() string) {
 	var mu sync.Mutex
 	count, failed := 0, ""
 	inject := func(op errorfs.Op) error {

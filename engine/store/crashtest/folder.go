@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// CopyFolder copies a folder on which others still work to one that is not there yet: what a crash at that moment leaves.
-// A store removes files behind its back, so it copies again until all of it is of one moment.
+// CopyFolder copies a directory that is in use to a new directory, to simulate a process crash. A store removes files
+// in the background, so CopyFolder retries until no file changes during the copy.
 func CopyFolder(to, from string) error {
 	var err error
 	for range 500 {
-		var before, after map[string]state
-		if before, err = listed(from); err == nil {
+		var before, after map[string]fileState
+		if before, err = statFiles(from); err == nil {
 			if err = os.CopyFS(to, os.DirFS(from)); err == nil {
-				after, err = listed(from)
+				after, err = statFiles(from)
 			}
 		}
 		if err == nil && maps.Equal(before, after) {
@@ -31,24 +31,24 @@ func CopyFolder(to, from string) error {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	return errors.Join(errors.New("the folder never rests"), err)
+	return errors.Join(errors.New("the directory changed during every attempt to copy it"), err)
 }
 
-type state struct {
+type fileState struct {
 	size    int64
-	changed time.Time
+	modTime time.Time
 }
 
-// listed has the state of each file.
-func listed(dir string) (map[string]state, error) {
-	files := map[string]state{}
+// statFiles returns the size and modification time of each file under dir.
+func statFiles(dir string) (map[string]fileState, error) {
+	files := map[string]fileState{}
 	return files, filepath.WalkDir(dir, func(name string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
 		}
 		info, err := e.Info()
 		if err == nil {
-			files[name] = state{info.Size(), info.ModTime()}
+			files[name] = fileState{info.Size(), info.ModTime()}
 		}
 		return err
 	})

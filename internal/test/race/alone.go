@@ -6,11 +6,11 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// Alone is the first step of a test that has only one goroutine work at a time. The race detector would find nothing in it, so
-// make test-all, which runs the package without it besides, skips the test there.
+// Alone marks a test without concurrency, and should be its first call. The race detector cannot find anything in such
+// a test, so it is skipped in the race stage of make test-all, which also runs the package without the detector.
 func Alone(t testing.TB) {
 	t.Helper()
 	if Enabled && long.All() {
-		t.Skip("one goroutine does it all: there is nothing to find for the race detector")
+		t.Skip("the test has no concurrency for the race detector to check")
 	}
 }

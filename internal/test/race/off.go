@@ -1,10 +1,10 @@
 //go:build !race
 
-// Package race tells tests whether the race detector runs, so that they do less under it.
+// Package race lets tests reduce their work when the race detector is enabled.
 package race
 
-// Enabled says that the race detector runs.
+// Enabled reports whether the race detector is enabled.
 const Enabled = false
 
-// Factor is by how much random runs are cut.
+// Factor is the divisor for the iteration counts of randomized tests.
 const Factor = 1

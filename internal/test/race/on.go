@@ -2,8 +2,9 @@
 
 package race
 
-// Enabled says that the race detector runs.
+// Enabled reports whether the race detector is enabled.
 const Enabled = true
 
-// Factor is by how much random runs are cut. Everything is some ten times slower, and pools forget at random.
+// Factor is the divisor for the iteration counts of randomized tests. Under the race detector, code runs about ten
+// times slower, and sync.Pool drops items at random.
 const Factor = 10

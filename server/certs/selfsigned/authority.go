@@ -15,40 +15,40 @@ import (
 	"time"
 )
 
-// Signer is an authority that signs certificates of nodes.
+// Signer is a certificate authority (CA) that issues node certificates.
 type Signer struct {
 	Certificate *x509.Certificate
 	key         *ecdsa.PrivateKey
 }
 
-// Authority makes an authority.
-func Authority(t testing.TB, name string, ends time.Time) Signer {
+// Authority creates a self-signed CA that expires at notAfter.
+func Authority(t testing.TB, name string, notAfter time.Time) Signer {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotBefore: ends.Add(-1000 * time.Hour), NotAfter: ends,
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotBefore: notAfter.Add(-1000 * time.Hour), NotAfter: notAfter,
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
 	return Signer{issue(t, template, template, &key.PublicKey, key), key}
 }
 
-// Renewed is the same authority with a certificate that ends at another time.
-func (s Signer) Renewed(t testing.TB, ends time.Time) Signer {
+// Renewed returns a CA with the same name and key, whose certificate expires at notAfter.
+func (s Signer) Renewed(t testing.TB, notAfter time.Time) Signer {
 	t.Helper()
 	template := *s.Certificate
-	template.SerialNumber, template.NotAfter = big.NewInt(2), ends
+	template.SerialNumber, template.NotAfter = big.NewInt(2), notAfter
 	return Signer{issue(t, &template, &template, &s.key.PublicKey, s.key), s.key}
 }
 
-// Sign makes a certificate for 127.0.0.1, as server and as client.
-func (s Signer) Sign(t testing.TB, ends time.Time) tls.Certificate {
+// Sign issues a server and client certificate for 127.0.0.1.
+func (s Signer) Sign(t testing.TB, notAfter time.Time) tls.Certificate {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(ends.UnixNano()), Subject: pkix.Name{CommonName: "node"}, NotBefore: ends.Add(-1000 * time.Hour), NotAfter: ends,
+	template := &x509.Certificate{SerialNumber: big.NewInt(notAfter.UnixNano()), Subject: pkix.Name{CommonName: "node"}, NotBefore: notAfter.Add(-1000 * time.Hour), NotAfter: notAfter,
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
 	leaf := issue(t, template, s.Certificate, &key.PublicKey, s.key)
@@ -68,7 +68,7 @@ func issue(t testing.TB, template, parent *x509.Certificate, public *ecdsa.Publi
 	return c
 }
 
-// Write puts a certificate and its key into two files, each at once.
+// Write writes a certificate and its key to two files, replacing each atomically.
 func Write(t testing.TB, c tls.Certificate, certFile, keyFile string) {
 	t.Helper()
 	der, err := x509.MarshalPKCS8PrivateKey(c.PrivateKey)

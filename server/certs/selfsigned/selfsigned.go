@@ -17,13 +17,13 @@ import (
 	"time"
 )
 
-// Identity is a certificate for 127.0.0.1 that signs itself, in two files of PEM.
+// Identity is a self-signed certificate for 127.0.0.1 and its key, in two PEM files.
 type Identity struct {
 	CertFile, KeyFile string
 	Pair              tls.Certificate
 }
 
-// New makes an identity. Its files last as long as the test.
+// New creates an identity. Its files are removed when the test ends.
 func New(t testing.TB, name string) Identity {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -45,8 +45,8 @@ func New(t testing.TB, name string) Identity {
 	if err != nil {
 		t.Fatal(err)
 	}
-	folder := t.TempDir()
-	id := Identity{CertFile: filepath.Join(folder, "cert.pem"), KeyFile: filepath.Join(folder, "key.pem")}
+	dir := t.TempDir()
+	id := Identity{CertFile: filepath.Join(dir, "cert.pem"), KeyFile: filepath.Join(dir, "key.pem")}
 	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: keyDER})
 	for file, text := range map[string][]byte{id.CertFile: certPEM, id.KeyFile: keyPEM} {
@@ -60,8 +60,8 @@ func New(t testing.TB, name string) Identity {
 	return id
 }
 
-// Trust is a client that trusts the identity alone, and shows one of its own if given.
-func (id Identity) Trust(t testing.TB, own ...tls.Certificate) *tls.Config {
+// Trust returns a client configuration that trusts only this identity, and presents clientCerts, if any.
+func (id Identity) Trust(t testing.TB, clientCerts ...tls.Certificate) *tls.Config {
 	t.Helper()
 	cert, err := x509.ParseCertificate(id.Pair.Certificate[0])
 	if err != nil {
@@ -69,5 +69,5 @@ func (id Identity) Trust(t testing.TB, own ...tls.Certificate) *tls.Config {
 	}
 	pool := x509.NewCertPool()
 	pool.AddCert(cert)
-	return &tls.Config{RootCAs: pool, Certificates: own}
+	return &tls.Config{RootCAs: pool, Certificates: clientCerts}
 }

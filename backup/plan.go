@@ -352,7 +352,7 @@ func (h *History) planFrom(b *Backup, t Target, mark *Mark) (*Plan, error) {
 }
 
 // ErrUnproven means that the newest backup cannot be rebuilt from an earlier one for comparison.
-var ErrUnproven = errors.New("nothing can be compared")
+var ErrUnproven = errors.New("the backups cannot be compared")
 
 // Proof returns the newest intact backup, and a plan that rebuilds its snapshots from the previous intact backup and
 // the archived log. Comparing the two verifies the log.

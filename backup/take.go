@@ -74,10 +74,10 @@ func (o *Options) EnsureDefaults() {
 // Validate returns an error that lists every invalid option.
 func (o *Options) Validate() (err error) {
 	if o.Clock == nil || o.Random == nil {
-		err = errors.New("backup options: no Clock, or no Random")
+		err = errors.New("backup options: Clock and Random must be set")
 	}
 	if o.PartSize < 1 || o.PartSize > MaxObject {
-		err = errors.Join(err, fmt.Errorf("backup options: parts of %d bytes", o.PartSize))
+		err = errors.Join(err, fmt.Errorf("backup options: PartSize is %d, but must be from 1 to %d", o.PartSize, MaxObject))
 	}
 	return err
 }

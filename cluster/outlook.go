@@ -20,10 +20,10 @@ func (r *Report) Outlook() string {
 	}
 	switch {
 	case len(o.oneShard) > 0:
-		fmt.Fprintf(&b, "%s, and so takes no commands while there are %d shards: remove those without slots (larder cluster remove-shard).",
+		fmt.Fprintf(&b, "%s, and so cannot serve commands while there are %d shards: remove those without slots (larder cluster remove-shard).",
 			sentenceFor(o.oneShard, "has cluster-enabled no", "have cluster-enabled no"), len(r.Groups)-1)
 	case len(o.stopped) > 0:
-		b.WriteString(sentenceFor(o.stopped, "takes no commands until a majority of its voters answers.", "take no commands until a majority of their voters answers."))
+		b.WriteString(sentenceFor(o.stopped, "cannot serve commands until a majority of its voters answers.", "cannot serve commands until a majority of their voters answers."))
 	case o.tolerated == 0 && o.soleVoter != "":
 		fmt.Fprintf(&b, "The loss of node %s stops %s, and its disk alone has all acknowledged writes: it is the only voter.", o.soleVoter, joinWords(o.fragile))
 	case o.tolerated == 0:

@@ -31,7 +31,7 @@ func (d *Document) Validate() error {
 	var f problems
 	f.check(isHexID(d.ClusterID), "the cluster's ID %.50q is not 40 hexadecimal digits", d.ClusterID)
 	f.check(d.ReplicationFactor >= 1 && d.ReplicationFactor <= MaxReplicas,
-		"the replication factor %d is not within 1 … %d", d.ReplicationFactor, MaxReplicas)
+		"the replication factor %d is not between 1 and %d", d.ReplicationFactor, MaxReplicas)
 	f.check(d.ReadReplicas >= 0 && d.totalReplicas() <= MaxReplicas, "%d read replicas and %d other replicas exceed the maximum of %d", d.ReadReplicas, d.ReplicationFactor, MaxReplicas)
 	f.check(len(d.Nodes) <= MaxNodes, "%d nodes, more than %d", len(d.Nodes), MaxNodes)
 	f.check(len(d.Shards) <= MaxShards, "%d shards, more than %d", len(d.Shards), MaxShards)
@@ -82,7 +82,7 @@ func (n *Node) validate(f *problems) {
 	f.check(n.Admin == "" || isAddress(n.Admin), "node %.50s: the admin address %.300q is not host:port", n.ID, n.Admin)
 	f.check(isPrintable(n.Zone), "node %.50s: the zone %.300q is not plain text of up to %d bytes", n.ID, n.Zone, MaxText)
 	f.check(isPrintable(n.Release), "node %.50s: the release %.300q is not plain text of up to %d bytes", n.ID, n.Release, MaxText)
-	f.check(n.FeatureLevel >= 1 && n.FeatureLevel <= 255, "node %.50s: the feature level %d is not within 1 … 255", n.ID, n.FeatureLevel)
+	f.check(n.FeatureLevel >= 1 && n.FeatureLevel <= 255, "node %.50s: the feature level %d is not between 1 and 255", n.ID, n.FeatureLevel)
 	f.check(slices.Contains([]NodeState{NodeUp, NodeDraining, NodeGone}, n.State), "node %.50s: unknown state %.50q", n.ID, n.State)
 }
 

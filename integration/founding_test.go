@@ -77,7 +77,7 @@ func TestAFolderWithAClusterOfOne(t *testing.T) {
 	args := later.args
 	later.args = func(port int) []string { return append(args(port), "--dir", s.dir) }
 	later.start()
-	later.awaitLog(t, "alone, and does not join")
+	later.awaitLog(t, "not joining the nodes in cluster-join")
 	later.awaitLog(t, s.dir)
 }
 

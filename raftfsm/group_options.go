@@ -230,7 +230,7 @@ func (o *Options) Validate() error {
 	need(o.Clock != nil, "no Clock")
 	need(o.Random != nil, "no Random")
 	need(o.Fatal != nil, "no Fatal")
-	need(o.MaxInFlight > 0 && o.MaxInFlight <= 1000, "MaxInFlight is not within 1 … 1000")
+	need(o.MaxInFlight > 0 && o.MaxInFlight <= 1000, "MaxInFlight is not between 1 and 1000")
 	need(o.MaxEntry > 0 && o.MaxEntry <= MaxEntry, "MaxEntry is not between 1 and the log's maximum entry size")
 	need(o.Timeouts.Stuck > 0 && o.Timeouts.Proposal > 0 && o.Timeouts.Proof > 0 && o.Timeouts.Disk > 0,
 		"a timeout is negative")

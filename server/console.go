@@ -40,9 +40,9 @@ func (srv *Server) installDefaultUserCheck() {
 		}
 		u := srv.host.NewLogin().User()
 		if u == nil {
-			return &cluster.Refusal{Status: http.StatusUnauthorized, Why: "the user default has a password: call as a user (LARDER_ADMIN_USER and " +
+			return &cluster.Refusal{Status: http.StatusUnauthorized, Why: "the default user has a password: authenticate as an ACL user (LARDER_ADMIN_USER and " +
 				"LARDER_ADMIN_PASSWORD for larder's commands), or run larder as root or the server's own user. " +
-				"To let every program on this machine call without credentials, set admin-trust-loopback yes"}
+				"To allow all local requests without credentials, set admin-trust-loopback yes"}
 		}
 		if why := srv.host.ForbidsAdmin(u, changes); why != "" {
 			return &cluster.Refusal{Status: http.StatusForbidden, Why: why}

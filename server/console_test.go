@@ -524,10 +524,10 @@ func TestAdminCallsWithoutCredentials(t *testing.T) {
 	ts, b := startWithConsole(t, "requirepass secret")
 	anonymous := []string{"Larder-Console", "", "Sec-Fetch-Site", ""}
 	for _, path := range []string{"/v1/status", "/v1/document", "/v1/shards/1/snapshot", "/openapi.json"} {
-		b.wants(http.StatusUnauthorized, "the user default has a password", "GET", path, "", anonymous...)
+		b.wants(http.StatusUnauthorized, "the default user has a password", "GET", path, "", anonymous...)
 	}
-	b.wants(http.StatusUnauthorized, "the user default has a password", "POST", "/v1/rebalance", "", anonymous...)
-	b.wants(http.StatusUnauthorized, "the user default has a password", "GET", "/v1/status", "", append(anonymous, "Authorization", "Bearer x")...)
+	b.wants(http.StatusUnauthorized, "the default user has a password", "POST", "/v1/rebalance", "", anonymous...)
+	b.wants(http.StatusUnauthorized, "the default user has a password", "GET", "/v1/status", "", append(anonymous, "Authorization", "Bearer x")...)
 
 	file := filepath.Join(ts.host.Config.Load().Dir, cluster.TokenFileName)
 	if about, err := os.Stat(file); err != nil || about.Mode() != 0o600 {

@@ -54,7 +54,7 @@ func TestReportIsReadable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if first, _, _ := strings.Cut(out.String(), "\n"); first != "Shard 1 takes no commands until a majority of its voters answers." {
+	if first, _, _ := strings.Cut(out.String(), "\n"); first != "Shard 1 cannot serve commands until a majority of its voters answers." {
 		t.Errorf("the first line says %q", first)
 	}
 	for _, want := range []string{"changing", "aaaaaaaa  h:1      -     up     yes      1       1      1.2.3", "meta ", "aaaaaaaa*", "bbbbbbbb+ (leaves) (silent) (7 behind)", "adds the new replica", "copying, paused", "1.5 MB  shard 2 has 1 of 3 voters"} {

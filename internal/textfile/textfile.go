@@ -13,8 +13,8 @@ import (
 )
 
 var (
-	errUTF32   = errors.New("it is in UTF-32: save it as UTF-8")
-	errNotText = errors.New("its encoding cannot be told, it is neither UTF-8 nor UTF-16: save it as UTF-8")
+	errUTF32   = errors.New("the file is encoded as UTF-32: save it as UTF-8")
+	errNotText = errors.New("the file's encoding is neither UTF-8 nor UTF-16: save it as UTF-8")
 )
 
 // maxKeyFileSize is the limit of ReadKeys, in bytes.

@@ -87,7 +87,7 @@ func (o *Options) Validate() error {
 	}
 	need(o.NodeID != nil, "no NodeID")
 	need(o.ClusterID != nil, "no ClusterID")
-	need(o.Port >= 0 && o.Port <= 65535, "Port is not within 0 … 65535")
+	need(o.Port >= 0 && o.Port <= 65535, "Port is not between 0 and 65535")
 	need(o.HandshakeTimeout > 0 && o.KeepAlive > 0, "a timeout is negative")
 	need(o.MaxHandshakes > 0, "MaxHandshakes is negative")
 	need(o.Secret != "" || o.TLS != nil, "neither a secret nor TLS: connections would not be authenticated")

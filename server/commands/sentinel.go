@@ -49,7 +49,7 @@ var sentinelRows = []session.Row{
 func sentinelRow(name string, arity int, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Row {
 	row := clientRow(name, arity, command.Admin, since, summary, func(c session.Client, args [][]byte, w *resp.Writer) {
 		if c.Host().Node.Clustered {
-			w.Error("ERR SENTINEL is for cluster-enabled no: with several shards, use a client for Redis Cluster")
+			w.Error("ERR SENTINEL requires cluster-enabled no: with several shards, use a client for Redis Cluster")
 			return
 		}
 		run(c, args, w)

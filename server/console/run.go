@@ -37,7 +37,7 @@ func (a *argument) UnmarshalJSON(text []byte) error {
 			return err
 		}
 		if coded.B64 == nil {
-			return errors.New(`an argument is a string or {"b64": "..."}`)
+			return errors.New(`an argument must be a string or {"b64": "..."}`)
 		}
 		*a = *coded.B64
 		return nil
@@ -47,7 +47,7 @@ func (a *argument) UnmarshalJSON(text []byte) error {
 		return err
 	}
 	if plain == nil {
-		return errors.New(`an argument is a string or {"b64": "..."}`)
+		return errors.New(`an argument must be a string or {"b64": "..."}`)
 	}
 	// Invalid UTF-8 is decoded as U+FFFD. Storing that would silently change the bytes.
 	const lost = "\uFFFD"

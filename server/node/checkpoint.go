@@ -294,7 +294,7 @@ func (sh *Shard) runCheckpoint(begun time.Time, kind checkpointKind) error {
 		n.log.Info("checkpoints succeed again: writes are accepted", "shard", sh.ID, "index", writes, "took", took)
 	}
 	if err != nil {
-		n.log.Error("checkpoint failed: the log still holds everything, but it grows, and writes are refused until one succeeds (stop-writes-on-bgsave-error); free disk space, or see the error", "shard", sh.ID, "error", err)
+		n.log.Error("checkpoint failed: no data is lost, but the log keeps growing, and writes are refused until one succeeds (stop-writes-on-bgsave-error); free disk space, or fix the reported error", "shard", sh.ID, "error", err)
 	} else {
 		n.log.Debug("checkpoint", "shard", sh.ID, "index", writes, "took", took)
 	}

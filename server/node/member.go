@@ -536,7 +536,7 @@ func (m *Member) start(known bool) (err error) {
 func (m *Member) warnIfAlone() {
 	v, view := m.node.config.Load(), m.View()
 	if v.Cluster.Join != "" && v.Cluster.Expect != 1 && view != nil && len(view.Document.Nodes) == 1 {
-		m.node.log.Warn("this node is alone, and does not join the nodes that cluster-join names: its data directory belongs to a cluster of its own. "+
+		m.node.log.Warn("not joining the nodes in cluster-join: this node's data directory belongs to a separate single-node cluster. "+
 			"To join them, stop the node, empty the directory (this deletes its data), and start it again", "dir", v.Dir)
 	}
 }
@@ -574,7 +574,7 @@ func (m *Member) openAdmin() error {
 	}
 	m.admin = &http.Server{Handler: m.node.withConsole(m.node.auditCalls(handler)), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10}
 	LimitVisitors(m.admin, WebFiles-WebFiles/4)
-	m.node.log.Info("the console is open", "url", "http://"+m.At.Admin+"/")
+	m.node.log.Info("serving the web console", "url", "http://"+m.At.Admin+"/")
 	m.running.Go(func() {
 		if err := m.admin.Serve(on); !errors.Is(err, http.ErrServerClosed) {
 			m.node.log.Error("the admin API has stopped", "error", err)

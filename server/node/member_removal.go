@@ -60,9 +60,9 @@ func rejectionAdvice(err error) string {
 	switch {
 	case errors.Is(err, peer.ErrOtherCluster):
 		return "a node of another cluster answers at a member's address: the address was reused, or the cluster was recovered or restored without this node. " +
-			"Keep this node's data until larder cluster status at that address shows which"
+			"Keep this node's data until larder cluster status at that address shows which of these happened"
 	case errors.Is(err, cluster.ErrRefused):
-		return "the cluster refuses this node's addresses or release; the node keeps its data and asks again"
+		return "the cluster refuses this node's addresses or release; the node keeps its data and retries"
 	}
 	return ""
 }

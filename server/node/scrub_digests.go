@@ -226,7 +226,7 @@ func (c *comparison) handleMismatch(ctx context.Context, index uint64, digests [
 	var diverged []raft.Server
 	for _, i := range minority {
 		diverged = append(diverged, digests[i].server)
-		verdict = fmt.Sprintf("node %.8s is in the minority, and is repaired", digests[i].server.ID)
+		verdict = fmt.Sprintf("node %.8s is in the minority, and will be repaired", digests[i].server.ID)
 	}
 	c.node.updateDigestPass(c.shard.ID, func(p *digestPass) { p.Findings = c.mismatches })
 	if c.mismatches == 1 || len(diverged) > 0 {

@@ -140,7 +140,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	n.Opening.Lock()
 	defer n.Opening.Unlock()
 	if slices.ContainsFunc(n.Local(), func(other *Shard) bool { return other.ID == o.ID }) {
-		return nil, fmt.Errorf("shard %d is open already", o.ID)
+		return nil, fmt.Errorf("shard %d is already open", o.ID)
 	}
 	o.ensureDefaults(n)
 	sh := &Shard{Node: n, ID: o.ID, Place: n.unusedShardIndex(), raftLog: n.AOF.Shard(uint64(o.ID)), Lanes: make([]atomic.Bool, n.Threads)}
@@ -308,7 +308,7 @@ func (sh *Shard) WaitReady(ctx context.Context) error {
 	if err := sh.Group.WaitReady(ctx); err != nil {
 		return fmt.Errorf("the shard did not become ready: %w", err)
 	}
-	sh.Node.log.Info("the data is recovered", "shard", sh.ID, "checkpoint_index", checkpoint, "entries_replayed", sh.Engine.AppliedIndex()-checkpoint,
+	sh.Node.log.Info("recovered the shard's data", "shard", sh.ID, "checkpoint_index", checkpoint, "entries_replayed", sh.Engine.AppliedIndex()-checkpoint,
 		"took", time.Since(begun).Round(time.Millisecond))
 	if sh.Engine.Behind() {
 		sh.compactionsHeld.Store(true) // manageMemory applies the backlog

@@ -228,7 +228,7 @@ func (r *repairJob) salvage(ctx context.Context, group uint32, s *keyspace.Salva
 // printLosses prints the damaged files and the lost keys.
 func (r *repairJob) printLosses(group uint32, s *keyspace.Salvage) {
 	if losses := s.Losses(); len(losses) > 0 {
-		r.say("%s: %d records or runs of records are unreadable; the first error: %v", groupName(group), len(losses), losses[0].Cause)
+		r.say("%s: %d records or ranges of records are unreadable; the first error: %v", groupName(group), len(losses), losses[0].Cause)
 	}
 	for _, l := range s.Lost() {
 		if l.Key != nil {

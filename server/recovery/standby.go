@@ -24,7 +24,7 @@ import (
 // backup's position in the source's log, and the new cluster's leaders apply the later entries
 // (server/internal/standby).
 
-var errSourceWasStandby = errors.New("the source has no backup from after its own promotion: run larder backup now there, or wait until that has ended")
+var errSourceWasStandby = errors.New("the source has no backup from after its own promotion: run larder backup now there, or wait for the running backup to finish")
 
 // chooseStandbyBackup returns the name of the backup from which a standby starts: the newest intact one at or before
 // until, or else the oldest. If restoring is set, it names the backup of an interrupted restore and is returned as is.

@@ -112,7 +112,7 @@ func (h *Host) SeedUsers(ctx context.Context) error {
 		return err
 	}
 	if v.ACLFile != "" && len(users) == 0 && v.RequirePass == "" { // accepted as in Redis, where ACL SAVE fills such a file later
-		h.Log.Warn("the aclfile has no users, so it sets no password for the user default", "file", h.aclFile())
+		h.Log.Warn("the aclfile has no users, so it sets no password for the default user", "file", h.aclFile())
 	}
 	lines := make([][]byte, len(users))
 	for i, u := range users {

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/store/crashtest"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 func (s *shard) createAll() {
@@ -115,7 +116,7 @@ func (w workload) crashDuring(work func()) {
 }
 
 func TestQueriesAgreeWithScan(t *testing.T) {
-	for seed := range long.Or[uint64](30, 2) {
+	for seed := range long.Or[uint64](30/race.Factor, 2) {
 		inBubble(t, fmt.Sprint("seed=", seed), func(t *testing.T) {
 			w := workload{newShard(t, seed), 30}
 			w.populate()
@@ -143,7 +144,7 @@ func TestQueriesAgreeWithScan(t *testing.T) {
 // seeking.
 func TestQueriesAgreeWithScanOfManyDocuments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := workload{newShard(t, 1), long.Or(9000, 400)}
+		w := workload{newShard(t, 1), long.Or(9000/race.Factor, 400)}
 		hashes, json := modelIndexes[0], modelIndexes[1]
 		w.create(hashes.definition())
 		w.populate()
@@ -166,7 +167,7 @@ func TestCrashAtEveryFileOperation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := workload{newShard(t, 2), 10}
 		var images []*vfs.MemFS
-		operations, stride := 0, long.Or(1, 12)
+		operations, stride := 0, long.Or(race.Factor, 12)
 		w.setFault(func(op errorfs.Op) error {
 			w.linkMu.Lock()
 			defer w.linkMu.Unlock()

@@ -215,3 +215,31 @@ func TestSnapshotReplacesACopyThatFillsMostOfTheDisk(t *testing.T) {
 	awaitKey(t, nodes[2], "new")
 	nodes[2].awaitLog(t, "outdated copy")
 }
+
+// Some deletions reach the log in another form than the client's command, and must be accepted in that form too.
+func TestIndirectDeletionsOnAFullDisk(t *testing.T) {
+	long.Test(t, "fills a disk")
+	disk := smallDisk(t, "96m")
+	s := startLarderIn(t, filepath.Join(disk, "data"))
+	send(t, connect(t, s), `FEED.CREATE changes PREFIX key:
+SET key:# value 3
+HSET doc:# a 1 3
+FT.CREATE index# PREFIX 1 doc:# SCHEMA a NUMERIC 3
+FT.SEARCH index# * TIMEOUT 0 3`)
+	s.terminate()
+	occupyDisk(t, disk, 0)
+	s.restart()
+	conn := connect(t, s)
+	eventually(t, "only deletions are accepted", func() bool { return strings.HasPrefix(conn.do(t, "PERSIST", "key:0"), "-MISCONF ") })
+
+	conn.want(t, "+OK\r\n", "MULTI")
+	conn.want(t, "+QUEUED\r\n", "GET", "key:0")
+	conn.want(t, "+QUEUED\r\n", "DEL", "key:0")
+	conn.want(t, "*2\r\n"+bulk("value")+":1\r\n", "EXEC")
+	conn.want(t, "+OK\r\n", "FEED.DROP", "changes")
+	conn.want(t, "+OK\r\n", "FT.DROPINDEX", "index0")
+	conn.want(t, "+OK\r\n", "FT.DROPINDEX", "index1", "DD")
+	conn.want(t, "+OK\r\n", "FT.DROP", "index2")
+	conn.want(t, ":3\r\n", "EXISTS", "key:1", "key:2", "doc:0")
+	conn.want(t, ":3\r\n", "DBSIZE")
+}

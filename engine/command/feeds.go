@@ -25,7 +25,7 @@ var feedCommands = []Command{
 		Group: "stream", Since: "8.0.0", Summary: "Stores the definition of a change feed, and creates its stream.",
 	},
 	{
-		Name: DropFeed, Arity: 3, Flags: Write | TouchesAll, Do: dropFeed,
+		Name: DropFeed, Arity: 3, Flags: Write | TouchesAll, Do: dropFeed, Traits: FreesSpace,
 		Group: "stream", Since: "8.0.0", Summary: "Removes a change feed and its streams.",
 	},
 	{

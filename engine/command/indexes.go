@@ -47,7 +47,7 @@ var indexCommands = []Command{
 		Group: "search", Since: "8.0.0", Summary: "Stores the definition of a search index.",
 	},
 	{
-		Name: DropIndex, Arity: 2, Flags: Write, Do: dropIndex,
+		Name: DropIndex, Arity: 2, Flags: Write, Do: dropIndex, Traits: FreesSpace,
 		Group: "search", Since: "8.0.0", Summary: "Removes the definition of a search index.",
 	},
 	{

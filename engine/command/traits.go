@@ -1,8 +1,8 @@
 package command
 
 // Traits are the properties of a command that select how Larder treats it. Unlike Flags, they have no counterpart in
-// Redis, and a transaction does not combine those of its commands. Code outside a handler tests a trait or another
-// descriptor field instead of the command's name, which a subcommand may share.
+// Redis, and a transaction does not have the union of those of its commands. Code outside a handler tests a trait or
+// another descriptor field instead of the command's name, which a subcommand may share.
 type Traits uint32
 
 // Command traits.

@@ -31,7 +31,7 @@ func (p *Process) searchRows() []session.Row {
 			Syntax: "index [ON type{HASH|JSON}] [PREFIX count:integer prefix...] [LANGUAGE language] [STOPWORDS count:integer stopword...] SCHEMA field...", Complexity: "O(1), then O(N) in the background",
 		})),
 		p.searchRow((*search.Service).DropIndex, command.Command{
-			Name: "FT.DROPINDEX", Arity: -2, Flags: searchWriteFlags, Traits: command.FreesSpace, Extra: "dangerous", Summary: "Deletes a search index and, with DD, its documents.",
+			Name: "FT.DROPINDEX", Arity: -2, Flags: searchWriteFlags, Extra: "dangerous", Summary: "Deletes a search index and, with DD, its documents.",
 			Syntax: "index [DD]", Complexity: "O(1), or O(N) with DD",
 		}),
 		p.searchRow((*search.Service).Drop, command.Command{

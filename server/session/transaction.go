@@ -27,6 +27,7 @@ type transaction struct {
 	hasData     bool          // it has a data command
 	needsLeader bool          // it has a command that must run on the leader
 	hasServer   bool          // it has a server command
+	needsSpace  bool          // it has a script, or a write without the trait FreesSpace
 	failed      bool          // a command was rejected, so EXEC aborts
 	slot        int           // hash slot of the keys, or noSlot
 	crossSlot   bool          // the keys are in several slots
@@ -43,6 +44,16 @@ type transaction struct {
 // conflicts reports whether the outcome would change if e ran before the queued server commands.
 func (m *transaction) conflicts(e *Entry) bool {
 	return m.dataAccess != nil && e.Own == nil && (m.dataAccess.Flags&command.Write != 0 || !e.Row.IsRead())
+}
+
+// descriptor describes the transaction as one command, for the checks that may refuse a write. It omits TouchesAll: the last
+// of a full disk's reserve is kept for commands such as FLUSHALL, whose entries are tiny.
+func (m *transaction) descriptor() *command.Command {
+	c := &command.Command{Flags: m.flags &^ command.TouchesAll}
+	if !m.needsSpace {
+		c.Traits = command.FreesSpace
+	}
+	return c
 }
 
 // execHeaderBytes is an upper bound on the logged header of a transaction, and on that of each of its commands.
@@ -116,6 +127,7 @@ func (s *session) enqueue(e *Entry, args [][]byte) bool {
 	m.args += len(args) + 1
 	m.bytes += size
 	m.flags |= row.Flags
+	m.needsSpace = m.needsSpace || row.Flags&(command.Write|command.RunsScript) != 0 && !row.Has(command.FreesSpace)
 	m.hasData, m.hasServer = m.hasData || e.Own == nil, m.hasServer || e.Own != nil
 	m.needsLeader = m.needsLeader || e.AtLeader()
 	if e.Own != nil && e.Own.AccessesData != nil && e.Own.AccessesData(q.args) && (m.dataAccess == nil || row.Flags&command.Write != 0) {
@@ -294,7 +306,7 @@ func execCommand(s *session, e *Entry, _ [][]byte) bool {
 		}
 	}
 	if m.flags&command.Write != 0 && m.hasData {
-		if why := s.writeRefusal(ls.shard, &command.Command{Flags: m.flags}); why != "" {
+		if why := s.writeRefusal(ls.shard, m.descriptor()); why != "" {
 			return s.reject(e, why)
 		}
 	}

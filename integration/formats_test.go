@@ -80,7 +80,12 @@ func goesOn(t *testing.T, s *server, file string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := string(b)
+	opensWith(t, s, string(b))
+}
+
+// opensWith is goesOn for a listing that is not in a file.
+func opensWith(t *testing.T, s *server, want string) {
+	t.Helper()
 	s.start()
 	sameListing(t, "at the first start", want, formatListing(t, s))
 	rewrite(t, s)
@@ -100,6 +105,9 @@ func formatListing(t testing.TB, nodes ...*server) string {
 	t.Helper()
 	text := listingOf(t, nodes...).String()
 	l := listingOf(t, nodes...) // in database 0
+	if !knowsCommand(t, l.nodes[0], "FT._LIST") {
+		return text
+	}
 	for _, name := range l.texts(l.ask("FT._LIST")) {
 		found := l.nested("FT.SEARCH", name, indexQuery, "NOCONTENT", "LIMIT", "0", "100", "TIMEOUT", "0")
 		var keys []string

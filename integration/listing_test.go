@@ -112,10 +112,25 @@ func (l *listing) contents(key, kind string) (elements []string) {
 		}
 		return elements
 	default:
-		l.t.Fatalf("%q is a %s, which no listing knows yet", key, kind)
+		if moduleReads[kind] == nil {
+			l.t.Fatalf("%q is a %s, which no listing knows yet", key, kind)
+		}
+		for _, read := range moduleReads[kind] {
+			elements = append(elements, strconv.Quote(l.ask(slices.Insert(strings.Fields(read), 1, key)...)))
+		}
 	}
 	slices.Sort(elements)
 	return elements
+}
+
+// moduleReads are the commands, without their key, whose replies stand for the contents of the other types.
+var moduleReads = map[string][]string{
+	"ReJSON-RL": {"JSON.GET"},
+	"MBbloom--": {"BF.CARD", "BF.MEXISTS item:0 item:299 later absent"},
+	"MBbloomCF": {"CF.MEXISTS item:0 item:1 item:299 later absent"},
+	"CMSk-TYPE": {"CMS.INFO", "CMS.QUERY item:1 item:299 later absent"},
+	"TopK-TYPE": {"TOPK.LIST WITHCOUNT"},
+	"TDIS-TYPE": {"TDIGEST.QUANTILE 0 0.1 0.5 0.99 1"},
 }
 
 // mostDeadlines bounds the fields of a hash whose deadlines are listed.

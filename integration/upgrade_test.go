@@ -27,18 +27,18 @@ const (
 	releasedVersion = "0.4.0"
 )
 
-// releasedProgram returns the server binary of the last release. It skips the test if the Git history lacks that commit.
-func releasedProgram(t *testing.T) string {
+// releasedProgram returns the server binary of a release. It skips the test if the Git history lacks its commit.
+func releasedProgram(t *testing.T, commit string) string {
 	t.Helper()
 	var stderr strings.Builder
-	build := exec.Command("../scripts/build-released.sh", releasedCommit)
+	build := exec.Command("../scripts/build-released.sh", commit)
 	build.Stderr = &stderr
 	out, err := build.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 3 {
 		t.Skip(stderr.String())
 	}
 	if err != nil {
-		t.Fatalf("build %s: %v\n%s", releasedCommit, err, stderr.String())
+		t.Fatalf("build %s: %v\n%s", commit, err, stderr.String())
 	}
 	return strings.TrimSpace(string(out))
 }
@@ -51,7 +51,7 @@ type upgradeWriter struct {
 	count  atomic.Int64 // len(acked)
 }
 
-// upgradeValue is the value of transaction n. Many values are large enough for value files, which the release does not have.
+// upgradeValue is the value of transaction n. Many values are large enough for value files.
 func upgradeValue(n int) string { return strings.Repeat(strconv.Itoa(n)+",", 1+n%200) }
 
 // run writes until ctx is cancelled. Errors are expected while a node restarts, and no transaction is retried.
@@ -110,7 +110,7 @@ func (w *upgradeWriter) verify(t *testing.T, c *redis.Client) {
 // every node. In each mixed state every node leads once, so both versions replicate to and forward to each other.
 func TestRollingUpgrade(t *testing.T) {
 	long.Test(t, "builds the last release and restarts every node of a cluster")
-	released := releasedProgram(t)
+	released := releasedProgram(t, releasedCommit)
 	var members []*server
 	for i := range 3 {
 		var first *server

@@ -111,7 +111,7 @@ bounds)
   integration_test -timeout 180m ./integration/bounds
   ;;
 upgrade)
-  LARDER_TEST_ALL=1 integration_test -timeout 25m -v -run '^TestRollingUpgrade' ./integration
+  LARDER_TEST_ALL=1 integration_test -timeout 25m -v -run '^TestRollingUpgrade|OfReleases$' ./integration
   ;;
 client)
   cd client

@@ -1,0 +1,95 @@
+package integration
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
+)
+
+// releasesWithBackups maps versions to their commits. 0.1.0 had no backups, and TestDataOfReleases covers its data.
+var releasesWithBackups = map[string]string{"0.2.0": "0156cee", "0.3.0": "1cb021de", "0.4.0": "416502cf"}
+
+// moduleCommands and laterModuleCommands add the types of moduleReads to nodeCommands and behindCheckpoint.
+const (
+	moduleCommands = `SELECT 0
+JSON.SET json $ "{\"a\":1.5,\"list\":[],\"gone\":null}"
+JSON.ARRAPPEND json $.list "{\"n\":#}" 300
+BF.ADD bloom item:# 300
+CF.ADD cuckoo item:# 300
+CMS.INITBYDIM counts 500 4
+CMS.INCRBY counts item:# 1# 300
+TOPK.RESERVE top 5
+TOPK.INCRBY top item:# 1# 300
+TDIGEST.CREATE digest
+TDIGEST.ADD digest #.5 2000`
+
+	laterModuleCommands = `SELECT 0
+JSON.NUMINCRBY json $..n 2
+JSON.DEL json $.gone
+BF.ADD bloom later
+CF.ADD cuckoo later
+CF.DEL cuckoo item:0
+CMS.INCRBY counts later 7
+TOPK.INCRBY top later:# 2#00 40
+TDIGEST.ADD digest -#.25 700`
+)
+
+// knowsCommand reports whether the server has a command.
+func knowsCommand(t testing.TB, conn *wire, name string) bool {
+	t.Helper()
+	return strings.Contains(strings.ToUpper(conn.do(t, "COMMAND", "INFO", name)), name)
+}
+
+// sendKnown is like send, but omits the commands that the server does not have.
+func sendKnown(t *testing.T, conn *wire, lines string) {
+	t.Helper()
+	known := slices.DeleteFunc(strings.Split(lines, "\n"), func(line string) bool { return !knowsCommand(t, conn, strings.Fields(line)[0]) })
+	send(t, conn, strings.Join(known, "\n"))
+}
+
+// TestDataAndBackupsOfReleases lets each release write a checkpoint and a backup, and a log after both. The data directory,
+// including the files of search indexes, and the restored backup must have the contents that the release itself reported.
+func TestDataAndBackupsOfReleases(t *testing.T) {
+	long.Test(t, "builds earlier releases")
+	for version, commit := range releasesWithBackups {
+		t.Run(version, func(t *testing.T) {
+			location := filepath.Join(t.TempDir(), "backups")
+			old := newMember(t, nil, "--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0")
+			old.program = releasedProgram(t, commit)
+			old.start()
+			runOld := func(args ...string) {
+				t.Helper()
+				if out, err := runTool(t, nil, old.program, args...); err != nil {
+					t.Fatalf("larder %s: %v\n%s", strings.Join(args, " "), err, out)
+				}
+			}
+			conn := connect(t, old)
+			sendKnown(t, conn, nodeCommands+"\n"+moduleCommands)
+			conn.save(t)
+			runOld("backup", "now", "--addr", old.addr(), "--to", location)
+			sendKnown(t, conn, behindCheckpoint+"\n"+laterModuleCommands)
+			runOld("backup", "mark", "end", "--addr", old.addr())
+
+			restored := newMember(t, nil)
+			restore := []string{"restore", location, "--dir", restored.dir, "--mark", "end"}
+			eventually(t, "the log is archived up to the restore point", func() bool {
+				_, err := runTool(t, nil, old.program, append(restore, "--dry-run")...)
+				return err == nil
+			})
+			want := formatListing(t, old)
+			old.kill()
+			if version != "0.2.0" && !strings.Contains(want, "TDIS-TYPE") {
+				t.Fatalf("the release has not stored all types:\n%s", want)
+			}
+
+			t.Log("restoring the backup")
+			larderSays(t, restore...)
+			opensWith(t, restored, want)
+			t.Log("opening the data directory")
+			opensWith(t, newLarder(t, old.dir), want)
+		})
+	}
+}

@@ -128,7 +128,7 @@ var moduleReads = map[string][]string{
 	"ReJSON-RL": {"JSON.GET"},
 	"MBbloom--": {"BF.CARD", "BF.MEXISTS item:0 item:299 later absent"},
 	"MBbloomCF": {"CF.MEXISTS item:0 item:1 item:299 later absent"},
-	"CMSk-TYPE": {"CMS.INFO", "CMS.QUERY item:1 item:299 later absent"},
+	"CMSk-TYPE": {"CMS.QUERY item:1 item:299 later absent"},
 	"TopK-TYPE": {"TOPK.LIST WITHCOUNT"},
 	"TDIS-TYPE": {"TDIGEST.QUANTILE 0 0.1 0.5 0.99 1"},
 }

@@ -54,8 +54,8 @@ func TestDataOfReleases(t *testing.T) {
 func TestMembersOfReleases(t *testing.T) {
 	for _, format := range formats {
 		t.Run(format, func(t *testing.T) {
-			if format == "format11" && *released == "" {
-				long.Test(t, "rebuilds the indexes of three shards, which TestDataOfReleases covers for one")
+			if format != "format1" && *released == "" {
+				long.Test(t, "recovers three shards of a format that TestDataOfReleases covers for one")
 			}
 			t.Parallel()
 			keepData(t, format, "member", writeMember)

@@ -172,6 +172,7 @@ func leaderOf(t testing.TB, nodes []*server) (leader *server, others []*server) 
 // TestJoinersThatCouldNotStart: the cluster took them in, but told them nothing yet when they ended, and they come back at other
 // addresses.
 func TestJoinersThatCouldNotStart(t *testing.T) {
+	long.Test(t, "waits for the cluster to find nodes at new addresses")
 	t.Parallel()
 	first := newMember(t, nil)
 	first.start()
@@ -335,6 +336,7 @@ func (s *server) refusedLater() string {
 }
 
 func TestWhatMembersRefuse(t *testing.T) {
+	long.Test(t, "starts a process for each refusal")
 	t.Parallel()
 	first := newMember(t, nil)
 	first.start()

@@ -11,11 +11,14 @@ import (
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestRestoresThatAreRefused: whatever is wrong with a place or with the folder, the message says what and where, nothing is left in the
 // folder, and no server starts without its data.
 func TestRestoresThatAreRefused(t *testing.T) {
+	long.Test(t, "starts several processes for each refusal")
 	place := filepath.Join(t.TempDir(), "place")
 	s := newMember(t, nil)
 	s.start()

@@ -172,6 +172,9 @@ func TestScanOfServices(t *testing.T) {
 			[]string{"PSYNC", "REPLCONF", "CONFIG", "DUMP", "MEMORY", "PSUBSCRIBE", "CLUSTER", "FUNCTION"}, "", "'PSUBSCRIBE'"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "Azure" {
+				long.Test(t, "imports from a third kind of service")
+			}
 			t.Parallel()
 			old := startRedis(t, "--notify-keyspace-events", c.events)
 			seed := newSeed(t)

@@ -30,6 +30,9 @@ func infoOf(c *servertest.Client, name string) int64 {
 
 const fillValue = 1000
 
+// minSmallKeys is a number of values of fillValue bytes that must fit into a server with the directives of small.
+const minSmallKeys = 6000
+
 // fill sets keys prefix:from to prefix:to-1, with options, in pipelines. All must be accepted.
 func fill(c *servertest.Client, prefix string, from, to int, options ...string) {
 	c.T.Helper()
@@ -97,7 +100,8 @@ func TestNoEviction(t *testing.T) {
 	ts := start(t, policy("noeviction")...)
 	c := ts.dial()
 	value := strings.Repeat("v", fillValue)
-	n := 0
+	n := minSmallKeys
+	fill(c, "k", 0, n)
 	for ; ; n++ {
 		reply := c.Do("SET", fmt.Sprintf("k:%d", n), value)
 		if reply == oom {
@@ -107,7 +111,7 @@ func TestNoEviction(t *testing.T) {
 			t.Fatalf("SET %d: %q", n, reply)
 		}
 	}
-	if n < 6000 || n > 8200 {
+	if n > 8200 {
 		t.Errorf("%d keys of 1 KB fit into 8 MB", n)
 	}
 	for _, l := range []string{"SET k:0 x", "APPEND k:0 x", "INCR n", "SETRANGE k:0 0 a", "MSET a b"} {

@@ -107,7 +107,8 @@ func TestNothingIsEvictedWhileImporting(t *testing.T) {
 	t.Parallel()
 	ts := start(t, policy("allkeys-lru", "import-mode yes")...)
 	c := ts.dial()
-	value, n, reply := strings.Repeat("v", fillValue), 0, ""
+	value, n, reply := strings.Repeat("v", fillValue), minSmallKeys, ""
+	fill(c, "k", 0, n)
 	for ; n < 100_000; n++ {
 		if reply = c.Do("SET", fmt.Sprint("k:", n), value); reply != "+OK\r\n" {
 			break

@@ -210,8 +210,10 @@ func TestSlowSubscribersAreCutOff(t *testing.T) {
 		fast.Do("SUBSCRIBE", "news")
 		text, sent := strings.Repeat("x", size), 0
 		for p.Do("PUBSUB", "NUMSUB", "news") != "*2\r\n"+servertest.Bulk("news")+":1\r\n" {
-			for range 20 {
-				p.Do("PUBLISH", "news", text)
+			const pipeline = 20
+			p.Send(strings.Repeat(servertest.Encode("PUBLISH", "news", text), pipeline))
+			for range pipeline {
+				p.Reply()
 				if got := servertest.Elements(fast.Reply()); got[2] != text {
 					t.Fatalf("message %d came as %.100q", sent, got)
 				}

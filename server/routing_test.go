@@ -170,10 +170,9 @@ func TestWhatNamesNoKeyIsAboutAllShards(t *testing.T) {
 	c := ts.dial()
 	var all []string
 	for i := range 2000 {
-		key := fmt.Sprintf("key:%d", i)
-		all = append(all, key)
-		c.Must("SET "+key+" 1", "+OK\r\n")
+		all = append(all, fmt.Sprintf("key:%d", i))
 	}
+	fill(c, "key", 0, len(all))
 	slices.Sort(all)
 	c.Must("DBSIZE", ":2000\r\n")
 	got := servertest.Elements(c.Do("KEYS", "*"))

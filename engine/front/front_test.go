@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func newFront(t testing.TB, hash func([]byte) uint64, slot func([]byte) uint16) *Front {
@@ -263,7 +264,7 @@ func TestResidentStaysNearLive(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	const n = 100_000 / raceFactor
 	// Each phase has a scale of its own, so that every size class fills and empties in turn.
-	for phase, scale := range []int{600, 100, 1500, 40, 3000, 250} {
+	for phase, scale := range long.Or([]int{600, 100, 1500, 40, 3000, 250}, []int{600, 100}) {
 		for range n * 2 {
 			key := number(r.IntN(n))
 			if l := locate(f, sp, key); r.IntN(4) == 0 {

@@ -622,10 +622,11 @@ func TestEachIsOneMoment(t *testing.T) {
 }
 
 func TestRandomKeyIsRoughlyEven(t *testing.T) {
+	long.Test(t, "draws thousands of cold keys")
 	for _, tag := range []string{"", "{one slot}"} {
 		for _, cold := range []bool{false, true} {
 			h := open(t, vfs.NewMem())
-			n := long.Or(1000, 400) / raceFactor
+			n := 1000 / raceFactor
 			draws := 8 * n
 			for i := range n {
 				h.set(fmt.Sprint(tag, i), "v", 0)

@@ -32,12 +32,12 @@ const (
 )
 
 // TestCommandsStayWithinTheBudget runs each case on values of at least eight times the front's budget. The reply and the result must be those of an
-// engine without a budget. make test runs every fifth case.
+// engine without a budget. make test runs every 15th case.
 func TestCommandsStayWithinTheBudget(t *testing.T) {
 	dir := t.TempDir()
 	createData(t, dir)
 	for i, c := range allCases(t) {
-		if i%long.Or(1, 5) != 0 {
+		if i%long.Or(1, 15) != 0 {
 			continue
 		}
 		t.Run(c.name, func(t *testing.T) {

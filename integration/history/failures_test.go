@@ -360,7 +360,7 @@ func TestOverlappingExecs(t *testing.T) {
 				conns[i] = conn
 			}
 			won, unknown := 0, 0
-			for round := range long.Or(300, 60) {
+			for round := range long.Or(300, 20) {
 				w, u := race(t, round, conns[:])
 				won, unknown = won+w, unknown+u
 			}

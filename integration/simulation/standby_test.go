@@ -381,6 +381,7 @@ func stretches(t *testing.T, place string, shard int) []string {
 // TestStandbyStaysAtOneMoment: the log of one shard cannot be followed, so the other shard must not run away from it. If the log has a hole, no
 // shard moves, and the promotion is exact. If an object is damaged, the shards are one mark apart, and a forced promotion names the earlier one.
 func TestStandbyStaysAtOneMoment(t *testing.T) {
+	long.Test(t, "simulates two clusters for each fault")
 	for fault, forced := range map[string]bool{"hole": false, "damage": true} {
 		t.Run(fault, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {

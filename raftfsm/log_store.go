@@ -34,6 +34,7 @@ type logStore struct {
 	suffixDeleted    bool                              // a suffix was deleted; Raft's last index is stale until the next append
 	truncatePrefix   func(below, durable uint64) error // truncates below a checkpoint; if nil, Log.CutBelow is used
 	unreadableIndex  atomic.Uint64                     // the last entry that load could not read
+	termUnknown      atomic.Bool                       // Raft has seen a placeholder without a term, and may mistake it for a conflict
 
 	damage       *damageState                       // may be nil
 	onUnreadable func(index uint64, err error) bool // reports whether the damage will be repaired; may be nil
@@ -172,10 +173,14 @@ func (s *logStore) handleReadError(index uint64, l *raft.Log, err error) error {
 	if s.onUnreadable != nil && s.onUnreadable(index, err) && s.damagedPlaceholder(index, l) {
 		return nil
 	}
-	if index > s.engine.AppliedIndex() {
-		s.fatal(fmt.Errorf("entry %d of the log, which has to be applied, cannot be read: %w", index, err))
+	if index <= s.engine.AppliedIndex() {
+		return err
 	}
-	return err
+	s.fatal(fmt.Errorf("entry %d of the log, which has to be applied, cannot be read: %w", index, err))
+	// Fatal may return in an embedded server, whose process must survive. A placeholder without a term can never be loaded.
+	s.termUnknown.Store(true)
+	*l = raft.Log{Index: index, Type: raft.LogCommand, Extensions: placeholderMark}
+	return nil
 }
 
 // DeleteRange deletes entries for one of two purposes. Compaction after a checkpoint at A deletes a prefix up to at
@@ -193,6 +198,8 @@ func (s *logStore) DeleteRange(from, to uint64) error {
 			return s.truncatePrefix(below, durable)
 		}
 		return s.CutBelow(below)
+	case s.termUnknown.Load():
+		return fmt.Errorf("delete entries %d to %d of the log: the replica has failed", from, to)
 	case !ok || from > durable:
 		if applied := s.engine.AppliedIndex(); from <= applied {
 			err := fmt.Errorf("the leader lacks entries from %d on, and this replica has applied them up to %d: a majority of the "+

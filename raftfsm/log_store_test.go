@@ -53,7 +53,7 @@ func TestUnreadableEntries(t *testing.T) {
 		{9, raft.ErrLogNotFound, false}, // a follower is sent the checkpoint
 		{10, errInjected, false},
 		{15, errInjected, false},
-		{16, errInjected, true}, // the library would panic
+		{16, nil, true}, // Raft would panic at an error
 	} {
 		s, l, fatal := brokenStore(t)
 		l.read = errInjected
@@ -65,6 +65,24 @@ func TestUnreadableEntries(t *testing.T) {
 		if err := s.GetLog(c.index, &raft.Log{}); !errors.Is(err, raft.ErrLogNotFound) || *fatal != nil {
 			t.Errorf("entry %d, which is not there: %v, fatal %v", c.index, err, *fatal)
 		}
+	}
+}
+
+// Fatal returns in a server that is embedded in another program. Raft then continues with a placeholder whose term is wrong.
+func TestUnreadableEntryIsHarmlessAfterFatalReturns(t *testing.T) {
+	s, l, _ := brokenStore(t)
+	l.read = errInjected
+	var entry raft.Log
+	if err := s.GetLog(16, &entry); err != nil || !isPlaceholder(&entry) {
+		t.Fatalf("got %+v and the error %v, want a placeholder", entry, err)
+	}
+	l.read = nil
+	if loaded, err := s.load(&entry); err == nil {
+		t.Errorf("the placeholder was loaded as %+v, want an error", loaded)
+	}
+	err := s.DeleteRange(16, 20) // as Raft does if the leader's entry has another term
+	if last, _ := s.LastIndex(); err == nil || last != 20 {
+		t.Errorf("DeleteRange returned %v and left entries up to %d, want an error and 20", err, last)
 	}
 }
 

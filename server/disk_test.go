@@ -76,6 +76,7 @@ func testCacheStaysFull(t *testing.T, maxdisk int64, maxmemory string) {
 }
 
 func TestCacheStaysFull(t *testing.T) {
+	long.Test(t, "needs eviction and compactions to keep pace in real time")
 	t.Parallel()
 	testCacheStaysFull(t, 24<<20, "16mb")
 }

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 func TestSpaceOfRemovedDocumentsIsReclaimed(t *testing.T) {
+	long.Test(t, "checks estimates that vary from run to run")
 	words := func(s *shard, n int, separator string) string {
 		list := make([]string, n)
 		for i := range list {
@@ -38,7 +38,7 @@ func TestSpaceOfRemovedDocumentsIsReclaimed(t *testing.T) {
 		}},
 	} {
 		inBubble(t, c.name, func(t *testing.T) {
-			s, docs := newShard(t, 1), c.docs*long.Or(15/race.Factor, 1)
+			s, docs := newShard(t, 1), c.docs*15
 			s.create("i SCHEMA f " + c.field)
 			put := func(i int) { s.do("HSET", fmt.Sprint("doc:", i), "f", c.value(s)) }
 			wait := func(d time.Duration) (disk, live float64) {

@@ -16,6 +16,11 @@ const (
 	maxChargedWork = time.Millisecond       // longer intervals between calls are capped, since they may include waits
 	maxPaceSleep   = 20 * time.Millisecond
 
+	// While all CPUs are busy, a yield takes 10 ms or more, which would leave a task at most 2 % of a CPU. After a yield
+	// of at least slowYield, a task that is exempt from the budget works half as long as it waited, up to maxWorkSlice.
+	slowYield    = 5 * time.Millisecond
+	maxWorkSlice = 10 * time.Millisecond
+
 	// Cost factors. Work with cost c may use 1/c of half the CPUs, or of one CPU on a machine with fewer than two.
 	normalCost      = 1.25
 	lowPriorityCost = 3 // for work that no client waits for
@@ -64,25 +69,36 @@ func (n *Node) newIdleAwarePace() func() {
 
 // newPaceUnless is newPace for a task that is exempt from the budget whenever exempt returns true.
 func (n *Node) newPaceUnless(baseCost float64, exempt func() bool) func() {
-	var lastWake atomic.Int64 // uptime at the end of the last yield or sleep
+	return n.newPaceWith(baseCost, exempt, n.uptime, func() { n.yielder.yield() })
+}
+
+// newPaceWith is newPaceUnless with the given clock and yield function.
+func (n *Node) newPaceWith(baseCost float64, exempt func() bool, uptime func() time.Duration, yield func()) func() {
+	var lastWake atomic.Int64  // uptime at the end of the last yield or sleep
+	var lastYield atomic.Int64 // duration of the last yield
 	return func() {
-		now := n.uptime()
+		now := uptime()
 		work := now - time.Duration(lastWake.Load())
 		if work < workSlice {
+			return
+		}
+		isExempt := exempt()
+		if waited := time.Duration(lastYield.Load()); isExempt && waited >= slowYield && work < min(waited/2, maxWorkSlice) {
 			return
 		}
 		cost, sleep := baseCost, time.Duration(0)
 		if n.Moving.Load() {
 			cost = movingCost
 		}
-		if !exempt() {
+		if !isExempt {
 			sleep = n.cpuBudget.charge(now, min(work, maxChargedWork), cost, runtime.GOMAXPROCS(0))
 		}
 		if sleep > 0 {
 			time.Sleep(sleep)
 		} else {
-			n.yielder.yield()
+			yield()
+			lastYield.Store(int64(uptime() - now))
 		}
-		lastWake.Store(int64(n.uptime()))
+		lastWake.Store(int64(uptime()))
 	}
 }

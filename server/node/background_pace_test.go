@@ -52,6 +52,34 @@ func TestTheBackgroundSharesItsBudget(t *testing.T) {
 	}
 }
 
+// Yields are slow while all CPUs are busy. Work that writes wait for then yields less often.
+func TestUrgentWorkIsNotStarved(t *testing.T) {
+	for _, c := range []struct {
+		urgent          bool
+		yieldTime, want time.Duration
+	}{
+		{true, 20 * time.Microsecond, workSlice},
+		{true, 2 * time.Millisecond, workSlice},
+		{true, 12 * time.Millisecond, 6 * time.Millisecond},
+		{true, time.Minute, 10 * time.Millisecond},
+		{false, 12 * time.Millisecond, workSlice},
+	} {
+		var now, resumed, slice time.Duration
+		pace := new(Node).newPaceWith(normalCost, func() bool { return c.urgent }, func() time.Duration { return now }, func() {
+			slice = now - resumed
+			now += c.yieldTime
+			resumed = now
+		})
+		for range 1000 {
+			now += 50 * time.Microsecond
+			pace()
+		}
+		if slice != c.want {
+			t.Errorf("urgent %t, yields of %v: got %v of work between them, want %v", c.urgent, c.yieldTime, slice, c.want)
+		}
+	}
+}
+
 func TestNetYielderReturns(t *testing.T) {
 	y := newNetYielder()
 	var workers sync.WaitGroup

@@ -18,6 +18,8 @@ const (
 	maxEstimateAge = time.Second // of an estimate for the current checkpoint
 	// estimateRest is how many times its own duration an estimate is kept at least. Its cost grows with the number of tables.
 	estimateRest = 50
+	// maxEstimateRest caps that time, because eviction depends on estimates, and their duration includes any pause of the process.
+	maxEstimateRest = 2 * time.Second
 	// maxSettleTime is how long a node above the high watermark waits for the statistics of new files.
 	maxSettleTime = 5 * time.Second
 	// minPinTime is the age from which a view is taken for a long read, such as a backup.
@@ -78,7 +80,8 @@ func (sh *Shard) estimateSpace() {
 	}
 	began := n.uptime()
 	usage, ok := sh.Engine.Store().Usage(stored.Records)
-	s.nextAt = began + estimateRest*(n.uptime()-began)
+	ended := n.uptime()
+	s.nextAt = ended + min(estimateRest*(ended-began), maxEstimateRest)
 	if !ok || usage.Index != stored.Index {
 		return
 	}

@@ -122,7 +122,8 @@ func (n *Node) checkDiskUsage(v *config.Values) (used int64) {
 	return used
 }
 
-// trackExcess records since when usage exceeds the bound, and when freeing space has last made progress.
+// trackExcess records since when usage exceeds the bound, and when freeing space has last made progress. Progress
+// is measured from the peak, because a checkpoint adds to the usage even while writes wait.
 func (d *disk) trackExcess(uptime time.Duration, used, bound int64) {
 	if bound == 0 || used <= bound {
 		d.overSince.Store(0)
@@ -130,9 +131,16 @@ func (d *disk) trackExcess(uptime time.Duration, used, bound int64) {
 	}
 	now := int64(max(uptime, 1))
 	lowest, overshoot := d.lowestOver.Load(), diskOvershoot(bound)
-	if d.overSince.Load() == 0 || min(used, lowest) <= overshoot || used < lowest-bound/256 {
+	switch {
+	case d.overSince.Load() == 0 || min(used, lowest) <= overshoot:
+		d.peakOver.Store(used)
+		fallthrough
+	case used < lowest-bound/256:
 		d.lowestOver.Store(used)
 		d.progressAt.Store(now)
+	case used > d.peakOver.Load()+bound/256:
+		d.peakOver.Store(used)
+		d.lowestOver.Store(used)
 	}
 	d.overSince.CompareAndSwap(0, now)
 }

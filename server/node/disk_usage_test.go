@@ -19,3 +19,22 @@ func TestOnlyHeldWritesLackProgress(t *testing.T) {
 		}
 	}
 }
+
+// A checkpoint adds to the usage while writes are held, until the log is truncated.
+func TestProgressIsMeasuredFromThePeak(t *testing.T) {
+	const bound = 10000
+	var d disk
+	for i, step := range []struct {
+		used     int64
+		progress bool
+	}{
+		{10700, true}, {13000, false}, {12000, true}, {11000, true},
+		{13000, false}, {11000, false}, // usage that only fluctuates must not hold writes forever
+		{10500, true}, {10700, true}, {12000, false}, {11500, true}, // the next hold has its own peak
+	} {
+		d.trackExcess(time.Duration(i+1), step.used, bound)
+		if got := d.progressAt.Load() == int64(i+1); got != step.progress {
+			t.Errorf("step %d, with %d bytes: progress is %t, want %t", i+1, step.used, got, step.progress)
+		}
+	}
+}

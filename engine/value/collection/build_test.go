@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // fillSizes are numbers of elements on both sides of what fits into one chunk, one leaf, one page, two levels of pages.
@@ -23,6 +24,7 @@ func distinct(r *rand.Rand, n int) map[string]string {
 }
 
 func TestFilledHashIsItsModel(t *testing.T) {
+	race.Alone(t)
 	for seed, n := range fillSizes {
 		r := rand.New(rand.NewPCG(uint64(seed), 11))
 		model := distinct(r, n)
@@ -146,6 +148,7 @@ func TestFilledListIsItsModel(t *testing.T) {
 }
 
 func TestFilledZSetIsItsModel(t *testing.T) {
+	race.Alone(t)
 	for seed, n := range fillSizes {
 		r := rand.New(rand.NewPCG(uint64(seed), 14))
 		model := map[string]float64{}

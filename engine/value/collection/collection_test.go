@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // rounds is how many changes a model test makes; every so many the whole is checked.
@@ -191,6 +192,7 @@ func checkSet(t *testing.T, s *Set, model map[string]bool) {
 }
 
 func TestIntersect(t *testing.T) {
+	race.Alone(t)
 	r := rand.New(rand.NewPCG(1, 1))
 	for range 60 {
 		var sets []*Set

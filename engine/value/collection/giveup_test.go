@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"testing"
+
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // limited is a home from which only so many nodes can be had, as on an event loop. A change of it is an error.
@@ -21,6 +23,7 @@ func (l *limited) Node(id uint32) []byte {
 
 // TestReadsGiveUpAnywhere: whichever look at a node is the first that fails, a read ends.
 func TestReadsGiveUpAnywhere(t *testing.T) {
+	race.Alone(t)
 	const n = 12000
 	hash, list, set, zset := newMemory(t), newMemory(t), newMemory(t), newMemory(t)
 	var h Hash
@@ -102,6 +105,7 @@ func TestReadsGiveUpAnywhere(t *testing.T) {
 
 // TestLongBoundsLeavePagesWide: members with long beginnings in common need long bounds; that must not make the tree high.
 func TestLongBoundsLeavePagesWide(t *testing.T) {
+	race.Alone(t)
 	m := newMemory(t)
 	var z ZSet
 	z.Open(m)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 type modelPending struct {
@@ -36,6 +37,7 @@ func randomID(r *rand.Rand) value.EntryID {
 }
 
 func TestGroupsAreTheirModel(t *testing.T) {
+	race.Alone(t)
 	for seed := range long.Or[uint64](4, 1) {
 		r := rand.New(rand.NewPCG(seed, 12))
 		m := newMemory(t)

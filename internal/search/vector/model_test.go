@@ -11,6 +11,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // distributions generate one element of a vector of the given class.
@@ -123,6 +124,7 @@ func (m *model) run() {
 }
 
 func TestModel(t *testing.T) {
+	race.Alone(t)
 	for seed := range long.Or(36, 12) {
 		distribution := distributions[seed%4]
 		spec := Spec{Metric: Metric(seed % 3), Dim: []int{3, 17, 1, 2, 40}[seed%5]}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/internal/test/vectors"
 )
 
@@ -40,6 +41,7 @@ func checkRecall(t *testing.T, f *fixture, set *vectors.Set, req Request) {
 }
 
 func TestRecall(t *testing.T) {
+	race.Alone(t)
 	set := vectors.Clustered(long.Or(50_000, 6000), 12, 100, 1)
 	order := make([]int, set.Len())
 	for i := range order {

@@ -265,8 +265,7 @@ func TestVolatilePolicies(t *testing.T) {
 
 // TestEvictionIsChosenAtRunTime switches a full server from one policy to another, and back to data on disk.
 func TestEvictionIsChosenAtRunTime(t *testing.T) {
-	long.Test(t, "waits for background loading, which is slow on a busy machine")
-	t.Parallel()
+	long.Test(t, "waits for background loading, which yields to all other work, including parallel tests")
 	ts := start(t, "maxmemory 8mb", "appendfsync everysec")
 	c := ts.dial()
 	fill(c, "k", 0, 12_000)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 func TestSpaceOfRemovedDocumentsIsReclaimed(t *testing.T) {
@@ -37,6 +38,9 @@ func TestSpaceOfRemovedDocumentsIsReclaimed(t *testing.T) {
 			return string(v)
 		}},
 	} {
+		if race.Enabled && c.name != "tag" {
+			continue // all cases together take a quarter of an hour under the race detector
+		}
 		inBubble(t, c.name, func(t *testing.T) {
 			s, docs := newShard(t, 1), c.docs*15
 			s.create("i SCHEMA f " + c.field)

@@ -31,7 +31,6 @@ func setSmall(c *servertest.Client, prefix string, from, to int, options ...stri
 // A cache of small values with long TTLs stays full while its data turns over, and keeps the keys that are in use.
 func TestCacheOfSmallValuesStaysFull(t *testing.T) {
 	long.Test(t, "measures a cache whose contents depend on the timing of compactions")
-	t.Parallel()
 	const maxdisk, batch, hot = 20 << 20, 500, 50
 	const written = 3 * maxdisk / 2 / smallValue / batch * batch
 	c := startWithMaxDisk(t, maxdisk, "maxmemory-policy allkeys-lru", "maxmemory 16mb").dial()

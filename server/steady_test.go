@@ -29,6 +29,8 @@ func setSmall(c *servertest.Client, prefix string, from, to int, options ...stri
 }
 
 // A cache of small values with long TTLs stays full while its data turns over, and keeps the keys that are in use.
+// The test is not parallel: under the race detector and beside other tests, one compaction can take longer than writes
+// wait at maxdisk.
 func TestCacheOfSmallValuesStaysFull(t *testing.T) {
 	long.Test(t, "measures a cache whose contents depend on the timing of compactions")
 	const maxdisk, batch, hot = 20 << 20, 500, 50

@@ -46,7 +46,7 @@ type Member struct {
 	lastUnresponsive atomic.Pointer[[]cluster.NodeID] // result of the last liveness poll (member_liveness.go)
 	lastMap          atomic.Pointer[cachedMap]
 	probeOffset      int                                  // round-robin position of probeNodes; only watchLiveness uses it
-	joinView         *cluster.View                        // metadata received when the node joined; nil if it did not join in this run
+	joinView         atomic.Pointer[cluster.View]         // metadata received when the node joined; nil if it did not join in this run
 	onUsers          atomic.Pointer[func(*cluster.Users)] // the callback of FollowUsers
 
 	documentFigures atomic.Pointer[DocumentFigures] // cached result of DocumentFigures
@@ -299,8 +299,9 @@ func (m *Member) join(ctx context.Context, v *config.Values) error {
 		if err == nil {
 			m.ID.Cluster, m.ID.Seed, m.ID.Backs = d.ClusterID, d.Seed, "" // ID.Node is left alone: the endpoint reads it
 			m.clusterID.Store(&d.ClusterID)
-			m.joinView = cluster.NewView(&d)
-			m.ID.Members = m.peerAddresses(m.joinView)
+			view := cluster.NewView(&d)
+			m.joinView.Store(view)
+			m.ID.Members = m.peerAddresses(view)
 			m.node.log.Info("joined the cluster", "cluster", d.ClusterID, "node", m.ID.Node, "nodes", len(d.Nodes))
 			return m.ID.Save(v.Dir)
 		}
@@ -377,7 +378,7 @@ func (m *Member) openMeta(ctx context.Context, v *config.Values) error {
 		return errNoPeers
 	}
 	if !sh.Group.IsSoleVoter() { // the other members supply the updates that this node has missed
-		if m.joinView == nil {
+		if m.joinView.Load() == nil {
 			_, _ = meta.Wait(Shortly(ctx, metadataTimeout), func(*cluster.View) bool { return true }) // serve even after a timeout
 		}
 		return nil
@@ -475,7 +476,7 @@ func (m *Member) View() *cluster.View {
 			return v
 		}
 	}
-	return m.joinView
+	return m.joinView.Load()
 }
 
 // replicas returns the Raft groups that are open here, including the meta group, by ID.

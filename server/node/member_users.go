@@ -122,7 +122,7 @@ func sameUsers(a, b *cluster.Users) bool {
 // in time, so that the node's users may be outdated.
 func (m *Member) SeedUsers(ctx context.Context, lines [][]byte, files bool) (current bool, err error) {
 	meta, v := m.Meta.Load(), m.View()
-	current = v != nil && (m.joinView != nil || m.metaShard.Load().Group.IsSoleVoter())
+	current = v != nil && (m.joinView.Load() != nil || m.metaShard.Load().Group.IsSoleVoter())
 	if !current {
 		if latest, err := meta.Latest(Shortly(ctx, metadataTimeout)); err == nil {
 			v, current = latest, true

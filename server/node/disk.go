@@ -23,7 +23,8 @@ type disk struct {
 	aboveHigh  atomic.Bool           // usage is above the high watermark
 	overSince  atomic.Int64          // uptime at which usage exceeded the bound; 0 if it is within the bound
 	exhausted  atomic.Bool           // usage is above the high watermark, and makeRoom can free nothing
-	peakOver   atomic.Int64          // the highest usage since writes began to wait
+	heldSince  atomic.Int64          // uptime at which writes began to wait
+	peakOver   atomic.Int64          // the highest usage within peakWindow after heldSince
 	lowestOver atomic.Int64          // the lowest usage since that peak
 	progressAt atomic.Int64          // uptime at which lowestOver last fell
 	excessLog  atomic.Int64          // bytes by which makeRoom last left the log above its share of the bound

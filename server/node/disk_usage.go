@@ -122,6 +122,10 @@ func (n *Node) checkDiskUsage(v *config.Values) (used int64) {
 	return used
 }
 
+// peakWindow is how long after writes began to wait a new peak of the usage is recorded. Without a limit, writes would
+// wait for as long as the replicas of other shards keep growing.
+const peakWindow = time.Minute
+
 // trackExcess records since when usage exceeds the bound, and when freeing space has last made progress. Progress
 // is measured from the peak, because a checkpoint adds to the usage even while writes wait.
 func (d *disk) trackExcess(uptime time.Duration, used, bound int64) {
@@ -133,12 +137,13 @@ func (d *disk) trackExcess(uptime time.Duration, used, bound int64) {
 	lowest, overshoot := d.lowestOver.Load(), diskOvershoot(bound)
 	switch {
 	case d.overSince.Load() == 0 || min(used, lowest) <= overshoot:
+		d.heldSince.Store(now)
 		d.peakOver.Store(used)
 		fallthrough
 	case used < lowest-bound/256:
 		d.lowestOver.Store(used)
 		d.progressAt.Store(now)
-	case used > d.peakOver.Load()+bound/256:
+	case used > d.peakOver.Load()+bound/256 && time.Duration(now-d.heldSince.Load()) < peakWindow:
 		d.peakOver.Store(used)
 		d.lowestOver.Store(used)
 	}

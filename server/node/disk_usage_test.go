@@ -38,3 +38,15 @@ func TestProgressIsMeasuredFromThePeak(t *testing.T) {
 		}
 	}
 }
+
+// The replicas of other shards can keep growing while this node's own writes are held.
+func TestRisingPeaksDoNotHoldWritesForever(t *testing.T) {
+	const bound = 10000
+	var d disk
+	for second := range int64(600) {
+		d.trackExcess(time.Duration(second)*time.Second, 11000+100*second+500*(second%2), bound)
+	}
+	if got := time.Duration(d.progressAt.Load()); got > time.Minute+time.Second {
+		t.Errorf("growing usage counted as progress after %v, want a minute at most", got)
+	}
+}

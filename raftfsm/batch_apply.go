@@ -41,6 +41,9 @@ type fsm struct {
 	lastAtOpen   uint64 // last log index at open; StoreLogs did not prefetch entries up to it
 	applyFailed  bool   // Engine.Apply failed, so no further entry is applied
 
+	appliedAtOpen uint64        // appliedIndex when this Raft instance started
+	lastDelivered atomic.Uint64 // the last entry passed to applyCommitted; at first, the index of the checkpoint
+
 	checkpoints *checkpointGate
 	pacer       *applyPacer // nil if entries are applied without throttling
 
@@ -59,7 +62,7 @@ var (
 
 func newFSM(o *Options, f *inFlight, g *gate, lastAtOpen uint64) *fsm {
 	durable, _, _, _, _ := o.Engine.Durable()
-	return &fsm{
+	m := &fsm{
 		engine:       o.Engine,
 		group:        o.Group,
 		opening:      o.Opening,
@@ -77,6 +80,15 @@ func newFSM(o *Options, f *inFlight, g *gate, lastAtOpen uint64) *fsm {
 		onConfiguration: func() {},
 		checkpoints:     &checkpointGate{},
 	}
+	m.appliedAtOpen = m.appliedIndex
+	m.lastDelivered.Store(durable)
+	return m
+}
+
+// awaitsRedelivery reports whether an entry was applied under an earlier Raft instance, and this instance has yet to
+// deliver it. Each instance starts at the checkpoint.
+func (f *fsm) awaitsRedelivery(index uint64) bool {
+	return index <= f.appliedAtOpen && index > f.lastDelivered.Load()
 }
 
 // ApplyBatch applies committed entries in order. Configuration entries are only recorded; they reach the store with the
@@ -106,6 +118,7 @@ func (f *fsm) applyCommitted(logs []*raft.Log) {
 	defer f.mu.Unlock()
 	f.callCount.Add(1)
 	defer f.callCount.Add(1)
+	f.lastDelivered.Store(logs[len(logs)-1].Index)
 	for _, l := range logs {
 		if l.Type == raft.LogCommand && l.Index > f.appliedIndex && l.Index <= f.lastAtOpen && !isPlaceholder(l) {
 			f.engine.Prefetch(l.Data) // overlap the store reads of the whole batch with applying its first entries

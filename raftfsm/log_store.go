@@ -36,8 +36,9 @@ type logStore struct {
 	unreadableIndex  atomic.Uint64                     // the last entry that load could not read
 	termUnknown      atomic.Bool                       // Raft has seen a placeholder without a term, and may mistake it for a conflict
 
-	damage       *damageState                       // may be nil
-	onUnreadable func(index uint64, err error) bool // reports whether the damage will be repaired; may be nil
+	damage           *damageState                       // may be nil
+	onUnreadable     func(index uint64, err error) bool // reports whether the damage will be repaired; may be nil
+	awaitsRedelivery func(index uint64) bool            // fsm.awaitsRedelivery; may be nil
 }
 
 var (
@@ -161,7 +162,7 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 
 // handleReadError returns the error that Raft should see for an unreadable entry. An entry below the checkpoint is
 // reported as missing: only followers need it, and they get a snapshot instead. Raft would panic at a later entry. It
-// gets a placeholder in l while the damage is repaired; failing that, an entry that has yet to be applied is fatal.
+// gets a placeholder in l while the damage is repaired; failing that, an entry that has yet to reach the FSM is fatal.
 func (s *logStore) handleReadError(index uint64, l *raft.Log, err error) error {
 	if errors.Is(err, raft.ErrLogNotFound) {
 		return err
@@ -173,7 +174,7 @@ func (s *logStore) handleReadError(index uint64, l *raft.Log, err error) error {
 	if s.onUnreadable != nil && s.onUnreadable(index, err) && s.damagedPlaceholder(index, l) {
 		return nil
 	}
-	if index <= s.engine.AppliedIndex() {
+	if index <= s.engine.AppliedIndex() && (s.awaitsRedelivery == nil || !s.awaitsRedelivery(index)) {
 		return err
 	}
 	s.fatal(fmt.Errorf("entry %d of the log, which has to be applied, cannot be read: %w", index, err))

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -197,5 +199,50 @@ func TestFollowerOnAFullDisk(t *testing.T) {
 	}
 	if err := s.StoreLog(&raft.Log{Index: 20, Term: 3, Type: raft.LogCommand, Data: []byte("x")}); err != nil || *fatal != nil {
 		t.Errorf("in place of another: %v, fatal %v", err, *fatal)
+	}
+}
+
+// failingReadLog fails to read one entry, after a number of successful reads.
+type failingReadLog struct {
+	*memoryLog
+	index     atomic.Uint64
+	successes atomic.Int64
+}
+
+func (l *failingReadLog) GetLog(index uint64, e *raft.Log) error {
+	if index == l.index.Load() && l.successes.Add(-1) < 0 {
+		return errInjected
+	}
+	return l.memoryLog.GetLog(index, e)
+}
+
+// A new Raft instance passes all entries after the checkpoint to the FSM again, and panics if it cannot read one.
+func TestUnreadableAppliedEntryAfterRaftRestart(t *testing.T) {
+	for _, duringReplay := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newNode(t, "a")
+			log := &failingReadLog{memoryLog: n.log}
+			n.opts.Log = log
+			n.open().ready()
+			defer n.close()
+			takes(t, []*node{n}, "x")
+			index := n.engine.AppliedIndex()
+			takes(t, []*node{n}, "y")
+			if duringReplay {
+				log.successes.Store(1) // Raft's scan for configurations
+				log.index.Store(index)
+			}
+			n.group.replaceInstance(n.group.running.Load(), "restarting Raft")
+			n.ready()
+			if !duringReplay { // only a follower can need the entry now
+				log.index.Store(index)
+				if err := n.group.running.Load().store.GetLog(index, new(raft.Log)); !errors.Is(err, errInjected) {
+					t.Errorf("GetLog after the replay returned %v, want the read error", err)
+				}
+			}
+			if fatal := n.fatal.Swap(nil) != nil; fatal != duringReplay {
+				t.Errorf("read error during the replay: %t; fatal: %t", duringReplay, fatal)
+			}
+		})
 	}
 }

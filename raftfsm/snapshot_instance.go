@@ -70,7 +70,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	i.fsm.onFailure = func(index uint64, pending bool, err error) { g.onApplyFailure(i, index, pending, err) }
 	i.fsm.onConfiguration = func() { wakeUp(g.damage.wakeRepair) }
 	i.fsm.pacer = pacer
-	i.fsm.load = store.load
+	i.fsm.load, store.awaitsRedelivery = store.load, i.fsm.awaitsRedelivery
 	i.fsm.checkpoints = i.checkpoints
 
 	if err := g.detectLogLoss(lossReason); err != nil {

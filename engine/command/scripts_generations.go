@@ -33,24 +33,23 @@ var generations = [][]string{
 	},
 	5: {"BF.DEBUG", "CF.DEBUG", CreateIndex, DropIndex},
 	6: {AlterIndex, SetAlias, DropAlias, CreateFeed, DropFeed, TrimFeeds},
+	7: {},
 }
 
-// firstGatedGeneration is the first generation that releases before levelGatedCommands lack. Those releases would stop
-// at such a command in the log, or return an error to a script. Scripts therefore cannot call these commands until all
-// nodes support them.
-const firstGatedGeneration = 4
+// generationLevels has the feature level that each generation needs. Older releases would stop at such a command in the
+// log, or return an error to a script. The commands are therefore unavailable until all nodes support their level.
+var generationLevels = [...]uint8{1, 1, 1, 1, levelGatedCommands, levelExactModules, levelGeneration6, levelGeneration7}
 
 // Level returns the feature level that all nodes must support before the command may be logged.
-func (c *Command) Level() uint8 {
-	switch {
-	case c.generation > firstGatedGeneration+1:
-		return levelGeneration6
-	case c.generation > firstGatedGeneration:
-		return levelExactModules
-	case c.generation == firstGatedGeneration:
-		return levelGatedCommands
+func (c *Command) Level() uint8 { return generationLevels[c.generation] }
+
+// newestGeneration returns the newest generation that scripts can call at a feature level.
+func newestGeneration(level uint8) ScriptOptions {
+	g := len(generationLevels) - 1
+	for generationLevels[g] > max(level, 1) {
+		g--
 	}
-	return 1
+	return ScriptOptions(g)
 }
 
 // redis74PayloadGeneration is the first generation in which RESTORE accepts Redis 7.4 payloads.

@@ -73,7 +73,7 @@ func TestVersionsAgree(t *testing.T) {
 	for _, c := range []struct{ file, pattern string }{
 		{"deploy/chart/Chart.yaml", `^version: (.*)$`},
 		{"deploy/chart/Chart.yaml", `^appVersion: (.*)$`},
-		{"CHANGELOG.md", `^## (\S+)`},
+		{"CHANGELOG.md", `^## (\d\S+)`},
 	} {
 		if got := find(c.file, c.pattern); got != want {
 			t.Errorf("%s has version %s in %s, want %s", c.file, got, c.pattern, want)

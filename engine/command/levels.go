@@ -43,7 +43,7 @@ const (
 	levelDiskLimitError = 4
 	// levelMoreBitOps: BITOP accepts DIFF, DIFF1, ANDOR and ONE.
 	levelMoreBitOps = 3
-	// levelGatedCommands: commands of firstGatedGeneration may be logged, and scripts can call them.
+	// levelGatedCommands: commands of generation 4 may be logged, and scripts can call them.
 	levelGatedCommands = 3
 	// levelBoundedValues: JSON commands, filters, sketches, BITOP and LCS limit their CPU time and memory, and long
 	// values are read and modified piece by piece.
@@ -70,4 +70,6 @@ const (
 	levelHashOrderProbes = 4
 	// levelGeneration6: commands of generation 6 may be logged, and scripts can call them.
 	levelGeneration6 = 5
+	// levelGeneration7: commands of generation 7 may be logged, and scripts can call them.
+	levelGeneration7 = 6
 )

@@ -55,13 +55,8 @@ func newScriptRunner(tx *keyspace.Tx, o scriptContext, f script.Flags, readOnly 
 		o.ScriptOptions &^= NoRoom
 	}
 	r := &scriptRunner{tx: tx, db: tx.DB(), firstDB: tx.DB(), mode: tx.Mode(), limits: o.limits, budget: o.budget, slot: -1, hasClient: w != reply.Discard}
-	if r.options, r.generation = o.split(); tx.Level() < levelGatedCommands {
-		r.generation = min(r.generation, firstGatedGeneration-1)
-	} else if tx.Level() < levelExactModules {
-		r.generation = min(r.generation, firstGatedGeneration)
-	} else if tx.Level() < levelGeneration6 {
-		r.generation = min(r.generation, firstGatedGeneration+1)
-	}
+	r.options, r.generation = o.split()
+	r.generation = min(r.generation, newestGeneration(tx.Level()))
 	r.out, r.allowance = w, o.allowance
 	r.messages, _ = w.(reply.Publisher)
 	r.denials, _ = w.(reply.Denials)

@@ -43,7 +43,7 @@ type sharded struct {
 }
 
 func startSharded(t testing.TB, o nodes.Options, shards int) *sharded {
-	o.Program = larderProgram
+	o.Binary = larderProgram
 	o.Directives = append(o.Directives, "--cluster-enabled", "yes", "--shards", strconv.Itoa(shards))
 	c := &sharded{Cluster: nodes.Start(t, o), t: t, ctx: context.Background()}
 	seed := newSeed(t)
@@ -63,7 +63,7 @@ func (c *sharded) order(args ...string) (string, error) {
 	for deadline := time.Now().Add(takesOrders); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
 		errs = nil
 		for _, n := range c.Nodes {
-			out, err := c.Larder(takesOrders, append(append([]string{"cluster"}, args...), "--addr", n.Addr())...)
+			out, err := c.RunCLI(takesOrders, append(append([]string{"cluster"}, args...), "--addr", n.Addr())...)
 			if err == nil {
 				return out, nil
 			}
@@ -77,7 +77,7 @@ func (c *sharded) mustOrder(args ...string) string {
 	c.t.Helper()
 	out, err := c.order(args...)
 	if err != nil {
-		c.t.Fatal(c.Describe(err))
+		c.t.Fatal(c.WithLogs(err))
 	}
 	return out
 }
@@ -99,7 +99,7 @@ func (c *sharded) await(what string, wanted func(*cluster.Report) bool) cluster.
 			return r
 		}
 		if time.Now().After(deadline) {
-			c.t.Fatal(c.Describe(fmt.Errorf("not in time: %s: %+v", what, r)))
+			c.t.Fatal(c.WithLogs(fmt.Errorf("not in time: %s: %+v", what, r)))
 		}
 	}
 }
@@ -218,7 +218,7 @@ func (c *sharded) mustSee(look func() error) {
 			return
 		}
 		if time.Now().After(deadline) {
-			c.t.Fatal(c.Describe(err))
+			c.t.Fatal(c.WithLogs(err))
 		}
 	}
 }
@@ -283,10 +283,10 @@ func (c *sharded) check(keys, others int, faults bool) {
 		return err
 	})
 	if _, err := c.AwaitSameData(); err != nil {
-		c.t.Error(c.Describe(err))
+		c.t.Error(c.WithLogs(err))
 	}
-	if err := c.Fault(); err != nil {
-		c.t.Error(c.Describe(err))
+	if err := c.ExitError(); err != nil {
+		c.t.Error(c.WithLogs(err))
 	}
 	c.t.Log("the longest pause of a writer:", time.Duration(c.pause.Load()), "errors:", failed)
 }

@@ -24,7 +24,7 @@ func configure(t testing.TB, n *nodes.Node, name, value string) {
 func TestKeyEventsOutliveTheLeader(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
-	c := nodes.Start(t, nodes.Options{Program: larderProgram, Count: 3, Failover: true})
+	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3, Failover: true})
 	old := leadingNode(t, c, nil)
 	var follower *nodes.Node
 	for _, n := range c.Nodes {

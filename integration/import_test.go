@@ -217,7 +217,7 @@ func TestImportWhileLeadersFall(t *testing.T) {
 	p := startProcess(t, cmd)
 	for c.size() < keys/10 {
 		if ctx.Err() != nil {
-			t.Fatal(c.Describe(errors.New("no key arrives")))
+			t.Fatal(c.WithLogs(errors.New("no key arrives")))
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -228,7 +228,7 @@ func TestImportWhileLeadersFall(t *testing.T) {
 	}
 	<-p.ended // at the end of ctx at the latest
 	if p.err != nil {
-		t.Fatal(c.Describe(fmt.Errorf("%w: %s", p.err, p.output.String())))
+		t.Fatal(c.WithLogs(fmt.Errorf("%w: %s", p.err, p.output.String())))
 	}
 	if !strings.Contains(p.output.String(), fmt.Sprint(keys+1, " keys imported")) {
 		t.Error(p.output.String())

@@ -12,11 +12,11 @@ import (
 func TestImportsOnAllNodes(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
-	c := nodes.Start(t, nodes.Options{Program: larderProgram, Count: 3})
+	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3})
 	same := func() {
 		t.Helper()
 		if _, err := c.AwaitSameData(); err != nil {
-			t.Fatal(c.Describe(err))
+			t.Fatal(c.WithLogs(err))
 		}
 	}
 	everywhere := func(mode string) {

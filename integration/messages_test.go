@@ -57,7 +57,7 @@ func listeners(t testing.TB, c *nodes.Cluster) (list []*servertest.Client) {
 func TestMessagesReachAllNodes(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
-	c := nodes.Start(t, nodes.Options{Program: larderProgram, Count: 3})
+	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3})
 	list := listeners(t, c)
 	for round := range 2 {
 		var want []string

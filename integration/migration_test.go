@@ -175,7 +175,7 @@ func (c *sharded) migrateAnd(order string) cluster.Migration {
 		if _, err = fmt.Sscanf(said, "migration %d", &m.ID); err != nil {
 			c.t.Fatalf("%q: %v", said, err)
 		}
-		if _, err = c.Larder(takesOrders, "cluster", order, "--migration", fmt.Sprint(m.ID), "--addr", c.Nodes[0].Addr()); err == nil {
+		if _, err = c.RunCLI(takesOrders, "cluster", order, "--migration", fmt.Sprint(m.ID), "--addr", c.Nodes[0].Addr()); err == nil {
 			return m
 		}
 	}

@@ -17,7 +17,7 @@ import (
 func TestPausedLeader(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
-	c := nodes.Start(t, nodes.Options{Program: larderProgram, Count: 3, Failover: true})
+	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3, Failover: true})
 	for round := range 3 {
 		old := leadingNode(t, c, nil)
 		key := "round" + strconv.Itoa(round)
@@ -60,9 +60,9 @@ func TestPausedLeader(t *testing.T) {
 		eventually(t, "the old leader knows", func() bool { reply, err := old.TryCommand("GET", key); return err == nil && reply.Text == "after" })
 	}
 	if _, err := c.AwaitSameData(); err != nil {
-		t.Fatal(c.Describe(err))
+		t.Fatal(c.WithLogs(err))
 	}
-	if err := c.Fault(); err != nil {
+	if err := c.ExitError(); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -118,7 +118,7 @@ func leadingNode(t testing.TB, c *nodes.Cluster, not *nodes.Node) (leader *nodes
 	t.Helper()
 	eventually(t, "a leader", func() bool {
 		for _, n := range c.Nodes {
-			if n != not && n.Leads() {
+			if n != not && n.IsLeader() {
 				leader = n
 				return true
 			}

@@ -166,7 +166,7 @@ func startLarderIn(t testing.TB, dir string, directives ...string) *server {
 // newLarder describes a server without starting it.
 func newLarder(t testing.TB, dir string, directives ...string) *server {
 	t.Helper()
-	env := nodes.SteadyLeaders()
+	env := nodes.StableLeaderEnv()
 	if i := slices.Index(directives, failover); i >= 0 {
 		directives, env = slices.Delete(slices.Clone(directives), i, i+1), nil
 	}

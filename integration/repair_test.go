@@ -182,7 +182,7 @@ func infoOfNode(n *nodes.Node, field string) string {
 func TestFlippedBitsOnTheLeaderUnderLoad(t *testing.T) {
 	long.Test(t, "runs three processes under load")
 	const keys, size, clients = 600, 40_000, 4 // several times maxmemory
-	c := nodes.Start(t, nodes.Options{Program: larderProgram, Count: 3, Metrics: true, Directives: []string{"--maxmemory", "9mb"}})
+	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3, Metrics: true, Directives: []string{"--maxmemory", "9mb"}})
 	for i := range keys {
 		if _, err := c.Nodes[0].Command("SET", strconv.Itoa(i), noise(i, size)); err != nil {
 			t.Fatal(err)
@@ -209,7 +209,7 @@ func TestFlippedBitsOnTheLeaderUnderLoad(t *testing.T) {
 		var leader *nodes.Node
 		awaitCondition(t, c, "a node leads", func() bool {
 			for _, leader = range c.Nodes {
-				if leader.Leads() {
+				if leader.IsLeader() {
 					return true
 				}
 			}
@@ -223,7 +223,7 @@ func TestFlippedBitsOnTheLeaderUnderLoad(t *testing.T) {
 			flipIn(t, leader.Dir, noise(i, size)[:64])
 		}
 		if round == 2 {
-			if out, err := c.Larder(time.Minute, "backup", "now", "--addr", leader.Addr(), "--to", t.TempDir()); err != nil {
+			if out, err := c.RunCLI(time.Minute, "backup", "now", "--addr", leader.Addr(), "--to", t.TempDir()); err != nil {
 				t.Errorf("a backup through the damaged leader: %v\n%s", err, out)
 			}
 		}
@@ -239,15 +239,15 @@ func TestFlippedBitsOnTheLeaderUnderLoad(t *testing.T) {
 		awaitService()
 	}
 	if err := c.AwaitIntact(3 * time.Minute); err != nil { // `larder cluster scrub` compares the digests under load
-		t.Fatal(c.Describe(err))
+		t.Fatal(c.WithLogs(err))
 	}
 	seen.stop.Store(true)
 	load.Wait()
 	t.Logf("%d pipelines were served, and %d met a failover", seen.served.Load(), seen.failed.Load())
 	alerts.expect(16 * time.Minute)
 	t.Run("alert", alerts.check)
-	if _, err := c.AwaitSameData(); err != nil || c.Fault() != nil {
-		t.Fatal(err, c.Fault())
+	if _, err := c.AwaitSameData(); err != nil || c.ExitError() != nil {
+		t.Fatal(err, c.ExitError())
 	}
 }
 
@@ -255,7 +255,7 @@ func awaitCondition(t *testing.T, c *nodes.Cluster, what string, is func() bool)
 	t.Helper()
 	for deadline := time.Now().Add(3 * time.Minute); !is(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal(c.Describe(fmt.Errorf("timed out waiting until %s", what)))
+			t.Fatal(c.WithLogs(fmt.Errorf("timed out waiting until %s", what)))
 		}
 	}
 }

@@ -61,7 +61,7 @@ func TestFourthNode(t *testing.T) {
 	long.Test(t, "moves slots or replicas of a cluster under load for many seconds")
 	t.Parallel()
 	const shards = 16
-	c := startSharded(t, nodes.Options{Count: 3, Later: 1}, shards)
+	c := startSharded(t, nodes.Options{Count: 3, SpareNodes: 1}, shards)
 	c.fill(movedKeys)
 	c.load(4)
 	r := c.awaitSettled()

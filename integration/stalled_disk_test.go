@@ -57,7 +57,7 @@ func TestLeaderWhoseDiskStalls(t *testing.T) {
 // connection. It returns that node and the next that leads. When the test ends, the disk answers again, and all is well.
 func stallLeader(t *testing.T, directives ...string) (old, next *nodes.Node, conn *nodes.Conn) {
 	t.Helper()
-	c := nodes.Start(t, nodes.Options{Program: larderProgram, Count: 3, Failover: true, Directives: directives})
+	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3, Failover: true, Directives: directives})
 	for {
 		old = leadingNode(t, c, nil)
 		var err error
@@ -81,7 +81,7 @@ func stallLeader(t *testing.T, directives ...string) (old, next *nodes.Node, con
 		t.Log("it did not lead any more: ", replies[1].Text)
 	}
 	next = leadingNode(t, c, old)
-	if said, err := os.ReadFile(old.Said); err != nil || !strings.Contains(string(said), "the disk is unresponsive") {
+	if said, err := os.ReadFile(old.LogPath); err != nil || !strings.Contains(string(said), "the disk is unresponsive") {
 		t.Errorf("it does not tell of its disk: %v:\n%s", err, said)
 	}
 	t.Cleanup(func() {
@@ -90,10 +90,10 @@ func stallLeader(t *testing.T, directives ...string) (old, next *nodes.Node, con
 			t.Error(err)
 		}
 		if _, err := c.AwaitSameData(); err != nil {
-			t.Error(c.Describe(err))
+			t.Error(c.WithLogs(err))
 		}
-		if err := c.Fault(); err != nil {
-			t.Error(c.Describe(err))
+		if err := c.ExitError(); err != nil {
+			t.Error(c.WithLogs(err))
 		}
 	})
 	return old, next, conn

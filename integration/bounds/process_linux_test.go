@@ -70,7 +70,7 @@ func (s *server) start() {
 	}
 	defer log.Close()
 	s.cmd = exec.Command(s.args[0], s.args[1:]...)
-	s.cmd.Stdout, s.cmd.Stderr, s.cmd.Env = log, log, nodes.SteadyLeaders()
+	s.cmd.Stdout, s.cmd.Stderr, s.cmd.Env = log, log, nodes.StableLeaderEnv()
 	if err := spawn.Start(s.cmd); err != nil {
 		s.t.Fatal(err)
 	}

@@ -162,8 +162,8 @@ func (o *Op) ended(ops []*Op) time.Duration {
 		return o.Return // its connection ended then
 	}
 	end := o.Return + leaseLength + clockMargin
-	if o.Gone > 0 {
-		end = min(end, o.Gone)
+	if o.Disconnected > 0 {
+		end = min(end, o.Disconnected)
 	}
 	for _, fill := range ops {
 		if fill.Outcome == OK && (fill.Name == "fill" || fill.Name == "fill-none" || fill.Name == "give-up") && fill.In[0] == o.Out[2] {
@@ -214,7 +214,7 @@ func mayFollow(ops []*Op, a, b *Op) bool {
 	if b.Return < a.Call {
 		return false
 	}
-	if a.Gone > 0 && a.Gone <= b.Return || a.Call+leaseLength <= b.Return+clockMargin {
+	if a.Disconnected > 0 && a.Disconnected <= b.Return || a.Call+leaseLength <= b.Return+clockMargin {
 		return true
 	}
 	for _, o := range ops { // a write of any outcome ends it

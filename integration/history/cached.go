@@ -25,7 +25,7 @@ const (
 
 // nextCached chooses an operation on a lock, a value or a limit.
 func (w *Workload) nextCached(rng *rand.Rand) *Op {
-	kind := []Kind{Lock, Lock, Lock, Built, Built, Built, Built, Limited}[rng.IntN(8)]
+	kind := []Kind{Lock, Lock, Lock, Cached, Cached, Cached, Cached, RateLimit}[rng.IntN(8)]
 	o := &Op{Kind: kind, Key: w.key(place{kind, 0})} // one at a time, so that clients meet
 	choose := func(names ...string) { o.Name = names[rng.IntN(len(names))] }
 	switch kind {
@@ -36,11 +36,11 @@ func (w *Workload) nextCached(rng *rand.Rand) *Op {
 		if o.Name == "lock" || o.Name == "lock-wait" {
 			o.In = []string{w.value(o.Key) + "!", timeToLive(rng.IntN(len(timesToLive) - 1))}
 		}
-	case Built:
+	case Cached:
 		if choose("fetch-wait"); rng.IntN(3) == 0 {
 			choose("fetch", "get", "invalidate", "update")
 		}
-	case Limited:
+	case RateLimit:
 		o.Name = "limit"
 		o.In = append([]string{strconv.Itoa(1 + rng.IntN(2))}, limitsOf(o.Key)...)
 	}
@@ -66,7 +66,7 @@ func (c *client) ends() string { return timeToLive(c.rng.IntN(len(timesToLive) -
 func (c *client) array(o *Op, elements int, args ...string) result {
 	r := c.single(o, args...)
 	if r.outcome == OK && len(r.out) != elements {
-		c.history.Odd("%v was answered %q", args, r.out)
+		c.history.AddAnomaly("%v was answered %q", args, r.out)
 		return unknown("a reply to something else")
 	}
 	return r
@@ -101,7 +101,7 @@ func fetch(wait ...string) func(c *client, o *Op) result {
 		r := unpadded(c.array(o, 4, append([]string{"CACHE.FETCH", o.Key, "LEASE", leaseTime}, wait...)...))
 		if r.outcome == OK && r.out[2] != "0" {
 			if c.conn == nil { // it has broken right after the reply
-				o.Gone = c.left
+				o.Disconnected = c.left
 			} else {
 				c.building = append(c.building, o)
 			}
@@ -114,7 +114,7 @@ func fetch(wait ...string) func(c *client, o *Op) result {
 // builds is what a client does that has the right to build a value: it stores what the data base had a moment ago, or that there is nothing;
 // it fails; or it dies.
 func (c *client) builds(key, token string) *Op {
-	o := &Op{Kind: Built, Key: key, Name: "fill", In: []string{token, c.workload.rows.read(key), c.ends()}}
+	o := &Op{Kind: Cached, Key: key, Name: "fill", In: []string{token, c.workload.rows.read(key), c.ends()}}
 	c.work()
 	switch c.rng.IntN(10) {
 	case 0:

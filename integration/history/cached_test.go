@@ -28,7 +28,7 @@ func (o *Op) long(ms int) *Op {
 }
 
 func (o *Op) gone(ms int) *Op {
-	o.Gone = time.Duration(ms) * time.Millisecond
+	o.Disconnected = time.Duration(ms) * time.Millisecond
 	return o
 }
 
@@ -64,7 +64,7 @@ func checkRules(t *testing.T, cases []ruleCase) {
 	}
 }
 
-var broken = []Event{{To: time.Minute, What: "kill n1"}}
+var broken = []Event{{To: time.Minute, Description: "kill n1"}}
 
 func TestLockRules(t *testing.T) {
 	lock := func(ms int, text string) *Op { return at(ms, Lock, text) }
@@ -108,7 +108,7 @@ func TestLockRules(t *testing.T) {
 }
 
 func TestBuiltRules(t *testing.T) {
-	op := func(ms int, text string) *Op { return at(ms, Built, text) }
+	op := func(ms int, text string) *Op { return at(ms, Cached, text) }
 	first, second := first("{k:1}"), "{k:1}=2"
 	ask := func(ms int) *Op { return op(ms, "fetch → missing "+Missing+" 11 20000") }
 	vain := func(ms int) *Op { return op(ms, "fetch-wait → missing "+Missing+" 0 0").long(300) }
@@ -155,7 +155,7 @@ func TestBuiltRules(t *testing.T) {
 func TestLimitRules(t *testing.T) {
 	// The key's last digit says which limits it has.
 	op := func(key string, ms int, text string) *Op {
-		o := at(ms, Limited, text)
+		o := at(ms, RateLimit, text)
 		o.Key = key
 		o.In = append(o.In, limitsOf(key)...)
 		return o
@@ -170,7 +170,7 @@ func TestLimitRules(t *testing.T) {
 		}
 		return append(ops, more...)
 	}
-	clock := []Event{{To: time.Minute, What: clockFault + "n1"}}
+	clock := []Event{{To: time.Minute, Description: clockFault + "n1"}}
 	checkRules(t, []ruleCase{
 		{name: "a full window", ops: many(window, 5, 100, 10, op(window, 160, "limit 1 → 0 0 0 0 1"), op(window, 460, "limit 1 → 1 0 0 0 1"))},
 		{name: "more than a window", ops: many(window, 6, 100, 10), want: "were let through"},
@@ -200,9 +200,9 @@ func TestRightEndsWithItsConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &client{history: New(), conn: brokenConn{}, tokens: 3} // the fourth command stands between two ECHOs
 		time.Sleep(time.Second)
-		o := &Op{Kind: Built, Key: "k", Name: "fetch"}
-		if c.run(o); !o.taken() || o.Gone != time.Second {
-			t.Errorf("%s: the right has ended at %v", o, o.Gone)
+		o := &Op{Kind: Cached, Key: "k", Name: "fetch"}
+		if c.run(o); !o.taken() || o.Disconnected != time.Second {
+			t.Errorf("%s: the right has ended at %v", o, o.Disconnected)
 		}
 	})
 }

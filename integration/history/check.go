@@ -49,7 +49,7 @@ func (h *History) Check() *Verdict {
 		byKey[o.Key] = append(byKey[o.Key], o)
 	}
 	v := &Verdict{Keys: len(keys)}
-	v.Violations = append(v.Violations, h.Oddities()...)
+	v.Violations = append(v.Violations, h.Anomalies()...)
 	var mu sync.Mutex
 	var workers sync.WaitGroup
 	next := make(chan string)
@@ -132,7 +132,7 @@ var unfit = regexp.MustCompile(`[^a-z0-9]+`)
 func (v *Verdict) draw(folder string, events []Event) error {
 	var notes []porcupine.Annotation
 	for _, e := range events {
-		notes = append(notes, porcupine.Annotation{Tag: "faults", Start: int64(e.From), End: int64(e.To), Description: e.What, BackgroundColor: "#efaefc"})
+		notes = append(notes, porcupine.Annotation{Tag: "faults", Start: int64(e.From), End: int64(e.To), Description: e.Description, BackgroundColor: "#efaefc"})
 	}
 	for _, w := range v.wrong {
 		w.info.AddAnnotations(notes)

@@ -13,12 +13,12 @@ import (
 
 // System is what clients talk to.
 type System interface {
-	// Nodes is how many nodes there are.
-	Nodes() int
+	// NodeCount is how many nodes there are.
+	NodeCount() int
 	// Dial connects to a node. If it fails, nothing has been sent.
 	Dial(node int) (Conn, error)
-	// Find returns the node that clients reach at the address, or -1.
-	Find(addr string) int
+	// NodeIndex returns the node that clients reach at the address, or -1.
+	NodeIndex(addr string) int
 }
 
 // Conn is a connection to a node. It sends what it is told once, never again, and returns the replies that arrived; an
@@ -118,7 +118,7 @@ func (c *client) attempt(o *Op) result {
 func (c *client) leave() {
 	c.left = c.history.Now()
 	for _, o := range c.building {
-		o.Gone = c.left
+		o.Disconnected = c.left
 	}
 	c.building = nil
 	if c.conn != nil {
@@ -137,13 +137,13 @@ func (c *client) refused(o *Op, text string) result {
 	}
 	outcome, odd := meaning(text)
 	if odd {
-		c.history.Odd("%s %s %v on %s was answered %q", o.Name, o.Key, o.In, nodeName(o.Node), text)
+		c.history.AddAnomaly("%s %s %v on %s was answered %q", o.Name, o.Key, o.In, nodeName(o.Node), text)
 	}
 	if words := strings.Fields(text); len(words) == 3 && words[0] == "MOVED" {
-		if node := c.system.Find(words[2]); node >= 0 {
+		if node := c.system.NodeIndex(words[2]); node >= 0 {
 			c.moved[o.Key] = node
 		} else {
-			c.history.Odd("%s sends clients to %s, which is not there", nodeName(o.Node), words[2])
+			c.history.AddAnomaly("%s sends clients to %s, which is not there", nodeName(o.Node), words[2])
 		}
 	} else {
 		delete(c.moved, o.Key)
@@ -164,7 +164,7 @@ func (c *client) single(o *Op, args ...string) result {
 	replies, err := c.conn.Do(c.timeout, commands...)
 	for i, suffix := range []string{"a", "", "b"} {
 		if at == 1 && i != 1 && i < len(replies) && replies[i].Text != token+suffix && !replies[i].IsError() {
-			c.history.Odd("%s answered ECHO %s with %q", nodeName(o.Node), token+suffix, replies[i].Text)
+			c.history.AddAnomaly("%s answered ECHO %s with %q", nodeName(o.Node), token+suffix, replies[i].Text)
 		}
 	}
 	if len(replies) <= at {
@@ -224,7 +224,7 @@ func (c *client) transaction(o *Op, commands ...[]string) result {
 			return *r
 		}
 		if reply.Text != "QUEUED" {
-			c.history.Odd("%s carried out %v within a MULTI: %v", nodeName(o.Node), args, words(reply))
+			c.history.AddAnomaly("%s carried out %v within a MULTI: %v", nodeName(o.Node), args, words(reply))
 			return unknown("a command within a MULTI was carried out")
 		}
 	}
@@ -239,12 +239,12 @@ func (c *client) transaction(o *Op, commands ...[]string) result {
 	case replies[0].Nil:
 		return failed(watchFailed)
 	case len(replies[0].Elements) != len(commands):
-		c.history.Odd("EXEC of %d commands has %d replies", len(commands), len(replies[0].Elements))
+		c.history.AddAnomaly("EXEC of %d commands has %d replies", len(commands), len(replies[0].Elements))
 		return unknown("EXEC with a wrong number of replies")
 	}
 	for _, e := range replies[0].Elements {
 		if e.IsError() {
-			c.history.Odd("a command of EXEC was answered %q", e.Text)
+			c.history.AddAnomaly("a command of EXEC was answered %q", e.Text)
 			return unknown("a command of EXEC failed")
 		}
 	}

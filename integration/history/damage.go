@@ -105,16 +105,16 @@ type process struct{ *nodes.Node }
 
 func (p process) WithFiles(use func(vfs.FS, string)) { use(vfs.Default, p.Dir) }
 
-// ScrubTime is how long a fault waits for the scrub that lets it damage another node.
-const ScrubTime = 3 * time.Second
+// ScrubTimeout is how long a fault waits for the scrub that lets it damage another node.
+const ScrubTimeout = 3 * time.Second
 
 // damageFaults are the DamageFaults for real processes.
 func damageFaults() (list []Fault) {
 	for _, d := range DamageFaults() {
 		f := d.Fault
-		f.Nodes, f.Damages = 3, true
-		f.Do = func(c *nodes.Cluster, s Step) (string, func() error, error) {
-			if n := c.Nodes[s.Nodes[0]]; c.Damaged == nil || c.Damaged != n && c.AwaitIntact(ScrubTime) == nil {
+		f.MinNodes, f.NeedsDamage = 3, true
+		f.Inject = func(c *nodes.Cluster, s Step) (string, func() error, error) {
+			if n := c.Nodes[s.Nodes[0]]; c.Damaged == nil || c.Damaged != n && c.AwaitIntact(ScrubTimeout) == nil {
 				c.Damaged = n
 			}
 			return d.Damage(process{c.Damaged}, s.draw())

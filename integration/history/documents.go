@@ -77,7 +77,7 @@ func (d *documents) hangUp() {
 func (d *documents) sendFor(i int, command string, args ...string) (reply nodes.Reply, refused bool, err error) {
 	node := d.owners[i] - 1
 	if d.owners[i] = 0; node < 0 {
-		node = d.rng.IntN(d.system.Nodes())
+		node = d.rng.IntN(d.system.NodeCount())
 	}
 	if reply, err = d.send(node, append([]string{command, d.key(i)}, args...)...); err == nil {
 		d.owners[i] = node + 1
@@ -87,10 +87,10 @@ func (d *documents) sendFor(i int, command string, args ...string) (reply nodes.
 	}
 	outcome, odd := meaning(reply.Text)
 	if odd {
-		d.history.Odd("%s %s on %s was answered %q", command, d.key(i), nodeName(node), reply.Text)
+		d.history.AddAnomaly("%s %s on %s was answered %q", command, d.key(i), nodeName(node), reply.Text)
 	}
 	if fields := strings.Fields(reply.Text); len(fields) == 3 && fields[0] == "MOVED" {
-		d.owners[i] = d.system.Find(fields[2]) + 1
+		d.owners[i] = d.system.NodeIndex(fields[2]) + 1
 	}
 	return reply, outcome == Failed, err
 }
@@ -113,7 +113,7 @@ func (w *Workload) loadDocuments(patience time.Duration) error {
 	defer d.hangUp()
 	deadline := time.Now().Add(patience)
 	err := retryUntil(deadline, func() error {
-		node := d.rng.IntN(d.system.Nodes())
+		node := d.rng.IntN(d.system.NodeCount())
 		list, err := d.send(node, "FT._LIST")
 		if len(list.Elements) > 0 {
 			_, err = d.send(node, "FT.DROPINDEX", documentIndex)
@@ -156,7 +156,7 @@ func (d *documents) observe(i int, text string, atLeast int) {
 	v := &d.versions[i]
 	version, err := strconv.Atoi(text)
 	if err != nil || version < atLeast || version > v.max {
-		d.history.Odd("%s has the version %q, want %d to %d", d.key(i), text, atLeast, v.max)
+		d.history.AddAnomaly("%s has the version %q, want %d to %d", d.key(i), text, atLeast, v.max)
 		return
 	}
 	v.min = version
@@ -169,7 +169,7 @@ func (d *documents) read(i int) error {
 	}
 	fields := words(reply)
 	if len(fields) != 2 || fields[1] != documentBody(i) {
-		d.history.Odd("%s has wrong contents: %.60q", d.key(i), fields)
+		d.history.AddAnomaly("%s has wrong contents: %.60q", d.key(i), fields)
 		return nil
 	}
 	d.observe(i, fields[0], d.versions[i].min)
@@ -195,7 +195,7 @@ func (d *documents) search(i int) error {
 	}
 	group, version := i%documentGroups, d.versions[i].min
 	query := fmt.Sprintf("@group:{%d} @version:[%d +inf]", group, version)
-	reply, err := d.send(d.rng.IntN(d.system.Nodes()), "FT.SEARCH", documentIndex, query, "NOCONTENT", "LIMIT", "0", strconv.Itoa(documentCount))
+	reply, err := d.send(d.rng.IntN(d.system.NodeCount()), "FT.SEARCH", documentIndex, query, "NOCONTENT", "LIMIT", "0", strconv.Itoa(documentCount))
 	if err != nil {
 		return err
 	}
@@ -205,11 +205,11 @@ func (d *documents) search(i int) error {
 		if at >= 0 && v.max >= version {
 			found = slices.Delete(found, at, at+1)
 		} else if v.min == v.max && v.min >= version { // a document that changes during a search may be left out
-			d.history.Odd("the search for %s misses %s, which has the version %d", query, d.key(j), v.min)
+			d.history.AddAnomaly("the search for %s misses %s, which has the version %d", query, d.key(j), v.min)
 		}
 	}
 	if len(found) > 0 {
-		d.history.Odd("the search for %s also finds %q", query, found)
+		d.history.AddAnomaly("the search for %s also finds %q", query, found)
 	}
 	return nil
 }
@@ -240,7 +240,7 @@ func (w *Workload) AwaitIndexes(replicas int, patience time.Duration) error {
 	return retryUntil(time.Now().Add(patience), func() error {
 		var counts []int
 		total := 0
-		for node := range d.system.Nodes() {
+		for node := range d.system.NodeCount() {
 			info, err := d.send(node, "INFO", "search")
 			if err != nil {
 				return err

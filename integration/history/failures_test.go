@@ -21,7 +21,7 @@ import (
 func whole(t *testing.T, directives ...string) *nodes.Cluster {
 	t.Helper()
 	t.Parallel()
-	return nodes.Start(t, nodes.Options{Program: larder(), Count: 3, Failover: true, Directives: directives, Seed: 1})
+	return nodes.Start(t, nodes.Options{Binary: larder(), Count: 3, Failover: true, Directives: directives, Seed: 1})
 }
 
 // script carries out steps one after the other, with a second between them: all of them, or the test is skipped where one
@@ -34,21 +34,21 @@ func script(t *testing.T, c *nodes.Cluster, steps ...Step) {
 		if s.At == 0 {
 			s.At = at
 		}
-		s.Number = uint64(i + 1)
+		s.Seed = uint64(i + 1)
 		if s.Nodes == nil {
 			for n := range c.Nodes {
 				s.Nodes = append(s.Nodes, (n+i)%len(c.Nodes))
 			}
 		}
-		at = max(at, s.At+s.Length+time.Second)
+		at = max(at, s.At+s.Duration+time.Second)
 	}
-	if err := lacking(c, steps, Faults(c)); errors.Is(err, errNoSuchFault) {
+	if err := lacking(c, steps, AvailableFaults(c)); errors.Is(err, errNoSuchFault) {
 		t.Fatal(err)
 	} else if err != nil {
 		t.Skip(err)
 	}
 	name := strings.ReplaceAll(t.Name(), "/", "-")
-	check(t, &Run{Cluster: c, Seed: 1, Length: at, Faults: Faults(c), Steps: steps, Clients: 8}, keepIn(name))
+	check(t, &Run{Cluster: c, Seed: 1, Duration: at, Faults: AvailableFaults(c), Steps: steps, Clients: 8}, keepIn(name))
 }
 
 func must(t *testing.T, errs ...error) {
@@ -65,7 +65,7 @@ func leader(t *testing.T, c *nodes.Cluster) *nodes.Node {
 	t.Helper()
 	for deadline := time.Now().Add(healPatience); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		for _, n := range c.Nodes {
-			if n.Leads() {
+			if n.IsLeader() {
 				return n
 			}
 		}
@@ -109,14 +109,14 @@ func save(t *testing.T, chosen []*nodes.Node) {
 func TestForwardedCommandsEnd(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	c := whole(t)
-	script(t, c, Step{Fault: "isolate-leader", Length: 2 * time.Second}, Step{Fault: "kill-leader", Length: time.Second},
-		Step{Fault: "pause-leader", Length: 2 * time.Second})
+	script(t, c, Step{Fault: "isolate-leader", Duration: 2 * time.Second}, Step{Fault: "kill-leader", Duration: time.Second},
+		Step{Fault: "pause-leader", Duration: 2 * time.Second})
 	removeFleeting(t, c)
 	before, err := c.AwaitSameData()
 	must(t, err)
 	for range 2 {
 		n := killLeader(t, c)
-		must(t, n.Start(), c.AwaitWhole())
+		must(t, n.Start(), c.AwaitHealthy())
 	}
 	after, err := c.AwaitSameData()
 	must(t, err)
@@ -129,7 +129,7 @@ func TestForwardedCommandsEnd(t *testing.T) {
 func removeFleeting(t *testing.T, c *nodes.Cluster) {
 	t.Helper()
 	n := leader(t, c)
-	for _, key := range answer(t, n, "KEYS", "*"+string(Fleeting)+"*").Elements {
+	for _, key := range answer(t, n, "KEYS", "*"+string(Expiring)+"*").Elements {
 		answer(t, n, "DEL", key.Text)
 	}
 	for deadline := time.Now().Add(healPatience); ; time.Sleep(10 * time.Millisecond) {
@@ -147,7 +147,7 @@ func removeFleeting(t *testing.T, c *nodes.Cluster) {
 func TestFailoverKeepsState(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	c := whole(t)
-	killing := Step{Fault: "kill-leader", Length: 1500 * time.Millisecond}
+	killing := Step{Fault: "kill-leader", Duration: 1500 * time.Millisecond}
 	script(t, c, killing, killing, killing, killing)
 }
 
@@ -155,16 +155,16 @@ func TestFailoverKeepsState(t *testing.T) {
 func TestReadsAfterRestartAndPause(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	c := whole(t)
-	script(t, c, Step{Fault: "pause-leader", Length: 3 * time.Second}, Step{Fault: "kill", Length: time.Second},
-		Step{Fault: "pause-leader", Length: 2 * time.Second}, Step{Fault: "restart", Length: 500 * time.Millisecond})
+	script(t, c, Step{Fault: "pause-leader", Duration: 3 * time.Second}, Step{Fault: "kill", Duration: time.Second},
+		Step{Fault: "pause-leader", Duration: 2 * time.Second}, Step{Fault: "restart", Duration: 500 * time.Millisecond})
 }
 
 // TestRefusedIsNotDone: a leader that loses its place while it commits answers INDETERMINATE, or the truth.
 func TestRefusedIsNotDone(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	c := whole(t)
-	cut := Step{Fault: "isolate-leader", Length: 800 * time.Millisecond}
-	script(t, c, cut, cut, Step{Fault: "one-way-leader", Length: time.Second}, cut, Step{Fault: "one-way-leader", Length: time.Second})
+	cut := Step{Fault: "isolate-leader", Duration: 800 * time.Millisecond}
+	script(t, c, cut, cut, Step{Fault: "one-way-leader", Duration: time.Second}, cut, Step{Fault: "one-way-leader", Duration: time.Second})
 }
 
 // TestSplitBrain crosses faults: links cut one way while the leader is paused and clocks disagree.
@@ -172,24 +172,24 @@ func TestSplitBrain(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	c := whole(t)
 	script(t, c,
-		Step{At: 1000 * time.Millisecond, Length: 3 * time.Second, Fault: "one-way-leader"},
-		Step{At: 1500 * time.Millisecond, Length: 2 * time.Second, Fault: "pause-leader"},
-		Step{At: 1600 * time.Millisecond, Length: 3 * time.Second, Fault: "clock"},
-		Step{At: 2500 * time.Millisecond, Length: 3 * time.Second, Fault: "bridge"},
-		Step{At: 3000 * time.Millisecond, Length: 3 * time.Second, Fault: "one-way"},
-		Step{At: 7000 * time.Millisecond, Length: 2 * time.Second, Fault: "isolate-leader"},
-		Step{At: 7500 * time.Millisecond, Length: 2 * time.Second, Fault: "isolate-leader"},
-		Step{At: 8000 * time.Millisecond, Length: 2 * time.Second, Fault: "lossy"})
+		Step{At: 1000 * time.Millisecond, Duration: 3 * time.Second, Fault: "one-way-leader"},
+		Step{At: 1500 * time.Millisecond, Duration: 2 * time.Second, Fault: "pause-leader"},
+		Step{At: 1600 * time.Millisecond, Duration: 3 * time.Second, Fault: "clock"},
+		Step{At: 2500 * time.Millisecond, Duration: 3 * time.Second, Fault: "bridge"},
+		Step{At: 3000 * time.Millisecond, Duration: 3 * time.Second, Fault: "one-way"},
+		Step{At: 7000 * time.Millisecond, Duration: 2 * time.Second, Fault: "isolate-leader"},
+		Step{At: 7500 * time.Millisecond, Duration: 2 * time.Second, Fault: "isolate-leader"},
+		Step{At: 8000 * time.Millisecond, Duration: 2 * time.Second, Fault: "lossy"})
 }
 
 // TestCrashesAroundCheckpoints: kills right after checkpoints have begun, on nodes that take them all the time.
 func TestCrashesAroundCheckpoints(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
-	crash := Step{Fault: "save-kill", Length: 300 * time.Millisecond}
+	crash := Step{Fault: "save-kill", Duration: 300 * time.Millisecond}
 	for _, count := range []int{1, 3} {
 		t.Run(strconv.Itoa(count)+"-nodes", func(t *testing.T) {
 			t.Parallel()
-			c := nodes.Start(t, nodes.Options{Program: larder(), Count: count, Failover: true, Seed: 1, Directives: []string{"--checkpoint-log-bytes", "1mb"}})
+			c := nodes.Start(t, nodes.Options{Binary: larder(), Count: count, Failover: true, Seed: 1, Directives: []string{"--checkpoint-log-bytes", "1mb"}})
 			script(t, c, crash, crash, crash, crash)
 		})
 	}
@@ -206,14 +206,14 @@ func TestNoGapBetweenSnapshotAndLog(t *testing.T) {
 		populate(t, c, fmt.Sprintf("p%d", i))
 	}
 	save(t, c.Nodes[:2])
-	must(t, away.Start(), c.AwaitWhole())
+	must(t, away.Start(), c.AwaitHealthy())
 	populate(t, c, "after")
 	want, err := c.AwaitSameData()
 	must(t, err)
 	away.Kill()
-	must(t, away.Start(), c.AwaitWhole())
+	must(t, away.Start(), c.AwaitHealthy())
 	got, err := c.AwaitSameData()
-	must(t, err, c.Fault())
+	must(t, err, c.ExitError())
 	if got != want {
 		t.Error("the data has changed")
 	}
@@ -226,7 +226,7 @@ func TestMembersOutliveCheckpoints(t *testing.T) {
 	c := whole(t, "--checkpoint-log-bytes", "1mb")
 	for _, i := range []int{1, 2} {
 		populate(t, c, fmt.Sprintf("p%d", i))
-		must(t, c.Nodes[i].Wipe(), c.Nodes[i].Start(), c.AwaitWhole())
+		must(t, c.Nodes[i].Wipe(), c.Nodes[i].Start(), c.AwaitHealthy())
 		save(t, c.Nodes)
 	}
 	want, err := c.AwaitSameData()
@@ -237,9 +237,9 @@ func TestMembersOutliveCheckpoints(t *testing.T) {
 	for _, n := range c.Nodes {
 		must(t, n.Start())
 	}
-	must(t, c.AwaitWhole())
+	must(t, c.AwaitHealthy())
 	got, err := c.AwaitSameData()
-	must(t, err, c.Fault())
+	must(t, err, c.ExitError())
 	if got != want {
 		t.Error("the data has changed")
 	}
@@ -252,9 +252,9 @@ func TestMultiEndsWithItsLeader(t *testing.T) {
 	c := whole(t)
 	for round := range 5 {
 		first := killLeader(t, c)
-		must(t, first.Start(), c.AwaitWhole())
+		must(t, first.Start(), c.AwaitHealthy())
 		for _, n := range c.Nodes {
-			if n.Leads() {
+			if n.IsLeader() {
 				continue
 			}
 			a, b := fmt.Sprintf("{%d}a%s", round, n.Name()), fmt.Sprintf("{%d}b%s", round, n.Name())
@@ -265,7 +265,7 @@ func TestMultiEndsWithItsLeader(t *testing.T) {
 			}
 			dead := killLeader(t, c)
 			replies, err := conn.Do(healPatience, []string{"SET", b, "1"}, []string{"EXEC"}, []string{"ECHO", "free"})
-			must(t, dead.Start(), c.AwaitWhole())
+			must(t, dead.Start(), c.AwaitHealthy())
 			if err == nil && replies[2].Text == "QUEUED" {
 				t.Errorf("after EXEC (%v) the connection is still within MULTI", words(replies[1]))
 			}
@@ -286,7 +286,7 @@ func TestRepliesBelongToTheirCommands(t *testing.T) {
 	for _, count := range []int{1, 3} {
 		t.Run(strconv.Itoa(count)+"-nodes", func(t *testing.T) {
 			t.Parallel()
-			c := nodes.Start(t, nodes.Options{Program: larder(), Count: count, Failover: true, Seed: 1})
+			c := nodes.Start(t, nodes.Options{Binary: larder(), Count: count, Failover: true, Seed: 1})
 			stop := make(chan struct{})
 			var clients sync.WaitGroup
 			for i := range 6 {
@@ -299,7 +299,7 @@ func TestRepliesBelongToTheirCommands(t *testing.T) {
 					n = killLeader(t, c)
 				}
 				n.Kill()
-				must(t, n.Start(), c.AwaitWhole())
+				must(t, n.Start(), c.AwaitHealthy())
 			}
 			close(stop)
 			clients.Wait()
@@ -350,7 +350,7 @@ func TestOverlappingExecs(t *testing.T) {
 	for _, count := range []int{1, 3} {
 		t.Run(strconv.Itoa(count)+"-nodes", func(t *testing.T) {
 			t.Parallel()
-			c := nodes.Start(t, nodes.Options{Program: larder(), Count: count, Seed: 1})
+			c := nodes.Start(t, nodes.Options{Binary: larder(), Count: count, Seed: 1})
 			const rivals = 4
 			var conns [rivals]*nodes.Conn
 			for i := range conns {

@@ -51,8 +51,8 @@ func newFake(flaw string) *fake {
 	return f
 }
 
-func (f *fake) Nodes() int { return 2 }
-func (f *fake) Find(addr string) int {
+func (f *fake) NodeCount() int { return 2 }
+func (f *fake) NodeIndex(addr string) int {
 	return slices.Index([]string{"10.0.0.1:7001", "10.0.0.2:7002"}, addr)
 }
 
@@ -410,7 +410,7 @@ func watch(t *testing.T, system System) *History {
 	if isFake && f.flaw == "keeps what has ended" {
 		w.Pause = 3 * clientPause // so that keys are in use when it shows
 	}
-	if err := w.Load(time.Minute); err != nil {
+	if err := w.Setup(time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	stop, stopped := make(chan struct{}), make(chan struct{})
@@ -466,7 +466,7 @@ func TestRightSystemPasses(t *testing.T) {
 				t.Errorf("%d of %d keys are undecided", len(v.Undecided), v.Keys)
 			}
 			all := map[Outcome]int{}
-			for _, outcomes := range h.Tally() {
+			for _, outcomes := range h.CountOutcomes() {
 				for outcome, n := range outcomes {
 					all[outcome] += n
 				}
@@ -503,7 +503,7 @@ func TestFlawsAreFound(t *testing.T) {
 			}
 			t.Logf("%d violations, the first: %s", len(v.Violations), shortened(v.Violations[0]))
 			folder := t.TempDir()
-			if err := Keep(folder, h, v); err != nil {
+			if err := Save(folder, h, v); err != nil {
 				t.Errorf("the history cannot be kept: %v", err)
 			}
 		})

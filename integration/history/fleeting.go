@@ -31,7 +31,7 @@ const clockFault = "clock of "
 func wrongClocks(events []Event) (all []span) {
 	var faults []Event
 	for _, e := range events {
-		if len(e.What) > len(clockFault) && e.What[:len(clockFault)] == clockFault {
+		if len(e.Description) > len(clockFault) && e.Description[:len(clockFault)] == clockFault {
 			faults = append(faults, e)
 		}
 	}
@@ -49,15 +49,15 @@ func wrongClocks(events []Event) (all []span) {
 
 // moves says that slots may go to another shard, whose clock is another one.
 func (e Event) moves() bool {
-	what, _, _ := strings.Cut(e.What, ":")
+	what, _, _ := strings.Cut(e.Description, ":")
 	return slices.Contains([]string{"migrate", "hold", "cancel", "rebalance"}, what)
 }
 
 // setDeadlines works out when the values that operations write may be gone, and have to be.
 func setDeadlines(ops []*Op, wrong []span, moved bool) {
 	for _, o := range ops {
-		o.loose = (o.Kind == Limited || moved) && slices.ContainsFunc(wrong, func(s span) bool { return s.from <= o.Return && o.Call <= s.to })
-		if o.Kind != Fleeting && o.Kind != Lock || len(o.In) < 2 {
+		o.loose = (o.Kind == RateLimit || moved) && slices.ContainsFunc(wrong, func(s span) bool { return s.from <= o.Return && o.Call <= s.to })
+		if o.Kind != Expiring && o.Kind != Lock || len(o.In) < 2 {
 			continue
 		}
 		ttl := time.Duration(balance(o.In[1])) * time.Millisecond

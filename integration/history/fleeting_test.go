@@ -11,12 +11,12 @@ import (
 func TestFleetingModel(t *testing.T) {
 	const ms = time.Millisecond
 	op := func(name string, call, end time.Duration, outcome Outcome, out string, in ...string) *Op {
-		return &Op{Kind: Fleeting, Key: "k", Name: name, In: in, Out: []string{out}, Call: call, Return: end, Outcome: outcome}
+		return &Op{Kind: Expiring, Key: "k", Name: name, In: in, Out: []string{out}, Call: call, Return: end, Outcome: outcome}
 	}
 	set := op("set", 1000*ms, 1300*ms, OK, "OK", "a", "1000")
 	unknown := op("set", 1000*ms, 1300*ms, Unknown, "", "a", "1000")
 	get := func(call, end time.Duration, out string) *Op { return op("get", call, end, OK, out) }
-	clock := []Event{{From: 100 * ms, To: 1000 * ms, What: clockFault + "n1 +100 ms"}}
+	clock := []Event{{From: 100 * ms, To: 1000 * ms, Description: clockFault + "n1 +100 ms"}}
 	for name, c := range map[string]struct {
 		ops    []*Op
 		events []Event
@@ -41,7 +41,7 @@ func TestFleetingModel(t *testing.T) {
 		"there late while clocks are wrong": {ops: []*Op{set, get(5000*ms, 5010*ms, "a")}, events: clock, want: true},
 	} {
 		setDeadlines(c.ops, wrongClocks(c.events), false)
-		if got := porcupine.CheckOperations(model(Fleeting), forPorcupine(c.ops)); got != c.want {
+		if got := porcupine.CheckOperations(model(Expiring), forPorcupine(c.ops)); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
@@ -50,8 +50,8 @@ func TestFleetingModel(t *testing.T) {
 // TestWrongClocks: faults of clocks reach further than they last, and further if they follow each other.
 func TestWrongClocks(t *testing.T) {
 	const s = time.Second
-	got := wrongClocks([]Event{{From: 30 * s, To: 31 * s, What: clockFault + "n2"}, {From: s, To: 3 * s, What: clockFault + "n1"},
-		{From: 4 * s, To: 5 * s, What: clockFault + "n1"}, {From: 0, To: 90 * s, What: "kill n1"}})
+	got := wrongClocks([]Event{{From: 30 * s, To: 31 * s, Description: clockFault + "n2"}, {From: s, To: 3 * s, Description: clockFault + "n1"},
+		{From: 4 * s, To: 5 * s, Description: clockFault + "n1"}, {From: 0, To: 90 * s, Description: "kill n1"}})
 	if want := []span{{s, 14 * s}, {30 * s, 36 * s}}; len(got) != 2 || got[0] != want[0] || got[1] != want[1] {
 		t.Errorf("%v, want %v", got, want)
 	}

@@ -62,9 +62,9 @@ func setting(t *testing.T, name string, otherwise uint64) uint64 {
 func check(t *testing.T, r *Run, folder string) *History {
 	t.Helper()
 	r.Log = t.Logf
-	h, v, err := r.Do()
+	h, v, err := r.Execute()
 	if err != nil {
-		t.Error(r.Cluster.Describe(err))
+		t.Error(r.Cluster.WithLogs(err))
 	}
 	for i, violation := range v.Violations {
 		if i == 20 {
@@ -73,7 +73,7 @@ func check(t *testing.T, r *Run, folder string) *History {
 		}
 		t.Error(shortened(violation))
 	}
-	tally := h.Tally()
+	tally := h.CountOutcomes()
 	t.Logf("seed %d: %d operations on %d keys, %d of them undecided, %d faults: %v",
 		r.Seed, len(h.Ops()), v.Keys, len(v.Undecided), len(h.Events()), tally)
 	if len(v.Undecided)*10 > v.Keys {
@@ -101,11 +101,11 @@ func check(t *testing.T, r *Run, folder string) *History {
 		t.Log("LARDER_HISTORY_DIR says where a history that went wrong is kept")
 		return h
 	}
-	if err := Keep(folder, h, v); err != nil {
+	if err := Save(folder, h, v); err != nil {
 		t.Error(err)
 	}
 	for _, n := range r.Cluster.Nodes {
-		said, err := os.ReadFile(n.Said)
+		said, err := os.ReadFile(n.LogPath)
 		if err == nil {
 			err = os.WriteFile(filepath.Join(folder, n.Name()+".log"), said, 0o644)
 		}
@@ -130,15 +130,15 @@ func keepIn(name string) string {
 const shortRun = 30 * time.Second
 
 func TestHistoryOfOneNode(t *testing.T) {
-	c := nodes.Start(t, nodes.Options{Program: larder(), Count: 1, DiskSize: diskSize, Seed: 1})
-	check(t, &Run{Cluster: c, Seed: setting(t, "LARDER_HISTORY_SEED", 1), Length: long.Or(shortRun/3, 2*time.Second), Faults: Faults(c), Clients: 8}, keepIn("one-node"))
+	c := nodes.Start(t, nodes.Options{Binary: larder(), Count: 1, DiskSize: diskSize, Seed: 1})
+	check(t, &Run{Cluster: c, Seed: setting(t, "LARDER_HISTORY_SEED", 1), Duration: long.Or(shortRun/3, 2*time.Second), Faults: AvailableFaults(c), Clients: 8}, keepIn("one-node"))
 }
 
 // islands are servers that clients take for one system, and that know nothing of each other.
 type islands []*nodes.Cluster
 
-func (i islands) Nodes() int      { return len(i) }
-func (i islands) Find(string) int { return -1 }
+func (i islands) NodeCount() int       { return len(i) }
+func (i islands) NodeIndex(string) int { return -1 }
 func (i islands) Dial(node int) (Conn, error) {
 	conn, err := i[node].Nodes[0].Dial(time.Second)
 	if err != nil {
@@ -152,7 +152,7 @@ func TestIslandsAreFound(t *testing.T) {
 	long.Test(t, "runs three more servers to test the checks, as the fakes do")
 	var all islands
 	for range 3 {
-		all = append(all, nodes.Start(t, nodes.Options{Program: larder(), Count: 1}))
+		all = append(all, nodes.Start(t, nodes.Options{Binary: larder(), Count: 1}))
 	}
 	_, v := observe(t, all)
 	if len(v.Violations) == 0 {
@@ -161,9 +161,9 @@ func TestIslandsAreFound(t *testing.T) {
 }
 
 func TestHistoryOfThreeNodes(t *testing.T) {
-	c := nodes.Start(t, nodes.Options{Program: larder(), Count: 3, Failover: true, DiskSize: diskSize, Seed: 1, Damage: long.All()})
+	c := nodes.Start(t, nodes.Options{Binary: larder(), Count: 3, Failover: true, DiskSize: diskSize, Seed: 1, Damage: long.All()})
 	length := long.Or(shortRun, 5*time.Second)
-	check(t, &Run{Cluster: c, Seed: setting(t, "LARDER_HISTORY_SEED", 1), Length: length, Faults: Faults(c), Clients: 8}, keepIn("three-nodes"))
+	check(t, &Run{Cluster: c, Seed: setting(t, "LARDER_HISTORY_SEED", 1), Duration: length, Faults: AvailableFaults(c), Clients: 8}, keepIn("three-nodes"))
 }
 
 // TestEveryFault has each fault come once, mostly beside another: that the dice of a short run leave one out is no reason for
@@ -171,22 +171,22 @@ func TestHistoryOfThreeNodes(t *testing.T) {
 func TestEveryFault(t *testing.T) {
 	long.Test(t, "takes a second or more for each fault")
 	t.Parallel()
-	c := nodes.Start(t, nodes.Options{Program: larder(), Count: 3, Failover: true, DiskSize: diskSize, Seed: 1, Damage: true})
-	faults := Faults(c)
+	c := nodes.Start(t, nodes.Options{Binary: larder(), Count: 3, Failover: true, DiskSize: diskSize, Seed: 1, Damage: true})
+	faults := AvailableFaults(c)
 	documented(t, c, faults)
 	var steps []Step
 	at := time.Second
 	for i, f := range faults {
-		if f.Alone {
+		if f.Exclusive {
 			at += time.Second
 		}
-		steps = append(steps, Step{At: at, Length: time.Second, Fault: f.Name, Nodes: []int{i % 3, (i + 1) % 3, (i + 2) % 3}, Number: uint64(i)})
+		steps = append(steps, Step{At: at, Duration: time.Second, Fault: f.Name, Nodes: []int{i % 3, (i + 1) % 3, (i + 2) % 3}, Seed: uint64(i)})
 		at += 500 * time.Millisecond
-		if f.Alone {
+		if f.Exclusive {
 			at += time.Second
 		}
 	}
-	check(t, &Run{Cluster: c, Seed: 1, Length: at + time.Second, Faults: faults, Steps: steps, Clients: 8}, keepIn(t.Name()))
+	check(t, &Run{Cluster: c, Seed: 1, Duration: at + time.Second, Faults: faults, Steps: steps, Clients: 8}, keepIn(t.Name()))
 }
 
 // documented checks that the faults are those of docs/testing.md's table, where all of them can be had.
@@ -211,7 +211,7 @@ func documented(t *testing.T, c *nodes.Cluster, faults []Fault) {
 			t.Errorf("docs/testing.md does not tell of the fault %s", name)
 		}
 	}
-	if c.Net == nil || !c.OwnDisks() || !c.CanFailReads() {
+	if c.Net == nil || !c.HasPrivateDisks() || !c.CanFailReads() {
 		return
 	}
 	for _, line := range strings.Split(table, "\n") {
@@ -233,8 +233,8 @@ func TestLongHistory(t *testing.T) {
 	}
 	seed := setting(t, "LARDER_HISTORY_SEED", uint64(time.Now().Unix()))
 	t.Run("one-shard", func(t *testing.T) {
-		c := nodes.Start(t, nodes.Options{Program: larder(), Count: 3, Failover: true, DiskSize: 4 * diskSize, Seed: seed, Damage: true})
-		rounds(t, c, Faults(c), seed, length/2)
+		c := nodes.Start(t, nodes.Options{Binary: larder(), Count: 3, Failover: true, DiskSize: 4 * diskSize, Seed: seed, Damage: true})
+		rounds(t, c, AvailableFaults(c), seed, length/2)
 	})
 	t.Run("moves", func(t *testing.T) {
 		c := startMoving(t, nodes.Options{Seed: seed, DiskSize: 4 * diskSize, Failover: true, Damage: true})
@@ -248,7 +248,7 @@ func rounds(t *testing.T, c *nodes.Cluster, faults []Fault, seed uint64, length 
 	end := time.Now().Add(length)
 	for round := uint64(0); time.Now().Before(end) && !t.Failed(); round++ {
 		name := fmt.Sprintf("seed-%d", seed+round)
-		check(t, &Run{Cluster: c, Seed: seed + round, Length: min(time.Minute, time.Until(end)), Faults: faults, Clients: 10,
+		check(t, &Run{Cluster: c, Seed: seed + round, Duration: min(time.Minute, time.Until(end)), Faults: faults, Clients: 10,
 			Prefix: name + "-"}, keepIn(filepath.Join(filepath.Base(t.Name()), name)))
 	}
 }
@@ -257,27 +257,27 @@ func rounds(t *testing.T, c *nodes.Cluster, faults []Fault, seed uint64, length 
 // nobody knows is a mistake.
 func TestPlansAreWholeOrNot(t *testing.T) {
 	why := errors.New("no network here")
-	bare := &nodes.Cluster{Nodes: make([]*nodes.Node, 3), Why: why}
+	bare := &nodes.Cluster{Nodes: make([]*nodes.Node, 3), NetErr: why}
 	for _, name := range []string{"isolate", "isolate-leader", "one-way-leader", "bridge", "slow", "lossy", "clients"} {
 		plan := []Step{{Fault: "kill"}, {Fault: name}}
-		if err := lacking(bare, plan, Faults(bare)); !errors.Is(err, why) {
+		if err := lacking(bare, plan, AvailableFaults(bare)); !errors.Is(err, why) {
 			t.Errorf("%s without a network: %v", name, err)
 		}
-		r := &Run{Cluster: bare, Faults: Faults(bare), Steps: plan[1:], Length: time.Millisecond, Log: t.Logf}
+		r := &Run{Cluster: bare, Faults: AvailableFaults(bare), Steps: plan[1:], Duration: time.Millisecond, Log: t.Logf}
 		if err := r.breakThings(New()); !errors.Is(err, why) {
 			t.Errorf("a run of %s without a network: %v", name, err)
 		}
 	}
-	if err := lacking(bare, []Step{{Fault: "kill"}, {Fault: "wipe"}}, Faults(bare)); err != nil {
+	if err := lacking(bare, []Step{{Fault: "kill"}, {Fault: "wipe"}}, AvailableFaults(bare)); err != nil {
 		t.Error(err)
 	}
-	if err := lacking(bare, []Step{{Fault: "isolat"}}, Faults(bare)); !errors.Is(err, errNoSuchFault) {
+	if err := lacking(bare, []Step{{Fault: "isolat"}}, AvailableFaults(bare)); !errors.Is(err, errNoSuchFault) {
 		t.Errorf("a fault that nobody knows: %v", err)
 	}
 }
 
 func TestPlanComesFromItsSeed(t *testing.T) {
-	faults := []Fault{{Name: "a", Weight: 3}, {Name: "b", Weight: 1}, {Name: "alone", Weight: 1, Alone: true}}
+	faults := []Fault{{Name: "a", Weight: 3}, {Name: "b", Weight: 1}, {Name: "alone", Weight: 1, Exclusive: true}}
 	const length = 10 * time.Minute
 	plan := Plan(7, length, 3, faults)
 	if !reflect.DeepEqual(plan, Plan(7, length, 3, faults)) {
@@ -290,7 +290,7 @@ func TestPlanComesFromItsSeed(t *testing.T) {
 	var busy time.Duration
 	for i, s := range plan {
 		seen[s.Fault]++
-		if s.At+s.Length > length {
+		if s.At+s.Duration > length {
 			t.Errorf("%v ends after the plan", s)
 		}
 		if s.At < busy {
@@ -299,7 +299,7 @@ func TestPlanComesFromItsSeed(t *testing.T) {
 				t.Errorf("%v is not alone", s)
 			}
 		}
-		busy = max(busy, s.At+s.Length)
+		busy = max(busy, s.At+s.Duration)
 	}
 	if seen["a"] <= seen["b"] || seen["alone"] == 0 || together == 0 {
 		t.Errorf("a badly mixed plan: %v, %d together", seen, together)

@@ -105,7 +105,7 @@ func (o *Op) taken() bool {
 	case o.Kind == Lock:
 		return o.Name != "holder" && len(o.Out) == 3 && o.Out[0] != "0"
 	}
-	return o.Kind == Built && len(o.Out) == 4 && o.Out[2] != "0"
+	return o.Kind == Cached && len(o.Out) == 4 && o.Out[2] != "0"
 }
 
 // backwards: a token belongs to one owner, and who takes a lock later has a greater one.

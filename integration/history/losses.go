@@ -10,7 +10,7 @@ import (
 // order: porcupine may run out of time, these checks never do. They hold for histories that end anywhere.
 func losses(kind Kind, ops []*Op) []string {
 	switch kind {
-	case Register, Fleeting:
+	case Register, Expiring:
 		return strangeValues(ops)
 	case Counter:
 		return miscounted(ops)
@@ -26,9 +26,9 @@ func losses(kind Kind, ops []*Op) []string {
 		return totals(ops)
 	case Lock:
 		return backwards(ops)
-	case Built:
+	case Cached:
 		return outdated(ops)
-	case Limited:
+	case RateLimit:
 		return excess(ops)
 	}
 	return nil

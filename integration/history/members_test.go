@@ -24,7 +24,7 @@ func (p *partition) find(c *nodes.Cluster) error {
 			return errors.New("no node leads")
 		}
 		for _, n := range c.Nodes {
-			if n.Leads() {
+			if n.IsLeader() {
 				p.cut = n
 				break
 			}
@@ -55,7 +55,7 @@ func (p *partition) cutLeader(c *nodes.Cluster, s Step) (string, func() error, e
 func (p *partition) awaitSuccessor() (*nodes.Node, error) {
 	for deadline := time.Now().Add(healPatience); ; time.Sleep(10 * time.Millisecond) {
 		for _, n := range p.rest {
-			if n.Leads() {
+			if n.IsLeader() {
 				return n, nil
 			}
 		}
@@ -72,7 +72,7 @@ func TestPartitionWhileMembersChange(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	c := whole(t)
 	if c.Net == nil {
-		t.Skip(c.Why)
+		t.Skip(c.NetErr)
 	}
 	var p partition
 	var h *History
@@ -91,17 +91,17 @@ func TestPartitionWhileMembersChange(t *testing.T) {
 			return "replace", nothing, err
 		}
 		wiped = h.Now()
-		lost.JoinBy(left)
+		lost.JoinVia(left)
 		return fmt.Sprintf("wipe %s, which joins by way of %s, while %s is cut off", lost.Name(), left.Name(), p.cut.Name()),
 			func() error { healed = h.Now(); return nil }, lost.Start()
 	}
 	steps := []Step{
-		{At: time.Second, Length: 8 * time.Second, Fault: "cut"},
-		{At: 1500 * time.Millisecond, Length: 7 * time.Second, Fault: "replace"},
+		{At: time.Second, Duration: 8 * time.Second, Fault: "cut"},
+		{At: 1500 * time.Millisecond, Duration: 7 * time.Second, Fault: "replace"},
 	}
-	h = check(t, &Run{Cluster: c, Seed: 1, Length: 10 * time.Second, Clients: 8, Steps: steps,
-		Faults: []Fault{{Name: "cut", Do: p.cutLeader}, {Name: "replace", Do: replace}},
-		Begin:  func(begun *History) { h = begun }}, keepIn(t.Name()))
+	h = check(t, &Run{Cluster: c, Seed: 1, Duration: 10 * time.Second, Clients: 8, Steps: steps,
+		Faults:  []Fault{{Name: "cut", Inject: p.cutLeader}, {Name: "replace", Inject: replace}},
+		OnStart: func(begun *History) { h = begun }}, keepIn(t.Name()))
 	before := 0
 	for _, o := range h.Ops() {
 		switch {

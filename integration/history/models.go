@@ -18,24 +18,24 @@ var models = map[Kind]struct {
 	initial string
 	step    step
 }{
-	Register: {Missing, stepRegister},
-	Counter:  {"0", stepCounter},
-	List:     {"", stepList},
-	Set:      {"", stepSet},
-	Queue:    {"", stepQueue},
-	Stream:   {"", stepStream},
-	Bank:     {strings.Repeat("0 ", accounts-1) + "0", stepBank},
-	Limited:  {"", func(string, *Op) (bool, string) { return true, "" }}, // its order does not matter; excess checks it
+	Register:  {Missing, stepRegister},
+	Counter:   {"0", stepCounter},
+	List:      {"", stepList},
+	Set:       {"", stepSet},
+	Queue:     {"", stepQueue},
+	Stream:    {"", stepStream},
+	Bank:      {strings.Repeat("0 ", accounts-1) + "0", stepBank},
+	RateLimit: {"", func(string, *Op) (bool, string) { return true, "" }}, // its order does not matter; excess checks it
 }
 
 // model wraps a kind's model for porcupine.
 func model(kind Kind) porcupine.Model {
 	switch kind {
-	case Fleeting:
+	case Expiring:
 		return uncertain(fleeting{Missing, forever, forever}, stepFleeting)
 	case Lock:
 		return uncertain(freeLock(0), stepLock)
-	case Built:
+	case Cached:
 		return uncertain(nothingBuilt, stepBuilt)
 	}
 	m := models[kind]

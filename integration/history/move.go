@@ -8,8 +8,8 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// DrawMove draws a node that has a replica of the shard, and one that has none, for a move between them.
-func DrawMove(r *cluster.Report, shard uint32, rng *rand.Rand) (from, to string, err error) {
+// RandomMove draws a node that has a replica of the shard, and one that has none, for a move between them.
+func RandomMove(r *cluster.Report, shard uint32, rng *rand.Rand) (from, to string, err error) {
 	var have, others []string
 	for _, g := range r.Groups {
 		for _, replica := range g.Replicas {

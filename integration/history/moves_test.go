@@ -22,13 +22,13 @@ const (
 // ask runs larder cluster by way of the node that comes last in the step: the one that other faults take last.
 func ask(c *nodes.Cluster, s Step, what string, args ...string) error {
 	through := c.Nodes[s.Nodes[len(s.Nodes)-1]].Addr()
-	_, err := c.Larder(moveTime, append([]string{"cluster", what}, append(args, "--addr", through)...)...)
+	_, err := c.RunCLI(moveTime, append([]string{"cluster", what}, append(args, "--addr", through)...)...)
 	return err
 }
 
 // migrateSlots moves a run of slots from the shard that has them to another.
 func migrateSlots(c *nodes.Cluster, s Step) error {
-	report, err := c.Report(moveTime, c.Nodes[s.Nodes[len(s.Nodes)-1]])
+	report, err := c.Status(moveTime, c.Nodes[s.Nodes[len(s.Nodes)-1]])
 	if err != nil {
 		return err
 	}
@@ -48,13 +48,13 @@ func migrateSlots(c *nodes.Cluster, s Step) error {
 
 // moveShard moves a replica of a shard from a node that has one to a node that has none.
 func moveShard(c *nodes.Cluster, s Step) error {
-	r, err := c.Report(moveTime, c.Nodes[s.Nodes[len(s.Nodes)-1]])
+	r, err := c.Status(moveTime, c.Nodes[s.Nodes[len(s.Nodes)-1]])
 	if err != nil {
 		return err
 	}
 	rng := s.draw()
 	shard := uint32(1 + rng.IntN(testShards))
-	from, to, err := DrawMove(&r, shard, rng)
+	from, to, err := RandomMove(&r, shard, rng)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ type task struct{ flag, id string }
 // underWay chooses one of the moves and migrations that are under way. If there is none, it begins one.
 func underWay(c *nodes.Cluster, s Step) (task, error) {
 	for begun := false; ; begun = true {
-		r, err := c.Report(moveTime, c.Nodes[s.Nodes[len(s.Nodes)-1]])
+		r, err := c.Status(moveTime, c.Nodes[s.Nodes[len(s.Nodes)-1]])
 		if err != nil {
 			return task{}, err
 		}
@@ -112,7 +112,7 @@ func order(c *nodes.Cluster, s Step, what string) (t task, err error) {
 		if err == nil {
 			return t, nil
 		}
-		s.Number++
+		s.Seed++
 	}
 	return t, err
 }
@@ -124,7 +124,7 @@ func hold(c *nodes.Cluster, s Step) error {
 	if err != nil {
 		return err
 	}
-	time.Sleep(s.Length)
+	time.Sleep(s.Duration)
 	return ask(c, s, "resume", t.flag, t.id)
 }
 
@@ -144,21 +144,21 @@ const leavingTime = 20 * time.Second
 func removeNode(c *nodes.Cluster, s Step) (string, func() error, error) {
 	n, through := c.Nodes[s.Nodes[0]], c.Nodes[s.Nodes[1]]
 	what := "remove " + n.Name()
-	if err := c.AwaitWhole(); err != nil {
+	if err := c.AwaitHealthy(); err != nil {
 		return what, nothing, err
 	}
 	larder := func(what string) error {
-		_, err := c.Larder(moveTime, "cluster", what, n.Addr(), "--addr", through.Addr())
+		_, err := c.RunCLI(moveTime, "cluster", what, n.Addr(), "--addr", through.Addr())
 		return err
 	}
 	refused := larder("drain")
 	for deadline := time.Now().Add(leavingTime); refused == nil; time.Sleep(100 * time.Millisecond) {
-		n.Leaves(true)
+		n.SetLeaving(true)
 		err := larder("remove")
 		if err == nil {
-			return what + ", which joins again", c.AwaitWhole, errors.Join(n.Wipe(), n.Start())
+			return what + ", which joins again", c.AwaitHealthy, errors.Join(n.Wipe(), n.Start())
 		}
-		n.Leaves(false)
+		n.SetLeaving(false)
 		if time.Now().After(deadline) {
 			refused = errors.Join(err, larder("undrain"))
 		}
@@ -169,7 +169,7 @@ func removeNode(c *nodes.Cluster, s Step) (string, func() error, error) {
 // startMoving starts a cluster that has something to move: enough for moves to take a moment.
 func startMoving(t *testing.T, o nodes.Options) *nodes.Cluster {
 	t.Helper()
-	o.Program, o.Count, o.Replicas = larder(), 4, 3
+	o.Binary, o.Count, o.Replicas = larder(), 4, 3
 	o.Directives = []string{"--cluster-enabled", "yes", "--shards", strconv.Itoa(testShards)}
 	c := nodes.Start(t, o)
 	must(t, c.AwaitSettled())
@@ -181,13 +181,13 @@ func startMoving(t *testing.T, o nodes.Options) *nodes.Cluster {
 
 // moves are what is asked of a cluster that is well, or not.
 func moves() []Fault {
-	return []Fault{Hook("migrate", 30, migrateSlots), Hook("move", 15, moveShard), Hook("drain", 4, drainNode),
-		Hook("hold", 6, hold), Hook("cancel", 6, cancel), Hook("rebalance", 4, rebalance)}
+	return []Fault{BackgroundFault("migrate", 30, migrateSlots), BackgroundFault("move", 15, moveShard), BackgroundFault("drain", 4, drainNode),
+		BackgroundFault("hold", 6, hold), BackgroundFault("cancel", 6, cancel), BackgroundFault("rebalance", 4, rebalance)}
 }
 
 // movingFaults are all others, and moves.
 func movingFaults(c *nodes.Cluster) []Fault {
-	return append(append(Faults(c), moves()...), Fault{Name: "remove", Weight: 2, Alone: true, Do: removeNode})
+	return append(append(AvailableFaults(c), moves()...), Fault{Name: "remove", Weight: 2, Exclusive: true, Inject: removeNode})
 }
 
 // TestHistoryWithMoves: slots and replicas move while everything else goes wrong too. What is asked for may be refused,
@@ -196,7 +196,7 @@ func TestHistoryWithMoves(t *testing.T) {
 	long.Test(t, "moves slots or replicas of a cluster under load for many seconds")
 	t.Parallel()
 	c := startMoving(t, nodes.Options{Seed: 1, DiskSize: diskSize, Failover: true, Damage: true})
-	check(t, &Run{Cluster: c, Seed: setting(t, "LARDER_HISTORY_SEED", 1), Length: shortRun, Faults: movingFaults(c), Clients: 8}, keepIn("moves"))
+	check(t, &Run{Cluster: c, Seed: setting(t, "LARDER_HISTORY_SEED", 1), Duration: shortRun, Faults: movingFaults(c), Clients: 8}, keepIn("moves"))
 }
 
 // TestEveryMove has each kind of move come once, on a cluster of which nothing is broken: all of them can be had.
@@ -204,17 +204,17 @@ func TestEveryMove(t *testing.T) {
 	long.Test(t, "moves slots or replicas of a cluster under load for many seconds")
 	t.Parallel()
 	c := startMoving(t, nodes.Options{Seed: 1, DiskSize: diskSize})
-	faults := append(moves(), Fault{Name: "remove", Do: removeNode})
+	faults := append(moves(), Fault{Name: "remove", Inject: removeNode})
 	var steps []Step
 	for i, f := range faults {
-		steps = append(steps, Step{At: time.Duration(i+1) * 1200 * time.Millisecond, Length: time.Second, Fault: f.Name,
-			Nodes: []int{i % 4, (i + 1) % 4, (i + 2) % 4, (i + 3) % 4}, Number: uint64(i)})
+		steps = append(steps, Step{At: time.Duration(i+1) * 1200 * time.Millisecond, Duration: time.Second, Fault: f.Name,
+			Nodes: []int{i % 4, (i + 1) % 4, (i + 2) % 4, (i + 3) % 4}, Seed: uint64(i)})
 	}
 	length := steps[len(steps)-1].At + 2*time.Second
-	h := check(t, &Run{Cluster: c, Seed: 1, Length: length, Faults: faults, Steps: steps, Clients: 8}, keepIn(t.Name()))
+	h := check(t, &Run{Cluster: c, Seed: 1, Duration: length, Faults: faults, Steps: steps, Clients: 8}, keepIn(t.Name()))
 	for _, e := range h.Events() {
-		if strings.Contains(e.What, ":") {
-			t.Errorf("refused: %s", e.What)
+		if strings.Contains(e.Description, ":") {
+			t.Errorf("refused: %s", e.Description)
 		}
 	}
 }
@@ -227,11 +227,11 @@ func TestClientsNoticeRedirectsAtMost(t *testing.T) {
 	c := startMoving(t, nodes.Options{Seed: 1})
 	for round := range uint64(3) {
 		before := lostLeaders(t, c)
-		h := check(t, &Run{Cluster: c, Seed: round + 1, Length: shortRun / 2, Faults: moves(), Clients: 8,
+		h := check(t, &Run{Cluster: c, Seed: round + 1, Duration: shortRun / 2, Faults: moves(), Clients: 8,
 			Prefix: fmt.Sprintf("r%d-", round)}, keepIn(t.Name()))
 		done := map[string]int{}
 		for _, e := range h.Events() {
-			what, why, _ := strings.Cut(e.What, ":")
+			what, why, _ := strings.Cut(e.Description, ":")
 			if why == "" {
 				done[what]++
 			}
@@ -271,7 +271,7 @@ func noticed(h *History) (redirected int, more []string) {
 func lostLeaders(t *testing.T, c *nodes.Cluster) (n int) {
 	t.Helper()
 	for _, node := range c.Nodes {
-		said, err := os.ReadFile(node.Said)
+		said, err := os.ReadFile(node.LogPath)
 		must(t, err)
 		n += strings.Count(string(said), "heartbeat timeout reached, starting election") + strings.Count(string(said), "stepping down")
 	}

@@ -14,59 +14,59 @@ import (
 
 // Fault is a way to break a cluster.
 type Fault struct {
-	Name   string
-	Weight int  // how often it comes, beside the others
-	Alone  bool // nothing else may be broken meanwhile
+	Name      string
+	Weight    int  // how often it comes, beside the others
+	Exclusive bool // nothing else may be broken meanwhile
 	// What it takes: a network of the nodes' own, disks of their own, and how many nodes.
-	Links, Disks bool
-	Nodes        int
-	Damages      bool // it needs nodes.Options.Damage
-	// Do breaks the cluster as the step says. It returns what it did, in words, and how it is undone.
-	Do func(c *nodes.Cluster, s Step) (what string, undo func() error, err error)
+	NeedsNetwork, NeedsDisks bool
+	MinNodes                 int
+	NeedsDamage              bool // it needs nodes.Options.Damage
+	// Inject breaks the cluster as the step says. It returns what it did, in words, and how it is undone.
+	Inject func(c *nodes.Cluster, s Step) (what string, undo func() error, err error)
 }
 
 // allFaults are those that can be had somewhere.
 func allFaults() []Fault {
 	return append([]Fault{
-		{Name: "kill", Weight: 6, Do: kill},
-		{Name: "pause", Weight: 4, Do: pause},
-		{Name: "restart", Weight: 2, Do: restart},
-		{Name: "save-kill", Weight: 3, Do: saveAndKill},
-		{Name: "clock", Weight: 2, Do: clock},
-		{Name: "stall-disk", Weight: 2, Do: stallDisk},
-		{Name: "full-disk", Weight: 1, Disks: true, Do: fullDisk},
-		{Name: "clients", Weight: 2, Links: true, Do: clientLinks},
-		atLeader(Fault{Name: "kill", Weight: 4, Nodes: 3, Do: kill}),
-		atLeader(Fault{Name: "pause", Weight: 4, Nodes: 3, Do: pause}),
-		atLeader(Fault{Name: "stall-disk", Weight: 2, Nodes: 3, Do: stallDisk}),
-		{Name: "hand-over", Weight: 4, Nodes: 3, Do: handOver},
-		{Name: "wipe", Weight: 1, Alone: true, Nodes: 3, Do: wipe},
-		{Name: "rolling", Weight: 1, Alone: true, Nodes: 3, Do: rollingRestart},
-		{Name: "isolate", Weight: 4, Links: true, Nodes: 3, Do: isolate},
-		{Name: "one-way", Weight: 4, Links: true, Nodes: 3, Do: oneWay},
-		atLeader(Fault{Name: "isolate", Weight: 4, Links: true, Nodes: 3, Do: isolate}),
-		atLeader(Fault{Name: "one-way", Weight: 4, Links: true, Nodes: 3, Do: oneWay}),
-		{Name: "bridge", Weight: 3, Links: true, Nodes: 3, Do: bridge},
-		{Name: "slow", Weight: 2, Links: true, Nodes: 3, Do: slow},
-		{Name: "lossy", Weight: 2, Links: true, Nodes: 3, Do: lossy},
+		{Name: "kill", Weight: 6, Inject: kill},
+		{Name: "pause", Weight: 4, Inject: pause},
+		{Name: "restart", Weight: 2, Inject: restart},
+		{Name: "save-kill", Weight: 3, Inject: saveAndKill},
+		{Name: "clock", Weight: 2, Inject: clock},
+		{Name: "stall-disk", Weight: 2, Inject: stallDisk},
+		{Name: "full-disk", Weight: 1, NeedsDisks: true, Inject: fullDisk},
+		{Name: "clients", Weight: 2, NeedsNetwork: true, Inject: clientLinks},
+		atLeader(Fault{Name: "kill", Weight: 4, MinNodes: 3, Inject: kill}),
+		atLeader(Fault{Name: "pause", Weight: 4, MinNodes: 3, Inject: pause}),
+		atLeader(Fault{Name: "stall-disk", Weight: 2, MinNodes: 3, Inject: stallDisk}),
+		{Name: "hand-over", Weight: 4, MinNodes: 3, Inject: handOver},
+		{Name: "wipe", Weight: 1, Exclusive: true, MinNodes: 3, Inject: wipe},
+		{Name: "rolling", Weight: 1, Exclusive: true, MinNodes: 3, Inject: rollingRestart},
+		{Name: "isolate", Weight: 4, NeedsNetwork: true, MinNodes: 3, Inject: isolate},
+		{Name: "one-way", Weight: 4, NeedsNetwork: true, MinNodes: 3, Inject: oneWay},
+		atLeader(Fault{Name: "isolate", Weight: 4, NeedsNetwork: true, MinNodes: 3, Inject: isolate}),
+		atLeader(Fault{Name: "one-way", Weight: 4, NeedsNetwork: true, MinNodes: 3, Inject: oneWay}),
+		{Name: "bridge", Weight: 3, NeedsNetwork: true, MinNodes: 3, Inject: bridge},
+		{Name: "slow", Weight: 2, NeedsNetwork: true, MinNodes: 3, Inject: slow},
+		{Name: "lossy", Weight: 2, NeedsNetwork: true, MinNodes: 3, Inject: lossy},
 	}, damageFaults()...)
 }
 
-// Faults are those that can be had in the cluster.
-func Faults(c *nodes.Cluster) []Fault {
+// AvailableFaults are those that can be had in the cluster.
+func AvailableFaults(c *nodes.Cluster) []Fault {
 	return slices.DeleteFunc(allFaults(), func(f Fault) bool { return f.lacks(c) != nil })
 }
 
 // lacks tells why the fault cannot be had in the cluster; nil: it can.
 func (f Fault) lacks(c *nodes.Cluster) error {
 	switch {
-	case len(c.Nodes) < f.Nodes:
-		return fmt.Errorf("%s takes %d nodes", f.Name, f.Nodes)
-	case f.Links && c.Net == nil:
-		return fmt.Errorf("%s cannot be had: %w", f.Name, c.Why)
-	case f.Disks && !c.OwnDisks():
+	case len(c.Nodes) < f.MinNodes:
+		return fmt.Errorf("%s takes %d nodes", f.Name, f.MinNodes)
+	case f.NeedsNetwork && c.Net == nil:
+		return fmt.Errorf("%s cannot be had: %w", f.Name, c.NetErr)
+	case f.NeedsDisks && !c.HasPrivateDisks():
 		return fmt.Errorf("%s cannot be had: no disks of the nodes' own", f.Name)
-	case f.Damages && !c.MayBeDamaged():
+	case f.NeedsDamage && !c.DamageEnabled():
 		return fmt.Errorf("%s needs a cluster that may be damaged", f.Name)
 	case strings.HasPrefix(f.Name, readErrors) && !c.CanFailReads():
 		return fmt.Errorf("%s needs seccomp filters", f.Name)
@@ -100,12 +100,12 @@ func lacking(c *nodes.Cluster, plan []Step, had []Fault) error {
 
 // atLeader aims a fault at the node that leads when it comes, if one does.
 func atLeader(f Fault) Fault {
-	do := f.Do
+	do := f.Inject
 	f.Name += "-leader"
-	f.Do = func(c *nodes.Cluster, s Step) (string, func() error, error) {
+	f.Inject = func(c *nodes.Cluster, s Step) (string, func() error, error) {
 		order := slices.Clone(s.Nodes)
 		for i, node := range order {
-			if c.Nodes[node].Leads() {
+			if c.Nodes[node].IsLeader() {
 				order[0], order[i] = order[i], order[0]
 				break
 			}
@@ -117,10 +117,10 @@ func atLeader(f Fault) Fault {
 	return f
 }
 
-// Hook makes a fault of a function, such as a move of a shard: it runs beside the other faults and is waited for. What
+// BackgroundFault makes a fault of a function, such as a move of a shard: it runs beside the other faults and is waited for. What
 // it returns is written down, and no failure: a cluster that is broken may refuse.
-func Hook(name string, weight int, do func(c *nodes.Cluster, s Step) error) Fault {
-	return Fault{Name: name, Weight: weight, Do: func(c *nodes.Cluster, s Step) (string, func() error, error) {
+func BackgroundFault(name string, weight int, do func(c *nodes.Cluster, s Step) error) Fault {
+	return Fault{Name: name, Weight: weight, Inject: func(c *nodes.Cluster, s Step) (string, func() error, error) {
 		ended := make(chan error, 1)
 		go func() { ended <- do(c, s) }()
 		return name, func() error {
@@ -197,7 +197,7 @@ func handOver(c *nodes.Cluster, s Step) (string, func() error, error) {
 	away()
 	time.Sleep(time.Duration(rng.IntN(300)) * time.Millisecond)
 	for _, i := range s.Nodes[1:] {
-		if c.Nodes[i].Leads() {
+		if c.Nodes[i].IsLeader() {
 			_, _ = c.Nodes[i].TryCommand("FAILOVER", "TO", host, port) // where slots decide it is refused
 		}
 	}
@@ -242,7 +242,7 @@ func stallDisk(c *nodes.Cluster, s Step) (string, func() error, error) {
 	set := func(d time.Duration) {
 		_, _ = n.TryCommand("DEBUG", "LARDER-DISK", strconv.FormatInt(d.Milliseconds(), 10)) // it may be down
 	}
-	set(s.Length)
+	set(s.Duration)
 	return "the disk of " + n.Name() + " does not answer", func() error {
 		set(0)
 		return nil
@@ -257,10 +257,10 @@ func fullDisk(c *nodes.Cluster, s Step) (string, func() error, error) {
 // wipe empties a disk, of a cluster that is whole before and after: more than one at a time would be a lost majority.
 func wipe(c *nodes.Cluster, s Step) (string, func() error, error) {
 	n := c.Nodes[s.Nodes[0]]
-	if err := c.AwaitWhole(); err != nil {
+	if err := c.AwaitHealthy(); err != nil {
 		return "wipe " + n.Name(), nothing, err
 	}
-	return "wipe " + n.Name(), func() error { return errors.Join(n.Start(), c.AwaitWhole()) }, n.Wipe()
+	return "wipe " + n.Name(), func() error { return errors.Join(n.Start(), c.AwaitHealthy()) }, n.Wipe()
 }
 
 func nothing() error { return nil }
@@ -268,19 +268,19 @@ func nothing() error { return nil }
 func rollingRestart(c *nodes.Cluster, s Step) (string, func() error, error) {
 	var err error
 	for _, i := range s.Nodes {
-		err = errors.Join(err, c.Nodes[i].Stop(), c.Nodes[i].Start(), c.AwaitWhole())
+		err = errors.Join(err, c.Nodes[i].Stop(), c.Nodes[i].Start(), c.AwaitHealthy())
 	}
 	return "rolling restart", nothing, err
 }
 
 // paths sets the weather on ways between nodes, each a pair from, to.
-func paths(c *nodes.Cluster, ways [][2]int, w nodes.Weather) (undo func() error) {
+func paths(c *nodes.Cluster, ways [][2]int, w nodes.LinkState) (undo func() error) {
 	for _, way := range ways {
 		c.Net.Set(way[0], way[1], w)
 	}
 	return func() error {
 		for _, way := range ways {
-			c.Net.Set(way[0], way[1], nodes.Weather{})
+			c.Net.Set(way[0], way[1], nodes.LinkState{})
 		}
 		return nil
 	}
@@ -301,7 +301,7 @@ func ways(victim int, others []int, out, in bool) (all [][2]int) {
 
 // isolate cuts a node off from the others; clients still reach it.
 func isolate(c *nodes.Cluster, s Step) (string, func() error, error) {
-	return "isolate " + nodeName(s.Nodes[0]), paths(c, ways(s.Nodes[0], s.Nodes[1:], true, true), nodes.Weather{Cut: true}), nil
+	return "isolate " + nodeName(s.Nodes[0]), paths(c, ways(s.Nodes[0], s.Nodes[1:], true, true), nodes.LinkState{Cut: true}), nil
 }
 
 // oneWay makes a node deaf or mute, to all others or to one.
@@ -316,30 +316,30 @@ func oneWay(c *nodes.Cluster, s Step) (string, func() error, error) {
 		what += " " + nodeName(other)
 	}
 	mute := strings.Contains(what, "mute")
-	return what, paths(c, ways(s.Nodes[0], others, mute, !mute), nodes.Weather{Cut: true}), nil
+	return what, paths(c, ways(s.Nodes[0], others, mute, !mute), nodes.LinkState{Cut: true}), nil
 }
 
 // bridge cuts two nodes off from each other; both still reach the third.
 func bridge(c *nodes.Cluster, s Step) (string, func() error, error) {
 	return fmt.Sprintf("%s and %s do not reach each other", nodeName(s.Nodes[0]), nodeName(s.Nodes[1])),
-		paths(c, ways(s.Nodes[0], s.Nodes[1:2], true, true), nodes.Weather{Cut: true}), nil
+		paths(c, ways(s.Nodes[0], s.Nodes[1:2], true, true), nodes.LinkState{Cut: true}), nil
 }
 
 func slow(c *nodes.Cluster, s Step) (string, func() error, error) {
-	w := nodes.Weather{Delay: time.Duration(s.draw().IntN(100)) * time.Millisecond, Jitter: 20 * time.Millisecond}
+	w := nodes.LinkState{Delay: time.Duration(s.draw().IntN(100)) * time.Millisecond, Jitter: 20 * time.Millisecond}
 	return fmt.Sprintf("%v more from and to %s", w.Delay, nodeName(s.Nodes[0])), paths(c, ways(s.Nodes[0], s.Nodes[1:], true, true), w), nil
 }
 
 func lossy(c *nodes.Cluster, s Step) (string, func() error, error) {
-	w := nodes.Weather{Loss: 0.02 + 0.3*s.draw().Float64()}
+	w := nodes.LinkState{Loss: 0.02 + 0.3*s.draw().Float64()}
 	return fmt.Sprintf("%.0f %% of frames lost from and to %s", 100*w.Loss, nodeName(s.Nodes[0])), paths(c, ways(s.Nodes[0], s.Nodes[1:], true, true), w), nil
 }
 
 // clientLinks breaks what lies between clients and a node: they do not hear what it answers, or are not heard.
 func clientLinks(c *nodes.Cluster, s Step) (string, func() error, error) {
 	rng := s.draw()
-	way := [2]int{nodes.Outside, s.Nodes[0]}
-	w := []nodes.Weather{{Cut: true}, {Loss: 0.2}, {Delay: 30 * time.Millisecond, Jitter: 30 * time.Millisecond}}[rng.IntN(3)]
+	way := [2]int{nodes.ClientHost, s.Nodes[0]}
+	w := []nodes.LinkState{{Cut: true}, {Loss: 0.2}, {Delay: 30 * time.Millisecond, Jitter: 30 * time.Millisecond}}[rng.IntN(3)]
 	what := "from clients to "
 	if rng.IntN(2) == 0 {
 		slices.Reverse(way[:])

@@ -46,33 +46,33 @@ type Kind string
 
 // The kinds of keys.
 const (
-	Register Kind = "register"
-	Fleeting Kind = "fleeting" // a register whose values end
-	Counter  Kind = "counter"
-	List     Kind = "list"
-	Set      Kind = "set"
-	Queue    Kind = "queue"
-	Stream   Kind = "stream"
-	Bank     Kind = "bank"    // several accounts, keys of one hash tag, whose total stays 0
-	Lock     Kind = "lock"    // of CACHE.LOCK
-	Built    Kind = "built"   // a value that one client builds for all: CACHE.FETCH, CACHE.FILL
-	Limited  Kind = "limited" // of CACHE.LIMIT
+	Register  Kind = "register"
+	Expiring  Kind = "fleeting" // a register whose values end
+	Counter   Kind = "counter"
+	List      Kind = "list"
+	Set       Kind = "set"
+	Queue     Kind = "queue"
+	Stream    Kind = "stream"
+	Bank      Kind = "bank"    // several accounts, keys of one hash tag, whose total stays 0
+	Lock      Kind = "lock"    // of CACHE.LOCK
+	Cached    Kind = "built"   // a value that one client builds for all: CACHE.FETCH, CACHE.FILL
+	RateLimit Kind = "limited" // of CACHE.LIMIT
 )
 
 // Op is one operation.
 type Op struct {
-	Client  int           `json:"client"`
-	Node    int           `json:"node"` // the node that it was sent to
-	Kind    Kind          `json:"kind"`
-	Key     string        `json:"key"`
-	Name    string        `json:"op"`
-	In      []string      `json:"in,omitempty"`
-	Out     []string      `json:"out,omitempty"` // with OK only; a missing value is Missing
-	Call    time.Duration `json:"call"`          // since the history began
-	Return  time.Duration `json:"return"`
-	Outcome Outcome       `json:"outcome"`
-	Error   string        `json:"error,omitempty"`
-	Gone    time.Duration `json:"gone,omitempty"` // when the connection ended to which it gave the right to build a value
+	Client       int           `json:"client"`
+	Node         int           `json:"node"` // the node that it was sent to
+	Kind         Kind          `json:"kind"`
+	Key          string        `json:"key"`
+	Name         string        `json:"op"`
+	In           []string      `json:"in,omitempty"`
+	Out          []string      `json:"out,omitempty"` // with OK only; a missing value is Missing
+	Call         time.Duration `json:"call"`          // since the history began
+	Return       time.Duration `json:"return"`
+	Outcome      Outcome       `json:"outcome"`
+	Error        string        `json:"error,omitempty"`
+	Disconnected time.Duration `json:"gone,omitempty"` // when the connection ended to which it gave the right to build a value
 
 	early, late time.Duration // of what a fleeting key was set to, or for how long a lock was taken
 	loose       bool          // clocks were wrong, and more than one shard may have had the key
@@ -91,9 +91,9 @@ func (o *Op) String() string {
 
 // Event is something that was done to the system, for the picture.
 type Event struct {
-	From time.Duration `json:"from"`
-	To   time.Duration `json:"to"`
-	What string        `json:"what"`
+	From        time.Duration `json:"from"`
+	To          time.Duration `json:"to"`
+	Description string        `json:"what"`
 }
 
 // History is what all clients saw. Its methods may be called by several goroutines.
@@ -132,8 +132,8 @@ func (h *History) AddEvent(e Event) {
 // oddLimit bounds how many odd answers are kept.
 const oddLimit = 100
 
-// Odd writes down an answer that no right system gives, such as a reply to another command.
-func (h *History) Odd(format string, args ...any) {
+// AddAnomaly writes down an answer that no right system gives, such as a reply to another command.
+func (h *History) AddAnomaly(format string, args ...any) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.mu.odd) < oddLimit {
@@ -155,15 +155,15 @@ func (h *History) Events() []Event {
 	return h.mu.events[:len(h.mu.events):len(h.mu.events)]
 }
 
-// Oddities returns the odd answers so far.
-func (h *History) Oddities() []string {
+// Anomalies returns the odd answers so far.
+func (h *History) Anomalies() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.mu.odd[:len(h.mu.odd):len(h.mu.odd)]
 }
 
-// Tally counts operations by kind and outcome.
-func (h *History) Tally() map[Kind]map[Outcome]int {
+// CountOutcomes counts operations by kind and outcome.
+func (h *History) CountOutcomes() map[Kind]map[Outcome]int {
 	tally := map[Kind]map[Outcome]int{}
 	for _, o := range h.Ops() {
 		if tally[o.Kind] == nil {

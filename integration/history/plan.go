@@ -8,19 +8,19 @@ import (
 
 // Step is one fault of a plan.
 type Step struct {
-	At     time.Duration // since the plan began
-	Length time.Duration // until it is undone
-	Fault  string
-	Nodes  []int  // all nodes, in the order in which the fault takes its victims
-	Number uint64 // decides what else there is to decide
+	At       time.Duration // since the plan began
+	Duration time.Duration // until it is undone
+	Fault    string
+	Nodes    []int  // all nodes, in the order in which the fault takes its victims
+	Seed     uint64 // decides what else there is to decide
 }
 
 func (s Step) String() string {
-	return fmt.Sprintf("%7.3fs %5.3fs %-10s %v %d", s.At.Seconds(), s.Length.Seconds(), s.Fault, s.Nodes, s.Number%1000)
+	return fmt.Sprintf("%7.3fs %5.3fs %-10s %v %d", s.At.Seconds(), s.Duration.Seconds(), s.Fault, s.Nodes, s.Seed%1000)
 }
 
 // draw is a random source for what the fault decides.
-func (s Step) draw() *rand.Rand { return rand.New(rand.NewPCG(s.Number, 0)) }
+func (s Step) draw() *rand.Rand { return rand.New(rand.NewPCG(s.Seed, 0)) }
 
 // Bounds of a step's length, and of the time between two.
 const (
@@ -42,17 +42,17 @@ func Plan(seed uint64, length time.Duration, count int, faults []Fault) []Step {
 	for weights > 0 {
 		at += time.Duration(rng.Int64N(int64(longestGap)))
 		f := pick(faults, rng.IntN(weights))
-		if f.Alone {
+		if f.Exclusive {
 			at = max(at, busy)
 		}
-		s := Step{At: at, Length: shortestStep + time.Duration(rng.Int64N(int64(longestStep-shortestStep))),
-			Fault: f.Name, Nodes: rng.Perm(count), Number: rng.Uint64()}
-		if s.At+s.Length > length {
+		s := Step{At: at, Duration: shortestStep + time.Duration(rng.Int64N(int64(longestStep-shortestStep))),
+			Fault: f.Name, Nodes: rng.Perm(count), Seed: rng.Uint64()}
+		if s.At+s.Duration > length {
 			break
 		}
 		steps = append(steps, s)
-		busy = max(busy, s.At+s.Length)
-		if f.Alone || rng.IntN(3) > 0 {
+		busy = max(busy, s.At+s.Duration)
+		if f.Exclusive || rng.IntN(3) > 0 {
 			at = busy
 		}
 	}

@@ -16,15 +16,15 @@ import (
 
 // Run is a workload on a cluster while faults come and go.
 type Run struct {
-	Cluster *nodes.Cluster
-	Seed    uint64        // of the plan and of the workload
-	Length  time.Duration // of the plan
-	Faults  []Fault
-	Steps   []Step // the plan; nil: one is drawn from the seed
-	Clients int
-	Prefix  string // of key names
-	Log     func(format string, args ...any)
-	Begin   func(*History) // told of the history as it begins; nil: nobody is
+	Cluster  *nodes.Cluster
+	Seed     uint64        // of the plan and of the workload
+	Duration time.Duration // of the plan
+	Faults   []Fault
+	Steps    []Step // the plan; nil: one is drawn from the seed
+	Clients  int
+	Prefix   string // of key names
+	Log      func(format string, args ...any)
+	OnStart  func(*History) // told of the history as it begins; nil: nobody is
 }
 
 const (
@@ -40,7 +40,7 @@ const (
 // system is a cluster as clients see it.
 type system struct{ *nodes.Cluster }
 
-func (s system) Nodes() int { return len(s.Cluster.Nodes) }
+func (s system) NodeCount() int { return len(s.Cluster.Nodes) }
 
 func (s system) Dial(node int) (Conn, error) {
 	conn, err := s.Cluster.Nodes[node].Dial(time.Second)
@@ -50,21 +50,21 @@ func (s system) Dial(node int) (Conn, error) {
 	return conn, nil
 }
 
-func (s system) Find(addr string) int {
+func (s system) NodeIndex(addr string) int {
 	return slices.IndexFunc(s.Cluster.Nodes, func(n *nodes.Node) bool { return n.Addr() == addr })
 }
 
-// Do carries out the plan and checks what the clients saw. The error tells what kept the run from being one, or what is
+// Execute carries out the plan and checks what the clients saw. The error tells what kept the run from being one, or what is
 // wrong beside the history: a cluster that does not come back, a process that ended, replicas that differ.
-func (r *Run) Do() (*History, *Verdict, error) {
+func (r *Run) Execute() (*History, *Verdict, error) {
 	w := &Workload{System: system{r.Cluster}, Clients: r.Clients, Seed: r.Seed, Prefix: r.Prefix,
-		Timeout: clientPatience, Pause: clientPause, Documents: r.Cluster.MayBeDamaged()}
+		Timeout: clientPatience, Pause: clientPause, Documents: r.Cluster.DamageEnabled()}
 	w.Indexed = w.Documents && r.Seed%2 == 1 // a shard with an index defers no entries at startup
-	loaded := w.Load(healPatience)
+	loaded := w.Setup(healPatience)
 	h := New()
 	w.History = h
-	if r.Begin != nil {
-		r.Begin(h)
+	if r.OnStart != nil {
+		r.OnStart(h)
 	}
 	if loaded != nil {
 		return h, h.Check(), loaded
@@ -93,7 +93,7 @@ func (r *Run) Do() (*History, *Verdict, error) {
 	if err == nil {
 		err = w.AwaitIndexes(min(len(r.Cluster.Nodes), 3), healPatience)
 	}
-	return h, h.Check(), errors.Join(err, r.Cluster.Fault())
+	return h, h.Check(), errors.Join(err, r.Cluster.ExitError())
 }
 
 // recover heals the cluster and waits until clients are served again.
@@ -101,7 +101,7 @@ func (r *Run) recover(w *Workload) error {
 	if err := r.Cluster.Heal(); err != nil {
 		return fmt.Errorf("the cluster cannot be healed: %w", err)
 	}
-	if err := r.Cluster.AwaitWhole(); err != nil {
+	if err := r.Cluster.AwaitHealthy(); err != nil {
 		return fmt.Errorf("the healed cluster is not whole: %w", err)
 	}
 	if r.Cluster.Damaged != nil {
@@ -142,10 +142,10 @@ func (r *Run) breakThings(h *History) error {
 			sleepUntil(h, a.ends)
 			err := a.undo()
 			if refused := (refusedHook{}); errors.As(err, &refused) {
-				r.Log("%s: %v", a.event.What, err)
-				a.event.What += ": " + err.Error()
+				r.Log("%s: %v", a.event.Description, err)
+				a.event.Description += ": " + err.Error()
 			} else if err != nil {
-				return fmt.Errorf("%s cannot be undone: %w", a.event.What, err)
+				return fmt.Errorf("%s cannot be undone: %w", a.event.Description, err)
 			}
 			a.event.To = h.Now()
 			h.AddEvent(a.event)
@@ -154,7 +154,7 @@ func (r *Run) breakThings(h *History) error {
 	}
 	plan := r.Steps
 	if plan == nil {
-		plan = Plan(r.Seed, r.Length, len(r.Cluster.Nodes), r.Faults)
+		plan = Plan(r.Seed, r.Duration, len(r.Cluster.Nodes), r.Faults)
 	}
 	if err := lacking(r.Cluster, plan, r.Faults); err != nil {
 		return err
@@ -165,25 +165,25 @@ func (r *Run) breakThings(h *History) error {
 		}
 		sleepUntil(h, s.At)
 		from := h.Now()
-		what, undo, err := byName[s.Fault].Do(r.Cluster, s)
+		what, undo, err := byName[s.Fault].Inject(r.Cluster, s)
 		if err != nil {
 			return fmt.Errorf("%s: %w", what, err)
 		}
-		r.Log("%v %s for %v", from.Round(time.Millisecond), what, s.Length.Round(time.Millisecond))
-		under = append(under, active{s.At + s.Length, Event{From: from, What: what}, undo})
+		r.Log("%v %s for %v", from.Round(time.Millisecond), what, s.Duration.Round(time.Millisecond))
+		under = append(under, active{s.At + s.Duration, Event{From: from, Description: what}, undo})
 	}
-	if err := end(r.Length); err != nil {
+	if err := end(r.Duration); err != nil {
 		return err
 	}
-	sleepUntil(h, r.Length)
+	sleepUntil(h, r.Duration)
 	return nil
 }
 
 func sleepUntil(h *History, at time.Duration) { time.Sleep(at - h.Now()) }
 
-// Keep writes what is needed to understand a run into the folder: the operations, the faults, what is wrong, and a
+// Save writes what is needed to understand a run into the folder: the operations, the faults, what is wrong, and a
 // picture for each key whose history has no order.
-func Keep(folder string, h *History, v *Verdict) error {
+func Save(folder string, h *History, v *Verdict) error {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return err
 	}

@@ -105,8 +105,8 @@ func callToRead(c *client, o *Op) result {
 // probes is how many slots are asked whether their shard has the library.
 const probes = 50
 
-// Load has every shard know the functions that clients call. Where they are known already, it changes nothing.
-func (w *Workload) Load(patience time.Duration) error {
+// Setup has every shard know the functions that clients call. Where they are known already, it changes nothing.
+func (w *Workload) Setup(patience time.Duration) error {
 	for deadline := time.Now().Add(patience); ; time.Sleep(troubled) {
 		missing := w.unloaded()
 		if missing == nil && w.Documents {
@@ -117,7 +117,7 @@ func (w *Workload) Load(patience time.Duration) error {
 		if time.Now().After(deadline) {
 			return fmt.Errorf("the functions cannot be called: %s", missing)
 		}
-		for node := range w.System.Nodes() { // a node that leads nothing refuses; the next round tells whether that matters
+		for node := range w.System.NodeCount() { // a node that leads nothing refuses; the next round tells whether that matters
 			if conn, err := w.System.Dial(node); err == nil {
 				_, _ = conn.Do(w.Timeout, []string{"FUNCTION", "LOAD", "REPLACE", library})
 				_ = conn.Close()

@@ -25,7 +25,7 @@ const (
 
 // watchTerms asks the nodes until stop is closed, and once more.
 func (w *Workload) watchTerms(stop <-chan struct{}) {
-	conns := make([]Conn, w.System.Nodes())
+	conns := make([]Conn, w.System.NodeCount())
 	ask := func() {
 		t := term{begun: w.History.Now(), number: w.term(conns)}
 		t.ended = w.History.Now()
@@ -129,7 +129,7 @@ func (q *quiet) unserved(ops []*Op) []string {
 	switch ops[0].Kind {
 	case Lock:
 		return append(overtaken(ops, q), forNothing(ops, q, (*Op).toldFree)...)
-	case Built:
+	case Cached:
 		return append(builders(ops, q), forNothing(ops, q, unbuilt(ops))...)
 	}
 	return nil

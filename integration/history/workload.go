@@ -108,7 +108,7 @@ func (w *Workload) Run(stop <-chan struct{}) {
 }
 
 func (w *Workload) newClient(id int) *client {
-	return &client{id: id, system: w.System, history: w.History, timeout: w.Timeout, node: id % w.System.Nodes(), moved: map[string]int{},
+	return &client{id: id, system: w.System, history: w.History, timeout: w.Timeout, node: id % w.System.NodeCount(), moved: map[string]int{},
 		got: map[string][]string{}, workload: w, rng: rand.New(rand.NewPCG(w.Seed, uint64(id)))}
 }
 
@@ -142,7 +142,7 @@ func (w *Workload) client(id int, next func(*rand.Rand) *Op, stop <-chan struct{
 		default:
 			if _, known := c.moved[o.Key]; !known && rng.IntN(2) == 0 {
 				c.leave()
-				c.node = rng.IntN(w.System.Nodes())
+				c.node = rng.IntN(w.System.NodeCount())
 			}
 			time.Sleep(time.Duration(rng.Int64N(int64(troubled))))
 		}
@@ -151,7 +151,7 @@ func (w *Workload) client(id int, next func(*rand.Rand) *Op, stop <-chan struct{
 
 // next chooses an operation.
 func (w *Workload) next(rng *rand.Rand) *Op {
-	kind := []Kind{Register, Register, Fleeting, Fleeting, Counter, List, Set, Bank, Bank}[rng.IntN(9)]
+	kind := []Kind{Register, Register, Expiring, Expiring, Counter, List, Set, Bank, Bank}[rng.IntN(9)]
 	o := &Op{Kind: kind, Key: w.key(place{kind, rng.IntN(placesPerKind)})}
 	choose := func(names ...string) { o.Name = names[rng.IntN(len(names))] }
 	switch kind {
@@ -160,7 +160,7 @@ func (w *Workload) next(rng *rand.Rand) *Op {
 		if o.Name != "get" && o.Name != "del" {
 			o.In = []string{w.value(o.Key)}
 		}
-	case Fleeting:
+	case Expiring:
 		// Little is overwritten, as with locks, so that values live until their time has come.
 		if choose("get", "setnx"); rng.IntN(10) == 0 {
 			choose("set", "getset", "del", "evalsha-release")
@@ -243,8 +243,8 @@ func (w *Workload) elements(key string, rng *rand.Rand) []string {
 }
 
 // lastReads are the operations that read all of a key.
-var lastReads = map[Kind]string{Register: "get", Fleeting: "get", Counter: "get", List: "range", Set: "members", Queue: "range",
-	Stream: "entries", Bank: "balances", Lock: "holder", Built: "get", Limited: "remaining"}
+var lastReads = map[Kind]string{Register: "get", Expiring: "get", Counter: "get", List: "range", Set: "members", Queue: "range",
+	Stream: "entries", Bank: "balances", Lock: "holder", Cached: "get", RateLimit: "remaining"}
 
 // ReadAll reads every key that was used, once the system is well again. What it reads becomes part of the history.
 func (w *Workload) ReadAll(patience time.Duration) error {
@@ -266,7 +266,7 @@ func (w *Workload) ReadAll(patience time.Duration) error {
 			}
 			if _, known := c.moved[o.Key]; !known {
 				c.leave()
-				c.node = (c.node + 1) % w.System.Nodes()
+				c.node = (c.node + 1) % w.System.NodeCount()
 				time.Sleep(troubled)
 			}
 		}

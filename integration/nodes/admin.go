@@ -14,12 +14,12 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// Larder runs the larder program, outside the nodes' namespaces, and returns what it wrote. It is killed when its time is
+// RunCLI runs the larder program, outside the nodes' namespaces, and returns what it wrote. It is killed when its time is
 // up.
-func (c *Cluster) Larder(timeout time.Duration, args ...string) (string, error) {
+func (c *Cluster) RunCLI(timeout time.Duration, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, c.options.Program, args...)
+	cmd := exec.CommandContext(ctx, c.options.Binary, args...)
 	cmd.Env = append(os.Environ(), "LARDER_ADMIN_TOKEN="+secret)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -28,23 +28,23 @@ func (c *Cluster) Larder(timeout time.Duration, args ...string) (string, error) 
 	return string(out), err
 }
 
-// Report is the state of the cluster as a node knows it.
-func (c *Cluster) Report(timeout time.Duration, through *Node) (r cluster.Report, err error) {
-	text, err := c.Larder(timeout, "cluster", "status", "--json", "--addr", through.Addr())
+// Status is the state of the cluster as a node knows it.
+func (c *Cluster) Status(timeout time.Duration, through *Node) (r cluster.Report, err error) {
+	text, err := c.RunCLI(timeout, "cluster", "status", "--json", "--addr", through.Addr())
 	if err != nil {
 		return r, err
 	}
 	return r, json.Unmarshal([]byte(text), &r)
 }
 
-// AwaitWhole waits until every node answers, all that should be voters are, and nobody else is: a voter that is gone for good
+// AwaitHealthy waits until every node answers, all that should be voters are, and nobody else is: a voter that is gone for good
 // takes the place of one that may be lost.
-func (c *Cluster) AwaitWhole() error {
+func (c *Cluster) AwaitHealthy() error {
 	if err := c.awaitCluster(); err != nil || len(c.Nodes) == 1 {
 		return err
 	}
 	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		r, err := c.Report(commandPatience, c.Nodes[0])
+		r, err := c.Status(commandPatience, c.Nodes[0])
 		if err == nil {
 			if err = CheckReplicas(&r); err == nil {
 				return nil
@@ -89,19 +89,19 @@ func (c *Cluster) awaitCluster(how ...string) error {
 	if len(c.Nodes) == 1 {
 		return nil
 	}
-	_, err := c.Larder(2*patience, append([]string{"cluster", "wait", "--addr", c.Nodes[0].Addr(), "--voters",
+	_, err := c.RunCLI(2*patience, append([]string{"cluster", "wait", "--addr", c.Nodes[0].Addr(), "--voters",
 		strconv.Itoa(voters(c.options.Replicas)), "--timeout", patience.String()}, how...)...)
 	return err
 }
 
 // resumeAll has all moves and migrations go on that are paused.
 func (c *Cluster) resumeAll() error {
-	r, err := c.Report(commandPatience, c.Nodes[0])
+	r, err := c.Status(commandPatience, c.Nodes[0])
 	if err != nil {
 		return err
 	}
 	resume := func(what string, id uint64) {
-		_, e := c.Larder(commandPatience, "cluster", "resume", what, strconv.FormatUint(id, 10), "--addr", c.Nodes[0].Addr())
+		_, e := c.RunCLI(commandPatience, "cluster", "resume", what, strconv.FormatUint(id, 10), "--addr", c.Nodes[0].Addr())
 		err = errors.Join(err, e)
 	}
 	for _, m := range r.Moves {

@@ -28,31 +28,31 @@ const (
 
 // Options say what a cluster is made of.
 type Options struct {
-	Program    string   // the larder binary
+	Binary     string   // the larder binary
 	Count      int      // nodes; a single one gets no directive of clusters
-	Later      int      // nodes for which there is room, and which Join adds
+	SpareNodes int      // nodes for which there is room, and which Join adds
 	Replicas   int      // of each shard; 0: one on every node
 	Directives []string // as on the command line, for every node
-	Folder     string   // for data and what the nodes say; "": one of the test's
+	Dir        string   // for data and what the nodes say; "": one of the test's
 	DiskSize   int64    // bytes of each node's own disk; 0, or where none can be mounted: ordinary folders
 	Seed       uint64   // of the frames that lossy links lose
-	Failover   bool     // leaders are to be replaced as soon as in production; otherwise SteadyLeaders holds
+	Failover   bool     // leaders are to be replaced as soon as in production; otherwise StableLeaderEnv holds
 	Metrics    bool     // the nodes serve metrics at Node.MetricsAddr
 	Damage     bool     // faults may damage files, and make reads fail; every read is then slower
 }
 
-// SteadyLeaders is the environment of servers whose leaders stay when a busy machine does not run them for seconds. A leader that
+// StableLeaderEnv is the environment of servers whose leaders stay when a busy machine does not run them for seconds. A leader that
 // ends without handing over is replaced only after 5 to 10 s, so it is not for tests of failovers.
-func SteadyLeaders() []string { return append(os.Environ(), "LARDER_TEST_HEARTBEAT=5s") }
+func StableLeaderEnv() []string { return append(os.Environ(), "LARDER_TEST_HEARTBEAT=5s") }
 
 // Cluster is a number of nodes and what lies between them.
 type Cluster struct {
 	Nodes []*Node
 	// Net is the network between the nodes; nil where it cannot be made, and then Why tells why.
-	Net *Switch
-	Why error
-	// Folder holds the nodes' data and what they said.
-	Folder string
+	Net    *Switch
+	NetErr error
+	// Dir holds the nodes' data and what they said.
+	Dir string
 	// Damaged is the only node whose files may be damaged, or nil. AwaitIntact resets it.
 	Damaged *Node
 
@@ -69,9 +69,9 @@ func Start(t testing.TB, o Options) *Cluster {
 	if o.Replicas == 0 {
 		o.Replicas = o.Count
 	}
-	c := &Cluster{options: o, Folder: o.Folder}
-	if c.Folder == "" {
-		c.Folder = t.TempDir()
+	c := &Cluster{options: o, Dir: o.Dir}
+	if c.Dir == "" {
+		c.Dir = t.TempDir()
 	}
 	t.Cleanup(c.close)
 	c.connect(t)
@@ -86,12 +86,12 @@ func Start(t testing.TB, o Options) *Cluster {
 		}
 		if i == 0 { // the others join it
 			if err := c.await(n); err != nil {
-				t.Fatal(c.Describe(err))
+				t.Fatal(c.WithLogs(err))
 			}
 		}
 	}
-	if err := c.AwaitWhole(); err != nil {
-		t.Fatal(c.Describe(err))
+	if err := c.AwaitHealthy(); err != nil {
+		t.Fatal(c.WithLogs(err))
 	}
 	return c
 }
@@ -107,7 +107,7 @@ func (c *Cluster) Join(t testing.TB) *Node {
 		t.Fatal(err)
 	}
 	if err := c.await(n); err != nil {
-		t.Fatal(c.Describe(err))
+		t.Fatal(c.WithLogs(err))
 	}
 	return n
 }
@@ -116,19 +116,19 @@ func (c *Cluster) Join(t testing.TB) *Node {
 // can be broken, and the log says so.
 func (c *Cluster) connect(t testing.TB) {
 	t.Helper()
-	network, err := newNetwork(c.options.Count+c.options.Later, c.options.Seed)
+	network, err := newNetwork(c.options.Count+c.options.SpareNodes, c.options.Seed)
 	if err == nil {
 		c.network, c.Net = network, network.Switch
 		return
 	}
-	c.Why = fmt.Errorf("no network of the nodes' own: %w", err)
-	t.Logf("LINKS ARE NOT TESTED: %v", c.Why)
+	c.NetErr = fmt.Errorf("no network of the nodes' own: %w", err)
+	t.Logf("LINKS ARE NOT TESTED: %v", c.NetErr)
 }
 
 func (c *Cluster) add(t testing.TB, index int) error {
 	n := &Node{Index: index, cluster: c, port: 6379, peerPort: 16379, metricsPort: 9121}
-	n.Dir = filepath.Join(c.Folder, n.Name())
-	n.Said = filepath.Join(c.Folder, n.Name()+".log")
+	n.Dir = filepath.Join(c.Dir, n.Name())
+	n.LogPath = filepath.Join(c.Dir, n.Name()+".log")
 	if c.network != nil {
 		n.place, n.ip = c.network.places[index], c.network.ip(index)
 	} else if err := n.settleOnLoopback(); err != nil {
@@ -175,8 +175,8 @@ func (n *Node) settleOnLoopback() (err error) {
 	return err
 }
 
-// OwnDisks says that each node's disk is its own, so that it can be filled.
-func (c *Cluster) OwnDisks() bool { return c.options.DiskSize > 0 }
+// HasPrivateDisks says that each node's disk is its own, so that it can be filled.
+func (c *Cluster) HasPrivateDisks() bool { return c.options.DiskSize > 0 }
 
 // args is the command line of a node. If it is no member yet, it joins by way of another; nil: it is the first.
 func (c *Cluster) args(n *Node, by *Node) []string {
@@ -203,7 +203,7 @@ func (c *Cluster) await(n *Node) error {
 		if err == nil {
 			return nil
 		}
-		if fault := n.Fault(); fault != nil {
+		if fault := n.ExitError(); fault != nil {
 			return fault
 		}
 		if time.Now().After(deadline) {
@@ -222,7 +222,7 @@ func (c *Cluster) Heal() error {
 	}
 	for _, n := range c.Nodes {
 		n.Resume()
-		if c.OwnDisks() {
+		if c.HasPrivateDisks() {
 			err = errors.Join(err, n.FreeDisk())
 		}
 		err = errors.Join(err, n.Start())
@@ -241,10 +241,10 @@ func (c *Cluster) Heal() error {
 	return err
 }
 
-// Fault returns the first process that has ended by itself.
-func (c *Cluster) Fault() error {
+// ExitError returns the first process that has ended by itself.
+func (c *Cluster) ExitError() error {
 	for _, n := range c.Nodes {
-		if err := n.Fault(); err != nil {
+		if err := n.ExitError(); err != nil {
 			return err
 		}
 	}
@@ -298,11 +298,11 @@ func (c *Cluster) digests() (map[string][]string, error) {
 // saidLimit is how much of what a node said is shown.
 const saidLimit = 4000
 
-// Describe adds to an error what the nodes said last.
-func (c *Cluster) Describe(err error) error {
+// WithLogs adds to an error what the nodes said last.
+func (c *Cluster) WithLogs(err error) error {
 	var b strings.Builder
 	for _, n := range c.Nodes {
-		said, readErr := os.ReadFile(n.Said)
+		said, readErr := os.ReadFile(n.LogPath)
 		if readErr != nil {
 			continue
 		}
@@ -317,7 +317,7 @@ func (c *Cluster) close() {
 		if n.reads != nil {
 			n.reads.close()
 		}
-		if c.OwnDisks() {
+		if c.HasPrivateDisks() {
 			unmount(n.Dir)
 		}
 	}

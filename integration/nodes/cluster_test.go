@@ -36,7 +36,7 @@ func must(t *testing.T, errs ...error) {
 }
 
 func TestNodeComesAndGoes(t *testing.T) {
-	c := Start(t, Options{Program: larder, Count: 1, DiskSize: 64 << 20})
+	c := Start(t, Options{Binary: larder, Count: 1, DiskSize: 64 << 20})
 	n := c.Nodes[0]
 	command := func(want string, args ...string) {
 		t.Helper()
@@ -50,19 +50,19 @@ func TestNodeComesAndGoes(t *testing.T) {
 	}
 	command("OK", "SET", "k", "v")
 	n.Kill()
-	must(t, n.Start(), n.Start(), c.AwaitWhole())
+	must(t, n.Start(), n.Start(), c.AwaitHealthy())
 	command("v", "GET", "k")
 	n.Pause()
 	n.Resume()
-	must(t, n.Stop(), n.Stop(), n.Start(), c.AwaitWhole())
+	must(t, n.Stop(), n.Stop(), n.Start(), c.AwaitHealthy())
 	command("v", "GET", "k")
 	digest, err := c.AwaitSameData()
 	must(t, err)
-	if c.OwnDisks() {
-		must(t, n.FillDisk(), n.FreeDisk(), c.AwaitWhole())
+	if c.HasPrivateDisks() {
+		must(t, n.FillDisk(), n.FreeDisk(), c.AwaitHealthy())
 		command("v", "GET", "k")
 	}
-	must(t, c.Fault(), n.Wipe(), n.Start(), c.AwaitWhole())
+	must(t, c.ExitError(), n.Wipe(), n.Start(), c.AwaitHealthy())
 	empty, err := c.AwaitSameData()
 	must(t, err)
 	if empty == digest {
@@ -71,14 +71,14 @@ func TestNodeComesAndGoes(t *testing.T) {
 }
 
 func TestNodeThatEndsByItselfIsAFault(t *testing.T) {
-	c := Start(t, Options{Program: larder, Count: 1})
+	c := Start(t, Options{Binary: larder, Count: 1})
 	conn, err := c.Nodes[0].Dial(patience)
 	must(t, err)
 	defer conn.Close()
 	if _, err := conn.Do(patience, []string{"SHUTDOWN"}); err == nil {
 		t.Error("SHUTDOWN is answered")
 	}
-	for deadline := time.Now().Add(patience); c.Fault() == nil; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(patience); c.ExitError() == nil; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("nobody noticed")
 		}

@@ -13,21 +13,21 @@ import (
 // unreadableLog matches the fatal log line of a node that cannot continue without an unreadable entry of its log.
 var unreadableLog = regexp.MustCompile(`^.*(which has to be applied, cannot be read|restart Raft: .*/log/.*(input/output error|is damaged at offset))`)
 
-// ExitedForItsLog reports whether the last exit in a node's output is the one that docs/damage.md describes for an unreadable
+// ExitedOnUnreadableLog reports whether the last exit in a node's output is the one that docs/damage.md describes for an unreadable
 // log. A service manager then starts the node again.
-func ExitedForItsLog(output string) bool {
+func ExitedOnUnreadableLog(output string) bool {
 	at := strings.LastIndex(output, "exiting after a fatal error")
 	return at >= 0 && unreadableLog.MatchString(output[at:])
 }
 
-// exitedForItsLog is ExitedForItsLog for the output of one process.
+// exitedForItsLog is ExitedOnUnreadableLog for the output of one process.
 func (n *Node) exitedForItsLog(p *process) bool {
-	output, err := os.ReadFile(n.Said)
-	return err == nil && n.cluster.MayBeDamaged() && ExitedForItsLog(string(output[min(p.outputStart, int64(len(output))):]))
+	output, err := os.ReadFile(n.LogPath)
+	return err == nil && n.cluster.DamageEnabled() && ExitedOnUnreadableLog(string(output[min(p.outputStart, int64(len(output))):]))
 }
 
-// MayBeDamaged reports whether the cluster was started with Options.Damage.
-func (c *Cluster) MayBeDamaged() bool { return c.options.Damage }
+// DamageEnabled reports whether the cluster was started with Options.Damage.
+func (c *Cluster) DamageEnabled() bool { return c.options.Damage }
 
 // CanFailReads reports whether Node.FailReads works.
 func (c *Cluster) CanFailReads() bool {
@@ -45,7 +45,7 @@ func (n *Node) FailReads(paths []string) {
 
 // StartScrub asks the node for a scrub of the cluster. The node may be down.
 func (n *Node) StartScrub() {
-	_, _ = n.cluster.Larder(time.Second, "cluster", "scrub", "--no-wait", "--addr", n.Addr())
+	_, _ = n.cluster.RunCLI(time.Second, "cluster", "scrub", "--no-wait", "--addr", n.Addr())
 }
 
 // AwaitIntact repeats scrubs until one finds nothing, and no replica is damaged or silent.
@@ -66,10 +66,10 @@ func (c *Cluster) scrub(timeout time.Duration) error {
 	if slices.ContainsFunc(c.Nodes, func(n *Node) bool { return n.failsReads.Load() }) {
 		return errors.New("reads still fail")
 	}
-	if _, err := c.Larder(timeout, "cluster", "scrub", "--addr", c.Nodes[0].Addr()); err != nil {
+	if _, err := c.RunCLI(timeout, "cluster", "scrub", "--addr", c.Nodes[0].Addr()); err != nil {
 		return err
 	}
-	r, err := c.Report(timeout, c.Nodes[0])
+	r, err := c.Status(timeout, c.Nodes[0])
 	if err != nil {
 		return err
 	}

@@ -21,9 +21,9 @@ import (
 // Node is one server of a cluster: a process that comes and goes over a folder that stays. Its methods may be called by
 // several goroutines; what is so already, is left so.
 type Node struct {
-	Index int
-	Dir   string // its data
-	Said  string // the file with all that its processes have written
+	Index   int
+	Dir     string // its data
+	LogPath string // the file with all that its processes have written
 
 	cluster  *Cluster
 	place    *place // nil: ours
@@ -84,7 +84,7 @@ func (n *Node) startLocked() error {
 			return nil
 		}
 	}
-	said, err := os.OpenFile(n.Said, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	said, err := os.OpenFile(n.LogPath, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}
@@ -93,10 +93,10 @@ func (n *Node) startLocked() error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(n.cluster.options.Program, n.cluster.args(n, n.mu.by)...)
+	cmd := exec.Command(n.cluster.options.Binary, n.cluster.args(n, n.mu.by)...)
 	cmd.Stdout, cmd.Stderr = said, said
 	if !n.cluster.options.Failover {
-		cmd.Env = SteadyLeaders()
+		cmd.Env = StableLeaderEnv()
 	}
 	var within func(start func() error) error
 	if n.place != nil {
@@ -118,7 +118,7 @@ func (n *Node) watch(p *process) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.mu.fault == nil && p.cmd.ProcessState.ExitCode() == lock.ExitStatus {
-		n.mu.fault = fmt.Errorf("%s took locks against their order: see %s", n.Name(), n.Said)
+		n.mu.fault = fmt.Errorf("%s took locks against their order: see %s", n.Name(), n.LogPath)
 	}
 	if n.mu.process == p {
 		n.mu.process = nil
@@ -141,8 +141,8 @@ func (n *Node) watch(p *process) {
 	close(p.ended)
 }
 
-// Fault tells whether a process of the node has ended that nobody ended.
-func (n *Node) Fault() error {
+// ExitError tells whether a process of the node has ended that nobody ended.
+func (n *Node) ExitError() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.mu.fault
@@ -190,8 +190,8 @@ func (n *Node) Stop() error {
 	}
 }
 
-// Leaves says whether the node is being taken out of the cluster, so that its process may end by itself.
-func (n *Node) Leaves(leaves bool) {
+// SetLeaving says whether the node is being taken out of the cluster, so that its process may end by itself.
+func (n *Node) SetLeaving(leaves bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.mu.process != nil {
@@ -232,8 +232,8 @@ func (n *Node) Wipe() error {
 	return err
 }
 
-// JoinBy has the next start of a new or wiped node join by way of the given one.
-func (n *Node) JoinBy(member *Node) {
+// JoinVia has the next start of a new or wiped node join by way of the given one.
+func (n *Node) JoinVia(member *Node) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.mu.by = member
@@ -245,8 +245,8 @@ func (n *Node) Command(args ...string) (Reply, error) { return n.command(command
 // TryCommand is Command for a node that may be broken: it soon gives up.
 func (n *Node) TryCommand(args ...string) (Reply, error) { return n.command(brokenPatience, args) }
 
-// Leads says that the node answers, and that it leads.
-func (n *Node) Leads() bool {
+// IsLeader says that the node answers, and that it leads.
+func (n *Node) IsLeader() bool {
 	role, err := n.TryCommand("ROLE")
 	return err == nil && len(role.Elements) > 0 && role.Elements[0].Text == "master"
 }

@@ -107,7 +107,7 @@ func newNetwork(count int, seed uint64) (_ *network, err error) {
 	if n.subnet, err = freeSubnet(); err != nil {
 		return nil, err
 	}
-	outside, err := plug(0, n.ip(Outside))
+	outside, err := plug(0, n.ip(ClientHost))
 	if err != nil {
 		return nil, err
 	}

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// Weather is what a link does to the frames that go one way over it. The zero value is a fine day.
-type Weather struct {
+// LinkState is what a link does to the frames that go one way over it. The zero value is a fine day.
+type LinkState struct {
 	Cut           bool
 	Delay, Jitter time.Duration // a frame arrives after Delay and up to Jitter more, so frames may overtake each other
 	Loss          float64       // the share of frames that are dropped, 0 … 1
 }
 
-// Outside is the test program's own place on the network, beside the nodes 0, 1, ….
-const Outside = -1
+// ClientHost is the test program's own place on the network, beside the nodes 0, 1, ….
+const ClientHost = -1
 
 type link struct{ from, to int }
 
@@ -28,7 +28,7 @@ type Switch struct {
 
 	mu struct {
 		sync.Mutex
-		weather map[link]Weather
+		weather map[link]LinkState
 		rng     *rand.Rand
 	}
 }
@@ -39,7 +39,7 @@ const frameLimit = 16 << 10
 // newSwitch forwards between the ports until it is closed, which closes them.
 func newSwitch(ports []io.ReadWriteCloser, seed uint64) *Switch {
 	s := &Switch{ports: ports}
-	s.mu.weather = map[link]Weather{}
+	s.mu.weather = map[link]LinkState{}
 	s.mu.rng = rand.New(rand.NewPCG(seed, 0))
 	for i := range ports {
 		s.joined.Go(func() { s.forward(i) })
@@ -51,7 +51,7 @@ func newSwitch(ports []io.ReadWriteCloser, seed uint64) *Switch {
 func macOf(port int) [6]byte { return [6]byte{0x02, 0x1a, 0, 0, 0, byte(port)} }
 
 // Set makes the weather on the way from one node to another. It may be called at any time.
-func (s *Switch) Set(from, to int, w Weather) {
+func (s *Switch) Set(from, to int, w LinkState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.weather[link{from + 1, to + 1}] = w

@@ -69,7 +69,7 @@ func (s *station) want(text string) {
 
 func TestLinksAreCutOneWay(t *testing.T) {
 	n, s := stations(t)
-	n.Set(0, 1, Weather{Cut: true})
+	n.Set(0, 1, LinkState{Cut: true})
 	s[0].send(s[1], "lost")
 	s[1].send(s[0], "back")
 	s[0].want("back")
@@ -83,7 +83,7 @@ func TestLinksAreCutOneWay(t *testing.T) {
 func TestLinksAreSlow(t *testing.T) {
 	n, s := stations(t)
 	const delay = 50 * time.Millisecond
-	n.Set(0, 1, Weather{Delay: delay, Jitter: time.Millisecond})
+	n.Set(0, 1, LinkState{Delay: delay, Jitter: time.Millisecond})
 	begun := time.Now()
 	s[0].send(s[1], "slow")
 	s[1].want("slow")
@@ -94,7 +94,7 @@ func TestLinksAreSlow(t *testing.T) {
 
 func TestLinksLoseFrames(t *testing.T) {
 	n, s := stations(t)
-	n.Set(0, 1, Weather{Loss: 0.5})
+	n.Set(0, 1, LinkState{Loss: 0.5})
 	const sent = 200
 	for i := range sent {
 		s[0].send(s[1], strconv.Itoa(i))

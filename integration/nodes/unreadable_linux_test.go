@@ -12,7 +12,7 @@ import (
 
 func TestReadsOfAProcessFail(t *testing.T) {
 	long.Test(t, "tests a fault that only long tests use")
-	c := Start(t, Options{Program: larder, Count: 1, Damage: true})
+	c := Start(t, Options{Binary: larder, Count: 1, Damage: true})
 	if !c.CanFailReads() {
 		t.Skip("no seccomp filter can be installed")
 	}

@@ -98,11 +98,11 @@ func newCluster(seed uint64, count, shards int, dir string) *Cluster {
 	return c
 }
 
-// Nodes implements history.System.
-func (c *Cluster) Nodes() int { return len(c.Members) }
+// NodeCount implements history.System.
+func (c *Cluster) NodeCount() int { return len(c.Members) }
 
-// Find implements history.System.
-func (c *Cluster) Find(addr string) int {
+// NodeIndex implements history.System.
+func (c *Cluster) NodeIndex(addr string) int {
 	for i, n := range c.Members {
 		if n.addr(clientPort) == addr {
 			return i
@@ -221,7 +221,7 @@ func (p *process) exit(status int) {
 	if said := p.node.said.String(); endsWithoutRoom.MatchString(said[max(strings.LastIndex(said, "exiting after a fatal error"), 0):]) {
 		p.lackedRoom.Store(true)
 	}
-	p.lostLog.Store(nodes.ExitedForItsLog(p.node.said.String()))
+	p.lostLog.Store(nodes.ExitedOnUnreadableLog(p.node.said.String()))
 	if p.disk.broken() || p.lostLog.Load() || status == server.ExitRemoved && p.node.leaves.Load() {
 		return // as it has to
 	}
@@ -316,7 +316,7 @@ func (c *Cluster) whole() error {
 	return nil
 }
 
-// AwaitWhole waits until the cluster is whole.
+// AwaitHealthy waits until the cluster is whole.
 func (c *Cluster) AwaitWhole() error {
 	return eventually("the cluster is not whole", func() error {
 		c.resumeLeft()

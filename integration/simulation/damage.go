@@ -24,7 +24,7 @@ func (n *Node) dataDir() string { return filepath.Join(n.dir, strconv.Itoa(n.liv
 func damageFaults() (list []fault) {
 	for _, d := range history.DamageFaults() {
 		f := fault{Fault: d.Fault, do: func(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
-			if n := c.Members[s.Nodes[0]]; c.damaged == nil || c.damaged != n && c.awaitIntact(history.ScrubTime) == nil {
+			if n := c.Members[s.Nodes[0]]; c.damaged == nil || c.damaged != n && c.awaitIntact(history.ScrubTimeout) == nil {
 				c.damaged = n
 			}
 			what, undo, _ := d.Damage(machine{c.damaged}, rng) // no method of machine fails

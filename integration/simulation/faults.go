@@ -33,7 +33,7 @@ func faults(shards int) []fault {
 		{Fault: history.Fault{Name: "stall-disk", Weight: 2}, do: stallDisk},
 		{Fault: history.Fault{Name: "hand-over", Weight: 4}, do: handOver},
 		{Fault: history.Fault{Name: "torn", Weight: 1}, do: torn},
-		{Fault: history.Fault{Name: "rolling", Weight: 1, Alone: true}, do: rollingRestart},
+		{Fault: history.Fault{Name: "rolling", Weight: 1, Exclusive: true}, do: rollingRestart},
 		{Fault: history.Fault{Name: "isolate", Weight: 4}, do: isolate},
 		{Fault: history.Fault{Name: "one-way", Weight: 4}, do: oneWay},
 		{Fault: history.Fault{Name: "bridge", Weight: 3}, do: bridge},
@@ -41,7 +41,7 @@ func faults(shards int) []fault {
 		{Fault: history.Fault{Name: "slow", Weight: 3}, do: slow},
 		{Fault: history.Fault{Name: "clients", Weight: 2}, do: clientLinks},
 		{Fault: history.Fault{Name: "suspend", Weight: 3}, do: suspend},
-		{Fault: history.Fault{Name: "wipe", Weight: 1, Alone: true}, do: wipe},
+		{Fault: history.Fault{Name: "wipe", Weight: 1, Exclusive: true}, do: wipe},
 	}
 	for _, f := range list {
 		switch f.Name {
@@ -188,7 +188,7 @@ func stallDisk(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 	set := func(d time.Duration) {
 		_, _ = n.Command("DEBUG", "LARDER-DISK", strconv.FormatInt(d.Milliseconds(), 10)) // it may be down
 	}
-	set(s.Length)
+	set(s.Duration)
 	return "the disk of " + n.name() + " does not answer", func() { set(0) }
 }
 
@@ -204,4 +204,4 @@ func rollingRestart(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 }
 
 // draw is a random source for what a step's fault decides.
-func draw(s history.Step) *rand.Rand { return rand.New(rand.NewPCG(s.Number, 0)) }
+func draw(s history.Step) *rand.Rand { return rand.New(rand.NewPCG(s.Seed, 0)) }

@@ -118,7 +118,7 @@ func (n *Node) suspend(length time.Duration) (reconnect func()) {
 
 // suspend suspends a node. Its event loops resume at a random time before Raft does.
 func suspend(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
-	n, loops := c.Members[s.Nodes[0]], time.Duration(rng.Int64N(int64(s.Length)))
+	n, loops := c.Members[s.Nodes[0]], time.Duration(rng.Int64N(int64(s.Duration)))
 	n.suspension.loopsUntil.Store(time.Now().Add(loops).UnixNano())
-	return fmt.Sprintf("suspend %s, its event loops for %v", n.name(), loops), n.suspend(s.Length)
+	return fmt.Sprintf("suspend %s, its event loops for %v", n.name(), loops), n.suspend(s.Duration)
 }

@@ -25,7 +25,7 @@ func moves() []fault {
 		{Fault: history.Fault{Name: "hold", Weight: 4}, order: hold},
 		{Fault: history.Fault{Name: "cancel", Weight: 4}, order: cancel},
 		{Fault: history.Fault{Name: "rebalance", Weight: 2}, order: rebalance},
-		{Fault: history.Fault{Name: "remove", Weight: 3, Alone: true}, do: remove},
+		{Fault: history.Fault{Name: "remove", Weight: 3, Exclusive: true}, do: remove},
 	}
 }
 
@@ -71,7 +71,7 @@ func moveReplica(c *Cluster, s history.Step, rng *rand.Rand) error {
 		return err
 	}
 	shard := uint32(1 + rng.IntN(c.shards))
-	from, to, err := history.DrawMove(&r, shard, rng)
+	from, to, err := history.RandomMove(&r, shard, rng)
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func moveReplica(c *Cluster, s history.Step, rng *rand.Rand) error {
 func drain(c *Cluster, s history.Step, _ *rand.Rand) error {
 	n := c.Members[s.Nodes[0]].addr(clientPort)
 	err := c.through(s).call(http.MethodPost, cluster.NodePath(n, "/drain"), nil, nil)
-	time.Sleep(s.Length)
+	time.Sleep(s.Duration)
 	return errors.Join(err, c.through(s).call(http.MethodPost, cluster.NodePath(n, "/undrain"), nil, nil))
 }
 
@@ -124,7 +124,7 @@ func hold(c *Cluster, s history.Step, rng *rand.Rand) error {
 	if err != nil {
 		return err
 	}
-	time.Sleep(s.Length)
+	time.Sleep(s.Duration)
 	err = c.through(s).call(http.MethodPost, path+"/resume", nil, nil)
 	if err != nil { // all nodes may be down, and start only after this step
 		c.mu.Lock()

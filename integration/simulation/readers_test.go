@@ -19,7 +19,7 @@ func (r *region) roles() (voters, readers []*Node) {
 	report := r.report()
 	for _, replica := range report.Groups[1].Replicas {
 		at := slices.IndexFunc(report.Nodes, func(n cluster.NodeReport) bool { return n.ID == replica.Node })
-		switch n := r.Members[r.Find(report.Nodes[at].Client)]; {
+		switch n := r.Members[r.NodeIndex(report.Nodes[at].Client)]; {
 		case replica.Votes():
 			voters = append(voters, n)
 		case replica.Role == "learner" && replica.Reads:

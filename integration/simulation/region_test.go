@@ -172,7 +172,7 @@ func (c *regionClient) do(args ...string) (nodes.Reply, error) {
 		case time.Now().After(end):
 			return nodes.Reply{}, errors.New(replies[0].Text)
 		case words[0] == "MOVED":
-			at = max(c.cluster.Find(words[2]), 0)
+			at = max(c.cluster.NodeIndex(words[2]), 0)
 		case words[0] == "TRYAGAIN" || words[0] == "CLUSTERDOWN":
 			time.Sleep(100 * time.Millisecond)
 		default:

@@ -86,7 +86,7 @@ func (r *Run) Do(t *testing.T) *Result {
 	out.Verdict = out.History.Check()
 	if testing.Verbose() {
 		for _, e := range out.History.Events() {
-			t.Logf("%7.3fs to %7.3fs %s", e.From.Seconds(), e.To.Seconds(), e.What)
+			t.Logf("%7.3fs to %7.3fs %s", e.From.Seconds(), e.To.Seconds(), e.Description)
 		}
 	}
 	if out.Err == nil && len(out.Verdict.Violations) == 0 {
@@ -124,7 +124,7 @@ func (r *Run) run(c *Cluster, steps []history.Step) (*history.History, error) {
 	}
 	w := &history.Workload{System: c, Clients: clients, Readers: r.Count, Seed: r.Seed, Timeout: patience, Pause: clientPause,
 		Documents: r.Documents, Indexed: r.Indexed}
-	if err := w.Load(healPatience); err != nil {
+	if err := w.Setup(healPatience); err != nil {
 		return h, err
 	}
 	h = history.New()
@@ -202,7 +202,7 @@ func (c *Cluster) carryOut(h *history.History, steps []history.Step, length time
 			if a.order == nil {
 				a.undo()
 			} else if err := <-a.order; err != nil {
-				a.event.What += ": " + err.Error()
+				a.event.Description += ": " + err.Error()
 			}
 			a.event.To = h.Now()
 			h.AddEvent(a.event)
@@ -211,12 +211,12 @@ func (c *Cluster) carryOut(h *history.History, steps []history.Step, length time
 	for _, s := range steps {
 		end(s.At)
 		time.Sleep(s.At - h.Now())
-		a, f := active{ends: s.At + s.Length, event: history.Event{From: h.Now(), What: s.Fault}}, byName[s.Fault]
+		a, f := active{ends: s.At + s.Duration, event: history.Event{From: h.Now(), Description: s.Fault}}, byName[s.Fault]
 		if f.order != nil {
 			a.order = make(chan error, 1)
 			go func() { a.order <- f.order(c, s, draw(s)) }()
 		} else {
-			a.event.What, a.undo = f.do(c, s, draw(s))
+			a.event.Description, a.undo = f.do(c, s, draw(s))
 		}
 		under = append(under, a)
 	}
@@ -225,7 +225,7 @@ func (c *Cluster) carryOut(h *history.History, steps []history.Step, length time
 
 // keep writes down what is needed to understand the run.
 func (r *Run) keep(out *Result, steps []history.Step, c *Cluster) error {
-	if err := history.Keep(r.Keep, out.History, out.Verdict); err != nil {
+	if err := history.Save(r.Keep, out.History, out.Verdict); err != nil {
 		return err
 	}
 	err := os.WriteFile(filepath.Join(r.Keep, "plan.txt"), []byte(r.describe(steps)+fmt.Sprintf("\n%v\n", out.Err)), 0o644)

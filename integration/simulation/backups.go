@@ -38,17 +38,17 @@ func (r *Run) checkBackups(c *Cluster) (err error) {
 // follow starts a cluster of one node as a standby, and waits until it has reached the present.
 func (c *Cluster) follow(place string) error {
 	n, begun := c.Members[0], time.Now()
-	n.more = []string{"--follow-from", place}
+	n.extraArgs = []string{"--follow-from", place}
 	for n.Start(); time.Since(begun) < followPatience; time.Sleep(200 * time.Millisecond) {
-		if report, err := n.report(); err == nil && standbyMoment(&report) > begun.UnixMilli() {
+		if report, err := n.status(); err == nil && standbyTime(&report) > begun.UnixMilli() {
 			return nil
 		}
 	}
-	return fmt.Errorf("a standby does not reach the present from the backups; it logs:\n%s", n.said.String())
+	return fmt.Errorf("a standby does not reach the present from the backups; it logs:\n%s", n.output.String())
 }
 
-// standbyMoment is the time up to which all shards of a standby cluster have the writes of its source; 0: a shard does not report one.
-func standbyMoment(report *cluster.Report) int64 {
+// standbyTime is the time up to which all shards of a standby cluster have the writes of its source; 0: a shard does not report one.
+func standbyTime(report *cluster.Report) int64 {
 	if len(report.Standby) == 0 || len(report.Standby) != len(report.Groups)-1 {
 		return 0
 	}

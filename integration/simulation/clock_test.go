@@ -9,20 +9,20 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// TestShardMovesToANodeWhoseClockHasLeapt: the new replica does not take the leap at once, so keys do not expire when it leads.
-func TestShardMovesToANodeWhoseClockHasLeapt(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+// TestShardMovesToANodeWhoseClockHasJumped: the new replica does not take the leap at once, so keys do not expire when it leads.
+func TestShardMovesToANodeWhoseClockHasJumped(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 2, 2, "--replicas", "1")
 		first, second := r.Members[0], r.Members[1]
 		first.Start()
 		second.Start()
 		r.await("the second node has joined", func() bool {
-			report, err := second.report()
+			report, err := second.status()
 			return err == nil && len(report.Nodes) == 2 && report.Settled
 		})
 		keys := []string{"a", "b"} // one in each shard
 		for _, key := range keys {
-			r.must("OK", "SET", key, "value", "EX", "1800")
+			r.expect("OK", "SET", key, "value", "EX", "1800")
 		}
 		_, err := second.Command("DEBUG", "LARDER-CLOCK", strconv.FormatInt(time.Hour.Milliseconds(), 10))
 		check(t, err)
@@ -32,7 +32,7 @@ func TestShardMovesToANodeWhoseClockHasLeapt(t *testing.T) {
 				_, err := second.Command("GET", key)
 				return err == nil
 			})
-			r.must("value", "GET", key)
+			r.expect("value", "GET", key)
 		}
 	})
 }

@@ -26,12 +26,12 @@ import (
 const (
 	clientPort, peerPort, adminPort = 6379, 16379, 7379
 	secret                          = "simulated"
-	outside                         = "127.1.0.250" // where clients are
+	clientIP                        = "127.1.0.250" // where clients are
 
-	// wholePatience bounds how long a healed cluster may take until it is whole, in simulated time.
-	wholePatience   = 2 * time.Minute
-	commandPatience = 10 * time.Second
-	startPause      = 500 * time.Millisecond
+	// recoveryTimeout bounds how long a healed cluster may take until it is whole, in simulated time.
+	recoveryTimeout = 2 * time.Minute
+	commandTimeout  = 10 * time.Second
+	restartDelay    = 500 * time.Millisecond
 
 	// segmentSize is less than log-segment-size allows. So faults meet logs that begin a new segment, and a sync is cheap: it copies the whole file.
 	segmentSize = 64 << 10
@@ -41,16 +41,16 @@ const (
 type Cluster struct {
 	Net     *Network
 	Members []*Node
-	pace    *pace
+	latency *latencies
 	shards  int // 1: every node serves all clients; more: clients are redirected
 
 	leaseReads bool  // the servers run with lease-reads yes
 	damaged    *Node // the only node whose files may be damaged, or nil
 
-	clients *Host
-	mu      sync.Mutex
-	faults  []error  // that no plan has made
-	paused  []string // moves and migrations that are to go on (resumeLeft)
+	clients  *Host
+	mu       sync.Mutex
+	failures []error  // that no plan has made
+	paused   []string // moves and migrations that are to go on (resumePending)
 }
 
 // Node is a machine with a data folder. At most one server runs on it.
@@ -60,11 +60,11 @@ type Node struct {
 	ip         string
 	dir        string
 	disk       *disk       // of the next process, or of the one that runs
-	by         *Node       // by way of which it joins; nil: it is the first one
-	lives      int         // how often it began anew, with an empty disk
-	leaves     atomic.Bool // it is being removed, and may end by itself
-	said       said
-	more       []string // arguments of its servers
+	joinVia    *Node       // by way of which it joins; nil: it is the first one
+	generation int         // how often it began anew, with an empty disk
+	leaving    atomic.Bool // it is being removed, and may end by itself
+	output     logBuffer
+	extraArgs  []string // arguments of its servers
 	leaseClock driftingClock
 	suspension suspension
 
@@ -74,25 +74,25 @@ type Node struct {
 
 // process is one run of a server.
 type process struct {
-	node  *Node
-	host  *Host
-	disk  *disk
-	end   context.CancelFunc // asks it to stop
-	ended chan struct{}
+	node *Node
+	host *Host
+	disk *disk
+	stop context.CancelFunc // asks it to stop
+	done chan struct{}
 
-	lackedRoom atomic.Bool // it has ended by itself for a cause in endsWithoutRoom
+	outOfSpace atomic.Bool // it has ended by itself for a cause in outOfSpaceExit
 	lostLog    atomic.Bool // it has ended because its log is unreadable
 }
 
 // newCluster prepares machines with folders below dir. No server runs yet.
 func newCluster(seed uint64, count, shards int, dir string) *Cluster {
 	n := NewNetwork(seed)
-	c := &Cluster{Net: n, clients: n.Host(outside), pace: newPace(seed), shards: shards}
+	c := &Cluster{Net: n, clients: n.Host(clientIP), latency: newLatencies(seed), shards: shards}
 	for i := range count {
 		ip := fmt.Sprintf("127.1.0.%d", i+1)
-		c.Members = append(c.Members, &Node{cluster: c, index: i, ip: ip, dir: filepath.Join(dir, ip), disk: newDisk(vfs.NewCrashableMem(), c.pace)})
+		c.Members = append(c.Members, &Node{cluster: c, index: i, ip: ip, dir: filepath.Join(dir, ip), disk: newDisk(vfs.NewCrashableMem(), c.latency)})
 		if i > 0 {
-			c.Members[i].by = c.Members[0]
+			c.Members[i].joinVia = c.Members[0]
 		}
 	}
 	return c
@@ -122,18 +122,18 @@ func (c *Cluster) Dial(node int) (history.Conn, error) {
 	return nodes.NewConn(conn), nil
 }
 
-// fault notes what no plan has made.
-func (c *Cluster) fault(err error) {
+// fail notes what no plan has made.
+func (c *Cluster) fail(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.faults = append(c.faults, err)
+	c.failures = append(c.failures, err)
 }
 
-// Fault is what went wrong with the servers beside their answers.
-func (c *Cluster) Fault() error {
+// Err is what went wrong with the servers beside their answers.
+func (c *Cluster) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return errors.Join(c.faults...)
+	return errors.Join(c.failures...)
 }
 
 func (n *Node) addr(port int) string { return net.JoinHostPort(n.ip, strconv.Itoa(port)) }
@@ -146,8 +146,8 @@ func (n *Node) arguments() []string {
 		"--cluster-port", strconv.Itoa(peerPort), "--cluster-secret", secret, "--replicas", strconv.Itoa(n.cluster.replicas()), "--replace-after", "5",
 		"--admin-bind", n.ip, "--admin-port", strconv.Itoa(adminPort), "--admin-token", secret, "--enable-debug-command", "yes",
 		"--maxmemory", "64mb", "--io-threads", "2", "--checkpoint-log-bytes", "4mb", "--appendfsync", "always"}
-	if n.by != nil {
-		args = append(args, "--cluster-join", n.by.addr(clientPort))
+	if n.joinVia != nil {
+		args = append(args, "--cluster-join", n.joinVia.addr(clientPort))
 	}
 	if n.cluster.shards > 1 {
 		args = append(args, "--cluster-enabled", "yes", "--shards", strconv.Itoa(n.cluster.shards))
@@ -155,7 +155,7 @@ func (n *Node) arguments() []string {
 	if n.cluster.leaseReads {
 		args = append(args, "--lease-reads", "yes")
 	}
-	return append(args, n.more...)
+	return append(args, n.extraArgs...)
 }
 
 // replicas is how many a shard has.
@@ -166,13 +166,13 @@ func (n *Node) Start() {
 	if n.up {
 		return
 	}
-	ctx, end := context.WithCancel(context.Background())
-	before, p := n.process, &process{node: n, host: n.cluster.Net.Host(n.ip), disk: n.disk, end: end, ended: make(chan struct{})}
+	ctx, stop := context.WithCancel(context.Background())
+	previous, p := n.process, &process{node: n, host: n.cluster.Net.Host(n.ip), disk: n.disk, stop: stop, done: make(chan struct{})}
 	n.up, n.process = true, p
 	go func() {
-		defer close(p.ended)
-		if before != nil {
-			<-before.ended
+		defer close(p.done)
+		if previous != nil {
+			<-previous.done
 		}
 		if ctx.Err() == nil {
 			p.run(ctx)
@@ -185,12 +185,12 @@ func (p *process) run(ctx context.Context) {
 	n := p.node
 	srv, err := p.start(ctx)
 	for ; err != nil && ctx.Err() == nil; srv, err = p.start(ctx) { // as a service manager would
-		if !p.disk.broken() {
-			n.cluster.fault(fmt.Errorf("%s does not start: %w", n.name(), err))
+		if !p.disk.isFaulty() {
+			n.cluster.fail(fmt.Errorf("%s does not start: %w", n.name(), err))
 			return
 		}
-		fmt.Fprintf(&n.said, "does not start: %v\n", err)
-		time.Sleep(startPause)
+		fmt.Fprintf(&n.output, "does not start: %v\n", err)
+		time.Sleep(restartDelay)
 	}
 	if err != nil {
 		return
@@ -200,7 +200,7 @@ func (p *process) run(ctx context.Context) {
 	p.disk.inUse.Store(false)
 	srv.Stop(false)
 	if err := srv.Wait(); err != nil {
-		fmt.Fprintf(&n.said, "stopped: %v\n", err)
+		fmt.Fprintf(&n.output, "stopped: %v\n", err)
 	}
 }
 
@@ -210,7 +210,7 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 		return nil, err
 	}
 	c.Load().LogSegmentSize = segmentSize // no server reads the values yet
-	return server.StartWith(ctx, c, slog.New(suspendedLog{Handler: slog.NewTextHandler(&p.node.said, nil), suspension: &p.node.suspension}),
+	return server.StartWith(ctx, c, slog.New(suspendedLog{Handler: slog.NewTextHandler(&p.node.output, nil), suspension: &p.node.suspension}),
 		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.node.late, LeaseClock: p.node.leaseClock.now,
 			OneOfMany: true, SmallFiles: true})
 }
@@ -218,14 +218,14 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 // exit is called where the server would end its process.
 func (p *process) exit(status int) {
 	p.host.Kill()
-	if said := p.node.said.String(); endsWithoutRoom.MatchString(said[max(strings.LastIndex(said, "exiting after a fatal error"), 0):]) {
-		p.lackedRoom.Store(true)
+	if said := p.node.output.String(); outOfSpaceExit.MatchString(said[max(strings.LastIndex(said, "exiting after a fatal error"), 0):]) {
+		p.outOfSpace.Store(true)
 	}
-	p.lostLog.Store(nodes.ExitedOnUnreadableLog(p.node.said.String()))
-	if p.disk.broken() || p.lostLog.Load() || status == server.ExitRemoved && p.node.leaves.Load() {
+	p.lostLog.Store(nodes.ExitedOnUnreadableLog(p.node.output.String()))
+	if p.disk.isFaulty() || p.lostLog.Load() || status == server.ExitRemoved && p.node.leaving.Load() {
 		return // as it has to
 	}
-	p.node.cluster.fault(fmt.Errorf("%s has ended by itself with status %d", p.node.name(), status))
+	p.node.cluster.fail(fmt.Errorf("%s has ended by itself with status %d", p.node.name(), status))
 }
 
 // Stop stops the server as an operator would, and waits for it.
@@ -234,22 +234,22 @@ func (n *Node) Stop() {
 		return
 	}
 	n.up = false
-	n.process.end()
-	<-n.process.ended
+	n.process.stop()
+	<-n.process.done
 }
 
 // Kill ends the server at once, as far as anybody else can tell. Its writes stay.
-func (n *Node) Kill() { n.lose(100, 0) }
+func (n *Node) Kill() { n.crash(100, 0) }
 
-// lose ends the server, and leaves so much of what it has not synced on the disk, in percent. Which parts, the seed decides.
-func (n *Node) lose(kept int, seed uint64) {
+// crash ends the server, and leaves so much of what it has not synced on the disk, in percent. Which parts, the seed decides.
+func (n *Node) crash(kept int, seed uint64) {
 	if !n.up {
 		return
 	}
 	n.up = false
 	n.process.host.Kill() // before the disk is copied: what anybody was told is there
-	n.disk = n.disk.left(kept, seed)
-	n.process.end()
+	n.disk = n.disk.afterCrash(kept, seed)
+	n.process.stop()
 }
 
 // Command asks the node. It may be down.
@@ -259,7 +259,7 @@ func (n *Node) Command(args ...string) (nodes.Reply, error) {
 		return nodes.Reply{}, err
 	}
 	defer func() { _ = conn.Close() }()
-	replies, err := conn.Do(commandPatience, args)
+	replies, err := conn.Do(commandTimeout, args)
 	if err != nil {
 		return nodes.Reply{}, err
 	}
@@ -269,32 +269,32 @@ func (n *Node) Command(args ...string) (nodes.Reply, error) {
 	return replies[0], nil
 }
 
-// Leads says whether the node leads the shard.
-func (n *Node) Leads() bool {
+// IsLeader says whether the node leads the shard.
+func (n *Node) IsLeader() bool {
 	role, err := n.Command("ROLE")
 	return err == nil && len(role.Elements) > 0 && role.Elements[0].Text == "master"
 }
 
 // admin returns the administrators' API of a node, and what ends its connections.
-func (n *Node) admin() (api *cluster.AdminClient, end func()) {
-	way := &http.Transport{DialContext: n.cluster.clients.DialContext, DisableKeepAlives: true}
-	return &cluster.AdminClient{Address: n.addr(adminPort), Token: secret, HTTP: &http.Client{Transport: way}}, way.CloseIdleConnections
+func (n *Node) admin() (api *cluster.AdminClient, closeIdle func()) {
+	transport := &http.Transport{DialContext: n.cluster.clients.DialContext, DisableKeepAlives: true}
+	return &cluster.AdminClient{Address: n.addr(adminPort), Token: secret, HTTP: &http.Client{Transport: transport}}, transport.CloseIdleConnections
 }
 
-// whole returns nil if each group has its voters, all of them answer, and nothing is under way.
-func (c *Cluster) whole() error {
+// checkHealthy returns nil if each group has its voters, all of them answer, and nothing is under way.
+func (c *Cluster) checkHealthy() error {
 	for _, n := range c.Members {
 		if _, err := n.Command("PING"); err != nil {
 			return fmt.Errorf("%s: %w", n.name(), err)
 		}
 	}
-	r, err := c.Members[0].report()
+	r, err := c.Members[0].status()
 	if err != nil {
 		return err
 	}
 	want := c.replicas() - 1 + c.replicas()%2 // of two, one votes
 	for _, g := range r.Groups {
-		answer := 0
+		voters := 0
 		for _, v := range g.Replicas {
 			if v.Votes() && !v.Answers {
 				return fmt.Errorf("%s, which votes in group %d, does not answer", v.Node, g.Group)
@@ -303,11 +303,11 @@ func (c *Cluster) whole() error {
 				return fmt.Errorf("%s is damaged in group %d: %s; %s", v.Node, g.Group, v.Damage, v.RepairFailure)
 			}
 			if v.Votes() {
-				answer++
+				voters++
 			}
 		}
-		if answer < want {
-			return fmt.Errorf("group %d has %d voters", g.Group, answer)
+		if voters < want {
+			return fmt.Errorf("group %d has %d voters", g.Group, voters)
 		}
 	}
 	if len(r.Groups) != c.shards+1 || !r.Settled {
@@ -317,11 +317,11 @@ func (c *Cluster) whole() error {
 }
 
 // AwaitHealthy waits until the cluster is whole.
-func (c *Cluster) AwaitWhole() error {
+func (c *Cluster) AwaitHealthy() error {
 	return eventually("the cluster is not whole", func() error {
-		c.resumeLeft()
+		c.resumePending()
 		c.restartExited()
-		return c.whole()
+		return c.checkHealthy()
 	})
 }
 
@@ -348,14 +348,14 @@ func awaitSameData(members []*Node) error {
 	})
 }
 
-func eventually(not string, check func() error) error {
-	for deadline := time.Now().Add(wholePatience); ; time.Sleep(100 * time.Millisecond) {
+func eventually(failure string, check func() error) error {
+	for deadline := time.Now().Add(recoveryTimeout); ; time.Sleep(100 * time.Millisecond) {
 		err := check()
 		if err == nil {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("%s after %v: %w", not, wholePatience, err)
+			return fmt.Errorf("%s after %v: %w", failure, recoveryTimeout, err)
 		}
 	}
 }
@@ -364,37 +364,37 @@ func eventually(not string, check func() error) error {
 func (c *Cluster) close() {
 	for _, n := range c.Members {
 		if n.process != nil {
-			n.process.end()
+			n.process.stop()
 		}
 	}
 	for _, n := range c.Members {
 		if n.process != nil {
-			<-n.process.ended
+			<-n.process.done
 		}
 	}
 }
 
-// said keeps the latest of what a node's servers have logged.
-type said struct {
+// logBuffer keeps the latest of what a node's servers have logged.
+type logBuffer struct {
 	mu   sync.Mutex
 	text []byte
 }
 
-const mostSaid = 1 << 20
+const maxLogBytes = 1 << 20
 
 // Write implements io.Writer.
-func (s *said) Write(b []byte) (int, error) {
+func (s *logBuffer) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.text = append(s.text, b...)
-	if len(s.text) > 2*mostSaid {
-		s.text = append([]byte(nil), s.text[len(s.text)-mostSaid:]...)
+	if len(s.text) > 2*maxLogBytes {
+		s.text = append([]byte(nil), s.text[len(s.text)-maxLogBytes:]...)
 	}
 	return len(b), nil
 }
 
 // String returns it.
-func (s *said) String() string {
+func (s *logBuffer) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return string(s.text)

@@ -32,7 +32,7 @@ func newFilledRegion(t *testing.T, count int, directives ...string) *region {
 	r := newRegion(t, count, 1, directives...)
 	r.start()
 	for i := range damageKeys {
-		r.must("OK", "SET", damageKey(i), damageValue(i))
+		r.expect("OK", "SET", damageKey(i), damageValue(i))
 	}
 	check(t, awaitSameData(r.Members))
 	for _, n := range r.Members {
@@ -51,7 +51,7 @@ func (r *region) on(n *Node, args ...string) {
 
 func (r *region) leader() (leader *Node) {
 	r.await("a node leads", func() bool {
-		i := slices.IndexFunc(r.Members, func(n *Node) bool { return n.up && n.Leads() })
+		i := slices.IndexFunc(r.Members, func(n *Node) bool { return n.up && n.IsLeader() })
 		leader = r.Members[max(i, 0)]
 		return i >= 0
 	})
@@ -69,7 +69,7 @@ func (r *region) flip(n *Node, i int) {
 func (r *region) awaitRepaired(first int, repaired ...*Node) {
 	r.t.Helper()
 	check(r.t, awaitSameData(r.Members))
-	check(r.t, r.AwaitWhole())
+	check(r.t, r.AwaitHealthy())
 	for _, n := range repaired {
 		if repairs := n.info("larder_repairs"); repairs == "0" || n.info("larder_damaged_replicas") != "0" {
 			r.t.Errorf("%s has %s repairs and the damage %q", n.name(), repairs, n.info("larder_damage"))
@@ -80,12 +80,12 @@ func (r *region) awaitRepaired(first int, repaired ...*Node) {
 		})
 	}
 	for i := first; i < damageKeys; i++ {
-		r.must(damageValue(i), "GET", damageKey(i))
+		r.expect(damageValue(i), "GET", damageKey(i))
 	}
 }
 
 func TestDamagedLeaderIsRepaired(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newFilledRegion(t, 3)
 		leader := r.leader()
 		r.flip(leader, 0)
@@ -98,11 +98,11 @@ func TestDamagedLeaderIsRepaired(t *testing.T) {
 
 // Each write halts one replica, until none applies entries and no store is intact.
 func TestReplicasWithDifferentDamageRepairEachOther(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newFilledRegion(t, 3)
-		r.must("OK", "SET", "later", "than two of the checkpoints")
+		r.expect("OK", "SET", "later", "than two of the checkpoints")
 		for i := range 300 {
-			r.ask("HSET", "large", strconv.Itoa(i), damageValue(1000+i))
+			r.mustDo("HSET", "large", strconv.Itoa(i), damageValue(1000+i))
 		}
 		check(t, awaitSameData(r.Members))
 		r.on(r.Members[1], "SAVE")
@@ -112,28 +112,28 @@ func TestReplicasWithDifferentDamageRepairEachOther(t *testing.T) {
 		_, _ = r.do("EVAL", "for i = 1, 3 do redis.call('APPEND', KEYS[i], '+') end", "3", damageKey(0), damageKey(1), damageKey(2))
 		r.awaitRepaired(3, r.Members...)
 		for i := range r.Members {
-			r.must(damageValue(i)+"+", "GET", damageKey(i))
+			r.expect(damageValue(i)+"+", "GET", damageKey(i))
 		}
-		r.must("than two of the checkpoints", "GET", "later")
-		r.must(damageValue(1299), "HGET", "large", "299")
+		r.expect("than two of the checkpoints", "GET", "later")
+		r.expect(damageValue(1299), "HGET", "large", "299")
 	})
 }
 
 func TestKeyDamagedOnAllReplicasCostsOnlyThatKey(t *testing.T) {
 	long.Test(t, "waits for failed repairs")
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newFilledRegion(t, 3)
 		for _, n := range r.Members {
 			r.flip(n, 0)
 		}
-		r.refuses("ERR", "GET", damageKey(0))
+		r.expectError("ERR", "GET", damageKey(0))
 		r.await("the status explains why the repair fails", func() bool {
-			report := r.report()
+			report := r.status()
 			return strings.Contains(report.Outlook(), "damaged") && strings.Contains(report.Groups[1].Replicas[0].RepairFailure, ".val")
 		})
-		r.refuses("ERR", "APPEND", damageKey(0), "+")
-		r.must(damageValue(1), "GET", damageKey(1))
-		r.must("1", "DEL", damageKey(0))
+		r.expectError("ERR", "APPEND", damageKey(0), "+")
+		r.expect(damageValue(1), "GET", damageKey(1))
+		r.expect("1", "DEL", damageKey(0))
 		r.awaitRepaired(1, r.Members...)
 	})
 }
@@ -141,7 +141,7 @@ func TestKeyDamagedOnAllReplicasCostsOnlyThatKey(t *testing.T) {
 // No replica can apply a write. All keep running, with their stores, until one of the copies is readable again.
 func TestHaltedReplicasWaitForAnIntactCopy(t *testing.T) {
 	long.Test(t, "waits for failed repairs")
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newFilledRegion(t, 3)
 		for _, n := range r.Members {
 			r.flip(n, 0)
@@ -161,19 +161,19 @@ func TestHaltedReplicasWaitForAnIntactCopy(t *testing.T) {
 		flipped[len(flipped)/2] ^= 1
 		check(t, damage.Text(n.disk.files, damage.StoreFiles(n.disk.files, n.dataDir()), string(flipped)))
 		r.awaitRepaired(1, r.Members...)
-		r.must(damageValue(0)+"+", "GET", damageKey(0))
+		r.expect(damageValue(0)+"+", "GET", damageKey(0))
 	})
 }
 
 func TestOnlyVoterIsRepairedFromItsLearner(t *testing.T) {
 	long.Test(t, "starts a cluster")
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newFilledRegion(t, 2)
 		leader := r.leader()
 		r.flip(leader, 0)
 		_, _ = r.do("APPEND", damageKey(0), "+")
 		r.awaitRepaired(1, leader)
-		r.must(damageValue(0)+"+", "GET", damageKey(0))
+		r.expect(damageValue(0)+"+", "GET", damageKey(0))
 	})
 }
 
@@ -182,9 +182,9 @@ func TestDamageAtStartupIsRepaired(t *testing.T) {
 	for _, pattern := range patterns {
 		for _, kind := range long.Or(damage.Kinds, []damage.Kind{damage.Truncate}) {
 			t.Run(fmt.Sprint(kind, " ", pattern), func(t *testing.T) {
-				simulated(t, func(t *testing.T) {
+				simulate(t, func(t *testing.T) {
 					r := newFilledRegion(t, 3)
-					r.must("OK", "SET", "in the log", "only")
+					r.expect("OK", "SET", "in the log", "only")
 					n, rng := r.Members[0], rand.New(rand.NewPCG(1, 1))
 					n.Stop()
 					dir, name := filepath.Split(pattern)
@@ -200,7 +200,7 @@ func TestDamageAtStartupIsRepaired(t *testing.T) {
 					r.on(r.Members[2], "SAVE")
 					r.start()
 					r.awaitRepaired(0, n)
-					r.must("only", "GET", "in the log")
+					r.expect("only", "GET", "in the log")
 				})
 			})
 		}
@@ -212,7 +212,7 @@ func TestScrubReplacesMissingFiles(t *testing.T) {
 	long.Test(t, "starts a cluster for each file")
 	for _, pattern := range []string{"shard-1/MANIFEST-*", "log/*.log"} {
 		t.Run(pattern, func(t *testing.T) {
-			simulated(t, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
 				r := newFilledRegion(t, 3)
 				n := r.Members[1]
 				time.Sleep(time.Second) // the newest log segment is then the one that is prepared for later
@@ -223,7 +223,7 @@ func TestScrubReplacesMissingFiles(t *testing.T) {
 				}
 				check(t, r.awaitIntact(time.Minute))
 				for i := range 400 { // more than a segment
-					r.must("OK", "SET", "later", damageValue(i))
+					r.expect("OK", "SET", "later", damageValue(i))
 				}
 				n.Stop()
 				r.start()
@@ -247,7 +247,7 @@ func (r *region) eventuallyOn(n *Node, args ...string) {
 
 // A write is on two nodes, one of which loses its log. Until the other is back, no leader may be elected without the write.
 func TestVoterWithDamagedLogForgetsNothing(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newFilledRegion(t, 3)
 		damaged, intact, behind := r.Members[0], r.Members[1], r.Members[2]
 		behind.Stop()
@@ -259,50 +259,50 @@ func TestVoterWithDamagedLogForgetsNothing(t *testing.T) {
 		damaged.Start()
 		behind.Start()
 		for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
-			if damaged.Leads() || behind.Leads() {
+			if damaged.IsLeader() || behind.IsLeader() {
 				t.Fatal("a node leads without the acknowledged write")
 			}
 		}
 		r.start()
 		r.awaitRepaired(0, damaged)
-		r.must(damageValue(100), "GET", "acknowledged")
+		r.expect(damageValue(100), "GET", "acknowledged")
 	})
 }
 
 func TestLeaderWithDamagedLogCatchesUpAFollower(t *testing.T) {
 	long.Test(t, "writes more than the log's cache holds")
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newFilledRegion(t, 3)
 		r.Members[2].Stop()
 		r.eventuallyOn(r.Members[0], "SET", "missed", damageValue(100))
 		for i := range 2000 {
-			r.must("OK", "SET", "pad", strconv.Itoa(i))
+			r.expect("OK", "SET", "pad", strconv.Itoa(i))
 		}
 		leader := r.leader()
 		check(t, damage.Text(leader.disk.files, damage.LogFiles(leader.disk.files, leader.dataDir()), damageValue(100)))
 		r.start()
 		r.awaitRepaired(0, leader)
-		r.must(damageValue(100), "GET", "missed")
+		r.expect(damageValue(100), "GET", "missed")
 	})
 }
 
 func TestSingleNodeServesItsIntactKeys(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newFilledRegion(t, 1)
 		n := r.Members[0]
 		for i := range 3 {
 			r.flip(n, i)
 		}
 		// Neither write is known to need damaged data. The script has changed a key by the time it meets the damage.
-		r.refuses("INDETERMINATE", "EXPIRE", damageKey(0), "1000")
-		r.refuses("INDETERMINATE", "EVAL", "redis.call('SET', 'half', 'done'); redis.call('APPEND', 'k1', '+')", "0")
+		r.expectError("INDETERMINATE", "EXPIRE", damageKey(0), "1000")
+		r.expectError("INDETERMINATE", "EVAL", "redis.call('SET', 'half', 'done'); redis.call('APPEND', 'k1', '+')", "0")
 		for range 2 {
-			r.must("0", "EXISTS", "half")
-			r.refuses("ERR", "GET", damageKey(0))
-			r.refuses("ERR", "APPEND", damageKey(1), "+")
+			r.expect("0", "EXISTS", "half")
+			r.expectError("ERR", "GET", damageKey(0))
+			r.expectError("ERR", "APPEND", damageKey(1), "+")
 			conn, err := r.Dial(0)
 			check(t, err)
-			replies, err := conn.Do(commandPatience, []string{"SET", "other", "value"}, []string{"MGET", "k3", "k2"}, []string{"GET", "other"})
+			replies, err := conn.Do(commandTimeout, []string{"SET", "other", "value"}, []string{"MGET", "k3", "k2"}, []string{"GET", "other"})
 			check(t, err)
 			if replies[0].Text != "OK" || !replies[1].IsError() || replies[2].Text != "value" {
 				t.Errorf("a pipeline with a damaged key: %v", replies)
@@ -315,29 +315,29 @@ func TestSingleNodeServesItsIntactKeys(t *testing.T) {
 			n.Start()
 			r.eventuallyOn(n, "GET", damageKey(3))
 		}
-		r.must("1", "DEL", damageKey(0))
-		r.must("OK", "SET", damageKey(1), "new")
-		r.must("OK", "SET", damageKey(2), damageValue(2))
-		r.must("new", "GET", damageKey(1))
+		r.expect("1", "DEL", damageKey(0))
+		r.expect("OK", "SET", damageKey(1), "new")
+		r.expect("OK", "SET", damageKey(2), damageValue(2))
+		r.expect("new", "GET", damageKey(1))
 		r.awaitRepaired(2, n)
 	})
 }
 
 func TestIndexCountsADamagedDocumentAsAFailure(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 1, 1)
 		r.start()
 		for i := range 3 {
-			r.must("2", "HSET", "doc:"+strconv.Itoa(i), "n", "1", "body", damageValue(i))
+			r.expect("2", "HSET", "doc:"+strconv.Itoa(i), "n", "1", "body", damageValue(i))
 		}
-		r.must("OK", "SAVE")
+		r.expect("OK", "SAVE")
 		r.flip(r.Members[0], 1)
-		r.must("OK", "FT.CREATE", "docs", "PREFIX", "1", "doc:", "SCHEMA", "n", "NUMERIC")
+		r.expect("OK", "FT.CREATE", "docs", "PREFIX", "1", "doc:", "SCHEMA", "n", "NUMERIC")
 		r.await("the other documents are indexed", func() bool {
 			found, err := r.do("FT.SEARCH", "docs", "@n:[1 1]", "NOCONTENT")
 			return err == nil && found.Elements[0].Text == "2"
 		})
-		info := r.ask("FT.INFO", "docs").Elements
+		info := r.mustDo("FT.INFO", "docs").Elements
 		for i := range info {
 			if info[i].Text == "hash_indexing_failures" && info[i+1].Text == "1" {
 				return
@@ -350,18 +350,18 @@ func TestIndexCountsADamagedDocumentAsAFailure(t *testing.T) {
 // No intact voter can take over, so the leader's index stays incomplete.
 func TestDamagedLeaderReturnsNoPartialSearchResult(t *testing.T) {
 	long.Test(t, "waits for failed repairs")
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 1)
 		r.start()
 		for i := range 3 {
-			r.must("2", "HSET", "doc:"+strconv.Itoa(i), "n", "1", "body", damageValue(i))
+			r.expect("2", "HSET", "doc:"+strconv.Itoa(i), "n", "1", "body", damageValue(i))
 		}
 		check(t, awaitSameData(r.Members))
 		for _, n := range r.Members {
 			r.on(n, "SAVE")
 			r.flip(n, 1)
 		}
-		r.must("OK", "FT.CREATE", "docs", "PREFIX", "1", "doc:", "SCHEMA", "n", "NUMERIC")
+		r.expect("OK", "FT.CREATE", "docs", "PREFIX", "1", "doc:", "SCHEMA", "n", "NUMERIC")
 		search := []string{"FT.SEARCH", "docs", "@n:[1 1]", "NOCONTENT"}
 		if found, err := r.do(search...); err == nil {
 			t.Errorf("the search has found %s of 3 documents", found.Elements[0].Text)

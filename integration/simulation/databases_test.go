@@ -15,27 +15,27 @@ import (
 func TestDatabaseLimitsSurviveStandbyAndRestore(t *testing.T) {
 	t.Setenv("LARDER_ADMIN_TOKEN", secret)
 	for _, direct := range []bool{false, true} {
-		simulated(t, func(t *testing.T) {
+		simulate(t, func(t *testing.T) {
 			source, place := newSource(t, 1, 1)
-			source.must("OK", "DB.CONFIG", "0", "POLICY", "allkeys-lfu")
+			source.expect("OK", "DB.CONFIG", "0", "POLICY", "allkeys-lfu")
 			source.takeBackup()
 			standby := newRegion(t, 1, 1, "--follow-from", place)
 			if n := standby.Members[0]; direct {
 				standby.Net, standby.clients, n.ip = source.Net, source.clients, "127.2.0.1"
-				n.more[1] = "larder://" + source.Members[0].addr(adminPort)
+				n.extraArgs[1] = "larder://" + source.Members[0].addr(adminPort)
 			}
 			standby.start()
-			source.must("OK", "DB.CONFIG", "0", "MAXBYTES", "1mb")
-			source.nextMark(place)
+			source.expect("OK", "DB.CONFIG", "0", "MAXBYTES", "1mb")
+			source.awaitRestorePoint(place)
 			standby.catchUp()
-			standby.refuses("ERR", "DB.CONFIG", "0", "MAXBYTES", "0")
+			standby.expectError("ERR", "DB.CONFIG", "0", "MAXBYTES", "0")
 			source.kill()
 			standby.promote(false)
 			restored := newRegion(t, 1, 1, "--restore-from", place)
 			restored.start()
 			for _, r := range []*region{standby, restored} {
 				wantText(t, "the settings", r.Members[0].session(t)("DB.CONFIG 0"), "maxbytes 1048576 policy allkeys-lfu")
-				r.must("OK", "DB.CONFIG", "0", "MAXBYTES", "0")
+				r.expect("OK", "DB.CONFIG", "0", "MAXBYTES", "0")
 			}
 		})
 	}
@@ -44,15 +44,15 @@ func TestDatabaseLimitsSurviveStandbyAndRestore(t *testing.T) {
 // A shard's part of a limit follows its slots, so the limit of the whole database survives a migration.
 func TestDatabaseLimitSurvivesMigration(t *testing.T) {
 	const limit = 200 << 10
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 1, 2)
 		r.start()
-		r.must("OK", "DB.CONFIG", "0", "MAXBYTES", fmt.Sprint(limit), "POLICY", "allkeys-lru")
+		r.expect("OK", "DB.CONFIG", "0", "MAXBYTES", fmt.Sprint(limit), "POLICY", "allkeys-lru")
 		do := r.Members[0].session(t)
 		overfill := func(prefix string) {
 			t.Helper()
 			for i := range 3 * limit / 1000 {
-				r.must("OK", "SET", fmt.Sprint(prefix, i), strings.Repeat("v", 1000))
+				r.expect("OK", "SET", fmt.Sprint(prefix, i), strings.Repeat("v", 1000))
 			}
 			time.Sleep(5 * time.Second)
 			info := do("INFO dbstats")

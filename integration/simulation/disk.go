@@ -15,43 +15,43 @@ import (
 	"github.com/larder-db/larder/engine/store/crashtest"
 )
 
-// healed is how long after a disk was full a start may still tell of it.
-const healed = time.Second
+// fullDiskAftermath is how long after a disk was full a start may still tell of it.
+const fullDiskAftermath = time.Second
 
 // disk is a machine's, in memory. It knows what was synced. A node's terms and votes, and its name, are in a real folder: they are
 // synced with each write, so a loss of power takes none of them away.
 type disk struct {
 	vfs.FS
-	files *vfs.MemFS
-	links sync.Mutex
-	full  atomic.Bool  // no file can be made or grow
-	freed atomic.Int64 // when it was full last, Unix nanoseconds
-	inUse atomic.Bool  // a server has started, and does not stop yet
-	fails atomic.Bool  // the next sync fails
-	hit   atomic.Bool  // one has
-	pace  *pace
+	files        *vfs.MemFS
+	links        sync.Mutex
+	full         atomic.Bool  // no file can be made or grow
+	freedAt      atomic.Int64 // when it was full last, Unix nanoseconds
+	inUse        atomic.Bool  // a server has started, and does not stop yet
+	failNextSync atomic.Bool  // the next sync fails
+	syncFailed   atomic.Bool  // one has
+	latency      *latencies
 
 	unreadable atomic.Pointer[[]string] // paths whose reads fail
 }
 
-func newDisk(files *vfs.MemFS, pace *pace) *disk {
-	d := &disk{files: files, pace: pace}
-	d.FS = errorfs.Wrap(crashtest.LockedLinks{MemFS: files, Mu: &d.links}, errorfs.InjectorFunc(d.fault))
+func newDisk(files *vfs.MemFS, latency *latencies) *disk {
+	d := &disk{files: files, latency: latency}
+	d.FS = errorfs.Wrap(crashtest.LockedLinks{MemFS: files, Mu: &d.links}, errorfs.InjectorFunc(d.injectError))
 	return d
 }
 
-// fault is the error of an operation that is to fail.
-func (d *disk) fault(op errorfs.Op) error {
+// injectError is the error of an operation that is to fail.
+func (d *disk) injectError(op errorfs.Op) error {
 	switch op.Kind {
 	case errorfs.OpFileSync, errorfs.OpFileSyncData:
 		// Pebble syncs its empty write-ahead log while it holds a mutex, and waiting for that would stop simulated time. The same
 		// goes for the directory of a search index, whose compaction scheduler takes that mutex periodically.
 		if (filepath.Ext(op.Path) != ".log" || filepath.Base(filepath.Dir(op.Path)) == "log") && !isIndexMetadata(op.Path) {
-			d.pace.sync()
+			d.latency.sync()
 		}
 		// A store that cannot sync while it opens or closes leaves goroutines behind, since the process is to end. Here they would stay.
-		if d.inUse.Load() && d.fails.CompareAndSwap(true, false) {
-			d.hit.Store(true)
+		if d.inUse.Load() && d.failNextSync.CompareAndSwap(true, false) {
+			d.syncFailed.Store(true)
 			return syscall.EIO
 		}
 	case errorfs.OpFileRead, errorfs.OpFileReadAt:
@@ -89,22 +89,22 @@ func (d *disk) unreadablePaths() []string {
 	return nil
 }
 
-// broken says that a server may end because of the disk, or fail to start.
-func (d *disk) broken() bool {
-	return d.full.Load() || d.hit.Load() || time.Since(time.Unix(0, d.freed.Load())) < healed
+// isFaulty says that a server may end because of the disk, or fail to start.
+func (d *disk) isFaulty() bool {
+	return d.full.Load() || d.syncFailed.Load() || time.Since(time.Unix(0, d.freedAt.Load())) < fullDiskAftermath
 }
 
 // free ends fullness.
 func (d *disk) free() {
-	d.freed.Store(time.Now().UnixNano())
+	d.freedAt.Store(time.Now().UnixNano())
 	d.full.Store(false)
 }
 
-// left is the disk after a crash that keeps so much of what was not synced, in percent. Later writes to d change nothing there.
-func (d *disk) left(kept int, seed uint64) *disk {
+// afterCrash is the disk after a crash that keeps so much of what was not synced, in percent. Later writes to d change nothing there.
+func (d *disk) afterCrash(kept int, seed uint64) *disk {
 	d.links.Lock()
 	defer d.links.Unlock()
-	next := newDisk(crashtest.Left(d.files, kept, seed, 0), d.pace)
+	next := newDisk(crashtest.Left(d.files, kept, seed, 0), d.latency)
 	next.unreadable.Store(d.unreadable.Load())
 	return next
 }

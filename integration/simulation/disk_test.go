@@ -9,7 +9,7 @@ import (
 )
 
 func TestDiskKeepsWhatWasSynced(t *testing.T) {
-	d := newDisk(vfs.NewCrashableMem(), newPace(1))
+	d := newDisk(vfs.NewCrashableMem(), newLatencies(1))
 	root, err := d.OpenDir("/")
 	if err != nil {
 		t.Fatal(err)
@@ -28,12 +28,12 @@ func TestDiskKeepsWhatWasSynced(t *testing.T) {
 		}
 	}
 	steps("synced", f.Sync)
-	if names, err := d.left(0, 1).List("/"); err != nil || len(names) > 0 {
+	if names, err := d.afterCrash(0, 1).List("/"); err != nil || len(names) > 0 {
 		t.Errorf("a name that was not synced is left: %v, %v", names, err)
 	}
 	steps(", not", root.Sync)
 	for kept, want := range map[int]string{0: "synced", 100: "synced, not"} {
-		left, err := d.left(kept, 1).Open("/f")
+		left, err := d.afterCrash(kept, 1).Open("/f")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -42,23 +42,23 @@ func TestDiskKeepsWhatWasSynced(t *testing.T) {
 		}
 	}
 
-	if d.broken() {
+	if d.isFaulty() {
 		t.Error("a new disk is broken")
 	}
 	d.full.Store(true)
 	_, err = d.Create("/g", vfs.WriteCategoryUnspecified)
-	fails(t, "a new file on a full disk", err, syscall.ENOSPC)
+	wantError(t, "a new file on a full disk", err, syscall.ENOSPC)
 	_, err = f.WriteAt([]byte("more"), 11)
-	fails(t, "a file that grows on a full disk", err, syscall.ENOSPC)
+	wantError(t, "a file that grows on a full disk", err, syscall.ENOSPC)
 	_, err = f.WriteAt([]byte("S"), 0)
-	fails(t, "a write within a file on a full disk", err, nil)
+	wantError(t, "a write within a file on a full disk", err, nil)
 	d.free()
-	d.fails.Store(true)
-	fails(t, "a sync while no server runs", f.Sync(), nil)
+	d.failNextSync.Store(true)
+	wantError(t, "a sync while no server runs", f.Sync(), nil)
 	d.inUse.Store(true)
-	fails(t, "the next sync", f.Sync(), syscall.EIO)
-	fails(t, "the one after it", f.Sync(), nil)
-	if !d.broken() {
+	wantError(t, "the next sync", f.Sync(), syscall.EIO)
+	wantError(t, "the one after it", f.Sync(), nil)
+	if !d.isFaulty() {
 		t.Error("a disk whose sync has failed is not broken")
 	}
 }

@@ -24,21 +24,21 @@ type fault struct {
 func faults(shards int) []fault {
 	list := []fault{
 		{Fault: history.Fault{Name: "kill", Weight: 6}, do: kill},
-		{Fault: history.Fault{Name: "power", Weight: 6}, do: power},
+		{Fault: history.Fault{Name: "power", Weight: 6}, do: powerFailure},
 		{Fault: history.Fault{Name: "failed-sync", Weight: 2}, do: failedSync},
 		{Fault: history.Fault{Name: "full-disk", Weight: 2}, do: fullDisk},
 		{Fault: history.Fault{Name: "restart", Weight: 4}, do: restart},
 		{Fault: history.Fault{Name: "save-kill", Weight: 3}, do: saveAndKill},
-		{Fault: history.Fault{Name: "clock", Weight: 2}, do: clock},
+		{Fault: history.Fault{Name: "clock", Weight: 2}, do: skewClock},
 		{Fault: history.Fault{Name: "stall-disk", Weight: 2}, do: stallDisk},
 		{Fault: history.Fault{Name: "hand-over", Weight: 4}, do: handOver},
-		{Fault: history.Fault{Name: "torn", Weight: 1}, do: torn},
+		{Fault: history.Fault{Name: "torn", Weight: 1}, do: interruptHandOver},
 		{Fault: history.Fault{Name: "rolling", Weight: 1, Exclusive: true}, do: rollingRestart},
 		{Fault: history.Fault{Name: "isolate", Weight: 4}, do: isolate},
 		{Fault: history.Fault{Name: "one-way", Weight: 4}, do: oneWay},
 		{Fault: history.Fault{Name: "bridge", Weight: 3}, do: bridge},
-		{Fault: history.Fault{Name: "late", Weight: 2}, do: late},
-		{Fault: history.Fault{Name: "slow", Weight: 3}, do: slow},
+		{Fault: history.Fault{Name: "late", Weight: 2}, do: delayInbound},
+		{Fault: history.Fault{Name: "slow", Weight: 3}, do: slowLinks},
 		{Fault: history.Fault{Name: "clients", Weight: 2}, do: clientLinks},
 		{Fault: history.Fault{Name: "suspend", Weight: 3}, do: suspend},
 		{Fault: history.Fault{Name: "wipe", Weight: 1, Exclusive: true}, do: wipe},
@@ -73,7 +73,7 @@ func atLeader(f fault) fault {
 	f.Name += "-leader"
 	f.do = func(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 		s.Nodes = slices.Clone(s.Nodes)
-		if i := slices.IndexFunc(s.Nodes, func(i int) bool { return c.Members[i].up && c.Members[i].Leads() }); i > 0 {
+		if i := slices.IndexFunc(s.Nodes, func(i int) bool { return c.Members[i].up && c.Members[i].IsLeader() }); i > 0 {
 			s.Nodes[0], s.Nodes[i] = s.Nodes[i], s.Nodes[0]
 		}
 		what, undo := do(c, s, rng)
@@ -82,7 +82,7 @@ func atLeader(f fault) fault {
 	return f
 }
 
-func nothing() {}
+func noUndo() {}
 
 // victims are the first nodes of the step's order: mostly one, now and then more, all at times.
 func victims(c *Cluster, s history.Step, rng *rand.Rand) (chosen []*Node, names string) {
@@ -110,12 +110,12 @@ func kill(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	return "kill " + names, func() { each(chosen, (*Node).Start) }
 }
 
-// power takes power from nodes: of what was not synced, any part may be on their disks when they are back.
-func power(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
+// powerFailure takes power from nodes: of what was not synced, any part may be on their disks when they are back.
+func powerFailure(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	chosen, names := victims(c, s, rng)
 	kept := []int{0, 0, 20, 50, 80}[rng.IntN(5)]
 	for _, n := range chosen {
-		n.lose(kept, rng.Uint64())
+		n.crash(kept, rng.Uint64())
 	}
 	return fmt.Sprintf("no power for %s, %d %% of what was not synced is left", names, kept), func() { each(chosen, (*Node).Start) }
 }
@@ -124,18 +124,18 @@ func power(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 func failedSync(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	n := c.Members[s.Nodes[0]]
 	disk, seed := n.disk, rng.Uint64()
-	disk.fails.Store(true)
+	disk.failNextSync.Store(true)
 	return "a sync of " + n.name() + " fails", func() {
-		disk.fails.Store(false)
-		if n.disk == disk && disk.hit.Load() {
-			n.lose(50, seed)
+		disk.failNextSync.Store(false)
+		if n.disk == disk && disk.syncFailed.Load() {
+			n.crash(50, seed)
 			n.Start()
 		}
 	}
 }
 
 // fullDisk leaves a node's log and stores no room. Simulated nodes have no reserve, so this is a disk whose reserve is used up, too.
-// A node that ends for a cause in endsWithoutRoom is started again, as docs/operations.md tells operators to.
+// A node that ends for a cause in outOfSpaceExit is started again, as docs/operations.md tells operators to.
 func fullDisk(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 	n := c.Members[s.Nodes[0]]
 	disk := n.disk
@@ -143,15 +143,15 @@ func fullDisk(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 	return "full disk of " + n.name(), func() {
 		disk.free()
 		time.Sleep(100 * time.Millisecond) // a write that has just failed may still end the node
-		if n.disk == disk && n.process.lackedRoom.Load() {
+		if n.disk == disk && n.process.outOfSpace.Load() {
 			n.Kill()
 			n.Start()
 		}
 	}
 }
 
-// endsWithoutRoom matches the fatal log line of a node that could not record a checkpoint, or store entries that replace others.
-var endsWithoutRoom = regexp.MustCompile(`exiting after a fatal error.*(: mark index \d+: |conflicting log entries were deleted).*no space left on device`)
+// outOfSpaceExit matches the fatal log line of a node that could not record a checkpoint, or store entries that replace others.
+var outOfSpaceExit = regexp.MustCompile(`exiting after a fatal error.*(: mark index \d+: |conflicting log entries were deleted).*no space left on device`)
 
 func restart(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	chosen, names := victims(c, s, rng)
@@ -170,8 +170,8 @@ func saveAndKill(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	return "save and kill " + names, func() { each(chosen, (*Node).Start) }
 }
 
-// clock moves a node's clock by up to an hour and lets it run fast or slow.
-func clock(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
+// skewClock moves a node's clock by up to an hour and lets it run fast or slow.
+func skewClock(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	n := c.Members[s.Nodes[0]]
 	shift := []int64{100, 1000, 60_000, 3_600_000}[rng.IntN(4)] * int64(1-2*rng.IntN(2))
 	skew := rng.Int64N(200_000) - 100_000
@@ -196,12 +196,12 @@ func rollingRestart(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 	for _, i := range s.Nodes {
 		c.Members[i].Stop()
 		c.Members[i].Start()
-		if err := c.AwaitWhole(); err != nil {
-			c.fault(fmt.Errorf("after a restart of %s: %w", c.Members[i].name(), err))
+		if err := c.AwaitHealthy(); err != nil {
+			c.fail(fmt.Errorf("after a restart of %s: %w", c.Members[i].name(), err))
 		}
 	}
-	return "rolling restart", nothing
+	return "rolling restart", noUndo
 }
 
-// draw is a random source for what a step's fault decides.
-func draw(s history.Step) *rand.Rand { return rand.New(rand.NewPCG(s.Seed, 0)) }
+// stepRand is a random source for what a step's fault decides.
+func stepRand(s history.Step) *rand.Rand { return rand.New(rand.NewPCG(s.Seed, 0)) }

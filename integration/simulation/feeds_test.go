@@ -161,7 +161,7 @@ func TestFeedUnderFaults(t *testing.T) {
 	first := long.Or(firstSeed(t), 1)
 	for seed := range long.Or[uint64](6, 1) {
 		t.Run(fmt.Sprint("seed-", first+seed), func(t *testing.T) {
-			simulated(t, func(t *testing.T) { followFeedUnderFaults(t, first+seed) })
+			simulate(t, func(t *testing.T) { followFeedUnderFaults(t, first+seed) })
 		})
 	}
 }
@@ -169,9 +169,9 @@ func TestFeedUnderFaults(t *testing.T) {
 func followFeedUnderFaults(t *testing.T, seed uint64) {
 	r := newRegion(t, 3, 2, "--overflow", "no", "--maxmemory-policy", "volatile-lru", "--maxmemory", "8mb")
 	r.start()
-	r.must("OK", "FEED.CREATE", feedName, "VALUES", "BOTH", "MAXVALUE", "100", "MAXLEN", "300", "ONFULL", "REJECT")
-	for _, status := range byName(r.ask("FEED.INFO", feedName))["streams"].Elements {
-		r.must("OK", "XGROUP", "CREATE", byName(status)["key"].Text, feedGroup, "0")
+	r.expect("OK", "FEED.CREATE", feedName, "VALUES", "BOTH", "MAXVALUE", "100", "MAXLEN", "300", "ONFULL", "REJECT")
+	for _, status := range byName(r.mustDo("FEED.INFO", feedName))["streams"].Elements {
+		r.expect("OK", "XGROUP", "CREATE", byName(status)["key"].Text, feedGroup, "0")
 	}
 	f := &feedCopy{t: t, client: r.client(), values: map[string]string{}, seqs: map[string]int{}, events: map[string]int{}}
 	defer f.client.close()
@@ -194,7 +194,7 @@ func followFeedUnderFaults(t *testing.T, seed uint64) {
 	run := Run{Seed: seed, Length: long.Or(planLength, 5*time.Second), Count: 3, Shards: 2,
 		Faults: strings.Fields("kill kill-leader power-leader save-kill restart hand-over isolate-leader one-way bridge migrate cancel")}
 	r.carryOut(history.New(), run.plan(), run.Length)
-	check(t, r.AwaitWhole())
+	check(t, r.AwaitHealthy())
 	r.await("a key has been evicted", func() bool {
 		return slices.ContainsFunc(r.Members, func(n *Node) bool { return n.info("evicted_keys") > "0" })
 	})
@@ -213,15 +213,15 @@ func followFeedUnderFaults(t *testing.T, seed uint64) {
 // A standby starts from a backup with a feed, follows a migration, and continues the feed after its promotion.
 func TestFeedOnStandby(t *testing.T) {
 	long.Test(t, "simulates two clusters")
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		source, place := newSource(t, 1, 2)
-		source.must("OK", "FEED.CREATE", feedName, "VALUES", "BOTH")
-		for _, status := range byName(source.ask("FEED.INFO", feedName))["streams"].Elements {
-			source.must("OK", "XGROUP", "CREATE", byName(status)["key"].Text, feedGroup, "0")
+		source.expect("OK", "FEED.CREATE", feedName, "VALUES", "BOTH")
+		for _, status := range byName(source.mustDo("FEED.INFO", feedName))["streams"].Elements {
+			source.expect("OK", "XGROUP", "CREATE", byName(status)["key"].Text, feedGroup, "0")
 		}
 		increment := func(r *region) {
 			for _, key := range []string{"a", "b", "{" + feedName + "}c"} {
-				r.ask("INCR", key)
+				r.mustDo("INCR", key)
 			}
 		}
 		increment(source)
@@ -233,7 +233,7 @@ func TestFeedOnStandby(t *testing.T) {
 		source.migrate(from, 3-from, cluster.Range{From: slot, To: slot})
 		increment(source)
 		standby.catchUp()
-		standby.refuses("READONLY", "FEED.DROP", feedName)
+		standby.expectError("READONLY", "FEED.DROP", feedName)
 		standby.promote(false)
 		increment(standby)
 		f := &feedCopy{t: t, client: standby.client(), values: map[string]string{}, seqs: map[string]int{}, events: map[string]int{}}

@@ -24,36 +24,36 @@ return 'OK'`
 // or none, and the replicas end with the same data.
 func TestFullCacheUnderPowerFailures(t *testing.T) {
 	long.Test(t, "writes three times the capacity of three nodes")
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		const maxdisk, batch, batches = 8 << 20, 200, 200
 		r := newRegion(t, 3, 1, "--maxdisk", strconv.Itoa(maxdisk), "--maxmemory", "12mb", "--maxmemory-policy", "allkeys-lru")
 		r.start()
 		random := rand.New(rand.NewPCG(1, 2))
 		for i := range batches {
-			r.must("OK", "EVAL", fillScript, "0", strconv.Itoa(i*batch), strconv.Itoa((i+1)*batch-1))
+			r.expect("OK", "EVAL", fillScript, "0", strconv.Itoa(i*batch), strconv.Itoa((i+1)*batch-1))
 			time.Sleep(50 * time.Millisecond)
 			number := strconv.Itoa(random.IntN((i + 1) * batch))
-			if reply := r.ask("GETRANGE", "k:"+number, "0", strconv.Itoa(len(number))); reply.Text != "" && reply.Text != number+":" {
+			if reply := r.mustDo("GETRANGE", "k:"+number, "0", strconv.Itoa(len(number))); reply.Text != "" && reply.Text != number+":" {
 				t.Fatalf("k:%s begins with %q", number, reply.Text)
 			}
 			if i%40 == 39 {
 				victim := r.Members[random.IntN(len(r.Members))]
-				if leader := slices.IndexFunc(r.Members, (*Node).Leads); i%80 == 39 && leader >= 0 {
+				if leader := slices.IndexFunc(r.Members, (*Node).IsLeader); i%80 == 39 && leader >= 0 {
 					victim = r.Members[leader]
 				}
-				victim.lose(random.IntN(100), random.Uint64())
+				victim.crash(random.IntN(100), random.Uint64())
 				victim.Start()
-				check(t, r.AwaitWhole())
+				check(t, r.AwaitHealthy())
 			}
 		}
 		time.Sleep(5 * time.Second)
 		check(t, awaitSameData(r.Members))
-		keys, _ := strconv.Atoi(r.ask("DBSIZE").Text)
+		keys, _ := strconv.Atoi(r.mustDo("DBSIZE").Text)
 		if keys < batch*batches/10 || keys > batch*batches/2 {
 			t.Errorf("%d of %d keys are left", keys, batch*batches)
 		}
 		for i := batch*batches - batch; i < batch*batches; i++ {
-			r.must(fmt.Sprint(min(i%4, 1)), "EXISTS", fmt.Sprint("k:", i))
+			r.expect(fmt.Sprint(min(i%4, 1)), "EXISTS", fmt.Sprint("k:", i))
 		}
 		for _, n := range r.Members {
 			store, _ := strconv.Atoi(n.info("store_bytes_on_disk"))

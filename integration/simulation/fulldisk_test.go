@@ -22,12 +22,12 @@ import (
 
 // TestReplicaLeavesAFullDisk: a node's disk fills up just as the node removes a replica. The node goes on, and the copies are gone once there is room.
 func TestReplicaLeavesAFullDisk(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 4, 2)
 		n := r.Members[1]
 		fill := sync.OnceFunc(func() { n.disk.full.Store(true) })
 		n.disk.FS = errorfs.Wrap(n.disk.FS, errorfs.InjectorFunc(func(errorfs.Op) error {
-			if strings.Contains(n.said.String(), "deleting its copy") {
+			if strings.Contains(n.output.String(), "deleting its copy") {
 				fill()
 			}
 			return nil
@@ -49,9 +49,9 @@ func TestReplicaLeavesAFullDisk(t *testing.T) {
 	})
 }
 
-// TestNoRoomToRecordACheckpoint: without a reserve the node ends. It starts again with all of its data once there is room.
-func TestNoRoomToRecordACheckpoint(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+// TestNoSpaceToRecordACheckpoint: without a reserve the node ends. It starts again with all of its data once there is room.
+func TestNoSpaceToRecordACheckpoint(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 1, 1)
 		n, undo := r.Members[0], make(chan func(), 1)
 		var armed atomic.Bool
@@ -63,20 +63,20 @@ func TestNoRoomToRecordACheckpoint(t *testing.T) {
 			return nil
 		}))
 		r.start()
-		r.must("OK", "SET", "key", "value")
+		r.expect("OK", "SET", "key", "value")
 		armed.Store(true)
 		_, _ = n.Command("SAVE") // the node may end before it replies
-		r.await("the node has ended", n.process.lackedRoom.Load)
+		r.await("the node has ended", n.process.outOfSpace.Load)
 		(<-undo)()
 		r.start()
-		r.must("value", "GET", "key")
+		r.expect("value", "GET", "key")
 	})
 }
 
-// TestNoRoomToReplaceEntries: the disk of a deposed leader fills up just after it has truncated its log. Without a reserve it ends. It catches
+// TestNoSpaceToReplaceEntries: the disk of a deposed leader fills up just after it has truncated its log. Without a reserve it ends. It catches
 // up once there is room.
-func TestNoRoomToReplaceEntries(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+func TestNoSpaceToReplaceEntries(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 1)
 		deposed, other, step, undo := r.Members[0], r.Members[1], history.Step{Nodes: []int{0, 1, 2}}, make(chan func(), 1)
 		var armed, truncated atomic.Bool
@@ -92,8 +92,8 @@ func TestNoRoomToReplaceEntries(t *testing.T) {
 			return nil
 		}))
 		r.start()
-		r.must("OK", "SET", "key", "acknowledged")
-		if !deposed.Leads() {
+		r.expect("OK", "SET", "key", "acknowledged")
+		if !deposed.IsLeader() {
 			t.Fatal("the first node does not lead")
 		}
 		_, heal := isolate(r.Cluster, step, nil)
@@ -106,10 +106,10 @@ func TestNoRoomToReplaceEntries(t *testing.T) {
 		})
 		armed.Store(true)
 		heal()
-		r.await("the node has ended", deposed.process.lackedRoom.Load)
+		r.await("the node has ended", deposed.process.outOfSpace.Load)
 		(<-undo)()
 		r.start()
 		check(t, awaitSameData(r.Members))
-		r.must("acknowledged", "GET", "key")
+		r.expect("acknowledged", "GET", "key")
 	})
 }

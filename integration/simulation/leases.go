@@ -99,7 +99,7 @@ func (n *Node) late(at node.Point) {
 	if at == node.PointTurn {
 		holdUntil(&n.suspension.loopsUntil)
 	}
-	n.cluster.pace.late(at)
+	n.cluster.latency.late(at)
 }
 
 // suspend holds the node's Raft goroutines for the given time, and cuts it off from the other nodes until reconnect is
@@ -113,7 +113,7 @@ func (n *Node) suspend(length time.Duration) (reconnect func()) {
 			others = append(others, other.index)
 		}
 	}
-	return c.ways(Weather{Cut: true}, c.between(n.index, others, true, true)...)
+	return c.setLinks(LinkState{Cut: true}, c.links(n.index, others, true, true)...)
 }
 
 // suspend suspends a node. Its event loops resume at a random time before Raft does.

@@ -19,11 +19,11 @@ func TestLeaseReadsUnderClockDrift(t *testing.T) {
 		{"beyond the margin", 0.02, "old"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			simulated(t, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
 				r := newRegion(t, 3, 1, "--lease-reads", "yes")
 				r.start()
-				r.must("OK", "SET", "k", "old")
-				leader := r.Members[slices.IndexFunc(r.Members, (*Node).Leads)]
+				r.expect("OK", "SET", "k", "old")
+				leader := r.Members[slices.IndexFunc(r.Members, (*Node).IsLeader)]
 				time.Sleep(time.Second)
 				checkReadsNeedNoRoundTrip(r, leader)
 
@@ -32,14 +32,14 @@ func TestLeaseReadsUnderClockDrift(t *testing.T) {
 				time.AfterFunc(length, leader.suspend(length))
 				r.await("a successor accepts a write", func() bool {
 					return slices.ContainsFunc(r.Members, func(n *Node) bool {
-						if n == leader || !n.Leads() {
+						if n == leader || !n.IsLeader() {
 							return false
 						}
 						_, err := n.Command("SET", "k", "new")
 						return err == nil
 					})
 				})
-				if !leader.Leads() {
+				if !leader.IsLeader() {
 					t.Fatal("the suspended leader has stepped down, so the read does not depend on its lease")
 				}
 				var got string
@@ -63,7 +63,7 @@ func checkReadsNeedNoRoundTrip(r *region, leader *Node) {
 	r.t.Helper()
 	const delay, reads = 30 * time.Millisecond, 20
 	others := []int{(leader.index + 1) % 3, (leader.index + 2) % 3}
-	defer r.ways(Weather{Delay: delay}, r.between(leader.index, others, true, false)...)()
+	defer r.setLinks(LinkState{Delay: delay}, r.links(leader.index, others, true, false)...)()
 	_, err := leader.Command("CONFIG", "RESETSTAT")
 	check(r.t, err)
 	conn, err := r.Dial(leader.index)
@@ -71,7 +71,7 @@ func checkReadsNeedNoRoundTrip(r *region, leader *Node) {
 	defer func() { _ = conn.Close() }()
 	for range reads / 2 {
 		start := time.Now()
-		replies, err := conn.Do(commandPatience, []string{"GET", "k"}, []string{"GET", "k"})
+		replies, err := conn.Do(commandTimeout, []string{"GET", "k"}, []string{"GET", "k"})
 		check(r.t, err)
 		if took := time.Since(start); took >= delay || replies[1].Text != "old" {
 			r.t.Fatalf("GET = %q after %v, want old within %v", replies[1].Text, took, delay)

@@ -15,35 +15,35 @@ import (
 	"time"
 )
 
-// Weather is what happens to bytes on the way from one machine to another.
-type Weather struct {
+// LinkState is what happens to bytes on the way from one machine to another.
+type LinkState struct {
 	Cut    bool          // they wait until the way is there again, as TCP repeats them
 	Delay  time.Duration // on top of the usual one
 	Jitter time.Duration // up to which more is drawn for each write
 }
 
 const (
-	// giveUp is how long a connection outlives its way: then keep-alive probes have failed.
-	giveUp = 10 * time.Second
-	// window is how many bytes may be on their way before a writer waits.
-	window = 1 << 20
+	// keepAliveTimeout is how long a connection outlives its way: then keep-alive probes have failed.
+	keepAliveTimeout = 10 * time.Second
+	// sendWindow is how many bytes may be on their way before a writer waits.
+	sendWindow = 1 << 20
 )
 
-// usualDelays are up to how long bytes are on their way where nothing is wrong: in one rack, or between places. The longer that is, the more is
+// baseDelays are up to how long bytes are on their way where nothing is wrong: in one rack, or between places. The longer that is, the more is
 // under way when a fault comes.
-var usualDelays = []time.Duration{200 * time.Microsecond, 2 * time.Millisecond, 10 * time.Millisecond}
+var baseDelays = []time.Duration{200 * time.Microsecond, 2 * time.Millisecond, 10 * time.Millisecond}
 
 // Network connects machines in memory. One lock guards all of it: nobody waits while holding it.
 type Network struct {
-	mu        sync.Mutex
-	rng       *rand.Rand
-	usual     time.Duration         // one of usualDelays
-	weather   map[[2]string]Weather // by machines, from and to
-	listeners map[string]*listener  // by address
-	conns     map[*conn]struct{}
-	port      int // the last one that a dialler got
-	messages  int64
-	bytes     int64 // of them
+	mu         sync.Mutex
+	rng        *rand.Rand
+	baseDelay  time.Duration           // one of baseDelays
+	linkStates map[[2]string]LinkState // by machines, from and to
+	listeners  map[string]*listener    // by address
+	conns      map[*conn]struct{}
+	lastPort   int // the last one that a dialler got
+	messages   int64
+	bytes      int64 // of them
 }
 
 // Traffic is how many messages servers and clients have sent, and their bytes.
@@ -56,35 +56,35 @@ func (n *Network) Traffic() (messages, bytes int64) {
 // NewNetwork makes a network whose delays are drawn from the seed.
 func NewNetwork(seed uint64) *Network {
 	rng := rand.New(rand.NewPCG(seed, 0x6e6574))
-	return &Network{rng: rng, usual: usualDelays[rng.IntN(len(usualDelays))], weather: map[[2]string]Weather{}, listeners: map[string]*listener{},
-		conns: map[*conn]struct{}{}, port: 32768}
+	return &Network{rng: rng, baseDelay: baseDelays[rng.IntN(len(baseDelays))], linkStates: map[[2]string]LinkState{}, listeners: map[string]*listener{},
+		conns: map[*conn]struct{}{}, lastPort: 32768}
 }
 
-// Set changes the weather on the way from one machine to another.
-func (n *Network) Set(from, to string, w Weather) {
+// SetLink changes the weather on the way from one machine to another.
+func (n *Network) SetLink(from, to string, w LinkState) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	before := n.weather[[2]string{from, to}]
-	n.weather[[2]string{from, to}] = w
+	before := n.linkStates[[2]string{from, to}]
+	n.linkStates[[2]string{from, to}] = w
 	for c := range n.conns {
 		if c.host.ip == to && c.peerHost == from {
-			c.in.moved.Broadcast() // the other end may be closed by now
+			c.in.changed.Broadcast() // the other end may be closed by now
 		}
 		if c.host.ip == from && c.peerHost == to {
-			c.out.moved.Broadcast()
+			c.out.changed.Broadcast()
 			if w.Cut && !before.Cut {
-				time.AfterFunc(giveUp, c.expire)
+				time.AfterFunc(keepAliveTimeout, c.expire)
 			}
 		}
 	}
 }
 
-func (n *Network) cutLocked(from, to string) bool { return n.weather[[2]string{from, to}].Cut }
+func (n *Network) isCutLocked(from, to string) bool { return n.linkStates[[2]string{from, to}].Cut }
 
 // arrivalLocked is when bytes arrive that are sent now.
 func (n *Network) arrivalLocked(from, to string) time.Time {
-	w := n.weather[[2]string{from, to}]
-	delay := w.Delay + time.Duration(n.rng.Int64N(int64(n.usual+w.Jitter)))
+	w := n.linkStates[[2]string{from, to}]
+	delay := w.Delay + time.Duration(n.rng.Int64N(int64(n.baseDelay+w.Jitter)))
 	return time.Now().Add(delay)
 }
 
@@ -116,12 +116,12 @@ func (h *Host) Kill() {
 	}
 }
 
-// refused is the error of a failed call.
-func refused(op, address string, err error) error {
-	return &net.OpError{Op: op, Net: "tcp", Addr: addressOf(address), Err: err}
+// opError is the error of a failed call.
+func opError(op, address string, err error) error {
+	return &net.OpError{Op: op, Net: "tcp", Addr: tcpAddr(address), Err: err}
 }
 
-func addressOf(address string) *net.TCPAddr {
+func tcpAddr(address string) *net.TCPAddr {
 	host, port, _ := net.SplitHostPort(address) // made by JoinHostPort
 	number, _ := strconv.Atoi(port)
 	return &net.TCPAddr{IP: net.ParseIP(host), Port: number}
@@ -133,13 +133,13 @@ func (h *Host) Listen(_ context.Context, _, address string) (net.Listener, error
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if h.dead {
-		return nil, refused("listen", address, syscall.ENETDOWN)
+		return nil, opError("listen", address, syscall.ENETDOWN)
 	}
 	if n.listeners[address] != nil {
-		return nil, refused("listen", address, syscall.EADDRINUSE)
+		return nil, opError("listen", address, syscall.EADDRINUSE)
 	}
 	l := &listener{host: h, address: address}
-	l.moved.L = &n.mu
+	l.changed.L = &n.mu
 	n.listeners[address] = l
 	return l, nil
 }
@@ -147,18 +147,18 @@ func (h *Host) Listen(_ context.Context, _, address string) (net.Listener, error
 // DialContext implements transport.Network.
 func (h *Host) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	if network == "udp" { // nothing is sent: somebody wants to know the local address
-		return &conn{local: addressOf(net.JoinHostPort(h.ip, "0")), host: h, in: newStream(h.network), out: newStream(h.network)}, nil
+		return &conn{local: tcpAddr(net.JoinHostPort(h.ip, "0")), host: h, in: newStream(h.network), out: newStream(h.network)}, nil
 	}
-	to := addressOf(address).IP.String()
+	remoteIP := tcpAddr(address).IP.String()
 	for {
-		c, err := h.dial(to, address)
+		c, err := h.dial(remoteIP, address)
 		if c != nil || err != nil {
 			return c, err
 		}
 		select { // a request to connect is repeated
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
-			return nil, refused("dial", address, os.ErrDeadlineExceeded)
+			return nil, opError("dial", address, os.ErrDeadlineExceeded)
 		}
 	}
 }
@@ -169,20 +169,20 @@ func (h *Host) dial(to, address string) (net.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if h.dead {
-		return nil, refused("dial", address, syscall.ENETDOWN)
+		return nil, opError("dial", address, syscall.ENETDOWN)
 	}
-	if n.cutLocked(h.ip, to) || n.cutLocked(to, h.ip) {
+	if n.isCutLocked(h.ip, to) || n.isCutLocked(to, h.ip) {
 		return nil, nil
 	}
 	l := n.listeners[address]
 	if l == nil {
-		return nil, refused("dial", address, syscall.ECONNREFUSED)
+		return nil, opError("dial", address, syscall.ECONNREFUSED)
 	}
-	n.port = 32768 + (n.port+1)%32768
-	local := addressOf(net.JoinHostPort(h.ip, strconv.Itoa(n.port)))
-	here, there := n.connectLocked(h, l.host, local, addressOf(address))
-	l.waiting = append(l.waiting, there)
-	l.moved.Broadcast()
+	n.lastPort = 32768 + (n.lastPort+1)%32768
+	local := tcpAddr(net.JoinHostPort(h.ip, strconv.Itoa(n.lastPort)))
+	here, there := n.connectLocked(h, l.host, local, tcpAddr(address))
+	l.backlog = append(l.backlog, there)
+	l.changed.Broadcast()
 	return here, nil
 }
 
@@ -193,7 +193,7 @@ func (h *Host) Pair() (a, b net.Conn, err error) {
 	if h.dead {
 		return nil, nil, syscall.ENETDOWN
 	}
-	at := addressOf(net.JoinHostPort(h.ip, "0"))
+	at := tcpAddr(net.JoinHostPort(h.ip, "0"))
 	here, there := h.network.connectLocked(h, h, at, at)
 	return here, there, nil
 }
@@ -209,8 +209,8 @@ func (n *Network) connectLocked(from, to *Host, local, remote *net.TCPAddr) (her
 type listener struct {
 	host    *Host
 	address string
-	moved   sync.Cond
-	waiting []net.Conn
+	changed sync.Cond
+	backlog []net.Conn
 	closed  bool
 }
 
@@ -219,26 +219,26 @@ func (l *listener) Accept() (net.Conn, error) {
 	n := l.host.network
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for len(l.waiting) == 0 && !l.closed {
-		l.moved.Wait()
+	for len(l.backlog) == 0 && !l.closed {
+		l.changed.Wait()
 	}
 	if l.closed {
-		return nil, refused("accept", l.address, net.ErrClosed)
+		return nil, opError("accept", l.address, net.ErrClosed)
 	}
-	c := l.waiting[0]
-	l.waiting = l.waiting[1:]
+	c := l.backlog[0]
+	l.backlog = l.backlog[1:]
 	return c, nil
 }
 
 // Addr implements net.Listener.
-func (l *listener) Addr() net.Addr { return addressOf(l.address) }
+func (l *listener) Addr() net.Addr { return tcpAddr(l.address) }
 
 // Close implements net.Listener.
 func (l *listener) Close() error {
 	l.host.network.mu.Lock()
 	defer l.host.network.mu.Unlock()
 	if l.closed {
-		return refused("close", l.address, net.ErrClosed)
+		return opError("close", l.address, net.ErrClosed)
 	}
 	l.closeLocked()
 	return nil
@@ -247,33 +247,33 @@ func (l *listener) Close() error {
 func (l *listener) closeLocked() {
 	l.closed = true
 	delete(l.host.network.listeners, l.address)
-	for _, c := range l.waiting {
+	for _, c := range l.backlog {
 		c.(*conn).closeLocked(syscall.ECONNRESET)
 	}
-	l.waiting = nil
-	l.moved.Broadcast()
+	l.backlog = nil
+	l.changed.Broadcast()
 }
 
 // stream is one direction of a connection. Network.mu guards it.
 type stream struct {
-	moved    sync.Cond // told of all that a reader or a writer may wait for
-	segments []segment // written and not yet read
-	bytes    int
-	ended    bool  // nothing more will be written
-	unread   bool  // nobody will read any more
-	broken   error // what both ends are told
-	readBy   time.Time
-	writeBy  time.Time
+	changed       sync.Cond // told of all that a reader or a writer may wait for
+	segments      []segment // written and not yet read
+	bytes         int
+	writerClosed  bool  // nothing more will be written
+	readerClosed  bool  // nobody will read any more
+	err           error // what both ends are told
+	readDeadline  time.Time
+	writeDeadline time.Time
 }
 
 type segment struct {
-	b       []byte
+	data    []byte
 	arrives time.Time
 }
 
 func newStream(n *Network) *stream {
 	s := new(stream)
-	s.moved.L = &n.mu
+	s.changed.L = &n.mu
 	return s
 }
 
@@ -281,19 +281,19 @@ func newStream(n *Network) *stream {
 func (s *stream) waitLocked(until ...time.Time) {
 	until = slices.DeleteFunc(until, time.Time.IsZero)
 	if len(until) == 0 {
-		s.moved.Wait()
+		s.changed.Wait()
 		return
 	}
 	t := time.AfterFunc(time.Until(slices.MinFunc(until, time.Time.Compare)), func() {
-		s.moved.L.Lock() // not before the caller waits
-		defer s.moved.L.Unlock()
-		s.moved.Broadcast()
+		s.changed.L.Lock() // not before the caller waits
+		defer s.changed.L.Unlock()
+		s.changed.Broadcast()
 	})
-	s.moved.Wait()
+	s.changed.Wait()
 	t.Stop()
 }
 
-func past(t time.Time) bool { return !t.IsZero() && !time.Now().Before(t) }
+func hasPassed(t time.Time) bool { return !t.IsZero() && !time.Now().Before(t) }
 
 type conn struct {
 	local, remote *net.TCPAddr
@@ -309,42 +309,42 @@ func (c *conn) Read(p []byte) (int, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for {
-		cut := n.cutLocked(c.peerHost, c.host.ip)
+		cut := n.isCutLocked(c.peerHost, c.host.ip)
 		switch {
 		case c.closed:
-			return 0, c.fault("read", net.ErrClosed)
-		case past(s.readBy):
-			return 0, c.fault("read", os.ErrDeadlineExceeded)
+			return 0, c.opError("read", net.ErrClosed)
+		case hasPassed(s.readDeadline):
+			return 0, c.opError("read", os.ErrDeadlineExceeded)
 		case len(p) == 0:
 			return 0, nil
-		case s.broken != nil:
-			return 0, c.fault("read", s.broken)
-		case !cut && len(s.segments) > 0 && past(s.segments[0].arrives):
+		case s.err != nil:
+			return 0, c.opError("read", s.err)
+		case !cut && len(s.segments) > 0 && hasPassed(s.segments[0].arrives):
 			return s.takeLocked(p), nil
-		case !cut && len(s.segments) == 0 && s.ended:
+		case !cut && len(s.segments) == 0 && s.writerClosed:
 			return 0, io.EOF
 		}
 		next := time.Time{}
 		if !cut && len(s.segments) > 0 {
 			next = s.segments[0].arrives
 		}
-		s.waitLocked(next, s.readBy)
+		s.waitLocked(next, s.readDeadline)
 	}
 }
 
 // takeLocked reads what has arrived.
 func (s *stream) takeLocked(p []byte) (read int) {
-	for len(s.segments) > 0 && read < len(p) && past(s.segments[0].arrives) {
+	for len(s.segments) > 0 && read < len(p) && hasPassed(s.segments[0].arrives) {
 		first := &s.segments[0]
-		k := copy(p[read:], first.b)
+		k := copy(p[read:], first.data)
 		read += k
-		if first.b = first.b[k:]; len(first.b) == 0 {
+		if first.data = first.data[k:]; len(first.data) == 0 {
 			s.segments[0] = segment{}
 			s.segments = s.segments[1:]
 		}
 	}
 	s.bytes -= read
-	s.moved.Broadcast()
+	s.changed.Broadcast()
 	return read
 }
 
@@ -355,20 +355,20 @@ func (c *conn) Write(p []byte) (written int, err error) {
 	defer n.mu.Unlock()
 	for {
 		switch {
-		case c.closed || s.ended:
-			return written, c.fault("write", net.ErrClosed)
-		case past(s.writeBy):
-			return written, c.fault("write", os.ErrDeadlineExceeded)
-		case s.broken != nil:
-			return written, c.fault("write", s.broken)
-		case s.unread && !n.cutLocked(c.peerHost, c.host.ip):
-			return written, c.fault("write", syscall.EPIPE)
+		case c.closed || s.writerClosed:
+			return written, c.opError("write", net.ErrClosed)
+		case hasPassed(s.writeDeadline):
+			return written, c.opError("write", os.ErrDeadlineExceeded)
+		case s.err != nil:
+			return written, c.opError("write", s.err)
+		case s.readerClosed && !n.isCutLocked(c.peerHost, c.host.ip):
+			return written, c.opError("write", syscall.EPIPE)
 		case len(p) == 0:
 			return written, nil
 		}
-		room := window - s.bytes
+		room := sendWindow - s.bytes
 		if room <= 0 {
-			s.waitLocked(s.writeBy)
+			s.waitLocked(s.writeDeadline)
 			continue
 		}
 		k := min(room, len(p))
@@ -380,11 +380,11 @@ func (c *conn) Write(p []byte) (written int, err error) {
 		s.bytes += k
 		n.messages, n.bytes = n.messages+1, n.bytes+int64(k)
 		p, written = p[k:], written+k
-		s.moved.Broadcast()
+		s.changed.Broadcast()
 	}
 }
 
-func (c *conn) fault(op string, err error) error {
+func (c *conn) opError(op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: c.local, Addr: c.remote, Err: err}
 }
 
@@ -393,23 +393,23 @@ func (c *conn) Close() error {
 	c.host.network.mu.Lock()
 	defer c.host.network.mu.Unlock()
 	if c.closed {
-		return c.fault("close", net.ErrClosed)
+		return c.opError("close", net.ErrClosed)
 	}
 	c.closeLocked(nil)
 	return nil
 }
 
 // closeLocked closes the connection. With an error, the peer is told that, and does not read what is on its way.
-func (c *conn) closeLocked(broken error) {
+func (c *conn) closeLocked(err error) {
 	c.closed = true
-	c.out.ended, c.in.unread = true, true
-	if broken != nil && c.out.broken == nil {
-		c.out.broken, c.in.broken = broken, broken
+	c.out.writerClosed, c.in.readerClosed = true, true
+	if err != nil && c.out.err == nil {
+		c.out.err, c.in.err = err, err
 	}
 	c.in.segments, c.in.bytes = nil, 0
 	delete(c.host.network.conns, c)
-	c.in.moved.Broadcast()
-	c.out.moved.Broadcast()
+	c.in.changed.Broadcast()
+	c.out.changed.Broadcast()
 }
 
 // CloseWrite tells the peer that nothing more will come.
@@ -417,10 +417,10 @@ func (c *conn) CloseWrite() error {
 	c.host.network.mu.Lock()
 	defer c.host.network.mu.Unlock()
 	if c.closed {
-		return c.fault("close", net.ErrClosed)
+		return c.opError("close", net.ErrClosed)
 	}
-	c.out.ended = true
-	c.out.moved.Broadcast()
+	c.out.writerClosed = true
+	c.out.changed.Broadcast()
 	return nil
 }
 
@@ -429,10 +429,10 @@ func (c *conn) expire() {
 	n := c.host.network
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !c.closed && n.cutLocked(c.host.ip, c.peerHost) {
+	if !c.closed && n.isCutLocked(c.host.ip, c.peerHost) {
 		for _, s := range []*stream{c.in, c.out} {
-			s.broken = syscall.ETIMEDOUT
-			s.moved.Broadcast()
+			s.err = syscall.ETIMEDOUT
+			s.changed.Broadcast()
 		}
 	}
 }
@@ -443,22 +443,24 @@ func (c *conn) LocalAddr() net.Addr { return c.local }
 // RemoteAddr implements net.Conn.
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
 
-func (c *conn) until(t time.Time, s *stream, which *time.Time) error {
+func (c *conn) setDeadline(t time.Time, s *stream, deadline *time.Time) error {
 	c.host.network.mu.Lock()
 	defer c.host.network.mu.Unlock()
 	if c.closed {
-		return c.fault("set", net.ErrClosed)
+		return c.opError("set", net.ErrClosed)
 	}
-	*which = t
-	s.moved.Broadcast()
+	*deadline = t
+	s.changed.Broadcast()
 	return nil
 }
 
 // SetReadDeadline implements net.Conn.
-func (c *conn) SetReadDeadline(t time.Time) error { return c.until(t, c.in, &c.in.readBy) }
+func (c *conn) SetReadDeadline(t time.Time) error { return c.setDeadline(t, c.in, &c.in.readDeadline) }
 
 // SetWriteDeadline implements net.Conn.
-func (c *conn) SetWriteDeadline(t time.Time) error { return c.until(t, c.out, &c.out.writeBy) }
+func (c *conn) SetWriteDeadline(t time.Time) error {
+	return c.setDeadline(t, c.out, &c.out.writeDeadline)
+}
 
 // SetDeadline implements net.Conn.
 func (c *conn) SetDeadline(t time.Time) error {

@@ -44,7 +44,7 @@ func read(t *testing.T, c net.Conn, want string) {
 	}
 }
 
-func fails(t *testing.T, what string, err, want error) {
+func wantError(t *testing.T, what string, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {
 		t.Errorf("%s: %v, want %v", what, err, want)
@@ -60,19 +60,19 @@ func TestNetworkCarriesBytes(t *testing.T) {
 		write(t, here, "cd")
 		read(t, there, "abc")
 		read(t, there, "d")
-		if took := time.Since(began); took == 0 || took > 2*n.usual {
+		if took := time.Since(began); took == 0 || took > 2*n.baseDelay {
 			t.Errorf("that took %v", took)
 		}
-		big := bytes.Repeat([]byte("x"), 3*window)
+		big := bytes.Repeat([]byte("x"), 3*sendWindow)
 		go func() { _, _ = there.Write(big); _ = there.Close() }()
 		if got, err := io.ReadAll(here); err != nil || !bytes.Equal(got, big) {
 			t.Errorf("%d bytes of %d, %v", len(got), len(big), err)
 		}
 		_, err := here.Write([]byte("x"))
-		fails(t, "a write to nobody", err, syscall.EPIPE)
-		fails(t, "the first Close", here.Close(), nil)
+		wantError(t, "a write to nobody", err, syscall.EPIPE)
+		wantError(t, "the first Close", here.Close(), nil)
 		_, err = here.Read(big)
-		fails(t, "a read after Close", err, net.ErrClosed)
+		wantError(t, "a read after Close", err, net.ErrClosed)
 	})
 }
 
@@ -80,12 +80,12 @@ func TestCloseArrivesAfterACut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		here, there := connected(t, n)
-		n.Set("127.1.0.1", "127.1.0.2", Weather{Cut: true})
-		fails(t, "Close", here.Close(), nil)
-		time.AfterFunc(time.Second, func() { n.Set("127.1.0.1", "127.1.0.2", Weather{}) })
-		fails(t, "the deadline", there.SetReadDeadline(time.Now().Add(time.Minute)), nil)
+		n.SetLink("127.1.0.1", "127.1.0.2", LinkState{Cut: true})
+		wantError(t, "Close", here.Close(), nil)
+		time.AfterFunc(time.Second, func() { n.SetLink("127.1.0.1", "127.1.0.2", LinkState{}) })
+		wantError(t, "the deadline", there.SetReadDeadline(time.Now().Add(time.Minute)), nil)
 		_, err := there.Read(make([]byte, 1))
-		fails(t, "a read that waits while the cut heals", err, io.EOF)
+		wantError(t, "a read that waits while the cut heals", err, io.EOF)
 	})
 }
 
@@ -93,7 +93,7 @@ func TestNetworkIsCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		here, there := connected(t, n)
-		n.Set("127.1.0.1", "127.1.0.2", Weather{Cut: true})
+		n.SetLink("127.1.0.1", "127.1.0.2", LinkState{Cut: true})
 		write(t, here, "waits")
 		write(t, there, "arrives")
 		read(t, here, "arrives")
@@ -101,12 +101,12 @@ func TestNetworkIsCut(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := there.Read(make([]byte, 9))
-		fails(t, "a read of what waits", err, os.ErrDeadlineExceeded)
+		wantError(t, "a read of what waits", err, os.ErrDeadlineExceeded)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err = n.Host("127.1.0.1").DialContext(ctx, "tcp", "127.1.0.2:1")
-		fails(t, "a dial", err, os.ErrDeadlineExceeded)
-		time.AfterFunc(time.Second, func() { n.Set("127.1.0.1", "127.1.0.2", Weather{Delay: time.Second}) })
+		wantError(t, "a dial", err, os.ErrDeadlineExceeded)
+		time.AfterFunc(time.Second, func() { n.SetLink("127.1.0.1", "127.1.0.2", LinkState{Delay: time.Second}) })
 		if err := there.SetReadDeadline(time.Time{}); err != nil {
 			t.Fatal(err)
 		}
@@ -117,13 +117,13 @@ func TestNetworkIsCut(t *testing.T) {
 		if took := time.Since(began); took < time.Second {
 			t.Errorf("a slow way took %v", took)
 		}
-		n.Set("127.1.0.1", "127.1.0.2", Weather{Cut: true})
+		n.SetLink("127.1.0.1", "127.1.0.2", LinkState{Cut: true})
 		_, err = there.Read(make([]byte, 9))
-		fails(t, "a way that stays cut", err, syscall.ETIMEDOUT)
+		wantError(t, "a way that stays cut", err, syscall.ETIMEDOUT)
 	})
 }
 
-func TestKilledHostIsGone(t *testing.T) {
+func TestKilledHostIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		h := n.Host("127.1.0.2")
@@ -132,22 +132,22 @@ func TestKilledHostIsGone(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = h.Listen(t.Context(), "tcp", "127.1.0.2:1")
-		fails(t, "a second listener", err, syscall.EADDRINUSE)
+		wantError(t, "a second listener", err, syscall.EADDRINUSE)
 		c, err := n.Host("127.1.0.1").DialContext(t.Context(), "tcp", "127.1.0.2:1")
 		if err != nil {
 			t.Fatal(err)
 		}
 		time.AfterFunc(time.Second, h.Kill)
 		_, err = c.Read(make([]byte, 1))
-		fails(t, "a read", err, syscall.ECONNRESET)
+		wantError(t, "a read", err, syscall.ECONNRESET)
 		for range 2 {
 			_, err = l.Accept()
 		}
-		fails(t, "Accept", err, net.ErrClosed)
+		wantError(t, "Accept", err, net.ErrClosed)
 		_, err = h.DialContext(t.Context(), "tcp", "127.1.0.2:1")
-		fails(t, "a dial by the dead", err, syscall.ENETDOWN)
+		wantError(t, "a dial by the dead", err, syscall.ENETDOWN)
 		_, err = n.Host("127.1.0.1").DialContext(t.Context(), "tcp", "127.1.0.2:1")
-		fails(t, "a dial", err, syscall.ECONNREFUSED)
+		wantError(t, "a dial", err, syscall.ECONNREFUSED)
 		if _, err := n.Host("127.1.0.2").Listen(t.Context(), "tcp", "127.1.0.2:1"); err != nil {
 			t.Errorf("the next process cannot listen: %v", err)
 		}

@@ -16,7 +16,7 @@ import (
 // roles are the nodes of shard 1 that vote and that only read, as its Raft configuration has them.
 func (r *region) roles() (voters, readers []*Node) {
 	r.t.Helper()
-	report := r.report()
+	report := r.status()
 	for _, replica := range report.Groups[1].Replicas {
 		at := slices.IndexFunc(report.Nodes, func(n cluster.NodeReport) bool { return n.ID == replica.Node })
 		switch n := r.Members[r.NodeIndex(report.Nodes[at].Client)]; {
@@ -29,23 +29,23 @@ func (r *region) roles() (voters, readers []*Node) {
 	return voters, readers
 }
 
-// flat is all text of a reply.
-func flat(reply nodes.Reply) string {
+// flatten is all text of a reply.
+func flatten(reply nodes.Reply) string {
 	text := reply.Text
 	for _, e := range reply.Elements {
-		text += " " + flat(e)
+		text += " " + flatten(e)
 	}
 	return text
 }
 
-// readsFrom waits until a node returns a value to a READONLY connection.
-func (r *region) readsFrom(n *Node, key, want string) {
+// awaitRead waits until a node returns a value to a READONLY connection.
+func (r *region) awaitRead(n *Node, key, want string) {
 	r.t.Helper()
 	conn, err := r.Dial(n.index)
 	check(r.t, err)
 	defer func() { _ = conn.Close() }()
 	r.await(n.name()+" returns "+want, func() bool {
-		replies, err := conn.Do(commandPatience, []string{"READONLY"}, []string{"GET", key})
+		replies, err := conn.Do(commandTimeout, []string{"READONLY"}, []string{"GET", key})
 		return err == nil && replies[1].Text == want
 	})
 }
@@ -56,7 +56,7 @@ func newReaders(t *testing.T, directives ...string) (r *region, voters []*Node, 
 	r = newRegion(t, 5, 1)
 	zone := func(n *Node) int { return min(n.index, 3) }
 	for _, n := range r.Members {
-		n.more = append([]string{"--read-replicas", "1", "--cluster-zone", fmt.Sprint("zone-", zone(n)), "--replace-after", "3"}, directives...)
+		n.extraArgs = append([]string{"--read-replicas", "1", "--cluster-zone", fmt.Sprint("zone-", zone(n)), "--replace-after", "3"}, directives...)
 	}
 	r.start()
 	var readers []*Node
@@ -66,7 +66,7 @@ func newReaders(t *testing.T, directives ...string) (r *region, voters []*Node, 
 		for _, n := range slices.Concat(voters, readers) {
 			zones[zone(n)] = true
 		}
-		return r.report().Settled && len(voters) == 3 && len(readers) == 1 && len(zones) == 4
+		return r.status().Settled && len(voters) == 3 && len(readers) == 1 && len(zones) == 4
 	})
 	return r, voters, readers[0]
 }
@@ -74,18 +74,18 @@ func newReaders(t *testing.T, directives ...string) (r *region, voters []*Node, 
 // TestReadReplica: clients of Redis Cluster find a replica for reads and read from it. It is no part of a majority, and it is replaced when it
 // is lost, while the voters stay.
 func TestReadReplica(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r, voters, reader := newReaders(t, "--cluster-enabled", "yes")
-		r.must("OK", "SET", "k", "1")
-		r.readsFrom(reader, "k", "1")
+		r.expect("OK", "SET", "k", "1")
+		r.awaitRead(reader, "k", "1")
 		for _, subcommand := range []string{"SLOTS", "SHARDS", "NODES"} {
-			text := flat(r.ask("CLUSTER", subcommand))
+			text := flatten(r.mustDo("CLUSTER", subcommand))
 			_, line, listed := strings.Cut(text, reader.ip)
 			if line, _, _ = strings.Cut(line, "\n"); !listed || subcommand == "NODES" && !strings.Contains(line, "slave") {
 				t.Errorf("CLUSTER %s lacks %s as a replica: %s", subcommand, reader.ip, text)
 			}
 		}
-		leader := voters[slices.IndexFunc(voters, (*Node).Leads)]
+		leader := voters[slices.IndexFunc(voters, (*Node).IsLeader)]
 		shows := func(part string) {
 			t.Helper()
 			r.await("INFO has "+part, func() bool { return strings.Contains(leader.info("shard1"), part) })
@@ -94,14 +94,14 @@ func TestReadReplica(t *testing.T) {
 
 		// The leader and one voter are a majority of three, and would be none of four.
 		other := voters[slices.IndexFunc(voters, func(n *Node) bool { return n != leader })]
-		heal := r.ways(Weather{Cut: true}, r.between(leader.index, []int{reader.index, other.index}, true, true)...)
+		heal := r.setLinks(LinkState{Cut: true}, r.links(leader.index, []int{reader.index, other.index}, true, true)...)
 		begun := time.Now()
 		if _, err := leader.Command("SET", "k", "2"); err != nil || time.Since(begun) > time.Second {
 			t.Errorf("without the reader and a voter, a write takes %v: %v", time.Since(begun), err)
 		}
 		shows("read_replica_lag=1")
 		heal()
-		r.readsFrom(reader, "k", "2")
+		r.awaitRead(reader, "k", "2")
 
 		if reader.index == 0 { // the test asks the first node
 			r.Members[0], r.Members[1] = r.Members[1], r.Members[0]
@@ -113,16 +113,16 @@ func TestReadReplica(t *testing.T) {
 		r.await("another node reads", func() bool {
 			var now []*Node
 			if now, readers = r.roles(); len(now) != 3 || slices.ContainsFunc(now, func(n *Node) bool { return !slices.Contains(voters, n) }) {
-				t.Fatalf("the voters have changed: %+v", r.report().Groups[1])
+				t.Fatalf("the voters have changed: %+v", r.status().Groups[1])
 			}
-			return len(readers) == 1 && readers[0] != reader && r.report().Settled
+			return len(readers) == 1 && readers[0] != reader && r.status().Settled
 		})
-		r.readsFrom(readers[0], "k", "2")
+		r.awaitRead(readers[0], "k", "2")
 		shows("read_replicas=1")
 
 		r.call(http.MethodPut, "/v1/read-replicas", cluster.SetReadReplicas{}, nil)
 		r.await("the reader is removed", func() bool {
-			g := r.report().Groups[1]
+			g := r.status().Groups[1]
 			if g.Voters > 3 {
 				t.Fatalf("the reader votes: %+v", g)
 			}
@@ -135,31 +135,31 @@ func TestReadReplica(t *testing.T) {
 // no votes, and they take no writes when all voters are lost.
 func TestReadReplicaOfSentinel(t *testing.T) {
 	long.Test(t, "simulates five nodes once more")
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		r, voters, reader := newReaders(t)
-		r.must("OK", "SET", "k", "1")
-		r.readsFrom(reader, "k", "1")
-		if replicas := r.ask("SENTINEL", "REPLICAS", "mymaster"); len(replicas.Elements) != 3 || !strings.Contains(flat(replicas), "ip "+reader.ip+" ") {
-			t.Errorf("SENTINEL REPLICAS lacks %s: %s", reader.ip, flat(replicas))
+		r.expect("OK", "SET", "k", "1")
+		r.awaitRead(reader, "k", "1")
+		if replicas := r.mustDo("SENTINEL", "REPLICAS", "mymaster"); len(replicas.Elements) != 3 || !strings.Contains(flatten(replicas), "ip "+reader.ip+" ") {
+			t.Errorf("SENTINEL REPLICAS lacks %s: %s", reader.ip, flatten(replicas))
 		}
 		for range 3 {
-			r.must("OK", "SENTINEL", "FAILOVER", "mymaster")
+			r.expect("OK", "SENTINEL", "FAILOVER", "mymaster")
 			time.Sleep(2 * time.Second)
-			if _, readers := r.roles(); reader.Leads() || !slices.Equal(readers, []*Node{reader}) {
-				t.Fatalf("after a failover: %+v", r.report().Groups[1])
+			if _, readers := r.roles(); reader.IsLeader() || !slices.Equal(readers, []*Node{reader}) {
+				t.Fatalf("after a failover: %+v", r.status().Groups[1])
 			}
 		}
 		r.call(http.MethodPut, "/v1/read-replicas", cluster.SetReadReplicas{Replicas: 2}, nil)
 		r.await("of five replicas, three vote", func() bool {
 			now, readers := r.roles()
 			voters = now
-			return len(voters) == 3 && len(readers) == 2 && slices.Contains(readers, reader) && r.report().Settled
+			return len(voters) == 3 && len(readers) == 2 && slices.Contains(readers, reader) && r.status().Settled
 		})
 		for _, n := range voters {
 			n.Kill()
 		}
 		time.Sleep(20 * time.Second)
-		if _, err := reader.Command("SET", "k", "2"); err == nil || reader.Leads() {
+		if _, err := reader.Command("SET", "k", "2"); err == nil || reader.IsLeader() {
 			t.Errorf("without voters, the reader leads, or answers a write with %v", err)
 		}
 	})

@@ -17,10 +17,10 @@ import (
 	"github.com/larder-db/larder/integration/nodes"
 )
 
-// simulated runs a test in simulated time, from the present on.
-func simulated(t *testing.T, test func(t *testing.T)) {
+// simulate runs a test in simulated time, from the present on.
+func simulate(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
-	needsLocks(t)
+	requireSimulatedLocks(t)
 	present := time.Now()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(present))
@@ -45,18 +45,18 @@ type region struct {
 func newRegion(t *testing.T, count, shards int, directives ...string) *region {
 	t.Helper()
 	r := &region{newCluster(1, count, shards, t.TempDir()), t}
-	r.Net.usual, r.pace.syncs, r.pace.busy = 2*time.Millisecond, time.Millisecond, 0
+	r.Net.baseDelay, r.latency.maxSync, r.latency.busyOneIn = 2*time.Millisecond, time.Millisecond, 0
 	for _, n := range r.Members {
-		n.more = directives
+		n.extraArgs = directives
 	}
 	t.Cleanup(func() {
 		r.close()
-		if err := r.Fault(); err != nil {
+		if err := r.Err(); err != nil {
 			t.Error(err)
 		}
 		for _, n := range r.Members {
-			if text := n.said.String(); t.Failed() {
-				t.Logf("%s of %s:\n%s", n.name(), n.more, text[max(len(text)-3000, 0):])
+			if text := n.output.String(); t.Failed() {
+				t.Logf("%s of %s:\n%s", n.name(), n.extraArgs, text[max(len(text)-3000, 0):])
 			}
 		}
 	})
@@ -70,13 +70,13 @@ func (r *region) start() {
 		n.Start()
 	}
 	check(r.t, eventually("the cluster is not whole", func() error {
-		if err := r.Fault(); err != nil {
+		if err := r.Err(); err != nil {
 			r.t.Fatal(err)
 		}
-		if report, err := r.Members[0].report(); err == nil && len(report.Nodes) < len(r.Members) {
+		if report, err := r.Members[0].status(); err == nil && len(report.Nodes) < len(r.Members) {
 			return errors.New("nodes are missing")
 		}
-		return r.whole()
+		return r.checkHealthy()
 	}))
 }
 
@@ -91,14 +91,14 @@ func (r *region) kill() {
 func (r *region) wipe(directives ...string) {
 	for _, n := range r.Members {
 		n.Stop()
-		n.lives, n.disk, n.more = n.lives+1, newDisk(vfs.NewCrashableMem(), r.pace), directives
+		n.generation, n.disk, n.extraArgs = n.generation+1, newDisk(vfs.NewCrashableMem(), r.latency), directives
 	}
 }
 
-func (r *region) await(what string, is func() bool) {
+func (r *region) await(what string, done func() bool) {
 	r.t.Helper()
 	check(r.t, eventually("this has not happened", func() error {
-		if is() {
+		if done() {
 			return nil
 		}
 		return errors.New(what)
@@ -115,9 +115,9 @@ func (r *region) call(method, path string, body, out any) {
 	check(r.t, api.Call(ctx, method, path, body, out))
 }
 
-func (r *region) report() cluster.Report {
+func (r *region) status() cluster.Report {
 	r.t.Helper()
-	report, err := r.Members[0].report()
+	report, err := r.Members[0].status()
 	check(r.t, err)
 	return report
 }
@@ -151,7 +151,7 @@ func (c *regionClient) close() {
 
 // do sends a command to the first node, and again while it is redirected or is to be tried again.
 func (c *regionClient) do(args ...string) (nodes.Reply, error) {
-	for at, end := c.first, time.Now().Add(commandPatience); ; {
+	for at, end := c.first, time.Now().Add(commandTimeout); ; {
 		if c.conns[at] == nil {
 			conn, err := c.cluster.Dial(at)
 			if err != nil {
@@ -159,7 +159,7 @@ func (c *regionClient) do(args ...string) (nodes.Reply, error) {
 			}
 			c.conns[at] = conn
 		}
-		replies, err := c.conns[at].Do(commandPatience, args)
+		replies, err := c.conns[at].Do(commandTimeout, args)
 		if err != nil {
 			_ = c.conns[at].Close()
 			delete(c.conns, at)
@@ -187,7 +187,7 @@ func (r *region) do(args ...string) (nodes.Reply, error) {
 	return c.do(args...)
 }
 
-func (r *region) ask(args ...string) nodes.Reply {
+func (r *region) mustDo(args ...string) nodes.Reply {
 	r.t.Helper()
 	reply, err := r.do(args...)
 	if err != nil {
@@ -196,15 +196,15 @@ func (r *region) ask(args ...string) nodes.Reply {
 	return reply
 }
 
-func (r *region) must(want string, args ...string) {
+func (r *region) expect(want string, args ...string) {
 	r.t.Helper()
-	if got := r.ask(args...).Text; got != want {
+	if got := r.mustDo(args...).Text; got != want {
 		r.t.Fatalf("%q: %q, want %q", args, got, want)
 	}
 }
 
-// refuses wants an error with a code.
-func (r *region) refuses(code string, args ...string) {
+// expectError wants an error with a code.
+func (r *region) expectError(code string, args ...string) {
 	r.t.Helper()
 	if _, err := r.do(args...); !strings.HasPrefix(cmp.Or(err, errors.New("")).Error(), code+" ") {
 		r.t.Errorf("%q: %v, want %s", args, err, code)
@@ -215,7 +215,7 @@ func (r *region) refuses(code string, args ...string) {
 func (r *region) keys() (keys map[string]bool) {
 	r.t.Helper()
 	terms := func() (list []uint64) { // 0: no leader
-		for _, g := range r.report().Groups {
+		for _, g := range r.status().Groups {
 			list = append(list, g.Term)
 		}
 		return list

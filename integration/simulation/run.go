@@ -81,7 +81,7 @@ func (r *Run) Do(t *testing.T) *Result {
 			c.useLeaseReads(r.Seed)
 		}
 		out.History, out.Err = r.run(c, steps)
-		out.Err = errors.Join(out.Err, c.Fault())
+		out.Err = errors.Join(out.Err, c.Err())
 	})
 	out.Verdict = out.History.Check()
 	if testing.Verbose() {
@@ -107,7 +107,7 @@ func (r *Run) Do(t *testing.T) *Result {
 
 // storeFailed returns whether a store has failed for good. Calls that waited for its goroutines are left behind then, since the process is to end.
 func (c *Cluster) storeFailed() bool {
-	return slices.ContainsFunc(c.Members, func(n *Node) bool { return strings.Contains(n.said.String(), "store failed: the process should end") })
+	return slices.ContainsFunc(c.Members, func(n *Node) bool { return strings.Contains(n.output.String(), "store failed: the process should end") })
 }
 
 // run founds the cluster, carries out the plan while clients work, heals all, and reads what is there.
@@ -115,11 +115,11 @@ func (r *Run) run(c *Cluster, steps []history.Step) (*history.History, error) {
 	h := history.New()
 	for _, n := range c.Members {
 		if r.Backups > 0 {
-			n.more = r.backupArguments()
+			n.extraArgs = r.backupArguments()
 		}
 		n.Start()
 	}
-	if err := c.AwaitWhole(); err != nil {
+	if err := c.AwaitHealthy(); err != nil {
 		return h, err
 	}
 	w := &history.Workload{System: c, Clients: clients, Readers: r.Count, Seed: r.Seed, Timeout: patience, Pause: clientPause,
@@ -160,11 +160,11 @@ func (r *Run) recover(c *Cluster, w *history.Workload) error {
 			return err
 		}
 	}
-	if err := c.AwaitWhole(); err != nil {
+	if err := c.AwaitHealthy(); err != nil {
 		return err
 	}
 	if c.damaged != nil {
-		if err := c.awaitIntact(wholePatience); err != nil {
+		if err := c.awaitIntact(recoveryTimeout); err != nil {
 			return err
 		}
 	}
@@ -214,9 +214,9 @@ func (c *Cluster) carryOut(h *history.History, steps []history.Step, length time
 		a, f := active{ends: s.At + s.Duration, event: history.Event{From: h.Now(), Description: s.Fault}}, byName[s.Fault]
 		if f.order != nil {
 			a.order = make(chan error, 1)
-			go func() { a.order <- f.order(c, s, draw(s)) }()
+			go func() { a.order <- f.order(c, s, stepRand(s)) }()
 		} else {
-			a.event.Description, a.undo = f.do(c, s, draw(s))
+			a.event.Description, a.undo = f.do(c, s, stepRand(s))
 		}
 		under = append(under, a)
 	}
@@ -230,7 +230,7 @@ func (r *Run) keep(out *Result, steps []history.Step, c *Cluster) error {
 	}
 	err := os.WriteFile(filepath.Join(r.Keep, "plan.txt"), []byte(r.describe(steps)+fmt.Sprintf("\n%v\n", out.Err)), 0o644)
 	for _, n := range c.Members {
-		err = errors.Join(err, os.WriteFile(filepath.Join(r.Keep, n.name()+".log"), []byte(n.said.String()), 0o644))
+		err = errors.Join(err, os.WriteFile(filepath.Join(r.Keep, n.name()+".log"), []byte(n.output.String()), 0o644))
 	}
 	return err
 }

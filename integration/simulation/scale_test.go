@@ -25,7 +25,7 @@ import (
 //
 //	LARDER_SCALE="50/250 200/1000" go test -tags lockorder -run '^TestScale$' -v -timeout 0 ./integration/simulation
 func TestScale(t *testing.T) {
-	needsLocks(t)
+	requireSimulatedLocks(t)
 	sizes := strings.Fields(os.Getenv("LARDER_SCALE"))
 	if len(sizes) == 0 {
 		long.Test(t, "has 12 nodes and 60 shards")
@@ -57,9 +57,9 @@ type scale struct {
 }
 
 func (s *scale) run() {
-	s.pace.syncs, s.pace.busy, s.Net.usual = time.Millisecond, 0, time.Millisecond
+	s.latency.maxSync, s.latency.busyOneIn, s.Net.baseDelay = time.Millisecond, 0, time.Millisecond
 	for i, n := range s.Members {
-		n.more = []string{"--cluster-zone", fmt.Sprint("zone", i%zones), "--maxmemory", "1gb"}
+		n.extraArgs = []string{"--cluster-zone", fmt.Sprint("zone", i%zones), "--maxmemory", "1gb"}
 	}
 	founders, last := s.Members[:len(s.Members)-1], s.Members[len(s.Members)-1]
 	s.measure("founding", func() {
@@ -92,7 +92,7 @@ func (s *scale) run() {
 	})
 	s.measure("all replicas are replaced", func() { s.await("the other zones have all replicas", isSettled(left)) })
 	s.checkBalance()
-	if err := s.Fault(); err != nil {
+	if err := s.Err(); err != nil {
 		s.t.Error(err)
 	}
 }
@@ -119,8 +119,8 @@ func isSettled(up int) func(*cluster.Document) bool {
 	}
 }
 
-// document is the newest one; nil: the first node does not answer.
-func (s *scale) document() *cluster.Document {
+// metadata is the newest one; nil: the first node does not answer.
+func (s *scale) metadata() *cluster.Document {
 	d := new(cluster.Document)
 	if s.Members[0].call(http.MethodGet, "/v1/document", nil, d) != nil {
 		return nil
@@ -128,14 +128,14 @@ func (s *scale) document() *cluster.Document {
 	return d
 }
 
-func (s *scale) await(what string, is func(*cluster.Document) bool) {
+func (s *scale) await(what string, done func(*cluster.Document) bool) {
 	for deadline := time.Now().Add(10 * time.Minute); ; time.Sleep(250 * time.Millisecond) {
-		d := s.document()
-		if d != nil && is(d) {
+		d := s.metadata()
+		if d != nil && done(d) {
 			return
 		}
 		if time.Now().After(deadline) {
-			s.t.Fatalf("not in ten minutes: %s\n%s", what, s.Members[0].said.String())
+			s.t.Fatalf("not in ten minutes: %s\n%s", what, s.Members[0].output.String())
 		}
 	}
 }
@@ -143,23 +143,23 @@ func (s *scale) await(what string, is func(*cluster.Document) bool) {
 // measure logs how long a step takes in simulated time, its traffic, and the processor time of all nodes.
 func (s *scale) measure(what string, step func()) {
 	version := func() uint64 {
-		if d := s.document(); d != nil {
+		if d := s.metadata(); d != nil {
 			return d.Version
 		}
 		return 0
 	}
-	first, begun, used := version(), time.Now(), processorTime()
+	first, begun, used := version(), time.Now(), cpuTime()
 	messages, bytes := s.Net.Traffic()
 	step()
 	took := time.Since(begun)
 	laterMessages, laterBytes := s.Net.Traffic()
 	nodeSeconds := took.Seconds() * float64(len(s.Members)-1)
 	s.t.Logf("%s: %.1f s, %d versions; for each node and second %.0f messages, %.1f kB, %.1f ms of processor time", what, took.Seconds(), version()-first,
-		float64(laterMessages-messages)/nodeSeconds, float64(laterBytes-bytes)/1e3/nodeSeconds, (processorTime()-used).Seconds()*1e3/nodeSeconds)
+		float64(laterMessages-messages)/nodeSeconds, float64(laterBytes-bytes)/1e3/nodeSeconds, (cpuTime()-used).Seconds()*1e3/nodeSeconds)
 }
 
-// processorTime is real, also in a bubble.
-func processorTime() time.Duration {
+// cpuTime is real, also in a bubble.
+func cpuTime() time.Duration {
 	var usage syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // it fails for wrong arguments alone
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
@@ -167,7 +167,7 @@ func processorTime() time.Duration {
 
 // checkBalance compares the slots that nodes hold and lead with the average. Shards are not split, so a node may be one shard above it.
 func (s *scale) checkBalance() {
-	d := s.document()
+	d := s.metadata()
 	if d == nil {
 		s.t.Fatal("the first node does not answer")
 	}
@@ -179,16 +179,16 @@ func (s *scale) checkBalance() {
 		}
 	}
 	oneShard, average := float64(cluster.Slots/len(d.Shards)+1), float64(cluster.Slots)/float64(len(held))
-	mostHeld, mostLed := float64(slices.Max(slices.Collect(maps.Values(held)))), float64(slices.Max(slices.Collect(maps.Values(led))))
-	s.t.Logf("the fullest of %d nodes holds %.2f and leads %.2f times the average of slots", len(held), mostHeld/average/3, mostLed/average)
-	if mostHeld > 1.1*3*average+oneShard || mostLed > 1.1*average+oneShard {
+	maxHeld, maxLed := float64(slices.Max(slices.Collect(maps.Values(held)))), float64(slices.Max(slices.Collect(maps.Values(led))))
+	s.t.Logf("the fullest of %d nodes holds %.2f and leads %.2f times the average of slots", len(held), maxHeld/average/3, maxLed/average)
+	if maxHeld > 1.1*3*average+oneShard || maxLed > 1.1*average+oneShard {
 		s.t.Error("the slots are not balanced")
 	}
 }
 
 // logSizes logs the memory of a node, and what clients and nodes receive that grows with the cluster.
 func (s *scale) logSizes(count int) {
-	text, err := s.document().Encode()
+	text, err := s.metadata().Encode()
 	if err != nil {
 		s.t.Fatal(err)
 	}

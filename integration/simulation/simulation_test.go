@@ -21,7 +21,7 @@ import (
 func TestMain(m *testing.M) {
 	lock.Simulate()
 	if long.All() || os.Getenv("LARDER_SIMULATION_TIME") != "" {
-		if err := HoldUpRaft(); err != nil {
+		if err := DelayRaft(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -62,7 +62,7 @@ func firstSeed(t *testing.T) uint64 {
 	return seed
 }
 
-func needsLocks(t *testing.T) {
+func requireSimulatedLocks(t *testing.T) {
 	t.Helper()
 	if !lock.Checked {
 		t.Skip("simulated time stands still while a lock is waited for, but with the build tag lockorder")
@@ -87,7 +87,7 @@ func one(t *testing.T, seed uint64, wide bool) (well bool) {
 // TestSimulatedHistories runs histories with new seeds for a minute, or with two fixed seeds in make test. LARDER_SIMULATION_SEED repeats
 // the plan of one that failed.
 func TestSimulatedHistories(t *testing.T) {
-	needsLocks(t)
+	requireSimulatedLocks(t)
 	if !long.All() && os.Getenv("LARDER_SIMULATION_SEED") == "" {
 		one(t, 1, false) // with lease reads
 		one(t, 2, false)
@@ -109,7 +109,7 @@ func TestSimulate(t *testing.T) {
 	if err != nil {
 		t.Skip("make simulate T=8h runs it")
 	}
-	needsLocks(t)
+	requireSimulatedLocks(t)
 	first, began := firstSeed(t), time.Now()
 	fmt.Printf("SEED=%d\n", first)
 	var begun, done, wrong atomic.Uint64

@@ -21,31 +21,31 @@ import (
 )
 
 // newSource starts a cluster that keeps its log in a new folder, and waits for its first backup.
-func newSource(t *testing.T, count, shards int, directives ...string) (r *region, place string) {
+func newSource(t *testing.T, count, shards int, directives ...string) (r *region, location string) {
 	t.Helper()
-	place = t.TempDir()
-	r = newRegion(t, count, shards, append([]string{"--backup-to", place, "--backup-log-interval", "1"}, directives...)...)
+	location = t.TempDir()
+	r = newRegion(t, count, shards, append([]string{"--backup-to", location, "--backup-log-interval", "1"}, directives...)...)
 	r.start()
 	r.awaitBackup(time.Time{})
-	return r, place
+	return r, location
 }
 
 // awaitBackup waits for a backup that was begun at a time or later.
 func (r *region) awaitBackup(since time.Time) {
 	r.t.Helper()
 	r.await("a backup", func() bool {
-		b := r.report().Backups
+		b := r.status().Backups
 		return b != nil && b.LastOK > 0 && b.LastOK >= since.UnixMilli()
 	})
 }
 
-func (r *region) moment() int64 { return standbyMoment(new(r.report())) }
+func (r *region) standbyTime() int64 { return standbyTime(new(r.status())) }
 
 // catchUp waits until a standby cluster has all that its source has now.
 func (r *region) catchUp() {
 	r.t.Helper()
 	now := time.Now().UnixMilli()
-	r.await("the standby catches up", func() bool { return r.moment() > now })
+	r.await("the standby catches up", func() bool { return r.standbyTime() > now })
 }
 
 func (r *region) promote(force bool) (p cluster.Promotion) {
@@ -78,8 +78,8 @@ type loadWrite struct {
 	sent, answered int64 // Unix milliseconds; answered is 0 if the outcome is unknown
 }
 
-// load writes until stop is called, with commands that the log has under different names.
-func (r *region) load() (stop func() []loadWrite) {
+// startWriters writes until stop is called, with commands that the log has under different names.
+func (r *region) startWriters() (stop func() []loadWrite) {
 	var writers sync.WaitGroup
 	done := make(chan struct{})
 	lists := make([][]loadWrite, 3)
@@ -115,14 +115,14 @@ func (r *region) load() (stop func() []loadWrite) {
 // exactly the writes after the moment of the promotion. The old cluster comes back, the diff lists exactly the keys that only it has, and it
 // becomes the standby of the new one.
 func TestRegionIsLost(t *testing.T) {
-	simulated(t, func(t *testing.T) {
-		old, oldPlace := newSource(t, 3, 2)
-		stop := old.load()
-		newPlace := t.TempDir()
-		standby := newRegion(t, 3, 2, "--follow-from", oldPlace, "--backup-to", newPlace, "--backup-log-interval", "1")
+	simulate(t, func(t *testing.T) {
+		old, oldLocation := newSource(t, 3, 2)
+		stop := old.startWriters()
+		newLocation := t.TempDir()
+		standby := newRegion(t, 3, 2, "--follow-from", oldLocation, "--backup-to", newLocation, "--backup-log-interval", "1")
 		standby.start()
 		standby.catchUp()
-		last := old.nextMark(oldPlace)
+		last := old.awaitRestorePoint(oldLocation)
 		time.Sleep(400 * time.Millisecond) // so that writes are lost
 		old.kill()
 		writes := stop()
@@ -144,26 +144,26 @@ func TestRegionIsLost(t *testing.T) {
 		if lost == 0 || len(kept) == 0 {
 			t.Fatalf("%d writes are there and %d are lost: the test needs both", len(kept), lost)
 		}
-		standby.must("OK", "SET", "after", "1")
+		standby.expect("OK", "SET", "after", "1")
 
 		old.start()
-		old.nextMark(oldPlace) // the rest of its log is stored
+		old.awaitRestorePoint(oldLocation) // the rest of its log is stored
 		only := old.keys()
 		maps.DeleteFunc(only, func(key string, _ bool) bool { return kept[key] })
-		changes, gaps := diff(t, oldPlace, p.Moment)
+		changes, gaps := diff(t, oldLocation, p.Moment)
 		if got, want := slices.Sorted(maps.Keys(changes)), slices.Sorted(maps.Keys(only)); !slices.Equal(got, want) || len(want) < lost || len(gaps) > 0 {
 			t.Errorf("%d writes are lost. The diff has the gaps %v and lists\n%v\nOnly the old cluster has\n%v", lost, gaps, got, want)
 		}
 
 		standby.awaitBackup(begun)
-		old.wipe("--follow-from", newPlace)
+		old.wipe("--follow-from", newLocation)
 		old.start()
-		standby.must("OK", "SET", "later", "1")
+		standby.expect("OK", "SET", "later", "1")
 		old.catchUp()
 		if got, want := old.keys(), standby.keys(); !maps.Equal(got, want) || !got["after"] || !got["later"] {
 			t.Errorf("the old cluster has %d keys, and the one that it follows %d", len(got), len(want))
 		}
-		old.refuses("READONLY", "SET", "later", "2")
+		old.expectError("READONLY", "SET", "later", "2")
 	})
 }
 
@@ -171,15 +171,15 @@ func TestRegionIsLost(t *testing.T) {
 // left out.
 func TestStandbyLosesNodes(t *testing.T) {
 	long.Test(t, "simulates half a minute of two clusters under load")
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		source, place := newSource(t, 1, 3)
-		stop := source.load()
+		stop := source.startWriters()
 		standby := newRegion(t, 3, 3, "--follow-from", place, "--replace-after", "0")
 		standby.start()
 		for i := range 6 {
 			n := standby.Members[i%3]
 			time.Sleep(time.Duration(i) * 170 * time.Millisecond)
-			n.lose(50, uint64(i))
+			n.crash(50, uint64(i))
 			time.Sleep(2 * time.Second)
 			standby.start()
 		}
@@ -199,14 +199,14 @@ func TestStandbyLosesNodes(t *testing.T) {
 	})
 }
 
-// nextMark waits until the cluster has stored a complete mark that is later than now, and returns its time.
-func (r *region) nextMark(dir string) (moment int64) {
+// awaitRestorePoint waits until the cluster has stored a complete mark that is later than now, and returns its time.
+func (r *region) awaitRestorePoint(dir string) (moment int64) {
 	r.t.Helper()
 	bucket, err := backup.At(dir, func() uint64 { return 0 })
 	check(r.t, err)
 	place, err := backup.Open(r.t.Context(), bucket)
 	check(r.t, err)
-	id, now := r.report().ClusterID, time.Now()
+	id, now := r.status().ClusterID, time.Now()
 	r.await("a complete mark", func() bool {
 		m, err := place.Complete(r.t.Context(), id, now, time.Now())
 		if check(r.t, err); m != nil {
@@ -217,21 +217,21 @@ func (r *region) nextMark(dir string) (moment int64) {
 	return moment
 }
 
-// nextMarkWithin is nextMark with a limit in simulated time.
-func (r *region) nextMarkWithin(dir string, limit time.Duration) {
+// awaitRestorePointWithin is awaitRestorePoint with a limit in simulated time.
+func (r *region) awaitRestorePointWithin(dir string, limit time.Duration) {
 	r.t.Helper()
 	begun := time.Now()
-	r.nextMark(dir)
+	r.awaitRestorePoint(dir)
 	if took := time.Since(begun); took > limit {
 		r.t.Fatalf("the next mark is stored after %v", took)
 	}
 }
 
-// TestMarksGoOnSoonAfterAFailure: one mark that cannot be stored, as when two leaders choose the same name, holds up standbys for seconds only.
-func TestMarksGoOnSoonAfterAFailure(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+// TestRestorePointsResumeAfterAFailure: one mark that cannot be stored, as when two leaders choose the same name, holds up standbys for seconds only.
+func TestRestorePointsResumeAfterAFailure(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		source, place := newSource(t, 1, 1)
-		source.nextMark(place)
+		source.awaitRestorePoint(place)
 		folders, err := filepath.Glob(filepath.Join(place, "*", "standby"))
 		if err != nil || len(folders) != 1 {
 			t.Fatal(folders, err)
@@ -239,24 +239,24 @@ func TestMarksGoOnSoonAfterAFailure(t *testing.T) {
 		marks, aside := folders[0], filepath.Join(t.TempDir(), "standby")
 		check(t, errors.Join(os.Rename(marks, aside), os.WriteFile(marks, nil, 0o644)))
 		source.await("a mark fails", func() bool {
-			return strings.Contains(source.Members[0].said.String(), "cannot store a complete restore point")
+			return strings.Contains(source.Members[0].output.String(), "cannot store a complete restore point")
 		})
 		check(t, errors.Join(os.Remove(marks), os.Rename(aside, marks)))
-		source.nextMarkWithin(place, 5*time.Second)
+		source.awaitRestorePointWithin(place, 5*time.Second)
 	})
 }
 
-// TestMarksGoOnWithoutAnAnswer: a node that does not answer the question for its status holds up standbys for seconds only.
-func TestMarksGoOnWithoutAnAnswer(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+// TestRestorePointsResumeWithAnUnresponsiveNode: a node that does not answer the question for its status holds up standbys for seconds only.
+func TestRestorePointsResumeWithAnUnresponsiveNode(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		source, place := newSource(t, 3, 1)
 		for i := range 4 { // at several moments of a round
-			source.nextMark(place)
+			source.awaitRestorePoint(place)
 			time.Sleep(time.Duration(i) * 250 * time.Millisecond)
-			undo := source.ways(Weather{Delay: time.Minute}, source.between(2, []int{0, 1}, true, false)...)
+			undo := source.setLinks(LinkState{Delay: time.Minute}, source.links(2, []int{0, 1}, true, false)...)
 			time.Sleep(1500 * time.Millisecond)
 			undo() // what was sent meanwhile stays late
-			source.nextMarkWithin(place, 30*time.Second)
+			source.awaitRestorePointWithin(place, 30*time.Second)
 		}
 	})
 }
@@ -264,48 +264,48 @@ func TestMarksGoOnWithoutAnAnswer(t *testing.T) {
 // TestStandbyHasTheStateOfItsSource: commands that depend on chance, functions, and times to live that the source extends while the standby is
 // delayed. A promotion within follow-delay undoes a FLUSHALL.
 func TestStandbyHasTheStateOfItsSource(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		const delay = 6 * time.Second
 		source, place := newSource(t, 1, 1)
-		source.must("9", "SADD", "set", "1", "2", "3", "4", "5", "6", "7", "8", "9")
-		source.ask("SPOP", "set", "4")
-		source.must("l", "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='f', callback=function() return 7 end, flags={'no-writes'}}")
-		source.must("OK", "SET", "extended", "1", "PX", "3000")
-		source.must("OK", "SET", "short", "1", "PX", "100")
+		source.expect("9", "SADD", "set", "1", "2", "3", "4", "5", "6", "7", "8", "9")
+		source.mustDo("SPOP", "set", "4")
+		source.expect("l", "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='f', callback=function() return 7 end, flags={'no-writes'}}")
+		source.expect("OK", "SET", "extended", "1", "PX", "3000")
+		source.expect("OK", "SET", "short", "1", "PX", "100")
 		time.Sleep(2 * time.Second)
-		source.must("1", "PERSIST", "extended")
+		source.expect("1", "PERSIST", "extended")
 		begun := time.Now()
 		source.call(http.MethodPost, "/v1/backups", nil, nil)
 		source.awaitBackup(begun)
 
 		standby := newRegion(t, 1, 1, "--follow-from", place, "--follow-delay", strconv.Itoa(int(delay.Seconds())))
 		standby.start()
-		standby.must("0", "DBSIZE") // the newest backup is too young
+		standby.expect("0", "DBSIZE") // the newest backup is too young
 		standby.catchUp()
-		if age := time.Since(time.UnixMilli(standby.moment())); age < delay || standby.info("standby_late_seconds") > "3" {
+		if age := time.Since(time.UnixMilli(standby.standbyTime())); age < delay || standby.info("standby_late_seconds") > "3" {
 			t.Errorf("the standby is %v behind, and %s s late", age, standby.info("standby_late_seconds"))
 		}
-		standby.must(source.ask("DEBUG", "DIGEST").Text, "DEBUG", "DIGEST")
-		standby.must("1", "GET", "extended") // its first deadline had passed here when PERSIST arrived
-		standby.must("7", "FCALL_RO", "f", "0")
+		standby.expect(source.mustDo("DEBUG", "DIGEST").Text, "DEBUG", "DIGEST")
+		standby.expect("1", "GET", "extended") // its first deadline had passed here when PERSIST arrived
+		standby.expect("7", "FCALL_RO", "f", "0")
 		for _, refused := range []string{"SET a 2", "FLUSHALL", "IMPORT.SET larder:import{3560} x", "FUNCTION FLUSH", "EVAL return(redis.call('del',KEYS[1])) 1 set", "BLPOP list 0"} {
-			standby.refuses("READONLY", strings.Fields(refused)...)
+			standby.expectError("READONLY", strings.Fields(refused)...)
 		}
-		standby.must("OK", "ACL", "SETUSER", "reader", "on", "nopass")
+		standby.expect("OK", "ACL", "SETUSER", "reader", "on", "nopass")
 
-		source.must("OK", "FUNCTION", "FLUSH")
-		source.must("OK", "FLUSHALL")
-		source.nextMark(place)
+		source.expect("OK", "FUNCTION", "FLUSH")
+		source.expect("OK", "FLUSHALL")
+		source.awaitRestorePoint(place)
 		p := standby.promote(false)
-		standby.must("5", "SCARD", "set")
+		standby.expect("5", "SCARD", "set")
 		if changes, _ := diff(t, place, p.Moment); !maps.Equal(changes, map[string]string{"all keys": "FLUSHALL", "functions": "FUNCTION FLUSH"}) {
 			t.Errorf("the diff has %v", changes)
 		}
 		if again := standby.promote(false); again != p {
 			t.Errorf("the second promotion is %+v, the first one %+v", again, p)
 		}
-		standby.must("OK", "SET", "short", "1", "PX", "1")
-		standby.await("keys expire again", func() bool { return standby.ask("DBSIZE").Text == "2" })
+		standby.expect("OK", "SET", "short", "1", "PX", "1")
+		standby.await("keys expire again", func() bool { return standby.mustDo("DBSIZE").Text == "2" })
 	})
 }
 
@@ -313,13 +313,13 @@ func TestStandbyHasTheStateOfItsSource(t *testing.T) {
 func (r *region) migrate(from, to uint32, slots ...cluster.Range) {
 	r.t.Helper()
 	r.call(http.MethodPost, "/v1/migrations", cluster.MigrateSlots{From: from, To: to, Slots: slots}, nil)
-	r.await("the migration ends", func() bool { return len(r.report().Migrations) == 0 })
+	r.await("the migration ends", func() bool { return len(r.status().Migrations) == 0 })
 }
 
 // slotMap is the slots by shard.
 func (r *region) slotMap() string {
 	var text strings.Builder
-	for _, g := range r.report().Groups {
+	for _, g := range r.status().Groups {
 		fmt.Fprintln(&text, g.Group, g.Slots)
 	}
 	return text.String()
@@ -328,7 +328,7 @@ func (r *region) slotMap() string {
 // TestStandbyFollowsShards: the source founds a shard and moves slots there. While the standby is down, it also empties a shard and removes it.
 func TestStandbyFollowsShards(t *testing.T) {
 	long.Test(t, "simulates several migrations")
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		source, place := newSource(t, 1, 2)
 		standby := newRegion(t, 1, 2, "--follow-from", place)
 		standby.start()
@@ -339,37 +339,37 @@ func TestStandbyFollowsShards(t *testing.T) {
 			if got, want := standby.keys(), source.keys(); !maps.Equal(got, want) {
 				t.Fatalf("the standby has %v, the source %v", got, want)
 			}
-			standby.must("1", "GET", "a")
-			standby.must("1", "GET", "b")
+			standby.expect("1", "GET", "a")
+			standby.expect("1", "GET", "b")
 		}
-		source.must("OK", "SET", "a", "1") // in shard 2
-		source.must("OK", "SET", "b", "1") // in shard 1
+		source.expect("OK", "SET", "a", "1") // in shard 2
+		source.expect("OK", "SET", "b", "1") // in shard 1
 		source.call(http.MethodPost, "/v1/shards", cluster.AddShards{Count: 1}, nil)
-		source.await("the new shard is founded", func() bool { return source.report().Settled })
+		source.await("the new shard is founded", func() bool { return source.status().Settled })
 		for _, slot := range []uint16{keyspace.Slot([]byte("b")), keyspace.FollowSlot()} { // the second one has a shard's position in it
 			source.migrate(1+uint32(slot/(keyspace.SlotCount/2)), 3, cluster.Range{From: slot, To: slot})
 		}
 		same()
 
 		standby.kill()
-		source.migrate(2, 3, source.report().Groups[2].Slots...)
+		source.migrate(2, 3, source.status().Groups[2].Slots...)
 		source.call(http.MethodDelete, "/v1/shards/2", nil, nil)
-		source.nextMark(place)
+		source.awaitRestorePoint(place)
 		standby.start()
 		same()
 
 		p := standby.promote(false)
-		standby.must("OK", "SET", "a", "2")
-		source.must("OK", "SET", "b", "2") // in a shard that no backup has
-		source.nextMark(place)
+		standby.expect("OK", "SET", "a", "2")
+		source.expect("OK", "SET", "b", "2") // in a shard that no backup has
+		source.awaitRestorePoint(place)
 		if changes, gaps := diff(t, place, p.Moment); !maps.Equal(changes, map[string]string{"b": "SET"}) || len(gaps) > 0 {
 			t.Errorf("the diff has %v, and the gaps %v", changes, gaps)
 		}
 	})
 }
 
-// stretches lists the objects with the log of a shard, the oldest first.
-func stretches(t *testing.T, place string, shard int) []string {
+// logChunks lists the objects with the log of a shard, the oldest first.
+func logChunks(t *testing.T, place string, shard int) []string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(place, "*", "log", fmt.Sprint("shard-", shard), "0*"))
 	if check(t, err); len(names) == 0 {
@@ -378,29 +378,29 @@ func stretches(t *testing.T, place string, shard int) []string {
 	return names
 }
 
-// TestStandbyStaysAtOneMoment: the log of one shard cannot be followed, so the other shard must not run away from it. If the log has a hole, no
+// TestStandbyShardsStayAtOnePointInTime: the log of one shard cannot be followed, so the other shard must not run away from it. If the log has a hole, no
 // shard moves, and the promotion is exact. If an object is damaged, the shards are one mark apart, and a forced promotion names the earlier one.
-func TestStandbyStaysAtOneMoment(t *testing.T) {
+func TestStandbyShardsStayAtOnePointInTime(t *testing.T) {
 	long.Test(t, "simulates two clusters for each fault")
 	for fault, forced := range map[string]bool{"hole": false, "damage": true} {
 		t.Run(fault, func(t *testing.T) {
-			simulated(t, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
 				source, place := newSource(t, 1, 2)
 				standby := newRegion(t, 1, 2, "--follow-from", place)
 				standby.start()
 				both := func(value string) {
-					source.must("OK", "SET", "a", value) // in shard 2
-					source.must("OK", "SET", "b", value) // in shard 1
+					source.expect("OK", "SET", "a", value) // in shard 2
+					source.expect("OK", "SET", "b", value) // in shard 1
 				}
 				both("1")
 				standby.catchUp()
 				standby.kill()
 				before := time.Now().UnixMilli()
 				both("2")
-				source.nextMark(place)
-				names := stretches(t, place, 2)
+				source.awaitRestorePoint(place)
+				names := logChunks(t, place, 2)
 				both("3")
-				source.nextMark(place)
+				source.awaitRestorePoint(place)
 				victim := names[len(names)-1]
 				whole, err := os.ReadFile(victim)
 				check(t, err)
@@ -412,10 +412,10 @@ func TestStandbyStaysAtOneMoment(t *testing.T) {
 				standby.start()
 				standby.await("INFO has the reason", func() bool { return strings.Contains(standby.info("standby_last_error"), "shard") })
 				both("4")
-				source.nextMark(place)
-				time.Sleep(3 * followLook)
-				standby.must("1", "GET", "a")
-				standby.must(map[bool]string{false: "1", true: "3"}[forced], "GET", "b")
+				source.awaitRestorePoint(place)
+				time.Sleep(3 * standbyPollInterval)
+				standby.expect("1", "GET", "a")
+				standby.expect(map[bool]string{false: "1", true: "3"}[forced], "GET", "b")
 
 				p := standby.promote(forced)
 				if p.Force != forced || p.Moment > before {
@@ -426,35 +426,35 @@ func TestStandbyStaysAtOneMoment(t *testing.T) {
 						t.Errorf("the diff has the gaps %v", gaps)
 					}
 				}
-				standby.must("OK", "SET", "a", "5")
-				standby.must("OK", "SET", "b", "5")
+				standby.expect("OK", "SET", "a", "5")
+				standby.expect("OK", "SET", "b", "5")
 			})
 		})
 	}
 }
 
-// followLook is how often a standby looks for a mark.
-const followLook = time.Second
+// standbyPollInterval is how often a standby looks for a mark.
+const standbyPollInterval = time.Second
 
 // TestStandbyOfRestoredSource: a restored cluster is a new one. The standby of the old one reports that it gets no marks, and a new standby
 // follows the restored one once follow-from names it.
 func TestStandbyOfRestoredSource(t *testing.T) {
 	long.Test(t, "simulates five minutes")
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		source, place := newSource(t, 1, 2)
 		standby := newRegion(t, 1, 2, "--follow-from", place)
 		standby.start()
-		source.must("OK", "SET", "a", "1")
+		source.expect("OK", "SET", "a", "1")
 		standby.catchUp()
-		source.wipe("--restore-from", place+"#"+source.report().ClusterID, "--backup-to", place, "--backup-log-interval", "1")
+		source.wipe("--restore-from", place+"#"+source.status().ClusterID, "--backup-to", place, "--backup-log-interval", "1")
 		source.start()
 		source.awaitBackup(time.Time{})
-		source.must("OK", "SET", "b", "1")
-		id := source.report().ClusterID
+		source.expect("OK", "SET", "b", "1")
+		id := source.status().ClusterID
 
 		time.Sleep(5 * time.Minute)
 		standby.await("INFO has the reason", func() bool { return strings.Contains(standby.info("standby_last_error"), "restored as a new cluster") })
-		standby.must("0", "EXISTS", "b")
+		standby.expect("0", "EXISTS", "b")
 		standby.wipe("--follow-from", place)
 		n := standby.Members[0]
 		_, err := (&process{node: n, host: standby.Net.Host(n.ip), disk: n.disk}).start(t.Context())
@@ -464,8 +464,8 @@ func TestStandbyOfRestoredSource(t *testing.T) {
 		standby.wipe("--follow-from", place+"#"+id[:8])
 		standby.start()
 		standby.catchUp()
-		standby.must("1", "GET", "a")
-		standby.must("1", "GET", "b")
+		standby.expect("1", "GET", "a")
+		standby.expect("1", "GET", "b")
 	})
 }
 
@@ -473,24 +473,24 @@ func TestStandbyOfRestoredSource(t *testing.T) {
 func TestStandbyOfNode(t *testing.T) {
 	long.Test(t, "simulates half a minute")
 	t.Setenv("LARDER_ADMIN_TOKEN", secret)
-	simulated(t, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
 		source := newRegion(t, 1, 1)
 		source.start()
-		source.must("OK", "SET", "before", "1")
+		source.expect("OK", "SET", "before", "1")
 		standby := newRegion(t, 2, 1, "--follow-from", "larder://"+source.Members[0].addr(adminPort), "--follow-delay", "2")
 		standby.Net, standby.clients = source.Net, source.clients
 		for i, n := range standby.Members {
 			n.ip = fmt.Sprint("127.2.0.", i+1)
 		}
 		standby.start()
-		standby.must("1", "GET", "before")
-		source.must("5", "SADD", "set", "1", "2", "3", "4", "5")
-		source.ask("SPOP", "set", "2")
-		time.Sleep(followLook)
-		standby.must("0", "EXISTS", "set")
+		standby.expect("1", "GET", "before")
+		source.expect("5", "SADD", "set", "1", "2", "3", "4", "5")
+		source.mustDo("SPOP", "set", "2")
+		time.Sleep(standbyPollInterval)
+		standby.expect("0", "EXISTS", "set")
 		standby.catchUp()
-		standby.must(source.ask("DEBUG", "DIGEST").Text, "DEBUG", "DIGEST")
-		standby.refuses("READONLY", "SET", "before", "2")
+		standby.expect(source.mustDo("DEBUG", "DIGEST").Text, "DEBUG", "DIGEST")
+		standby.expectError("READONLY", "SET", "before", "2")
 		time.Sleep(15 * time.Second)
 		for _, n := range standby.Members {
 			if late, err := strconv.Atoi(n.info("standby_late_seconds")); err != nil || late > 12 {
@@ -500,6 +500,6 @@ func TestStandbyOfNode(t *testing.T) {
 		source.kill()
 		standby.await("INFO has the reason", func() bool { return standby.info("standby_last_error") != "" })
 		standby.promote(false)
-		standby.must("OK", "SET", "after", "1")
+		standby.expect("OK", "SET", "after", "1")
 	})
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// TestFailedStartLeavesNothing: a server that cannot open one of its stores ends all that it has begun. Otherwise the bubble panics.
-func TestFailedStartLeavesNothing(t *testing.T) {
-	for _, folder := range []string{"/meta", "/shard"} {
-		t.Run(folder[1:], func(t *testing.T) {
+// TestFailedStartLeaksNoGoroutines: a server that cannot open one of its stores ends all that it has begun. Otherwise the bubble panics.
+func TestFailedStartLeaksNoGoroutines(t *testing.T) {
+	for _, dir := range []string{"/meta", "/shard"} {
+		t.Run(dir[1:], func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(1, 3, 1, t.TempDir())
 				n := c.Members[0]
 				tried := false
 				n.disk.FS = errorfs.Wrap(n.disk.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
-					if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, folder) {
+					if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, dir) {
 						tried = true
 						return syscall.ENOSPC
 					}

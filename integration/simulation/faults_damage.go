@@ -18,7 +18,7 @@ import (
 )
 
 // dataDir is the node's current data directory.
-func (n *Node) dataDir() string { return filepath.Join(n.dir, strconv.Itoa(n.lives)) }
+func (n *Node) dataDir() string { return filepath.Join(n.dir, strconv.Itoa(n.generation)) }
 
 // damageFaults are history.DamageFaults for simulated nodes. As on real processes, one node at a time is damaged.
 func damageFaults() (list []fault) {
@@ -103,7 +103,7 @@ func (c *Cluster) scrub(deadline time.Time) error {
 	}
 	for {
 		time.Sleep(scrubPollInterval)
-		r, err := through.report()
+		r, err := through.status()
 		if err != nil {
 			return err
 		}

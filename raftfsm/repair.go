@@ -34,6 +34,8 @@ type RepairOptions struct {
 	Cluster string
 	// FreeSpace, if set, returns the bytes that a new store may take on the disk.
 	FreeSpace func() int64
+	// Replicas, if set, returns the shard's replicas according to the cluster metadata.
+	Replicas func() []raft.Server
 	// OnChange, if set, is called after the replica has become damaged, and after it has become intact. It must not
 	// block.
 	OnChange func(damaged bool)

@@ -78,6 +78,13 @@ func (r *repairAttempt) run(ctx context.Context) error {
 		}
 		failures = append(failures, err)
 	}
+	if errors.Is(errors.Join(failures...), errCheckpointTooOld) {
+		err := r.replaceFromForks(ctx, peers, minIndex)
+		if err == nil {
+			return nil
+		}
+		failures = append(failures, err)
+	}
 	if err := errors.Join(failures...); !errors.Is(err, errSourceDamaged) {
 		return err
 	}
@@ -121,20 +128,6 @@ func (g *Group) checkRepairSpace() error {
 func (g *Group) minRepairIndex() (uint64, error) {
 	first, err := g.opts.Log.FirstIndex()
 	return max(first, g.damage.minIndex.Load(), 1), err
-}
-
-// repairPeers returns the other replicas, the leader first. A replica that has lost its store may know only the leader.
-func (g *Group) repairPeers() (peers []raft.Server) {
-	address, leader := g.raft().LeaderWithID()
-	if leader != "" && leader != g.opts.ID {
-		peers = append(peers, raft.Server{ID: leader, Address: address})
-	}
-	for _, s := range g.raft().GetConfiguration().Configuration().Servers {
-		if s.ID != g.opts.ID && s.ID != leader {
-			peers = append(peers, s)
-		}
-	}
-	return peers
 }
 
 // dial connects to the snapshot service of a replica, which may be this one.
@@ -235,7 +228,7 @@ func (x sourceReader) Read(b []byte) (int, error) {
 func (r *repairAttempt) replaceStore(ctx context.Context, base *repairSource, minIndex uint64) error {
 	g := r.group
 	if base.index < minIndex {
-		return fmt.Errorf("replica %s: its checkpoint is too old for this replica's log", base.id)
+		return fmt.Errorf("replica %s: %w", base.id, errCheckpointTooOld)
 	}
 	if err := g.awaitLogEntry(ctx, base.index, base.term); err != nil {
 		return err
@@ -335,6 +328,9 @@ func (g *Group) installAssembly(ctx context.Context, old *instance, a *snapshot.
 	h := a.Header()
 	if minIndex, err := g.minRepairIndex(); err != nil || h.Index < minIndex || !g.hasLogEntry(h.Index, h.Term) {
 		return errors.Join(errors.New("the log was truncated during the transfer"), err)
+	}
+	if len(h.Configuration) == 0 {
+		return errors.New("the source has sent no configuration; a fork of release 0.5.0 has none")
 	}
 	if old.fsm.applyFailed && !g.damage.isHalted() {
 		return errors.New("this replica has stopped applying entries")

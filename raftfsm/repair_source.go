@@ -135,6 +135,7 @@ func (s *repairSession) advance(ctx context.Context, index, term uint64) error {
 	if found, err := g.TermAt(index); err != nil || found != term {
 		return errors.Join(errors.New("its log lacks that entry"), err)
 	}
+	configuration, configurationIndex := s.pinned.Header().Configuration, s.pinned.Header().ConfigurationIndex
 	for at := from + 1; at <= index; at++ {
 		var l raft.Log
 		err := errors.Join(ctx.Err(), g.opts.Log.GetLog(at, &l))
@@ -143,6 +144,9 @@ func (s *repairSession) advance(ctx context.Context, index, term uint64) error {
 		}
 		if err != nil {
 			return err
+		}
+		if l.Type == raft.LogConfiguration {
+			configuration, configurationIndex = l.Data, l.Index
 		}
 		s.keepAlive()
 	}
@@ -155,7 +159,7 @@ func (s *repairSession) advance(ctx context.Context, index, term uint64) error {
 	}
 	c.Pace = s.keepAlive
 	defer context.AfterFunc(ctx, c.Interrupt)()
-	if err := c.Commit(index, term, nil, 0); err != nil {
+	if err := c.Commit(index, term, configuration, configurationIndex); err != nil {
 		return err
 	}
 	pinned, err := snapshot.Pin(s.fork.Engine, g.opts.Repair.Cluster, g.opts.Group)

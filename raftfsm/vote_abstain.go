@@ -95,6 +95,9 @@ func (g *Group) storeMembership() {
 	if len(servers) == 0 || g.abstention.isActive() {
 		return
 	}
+	if len(servers) > 1 || StoredMembership(g.opts.Stable) > Alone {
+		g.storeServers(servers)
+	}
 	m := HasVoters
 	if g.IsSoleVoter() {
 		if m = HasLearners; len(servers) == 1 {

@@ -7,6 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
 )
@@ -40,7 +43,7 @@ func (d *shardDamage) attach(g *raftfsm.Group) {
 // repairOptions returns the options with which the shard's group repairs it.
 func (sh *Shard) repairOptions() *raftfsm.RepairOptions {
 	n := sh.Node
-	return &raftfsm.RepairOptions{Engine: sh.Engine, Cluster: n.Member.ID.Cluster, FreeSpace: n.spaceForRepair, OnChange: func(damaged bool) {
+	return &raftfsm.RepairOptions{Engine: sh.Engine, Cluster: n.Member.ID.Cluster, FreeSpace: n.spaceForRepair, Replicas: sh.listedReplicas, OnChange: func(damaged bool) {
 		if damaged {
 			n.damage.everFound.Store(true)
 			return
@@ -50,6 +53,21 @@ func (sh *Shard) repairOptions() *raftfsm.RepairOptions {
 		default:
 		}
 	}}
+}
+
+// listedReplicas implements raftfsm.RepairOptions.Replicas. Every node may have a replica of the meta group.
+func (sh *Shard) listedReplicas() (replicas []raft.Server) {
+	v := sh.Node.Member.View()
+	if v == nil {
+		return nil
+	}
+	s := v.Shard(sh.ID)
+	for _, n := range v.Document.Nodes {
+		if sh.ID == cluster.MetaGroup || s != nil && slices.Contains(s.Replicas, n.ID) {
+			replicas = append(replicas, raft.Server{ID: raft.ServerID(n.ID), Address: raft.ServerAddress(v.Address(n.ID))})
+		}
+	}
+	return replicas
 }
 
 // A repair leaves 1/repairMarginDivisor of the disk free for the node's writes, but at most maxRepairMargin bytes.

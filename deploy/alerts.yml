@@ -118,6 +118,11 @@ groups:
         for: 1h
         labels: {severity: critical}
         annotations: {summary: "The TLS certificate of {{ $labels.instance }} expires within a week. Replace its files; new connections use them within seconds."}
+      - alert: LarderCertificateIsUnusable
+        expr: larder_tls_files_unusable == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "The TLS files of {{ $labels.instance }} are unusable. It keeps any previous certificate, but only until a restart. Check tls_files_error in INFO."}
       - alert: LarderServesStaleValues
         expr: sum by (cluster) (rate(larder_cache_fetch_total{state="stale"}[10m])) > 0.05 * sum by (cluster) (rate(larder_cache_fetch_total[10m]))
         for: 10m

@@ -173,6 +173,7 @@ func provoke(t *testing.T) []alarm {
 		{alert: "LarderFeedLags", scrapes: []string{stuck}, later: map[string]string{"larder_feed_lag_seconds": "1+60x120"}},
 		{alert: "LarderFeedIsFull", scrapes: []string{stuck}},
 		{alert: "LarderCertificateEnds", scrapes: []string{scrape(alone, "tls_certificate_expires:0", "tls_certificate_expires:86400")}},
+		{alert: "LarderCertificateIsUnusable", scrapes: []string{scrape(alone, "tls_files_unusable:0", "tls_files_unusable:1")}},
 		{alert: "LarderServesStaleValues", scrapes: []string{healthy}, later: map[string]string{"larder_cache_fetch_total": "0+60x120"}},
 	}
 }

@@ -16,14 +16,14 @@ import (
 // opens no port, and does not access the data.
 func CheckConfig(c *config.Config) error {
 	v := *c.Load()
-	for _, path := range []*string{&v.TLS.CertFile, &v.TLS.KeyFile, &v.TLS.CACertFile, &v.TLS.CACertDir} {
+	for _, path := range []*string{&v.TLS.CertFile, &v.TLS.KeyFile, &v.TLS.ClientCertFile, &v.TLS.ClientKeyFile, &v.TLS.CACertFile, &v.TLS.CACertDir} {
 		if *path != "" && !filepath.IsAbs(*path) { // a server runs in its data directory
 			*path = filepath.Join(v.Dir, *path)
 		}
 	}
 	process := commands.NewProcess(func(bool) {})
 	defer process.Close()
-	errs := []error{node.MayHavePeers(&v), new(certs.Settings).Load(&v), session.CheckUsers(c, newCommandTable(c, process))}
+	errs := []error{node.MayHavePeers(&v), certs.Check(&v), session.CheckUsers(c, newCommandTable(c, process))}
 	if v.Cluster.Shards > 1 && !v.Cluster.Enabled {
 		errs = append(errs, errors.New("more than one shard needs cluster-enabled yes"))
 	}

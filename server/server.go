@@ -247,6 +247,7 @@ func (srv *Server) registerConfigHooks() {
 	}, "hotkeys-top-k", "hotkeys-sampling-percentage", "hotkeys-window-seconds")
 	srv.host.Config.OnChange(func(_, new *config.Values) error { return srv.checkMaxClients(new.MaxClients) }, "maxclients")
 	srv.host.Config.OnChange(srv.reloadTLS, "tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file", "tls-ca-cert-dir",
+		"tls-client-cert-file", "tls-client-key-file", "tls-client-key-file-pass",
 		"tls-auth-clients", "tls-protocols", "tls-ciphers", "tls-ciphersuites", "tls-session-caching")
 	// This hook must be last so that it is never rolled back: the stored users may have had a different password than
 	// the configuration.

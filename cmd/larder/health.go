@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/server"
+	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -118,10 +119,7 @@ func listenerOf(words, environ []string, fallback listener) listener {
 		return listener{"tcp", net.JoinHostPort(host, strconv.Itoa(v.Port)), nil}
 	case v.TLS.Port != 0:
 		secure := &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS12} // no secret is sent
-		// in case the server requires a client certificate
-		if own, err := tls.LoadX509KeyPair(v.TLS.CertFile, v.TLS.KeyFile); err == nil {
-			secure.Certificates = []tls.Certificate{own}
-		}
+		secure.Certificates, _ = certs.AsClient(v.TLS)                                // the server may not require one
 		return listener{"tcp", net.JoinHostPort(host, strconv.Itoa(v.TLS.Port)), secure}
 	case v.UnixSocket != "":
 		return listener{"unix", v.UnixSocket, nil}

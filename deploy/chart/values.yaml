@@ -45,6 +45,9 @@ tls:
   # Also use TLS between nodes. The certificate must be valid for both server and client authentication.
   # To change this in a running cluster, first roll out the value "optional".
   cluster: false
+  # Name of a Secret with tls.crt and tls.key that nodes present to each other as clients. Set it if the certificate above is valid
+  # only for servers. The ca.crt above must contain the CAs of both.
+  clientSecret: ""
 
 # Automatic backups (see docs/backup.md).
 backup:

@@ -287,6 +287,20 @@ func TestChartWithAllValues(t *testing.T) {
 }
 
 // variable is where an environment variable of a container comes from; nil: from no Secret.
+func TestChartMountsTheClientCertificate(t *testing.T) {
+	m := render(t, "tls: {existingSecret: public, clientSecret: private, cluster: true}")
+	spec := m.nodes.Spec.Template.Spec
+	volume := slices.IndexFunc(spec.Volumes, func(v corev1.Volume) bool { return v.Secret != nil && v.Secret.SecretName == "private" })
+	mount := slices.IndexFunc(spec.Containers[0].VolumeMounts, func(v corev1.VolumeMount) bool { return volume >= 0 && v.Name == spec.Volumes[volume].Name })
+	if mount < 0 {
+		t.Fatalf("the Secret is not mounted: %+v", spec)
+	}
+	dir := spec.Containers[0].VolumeMounts[mount].MountPath
+	if want := "\ntls-client-cert-file " + dir + "/tls.crt\ntls-client-key-file " + dir + "/tls.key\n"; !strings.Contains(m.config.Data["larder.conf"], want) {
+		t.Errorf("larder.conf lacks %q:\n%s", want, m.config.Data["larder.conf"])
+	}
+}
+
 func variable(c corev1.Container, name string) *corev1.SecretKeySelector {
 	for _, v := range c.Env {
 		if v.Name == name && v.ValueFrom != nil {

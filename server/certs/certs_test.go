@@ -46,7 +46,7 @@ func TestEncryptedKeys(t *testing.T) {
 	}
 	want := parsed.(*ecdsa.PrivateKey)
 	for i, form := range forms[:5] {
-		got, err := decryptKey(form, "secret")
+		got, err := decryptKey(form, "secret", "tls-key-file-pass")
 		if err != nil {
 			t.Errorf("form %d: %v", i, err)
 			continue
@@ -63,16 +63,16 @@ func TestEncryptedKeys(t *testing.T) {
 		}
 	}
 	for i, form := range forms[1:] {
-		if _, err := decryptKey(form, ""); err == nil || !strings.Contains(err.Error(), "set tls-key-file-pass") {
+		if _, err := decryptKey(form, "", "tls-key-file-pass"); err == nil || !strings.Contains(err.Error(), "set tls-key-file-pass") {
 			t.Errorf("form %d without a password: %v", i+1, err)
 		}
 	}
 	for i, form := range forms[5:] {
-		if _, err := decryptKey(form, "secret"); err == nil || !strings.Contains(err.Error(), "openssl pkcs8 -topk8") {
+		if _, err := decryptKey(form, "secret", "tls-key-file-pass"); err == nil || !strings.Contains(err.Error(), "openssl pkcs8 -topk8") {
 			t.Errorf("form %d: %v", i+5, err)
 		}
 	}
-	if got, err := decryptKey(forms[0], "not used"); err != nil || !bytes.Equal(got, forms[0]) {
+	if got, err := decryptKey(forms[0], "not used", "tls-key-file-pass"); err != nil || !bytes.Equal(got, forms[0]) {
 		t.Errorf("a plain key: %v", err)
 	}
 }
@@ -100,7 +100,7 @@ func FuzzEncryptedKeys(f *testing.F) {
 
 func TestSettingsThatCannotBe(t *testing.T) {
 	id := selfsigned.New(t, "server")
-	base := config.TLS{CertFile: id.CertFile, KeyFile: id.KeyFile, AuthClients: config.TLSAuthNo}
+	base := config.TLS{Port: 1, CertFile: id.CertFile, KeyFile: id.KeyFile, AuthClients: config.TLSAuthNo}
 	for _, c := range []struct {
 		change func(t *config.TLS)
 		want   string // in the error; "": none
@@ -122,7 +122,7 @@ func TestSettingsThatCannotBe(t *testing.T) {
 	} {
 		changed := base
 		c.change(&changed)
-		_, err := forClients(changed)
+		_, err := load(changed, false)
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%+v: %v", changed, err)
 		}
@@ -146,7 +146,7 @@ func TestAuthoritiesOfAFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	mount := filepath.Join(t.TempDir(), "[ca]") // no pattern
-	authorities := func() (*x509.CertPool, error) { return clientCAs(config.TLS{CACertDir: mount}) }
+	authorities := func() (authorities, error) { return loadCAs(config.TLS{CACertDir: mount}) }
 	if _, err := authorities(); err == nil || !strings.Contains(err.Error(), "no certificate found") {
 		t.Errorf("a folder that does not exist: %v", err)
 	}
@@ -164,11 +164,11 @@ func TestAuthoritiesOfAFolder(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(mount, "..data", "ca.crt"), text, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	pool, err := authorities()
+	cas, err := authorities()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := id.Pair.Leaf.Verify(x509.VerifyOptions{Roots: pool}); err != nil {
+	if _, err := id.Pair.Leaf.Verify(x509.VerifyOptions{Roots: cas.pool}); err != nil {
 		t.Errorf("the authority is not known: %v", err)
 	}
 }

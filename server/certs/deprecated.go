@@ -13,5 +13,11 @@ func ForPeers(v *config.Values) (*tls.Config, error) {
 	if !v.Cluster.TLS {
 		return nil, nil
 	}
-	return forPeers(v.TLS)
+	t := v.TLS
+	t.Port = 0 // the settings for clients do not matter
+	l, err := load(t, true)
+	if err != nil {
+		return nil, err
+	}
+	return l.peers, nil
 }

@@ -15,39 +15,101 @@ import (
 	"errors"
 	"fmt"
 	"hash"
+	"time"
 
 	"github.com/larder-db/larder/internal/textfile"
 	"github.com/larder-db/larder/server/config"
 )
 
 // Own loads the node's certificate and private key from tls-cert-file and tls-key-file.
-func Own(t config.TLS) (tls.Certificate, error) {
-	cert, err := loadKeyPair(t)
-	if err != nil {
-		return cert, fmt.Errorf("tls-cert-file and tls-key-file cannot be used: %w", err)
+func Own(t config.TLS) (tls.Certificate, error) { return serverFiles(t).loadAlone(t) }
+
+// AsClient loads the certificate that the node presents when it connects to a server: that of tls-client-cert-file, or
+// else its own. The list is empty if neither is configured.
+func AsClient(t config.TLS) ([]tls.Certificate, error) {
+	files := clientFiles(t)
+	if files.certFile == "" || files.keyFile == "" {
+		return nil, nil
 	}
-	return cert, nil
+	cert, err := files.loadAlone(t)
+	if err != nil {
+		return nil, err
+	}
+	return []tls.Certificate{cert}, nil
 }
 
-func loadKeyPair(t config.TLS) (tls.Certificate, error) {
-	var cert tls.Certificate
-	certPEM, err := textfile.ReadKeys(t.CertFile)
+// keyFiles names the files of a certificate and its private key.
+type keyFiles struct {
+	prefix                      string // of the directives that name them
+	certFile, keyFile, password string
+}
+
+func serverFiles(t config.TLS) keyFiles { return keyFiles{"tls", t.CertFile, t.KeyFile, t.KeyFilePass} }
+
+// clientFiles returns the files for outgoing connections. As in Redis, the client directives apply once both are set.
+func clientFiles(t config.TLS) keyFiles {
+	if t.ClientCertFile == "" || t.ClientKeyFile == "" {
+		return serverFiles(t)
+	}
+	return keyFiles{"tls-client", t.ClientCertFile, t.ClientKeyFile, t.ClientKeyFilePass}
+}
+
+// keyPair is a certificate with its chain and private key.
+type keyPair struct {
+	keyFiles
+	cert   tls.Certificate
+	damage error // set if the certificate file is only partly readable
+}
+
+// String names the certificate in errors.
+func (p *keyPair) String() string {
+	return fmt.Sprintf("the certificate in %s-cert-file %s", p.prefix, p.certFile)
+}
+
+// load reads the files, and completes the certificate's chain from cas.
+func (f keyFiles) load(cas []*x509.Certificate) (*keyPair, error) {
+	p := &keyPair{keyFiles: f}
+	if err := p.read(); err != nil {
+		return nil, fmt.Errorf("%[1]s-cert-file and %[1]s-key-file cannot be used: %[2]w", f.prefix, err)
+	}
+	completeChain(&p.cert, cas, time.Now())
+	return p, nil
+}
+
+// loadAlone is load for callers that have not read the CA files.
+func (f keyFiles) loadAlone(t config.TLS) (tls.Certificate, error) {
+	cas, _ := loadCAs(t) // without them, the chain stays as it is in its file
+	p, err := f.load(cas.list)
 	if err != nil {
-		return cert, err
+		return tls.Certificate{}, err
 	}
-	keyPEM, err := textfile.ReadKeys(t.KeyFile)
+	return p.cert, nil
+}
+
+func (p *keyPair) read() error {
+	certPEM, err := textfile.ReadKeys(p.certFile)
 	if err != nil {
-		return cert, err
+		return err
 	}
-	if keyPEM, err = decryptKey(keyPEM, t.KeyFilePass); err != nil {
-		return cert, fmt.Errorf("%s: %w", t.KeyFile, err)
+	keyPEM, err := textfile.ReadKeys(p.keyFile)
+	if err != nil {
+		return err
 	}
-	return tls.X509KeyPair(certPEM, keyPEM)
+	if keyPEM, err = decryptKey(keyPEM, p.password, p.prefix+"-key-file-pass"); err != nil {
+		return fmt.Errorf("%s: %w", p.keyFile, err)
+	}
+	if _, err := parseCertificates(certPEM); err != nil {
+		p.damage = fmt.Errorf("%s-cert-file %s is malformed: %w", p.prefix, p.certFile, err)
+	}
+	if p.cert, err = tls.X509KeyPair(certPEM, keyPEM); err != nil && p.damage != nil {
+		return p.damage
+	}
+	return err
 }
 
 // decryptKey decrypts a private key in either of OpenSSL's formats: legacy PEM with a DEK-Info header, or PKCS #8. An
-// unencrypted key is returned unchanged, and the password is ignored.
-func decryptKey(text []byte, password string) ([]byte, error) {
+// unencrypted key is returned unchanged, and the password is ignored. directive names the password in errors.
+func decryptKey(text []byte, password, directive string) ([]byte, error) {
 	for rest := text; ; {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
@@ -59,7 +121,7 @@ func decryptKey(text []byte, password string) ([]byte, error) {
 			continue
 		}
 		if password == "" {
-			return nil, errors.New("the private key is encrypted: set tls-key-file-pass")
+			return nil, errors.New("the private key is encrypted: set " + directive)
 		}
 		var der []byte
 		var err error
@@ -71,7 +133,7 @@ func decryptKey(text []byte, password string) ([]byte, error) {
 			der, err = decryptPKCS8(block.Bytes, password)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("the private key cannot be decrypted with tls-key-file-pass: %w", err)
+			return nil, fmt.Errorf("the private key cannot be decrypted with %s: %w", directive, err)
 		}
 		return pem.EncodeToMemory(&pem.Block{Type: block.Type, Bytes: der}), nil
 	}

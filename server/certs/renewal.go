@@ -1,19 +1,12 @@
 package certs
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
-	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
-	"fmt"
 	"log/slog"
-	"os"
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/internal/textfile"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/config"
 )
@@ -21,164 +14,139 @@ import (
 // Settings holds the TLS configurations for new connections with clients and other nodes. Each handshake uses the
 // current one. Load replaces them when a directive changes, and Renew when a file changes.
 type Settings struct {
-	clients, peers atomic.Pointer[tls.Config]
-	validity       atomic.Pointer[validity]
+	current atomic.Pointer[loaded]
+	problem atomic.Pointer[problem] // nil if the files on disk are sound and in use
 
 	mu struct {
 		lock.Leaf
 		tls       config.TLS
 		cluster   bool              // tls-cluster
 		filesHash [sha256.Size]byte // hash of all files when they were last read
+		newest    *loaded           // their contents; nil if they could not be loaded
 		reminder  reminder
 	}
 }
 
-// validity is the validity period of a certificate.
-type validity struct{ notBefore, notAfter time.Time }
+// problem describes what is wrong with the files on disk.
+type problem struct {
+	defect
+	filesHash [sha256.Size]byte
+	inUse     bool // the files are used anyway, for lack of better ones
+}
 
-// Load applies the TLS directives of v. On error, the settings are unchanged.
+// repeats reports whether p and q are the same problem. It ignores the messages, which may contain the current time.
+func (p *problem) repeats(q *problem) bool {
+	return p != nil && q != nil && p.filesHash == q.filesHash && p.severity == q.severity && p.inUse == q.inUse
+}
+
+// noTLS is the result of loading a configuration without TLS.
+var noTLS loaded
+
+func (s *Settings) inUse() *loaded {
+	if l := s.current.Load(); l != nil {
+		return l
+	}
+	return &noTLS
+}
+
+// Load applies the TLS directives of v. It fails if the files cannot be loaded, or work worse than those in use. The
+// settings are then unchanged.
 func (s *Settings) Load(v *config.Values) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	filesHash := hashFiles(v.TLS) // before loading, so that Renew detects a concurrent change
-	if err := s.loadLocked(v.TLS, v.Cluster.TLS); err != nil {
+	l, err := load(v.TLS, v.Cluster.TLS)
+	if err != nil {
 		return err
 	}
-	s.mu.tls, s.mu.cluster, s.mu.filesHash = v.TLS, v.Cluster.TLS, filesHash
+	p := s.offerLocked(l, filesHash)
+	if p != nil && !p.inUse {
+		return p.err
+	}
+	s.mu.tls, s.mu.cluster, s.mu.filesHash, s.mu.newest = v.TLS, v.Cluster.TLS, filesHash, l
+	s.problem.Store(p)
 	return nil
 }
 
-func (s *Settings) loadLocked(t config.TLS, cluster bool) (err error) {
-	var clients, peers *tls.Config
-	var valid *validity
-	if t.Port != 0 {
-		if clients, err = forClients(t); err != nil {
-			return err
-		}
-		valid = validityOf(&clients.Certificates[0], nil)
+// offerLocked puts l into use, unless the settings in use work better. It returns l's problem, if it has one.
+func (s *Settings) offerLocked(l *loaded, filesHash [sha256.Size]byte) *problem {
+	now, current := time.Now(), s.current.Load()
+	d := l.verify(now)
+	use := current == nil || current == l || d.severity <= current.verify(now).severity
+	if use {
+		s.current.Store(l)
 	}
-	if cluster {
-		if peers, err = forPeers(t); err != nil {
-			return err
-		}
-		valid = validityOf(&peers.Certificates[0], caCertificates(t))
+	if d.err == nil {
+		return nil
 	}
-	s.clients.Store(clients)
-	s.peers.Store(peers)
-	s.validity.Store(valid)
-	return nil
+	return &problem{d, filesHash, use}
 }
 
 // Renew reloads the files if any has changed. If they are invalid, for example because a certificate was written before
-// its key, the previous settings remain in use until a file changes again.
+// its key, the previous settings remain in use, and Renew returns the reason once. Rejected files are verified again by
+// each call, because a certificate may become valid, and the previous one may expire.
 func (s *Settings) Renew() (renewed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.clients.Load() == nil && s.peers.Load() == nil {
+	before, reported := s.inUse(), s.problem.Load()
+	if before.clients == nil && before.peers == nil {
 		return false, nil
 	}
-	filesHash := hashFiles(s.mu.tls)
-	if filesHash == s.mu.filesHash {
+	if filesHash := hashFiles(s.mu.tls); filesHash != s.mu.filesHash {
+		s.mu.filesHash = filesHash
+		if s.mu.newest, err = load(s.mu.tls, s.mu.cluster); err != nil {
+			s.problem.Store(&problem{defect: defect{unusable, err}, filesHash: filesHash})
+			return false, err
+		}
+	}
+	if s.mu.newest == nil {
 		return false, nil
 	}
-	s.mu.filesHash = filesHash
-	err = s.loadLocked(s.mu.tls, s.mu.cluster)
-	return err == nil, err
-}
-
-// hashFiles hashes the contents of all configured TLS files, and any errors from reading them.
-func hashFiles(t config.TLS) (sum [sha256.Size]byte) {
-	files, err := caFiles(t)
-	h := sha256.New()
-	for _, name := range append(files, t.CertFile, t.KeyFile) {
-		text, e := os.ReadFile(name)
-		fmt.Fprintf(h, "%q %d %v\n", name, len(text), e)
-		h.Write(text)
+	p := s.offerLocked(s.mu.newest, s.mu.filesHash)
+	s.problem.Store(p)
+	if p != nil && !p.inUse && !p.repeats(reported) {
+		return false, p.err
 	}
-	fmt.Fprint(h, err)
-	h.Sum(sum[:0])
-	return sum
+	return s.inUse() != before, nil
 }
 
-// Expires returns the expiry time of the node's certificate, or the zero time if there is none. With tls-cluster, nodes
-// also reject it once the CA certificate has expired, so the earlier of the two times is returned.
+// Problem returns the reason why the TLS files on disk were rejected, or why handshakes with them fail. It returns nil
+// if they are sound and in use.
+func (s *Settings) Problem() error {
+	if p := s.problem.Load(); p != nil {
+		return p.err
+	}
+	return nil
+}
+
+// Expires returns the expiry time of the node's certificate, or the zero time if there is none. With tls-cluster, the
+// client certificate and the CA certificate must be valid too, so the earliest of the times is returned.
 func (s *Settings) Expires() time.Time {
-	if v := s.validity.Load(); v != nil {
+	if v := s.inUse().validity; v != nil {
 		return v.notAfter
 	}
 	return time.Time{}
 }
 
-// caCertificates returns the configured CA certificates, skipping unreadable files.
-func caCertificates(t config.TLS) (list []*x509.Certificate) {
-	files, _ := caFiles(t) // the caller has just loaded them successfully
-	for _, name := range files {
-		rest, _ := textfile.ReadKeys(name)
-		for {
-			var block *pem.Block
-			if block, rest = pem.Decode(rest); block == nil {
-				break
-			}
-			if c, err := x509.ParseCertificate(block.Bytes); err == nil {
-				list = append(list, c)
-			}
-		}
-	}
-	return list
-}
-
-// maxChainDepth limits the number of intermediate certificates that chainExpiry follows.
-const maxChainDepth = 8
-
-func validityOf(cert *tls.Certificate, roots []*x509.Certificate) *validity {
-	var intermediates []*x509.Certificate
-	for _, der := range cert.Certificate[1:] {
-		if c, err := x509.ParseCertificate(der); err == nil {
-			intermediates = append(intermediates, c)
-		}
-	}
-	return &validity{cert.Leaf.NotBefore, chainExpiry(cert.Leaf, intermediates, roots, maxChainDepth)}
-}
-
-// chainExpiry returns the time at which the last valid chain from c to a root expires. If no root is known, it
-// considers only c and the intermediates.
-func chainExpiry(c *x509.Certificate, intermediates, roots []*x509.Certificate, maxDepth int) time.Time {
-	var latest time.Time
-	signedBy := func(a *x509.Certificate) bool {
-		return bytes.Equal(c.RawIssuer, a.RawSubject) && !a.Equal(c) && c.CheckSignatureFrom(a) == nil
-	}
-	for _, a := range roots {
-		if signedBy(a) && a.NotAfter.After(latest) {
-			latest = a.NotAfter
-		}
-	}
-	for _, a := range intermediates {
-		if maxDepth > 0 && signedBy(a) {
-			if end := chainExpiry(a, intermediates, roots, maxDepth-1); end.After(latest) {
-				latest = end
-			}
-		}
-	}
-	if latest.IsZero() || c.NotAfter.Before(latest) {
-		return c.NotAfter
-	}
-	return latest
-}
-
 // renewInterval is how often the files are checked for changes.
 const renewInterval = 10 * time.Second
 
-// Keep reloads the settings whenever a file changes, and warns before the certificate expires. It returns when ctx is
-// done.
+// Keep reloads the settings whenever a file changes, logs their problems, and warns before the certificate expires. It
+// returns when ctx is done.
 func (s *Settings) Keep(ctx context.Context, log *slog.Logger) {
 	tick := time.NewTicker(renewInterval)
 	defer tick.Stop()
+	var logged *problem
 	for {
 		switch renewed, err := s.Renew(); {
 		case err != nil:
 			log.Warn("the TLS files have changed but cannot be loaded: new connections keep using the previous certificate", "error", err)
 		case renewed:
 			log.Info("reloaded the changed TLS files: new connections use them", "expires", s.Expires())
+		}
+		if p := s.problem.Load(); p != nil && p.inUse && !p.repeats(logged) {
+			logged = p
+			log.Error("the TLS files in use are defective, so new connections may fail: replace the files", "error", p.err)
 		}
 		s.warnOfExpiry(log, time.Now())
 		select {
@@ -191,7 +159,7 @@ func (s *Settings) Keep(ctx context.Context, log *slog.Logger) {
 
 // warnOfExpiry logs that the certificate expires soon or has expired, if a reminder is due.
 func (s *Settings) warnOfExpiry(log *slog.Logger, now time.Time) {
-	v := s.validity.Load()
+	v := s.inUse().validity
 	if v == nil {
 		return
 	}
@@ -202,7 +170,7 @@ func (s *Settings) warnOfExpiry(log *slog.Logger, now time.Time) {
 		return
 	}
 	if now.Before(v.notAfter) {
-		log.Warn("the TLS certificate expires soon: renew tls-cert-file, which is reloaded automatically", "expires", v.notAfter)
+		log.Warn("the TLS certificate expires soon: renew tls-cert-file and any tls-client-cert-file, which are reloaded automatically", "expires", v.notAfter)
 		return
 	}
 	log.Error("the TLS certificate has expired, so clients and nodes reject new connections: renew tls-cert-file, and also tls-ca-cert-file if the CA certificate has expired",

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"os"
 	"path/filepath"
 	"testing"
@@ -65,21 +64,14 @@ func TestFilesAreReadAgain(t *testing.T) {
 		t.Error("the certificate is in use without its key")
 	}
 	copyFile(t, after.KeyFile, before.KeyFile)
+	renew(false, true) // its CA is not trusted
+	copyFile(t, after.CertFile, ca)
 	renew(true, false)
 	if !bytes.Equal(shown(t, &s), after.Pair.Certificate[0]) {
 		t.Error("the renewed certificate is not in use")
 	}
-	trusts := func() bool {
-		_, err := after.Pair.Leaf.Verify(x509.VerifyOptions{Roots: s.Peers().RootCAs})
-		return err == nil
-	}
-	if trusts() {
-		t.Error("the new authority is trusted already")
-	}
-	copyFile(t, after.CertFile, ca)
-	renew(true, false)
-	if !trusts() {
-		t.Error("the new authority is not trusted")
+	if _, err := after.Pair.Leaf.Verify(x509.VerifyOptions{Roots: s.Peers().RootCAs}); err != nil {
+		t.Errorf("the new CA is not trusted: %v", err)
 	}
 }
 
@@ -129,14 +121,6 @@ func TestEndOfACertificate(t *testing.T) {
 		if v := validityOf(&own, c.authorities); !v.notAfter.Equal(c.want) {
 			t.Errorf("with %d authorities it ends at %v, not at %v", len(c.authorities), v.notAfter, c.want)
 		}
-	}
-	file := filepath.Join(t.TempDir(), "ca.pem")
-	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: short.Certificate.Raw})
-	if err := os.WriteFile(file, text, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if got := caCertificates(config.TLS{CACertFile: file}); len(got) != 1 || !got[0].Equal(short.Certificate) {
-		t.Errorf("%d authorities are read", len(got))
 	}
 }
 

@@ -525,6 +525,12 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 	b.int("raft_checkpoint_index", int64(f.raft.Durable))
 	b.int("raft_batches_in_flight", int64(f.raft.InFlight))
 	b.int("tls_certificate_expires", max(f.host.Node.Certificates.Expires().Unix(), 0))
+	tlsError := ""
+	if err := f.host.Node.Certificates.Problem(); err != nil {
+		tlsError = err.Error()
+	}
+	b.flag("tls_files_unusable", tlsError != "")
+	b.text("tls_files_error", tlsError)
 	b.int("log_segments", int64(logs.Segments))
 	b.int("log_spares", int64(logs.Spares))
 	b.int("log_bytes_on_disk", logs.Bytes)

@@ -135,6 +135,9 @@ type TLS struct {
 	CertFile            string
 	KeyFile             string
 	KeyFilePass         string
+	ClientCertFile      string // for outgoing connections; "": CertFile
+	ClientKeyFile       string
+	ClientKeyFilePass   string
 	CACertFile          string
 	CACertDir           string
 	AuthClients         TLSAuth

@@ -162,6 +162,7 @@ var larderNames = map[string]metric{
 	"larder_expiry_lag_ms":       gauge("expiry_lag_seconds").in(millis).withHelp("Time since the oldest of those keys has expired, in seconds."),
 
 	"tls_certificate_expires":   gauge("tls_certificate_expires_timestamp_seconds").withHelp("Expiry time of the TLS certificate, in Unix seconds."),
+	"tls_files_unusable":        gauge("tls_files_unusable").withHelp("1 if the TLS files on disk cannot be loaded, or if clients or other nodes would reject them."),
 	"raft_term":                 gauge("raft_term").withHelp("Current Raft term."),
 	"raft_committed_index":      gauge("raft_committed_index").withHelp("Index of the last committed log entry."),
 	"raft_applied_index":        gauge("raft_applied_index").withHelp("Index of the last applied log entry."),

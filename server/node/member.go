@@ -332,13 +332,9 @@ func (m *Member) joinOnce(ctx context.Context, v *config.Values, member string) 
 			return m.client.Join(ctx, address, "", m.self())
 		}
 	}
-	var own []tls.Certificate
-	if v.TLS.CertFile != "" && v.TLS.KeyFile != "" {
-		cert, err := certs.Own(v.TLS)
-		if err != nil {
-			return cluster.Document{}, err
-		}
-		own = append(own, cert)
+	own, err := certs.AsClient(v.TLS)
+	if err != nil {
+		return cluster.Document{}, err
 	}
 	address, _, err := discoverAddresses(ctx, m.node.network(), member, own...)
 	if err == nil && address == "" {

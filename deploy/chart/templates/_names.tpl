@@ -49,6 +49,10 @@ admin-port 7379
 tls-cert-file /etc/larder-tls/tls.crt
 tls-key-file /etc/larder-tls/tls.key
 tls-ca-cert-file /etc/larder-tls/ca.crt
+{{- if .Values.tls.clientSecret }}
+tls-client-cert-file /etc/larder-tls-client/tls.crt
+tls-client-key-file /etc/larder-tls-client/tls.key
+{{- end }}
 tls-auth-clients {{ .Values.tls.authClients }}
 tls-cluster {{ ternary "no" "yes" (eq (include "larder.clusterTLS" .) "false") }}
 {{- if eq (include "larder.clusterTLS" .) "optional" }}

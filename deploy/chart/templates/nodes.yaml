@@ -150,6 +150,9 @@ spec:
             - {name: config, mountPath: /etc/larder}
             {{- if .Values.tls.existingSecret }}
             - {name: tls, mountPath: /etc/larder-tls, readOnly: true}
+            {{- if .Values.tls.clientSecret }}
+            - {name: tls-client, mountPath: /etc/larder-tls-client, readOnly: true}
+            {{- end }}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -160,6 +163,10 @@ spec:
         {{- with .Values.tls.existingSecret }}
         - name: tls
           secret: {secretName: {{ . }}}
+        {{- with $.Values.tls.clientSecret }}
+        - name: tls-client
+          secret: {secretName: {{ . }}}
+        {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

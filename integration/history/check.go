@@ -13,33 +13,34 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Verdict is what the checks say of a history.
+// Verdict is the result of checking a history.
 type Verdict struct {
 	Violations []string
-	// Undecided are keys whose order porcupine did not find, or find impossible, in time. The cheap checks hold for them.
+	// Undecided lists the keys for which porcupine timed out. Their invariants were still checked.
 	Undecided []string
 	Keys      int
 
-	wrong []wrongKey
+	failedKeys []failedKey
 }
 
-// wrongKey is a key whose history has no order, for the picture.
-type wrongKey struct {
+// failedKey is a key with violations, and the data for its visualization.
+type failedKey struct {
 	kind Kind
 	key  string
 	info porcupine.LinearizationInfo
 }
 
-// searchTime bounds the search for one key's order.
-const searchTime = 20 * time.Second
+// searchTimeout limits the search for one key's linearization.
+const searchTimeout = 20 * time.Second
 
-// wrongKeys is how many keys' pictures are kept.
-const wrongKeys = 8
+// maxFailedKeys limits the number of keys that are visualized.
+const maxFailedKeys = 8
 
-// Check looks for an order that explains the history.
+// Check checks each key's operations for linearizability and for the invariants of the key's kind. Recorded anomalies also count
+// as violations.
 func (h *History) Check() *Verdict {
-	setDeadlines(h.Ops(), wrongClocks(h.Events()), slices.ContainsFunc(h.Events(), Event.moves))
-	quiet := h.quiet()
+	setDeadlines(h.Ops(), clockFaultIntervals(h.Events()), slices.ContainsFunc(h.Events(), Event.movesSlots))
+	periods := h.stability()
 	byKey := map[string][]*Op{}
 	var keys []string
 	for _, o := range h.Ops() {
@@ -56,17 +57,17 @@ func (h *History) Check() *Verdict {
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
 			for key := range next {
-				found, undecided, wrong := checkKey(byKey[key])
-				found = append(found, quiet.unserved(byKey[key])...)
+				violations, undecided, failure := checkKey(byKey[key])
+				violations = append(violations, periods.checkWaiters(byKey[key])...)
 				mu.Lock()
-				for _, f := range found {
+				for _, f := range violations {
 					v.Violations = append(v.Violations, key+": "+f)
 				}
 				if undecided {
 					v.Undecided = append(v.Undecided, key)
 				}
-				if wrong != nil && len(v.wrong) < wrongKeys {
-					v.wrong = append(v.wrong, *wrong)
+				if failure != nil && len(v.failedKeys) < maxFailedKeys {
+					v.failedKeys = append(v.failedKeys, *failure)
 				}
 				mu.Unlock()
 			}
@@ -81,34 +82,35 @@ func (h *History) Check() *Verdict {
 	return v
 }
 
-// checkKey checks one key's operations.
-func checkKey(ops []*Op) (found []string, undecided bool, wrong *wrongKey) {
+// checkKey sorts one key's operations by call time and checks them. undecided reports that the search timed out.
+func checkKey(ops []*Op) (violations []string, undecided bool, failure *failedKey) {
 	slices.SortStableFunc(ops, func(a, b *Op) int { return int(a.Call - b.Call) })
 	kind := ops[0].Kind
-	found = losses(kind, ops)
-	known := forPorcupine(ops)
-	switch porcupine.CheckOperationsTimeout(model(kind), known, searchTime) {
+	violations = checkInvariants(kind, ops)
+	known := toPorcupine(ops)
+	switch porcupine.CheckOperationsTimeout(model(kind), known, searchTimeout) {
 	case porcupine.Unknown:
-		return found, true, nil
+		return violations, true, nil
 	case porcupine.Ok:
-		if len(found) == 0 {
+		if len(violations) == 0 {
 			return nil, false, nil
 		}
 	default:
-		found = append(found, fmt.Sprintf("no order explains its %d operations", len(ops)))
+		violations = append(violations, fmt.Sprintf("its %d operations are not linearizable", len(ops)))
 	}
-	_, info := porcupine.CheckOperationsVerbose(model(kind), known, searchTime)
-	return found, false, &wrongKey{kind, ops[0].Key, info}
+	_, info := porcupine.CheckOperationsVerbose(model(kind), known, searchTimeout)
+	return violations, false, &failedKey{kind, ops[0].Key, info}
 }
 
-// forPorcupine leaves out what tells nothing, and lets what is unknown end after everything else.
-func forPorcupine(ops []*Op) (all []porcupine.Operation) {
+// toPorcupine converts operations for porcupine. It omits those that have neither an effect nor a result, and makes those with an
+// unknown outcome return after all others.
+func toPorcupine(ops []*Op) (all []porcupine.Operation) {
 	var end time.Duration
 	for _, o := range ops {
 		end = max(end, o.Return+1)
 	}
 	for _, o := range ops {
-		if o.Outcome == Failed || o.Outcome == Unknown && (reads[o.Name] || unread(o)) {
+		if o.Outcome == Failed || o.Outcome == Unknown && (readOnlyOps[o.Name] || endedBeforeExec(o)) {
 			continue
 		}
 		p := porcupine.Operation{ClientId: o.Client, Input: o, Call: int64(o.Call), Output: o, Return: int64(o.Return)}
@@ -120,23 +122,24 @@ func forPorcupine(ops []*Op) (all []porcupine.Operation) {
 	return all
 }
 
-// unread says that a transaction has come to no EXEC, so that it has done nothing.
-func unread(o *Op) bool {
+// endedBeforeExec reports whether o is a WATCH transaction that has not recorded its reads. With an unknown outcome, such a
+// transaction never reached EXEC and has no effect.
+func endedBeforeExec(o *Op) bool {
 	return o.Name == "cas" && len(o.In) < 2 || o.Name == "watched" && len(o.In) < 5
 }
 
-var unfit = regexp.MustCompile(`[^a-z0-9]+`)
+var unsafeFileNameChars = regexp.MustCompile(`[^a-z0-9]+`)
 
-// draw writes a picture for each key that has no order: what the clients saw, how far an order goes, and what was done
-// to the system meanwhile.
-func (v *Verdict) draw(folder string, events []Event) error {
+// writeVisualizations writes an HTML page for each failed key, with its operations, its longest partial linearizations and the
+// faults.
+func (v *Verdict) writeVisualizations(dir string, events []Event) error {
 	var notes []porcupine.Annotation
 	for _, e := range events {
 		notes = append(notes, porcupine.Annotation{Tag: "faults", Start: int64(e.From), End: int64(e.To), Description: e.Description, BackgroundColor: "#efaefc"})
 	}
-	for _, w := range v.wrong {
+	for _, w := range v.failedKeys {
 		w.info.AddAnnotations(notes)
-		path := filepath.Join(folder, strings.Trim(unfit.ReplaceAllString(w.key, "-"), "-")+".html")
+		path := filepath.Join(dir, strings.Trim(unsafeFileNameChars.ReplaceAllString(w.key, "-"), "-")+".html")
 		if err := porcupine.VisualizePath(model(w.kind), w.info, path); err != nil {
 			return err
 		}

@@ -11,82 +11,82 @@ import (
 	"github.com/larder-db/larder/integration/nodes"
 )
 
-// System is what clients talk to.
+// System is the set of nodes under test, as clients see it.
 type System interface {
-	// NodeCount is how many nodes there are.
+	// NodeCount returns the number of nodes.
 	NodeCount() int
 	// Dial connects to a node. If it fails, nothing has been sent.
 	Dial(node int) (Conn, error)
-	// NodeIndex returns the node that clients reach at the address, or -1.
+	// NodeIndex returns the index of the node with the given client address, or -1.
 	NodeIndex(addr string) int
 }
 
-// Conn is a connection to a node. It sends what it is told once, never again, and returns the replies that arrived; an
-// error means that the commands without a reply may or may not have been, or be, carried out.
+// Conn is a connection to a node. Do sends the commands once, without retries, and returns the replies that arrived. After an
+// error, commands without a reply may have been executed, or may be executed later.
 type Conn interface {
 	Do(timeout time.Duration, commands ...[]string) ([]nodes.Reply, error)
 	Close() error
 }
 
-// refusals are the first words of errors that say for certain: not done, and it will not be.
-var refusals = []string{"MOVED", "ASK", "CLUSTERDOWN", "TRYAGAIN", "READONLY", "LOADING", "OOM", "MISCONF", "MASTERDOWN", "BUSY",
+// rejectionCodes are the error codes that guarantee that the command has not been and will not be executed.
+var rejectionCodes = []string{"MOVED", "ASK", "CLUSTERDOWN", "TRYAGAIN", "READONLY", "LOADING", "OOM", "MISCONF", "MASTERDOWN", "BUSY",
 	"EXECABORT", "NOREPLICAS", "UNBLOCKED"}
 
-// noScript begins the answer to a script's digest that the node does not know. The script has not run.
+// noScript is the error code for an unknown script digest. The script has not run.
 const noScript = "NOSCRIPT"
 
-// stopping is what a server answers that is about to end; it has not done the command.
-const stopping = "ERR the server is shutting down"
+// shuttingDownReply is the error of a server that is shutting down. The command has not been executed.
+const shuttingDownReply = "ERR the server is shutting down"
 
-// meaning tells what an error reply says of its command. With odd set, it is none that a right system gives.
-func meaning(text string) (outcome Outcome, odd bool) {
+// classifyError returns the outcome that an error reply implies, and whether a correct system never sends that error.
+func classifyError(text string) (outcome Outcome, unexpected bool) {
 	word, _, _ := strings.Cut(text, " ")
 	switch {
 	case word == "INDETERMINATE":
 		return Unknown, false
-	case slices.Contains(refusals, word), text == stopping:
+	case slices.Contains(rejectionCodes, word), text == shuttingDownReply:
 		return Failed, false
 	}
 	return Unknown, true
 }
 
-// client is one client, on one goroutine.
+// client executes operations and records them. It is used by one goroutine.
 type client struct {
 	id      int
 	system  System
 	history *History
 	timeout time.Duration
 
-	node    int // the node of its connection
-	conn    Conn
-	moved   map[string]int      // by key: the node that redirects have named
-	got     map[string][]string // by stream: ID and value of the entry that was delivered last
-	session int                 // connections so far, which makes tokens unique
-	tokens  int
+	node          int // the node that conn is or will be connected to
+	conn          Conn
+	redirects     map[string]int      // by key, the node named in the last MOVED
+	lastDelivered map[string][]string // by stream, the ID and value of the last entry delivered
+	connCount     int                 // with commandCount, makes ECHO tokens unique
+	commandCount  int
 
-	// Of clients that use what a cache offers (cached.go).
-	workload *Workload
-	rng      *rand.Rand
-	then     func() *Op    // what it does next, if that follows from its last operation
-	building []*Op         // gave it the right to build values, which ends with the connection
-	left     time.Duration // when the last connection ended
+	// State for the operations in cache_operations.go.
+	workload       *Workload
+	rng            *rand.Rand
+	followUp       func() *Op    // returns the next operation, if the last one determines it
+	heldLeases     []*Op         // the fetches whose leases end with the connection
+	disconnectedAt time.Duration // when the last connection ended
 }
 
-// result is what came of an attempt.
+// result is the result of one attempt at an operation.
 type result struct {
 	out     []string
 	outcome Outcome
 	err     string
 }
 
-func failed(err string) result  { return result{outcome: Failed, err: err} }
-func unknown(err string) result { return result{outcome: Unknown, err: err} }
-func done(out ...string) result { return result{outcome: OK, out: out} }
+func failed(err string) result       { return result{outcome: Failed, err: err} }
+func unknown(err string) result      { return result{outcome: Unknown, err: err} }
+func succeeded(out ...string) result { return result{outcome: OK, out: out} }
 
-// run carries out the operation and writes it down.
+// run executes o and adds it to the history.
 func (c *client) run(o *Op) {
-	if node, ok := c.moved[o.Key]; ok && node != c.node {
-		c.leave()
+	if node, ok := c.redirects[o.Key]; ok && node != c.node {
+		c.disconnect()
 		c.node = node
 	}
 	o.Client, o.Node, o.Call = c.id, c.node, c.history.Now()
@@ -98,6 +98,7 @@ func (c *client) run(o *Op) {
 	c.history.Add(o)
 }
 
+// attempt connects if necessary and executes o once.
 func (c *client) attempt(o *Op) result {
 	if c.conn == nil {
 		conn, err := c.system.Dial(c.node)
@@ -105,60 +106,60 @@ func (c *client) attempt(o *Op) result {
 			return failed("no connection: " + err.Error())
 		}
 		c.conn = conn
-		c.session++
+		c.connCount++
 	}
 	r := operations[o.Name](c, o)
 	if r.outcome == Unknown || r.outcome == Failed && strings.HasPrefix(r.err, "connection") {
-		c.leave() // a reply that comes late must not be taken for another's
+		c.disconnect() // a late reply must not be mistaken for the next command's
 	}
 	return r
 }
 
-// leave ends the connection. The next operation makes a new one.
-func (c *client) leave() {
-	c.left = c.history.Now()
-	for _, o := range c.building {
-		o.Disconnected = c.left
+// disconnect closes the connection, which ends its leases. The next operation reconnects.
+func (c *client) disconnect() {
+	c.disconnectedAt = c.history.Now()
+	for _, o := range c.heldLeases {
+		o.Disconnected = c.disconnectedAt
 	}
-	c.building = nil
+	c.heldLeases = nil
 	if c.conn != nil {
 		_ = c.conn.Close()
 		c.conn = nil
 	}
 }
 
-// close gives up the connection, with all that it has.
-func (c *client) close() { c.leave() }
+// close releases the client's connection.
+func (c *client) close() { c.disconnect() }
 
-// refused turns an error reply into a result and follows MOVED.
-func (c *client) refused(o *Op, text string) result {
+// handleError converts an error reply into a result. It remembers MOVED redirects and records unexpected errors as anomalies.
+func (c *client) handleError(o *Op, text string) result {
 	if word, _, _ := strings.Cut(text, " "); word == noScript || word == noGroup || word == busyGroup {
 		return failed(text)
 	}
-	outcome, odd := meaning(text)
-	if odd {
-		c.history.AddAnomaly("%s %s %v on %s was answered %q", o.Name, o.Key, o.In, nodeName(o.Node), text)
+	outcome, unexpected := classifyError(text)
+	if unexpected {
+		c.history.AddAnomaly("%s %s %v on %s returned %q", o.Name, o.Key, o.In, nodeName(o.Node), text)
 	}
 	if words := strings.Fields(text); len(words) == 3 && words[0] == "MOVED" {
 		if node := c.system.NodeIndex(words[2]); node >= 0 {
-			c.moved[o.Key] = node
+			c.redirects[o.Key] = node
 		} else {
-			c.history.AddAnomaly("%s sends clients to %s, which is not there", nodeName(o.Node), words[2])
+			c.history.AddAnomaly("%s redirects to the unknown address %s", nodeName(o.Node), words[2])
 		}
 	} else {
-		delete(c.moved, o.Key)
+		delete(c.redirects, o.Key)
 	}
 	return result{outcome: outcome, err: text}
 }
 
 func nodeName(node int) string { return "n" + strconv.Itoa(node+1) }
 
-// single sends one command, now and then between two others whose replies are known, so that crossed replies show.
-func (c *client) single(o *Op, args ...string) result {
+// send sends one command. Every fourth command is pipelined between two ECHOs, which exposes mismatched replies.
+func (c *client) send(o *Op, args ...string) result {
 	commands, at := [][]string{args}, 0
-	c.tokens++
-	token := fmt.Sprintf("c%d.%d.%d", c.id, c.session, c.tokens)
-	if c.tokens%4 == 0 {
+	c.commandCount++
+	token := fmt.Sprintf("c%d.%d.%d", c.id, c.connCount, c.commandCount)
+	if c.commandCount%4 == 0 {
 		commands, at = [][]string{{"ECHO", token + "a"}, args, {"ECHO", token + "b"}}, 1
 	}
 	replies, err := c.conn.Do(c.timeout, commands...)
@@ -171,20 +172,20 @@ func (c *client) single(o *Op, args ...string) result {
 		return unknown(fmt.Sprint("connection: ", err))
 	}
 	if replies[at].IsError() {
-		return c.refused(o, replies[at].Text)
+		return c.handleError(o, replies[at].Text)
 	}
 	if err != nil {
-		c.leave()
+		c.disconnect()
 	}
-	return done(words(replies[at])...)
+	return succeeded(flatten(replies[at])...)
 }
 
-// words shows a reply as strings: one for each element of an array.
-func words(r nodes.Reply) []string {
+// flatten returns the strings in a reply, including those in nested arrays. A nil reply becomes Missing.
+func flatten(r nodes.Reply) []string {
 	if r.Kind == '*' && !r.Nil {
 		out := make([]string, 0, len(r.Elements))
 		for _, e := range r.Elements {
-			out = append(out, words(e)...)
+			out = append(out, flatten(e)...)
 		}
 		return out
 	}
@@ -194,38 +195,39 @@ func words(r nodes.Reply) []string {
 	return []string{r.Text}
 }
 
-// before sends what a transaction begins with: nothing of it changes anything, so whatever goes wrong, it has failed.
-func (c *client) before(o *Op, args ...string) (nodes.Reply, *result) {
+// prepare sends a preliminary command that changes no data, such as WATCH, GET or MULTI. On any error the operation has certainly
+// failed, and prepare returns a non-nil result.
+func (c *client) prepare(o *Op, args ...string) (nodes.Reply, *result) {
 	replies, err := c.conn.Do(c.timeout, args)
 	if err != nil {
 		r := failed(fmt.Sprint("connection: ", err))
 		return nodes.Reply{}, &r
 	}
 	if replies[0].IsError() {
-		r := c.refused(o, replies[0].Text)
-		c.leave() // and with it MULTI and WATCH, if they are in force
+		r := c.handleError(o, replies[0].Text)
+		c.disconnect() // discards any MULTI or WATCH
 		r.outcome = Failed
 		return nodes.Reply{}, &r
 	}
 	return replies[0], nil
 }
 
-// watchFailed is why an EXEC did nothing whose watched keys had changed.
+// watchFailed is the error of a transaction that was aborted by WATCH.
 const watchFailed = "a watched key has changed"
 
-// transaction sends MULTI, the commands and EXEC. Its result has the words of all replies.
+// transaction sends MULTI, the commands and EXEC. The result contains the flattened replies of all commands.
 func (c *client) transaction(o *Op, commands ...[]string) result {
-	if _, r := c.before(o, "MULTI"); r != nil {
+	if _, r := c.prepare(o, "MULTI"); r != nil {
 		return *r
 	}
 	for _, args := range commands {
-		reply, r := c.before(o, args...)
+		reply, r := c.prepare(o, args...)
 		if r != nil {
 			return *r
 		}
 		if reply.Text != "QUEUED" {
-			c.history.AddAnomaly("%s carried out %v within a MULTI: %v", nodeName(o.Node), args, words(reply))
-			return unknown("a command within a MULTI was carried out")
+			c.history.AddAnomaly("%s executed %v inside MULTI: %v", nodeName(o.Node), args, flatten(reply))
+			return unknown("a command inside MULTI was executed")
 		}
 	}
 	replies, err := c.conn.Do(c.timeout, []string{"EXEC"})
@@ -233,8 +235,8 @@ func (c *client) transaction(o *Op, commands ...[]string) result {
 	case err != nil:
 		return unknown(fmt.Sprint("connection: ", err))
 	case replies[0].IsError():
-		r := c.refused(o, replies[0].Text)
-		c.leave()
+		r := c.handleError(o, replies[0].Text)
+		c.disconnect()
 		return r
 	case replies[0].Nil:
 		return failed(watchFailed)
@@ -244,9 +246,9 @@ func (c *client) transaction(o *Op, commands ...[]string) result {
 	}
 	for _, e := range replies[0].Elements {
 		if e.IsError() {
-			c.history.AddAnomaly("a command of EXEC was answered %q", e.Text)
-			return unknown("a command of EXEC failed")
+			c.history.AddAnomaly("a command in the transaction returned %q", e.Text)
+			return unknown("a command in the transaction failed")
 		}
 	}
-	return done(words(replies[0])...)
+	return succeeded(flatten(replies[0])...)
 }

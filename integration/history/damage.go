@@ -34,7 +34,7 @@ type Machine interface {
 // DamageFault is a way to damage a Machine.
 type DamageFault struct {
 	Fault
-	Damage func(m Machine, rng *rand.Rand) (what string, undo func() error, err error)
+	Damage func(m Machine, rng *rand.Rand) (description string, undo func() error, err error)
 }
 
 // readErrors is the name of the fault that needs Machine.FailReads.
@@ -50,54 +50,56 @@ func DamageFaults() []DamageFault {
 	}
 }
 
+// damageFile returns a DamageFault.Damage function that damages a random file of the given part.
 func damageFile(part damage.Part) func(Machine, *rand.Rand) (string, func() error, error) {
 	return func(m Machine, rng *rand.Rand) (string, func() error, error) {
-		return inflict(m, rng, func(stopped bool) (what string) {
-			m.WithFiles(func(fs vfs.FS, dir string) { what = part.Random(fs, dir, stopped, rng) })
-			return what
+		return applyDamage(m, rng, func(stopped bool) (description string) {
+			m.WithFiles(func(fs vfs.FS, dir string) { description = part.Random(fs, dir, stopped, rng) })
+			return description
 		})
 	}
 }
 
+// failReads makes reads fail in half of the files of a random part, until it is undone.
 func failReads(m Machine, rng *rand.Rand) (string, func() error, error) {
-	what, undo, err := inflict(m, rng, func(stopped bool) string {
+	description, undo, err := applyDamage(m, rng, func(stopped bool) string {
 		part, paths := damage.Parts[rng.IntN(len(damage.Parts))], []string(nil)
 		m.WithFiles(func(fs vfs.FS, dir string) { paths = part.Half(fs, dir, stopped, rng) })
 		m.FailReads(paths)
 		return fmt.Sprintf("read errors in %d %s files", len(paths), part)
 	})
-	return what, func() error {
+	return description, func() error {
 		m.FailReads(nil)
 		return undo()
 	}, err
 }
 
-// inflict calls harm, mostly after a checkpoint, and chooses how the server meets the damage: when it starts, in a
+// applyDamage calls corrupt, usually after a checkpoint, and chooses how the server encounters the damage: at startup, in a
 // compaction, in a scrub, or whenever a client or another fault needs the file.
-func inflict(m Machine, rng *rand.Rand, harm func(stopped bool) string) (what string, undo func() error, err error) {
+func applyDamage(m Machine, rng *rand.Rand, corrupt func(stopped bool) string) (description string, undo func() error, err error) {
 	if rng.IntN(4) > 0 {
 		_, _ = m.TryCommand("SAVE") // it may be down
 	}
-	way := []string{"killed", "killed", "stopped", "compacts", "scrubs", "runs"}[rng.IntN(6)]
-	switch way {
+	mode := []string{"killed", "killed", "stopped", "compacts", "scrubs", "runs"}[rng.IntN(6)]
+	switch mode {
 	case "killed":
 		m.Kill()
 	case "stopped":
 		err = m.Stop()
 	}
-	stopped := way == "killed" || way == "stopped"
-	what = fmt.Sprintf("%s of %s (%s)", harm(stopped), m.Name(), way)
+	stopped := mode == "killed" || mode == "stopped"
+	description = fmt.Sprintf("%s of %s (%s)", corrupt(stopped), m.Name(), mode)
 	switch {
 	case stopped && rng.IntN(3) == 0:
-		return what, m.Start, err
+		return description, m.Start, err
 	case stopped:
 		err = errors.Join(err, m.Start())
-	case way == "compacts":
+	case mode == "compacts":
 		_, _ = m.TryCommand("COMPACT")
-	case way == "scrubs":
+	case mode == "scrubs":
 		m.StartScrub()
 	}
-	return what, nothing, err
+	return description, noUndo, err
 }
 
 // process is a real node as a Machine.
@@ -117,7 +119,7 @@ func damageFaults() (list []Fault) {
 			if n := c.Nodes[s.Nodes[0]]; c.Damaged == nil || c.Damaged != n && c.AwaitIntact(ScrubTimeout) == nil {
 				c.Damaged = n
 			}
-			return d.Damage(process{c.Damaged}, s.draw())
+			return d.Damage(process{c.Damaged}, s.newRand())
 		}
 		list = append(list, f, atLeader(f))
 	}

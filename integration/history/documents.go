@@ -25,8 +25,8 @@ const (
 	documentPause = 3
 )
 
-// documents is the client of the documents.
-type documents struct {
+// documentClient is the only client that reads and writes the documents.
+type documentClient struct {
 	*client
 	versions [documentCount]versionBounds
 	owners   [documentCount]int // the node to which a redirect has led, plus one
@@ -36,7 +36,7 @@ type documents struct {
 // versionBounds are the latest version that the client has seen, and the highest that its increments can have produced.
 type versionBounds struct{ min, max int }
 
-func (d *documents) key(i int) string { return d.workload.Prefix + "document:" + strconv.Itoa(i) }
+func (d *documentClient) key(i int) string { return d.workload.Prefix + "document:" + strconv.Itoa(i) }
 
 // documentBody is incompressible, and the same in all versions.
 func documentBody(i int) string {
@@ -45,8 +45,8 @@ func documentBody(i int) string {
 	return string(b)
 }
 
-// send sends a command to a node once. A reply that is an error is also returned as one.
-func (d *documents) send(node int, args ...string) (reply nodes.Reply, err error) {
+// sendTo sends a command to a node once. An error reply is also returned as an error.
+func (d *documentClient) sendTo(node int, args ...string) (reply nodes.Reply, err error) {
 	if d.conns[node] == nil {
 		conn, err := d.system.Dial(node)
 		if err != nil {
@@ -66,7 +66,7 @@ func (d *documents) send(node int, args ...string) (reply nodes.Reply, err error
 	return reply, err
 }
 
-func (d *documents) hangUp() {
+func (d *documentClient) closeConns() {
 	for _, conn := range d.conns {
 		_ = conn.Close()
 	}
@@ -74,20 +74,20 @@ func (d *documents) hangUp() {
 }
 
 // sendFor sends a command on document i. refused reports that it has certainly not been executed.
-func (d *documents) sendFor(i int, command string, args ...string) (reply nodes.Reply, refused bool, err error) {
+func (d *documentClient) sendFor(i int, command string, args ...string) (reply nodes.Reply, refused bool, err error) {
 	node := d.owners[i] - 1
 	if d.owners[i] = 0; node < 0 {
 		node = d.rng.IntN(d.system.NodeCount())
 	}
-	if reply, err = d.send(node, append([]string{command, d.key(i)}, args...)...); err == nil {
+	if reply, err = d.sendTo(node, append([]string{command, d.key(i)}, args...)...); err == nil {
 		d.owners[i] = node + 1
 	}
 	if !reply.IsError() {
 		return reply, false, err
 	}
-	outcome, odd := meaning(reply.Text)
-	if odd {
-		d.history.AddAnomaly("%s %s on %s was answered %q", command, d.key(i), nodeName(node), reply.Text)
+	outcome, unexpected := classifyError(reply.Text)
+	if unexpected {
+		d.history.AddAnomaly("%s %s on %s returned %q", command, d.key(i), nodeName(node), reply.Text)
 	}
 	if fields := strings.Fields(reply.Text); len(fields) == 3 && fields[0] == "MOVED" {
 		d.owners[i] = d.system.NodeIndex(fields[2]) + 1
@@ -101,25 +101,25 @@ func retryUntil(deadline time.Time, try func() error) error {
 		if err := try(); err == nil || time.Now().After(deadline) {
 			return err
 		} else if attempt > 0 { // the first failure is usually a redirect
-			time.Sleep(troubled)
+			time.Sleep(retryDelay)
 		}
 	}
 }
 
 // loadDocuments writes the documents, and replaces the index of an earlier workload.
-func (w *Workload) loadDocuments(patience time.Duration) error {
-	d := &documents{client: w.newClient(-1), conns: map[int]Conn{}}
+func (w *Workload) loadDocuments(timeout time.Duration) error {
+	d := &documentClient{client: w.newClient(-1), conns: map[int]Conn{}}
 	w.documents, d.history = d, New()
-	defer d.hangUp()
-	deadline := time.Now().Add(patience)
+	defer d.closeConns()
+	deadline := time.Now().Add(timeout)
 	err := retryUntil(deadline, func() error {
 		node := d.rng.IntN(d.system.NodeCount())
-		list, err := d.send(node, "FT._LIST")
+		list, err := d.sendTo(node, "FT._LIST")
 		if len(list.Elements) > 0 {
-			_, err = d.send(node, "FT.DROPINDEX", documentIndex)
+			_, err = d.sendTo(node, "FT.DROPINDEX", documentIndex)
 		}
 		if err == nil && w.Indexed {
-			_, err = d.send(node, "FT.CREATE", documentIndex, "PREFIX", "1", w.Prefix+"document:", "SCHEMA", "group", "TAG", "version", "NUMERIC")
+			_, err = d.sendTo(node, "FT.CREATE", documentIndex, "PREFIX", "1", w.Prefix+"document:", "SCHEMA", "group", "TAG", "version", "NUMERIC")
 		}
 		return err
 	})
@@ -135,9 +135,9 @@ func (w *Workload) loadDocuments(patience time.Duration) error {
 	return nil
 }
 
-// work uses random documents until stop is closed.
-func (d *documents) work(stop <-chan struct{}) {
-	defer d.hangUp()
+// loop uses random documents until stop is closed.
+func (d *documentClient) loop(stop <-chan struct{}) {
+	defer d.closeConns()
 	for {
 		select {
 		case <-stop:
@@ -146,13 +146,13 @@ func (d *documents) work(stop <-chan struct{}) {
 		}
 		use := []func(int) error{d.read, d.increment, d.search}[d.rng.IntN(3)]
 		if use(d.rng.IntN(documentCount)) != nil {
-			time.Sleep(troubled)
+			time.Sleep(retryDelay)
 		}
 	}
 }
 
 // observe checks a version of document i that a reply has shown.
-func (d *documents) observe(i int, text string, atLeast int) {
+func (d *documentClient) observe(i int, text string, atLeast int) {
 	v := &d.versions[i]
 	version, err := strconv.Atoi(text)
 	if err != nil || version < atLeast || version > v.max {
@@ -162,12 +162,13 @@ func (d *documents) observe(i int, text string, atLeast int) {
 	v.min = version
 }
 
-func (d *documents) read(i int) error {
+// read reads document i and checks its body and version.
+func (d *documentClient) read(i int) error {
 	reply, _, err := d.sendFor(i, "HMGET", "version", "body")
 	if err != nil {
 		return err
 	}
-	fields := words(reply)
+	fields := flatten(reply)
 	if len(fields) != 2 || fields[1] != documentBody(i) {
 		d.history.AddAnomaly("%s has wrong contents: %.60q", d.key(i), fields)
 		return nil
@@ -176,7 +177,8 @@ func (d *documents) read(i int) error {
 	return nil
 }
 
-func (d *documents) increment(i int) error {
+// increment increments the version of document i and checks the reply.
+func (d *documentClient) increment(i int) error {
 	reply, refused, err := d.sendFor(i, "HINCRBY", "version", "1")
 	if !refused {
 		d.versions[i].max++
@@ -189,41 +191,41 @@ func (d *documents) increment(i int) error {
 
 // search looks for the documents in the group of document i that have at least its version. It may fail in many ways while
 // an index is damaged, but its results must be right.
-func (d *documents) search(i int) error {
+func (d *documentClient) search(i int) error {
 	if !d.workload.Indexed {
 		return nil
 	}
 	group, version := i%documentGroups, d.versions[i].min
 	query := fmt.Sprintf("@group:{%d} @version:[%d +inf]", group, version)
-	reply, err := d.send(d.rng.IntN(d.system.NodeCount()), "FT.SEARCH", documentIndex, query, "NOCONTENT", "LIMIT", "0", strconv.Itoa(documentCount))
+	reply, err := d.sendTo(d.rng.IntN(d.system.NodeCount()), "FT.SEARCH", documentIndex, query, "NOCONTENT", "LIMIT", "0", strconv.Itoa(documentCount))
 	if err != nil {
 		return err
 	}
-	found := words(reply)[1:]
+	results := flatten(reply)[1:]
 	for j := group; j < documentCount; j += documentGroups {
-		at, v := slices.Index(found, d.key(j)), d.versions[j]
+		at, v := slices.Index(results, d.key(j)), d.versions[j]
 		if at >= 0 && v.max >= version {
-			found = slices.Delete(found, at, at+1)
+			results = slices.Delete(results, at, at+1)
 		} else if v.min == v.max && v.min >= version { // a document that changes during a search may be left out
 			d.history.AddAnomaly("the search for %s misses %s, which has the version %d", query, d.key(j), v.min)
 		}
 	}
-	if len(found) > 0 {
-		d.history.AddAnomaly("the search for %s also finds %q", query, found)
+	if len(results) > 0 {
+		d.history.AddAnomaly("the search for %s also finds %q", query, results)
 	}
 	return nil
 }
 
 // readAll reads each document, and searches each group.
-func (d *documents) readAll(deadline time.Time) error {
-	defer d.hangUp()
+func (d *documentClient) readAll(deadline time.Time) error {
+	defer d.closeConns()
 	for i := range documentCount {
 		err := retryUntil(deadline, func() error { return d.read(i) })
 		if err == nil && i >= documentCount-documentGroups {
 			err = retryUntil(deadline, func() error { return d.search(i) })
 		}
 		if err != nil {
-			return fmt.Errorf("%s cannot be read or found after all is healed: %w", d.key(i), err)
+			return fmt.Errorf("%s cannot be read or found after recovery: %w", d.key(i), err)
 		}
 	}
 	return nil
@@ -231,17 +233,17 @@ func (d *documents) readAll(deadline time.Time) error {
 
 // AwaitIndexes waits until each of a shard's replicas has indexed all of its documents. Searches use only the leaders'
 // indexes.
-func (w *Workload) AwaitIndexes(replicas int, patience time.Duration) error {
+func (w *Workload) AwaitIndexes(replicas int, timeout time.Duration) error {
 	if !w.Indexed {
 		return nil
 	}
 	d := w.documents
-	defer d.hangUp()
-	return retryUntil(time.Now().Add(patience), func() error {
+	defer d.closeConns()
+	return retryUntil(time.Now().Add(timeout), func() error {
 		var counts []int
 		total := 0
 		for node := range d.system.NodeCount() {
-			info, err := d.send(node, "INFO", "search")
+			info, err := d.sendTo(node, "INFO", "search")
 			if err != nil {
 				return err
 			}

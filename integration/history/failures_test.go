@@ -14,19 +14,19 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// Every test here is a way to fail that other systems of this kind were found to have. Those that are plans of faults
-// rely on the checkers, which TestFlawsAreFound proves.
+// Each test in this file targets a failure that has been found in similar systems. The tests that run fault plans rely on the
+// checkers, which TestCheckersDetectFlaws tests.
 
-// whole is three nodes for one test.
-func whole(t *testing.T, directives ...string) *nodes.Cluster {
+// startThreeNodes marks the test as parallel and starts a three-node cluster with production failover timeouts.
+func startThreeNodes(t *testing.T, directives ...string) *nodes.Cluster {
 	t.Helper()
 	t.Parallel()
-	return nodes.Start(t, nodes.Options{Binary: larder(), Count: 3, Failover: true, Directives: directives, Seed: 1})
+	return nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 3, Failover: true, Directives: directives, Seed: 1})
 }
 
-// script carries out steps one after the other, with a second between them: all of them, or the test is skipped where one
-// cannot be had.
-func script(t *testing.T, c *nodes.Cluster, steps ...Step) {
+// runSteps runs a workload under the steps and checks it. A step without a start time begins a second after the previous ones end.
+// The test is skipped if any of the faults is unavailable.
+func runSteps(t *testing.T, c *nodes.Cluster, steps ...Step) {
 	t.Helper()
 	at := time.Second
 	for i := range steps {
@@ -42,13 +42,13 @@ func script(t *testing.T, c *nodes.Cluster, steps ...Step) {
 		}
 		at = max(at, s.At+s.Duration+time.Second)
 	}
-	if err := lacking(c, steps, AvailableFaults(c)); errors.Is(err, errNoSuchFault) {
+	if err := checkPlan(c, steps, AvailableFaults(c)); errors.Is(err, errNoSuchFault) {
 		t.Fatal(err)
 	} else if err != nil {
 		t.Skip(err)
 	}
 	name := strings.ReplaceAll(t.Name(), "/", "-")
-	check(t, &Run{Cluster: c, Seed: 1, Duration: at, Faults: AvailableFaults(c), Steps: steps, Clients: 8}, keepIn(name))
+	runAndCheck(t, &Run{Cluster: c, Seed: 1, Duration: at, Faults: AvailableFaults(c), Steps: steps, Clients: 8}, historyDir(name))
 }
 
 func must(t *testing.T, errs ...error) {
@@ -60,33 +60,33 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-// leader waits for a node that leads.
-func leader(t *testing.T, c *nodes.Cluster) *nodes.Node {
+// awaitLeader waits until a node is the leader, and returns it.
+func awaitLeader(t *testing.T, c *nodes.Cluster) *nodes.Node {
 	t.Helper()
-	for deadline := time.Now().Add(healPatience); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(recoveryTimeout); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		for _, n := range c.Nodes {
 			if n.IsLeader() {
 				return n
 			}
 		}
 	}
-	t.Fatal("no node leads")
+	t.Fatal("no leader was elected")
 	return nil
 }
 
-// killLeader kills the node that leads and returns it.
+// killLeader kills the leader and returns it.
 func killLeader(t *testing.T, c *nodes.Cluster) *nodes.Node {
 	t.Helper()
-	n := leader(t, c)
+	n := awaitLeader(t, c)
 	n.Kill()
 	return n
 }
 
-// populate writes many keys. The leadership may be handed on meanwhile.
+// populate writes 2000 keys. It retries if the leader changes.
 func populate(t *testing.T, c *nodes.Cluster, prefix string) {
 	t.Helper()
-	for deadline := time.Now().Add(healPatience); ; {
-		_, err := leader(t, c).Command("DEBUG", "POPULATE", "2000", prefix, "1000")
+	for deadline := time.Now().Add(recoveryTimeout); ; {
+		_, err := awaitLeader(t, c).Command("DEBUG", "POPULATE", "2000", prefix, "1000")
 		if err == nil {
 			return
 		}
@@ -100,18 +100,17 @@ func populate(t *testing.T, c *nodes.Cluster, prefix string) {
 func save(t *testing.T, chosen []*nodes.Node) {
 	t.Helper()
 	for _, n := range chosen {
-		answer(t, n, "SAVE") // refused while the node takes one by itself
+		retryCommand(t, n, "SAVE") // rejected during an automatic checkpoint
 	}
 }
 
-// TestForwardedCommandsEnd: a command that a follower passed on is done once or not at all, and not again when leaders
-// change later.
-func TestForwardedCommandsEnd(t *testing.T) {
+// A command that a follower forwards is executed at most once, and is not repeated after later failovers.
+func TestForwardedCommandsRunAtMostOnce(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
-	c := whole(t)
-	script(t, c, Step{Fault: "isolate-leader", Duration: 2 * time.Second}, Step{Fault: "kill-leader", Duration: time.Second},
+	c := startThreeNodes(t)
+	runSteps(t, c, Step{Fault: "isolate-leader", Duration: 2 * time.Second}, Step{Fault: "kill-leader", Duration: time.Second},
 		Step{Fault: "pause-leader", Duration: 2 * time.Second})
-	removeFleeting(t, c)
+	removeExpiringKeys(t, c)
 	before, err := c.AwaitSameData()
 	must(t, err)
 	for range 2 {
@@ -121,57 +120,58 @@ func TestForwardedCommandsEnd(t *testing.T) {
 	after, err := c.AwaitSameData()
 	must(t, err)
 	if after != before {
-		t.Error("the data has changed after the last client had left")
+		t.Error("the data changed after the last client disconnected")
 	}
 }
 
-// removeFleeting removes what time would remove, so that the data stays as it is when no client writes.
-func removeFleeting(t *testing.T, c *nodes.Cluster) {
+// removeExpiringKeys deletes the expiring registers and waits until expired keys are removed, so that the data no longer changes
+// without writes.
+func removeExpiringKeys(t *testing.T, c *nodes.Cluster) {
 	t.Helper()
-	n := leader(t, c)
-	for _, key := range answer(t, n, "KEYS", "*"+string(Expiring)+"*").Elements {
-		answer(t, n, "DEL", key.Text)
+	n := awaitLeader(t, c)
+	for _, key := range retryCommand(t, n, "KEYS", "*"+string(Expiring)+"*").Elements {
+		retryCommand(t, n, "DEL", key.Text)
 	}
-	for deadline := time.Now().Add(healPatience); ; time.Sleep(10 * time.Millisecond) {
-		there, counted := len(answer(t, n, "KEYS", "*").Elements), answer(t, n, "DBSIZE").Text
-		if strconv.Itoa(there) == counted {
+	for deadline := time.Now().Add(recoveryTimeout); ; time.Sleep(10 * time.Millisecond) {
+		listed, counted := len(retryCommand(t, n, "KEYS", "*").Elements), retryCommand(t, n, "DBSIZE").Text
+		if strconv.Itoa(listed) == counted {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("of %s keys only %d are there: those whose time has come are not removed", counted, there)
+			t.Fatalf("DBSIZE is %s, but KEYS lists %d: expired keys are not removed", counted, listed)
 		}
 	}
 }
 
-// TestFailoverKeepsState: what was acknowledged outlives one leader after the other.
+// Acknowledged writes survive consecutive failovers.
 func TestFailoverKeepsState(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
-	c := whole(t)
+	c := startThreeNodes(t)
 	killing := Step{Fault: "kill-leader", Duration: 1500 * time.Millisecond}
-	script(t, c, killing, killing, killing, killing)
+	runSteps(t, c, killing, killing, killing, killing)
 }
 
-// TestReadsAfterRestartAndPause: a node that comes back, or goes on, does not answer from what it knew.
+// A node that restarts or resumes does not serve stale data.
 func TestReadsAfterRestartAndPause(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
-	c := whole(t)
-	script(t, c, Step{Fault: "pause-leader", Duration: 3 * time.Second}, Step{Fault: "kill", Duration: time.Second},
+	c := startThreeNodes(t)
+	runSteps(t, c, Step{Fault: "pause-leader", Duration: 3 * time.Second}, Step{Fault: "kill", Duration: time.Second},
 		Step{Fault: "pause-leader", Duration: 2 * time.Second}, Step{Fault: "restart", Duration: 500 * time.Millisecond})
 }
 
-// TestRefusedIsNotDone: a leader that loses its place while it commits answers INDETERMINATE, or the truth.
-func TestRefusedIsNotDone(t *testing.T) {
+// A leader that is deposed during a commit replies with the true outcome or with INDETERMINATE.
+func TestRejectedWritesAreNotApplied(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
-	c := whole(t)
+	c := startThreeNodes(t)
 	cut := Step{Fault: "isolate-leader", Duration: 800 * time.Millisecond}
-	script(t, c, cut, cut, Step{Fault: "one-way-leader", Duration: time.Second}, cut, Step{Fault: "one-way-leader", Duration: time.Second})
+	runSteps(t, c, cut, cut, Step{Fault: "one-way-leader", Duration: time.Second}, cut, Step{Fault: "one-way-leader", Duration: time.Second})
 }
 
-// TestSplitBrain crosses faults: links cut one way while the leader is paused and clocks disagree.
+// The history stays linearizable under overlapping one-way partitions, a paused leader and clock skew.
 func TestSplitBrain(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
-	c := whole(t)
-	script(t, c,
+	c := startThreeNodes(t)
+	runSteps(t, c,
 		Step{At: 1000 * time.Millisecond, Duration: 3 * time.Second, Fault: "one-way-leader"},
 		Step{At: 1500 * time.Millisecond, Duration: 2 * time.Second, Fault: "pause-leader"},
 		Step{At: 1600 * time.Millisecond, Duration: 3 * time.Second, Fault: "clock"},
@@ -182,36 +182,36 @@ func TestSplitBrain(t *testing.T) {
 		Step{At: 8000 * time.Millisecond, Duration: 2 * time.Second, Fault: "lossy"})
 }
 
-// TestCrashesAroundCheckpoints: kills right after checkpoints have begun, on nodes that take them all the time.
+// No write is lost when nodes that checkpoint frequently are killed just after a checkpoint starts.
 func TestCrashesAroundCheckpoints(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	crash := Step{Fault: "save-kill", Duration: 300 * time.Millisecond}
 	for _, count := range []int{1, 3} {
 		t.Run(strconv.Itoa(count)+"-nodes", func(t *testing.T) {
 			t.Parallel()
-			c := nodes.Start(t, nodes.Options{Binary: larder(), Count: count, Failover: true, Seed: 1, Directives: []string{"--checkpoint-log-bytes", "1mb"}})
-			script(t, c, crash, crash, crash, crash)
+			c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: count, Failover: true, Seed: 1, Directives: []string{"--checkpoint-log-bytes", "1mb"}})
+			runSteps(t, c, crash, crash, crash, crash)
 		})
 	}
 }
 
-// TestNoGapBetweenSnapshotAndLog: a node that was away until the log no longer reached back to it gets a snapshot and
-// the log after it, holds the same as the others, and still does after it was killed.
+// A node that was down until the log was truncated receives a snapshot and the entries after it. It then has the same data as the
+// others, also after a crash.
 func TestNoGapBetweenSnapshotAndLog(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
-	c := whole(t, "--checkpoint-log-bytes", "1mb")
-	away := c.Nodes[2]
-	away.Kill()
+	c := startThreeNodes(t, "--checkpoint-log-bytes", "1mb")
+	lagging := c.Nodes[2]
+	lagging.Kill()
 	for i := range 20 {
 		populate(t, c, fmt.Sprintf("p%d", i))
 	}
 	save(t, c.Nodes[:2])
-	must(t, away.Start(), c.AwaitHealthy())
+	must(t, lagging.Start(), c.AwaitHealthy())
 	populate(t, c, "after")
 	want, err := c.AwaitSameData()
 	must(t, err)
-	away.Kill()
-	must(t, away.Start(), c.AwaitHealthy())
+	lagging.Kill()
+	must(t, lagging.Start(), c.AwaitHealthy())
 	got, err := c.AwaitSameData()
 	must(t, err, c.ExitError())
 	if got != want {
@@ -219,11 +219,10 @@ func TestNoGapBetweenSnapshotAndLog(t *testing.T) {
 	}
 }
 
-// TestMembersOutliveCheckpoints: after members have changed, checkpoints were taken, the log was cut and all nodes were
-// killed, they agree on who the members are, and on the data.
-func TestMembersOutliveCheckpoints(t *testing.T) {
+// After membership changes, checkpoints, log truncation and a crash of all nodes, the nodes agree on the membership and the data.
+func TestMembershipSurvivesCheckpoints(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
-	c := whole(t, "--checkpoint-log-bytes", "1mb")
+	c := startThreeNodes(t, "--checkpoint-log-bytes", "1mb")
 	for _, i := range []int{1, 2} {
 		populate(t, c, fmt.Sprintf("p%d", i))
 		must(t, c.Nodes[i].Wipe(), c.Nodes[i].Start(), c.AwaitHealthy())
@@ -245,11 +244,10 @@ func TestMembersOutliveCheckpoints(t *testing.T) {
 	}
 }
 
-// TestMultiEndsWithItsLeader: a transaction that a failover came into is done whole or not at all, and the connection is
-// out of it afterwards.
-func TestMultiEndsWithItsLeader(t *testing.T) {
+// A transaction that is interrupted by a failover is applied entirely or not at all, and EXEC ends the connection's MULTI state.
+func TestTransactionIsAtomicAcrossFailover(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
-	c := whole(t)
+	c := startThreeNodes(t)
 	for round := range 5 {
 		first := killLeader(t, c)
 		must(t, first.Start(), c.AwaitHealthy())
@@ -258,39 +256,38 @@ func TestMultiEndsWithItsLeader(t *testing.T) {
 				continue
 			}
 			a, b := fmt.Sprintf("{%d}a%s", round, n.Name()), fmt.Sprintf("{%d}b%s", round, n.Name())
-			conn, err := n.Dial(healPatience)
+			conn, err := n.Dial(recoveryTimeout)
 			must(t, err)
-			if _, err := conn.Do(healPatience, []string{"MULTI"}, []string{"SET", a, "1"}); err != nil {
+			if _, err := conn.Do(recoveryTimeout, []string{"MULTI"}, []string{"SET", a, "1"}); err != nil {
 				t.Fatal(err)
 			}
 			dead := killLeader(t, c)
-			replies, err := conn.Do(healPatience, []string{"SET", b, "1"}, []string{"EXEC"}, []string{"ECHO", "free"})
+			replies, err := conn.Do(recoveryTimeout, []string{"SET", b, "1"}, []string{"EXEC"}, []string{"ECHO", "free"})
 			must(t, dead.Start(), c.AwaitHealthy())
 			if err == nil && replies[2].Text == "QUEUED" {
-				t.Errorf("after EXEC (%v) the connection is still within MULTI", words(replies[1]))
+				t.Errorf("after EXEC (%v) the connection is still in MULTI", flatten(replies[1]))
 			}
 			_ = conn.Close()
-			values := answer(t, n, "MGET", a, b)
+			values := retryCommand(t, n, "MGET", a, b)
 			if values.Elements[0].Nil != values.Elements[1].Nil {
-				t.Errorf("half a transaction: %v; EXEC answered %v", words(values), replies)
+				t.Errorf("partial transaction: %v; EXEC returned %v", flatten(values), replies)
 			}
 			break
 		}
 	}
 }
 
-// TestRepliesBelongToTheirCommands: long pipelines of many connections, through kills: each reply that arrives is its
-// command's.
+// Replies in long pipelines on many connections match their commands while nodes are killed.
 func TestRepliesBelongToTheirCommands(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	for _, count := range []int{1, 3} {
 		t.Run(strconv.Itoa(count)+"-nodes", func(t *testing.T) {
 			t.Parallel()
-			c := nodes.Start(t, nodes.Options{Binary: larder(), Count: count, Failover: true, Seed: 1})
+			c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: count, Failover: true, Seed: 1})
 			stop := make(chan struct{})
 			var clients sync.WaitGroup
 			for i := range 6 {
-				clients.Go(func() { askInPipelines(t, c.Nodes[i%count], i, stop) })
+				clients.Go(func() { runPipelines(t, c.Nodes[i%count], i, stop) })
 			}
 			for range 3 {
 				time.Sleep(500 * time.Millisecond)
@@ -307,8 +304,8 @@ func TestRepliesBelongToTheirCommands(t *testing.T) {
 	}
 }
 
-// askInPipelines sends pipelines whose every reply is known, and looks at those that arrive.
-func askInPipelines(t *testing.T, n *nodes.Node, id int, stop <-chan struct{}) {
+// runPipelines sends pipelines with predictable replies until stop is closed, and checks the replies that arrive.
+func runPipelines(t *testing.T, n *nodes.Node, id int, stop <-chan struct{}) {
 	for round := 0; ; round++ {
 		select {
 		case <-stop:
@@ -328,13 +325,13 @@ func askInPipelines(t *testing.T, n *nodes.Node, id int, stop <-chan struct{}) {
 			commands = append(commands, []string{"ECHO", token}, []string{"GETSET", key, token}, []string{"GET", key})
 			want = append(want, token, "", token)
 		}
-		replies, err := conn.Do(clientPatience, commands...)
+		replies, err := conn.Do(clientTimeout, commands...)
 		for i, reply := range replies {
-			if reply.IsError() { // then what follows may answer otherwise
+			if reply.IsError() { // later replies are no longer predictable
 				break
 			}
 			if want[i] != "" && reply.Text != want[i] {
-				t.Errorf("%v was answered %q, want %q", commands[i], reply.Text, want[i])
+				t.Errorf("%v returned %q, want %q", commands[i], reply.Text, want[i])
 			}
 		}
 		_ = conn.Close()
@@ -344,38 +341,38 @@ func askInPipelines(t *testing.T, n *nodes.Node, id int, stop <-chan struct{}) {
 	}
 }
 
-// TestOverlappingExecs: of transactions that have read the same watched key, one at most is carried out. They are sent
-// at the same moment, to different nodes where there are some.
+// Of several transactions that read the same watched key, at most one commits. They are sent concurrently, to different nodes if
+// there are several.
 func TestOverlappingExecs(t *testing.T) {
 	for _, count := range []int{1, 3} {
 		t.Run(strconv.Itoa(count)+"-nodes", func(t *testing.T) {
 			t.Parallel()
-			c := nodes.Start(t, nodes.Options{Binary: larder(), Count: count, Seed: 1})
+			c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: count, Seed: 1})
 			const rivals = 4
 			var conns [rivals]*nodes.Conn
 			for i := range conns {
-				conn, err := c.Nodes[i%count].Dial(healPatience)
+				conn, err := c.Nodes[i%count].Dial(recoveryTimeout)
 				must(t, err)
 				defer conn.Close()
 				conns[i] = conn
 			}
 			won, unknown := 0, 0
 			for round := range long.Or(300, 20) {
-				w, u := race(t, round, conns[:])
+				w, u := raceTransactions(t, round, conns[:])
 				won, unknown = won+w, unknown+u
 			}
-			reply := answer(t, c.Nodes[0], "GET", "contested")
+			reply := retryCommand(t, c.Nodes[0], "GET", "contested")
 			if n, _ := strconv.Atoi(reply.Text); won == 0 || n < won || n > won+unknown {
-				t.Errorf("%d transactions were carried out and perhaps %d more, the counter is %s", won, unknown, reply.Text)
+				t.Errorf("%d transactions committed and %d are unknown, but the counter is %s", won, unknown, reply.Text)
 			}
 		})
 	}
 }
 
-// answer waits until a node answers a command: another may come to lead at any time, if only since the machine is busy.
-func answer(t *testing.T, n *nodes.Node, args ...string) nodes.Reply {
+// retryCommand retries a command until it succeeds. The leader can change at any time, even just because the machine is busy.
+func retryCommand(t *testing.T, n *nodes.Node, args ...string) nodes.Reply {
 	t.Helper()
-	for deadline := time.Now().Add(healPatience); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(recoveryTimeout); ; time.Sleep(10 * time.Millisecond) {
 		reply, err := n.Command(args...)
 		if err == nil {
 			return reply
@@ -386,38 +383,38 @@ func answer(t *testing.T, n *nodes.Node, args ...string) nodes.Reply {
 	}
 }
 
-// race lets every connection read the key while it watches it, and then all write at once. It returns how many did, and of
-// how many nobody knows, since the leader changed. Where nobody leads there is no race.
-func race(t *testing.T, round int, conns []*nodes.Conn) (won, unknown int) {
+// raceTransactions has every connection watch and read a key, and then all write it concurrently. It returns how many transactions
+// committed, and how many have an unknown outcome because the leader changed. It returns zeros if a read fails.
+func raceTransactions(t *testing.T, round int, conns []*nodes.Conn) (won, unknown int) {
 	t.Helper()
 	var next string
 	for _, conn := range conns {
-		replies, err := conn.Do(healPatience, []string{"WATCH", "contested"}, []string{"GET", "contested"})
+		replies, err := conn.Do(recoveryTimeout, []string{"WATCH", "contested"}, []string{"GET", "contested"})
 		must(t, err)
 		if replies[0].IsError() || replies[1].IsError() {
 			return 0, 0
 		}
-		next = strconv.FormatInt(balance(replies[1].Text)+1, 10)
+		next = strconv.FormatInt(parseInt(replies[1].Text)+1, 10)
 	}
-	var together sync.WaitGroup
-	var carriedOut, indeterminate atomic.Int32
+	var wg sync.WaitGroup
+	var committed, indeterminate atomic.Int32
 	for _, conn := range conns {
-		together.Go(func() {
-			replies, err := conn.Do(healPatience, []string{"MULTI"}, []string{"SET", "contested", next}, []string{"EXEC"})
+		wg.Go(func() {
+			replies, err := conn.Do(recoveryTimeout, []string{"MULTI"}, []string{"SET", "contested", next}, []string{"EXEC"})
 			switch {
 			case err == nil && strings.HasPrefix(replies[2].Text, "INDETERMINATE"):
 				indeterminate.Add(1)
-			case err == nil && strings.HasPrefix(replies[2].Text, "CLUSTERDOWN"): // refused
+			case err == nil && strings.HasPrefix(replies[2].Text, "CLUSTERDOWN"): // rejected
 			case err != nil || replies[2].IsError():
 				t.Errorf("%v, %v", err, replies)
 			case !replies[2].Nil:
-				carriedOut.Add(1)
+				committed.Add(1)
 			}
 		})
 	}
-	together.Wait()
-	if won = int(carriedOut.Load()); won > 1 {
-		t.Fatalf("round %d: %d of %d transactions that watched the same key were carried out", round, won, len(conns))
+	wg.Wait()
+	if won = int(committed.Load()); won > 1 {
+		t.Fatalf("round %d: %d of %d transactions that watched the same key committed", round, won, len(conns))
 	}
 	return won, int(indeterminate.Load())
 }

@@ -8,45 +8,47 @@ import (
 	"github.com/larder-db/larder/integration/nodes"
 )
 
-// fakeCache is what the fake knows of locks, of values that are built, and of limits. It lets nobody wait: the time is over at once.
+// fakeCache is the fake's state for locks, cached values and rate limits. Waits time out immediately.
 type fakeCache struct {
-	client *fakeConn // whose command is carried out
-	tokens int
-	locks  map[string]int // the tokens of locks, by key; they stay when the lock is free
-	builds map[string]fakeBuild
-	passed map[string][]time.Time // what a limit let through
+	client    *fakeConn // the connection of the current command
+	lastToken int
+	locks     map[string]int // the last token of each lock, kept after its release
+	leases    map[string]fakeLease
+	admitted  map[string][]time.Time // by key, when each token was granted
 }
 
-type fakeBuild struct {
+type fakeLease struct {
 	token int
 	owner *fakeConn
 }
 
-// theDead will never build anything.
-var theDead = fakeBuild{token: -1}
+// abandonedLease is a lease that is never filled or released.
+var abandonedLease = fakeLease{token: -1}
 
-func (f *fake) leftLocked(c *fakeConn) {
-	for key, b := range f.mu.cache.builds {
+// releaseLeasesLocked releases the leases of a closed connection.
+func (f *fake) releaseLeasesLocked(c *fakeConn) {
+	for key, b := range f.mu.cache.leases {
 		if b.owner != c {
 			continue
 		}
-		if delete(f.mu.cache.builds, key); f.errsLocked("waits for the dead", 1) {
-			f.mu.cache.builds[key] = theDead
+		if delete(f.mu.cache.leases, key); f.triggerFlawLocked("keeps leases of closed connections", 1) {
+			f.mu.cache.leases[key] = abandonedLease
 		}
 	}
 }
 
-func none() nodes.Reply { return nodes.Reply{Kind: '$', Nil: true} }
+func nilReply() nodes.Reply { return nodes.Reply{Kind: '$', Nil: true} }
 
-func bulk(text string) nodes.Reply { return nodes.Reply{Kind: '$', Text: text} }
+func bulkReply(text string) nodes.Reply { return nodes.Reply{Kind: '$', Text: text} }
 
-func array(all ...nodes.Reply) nodes.Reply { return nodes.Reply{Kind: '*', Elements: all} }
+func arrayReply(all ...nodes.Reply) nodes.Reply { return nodes.Reply{Kind: '*', Elements: all} }
 
-// cacheLocked carries out a command of a cache. What only a plain command does to a key it does besides.
-func (f *fake) cacheLocked(args []string) (reply nodes.Reply, is bool) {
+// cacheLocked executes INFO, DELIFEQ and the CACHE commands. For SET and DEL it only revokes the key's lease, and reports the
+// command as not handled.
+func (f *fake) cacheLocked(args []string) (reply nodes.Reply, handled bool) {
 	x := &f.mu.cache
 	if x.locks == nil {
-		x.locks, x.builds, x.passed = map[string]int{}, map[string]fakeBuild{}, map[string][]time.Time{}
+		x.locks, x.leases, x.admitted = map[string]int{}, map[string]fakeLease{}, map[string][]time.Time{}
 	}
 	key := args[1]
 	f.expireLocked(key)
@@ -56,14 +58,14 @@ func (f *fake) cacheLocked(args []string) (reply nodes.Reply, is bool) {
 	}
 	switch args[0] {
 	case "INFO":
-		return bulk("# Larder\r\nraft_term:1\r\nshards:1\r\n"), true
+		return bulkReply("# Larder\r\nraft_term:1\r\nshards:1\r\n"), true
 	case "SET", "DEL":
-		if b, there := x.builds[key]; there && b != theDead && !f.errsLocked("stores what is outdated", 1) {
-			delete(x.builds, key)
+		if b, present := x.leases[key]; present && b != abandonedLease && !f.triggerFlawLocked("fills outdated values", 1) {
+			delete(x.leases, key)
 		}
 	case "DELIFEQ":
 		if held != args[2] {
-			return number(0), true
+			return intReply(0), true
 		}
 		return f.doLocked([]string{"DEL", key}), true
 	case "CACHE.LOCK":
@@ -71,15 +73,15 @@ func (f *fake) cacheLocked(args []string) (reply nodes.Reply, is bool) {
 	case "CACHE.FETCH":
 		return f.fetchLocked(key, held), true
 	case "CACHE.FILL":
-		b, there := x.builds[key]
-		if !there || strconv.Itoa(b.token) != args[2] {
-			return number(0), true
+		b, present := x.leases[key]
+		if !present || strconv.Itoa(b.token) != args[2] {
+			return intReply(0), true
 		}
 		if len(args) > 4 {
 			f.doLocked([]string{"SET", key, args[4], "PX", args[3]})
 		}
-		delete(x.builds, key)
-		return number(1), true
+		delete(x.leases, key)
+		return intReply(1), true
 	case "CACHE.LIMIT":
 		return f.limitLocked(key, args), true
 	}
@@ -88,64 +90,64 @@ func (f *fake) cacheLocked(args []string) (reply nodes.Reply, is bool) {
 
 func (f *fake) lockLocked(key, held string, args []string) nodes.Reply {
 	x, owner := &f.mu.cache, args[2]
-	if args[3] == "0" || held != "" && held != owner && !f.errsLocked("gives a lock to two", 5) {
+	if args[3] == "0" || held != "" && held != owner && !f.triggerFlawLocked("grants a lock twice", 5) {
 		if held == "" {
-			return array(number(0), number(0), none())
+			return arrayReply(intReply(0), intReply(0), nilReply())
 		}
-		return array(number(0), number(1), bulk(held))
+		return arrayReply(intReply(0), intReply(1), bulkReply(held))
 	}
 	if held != owner {
-		x.tokens++
-		x.locks[key] = x.tokens
+		x.lastToken++
+		x.locks[key] = x.lastToken
 	}
 	token := x.locks[key]
-	if token > 3 && f.errsLocked("gives an old token", 10) {
+	if token > 3 && f.triggerFlawLocked("reuses old lock tokens", 10) {
 		token -= 3
 	}
 	f.doLocked([]string{"SET", key, owner, "PX", args[3]})
-	return array(number(token), number(1), bulk(owner))
+	return arrayReply(intReply(token), intReply(1), bulkReply(owner))
 }
 
 func (f *fake) fetchLocked(key, held string) nodes.Reply {
 	x := &f.mu.cache
 	if held != "" {
-		return array(simple(isFresh), bulk(held), number(0), number(-1))
+		return arrayReply(statusReply(stateFresh), bulkReply(held), intReply(0), intReply(-1))
 	}
 	token := 0
-	if _, there := x.builds[key]; !there || f.errsLocked("has two build", 2) {
-		x.tokens++
-		token = x.tokens
-		x.builds[key] = fakeBuild{token, x.client}
+	if _, present := x.leases[key]; !present || f.triggerFlawLocked("grants a lease twice", 2) {
+		x.lastToken++
+		token = x.lastToken
+		x.leases[key] = fakeLease{token, x.client}
 	}
-	return array(simple(isMissing), none(), number(token), number(0))
+	return arrayReply(statusReply(stateMissing), nilReply(), intReply(token), intReply(0))
 }
 
-// limitLocked knows when it let each token through.
+// limitLocked executes CACHE.LIMIT, based on the time at which each token was granted.
 func (f *fake) limitLocked(key string, args []string) nodes.Reply {
-	x, n, now := &f.mu.cache, int(balance(args[2])), time.Now()
+	x, n, now := &f.mu.cache, int(parseInt(args[2])), time.Now()
 	granted := true
-	for _, b := range bounds(args[3:]) {
-		granted = granted && b.left(x.passed[key], now) >= float64(n)
+	for _, b := range parseLimits(args[3:]) {
+		granted = granted && b.capacity(x.admitted[key], now) >= float64(n)
 	}
 	if n > 0 && !granted {
-		granted = f.errsLocked("lets too much through", 2)
-	} else if granted && len(x.passed[key]) < 2 && f.errsLocked("holds back what there is", 2) {
+		granted = f.triggerFlawLocked("exceeds rate limits", 2)
+	} else if granted && len(x.admitted[key]) < 2 && f.triggerFlawLocked("rejects requests within rate limits", 2) {
 		granted = false
 	}
 	if !granted {
 		n = 0
 	}
 	for range n {
-		x.passed[key] = append(x.passed[key], now)
+		x.admitted[key] = append(x.admitted[key], now)
 	}
-	return array(number(n), number(0), number(0), number(0), number(1))
+	return arrayReply(intReply(n), intReply(0), intReply(0), intReply(0), intReply(1))
 }
 
-// left is how much may be had now, after what was let through before.
-func (b bound) left(passed []time.Time, now time.Time) float64 {
+// capacity returns the number of tokens available now, given the times of earlier grants.
+func (b rateLimit) capacity(admitted []time.Time, now time.Time) float64 {
 	if b.window {
 		left := b.count
-		for _, at := range passed {
+		for _, at := range admitted {
 			if now.Sub(at) < b.period {
 				left--
 			}
@@ -153,7 +155,7 @@ func (b bound) left(passed []time.Time, now time.Time) float64 {
 		return float64(left)
 	}
 	level, since := float64(b.burst), time.Time{}
-	for _, at := range append(slices.Clone(passed), now) {
+	for _, at := range append(slices.Clone(admitted), now) {
 		level = min(level+float64(at.Sub(since))*float64(b.count)/float64(b.period), float64(b.burst)) - 1
 		since = at
 	}

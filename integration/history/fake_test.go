@@ -16,31 +16,31 @@ import (
 	"github.com/larder-db/larder/integration/nodes"
 )
 
-// fake is a server in memory that keeps all promises but one. It is slow in places and answers that it does not know or
-// does not want to, truthfully; what it must not do, it does once in a while if its flaw says so.
+// fake is an in-memory System with at most one flaw, which occasionally breaks a guarantee. Even without a flaw it delays replies,
+// rejects commands and reports unknown outcomes, all of which a correct system may do.
 type fake struct {
-	flaw string // under mu
-	// parted says that its two nodes share the keys, and send a client that is wrong to the other. Keys change nodes.
-	parted bool
+	flaw string // protected by mu
+	// sharded splits the keys between the two nodes, which redirect with MOVED. The keys change nodes periodically.
+	sharded bool
 
 	mu struct {
 		sync.Mutex
-		data     map[string][]string // strings are one element
-		deadline map[string]time.Time
-		versions map[string]int
-		scripts  map[string]bool // by digest
-		rng      *rand.Rand
-		commands int
-		entries  int        // that were added to streams
-		moved    int        // how often it has sent a client to the other node
-		flaws    int        // how often it has done what it must not
-		past     []snapshot // newest last
-		late     [][]string // refused writes that it carries out all the same
-		cache    fakeCache
+		data          map[string][]string // a string is stored as one element
+		deadline      map[string]time.Time
+		versions      map[string]int
+		scripts       map[string]bool // by digest
+		rng           *rand.Rand
+		commands      int
+		entries       int        // stream entries added
+		redirects     int        // MOVED replies sent
+		flawCount     int        // times that the flaw was triggered
+		snapshots     []snapshot // newest last
+		delayedWrites [][]string // rejected writes that the flaw executes later
+		cache         fakeCache
 	}
 }
 
-// snapshot is an earlier state.
+// snapshot is a copy of the fake's data.
 type snapshot map[string][]string
 
 func newFake(flaw string) *fake {
@@ -63,34 +63,36 @@ func (f *fake) Dial(node int) (Conn, error) {
 	return &fakeConn{fake: f, node: node, watched: map[string]int{}}, nil
 }
 
-// keysMove is after how many commands all keys change nodes.
-const keysMove = 5000
+// commandsPerMigration is the number of commands after which all keys change nodes.
+const commandsPerMigration = 5000
 
-// elsewhereLocked tells whether another node has the key now, and answers as Redis does.
-func (f *fake) elsewhereLocked(node int, args []string) (nodes.Reply, bool) {
-	if !f.parted || len(args) < 2 || args[0] == "ECHO" || args[0] == "INFO" {
+// redirectLocked returns a MOVED reply and true if the other node owns the command's key.
+func (f *fake) redirectLocked(node int, args []string) (nodes.Reply, bool) {
+	if !f.sharded || len(args) < 2 || args[0] == "ECHO" || args[0] == "INFO" {
 		return nodes.Reply{}, false
 	}
-	keys, _ := keysOf(args)
+	keys, _ := splitKeys(args)
 	tag, _, _ := strings.Cut(keys[0], "}")
-	owner := (len(tag) + int(tag[len(tag)-1]) + f.mu.commands/keysMove) % 2
+	owner := (len(tag) + int(tag[len(tag)-1]) + f.mu.commands/commandsPerMigration) % 2
 	if owner == node {
 		return nodes.Reply{}, false
 	}
-	f.mu.moved++
-	return errorOf("MOVED 7 " + []string{"10.0.0.1:7001", "10.0.0.2:7002"}[owner]), true
+	f.mu.redirects++
+	return errorReply("MOVED 7 " + []string{"10.0.0.1:7001", "10.0.0.2:7002"}[owner]), true
 }
 
+// chance returns true with a probability of 1/n.
 func (f *fake) chance(n int) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.rng.IntN(n) == 0
 }
 
-// errsLocked says that the fake does now what it must not, if that is the flaw.
-func (f *fake) errsLocked(flaw string, oneIn int) bool {
+// triggerFlawLocked reports whether the fake should misbehave now: with a probability of 1/oneIn if it has the flaw, and otherwise
+// never.
+func (f *fake) triggerFlawLocked(flaw string, oneIn int) bool {
 	if f.flaw == flaw && f.mu.rng.IntN(oneIn) == 0 {
-		f.mu.flaws++
+		f.mu.flawCount++
 		return true
 	}
 	return false
@@ -99,17 +101,17 @@ func (f *fake) errsLocked(flaw string, oneIn int) bool {
 type fakeConn struct {
 	fake    *fake
 	node    int
-	aborted bool       // EXEC will be refused, since a command of the transaction was
-	queue   [][]string // of MULTI; nil outside
+	aborted bool       // a queued command was rejected, so EXEC will fail
+	queue   [][]string // the commands queued since MULTI
 	multi   bool
 	watched map[string]int
 }
 
-// Close ends what was given to the connection.
+// Close releases the connection's leases.
 func (c *fakeConn) Close() error {
 	c.fake.mu.Lock()
 	defer c.fake.mu.Unlock()
-	c.fake.leftLocked(c)
+	c.fake.releaseLeasesLocked(c)
 	return nil
 }
 
@@ -118,45 +120,45 @@ var errLost = errors.New("connection lost")
 func (c *fakeConn) Do(_ time.Duration, commands ...[]string) ([]nodes.Reply, error) {
 	var replies []nodes.Reply
 	for _, args := range commands {
-		c.fake.dawdle()
+		c.fake.randomDelay()
 		reply := c.command(args)
-		c.fake.dawdle()
+		c.fake.randomDelay()
 		if slices.Contains(args, "WAIT") {
 			time.Sleep(time.Millisecond)
 		}
 		if c.fake.chance(300) {
-			return replies, errLost // though it is done
+			return replies, errLost // the command was executed
 		}
 		replies = append(replies, reply)
 	}
 	c.fake.mu.Lock()
 	defer c.fake.mu.Unlock()
-	if len(replies) == 3 && c.fake.errsLocked("crossed replies", 5) {
+	if len(replies) == 3 && c.fake.triggerFlawLocked("mismatched replies", 5) {
 		replies[0], replies[1] = replies[1], replies[0]
 	}
 	return replies, nil
 }
 
-// dawdle takes a little time, so that clients overlap.
-func (f *fake) dawdle() {
+// randomDelay sleeps briefly, so that operations overlap.
+func (f *fake) randomDelay() {
 	f.mu.Lock()
 	d := time.Duration(f.mu.rng.IntN(40)) * time.Microsecond
 	f.mu.Unlock()
 	time.Sleep(d)
 }
 
-func errorOf(text string) nodes.Reply { return nodes.Reply{Kind: '-', Text: text} }
-func simple(text string) nodes.Reply  { return nodes.Reply{Kind: '+', Text: text} }
-func number(n int) nodes.Reply        { return nodes.Reply{Kind: ':', Text: strconv.Itoa(n)} }
+func errorReply(text string) nodes.Reply  { return nodes.Reply{Kind: '-', Text: text} }
+func statusReply(text string) nodes.Reply { return nodes.Reply{Kind: '+', Text: text} }
+func intReply(n int) nodes.Reply          { return nodes.Reply{Kind: ':', Text: strconv.Itoa(n)} }
 
-const indeterminate = "INDETERMINATE nobody knows"
+const indeterminate = "INDETERMINATE the outcome is unknown"
 
 func (c *fakeConn) command(args []string) nodes.Reply {
 	f := c.fake
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.passLocked()
-	if reply, elsewhere := f.elsewhereLocked(c.node, args); elsewhere {
+	f.tickLocked()
+	if reply, redirected := f.redirectLocked(c.node, args); redirected {
 		c.aborted = c.aborted || c.multi
 		return reply
 	}
@@ -165,82 +167,82 @@ func (c *fakeConn) command(args []string) nodes.Reply {
 		return c.execLocked()
 	case args[0] == "MULTI":
 		c.multi, c.queue = true, nil
-		return simple("OK")
-	case c.multi && !f.errsLocked("carries out within MULTI", 50):
+		return statusReply("OK")
+	case c.multi && !f.triggerFlawLocked("executes commands inside MULTI", 50):
 		c.queue = append(c.queue, args)
-		return simple("QUEUED")
+		return statusReply("QUEUED")
 	case args[0] == "WATCH":
 		for _, key := range args[1:] {
 			c.watched[key] = f.mu.versions[key]
 		}
-		return simple("OK")
+		return statusReply("OK")
 	}
 	f.mu.cache.client = c
 	return f.singleLocked(args)
 }
 
-// passLocked lets time pass: what goes wrong by itself does so here.
-func (f *fake) passLocked() {
+// tickLocked runs before each command. It takes snapshots, and triggers the flaws that do not depend on the command.
+func (f *fake) tickLocked() {
 	f.mu.commands++
 	if f.mu.commands%20 == 0 {
 		now := snapshot{}
 		for key, value := range f.mu.data {
 			now[key] = slices.Clone(value)
 		}
-		f.mu.past = append(f.mu.past[max(0, len(f.mu.past)-2):], now)
-		for _, args := range f.mu.late {
+		f.mu.snapshots = append(f.mu.snapshots[max(0, len(f.mu.snapshots)-2):], now)
+		for _, args := range f.mu.delayedWrites {
 			f.doLocked(args)
 		}
-		f.mu.late = nil
+		f.mu.delayedWrites = nil
 	}
-	if len(f.mu.past) == 0 {
+	if len(f.mu.snapshots) == 0 {
 		return
 	}
-	if f.errsLocked("forgets its last writes", 1000) {
-		f.mu.data = maps.Clone(f.mu.past[0])
+	if f.triggerFlawLocked("loses recent writes", 1000) {
+		f.mu.data = maps.Clone(f.mu.snapshots[0])
 	}
-	if f.errsLocked("forgets all", 1000) {
+	if f.triggerFlawLocked("loses all data", 1000) {
 		clear(f.mu.data)
 	}
 }
 
-// singleLocked carries out a command outside MULTI, or says truthfully that it did not, or does not know.
+// singleLocked executes a command outside MULTI. It sometimes rejects a write or replies INDETERMINATE.
 func (f *fake) singleLocked(args []string) nodes.Reply {
 	write := !slices.Contains([]string{"GET", "MGET", "LRANGE", "SMEMBERS", "ECHO", "FCALL_RO", "XRANGE", "CACHE.FETCH", "INFO"}, args[0])
 	switch {
-	case !f.knowsLocked(args):
-		if f.errsLocked("does not know a script that it ran", 2) {
+	case !f.hasScriptLocked(args):
+		if f.triggerFlawLocked("NOSCRIPT after running the script", 2) {
 			f.scriptLocked(args)
 		}
-		return errorOf("NOSCRIPT No matching script. Please use EVAL.")
-	case !write && len(f.mu.past) > 0 && f.errsLocked("reads the past", 50):
+		return errorReply("NOSCRIPT No matching script. Please use EVAL.")
+	case !write && len(f.mu.snapshots) > 0 && f.triggerFlawLocked("stale reads", 50):
 		now := f.mu.data
-		f.mu.data = f.mu.past[0]
+		f.mu.data = f.mu.snapshots[0]
 		defer func() { f.mu.data = now }()
 	case !write:
 	case f.mu.rng.IntN(100) == 0:
 		if f.mu.rng.IntN(2) == 0 {
 			f.doLocked(args)
 		}
-		return errorOf(indeterminate)
+		return errorReply(indeterminate)
 	case f.mu.rng.IntN(100) == 0:
-		if f.errsLocked("carries out what it refused, later", 1) {
-			f.mu.late = append(f.mu.late, args)
+		if f.triggerFlawLocked("applies rejected writes later", 1) {
+			f.mu.delayedWrites = append(f.mu.delayedWrites, args)
 		}
-		return errorOf("CLUSTERDOWN no leader")
-	case f.errsLocked("acknowledges what it did not do", 60):
-		return f.unseenLocked(args)
-	case f.errsLocked("carries out twice", 60):
+		return errorReply("CLUSTERDOWN no leader")
+	case f.triggerFlawLocked("acknowledges unapplied writes", 60):
+		return f.dryRunLocked(args)
+	case f.triggerFlawLocked("applies writes twice", 60):
 		f.doLocked(args)
-	case f.errsLocked("says failed of what it did", 60):
+	case f.triggerFlawLocked("rejects applied writes", 60):
 		f.doLocked(args)
-		return errorOf("TRYAGAIN later")
+		return errorReply("TRYAGAIN later")
 	}
 	return f.doLocked(args)
 }
 
-// unseenLocked answers as if the command were carried out.
-func (f *fake) unseenLocked(args []string) nodes.Reply {
+// dryRunLocked returns a command's reply and discards its changes to the data.
+func (f *fake) dryRunLocked(args []string) nodes.Reply {
 	before := map[string][]string{}
 	for key, value := range f.mu.data {
 		before[key] = slices.Clone(value)
@@ -255,50 +257,50 @@ func (c *fakeConn) execLocked() nodes.Reply {
 	queue, watched, aborted := c.queue, c.watched, c.aborted
 	c.multi, c.aborted, c.queue, c.watched = false, false, nil, map[string]int{}
 	if aborted {
-		return errorOf("EXECABORT Transaction discarded because of previous errors.")
+		return errorReply("EXECABORT Transaction discarded because of previous errors.")
 	}
 	if len(queue) > 0 {
-		if reply, elsewhere := f.elsewhereLocked(c.node, queue[0]); elsewhere {
+		if reply, redirected := f.redirectLocked(c.node, queue[0]); redirected {
 			return reply
 		}
 	}
 	for key, version := range watched {
-		if f.mu.versions[key] != version && !f.errsLocked("does not look at watched keys", 2) {
+		if f.mu.versions[key] != version && !f.triggerFlawLocked("ignores WATCH", 2) {
 			return nodes.Reply{Kind: '*', Nil: true}
 		}
 	}
 	if f.mu.rng.IntN(100) == 0 {
-		return errorOf("EXECABORT no leader")
+		return errorReply("EXECABORT no leader")
 	}
 	r := nodes.Reply{Kind: '*'}
 	for i, args := range queue {
-		if i > 0 && f.errsLocked("tears transactions", 20) {
+		if i > 0 && f.triggerFlawLocked("non-atomic transactions", 20) {
 			f.mu.Unlock()
 			time.Sleep(time.Millisecond)
 			f.mu.Lock()
 		}
 		r.Elements = append(r.Elements, f.doLocked(args))
 	}
-	if f.errsLocked("aborts what it did", 50) {
-		return errorOf("EXECABORT no leader")
+	if f.triggerFlawLocked("aborts applied transactions", 50) {
+		return errorReply("EXECABORT no leader")
 	}
 	return r
 }
 
-// expireLocked takes a key away whose time has come, and others if that is the flaw.
+// expireLocked deletes the key if it has expired. Flaws make it do so too early or never.
 func (f *fake) expireLocked(key string) {
-	deadline, ends := f.mu.deadline[key]
-	if !ends || f.mu.data[key] == nil {
+	deadline, hasTTL := f.mu.deadline[key]
+	if !hasTTL || f.mu.data[key] == nil {
 		return
 	}
 	left := time.Until(deadline)
 	switch {
-	case left > 2*clockMargin && f.errsLocked("forgets before the time", 20):
+	case left > 2*clockMargin && f.triggerFlawLocked("expires keys early", 20):
 	case left > 0:
 		return
-	case f.flaw == "keeps what has ended":
-		if left < -2*clockMargin { // before that nobody can tell
-			f.mu.flaws++
+	case f.flaw == "keeps expired keys":
+		if left < -2*clockMargin { // the checker tolerates a shorter delay
+			f.mu.flawCount++
 		}
 		return
 	}
@@ -306,15 +308,15 @@ func (f *fake) expireLocked(key string) {
 	delete(f.mu.data, key)
 }
 
-// doLocked carries out a command, as Redis does.
+// doLocked executes a command as Redis does.
 func (f *fake) doLocked(args []string) nodes.Reply {
 	if isScript(args) {
 		return f.scriptLocked(args)
 	}
-	if reply, is := f.messageLocked(args); is {
+	if reply, handled := f.messageLocked(args); handled {
 		return reply
 	}
-	if reply, is := f.cacheLocked(args); is {
+	if reply, handled := f.cacheLocked(args); handled {
 		return reply
 	}
 	f.expireLocked(args[1])
@@ -341,37 +343,37 @@ func (f *fake) doLocked(args []string) nodes.Reply {
 		put(args[2])
 		delete(f.mu.deadline, key)
 		if at := slices.Index(args, "PX"); at > 0 {
-			f.mu.deadline[key] = time.Now().Add(time.Duration(balance(args[at+1])) * time.Millisecond)
+			f.mu.deadline[key] = time.Now().Add(time.Duration(parseInt(args[at+1])) * time.Millisecond)
 		}
-		return simple("OK")
+		return statusReply("OK")
 	case "GETSET":
 		delete(f.mu.deadline, key)
 		put(args[2])
 		return text(value)
 	case "DEL":
 		if value == nil {
-			return number(0)
+			return intReply(0)
 		}
 		f.mu.versions[key]++
 		delete(f.mu.data, key)
-		return number(1)
+		return intReply(1)
 	case "INCR", "INCRBY":
 		n := 1
 		if args[0] == "INCRBY" {
 			n, _ = strconv.Atoi(args[2])
 		}
 		if value != nil {
-			n += int(balance(value[0]))
+			n += int(parseInt(value[0]))
 		}
 		put(strconv.Itoa(n))
-		return number(n)
+		return intReply(n)
 	case "RPUSH":
 		put(append(slices.Clone(value), args[2:]...)...)
-		return number(len(value) + len(args) - 2)
+		return intReply(len(value) + len(args) - 2)
 	case "SADD":
 		added := slices.DeleteFunc(slices.Clone(args[2:]), func(m string) bool { return slices.Contains(value, m) })
 		put(append(slices.Clone(value), added...)...)
-		return number(len(added))
+		return intReply(len(added))
 	case "LRANGE", "SMEMBERS":
 		r := nodes.Reply{Kind: '*'}
 		for _, e := range value {
@@ -385,30 +387,32 @@ func (f *fake) doLocked(args []string) nodes.Reply {
 		}
 		return r
 	}
-	return errorOf("ERR unknown command " + args[0])
+	return errorReply("ERR unknown command " + args[0])
 }
 
-// observeFake is observe for a fake, in simulated time. The checkers bound their own work by the real one.
-func observeFake(t *testing.T, f *fake) (h *History, v *Verdict) {
+// checkFake is checkSystem in simulated time. The check itself runs in real time, which its timeouts need.
+func checkFake(t *testing.T, f *fake) (h *History, v *Verdict) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { h = watch(t, f) })
+	synctest.Test(t, func(t *testing.T) { h = recordHistory(t, f) })
 	return h, h.Check()
 }
 
-// observe lets clients work on a system until enough is acknowledged, and checks what they saw.
-func observe(t *testing.T, system System) (*History, *Verdict) {
+// checkSystem records a history on a system and checks it.
+func checkSystem(t *testing.T, system System) (*History, *Verdict) {
 	t.Helper()
-	h := watch(t, system)
+	h := recordHistory(t, system)
 	return h, h.Check()
 }
 
-func watch(t *testing.T, system System) *History {
+// recordHistory runs a workload until 3000 operations have succeeded and, on a fake, its flaw has been exercised. It then reads
+// all keys.
+func recordHistory(t *testing.T, system System) *History {
 	t.Helper()
 	h := New()
 	w := &Workload{System: system, History: h, Clients: 8, Seed: 1, Timeout: time.Second}
 	f, isFake := system.(*fake)
-	if isFake && f.flaw == "keeps what has ended" {
-		w.Pause = 3 * clientPause // so that keys are in use when it shows
+	if isFake && f.flaw == "keeps expired keys" {
+		w.Pause = 3 * clientPause // so that keys are still in use when they should expire
 	}
 	if err := w.Setup(time.Minute); err != nil {
 		t.Fatal(err)
@@ -418,16 +422,16 @@ func watch(t *testing.T, system System) *History {
 		w.Run(stop)
 		close(stopped)
 	}()
-	for deadline := time.Now().Add(5 * healPatience); w.Acknowledged() < 3000 || isFake && !f.hasErred(); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(5 * recoveryTimeout); w.Acknowledged() < 3000 || isFake && !f.flawExercised(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Errorf("only %d operations were acknowledged, or the flaw does not show", w.Acknowledged())
+			t.Errorf("only %d operations were acknowledged, or the flaw was not triggered often enough", w.Acknowledged())
 			break
 		}
 	}
 	close(stop)
 	<-stopped
 	if isFake {
-		f.repent()
+		f.disableFlaw()
 	}
 	if err := w.ReadAll(time.Minute); err != nil {
 		t.Fatal(err)
@@ -435,30 +439,31 @@ func watch(t *testing.T, system System) *History {
 	return h
 }
 
-// enoughFlaws is how often a fake does what it must not: some of it nobody can notice, such as a lost write that would
-// have been overwritten before anybody read it.
-const enoughFlaws = 8
+// minFlawCount is how often a flaw must be triggered. Some occurrences are unobservable, such as a lost write that is overwritten
+// before any read.
+const minFlawCount = 8
 
-func (f *fake) hasErred() bool {
+// flawExercised reports whether the fake has no flaw or has triggered it minFlawCount times.
+func (f *fake) flawExercised() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.flaw == "" || f.mu.flaws >= enoughFlaws
+	return f.flaw == "" || f.mu.flawCount >= minFlawCount
 }
 
-// repent ends the flaw: what the fake says then shows what it has lost, and adds nothing.
-func (f *fake) repent() {
+// disableFlaw makes the fake correct, so that the final reads show the earlier damage without adding any.
+func (f *fake) disableFlaw() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.flaw = ""
 }
 
-func TestRightSystemPasses(t *testing.T) {
-	for _, parted := range []bool{false, true} {
-		t.Run(fmt.Sprintf("parted=%v", parted), func(t *testing.T) {
+func TestCorrectSystemPasses(t *testing.T) {
+	for _, sharded := range []bool{false, true} {
+		t.Run(fmt.Sprintf("sharded=%v", sharded), func(t *testing.T) {
 			t.Parallel()
 			f := newFake("")
-			f.parted = parted
-			h, v := observeFake(t, f)
+			f.sharded = sharded
+			h, v := checkFake(t, f)
 			if len(v.Violations) > 0 {
 				t.Errorf("%d violations, the first: %s", len(v.Violations), v.Violations[0])
 			}
@@ -472,39 +477,39 @@ func TestRightSystemPasses(t *testing.T) {
 				}
 			}
 			if all[OK] == 0 || all[Failed] == 0 || all[Unknown] == 0 {
-				t.Errorf("not all outcomes came up: %v", all)
+				t.Errorf("not all outcomes occurred: %v", all)
 			}
-			if parted && (f.mu.moved == 0 || f.mu.moved > len(h.Ops())/3) {
-				t.Errorf("%d of %d operations went to a node that had sent them away: MOVED is not followed", f.mu.moved, len(h.Ops()))
+			if sharded && (f.mu.redirects == 0 || f.mu.redirects > len(h.Ops())/3) {
+				t.Errorf("%d of %d operations were redirected: MOVED is not followed", f.mu.redirects, len(h.Ops()))
 			}
 		})
 	}
 }
 
-func TestFlawsAreFound(t *testing.T) {
-	for _, flaw := range []string{"reads the past", "acknowledges what it did not do", "carries out twice",
-		"says failed of what it did", "carries out what it refused, later", "crossed replies", "does not look at watched keys",
-		"tears transactions", "aborts what it did", "carries out within MULTI", "forgets its last writes", "forgets all",
-		"forgets before the time", "keeps what has ended", "tears scripts", "does not compare in scripts",
-		"does not know a script that it ran", "serves two", "acknowledges twice", "gives a lock to two", "gives an old token",
-		"stores what is outdated", "has two build", "waits for the dead", "lets too much through",
-		"holds back what there is"} {
+func TestCheckersDetectFlaws(t *testing.T) {
+	for _, flaw := range []string{"stale reads", "acknowledges unapplied writes", "applies writes twice",
+		"rejects applied writes", "applies rejected writes later", "mismatched replies", "ignores WATCH",
+		"non-atomic transactions", "aborts applied transactions", "executes commands inside MULTI", "loses recent writes", "loses all data",
+		"expires keys early", "keeps expired keys", "non-atomic scripts", "does not compare in scripts",
+		"NOSCRIPT after running the script", "delivers twice", "acknowledges twice", "grants a lock twice", "reuses old lock tokens",
+		"fills outdated values", "grants a lease twice", "keeps leases of closed connections", "exceeds rate limits",
+		"rejects requests within rate limits"} {
 		t.Run(flaw, func(t *testing.T) {
 			t.Parallel()
 			var h *History
 			var v *Verdict
-			for seed := uint64(0); v == nil || len(v.Violations) == 0; seed++ { // now and then no client can notice any of the flaws
+			for seed := uint64(0); v == nil || len(v.Violations) == 0; seed++ { // with some seeds, no occurrence of the flaw is observable
 				if seed == 20 {
-					t.Fatal("not found")
+					t.Fatal("the flaw was not detected with any seed")
 				}
 				f := newFake(flaw)
 				f.mu.rng = rand.New(rand.NewPCG(seed, 2))
-				h, v = observeFake(t, f)
+				h, v = checkFake(t, f)
 			}
-			t.Logf("%d violations, the first: %s", len(v.Violations), shortened(v.Violations[0]))
-			folder := t.TempDir()
-			if err := Save(folder, h, v); err != nil {
-				t.Errorf("the history cannot be kept: %v", err)
+			t.Logf("%d violations, the first: %s", len(v.Violations), truncate(v.Violations[0]))
+			dir := t.TempDir()
+			if err := Save(dir, h, v); err != nil {
+				t.Errorf("saving the history: %v", err)
 			}
 		})
 	}

@@ -6,99 +6,99 @@ import (
 	"time"
 )
 
-// held is the state of a lock. As with other keys that end, it is not known to the moment when its time is over.
-type held struct {
-	owner       string // Missing: it is free
-	token       int64  // 0: nobody has been told yet
-	last        int64  // the greatest that was told
-	early, late time.Duration
+// lockState is the model state of a lock. As with expiring keys, its expiry is only known to lie in an interval.
+type lockState struct {
+	owner                        string // Missing if the lock is free
+	token                        int64  // 0 if no reply has revealed it yet
+	maxToken                     int64  // the highest token in any reply
+	earliestExpiry, latestExpiry time.Duration
 }
 
-func freeLock(last int64) held {
-	return held{owner: Missing, last: last, early: forever, late: forever}
+func freeLock(maxToken int64) lockState {
+	return lockState{owner: Missing, maxToken: maxToken, earliestExpiry: forever, latestExpiry: forever}
 }
 
-func (l held) String() string {
+func (l lockState) String() string {
 	if l.owner == Missing {
 		return "free"
 	}
-	return fmt.Sprintf("%s with %d until %v … %v", l.owner, l.token, l.early, l.late)
+	return fmt.Sprintf("%s with %d until %v … %v", l.owner, l.token, l.earliestExpiry, l.latestExpiry)
 }
 
-// stepLock returns the states in which a lock may be after an operation.
-func stepLock(l held, o *Op) (next []held) {
-	before, after := o.around(l.early, l.late)
+// stepLock returns the possible states after o, both if the lock was still held and if it had expired.
+func stepLock(l lockState, o *Op) (next []lockState) {
+	before, after := o.relativeToExpiry(l.earliestExpiry, l.latestExpiry)
 	if before {
-		next = append(next, l.after(o)...)
+		next = append(next, l.apply(o)...)
 	}
 	if after && l.owner != Missing {
-		next = append(next, freeLock(l.last).after(o)...)
+		next = append(next, freeLock(l.maxToken).apply(o)...)
 	}
 	return next
 }
 
-// after is the state after an operation that finds this one; none if it answers otherwise.
-func (l held) after(o *Op) []held {
+// apply returns the state after o executes in state l, or nil if o's reply contradicts l.
+func (l lockState) apply(o *Op) []lockState {
 	switch o.Name {
 	case "lock", "lock-wait":
-		return l.taken(o)
+		return l.applyAcquire(o)
 	case "holder":
 		if o.Outcome != OK || o.Out[2] == l.owner && o.Out[0] == "0" {
-			return []held{l}
+			return []lockState{l}
 		}
 	case "unlock", "break":
 		if l.owner != Missing && (o.Name == "break" || o.In[0] == l.owner) {
-			if o.answered("1") {
-				return []held{freeLock(l.last)}
+			if o.mayHaveReturned("1") {
+				return []lockState{freeLock(l.maxToken)}
 			}
-		} else if o.answered("0") {
-			return []held{l}
+		} else if o.mayHaveReturned("0") {
+			return []lockState{l}
 		}
 	}
 	return nil
 }
 
-// taken is the state after a lock was asked for.
-func (l held) taken(o *Op) []held {
-	mine := held{o.In[0], 0, l.last, o.early, o.late}
+// applyAcquire is apply for the operations lock and lock-wait.
+func (l lockState) applyAcquire(o *Op) []lockState {
+	acquired := lockState{o.In[0], 0, l.maxToken, o.earliestExpiry, o.latestExpiry}
 	switch {
 	case o.Outcome == Unknown && l.owner == o.In[0]:
-		mine.token = l.token
-		return []held{mine}
+		acquired.token = l.token
+		return []lockState{acquired}
 	case o.Outcome == Unknown && l.owner != Missing:
-		return []held{l}
+		return []lockState{l}
 	case o.Outcome == Unknown:
-		return []held{mine}
-	case o.toldFree():
-		return []held{l}
+		return []lockState{acquired}
+	case o.timedOutOnFreeLock():
+		return []lockState{l}
 	case o.Out[0] == "0":
 		if o.Out[2] == l.owner && l.owner != o.In[0] && l.owner != Missing {
-			return []held{l}
+			return []lockState{l}
 		}
 		return nil
 	}
-	mine.token = balance(o.Out[0])
-	mine.last = max(l.last, mine.token)
+	acquired.token = parseInt(o.Out[0])
+	acquired.maxToken = max(l.maxToken, acquired.token)
 	renewed := l.owner == o.In[0]
 	switch {
-	case o.Out[2] != o.In[0], !renewed && l.owner != Missing: // another has it
+	case o.Out[2] != o.In[0], !renewed && l.owner != Missing: // another owner holds the lock
 		return nil
-	case renewed && l.token != 0 && mine.token != l.token: // nobody else can have had it
+	case renewed && l.token != 0 && acquired.token != l.token: // a renewal must keep the token
 		return nil
-	case (!renewed || l.token == 0) && mine.token <= l.last && !o.loose:
+	case (!renewed || l.token == 0) && acquired.token <= l.maxToken && !o.clockUnreliable:
 		return nil
 	}
-	return []held{mine}
+	return []lockState{acquired}
 }
 
-// toldFree says that a client has waited for a lock in vain, and was told that nobody has it. That tells little of the lock: it may have come
-// free at that moment, or its state could not be read.
-func (o *Op) toldFree() bool {
+// timedOutOnFreeLock reports whether o timed out waiting for a lock, with a reply that names no owner. This does not constrain the
+// model: the lock may just have been released, or its state may have been unreadable.
+func (o *Op) timedOutOnFreeLock() bool {
 	return o.Name == "lock-wait" && o.Outcome == OK && o.Out[0] == "0" && o.Out[2] == Missing
 }
 
-// taken says that the operation has got a lock, or the right to build a value.
-func (o *Op) taken() bool {
+// acquired reports whether o acquired a lock or a lease.
+func (o *Op) acquired() bool {
 	switch {
 	case o.Outcome != OK:
 		return false
@@ -108,58 +108,59 @@ func (o *Op) taken() bool {
 	return o.Kind == Cached && len(o.Out) == 4 && o.Out[2] != "0"
 }
 
-// backwards: a token belongs to one owner, and who takes a lock later has a greater one.
-func backwards(ops []*Op) (found []string) {
+// checkLockTokens checks that each fencing token belongs to one owner, and that tokens never decrease.
+func checkLockTokens(ops []*Op) (violations []string) {
 	for i, a := range ops {
 		for _, b := range ops[:i] {
-			if !a.taken() || !b.taken() || a.loose || b.loose {
+			if !a.acquired() || !b.acquired() || a.clockUnreliable || b.clockUnreliable {
 				continue
 			}
-			one, other := balance(b.Out[0]), balance(a.Out[0])
+			one, other := parseInt(b.Out[0]), parseInt(a.Out[0])
 			switch {
 			case one == other && a.In[0] != b.In[0]:
-				found = append(found, fmt.Sprintf("%s and %s have the same token", b, a))
+				violations = append(violations, fmt.Sprintf("%s and %s have the same token", b, a))
 			case one > other && b.Return < a.Call, one < other && a.Return < b.Call:
-				found = append(found, fmt.Sprintf("tokens go back: %s, %s", b, a))
+				violations = append(violations, fmt.Sprintf("tokens decrease: %s, %s", b, a))
 			}
 		}
 	}
-	return found
+	return violations
 }
 
 const (
-	// mostInVain is how many clients may wait in vain, one after the other, for what nobody has. One may: it was too late by a moment.
-	mostInVain = 2
-	// mostOvertaken is how many others, one after the other, may get a lock before one who waits already.
-	mostOvertaken = 3
+	// maxIdleTimeouts limits consecutive timeouts on a lock or lease that no client holds. A single one can result from a race.
+	maxIdleTimeouts = 2
+	// maxOvertakes limits how many later clients in a row may acquire a lock before a client that is already waiting.
+	maxOvertakes = 3
 )
 
-// overtaken: who waits for a lock is served before those who come later.
-func overtaken(ops []*Op, q *quiet) (found []string) {
+// checkLockFairness checks that waiters acquire a lock in order of arrival while the cluster is stable.
+func checkLockFairness(ops []*Op, periods *stability) (violations []string) {
 	for _, w := range ops {
-		if w.Name != "lock-wait" || w.Outcome != OK || w.taken() {
+		if w.Name != "lock-wait" || w.Outcome != OK || w.acquired() {
 			continue
 		}
-		// The request was queued for cachePatience, at some time between its call and its return. Only what all such times have in common
-		// counts. A request that was sent in the first third may have arrived earlier.
-		n, last, end := 0, max(w.Call+cachePatience/3, w.Return-cachePatience), min(w.Return, w.Call+cachePatience)
+		// The request was queued for cacheWaitTimeout, somewhere between its call and its return. Only the interval common to all
+		// such placements counts. A request sent during the first third of the wait may have arrived before this one.
+		n, last, end := 0, max(w.Call+cacheWaitTimeout/3, w.Return-cacheWaitTimeout), min(w.Return, w.Call+cacheWaitTimeout)
 		for _, o := range ops {
-			if o.Name == "lock-wait" && o.taken() && o.Call > last && o.Return < end {
+			if o.Name == "lock-wait" && o.acquired() && o.Call > last && o.Return < end {
 				n, last = n+1, o.Return
 			}
 		}
-		if n > mostOvertaken && q.calm(w.Call, w.Return) {
-			found = append(found, fmt.Sprintf("%s has waited in vain, and %d who came later were served", w, n))
+		if n > maxOvertakes && periods.stableBetween(w.Call, w.Return) {
+			violations = append(violations, fmt.Sprintf("%s timed out, and %d later clients acquired the lock", w, n))
 		}
 	}
-	return found
+	return violations
 }
 
-// forNothing: nobody waits for what nobody has. vain tells who did.
-func forNothing(ops []*Op, q *quiet, vain func(o *Op) bool) (found []string) {
+// checkIdleWaits checks that clients do not keep timing out on a lock or lease that no client holds while the cluster is stable.
+// timedOutIdle identifies such timeouts.
+func checkIdleWaits(ops []*Op, periods *stability, timedOutIdle func(o *Op) bool) (violations []string) {
 	var waits []*Op
 	for _, o := range ops {
-		if vain(o) {
+		if timedOutIdle(o) {
 			waits = append(waits, o)
 		}
 	}
@@ -169,14 +170,14 @@ func forNothing(ops []*Op, q *quiet, vain func(o *Op) bool) (found []string) {
 			if o.Call < last.Return {
 				continue
 			}
-			if n, last = n+1, o; n > mostInVain {
+			if n, last = n+1, o; n > maxIdleTimeouts {
 				break
 			}
 		}
-		served := slices.ContainsFunc(ops, func(o *Op) bool { return o.taken() && o.Call < last.Return && o.Return > first.Call })
-		if n > mostInVain && !served && q.calm(first.Call, last.Return) {
-			return append(found, fmt.Sprintf("%d clients have waited in vain, one after the other, for what nobody has; the last: %s", n, last))
+		served := slices.ContainsFunc(ops, func(o *Op) bool { return o.acquired() && o.Call < last.Return && o.Return > first.Call })
+		if n > maxIdleTimeouts && !served && periods.stableBetween(first.Call, last.Return) {
+			return append(violations, fmt.Sprintf("%d clients in a row timed out with no holder; the last: %s", n, last))
 		}
 	}
-	return found
+	return violations
 }

@@ -9,14 +9,16 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// A model says what a key that holds a state may answer, and what it holds then. An operation whose outcome is unknown
-// may be placed anywhere after its call, at the end of all too, where nobody sees it.
+// A model defines the replies that are valid in each state of a key, and the resulting state. An operation with an unknown outcome
+// may be linearized at any point after its call, including after all other operations, where it has no visible effect.
 
-type step func(state string, o *Op) (allowed bool, next string)
+// A stepFunc reports whether o's reply is valid in a state, and returns the state after o.
+type stepFunc func(state string, o *Op) (allowed bool, next string)
 
+// models has the deterministic models.
 var models = map[Kind]struct {
 	initial string
-	step    step
+	step    stepFunc
 }{
 	Register:  {Missing, stepRegister},
 	Counter:   {"0", stepCounter},
@@ -25,18 +27,18 @@ var models = map[Kind]struct {
 	Queue:     {"", stepQueue},
 	Stream:    {"", stepStream},
 	Bank:      {strings.Repeat("0 ", accounts-1) + "0", stepBank},
-	RateLimit: {"", func(string, *Op) (bool, string) { return true, "" }}, // its order does not matter; excess checks it
+	RateLimit: {"", func(string, *Op) (bool, string) { return true, "" }}, // any order is valid; see checkRateLimits
 }
 
-// model wraps a kind's model for porcupine.
+// model returns the porcupine model for a kind of key.
 func model(kind Kind) porcupine.Model {
 	switch kind {
 	case Expiring:
-		return uncertain(fleeting{Missing, forever, forever}, stepFleeting)
+		return nondeterministicModel(expiringState{Missing, forever, forever}, stepExpiring)
 	case Lock:
-		return uncertain(freeLock(0), stepLock)
+		return nondeterministicModel(freeLock(0), stepLock)
 	case Cached:
-		return uncertain(nothingBuilt, stepBuilt)
+		return nondeterministicModel(emptyCachedState, stepCached)
 	}
 	m := models[kind]
 	return porcupine.Model{
@@ -49,8 +51,8 @@ func model(kind Kind) porcupine.Model {
 	}
 }
 
-// uncertain is the model of a key whose state is not known for certain: an operation may have found one of several.
-func uncertain[S fmt.Stringer](initial S, step func(S, *Op) []S) porcupine.Model {
+// nondeterministicModel returns a porcupine model in which an operation may lead to several states.
+func nondeterministicModel[S fmt.Stringer](initial S, step func(S, *Op) []S) porcupine.Model {
 	m := porcupine.NondeterministicModel{
 		Init: func() []any { return []any{initial} },
 		Step: func(state, input, _ any) (next []any) {
@@ -65,27 +67,29 @@ func uncertain[S fmt.Stringer](initial S, step func(S, *Op) []S) porcupine.Model
 	return m.ToModel()
 }
 
-// answered says that the operation was answered, and otherwise than with want.
-func (o *Op) answered(want ...string) bool { return o.Outcome != OK || slices.Equal(o.Out, want) }
+// mayHaveReturned reports whether o returned want or has no reply.
+func (o *Op) mayHaveReturned(want ...string) bool {
+	return o.Outcome != OK || slices.Equal(o.Out, want)
+}
 
 func stepRegister(state string, o *Op) (bool, string) {
 	switch o.Name {
 	case "get":
-		return o.answered(state), state
+		return o.mayHaveReturned(state), state
 	case "set":
-		return o.answered("OK"), o.In[0]
+		return o.mayHaveReturned("OK"), o.In[0]
 	case "setnx", "setxx":
 		if (state == Missing) == (o.Name == "setnx") {
-			return o.answered("OK"), o.In[0]
+			return o.mayHaveReturned("OK"), o.In[0]
 		}
-		return o.answered(Missing), state
+		return o.mayHaveReturned(Missing), state
 	case "getset":
-		return o.answered(state), o.In[0]
+		return o.mayHaveReturned(state), o.In[0]
 	case "del":
 		if state == Missing {
-			return o.answered("0"), state
+			return o.mayHaveReturned("0"), state
 		}
-		return o.answered("1"), Missing
+		return o.mayHaveReturned("1"), Missing
 	case "cas":
 		if o.Outcome == OK {
 			return o.Out[0] == state, o.In[0]
@@ -96,14 +100,14 @@ func stepRegister(state string, o *Op) (bool, string) {
 		return true, state
 	case "evalsha-cas":
 		if o.In[1] == state {
-			return o.answered(state), o.In[0]
+			return o.mayHaveReturned(state), o.In[0]
 		}
-		return o.answered(state), state
+		return o.mayHaveReturned(state), state
 	case "evalsha-release":
 		if o.In[0] == state && state != Missing {
-			return o.answered("1"), Missing
+			return o.mayHaveReturned("1"), Missing
 		}
-		return o.answered("0"), state
+		return o.mayHaveReturned("0"), state
 	}
 	return false, state
 }
@@ -111,23 +115,23 @@ func stepRegister(state string, o *Op) (bool, string) {
 func stepCounter(state string, o *Op) (bool, string) {
 	switch o.Name {
 	case "get", "fcall-get":
-		return o.answered(state) || state == "0" && o.answered(Missing), state
+		return o.mayHaveReturned(state) || state == "0" && o.mayHaveReturned(Missing), state
 	case "incr", "fcall-incr":
-		next := strconv.FormatInt(balance(state)+1, 10)
-		return o.answered(next), next
+		next := strconv.FormatInt(parseInt(state)+1, 10)
+		return o.mayHaveReturned(next), next
 	}
 	return false, state
 }
 
-// A list's or a set's state is its elements, in order, with a space between them.
+// The model state of a list or a set is its elements, in order, separated by spaces.
 
 func stepList(state string, o *Op) (bool, string) {
 	switch o.Name {
 	case "range":
-		return o.answered(strings.Fields(state)...), state
+		return o.mayHaveReturned(strings.Fields(state)...), state
 	case "push", "evalsha-push":
 		next := strings.TrimSpace(state + " " + strings.Join(o.In, " "))
-		return o.answered(strconv.Itoa(strings.Count(next, " ") + 1)), next
+		return o.mayHaveReturned(strconv.Itoa(strings.Count(next, " ") + 1)), next
 	}
 	return false, state
 }
@@ -136,16 +140,16 @@ func stepSet(state string, o *Op) (bool, string) {
 	members := strings.Fields(state)
 	switch o.Name {
 	case "members":
-		return o.answered(members...), state
+		return o.mayHaveReturned(members...), state
 	case "add":
 		added := 0
 		for _, member := range o.In {
-			if at, there := slices.BinarySearch(members, member); !there {
+			if at, present := slices.BinarySearch(members, member); !present {
 				members = slices.Insert(members, at, member)
 				added++
 			}
 		}
-		return o.answered(strconv.Itoa(added)), strings.Join(members, " ")
+		return o.mayHaveReturned(strconv.Itoa(added)), strings.Join(members, " ")
 	}
 	return false, state
 }
@@ -156,16 +160,16 @@ func stepBank(state string, o *Op) (bool, string) {
 	case "balances", "exec-balances", "eval-balances":
 		return o.Outcome != OK || slices.EqualFunc(o.Out, all, func(got, want string) bool { return got == want || got == Missing && want == "0" }), state
 	case "transfer", "evalsha-transfer", "watched":
-		from, to := int(balance(o.In[0])), int(balance(o.In[1]))
+		from, to := int(parseInt(o.In[0])), int(parseInt(o.In[1]))
 		before := []string{all[from], all[to]}
-		all[from] = strconv.FormatInt(balance(all[from])-balance(o.In[2]), 10)
-		all[to] = strconv.FormatInt(balance(all[to])+balance(o.In[2]), 10)
+		all[from] = strconv.FormatInt(parseInt(all[from])-parseInt(o.In[2]), 10)
+		all[to] = strconv.FormatInt(parseInt(all[to])+parseInt(o.In[2]), 10)
 		next := strings.Join(all, " ")
 		switch {
 		case o.Name != "watched":
-			return o.answered(all[from], all[to]), next
+			return o.mayHaveReturned(all[from], all[to]), next
 		case o.Outcome == OK:
-			return o.answered(before...), next
+			return o.mayHaveReturned(before...), next
 		case slices.Equal(o.In[3:], before):
 			return true, next
 		}

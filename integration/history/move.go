@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// RandomMove draws a node that has a replica of the shard, and one that has none, for a move between them.
+// RandomMove picks a random source node that has a replica of the shard, and a random target node that has none.
 func RandomMove(r *cluster.Report, shard uint32, rng *rand.Rand) (from, to string, err error) {
 	var have, others []string
 	for _, g := range r.Groups {
@@ -24,7 +24,7 @@ func RandomMove(r *cluster.Report, shard uint32, rng *rand.Rand) (from, to strin
 		}
 	}
 	if len(have) == 0 || len(others) == 0 {
-		return "", "", fmt.Errorf("no node can give or take shard %d", shard)
+		return "", "", fmt.Errorf("no source or no target node for a move of shard %d", shard)
 	}
 	return have[rng.IntN(len(have))], others[rng.IntN(len(others))], nil
 }

@@ -14,35 +14,35 @@ import (
 	"github.com/larder-db/larder/integration/nodes"
 )
 
-// Run is a workload on a cluster while faults come and go.
+// Run describes one test run: a workload on a cluster, under a plan of faults.
 type Run struct {
 	Cluster  *nodes.Cluster
 	Seed     uint64        // of the plan and of the workload
 	Duration time.Duration // of the plan
 	Faults   []Fault
-	Steps    []Step // the plan; nil: one is drawn from the seed
+	Steps    []Step // the plan; if nil, it is generated from Seed
 	Clients  int
 	Prefix   string // of key names
 	Log      func(format string, args ...any)
-	OnStart  func(*History) // told of the history as it begins; nil: nobody is
+	OnStart  func(*History) // if not nil, receives the history before the clients start
 }
 
 const (
-	// clientPatience is how long a client waits for a reply: longer than a failover, shorter than most faults.
-	clientPatience = 3 * time.Second
-	clientPause    = 2 * time.Millisecond
-	// healPatience bounds how long a healed cluster may take until clients are served again, and everything can be read.
-	healPatience = 60 * time.Second
-	// served is how many operations must be answered after all is healed: enough for each kind to be among them.
-	served = 1000
+	// clientTimeout is how long a client waits for a reply: longer than a failover, shorter than most faults.
+	clientTimeout = 3 * time.Second
+	clientPause   = 2 * time.Millisecond
+	// recoveryTimeout limits each wait for a healed cluster to serve clients and to return all keys.
+	recoveryTimeout = 60 * time.Second
+	// minOpsAfterRecovery is how many operations must succeed after healing. It is high enough to include every kind.
+	minOpsAfterRecovery = 1000
 )
 
-// system is a cluster as clients see it.
-type system struct{ *nodes.Cluster }
+// clusterSystem adapts a nodes.Cluster to System.
+type clusterSystem struct{ *nodes.Cluster }
 
-func (s system) NodeCount() int { return len(s.Cluster.Nodes) }
+func (s clusterSystem) NodeCount() int { return len(s.Cluster.Nodes) }
 
-func (s system) Dial(node int) (Conn, error) {
+func (s clusterSystem) Dial(node int) (Conn, error) {
 	conn, err := s.Cluster.Nodes[node].Dial(time.Second)
 	if err != nil {
 		return nil, err
@@ -50,39 +50,40 @@ func (s system) Dial(node int) (Conn, error) {
 	return conn, nil
 }
 
-func (s system) NodeIndex(addr string) int {
+func (s clusterSystem) NodeIndex(addr string) int {
 	return slices.IndexFunc(s.Cluster.Nodes, func(n *nodes.Node) bool { return n.Addr() == addr })
 }
 
-// Execute carries out the plan and checks what the clients saw. The error tells what kept the run from being one, or what is
-// wrong beside the history: a cluster that does not come back, a process that ended, replicas that differ.
+// Execute runs the workload and the plan, heals the cluster, and checks the history. The error reports a run that could not be
+// completed, or a failure outside the history: a cluster that does not recover, an unexpected process exit, or replicas that
+// differ.
 func (r *Run) Execute() (*History, *Verdict, error) {
-	w := &Workload{System: system{r.Cluster}, Clients: r.Clients, Seed: r.Seed, Prefix: r.Prefix,
-		Timeout: clientPatience, Pause: clientPause, Documents: r.Cluster.DamageEnabled()}
+	w := &Workload{System: clusterSystem{r.Cluster}, Clients: r.Clients, Seed: r.Seed, Prefix: r.Prefix,
+		Timeout: clientTimeout, Pause: clientPause, Documents: r.Cluster.DamageEnabled()}
 	w.Indexed = w.Documents && r.Seed%2 == 1 // a shard with an index defers no entries at startup
-	loaded := w.Setup(healPatience)
+	setupErr := w.Setup(recoveryTimeout)
 	h := New()
 	w.History = h
 	if r.OnStart != nil {
 		r.OnStart(h)
 	}
-	if loaded != nil {
-		return h, h.Check(), loaded
+	if setupErr != nil {
+		return h, h.Check(), setupErr
 	}
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		w.Run(stop)
 		close(stopped)
 	}()
-	err := r.breakThings(h)
+	err := r.executePlan(h)
 	if err == nil {
-		err = r.recover(w)
-		time.Sleep(calmTime)
+		err = r.awaitRecovery(w)
+		time.Sleep(stableRunTime)
 	}
 	close(stop)
 	<-stopped
 	if err == nil {
-		err = w.ReadAll(healPatience)
+		err = w.ReadAll(recoveryTimeout)
 	}
 	if err == nil {
 		err = r.Cluster.AwaitSettled()
@@ -91,57 +92,57 @@ func (r *Run) Execute() (*History, *Verdict, error) {
 		_, err = r.Cluster.AwaitSameData()
 	}
 	if err == nil {
-		err = w.AwaitIndexes(min(len(r.Cluster.Nodes), 3), healPatience)
+		err = w.AwaitIndexes(min(len(r.Cluster.Nodes), 3), recoveryTimeout)
 	}
 	return h, h.Check(), errors.Join(err, r.Cluster.ExitError())
 }
 
-// recover heals the cluster and waits until clients are served again.
-func (r *Run) recover(w *Workload) error {
+// awaitRecovery heals the cluster and waits until it serves clients again.
+func (r *Run) awaitRecovery(w *Workload) error {
 	if err := r.Cluster.Heal(); err != nil {
 		return fmt.Errorf("the cluster cannot be healed: %w", err)
 	}
 	if err := r.Cluster.AwaitHealthy(); err != nil {
-		return fmt.Errorf("the healed cluster is not whole: %w", err)
+		return fmt.Errorf("the healed cluster is not healthy: %w", err)
 	}
 	if r.Cluster.Damaged != nil {
-		if err := r.Cluster.AwaitIntact(healPatience); err != nil {
+		if err := r.Cluster.AwaitIntact(recoveryTimeout); err != nil {
 			return err
 		}
 	}
-	enough := w.Acknowledged() + served
-	for deadline := time.Now().Add(healPatience); w.Acknowledged() < enough; time.Sleep(10 * time.Millisecond) {
+	target := w.Acknowledged() + minOpsAfterRecovery
+	for deadline := time.Now().Add(recoveryTimeout); w.Acknowledged() < target; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the healed cluster does not serve: %d of %d operations were answered in %v",
-				w.Acknowledged()-enough+served, served, healPatience)
+			return fmt.Errorf("the healed cluster does not serve: %d of %d operations succeeded in %v",
+				w.Acknowledged()-target+minOpsAfterRecovery, minOpsAfterRecovery, recoveryTimeout)
 		}
 	}
 	return nil
 }
 
-// active is a fault that is under way.
-type active struct {
-	ends  time.Duration
-	event Event
-	undo  func() error
+// activeFault is a fault that has been injected and not yet undone.
+type activeFault struct {
+	endsAt time.Duration
+	event  Event
+	undo   func() error
 }
 
-// breakThings carries out the plan, one thing after the other. What takes longer than planned delays what follows, so
-// the order is always the plan's.
-func (r *Run) breakThings(h *History) error {
+// executePlan injects and undoes the plan's faults sequentially. A slow step delays the following ones, so the order is always
+// that of the plan.
+func (r *Run) executePlan(h *History) error {
 	byName := map[string]Fault{}
 	for _, f := range r.Faults {
 		byName[f.Name] = f
 	}
-	var under []active
-	end := func(upTo time.Duration) error {
-		slices.SortStableFunc(under, func(a, b active) int { return int(a.ends - b.ends) })
-		for len(under) > 0 && under[0].ends <= upTo {
-			a := under[0]
-			under = under[1:]
-			sleepUntil(h, a.ends)
+	var active []activeFault
+	undoUntil := func(upTo time.Duration) error {
+		slices.SortStableFunc(active, func(a, b activeFault) int { return int(a.endsAt - b.endsAt) })
+		for len(active) > 0 && active[0].endsAt <= upTo {
+			a := active[0]
+			active = active[1:]
+			sleepUntil(h, a.endsAt)
 			err := a.undo()
-			if refused := (refusedHook{}); errors.As(err, &refused) {
+			if refused := (backgroundError{}); errors.As(err, &refused) {
 				r.Log("%s: %v", a.event.Description, err)
 				a.event.Description += ": " + err.Error()
 			} else if err != nil {
@@ -156,23 +157,23 @@ func (r *Run) breakThings(h *History) error {
 	if plan == nil {
 		plan = Plan(r.Seed, r.Duration, len(r.Cluster.Nodes), r.Faults)
 	}
-	if err := lacking(r.Cluster, plan, r.Faults); err != nil {
+	if err := checkPlan(r.Cluster, plan, r.Faults); err != nil {
 		return err
 	}
 	for _, s := range plan {
-		if err := end(s.At); err != nil {
+		if err := undoUntil(s.At); err != nil {
 			return err
 		}
 		sleepUntil(h, s.At)
 		from := h.Now()
-		what, undo, err := byName[s.Fault].Inject(r.Cluster, s)
+		description, undo, err := byName[s.Fault].Inject(r.Cluster, s)
 		if err != nil {
-			return fmt.Errorf("%s: %w", what, err)
+			return fmt.Errorf("%s: %w", description, err)
 		}
-		r.Log("%v %s for %v", from.Round(time.Millisecond), what, s.Duration.Round(time.Millisecond))
-		under = append(under, active{s.At + s.Duration, Event{From: from, Description: what}, undo})
+		r.Log("%v %s for %v", from.Round(time.Millisecond), description, s.Duration.Round(time.Millisecond))
+		active = append(active, activeFault{s.At + s.Duration, Event{From: from, Description: description}, undo})
 	}
-	if err := end(r.Duration); err != nil {
+	if err := undoUntil(r.Duration); err != nil {
 		return err
 	}
 	sleepUntil(h, r.Duration)
@@ -181,28 +182,29 @@ func (r *Run) breakThings(h *History) error {
 
 func sleepUntil(h *History, at time.Duration) { time.Sleep(at - h.Now()) }
 
-// Save writes what is needed to understand a run into the folder: the operations, the faults, what is wrong, and a
-// picture for each key whose history has no order.
-func Save(folder string, h *History, v *Verdict) error {
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+// Save writes the operations and faults of a run to dir. If v is not nil, it adds the violations and a visualization of each
+// failed key.
+func Save(dir string, h *History, v *Verdict) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	if err := writeLines(filepath.Join(folder, "operations.jsonl"), h.Ops()); err != nil {
+	if err := writeLines(filepath.Join(dir, "operations.jsonl"), h.Ops()); err != nil {
 		return err
 	}
-	if err := writeLines(filepath.Join(folder, "faults.jsonl"), h.Events()); err != nil {
+	if err := writeLines(filepath.Join(dir, "faults.jsonl"), h.Events()); err != nil {
 		return err
 	}
 	if v == nil {
 		return nil
 	}
 	text := strings.Join(v.Violations, "\n") + "\n"
-	if err := os.WriteFile(filepath.Join(folder, "violations.txt"), []byte(text), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "violations.txt"), []byte(text), 0o644); err != nil {
 		return err
 	}
-	return v.draw(folder, h.Events())
+	return v.writeVisualizations(dir, h.Events())
 }
 
+// writeLines writes values to a file in JSON Lines format.
 func writeLines[T any](path string, values []T) error {
 	f, err := os.Create(path)
 	if err != nil {

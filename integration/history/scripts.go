@@ -9,36 +9,36 @@ import (
 	"time"
 )
 
-// Each script here, and each function, reads first and then writes what follows from it. So one that is not atomic, or that runs
-// twice, shows in the replies.
+// The scripts and functions that write do so based on a preceding read, so the replies expose one that is not atomic or runs
+// twice.
 
-// program is a script that clients send by its digest.
-type program struct{ source, digest string }
+// luaScript is a script that clients send with EVALSHA.
+type luaScript struct{ source, digest string }
 
-func newProgram(source string) program {
+func newScript(source string) luaScript {
 	sum := sha1.Sum([]byte(source))
-	return program{source, hex.EncodeToString(sum[:])}
+	return luaScript{source, hex.EncodeToString(sum[:])}
 }
 
 var (
-	// compareAndSetProgram sets a key that holds what is expected, and returns what it held. Its comment makes it one of those long
-	// scripts whose source the log does not have each time.
-	compareAndSetProgram = newProgram(strings.Repeat("-", 300) + `
+	// compareAndSetScript sets a key if it has the expected value, and returns the previous value. The leading comment makes the
+	// script so long that the log does not repeat its source in every entry.
+	compareAndSetScript = newScript(strings.Repeat("-", 300) + `
 local held = redis.call('GET', KEYS[1])
 if (held or '') == ARGV[1] then redis.call('SET', KEYS[1], ARGV[2]) end
 return held`)
 
-	// releaseProgram deletes a key that holds what is expected, as whoever gives a lock back does.
-	releaseProgram = newProgram(`if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end
+	// releaseScript deletes a key if it has the expected value, like the usual script for releasing a lock.
+	releaseScript = newScript(`if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end
 return 0`)
 
-	transferProgram = newProgram(`local from, to = redis.call('GET', KEYS[1]) or 0, redis.call('GET', KEYS[2]) or 0
+	transferScript = newScript(`local from, to = redis.call('GET', KEYS[1]) or 0, redis.call('GET', KEYS[2]) or 0
 redis.call('SET', KEYS[1], from - ARGV[1])
 redis.call('SET', KEYS[2], to + ARGV[1])
 return redis.call('MGET', KEYS[1], KEYS[2])`)
 )
 
-// balancesSource only reads.
+// balancesSource is a read-only script that returns the values of all its keys.
 const balancesSource = `local all = {}
 for i, key in ipairs(KEYS) do all[i] = redis.call('GET', key) end
 return all`
@@ -54,70 +54,70 @@ redis.register_function{function_name='history_read', flags={'no-writes'}, callb
   return redis.call('GET', keys[1])
 end}`
 
-// onKeys are the arguments of a script or a function after its name.
-func onKeys(keys []string, args ...string) []string {
+// scriptArgs returns the key count, keys and arguments for EVAL or FCALL.
+func scriptArgs(keys []string, args ...string) []string {
 	return append(append([]string{strconv.Itoa(len(keys))}, keys...), args...)
 }
 
-// script sends a script by its digest, and whole to a node that does not know it, as libraries do.
-func (c *client) script(o *Op, p program, args []string) result {
-	r := c.single(o, append([]string{"EVALSHA", p.digest}, args...)...)
+// evalScript sends EVALSHA and falls back to EVAL after NOSCRIPT, as client libraries do.
+func (c *client) evalScript(o *Op, p luaScript, args []string) result {
+	r := c.send(o, append([]string{"EVALSHA", p.digest}, args...)...)
 	if r.outcome == Failed && strings.HasPrefix(r.err, noScript) {
-		return c.single(o, append([]string{"EVAL", p.source}, args...)...)
+		return c.send(o, append([]string{"EVAL", p.source}, args...)...)
 	}
 	return r
 }
 
 func scriptedCompareAndSet(c *client, o *Op) result {
-	value, r := c.before(o, "GET", o.Key)
+	value, r := c.prepare(o, "GET", o.Key)
 	if r != nil {
 		return *r
 	}
-	o.In = append(o.In[:1:1], unpadded(done(words(value)...)).out...)
-	return unpadded(c.script(o, compareAndSetProgram, onKeys([]string{o.Key}, value.Text, padded(o.In[0]))))
+	o.In = append(o.In[:1:1], unpadded(succeeded(flatten(value)...)).out...)
+	return unpadded(c.evalScript(o, compareAndSetScript, scriptArgs([]string{o.Key}, value.Text, padded(o.In[0]))))
 }
 
 func scriptedRelease(c *client, o *Op) result {
-	value, r := c.before(o, "GET", o.Key)
+	value, r := c.prepare(o, "GET", o.Key)
 	if r != nil {
 		return *r
 	}
-	o.In = unpadded(done(words(value)...)).out
-	return c.script(o, releaseProgram, onKeys([]string{o.Key}, value.Text))
+	o.In = unpadded(succeeded(flatten(value)...)).out
+	return c.evalScript(o, releaseScript, scriptArgs([]string{o.Key}, value.Text))
 }
 
 func scriptedTransfer(c *client, o *Op) result {
-	return c.script(o, transferProgram, onKeys([]string{account(o.Key, o.In[0]), account(o.Key, o.In[1])}, o.In[2]))
+	return c.evalScript(o, transferScript, scriptArgs([]string{accountKey(o.Key, o.In[0]), accountKey(o.Key, o.In[1])}, o.In[2]))
 }
 
 func scriptedBalances(c *client, o *Op) result {
-	return c.single(o, append([]string{"EVAL", balancesSource}, onKeys(allAccounts(o.Key))...)...)
+	return c.send(o, append([]string{"EVAL", balancesSource}, scriptArgs(accountKeys(o.Key))...)...)
 }
 
-func call(c *client, o *Op) result {
-	return c.single(o, append([]string{"FCALL", "history_count"}, onKeys([]string{o.Key})...)...)
+func callIncrement(c *client, o *Op) result {
+	return c.send(o, append([]string{"FCALL", "history_count"}, scriptArgs([]string{o.Key})...)...)
 }
 
-func callToRead(c *client, o *Op) result {
-	return c.single(o, append([]string{"FCALL_RO", "history_read"}, onKeys([]string{o.Key})...)...)
+func callRead(c *client, o *Op) result {
+	return c.send(o, append([]string{"FCALL_RO", "history_read"}, scriptArgs([]string{o.Key})...)...)
 }
 
-// probes is how many slots are asked whether their shard has the library.
-const probes = 50
+// libraryProbes is the number of keys used to check that every shard has the function library.
+const libraryProbes = 50
 
-// Setup has every shard know the functions that clients call. Where they are known already, it changes nothing.
-func (w *Workload) Setup(patience time.Duration) error {
-	for deadline := time.Now().Add(patience); ; time.Sleep(troubled) {
-		missing := w.unloaded()
-		if missing == nil && w.Documents {
-			return w.loadDocuments(patience)
-		} else if missing == nil {
+// Setup loads the function library on every shard that lacks it and, with w.Documents, writes the documents. Call it before Run.
+func (w *Workload) Setup(timeout time.Duration) error {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(retryDelay) {
+		failedProbe := w.probeLibrary()
+		if failedProbe == nil && w.Documents {
+			return w.loadDocuments(timeout)
+		} else if failedProbe == nil {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the functions cannot be called: %s", missing)
+			return fmt.Errorf("the functions cannot be called: %s", failedProbe)
 		}
-		for node := range w.System.NodeCount() { // a node that leads nothing refuses; the next round tells whether that matters
+		for node := range w.System.NodeCount() { // a node that leads no shard rejects this; the next probe shows whether that matters
 			if conn, err := w.System.Dial(node); err == nil {
 				_, _ = conn.Do(w.Timeout, []string{"FUNCTION", "LOAD", "REPLACE", library})
 				_ = conn.Close()
@@ -126,15 +126,15 @@ func (w *Workload) Setup(patience time.Duration) error {
 	}
 }
 
-// unloaded returns a call that was not answered; nil if all were.
-func (w *Workload) unloaded() *Op {
+// probeLibrary calls a function on keys in many slots. It returns the first call that fails, or nil.
+func (w *Workload) probeLibrary() *Op {
 	c := w.newClient(w.Clients)
-	c.history = New() // this is no part of what is checked
+	c.history = New() // probes are not part of the checked history
 	defer c.close()
-	for i := range probes {
+	for i := range libraryProbes {
 		o := &Op{Kind: Counter, Key: fmt.Sprintf("{probe:%d}", i), Name: "fcall-get"}
 		if c.run(o); o.Outcome != OK {
-			c.run(o) // where it was sent to
+			c.run(o) // follow the redirect
 		}
 		if o.Outcome != OK {
 			return o

@@ -8,64 +8,65 @@ import (
 	"time"
 )
 
-// Workload is many clients on few keys. A key is used for a while and then left for a new one: what one key has seen
-// stays small enough to be checked, and a key that is full of operations with unknown outcomes is not used forever.
+// Workload runs many clients on few keys. Each key is replaced after a fixed number of operations, so that its history stays small
+// enough to check and unknown outcomes do not accumulate.
 type Workload struct {
 	System  System
 	History *History
 	Clients int
-	// Readers are clients that change nothing. Where a node takes itself for the leader for too long, all others soon wait for a write there, and
-	// only these find out what it answers.
+	// Readers is the number of read-only clients. They expose stale reads from a deposed leader, on which other clients soon block
+	// in a write.
 	Readers int
 	Seed    uint64
-	// Prefix begins the names of all keys, so that runs can follow each other on one system.
+	// Prefix is part of every key name, so that consecutive runs can share a system.
 	Prefix string
 	// Timeout is how long a client waits for a reply.
 	Timeout time.Duration
-	// Pause is about how long a client rests between two operations; with 0 it does not.
+	// Pause is a client's mean delay between operations. It may be 0.
 	Pause time.Duration
 	// Documents adds the client of documents.go, and Indexed a search index over its keys.
 	Documents, Indexed bool
 
 	mu struct {
 		sync.Mutex
-		places map[place]*placeState
-		number int
-		values int
-		keys   []keyOf
+		slots      map[keySlot]*slotState
+		keyCount   int
+		valueCount int
+		keys       []usedKey
 	}
-	documents *documents // nil without Documents
+	documents *documentClient // nil without Documents
 	acked     counter
-	rows      rows // what values are built from
+	database  database // the source of cached values
 }
 
-// place is where a key of a kind is in use at a time.
-type place struct {
-	kind Kind
-	n    int
+// keySlot identifies one of the keys of a kind that are in use at the same time. It is unrelated to hash slots.
+type keySlot struct {
+	kind  Kind
+	index int
 }
 
-type placeState struct {
-	key  string
-	left int
+// slotState is the current key of a keySlot.
+type slotState struct {
+	key     string
+	opsLeft int
 }
 
-type keyOf struct {
+type usedKey struct {
 	kind Kind
 	key  string
 }
 
 const (
-	placesPerKind = 3   // keys of a kind that are in use at a time
-	opsPerKey     = 200 // after which a key is left
+	activeKeysPerKind = 3
+	opsPerKey         = 200 // after which a key is replaced
 
-	// Of the pushes and additions, about how often one has many elements, and how many. Two of them are more than a collection
-	// may have that is kept in one piece.
-	manyOneIn = 80
-	many      = 150
+	// One in largeWriteOneIn pushes and set additions has largeWriteElements elements. Two such writes make a collection too large
+	// to be stored in one record.
+	largeWriteOneIn    = 80
+	largeWriteElements = 150
 )
 
-// counter counts what is done, for those who wait until enough is.
+// counter is a count that is safe for concurrent use.
 type counter struct {
 	mu sync.Mutex
 	n  int
@@ -77,45 +78,46 @@ func (c *counter) add() {
 	c.n++
 }
 
-// Acknowledged is how many operations have been answered so far, but for those on queues and streams.
+// Acknowledged returns the number of successful operations of the w.Clients main clients.
 func (w *Workload) Acknowledged() int {
 	w.acked.mu.Lock()
 	defer w.acked.mu.Unlock()
 	return w.acked.n
 }
 
-// Run lets the clients work until stop is closed.
+// Run runs all clients until stop is closed.
 func (w *Workload) Run(stop <-chan struct{}) {
 	var clients sync.WaitGroup
 	for i := range w.Clients {
-		clients.Go(func() { w.client(i, w.next, stop) })
+		clients.Go(func() { w.runClient(i, w.nextOp, stop) })
 	}
 	for i := range consumers {
-		clients.Go(func() { w.client(w.Clients+1+i, w.nextMessage, stop) })
+		clients.Go(func() { w.runClient(w.Clients+1+i, w.nextMessageOp, stop) })
 	}
 	for i := range cacheClients {
-		clients.Go(func() { w.client(w.Clients+1+consumers+i, w.nextCached, stop) })
+		clients.Go(func() { w.runClient(w.Clients+1+consumers+i, w.nextCacheOp, stop) })
 	}
 	for i := range w.Readers {
-		clients.Go(func() { w.client(w.Clients+1+consumers+cacheClients+i, w.nextRead, stop) })
+		clients.Go(func() { w.runClient(w.Clients+1+consumers+cacheClients+i, w.nextReadOp, stop) })
 	}
 	if w.Documents {
 		w.documents.history = w.History
-		clients.Go(func() { w.documents.work(stop) })
+		clients.Go(func() { w.documents.loop(stop) })
 	}
 	clients.Go(func() { w.watchTerms(stop) })
 	clients.Wait()
 }
 
 func (w *Workload) newClient(id int) *client {
-	return &client{id: id, system: w.System, history: w.History, timeout: w.Timeout, node: id % w.System.NodeCount(), moved: map[string]int{},
-		got: map[string][]string{}, workload: w, rng: rand.New(rand.NewPCG(w.Seed, uint64(id)))}
+	return &client{id: id, system: w.System, history: w.History, timeout: w.Timeout, node: id % w.System.NodeCount(), redirects: map[string]int{},
+		lastDelivered: map[string][]string{}, workload: w, rng: rand.New(rand.NewPCG(w.Seed, uint64(id)))}
 }
 
-// troubled is how long a client waits, at most, before it tries elsewhere.
-const troubled = 50 * time.Millisecond
+// retryDelay is the longest delay before a client retries after a failure.
+const retryDelay = 50 * time.Millisecond
 
-func (w *Workload) client(id int, next func(*rand.Rand) *Op, stop <-chan struct{}) {
+// runClient executes operations chosen by next until stop is closed. After a failure it may switch to another node.
+func (w *Workload) runClient(id int, next func(*rand.Rand) *Op, stop <-chan struct{}) {
 	c := w.newClient(id)
 	defer c.close()
 	rng := c.rng
@@ -125,7 +127,7 @@ func (w *Workload) client(id int, next func(*rand.Rand) *Op, stop <-chan struct{
 			return
 		default:
 		}
-		o := c.follow()
+		o := c.takeFollowUp()
 		if o == nil {
 			o = next(rng)
 		}
@@ -140,52 +142,52 @@ func (w *Workload) client(id int, next func(*rand.Rand) *Op, stop <-chan struct{
 			}
 		case o.Outcome == Failed && o.Error == watchFailed:
 		default:
-			if _, known := c.moved[o.Key]; !known && rng.IntN(2) == 0 {
-				c.leave()
+			if _, known := c.redirects[o.Key]; !known && rng.IntN(2) == 0 {
+				c.disconnect()
 				c.node = rng.IntN(w.System.NodeCount())
 			}
-			time.Sleep(time.Duration(rng.Int64N(int64(troubled))))
+			time.Sleep(time.Duration(rng.Int64N(int64(retryDelay))))
 		}
 	}
 }
 
-// next chooses an operation.
-func (w *Workload) next(rng *rand.Rand) *Op {
+// nextOp chooses a random operation for a main client.
+func (w *Workload) nextOp(rng *rand.Rand) *Op {
 	kind := []Kind{Register, Register, Expiring, Expiring, Counter, List, Set, Bank, Bank}[rng.IntN(9)]
-	o := &Op{Kind: kind, Key: w.key(place{kind, rng.IntN(placesPerKind)})}
+	o := &Op{Kind: kind, Key: w.useKey(keySlot{kind, rng.IntN(activeKeysPerKind)})}
 	choose := func(names ...string) { o.Name = names[rng.IntN(len(names))] }
 	switch kind {
 	case Register:
 		choose("get", "get", "get", "set", "set", "setnx", "setxx", "getset", "cas", "cas", "evalsha-cas", "evalsha-cas", "del")
 		if o.Name != "get" && o.Name != "del" {
-			o.In = []string{w.value(o.Key)}
+			o.In = []string{w.uniqueValue(o.Key)}
 		}
 	case Expiring:
-		// Little is overwritten, as with locks, so that values live until their time has come.
+		// Values are rarely overwritten, as with locks, so that most live until they expire.
 		if choose("get", "setnx"); rng.IntN(10) == 0 {
 			choose("set", "getset", "del", "evalsha-release")
 		}
 		switch o.Name {
 		case "set", "setnx":
-			o.In = []string{w.value(o.Key), timeToLive(rng.IntN(len(timesToLive)))}
+			o.In = []string{w.uniqueValue(o.Key), ttlArg(rng.IntN(len(ttlChoices)))}
 		case "getset":
-			o.In = []string{w.value(o.Key)}
+			o.In = []string{w.uniqueValue(o.Key)}
 		}
 	case Counter:
 		choose("incr", "incr", "fcall-incr", "fcall-incr", "get", "fcall-get")
 	case List:
 		choose("push", "push", "range")
 		if o.Name == "push" {
-			o.In = w.elements(o.Key, rng)
+			o.In = w.newElements(o.Key, rng)
 		}
 	case Set:
 		choose("add", "add", "members")
 		if o.Name == "add" {
-			o.In = w.elements(o.Key, rng)
+			o.In = w.newElements(o.Key, rng)
 		}
 	case Bank:
 		choose("transfer", "evalsha-transfer", "watched", "balances", "exec-balances", "eval-balances")
-		if !reads[o.Name] {
+		if !readOnlyOps[o.Name] {
 			from := rng.IntN(accounts)
 			to := (from + 1 + rng.IntN(accounts-1)) % accounts
 			o.In = []string{strconv.Itoa(from), strconv.Itoa(to), strconv.Itoa(1 + rng.IntN(100))}
@@ -194,80 +196,81 @@ func (w *Workload) next(rng *rand.Rand) *Op {
 	return o
 }
 
-// nextRead chooses an operation that changes nothing.
-func (w *Workload) nextRead(rng *rand.Rand) *Op {
-	o := w.next(rng)
-	for !reads[o.Name] {
-		o = w.next(rng)
+// nextReadOp chooses a random read-only operation.
+func (w *Workload) nextReadOp(rng *rand.Rand) *Op {
+	o := w.nextOp(rng)
+	for !readOnlyOps[o.Name] {
+		o = w.nextOp(rng)
 	}
 	return o
 }
 
-// key returns the key that is in use at the place. Its hash tag is its whole name, so keys spread over all slots.
-func (w *Workload) key(p place) string {
+// useKey returns the current key of a keySlot and counts one use of it. Each key is its own hash tag, so keys spread over all hash
+// slots.
+func (w *Workload) useKey(p keySlot) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.mu.places == nil {
-		w.mu.places = map[place]*placeState{}
+	if w.mu.slots == nil {
+		w.mu.slots = map[keySlot]*slotState{}
 	}
-	s := w.mu.places[p]
-	if s == nil || s.left == 0 {
-		w.mu.number++
-		s = &placeState{key: fmt.Sprintf("{%s%s:%d}", w.Prefix, p.kind, w.mu.number), left: opsPerKey}
-		w.mu.places[p] = s
-		w.mu.keys = append(w.mu.keys, keyOf{p.kind, s.key})
+	s := w.mu.slots[p]
+	if s == nil || s.opsLeft == 0 {
+		w.mu.keyCount++
+		s = &slotState{key: fmt.Sprintf("{%s%s:%d}", w.Prefix, p.kind, w.mu.keyCount), opsLeft: opsPerKey}
+		w.mu.slots[p] = s
+		w.mu.keys = append(w.mu.keys, usedKey{p.kind, s.key})
 	}
-	s.left--
+	s.opsLeft--
 	return s.key
 }
 
-// value makes a value that is written once, and tells which key it belongs to.
-func (w *Workload) value(key string) string {
+// uniqueValue returns a new value that contains its key's name.
+func (w *Workload) uniqueValue(key string) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.mu.values++
-	return key + "=" + strconv.Itoa(w.mu.values)
+	w.mu.valueCount++
+	return key + "=" + strconv.Itoa(w.mu.valueCount)
 }
 
-// elements are what is put into a list or a set: one, or now and then so many that it is no small one any more.
-func (w *Workload) elements(key string, rng *rand.Rand) []string {
+// newElements returns unique elements for a list or a set: usually one, sometimes largeWriteElements.
+func (w *Workload) newElements(key string, rng *rand.Rand) []string {
 	n := 1
-	if rng.IntN(manyOneIn) == 0 {
-		n = many
+	if rng.IntN(largeWriteOneIn) == 0 {
+		n = largeWriteElements
 	}
 	var all []string
 	for range n {
-		all = append(all, w.value(key))
+		all = append(all, w.uniqueValue(key))
 	}
 	return all
 }
 
-// lastReads are the operations that read all of a key.
-var lastReads = map[Kind]string{Register: "get", Expiring: "get", Counter: "get", List: "range", Set: "members", Queue: "range",
+// finalReadOps has, for each kind, the operation that reads a whole key.
+var finalReadOps = map[Kind]string{Register: "get", Expiring: "get", Counter: "get", List: "range", Set: "members", Queue: "range",
 	Stream: "entries", Bank: "balances", Lock: "holder", Cached: "get", RateLimit: "remaining"}
 
-// ReadAll reads every key that was used, once the system is well again. What it reads becomes part of the history.
-func (w *Workload) ReadAll(patience time.Duration) error {
+// ReadAll reads every key that was used, and adds the reads to the history. Call it after the system has recovered.
+func (w *Workload) ReadAll(timeout time.Duration) error {
 	c := w.newClient(w.Clients)
 	defer c.close()
 	w.mu.Lock()
 	keys := w.mu.keys
 	w.mu.Unlock()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(timeout)
 	for _, k := range keys {
 		for {
-			o := &Op{Kind: k.kind, Key: k.key, Name: lastReads[k.kind]}
+			o := &Op{Kind: k.kind, Key: k.key, Name: finalReadOps[k.kind]}
 			c.run(o)
 			if o.Outcome == OK {
 				break
 			}
 			if time.Now().After(deadline) {
-				return fmt.Errorf("%s cannot be read from %s after all is healed: %s", k.key, nodeName(o.Node), o.Error)
+				return fmt.Errorf("%s cannot be read from %s after recovery: %s", k.key, nodeName(o.Node), o.Error)
 			}
-			if _, known := c.moved[o.Key]; !known {
-				c.leave()
+			if _, known := c.redirects[o.Key]; !known {
+				c.disconnect()
 				c.node = (c.node + 1) % w.System.NodeCount()
-				time.Sleep(troubled)
+				time.Sleep(retryDelay)
 			}
 		}
 	}

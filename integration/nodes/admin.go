@@ -14,8 +14,8 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// RunCLI runs the larder program, outside the nodes' namespaces, and returns what it wrote. It is killed when its time is
-// up.
+// RunCLI runs the larder binary outside the nodes' namespaces and returns its combined output. The process is killed after the
+// timeout.
 func (c *Cluster) RunCLI(timeout time.Duration, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -28,23 +28,23 @@ func (c *Cluster) RunCLI(timeout time.Duration, args ...string) (string, error) 
 	return string(out), err
 }
 
-// Status is the state of the cluster as a node knows it.
-func (c *Cluster) Status(timeout time.Duration, through *Node) (r cluster.Report, err error) {
-	text, err := c.RunCLI(timeout, "cluster", "status", "--json", "--addr", through.Addr())
+// Status returns the cluster's status as reported by one node.
+func (c *Cluster) Status(timeout time.Duration, via *Node) (r cluster.Report, err error) {
+	text, err := c.RunCLI(timeout, "cluster", "status", "--json", "--addr", via.Addr())
 	if err != nil {
 		return r, err
 	}
 	return r, json.Unmarshal([]byte(text), &r)
 }
 
-// AwaitHealthy waits until every node answers, all that should be voters are, and nobody else is: a voter that is gone for good
-// takes the place of one that may be lost.
+// AwaitHealthy waits until every node responds, every group has its full number of voters, and no voter is unreachable or damaged.
+// A permanently lost voter would use up the group's tolerance for failures.
 func (c *Cluster) AwaitHealthy() error {
 	if err := c.awaitCluster(); err != nil || len(c.Nodes) == 1 {
 		return err
 	}
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		r, err := c.Status(commandPatience, c.Nodes[0])
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
+		r, err := c.Status(commandTimeout, c.Nodes[0])
 		if err == nil {
 			if err = CheckReplicas(&r); err == nil {
 				return nil
@@ -71,8 +71,7 @@ func CheckReplicas(r *cluster.Report) error {
 	return nil
 }
 
-// AwaitSettled waits until besides nothing is under way any more: what was paused goes on, and each move and each
-// migration comes to its end.
+// AwaitSettled resumes paused moves and migrations, and waits until all have finished and every group has its voters.
 func (c *Cluster) AwaitSettled() error {
 	if len(c.Nodes) == 1 {
 		return c.awaitCluster()
@@ -80,28 +79,29 @@ func (c *Cluster) AwaitSettled() error {
 	return errors.Join(c.resumeAll(), c.awaitCluster("--settled"))
 }
 
-func (c *Cluster) awaitCluster(how ...string) error {
+// awaitCluster waits until every node responds, and then runs larder cluster wait with the given flags.
+func (c *Cluster) awaitCluster(flags ...string) error {
 	for _, n := range c.Nodes {
-		if err := c.await(n); err != nil {
+		if err := c.awaitNode(n); err != nil {
 			return err
 		}
 	}
 	if len(c.Nodes) == 1 {
 		return nil
 	}
-	_, err := c.RunCLI(2*patience, append([]string{"cluster", "wait", "--addr", c.Nodes[0].Addr(), "--voters",
-		strconv.Itoa(voters(c.options.Replicas)), "--timeout", patience.String()}, how...)...)
+	_, err := c.RunCLI(2*waitTimeout, append([]string{"cluster", "wait", "--addr", c.Nodes[0].Addr(), "--voters",
+		strconv.Itoa(voters(c.options.Replicas)), "--timeout", waitTimeout.String()}, flags...)...)
 	return err
 }
 
-// resumeAll has all moves and migrations go on that are paused.
+// resumeAll resumes all paused moves and migrations.
 func (c *Cluster) resumeAll() error {
-	r, err := c.Status(commandPatience, c.Nodes[0])
+	r, err := c.Status(commandTimeout, c.Nodes[0])
 	if err != nil {
 		return err
 	}
-	resume := func(what string, id uint64) {
-		_, e := c.RunCLI(commandPatience, "cluster", "resume", what, strconv.FormatUint(id, 10), "--addr", c.Nodes[0].Addr())
+	resume := func(flag string, id uint64) {
+		_, e := c.RunCLI(commandTimeout, "cluster", "resume", flag, strconv.FormatUint(id, 10), "--addr", c.Nodes[0].Addr())
 		err = errors.Join(err, e)
 	}
 	for _, m := range r.Moves {
@@ -117,5 +117,6 @@ func (c *Cluster) resumeAll() error {
 	return err
 }
 
-// voters is how many of a shard's replicas vote: an odd number, since one more would bear no further loss.
+// voters returns how many of a shard's replicas vote. The number is odd, because one more voter would tolerate no additional
+// failure.
 func voters(replicas int) int { return replicas - 1 + replicas%2 }

@@ -9,13 +9,13 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Build returns the path of the larder binary that tests start. That is LARDER_PROGRAM, an absolute path. Without it Build builds one into the
-// folder: with LARDER_RACE=1 under the race detector, and one that checks the order of locks if the tests do.
-func Build(folder string) (string, error) {
+// Build returns the path of the larder binary for tests. If LARDER_PROGRAM is set, it is that absolute path. Otherwise Build
+// compiles the binary into dir, with the race detector if LARDER_RACE=1, and with lock order checks if the tests have them.
+func Build(dir string) (string, error) {
 	if program := os.Getenv("LARDER_PROGRAM"); program != "" {
 		return program, nil
 	}
-	program := filepath.Join(folder, "larder")
+	program := filepath.Join(dir, "larder")
 	args := []string{"build", "-o", program}
 	if os.Getenv("LARDER_RACE") == "1" {
 		args = append(args, "-race")
@@ -25,7 +25,7 @@ func Build(folder string) (string, error) {
 	}
 	build := exec.Command("go", append(args, "github.com/larder-db/larder/cmd/larder")...)
 	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("larder does not build: %w\n%s", err, out)
+		return "", fmt.Errorf("building larder: %w\n%s", err, out)
 	}
 	return program, nil
 }

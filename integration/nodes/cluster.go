@@ -1,9 +1,9 @@
-// Package nodes runs clusters of real larder processes, each node in a network namespace of its own where that is to be
-// had, and breaks what is around them: processes end and stop, links are cut one way or both, slow and lossy, disks are
-// full or wiped, clocks leap.
+// Package nodes runs clusters of real larder processes for tests, and injects faults: it kills and pauses processes, cuts
+// and degrades network links, fills and wipes disks, and makes reads fail. Where permitted, each node has its own network
+// namespace.
 //
-// Every process is ended by its own number when the test ends, and tied to the test program's life besides. Nothing is
-// left on the machine: namespaces and network cards have no names and end with this program.
+// Every process is killed by its PID when the test ends, and also dies with the test binary. Namespaces and network
+// devices are not persistent, so they disappear with the test binary too.
 package nodes
 
 import (
@@ -18,40 +18,40 @@ import (
 	"time"
 )
 
-// patience bounds every wait for a process. It is long because machines that run tests are slow at times; nothing is
-// concluded from how long something took.
+// Timeouts for waits on a process, for Node.Command and for Node.TryCommand. The first two are generous, because test machines can
+// be slow and no test depends on how long a wait takes.
 const (
-	patience        = 60 * time.Second
-	commandPatience = 30 * time.Second
-	brokenPatience  = 300 * time.Millisecond
+	waitTimeout    = 60 * time.Second
+	commandTimeout = 30 * time.Second
+	tryTimeout     = 300 * time.Millisecond
 )
 
-// Options say what a cluster is made of.
+// Options configures a cluster.
 type Options struct {
-	Binary     string   // the larder binary
-	Count      int      // nodes; a single one gets no directive of clusters
-	SpareNodes int      // nodes for which there is room, and which Join adds
-	Replicas   int      // of each shard; 0: one on every node
-	Directives []string // as on the command line, for every node
-	Dir        string   // for data and what the nodes say; "": one of the test's
-	DiskSize   int64    // bytes of each node's own disk; 0, or where none can be mounted: ordinary folders
-	Seed       uint64   // of the frames that lossy links lose
-	Failover   bool     // leaders are to be replaced as soon as in production; otherwise StableLeaderEnv holds
+	Binary     string   // the path of the larder binary
+	Count      int      // the number of nodes; a single node gets no cluster directives
+	SpareNodes int      // how many nodes Join may add
+	Replicas   int      // per shard; 0 means one on every node
+	Directives []string // additional command-line arguments for every node
+	Dir        string   // for data and logs; the default is a temporary directory
+	DiskSize   int64    // bytes in each node's private disk; if 0 or if mounting fails, nodes use plain directories
+	Seed       uint64   // for frame loss and jitter
+	Failover   bool     // use production failover timeouts instead of StableLeaderEnv
 	Metrics    bool     // the nodes serve metrics at Node.MetricsAddr
 	Damage     bool     // faults may damage files, and make reads fail; every read is then slower
 }
 
-// StableLeaderEnv is the environment of servers whose leaders stay when a busy machine does not run them for seconds. A leader that
-// ends without handing over is replaced only after 5 to 10 s, so it is not for tests of failovers.
+// StableLeaderEnv returns an environment in which servers keep their leader even if a busy machine stalls it for seconds.
+// Replacing a crashed leader then takes 5 to 10 s, so failover tests should not use it.
 func StableLeaderEnv() []string { return append(os.Environ(), "LARDER_TEST_HEARTBEAT=5s") }
 
-// Cluster is a number of nodes and what lies between them.
+// Cluster is a set of nodes and the network between them.
 type Cluster struct {
 	Nodes []*Node
-	// Net is the network between the nodes; nil where it cannot be made, and then Why tells why.
+	// Net is the network between the nodes. If it cannot be created, Net is nil and NetErr is the cause.
 	Net    *Switch
 	NetErr error
-	// Dir holds the nodes' data and what they said.
+	// Dir holds the nodes' data directories and log files.
 	Dir string
 	// Damaged is the only node whose files may be damaged, or nil. AwaitIntact resets it.
 	Damaged *Node
@@ -60,10 +60,10 @@ type Cluster struct {
 	network *network
 }
 
-// secret is what the nodes of every test cluster share.
+// secret is the cluster secret and admin token of every test cluster.
 const secret = "histories"
 
-// Start starts the nodes and waits until the cluster is whole. When the test ends, so does the cluster.
+// Start starts a cluster and waits until it is healthy. The cluster is shut down when the test ends.
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	if o.Replicas == 0 {
@@ -74,9 +74,9 @@ func Start(t testing.TB, o Options) *Cluster {
 		c.Dir = t.TempDir()
 	}
 	t.Cleanup(c.close)
-	c.connect(t)
+	c.setUpNetwork(t)
 	for i := range o.Count {
-		if err := c.add(t, i); err != nil {
+		if err := c.addNode(t, i); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -85,7 +85,7 @@ func Start(t testing.TB, o Options) *Cluster {
 			t.Fatal(err)
 		}
 		if i == 0 { // the others join it
-			if err := c.await(n); err != nil {
+			if err := c.awaitNode(n); err != nil {
 				t.Fatal(c.WithLogs(err))
 			}
 		}
@@ -96,54 +96,55 @@ func Start(t testing.TB, o Options) *Cluster {
 	return c
 }
 
-// Join adds a node, one of those that Options.Later makes room for, and waits until it answers.
+// Join starts one of the Options.SpareNodes and waits until it responds.
 func (c *Cluster) Join(t testing.TB) *Node {
 	t.Helper()
-	if err := c.add(t, len(c.Nodes)); err != nil {
+	if err := c.addNode(t, len(c.Nodes)); err != nil {
 		t.Fatal(err)
 	}
 	n := c.Nodes[len(c.Nodes)-1]
 	if err := n.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.await(n); err != nil {
+	if err := c.awaitNode(n); err != nil {
 		t.Fatal(c.WithLogs(err))
 	}
 	return n
 }
 
-// connect makes the network. Where that is not allowed, as in most containers, each node has a loopback address, no link
-// can be broken, and the log says so.
-func (c *Cluster) connect(t testing.TB) {
+// setUpNetwork creates the nodes' network. Where that is not permitted, as in most containers, it logs that network faults are
+// unavailable, and the nodes use loopback addresses.
+func (c *Cluster) setUpNetwork(t testing.TB) {
 	t.Helper()
 	network, err := newNetwork(c.options.Count+c.options.SpareNodes, c.options.Seed)
 	if err == nil {
 		c.network, c.Net = network, network.Switch
 		return
 	}
-	c.NetErr = fmt.Errorf("no network of the nodes' own: %w", err)
+	c.NetErr = fmt.Errorf("no private network: %w", err)
 	t.Logf("LINKS ARE NOT TESTED: %v", c.NetErr)
 }
 
-func (c *Cluster) add(t testing.TB, index int) error {
+// addNode prepares a node's address, directory and disk, without starting it.
+func (c *Cluster) addNode(t testing.TB, index int) error {
 	n := &Node{Index: index, cluster: c, port: 6379, peerPort: 16379, metricsPort: 9121}
 	n.Dir = filepath.Join(c.Dir, n.Name())
 	n.LogPath = filepath.Join(c.Dir, n.Name()+".log")
 	if c.network != nil {
-		n.place, n.ip = c.network.places[index], c.network.ip(index)
-	} else if err := n.settleOnLoopback(); err != nil {
+		n.namespace, n.ip = c.network.namespaces[index], c.network.ip(index)
+	} else if err := n.useLoopback(); err != nil {
 		return err
 	}
 	if c.options.Damage {
 		var err error
-		if n.reads, err = newReadFilter(n.place); err != nil {
+		if n.readFilter, err = newReadFilter(n.namespace); err != nil {
 			t.Logf("READ ERRORS ARE NOT TESTED: %v", err)
 		} else {
-			n.place = n.reads.place
+			n.namespace = n.readFilter.namespace
 		}
 	}
 	if index > 0 {
-		n.mu.by = c.Nodes[0]
+		n.mu.joinVia = c.Nodes[0]
 	}
 	if err := os.MkdirAll(n.Dir, 0o755); err != nil {
 		return err
@@ -158,9 +159,9 @@ func (c *Cluster) add(t testing.TB, index int) error {
 	return nil
 }
 
-// settleOnLoopback gives the node an address of its own, where the system has more than one: nobody's outgoing connections
-// take a port there while the node is down.
-func (n *Node) settleOnLoopback() (err error) {
+// useLoopback assigns the node a loopback address and free ports. It prefers an address other than 127.0.0.1, where outgoing
+// connections cannot take a port while the node is down.
+func (n *Node) useLoopback() (err error) {
 	for _, n.ip = range []string{fmt.Sprintf("127.0.0.%d", n.Index+2), "127.0.0.1"} {
 		if n.port, err = FreePort(n.ip); err == nil {
 			n.peerPort, err = FreePort(n.ip)
@@ -175,11 +176,12 @@ func (n *Node) settleOnLoopback() (err error) {
 	return err
 }
 
-// HasPrivateDisks says that each node's disk is its own, so that it can be filled.
+// HasPrivateDisks reports whether each node has its own file system, which Node.FillDisk needs.
 func (c *Cluster) HasPrivateDisks() bool { return c.options.DiskSize > 0 }
 
-// args is the command line of a node. If it is no member yet, it joins by way of another; nil: it is the first.
-func (c *Cluster) args(n *Node, by *Node) []string {
+// serverArgs returns a node's command line. A node that is not yet a member joins through joinVia, or bootstraps the cluster if
+// that is nil.
+func (c *Cluster) serverArgs(n *Node, joinVia *Node) []string {
 	args := []string{"server", "--port", strconv.Itoa(n.port), "--bind", n.ip, "--protected-mode", "no", "--dir", n.Dir,
 		"--save", "", "--enable-debug-command", "yes", "--log-segment-size", "1mb", "--checkpoint-log-bytes", "4mb"}
 	if c.options.Count > 1 {
@@ -190,21 +192,21 @@ func (c *Cluster) args(n *Node, by *Node) []string {
 	if c.options.Metrics {
 		args = append(args, "--metrics-port", strconv.Itoa(n.metricsPort))
 	}
-	if by != nil {
-		args = append(args, "--cluster-join", by.Addr())
+	if joinVia != nil {
+		args = append(args, "--cluster-join", joinVia.Addr())
 	}
 	return append(args, c.options.Directives...)
 }
 
-// await waits until the node answers.
-func (c *Cluster) await(n *Node) error {
-	for deadline := time.Now().Add(patience); ; {
+// awaitNode waits until the node responds to PING.
+func (c *Cluster) awaitNode(n *Node) error {
+	for deadline := time.Now().Add(waitTimeout); ; {
 		_, err := n.Command("PING")
 		if err == nil {
 			return nil
 		}
-		if fault := n.ExitError(); fault != nil {
-			return fault
+		if exitErr := n.ExitError(); exitErr != nil {
+			return exitErr
 		}
 		if time.Now().After(deadline) {
 			return fmt.Errorf("%s does not answer: %w", n.Name(), err)
@@ -213,8 +215,7 @@ func (c *Cluster) await(n *Node) error {
 	}
 }
 
-// Heal undoes all that was done to the nodes and what lies between them: nodes run, links are whole, disks have room and
-// answer, clocks are right.
+// Heal restores all links, resumes or restarts all nodes, frees and unblocks their disks, and resets their clocks.
 func (c *Cluster) Heal() error {
 	var err error
 	if c.Net != nil {
@@ -228,12 +229,12 @@ func (c *Cluster) Heal() error {
 		err = errors.Join(err, n.Start())
 	}
 	for _, n := range c.Nodes {
-		if e := c.await(n); e != nil {
+		if e := c.awaitNode(n); e != nil {
 			err = errors.Join(err, e)
 			continue
 		}
-		for _, right := range []string{"LARDER-CLOCK", "LARDER-DISK"} {
-			if _, e := n.Command("DEBUG", right, "0"); e != nil {
+		for _, subcommand := range []string{"LARDER-CLOCK", "LARDER-DISK"} {
+			if _, e := n.Command("DEBUG", subcommand, "0"); e != nil {
 				err = errors.Join(err, fmt.Errorf("%s: %w", n.Name(), e))
 			}
 		}
@@ -241,7 +242,7 @@ func (c *Cluster) Heal() error {
 	return err
 }
 
-// ExitError returns the first process that has ended by itself.
+// ExitError returns the first non-nil Node.ExitError.
 func (c *Cluster) ExitError() error {
 	for _, n := range c.Nodes {
 		if err := n.ExitError(); err != nil {
@@ -251,26 +252,26 @@ func (c *Cluster) ExitError() error {
 	return nil
 }
 
-// AwaitSameData waits until all replicas of each shard hold the same, and returns the shards' digests. Nobody may write
-// meanwhile. Replicas that still follow become equal; the error tells of those that did not.
+// AwaitSameData waits until all replicas of each shard have the same digest, and returns the digests. No client may write
+// concurrently. After a timeout, the error lists the shards that differ.
 func (c *Cluster) AwaitSameData() (string, error) {
-	for deadline := time.Now().Add(patience); ; {
+	for deadline := time.Now().Add(waitTimeout); ; {
 		byShard, err := c.digests()
 		if err == nil {
-			err = differing(byShard)
+			err = compareDigests(byShard)
 		}
 		if err == nil {
 			return fmt.Sprint(byShard), nil
 		}
 		if time.Now().After(deadline) {
-			return "", fmt.Errorf("the replicas do not hold the same: %w", err)
+			return "", fmt.Errorf("the replicas differ: %w", err)
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-// differing is an error if two nodes' digests of a shard differ.
-func differing(byShard map[string][]string) (err error) {
+// compareDigests returns an error if the digests of any shard differ.
+func compareDigests(byShard map[string][]string) (err error) {
 	for shard, digests := range byShard {
 		if slices.ContainsFunc(digests, func(d string) bool { return d != digests[0] }) {
 			err = errors.Join(err, fmt.Errorf("shard %s: %v", shard, digests))
@@ -279,7 +280,7 @@ func differing(byShard map[string][]string) (err error) {
 	return err
 }
 
-// digests are those that the nodes have of each shard.
+// digests returns, by shard, the digests of its replicas.
 func (c *Cluster) digests() (map[string][]string, error) {
 	byShard := map[string][]string{}
 	for _, n := range c.Nodes {
@@ -295,18 +296,18 @@ func (c *Cluster) digests() (map[string][]string, error) {
 	return byShard, nil
 }
 
-// saidLimit is how much of what a node said is shown.
-const saidLimit = 4000
+// logTailBytes is how much of each node's log WithLogs includes.
+const logTailBytes = 4000
 
-// WithLogs adds to an error what the nodes said last.
+// WithLogs returns err with the end of each node's log appended.
 func (c *Cluster) WithLogs(err error) error {
 	var b strings.Builder
 	for _, n := range c.Nodes {
-		said, readErr := os.ReadFile(n.LogPath)
+		output, readErr := os.ReadFile(n.LogPath)
 		if readErr != nil {
 			continue
 		}
-		fmt.Fprintf(&b, "\n%s said:\n%s", n.Name(), said[max(0, len(said)-saidLimit):])
+		fmt.Fprintf(&b, "\nlog of %s:\n%s", n.Name(), output[max(0, len(output)-logTailBytes):])
 	}
 	return fmt.Errorf("%w%s", err, b.String())
 }
@@ -314,8 +315,8 @@ func (c *Cluster) WithLogs(err error) error {
 func (c *Cluster) close() {
 	for _, n := range c.Nodes {
 		n.Kill()
-		if n.reads != nil {
-			n.reads.close()
+		if n.readFilter != nil {
+			n.readFilter.close()
 		}
 		if c.HasPrivateDisks() {
 			unmount(n.Dir)

@@ -7,25 +7,25 @@ import (
 	"time"
 )
 
-var larder string
+var larderBinary string
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
-	folder, err := os.MkdirTemp("", "larder-nodes-")
+	dir, err := os.MkdirTemp("", "larder-nodes-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer os.RemoveAll(folder)
-	if larder, err = Build(folder); err != nil {
+	defer os.RemoveAll(dir)
+	if larderBinary, err = Build(dir); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	return m.Run()
 }
 
-// must runs steps and fails the test on the first that does not work.
+// must fails the test at the first non-nil error.
 func must(t *testing.T, errs ...error) {
 	t.Helper()
 	for _, err := range errs {
@@ -35,14 +35,14 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-func TestNodeComesAndGoes(t *testing.T) {
-	c := Start(t, Options{Binary: larder, Count: 1, DiskSize: 64 << 20})
+func TestNodeKeepsDataUntilWiped(t *testing.T) {
+	c := Start(t, Options{Binary: larderBinary, Count: 1, DiskSize: 64 << 20})
 	n := c.Nodes[0]
 	command := func(want string, args ...string) {
 		t.Helper()
 		reply, err := n.Command(args...)
-		for end := time.Now().Add(patience); err != nil && time.Now().Before(end); time.Sleep(time.Millisecond) {
-			reply, err = n.Command(args...) // what its disk had no room for may end it late
+		for end := time.Now().Add(waitTimeout); err != nil && time.Now().Before(end); time.Sleep(time.Millisecond) {
+			reply, err = n.Command(args...) // the process may exit some time after its disk was full
 		}
 		if err != nil || reply.Text != want {
 			t.Fatalf("%v: %q, %v; want %q", args, reply.Text, err, want)
@@ -66,30 +66,30 @@ func TestNodeComesAndGoes(t *testing.T) {
 	empty, err := c.AwaitSameData()
 	must(t, err)
 	if empty == digest {
-		t.Error("a wiped node holds what it held")
+		t.Error("the digest is unchanged after a wipe")
 	}
 }
 
-func TestNodeThatEndsByItselfIsAFault(t *testing.T) {
-	c := Start(t, Options{Binary: larder, Count: 1})
-	conn, err := c.Nodes[0].Dial(patience)
+func TestUnexpectedExitIsReported(t *testing.T) {
+	c := Start(t, Options{Binary: larderBinary, Count: 1})
+	conn, err := c.Nodes[0].Dial(waitTimeout)
 	must(t, err)
 	defer conn.Close()
-	if _, err := conn.Do(patience, []string{"SHUTDOWN"}); err == nil {
-		t.Error("SHUTDOWN is answered")
+	if _, err := conn.Do(waitTimeout, []string{"SHUTDOWN"}); err == nil {
+		t.Error("SHUTDOWN got a reply, want a closed connection")
 	}
-	for deadline := time.Now().Add(patience); c.ExitError() == nil; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); c.ExitError() == nil; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("nobody noticed")
+			t.Fatal("ExitError is nil after the process exited")
 		}
 	}
 }
 
-func TestDifferingReplicas(t *testing.T) {
-	if err := differing(map[string][]string{"1": {"a", "a"}, "2": {"b"}}); err != nil {
+func TestDifferingDigestsAreReported(t *testing.T) {
+	if err := compareDigests(map[string][]string{"1": {"a", "a"}, "2": {"b"}}); err != nil {
 		t.Error(err)
 	}
-	if differing(map[string][]string{"1": {"a", "a"}, "2": {"b", "b", "c"}}) == nil {
-		t.Error("not noticed")
+	if compareDigests(map[string][]string{"1": {"a", "a"}, "2": {"b", "b", "c"}}) == nil {
+		t.Error("compareDigests accepted differing digests")
 	}
 }

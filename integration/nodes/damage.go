@@ -20,8 +20,8 @@ func ExitedOnUnreadableLog(output string) bool {
 	return at >= 0 && unreadableLog.MatchString(output[at:])
 }
 
-// exitedForItsLog is ExitedOnUnreadableLog for the output of one process.
-func (n *Node) exitedForItsLog(p *process) bool {
+// exitedOnUnreadableLog is ExitedOnUnreadableLog for the output of one process.
+func (n *Node) exitedOnUnreadableLog(p *process) bool {
 	output, err := os.ReadFile(n.LogPath)
 	return err == nil && n.cluster.DamageEnabled() && ExitedOnUnreadableLog(string(output[min(p.outputStart, int64(len(output))):]))
 }
@@ -31,15 +31,15 @@ func (c *Cluster) DamageEnabled() bool { return c.options.Damage }
 
 // CanFailReads reports whether Node.FailReads works.
 func (c *Cluster) CanFailReads() bool {
-	return !slices.ContainsFunc(c.Nodes, func(n *Node) bool { return n == nil || n.reads == nil })
+	return !slices.ContainsFunc(c.Nodes, func(n *Node) bool { return n == nil || n.readFilter == nil })
 }
 
 // FailReads makes reads of the files fail with EIO, in this process of the node and in later ones. It replaces the
 // previous set.
 func (n *Node) FailReads(paths []string) {
 	n.failsReads.Store(len(paths) > 0)
-	if n.reads != nil {
-		n.reads.set(paths)
+	if n.readFilter != nil {
+		n.readFilter.set(paths)
 	}
 }
 
@@ -48,7 +48,7 @@ func (n *Node) StartScrub() {
 	_, _ = n.cluster.RunCLI(time.Second, "cluster", "scrub", "--no-wait", "--addr", n.Addr())
 }
 
-// AwaitIntact repeats scrubs until one finds nothing, and no replica is damaged or silent.
+// AwaitIntact repeats scrubs until one finds nothing, and no replica is damaged or unresponsive.
 func (c *Cluster) AwaitIntact(timeout time.Duration) error {
 	for deadline := time.Now().Add(timeout); ; time.Sleep(100 * time.Millisecond) {
 		err := c.scrub(max(time.Until(deadline), timeout/2))
@@ -62,6 +62,7 @@ func (c *Cluster) AwaitIntact(timeout time.Duration) error {
 	}
 }
 
+// scrub runs one scrub, and returns an error unless the cluster is intact.
 func (c *Cluster) scrub(timeout time.Duration) error {
 	if slices.ContainsFunc(c.Nodes, func(n *Node) bool { return n.failsReads.Load() }) {
 		return errors.New("reads still fail")

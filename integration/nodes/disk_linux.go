@@ -5,9 +5,9 @@ import (
 	"syscall"
 )
 
-// mount puts a disk of its own, of that many bytes, at the folder.
-func mount(folder string, size int64) error {
-	return syscall.Mount("larder-test", folder, "tmpfs", 0, fmt.Sprintf("size=%d", size))
+// mount mounts a tmpfs of size bytes at dir.
+func mount(dir string, size int64) error {
+	return syscall.Mount("larder-test", dir, "tmpfs", 0, fmt.Sprintf("size=%d", size))
 }
 
-func unmount(folder string) { _ = syscall.Unmount(folder, syscall.MNT_DETACH) }
+func unmount(dir string) { _ = syscall.Unmount(dir, syscall.MNT_DETACH) }

@@ -4,6 +4,6 @@ package nodes
 
 import "errors"
 
-func mount(string, int64) error { return errors.New("small disks are made on Linux only") }
+func mount(string, int64) error { return errors.New("private disks need Linux") }
 
 func unmount(string) {}

@@ -18,58 +18,58 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Node is one server of a cluster: a process that comes and goes over a folder that stays. Its methods may be called by
-// several goroutines; what is so already, is left so.
+// Node is one server of a cluster: a data directory, and the process that currently runs on it, if any. Its methods are safe for
+// concurrent use, and do nothing if the node is already in the requested state.
 type Node struct {
 	Index   int
-	Dir     string // its data
-	LogPath string // the file with all that its processes have written
+	Dir     string // the data directory
+	LogPath string // the output of all its processes
 
-	cluster  *Cluster
-	place    *place // nil: ours
-	ip       string
-	port     int
-	peerPort int
+	cluster   *Cluster
+	namespace *namespace // nil for the test's own namespace
+	ip        string
+	port      int
+	peerPort  int
 
 	metricsPort int
-	reads       *readFilter // nil if reads cannot fail
+	readFilter  *readFilter // nil if reads cannot fail
 	failsReads  atomic.Bool
 
 	mu struct {
 		sync.Mutex
-		process *process // nil while none runs
-		by      *Node    // the node through which it joins; nil: it is the cluster's first
-		paused  bool
-		full    bool // its disk is
-		fault   error
+		process  *process // nil while none runs
+		joinVia  *Node    // nil for the node that bootstraps the cluster
+		paused   bool
+		diskFull bool
+		exitErr  error
 	}
 }
 
 // process is one run of the server.
 type process struct {
-	cmd   *exec.Cmd
-	ended chan struct{}
-	err   error // of Wait, once ended is closed
+	cmd    *exec.Cmd
+	exited chan struct{}
+	err    error // from Wait; valid once exited is closed
 
-	outputStart int64 // offset in Node.Said
+	outputStart int64 // offset in the file at Node.LogPath
 
-	// Under the node's mu: it may end by itself, since its disk is full, or since it is taken out of the cluster.
-	sawFullDisk, leaves bool
+	// Reasons for which the process may exit without being stopped. Protected by Node.mu.
+	sawFullDisk, leaving bool
 }
 
-// Addr is where clients reach the node.
+// Addr returns the node's client address.
 func (n *Node) Addr() string { return net.JoinHostPort(n.ip, strconv.Itoa(n.port)) }
 
-// MetricsAddr is where the node serves its metrics, with Options.Metrics.
+// MetricsAddr returns the node's metrics address. It needs Options.Metrics.
 func (n *Node) MetricsAddr() string { return net.JoinHostPort(n.ip, strconv.Itoa(n.metricsPort)) }
 
-// Name is how logs call the node: n1, n2, ….
+// Name returns the node's name in logs: n1, n2 and so on.
 func (n *Node) Name() string { return "n" + strconv.Itoa(n.Index+1) }
 
 // Dial connects to the node as a client.
 func (n *Node) Dial(timeout time.Duration) (*Conn, error) { return Dial(n.Addr(), timeout) }
 
-// Start starts the node's process if none runs. It does not wait until it answers.
+// Start starts the node's process unless it is running. It does not wait until the node responds.
 func (n *Node) Start() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -79,77 +79,78 @@ func (n *Node) Start() error {
 func (n *Node) startLocked() error {
 	if n.mu.process != nil {
 		select {
-		case <-n.mu.process.ended:
+		case <-n.mu.process.exited:
 		default:
 			return nil
 		}
 	}
-	said, err := os.OpenFile(n.LogPath, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	output, err := os.OpenFile(n.LogPath, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}
-	defer said.Close()
-	outputStart, err := said.Seek(0, io.SeekEnd)
+	defer output.Close()
+	outputStart, err := output.Seek(0, io.SeekEnd)
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(n.cluster.options.Binary, n.cluster.args(n, n.mu.by)...)
-	cmd.Stdout, cmd.Stderr = said, said
+	cmd := exec.Command(n.cluster.options.Binary, n.cluster.serverArgs(n, n.mu.joinVia)...)
+	cmd.Stdout, cmd.Stderr = output, output
 	if !n.cluster.options.Failover {
 		cmd.Env = StableLeaderEnv()
 	}
 	var within func(start func() error) error
-	if n.place != nil {
-		within = n.place.run
+	if n.namespace != nil {
+		within = n.namespace.run
 	}
 	if err := spawn.Within(cmd, within); err != nil {
 		return err
 	}
-	p := &process{cmd: cmd, ended: make(chan struct{}), sawFullDisk: n.mu.full, outputStart: outputStart}
+	p := &process{cmd: cmd, exited: make(chan struct{}), sawFullDisk: n.mu.diskFull, outputStart: outputStart}
 	n.mu.process, n.mu.paused = p, false
 	go n.watch(p)
 	return nil
 }
 
-// watch waits until the process ends. That nobody asked for it, is a fault, unless its disk has been full: then another
-// is started, when there is room. The same goes for an unreadable log. Locks that were taken against their order are a fault in any case.
+// watch waits for the process to exit, and records an unexpected exit for ExitError. An exit is expected if the node is leaving
+// the cluster, its log is unreadable, or its disk has been full. In the last two cases the node is restarted, once it has disk
+// space. A lock order violation is always an error.
 func (n *Node) watch(p *process) {
 	p.err = p.cmd.Wait()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.mu.fault == nil && p.cmd.ProcessState.ExitCode() == lock.ExitStatus {
-		n.mu.fault = fmt.Errorf("%s took locks against their order: see %s", n.Name(), n.LogPath)
+	if n.mu.exitErr == nil && p.cmd.ProcessState.ExitCode() == lock.ExitStatus {
+		n.mu.exitErr = fmt.Errorf("%s violated the lock order: see %s", n.Name(), n.LogPath)
 	}
 	if n.mu.process == p {
 		n.mu.process = nil
-		fault := fmt.Errorf("%s ended by itself: %v", n.Name(), p.err)
+		exitErr := fmt.Errorf("%s exited unexpectedly: %v", n.Name(), p.err)
 		switch {
-		case p.leaves:
-			fault = nil
-		case n.exitedForItsLog(p):
-			fault = n.startLocked()
+		case p.leaving:
+			exitErr = nil
+		case n.exitedOnUnreadableLog(p):
+			exitErr = n.startLocked()
 		case p.sawFullDisk:
-			fault = nil
-			if !n.mu.full {
-				fault = n.startLocked()
+			exitErr = nil
+			if !n.mu.diskFull {
+				exitErr = n.startLocked()
 			}
 		}
-		if n.mu.fault == nil {
-			n.mu.fault = fault
+		if n.mu.exitErr == nil {
+			n.mu.exitErr = exitErr
 		}
 	}
-	close(p.ended)
+	close(p.exited)
 }
 
-// ExitError tells whether a process of the node has ended that nobody ended.
+// ExitError returns an error if one of the node's processes has exited unexpectedly.
 func (n *Node) ExitError() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.mu.fault
+	return n.mu.exitErr
 }
 
-// take makes the process that runs, if one does, the caller's to end.
-func (n *Node) take() *process {
+// detachProcess returns the running process, or nil, and makes its exit expected. The caller must terminate it.
+func (n *Node) detachProcess() *process {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p := n.mu.process
@@ -157,59 +158,59 @@ func (n *Node) take() *process {
 	return p
 }
 
-// Kill ends the process as kill -9 does, and waits until it is gone.
+// Kill sends SIGKILL and waits for the process to exit.
 func (n *Node) Kill() {
-	if p := n.take(); p != nil {
-		_ = p.cmd.Process.Kill() // it may have ended by itself
-		<-p.ended
+	if p := n.detachProcess(); p != nil {
+		_ = p.cmd.Process.Kill() // it may already have exited
+		<-p.exited
 	}
 }
 
-// Stop asks the process to end and waits until it has. An error means that it did not, or not as it should; then it is
-// killed.
+// Stop sends SIGTERM and waits for the process to exit. It returns an error if the exit is not clean, or if the process has to be
+// killed after a timeout.
 func (n *Node) Stop() error {
 	n.Resume()
-	p := n.take()
+	p := n.detachProcess()
 	if p == nil {
 		return nil
 	}
-	_ = p.cmd.Process.Signal(syscall.SIGTERM) // it may have ended by itself
+	_ = p.cmd.Process.Signal(syscall.SIGTERM) // it may already have exited
 	select {
-	case <-p.ended:
+	case <-p.exited:
 		if status, ok := p.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() && status.Signal() == syscall.SIGTERM {
-			return nil // it had not begun to listen to signals
+			return nil // the process had not yet installed its signal handler
 		}
 		if p.err != nil {
-			return fmt.Errorf("%s does not stop in order: %w", n.Name(), p.err)
+			return fmt.Errorf("%s did not shut down cleanly: %w", n.Name(), p.err)
 		}
 		return nil
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		_ = p.cmd.Process.Kill()
-		<-p.ended
-		return fmt.Errorf("%s does not stop", n.Name())
+		<-p.exited
+		return fmt.Errorf("%s did not exit after SIGTERM", n.Name())
 	}
 }
 
-// SetLeaving says whether the node is being taken out of the cluster, so that its process may end by itself.
-func (n *Node) SetLeaving(leaves bool) {
+// SetLeaving sets whether the node is being removed from the cluster, in which case its current process may exit.
+func (n *Node) SetLeaving(leaving bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.mu.process != nil {
-		n.mu.process.leaves = leaves
+		n.mu.process.leaving = leaving
 	}
 }
 
-// Pause has the system run the process no more, until Resume.
+// Pause suspends the process until Resume.
 func (n *Node) Pause() { n.signal(syscall.SIGSTOP, true) }
 
-// Resume lets a paused process go on.
+// Resume continues a paused process.
 func (n *Node) Resume() { n.signal(syscall.SIGCONT, false) }
 
 func (n *Node) signal(s syscall.Signal, paused bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if p := n.mu.process; p != nil && n.mu.paused != paused {
-		_ = p.cmd.Process.Signal(s) // it may have ended by itself
+		_ = p.cmd.Process.Signal(s) // it may already have exited
 		n.mu.paused = paused
 	}
 }
@@ -226,38 +227,38 @@ func (n *Node) Wipe() error {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.mu.by == nil && len(n.cluster.Nodes) > 1 {
-		n.mu.by = n.cluster.Nodes[1]
+	if n.mu.joinVia == nil && len(n.cluster.Nodes) > 1 {
+		n.mu.joinVia = n.cluster.Nodes[1]
 	}
 	return err
 }
 
-// JoinVia has the next start of a new or wiped node join by way of the given one.
+// JoinVia sets the member through which a new or wiped node joins at its next start.
 func (n *Node) JoinVia(member *Node) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.mu.by = member
+	n.mu.joinVia = member
 }
 
-// Command asks the node something, for tests: an error reply is an error.
-func (n *Node) Command(args ...string) (Reply, error) { return n.command(commandPatience, args) }
+// Command sends one command on a new connection. An error reply is also returned as an error.
+func (n *Node) Command(args ...string) (Reply, error) { return n.command(commandTimeout, args) }
 
-// TryCommand is Command for a node that may be broken: it soon gives up.
-func (n *Node) TryCommand(args ...string) (Reply, error) { return n.command(brokenPatience, args) }
+// TryCommand is Command with a short timeout, for a node that may be down.
+func (n *Node) TryCommand(args ...string) (Reply, error) { return n.command(tryTimeout, args) }
 
-// IsLeader says that the node answers, and that it leads.
+// IsLeader reports whether the node responds to ROLE as a master.
 func (n *Node) IsLeader() bool {
 	role, err := n.TryCommand("ROLE")
 	return err == nil && len(role.Elements) > 0 && role.Elements[0].Text == "master"
 }
 
-func (n *Node) command(patience time.Duration, args []string) (Reply, error) {
-	conn, err := n.Dial(patience)
+func (n *Node) command(timeout time.Duration, args []string) (Reply, error) {
+	conn, err := n.Dial(timeout)
 	if err != nil {
 		return Reply{}, err
 	}
 	defer conn.Close()
-	replies, err := conn.Do(patience, args)
+	replies, err := conn.Do(timeout, args)
 	if err != nil {
 		return Reply{}, err
 	}
@@ -267,21 +268,21 @@ func (n *Node) command(patience time.Duration, args []string) (Reply, error) {
 	return replies[0], nil
 }
 
-// ballast is the file that fills a node's disk.
-func (n *Node) ballast() string { return filepath.Join(n.Dir, "ballast") }
+// ballastPath returns the path of the file that fills the node's disk.
+func (n *Node) ballastPath() string { return filepath.Join(n.Dir, "ballast") }
 
-// FillDisk leaves no room on the node's disk, which must be its own (Options.DiskSize). The process may end of it.
+// FillDisk fills the node's private disk (see Options.DiskSize). The process may exit as a result.
 func (n *Node) FillDisk() error {
 	if n.cluster.options.DiskSize == 0 {
-		return errors.New("the node has no disk of its own")
+		return errors.New("the node has no private disk")
 	}
 	n.mu.Lock()
-	n.mu.full = true
+	n.mu.diskFull = true
 	if n.mu.process != nil {
 		n.mu.process.sawFullDisk = true
 	}
 	n.mu.Unlock()
-	f, err := os.Create(n.ballast())
+	f, err := os.Create(n.ballastPath())
 	if err != nil {
 		return err
 	}
@@ -292,18 +293,18 @@ func (n *Node) FillDisk() error {
 	return errors.Join(err, f.Close())
 }
 
-// FreeDisk makes room again, and starts the process if it has ended.
+// FreeDisk undoes FillDisk, and restarts the process if it has exited.
 func (n *Node) FreeDisk() error {
-	if err := os.Remove(n.ballast()); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := os.Remove(n.ballastPath()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.mu.full = false
+	n.mu.diskFull = false
 	return n.startLocked()
 }
 
-// zeros never ends.
+// zeros is an endless reader of zero bytes.
 type zeros struct{}
 
 func (zeros) Read(b []byte) (int, error) {

@@ -9,69 +9,68 @@ import (
 	"sync"
 )
 
-// Whoever has a port may be down just now, and wants it again. So each port is given once, and test programs that run at the same time have
-// ports of their own: a program listens on the first port of each block that it uses, as long as it runs.
+// A port that is unused now may belong to a server that is about to restart. So each port is handed out once, and concurrent test
+// binaries use separate blocks of ports. A binary reserves a block by listening on its first port until it exits.
 //
-// A server has its administrators' port a thousand above that for clients, unless it is told another. So every other thousand is left out.
-// All are below those that systems give to connections that go out. Below the first, tests may choose by themselves;
-// the Go client's have 10000 to 12999.
+// A server's admin port defaults to its client port plus 1000, so the blocks skip every other thousand. All blocks are below the
+// ephemeral port range. Tests may pick their own ports below firstPort; the Go client's tests use 10000 to 12999.
 const (
 	firstPort  = 18_000
 	blockPorts = 500
 	blocks     = 14
-	mostBlocks = 5 // of one program, which then begins anew with the first
+	maxBlocks  = 5 // per test binary, which then reuses its ports
 )
 
 var ports struct {
 	sync.Mutex
-	left []int // to be given
-	ours []net.Listener
-	used []int // all of our blocks'
+	available    []int // not yet handed out
+	reservations []net.Listener
+	all          []int // every port in the reserved blocks
 }
 
-// FreePort is a port of the address that nobody listens on, another one each time.
+// FreePort returns a port on ip that has no listener. Each call returns a different port until the reserved blocks are exhausted.
 func FreePort(ip string) (port int, err error) {
 	ports.Lock()
 	defer ports.Unlock()
 	err = errors.New("no port is free")
 	for range 2 * blockPorts {
-		if len(ports.left) == 0 {
-			if err := morePorts(); err != nil {
+		if len(ports.available) == 0 {
+			if err := refillPorts(); err != nil {
 				return 0, err
 			}
 		}
-		port, ports.left = ports.left[0], ports.left[1:]
-		listener, failed := net.Listen("tcp", net.JoinHostPort(ip, strconv.Itoa(port)))
-		if failed == nil {
+		port, ports.available = ports.available[0], ports.available[1:]
+		listener, listenErr := net.Listen("tcp", net.JoinHostPort(ip, strconv.Itoa(port)))
+		if listenErr == nil {
 			return port, listener.Close()
 		}
-		err = failed
+		err = listenErr
 	}
 	return 0, err
 }
 
-// morePorts takes another block.
-func morePorts() (err error) {
+// refillPorts reserves another block or, if it cannot, makes the ports of the reserved blocks available again.
+func refillPorts() (err error) {
 	for _, n := range rand.Perm(blocks) {
-		if len(ports.ours) == mostBlocks {
+		if len(ports.reservations) == maxBlocks {
 			break
 		}
 		first := firstPort + n/2*2000 + n%2*blockPorts
-		listener, failed := net.Listen("tcp", fmt.Sprint("127.0.0.1:", first))
-		if failed != nil {
-			err = failed
+		listener, listenErr := net.Listen("tcp", fmt.Sprint("127.0.0.1:", first))
+		if listenErr != nil {
+			err = listenErr
 			continue
 		}
-		ports.ours = append(ports.ours, listener)
+		ports.reservations = append(ports.reservations, listener)
 		for _, i := range rand.Perm(blockPorts - 1) {
-			ports.left = append(ports.left, first+1+i)
+			ports.available = append(ports.available, first+1+i)
 		}
-		ports.used = append(ports.used, ports.left...)
+		ports.all = append(ports.all, ports.available...)
 		return nil
 	}
-	if len(ports.ours) == 0 {
-		return fmt.Errorf("other programs have all ports: %w", err)
+	if len(ports.reservations) == 0 {
+		return fmt.Errorf("other processes have reserved all port blocks: %w", err)
 	}
-	ports.left = append(ports.left, ports.used...)
+	ports.available = append(ports.available, ports.all...)
 	return nil
 }

@@ -7,66 +7,65 @@ import (
 	"time"
 )
 
-// LinkState is what a link does to the frames that go one way over it. The zero value is a fine day.
+// LinkState describes the faults of one direction of a link. The zero value is a healthy link.
 type LinkState struct {
 	Cut           bool
-	Delay, Jitter time.Duration // a frame arrives after Delay and up to Jitter more, so frames may overtake each other
-	Loss          float64       // the share of frames that are dropped, 0 … 1
+	Delay, Jitter time.Duration // each frame is delayed by Delay plus up to Jitter, so frames may be reordered
+	Loss          float64       // the fraction of frames that are dropped, from 0 to 1
 }
 
-// ClientHost is the test program's own place on the network, beside the nodes 0, 1, ….
+// ClientHost is the node index that stands for the test process, in which the clients run.
 const ClientHost = -1
 
 type link struct{ from, to int }
 
-// Switch is an Ethernet switch in this program: the nodes' network cards are its ports, so that each link can be cut,
-// slowed and made lossy, each way on its own, without anything that the system's kernel would have to have. Port 0 is
-// the outside, port i+1 is node i.
+// Switch is a user-space Ethernet switch between TAP devices. It can cut, delay or drop the traffic in each direction of each
+// link, without kernel support for traffic shaping. Port 0 is ClientHost, and port i+1 is node i.
 type Switch struct {
-	ports  []io.ReadWriteCloser
-	joined sync.WaitGroup
+	ports      []io.ReadWriteCloser
+	forwarders sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
-		weather map[link]LinkState
-		rng     *rand.Rand
+		states map[link]LinkState
+		rng    *rand.Rand
 	}
 }
 
-// frameLimit is more than the longest frame that a port sends.
-const frameLimit = 16 << 10
+// maxFrameBytes exceeds the size of any frame that a port sends.
+const maxFrameBytes = 16 << 10
 
-// newSwitch forwards between the ports until it is closed, which closes them.
+// newSwitch starts forwarding frames between the ports. Closing the switch closes them.
 func newSwitch(ports []io.ReadWriteCloser, seed uint64) *Switch {
 	s := &Switch{ports: ports}
-	s.mu.weather = map[link]LinkState{}
+	s.mu.states = map[link]LinkState{}
 	s.mu.rng = rand.New(rand.NewPCG(seed, 0))
 	for i := range ports {
-		s.joined.Go(func() { s.forward(i) })
+		s.forwarders.Go(func() { s.forward(i) })
 	}
 	return s
 }
 
-// macOf is the hardware address of a port.
+// macOf returns the MAC address of a port.
 func macOf(port int) [6]byte { return [6]byte{0x02, 0x1a, 0, 0, 0, byte(port)} }
 
-// Set makes the weather on the way from one node to another. It may be called at any time.
-func (s *Switch) Set(from, to int, w LinkState) {
+// Set sets the state of the link from one node to another. It is safe for concurrent use.
+func (s *Switch) Set(from, to int, state LinkState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.weather[link{from + 1, to + 1}] = w
+	s.mu.states[link{from + 1, to + 1}] = state
 }
 
-// Clear makes a fine day everywhere.
+// Clear makes all links healthy.
 func (s *Switch) Clear() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	clear(s.mu.weather)
+	clear(s.mu.states)
 }
 
-// forward carries what a port sends to where it belongs, until the port is closed.
+// forward delivers the frames from a port to their destinations until the port is closed.
 func (s *Switch) forward(from int) {
-	buffer := make([]byte, frameLimit)
+	buffer := make([]byte, maxFrameBytes)
 	for {
 		n, err := s.ports[from].Read(buffer)
 		if err != nil {
@@ -80,42 +79,43 @@ func (s *Switch) forward(from int) {
 			if to == from || buffer[0]&1 == 0 && string(buffer[:6]) != string(mac[:]) {
 				continue
 			}
-			s.carry(link{from, to}, buffer[:n])
+			s.deliver(link{from, to}, buffer[:n])
 		}
 	}
 }
 
-// carry takes one frame over a link. A write that fails is a lost frame.
-func (s *Switch) carry(l link, frame []byte) {
-	after, lost := s.fate(l)
+// deliver sends one frame over a link. A failed write counts as a lost frame.
+func (s *Switch) deliver(l link, frame []byte) {
+	delay, lost := s.sampleLink(l)
 	switch {
 	case lost:
-	case after == 0:
+	case delay == 0:
 		_, _ = s.ports[l.to].Write(frame)
 	default:
 		frame = append([]byte(nil), frame...)
-		time.AfterFunc(after, func() { _, _ = s.ports[l.to].Write(frame) })
+		time.AfterFunc(delay, func() { _, _ = s.ports[l.to].Write(frame) })
 	}
 }
 
-func (s *Switch) fate(l link) (after time.Duration, lost bool) {
+// sampleLink decides whether the next frame on a link is lost, and otherwise its delay.
+func (s *Switch) sampleLink(l link) (delay time.Duration, lost bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w := s.mu.weather[l]
-	if w.Cut || w.Loss > 0 && s.mu.rng.Float64() < w.Loss {
+	state := s.mu.states[l]
+	if state.Cut || state.Loss > 0 && s.mu.rng.Float64() < state.Loss {
 		return 0, true
 	}
-	after = w.Delay
-	if w.Jitter > 0 {
-		after += time.Duration(s.mu.rng.Int64N(int64(w.Jitter)))
+	delay = state.Delay
+	if state.Jitter > 0 {
+		delay += time.Duration(s.mu.rng.Int64N(int64(state.Jitter)))
 	}
-	return after, false
+	return delay, false
 }
 
-// close ends the switch and all its ports.
+// close closes all ports and waits for forwarding to stop.
 func (s *Switch) close() {
 	for _, port := range s.ports {
 		_ = port.Close()
 	}
-	s.joined.Wait()
+	s.forwarders.Wait()
 }

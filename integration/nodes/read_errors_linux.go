@@ -15,12 +15,12 @@ import (
 // a node's processes inherit a seccomp filter from the thread that starts them, and the kernel then asks this program
 // about each pread. Sockets, and the MANIFEST at startup, are read with other system calls and are not affected.
 type readFilter struct {
-	place      *place // the thread that has the filter
-	ownsPlace  bool
-	listener   int
-	unreadable atomic.Pointer[[]os.FileInfo]
-	closing    atomic.Bool
-	serving    sync.WaitGroup
+	namespace     *namespace // the thread that has the filter
+	ownsNamespace bool
+	listener      int
+	unreadable    atomic.Pointer[[]os.FileInfo]
+	closing       atomic.Bool
+	serving       sync.WaitGroup
 }
 
 // seccompRequest and seccompResponse are the kernel's struct seccomp_notif and struct seccomp_notif_resp.
@@ -40,14 +40,14 @@ type (
 	}
 )
 
-// newReadFilter filters the processes that are started within p, or within a new place if p is nil.
-func newReadFilter(p *place) (f *readFilter, err error) {
-	f = &readFilter{place: p, ownsPlace: p == nil, listener: -1}
-	if f.ownsPlace {
-		f.place, err = startPlace(0)
+// newReadFilter filters the processes that are started in p, or on a new thread if p is nil.
+func newReadFilter(p *namespace) (f *readFilter, err error) {
+	f = &readFilter{namespace: p, ownsNamespace: p == nil, listener: -1}
+	if f.ownsNamespace {
+		f.namespace, err = startNamespace(0)
 	}
 	if err == nil {
-		err = f.place.run(f.install)
+		err = f.namespace.run(f.install)
 	}
 	if err != nil {
 		f.close()
@@ -127,7 +127,7 @@ func (f *readFilter) close() {
 	if f.listener >= 0 {
 		_ = unix.Close(f.listener)
 	}
-	if f.ownsPlace {
-		f.place.close()
+	if f.ownsNamespace {
+		f.namespace.close()
 	}
 }

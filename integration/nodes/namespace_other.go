@@ -4,19 +4,19 @@ package nodes
 
 import "errors"
 
-type place struct{}
+type namespace struct{}
 
-func (p *place) run(do func() error) error { return do() }
+func (p *namespace) run(do func() error) error { return do() }
 
 type network struct {
 	*Switch
-	places []*place
+	namespaces []*namespace
 }
 
 func (n *network) ip(int) string { return "127.0.0.1" }
 
 func newNetwork(int, uint64) (*network, error) {
-	return nil, errors.New("network namespaces are Linux's")
+	return nil, errors.New("network namespaces need Linux")
 }
 
 func (n *network) close() {}

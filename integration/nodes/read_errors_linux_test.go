@@ -10,9 +10,9 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-func TestReadsOfAProcessFail(t *testing.T) {
+func TestFailReadsInjectsReadErrors(t *testing.T) {
 	long.Test(t, "tests a fault that only long tests use")
-	c := Start(t, Options{Binary: larder, Count: 1, Damage: true})
+	c := Start(t, Options{Binary: larderBinary, Count: 1, Damage: true})
 	if !c.CanFailReads() {
 		t.Skip("no seccomp filter can be installed")
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// Reply is one reply of a server.
+// Reply is a RESP2 reply.
 type Reply struct {
 	Kind     byte   // '+', '-', ':', '$' or '*'
 	Text     string // of '+', '-', ':' and '$'
@@ -21,16 +21,16 @@ type Reply struct {
 	Elements []Reply // of '*'
 }
 
-// IsError says that the reply is an error.
+// IsError reports whether the reply is an error.
 func (r Reply) IsError() bool { return r.Kind == '-' }
 
-// Conn is a connection to a server that hides nothing: it never connects again and never sends twice.
+// Conn is a RESP connection that never reconnects or retries, so that tests see every failure.
 type Conn struct {
 	conn net.Conn
 	in   *bufio.Reader
 }
 
-// Dial connects. If it fails, nothing has been sent.
+// Dial connects to a server. If it fails, nothing has been sent.
 func Dial(addr string, timeout time.Duration) (*Conn, error) {
 	conn, err := net.DialTimeout("tcp", addr, timeout)
 	if err != nil {
@@ -39,14 +39,14 @@ func Dial(addr string, timeout time.Duration) (*Conn, error) {
 	return NewConn(conn), nil
 }
 
-// NewConn speaks RESP over a connection.
+// NewConn returns a Conn that uses an existing connection.
 func NewConn(conn net.Conn) *Conn { return &Conn{conn: conn, in: bufio.NewReader(conn)} }
 
-// Close ends the connection.
+// Close closes the connection.
 func (c *Conn) Close() error { return c.conn.Close() }
 
-// Do sends the commands in one piece and reads a reply for each. With an error come the replies that had arrived; any of
-// the other commands may or may not have been carried out, and the connection is of no more use.
+// Do sends the commands as one pipeline and reads a reply for each. On an error it returns the replies that have arrived. The
+// other commands may or may not have been executed, and the connection must not be reused.
 func (c *Conn) Do(timeout time.Duration, commands ...[]string) ([]Reply, error) {
 	if err := c.conn.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return nil, err
@@ -69,21 +69,21 @@ func (c *Conn) Do(timeout time.Duration, commands ...[]string) ([]Reply, error) 
 	return replies, nil
 }
 
-// Bounds of what is taken for a reply.
+// Limits on the length of a string or array, and on the nesting of arrays.
 const (
-	longestReply = 64 << 20
-	deepestReply = 8
+	maxReplyLength = 64 << 20
+	maxReplyDepth  = 8
 )
 
-var errReply = errors.New("this is no reply")
+var errMalformedReply = errors.New("malformed reply")
 
 func readReply(in *bufio.Reader, depth int) (Reply, error) {
 	line, err := in.ReadString('\n')
 	if err != nil {
 		return Reply{}, err
 	}
-	if len(line) < 3 || line[len(line)-2] != '\r' || depth > deepestReply {
-		return Reply{}, fmt.Errorf("%w: %q", errReply, line)
+	if len(line) < 3 || line[len(line)-2] != '\r' || depth > maxReplyDepth {
+		return Reply{}, fmt.Errorf("%w: %q", errMalformedReply, line)
 	}
 	r := Reply{Kind: line[0], Text: line[1 : len(line)-2]}
 	switch r.Kind {
@@ -91,11 +91,11 @@ func readReply(in *bufio.Reader, depth int) (Reply, error) {
 		return r, nil
 	case '$', '*':
 	default:
-		return Reply{}, fmt.Errorf("%w: %q", errReply, line)
+		return Reply{}, fmt.Errorf("%w: %q", errMalformedReply, line)
 	}
 	n, err := strconv.Atoi(r.Text)
-	if err != nil || n < -1 || n > longestReply {
-		return Reply{}, fmt.Errorf("%w: %q", errReply, line)
+	if err != nil || n < -1 || n > maxReplyLength {
+		return Reply{}, fmt.Errorf("%w: %q", errMalformedReply, line)
 	}
 	r.Text, r.Nil = "", n < 0
 	if r.Nil {

@@ -15,23 +15,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// place is a network namespace. It has no name: it lives as long as its thread, so nothing of it is left behind however
-// the test program ends.
-type place struct {
+// namespace is an OS thread with its own Linux namespaces. They are anonymous and end with the thread, so nothing is left behind
+// however the test binary exits.
+type namespace struct {
 	work chan func()
 	done sync.WaitGroup
 }
 
-func newPlace() (*place, error) { return startPlace(unix.CLONE_NEWNET) }
+func newNetNamespace() (*namespace, error) { return startNamespace(unix.CLONE_NEWNET) }
 
-// startPlace starts a thread that has the given namespaces for itself.
-func startPlace(namespaces int) (*place, error) {
-	p := &place{work: make(chan func())}
-	made := make(chan error)
+// startNamespace starts a thread that unshares the namespaces in cloneFlags.
+func startNamespace(cloneFlags int) (*namespace, error) {
+	p := &namespace{work: make(chan func())}
+	created := make(chan error)
 	p.done.Go(func() {
-		runtime.LockOSThread() // and never unlocked: the thread ends with this goroutine, and the namespace with it
-		err := unix.Unshare(namespaces)
-		made <- err
+		runtime.LockOSThread() // never unlocked, so that the thread and its namespaces end with this goroutine
+		err := unix.Unshare(cloneFlags)
+		created <- err
 		if err != nil {
 			return
 		}
@@ -39,23 +39,24 @@ func startPlace(namespaces int) (*place, error) {
 			do()
 		}
 	})
-	return p, <-made
+	return p, <-created
 }
 
-// run runs do within the namespace. A process that do starts is in it too.
-func (p *place) run(do func() error) error {
+// run calls do on the namespace's thread. Processes that do starts inherit the namespace.
+func (p *namespace) run(do func() error) error {
 	result := make(chan error)
 	p.work <- func() { result <- do() }
 	return <-result
 }
 
-func (p *place) close() {
+func (p *namespace) close() {
 	close(p.work)
 	p.done.Wait()
 }
 
-// plug makes a network card in the calling thread's namespace whose frames come out of the returned port.
-func plug(port int, address string) (io.ReadWriteCloser, error) {
+// newTAPDevice creates a TAP device for a switch port in the calling thread's namespace. The result reads and writes the device's
+// Ethernet frames.
+func newTAPDevice(port int, address string) (io.ReadWriteCloser, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, fmt.Errorf("/dev/net/tun: %w", err)
@@ -66,9 +67,9 @@ func plug(port int, address string) (io.ReadWriteCloser, error) {
 	}
 	request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
 	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, request); err != nil {
-		return nil, errors.Join(fmt.Errorf("a network card cannot be made: %w", err), unix.Close(fd))
+		return nil, errors.Join(fmt.Errorf("creating a TAP device: %w", err), unix.Close(fd))
 	}
-	card := os.NewFile(uintptr(fd), request.Name())
+	device := os.NewFile(uintptr(fd), request.Name())
 	mac := macOf(port)
 	for _, args := range []string{
 		"link set dev lo up",
@@ -77,22 +78,22 @@ func plug(port int, address string) (io.ReadWriteCloser, error) {
 		"address add " + address + "/24 dev " + request.Name(),
 	} {
 		if out, err := exec.Command("ip", strings.Fields(args)...).CombinedOutput(); err != nil {
-			return nil, errors.Join(fmt.Errorf("ip %s: %w: %s", args, err, out), card.Close())
+			return nil, errors.Join(fmt.Errorf("ip %s: %w: %s", args, err, out), device.Close())
 		}
 	}
-	return card, nil
+	return device, nil
 }
 
-// network is a switch with a namespace for every node and a port outside.
+// network is a Switch with one port for the test process, and a namespace and a port for each node.
 type network struct {
 	*Switch
-	places []*place
-	subnet string // "10.x.y."
+	namespaces []*namespace
+	subnet     string // "10.x.y."
 }
 
 func (n *network) ip(node int) string { return fmt.Sprintf("%s%d", n.subnet, node+2) }
 
-// newNetwork fails where this process may not make namespaces and network cards.
+// newNetwork creates a network for count nodes. It fails if the process may not create namespaces and TAP devices.
 func newNetwork(count int, seed uint64) (_ *network, err error) {
 	n := &network{}
 	var ports []io.ReadWriteCloser
@@ -101,27 +102,27 @@ func newNetwork(count int, seed uint64) (_ *network, err error) {
 			for _, port := range ports {
 				_ = port.Close()
 			}
-			n.leave()
+			n.closeNamespaces()
 		}
 	}()
 	if n.subnet, err = freeSubnet(); err != nil {
 		return nil, err
 	}
-	outside, err := plug(0, n.ip(ClientHost))
+	hostPort, err := newTAPDevice(0, n.ip(ClientHost))
 	if err != nil {
 		return nil, err
 	}
-	ports = append(ports, outside)
+	ports = append(ports, hostPort)
 	for i := range count {
-		p, err := newPlace()
+		p, err := newNetNamespace()
 		if err != nil {
-			return nil, fmt.Errorf("a network namespace cannot be made: %w", err)
+			return nil, fmt.Errorf("creating a network namespace: %w", err)
 		}
-		n.places = append(n.places, p)
+		n.namespaces = append(n.namespaces, p)
 		if err := p.run(func() error {
-			card, err := plug(i+1, n.ip(i))
+			device, err := newTAPDevice(i+1, n.ip(i))
 			if err == nil {
-				ports = append(ports, card)
+				ports = append(ports, device)
 			}
 			return err
 		}); err != nil {
@@ -132,27 +133,27 @@ func newNetwork(count int, seed uint64) (_ *network, err error) {
 	return n, nil
 }
 
-func (n *network) leave() {
-	for _, p := range n.places {
+func (n *network) closeNamespaces() {
+	for _, p := range n.namespaces {
 		p.close()
 	}
 }
 
 func (n *network) close() {
 	n.Switch.close()
-	n.leave()
+	n.closeNamespaces()
 }
 
-// freeSubnet finds a private network that this machine is not part of.
+// freeSubnet returns the prefix of a private /24 subnet that no local interface uses.
 func freeSubnet() (string, error) {
 	for range 100 {
 		subnet := fmt.Sprintf("10.%d.%d.", 100+rand.IntN(150), rand.IntN(256))
-		ours, err := net.InterfaceAddrs()
+		local, err := net.InterfaceAddrs()
 		if err != nil {
 			return "", err
 		}
 		taken := false
-		for _, a := range ours {
+		for _, a := range local {
 			ipnet, ok := a.(*net.IPNet)
 			taken = taken || ok && ipnet.Contains(net.ParseIP(subnet+"1"))
 		}

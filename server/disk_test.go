@@ -95,6 +95,7 @@ func TestMaxDiskWithoutEviction(t *testing.T) {
 	const maxdisk = 24 << 20
 	const keys = maxdisk / diskValue
 	c := startWithMaxDisk(t, maxdisk).dial()
+	c.Must("RPUSH jobs 1 2 3 4 5 6 7", ":7\r\n")
 	for range 3 {
 		if refusal := setRandom(c, 0, keys/2); refusal != "" {
 			t.Fatalf("overwriting half of maxdisk: %q", refusal)
@@ -119,6 +120,7 @@ func TestMaxDiskWithoutEviction(t *testing.T) {
 			t.Errorf("a script gets %q, want an error that names maxdisk", reply)
 		}
 	}
+	wantDrainable(t, c, outOfDisk)
 	del := []string{"DEL"}
 	for i := range keys * 2 / 3 {
 		del = append(del, fmt.Sprint("k:", i))

@@ -14,7 +14,7 @@ import (
 // by an importer. It never blocks there: if no key has elements, the handler replies as if the timeout had expired.
 var blockingCommands = []Command{
 	{
-		Name: "BLMOVE", Arity: 6, Flags: Write | DenyOOM | NoScript | Blocking, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: popWithoutBlocking,
+		Name: "BLMOVE", Arity: 6, Flags: Write | DenyOOM | NoScript | Blocking, Traits: Drains, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: popWithoutBlocking,
 		blockSpec: &blockingSpec{popCommand: "LMOVE", kind: value.List, nullBulk: true, parse: parseBlockingMove},
 		Group:     "list", Since: "6.2.0", Summary: "Pops an element from one list and pushes it to another. Blocks while the source is empty.",
 		Syntax: "source destination wherefrom{LEFT|RIGHT} whereto{LEFT|RIGHT} timeout", Complexity: "O(log(N))",
@@ -38,7 +38,7 @@ var blockingCommands = []Command{
 		Syntax: "key... timeout", Complexity: "O(K+log(N))",
 	},
 	{
-		Name: "BRPOPLPUSH", Arity: 4, Flags: Write | DenyOOM | NoScript | Blocking, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: popWithoutBlocking,
+		Name: "BRPOPLPUSH", Arity: 4, Flags: Write | DenyOOM | NoScript | Blocking, Traits: Drains, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: popWithoutBlocking,
 		blockSpec: &blockingSpec{popCommand: "RPOPLPUSH", kind: value.List, nullBulk: true, parse: parseBlockingMove},
 		Group:     "list", Since: "2.2.0", Summary: "Moves the tail element of one list to the head of another. Blocks while the source is empty.",
 		Syntax: "source destination timeout", Complexity: "O(log(N))",

@@ -10,8 +10,8 @@ import (
 //	LARDER.EVICT ALLKEYS|VOLATILE key [key ...]
 //
 // It removes keys that the leader has chosen according to maxmemory-policy, so Apply does not depend on the policy. It
-// skips keys in slots that the shard does not own, keys protected by BLESS, the streams of feeds and, with VOLATILE,
-// keys that no longer have a TTL.
+// skips keys in slots that the shard does not own, keys protected by BLESS, locks, the streams of feeds and, with
+// VOLATILE, keys that no longer have a TTL.
 var evictCommands = []Command{
 	{
 		Name: internalPrefix + "EVICT", Arity: -3, Flags: Write, Keys: []KeySpec{{First: 2, Last: -1, Step: 1, Use: RM | Delete}}, Do: evict, blind: always,
@@ -46,7 +46,7 @@ func evict(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			}
 			continue
 		}
-		if tx.IsKept(tx.DB(), key) {
+		if tx.IsKept(tx.DB(), key) || tx.Level() >= levelProtectedLocks && tx.IsLock(tx.DB(), key) {
 			continue
 		}
 		tx.Delete(tx.DB(), key)

@@ -159,7 +159,8 @@ func runExec(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	w.Array(n)
 	parts, _ := w.(reply.Parts)
-	outerMode := tx.Mode()
+	outerMode, admission := tx.Mode(), tx.Admission()
+	*admission = keyspace.Admission{}
 	for i := range n {
 		var c Nested
 		if c, rest, err = NextNested(rest); err != nil {
@@ -175,9 +176,13 @@ func runExec(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			}
 			mode = keyspace.Riding
 		}
+		if admission.Refusal != "" && !admission.Wrote && c.Row.Flags&Write != 0 {
+			w.Error(admission.Refusal)
+			continue
+		}
 		tx.Again(mode, c.DB)
 		tx.SetNested()
-		c.Row.Run(tx, c.Args, w)
+		c.Row.runNested(tx, c.Args, w, false)
 		if tx.Err() != nil || tx.Cold() || tx.Due() && outerMode != keyspace.Detached { // in detached mode, expired keys count as missing
 			return // the partial reply is discarded
 		}

@@ -62,7 +62,7 @@ func appendDump(dst []byte, tx *keyspace.Tx, db int, key []byte, e keyspace.Entr
 }
 
 // feedRefusal returns the error for a command that would write a key of a full feed or, if guardStreams is set, the
-// stream of a feed. Otherwise it returns "". Transactions, and scripts with declared keys, are refused as a whole.
+// stream of a feed. Otherwise it returns "". Transactions and scripts are refused as a whole (refusals.go).
 func (c *Command) feedRefusal(tx *keyspace.Tx, db int, args [][]byte, guardStreams bool) (errMsg string) {
 	switch {
 	case !c.feed.refusable:
@@ -104,10 +104,19 @@ func keyFeedRefusal(tx *keyspace.Tx, db int, key []byte, guardStreams bool) stri
 	if guardStreams && tx.Feeds().IsStream(db, key) {
 		return errFeedStream
 	}
-	if name := tx.FullFeed(db, key); name != "" {
-		return fmt.Sprintf(errFeedFull, name)
+	atomic := tx.Nested() && tx.Level() >= levelAtomicRefusals
+	if atomic && tx.Admission().Wrote {
+		return ""
 	}
-	return ""
+	name := tx.FullFeed(db, key)
+	if name == "" {
+		return ""
+	}
+	errMsg := fmt.Sprintf(errFeedFull, name)
+	if atomic {
+		tx.Admission().Refusal = errMsg
+	}
+	return errMsg
 }
 
 // destination returns the key that COPY or MOVE writes.

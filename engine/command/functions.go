@@ -89,6 +89,7 @@ func callFunction(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool
 		w.Error("ERR Function not found")
 		return
 	}
+	beginAdmission(tx)
 	flags := script.Flags(f.Flags)
 	keys, rest, errMsg := scriptArgs(args)
 	switch errMsg {

@@ -68,6 +68,10 @@ const (
 	// levelHashOrderProbes: ZINTER, ZDIFF and their variants read their first source in hash order in scripts too,
 	// which changes the script cost.
 	levelHashOrderProbes = 4
+	// levelProtectedLocks: LARDER.EVICT skips locks.
+	levelProtectedLocks = 6
+	// levelAtomicRefusals: a full feed refuses all writes of a transaction or script, or none.
+	levelAtomicRefusals = 6
 	// levelGeneration6: commands of generation 6 may be logged, and scripts can call them.
 	levelGeneration6 = 5
 	// levelGeneration7: commands of generation 7 may be logged, and scripts can call them.

@@ -26,7 +26,7 @@ var listCommands = []Command{
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "LMOVE", Arity: 5, Flags: Write | DenyOOM, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: lMove, record: verbatim,
+		Name: "LMOVE", Arity: 5, Flags: Write | DenyOOM, Traits: Drains, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: lMove, record: verbatim,
 		Group: "list", Since: "6.2.0", Summary: "Pops an element from one list and pushes it to another.",
 		Syntax: "source destination wherefrom{LEFT|RIGHT} whereto{LEFT|RIGHT}", Complexity: "O(log(N))",
 	},
@@ -86,7 +86,7 @@ var listCommands = []Command{
 		Syntax: "key [count@6.2.0]", Complexity: "O(M*log(N))",
 	},
 	{
-		Name: "RPOPLPUSH", Arity: 3, Flags: Write | DenyOOM, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: rPopLPush, record: verbatim,
+		Name: "RPOPLPUSH", Arity: 3, Flags: Write | DenyOOM, Traits: Drains, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: rPopLPush, record: verbatim,
 		Group: "list", Since: "1.2.0", Summary: "Moves the tail element of one list to the head of another.",
 		Syntax: "source destination", Complexity: "O(log(N))",
 	},

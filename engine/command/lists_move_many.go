@@ -14,13 +14,13 @@ import (
 // listMoveCommands move several elements from one list to another.
 var listMoveCommands = []Command{
 	{
-		Name: "BLMOVEM", Arity: -6, Flags: Write | DenyOOM | Blocking, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: popWithoutBlocking, record: byHandlerAcrossKeys,
+		Name: "BLMOVEM", Arity: -6, Flags: Write | DenyOOM | Blocking, Traits: Drains, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: popWithoutBlocking, record: byHandlerAcrossKeys,
 		blockSpec: &blockingSpec{popCommand: "LMOVEM", kind: value.List, parse: parseBLMoveM},
 		Group:     "list", Since: "8.10.0", Summary: "Moves multiple elements from one list to another. Blocks until the source has enough.",
 		Syntax: "source destination wherefrom{LEFT|RIGHT} whereto{LEFT|RIGHT} timeout [how-many(selector{COUNT count|EXACTLY exactly:integer} ordering{OBO|BULK})]", Complexity: "O(M*log(N))",
 	},
 	{
-		Name: "LMOVEM", Arity: -5, Flags: Write | DenyOOM, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: lMoveM, record: byHandlerAcrossKeys,
+		Name: "LMOVEM", Arity: -5, Flags: Write | DenyOOM, Traits: Drains, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: lMoveM, record: byHandlerAcrossKeys,
 		Group: "list", Since: "8.10.0", Summary: "Moves multiple elements from one list to another.",
 		Syntax: "source destination wherefrom{LEFT|RIGHT} whereto{LEFT|RIGHT} [how-many(selector{COUNT count|EXACTLY exactly:integer} ordering{OBO|BULK})]", Complexity: "O(M*log(N))",
 	},

@@ -87,6 +87,7 @@ func evalReadOnly(tx *keyspace.Tx, args [][]byte, o scriptContext, w reply.Write
 
 // runScript implements EVAL and, if readOnly is set, EVAL_RO.
 func runScript(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w reply.Writer) {
+	beginAdmission(tx)
 	keys, rest, errMsg := scriptArgs(args)
 	if errMsg != "" {
 		w.Error(errMsg)

@@ -24,7 +24,7 @@ type scriptRunner struct {
 	generation ScriptOptions  // the newest command generation that the script can call
 	limits     *rights.Limits // the user's ACL permissions; nil means unrestricted
 	readOnly   bool
-	wrote      bool            // after the first write, no call is rejected for lack of space, because the script cannot stop halfway
+	wrote      bool            // the script has called a write command
 	published  bool            // the script has published a message
 	oneSlot    bool            // in cluster mode, all keys must hash to the same slot
 	slot       int             // the slot of the keys so far, or -1
@@ -166,7 +166,7 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 	// past this cost, Spend stops the script, so it never sees a truncated reply
 	r.tx.SetPatience((r.state.Left().Steps + 1) * bytesPerStep)
 	r.callRan, r.inCommand = true, true
-	cmd.Run(r.tx, args, to)
+	cmd.runNested(r.tx, args, to, r.options&MayDrain != 0)
 	r.inCommand = false
 	if r.mode == keyspace.Reading && (r.tx.Cold() || r.tx.Due()) {
 		r.abortToRerun()
@@ -217,15 +217,9 @@ func (r *scriptRunner) checkState(cmd *Command, args [][]byte) string {
 		return ""
 	case !r.wrote && cmd.Flags&Write != 0 && r.options&NoSaving != 0:
 		return Misconf
-	case !r.wrote && cmd.Flags&DenyOOM != 0 && r.options&NoRoom != 0 && r.options&NoDatabaseRoom != 0:
-		if r.db == r.firstDB {
-			return DatabaseFull(r.db)
-		}
-	case !r.wrote && cmd.Flags&DenyOOM != 0 && r.options&NoRoom != 0:
-		if r.options&NoDisk != 0 && r.tx.Level() >= levelDiskLimitError {
-			return OutOfDisk
-		}
-		return OutOfMemory
+	}
+	if errMsg := r.spaceRefusal(cmd, args); errMsg != "" {
+		return errMsg
 	}
 	if r.options&InCluster != 0 {
 		if errMsg := DeniedInCluster(cmd, args); errMsg != "" {

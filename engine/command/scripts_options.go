@@ -41,7 +41,13 @@ const (
 	// NoDatabaseRoom accompanies NoRoom if the cause is the limit of the database in which the script starts. Commands
 	// in other databases are then not rejected.
 	NoDatabaseRoom
+	// MayDrain accompanies NoDisk or NoDatabaseRoom while the data has not grown too far beyond the limit. The script's
+	// first write may then be one that a worker needs to empty a queue (refusals.go).
+	MayDrain
 )
+
+// DrainLevel is the feature level from which replicas understand MayDrain.
+const DrainLevel = 6
 
 // DatabaseFullLevel is the feature level from which replicas understand NoDatabaseRoom.
 const DatabaseFullLevel = 5

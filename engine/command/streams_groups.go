@@ -31,12 +31,12 @@ var streamGroupCommands = []Command{
 		Group: "stream", Since: "5.0.0", Summary: "Manages consumer groups and consumers.",
 		Sub: []Command{
 			{
-				Name: "CREATE", Arity: -5, Flags: Write | DenyOOM, Keys: subcommandKey(RW | Insert), Do: xGroupCreate,
+				Name: "CREATE", Arity: -5, Flags: Write | DenyOOM, Traits: Drains, Keys: subcommandKey(RW | Insert), Do: xGroupCreate,
 				Group: "stream", Since: "5.0.0", Summary: "Creates a consumer group that starts reading after a given ID.",
 				Syntax: "key groupname id{id|new_id=$} [MKSTREAM] [ENTRIESREAD entries_read:integer]", Complexity: "O(log(N))",
 			},
 			{
-				Name: "CREATECONSUMER", Arity: 5, Flags: Write | DenyOOM, Keys: subcommandKey(RW | Insert), Do: xGroupCreateConsumer,
+				Name: "CREATECONSUMER", Arity: 5, Flags: Write | DenyOOM, Traits: Drains, Keys: subcommandKey(RW | Insert), Do: xGroupCreateConsumer,
 				Group: "stream", Since: "6.2.0", Summary: "Adds a consumer to a consumer group.",
 				Syntax: "key groupname consumername", Complexity: "O(log(N))",
 			},

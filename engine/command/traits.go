@@ -15,6 +15,7 @@ const (
 	CrossesDatabases    // may write a key in another database than the selected one
 	SelectsDatabase     // selects the database in args[1] for the client's later commands
 	FreesSpace          // removes data and needs next to no space, so it is allowed on a full disk
+	Drains              // has DenyOOM, but a worker needs it to empty a queue; see MayDrain
 	AllowedDuringImport // a write that any client may run during an import from a running server
 	AlwaysTouches       // updates the access times of its keys even after CLIENT NO-TOUCH
 	InspectsKey         // reports on a key without using it, so the key does not become hot

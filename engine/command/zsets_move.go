@@ -13,18 +13,18 @@ import (
 // zsetMoveCommands move members from one sorted set to another.
 var zsetMoveCommands = []Command{
 	{
-		Name: "BZMOVE", Arity: -5, Flags: Write | DenyOOM | Blocking, Keys: twoKeys(RW|Access|Delete, RW|Update), Do: popWithoutBlocking, record: byHandler,
+		Name: "BZMOVE", Arity: -5, Flags: Write | DenyOOM | Blocking, Traits: Drains, Keys: twoKeys(RW|Access|Delete, RW|Update), Do: popWithoutBlocking, record: byHandler,
 		blockSpec: &blockingSpec{popCommand: "ZMOVE", kind: value.ZSet, mayBlock: hasDistinctKeys, parse: parseBZMove},
 		Group:     "sorted-set", Since: "8.12.0", Summary: "Moves the lowest- or highest-scoring members to another sorted set. Blocks while the source is empty.",
 		Syntax: "source destination where{MIN|MAX} timeout [COUNT count]", Complexity: "O(K*(log(N)+log(M)))",
 	},
 	{
-		Name: "ZMOVE", Arity: -4, Flags: Write | DenyOOM, Keys: twoKeys(RW|Access|Delete, RW|Update), Do: zMove, record: byHandler,
+		Name: "ZMOVE", Arity: -4, Flags: Write | DenyOOM, Traits: Drains, Keys: twoKeys(RW|Access|Delete, RW|Update), Do: zMove, record: byHandler,
 		Group: "sorted-set", Since: "8.12.0", Summary: "Moves the lowest- or highest-scoring members, or those in a score range, to another sorted set.",
 		Syntax: "source destination selection{MIN|MAX|BYSCORE score-range(score-min:double score-max:double)} [COUNT count]", Complexity: "O(log(N)+K*(log(N)+log(M)))",
 	},
 	{
-		Name: "ZMOVEMEMBER", Arity: -6, Flags: Write | DenyOOM, Keys: twoKeys(RW|Access|Delete, RW|Update), Do: zMoveMember, record: byHandler,
+		Name: "ZMOVEMEMBER", Arity: -6, Flags: Write | DenyOOM, Traits: Drains, Keys: twoKeys(RW|Access|Delete, RW|Update), Do: zMoveMember, record: byHandler,
 		Group: "sorted-set", Since: "8.12.0", Summary: "Moves the given members to another sorted set, optionally only those that it has or lacks.",
 		Syntax: "source destination [condition{NX|XX}] MEMBERS members(num-members:integer member...)", Complexity: "O(K*(log(N)+log(M)))",
 	},

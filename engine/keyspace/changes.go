@@ -16,7 +16,7 @@ func (tx *Tx) CountChanges(n int) {
 // endChanges adds the changes of a finished command to the keyspace's total.
 func (tx *Tx) endChanges() {
 	c := tx.changes
-	tx.changes = changeCount{}
+	tx.changes, tx.modified = changeCount{}, c.touched
 	switch {
 	case tx.mode != Writing:
 	case c.counted:

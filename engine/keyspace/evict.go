@@ -35,13 +35,16 @@ type EvictionRule struct {
 
 // Victims chooses keys to evict. As in Redis, it samples keys, keeps the best candidates in a pool, and takes the best
 // of the pool. The size of a chosen key is an estimate. Cold keys count as the least recently and least frequently
-// used. Victims is not safe for concurrent use.
+// used. Some keys are spared (evict_spared.go). Victims is not safe for concurrent use.
 type Victims struct {
-	sawProtected bool // the search met a key that is protected from eviction
-	ks           *Keyspace
-	random       func() uint64
-	rule         EvictionRule
-	pool         []victim // ascending by score
+	sawProtected  bool // the search met a key that is protected from eviction
+	sawLimiter    bool // the search spared a rate limiter
+	takesLimiters bool // rate limiters are not spared
+
+	ks     *Keyspace
+	random func() uint64
+	rule   EvictionRule
+	pool   []victim // ascending by score
 	// keys chosen in this call, by keyName
 	chosen     map[string]struct{}
 	ttlCursors [Databases]front.Place // where the search for keys with a TTL resumes
@@ -65,6 +68,7 @@ const (
 	evictionPoolSize = 16
 	pickStep         = 16   // keys chosen per acquisition of the shared lock
 	maxSampleScan    = 1024 // entries that one sample may skip: tombstones, and under a volatile policy keys without a TTL
+	maxGrownSample   = 512  // keys in a sample that follows samples of spared keys
 	sparseTTLRatio   = 32   // if fewer than one in this many keys have a TTL, searches resume at a cursor
 	coldRunLength    = 64   // consecutive store records that are read from a random position
 )
@@ -93,11 +97,20 @@ func (v *Victims) AllWarm() bool {
 // Choose returns up to limit keys that the rule allows to evict, or fewer if those free want bytes. If it returns no
 // keys, exhausted reports that no key can be evicted; otherwise another call may still find some.
 func (v *Victims) Choose(rule EvictionRule, want int64, limit int) (keys []Key, exhausted bool, err error) {
-	if rule != v.rule {
-		v.rule, v.pool = rule, nil
+	keys, exhausted, err = v.choose(rule, want, limit, false)
+	if len(keys) == 0 && err == nil && v.sawLimiter {
+		return v.choose(rule, want, limit, true)
+	}
+	return keys, exhausted, err
+}
+
+// choose is one pass of Choose, which takes or spares rate limiters.
+func (v *Victims) choose(rule EvictionRule, want int64, limit int, takesLimiters bool) (keys []Key, exhausted bool, err error) {
+	if rule != v.rule || takesLimiters != v.takesLimiters {
+		v.rule, v.takesLimiters, v.pool = rule, takesLimiters, nil
 	}
 	clear(v.chosen)
-	v.sawProtected = false
+	v.sawProtected, v.sawLimiter = false, false
 	keys, want = v.chooseNotes(want, limit)
 	if keys, want, err = v.chooseCold(keys, want, limit); err != nil {
 		return nil, false, err
@@ -105,9 +118,12 @@ func (v *Victims) Choose(rule EvictionRule, want int64, limit int) (keys []Key, 
 	for more := true; more && want > 0 && len(keys) < limit; {
 		keys, want, more = v.chooseResident(keys, want, min(limit, len(keys)+pickStep))
 	}
-	if len(keys) == 0 && rule.Prefer == AnyKey { // all remaining keys may be cold
-		if keys, _, err = v.chooseFromColdRuns(keys, want, limit); err != nil {
+	if len(keys) == 0 && (rule.Prefer == AnyKey || rule.Prefer == SoonestDue && v.sawSpared()) { // all remaining keys may be cold
+		if keys, want, err = v.chooseFromColdRuns(keys, want, limit); err != nil {
 			return nil, false, err
+		}
+		if len(v.pool) > 0 {
+			keys, _, _ = v.chooseResident(keys, want, min(limit, len(keys)+pickStep))
 		}
 	}
 	return keys, len(keys) == 0 && (v.noCandidates() || v.sawProtected), nil
@@ -159,27 +175,6 @@ func (v *Victims) ownsKey(key []byte) bool {
 	return t == nil || t.state[Slot(key)] == Owned
 }
 
-// isProtectedLocked reports whether a resident note protects the key from eviction. A key whose note is cold may
-// therefore be chosen. Apply then keeps the key and loads the note, so the key is not chosen again.
-func (v *Victims) isProtectedLocked(db int, key []byte) bool {
-	if v.ks.Feeds().IsStream(db, key) {
-		v.sawProtected = true
-		return true
-	}
-	sp := v.ks.mu.dbs[notesDB(db)]
-	if sp.Len() == 0 {
-		return false
-	}
-	l := v.ks.front.Find(sp, Slot(key), v.ks.hash(key), key)
-	if !l.Known() {
-		return false
-	}
-	it := v.ks.front.Item(&l)
-	kept := !it.Tombstone && decodeNote(&it).Kept
-	v.sawProtected = v.sawProtected || kept
-	return kept
-}
-
 // candidateCount returns the number of keys in a database that may be chosen under the rule.
 func (v *Victims) candidateCount(db int) int64 {
 	switch sp := v.ks.mu.dbs[db]; {
@@ -213,15 +208,22 @@ func (v *Victims) chooseResident(keys []Key, want int64, limit int) (_ []Key, le
 const maxFruitlessSamples = 16
 
 // nextVictimLocked samples keys into the pool and takes out the best one that is still eligible. It returns false if it
-// finds none.
+// finds none. Samples grow while they contain only spared keys, which may far outnumber the others.
 func (v *Victims) nextVictimLocked() (victim, bool) {
+	samples := v.rule.Samples
+	if v.rule.Prefer == AnyKey {
+		samples = 1
+	}
 	for range maxFruitlessSamples {
 		if v.rule.Prefer == AnyKey {
-			v.sampleLocked(v.advanceDBLocked(), 1)
+			v.sampleLocked(v.advanceDBLocked(), samples)
 		} else {
 			for db := range v.usedDBs {
-				v.sampleLocked(db, v.rule.Samples)
+				v.sampleLocked(db, samples)
 			}
+		}
+		if v.sawSpared() {
+			samples = min(2*samples, maxGrownSample)
 		}
 		for n := len(v.pool); n > 0; n = len(v.pool) {
 			x := v.pool[n-1]
@@ -266,7 +268,7 @@ func (v *Victims) setKeyName(db int, key []byte) {
 // stillEligibleLocked reports whether a key from the pool still exists, may still be evicted, and has not lost score.
 func (v *Victims) stillEligibleLocked(x victim) bool {
 	f := v.ks.front
-	if v.isProtectedLocked(x.DB, x.Key.Key) {
+	if v.isProtectedLocked(x.DB, x.Key.Key, false) {
 		return false
 	}
 	l := f.Find(v.ks.mu.dbs[x.DB], Slot(x.Key.Key), v.ks.hash(x.Key.Key), x.Key.Key)
@@ -274,7 +276,7 @@ func (v *Victims) stillEligibleLocked(x victim) bool {
 		return !l.Final()
 	}
 	it := f.Item(&l)
-	return !it.Tombstone && (!v.rule.Timed || it.Expire != 0) && v.score(f.Recency(&l), it.Expire) >= x.score
+	return !it.Tombstone && (!v.rule.Timed || it.Expire != 0) && !v.spares(isLimiter(&it)) && v.score(f.Recency(&l), it.Expire) >= x.score
 }
 
 // score rates a key with the given recency word and expiry time under the rule. Higher scores are evicted first.
@@ -308,7 +310,7 @@ func (v *Victims) sampleLocked(db, samples int) {
 
 // offerToPool adds an evictable key to the pool if the pool has room, or else in place of a key with a lower score.
 func (v *Victims) offerToPool(db int, s front.Sampled) {
-	if !v.ownsKey(s.Key) || v.isProtectedLocked(db, s.Key) {
+	if !v.ownsKey(s.Key) || v.isProtectedLocked(db, s.Key, false) || v.spares(isLimiter(&s.Item)) {
 		return
 	}
 	score := v.score(s.Use, s.Expire)
@@ -393,7 +395,8 @@ func (v *Victims) chooseFromColdRun(keys []Key, want int64, limit int) (_ []Key,
 		}
 		l := v.ks.front.Find(sp, Slot(r.key), v.ks.hash(r.key), r.key)
 		switch {
-		case l.Known() || l.Final() || v.rule.Timed && r.expire == 0 || !v.ownsKey(r.key) || v.isProtectedLocked(db, r.key):
+		case l.Known() || l.Final() || v.rule.Timed && r.expire == 0 || !v.ownsKey(r.key):
+		case v.isProtectedLocked(db, r.key, r.protected) || v.spares(r.limiter):
 		case v.rule.Prefer == SoonestDue:
 			v.offerToPool(db, front.Sampled{Key: r.key, Item: front.Item{Expire: r.expire}, Bytes: r.bytes})
 		case v.markChosen(Key{db, r.key}):
@@ -420,5 +423,10 @@ func (v *Victims) sampleStored(db, n int) (list []storedRecord, err error) {
 		at.Slot, _ = sp.SlotAt(int64(v.random() % uint64(keys)))
 	}
 	v.ks.mu.RUnlock()
-	return new(runReader).read(v.ks, at, n)
+	if list, err = new(runReader).readForEviction(v.ks, db, at, n); err != nil || len(list) == n || !v.sawSpared() {
+		return list, err
+	}
+	// The few keys that are not spared may be the first ones, which runs rarely cover.
+	first, err := new(runReader).readForEviction(v.ks, db, store.Position{Namespace: sp.Number}, n-len(list))
+	return append(list, first...), err
 }

@@ -34,6 +34,8 @@ type Hand struct {
 type evictionPlan struct {
 	rule  EvictionRule
 	share float64
+	// rate limiters are not spared, because there were no other keys
+	takesLimiters bool
 	// the sampled keys that may be chosen, in the order of databases and positions
 	targets []scoredRecord
 	// the average size of a sampled key, in bytes
@@ -58,6 +60,8 @@ const (
 	// A plan is renewed after this many records or seconds.
 	planRecords = 1 << 16
 	planSeconds = 10
+	// A plan that takes rate limiters is renewed sooner, since other keys may have been added.
+	limiterPlanSeconds = 1
 
 	keepScore = 0 // the score of keys that must not be chosen
 )
@@ -88,17 +92,24 @@ func (h *Hand) Next(rule EvictionRule, share float64, want int64, maxKeys int) (
 	if rule != v.rule {
 		v.rule, v.pool = rule, nil
 	}
-	stale := p.scanned >= planRecords || v.ks.usage.clock.Load()-p.madeAt >= planSeconds
+	age := v.ks.usage.clock.Load() - p.madeAt
+	stale := p.scanned >= planRecords || age >= planSeconds || p.takesLimiters && age >= limiterPlanSeconds
 	if !p.fixed && (stale || p.rule != rule || p.share != share || len(p.targets) == 0) {
-		if err := h.makePlan(rule, share); err != nil {
+		if err := h.makePlan(rule, share, false); err != nil {
 			return c, err
 		}
 	}
-	if len(p.targets) == 0 { // no stored key can be evicted, but keys that await their first checkpoint may be
-		c.Keys, c.Exhausted, err = v.Choose(rule, want, maxKeys)
-		c.Bytes = v.ks.InMemory(c.Keys) + int64(len(c.Keys))*front.EntryBytes(0, 0, 0)
-		return c, err
+	for len(p.targets) == 0 { // no stored key can be evicted, but keys that await their first checkpoint may be
+		c.Keys, c.Exhausted, err = v.choose(rule, want, maxKeys, p.takesLimiters)
+		if len(c.Keys) > 0 || err != nil || !v.sawLimiter {
+			c.Bytes = v.ks.InMemory(c.Keys) + int64(len(c.Keys))*front.EntryBytes(0, 0, 0)
+			return c, err
+		}
+		if err := h.makePlan(rule, share, true); err != nil {
+			return Choice{}, err
+		}
 	}
+	c.Exhausted, v.takesLimiters = false, p.takesLimiters
 	clear(v.chosen)
 	var left int64
 	c.Keys, left = v.chooseNotes(want, maxKeys)
@@ -115,8 +126,9 @@ func (h *Hand) Next(rule EvictionRule, share float64, want int64, maxKeys int) (
 }
 
 // makePlan samples the stored keys, and sets the threshold above which the given share of their bytes lies.
-func (h *Hand) makePlan(rule EvictionRule, share float64) error {
+func (h *Hand) makePlan(rule EvictionRule, share float64, takesLimiters bool) error {
 	v := h.victims
+	v.takesLimiters = takesLimiters
 	var sample []scoredRecord
 	for range sampleRuns {
 		db := v.randomDB()
@@ -127,7 +139,7 @@ func (h *Hand) makePlan(rule EvictionRule, share float64) error {
 		sample = h.appendScored(sample, db, list)
 	}
 	slices.SortFunc(sample, func(a, b scoredRecord) int { return cmp.Compare(b.score, a.score) })
-	p := evictionPlan{rule: rule, share: share, madeAt: v.ks.usage.clock.Load(), tieCredit: 0.5}
+	p := evictionPlan{rule: rule, share: share, takesLimiters: takesLimiters, madeAt: v.ks.usage.clock.Load(), tieCredit: 0.5}
 	var want float64
 	for _, r := range sample {
 		want += share * float64(r.bytes)
@@ -182,7 +194,7 @@ func (h *Hand) step(c *Choice, want int64, maxKeys int) error {
 	cursor.Namespace = v.ks.mu.dbs[db].Number
 	v.ks.mu.RUnlock()
 	stored := v.ks.stored.Load()
-	list, err := h.reader.read(v.ks, *cursor, handStep+1)
+	list, err := h.reader.readForEviction(v.ks, db, *cursor, handStep+1)
 	if err != nil {
 		*cursor = store.Position{Slot: (cursor.Slot + front.Slots/64) % front.Slots} // get past a damaged block
 		return err
@@ -277,13 +289,14 @@ func (h *Hand) appendScored(out []scoredRecord, db int, list []storedRecord) []s
 				continue
 			}
 			r.expire, r.bytes = it.Expire, front.EntryBytes(len(r.key), len(it.Value), it.Expire)+nodeBytes(it)
+			r.limiter = isLimiter(&it)
 		} else if sp.Complete(l.Slot) {
 			continue
 		}
 		// An inline value has no file. It borrows that of its neighbor in hash order, which is effectively a random key.
 		h.lastFile = cmp.Or(r.head.File, h.lastFile)
 		score := uint64(keepScore)
-		if (!v.rule.Timed || r.expire != 0) && v.ownsKey(r.key) && !v.isProtectedLocked(db, r.key) {
+		if (!v.rule.Timed || r.expire != 0) && v.ownsKey(r.key) && !v.isProtectedLocked(db, r.key, r.protected) && !v.spares(r.limiter) {
 			score = h.scoreLocked(&l, r.expire)
 		}
 		out = append(out, scoredRecord{r, db, score})

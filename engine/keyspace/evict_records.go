@@ -18,6 +18,8 @@ type storedRecord struct {
 	expire    int64
 	bytes     int64 // the memory that it would occupy in the front
 	dataBytes int64 // its size in front.Growth
+	limiter   bool  // it is a rate limiter, as far as its head shows
+	protected bool  // see readForEviction
 }
 
 // runReader reads runs of stored keys. Each read invalidates the result of the previous one.
@@ -47,7 +49,7 @@ func (r *runReader) read(ks *Keyspace, from store.Position, maxKeys int) (_ []st
 			size, dataSize = size+bytes, dataSize+front.NodeDataBytes(nodes, bytes)
 		}
 		head.Bytes = r.clone(head.Bytes[:min(len(head.Bytes), maxKeptHead)])
-		r.list = append(r.list, storedRecord{r.clone(key), head, p, it.Expire, size, dataSize})
+		r.list = append(r.list, storedRecord{key: r.clone(key), head: head, position: p, expire: it.Expire, bytes: size, dataBytes: dataSize, limiter: isLimiter(&it)})
 		return len(r.list) < maxKeys
 	})
 	return r.list, cmp.Or(scanErr, err)

@@ -18,7 +18,7 @@ func (v *Victims) NewSweep(rule EvictionRule, share float64) (*Sweep, error) {
 	}
 	v.rule, v.pool = rule, nil
 	h := v.NewHand()
-	if err := h.makePlan(rule, share); err != nil || len(h.plan.targets) == 0 {
+	if err := h.makePlan(rule, share, false); err != nil || len(h.plan.targets) == 0 {
 		return nil, err
 	}
 	h.plan.fixed = true

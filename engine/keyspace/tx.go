@@ -76,6 +76,9 @@ type Tx struct {
 	nested bool // see Nested
 	called bool // see Called
 
+	admission Admission
+	modified  bool // see Modified
+
 	copies []keyCopy // Detached: the declared keys, followed by others that were accessed
 	// indexes into copies; see copyIndex
 	copyIndexes    map[string]int

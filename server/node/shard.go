@@ -86,6 +86,7 @@ type Shard struct {
 	nothingToEvictOnDisk atomic.Bool // the last eviction for disk space found no evictable key
 	memoryChoosers       chooserSet  // for JobEvict
 	databases            databaseLimits
+	draining             draining
 	eviction             diskEviction
 	space                shardSpace
 	expiry               expiryBacklog
@@ -438,7 +439,7 @@ func (sh *Shard) Refuse(row *command.Command) string {
 	if row.Flags&command.DenyOOM != 0 && sh.outOfMemory() {
 		return command.OutOfMemory
 	}
-	if row.Flags&command.DenyOOM != 0 && sh.outOfDisk() {
+	if row.Flags&command.DenyOOM != 0 && sh.diskRefuses(row) {
 		return command.OutOfDisk
 	}
 	if sh.cannotPersist(row) {

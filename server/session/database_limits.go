@@ -19,7 +19,7 @@ func (s *session) callRefusal(sh *node.Shard, row *command.Command, args [][]byt
 	} else if row.Flags&command.DenyOOM == 0 {
 		return ""
 	}
-	if sh.IsDatabaseFull(db) {
+	if sh.DatabaseRefuses(db, row) {
 		return command.DatabaseFull(db)
 	}
 	return ""

@@ -119,6 +119,7 @@ func (s *session) loggedScript(ls *loopShard, row *command.Command, args [][]byt
 		return row, args
 	}
 	o := hashOptions | ls.shard.ScriptOptionsIn(s.nextDB())
+	o |= ls.shard.DrainOption(s.nextDB(), o)
 	if s.inCluster() {
 		o |= command.InCluster
 	}

@@ -28,6 +28,7 @@ type transaction struct {
 	needsLeader bool          // it has a command that must run on the leader
 	hasServer   bool          // it has a server command
 	needsSpace  bool          // it has a script, or a write without the trait FreesSpace
+	addsData    bool          // it has a command with DenyOOM and without the trait Drains
 	failed      bool          // a command was rejected, so EXEC aborts
 	slot        int           // hash slot of the keys, or noSlot
 	crossSlot   bool          // the keys are in several slots
@@ -52,6 +53,9 @@ func (m *transaction) descriptor() *command.Command {
 	c := &command.Command{Flags: m.flags &^ command.TouchesAll}
 	if !m.needsSpace {
 		c.Traits = command.FreesSpace
+	}
+	if !m.addsData {
+		c.Traits |= command.Drains
 	}
 	return c
 }
@@ -128,6 +132,7 @@ func (s *session) enqueue(e *Entry, args [][]byte) bool {
 	m.bytes += size
 	m.flags |= row.Flags
 	m.needsSpace = m.needsSpace || row.Flags&(command.Write|command.RunsScript) != 0 && !row.Has(command.FreesSpace)
+	m.addsData = m.addsData || row.Flags&command.DenyOOM != 0 && !row.Has(command.Drains)
 	m.hasData, m.hasServer = m.hasData || e.Own == nil, m.hasServer || e.Own != nil
 	m.needsLeader = m.needsLeader || e.AtLeader()
 	if e.Own != nil && e.Own.AccessesData != nil && e.Own.AccessesData(q.args) && (m.dataAccess == nil || row.Flags&command.Write != 0) {

@@ -13,6 +13,9 @@ const magic = "\x00lim\x01"
 // ErrNotOurs is returned for a string that is not a valid limiter state.
 var ErrNotOurs = errors.New("the string is not a rate limiter's state")
 
+// IsState reports whether a string starts like a state.
+func IsState(s []byte) bool { return len(s) >= len(magic) && string(s[:len(magic)]) == magic }
+
 // records holds the stored records that have not been matched to a limit of the request.
 type records []*record
 
@@ -79,7 +82,7 @@ func decode(state []byte) (all records, err error) {
 	if len(state) == 0 {
 		return nil, nil
 	}
-	if len(state) < len(magic) || string(state[:len(magic)]) != magic {
+	if !IsState(state) {
 		return nil, ErrNotOurs
 	}
 	d := decoder{b: state[len(magic):]}

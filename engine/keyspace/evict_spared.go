@@ -1,0 +1,87 @@
+package keyspace
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/limiter"
+)
+
+// Coordination state is not cached data, so every policy spares it:
+//
+//   - Locks, keys marked with BLESS and the streams of feeds are protected. Apply never evicts them, and the choice
+//     avoids them only so that it makes progress. The progress of an import is no key, and is never chosen.
+//   - Rate limiters are chosen only if no other key is found. They can be numerous enough to fill a database.
+
+// protects reports whether the note protects its key from eviction.
+func (n *Note) protects() bool { return n.Kept || n.Kind == Locked }
+
+// IsLock reports whether an existing key is a lock that CACHE.LOCK has granted.
+func (tx *Tx) IsLock(db int, key []byte) bool { return tx.Note(db, key).Kind == Locked }
+
+// isProtectedLocked reports whether a key is protected from eviction. ifCold is the result if its note is cold. Should
+// that be wrongly false, Apply keeps the key and loads the note, so the key is not chosen again.
+func (v *Victims) isProtectedLocked(db int, key []byte, ifCold bool) bool {
+	protected := v.ks.Feeds().IsStream(db, key)
+	if sp := v.ks.mu.dbs[notesDB(db)]; !protected && sp.Len() > 0 {
+		if l := v.ks.front.Find(sp, Slot(key), v.ks.hash(key), key); l.Known() {
+			it := v.ks.front.Item(&l)
+			n := decodeNote(&it)
+			protected = !it.Tombstone && n.protects()
+		} else {
+			protected = ifCold && !l.Final()
+		}
+	}
+	v.sawProtected = v.sawProtected || protected
+	return protected
+}
+
+// isLimiter reports whether an item, whose value may be cut short, is the state of a rate limiter.
+func isLimiter(it *front.Item) bool {
+	return it.Expire != 0 && it.Kind == value.String && it.Enc != value.Large && limiter.IsState(it.Value)
+}
+
+// spares reports whether a key must be skipped, given whether it is a rate limiter.
+func (v *Victims) spares(limiter bool) bool {
+	spared := limiter && !v.takesLimiters
+	v.sawLimiter = v.sawLimiter || spared
+	return spared
+}
+
+// sawSpared reports whether the search has skipped a protected key or a rate limiter.
+func (v *Victims) sawSpared() bool { return v.sawProtected || v.sawLimiter }
+
+// maxNotesPerKey bounds the notes that are read for a run of keys. Notes of absent keys may lie between theirs.
+const maxNotesPerKey = 4
+
+// readForEviction is read for a database, and also marks the records that a stored note protects. Notes are stored in
+// the same order as their keys, so that takes one more short scan.
+func (r *runReader) readForEviction(ks *Keyspace, db int, from store.Position, maxKeys int) ([]storedRecord, error) {
+	list, err := r.read(ks, from, maxKeys)
+	ks.mu.RLock()
+	notes := ks.mu.dbs[notesDB(db)]
+	hasCold := notes.Len() > 0 && !notes.AllComplete()
+	ks.mu.RUnlock()
+	if err != nil || len(list) == 0 || !hasCold {
+		return list, err
+	}
+	from.Namespace = notes.Number
+	rest, left := list, maxNotesPerKey*maxKeys
+	err = ks.store.ScanHeads(store.InNamespace(notes.Number).From(from), func(p store.Position, key []byte, head store.Head) bool {
+		i, found := slices.BinarySearchFunc(rest, p, func(r storedRecord, p store.Position) int {
+			return cmp.Or(cmp.Compare(r.position.Slot, p.Slot), cmp.Compare(r.position.Hash, p.Hash))
+		})
+		if rest = rest[i:]; found && bytes.Equal(rest[0].key, key) {
+			it, _ := decodeRecord(head.Bytes) // Apply reports a malformed note
+			n := decodeNote(&it)
+			rest[0].protected = n.protects()
+		}
+		left--
+		return len(rest) > 0 && left > 0
+	})
+	return list, err
+}

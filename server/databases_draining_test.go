@@ -1,0 +1,65 @@
+package server
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/servertest"
+)
+
+// wantDrainable checks the commands of a worker at a limit that replies with refusal. The list jobs has at least six jobs.
+func wantDrainable(t *testing.T, c *servertest.Client, refusal string) {
+	t.Helper()
+	c.Must("LPUSH jobs more", refusal)
+	for _, line := range []string{
+		"LMOVE jobs active RIGHT LEFT", "BLMOVE jobs active RIGHT LEFT 1", "BRPOPLPUSH jobs active 1", "XGROUP CREATE events workers 0 MKSTREAM",
+		"EVAL redis.call('RPOPLPUSH','jobs','active');redis.call('SET','lock','mine','PX',900000) 0", "EVAL redis.call('SET','lock','mine','PX',900000) 0",
+		"MULTI", "RPOPLPUSH jobs active", "LMOVEM jobs active LEFT LEFT", "EXEC",
+	} {
+		if got := c.Do(strings.Fields(line)...); got[0] == '-' {
+			t.Errorf("%s: %s", line, got)
+		}
+	}
+	c.Must("LLEN active", ":6\r\n")
+	c.Must("MULTI", "+OK\r\n")
+	c.Must("RPOPLPUSH jobs active", "+QUEUED\r\n")
+	c.Must("LPUSH jobs more", refusal)
+	c.Must("DISCARD", "+OK\r\n")
+}
+
+func TestFullDatabaseCanBeDrainedButNotGrownWithoutBound(t *testing.T) {
+	t.Parallel()
+	c, job := start(t).dial(), strings.Repeat("j", 1000)
+	c.Must("DB.CONFIG 0 MAXBYTES 64kb POLICY noeviction", "+OK\r\n")
+	c.Must("RPUSH jobs"+strings.Repeat(" "+job, 100), ":100\r\n")
+	servertest.Eventually(t, "the database is full", func() bool { return databaseStat(c, 0, "full") == 1 })
+	wantDrainable(t, c, "-"+command.DatabaseFull(0)+"\r\n")
+
+	const growing = "redis.call('RPOPLPUSH', 'jobs', 'jobs') return redis.call('LPUSH', 'jobs', ARGV[1])"
+	for i := 0; !strings.HasPrefix(c.Do("EVAL", growing, "0", job), "-OOM"); i++ {
+		if i == 150 {
+			t.Fatalf("a script keeps adding data: %s", c.Do("INFO", "dbstats"))
+		}
+	}
+	c.Must("LTRIM jobs 0 99", "+OK\r\n")
+	c.Must("RPOPLPUSH jobs active", fmt.Sprintf("$1000\r\n%s\r\n", job))
+}
+
+func TestFullCacheKeepsLocks(t *testing.T) {
+	t.Parallel()
+	for _, directives := range [][]string{{"db-config 0 maxbytes 256kb policy volatile-ttl"}, {"overflow no", "maxmemory 2mb", "maxmemory-policy allkeys-lfu"}} {
+		c := start(t, directives...).dial()
+		for i := range 20 {
+			c.Do("CACHE.LOCK", fmt.Sprint("lock:", i), "first", "900000")
+		}
+		for i := range 2000 {
+			c.Do("SET", fmt.Sprint("page:", i), strings.Repeat("v", 1000), "EX", "3600")
+		}
+		servertest.Eventually(t, "keys are evicted", func() bool { return databaseStat(c, 0, "evicted_keys") > 0 })
+		for i := range 20 {
+			c.Must(fmt.Sprint("GET lock:", i), "$5\r\nfirst\r\n")
+		}
+	}
+}

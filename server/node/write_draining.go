@@ -1,0 +1,85 @@
+package node
+
+import (
+	"sync/atomic"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+)
+
+// At the limit of a database and at maxdisk, a worker must still be able to empty its queue, so commands with the trait
+// command.Drains are admitted. They add a little data, and a script that starts with one can add any amount. They are
+// therefore refused too if the data outgrows the size at which the draining began.
+
+// diskDrainDivisor is the fraction of the disk's bound that draining may add. A database may double, because workers
+// often keep a record of each finished job.
+const diskDrainDivisor = 16
+
+// drainStart is the smallest size at which draining has been requested since a limit was reached, or 0.
+type drainStart struct{ bytes atomic.Int64 }
+
+// at returns the start, given the current size.
+func (d *drainStart) at(size int64) int64 {
+	start := d.bytes.Load()
+	if start == 0 || size < start {
+		d.bytes.Store(size)
+		return size
+	}
+	return start
+}
+
+// reset is called while the limit is not reached.
+func (d *drainStart) reset() {
+	if d.bytes.Load() != 0 {
+		d.bytes.Store(0)
+	}
+}
+
+// draining has the starts of draining for each limit of a shard.
+type draining struct {
+	databases [keyspace.Databases]drainStart
+	disk      drainStart
+}
+
+// DatabaseRefuses reports whether the limit of a database refuses a command that may add data to it.
+func (sh *Shard) DatabaseRefuses(db int, row *command.Command) bool {
+	if !sh.IsDatabaseFull(db) {
+		sh.draining.databases[db].reset()
+		return false
+	}
+	return !row.Has(command.Drains) || !sh.mayDrainDatabase(db)
+}
+
+func (sh *Shard) mayDrainDatabase(db int) bool {
+	size := sh.Engine.Keys().WatchedBytes(db)
+	return size <= 2*sh.draining.databases[db].at(size)
+}
+
+// diskRefuses reports whether maxdisk refuses a command that may add data.
+func (sh *Shard) diskRefuses(row *command.Command) bool {
+	if !sh.outOfDisk() {
+		sh.draining.disk.reset()
+		return false
+	}
+	return !row.Has(command.Drains) || !sh.mayDrainDisk()
+}
+
+func (sh *Shard) mayDrainDisk() bool {
+	d := &sh.Node.Disk
+	size, bound := d.charged.Load(), d.bound.Load()
+	return size <= max(sh.draining.disk.at(size), bound)+bound/diskDrainDivisor
+}
+
+// DrainOption returns command.MayDrain if the limits in o, the result of ScriptOptionsIn, still admit draining.
+func (sh *Shard) DrainOption(db int, o command.ScriptOptions) command.ScriptOptions {
+	if o&command.NoRoom == 0 {
+		sh.draining.databases[db].reset()
+		sh.draining.disk.reset()
+		return 0
+	}
+	if o&(command.NoDisk|command.NoDatabaseRoom) == 0 || sh.Node.featureLevel() < command.DrainLevel ||
+		o&command.NoDisk != 0 && !sh.mayDrainDisk() || sh.IsDatabaseFull(db) && !sh.mayDrainDatabase(db) {
+		return 0
+	}
+	return command.MayDrain
+}

@@ -53,6 +53,15 @@ func (d *Document) validateDatabases(f *problems) {
 		f.check(i == 0 || d.Databases[i-1].DB < c.DB, "database %d is out of order", c.DB)
 		f.check(c.MaxBytes >= 0 && len(c.Policy) <= maxPolicyLength && !c.isDefault(), "database %d has an invalid limit or policy", c.DB)
 	}
+	d.validateDatabaseRevisions(f)
+}
+
+// CheckDatabaseSupport returns a refusal if a node's release has no settings per database.
+func (d *Document) CheckDatabaseSupport() error {
+	if old := find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < databaseConfigLevel }); old != nil {
+		return refuse("limits and policies per database need version 0.5.0 or later on all nodes: upgrade node %s first", old.Client)
+	}
+	return nil
 }
 
 // WithDatabases returns d with exactly the given settings of databases.
@@ -60,8 +69,8 @@ func (d Document) WithDatabases(list []DatabaseConfig) (Document, error) {
 	if slices.Equal(d.Databases, list) {
 		return d, nil
 	}
-	if old := find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < databaseConfigLevel }); old != nil {
-		return d, refuse("node %s does not support limits and policies per database: upgrade it first", old.Client)
+	if err := d.CheckDatabaseSupport(); err != nil {
+		return d, err
 	}
 	next := d
 	next.Databases = append([]DatabaseConfig(nil), list...)
@@ -87,18 +96,21 @@ func (o ConfigureDatabase) Apply(d Document) (Document, error) {
 	if d.isStandby() {
 		return d, refuse("a standby cluster follows the limits and policies of its source: change them there")
 	}
-	c, _ := FindDatabase(d.Databases, o.DB)
+	c := d.databaseSetting(o.DB)
 	if o.MaxBytes != nil {
 		c.MaxBytes = *o.MaxBytes
 	}
 	if o.Policy != nil {
 		c.Policy = *o.Policy
 	}
-	return d.WithDatabases(ReplaceDatabase(d.Databases, c))
+	if c != d.databaseSetting(o.DB) {
+		c.Revision++
+	}
+	return d.withDatabaseSetting(c)
 }
 
-// SeedDatabases applies the settings in a starting node's configuration to the databases that have none. If the cluster
-// consists of this node alone, they also replace existing settings. A standby ignores them.
+// SeedDatabases applies the settings in a starting node's configuration to the databases that have none. It has no
+// effect on a standby, or once the cluster supports OfferDirectives.
 type SeedDatabases struct {
 	Node      NodeID           `json:"node"`
 	Databases []DatabaseConfig `json:"databases"`
@@ -106,9 +118,9 @@ type SeedDatabases struct {
 
 // Result returns the settings that d has after the operation.
 func (o SeedDatabases) Result(d *Document) []DatabaseConfig {
-	list, alone := d.Databases, len(d.Nodes) == 1 && d.Nodes[0].ID == o.Node
+	list := d.Databases
 	for _, c := range o.Databases {
-		if _, found := FindDatabase(d.Databases, c.DB); !d.isStandby() && (alone || !found) {
+		if _, found := FindDatabase(d.Databases, c.DB); !found && !d.isStandby() && !d.ShardsLogDatabases() {
 			list = ReplaceDatabase(list, c)
 		}
 	}

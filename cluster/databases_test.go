@@ -36,7 +36,7 @@ func TestDatabaseOps(t *testing.T) {
 		"unknown database":   {d: alone, op: ConfigureDatabase{DB: 128, MaxBytes: &size}, refused: true},
 		"during an upgrade":  {d: mixed, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, refused: true},
 		"on a standby":       {d: standby, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, refused: true},
-		"seed a single node": {d: alone, op: seed, want: []DatabaseConfig{{0, 6, ""}, {1, 5, ""}}},
+		"seed a single node": {d: alone, op: seed, want: []DatabaseConfig{{0, 6, ""}, cache}},
 		"seed a cluster":     {d: several, op: seed, want: []DatabaseConfig{{0, 6, ""}, cache}},
 		"seed a standby":     {d: standby, op: seed, want: []DatabaseConfig{cache}},
 		"follow":             {d: standby, op: FollowDatabases{}},

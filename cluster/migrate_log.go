@@ -48,7 +48,8 @@ type GroupLog struct {
 	Brake func(commands [][][]byte) error
 }
 
-// Propose implements ShardLog. The commands may come from another node, so it rejects all but migration commands.
+// Propose implements ShardLog. The commands may come from another node, so it rejects all but those of migrations and
+// the settings of databases.
 func (g GroupLog) Propose(ctx context.Context, commands [][][]byte) ([]LogReply, error) {
 	replies := &logReplies{list: make([]LogReply, len(commands))}
 	batch := &engine.Batch{Replies: replies}

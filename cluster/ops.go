@@ -68,6 +68,8 @@ var ops = map[string]func() Op{
 	"seed-users":             func() Op { return &SeedUsers{} },
 	"configure-database":     func() Op { return &ConfigureDatabase{} },
 	"seed-databases":         func() Op { return &SeedDatabases{} },
+	"offer-directives":       func() Op { return &OfferDirectives{} },
+	"adopt-databases":        func() Op { return &AdoptDatabases{} },
 	"follow-databases":       func() Op { return &FollowDatabases{} },
 	"promote":                func() Op { return &Promote{} },
 	"follow-shards":          func() Op { return &FollowShards{} },

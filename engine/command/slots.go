@@ -199,12 +199,12 @@ func SlotStepOf(args [][]byte, step string) (migration uint64, ok bool) {
 	return migration, err == nil
 }
 
-// MigrationRow returns the descriptor for args if it is a LARDER.SLOTS or LARDER.IMPORT with a valid arity, and
-// otherwise an error.
+// MigrationRow returns the descriptor for args if it is a LARDER.SLOTS, LARDER.IMPORT or LARDER.SETDATABASES with a
+// valid arity, and otherwise an error.
 func MigrationRow(args [][]byte) (*Command, error) {
 	if len(args) > 0 {
 		cmd := Lookup(args[0])
-		if cmd != nil && (cmd.Name == internalPrefix+"SLOTS" || cmd.Name == internalPrefix+"IMPORT") && cmd.ArityOK(len(args)) {
+		if cmd != nil && (cmd.Name == internalPrefix+"SLOTS" || cmd.Name == internalPrefix+"IMPORT" || cmd.Name == setDatabases) && cmd.ArityOK(len(args)) {
 			return cmd, nil
 		}
 	}

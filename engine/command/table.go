@@ -23,6 +23,7 @@ func commandFamilies() [][]Command {
 		databaseCommands,
 		expireCommands,
 		evictCommands,
+		databaseSettingsCommands,
 		metaCommands,
 		importCommands,
 		slotCommands,

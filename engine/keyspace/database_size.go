@@ -18,6 +18,9 @@ type DatabaseSize struct {
 	Timed    int64 // keys with a TTL
 	// Owned is the fraction of the keys that are visible to clients. It is below 1 during a slot migration.
 	Owned float64
+	// Migrating is set if Bytes may include data of slots that are being imported, or have been given up.
+	Migrating bool
+	Slots     int // see SlotTable.Served
 }
 
 // watchedSizes has the sizes of some databases, as of the last release of the exclusive lock.
@@ -46,10 +49,12 @@ func (ks *Keyspace) DatabaseSizes() []DatabaseSize {
 
 func (ks *Keyspace) databaseSizeLocked(db int) DatabaseSize {
 	sp := ks.mu.dbs[db]
-	s := DatabaseSize{Keys: sp.Len(), Timed: sp.Timed(), Owned: 1}
+	s := DatabaseSize{Keys: sp.Len(), Timed: sp.Timed(), Owned: 1, Slots: ks.Slots().Served()}
 	if s.Bytes, s.Accuracy = sp.Size(); s.Keys > 0 {
 		s.Owned = float64(ks.visibleLen(sp)) / float64(s.Keys)
 	}
+	notes := ks.mu.dbs[notesDB(db)]
+	s.Migrating = s.Owned < 1 || ks.Slots().Any(Importing) || ks.visibleLen(notes) < notes.Len()
 	return s
 }
 

@@ -47,6 +47,7 @@
 //	scripts.go     scripts that the log refers to by hash
 //	indexes.go     definitions of search indexes, and notifications for their contents
 //	feeds*.go      change feeds
+//	database_*.go  sizes, limits and eviction policies of databases
 //	read_key.go    reads of single keys for search indexes
 //	observe.go     change notifications for WATCH and other observers
 //	hub.go         subscriptions and keyspace events
@@ -189,6 +190,8 @@ type Keyspace struct {
 	scripts   atomic.Pointer[keptScripts] // likewise
 	feeds     atomic.Pointer[FeedSet]     // likewise
 
+	settings atomic.Pointer[DatabaseSettings] // written under the exclusive lock; nil if none have been logged
+
 	admission          admission
 	eviction           lock.Mutex[evictionLock] // held while victims are chosen under the shared lock
 	usage              usageTracker
@@ -249,6 +252,7 @@ func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
 	ks.mu.droppedSpaces, ks.mu.toDrop, ks.mu.toFree, ks.mu.placements = nil, nil, nil, nil
 	ks.mu.dead, ks.mu.indexes = map[collectionID]struct{}{}, nil
 	ks.feeds.Store(nil)
+	ks.settings.Store(nil)
 	ks.mu.migrations, ks.mu.lastForgotten, ks.mu.emptyingCursor = nil, 0, emptyingCursor{}
 	if ok {
 		if err := ks.decodeState(m.State); err != nil {
@@ -421,6 +425,7 @@ var ErrViewed = errors.New("a long-running read is in progress")
 //	placements  see placement.go (from version 10)
 //	indexes     see indexes.go (from version 11)
 //	feeds       see feeds_state.go (from version 12)
+//	settings    see database_settings.go (from version 13)
 //
 // A checkpoint uses the lowest version that can represent the state, so that older releases can open it where possible.
 // Versions 1 and 2 are only read. The others are written in these cases:
@@ -435,8 +440,10 @@ var ErrViewed = errors.New("a long-running read is in progress")
 //	10  large collections are displaced
 //	11  search indexes are defined
 //	12  change feeds are defined
+//	13  settings of databases have been logged
 const (
-	stateVersion            = 12
+	stateVersion            = 13
+	stateWithoutSettings    = 12
 	stateWithoutFeeds       = 11
 	stateWithoutIndexes     = 10
 	stateWithoutPlacements  = 9
@@ -466,6 +473,7 @@ type checkpointState struct {
 	placements     placements
 	indexes        []IndexDefinition
 	feeds          *FeedSet
+	settings       DatabaseSettings
 
 	slots         *SlotTable
 	migrations    []migration
@@ -482,7 +490,7 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 	t.slots, t.migrations, t.lastForgotten = ks.Slots(), cloneMigrations(ks.mu.migrations), ks.mu.lastForgotten
 	t.usedDBs, t.libraries, t.scripts = FirstDatabases, ks.Libraries(), ks.scripts.Load().list()
 	t.hasStreams, t.maxKind, t.lastToken, t.placements = ks.mu.hasStreams, ks.mu.maxKind, ks.mu.lastToken, ks.mu.placements
-	t.indexes, t.feeds = ks.mu.indexes, ks.Feeds()
+	t.indexes, t.feeds, t.settings = ks.mu.indexes, ks.Feeds(), ks.DatabaseSettings()
 	for db, sp := range t.dbs {
 		t.keysWithTTL[db], t.keysWithFieldTTLs[db] = sp.Timed(), sp.TimedFields()
 		t.totalWithFieldTTLs += t.keysWithFieldTTLs[db]
@@ -501,8 +509,10 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byte {
 	b := []byte{stateWithFirstDatabases}
 	switch {
-	case t.feeds != nil:
+	case len(t.settings.List) > 0:
 		b[0] = stateVersion
+	case t.feeds != nil:
+		b[0] = stateWithoutSettings
 	case len(t.indexes) > 0:
 		b[0] = stateWithoutFeeds
 	case len(t.placements) > 0:
@@ -566,6 +576,9 @@ func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byt
 	}
 	if b[0] > stateWithoutFeeds {
 		b = t.feeds.append(b)
+	}
+	if b[0] > stateWithoutSettings {
+		b = append(b, t.settings.Encode()...)
 	}
 	return b
 }
@@ -720,6 +733,9 @@ func (ks *Keyspace) decodeSections(r *stateReader, version byte) (err error) {
 	}
 	if version > stateWithoutFeeds && err == nil {
 		err = ks.decodeFeeds(r)
+	}
+	if version > stateWithoutSettings && err == nil {
+		err = ks.decodeDatabaseSettings(r)
 	}
 	return err
 }

@@ -1,19 +1,16 @@
 package node
 
 import (
-	"context"
-	"errors"
-	"fmt"
 	"slices"
-	"time"
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
 )
 
-// The size limits and eviction policies of databases are part of the cluster metadata. A node's db-config directives
-// are offered to the cluster at startup, and apply locally until then, so that no key is evicted against them.
+// The cluster metadata orders the changes to the size limits and eviction policies of databases, and each shard logs a
+// copy before a change is acknowledged (database_sync.go). A node acts on the newest revisions among its copy of the
+// metadata and its shards. So the settings by which a leader evicts are never older than its data.
 
 // databasePolicy is the effective configuration of a database.
 type databasePolicy struct {
@@ -52,93 +49,75 @@ func (n *Node) neverEvicts(v *config.Values) bool {
 	return v.MaxMemoryPolicy == config.NoEviction && (p == nil || !slices.ContainsFunc(p.databases, hasOwnEvictingPolicy))
 }
 
-// Databases returns the databases that have a limit or a policy, as far as this node knows. The result is read-only.
-func (n *Node) Databases() []cluster.DatabaseConfig {
-	if n.Member == nil {
-		return nil
+// databaseSettings returns the newest settings that the metadata d or a local shard has.
+func (n *Node) databaseSettings(d *cluster.Document) (list []keyspace.DatabaseSetting) {
+	for _, sh := range n.Local() {
+		list = keyspace.MergeSettings(list, sh.Engine.Keys().DatabaseSettings().List)
 	}
-	v := n.Member.View()
-	switch {
-	case v == nil:
-		return nil
-	case n.databasesSeeded.Load():
-		return v.Document.Databases
-	}
-	return n.seedDatabasesOp().Result(v.Document)
+	return keyspace.MergeSettings(list, d.DatabaseSettings())
 }
 
-func (n *Node) seedDatabasesOp() cluster.SeedDatabases {
-	o := cluster.SeedDatabases{Node: cluster.NodeID(n.Member.ID.Node)}
-	for _, d := range n.config.Load().DatabaseConfigs {
-		o.Databases = append(o.Databases, cluster.DatabaseConfig(d))
+// document returns this node's copy of the cluster metadata, or nil.
+func (n *Node) document() *cluster.Document {
+	if n.Member != nil {
+		if v := n.Member.View(); v != nil {
+			return v.Document
+		}
 	}
-	return o
+	return nil
+}
+
+// Databases returns the databases that have a limit or a policy, as far as this node knows.
+func (n *Node) Databases() (list []cluster.DatabaseConfig) {
+	if d := n.document(); d != nil {
+		for _, s := range n.databaseSettings(d) {
+			if s.MaxBytes > 0 || s.Policy != "" {
+				list = append(list, cluster.ConfigOf(s))
+			}
+		}
+	}
+	return list
+}
+
+// databasesInForce returns the settings that this node enforces. While a directive is waiting to replace a database's
+// settings, no key is evicted that either would keep. current is false if the settings may be outdated.
+func (n *Node) databasesInForce() (list []cluster.DatabaseConfig, current bool) {
+	d := n.document()
+	if d == nil {
+		return nil, false
+	}
+	current, list = d.ShardsLogDatabases() || n.databaseSync.isConfirmed(d, n.uptime()), n.Databases()
+	for _, next := range n.pendingDirectives(d) {
+		c, _ := cluster.FindDatabase(list, next.DB)
+		if c.MaxBytes = max(c.MaxBytes, next.MaxBytes) * min(c.MaxBytes, next.MaxBytes, 1); next.Policy != c.Policy && !evictsAllKeys(next.Policy) {
+			c.Policy = config.NoEviction.String()
+		}
+		list = cluster.ReplaceDatabase(list, c)
+	}
+	return list, current
+}
+
+// evictsAllKeys reports whether the named policy may evict any key.
+func evictsAllKeys(name string) bool {
+	policy, known := config.ParsePolicy(name)
+	rule, evicts := evictionRules[policy]
+	return known && evicts && !rule.Timed
+}
+
+// hasOutdatedDatabases reports whether the settings of databases have changed since p was made.
+func (n *Node) hasOutdatedDatabases(p *evictionPolicy) bool {
+	list, current := n.databasesInForce()
+	return current == p.inDoubt || !slices.Equal(p.databases, list)
 }
 
 // isOutdated reports whether p must no longer be used to evict keys.
 func (n *Node) isOutdated(p *evictionPolicy) bool {
-	return n.policy.Load() != p || !slices.Equal(p.databases, n.Databases())
+	return n.policy.Load() != p || n.hasOutdatedDatabases(p)
 }
 
-// refreshDatabasePolicies applies changes in the cluster metadata to the node's eviction policy.
+// refreshDatabasePolicies applies changed settings of databases to the node's eviction policy.
 func (n *Node) refreshDatabasePolicies() {
-	if !slices.Equal(n.policy.Load().databases, n.Databases()) {
+	if n.hasOutdatedDatabases(n.policy.Load()) {
 		n.config.Alone(func(func([]config.Pair, bool) error) { n.SetEviction(n.config.Load()) })
 	}
-}
-
-const (
-	seedDatabasesInterval    = time.Second
-	configureDatabaseTimeout = 10 * time.Second
-)
-
-// seedDatabases offers the db-config directives to the cluster until it has accepted them, or ctx ends.
-func (n *Node) seedDatabases(ctx context.Context) {
-	for warned := false; n.offerDatabases(ctx, &warned) != nil; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(seedDatabasesInterval):
-		}
-	}
-}
-
-// offerDatabases is one attempt of seedDatabases. It logs a refusal unless warned is set.
-func (n *Node) offerDatabases(ctx context.Context, warned *bool) error {
-	if o := n.seedDatabasesOp(); len(o.Databases) > 0 && !n.databasesSeeded.Load() {
-		ctx, cancel := context.WithTimeout(ctx, configureDatabaseTimeout)
-		defer cancel()
-		if _, err := n.Member.Meta.Load().Do(ctx, o); err != nil {
-			if errors.Is(err, cluster.ErrRefused) && !*warned {
-				*warned = true
-				n.log.Warn("db-config applies only to this node for now", "reason", err)
-			}
-			return err
-		}
-	}
-	n.databasesSeeded.Store(true)
-	return nil
-}
-
-// ConfigureDatabase changes the settings of a database for the whole cluster. When it returns, they apply on this node.
-func (n *Node) ConfigureDatabase(ctx context.Context, db int, s config.DatabaseSettings) error {
-	ctx, cancel := context.WithTimeout(ctx, configureDatabaseTimeout)
-	defer cancel()
-	err := n.offerDatabases(ctx, new(bool)) // or the directives would later undo the change
-	if err == nil {
-		_, err = n.Member.Meta.Load().Do(ctx, cluster.ConfigureDatabase{DB: db, MaxBytes: s.MaxBytes, Policy: s.Policy})
-	}
-	switch {
-	case errors.Is(err, cluster.ErrRefused):
-		return err
-	case err != nil:
-		return fmt.Errorf("the change may not have been applied, so repeat it when a majority of the nodes is reachable: %w", err)
-	}
-	done := make(chan struct{})
-	select {
-	case n.databaseChanges <- done:
-		<-done
-	case <-ctx.Done():
-	}
-	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -94,6 +93,7 @@ func (n *Node) limitDatabases(ctx context.Context) {
 				interval = limitPollInterval
 			}
 			sh.surveyDatabases(p, done != nil)
+			sh.logNewDatabaseSettings(p)
 		})
 		if done != nil {
 			close(done)
@@ -102,15 +102,21 @@ func (n *Node) limitDatabases(ctx context.Context) {
 	}
 }
 
-// slotShare returns the fraction of all slots that the shard owns.
+// slotShare returns the fraction of all slots that the shard serves.
 func (sh *Shard) slotShare() float64 {
-	if v := sh.Node.Member.View(); v != nil && len(v.Document.Shards) > 1 {
-		if s := v.Document.Shard(sh.ID); s != nil {
-			return float64(cluster.CountSlots(s.Slots)) / cluster.Slots
-		}
-		return 0
+	return float64(sh.Engine.Keys().Slots().Served()) / keyspace.SlotCount
+}
+
+// shardLimit returns the limit for the size s of a database whose limit in all shards is maxBytes.
+//
+// During a migration, s includes keys of other shards, whose size is not known. The shard then allows for the most that
+// they can take, which is the whole limit.
+func shardLimit(maxBytes int64, s keyspace.DatabaseSize) int64 {
+	maxBytes = min(maxBytes, math.MaxInt64/4)
+	if s.Migrating {
+		return keyspace.ShareOfLimit(maxBytes, s.Slots) + maxBytes
 	}
-	return 1
+	return keyspace.ShareOfLimit(maxBytes, s.Slots)
 }
 
 // updateDatabaseLimits publishes the shard's limits and the write pressure, and starts eviction if it is needed.
@@ -133,11 +139,7 @@ func (sh *Shard) updateDatabaseLimits(p *evictionPolicy) {
 	pressure, canEvict := 0.0, sh.canEvictForLimits()
 	for _, db := range limited {
 		d, size := p.database(db), keys.DatabaseSize(db)
-		// Keys that are being migrated in or out take space, but do not count against the limit.
-		limit := int64(min(float64(d.maxBytes)*sh.slotShare()/size.Owned, math.MaxInt64/2))
-		if size.Owned == 0 {
-			limit = 0
-		}
+		limit := shardLimit(d.maxBytes, size)
 		l.limits[db].Store(limit)
 		bytes := keys.WatchedBytes(db)
 		switch excess := float64(bytes) > evictionStart*float64(limit) && limit > 0; {
@@ -178,9 +180,10 @@ func (sh *Shard) evictToLimits(ctx context.Context, p *evictionPolicy, databases
 	for more := true; more && ctx.Err() == nil && sh.canEvictForLimits(); {
 		more = false
 		for _, db := range databases {
-			d, limit := p.database(db), l.limits[db].Load()
-			want := keys.WatchedBytes(db) - int64(evictionEnd*float64(limit))
-			if !d.evicts || limit == 0 || float64(want) < (evictionStart-evictionEnd)/2*float64(limit) {
+			d, size := p.database(db), keys.DatabaseSize(db) // the size and the slots are of the same log index
+			limit := shardLimit(d.maxBytes, size)
+			want := size.Bytes - int64(evictionEnd*float64(limit))
+			if !d.evicts || limit == 0 || size.Accuracy != front.Counted || float64(want) < (evictionStart-evictionEnd)/2*float64(limit) {
 				continue
 			}
 			choice, err := l.choosers.of(sh, db).chooseAnywhere(d.rule, want)
@@ -192,7 +195,7 @@ func (sh *Shard) evictToLimits(ctx context.Context, p *evictionPolicy, databases
 				continue
 			}
 			_ = keys.FetchHeads(choice.Keys) // so that Apply need not wait for them; it reports the errors
-			if sh.Node.isOutdated(p) || sh.proposeEviction(ctx, d.rule.Timed, choice.Keys) != nil {
+			if sh.proposeEviction(ctx, p, d.rule.Timed, choice.Keys) != nil {
 				return
 			}
 			more = true

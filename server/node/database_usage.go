@@ -59,11 +59,7 @@ func (n *Node) DatabaseUsage() (usage [keyspace.Databases]DatabaseUsage) {
 			u.Full = u.Full || sh.IsDatabaseFull(db)
 		}
 		for _, c := range p.databases {
-			if share := sh.slotShare(); share == 1 {
-				usage[c.DB].Limit += c.MaxBytes
-			} else {
-				usage[c.DB].Limit += int64(float64(c.MaxBytes) * share)
-			}
+			usage[c.DB].Limit += keyspace.ShareOfLimit(c.MaxBytes, sh.Engine.Keys().Slots().Served())
 		}
 	})
 	return usage

@@ -155,7 +155,7 @@ func (sh *Shard) evictFromDisk(ctx context.Context, p *evictionPolicy) (more boo
 		return false
 	}
 	_ = sh.Engine.Keys().FetchHeads(choice.Keys) // so that Apply need not wait for them; it reports the errors
-	if n.isOutdated(p) || sh.proposeEviction(ctx, timed, choice.Keys) != nil {
+	if sh.proposeEviction(ctx, p, timed, choice.Keys) != nil {
 		return false
 	}
 	e.debt -= float64(choice.Bytes) * e.estimate.diskPerByte()

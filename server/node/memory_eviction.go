@@ -30,6 +30,7 @@ type evictionPolicy struct {
 	evicts          bool // the policy of the node or of some database is not noeviction, and import-mode is off
 	evictsByDefault bool // maxmemory-policy is not noeviction
 	databases       []cluster.DatabaseConfig
+	inDoubt         bool // databases may be outdated, so nothing is evicted
 	rule            keyspace.EvictionRule
 	lfu             front.LFU // parameters of the access counters, for the LFU policies
 	budget          int64     // bytes for all fronts; 0 for no limit
@@ -78,7 +79,10 @@ var evictionRules = map[config.Policy]keyspace.EvictionRule{
 func (n *Node) SetEviction(v *config.Values) {
 	rule, evicts := evictionRules[v.MaxMemoryPolicy]
 	rule.Samples = v.MaxMemorySamples
-	p := &evictionPolicy{allInMemory: !v.Overflow, evictsByDefault: evicts, databases: n.Databases(), rule: rule, lfu: front.LFU{LogFactor: uint32(v.LFULogFactor), DecayMinutes: uint32(v.LFUDecayTime)}}
+	p := &evictionPolicy{allInMemory: !v.Overflow, evictsByDefault: evicts, rule: rule, lfu: front.LFU{LogFactor: uint32(v.LFULogFactor), DecayMinutes: uint32(v.LFUDecayTime)}}
+	var current bool
+	p.databases, current = n.databasesInForce()
+	p.inDoubt = !current
 	p.evicts = (evicts || slices.ContainsFunc(p.databases, hasOwnEvictingPolicy)) && !v.ImportMode
 	if p.tinyLimit, p.tiny = tinyDataLimit(v.MaxMemory.Bytes); p.tiny {
 		p.allInMemory = true
@@ -123,7 +127,8 @@ func (sh *Shard) BeyondLow() bool {
 
 // mayEvict reports whether the policy allows eviction and no import into the shard is in progress.
 func (sh *Shard) mayEvict() bool {
-	return sh.Node.policy.Load().evicts && !sh.Engine.Keys().Importing()
+	p := sh.Node.policy.Load()
+	return p.evicts && !p.inDoubt && !sh.Engine.Keys().Importing()
 }
 
 // outOfMemory reports whether writes that need memory must be refused, because the shard is over its limit and nothing
@@ -201,7 +206,7 @@ func (sh *Shard) evictToLowWatermark(ctx context.Context, p *evictionPolicy) err
 			break
 		}
 		sh.nothingToEvict.Store(choice.Exhausted)
-		if len(choice.Keys) == 0 || sh.proposeEviction(ctx, timed, choice.Keys) != nil {
+		if len(choice.Keys) == 0 || sh.proposeEviction(ctx, p, timed, choice.Keys) != nil {
 			break
 		}
 		if !sh.overMemoryLimit() {
@@ -211,15 +216,26 @@ func (sh *Shard) evictToLowWatermark(ctx context.Context, p *evictionPolicy) err
 	return nil
 }
 
-// proposeEviction deletes keys through the log and waits until the entry is applied. timed is true for the volatile
-// policies, which evict only keys that have a TTL.
-func (sh *Shard) proposeEviction(ctx context.Context, timed bool, keys []keyspace.Key) (err error) {
+// errPolicyChanged reports that keys were not evicted, because the policy under which they were chosen has changed.
+var errPolicyChanged = errors.New("the eviction policy has changed")
+
+// proposeEviction deletes keys that were chosen under p through the log, and waits until the entry is applied. timed is
+// true for the volatile policies, which evict only keys that have a TTL.
+func (sh *Shard) proposeEviction(ctx context.Context, p *evictionPolicy, timed bool, keys []keyspace.Key) (err error) {
+	settings := sh.Engine.Keys().DatabaseSettings() // before the check, so that Apply detects any later change
+	if sh.Node.isOutdated(p) {
+		return errPolicyChanged
+	}
+	start := command.EvictArgs(timed)
+	if sh.Node.document().ShardsLogDatabases() {
+		start = command.FencedEvictArgs(timed, settings)
+	}
 	removed := removedKeyCounter{byDatabase: &sh.Node.EvictedIn}
 	b := &engine.Batch{Replies: &removed}
 	args := map[int][][]byte{}
 	for _, k := range keys {
 		if args[k.DB] == nil {
-			args[k.DB] = command.EvictArgs(timed)
+			args[k.DB] = slices.Clone(start)
 		}
 		args[k.DB] = append(args[k.DB], k.Key)
 	}

@@ -111,7 +111,7 @@ type Node struct {
 	Expired          atomic.Int64 // number of keys deleted by active expiry
 
 	ExpiredIn, EvictedIn RemovedKeys
-	databasesSeeded      atomic.Bool        // the cluster has accepted the db-config directives
+	databaseSync         databaseSync
 	databaseChanges      chan chan struct{} // asks limitDatabases to apply new settings, and to close the channel then
 
 	Evicted    atomic.Int64 // number of keys evicted
@@ -179,7 +179,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	if err := n.openMember(ctx); err != nil {
 		return nil, err
 	}
-	n.refreshDatabasePolicies()
+	n.syncDatabasesAtStartup(ctx)
 	n.warnOfLostWrites()
 	if err := n.AOF.ClearForgotten(); err != nil { // each replica has recorded the possible loss by now
 		return nil, err
@@ -198,7 +198,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	n.background.Go(func() { n.evictForMemory(background) })
 	n.background.Go(func() { n.watchDisk(background) })
 	n.background.Go(func() { n.evictForDisk(background) })
-	n.background.Go(func() { n.seedDatabases(background) })
+	n.background.Go(func() { n.syncDatabases(background) })
 	n.background.Go(func() { n.limitDatabases(background) })
 	n.background.Go(func() { n.makeRoom(background) })
 	n.background.Go(func() { n.admitWrites(background) })

@@ -384,6 +384,7 @@ const (
 	jobFilter
 	jobLimitDatabases
 	jobMeasureDatabases
+	jobLogDatabases
 	jobKinds
 )
 

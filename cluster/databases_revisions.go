@@ -1,0 +1,167 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/larder-db/larder/engine/keyspace"
+)
+
+// The metadata orders the changes to the settings of databases, and every shard logs a copy (keyspace.DatabaseSettings).
+// Revisions decide which is newer: a node's copy of the metadata may lag, and a restored or recovered cluster may have
+// shards that are ahead of its metadata.
+
+// databaseRevisionsLevel is the feature level from which settings have revisions, and shards log them.
+const databaseRevisionsLevel = 6
+
+// DatabaseRevision describes the history of a database's settings. It remains after they return to the defaults.
+type DatabaseRevision struct {
+	DB        int    `json:"db"`
+	Revision  uint64 `json:"revision,omitempty"`  // 0 for settings from before feature level 6
+	Directive string `json:"directive,omitempty"` // the last db-config directive; see OfferDirectives
+}
+
+// ShardsLogDatabases reports whether all nodes, including gone ones, support revisions. From then on, a change of
+// settings is complete only when all shards have logged it.
+func (d *Document) ShardsLogDatabases() bool {
+	return find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < databaseRevisionsLevel }) == nil
+}
+
+// DatabaseSettings returns the settings of all databases that have ever had any, sorted by database.
+func (d *Document) DatabaseSettings() []keyspace.DatabaseSetting {
+	var revised, all []keyspace.DatabaseSetting
+	for _, r := range d.DatabaseRevisions {
+		revised = append(revised, d.databaseSetting(r.DB))
+	}
+	for _, c := range d.Databases {
+		all = append(all, d.databaseSetting(c.DB))
+	}
+	return keyspace.MergeSettings(revised, all)
+}
+
+func (d *Document) databaseSetting(db int) keyspace.DatabaseSetting {
+	c, _ := FindDatabase(d.Databases, db)
+	s := keyspace.DatabaseSetting{DB: db, MaxBytes: c.MaxBytes, Policy: c.Policy}
+	if r := find(d.DatabaseRevisions, func(r *DatabaseRevision) bool { return r.DB == db }); r != nil {
+		s.Revision, s.Directive = r.Revision, r.Directive
+	}
+	return s
+}
+
+// ConfigOf returns the limit and the policy in s.
+func ConfigOf(s keyspace.DatabaseSetting) DatabaseConfig {
+	return DatabaseConfig{DB: s.DB, MaxBytes: s.MaxBytes, Policy: s.Policy}
+}
+
+// withDatabaseSetting returns d with s as the settings of its database.
+func (d Document) withDatabaseSetting(s keyspace.DatabaseSetting) (Document, error) {
+	next, err := d.WithDatabases(ReplaceDatabase(d.Databases, ConfigOf(s)))
+	if err != nil || !d.ShardsLogDatabases() || s == d.databaseSetting(s.DB) {
+		return next, err
+	}
+	list := slices.DeleteFunc(slices.Clone(d.DatabaseRevisions), func(r DatabaseRevision) bool { return r.DB == s.DB })
+	next.DatabaseRevisions = append(list, DatabaseRevision{s.DB, s.Revision, s.Directive})
+	slices.SortFunc(next.DatabaseRevisions, func(a, b DatabaseRevision) int { return cmp.Compare(a.DB, b.DB) })
+	return next, nil
+}
+
+// validateDatabaseRevisions checks the order and the values of the revisions.
+func (d *Document) validateDatabaseRevisions(f *problems) {
+	for i, r := range d.DatabaseRevisions {
+		f.check(r.DB >= 0 && r.DB < keyspace.Databases && (i == 0 || d.DatabaseRevisions[i-1].DB < r.DB) && len(r.Directive) <= keyspace.MaxSettingText,
+			"database %d has an invalid revision", r.DB)
+	}
+	f.check(len(d.DirectiveDigests) <= MaxNodes, "%d nodes have db-config directives", len(d.DirectiveDigests))
+}
+
+// AdoptDatabases updates the metadata with settings that a shard has logged, where those are newer. If the revisions are
+// equal, the shard's settings are the ones that belong to the data. A standby ignores the operation.
+type AdoptDatabases struct {
+	Settings []keyspace.DatabaseSetting `json:"settings"`
+}
+
+// Apply implements Op.
+func (o AdoptDatabases) Apply(d Document) (_ Document, err error) {
+	if d.isStandby() || !d.ShardsLogDatabases() {
+		return d, nil
+	}
+	for _, s := range o.Settings {
+		switch own := d.databaseSetting(s.DB); {
+		case s.Revision == own.Revision && ConfigOf(s) != ConfigOf(own):
+			s.Revision++ // so that all shards agree again
+		case s.Revision <= own.Revision:
+			continue
+		}
+		if d, err = d.withDatabaseSetting(s); err != nil {
+			return d, err
+		}
+	}
+	return d, nil
+}
+
+// OfferDirectives submits a node's db-config directives. A directive replaces the settings of its database only if it is
+// new or has changed: the node's directives differ from those that it offered last, and this one differs from the last
+// one that any node offered for the database. A standby only records the directives.
+type OfferDirectives struct {
+	Node       NodeID           `json:"node"`
+	Directives []DatabaseConfig `json:"directives"`
+	// Seeded is set if SeedDatabases has applied the directives already, so that they are only recorded.
+	Seeded bool `json:"seeded,omitempty"`
+}
+
+// digest identifies the set of directives.
+func (o OfferDirectives) digest() string {
+	sorted := slices.SortedFunc(slices.Values(o.Directives), func(a, b DatabaseConfig) int { return cmp.Compare(a.DB, b.DB) })
+	var text []byte
+	for _, c := range sorted {
+		text = fmt.Appendf(text, "%d %s\n", c.DB, c.directive())
+	}
+	return fmt.Sprintf("%016x", xxh3.Hash(text))
+}
+
+// directive returns the form in which DatabaseRevision records a directive.
+func (c DatabaseConfig) directive() string { return fmt.Sprintf("%d %s", c.MaxBytes, c.Policy) }
+
+// IsNew reports whether the operation would change d.
+func (o OfferDirectives) IsNew(d *Document) bool {
+	last, known := d.DirectiveDigests[o.Node]
+	return d.ShardsLogDatabases() && (known || len(o.Directives)+len(d.Databases) > 0) && last != o.digest()
+}
+
+// Apply implements Op.
+func (o OfferDirectives) Apply(d Document) (_ Document, err error) {
+	if !o.IsNew(&d) {
+		return d, nil
+	}
+	_, known := d.DirectiveDigests[o.Node]
+	for _, r := range d.DatabaseRevisions {
+		if _, kept := FindDatabase(o.Directives, r.DB); known && !kept { // it is new if it returns
+			s := d.databaseSetting(r.DB)
+			s.Directive = ""
+			if d, err = d.withDatabaseSetting(s); err != nil {
+				return d, err
+			}
+		}
+	}
+	for _, c := range o.Directives {
+		s := d.databaseSetting(c.DB)
+		// Earlier releases kept no record, so DB.CONFIG may have replaced this very directive.
+		inherited := !known && s.Revision == 0 && !ConfigOf(s).isDefault()
+		if s.Directive != c.directive() && !inherited && !o.Seeded && !d.isStandby() {
+			s.Revision, s.MaxBytes, s.Policy = s.Revision+1, c.MaxBytes, c.Policy
+		}
+		s.Directive = c.directive()
+		if d, err = d.withDatabaseSetting(s); err != nil {
+			return d, err
+		}
+	}
+	digests := map[NodeID]string{}
+	maps.Copy(digests, d.DirectiveDigests)
+	maps.DeleteFunc(digests, func(id NodeID, _ string) bool { return d.Node(id) == nil })
+	digests[o.Node], d.DirectiveDigests = o.digest(), digests
+	return d, nil
+}

@@ -114,6 +114,9 @@ func (l *Log) writeLocked(buf []byte) error {
 	if err := l.writeAtLocked(s, buf); err != nil {
 		return err
 	}
+	if l.mu.terms.applyAll(buf) {
+		l.mu.summaryOutdated = true
+	}
 	s.end += int64(len(buf))
 	l.mu.written += int64(len(buf))
 	l.mu.watermark = l.mu.synced

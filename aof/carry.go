@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"github.com/hashicorp/raft"
 )
 
 const (
@@ -26,15 +28,22 @@ var errEntriesMoved = errors.New("the entries were removed or moved")
 // idle shard's last checkpoint must stay readable indefinitely, and would otherwise pin all later segments. Appends
 // to the shard are blocked only while the copies are written. The caller must not hold s.write.
 //
-// After a copy, the shard must have no entry in an earlier segment than the copies. Otherwise a segment in between
-// could be retired once its entries are truncated, and replay would find a gap.
+// After a copy, the shard should have no entry in an earlier segment than the copies. Otherwise a segment in between
+// could be retired once its entries are truncated, and releases before 0.6.0 take the gap for damage.
+//
+// Damaged entries stay where they are until they are repaired or removed.
 func (s *ShardLog) carry() error {
 	for range carryAttempts {
 		first, n, current := s.entriesToCarry()
 		if n == 0 {
 			return nil
 		}
-		if err := s.carryTo(current, first, n); !errors.Is(err, errRotated) && !errors.Is(err, errEntriesMoved) {
+		err := s.carryTo(current, first, n)
+		if errors.Is(err, ErrDamaged) {
+			s.findDamage(first, n)
+			return nil
+		}
+		if !errors.Is(err, errRotated) && !errors.Is(err, errEntriesMoved) {
 			if err != nil {
 				err = fmt.Errorf("copying old entries of shard %d to the current segment: %w", s.id, err)
 			}
@@ -42,6 +51,13 @@ func (s *ShardLog) carry() error {
 		}
 	}
 	return nil
+}
+
+// findDamage reads the n entries starting at first, so that the damaged ones are recorded.
+func (s *ShardLog) findDamage(first uint64, n int) {
+	for i := range uint64(n) {
+		_ = s.GetLog(first+i, new(raft.Log))
+	}
 }
 
 // entriesToCarry returns the first index and the count of the shard's leading entries that are outside the current
@@ -56,6 +72,9 @@ func (s *ShardLog) entriesToCarry() (first uint64, n int, current uint32) {
 	pinned, current := s.log.bytesBefore(oldest.seq)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+	if len(s.mu.entries.damaged) > 0 {
+		return 0, 0, current
+	}
 	locations, bytes := &s.mu.entries.locations, int64(0)
 	for ; n < locations.n && locations.at(n).segment != current; n++ {
 		bytes += locations.at(n).size()
@@ -95,7 +114,7 @@ func (s *ShardLog) carryTo(current uint32, first uint64, n int) error {
 	s.mu.Lock()
 	for i, p := range b.locations {
 		moved := newLocation(w.segment.seq, offset, p.size())
-		out, _ = s.mu.entries.carry(first+uint64(n-i)-1, w.segment, moved, out)
+		out = s.mu.entries.carry(first+uint64(n-i)-1, w.segment, moved, out)
 		offset += p.size()
 	}
 	s.mu.Unlock()
@@ -120,8 +139,8 @@ func (s *ShardLog) copyRun(first, last uint64, b, run *buffers) error {
 		run.bytes = make([]byte, size)
 	}
 	raw, start := run.bytes[:size], b.locations[len(b.locations)-1].offset()
-	if _, err := segment.file.ReadAt(raw, start); err != nil {
-		return fmt.Errorf("reading %s at offset %d: %w", segment.path, start, err)
+	if err := segment.readAt(raw, start); err != nil {
+		return err
 	}
 	for i, p := range b.locations[from:] {
 		at := len(b.bytes)

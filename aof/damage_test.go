@@ -43,12 +43,15 @@ func smallLog(t *testing.T, clean bool) (image, state) {
 	return readImage(t, mem), st
 }
 
-// loadState reads the folder and compares shard 1 with the state.
+// loadState reads the directory, and returns its first damage or else compares shard 1 with the state.
 func loadState(fs vfs.FS, st state) error {
 	ld, err := load(fs, testDir, openForReading(fs))
 	defer ld.close()
 	if err != nil {
 		return err
+	}
+	if len(ld.flaws) > 0 {
+		return ld.flaws[0]
 	}
 	return st.matches(newShardLog(nil, 1, *ld.shard(1)))
 }
@@ -212,7 +215,7 @@ func TestUnsyncedPagesInAnyOrder(t *testing.T) {
 }
 
 // TestVoucher shows the difference that a voucher makes: without it a flipped byte of the last entry cuts it, with it the
-// log refuses to open. The voucher is written when the log falls idle, and only once.
+// log is damaged. The voucher is written when the log falls idle, and only once.
 func TestVoucher(t *testing.T) {
 	mem := vfs.NewMem()
 	opts, _ := testOptions(mem)
@@ -221,15 +224,15 @@ func TestVoucher(t *testing.T) {
 	st := state{}.stored(1, 3, 1)
 	must(t, l.Shard(1).StoreLogs(batch(1, 2, 1)))
 	must(t, l.Shard(1).StoreLog(entry(3, 1)))
-	l.onTick()
 	l.settle()
 	im := readImage(t, mem)
 	name := segmentName(1)
 	offset := lastRecord(t, im, name)
 	flipped := slices.Clone(im[name])
-	flipped[offset+20] ^= 1
+	flipped[offset+20] ^= 0xff
 	must(t, loadState(im.mount(t, name, flipped), st.truncated(3)))
 
+	l.onTick()
 	l.onTick()
 	im = readImage(t, mem)
 	if lastRecord(t, im, name) <= offset {
@@ -258,8 +261,8 @@ func TestVoucherAtEveryOffset(t *testing.T) {
 			seal(voucher, offset, 7, bad+alignment)
 			copy(file[offset:], voucher)
 			sc := scanner{segment: &segment{incarnation: 7}, file: bytes.NewReader(file), size: size}
-			if err := sc.checkTornTail(bad); !errors.Is(err, ErrDamaged) {
-				t.Fatalf("filler %#x, voucher at %d: got %v, want %v", filler, offset, err, ErrDamaged)
+			if written, err := sc.wasWritten(bad, &finding{flaw: flawHole}); err != nil || !written {
+				t.Fatalf("filler %#x: the watermark at %d was not found: %v", filler, offset, err)
 			}
 		}
 	}

@@ -23,13 +23,19 @@
 // # Torn tails
 //
 // Every record carries a sync watermark: the offset up to which its segment was synced when the record was written.
-// Reading stops at the first invalid record. If a later valid header in the segment has a watermark beyond that
-// record's offset, synced data was lost; this is damage, and Open fails. Otherwise the remainder was never synced or
-// reported as synced, and is discarded. When the log becomes idle, and when it is closed, it writes an empty record
-// whose watermark covers the preceding records.
+// An invalid record is damaged if a later valid header in the segment has a watermark beyond its offset, or if only one
+// of its bits is wrong. Otherwise it and the remainder were never synced or reported as synced, and are discarded. When
+// the log becomes idle, and when it is closed, it writes an empty record whose watermark covers the preceding records.
 //
 // Every Open starts a new segment, whose first record stores the end offset of the previous segment, so a discarded
 // tail never reappears.
+//
+// # Damage
+//
+// Damage costs only the entries whose records it hits (replay.go). They stay in the shard's log as damaged entries, with
+// their indexes and terms, until the caller repairs or removes them (damage.go). Terms are stored twice for that purpose:
+// in the entry's header, and in a summary that is written every second and at Close (summary.go). Open fails only if it
+// cannot tell which entries the log had.
 //
 // # Files
 //
@@ -74,19 +80,19 @@
 // The record kinds are:
 //
 //	entry               a Raft entry
-//	carried entry       a copy of an old entry, written so that the original's segment can be retired
+//	carried entry       a copy of an old entry, which replaces a damaged original or lets its segment be retired
 //	placeholder         empties the shard's log, which continues after this index and term
 //	truncate, cut       removes a suffix, or a prefix, of the shard's log
 //	begin               the first record of a segment
 //	start               the log's new first segment
 //	state               a change of the sync policy or of the MayHaveForgotten flag
-//	watermark           carries only the sync watermark
+//	watermark           carries the sync watermark, and may have a summary
 //	closed              marks a clean shutdown
 //
 // # Goroutines
 //
 // The keeper (keeper.go) preallocates the next segment and retires segments without live entries. On request it also
 // replaces large files with small ones (shrink.go). The ticker (ticker.go) syncs once a second under EverySec, syncs
-// early when much data is unsynced, and writes watermark records. Open starts both, and Close waits for them. Appends
+// early when much data is unsynced, and writes summaries and watermarks. Open starts both, and Close waits for them. Appends
 // and their syncs run on the callers' goroutines.
 package aof

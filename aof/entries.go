@@ -1,12 +1,13 @@
 package aof
 
-import "fmt"
+import "math"
 
 // entries is the in-memory index of a shard's live entries, whose Raft indexes are contiguous.
 type entries struct {
 	first     uint64 // meaningless while empty
 	locations locations
 	bytes     int64
+	damaged   indexSet // the entries that cannot be read
 	// bySegment has an element for each segment that holds live entries of the shard.
 	bySegment map[uint32]*segmentUsage
 }
@@ -94,25 +95,14 @@ func (e *entries) push(index uint64, s *segment, p location) {
 	e.addUsage(s, p)
 }
 
-// carry moves an entry to a new location, or prepends it if the original's segment has been retired. It appends the
-// freed original to out, and returns false if the entry is not contiguous with the others.
-func (e *entries) carry(index uint64, s *segment, p location, out []freedEntries) ([]freedEntries, bool) {
-	switch {
-	case e.has(index):
-		old := e.locations.at(int(index - e.first))
-		out = e.subtractUsage(*old, 1, out)
-		*old = p
-	case e.empty() && index > 0:
-		e.push(index, s, p)
-		return out, true
-	case index > 0 && index == e.first-1:
-		e.locations.pushFront(p)
-		e.first = index
-	default:
-		return out, false
-	}
+// carry moves an existing entry to a new location, where it is not damaged. It appends the freed original to out.
+func (e *entries) carry(index uint64, s *segment, p location, out []freedEntries) []freedEntries {
+	old := e.locations.at(int(index - e.first))
+	out = e.subtractUsage(*old, 1, out)
+	*old = p
 	e.addUsage(s, p)
-	return out, true
+	e.damaged.remove(index, index)
+	return out
 }
 
 // subtractUsage subtracts count entries from the usage of p's segment and adds them to out. It subtracts only the
@@ -140,6 +130,7 @@ func (e *entries) cutBelow(index uint64, out []freedEntries) []freedEntries {
 	out = e.subtractRange(0, k, out)
 	e.locations.dropFront(k)
 	e.first += uint64(k)
+	e.damaged.remove(0, index-1)
 	return out
 }
 
@@ -151,6 +142,7 @@ func (e *entries) truncateFrom(index uint64, out []freedEntries) []freedEntries 
 	k := int(e.lastIndex() - max(index, e.first) + 1)
 	out = e.subtractRange(e.locations.n-k, k, out)
 	e.locations.dropBack(k)
+	e.damaged.remove(index, math.MaxUint64)
 	return out
 }
 
@@ -168,32 +160,4 @@ func (e *entries) subtractRange(i, k int, out []freedEntries) []freedEntries {
 		i, k = i+run, k-run
 	}
 	return out
-}
-
-// replay applies one of the shard's records while the log is being loaded.
-func (e *entries) replay(s *segment, offset int64, r *record) error {
-	p := newLocation(s.seq, offset, r.size())
-	switch r.kind {
-	case kindEntry:
-		if !e.canAppend(r.index) {
-			return s.damage(offset, fmt.Sprintf("entry %d of shard %d follows entry %d", r.index, r.shard, e.lastIndex()))
-		}
-		e.push(r.index, s, p)
-	case kindCarried:
-		if _, ok := e.carry(r.index, s, p, nil); !ok {
-			return s.damage(offset, fmt.Sprintf("copied entry %d of shard %d is not contiguous with entries %d to %d",
-				r.index, r.shard, e.firstIndex(), e.lastIndex()))
-		}
-	case kindPlaceholder:
-		if r.index == 0 {
-			return s.damage(offset, fmt.Sprintf("a placeholder record of shard %d has index 0", r.shard))
-		}
-		e.truncateFrom(0, nil)
-		e.push(r.index, s, p)
-	case kindTruncate:
-		e.truncateFrom(r.index, nil)
-	case kindCut:
-		e.cutBelow(r.index, nil)
-	}
-	return nil
 }

@@ -220,7 +220,7 @@ func (l *Log) retireLocked() {
 	var errs []error
 	if err := l.awaitSyncLocked(w.position); err != nil {
 		for _, s := range dead {
-			errs = append(errs, s.file.Close())
+			errs = append(errs, s.closeFile())
 		}
 		l.mu.retireErr = errors.Join(errs...)
 		return
@@ -250,17 +250,20 @@ func (l *Log) retireLocked() {
 }
 
 // recycleOrRemove waits for the segment's readers, then turns its file into a spare if keep is set and the file is
-// not oversized. Otherwise it removes the file.
+// neither damaged nor oversized. Otherwise it removes the file.
 func (l *Log) recycleOrRemove(s *segment, keep bool) (spare, error) {
 	s.pin.Lock()
 	file := s.file
 	s.file = nil
 	s.pin.Unlock()
+	if file == nil { // it was missing at Open
+		return spare{}, nil
+	}
 	if _, err := l.opts.FS.Stat(s.path); oserror.IsNotExist(err) { // damage, which no longer matters
 		return spare{}, file.Close()
 	}
 	size := max(s.size, s.end)
-	if keep && size <= 2*l.segmentSize.Load() {
+	if keep && !s.damaged && size <= 2*l.segmentSize.Load() {
 		sp := spare{name: spareName(s.seq), file: file, size: size}
 		if err := l.opts.FS.Rename(s.path, l.opts.FS.PathJoin(l.opts.Dir, sp.name)); err != nil {
 			return spare{}, errors.Join(fmt.Errorf("recycling %s: %w", s.path, err), file.Close())

@@ -20,6 +20,7 @@ type loadedLog struct {
 
 	segments  []*segment // of the log, in order; the last one is the tail
 	shards    map[uint64]*entries
+	terms     termTables
 	unstarted []uint32 // segments after the tail that have no records, in descending order
 	dead      []uint32 // segments before the log's start, left behind by a crash
 	spares    []string
@@ -27,6 +28,18 @@ type loadedLog struct {
 	last    beginInfo // the tail's begin record, with policy, start and forgot updated by later records
 	closed  bool      // the log was closed cleanly
 	records int
+
+	flaws       []error // the first maxFlaws places with damage that loading has got past
+	corrections []correction
+}
+
+const maxFlaws = 100
+
+// noteFlaw records damage in a segment.
+func (ld *loadedLog) noteFlaw(s *segment, err error) {
+	if s.damaged = true; len(ld.flaws) < maxFlaws {
+		ld.flaws = append(ld.flaws, err)
+	}
 }
 
 // opener opens a file of the log, for reading or for reading and writing.
@@ -35,7 +48,7 @@ type opener func(path string) (vfs.File, error)
 // load reads the whole log in a directory without modifying it. The caller must close the files of the returned
 // segments, even after an error.
 func load(fs vfs.FS, dir string, open opener) (*loadedLog, error) {
-	ld := &loadedLog{fs: fs, dir: dir, shards: make(map[uint64]*entries)}
+	ld := &loadedLog{fs: fs, dir: dir, shards: make(map[uint64]*entries), terms: termTables{}}
 	names, err := fs.List(dir)
 	if err != nil {
 		return ld, fmt.Errorf("listing the log directory %s: %w", dir, err)
@@ -69,19 +82,34 @@ func load(fs vfs.FS, dir string, open opener) (*loadedLog, error) {
 // close closes the segment files. It is for read-only use, so it ignores errors.
 func (ld *loadedLog) close() {
 	for _, s := range ld.segments {
-		s.file.Close()
+		s.closeFile()
 	}
 }
 
-// open opens segment seq and verifies its header.
-func (ld *loadedLog) open(seq uint32, open opener) (*segment, error) {
+// open opens segment seq and verifies its header. If the header is corrupt, the segment gets the given incarnation, or
+// open fails if that is nil.
+func (ld *loadedLog) open(seq uint32, open opener, incarnation *uint64) (*segment, error) {
 	s := &segment{seq: seq, path: ld.fs.PathJoin(ld.dir, segmentName(seq))}
 	var err error
 	if s.file, err = open(s.path); err != nil {
 		return nil, fmt.Errorf("opening the log's segment %s: %w", s.path, err)
 	}
-	if err := s.readHeader(); err != nil {
+	corrected, err := s.readHeader()
+	if err == errSegmentHeader {
+		if err = s.damage(0, err.Error()); incarnation != nil {
+			ld.noteFlaw(s, err)
+			s.incarnation, err = *incarnation, nil
+		}
+	}
+	if err != nil {
 		return nil, errors.Join(err, s.file.Close())
+	}
+	if corrected {
+		ld.noteFlaw(s, s.damage(0, (&finding{flaw: flawCorrected}).describe()))
+		ld.corrections = append(ld.corrections, correction{s, 0, s.encodeHeader()})
+	}
+	if s.truncated {
+		ld.noteFlaw(s, s.damage(s.size, "the file has been truncated"))
 	}
 	return s, nil
 }
@@ -89,7 +117,7 @@ func (ld *loadedLog) open(seq uint32, open opener) (*segment, error) {
 // findTail searches backward for the last segment that has a begin record, and returns the segment numbers before it.
 func (ld *loadedLog) findTail(numbers []uint32, open opener) ([]uint32, error) {
 	for i := len(numbers) - 1; i >= 0; i-- {
-		s, err := ld.open(numbers[i], open)
+		s, err := ld.open(numbers[i], open, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -109,8 +137,11 @@ func (ld *loadedLog) findTail(numbers []uint32, open opener) ([]uint32, error) {
 		if len(ld.unstarted) == maxUnstarted {
 			return nil, s.damage(segmentHeaderSize, "the segment has no first record")
 		}
+		if err := sc.checkEnd(segmentHeaderSize); err != nil {
+			return nil, err
+		}
 		ld.unstarted = append(ld.unstarted, s.seq)
-		ld.segments = nil
+		ld.segments, ld.corrections = nil, nil // the file gets a new header when it is used
 		if err := s.file.Close(); err != nil {
 			return nil, fmt.Errorf("closing %s: %w", s.path, err)
 		}
@@ -145,102 +176,76 @@ func (ld *loadedLog) readTailState() error {
 	if err != nil {
 		return err
 	}
+	hasState := ld.last.start != 0 // the begin record is intact
 	tail.end, err = sc.tail(func(offset int64, r *record) error {
 		ld.closed = r.kind == kindClosed
-		switch r.kind {
-		case kindStart:
-			if r.index < uint64(ld.last.start) || r.index > uint64(tail.seq) {
-				return tail.damage(offset, fmt.Sprintf("the log cannot start at segment %d", r.index))
+		start := r.index
+		if r.isSummary() {
+			start = r.shard
+		}
+		if r.kind == kindStart || r.isSummary() {
+			if start < uint64(ld.last.start) || start > uint64(tail.seq) {
+				return tail.damage(offset, fmt.Sprintf("the log cannot start at segment %d", start))
 			}
-			ld.last.start = uint32(r.index)
-		case kindState:
+			ld.last.start = uint32(start)
+		}
+		if r.kind == kindState || r.isSummary() {
 			if r.index > uint64(No) || r.term > 1 {
 				return tail.damage(offset, "a record has an unknown log state")
 			}
 			ld.last.policy, ld.last.forgot = SyncPolicy(r.index), r.term == 1
+			hasState = true
 		}
 		return nil
 	})
-	if err == nil && ld.last.start > tail.seq {
+	switch {
+	case err != nil:
+		return err
+	case ld.last.start == 0 || !hasState:
+		return tail.damage(segmentHeaderSize, "the segment's first record is corrupt")
+	case ld.last.start > tail.seq:
 		return tail.damage(segmentHeaderSize, fmt.Sprintf("the log cannot start at segment %d", ld.last.start))
+	case ld.closed:
+		return nil
 	}
-	return err
+	return sc.checkEnd(tail.end)
 }
 
+// maxMissingSegments limits the missing segments that a log can be opened without.
+const maxMissingSegments = 1 << 10
+
 // openEarlierSegments opens the segments from the log's start up to the tail. It takes each segment's end offset from
-// the begin record of its successor.
+// the begin record of its successor. The end remains 0 if that record is lost. A missing segment has no file.
 func (ld *loadedLog) openEarlierSegments(numbers []uint32, open opener) error {
-	next, successor := ld.segments[0], ld.last
-	for i := len(numbers) - 1; i >= 0; i-- {
-		if numbers[i] < ld.last.start {
-			ld.dead = append(ld.dead, numbers[i])
+	first, _ := slices.BinarySearch(numbers, ld.last.start)
+	ld.dead = slices.Clone(numbers[:first])
+	slices.Reverse(ld.dead)
+	successor, missing := ld.last, 0
+	for seq := ld.segments[0].seq - 1; seq >= ld.last.start; seq-- {
+		if _, exists := slices.BinarySearch(numbers, seq); !exists {
+			s := &segment{seq: seq, path: ld.fs.PathJoin(ld.dir, segmentName(seq))}
+			err := s.damage(0, fmt.Sprintf("the segment is missing, and the log needs all segments from %s onward", segmentName(ld.last.start)))
+			if missing++; missing > maxMissingSegments {
+				return err
+			}
+			ld.noteFlaw(s, err)
+			ld.segments, successor = slices.Insert(ld.segments, 0, s), beginInfo{}
 			continue
 		}
-		if numbers[i] != next.seq-1 {
-			return ld.missing(next.seq - 1)
-		}
-		s, err := ld.open(numbers[i], open)
+		s, err := ld.open(seq, open, &successor.prevIncarnation)
 		if err != nil {
 			return err
 		}
 		ld.segments = slices.Insert(ld.segments, 0, s)
-		if s.incarnation != successor.prevIncarnation {
-			return s.damage(16, fmt.Sprintf("the segment is not the predecessor of %s", next.path))
+		if s.end = successor.prevEnd; s.end != 0 && s.incarnation != successor.prevIncarnation {
+			return s.damage(16, fmt.Sprintf("the segment is not the predecessor of %s", ld.segments[1].path))
 		}
-		s.end = successor.prevEnd
 		sc, err := newScanner(s)
 		if err != nil {
 			return err
 		}
-		first, begun, err := sc.readBeginInfo()
-		if err != nil {
+		if successor, _, err = sc.readBeginInfo(); err != nil {
 			return err
-		}
-		if !begun {
-			return s.damage(segmentHeaderSize, "the segment has no first record")
-		}
-		next, successor = s, first
-	}
-	if next.seq != ld.last.start {
-		return ld.missing(next.seq - 1)
-	}
-	return nil
-}
-
-// missing returns the DamageError for a missing segment.
-func (ld *loadedLog) missing(seq uint32) error {
-	return &DamageError{
-		Path:   ld.fs.PathJoin(ld.dir, segmentName(seq)),
-		Detail: fmt.Sprintf("the segment is missing, and the log needs all segments from %s onward", segmentName(ld.last.start)),
-	}
-}
-
-// replay rebuilds each shard's entry index from the records of all segments.
-func (ld *loadedLog) replay() error {
-	for _, s := range ld.segments {
-		sc, err := newScanner(s)
-		if err != nil {
-			return err
-		}
-		err = sc.all(s.end, func(offset int64, r *record) error {
-			ld.records++
-			switch r.kind {
-			case kindEntry, kindCarried, kindPlaceholder, kindTruncate, kindCut:
-				return ld.shard(r.shard).replay(s, offset, r)
-			case kindBegin:
-				if offset != segmentHeaderSize {
-					return s.damage(offset, "the segment has a second begin record")
-				}
-			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	for _, e := range ld.shards {
-		for _, sh := range e.bySegment {
-			sh.segment.live += sh.live
 		}
 	}
 	return nil

@@ -14,6 +14,9 @@ func newLocation(segment uint32, offset, size int64) location {
 func (p location) offset() int64 { return int64(p.start) * alignment }
 func (p location) size() int64   { return int64(p.units) * alignment }
 
+// isLost reports whether the location is that of a hole, in which the entry's record was lost.
+func (p location) isLost() bool { return p.units == 0 }
+
 const pageLength = 1024
 
 // locations is a double-ended queue of record locations. It is stored in pages, so that no operation copies more than

@@ -20,6 +20,8 @@ type Log struct {
 	dir  vfs.File
 	// fatal is a no-op during Open, which returns its errors, and Options.Fatal afterwards.
 	fatal func(error)
+	// skippedDamage is the result of SkippedDamage.
+	skippedDamage error
 
 	shards struct {
 		lock.RWMutex[shardsLock]
@@ -52,6 +54,9 @@ type Log struct {
 		watermark     int64 // the sync watermark of the last written record
 		contentEnd    int64 // the end of the last record that is not a watermark record
 		writtenAtTick int64 // the value of written at the last tick
+
+		terms           termTables // as of the last written record
+		summaryOutdated bool       // terms has changed since the last summary
 
 		syncing bool // a goroutine is syncing the current segment without holding the lock
 		closing bool
@@ -121,6 +126,9 @@ func (l *Log) open() error {
 	if err != nil {
 		return err
 	}
+	if err := l.acceptFlaws(ld); err != nil {
+		return err
+	}
 	if len(ld.segments) == 0 {
 		if err := l.syncParent(); err != nil {
 			return err
@@ -135,10 +143,31 @@ func (l *Log) open() error {
 	for id, e := range ld.shards {
 		l.shards.byID[id] = newShardLog(l, id, *e)
 	}
+	l.mu.terms, l.mu.summaryOutdated = ld.terms, len(ld.segments) > 0
 	l.setPolicyLocked(l.opts.Policy)
 	l.mu.recorded = l.opts.Policy
 	l.mu.forgot = ld.mayHaveForgotten(l.opts.BootID)
 	return l.beginFirst(ld)
+}
+
+// acceptFlaws writes the corrections of a loaded log, and reports its damage.
+func (l *Log) acceptFlaws(ld *loadedLog) error {
+	if len(ld.flaws) == 0 {
+		return nil
+	}
+	for _, c := range ld.corrections {
+		if err := c.write(); err != nil {
+			return err
+		}
+	}
+	l.opts.Logger.Error("the log has damaged records; continuing with the intact ones", "error", ld.flaws[0])
+	l.skippedDamage = ld.flaws[0]
+	for _, e := range ld.shards {
+		if len(e.damaged) > 0 {
+			l.skippedDamage = nil
+		}
+	}
+	return nil
 }
 
 // syncParent syncs the parent directory, to make the creation of the log directory durable.
@@ -228,12 +257,13 @@ func (l *Log) Close() error {
 	return errors.Join(err, l.closeFiles())
 }
 
-// writeClosedLocked syncs the log, then writes and syncs the record that marks a clean shutdown. The record is
+// writeClosedLocked syncs the log and a summary, then writes and syncs the record that marks a clean shutdown. The record is
 // omitted if there is no space for it.
 func (l *Log) writeClosedLocked() error {
 	if l.mu.failed != nil {
 		return l.mu.failed
 	}
+	l.writeSummaryLocked()
 	if err := l.awaitSyncLocked(l.mu.written); err != nil {
 		return err
 	}

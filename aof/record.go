@@ -22,7 +22,7 @@ const (
 	kindCut                         // the shard's entries below index are dropped
 	kindStart                       // the log starts with segment number index
 	kindState                       // index: sync policy; term: 1 if the log may have forgotten entries
-	kindWatermark                   // carries only the sync watermark
+	kindWatermark                   // carries the sync watermark, and may have a summary (summary.go)
 	kindClosed                      // the log was closed cleanly
 	kindLimit                       // one more than the greatest kind
 )
@@ -115,7 +115,7 @@ func checksumSeed(offset int64, incarnation uint64) uint32 {
 	return uint32(x) ^ uint32(x>>32)
 }
 
-// mayBeHeader reports whether header passes the checks that need no checksum. checkTornTail calls it at every eighth
+// mayBeHeader reports whether header passes the checks that need no checksum. findHeader calls it at every eighth
 // byte of a segment, so it must be cheap.
 func mayBeHeader(header []byte) bool {
 	return len(header) >= recordHeaderSize && header[47] == 0 && header[44] != 0 && header[44] < byte(kindLimit) && header[46] < flagsLimit

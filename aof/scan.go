@@ -4,11 +4,19 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
+	"slices"
 )
 
 // windowSize is the number of bytes that a scanner reads at once.
 const windowSize = 1 << 20
+
+// pageSize and sectorSize are the units in which reads fail and writes are torn.
+const (
+	pageSize   = 4096
+	sectorSize = 512
+)
 
 // scanner reads a segment's records in order. It buffers a window of the file, which grows to fit the largest record
 // but never exceeds the file size.
@@ -40,13 +48,31 @@ func (sc *scanner) view(offset, n int64) ([]byte, bool, error) {
 			sc.buf = make([]byte, want)
 		}
 		sc.buf, sc.base = sc.buf[:want], offset
-		if got, err := sc.file.ReadAt(sc.buf, offset); err != nil && !(errors.Is(err, io.EOF) && int64(got) == want) {
+		got, err := sc.file.ReadAt(sc.buf, offset)
+		if isMediaError(err) {
+			err = sc.readPages()
+		}
+		if err != nil && !(errors.Is(err, io.EOF) && int64(got) == want) {
 			sc.buf = sc.buf[:0]
 			return nil, false, fmt.Errorf("reading %s at offset %d: %w", sc.segment.path, offset, err)
 		}
 	}
 	from := offset - sc.base
 	return sc.buf[from : from+n], true, nil
+}
+
+// readPages fills the window page by page. A page that the device cannot read is filled with zeros.
+func (sc *scanner) readPages() error {
+	for rest, offset := sc.buf, sc.base; len(rest) > 0; {
+		page := rest[:min(int64(len(rest)), pageSize-offset%pageSize)]
+		if n, err := sc.file.ReadAt(page, offset); isMediaError(err) {
+			clear(page)
+		} else if n < len(page) {
+			return err
+		}
+		rest, offset = rest[len(page):], offset+int64(len(page))
+	}
+	return nil
 }
 
 // record reads the record at offset, and reports whether it is valid.
@@ -89,36 +115,153 @@ func (sc *scanner) all(end int64, fn func(offset int64, r *record) error) error 
 	return nil
 }
 
-// tail calls fn for each record before the first invalid one, and returns that record's offset. It returns a
-// DamageError if a later watermark shows that the invalid record had been synced.
+// flaw is the kind of damage that a record has.
+type flaw uint8
+
+const (
+	flawNone      flaw = iota
+	flawCorrected      // one bit was wrong
+	flawPayload        // only the header is valid
+	flawHole           // nothing is known, not even the size
+)
+
+// finding is a record that may be damaged. With flawPayload it has no payload, and with flawHole it is empty.
+type finding struct {
+	record
+	flaw      flaw
+	corrected []byte // with flawCorrected, the bytes that belong at the record's offset
+}
+
+func (f *finding) describe() string {
+	switch {
+	case f.flaw == flawCorrected:
+		return "a bit has flipped, which the server corrects at startup"
+	case f.kind.isEntry():
+		return fmt.Sprintf("entry %d of shard %d is corrupt", f.index, f.shard)
+	}
+	return "a record is corrupt"
+}
+
+// examine reads as much of the record at offset as its checksums confirm.
+func (sc *scanner) examine(offset int64) (f finding, err error) {
+	hole := finding{flaw: flawHole}
+	header, ok, err := sc.view(offset, recordHeaderSize)
+	if err != nil || !ok {
+		return hole, err
+	}
+	if f.record, ok = decodeHeader(header, offset, sc.segment.incarnation); !ok {
+		f.flaw, f.corrected = flawCorrected, correctHeader(header, offset, sc.segment.incarnation)
+		if f.record, ok = decodeHeader(f.corrected, offset, sc.segment.incarnation); !ok {
+			return hole, nil
+		}
+	}
+	whole, ok, err := sc.view(offset, f.size())
+	switch {
+	case err != nil:
+		return hole, err
+	case ok && f.setPayload(whole[recordHeaderSize:]):
+		return f, nil
+	case f.flaw == flawCorrected: // the payload does not confirm the correction
+		return hole, nil
+	case ok && f.kind == kindBegin && f.length <= beginInfoFixedSize+maxBootIDLength:
+		f.flaw, f.corrected = flawCorrected, slices.Clone(whole)
+		payload := f.corrected[recordHeaderSize:]
+		if bit, ok := f.flippedBit(payload); ok {
+			payload[bit/8] ^= 1 << (bit % 8)
+			f.setPayload(payload)
+			return f, nil
+		}
+	}
+	f.flaw = flawPayload
+	return f, nil
+}
+
+// flippedBit returns the one bit in which a padded payload differs from the one that was written, if there is such a bit.
+func (r *record) flippedBit(padded []byte) (bit int, ok bool) {
+	return locateFlippedBit(len(padded), crc32.Update(0, castagnoli, padded)^r.payloadCRC)
+}
+
+// maxFlippedBitSearch is the size of the largest record in which a flipped bit is told from a torn write.
+const maxFlippedBitSearch = 64 << 10
+
+// wasWritten reports whether the record at offset is part of the log, and not of a torn tail. That is so if it is valid
+// but for one bit, or if a later watermark covers it. A valid header suffices for that: its watermark was correct when
+// written, even if its payload is torn.
+func (sc *scanner) wasWritten(offset int64, f *finding) (bool, error) {
+	if f.flaw == flawNone || f.flaw == flawCorrected {
+		return true, nil
+	}
+	if f.flaw == flawPayload && f.size() <= maxFlippedBitSearch {
+		padded, ok, err := sc.view(offset+recordHeaderSize, f.size()-recordHeaderSize)
+		if err != nil {
+			return false, err
+		}
+		// If the record ends just after a sector boundary, a tear there may well change a single bit.
+		if bit, flipped := f.flippedBit(padded); ok && flipped && (bit/8 < len(padded)-alignment || (offset+f.size())%sectorSize != alignment) {
+			return true, nil
+		}
+	}
+	at, err := sc.findHeader(offset, sc.size, func(r *record) bool { return r.watermark > offset })
+	return at < sc.size, err
+}
+
+// tail calls fn for each record before the torn tail, and returns the offset at which that begins. It skips holes.
 func (sc *scanner) tail(fn func(offset int64, r *record) error) (int64, error) {
-	offset := int64(segmentHeaderSize)
-	for {
-		r, ok, err := sc.record(offset)
+	for offset := int64(segmentHeaderSize); ; {
+		f, err := sc.examine(offset)
 		if err != nil {
 			return 0, err
 		}
-		if !ok {
-			return offset, sc.checkTornTail(offset)
+		if written, err := sc.wasWritten(offset, &f); err != nil || !written {
+			return offset, err
 		}
-		if err := fn(offset, &r); err != nil {
+		if f.flaw == flawHole {
+			offset, err = sc.findHeader(offset, sc.size, func(*record) bool { return true })
+		} else {
+			err = fn(offset, &f.record)
+			offset += f.size()
+		}
+		if err != nil {
 			return 0, err
 		}
-		offset += r.size()
 	}
 }
 
-// zeroBlock has the size of the blocks that checkTornTail examines.
+// checkEnd returns a DamageError if the records may only appear to end at offset, because the file has been truncated
+// there or cannot be read.
+func (sc *scanner) checkEnd(offset int64) error {
+	s, size := sc.segment, int64(recordHeaderSize)
+	header, _, err := sc.view(offset, recordHeaderSize)
+	if err != nil {
+		return err
+	}
+	if r, ok := decodeHeader(header, offset, s.incarnation); ok {
+		size = r.size()
+	}
+	if s.truncated && offset+size > sc.size {
+		return s.damage(sc.size, "the file has been truncated")
+	}
+	page := make([]byte, pageSize)
+	for end := min(offset+size, sc.size); offset < end; offset += pageSize {
+		if err := s.readAt(page[:min(pageSize, end-offset)], offset); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// zeroBlock has the size of the blocks that findHeader examines.
 var zeroBlock [4096]byte
 
-// checkTornTail returns a DamageError if a header after the invalid record at offset bad has a watermark beyond bad.
-// A valid header suffices: its watermark was correct when written, even if its payload is torn.
-func (sc *scanner) checkTornTail(bad int64) error {
+// findHeader returns the offset of the first valid header after offset bad that match accepts, or end if there is none
+// before end.
+func (sc *scanner) findHeader(bad, end int64, match func(*record) bool) (int64, error) {
+	limit := min(end, sc.size)
 	// Consecutive blocks overlap, so that each header lies wholly within one.
-	for start := bad + alignment; sc.size-start >= recordHeaderSize; start += int64(len(zeroBlock)) - recordHeaderSize + alignment {
-		block, _, err := sc.view(start, min(int64(len(zeroBlock)), sc.size-start))
+	for start := bad + alignment; limit-start >= recordHeaderSize; start += int64(len(zeroBlock)) - recordHeaderSize + alignment {
+		block, _, err := sc.view(start, min(int64(len(zeroBlock)), limit-start))
 		if err != nil {
-			return err
+			return 0, err
 		}
 		if bytes.Equal(block, zeroBlock[:]) { // unwritten space
 			continue
@@ -128,27 +271,27 @@ func (sc *scanner) checkTornTail(bad int64) error {
 			if !mayBeHeader(header) {
 				continue
 			}
-			if r, ok := decodeHeader(header, offset, sc.segment.incarnation); ok && r.watermark > bad {
-				return sc.segment.damage(bad, fmt.Sprintf("a record is corrupt, but the record at offset %d shows that all data up to offset %d had been synced",
-					offset, r.watermark))
+			if r, ok := decodeHeader(header, offset, sc.segment.incarnation); ok && match(&r) {
+				return offset, nil
 			}
 		}
 	}
-	return nil
+	return end, nil
 }
 
 // readBeginInfo reads the segment's begin record. It returns false if the segment was prepared but no write to it
-// became durable.
-func (sc *scanner) readBeginInfo() (beginInfo, bool, error) {
-	r, ok, err := sc.record(segmentHeaderSize)
+// became durable. If the record is unreadable, the result is zero.
+func (sc *scanner) readBeginInfo() (b beginInfo, begun bool, err error) {
+	f, err := sc.examine(segmentHeaderSize)
 	if err != nil {
-		return beginInfo{}, false, err
+		return b, false, err
 	}
-	if !ok {
-		return beginInfo{}, false, sc.checkTornTail(segmentHeaderSize)
+	if f.flaw >= flawPayload {
+		begun, err = sc.wasWritten(segmentHeaderSize, &f)
+		return b, begun, err
 	}
-	b, ok := decodeBeginInfo(r.payload)
-	if r.kind != kindBegin || !ok {
+	b, ok := decodeBeginInfo(f.payload)
+	if f.kind != kindBegin || !ok {
 		return beginInfo{}, false, sc.segment.damage(segmentHeaderSize, "the segment's first record is not a begin record")
 	}
 	return b, true, nil

@@ -45,6 +45,8 @@ type segment struct {
 	incarnation uint64
 	size        int64 // file size in bytes when the header was written
 	path        string
+	damaged     bool // Open has found damage in the file, which must not be reused
+	truncated   bool // the file is shorter than its header says; size is the actual one
 
 	// end is the offset at which the records end. It changes only for the current segment.
 	end int64
@@ -55,7 +57,7 @@ type segment struct {
 
 	// pin is read-locked while the file is read, and write-locked to close or recycle the file.
 	pin  lock.RWMutex[pinLock]
-	file vfs.File // nil once retired or closed; readers must hold pin
+	file vfs.File // nil once retired or closed, and if the file is missing; readers must hold pin
 }
 
 // encodeHeader returns the encoded segment header.
@@ -69,36 +71,61 @@ func (s *segment) encodeHeader() []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// readHeader sets incarnation and size from the file's header. It verifies that the header matches the file name and
-// that the file has not been truncated.
-func (s *segment) readHeader() error {
-	b := make([]byte, segmentHeaderContent)
-	if _, err := s.file.ReadAt(b, 0); err != nil {
-		if errors.Is(err, io.EOF) {
-			return s.damage(0, "the file is shorter than a segment's header")
-		}
-		return fmt.Errorf("reading the header of %s: %w", s.path, err)
+// errSegmentHeader means that a segment's header is unreadable, so that its incarnation is unknown.
+var errSegmentHeader = errors.New("the segment's header is corrupt")
+
+// readHeader sets incarnation, size and truncated from the file and its header, and verifies that the header matches the
+// file name. corrected reports that one bit of the header was wrong.
+func (s *segment) readHeader() (corrected bool, err error) {
+	info, err := s.file.Stat()
+	if err != nil {
+		return false, fmt.Errorf("getting the size of %s: %w", s.path, err)
 	}
-	if binary.LittleEndian.Uint32(b[32:]) != crc32.Checksum(b[:32], castagnoli) || string(b[:8]) != segmentMagic {
-		return s.damage(0, "the segment's header is corrupt")
+	s.size = info.Size()
+	b := make([]byte, segmentHeaderContent)
+	if err := s.readAt(b, 0); errors.Is(err, ErrDamaged) {
+		return false, errSegmentHeader
+	} else if err != nil {
+		return false, err
+	}
+	sum := crc32.Checksum(b[:32], castagnoli)
+	corrected = binary.LittleEndian.Uint32(b[32:]) != sum
+	if corrected && !correctBit(b[:32], b[32:], sum) || string(b[:8]) != segmentMagic {
+		return false, errSegmentHeader
 	}
 	if version := binary.LittleEndian.Uint32(b[8:]); version != formatVersion {
-		return fmt.Errorf("%s has format version %d; this release supports version %d: use the release that wrote it",
+		return false, fmt.Errorf("%s has format version %d; this release supports version %d: use the release that wrote it",
 			s.path, version, formatVersion)
 	}
 	if seq := binary.LittleEndian.Uint32(b[12:]); seq != s.seq {
-		return s.damage(12, fmt.Sprintf("the header belongs to segment %d", seq))
+		return false, s.damage(12, fmt.Sprintf("the header belongs to segment %d", seq))
 	}
 	s.incarnation = binary.LittleEndian.Uint64(b[16:])
-	s.size = int64(binary.LittleEndian.Uint64(b[24:]))
-	info, err := s.file.Stat()
-	if err != nil {
-		return fmt.Errorf("getting the size of %s: %w", s.path, err)
+	size := int64(binary.LittleEndian.Uint64(b[24:]))
+	s.size, s.truncated = min(s.size, size), s.size < size
+	return corrected, nil
+}
+
+// readAt fills buf from offset. It returns a DamageError if the device cannot read the bytes or the file lacks them.
+func (s *segment) readAt(buf []byte, offset int64) error {
+	switch n, err := s.file.ReadAt(buf, offset); {
+	case err == nil || n == len(buf) && errors.Is(err, io.EOF):
+		return nil
+	case errors.Is(err, io.EOF):
+		return s.damage(offset, "the file has been truncated")
+	case isMediaError(err):
+		return s.damage(offset, err.Error())
+	default:
+		return fmt.Errorf("reading %s at offset %d: %w", s.path, offset, err)
 	}
-	if info.Size() < s.size {
-		return s.damage(info.Size(), fmt.Sprintf("the file has %d bytes, but was created with %d", info.Size(), s.size))
+}
+
+// closeFile closes the segment's file, if it has one.
+func (s *segment) closeFile() error {
+	if s.file == nil {
+		return nil
 	}
-	return nil
+	return s.file.Close()
 }
 
 func (s *segment) damage(offset int64, detail string) error {
@@ -108,6 +135,9 @@ func (s *segment) damage(offset int64, detail string) error {
 // read reads the record at p into buf, growing buf if necessary, and verifies that it is the given entry. The record
 // aliases the returned buffer. The caller must hold pin.
 func (s *segment) read(p location, shard, index uint64, buf []byte) (record, []byte, error) {
+	if p.isLost() {
+		return record{}, buf, s.unreadable(p, shard, index)
+	}
 	if s.file == nil {
 		return record{}, buf, ErrClosed
 	}
@@ -116,8 +146,8 @@ func (s *segment) read(p location, shard, index uint64, buf []byte) (record, []b
 		buf = make([]byte, size)
 	}
 	buf = buf[:size]
-	if _, err := s.file.ReadAt(buf, p.offset()); err != nil {
-		return record{}, buf, fmt.Errorf("reading %s at offset %d: %w", s.path, p.offset(), err)
+	if err := s.readAt(buf, p.offset()); err != nil {
+		return record{}, buf, err
 	}
 	r, err := s.check(buf, p, shard, index)
 	return r, buf, err
@@ -134,6 +164,9 @@ func (s *segment) check(b []byte, p location, shard, index uint64) (record, erro
 
 // readHead is like read but reads and verifies only the record header. The caller must hold pin.
 func (s *segment) readHead(p location, shard, index uint64) (record, error) {
+	if p.isLost() {
+		return record{}, s.unreadable(p, shard, index)
+	}
 	if s.file == nil {
 		return record{}, ErrClosed
 	}
@@ -143,8 +176,8 @@ func (s *segment) readHead(p location, shard, index uint64) (record, error) {
 		b.bytes = make([]byte, recordHeaderSize)
 	}
 	header := b.bytes[:recordHeaderSize]
-	if _, err := s.file.ReadAt(header, p.offset()); err != nil {
-		return record{}, fmt.Errorf("reading %s at offset %d: %w", s.path, p.offset(), err)
+	if err := s.readAt(header, p.offset()); err != nil {
+		return record{}, err
 	}
 	r, ok := decodeHeader(header, p.offset(), s.incarnation)
 	if !ok || !r.kind.isEntry() || r.shard != shard || r.index != index {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -17,6 +18,8 @@ import (
 type ShardLog struct {
 	log *Log
 	id  uint64
+
+	notify atomic.Pointer[func()] // see NotifyDamage
 
 	// write is held throughout a change to the shard's log, from appending the record to updating mu.entries, so that
 	// records are in the order of the changes. The lock order is write, mu, Log.mu.
@@ -164,8 +167,9 @@ func (s *ShardLog) GetLog(index uint64, log *raft.Log) error {
 	if !ok {
 		return raft.ErrLogNotFound
 	}
-	defer segment.pin.RUnlock()
-	return readEntry(segment, p, s.id, index, log)
+	err := readEntry(segment, p, s.id, index, log)
+	segment.pin.RUnlock()
+	return s.noteDamage(index, p, err)
 }
 
 // findAndPin looks up an entry and pins its segment. If ok is true, the caller must unpin the segment.
@@ -185,16 +189,9 @@ func (s *ShardLog) GetHead(index uint64, log *raft.Log) error {
 	if !ok {
 		return raft.ErrLogNotFound
 	}
-	defer segment.pin.RUnlock()
-	r, err := segment.readHead(p, s.id, index)
-	if err != nil {
-		return err
-	}
-	if r.kind == kindPlaceholder || r.raftType != byte(raft.LogCommand) {
-		return readEntry(segment, p, s.id, index, log)
-	}
-	*log = raft.Log{Index: r.index, Term: r.term, Type: raft.LogType(r.raftType)}
-	return nil
+	_, err := readSmallEntry(segment, p, s.id, index, 0, log)
+	segment.pin.RUnlock()
+	return s.noteDamage(index, p, err)
 }
 
 // GetSmallLog is GetLog for entries with at most maxSize bytes of data. For a larger command it sets only the index,
@@ -204,14 +201,19 @@ func (s *ShardLog) GetSmallLog(index uint64, maxSize int, log *raft.Log) (comple
 	if !ok {
 		return false, raft.ErrLogNotFound
 	}
-	defer segment.pin.RUnlock()
+	complete, err = readSmallEntry(segment, p, s.id, index, maxSize, log)
+	segment.pin.RUnlock()
+	return complete, s.noteDamage(index, p, err)
+}
+
+func readSmallEntry(segment *segment, p location, shard, index uint64, maxSize int, log *raft.Log) (complete bool, err error) {
 	var r record
 	if p.size() > int64(maxSize) {
-		r, err = segment.readHead(p, s.id, index)
+		r, err = segment.readHead(p, shard, index)
 	} else {
 		b := pool.Get().(*buffers)
 		defer b.free()
-		r, b.bytes, err = segment.read(p, s.id, index, b.bytes)
+		r, b.bytes, err = segment.read(p, shard, index, b.bytes)
 		if err == nil && decodedSize(&r) <= maxSize {
 			return true, decodeEntryAt(segment, p, &r, log)
 		}
@@ -220,7 +222,7 @@ func (s *ShardLog) GetSmallLog(index uint64, maxSize int, log *raft.Log) (comple
 		return false, err
 	}
 	if r.kind == kindPlaceholder || r.raftType != byte(raft.LogCommand) {
-		return true, readEntry(segment, p, s.id, index, log)
+		return true, readEntry(segment, p, shard, index, log)
 	}
 	*log = raft.Log{Index: r.index, Term: r.term, Type: raft.LogCommand}
 	return false, nil

@@ -23,8 +23,8 @@ func (l *Log) runTicker() {
 	}
 }
 
-// onTick retries a failed segment preparation, syncs under EverySec, and writes a watermark record if the log is
-// idle. It returns no error because failures are reported through Options.Fatal.
+// onTick retries a failed segment preparation, writes a summary, syncs under EverySec, and writes a watermark record if the
+// log is idle. It returns no error because failures are reported through Options.Fatal.
 func (l *Log) onTick() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -36,8 +36,9 @@ func (l *Log) onTick() {
 		l.work.Signal()
 	}
 	idle := l.mu.written == l.mu.writtenAtTick
+	summarized := l.writeSummaryLocked()
 	l.mu.writtenAtTick = l.mu.written
-	if l.mu.policy == EverySec {
+	if l.mu.policy == EverySec || l.mu.policy == Always && summarized {
 		if l.awaitSyncLocked(l.mu.written) != nil {
 			return
 		}

@@ -31,6 +31,9 @@ func Check(fs vfs.FS, dir string, w io.Writer) error {
 		}
 		out.printf("%s: incarnation %016x, records up to offset %d%s\n", fs.PathBase(s.path), s.incarnation, s.end, note)
 	}
+	for _, flaw := range ld.flaws {
+		out.printf("DAMAGED: %v\n", flaw)
+	}
 	if err != nil {
 		out.printf("DAMAGED: %v\n", err)
 		return errors.Join(err, out.err)
@@ -38,11 +41,20 @@ func Check(fs vfs.FS, dir string, w io.Writer) error {
 	for _, id := range slices.Sorted(maps.Keys(ld.shards)) {
 		e := ld.shards[id]
 		out.printf("shard %d: entries %d to %d, %d bytes\n", id, e.firstIndex(), e.lastIndex(), e.bytes)
+		for _, r := range e.damaged {
+			out.printf("shard %d: entries %d to %d cannot be read\n", id, r.first, r.last)
+		}
+		if len(ld.flaws) > 0 {
+			continue
+		}
 		// The records have been read, but not decompressed.
 		if err := ld.each(id, func(*raft.Log) error { return nil }); err != nil {
 			out.printf("DAMAGED: %v\n", err)
 			return errors.Join(err, out.err)
 		}
+	}
+	if len(ld.flaws) > 0 {
+		return errors.Join(ld.flaws[0], out.err)
 	}
 	out.printf("%d records in %d segments are valid\n", ld.records, len(ld.segments))
 	return out.err

@@ -131,11 +131,11 @@ func (f *fsm) applyCommitted(logs []*raft.Log) {
 		f.gate.noteCommitted(own) // let the next round be stored while this one is applied
 	}
 	for i, l := range logs {
+		if isPlaceholder(l) {
+			l, f.proposalNumbers[i] = f.loadEntry(l)
+		}
 		switch l.Type {
 		case raft.LogCommand:
-			if isPlaceholder(l) {
-				l, f.proposalNumbers[i] = f.loadEntry(l)
-			}
 			if f.pacer.isActive() {
 				f.pacer.apply(func() {
 					f.engine.Warm(l.Data, f.pacer.step)
@@ -165,7 +165,9 @@ func (f *fsm) loadEntry(placeholder *raft.Log) (l *raft.Log, number uint64) {
 		}
 		return placeholder, 0
 	}
-	f.engine.Prefetch(l.Data)
+	if l.Type == raft.LogCommand {
+		f.engine.Prefetch(l.Data)
+	}
 	if number = f.proposalNumber(l); number != 0 {
 		f.gate.noteCommitted(1)
 	}

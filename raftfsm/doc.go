@@ -10,7 +10,7 @@
 //	vote      persistent terms and votes, and voting after possible log loss
 //	net       messages between replicas
 //	snapshot  checkpoints, and sending them to followers as snapshots
-//	repair    replacing a damaged store with the records of other replicas
+//	repair    replacing damaged records and log entries with those of other replicas
 //
 // A batch takes this path:
 //
@@ -44,6 +44,7 @@
 //	leader_proof.go    probe, for each voter that is being probed
 //	batch_reaper.go    runReaper, awaitFutures
 //	repair.go          runRepairs, runHandovers
+//	repair_log.go      runLogRepairs
 //	direct.go          run and its workers, for each session
 //	net_sentry.go      receiveLoop; one for each vote response that must be marked suspect
 //	net_pipeline.go    relayResponses, for each pipeline

@@ -97,6 +97,7 @@ func Open(o Options) (*Group, error) {
 	if err == nil && o.Repair != nil {
 		err = errors.Join(g.loadAbstention(), g.loadDamage())
 	}
+	g.watchLog()
 	g.sentry.start(g)
 	if err == nil && o.TakeOver {
 		err = takeOver(&g.opts)
@@ -117,6 +118,12 @@ func Open(o Options) (*Group, error) {
 	if o.Repair != nil {
 		g.tasks.Go(g.runRepairs)
 		g.tasks.Go(g.runHandovers)
+	}
+	if cause := g.neededDamage(); cause != nil && g.hasOnlyLog() {
+		return nil, errors.Join(fmt.Errorf("%w; %w", cause, ErrNeedsRepair), g.Close(context.Background()))
+	}
+	if g.damage.entries.log != nil {
+		g.tasks.Go(g.runLogRepairs)
 	}
 	sole := g.IsSoleVoter()
 	g.lossGuard.logStartupLoss(sole)

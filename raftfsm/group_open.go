@@ -63,11 +63,10 @@ func reconcile(o *Options) (lossReason string, err error) {
 		return "", fmt.Errorf("the log begins at entry %d but the store's checkpoint is at %d: the entries between are "+
 			"missing, because the store is older than the log: %w", first, index, errStoreLost)
 	}
-	var at raft.Log
-	switch err := o.Log.GetLog(index, &at); {
-	case err == nil && at.Term != term:
+	switch termInLog, err := termAt(o.Log, index); {
+	case err == nil && termInLog != term:
 		o.Logger.Warn("the log conflicts with the store's checkpoint; discarding the log", "shard", o.Group,
-			"checkpoint", index, "term", term, "term-in-log", at.Term)
+			"checkpoint", index, "term", term, "term-in-log", termInLog)
 		return "", resetLog(o, index, term)
 	case err != nil && (first <= index || !errors.Is(err, raft.ErrLogNotFound)):
 		return "", fmt.Errorf("entry %d of the log, at the store's checkpoint: %w", index, err)
@@ -90,11 +89,11 @@ func resetLog(o *Options, index, term uint64) error {
 // replica could vote twice in one term.
 func checkTerm(o *Options, last, term uint64) error {
 	if last > 0 {
-		var l raft.Log
-		if err := o.Log.GetLog(last, &l); err != nil {
+		lastTerm, err := termAt(o.Log, last)
+		if err != nil {
 			return fmt.Errorf("last entry %d of the log: %w", last, err)
 		}
-		term = max(term, l.Term)
+		term = max(term, lastTerm)
 	}
 	current, err := stableUint64(o.Stable, keyCurrentTerm)
 	if err != nil {

@@ -71,7 +71,7 @@ func (g *Group) LastIndex() uint64 {
 // State returns the replica's Raft state. A leader that is halted or whose disk is stalled is reported as a follower.
 func (g *Group) State() raft.RaftState {
 	s := g.raft().State()
-	if s == raft.Leader && (g.stalled() || g.damage.halted.Load()) {
+	if s == raft.Leader && (g.stalled() || g.damage.isHalted()) {
 		return raft.Follower
 	}
 	return s
@@ -80,7 +80,7 @@ func (g *Group) State() raft.RaftState {
 // Leader returns the known leader, or empty values if there is none. While the disk is stalled, it returns only a
 // leader of a later term from which a message has arrived.
 func (g *Group) Leader() (raft.ServerAddress, raft.ServerID) {
-	if g.damage.halted.Load() && g.raft().State() == raft.Leader {
+	if g.damage.isHalted() && g.raft().State() == raft.Leader {
 		return "", ""
 	}
 	if !g.stalled() {

@@ -18,7 +18,7 @@ func (g *Group) CanRead() bool {
 // servingTerm returns the current term and whether CanRead is true.
 func (g *Group) servingTerm() (term uint64, ok bool) {
 	term, ok = g.leadingTerm()
-	return term, ok && g.barrierTerm.Load() == term && !g.damage.halted.Load()
+	return term, ok && g.barrierTerm.Load() == term && !g.damage.isHalted()
 }
 
 // leadingTerm returns the term in which this replica leads. ok is false if it does not lead or its disk is stalled.
@@ -68,17 +68,21 @@ func (g *Group) Votes() bool {
 }
 
 // IsSoleVoter reports whether this replica is the only voter in the latest configuration. A replica that has lost its
-// log is not, whatever its outdated configuration says.
+// log or waits for an entry is not, whatever its outdated configuration says.
 func (g *Group) IsSoleVoter() bool {
 	f := g.raft().GetConfiguration() // does not block: the future is already resolved
-	if f.Error() != nil || g.abstention.isActive() {
+	if f.Error() != nil || g.abstention.isActive() || g.damage.awaitsEntry() {
 		return false
 	}
+	return isSoleVoter(f.Configuration(), g.opts.ID)
+}
+
+func isSoleVoter(c raft.Configuration, id raft.ServerID) bool {
 	voters, self := 0, false
-	for _, s := range f.Configuration().Servers {
+	for _, s := range c.Servers {
 		if s.Suffrage == raft.Voter {
 			voters++
-			self = self || s.ID == g.opts.ID
+			self = self || s.ID == id
 		}
 	}
 	return self && voters == 1

@@ -51,19 +51,10 @@ func (g *Group) Settled() uint64 {
 func (g *Group) FirstIndex() (uint64, error) { return g.opts.Log.FirstIndex() }
 
 // TermAt returns the term of the log entry at index, or raft.ErrLogNotFound.
-func (g *Group) TermAt(index uint64) (uint64, error) {
-	var l raft.Log
-	err := error(nil)
-	if h, ok := g.opts.Log.(headReader); ok {
-		err = h.GetHead(index, &l)
-	} else {
-		err = g.opts.Log.GetLog(index, &l)
-	}
-	return l.Term, err
-}
+func (g *Group) TermAt(index uint64) (uint64, error) { return termAt(g.opts.Log, index) }
 
 // ReadSettled returns the entries after index, up to Settled. Their total size is at most bytes, except that the first
-// is returned whatever its size. before is the term of the entry at index; if the log no longer has that entry, the
+// is returned whatever its size. They end before a damaged entry. before is the term of the entry at index; if the log no longer has that entry, the
 // error is raft.ErrLogNotFound. throttle is called after each entry.
 func (g *Group) ReadSettled(index uint64, bytes int, throttle func()) (before uint64, entries []raft.Log, err error) {
 	if index > 0 {
@@ -74,7 +65,9 @@ func (g *Group) ReadSettled(index uint64, bytes int, throttle func()) (before ui
 	size := 0
 	for at, last := index+1, g.Settled(); at <= last; at++ {
 		var l raft.Log
-		if err := g.opts.Log.GetLog(at, &l); err != nil {
+		if err := g.opts.Log.GetLog(at, &l); g.damage.entries.covers(err) && len(entries) > 0 {
+			break
+		} else if err != nil {
 			return 0, nil, err
 		}
 		if size += len(l.Data); size > bytes && len(entries) > 0 {

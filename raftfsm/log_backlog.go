@@ -271,5 +271,5 @@ func (g *Group) IsCurrent() bool {
 	if g.CanRead() {
 		return true
 	}
-	return g.sentry.backlog.isCurrent.Load() && !g.damage.isDamaged()
+	return g.sentry.backlog.isCurrent.Load() && !g.damage.shouldNotLead()
 }

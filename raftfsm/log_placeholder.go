@@ -47,9 +47,6 @@ func (s *logStore) load(placeholder *raft.Log) (*raft.Log, error) {
 	l := new(raft.Log)
 	if err := s.Log.GetLog(placeholder.Index, l); err != nil {
 		s.unreadableIndex.Store(placeholder.Index)
-		if durable, _, _, _, _ := s.engine.Durable(); placeholder.Index >= durable && s.onUnreadable != nil {
-			s.onUnreadable(placeholder.Index, err)
-		}
 		return nil, fmt.Errorf("read entry %d of the log: %w", placeholder.Index, err)
 	}
 	if l.Term != placeholder.Term {
@@ -58,17 +55,13 @@ func (s *logStore) load(placeholder *raft.Log) (*raft.Log, error) {
 	return l, nil
 }
 
-// damagedPlaceholder sets l to a placeholder for an unreadable entry, and reports whether the entry's term is known:
-// from its header, or because both neighbors have the same term.
-func (s *logStore) damagedPlaceholder(index uint64, l *raft.Log) bool {
-	h, ok := s.Log.(headReader)
-	if !ok {
+// damagedPlaceholder sets l to a placeholder if err is about a damaged entry that will be repaired, and reports whether it
+// is. The entry may turn out not to be a command.
+func (s *logStore) damagedPlaceholder(index uint64, l *raft.Log, err error) bool {
+	if s.damage == nil || !s.damage.entries.covers(err) {
 		return false
 	}
-	var head, next raft.Log
-	if h.GetHead(index, &head) != nil && (h.GetHead(index-1, &head) != nil || h.GetHead(index+1, &next) != nil || head.Term != next.Term) {
-		return false
-	}
-	*l = raft.Log{Index: index, Term: head.Term, Type: raft.LogCommand, Extensions: placeholderMark}
-	return true
+	term, err := s.damage.entries.log.Term(index)
+	*l = raft.Log{Index: index, Term: term, Type: raft.LogCommand, Extensions: placeholderMark}
+	return err == nil
 }

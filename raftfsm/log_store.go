@@ -36,9 +36,8 @@ type logStore struct {
 	unreadableIndex  atomic.Uint64                     // the last entry that load could not read
 	termUnknown      atomic.Bool                       // Raft has seen a placeholder without a term, and may mistake it for a conflict
 
-	damage           *damageState                       // may be nil
-	onUnreadable     func(index uint64, err error) bool // reports whether the damage will be repaired; may be nil
-	awaitsRedelivery func(index uint64) bool            // fsm.awaitsRedelivery; may be nil
+	damage           *damageState            // may be nil
+	awaitsRedelivery func(index uint64) bool // fsm.awaitsRedelivery; may be nil
 }
 
 var (
@@ -141,7 +140,10 @@ type headReader interface {
 // applied is returned as a placeholder (log_placeholder.go).
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	if h, ok := s.Log.(headReader); ok && !s.readAhead.running.Load() {
-		return h.GetHead(index, l)
+		if err := h.GetHead(index, l); err != nil && !s.damagedPlaceholder(index, l, err) {
+			return err
+		}
+		return nil
 	}
 	var err error
 	switch applied := s.engine.AppliedIndex(); {
@@ -171,7 +173,7 @@ func (s *logStore) handleReadError(index uint64, l *raft.Log, err error) error {
 		s.logger.Error("a log entry cannot be read; followers that need it will be sent a snapshot", "index", index, "error", err)
 		return raft.ErrLogNotFound
 	}
-	if s.onUnreadable != nil && s.onUnreadable(index, err) && s.damagedPlaceholder(index, l) {
+	if s.damagedPlaceholder(index, l, err) {
 		return nil
 	}
 	if index <= s.engine.AppliedIndex() && (s.awaitsRedelivery == nil || !s.awaitsRedelivery(index)) {

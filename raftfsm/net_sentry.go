@@ -249,7 +249,7 @@ func (s *sentry) checkIncoming(command any) error {
 		if s.lossGuard.suspect.Load() {
 			return errSuspect
 		}
-		if s.damage.isDamaged() {
+		if s.damage.shouldNotLead() {
 			return errDamaged
 		}
 		if s.abstains.isActive() {

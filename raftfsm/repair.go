@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/backoff"
@@ -25,7 +24,7 @@ import (
 //
 // In every condition it stores entries and votes, so the quorum is unaffected. A damaged replica replaces its store
 // (repair_fetch.go) with records that other replicas send (repair_source.go). A group's only member has no such source
-// (repair_alone.go).
+// (repair_alone.go). Damage to the log is repaired separately (repair_log.go).
 
 // RepairOptions enables the repair of damage.
 type RepairOptions struct {
@@ -70,11 +69,23 @@ type damageState struct {
 	found       atomic.Int64
 	repairs     atomic.Int64
 
+	entries logDamage
+
 	wakeRepair, wakeHandover chan struct{}
 }
 
 func (d *damageState) isDamaged() bool { return d != nil && d.cause.Load() != nil }
-func (d *damageState) isHalted() bool  { return d != nil && d.halted.Load() }
+
+// isHalted reports whether the replica applies no entries, because of damage to the store or the log.
+func (d *damageState) isHalted() bool { return d.awaitsEntry() || d != nil && d.halted.Load() }
+
+func (d *damageState) awaitsEntry() bool { return d != nil && d.entries.waiting.Load() }
+
+// shouldNotLead reports whether an intact voter would be a better leader. A damaged entry matters only once an attempt to
+// fetch it has failed.
+func (d *damageState) shouldNotLead() bool {
+	return d.isDamaged() || d != nil && d.entries.lastFailure.Load() != nil || d.awaitsEntry()
+}
 
 // DamageStatus describes the damage of a replica for operators.
 type DamageStatus struct {
@@ -89,10 +100,14 @@ type DamageStatus struct {
 // Damage returns the replica's condition.
 func (g *Group) Damage() DamageStatus {
 	d := &g.damage
-	s := DamageStatus{Halted: d.halted.Load(), Found: d.found.Load(), Repairs: d.repairs.Load()}
-	if cause := d.cause.Load(); cause != nil {
+	s := DamageStatus{Halted: d.isHalted(), Found: d.found.Load(), Repairs: d.repairs.Load()}
+	cause, failure := d.cause.Load(), d.lastFailure.Load()
+	if cause == nil {
+		cause, failure = d.entries.cause.Load(), d.entries.lastFailure.Load()
+	}
+	if cause != nil {
 		s.Damaged, s.Cause = true, (*cause).Error()
-		if failure := d.lastFailure.Load(); failure != nil {
+		if failure != nil {
 			s.Failure = (*failure).Error()
 		}
 	} else if g.abstention.active.Load() {
@@ -133,6 +148,11 @@ func (g *Group) halt(err error) {
 	g.damage.halted.Store(true)
 	g.ReportDamage(err)
 	wakeUp(g.damage.wakeRepair)
+	g.notifyHalted()
+}
+
+// notifyHalted makes a leader that has halted stop serving and hand over.
+func (g *Group) notifyHalted() {
 	wakeUp(g.damage.wakeHandover)
 	select {
 	case g.leaderChanges <- false: // CanRead has changed
@@ -140,32 +160,24 @@ func (g *Group) halt(err error) {
 	}
 }
 
-// isDamage reports whether err is about a file of the store or the log that is damaged or unreadable.
+// isDamage reports whether err is about a file of the store that is damaged or unreadable.
 func isDamage(err error) bool {
-	return errors.Is(err, store.ErrCorrupt) || errors.Is(err, aof.ErrDamaged) || store.IsMediaError(err)
+	return errors.Is(err, store.ErrCorrupt) || store.IsMediaError(err)
 }
 
 // onApplyFailure handles an entry that the FSM could not apply. pending reports that the entry's proposal was still in
 // flight, so that no client has seen its effects.
 func (g *Group) onApplyFailure(i *instance, index uint64, pending bool, err error) {
+	if g.damage.entries.covers(err) {
+		g.waitForEntry()
+		return
+	}
 	if g.opts.Repair == nil || !isDamage(err) {
 		g.opts.Fatal(err)
 		return
 	}
 	g.damage.failed.Store(&failedEntry{index: index, pending: pending && index > i.store.lastAtOpen, err: err})
 	g.halt(err)
-}
-
-// onUnreadableEntry handles damage in the log at or after the last checkpoint, and reports whether it will be repaired.
-func (g *Group) onUnreadableEntry(index uint64, err error) bool {
-	if g.opts.Repair == nil || !isDamage(err) {
-		return false
-	}
-	for old := g.damage.minIndex.Load(); old <= index && !g.damage.minIndex.CompareAndSwap(old, index+1); {
-		old = g.damage.minIndex.Load()
-	}
-	g.ReportDamage(err)
-	return true
 }
 
 // markIntact ends the damaged condition, if any.
@@ -277,9 +289,13 @@ const (
 	handoverPause = 4 // between a damaged leader's attempts to transfer leadership, after the first few
 )
 
-// shouldYield reports whether a damaged replica should let others campaign first.
+// shouldYield reports whether a damaged replica should let others campaign first. One that waits for a log entry
+// always does, because it could not replicate that entry.
 func (d *damageState) shouldYield(b *backlog) bool {
-	if !d.isDamaged() {
+	if d.awaitsEntry() {
+		return true
+	}
+	if !d.shouldNotLead() {
 		return false
 	}
 	yield := damagedYield * b.opts.Timeouts.Heartbeat
@@ -294,7 +310,7 @@ func (d *damageState) shouldYield(b *backlog) bool {
 func (g *Group) runHandovers() {
 	for failures := 0; ; {
 		var pause <-chan time.Time
-		if g.damage.isDamaged() {
+		if g.damage.shouldNotLead() {
 			delay := g.opts.Timeouts.Heartbeat / 2
 			if _, leads := g.leadingTerm(); !leads || g.IsSoleVoter() || g.TransferToFurthest() == nil {
 				failures = 0

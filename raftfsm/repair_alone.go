@@ -45,10 +45,7 @@ func (g *Group) resumeAlone() {
 			return
 		}
 	}
-	err = fmt.Errorf("%w; %w", err, ErrNeedsRepair)
-	g.opts.Fatal(err)
-	g.damage.fatal.Store(&err)
-	g.notifyServingChanged()
+	g.failAlone(err)
 }
 
 // discardEntries restarts Raft without the failed entry and its successors.

@@ -85,6 +85,12 @@ func (g *Group) ServeSnapshot(conn io.ReadWriteCloser) {
 		}
 		return
 	}
+	if version[0] == entriesVersion {
+		if err := g.serveEntries(request, conn, watch); err != nil && ctx.Err() == nil {
+			g.opts.Logger.Warn("failed to send log entries to a damaged replica", "shard", g.opts.Group, "error", err)
+		}
+		return
+	}
 	o, err := readOffer(request)
 	if err == nil {
 		err = g.receiveSnapshot(ctx, conn, o, watch)
@@ -172,9 +178,8 @@ func (g *Group) evaluateOffer(o offer) offerReply {
 	if durable, _, _, _, ok := g.opts.Engine.Durable(); ok && durable >= o.index {
 		return offerReply{kind: replyHave, term: o.term, index: durable}
 	}
-	var at raft.Log
-	switch err := g.opts.Log.GetLog(o.index, &at); {
-	case err == nil && at.Term == o.termAtIndex:
+	switch termInLog, err := g.TermAt(o.index); {
+	case err == nil && termInLog == o.termAtIndex:
 		return offerReply{kind: replyHave, term: o.term, index: o.index}
 	case err != nil && !errors.Is(err, raft.ErrLogNotFound):
 		return failedReply(err)

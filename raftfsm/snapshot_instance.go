@@ -46,7 +46,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	store.prefetcher.spawn = g.tasks.Go
 	store.truncatePrefix = g.truncateLog
 	store.pacer = pacer
-	store.damage, store.onUnreadable = &g.damage, g.onUnreadableEntry
+	store.damage = &g.damage
 	i := &instance{store: store, checkpoints: &checkpointGate{}, ready: make(chan struct{})}
 	if o.DiskFull != nil {
 		store.followerDiskFull = func() bool {
@@ -66,7 +66,12 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	i.fsm = newFSM(o, g.inFlight, &g.gate, store.lastAtOpen)
 	i.fsm.onFinished, i.fsm.afterEntry = g.batchFinished, o.OnApplied
 	i.fsm.onOwnLast = func(l *raft.Log, number uint64) { g.beginDirect(i, l, number) }
-	i.fsm.applyFailed = applyFailed || g.damage.isHalted()
+	// If the replica has waited for an entry, that is why the previous instance stopped applying.
+	waited, waiting := g.damage.awaitsEntry(), g.neededDamage() != nil
+	if waiting {
+		g.waitForEntry()
+	}
+	i.fsm.applyFailed = applyFailed && !waited || waiting || g.damage.halted.Load()
 	i.fsm.onFailure = func(index uint64, pending bool, err error) { g.onApplyFailure(i, index, pending, err) }
 	i.fsm.onConfiguration = func() { wakeUp(g.damage.wakeRepair) }
 	i.fsm.pacer = pacer
@@ -79,7 +84,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	}
 	config := o.raftConfig()
 	config.NotifyCh = g.leaderChanges
-	if g.abstention.isActive() {
+	if g.abstention.isActive() || waiting {
 		config.HeartbeatTimeout, config.ElectionTimeout = neverCampaign, neverCampaign
 	}
 	if err := bootstrap(o, config, store, snapshots); err != nil {
@@ -91,7 +96,19 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 		i.cancel()
 		return fmt.Errorf("start Raft: %w", err)
 	}
+	if !waiting && g.neededDamage() != nil { // Raft's scan for configurations has met damage
+		close(i.ready)
+		_ = i.stop().Error() // it is always nil
+		return g.startInstance(applyFailed, pacer)
+	}
+	// A follower forgets its leader, and so votes, only after its timeout. Others' votes are not requested (shouldYield).
+	if waiting && !g.abstention.isActive() && !isSoleVoter(i.raft.GetConfiguration().Configuration(), o.ID) {
+		g.restoreTimeouts(i.raft)
+	}
 	g.running.Store(i)
+	if waited && !waiting {
+		g.damage.entries.waiting.Store(false)
+	}
 	g.updateRetainedBytes()
 	close(i.ready)
 	return nil

@@ -80,19 +80,24 @@ func (g *Group) endAbstention() {
 		return // the process is stopping
 	}
 	g.abstention.active.Store(false)
-	c := g.raft().ReloadableConfig()
-	c.HeartbeatTimeout, c.ElectionTimeout = g.opts.Timeouts.Heartbeat, g.opts.Timeouts.Election
-	_ = g.raft().ReloadConfig(c) // Open has validated the timeouts
+	g.restoreTimeouts(g.raft())
 	g.damage.repairs.Add(1)
 	g.opts.Logger.Info("the replica has fetched its log from the leader", "shard", g.opts.Group)
 	g.notifyDamage(g.damage.isDamaged())
 	wakeUp(g.damage.wakeRepair)
 }
 
+// restoreTimeouts replaces neverCampaign with the configured timeouts.
+func (g *Group) restoreTimeouts(r *raft.Raft) {
+	c := r.ReloadableConfig()
+	c.HeartbeatTimeout, c.ElectionTimeout = g.opts.Timeouts.Heartbeat, g.opts.Timeouts.Election
+	_ = r.ReloadConfig(c) // Open has validated the timeouts
+}
+
 // storeMembership records the latest configuration's Membership, unless the replica may not know that configuration.
 func (g *Group) storeMembership() {
 	servers := g.raft().GetConfiguration().Configuration().Servers
-	if len(servers) == 0 || g.abstention.isActive() {
+	if len(servers) == 0 || g.abstention.isActive() || g.damage.awaitsEntry() {
 		return
 	}
 	if len(servers) > 1 || StoredMembership(g.opts.Stable) > Alone {

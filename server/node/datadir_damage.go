@@ -84,7 +84,8 @@ func (n *Node) takeBackStore(o engine.Options) error {
 	return errors.Join(n.files().Rename(aside, o.Store.Dir), fsutil.SyncDir(n.files().OpenDir, dir))
 }
 
-// openLog opens the node's log, or an empty one if the log is damaged and other voters have its entries.
+// openLog opens the node's log, which may have damaged entries. If it is so damaged that its entries are not even known,
+// and other voters have them, openLog opens an empty one.
 func (n *Node) openLog(o aof.Options) (*aof.Log, error) {
 	log, err := aof.Open(o)
 	if !errors.Is(err, aof.ErrDamaged) && !store.IsMediaError(err) {

@@ -35,7 +35,11 @@ func OpenOffline(c *config.Config, log *slog.Logger, locked bool, files vfs.FS) 
 	if locked {
 		n.dirLock = io.NopCloser(nil)
 	}
-	if err := n.openFiles(); err != nil {
+	err := n.openFiles()
+	if err == nil {
+		err = n.checkNeededEntries()
+	}
+	if err != nil {
 		return nil, errors.Join(err, n.Close(context.Background(), false))
 	}
 	n.SetEviction(c.Load())

@@ -123,15 +123,39 @@ func RepairLog(c *config.Config, log *slog.Logger, replace bool) (losses []LogLo
 // salvageSegmentSize is the size of the segments of a repaired log.
 const salvageSegmentSize = 4 << 20
 
+// storedCheckpoint returns the last checkpoint of a group that is not open.
+func (n *Node) storedCheckpoint(group uint32) (store.Meta, error) {
+	s, err := store.Open(store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, groupDirName(group)), Logger: n.log, HoldCompactions: true, Damaged: func(error) {}})
+	if err != nil {
+		return store.Meta{}, err
+	}
+	checkpoint, _ := s.Meta()
+	return checkpoint, s.Close()
+}
+
+// checkNeededEntries returns an error if the log has a damaged entry that no checkpoint covers. No group may be open.
+func (n *Node) checkNeededEntries() error {
+	for _, group := range n.AOF.Shards() {
+		log := n.AOF.Shard(group)
+		if _, _, cause := log.NextDamaged(1); cause == nil {
+			continue
+		}
+		checkpoint, _ := n.storedCheckpoint(uint32(group)) // an unreadable store covers nothing
+		if _, _, cause := log.NextDamaged(checkpoint.Index + 1); cause != nil {
+			return fmt.Errorf("%w; %w", cause, errOnlyLog)
+		}
+	}
+	return nil
+}
+
 // copyEntries appends a group's readable entries after its checkpoint to the node's log.
 func (n *Node) copyEntries(from *aof.Salvage, group uint32) (loss LogLoss, err error) {
-	s, err := store.Open(store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, groupDirName(group)), Logger: n.log, HoldCompactions: true, Damaged: func(error) {}})
+	checkpoint, err := n.storedCheckpoint(group)
 	if err != nil {
 		return loss, fmt.Errorf("the log and a store are both damaged; %s: %w", raftfsm.ReplaceDataDirectory, err)
 	}
-	checkpoint, _ := s.Meta()
 	to := n.AOF.Shard(uint64(group))
-	if err = s.Close(); err == nil && checkpoint.Index > 0 {
+	if checkpoint.Index > 0 {
 		err = to.Reset(checkpoint.Index, checkpoint.Term)
 	}
 	if err != nil {

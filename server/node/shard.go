@@ -481,6 +481,10 @@ func (sh *Shard) ScriptOptions() (o command.ScriptOptions) {
 // reload drops the front and rebuilds it from the store and the log. It waits for checkpoints and long reads in
 // progress. After an error the shard's state is unusable.
 func (sh *Shard) reload() error {
+	durable, _, _, _, _ := sh.Engine.Durable()
+	if err := sh.replay(durable, sh.Engine.AppliedIndex(), func(uint64, uint64, []byte) error { return nil }); errors.Is(err, aof.ErrDamaged) {
+		_ = sh.freshCheckpoint() // if it fails, so does the replay
+	}
 	for {
 		err := sh.Engine.Reload(sh.replay)
 		if !errors.Is(err, keyspace.ErrCheckpointing) && !errors.Is(err, keyspace.ErrViewed) {

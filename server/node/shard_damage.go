@@ -125,6 +125,9 @@ type DamageFigures struct {
 
 // DamageFigures returns the figures for INFO.
 func (n *Node) DamageFigures() (f DamageFigures) {
+	if n.AOF.SkippedDamage() != nil { // no replica had to repair it
+		f.Found, f.Repairs = 1, 1
+	}
 	for _, sh := range n.All() {
 		d := sh.Group.Damage()
 		f.Found, f.Repairs = f.Found+d.Found, f.Repairs+d.Repairs

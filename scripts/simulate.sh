@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Usage: scripts/simulate.sh DURATION [SEED]
 #
-# Runs the cluster simulator for DURATION, and saves failing histories in bin/simulate.
+# Runs the cluster simulator for DURATION, saves failed runs in bin/simulate, and prints the pairs of features that
+# no seed has covered.
 # It starts one single-threaded process per CPU, because Go's scheduler has less overhead that way. The first process
 # starts at SEED, which defaults to the current time. Each further process starts a billion seeds later.
 set -euo pipefail
@@ -12,6 +13,8 @@ duration=${1:?usage: $0 DURATION [SEED]}
 first_seed=${2:-$(date +%s)}
 
 mkdir -p bin
+export LARDER_SIMULATION_COVERAGE=$PWD/bin/simulate.features
+: >"$LARDER_SIMULATION_COVERAGE"
 "$GO" test -vet=off -tags lockorder -c -o bin/simulate.test ./integration/simulation
 use_memory_tmpdir
 
@@ -28,4 +31,5 @@ status=0
 for pid in "${pids[@]}"; do
   wait "$pid" || status=1
 done
+bin/simulate.test -test.run '^TestPrintCoverage$' | grep -vx PASS
 exit $status

@@ -38,8 +38,8 @@ const noScript = "NOSCRIPT"
 // shuttingDownReply is the error of a server that is shutting down. The command has not been executed.
 const shuttingDownReply = "ERR the server is shutting down"
 
-// classifyError returns the outcome that an error reply implies, and whether a correct system never sends that error.
-func classifyError(text string) (outcome Outcome, unexpected bool) {
+// ClassifyError returns the outcome that an error reply implies, and whether a correct system never sends that error.
+func ClassifyError(text string) (outcome Outcome, unexpected bool) {
 	word, _, _ := strings.Cut(text, " ")
 	switch {
 	case word == "INDETERMINATE":
@@ -136,7 +136,7 @@ func (c *client) handleError(o *Op, text string) result {
 	if word, _, _ := strings.Cut(text, " "); word == noScript || word == noGroup || word == busyGroup {
 		return failed(text)
 	}
-	outcome, unexpected := classifyError(text)
+	outcome, unexpected := ClassifyError(text)
 	if unexpected {
 		c.history.AddAnomaly("%s %s %v on %s returned %q", o.Name, o.Key, o.In, nodeName(o.Node), text)
 	}

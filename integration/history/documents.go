@@ -85,7 +85,7 @@ func (d *documentClient) sendFor(i int, command string, args ...string) (reply n
 	if !reply.IsError() {
 		return reply, false, err
 	}
-	outcome, unexpected := classifyError(reply.Text)
+	outcome, unexpected := ClassifyError(reply.Text)
 	if unexpected {
 		d.history.AddAnomaly("%s %s on %s returned %q", command, d.key(i), nodeName(node), reply.Text)
 	}

@@ -88,6 +88,9 @@ type History struct {
 // New returns an empty history that starts now.
 func New() *History { return &History{start: time.Now()} }
 
+// Start returns the time at which the history started.
+func (h *History) Start() time.Time { return h.start }
+
 // Now returns the time since the start of the history.
 func (h *History) Now() time.Duration { return time.Since(h.start) }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// TestShardMovesToANodeWhoseClockHasJumped: the new replica does not take the leap at once, so keys do not expire when it leads.
+// The new replica does not adopt the jump at once, so keys do not expire when it becomes the leader.
 func TestShardMovesToANodeWhoseClockHasJumped(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 2, 2, "--replicas", "1")

@@ -26,45 +26,50 @@ import (
 const (
 	clientPort, peerPort, adminPort = 6379, 16379, 7379
 	secret                          = "simulated"
-	clientIP                        = "127.1.0.250" // where clients are
+	clientIP                        = "127.1.0.250" // the address of all clients
 
-	// recoveryTimeout bounds how long a healed cluster may take until it is whole, in simulated time.
+	// recoveryTimeout limits how long a cluster may take to recover after a fault, in simulated time.
 	recoveryTimeout = 2 * time.Minute
 	commandTimeout  = 10 * time.Second
+	pollInterval    = 100 * time.Millisecond
 	restartDelay    = 500 * time.Millisecond
 
-	// segmentSize is less than log-segment-size allows. So faults meet logs that begin a new segment, and a sync is cheap: it copies the whole file.
+	// segmentSize is below the minimum of log-segment-size, so that faults often hit a segment switch. It also keeps syncs
+	// cheap, which copy the whole file.
 	segmentSize = 64 << 10
 )
 
-// Cluster is a number of servers in this process. It is a history.System.
+// Cluster is a set of servers in this process. It implements history.System.
 type Cluster struct {
 	Net     *Network
 	Members []*Node
 	latency *latencies
-	shards  int // 1: every node serves all clients; more: clients are redirected
+	shards  int // with more than one, the servers run in cluster mode
 
-	leaseReads bool  // the servers run with lease-reads yes
-	damaged    *Node // the only node whose files may be damaged, or nil
+	leaseReads    bool // the servers run with lease-reads yes
+	slotAlignment int  // migrations move multiples of so many slots
+
+	damaged        *Node // the only node whose files may be damaged, or nil
+	severalDamaged bool  // any node's files may be damaged, but each record has an intact copy
 
 	clients  *Host
 	mu       sync.Mutex
-	failures []error  // that no plan has made
-	paused   []string // moves and migrations that are to go on (resumePending)
+	failures []error  // unexpected exits and failed recoveries
+	paused   []string // API paths of the moves and migrations for resumePending
 }
 
-// Node is a machine with a data folder. At most one server runs on it.
+// Node is a machine with a data directory. At most one server runs on it.
 type Node struct {
 	cluster    *Cluster
 	index      int
 	ip         string
 	dir        string
-	disk       *disk       // of the next process, or of the one that runs
-	joinVia    *Node       // by way of which it joins; nil: it is the first one
-	generation int         // how often it began anew, with an empty disk
-	leaving    atomic.Bool // it is being removed, and may end by itself
+	disk       *disk       // of the running process, or else of the next
+	joinVia    *Node       // nil for the first node
+	generation int         // the number of times that its disk was erased
+	leaving    atomic.Bool // it is being removed, and may exit
 	output     logBuffer
-	extraArgs  []string // arguments of its servers
+	extraArgs  []string
 	leaseClock driftingClock
 	suspension suspension
 
@@ -77,17 +82,17 @@ type process struct {
 	node *Node
 	host *Host
 	disk *disk
-	stop context.CancelFunc // asks it to stop
+	stop context.CancelFunc // starts a graceful shutdown
 	done chan struct{}
 
-	outOfSpace atomic.Bool // it has ended by itself for a cause in outOfSpaceExit
-	lostLog    atomic.Bool // it has ended because its log is unreadable
+	outOfSpace atomic.Bool // it has exited with outOfSpaceExit
+	lostLog    atomic.Bool // it has exited because its log is unreadable
 }
 
-// newCluster prepares machines with folders below dir. No server runs yet.
+// newCluster creates machines with directories below dir, without starting their servers.
 func newCluster(seed uint64, count, shards int, dir string) *Cluster {
 	n := NewNetwork(seed)
-	c := &Cluster{Net: n, clients: n.Host(clientIP), latency: newLatencies(seed), shards: shards}
+	c := &Cluster{Net: n, clients: n.Host(clientIP), latency: newLatencies(seed), shards: shards, slotAlignment: 1}
 	for i := range count {
 		ip := fmt.Sprintf("127.1.0.%d", i+1)
 		c.Members = append(c.Members, &Node{cluster: c, index: i, ip: ip, dir: filepath.Join(dir, ip), disk: newDisk(vfs.NewCrashableMem(), c.latency)})
@@ -122,14 +127,14 @@ func (c *Cluster) Dial(node int) (history.Conn, error) {
 	return nodes.NewConn(conn), nil
 }
 
-// fail notes what no plan has made.
+// fail records a failure that no fault explains.
 func (c *Cluster) fail(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.failures = append(c.failures, err)
 }
 
-// Err is what went wrong with the servers beside their answers.
+// Err returns the failures of the servers that clients do not see in replies.
 func (c *Cluster) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,7 +145,8 @@ func (n *Node) addr(port int) string { return net.JoinHostPort(n.ip, strconv.Ito
 
 func (n *Node) name() string { return "n" + strconv.Itoa(n.index+1) }
 
-// arguments are the server's. Its parts are small, so that checkpoints and snapshots come often and opening is cheap.
+// arguments returns the server's arguments. Its limits are small, so that checkpoints and snapshots are frequent and
+// startup is cheap.
 func (n *Node) arguments() []string {
 	args := []string{"--dir", n.dataDir(), "--bind", n.ip, "--port", strconv.Itoa(clientPort), "--protected-mode", "no", "--save", "",
 		"--cluster-port", strconv.Itoa(peerPort), "--cluster-secret", secret, "--replicas", strconv.Itoa(n.cluster.replicas()), "--replace-after", "5",
@@ -158,10 +164,10 @@ func (n *Node) arguments() []string {
 	return append(args, n.extraArgs...)
 }
 
-// replicas is how many a shard has.
+// replicas returns the number of replicas of each shard.
 func (c *Cluster) replicas() int { return min(len(c.Members), 3) }
 
-// Start starts a server, unless one runs, as soon as the one before it has ended. It does not wait for that, nor until clients are served.
+// Start starts a server as soon as the previous one has exited, unless one is running. It does not wait.
 func (n *Node) Start() {
 	if n.up {
 		return
@@ -186,10 +192,10 @@ func (p *process) run(ctx context.Context) {
 	srv, err := p.start(ctx)
 	for ; err != nil && ctx.Err() == nil; srv, err = p.start(ctx) { // as a service manager would
 		if !p.disk.isFaulty() {
-			n.cluster.fail(fmt.Errorf("%s does not start: %w", n.name(), err))
+			n.cluster.fail(fmt.Errorf("%s cannot start: %w", n.name(), err))
 			return
 		}
-		fmt.Fprintf(&n.output, "does not start: %v\n", err)
+		fmt.Fprintf(&n.output, "cannot start: %v\n", err)
 		time.Sleep(restartDelay)
 	}
 	if err != nil {
@@ -209,23 +215,23 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.Load().LogSegmentSize = segmentSize // no server reads the values yet
+	c.Load().LogSegmentSize = segmentSize // no server is reading the configuration yet
 	return server.StartWith(ctx, c, slog.New(suspendedLog{Handler: slog.NewTextHandler(&p.node.output, nil), suspension: &p.node.suspension}),
 		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.node.late, LeaseClock: p.node.leaseClock.now,
 			OneOfMany: true, SmallFiles: true})
 }
 
-// exit is called where the server would end its process.
+// exit is called where a real server would exit its process.
 func (p *process) exit(status int) {
 	p.host.Kill()
-	if said := p.node.output.String(); outOfSpaceExit.MatchString(said[max(strings.LastIndex(said, "exiting after a fatal error"), 0):]) {
+	if output := p.node.output.String(); outOfSpaceExit.MatchString(output[max(strings.LastIndex(output, "exiting after a fatal error"), 0):]) {
 		p.outOfSpace.Store(true)
 	}
 	p.lostLog.Store(nodes.ExitedOnUnreadableLog(p.node.output.String()))
 	if p.disk.isFaulty() || p.lostLog.Load() || status == server.ExitRemoved && p.node.leaving.Load() {
-		return // as it has to
+		return // the exit is expected
 	}
-	p.node.cluster.fail(fmt.Errorf("%s has ended by itself with status %d", p.node.name(), status))
+	p.node.cluster.fail(fmt.Errorf("%s has exited unexpectedly with status %d", p.node.name(), status))
 }
 
 // Stop stops the server as an operator would, and waits for it.
@@ -238,25 +244,25 @@ func (n *Node) Stop() {
 	<-n.process.done
 }
 
-// Kill ends the server at once, as far as anybody else can tell. Its writes stay.
+// Kill stops the server abruptly, as seen from other machines. All its writes remain on the disk.
 func (n *Node) Kill() { n.crash(100, 0) }
 
-// crash ends the server, and leaves so much of what it has not synced on the disk, in percent. Which parts, the seed decides.
+// crash kills the server, and keeps a percentage of its unsynced data. The seed selects the parts.
 func (n *Node) crash(kept int, seed uint64) {
 	if !n.up {
 		return
 	}
 	n.up = false
-	n.process.host.Kill() // before the disk is copied: what anybody was told is there
+	n.process.host.Kill() // before the disk is cloned, so that the clone has all acknowledged writes
 	n.disk = n.disk.afterCrash(kept, seed)
 	n.process.stop()
 }
 
-// Command asks the node. It may be down.
+// Command sends a command to the node over a new connection. An error reply is returned as an error.
 func (n *Node) Command(args ...string) (nodes.Reply, error) {
 	conn, err := n.cluster.Dial(n.index)
 	if err != nil {
-		return nodes.Reply{}, err
+		return nodes.Reply{}, fmt.Errorf("%w: %w", errNotSent, err)
 	}
 	defer func() { _ = conn.Close() }()
 	replies, err := conn.Do(commandTimeout, args)
@@ -269,19 +275,28 @@ func (n *Node) Command(args ...string) (nodes.Reply, error) {
 	return replies[0], nil
 }
 
-// IsLeader says whether the node leads the shard.
+// info returns a field of the node's INFO, or "" if the field is missing or the node does not respond.
+func (n *Node) info(field string) string {
+	reply, _ := n.Command("INFO", "everything")
+	_, rest, _ := strings.Cut(reply.Text, "\n"+field+":")
+	value, _, _ := strings.Cut(rest, "\r\n")
+	return value
+}
+
+// IsLeader reports whether the node leads a shard.
 func (n *Node) IsLeader() bool {
 	role, err := n.Command("ROLE")
 	return err == nil && len(role.Elements) > 0 && role.Elements[0].Text == "master"
 }
 
-// admin returns the administrators' API of a node, and what ends its connections.
+// admin returns a client of the node's admin API, and a function that closes its connections.
 func (n *Node) admin() (api *cluster.AdminClient, closeIdle func()) {
 	transport := &http.Transport{DialContext: n.cluster.clients.DialContext, DisableKeepAlives: true}
 	return &cluster.AdminClient{Address: n.addr(adminPort), Token: secret, HTTP: &http.Client{Transport: transport}}, transport.CloseIdleConnections
 }
 
-// checkHealthy returns nil if each group has its voters, all of them answer, and nothing is under way.
+// checkHealthy returns an error unless each group has its voters, all of them respond and are undamaged, and no move or
+// migration is in progress.
 func (c *Cluster) checkHealthy() error {
 	for _, n := range c.Members {
 		if _, err := n.Command("PING"); err != nil {
@@ -292,12 +307,12 @@ func (c *Cluster) checkHealthy() error {
 	if err != nil {
 		return err
 	}
-	want := c.replicas() - 1 + c.replicas()%2 // of two, one votes
+	want := c.replicas() - 1 + c.replicas()%2 // of two replicas, one votes
 	for _, g := range r.Groups {
 		voters := 0
 		for _, v := range g.Replicas {
 			if v.Votes() && !v.Answers {
-				return fmt.Errorf("%s, which votes in group %d, does not answer", v.Node, g.Group)
+				return fmt.Errorf("%s, which votes in group %d, does not respond", v.Node, g.Group)
 			}
 			if v.Damage != "" {
 				return fmt.Errorf("%s is damaged in group %d: %s; %s", v.Node, g.Group, v.Damage, v.RepairFailure)
@@ -316,18 +331,40 @@ func (c *Cluster) checkHealthy() error {
 	return nil
 }
 
-// AwaitHealthy waits until the cluster is whole.
+// AwaitHealthy waits until checkHealthy succeeds.
 func (c *Cluster) AwaitHealthy() error {
-	return eventually("the cluster is not whole", func() error {
+	return eventually("the cluster is not healthy", func() error {
 		c.resumePending()
 		c.restartExited()
 		return c.checkHealthy()
 	})
 }
 
-// awaitSameData waits until the nodes' replicas of each shard hold the same. Nobody may write meanwhile.
+// start starts the nodes that are down, and waits until all have joined and the cluster is healthy.
+func (c *Cluster) start() error {
+	each(c.Members, (*Node).Start)
+	err := eventually("the cluster is not healthy", func() error {
+		if c.Err() != nil {
+			return nil
+		}
+		if status, err := c.Members[0].status(); err == nil && len(status.Nodes) < len(c.Members) {
+			return errors.New("nodes are missing")
+		}
+		return c.checkHealthy()
+	})
+	return errors.Join(err, c.Err())
+}
+
+// checkpoint takes a checkpoint on each node that can.
+func (c *Cluster) checkpoint() {
+	for _, n := range c.Members {
+		_, _ = n.Command("SAVE") // it may be down
+	}
+}
+
+// awaitSameData waits until the nodes' replicas of each shard have the same digest. No client may be writing.
 func awaitSameData(members []*Node) error {
-	return eventually("the replicas do not hold the same", func() error {
+	return eventually("the replicas differ", func() error {
 		first := map[string]string{}
 		for _, n := range members {
 			r, err := n.Command("DEBUG", "LARDER-DIGESTS")
@@ -340,7 +377,7 @@ func awaitSameData(members []*Node) error {
 					first[shard] = digest
 				}
 				if digest != first[shard] {
-					return fmt.Errorf("of shard %s %s has %s, others %s", shard, n.name(), digest, first[shard])
+					return fmt.Errorf("the digest of shard %s is %s on %s, and %s on others", shard, digest, n.name(), first[shard])
 				}
 			}
 		}
@@ -348,19 +385,20 @@ func awaitSameData(members []*Node) error {
 	})
 }
 
+// eventually repeats check at growing intervals until it succeeds, or recoveryTimeout has passed.
 func eventually(failure string, check func() error) error {
-	for deadline := time.Now().Add(recoveryTimeout); ; time.Sleep(100 * time.Millisecond) {
+	for start := time.Now(); ; time.Sleep(max(pollInterval, time.Since(start)/20)) {
 		err := check()
 		if err == nil {
 			return nil
 		}
-		if time.Now().After(deadline) {
+		if time.Since(start) > recoveryTimeout {
 			return fmt.Errorf("%s after %v: %w", failure, recoveryTimeout, err)
 		}
 	}
 }
 
-// close ends all servers.
+// close stops all servers.
 func (c *Cluster) close() {
 	for _, n := range c.Members {
 		if n.process != nil {
@@ -374,7 +412,7 @@ func (c *Cluster) close() {
 	}
 }
 
-// logBuffer keeps the latest of what a node's servers have logged.
+// logBuffer keeps the most recent output of a node's servers.
 type logBuffer struct {
 	mu   sync.Mutex
 	text []byte
@@ -393,7 +431,7 @@ func (s *logBuffer) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// String returns it.
+// String returns the output.
 func (s *logBuffer) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

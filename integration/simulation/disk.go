@@ -15,20 +15,20 @@ import (
 	"github.com/larder-db/larder/engine/store/crashtest"
 )
 
-// fullDiskAftermath is how long after a disk was full a start may still tell of it.
+// fullDiskAftermath is how long after the end of a full disk a start may still fail because of it.
 const fullDiskAftermath = time.Second
 
-// disk is a machine's, in memory. It knows what was synced. A node's terms and votes, and its name, are in a real folder: they are
-// synced with each write, so a loss of power takes none of them away.
+// disk is a machine's disk. It is in memory, and knows which data was synced. A node's identity, terms and votes are in a
+// real directory instead. They are synced with each write, so a power failure would not affect them.
 type disk struct {
 	vfs.FS
 	files        *vfs.MemFS
 	links        sync.Mutex
-	full         atomic.Bool  // no file can be made or grow
-	freedAt      atomic.Int64 // when it was full last, Unix nanoseconds
-	inUse        atomic.Bool  // a server has started, and does not stop yet
-	failNextSync atomic.Bool  // the next sync fails
-	syncFailed   atomic.Bool  // one has
+	full         atomic.Bool  // no file can be created or grow
+	freedAt      atomic.Int64 // when it was last full, in Unix nanoseconds
+	inUse        atomic.Bool  // a server has started, and is not stopping
+	failNextSync atomic.Bool
+	syncFailed   atomic.Bool
 	latency      *latencies
 
 	unreadable atomic.Pointer[[]string] // paths whose reads fail
@@ -40,7 +40,7 @@ func newDisk(files *vfs.MemFS, latency *latencies) *disk {
 	return d
 }
 
-// injectError is the error of an operation that is to fail.
+// injectError returns the error with which an operation fails, or nil.
 func (d *disk) injectError(op errorfs.Op) error {
 	switch op.Kind {
 	case errorfs.OpFileSync, errorfs.OpFileSyncData:
@@ -49,7 +49,7 @@ func (d *disk) injectError(op errorfs.Op) error {
 		if (filepath.Ext(op.Path) != ".log" || filepath.Base(filepath.Dir(op.Path)) == "log") && !isIndexMetadata(op.Path) {
 			d.latency.sync()
 		}
-		// A store that cannot sync while it opens or closes leaves goroutines behind, since the process is to end. Here they would stay.
+		// A store that cannot sync while it opens or closes leaks goroutines, because a real process would exit.
 		if d.inUse.Load() && d.failNextSync.CompareAndSwap(true, false) {
 			d.syncFailed.Store(true)
 			return syscall.EIO
@@ -89,18 +89,18 @@ func (d *disk) unreadablePaths() []string {
 	return nil
 }
 
-// isFaulty says that a server may end because of the disk, or fail to start.
+// isFaulty reports whether the disk may make a server exit or fail to start.
 func (d *disk) isFaulty() bool {
 	return d.full.Load() || d.syncFailed.Load() || time.Since(time.Unix(0, d.freedAt.Load())) < fullDiskAftermath
 }
 
-// free ends fullness.
+// free makes room on a full disk.
 func (d *disk) free() {
 	d.freedAt.Store(time.Now().UnixNano())
 	d.full.Store(false)
 }
 
-// afterCrash is the disk after a crash that keeps so much of what was not synced, in percent. Later writes to d change nothing there.
+// afterCrash returns a clone of the disk that has the given percentage of the unsynced data.
 func (d *disk) afterCrash(kept int, seed uint64) *disk {
 	d.links.Lock()
 	defer d.links.Unlock()

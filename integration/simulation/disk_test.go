@@ -18,7 +18,7 @@ func TestDiskKeepsWhatWasSynced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	steps := func(text string, sync func() error) {
+	write := func(text string, sync func() error) {
 		t.Helper()
 		if _, err := f.Write([]byte(text)); err != nil {
 			t.Fatal(err)
@@ -27,23 +27,23 @@ func TestDiskKeepsWhatWasSynced(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	steps("synced", f.Sync)
+	write("synced", f.Sync)
 	if names, err := d.afterCrash(0, 1).List("/"); err != nil || len(names) > 0 {
-		t.Errorf("a name that was not synced is left: %v, %v", names, err)
+		t.Errorf("an unsynced directory entry survives: %v, %v", names, err)
 	}
-	steps(", not", root.Sync)
+	write(", not", root.Sync)
 	for kept, want := range map[int]string{0: "synced", 100: "synced, not"} {
-		left, err := d.afterCrash(kept, 1).Open("/f")
+		survivor, err := d.afterCrash(kept, 1).Open("/f")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if text, err := io.ReadAll(left); err != nil || string(text) != want {
-			t.Errorf("with %d %% kept there is %q, %v", kept, text, err)
+		if text, err := io.ReadAll(survivor); err != nil || string(text) != want {
+			t.Errorf("with %d%% kept, the file has %q, %v", kept, text, err)
 		}
 	}
 
 	if d.isFaulty() {
-		t.Error("a new disk is broken")
+		t.Error("a new disk is faulty")
 	}
 	d.full.Store(true)
 	_, err = d.Create("/g", vfs.WriteCategoryUnspecified)
@@ -59,6 +59,6 @@ func TestDiskKeepsWhatWasSynced(t *testing.T) {
 	wantError(t, "the next sync", f.Sync(), syscall.EIO)
 	wantError(t, "the one after it", f.Sync(), nil)
 	if !d.isFaulty() {
-		t.Error("a disk whose sync has failed is not broken")
+		t.Error("a disk whose sync has failed is not faulty")
 	}
 }

@@ -1,30 +1,38 @@
-// Package simulation runs complete servers in one process and in simulated time, breaks what is around them, and has
-// package history check what clients saw. A minute of a cluster takes a few seconds.
+// Package simulation runs complete servers in one process and in simulated time, injects faults, and checks what the
+// clients observe.
 //
-// All of a history happens in a bubble of testing/synctest: clocks stand still while any goroutine can run, and leap when
-// all wait. So no result depends on how busy the machine is, and whatever stands still for good is found: the bubble panics,
-// or the watchdog of run.go ends it, and either shows all goroutines.
+// It is a swarm test. Each seed draws a subset of the features in features.go: a topology, limits, kinds of data,
+// operations and faults. The same checks apply to every seed; docs/testing.md lists them. A feature joins the swarm with
+// one entry in that table. A check must hold for every correct server, so it accepts any outcome that the timing allows.
 //
-// A bubble does not count a goroutine as waiting that waits for a sync.Mutex, and a server sleeps with locks held: its disk may not answer. So
-// histories need the build tag lockorder, in which lock.Simulate has the project's locks wait in another way. A bubble begins in the year 2000,
-// and each history in the present: servers count their uptime from when the program began.
+//	features*.go    the table, the draw, and the coverage of pairs
+//	run.go          one seed, from the start of the cluster to the verdict
+//	plan.go         the schedule of faults and operations
+//	workload_*.go   clients and their checks
+//	settings.go     limits and policies, and the evictions that they justify
+//	copies.go       standbys and restores
+//	faults*.go      faults and administrative operations
+//	cluster.go      simulated machines and their servers
+//	client.go       a client that follows redirects
+//	network.go      in-memory connections with delays and partitions
+//	disk.go         in-memory disks that know which data was synced
+//	latency*.go     delays of syncs, event loops and the Raft library
+//	objectstore.go  a replicated bucket with late objects and failing requests
 //
-//	network.go   connections in memory: delays, cut ways, killed processes
-//	disk.go      disks in memory, which know what was synced
-//	pace.go      how long syncs take, and where servers are held up
-//	cluster.go   servers on that network, each with a data folder of its own
-//	faults.go    what may happen to them; links.go and leaders.go have those of the network and of the leadership
-//	damage.go    damaged and unreadable files, and the scrubs that prove their repair
-//	leases.go    drifting lease clocks and suspended nodes
-//	moves.go     what administrators ask of a cluster with several shards
-//	backups.go   backups that are taken amid faults, and the standby that checks them
-//	objectstore.go  a replicated bucket: late and reordered objects, slow and hanging requests, lifecycle deletions
-//	run.go       one history, from its seed to the verdict
+// # Simulated time
 //
-// # What a seed repeats
+// A run takes place in a testing/synctest bubble, whose clock stands still while any goroutine is runnable, and jumps
+// when all are blocked. Results therefore do not depend on the load of the machine. A deadlock makes the bubble panic or
+// the watchdog in run.go exit, and both print all goroutines.
 //
-// The seed decides the plan of faults, each client's random numbers, and the numbers that delays are drawn from. It does not decide
-// in which order goroutines run that can run at the same moment, nor what servers draw themselves (names, election time-outs,
-// tokens). So another run of a seed has the same faults at the same moments under the same kind of load, but not the same
-// interleaving. What a seed has found once may take many runs to be seen again.
+// synctest does not consider a goroutine blocked that waits for a sync.Mutex, but a server can sleep while it holds one,
+// for example on a stalled disk. Runs therefore need the build tag lockorder, with which lock.Simulate makes the
+// project's mutexes wait differently. A bubble starts in the year 2000, so a run first sleeps until the present: servers
+// measure their uptime from the start of the process.
+//
+// # Reproducibility
+//
+// The seed determines the features, the plan, the clients' choices and the random delays. It determines neither the
+// order of runnable goroutines nor the servers' own random choices, such as IDs and election timeouts. A failure may
+// therefore need many repetitions of its seed.
 package simulation

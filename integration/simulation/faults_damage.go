@@ -20,29 +20,33 @@ import (
 // dataDir is the node's current data directory.
 func (n *Node) dataDir() string { return filepath.Join(n.dir, strconv.Itoa(n.generation)) }
 
-// damageFaults are history.DamageFaults for simulated nodes. As on real processes, one node at a time is damaged.
-func damageFaults() (list []fault) {
-	for _, d := range history.DamageFaults() {
-		f := fault{Fault: d.Fault, do: func(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
-			if n := c.Members[s.Nodes[0]]; c.damaged == nil || c.damaged != n && c.awaitIntact(history.ScrubTimeout) == nil {
-				c.damaged = n
-			}
-			what, undo, _ := d.Damage(machine{c.damaged}, rng) // no method of machine fails
-			return what, func() {
-				_ = undo()
-				c.restartExited()
-			}
-		}}
-		list = append(list, f, atLeader(f))
+// damageOneNode returns the history.DamageFault with the given name. It may destroy any records, so it hits the same node
+// until a scrub finds nothing.
+func damageOneNode(name string) clusterFault {
+	faults := history.DamageFaults()
+	d := faults[slices.IndexFunc(faults, func(d history.DamageFault) bool { return d.Name == name })]
+	return func(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
+		if n := c.Members[s.Nodes[0]]; c.damaged != n && c.ensureIntact(history.ScrubTimeout) == nil {
+			c.damaged = n
+		}
+		if c.damaged == nil {
+			return skipped + " " + name + ": other damage is not repaired yet", noUndo
+		}
+		description, undo, _ := d.Damage(machine{c.damaged}, rng) // no method of machine fails
+		return description, func() {
+			_ = undo()
+			c.restartExited()
+		}
 	}
-	return list
 }
 
-// restartExited restarts the damaged node if it has exited because of its log, as a service manager would.
+// restartExited restarts the damaged nodes that have exited because of their logs, as a service manager would.
 func (c *Cluster) restartExited() {
-	if n := c.damaged; n != nil && n.up && n.process.lostLog.Load() {
-		n.Kill()
-		n.Start()
+	for _, n := range c.Members {
+		if (n == c.damaged || c.severalDamaged) && n.up && n.process.lostLog.Load() {
+			n.Kill()
+			n.Start()
+		}
 	}
 }
 
@@ -73,37 +77,58 @@ func (m machine) WithFiles(use func(vfs.FS, string)) {
 
 func (m machine) FailReads(paths []string) { m.disk.unreadable.Store(&paths) }
 
-// scrubPollInterval is how often awaitIntact checks the cluster.
-const scrubPollInterval = 100 * time.Millisecond
+func startScrub(c *Cluster, s history.Step, _ *rand.Rand) error {
+	return c.adminNode(s).call(http.MethodPost, "/v1/scrub", nil, nil)
+}
 
-// awaitIntact repeats scrubs until one finds nothing in a cluster that is whole.
-func (c *Cluster) awaitIntact(patience time.Duration) error {
-	for deadline := time.Now().Add(patience); ; time.Sleep(scrubPollInterval) {
+// ensureIntact is awaitIntact for a cluster that may be damaged, and otherwise does nothing.
+func (c *Cluster) ensureIntact(timeout time.Duration) error {
+	if c.damaged == nil && !c.severalDamaged {
+		return nil
+	}
+	return c.awaitIntact(timeout)
+}
+
+// requireIntact waits until the cluster is healthy and intact, and reports whether it is. Otherwise the run fails.
+func (c *Cluster) requireIntact(when string) bool {
+	err := c.AwaitHealthy()
+	if err == nil {
+		err = c.ensureIntact(recoveryTimeout)
+	}
+	if err != nil {
+		c.fail(fmt.Errorf("%s: %w", when, err))
+	}
+	return err == nil
+}
+
+// awaitIntact repeats scrubs until one covers all nodes and finds nothing.
+func (c *Cluster) awaitIntact(timeout time.Duration) error {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(pollInterval) {
 		c.restartExited()
 		err := errors.New("a node is down, or its reads fail")
 		if !slices.ContainsFunc(c.Members, func(n *Node) bool { return !n.up || len(n.disk.unreadablePaths()) > 0 }) {
 			err = c.scrub(deadline)
 		}
 		if err == nil {
-			c.damaged = nil
+			c.damaged, c.severalDamaged = nil, false
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the cluster is not intact after %v: %w", patience, err)
+			return fmt.Errorf("the cluster is not intact after %v: %w", timeout, err)
 		}
 	}
 }
 
 // scrub runs a scrub, and returns an error unless it has covered all nodes and found nothing.
 func (c *Cluster) scrub(deadline time.Time) error {
-	through, begun := c.Members[0], time.Now().UnixMilli()
+	via, start := c.Members[0], time.Now().UnixMilli()
 	var started cluster.ScrubStarted
-	if err := through.call(http.MethodPost, "/v1/scrub", nil, &started); err != nil || len(started.Skipped) > 0 {
+	if err := via.call(http.MethodPost, "/v1/scrub", nil, &started); err != nil || len(started.Skipped) > 0 {
 		return errors.Join(fmt.Errorf("the scrub has not started on %v", started.Skipped), err)
 	}
 	for {
-		time.Sleep(scrubPollInterval)
-		r, err := through.status()
+		time.Sleep(pollInterval)
+		r, err := via.status()
 		if err != nil {
 			return err
 		}
@@ -111,7 +136,7 @@ func (c *Cluster) scrub(deadline time.Time) error {
 			continue
 		}
 		for _, n := range r.Nodes {
-			if s := n.Scrub; s == nil || s.Requested || s.Verified < begun || s.DamagedFiles > 0 || s.Mismatches > 0 || s.Problem != "" {
+			if s := n.Scrub; s == nil || s.Requested || s.Verified < start || s.DamagedFiles > 0 || s.Mismatches > 0 || s.Problem != "" {
 				return fmt.Errorf("the scrub of %s: %+v", n.ID, s)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/integration/history"
 )
 
-// handOver has a node asked to lead that was killed a moment ago, and that may be back and behind by then.
+// handOver transfers the leadership to a node, half of the time just after killing it, so that it is down or behind.
 func handOver(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	n := c.Members[s.Nodes[0]]
 	killed := rng.IntN(2) == 0
@@ -22,7 +22,7 @@ func handOver(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	return fmt.Sprintf("hand over to %s, killed before: %t", n.name(), killed), noUndo
 }
 
-// transferLeadership asks the leader to hand over to the node. It may be refused.
+// transferLeadership asks the leader to hand over to the node. The request may be rejected.
 func (c *Cluster) transferLeadership(n *Node) {
 	for _, other := range c.Members {
 		if other != n && other.up && other.IsLeader() {
@@ -31,35 +31,36 @@ func (c *Cluster) transferLeadership(n *Node) {
 	}
 }
 
-// interruptHandOver cuts the first node off from the one that it hands over to, and soon from all others. Once they are back it is asked to lead again.
+// interruptHandOver cuts the first node off from the target of a leadership transfer, and soon from all others. After the
+// partition, it is asked to lead again.
 func interruptHandOver(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	n, to := c.Members[s.Nodes[0]], c.Members[s.Nodes[1]]
-	first := c.setLinks(LinkState{Cut: true}, c.links(s.Nodes[0], s.Nodes[1:2], true, true)...)
+	undoFirst := c.setLinks(LinkState{Cut: true}, c.links(s.Nodes[0], s.Nodes[1:2], true, true)...)
 	c.transferLeadership(to)
 	time.Sleep(time.Duration(rng.IntN(2000)) * time.Millisecond)
-	rest := c.setLinks(LinkState{Cut: true}, c.links(s.Nodes[0], s.Nodes[2:], true, true)...)
-	return fmt.Sprintf("%s hands over to %s, and is cut off meanwhile", n.name(), to.name()), func() {
-		first()
-		rest()
+	undoRest := c.setLinks(LinkState{Cut: true}, c.links(s.Nodes[0], s.Nodes[2:], true, true)...)
+	return fmt.Sprintf("%s is isolated while it hands over to %s", n.name(), to.name()), func() {
+		undoFirst()
+		undoRest()
 		time.Sleep(time.Duration(rng.IntN(1000)) * time.Millisecond)
 		c.transferLeadership(n)
 	}
 }
 
-// delayInbound has all that a node hears from the others be a while old. Then it is cut off from them, or another is to lead. So a leader takes itself for
-// one until long after another was elected.
+// delayInbound delays the messages to a node, and then cuts its outbound links or asks it to hand over. A leader thus
+// believes that it leads long after another was elected.
 func delayInbound(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
-	n, others, age := s.Nodes[0], s.Nodes[1:], time.Duration(50+rng.IntN(300))*time.Millisecond
-	undo := c.setLinks(LinkState{Delay: age}, c.links(n, others, false, true)...)
-	time.Sleep(age + time.Duration(rng.IntN(300))*time.Millisecond)
-	what := fmt.Sprintf("%s hears all %v late, and ", c.Members[n].name(), age)
+	n, others, delay := s.Nodes[0], s.Nodes[1:], time.Duration(50+rng.IntN(300))*time.Millisecond
+	undo := c.setLinks(LinkState{Delay: delay}, c.links(n, others, false, true)...)
+	time.Sleep(delay + time.Duration(rng.IntN(300))*time.Millisecond)
+	description := fmt.Sprintf("%s receives messages %v late, and ", c.Members[n].name(), delay)
 	if to := c.Members[others[0]]; rng.IntN(2) == 0 {
-		_, _ = c.Members[n].Command("FAILOVER", "TO", to.ip, strconv.Itoa(clientPort)) // it may be refused
-		return what + "hands over to " + to.name(), undo
+		_, _ = c.Members[n].Command("FAILOVER", "TO", to.ip, strconv.Itoa(clientPort)) // it may be rejected
+		return description + "hands over to " + to.name(), undo
 	}
-	heard := c.setLinks(LinkState{Cut: true}, c.links(n, others, true, false)...)
-	return what + "is mute", func() {
+	undoCut := c.setLinks(LinkState{Cut: true}, c.links(n, others, true, false)...)
+	return description + "cannot send", func() {
 		undo()
-		heard()
+		undoCut()
 	}
 }

@@ -16,23 +16,10 @@ import (
 	"github.com/larder-db/larder/integration/history"
 )
 
-// moves are what administrators ask of a cluster with several shards, whether it is well or not.
-func moves() []fault {
-	return []fault{
-		{Fault: history.Fault{Name: "migrate", Weight: 20}, order: migrateSlots},
-		{Fault: history.Fault{Name: "move", Weight: 12}, order: moveReplica},
-		{Fault: history.Fault{Name: "drain", Weight: 4}, order: drain},
-		{Fault: history.Fault{Name: "hold", Weight: 4}, order: pauseAndResume},
-		{Fault: history.Fault{Name: "cancel", Weight: 4}, order: cancel},
-		{Fault: history.Fault{Name: "rebalance", Weight: 2}, order: rebalance},
-		{Fault: history.Fault{Name: "remove", Weight: 3, Exclusive: true}, do: remove},
-	}
-}
-
-// call asks something of the cluster by way of the node's admin API.
+// call sends a request to the node's admin API.
 func (n *Node) call(method, path string, body, out any) error {
-	api, end := n.admin()
-	defer end()
+	api, closeIdle := n.admin()
+	defer closeIdle()
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 	return api.Call(ctx, method, path, body, out)
@@ -42,16 +29,17 @@ func (n *Node) status() (r cluster.Report, err error) {
 	return r, n.call(http.MethodGet, "/v1/status", nil, &r)
 }
 
-// adminNode is the node by way of which orders are given: the one that faults take last.
+// adminNode returns the node that receives an operation's requests: the one that faults are least likely to hit.
 func (c *Cluster) adminNode(s history.Step) *Node { return c.Members[s.Nodes[len(s.Nodes)-1]] }
 
-// migrateSlots moves a run of slots from the shard that has them to another.
+// migrateSlots migrates a range of slots to another shard.
 func migrateSlots(c *Cluster, s history.Step, rng *rand.Rand) error {
 	r, err := c.adminNode(s).status()
 	if err != nil {
 		return err
 	}
-	slot, length := uint16(rng.IntN(16384)), uint16(rng.IntN(8000))
+	slot := uint16(rng.IntN(16384) / c.slotAlignment * c.slotAlignment)
+	length := uint16((1+rng.IntN(8000/c.slotAlignment))*c.slotAlignment - 1)
 	for _, g := range r.Groups {
 		for _, owned := range g.Slots {
 			if owned.From <= slot && slot <= owned.To {
@@ -79,7 +67,7 @@ func moveReplica(c *Cluster, s history.Step, rng *rand.Rand) error {
 		cluster.StartMove{Shard: shard, From: from, To: to}, nil)
 }
 
-// drain has a node's replicas moved to others, and takes it into use again when the step ends.
+// drain drains a node, and undrains it at the end of the step.
 func drain(c *Cluster, s history.Step, _ *rand.Rand) error {
 	n := c.Members[s.Nodes[0]].addr(clientPort)
 	err := c.adminNode(s).call(http.MethodPost, cluster.NodePath(n, "/drain"), nil, nil)
@@ -87,7 +75,7 @@ func drain(c *Cluster, s history.Step, _ *rand.Rand) error {
 	return errors.Join(err, c.adminNode(s).call(http.MethodPost, cluster.NodePath(n, "/undrain"), nil, nil))
 }
 
-// pickInProgress chooses one of the moves and migrations that are under way, by its path. If there is none, it begins one.
+// pickInProgress returns the API path of a random move or migration. If none is in progress, it starts one.
 func pickInProgress(c *Cluster, s history.Step, rng *rand.Rand) (path string, err error) {
 	for range 2 {
 		r, err := c.adminNode(s).status()
@@ -104,18 +92,18 @@ func pickInProgress(c *Cluster, s history.Step, rng *rand.Rand) (path string, er
 		if len(all) > 0 {
 			return all[rng.IntN(len(all))], nil
 		}
-		begin := moveReplica
+		start := moveReplica
 		if rng.IntN(2) == 0 {
-			begin = migrateSlots
+			start = migrateSlots
 		}
-		if err := begin(c, s, rng); err != nil {
+		if err := start(c, s, rng); err != nil {
 			return "", err
 		}
 	}
-	return "", errors.New("nothing is under way")
+	return "", errors.New("no move or migration is in progress")
 }
 
-// pauseAndResume pauses a move or a migration, and has it go on when the step ends.
+// pauseAndResume pauses a move or a migration, and resumes it at the end of the step.
 func pauseAndResume(c *Cluster, s history.Step, rng *rand.Rand) error {
 	path, err := pickInProgress(c, s, rng)
 	if err == nil {
@@ -126,7 +114,7 @@ func pauseAndResume(c *Cluster, s history.Step, rng *rand.Rand) error {
 	}
 	time.Sleep(s.Duration)
 	err = c.adminNode(s).call(http.MethodPost, path+"/resume", nil, nil)
-	if err != nil { // all nodes may be down, and start only after this step
+	if err != nil { // all nodes may be down
 		c.mu.Lock()
 		c.paused = append(c.paused, path)
 		c.mu.Unlock()
@@ -134,23 +122,24 @@ func pauseAndResume(c *Cluster, s history.Step, rng *rand.Rand) error {
 	return err
 }
 
-// resumePending has moves and migrations go on that hold could not resume: a cluster with something paused is never whole.
+// resumePending resumes the moves and migrations that pauseAndResume could not, because they keep the cluster from
+// settling.
 func (c *Cluster) resumePending() {
 	c.mu.Lock()
 	paths := c.paused
 	c.mu.Unlock()
-	var left []string
+	var failed []string
 	for _, path := range paths {
 		if err := c.Members[0].call(http.MethodPost, path+"/resume", nil, nil); err != nil && !strings.Contains(err.Error(), "there is no") {
-			left = append(left, path)
+			failed = append(failed, path)
 		}
 	}
 	c.mu.Lock()
-	c.paused = append(left, c.paused[len(paths):]...)
+	c.paused = append(failed, c.paused[len(paths):]...)
 	c.mu.Unlock()
 }
 
-// cancel takes a move or a migration back.
+// cancel cancels a move or a migration.
 func cancel(c *Cluster, s history.Step, rng *rand.Rand) error {
 	path, err := pickInProgress(c, s, rng)
 	if err != nil {
@@ -163,41 +152,44 @@ func rebalance(c *Cluster, s history.Step, _ *rand.Rand) error {
 	return c.adminNode(s).call(http.MethodPost, "/v1/rebalance", nil, nil)
 }
 
-// drainTimeout bounds how long a node may take to hand on all that it has.
+// drainTimeout limits how long remove waits for a node to give up its replicas.
 const drainTimeout = 20 * time.Second
 
-// remove drains a node of a cluster that is whole and takes it out. Its machine comes back with an empty disk, as a new node. Where the
-// others cannot take what it has, it stays.
+// remove drains and removes a node of a healthy cluster. Its machine rejoins as a new node, with an empty disk. If the
+// others cannot take its replicas, it stays.
 func remove(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
-	n, through := c.Members[s.Nodes[0]], c.Members[s.Nodes[1]]
-	what := "remove " + n.name()
-	if err := c.AwaitHealthy(); err != nil {
-		c.fail(fmt.Errorf("before %s is removed: %w", n.name(), err))
-		return what, noUndo
+	n, via := c.Members[s.Nodes[0]], c.Members[s.Nodes[1]]
+	description := "remove " + n.name()
+	if !c.requireIntact("before " + n.name() + " is removed") {
+		return skipped + " " + description, noUndo
 	}
 	path := func(rest string) string { return cluster.NodePath(n.addr(clientPort), rest) }
-	err := through.call(http.MethodPost, path("/drain"), nil, nil)
+	err := via.call(http.MethodPost, path("/drain"), nil, nil)
 	for deadline := time.Now().Add(drainTimeout); err == nil; time.Sleep(100 * time.Millisecond) {
 		n.leaving.Store(true)
-		refused := through.call(http.MethodDelete, path(""), nil, nil)
-		if refused == nil {
-			n.wipeAndRejoin(through)
-			return what + ", which joins again", noUndo
+		removeErr := via.call(http.MethodDelete, path(""), nil, nil)
+		if removeErr == nil {
+			n.wipeAndRejoin(via)
+			return description + ", which rejoins", noUndo
 		}
 		n.leaving.Store(false)
 		if time.Now().After(deadline) {
-			err = errors.Join(refused, through.call(http.MethodPost, path("/undrain"), nil, nil))
+			err = errors.Join(removeErr, via.call(http.MethodPost, path("/undrain"), nil, nil))
 		}
 	}
-	return fmt.Sprintf("%s: %v", what, err), noUndo
+	return fmt.Sprintf("%s %s: %v", skipped, description, err), noUndo
 }
 
-// wipe empties a disk, of a cluster that is whole before and after: more than one at a time would be a lost majority.
+// wipe erases a node's disk. The cluster must be healthy before and after, because two empty disks would be a lost
+// quorum.
 func wipe(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 	n := c.Members[s.Nodes[0]]
 	if err := c.AwaitHealthy(); err != nil {
 		c.fail(fmt.Errorf("before %s is wiped: %w", n.name(), err))
-		return "wipe " + n.name(), noUndo
+		return skipped + " wipe", noUndo
+	}
+	if c.severalDamaged && !c.requireIntact("before "+n.name()+" is wiped") {
+		return skipped + " wipe", noUndo
 	}
 	n.wipeAndRejoin(c.Members[s.Nodes[1]])
 	return "wipe " + n.name(), func() {
@@ -207,16 +199,33 @@ func wipe(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 	}
 }
 
-// wipeAndRejoin ends the server and empties its disk. It starts again as a new node, which joins by way of a member.
-func (n *Node) wipeAndRejoin(by *Node) {
+// wipeAndRejoin kills the server, erases its disk, and starts it as a new node that joins via another member.
+func (n *Node) wipeAndRejoin(via *Node) {
 	n.Kill()
 	n.generation++
-	n.disk, n.joinVia = newDisk(vfs.NewCrashableMem(), n.cluster.latency), by
+	n.disk, n.joinVia = newDisk(vfs.NewCrashableMem(), n.cluster.latency), via
 	n.leaving.Store(false)
 	n.Start()
 }
 
-// resumeAll has all moves and migrations go on that are paused, and all nodes take part.
+// awaitRecovery ends all pauses and drains, and waits until the cluster is healthy and a scrub finds no damage.
+func (c *Cluster) awaitRecovery() error {
+	if c.shards > 1 {
+		err := eventually("moves and migrations cannot be resumed", func() error {
+			c.restartExited()
+			return c.resumeAll()
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if err := c.AwaitHealthy(); err != nil {
+		return err
+	}
+	return c.ensureIntact(recoveryTimeout)
+}
+
+// resumeAll resumes all paused moves and migrations, and undrains all nodes.
 func (c *Cluster) resumeAll() error {
 	n := c.Members[0]
 	r, err := n.status()

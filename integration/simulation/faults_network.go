@@ -9,19 +9,19 @@ import (
 	"github.com/larder-db/larder/integration/history"
 )
 
-// setLinks sets the weather on ways, each a pair from, to.
-func (c *Cluster) setLinks(w LinkState, ways ...[2]string) (undo func()) {
-	for _, way := range ways {
-		c.Net.SetLink(way[0], way[1], w)
+// setLinks sets the state of links, each given as its source and destination.
+func (c *Cluster) setLinks(state LinkState, links ...[2]string) (undo func()) {
+	for _, link := range links {
+		c.Net.SetLink(link[0], link[1], state)
 	}
 	return func() {
-		for _, way := range ways {
-			c.Net.SetLink(way[0], way[1], LinkState{})
+		for _, link := range links {
+			c.Net.SetLink(link[0], link[1], LinkState{})
 		}
 	}
 }
 
-// links lists the ways between a node and others: out of it, into it, or both.
+// links returns the outbound links of a node to the others, its inbound links, or both.
 func (c *Cluster) links(victim int, others []int, out, in bool) (all [][2]string) {
 	for _, other := range others {
 		if out {
@@ -39,35 +39,35 @@ func isolate(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 	return "isolate " + c.Members[s.Nodes[0]].name(), c.setLinks(LinkState{Cut: true}, c.links(s.Nodes[0], s.Nodes[1:], true, true)...)
 }
 
-// oneWay makes a node deaf or mute, to all others or to one.
+// oneWay cuts a node's inbound or outbound links, to all other nodes or to one.
 func oneWay(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
-	others, mute := s.Nodes[1:], rng.IntN(2) == 0
+	others, outbound := s.Nodes[1:], rng.IntN(2) == 0
 	if rng.IntN(2) == 0 {
 		others = others[:1]
 	}
-	return fmt.Sprintf("%s is cut off from %d others one way, mute: %t", c.Members[s.Nodes[0]].name(), len(others), mute),
-		c.setLinks(LinkState{Cut: true}, c.links(s.Nodes[0], others, mute, !mute)...)
+	return fmt.Sprintf("%s is cut off from %d others in one direction, outbound: %t", c.Members[s.Nodes[0]].name(), len(others), outbound),
+		c.setLinks(LinkState{Cut: true}, c.links(s.Nodes[0], others, outbound, !outbound)...)
 }
 
 // bridge cuts two nodes off from each other; both still reach the third.
 func bridge(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
-	return fmt.Sprintf("%s and %s do not reach each other", c.Members[s.Nodes[0]].name(), c.Members[s.Nodes[1]].name()),
+	return fmt.Sprintf("%s and %s cannot reach each other", c.Members[s.Nodes[0]].name(), c.Members[s.Nodes[1]].name()),
 		c.setLinks(LinkState{Cut: true}, c.links(s.Nodes[0], s.Nodes[1:2], true, true)...)
 }
 
 func slowLinks(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	w := LinkState{Delay: time.Duration(rng.IntN(100)) * time.Millisecond, Jitter: 20 * time.Millisecond}
-	return fmt.Sprintf("%v more from and to %s", w.Delay, c.Members[s.Nodes[0]].name()), c.setLinks(w, c.links(s.Nodes[0], s.Nodes[1:], true, true)...)
+	return fmt.Sprintf("a delay of %v from and to %s", w.Delay, c.Members[s.Nodes[0]].name()), c.setLinks(w, c.links(s.Nodes[0], s.Nodes[1:], true, true)...)
 }
 
-// clientLinks breaks what lies between clients and a node: they do not hear what it answers, or are not heard.
+// clientLinks cuts or delays the link between the clients and a node, in one direction.
 func clientLinks(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	n := c.Members[s.Nodes[0]]
-	way, w := [2]string{clientIP, n.ip}, []LinkState{{Cut: true}, {Delay: 30 * time.Millisecond, Jitter: 30 * time.Millisecond}}[rng.IntN(2)]
-	what := "from clients to "
+	link, w := [2]string{clientIP, n.ip}, []LinkState{{Cut: true}, {Delay: 30 * time.Millisecond, Jitter: 30 * time.Millisecond}}[rng.IntN(2)]
+	direction := "from clients to "
 	if rng.IntN(2) == 0 {
-		slices.Reverse(way[:])
-		what = "to clients from "
+		slices.Reverse(link[:])
+		direction = "to clients from "
 	}
-	return fmt.Sprintf("%s%s: %+v", what, n.name(), w), c.setLinks(w, way)
+	return fmt.Sprintf("%s%s: %+v", direction, n.name(), w), c.setLinks(w, link)
 }

@@ -20,7 +20,8 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// TestReplicaLeavesAFullDisk: a node's disk fills up just as the node removes a replica. The node goes on, and the copies are gone once there is room.
+// A node's disk fills up just as the node removes a replica. The node keeps running, and deletes the replica's files once
+// there is space.
 func TestReplicaLeavesAFullDisk(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 4, 2)
@@ -37,11 +38,11 @@ func TestReplicaLeavesAFullDisk(t *testing.T) {
 		r.await("the disk is full", n.disk.full.Load)
 		time.Sleep(5 * time.Second)
 		if _, err := n.Command("PING"); err != nil {
-			t.Fatalf("the node has ended: %v", err)
+			t.Fatalf("the node has exited: %v", err)
 		}
 		n.disk.free()
 		for _, shard := range []uint32{1, 2} {
-			r.await("the folder is gone", func() bool {
+			r.await("the directory is removed", func() bool {
 				_, err := n.disk.files.Stat(filepath.Join(n.dir, "0", node.ShardFolder(shard)))
 				return errors.Is(err, fs.ErrNotExist)
 			})
@@ -49,7 +50,7 @@ func TestReplicaLeavesAFullDisk(t *testing.T) {
 	})
 }
 
-// TestNoSpaceToRecordACheckpoint: without a reserve the node ends. It starts again with all of its data once there is room.
+// Without a reserve, the node exits. It restarts with all its data once there is space.
 func TestNoSpaceToRecordACheckpoint(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 1, 1)
@@ -65,16 +66,16 @@ func TestNoSpaceToRecordACheckpoint(t *testing.T) {
 		r.start()
 		r.expect("OK", "SET", "key", "value")
 		armed.Store(true)
-		_, _ = n.Command("SAVE") // the node may end before it replies
-		r.await("the node has ended", n.process.outOfSpace.Load)
+		_, _ = n.Command("SAVE") // the node may exit before it replies
+		r.await("the node has exited", n.process.outOfSpace.Load)
 		(<-undo)()
 		r.start()
 		r.expect("value", "GET", "key")
 	})
 }
 
-// TestNoSpaceToReplaceEntries: the disk of a deposed leader fills up just after it has truncated its log. Without a reserve it ends. It catches
-// up once there is room.
+// The disk of a deposed leader fills up just after it has truncated its log. Without a reserve, it exits. It catches up
+// once there is space.
 func TestNoSpaceToReplaceEntries(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 1)
@@ -100,13 +101,13 @@ func TestNoSpaceToReplaceEntries(t *testing.T) {
 		if _, err := deposed.Command("SET", "key", "not acknowledged"); err == nil {
 			t.Fatal("an isolated leader has acknowledged a write")
 		}
-		r.await("the others take writes", func() bool {
+		r.await("the others accept writes", func() bool {
 			_, err := other.Command("SET", "other", "value")
 			return err == nil
 		})
 		armed.Store(true)
 		heal()
-		r.await("the node has ended", deposed.process.outOfSpace.Load)
+		r.await("the node has exited", deposed.process.outOfSpace.Load)
 		(<-undo)()
 		r.start()
 		check(t, awaitSameData(r.Members))

@@ -8,20 +8,20 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// latencies is how long machines take where nothing is wrong. In simulated time a processor takes none, so that two things would hardly ever be under way
-// in one server at the same time.
+// latencies has the delays of healthy machines. Computation takes no simulated time, so without them, operations in one
+// server would rarely overlap.
 type latencies struct {
 	mu        sync.Mutex
 	rng       *rand.Rand
 	maxSync   time.Duration // one of maxSyncTimes
-	busyOneIn int           // of so many turns of an event loop one is held up; 0: none
+	busyOneIn int           // one in so many event loop iterations is delayed; 0 for none
 }
 
-// maxSyncTimes are up to how long a sync takes: no time, or as on an SSD, or on a disk that others use too. The longer that is, the more a crash
-// meets between a write and its sync, or a checkpoint and the cut of the log.
+// maxSyncTimes model an instant disk, an SSD and a shared disk. The slower the disk, the more often a crash falls between
+// a write and its sync, or between a checkpoint and the truncation of the log.
 var maxSyncTimes = []time.Duration{0, time.Millisecond, 20 * time.Millisecond}
 
-// maxLoopDelay is up to how long an event loop may be busy: long enough for what it waits for to come meanwhile, and for its time to be over, too.
+// maxLoopDelay is long enough for an awaited event to arrive and its timeout to expire within the same iteration.
 const maxLoopDelay = 20 * time.Millisecond
 
 func newLatencies(seed uint64) *latencies {
@@ -29,27 +29,27 @@ func newLatencies(seed uint64) *latencies {
 	return &latencies{rng: rng, maxSync: maxSyncTimes[rng.IntN(len(maxSyncTimes))], busyOneIn: []int{0, 30}[rng.IntN(2)]}
 }
 
-// random draws a time, now and then: once in so many calls.
-func (p *latencies) random(limit time.Duration, oneIn int) time.Duration {
+// random returns a random duration below limit once in oneIn calls, and otherwise 0.
+func (l *latencies) random(limit time.Duration, oneIn int) time.Duration {
 	if limit == 0 || oneIn == 0 {
 		return 0
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.rng.IntN(oneIn) > 0 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.rng.IntN(oneIn) > 0 {
 		return 0
 	}
-	return time.Duration(p.rng.Int64N(int64(limit)))
+	return time.Duration(l.rng.Int64N(int64(limit)))
 }
 
-func (p *latencies) sync() { time.Sleep(p.random(p.maxSync, 1)) }
+func (l *latencies) sync() { time.Sleep(l.random(l.maxSync, 1)) }
 
 // late is the servers' server.Options.Late.
-func (p *latencies) late(at node.Point) {
+func (l *latencies) late(at node.Point) {
 	switch at {
 	case node.PointVote:
-		p.sync()
+		l.sync()
 	case node.PointTurn:
-		time.Sleep(p.random(maxLoopDelay, p.busyOneIn))
+		time.Sleep(l.random(maxLoopDelay, l.busyOneIn))
 	}
 }

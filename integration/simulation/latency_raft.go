@@ -8,12 +8,12 @@ import (
 	metrics "github.com/hashicorp/go-metrics/compat"
 )
 
-// The Raft library measures how long its steps take, and reports that at the end of each, on the goroutine that has taken it. There it is held up now
-// and then, as by a busy processor: between an entry that is sent and what has to follow it, or before an entry is applied. All histories of
-// the process share these delays, so they do not come from a seed.
+// raftDelays delays the Raft library as a busy CPU would, for example just after it has sent an entry, or before it
+// applies one. The library reports a metric at the end of each step, on the goroutine that performed it, and the sink
+// sometimes sleeps there. All runs of a process share the sink, so its delays do not depend on the seed.
 type raftDelays struct{ metrics.BlackholeSink }
 
-// raftSteps are the last words of the steps' names.
+// raftSteps are the last components of the metrics' names.
 var raftSteps = []string{"dispatchLog", "applyBatch", "store_config", "storeLogs", "processLogs", "requestVote", "electSelf", "persist"}
 
 const (
@@ -28,7 +28,7 @@ func (*raftDelays) AddSampleWithLabels(key []string, _ float32, _ []metrics.Labe
 	}
 }
 
-// DelayRaft has the Raft library be held up, in all of the process.
+// DelayRaft enables the delays of the Raft library for the whole process.
 func DelayRaft() error {
 	config := metrics.DefaultConfig("")
 	config.EnableRuntimeMetrics = false

@@ -15,52 +15,52 @@ import (
 	"time"
 )
 
-// LinkState is what happens to bytes on the way from one machine to another.
+// LinkState describes the link from one machine to another.
 type LinkState struct {
-	Cut    bool          // they wait until the way is there again, as TCP repeats them
-	Delay  time.Duration // on top of the usual one
-	Jitter time.Duration // up to which more is drawn for each write
+	Cut    bool          // data is held until the link is restored, as with TCP retransmission
+	Delay  time.Duration // in addition to the base delay
+	Jitter time.Duration // the maximum of a further random delay for each write
 }
 
 const (
-	// keepAliveTimeout is how long a connection outlives its way: then keep-alive probes have failed.
+	// keepAliveTimeout is how long a connection survives a cut link.
 	keepAliveTimeout = 10 * time.Second
-	// sendWindow is how many bytes may be on their way before a writer waits.
+	// sendWindow is the number of bytes in flight at which a writer blocks.
 	sendWindow = 1 << 20
 )
 
-// baseDelays are up to how long bytes are on their way where nothing is wrong: in one rack, or between places. The longer that is, the more is
-// under way when a fault comes.
+// baseDelays are the maximum delays of healthy links, from one rack to distant sites. The longer the delay, the more data
+// is in flight when a fault occurs.
 var baseDelays = []time.Duration{200 * time.Microsecond, 2 * time.Millisecond, 10 * time.Millisecond}
 
-// Network connects machines in memory. One lock guards all of it: nobody waits while holding it.
+// Network connects machines in memory. One mutex guards all its state, and no goroutine sleeps while holding it.
 type Network struct {
 	mu         sync.Mutex
 	rng        *rand.Rand
 	baseDelay  time.Duration           // one of baseDelays
-	linkStates map[[2]string]LinkState // by machines, from and to
+	linkStates map[[2]string]LinkState // by source and destination
 	listeners  map[string]*listener    // by address
 	conns      map[*conn]struct{}
-	lastPort   int // the last one that a dialler got
+	lastPort   int // the last ephemeral port
 	messages   int64
-	bytes      int64 // of them
+	bytes      int64 // in those messages
 }
 
-// Traffic is how many messages servers and clients have sent, and their bytes.
+// Traffic returns the number of messages that servers and clients have sent, and their size.
 func (n *Network) Traffic() (messages, bytes int64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.messages, n.bytes
 }
 
-// NewNetwork makes a network whose delays are drawn from the seed.
+// NewNetwork returns a network whose delays are drawn from the seed.
 func NewNetwork(seed uint64) *Network {
 	rng := rand.New(rand.NewPCG(seed, 0x6e6574))
 	return &Network{rng: rng, baseDelay: baseDelays[rng.IntN(len(baseDelays))], linkStates: map[[2]string]LinkState{}, listeners: map[string]*listener{},
 		conns: map[*conn]struct{}{}, lastPort: 32768}
 }
 
-// SetLink changes the weather on the way from one machine to another.
+// SetLink changes the state of the link from one machine to another.
 func (n *Network) SetLink(from, to string, w LinkState) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -81,24 +81,24 @@ func (n *Network) SetLink(from, to string, w LinkState) {
 
 func (n *Network) isCutLocked(from, to string) bool { return n.linkStates[[2]string{from, to}].Cut }
 
-// arrivalLocked is when bytes arrive that are sent now.
+// arrivalLocked returns the arrival time of data that is sent now.
 func (n *Network) arrivalLocked(from, to string) time.Time {
 	w := n.linkStates[[2]string{from, to}]
 	delay := w.Delay + time.Duration(n.rng.Int64N(int64(n.baseDelay+w.Jitter)))
 	return time.Now().Add(delay)
 }
 
-// Host is a machine for the life of one process on it. Its methods are those of the network as a server sees it.
+// Host is the network as one process sees it. It implements transport.Network.
 type Host struct {
 	network *Network
 	ip      string
 	dead    bool // guarded by Network.mu
 }
 
-// Host returns a machine's network. Each process on it gets one of its own.
+// Host returns a Host for a new process on a machine.
 func (n *Network) Host(ip string) *Host { return &Host{network: n, ip: ip} }
 
-// Kill ends all connections of the process, as the system does for one that is killed. The process reaches nobody any more.
+// Kill resets all connections of the process, as the kernel does when it is killed, and makes its later calls fail.
 func (h *Host) Kill() {
 	n := h.network
 	n.mu.Lock()
@@ -116,7 +116,7 @@ func (h *Host) Kill() {
 	}
 }
 
-// opError is the error of a failed call.
+// opError returns the error of a failed call.
 func opError(op, address string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Addr: tcpAddr(address), Err: err}
 }
@@ -146,7 +146,7 @@ func (h *Host) Listen(_ context.Context, _, address string) (net.Listener, error
 
 // DialContext implements transport.Network.
 func (h *Host) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
-	if network == "udp" { // nothing is sent: somebody wants to know the local address
+	if network == "udp" { // nothing is sent: the caller only needs the local address
 		return &conn{local: tcpAddr(net.JoinHostPort(h.ip, "0")), host: h, in: newStream(h.network), out: newStream(h.network)}, nil
 	}
 	remoteIP := tcpAddr(address).IP.String()
@@ -155,7 +155,7 @@ func (h *Host) DialContext(ctx context.Context, network, address string) (net.Co
 		if c != nil || err != nil {
 			return c, err
 		}
-		select { // a request to connect is repeated
+		select { // the connection request is retransmitted
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
 			return nil, opError("dial", address, os.ErrDeadlineExceeded)
@@ -163,7 +163,7 @@ func (h *Host) DialContext(ctx context.Context, network, address string) (net.Co
 	}
 }
 
-// dial returns neither a connection nor an error while the way is cut.
+// dial returns neither a connection nor an error while the link is cut.
 func (h *Host) dial(to, address string) (net.Conn, error) {
 	n := h.network
 	n.mu.Lock()
@@ -256,12 +256,12 @@ func (l *listener) closeLocked() {
 
 // stream is one direction of a connection. Network.mu guards it.
 type stream struct {
-	changed       sync.Cond // told of all that a reader or a writer may wait for
+	changed       sync.Cond // signals every change that a reader or a writer may be waiting for
 	segments      []segment // written and not yet read
 	bytes         int
-	writerClosed  bool  // nothing more will be written
-	readerClosed  bool  // nobody will read any more
-	err           error // what both ends are told
+	writerClosed  bool
+	readerClosed  bool
+	err           error // returned to both ends
 	readDeadline  time.Time
 	writeDeadline time.Time
 }
@@ -277,7 +277,7 @@ func newStream(n *Network) *stream {
 	return s
 }
 
-// waitLocked waits until something has moved, or until a time that is not zero.
+// waitLocked waits for a change, or until the earliest of the non-zero times.
 func (s *stream) waitLocked(until ...time.Time) {
 	until = slices.DeleteFunc(until, time.Time.IsZero)
 	if len(until) == 0 {
@@ -332,7 +332,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 }
 
-// takeLocked reads what has arrived.
+// takeLocked reads the data that has arrived.
 func (s *stream) takeLocked(p []byte) (read int) {
 	for len(s.segments) > 0 && read < len(p) && hasPassed(s.segments[0].arrives) {
 		first := &s.segments[0]
@@ -374,7 +374,7 @@ func (c *conn) Write(p []byte) (written int, err error) {
 		k := min(room, len(p))
 		arrives := n.arrivalLocked(c.host.ip, c.peerHost)
 		if last := len(s.segments) - 1; last >= 0 && arrives.Before(s.segments[last].arrives) {
-			arrives = s.segments[last].arrives // nothing overtakes
+			arrives = s.segments[last].arrives // data arrives in order
 		}
 		s.segments = append(s.segments, segment{slices.Clone(p[:k]), arrives})
 		s.bytes += k
@@ -399,7 +399,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// closeLocked closes the connection. With an error, the peer is told that, and does not read what is on its way.
+// closeLocked closes the connection. If err is not nil, the peer gets it instead of the data in flight.
 func (c *conn) closeLocked(err error) {
 	c.closed = true
 	c.out.writerClosed, c.in.readerClosed = true, true
@@ -412,7 +412,7 @@ func (c *conn) closeLocked(err error) {
 	c.out.changed.Broadcast()
 }
 
-// CloseWrite tells the peer that nothing more will come.
+// CloseWrite shuts down the sending side.
 func (c *conn) CloseWrite() error {
 	c.host.network.mu.Lock()
 	defer c.host.network.mu.Unlock()
@@ -424,7 +424,7 @@ func (c *conn) CloseWrite() error {
 	return nil
 }
 
-// expire breaks the connection if its way is still cut.
+// expire breaks the connection if its link is still cut.
 func (c *conn) expire() {
 	n := c.host.network
 	n.mu.Lock()

@@ -14,19 +14,19 @@ import (
 )
 
 // connected returns the ends of a connection from machine a to machine b.
-func connected(t *testing.T, n *Network) (here, there net.Conn) {
+func connected(t *testing.T, n *Network) (client, server net.Conn) {
 	t.Helper()
 	l, err := n.Host("127.1.0.2").Listen(t.Context(), "tcp", "127.1.0.2:1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if here, err = n.Host("127.1.0.1").DialContext(t.Context(), "tcp", "127.1.0.2:1"); err != nil {
+	if client, err = n.Host("127.1.0.1").DialContext(t.Context(), "tcp", "127.1.0.2:1"); err != nil {
 		t.Fatal(err)
 	}
-	if there, err = l.Accept(); err != nil {
+	if server, err = l.Accept(); err != nil {
 		t.Fatal(err)
 	}
-	return here, there
+	return client, server
 }
 
 func write(t *testing.T, c net.Conn, text string) {
@@ -54,24 +54,24 @@ func wantError(t *testing.T, what string, err, want error) {
 func TestNetworkCarriesBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork(1)
-		here, there := connected(t, n)
-		began := time.Now()
-		write(t, here, "ab")
-		write(t, here, "cd")
-		read(t, there, "abc")
-		read(t, there, "d")
-		if took := time.Since(began); took == 0 || took > 2*n.baseDelay {
-			t.Errorf("that took %v", took)
+		client, server := connected(t, n)
+		start := time.Now()
+		write(t, client, "ab")
+		write(t, client, "cd")
+		read(t, server, "abc")
+		read(t, server, "d")
+		if took := time.Since(start); took == 0 || took > 2*n.baseDelay {
+			t.Errorf("the transfer took %v", took)
 		}
 		big := bytes.Repeat([]byte("x"), 3*sendWindow)
-		go func() { _, _ = there.Write(big); _ = there.Close() }()
-		if got, err := io.ReadAll(here); err != nil || !bytes.Equal(got, big) {
+		go func() { _, _ = server.Write(big); _ = server.Close() }()
+		if got, err := io.ReadAll(client); err != nil || !bytes.Equal(got, big) {
 			t.Errorf("%d bytes of %d, %v", len(got), len(big), err)
 		}
-		_, err := here.Write([]byte("x"))
-		wantError(t, "a write to nobody", err, syscall.EPIPE)
-		wantError(t, "the first Close", here.Close(), nil)
-		_, err = here.Read(big)
+		_, err := client.Write([]byte("x"))
+		wantError(t, "a write to a closed peer", err, syscall.EPIPE)
+		wantError(t, "the first Close", client.Close(), nil)
+		_, err = client.Read(big)
 		wantError(t, "a read after Close", err, net.ErrClosed)
 	})
 }
@@ -79,12 +79,12 @@ func TestNetworkCarriesBytes(t *testing.T) {
 func TestCloseArrivesAfterACut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork(1)
-		here, there := connected(t, n)
+		client, server := connected(t, n)
 		n.SetLink("127.1.0.1", "127.1.0.2", LinkState{Cut: true})
-		wantError(t, "Close", here.Close(), nil)
+		wantError(t, "Close", client.Close(), nil)
 		time.AfterFunc(time.Second, func() { n.SetLink("127.1.0.1", "127.1.0.2", LinkState{}) })
-		wantError(t, "the deadline", there.SetReadDeadline(time.Now().Add(time.Minute)), nil)
-		_, err := there.Read(make([]byte, 1))
+		wantError(t, "the deadline", server.SetReadDeadline(time.Now().Add(time.Minute)), nil)
+		_, err := server.Read(make([]byte, 1))
 		wantError(t, "a read that waits while the cut heals", err, io.EOF)
 	})
 }
@@ -92,34 +92,34 @@ func TestCloseArrivesAfterACut(t *testing.T) {
 func TestNetworkIsCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork(1)
-		here, there := connected(t, n)
+		client, server := connected(t, n)
 		n.SetLink("127.1.0.1", "127.1.0.2", LinkState{Cut: true})
-		write(t, here, "waits")
-		write(t, there, "arrives")
-		read(t, here, "arrives")
-		if err := there.SetReadDeadline(time.Now().Add(time.Second)); err != nil {
+		write(t, client, "waits")
+		write(t, server, "arrives")
+		read(t, client, "arrives")
+		if err := server.SetReadDeadline(time.Now().Add(time.Second)); err != nil {
 			t.Fatal(err)
 		}
-		_, err := there.Read(make([]byte, 9))
-		wantError(t, "a read of what waits", err, os.ErrDeadlineExceeded)
+		_, err := server.Read(make([]byte, 9))
+		wantError(t, "a read of held data", err, os.ErrDeadlineExceeded)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err = n.Host("127.1.0.1").DialContext(ctx, "tcp", "127.1.0.2:1")
 		wantError(t, "a dial", err, os.ErrDeadlineExceeded)
 		time.AfterFunc(time.Second, func() { n.SetLink("127.1.0.1", "127.1.0.2", LinkState{Delay: time.Second}) })
-		if err := there.SetReadDeadline(time.Time{}); err != nil {
+		if err := server.SetReadDeadline(time.Time{}); err != nil {
 			t.Fatal(err)
 		}
-		read(t, there, "waits")
-		began := time.Now()
-		write(t, here, "late")
-		read(t, there, "late")
-		if took := time.Since(began); took < time.Second {
-			t.Errorf("a slow way took %v", took)
+		read(t, server, "waits")
+		start := time.Now()
+		write(t, client, "late")
+		read(t, server, "late")
+		if took := time.Since(start); took < time.Second {
+			t.Errorf("a slow link took %v", took)
 		}
 		n.SetLink("127.1.0.1", "127.1.0.2", LinkState{Cut: true})
-		_, err = there.Read(make([]byte, 9))
-		wantError(t, "a way that stays cut", err, syscall.ETIMEDOUT)
+		_, err = server.Read(make([]byte, 9))
+		wantError(t, "a link that stays cut", err, syscall.ETIMEDOUT)
 	})
 }
 
@@ -145,7 +145,7 @@ func TestKilledHostIsUnreachable(t *testing.T) {
 		}
 		wantError(t, "Accept", err, net.ErrClosed)
 		_, err = h.DialContext(t.Context(), "tcp", "127.1.0.2:1")
-		wantError(t, "a dial by the dead", err, syscall.ENETDOWN)
+		wantError(t, "a dial by the killed process", err, syscall.ENETDOWN)
 		_, err = n.Host("127.1.0.1").DialContext(t.Context(), "tcp", "127.1.0.2:1")
 		wantError(t, "a dial", err, syscall.ECONNREFUSED)
 		if _, err := n.Host("127.1.0.2").Listen(t.Context(), "tcp", "127.1.0.2:1"); err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// roles are the nodes of shard 1 that vote and that only read, as its Raft configuration has them.
+// roles returns the voters and the read replicas in the Raft configuration of shard 1.
 func (r *region) roles() (voters, readers []*Node) {
 	r.t.Helper()
 	report := r.status()
@@ -29,7 +29,7 @@ func (r *region) roles() (voters, readers []*Node) {
 	return voters, readers
 }
 
-// flatten is all text of a reply.
+// flatten returns all strings in a reply, separated by spaces.
 func flatten(reply nodes.Reply) string {
 	text := reply.Text
 	for _, e := range reply.Elements {
@@ -50,7 +50,7 @@ func (r *region) awaitRead(n *Node, key, want string) {
 	})
 }
 
-// newReaders starts five nodes in four zones, with one shard that has three voters and a replica for reads. One node is spare.
+// newReaders starts five nodes in four zones, with one shard that has three voters and a read replica. One node is spare.
 func newReaders(t *testing.T, directives ...string) (r *region, voters []*Node, reader *Node) {
 	t.Helper()
 	r = newRegion(t, 5, 1)
@@ -71,8 +71,8 @@ func newReaders(t *testing.T, directives ...string) (r *region, voters []*Node, 
 	return r, voters, readers[0]
 }
 
-// TestReadReplica: clients of Redis Cluster find a replica for reads and read from it. It is no part of a majority, and it is replaced when it
-// is lost, while the voters stay.
+// Redis Cluster clients find a read replica and read from it. It does not count towards a quorum. When it is lost, it is
+// replaced, and the voters stay the same.
 func TestReadReplica(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r, voters, reader := newReaders(t, "--cluster-enabled", "yes")
@@ -95,9 +95,9 @@ func TestReadReplica(t *testing.T) {
 		// The leader and one voter are a majority of three, and would be none of four.
 		other := voters[slices.IndexFunc(voters, func(n *Node) bool { return n != leader })]
 		heal := r.setLinks(LinkState{Cut: true}, r.links(leader.index, []int{reader.index, other.index}, true, true)...)
-		begun := time.Now()
-		if _, err := leader.Command("SET", "k", "2"); err != nil || time.Since(begun) > time.Second {
-			t.Errorf("without the reader and a voter, a write takes %v: %v", time.Since(begun), err)
+		start := time.Now()
+		if _, err := leader.Command("SET", "k", "2"); err != nil || time.Since(start) > time.Second {
+			t.Errorf("without the reader and a voter, a write takes %v: %v", time.Since(start), err)
 		}
 		shows("read_replica_lag=1")
 		heal()
@@ -131,8 +131,8 @@ func TestReadReplica(t *testing.T) {
 	})
 }
 
-// TestReadReplicaOfSentinel: clients of Sentinel find a replica for reads, and read from it. No failover makes it the leader, a second one adds
-// no votes, and they take no writes when all voters are lost.
+// Sentinel clients find a read replica and read from it. No failover makes it the leader, a second one adds no vote, and
+// neither accepts writes when all voters are lost.
 func TestReadReplicaOfSentinel(t *testing.T) {
 	long.Test(t, "simulates five nodes once more")
 	simulate(t, func(t *testing.T) {

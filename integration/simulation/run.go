@@ -1,13 +1,16 @@
 package simulation
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,243 +18,262 @@ import (
 	"github.com/larder-db/larder/integration/history"
 )
 
-// Run is one history.
+// watchdogTimeout is how long a run may take in real time. It is many times what a run takes on a busy machine.
+const watchdogTimeout = 10 * time.Minute
+
+// Run is the simulation of one seed.
 type Run struct {
-	Seed       uint64
-	Length     time.Duration // of the plan, simulated
-	Count      int           // nodes
-	Shards     int           // with more than one, slots and replicas move
-	Faults     []string      // names of those that may come; nil: all
-	Backups    time.Duration // between two backups, beside which the logs are archived; 0: there are none
-	LeaseReads bool          // the servers use lease reads, and their lease clocks drift within the margin
-	Documents  bool          // a client uses cold documents, which damage can hit
-	Indexed    bool          // the documents have a search index
-	Folder     string        // for the nodes' data; it is there
-	Keep       string        // where what went wrong is kept; "": nowhere
+	Seed            uint64
+	Features        FeatureSet
+	MinDuration     time.Duration // of the plan, in simulated time
+	CopyObservation time.Duration // for which a restored or promoted cluster must keep its data
+	Dir             string        // an existing directory for the nodes' data
+	FailureDir      string        // where a failed run is saved
+
+	history         *history.History
+	source, standby *Cluster            // the clients use the source; standby is nil without that feature
+	clusters        map[string]*Cluster // all that were created, by name
+	settings        *cacheSettings
+	cache           *cache
+	feed            *feed // nil without that feature
+	workloads       []workload
+
+	mu        sync.Mutex
+	exercised FeatureSet
 }
 
-const (
-	// Clients and their pauses: enough operations for faults to meet some of each kind, and few enough to be checked soon.
-	clients     = 6
-	clientPause = 15 * time.Millisecond
-	// patience is how long a client waits for a reply: longer than a failover, shorter than most faults.
-	patience = 3 * time.Second
-	// healPatience is how long a healed cluster may take until clients are served again.
-	healPatience = time.Minute
-	// served is how many operations must be answered after all is healed.
-	served = 100
-	// calm is how long clients go on after that: what waits is judged then.
-	calm = 1500 * time.Millisecond
-
-	// Standstill is how long a history may take in real time: many times what it takes on a busy machine.
-	Standstill = 10 * time.Minute
-)
-
-// Result is what came of a run.
-type Result struct {
-	History *history.History
-	Verdict *history.Verdict
-	Err     error // wrong beside the history: a cluster that does not come back, a server that ended, replicas that differ
+// A workload is a group of clients with their checks. A run calls each method on all workloads before the next.
+type workload interface {
+	// setup prepares the healthy cluster.
+	setup() error
+	// run uses the cluster until stop is closed, which happens after the recovery from the last fault.
+	run(stop <-chan struct{})
+	// verify checks the data while no client writes, and remembers it.
+	verify() error
+	// checkLiveness checks that the workload can make progress, and that its limits hold. It may change data and settings.
+	checkLiveness() error
+	// verifyCopy checks that a restored or promoted cluster has the data that verify saw.
+	verifyCopy(*Cluster) error
 }
 
-// Do runs the history in a bubble of its own, checks it, and fails the test on all that is wrong.
-func (r *Run) Do(t *testing.T) *Result {
+// Execute runs the simulation in its own synctest bubble, and fails the test on any violation. It returns the features
+// that took effect: all of the run's, except for operations that were always rejected and faults that were always skipped.
+func (r *Run) Execute(t *testing.T) FeatureSet {
 	t.Helper()
 	steps := r.plan()
-	var c *Cluster
-	out := new(Result)
-	watchdog := time.AfterFunc(Standstill, func() { r.stuck(steps) })
+	r.clusters, r.exercised = map[string]*Cluster{}, maps.Clone(r.Features)
+	for _, s := range steps {
+		delete(r.exercised, s.Fault)
+	}
+	watchdog := time.AfterFunc(watchdogTimeout, func() { r.abortStuck(steps) })
 	defer watchdog.Stop()
 	defer func() {
 		p := recover()
-		if p != nil && c != nil && c.storeFailed() && strings.Contains(fmt.Sprint(p), "blocked goroutines remain") {
-			t.Skip("a store has failed on a full disk while it opened. Its process would have ended; here its goroutines remain")
+		if p != nil && r.storeFailed() && strings.Contains(fmt.Sprint(p), "blocked goroutines remain") {
+			t.Skip("a store failed while it was opening on a full disk: a process would have exited, but here its goroutines remain")
 		}
-		if p != nil { // such as goroutines that wait for good: the bubble shows them
-			fmt.Fprintf(os.Stderr, "a simulation panics\n%s\n", r.describe(steps))
+		if p != nil { // for example a deadlock, for which synctest prints all goroutines
+			fmt.Fprintf(os.Stderr, "the simulation panicked\n%s\n", r.describe(steps))
 			panic(p)
 		}
 	}()
+	var err error
 	present := time.Now()
 	synctest.Test(t, func(*testing.T) {
-		time.Sleep(time.Until(present)) // a bubble begins in the year 2000, and servers count from when this program began
-		c = newCluster(r.Seed, r.Count, r.Shards, r.Folder)
-		defer c.close()
-		if r.LeaseReads {
-			c.useLeaseReads(r.Seed)
+		time.Sleep(time.Until(present))
+		r.history = history.New()
+		err = r.run(steps)
+		for name, c := range r.clusters {
+			if c.close(); c.Err() != nil {
+				err = errors.Join(err, fmt.Errorf("%s: %w", name, c.Err()))
+			}
 		}
-		out.History, out.Err = r.run(c, steps)
-		out.Err = errors.Join(out.Err, c.Err())
 	})
-	out.Verdict = out.History.Check()
+	verdict := r.history.Check()
 	if testing.Verbose() {
-		for _, e := range out.History.Events() {
-			t.Logf("%7.3fs to %7.3fs %s", e.From.Seconds(), e.To.Seconds(), e.Description)
-		}
+		t.Log(r.Features, "\n", r.describeEvents())
 	}
-	if out.Err == nil && len(out.Verdict.Violations) == 0 {
-		return out
+	if err == nil && len(verdict.Violations) == 0 {
+		return r.exercised
 	}
-	t.Errorf("seed %d: %v", r.Seed, out.Err)
-	for _, v := range out.Verdict.Violations[:min(20, len(out.Verdict.Violations))] {
-		t.Error(v[:min(len(v), 600)])
+	t.Errorf("seed %d with %v", r.Seed, r.Features)
+	if err != nil {
+		t.Errorf("%.2000v", err)
 	}
-	if r.Keep != "" {
-		if err := r.keep(out, steps, c); err != nil {
-			t.Error(err)
-		}
-		t.Logf("the seed, the plan and the history are in %s", r.Keep)
+	for _, v := range verdict.Violations[:min(5, len(verdict.Violations))] {
+		t.Errorf("%.600s", v)
 	}
-	return out
+	if err := r.saveFailure(verdict, steps, err); err != nil {
+		t.Error(err)
+	}
+	t.Logf("the plan, the history and the logs are in %s", r.FailureDir)
+	return r.exercised
 }
 
-// storeFailed returns whether a store has failed for good. Calls that waited for its goroutines are left behind then, since the process is to end.
-func (c *Cluster) storeFailed() bool {
-	return slices.ContainsFunc(c.Members, func(n *Node) bool { return strings.Contains(n.output.String(), "store failed: the process should end") })
+// storeFailed reports whether a store has failed permanently. Calls that were waiting for its goroutines then never return.
+func (r *Run) storeFailed() bool {
+	for _, c := range r.clusters {
+		if slices.ContainsFunc(c.Members, func(n *Node) bool { return strings.Contains(n.output.String(), "store failed: the process should end") }) {
+			return true
+		}
+	}
+	return false
 }
 
-// run founds the cluster, carries out the plan while clients work, heals all, and reads what is there.
-func (r *Run) run(c *Cluster, steps []history.Step) (*history.History, error) {
-	h := history.New()
-	for _, n := range c.Members {
-		if r.Backups > 0 {
-			n.extraArgs = r.backupArguments()
-		}
-		n.Start()
+func (r *Run) markExercised(name string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.exercised[name] = true
+}
+
+// run starts the clusters, executes the plan while the clients work, and checks the outcome.
+func (r *Run) run(steps []history.Step) error {
+	if err := r.start(); err != nil {
+		return fmt.Errorf("before the faults: %w", err)
 	}
-	if err := c.AwaitHealthy(); err != nil {
-		return h, err
+	stop := make(chan struct{})
+	var clients sync.WaitGroup
+	for _, w := range r.workloads {
+		clients.Go(func() { w.run(stop) })
 	}
-	w := &history.Workload{System: c, Clients: clients, Readers: r.Count, Seed: r.Seed, Timeout: patience, Pause: clientPause,
-		Documents: r.Documents, Indexed: r.Indexed}
-	if err := w.Setup(healPatience); err != nil {
-		return h, err
-	}
-	h = history.New()
-	w.History = h
-	stop, stopped := make(chan struct{}), make(chan struct{})
-	go func() {
-		w.Run(stop)
-		close(stopped)
-	}()
-	c.carryOut(h, steps, r.Length)
-	err := r.recover(c, w)
+	r.executePlan(steps)
+	err := r.source.awaitRecovery()
 	close(stop)
-	<-stopped
-	if err == nil {
-		err = w.ReadAll(healPatience)
-	}
-	if err == nil {
-		err = awaitSameData(c.Members)
-	}
-	if err == nil {
-		err = w.AwaitIndexes(c.replicas(), healPatience)
-	}
-	if err == nil && r.Backups > 0 {
-		err = r.checkBackups(c)
-	}
-	return h, err
-}
-
-// recover waits until the healed cluster is whole and serves.
-func (r *Run) recover(c *Cluster, w *history.Workload) error {
-	if c.shards > 1 {
-		if err := eventually("what was paused cannot go on", c.resumeAll); err != nil {
-			return err
-		}
-	}
-	if err := c.AwaitHealthy(); err != nil {
+	clients.Wait()
+	if err != nil {
 		return err
 	}
-	if c.damaged != nil {
-		if err := c.awaitIntact(recoveryTimeout); err != nil {
+
+	var restoreAt time.Time
+	for _, check := range []func() error{
+		r.settings.verify,
+		func() error { return r.eachWorkload(workload.verify) },
+		func() error { return awaitSameData(r.source.Members) },
+		r.promoteStandby,
+		func() (err error) { restoreAt, err = r.chooseRestoreTime(); return err },
+		r.checkLiveness,
+		func() error { return awaitSameData(r.source.Members) },
+		func() error { return r.verifyCopies(restoreAt) },
+	} {
+		if err := check(); err != nil {
 			return err
 		}
 	}
-	enough := w.Acknowledged() + served
-	for deadline := time.Now().Add(healPatience); w.Acknowledged() < enough; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			return fmt.Errorf("the healed cluster does not serve: %d of %d operations were answered in %v", w.Acknowledged()-enough+served, served, healPatience)
-		}
-	}
-	time.Sleep(calm)
 	return nil
 }
 
-// active is a fault that is under way.
-type active struct {
-	ends  time.Duration
-	event history.Event
-	undo  func()
-	order chan error // what came of it; nil: it is none
-}
-
-// carryOut does what the plan says, one thing after the other, and undoes all of it.
-func (c *Cluster) carryOut(h *history.History, steps []history.Step, length time.Duration) {
-	byName := map[string]fault{}
-	for _, f := range faults(c.shards) {
-		byName[f.Name] = f
-	}
-	var under []active
-	end := func(upTo time.Duration) {
-		slices.SortStableFunc(under, func(a, b active) int { return int(a.ends - b.ends) })
-		for len(under) > 0 && under[0].ends <= upTo {
-			a := under[0]
-			under = under[1:]
-			time.Sleep(a.ends - h.Now())
-			if a.order == nil {
-				a.undo()
-			} else if err := <-a.order; err != nil {
-				a.event.Description += ": " + err.Error()
-			}
-			a.event.To = h.Now()
-			h.AddEvent(a.event)
+// start starts the clusters and sets up the workloads.
+func (r *Run) start() error {
+	r.cache = newCache(r)
+	r.settings = newCacheSettings(r)
+	r.workloads = []workload{r.cache}
+	for _, f := range r.Features.list() {
+		if f.workload != nil {
+			r.workloads = append(r.workloads, f.workload(r))
 		}
 	}
-	for _, s := range steps {
-		end(s.At)
-		time.Sleep(s.At - h.Now())
-		a, f := active{ends: s.At + s.Duration, event: history.Event{From: h.Now(), Description: s.Fault}}, byName[s.Fault]
-		if f.order != nil {
-			a.order = make(chan error, 1)
-			go func() { a.order <- f.order(c, s, stepRand(s)) }()
-		} else {
-			a.event.Description, a.undo = f.do(c, s, stepRand(s))
-		}
-		under = append(under, a)
+	r.source = r.newCluster("source", r.nodeCount(), slices.Concat(r.settings.nodeLimits(), r.archiveDirectives())...)
+	if r.Features["db-limit"] {
+		r.source.slotAlignment = slotsPerBlock
 	}
-	end(length)
-}
-
-// keep writes down what is needed to understand the run.
-func (r *Run) keep(out *Result, steps []history.Step, c *Cluster) error {
-	if err := history.Save(r.Keep, out.History, out.Verdict); err != nil {
+	if err := r.source.start(); err != nil {
 		return err
 	}
-	err := os.WriteFile(filepath.Join(r.Keep, "plan.txt"), []byte(r.describe(steps)+fmt.Sprintf("\n%v\n", out.Err)), 0o644)
+	if err := r.settings.setup(); err != nil {
+		return err
+	}
+	if err := r.eachWorkload(workload.setup); err != nil {
+		return err
+	}
+	return r.startStandby()
+}
+
+// checkLiveness runs the liveness checks, the cache's last, because other workloads may have to make room for it.
+func (r *Run) checkLiveness() error {
+	for _, w := range slices.Backward(r.workloads) {
+		if err := w.checkLiveness(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Run) eachWorkload(do func(workload) error) error {
+	for _, w := range r.workloads {
+		if err := do(w); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Run) nodeCount() int {
+	switch {
+	case r.Features["single-node"]:
+		return 1
+	case r.Features["shards"]:
+		return 4
+	}
+	return 3
+}
+
+// newCluster creates a cluster with the run's configuration and further directives.
+func (r *Run) newCluster(name string, nodes int, directives ...string) *Cluster {
+	shards := 1
+	if r.Features["shards"] {
+		shards = 2
+	}
+	c := newCluster(r.Seed, nodes, shards, filepath.Join(r.Dir, name))
+	if r.Features["lease-reads"] {
+		c.useLeaseReads(r.Seed)
+	}
 	for _, n := range c.Members {
-		err = errors.Join(err, os.WriteFile(filepath.Join(r.Keep, n.name()+".log"), []byte(n.output.String()), 0o644))
+		n.extraArgs = slices.Concat(r.settings.directives(), directives)
+	}
+	r.clusters[name] = c
+	return c
+}
+
+// saveFailure writes what is needed to understand a failed run.
+func (r *Run) saveFailure(verdict *history.Verdict, steps []history.Step, failure error) error {
+	if err := history.Save(r.FailureDir, r.history, verdict); err != nil {
+		return err
+	}
+	text := fmt.Sprintf("%s\n%s\n%v\n", r.describe(steps), r.describeEvents(), failure)
+	err := os.WriteFile(filepath.Join(r.FailureDir, "plan.txt"), []byte(text), 0o644)
+	for name, c := range r.clusters {
+		for _, n := range c.Members {
+			err = errors.Join(err, os.WriteFile(filepath.Join(r.FailureDir, name+"-"+n.name()+".log"), []byte(n.output.String()), 0o644))
+		}
 	}
 	return err
 }
 
 func (r *Run) describe(steps []history.Step) string {
-	lines := []string{fmt.Sprintf("seed %d, %d nodes, %d shards, %v, backups every %v, lease reads: %t, an index: %t",
-		r.Seed, r.Count, r.Shards, r.Length, r.Backups, r.LeaseReads, r.Indexed)}
+	lines := []string{fmt.Sprintf("seed %d with %v", r.Seed, r.Features)}
 	for _, s := range steps {
 		lines = append(lines, s.String())
 	}
 	return strings.Join(lines, "\n") + "\n"
 }
 
-// stuck ends the program: the simulation stands still, since some goroutine waits for what is outside of it, or for a library's lock that
-// another one keeps while it sleeps.
-func (r *Run) stuck(steps []history.Step) {
+// describeEvents lists what the faults and operations did, with the times of the nodes' logs.
+func (r *Run) describeEvents() string {
+	var text strings.Builder
+	for _, e := range slices.SortedStableFunc(slices.Values(r.history.Events()), func(a, b history.Event) int { return cmp.Compare(a.From, b.From) }) {
+		fmt.Fprintf(&text, "%s %7.3fs to %7.3fs %s\n", r.history.Start().Add(e.From).Format("15:04:05.000"), e.From.Seconds(), e.To.Seconds(), e.Description)
+	}
+	return text.String()
+}
+
+// abortStuck exits with the stacks of all goroutines. Simulated time stands still if a goroutine waits for something
+// outside the simulation, or for a library's lock whose holder is sleeping.
+func (r *Run) abortStuck(steps []history.Step) {
 	stacks := make([]byte, 64<<20)
 	stacks = stacks[:runtime.Stack(stacks, true)]
-	text := fmt.Sprintf("a simulation takes longer than %v\n%s\n%s\n", Standstill, r.describe(steps), stacks)
-	if r.Keep != "" && os.MkdirAll(r.Keep, 0o755) == nil {
-		_ = os.WriteFile(filepath.Join(r.Keep, "stuck.txt"), []byte(text), 0o644) // it is shown, too
+	text := fmt.Sprintf("the simulation has taken longer than %v\n%s\n%s\n", watchdogTimeout, r.describe(steps), stacks)
+	if os.MkdirAll(r.FailureDir, 0o755) == nil {
+		_ = os.WriteFile(filepath.Join(r.FailureDir, "stuck.txt"), []byte(text), 0o644) // it is printed too
 	}
 	fmt.Fprint(os.Stderr, text)
 	os.Exit(3)

@@ -20,8 +20,8 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestScale founds a cluster in three zones, leaves it idle, adds a node, and kills a zone. It checks the balance, and logs what each step costs.
-// LARDER_SCALE has other sizes than the small one, as nodes/shards:
+// TestScale bootstraps a cluster in three zones, leaves it idle, adds a node, and kills a zone. It checks the balance, and logs the cost of each step.
+// LARDER_SCALE selects other sizes, as nodes/shards:
 //
 //	LARDER_SCALE="50/250 200/1000" go test -tags lockorder -run '^TestScale$' -v -timeout 0 ./integration/simulation
 func TestScale(t *testing.T) {
@@ -50,7 +50,7 @@ func TestScale(t *testing.T) {
 
 const zones = 3
 
-// scale is a cluster that is measured. Its last node joins later.
+// scale is the cluster that TestScale measures. Its last node joins later.
 type scale struct {
 	*Cluster
 	t *testing.T
@@ -61,18 +61,18 @@ func (s *scale) run() {
 	for i, n := range s.Members {
 		n.extraArgs = []string{"--cluster-zone", fmt.Sprint("zone", i%zones), "--maxmemory", "1gb"}
 	}
-	founders, last := s.Members[:len(s.Members)-1], s.Members[len(s.Members)-1]
-	s.measure("founding", func() {
-		for i, n := range founders {
+	initial, last := s.Members[:len(s.Members)-1], s.Members[len(s.Members)-1]
+	s.measure("bootstrap", func() {
+		for i, n := range initial {
 			if n.Start(); i%8 == 0 {
 				time.Sleep(time.Second)
 			}
 		}
-		s.await("all nodes have their share", isSettled(len(founders)))
+		s.await("all nodes have their share", isSettled(len(initial)))
 	})
 	s.checkBalance()
 	s.measure("idle", func() { time.Sleep(5 * time.Second) })
-	s.logSizes(len(founders))
+	s.logSizes(len(initial))
 	s.measure("a node joins", func() {
 		last.Start()
 		s.await("the new node has its share", isSettled(len(s.Members)))
@@ -86,7 +86,7 @@ func (s *scale) run() {
 		}
 	}
 	s.measure("a zone is lost: all shards have leaders", func() {
-		s.await("the document names leaders that run", func(d *cluster.Document) bool {
+		s.await("the metadata names only running leaders", func(d *cluster.Document) bool {
 			return !slices.ContainsFunc(d.Shards, func(sh cluster.Shard) bool { return d.Node(sh.Leader).Zone == "zone1" })
 		})
 	})
@@ -97,7 +97,8 @@ func (s *scale) run() {
 	}
 }
 
-// isSettled returns the test for a document in which so many nodes are up, and the planner has nothing left to do.
+// isSettled returns a predicate on the cluster metadata: the given number of nodes has replicas, and the planner has no
+// work left.
 func isSettled(up int) func(*cluster.Document) bool {
 	return func(d *cluster.Document) bool {
 		holders := map[cluster.NodeID]bool{}
@@ -119,7 +120,7 @@ func isSettled(up int) func(*cluster.Document) bool {
 	}
 }
 
-// metadata is the newest one; nil: the first node does not answer.
+// metadata returns the cluster metadata, or nil if the first node does not respond.
 func (s *scale) metadata() *cluster.Document {
 	d := new(cluster.Document)
 	if s.Members[0].call(http.MethodGet, "/v1/document", nil, d) != nil {
@@ -135,12 +136,12 @@ func (s *scale) await(what string, done func(*cluster.Document) bool) {
 			return
 		}
 		if time.Now().After(deadline) {
-			s.t.Fatalf("not in ten minutes: %s\n%s", what, s.Members[0].output.String())
+			s.t.Fatalf("not true after ten minutes: %s\n%s", what, s.Members[0].output.String())
 		}
 	}
 }
 
-// measure logs how long a step takes in simulated time, its traffic, and the processor time of all nodes.
+// measure logs the duration of a step in simulated time, its traffic, and the CPU time of all nodes.
 func (s *scale) measure(what string, step func()) {
 	version := func() uint64 {
 		if d := s.metadata(); d != nil {
@@ -148,20 +149,20 @@ func (s *scale) measure(what string, step func()) {
 		}
 		return 0
 	}
-	first, begun, used := version(), time.Now(), cpuTime()
+	first, start, used := version(), time.Now(), cpuTime()
 	messages, bytes := s.Net.Traffic()
 	step()
-	took := time.Since(begun)
+	took := time.Since(start)
 	laterMessages, laterBytes := s.Net.Traffic()
 	nodeSeconds := took.Seconds() * float64(len(s.Members)-1)
-	s.t.Logf("%s: %.1f s, %d versions; for each node and second %.0f messages, %.1f kB, %.1f ms of processor time", what, took.Seconds(), version()-first,
+	s.t.Logf("%s: %.1f s, %d versions; for each node and second %.0f messages, %.1f kB, %.1f ms of CPU time", what, took.Seconds(), version()-first,
 		float64(laterMessages-messages)/nodeSeconds, float64(laterBytes-bytes)/1e3/nodeSeconds, (cpuTime()-used).Seconds()*1e3/nodeSeconds)
 }
 
-// cpuTime is real, also in a bubble.
+// cpuTime returns the real CPU time of the process, also inside a synctest bubble.
 func cpuTime() time.Duration {
 	var usage syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // it fails for wrong arguments alone
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // it fails only for invalid arguments
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
@@ -186,7 +187,7 @@ func (s *scale) checkBalance() {
 	}
 }
 
-// logSizes logs the memory of a node, and what clients and nodes receive that grows with the cluster.
+// logSizes logs the memory of a node, and the sizes of the messages that grow with the cluster.
 func (s *scale) logSizes(count int) {
 	text, err := s.metadata().Encode()
 	if err != nil {
@@ -199,11 +200,11 @@ func (s *scale) logSizes(count int) {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	s.t.Logf("document %d kB, CLUSTER SLOTS %d kB; for each node %d goroutines and %.1f MB of heap", len(text)/1000, wireSize(slots)/1000,
+	s.t.Logf("metadata %d kB, CLUSTER SLOTS %d kB; for each node %d goroutines and %.1f MB of heap", len(text)/1000, wireSize(slots)/1000,
 		runtime.NumGoroutine()/count, float64(m.HeapAlloc)/1e6/float64(count))
 }
 
-// wireSize is how many bytes a reply has in RESP2.
+// wireSize returns the size of a reply in RESP2.
 func wireSize(r nodes.Reply) int {
 	switch r.Kind {
 	case '*':

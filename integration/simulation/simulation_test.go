@@ -2,14 +2,14 @@ package simulation
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
-	"runtime"
+	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,7 +17,7 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// TestMain has simulated time go on while a server's goroutine waits for a lock, such as that of a log whose disk does not answer.
+// TestMain lets simulated time advance while a server's goroutine waits for a lock, such as that of a log on a stalled disk.
 func TestMain(m *testing.M) {
 	lock.Simulate()
 	if long.All() || os.Getenv("LARDER_SIMULATION_TIME") != "" {
@@ -29,30 +29,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-const planLength = 20 * time.Second // simulated
-
-// ordinary are the faults of make test. The others, and clusters with several shards, are for make simulate and make test-all.
-const ordinary = "kill power failed-sync full-disk restart save-kill clock stall-disk hand-over rolling isolate one-way bridge slow clients " +
-	"kill-leader power-leader stall-disk-leader isolate-leader one-way-leader suspend-leader"
-
-// newRun is the history of a seed. With wide set all faults may come, and one cluster in three has several shards, and moves. One in four
-// takes backups, and four in seven have a search index. Two seeds in five use lease reads.
-func newRun(seed uint64, wide bool) *Run {
-	r := &Run{Seed: seed, Length: planLength, Count: 3, Shards: 1, Faults: strings.Fields(ordinary), LeaseReads: seed%5 < 2}
-	if wide {
-		r.Faults = strings.Fields(os.Getenv("LARDER_SIMULATION_FAULTS"))
-		r.Documents, r.Indexed = true, seed%7 < 4 // a shard with an index defers no entries at startup
-	}
-	if wide && seed%3 == 0 {
-		r.Count, r.Shards = 4, 2
-	}
-	if wide && seed%4 == 0 {
-		r.Backups = []time.Duration{8 * time.Second, time.Hour}[seed/4%2] // backups meet faults, or the log has all of them
-	}
-	return r
-}
-
-// firstSeed is LARDER_SIMULATION_SEED, or a new one.
+// firstSeed returns LARDER_SIMULATION_SEED, or a new seed.
 func firstSeed(t *testing.T) uint64 {
 	t.Helper()
 	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("LARDER_SIMULATION_SEED"), strconv.FormatInt(time.Now().UnixMilli(), 10)), 10, 64)
@@ -65,69 +42,153 @@ func firstSeed(t *testing.T) uint64 {
 func requireSimulatedLocks(t *testing.T) {
 	t.Helper()
 	if !lock.Checked {
-		t.Skip("simulated time stands still while a lock is waited for, but with the build tag lockorder")
+		t.Skip("without the build tag lockorder, simulated time stands still while a goroutine waits for a lock")
 	}
 }
 
-// one runs the history of a seed, and returns whether all was well.
-func one(t *testing.T, seed uint64, wide bool) (well bool) {
+// runSeed simulates a seed in a subtest. It returns the features that took effect, and reports whether the seed passed.
+func runSeed(t *testing.T, r Run, filter string) (exercised FeatureSet, passed bool) {
 	t.Helper()
-	name := fmt.Sprintf("seed-%d", seed)
-	return t.Run(name, func(t *testing.T) {
-		keep := os.Getenv("LARDER_HISTORY_DIR")
-		if keep == "" {
-			keep = t.ArtifactDir()
+	var err error
+	r.Features, err = DrawFeatures(r.Seed, filter)
+	check(t, err)
+	passed = t.Run(fmt.Sprint("seed-", r.Seed), func(t *testing.T) {
+		dir := os.Getenv("LARDER_HISTORY_DIR")
+		if dir == "" {
+			dir = t.ArtifactDir()
 		}
-		r := newRun(seed, wide)
-		r.Folder, r.Keep = t.TempDir(), filepath.Join(keep, name)
-		r.Do(t)
+		r.Dir, r.FailureDir = t.TempDir(), filepath.Join(dir, filepath.Base(t.Name()))
+		exercised = r.Execute(t)
 	})
+	return exercised, passed
 }
 
-// TestSimulatedHistories runs histories with new seeds for a minute, or with two fixed seeds in make test. LARDER_SIMULATION_SEED repeats
-// the plan of one that failed.
-func TestSimulatedHistories(t *testing.T) {
+// TestFixedSeeds simulates a few seeds with many features each.
+func TestFixedSeeds(t *testing.T) {
 	requireSimulatedLocks(t)
-	if !long.All() && os.Getenv("LARDER_SIMULATION_SEED") == "" {
-		one(t, 1, false) // with lease reads
-		one(t, 2, false)
-		return
-	}
-	seed, end := firstSeed(t), time.Now().Add(long.Or(time.Minute, 20*time.Second))
-	t.Logf("LARDER_SIMULATION_SEED=%d", seed)
-	for one(t, seed, long.All()) && time.Now().Before(end) {
-		seed++
+	for seed, features := range []string{
+		"histories lease-reads search power isolate suspend",
+		"shards db-directive db-config search collections expiry field-ttls locks rate-limits restore migrate db-config-outage",
+		"feeds queues scripts collections expiry field-ttls grace standby compact kill damage-values",
+	} {
+		runSeed(t, Run{Seed: uint64(seed), MinDuration: 6 * time.Second, CopyObservation: 2 * time.Second}, "only "+features)
 	}
 }
 
-// mostFailures is after how many histories that went wrong make simulate ends.
-const mostFailures = 20
+// TestRandomSeeds simulates new seeds for a minute.
+func TestRandomSeeds(t *testing.T) {
+	long.Test(t, "simulates seeds for a minute")
+	simulateSeeds(t, time.Minute)
+}
 
-// TestSimulate is make simulate: histories until LARDER_SIMULATION_TIME is over, one for each processor at a time.
+// TestSimulate is one process of make simulate.
 func TestSimulate(t *testing.T) {
-	length, err := time.ParseDuration(os.Getenv("LARDER_SIMULATION_TIME"))
-	if err != nil {
+	if os.Getenv("LARDER_SIMULATION_TIME") == "" {
 		t.Skip("make simulate T=8h runs it")
 	}
+	duration, err := time.ParseDuration(os.Getenv("LARDER_SIMULATION_TIME"))
+	check(t, err)
+	simulateSeeds(t, duration)
+}
+
+// maxFailedSeeds is the number of failures after which a process of make simulate stops.
+const maxFailedSeeds = 20
+
+// simulateSeeds simulates consecutive seeds, or the same one with LARDER_SIMULATION_REPEAT, and at least one.
+func simulateSeeds(t *testing.T, duration time.Duration) {
 	requireSimulatedLocks(t)
-	first, began := firstSeed(t), time.Now()
-	fmt.Printf("SEED=%d\n", first)
-	var begun, done, wrong atomic.Uint64
-	var workers sync.WaitGroup
-	for range runtime.GOMAXPROCS(0) {
-		workers.Go(func() {
-			for time.Since(began) < length && wrong.Load() < mostFailures {
-				seed := first + begun.Add(1) - 1
-				if !one(t, seed, true) {
-					wrong.Add(1)
-					fmt.Printf("seed %d went wrong: %s\n", seed, filepath.Join(os.Getenv("LARDER_HISTORY_DIR"), fmt.Sprintf("seed-%d", seed)))
-				}
-				if n := done.Add(1); n%1000 == 0 {
-					fmt.Printf("%d histories in %v, %d went wrong\n", n, time.Since(began).Round(time.Second), wrong.Load())
-				}
-			}
-		})
+	seed, filter, start := firstSeed(t), os.Getenv("LARDER_SIMULATION_FEATURES"), time.Now()
+	fmt.Printf("SEED=%d\n", seed)
+	var count, failed int
+	for count == 0 || time.Since(start) < duration && failed < maxFailedSeeds {
+		exercised, passed := runSeed(t, Run{Seed: seed, MinDuration: 15 * time.Second, CopyObservation: time.Minute}, filter)
+		if count++; passed {
+			check(t, recordCoverage(exercised))
+		} else {
+			failed++
+			fmt.Printf("seed %d failed after %v\n", seed, time.Since(start).Round(time.Second))
+		}
+		if os.Getenv("LARDER_SIMULATION_REPEAT") == "" {
+			seed++
+		}
 	}
-	workers.Wait()
-	fmt.Printf("%d histories in %v, %d went wrong\n", done.Load(), time.Since(began).Round(time.Second), wrong.Load())
+	fmt.Printf("%d seeds in %v, %d failed\n", count, time.Since(start).Round(time.Second), failed)
+}
+
+// recordCoverage appends a line to the file that the processes of make simulate share.
+func recordCoverage(exercised FeatureSet) error {
+	path := os.Getenv("LARDER_SIMULATION_COVERAGE")
+	if path == "" {
+		return nil
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(f, exercised)
+	return errors.Join(err, f.Close())
+}
+
+// TestPrintCoverage is the last step of make simulate. It prints the pairs of features that no passing seed has covered.
+func TestPrintCoverage(t *testing.T) {
+	path := os.Getenv("LARDER_SIMULATION_COVERAGE")
+	if path == "" {
+		t.Skip("make simulate runs it")
+	}
+	text, err := os.ReadFile(path)
+	check(t, err)
+	var sets []FeatureSet
+	for line := range strings.Lines(string(text)) {
+		set := FeatureSet{}
+		for _, name := range strings.Fields(line) {
+			set[name] = true
+		}
+		sets = append(sets, set)
+	}
+	uncovered, possible := UncoveredPairs(sets)
+	fmt.Printf("%d seeds have covered %d of %d pairs of features\n", len(sets), possible-len(uncovered), possible)
+	const maxPrinted = 50
+	for _, pair := range uncovered[:min(len(uncovered), maxPrinted)] {
+		fmt.Println("not covered:", pair)
+	}
+	if len(uncovered) > maxPrinted {
+		fmt.Printf("and %d more\n", len(uncovered)-maxPrinted)
+	}
+}
+
+func TestSeedsDrawEveryPairOfFeatures(t *testing.T) {
+	var sets []FeatureSet
+	for seed := range uint64(700) {
+		set, err := DrawFeatures(seed, "")
+		check(t, err)
+		if set.hasConflict() || slices.ContainsFunc(set.list(), func(f feature) bool { return !set.hasAll(f.needs) }) {
+			t.Fatalf("seed %d has the invalid features %v", seed, set)
+		}
+		sets = append(sets, set)
+	}
+	if uncovered, _ := UncoveredPairs(sets); len(uncovered) > 0 {
+		t.Errorf("%d seeds do not draw %q", len(sets), uncovered)
+	}
+	if uncovered, possible := UncoveredPairs([]FeatureSet{{"kill": true, "feeds": true}}); len(uncovered) != possible-1 {
+		t.Errorf("one pair leaves %d of %d uncovered", len(uncovered), possible)
+	}
+}
+
+func TestFeatureFilter(t *testing.T) {
+	for seed := range uint64(20) {
+		all, err := DrawFeatures(seed, "")
+		check(t, err)
+		delete(all, "kill")
+		if got, err := DrawFeatures(seed, "-kill"); err != nil || !maps.Equal(got, all) {
+			t.Errorf("-kill draws %v, %v; want %v", got, err, all)
+		}
+		if got, err := DrawFeatures(seed, "only migrate restore"); err != nil || got.String() != "shards archive restore migrate" {
+			t.Errorf("only migrate restore draws %v, %v", got, err)
+		}
+	}
+	for _, filter := range []string{"unknown", "-only", "migrate -shards", "single-node isolate"} {
+		if got, err := DrawFeatures(1, filter); err == nil {
+			t.Errorf("%q draws %v, want an error", filter, got)
+		}
+	}
 }

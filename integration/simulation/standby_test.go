@@ -20,7 +20,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// newSource starts a cluster that keeps its log in a new folder, and waits for its first backup.
+// newSource starts a cluster that archives its log in a new directory, and waits for its first backup.
 func newSource(t *testing.T, count, shards int, directives ...string) (r *region, location string) {
 	t.Helper()
 	location = t.TempDir()
@@ -30,7 +30,7 @@ func newSource(t *testing.T, count, shards int, directives ...string) (r *region
 	return r, location
 }
 
-// awaitBackup waits for a backup that was begun at a time or later.
+// awaitBackup waits for a backup that started at or after a time.
 func (r *region) awaitBackup(since time.Time) {
 	r.t.Helper()
 	r.await("a backup", func() bool {
@@ -41,7 +41,7 @@ func (r *region) awaitBackup(since time.Time) {
 
 func (r *region) standbyTime() int64 { return standbyTime(new(r.status())) }
 
-// catchUp waits until a standby cluster has all that its source has now.
+// catchUp waits until a standby has all writes that its source has now.
 func (r *region) catchUp() {
 	r.t.Helper()
 	now := time.Now().UnixMilli()
@@ -54,14 +54,14 @@ func (r *region) promote(force bool) (p cluster.Promotion) {
 	return p
 }
 
-// diff is what larder backup diff lists: the last command by key.
+// diff returns the result of larder backup diff: the last command by key, and the gaps.
 func diff(t *testing.T, dir string, after int64) (changes map[string]string, gaps []backup.Gap) {
 	t.Helper()
 	bucket, err := backup.At(dir, func() uint64 { return 0 })
 	check(t, err)
-	place, err := backup.Open(t.Context(), bucket)
+	location, err := backup.Open(t.Context(), bucket)
 	check(t, err)
-	h, err := place.History(t.Context(), "", "")
+	h, err := location.History(t.Context(), "", "")
 	check(t, err)
 	d, err := h.Diff(t.Context(), time.UnixMilli(after), nil)
 	check(t, err)
@@ -72,13 +72,13 @@ func diff(t *testing.T, dir string, after int64) (changes map[string]string, gap
 	return changes, d.Gaps
 }
 
-// loadWrite is one write of a load, to a key of its own.
+// loadWrite is a write of startWriters. Each has its own key.
 type loadWrite struct {
 	key            string
 	sent, answered int64 // Unix milliseconds; answered is 0 if the outcome is unknown
 }
 
-// startWriters writes until stop is called, with commands that the log has under different names.
+// startWriters writes until stop is called, with commands that are logged under different names.
 func (r *region) startWriters() (stop func() []loadWrite) {
 	var writers sync.WaitGroup
 	done := make(chan struct{})
@@ -111,9 +111,9 @@ func (r *region) startWriters() (stop func() []loadWrite) {
 	return stop
 }
 
-// TestRegionIsLost follows docs/standby.md. All nodes of a cluster are killed under load, and its standby is promoted: it lacks
-// exactly the writes after the moment of the promotion. The old cluster comes back, the diff lists exactly the keys that only it has, and it
-// becomes the standby of the new one.
+// TestRegionIsLost follows docs/standby.md. All nodes of a cluster are killed under load, and its standby is promoted. It
+// lacks exactly the writes after the time that the promotion reports. The old cluster returns, the diff lists exactly the
+// keys that only it has, and it becomes the standby of the new one.
 func TestRegionIsLost(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		old, oldLocation := newSource(t, 3, 2)
@@ -127,10 +127,10 @@ func TestRegionIsLost(t *testing.T) {
 		old.kill()
 		writes := stop()
 
-		begun := time.Now()
+		start := time.Now()
 		p := standby.promote(false)
 		if p.Force || p.Moment < last {
-			t.Fatalf("the promotion is %+v, and the source has stored a mark at %d", p, last)
+			t.Fatalf("the promotion is %+v, and the source has stored a restore point at %d", p, last)
 		}
 		kept, lost := standby.keys(), 0
 		for _, w := range writes {
@@ -138,11 +138,11 @@ func TestRegionIsLost(t *testing.T) {
 				lost++
 			}
 			if !kept[w.key] && w.answered != 0 && w.answered < p.Moment || kept[w.key] && w.sent > p.Moment {
-				t.Errorf("%+v, promoted at %d: it is there: %t", w, p.Moment, kept[w.key])
+				t.Errorf("%+v, promoted at %d, exists: %t", w, p.Moment, kept[w.key])
 			}
 		}
 		if lost == 0 || len(kept) == 0 {
-			t.Fatalf("%d writes are there and %d are lost: the test needs both", len(kept), lost)
+			t.Fatalf("%d writes are kept and %d are lost: the test needs both", len(kept), lost)
 		}
 		standby.expect("OK", "SET", "after", "1")
 
@@ -155,7 +155,7 @@ func TestRegionIsLost(t *testing.T) {
 			t.Errorf("%d writes are lost. The diff has the gaps %v and lists\n%v\nOnly the old cluster has\n%v", lost, gaps, got, want)
 		}
 
-		standby.awaitBackup(begun)
+		standby.awaitBackup(start)
 		old.wipe("--follow-from", newLocation)
 		old.start()
 		standby.expect("OK", "SET", "later", "1")
@@ -167,106 +167,75 @@ func TestRegionIsLost(t *testing.T) {
 	})
 }
 
-// TestStandbyLosesNodes: under load, the nodes of a standby lose power one after the other, and then all at once. No write is applied twice or
-// left out.
-func TestStandbyLosesNodes(t *testing.T) {
-	long.Test(t, "simulates half a minute of two clusters under load")
-	simulate(t, func(t *testing.T) {
-		source, place := newSource(t, 1, 3)
-		stop := source.startWriters()
-		standby := newRegion(t, 3, 3, "--follow-from", place, "--replace-after", "0")
-		standby.start()
-		for i := range 6 {
-			n := standby.Members[i%3]
-			time.Sleep(time.Duration(i) * 170 * time.Millisecond)
-			n.crash(50, uint64(i))
-			time.Sleep(2 * time.Second)
-			standby.start()
-		}
-		standby.kill()
-		standby.start()
-		writes := stop()
-		standby.catchUp()
-		standby.promote(false)
-		check(t, awaitSameData(standby.Members))
-		c := standby.client()
-		defer c.close()
-		for _, w := range writes {
-			if reply, err := c.do("GET", w.key); err != nil || reply.Text != "1" {
-				t.Fatalf("%+v: %q, %v", w, reply.Text, err)
-			}
-		}
-	})
-}
-
-// awaitRestorePoint waits until the cluster has stored a complete mark that is later than now, and returns its time.
-func (r *region) awaitRestorePoint(dir string) (moment int64) {
+// awaitRestorePoint waits until the cluster has stored a complete restore point that is later than now, and returns its
+// time.
+func (r *region) awaitRestorePoint(dir string) (unixMilli int64) {
 	r.t.Helper()
 	bucket, err := backup.At(dir, func() uint64 { return 0 })
 	check(r.t, err)
-	place, err := backup.Open(r.t.Context(), bucket)
+	location, err := backup.Open(r.t.Context(), bucket)
 	check(r.t, err)
 	id, now := r.status().ClusterID, time.Now()
-	r.await("a complete mark", func() bool {
-		m, err := place.Complete(r.t.Context(), id, now, time.Now())
+	r.await("a complete restore point", func() bool {
+		m, err := location.Complete(r.t.Context(), id, now, time.Now())
 		if check(r.t, err); m != nil {
-			moment = m.Time
+			unixMilli = m.Time
 		}
 		return m != nil
 	})
-	return moment
+	return unixMilli
 }
 
 // awaitRestorePointWithin is awaitRestorePoint with a limit in simulated time.
 func (r *region) awaitRestorePointWithin(dir string, limit time.Duration) {
 	r.t.Helper()
-	begun := time.Now()
+	start := time.Now()
 	r.awaitRestorePoint(dir)
-	if took := time.Since(begun); took > limit {
-		r.t.Fatalf("the next mark is stored after %v", took)
+	if took := time.Since(start); took > limit {
+		r.t.Fatalf("the next restore point is stored after %v", took)
 	}
 }
 
-// TestRestorePointsResumeAfterAFailure: one mark that cannot be stored, as when two leaders choose the same name, holds up standbys for seconds only.
+// A restore point that cannot be stored, as when two leaders choose the same name, delays standbys only by seconds.
 func TestRestorePointsResumeAfterAFailure(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		source, place := newSource(t, 1, 1)
-		source.awaitRestorePoint(place)
-		folders, err := filepath.Glob(filepath.Join(place, "*", "standby"))
-		if err != nil || len(folders) != 1 {
-			t.Fatal(folders, err)
+		source, location := newSource(t, 1, 1)
+		source.awaitRestorePoint(location)
+		dirs, err := filepath.Glob(filepath.Join(location, "*", "standby"))
+		if err != nil || len(dirs) != 1 {
+			t.Fatal(dirs, err)
 		}
-		marks, aside := folders[0], filepath.Join(t.TempDir(), "standby")
-		check(t, errors.Join(os.Rename(marks, aside), os.WriteFile(marks, nil, 0o644)))
-		source.await("a mark fails", func() bool {
+		points, aside := dirs[0], filepath.Join(t.TempDir(), "standby")
+		check(t, errors.Join(os.Rename(points, aside), os.WriteFile(points, nil, 0o644)))
+		source.await("a restore point fails", func() bool {
 			return strings.Contains(source.Members[0].output.String(), "cannot store a complete restore point")
 		})
-		check(t, errors.Join(os.Remove(marks), os.Rename(aside, marks)))
-		source.awaitRestorePointWithin(place, 5*time.Second)
+		check(t, errors.Join(os.Remove(points), os.Rename(aside, points)))
+		source.awaitRestorePointWithin(location, 5*time.Second)
 	})
 }
 
-// TestRestorePointsResumeWithAnUnresponsiveNode: a node that does not answer the question for its status holds up standbys for seconds only.
+// A node that does not reply to a status request delays standbys only by seconds.
 func TestRestorePointsResumeWithAnUnresponsiveNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		source, place := newSource(t, 3, 1)
-		for i := range 4 { // at several moments of a round
-			source.awaitRestorePoint(place)
+		source, location := newSource(t, 3, 1)
+		for i := range 4 { // at several phases of a round
+			source.awaitRestorePoint(location)
 			time.Sleep(time.Duration(i) * 250 * time.Millisecond)
 			undo := source.setLinks(LinkState{Delay: time.Minute}, source.links(2, []int{0, 1}, true, false)...)
 			time.Sleep(1500 * time.Millisecond)
-			undo() // what was sent meanwhile stays late
-			source.awaitRestorePointWithin(place, 30*time.Second)
+			undo() // messages in flight keep their delay
+			source.awaitRestorePointWithin(location, 30*time.Second)
 		}
 	})
 }
 
-// TestStandbyHasTheStateOfItsSource: commands that depend on chance, functions, and times to live that the source extends while the standby is
+// A standby gets the results of random commands, functions, and TTLs that the source extends while the standby is
 // delayed. A promotion within follow-delay undoes a FLUSHALL.
 func TestStandbyHasTheStateOfItsSource(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		const delay = 6 * time.Second
-		source, place := newSource(t, 1, 1)
+		source, location := newSource(t, 1, 1)
 		source.expect("9", "SADD", "set", "1", "2", "3", "4", "5", "6", "7", "8", "9")
 		source.mustDo("SPOP", "set", "4")
 		source.expect("l", "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='f', callback=function() return 7 end, flags={'no-writes'}}")
@@ -274,11 +243,11 @@ func TestStandbyHasTheStateOfItsSource(t *testing.T) {
 		source.expect("OK", "SET", "short", "1", "PX", "100")
 		time.Sleep(2 * time.Second)
 		source.expect("1", "PERSIST", "extended")
-		begun := time.Now()
+		start := time.Now()
 		source.call(http.MethodPost, "/v1/backups", nil, nil)
-		source.awaitBackup(begun)
+		source.awaitBackup(start)
 
-		standby := newRegion(t, 1, 1, "--follow-from", place, "--follow-delay", strconv.Itoa(int(delay.Seconds())))
+		standby := newRegion(t, 1, 1, "--follow-from", location, "--follow-delay", strconv.Itoa(int(delay.Seconds())))
 		standby.start()
 		standby.expect("0", "DBSIZE") // the newest backup is too young
 		standby.catchUp()
@@ -295,10 +264,10 @@ func TestStandbyHasTheStateOfItsSource(t *testing.T) {
 
 		source.expect("OK", "FUNCTION", "FLUSH")
 		source.expect("OK", "FLUSHALL")
-		source.awaitRestorePoint(place)
+		source.awaitRestorePoint(location)
 		p := standby.promote(false)
 		standby.expect("5", "SCARD", "set")
-		if changes, _ := diff(t, place, p.Moment); !maps.Equal(changes, map[string]string{"all keys": "FLUSHALL", "functions": "FUNCTION FLUSH"}) {
+		if changes, _ := diff(t, location, p.Moment); !maps.Equal(changes, map[string]string{"all keys": "FLUSHALL", "functions": "FUNCTION FLUSH"}) {
 			t.Errorf("the diff has %v", changes)
 		}
 		if again := standby.promote(false); again != p {
@@ -309,14 +278,14 @@ func TestStandbyHasTheStateOfItsSource(t *testing.T) {
 	})
 }
 
-// migrate moves slots, and waits for that.
+// migrate migrates slots, and waits for the end of the migration.
 func (r *region) migrate(from, to uint32, slots ...cluster.Range) {
 	r.t.Helper()
 	r.call(http.MethodPost, "/v1/migrations", cluster.MigrateSlots{From: from, To: to, Slots: slots}, nil)
 	r.await("the migration ends", func() bool { return len(r.status().Migrations) == 0 })
 }
 
-// slotMap is the slots by shard.
+// slotMap returns the slots of each shard as text.
 func (r *region) slotMap() string {
 	var text strings.Builder
 	for _, g := range r.status().Groups {
@@ -325,12 +294,12 @@ func (r *region) slotMap() string {
 	return text.String()
 }
 
-// TestStandbyFollowsShards: the source founds a shard and moves slots there. While the standby is down, it also empties a shard and removes it.
+// The source adds a shard and migrates slots to it. While the standby is down, it also empties a shard and removes it.
 func TestStandbyFollowsShards(t *testing.T) {
 	long.Test(t, "simulates several migrations")
 	simulate(t, func(t *testing.T) {
-		source, place := newSource(t, 1, 2)
-		standby := newRegion(t, 1, 2, "--follow-from", place)
+		source, location := newSource(t, 1, 2)
+		standby := newRegion(t, 1, 2, "--follow-from", location)
 		standby.start()
 		same := func() {
 			t.Helper()
@@ -345,8 +314,8 @@ func TestStandbyFollowsShards(t *testing.T) {
 		source.expect("OK", "SET", "a", "1") // in shard 2
 		source.expect("OK", "SET", "b", "1") // in shard 1
 		source.call(http.MethodPost, "/v1/shards", cluster.AddShards{Count: 1}, nil)
-		source.await("the new shard is founded", func() bool { return source.status().Settled })
-		for _, slot := range []uint16{keyspace.Slot([]byte("b")), keyspace.FollowSlot()} { // the second one has a shard's position in it
+		source.await("the new shard is bootstrapped", func() bool { return source.status().Settled })
+		for _, slot := range []uint16{keyspace.Slot([]byte("b")), keyspace.FollowSlot()} { // the second holds a shard's position in the source's log
 			source.migrate(1+uint32(slot/(keyspace.SlotCount/2)), 3, cluster.Range{From: slot, To: slot})
 		}
 		same()
@@ -354,39 +323,40 @@ func TestStandbyFollowsShards(t *testing.T) {
 		standby.kill()
 		source.migrate(2, 3, source.status().Groups[2].Slots...)
 		source.call(http.MethodDelete, "/v1/shards/2", nil, nil)
-		source.awaitRestorePoint(place)
+		source.awaitRestorePoint(location)
 		standby.start()
 		same()
 
 		p := standby.promote(false)
 		standby.expect("OK", "SET", "a", "2")
 		source.expect("OK", "SET", "b", "2") // in a shard that no backup has
-		source.awaitRestorePoint(place)
-		if changes, gaps := diff(t, place, p.Moment); !maps.Equal(changes, map[string]string{"b": "SET"}) || len(gaps) > 0 {
+		source.awaitRestorePoint(location)
+		if changes, gaps := diff(t, location, p.Moment); !maps.Equal(changes, map[string]string{"b": "SET"}) || len(gaps) > 0 {
 			t.Errorf("the diff has %v, and the gaps %v", changes, gaps)
 		}
 	})
 }
 
-// logChunks lists the objects with the log of a shard, the oldest first.
-func logChunks(t *testing.T, place string, shard int) []string {
+// logChunks returns the paths of a shard's archived log chunks, oldest first.
+func logChunks(t *testing.T, location string, shard int) []string {
 	t.Helper()
-	names, err := filepath.Glob(filepath.Join(place, "*", "log", fmt.Sprint("shard-", shard), "0*"))
+	names, err := filepath.Glob(filepath.Join(location, "*", "log", fmt.Sprint("shard-", shard), "0*"))
 	if check(t, err); len(names) == 0 {
 		t.Fatalf("shard %d has no log", shard)
 	}
 	return names
 }
 
-// TestStandbyShardsStayAtOnePointInTime: the log of one shard cannot be followed, so the other shard must not run away from it. If the log has a hole, no
-// shard moves, and the promotion is exact. If an object is damaged, the shards are one mark apart, and a forced promotion names the earlier one.
+// If the log of one shard cannot be followed, the other shard must not advance alone. With a gap in the log, no shard
+// advances, and the promotion is exact. With a damaged chunk, the shards are one restore point apart, and a forced
+// promotion reports the earlier one.
 func TestStandbyShardsStayAtOnePointInTime(t *testing.T) {
 	long.Test(t, "simulates two clusters for each fault")
-	for fault, forced := range map[string]bool{"hole": false, "damage": true} {
+	for fault, forced := range map[string]bool{"gap": false, "damage": true} {
 		t.Run(fault, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
-				source, place := newSource(t, 1, 2)
-				standby := newRegion(t, 1, 2, "--follow-from", place)
+				source, location := newSource(t, 1, 2)
+				standby := newRegion(t, 1, 2, "--follow-from", location)
 				standby.start()
 				both := func(value string) {
 					source.expect("OK", "SET", "a", value) // in shard 2
@@ -397,22 +367,22 @@ func TestStandbyShardsStayAtOnePointInTime(t *testing.T) {
 				standby.kill()
 				before := time.Now().UnixMilli()
 				both("2")
-				source.awaitRestorePoint(place)
-				names := logChunks(t, place, 2)
+				source.awaitRestorePoint(location)
+				names := logChunks(t, location, 2)
 				both("3")
-				source.awaitRestorePoint(place)
+				source.awaitRestorePoint(location)
 				victim := names[len(names)-1]
-				whole, err := os.ReadFile(victim)
+				contents, err := os.ReadFile(victim)
 				check(t, err)
 				if forced {
-					check(t, os.WriteFile(victim, make([]byte, len(whole)), 0o600))
+					check(t, os.WriteFile(victim, make([]byte, len(contents)), 0o600))
 				} else {
 					check(t, os.Remove(victim))
 				}
 				standby.start()
 				standby.await("INFO has the reason", func() bool { return strings.Contains(standby.info("standby_last_error"), "shard") })
 				both("4")
-				source.awaitRestorePoint(place)
+				source.awaitRestorePoint(location)
 				time.Sleep(3 * standbyPollInterval)
 				standby.expect("1", "GET", "a")
 				standby.expect(map[bool]string{false: "1", true: "3"}[forced], "GET", "b")
@@ -422,7 +392,7 @@ func TestStandbyShardsStayAtOnePointInTime(t *testing.T) {
 					t.Errorf("the promotion is %+v, and shard 2 has nothing after %d", p, before)
 				}
 				if !forced {
-					if _, gaps := diff(t, place, p.Moment); len(gaps) != 1 || gaps[0].Shard != 2 {
+					if _, gaps := diff(t, location, p.Moment); len(gaps) != 1 || gaps[0].Shard != 2 {
 						t.Errorf("the diff has the gaps %v", gaps)
 					}
 				}
@@ -433,20 +403,20 @@ func TestStandbyShardsStayAtOnePointInTime(t *testing.T) {
 	}
 }
 
-// standbyPollInterval is how often a standby looks for a mark.
+// standbyPollInterval is how often a standby polls for a restore point.
 const standbyPollInterval = time.Second
 
-// TestStandbyOfRestoredSource: a restored cluster is a new one. The standby of the old one reports that it gets no marks, and a new standby
-// follows the restored one once follow-from names it.
+// A restored cluster is a new cluster. The standby of the old one reports that it gets no restore points, and a new
+// standby follows the restored one once follow-from names it.
 func TestStandbyOfRestoredSource(t *testing.T) {
 	long.Test(t, "simulates five minutes")
 	simulate(t, func(t *testing.T) {
-		source, place := newSource(t, 1, 2)
-		standby := newRegion(t, 1, 2, "--follow-from", place)
+		source, location := newSource(t, 1, 2)
+		standby := newRegion(t, 1, 2, "--follow-from", location)
 		standby.start()
 		source.expect("OK", "SET", "a", "1")
 		standby.catchUp()
-		source.wipe("--restore-from", place+"#"+source.status().ClusterID, "--backup-to", place, "--backup-log-interval", "1")
+		source.wipe("--restore-from", location+"#"+source.status().ClusterID, "--backup-to", location, "--backup-log-interval", "1")
 		source.start()
 		source.awaitBackup(time.Time{})
 		source.expect("OK", "SET", "b", "1")
@@ -455,13 +425,13 @@ func TestStandbyOfRestoredSource(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		standby.await("INFO has the reason", func() bool { return strings.Contains(standby.info("standby_last_error"), "restored as a new cluster") })
 		standby.expect("0", "EXISTS", "b")
-		standby.wipe("--follow-from", place)
+		standby.wipe("--follow-from", location)
 		n := standby.Members[0]
 		_, err := (&process{node: n, host: standby.Net.Host(n.ip), disk: n.disk}).start(t.Context())
 		if !errors.Is(err, backup.ErrClusters) || !strings.Contains(err.Error(), "follow-from LOCATION#ID") {
-			t.Fatalf("a place with two clusters: %v", err)
+			t.Fatalf("a location with two clusters: %v", err)
 		}
-		standby.wipe("--follow-from", place+"#"+id[:8])
+		standby.wipe("--follow-from", location+"#"+id[:8])
 		standby.start()
 		standby.catchUp()
 		standby.expect("1", "GET", "a")

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// TestFailedStartLeaksNoGoroutines: a server that cannot open one of its stores ends all that it has begun. Otherwise the bubble panics.
+// A server that cannot open one of its stores stops all its goroutines. Otherwise synctest panics.
 func TestFailedStartLeaksNoGoroutines(t *testing.T) {
 	for _, dir := range []string{"/meta", "/shard"} {
 		t.Run(dir[1:], func(t *testing.T) {
@@ -27,7 +27,7 @@ func TestFailedStartLeaksNoGoroutines(t *testing.T) {
 				}))
 				p := &process{node: n, host: c.Net.Host(n.ip), disk: n.disk}
 				if _, err := p.start(t.Context()); !errors.Is(err, syscall.ENOSPC) || !tried {
-					t.Errorf("the start ends with %v", err)
+					t.Errorf("the start returns %v, want ENOSPC", err)
 				}
 			})
 		})

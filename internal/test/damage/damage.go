@@ -95,6 +95,16 @@ func File(fs vfs.FS, path string, kind Kind, rng *rand.Rand) error {
 	return write(fs, path, b[:at], 0)
 }
 
+// Contents returns the concatenated contents of the files that can be read.
+func Contents(fs vfs.FS, paths []string) string {
+	var all strings.Builder
+	for _, path := range paths {
+		b, _ := read(fs, path) // a running node may have removed it
+		all.Write(b)
+	}
+	return all.String()
+}
+
 // Text flips a bit in each copy of text in the files. It fails if there is none.
 func Text(fs vfs.FS, paths []string, text string) error {
 	err := fmt.Errorf("%.40q is in none of the files %q", text, paths)

@@ -1,0 +1,198 @@
+package simulation
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/integration/history"
+)
+
+// A copy is a cluster that is made from the source's backups and archived log: a standby that is promoted after the
+// faults, or a restore to that point in time.
+
+// clockMargin exceeds the time by which the clock fault can move a shard's clock.
+const clockMargin = 10 * time.Second
+
+func (r *Run) backupLocation() string { return filepath.Join(r.Dir, "bucket") }
+
+// archiveDirectives returns the directives with which the source takes backups and archives its log. Either backups
+// coincide with the faults, or all faults are in the log after the first backup.
+func (r *Run) archiveDirectives() []string {
+	if !r.Features["archive"] {
+		return nil
+	}
+	return []string{"--backup-to", r.backupLocation(), "--backup-log-interval", "1", "--backup-interval", pick(newRand(r.Seed, "backups"), "8", "3600", "3600")}
+}
+
+func startBackup(c *Cluster, s history.Step, _ *rand.Rand) error {
+	return c.adminNode(s).call(http.MethodPost, "/v1/backups", nil, nil)
+}
+
+// awaitArchive waits until the backup location has all writes of the source. Gaps in the archive cause only one automatic
+// backup per hour, so it requests one if there is a gap.
+func (r *Run) awaitArchive() error {
+	n := r.source.Members[0]
+	return eventually("the archive is incomplete", func() error {
+		status, err := n.status()
+		if err != nil {
+			return err
+		}
+		if status.Backups == nil || status.Backups.LastOK == 0 || len(status.Logs) < r.source.shards {
+			return fmt.Errorf("the backups are %+v, and the logs %+v", status.Backups, status.Logs)
+		}
+		for _, log := range status.Logs {
+			if log.Needs > 0 {
+				_ = n.call(http.MethodPost, "/v1/backups", nil, nil) // one may be running
+				time.Sleep(time.Second)
+			}
+			if log.Needs > 0 || log.Behind > 0 || log.Error != "" {
+				return fmt.Errorf("%+v", log)
+			}
+		}
+		return nil
+	})
+}
+
+// newCopy creates a cluster with the source's configuration. A copy of several shards has fewer nodes for the same data,
+// so it gets no limits on its nodes.
+func (r *Run) newCopy(name string, nodes int, directives ...string) *Cluster {
+	if !r.Features["shards"] {
+		directives = append(directives, r.settings.nodeLimits()...)
+	}
+	return r.newCluster(name, nodes, directives...)
+}
+
+func (r *Run) startStandby() error {
+	if !r.Features["standby"] {
+		return nil
+	}
+	if err := r.awaitArchive(); err != nil {
+		return err
+	}
+	nodes := 1
+	if r.Features["standby-damage"] {
+		nodes = 3
+	}
+	r.standby = r.newCopy("standby", nodes, "--follow-from", r.backupLocation())
+	return r.standby.start()
+}
+
+// standbyTime returns the time up to which all shards of a standby have the writes of its source, in Unix milliseconds.
+// It returns 0 if a shard reports none.
+func standbyTime(status *cluster.Report) int64 {
+	if len(status.Standby) == 0 || len(status.Standby) != len(status.Groups)-1 {
+		return 0
+	}
+	return slices.MinFunc(status.Standby, func(a, b cluster.StandbyShard) int { return cmp.Compare(a.Moment, b.Moment) }).Moment
+}
+
+// catchUp waits until the standby has all writes of the source. Faults of the source can leave a gap in the archive. A
+// standby that reports one is replaced, as the manual advises.
+func (r *Run) catchUp() error {
+	now, replaced := time.Now().UnixMilli(), false
+	return eventually("the standby does not catch up", func() error {
+		status, err := r.standby.Members[0].status()
+		if err != nil || standbyTime(&status) > now {
+			return err
+		}
+		if !replaced && slices.ContainsFunc(r.standby.Members, reportsArchiveGap) {
+			r.standby.close()
+			r.addEvent(history.Event{From: r.history.Now(), Description: "replace the standby"})
+			r.standby, replaced = r.newCopy("new-standby", 1, "--follow-from", r.backupLocation()), true
+			err = r.standby.start()
+		}
+		return errors.Join(err, fmt.Errorf("%+v", status.Standby))
+	})
+}
+
+func reportsArchiveGap(n *Node) bool {
+	text := n.info("standby_last_error")
+	return strings.Contains(text, backup.ErrLogHole.Error()) || strings.Contains(text, backup.ErrLaterBackup.Error())
+}
+
+// promoteStandby checks that the standby recovers and reaches the source's data, and then promotes it.
+func (r *Run) promoteStandby() error {
+	if r.standby == nil {
+		return nil
+	}
+	if err := r.standby.awaitRecovery(); err != nil {
+		return fmt.Errorf("standby: %w", err)
+	}
+	if err := r.awaitArchive(); err != nil {
+		return err
+	}
+	if err := r.catchUp(); err != nil {
+		return err
+	}
+	if err := awaitSameData(slices.Concat(r.source.Members, r.standby.Members)); err != nil {
+		return fmt.Errorf("standby: %w", err)
+	}
+	return eventually("the standby cannot be promoted", func() error {
+		return r.standby.Members[0].call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{}, nil)
+	})
+}
+
+// chooseRestoreTime returns a restorable point in time at which the source has the data that the workloads have verified.
+func (r *Run) chooseRestoreTime() (at time.Time, err error) {
+	if !r.Features["archive"] {
+		return at, nil
+	}
+	if err := r.awaitArchive(); err != nil || !r.Features["restore"] {
+		return at, err
+	}
+	margin := 2 * time.Second
+	if r.Features["clock"] {
+		margin = clockMargin
+	}
+	time.Sleep(margin)
+	at = time.Now()
+	time.Sleep(margin)
+	return at, nil
+}
+
+// verifyCopies stops the source and restores it. All copies must have the verified data and settings, and keep them.
+func (r *Run) verifyCopies(restoreAt time.Time) error {
+	r.source.close()
+	if r.standby != nil {
+		if err := r.verifyCopy(r.standby); err != nil {
+			return fmt.Errorf("promoted standby: %w", err)
+		}
+	}
+	if r.Features["restore"] {
+		restored := r.newCopy("restored", 1, "--restore-from", r.backupLocation(), "--restore-at", restoreAt.UTC().Format(time.RFC3339Nano))
+		err := restored.start()
+		if err == nil {
+			err = r.verifyCopy(restored)
+		}
+		if err != nil {
+			return fmt.Errorf("restored cluster: %w", err)
+		}
+	}
+	return nil
+}
+
+// verifyCopy checks a copy twice, and stops it. Idle nodes take much of a run's CPU time, so a copy with several nodes is
+// observed for a shorter time.
+func (r *Run) verifyCopy(c *Cluster) error {
+	defer c.close()
+	for _, delay := range []time.Duration{0, r.CopyObservation / time.Duration(len(c.Members))} {
+		time.Sleep(delay)
+		err := r.settings.verifyCopy(c)
+		if err == nil {
+			err = r.eachWorkload(func(w workload) error { return w.verifyCopy(c) })
+		}
+		if err != nil {
+			return fmt.Errorf("after a delay of %v: %w", delay, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,136 @@
+package simulation
+
+import (
+	"math/rand/v2"
+
+	"github.com/larder-db/larder/integration/history"
+)
+
+// A feature is something that a seed may or may not have: a topology, a limit, a kind of data, an operation or a fault.
+type feature struct {
+	name string
+	// percent is the chance that a seed draws the feature, if it has drawn the features in needs and none that conflict.
+	percent int
+	needs   []string
+	// replicated marks a feature that conflicts with single-node.
+	replicated bool
+
+	// keys adds a kind of key to the cache workload, whose checks then apply to it.
+	keys *keyKind
+	// workload adds clients with checks of their own.
+	workload func(*Run) workload
+
+	// An operation runs in the background, concurrently with the faults, and may be rejected.
+	operation func(*Run, history.Step, *rand.Rand) error
+	// inject injects a fault. The description starts with skipped if the fault was not possible.
+	inject func(*Run, history.Step, *rand.Rand) (description string, undo func())
+	// weight is the number of times that an operation is planned, and the relative frequency with which a fault is repeated.
+	weight int
+	// exclusive marks a fault that must not overlap with other faults.
+	exclusive bool
+	// targetsLeader marks a fault that hits the leader half of the time, instead of a random node.
+	targetsLeader bool
+}
+
+// features lists all features in the order in which they are drawn and set up. Those with only a name are read by
+// the code that configures the clusters.
+var features = []feature{
+	// Topology and configuration. The default is three nodes with one shard.
+	{name: "single-node", percent: 14},
+	{name: "shards", percent: 55, replicated: true},
+	{name: "lease-reads", percent: 35, replicated: true},
+	{name: "histories", percent: 35, workload: newHistories},
+
+	// Limits.
+	{name: "db-limit", percent: 75},
+	{name: "db-directive", percent: 50, needs: []string{"db-limit"}},
+	{name: "maxdisk", percent: 20},
+	{name: "no-overflow", percent: 25},
+
+	// Data.
+	{name: "feeds", percent: 35, workload: newFeed},
+	{name: "queues", percent: 45, workload: newQueue},
+	{name: "huge-collection", percent: 30, workload: newHugeCollection},
+	{name: "search", percent: 50, keys: &documentKeys},
+	{name: "collections", percent: 50, keys: &collectionKeys},
+	{name: "expiry", percent: 50, keys: &expiringKeys},
+	{name: "field-ttls", percent: 50, keys: &fieldTTLKeys},
+	{name: "scripts", percent: 50, keys: &scriptKeys},
+	{name: "grace", percent: 50, keys: &graceKeys},
+	{name: "locks", percent: 50, keys: &lockKeys},
+	{name: "rate-limits", percent: 50, keys: &rateLimitKeys},
+
+	// Copies of the cluster.
+	{name: "archive", percent: 55},
+	{name: "restore", percent: 65, needs: []string{"archive"}},
+	{name: "standby", percent: 45, needs: []string{"archive"}},
+
+	// Operations.
+	{name: "db-config", percent: 65, needs: []string{"db-limit"}, weight: 3, operation: changeSettings},
+	{name: "backup", percent: 50, needs: []string{"archive"}, weight: 2, operation: onSource(startBackup)},
+	{name: "save", percent: 40, weight: 3, operation: onSomeNodes("BGSAVE")},
+	{name: "compact", percent: 35, weight: 2, operation: onSomeNodes("COMPACT")},
+	{name: "drop-caches", percent: 35, weight: 2, operation: onSomeNodes("DEBUG", "RELOAD", "NOSAVE")},
+	{name: "scrub", percent: 35, weight: 2, operation: onSource(startScrub)},
+	{name: "migrate", percent: 80, needs: []string{"shards"}, weight: 6, operation: onSource(migrateSlots)},
+	{name: "move", percent: 55, needs: []string{"shards"}, weight: 3, operation: onSource(moveReplica)},
+	{name: "drain", percent: 35, needs: []string{"shards"}, weight: 1, operation: onSource(drain)},
+	{name: "hold", percent: 35, needs: []string{"shards"}, weight: 2, operation: onSource(pauseAndResume)},
+	{name: "cancel", percent: 35, needs: []string{"shards"}, weight: 2, operation: onSource(cancel)},
+	{name: "rebalance", percent: 35, needs: []string{"shards"}, weight: 1, operation: onSource(rebalance)},
+
+	// Faults of processes and machines.
+	{name: "kill", percent: 35, weight: 6, targetsLeader: true, inject: inSource(kill)},
+	{name: "power", percent: 35, weight: 6, targetsLeader: true, inject: inSource(powerFailure)},
+	{name: "outage", percent: 25, weight: 3, inject: inSource(outage)},
+	{name: "restart", percent: 25, weight: 2, inject: inSource(restart)},
+	{name: "save-kill", percent: 25, weight: 2, inject: inSource(saveAndKill)},
+	{name: "db-config-outage", percent: 40, needs: []string{"db-limit"}, weight: 3, inject: changeSettingsBeforeOutage},
+	{name: "rolling", percent: 20, weight: 1, exclusive: true, inject: inSource(rollingRestart)},
+	{name: "clock", percent: 20, weight: 1, inject: inSource(skewClock)},
+	{name: "suspend", percent: 25, replicated: true, weight: 3, targetsLeader: true, inject: inSource(suspend)},
+	{name: "hand-over", percent: 25, replicated: true, weight: 2, inject: inSource(handOver)},
+	{name: "torn", percent: 20, replicated: true, weight: 1, targetsLeader: true, inject: inSource(interruptHandOver)},
+	{name: "wipe", percent: 20, replicated: true, weight: 1, exclusive: true, inject: inSource(wipe)},
+	{name: "remove", percent: 30, needs: []string{"shards"}, weight: 1, exclusive: true, inject: inSource(remove)},
+	{name: "standby-crash", percent: 60, needs: []string{"standby"}, weight: 3, inject: inStandby(kill, powerFailure, outage, restart)},
+
+	// Faults of the network.
+	{name: "isolate", percent: 30, replicated: true, weight: 4, targetsLeader: true, inject: inSource(isolate)},
+	{name: "one-way", percent: 30, replicated: true, weight: 4, targetsLeader: true, inject: inSource(oneWay)},
+	{name: "bridge", percent: 25, replicated: true, weight: 2, inject: inSource(bridge)},
+	{name: "late", percent: 25, replicated: true, weight: 2, targetsLeader: true, inject: inSource(delayInbound)},
+	{name: "slow", percent: 20, replicated: true, weight: 2, inject: inSource(slowLinks)},
+	{name: "clients", percent: 20, weight: 1, inject: inSource(clientLinks)},
+
+	// Faults of disks.
+	{name: "failed-sync", percent: 20, weight: 1, inject: inSource(failedSync)},
+	{name: "full-disk", percent: 20, weight: 1, inject: inSource(fullDisk)},
+	{name: "stall-disk", percent: 20, weight: 2, targetsLeader: true, inject: inSource(stallDisk)},
+	{name: "damage-store", percent: 20, replicated: true, weight: 3, targetsLeader: true, inject: inSource(damageOneNode("damage-store"))},
+	{name: "damage-index", percent: 30, needs: []string{"search"}, replicated: true, weight: 2, targetsLeader: true, inject: inSource(damageOneNode("damage-index"))},
+	{name: "damage-log", percent: 20, replicated: true, weight: 2, targetsLeader: true, inject: inSource(damageOneNode("damage-log"))},
+	{name: "read-errors", percent: 20, replicated: true, weight: 2, targetsLeader: true, inject: inSource(damageOneNode("read-errors"))},
+	{name: "damage-two-stores", percent: 20, replicated: true, weight: 1, exclusive: true, inject: inSource(damageTwoStores)},
+	{name: "damage-values", percent: 25, replicated: true, weight: 2, inject: storedValues.inSource},
+	{name: "damage-old-entries", percent: 25, replicated: true, weight: 2, inject: checkpointedEntries.inSource},
+	{name: "damage-new-entries", percent: 25, replicated: true, weight: 2, inject: recentEntries.inSource},
+	{name: "standby-damage", percent: 60, needs: []string{"standby"}, weight: 3, inject: damageStandby},
+}
+
+// conflicts lists the sets of features that no seed has together.
+var conflicts = func() [][]string {
+	sets := [][]string{{"no-overflow", "maxdisk"}, {"no-overflow", "huge-collection"}}
+	// With several shards there is only one database, so these workloads would lose keys to the cache's limit.
+	for _, durable := range []string{"histories", "queues", "huge-collection"} {
+		for _, limit := range []string{"db-limit", "maxdisk", "no-overflow"} {
+			sets = append(sets, []string{"shards", durable, limit})
+		}
+	}
+	for _, f := range features {
+		if f.replicated {
+			sets = append(sets, []string{"single-node", f.name})
+		}
+	}
+	return sets
+}()

@@ -1,0 +1,106 @@
+package simulation
+
+import (
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+)
+
+// FeatureSet is a set of feature names.
+type FeatureSet map[string]bool
+
+// String lists the features in the order of the table.
+func (s FeatureSet) String() string {
+	var names []string
+	for _, f := range s.list() {
+		names = append(names, f.name)
+	}
+	return strings.Join(names, " ")
+}
+
+func (s FeatureSet) list() []feature {
+	return slices.DeleteFunc(slices.Clone(features), func(f feature) bool { return !s[f.name] })
+}
+
+func (s FeatureSet) hasAll(names []string) bool {
+	return !slices.ContainsFunc(names, func(name string) bool { return !s[name] })
+}
+
+func (s FeatureSet) hasAny(names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return s[name] })
+}
+
+func (s FeatureSet) hasConflict() bool { return slices.ContainsFunc(conflicts, s.hasAll) }
+
+func lookupFeature(name string) (feature, bool) {
+	i := slices.IndexFunc(features, func(f feature) bool { return f.name == name })
+	return features[max(i, 0)], i >= 0
+}
+
+// addWithNeeds adds features, and recursively those that they need.
+func (s FeatureSet) addWithNeeds(names ...string) {
+	for _, name := range names {
+		f, _ := lookupFeature(name)
+		s[name] = true
+		s.addWithNeeds(f.needs...)
+	}
+}
+
+// DrawFeatures returns the features of a seed. In filter, "name" forces a feature, "-name" excludes it, and "only"
+// excludes all that are not forced.
+func DrawFeatures(seed uint64, filter string) (FeatureSet, error) {
+	set, excluded := FeatureSet{}, FeatureSet{}
+	for _, word := range strings.Fields(filter) {
+		name, exclude := strings.CutPrefix(word, "-")
+		if _, known := lookupFeature(name); !known && word != "only" {
+			return nil, fmt.Errorf("unknown feature %q: integration/simulation/features.go lists the features", name)
+		}
+		if exclude || word == "only" {
+			excluded[name] = true
+		} else {
+			set.addWithNeeds(name)
+		}
+	}
+	if set.hasConflict() || set.hasAny(slices.Collect(maps.Keys(excluded))...) {
+		return nil, fmt.Errorf("no seed can have the features %q", filter)
+	}
+	for _, f := range features {
+		if excluded["only"] || excluded[f.name] || set[f.name] || !set.hasAll(f.needs) || newRand(seed, f.name).IntN(100) >= f.percent {
+			continue
+		}
+		if set[f.name] = true; set.hasConflict() {
+			delete(set, f.name)
+		}
+	}
+	return set, nil
+}
+
+// newRand returns a seed's random source for one purpose. Excluding a feature therefore leaves the other draws unchanged.
+func newRand(seed uint64, purpose string) *rand.Rand {
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(purpose)) // it never fails
+	return rand.New(rand.NewPCG(seed*0x9e3779b97f4a7c15, h.Sum64()))
+}
+
+func pick[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }
+
+// UncoveredPairs returns the pairs of features that a seed can have together and none of the sets has, and the number of
+// possible pairs.
+func UncoveredPairs(sets []FeatureSet) (uncovered []string, possible int) {
+	for i, a := range features {
+		for _, b := range features[i+1:] {
+			pair := FeatureSet{}
+			if pair.addWithNeeds(a.name, b.name); pair.hasConflict() {
+				continue
+			}
+			possible++
+			if !slices.ContainsFunc(sets, func(s FeatureSet) bool { return s[a.name] && s[b.name] }) {
+				uncovered = append(uncovered, a.name+" "+b.name)
+			}
+		}
+	}
+	return uncovered, possible
+}

@@ -1,0 +1,136 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	feedName, feedGroup = "changes", "copy"
+	feedInterval        = 100 * time.Millisecond
+
+	// scratchPrefix starts the names of a few small keys that only the feed's checks cover.
+	scratchPrefix   = "scratch:"
+	maxScratchBytes = 4 << 10
+	// maxRecordOverhead is the size of a record, or of an empty stream, beyond its names and values.
+	maxRecordOverhead = 256
+)
+
+// feedPrefixes select the keys that the feed records. Sessions are not among them, so that their values stay unique.
+var feedPrefixes = []string{stringKeys.prefix, expiringKeys.prefix, collectionKeys.prefix, fieldTTLKeys.prefix, scratchPrefix}
+
+// feed is a change feed of the cache's database, with a consumer that builds a copy of the keys from it. poll, compare
+// and sizeBounds do nothing on a nil feed.
+type feed struct {
+	owner    *Run
+	options  []string
+	copy     *feedCopy
+	verified *feedCopy // a clone from the time of verify
+
+	successors map[*Cluster]*feedCopy
+}
+
+func newFeed(r *Run) workload {
+	rng := newRand(r.Seed, "feed")
+	limits := pick(rng, "MAXLEN 300 ONFULL REJECT", "MAXLEN 60 ONFULL REJECT", "MAXLEN 1000000 ONFULL REJECT", "MAXLEN 1000000", "MAXLEN 200")
+	r.feed = &feed{owner: r, options: append(strings.Fields(limits), "VALUES", "BOTH", "MAXVALUE", pick(rng, "100", "1000", "65536"))}
+	r.feed.successors = map[*Cluster]*feedCopy{}
+	for _, prefix := range feedPrefixes {
+		r.feed.options = append(r.feed.options, "PREFIX", prefix)
+	}
+	return r.feed
+}
+
+func (f *feed) setup() error {
+	r := f.owner
+	f.copy = &feedCopy{client: r.source.newClient(r.cache.db), history: r.history, mayLoseRecords: !slices.Contains(f.options, "REJECT"),
+		keys: map[string]copiedKey{}, lastSeqs: map[string]int{}}
+	if _, err := f.copy.client.retry(append([]string{"FEED.CREATE", feedName}, f.options...)...); err != nil {
+		return err
+	}
+	streams, err := f.copy.streams()
+	for _, stream := range streams {
+		if _, groupErr := f.copy.client.do("XGROUP", "CREATE", stream, feedGroup, "0"); groupErr != nil {
+			return groupErr
+		}
+	}
+	return err
+}
+
+func (f *feed) run(stop <-chan struct{}) {
+	client, rng := f.owner.source.newClient(f.owner.cache.db), newRand(f.owner.Seed, "scratch")
+	defer client.close()
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() {
+		every(feedInterval, stop, func() { _, _ = client.do(randomScratchWrite(rng)...) }) // the feed must agree with any outcome
+	})
+	every(feedInterval, stop, func() { _ = f.poll() })
+}
+
+// randomScratchWrite returns a write of a kind that the cache's clients do not use, often with several records.
+func randomScratchWrite(rng *rand.Rand) []string {
+	tag := fmt.Sprintf("%s{%d}", scratchPrefix, rng.IntN(8))
+	a, b, value := tag+"a", tag+"b", fmt.Sprint(rng.IntN(1e9))
+	return pick(rng,
+		[]string{"INCR", a},
+		[]string{"MSET", a, value, b, value + "0"},
+		[]string{"RENAME", a, b},
+		[]string{"EVAL", "redis.call('INCR', KEYS[1]) redis.call('INCR', KEYS[2]) redis.call('INCR', KEYS[1])", "2", a, b},
+	)
+}
+
+func (f *feed) poll() error {
+	if f == nil {
+		return nil
+	}
+	return f.copy.poll()
+}
+
+// compare returns an error unless the consumer has read all records, and its copy equals the keys.
+func (f *feed) compare() error {
+	if f == nil {
+		return nil
+	}
+	return f.copy.compare()
+}
+
+func (f *feed) verify() error {
+	err := eventually("the copy that was built from the feed differs", f.compare)
+	f.verified = f.copy.clone(nil)
+	return err
+}
+
+func (f *feed) checkLiveness() error { return nil } // the cache's check covers the feed
+
+// verifyCopy has a clone of the consumer continue on the other cluster.
+func (f *feed) verifyCopy(c *Cluster) error {
+	if f.successors[c] == nil {
+		f.successors[c] = f.verified.clone(c.newClient(f.owner.cache.db))
+	}
+	return eventually("the copy that was built from the feed differs", f.successors[c].compare)
+}
+
+// sizeBounds returns the range in which the size of the feed's streams and of the scratch keys lies.
+func (f *feed) sizeBounds() (low, high int, err error) {
+	if f == nil {
+		return 0, 0, nil
+	}
+	streams, err := f.copy.streams()
+	for _, stream := range streams {
+		records, rangeErr := f.copy.client.do("XRANGE", stream, "-", "+")
+		err, high = errors.Join(err, rangeErr), high+maxRecordOverhead
+		for _, record := range records.Elements {
+			high += maxRecordOverhead
+			for name, value := range byName(record.Elements[1]) {
+				low, high = low+len(value.Text), high+len(name)+len(value.Text)
+			}
+		}
+	}
+	return low, high + maxScratchBytes, err
+}

@@ -18,6 +18,10 @@ type Feed struct {
 	// OnGap is called for records that were trimmed before they were handled. If it returns nil, Consume continues after
 	// the gap. If OnGap is nil, Consume returns the Gap as its error.
 	OnGap func(ctx context.Context, gap Gap) error
+	// OnReset is called when the keys may lack changes that have been handled, so that a copy of them must be rebuilt. If
+	// it returns an error, the next Consume calls it again. If OnReset is nil, the handler gets a Change with the event
+	// "reset" instead.
+	OnReset func(ctx context.Context, reset Reset) error
 
 	db          *DB
 	name, group string
@@ -31,6 +35,12 @@ type Gap struct {
 
 func (g Gap) Error() string {
 	return fmt.Sprintf("client: the records %d to %d of %q were trimmed before they were handled", g.From, g.To, g.Stream)
+}
+
+// Reset describes a break in the history of a stream. Each shard reports its own.
+type Reset struct {
+	Stream string
+	Cause  string // "restore", "recovery", "promotion" or "import"
 }
 
 const (
@@ -92,6 +102,8 @@ type feedPosition struct {
 	id  entryID
 	seq int64 // -1 if it is unknown, as for a group that another client has created
 }
+
+func (c *Change) position() feedPosition { return feedPosition{parseEntryID(c.ID), int64(c.Seq)} }
 
 // ask sends a command, and retries it until the server gives a final reply. block is the command's own timeout.
 func (c *feedConsumer) ask(ctx context.Context, key string, block time.Duration, args ...string) (any, error) {
@@ -198,7 +210,7 @@ func (c *feedConsumer) follow(ctx context.Context, s *feedStream) error {
 	}
 }
 
-// handleSome handles the records before the next gap or handover, and returns the others.
+// handleSome handles the records before the next gap, handover or reset, and returns the others.
 func (c *feedConsumer) handleSome(ctx context.Context, s *feedStream, records []Change) (rest []Change, err error) {
 	first := &records[0]
 	if err := c.reportGap(ctx, s, int64(first.Seq)-1); err != nil {
@@ -209,9 +221,15 @@ func (c *feedConsumer) handleSome(ctx context.Context, s *feedStream, records []
 			return nil, err
 		}
 	}
+	if first.Event == eventReset && c.OnReset != nil {
+		if err := c.exclusively(func() error { return c.OnReset(ctx, Reset{s.key, first.Fields["cause"]}) }); err != nil {
+			return nil, err
+		}
+		return records[1:], c.commit(ctx, s, first.position())
+	}
 	var changes []Change
 	n := 0
-	for ; n < len(records) && (n == 0 || records[n].Event != eventSlotsIn && records[n].Seq == records[n-1].Seq+1); n++ {
+	for ; n < len(records) && (n == 0 || records[n].Event != eventSlotsIn && records[n].Event != eventReset && records[n].Seq == records[n-1].Seq+1); n++ {
 		if e := records[n].Event; e != eventSlotsIn && e != eventSlotsOut {
 			changes = append(changes, records[n])
 		}
@@ -221,7 +239,7 @@ func (c *feedConsumer) handleSome(ctx context.Context, s *feedStream, records []
 			return nil, err
 		}
 	}
-	return records[n:], c.commit(ctx, s, feedPosition{parseEntryID(records[n-1].ID), int64(records[n-1].Seq)})
+	return records[n:], c.commit(ctx, s, records[n-1].position())
 }
 
 func (c *feedConsumer) exclusively(call func() error) error {

@@ -13,8 +13,8 @@ type Change struct {
 	ID     string
 	Seq    uint64 // the record's number in its stream
 
-	Event   string    // a keyspace event such as "set", "del" or "expired", or "flush"
-	Key     string    // empty for "flush"; see Flushes
+	Event   string    // a keyspace event such as "set", "del" or "expired", or "flush" or "reset"
+	Key     string    // empty for "flush" and "reset"; see Flushes and Feed.OnReset
 	Type    string    // the key's type afterwards, as TYPE returns it; "none" if the key was removed
 	Expires time.Time // zero if the key has no TTL
 	Value   string    // of a string or JSON document
@@ -28,8 +28,9 @@ type Change struct {
 	Fields map[string]string // the complete record
 }
 
-// The events of the records that hand slots over between streams.
+// The events of the records that hand slots over between streams, or report a break in their history.
 const (
+	eventReset    = "reset"
 	eventSlotsIn  = "slots_in"
 	eventSlotsOut = "slots_out"
 )

@@ -80,6 +80,31 @@ func TestFeedResumesAndReportsGaps(t *testing.T) {
 	}
 }
 
+func TestFeedReportsResets(t *testing.T) {
+	t.Parallel()
+	s := newLarder(t)
+	t.Cleanup(s.kill)
+	s.ask(t, "XADD", "changes", "*", "seq", "1", "event", "set", "key", "before") // as an import leaves it
+	s.ask(t, "FEED.CREATE", "changes")
+	s.ask(t, "SET", "after", "1")
+	db := connect(t, s)
+	if got := consumeUntil(t, db.Feed("changes", "plain"), "after"); len(got) != 3 || got[1].Event != "reset" {
+		t.Errorf("got %+v, want the reset among the changes", got)
+	}
+	f := db.Feed("changes", "copy")
+	var resets []Reset
+	f.OnReset = func(_ context.Context, r Reset) error {
+		if resets = append(resets, r); len(resets) == 1 {
+			return errEnough
+		}
+		return nil
+	}
+	first, second := consumeUntil(t, f, "after"), consumeUntil(t, f, "after")
+	if want := (Reset{"changes", "import"}); len(first) != 1 || len(second) != 1 || second[0].Key != "after" || !slices.Equal(resets, []Reset{want, want}) {
+		t.Errorf("got %+v and %+v, with the resets %v", first, second, resets)
+	}
+}
+
 // A counter's slot moves back and forth while the consumer is away, and takes the feed's first stream along.
 func TestFeedKeepsOrderAcrossMigrations(t *testing.T) {
 	t.Parallel()

@@ -112,7 +112,7 @@ groups:
         expr: max by (cluster, db, feed) (larder_feed_full) == 1
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The feed {{ $labels.feed }} has reached its MAXLEN, and rejects writes until its consumers catch up."}
+        annotations: {summary: "The feed {{ $labels.feed }} has reached its limit, and rejects writes until its consumers catch up."}
       - alert: LarderCertificateEnds
         expr: larder_tls_certificate_expires_timestamp_seconds - time() < 7 * 86400
         for: 1h

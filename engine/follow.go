@@ -23,6 +23,9 @@ import (
 
 const followCommand = "LARDER.FOLLOW"
 
+// levelResetAtPromotion is the feature level from which the end of following appends a reset record to each feed.
+const levelResetAtPromotion = 6
+
 // Foreign is an entry of another cluster's log.
 type Foreign struct {
 	Index, Term uint64
@@ -136,6 +139,11 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 	beginLocal()
 	if applies && (before != nil || e.tx.MayFollow(f.to)) {
 		e.tx.SetFollowed(f.to)
+	}
+	if applies && before != nil && f.to == nil && h.Level >= levelResetAtPromotion && e.keys.Feeds() != nil && e.tx.Err() == nil {
+		e.keys.Advance(h.Clock) // the record's ID must exceed those that consumers have seen on the source
+		beginLocal()
+		e.tx.ResetFeeds(keyspace.ResetByPromotion)
 	}
 	if err := e.tx.Err(); err != nil {
 		return fmt.Errorf("entry %d: %w", index, err)

@@ -2,9 +2,12 @@ package server
 
 import (
 	"fmt"
+	"io"
+	"log/slog"
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -24,7 +27,13 @@ func TestFeedCommands(t *testing.T) {
 		FEED.CREATE f VALUES ALL -> -ERR VALUES must be NEW, OLD, BOTH or NONE
 		FEED.CREATE f MAXLEN -1 -> -ERR MAXLEN must be an integer that is not negative
 		FEED.CREATE f MAXVALUE 1048577 -> -ERR MAXVALUE must be between 0 and 1048576
-		FEED.CREATE f ONFULL REJECT -> -ERR ONFULL REJECT needs MAXLEN
+		FEED.CREATE f ONFULL REJECT -> -ERR ONFULL REJECT needs MAXLEN or MAXBYTES
+		FEED.CREATE f MAXBYTES 1kb -> -ERR MAXBYTES must be at least 64kb…
+		FEED.CREATE f MAXBYTES mb -> -ERR MAXBYTES must be a size…
+		FEED.CREATE f ADOPT other -> -ERR ADOPT needs the name of the feed…
+		XADD f{1} 1-1 not record -> 1-1
+		FEED.CREATE f ADOPT f{1} -> -ERR the key "f{1}" is not the stream of a feed…
+		FEED.ALTER f MAXLEN 1 -> -ERR no such feed
 		FEED.CREATE {f} -> -ERR the name of a feed must not contain…
 		FEED.CREATE "" -> -ERR the name of a feed must have 1 to 256 bytes
 		FEED.CREATE f PREFIX `+strings.Repeat("p", 257)+` -> -ERR a prefix can have at most 256 bytes
@@ -33,7 +42,7 @@ func TestFeedCommands(t *testing.T) {
 		FEED.CREATE f PREFIX b PREFIX a events x$ values both MAXLEN 1 ONFULL REJECT -> +OK
 		FEED.CREATE f PREFIX a PREFIX b EVENTS $x VALUES BOTH MAXLEN 1 ONFULL REJECT -> +OK
 		FEED.CREATE f -> -ERR a feed of that name exists with other options…
-		FEED.INFO f -> *20 name f prefixes *2 a b events $x values both maxvalue :65536 maxlen :1 retain :0 onfull reject missing-shards :0 streams *1 *20 key f active :1 full :0 length :0…
+		FEED.INFO f -> *24 name f prefixes *2 a b events $x values both maxvalue :65536 maxlen :1 retain :0 onfull reject missing-shards :0 streams *1 *20 key f active :1 full :0 length :0…
 		WATCH f -> -ERR the stream of a feed cannot be watched
 		SET a 1 -> +OK
 		SET a 2 -> -FEEDFULL the feed "f"…
@@ -43,6 +52,13 @@ func TestFeedCommands(t *testing.T) {
 		SET b 1 -> +QUEUED
 		EXEC -> -FEEDFULL…
 		EXISTS other -> :0
+		FEED.ALTER f PREFIX c -> -ERR unknown option 'PREFIX'…
+		FEED.ALTER f MAXLEN 0 -> -ERR ONFULL REJECT needs MAXLEN or MAXBYTES
+		FEED.ALTER f MAXLEN 0 MAXBYTES 1mb -> +OK
+		SET a 2 -> +OK
+		FEED.CREATE f PREFIX a PREFIX b EVENTS $x VALUES BOTH MAXBYTES 1048576 ONFULL REJECT -> +OK
+		FEED.ALTER f MAXLEN 1 ONFULL TRIM -> +OK
+		FEED.ALTER f ONFULL REJECT -> +OK
 		SELECT 1 -> +OK
 		FEED.LIST -> *0
 		SET a 1 -> +OK
@@ -60,18 +76,67 @@ func TestFeedCommands(t *testing.T) {
 		XLEN f -> :1`)
 }
 
-// A feed that fills the memory is not evicted. Writes fail until it is trimmed.
-func TestFeedIsNotEvicted(t *testing.T) {
+func TestFeedLeavesHalfOfACacheToItsKeys(t *testing.T) {
 	t.Parallel()
-	c := start(t, "overflow no", "maxmemory 4mb", "maxmemory-policy allkeys-lru").dial()
-	c.Must("FEED.CREATE f", "+OK\r\n")
-	value := strings.Repeat("v", 60<<10)
-	servertest.Eventually(t, "the feed has filled the memory", func() bool { return strings.HasPrefix(c.Do("SET", "a", value), "-OOM") })
-	if got := replyLine(c, "XRANGE f - + COUNT 1"); !strings.Contains(got, "seq 1 event set") {
-		t.Fatalf("got %.100s, want the first record", got)
+	for _, directives := range [][]string{
+		{"db-config 0 maxbytes 3mb policy allkeys-lru"},
+		{"overflow no", "maxmemory 4mb", "maxmemory-policy allkeys-lru"},
+	} {
+		c := start(t, directives...).dial()
+		c.Must("FEED.CREATE f MAXLEN 1000000", "+OK\r\n")
+		servertest.Eventually(t, "the feed has a quota", func() bool { return strings.HasSuffix(replyLine(c, "FEED.INFO f"), "quota :1572864") })
+		writeKilobytes(t, c, 0, 4000)
+		servertest.Eventually(t, "keys are evicted", func() bool { return databaseStat(c, 0, "evicted_keys") > 0 })
+		if keys := databaseStat(c, 0, "keys"); keys < 700 {
+			t.Errorf("%q: %d keys are left: %s", directives, keys, replyLine(c, "FEED.INFO f"))
+		}
 	}
-	c.Do("XTRIM", "f", "MAXLEN", "0")
-	servertest.Eventually(t, "writes succeed again", func() bool { return c.Do("SET", "a", "1") == "+OK\r\n" })
+}
+
+func TestFeedQuotaFollowsMaxDisk(t *testing.T) {
+	t.Parallel()
+	c := start(t, "maxdisk 64mb", "maxmemory-policy allkeys-lru").dial()
+	c.Must("FEED.CREATE f", "+OK\r\n")
+	c.Must("FEED.CREATE g", "+OK\r\n")
+	servertest.Eventually(t, "the feeds share half", func() bool { return strings.HasSuffix(replyLine(c, "FEED.INFO f"), "quota :16777216") })
+	c.Must("CONFIG SET maxmemory-policy noeviction", "+OK\r\n")
+	servertest.Eventually(t, "the quota is lifted", func() bool { return strings.HasSuffix(replyLine(c, "FEED.INFO f"), "quota :0") })
+}
+
+func TestBoundUserSeesNoFeedsOfOtherDatabases(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	admin := ts.dial()
+	c := boundClient(admin, ts)
+	admin.Must("FEED.CREATE payroll", "+OK\r\n")
+	c.Must("FEED.CREATE jobs", "+OK\r\n")
+	servertest.Eventually(t, "INFO has both feeds", func() bool { return strings.Contains(replyLine(admin, "INFO feeds"), "feeds:2") })
+	if info := replyLine(c, "INFO everything"); strings.Contains(info, "payroll") || !strings.Contains(info, "feeds:1 feed0:name=jobs,") {
+		t.Errorf("got %s, want only the feed jobs", replyLine(c, "INFO feeds"))
+	}
+	fresh := ts.dial() // still in database 0
+	fresh.Must("AUTH bound any", "+OK\r\n")
+	for _, command := range []string{"FEED.LIST", "FEED.INFO payroll", "FEED.ALTER payroll MAXLEN 1", "BLESS SCAN 0 NO-EVICT"} {
+		fresh.Must(command, noDatabase)
+	}
+}
+
+func TestRecoveryResetsFeeds(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	ts := start(t, "dir "+dir)
+	runExchanges(ts.dial(), "FEED.CREATE f -> +OK\nSET a 1 -> +OK")
+	ts.end(false)
+	c, _, err := config.Load(config.Options{Args: []string{"--dir", dir, "--log-segment-size", "4mb"}})
+	if err == nil {
+		err = Recover(t.Context(), c, RecoverOptions{AcceptLoss: true, Out: io.Discard}, slog.New(slog.DiscardHandler))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := replyLine(start(t, "dir "+dir).dial(), "XRANGE f - +"), "seq 2 event reset slots 0-16383 cause recovery"; !strings.HasSuffix(got, want) {
+		t.Errorf("got %s, want %s", got, want)
+	}
 }
 
 // The commands go through a follower, which forwards them with the user's permissions.

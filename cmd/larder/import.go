@@ -134,7 +134,10 @@ func reportSkipped(done *transfer.Imported) error {
 	if done.Indexes > 0 {
 		fmt.Printf("%d search indexes were created\n", done.Indexes)
 	}
-	for _, text := range done.IndexWarnings {
+	if done.Feeds > 0 {
+		fmt.Printf("%d change feeds were created\n", done.Feeds)
+	}
+	for _, text := range append(done.IndexWarnings, done.FeedWarnings...) {
 		fmt.Println(text)
 	}
 	if !done.Whole() {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/psync"
 )
 
@@ -60,6 +61,7 @@ func (f *follower) copySnapshots(finish context.Context) error {
 		err = parts[i].load()
 		f.copied.add(&parts[i].result)
 		f.indexes.addFile(&parts[i].survey.search)
+		f.feeds, f.fromLarder = rdb.MergeFeeds(f.feeds, parts[i].survey.feeds...), parts[i].survey.fromLarder
 	}
 	if err == nil {
 		f.indexes.createPending(to)

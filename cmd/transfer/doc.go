@@ -9,6 +9,7 @@
 //	load.go       converts keys to commands; stream.go, timed.go and filter.go handle special types
 //	manifest.go   lists the files of an append-only log
 //	replay.go     replays an append-only log into an RDB file
+//	change_feeds.go  creates the source's change feeds, in every mode
 //	export.go     writes a server's data to an RDB file
 //
 // Importing from a running server:

@@ -43,6 +43,7 @@ type exporter struct {
 	*Export
 	withoutKeys bool          // request only functions and index definitions
 	indexes     *indexTracker // the indexes of the snapshots that have been read
+	feeds       []rdb.Feed    // likewise
 	result      Exported
 	lastReport  time.Time
 }
@@ -175,7 +176,7 @@ func (x *exporter) exportCluster(file *os.File, t *Target, nodes []*node) error 
 	if out == nil {
 		out = rdb.NewFileWriter(file, rdb.FileVersion)
 	}
-	if err := errors.Join(x.indexes.writePending(out), out.Close()); err != nil {
+	if err := errors.Join(x.indexes.writePending(out), writeFeeds(out, x.feeds), out.Close()); err != nil {
 		return err
 	}
 	at, err := file.Seek(0, io.SeekCurrent)
@@ -239,6 +240,7 @@ func (x *exporter) readSnapshot(n *node, copies io.Writer, visit func(f *rdb.Fil
 	}
 	size = f.Offset()
 	x.indexes.addFile(&f.Search)
+	x.feeds = rdb.MergeFeeds(x.feeds, f.Feeds...)
 	if mark != nil {
 		got := make([]byte, len(mark))
 		if _, err := io.ReadFull(f.Rest(), got); err != nil || !bytes.Equal(got, mark) {

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/psync"
 )
 
@@ -99,12 +100,14 @@ type follower struct {
 	stopLinks    context.CancelFunc // stops the goroutines that connect to the masters
 	copied       Imported
 	indexes      *indexTracker
-	stage        Stage  // the stage of slot 0 as stored on the target
-	endRequested bool   // larder import finish was called (finish.go)
-	initialStage *Stage // the stored stage when this run began; nil if there was none
-	keysChanged  bool   // this or an earlier run may have changed keys, so the import must be resumed or restarted
-	ended        bool   // the import is complete or cannot be resumed, so its state is to be removed
-	sourceErr    error  // why it is not known yet whether the source is a cluster
+	feeds        []rdb.Feed // of the snapshots that this run has copied
+	fromLarder   bool       // Larder has written those snapshots
+	stage        Stage      // the stage of slot 0 as stored on the target
+	endRequested bool       // larder import finish was called (finish.go)
+	initialStage *Stage     // the stored stage when this run began; nil if there was none
+	keysChanged  bool       // this or an earlier run may have changed keys, so the import must be resumed or restarted
+	ended        bool       // the import is complete or cannot be resumed, so its state is to be removed
+	sourceErr    error      // why it is not known yet whether the source is a cluster
 }
 
 // Run copies the source and then applies its replication stream. When finish is cancelled, Run applies the commands
@@ -264,6 +267,7 @@ func (f *follower) replicate(abort context.Context, resumed bool) (*Followed, er
 	switch {
 	case err == nil && !done.Aborted:
 		f.ended = true
+		f.createFeeds(done)
 		return done, nil
 	case errors.Is(err, errDiverged):
 		f.ended = true

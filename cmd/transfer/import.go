@@ -35,7 +35,7 @@ type Import struct {
 	Dialer          Dialer
 	Existing        Existing
 	SkipUnsupported bool
-	Match           string // if set, only keys that match this glob pattern are imported from a file, and no functions or indexes
+	Match           string // if set, only keys that match this glob pattern are imported from a file, and no functions, indexes or feeds
 	Scratch         string // directory in which a log is replayed; empty means the temporary directory
 	// Progress, if set, is called about once per second.
 	Progress func(step string, read, size uint64, keys int64)
@@ -60,6 +60,10 @@ type Imported struct {
 	Indexes int // search indexes created on the target
 	// IndexWarnings describes the search indexes that were not carried over, with the remedy. They do not affect Whole.
 	IndexWarnings []string
+
+	Feeds int // change feeds created on the target
+	// FeedWarnings is like IndexWarnings, for change feeds.
+	FeedWarnings []string
 }
 
 // Whole reports whether everything in the file that had not expired was imported.
@@ -78,6 +82,7 @@ type importer struct {
 	target *Target
 	result Imported
 
+	keptStreams      map[keyName]bool // see checkFeeds
 	written, existed atomic.Int64
 	lastReport       time.Time
 	mu               struct {
@@ -131,6 +136,7 @@ func (o Import) Run() (*Imported, error) {
 		indexes.addFile(&m.survey.search)
 		indexes.createPending(m.target)
 		indexes.addTo(&m.result)
+		m.target.createFeeds(m.survey.feeds, &m.result)
 	}
 	m.result.Took = time.Since(begun)
 	return &m.result, nil
@@ -154,6 +160,9 @@ func (m *importer) checkFile(step string, skipped map[string]*unsupported) (err 
 // load sends the file's function libraries and keys to the target.
 func (m *importer) load() error {
 	err := m.loadLibraries()
+	if err == nil && m.Existing == Replace {
+		err = m.target.dropFeeds(m.survey.feeds)
+	}
 	if err == nil {
 		err = m.loadKeys()
 	}
@@ -175,7 +184,7 @@ func (m *importer) reportProgress(step string, read uint64) {
 }
 
 // checkTarget verifies that the target has all databases of the file. With the Refuse policy it also verifies that none
-// of the file's libraries and keys exist.
+// of the file's feeds, libraries and keys exist.
 func (m *importer) checkTarget() error {
 	nonEmpty := map[int]bool{}
 	for _, db := range slices.Sorted(maps.Keys(m.survey.databases)) {
@@ -187,8 +196,8 @@ func (m *importer) checkTarget() error {
 			nonEmpty[db] = nonEmpty[db] || r.n > 0
 		}
 	}
-	if m.Existing != Refuse {
-		return nil
+	if err := m.checkFeeds(); err != nil || m.Existing != Refuse {
+		return err
 	}
 	for _, l := range m.survey.libraries {
 		for _, n := range m.target.masters() {
@@ -297,6 +306,10 @@ func (m *importer) loadKeys() error {
 		m.reportProgress("importing", f.Offset())
 		if err := m.ctx.Err(); err != nil {
 			return err
+		}
+		if len(m.keptStreams) > 0 && m.keptStreams[keyName{it.DB, string(it.Key)}] {
+			m.recordExisting(it.Key)
+			return nil
 		}
 		return l.sendItem(it)
 	})

@@ -46,6 +46,7 @@ type replay struct {
 	inMulti     bool
 	skipped     map[string]*unsupported
 	indexes     *indexTracker
+	feeds       []rdb.Feed       // of the log's snapshot
 	unknownKeys map[keyName]bool // keys that unsupported commands may have changed
 }
 
@@ -114,7 +115,7 @@ func (r *replay) save(path string) error {
 			return err
 		}
 	}
-	return errors.Join(command.Save(r.engine.Keys(), f), f.Close(), out.Close())
+	return errors.Join(writeFeeds(f, r.feeds), command.Save(r.engine.Keys(), f), f.Close(), out.Close())
 }
 
 // progressReader reads a file and reports how much it has read.
@@ -181,6 +182,7 @@ func (r *replay) loadSnapshot(f *rdb.File) error {
 		switch {
 		case errors.Is(err, io.EOF):
 			r.indexes.addFile(&f.Search)
+			r.feeds = rdb.MergeFeeds(r.feeds, f.Feeds...)
 			return r.apply()
 		case err != nil:
 			return err

@@ -313,6 +313,9 @@ func (s *Successor) runJob(job *importJob, finish, abort context.Context) error 
 			if done.Missed != nil {
 				s.log.Warn("the source's last writes may be missing, because it was unreachable at the end", "error", done.Missed)
 			}
+			for _, text := range done.FeedWarnings {
+				s.log.Warn("the change feeds differ from the source's", "source", job.address, "detail", text)
+			}
 			s.log.Info("took over from the source", "from", job.address, "keys", done.Keys, "commands", done.Commands, "offset", done.Offset)
 			return nil
 		}

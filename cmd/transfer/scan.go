@@ -81,6 +81,12 @@ func (o Scan) Run(finish, abort context.Context) (done *Scanned, err error) {
 		return nil, fmt.Errorf("%w; %w", err, ErrRefused)
 	}
 	all[0].compareIndexes(o.Warn)
+	feeds, _ := listFeeds(o.Source, all[0].from.address) // they are read again at the end
+	if len(feeds) > 0 && o.Existing == Replace {
+		if err := all[0].retry(finish, func() error { return all[0].target.dropFeeds(feeds) }); err != nil {
+			return nil, err
+		}
+	}
 	err = runScanners(finish, all, (*scanner).follow)
 	done = &Scanned{}
 	for _, s := range all {
@@ -102,6 +108,7 @@ func (o Scan) Run(finish, abort context.Context) (done *Scanned, err error) {
 	}
 	if err == nil && !done.Aborted {
 		all[0].compareIndexes(nil).addTo(&done.Imported)
+		all[0].createFeeds(feeds, &done.Imported)
 	}
 	if done.Took = time.Since(begun); done.Aborted {
 		err = nil

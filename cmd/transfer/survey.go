@@ -19,6 +19,8 @@ type survey struct {
 	skipped     map[string]*unsupported // unsupported data, by description
 	libraries   []library
 	search      rdb.SearchData
+	feeds       []rdb.Feed
+	fromLarder  bool
 	hasChecksum bool // the file has a checksum
 	version     int  // RDB version
 }
@@ -68,6 +70,9 @@ func (s *source) survey(progress func(read uint64)) (*survey, error) {
 		return nil, err
 	}
 	v.hasChecksum, v.version, v.search = f.Sealed, f.Version, f.Search
+	if v.fromLarder = f.FromLarder; s.match == nil {
+		v.feeds = f.Feeds
+	}
 	return v, nil
 }
 

@@ -5,18 +5,27 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// The names of the commands that change the feeds of one shard. The server sends the first two to every shard, and a
-// shard's leader proposes the third when records have outlived RETAIN.
+// The names of the commands that change the feeds of one shard. The server sends these to every shard. They reply 1, or
+// 0 if there was nothing to change.
 //
 //	LARDER.CREATEFEED definition
+//	LARDER.ADOPTFEED definition position...
+//	LARDER.ALTERFEED definition
 //	LARDER.DROPFEED database name
-//	LARDER.TRIMFEEDS
 //
-// The first two reply 1, or 0 if there was nothing to change. The third replies with the number of trimmed records.
+// A shard's leader proposes the others. The first replies with the number of trimmed records, and the others with 1.
+//
+//	LARDER.TRIMFEEDS
+//	LARDER.LIMITFEEDS database bytes
+//	LARDER.RESETFEEDS cause
 const (
 	CreateFeed = internalPrefix + "CREATEFEED"
 	DropFeed   = internalPrefix + "DROPFEED"
 	TrimFeeds  = internalPrefix + "TRIMFEEDS"
+	AdoptFeed  = internalPrefix + "ADOPTFEED"
+	AlterFeed  = internalPrefix + "ALTERFEED"
+	LimitFeeds = internalPrefix + "LIMITFEEDS"
+	ResetFeeds = internalPrefix + "RESETFEEDS"
 )
 
 var feedCommands = []Command{
@@ -32,22 +41,63 @@ var feedCommands = []Command{
 		Name: TrimFeeds, Arity: 1, Flags: Write, Do: trimFeeds,
 		Group: "stream", Since: "8.0.0", Summary: "Removes the records that change feeds no longer retain.",
 	},
+	{
+		Name: AdoptFeed, Arity: -3, Flags: Write | DenyOOM | TouchesAll, Do: createFeed,
+		Group: "stream", Since: "8.0.0", Summary: "Stores the definition of a change feed that continues existing streams.",
+	},
+	{
+		Name: AlterFeed, Arity: 2, Flags: Write, Do: alterFeed, Traits: FreesSpace,
+		Group: "stream", Since: "8.0.0", Summary: "Changes the limits of a change feed.",
+	},
+	{
+		Name: LimitFeeds, Arity: 3, Flags: Write, Do: limitFeeds,
+		Group: "stream", Since: "8.0.0", Summary: "Sets the share of the node's limit that each change feed of a database may take.",
+	},
+	{
+		Name: ResetFeeds, Arity: 2, Flags: Write, Do: resetFeeds,
+		Group: "stream", Since: "8.0.0", Summary: "Appends a reset record to all change feeds.",
+	},
 }
 
+// createFeed implements LARDER.CREATEFEED and LARDER.ADOPTFEED.
 func createFeed(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	d, err := keyspace.DecodeFeedDefinition(args[1])
 	created := false
-	if err == nil {
+	if err == nil && len(args) > 2 {
+		created, err = tx.AdoptFeed(d, args[2:])
+	} else if err == nil {
 		created, err = tx.CreateFeed(d)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		w.Error("ERR " + err.Error())
-	case created:
-		w.Int(1)
-	default:
-		w.Int(0)
+		return
 	}
+	replyOneOrZero(created, w)
+}
+
+func alterFeed(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	d, err := keyspace.DecodeFeedDefinition(args[1])
+	if err != nil {
+		w.Error("ERR " + err.Error())
+		return
+	}
+	replyOneOrZero(tx.AlterFeed(d), w)
+}
+
+func limitFeeds(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	db, ok := dbArg(args, 1, w)
+	if !ok {
+		return
+	}
+	if quota, ok := atLeastArg(w, args[2], 0, reply.NotInteger); ok {
+		tx.SetFeedQuotas(db, quota)
+		w.Int(1)
+	}
+}
+
+func resetFeeds(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	tx.ResetFeeds(string(args[1]))
+	w.Int(1)
 }
 
 func dropFeed(tx *keyspace.Tx, args [][]byte, w reply.Writer) {

@@ -15,7 +15,9 @@ import (
 //	feeds.go          definitions, and matching keys against them
 //	feeds_changes.go  tracking the changes of a command
 //	feeds_values.go   encoding the values of a record
-//	feeds_streams.go  appending, trimming and keeping the streams
+//	feeds_streams.go  appending to the streams, and keeping them
+//	feeds_limits.go   trimming the streams, and refusing writes
+//	feeds_reset.go    continuing a feed after a restore or an import
 //	feeds_slots.go    handing slots over in a migration
 //	feeds_state.go    the stored form of a feed
 //	feeds_status.go   statistics
@@ -26,6 +28,7 @@ const (
 	MaxFeedPrefixes   = 64
 	MaxFeedNameLength = 256 // also of a prefix
 	MaxFeedValue      = 1 << 20
+	MinFeedBytes      = 64 << 10 // for FeedDefinition.MaxBytes
 )
 
 // FeedClasses are the classes of events that a feed can record.
@@ -41,13 +44,14 @@ type FeedDefinition struct {
 	OldValues bool
 	MaxValue  int   // larger values are left out of records, bytes
 	MaxLen    int64 // records per stream; 0 for no limit
+	MaxBytes  int64 // per stream; 0 for no limit
 	Retain    int64 // maximum age of records in milliseconds; 0 for no limit
-	Reject    bool  // never trim unacknowledged records, and refuse matching writes at MaxLen
+	Reject    bool  // never trim unacknowledged records, and refuse matching writes at a limit
 }
 
 // Errors of CreateFeed.
 var (
-	ErrFeedExists   = errors.New("a feed of that name exists with other options; drop it first")
+	ErrFeedExists   = errors.New("a feed of that name exists with other options; change its limits with FEED.ALTER, or drop it first")
 	ErrFeedKeyInUse = errors.New("a key of that name exists, and is not an empty stream; delete it, or choose another name")
 	ErrTooManyFeeds = fmt.Errorf("there can be at most %d feeds", MaxFeeds)
 )
@@ -65,8 +69,10 @@ func (d *FeedDefinition) Validate() error {
 		return fmt.Errorf("a prefix can have at most %d bytes", MaxFeedNameLength)
 	case d.MaxValue < 0 || d.MaxValue > MaxFeedValue:
 		return fmt.Errorf("MAXVALUE must be between 0 and %d", MaxFeedValue)
-	case d.Reject && d.MaxLen == 0:
-		return errors.New("ONFULL REJECT needs MAXLEN")
+	case d.MaxBytes != 0 && d.MaxBytes < MinFeedBytes:
+		return errors.New("MAXBYTES must be at least 64kb, or 0 for no limit")
+	case d.Reject && d.MaxLen == 0 && d.MaxBytes == 0:
+		return errors.New("ONFULL REJECT needs MAXLEN or MAXBYTES")
 	case d.DB < 0 || d.DB >= Databases || d.Classes == 0 || d.Classes&^FeedClasses != 0 || d.MaxLen < 0 || d.Retain < 0:
 		return errors.New("invalid definition of a feed")
 	}
@@ -80,6 +86,7 @@ type feed struct {
 	active    string       // the stream that receives records; "" if the shard owns no slot
 	departure feedPosition // the latest record that announced leaving slots
 	arrivals  []feedArrival
+	nodeQuota int64 // the bytes that the leader allows the streams at its node's limit; 0 for no limit
 }
 
 // clone returns a copy that may be modified.
@@ -194,6 +201,9 @@ func (s *FeedSet) Definitions() (list []FeedDefinition) {
 	return list
 }
 
+// Streams returns the names of the streams of the i-th definition. The caller must not modify the list.
+func (s *FeedSet) Streams(i int) []string { return s.all[i].streams }
+
 // InDatabase reports whether db has a feed.
 func (s *FeedSet) InDatabase(db int) bool { return s != nil && s.byDB[db] != 0 }
 
@@ -270,15 +280,8 @@ func (tx *Tx) putFeed(f *feed) {
 // if the same feed exists already. No slot may be frozen.
 func (tx *Tx) CreateFeed(d FeedDefinition) (created bool, err error) {
 	tx.beforeWrite()
-	set := tx.Feeds()
-	i, exists := set.search(d.DB, d.Name)
-	switch {
-	case exists && slices.Equal(set.all[i].Encode(), d.Encode()):
-		return false, nil
-	case exists:
-		return false, ErrFeedExists
-	case len(set.list()) == MaxFeeds:
-		return false, ErrTooManyFeeds
+	if existing, err := tx.Feeds().checkCreate(&d); existing != nil || err != nil {
+		return false, err
 	}
 	f := &feed{FeedDefinition: d}
 	if err := tx.adoptStream(f); err != nil {
@@ -288,6 +291,19 @@ func (tx *Tx) CreateFeed(d FeedDefinition) (created bool, err error) {
 	tx.putFeed(f)
 	tx.activateStream(f, nil)
 	return true, nil
+}
+
+// checkCreate returns the feed that has the definition d already, or an error if d cannot be added.
+func (s *FeedSet) checkCreate(d *FeedDefinition) (existing *feed, err error) {
+	switch i, exists := s.search(d.DB, d.Name); {
+	case exists && slices.Equal(s.all[i].Encode(), d.Encode()):
+		return s.all[i], nil
+	case exists:
+		return nil, ErrFeedExists
+	case len(s.list()) == MaxFeeds:
+		return nil, ErrTooManyFeeds
+	}
+	return nil, nil
 }
 
 // DropFeed removes a feed with its streams, and reports whether it existed. No slot may be frozen. Running migrations

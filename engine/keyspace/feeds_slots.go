@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/collection"
 )
 
 // A feed's streams are keys, so they migrate with their slots, along with their unread records and consumer groups. A
@@ -32,6 +33,19 @@ type feedArrival struct {
 
 // maxInheritedGroups is the number of consumer groups that a new stream takes over from its predecessor.
 const maxInheritedGroups = 64
+
+// inheritedGroups returns the consumer groups that a new stream takes over from s.
+func inheritedGroups(s *collection.Stream) (groups []string) {
+	for name := range s.Groups() {
+		if len(groups) == maxInheritedGroups {
+			break
+		}
+		if len(name) <= MaxFeedNameLength {
+			groups = append(groups, string(name))
+		}
+	}
+	return groups
+}
 
 // stepFeeds updates the feeds after a migration step has replaced the slot table before.
 func (tx *Tx) stepFeeds(step SlotStep, migration uint64, ranges []SlotRange, before *SlotTable) {
@@ -87,14 +101,7 @@ func (tx *Tx) releaseSlots(f *feed, ranges []SlotRange) {
 	}
 	f = f.clone()
 	f.departure = tx.recordSlots(f, "slots_out", ranges, nil)
-	for name := range tx.Stream(f.DB, []byte(f.active)).Groups() {
-		if len(f.departure.groups) == maxInheritedGroups {
-			break
-		}
-		if len(name) <= MaxFeedNameLength {
-			f.departure.groups = append(f.departure.groups, string(name))
-		}
-	}
+	f.departure.groups = inheritedGroups(tx.Stream(f.DB, []byte(f.active)))
 	if !tx.Owns([]byte(f.active)) {
 		f.active = ""
 	}
@@ -120,16 +127,21 @@ func (tx *Tx) acquireSlots(f *feed, ranges []SlotRange, after feedPosition) {
 
 // recordSlots appends a record that concerns all keys of some slots, and returns its position. after may be nil.
 func (tx *Tx) recordSlots(f *feed, event string, ranges []SlotRange, after *feedPosition) feedPosition {
-	var slots []byte
-	for _, r := range ranges {
-		slots = fmt.Appendf(slots, " %d-%d", r.From, r.To)
-	}
-	fields := append(tx.feeds.beginRecord(event), []byte("slots"), slots[min(len(slots), 1):])
+	fields := tx.slotsRecord(event, ranges)
 	if after != nil {
 		fields = append(fields, []byte("after_stream"), []byte(after.stream), []byte("after_seq"), strconv.AppendUint(nil, after.seq, 10), []byte("after_id"), after.id.AppendText(nil))
 	}
 	seq, id := tx.feeds.appendRecord(f, fields)
 	return feedPosition{stream: f.active, seq: seq, id: id}
+}
+
+// slotsRecord returns the first fields of a record that concerns all keys of some slots.
+func (tx *Tx) slotsRecord(event string, ranges []SlotRange) [][]byte {
+	var slots []byte
+	for _, r := range ranges {
+		slots = fmt.Appendf(slots, " %d-%d", r.From, r.To)
+	}
+	return append(tx.feeds.beginRecord(event), []byte("slots"), slots[min(len(slots), 1):])
 }
 
 // ownedRanges returns the slots that the shard owns.

@@ -3,26 +3,32 @@ package keyspace
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/larder-db/larder/engine/value"
 )
 
 // Numbers are uvarints. Texts and lists are prefixed with their length.
 //
-//	definition  database, name, prefixes, classes, flags, MaxValue, MaxLen, Retain
+//	definition  database, name, prefixes, classes, flags, MaxValue, MaxLen, Retain, MaxBytes if flagged
 //	position    stream, sequence number, the two parts of the ID, groups
-//	feed        definition, streams, active stream, position of the departure, arrivals (each: migration, position)
+//	feed        definition, streams, active stream, position of the departure, arrivals (each: migration, position),
+//	            the node's quota if flagged
 
 // The flags of an encoded definition.
 const (
 	feedNewValues = 1 << iota
 	feedOldValues
 	feedRejects
+	feedHasMaxBytes
+	feedHasQuota // only in the encoding of a feed
 )
 
 // Encode returns the form in which the definition is logged and stored.
-func (d *FeedDefinition) Encode() []byte {
-	var flags uint64
+func (d *FeedDefinition) Encode() []byte { return d.encode(0) }
+
+// encode is Encode with additional flags.
+func (d *FeedDefinition) encode(flags uint64) []byte {
 	if d.NewValues {
 		flags |= feedNewValues
 	}
@@ -32,27 +38,37 @@ func (d *FeedDefinition) Encode() []byte {
 	if d.Reject {
 		flags |= feedRejects
 	}
+	if d.MaxBytes != 0 {
+		flags |= feedHasMaxBytes
+	}
 	b := appendTexts(appendText(appendNumbers(nil, uint64(d.DB)), d.Name), d.Prefixes)
-	return appendNumbers(b, uint64(d.Classes), flags, uint64(d.MaxValue), uint64(d.MaxLen), uint64(d.Retain))
+	b = appendNumbers(b, uint64(d.Classes), flags, uint64(d.MaxValue), uint64(d.MaxLen), uint64(d.Retain))
+	if d.MaxBytes != 0 {
+		b = appendNumbers(b, uint64(d.MaxBytes))
+	}
+	return b
 }
 
 // DecodeFeedDefinition decodes and validates the output of Encode.
 func DecodeFeedDefinition(b []byte) (FeedDefinition, error) {
 	r := stateReader{b: b, ok: true}
-	d := r.feedDefinition()
-	if !r.ok || len(r.b) > 0 {
+	d, hasQuota := r.feedDefinition()
+	if !r.ok || hasQuota || len(r.b) > 0 {
 		return d, errors.New("malformed definition of a feed")
 	}
 	return d, nil
 }
 
-func (r *stateReader) feedDefinition() FeedDefinition {
-	d := FeedDefinition{DB: int(r.uvarint()), Name: r.text(), Prefixes: r.texts(), Classes: Class(r.uvarint())}
+func (r *stateReader) feedDefinition() (d FeedDefinition, hasQuota bool) {
+	d = FeedDefinition{DB: int(r.uvarint()), Name: r.text(), Prefixes: r.texts(), Classes: Class(r.uvarint())}
 	flags := r.uvarint()
 	d.NewValues, d.OldValues, d.Reject = flags&feedNewValues != 0, flags&feedOldValues != 0, flags&feedRejects != 0
 	d.MaxValue, d.MaxLen, d.Retain = int(r.uvarint()), int64(r.uvarint()), int64(r.uvarint())
-	r.ok = r.ok && flags < 2*feedRejects && d.Validate() == nil
-	return d
+	if flags&feedHasMaxBytes != 0 {
+		d.MaxBytes = int64(r.uvarint())
+	}
+	r.ok = r.ok && flags < 2*feedHasQuota && d.Validate() == nil
+	return d, flags&feedHasQuota != 0
 }
 
 func appendTexts(b []byte, list []string) []byte {
@@ -79,20 +95,36 @@ func (r *stateReader) feedPosition() feedPosition {
 }
 
 func (f *feed) append(b []byte) []byte {
-	b = appendText(appendTexts(append(b, f.Encode()...), f.streams), f.active)
+	var flags uint64
+	if f.nodeQuota != 0 {
+		flags = feedHasQuota
+	}
+	b = appendText(appendTexts(append(b, f.encode(flags)...), f.streams), f.active)
 	b = appendNumbers(f.departure.append(b), uint64(len(f.arrivals)))
 	for _, a := range f.arrivals {
 		b = a.after.append(appendNumbers(b, a.migration))
+	}
+	if f.nodeQuota != 0 {
+		b = appendNumbers(b, uint64(f.nodeQuota))
 	}
 	return b
 }
 
 func (r *stateReader) feed() *feed {
-	f := &feed{FeedDefinition: r.feedDefinition(), streams: r.texts(), active: r.text(), departure: r.feedPosition()}
+	d, hasQuota := r.feedDefinition()
+	f := &feed{FeedDefinition: d, streams: r.texts(), active: r.text(), departure: r.feedPosition()}
 	for n := r.uvarint(); n > 0 && r.ok; n-- {
 		f.arrivals = append(f.arrivals, feedArrival{migration: r.uvarint(), after: r.feedPosition()})
 	}
+	if hasQuota {
+		f.nodeQuota = int64(r.uvarint())
+	}
 	return f
+}
+
+// hasByteLimits reports whether the encoding has fields that release 0.5.0 cannot read.
+func (s *FeedSet) hasByteLimits() bool {
+	return slices.ContainsFunc(s.list(), func(f *feed) bool { return f.MaxBytes != 0 || f.nodeQuota != 0 })
 }
 
 // append encodes the feeds for a checkpoint.

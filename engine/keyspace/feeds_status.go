@@ -1,6 +1,8 @@
 package keyspace
 
 import (
+	"slices"
+
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
 )
@@ -9,6 +11,20 @@ import (
 type FeedStatus struct {
 	FeedDefinition
 	Streams []FeedStreamStatus
+	// Quota is the size that the streams may have together in a database that evicts, or 0 for no limit. NodeQuota is
+	// the part of it that SetFeedQuotas has set.
+	Quota, NodeQuota int64
+}
+
+// NeedsTrimming reports whether TrimFeeds would remove records because of their age, or of a size limit that is exceeded.
+func (f *FeedStatus) NeedsTrimming() bool {
+	var total int64
+	for _, s := range f.Streams {
+		total += s.Bytes
+	}
+	return slices.ContainsFunc(f.Streams, func(s FeedStreamStatus) bool {
+		return s.Outdated > 0 || s.Trimmable && (f.MaxBytes > 0 && s.Bytes > f.MaxBytes || f.Quota > 0 && total > f.Quota)
+	})
 }
 
 // FeedStreamStatus describes one stream of a feed.
@@ -24,14 +40,16 @@ type FeedStreamStatus struct {
 	// Lag is the number of records from the oldest one that a consumer group has not acknowledged, and LagMillis is the
 	// age of that record. Both are 0 without groups.
 	Lag, LagMillis int64
-	Outdated       int64 // records that TrimFeeds would remove
+	Outdated       int64 // records that are older than Retain, and may be removed
+	Trimmable      bool  // a size limit may remove some records
 }
 
 // FeedStatuses returns the status of all feeds at the time now, sorted by database and name. It leaves out the streams
 // of importing slots. It may block on the store.
 func (ks *Keyspace) FeedStatuses(now int64) (list []FeedStatus, err error) {
-	for _, f := range ks.Feeds().list() {
-		status := FeedStatus{FeedDefinition: f.FeedDefinition}
+	set := ks.Feeds()
+	for _, f := range set.list() {
+		status := FeedStatus{FeedDefinition: f.FeedDefinition, Quota: ks.feedQuota(set, f), NodeQuota: f.nodeQuota}
 		for _, name := range f.streams {
 			key := []byte(name)
 			if ks.Slots().hidden(Slot(key)) {
@@ -39,9 +57,7 @@ func (ks *Keyspace) FeedStatuses(now int64) (list []FeedStatus, err error) {
 			}
 			err := ks.DetachPast([]Key{{f.DB, key}}, false, f.DB, now, 0, func(tx *Tx) {
 				if e, _ := tx.Peek(f.DB, key); e.Kind == value.Stream {
-					s := f.streamStatus(name, tx.Stream(f.DB, key), now)
-					_, _, s.Bytes = collection.Nodes(e.Value)
-					status.Streams = append(status.Streams, s)
+					status.Streams = append(status.Streams, f.streamStatus(name, tx.Stream(f.DB, key), status.Quota, now))
 				}
 			})
 			if err != nil {
@@ -53,15 +69,15 @@ func (ks *Keyspace) FeedStatuses(now int64) (list []FeedStatus, err error) {
 	return list, nil
 }
 
-func (f *feed) streamStatus(key string, s *collection.Stream, now int64) FeedStreamStatus {
+func (f *feed) streamStatus(key string, s *collection.Stream, quota, now int64) FeedStreamStatus {
 	past := s.Past()
 	status := FeedStreamStatus{
 		Key: key, Active: key == f.active, Length: int64(s.Len()), LastSeq: past.Added, LastID: past.Last,
-		Groups: int64(s.GroupCount()), Outdated: int64(f.outdated(s, now)),
+		Groups: int64(s.GroupCount()), Outdated: int64(f.outdated(s, now)), Bytes: s.Size(), Trimmable: oldestRecords(s, 1, f.Reject) > 0,
 	}
 	oldest := oldestUnacknowledged(s)
 	unacknowledged := status.Length - int64(s.Before(oldest))
-	status.Full = f.Reject && status.Active && unacknowledged >= f.MaxLen
+	status.Full = f.Reject && status.Active && (f.MaxLen > 0 && unacknowledged >= f.MaxLen || isFilled(s, lowestLimit(f.MaxBytes, quota)))
 	if status.Groups > 0 {
 		status.Lag = unacknowledged
 		for e := range s.From(oldest) {

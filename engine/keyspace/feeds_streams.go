@@ -21,15 +21,8 @@ var (
 	eventTrimmed  = Event{ClassStream, "xtrim"}
 )
 
-const (
-	// maxTrimSlack is the number of records that are trimmed together, because trimming one moves a whole leaf.
-	maxTrimSlack = 256
-	// maxRetainedFields is the capacity of the field list that is kept for later records.
-	maxRetainedFields = 1 << 10
-)
-
-// trimSlack returns by how many records a stream's length may differ from MaxLen.
-func (d *FeedDefinition) trimSlack() int64 { return min(d.MaxLen/16, maxTrimSlack) }
+// maxRetainedFields is the capacity of the field list that is kept for later records.
+const maxRetainedFields = 1 << 10
 
 // feedTail holds the latest records of a feed until they are committed to its active stream.
 type feedTail struct {
@@ -110,6 +103,7 @@ func (t *feedTracker) appendRecord(f *feed, fields [][]byte) (seq uint64, id val
 	if f.MaxLen > 0 {
 		t.applyMaxLen(f, s)
 	}
+	t.applyMaxBytes(f, s)
 	t.endSide(&t.writer)
 	return past.Added + 1, id
 }
@@ -128,29 +122,6 @@ func (t *feedTracker) afterAppend(db int, key []byte, id value.EntryID, fields [
 	}
 }
 
-// applyMaxLen trims a stream that has outgrown MaxLen.
-func (t *feedTracker) applyMaxLen(f *feed, s *collection.Stream) {
-	switch excess := int64(s.Len()) - f.MaxLen; {
-	case excess <= f.trimSlack():
-	case !f.Reject:
-		t.trim(f, s, int(excess))
-	case excess%(f.trimSlack()+1) == 0: // the records of expiry and eviction are never refused
-		t.trim(f, s, min(int(excess), acknowledged(s)))
-	}
-}
-
-// trim removes the n oldest records of the stream that openStream has opened.
-func (t *feedTracker) trim(f *feed, s *collection.Stream, n int) {
-	if n <= 0 {
-		return
-	}
-	s.Trim(n)
-	if r, ok := t.tx.notify.recorder.(FeedRecorder); ok {
-		r.RecordsTrimmed(f.DB, t.streamKey, s.Len())
-	}
-	t.notifyStream(f.DB, t.streamKey, eventTrimmed)
-}
-
 // notifyStream notifies the subscribers, other than the recorder, of a change of a stream.
 func (t *feedTracker) notifyStream(db int, key []byte, e Event) {
 	n := &t.tx.notify
@@ -165,85 +136,6 @@ func (t *feedTracker) notifyStream(db int, key []byte, e Event) {
 	if n.classes&e.Class != 0 {
 		t.tx.emit(db, key, e)
 	}
-}
-
-// oldestUnacknowledged returns the lowest ID that some consumer group has not read, or has not acknowledged. Without
-// groups, that is the lowest of all IDs.
-func oldestUnacknowledged(s *collection.Stream) (oldest value.EntryID) {
-	first := true
-	for _, g := range s.Groups() {
-		id, ok := g.Last.Next()
-		if !ok {
-			id = g.Last
-		}
-		for p := range s.PendingFrom(g, value.EntryID{}) {
-			if p.ID.Compare(id) < 0 {
-				id = p.ID
-			}
-			break
-		}
-		if first || id.Compare(oldest) < 0 {
-			oldest, first = id, false
-		}
-	}
-	return oldest
-}
-
-// acknowledged returns the number of records at the start of a stream that all its groups have acknowledged.
-func acknowledged(s *collection.Stream) int { return s.Before(oldestUnacknowledged(s)) }
-
-// FullFeed returns the name of a feed that refuses a write to key, or "". It first makes room by trimming acknowledged
-// records. A feed that has admitted one write of a transaction or script admits the others too.
-func (tx *Tx) FullFeed(db int, key []byte) (name string) {
-	t := tx.feeds
-	if m := t.set.candidates(db, key); m == 0 || m&t.set.rejecting&^t.admitted == 0 {
-		return ""
-	}
-	matching, _ := t.set.match(db, key)
-	for m := matching & t.set.rejecting &^ t.admitted; m != 0; m &= m - 1 {
-		if f := t.set.all[m.first()]; f.active != "" && int64(t.tailOf(m.first()).Len()) >= f.MaxLen && !t.makeRoom(f) {
-			return f.Name
-		}
-		t.admitted |= m & -m
-	}
-	return ""
-}
-
-// makeRoom trims acknowledged records from the active stream, and reports whether it is shorter than MaxLen then.
-func (t *feedTracker) makeRoom(f *feed) bool {
-	defer t.endSide(&t.writer)
-	s := t.openStream(f.DB, f.active)
-	t.trim(f, s, min(s.Len()-int(f.MaxLen-f.trimSlack())+1, acknowledged(s)))
-	return int64(s.Len()) < f.MaxLen
-}
-
-// outdated returns the number of records at the start of a stream that Retain allows to trim at the time now.
-func (d *FeedDefinition) outdated(s *collection.Stream, now int64) int {
-	if d.Retain == 0 || now <= d.Retain {
-		return 0
-	}
-	n := s.Before(value.EntryID{Ms: uint64(now - d.Retain)})
-	if n > 0 && d.Reject {
-		n = min(n, acknowledged(s))
-	}
-	return n
-}
-
-// TrimFeeds removes the records that are older than their feed's Retain, and returns their number.
-func (tx *Tx) TrimFeeds() (removed int) {
-	tx.beforeWrite()
-	for _, f := range tx.Feeds().list() {
-		for _, key := range f.streams {
-			if f.Retain > 0 && tx.Owns([]byte(key)) {
-				s := tx.feeds.openStream(f.DB, key)
-				n := f.outdated(s, tx.now)
-				tx.feeds.trim(f, s, n)
-				tx.feeds.endSide(&tx.feeds.writer)
-				removed += n
-			}
-		}
-	}
-	return removed
 }
 
 // adoptStream makes an existing empty stream with the name of a new feed its active one. Consumers often create their
@@ -263,16 +155,22 @@ func (tx *Tx) adoptStream(f *feed) error {
 	if past := tx.Stream(f.DB, key).Past(); past.Last.Ms > uint64(tx.now) || past.Added >= 1<<62 { // XSETID has used up IDs or numbers
 		return ErrFeedKeyInUse
 	}
-	k := displacedKey{tx.ks.mu.dbs[f.DB].Number, f.Name}
+	tx.claimStream(f, f.Name)
+	f.active = f.Name
+	return nil
+}
+
+// claimStream adds an existing stream in an owned slot to a feed that is not published yet.
+func (tx *Tx) claimStream(f *feed, name string) {
+	key, k := []byte(name), displacedKey{tx.ks.mu.dbs[f.DB].Number, name}
 	if _, displaced := tx.ks.mu.placements[k]; displaced {
 		tx.relocate(k)
 	}
-	if e.Expire != 0 {
+	if e, _ := tx.Peek(f.DB, key); e.Expire != 0 {
 		tx.SetExpire(f.DB, key, 0)
 		tx.Tell(f.DB, key, Event{ClassGeneric, "persist"})
 	}
-	f.streams, f.active = []string{f.Name}, f.Name
-	return nil
+	f.addStream(name)
 }
 
 // activateStream gives a feed without an active stream one in an owned slot, and returns the updated feed. It prefers

@@ -509,7 +509,7 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byte {
 	b := []byte{stateWithFirstDatabases}
 	switch {
-	case len(t.settings.List) > 0:
+	case len(t.settings.List) > 0 || t.feeds.hasByteLimits():
 		b[0] = stateVersion
 	case t.feeds != nil:
 		b[0] = stateWithoutSettings

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -28,7 +29,12 @@ func (p *Process) feedRows() []session.Row {
 		p.feedRow(feedCreate, command.Command{
 			Name: "FEED.CREATE", Arity: -2, Flags: command.Write | command.DenyOOM, Keys: name(command.RW | command.Access | command.Insert), Extra: "dangerous",
 			Summary: "Creates a change feed, which records the changes of keys in streams.", Complexity: "O(1)",
-			Syntax: "key [PREFIX... prefix] [EVENTS classes] [VALUES values{NEW|OLD|BOTH|NONE}] [MAXVALUE bytes:integer] [MAXLEN records:integer] [RETAIN milliseconds:integer] [ONFULL policy{TRIM|REJECT}]",
+			Syntax: "key [PREFIX... prefix] [EVENTS classes] [VALUES values{NEW|OLD|BOTH|NONE}] [MAXVALUE bytes:integer] [MAXLEN records:integer] [MAXBYTES size] [RETAIN milliseconds:integer] [ONFULL policy{TRIM|REJECT}] [ADOPT... stream]",
+		}),
+		p.feedRow(feedAlter, command.Command{
+			Name: "FEED.ALTER", Arity: -4, Flags: command.Write, Keys: name(command.RW | command.Update | command.Delete), Extra: "dangerous", Since: "0.6.0",
+			Summary: "Changes the limits of a change feed.", Complexity: "O(N)",
+			Syntax: "key [MAXVALUE bytes:integer] [MAXLEN records:integer] [MAXBYTES size] [RETAIN milliseconds:integer] [ONFULL policy{TRIM|REJECT}]",
 		}),
 		p.feedRow(feedDrop, command.Command{
 			Name: "FEED.DROP", Arity: 2, Flags: command.Write, Keys: name(command.RM | command.Delete), Extra: "dangerous",
@@ -46,7 +52,7 @@ func (p *Process) feedRows() []session.Row {
 
 // feedRow completes the descriptor of a command that runs on a worker of the leader.
 func (p *Process) feedRow(h search.Handler, c command.Command) session.Row {
-	c.Group, c.Since, c.Flags = "stream", "0.5.0", c.Flags|command.NoScript
+	c.Group, c.Since, c.Flags = "stream", cmp.Or(c.Since, "0.5.0"), c.Flags|command.NoScript
 	return session.Row{
 		Command: c, AtLeader: true, Alone: true,
 		Denied: func(client session.Client) string {
@@ -61,23 +67,59 @@ func (p *Process) feedRow(h search.Handler, c command.Command) session.Row {
 
 // feedCreate implements FEED.CREATE. It succeeds if the same feed exists, so applications can run it at each start.
 func feedCreate(s *search.Service, c search.Caller, args [][]byte, w *resp.Writer) error {
-	d, err := parseFeed(c.DB, args)
+	d, adopt, err := parseFeed(c.DB, args)
 	if err != nil {
 		return err
 	}
-	if why := feedDenial(c.Limits, &d, args); why != "" {
+	why := feedDenial("feed.create", c.Limits, &d, args)
+	if d.MaxBytes != 0 || len(adopt) > 0 {
+		why = cmp.Or(why, s.RefuseUnsupported(command.AdoptFeed, "MAXBYTES and ADOPT"))
+	}
+	if why != "" {
 		w.Error(why)
 		return nil
 	}
-	if err = s.CreateFeed(c, &d); err == nil {
+	if err = s.CreateFeed(c, &d, adopt); err == nil {
 		w.Simple(reply.OK)
 	}
 	return err
 }
 
+// feedAlter implements FEED.ALTER. The options that are not given keep their values.
+func feedAlter(s *search.Service, c search.Caller, args [][]byte, w *resp.Writer) error {
+	f, err := findFeed(s, c, args[1])
+	if err == nil {
+		err = parseFeedLimits(&f.FeedDefinition, args)
+	}
+	if err != nil {
+		return err
+	}
+	if why := cmp.Or(feedDenial("feed.alter", c.Limits, &f.FeedDefinition, args), s.RefuseUnsupported(command.AlterFeed, "FEED.ALTER")); why != "" {
+		w.Error(why)
+		return nil
+	}
+	if err = s.AlterFeed(c, &f.FeedDefinition); err == nil {
+		w.Simple(reply.OK)
+	}
+	return err
+}
+
+// findFeed returns a feed of the caller's database.
+func findFeed(s *search.Service, c search.Caller, name []byte) (*search.Feed, error) {
+	feeds, err := s.Feeds(c)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(feeds, func(f search.Feed) bool { return f.Name == string(name) })
+	if i < 0 {
+		return nil, errNoFeed
+	}
+	return &feeds[i], nil
+}
+
 // feedDenial returns the error for a user who may not read all keys that the feed would record, or "". A feed that can
 // refuse writes also needs the permission to write them.
-func feedDenial(limits string, d *keyspace.FeedDefinition, args [][]byte) string {
+func feedDenial(name, limits string, d *keyspace.FeedDefinition, args [][]byte) string {
 	if limits == "" {
 		return ""
 	}
@@ -87,7 +129,7 @@ func feedDenial(limits string, d *keyspace.FeedDefinition, args [][]byte) string
 	}
 	allowed := rights.ReadLimits([]byte(limits))
 	for _, prefix := range d.Prefixes {
-		if !allowed.AllowsPrefix("feed.create", args, prefix, access) {
+		if !allowed.AllowsPrefix(name, args, prefix, access) {
 			return fmt.Sprintf("NOPERM this feed needs permission to %s all keys with the prefix %q", verb, prefix)
 		}
 	}
@@ -119,18 +161,13 @@ func feedList(s *search.Service, c search.Caller, _ [][]byte, w *resp.Writer) er
 }
 
 func feedInfo(s *search.Service, c search.Caller, args [][]byte, w *resp.Writer) error {
-	feeds, err := s.Feeds(c)
+	f, err := findFeed(s, c, args[1])
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(feeds, func(f search.Feed) bool { return f.Name == string(args[1]) })
-	if i < 0 {
-		return errNoFeed
-	}
-	f := &feeds[i]
 	text := func(name, value string) { w.BulkString(name); w.BulkString(value) }
 	number := func(name string, n int64) { w.BulkString(name); w.Int(n) }
-	w.Map(10)
+	w.Map(12)
 	text("name", f.Name)
 	w.BulkString("prefixes")
 	w.Array(len(f.Prefixes))
@@ -138,7 +175,7 @@ func feedInfo(s *search.Service, c search.Caller, args [][]byte, w *resp.Writer)
 		w.BulkString(prefix)
 	}
 	text("events", formatFeedClasses(f.Classes))
-	text("values", feedValueNames[boolInt(f.NewValues)+2*boolInt(f.OldValues)])
+	text("values", formatFeedValues(&f.FeedDefinition))
 	number("maxvalue", int64(f.MaxValue))
 	number("maxlen", f.MaxLen)
 	number("retain", f.Retain)
@@ -159,6 +196,8 @@ func feedInfo(s *search.Service, c search.Caller, args [][]byte, w *resp.Writer)
 		number("lag", stream.Lag)
 		number("lag-ms", stream.LagMillis)
 	}
+	number("maxbytes", f.MaxBytes)
+	number("quota", f.Quota)
 	return nil
 }
 
@@ -169,9 +208,10 @@ func boolInt(b bool) int64 {
 	return 0
 }
 
-// infoFeeds writes the Feeds section, with one line for each feed. It covers the shards that this node leads.
+// infoFeeds writes the Feeds section, with one line for each feed. It covers the shards that this node leads, and
+// the databases of the viewer.
 func infoFeeds(f *infoSnapshot, b *infoText) {
-	feeds := f.process.search.LedFeeds()
+	feeds := slices.DeleteFunc(slices.Clone(f.process.search.LedFeeds()), func(feed search.Feed) bool { return f.viewer.hides(feed.DB, feed.Name) })
 	b.int("feeds", int64(len(feeds)))
 	for i, feed := range feeds {
 		var sum keyspace.FeedStreamStatus

@@ -8,6 +8,8 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/rdb"
+	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -15,7 +17,8 @@ import (
 const defaultFeedMaxValue = 64 << 10
 
 var (
-	feedOptionNames = []string{"PREFIX", "EVENTS", "VALUES", "MAXVALUE", "MAXLEN", "RETAIN", "ONFULL"}
+	feedLimitNames  = []string{"MAXVALUE", "MAXLEN", "MAXBYTES", "RETAIN", "ONFULL"}
+	feedOptionNames = slices.Concat([]string{"PREFIX", "EVENTS", "VALUES"}, feedLimitNames, []string{"ADOPT"})
 	feedValueNames  = []string{"none", "new", "old", "both"} // indexed by a bit for new values and a bit for old ones
 	feedPolicyNames = []string{"trim", "reject"}
 )
@@ -28,27 +31,78 @@ var feedClasses = [len(feedClassLetters)]keyspace.Class{
 	keyspace.ClassExpired, keyspace.ClassEvicted, keyspace.ClassStream, keyspace.ClassModule,
 }
 
-// parseFeed parses and validates the arguments of FEED.CREATE.
-func parseFeed(db int, args [][]byte) (keyspace.FeedDefinition, error) {
-	d := keyspace.FeedDefinition{DB: db, Name: string(args[1]), Classes: keyspace.FeedClasses, NewValues: true, MaxValue: defaultFeedMaxValue}
-	for rest := args[2:]; len(rest) > 0; rest = rest[2:] {
-		i := indexOfWord(feedOptionNames, rest[0])
+// maxAdoptedStreams limits the ADOPT options of FEED.CREATE.
+const maxAdoptedStreams = 1024
+
+// parseFeed parses and validates the arguments of FEED.CREATE. adopt has the streams that the feed is to continue.
+func parseFeed(db int, args [][]byte) (d keyspace.FeedDefinition, adopt []string, err error) {
+	d = keyspace.FeedDefinition{DB: db, Name: string(args[1]), Classes: keyspace.FeedClasses, NewValues: true, MaxValue: defaultFeedMaxValue}
+	err = eachFeedOption(feedOptionNames, args[2:], func(option string, arg []byte) error {
 		switch {
-		case i < 0:
-			return d, fmt.Errorf("unknown option '%s'; the options are %s, each with one argument", resp.Shortened(rest[0], resp.ShownBytes), strings.Join(feedOptionNames, ", "))
-		case len(rest) == 1:
-			return d, fmt.Errorf("%s needs an argument", feedOptionNames[i])
+		case option != "ADOPT":
+			return setFeedOption(&d, option, arg)
+		case !d.IsStreamName(string(arg)):
+			return errors.New("ADOPT needs the name of the feed, or that name followed by a number in braces")
+		case len(adopt) == maxAdoptedStreams:
+			return fmt.Errorf("a feed can adopt at most %d streams", maxAdoptedStreams)
 		}
-		if err := setFeedOption(&d, feedOptionNames[i], rest[1]); err != nil {
-			return d, err
-		}
+		adopt = append(adopt, string(arg))
+		return nil
+	})
+	if err != nil {
+		return d, nil, err
 	}
 	if len(d.Prefixes) == 0 {
 		d.Prefixes = []string{""}
 	}
-	slices.Sort(d.Prefixes)
-	d.Prefixes = slices.Compact(d.Prefixes)
-	return d, d.Validate()
+	d.Prefixes = slices.Compact(slices.Sorted(slices.Values(d.Prefixes)))
+	return d, slices.Compact(slices.Sorted(slices.Values(adopt))), d.Validate()
+}
+
+// parseFeedLimits applies the arguments of FEED.ALTER to d, and validates the result.
+func parseFeedLimits(d *keyspace.FeedDefinition, args [][]byte) error {
+	if err := eachFeedOption(feedLimitNames, args[2:], func(option string, arg []byte) error { return setFeedOption(d, option, arg) }); err != nil {
+		return err
+	}
+	return d.Validate()
+}
+
+// eachFeedOption calls set for each option in args, which must be one of names and have one argument.
+func eachFeedOption(names []string, args [][]byte, set func(option string, arg []byte) error) error {
+	for ; len(args) > 0; args = args[2:] {
+		i := indexOfWord(names, args[0])
+		switch {
+		case i < 0:
+			return fmt.Errorf("unknown option '%s'; the options are %s, each with one argument", resp.Shortened(args[0], resp.ShownBytes), strings.Join(names, ", "))
+		case len(args) == 1:
+			return fmt.Errorf("%s needs an argument", names[i])
+		}
+		if err := set(names[i], args[1]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// saveFeeds describes the feeds of a shard in an RDB file, by the arguments of the FEED.CREATE that continues each.
+func saveFeeds(out *rdb.FileWriter, feeds *keyspace.FeedSet) error {
+	for i, d := range feeds.Definitions() {
+		saved := rdb.Feed{DB: d.DB, Name: d.Name, Streams: feeds.Streams(i), Options: []string{
+			"EVENTS", formatFeedClasses(d.Classes), "VALUES", formatFeedValues(&d), "MAXVALUE", fmt.Sprint(d.MaxValue), "MAXLEN", fmt.Sprint(d.MaxLen),
+			"MAXBYTES", fmt.Sprint(d.MaxBytes), "RETAIN", fmt.Sprint(d.Retain), "ONFULL", feedPolicyNames[boolInt(d.Reject)],
+		}}
+		for _, prefix := range d.Prefixes {
+			saved.Options = append(saved.Options, "PREFIX", prefix)
+		}
+		if err := out.Feed(saved); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func formatFeedValues(d *keyspace.FeedDefinition) string {
+	return feedValueNames[boolInt(d.NewValues)+2*boolInt(d.OldValues)]
 }
 
 func indexOfWord(words []string, arg []byte) int {
@@ -74,6 +128,10 @@ func setFeedOption(d *keyspace.FeedDefinition, option string, arg []byte) (err e
 			return errors.New("ONFULL must be TRIM or REJECT")
 		}
 		d.Reject = i == 1
+	case option == "MAXBYTES":
+		if d.MaxBytes, err = config.ParseSize(string(arg)); err != nil {
+			return errors.New("MAXBYTES must be a size, such as 100mb")
+		}
 	case !isInt || n < 0:
 		return fmt.Errorf("%s must be an integer that is not negative", option)
 	case option == "MAXVALUE":

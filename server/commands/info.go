@@ -79,7 +79,7 @@ type infoSnapshot struct {
 }
 
 func (p *Process) info(c session.Client, args [][]byte, _ *resp.Writer) {
-	srv, viewer := c.Host(), infoViewer{c.Port(), c.IsSecure()}
+	srv, viewer := c.Host(), infoViewer{c.Port(), c.IsSecure(), c.User()}
 	c.Slowly(args, func(args [][]byte, w *resp.Writer) {
 		wanted := make([]string, len(args)-1)
 		for i, a := range args[1:] {

@@ -233,7 +233,7 @@ func (f *replicaSender) writeSnapshot(deadlines *fieldTTLCommands) error {
 		for _, d := range indexes { // for larder import; Redis ignores them
 			err = errors.Join(err, out.Index(d.Spec))
 		}
-		return out, err
+		return out, errors.Join(err, saveFeeds(out, keys.Feeds()))
 	}, deadlines.add)
 	if err != nil {
 		return err

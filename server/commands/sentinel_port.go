@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
@@ -60,6 +61,12 @@ func infoSentinel(f *infoSnapshot, b *infoText) {
 type infoViewer struct {
 	port   session.PortKind
 	secure bool
+	user   *acl.User // nil if the viewer may see everything
+}
+
+// hides reports whether the viewer is bound to other databases, and must not learn the name of a key.
+func (v infoViewer) hides(db int, key string) bool {
+	return v.user != nil && v.user.Rights.Bound() && !v.user.Rights.MayKnowIn(db, []byte(key))
 }
 
 // tcpPort returns the value of the field tcp_port.

@@ -200,7 +200,7 @@ func writeRDB(to io.Writer, shards []*node.Shard, mustLead, functionsOnly bool) 
 			return err
 		}
 		if !functionsOnly {
-			err = saveShard(f, sh, mustLead)
+			err = errors.Join(saveFeeds(f, sh.Engine.Keys().Feeds()), saveShard(f, sh, mustLead))
 		}
 	}
 	if err != nil {

@@ -59,8 +59,8 @@ func ParseDatabaseSettings(args []string) (s DatabaseSettings, err error) {
 }
 
 func parseDatabaseBytes(s string) (*int64, error) {
-	n, err := parseMemory(s)
-	if err != nil || s == "" || s[0] < '0' || s[0] > '9' || n > 0 && n < MinDatabaseBytes {
+	n, err := ParseSize(s)
+	if err != nil || n > 0 && n < MinDatabaseBytes {
 		return nil, fmt.Errorf("MAXBYTES must be a size of at least %s, such as 10gb, or 0 for no limit", formatMemory(MinDatabaseBytes))
 	}
 	return &n, nil

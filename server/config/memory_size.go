@@ -20,6 +20,14 @@ var memoryUnits = []struct {
 	bytes  int64
 }{{"", 1}, {"b", 1}, {"k", 1000}, {"kb", 1 << 10}, {"m", 1e6}, {"mb", 1 << 20}, {"g", 1e9}, {"gb", 1 << 30}}
 
+// ParseSize parses a number of bytes with an optional unit, such as 100mb.
+func ParseSize(s string) (int64, error) {
+	if s == "" || s[0] < '0' || s[0] > '9' {
+		return 0, errMemory
+	}
+	return parseMemory(s)
+}
+
 // parseMemory parses a number with an optional unit: 1k is 1000 and 1kb is 1024. The empty string is 0.
 func parseMemory(s string) (int64, error) {
 	digits := strings.TrimLeft(s, "0123456789")

@@ -14,6 +14,9 @@ import (
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
@@ -105,7 +108,7 @@ func (o *Offline) TakeOver(ctx context.Context, shard uint32, shards int) (keys 
 	sh, err := o.open(ctx, ShardOptions{ID: shard, takeOver: true, shardCount: shards})
 	if err == nil {
 		keys = sh.keyCount()
-		err = o.node.CloseShard(ctx, sh)
+		err = errors.Join(o.resetFeeds(ctx, sh), o.node.CloseShard(ctx, sh))
 	}
 	if err != nil {
 		return 0, fmt.Errorf("shard %d: %w", shard, err)
@@ -143,3 +146,24 @@ func (o *Offline) open(ctx context.Context, s ShardOptions) (*Shard, error) {
 	}
 	return sh, sh.WaitReady(ctx)
 }
+
+// resetFeeds tells the consumers of a shard's feeds that it has been restored or recovered. A standby does so when it is
+// promoted.
+func (o *Offline) resetFeeds(ctx context.Context, sh *Shard) error {
+	if keys := sh.Engine.Keys(); keys.Feeds() == nil || keys.Following() != nil {
+		return nil
+	}
+	cause := keyspace.ResetByRestore
+	if o.node.Member.ID.Recovering {
+		cause = keyspace.ResetByRecovery
+	}
+	b := &engine.Batch{Replies: discardedReplies{}}
+	b.AddWrite(command.Lookup([]byte(command.ResetFeeds)), 0, [][]byte{[]byte(command.ResetFeeds), []byte(cause)})
+	return sh.ProposeAndWait(ctx, b)
+}
+
+// discardedReplies implements engine.Replies for commands that cannot fail.
+type discardedReplies struct{}
+
+func (discardedReplies) Begin(int) reply.Writer { return reply.Discard }
+func (discardedReplies) End(int)                {}

@@ -113,6 +113,26 @@ func (s *Stream) Len() int {
 	return s.root.count
 }
 
+// Size returns the total size of the stream's nodes, in bytes.
+func (s *Stream) Size() int64 {
+	s.load()
+	return s.root.size
+}
+
+// Leading returns the number of entries in the first leaves that together take at least size bytes. It never counts
+// the last leaf.
+func (s *Stream) Leading(size int64) (n int) {
+	s.load()
+	for t := s.entries(); size > 0 && n < s.root.count; {
+		pos := t.seekIndex(n)
+		if !pos.ok || pos.chunk.count() == 0 || n+pos.chunk.count() >= s.root.count {
+			break
+		}
+		n, size = n+pos.chunk.count(), size-int64(len(s.home.Node(pos.leaf)))
+	}
+	return n
+}
+
 // Past returns the stream's history.
 func (s *Stream) Past() StreamPast {
 	s.load()

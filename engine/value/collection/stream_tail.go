@@ -11,6 +11,7 @@ import (
 type StreamTail struct {
 	past   StreamPast // including the buffered entries
 	length int        // likewise
+	size   int64      // likewise
 
 	base  value.EntryID // of the leaf
 	names []byte        // of the leaf
@@ -23,7 +24,7 @@ type StreamTail struct {
 // OpenTail prepares t for entries that follow the stream's last one. The stream must not be used until CommitTail.
 func (s *Stream) OpenTail(t *StreamTail) {
 	s.load()
-	*t = StreamTail{past: s.past, length: s.root.count, names: t.names[:0], elements: t.elements[:0], ends: t.ends[:0]}
+	*t = StreamTail{past: s.past, length: s.root.count, size: s.root.size, names: t.names[:0], elements: t.elements[:0], ends: t.ends[:0]}
 	entries := s.entries()
 	if pos := s.edge(&entries, -1); pos.ok {
 		node := s.home.Node(pos.leaf)
@@ -37,6 +38,9 @@ func (t *StreamTail) Past() StreamPast { return t.past }
 
 // Len returns what Stream.Len will return after the commit.
 func (t *StreamTail) Len() int { return t.length }
+
+// Size returns what Stream.Size will return after the commit.
+func (t *StreamTail) Size() int64 { return t.size }
 
 // Add buffers an entry like Stream.Append. It returns false, and changes nothing, if the leaf has no room for it.
 func (t *StreamTail) Add(id value.EntryID, fields [][]byte) bool {
@@ -56,6 +60,7 @@ func (t *StreamTail) Add(id value.EntryID, fields [][]byte) bool {
 	t.past.Last = id
 	t.past.Added++
 	t.length++
+	t.size += int64(chunkRoom(n))
 	return true
 }
 

@@ -85,6 +85,9 @@ type File struct {
 	Version int
 	// Search describes the search indexes that have been read so far. It is complete at the end of the file.
 	Search SearchData
+	// Feeds likewise describes the change feeds, and FromLarder reports that Larder has written the file.
+	Feeds      []Feed
+	FromLarder bool
 
 	item      Item
 	key       []byte

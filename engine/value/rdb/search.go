@@ -76,13 +76,16 @@ func (d *SearchData) add(x SearchIndex) {
 // Index writes the definition of one of Larder's search indexes. Other servers ignore it.
 func (f *FileWriter) Index(definition string) error { return f.Aux(indexField, definition) }
 
-// readAuxField reads an auxiliary field, and keeps its value if it is an index definition.
+// readAuxField reads an auxiliary field, and keeps its value if it describes an index or a feed.
 func (f *File) readAuxField() error {
 	name, _, err := f.w.readShortString(len(indexField))
 	if err != nil {
 		return err
 	}
-	if string(name) != indexField {
+	if string(name) == feedField {
+		return f.readFeed()
+	}
+	if f.FromLarder = f.FromLarder || string(name) == versionField; string(name) != indexField {
 		return f.w.skipString()
 	}
 	definition, fits, err := f.w.readShortString(maxSearchString)

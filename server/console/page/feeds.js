@@ -26,7 +26,8 @@ function Feed({db, feed}) {
   if (feed.error) return html`<${Fault} of=${feed.error} />`
   const keys = feed.prefixes.includes("") ? "all keys"
     : html`keys that start with ${feed.prefixes.map((prefix, i) => html`${i > 0 && ", "}<${Bytes} of=${prefix} most=${40} />`)}`
-  const limits = [feed.maxlen > 0 && `${count(feed.maxlen)} records per stream`, feed.retain > 0 && span(feed.retain)].filter(Boolean)
+  const limits = [feed.maxlen > 0 && `${count(feed.maxlen)} records per stream`, feed.maxbytes > 0 && `${size(feed.maxbytes)} per stream`,
+    feed.quota > 0 && `${size(feed.quota)} of the cache`, feed.retain > 0 && span(feed.retain)].filter(Boolean)
   return html`<p>Records ${keys}. Events: ${feed.events}. Values: ${feed.values}. Retention: ${limits.join(", ") || "unlimited"}.</p>
     ${feed["missing-shards"] > 0 && html`<p class="fault" role="alert">Some shards lack this feed. Repeat FEED.CREATE or FEED.DROP.</p>`}
     <${Table} caption="Streams" heads=${["Stream", "State", "Records ", "Size ", "Groups ", "Lag ", "Oldest unacknowledged "]}

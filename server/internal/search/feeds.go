@@ -21,7 +21,20 @@ var errShardNotBorn = retryError{replyError("TRYAGAIN a new shard is still start
 func executeFeedOp(sh *node.Shard, req *request) (*response, error) {
 	switch req.Op {
 	case opCreateFeed:
-		return write(sh, req, command.CreateFeed, [][]byte{req.Spec})
+		name, args := command.CreateFeed, [][]byte{req.Spec}
+		for _, end := range req.Streams {
+			name, args = command.AdoptFeed, append(args, []byte(end))
+		}
+		return write(sh, req, name, args)
+	case opAlterFeed:
+		return write(sh, req, command.AlterFeed, [][]byte{req.Spec})
+	case opFeedStreamEnds:
+		d, err := keyspace.DecodeFeedDefinition(req.Spec)
+		if err != nil {
+			return nil, err
+		}
+		ends, err := sh.Engine.Keys().FeedStreamEnds(&d, req.Streams, sh.Group.Now())
+		return &response{Names: ends}, err
 	case opDropFeed:
 		return write(sh, req, command.DropFeed, [][]byte{req.Spec, []byte(req.Index)})
 	}
@@ -29,10 +42,20 @@ func executeFeedOp(sh *node.Shard, req *request) (*response, error) {
 	return &response{Feeds: feeds}, err
 }
 
-// CreateFeed adds a feed to the shards that lack it.
-func (s *Service) CreateFeed(c Caller, d *keyspace.FeedDefinition) error {
+// CreateFeed adds a feed to the shards that lack it. The feed continues those of the streams in adopt that exist, and a
+// stream of its own name that has the records of a feed.
+func (s *Service) CreateFeed(c Caller, d *keyspace.FeedDefinition, adopt []string) error {
 	req := c.request(opCreateFeed, "feed.create", nil)
 	req.Spec = d.Encode()
+	if s.RefuseUnsupported(command.AdoptFeed, "") == "" {
+		list, err := s.gather(c, request{Op: opFeedStreamEnds, Spec: req.Spec, Streams: adopt})
+		if err != nil {
+			return err
+		}
+		for _, p := range list {
+			req.Streams = append(req.Streams, p.Names...)
+		}
+	}
 	created := false
 	create := func(shard uint32) error {
 		r, err := s.writeBornShard(shard, req)
@@ -49,6 +72,11 @@ func (s *Service) CreateFeed(c Caller, d *keyspace.FeedDefinition) error {
 		}
 	}
 	return s.eachShard(create)
+}
+
+// RefuseUnsupported returns the error for a feature if some node cannot apply the logged command of the given name, or "".
+func (s *Service) RefuseUnsupported(name, feature string) string {
+	return s.host.Node.RefuseUnsupported(command.Lookup([]byte(name)), feature)
 }
 
 // writeBornShard is writeShard, once the shard has given up the slots of the others. It could not do so with a stream
@@ -71,28 +99,41 @@ func (s *Service) writeBornShard(shard uint32, req request) (*response, error) {
 	return s.writeShard(shard, req)
 }
 
-// maxDropPasses limits how often DropFeed visits the shards.
-const maxDropPasses = 8
-
-// DropFeed removes a feed of the caller's database from all shards, and reports whether any had it. A migration may
-// bring the feed back to a shard that has been visited, so it repeats until no shard has it.
+// DropFeed removes a feed of the caller's database from all shards, and reports whether any had it.
 func (s *Service) DropFeed(c Caller, name []byte) (dropped bool, err error) {
 	req := c.request(opDropFeed, "feed.drop", name)
 	req.Spec = strconv.AppendInt(nil, int64(c.DB), 10)
-	for range maxDropPasses {
+	return s.changeFeed(req)
+}
+
+// AlterFeed gives a feed the limits of d in all shards.
+func (s *Service) AlterFeed(c Caller, d *keyspace.FeedDefinition) error {
+	req := c.request(opAlterFeed, "feed.alter", nil)
+	req.Spec = d.Encode()
+	_, err := s.changeFeed(req)
+	return err
+}
+
+// maxFeedPasses limits how often changeFeed visits the shards.
+const maxFeedPasses = 8
+
+// changeFeed sends a write to all shards, and reports whether it has changed any. A migration may bring the unchanged
+// feed to a shard that has been visited, so it repeats until no shard changes.
+func (s *Service) changeFeed(req request) (changed bool, err error) {
+	for range maxFeedPasses {
 		found := false
 		err := s.eachShard(func(shard uint32) error {
 			r, err := s.writeShard(shard, req)
 			if err != nil {
-				return partialWrite(dropped, err)
+				return partialWrite(changed, err)
 			}
 			if r.Count > 0 {
-				found, dropped = true, true
+				found, changed = true, true
 			}
 			return nil
 		})
 		if err != nil || !found || !s.host.Node.Clustered {
-			return dropped, err
+			return changed, err
 		}
 	}
 	return true, partialWrite(true, errSlotsMoved)
@@ -129,6 +170,7 @@ func mergeFeeds(statuses []keyspace.FeedStatus, shards int) (feeds []Feed) {
 		f := &feeds[len(feeds)-1]
 		f.Streams = append(f.Streams, status.Streams...)
 		f.MissingShards--
+		f.Quota += status.Quota
 	}
 	for _, f := range feeds {
 		slices.SortFunc(f.Streams, func(a, b keyspace.FeedStreamStatus) int { return cmp.Compare(a.Key, b.Key) })
@@ -139,7 +181,10 @@ func mergeFeeds(statuses []keyspace.FeedStatus, shards int) (feeds []Feed) {
 // feedPollInterval is how often a node updates the status of the feeds in the shards that it leads.
 const feedPollInterval = time.Second
 
-// WatchFeeds starts the goroutine that updates LedFeeds and applies RETAIN, until Stop.
+// maxTrimSteps limits the entries with which one poll trims the feeds of a shard.
+const maxTrimSteps = 16
+
+// WatchFeeds starts the goroutine that updates LedFeeds and applies their limits, until Stop.
 func (s *Service) WatchFeeds() {
 	s.running.Go(func() {
 		for range node.Every(s.ctx, feedPollInterval, nil) {
@@ -155,7 +200,7 @@ func (s *Service) WatchFeeds() {
 	})
 }
 
-// pollFeeds returns the status of a shard's feeds if this node leads it, and trims the records that are outdated.
+// pollFeeds returns the status of a shard's feeds if this node leads it, and enforces the limits that no write does.
 func (s *Service) pollFeeds(sh *node.Shard) []keyspace.FeedStatus {
 	if !sh.Group.CanRead() {
 		return nil
@@ -164,24 +209,34 @@ func (s *Service) pollFeeds(sh *node.Shard) []keyspace.FeedStatus {
 	if err != nil {
 		s.host.Log.Warn("cannot read the status of feeds", "shard", sh.ID, "error", err)
 	}
+	quotas, logged := sh.FeedQuotas(list), map[int]bool{}
 	for _, f := range list {
-		if slices.ContainsFunc(f.Streams, func(stream keyspace.FeedStreamStatus) bool { return stream.Outdated > 0 }) {
-			s.trimFeeds(sh)
-			break
+		if quota, known := quotas[f.DB]; known && f.NodeQuota != quota && !logged[f.DB] {
+			logged[f.DB] = true
+			s.proposeForFeeds(sh, command.LimitFeeds, strconv.AppendInt(nil, int64(f.DB), 10), strconv.AppendInt(nil, quota, 10))
+		}
+	}
+	if len(logged) > 0 || slices.ContainsFunc(list, func(f keyspace.FeedStatus) bool { return f.NeedsTrimming() }) {
+		for step := 0; step < maxTrimSteps && s.proposeForFeeds(sh, command.TrimFeeds) > 0; step++ {
 		}
 	}
 	return list
 }
 
-// trimFeeds proposes LARDER.TRIMFEEDS, unless the shard accepts no writes now.
-func (s *Service) trimFeeds(sh *node.Shard) {
-	row := command.Lookup([]byte(command.TrimFeeds))
+// proposeForFeeds proposes a command and returns its reply, or 0 if the shard accepts no writes now. The next poll tries
+// again.
+func (s *Service) proposeForFeeds(sh *node.Shard, name string, args ...[]byte) int64 {
+	row := command.Lookup([]byte(name))
 	if session.WriteRefusal(sh, row, false) != "" || s.host.Node.Pause.Holds(row) {
-		return
+		return 0
 	}
-	b := &engine.Batch{Replies: &integerReplies{}}
-	b.AddWrite(row, 0, [][]byte{[]byte(row.Name)})
-	_ = sh.ProposeAndWait(s.ctx, b) // the next poll tries again
+	var replies integerReplies
+	b := &engine.Batch{Replies: &replies}
+	b.AddWrite(row, 0, append([][]byte{[]byte(name)}, args...))
+	if sh.ProposeAndWait(s.ctx, b) != nil {
+		return 0
+	}
+	return replies.sum
 }
 
 // LedFeeds returns the feeds with their streams in the shards that this node leads, as of the last poll.

@@ -52,9 +52,12 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 		r = &response{}
 	case op == opDeleteDocuments:
 		r, err = s.deleteDocuments(sh, req, name, deadline)
-	case op == opCreateFeed || op == opDropFeed || op == opListFeeds:
-		if r, err = executeFeedOp(sh, req); err == nil && op == opListFeeds && s.slots.of(sh) != slots {
+	case op.isOnFeeds():
+		if r, err = executeFeedOp(sh, req); err == nil && !op.writes() && s.slots.of(sh) != slots {
 			err = errSlotsMoved // a migrating stream could be listed by both shards, or by neither
+		}
+		if op == opCreateFeed && err == nil && r.Count > 0 {
+			s.pollFeeds(sh) // so that the feed has its quota before the first write
 		}
 	case op.writes():
 		r, err = changeDefinitions(sh, req)

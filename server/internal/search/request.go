@@ -30,11 +30,16 @@ const (
 	opCreateFeed
 	opDropFeed
 	opListFeeds
+	// These need feature level 6.
+	opAlterFeed
+	opFeedStreamEnds
 )
+
+func (op operation) isOnFeeds() bool { return op >= opCreateFeed && op <= opFeedStreamEnds }
 
 func (op operation) writes() bool {
 	return op == opCreate || op == opDrop || op == opDeleteDocuments || op == opAlter || op == opSetAlias || op == opDropAlias ||
-		op == opCreateFeed || op == opDropFeed
+		op == opCreateFeed || op == opDropFeed || op == opAlterFeed
 }
 
 // request asks the leader of one shard to do its part of a command.
@@ -47,7 +52,8 @@ type request struct {
 	Command  string // the client's, in lower case, for the check of Limits
 	Limits   string
 	Importer bool
-	Spec     []byte         // opCreate, opAlter and opCreateFeed: the definition; opDropFeed: the database
+	Spec     []byte         // opCreate, opAlter and those on feeds: the definition; opDropFeed: the database
+	Streams  []string       // opFeedStreamEnds: the keys to adopt; opCreateFeed: their end positions
 	Query    *replica.Query // opQuery
 	// SkipEmpty makes a change of the definitions do nothing on a shard without slots.
 	SkipEmpty bool
@@ -68,7 +74,7 @@ type response struct {
 	Target  string // the index that a read has used, if the request has named an alias
 
 	Count   int64             // the reply of a write
-	Names   []string          // of indexes for opList, and of tags for a query
+	Names   []string          // of indexes for opList, and of tags for a query; the positions for opFeedStreamEnds
 	Aliases map[string]string // opList
 	Info    replica.Info      // opDefinition sets only its Spec
 	Feeds   []keyspace.FeedStatus

@@ -1,0 +1,112 @@
+package engine
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+)
+
+// feedStatus returns the status of the first feed.
+func (e *testEngine) feedStatus() keyspace.FeedStatus {
+	e.t.Helper()
+	list, err := e.Keys().FeedStatuses(e.clock)
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	return list[0]
+}
+
+// limitDatabase logs a limit and a policy for database 0.
+func (e *testEngine) limitDatabase(maxBytes int64, policy string) {
+	e.do("LARDER.SETDATABASES", string(keyspace.DatabaseSettings{List: []keyspace.DatabaseSetting{{Revision: e.index, MaxBytes: maxBytes, Policy: policy}}}.Encode()))
+}
+
+// Each way to limit the size of a feed has the same effects, which survive a restart.
+func TestFeedSizeLimits(t *testing.T) {
+	const limit = 64 << 10
+	value := strings.Repeat("v", 500)
+	for name, setLimit := range map[string]func(e *testEngine, d keyspace.FeedDefinition){
+		"MAXBYTES": func(e *testEngine, d keyspace.FeedDefinition) {
+			d.MaxBytes = limit
+			e.want(":1", command.AlterFeed, string(d.Encode()))
+		},
+		"database": func(e *testEngine, _ keyspace.FeedDefinition) { e.limitDatabase(2*limit, "allkeys-lru") },
+		"node": func(e *testEngine, _ keyspace.FeedDefinition) {
+			e.want(":1", command.LimitFeeds, "0", fmt.Sprint(limit))
+		},
+	} {
+		for _, rejects := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, " ", rejects), func(t *testing.T) {
+				d, fs := testFeed("f", "k"), vfs.NewMem()
+				d.MaxLen, d.Reject = 1_000_000, rejects
+				e := openTest(t, fs)
+				e.want(":1", createFeed(d)...)
+				e.do("XGROUP", "CREATE", "f", "g", "0")
+				for range 300 {
+					e.want("+OK", "SET", "k", value)
+				}
+				e.do("XGROUP", "SETID", "f", "g", "$")
+				setLimit(e, d)
+				e.commit()
+				e.close()
+				e = openTest(t, fs)
+				defer e.close()
+
+				before := e.feedStatus()
+				e.do(command.TrimFeeds)
+				if after := e.feedStatus(); !before.NeedsTrimming() || after.NeedsTrimming() || after.Streams[0].Bytes < limit*3/4 {
+					t.Fatalf("trimming has changed %+v to %+v", before, after)
+				}
+				written := int64(0)
+				for ; written < 300 && e.do("SET", "k", value) == "+OK"; written++ {
+					if s := e.feedStatus().Streams[0]; s.Bytes > limit+1000 || s.Bytes < limit*3/4 {
+						t.Fatalf("the stream has %d bytes, want about %d", s.Bytes, limit)
+					}
+				}
+				if s := e.feedStatus().Streams[0]; s.Full != rejects || rejects != (s.Length == written) || written < limit/600 {
+					t.Fatalf("got %+v after %d unacknowledged writes", s, written)
+				}
+				e.do("XGROUP", "SETID", "f", "g", "$")
+				e.want("+OK", "SET", "k", value)
+			})
+		}
+	}
+}
+
+func TestFeedsShareHalfOfADatabaseThatEvicts(t *testing.T) {
+	e := openWithFeed(t, testFeed("f"))
+	e.want(":1", createFeed(testFeed("g"))...)
+	for policy, want := range map[string]int64{"noeviction": 0, "volatile-ttl": 1 << 20} {
+		if e.limitDatabase(4<<20, policy); e.feedStatus().Quota != want {
+			t.Errorf("%s: the quota is %d, want %d", policy, e.feedStatus().Quota, want)
+		}
+	}
+}
+
+// A read commits the buffered records on one replica only, which must not change when a feed is trimmed or full.
+func TestFeedSizeLimitIgnoresReads(t *testing.T) {
+	var statuses [2]string
+	for i := range statuses {
+		d := testFeed("f", "k")
+		d.MaxBytes, d.Reject = keyspace.MinFeedBytes, true
+		e := openWithFeed(t, d)
+		b := Batch{Replies: &e.out}
+		for n := range 2000 {
+			if addTo(&b, 0, byteArgs("SET", fmt.Sprint("k", n), strings.Repeat("v", n%97))); i == 1 && n%3 == 0 {
+				addTo(&b, 0, byteArgs("XLEN", "f"))
+			}
+		}
+		if err := e.Apply(e.index+1, 1, b.Seal(Header{Clock: e.clock}), &b); err != nil || !strings.Contains(e.out.take(), "FEEDFULL") {
+			t.Fatalf("got the error %v, or no FEEDFULL", err)
+		}
+		statuses[i] = fmt.Sprint(e.feedStatus())
+	}
+	if statuses[0] != statuses[1] {
+		t.Errorf("got %s without reads, and %s with reads", statuses[0], statuses[1])
+	}
+}

@@ -23,7 +23,7 @@ var (
 )
 
 // ErrBehind means that a checkpoint cannot be taken now: the replica has not yet applied a configuration change in its
-// log, or its Raft instance is about to stop.
+// log, its store is being repaired, or its Raft instance is about to stop.
 var ErrBehind = errors.New("the replica has to catch up first")
 
 // ErrNoRoom means that the batch could not be stored because the disk is full. It is never applied.

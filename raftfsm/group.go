@@ -35,6 +35,7 @@ type Group struct {
 
 	damage         damageState
 	abstention     abstention
+	repairBytes    atomic.Int64 // see RepairBytes
 	repairSessions atomic.Int32 // repairs of other replicas for which this one is a source
 
 	// barrierTerm is the latest term in which this replica, as leader, has applied a Barrier; 0 before the first.

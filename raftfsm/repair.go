@@ -22,8 +22,8 @@ import (
 //	halted    damaged, and an entry could not be applied. The replica neither applies entries nor serves, and leads only
 //	          long enough to replicate its log.
 //
-// In every condition it stores entries and votes, so the quorum is unaffected. A damaged replica replaces its store
-// (repair_fetch.go) with records that other replicas send (repair_source.go). A group's only member has no such source
+// In every condition it stores entries and votes, so the quorum is unaffected. A damaged replica patches its store
+// (repair_patch.go) with records that other replicas send (repair_source.go). A group's only member has no such source
 // (repair_alone.go). Damage to the log is repaired separately (repair_log.go).
 
 // RepairOptions enables the repair of damage.

@@ -6,27 +6,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/snapshot"
 )
 
-// A damaged replica assembles a complete checkpoint next to its store, installs it atomically, and replays its own log
-// from there. The log is kept, so the replica forgets nothing that it has acknowledged.
+// A damaged replica that cannot patch its store (repair_patch.go) assembles a complete checkpoint next to it. In either
+// case it installs the result atomically, and replays its own log from there. The log is kept, so the replica forgets
+// nothing that it has acknowledged.
 //
 // The checkpoint comes from an intact replica if there is one. Otherwise all replicas, this one included, fork their
 // stores and advance the forks to one index, at which their records are identical. Each sends records in order until
 // it meets damage, and the next one continues after the last record received.
 
-// repairDialTimeout limits the wait for a connection to a source.
-const repairDialTimeout = 3 * time.Second
-
-var errSourceDamaged = errors.New("it is damaged too")
+var errNoRoom = errors.New("the disk has no room for the repair: free or add space; or, if the other nodes are intact, " +
+	"start this node with an empty data directory and cluster-join")
 
 // repairAttempt is one attempt to repair the replica.
 type repairAttempt struct {
@@ -34,16 +33,10 @@ type repairAttempt struct {
 	number   int           // of earlier attempts that failed
 	readTime time.Duration // spent reading records
 	sources  []*repairSource
-	lastWait time.Duration // uptime of the latest opWait
-}
+	lastRead atomic.Int64 // uptime of the latest read from a source
 
-// repairSource is a connection to a replica that has pinned a checkpoint.
-type repairSource struct {
-	id          raft.ServerID
-	conn        io.ReadWriteCloser
-	watch       *stallWatch // runs while a reply is due
-	close       func()
-	index, term uint64 // of the checkpoint
+	refusals      []error // of the replicas that are no source of patches
+	reachedSource bool    // a replica has forked its store for a patch
 }
 
 func (r *repairAttempt) countReadTime(since time.Duration) {
@@ -56,12 +49,33 @@ func (r *repairAttempt) run(ctx context.Context) error {
 	if g.isAlone() {
 		return r.verifyAlone(ctx)
 	}
-	if err := g.checkRepairSpace(); err != nil {
-		return err
-	}
 	logPin := new(Export)
 	g.backupPins.pinExport(logPin, 0)
 	defer g.backupPins.unpinExport(logPin)
+	before := g.RepairBytes()
+	err := r.patchStore(ctx)
+	if errors.Is(err, store.ErrNotPatchable) {
+		err = r.replaceWhole(ctx)
+	} else if err != nil && r.reachedSource && r.number >= attemptsToPatch {
+		if wholeErr := r.replaceWhole(ctx); wholeErr == nil {
+			err = nil
+		}
+	}
+	if err == nil {
+		g.opts.Logger.Info("the repair has ended", "shard", g.opts.Group, "transferred_bytes", g.RepairBytes()-before)
+	}
+	return err
+}
+
+// attemptsToPatch is the number of attempts in which a patch may fail before the whole store is replaced instead.
+const attemptsToPatch = 3
+
+// replaceWhole replaces the whole store.
+func (r *repairAttempt) replaceWhole(ctx context.Context) error {
+	g := r.group
+	if err := g.checkRepairSpace(); err != nil {
+		return err
+	}
 	minIndex, err := g.minRepairIndex()
 	if err != nil {
 		return err
@@ -120,108 +134,13 @@ func (g *Group) checkRepairSpace() error {
 	if o.FreeSpace == nil || o.Engine.Store().Metrics().LiveBytes <= o.FreeSpace() {
 		return nil
 	}
-	return errors.New("the disk has no room for a second copy of the shard: free or add space; or, if the other nodes are intact, " +
-		"start this node with an empty data directory and cluster-join")
+	return errNoRoom
 }
 
 // minRepairIndex returns the lowest index of a checkpoint from which this replica's log continues.
 func (g *Group) minRepairIndex() (uint64, error) {
 	first, err := g.opts.Log.FirstIndex()
 	return max(first, g.damage.minIndex.Load(), 1), err
-}
-
-// dial connects to the snapshot service of a replica, which may be this one.
-func (r *repairAttempt) dial(ctx context.Context, replica raft.Server) (io.ReadWriteCloser, error) {
-	g := r.group
-	if replica.ID == g.opts.ID {
-		near, far := net.Pipe()
-		g.tasks.Go(func() { g.ServeSnapshot(far) })
-		return near, nil
-	}
-	if g.opts.DialSnapshot == nil {
-		return nil, errors.New("this node has no cluster port")
-	}
-	ctx, cancel := context.WithTimeout(ctx, repairDialTimeout)
-	defer cancel()
-	return g.opts.DialSnapshot(ctx, replica.ID, replica.Address)
-}
-
-// connect makes a replica pin a checkpoint, if possible one that reaches index, and adds the replica to the sources.
-func (r *repairAttempt) connect(ctx context.Context, replica raft.Server, op byte, index uint64) error {
-	conn, err := r.dial(ctx, replica)
-	if err != nil {
-		return fmt.Errorf("replica %s: %w", replica.ID, err)
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	s := &repairSource{id: replica.ID, conn: conn, watch: newStallWatch(r.group.opts.Timeouts.Stall, cancel), close: func() { cancel(nil) }}
-	defer s.watch.stop()
-	v, err := r.request(s, repairRequest{op: op, index: index})
-	if err != nil {
-		s.close()
-		return fmt.Errorf("replica %s: %w", replica.ID, err)
-	}
-	s.index, s.term = v.index, v.term
-	r.sources = append(r.sources, s)
-	return nil
-}
-
-func (r *repairAttempt) closeSources() {
-	for _, s := range r.sources {
-		s.close()
-	}
-	r.sources = nil
-}
-
-// request sends a request and returns its first reply.
-func (r *repairAttempt) request(s *repairSource, q repairRequest) (offerReply, error) {
-	s.watch.noteProgress()
-	q.shard = r.group.opts.Group
-	if err := q.write(s.conn); err != nil {
-		return offerReply{}, err
-	}
-	return r.readReply(s)
-}
-
-// readReply returns the next reply other than replyWait, or the error that the reply reports.
-func (r *repairAttempt) readReply(s *repairSource) (offerReply, error) {
-	for {
-		v, err := readOfferReply(sourceReader{r, s})
-		switch {
-		case err == io.EOF:
-			return v, errors.New("it has closed the connection; releases before 0.5.0 cannot be the source of a repair")
-		case err == nil && v.kind == replyDamaged:
-			return v, fmt.Errorf("%w: %s", errSourceDamaged, v.reason)
-		case err == nil && v.kind == replyFailed:
-			return v, errors.New(v.reason)
-		case err != nil || v.kind != replyWait:
-			return v, err
-		}
-	}
-}
-
-// sourceReader reads from one source, and keeps the connections to the others open.
-type sourceReader struct {
-	attempt *repairAttempt
-	source  *repairSource
-}
-
-// Read implements io.Reader.
-func (x sourceReader) Read(b []byte) (int, error) {
-	r, o := x.attempt, &x.attempt.group.opts
-	n, err := x.source.conn.Read(b)
-	x.source.watch.noteProgress()
-	if now := o.Uptime(); now-r.lastWait > o.Timeouts.Stall/keepAliveDivisor {
-		r.lastWait = now
-		for _, idle := range r.sources {
-			if idle != x.source {
-				idle.watch.noteProgress()
-				_ = (&repairRequest{op: opWait}).write(idle.conn) // a failure shows at the next request
-				idle.watch.stop()
-			}
-		}
-	}
-	return n, err
 }
 
 // replaceStore assembles and installs the checkpoint that base has pinned.
@@ -241,7 +160,7 @@ func (r *repairAttempt) replaceStore(ctx context.Context, base *repairSource, mi
 		err = a.Finish()
 	}
 	if r.closeSources(); err == nil {
-		err = g.installRepair(ctx, a)
+		err = g.installRepair(ctx, a.Header().Meta(), a.Install, g.markIntact)
 	}
 	return errors.Join(err, a.Discard())
 }
@@ -301,31 +220,25 @@ func (r *repairAttempt) assemble(a *snapshot.Assembly, base *repairSource) error
 // readPart adds a source's records after those that the assembly has. It returns nil if they reach the end.
 func (r *repairAttempt) readPart(s *repairSource, a *snapshot.Assembly, base *repairSource) error {
 	defer s.watch.stop()
-	if _, err := r.request(s, repairRequest{op: opRead, index: base.index, term: base.term, after: a.Last()}); err != nil {
-		return err
-	}
-	if err := a.Add(sourceReader{r, s}); err != nil {
-		return err
-	}
-	_, err := r.readReply(s)
-	return err
+	return r.stream(s, repairRequest{op: opRead, index: base.index, term: base.term, argument: a.Last()}, a.Add)
 }
 
-// installRepair restarts Raft, and replaces the store with a finished assembly while Raft is stopped.
-func (g *Group) installRepair(ctx context.Context, a *snapshot.Assembly) error {
+// installRepair restarts Raft. While Raft is stopped, it calls install, which brings the store to the checkpoint m, and then
+// installed.
+func (g *Group) installRepair(ctx context.Context, m store.Meta, install func(context.Context) error, installed func()) error {
 	var result error
 	err := g.restartForInstall(ctx, func(ctx context.Context, old *instance) *applyPacer {
-		if result = g.installAssembly(ctx, old, a); result != nil {
+		if result = g.installCheckpoint(ctx, old, m, install); result != nil {
 			return nil
 		}
+		installed()
 		return g.newApplyPacer()
 	})
 	return errors.Join(err, result)
 }
 
-// installAssembly replaces the store. Raft must be stopped.
-func (g *Group) installAssembly(ctx context.Context, old *instance, a *snapshot.Assembly) error {
-	h := a.Header()
+// installCheckpoint calls install, unless the replica could not continue from the checkpoint h. Raft must be stopped.
+func (g *Group) installCheckpoint(ctx context.Context, old *instance, h store.Meta, install func(context.Context) error) error {
 	if minIndex, err := g.minRepairIndex(); err != nil || h.Index < minIndex || !g.hasLogEntry(h.Index, h.Term) {
 		return errors.Join(errors.New("the log was truncated during the transfer"), err)
 	}
@@ -336,13 +249,12 @@ func (g *Group) installAssembly(ctx context.Context, old *instance, a *snapshot.
 		return errors.New("this replica has stopped applying entries")
 	}
 	before, _, _, _, _ := g.opts.Engine.Durable()
-	if err := a.Install(ctx); err != nil {
+	if err := install(ctx); err != nil {
 		if after, _, _, _, _ := g.opts.Engine.Durable(); after != before {
 			g.opts.Fatal(fmt.Errorf("shard %d: a repaired store cannot be used: %w", g.opts.Group, err))
 		}
 		return err
 	}
 	old.fsm.applyFailed = false
-	g.markIntact()
 	return nil
 }

@@ -11,14 +11,19 @@ import (
 // The repair protocol shares the snapshot service, and differs in its first byte. The damaged replica connects to a
 // source and sends requests. Replies have the layout of offerReply.
 //
-//	request   version (1) = 2, operation (1), shard (4), index (8), term (8), key length (4), zero (3), key
+//	request   version (1) = 2, operation (1), shard (4), index (8), term (8), argument length (4), zero (3), argument
 //
 //	opPin     An intact source pins its last checkpoint, after taking one if that is below index.
 //	opFork    Any source does the same, but with a fork of its store, which can advance to later entries.
-//	          The reply to both is replyHave with the checkpoint's index and term.
-//	opRead    The source sends the records above key, as of the entry with this index and term: any number of replyWait,
-//	          replySend, a part of a snapshot, and then replyHave if the part reaches the end or else replyDamaged.
+//	          The reply to both is replyHave with the checkpoint's index and term. Its reason is knowsPatches, except
+//	          from release 0.5.0, which ignores the operations after opWait.
+//	opRead    The source sends the records above the key in the argument, as of the entry with this index and term: any
+//	          number of replyWait, replySend, a part of a snapshot, and then replyHave if the part reaches the end or
+//	          else replyDamaged.
 //	opWait    Keeps the connection open, and has no reply.
+//	opHeader  Like opRead, but without records.
+//	opDiffer  Like opRead, but the records are the answer to the query of a store.PatchBatch.
+//	opMatch   The reply to the summary of a store.PatchBatch is replyHave if it matches, and otherwise replySend.
 //
 // A request is at least as long as an offer, so that a release without repair rejects it without waiting for more.
 
@@ -33,7 +38,12 @@ const (
 	opFork
 	opRead
 	opWait
+	opHeader
+	opDiffer
+	opMatch
 )
+
+const knowsPatches = "patches"
 
 // Further kinds of offerReply.
 const (
@@ -46,15 +56,15 @@ type repairRequest struct {
 	op          byte
 	shard       uint32
 	index, term uint64
-	after       []byte // a stored key
+	argument    []byte
 }
 
 func (q *repairRequest) write(w io.Writer) error {
 	b := binary.LittleEndian.AppendUint32([]byte{repairVersion, q.op}, q.shard)
 	b = binary.LittleEndian.AppendUint64(b, q.index)
 	b = binary.LittleEndian.AppendUint64(b, q.term)
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(q.after)))
-	_, err := w.Write(append(append(b, 0, 0, 0), q.after...))
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(q.argument)))
+	_, err := w.Write(append(append(b, 0, 0, 0), q.argument...))
 	return err
 }
 
@@ -68,7 +78,7 @@ func readRepairRequest(r io.Reader) (q repairRequest, err error) {
 	if b[0] != repairVersion || size > snapshot.MaxRecord {
 		return q, errors.New("malformed repair request")
 	}
-	if q.after, err = io.ReadAll(io.LimitReader(r, size)); err == nil && int64(len(q.after)) < size {
+	if q.argument, err = io.ReadAll(io.LimitReader(r, size)); err == nil && int64(len(q.argument)) < size {
 		err = io.ErrUnexpectedEOF
 	}
 	return q, err

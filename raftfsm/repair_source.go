@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/snapshot"
 )
 
@@ -56,8 +57,8 @@ func (g *Group) serveRepair(ctx context.Context, cancel context.CancelCauseFunc,
 		if q, err = readRepairRequest(from); err == io.EOF {
 			return nil
 		}
-		if err == nil && q.op == opRead {
-			err = s.sendPart(ctx, q)
+		if err == nil && q.op != opWait {
+			err = s.answer(ctx, q)
 		}
 		if err != nil {
 			return err
@@ -72,7 +73,7 @@ func (s *repairSession) open(ctx context.Context, q repairRequest) offerReply {
 		return offerReply{kind: replyDamaged, reason: (*cause).Error()}
 	}
 	if durable, _, _, _, _ := g.opts.Engine.Durable(); durable < q.index {
-		_ = g.Checkpoint() // the requester decides whether the previous checkpoint will do
+		g.tryCheckpoint(g.opts.Timeouts.Stall / 2) // the requester decides whether the previous checkpoint will do
 	}
 	e, err := g.opts.Repair.Engine, error(nil)
 	if q.op == opFork {
@@ -85,7 +86,17 @@ func (s *repairSession) open(ctx context.Context, q repairRequest) offerReply {
 		return failedReply(err)
 	}
 	h := s.pinned.Header()
-	return offerReply{kind: replyHave, index: h.Index, term: h.Term}
+	return offerReply{kind: replyHave, index: h.Index, term: h.Term, reason: knowsPatches}
+}
+
+// tryCheckpoint starts a checkpoint, and waits until it has ended or the timeout has passed.
+func (g *Group) tryCheckpoint(timeout time.Duration) {
+	ctx, ended := context.WithTimeout(g.context, timeout)
+	g.tasks.Go(func() {
+		defer ended()
+		_ = g.Checkpoint()
+	})
+	<-ctx.Done()
 }
 
 func (s *repairSession) close() {
@@ -101,65 +112,59 @@ func (s *repairSession) close() {
 	}
 }
 
-// sendPart answers opRead.
-func (s *repairSession) sendPart(ctx context.Context, q repairRequest) error {
+// answer answers a request for records.
+func (s *repairSession) answer(ctx context.Context, q repairRequest) error {
 	if h := s.pinned.Header(); h.Index != q.index || h.Term != q.term {
 		if err := s.advance(ctx, q.index, q.term); err != nil {
 			v := failedReply(fmt.Errorf("it cannot reach index %d: %w", q.index, err))
 			return errors.Join(err, v.write(s.conn))
 		}
 	}
+	switch q.op {
+	case opRead:
+		return s.send(func(w io.Writer) (damage, err error) { return s.pinned.WritePart(w, q.argument) })
+	case opHeader:
+		return s.send(func(w io.Writer) (damage, err error) { return nil, s.pinned.WriteHeader(w) })
+	case opDiffer:
+		return s.send(func(w io.Writer) (damage, err error) { return s.pinned.WriteDifferences(w, q.argument) })
+	case opMatch:
+		v := offerReply{kind: replySend}
+		if same, _ := s.pinned.Matches(q.argument); same { // opDiffer follows, and meets the same error
+			v.kind = replyHave
+		}
+		return v.write(s.conn)
+	}
+	return fmt.Errorf("unknown operation %d", q.op)
+}
+
+// send sends the stream that write produces, between its two replies.
+func (s *repairSession) send(write func(io.Writer) (damage, err error)) error {
 	v := offerReply{kind: replySend}
 	if err := v.write(s.conn); err != nil {
 		return err
 	}
 	w := &snapshotWriter{to: s.conn, watch: s.watch, pacer: &sendPacer{pacer: s.group.newPacer(), checkUrgent: func() bool { return false }}, isLeader: func() bool { return true }}
 	w.pacer.begin()
-	damage, err := s.pinned.WritePart(w, q.after)
+	damage, err := write(w)
 	if err != nil {
 		return err
 	}
 	if v.kind = replyHave; damage != nil {
 		v = offerReply{kind: replyDamaged, reason: damage.Error()}
+		s.reportDamage(damage)
 	}
 	return v.write(s.conn)
 }
 
-// advance applies this replica's log to the fork, up to a committed entry, and pins a checkpoint there. If the log has
-// that entry with the same term, all entries before it are the committed ones.
+// advance advances the fork to a committed entry, and pins a checkpoint there.
 func (s *repairSession) advance(ctx context.Context, index, term uint64) error {
 	g, from := s.group, s.pinned.Header().Index
 	if s.fork == nil || index <= from {
 		return fmt.Errorf("its checkpoint is at %d", from)
 	}
-	if found, err := g.TermAt(index); err != nil || found != term {
-		return errors.Join(errors.New("its log lacks that entry"), err)
-	}
-	configuration, configurationIndex := s.pinned.Header().Configuration, s.pinned.Header().ConfigurationIndex
-	for at := from + 1; at <= index; at++ {
-		var l raft.Log
-		err := errors.Join(ctx.Err(), g.opts.Log.GetLog(at, &l))
-		if err == nil && l.Type == raft.LogCommand {
-			err = s.fork.Apply(l.Index, l.Term, l.Data, nil)
-		}
-		if err != nil {
-			return err
-		}
-		if l.Type == raft.LogConfiguration {
-			configuration, configurationIndex = l.Data, l.Index
-		}
-		s.keepAlive()
-	}
-	if first, err := g.opts.Log.FirstIndex(); err != nil || first > from+1 { // a placeholder may have replaced an entry
-		return errors.Join(errors.New("its log has been truncated"), err)
-	}
-	c, err := s.fork.BeginCheckpoint()
-	if err != nil {
-		return err
-	}
-	c.Pace = s.keepAlive
-	defer context.AfterFunc(ctx, c.Interrupt)()
-	if err := c.Commit(index, term, configuration, configurationIndex); err != nil {
+	_ = g.awaitLogEntry(ctx, index, term) // the replay checks again
+	h := s.pinned.Header()
+	if err := g.replayAndCheckpoint(ctx, s.fork.Engine, h.Meta(), index, term, s.keepAlive); err != nil {
 		return err
 	}
 	pinned, err := snapshot.Pin(s.fork.Engine, g.opts.Repair.Cluster, g.opts.Group)
@@ -168,6 +173,48 @@ func (s *repairSession) advance(ctx context.Context, index, term uint64) error {
 	}
 	pinned, s.pinned = s.pinned, pinned
 	return pinned.Close()
+}
+
+// replayAndCheckpoint applies this replica's log to an engine that is at the checkpoint from, up to a committed entry, and
+// takes a checkpoint there. If the log has that entry with the same term, all entries before it are the committed ones.
+func (g *Group) replayAndCheckpoint(ctx context.Context, e *engine.Engine, from store.Meta, index, term uint64, pace func()) error {
+	if found, err := g.TermAt(index); err != nil || found != term {
+		return errors.Join(errors.New("its log lacks that entry"), err)
+	}
+	configuration, configurationIndex := from.Configuration, from.ConfigurationIndex
+	for at := from.Index + 1; at <= index; at++ {
+		var l raft.Log
+		err := errors.Join(ctx.Err(), g.opts.Log.GetLog(at, &l))
+		if err == nil && l.Type == raft.LogCommand {
+			err = e.Apply(l.Index, l.Term, l.Data, nil)
+		}
+		if err != nil {
+			return err
+		}
+		if l.Type == raft.LogConfiguration {
+			configuration, configurationIndex = l.Data, l.Index
+		}
+		pace()
+	}
+	if first, err := g.opts.Log.FirstIndex(); err != nil || first > from.Index+1 { // a placeholder may have replaced an entry
+		return errors.Join(errors.New("its log has been truncated"), err)
+	}
+	c, err := e.BeginCheckpoint()
+	if err != nil {
+		return err
+	}
+	c.Pace = pace
+	defer context.AfterFunc(ctx, c.Interrupt)()
+	return c.Commit(index, term, configuration, configurationIndex)
+}
+
+// reportDamage starts the repair of this replica, whose fork has met damage in a file that the two share.
+func (s *repairSession) reportDamage(damage error) {
+	files := s.group.opts.Repair.Engine.Store()
+	files.NoteDamage(damage)
+	if err := files.KnownDamage(); err != nil {
+		s.group.ReportDamage(err)
+	}
 }
 
 // keepAliveDivisor divides Timeouts.Stall into the interval of replyWait and opWait.

@@ -1,10 +1,12 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -135,21 +137,52 @@ func (s *checkpointSink) ID() string    { return checkpointID(s.term, s.index) }
 type sharedCheckpoint struct {
 	done chan struct{}
 	err  error
+	hold bool // see holdCheckpoints
 }
 
 // Checkpoint writes the applied state to the store and truncates the log below it. It succeeds if there is nothing to
 // write. If a checkpoint is already in progress, the call waits for that one, which may not include the latest entries.
 func (g *Group) Checkpoint() error {
-	c, ours := g.joinCheckpoint()
-	if ours {
-		c.err = g.takeCheckpoint()
-		g.checkpoint.Lock()
-		g.checkpoint.running = nil
-		g.checkpoint.Unlock()
-		close(c.done)
+	for {
+		c, ours := g.joinCheckpoint(false)
+		if ours {
+			c.err = g.takeCheckpoint()
+			g.endCheckpoint(c)
+		}
+		if !c.hold {
+			<-c.done
+			return c.err
+		}
+		select {
+		case <-c.done:
+		case <-time.After(g.opts.Timeouts.Drain):
+			return fmt.Errorf("checkpoint of shard %d: %w: its store is being repaired", g.opts.Group, ErrBehind)
+		}
 	}
-	<-c.done
-	return c.err
+}
+
+// holdCheckpoints takes a checkpoint if it can, and postpones all later ones until release is called.
+func (g *Group) holdCheckpoints(ctx context.Context) (release func(), err error) {
+	for {
+		c, ours := g.joinCheckpoint(true)
+		if ours {
+			_ = g.takeCheckpoint() // the caller continues with the previous one
+			return func() { g.endCheckpoint(c) }, nil
+		}
+		select {
+		case <-c.done:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+// endCheckpoint ends a checkpoint that joinCheckpoint has registered.
+func (g *Group) endCheckpoint(c *sharedCheckpoint) {
+	g.checkpoint.Lock()
+	g.checkpoint.running = nil
+	g.checkpoint.Unlock()
+	close(c.done)
 }
 
 // StopCheckpoints aborts the checkpoint in progress and refuses later ones, with ErrBehind. It is for a group that is about to be closed.
@@ -157,13 +190,13 @@ func (g *Group) StopCheckpoints() { g.running.Load().checkpoints.close() }
 
 // joinCheckpoint returns the checkpoint in progress. If there is none, it registers a new one and returns true, and the
 // caller must take it.
-func (g *Group) joinCheckpoint() (c *sharedCheckpoint, ours bool) {
+func (g *Group) joinCheckpoint(hold bool) (c *sharedCheckpoint, ours bool) {
 	g.checkpoint.Lock()
 	defer g.checkpoint.Unlock()
 	if g.checkpoint.running != nil {
 		return g.checkpoint.running, false
 	}
-	g.checkpoint.running = &sharedCheckpoint{done: make(chan struct{})}
+	g.checkpoint.running = &sharedCheckpoint{done: make(chan struct{}), hold: hold}
 	return g.checkpoint.running, true
 }
 

@@ -89,10 +89,7 @@ func (a *Assembly) Add(from io.Reader) error {
 }
 
 // Finish makes the records durable, after the part that reaches the end of the shard.
-func (a *Assembly) Finish() error {
-	h := a.header
-	return a.replacement.Finish(store.Meta{Index: h.Index, Term: h.Term, Configuration: h.Configuration, ConfigurationIndex: h.ConfigurationIndex, State: h.State})
-}
+func (a *Assembly) Finish() error { return a.replacement.Finish(a.header.Meta()) }
 
 // Install replaces the engine's state, after Finish; see engine.Repair.
 func (a *Assembly) Install(ctx context.Context) error { return a.engine.Repair(ctx, a.replacement) }

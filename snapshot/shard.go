@@ -107,10 +107,7 @@ func Stage(e *engine.Engine, cluster string, shard uint32, from io.Reader) (_ *S
 			return nil, err
 		}
 	}
-	err = replacement.Finish(store.Meta{
-		Index: h.Index, Term: h.Term, Configuration: h.Configuration, ConfigurationIndex: h.ConfigurationIndex, State: h.State,
-	})
-	if err != nil {
+	if err = replacement.Finish(h.Meta()); err != nil {
 		return nil, err
 	}
 	return &Staged{header: h, engine: e, replacement: replacement}, nil

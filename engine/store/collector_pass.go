@@ -123,6 +123,9 @@ func (p *pass) checkInterrupted() error {
 
 // copyLiveRecords merges the victims in the order of their keys, so that lookups, new pointers and new records are all sequential.
 func (s *Store) copyLiveRecords(p *pass, victims []*valueFile) (err error) {
+	if len(victims) == 1 && victims[0].damaged.Load() {
+		return p.copyFromDamaged(victims[0])
+	}
 	defer s.recovered("collect garbage", &err)
 	readers := make([]reader, lookupReaders(victims, s.values.current.Load().bytes))
 	for i := range readers {

@@ -97,15 +97,14 @@ func (s *Store) listTables(files *fileSet) {
 		return
 	}
 	var indexBytes int64
-	usable := true
 	for level, tables := range levels {
 		for i := range tables {
 			t := &tables[i]
-			list.count, usable = list.count+1, usable && !t.Virtual
+			list.count++
 			indexBytes += estimateIndexBytes(t, level < len(levels)-1)
 		}
 	}
-	if !usable || indexBytes > d.limit.Load() {
+	if indexBytes > d.limit.Load() {
 		s.installList(list, nil)
 		return
 	}

@@ -56,6 +56,7 @@ func (s *Store) newDirectTable(info *pebble.SSTableInfo, wantsFilter bool) *dire
 	t := &directTable{smallest: bytes.Clone(info.Smallest.UserKey), largest: bytes.Clone(info.Largest.UserKey),
 		endsOpen: info.Largest.IsExclusiveSentinel(), wantsFilter: wantsFilter}
 	t.file.path = s.options.FS.PathJoin(s.options.Dir, fmt.Sprintf("%06d.sst", uint64(info.FileNum)))
+	t.loading.Store(info.Virtual) // a patch has excised a part of the file
 	return t
 }
 

@@ -4,8 +4,8 @@
 // Invariants:
 //
 //   - The store's contents change only through a Checkpoint or a Replacement. A checkpoint is one atomic ingestion of sorted
-//     tables, which include A itself (the meta record). A replacement also excises all previous data, in the same version edit.
-//     The write-ahead log is disabled, and the memtable stays empty.
+//     tables, which include A itself (the meta record). A replacement also excises all previous data, in the same version edit;
+//     a patch is a replacement of some records (patch.go). The write-ahead log is disabled, and the memtable stays empty.
 //   - Large values are in immutable value files (value_format.go), and the tables have pointers to them. The meta record lists
 //     these files. They are synced before the ingestion that lists them, and removed only after one that does not, when no
 //     reader needs them (value_files.go). Callers never see a pointer.

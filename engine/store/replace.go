@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // stagingDirName is the subdirectory for the tables of the open replacement. Like ingestDirName, it must be on the store's file
@@ -26,7 +24,9 @@ type Replacement struct {
 	finished bool
 	closed   bool
 
-	mayBeOlder bool // see AllowOlder
+	mayBeOlder bool     // see AllowOlder
+	span       Range    // whose records Commit removes; everything, unless this is a patch (patch.go)
+	base       *fileSet // of the store when the patch began; nil unless this is a patch
 }
 
 // NewReplacement starts a replacement. It fails while another one is open.
@@ -43,7 +43,7 @@ func (s *Store) NewReplacement() (*Replacement, error) {
 	}); err != nil {
 		return nil, err
 	}
-	r := &Replacement{change: s.newChange(s.stagingDir)}
+	r := &Replacement{change: s.newChange(s.stagingDir), span: Range{[]byte{0}, []byte{kindAbove}}}
 	r.values.base = 0
 	if err := s.fs.MkdirAll(s.stagingDir, 0o755); err != nil {
 		r.end()
@@ -92,7 +92,7 @@ func (r *Replacement) Finish(m Meta) error {
 	if err := r.finishValues(); err != nil {
 		return err
 	}
-	if err := r.finishTables(m, nil); err != nil {
+	if err := r.finishTables(m, r.keptFiles()); err != nil {
 		return err
 	}
 	r.meta, r.finished = m, true
@@ -119,10 +119,10 @@ func (r *Replacement) Shut(ctx context.Context) error {
 	return err
 }
 
-// refuseIfShut returns ErrReplacing between a replacement's Shut and its end.
+// refuseIfShut returns ErrReplacing between a replacement's Shut and its end, and while a patch is open.
 func (s *Store) refuseIfShut() error {
 	return s.withHandles(func(h *openHandles) error {
-		if h.shut {
+		if h.shut || h.patch {
 			return ErrReplacing
 		}
 		return nil
@@ -186,25 +186,23 @@ func (r *Replacement) commit() error {
 	}); err != nil {
 		return err
 	}
-	everything := pebble.KeyRange{Start: []byte{0}, End: []byte{kindAbove}}
 	if err := s.lockCommits(context.Background(), true); err != nil {
 		return err
 	}
 	defer s.unlockCommits()
+	if err := r.checkBase(); err != nil {
+		return err
+	}
 	if err := s.lowerFloor(r.meta.Index); err != nil {
 		return err
 	}
 	s.locations.beginChange()
 	defer s.locations.endChange()
 	s.locations.removeSlots(nil)
-	if err := r.apply(nil, func(paths []string) error {
-		return s.await("replace", func() error {
-			_, err := s.db.IngestAndExcise(context.Background(), paths, nil, nil, everything)
-			return err
-		})
-	}); err != nil {
+	if err := r.apply(r.keptFiles(), func(paths []string) error { return s.ingestReplacement(r, paths) }); err != nil {
 		return err
 	}
+	s.collector.surveyCredit.Add(int64(len(r.keptFiles())))
 	return s.publishMeta(r.meta)
 }
 
@@ -221,6 +219,9 @@ func (r *Replacement) Abort() error {
 // end marks the replacement as closed, and allows views and garbage collection again.
 func (r *Replacement) end() {
 	r.closed = true
-	_ = r.store.withHandles(func(h *openHandles) error { h.replacement, h.shut = false, false; return nil })
+	if r.base != nil {
+		r.base.release()
+	}
+	_ = r.store.withHandles(func(h *openHandles) error { h.replacement, h.patch, h.shut = false, false, false; return nil })
 	r.store.wakeCollector()
 }

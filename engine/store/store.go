@@ -43,6 +43,7 @@ type Store struct {
 	collector     collector
 	space         spaceState
 	direct        directTables
+	suspects      suspects
 	commitLock    chan struct{} // see lockCommits
 	meta          atomic.Pointer[Meta]
 	failed        atomic.Pointer[fatalError]
@@ -70,6 +71,7 @@ type openHandles struct {
 	views       int
 	checkpoint  bool
 	replacement bool
+	patch       bool          // the replacement is a patch
 	shut        bool          // a replacement is about to be committed, so new views are refused
 	viewsClosed chan struct{} // if not nil, closed when the last view is closed
 }
@@ -88,6 +90,7 @@ func Open(o Options) (_ *Store, err error) {
 		return nil, err
 	}
 	s := &Store{options: o, failing: make(chan struct{}), commitLock: make(chan struct{}, 1)}
+	s.trackSuspects()
 	s.collector.passLock = make(chan struct{}, 1)
 	s.collector.ctx, s.collector.cancel = context.WithCancel(context.Background())
 	s.ingestDir, s.stagingDir = o.FS.PathJoin(o.Dir, ingestDirName), o.FS.PathJoin(o.Dir, stagingDirName)

@@ -239,7 +239,7 @@ func (s *Store) closeValueFiles() {
 }
 
 // valueFileSize is the size at which a writer starts the next file, if the store has total bytes of value files. Small stores have
-// small files, because garbage collection frees whole files and needs room for their live values.
+// small files, because garbage collection and repairs free whole files and need room for their live values.
 func (s *Store) valueFileSize(total int64) int64 {
-	return min(max(total/16, s.options.ValueFileSize/32), s.options.ValueFileSize)
+	return min(max(total/32, s.options.ValueFileSize/32), s.options.ValueFileSize)
 }

@@ -446,6 +446,7 @@ func infoPersistence(f *infoSnapshot, b *infoText) {
 	b.int("larder_halted_replicas", damage.Halted)
 	b.int("larder_damage_found", damage.Found)
 	b.int("larder_repairs", damage.Repairs)
+	b.int("larder_repair_bytes", damage.RepairBytes)
 	b.text("larder_damage", damage.Cause)
 	b.flag("larder_compact_in_progress", n.Compacting())
 	b.flag("larder_compact_incomplete", n.CompactionIncomplete())

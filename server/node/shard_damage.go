@@ -18,12 +18,16 @@ import (
 // damage before the group is open.
 type shardDamage struct {
 	group atomic.Pointer[raftfsm.Group]
+	store atomic.Pointer[store.Store]
 	early atomic.Pointer[error]
 }
 
 // ReportDamage marks the replica as damaged and starts its repair. err should name the file. It does not block.
 func (sh *Shard) ReportDamage(err error) {
 	d := &sh.damage
+	if files := d.store.Load(); files != nil {
+		files.NoteDamage(err)
+	}
 	if d.group.Load() == nil {
 		d.early.CompareAndSwap(nil, &err)
 	}
@@ -43,6 +47,7 @@ func (d *shardDamage) attach(g *raftfsm.Group) {
 // repairOptions returns the options with which the shard's group repairs it.
 func (sh *Shard) repairOptions() *raftfsm.RepairOptions {
 	n := sh.Node
+	sh.damage.store.Store(sh.Engine.Store())
 	return &raftfsm.RepairOptions{Engine: sh.Engine, Cluster: n.Member.ID.Cluster, FreeSpace: n.spaceForRepair, Replicas: sh.listedReplicas, OnChange: func(damaged bool) {
 		if damaged {
 			n.damage.everFound.Store(true)
@@ -120,6 +125,7 @@ func (sh *Shard) FailsOver(err error) bool {
 type DamageFigures struct {
 	Damaged, Halted int64  // replicas
 	Found, Repairs  int64  // since the replicas were opened
+	RepairBytes     int64  // exchanged with other replicas to repair stores
 	Cause           string // of one of the damaged replicas
 }
 
@@ -131,6 +137,7 @@ func (n *Node) DamageFigures() (f DamageFigures) {
 	for _, sh := range n.All() {
 		d := sh.Group.Damage()
 		f.Found, f.Repairs = f.Found+d.Found, f.Repairs+d.Repairs
+		f.RepairBytes += sh.Group.RepairBytes()
 		if d.Damaged {
 			f.Damaged, f.Cause = f.Damaged+1, d.Cause
 		}

@@ -71,7 +71,7 @@ func TestMessagesReachAllNodes(t *testing.T) {
 			p.Want("+OK\r\n")
 			p.Want(":3\r\n")
 			p.Want(servertest.Bulk(text))
-			p.Must("EVAL return{redis.call('SET','s',1),redis.call('PUBLISH','news',ARGV[1])} 0 script"+text, "*2\r\n+OK\r\n:0\r\n")
+			p.Must("EVAL return{redis.call('SET','s',1),redis.call('PUBLISH','news',ARGV[1])} 0 script"+text, "*2\r\n+OK\r\n:3\r\n")
 			p.Send(servertest.Pipeline("MULTI\nPUBLISH news multi\nGET k\nEXEC"))
 			for range 3 {
 				p.Reply()

@@ -233,7 +233,7 @@ func TestSlowSubscribersAreCutOff(t *testing.T) {
 // sharedSize is of messages that subscribers share.
 const sharedSize = 100_000
 
-// TestScriptsPublish compares with redis-server, but for what PUBLISH tells the script: here it is always 0.
+// TestScriptsPublish compares the messages of scripts with those of redis-server.
 func TestScriptsPublish(t *testing.T) {
 	t.Parallel()
 	ours, theirs := start(t), startRedis(t)
@@ -266,5 +266,4 @@ func TestScriptsPublish(t *testing.T) {
 			}
 		}
 	}
-	ours.dial().Must("EVAL return{redis.call('PUBLISH','a','b'),redis.call('SPUBLISH','a','b')} 0", "*2\r\n:0\r\n:0\r\n")
 }

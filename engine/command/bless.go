@@ -22,7 +22,7 @@ var blessCommands = []Command{
 				Syntax: "key", Complexity: "O(log(N))",
 			},
 			{
-				Name: "SCAN", Arity: -4, Flags: ReadOnly, Do: blessScan,
+				Name: "SCAN", Arity: -4, Flags: ReadOnly, Do: blessScan, Traits: coversKeyspace,
 				Group: "generic", Since: "8.12.0", Summary: "Iterates over the protected keys with a cursor.",
 				Syntax: "cursor no-evict{NO-EVICT} [COUNT count]", Complexity: "O(N)",
 				Tips: []string{"nondeterministic_output", "request_policy:special", "response_policy:special"},

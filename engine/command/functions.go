@@ -81,6 +81,15 @@ func FunctionReads(x *keyspace.Libraries, name []byte) bool {
 	return f != nil && script.Flags(f.Flags)&script.NoWrites != 0
 }
 
+// FunctionLibrary returns the compiled library that has the named function, or nil.
+func FunctionLibrary(x *keyspace.Libraries, name []byte) *script.Program {
+	library, f := x.Function(name)
+	if f == nil {
+		return nil
+	}
+	return script.LibraryOf(library.Source)
+}
+
 // callFunction implements FCALL and, if readOnly is set, FCALL_RO. A replica that discards the reply skips a function
 // with the no-writes flag.
 func callFunction(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w reply.Writer) {

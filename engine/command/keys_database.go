@@ -10,18 +10,18 @@ import (
 // databaseCommands operate on whole databases.
 var databaseCommands = []Command{
 	{
-		Name: "DBSIZE", Arity: 1, Flags: ReadOnly | Fast, Do: dbSize,
+		Name: "DBSIZE", Arity: 1, Flags: ReadOnly | Fast, Do: dbSize, Traits: coversKeyspace,
 		Group: "server", Since: "1.0.0", Summary: "Counts the keys of the selected database.",
 		Complexity: "O(1)", Extra: "keyspace", Tips: []string{"request_policy:all_shards", "response_policy:agg_sum"},
 	},
 	{
-		Name: "FLUSHALL", Arity: -1, Flags: Write | TouchesAll, Do: flushAll, Traits: FreesSpace | AllowedDuringImport | usesAllDatabases,
+		Name: "FLUSHALL", Arity: -1, Flags: Write | TouchesAll, Do: flushAll, Traits: coversKeyspace | FreesSpace | AllowedDuringImport | usesAllDatabases,
 		Group: "server", Since: "1.0.0", Summary: "Deletes all keys in all databases.",
 		Syntax: "[async{ASYNC@4.0.0|SYNC@6.2.0}]", Complexity: "O(N)",
 		Extra: "keyspace dangerous", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"},
 	},
 	{
-		Name: "FLUSHDB", Arity: -1, Flags: Write | TouchesAll, Do: flushDB, Traits: FreesSpace,
+		Name: "FLUSHDB", Arity: -1, Flags: Write | TouchesAll, Do: flushDB, Traits: coversKeyspace | FreesSpace,
 		Group: "server", Since: "1.0.0", Summary: "Deletes all keys in the selected database.",
 		Syntax: "[async{ASYNC@4.0.0|SYNC@6.2.0}]", Complexity: "O(N)",
 		Extra: "keyspace dangerous", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"},

@@ -12,18 +12,18 @@ import (
 // scanCommands iterate over the keyspace.
 var scanCommands = []Command{
 	{
-		Name: "KEYS", Arity: 2, Flags: ReadOnly | LongRead, Do: keys,
+		Name: "KEYS", Arity: 2, Flags: ReadOnly | LongRead, Do: keys, Traits: coversKeyspace,
 		Group: "generic", Since: "1.0.0", Summary: "Returns all keys that match a glob pattern.",
 		Syntax: "pattern", Complexity: "O(N)",
 		Extra: "dangerous", Tips: []string{"request_policy:all_shards", "nondeterministic_output_order"},
 	},
 	{
-		Name: "RANDOMKEY", Arity: 1, Flags: ReadOnly, Do: randomKey,
+		Name: "RANDOMKEY", Arity: 1, Flags: ReadOnly, Do: randomKey, Traits: coversKeyspace,
 		Group: "generic", Since: "1.0.0", Summary: "Returns a random key of the selected database.",
 		Complexity: "O(1)", Tips: []string{"request_policy:all_shards", "response_policy:special", "nondeterministic_output"},
 	},
 	{
-		Name: "SCAN", Arity: -2, Flags: ReadOnly, Do: scan,
+		Name: "SCAN", Arity: -2, Flags: ReadOnly, Do: scan, Traits: coversKeyspace,
 		Group: "generic", Since: "2.8.0", Summary: "Iterates over the keys of the selected database with a cursor.",
 		Syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type@6.0.0]", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output", "request_policy:special", "response_policy:special"},

@@ -3,12 +3,10 @@ package command
 import (
 	"bytes"
 	"errors"
-	"slices"
 	"strconv"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/script"
-	"github.com/larder-db/larder/engine/value"
 )
 
 // Apply must not read the configuration, so a script's budget is part of its log entry. It occupies the bits of the
@@ -52,17 +50,17 @@ func WithScriptBudget(args [][]byte, steps, memory int64) [][]byte {
 		return args
 	}
 	inUnits := func(n, unit, limit int64) int64 { return min(max(n-1, 0)/unit+1, limit) }
-	options, _ := value.ParseInt(args[1])
-	options = options&optionsMask | inUnits(steps, stepsUnit, maxStepUnits)<<stepsShift | inUnits(memory, memoryUnit, maxMemoryUnits)<<memoryShift
-	args = slices.Clone(args)
-	args[1] = strconv.AppendInt(nil, options, 10)
-	return args
+	budget := inUnits(steps, stepsUnit, maxStepUnits)<<stepsShift | inUnits(memory, memoryUnit, maxMemoryUnits)<<memoryShift
+	return withLoggedOptions(args, loggedOptions(args[1])&optionsMask|budget)
 }
 
 // parseScriptContext parses the options argument of a logged script.
 func parseScriptContext(tx *keyspace.Tx, arg []byte) scriptContext {
-	n, _ := value.ParseInt(arg)
+	n := loggedOptions(arg)
 	o := scriptContext{ScriptOptions: ScriptOptions(n)}
+	if _, audience, found := bytes.Cut(arg, []byte(":")); found && tx.Level() >= ScriptNodeStateLevel {
+		o.audience = audience
+	}
 	o.takeAllowance(tx)
 	if tx.Level() >= levelLoggedBudgets {
 		o.budget = script.Budget{Steps: int(n>>stepsShift&maxStepUnits) * stepsUnit, Bytes: int(n>>memoryShift&maxMemoryUnits) * memoryUnit}

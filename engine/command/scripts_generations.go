@@ -64,7 +64,7 @@ func currentGeneration() ScriptOptions { return ScriptOptions(len(generations)-1
 
 // split separates the generation from the other options.
 func (o ScriptOptions) split() (others, generation ScriptOptions) {
-	return o & (1<<generationShift - 1), o >> generationShift
+	return o & (1<<generationShift - 1 | SeveralShards), o &^ SeveralShards >> generationShift
 }
 
 // initGeneration sets the generation of c and its subcommands.

@@ -34,6 +34,7 @@ type scriptRunner struct {
 	calls      reply.Calls     // is notified of each call; may be nil
 	callRan    bool            // the most recent call was not rejected
 	logs       []logLine
+	audience   Audience      // from the log entry; nil if it has none
 	budget     script.Budget // from the log entry; zero if it has none
 	reclaims   bool          // see script.Limits
 	written    int           // total size of the arguments of write commands, in bytes
@@ -57,7 +58,7 @@ func newScriptRunner(tx *keyspace.Tx, o scriptContext, f script.Flags, readOnly 
 	r := &scriptRunner{tx: tx, db: tx.DB(), firstDB: tx.DB(), mode: tx.Mode(), limits: o.limits, budget: o.budget, slot: -1, hasClient: w != reply.Discard}
 	r.options, r.generation = o.split()
 	r.generation = min(r.generation, newestGeneration(tx.Level()))
-	r.out, r.allowance = w, o.allowance
+	r.out, r.allowance, r.audience = w, o.allowance, o.audience
 	r.messages, _ = w.(reply.Publisher)
 	r.denials, _ = w.(reply.Denials)
 	r.calls, _ = w.(reply.Calls)
@@ -124,12 +125,20 @@ func (r *scriptRunner) Call(args [][]byte, to reply.Writer) {
 	r.calls.Called(r.db, args, r.callRan, r.state.Failure())
 }
 
-// call checks and runs one command for the script, writes its reply to to, and charges the script's budget.
-func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
-	size := 0
+// argumentBytes returns the total size of a command's arguments.
+func argumentBytes(args [][]byte) (size int) {
 	for _, a := range args {
 		size += len(a)
 	}
+	return size
+}
+
+// spendSteps charges the script's budget.
+func (r *scriptRunner) spendSteps(steps int) { r.state.Spend(steps, 0) }
+
+// call checks and runs one command for the script, writes its reply to to, and charges the script's budget.
+func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
+	size := argumentBytes(args)
 	r.state.Spend(stepsPerCall+size/bytesPerStep, 0)
 	if !r.reclaims {
 		r.state.Spend(0, size)
@@ -187,7 +196,7 @@ const (
 )
 
 // checkCall returns the error that prevents the script from running a command, or "". It checks the arity, whether
-// scripts may call the command, the user's permissions, and then checkState.
+// scripts may call the command, the user's permissions, and then checkState and checkCoverage.
 func (r *scriptRunner) checkCall(cmd *Command, args [][]byte) string {
 	switch {
 	case !cmd.ArityOK(len(args)) || cmd.Do == nil:
@@ -200,7 +209,10 @@ func (r *scriptRunner) checkCall(cmd *Command, args [][]byte) string {
 			return errMsg
 		}
 	}
-	return r.checkState(cmd, args)
+	if errMsg := r.checkState(cmd, args); errMsg != "" {
+		return errMsg
+	}
+	return r.checkCoverage(cmd, args)
 }
 
 // checkState returns the error that prevents a command in the current state, or "": a write in a read-only script, a
@@ -251,7 +263,7 @@ func (r *scriptRunner) checkSlots(cmd *Command, args [][]byte) string {
 
 // builtinCommands maps the server commands that scripts may call to their arities. The runner implements them itself,
 // and rejects all other server commands.
-var builtinCommands = map[string]int{"PING": -1, "ECHO": 2, "SELECT": 2, "TIME": 1, "PUBLISH": 3, "SPUBLISH": 3, "WAIT": 3, "WAITAOF": 4}
+var builtinCommands = map[string]int{"PING": -1, "ECHO": 2, "SELECT": 2, "TIME": 1, "PUBLISH": 3, "SPUBLISH": 3, "PUBSUB": -2, "WAIT": 3, "WAITAOF": 4}
 
 // serverDescriptor returns a descriptor of a server command that suffices for permission checks.
 func serverDescriptor(name string, arity int) Command {
@@ -262,42 +274,57 @@ func serverDescriptor(name string, arity int) Command {
 	return cmd
 }
 
+// builtinDescriptor returns the descriptor of one of builtinCommands.
+func builtinDescriptor(name []byte) (_ Command, ok bool) {
+	for known, arity := range builtinCommands {
+		if isWord(name, known) {
+			return serverDescriptor(known, arity), true
+		}
+	}
+	return Command{}, false
+}
+
 // callBuiltin handles a call of a command that is not in the command table. It checks and runs one of builtinCommands,
 // or writes an error.
 func (r *scriptRunner) callBuiltin(args [][]byte, to reply.Writer) {
-	for name, arity := range builtinCommands {
-		if !isWord(args[0], name) || strings.HasPrefix(name, "WAIT") && r.tx.Level() < levelScriptsMayWait {
-			continue
-		}
-		cmd := serverDescriptor(name, arity)
-		if !cmd.ArityOK(len(args)) {
-			to.Error(errArityInScript)
-			return
-		}
-		if r.limits != nil {
-			if errMsg := r.checkPermissions(&cmd, args); errMsg != "" {
-				to.Error(errMsg)
-				return
-			}
-		}
-		r.callRan = true
-		r.runBuiltin(name, args, to)
+	cmd, ok := builtinDescriptor(args[0])
+	if strings.HasPrefix(cmd.Name, "WAIT") && r.tx.Level() < levelScriptsMayWait || cmd.Name == "PUBSUB" && r.audience == nil {
+		ok = false
+	}
+	errMsg := ""
+	switch {
+	case !ok && isServerCommand(args[0]):
+		errMsg = errNotFromScript
+	case !ok:
+		errMsg = errUnknownInScript
+	case !cmd.ArityOK(len(args)):
+		errMsg = errArityInScript
+	case r.limits != nil:
+		errMsg = r.checkPermissions(&cmd, args)
+	}
+	if errMsg != "" {
+		to.Error(errMsg)
 		return
 	}
-	if isServerCommand(args[0]) {
-		to.Error(errNotFromScript)
-		return
-	}
-	to.Error(errUnknownInScript)
+	r.callRan = true
+	r.runBuiltin(cmd.Name, args, to)
 }
 
 // resolveRenamed undoes rename-command: it returns args with the command's original name. ok is false if no command has
 // the given name any more. Scripts in entries of level 1 use the original names.
 func (r *scriptRunner) resolveRenamed(args [][]byte) (_ [][]byte, ok bool) {
-	if r.limits == nil || r.tx.Level() < 2 {
+	if r.tx.Level() < 2 {
 		return args, true
 	}
-	name, ok := r.limits.Original(args[0])
+	return originalCall(r.limits, args)
+}
+
+// originalCall is resolveRenamed for the given limits, which may be nil.
+func originalCall(limits *rights.Limits, args [][]byte) (_ [][]byte, ok bool) {
+	if limits == nil {
+		return args, true
+	}
+	name, ok := limits.Original(args[0])
 	if ok && len(name) > 0 && &name[0] != &args[0][0] {
 		args = append([][]byte{name}, args[1:]...)
 	}
@@ -306,6 +333,27 @@ func (r *scriptRunner) resolveRenamed(args [][]byte) (_ [][]byte, ok bool) {
 
 // runBuiltin runs one of builtinCommands, whose arity and permissions have been checked.
 func (r *scriptRunner) runBuiltin(name string, args [][]byte, to reply.Writer) {
+	switch name {
+	case "PUBLISH", "SPUBLISH":
+		r.publish(name == "SPUBLISH", args, to)
+	case "PUBSUB":
+		r.audience.replyPubSub(args, r.limits != nil && r.limits.Bound(), r.spendSteps, to)
+	case "SELECT":
+		if r.options&InCluster != 0 {
+			to.Error("ERR SELECT is not allowed in cluster mode")
+			return
+		}
+		if db, ok := dbArg(args, 1, to); ok {
+			r.db = db
+			to.Simple(reply.OK)
+		}
+	default:
+		replyStateless(name, args, r.tx.Now(), to)
+	}
+}
+
+// replyStateless runs one of those builtinCommands that depend only on their arguments and the time.
+func replyStateless(name string, args [][]byte, now int64, to reply.Writer) {
 	switch name {
 	case "PING":
 		switch len(args) {
@@ -319,23 +367,11 @@ func (r *scriptRunner) runBuiltin(name string, args [][]byte, to reply.Writer) {
 	case "ECHO":
 		to.Bulk(args[1])
 	case "TIME":
-		now := r.tx.Now()
 		to.Array(2)
 		to.BulkString(strconv.FormatInt(now/1000, 10))
 		to.BulkString(strconv.FormatInt(now%1000*1000, 10))
-	case "PUBLISH", "SPUBLISH":
-		r.publish(name == "SPUBLISH", args, to)
 	case "WAIT", "WAITAOF":
-		replyWait(args, r.tx.Now(), to)
-	case "SELECT":
-		if r.options&InCluster != 0 {
-			to.Error("ERR SELECT is not allowed in cluster mode")
-			return
-		}
-		if db, ok := dbArg(args, 1, to); ok {
-			r.db = db
-			to.Simple(reply.OK)
-		}
+		replyWait(args, now, to)
 	}
 }
 
@@ -374,8 +410,8 @@ func replyWait(args [][]byte, now int64, to reply.Writer) {
 }
 
 // publish implements PUBLISH and, if shard is set, SPUBLISH. The node that replies to the script's client delivers the
-// message after the entry is applied. Only that node knows the number of receivers, so the script gets 0 on every
-// replica. Like a write, publishing sends the script through the log, so that it runs only once.
+// message after the entry is applied. The number of receivers comes from the entry's Audience, and is 0 without
+// one. Like a write, publishing sends the script through the log, so that it runs only once.
 func (r *scriptRunner) publish(shard bool, args [][]byte, to reply.Writer) {
 	switch {
 	case r.readOnly:
@@ -391,11 +427,15 @@ func (r *scriptRunner) publish(shard bool, args [][]byte, to reply.Writer) {
 	if r.reclaims {
 		r.state.Retain(retainedOverhead + len(args[1]) + len(args[2]))
 	}
+	var receivers int64
+	if len(r.audience) > 0 {
+		receivers = r.audience.receivers(shard, args[1], r.spendSteps)
+	}
 	r.published = true
 	if r.messages != nil {
 		r.messages.Publish(shard, args[1], args[2])
 	}
-	to.Int(0)
+	to.Int(receivers)
 }
 
 // logLine is a message passed to redis.log. Messages are held until the script ends, because an aborted script runs

@@ -18,7 +18,7 @@ import (
 //	LARDER.EVAL options script ...
 //	LARDER.LIMITED.EVAL options permissions script ...
 //
-// options is in decimal. The second form is for a user with restricted permissions. A plain EVAL in the log comes from
+// options is in decimal, and may be followed by a colon and an Audience. The second form is for a user with restricted permissions. A plain EVAL in the log comes from
 // a release that omitted the options if none were set.
 //
 // The bits from generationShift upward hold the script's command generation (scripts_generations.go), and those
@@ -48,6 +48,33 @@ const (
 
 // DrainLevel is the feature level from which replicas understand MayDrain.
 const DrainLevel = 6
+
+// SeveralShards means that the node serves other shards too, whose keys a command on the whole keyspace would miss. Its
+// bit lies above the allowance.
+const SeveralShards ScriptOptions = 1 << 30
+
+// ScriptNodeStateLevel is the feature level from which replicas understand SeveralShards and an Audience.
+const ScriptNodeStateLevel = 6
+
+// optionDigits returns the options argument of a logged script without its Audience.
+func optionDigits(arg []byte) []byte {
+	digits, _, _ := bytes.Cut(arg, []byte(":"))
+	return digits
+}
+
+// loggedOptions returns the number in the options argument of a logged script.
+func loggedOptions(arg []byte) int64 {
+	n, _ := value.ParseInt(optionDigits(arg))
+	return n
+}
+
+// withLoggedOptions returns a copy of a logged script with another number in its options argument.
+func withLoggedOptions(args [][]byte, n int64) [][]byte {
+	audience := args[1][len(optionDigits(args[1])):]
+	args = slices.Clone(args)
+	args[1] = append(strconv.AppendInt(make([]byte, 0, len("9223372036854775807")+len(audience)), n, 10), audience...)
+	return args
+}
 
 // DatabaseFullLevel is the feature level from which replicas understand NoDatabaseRoom.
 const DatabaseFullLevel = 5
@@ -108,6 +135,7 @@ type scriptContext struct {
 	budget script.Budget  // zero if the entry has none
 
 	allowance int // steps before the script yields; 0 for no limit
+	audience  Audience
 }
 
 // scriptHandler runs a script or a function. Its methods adapt it to a Handler for each logged form.
@@ -244,7 +272,7 @@ func WithSource(cmd *Command, args [][]byte, find func(hash []byte) *script.Prog
 	if cmd.Flags&RunsScript == 0 || head == 0 {
 		return args
 	}
-	o, _ := value.ParseInt(args[1])
+	o := loggedOptions(args[1])
 	if ScriptOptions(o)&ByHash == 0 {
 		return args
 	}
@@ -252,8 +280,7 @@ func WithSource(cmd *Command, args [][]byte, find func(hash []byte) *script.Prog
 	if p == nil {
 		return args
 	}
-	args = slices.Clone(args)
-	args[1] = strconv.AppendInt(nil, o&^int64(ByHash)|int64(Keeps), 10)
+	args = withLoggedOptions(args, o&^int64(ByHash)|int64(Keeps))
 	args[head+1] = []byte(p.Source())
 	return args
 }
@@ -265,7 +292,7 @@ func unloggedScript(args [][]byte) [][]byte {
 	if head == 2 {
 		name = args[0][len(limitedPrefix):]
 	}
-	if o, _ := value.ParseInt(args[1]); ScriptOptions(o)&ByHash != 0 {
+	if ScriptOptions(loggedOptions(args[1]))&ByHash != 0 {
 		name = bytes.Replace(name, []byte("EVAL"), []byte("EVALSHA"), 1)
 	}
 	return append([][]byte{name}, args[head+1:]...)

@@ -3,12 +3,9 @@ package command
 import (
 	"errors"
 	"math/bits"
-	"slices"
-	"strconv"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/engine/value"
 )
 
 // A script inside Apply cannot be killed, because every replica must stop at the same step. Its entry may instead give
@@ -35,11 +32,8 @@ func WithScriptAllowance(args [][]byte, steps int64) [][]byte {
 	if extraScriptArgs(args[0]) == 0 {
 		return args
 	}
-	options, _ := value.ParseInt(args[1])
 	exponent := int64(bits.Len64(uint64(max(steps, MinScriptAllowance) - 1)))
-	args = slices.Clone(args)
-	args[1] = strconv.AppendInt(nil, options&^(allowanceMask<<allowanceShift)|exponent<<allowanceShift, 10)
-	return args
+	return withLoggedOptions(args, loggedOptions(args[1])&^(allowanceMask<<allowanceShift)|exponent<<allowanceShift)
 }
 
 // takeAllowance moves the allowance from the options to its own field. Earlier feature levels ignore it.

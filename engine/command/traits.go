@@ -33,6 +33,7 @@ const (
 	readsStreams     // has the options of XREAD, or of XREADGROUP if it is a write
 	onlyAdds         // never removes elements that a blocked client waits for
 	producesStream   // writes a stream as its producer, which the stream of a feed does not allow
+	coversKeyspace   // reads or deletes all keys of a database, so in cluster mode it must cover all shards of the node
 	ignoresStreams   // never reads the entries of a stream, although its group may; see feedTraits
 )
 

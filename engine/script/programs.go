@@ -1,6 +1,7 @@
 package script
 
 import (
+	"bytes"
 	"container/list"
 	"crypto/sha1"
 	"encoding/hex"
@@ -20,6 +21,7 @@ type Program struct {
 
 	source            string
 	size              int // estimated memory, in bytes
+	mentionsPubSub    bool
 	runsUntilReadOnly atomic.Int32
 }
 
@@ -39,6 +41,9 @@ func (p *Program) Ran(changed bool) {
 
 // Reads reports whether the script is likely to be read-only: it has never written, or not in its recent runs.
 func (p *Program) Reads() bool { return p.runsUntilReadOnly.Load() == 0 }
+
+// MentionsPubSub reports whether the source contains PUBLISH or PUBSUB, in any case.
+func (p *Program) MentionsPubSub() bool { return p.mentionsPubSub }
 
 // programCache is an LRU cache of compiled programs. A hit or a miss affects only speed, never a result.
 type programCache struct {
@@ -98,6 +103,8 @@ func (c *programCache) getOrCompile(source []byte, compile func(source string) *
 		return p
 	}
 	p := compile(string(source))
+	lower := bytes.ToLower(source)
+	p.mentionsPubSub = bytes.Contains(lower, []byte("publish")) || bytes.Contains(lower, []byte("pubsub"))
 	c.Lock()
 	defer c.Unlock()
 	if c.bySource[p.source] != nil { // another goroutine cached it first

@@ -21,12 +21,14 @@ type Hub struct {
 
 	hasSubscribers atomic.Bool // whether any channel or pattern has a subscriber
 
+	namesWithClients [numKinds]atomic.Int64 // number of names that have at least one client; written under mu
+
 	mu struct {
 		lock.Leaf
-		names            [numKinds]map[string]subscriberCounts
-		namesWithClients [numKinds]int // number of names that have at least one client
-		usedBytes        int           // memory used by subscriptions
-		mailboxes        [][]message
+		names     [numKinds]map[string]subscriberCounts
+		census    [numKinds]census
+		usedBytes int // memory used by subscriptions
+		mailboxes [][]message
 		encoder
 	}
 }
@@ -230,17 +232,15 @@ func (h *Hub) adjustRemoteClients(kind Kind, name string, delta int) {
 
 // updateCountsLocked adds sign times w to a, and stores the result. It removes a name that has no subscribers left.
 func (h *Hub) updateCountsLocked(kind Kind, a subscriberCounts, w contribution, sign int) {
-	if a.clients() > 0 {
-		h.mu.namesWithClients[kind]--
-	}
-	if a.add(w, sign); a.clients() > 0 {
-		h.mu.namesWithClients[kind]++
-	}
+	hadClients := min(a.clients(), 1)
+	a.add(w, sign)
+	h.namesWithClients[kind].Add(int64(min(a.clients(), 1) - hadClients))
 	if a.localClients+a.nodes == 0 {
 		delete(h.mu.names[kind], a.name)
 	} else {
 		h.mu.names[kind][a.name] = a
 	}
+	h.mu.census[kind] = census{sized: max(h.mu.census[kind].sized, len(h.mu.names[kind]))}
 	h.hasSubscribers.Store(len(h.mu.names[Channel])+len(h.mu.names[Pattern]) > 0)
 }
 
@@ -268,11 +268,7 @@ func (h *Hub) Subscribers(kind Kind, name []byte) int {
 }
 
 // Count returns the number of names of the given kind that have at least one subscribed client.
-func (h *Hub) Count(kind Kind) int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.mu.namesWithClients[kind]
-}
+func (h *Hub) Count(kind Kind) int { return int(h.namesWithClients[kind].Load()) }
 
 // hasClientSubscriptions reports whether any name has a subscribed client.
 func (h *Hub) hasClientSubscriptions() bool {

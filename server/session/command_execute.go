@@ -20,7 +20,7 @@ func (s *session) runCommand(e *Entry, args [][]byte) (done bool) {
 	}
 	if done {
 		s.commandCount++
-		s.coldRounds, s.writeChecked, s.awaitedEntry = 0, false, false
+		s.coldRounds, s.writeChecked, s.awaitedEntry, s.scriptRoute.final = 0, false, false, false
 	}
 	return done
 }

@@ -30,6 +30,9 @@ func (s *session) route(row *command.Command, args [][]byte) (ls *loopShard, slo
 		return next.shard, next.slot, nil
 	}
 	at, _ := s.loop.keyIndexes.lookup(row, args)
+	if len(at) == 0 && row.Flags&command.RunsScript != 0 && s.multi == nil {
+		return s.shardForScripts(r, s.scriptRoute, row.IsRead() && s.readOnly)
+	}
 	if len(at) == 0 {
 		return s.anyShard(r, row.IsRead() && s.readOnly)
 	}

@@ -112,7 +112,7 @@ func (x *Scripts) Figures() (count, bytes int) {
 }
 
 // loggedScript rewrites a script command into its form in the log: with the source in place of the hash, and with this
-// node's options, the user's limits and the resource budget. p is nil for a function and for an unknown script, for
+// node's options and subscribers, the user's limits and the resource budget. p is nil for a function and for an unknown script, for
 // which the engine reports the error. hashOptions is the result of hashOptions, or 0.
 func (s *session) loggedScript(ls *loopShard, row *command.Command, args [][]byte, p *script.Program, hashOptions command.ScriptOptions) (*command.Command, [][]byte) {
 	if row.Do == nil || len(args) < 3 {
@@ -122,10 +122,15 @@ func (s *session) loggedScript(ls *loopShard, row *command.Command, args [][]byt
 	o |= ls.shard.DrainOption(s.nextDB(), o)
 	if s.inCluster() {
 		o |= command.InCluster
+		if s.host.Node.Supports(command.ScriptNodeStateLevel) && s.servesOtherShards(ls.shard) {
+			o |= command.SeveralShards
+		}
 	}
-	row, args = command.LoggedScript(row, args, p, o, s.scriptLimits())
+	loggedRow, logged := command.LoggedScript(row, args, p, o, s.scriptLimits())
 	v := s.host.Config.Load()
-	return row, command.WithScriptBudget(args, v.ScriptMaxSteps, v.ScriptMemory())
+	logged = command.WithScriptBudget(logged, v.ScriptMaxSteps, v.ScriptMemory())
+	s.attachAudience(ls, row, args, p, logged)
+	return loggedRow, logged
 }
 
 // hashOptions returns how an EVALSHA is logged: ByHash if the shard's replicated state already holds the script, Keeps

@@ -27,6 +27,9 @@ import (
 func (s *session) runScript(e *Entry, args [][]byte) bool {
 	row := e.Row
 	p := s.program(row, args)
+	if !s.locateScript(row, args, p) {
+		return false
+	}
 	if p != nil && p.Flags&script.NoWrites != 0 || row.ByFunction() && s.isReadOnlyScript(row, args) {
 		row = command.ReadingScript(row)
 	}

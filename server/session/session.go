@@ -44,6 +44,7 @@ type session struct {
 	replicaGone   chan struct{}  // non-nil for a Redis replica; closed on disconnect
 	runningScript *RunningScript // the script on a worker, or nil
 	script        batchedScript  // the latest script in a batch
+	scriptRoute   scriptRoute    // of the current script
 	lastWrites    writePositions // the writes that WAIT covers
 	commandStart  time.Duration  // start of the running server command
 	response      responseTimer

@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -32,12 +33,15 @@ type transaction struct {
 	failed      bool          // a command was rejected, so EXEC aborts
 	slot        int           // hash slot of the keys, or noSlot
 	crossSlot   bool          // the keys are in several slots
+	scriptRoute scriptRoute   // of the first script without declared keys that uses one; applies if slot is noSlot
 	// total arguments, including one header per command
 	args int
 	// total size of the arguments
-	bytes       int
-	db          int       // the selected database after the queued commands
-	checkedUser *acl.User // the user whose permissions the queued commands passed
+	bytes int
+	// room for the subscribers that EXEC adds to scripts
+	audienceBytes int
+	db            int       // the selected database after the queued commands
+	checkedUser   *acl.User // the user whose permissions the queued commands passed
 	// dataAccess is a queued server command that accesses data, or nil. A write takes precedence over a read.
 	dataAccess *command.Command
 }
@@ -66,7 +70,7 @@ const execHeaderBytes = 64
 // entrySize returns an upper bound on the transaction's size in a log entry, after adding a command with the given
 // number of arguments (including its header) and bytes.
 func (m *transaction) entrySize(args, bytes int) int {
-	return engine.WriteBound(m.args+args+2, m.bytes+bytes+(len(m.queue)+2)*execHeaderBytes)
+	return engine.WriteBound(m.args+args+2, m.bytes+m.audienceBytes+bytes+(len(m.queue)+2)*execHeaderBytes)
 }
 
 // addSlot records that the transaction accesses slot.
@@ -80,7 +84,8 @@ type queuedCommand struct {
 	entry    *Entry
 	original *Entry // the command as queued; entry differs from it while permission is denied
 	args     [][]byte
-	logged   [][]byte // the logged form of a script, with its source, or nil
+	logged   [][]byte        // the logged form of a script, with its source, or nil
+	program  *script.Program // the script in logged; nil for a function
 }
 
 // maxQueuedArgs limits the arguments of a transaction. It is logged as one command, with one header of its own and one
@@ -99,6 +104,12 @@ func (s *session) enqueue(e *Entry, args [][]byte) bool {
 	}
 	var ls *loopShard
 	if e.Own == nil && !s.runsAtLeader() {
+		if row.Flags&command.RunsScript != 0 && !m.scriptRoute.found {
+			if !s.locateScript(row, args, s.program(row, args)) {
+				return false
+			}
+			m.scriptRoute = s.scriptRoute
+		}
 		shard, slot, why := s.checkQueueable(e, args)
 		ls = shard
 		if s.awaitLeader(slot, why) {
@@ -118,8 +129,12 @@ func (s *session) enqueue(e *Entry, args [][]byte) bool {
 	}
 	q := queuedCommand{entry: e, original: e, args: resp.CloneArgs(args)}
 	if row.Flags&command.RunsScript != 0 && ls != nil {
-		_, q.logged = s.loggedScript(ls, row, s.host.Table.loggedArgs(e, q.args), s.program(row, q.args), 0)
+		q.program = s.program(row, q.args)
+		_, q.logged = s.loggedScript(ls, row, s.host.Table.loggedArgs(e, q.args), q.program, 0)
 		args = q.logged
+		if mayUsePubSub(ls, row, q.args, q.program) {
+			m.audienceBytes += command.MaxAudienceBytes
+		}
 	}
 	size := 0
 	for _, a := range args {
@@ -233,11 +248,9 @@ func (s *session) newExecution(e *Entry) *execution {
 		switch {
 		case x.steps[i].isData:
 			commands++
-			args := q.logged
-			if args == nil && q.entry.Row.Flags&command.RunsScript != 0 { // another node was the leader when it was queued
-				if ls, _ := s.execShard(); ls != nil {
-					_, args = s.loggedScript(ls, q.entry.Row, s.host.Table.loggedArgs(q.entry, q.args), s.program(q.entry.Row, q.args), 0)
-				}
+			var args [][]byte
+			if q.entry.Row.Flags&command.RunsScript != 0 {
+				args = s.loggedAtExec(q)
 			}
 			if args == nil {
 				args = append([][]byte{s.host.Table.logName(q.entry)}, q.args[1:]...)
@@ -265,6 +278,18 @@ func (s *session) newExecution(e *Entry) *execution {
 		s.startedExec = x
 	}
 	return x
+}
+
+// loggedAtExec returns the logged form of a queued script, with the subscribers as they are now.
+func (s *session) loggedAtExec(q queuedCommand) [][]byte {
+	switch ls, _ := s.execShard(); {
+	case ls == nil:
+	case q.logged == nil: // another node was the leader when it was queued
+		_, q.logged = s.loggedScript(ls, q.entry.Row, s.host.Table.loggedArgs(q.entry, q.args), s.program(q.entry.Row, q.args), 0)
+	default:
+		s.attachAudience(ls, q.entry.Row, q.args, q.program, q.logged)
+	}
+	return q.logged
 }
 
 // execCommand implements EXEC. It returns false if the command must be retried later.
@@ -378,7 +403,7 @@ func (s *session) execShard() (ls *loopShard, why error) {
 	case r.Sole != nil:
 		return s.loop.shardState(r.Sole), nil
 	case m.slot == noSlot:
-		ls, _, why = s.anyShard(r, s.mayExecOnReplica())
+		ls, _, why = s.shardForScripts(r, m.scriptRoute, s.mayExecOnReplica())
 	default:
 		ls, why = s.localShard(r, m.slot, s.mayExecOnReplica())
 	}

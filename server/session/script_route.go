@@ -1,0 +1,96 @@
+package session
+
+import (
+	"time"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// On a node of Redis Cluster, a script that declares no keys may use any slot that the node serves. If this node serves
+// several shards, such a script is first probed for the slot that it uses (command.Probe), and then routed like a command
+// on that slot. A probe reads no data, so it need not wait for the client's earlier commands.
+
+// loopProbeBudget applies to a probe on the loop. One that exceeds it runs again on a worker.
+var loopProbeBudget = script.Budget{Steps: 20_000, Bytes: 1 << 20}
+
+// scriptRoute is the result of probing a session's current script.
+type scriptRoute struct {
+	found bool
+	slot  int
+	final bool // the command is being retried, and needs no further probe
+}
+
+// locateScript probes a script if necessary, and stores the result in s.scriptRoute. p is nil for a function. It returns
+// false if the command must be retried later.
+func (s *session) locateScript(row *command.Command, args [][]byte, p *script.Program) bool {
+	if s.scriptRoute.final {
+		return true
+	}
+	s.scriptRoute = scriptRoute{}
+	probe := s.newProbe(row, args, p)
+	if probe == nil {
+		return true
+	}
+	slot, exhausted := probe.FirstSlot(loopProbeBudget)
+	if !exhausted {
+		s.scriptRoute = scriptRoute{slot >= 0, slot, true}
+		return true
+	}
+	if s.unfinished() > 0 {
+		return false
+	}
+	s.loop.endRead()
+	probe.Args = resp.CloneArgs(probe.Args)
+	v, workers, w := s.host.Config.Load(), s.host.Workers, s.block(forWork, nil)
+	budget := script.Budget{Steps: int(min(v.ScriptMaxSteps, usualAllowance)), Bytes: int(v.ScriptMemory() / maxLongScripts)}
+	workers.runInPool(workers.longScripts, nil, func() {
+		slot, _ := probe.FirstSlot(budget)
+		s.loop.transport.Post(func() { w.answer(func() { s.scriptRoute = scriptRoute{slot >= 0, slot, true} }) })
+	})
+	return false
+}
+
+// newProbe returns the probe for a script, or nil if its route is clear without one.
+func (s *session) newProbe(row *command.Command, args [][]byte, p *script.Program) *command.Probe {
+	if !s.inCluster() || len(args) < 3 || string(args[2]) != "0" || len(s.host.Node.Local()) < 2 {
+		return nil
+	}
+	r := s.host.Node.Routing.Load()
+	ls, _, why := s.anyShard(r, s.readOnly)
+	if why != nil || r.Sole != nil || !s.readOnly && !s.servesOtherShards(ls.shard) {
+		return nil
+	}
+	probe := &command.Probe{Program: p, Args: args[3:], Limits: s.scriptLimits(), Now: time.Now().UnixMilli()}
+	if row.ByFunction() {
+		probe.Program, probe.Function = command.FunctionLibrary(ls.shard.Engine.Keys().Libraries(), args[1]), string(args[1])
+	}
+	if probe.Program == nil || probe.Program.Wrong != "" {
+		return nil
+	}
+	probe.Audience = s.audienceOf(ls, row, args, p)
+	return probe
+}
+
+// shardForScripts returns the shard and slot of a probed script if this node serves the slot, and otherwise the result
+// of anyShard. As in Redis, the script then gets an error when it uses the key.
+func (s *session) shardForScripts(r *node.Routing, at scriptRoute, allowStale bool) (ls *loopShard, slot int, why error) {
+	if at.found && r.Slots[at.slot] != node.Nobody {
+		if ls, why := s.localShard(r, at.slot, allowStale); why == nil {
+			return ls, at.slot, nil
+		}
+	}
+	return s.anyShard(r, allowStale)
+}
+
+// servesOtherShards reports whether the client sees the keys of further shards on this node beside those of sh.
+func (s *session) servesOtherShards(sh *node.Shard) bool {
+	for _, other := range s.host.Node.Local() {
+		if other != sh && (other.Leads() || !sh.Leads()) {
+			return true
+		}
+	}
+	return false
+}

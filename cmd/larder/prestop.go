@@ -12,13 +12,22 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
+// kubernetesFlags holds the flags for accessing the Kubernetes API from a pod.
+type kubernetesFlags struct {
+	Credentials string `default:"/var/run/secrets/kubernetes.io/serviceaccount" placeholder:"PATH" help:"Directory with the service account's token, ca.crt and namespace."`
+}
+
+func (f *kubernetesFlags) api() *prestop.API {
+	return prestop.NewAPI(net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")), f.Credentials)
+}
+
 // preStopCmd is the preStop hook of the Helm chart's pods.
 type preStopCmd struct {
-	Dir         string        `required:"" placeholder:"PATH" help:"Data directory of the pod's server."`
-	Pod         string        `required:"" env:"POD" placeholder:"NAME" help:"Name of the pod, which belongs to a StatefulSet."`
-	Credentials string        `default:"/var/run/secrets/kubernetes.io/serviceaccount" placeholder:"PATH" help:"Directory with the service account's token, ca.crt and namespace."`
-	Timeout     time.Duration `default:"1h" help:"Maximum time to wait (default: ${default})."`
-	Log         string        `placeholder:"FILE" help:"Existing file to log to instead of standard error, such as /proc/1/fd/2."`
+	Dir     string        `required:"" placeholder:"PATH" help:"Data directory of the pod's server."`
+	Pod     string        `required:"" env:"POD" placeholder:"NAME" help:"Name of the pod, which belongs to a StatefulSet."`
+	Timeout time.Duration `default:"1h" help:"Maximum time to wait (default: ${default})."`
+	Log     string        `placeholder:"FILE" help:"Existing file to log to instead of standard error, such as /proc/1/fd/2."`
+	kubernetesFlags
 }
 
 // Help is shown below the options.
@@ -45,6 +54,26 @@ func (c *preStopCmd) Run() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
 	defer cancel()
-	api := prestop.NewAPI(net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")), c.Credentials)
-	return prestop.Run(ctx, prestop.Options{Pod: c.Pod, Node: cluster.NodeID(id.Node), Admin: admin, Kubernetes: api, Log: log})
+	return prestop.Run(ctx, prestop.Options{Pod: c.Pod, Node: cluster.NodeID(id.Node), Admin: admin, Kubernetes: c.api(), Log: log})
+}
+
+// preDeleteCmd is the pre-delete hook of the Helm chart.
+type preDeleteCmd struct {
+	StatefulSet string        `arg:"" name:"statefulset" help:"Name of the StatefulSet."`
+	Timeout     time.Duration `default:"2m" help:"Maximum time to wait for the pods (default: ${default})."`
+	kubernetesFlags
+}
+
+// Help is shown below the options.
+func (*preDeleteCmd) Help() string {
+	return "The StatefulSet is scaled to zero, so that pre-stop lets all pods stop. A failure is only a warning, so that it does not prevent the uninstall."
+}
+
+func (c *preDeleteCmd) Run() error {
+	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
+	defer cancel()
+	if err := c.api().StopAll(ctx, c.StatefulSet); err != nil {
+		printWarning("cannot stop the pods of " + c.StatefulSet + ": " + err.Error())
+	}
+	return nil
 }

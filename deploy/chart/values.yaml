@@ -78,6 +78,8 @@ safeStop:
   enabled: true
   # The pod stops anyway after this time. It must suffice to copy one node's data.
   timeoutSeconds: 21600
+  # Before an uninstall, a Job tells the pods that all of them are meant to stop. Without it, they take some minutes to find out.
+  uninstallJob: true
 
 serviceAccount:
   create: true

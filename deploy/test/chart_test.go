@@ -19,6 +19,7 @@ import (
 	"helm.sh/helm/v3/pkg/chartutil"
 	"helm.sh/helm/v3/pkg/engine"
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -37,7 +38,11 @@ type manifests struct {
 	binding  rbacv1.RoleBinding
 	services map[string]corev1.Service
 	monitors int
-	rules    map[string]any // of Prometheus
+	// the pre-delete hook
+	job        batchv1.Job
+	jobRole    rbacv1.Role
+	jobBinding rbacv1.RoleBinding
+	rules      map[string]any // of Prometheus
 }
 
 var separator = regexp.MustCompile(`(?m)^---$`)
@@ -80,6 +85,9 @@ func render(t *testing.T, values string) (m manifests) {
 				"ServiceMonitor": &map[string]any{}, "PrometheusRule": &m.rules,
 				"ServiceAccount": &m.account, "Role": &m.role, "RoleBinding": &m.binding,
 			}[kind.Kind]
+			if filepath.Base(name) == "uninstall.yaml" {
+				into = map[string]any{"Job": &m.job, "Role": &m.jobRole, "RoleBinding": &m.jobBinding}[kind.Kind]
+			}
 			if into == nil {
 				t.Fatalf("%s: a manifest of kind %q:\n%s", name, kind.Kind, text)
 			}
@@ -196,6 +204,33 @@ func TestChartServiceAccount(t *testing.T) {
 		spec := m.nodes.Spec.Template.Spec
 		if got := fmt.Sprintf("%s %s %v %v", spec.ServiceAccountName, m.account.Name, bound, *spec.AutomountServiceAccountToken); got != want {
 			t.Errorf("%q: got %q, want %q", values, got, want)
+		}
+	}
+}
+
+func TestChartSignalsAnUninstall(t *testing.T) {
+	m := render(t, "{image: {pullSecrets: [{name: registry}]}, tolerations: [{key: cache}]}")
+	pod, node := m.job.Spec.Template, m.nodes.Spec.Template.Spec
+	if got := pod.Spec.Containers[0].Command; !slices.Equal(got, []string{"/larder", "pre-delete", m.nodes.Name}) {
+		t.Errorf("the Job runs %q", got)
+	}
+	if pod.Spec.Containers[0].Image != node.Containers[0].Image || len(pod.Spec.ImagePullSecrets) != 1 || len(pod.Spec.Tolerations) != 1 {
+		t.Errorf("the Job lacks settings of the nodes: %+v", pod.Spec)
+	}
+	if within(m.nodes.Spec.Selector.MatchLabels, pod.Labels) {
+		t.Errorf("the Services select the Job's pod: %v", pod.Labels)
+	}
+	if m.jobBinding.Subjects[0].Name != pod.Spec.ServiceAccountName || m.jobBinding.RoleRef.Name != m.jobRole.Name {
+		t.Errorf("the Job's account is not bound to its Role: %+v", m.jobBinding)
+	}
+	for _, object := range []metav1.ObjectMeta{m.job.ObjectMeta, m.jobRole.ObjectMeta, m.jobBinding.ObjectMeta} {
+		if got := object.Annotations["helm.sh/hook"]; got != "pre-delete" {
+			t.Errorf("%s has the hook %q", object.Name, got)
+		}
+	}
+	for _, values := range []string{"safeStop: {enabled: false}", "safeStop: {uninstallJob: false}"} {
+		if m := render(t, values); m.job.Name != "" || m.jobRole.Name != "" {
+			t.Errorf("%s: the Job or its Role is rendered", values)
 		}
 	}
 }

@@ -90,7 +90,7 @@ func startControlPlane(t *testing.T, bin string) *controlPlane {
 		"--service-account-issuer=https://"+apiAddress, "--service-account-key-file", key, "--service-account-signing-key-file", key)
 	eventually(t, "the API server is ready", func() bool { return c.call("GET", "/readyz", nil, nil) == nil })
 	c.daemon("kube-controller-manager", "--kubeconfig", config, "--leader-elect=false", "--secure-port=0",
-		"--controllers=statefulset,serviceaccount,garbagecollector,pvc-protection")
+		"--controllers=statefulset,job,serviceaccount,garbagecollector,pvc-protection")
 	return c
 }
 

@@ -79,7 +79,7 @@ func ordinalOf(pod string) int {
 
 // container is a pod's container, with paths of this machine.
 type container struct {
-	args, env, preStop []string
+	args, env, preStop, command []string
 }
 
 // prepare materializes a pod's volumes and variables.
@@ -140,6 +140,9 @@ func (k *kubelet) prepare(pod *corev1.Pod) (c container, err error) {
 	}
 	ip := podIP(ordinalOf(pod.Name))
 	c.args = append(c.args, "--bind", ip, "--admin-bind", ip)
+	if len(spec.Command) > 0 {
+		c.command = append(spec.Command[1:], "--credentials", here.Replace(credentials))
+	}
 	if spec.Lifecycle != nil {
 		for _, arg := range append(spec.Lifecycle.PreStop.Exec.Command[1:], "--credentials", credentials) {
 			c.preStop = append(c.preStop, here.Replace(arg))
@@ -158,6 +161,9 @@ func (k *kubelet) runPod(ctx context.Context, pod *corev1.Pod) error {
 	if err != nil {
 		return err
 	}
+	if pod.Spec.RestartPolicy == corev1.RestartPolicyNever {
+		return k.runToCompletion(ctx, pod, c)
+	}
 	for deleted := false; !deleted && pause(ctx); {
 		if k.broken[i].Load() {
 			deleted = k.sync(pod, false)
@@ -169,6 +175,16 @@ func (k *kubelet) runPod(ctx context.Context, pod *corev1.Pod) error {
 		return nil
 	}
 	return k.call("DELETE", path, object{"gracePeriodSeconds": 0}, nil)
+}
+
+// runToCompletion runs the pod of a Job.
+func (k *kubelet) runToCompletion(ctx context.Context, pod *corev1.Pod, c container) error {
+	cmd := exec.CommandContext(ctx, program, c.command...)
+	cmd.Env = c.env
+	if out, err := cmd.CombinedOutput(); err != nil || len(out) > 0 {
+		return fmt.Errorf("the Job printed %q: %v", out, err)
+	}
+	return k.call("PATCH", podsPath+"/"+pod.Name+"/status", object{"status": object{"phase": "Succeeded"}}, nil)
 }
 
 // sync reports a pod's readiness to the API server, and returns whether the pod has been deleted.

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -21,10 +22,14 @@ const (
 	maxObjectBytes = 4 << 20
 )
 
-// errGone means that an object, or the permission to read it, does not exist. An uninstall deletes both.
-var errGone = errors.New("the object does not exist, or the service account may not read it")
+var (
+	errNotFound = errors.New("the object does not exist")
+	// ErrDenied means that the API has refused the pod's credentials. That reveals nothing about the object: it also
+	// happens when an upgrade changes the service account, or when the token of a terminating pod expires.
+	ErrDenied = errors.New("the Kubernetes API has refused the service account")
+)
 
-// API reads objects from the Kubernetes API server, in the namespace and with the credentials of a service account.
+// API accesses objects of the Kubernetes API server, in the namespace and with the credentials of a service account.
 type API struct{ address, credentials string }
 
 // NewAPI returns a client for the API server at address. credentials is the directory of a mounted service account.
@@ -33,26 +38,67 @@ func NewAPI(address, credentials string) *API { return &API{address, credentials
 // object has the fields of StatefulSets and pods that the hook needs.
 type object struct {
 	Metadata struct{ DeletionTimestamp string }
-	Spec     struct{ Replicas int }
+	Spec     struct{ Replicas *int }
+	Status   struct{ Replicas int } // pods that exist, including terminating ones
 }
 
 // Replicas implements Kubernetes.
 func (a *API) Replicas(ctx context.Context, set string) (int, error) {
-	o, err := a.get(ctx, "apis/apps/v1", "statefulsets", set)
-	if errors.Is(err, errGone) || err == nil && o.Metadata.DeletionTimestamp != "" {
+	o, err := a.statefulSet(ctx, http.MethodGet, set, "")
+	switch {
+	case errors.Is(err, errNotFound) || err == nil && o.Metadata.DeletionTimestamp != "":
 		return 0, nil
+	case err != nil:
+		return 0, err
+	case o.Spec.Replicas == nil:
+		return 0, errors.New("the reply of the Kubernetes API is not a StatefulSet")
 	}
-	return o.Spec.Replicas, err
+	return *o.Spec.Replicas, nil
 }
 
 // Terminating implements Kubernetes.
-func (a *API) Terminating(ctx context.Context, pod string) bool {
-	o, err := a.get(ctx, "api/v1", "pods", pod)
-	return err == nil && o.Metadata.DeletionTimestamp != ""
+func (a *API) Terminating(ctx context.Context, pod string) (bool, error) {
+	o, err := a.request(ctx, http.MethodGet, "api/v1", "pods", pod, "")
+	if errors.Is(err, errNotFound) {
+		return false, nil
+	}
+	return o.Metadata.DeletionTimestamp != "", err
 }
 
-// get reads the credentials for each request, because the kubelet renews them.
-func (a *API) get(ctx context.Context, group, resource, name string) (o object, err error) {
+// ServiceIsGone implements Kubernetes.
+func (*API) ServiceIsGone(ctx context.Context, domain string) bool {
+	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
+	defer cancel()
+	_, err := net.DefaultResolver.LookupHost(ctx, domain)
+	failure, ok := errors.AsType[*net.DNSError](err)
+	return ok && failure.IsNotFound
+}
+
+// StopAll scales a StatefulSet to zero, which tells the hooks of its pods that they need not keep a quorum. It returns
+// when the pods are gone, or with the last error when ctx ends.
+func (a *API) StopAll(ctx context.Context, set string) error {
+	for {
+		o, err := a.statefulSet(ctx, http.MethodPatch, set, `{"spec": {"replicas": 0}}`)
+		if errors.Is(err, errNotFound) || err == nil && o.Status.Replicas == 0 {
+			return nil
+		}
+		if err == nil {
+			err = fmt.Errorf("%d pods have not stopped yet", o.Status.Replicas)
+		}
+		select {
+		case <-time.After(pollInterval):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+func (a *API) statefulSet(ctx context.Context, method, name, patch string) (object, error) {
+	return a.request(ctx, method, "apis/apps/v1", "statefulsets", name, patch)
+}
+
+// request reads or patches an object. It reads the credentials each time, because the kubelet renews them.
+func (a *API) request(ctx context.Context, method, group, resource, name, patch string) (o object, err error) {
 	files := map[string]string{}
 	for _, file := range []string{"token", "ca.crt", "namespace"} {
 		text, err := os.ReadFile(filepath.Join(a.credentials, file))
@@ -67,11 +113,12 @@ func (a *API) get(ctx context.Context, group, resource, name string) (o object, 
 		TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}, DisableKeepAlives: true,
 	}}
 	target := fmt.Sprintf("https://%s/%s/namespaces/%s/%s/%s", a.address, group, url.PathEscape(files["namespace"]), resource, url.PathEscape(name))
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
+	request, err := http.NewRequestWithContext(ctx, method, target, strings.NewReader(patch))
 	if err != nil {
 		return o, err
 	}
 	request.Header.Set("Authorization", "Bearer "+files["token"])
+	request.Header.Set("Content-Type", "application/merge-patch+json")
 	response, err := client.Do(request)
 	if err != nil {
 		return o, err
@@ -81,8 +128,10 @@ func (a *API) get(ctx context.Context, group, resource, name string) (o object, 
 	case http.StatusOK:
 		err = json.NewDecoder(io.LimitReader(response.Body, maxObjectBytes)).Decode(&o)
 		return o, err
-	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound:
-		return o, errGone
+	case http.StatusUnauthorized, http.StatusForbidden:
+		return o, fmt.Errorf("%w: %s", ErrDenied, response.Status)
+	case http.StatusNotFound:
+		return o, errNotFound
 	}
 	return o, fmt.Errorf("the Kubernetes API returned %s", response.Status)
 }

@@ -9,6 +9,10 @@
 //   - If the pod's ordinal is beyond the replicas, the node is drained and removed (leave.go).
 //   - Otherwise the hook waits until each of the node's Raft groups has a quorum without it. Pods that are deleted
 //     together stop in descending order.
+//
+// An unknown state is never taken for a safe one. An uninstall also deletes the hook's permissions, so the chart first
+// scales the StatefulSet to zero (API.StopAll). If that is skipped, as when a namespace is deleted, the hook returns once
+// its permissions and the headless Service have both been gone for a while.
 package prestop
 
 import (
@@ -16,6 +20,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +35,9 @@ const (
 	adminTimeout = 10 * time.Second
 	// giveUpAfter is how long the hook waits for the node's own server, or for the Kubernetes API, to answer.
 	giveUpAfter = 30 * time.Second
+	// headStart is how long the hook waits for each pod that would stop first if it were terminating, but whose state is
+	// unknown. It is long enough for that pod's node to stop, and to be missed.
+	headStart = 20 * time.Second
 )
 
 // Admin is the admin API of the pod's server. *cluster.AdminClient implements it.
@@ -42,8 +50,10 @@ type Admin interface {
 type Kubernetes interface {
 	// Replicas returns the desired size of a StatefulSet, which is 0 once the set is deleted.
 	Replicas(ctx context.Context, set string) (int, error)
-	// Terminating reports whether a pod is known to have been deleted.
-	Terminating(ctx context.Context, pod string) bool
+	// Terminating reports whether a pod has been deleted, and still exists.
+	Terminating(ctx context.Context, pod string) (bool, error)
+	// ServiceIsGone reports whether DNS denies that a headless Service exists. It needs no permissions.
+	ServiceIsGone(ctx context.Context, domain string) bool
 }
 
 // Options configures Run.
@@ -62,6 +72,8 @@ type hook struct {
 	replicas int // last known size of the StatefulSet; -1 if the API has never answered
 	started  time.Time
 	answered time.Time // when the server last listed this node as a member
+	// when the release last seemed to be installed, and when stopping last seemed to cost a quorum
+	installed, unsafe time.Time
 
 	original *replication     // the cluster's settings, while the hook has lowered them
 	drained  []cluster.NodeID // nodes that the hook has drained
@@ -69,7 +81,7 @@ type hook struct {
 
 // Run returns when the node can stop. It returns an error if ctx ends first.
 func Run(ctx context.Context, o Options) (err error) {
-	h := &hook{Options: o, replicas: -1, started: time.Now(), answered: time.Now()}
+	h := &hook{Options: o, replicas: -1, started: time.Now(), answered: time.Now(), installed: time.Now(), unsafe: time.Now()}
 	var ok bool
 	if h.set, h.ordinal, ok = splitPodName(o.Pod); !ok {
 		return fmt.Errorf("%q is not the name of a StatefulSet's pod", o.Pod)
@@ -95,10 +107,12 @@ func Run(ctx context.Context, o Options) (err error) {
 
 // poll takes the next step, and returns the reason to keep waiting, or "".
 func (h *hook) poll(ctx context.Context) string {
-	if n, err := h.Kubernetes.Replicas(ctx, h.set); err == nil {
+	n, apiErr := h.Kubernetes.Replicas(ctx, h.set)
+	if apiErr == nil {
 		h.replicas = n
 	} else if h.replicas < 0 && time.Since(h.started) < giveUpAfter {
-		return "cannot read the StatefulSet: " + err.Error()
+		h.installed, h.unsafe = time.Now(), time.Now()
+		return "cannot read the StatefulSet: " + apiErr.Error()
 	}
 	if h.replicas == 0 {
 		return ""
@@ -115,6 +129,12 @@ func (h *hook) poll(ctx context.Context) string {
 		return err.Error()
 	}
 	h.answered = time.Now()
+	if service := h.service(&r); !errors.Is(apiErr, ErrDenied) || service == "" || !h.Kubernetes.ServiceIsGone(ctx, service) {
+		h.installed = time.Now()
+	} else if time.Since(h.installed) > giveUpAfter {
+		h.Log.Warn("the hook's permissions and the headless Service are gone: assuming an uninstall", "service", service)
+		return ""
+	}
 	ordinals := h.ordinals(&r)
 	if h.replicas > 0 && h.ordinal >= h.replicas {
 		return h.leave(ctx, &r, ordinals)
@@ -122,17 +142,35 @@ func (h *hook) poll(ctx context.Context) string {
 	if err := h.undrainKept(ctx, ordinals); err != nil {
 		return err.Error()
 	}
-	stopsFirst := map[cluster.NodeID]bool{}
+	return h.awaitQuorum(ctx, ordinals)
+}
+
+// awaitQuorum returns the reason why the node must keep voting, or "".
+func (h *hook) awaitQuorum(ctx context.Context, ordinals map[cluster.NodeID]int) string {
+	stopsFirst, mayStopFirst, unknown := map[cluster.NodeID]bool{}, map[cluster.NodeID]bool{}, 0
 	for id, ordinal := range ordinals {
-		if ordinal > h.ordinal && ordinal < h.replicas {
-			stopsFirst[id] = h.Kubernetes.Terminating(ctx, h.set+"-"+strconv.Itoa(ordinal))
+		if ordinal > h.ordinal && (ordinal < h.replicas || h.replicas < 0) {
+			terminating, err := h.Kubernetes.Terminating(ctx, h.set+"-"+strconv.Itoa(ordinal))
+			if stopsFirst[id], mayStopFirst[id] = terminating, terminating || err != nil; err != nil {
+				unknown++
+			}
 		}
 	}
-	// A pod may have stopped and been replaced since the report, so the decision needs a later one.
-	if r, err = h.Admin.Status(asking); err != nil {
+	// A pod may have stopped and been replaced since the first report, so the decision needs a later one.
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	defer cancel()
+	r, err := h.Admin.Status(ctx)
+	if err != nil {
 		return err.Error()
 	}
-	return quorumRisk(&r, h.Node, stopsFirst)
+	if risk := quorumRisk(&r, h.Node, stopsFirst); risk != "" {
+		h.unsafe = time.Now()
+		return risk
+	}
+	if quorumRisk(&r, h.Node, mayStopFirst) != "" && time.Since(h.unsafe) < time.Duration(unknown)*headStart {
+		return "cannot read whether other pods are terminating: letting them stop first"
+	}
+	return ""
 }
 
 // quorumRisk describes a group that would lose its quorum without the node self and the nodes in stopsFirst, or returns
@@ -179,6 +217,17 @@ func (h *hook) ordinals(r *cluster.Report) map[cluster.NodeID]int {
 		}
 	}
 	return ordinals
+}
+
+// service returns the DNS name of the headless Service, or "" if this node does not announce its pod's name in one.
+func (h *hook) service(r *cluster.Report) string {
+	for _, n := range r.Nodes {
+		host, _, _ := net.SplitHostPort(n.Peer)
+		if domain, ok := strings.CutPrefix(host, h.Pod+"."); ok && n.ID == h.Node {
+			return domain
+		}
+	}
+	return ""
 }
 
 func splitPodName(pod string) (set string, ordinal int, ok bool) {

@@ -5,6 +5,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -26,6 +27,8 @@ type world struct {
 	report      cluster.Report
 	replicas    int
 	apiErr      error
+	serviceGone bool
+	onStatus    func()
 	terminating []string
 	calls       []string
 	onCall      func(call string) error
@@ -46,8 +49,12 @@ func newWorld(nodes, replicas int, down ...int) *world {
 
 func (w *world) Replicas(context.Context, string) (int, error) { return w.replicas, w.apiErr }
 
-func (w *world) Terminating(_ context.Context, pod string) bool {
-	return slices.Contains(w.terminating, pod)
+func (w *world) Terminating(_ context.Context, pod string) (bool, error) {
+	return w.apiErr == nil && slices.Contains(w.terminating, pod), w.apiErr
+}
+
+func (w *world) ServiceIsGone(_ context.Context, domain string) bool {
+	return w.serviceGone && domain == "cache-nodes.ns.svc"
 }
 
 func (w *world) index(id cluster.NodeID) int {
@@ -57,6 +64,9 @@ func (w *world) index(id cluster.NodeID) int {
 func (w *world) Status(context.Context) (cluster.Report, error) {
 	if w.index(w.self) < 0 {
 		return cluster.Report{}, syscall.ECONNREFUSED
+	}
+	if w.onStatus != nil {
+		w.onStatus()
 	}
 	r := w.report
 	r.Nodes = slices.Clone(r.Nodes)
@@ -116,6 +126,16 @@ func TestRun(t *testing.T) {
 		{"a lower pod stops later", with(newWorld(3, 3), func(w *world) { w.terminating = []string{"cache-0"} }), 1, false, ""},
 		{"no API, all up", with(newWorld(3, 0), func(w *world) { w.apiErr = errors.New("timeout") }), 2, false, ""},
 		{"no API, a voter is down", with(newWorld(3, 0, 0), func(w *world) { w.apiErr = errors.New("timeout") }), 2, true, ""},
+		{"denied, all up", with(newWorld(3, 3), func(w *world) { w.apiErr = ErrDenied }), 0, false, ""},
+		{"denied, a voter is down", with(newWorld(3, 3, 0), func(w *world) { w.apiErr = ErrDenied }), 2, true, ""},
+		{"denied, a higher pod stops first", with(newWorld(3, 3), func(w *world) {
+			w.apiErr = ErrDenied
+			w.onStatus = func() { // synctest starts at a full hour
+				w.report.Groups[0].Replicas[2].Answers = time.Since(time.Now().Truncate(time.Hour)) < giveUpAfter+5*time.Second
+			}
+		}), 1, true, ""},
+		{"denied, and the Service is gone", with(newWorld(3, 3, 0), func(w *world) { w.apiErr, w.serviceGone = ErrDenied, true }), 2, false, ""},
+		{"no API, and no DNS entry", with(newWorld(3, 3, 0), func(w *world) { w.apiErr, w.serviceGone = errors.New("timeout"), true }), 2, true, ""},
 		{"scale down", newWorld(5, 3), 3, false, "drain 3, drain 4, remove 4, remove 3"},
 		{"another pod scales down", newWorld(5, 3), 4, true, ""},
 		{"a surplus pod is down", newWorld(5, 3, 3), 4, false, "drain 3, drain 4, remove 3, remove 4"},
@@ -147,6 +167,16 @@ func TestAPI(t *testing.T) {
 			_, _ = fmt.Fprint(w, `{"spec": {"replicas": 3}}`)
 		case "deleted", "/api/v1/namespaces/ns/pods/deleted":
 			_, _ = fmt.Fprint(w, `{"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}, "spec": {"replicas": 3}}`)
+		case "stopping":
+			if patch, _ := io.ReadAll(r.Body); r.Method == http.MethodPatch && string(patch) == `{"spec": {"replicas": 0}}` {
+				_, _ = fmt.Fprint(w, `{"spec": {"replicas": 0}, "status": {"replicas": 0}}`)
+			}
+		case "missing", "/api/v1/namespaces/ns/pods/missing":
+			w.WriteHeader(http.StatusNotFound)
+		case "expired":
+			w.WriteHeader(http.StatusUnauthorized)
+		case "empty":
+			_, _ = fmt.Fprint(w, `{}`)
 		case "overloaded":
 			w.WriteHeader(http.StatusTooManyRequests)
 		default:
@@ -162,15 +192,26 @@ func TestAPI(t *testing.T) {
 		}
 	}
 	api := NewAPI(server.Listener.Addr().String(), dir)
-	for set, want := range map[string]int{"live": 3, "deleted": 0, "forbidden": 0} {
+	for set, want := range map[string]int{"live": 3, "deleted": 0, "missing": 0} {
 		if got, err := api.Replicas(t.Context(), set); got != want || err != nil {
 			t.Errorf("%s: got %d, %v, want %d", set, got, err, want)
 		}
 	}
-	if _, err := api.Replicas(t.Context(), "overloaded"); err == nil {
-		t.Error("an overloaded API server is taken for a deleted StatefulSet")
+	for set, denied := range map[string]bool{"overloaded": false, "empty": false, "forbidden": true, "expired": true} {
+		if _, err := api.Replicas(t.Context(), set); err == nil || errors.Is(err, ErrDenied) != denied {
+			t.Errorf("%s: got the error %v, want one with ErrDenied = %v", set, err, denied)
+		}
 	}
-	if !api.Terminating(t.Context(), "deleted") || api.Terminating(t.Context(), "forbidden") {
-		t.Error("only the deleted pod is terminating")
+	for pod, want := range map[string]string{"deleted": "true false", "missing": "false false", "forbidden": "false true"} {
+		if terminating, err := api.Terminating(t.Context(), pod); fmt.Sprint(terminating, err != nil) != want {
+			t.Errorf("pod %s: got %v, %v, want %s", pod, terminating, err, want)
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for _, set := range []string{"stopping", "missing"} {
+		if err := api.StopAll(ctx, set); err != nil {
+			t.Errorf("StopAll of %s: %v", set, err)
+		}
 	}
 }

@@ -29,34 +29,9 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      serviceAccountName: {{ include "larder.serviceAccount" . }}
       automountServiceAccountToken: {{ .Values.safeStop.enabled }}
-      enableServiceLinks: false
       terminationGracePeriodSeconds: {{ add 300 (ternary (int .Values.safeStop.timeoutSeconds) 0 .Values.safeStop.enabled) }}
-      securityContext:
-        runAsNonRoot: true
-        {{- range $field := list "runAsUser" "runAsGroup" "fsGroup" }}
-        {{- $id := get $.Values.securityContext $field }}
-        {{- if ne (toString $id) "auto" }}
-        {{ $field }}: {{ int64 $id }}
-        {{- end }}
-        {{- end }}
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . }}
-      {{- end }}
-      nodeSelector:
-        kubernetes.io/arch: {{ .Values.architecture }}
-        {{- with .Values.nodeSelector }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- include "larder.podSettings" . | nindent 6 }}
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -70,8 +45,7 @@ spec:
         {{- end }}
       containers:
         - name: larder
-          image: "{{ .Values.image.repository }}:{{ include "larder.word" (.Values.image.tag | default .Chart.AppVersion) }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "larder.containerSettings" . | nindent 10 }}
           args:
             - server
             - /etc/larder/larder.conf
@@ -140,10 +114,6 @@ spec:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           resources: {{- include "larder.resources" . | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /data}

@@ -33,7 +33,7 @@ func TestLogHasTheAddresses(t *testing.T) {
 		return append(rest(port), "--admin-port", strconv.Itoa(admin))
 	}
 	s.start()
-	for _, want := range []string{"Ready to accept connections", s.addr(), "serving the web console", fmt.Sprintf("http://127.0.0.1:%d/", admin)} {
+	for _, want := range []string{`msg="Ready to accept connections"`, "* Ready to accept connections", s.addr(), "serving the web console", fmt.Sprintf("http://127.0.0.1:%d/", admin)} {
 		eventually(t, "the log has "+want, func() bool { return strings.Contains(s.output.String(), want) })
 	}
 }

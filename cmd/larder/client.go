@@ -58,27 +58,14 @@ func (l *tlsFlags) loadTLSConfig() (*tls.Config, error) {
 		}
 	}
 	if l.Cert != "" {
-		if _, err := loadKeyPair(l.Cert, l.Key); err != nil {
+		if _, err := textfile.ReadKeyPair(l.Cert, l.Key); err != nil {
 			return nil, fmt.Errorf("client certificate: %w", err)
 		}
 		// reloaded, since it may be renewed during a long import
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			own, err := loadKeyPair(l.Cert, l.Key)
+			own, err := textfile.ReadKeyPair(l.Cert, l.Key)
 			return &own, err
 		}
 	}
 	return c, nil
-}
-
-// loadKeyPair is tls.LoadX509KeyPair for files in any of the encodings that the server accepts.
-func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
-	cert, err := textfile.ReadKeys(certFile)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	key, err := textfile.ReadKeys(keyFile)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	return tls.X509KeyPair(cert, key)
 }

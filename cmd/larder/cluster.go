@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/textfile"
 	"github.com/larder-db/larder/server"
 )
 
@@ -65,7 +66,7 @@ func (t adminTarget) client() (*cluster.AdminClient, error) {
 		defer cancel()
 		var own []tls.Certificate
 		if t.Cert != "" {
-			cert, err := loadKeyPair(t.Cert, t.Key)
+			cert, err := textfile.ReadKeyPair(t.Cert, t.Key)
 			if err != nil {
 				return nil, fmt.Errorf("client certificate: %w", err)
 			}

@@ -149,6 +149,9 @@ func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launch
 	for _, a := range srv.Addrs() {
 		log.Info("Ready to accept connections", "network", a.Network(), "addr", a.String())
 	}
+	if addrs := srv.Addrs(); len(addrs) > 0 && v.LogFormat == config.LogText { // Testcontainers waits for Redis's line, with its star
+		log.Info("* Ready to accept connections", "network", addrs[0].Network(), "addr", addrs[0].String())
+	}
 	attending.Go(next.Run)
 	ready <- serverState{progressing: srv.Moves, stopping: srv.Stopping()}
 	if err := l.detach(); err != nil {

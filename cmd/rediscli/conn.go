@@ -2,13 +2,13 @@ package rediscli
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strconv"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/larder-db/larder/server/resp"
 )
@@ -19,6 +19,8 @@ type conn struct {
 	scanner resp.ReplyScanner
 	ends    []int  // end offsets in buffer of the complete replies
 	buffer  []byte // starts at the next reply
+
+	idleTimeout atomic.Int64 // a time.Duration
 }
 
 func (o *options) address() string {
@@ -37,7 +39,7 @@ func (o *options) dial(address string) (*conn, error) {
 	if err != nil || !o.secure {
 		return &conn{Conn: raw}, err
 	}
-	settings, err := o.tls()
+	settings, err := o.tlsConfig(address)
 	if err != nil {
 		return nil, errors.Join(err, raw.Close())
 	}
@@ -48,29 +50,16 @@ func (o *options) dial(address string) (*conn, error) {
 	return &conn{Conn: secure}, nil
 }
 
-func (o *options) tls() (*tls.Config, error) {
-	c := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: o.serverName, InsecureSkipVerify: o.insecure}
-	if c.ServerName == "" {
-		c.ServerName = o.host
+// setIdleTimeout makes receive fail once no data has arrived for d, unless that is 0. Any goroutine may call it.
+func (c *conn) setIdleTimeout(d time.Duration) {
+	c.idleTimeout.Store(int64(d))
+	c.renewDeadline()
+}
+
+func (c *conn) renewDeadline() {
+	if d := c.idleTimeout.Load(); d > 0 {
+		_ = c.SetReadDeadline(time.Now().Add(time.Duration(d))) // the next read reports a closed connection
 	}
-	if o.caCert != "" {
-		text, err := os.ReadFile(o.caCert)
-		if err != nil {
-			return nil, err
-		}
-		c.RootCAs = x509.NewCertPool()
-		if !c.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("%s contains no certificate", o.caCert)
-		}
-	}
-	if o.cert != "" || o.key != "" {
-		own, err := tls.LoadX509KeyPair(o.cert, o.key)
-		if err != nil {
-			return nil, err
-		}
-		c.Certificates = []tls.Certificate{own}
-	}
-	return c, nil
 }
 
 // send sends a command.
@@ -91,6 +80,7 @@ func (c *conn) receive() ([]byte, error) {
 		if cap(c.buffer)-begun < 4<<10 {
 			c.buffer = append(make([]byte, 0, 2*cap(c.buffer)+16<<10), c.buffer...)
 		}
+		c.renewDeadline()
 		n, err := c.Read(c.buffer[begun:cap(c.buffer)])
 		c.buffer = c.buffer[:begun+n]
 		if c.ends, err = c.scanReplies(begun, err); err != nil {

@@ -3,6 +3,8 @@
 //
 //	options.go  command-line options
 //	conn.go     connections and cluster redirections
+//	tls.go      verifying the server
+//	modes.go    --scan, --eval and --pipe
 //	print.go    formatting of replies
 //	run.go      reading and running commands
 package rediscli

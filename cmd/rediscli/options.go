@@ -3,10 +3,12 @@ package rediscli
 //lint:file-ignore ST1005 some messages must match redis-cli's exactly
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -29,6 +31,10 @@ type options struct {
 	caCert, cert, key  string
 	serverName         string
 	insecure           bool
+	scan, piped        bool
+	pattern, count     string        // for --scan
+	pipeTimeout        time.Duration // 0 means none
+	script             string        // the file of --eval
 
 	command []string
 }
@@ -41,7 +47,7 @@ Without a command, commands are read from standard input.
 
   -h HOST  -p PORT  -s SOCKET  -u URI     server address (default: 127.0.0.1, port 6379)
   -a PASSWORD  --pass PASSWORD  --user NAME
-                                          credentials; prefer REDISCLI_AUTH, which other users cannot see
+                                          credentials; prefer REDISCLI_AUTH or VALKEYCLI_AUTH, which other users cannot see
   -n NUMBER                               database number
   -r TIMES  -i SECONDS                    repeat the command, at this interval
   -t SECONDS                              connect timeout
@@ -49,22 +55,33 @@ Without a command, commands are read from standard input.
   -c                                      follow cluster redirections
   -e                                      exit with status 1 if the reply is an error
   --raw  --no-raw                         print replies raw, or quoted as on a terminal
+  --scan  --pattern PATTERN  --count N    list the keys
+  --eval FILE [KEY …] [, ARGUMENT …]      run a Lua script
+  --pipe  --pipe-timeout SECONDS          send standard input unchanged, and count the replies
   --tls  --cacert FILE  --cert FILE  --key FILE  --sni NAME  --insecure
+                                          on loopback, the certificate's name is checked only with --sni
   --no-auth-warning  -v  --version  --help
 
 The redis-cli from Redis has many more options, and also works with Larder.
 `
 
+// passwordIn returns the password in the environment, or "".
+func passwordIn(environ func(string) string) string {
+	return cmp.Or(environ("REDISCLI_AUTH"), environ("VALKEYCLI_AUTH"))
+}
+
 // parse parses the command line. environ looks up an environment variable.
 func parse(args []string, environ func(string) string) (*options, error) {
-	o := &options{host: "127.0.0.1", port: "6379", repeat: 1, password: environ("REDISCLI_AUTH")}
+	o := &options{host: "127.0.0.1", port: "6379", repeat: 1, password: passwordIn(environ), count: "10", pipeTimeout: 30 * time.Second}
 	texts := map[string]*string{
 		"-h": &o.host, "-p": &o.port, "-s": &o.socket, "--user": &o.user,
 		"--cacert": &o.caCert, "--cert": &o.cert, "--key": &o.key, "--sni": &o.serverName,
+		"--pattern": &o.pattern, "--count": &o.count, "--eval": &o.script,
 	}
 	switches := map[string]*bool{
 		"--raw": &o.raw, "--no-raw": &o.quoted, "-c": &o.cluster, "-e": &o.failOnError, "-x": &o.lastFromInput,
 		"--no-auth-warning": &o.quiet, "--tls": &o.secure, "--insecure": &o.insecure, "-2": new(bool),
+		"--scan": &o.scan, "--pipe": &o.piped,
 	}
 	for len(args) > 0 && strings.HasPrefix(args[0], "-") {
 		name := args[0]
@@ -76,7 +93,7 @@ func parse(args []string, environ func(string) string) (*options, error) {
 			*on = true
 			continue
 		}
-		if len(args) == 0 || texts[name] == nil && !strings.Contains(" -a --pass -u -n -r -i -t ", " "+name+" ") {
+		if len(args) == 0 || texts[name] == nil && !strings.Contains(" -a --pass -u -n -r -i -t --pipe-timeout ", " "+name+" ") {
 			return nil, fmt.Errorf("Unrecognized option or bad number of args for: '%s'", name)
 		}
 		value := args[0]
@@ -108,6 +125,8 @@ func (o *options) set(name, value string) (err error) {
 		o.interval, err = seconds(value)
 	case "-t":
 		o.timeout, err = seconds(value)
+	case "--pipe-timeout":
+		o.pipeTimeout, err = seconds(value)
 	}
 	return err
 }
@@ -120,13 +139,13 @@ func seconds(text string) (time.Duration, error) {
 	return time.Duration(f * float64(time.Second)), nil
 }
 
-// parseURI parses redis://USER:PASSWORD@HOST:PORT/DATABASE. The scheme rediss enables TLS.
+// parseURI parses redis://USER:PASSWORD@HOST:PORT/DATABASE. The scheme rediss enables TLS, and valkey may replace redis.
 func (o *options) parseURI(text string) error {
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "redis" && u.Scheme != "rediss" {
+	if err != nil || !slices.Contains([]string{"redis", "rediss", "valkey", "valkeys"}, u.Scheme) {
 		return errors.New("expected redis://USER:PASSWORD@HOST:PORT/DATABASE")
 	}
-	o.secure = o.secure || u.Scheme == "rediss"
+	o.secure = o.secure || u.Scheme == "rediss" || u.Scheme == "valkeys"
 	if u.Hostname() != "" {
 		o.host = u.Hostname()
 	}

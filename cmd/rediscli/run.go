@@ -59,10 +59,16 @@ func run(args []string, version string, environ func(string) string, in io.Reade
 	if !o.raw && !o.quoted {
 		o.quoted = outIsTerminal
 	}
-	if !o.quiet && o.password != environ("REDISCLI_AUTH") {
+	if !o.quiet && o.password != passwordIn(environ) {
 		say(errOut, "Warning: Using a password with '-a' or '-u' option on the command line interface may not be safe.\n")
 	}
-	if err := o.readLastArg(in); err != nil {
+	if o.script != "" {
+		o.command, err = o.evalCommand()
+	}
+	if err == nil {
+		err = o.readLastArg(in)
+	}
+	if err != nil {
 		say(errOut, err.Error()+"\n")
 		return 1
 	}
@@ -71,9 +77,14 @@ func run(args []string, version string, environ func(string) string, in io.Reade
 		return 1
 	}
 	defer func() { _ = c.conn.Close() }() // no request is in flight
-	if len(o.command) == 0 {
+	switch {
+	case o.piped:
+		err = c.pipe()
+	case o.scan:
+		err = c.scanKeys()
+	case len(o.command) == 0:
 		err = c.runInput()
-	} else {
+	default:
 		err = c.runRepeatedly(o.command, o.repeat)
 	}
 	if err != nil {
@@ -90,7 +101,7 @@ func run(args []string, version string, environ func(string) string, in io.Reade
 func (c *client) connect(address string) (*conn, error) {
 	conn, err := c.dial(address)
 	if err != nil {
-		return nil, fmt.Errorf("Could not connect to Redis at %s: %s", address, dialErrorText(err))
+		return nil, fmt.Errorf("Could not connect to Redis at %s: %s", address, systemErrorText(err))
 	}
 	login := []string{"AUTH", c.password}
 	if c.user != "" {
@@ -113,12 +124,11 @@ func (c *client) connect(address string) (*conn, error) {
 	return conn, nil
 }
 
-// dialErrorText returns the text of a connection error. For a system call it is the capitalized errno text, as
+// systemErrorText returns the text of an I/O error. For a system call it is the capitalized errno text, as
 // redis-cli prints it.
-func dialErrorText(err error) string {
-	var call *os.SyscallError
-	if errors.As(err, &call) {
-		text := call.Err.Error()
+func systemErrorText(err error) string {
+	if errno, ok := errors.AsType[unix.Errno](err); ok {
+		text := errno.Error()
 		return strings.ToUpper(text[:1]) + text[1:]
 	}
 	return err.Error()

@@ -3,13 +3,19 @@ package rediscli
 import (
 	"bytes"
 	"cmp"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/larder-db/larder/server/certs/selfsigned"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -55,6 +61,15 @@ func serve(t *testing.T) (port string) {
 	return port
 }
 
+// scanReply returns two pages, whose keys include the pattern.
+func scanReply(args [][]byte) string {
+	next, pattern := map[string]string{"0": "17", "17": "0"}[string(args[1])], "no pattern"
+	if i := slices.IndexFunc(args, func(a []byte) bool { return string(a) == "MATCH" }); i > 0 {
+		pattern = string(args[i+1])
+	}
+	return "*2\r\n" + bulk(next) + "*2\r\n" + bulk("key\t"+next) + bulk(pattern)
+}
+
 func answer(c net.Conn) {
 	defer func() { _ = c.Close() }()
 	var p resp.Parser
@@ -76,6 +91,10 @@ func answer(c net.Conn) {
 			w := &resp.Writer{}
 			if name := strings.ToUpper(string(args[0])); name == "ECHO" {
 				w.Bulk(args[len(args)-1])
+			} else if name == "EVAL" {
+				w.Bulk(bytes.Join(args, []byte("|")))
+			} else if name == "SCAN" && len(args) > 1 {
+				w.Buf = append(w.Buf, scanReply(args)...)
 			} else {
 				w.Buf = append(w.Buf, cmp.Or(canned[name], "-ERR unknown command\r\n")...)
 			}
@@ -102,6 +121,16 @@ func TestOutputIsRedisCLIs(t *testing.T) {
 		{args: []string{"-n", "3", "PING"}}, {args: []string{"-r", "3", "PING"}}, {args: []string{"-x", "ECHO"}, input: "a\nb\n"},
 		{input: "PING\n\nECHO \"a b\"\n2 PING\nBAD\nQUIT\nPING\n"}, {args: []string{"--no-raw"}, input: "ECHO 'a\"b'\nECHO \"x\\x00\""},
 		{args: []string{"-u", "redis://127.0.0.1:" + port + "/0", "PING"}}, {args: []string{"-p", "1", "PING"}},
+	}
+	script := filepath.Join(t.TempDir(), "script.lua")
+	if err := os.WriteFile(script, []byte("return 1\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range []string{"--scan", "--scan --pattern a* -i 0.001", "--no-raw --scan", "--eval FILE", "--eval FILE a b , c , d", "--eval FILE , c", "--eval FILE.missing"} {
+		calls = append(calls, call{args: strings.Fields(strings.Replace(line, "FILE", script, 1))})
+	}
+	for _, input := range []string{"", "PING\r\n*1\r\n$5\r\nCOUNT\r\nMIXED", "PING\nBAD\nPING\n", strings.Repeat("BINARY\r\n", 5000)} {
+		calls = append(calls, call{args: []string{"--pipe"}, input: input})
 	}
 	for name := range canned {
 		calls = append(calls, call{args: []string{name}}, call{args: []string{"--no-raw", name}})
@@ -133,9 +162,57 @@ func TestOptions(t *testing.T) {
 	if o, err = parse([]string{"ping"}, environ); err != nil || o.password != "env" || o.address() != "127.0.0.1:6379" {
 		t.Errorf("%+v %v", o, err)
 	}
+	environ = func(name string) string { return map[string]string{"VALKEYCLI_AUTH": "valkey"}[name] }
+	if o, err = parse([]string{"-u", "valkeys://there", "ping"}, environ); err != nil || o.password != "valkey" || !o.secure {
+		t.Errorf("%+v %v", o, err)
+	}
 	for _, line := range []string{"--bigkeys", "-p", "-n x ping", "-i -1 ping", "-u http://x ping"} {
 		if _, err := parse(strings.Fields(line), environ); err == nil {
 			t.Errorf("%s is taken", line)
+		}
+	}
+}
+
+func TestPipeGivesUpOnAnIncompleteCommand(t *testing.T) {
+	var out, faults bytes.Buffer
+	args, input := []string{"-p", serve(t), "--pipe", "--pipe-timeout", "0.05"}, strings.NewReader("*1\r\n$1000\r\nPING")
+	code := run(args, "1", func(string) string { return "" }, input, &out, &faults, false, false)
+	if code != 1 || !strings.HasSuffix(out.String(), "errors: 1, replies: 0\n") || !strings.HasPrefix(faults.String(), "No replies") {
+		t.Errorf("got %d, %q, %q", code, out.String(), faults.String())
+	}
+}
+
+func TestCertificateNameIsSkippedOnlyOnLoopback(t *testing.T) {
+	expiry := time.Now().Add(time.Hour)
+	ca := selfsigned.Authority(t, "ca", expiry)
+	trusted, other := ca.Sign(t, expiry).Leaf, selfsigned.Authority(t, "other", expiry).Sign(t, expiry).Leaf
+	trusted.IPAddresses, trusted.DNSNames = nil, []string{"cache.test"}
+	roots := x509.NewCertPool()
+	roots.AddCert(ca.Certificate)
+	for _, c := range []struct {
+		args, address string // the address is only compared, never dialed
+		want          bool
+	}{
+		{"", "127.0.0.1:1", true},
+		{"-h localhost", "localhost:1", true},
+		{"-h ::1", "[::1]:1", true},
+		{"-s /run/s", "/run/s", true},
+		{"--sni cache.test", "127.0.0.1:1", true},
+		{"--sni other.test", "127.0.0.1:1", false},
+		{"-h cache.test", "cache.test:1", true},
+		{"-h other.test", "other.test:1", false},
+		{"-c", "cache.test:1", true},
+		{"-c", "other.test:1", false},
+	} {
+		o, err := parse(strings.Fields(c.args), func(string) string { return "" })
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := o.verify([]*x509.Certificate{trusted}, roots, c.address); (err == nil) != c.want {
+			t.Errorf("%+v: got %v", c, err)
+		}
+		if o.verify([]*x509.Certificate{other}, roots, c.address) == nil {
+			t.Errorf("%+v: the certificate of another CA is accepted", c)
 		}
 	}
 }

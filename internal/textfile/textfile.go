@@ -3,6 +3,7 @@ package textfile
 
 import (
 	"bytes"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -43,6 +44,19 @@ func ReadKeys(path string) ([]byte, error) {
 		out = append(append(out, strings.TrimSpace(line)...), '\n')
 	}
 	return out, nil
+}
+
+// ReadKeyPair is tls.LoadX509KeyPair for the files that ReadKeys accepts.
+func ReadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := ReadKeys(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := ReadKeys(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
 }
 
 // Decode returns the text in a file's bytes: UTF-8 or UTF-16, with a byte-order mark or without. Bytes of older encodings

@@ -164,7 +164,8 @@ func (c *Config) withChanges(old *Values, pairs []Pair, local bool) (targets []*
 	}
 	next = old.clone()
 	for i, d := range targets {
-		if err := d.setFromCommand(next, pairs[i].Value, c.memory); err != nil {
+		err := d.setFromCommand(next, pairs[i].Value, c.memory)
+		if _, ignored := err.(warning); err != nil && !ignored {
 			return nil, nil, &SetError{strings.ToLower(pairs[i].Name), err}
 		}
 	}
@@ -193,12 +194,21 @@ func (c *Config) setLocked(pairs []Pair, local bool) error {
 	return nil
 }
 
-// Idle returns a warning for each pair, already accepted by Set, that gives an inert directive a non-default value.
+// Idle returns a warning for each pair, already accepted by Set, that gives an inert directive a non-default value, or
+// whose value was ignored.
 func (c *Config) Idle(pairs []Pair) (warnings []Warning) {
 	v := c.Load()
 	for _, p := range pairs {
-		if d := Lookup(p.Name); d != nil && d.inertWarning(v) != "" {
-			warnings = append(warnings, Warning{Source: "CONFIG SET", Name: d.Name, Reason: d.inertWarning(v)})
+		d := Lookup(p.Name)
+		if d == nil {
+			continue
+		}
+		reason := d.inertWarning(v)
+		if ignored, ok := d.setFromCommand(v.clone(), p.Value, c.memory).(warning); ok {
+			reason = string(ignored)
+		}
+		if reason != "" {
+			warnings = append(warnings, Warning{Source: "CONFIG SET", Name: d.Name, Reason: reason})
 		}
 	}
 	return warnings

@@ -318,7 +318,7 @@ func TestSetOwnDirectives(t *testing.T) {
 		{"maxmemory", "9223372036854775807gb", "argument must be between 0 and 9223372036854775807 inclusive"},
 		{"port", "1", "can't set immutable config"},
 		{"dir", "/tmp", "can't set immutable config"},
-		{"appendonly", "no", "Larder's write-ahead log cannot be disabled: the value must be 'yes'"},
+		{"appendonly", "no", ""},
 		{"appendonly", "yes", ""},
 		{"overflow", "no", ""},
 		{"maxdisk", "10gb", ""},

@@ -115,16 +115,33 @@ func (d *Directive) setDefault(v *Values, machineMemory int64) error {
 
 // load sets the directive from the arguments of a configuration line.
 func (d *Directive) load(v *Values, in input) error {
-	in.loading = true
 	if !d.setting.isList() {
 		if len(in.args) != 1 {
 			return errArgCount
 		}
 	} else if len(in.args) == 1 && in.args[0] != "" {
-		in.args = strings.Split(in.args[0], " ")
+		return d.loadList(v, in, in.args[0])
 	}
 	return d.setting.set(v, in)
 }
+
+// loadList sets a list directive from a single argument, which it splits like a configuration line, as Redis does.
+// Releases up to 0.5.0 split it at each space, and that remains the fallback. A quote within a word, as in a password,
+// is an ordinary character.
+func (d *Directive) loadList(v *Values, in input, line string) (err error) {
+	if in.args = strings.Fields(line); slices.ContainsFunc(in.args, startsWithQuote) {
+		in.args, err = SplitArgs(line)
+	}
+	if err == nil {
+		err = d.setting.set(v, in)
+	}
+	if in.args = strings.Split(line, " "); err != nil && d.setting.set(v, in) == nil {
+		return nil
+	}
+	return err
+}
+
+func startsWithQuote(word string) bool { return strings.IndexAny(word, `"'`) == 0 }
 
 // setFromCommand sets the directive from the one value of CONFIG SET.
 func (d *Directive) setFromCommand(v *Values, value string, machineMemory int64) error {

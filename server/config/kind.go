@@ -12,7 +12,6 @@ import (
 // input holds a directive's arguments and the context for parsing them.
 type input struct {
 	args          []string
-	loading       bool                     // from a file or the command line, not from CONFIG SET
 	repeated      bool                     // the directive already appeared in this load, so lists append
 	machineMemory int64                    // bytes of memory that percentages refer to
 	resolvePath   func(path string) string // makes a relative path absolute
@@ -73,6 +72,9 @@ func fileForm[T any](k kind[T], value T) []string {
 func wordsLine(words []string) string {
 	if len(words) == 0 {
 		return `""`
+	}
+	if len(words) == 1 && startsWithQuote(words[0]) { // a single argument is unquoted twice
+		return Quote(Quote(words[0]))
 	}
 	return quoteWords(words)
 }
@@ -278,7 +280,7 @@ func (textList) file(v []string) []string { return []string{wordsLine(v)} }
 type fixedValue[T any] struct {
 	kind[T]
 	value, reason string
-	// lenient ignores other values during a load, with a warning.
+	// lenient ignores other values, with a warning.
 	lenient bool
 }
 
@@ -290,13 +292,13 @@ func (k fixedValue[T]) parse(old T, in input) (T, error) {
 	if k.kind.show(v) == k.value {
 		return v, nil
 	}
-	if k.lenient && in.loading {
+	if k.lenient {
 		return old, warning(k.reason)
 	}
 	return v, errors.New(k.reason)
 }
 
-// warning is a non-fatal error: the value is ignored, and the load continues.
+// warning is a non-fatal error: the value is ignored, and the load or CONFIG SET continues.
 type warning string
 
 func (w warning) Error() string { return string(w) }

@@ -46,6 +46,7 @@ import (
 	"github.com/larder-db/larder/server/commands"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/console"
+	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/search"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/recovery"
@@ -147,7 +148,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 		return nil, err
 	}
 	srv.host.Topology = srv.host.Node.Member
-	if err := srv.host.SeedUsers(ctx); err != nil {
+	if err := background.LogIfSlow(log, "waiting for a quorum to store the ACL users of this node's files", func() error { return srv.host.SeedUsers(ctx) }); err != nil {
 		closeCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		return nil, errors.Join(err, srv.host.Node.Close(closeCtx, false))

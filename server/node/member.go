@@ -26,6 +26,7 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // Member is this node's membership in its cluster: its identity, its connections to other nodes, and its replica of the
@@ -121,14 +122,14 @@ func (n *Node) openMember(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := m.openMeta(ctx, v); err != nil {
+	if err := background.LogIfSlow(n.log, "loading the cluster metadata", func() error { return m.openMeta(ctx, v) }); err != nil {
 		return err
 	}
 	m.lackedMetadata = m.View() == nil
 	if err := n.standby.GuardFollowFrom(); err != nil {
 		return err
 	}
-	if err := m.openInitialReplicas(ctx); err != nil {
+	if err := background.LogIfSlow(n.log, "opening the shards and replaying their logs", func() error { return m.openInitialReplicas(ctx) }); err != nil {
 		return err
 	}
 	if known && !isNew {
@@ -291,7 +292,7 @@ func (m *Member) join(ctx context.Context, v *config.Values) error {
 	if m.Endpoint == nil {
 		return errors.New("a node without a cluster port cannot join a cluster")
 	}
-	lastErr := ""
+	lastErr, warned := "", time.Time{}
 	members := joinAddresses(v)
 	for secretFailures, tries := 0, 0; ; tries++ {
 		member := members[tries%len(members)]
@@ -311,8 +312,8 @@ func (m *Member) join(ctx context.Context, v *config.Values) error {
 		if errors.Is(err, cluster.ErrRefused) || errors.Is(err, peer.ErrVersion) || errors.Is(err, peer.ErrOtherCluster) || secretFailures == maxSecretFailures {
 			return fmt.Errorf("cannot join the cluster of %s: %w", member, err)
 		}
-		if err.Error() != lastErr {
-			lastErr = err.Error()
+		if err.Error() != lastErr || time.Since(warned) > background.SlowInterval {
+			lastErr, warned = err.Error(), time.Now()
 			m.node.log.Warn("waiting to join the cluster", "member", member, "error", err)
 		}
 		select {

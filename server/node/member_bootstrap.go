@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // With cluster-expect, nodes that have empty data directories and the same configuration bootstrap a cluster together.
@@ -36,7 +37,7 @@ type bootstrapState struct {
 	expect     int
 	restoring  atomic.Bool     // this node is the founder and is restoring a backup
 	warned     map[string]bool // warnings that meetPeers has logged; used only by the goroutine that opens the node
-	unanswered []string        // errors from the last meetPeers; used only by that goroutine
+	unanswered []string        // why addresses yielded no node in the last meetPeers; used only by that goroutine
 
 	mu struct {
 		lock.Leaf
@@ -56,10 +57,6 @@ func joinAddresses(v *config.Values) (list []string) {
 	return list
 }
 
-// bootstrapWarnInterval is the time between warnings that a bootstrap is stuck on the backed node or on unreachable
-// nodes.
-const bootstrapWarnInterval = 30 * time.Second
-
 // electFounder runs the bootstrap protocol. It returns true when this node is to create the cluster, and false when it
 // has discovered an existing one.
 func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds bool, err error) {
@@ -67,14 +64,15 @@ func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds boo
 		return false, errors.New("cluster-expect needs a cluster port")
 	}
 	m.node.log.Info("waiting for the other nodes to bootstrap the cluster", "expected", v.Cluster.Expect)
-	metCount, warned, restores := 0, time.Now(), false
+	metCount, warned, restoreLogged := 0, time.Now(), time.Time{}
 	for {
 		met, member := m.meetPeers(ctx, v, false)
 		if i := slices.IndexFunc(met, func(x cluster.Meeting) bool { return x.Restoring }); i >= 0 {
-			if !restores {
+			if time.Since(restoreLogged) > background.SlowInterval {
+				restoreLogged = time.Now()
 				m.node.log.Info("waiting for another node to restore a backup and bootstrap the cluster", "node", met[i].Node)
 			}
-			restores, warned = true, time.Now()
+			warned = time.Now()
 		}
 		switch {
 		case member != "":
@@ -96,20 +94,31 @@ func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds boo
 				return true, nil
 			}
 		}
-		if backs := m.bootstrap.greeting(m).Backs; backs != "" && time.Since(warned) > bootstrapWarnInterval {
+		if time.Since(warned) > background.SlowInterval {
 			warned = time.Now()
-			m.node.log.Warn("still waiting for the elected node to bootstrap the cluster: if that node is permanently gone, empty this node's data directory",
-				"node", backs)
-		}
-		if silent := m.bootstrap.unanswered; len(silent) > 0 && time.Since(warned) > bootstrapWarnInterval {
-			warned = time.Now()
-			m.node.log.Warn("still waiting for the other nodes to bootstrap the cluster", "nodes", metCount+1, "expected", v.Cluster.Expect, "unanswered", strings.Join(silent, "; "))
+			m.warnOfSlowBootstrap(v, metCount+1)
 		}
 		select {
 		case <-time.After(joinRetryDelay):
 		case <-ctx.Done():
 			return false, fmt.Errorf("found only %d of %d expected nodes: %w", metCount+1, v.Cluster.Expect, ctx.Err())
 		}
+	}
+}
+
+// warnOfSlowBootstrap logs why the cluster does not exist yet. found is the number of nodes that have met, including
+// this one.
+func (m *Member) warnOfSlowBootstrap(v *config.Values, found int) {
+	switch backs := m.bootstrap.greeting(m).Backs; {
+	case backs != "":
+		m.node.log.Warn("still waiting for the elected node to bootstrap the cluster: if that node is permanently gone, empty this node's data directory",
+			"node", backs)
+	case found >= v.Cluster.Expect:
+		m.node.log.Warn("still waiting for the other nodes to elect one that bootstraps the cluster: each must reach all others, so check their logs",
+			"nodes", found, "expected", v.Cluster.Expect)
+	default:
+		m.node.log.Warn("still waiting for the other nodes to bootstrap the cluster: cluster-join must lead to all of them, and cluster-port must be the same on all",
+			"nodes", found, "expected", v.Cluster.Expect, "unanswered", strings.Join(m.bootstrap.unanswered, "; "))
 	}
 }
 
@@ -130,12 +139,15 @@ func (m *Member) meetPeers(ctx context.Context, v *config.Values, wantPromise bo
 			m.bootstrap.unanswered = append(m.bootstrap.unanswered, err.Error())
 		case other.Cluster != "":
 			return nil, address
-		case other.Expect != v.Cluster.Expect && !seen[other.Node]:
+		case seen[other.Node]: // this node, or one that has several addresses
+		case other.Expect != v.Cluster.Expect:
+			m.bootstrap.unanswered = append(m.bootstrap.unanswered, address+" has another cluster-expect")
 			m.bootstrap.warnOnce(m.node.log, "a node expects a different number of nodes: cluster-expect must be the same on all nodes", "addr", address, "there", other.Expect, "here", v.Cluster.Expect)
-		case other.Restores != restoreSpec(v) && !seen[other.Node]:
+		case other.Restores != restoreSpec(v):
+			m.bootstrap.unanswered = append(m.bootstrap.unanswered, address+" would start with different data")
 			m.bootstrap.warnOnce(m.node.log, "a node would start with different data: restore-from, restore-at and the release must be the same on all nodes", "addr", address,
 				"there", redactRestoreSpec(other.Restores), "here", redactRestoreSpec(restoreSpec(v)))
-		case !seen[other.Node]:
+		default:
 			met = append(met, other)
 		}
 		seen[other.Node] = true
@@ -147,16 +159,23 @@ func (m *Member) meetPeers(ctx context.Context, v *config.Values, wantPromise bo
 // several nodes. Their cluster ports are assumed to be derived like this node's: from cluster-port if it is set, and
 // otherwise from the client port.
 func (m *Member) resolveJoinAddresses(ctx context.Context, v *config.Values) (list []string) {
+	ports := map[string]string{} // the client port from which each element of list was derived
 	for _, address := range joinAddresses(v) {
 		host, port, _ := net.SplitHostPort(address) // validated with the configuration
 		base, _ := strconv.Atoi(port)
 		peer := strconv.Itoa(derivedPort(v.Cluster.Port, base, clusterPortOffset))
 		hosts, err := net.DefaultResolver.LookupHost(ctx, host)
 		if err != nil {
-			m.node.log.Debug("a host name in cluster-join does not resolve yet", "name", host, "error", err)
+			m.bootstrap.unanswered = append(m.bootstrap.unanswered, err.Error())
 		}
 		for _, h := range hosts {
-			list = append(list, net.JoinHostPort(h, peer))
+			target := net.JoinHostPort(h, peer)
+			if earlier, ok := ports[target]; !ok {
+				list, ports[target] = append(list, target), port
+			} else if earlier != port {
+				m.bootstrap.warnOnce(m.node.log, "several addresses in cluster-join lead to the same cluster port: nodes that share a host must not set cluster-port",
+					"addr", target)
+			}
 		}
 	}
 	return list

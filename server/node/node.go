@@ -27,6 +27,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/backups"
 	"github.com/larder-db/larder/server/internal/standby"
 )
@@ -171,7 +172,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	if err := n.resetIfRemoved(); err != nil {
 		return nil, err
 	}
-	if err := n.openFiles(); err != nil {
+	if err := background.LogIfSlow(log, "verifying the log in the data directory", n.openFiles); err != nil {
 		return nil, err
 	}
 	n.SetEviction(c.Load())

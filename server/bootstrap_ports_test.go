@@ -1,0 +1,42 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/servertest"
+)
+
+// cancelOnText is a log destination that cancels a context at the first line with a text.
+type cancelOnText struct {
+	text   string
+	cancel context.CancelFunc
+}
+
+func (w cancelOnText) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), w.text) {
+		w.cancel()
+	}
+	return len(line), nil
+}
+
+func TestBootstrapWarnsIfClusterPortHidesTheOtherNodes(t *testing.T) {
+	t.Parallel()
+	own, other := servertest.TCPPort(t), servertest.TCPPort(t)
+	args := fmt.Sprintf("--bind 127.0.0.1 --admin-port -1 --port %d --cluster-port %d --cluster-secret s --cluster-expect 2 --cluster-join 127.0.0.1:%[1]d,127.0.0.1:%[3]d",
+		own, servertest.TCPPort(t), other)
+	c, _, err := config.Load(config.Options{Version: Version, Args: append(strings.Fields(args), "--dir", t.TempDir())})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
+	defer cancel()
+	log := slog.New(slog.NewTextHandler(cancelOnText{"must not set cluster-port", cancel}, nil))
+	if _, err := Start(ctx, c, log); err == nil || ctx.Err() != context.Canceled {
+		t.Errorf("the start ended with %v, before any warning", err)
+	}
+}

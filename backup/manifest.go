@@ -18,9 +18,9 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// Format is the manifest version that this build writes, and the highest that it reads. Format 2 added encrypted parts,
-// compact snapshots, and logs that end at a restore point.
-const Format = 2
+// Format is the highest manifest version that this build reads and writes. Format 2 added encrypted parts, compact
+// snapshots, and logs that end at a restore point. Format 3 added SealedUsers, and is written only with them.
+const Format = 3
 
 // Manifest describes the contents of a backup.
 type Manifest struct {
@@ -39,6 +39,8 @@ type Manifest struct {
 	// Lock is an empty message encrypted for the same keys as the parts, used to test an identity. It is empty if the
 	// backup is not encrypted.
 	Lock []byte `json:"lock,omitempty"`
+	// SealedUsers replaces Document.Users in an encrypted backup. Plan.Document decrypts it.
+	SealedUsers []byte `json:"sealed_users,omitempty"`
 }
 
 // Shard describes one shard's snapshot in a backup: its state as of one log entry.

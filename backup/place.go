@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/larder-db/larder/internal/agekeys"
 )
 
 // Place is a backup location: a bucket that holds the backups and archived logs of one or more clusters.
@@ -96,7 +98,7 @@ func Create(ctx context.Context, b Bucket, encryptTo []string) (*Place, error) {
 
 // create is Create with a configurable initial retry delay.
 func create(ctx context.Context, b Bucket, encryptTo []string, pause time.Duration) (*Place, error) {
-	public, err := parsePublicKeys(encryptTo)
+	public, err := agekeys.ParsePublic(encryptTo)
 	if err != nil {
 		return nil, err
 	}

@@ -167,6 +167,9 @@ func (h *History) Resume(backup string, g Goal) (*Plan, error) {
 // checkKeys returns an error if the backup is encrypted and no available private key decrypts it.
 func (p *Plan) checkKeys() error {
 	_, err := p.place.keys.decrypt("backup "+p.Backup.Name, p.Backup.Manifest.Lock)
+	if err == nil {
+		_, err = p.Document() // fail before any data is restored
+	}
 	return err
 }
 

@@ -6,28 +6,27 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 
 	"filippo.io/age"
 
-	"github.com/larder-db/larder/internal/textfile"
+	"github.com/larder-db/larder/internal/agekeys"
 )
 
 // Objects that contain data (snapshot parts and log chunks) can be encrypted, each as one age file
-// (age-encryption.org/v1). The nodes that write them have only public keys and cannot read them. Manifests and object
-// names are not encrypted, so listing backups and checking that they are complete needs no key.
+// (age-encryption.org/v1). The nodes that write them have only public keys and cannot read them. Manifests, except for
+// their users, and object names are not encrypted, so listing backups and checking that they are complete needs
+// no key.
 
 // IdentityVariable is the environment variable that names the default file of private keys.
-const IdentityVariable = "LARDER_BACKUP_IDENTITY"
+const IdentityVariable = agekeys.IdentityVariable
 
 // ErrLocked is wrapped by errors about encrypted objects that the available keys cannot decrypt.
 var ErrLocked = errors.New("it is encrypted")
 
 const (
-	ageMagic = "age-encryption.org/" // no unencrypted part or log chunk begins with this
-	maxKeys  = 20                    // public keys; each adds up to 2 KiB to an object
+	ageMagic = agekeys.Magic // no unencrypted part or log chunk begins with this
 	// maxEncryptionOverhead allows 16 bytes per 64 KiB of data, the keys, and 1 KiB for the rest of the header.
-	maxEncryptionOverhead = MaxObject>>16*16 + maxKeys*2<<10 + 1<<10
+	maxEncryptionOverhead = MaxObject>>16*16 + agekeys.MaxPublic*2<<10 + 1<<10
 )
 
 // keyring holds the keys that encrypt and decrypt a location's objects.
@@ -35,33 +34,6 @@ type keyring struct {
 	public       []age.Recipient // if empty, objects are stored unencrypted
 	private      []age.Identity
 	identityFile string // the source of the private keys
-}
-
-// parsePublicKeys parses age recipients. Each text is a public key, or the path of a file with one key per line.
-func parsePublicKeys(texts []string) (found []age.Recipient, err error) {
-	for _, text := range texts {
-		var from io.Reader = strings.NewReader(text)
-		source := fmt.Sprintf("the public key %.100s", text)
-		switch {
-		case strings.HasPrefix(text, "AGE-SECRET-KEY-"):
-			return nil, errors.New("this is a private key, which must be kept secret: specify its public key, age1…, which age-keygen -y prints")
-		case !strings.HasPrefix(text, "age1"):
-			file, err := textfile.ReadKeys(text)
-			if err != nil {
-				return nil, fmt.Errorf("%.100q is neither a public key, age1…, nor a readable key file: %w", text, err)
-			}
-			from, source = bytes.NewReader(file), "the public keys in "+text
-		}
-		some, err := age.ParseRecipients(from)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", source, err)
-		}
-		found = append(found, some...)
-	}
-	if len(found) > maxKeys {
-		return nil, fmt.Errorf("a backup can be encrypted for at most %d public keys, but %d were given", maxKeys, len(found))
-	}
-	return found, nil
 }
 
 // Unlock loads the private keys for decryption from file or, if that is empty, from the file named by IdentityVariable.
@@ -73,16 +45,9 @@ func (p *Place) Unlock(file string) error {
 	if file == "" {
 		return nil
 	}
-	text, err := textfile.ReadKeys(file)
+	private, err := agekeys.ReadPrivate(file)
 	if err != nil {
-		return fmt.Errorf("the private keys cannot be read: %w", err)
-	}
-	if bytes.HasPrefix(text, []byte(ageMagic)) || bytes.HasPrefix(text, []byte("-----BEGIN AGE")) {
-		return fmt.Errorf("the private keys in %s are themselves encrypted: decrypt the file with age --decrypt first", file)
-	}
-	private, err := age.ParseIdentities(bytes.NewReader(text))
-	if err != nil {
-		return fmt.Errorf("the private keys in %s: %w", file, err)
+		return err
 	}
 	p.keys.private, p.keys.identityFile = private, file
 	return nil

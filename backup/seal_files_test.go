@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"filippo.io/age"
+
+	"github.com/larder-db/larder/internal/agekeys"
 )
 
 func TestKeyFilesAsEditorsSaveThem(t *testing.T) {
@@ -33,7 +35,7 @@ func TestKeyFilesAsEditorsSaveThem(t *testing.T) {
 			}
 			return path
 		}
-		public, err := parsePublicKeys([]string{save(key.Recipient().String())})
+		public, err := agekeys.ParsePublic([]string{save(key.Recipient().String())})
 		if err != nil || len(public) != 1 || public[0].(*age.X25519Recipient).String() != key.Recipient().String() {
 			t.Errorf("%s: public keys %v, %v", name, public, err)
 		}

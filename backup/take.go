@@ -191,6 +191,9 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 	}
 	m.Document = d
 	m.Ended = t.opts.Clock().UnixMilli()
+	if err := t.place.keys.sealUsers(m); err != nil {
+		return err
+	}
 	text, err := m.encode()
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/larder-db/larder/cluster"
@@ -33,16 +34,37 @@ func (p *Place) PutCompleteWithUsers(ctx context.Context, clusterID string, m Ma
 	for _, line := range users {
 		raw = append(binary.AppendUvarint(raw, uint64(len(line))), line...)
 	}
-	var packed bytes.Buffer
-	w := gzip.NewWriter(&packed)
-	_, err = w.Write(raw)
-	if err := errors.Join(err, w.Close()); err != nil {
-		return err
-	}
-	if m.users, err = p.keys.encrypt(packed.Bytes()); err != nil {
+	if m.users, err = p.keys.pack(raw); err != nil {
 		return err
 	}
 	return p.PutComplete(ctx, clusterID, m)
+}
+
+// pack compresses and encrypts a list of users.
+func (k *keyring) pack(raw []byte) ([]byte, error) {
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	_, err := w.Write(raw)
+	if err := errors.Join(err, w.Close()); err != nil {
+		return nil, err
+	}
+	return k.encrypt(packed.Bytes())
+}
+
+// unpack reverses pack, for a result of up to maxBytes. name is used in errors.
+func (k *keyring) unpack(name string, object []byte, maxBytes int) (raw []byte, err error) {
+	packed, err := k.decrypt(name, object)
+	if err != nil {
+		return nil, err
+	}
+	r, err := gzip.NewReader(packed)
+	if err == nil {
+		raw, err = io.ReadAll(io.LimitReader(r, int64(maxBytes)+1))
+	}
+	if err != nil || len(raw) > maxBytes {
+		return nil, errors.Join(fmt.Errorf("%w: %s cannot be decompressed", ErrDamaged, name), err)
+	}
+	return raw, nil
 }
 
 // HasUsers reports whether the restore point carries users. Those written by releases before 0.4.0 do not.
@@ -51,17 +73,9 @@ func (m *Mark) HasUsers() bool { return len(m.users) > 0 }
 // UsersOf decrypts and decodes the users of a restore point for which HasUsers is true.
 func (p *Place) UsersOf(m *Mark) (users [][]byte, err error) {
 	name := "the users of the restore point at " + Moment(m.Time)
-	packed, err := p.keys.decrypt(name, m.users)
+	raw, err := p.keys.unpack(name, m.users, maxUserBytes)
 	if err != nil {
 		return nil, err
-	}
-	var raw []byte
-	r, err := gzip.NewReader(packed)
-	if err == nil {
-		raw, err = readObject(r, maxUserBytes+1)
-	}
-	if err != nil || len(raw) > maxUserBytes {
-		return nil, errors.Join(fmt.Errorf("%w: %s cannot be decompressed", ErrDamaged, name), err)
 	}
 	for len(raw) > 0 {
 		size, rest, err := readUvarint(raw)

@@ -50,6 +50,7 @@ type importCmd struct {
 	PsyncCommand    string `help:"Name of the PSYNC command on the source, if the service has renamed it." placeholder:"NAME"`
 	SourceShare     int    `help:"Maximum share of the source's time to use with --by scan." default:"50" placeholder:"PERCENT"`
 	Match           string `help:"Import only the keys of a file that match this glob pattern, such as cart:*" placeholder:"PATTERN"`
+	Identity        string `help:"File with the age private key for an encrypted RDB file. Defaults to the file named by LARDER_BACKUP_IDENTITY." placeholder:"FILE"`
 	Users           string `help:"Whether to copy the users and passwords of a running source at the end of the import: ${enum}." enum:"copy,leave" default:"copy"`
 	clientFlags
 }
@@ -94,7 +95,7 @@ func (c *importCmd) Run() error {
 	}
 	done, err := transfer.Import{
 		Path: c.Source, To: c.To, Dialer: dialer, Existing: transfer.Existing(c.Existing), SkipUnsupported: c.SkipUnsupported,
-		Match: c.Match, Scratch: c.Spool, Progress: new(progress).printStep,
+		Match: c.Match, Identity: c.Identity, Scratch: c.Spool, Progress: new(progress).printStep,
 	}.Run()
 	if errors.Is(err, transfer.ErrRefused) {
 		return exitError{err, exitRefused}

@@ -8,8 +8,9 @@ import (
 )
 
 type exportFileCmd struct {
-	File string `arg:"" help:"The RDB file to write. An existing file is replaced once the new one is complete."`
-	From string `help:"The server, or any node of a cluster." default:"127.0.0.1:6379" placeholder:"HOST:PORT"`
+	File      string   `arg:"" help:"The RDB file to write. An existing file is replaced once the new one is complete."`
+	From      string   `help:"The server, or any node of a cluster." default:"127.0.0.1:6379" placeholder:"HOST:PORT"`
+	EncryptTo []string `name:"encrypt-to" help:"Encrypt the file for these age public keys, or for the keys in these files." placeholder:"KEY"`
 	clientFlags
 }
 
@@ -18,7 +19,7 @@ func (c *exportFileCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	done, err := transfer.Export{Path: c.File, From: c.From, Dialer: dialer, Progress: new(progress).printStep}.Run()
+	done, err := transfer.Export{Path: c.File, From: c.From, Dialer: dialer, EncryptTo: c.EncryptTo, Progress: new(progress).printStep}.Run()
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/value/rdb"
+	"github.com/larder-db/larder/internal/agekeys"
 	"github.com/larder-db/larder/psync"
 	"github.com/larder-db/larder/server/config"
 )
@@ -20,6 +21,8 @@ type Export struct {
 	Path   string // an existing file is replaced only when the new one is complete
 	From   string // HOST:PORT
 	Dialer Dialer
+	// EncryptTo lists age public keys, or paths of files with such keys. If it is empty, the file is not encrypted.
+	EncryptTo []string
 	// Progress, if set, is called about once per second.
 	Progress func(step string, written, size uint64, keys int64)
 }
@@ -89,6 +92,10 @@ func (x *exporter) explainBreak(n *node, err error) error {
 func (o Export) attempt() (*Exported, error) {
 	begun := time.Now()
 	x := &exporter{Export: &o, indexes: newIndexTracker(nil), lastReport: begun}
+	keys, err := agekeys.ParsePublic(o.EncryptTo)
+	if err != nil {
+		return nil, err
+	}
 	t, err := Connect(&o.Dialer, o.From)
 	if err != nil {
 		return nil, err
@@ -102,10 +109,17 @@ func (o Export) attempt() (*Exported, error) {
 		_ = file.Close() // already closed on success
 		_ = os.Remove(file.Name())
 	}()
+	out, err := newExportWriter(file, keys)
+	if err != nil {
+		return nil, err
+	}
 	if nodes := t.masters(); len(nodes) == 1 {
-		err = x.exportNode(file, nodes[0])
+		err = x.exportNode(out, nodes[0])
 	} else {
-		err = x.exportCluster(file, t, nodes)
+		err = x.exportCluster(out, t, nodes)
+	}
+	if err == nil {
+		err = out.finish(x.result.Bytes)
 	}
 	if err == nil {
 		err = errors.Join(file.Chmod(0o644), file.Sync(), file.Close())
@@ -128,18 +142,14 @@ func (o Export) attempt() (*Exported, error) {
 }
 
 // exportNode copies the RDB snapshot of a single node to file unchanged.
-func (x *exporter) exportNode(file *os.File, n *node) error {
+func (x *exporter) exportNode(file *exportWriter, n *node) (err error) {
 	x.result.Nodes = 1
-	size, err := x.readSnapshot(n, file, func(*rdb.File, *rdb.Item) error { return nil })
-	if err != nil {
-		return err
-	}
-	x.result.Bytes = size
-	return file.Truncate(int64(size)) // remove the EOF marker, which was copied too
+	x.result.Bytes, err = x.readSnapshot(n, file, func(*rdb.File, *rdb.Item) error { return nil })
+	return err
 }
 
 // exportCluster merges the snapshots of a cluster's masters into one file. It fails if slots move during the export.
-func (x *exporter) exportCluster(file *os.File, t *Target, nodes []*node) error {
+func (x *exporter) exportCluster(file *exportWriter, t *Target, nodes []*node) error {
 	t.mu.Lock()
 	before := t.mu.slots
 	t.mu.Unlock()
@@ -179,9 +189,8 @@ func (x *exporter) exportCluster(file *os.File, t *Target, nodes []*node) error 
 	if err := errors.Join(x.indexes.writePending(out), writeFeeds(out, x.feeds), out.Close()); err != nil {
 		return err
 	}
-	at, err := file.Seek(0, io.SeekCurrent)
-	x.result.Bytes = uint64(at)
-	return err
+	x.result.Bytes = file.size()
+	return nil
 }
 
 // timeoutReader reads from a connection, and fails if no data arrives for replyTimeout.

@@ -37,6 +37,7 @@ type Import struct {
 	SkipUnsupported bool
 	Match           string // if set, only keys that match this glob pattern are imported from a file, and no functions, indexes or feeds
 	Scratch         string // directory in which a log is replayed; empty means the temporary directory
+	Identity        string // file with the age private keys for an encrypted RDB file; empty means that of LARDER_BACKUP_IDENTITY
 	// Progress, if set, is called about once per second.
 	Progress func(step string, read, size uint64, keys int64)
 	// Warn, if set, receives each warning about search indexes when a Follow or a Scan first detects its cause. It may be
@@ -96,7 +97,11 @@ func (o Import) Run() (*Imported, error) {
 	begun := time.Now()
 	m := &importer{Import: &o, ctx: context.Background(), now: func() int64 { return time.Now().UnixMilli() }, lastReport: begun}
 	indexes := newIndexTracker(nil)
-	logs, err := findLogs(o.Path)
+	var logs []string
+	encrypted, err := openEncrypted(o.Path, o.Identity)
+	if err == nil && encrypted == nil {
+		logs, err = findLogs(o.Path)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w; %w", err, ErrRefused)
 	}
@@ -113,7 +118,9 @@ func (o Import) Run() (*Imported, error) {
 			return nil, fmt.Errorf("%w; %w", err, ErrRefused)
 		}
 	}
-	if m.source, err = openSource(path); err != nil {
+	if encrypted != nil {
+		m.source = encrypted
+	} else if m.source, err = openSource(path); err != nil {
 		return nil, fmt.Errorf("%w; %w", err, ErrRefused)
 	}
 	if o.Match != "" {

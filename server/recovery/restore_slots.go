@@ -93,7 +93,10 @@ func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*cluster.Do
 	if err := r.saveCuts(o); err != nil {
 		return nil, err
 	}
-	d := r.plan.Backup.Manifest.Document.Clone()
+	d, err := r.plan.Document()
+	if err != nil {
+		return nil, err
+	}
 	d.Migrations = nil
 	for i := range d.Shards {
 		s := &d.Shards[i]

@@ -1,0 +1,55 @@
+package backup
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/larder-db/larder/cluster"
+)
+
+const (
+	// plainUsersFormat is the format of a manifest without SealedUsers, which earlier releases can read.
+	plainUsersFormat = 2
+	// sealedUsersLevel is the feature level from which all nodes can read a manifest with SealedUsers.
+	sealedUsersLevel = 6
+)
+
+// sealUsers moves the ACL users of an encrypted backup from its Document to SealedUsers, because their password hashes
+// are unsalted. It also sets the manifest's format. While the cluster has nodes of an earlier release, the users stay
+// readable, so that those nodes can still use and restore the backup.
+func (k *keyring) sealUsers(m *Manifest) error {
+	m.Format = plainUsersFormat
+	if k.isPlaintext() || m.Document.Users == nil || cluster.NewView(&m.Document).Level < sealedUsersLevel {
+		return nil
+	}
+	text, err := json.Marshal(m.Document.Users)
+	if err != nil {
+		return err
+	}
+	if m.SealedUsers, err = k.pack(text); err != nil {
+		return fmt.Errorf("encrypt the users: %w", err)
+	}
+	m.Format, m.Document.Users = Format, nil
+	return nil
+}
+
+// Document returns a copy of the backup's cluster metadata, including any encrypted users.
+func (p *Plan) Document() (cluster.Document, error) {
+	m := p.Backup.Manifest
+	d := m.Document.Clone()
+	if len(m.SealedUsers) == 0 {
+		return d, nil
+	}
+	name := "the users of backup " + m.Name
+	text, err := p.place.keys.unpack(name, m.SealedUsers, cluster.MaxDocument)
+	if err != nil {
+		return d, err
+	}
+	if err = json.Unmarshal(text, &d.Users); err == nil {
+		err = d.Validate()
+	}
+	if err != nil {
+		return d, fmt.Errorf("%w: %s: %w", ErrDamaged, name, err)
+	}
+	return d, nil
+}

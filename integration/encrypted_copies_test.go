@@ -1,0 +1,81 @@
+package integration
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"filippo.io/age"
+	"filippo.io/age/armor"
+)
+
+// newAgeKey returns a new key, and a file with its private part.
+func newAgeKey(t *testing.T) (*age.X25519Identity, string) {
+	t.Helper()
+	key, err := age.GenerateX25519Identity()
+	file := filepath.Join(t.TempDir(), "key.txt")
+	if err == nil {
+		err = os.WriteFile(file, []byte(key.String()+"\r\n"), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return key, file
+}
+
+func TestEncryptedExportIsImportedOnlyWholeAndWithItsKey(t *testing.T) {
+	t.Parallel()
+	key, keyFile := newAgeKey(t)
+	_, otherFile := newAgeKey(t)
+	larder, dir := startLarder(t), t.TempDir()
+	conn := connect(t, larder)
+	large := strings.Repeat("secret", 50_000) // several blocks of age
+	conn.want(t, "+OK\r\n", "MSET", "small", "secret", "large", large)
+	file := filepath.Join(dir, "out.rdb.age")
+	if said, err := runTool(t, nil, larderProgram, "export", file, "--from", larder.addr(), "--encrypt-to", key.Recipient().String()); err != nil {
+		t.Fatalf("%v: %s", err, said)
+	}
+	if said, err := runTool(t, nil, larderProgram, "export", file, "--from", larder.addr(), "--encrypt-to", key.String()); err == nil || strings.Contains(said, key.String()) {
+		t.Errorf("a private key as the recipient: %v: %s", err, said)
+	}
+	sealed, err := os.ReadFile(file)
+	if err != nil || bytes.Contains(sealed, []byte("secret")) {
+		t.Fatalf("the file is unreadable or has plaintext: %v", err)
+	}
+	var armored bytes.Buffer
+	w := armor.NewWriter(&armored)
+	if _, err := io.Copy(w, bytes.NewReader(sealed)); err != nil || w.Close() != nil {
+		t.Fatal(err)
+	}
+	flipped := bytes.Clone(sealed)
+	flipped[len(flipped)-1] ^= 1
+	for _, c := range []struct {
+		name           string
+		content        []byte
+		identity, want string // want is in the error; "" means success
+	}{
+		{"whole", sealed, keyFile, ""},
+		{"armored", armored.Bytes(), keyFile, ""},
+		{"no key", sealed, "", "--identity"},
+		{"another key", sealed, otherFile, "a key that is not in"},
+		{"truncated", sealed[:len(sealed)-20], keyFile, "nothing has been changed"},
+		{"damaged", flipped, keyFile, "nothing has been changed"},
+	} {
+		conn.want(t, "+OK\r\n", "FLUSHALL")
+		if err := os.WriteFile(file, c.content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		said, err := runTool(t, nil, larderProgram, "import", file, "--to", larder.addr(), "--identity="+c.identity)
+		if (err == nil) != (c.want == "") || !strings.Contains(said, c.want) {
+			t.Errorf("%s: got %v: %s", c.name, err, said)
+		}
+		if c.want == "" {
+			conn.want(t, "*2\r\n"+bulk("secret")+bulk(large), "MGET", "small", "large")
+		} else {
+			conn.want(t, ":0\r\n", "DBSIZE")
+		}
+	}
+}

@@ -1,0 +1,73 @@
+// Package agekeys reads the age keys (age-encryption.org/v1) with which backups and exports are encrypted.
+package agekeys
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"filippo.io/age"
+	"filippo.io/age/armor"
+
+	"github.com/larder-db/larder/internal/textfile"
+)
+
+const (
+	// Magic begins every age file that is not armored.
+	Magic = "age-encryption.org/"
+	// MaxPublic limits the number of public keys. Each adds up to 2 KiB to a file.
+	MaxPublic = 20
+	// IdentityVariable is the environment variable that names the default file of private keys.
+	IdentityVariable = "LARDER_BACKUP_IDENTITY"
+)
+
+// IsEncrypted reports whether a file that begins with head is an age file, and whether it is armored.
+func IsEncrypted(head []byte) (encrypted, armored bool) {
+	armored = bytes.HasPrefix(bytes.TrimSpace(head), []byte(armor.Header))
+	return armored || bytes.HasPrefix(head, []byte(Magic)), armored
+}
+
+// ParsePublic parses age recipients. Each text is a public key, or the path of a file with one key per line.
+func ParsePublic(texts []string) (found []age.Recipient, err error) {
+	for _, text := range texts {
+		var from io.Reader = strings.NewReader(text)
+		source := fmt.Sprintf("the public key %.100s", text)
+		switch {
+		case strings.HasPrefix(text, "AGE-SECRET-KEY-"):
+			return nil, errors.New("this is a private key, which must be kept secret: specify its public key, age1…, which age-keygen -y prints")
+		case !strings.HasPrefix(text, "age1"):
+			file, err := textfile.ReadKeys(text)
+			if err != nil {
+				return nil, fmt.Errorf("%.100q is neither a public key, age1…, nor a readable key file: %w", text, err)
+			}
+			from, source = bytes.NewReader(file), "the public keys in "+text
+		}
+		some, err := age.ParseRecipients(from)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", source, err)
+		}
+		found = append(found, some...)
+	}
+	if len(found) > MaxPublic {
+		return nil, fmt.Errorf("data can be encrypted for at most %d public keys, but %d were given", MaxPublic, len(found))
+	}
+	return found, nil
+}
+
+// ReadPrivate reads a file of private keys.
+func ReadPrivate(file string) ([]age.Identity, error) {
+	text, err := textfile.ReadKeys(file)
+	if err != nil {
+		return nil, fmt.Errorf("the private keys cannot be read: %w", err)
+	}
+	if encrypted, _ := IsEncrypted(text); encrypted {
+		return nil, fmt.Errorf("the private keys in %s are themselves encrypted: decrypt the file with age --decrypt first", file)
+	}
+	private, err := age.ParseIdentities(bytes.NewReader(text))
+	if err != nil {
+		return nil, fmt.Errorf("the private keys in %s: %w", file, err)
+	}
+	return private, nil
+}

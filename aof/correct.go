@@ -8,7 +8,7 @@ import (
 )
 
 // CRC-32C locates a single flipped bit. Other damage looks like such a bit with a probability of 2^-32 for each bit that
-// the checksum covers. That is small enough to correct headers and begin records, but not the data of entries.
+// the checksum covers. That is small enough to correct headers, begin records and timestamps, but not the data of entries.
 
 // locateFlippedBit returns the position of the one bit in size bytes that changes their CRC-32C by difference.
 func locateFlippedBit(size int, difference uint32) (bit int, ok bool) {

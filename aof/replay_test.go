@@ -1,6 +1,7 @@
 package aof
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,12 +12,12 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof/storetest"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/uncached"
 )
 
 // randomLog writes a closed log with three shards, all kinds of records and a restart, and returns the shards' states.
@@ -234,28 +235,30 @@ func TestEveryReaderRecordsDamage(t *testing.T) {
 		"GetLog":      func(s *ShardLog) error { return s.GetLog(2, new(raft.Log)) },
 		"GetHead":     func(s *ShardLog) error { return s.GetHead(2, new(raft.Log)) },
 		"GetSmallLog": func(s *ShardLog) error { _, err := s.GetSmallLog(2, 1<<20, new(raft.Log)); return err },
-		"carry":       func(s *ShardLog) error { return s.CutBelow(2) },
+		"scrub": func(s *ShardLog) error {
+			_, damage, err := s.log.ScrubNext(new(uncached.Cursor), func(int) error { return nil })
+			return cmp.Or(damage, err)
+		},
+		"carry": func(s *ShardLog) error { return s.CutBelow(2) },
 	}
 	for name, read := range readers {
-		var failing errorfs.Toggle
-		failing.Injector = errorfs.InjectorFunc(func(op errorfs.Op) error {
-			if op.Kind == errorfs.OpFileReadAt {
-				return syscall.EIO
-			}
-			return nil
-		})
-		l, err := openQuietly(errorfs.Wrap(vfs.NewMem(), &failing))
+		mem, oldest := vfs.NewMem(), segmentName(1)
+		l, err := openQuietly(mem)
 		must(t, err)
 		s, notified := l.Shard(1), 0
 		s.NotifyDamage(func() { notified++ })
 		must(t, s.StoreLogs(batch(1, 2, 1)))
+		l.settle()
+		offset := lastRecord(t, readImage(t, mem), oldest)
 		must(t, l.Shard(2).StoreLogs(batch(1, 40, 1)))
 		must(t, l.Shard(2).StoreLog(entry(41, 1)))
-		failing.On()
+		f, err := mem.OpenReadWrite(mem.PathJoin(testDir, oldest), vfs.WriteCategoryUnspecified)
+		must(t, err)
+		_, err = f.WriteAt([]byte("garbage"), offset)
+		must(t, errors.Join(err, f.Close()))
 		if err := read(s); errors.Is(err, ErrDamaged) == (name == "carry") {
 			t.Errorf("%s: %v", name, err)
 		}
-		failing.Off()
 		if first, _, cause := s.NextDamaged(1); first != 2 || !errors.Is(cause, ErrDamaged) || notified != 1 {
 			t.Errorf("%s: first damaged entry %d (%v) and %d notifications, want 2 and 1", name, first, cause, notified)
 		}
@@ -266,5 +269,49 @@ func TestEveryReaderRecordsDamage(t *testing.T) {
 		must(t, s.GetLog(2, &got))
 		must(t, storetest.Same(&got, entry(2, 1)))
 		must(t, l.Close())
+	}
+}
+
+// badPageFS fails all reads that touch one page of a file.
+type badPageFS struct {
+	vfs.FS
+	name string
+	page int64
+}
+
+type badPageFile struct {
+	vfs.File
+	page int64
+}
+
+func (fs badPageFS) OpenReadWrite(path string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.OpenReadWrite(path, c, opts...)
+	if err == nil && fs.PathBase(path) == fs.name {
+		f = badPageFile{f, fs.page}
+	}
+	return f, err
+}
+
+func (f badPageFile) ReadAt(b []byte, offset int64) (int, error) {
+	if offset < f.page+pageSize && offset+int64(len(b)) > f.page {
+		return 0, syscall.EIO
+	}
+	return f.File.ReadAt(b, offset)
+}
+
+func TestReadErrorCostsOnlyItsPage(t *testing.T) {
+	im, states := randomLog(t, 1, 60)
+	names := usedSegments(t, im)
+	for _, name := range names[:len(names)-1] {
+		for page := int64(0); page < int64(len(im[name])); page += pageSize {
+			if _, err := checkRecovers(badPageFS{im.mount(t, "", nil), name, page}, states); err != nil {
+				t.Fatalf("%s, offset %d: %v", name, page, err)
+			}
+		}
+	}
+	tail := names[len(names)-1]
+	page := lastRecord(t, im, tail) / pageSize * pageSize
+	if _, err := openQuietly(badPageFS{im.mount(t, "", nil), tail, page}); !errors.Is(err, ErrDamaged) {
+		t.Errorf("an unreadable end: got %v, want %v", err, ErrDamaged)
 	}
 }

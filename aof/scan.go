@@ -92,29 +92,6 @@ func (sc *scanner) record(offset int64) (record, bool, error) {
 	return r, r.setPayload(whole[recordHeaderSize:]), nil
 }
 
-// all calls fn for each record before offset end. It returns a DamageError if a record is invalid or the last record
-// does not end exactly there.
-func (sc *scanner) all(end int64, fn func(offset int64, r *record) error) error {
-	offset := int64(segmentHeaderSize)
-	for offset < end {
-		r, ok, err := sc.record(offset)
-		if err != nil {
-			return err
-		}
-		if !ok {
-			return sc.segment.damage(offset, fmt.Sprintf("a record is corrupt, and the segment is known to have records up to offset %d", end))
-		}
-		if err := fn(offset, &r); err != nil {
-			return err
-		}
-		offset += r.size()
-	}
-	if offset != end {
-		return sc.segment.damage(end, "the segment's records do not end at the offset recorded in the next segment")
-	}
-	return nil
-}
-
 // flaw is the kind of damage that a record has.
 type flaw uint8
 
@@ -135,7 +112,7 @@ type finding struct {
 func (f *finding) describe() string {
 	switch {
 	case f.flaw == flawCorrected:
-		return "a bit has flipped, which the server corrects at startup"
+		return "one bit is wrong, which can be corrected"
 	case f.kind.isEntry():
 		return fmt.Sprintf("entry %d of shard %d is corrupt", f.index, f.shard)
 	}
@@ -163,7 +140,7 @@ func (sc *scanner) examine(offset int64) (f finding, err error) {
 		return f, nil
 	case f.flaw == flawCorrected: // the payload does not confirm the correction
 		return hole, nil
-	case ok && f.kind == kindBegin && f.length <= beginInfoFixedSize+maxBootIDLength:
+	case ok && f.hasNoData():
 		f.flaw, f.corrected = flawCorrected, slices.Clone(whole)
 		payload := f.corrected[recordHeaderSize:]
 		if bit, ok := f.flippedBit(payload); ok {
@@ -174,6 +151,11 @@ func (sc *scanner) examine(offset int64) (f finding, err error) {
 	}
 	f.flaw = flawPayload
 	return f, nil
+}
+
+// hasNoData reports whether the payload is short and has none of an entry's data: it is a beginInfo or only a timestamp.
+func (r *record) hasNoData() bool {
+	return r.kind == kindBegin && r.length <= beginInfoFixedSize+maxBootIDLength || r.flags == flagAppendedAt && r.length == 8
 }
 
 // flippedBit returns the one bit in which a padded payload differs from the one that was written, if there is such a bit.

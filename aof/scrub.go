@@ -1,6 +1,7 @@
 package aof
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,7 +12,7 @@ import (
 
 // ScrubNext verifies the header and the synced records of the next segment, which may be the prepared one. It reads from
 // the disk, bypassing the page cache, and calls pace after each read. more is false if no segment was left. damage
-// wraps ErrDamaged. After an error the cursor is unchanged.
+// wraps ErrDamaged. Entries that it affects become damaged entries. After an error the cursor is unchanged.
 func (l *Log) ScrubNext(c *uncached.Cursor, pace func(bytes int) error) (more bool, damage, err error) {
 	l.mu.Lock()
 	segments := l.allSegmentsLocked()
@@ -66,10 +67,12 @@ func (l *Log) verifySegment(s *segment, end int64, pace func(bytes int) error) (
 	case damage != nil:
 	case !ok || !slices.Equal(header, s.encodeHeader()):
 		damage = s.damage(0, "the segment's header is corrupt")
+	case end == 0:
+		damage = s.damage(0, "the end of the segment's records is unknown")
 	case f.Size() < s.size:
 		damage = s.damage(f.Size(), fmt.Sprintf("the file has %d bytes, but was created with %d", f.Size(), s.size))
 	default:
-		damage = sc.all(end, func(int64, *record) error { return nil })
+		damage = l.verifyRecords(sc, end, f.Err)
 	}
 	if err := errors.Join(f.Err(), f.Close()); err != nil {
 		return nil, err
@@ -78,4 +81,45 @@ func (l *Log) verifySegment(s *segment, end int64, pace func(bytes int) error) (
 		damage = s.damage(0, damage.Error())
 	}
 	return damage, nil
+}
+
+// verifyRecords returns the first damage before offset end, and reports all of it to the shards. interrupted returns an
+// error once reads fail for another reason.
+func (l *Log) verifyRecords(sc *scanner, end int64, interrupted func() error) (damage error) {
+	var flawed indexSet // offsets, in units of the alignment
+	for offset := int64(segmentHeaderSize); offset < end; {
+		f, err := sc.examine(offset)
+		next := offset + f.size()
+		if err == nil && f.flaw == flawHole {
+			next, err = sc.findHeader(offset, end, func(*record) bool { return true })
+		}
+		if err != nil {
+			return err
+		}
+		if f.flaw != flawNone {
+			flawed = append(flawed, indexRange{uint64(offset / alignment), uint64(next/alignment - 1)})
+			damage = cmp.Or(damage, sc.segment.damage(offset, f.describe()))
+		}
+		offset = next
+	}
+	if damage != nil && interrupted() == nil {
+		for _, id := range l.Shards() {
+			l.Shard(id).noteDamageIn(sc.segment.seq, flawed, damage)
+		}
+	}
+	return damage
+}
+
+// noteDamageIn calls noteDamage for the entries that begin at the given offsets of a segment.
+func (s *ShardLog) noteDamageIn(seq uint32, starts indexSet, damage error) {
+	for index, more := uint64(0), true; more; index++ {
+		s.mu.RLock()
+		index = max(index, s.mu.entries.firstIndex())
+		var p location
+		p, _, more = s.mu.entries.find(index)
+		s.mu.RUnlock()
+		if more && p.segment == seq && starts.has(uint64(p.start)) {
+			_ = s.noteDamage(index, p, damage)
+		}
+	}
 }

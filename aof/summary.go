@@ -181,15 +181,15 @@ func (l *Log) encodeSummaryLocked() []byte {
 	return finishRecord(l.mu.terms.appendSummary(beginRecord(nil, &r)), 0)
 }
 
-// writeSummaryLocked writes an unsynced summary if the last one is outdated, and reports whether it has. It does not wait
-// for space, and leaves the control reserve alone while there is no next segment. It may release the lock.
-func (l *Log) writeSummaryLocked() bool {
+// writeSummaryLocked writes an unsynced summary if the last one is outdated. It does not wait for space, and
+// leaves the control reserve alone while there is no next segment. It may release the lock.
+func (l *Log) writeSummaryLocked() {
 	if !l.mu.summaryOutdated {
-		return false
+		return
 	}
 	need := int64(len(l.encodeSummaryLocked()))
 	if need > l.segmentSize.Load()/4 || l.makeRoomLocked(need, onlyIfRoom) != nil {
-		return false
+		return
 	}
 	s, buf := l.currentLocked(), l.encodeSummaryLocked()
 	room := s.size - s.end
@@ -197,8 +197,7 @@ func (l *Log) writeSummaryLocked() bool {
 		room -= controlReserve
 	}
 	if int64(len(buf)) > room || l.writeLocked(buf) != nil {
-		return false
+		return
 	}
 	l.mu.contentEnd, l.mu.summaryOutdated = l.mu.written, false
-	return true
 }

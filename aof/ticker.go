@@ -36,9 +36,9 @@ func (l *Log) onTick() {
 		l.work.Signal()
 	}
 	idle := l.mu.written == l.mu.writtenAtTick
-	summarized := l.writeSummaryLocked()
+	l.writeSummaryLocked()
 	l.mu.writtenAtTick = l.mu.written
-	if l.mu.policy == EverySec || l.mu.policy == Always && summarized {
+	if l.mu.policy == EverySec || l.mu.policy == Always && idle { // otherwise the next append syncs the summary
 		if l.awaitSyncLocked(l.mu.written) != nil {
 			return
 		}

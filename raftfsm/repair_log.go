@@ -186,7 +186,8 @@ func (g *Group) repairLog(failures int, overdue bool) error {
 		return nil
 	}
 	err := errors.Join(append([]error{errors.New("no replica has sent an intact copy of the entry")}, f.failures...)...)
-	if _, cause := d.after(g.opts.Engine.AppliedIndex()); cause != nil {
+	// Only commands advance the engine's index. If the FSM cannot read an entry that Raft has passed on, it reports that itself.
+	if _, cause := d.after(max(g.opts.Engine.AppliedIndex(), g.raft().AppliedIndex())); cause != nil {
 		g.waitForEntry()
 	} else if g.neededDamage() != nil && !d.waiting.Load() {
 		err = errors.Join(err, g.Checkpoint())

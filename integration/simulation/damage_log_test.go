@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -172,10 +173,11 @@ func TestEntryThatPeersHaveTruncatedComesWithTheirStore(t *testing.T) {
 }
 
 func TestDamagedEntryDoesNotStallTheArchive(t *testing.T) {
-	for _, count := range long.Or([]int{1, 3}, []int{1}) {
-		t.Run(fmt.Sprint(count, " nodes"), func(t *testing.T) {
+	type nodeCounts struct{ all, damaged int }
+	for _, count := range long.Or([]nodeCounts{{1, 1}, {3, 1}, {3, 2}, {3, 3}}, []nodeCounts{{1, 1}}) {
+		t.Run(fmt.Sprint(count.damaged, " of ", count.all), func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
-				r, _ := newSource(t, count, 1, "--backup-log-interval", "5")
+				r, _ := newSource(t, count.all, 1, "--backup-log-interval", "5")
 				leader := r.leader()
 				archived := func() bool {
 					return leader.info("backup_log_behind_seconds") == "0" && leader.info("backup_log_last_error") == ""
@@ -183,11 +185,14 @@ func TestDamagedEntryDoesNotStallTheArchive(t *testing.T) {
 				r.expect("OK", "SET", "first", "upload")
 				r.await("the log is archived", archived)
 				r.writeDamageKeys(0, damageKeys)
-				r.flipInLog(leader, 3)
+				time.Sleep(100 * time.Millisecond)
+				for i := range count.damaged {
+					r.flipInLog(r.Members[(slices.Index(r.Members, leader)+i)%count.all], 3)
+				}
 				damagedAt := time.Now()
 				r.await("the damage is repaired", func() bool { return leader.info("larder_repairs") == "1" })
 				r.await("the log is archived", archived)
-				if gap := strings.Contains(leader.output.String(), "before they were archived"); gap != (count == 1) {
+				if gap := strings.Contains(leader.output.String(), "before they were archived"); gap != (count.damaged == count.all) {
 					t.Errorf("the archive has a gap: %t", gap)
 				} else if gap {
 					r.awaitBackup(damagedAt)
@@ -216,5 +221,46 @@ func TestSingleNodeStartsWithDamagedEntriesThatItDoesNotNeed(t *testing.T) {
 		n.Kill()
 		r.start()
 		r.expect("write", "GET", "later")
+	})
+}
+
+func TestOnlyVoterFetchesAnEntryFromItsLearner(t *testing.T) {
+	long.Test(t, "starts a cluster")
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 2, 1)
+		r.start()
+		r.writeDamageKeys(0, damageKeys)
+		check(t, awaitSameData(r.Members))
+		voter := r.leader()
+		r.kill()
+		r.flipInLog(voter, 3)
+		voter.Start()
+		time.Sleep(5 * time.Second)
+		r.start()
+		r.awaitRepaired(0, voter)
+		r.expectNoStoreReplaced()
+	})
+}
+
+// The entry has no other copy, but it was never committed.
+func TestLeaderOverwritesADamagedUncommittedEntry(t *testing.T) {
+	long.Test(t, "waits for a write to fail")
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1)
+		r.start()
+		r.writeDamageKeys(0, damageKeys)
+		leader := r.leader()
+		for _, n := range r.Members {
+			if n != leader {
+				n.Kill()
+			}
+		}
+		_, _ = leader.Command("SET", "uncommitted", damageValue(100))
+		leader.Kill()
+		r.flipInLog(leader, 100)
+		r.start()
+		r.awaitRepaired(0, leader)
+		r.expect("0", "EXISTS", "uncommitted")
+		r.expectNoStoreReplaced()
 	})
 }

@@ -2,11 +2,13 @@ package commands
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
 )
@@ -14,6 +16,60 @@ import (
 var cacheRows = []session.Row{
 	{Command: command.Command{Name: "CACHE.LIST", Arity: -2, Flags: command.Admin | command.NoScript | command.Tells, Group: "cache", Since: "0.2.0",
 		Summary: "Lists held locks, values being built, or rate limits that are refusing requests."}, Run: cacheList, AtLeader: true},
+	{Command: command.Command{Name: "CACHE.PURGE", Arity: -3, Flags: command.Write | command.NoScript | command.NoMulti, Traits: command.FreesSpace,
+		Group: "cache", Since: "0.6.0", Summary: "Deletes the keys with a prefix, and their leases, stale values and negative entries, with a cursor.",
+		Syntax: "cursor prefix [COUNT count] [CLUSTER]", Complexity: "O(N)", Extra: "keyspace",
+		Tips: []string{"nondeterministic_output", "request_policy:special", "response_policy:special"}}, Run: cachePurge, AtLeader: true},
+}
+
+// The default and the maximum number of keys that one CACHE.PURGE examines.
+const (
+	defaultPurgeCount = 1000
+	maxPurgeCount     = 10_000
+)
+
+// cachePurge implements CACHE.PURGE cursor prefix [COUNT count] [CLUSTER].
+func cachePurge(c session.Client, args [][]byte, w *resp.Writer) {
+	step, errText := parsePurge(args)
+	if limits := c.Limits(); errText == "" && limits != "" && !rights.ReadLimits([]byte(limits)).AllowsPrefix("cache.purge", args, string(args[2]), rights.Write) {
+		errText = fmt.Sprintf("NOPERM CACHE.PURGE needs permission to write all keys with the prefix %.100q", args[2])
+	}
+	if errText != "" {
+		w.Error(errText)
+		return
+	}
+	c.Purge(args, step)
+}
+
+// parsePurge parses the arguments of CACHE.PURGE. errText is the error reply, or "" on success.
+func parsePurge(args [][]byte) (step session.PurgeStep, errText string) {
+	cursor, err := strconv.ParseUint(string(args[1]), 10, 64)
+	if err != nil {
+		return step, "ERR invalid cursor"
+	}
+	if len(args[2]) == 0 {
+		return step, "ERR the prefix is empty: use FLUSHDB to delete all keys"
+	}
+	step = session.PurgeStep{Cursor: cursor, Prefix: args[2], Count: defaultPurgeCount}
+	for i := 3; i < len(args); i++ {
+		switch {
+		case resp.IsWord(args[i], "CLUSTER"):
+			step.AllNodes = true
+		case resp.IsWord(args[i], "COUNT") && i+1 < len(args):
+			i++
+			count, err := strconv.Atoi(string(args[i]))
+			if err != nil {
+				return step, reply.NotInteger
+			}
+			if count < 1 {
+				return step, reply.Syntax
+			}
+			step.Count = min(count, maxPurgeCount)
+		default:
+			return step, reply.Syntax
+		}
+	}
+	return step, ""
 }
 
 // defaultCacheListCount is the number of items that CACHE.LIST returns without COUNT.

@@ -464,6 +464,18 @@ func (r *Leases) Leaving(leaves func(slot uint16) bool) {
 // Replaced implements keyspace.ReplacementObserver. It ends all leases.
 func (r *Leases) Replaced() { r.EndTerm(0) }
 
+// KeysWithPrefix returns the keys of a database that have a lease and start with prefix.
+func (r *Leases) KeysWithPrefix(db int, prefix []byte) (keys [][]byte) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for k := range r.mu.builds {
+		if k.db == db && len(k.key) >= len(prefix) && k.key[:len(prefix)] == string(prefix) {
+			keys = append(keys, []byte(k.key))
+		}
+	}
+	return keys
+}
+
 // Building describes a value that is being built.
 type Building struct {
 	DB          int

@@ -72,7 +72,7 @@ var layers = []layer{
 	{dir: "engine/reply"},
 	{dir: "engine", imports: []string{"engine/command", "engine/keyspace", "engine/front", "engine/store", "engine/value", "engine/reply"}},
 	{dir: "integration", imports: []string{"aof", "backup", "cluster", "engine", "server", "internal/test"}, within: true},
-	{dir: "benchmarks", imports: []string{"internal/test/pagecache", "internal/test/vectors"}, within: true},
+	{dir: "benchmarks", imports: []string{"internal/test/pagecache", "internal/test/postgres", "internal/test/vectors"}, within: true},
 	{dir: "internal/search", imports: []string{"engine"}, within: true},
 	{dir: "internal/test", within: true},
 }

@@ -7,7 +7,7 @@
 // Both generate their own load (disk_load.go). The other parts compare with the installed redis-server, mostly through
 // redis-benchmark. Those from "replication" to "scrub" run several Larder processes (cluster.go).
 // The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
-// These two and "disk" run only if -only names them.
+// The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go). These three and "disk" run only if -only names them.
 //
 // The part "cores" measures one shard on 1, 2, 4 … CPUs, and its reads beside a slow script (cores.go).
 //
@@ -109,13 +109,14 @@ var measurements = []measurement{
 	{"catchup", (*bench).catchup},
 	{"migration", (*bench).migration},
 	{"scrub", (*bench).scrub},
+	{"invalidation", (*bench).invalidation},
 	{"search", (*bench).search},
 	{"disk", (*bench).disk},
 	{"steady", (*bench).steady},
 }
 
 // longMeasurements can take hours, and run only if -only names them.
-var longMeasurements = []string{"search", "disk", "steady"}
+var longMeasurements = []string{"invalidation", "search", "disk", "steady"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 

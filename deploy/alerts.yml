@@ -113,6 +113,21 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "The feed {{ $labels.feed }} has reached its limit, and rejects writes until its consumers catch up."}
+      - alert: LarderInvalidationLags
+        expr: max by (slot) (larder_invalidate_lag_seconds) > 30
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "larder invalidate is {{ $value }} seconds behind PostgreSQL on the slot {{ $labels.slot }}, so cached values may be stale. Check its log."}
+      - alert: LarderInvalidationHasStopped
+        expr: max by (slot) (max_over_time(larder_invalidate_active[1d])) == 1 unless max by (slot) (larder_invalidate_active) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "No larder invalidate follows the slot {{ $labels.slot }}: cached values become stale, and PostgreSQL retains WAL. Check its log."}
+      - alert: LarderInvalidationRetainsWAL
+        expr: max by (slot) (larder_invalidate_retained_wal_bytes) > 10e9
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "PostgreSQL retains over 10 GB of WAL for the slot {{ $labels.slot }}. Check for long transactions, and the log of larder invalidate."}
       - alert: LarderCertificateEnds
         expr: larder_tls_certificate_expires_timestamp_seconds - time() < 7 * 86400
         for: 1h

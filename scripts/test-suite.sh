@@ -92,7 +92,7 @@ unit)
   go_test -tags lockorder -timeout 60m $packages
   ;;
 processes)
-  integration_test -timeout 25m -parallel 4 ./integration ./integration/nodes
+  integration_test -timeout 25m -parallel 4 ./integration ./integration/invalidation ./integration/nodes
   ;;
 history)
   go_race build -tags lockorder -ldflags=-w -o bin/race-lockorder/ ./cmd/larder

@@ -69,7 +69,7 @@ func TestMetrics(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, name := range deployed.FindAllString(string(content), -1) {
-			if !strings.Contains(text, "\n"+name) && !strings.HasPrefix(name, "larder_backup_") && !strings.HasPrefix(name, "larder_feed_") && name != "larder_tls_certificate_expires_timestamp_seconds" { // there are none
+			if !strings.Contains(text, "\n"+name) && !strings.HasPrefix(name, "larder_invalidate_") && !strings.HasPrefix(name, "larder_backup_") && !strings.HasPrefix(name, "larder_feed_") && name != "larder_tls_certificate_expires_timestamp_seconds" { // there are none
 				t.Errorf("deploy/%s asks for %s, which is not there", file, name)
 			}
 		}

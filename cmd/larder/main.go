@@ -12,21 +12,22 @@ import (
 )
 
 type commands struct {
-	Server    serverCmd     `cmd:"" passthrough:"" help:"Run a server: larder server [larder.conf] [--directive value …]"`
-	Config    configCmd     `cmd:"" help:"Check a configuration."`
-	AOF       aofCmd        `cmd:"" name:"aof" help:"Check, print or export the log in a data directory."`
-	Import    importCmd     `cmd:"" help:"Import data from Redis files or from a running Redis server."`
-	Export    exportFileCmd `cmd:"" help:"Export a server's data to an RDB file that redis-server can load."`
-	Cluster   clusterCmd    `cmd:"" help:"Inspect and change a cluster through a node's admin API."`
-	Backup    backupCmd     `cmd:"" help:"Take and manage backups of a cluster."`
-	Restore   restoreCmd    `cmd:"" help:"Restore a backup as a new cluster."`
-	Repair    repairCmd     `cmd:"" help:"Find and repair damage in the data directory of a stopped single node."`
-	Snapshot  snapshotCmd   `cmd:"" help:"Inspect or verify a shard snapshot from a backup."`
-	Health    healthCmd     `cmd:"" help:"Check whether a server responds."`
-	PreStop   preStopCmd    `cmd:"" help:"In a Kubernetes pod, wait until the node can stop without harm to its cluster."`
-	PreDelete preDeleteCmd  `cmd:"" help:"In a Kubernetes pod, stop all nodes of a StatefulSet before it is uninstalled."`
-	Debug     debugCmd      `cmd:"" help:"Collect diagnostics from a running server."`
-	Version   versionCmd    `cmd:"" help:"Print the version."`
+	Server     serverCmd     `cmd:"" passthrough:"" help:"Run a server: larder server [larder.conf] [--directive value …]"`
+	Config     configCmd     `cmd:"" help:"Check a configuration."`
+	AOF        aofCmd        `cmd:"" name:"aof" help:"Check, print or export the log in a data directory."`
+	Import     importCmd     `cmd:"" help:"Import data from Redis files or from a running Redis server."`
+	Export     exportFileCmd `cmd:"" help:"Export a server's data to an RDB file that redis-server can load."`
+	Invalidate invalidateCmd `cmd:"" help:"Follow PostgreSQL, and delete the keys of rows that change."`
+	Cluster    clusterCmd    `cmd:"" help:"Inspect and change a cluster through a node's admin API."`
+	Backup     backupCmd     `cmd:"" help:"Take and manage backups of a cluster."`
+	Restore    restoreCmd    `cmd:"" help:"Restore a backup as a new cluster."`
+	Repair     repairCmd     `cmd:"" help:"Find and repair damage in the data directory of a stopped single node."`
+	Snapshot   snapshotCmd   `cmd:"" help:"Inspect or verify a shard snapshot from a backup."`
+	Health     healthCmd     `cmd:"" help:"Check whether a server responds."`
+	PreStop    preStopCmd    `cmd:"" help:"In a Kubernetes pod, wait until the node can stop without harm to its cluster."`
+	PreDelete  preDeleteCmd  `cmd:"" help:"In a Kubernetes pod, stop all nodes of a StatefulSet before it is uninstalled."`
+	Debug      debugCmd      `cmd:"" help:"Collect diagnostics from a running server."`
+	Version    versionCmd    `cmd:"" help:"Print the version."`
 }
 
 func main() {

@@ -11,10 +11,12 @@ import (
 // later arguments still fit: larder health reads them.
 func mask(secret string) string { return "***"[:min(3, len(secret))] }
 
-// Patterns for passwords inside an argument: in a URL such as redis://user:password@host, and in ACL rules (>password).
+// Patterns for passwords inside an argument: in a URL such as redis://user:password@host, in ACL rules (>password), and
+// in the parameters of a PostgreSQL connection string (password=…).
 var (
-	urlPassword  = regexp.MustCompile(`://[^/@:]*:([^/@]*)@`)
-	rulePassword = regexp.MustCompile(`(?:^|\s)[<>](\S+)`)
+	urlPassword       = regexp.MustCompile(`://[^/@:]*:([^/@]*)@`)
+	rulePassword      = regexp.MustCompile(`(?:^|\s)[<>](\S+)`)
+	parameterPassword = regexp.MustCompile(`(?:^|[\s?&])(?:ssl)?password\s*=\s*('(?:[^'\\]|\\.)*'|\S+)`)
 )
 
 // maskMatches masks the first capture group of each match of password in word.
@@ -45,7 +47,7 @@ func withoutSecrets(words []string) []string {
 				word = word[:at+1] + mask(word[at+1:])
 			}
 		}
-		shown[i] = maskMatches(maskMatches(word, urlPassword), rulePassword)
+		shown[i] = maskMatches(maskMatches(maskMatches(word, urlPassword), rulePassword), parameterPassword)
 	}
 	return shown
 }

@@ -14,6 +14,7 @@ func TestSecretsAreHidden(t *testing.T) {
 		"redis-cli|-a|pw|-h|host|get|k":                                                 "redis-cli|-a|**|-h|host|get|k",
 		"larder|import|--from|redis://u:pw@host:1/2|--pass|pw|--user|ada|rediss://:p@h": "larder|import|--from|redis://u:**@host:1/2|--pass|**|--user|ada|rediss://:*@h",
 		"larder|cluster|status|--token|t|--password=p|--addr|h:1":                       "larder|cluster|status|--token|*|--password=*|--addr|h:1",
+		"larder|invalidate|host=h password = 'a b' user=u|postgres://h/d?password=abcd": "larder|invalidate|host=h password = *** user=u|postgres://h/d?password=***",
 		"larder|server|--requirepass":                                                   "larder|server|--requirepass",
 		"larder|server|--save|900 1|--dir|/data":                                        "larder|server|--save|900 1|--dir|/data",
 	} {

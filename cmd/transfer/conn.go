@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -25,7 +26,8 @@ type Dialer struct {
 	// Importing puts the connections in importer mode (CLIENT IMPORT-SOURCE ON), in which commands treat no key as
 	// expired. The server must have import-mode enabled.
 	Importing bool
-	deadline  time.Time // bounds dialing, and becomes conn.deadline; zero means none
+	deadline  time.Time     // bounds dialing, and becomes conn.deadline; zero means none
+	timeout   time.Duration // replaces replyTimeout, unless it is 0
 }
 
 const (
@@ -43,13 +45,17 @@ type conn struct {
 	net.Conn
 	in       *bufio.Reader
 	out      *bufio.Writer
-	db       int       // the selected database
-	deadline time.Time // overall deadline for replies; if zero, only replyTimeout applies
+	db       int           // the selected database
+	deadline time.Time     // overall deadline for replies; if zero, only the timeout applies
+	timeout  time.Duration // replaces replyTimeout, unless it is 0
 }
 
-// setReplyDeadline sets the I/O deadline to replyTimeout from now, or to c.deadline if that is earlier.
+// replyDeadline returns the time by which the server must reply to a command that is sent now.
+func (c *conn) replyDeadline() time.Time { return time.Now().Add(cmp.Or(c.timeout, replyTimeout)) }
+
+// setReplyDeadline sets the I/O deadline to replyDeadline, or to c.deadline if that is earlier.
 func (c *conn) setReplyDeadline() error {
-	until := time.Now().Add(replyTimeout)
+	until := c.replyDeadline()
 	if !c.deadline.IsZero() && c.deadline.Before(until) {
 		until = c.deadline
 	}
@@ -103,7 +109,7 @@ func (d *Dialer) dial(address string) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: raw, in: bufio.NewReaderSize(raw, ioBufferBytes), out: bufio.NewWriterSize(raw, ioBufferBytes), deadline: d.deadline}
+	c := &conn{Conn: raw, in: bufio.NewReaderSize(raw, ioBufferBytes), out: bufio.NewWriterSize(raw, ioBufferBytes), deadline: d.deadline, timeout: d.timeout}
 	if err := d.logIn(c); err != nil {
 		_ = raw.Close()
 		return nil, fmt.Errorf("%s: %w", address, err)
@@ -203,7 +209,7 @@ func (c *conn) call(args ...[]byte) (reply, error) {
 // callTransaction runs commands in MULTI/EXEC, so none of them runs if the server rejects one while queueing it. It
 // returns the first error, ignoring the errors in the reply to EXEC for which expected returns true.
 func (c *conn) callTransaction(calls [][][]byte, expected func(ServerError) bool) error {
-	if err := c.SetDeadline(time.Now().Add(replyTimeout)); err != nil {
+	if err := c.SetDeadline(c.replyDeadline()); err != nil {
 		return err
 	}
 	b := appendCommand(nil, []byte("MULTI"))

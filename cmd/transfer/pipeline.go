@@ -3,7 +3,6 @@ package transfer
 import (
 	"errors"
 	"strconv"
-	"time"
 )
 
 // batch holds single-key commands for one node and one database that are sent together.
@@ -103,7 +102,7 @@ func (p *pipeline) write() {
 
 // send writes a batch, preceded by SELECT if the database changes.
 func (p *pipeline) send(b *batch) error {
-	if err := p.conn.SetWriteDeadline(time.Now().Add(replyTimeout)); err != nil {
+	if err := p.conn.SetWriteDeadline(p.conn.replyDeadline()); err != nil {
 		return err
 	}
 	if p.conn.db != b.db {
@@ -134,6 +133,7 @@ func (p *pipeline) read() {
 			}
 			if !p.isBroken() {
 				close(p.broken)
+				p.t.connectionLost.Store(true)
 				_ = p.conn.Close()
 			}
 			p.t.scheduleRetry(b, i, true, failed)
@@ -145,7 +145,7 @@ func (p *pipeline) read() {
 // readSelectReply reads the reply to the SELECT that precedes a batch. It returns an error reply as an error, which
 // breaks the pipeline.
 func (p *pipeline) readSelectReply() error {
-	err := p.conn.SetReadDeadline(time.Now().Add(replyTimeout))
+	err := p.conn.SetReadDeadline(p.conn.replyDeadline())
 	if err == nil {
 		_, err = p.conn.read(0)
 	}
@@ -155,7 +155,7 @@ func (p *pipeline) readSelectReply() error {
 // readReply reads the reply to command i of a batch and passes it to the Target. It returns only connection errors.
 func (p *pipeline) readReply(b *batch, i int) error {
 	if i == 0 {
-		if err := p.conn.SetReadDeadline(time.Now().Add(replyTimeout)); err != nil {
+		if err := p.conn.SetReadDeadline(p.conn.replyDeadline()); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
@@ -29,6 +30,8 @@ type Target struct {
 	onReply func(key []byte, r reply, refused ServerError, unsure bool)
 	running sync.WaitGroup
 	changed *sync.Cond // mu
+	// connectionLost is set once an established connection has failed.
+	connectionLost atomic.Bool
 
 	mu struct {
 		lock.Leaf
@@ -421,6 +424,7 @@ func (t *Target) withControlConn(n *node, db int, do func(c *conn) error) (err e
 	if err != nil && !errors.As(err, &refused) {
 		_ = n.control.Close()
 		n.control = nil
+		t.connectionLost.Store(true)
 	}
 	return err
 }

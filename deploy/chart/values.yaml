@@ -60,6 +60,23 @@ backup:
   # Public age keys to encrypt backups for.
   encryptTo: []
 
+# Followers that delete the keys of changed rows of PostgreSQL (see docs/invalidation.md).
+invalidate:
+  # Rules such as "users=user:{id}". Without any, there are no followers.
+  delete: []
+  # Name of a Secret with PGHOST, PGUSER, PGPASSWORD, PGDATABASE and other variables of psql. It is also mounted at /etc/postgres,
+  # so PGSSLROOTCERT can name a certificate in it.
+  existingSecret: ""
+  slot: larder
+  publication: larder
+  db: 0
+  # One follower works, and the others stand by.
+  replicas: 2
+  resources: {}
+  # For example, --user with REDISCLI_AUTH, or --sni if the certificate lacks the name of the Service.
+  extraArgs: []
+  extraEnv: []
+
 service:
   type: ClusterIP
   annotations: {}

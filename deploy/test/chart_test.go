@@ -29,15 +29,16 @@ import (
 
 // manifests are what a release consists of.
 type manifests struct {
-	nodes    appsv1.StatefulSet
-	config   corev1.ConfigMap
-	secret   corev1.Secret
-	budget   policyv1.PodDisruptionBudget
-	account  corev1.ServiceAccount
-	role     rbacv1.Role
-	binding  rbacv1.RoleBinding
-	services map[string]corev1.Service
-	monitors int
+	nodes     appsv1.StatefulSet
+	followers appsv1.Deployment
+	config    corev1.ConfigMap
+	secret    corev1.Secret
+	budget    policyv1.PodDisruptionBudget
+	account   corev1.ServiceAccount
+	role      rbacv1.Role
+	binding   rbacv1.RoleBinding
+	services  map[string]corev1.Service
+	monitors  int
 	// the pre-delete hook
 	job        batchv1.Job
 	jobRole    rbacv1.Role
@@ -82,7 +83,7 @@ func render(t *testing.T, values string) (m manifests) {
 			var service corev1.Service
 			into := map[string]any{
 				"StatefulSet": &m.nodes, "ConfigMap": &m.config, "Secret": &m.secret, "PodDisruptionBudget": &m.budget, "Service": &service,
-				"ServiceMonitor": &map[string]any{}, "PrometheusRule": &m.rules,
+				"Deployment": &m.followers, "PodMonitor": &map[string]any{}, "ServiceMonitor": &map[string]any{}, "PrometheusRule": &m.rules,
 				"ServiceAccount": &m.account, "Role": &m.role, "RoleBinding": &m.binding,
 			}[kind.Kind]
 			if filepath.Base(name) == "uninstall.yaml" {
@@ -346,6 +347,30 @@ func variable(c corev1.Container, name string) *corev1.SecretKeySelector {
 }
 
 // TestChartRefusesUnknownValues: a value with a typing error would do nothing.
+func TestChartInvalidationFollowers(t *testing.T) {
+	if name := render(t, "").followers.Name; name != "" {
+		t.Errorf("the default values give the Deployment %s, want none", name)
+	}
+	m := render(t, `
+auth: {existingSecret: password}
+tls: {existingSecret: certificate}
+serviceMonitor: {enabled: true}
+invalidate: {existingSecret: postgres, db: 2, delete: ["users=user:{{{id}}}", "prices=$(x):{id}"]}`)
+	pod := m.followers.Spec.Template
+	if !within(m.followers.Spec.Selector.MatchLabels, pod.Labels) || within(m.services["larder"].Spec.Selector, pod.Labels) || within(m.budget.Spec.Selector.MatchLabels, pod.Labels) {
+		t.Errorf("the labels %v must match the Deployment, but neither the Service nor the disruption budget", pod.Labels)
+	}
+	c := pod.Spec.Containers[0]
+	for _, want := range []string{"--to=larder.caches.svc:6379", "--db=2", "--delete=users=user:{{{id}}}", "--delete=prices=$$(x):{id}", "--tls"} {
+		if !slices.Contains(c.Args, want) {
+			t.Errorf("got the arguments %q, want %s among them", c.Args, want)
+		}
+	}
+	if c.EnvFrom[0].SecretRef.Name != "postgres" || variable(c, "REDISCLI_AUTH").Name != "password" {
+		t.Errorf("got the environment %v and %v, want both Secrets", c.EnvFrom, c.Env)
+	}
+}
+
 func TestChartRefusesUnknownValues(t *testing.T) {
 	chart, err := loader.Load("../chart")
 	if err != nil {

@@ -28,8 +28,10 @@ func TestPurgeRemovesEveryKindOfEntry(t *testing.T) {
 	t.Parallel()
 	const debug = "enable-debug-command yes"
 	for name, connect := range map[string]func(t *testing.T) *servertest.Client{
-		"one shard":    func(t *testing.T) *servertest.Client { return start(t, debug).dial() },
-		"three shards": func(t *testing.T) *servertest.Client { return start(t, debug, "cluster-enabled yes", "shards 3").dial() },
+		"one shard": func(t *testing.T) *servertest.Client { return start(t, debug).dial() },
+		"three shards": func(t *testing.T) *servertest.Client {
+			return start(t, debug, "cluster-enabled yes", "shards 3").dial()
+		},
 		"through a follower": func(t *testing.T) *servertest.Client {
 			_, follower := startPair(t, debug)
 			return follower.dial()

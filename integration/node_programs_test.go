@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -54,6 +55,27 @@ func TestNodePrograms(t *testing.T) {
 			if _, err := io.WriteString(in, "killed\n"); err != nil {
 				t.Fatal(err)
 			}
+			if err := p.wait(t); err != nil {
+				t.Error(err)
+			}
+			t.Log(p.output.String())
+		})
+	}
+}
+
+func TestBullMQDrainsAFullDatabase(t *testing.T) {
+	long.Test(t, "waits for the lock of a job to be renewed")
+	modules := filepath.Join(os.Getenv("LARDER_IOREDIS"), "node_modules")
+	if _, err := os.Stat(filepath.Join(modules, "bullmq")); err != nil {
+		t.Skip("LARDER_IOREDIS does not name a directory with BullMQ")
+	}
+	for _, completedJobs := range []string{"remove", "keep"} {
+		t.Run(completedJobs, func(t *testing.T) {
+			t.Parallel()
+			server := startLarder(t, "--db-config", "0", "maxbytes", "256kb", "policy", "noeviction")
+			cmd := exec.Command("node", "testdata/bullmq_full.js", strconv.Itoa(server.port), completedJobs)
+			cmd.Env = append(os.Environ(), "NODE_PATH="+modules)
+			p := startProcess(t, cmd)
 			if err := p.wait(t); err != nil {
 				t.Error(err)
 			}

@@ -14,7 +14,7 @@ func wantDrainable(t *testing.T, c *servertest.Client, refusal string) {
 	t.Helper()
 	c.Must("LPUSH jobs more", refusal)
 	for _, line := range []string{
-		"LMOVE jobs active RIGHT LEFT", "BLMOVE jobs active RIGHT LEFT 1", "BRPOPLPUSH jobs active 1", "XGROUP CREATE events workers 0 MKSTREAM",
+		"LMOVE jobs active RIGHT LEFT", "BLMOVE jobs active RIGHT LEFT 1", "BRPOPLPUSH jobs active 1", "XGROUP CREATE events workers 0 MKSTREAM", "FEED.CREATE changes PREFIX none",
 		"EVAL redis.call('RPOPLPUSH','jobs','active');redis.call('SET','lock','mine','PX',900000) 0", "EVAL redis.call('SET','lock','mine','PX',900000) 0",
 		"MULTI", "RPOPLPUSH jobs active", "LMOVEM jobs active LEFT LEFT", "EXEC",
 	} {
@@ -44,6 +44,13 @@ func TestFullDatabaseCanBeDrainedButNotGrownWithoutBound(t *testing.T) {
 		}
 	}
 	c.Must("LTRIM jobs 0 99", "+OK\r\n")
+	c.Must("RPOPLPUSH jobs active", fmt.Sprintf("$1000\r\n%s\r\n", job))
+
+	// A queue that has grown without a limit can be drained under a new one.
+	c.Must("DB.CONFIG 0 MAXBYTES 0", "+OK\r\n")
+	c.Do(strings.Fields("RPUSH jobs" + strings.Repeat(" "+job, 500))...)
+	c.Must("DB.CONFIG 0 MAXBYTES 64kb", "+OK\r\n")
+	servertest.Eventually(t, "the database is full again", func() bool { return databaseStat(c, 0, "full") == 1 })
 	c.Must("RPOPLPUSH jobs active", fmt.Sprintf("$1000\r\n%s\r\n", job))
 }
 

@@ -30,7 +30,7 @@ const (
 
 var feedCommands = []Command{
 	{
-		Name: CreateFeed, Arity: 2, Flags: Write | DenyOOM | TouchesAll, Do: createFeed,
+		Name: CreateFeed, Arity: 2, Flags: Write | DenyOOM | TouchesAll, Do: createFeed, Traits: Drains, // consumers run it at each start
 		Group: "stream", Since: "8.0.0", Summary: "Stores the definition of a change feed, and creates its stream.",
 	},
 	{

@@ -93,6 +93,7 @@ func (n *Node) limitDatabases(ctx context.Context) {
 				interval = limitPollInterval
 			}
 			sh.surveyDatabases(p, done != nil)
+			sh.forgetEndedDraining()
 			sh.logNewDatabaseSettings(p)
 		})
 		if done != nil {

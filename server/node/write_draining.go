@@ -41,6 +41,19 @@ type draining struct {
 	disk      drainStart
 }
 
+// forgetEndedDraining resets the starts for limits that are no longer reached. Writes do that too, but a follower gets
+// none, and they skip the check of a database without a limit.
+func (sh *Shard) forgetEndedDraining() {
+	for db := range sh.draining.databases {
+		if start := &sh.draining.databases[db]; start.bytes.Load() != 0 && !sh.IsDatabaseFull(db) {
+			start.reset()
+		}
+	}
+	if !sh.outOfDisk() {
+		sh.draining.disk.reset()
+	}
+}
+
 // DatabaseRefuses reports whether the limit of a database refuses a command that may add data to it.
 func (sh *Shard) DatabaseRefuses(db int, row *command.Command) bool {
 	if !sh.IsDatabaseFull(db) {

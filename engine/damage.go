@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
@@ -72,6 +74,29 @@ func (e *Engine) Repair(ctx context.Context, r *store.Replacement) error {
 	r.AllowOlder()
 	return e.install(ctx, r)
 }
+
+// Clear is Repair with the state of a new shard, which has no checkpoint.
+func (e *Engine) Clear(ctx context.Context) error {
+	blank, err := Open(Options{Store: store.Options{FS: vfs.NewMem(), Dir: "blank"}, Random: e.options.Random, Reserve: blankReserve})
+	if err != nil {
+		return err
+	}
+	m, _ := blank.store.Meta()
+	if err := blank.Close(); err != nil {
+		return err
+	}
+	r, err := e.store.NewReplacement()
+	if err != nil {
+		return err
+	}
+	if err = r.Finish(m); err == nil {
+		err = e.Repair(ctx, r)
+	}
+	return errors.Join(err, r.Abort())
+}
+
+// blankReserve is the address space for a front that holds no entries.
+const blankReserve = 64 << 20
 
 // Rollback returns to the last checkpoint, after which the caller applies the later entries again. Its requirements are
 // those of Install. It fails with keyspace.ErrViewed while a long read is in progress.

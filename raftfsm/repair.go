@@ -33,6 +33,10 @@ type RepairOptions struct {
 	Cluster string
 	// FreeSpace, if set, returns the bytes that a new store may take on the disk.
 	FreeSpace func() int64
+	// SetAsideBytes, if set, returns the size of the replica's stores that could not be opened, and DeleteSetAside deletes
+	// them.
+	SetAsideBytes  func() int64
+	DeleteSetAside func()
 	// Replicas, if set, returns the shard's replicas according to the cluster metadata.
 	Replicas func() []raft.Server
 	// OnChange, if set, is called after the replica has become damaged, and after it has become intact. It must not

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -23,9 +24,6 @@ import (
 // The checkpoint comes from an intact replica if there is one. Otherwise all replicas, this one included, fork their
 // stores and advance the forks to one index, at which their records are identical. Each sends records in order until
 // it meets damage, and the next one continues after the last record received.
-
-var errNoRoom = errors.New("the disk has no room for the repair: free or add space; or, if the other nodes are intact, " +
-	"start this node with an empty data directory and cluster-join")
 
 // repairAttempt is one attempt to repair the replica.
 type repairAttempt struct {
@@ -73,12 +71,16 @@ const attemptsToPatch = 3
 // replaceWhole replaces the whole store.
 func (r *repairAttempt) replaceWhole(ctx context.Context) error {
 	g := r.group
-	if err := g.checkRepairSpace(); err != nil {
-		return err
-	}
 	minIndex, err := g.minRepairIndex()
 	if err != nil {
 		return err
+	}
+	if !g.hasRoomForStore() {
+		err := r.replaceInPlace(ctx, minIndex)
+		// A store that was set aside may be larger than the new one, which other sources may be able to send.
+		if _, _, _, _, isOpen := g.opts.Engine.Durable(); err == nil || isOpen {
+			return err
+		}
 	}
 	peers := g.repairPeers()
 	failures := []error{errors.New("no intact replica is available")}
@@ -87,8 +89,8 @@ func (r *repairAttempt) replaceWhole(ctx context.Context) error {
 		if err == nil {
 			err = r.replaceStore(ctx, r.sources[0], minIndex)
 		}
-		if r.closeSources(); err == nil {
-			return nil
+		if r.closeSources(); err == nil || errors.Is(err, errNoRoom) {
+			return err
 		}
 		failures = append(failures, err)
 	}
@@ -126,15 +128,6 @@ func (r *repairAttempt) merge(ctx context.Context, replicas []raft.Server, minIn
 	}
 	slices.SortStableFunc(r.sources, func(a, b *repairSource) int { return cmp.Compare(b.index, a.index) })
 	return r.replaceStore(ctx, r.sources[r.number%(len(r.sources)-1)], minIndex)
-}
-
-// checkRepairSpace returns an error if a second store of the same size would fill the disk, and so stop the node's writes.
-func (g *Group) checkRepairSpace() error {
-	o := g.opts.Repair
-	if o.FreeSpace == nil || o.Engine.Store().Metrics().LiveBytes <= o.FreeSpace() {
-		return nil
-	}
-	return errNoRoom
 }
 
 // minRepairIndex returns the lowest index of a checkpoint from which this replica's log continues.
@@ -198,6 +191,10 @@ func (r *repairAttempt) assemble(a *snapshot.Assembly, base *repairSource) error
 		if err == nil {
 			return nil
 		}
+		if errors.Is(err, errNoRoom) {
+			r.countReadTime(begun)
+			return err
+		}
 		if a.Err() != nil || errors.Is(err, errSourceDamaged) {
 			r.countReadTime(begun)
 		} else {
@@ -220,7 +217,11 @@ func (r *repairAttempt) assemble(a *snapshot.Assembly, base *repairSource) error
 // readPart adds a source's records after those that the assembly has. It returns nil if they reach the end.
 func (r *repairAttempt) readPart(s *repairSource, a *snapshot.Assembly, base *repairSource) error {
 	defer s.watch.stop()
-	return r.stream(s, repairRequest{op: opRead, index: base.index, term: base.term, argument: a.Last()}, a.Add)
+	return r.stream(s, repairRequest{op: opRead, index: base.index, term: base.term, argument: a.Last()}, func(from io.Reader) error {
+		limited := &spaceLimitedReader{from: from, group: r.group}
+		err := a.Add(limited)
+		return cmp.Or(limited.err, err)
+	})
 }
 
 // installRepair restarts Raft. While Raft is stopped, it calls install, which brings the store to the checkpoint m, and then

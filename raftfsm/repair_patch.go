@@ -273,12 +273,7 @@ func (f *patchFetcher) install(ctx context.Context, plan *store.PatchPlan) error
 }
 
 // CheckSpace implements store.PatchSource.
-func (f *patchFetcher) CheckSpace() error {
-	if free := f.attempt.group.opts.Repair.FreeSpace; free != nil && free() <= 0 {
-		return errNoRoom
-	}
-	return nil
-}
+func (f *patchFetcher) CheckSpace() error { return f.attempt.group.checkFreeSpace() }
 
 // Fetch implements store.PatchSource.
 func (f *patchFetcher) Fetch(b *store.PatchBatch) error {

@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"math"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -48,16 +49,20 @@ func (d *shardDamage) attach(g *raftfsm.Group) {
 func (sh *Shard) repairOptions() *raftfsm.RepairOptions {
 	n := sh.Node
 	sh.damage.store.Store(sh.Engine.Store())
-	return &raftfsm.RepairOptions{Engine: sh.Engine, Cluster: n.Member.ID.Cluster, FreeSpace: n.spaceForRepair, Replicas: sh.listedReplicas, OnChange: func(damaged bool) {
-		if damaged {
-			n.damage.everFound.Store(true)
-			return
-		}
-		select {
-		case n.damage.repaired <- struct{}{}:
-		default:
-		}
-	}}
+	return &raftfsm.RepairOptions{
+		Engine: sh.Engine, Cluster: n.Member.ID.Cluster, Replicas: sh.listedReplicas,
+		FreeSpace: n.spaceForRepair, SetAsideBytes: sh.setAsideBytes, DeleteSetAside: func() { n.removeSetAside(groupDirName(sh.ID)) },
+		OnChange: func(damaged bool) {
+			if damaged {
+				n.damage.everFound.Store(true)
+				return
+			}
+			select {
+			case n.damage.repaired <- struct{}{}:
+			default:
+			}
+		},
+	}
 }
 
 // listedReplicas implements raftfsm.RepairOptions.Replicas. Every node may have a replica of the meta group.
@@ -73,6 +78,19 @@ func (sh *Shard) listedReplicas() (replicas []raft.Server) {
 		}
 	}
 	return replicas
+}
+
+// setAsideBytes returns the size of the shard's store that could not be opened, or 0 if there is none.
+func (sh *Shard) setAsideBytes() (size int64) {
+	n := sh.Node
+	dir := filepath.Join(n.config.Load().Dir, damagedPrefix+groupDirName(sh.ID))
+	names, _ := n.files().List(dir)
+	for _, name := range names {
+		if info, err := n.files().Stat(filepath.Join(dir, name)); err == nil {
+			size += info.Size()
+		}
+	}
+	return size
 }
 
 // A repair leaves 1/repairMarginDivisor of the disk free for the node's writes, but at most maxRepairMargin bytes.

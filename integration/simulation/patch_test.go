@@ -9,25 +9,25 @@ import (
 )
 
 const (
-	bulkKeys      = 100
-	bulkValueSize = 10 * 200
+	paddingKeys      = 100
+	paddingValueSize = 10 * 200
 )
 
-// bulkValue is an incompressible value that differs from all damageValues of the first keys.
-func bulkValue(i int) string {
+// paddingValue is an incompressible value that differs from all damageValues of the first keys.
+func paddingValue(i int) string {
 	var b strings.Builder
-	for part := range bulkValueSize / 200 {
+	for part := range paddingValueSize / 200 {
 		b.WriteString(damageValue(10_000 + 100*i + part))
 	}
 	return b.String()
 }
 
-// newBulkRegion is newFilledRegion for three nodes, with enough further data to tell a patch from a whole copy.
-func newBulkRegion(t *testing.T) *region {
+// newPaddedRegion is newFilledRegion for three nodes, with enough further data to tell a patch from a whole copy.
+func newPaddedRegion(t *testing.T) *region {
 	r := newFilledRegion(t, 3)
 	args := []string{"MSET"}
-	for i := range bulkKeys {
-		args = append(args, "bulk"+strconv.Itoa(i), bulkValue(i))
+	for i := range paddingKeys {
+		args = append(args, "padding"+strconv.Itoa(i), paddingValue(i))
 	}
 	r.expect("OK", args...)
 	r.saveOn(r.Members...)
@@ -56,8 +56,8 @@ func (r *region) expectPatched(first int, repaired ...*Node) {
 	r.t.Helper()
 	r.awaitRepaired(first, repaired...)
 	for _, n := range repaired {
-		if got, _ := strconv.Atoi(n.info("larder_repair_bytes")); got == 0 || got > bulkKeys*bulkValueSize/20 {
-			r.t.Errorf("%s has transferred %d bytes for a store of %d", n.name(), got, bulkKeys*bulkValueSize)
+		if got, _ := strconv.Atoi(n.info("larder_repair_bytes")); got == 0 || got > paddingKeys*paddingValueSize/20 {
+			r.t.Errorf("%s has transferred %d bytes for a store of %d", n.name(), got, paddingKeys*paddingValueSize)
 		}
 	}
 }
@@ -71,7 +71,7 @@ func (r *region) follower() *Node {
 
 func TestRepairTransfersOnlyTheDamagedRecord(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		r := newBulkRegion(t)
+		r := newPaddedRegion(t)
 		for i, n := range r.Members {
 			r.flip(n, i)
 		}
@@ -85,7 +85,7 @@ func TestHaltedReplicaIsPatchedWhereverTheSourcesCheckpointsAre(t *testing.T) {
 	for _, checkpoints := range long.Or([]string{"older", "between", "after"}, []string{"between", "after"}) {
 		t.Run(checkpoints, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
-				r := newBulkRegion(t)
+				r := newPaddedRegion(t)
 				n := r.follower()
 				var others []*Node
 				for _, other := range r.Members {
@@ -93,7 +93,7 @@ func TestHaltedReplicaIsPatchedWhereverTheSourcesCheckpointsAre(t *testing.T) {
 						others = append(others, other)
 					}
 				}
-				r.expect("1", "DEL", "bulk0")
+				r.expect("1", "DEL", "padding0")
 				switch checkpoints {
 				case "older":
 					r.saveOn(n)

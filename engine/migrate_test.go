@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -46,8 +47,9 @@ func (s *shard) slots(step string, migration, attempt uint64, ranges []keyspace.
 	return s.at(0, 0, command.SlotsArgs(step, migration, attempt, ranges))
 }
 
-// crash loses what was not synced and applies the log again.
+// crash loses what was not synced and applies the log again. The sizes of databases must be the same afterwards.
 func (s *shard) crash(r *rand.Rand) {
+	sizes := s.countedSizes()
 	image := s.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: r.IntN(2) * 100, RNG: r})
 	s.close()
 	s.fs = image
@@ -59,6 +61,10 @@ func (s *shard) crash(r *rand.Rand) {
 		}
 	}
 	s.index = uint64(len(s.log))
+	if got := s.countedSizes(); !slices.Equal(got, sizes) {
+		t.Helper()
+		t.Fatalf("%s: the sizes of the databases are %v after a restart, and were %v", s.name, got, sizes)
+	}
 }
 
 // migrationTest moves slots between two shards under load, and has a third engine that owns everything do the same.

@@ -493,6 +493,9 @@ func (w *twins) compare(what string) {
 	if a.Keys != b.Keys || a.Timed != b.Timed || a.Fields != b.Fields {
 		w.t.Fatalf("after %s: keys %v and %v, timed %v and %v, with timed fields %v and %v", what, a.Keys, b.Keys, a.Timed, b.Timed, a.Fields, b.Fields)
 	}
+	if x, y := w.plain.countedSizes(), w.troubled.countedSizes(); !slices.Equal(x, y) {
+		w.t.Fatalf("after %s: sizes of databases %v and %v", what, x, y)
+	}
 	if w.plain.Clock() != w.troubled.Clock() {
 		w.t.Fatalf("after %s: clocks %d and %d", what, w.plain.Clock(), w.troubled.Clock())
 	}

@@ -17,14 +17,15 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/node"
 )
 
 // The last release, and the version that it reports.
 const (
-	releasedCommit  = "416502cf"
-	releasedVersion = "0.4.0"
+	releasedCommit  = "2e226dab"
+	releasedVersion = "0.5.0"
 )
 
 // releasedProgram returns the server binary of a release. It skips the test if the Git history lacks its commit.
@@ -41,6 +42,24 @@ func releasedProgram(t *testing.T, commit string) string {
 		t.Fatalf("build %s: %v\n%s", commit, err, stderr.String())
 	}
 	return strings.TrimSpace(string(out))
+}
+
+// startReleasedCluster starts three nodes of a release.
+func startReleasedCluster(t *testing.T, commit string, directives ...string) (members []*server) {
+	t.Helper()
+	released := releasedProgram(t, commit)
+	for i := range 3 {
+		var first *server
+		if i > 0 {
+			first = members[0]
+		}
+		m := newMember(t, first, directives...)
+		m.program = released
+		m.start()
+		members = append(members, m)
+	}
+	settle(t, members[0], 3)
+	return members
 }
 
 // upgradeWriter sends numbered transactions through one node, and records which of them were acknowledged.
@@ -110,19 +129,7 @@ func (w *upgradeWriter) verify(t *testing.T, c *redis.Client) {
 // every node. In each mixed state every node leads once, so both versions replicate to and forward to each other.
 func TestRollingUpgrade(t *testing.T) {
 	long.Test(t, "builds the last release and restarts every node of a cluster")
-	released := releasedProgram(t, releasedCommit)
-	var members []*server
-	for i := range 3 {
-		var first *server
-		if i > 0 {
-			first = members[0]
-		}
-		m := newMember(t, first, "--checkpoint-log-bytes", "1mb")
-		m.program = released
-		m.start()
-		members = append(members, m)
-	}
-	settle(t, members[0], 3)
+	members := startReleasedCluster(t, releasedCommit, "--checkpoint-log-bytes", "1mb")
 
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -148,16 +155,13 @@ func TestRollingUpgrade(t *testing.T) {
 		m.program = larderProgram
 		m.restart()
 		settle(t, m, 3)
-		awaitVersions(t, m, i+1)
-		if err := clientOf(t, m).Do(ctx, "ACL", "SETUSER", "bound", "db=1").Err(); (err == nil) != (i == len(members)-1 || releasedVersion != "0.4.0") {
+		awaitLevels(t, m, i+1)
+		if err := clientOf(t, m).Do(ctx, "ACL", "SETUSER", "bound", "db=1").Err(); err != nil {
 			t.Errorf("binding a user after the upgrade of %d nodes: %v", i+1, err)
 		}
 		for _, leader := range members {
 			transferLeadership(t, members, leader)
 			awaitWrites()
-			if i < len(members)-1 {
-				wantFeedRefused(t, m)
-			}
 		}
 	}
 	mustCreateNumbered(t, clientOf(t, members[0]))
@@ -180,28 +184,24 @@ func TestRollingUpgrade(t *testing.T) {
 	})
 }
 
-// wantFeedRefused checks that an upgraded node refuses FEED.CREATE while other nodes run the release.
-func wantFeedRefused(t *testing.T, upgraded *server) {
+// awaitLevels waits until the cluster status shows the given number of upgraded nodes, and the release on all others. It
+// tells them apart by their feature levels, because the version changes only when a release is made.
+func awaitLevels(t *testing.T, through *server, upgraded int) {
 	t.Helper()
-	err := clientOf(t, upgraded).Do(t.Context(), "FEED.CREATE", "changes").Err()
-	if err == nil || !strings.Contains(err.Error(), "FEED.CREATE yet: upgrade them") {
-		t.Errorf("FEED.CREATE during the upgrade: got %v, want an error that asks to upgrade all nodes", err)
-	}
-}
-
-// awaitVersions waits until the cluster status shows the given number of upgraded nodes, and the release on all others.
-func awaitVersions(t *testing.T, through *server, upgraded int) {
-	t.Helper()
-	eventually(t, fmt.Sprintf("%d nodes report version %s", upgraded, node.Version), func() bool {
+	eventually(t, fmt.Sprintf("%d nodes report feature level %d", upgraded, engine.FeatureLevel), func() bool {
 		var report cluster.Report
 		if err := json.Unmarshal([]byte(mustCluster(t, through, "status", "--json")), &report); err != nil {
 			t.Fatal(err)
 		}
-		versions := map[string]int{}
+		var current, released int
 		for _, n := range report.Nodes {
-			versions[n.Release]++
+			if n.FeatureLevel == engine.FeatureLevel && n.Release == node.Version {
+				current++
+			} else if n.Release == releasedVersion {
+				released++
+			}
 		}
-		return versions[node.Version] == upgraded && versions[releasedVersion] == len(report.Nodes)-upgraded
+		return current == upgraded && released == len(report.Nodes)-upgraded
 	})
 }
 

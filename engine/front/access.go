@@ -114,7 +114,7 @@ func (f *Front) Put(l *Loc, it Item, clock uint32) error {
 	size := f.arena.blockLen(l.ref)
 	f.countTombstone(blockType(old) == blockTombstone, size, -1)
 	f.countTombstone(it.Tombstone, n, 1)
-	f.grow(l.Space, liveBytes(it.Tombstone, n)-liveBytes(blockType(old) == blockTombstone, size))
+	f.grow(l.Space, l.Space.liveBytes(it.Tombstone, n, long)-l.Space.liveBytes(blockType(old) == blockTombstone, size, old&longBit != 0))
 	f.supersede(l, old, due)
 	if !f.neededByWalk(l, old) && blockSize(size) == blockSize(n) && long == (old&longBit != 0) && (it.Expire != 0) == (old&expireBit != 0) {
 		f.setTag(l.ref, old, size, Clean)
@@ -154,7 +154,7 @@ func (f *Front) setCell(l *Loc, r Ref) {
 // add inserts an entry for a key that has none.
 func (f *Front) add(l *Loc, it Item, tag Tag, clock uint32) error {
 	f.saveAbsence(l, tag)
-	n, _ := blockBytes(len(l.Key), len(it.Value), it.Expire)
+	n, long := blockBytes(len(l.Key), len(it.Value), it.Expire)
 	r, err := f.arena.alloc(n)
 	if err != nil {
 		return err
@@ -175,7 +175,7 @@ func (f *Front) add(l *Loc, it Item, tag Tag, clock uint32) error {
 		f.noteDeadline(si, it.Due())
 		l.countLive(!it.Tombstone, it.Expire != 0, 1)
 		l.countFields(false, it.timedFields())
-		f.grow(l.Space, liveBytes(it.Tombstone, n))
+		f.grow(l.Space, l.Space.liveBytes(it.Tombstone, n, long))
 	}
 	return nil
 }
@@ -278,7 +278,7 @@ func (f *Front) Remove(l *Loc, clock uint32) error {
 		m := f.arena.meta(l.ref)
 		l.countLive(true, m&expireBit != 0, -1)
 		l.countFields(f.arena.timedFields(l.ref, m), false)
-		f.grow(l.Space, -int64(f.arena.blockLen(l.ref)))
+		f.grow(l.Space, -l.Space.liveBytes(false, f.arena.blockLen(l.ref), m&longBit != 0))
 		f.dropEntry(l)
 		return nil
 	}
@@ -286,14 +286,14 @@ func (f *Front) Remove(l *Loc, clock uint32) error {
 	return f.Put(l, Item{Tombstone: true}, clock)
 }
 
-// RemoveStored deletes a live key without a TTL that is in the store but has no entry in the front.
+// RemoveStored deletes a live key without a TTL that is in the store but has no entry in the front. The caller
+// reports its size with NoteRemoved.
 func (f *Front) RemoveStored(l *Loc, clock uint32) error {
 	f.noteChange(l)
 	if err := f.add(l, Item{Tombstone: true}, f.cur, clock); err != nil {
 		return err
 	}
 	l.countLive(true, false, -1)
-	f.grow(l.Space, -coldNodeBytes)
 	return nil
 }
 
@@ -324,7 +324,7 @@ func (f *Front) Grow(l *Loc, n int, enc value.Encoding, clock uint32) ([]byte, e
 	it := f.arena.item(l.ref)
 	need, long := blockBytes(len(l.Key), n, it.Expire)
 	size := f.arena.blockLen(l.ref)
-	f.grow(l.Space, int64(need-size))
+	f.grow(l.Space, l.Space.liveBytes(false, need, long)-l.Space.liveBytes(false, size, old&longBit != 0))
 	inPlace := !f.neededByWalk(l, old) && long == (old&longBit != 0)
 	if inPlace && blockSize(size) != blockSize(need) {
 		inPlace = f.arena.resizeLarge(l.ref, need)

@@ -36,6 +36,7 @@ const (
 	shortValue = 1<<10 - 1
 
 	entryHeader = 8
+	longLengths = 8 // bytes that the long form adds
 )
 
 // Tag is an entry's dirty state: Clean, or changed in one of two dirty epochs. While a checkpoint is being written,
@@ -71,7 +72,7 @@ func (it *Item) timedFields() bool { return value.HasDeadlines(it.Kind, it.Enc, 
 func blockBytes(key, val int, expire int64) (n int, long bool) {
 	n = entryHeader + key + val
 	if key > shortKey || val > shortValue {
-		n += 8
+		n += longLengths
 		long = true
 	}
 	if expire != 0 {

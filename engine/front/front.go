@@ -163,6 +163,7 @@ func (f *Front) AddSpace(number uint32, stored []uint32, timed int64) *Space {
 // AddNodes adds the node namespace of the key namespace of. stored is as for AddSpace.
 func (f *Front) AddNodes(of *Space, number uint32, stored []uint32) {
 	of.Nodes = f.addSpace(&Space{Number: number, nodes: true}, stored)
+	of.accuracy = min(of.accuracy, of.Nodes.accuracy)
 }
 
 // AllComplete reports whether all keys of the namespace are in the front.

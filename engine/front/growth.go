@@ -14,9 +14,6 @@ func (g Growth) Net() int64 { return g.Added - g.Removed }
 // Growth returns the totals since the front was created.
 func (f *Front) Growth() Growth { return f.growth }
 
-// coldNodeBytes is the assumed size of a node that is removed without being read.
-const coldNodeBytes = 3 << 10
-
 // grow records a change in the size of a namespace's live data.
 func (f *Front) grow(sp *Space, bytes int64) {
 	sp.growth += bytes
@@ -27,10 +24,14 @@ func (f *Front) grow(sp *Space, bytes int64) {
 	}
 }
 
-// liveBytes returns the size of an entry's block, or 0 for a tombstone.
-func liveBytes(tombstone bool, size int) int64 {
-	if tombstone {
+// liveBytes returns the size with which a block of the namespace counts in Growth, or 0 for a tombstone. Every node counts
+// with the long header, so that NodeDataBytes is exact.
+func (sp *Space) liveBytes(tombstone bool, size int, long bool) int64 {
+	switch {
+	case tombstone:
 		return 0
+	case sp.nodes && !long:
+		return int64(size) + longLengths
 	}
 	return int64(size)
 }
@@ -43,7 +44,7 @@ func DataBytes(key, value int, expire int64) int64 {
 
 // NodeDataBytes returns the size with which the nodes of a collection count in Growth, given the size of their values.
 func NodeDataBytes(nodes uint32, size int64) int64 {
-	return size + int64(nodes)*DataBytes(NodeKeySize, shortValue+1, 0) - int64(nodes)*(shortValue+1)
+	return size + int64(nodes)*(entryHeader+longLengths+NodeKeySize)
 }
 
 // NoteRemoved records the removal of data that the front has no entries for.

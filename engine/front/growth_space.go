@@ -32,3 +32,9 @@ func (sp *Space) Size() (bytes int64, accuracy Accuracy) {
 func (sp *Space) SetInitialSize(bytes int64, accuracy Accuracy) {
 	sp.initialSize, sp.accuracy = bytes, accuracy
 }
+
+// TransferSize makes bytes count for the namespace to instead of sp.
+func (sp *Space) TransferSize(to *Space, bytes int64) {
+	sp.growth -= bytes
+	to.growth += bytes
+}

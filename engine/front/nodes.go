@@ -1,6 +1,7 @@
 package front
 
 import (
+	"cmp"
 	"encoding/binary"
 
 	"github.com/larder-db/larder/engine/value"
@@ -63,6 +64,24 @@ func (f *Front) FreeNodes(sp *Space, slotNo uint16, collection uint64, maxCount 
 			f.removeSegment(sp, s, si)
 		}
 	}
+}
+
+// ResidentNodeBytes returns the total length of a collection's live nodes that have entries.
+func (f *Front) ResidentNodeBytes(sp *Space, slotNo uint16, collection uint64) (size int64) {
+	s := sp.slot(slotNo)
+	for from, to := collection<<value.NodeBits, (collection+1)<<value.NodeBits; s != nil && from < to; {
+		si, next := f.segmentAt(sp, s, from)
+		if si < 0 {
+			from = cmp.Or(next, to)
+			continue
+		}
+		seg := &f.segments[si]
+		for _, r := range f.refs(seg) {
+			size += int64(len(f.arena.item(r).Value))
+		}
+		from = seg.lo + 1<<seg.bits
+	}
+	return size
 }
 
 // emptySegment drops up to maxCount entries of a segment and returns the number dropped.

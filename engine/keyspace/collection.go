@@ -490,10 +490,11 @@ func (h *collectionHome) ResizeNode(id uint32, n int) []byte {
 	h.tx.effort += effortOfNode
 	h.tx.Touched(h.db, h.key)
 	h.trackNodeChange(id)
-	l, _, live := h.findNode(id)
+	l, node, live := h.findNode(id)
 	if !live {
 		return h.failWithBuffer(errNodeMissing, n)
 	}
+	h.chargeKey(int64(n - len(node)))
 	b, err := h.tx.growEntry(l, n, value.Natural, h.tx.freshUse())
 	if err != nil {
 		return h.failWithBuffer(err, n)
@@ -534,6 +535,7 @@ func (h *collectionHome) AddNode(id uint32, n int) []byte {
 	if err := ks.front.Put(&l, front.Item{Value: emptyValue}, h.tx.freshUse()); err != nil {
 		return h.failWithBuffer(err, n)
 	}
+	h.chargeKey(front.NodeDataBytes(1, 0))
 	return h.ResizeNode(id, n)
 }
 
@@ -551,15 +553,20 @@ func (h *collectionHome) HasNode(id uint32) bool {
 	return live
 }
 
-// RemoveNode implements collection.Home. It does not read a cold node.
-func (h *collectionHome) RemoveNode(id uint32) {
+// RemoveNode implements collection.Home.
+func (h *collectionHome) RemoveNode(id uint32) { h.RemoveUnreadNode(id) }
+
+// RemoveUnreadNode implements collection.Sizer. Of a cold node, it reads only the head.
+func (h *collectionHome) RemoveUnreadNode(id uint32) (size int) {
 	h.tx.effort += effortOfNode
 	h.tx.Touched(h.db, h.key)
 	h.trackNodeChange(id)
 	f, l := h.tx.ks.front, *h.locate(id)
 	live := h.placement.nodes.SlotLen(h.placement.slot) > 0
 	if l.Known() {
-		_, live = f.Value(&l)
+		var node []byte
+		node, live = f.Value(&l)
+		size = len(node)
 	} else {
 		live = live && !l.Final()
 	}
@@ -570,11 +577,16 @@ func (h *collectionHome) RemoveNode(id uint32) {
 	case l.Known():
 		err = f.Remove(&l, h.tx.freshUse())
 	default:
-		err = f.RemoveStored(&l, h.tx.freshUse())
+		if size, err = h.tx.ks.storedNodeSize(&l); err == nil {
+			f.NoteRemoved(l.Space, front.NodeDataBytes(1, int64(size)))
+			err = f.RemoveStored(&l, h.tx.freshUse())
+		}
 	}
 	if err != nil {
 		h.tx.fail(err)
 	}
+	h.chargeKey(-front.NodeDataBytes(1, int64(size)))
+	return size
 }
 
 // Renew implements collection.Home.
@@ -658,6 +670,9 @@ func (tx *Tx) Move(fromDB int, from []byte, toDB int, to []byte) {
 	e.Value = bytes.Clone(e.Value)
 	tx.Touched(fromDB, from)
 	at := tx.ks.takePlacementLocked(&l)
+	if fromDB != toDB {
+		l.Space.TransferSize(tx.ks.mu.dbs[toDB], tx.ks.collectionBytesLocked(at, e.Value))
+	}
 	if err := tx.ks.front.Remove(&l, tx.freshUse()); err != nil { // remove the root only
 		tx.fail(err)
 	}

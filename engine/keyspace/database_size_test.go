@@ -68,7 +68,7 @@ func TestMeasuredSizeEqualsTrackedSize(t *testing.T) {
 		h.set("key:2", "shorter", 0)
 	})
 	measure(front.Counted, func() {})
-	wantClose(front.Counted, 0.001)
+	wantClose(front.Counted, 0)
 	if got, want := measured.WatchedBytes(0), measured.DatabaseSize(0).Bytes; got != want {
 		t.Errorf("the watched size is %d, want %d", got, want)
 	}
@@ -81,7 +81,7 @@ func TestMeasuredSizeEqualsTrackedSize(t *testing.T) {
 			h.checkpoint()
 		})
 	})
-	wantClose(front.Counted, 0.02)
+	wantClose(front.Counted, 0)
 }
 
 func TestRestrictedVictimsStayInTheirDatabase(t *testing.T) {

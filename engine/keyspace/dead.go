@@ -40,10 +40,10 @@ func (ks *Keyspace) abandonNodesLocked(l *front.Loc) {
 	if it.Tombstone || it.Enc != value.Large {
 		return
 	}
-	number, nodes, size := collection.Nodes(it.Value)
+	number, nodes, _ := collection.Nodes(it.Value)
 	at := ks.takePlacementLocked(l)
 	ks.front.Forget(at.nodes, at.slot, nodes)
-	ks.front.NoteRemoved(at.nodes, front.NodeDataBytes(nodes, size))
+	ks.front.NoteRemoved(l.Space, ks.collectionBytesLocked(at, it.Value))
 	ks.directories.Remove(number)
 	d := deadCollection{at.nodes, at.slot, number}
 	ks.mu.dead[d.id()] = struct{}{}

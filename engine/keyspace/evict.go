@@ -46,10 +46,11 @@ type Victims struct {
 	rule   EvictionRule
 	pool   []victim // ascending by score
 	// keys chosen in this call, by keyName
-	chosen     map[string]struct{}
-	ttlCursors [Databases]front.Place // where the search for keys with a TTL resumes
-	currentDB  int                    // the database that was sampled last, in round-robin order
-	usedDBs    int                    // one more than the highest non-empty database
+	chosen      map[string]struct{}
+	ttlCursors  [Databases]front.Place    // where the search for keys with a TTL resumes
+	currentDB   int                       // the database that was sampled last, in round-robin order
+	usedDBs     int                       // one more than the highest non-empty database
+	noteCursors [Databases]store.Position // where the search for cold notes resumes
 	// buffer for setKeyName
 	keyName []byte
 
@@ -129,9 +130,8 @@ func (v *Victims) choose(rule EvictionRule, want int64, limit int, takesLimiters
 	return keys, len(keys) == 0 && (v.noCandidates() || v.sawProtected), nil
 }
 
-// chooseNotes chooses keys of which only a Stale or Absent note remains. They are evicted before all others. left is
-// the number of bytes still to be freed.
-func (v *Victims) chooseNotes(want int64, limit int) (keys []Key, left int64) {
+// chooseResidentNotes is chooseNotes for the notes in the front.
+func (v *Victims) chooseResidentNotes(want int64, limit int) (keys []Key, left int64) {
 	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
 	f := v.ks.front
@@ -148,13 +148,18 @@ func (v *Victims) chooseNotes(want int64, limit int) (keys []Key, left int64) {
 	return keys, want
 }
 
-// nodeBytes returns the total size of the nodes of a large collection, or 0 for other values.
+// nodeBytes returns the total size of the nodes of a large collection, or 0 for other values. If the root has only an
+// estimate, it assumes full nodes, since a size that is too low would make the caller evict too much.
 func nodeBytes(it front.Item) int64 {
+	const fullNode = 4000
 	if it.Enc != value.Large {
 		return 0
 	}
-	_, _, size := collection.Nodes(it.Value)
-	return size
+	_, nodes, size := collection.Nodes(it.Value)
+	if collection.SizeIsEstimate(it.Value) {
+		size = max(size, int64(nodes)*fullNode)
+	}
+	return front.NodeDataBytes(nodes, size)
 }
 
 // noCandidates reports whether no database has a key that the rule could evict.

@@ -7,7 +7,6 @@ import (
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/engine/value/collection"
 )
 
 // storedRecord describes a key in the store, without its value unless that is inline.
@@ -17,7 +16,6 @@ type storedRecord struct {
 	position  store.Position
 	expire    int64
 	bytes     int64 // the memory that it would occupy in the front
-	dataBytes int64 // its size in front.Growth
 	limiter   bool  // it is a rate limiter, as far as its head shows
 	protected bool  // see readForEviction
 }
@@ -39,17 +37,16 @@ func (r *runReader) read(ks *Keyspace, from store.Position, maxKeys int) (_ []st
 	}
 	scanErr := ks.store.ScanHeads(store.InNamespace(from.Namespace).From(from), func(p store.Position, key []byte, head store.Head) bool {
 		var it front.Item
-		if it, err = decodeRecord(head.Bytes); err != nil {
+		var valueSize int
+		if it, valueSize, err = decodeHead(head); err != nil {
 			return false
 		}
-		valueSize := len(it.Value) + head.Size - len(head.Bytes)
-		size, dataSize := front.EntryBytes(len(key), valueSize, it.Expire), front.DataBytes(len(key), valueSize, it.Expire)
+		size := front.EntryBytes(len(key), valueSize, it.Expire)
 		if it.Enc == value.Large {
-			nodes, bytes := ks.storedNodes(p, key, head)
-			size, dataSize = size+bytes, dataSize+front.NodeDataBytes(nodes, bytes)
+			size += ks.storedNodeBytes(p, key, head)
 		}
 		head.Bytes = r.clone(head.Bytes[:min(len(head.Bytes), maxKeptHead)])
-		r.list = append(r.list, storedRecord{key: r.clone(key), head: head, position: p, expire: it.Expire, bytes: size, dataBytes: dataSize, limiter: isLimiter(&it)})
+		r.list = append(r.list, storedRecord{key: r.clone(key), head: head, position: p, expire: it.Expire, bytes: size, limiter: isLimiter(&it)})
 		return len(r.list) < maxKeys
 	})
 	return r.list, cmp.Or(scanErr, err)
@@ -60,16 +57,15 @@ func (r *runReader) clone(b []byte) []byte {
 	return slices.Clip(r.buffer[len(r.buffer)-len(b):])
 }
 
-// storedNodes returns the number and size of the nodes of a stored large collection, or 0 if its root cannot be read.
-func (ks *Keyspace) storedNodes(p store.Position, key []byte, head store.Head) (nodes uint32, bytes int64) {
+// storedNodeBytes returns the size of the nodes of a stored large collection, or 0 if its root cannot be read.
+func (ks *Keyspace) storedNodeBytes(p store.Position, key []byte, head store.Head) int64 {
 	record := head.Bytes
 	if !head.Complete() {
 		record, _, _ = ks.store.Get(p, key, nil) // without a record, decoding fails
 	}
 	it, err := decodeRecord(record)
 	if err != nil {
-		return 0, 0
+		return 0
 	}
-	_, nodes, bytes = collection.Nodes(it.Value)
-	return nodes, bytes
+	return nodeBytes(it)
 }

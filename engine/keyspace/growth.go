@@ -8,7 +8,9 @@ type StoredData struct {
 	Records int64        // keys, notes and nodes
 	Growth  front.Growth // as Keyspace.Growth returned it then
 
-	spaces *[]spaceGrowth // the namespaces whose size had changed; a pointer, so that the struct is comparable
+	spaces     *[]spaceGrowth // the namespaces whose size had changed; a pointer, so that the struct is comparable
+	slots      *SlotTable
+	placements *placements
 }
 
 // spaceGrowth is the result of front.Space.Growth for the namespace with a given number.
@@ -41,7 +43,7 @@ func (ks *Keyspace) Growth() front.Growth {
 
 // measureStoredLocked describes the current data, for a checkpoint that begins now.
 func (ks *Keyspace) measureStoredLocked() StoredData {
-	d := StoredData{Growth: ks.front.Growth(), spaces: new([]spaceGrowth)}
+	d := StoredData{Growth: ks.front.Growth(), spaces: new([]spaceGrowth), slots: ks.Slots(), placements: new(ks.mu.placements)}
 	for _, sp := range ks.mu.dbs {
 		d.Records += sp.Len() + sp.Nodes.Len()
 		if bytes := sp.Growth(); bytes != 0 {

@@ -10,11 +10,24 @@ import (
 // ScanHeads calls fn for the records of a range in order, until fn returns false. It reads no value file, and needs no
 // view: all records are from one point in time. The key and the head are valid only during the call.
 func (s *Store) ScanHeads(bounds Range, fn func(p Position, key []byte, head Head) (more bool)) (err error) {
+	return s.scanHeads(nil, bounds, fn)
+}
+
+// ScanHeads is Store.ScanHeads in the view. It returns ErrReplacing if a replacement is waiting for the view to close.
+func (v *View) ScanHeads(bounds Range, fn func(p Position, key []byte, head Head) (more bool)) error {
+	if err := v.store.refuseIfShut(); err != nil {
+		return err
+	}
+	return v.store.scanHeads(v, bounds, fn)
+}
+
+// scanHeads implements ScanHeads in a view, or in the current state if v is nil.
+func (s *Store) scanHeads(v *View, bounds Range, fn func(p Position, key []byte, head Head) (more bool)) (err error) {
 	if err := s.usable(); err != nil || bytes.Compare(bounds.from, bounds.to) >= 0 {
 		return err
 	}
 	defer s.recovered("read", &err)
-	r, err := s.newReader(nil, &pebble.IterOptions{LowerBound: bounds.from, UpperBound: bounds.to})
+	r, err := s.newReader(v, &pebble.IterOptions{LowerBound: bounds.from, UpperBound: bounds.to})
 	if err != nil {
 		return err
 	}

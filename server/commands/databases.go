@@ -64,7 +64,7 @@ func infoDatabaseStats(f *infoSnapshot, b *infoText) {
 	for db, u := range n.DatabaseUsage() {
 		c, configured := cluster.FindDatabase(configs, db)
 		lookups, evicted, expired := f.loops.Lookups[db], n.EvictedIn[db].Load(), n.ExpiredIn[db].Load()
-		if !configured && u.Keys+evicted+expired == 0 && lookups == (session.Lookups{}) {
+		if !configured && u.Keys+u.Bytes+evicted+expired == 0 && lookups == (session.Lookups{}) {
 			continue
 		}
 		b.text(fmt.Sprint("dbstat_", db), fmt.Sprintf("keys=%d,bytes=%d,estimated=%d,max_bytes=%d,full=%d,policy=%s,hits=%d,misses=%d,evicted_keys=%d,expired_keys=%d",

@@ -150,7 +150,7 @@ var larderNames = map[string]metric{
 	"larder_repairs":              counter("repairs_total").withHelp("Completed repairs of replicas on this node."),
 	"larder_writes_held":          gauge("writes_held").withHelp("Whether writes are waiting for memory, disk space, a checkpoint or search indexes."),
 	"larder_disk_full":            gauge("disk_full").withHelp("Whether writes that add data are rejected because the disk is full or maxdisk is reached."),
-	"larder_disk_left":            gauge("disk_left_bytes").withHelp("Bytes left on the disk, or below maxdisk."),
+	"larder_disk_left":            gauge("disk_left_bytes").withHelp("Bytes left on the disk, or below maxdisk once all evictable data is gone."),
 	"larder_disk_size":            gauge("disk_size_bytes").withHelp("Size of the disk, or maxdisk, in bytes."),
 	"restart_msec":                gauge("restart_expected_seconds").in(millis).withHelp("Estimated duration of a restart, in seconds."),
 

@@ -25,7 +25,7 @@ const (
 	// maxOvershoot is the fraction of a limit by which writes may outrun eviction before the pressure is highest.
 	maxOvershoot = 0.05
 
-	// A limited database is counted again, because the sizes of some deleted collections are estimates. The interval is
+	// A limited database is counted again as a safeguard, so that no error in its size can last. The interval is
 	// at least minRecountInterval, and recountFactor times as long as the last count took.
 	minRecountInterval = 10 * time.Minute
 	recountFactor      = 100
@@ -95,6 +95,7 @@ func (n *Node) limitDatabases(ctx context.Context) {
 			sh.surveyDatabases(p, done != nil)
 			sh.forgetEndedDraining()
 			sh.logNewDatabaseSettings(p)
+			sh.surveyEvictableData(p)
 		})
 		if done != nil {
 			close(done)
@@ -144,7 +145,7 @@ func (sh *Shard) updateDatabaseLimits(p *evictionPolicy) {
 		l.limits[db].Store(limit)
 		bytes := keys.WatchedBytes(db)
 		switch excess := float64(bytes) > evictionStart*float64(limit) && limit > 0; {
-		case !d.evicts || d.rule.Timed && size.Timed == 0:
+		case !d.evicts || d.rule.Timed && size.Timed+size.Remnants == 0:
 			l.cannotFit[db].Store(true)
 		case excess && canEvict:
 			sh.startJob(jobLimitDatabases, func(ctx context.Context) { sh.evictToLimits(ctx, p, limited) })

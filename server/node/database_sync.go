@@ -211,10 +211,13 @@ func (n *Node) logInAllShards(ctx context.Context, d *cluster.Document) error {
 func (n *Node) ConfigureDatabase(ctx context.Context, db int, s config.DatabaseSettings) error {
 	ctx, cancel := context.WithTimeout(ctx, configureDatabaseTimeout)
 	defer cancel()
-	var v *cluster.View
-	err := n.syncDatabasesOnce(ctx) // or the directives or the shards' settings could later undo the change
+	meta := n.Member.Meta.Load()
+	v, err := meta.Latest(ctx) // a deposed leader would accept a change that has no effect on its own copy
 	if err == nil {
-		v, err = n.Member.Meta.Load().Do(ctx, cluster.ConfigureDatabase{DB: db, MaxBytes: s.MaxBytes, Policy: s.Policy})
+		err = n.syncDatabasesOnce(ctx) // or the directives or the shards' settings could later undo the change
+	}
+	if err == nil {
+		v, err = meta.Do(ctx, cluster.ConfigureDatabase{DB: db, MaxBytes: s.MaxBytes, Policy: s.Policy})
 	}
 	if err == nil {
 		err = n.logInAllShards(ctx, v.Document)

@@ -72,9 +72,9 @@ func (sh *Shard) chooseForNode(s *chooserSet, p *evictionPolicy, choose func(*ch
 func evictionOrder(p *evictionPolicy, sizes []keyspace.DatabaseSize, slotShare float64) (order []int) {
 	var total, used float64
 	for db, s := range sizes {
-		if d := p.database(db); s.Keys > 0 {
+		if d := p.database(db); s.Keys+s.Remnants > 0 {
 			total, used = total+float64(s.Bytes), used+1
-			if d.evicts && (!d.rule.Timed || s.Timed > 0) {
+			if d.evicts && (!d.rule.Timed || s.Timed+s.Remnants > 0) {
 				order = append(order, db)
 			}
 		}

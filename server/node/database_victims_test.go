@@ -33,3 +33,12 @@ func TestOvershootCountsOnlyGrowth(t *testing.T) {
 		}
 	}
 }
+
+func TestUnevictableBytes(t *testing.T) {
+	p := &evictionPolicy{evicts: true, databases: []cluster.DatabaseConfig{{DB: 1, Policy: "allkeys-lru"}, {DB: 2, Policy: "volatile-lru"}}}
+	sizes := []keyspace.DatabaseSize{{Bytes: 1, Keys: 1}, {Bytes: 100, Keys: 1}, {Bytes: 4000, Keys: 3, Timed: 2, Remnants: 1}}
+	feed := keyspace.FeedStatus{FeedDefinition: keyspace.FeedDefinition{DB: 1}, Streams: []keyspace.FeedStreamStatus{{Bytes: 20}}}
+	if total, kept := unevictableBytes(p, sizes, []keyspace.FeedStatus{feed}); total != 4101 || kept != 1021 {
+		t.Errorf("got %d of %d bytes, want 1021 of 4101", kept, total)
+	}
+}

@@ -117,7 +117,7 @@ func (n *Node) checkDiskUsage(v *config.Values) (used int64) {
 	if refusing {
 		d.room.update(d, n.neverEvicts(v), bound, bound)
 	} else {
-		d.room.update(d, n.neverEvicts(v), used, bound)
+		d.room.update(d, n.neverEvicts(v), n.unevictableUsage(used), bound)
 	}
 	return used
 }

@@ -89,6 +89,7 @@ type Shard struct {
 	draining             draining
 	eviction             diskEviction
 	space                shardSpace
+	evictable            evictableData
 	expiry               expiryBacklog
 	sublevels            atomic.Int64 // of the store's level 0, as of the last poll of scheduleCheckpoints
 	compactionBackoff    compactionBackoff
@@ -385,6 +386,7 @@ const (
 	jobLimitDatabases
 	jobMeasureDatabases
 	jobLogDatabases
+	jobMeasureEvictable
 	jobKinds
 )
 

@@ -149,6 +149,9 @@ func Nodes(b []byte) (collection uint64, nodes uint32, size int64) {
 	return r.collection, r.nodes, r.size
 }
 
+// SizeIsEstimate reports whether the size that Nodes returns for the entry of a large collection may be wrong.
+func SizeIsEstimate(b []byte) bool { return readRoot(b).estimated }
+
 // core is the state that all collection types share. It gives access to a small collection's chunk, or to a large
 // collection's root and nodes.
 type core struct {
@@ -269,13 +272,40 @@ func (c *core) newNode(n int) (uint32, []byte) {
 // removeNode deletes a node of the given size, and updates the totals in c.root.
 func (c *core) removeNode(id uint32, size int) {
 	r := &c.root
-	if r.estimated {
+	if r.estimated && c.makeSizeExact() == nil {
 		size = int(r.size / int64(max(r.nodes, 1)))
 	}
+	c.subtractNode(size)
+	c.home.RemoveNode(id)
+}
+
+// removeUnreadNode is removeNode for a node of unknown size.
+func (c *core) removeUnreadNode(id uint32) {
+	if s := c.makeSizeExact(); s != nil {
+		c.subtractNode(s.RemoveUnreadNode(id))
+		return
+	}
+	c.removeNode(id, 0)
+}
+
+func (c *core) subtractNode(size int) {
+	r := &c.root
 	r.nodes--
 	r.size = max(r.size-int64(size), 0)
 	r.estimated = r.estimated && r.nodes > 0
-	c.home.RemoveNode(id)
+}
+
+// makeSizeExact replaces an estimated size in c.root, and returns the home as a Sizer. If the home does not keep sizes
+// exact, it returns nil instead.
+func (c *core) makeSizeExact() Sizer {
+	s, ok := c.home.(Sizer)
+	if !ok || !s.KeepsSizesExact() {
+		return nil
+	}
+	if c.root.estimated {
+		c.root.size, c.root.estimated = s.NodeBytes(), false
+	}
+	return s
 }
 
 // resizeNode resizes a node from old to n bytes, updates the total in c.root, and returns the node for writing.

@@ -50,4 +50,14 @@ type Home interface {
 	Hash(member []byte) uint64
 }
 
+// Sizer is a Home that can find the sizes of nodes without reading their contents. With one, the size in a root stays exact.
+type Sizer interface {
+	// KeepsSizesExact reports whether the other methods may be used.
+	KeepsSizesExact() bool
+	// RemoveUnreadNode is RemoveNode, and returns the size of the node.
+	RemoveUnreadNode(id uint32) int
+	// NodeBytes returns the total size of the collection's nodes. Its cost is proportional to their number.
+	NodeBytes() int64
+}
+
 const hashBits = 62

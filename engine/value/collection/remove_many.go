@@ -7,8 +7,8 @@ import "slices"
 // on the pages, not on what is resident.
 //
 // If few nodes remain, they move to a new collection number, and the old number is discarded like a deleted collection.
-// The cost is then proportional to the remainder. Otherwise each removed node is deleted by its ID. Its size is
-// unknown, so the collection's size becomes an estimate (see root).
+// The cost is then proportional to the remainder. Otherwise each removed node is deleted by its ID. Unless the
+// home is a Sizer, its size is unknown, and the collection's size becomes an estimate (see root).
 
 const (
 	minBulkLeaves = 64       // minimum number of whole leaves for a bulk removal; fewer are read, which keeps the size exact
@@ -37,13 +37,14 @@ func (t tree) removeMany(spans ...span) bool { // a pointer receiver would make 
 	if p := t.pageOf(top); p != nil {
 		whole = spansCover(spans, 0, p.before(p.children()))
 	}
+	exact := t.makeSizeExact() != nil
 	nodes, size := t.root.nodes, t.root.size
 	discarded := t.moveRemainder(spans, whole)
 	if !discarded {
 		if v := (survey{tree: &t, spans: spans, budget: int(nodes)}); v.countRemovedLeaves(top, height, 0) < minBulkLeaves {
 			return false
 		}
-		t.root.estimated = true
+		t.root.estimated = !exact
 	}
 	switch {
 	case !whole:
@@ -222,7 +223,7 @@ func (t *tree) pruneLeaf(id uint32, s span) int {
 // removeBelow deletes a node and all its descendants. It reads only pages.
 func (t *tree) removeBelow(id uint32, height int) {
 	if height == 1 {
-		t.removeNode(id, 0)
+		t.removeUnreadNode(id)
 		return
 	}
 	p := t.pageOf(id)

@@ -1,0 +1,144 @@
+package integration
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
+)
+
+// firstReleaseWithLimits is the version that introduced DB.CONFIG and feeds.
+const firstReleaseWithLimits = "0.5.0"
+
+// outdatedDirective is a limit that the tests raise with DB.CONFIG. It would evict most of their keys.
+var outdatedDirective = []string{"--db-config", "0 maxbytes 64kb policy allkeys-lru"}
+
+// limitedData returns commands that store about 1.5 MB in database 0, with locks, cached values and a feed, and a queue
+// in database 1. Trimming the list makes 0.5.0 store a size of about 6 MB for it, although it has 0.4 MB.
+func limitedData(prefix string) string {
+	return strings.NewReplacer("@", prefix, "KB", strings.Repeat("v", 1000), "BIG", strings.Repeat("b", 100_000)).Replace(`SELECT 1
+RPUSH @jobs job:# 50
+SELECT 0
+RPUSH @list #BIG 70
+RPUSH @list #KB 400
+LTRIM @list 70 -1
+SET @key:# KB 1000
+CACHE.LOCK @lock:# owner 3600000 20
+CACHE.FILL @page:# 0 3600000 KB GRACE 3600000 20
+CACHE.FILL @absent:# 0 3600000 20`)
+}
+
+// countedBytes waits until a node has counted database 0, and returns its size.
+func countedBytes(t *testing.T, s *server) (bytes int) {
+	t.Helper()
+	size := regexp.MustCompile(`dbstat_0:keys=\d+,bytes=(\d+),estimated=0`)
+	eventually(t, "database 0 is counted", func() bool {
+		found := size.FindStringSubmatch(asked(t, s, "INFO", "dbstats"))
+		if found != nil {
+			bytes, _ = strconv.Atoi(found[1]) // the pattern admits only digits
+		}
+		return found != nil
+	})
+	return bytes
+}
+
+func databaseSettings(t *testing.T, s *server) string {
+	t.Helper()
+	return asked(t, s, "DB.CONFIG", 0) + ", " + asked(t, s, "DB.CONFIG", 1)
+}
+
+// The data directory and a backup of 0.5.0 have limits, locks, a feed, wrongly stored sizes, and a log with evictions.
+func TestLimitsLocksAndFeedsOfReleases(t *testing.T) {
+	long.Test(t, "builds an earlier release")
+	location := filepath.Join(t.TempDir(), "backups")
+	old := newMember(t, nil, append([]string{"--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0"}, outdatedDirective...)...)
+	old.program = releasedProgram(t, releasesWithBackups[firstReleaseWithLimits])
+	old.start()
+	runOld := func(args ...string) {
+		t.Helper()
+		if out, err := runTool(t, nil, old.program, args...); err != nil {
+			t.Fatalf("larder %s: %v\n%s", strings.Join(args, " "), err, out)
+		}
+	}
+	conn := connect(t, old)
+	send(t, conn, "DB.CONFIG 0 MAXBYTES 100mb\nDB.CONFIG 1 MAXBYTES 1mb POLICY noeviction\nFEED.CREATE changes PREFIX a:key: PREFIX b:key: MAXLEN 100\n"+limitedData("a:"))
+	conn.save(t)
+	runOld("backup", "now", "--addr", old.addr(), "--to", location)
+	// 0.5.0 evicts locks, and so must the replay of its log.
+	send(t, conn, limitedData("b:")+"\nSELECT 2\nCACHE.LOCK lock:# "+strings.Repeat("o", 1000)+" 3600000 200\nDB.CONFIG 2 MAXBYTES 64kb POLICY allkeys-lru")
+	eventually(t, "locks are evicted", func() bool {
+		return regexp.MustCompile(`dbstat_2:keys=\d\d,`).MatchString(asked(t, old, "INFO", "dbstats"))
+	})
+	send(t, conn, "DB.CONFIG 2 MAXBYTES 0 POLICY default\nSELECT 0")
+	runOld("backup", "mark", "end", "--addr", old.addr())
+	restored := newMember(t, nil, outdatedDirective...)
+	restore := []string{"restore", location, "--dir", restored.dir, "--mark", "end"}
+	eventually(t, "the log is archived up to the restore point", func() bool {
+		_, err := runTool(t, nil, old.program, append(restore, "--dry-run")...)
+		return err == nil
+	})
+	want, settings := formatListing(t, old), databaseSettings(t, old)
+	old.kill()
+
+	larderSays(t, restore...)
+	for _, s := range []*server{restored, newLarder(t, old.dir, outdatedDirective...)} {
+		s.start()
+		if got := databaseSettings(t, s); got != settings {
+			t.Errorf("the settings are %s, want %s", got, settings)
+		}
+		send(t, connect(t, s), "DB.CONFIG 0 MAXBYTES 4mb") // above the real size, and below the stored one
+		if bytes := countedBytes(t, s); bytes < 2<<20 || bytes > 7<<19 {
+			t.Errorf("database 0 has %d bytes, want about 3 MB", bytes)
+		}
+		sameListing(t, "at the first start", want, formatListing(t, s))
+		s.terminate()
+		s.restart()
+		countedBytes(t, s)
+		sameListing(t, "after a restart", want, formatListing(t, s))
+	}
+}
+
+// During a rolling upgrade, every node leads once in each mixed state. No key of database 0 may be evicted, and the limit
+// of database 2 must hold.
+func TestRollingUpgradeKeepsLimits(t *testing.T) {
+	long.Test(t, "builds the last release and restarts every node of a cluster")
+	members := startReleasedCluster(t, releasedCommit, outdatedDirective...)
+	kilobyte := strings.Repeat("v", 1000)
+	eventually(t, "the directive applies", func() bool { return strings.Contains(asked(t, members[0], "DB.CONFIG", 0), "65536") })
+	send(t, connect(t, members[0]), "DB.CONFIG 0 MAXBYTES 1mb\nDB.CONFIG 2 MAXBYTES 100kb POLICY allkeys-lru\nSET key:# "+kilobyte+" 800")
+	for i, m := range members {
+		m.terminate()
+		m.program = larderProgram
+		m.restart()
+		settle(t, m, 3)
+		awaitLevels(t, m, i+1)
+		for j, leader := range members {
+			transferLeadership(t, members, leader)
+			conn := connect(t, leader)
+			send(t, conn, fmt.Sprintf("DB.CONFIG 1 MAXBYTES %dmb\nSELECT 2\nSET %d:%d:# %s 200", 1+3*i+j, i, j, kilobyte))
+			eventually(t, "database 2 is within its limit", func() bool {
+				return regexp.MustCompile(`dbstat_2:keys=[89]\d,`).MatchString(asked(t, leader, "INFO", "dbstats"))
+			})
+			if keys, settings := asked(t, leader, "DBSIZE"), asked(t, leader, "DB.CONFIG", 0); keys != "800" || !strings.Contains(settings, "1048576") {
+				t.Fatalf("with %d upgraded nodes, database 0 has %s keys and the settings %s", i+1, keys, settings)
+			}
+		}
+	}
+}
+
+func TestDatabaseConfigNamesTheVersionThatItNeeds(t *testing.T) {
+	long.Test(t, "builds an earlier release")
+	members := startReleasedCluster(t, releasesWithBackups["0.4.0"])
+	upgraded := members[2]
+	upgraded.terminate()
+	upgraded.program = larderProgram
+	upgraded.restart()
+	settle(t, upgraded, 3)
+	if got := asked(t, upgraded, "DB.CONFIG", 0, "MAXBYTES", "1mb"); !strings.Contains(got, "need version "+firstReleaseWithLimits) {
+		t.Errorf("got %q", got)
+	}
+}

@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"time"
+
+	"github.com/larder-db/larder/integration/history"
 )
 
 const (
@@ -37,13 +38,25 @@ type feed struct {
 
 func newFeed(r *Run) workload {
 	rng := newRand(r.Seed, "feed")
-	limits := pick(rng, "MAXLEN 300 ONFULL REJECT", "MAXLEN 60 ONFULL REJECT", "MAXLEN 1000000 ONFULL REJECT", "MAXLEN 1000000", "MAXLEN 200")
-	r.feed = &feed{owner: r, options: append(strings.Fields(limits), "VALUES", "BOTH", "MAXVALUE", pick(rng, "100", "1000", "65536"))}
+	r.feed = &feed{owner: r, options: append(randomFeedLimits(rng), "VALUES", "BOTH", "ONFULL", pick(rng, "REJECT", "REJECT", "TRIM"))}
 	r.feed.successors = map[*Cluster]*feedCopy{}
 	for _, prefix := range feedPrefixes {
 		r.feed.options = append(r.feed.options, "PREFIX", prefix)
 	}
 	return r.feed
+}
+
+func randomFeedLimits(rng *rand.Rand) []string {
+	return []string{"MAXLEN", pick(rng, "60", "300", "1000000"), "MAXBYTES", pick(rng, "64kb", "1mb", "1gb"), "MAXVALUE", pick(rng, "100", "1000", "65536")}
+}
+
+// alterFeed is the operation that gives the feed new limits.
+func alterFeed(r *Run, s history.Step, rng *rand.Rand) error {
+	c := r.source.newClient(r.cache.db)
+	defer c.close()
+	c.node = r.source.adminNode(s).index
+	_, err := c.do(append([]string{"FEED.ALTER", feedName}, randomFeedLimits(rng)...)...)
+	return err
 }
 
 func (f *feed) setup() error {
@@ -102,18 +115,25 @@ func (f *feed) compare() error {
 
 func (f *feed) verify() error {
 	err := eventually("the copy that was built from the feed differs", f.compare)
-	f.verified = f.copy.clone(nil)
+	if f.verified = f.copy.clone(nil); err == nil && f.copy.resets > 0 {
+		return errors.New("the feed has a reset record, although no write was undone")
+	}
 	return err
 }
 
 func (f *feed) checkLiveness() error { return nil } // the cache's check covers the feed
 
-// verifyCopy has a clone of the consumer continue on the other cluster.
+// verifyCopy has a clone of the consumer continue on the other cluster, where it must find a reset record.
 func (f *feed) verifyCopy(c *Cluster) error {
 	if f.successors[c] == nil {
 		f.successors[c] = f.verified.clone(c.newClient(f.owner.cache.db))
 	}
-	return eventually("the copy that was built from the feed differs", f.successors[c].compare)
+	return eventually("the copy that was built from the feed differs", func() error {
+		if err := f.successors[c].compare(); err != nil || f.successors[c].resets > 0 {
+			return err
+		}
+		return errors.New("the feed has no reset record")
+	})
 }
 
 // sizeBounds returns the range in which the size of the feed's streams and of the scratch keys lies.

@@ -27,6 +27,7 @@ type feedCopy struct {
 
 	keys     map[string]copiedKey
 	lastSeqs map[string]int // of the last record applied, by stream
+	resets   int            // the number of reset records
 	hasGap   bool           // records were lost, so keys without a later record are unknown
 }
 
@@ -103,6 +104,9 @@ func (f *feedCopy) noteGap(stream string, seq int) {
 
 func (f *feedCopy) apply(record map[string]nodes.Reply) {
 	key, truncated := record["key"].Text, record["truncated"].Text
+	if record["event"].Text == "reset" { // the copy stays valid, because the swarm restores only what it has read
+		f.resets++
+	}
 	if key == "" || f.isUnordered() {
 		return
 	}

@@ -32,11 +32,11 @@ type layer struct {
 // may import integration, benchmarks or cmd. Every package may also import those in leafPackages.
 var layers = []layer{
 	{dir: "cmd", imports: []string{"server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client", "internal/diagnostics", "internal/search/schema"}, within: true},
-	{dir: "server/commands", imports: []string{"server/internal/search", "server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
+	{dir: "server/commands", imports: []string{"server/internal/search", "server/internal/tokens", "server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
 	{dir: "server/internal/search", imports: []string{"server/session", "server/node", "server/resp", "internal/search", "cluster", "raftfsm", "engine"}},
 	{dir: "server/console", imports: []string{"server/acl", "server/session", "server/node", "server/waiting", "server/transport", "cluster", "engine/command"}},
 	{dir: "server/audit"},
-	{dir: "server/session", imports: []string{"server/acl", "server/audit", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/internal/spool", "server/transport", "server/resp", "server/servertest", "cluster", "raftfsm", "engine"}},
+	{dir: "server/session", imports: []string{"server/acl", "server/audit", "server/certs", "server/internal/tokens", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/internal/spool", "server/transport", "server/resp", "server/servertest", "cluster", "raftfsm", "engine"}},
 	{dir: "server/pubsub", imports: []string{"server/resp", "engine/value"}},
 	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
 	{dir: "server/hotkeys", imports: []string{"engine"}},
@@ -44,7 +44,8 @@ var layers = []layer{
 	{dir: "server/node", imports: []string{"internal/search", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/recovery", imports: []string{"server/node", "server/internal/standby", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/internal/backups", imports: []string{"server/internal/background", "server/config", "backup", "cluster", "raftfsm", "snapshot", "engine"}},
-	{dir: "server/internal/standby", imports: []string{"server/internal/background", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
+	{dir: "server/internal/tokens", imports: []string{"server/internal/background", "server/config"}},
+	{dir: "server/internal/standby", imports: []string{"server/internal/background", "server/certs", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
 	{dir: "server/internal/background"},
 	{dir: "server/acl", imports: []string{"engine/rights"}},
 	{dir: "server/certs", imports: []string{"server/config"}, within: true},
@@ -81,7 +82,7 @@ var layers = []layer{
 var leafPackages = []string{"lock", "internal/agekeys", "internal/backoff", "internal/fsutil", "internal/redact", "internal/replyio", "internal/textfile", "internal/uncached"}
 
 // testSupport lists the packages that every test may import. They import no production code.
-var testSupport = []string{"internal/test/damage", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors"}
+var testSupport = []string{"internal/test/damage", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors"}
 
 // deterministicDirs must have their clocks and random sources injected, so that a replay repeats the original run.
 var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup"}

@@ -18,6 +18,7 @@ import (
 // credentials, it uses that node's TokenFile, provided that the file is readable.
 type AdminClient struct {
 	Address string // host:port
+	Secure  bool   // Address is a tls-admin-port; the transport of HTTP has the TLS configuration
 	Token   string
 	// User and Password authenticate as an ACL user instead of with the token. A password without a name belongs to the
 	// default user.
@@ -63,7 +64,7 @@ func (c *AdminClient) send(ctx context.Context, method, path string, body any) (
 	if err != nil {
 		return nil, err
 	}
-	if file := answer.Header.Get(tokenFileHeader); file != "" && c.Token == "" && c.User == "" && c.Password == "" {
+	if file := answer.Header.Get(tokenFileHeader); file != "" && !c.Secure && c.Token == "" && c.User == "" && c.Password == "" {
 		if t := loadToken(file, c.Address); t != nil && (shown == nil || *t != *shown) { // a restart changes the token
 			_ = answer.Body.Close() // discard the refusal
 			c.local.Store(t)
@@ -85,11 +86,14 @@ func (c *AdminClient) send(ctx context.Context, method, path string, body any) (
 
 // sendOnce sends a single HTTP request. If local is not nil, it supplies the address and the token.
 func (c *AdminClient) sendOnce(ctx context.Context, method, path string, body []byte, local *localToken) (*http.Response, error) {
-	address := c.Address
+	scheme, address := "http://", c.Address
+	if c.Secure {
+		scheme = "https://"
+	}
 	if local != nil {
 		address = local.address
 	}
-	r, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, method, scheme+address+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("call the admin API: %w", err)
 	}

@@ -138,6 +138,11 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "The TLS files of {{ $labels.instance }} are unusable. It keeps any previous certificate, but only until a restart. Check tls_files_error in INFO."}
+      - alert: LarderTokenKeysAreStale
+        expr: larder_jwt_keys_age_seconds > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} cannot load jwt-keys, so it rejects tokens that are signed with a new key. Check jwt_keys_error in INFO."}
       - alert: LarderServesStaleValues
         expr: sum by (cluster) (rate(larder_cache_fetch_total{state="stale"}[10m])) > 0.05 * sum by (cluster) (rate(larder_cache_fetch_total[10m]))
         for: 10m

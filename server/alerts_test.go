@@ -177,6 +177,7 @@ func provoke(t *testing.T) []alarm {
 		{alert: "LarderFeedIsFull", scrapes: []string{stuck}},
 		{alert: "LarderCertificateEnds", scrapes: []string{scrape(alone, "tls_certificate_expires:0", "tls_certificate_expires:86400")}},
 		{alert: "LarderCertificateIsUnusable", scrapes: []string{scrape(alone, "tls_files_unusable:0", "tls_files_unusable:1")}},
+		{alert: "LarderTokenKeysAreStale", scrapes: []string{scrape(alone, "jwt_keys_age_seconds:0", "jwt_keys_age_seconds:3600")}},
 		{alert: "LarderServesStaleValues", scrapes: []string{healthy}, later: map[string]string{"larder_cache_fetch_total": "0+60x120"}},
 	}
 }

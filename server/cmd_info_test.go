@@ -40,7 +40,7 @@ var newer = strings.Fields(`
 	listener0 total_blocking_keys total_blocking_keys_on_nokey
 	eventloop_cycles eventloop_duration_sum eventloop_duration_cmd_sum instantaneous_eventloop_cycles_per_sec
 	instantaneous_eventloop_duration_usec acl_access_denied_auth acl_access_denied_cmd acl_access_denied_key acl_access_denied_channel
-	acl_access_denied_db`)
+	acl_access_denied_db acl_access_denied_tls_cert`)
 
 // ofOurOwn are fields without Redis's or our prefix.
 var ofOurOwn = strings.Fields("go_version backup_log_behind_seconds backup_log_last_error backup_last_ok_age backup_last_error backup_late backup_in_progress standby_of standby_age_seconds standby_late_seconds standby_last_error")

@@ -8,22 +8,28 @@ import (
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/commands"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/tokens"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session"
 )
 
-// CheckConfig returns the errors that a start would find in a loaded configuration, its users and its certificates. It
-// opens no port, and does not access the data.
+// CheckConfig returns the errors that a start would find in a loaded configuration, its users, certificates and keys.
+// It opens no port, and does not access the data.
 func CheckConfig(c *config.Config) error {
 	v := *c.Load()
-	for _, path := range []*string{&v.TLS.CertFile, &v.TLS.KeyFile, &v.TLS.ClientCertFile, &v.TLS.ClientKeyFile, &v.TLS.CACertFile, &v.TLS.CACertDir} {
+	paths := []*string{&v.TLS.CertFile, &v.TLS.KeyFile, &v.TLS.ClientCertFile, &v.TLS.ClientKeyFile, &v.TLS.CACertFile, &v.TLS.CACertDir,
+		&v.JWT.KeysCAFile, &v.JWT.KeysTokenFile}
+	if !v.JWT.KeysAreRemote() {
+		paths = append(paths, &v.JWT.Keys)
+	}
+	for _, path := range paths {
 		if *path != "" && !filepath.IsAbs(*path) { // a server runs in its data directory
 			*path = filepath.Join(v.Dir, *path)
 		}
 	}
 	process := commands.NewProcess(func(bool) {})
 	defer process.Close()
-	errs := []error{node.MayHavePeers(&v), certs.Check(&v), session.CheckUsers(c, newCommandTable(c, process))}
+	errs := []error{node.MayHavePeers(&v), certs.Check(&v), tokens.Check(v.JWT), session.CheckUsers(c, newCommandTable(c, process))}
 	if v.Cluster.Shards > 1 && !v.Cluster.Enabled {
 		errs = append(errs, errors.New("more than one shard needs cluster-enabled yes"))
 	}

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"fmt"
+	"net"
 	"net/http"
 
 	"github.com/larder-db/larder/cluster"
@@ -9,18 +11,40 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/console"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session"
 )
 
 // openConsole starts the web console if the node has an admin port.
 func (srv *Server) openConsole(v *config.Values) {
 	n := srv.host.Node
-	if n.Member.At.Admin == "" {
+	if n.Member.At.Admin == "" && v.TLS.AdminPort == 0 {
 		return
 	}
 	c := console.New(console.Options{Host: srv.host, Dial: srv.dialForward, Guarded: v.Cluster.AdminToken != "", Page: console.Page()})
 	srv.console.Store(c)
 	handler := node.Console(c)
 	n.Console.Store(&handler)
+}
+
+// listenTLSAdmin serves the admin API and the console on the tls-admin-port of each bind address.
+func (srv *Server) listenTLSAdmin(v *config.Values) error {
+	if v.TLS.AdminPort == 0 {
+		return nil
+	}
+	err := listenOnEach(v.Bind, v.TLS.AdminPort, func(network, address string) (net.Addr, error) {
+		listener, err := srv.listenHTTP(network, address)
+		if err != nil {
+			return nil, err
+		}
+		srv.host.Node.Member.ServeTLSAdmin(listener)
+		return listener.Addr(), nil
+	}, func(address string, err error) {
+		srv.host.Log.Debug("not serving the admin API on an optional address", "addr", address, "error", err)
+	})
+	if err != nil {
+		return fmt.Errorf("tls-admin-port: %w", err)
+	}
+	return nil
 }
 
 // closeConsole stops the web console. It must be called before the sessions are closed.
@@ -59,7 +83,7 @@ func (srv *Server) callerOf(r *http.Request) string {
 		return acl.DefaultName
 	}
 	if c := srv.console.Load(); c != nil {
-		return audit.Text(c.UserOf(r))
+		return audit.Text(session.LoggedName(c.UserOf(r)))
 	}
 	return ""
 }

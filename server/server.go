@@ -22,7 +22,8 @@
 //	health.go            the metrics port
 //	audit.go             the audit log
 //	diagnostics.go       profiles, INFO and the configuration on the admin port
-//	console.go           console setup and admin API permissions
+//	logins.go            setup of logins by token and by certificate
+//	console.go           console setup, admin API permissions, and tls-admin-port
 package server
 
 import (
@@ -105,6 +106,8 @@ type Options struct {
 	Late func(point node.Point)
 	// LeaseClock replaces the system's clock for lease reads. It is for simulations.
 	LeaseClock func() time.Duration
+	// TokenClock replaces the system's clock for the expiry of tokens. It is for tests.
+	TokenClock func() time.Time
 	// SpareProcessors runs Server.SpareProcessors in the background, and stops it before the node closes.
 	SpareProcessors bool
 	// OneOfMany indicates that the process runs other servers too, as in tests. The server then forces no garbage
@@ -138,6 +141,14 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	if err := srv.fitMaxBulkLen(); err != nil {
 		return nil, err
 	}
+	if err := srv.openTokens(v, o.TokenClock); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			srv.host.Tokens.Close()
+		}
+	}()
 	options := node.Options{Network: peerNetwork(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, LeaseClock: o.LeaseClock,
 		OneOfMany: o.OneOfMany, SmallFiles: o.SmallFiles}
 	options.Debug = srv.debugHandler()
@@ -154,6 +165,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 		return nil, errors.Join(err, srv.host.Node.Close(closeCtx, false))
 	}
 	srv.installDefaultUserCheck()
+	srv.warnOfOpenDefault(v)
 	srv.host.Node.StartHeap, _ = node.GoMemory()
 	if err := srv.openAudit(v); err != nil {
 		closeCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -250,6 +262,7 @@ func (srv *Server) registerConfigHooks() {
 	srv.host.Config.OnChange(srv.reloadTLS, "tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file", "tls-ca-cert-dir",
 		"tls-client-cert-file", "tls-client-key-file", "tls-client-key-file-pass",
 		"tls-auth-clients", "tls-protocols", "tls-ciphers", "tls-ciphersuites", "tls-session-caching")
+	srv.registerLoginHooks() // after the hooks that can fail, because a rollback would load the previous keys again
 	// This hook must be last so that it is never rolled back: the stored users may have had a different password than
 	// the configuration.
 	srv.host.Config.OnChange(func(_, new *config.Values) error { srv.host.SetPassword(new); return nil }, "requirepass")
@@ -320,6 +333,9 @@ func (srv *Server) listen(v *config.Values) error {
 		if err := srv.listenTCP(v.Bind, v.TLS.Port, srv.listenTLS); err != nil {
 			return err
 		}
+	}
+	if err := srv.listenTLSAdmin(v); err != nil {
+		return err
 	}
 	if err := srv.listenExtraPorts(v); err != nil {
 		return err
@@ -417,6 +433,7 @@ func (srv *Server) close(ctx context.Context, save bool) error {
 	srv.host.Node.Pause.End()
 	srv.serving.Store(false)
 	srv.closeConsole()
+	srv.host.Tokens.Close() // before the workers, which may wait for keys
 	if srv.metrics != nil {
 		_ = srv.metrics.Close() // only closes connections
 	}

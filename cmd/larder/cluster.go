@@ -48,19 +48,28 @@ type clusterCmd struct {
 // the node stores for its own operating system user.
 type adminTarget struct {
 	Addr     string `help:"Client address of a node, used to discover its admin API." default:"127.0.0.1:6379" placeholder:"HOST:PORT"`
-	Admin    string `help:"Address of the admin API. Skips the discovery through --addr." placeholder:"HOST:PORT"`
+	Admin    string `help:"Address of the admin API, or https://HOST:PORT for its tls-admin-port. Skips the discovery through --addr." placeholder:"HOST:PORT"`
 	Token    string `help:"The cluster's admin-token." env:"LARDER_ADMIN_TOKEN"`
 	User     string `help:"An ACL user who may administer the cluster, as an alternative to the token." env:"LARDER_ADMIN_USER" placeholder:"NAME"`
 	Password string `help:"Password of that user, or of the default user. Prefer the environment variable, which other users cannot see." env:"LARDER_ADMIN_PASSWORD"`
-	Cert     string `help:"Client certificate, if the node's tls-port requires one." and:"cert" placeholder:"FILE"`
+	Cert     string `help:"Client certificate, if the node's tls-port or tls-admin-port requires one." and:"cert" placeholder:"FILE"`
 	Key      string `help:"Private key of the client certificate." and:"cert" placeholder:"FILE"`
+	CACert   string `name:"cacert" help:"CA certificates to trust for --admin https://, instead of the system's." placeholder:"FILE"`
+	SNI      string `name:"sni" help:"Name expected in the server's certificate, if it differs from the host in --admin." placeholder:"NAME"`
+	Insecure bool   `help:"Do not verify the server's certificate. An attacker on the network can then steal the credentials."`
 }
 
 // adminTimeout is the timeout of one admin API call.
 const adminTimeout = 30 * time.Second
 
 func (t adminTarget) client() (*cluster.AdminClient, error) {
-	address := t.Admin
+	if address, ok := strings.CutPrefix(t.Admin, "https://"); ok {
+		return t.secureClient(strings.TrimSuffix(address, "/"))
+	}
+	if t.CACert != "" || t.SNI != "" || t.Insecure {
+		return nil, errors.New("--cacert, --sni and --insecure require --admin https://HOST:PORT")
+	}
+	address := strings.TrimSuffix(strings.TrimPrefix(t.Admin, "http://"), "/")
 	if address == "" {
 		ctx, cancel := context.WithTimeout(context.Background(), adminTimeout)
 		defer cancel()
@@ -77,13 +86,25 @@ func (t adminTarget) client() (*cluster.AdminClient, error) {
 			return nil, discoveryError(t.Addr, err)
 		}
 		if told == "" {
-			return nil, fmt.Errorf("%s has no admin API: set admin-port, or use --admin HOST:PORT", t.Addr)
+			return nil, fmt.Errorf("%s has no admin API: set admin-port, or use --admin HOST:PORT, or --admin https://HOST:PORT for a tls-admin-port", t.Addr)
 		}
 		if address, err = resolveAdminAddress(told, t.Addr); err != nil {
 			return nil, fmt.Errorf("the admin API of %s: %w", t.Addr, err)
 		}
 	}
 	return &cluster.AdminClient{Address: address, Token: t.Token, User: t.User, Password: t.Password}, nil
+}
+
+// secureClient returns a client for the tls-admin-port at address.
+func (t adminTarget) secureClient(address string) (*cluster.AdminClient, error) {
+	flags := tlsFlags{CACert: t.CACert, Cert: t.Cert, Key: t.Key, SNI: t.SNI, Insecure: t.Insecure}
+	secure, err := flags.loadTLSConfig()
+	if err != nil {
+		return nil, err
+	}
+	// Commands that poll make a client for each call, whose idle connection would stay open.
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: secure, TLSHandshakeTimeout: adminTimeout, DisableKeepAlives: true}
+	return &cluster.AdminClient{Address: address, Secure: true, Token: t.Token, User: t.User, Password: t.Password, HTTP: &http.Client{Transport: transport}}, nil
 }
 
 // isNetworkError reports whether err is a network error other than a malformed address. A server that is still starting

@@ -19,6 +19,23 @@ auth:
   existingSecret: ""
   key: password
 
+# If issuer is set, clients can log in with JSON Web Tokens, such as those of service accounts (see docs/security.md). Set auth too.
+jwt:
+  issuer: ""
+  audience: larder
+  # https:// URL of the issuer's key set, or the path of a file in extraVolumeMounts.
+  keys: ""
+  # Request that URL with the pods' service account token and the Kubernetes CA. Set this only if it belongs to the Kubernetes API.
+  useServiceAccount: false
+  userClaim: sub
+
+admin:
+  # Name of a Secret with the admin-token.
+  existingSecret: ""
+  key: admin-token
+  # Serve the admin API and the console over HTTPS, on port 7380 of each pod. This needs the Secret above and tls.existingSecret.
+  tls: false
+
 cluster:
   # Name of a Secret with the cluster-secret. Without one, the chart generates a secret and keeps it. Set this if manifests are
   # rendered without access to the cluster, as in Argo CD. Otherwise each rendering generates a new secret.
@@ -42,6 +59,8 @@ tls:
   existingSecret: ""
   # Whether clients must present a certificate signed by ca.crt: yes, no or optional.
   authClients: "no"
+  # Field of a client's certificate that names its ACL user: CN, URI or off. This needs authClients. Set auth too.
+  authClientsUser: "off"
   # Also use TLS between nodes. The certificate must be valid for both server and client authentication.
   # To change this in a running cluster, first roll out the value "optional".
   cluster: false

@@ -22,7 +22,7 @@ type Log struct {
 type Entry struct {
 	ID      int64 // starts at 0
 	Count   int64
-	Reason  string // "command", "key", "channel", "database" or "auth"
+	Reason  string // "command", "key", "channel", "database", "auth" or "tls-cert"
 	Context string // "toplevel", "multi" or "lua"
 	Object  string // the command, key or channel
 	User    string

@@ -24,8 +24,10 @@ type Record struct {
 	Command string    `json:"command,omitempty"` // or the method and path of an admin API call
 	DB      int       `json:"db,omitempty"`
 	Keys    []string  `json:"keys,omitempty"`
-	About   []string  `json:"about,omitempty"` // directives or users that the command names
+	About   []string  `json:"about,omitempty"`  // directives or users that the command names
+	Method  string    `json:"method,omitempty"` // of a login: "certificate" or "token"; empty for a password
 	Outcome string    `json:"outcome"`
+	Reason  string    `json:"reason,omitempty"` // why a login was refused
 }
 
 // Limits of a record. Clients can send any number of keys and names, of any length.

@@ -9,6 +9,8 @@
 //	key.go      the node's certificates, and their private keys
 //	chain.go    completing a chain, and its expiry
 //	files.go    CA files, and detecting changes
+//	names.go    the user names in a client's certificate
+//	dial.go     the configuration for connections to another cluster
 //	ciphers.go  tls-ciphers and tls-protocols
 package certs
 
@@ -43,7 +45,7 @@ func Check(v *config.Values) error {
 
 // loaded is the immutable result of reading the TLS files once.
 type loaded struct {
-	clients, peers *tls.Config // nil without tls-port, and without tls-cluster
+	clients, peers *tls.Config // nil without a TLS port, and without tls-cluster
 	server, client *keyPair    // presented to nodes that connect, and to nodes that are dialed; often the same
 	cas            authorities
 	validity       *validity // of the certificate that expires first
@@ -53,7 +55,7 @@ type loaded struct {
 // load reads the files that t names. cluster is the value of tls-cluster.
 func load(t config.TLS, cluster bool) (l *loaded, err error) {
 	l = new(loaded)
-	listens, hasPair := t.Port != 0, t.CertFile != "" && t.KeyFile != ""
+	listens, hasPair := t.Listens(), t.CertFile != "" && t.KeyFile != ""
 	verifiesClients := listens && t.AuthClients != config.TLSAuthNo
 	switch {
 	case !listens && !cluster:

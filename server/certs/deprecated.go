@@ -14,7 +14,7 @@ func ForPeers(v *config.Values) (*tls.Config, error) {
 		return nil, nil
 	}
 	t := v.TLS
-	t.Port = 0 // the settings for clients do not matter
+	t.Port, t.AdminPort = 0, 0 // the settings for clients do not matter
 	l, err := load(t, true)
 	if err != nil {
 		return nil, err

@@ -136,6 +136,7 @@ func (p *Process) resetStats(h *session.Host) {
 		h.Accounts.Denied[i].Store(0)
 	}
 	h.Accounts.DeniedDatabase.Store(0)
+	h.Accounts.DeniedCertificate.Store(0)
 	h.ResetUserUsage()
 	h.Node.Expiry.Spent.Store(0)
 	h.Node.Expiry.Capped.Store(0)

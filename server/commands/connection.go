@@ -2,6 +2,7 @@ package commands
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -96,7 +97,7 @@ func auth(c session.Client, args [][]byte, w *resp.Writer) {
 	user, password := []byte(acl.DefaultName), args[1]
 	switch len(args) {
 	case 2:
-		if c.Host().Accounts.Default().AnyPassword() {
+		if c.Host().Accounts.Default().AnyPassword() && !c.Host().IsToken(password) {
 			w.Error("ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?")
 			return
 		}
@@ -106,11 +107,7 @@ func auth(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error(reply.Syntax)
 		return
 	}
-	if errText := c.Authenticate(user, password, args[0]); errText != "" {
-		w.Error(errText)
-		return
-	}
-	w.Simple(reply.OK)
+	c.LogInThen(user, password, args[0], w, func(w *resp.Writer) { w.Simple(reply.OK) })
 }
 
 // authSecret marks all arguments of AUTH as secret.
@@ -142,19 +139,22 @@ func hello(c session.Client, args [][]byte, w *resp.Writer) {
 			user, password = args[i+1], args[i+2]
 			i += 2
 		case strings.EqualFold(string(args[i]), "SETNAME") && left >= 1:
-			name = args[i+1]
+			name = slices.Clone(args[i+1]) // finishHello may run later
 			i++
 		default:
 			w.Error(fmt.Sprintf("ERR Syntax error in HELLO option '%.128s'", args[i]))
 			return
 		}
 	}
-	if user != nil {
-		if errText := c.Authenticate(user, password, args[0]); errText != "" {
-			w.Error(errText)
-			return
-		}
+	if user == nil {
+		finishHello(c, version, name, w)
+		return
 	}
+	c.LogInThen(user, password, args[0], w, func(w *resp.Writer) { finishHello(c, version, name, w) })
+}
+
+// finishHello does the part of HELLO that follows the login. version may be 0, and name nil, to leave them unchanged.
+func finishHello(c session.Client, version int, name []byte, w *resp.Writer) {
 	if c.MustLogIn() {
 		w.Error("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time")
 		return

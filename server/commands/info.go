@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/tokens"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
@@ -532,6 +533,7 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 	}
 	b.flag("tls_files_unusable", tlsError != "")
 	b.text("tls_files_error", tlsError)
+	infoTokenKeys(f, b)
 	b.int("log_segments", int64(logs.Segments))
 	b.int("log_spares", int64(logs.Spares))
 	b.int("log_bytes_on_disk", logs.Bytes)
@@ -609,4 +611,19 @@ func infoHotkeys(f *infoSnapshot, b *infoText) {
 	}
 	b.int("hotkeys_last_window_samples", int64(samples))
 	b.int("hotkeys_last_window_duration_ms", lasted.Milliseconds())
+}
+
+// infoTokenKeys writes the state of the keys that verify tokens.
+func infoTokenKeys(f *infoSnapshot, b *infoText) {
+	var status tokens.Status
+	if f.host.Tokens != nil {
+		status = f.host.Tokens.Status()
+	}
+	lastError := ""
+	if status.Err != nil {
+		lastError = status.Err.Error()
+	}
+	b.int("jwt_keys", int64(status.Keys))
+	b.int("jwt_keys_age_seconds", int64(status.Age.Seconds()))
+	b.text("jwt_keys_error", lastError)
 }

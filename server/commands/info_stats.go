@@ -69,6 +69,7 @@ func infoStats(f *infoSnapshot, b *infoText) {
 	b.int("acl_access_denied_cmd", srv.Accounts.Denied[rights.DeniedCommand].Load())
 	b.int("acl_access_denied_key", srv.Accounts.Denied[rights.DeniedKey].Load())
 	b.int("acl_access_denied_channel", srv.Accounts.Denied[rights.DeniedChannel].Load())
+	b.int("acl_access_denied_tls_cert", srv.Accounts.DeniedCertificate.Load())
 	b.int("acl_access_denied_db", srv.Accounts.DeniedDatabase.Load())
 }
 

@@ -105,7 +105,7 @@ func TestAllFaultsAtOnce(t *testing.T) {
 	dir := t.TempDir()
 	inner := writeFile(t, dir, "inner.conf", "\nhz x\n")
 	file := writeFile(t, dir, "a.conf", "port x\ninclude "+inner+"\nrequirepass secret word\nrequirepass \"secret\n"+
-		"loadmodule a.so\nreplicaof h 1\ncluster-join here\ninclude "+dir+"/none.conf\ntls-auth-clients-user CN\nmin-replicas-to-write 1\n")
+		"loadmodule a.so\nreplicaof h 1\ncluster-join here\ninclude "+dir+"/none.conf\ntls-auth-clients-user SAN\nmin-replicas-to-write 1\n")
 	_, _, err := Load(Options{Version: "1.2", Args: []string{file, "--foo", "bar"}, Memory: testMemory})
 	want := `*** FATAL CONFIG FILE ERROR (Larder 1.2) ***
 Reading the configuration file, at line 1
@@ -133,8 +133,8 @@ Reading the configuration file, at line 8
 >>> 'include DIR/none.conf'
 can't open config file 'DIR/none.conf': no such file or directory
 Reading the configuration file, at line 9
->>> 'tls-auth-clients-user CN'
-a client's certificate does not select a user in Larder: set 'off', and have clients send AUTH
+>>> 'tls-auth-clients-user SAN'
+argument(s) must be one of the following: CN, URI, off
 Reading the configuration file, at line 10
 >>> 'min-replicas-to-write 1'
 Larder uses Raft instead of Redis replication: the value must be 0

@@ -1,5 +1,7 @@
 package config
 
+import "slices"
+
 // ExtraPorts are the optional client ports on which a node of a single shard presents itself differently than on port
 // and tls-port. 0 disables a port.
 type ExtraPorts struct {
@@ -47,4 +49,27 @@ func (l *loader) checkExtraPorts() {
 			l.addFault(at)
 		}
 	}
+}
+
+// checkTLSAdminPort records a fault if tls-admin-port cannot work with the other directives.
+func (l *loader) checkTLSAdminPort() {
+	v, at := l.values, l.setAt["tls-admin-port"]
+	p := v.ExtraPorts
+	switch port := v.TLS.AdminPort; {
+	case port == 0:
+		return
+	case v.Cluster.AdminToken == "":
+		at.Reason = "tls-admin-port requires admin-token"
+	case v.TLS.CertFile == "" || v.TLS.KeyFile == "":
+		at.Reason = "tls-admin-port requires tls-cert-file and tls-key-file"
+	case len(v.Bind) == 0:
+		at.Reason = "tls-admin-port requires a bind address"
+	case port == v.Cluster.AdminPort:
+		at.Reason = "tls-admin-port must differ from admin-port: set admin-port -1 to serve only HTTPS"
+	case slices.Contains([]int{v.Port, v.TLS.Port, v.MetricsPort, v.Cluster.Port, p.Sentinel, p.TLSSentinel, p.Primary, p.TLSPrimary}, port):
+		at.Reason = "tls-admin-port must differ from all other ports"
+	default:
+		return
+	}
+	l.addFault(at)
 }

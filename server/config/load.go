@@ -64,6 +64,8 @@ func Load(o Options) (*Config, []Warning, error) {
 	l.load(commandLine, options, 0)
 	l.checkUsers()
 	l.checkExtraPorts()
+	l.checkTLSAdminPort()
+	l.checkJWT()
 	if o.Memory <= 0 && !l.seen["maxmemory"] {
 		return nil, nil, fmt.Errorf("%w: set maxmemory", errUnknownMemory)
 	}
@@ -323,6 +325,9 @@ func (l *loader) warnCombinations() {
 	v := l.values
 	if v.AppendFsync != FsyncAlways {
 		l.warn(l.setAt["appendfsync"], "appendfsync", "with "+v.AppendFsync.String()+", a power failure can lose acknowledged writes; remove the directive to sync each write before its reply")
+	}
+	if v.TLS.AuthClientsUser != TLSUserOff && v.TLS.AuthClients == TLSAuthNo {
+		l.warn(l.setAt["tls-auth-clients-user"], "tls-auth-clients-user", "no effect with tls-auth-clients no, because clients are not asked for a certificate")
 	}
 	if v.Overflow && v.MaxDisk == 0 && v.MaxMemoryPolicy != NoEviction {
 		l.warn(Fault{}, "maxmemory-policy", "evicts keys only when the disk is nearly full: with overflow yes, data that exceeds maxmemory stays on disk; set maxdisk, or overflow no, to evict earlier")

@@ -39,11 +39,12 @@ func (l *loader) glob(pattern string) ([]string, error) {
 	return paths, err
 }
 
-// resolveFilePaths makes the paths of aclfile and the tls-* directives absolute if their files are found only in the working
+// resolveFilePaths makes the paths of aclfile and the tls-* and jwt-* directives absolute if their files are found only in the working
 // directory at startup. Other relative paths are resolved against dir when they are used.
 func (l *loader) resolveFilePaths() {
-	t := &l.values.TLS
-	for _, path := range []*string{&l.values.ACLFile, &t.CertFile, &t.KeyFile, &t.CACertFile, &t.CACertDir} {
+	t, j := &l.values.TLS, &l.values.JWT
+	for _, path := range []*string{&l.values.ACLFile, &t.CertFile, &t.KeyFile, &t.ClientCertFile, &t.ClientKeyFile, &t.CACertFile, &t.CACertDir,
+		&j.Keys, &j.KeysCAFile, &j.KeysTokenFile} {
 		if *path == "" || filepath.IsAbs(*path) {
 			continue
 		}

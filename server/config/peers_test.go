@@ -39,7 +39,6 @@ func hyphenatedWords(binary string) (words []string) {
 
 // TestDirectivesOfPeers loads every directive that a peer has, with its default and with each word that the peer offers for it.
 func TestDirectivesOfPeers(t *testing.T) {
-	refusedOnPurpose := []string{"tls-auth-clients-user CN", "tls-auth-clients-user URI"}
 	for _, peer := range []redistest.Peer{redistest.Redis8, redistest.Valkey} {
 		t.Run(peer.Name, func(t *testing.T) {
 			c := peer.Start(t).Dial()
@@ -56,7 +55,7 @@ func TestDirectivesOfPeers(t *testing.T) {
 				}
 				for _, value := range values {
 					line := name + " " + Quote(value)
-					if _, _, err := loadText(line); (err != nil) != slices.Contains(refusedOnPurpose, line) {
+					if _, _, err := loadText(line); err != nil {
 						t.Errorf("%s: %v", line, err)
 					}
 				}

@@ -41,6 +41,7 @@ var larderDiffers = []string{"appendfsync", "appendonly", "bind", "dir", "io-thr
 var larderOnly = []string{"sentinel-port", "tls-sentinel-port", "primary-port", "tls-primary-port", "lease-reads", "read-replica-node", "read-replica-local-reads",
 	"admin-trust-loopback", "announce-redis-version", "script-max-memory", "script-max-steps", "search-default-dialect", "search-query-memory", "search-timeout",
 	"cluster-rejoin", "tls-cluster-optional", "scrub-interval", "db-config",
+	"tls-admin-port", "jwt-issuer", "jwt-audience", "jwt-keys", "jwt-keys-ca-file", "jwt-keys-token-file", "jwt-user-claim",
 	"admin-bind", "admin-port", "admin-token", "audit-commands", "audit-log", "backup-bandwidth", "backup-encrypt-to", "backup-interval",
 	"backup-log-interval", "backup-retention", "backup-to", "follow-delay", "follow-from", "read-replicas", "restore-at", "restore-from", "checkpoint-interval", "checkpoint-log-bytes", "cluster-announce-host", "cluster-expect", "cluster-join",
 	"cluster-secret", "cluster-zone", "disk-read-threads", "io-uring", "busy-poll", "log-format", "log-segment-size", "max-reply-spill", "maxdisk", "metrics-port", "overflow", "replace-after", "replicas", "sentinel-master-name", "shards"}

@@ -56,15 +56,15 @@ var backupTable = []Directive{
 		setting: bindField(anyText{checkBackupLocation}, func(v *Values) *string { return &v.Backup.RestoreFrom })},
 	{Name: "restore-at", Default: `""`, About: "Point in time to restore, such as 2026-12-18 03:40:00 (UTC); empty means the latest state.",
 		setting: bindField(anyText{}, func(v *Values) *string { return &v.Backup.RestoreAt })},
-	{Name: "follow-from", Flags: Mutable | Protected, Default: `""`, About: "Makes this cluster a standby of another: that cluster's backup-to, or larder://HOST:PORT of its admin API. A node of a normal cluster rejects it.",
+	{Name: "follow-from", Flags: Mutable | Protected, Default: `""`, About: "Makes this cluster a standby of another: that cluster's backup-to, or larder://HOST:PORT of its admin API (larders:// for its tls-admin-port). A node of a normal cluster rejects it.",
 		setting: bindField(anyText{checkBackupLocation}, func(v *Values) *string { return &v.Backup.FollowFrom })},
 	{Name: "follow-delay", Flags: Mutable, Default: "0", About: "Seconds by which a standby deliberately lags behind its source.",
 		setting: bindField(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.FollowDelay })},
 }
 
-// redactedValue returns the value of a directive without the parts of a backup location that may be secret.
+// redactedValue returns the value of a directive without the parts of a location that may be secret.
 func redactedValue(name, value string) string {
-	if name == "backup-to" || name == "restore-from" || name == "follow-from" {
+	if name == "backup-to" || name == "restore-from" || name == "follow-from" || name == "jwt-keys" {
 		return urlredact.Location(value)
 	}
 	return value
@@ -86,8 +86,8 @@ func checkBackupLocation(location string) error {
 	if isURL && strings.Contains(path, "@") {
 		return errors.New("the URL must not contain credentials: set them in the environment")
 	}
-	if isURL && scheme == "larder" && hasQuery { // the errors of net/http would quote it
-		return errors.New("a larder:// URL takes no parameters: set credentials in the environment")
+	if isURL && (scheme == "larder" || scheme == "larders") && hasQuery { // the errors of net/http would quote it
+		return errors.New("a " + scheme + ":// URL takes no parameters: set credentials in the environment")
 	}
 	return nil
 }

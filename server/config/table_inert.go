@@ -145,10 +145,6 @@ var inertTable = []struct {
 		{"tls-replication", "no", Mutable, bools, nil},
 		{"tls-auto-reload-interval", "0", Mutable, count, nil},
 	}},
-	{"a client's certificate does not select a user", []inertRow{
-		{"tls-auth-clients-user", "off", Mutable, text(fixedValue[string]{kind: words("CN", "URI", "off"), value: "off",
-			reason: "a client's certificate does not select a user in Larder: set 'off', and have clients send AUTH"}), nil},
-	}},
 	{filterDefaultsReason, []inertRow{
 		{"bf-error-rate", "0.01", Mutable, text(anyText{checkErrorRate}), nil},
 		{"bf-initial-size", "100", Mutable, between(1, 1<<30), nil},

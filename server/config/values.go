@@ -48,6 +48,7 @@ type Values struct {
 	RenameCommands         []Rename // in the file's order
 	EnableDebugCommand     Access
 	EnableProtectedConfigs Access
+	JWT                    JWT
 
 	// Data, memory and disk.
 	Dir                string // absolute
@@ -132,6 +133,7 @@ type Syslog struct {
 // TLS holds the tls-* directives.
 type TLS struct {
 	Port                int // 0 is off
+	AdminPort           int // 0 is off
 	CertFile            string
 	KeyFile             string
 	KeyFilePass         string
@@ -141,6 +143,7 @@ type TLS struct {
 	CACertFile          string
 	CACertDir           string
 	AuthClients         TLSAuth
+	AuthClientsUser     TLSUserField
 	Protocols           string // words of TLSv1, TLSv1.1, TLSv1.2, TLSv1.3; "": Go's default
 	Ciphers             string
 	CipherSuites        string
@@ -275,6 +278,15 @@ const (
 	TLSAuthOptional
 )
 
+// TLSUserField is tls-auth-clients-user: the field of a client's certificate that names its user.
+type TLSUserField int
+
+const (
+	TLSUserOff TLSUserField = iota
+	TLSUserCN
+	TLSUserURI
+)
+
 var (
 	accessKind = choice[Access]{{"no", AccessNo}, {"yes", AccessYes}, {"local", AccessLocal}}
 	fsyncKind  = choice[Fsync]{{"everysec", FsyncEverySec}, {"always", FsyncAlways}, {"no", FsyncNo}}
@@ -295,12 +307,16 @@ var (
 		{"user", 1}, {"local0", 16}, {"local1", 17}, {"local2", 18}, {"local3", 19}, {"local4", 20}, {"local5", 21}, {"local6", 22}, {"local7", 23},
 	}
 	tlsAuthKind = choice[TLSAuth]{{"no", TLSAuthNo}, {"yes", TLSAuthYes}, {"optional", TLSAuthOptional}}
+	tlsUserKind = choice[TLSUserField]{{"CN", TLSUserCN}, {"URI", TLSUserURI}, {"off", TLSUserOff}}
 )
 
 func (f Fsync) String() string     { return fsyncKind.show(f) }
 func (p Policy) String() string    { return policyKind.show(p) }
 func (l LogLevel) String() string  { return logLevelKind.show(l) }
 func (f LogFormat) String() string { return logFormatKind.show(f) }
+
+// Listens reports whether a port for clients or administrators uses TLS.
+func (t TLS) Listens() bool { return t.Port != 0 || t.AdminPort != 0 }
 
 // Versions returns the protocol versions that Protocols names, as redis.conf spells them; none means the default.
 func (t TLS) Versions() []string {

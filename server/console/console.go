@@ -177,7 +177,7 @@ func (c *Console) requireLogin(do func(w http.ResponseWriter, r *http.Request, w
 			refuse(w, http.StatusUnauthorized, why)
 			return
 		}
-		who := c.logins.find(r, c.cookie())
+		who := c.logins.find(r, c.cookie(r))
 		if who == nil {
 			refuse(w, http.StatusUnauthorized, notLoggedIn)
 			return

@@ -65,9 +65,14 @@ func (l *logins) init() {
 }
 
 // cookie returns the name of the console's cookie. Cookies ignore ports, so nodes on one machine need different names.
-func (c *Console) cookie() string {
+// So do HTTP and HTTPS, because a page without TLS cannot replace a secure cookie.
+func (c *Console) cookie(r *http.Request) string {
 	id := c.Host.Node.Member.ID.Node
-	return "larder-" + id[:min(len(id), 12)]
+	name := "larder-" + id[:min(len(id), 12)]
+	if r.TLS != nil {
+		return "__Host-" + name
+	}
+	return name
 }
 
 // find returns the valid login of a request and marks it as used, or returns nil.
@@ -190,16 +195,16 @@ func (c *Console) logIn(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	cookie := rand.Text()
-	if shown, err := r.Cookie(c.cookie()); err == nil && len(shown.Value) == len(cookie) {
+	if shown, err := r.Cookie(c.cookie(r)); err == nil && len(shown.Value) == len(cookie) {
 		cookie = shown.Value // shared with another tab, which stays logged in
 	}
-	http.SetCookie(w, &http.Cookie{Name: c.cookie(), Value: cookie, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode})
+	http.SetCookie(w, &http.Cookie{Name: c.cookie(r), Value: cookie, Path: "/", HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode})
 	writeJSON(w, map[string]any{"user": user.Name, "key": c.logins.add(who, cookie)})
 }
 
 // logOut ends the login of one tab. The cookie is kept for other tabs; it grants nothing without a key.
 func (c *Console) logOut(w http.ResponseWriter, r *http.Request) {
-	if key, who := c.logins.lookup(r, c.cookie()); who != nil {
+	if key, who := c.logins.lookup(r, c.cookie(r)); who != nil {
 		c.logins.end(key)
 	}
 	writeJSON(w, map[string]any{})

@@ -100,7 +100,7 @@ func (c *Console) caller(r *http.Request, user, password string, basic bool) (*l
 		}
 		return who, nil
 	}
-	who := c.logins.find(r, c.cookie())
+	who := c.logins.find(r, c.cookie(r))
 	if who == nil {
 		return nil, &cluster.Refusal{Status: http.StatusUnauthorized, Why: notLoggedIn}
 	}
@@ -127,7 +127,7 @@ func (c *Console) UserOf(r *http.Request) string {
 	if user, _, basic := basicAuth(r); basic {
 		return user
 	}
-	if who := c.logins.find(r, c.cookie()); who != nil && r.Header.Get(keyHeader) != "" {
+	if who := c.logins.find(r, c.cookie(r)); who != nil && r.Header.Get(keyHeader) != "" {
 		if u := who.in.User(); u != nil {
 			return u.Name
 		}

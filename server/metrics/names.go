@@ -109,6 +109,7 @@ var redisNames = map[string]metric{
 	"acl_access_denied_auth":         counter("acl_access_denied_auth_total"),
 	"acl_access_denied_cmd":          counter("acl_access_denied_cmd_total"),
 	"acl_access_denied_db":           counter("acl_access_denied_db_total"),
+	"acl_access_denied_tls_cert":     counter("acl_access_denied_tls_cert_total"),
 	"acl_access_denied_key":          counter("acl_access_denied_key_total"),
 	"acl_access_denied_channel":      counter("acl_access_denied_channel_total"),
 
@@ -164,6 +165,8 @@ var larderNames = map[string]metric{
 
 	"tls_certificate_expires":   gauge("tls_certificate_expires_timestamp_seconds").withHelp("Expiry time of the TLS certificate, in Unix seconds."),
 	"tls_files_unusable":        gauge("tls_files_unusable").withHelp("1 if the TLS files on disk cannot be loaded, or if clients or other nodes would reject them."),
+	"jwt_keys":                  gauge("jwt_keys").withHelp("Number of keys that can verify tokens."),
+	"jwt_keys_age_seconds":      gauge("jwt_keys_age_seconds").withHelp("Time since those keys were last read successfully, in seconds; 0 without jwt-keys."),
 	"raft_term":                 gauge("raft_term").withHelp("Current Raft term."),
 	"raft_committed_index":      gauge("raft_committed_index").withHelp("Index of the last committed log entry."),
 	"raft_applied_index":        gauge("raft_applied_index").withHelp("Index of the last applied log entry."),

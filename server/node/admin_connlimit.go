@@ -1,6 +1,7 @@
 package node
 
 import (
+	"crypto/tls"
 	"net"
 	"net/http"
 
@@ -25,7 +26,11 @@ type trackedConn struct {
 func LimitVisitors(api *http.Server, most int) {
 	v := &connLimiter{limit: most, open: map[net.Conn]trackedConn{}}
 	api.ConnState = func(c net.Conn, state http.ConnState) {
-		if victim := v.track(c, state); victim != nil {
+		victim := v.track(c, state)
+		if t, ok := victim.(*tls.Conn); ok {
+			victim = t.NetConn() // closing TLS writes an alert, which may block the accepting goroutine
+		}
+		if victim != nil {
 			_ = victim.Close()
 		}
 	}

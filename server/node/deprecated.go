@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/standby"
 )
 
@@ -33,5 +34,6 @@ func PlaceOf(text string) (place, clusterID string) { return standby.SplitLocati
 //
 // Deprecated: Create a [cluster.AdminClient].
 func DirectSource(from string, network peer.Network) *cluster.AdminClient {
-	return standby.DirectSource(from, network)
+	api, _ := standby.DirectSource(from, config.TLS{}, network) // without TLS files, it cannot fail
+	return api
 }

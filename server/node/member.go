@@ -38,7 +38,8 @@ type Member struct {
 	At               addresses
 	Endpoint         *peer.Endpoint // the cluster port; nil if it is closed
 	control          *http.Server
-	admin            *http.Server
+	admin            *http.Server       // nil if admin-port is closed
+	tlsAdmin         *http.Server       // nil without tls-admin-port
 	tokenFile        *cluster.TokenFile // nil if there is none
 	client           *cluster.Client
 	metaShard        atomic.Pointer[Shard] // this node's replica of the meta group
@@ -539,56 +540,9 @@ func (m *Member) warnIfAlone() {
 	}
 }
 
-// openAdmin writes the admin token file, and serves the admin API and the console. If the port is unavailable and was
-// not configured explicitly, the node runs without them.
-func (m *Member) openAdmin() error {
-	v := m.node.config.Load()
-	if m.At.Admin == "" {
-		return nil
-	}
-	if host, _, _ := net.SplitHostPort(m.At.Admin); v.Cluster.AdminToken == "" && !isLoopback(host) {
-		return errors.New("admin-bind other than loopback needs an admin-token")
-	}
-	on, err := m.node.network().Listen(context.Background(), "tcp", m.At.Admin)
-	if err != nil {
-		if v.Cluster.AdminPort > 0 {
-			return fmt.Errorf("the admin API cannot listen: %w", err)
-		}
-		m.node.log.Warn("the admin API is disabled because its port cannot be opened; set admin-port to a free port, or to -1", "error", err)
-		m.At.Admin = ""
-		return nil
-	}
-	// a full disk must not prevent a start
-	if m.tokenFile, err = cluster.WriteTokenFile(v.Dir, m.At.Admin, newToken()); err != nil {
-		m.node.log.Warn("cannot write the admin token file: admin API calls need a user or the admin-token", "error", err)
-	}
-	handler, err := cluster.Admin(cluster.AdminOptions{
-		Source: m.backupSource(), Drives: m.migrationStatus, OneShard: !m.node.Clustered, Marks: m.node.backups.RestorePoints(), Backups: m.node.backups, Standby: m.node.standby, Release: Version,
-		Access: cluster.Access{Token: v.Cluster.AdminToken, File: m.tokenFile, Users: m.node.authorizeUser, Default: m.node.authorizeDefault},
-		Debug:  m.node.options.Debug, Scrubber: scrubService{m.node},
-	})
-	if err != nil {
-		return errors.Join(err, on.Close())
-	}
-	m.admin = &http.Server{Handler: m.node.withConsole(m.node.auditCalls(handler)), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10}
-	LimitVisitors(m.admin, WebFiles-WebFiles/4)
-	m.node.log.Info("serving the web console", "url", "http://"+m.At.Admin+"/")
-	m.running.Go(func() {
-		if err := m.admin.Serve(on); !errors.Is(err, http.ErrServerClosed) {
-			m.node.log.Error("the admin API has stopped", "error", err)
-		}
-	})
-	return nil
-}
-
 // backupSource returns the access to the cluster's shards and metadata that backups read from.
 func (m *Member) backupSource() cluster.Source {
 	return cluster.Source{Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load(), Client: m.client, Replicas: m.replicas, Snapshots: m.openSnapshot, Markable: m.markable, Clock: time.Now}
-}
-
-func isLoopback(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
 // announce updates this node's entry in the cluster metadata if its addresses, release or other attributes have
@@ -639,7 +593,7 @@ func (m *Member) close() {
 	if meta := m.Meta.Load(); meta != nil {
 		meta.Close()
 	}
-	for _, api := range []*http.Server{m.control, m.admin} {
+	for _, api := range []*http.Server{m.control, m.admin, m.tlsAdmin} {
 		if api != nil {
 			_ = api.Close() // only closes connections
 		}

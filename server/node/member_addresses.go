@@ -87,7 +87,7 @@ func MayHavePeers(v *config.Values) error {
 		return nil
 	case c.TLS && c.TLSOptional:
 		return errors.New("tls-cluster-optional needs cluster-secret: otherwise anyone could join as a node without TLS")
-	case c.TLS && v.TLS.Port != 0 && v.TLS.AuthClients != config.TLSAuthNo:
+	case c.TLS && v.TLS.Listens() && v.TLS.AuthClients != config.TLSAuthNo:
 		return errors.New("tls-cluster needs cluster-secret too if clients have certificates from the same CA " +
 			"(tls-auth-clients): otherwise any client could join as a node")
 	case c.TLS:

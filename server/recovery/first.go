@@ -177,7 +177,9 @@ func latestCluster(ctx context.Context, place *backup.Place, prefix string, at t
 // openSource opens the backup location from which a new cluster is restored, and loads the private keys. If at names a
 // running cluster, it opens a local backup of that cluster instead (see copySource).
 func openSource(ctx context.Context, c *config.Config, network peer.Network, at string) (*backup.Place, error) {
-	if api := standby.DirectSource(at, network); api != nil {
+	if api, err := standby.DirectSource(at, c.Load().TLS, network); err != nil {
+		return nil, err
+	} else if api != nil {
 		return copySource(ctx, c, api)
 	}
 	open := node.OpenBucket

@@ -20,9 +20,11 @@ import (
 type Accounts struct {
 	// Log is this node's ACL LOG.
 	Log acl.Log
-	// Denied counts denials, indexed by rights.Denial. DeniedDatabase counts those of databases.
-	Denied         [rights.DeniedChannel + 1]atomic.Int64
-	DeniedDatabase atomic.Int64
+	// Denied counts denials, indexed by rights.Denial. DeniedDatabase counts those of databases, and DeniedCertificate
+	// the certificates that name no enabled user.
+	Denied            [rights.DeniedChannel + 1]atomic.Int64
+	DeniedDatabase    atomic.Int64
+	DeniedCertificate atomic.Int64
 
 	commands       *rights.Table
 	defaultAccount *Account // the default user

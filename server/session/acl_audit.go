@@ -96,10 +96,11 @@ func auditSubjects(name string, args [][]byte) (names [][]byte) {
 	return names
 }
 
-// auditLogin records a successful or failed login, if auditing is enabled.
-func (s *session) auditLogin(name string, ok bool) {
+// auditLogin records a successful or failed login, if auditing is enabled. reason may explain a failure.
+func (s *session) auditLogin(method loginMethod, name string, ok bool, reason string) {
 	if a := s.host.audit; a != nil {
-		r := &audit.Record{Event: "login", User: audit.Text(name), Client: s.id(), Addr: s.clientAddr(), Outcome: "refused"}
+		r := &audit.Record{Event: "login", User: audit.Text(name), Client: s.id(), Addr: s.clientAddr(), Method: string(method),
+			Outcome: "refused", Reason: reason}
 		if ok {
 			r.Outcome = "done"
 		}

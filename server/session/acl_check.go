@@ -34,7 +34,6 @@ var channelArgsByCommand = map[string]channelArgs{
 const (
 	deniedKey     = "NOPERM No permissions to access a key"
 	deniedChannel = "NOPERM No permissions to access a channel"
-	wrongPassword = "WRONGPASS invalid username-password pair or user is disabled."
 )
 
 // checkPermissions returns the error text if u may not run the command with db selected, or "". It records denials in
@@ -192,9 +191,13 @@ func (s *session) recordDenial(denied rights.Denial, context, object, user strin
 	} else {
 		a.Denied[denied].Add(1)
 	}
+	s.addToACLLog(acl.Reason(denied), context, object, user)
+}
+
+func (s *session) addToACLLog(reason, context, object, user string) {
 	client := s.describe(nil)
-	a.Log.Add(acl.Entry{
-		Reason: acl.Reason(denied), Context: context, Object: object, User: user, Client: string(client[:len(client)-1]), At: time.Now(),
+	s.host.Accounts.Log.Add(acl.Entry{
+		Reason: reason, Context: context, Object: object, User: user, Client: string(client[:len(client)-1]), At: time.Now(),
 	}, s.host.Config.Load().ACLLogMaxLen)
 }
 
@@ -206,31 +209,6 @@ func (s *session) recordScriptDenials(list []resp.Denied) {
 	for _, d := range list {
 		s.recordDenial(rights.Denial(d.Denial), "lua", d.Object, s.userName())
 	}
-}
-
-// logIn authenticates the session as the named user and returns an error text or "". by is the command name to record
-// in ACL LOG if the credentials are wrong.
-func (s *session) logIn(name string, password []byte, by string) (errText string) {
-	account, user := (*s.host.Accounts.byName.Load())[name], (*acl.User)(nil)
-	if account != nil {
-		user = account.User()
-	}
-	if user == nil || !user.MayLogIn(password) {
-		s.recordDenial(rights.DeniedLogin, s.aclLogContext(), by, name)
-		s.auditLogin(name, false)
-		return wrongPassword
-	}
-	if !s.countConnection(account) {
-		s.auditLogin(name, false)
-		return account.refuseConnection()
-	}
-	s.auditLogin(name, true)
-	s.flushUsage()
-	s.account, s.authenticated, s.limits.Authenticated = account, true, true
-	if s.login != nil {
-		s.login.identity.Store(&loggedIn{account, user})
-	}
-	return ""
 }
 
 // userName returns the name of the client's user. For a forwarded client, that is the user on the forwarding node.

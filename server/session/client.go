@@ -104,6 +104,7 @@ func (c Client) LogIn(name, password, by []byte) bool {
 }
 
 // Authenticate is like LogIn, but returns the error text, or "". It also fails if the user has too many connections.
+// Both reject tokens, which need LogInThen.
 func (c Client) Authenticate(name, password, by []byte) (errText string) {
 	return c.s.logIn(string(name), password, string(by))
 }

@@ -16,6 +16,10 @@ func (s *session) processInput() {
 			s.runServerSteps()
 			continue
 		}
+		if s.loginExpired {
+			s.pendingCommands = nil
+			return
+		}
 		if len(s.pendingCommands) > 0 {
 			args := s.pendingCommands[0]
 			if s.pendingCommands = s.pendingCommands[1:]; len(s.pendingCommands) == 0 {

@@ -27,7 +27,7 @@
 //	transaction*            MULTI, EXEC and WATCH
 //	script_*                the script cache; where scripts run
 //	forward*                forwarding commands from a follower to the leader
-//	acl_*                   users, permission checks, the audit log
+//	acl_*                   users, logins, permission checks, the audit log
 //	cache_*                 leases, locks and rate limits of the CACHE commands
 //	pubsub_*, tracking*     messages, keyspace notifications, client-side caching
 //	replication_*           replication to and from Redis

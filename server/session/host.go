@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/hotkeys"
 	"github.com/larder-db/larder/server/internal/spool"
+	"github.com/larder-db/larder/server/internal/tokens"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/transport"
@@ -35,7 +36,8 @@ type Host struct {
 	Slow       SlowLog
 	HotKeys    hotkeys.Settings
 	Accounts   *Accounts
-	Successor  Successor // may be nil; set before clients connect
+	Tokens     *tokens.Verifier // may be nil; set before clients connect
+	Successor  Successor        // may be nil; set before clients connect
 
 	QueryLimitDisconnects  atomic.Int64 // clients closed because of client-query-buffer-limit
 	OutputLimitDisconnects atomic.Int64 // clients closed because they left too many replies unread

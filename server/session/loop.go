@@ -31,6 +31,7 @@ type Loop struct {
 	sessions          map[uint64]*session
 	discard           *session              // placeholder that receives the replies to internal calls
 	forwarded         map[*session]struct{} // sessions that forward their commands to the leader
+	nextLoginDeadline time.Time             // no session has an earlier loginDeadline; zero if none has one
 }
 
 // loopBatches is a loop's per-shard and batching state.
@@ -193,7 +194,7 @@ func (l *Loop) acquireBatch(ls *loopShard) (b *batch) {
 }
 
 // tick runs the loop's periodic work about every 100 ms: it retries held-back batches, checks for leader and slot
-// changes, samples rates, and enforces idle timeouts and output limits.
+// changes, samples rates, and enforces login deadlines, idle timeouts and output limits.
 func (l *Loop) tick() {
 	if l.id == 0 {
 		l.host.HotKeys.Session() // ends a session whose duration has passed
@@ -206,6 +207,7 @@ func (l *Loop) tick() {
 			ls.seal() // it may have been held back while memory was short
 		}
 	}
+	l.expireLogins()
 	l.pollUpstreams()
 	l.unsubscribeMovedChannels()
 	l.checkKeyWaits()

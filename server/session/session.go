@@ -127,6 +127,7 @@ func (s *session) reset() {
 	if s.origin == nil {
 		s.loggedOut = s.loggedOut || s.limits.Authenticated
 		s.leaveAccount()
+		s.setLoginDeadline(time.Time{})
 		s.account = s.host.Accounts.defaultAccount
 		s.authenticated = s.host.Accounts.allowsAnonymous()
 		s.countAnonymous()

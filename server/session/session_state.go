@@ -12,8 +12,10 @@ type identityState struct {
 	authenticated bool
 	loggedOut     bool // RESET ended a login, whose replies may still be unread
 	account       *Account
-	login         *Login // shared with other sessions, or nil
-	changingUsers bool   // the session waits for its own change to the ACL users
+	login         *Login    // shared with other sessions, or nil
+	changingUsers bool      // the session waits for its own change to the ACL users
+	loginDeadline time.Time // when a login by token ends, or once it has, when the session is closed; otherwise zero
+	loginExpired  bool      // the session starts no more commands
 	quotaState
 }
 

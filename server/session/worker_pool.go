@@ -1,6 +1,9 @@
 package session
 
-import "sync"
+import (
+	"runtime"
+	"sync"
+)
 
 // Workers runs jobs that may wait for the disk or take long, off the event loops. Each channel is the semaphore of one
 // pool. Jobs that wait for other nodes or for clients have separate pools, so that they cannot delay other jobs.
@@ -13,6 +16,7 @@ type Workers struct {
 	longScripts    chan struct{} // for long-running scripts
 	largeScript    chan struct{} // for the one script that may use all of script-max-memory
 	searches       chan struct{} // for searches, which may wait for an index or for other nodes
+	logins         chan struct{} // for verifying tokens, which anyone can request, so it gets half of the CPUs
 	jobs           sync.WaitGroup
 	stopped        chan struct{} // closed by Close; long jobs stop at their next step
 }
@@ -33,7 +37,7 @@ const maxLongScripts = 8
 func NewWorkers() *Workers {
 	return &Workers{general: make(chan struct{}, maxWorkers), proposals: make(chan struct{}, maxWorkers), feeds: make(chan struct{}, maxFeeds),
 		replicaStreams: make(chan struct{}, maxReplicaStreams), longScripts: make(chan struct{}, maxLongScripts), largeScript: make(chan struct{}, 1),
-		searches: make(chan struct{}, maxWorkers), stopped: make(chan struct{})}
+		searches: make(chan struct{}, maxWorkers), logins: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), stopped: make(chan struct{})}
 }
 
 // Run runs job in the ordinary pool. It does not block.

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"crypto/x509"
 	"io"
 	"net"
 	"time"
@@ -214,6 +215,13 @@ func (c *Conn) markDirty() {
 	if !c.dirty && !c.closed {
 		c.dirty = true
 		c.loop.dirty = append(c.loop.dirty, c)
+	}
+}
+
+// handleCertificate passes the peer's verified certificate to a CertificateHandler.
+func (c *Conn) handleCertificate(cert *x509.Certificate) {
+	if h, ok := c.handler.(CertificateHandler); ok && !c.Closing() {
+		h.Certified(c, cert)
 	}
 }
 

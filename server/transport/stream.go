@@ -120,6 +120,9 @@ func (st *stream) readLoop() {
 			st.postReadError(fmt.Errorf("transport: TLS handshake: %w", err))
 			return
 		}
+		if chains := t.ConnectionState().VerifiedChains; len(chains) > 0 {
+			st.c.loop.Post(func() { st.c.handleCertificate(chains[0][0]) })
+		}
 	}
 	small := make([]byte, idleReadSize)
 	buf := small

@@ -33,6 +33,7 @@
 package transport
 
 import (
+	"crypto/x509"
 	"errors"
 	"runtime"
 	"time"
@@ -49,6 +50,13 @@ type Handler interface {
 	// Closed is called after the connection has closed and its output and input have been discarded. err is nil if the
 	// handler requested the close, io.EOF if the peer closed, and otherwise the cause.
 	Closed(c *Conn, err error)
+}
+
+// CertificateHandler is implemented by handlers that use the certificates of TLS clients.
+type CertificateHandler interface {
+	// Certified is called once, before any input, if the peer has presented a certificate and it was verified. For a
+	// resumed TLS session, that is the certificate of the original handshake.
+	Certified(c *Conn, cert *x509.Certificate)
 }
 
 // EOFHandler is implemented by handlers that may still send replies after the peer has closed its write side.

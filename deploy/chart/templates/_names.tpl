@@ -59,6 +59,30 @@ tls-cluster {{ ternary "no" "yes" (eq (include "larder.clusterTLS" .) "false") }
 tls-cluster-optional yes
 {{- end }}
 {{- end }}
+{{- if has .Values.tls.authClientsUser (list "CN" "URI") }}
+{{- if or (not .Values.tls.existingSecret) (eq .Values.tls.authClients "no") }}
+{{- fail "tls.authClientsUser needs tls.existingSecret, and tls.authClients \"yes\" or \"optional\"" }}
+{{- end }}
+tls-auth-clients-user {{ .Values.tls.authClientsUser }}
+{{- end }}
+{{- if .Values.admin.tls }}
+{{- if not (and .Values.tls.existingSecret .Values.admin.existingSecret) }}
+{{- fail "admin.tls needs tls.existingSecret and admin.existingSecret" }}
+{{- end }}
+tls-admin-port 7380
+{{- end }}
+{{- with .Values.jwt }}
+{{- if or .issuer .keys }}
+jwt-issuer {{ required "jwt.keys needs jwt.issuer" .issuer | quote }}
+jwt-audience {{ .audience | quote }}
+jwt-keys {{ required "jwt.issuer needs jwt.keys" .keys | quote }}
+jwt-user-claim {{ .userClaim | quote }}
+{{- if .useServiceAccount }}
+jwt-keys-ca-file /var/run/secrets/kubernetes.io/serviceaccount/ca.crt
+jwt-keys-token-file /var/run/secrets/kubernetes.io/serviceaccount/token
+{{- end }}
+{{- end }}
+{{- end }}
 {{- with .Values.backup }}
 {{- if .to }}
 backup-to {{ .to | quote }}

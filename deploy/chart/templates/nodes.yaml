@@ -29,7 +29,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      automountServiceAccountToken: {{ .Values.safeStop.enabled }}
+      automountServiceAccountToken: {{ or .Values.safeStop.enabled .Values.jwt.useServiceAccount }}
       terminationGracePeriodSeconds: {{ add 300 (ternary (int .Values.safeStop.timeoutSeconds) 0 .Values.safeStop.enabled) }}
       {{- include "larder.podSettings" . | nindent 6 }}
       {{- with .Values.affinity }}
@@ -76,6 +76,10 @@ spec:
               valueFrom: {secretKeyRef: {name: {{ $.Values.auth.existingSecret }}, key: {{ $.Values.auth.key }}}}
             {{- end }}
             {{- end }}
+            {{- with .Values.admin.existingSecret }}
+            - name: LARDER_CONF_ADMIN_TOKEN
+              valueFrom: {secretKeyRef: {name: {{ . }}, key: {{ $.Values.admin.key }}}}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -87,6 +91,9 @@ spec:
             - {name: redis, containerPort: 6379}
             - {name: cluster, containerPort: 16379}
             - {name: metrics, containerPort: 9121}
+            {{- if .Values.admin.tls }}
+            - {name: admin, containerPort: 7380}
+            {{- end }}
             {{- if .Values.primary.enabled }}
             - {name: primary, containerPort: 6380}
             {{- end }}

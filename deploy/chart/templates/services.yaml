@@ -33,6 +33,9 @@ spec:
     - {name: redis, port: 6379, targetPort: redis}
     - {name: cluster, port: 16379, targetPort: cluster}
     - {name: metrics, port: 9121, targetPort: metrics}
+    {{- if .Values.admin.tls }}
+    - {name: admin, port: 7380, targetPort: admin}
+    {{- end }}
     {{- if .Values.sentinel.enabled }}
     - {name: sentinel, port: 26379, targetPort: sentinel}
     {{- end }}

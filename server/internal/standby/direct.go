@@ -5,17 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net/http"
-	"net/url"
-	"os"
-	"strings"
 	"time"
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/internal/background"
 )
 
@@ -25,29 +20,12 @@ import (
 // that has been disconnected for long must be recreated.
 
 const (
-	directScheme = "larder://"
 	// directIdleInterval is how often the leader logs a new timestamp while the source is idle. Followers learn the
 	// timestamp only from the log.
 	directIdleInterval = 10 * time.Second
 	// directTimeout bounds the request that shows whether the followed node is reachable.
 	directTimeout = 10 * time.Second
 )
-
-// DirectSource returns a client for the admin API that a follow-from value names, or nil if it names a backup location.
-// Credentials come from the same environment variables as for the larder command. If network is nil, the OS network is
-// used.
-func DirectSource(from string, network peer.Network) *cluster.AdminClient {
-	address, ok := strings.CutPrefix(from, directScheme)
-	if !ok {
-		return nil
-	}
-	api := &cluster.AdminClient{Address: strings.TrimSuffix(address, "/"), Token: os.Getenv("LARDER_ADMIN_TOKEN"),
-		User: os.Getenv("LARDER_ADMIN_USER"), Password: os.Getenv("LARDER_ADMIN_PASSWORD")}
-	if network != nil {
-		api.HTTP = &http.Client{Transport: &http.Transport{DialContext: network.DialContext, DisableKeepAlives: true}}
-	}
-	return api
-}
 
 // Reasons why direct following fails or stops.
 var (
@@ -65,8 +43,7 @@ func (s *Service) followDirect(ctx context.Context, source string, api *cluster.
 		return errPromotionHold
 	}
 	err := s.catchUpDirect(ctx, source, api, hold)
-	_, unreachable := errors.AsType[*url.Error](err)
-	if hold != 0 && ctx.Err() == nil && (err == nil || unreachable) {
+	if hold != 0 && ctx.Err() == nil && (err == nil || isUnreachable(err)) {
 		s.recordChecked(shards, hold)
 	}
 	return err

@@ -127,6 +127,7 @@ func (s *Service) Follow(ctx context.Context) {
 	if !background.WaitRemote(&s.rounds) {
 		s.log.Warn("follow-from is unresponsive: the node stops without waiting for it")
 	}
+	s.closeDirectConnections()
 }
 
 // runRound runs one round and records its result.
@@ -176,7 +177,9 @@ var (
 // metadata, and searches for the next one. hold is the number of the active promotion hold, or 0.
 func (s *Service) advanceAndSearch(ctx context.Context, source string, hold uint64) error {
 	ctx = backup.WithRetries(ctx, &backup.Retries{Brief: true})
-	if api := DirectSource(s.config.Load().Backup.FollowFrom, s.node.Network()); api != nil {
+	if api, err := s.directSource(); err != nil {
+		return err
+	} else if api != nil {
 		return s.followDirect(ctx, source, api, hold)
 	}
 	follower, err := s.openSourceLocation(ctx, source)

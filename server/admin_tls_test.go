@@ -1,0 +1,53 @@
+package server
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/servertest"
+)
+
+func TestAdminAPIAndConsoleOverTLS(t *testing.T) {
+	t.Parallel()
+	port := servertest.TCPPort(t)
+	address := fmt.Sprint("127.0.0.1:", port)
+	s := startLoginServer(t, fmt.Sprint("tls-admin-port ", port), "admin-token operator", "tls-port 0", "tls-auth-clients yes")
+	s.admin.Must("ACL SETUSER jwt:web on +@all", replyOK)
+	httpClient := func(c *tls.Config) *http.Client {
+		return &http.Client{Transport: &http.Transport{TLSClientConfig: c, DisableKeepAlives: true}, Timeout: servertest.Patience}
+	}
+	certified, token := httpClient(s.certificate([]string{"default"})), s.token("web", time.Hour)
+	for name, c := range map[string]struct {
+		client *cluster.AdminClient
+		want   string
+	}{
+		"admin-token":           {&cluster.AdminClient{HTTP: certified, Token: "operator"}, ""},
+		"password":              {&cluster.AdminClient{HTTP: certified, Password: "secret"}, ""},
+		"only a certificate":    {&cluster.AdminClient{HTTP: certified}, "admin-token is required"},
+		"JWT as a bearer token": {&cluster.AdminClient{HTTP: certified, Token: token}, "admin-token is required"},
+		"JWT as a password":     {&cluster.AdminClient{HTTP: certified, User: "jwt:web", Password: token}, "WRONGPASS"},
+		"no certificate":        {&cluster.AdminClient{HTTP: httpClient(s.ca.Trust(t)), Token: "operator"}, "call the admin API"},
+	} {
+		c.client.Address, c.client.Secure = address, true
+		if _, err := c.client.Status(t.Context()); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %v, want %q", name, err, c.want)
+		}
+	}
+
+	request, _ := http.NewRequest("POST", "https://"+address+"/console/api/login", strings.NewReader(`{"user":"default","password":"secret"}`))
+	request.Header.Set("Larder-Console", "none")
+	request.Header.Set("Origin", "https://"+address)
+	response, err := certified.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if cookies := response.Cookies(); len(cookies) != 1 || !cookies[0].Secure || !cookies[0].HttpOnly {
+		t.Errorf("got %s with the cookies %v, want a secure one", response.Status, cookies)
+	}
+}

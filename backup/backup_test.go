@@ -301,6 +301,26 @@ func TestSlotsOnTheMove(t *testing.T) {
 	}
 }
 
+// The release that the nodes run must be able to restore a backup that a newer program has taken.
+func TestBackupRecordsTheFeatureLevelOfTheNodes(t *testing.T) {
+	for _, levels := range [][2]int{{3, 3}, {3, 4}} { // before and after the snapshots
+		from := newSource(t)
+		from.change = func(asked int, d *cluster.Document) {
+			d.Nodes[0].FeatureLevel = levels[min(asked, 1)]
+			d.Nodes = append(d.Nodes[:1:1], cluster.Node{
+				ID: cluster.NodeID(strings.Repeat("b", 40)), Client: "127.0.0.1:3", Peer: "127.0.0.1:4", FeatureLevel: 5, State: cluster.NodeUp,
+			})
+		}
+		m, err := backup.Take(context.Background(), from, &buckettest.Memory{}, options())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if m.FeatureLevel != levels[1] {
+			t.Errorf("the backup has level %d, want %d", m.FeatureLevel, levels[1])
+		}
+	}
+}
+
 // TestManifestsThatNobodyCouldRead are not stored: objects have a bound.
 func TestManifestsThatNobodyCouldRead(t *testing.T) {
 	long.Test(t, "encodes a manifest of 64 MB")

@@ -26,7 +26,7 @@ const Format = 3
 type Manifest struct {
 	Format       int    `json:"format"`
 	Release      string `json:"release"`       // the release that wrote the backup
-	FeatureLevel int    `json:"feature_level"` // of the nodes
+	FeatureLevel int    `json:"feature_level"` // the highest that all nodes support
 	Name         string `json:"name"`
 	Begun        int64  `json:"begun"` // Unix milliseconds; every write acknowledged earlier is included
 	Ended        int64  `json:"ended"`

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -107,7 +108,7 @@ func Take(ctx context.Context, from Source, to Bucket, o Options) (_ *Manifest, 
 		return nil, err
 	}
 	t := &backupJob{source: from, place: place, opts: o, manifest: &Manifest{
-		Format: Format, Release: o.Release, FeatureLevel: engine.FeatureLevel, Begun: begun.UnixMilli(), Document: d, Lock: lock,
+		Format: Format, Release: o.Release, Begun: begun.UnixMilli(), Document: d, Lock: lock,
 		Name: o.Name,
 	}}
 	if o.Name == "" {
@@ -189,7 +190,8 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 	if !slices.EqualFunc(before.Shards, d.Shards, func(a, b cluster.Shard) bool { return a.ID == b.ID && slices.Equal(a.Slots, b.Slots) }) {
 		return ErrMoving
 	}
-	m.Document = d
+	// The level of the cluster's entries only rises, so the one at the end covers the whole backup.
+	m.Document, m.FeatureLevel = d, cmp.Or(cluster.NewView(&d).Level, engine.FeatureLevel)
 	m.Ended = t.opts.Clock().UnixMilli()
 	if err := t.place.keys.sealUsers(m); err != nil {
 		return err

@@ -139,7 +139,7 @@ func TestRepairFromBackups(t *testing.T) {
 	larderSays(t, "backup", "now", "--addr", s.addr(), "--to", backups)
 	conn.want(t, "+OK\r\n", "SET", "logged", "after the backup")
 	s.kill()
-	for _, path := range damage.Files(vfs.Default, filepath.Join(s.dir, "shard-1"), "MANIFEST-*") {
+	for _, path := range damage.Files(vfs.Default, filepath.Join(s.dir, "shard-1"), "MANIFEST-*", "*.manifest.copy") {
 		if err := os.Truncate(path, 10); err != nil {
 			t.Fatal(err)
 		}

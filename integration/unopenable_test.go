@@ -66,7 +66,7 @@ func TestReplicaThatCannotBeOpened(t *testing.T) {
 	stuck.terminate()
 	damaged := ""
 	err := filepath.WalkDir(shardFolder(stuck, 2), func(path string, d os.DirEntry, err error) error {
-		if err == nil && strings.HasPrefix(d.Name(), "MANIFEST") {
+		if err == nil && strings.Contains(strings.ToUpper(d.Name()), "MANIFEST") { // and its mirror
 			damaged = path
 			err = os.Truncate(path, 1)
 		}

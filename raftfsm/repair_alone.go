@@ -101,12 +101,35 @@ func (g *Group) truncateAndRollBack(failed *failedEntry) error {
 	}
 }
 
-// verifyAlone takes a checkpoint, which drops the records of deleted and overwritten keys, and reads all of it.
+// verifyAlone takes a checkpoint, which drops the records of deleted and overwritten keys. It then verifies the
+// files as a restart would read them, restoring those that it can, and reads all records.
 func (r *repairAttempt) verifyAlone(ctx context.Context) error {
 	g := r.group
-	if err := g.Checkpoint(); err != nil {
-		return err
+	checkpointErr := g.Checkpoint() // it may need a file that the scrub restores
+	// A failed entry ends the reading, because the shard does not serve until runRepairs has handled the entry.
+	check := func() error {
+		if g.damage.isHalted() {
+			return errDamaged
+		}
+		return ctx.Err()
 	}
+	defer r.countReadTime(g.opts.Uptime())
+	err := g.opts.Repair.Engine.Store().Scrub(func(int) error { return check() }, func(error) {}) // the store logs them
+	if checkpointErr != nil {
+		return checkpointErr
+	}
+	if err == nil {
+		err = g.readAllRecords(ctx, checkedWriter{io.Discard, check})
+	}
+	if err != nil {
+		return fmt.Errorf("the shard has no other replica; delete or overwrite the damaged keys, or stop the server and run `larder repair`: %w", err)
+	}
+	g.clearDamageUnlessHalted()
+	return nil
+}
+
+// readAllRecords writes a snapshot of the replica to w.
+func (g *Group) readAllRecords(ctx context.Context, w io.Writer) error {
 	x, err := g.Export()
 	if err != nil {
 		return err
@@ -115,19 +138,7 @@ func (r *repairAttempt) verifyAlone(ctx context.Context) error {
 		g.backupPins.unpinExport(x)
 		_ = x.pinned.Close() // it was only read
 	}()
-	// A failed entry ends the walk, because the shard does not serve until runRepairs has handled the entry.
-	w := checkedWriter{io.Discard, func() error {
-		if g.damage.isHalted() {
-			return errDamaged
-		}
-		return nil
-	}}
-	defer r.countReadTime(g.opts.Uptime())
-	if err := x.Write(ctx, w); err != nil {
-		return fmt.Errorf("the shard has no other replica; delete or overwrite the damaged keys, or stop the server and run `larder repair`: %w", err)
-	}
-	g.clearDamageUnlessHalted()
-	return nil
+	return x.Write(ctx, w)
 }
 
 // clearDamageUnlessHalted marks the running replica as intact, unless an entry has just failed.

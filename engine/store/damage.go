@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"syscall"
 	"time"
@@ -61,19 +63,45 @@ func (s *Store) tolerate(err error) error {
 	return nil
 }
 
-// openPebble opens the tables. If some are missing or truncated, and damage is tolerated, only reads of those fail.
-func (s *Store) openPebble(settings *pebble.Options) (*pebble.DB, error) {
+// openPebble opens the tables. It restores those that are missing or truncated. If that fails, and damage is tolerated,
+// only reads of those fail.
+func (s *Store) openPebble(settings *pebble.Options) error {
 	var db *pebble.DB
 	open := func() (err error) { db, err = pebble.Open(s.options.Dir, settings); return err }
 	err := s.await("open", open)
-	if err != nil && s.tolerate(err) == nil {
+	var damage error
+	if errors.Is(err, ErrCorrupt) {
 		settings.DisableConsistencyCheck = true
-		err = s.await("open", open)
+		damage = err
+		if err = s.createMissingTables(damage); err == nil {
+			err = s.await("open", open)
+		}
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return db, nil
+	if s.db = db; damage != nil && !s.ensureTablesIntact(s.mayHaveWrongSize) {
+		return s.tolerate(damage)
+	}
+	if s.options.CopyAll {
+		s.ensureTablesIntact(func(*pebble.SSTableInfo) bool { return true }) // reads report the remaining damage
+	}
+	return nil
+}
+
+// missingTablePattern matches Pebble's error for a table that is not in the directory.
+var missingTablePattern = regexp.MustCompile(`file (\d+) \(type sstable\) unknown`)
+
+// createMissingTables creates an empty file for each table that an error of pebble.Open reports as missing. Pebble neither
+// lists its tables while one is missing, nor notices one that appears later.
+func (s *Store) createMissingTables(damage error) error {
+	for _, match := range missingTablePattern.FindAllStringSubmatch(damage.Error(), -1) {
+		path := s.options.FS.PathJoin(s.options.Dir, match[1]+".sst")
+		if err := s.overwrite(path, func(io.WriterAt) error { return nil }); err != nil {
+			return errors.Join(damage, err)
+		}
+	}
+	return nil
 }
 
 // RecordsAfter is Records for the stored keys above after. If after is empty, it begins with the first record.

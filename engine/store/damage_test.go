@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -25,6 +26,13 @@ func damaged(t *testing.T) (files map[string][]byte, want []string) {
 		t.Fatal("the store has no value file")
 	}
 	return fileBytes(t, fs), w.states[workloadCheckpoints]
+}
+
+// withoutCopies returns the files of a store as a release before 0.6.0 leaves them.
+func withoutCopies(files map[string][]byte) map[string][]byte {
+	files = maps.Clone(files)
+	maps.DeleteFunc(files, func(name string, _ []byte) bool { return strings.HasSuffix(name, copyExtension) })
+	return files
 }
 
 // fileBytes reads the files in a store's folder.
@@ -147,6 +155,7 @@ func isUnread(t *testing.T, files map[string][]byte, name string, want []string)
 
 func TestFlippedBytes(t *testing.T) {
 	files, want := damaged(t)
+	files = withoutCopies(files)
 	for name, data := range files {
 		reports := 0
 		for at := len(name) % 7; at < len(data); at += max(1, len(data)/race.Size(40, 6)) {
@@ -165,6 +174,7 @@ func TestFlippedBytes(t *testing.T) {
 
 func TestTruncatedAndMissingFiles(t *testing.T) {
 	files, want := damaged(t)
+	files = withoutCopies(files)
 	for name, data := range files {
 		without := mapWith(files, name, nil)
 		delete(without, name)
@@ -197,7 +207,7 @@ func TestLostManifest(t *testing.T) {
 	for i := range uint64(3) {
 		checkpoint(t, s, i+1, func(c *Checkpoint) { setMany(t, c, uint32(i), 0, 20, strings.Repeat("v", 200)) })
 	}
-	files := fileBytes(t, fs) // as after a crash: Close adds nothing
+	files := withoutCopies(fileBytes(t, fs)) // as after a crash: Close adds nothing
 	want := state(t, s)
 	closeStore(t, s)
 	var manifest string

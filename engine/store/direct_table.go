@@ -179,7 +179,7 @@ func (s *Store) readBlock(t *directTable, r *blockReader, h block.Handle, maxSiz
 	if h.Length > maxSize {
 		return nil, errNotDirect
 	}
-	file, err := s.values.handles.open(s.options.FS, &t.file)
+	file, err := s.values.handles.open(s.fs, &t.file)
 	if err != nil {
 		return nil, err
 	}
@@ -192,6 +192,11 @@ func (s *Store) readBlock(t *directTable, r *blockReader, h block.Handle, maxSiz
 	if n < len(r.stored) {
 		return nil, errors.Join(errNotDirect, err)
 	}
+	return r.decode(h, maxSize)
+}
+
+// decode verifies and decompresses the block in r.stored, to at most maxSize bytes.
+func (r *blockReader) decode(h block.Handle, maxSize uint64) ([]byte, error) {
 	if err := block.ValidateChecksum(block.ChecksumTypeCRC32c, r.stored, h); err != nil {
 		return nil, err
 	}

@@ -12,7 +12,8 @@
 //   - Garbage collection (collector.go) moves values by ingestions of its own, which change no key's value and keep A.
 //   - After a crash at any point, the store is in the state of a completed checkpoint or replacement: the last one whose Commit
 //     returned nil, or a later one.
-//   - Corruption is reported with the file's name. It is never skipped, and never mistaken for an older or an empty store.
+//   - Corruption is reported with the file's name, or repaired from a second copy (manifest.go, copies.go). It is never skipped,
+//     and never mistaken for an older or an empty store.
 //
 // Stored keys have the following layout. Integers are big-endian, so that the byte order equals the order of positions.
 //

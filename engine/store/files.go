@@ -12,7 +12,8 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// files wraps the file system that Pebble uses. It copies the MANIFEST (manifest.go), and adds six behaviors.
+// files wraps the file system that Pebble uses. It mirrors the MANIFEST (manifest.go), copies the vital parts of tables
+// (copies.go), tracks the descriptors of data files (restore.go), and adds six behaviors.
 //
 // Removals are deferred until Open has verified that the MANIFEST is complete. Pebble reads a MANIFEST up to the first bad
 // record, and removes as obsolete every table that is not listed by then.
@@ -28,10 +29,12 @@ import (
 // All writes fail once the store has failed. Pebble's in-memory state may then lag behind the MANIFEST, and a further version
 // edit (for example, one that removes a table again) would make the MANIFEST unreadable.
 //
-// OPTIONS files read as empty. They have no checksum, and a flipped bit in one would keep Pebble from opening an intact store. It
-// reads them only to compare names that the MANIFEST and the tables have too.
+// OPTIONS files and write-ahead logs read as empty, because a flipped bit in one would keep Pebble from opening an intact store.
+// It reads the former only to compare names that the MANIFEST and the tables have too, and the latter have no records.
 type files struct {
 	vfs.FS
+	dir     string
+	copyAll bool                 // see Options.CopyAll
 	yield   func()               // called before each write of a table, and each read of a compaction
 	fatal   func(message string) // does not return
 	failure func() error         // returns the error that forbids further writes, or nil
@@ -39,6 +42,7 @@ type files struct {
 	written          atomic.Int64 // bytes, since Open
 	stepBytes        atomic.Int64 // see Store.SetCrowded
 	abortCompactions atomic.Bool  // reads and writes of compactions fail
+	copyBytes        atomic.Int64 // the sum of copySizes
 	manifest         manifestCopy
 
 	mu struct {
@@ -46,11 +50,17 @@ type files struct {
 		checked bool     // resolveRemovals has been called
 		keep    bool     // Open has failed, so no file is ever removed
 		pending []string // paths whose removal is deferred
+
+		copySizes   map[string]int64     // by the path of the data file
+		descriptors map[string][]*handle // by path
 	}
 }
 
-func newFiles(fs vfs.FS, fatal func(string), failure func() error, yield func()) *files {
-	return &files{FS: fs, fatal: fatal, failure: failure, yield: yield, manifest: manifestCopy{busy: make(chan struct{}, 1)}}
+func newFiles(o *Options, fatal func(string), failure func() error) *files {
+	f := &files{FS: o.FS, dir: o.Dir, copyAll: o.CopyAll, fatal: fatal, failure: failure, yield: o.Yield}
+	f.manifest.busy = make(chan struct{}, 1)
+	f.mu.copySizes, f.mu.descriptors = map[string]int64{}, map[string][]*handle{}
+	return f
 }
 
 // resolveRemovals stops deferring removals. It removes the pending files, unless keep is set, in which case all pending and
@@ -64,7 +74,7 @@ func (f *files) resolveRemovals(keep bool) error {
 		return nil
 	}
 	for _, name := range pending {
-		if err := f.FS.Remove(name); err != nil && !isNotExist(err) {
+		if err := f.removeFile(name); err != nil && !isNotExist(err) {
 			return err
 		}
 	}
@@ -96,7 +106,30 @@ func (f *files) Remove(name string) error {
 	if skip {
 		return nil
 	}
+	return f.removeFile(name)
+}
+
+// removeFile removes a file at once, with its copy or mirror.
+func (f *files) removeFile(name string) error {
+	f.removeCopy(name)
+	if strings.HasPrefix(f.PathBase(name), manifestPrefix) {
+		_ = f.FS.Remove(mirrorPath(f.FS, name)) // after a failure the next Open removes it
+	}
 	return f.FS.Remove(name)
+}
+
+// isTable reports whether a path is that of one of Pebble's tables, as opposed to one that is being built or cloned.
+func (f *files) isTable(path string) bool {
+	return strings.HasSuffix(path, ".sst") && path == f.PathJoin(f.dir, f.PathBase(path))
+}
+
+// Link creates a hard link, by which Pebble ingests a table.
+func (f *files) Link(from, to string) error {
+	err := f.FS.Link(from, to)
+	if err == nil && f.isTable(to) {
+		f.writeCopy(to, f.tableParts(f.PathBase(f.PathDir(from)) != stagingDirName))
+	}
+	return err
 }
 
 // compactionCategory is the category under which Pebble creates the output of compactions.
@@ -114,11 +147,13 @@ func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 		return nil, err
 	}
 	if IsDataFile(name) {
-		file = &bufferedFile{File: file}
+		if file = (&bufferedFile{File: file}); f.isTable(name) {
+			file = copiedTable{file, f, name}
+		}
 	} else if category == manifestCategory {
-		w := &manifestWriter{file, &f.manifest}
-		f.manifest.begin(name, w)
-		file = w
+		if file, err = f.newManifestWriter(name, file); err != nil {
+			return nil, err
+		}
 	}
 	return writtenFile{file, f, category == compactionCategory, !strings.HasSuffix(name, ".log")}, nil
 }
@@ -126,16 +161,19 @@ func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 // Open opens a file. Only compactions open files for sequential reads (see Store.pebbleOptions), so such files read ahead, yield
 // the CPU and can be aborted.
 func (f *files) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	if strings.HasPrefix(f.PathBase(name), "OPTIONS-") {
+	if strings.HasPrefix(f.PathBase(name), "OPTIONS-") || strings.HasSuffix(name, ".log") {
 		return vfs.NewMemFile(nil), nil
 	}
 	file, err := f.FS.Open(name, opts...)
-	if err == nil && strings.HasPrefix(f.PathBase(name), "MANIFEST-") && f.isOpening() {
+	if err == nil && strings.HasPrefix(f.PathBase(name), manifestPrefix) && f.isOpening() {
 		f.manifest.begin(name, nil)
 		return manifestReader{file, &f.manifest}, nil
 	}
-	if err != nil || !slices.Contains(opts, vfs.SequentialReadsOption) {
+	if err != nil || !IsDataFile(name) {
 		return file, err
+	}
+	if !slices.Contains(opts, vfs.SequentialReadsOption) {
+		return f.trackDescriptor(name, file), nil
 	}
 	return compactedFile{&readAheadFile{File: file}, f}, nil
 }

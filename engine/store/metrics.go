@@ -44,7 +44,7 @@ func (s *Store) Metrics() Metrics {
 	}
 	p := s.db.Metrics()
 	m := Metrics{
-		DiskBytes:      int64(p.DiskSpaceUsage()),
+		DiskBytes:      int64(p.DiskSpaceUsage()) + s.fs.copyBytes.Load(),
 		Sublevels:      int(p.Levels[0].Sublevels),
 		CompactionDebt: int64(p.Compact.EstimatedDebt),
 		Compactions:    p.Compact.Count,

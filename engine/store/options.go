@@ -49,6 +49,8 @@ type Options struct {
 	MinValueSize int
 	// ValueFileSize is the length at which a large store starts its next value file, in bytes. Small stores use as little as 1/32 of it.
 	ValueFileSize int64
+	// CopyAll keeps all tables and value files twice, and makes Open verify them. It is for small stores that others depend on.
+	CopyAll bool
 	// MaxSublevels is how many sublevels of level 0 make the store Busy.
 	MaxSublevels int
 	// HoldCompactions delays compactions and garbage collection until AllowCompactions is called, which leaves the CPU to log replay

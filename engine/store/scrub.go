@@ -2,8 +2,12 @@ package store
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -17,134 +21,228 @@ type ScrubCursor struct {
 	ValueFiles uncached.Cursor `json:"value_files"`
 }
 
-// ScrubNext verifies the next file: the MANIFEST, a table or a value file. It reads from the disk, bypassing all caches, and
-// calls pace after each read. more is false if no file was left. If the file has damage that affects a key, damage wraps
-// ErrCorrupt. Any other damage has been repaired. After an error the cursor is unchanged.
+// ScrubNext verifies the next file: the MANIFEST, a table or a value file. It reads what a restart would read: from the
+// disk, through a new descriptor and past all caches. It calls pace after each read. more is false if no file was left.
+// If the file has damage that affects a key and cannot be restored (restore.go), damage wraps ErrCorrupt. Any other damage
+// has been repaired. After an error the cursor is unchanged.
 func (s *Store) ScrubNext(c *ScrubCursor, pace func(bytes int) error) (more bool, damage, err error) {
 	if err := s.usable(); err != nil {
 		return false, nil, err
 	}
 	if !c.Manifest {
-		damage, err = s.scrubManifest(pace)
+		damage, err = s.scrubManifest(false, pace)
+		mirrorDamage, mirrorErr := s.scrubManifest(true, pace)
+		damage, err = errors.Join(damage, mirrorDamage), errors.Join(err, mirrorErr)
 		c.Manifest = err == nil
 		return err == nil, damage, err
 	}
-	tables := uncached.Tables{
-		FS: s.options.FS, Dir: s.options.Dir, Reader: tableReaderOptions(),
-		List: func() ([][]pebble.SSTableInfo, error) { return s.tablesByLevel() },
+	var numbers []uint64
+	if err := s.eachTable(func(t *pebble.SSTableInfo) { numbers = append(numbers, uint64(t.BackingSSTNum)) }); err != nil {
+		return false, nil, err
 	}
-	if more, damage, err = tables.VerifyNext(&c.Tables, pace); damage != nil {
-		damage = fmt.Errorf("store: %w: %w; %s", ErrCorrupt, damage, advice)
-	}
-	if more || err != nil {
-		return more, damage, err
+	if number, ok := c.Tables.Next(numbers); ok {
+		if damage, err = s.scrubTable(number, pace); err == nil {
+			c.Tables.Done = number
+		}
+		return err == nil, damage, err
 	}
 	set := s.values.current.Load()
-	numbers := make([]uint64, len(set.files))
-	for i, f := range set.files {
-		numbers[i] = f.number
+	numbers = numbers[:0]
+	for _, f := range set.files {
+		numbers = append(numbers, f.number)
 	}
 	number, ok := c.ValueFiles.Next(numbers)
 	if !ok {
 		return false, nil, nil
 	}
-	f := set.find(number)
-	damage, err = s.verifyValueFile(f, pace)
-	if damage != nil && !errors.Is(damage, errDictionaryOnDisk) {
-		damage, err = s.checkLiveRecords(f, damage, pace)
-	}
-	if err == nil {
+	if damage, err = s.scrubValueFile(set.find(number), pace); err == nil {
 		c.ValueFiles.Done = number
 	}
 	return err == nil, damage, err
 }
 
-// errDictionaryOnDisk is damage that reads may not meet yet, because the dictionary is in memory.
-var errDictionaryOnDisk = errors.New("the dictionary is unreadable")
-
-// verifyValueFile verifies all records of a value file, its footer and its dictionary.
-func (s *Store) verifyValueFile(f *valueFile, pace func(bytes int) error) (damage, err error) {
-	file, err := uncached.Open(s.options.FS, f.path, pace)
-	if isNotExist(err) {
-		return f.corrupt(0, err), nil
-	} else if err != nil {
-		return nil, err
-	}
-	scanner := &valueScanner{store: s, file: f, source: file}
-	for damage == nil && !scanner.atEnd() {
-		if damage = scanner.next(); damage == nil {
-			damage = scanner.copyRecord(func([]byte) error { return nil })
+// Scrub verifies all files, as ScrubNext does. It passes the damage that it has repaired to repaired, and returns the first
+// that it cannot repair, or another error.
+func (s *Store) Scrub(pace func(bytes int) error, repaired func(damage error)) (remaining error) {
+	for c := new(ScrubCursor); ; {
+		more, damage, err := s.ScrubNext(c, pace)
+		if errors.Is(damage, ErrCorrupt) {
+			remaining = cmp.Or(remaining, damage)
+		} else if damage != nil {
+			repaired(damage)
+		}
+		if !more {
+			return cmp.Or(err, remaining)
 		}
 	}
-	if damage == nil {
-		footer := make([]byte, f.footerSize)
-		if _, damage = file.ReadAt(footer, int64(f.dataSize)); damage == nil {
-			_, damage = decodeFooter(footer, f.number)
-		}
-		if damage != nil {
-			damage = f.corrupt(f.dataSize, damage)
-		}
-	}
-	if dictionary, offset := make([]byte, f.dictionarySize), f.dataSize+f.footerSize; len(dictionary) > 0 {
-		if _, err = file.ReadAt(dictionary, int64(offset)); err == nil {
-			_, err = decodeDictionary(dictionary, f.number)
-		}
-		if err != nil {
-			damage = f.corrupt(offset, fmt.Errorf("%w: %w", errDictionaryOnDisk, err))
-		}
-	}
-	if err := errors.Join(file.Err(), file.Close()); err != nil {
-		return nil, err
-	}
-	return damage, nil
 }
 
-// checkLiveRecords reads the records of a damaged value file that keys point to, and returns the first damage among them.
-// Damage elsewhere is only logged.
-func (s *Store) checkLiveRecords(f *valueFile, found error, pace func(bytes int) error) (damage, err error) {
-	if h, err := s.openHandle(f); err == nil {
-		uncached.Drop(h.file, 0, f.size()) // the page cache may hide the damage
-		h.release()
+// scrubFile verifies a data file and its copy, and restores what it can. It returns the damage that it has found in the
+// file, and whether the file is intact now.
+func (s *Store) scrubFile(d dataFile, pace uncached.Pace) (found error, intact bool, err error) {
+	found, err = s.verifyOnDisk(d, pace)
+	if err != nil || found != nil && !d.inUse() {
+		return nil, false, err
 	}
-	var buffers readBuffers
-	for from := []byte{kindKeys}; from != nil && damage == nil && err == nil; {
-		if s.values.current.Load().find(f.number) == nil { // the collector has replaced it
-			s.values.handles.evict(f)
-			return nil, nil
-		}
-		if from, err = s.readRecordsOf(f, from, &buffers); errors.Is(err, ErrCorrupt) {
-			return err, nil
-		}
-		err = cmp.Or(err, pace(0))
+	if intact = found == nil; !intact {
+		intact, err = s.restore(d, pace)
 	}
-	if err == nil {
+	if intact {
+		s.fs.renewCopy(d.path, d.parts, pace)
+	} else if err != nil || !d.inUse() {
+		return nil, false, err
+	}
+	return found, intact, nil
+}
+
+func (s *Store) scrubTable(number uint64, pace uncached.Pace) (damage, err error) {
+	d := s.table(number)
+	found, intact, err := s.scrubFile(d, pace)
+	switch {
+	case found == nil:
+		return nil, err
+	case intact:
+		return restoredError(d), nil
+	}
+	return fmt.Errorf("store: %w: %s: %w; %s", ErrCorrupt, d.path, found, advice), nil
+}
+
+func (s *Store) scrubValueFile(f *valueFile, pace uncached.Pace) (damage, err error) {
+	d := s.valueFile(f)
+	found, intact, err := s.scrubFile(d, pace)
+	switch {
+	case found == nil:
+		return nil, err
+	case intact:
+		f.damaged.Store(false)
+		return restoredError(d), nil
+	}
+	if damage, err = s.checkLiveRecords(f, pace); damage == nil && err == nil {
 		s.options.Logger.Warn("a value file is damaged, but no key is affected", "file", f.path, "error", found)
 	}
-	return nil, err
+	return damage, err
 }
 
-// liveCheckStep is the number of keys that one call of readRecordsOf visits.
+// verifyValueFile verifies all records of a value file, its footer and its dictionary.
+func (s *Store) verifyValueFile(f *valueFile, file *uncached.File) error {
+	for scanner := (&valueScanner{store: s, file: f, source: file}); !scanner.atEnd(); {
+		if err := scanner.next(); err != nil {
+			return err
+		}
+		if err := scanner.copyRecord(func([]byte) error { return nil }); err != nil {
+			return err
+		}
+	}
+	footer := make([]byte, f.footerSize)
+	_, err := file.ReadAt(footer, int64(f.dataSize))
+	if err == nil {
+		_, err = decodeFooter(footer, f.number)
+	}
+	if err != nil {
+		return f.corrupt(f.dataSize, err)
+	}
+	return verifyDictionary(f, file)
+}
+
+// verifyDictionary verifies the dictionary of a value file, if it has one.
+func verifyDictionary(f *valueFile, file io.ReaderAt) error {
+	if f.dictionarySize == 0 {
+		return nil
+	}
+	b, offset := make([]byte, f.dictionarySize), f.dataSize+f.footerSize
+	_, err := file.ReadAt(b, int64(offset))
+	if err == nil {
+		_, err = decodeDictionary(b, f.number)
+	}
+	if err != nil {
+		return f.corrupt(offset, fmt.Errorf("the dictionary is unreadable: %w", err))
+	}
+	return nil
+}
+
+// checkLiveRecords verifies the records of a damaged value file that keys point to, on the disk, and returns the first
+// damage among them.
+func (s *Store) checkLiveRecords(f *valueFile, pace uncached.Pace) (damage, err error) {
+	check := func(pointer) error { return f.corrupt(0, fs.ErrNotExist) }
+	file, err := uncached.Open(s.options.FS, f.path, pace)
+	if err == nil {
+		defer file.Close()
+		check = newRecordCheck(f, file)
+	} else if !isNotExist(err) {
+		return nil, err
+	}
+	for from := []byte{kindKeys}; from != nil; {
+		if s.values.current.Load().find(f.number) == nil { // the collector has replaced it
+			return nil, nil
+		}
+		var pointers []pointer
+		if pointers, from, err = s.pointersInto(f, from); errors.Is(err, ErrCorrupt) {
+			return err, nil
+		} else if err = cmp.Or(err, pace(0)); err != nil {
+			return nil, err
+		}
+		for _, p := range pointers {
+			if damage = check(p); file != nil && file.Err() != nil {
+				return nil, file.Err()
+			} else if damage != nil {
+				return damage, nil
+			}
+		}
+	}
+	return nil, nil
+}
+
+// newRecordCheck returns a function that verifies a record of a value file, and the dictionary if the record needs it.
+func newRecordCheck(f *valueFile, file io.ReaderAt) func(pointer) error {
+	dictionaryDamage := verifyDictionary(f, file)
+	var header [checksumSize + 1]byte
+	buffer := make([]byte, valueBufferSize)
+	return func(p pointer) error {
+		checksum := crc32.New(castagnoli)
+		_, err := file.ReadAt(header[:], int64(p.offset))
+		if err == nil {
+			_, err = io.CopyBuffer(checksum, io.NewSectionReader(file, int64(p.offset)+checksumSize, int64(p.recordSize)-checksumSize), buffer)
+		}
+		switch {
+		case err != nil || checksum.Sum32() != binary.LittleEndian.Uint32(header[:]):
+			return f.corrupt(p.offset, cmp.Or(err, errChecksum))
+		case usesDictionary(header[checksumSize]):
+			return dictionaryDamage
+		}
+		return nil
+	}
+}
+
+// liveCheckStep is the number of keys that one call of pointersInto visits.
 const liveCheckStep = 4096
 
-// readRecordsOf reads the values in f of some keys from a stored key on. It returns the next key, or nil at the end.
-func (s *Store) readRecordsOf(f *valueFile, from []byte, buffers *readBuffers) (next []byte, err error) {
+// pointersInto returns the pointers into f of some keys from a stored key on, without their heads. next is the next key,
+// or nil at the end.
+func (s *Store) pointersInto(f *valueFile, from []byte) (pointers []pointer, next []byte, err error) {
 	defer s.recovered("read", &err)
 	r, err := s.newReader(nil, &pebble.IterOptions{LowerBound: from, UpperBound: []byte{kindKeys + 1}})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer r.close(&err)
 	for n, more := 0, r.it.First(); more; n, more = n+1, r.it.Next() {
 		if n == liveCheckStep {
-			return append(next, r.it.Key()...), nil
+			return pointers, append(next, r.it.Key()...), nil
 		}
-		head, err := r.head()
-		if err == nil && head.File == f.number {
-			_, err = r.value(buffers)
-		}
+		raw, err := r.rawValue()
 		if err != nil {
-			return nil, err
+			return nil, nil, err
+		}
+		if !isPointer(raw) {
+			continue
+		}
+		at, err := r.files.locate(raw)
+		if err != nil {
+			return nil, nil, err
+		}
+		if at.head = nil; at.valueFile == f {
+			pointers = append(pointers, at.pointer)
 		}
 	}
-	return nil, nil
+	return pointers, nil, nil
 }

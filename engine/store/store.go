@@ -94,7 +94,7 @@ func Open(o Options) (_ *Store, err error) {
 	s.collector.passLock = make(chan struct{}, 1)
 	s.collector.ctx, s.collector.cancel = context.WithCancel(context.Background())
 	s.ingestDir, s.stagingDir = o.FS.PathJoin(o.Dir, ingestDirName), o.FS.PathJoin(o.Dir, stagingDirName)
-	s.fs = newFiles(o.FS, s.fatal, s.failure, o.Yield)
+	s.fs = newFiles(&o, s.fatal, s.failure)
 	s.compactions.yield = o.Yield
 	cache := o.Cache
 	if cache == nil {
@@ -109,8 +109,11 @@ func Open(o Options) (_ *Store, err error) {
 		}
 	}()
 	defer s.recovered("open", &err)
+	if err := s.restoreManifest(); err != nil {
+		return nil, s.explain("open", err)
+	}
 	settings := s.pebbleOptions(cache)
-	if s.db, err = s.openPebble(settings); err != nil {
+	if err := s.openPebble(settings); err != nil {
 		return nil, err
 	}
 	settings.EnsureDefaults()
@@ -127,6 +130,8 @@ func Open(o Options) (_ *Store, err error) {
 	if s.openedDamaged {
 		leftovers = nil
 		s.fs.cancelRemovals()
+	} else if _, err := s.scrubManifest(true, unpaced); err != nil { // the mirror must not list tables that are removed next
+		return nil, err
 	}
 	if err := s.fs.resolveRemovals(false); err != nil {
 		return nil, s.explain("open", err)
@@ -135,6 +140,9 @@ func Open(o Options) (_ *Store, err error) {
 		if err := o.FS.RemoveAll(path); err != nil && !isNotExist(err) {
 			return nil, fmt.Errorf("store: open: %w", err)
 		}
+	}
+	if err := s.fs.listCopies(!s.openedDamaged); err != nil {
+		return nil, fmt.Errorf("store: open: %w", err)
 	}
 	s.collector.surveyCredit.Store(int64(len(files)))
 	if !s.options.HoldCompactions {
@@ -152,6 +160,10 @@ func (s *Store) loadMeta(files *[]*valueFile) error {
 	}
 	s.floor = marker
 	meta, ok, err := s.readMeta(s.db, files)
+	if errors.Is(err, ErrCorrupt) {
+		s.ensureTablesIntact(func(t *pebble.SSTableInfo) bool { return t.Largest.UserKey[0] >= kindMeta })
+		meta, ok, err = s.readMeta(s.db, files)
+	}
 	if err != nil {
 		return err
 	}

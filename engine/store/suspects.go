@@ -50,6 +50,13 @@ func (x *suspects) note(err error) (relevant bool) {
 	return relevant || len(names) == 0
 }
 
+// forget removes a file that has been restored.
+func (x *suspects) forget(name string) {
+	x.Lock()
+	defer x.Unlock()
+	delete(x.byName, name)
+}
+
 // trackSuspects makes the store remember the files that it reports to Options.Damaged.
 func (s *Store) trackSuspects() {
 	if report := s.options.Damaged; report != nil {

@@ -152,8 +152,12 @@ func (e *dictionaryEncoder) marshal(number uint64) []byte {
 	if !e.used {
 		return nil
 	}
-	b := append(appendUvarints(make([]byte, checksumSize), uint64(len(e.table))), e.table...)
-	b = append(b, s2.EncodeSnappy(nil, e.content)...)
+	return marshalDictionary(number, e.table, e.content)
+}
+
+func marshalDictionary(number uint64, table, content []byte) []byte {
+	b := append(appendUvarints(make([]byte, checksumSize), uint64(len(table))), table...)
+	b = append(b, s2.EncodeSnappy(nil, content)...)
 	binary.LittleEndian.PutUint32(b, crc32.Update(uint32(number), castagnoli, b[checksumSize:]))
 	return b
 }
@@ -162,6 +166,8 @@ func (e *dictionaryEncoder) marshal(number uint64) []byte {
 type dictionary struct {
 	dict    *s2.Dict
 	huffman *huff0.Decoder // nil if there is no table
+
+	table, content []byte // from which a damaged dictionary is rewritten; dict shares content
 }
 
 func decodeDictionary(b []byte, number uint64) (*dictionary, error) {
@@ -173,7 +179,7 @@ func decodeDictionary(b []byte, number uint64) (*dictionary, error) {
 	if !ok || tableSize > uint64(len(b)) {
 		return nil, errDictionary
 	}
-	d := new(dictionary)
+	d := &dictionary{table: slices.Clone(b[:tableSize])}
 	if tableSize > 0 {
 		table, _, err := huff0.ReadTable(b[:tableSize], nil)
 		if err != nil {
@@ -189,6 +195,7 @@ func decodeDictionary(b []byte, number uint64) (*dictionary, error) {
 	if d.dict = s2.MakeDict(content, nil); err != nil || d.dict == nil {
 		return nil, errDictionary
 	}
+	d.content = content
 	return d, nil
 }
 

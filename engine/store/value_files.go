@@ -168,6 +168,7 @@ func (r reader) close(err *error) {
 // value files, which a crash has left behind.
 func (s *Store) openValueFiles(files []*valueFile) (orphans []string, err error) {
 	fs, dir := s.options.FS, s.options.Dir
+	s.publish(files)
 	for _, f := range files {
 		f.path = fs.PathJoin(dir, valueFileName(f.number))
 		info, err := fs.Stat(f.path)
@@ -179,12 +180,14 @@ func (s *Store) openValueFiles(files []*valueFile) (orphans []string, err error)
 		case info.Size() != f.size():
 			err = fmt.Errorf("store: open: %w: %s has %d bytes instead of %d; %s", ErrCorrupt, f.path, info.Size(), f.size(), advice)
 		}
+		if (err != nil || s.options.CopyAll) && s.ensureIntact(s.valueFile(f)) {
+			err = nil
+		}
 		if err := s.tolerate(err); err != nil {
 			return nil, err
 		}
 		s.values.lastNumber.Store(f.number) // the number of a missing file must not be used again
 	}
-	s.publish(files)
 	names, err := fs.List(dir)
 	if err != nil {
 		return nil, fmt.Errorf("store: open: %w", err)
@@ -214,7 +217,7 @@ func (s *Store) removeObsolete() (err error) {
 	v.mu.Unlock()
 	for _, f := range files {
 		v.handles.evict(f)
-		if removeErr := s.options.FS.Remove(f.path); removeErr != nil && !isNotExist(removeErr) {
+		if removeErr := s.fs.removeFile(f.path); removeErr != nil && !isNotExist(removeErr) {
 			err = errors.Join(err, fmt.Errorf("store: remove an obsolete value file: %w", removeErr))
 			v.addObsolete([]*valueFile{f})
 			continue

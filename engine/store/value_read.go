@@ -162,7 +162,7 @@ func (s *Store) readCachedValue(at location, stored []byte, b *readBuffers) (val
 }
 
 func (s *Store) openHandle(f *valueFile) (*handle, error) {
-	h, err := s.values.handles.open(s.options.FS, f)
+	h, err := s.values.handles.open(s.fs, f)
 	switch {
 	case isNotExist(err):
 		return nil, fmt.Errorf("store: read: %w: %s is missing; %s", ErrCorrupt, f.path, advice)

@@ -176,6 +176,7 @@ func (w *valueWriter) finish() error {
 	if err := errors.Join(file.Sync(), file.Close()); err != nil {
 		return fmt.Errorf("store: write %s: %w", f.path, err)
 	}
+	w.store.fs.writeCopy(f.path, w.store.fs.valueFileParts(f))
 	return nil
 }
 
@@ -194,7 +195,7 @@ func (w *valueWriter) discard() (err error) {
 		w.file = nil
 	}
 	for _, f := range w.disown() {
-		if removeErr := w.store.options.FS.Remove(f.path); removeErr != nil && !isNotExist(removeErr) && err == nil {
+		if removeErr := w.store.fs.removeFile(f.path); removeErr != nil && !isNotExist(removeErr) && err == nil {
 			err = fmt.Errorf("store: remove an uncommitted value file: %w", removeErr)
 		}
 	}

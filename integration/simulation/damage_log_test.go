@@ -39,7 +39,7 @@ func TestRepairNeedsNoLeader(t *testing.T) {
 					n.Kill()
 				}
 				for _, n := range lost {
-					for _, path := range damage.Files(n.disk.files, filepath.Join(n.dataDir(), dir), "MANIFEST*") {
+					for _, path := range damage.Files(n.disk.files, filepath.Join(n.dataDir(), dir), "MANIFEST*", "*.copy") {
 						check(t, damage.File(n.disk.files, path, damage.Remove, rand.New(rand.NewPCG(1, 1))))
 					}
 				}

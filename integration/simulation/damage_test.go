@@ -187,6 +187,7 @@ func TestDamageAtStartupIsRepaired(t *testing.T) {
 					r.expect("OK", "SET", "in the log", "only")
 					n, rng := r.Members[0], rand.New(rand.NewPCG(1, 1))
 					n.Stop()
+					check(t, damage.RemoveCopies(n.disk.files, n.dataDir()))
 					dir, name := filepath.Split(pattern)
 					paths := damage.Files(n.disk.files, filepath.Join(n.dataDir(), dir), name)
 					if kind == damage.Remove && dir == "log/" {

@@ -3,8 +3,10 @@
 package uncached
 
 import (
+	"bytes"
 	"errors"
 	"io"
+	"io/fs"
 	"math/bits"
 	"sync"
 	"syscall"
@@ -28,6 +30,7 @@ type File struct {
 	size   int64
 	pace   Pace
 	direct bool
+	shared bool // Close leaves file open
 	buffer []byte
 	window []byte // the part of buffer that holds the file's bytes from start on
 	start  int64
@@ -45,6 +48,36 @@ func Open(fs vfs.FS, path string, pace Pace) (*File, error) {
 		return nil, errors.Join(err, file.Close())
 	}
 	return &File{file: file, size: info.Size(), pace: pace, direct: setDirect(file, true)}, nil
+}
+
+// Borrow returns a File that reads through an open descriptor, and so through the page cache. Close leaves the descriptor
+// open.
+func Borrow(file vfs.File, pace Pace) (*File, error) {
+	info, err := file.Stat()
+	if err != nil {
+		return nil, err
+	}
+	return &File{file: file, size: info.Size(), pace: pace, shared: true}, nil
+}
+
+// Compare returns damage unless a file on the disk begins with content.
+func Compare(on vfs.FS, path string, content []byte, pace Pace) (damage, err error) {
+	f, err := Open(on, path, pace)
+	if errors.Is(err, fs.ErrNotExist) {
+		return errors.New("the file is missing"), nil
+	} else if err != nil {
+		return nil, err
+	}
+	found := make([]byte, len(content))
+	if _, damage = f.ReadAt(found, 0); errors.Is(damage, io.EOF) {
+		damage = errors.New("the file is truncated")
+	} else if damage == nil && !bytes.Equal(found, content) {
+		damage = errors.New("the file differs from the data that was written")
+	}
+	if err := errors.Join(f.Err(), f.Close()); err != nil {
+		return nil, err
+	}
+	return damage, nil
 }
 
 // Size returns the size that the file had when it was opened.
@@ -105,7 +138,9 @@ func (f *File) fill(start, end int64) error {
 
 // Close closes the file.
 func (f *File) Close() error {
-	f.recycleBuffer()
+	if f.recycleBuffer(); f.shared {
+		return nil
+	}
 	return f.file.Close()
 }
 

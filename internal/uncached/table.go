@@ -69,7 +69,7 @@ func (t Tables) VerifyNext(c *Cursor, pace Pace) (more bool, damage, err error) 
 	case err != nil:
 		return false, nil, err
 	default:
-		damage = verifyTable(f, t.Reader)
+		damage = VerifyTable(f, t.Reader)
 		if err := errors.Join(f.Err(), f.Close()); err != nil {
 			return false, nil, err
 		}
@@ -86,7 +86,8 @@ func (t Tables) VerifyNext(c *Cursor, pace Pace) (more bool, damage, err error) 
 	return true, damage, nil
 }
 
-func verifyTable(f *File, options sstable.ReaderOptions) (err error) {
+// VerifyTable verifies the checksums of all blocks of a table. Unless f.Err is set, an error is damage.
+func VerifyTable(f *File, options sstable.ReaderOptions) (err error) {
 	defer func() {
 		if r := recover(); r != nil { // Pebble trusts a footer whose magic number is right
 			err = fmt.Errorf("malformed table: %v", r)

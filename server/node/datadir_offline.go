@@ -81,7 +81,7 @@ func (o *Offline) withEngineIn(dirName string, front int64, random func() uint64
 	n := o.node
 	e, err := engine.Open(engine.Options{
 		Random: random, Budget: front, Reserve: n.addressSpace(ShardOptions{isMeta: true}), Logger: n.log,
-		Store: store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, dirName), Damaged: damaged, Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true},
+		Store: store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, dirName), Damaged: damaged, Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, CopyAll: dirName == metaDirName},
 	})
 	if err != nil {
 		return err

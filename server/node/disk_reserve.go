@@ -266,6 +266,9 @@ func (fs reservingFS) Unwrap() vfs.FS { return fs.FS }
 
 // Create implements vfs.FS.
 func (fs reservingFS) Create(name string, category vfs.DiskWriteCategory) (f vfs.File, err error) {
+	if store.IsDataCopy(name) {
+		return fs.FS.Create(name, category)
+	}
 	if store.IsDataFile(name) {
 		if category == compactionCategory {
 			fs.reserve.compactions.wait()

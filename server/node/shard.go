@@ -154,7 +154,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	}()
 	pace := n.newUrgentPace() // shared by the engine and the store, because a checkpoint calls both in turn
 	sh.Engine, err = sh.openEngine(engine.Options{
-		Store:     n.applySmallFiles(store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.dirName), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, Yield: pace, TableSize: n.tableSize(n.config.Load()), BaseLevelSize: n.baseLevelSize(o)}),
+		Store:     n.applySmallFiles(store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.dirName), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, CopyAll: o.isMeta, Yield: pace, TableSize: n.tableSize(n.config.Load()), BaseLevelSize: n.baseLevelSize(o)}),
 		Random:    o.Seed,
 		Budget:    LeastFront,
 		Reserve:   n.addressSpace(o),

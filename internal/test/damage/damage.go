@@ -53,6 +53,14 @@ func StoreFiles(fs vfs.FS, dir string) []string {
 	})
 }
 
+// RemoveCopies removes the files below dir from which a store restores its damaged files without another replica.
+func RemoveCopies(fs vfs.FS, dir string) (err error) {
+	for _, path := range Files(fs, dir, "*.copy") {
+		err = errors.Join(err, fs.Remove(path))
+	}
+	return err
+}
+
 // LogFiles returns the log segments of a data directory.
 func LogFiles(fs vfs.FS, dir string) []string { return Files(fs, filepath.Join(dir, "log"), "*.log") }
 

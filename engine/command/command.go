@@ -207,6 +207,8 @@ func (c *Command) run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	if r := recordingOf(tx); r != nil {
 		r.run(c, tx, args, w)
+	} else if tx.TracesLoss() {
+		c.runTraced(tx, args, w)
 	} else {
 		c.Do(tx, args, w)
 	}

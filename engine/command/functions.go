@@ -122,7 +122,9 @@ func callFunction(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool
 	if len(keys) > 0 {
 		r.slot = int(keyspace.Slot(keys[0]))
 	}
-	err := r.state.RunFunction(script.LibraryOf(library.Source).Proto, f.Name, keys, rest, r.selectLimits(), w)
+	proto := script.LibraryOf(library.Source).Proto
+	traceScript(tx, proto, rest)
+	err := r.state.RunFunction(proto, f.Name, keys, rest, r.selectLimits(), w)
 	if r.finish(err) {
 		w.Error(r.stoppedError(err, f.Name))
 	}

@@ -110,6 +110,7 @@ func runScript(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w
 	if len(keys) > 0 {
 		r.slot = int(keyspace.Slot(keys[0]))
 	}
+	traceScript(tx, p.Proto, rest)
 	err := r.state.Run(p.Proto, p.Hash, keys, rest, r.selectLimits(), w)
 	if r.mode == keyspace.Writing && r.hasClient {
 		p.Ran(r.wrote || r.published)

@@ -139,6 +139,8 @@ type Keyspace struct {
 
 	directories collection.Directories // see directories.go
 
+	trace *lossTrace // nil unless the log is replayed after a salvage
+
 	mu struct {
 		stateLock
 		dbs           [totalDatabases]*front.Space

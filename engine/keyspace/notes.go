@@ -120,6 +120,7 @@ func (tx *Tx) fetchEntry(l *front.Loc) bool {
 
 // findNote looks up the note of the key at l, even if the note has expired. The key itself need not exist.
 func (tx *Tx) findNote(db int, l *front.Loc) (at front.Loc, it front.Item, found bool) {
+	tx.traceRead(notesDB(db), l.Key)
 	sp := tx.ks.mu.dbs[notesDB(db)]
 	if sp.SlotLen(l.Slot) == 0 {
 		return at, it, false
@@ -312,6 +313,7 @@ const tokensPerMilli = 4096
 // exceeds the tokens of a shard that owned the slot earlier, and those in data that was lost.
 func (tx *Tx) NewToken() uint64 {
 	tx.beforeWrite()
+	tx.traceDraw()
 	now := max(tx.now-tokenEpoch, 0) * tokensPerMilli
 	tx.ks.mu.lastToken = max(tx.ks.mu.lastToken+1, uint64(now))
 	return tx.ks.mu.lastToken
@@ -359,6 +361,7 @@ func (tx *Tx) cached(db int, key []byte, join bool) (c Cached, ok bool) {
 		}
 		return tx.cachedFromNote(tx.Note(db, key)), true
 	}
+	tx.traceRead(db, key)
 	l := tx.locateKey(tx.ks.mu.dbs[db], key)
 	if tx.ks.Slots().hidden(l.Slot) {
 		return c, true

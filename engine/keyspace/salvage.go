@@ -23,11 +23,17 @@ type Salvage struct {
 	ks     *Keyspace
 	view   *store.View
 	dbs    map[uint32]int // by namespace number
+	sieve  *store.Sieve
 	losses []store.Loss
+	runs   []store.Loss // the losses of unknown keys
 	large  map[collectionID]*salvagedCollection
 
-	lostKeys map[displacedKey]bool // overrides the ranges of losses
-	older    map[string][]byte     // records that replace lost ones, by stored key
+	olderRecords map[string][]byte // they replace lost ones; by stored key
+
+	// see salvage_trace.go
+	doubts      map[displacedKey]doubt // overrides runs
+	spaceDoubts map[uint32]doubt       // the highest that a key of each namespace has had
+	uncertain   []UncertainEntry
 }
 
 // salvagedCollection is a large collection whose root is readable.
@@ -51,20 +57,33 @@ func (ks *Keyspace) NewSalvage() (*Salvage, error) {
 		return nil, err
 	}
 	s := &Salvage{ks: ks, view: view, dbs: map[uint32]int{}, large: map[collectionID]*salvagedCollection{},
-		lostKeys: map[displacedKey]bool{}, older: map[string][]byte{}}
+		olderRecords: map[string][]byte{}, doubts: map[displacedKey]doubt{}, spaceDoubts: map[uint32]doubt{}}
 	for db, sp := range ks.mu.dbs {
 		s.dbs[sp.Number] = db
 	}
-	if err := view.Salvage(s.noteRecord, s.noteLoss); err != nil {
+	if s.sieve, err = view.NewSieve(); err == nil {
+		err = s.walk(s.noteRecord, s.noteLoss)
+	}
+	if err != nil {
 		return nil, errors.Join(err, view.Close())
 	}
 	for id, c := range s.large {
 		nodes := store.InRun(id.space, id.slot, id.number<<value.NodeBits, (id.number+1)<<value.NodeBits)
 		if c.broken = c.missing != 0 && slices.ContainsFunc(s.losses, func(l store.Loss) bool { return l.Overlaps(nodes) }); c.broken {
-			s.lostKeys[c.key] = true
+			s.setDoubt(c.key, lost)
 		}
 	}
 	return s, nil
+}
+
+// walk is store.View.Salvage, and also visits the records in lost runs that the sieve finds.
+func (s *Salvage) walk(record func(stored, value []byte) error, onLoss func(store.Loss) error) error {
+	return s.view.Salvage(record, func(l store.Loss) error {
+		if err := onLoss(l); err != nil || l.Single {
+			return err
+		}
+		return s.sieve.Walk(l, record, onLoss)
+	})
 }
 
 // Close releases the checkpoint.
@@ -75,8 +94,10 @@ func (s *Salvage) Losses() []store.Loss { return s.losses }
 
 func (s *Salvage) noteLoss(l store.Loss) error {
 	s.losses = append(s.losses, l)
-	if p, key, ok := store.SplitKey(l.From); ok && l.Single && p.Namespace&store.Nodes == 0 {
-		s.lostKeys[displacedKey{p.Namespace, string(key)}] = true
+	if !l.Single {
+		s.runs = append(s.runs, l)
+	} else if p, key, ok := store.SplitKey(l.From); ok && p.Namespace&store.Nodes == 0 {
+		s.setDoubt(displacedKey{p.Namespace, string(key)}, lost)
 	}
 	return nil
 }
@@ -107,15 +128,15 @@ func collectionOfNode(p store.Position) collectionID {
 
 // Lost lists the lost keys by database and name, and then the slots in which keys may be lost. It omits notes.
 func (s *Salvage) Lost() (list []LostKeys) {
-	for k, lost := range s.lostKeys {
-		if db, known := s.dbs[k.space]; lost && known && db < Databases {
+	for k, d := range s.doubts {
+		if db, known := s.dbs[k.space]; d == lost && known && db < Databases {
 			list = append(list, LostKeys{DB: db, Key: []byte(k.key)})
 		}
 	}
 	slices.SortFunc(list, func(a, b LostKeys) int { return cmp.Or(cmp.Compare(a.DB, b.DB), bytes.Compare(a.Key, b.Key)) })
-	for _, l := range s.losses {
+	for _, l := range s.runs {
 		for db, sp := range s.ks.mu.dbs[:Databases] {
-			if l.Single || sp.Len() == 0 || !l.Overlaps(store.InNamespace(sp.Number)) {
+			if sp.Len() == 0 || !l.Overlaps(store.InNamespace(sp.Number)) {
 				continue
 			}
 			slots := LostKeys{DB: db, ToSlot: front.Slots - 1}
@@ -144,7 +165,8 @@ func (s *Salvage) TakeOlder(earlier *store.View) (taken int, err error) {
 			return taken, err
 		}
 		if it, err := decodeRecord(record); found && err == nil && it.Enc != value.Large {
-			s.older[string(l.From)], s.lostKeys[displacedKey{p.Namespace, string(key)}] = record, false
+			s.olderRecords[string(l.From)] = record
+			s.setDoubt(displacedKey{p.Namespace, string(key)}, older)
 			taken++
 		}
 	}
@@ -168,12 +190,12 @@ func (s *Salvage) WriteRest(r *store.Replacement) error {
 	clear(w.state.keysWithTTL[:])
 	clear(w.state.keysWithFieldTTLs[:])
 	pending := s.losses
-	err := s.view.Salvage(w.add, func(l store.Loss) error {
+	err := s.walk(w.add, func(l store.Loss) error {
 		if len(pending) == 0 || !bytes.Equal(pending[0].From, l.From) || !bytes.Equal(pending[0].To, l.To) {
 			return errDamageChanged
 		}
 		pending = pending[1:]
-		if record := s.older[string(l.From)]; record != nil && l.Single {
+		if record := s.olderRecords[string(l.From)]; record != nil && l.Single {
 			return w.add(l.From, record)
 		}
 		return nil
@@ -222,7 +244,7 @@ func (w *salvageWriter) add(stored, record []byte) error {
 		}
 		if it.Enc == value.Large {
 			k := displacedKey{p.Namespace, string(key)}
-			if w.lostKeys[k] {
+			if w.doubts[k] == lost {
 				return nil
 			}
 			w.roots[k] = true
@@ -239,30 +261,4 @@ func (w *salvageWriter) add(stored, record []byte) error {
 	}
 	w.counts[p.Namespace][p.Slot]++
 	return w.to.Add(stored, record)
-}
-
-// IsLost reports whether a key of now, a keyspace that continues from the salvaged checkpoint, may have a lost value.
-func (s *Salvage) IsLost(now *Keyspace, k Key) bool {
-	sp := now.mu.dbs[k.DB]
-	if lost, known := s.lostKeys[displacedKey{sp.Number, string(k.Key)}]; known {
-		return lost
-	}
-	p := now.position(sp, k.Key)
-	return slices.ContainsFunc(s.losses, func(l store.Loss) bool { return !l.Single && l.Contains(p, k.Key) })
-}
-
-// SetLost records whether the value of a key of now is unknown from here on.
-func (s *Salvage) SetLost(now *Keyspace, k Key, lost bool) {
-	s.lostKeys[displacedKey{now.mu.dbs[k.DB].Number, string(k.Key)}] = lost
-}
-
-// LostIn returns the keys of now that are lost by name.
-func (s *Salvage) LostIn(now *Keyspace) (keys []Key) {
-	for k, lost := range s.lostKeys {
-		if db := slices.IndexFunc(now.mu.dbs[:Databases], func(sp *front.Space) bool { return sp.Number == k.space }); lost && db >= 0 {
-			keys = append(keys, Key{DB: db, Key: []byte(k.key)})
-		}
-	}
-	slices.SortFunc(keys, func(a, b Key) int { return cmp.Or(cmp.Compare(a.DB, b.DB), bytes.Compare(a.Key, b.Key)) })
-	return keys
 }

@@ -136,6 +136,7 @@ func cursorAfter(p store.Position) uint64 {
 
 // readVisibleRange calls readRange for the keys of db, without values, and marks the keys of hidden slots absent.
 func (tx *Tx) readVisibleRange(db int, slot uint16, hash uint64, frontLimit, mergeLimit int) (list []scannedEntry, to front.Position, err error) {
+	tx.traceListing(db)
 	var slots *SlotTable
 	list, to, err = tx.readRange(func() *front.Space {
 		slots = tx.ks.Slots()
@@ -560,6 +561,7 @@ func (tx *Tx) randomSlotIndex(db int) (slot uint16, at int64, count uint32) {
 		ks.mu.RLock()
 		defer ks.mu.RUnlock()
 	}
+	tx.traceListing(db)
 	sp := ks.mu.dbs[db]
 	n := ks.visibleLen(sp)
 	if n == 0 {

@@ -422,6 +422,7 @@ func (tx *Tx) CountInSlot(db int, slot uint16) int64 {
 	if tx.ks.Slots().hidden(slot) {
 		return 0
 	}
+	tx.traceListing(db)
 	return int64(tx.ks.mu.dbs[db].SlotLen(slot))
 }
 

@@ -269,6 +269,7 @@ func (tx *Tx) Databases() int { return Databases }
 // reads use a separate generator: other replicas do not run them, and must draw the same numbers for the writes that
 // follow.
 func (tx *Tx) Rand() uint64 {
+	tx.traceDraw()
 	state := &tx.randState
 	if tx.mode == Riding {
 		state = &tx.ridingRandState
@@ -287,6 +288,7 @@ func (tx *Tx) fail(err error) {
 // find looks up a key without counting an access. live reports whether the key exists and has not expired. A cold or
 // expired key is handled according to the transaction's Mode.
 func (tx *Tx) find(db int, key []byte) (l front.Loc, it front.Item, live bool) {
+	tx.traceRead(db, key)
 	ks := tx.ks
 	f := ks.front
 	sp := ks.mu.dbs[db]
@@ -343,6 +345,7 @@ func (x *lastFound) matches(f *front.Front, sp *front.Space, key []byte) bool {
 // findLast is the fast path of find. It returns the key's location and value if the key is the one found last, is live
 // and has no TTL. Otherwise l is nil.
 func (tx *Tx) findLast(db int, key []byte) (l *front.Loc, kind value.Kind, enc value.Encoding, v []byte) {
+	tx.traceRead(db, key)
 	f := tx.ks.front
 	if !tx.lastFound.matches(f, tx.ks.mu.dbs[db], key) {
 		return nil, 0, 0, nil
@@ -437,6 +440,7 @@ func (tx *Tx) Put(db int, key []byte, e Entry) {
 	tx.beforeWrite()
 	tx.effort += effortOfWriting * len(e.Value)
 	tx.beforeReplace(db, key)
+	tx.traceWrite(db, key, true)
 	tx.skipValue(db, key)
 	l, _, live := tx.find(db, key)
 	tx.Touched(db, key)
@@ -516,6 +520,7 @@ func (tx *Tx) SetExpire(db int, key []byte, at int64) bool {
 // Delete removes a key and its note, and reports whether the key existed.
 func (tx *Tx) Delete(db int, key []byte) bool {
 	tx.beforeReplace(db, key)
+	tx.traceWrite(db, key, true)
 	tx.skipValue(db, key)
 	l, _, live := tx.find(db, key)
 	if !live {
@@ -534,6 +539,7 @@ func (tx *Tx) Len(db int) int64 {
 		tx.ks.mu.RLock()
 		defer tx.ks.mu.RUnlock()
 	}
+	tx.traceListing(db)
 	return tx.ks.visibleLen(tx.ks.mu.dbs[db])
 }
 

@@ -6,6 +6,7 @@ import "github.com/larder-db/larder/engine/front"
 // the record's head from the store. ok is false if the key is resident or absent, or if its value must be loaded; the
 // caller then looks the key up as usual.
 func (tx *Tx) stubOf(db int, key []byte) (l front.Loc, s stub, ok bool) {
+	tx.traceRead(db, key)
 	ks := tx.ks
 	sp := ks.mu.dbs[db]
 	if tx.lastFound.matches(ks.front, sp, key) {

@@ -20,6 +20,19 @@ type Proto struct {
 	operandNames []operandName
 }
 
+// AppendStrings appends the string constants of the function, and of those inside it, to list.
+func (p *Proto) AppendStrings(list [][]byte) [][]byte {
+	for _, v := range p.constants {
+		if v.isString() {
+			list = append(list, []byte(v.str()))
+		}
+	}
+	for _, inner := range p.inner {
+		list = inner.AppendStrings(list)
+	}
+	return list
+}
+
 // size estimates the memory of p and its nested functions, in bytes. It excludes strings, which are counted with the
 // source.
 func (p *Proto) size() int {

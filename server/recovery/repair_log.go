@@ -22,6 +22,13 @@ func (r *repairJob) restoreUpTo(ctx context.Context, group uint32, e *engine.Eng
 	if err != nil {
 		return err
 	}
+	for from := first; from <= target; from = first { // the entries before a damaged one are of no use
+		damaged, last, cause := r.node.Log(group).NextDamaged(from)
+		if cause == nil || damaged > target {
+			break
+		}
+		first = last + 1
+	}
 	if first != 1 && r.Backups != nil && group != cluster.MetaGroup {
 		if err := r.loadBackup(ctx, group, e, target); err != nil {
 			return fmt.Errorf("the backup cannot be used; --no-backup continues without it: %w", err)
@@ -88,17 +95,8 @@ func (r *repairJob) replayWithoutLost(ctx context.Context, group uint32, s *keys
 		return err
 	}
 	index, _, _, _, _ := e.Durable()
-	err = applyEntries(e, func(yield func(backup.Entry, error) bool) {
-		for entry, err := range r.localEntries(ctx, group, index, last) {
-			if err == nil && entry.Data != nil {
-				err = e.TraceLoss(s, entry.Data)
-			}
-			if !yield(entry, err) {
-				return
-			}
-		}
-	}, nil)
-	if err != nil {
+	s.Trace(e.Keys())
+	if err := applyEntries(e, r.localEntries(ctx, group, index, last), nil); err != nil {
 		return err
 	}
 	lost, del, b := s.LostIn(e.Keys()), []byte("DEL"), &engine.Batch{}
@@ -109,12 +107,31 @@ func (r *repairJob) replayWithoutLost(ctx context.Context, group uint32, s *keys
 		r.say("%s: dropped: database %d, key %q", groupName(group), k.DB, k.Key)
 		b.AddWrite(command.Lookup(del), k.DB, [][]byte{del, k.Key})
 	}
+	r.printDoubts(group, s, e)
 	index, term, _, _, _ := e.Durable()
 	if err := e.Apply(index+1, term, b.Seal(engine.Header{Clock: e.Clock()}), nil); err != nil {
 		return err
 	}
 	r.say("%s: repaired; take a new backup", groupName(group))
 	return r.checkpointAlone(e, backup.Position{Index: index + 1, Term: term})
+}
+
+// printDoubts prints the data that is kept, although it may differ from what clients last saw.
+func (r *repairJob) printDoubts(group uint32, s *keyspace.Salvage, e *engine.Engine) {
+	for _, k := range s.OlderIn(e.Keys()) {
+		r.say("%s: may be out of date: database %d, key %q", groupName(group), k.DB, k.Key)
+	}
+	for _, x := range s.Uncertain() {
+		used := fmt.Sprintf("key %q", x.Key.Key)
+		if x.Key.Key == nil {
+			used = "its keys or random numbers"
+		}
+		r.say("%s: unknown effect: entry %d has a script that depends on database %d, %s; keys whose names it computes may lack its writes",
+			groupName(group), x.Index, x.Key.DB, used)
+	}
+	if e.Keys().Feeds() != nil {
+		r.say("%s: change feeds may lack records of the keys above, or have wrong ones", groupName(group))
+	}
 }
 
 // checkpointAlone takes a checkpoint whose configuration has this node as the only member. The node publishes its real

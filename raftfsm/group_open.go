@@ -101,7 +101,7 @@ func checkTerm(o *Options, last, term uint64) error {
 	}
 	if current < term {
 		return fmt.Errorf("the stable store is in term %d but log and store are in term %d: its file was removed or "+
-			"replaced by an older one; %s", current, term, ReplaceDataDirectory)
+			"replaced by an older one; on a single node, run `larder repair`; otherwise %s", current, term, ReplaceDataDirectory)
 	}
 	return nil
 }

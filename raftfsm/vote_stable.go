@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -159,10 +160,14 @@ func (s *groupStable) read(name []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s from the stable store: %w", name, err)
 	}
-	if len(value) < 4 || binary.LittleEndian.Uint32(value) != checksum(key, value[4:]) {
+	if !isIntactRecord(key, value) {
 		return nil, fmt.Errorf("%w: the checksum of %s does not match", ErrStable, name)
 	}
 	return value[4:], nil
+}
+
+func isIntactRecord(key, value []byte) bool {
+	return len(value) >= 4 && binary.LittleEndian.Uint32(value) == checksum(key, value[4:])
 }
 
 func checksum(key, contents []byte) uint32 {
@@ -202,6 +207,13 @@ func (m *MemoryStable) put(key, value []byte) error {
 	defer m.mu.Unlock()
 	m.mu.records[string(key)] = slices.Clone(value)
 	return nil
+}
+
+// all returns the records by key.
+func (m *MemoryStable) all() map[string][]byte {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return maps.Clone(m.mu.records)
 }
 
 // fatalStable is a stable store that treats a failed write as fatal. Raft would panic, and a replica must not act on a

@@ -1,83 +1,187 @@
 package raftfsm
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"syscall"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/fsutil"
+	"github.com/larder-db/larder/internal/uncached"
 )
 
 // StableFile is a node's stable store: one bbolt file, synced on every write.
+//
+// bbolt has no checksums for the structure of its pages. The records, which have their own, are therefore read once
+// (vote_stable_read.go) and kept in memory. The file is written again from them when it is opened, and when a scrub finds that it differs.
 type StableFile struct {
 	path string
-	bolt *raftboltdb.BoltStore
 	try  func(write func() error) error
+
+	busy    chan struct{} // a lock that is held during I/O; it guards bolt, and changes of the records
+	bolt    *bbolt.DB
+	records *MemoryStable
 }
+
+// stableBucket has the records. Its name is that in raft-boltdb, which earlier releases use.
+var stableBucket = []byte("conf")
 
 // fileLockTimeout is how long OpenStable waits for another process to release the file.
 const fileLockTimeout = 200 * time.Millisecond
 
-// OpenStable opens or creates the file. It fails if the file is corrupt or another process has it open. If try is
-// given, every write to the file runs through it. try may repeat a write that failed on a full disk, since bbolt rolls
-// back a transaction that it cannot write.
+// OpenStable opens or creates the file. It fails if another process has it open, and with ErrStable if it is damaged. If
+// try is given, every write to the file runs through it. try may repeat a write that failed on a full disk, since bbolt
+// rolls back a transaction that it cannot write.
 func OpenStable(path string, try ...func(write func() error) error) (*StableFile, error) {
-	f := &StableFile{path: path, try: func(write func() error) error { return write() }}
+	f := &StableFile{path: path, try: func(write func() error) error { return write() }, busy: make(chan struct{}, 1)}
 	if len(try) > 0 {
 		f.try = try[0]
 	}
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		if err := f.try(func() error { return createStableFile(path) }); err != nil {
-			return nil, fmt.Errorf("create %s: %w", path, err)
-		}
+	f.records = NewMemoryStable()
+	old, err := os.Open(path)
+	if err == nil {
+		defer old.Close()
+		err = f.load(old)
+	} else if errors.Is(err, fs.ErrNotExist) {
+		err = nil
 	}
-	err := f.try(func() (err error) { f.bolt, err = openBolt(path); return err })
-	if errors.Is(err, bbolt.ErrTimeout) {
-		return nil, fmt.Errorf("open %s: another process has it open", path)
+	if err == nil {
+		err = f.rewrite()
 	}
 	if err != nil {
+		if f.bolt != nil {
+			_ = f.bolt.Close() // the first error matters
+		}
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
 	return f, nil
 }
 
-// createStableFile creates the file under a temporary name and renames it once it is complete and durable, because
-// bbolt cannot open a partially created file.
-func createStableFile(path string) error {
-	tmpPath := path + ".new"
-	if err := os.Remove(tmpPath); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// load locks an existing file as bbolt does, and reads its records.
+func (f *StableFile) load(file *os.File) error {
+	const attempts = 5
+	for i := 1; ; i++ {
+		err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+		if err == nil {
+			break
+		} else if !errors.Is(err, syscall.EWOULDBLOCK) {
+			return err
+		} else if i == attempts {
+			return errors.New("another process has it open")
+		}
+		time.Sleep(fileLockTimeout / attempts)
+	}
+	content, err := io.ReadAll(file)
+	if store.IsMediaError(err) {
+		return fmt.Errorf("%w: %w", ErrStable, err)
+	} else if err != nil {
 		return err
 	}
-	bolt, err := openBolt(tmpPath)
-	if err == nil {
-		err = bolt.Close()
+	records, err := decodeStableFile(content)
+	for key, value := range records {
+		err = errors.Join(err, f.records.put([]byte(key), value))
 	}
-	if err == nil {
-		err = os.Rename(tmpPath, path)
-	}
-	if err != nil {
-		_ = os.Remove(tmpPath) // it may occupy the last free space on the disk
-		return err
-	}
-	return fsutil.SyncDir(os.Open, filepath.Dir(path))
+	return err
 }
 
-// openBolt opens or creates a bbolt file, waiting up to fileLockTimeout for its lock. If bbolt panics on the file, the
-// error wraps ErrStable.
-func openBolt(path string) (bolt *raftboltdb.BoltStore, err error) {
-	err = catchCorruption(func() (err error) {
-		bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{Timeout: fileLockTimeout}})
+// rewrite atomically replaces the file with one that has the records in memory.
+func (f *StableFile) rewrite() error {
+	var bolt *bbolt.DB
+	if err := f.try(func() (err error) { bolt, err = f.writeReplacement(); return err }); err != nil {
+		return err
+	}
+	if f.bolt != nil {
+		_ = f.bolt.Close() // its file has been replaced
+	}
+	f.bolt = bolt
+	return fsutil.SyncDir(os.Open, filepath.Dir(f.path))
+}
+
+// writeReplacement implements rewrite, except for the sync of the directory. It returns the new file, which is open.
+func (f *StableFile) writeReplacement() (bolt *bbolt.DB, err error) {
+	path := f.path + ".new" // until it is complete and durable
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			_ = os.Remove(path) // it may occupy the last free space on the disk
+		}
+	}()
+	if bolt, err = bbolt.Open(path, 0o600, &bbolt.Options{Timeout: fileLockTimeout}); err != nil {
+		return nil, err
+	}
+	err = bolt.Update(func(tx *bbolt.Tx) error {
+		bucket, err := tx.CreateBucket(stableBucket)
+		for key, value := range f.records.all() {
+			if err == nil {
+				err = bucket.Put([]byte(key), value)
+			}
+		}
 		return err
 	})
-	return bolt, err
+	if err == nil { // the previous transaction counts if the meta page of the last one is damaged
+		err = bolt.Update(func(*bbolt.Tx) error { return nil })
+	}
+	if err == nil {
+		err = os.Rename(path, f.path)
+	}
+	if err != nil {
+		return nil, errors.Join(err, bolt.Close())
+	}
+	return bolt, nil
+}
+
+// Scrub verifies the file as a restart would read it, and rewrites it if it is damaged. damage then describes what was
+// found.
+func (f *StableFile) Scrub() (damage, err error) {
+	defer f.acquire()()
+	if damage, err = f.compareWithDisk(); damage == nil {
+		return nil, err
+	}
+	if err := f.rewrite(); err != nil {
+		return nil, fmt.Errorf("%s: %v; it cannot be rewritten: %w", f.path, damage, err)
+	}
+	return fmt.Errorf("%s: %v; it has been rewritten", f.path, damage), nil
+}
+
+// compareWithDisk returns damage unless the file on the disk has the records in memory.
+func (f *StableFile) compareWithDisk() (damage, err error) {
+	file, err := uncached.Open(vfs.Default, f.path, func(int) error { return nil })
+	if errors.Is(err, fs.ErrNotExist) {
+		return errors.New("the file is missing"), nil
+	} else if err != nil {
+		return nil, err
+	}
+	content, damage := io.ReadAll(io.NewSectionReader(file, 0, file.Size()))
+	if err := errors.Join(file.Err(), file.Close()); err != nil {
+		return nil, err
+	} else if damage != nil {
+		return damage, nil
+	}
+	records, damage := decodeStableFile(content)
+	if damage == nil && !maps.EqualFunc(records, f.records.all(), bytes.Equal) {
+		damage = errors.New("the records differ from those that were written")
+	}
+	return damage, nil
+}
+
+// acquire takes the lock, and returns the function that releases it.
+func (f *StableFile) acquire() (release func()) {
+	f.busy <- struct{}{}
+	return func() { <-f.busy }
 }
 
 // Group returns the given group's part of the store. Call it once each time the group is opened.
@@ -85,28 +189,24 @@ func (f *StableFile) Group(id uint32) raft.StableStore { return newGroupStable(f
 
 // Close closes the file and releases its lock.
 func (f *StableFile) Close() error {
+	defer f.acquire()()
 	if err := f.bolt.Close(); err != nil {
 		return fmt.Errorf("close %s: %w", f.path, err)
 	}
 	return nil
 }
 
-func (f *StableFile) get(key []byte) (value []byte, err error) {
-	err = catchCorruption(func() (err error) {
-		value, err = f.bolt.Get(key)
-		return err
-	})
-	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		return nil, errNotFound
-	}
-	return value, err
-}
+func (f *StableFile) get(key []byte) ([]byte, error) { return f.records.get(key) }
 
 func (f *StableFile) put(key, value []byte) error {
-	if err := f.try(func() error { return catchCorruption(func() error { return f.bolt.Set(key, value) }) }); err != nil {
+	defer f.acquire()()
+	write := func() error {
+		return f.bolt.Update(func(tx *bbolt.Tx) error { return tx.Bucket(stableBucket).Put(key, value) })
+	}
+	if err := f.try(func() error { return catchCorruption(write) }); err != nil {
 		return fmt.Errorf("write to %s: %w", f.path, err)
 	}
-	return nil
+	return f.records.put(key, value)
 }
 
 // catchCorruption calls do, and converts a panic or memory fault into an error that wraps ErrStable. bbolt panics on
@@ -119,4 +219,22 @@ func catchCorruption(do func() error) (err error) {
 		}
 	}()
 	return do()
+}
+
+// RestoreStable gives a closed replica the records that it needs to start, if its stable store has lost them. It reports
+// whether that was necessary. Only a group's sole member can do without its earlier votes; for others it is an error.
+func RestoreStable(e Engine, log Log, stable raft.StableStore, id raft.ServerID) (restored bool, err error) {
+	r, err := Inspect(e, log, stable)
+	switch {
+	case errors.Is(err, ErrNothingHeld):
+		return false, nil
+	case err != nil || r.Term >= r.LastTerm:
+		return false, err
+	case !r.IsSoleVoter(id):
+		return false, fmt.Errorf("the replica has lost its votes, and its group has other members; %s", ReplaceDataDirectory)
+	}
+	if err := stable.SetUint64(keyMembership, uint64(Alone)); err != nil {
+		return false, err
+	}
+	return true, stable.SetUint64(keyCurrentTerm, r.LastTerm)
 }

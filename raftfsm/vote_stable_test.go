@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
 // stableUnderTest is a stable store that can be closed and opened again.
@@ -145,7 +147,6 @@ func TestStableFileReportsDamage(t *testing.T) {
 	must(t, err)
 
 	check := func(what string, at int, contents []byte) (intact bool) {
-		// bbolt keeps the lock of a file at which it panicked: each file is a new one.
 		bad := filepath.Join(dir, fmt.Sprintf("%s-%d", what, at))
 		must(t, os.WriteFile(bad, contents, 0o600))
 		f, err := OpenStable(bad)
@@ -199,5 +200,59 @@ func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// Earlier releases use the file through raft-boltdb. With many groups, its records take several levels of pages.
+func TestStableFileIsCompatibleWithEarlierReleases(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "stable")
+	openEarlier := func() *raftboltdb.BoltStore {
+		bolt, err := raftboltdb.New(raftboltdb.Options{Path: path, NoSync: true})
+		must(t, err)
+		return bolt
+	}
+	const groups = 500
+	written, bolt := NewMemoryStable(), openEarlier()
+	for i := range uint32(groups) {
+		must(t, written.Group(i).SetUint64(keyCurrentTerm, uint64(i)))
+	}
+	for key, value := range written.all() {
+		must(t, bolt.Set([]byte(key), value))
+	}
+	must(t, bolt.Close())
+	f, err := OpenStable(path)
+	must(t, err)
+	if damage, err := f.Scrub(); damage != nil || err != nil || len(f.records.all()) != groups {
+		t.Errorf("%d of %d records: %v, %v", len(f.records.all()), groups, damage, err)
+	}
+	must(t, f.Close())
+	bolt = openEarlier()
+	defer bolt.Close()
+	for key, want := range written.all() {
+		if got, err := bolt.Get([]byte(key)); err != nil || !bytes.Equal(got, want) {
+			t.Fatalf("%q is %q, want %q: %v", key, got, want, err)
+		}
+	}
+}
+
+func TestFlippedBitInTheStableFileChangesNoRecord(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "stable")
+	f, err := OpenStable(path)
+	must(t, err)
+	for i := range uint32(3) {
+		must(t, f.Group(i).SetUint64(keyCurrentTerm, 7))
+	}
+	must(t, f.rewrite())
+	must(t, f.Close())
+	content, err := os.ReadFile(path)
+	must(t, err)
+	for at := range content {
+		for bit := 0; bit < 8 && at%os.Getpagesize() < 256; bit++ {
+			content[at] ^= 1 << bit
+			if got, err := decodeStableFile(content); err == nil && !maps.EqualFunc(got, f.records.all(), bytes.Equal) {
+				t.Errorf("bit %d of byte %d: got %q", bit, at, got)
+			}
+			content[at] ^= 1 << bit
+		}
 	}
 }

@@ -1,12 +1,14 @@
 package server
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -17,8 +19,13 @@ func TestInterruptedFirstStart(t *testing.T) {
 	dir := t.TempDir()
 	whole := filepath.Join(dir, "raft.db")
 	start(t, "dir "+dir).end(false)
-	b, err := os.ReadFile(whole)
+	unused := filepath.Join(t.TempDir(), "raft.db")
+	f, err := raftfsm.OpenStable(unused)
 	if err != nil {
+		t.Fatal(err)
+	}
+	b, err := os.ReadFile(unused)
+	if err := errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
 	}
 	const page = 4096

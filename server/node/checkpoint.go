@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
@@ -137,6 +138,8 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 	case applied > writes && sh.Group.LogSinceCheckpoint() > sh.Node.checkpointLogBytes(v):
 	case saveDue(v.Save, s.DirtyKeys, now.Sub(last)):
 	case applied > writes && v.CheckpointInterval > 0 && now.Sub(last) > v.CheckpointInterval:
+	// damage to the log must not cost the only copy of the cluster metadata, without which no shard opens
+	case applied > writes && sh.ID == cluster.MetaGroup && sh.Group.IsSoleVoter() && !sh.Node.Disk.Full.Load():
 	case pinned:
 	default:
 		return false

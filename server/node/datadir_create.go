@@ -96,7 +96,7 @@ func (n *Node) openStable(dir string) (*raftfsm.StableFile, error) {
 	_, known, unreadable := LoadIdentity(dir)
 	if known || unreadable != nil || len(n.AOF.Shards()) > 0 {
 		if errors.Is(err, raftfsm.ErrStable) {
-			err = fmt.Errorf("%w; %s", err, raftfsm.ReplaceDataDirectory)
+			err = fmt.Errorf("%w; on a single node, run `larder repair`; otherwise %s", err, raftfsm.ReplaceDataDirectory)
 		}
 		return nil, err
 	}

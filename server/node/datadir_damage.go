@@ -144,6 +144,7 @@ func (n *Node) removeDamagedFiles(ctx context.Context) {
 			}
 		}
 		if allIntact {
+			n.removeSetAside("raft.db")
 			n.removeSetAside(filepath.Base(LogFolder(n.files(), n.config.Load().Dir)))
 		}
 		select {

@@ -5,12 +5,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/internal/uncached"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
 )
@@ -36,29 +40,72 @@ type Identity struct {
 	Goal *backup.Goal `json:"goal,omitempty"`
 }
 
-const identityFile = "node.json"
+// node.json has no checksum, because earlier releases reject unknown fields, so it has a copy with one. The copy is
+// outdated after a crash in Save, or if an earlier release has changed the identity. A valid node.json therefore prevails,
+// unless it differs in a single byte, which no change of the identity does.
+const (
+	identityFile     = "node.json"
+	identityCopyFile = identityFile + "-copy" // the name makes it part of the node's data (IsData)
+)
 
 // RandomHex returns a random ID of 40 hexadecimal digits.
 func RandomHex() string {
 	return fmt.Sprintf("%016x%016x%08x", RandomID(), RandomID(), uint32(RandomID()))
 }
 
-// LoadIdentity reads node.json from a data directory. ok is false if the file does not exist.
+// LoadIdentity reads node.json from a data directory, or its copy if the file is damaged. ok is false if neither exists.
 func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 	path := filepath.Join(dir, identityFile)
-	b, err := os.ReadFile(path)
+	text, err := os.ReadFile(path)
+	if err == nil {
+		if id, err = decodeIdentity(text); err != nil {
+			err = fmt.Errorf("%s is not a valid node identity: it is damaged or from another release; %s: %w", path, raftfsm.ReplaceDataDirectory, err)
+		}
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		err = fmt.Errorf("cannot read the node's identity: %w", err)
+	}
+	if copied := readIdentityCopy(dir); copied != nil && (err != nil || differInOneByte(text, copied)) {
+		if id, err := decodeIdentity(copied); err == nil {
+			return id, true, nil
+		}
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return id, false, nil
 	}
-	if err != nil {
-		return id, false, fmt.Errorf("cannot read the node's identity: %w", err)
-	}
-	d := json.NewDecoder(bytes.NewReader(b))
+	return id, err == nil, err
+}
+
+func decodeIdentity(text []byte) (id Identity, err error) {
+	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&id); err != nil || !isHex40(id.Node) || id.Cluster != "" && !isHex40(id.Cluster) {
-		return id, false, fmt.Errorf("%s is not a valid node identity: it is damaged or from another release; %s: %w", path, raftfsm.ReplaceDataDirectory, errors.Join(err, errDamagedIdentity))
+		return id, errors.Join(err, errDamagedIdentity)
 	}
-	return id, true, nil
+	return id, nil
+}
+
+// identityCopy returns the content of identityCopyFile: a line with the checksum of the text of node.json, and that text.
+func identityCopy(text []byte) []byte {
+	return fmt.Appendf(nil, "%08x\n%s", crc32.ChecksumIEEE(text), text)
+}
+
+// readIdentityCopy returns the text in identityCopyFile, or nil if that is missing or damaged.
+func readIdentityCopy(dir string) []byte {
+	content, _ := os.ReadFile(filepath.Join(dir, identityCopyFile))
+	if _, text, _ := bytes.Cut(content, []byte("\n")); bytes.Equal(content, identityCopy(text)) {
+		return text
+	}
+	return nil
+}
+
+func differInOneByte(a, b []byte) bool {
+	differences := 0
+	for i := range min(len(a), len(b)) {
+		if a[i] != b[i] {
+			differences++
+		}
+	}
+	return len(a) == len(b) && differences == 1
 }
 
 var errDamagedIdentity = errors.New("node and cluster must have 40 hexadecimal digits")
@@ -76,16 +123,51 @@ func isHex40(s string) bool {
 	return true
 }
 
-// Save atomically and durably writes node.json in a data directory.
+// identityFileContent is a file of the identity, and the content that it must have.
+type identityFileContent struct {
+	name    string
+	content []byte
+}
+
+func (id Identity) files() ([]identityFileContent, error) {
+	text, err := json.MarshalIndent(id, "", "  ")
+	text = append(text, '\n')
+	return []identityFileContent{{identityFile, text}, {identityCopyFile, identityCopy(text)}}, err
+}
+
+// Save atomically and durably writes node.json in a data directory, and then its copy.
 func (id Identity) Save(dir string) error {
-	b, err := json.MarshalIndent(id, "", "  ")
-	if err == nil {
-		err = config.ReplaceFile(filepath.Join(dir, identityFile), string(append(b, '\n')))
+	files, err := id.files()
+	for _, f := range files {
+		if err == nil {
+			err = config.ReplaceFile(filepath.Join(dir, f.name), string(f.content))
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("cannot write the node's identity: %w", err)
 	}
 	return nil
+}
+
+// Scrub verifies node.json and its copy on the disk, and rewrites a file that does not have this identity. damage then
+// describes what was found.
+func (id Identity) Scrub(dir string) (damage, err error) {
+	files, err := id.files()
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range files {
+		path := filepath.Join(dir, f.name)
+		found, err := uncached.Compare(vfs.Default, path, f.content, func(int) error { return nil })
+		if found != nil {
+			err = config.ReplaceFile(path, string(f.content))
+			damage = errors.Join(damage, fmt.Errorf("%s: %w; it has been rewritten", path, found))
+		}
+		if err != nil {
+			return nil, fmt.Errorf("cannot verify or rewrite the node's identity: %w", err)
+		}
+	}
+	return damage, nil
 }
 
 // RandomID returns a random 64-bit number.

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -33,5 +34,44 @@ func TestDamagedIdentityIsRefused(t *testing.T) {
 		if id, ok, err := LoadIdentity(dir); err == nil {
 			t.Errorf("%q: %+v, %v", text, id, ok)
 		}
+	}
+}
+
+func TestIdentitySurvivesDamageToEitherFile(t *testing.T) {
+	dir := t.TempDir()
+	want := Identity{Node: RandomHex(), Cluster: RandomHex(), Seed: 1234567, Founder: true}
+	if err := want.Save(dir); err != nil {
+		t.Fatal(err)
+	}
+	files, _ := want.files()
+	for _, f := range files {
+		for at := range f.content {
+			flipped := slices.Clone(f.content)
+			flipped[at] ^= 1 << (at % 8)
+			for _, content := range [][]byte{flipped, f.content[:at], f.content} {
+				if err := os.WriteFile(filepath.Join(dir, f.name), content, 0o600); err != nil {
+					t.Fatal(err)
+				}
+				if got, ok, err := LoadIdentity(dir); !ok || err != nil || !reflect.DeepEqual(got, want) {
+					t.Fatalf("%s is %q: got %+v, %v, %v", f.name, content, got, ok, err)
+				}
+			}
+		}
+	}
+}
+
+// An earlier release changes node.json, and leaves the copy as it is.
+func TestOutdatedCopyOfTheIdentityIsIgnored(t *testing.T) {
+	dir, id := t.TempDir(), Identity{Node: RandomHex(), Cluster: RandomHex()}
+	if err := id.Save(dir); err != nil {
+		t.Fatal(err)
+	}
+	id.Cluster = RandomHex()
+	files, _ := id.files()
+	if err := os.WriteFile(filepath.Join(dir, identityFile), files[0].content, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got, _, err := LoadIdentity(dir); err != nil || got.Cluster != id.Cluster {
+		t.Errorf("got cluster %s, want %s: %v", got.Cluster, id.Cluster, err)
 	}
 }

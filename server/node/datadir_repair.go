@@ -62,6 +62,22 @@ func (n *Node) replaceDir(damaged, repaired string) error {
 	return fsutil.SyncDir(n.files().OpenDir, filepath.Dir(damaged))
 }
 
+// SetAsideDamagedStable renames the raft.db of a stopped node if it is damaged. The next open creates an empty one, with
+// which no replica starts until raftfsm.RestoreStable has filled it. The caller holds the directory's lock.
+func SetAsideDamagedStable(c *config.Config, log *slog.Logger) (damage, err error) {
+	path := filepath.Join(c.Load().Dir, "raft.db")
+	f, err := raftfsm.OpenStable(path)
+	if err == nil {
+		return nil, f.Close()
+	}
+	if !errors.Is(err, raftfsm.ErrStable) {
+		return nil, nil // the next open reports it, unless the node's reserve of disk space helps
+	}
+	damage = err
+	_, err = newNode(c, log, func(error) {}).setAside(path)
+	return damage, err
+}
+
 // LogLoss describes the entries of a group that remain in a damaged log.
 type LogLoss struct {
 	Group uint32

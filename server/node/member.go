@@ -176,6 +176,11 @@ func (m *Member) initIdentity(v *config.Values) (known bool, err error) {
 	case known && m.ID.Cluster == "" && !joins:
 		return known, errors.New("this node has not finished joining a cluster: set cluster-join again, or remove the data directory")
 	case known:
+		if damage, err := m.ID.Scrub(v.Dir); err != nil {
+			m.node.log.Warn("the node's identity may exist only once", "error", err)
+		} else if damage != nil {
+			m.node.log.Info("renewed the files of the node's identity", "reason", damage)
+		}
 		if joins && m.ID.Cluster != "" {
 			m.node.log.Info("cluster-join has no effect: this node is already a cluster member", "cluster", m.ID.Cluster)
 		}

@@ -38,7 +38,7 @@ import (
 //	dir/LOCK         locked while the process runs
 //	dir/log/         the log of all shards
 //	dir/raft.db      terms and votes of all shards
-//	dir/node.json    the identity of this node
+//	dir/node.json    the identity of this node; node.json-copy has it too
 //	dir/admin.token  gives the server's OS user access to the admin API
 //	dir/reserve/     space that is released when the disk is full (disk_reserve.go)
 //	dir/meta/        the store of the meta group

@@ -16,8 +16,8 @@ import (
 // pass takes half of scrub-interval, as far as its share of the CPU allows.
 const minScrubRate = 1 << 20
 
-// filePass is the progress of the verification of a node's files. The shards go first, in the order of their IDs, and
-// then the log.
+// filePass is the progress of the verification of a node's files. The shards go first, in the order of their IDs, then
+// node.json and raft.db, and then the log.
 type filePass struct {
 	scrubPass
 	Shard  uint32            `json:"shard"` // shards with lower IDs are done
@@ -77,6 +77,9 @@ func (f *fileScrub) run(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := f.verifyNodeFiles(ctx); err != nil {
+		return err
+	}
 	damaged := false
 	err := f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) { return n.AOF.ScrubNext(&f.pass.Log, pace) },
 		func(error) bool { damaged = true; return true })
@@ -87,6 +90,16 @@ func (f *fileScrub) run(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// verifyNodeFiles verifies node.json and raft.db. Damaged ones are rewritten from memory.
+func (f *fileScrub) verifyNodeFiles(ctx context.Context) error {
+	n := f.node
+	return f.verifyAll(ctx, func(uncached.Pace) (bool, error, error) {
+		identityDamage, identityErr := n.Member.ID.Scrub(n.config.Load().Dir)
+		stableDamage, stableErr := n.stable.Scrub()
+		return false, errors.Join(identityDamage, stableDamage), errors.Join(identityErr, stableErr)
+	}, func(error) bool { return false })
 }
 
 // verifyShard verifies the files of a shard's store and search indexes.

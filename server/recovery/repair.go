@@ -7,7 +7,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"sync/atomic"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/backup"
@@ -70,6 +71,9 @@ func Repair(ctx context.Context, c *config.Config, o RepairOptions, log *slog.Lo
 	}
 	defer func() { err = errors.Join(err, dirLock.Close()) }()
 	r := &repairJob{RepairOptions: o, id: id}
+	if err := r.repairNodeFiles(c, log); err != nil {
+		return err
+	}
 	if r.node, err = node.OpenOffline(c, log, true, nil); errors.Is(err, aof.ErrDamaged) || store.IsMediaError(err) {
 		if err = r.repairLog(c, log); err == nil {
 			r.node, err = node.OpenOffline(c, log, true, nil)
@@ -90,6 +94,25 @@ func Repair(ctx context.Context, c *config.Config, o RepairOptions, log *slog.Lo
 		} else if failure := r.repairGroup(ctx, group); failure != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", groupName(group), failure))
 		}
+	}
+	return err
+}
+
+// repairNodeFiles rewrites a damaged node.json from its copy, and sets a damaged raft.db aside.
+func (r *repairJob) repairNodeFiles(c *config.Config, log *slog.Logger) error {
+	identityDamage, identityErr := r.id.Scrub(c.Load().Dir)
+	stableDamage, stableErr := node.SetAsideDamagedStable(c, log)
+	if damage := errors.Join(identityDamage, stableDamage); damage != nil {
+		r.say("%v", damage)
+	}
+	return errors.Join(identityErr, stableErr)
+}
+
+// restoreStable rebuilds a group's records in raft.db, if they are lost.
+func (r *repairJob) restoreStable(group uint32, e *engine.Engine) error {
+	restored, err := raftfsm.RestoreStable(raftfsm.ForEngine(e, r.id.Cluster, group), r.node.Log(group), r.node.Stable(group), raft.ServerID(r.id.Node))
+	if restored && err == nil {
+		r.say("%s: its term in raft.db has been rebuilt from the log", groupName(group))
 	}
 	return err
 }
@@ -130,19 +153,25 @@ func (r *repairJob) repairGroup(ctx context.Context, group uint32) error {
 	var cause error // why the store is useless
 	var dropped bool
 	err := r.node.WithScratchEngine("store", group, restoreFrontBytes, func(repaired *engine.Engine) (replace bool, err error) {
-		var found atomic.Bool
 		opened := false
-		err = r.node.WithDamagedEngine(group, func(error) { found.Store(true) }, func(damaged *engine.Engine) (err error) {
+		err = r.node.WithDamagedEngine(group, func(error) {}, func(damaged *engine.Engine) (err error) {
 			if cause = r.checkContinues(damaged, group); cause != nil {
 				return nil
 			}
 			opened = true
+			if err := r.restoreStable(group, damaged); err != nil {
+				return err
+			}
+			unrestored, err := r.restoreFiles(ctx, group, damaged)
+			if err != nil {
+				return err
+			}
 			s, err := damaged.Keys().NewSalvage()
 			if err != nil {
 				return err
 			}
 			defer func() { err = errors.Join(err, s.Close()) }()
-			if replace = found.Load(); !replace {
+			if replace = unrestored || len(s.Losses()) > 0; !replace {
 				r.say("%s: intact", groupName(group))
 				return nil
 			}
@@ -164,6 +193,16 @@ func (r *repairJob) repairGroup(ctx context.Context, group uint32) error {
 	return r.node.WithEngine(group, node.LeastFront, node.RandomID, func(e *engine.Engine) error {
 		return raftfsm.Adopt(raftfsm.ForEngine(e, r.id.Cluster, group), r.node.Log(group), r.node.Stable(group), r.node.SyncLog)
 	})
+}
+
+// restoreFiles verifies the files of a store, and restores those that the store has a second copy of. It reports whether
+// damage remains.
+func (r *repairJob) restoreFiles(ctx context.Context, group uint32, e *engine.Engine) (damaged bool, err error) {
+	err = e.Store().Scrub(func(int) error { return ctx.Err() }, func(damage error) { r.say("%s: %v", groupName(group), damage) })
+	if errors.Is(err, store.ErrCorrupt) {
+		return true, nil
+	}
+	return false, err
 }
 
 // checkContinues returns an error if entries are missing between the store's checkpoint and the log.

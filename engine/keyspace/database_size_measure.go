@@ -104,7 +104,7 @@ func (m *measurement) sumCollection(sp *front.Space, p store.Position, key []byt
 		return 0, err
 	}
 	number, nodes, size := collection.Nodes(root.Value)
-	if m.want != front.Counted && nodes > measureStep || !collection.SizeIsEstimate(root.Value) {
+	if !collection.SizeIsEstimate(root.Value) {
 		return front.NodeDataBytes(nodes, size), nil
 	}
 	at := m.stored.placements.lookup(sp, p.Slot, key)

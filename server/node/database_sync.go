@@ -82,11 +82,14 @@ func (n *Node) syncDatabasesAtStartup(ctx context.Context) {
 
 // syncDatabases keeps the cluster metadata up to date with this node's directives and shards, until ctx ends.
 func (n *Node) syncDatabases(ctx context.Context) {
-	for warned := false; ; {
+	for warned, reported := false, false; ; {
 		attempt, cancel := context.WithTimeout(ctx, configureDatabaseTimeout)
 		if err := n.syncDatabasesOnce(attempt); errors.Is(err, cluster.ErrRefused) && !warned {
 			warned = true
 			n.log.Warn("db-config has no effect yet, except that this node evicts no key against it", "reason", err)
+		} else if err == nil && !reported {
+			reported = true
+			n.reportOverriddenDirectives()
 		}
 		cancel()
 		n.refreshDatabasePolicies()
@@ -94,6 +97,16 @@ func (n *Node) syncDatabases(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-time.After(syncDatabasesInterval):
+		}
+	}
+}
+
+// reportOverriddenDirectives logs each db-config directive that differs from the settings of its database.
+func (n *Node) reportOverriddenDirectives() {
+	for _, directive := range n.directivesOp().Directives {
+		if c, _ := cluster.FindDatabase(n.Databases(), directive.DB); c != directive {
+			n.log.Info("db-config is not applied, because the database has later settings; use DB.CONFIG to change them",
+				"database", c.DB, "maxbytes", c.MaxBytes, "policy", cmp.Or(c.Policy, config.DefaultPolicyName))
 		}
 	}
 }

@@ -19,6 +19,9 @@ func Dialing(t config.TLS) (c *tls.Config, err error) {
 		return c, nil
 	}
 	cas, err := loadCAs(t)
+	if err == nil {
+		err = cas.damage // the caller then keeps its previous configuration
+	}
 	if err != nil {
 		return nil, err
 	}

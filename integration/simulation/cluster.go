@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -355,10 +356,20 @@ func (c *Cluster) start() error {
 	return errors.Join(err, c.Err())
 }
 
-// checkpoint takes a checkpoint on each node that can.
-func (c *Cluster) checkpoint() {
+// broadcast sends a command to each node, and ignores failures.
+func (c *Cluster) broadcast(args ...string) {
 	for _, n := range c.Members {
-		_, _ = n.Command("SAVE") // it may be down
+		_, _ = n.Command(args...) // it may be down
+	}
+}
+
+// compact runs COMPACT on each node, and waits a few seconds for its end. Unlike SAVE, it also takes a checkpoint of the
+// cluster metadata.
+func (c *Cluster) compact() {
+	c.broadcast("COMPACT")
+	isCompacting := func(n *Node) bool { return n.info("larder_compact_in_progress") == "1" }
+	for deadline := time.Now().Add(5 * time.Second); time.Now().Before(deadline) && slices.ContainsFunc(c.Members, isCompacting); {
+		time.Sleep(2 * pollInterval)
 	}
 }
 

@@ -73,7 +73,7 @@ func (d recordDamage) inject(c *Cluster, values []string, count int, rng *rand.R
 		return fmt.Sprintf("%s damage to %s: %v", skipped, d.name, err), noUndo
 	}
 	if d.checkpoint {
-		c.checkpoint()
+		c.broadcast("SAVE")
 	}
 	victims, copies := d.chooseVictims(c, values, count, rng)
 	if len(victims) == 0 {
@@ -140,7 +140,7 @@ func damageTwoStores(c *Cluster, s history.Step, rng *rand.Rand) (string, func()
 	}
 	victims, third := []*Node{c.Members[s.Nodes[0]], c.Members[s.Nodes[1]]}, c.Members[s.Nodes[2]]
 	discovery := pick(rng, "running", "killed", "killed while "+third.name()+" lags")
-	c.checkpoint()
+	c.broadcast("SAVE")
 	before := checkpointMarkers(victims)
 	if err := c.awaitReplication(); err != nil {
 		return fmt.Sprintf("%s damage to two stores: %v", skipped, err), noUndo

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -255,12 +254,12 @@ func changeSettingsBeforeOutage(r *Run, s history.Step, rng *rand.Rand) (string,
 	via, strict := r.source.adminNode(s), dbSettings{r.settings.tightLimit(), pick(rng, allKeysPolicies...)}
 	err := r.settings.change(via, strict)
 	if err == nil {
-		time.Sleep(randomDuration(rng, time.Second))
-		r.source.checkpoint()
+		time.Sleep(pollInterval)
+		r.source.compact()
 		err = r.settings.change(via, dbSettings{pick(rng, 0, r.settings.roomyLimit()), r.settings.randomPolicy(rng)})
 	}
 	if err != nil {
-		return skipped + " an outage after DB.CONFIG: " + strings.TrimSpace(err.Error()), noUndo
+		return skipped + " an outage after DB.CONFIG: " + err.Error(), noUndo
 	}
 	time.Sleep(settingsDelay + time.Second + randomDuration(rng, time.Second))
 	return outage(r.source, s, rng)

@@ -6,7 +6,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math"
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -195,10 +197,14 @@ func (s *Store) readBlock(t *directTable, r *blockReader, h block.Handle, maxSiz
 	return r.decode(h, maxSize)
 }
 
+// blockChecksumOffset is added to the rotated CRC-32C of a table's block.
+const blockChecksumOffset = 0xa282ead8
+
 // decode verifies and decompresses the block in r.stored, to at most maxSize bytes.
 func (r *blockReader) decode(h block.Handle, maxSize uint64) ([]byte, error) {
-	if err := block.ValidateChecksum(block.ChecksumTypeCRC32c, r.stored, h); err != nil {
-		return nil, err
+	// block.ValidateChecksum would spend milliseconds searching a damaged block for a flipped bit.
+	if sum := crc32.Checksum(r.stored[:h.Length+1], castagnoli); bits.RotateLeft32(sum, -15)+blockChecksumOffset != binary.LittleEndian.Uint32(r.stored[h.Length+1:]) {
+		return nil, errChecksum
 	}
 	data, codec := r.stored[:h.Length], block.CompressionIndicator(r.stored[h.Length])
 	if codec == block.NoCompressionIndicator {

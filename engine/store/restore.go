@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -216,6 +217,16 @@ func (f *files) trackDescriptor(path string, file vfs.File) vfs.File {
 	defer f.mu.Unlock()
 	f.mu.descriptors[path] = append(f.mu.descriptors[path], h)
 	return &descriptor{file, f, path, h}
+}
+
+// ReadAt fails at once for a block of a table that restoreFromCopy has left as zeros. Pebble would search it for a flipped
+// bit, which takes milliseconds.
+func (d *descriptor) ReadAt(p []byte, offset int64) (int, error) {
+	n, err := d.File.ReadAt(p, offset)
+	if err == nil && n > 0 && !slices.ContainsFunc(p, func(b byte) bool { return b != 0 }) && strings.HasSuffix(d.path, ".sst") {
+		return 0, fmt.Errorf("store: %w: %s: offset %d: the block has only zeros; %s", ErrCorrupt, d.path, offset, advice)
+	}
+	return n, err
 }
 
 func (d *descriptor) Close() error {

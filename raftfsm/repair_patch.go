@@ -169,10 +169,16 @@ func (g *Group) awaitApplied(ctx context.Context, index uint64) {
 	}
 }
 
-// patchAtOwnIndex installs a patch that leaves the store at its index.
+// patchAtOwnIndex installs the patches of a plan, which leave the store at its index.
 func (r *repairAttempt) patchAtOwnIndex(ctx context.Context, plan *store.PatchPlan) error {
 	own, _ := r.group.opts.Repair.Engine.Store().Meta()
-	return r.newPatchFetcher(own).install(ctx, plan)
+	f := r.newPatchFetcher(own)
+	for range maxPatches {
+		if err := f.install(ctx, plan); err != nil || !plan.Unfinished() {
+			return err
+		}
+	}
+	return nil
 }
 
 // patchAtNewest compares all records with the sources, at the newest checkpoint among theirs and this replica's.
@@ -260,7 +266,7 @@ func (f *patchFetcher) install(ctx context.Context, plan *store.PatchPlan) error
 		return err
 	}
 	err := patch.Finish(f.meta)
-	if r.closeSources(); err == nil {
+	if err == nil {
 		err = g.installRepair(ctx, f.meta, func(ctx context.Context) error { return e.Repair(ctx, patch) }, func() {
 			if plan == nil {
 				g.damage.diverged.Store(false)

@@ -16,7 +16,8 @@ import (
 //
 // A damaged table leaves the store by an excise of its key range, the span. Pebble removes all levels of the span, so the
 // patch has every record in it: the inline value or the pointer, not the value behind a pointer. Outside the span it has
-// only the records that change.
+// only the records that change. A large span is excised in pieces from its start, each of which frees the tables that it
+// has passed.
 //
 // A damaged value file leaves by garbage collection (collector_damaged.go), once a patch has given new values to the keys
 // whose records in it are unreadable.
@@ -24,11 +25,15 @@ import (
 // ErrNotPatchable means that the store's damage is such that only a whole Replacement removes it.
 var ErrNotPatchable = errors.New("store: the damage cannot be patched")
 
+// maxPieces is the number of pieces of a span that is as large as the store.
+const maxPieces = 64
+
 // recordsPerYield is the number of records that a repair visits between two calls of Options.Yield.
 const recordsPerYield = 256
 
 // PatchPlan is the work for the next patch. Damage in several places may take several patches.
 type PatchPlan struct {
+	store  *Store
 	tables bool
 	lost   [][]byte // stored keys whose values are unreadable, in order
 }
@@ -36,10 +41,16 @@ type PatchPlan struct {
 // Empty reports whether no known damage is left.
 func (p *PatchPlan) Empty() bool { return !p.tables && len(p.lost) == 0 }
 
+// Unfinished reports whether the plan is good for another patch, after one has been committed.
+func (p *PatchPlan) Unfinished() bool {
+	d, _ := p.store.damagedFiles() // the next PlanPatch returns the error
+	return p.tables && len(d.tables) > 0
+}
+
 // PlanPatch examines the files that are known to be damaged. It replaces the value files that need no patch.
 func (s *Store) PlanPatch(ctx context.Context) (*PatchPlan, error) {
 	d, err := s.damagedFiles()
-	plan := &PatchPlan{tables: len(d.tables) > 0}
+	plan := &PatchPlan{store: s, tables: len(d.tables) > 0}
 	if err != nil || plan.tables { // the live records of a value file are found through the tables
 		return plan, err
 	}
@@ -88,7 +99,8 @@ type patch struct {
 	salt      uint64
 	buffers   readBuffers
 	visited   int
-	unchecked int // bytes since the last CheckSpace
+	unchecked int   // bytes since the last CheckSpace
+	pieceSize int64 // of the tables after which the span may end
 }
 
 // NewPatch returns a replacement that lacks only the call of Finish. With a plan, it repairs the planned damage, and the
@@ -130,9 +142,13 @@ func (p *patch) build(plan *PatchPlan) error {
 	if err != nil {
 		return err
 	}
-	switch {
+	levels, err := p.store.tablesByLevel()
+	if err != nil {
+		return err
+	}
+	switch bottom := levels[len(levels)-1]; {
 	case plan == nil:
-		p.span = spanOf(d.tables, true)
+		p.span = spanOf(d.tables, bottom, true)
 		first := []byte{kindKeys}
 		from, to := maxKey(p.span.from, first), maxKey(p.span.to, first)
 		for i, part := range []Range{{first, from}, {from, to}, {to, metaKey}} {
@@ -142,8 +158,11 @@ func (p *patch) build(plan *PatchPlan) error {
 		}
 		return nil
 	case plan.tables:
-		p.span = spanOf(d.tables, false)
-		return p.walk(p.span, true, false)
+		p.span = spanOf(d.tables, bottom, false)
+		p.pieceSize = max(p.store.Metrics().LiveBytes/maxPieces, p.store.options.TableSize*3/2)
+		if err := p.walk(p.span, true, false); !errors.Is(err, errStop) {
+			return err
+		}
 	}
 	for keys := range slices.Chunk(plan.lost, maxBatchedRecords) {
 		b := &PatchBatch{patch: p}
@@ -163,17 +182,28 @@ func minKey(a, b []byte) []byte { return slices.MinFunc([][]byte{a, b}, bytes.Co
 // successor returns the lowest key above stored.
 func successor(stored []byte) []byte { return append(stored[:len(stored):len(stored)], 0) }
 
-// spanOf returns a range that Pebble can excise, and that contains the first of the tables with those that overlap it, or
-// else all of them. It overlaps no table in part, because Pebble would have to read that table.
-func spanOf(tables []pebble.SSTableInfo, all bool) (span Range) {
+// excisableBounds returns the smallest range that contains a table, and that Pebble can excise.
+func excisableBounds(t *pebble.SSTableInfo) Range {
+	first, last := t.Smallest.UserKey, t.Largest.UserKey
+	if !t.Largest.IsExclusiveSentinel() || split(last) < len(last) {
+		last = upperBound(last[:split(last)])
+	}
+	return Range{first[:split(first)], last}
+}
+
+// spanOf returns a span that contains the first of the damaged tables with those that overlap it, or else all of them. It
+// overlaps no damaged table in part, because Pebble would have to read that table. It extends to the bounds of the tables
+// in the bottom level, because the rest of such a table would keep its whole file on disk.
+func spanOf(damaged, bottom []pebble.SSTableInfo, all bool) (span Range) {
 	var bounds drops
-	for _, t := range tables {
-		first, last := t.Smallest.UserKey, t.Largest.UserKey
-		r := Range{first[:split(first)], last}
-		if !t.Largest.IsExclusiveSentinel() || split(last) < len(last) {
-			r.to = upperBound(last[:split(last)])
-		}
+	for i := range damaged {
+		r := excisableBounds(&damaged[i])
 		bounds.add(r)
+		for j := range bottom {
+			if b := excisableBounds(&bottom[j]); bytes.Compare(b.from, r.to) < 0 && bytes.Compare(r.from, b.to) < 0 {
+				bounds.add(b)
+			}
+		}
 	}
 	if bounds.merge(); len(bounds.ranges) == 0 {
 		return span
@@ -190,7 +220,7 @@ func (p *patch) walk(r Range, inSpan, compare bool) error {
 	r.to = minKey(r.to, metaKey)
 	for from := r.from; bytes.Compare(from, r.to) < 0; {
 		c := p.newComparison(from, inSpan)
-		visit := p.keep
+		visit := p.keepInPiece
 		if compare {
 			visit = c.add
 		}
@@ -251,6 +281,20 @@ func (p *patch) pace() error {
 	}
 	p.store.options.Yield()
 	return p.ctx.Err()
+}
+
+// keepInPiece is keep for a record that Pebble has read. If the piece is full, it ends the span before the record, and
+// returns errStop. All tables are readable there, as an excise requires.
+func (p *patch) keepInPiece(stored, raw []byte) error {
+	size, prefix := p.tables.bytes, stored[:split(stored)]
+	if p.tables.writer != nil {
+		size += int64(p.tables.writer.Raw().EstimatedSize())
+	}
+	if size >= p.pieceSize && bytes.Compare(prefix, p.tables.last) > 0 {
+		p.span.to = bytes.Clone(prefix)
+		return errStop
+	}
+	return p.keep(stored, raw)
 }
 
 // keep adds a record in the form in which the tables have it.

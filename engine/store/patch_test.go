@@ -224,6 +224,33 @@ func TestPatchFetchesOnlyTheDamagedValue(t *testing.T) {
 	}
 }
 
+func TestWideTableIsPatchedInPieces(t *testing.T) {
+	shape := patchShape{keys: 12000, value: patchShapes[0].value}
+	disk := shape.build(t, 2)
+	intact := openUntilEnd(t, cloneDisk(disk))
+	s, source := openUntilEnd(t, disk), newViewSource(t, intact)
+	levels, err := s.tablesByLevel()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.NoteDamage(fmt.Errorf("%06d.sst", uint64(slices.Concat(levels...)[0].FileNum))) // of the second checkpoint, which spans all keys
+	plan, err := s.PlanPatch(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	size := s.Metrics().LiveBytes
+	for more := true; more; more = plan.Unfinished() {
+		before := s.fs.written.Load()
+		if err := installPatch(t, s, plan, source); err != nil {
+			t.Fatal(err)
+		}
+		if written := s.fs.written.Load() - before; written > size/3 {
+			t.Fatalf("one patch has written %d bytes in a store of %d", written, size)
+		}
+	}
+	expectIntact(t, s, state(t, intact))
+}
+
 func TestPatchTakesEachRecordFromASourceThatHasIt(t *testing.T) {
 	shape := patchShapes[1]
 	disk := shape.build(t, 2)

@@ -41,12 +41,13 @@ var layers = []layer{
 	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
 	{dir: "server/hotkeys", imports: []string{"engine"}},
 	{dir: "server/waiting", imports: []string{"raftfsm", "engine"}},
-	{dir: "server/node", imports: []string{"internal/search", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/node", imports: []string{"internal/search", "server/internal/governor", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/recovery", imports: []string{"server/node", "server/internal/standby", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/internal/backups", imports: []string{"server/internal/background", "server/config", "backup", "cluster", "raftfsm", "snapshot", "engine"}},
 	{dir: "server/internal/tokens", imports: []string{"server/internal/background", "server/config"}},
 	{dir: "server/internal/standby", imports: []string{"server/internal/background", "server/certs", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
 	{dir: "server/internal/background"},
+	{dir: "server/internal/governor", imports: []string{"engine/command"}},
 	{dir: "server/acl", imports: []string{"engine/rights"}},
 	{dir: "server/certs", imports: []string{"server/config"}, within: true},
 	{dir: "server/config", imports: []string{"server/escapes"}},
@@ -85,7 +86,7 @@ var leafPackages = []string{"lock", "internal/agekeys", "internal/backoff", "int
 var testSupport = []string{"internal/test/damage", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors"}
 
 // deterministicDirs must have their clocks and random sources injected, so that a replay repeats the original run.
-var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup"}
+var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup", "server/internal/governor"}
 
 // longFunctions is the number of functions with more than longFunction lines. It must never increase.
 const (

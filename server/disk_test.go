@@ -115,6 +115,9 @@ func TestMaxDiskWithoutEviction(t *testing.T) {
 	}
 	c.Must("CONFIG SET maxdisk 16mb", "+OK\r\n") // so that a smaller log cannot make room
 	servertest.Eventually(t, "the disk is full", func() bool { return setRandom(c, 0, 1) == outOfDisk && infoOf(c, "larder_disk_full") == 1 })
+	if info := c.Do("INFO", "persistence"); !strings.Contains(info, "larder_writes_refused_cause:maxdisk\r\n") {
+		t.Errorf("INFO is %q, want maxdisk as the cause of the refusals", info)
+	}
 	for _, script := range []string{"", "#!lua\n"} {
 		if reply := c.Do("EVAL", script+"return redis.call('SET', 'a', 1)", "0"); !strings.Contains(reply, "'maxdisk'") {
 			t.Errorf("a script gets %q, want an error that names maxdisk", reply)

@@ -440,7 +440,7 @@ func TestDiskBound(t *testing.T) {
 		}
 		return infoOf(c, "evicted_keys") > 0
 	})
-	servertest.Eventually(t, "the disk is within its bound", func() bool { return !ts.host.Node.Disk.Full.Load() && set(n) == "+OK\r\n" })
+	servertest.Eventually(t, "the disk is within its bound", func() bool { return !ts.host.Node.DiskFull() && set(n) == "+OK\r\n" })
 	c.Must("CONFIG SET maxmemory-policy noeviction", "+OK\r\n")
 	gone := infoOf(c, "evicted_keys")
 	for i := n + 1; ; i++ {

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
 // checkpoints tracks the status of a shard's checkpoints.
@@ -39,7 +40,7 @@ const (
 	// A checkpoint is due when a restart would need more than targetReplayTime to replay commands, or more than
 	// targetColdReplayTime including the cold reads that they cause. The second rule applies only above minReplayTime,
 	// so that checkpoints do not run back to back.
-	targetReplayTime     = 900 * time.Millisecond
+	targetReplayTime     = governor.TargetReplayTime
 	targetColdReplayTime = 1500 * time.Millisecond
 	minReplayTime        = 400 * time.Millisecond
 	urgentReplayTime     = 3 * targetReplayTime // checkpoints run unpaced above this replay time
@@ -53,14 +54,15 @@ const (
 // until ctx ends.
 func (n *Node) scheduleCheckpoints(ctx context.Context) {
 	for range Every(ctx, checkpointPollInterval, n.checkNow) {
-		hurry := n.Disk.aboveHigh.Load() && !n.Disk.Full.Load() // writes are waiting for a compaction
+		d := n.decision()
+		hurry := d.AboveHigh && !d.Full // writes are waiting for a compaction
 		pinned := n.pinningShards()
 		for _, sh := range n.All() {
 			if sh.skipIdleCheck() {
 				continue
 			}
 			sh.sublevels.Store(int64(sh.Engine.Store().Sublevels()))
-			hurry = hurry || sh.Engine.Keys().Pressure() != keyspace.Easy || sh.sublevels.Load() >= throttleSublevels || sh.checkpointIsUrgent()
+			hurry = hurry || sh.Engine.Keys().Pressure() != keyspace.Easy || sh.sublevels.Load() >= governor.ThrottleSublevels || sh.checkpointIsUrgent()
 			if !sh.Runs(jobCheckpoint) && sh.checkpointDue(time.Now(), slices.Contains(pinned, uint64(sh.ID))) {
 				sh.startJob(jobCheckpoint, func(context.Context) {
 					// runCheckpoint logs the error and records it for LASTSAVE and INFO.
@@ -95,9 +97,6 @@ type lastCheck struct {
 	applied uint64
 	skipped int
 }
-
-// A quiet shard's last entries may keep pinnedFactor times checkpoint-log-bytes of log segments on disk.
-const pinnedFactor = 4
 
 // wakeCheckpointer wakes scheduleCheckpoints.
 func (n *Node) wakeCheckpointer() { signal(n.checkNow) }

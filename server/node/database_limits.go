@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
 // A shard's leader enforces the size limits of databases: it evicts keys through the log, or refuses writes before they
@@ -168,7 +169,7 @@ func (l *databaseLimits) overshoot(db int, bytes, limit int64) float64 {
 	}
 	low = max(low, limit)
 	l.lowWater[db] = low
-	return ramp(float64(bytes), float64(low), float64(low)+maxOvershoot*float64(limit))
+	return governor.Ramp(float64(bytes), float64(low), float64(low)+maxOvershoot*float64(limit))
 }
 
 // canEvictForLimits reports whether this replica decides on evictions now.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
 // chooser selects keys to evict from one database, or from all.
@@ -45,7 +46,7 @@ func (c *chooser) chooseAnywhere(rule keyspace.EvictionRule, want int64) (keyspa
 	if c.victims.AllWarm() {
 		return c.chooseInMemory(rule, want)
 	}
-	return c.hand.Next(rule, tableVictimShare, want, EvictMost)
+	return c.hand.Next(rule, governor.TableVictimShare, want, EvictMost)
 }
 
 // chooseForNode chooses keys to evict at a limit of the node, by calling choose. If databases have their own settings,

@@ -1,44 +1,61 @@
 package node
 
 import (
-	"cmp"
-	"math"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
-// disk holds the state of the node's disk space management. Disk usage is bounded by maxdisk. Without maxdisk but with
-// an eviction policy, it is bounded by a share of the space available to Larder. That is its own usage plus the free
-// space, so the files of other programs count too.
+// disk connects the node to the governor, which decides how disk space is used. The node's loops observe the disk, and
+// execute the decision.
 type disk struct {
-	size       int64                 // size of the file system at startup, in bytes; 0 if unknown
-	free       func() (int64, error) // returns the free bytes
-	bound      atomic.Int64          // in bytes; 0 if there is none
-	charged    atomic.Int64          // bytes that count against the bound, as of the last poll
-	Full       atomic.Bool           // writes are refused because the bound is reached
-	aboveHigh  atomic.Bool           // usage is above the high watermark
-	overSince  atomic.Int64          // uptime at which usage exceeded the bound; 0 if it is within the bound
-	exhausted  atomic.Bool           // usage is above the high watermark, and makeRoom can free nothing
-	heldSince  atomic.Int64          // uptime at which writes began to wait
-	peakOver   atomic.Int64          // the highest usage within peakWindow after heldSince
-	lowestOver atomic.Int64          // the lowest usage since that peak
-	progressAt atomic.Int64          // uptime at which lowestOver last fell
-	excessLog  atomic.Int64          // bytes by which makeRoom last left the log above its share of the bound
-	wake       chan struct{}         // wakes makeRoom
-	evictNow   chan struct{}         // wakes evictForDisk
-	room       diskRoom
+	size int64                 // size of the file system at startup, in bytes; 0 if unknown
+	free func() (int64, error) // returns the free bytes
 
-	capacity atomic.Int64 // bytes that the stores and the log use, plus the free space; 0 if unknown
-	low      atomic.Bool  // the free space is not enough for the next checkpoint and a compaction (disk_full.go)
+	planning    lock.Leaf // guards observation, and orders the decisions
+	observation governor.Observation
+	decision    atomic.Pointer[governor.Decision] // nil before the first observation
+
+	// Full is set while writes are refused because the bound is reached.
+	//
+	// Deprecated: Use [Node.DiskFull].
+	Full atomic.Bool
+
+	excessLog atomic.Int64  // governor.Reclaimer.ExcessLog of makeRoom
+	wake      chan struct{} // wakes makeRoom
+	evictNow  chan struct{} // wakes evictForDisk
 
 	compactNow           chan struct{} // wakes reclaimDisk
 	compactionsRequested atomic.Int64  // number of StartCompaction calls
 	compactionsDone      atomic.Int64  // how many of them have been served
 	compactionIncomplete atomic.Bool   // the last one has failed
+}
+
+// noDecision applies until the disk has been observed. It has no limits.
+var noDecision governor.Decision
+
+// decision returns the governor's current decision, which must not be modified.
+func (n *Node) decision() *governor.Decision {
+	if d := n.Disk.decision.Load(); d != nil {
+		return d
+	}
+	return &noDecision
+}
+
+// plan renews a part of the observation, and publishes the decision that follows from it. renew must not take locks.
+func (n *Node) plan(renew func(o *governor.Observation)) *governor.Decision {
+	n.Disk.planning.Lock()
+	defer n.Disk.planning.Unlock()
+	renew(&n.Disk.observation)
+	d := governor.Plan(*n.decision(), n.Disk.observation)
+	n.Disk.decision.Store(&d)
+	n.Disk.Full.Store(d.Full)
+	return &d
 }
 
 // measureDisk determines the size of the file system that holds a directory, and sets up disk.free.
@@ -64,40 +81,28 @@ func FreeOnDisk(dir string) int64 {
 	return int64(u.AvailBytes)
 }
 
-// On a small disk, or with a small maxdisk, the log is smaller than configured, because it would leave no room for
-// data. Unless noted, the divisors apply to the smaller of the two sizes.
-const (
-	segmentDivisor     = 128 // for one log segment
-	replayLogDivisor   = 32  // for the entries since the last checkpoint
-	pinnedLogDivisor   = 8   // for the segments that a quiet shard's last entries keep on disk
-	retainedLogDivisor = 16  // for entries that followers may still need
-	maxLogDivisor      = 4   // of the bound, for the whole log, and for the entries that follow a snapshot or backup in progress
+// space returns the node's disk space, without the free space.
+func (n *Node) space(v *config.Values) governor.Space {
+	return governor.Space{Size: n.Disk.size, MaxDisk: v.MaxDisk}
+}
 
-	minLogBytes       = 1 << 20
-	minLogSegment     = 256 << 10
-	minStoreTable     = 1 << 20
-	baseLevelDivisor  = 8  // of the disk, for the level below level 0; a compaction rewrites all of it
-	storeTableDivisor = 64 // for one table of a store; a compaction needs room for several
-)
-
-// capLogSize caps the configured size wanted at 1/divisor of the disk size and of maxdisk. The cap is at least floor.
-func (n *Node) capLogSize(v *config.Values, wanted, divisor, floor int64) int64 {
-	for _, size := range []int64{n.Disk.size, v.MaxDisk} {
-		if size > 0 {
-			wanted = min(wanted, max(size/divisor&^4095, floor))
-		}
+// measureSpace returns the node's disk space, including the free space.
+func (n *Node) measureSpace(v *config.Values) governor.Space {
+	s := n.space(v)
+	if free, err := n.Disk.free(); err == nil { // measureDisk has logged the error
+		s.Free, s.FreeKnown = free, true
 	}
-	return wanted
+	return s
 }
 
 // segmentSize returns log-segment-size, capped for small disks.
 func (n *Node) segmentSize(v *config.Values) int64 {
-	return n.capLogSize(v, v.LogSegmentSize, segmentDivisor, minLogSegment)
+	return n.space(v).LogSegment(v.LogSegmentSize)
 }
 
 // checkpointLogBytes returns checkpoint-log-bytes, capped for small disks.
 func (n *Node) checkpointLogBytes(v *config.Values) int64 {
-	return n.capLogSize(v, v.CheckpointLogBytes, replayLogDivisor, minLogBytes)
+	return n.space(v).CheckpointLog(v.CheckpointLogBytes)
 }
 
 // logSpares returns the argument for aof.Log.SetSpares. If the segment size is capped, this is the number of segments
@@ -109,61 +114,19 @@ func (n *Node) logSpares(v *config.Values) int {
 	return 0
 }
 
-// pinnedLogLimit returns how many bytes of log segments a quiet shard's last entries may keep on disk.
-func (n *Node) pinnedLogLimit(v *config.Values) int64 {
-	return n.capLogSize(v, pinnedFactor*v.CheckpointLogBytes, pinnedLogDivisor, minLogBytes)
-}
-
-// logSpace returns the size from which the limits of the retained log are derived: the smaller of maxdisk and the space
-// that the file system has for this node.
-func (n *Node) logSpace() int64 {
-	space := int64(math.MaxInt64)
-	for _, size := range []int64{n.Disk.size, n.Disk.capacity.Load(), n.config.Load().MaxDisk} {
-		if size > 0 {
-			space = min(space, size)
-		}
-	}
-	return space
-}
-
 // retainLimits implements raftfsm.Options.RetainLimits. The limits apply to one shard. pinningShards applies keep to all
 // shards together.
 func (n *Node) retainLimits() (keep, pin int64) {
-	space := n.logSpace()
-	return max(space/retainedLogDivisor, minLogBytes), max(space/maxLogDivisor, minLogBytes)
+	return n.space(n.config.Load()).RetainedLog(n.decision())
 }
 
 // tableSize returns store.Options.TableSize.
 func (n *Node) tableSize(v *config.Values) int64 {
-	return n.capLogSize(v, store.DefaultTableSize, storeTableDivisor, minStoreTable)
+	return n.space(v).Table(store.DefaultTableSize)
 }
 
-// baseLevelSize returns store.Options.BaseLevelSize. A checkpoint has about a third of the shard's memory. In a full
-// cache, the level should also hold the keys that are written during one turn of the eviction hand, which then merges
-// them into the last level.
+// baseLevelSize returns store.Options.BaseLevelSize.
 func (n *Node) baseLevelSize(o ShardOptions) int64 {
-	const minSize, maxSize = 4 << 20, 256 << 20
 	v := n.config.Load()
-	memory := cmp.Or(v.MaxMemory.Bytes, maxSize)
-	size := n.capLogSize(&config.Values{}, max(memory, min(v.MaxDisk/6, 2*memory)), baseLevelDivisor, minSize) / int64(max(o.shardCount, 1))
-	return min(max(size, minSize), maxSize)
+	return n.space(v).BaseLevel(v.MaxMemory.Bytes, o.shardCount)
 }
-
-// diskBound returns the limit for the stores and the log in bytes, given their current usage, or 0 for no limit.
-func (n *Node) diskBound(v *config.Values, used int64) int64 {
-	if v.MaxDisk > 0 || n.neverEvicts(v) {
-		return v.MaxDisk
-	}
-	free, err := n.Disk.free()
-	if err != nil {
-		return 0 // measureDisk has logged the error
-	}
-	return shareOfDisk(used+free, compactionRoom+2*n.checkpointLogBytes(v))
-}
-
-// compactionRoom is the space set aside for compactions, which write their output before they delete their input.
-const compactionRoom = 512 << 20
-
-// shareOfDisk returns how much of room the stores and the log may use: seven eighths minus the working space need, but
-// at least half.
-func shareOfDisk(room, need int64) int64 { return room - room/8 - min(3*room/8, need) }

@@ -72,7 +72,7 @@ func (sh *Shard) estimateSpace() {
 	if m.OldestView != s.view {
 		s.view, s.viewSince = m.OldestView, now
 	}
-	s.viewed.Store(s.view != 0 && (now-s.viewSince >= minPinTime || n.Disk.aboveHigh.Load()))
+	s.viewed.Store(s.view != 0 && (now-s.viewSince >= minPinTime || n.decision().AboveHigh))
 	compactions := m.Compactions + m.Collections
 	if old != nil && old.stored == stored && compactions == s.compactions && now-old.at < maxEstimateAge {
 		sh.updatePinned(old)
@@ -89,7 +89,7 @@ func (sh *Shard) estimateSpace() {
 		if s.unsettledAt == 0 {
 			s.unsettledAt = now
 		}
-		if now-s.unsettledAt < maxSettleTime || !n.Disk.aboveHigh.Load() {
+		if now-s.unsettledAt < maxSettleTime || !n.decision().AboveHigh {
 			return
 		}
 	}

@@ -65,13 +65,13 @@ func (n *Node) reclaimDisk(ctx context.Context) {
 
 // compactAll does the work that StartCompaction requests.
 func (n *Node) compactAll(ctx context.Context) {
-	began, before := n.uptime(), n.diskUsage()
+	began, before := n.uptime(), n.DiskUsage()
 	err := n.eraseDeleted(ctx)
 	n.Disk.compactionIncomplete.Store(err != nil)
 	if err != nil && ctx.Err() == nil {
 		n.log.Warn("the requested compaction has left deleted data on disk; send COMPACT again", "error", err)
 	}
-	n.log.Info("the requested compaction has ended", "complete", err == nil, "bytes_before", before, "bytes_after", n.diskUsage(),
+	n.log.Info("the requested compaction has ended", "complete", err == nil, "bytes_before", before, "bytes_after", n.DiskUsage(),
 		"took", (n.uptime() - began).Round(time.Millisecond))
 }
 
@@ -144,7 +144,7 @@ func (n *Node) pinningShards() []uint64 {
 	}
 	keep, _ := n.retainLimits()
 	kept = min(kept, largest+keep) // however many shards retain entries
-	pinned := n.AOF.Pinned(n.pinnedLogLimit(v) + kept)
+	pinned := n.AOF.Pinned(n.space(v).PinnedLog(v.CheckpointLogBytes) + kept)
 	if m := n.Member; m != nil && m.metaShard.Load() != nil {
 		// The meta group is nearly always quiet, and its checkpoints are cheap. If it pinned as many segments as a shard may, more would
 		// be retired at once than the log reuses, and their successors would have to be created again.

@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
 // diskReserve holds disk space in placeholder files for writes that must not fail: those to the log, raft.db and a
@@ -38,24 +39,12 @@ type diskReserve struct {
 // reserveDirName is the name of the reserve's directory in the data directory.
 const reserveDirName = "reserve"
 
-const (
-	reserveFileCount = 64 // each is smaller than the space that a start would consume if it were free
-	reserveDivisor   = 32 // the reserve takes at most 1/reserveDivisor of the disk
-	maxReserveBytes  = 64 << 20
-	minFreeBytes     = 1 << 20 // bytes that must be free besides the reserve before writes are accepted again
-)
-
-// The numbers of reserve files that a consumer must leave. The last ones are for Raft's state and for a restart.
-const (
-	checkpointReserveFloor = 24 // a large checkpoint, which may keep the space; the rest is for deletions
-	deletionReserveFloor   = 16 // deletions other than FLUSHDB and FLUSHALL
-	followerReserveFloor   = 12 // the entries that a follower receives
-	transientReserveFloor  = 4  // compactions and small checkpoints, which free more than they take; large appends
-)
+// minFreeBytes must be free besides the reserve before writes are accepted again.
+const minFreeBytes = 1 << 20
 
 // lendToTables calls do, during which writes to tables and value files may use all but floor files. Calls must not overlap.
 func (r *diskReserve) lendToTables(floor int32, do func()) {
-	r.tableFiles.Store(reserveFileCount - floor)
+	r.tableFiles.Store(governor.ReserveFiles - floor)
 	defer r.tableFiles.Store(0)
 	do()
 }
@@ -67,7 +56,7 @@ func (r *diskReserve) retryTableWrite(do func() error) error {
 		if !aof.IsNoSpace(err) {
 			return err
 		}
-		if files := int(r.tableFiles.Load()); files == 0 || !r.releaseAbove(reserveFileCount-files) {
+		if files := int(r.tableFiles.Load()); files == 0 || !r.releaseAbove(governor.ReserveFiles-files) {
 			r.tableWriteFailed.Store(true)
 			return err
 		}
@@ -76,10 +65,7 @@ func (r *diskReserve) retryTableWrite(do func() error) error {
 
 // open creates the reserve in a data directory. disk is the size of the file system in bytes, or 0 if unknown.
 func (r *diskReserve) open(dir string, disk int64, free func() (int64, error)) error {
-	r.dir, r.free, r.fileSize = filepath.Join(dir, reserveDirName), free, maxReserveBytes/reserveFileCount
-	if disk > 0 {
-		r.fileSize = min(r.fileSize, disk/reserveDivisor/reserveFileCount)
-	}
+	r.dir, r.free, r.fileSize = filepath.Join(dir, reserveDirName), free, governor.ReserveFileSize(disk)
 	return r.refill()
 }
 
@@ -89,16 +75,18 @@ func (r *diskReserve) filePath(i int) string { return filepath.Join(r.dir, strco
 // is left.
 func (r *diskReserve) release() bool { return r.releaseAbove(0) }
 
-// releaseForLargeAppend implements aof.Options.NoRoomForLarge. It goes below followerReserveFloor, because a full
+// releaseForLargeAppend implements aof.Options.NoRoomForLarge. It goes below a follower's floor, because a full
 // follower exits if it cannot store the entries that replace a conflicting suffix.
-func (r *diskReserve) releaseForLargeAppend() bool { return r.releaseAbove(transientReserveFloor) }
+func (r *diskReserve) releaseForLargeAppend() bool {
+	return r.releaseAbove(governor.TransientReserveFloor)
+}
 
 // releaseAbove is like release, but leaves floor files.
 func (r *diskReserve) releaseAbove(floor int) bool {
 	r.full.Store(true)
 	r.filesMu.Lock()
 	defer r.filesMu.Unlock()
-	for i := reserveFileCount - 1; i >= floor && r.fileSize > 0; i-- {
+	for i := governor.ReserveFiles - 1; i >= floor && r.fileSize > 0; i-- {
 		if os.Remove(r.filePath(i)) == nil {
 			r.filesLeft.Store(int32(i))
 			return true
@@ -129,7 +117,7 @@ func (r *diskReserve) refill() error {
 	}
 	i := 0
 	defer func() { r.filesLeft.Store(int32(i)) }()
-	for ; i < reserveFileCount; i++ {
+	for ; i < governor.ReserveFiles; i++ {
 		if _, err := os.Stat(r.filePath(i)); err == nil {
 			continue
 		} else if !errors.Is(err, fs.ErrNotExist) {
@@ -142,7 +130,7 @@ func (r *diskReserve) refill() error {
 			return err
 		}
 	}
-	spare := min(minFreeBytes, r.fileSize*reserveFileCount)
+	spare := min(minFreeBytes, r.fileSize*governor.ReserveFiles)
 	if err := r.checkFree(spare); err != nil || !r.full.Load() {
 		return err
 	}
@@ -239,7 +227,7 @@ func (n *Node) checkDiskFull() {
 	if !slices.ContainsFunc(n.All(), func(sh *Shard) bool { return sh.Checkpoints.Failing.Load() }) {
 		r.tableWriteFailed.Store(false)
 	}
-	if full := r.full.Load() || n.Disk.low.Load(); full != n.warnedFull {
+	if full := r.full.Load() || n.decision().LowOnSpace; full != n.warnedFull {
 		n.warnedFull = full
 		if full {
 			n.log.Error(diskIsFull, "dir", n.config.Load().Dir)
@@ -250,10 +238,12 @@ func (n *Node) checkDiskFull() {
 }
 
 // DiskFull reports whether the data has reached its disk bound or the file system is full.
-func (n *Node) DiskFull() bool { return n.Disk.Full.Load() || n.shortOfSpace() }
+func (n *Node) DiskFull() bool { return n.decision().Full || n.shortOfSpace() }
 
-// outOfSpace reports whether a write has failed for lack of space, and the node has not recovered from that yet.
-func (r *diskReserve) outOfSpace() bool { return r.full.Load() || r.tableWriteFailed.Load() }
+// observe returns the state of the reserve.
+func (r *diskReserve) observe() governor.Reserve {
+	return governor.Reserve{InUse: r.full.Load(), TableWriteFailed: r.tableWriteFailed.Load()}
+}
 
 // reservingFS wraps a store's file system so that its operations may use the reserve.
 type reservingFS struct {

@@ -6,6 +6,8 @@ import (
 	"os"
 	"syscall"
 	"testing"
+
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
 // TestReserve: what finds the disk full is repeated as long as the reserve has files, writes are refused from then on, and once there is
@@ -25,10 +27,10 @@ func TestReserve(t *testing.T) {
 			}
 			return len(files)
 		}
-		if parts() != reserveFileCount || !isAllocated(r.filePath(0), r.fileSize) {
+		if parts() != governor.ReserveFiles || !isAllocated(r.filePath(0), r.fileSize) {
 			t.Fatalf("%d files; the first has its blocks: %t", parts(), isAllocated(r.filePath(0), r.fileSize))
 		}
-		if err := r.retryWithReserve(func() error { return syscall.EIO }); err != syscall.EIO || r.full.Load() || parts() != reserveFileCount {
+		if err := r.retryWithReserve(func() error { return syscall.EIO }); err != syscall.EIO || r.full.Load() || parts() != governor.ReserveFiles {
 			t.Errorf("%v counts as a full disk", err)
 		}
 		tries := 0
@@ -38,7 +40,7 @@ func TestReserve(t *testing.T) {
 			}
 			return nil
 		})
-		if err != nil || !r.full.Load() || parts() != reserveFileCount-3 {
+		if err != nil || !r.full.Load() || parts() != governor.ReserveFiles-3 {
 			t.Errorf("after three failures: %v, full %t, %d files", err, r.full.Load(), parts())
 		}
 		free = r.fileSize // for one more, and nothing to spare
@@ -54,7 +56,7 @@ func TestReserve(t *testing.T) {
 			t.Errorf("without end: %v after %d tries, %d files", err, tries, parts())
 		}
 		free = 1 << 30
-		if err := r.refill(); err != nil || parts() != reserveFileCount {
+		if err := r.refill(); err != nil || parts() != governor.ReserveFiles {
 			t.Errorf("with room again: %v, %d files", err, parts())
 		}
 	}
@@ -67,7 +69,7 @@ func TestLargeAppendsLeaveOnlyTheLastReserveFiles(t *testing.T) {
 	if err := r.open(t.TempDir(), 64<<20, func() (int64, error) { return 1 << 30, nil }); err != nil {
 		t.Fatal(err)
 	}
-	for r.releaseAbove(followerReserveFloor) {
+	for r.releaseAbove(governor.FollowerReserveFloor) {
 	}
 	if !r.releaseForLargeAppend() {
 		t.Error("a large append gets no space at the follower's floor")

@@ -8,34 +8,6 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// diskRoom tracks how much more the node can write, so that alerts can fire before the disk is full. Data that
-// evictions can remove is no reason for an alert.
-type diskRoom struct {
-	left, total atomic.Int64 // bytes; total is 0 while it is unknown
-}
-
-// update recomputes the remaining space from the usage that cannot be evicted, and the bound. It uses the file system's
-// free space, or the distance to the bound if that is nearer.
-func (r *diskRoom) update(d *disk, neverEvicts bool, used, bound int64) {
-	left, of := int64(0), d.size
-	if of > 0 {
-		free, err := d.free()
-		if err != nil {
-			return // measureDisk has logged the error
-		}
-		left = free
-	}
-	nearer := bound-used < left
-	if !neverEvicts { // a bound that eviction maintains must not hide a file system that others fill
-		nearer = float64(bound-used)*float64(of) < float64(left)*float64(bound)
-	}
-	if bound > 0 && (of == 0 || nearer) {
-		left, of = max(bound-used, 0), bound
-	}
-	r.left.Store(left)
-	r.total.Store(of)
-}
-
 // evictableSurveyInterval is how often the evictable part of a shard's data is determined.
 const evictableSurveyInterval = time.Second
 
@@ -45,12 +17,8 @@ type evictableData struct {
 	surveyAt    time.Duration // uptime; only limitDatabases uses it
 }
 
-// unevictableUsage returns the part of the disk usage that eviction cannot free.
-func (n *Node) unevictableUsage(used int64) int64 {
-	if p := n.policy.Load(); p == nil || !p.evicts {
-		return used
-	}
-	var total, kept int64
+// unevictableData returns the size of all shards' data, and the part that eviction cannot free.
+func (n *Node) unevictableData() (total, kept int64) {
 	for _, sh := range n.Local() {
 		size := sh.evictable.total.Load()
 		if total += size; sh.nothingToEvictOnDisk.Load() {
@@ -59,7 +27,7 @@ func (n *Node) unevictableUsage(used int64) int64 {
 			kept += min(sh.evictable.kept.Load(), size)
 		}
 	}
-	return int64(float64(used) * float64(kept) / float64(max(total, 1)))
+	return total, kept
 }
 
 // surveyEvictableData occasionally starts to update Shard.evictable.
@@ -97,9 +65,3 @@ func unevictableBytes(p *evictionPolicy, sizes []keyspace.DatabaseSize, feeds []
 	}
 	return total, kept
 }
-
-// DiskUsage returns the bytes that the stores, the search indexes and the log occupy.
-func (n *Node) DiskUsage() int64 { return n.diskUsage() }
-
-// DiskRoom returns the bytes that can still be written, and the capacity that they are part of. of is 0 if unknown.
-func (n *Node) DiskRoom() (left, of int64) { return n.Disk.room.left.Load(), n.Disk.room.total.Load() }

@@ -1,6 +1,6 @@
 // Package node manages a process's data directory, its shard replicas and its membership in the cluster. It knows
-// nothing about client sessions or the Redis protocol; it reaches sessions only through the Sessions interface. Its
-// files are grouped by prefix:
+// nothing about client sessions or the Redis protocol; it reaches sessions only through the Sessions interface. At its
+// limits it observes and executes, and server/internal/governor decides. Its files are grouped by prefix:
 //
 //	node        opening and closing the node, and the state that all shards share
 //	datadir     the data directory: creation, node identity, deletion, offline access
@@ -8,7 +8,7 @@
 //	routing     which shard runs a command, by slot
 //	background  periodic work for all shards, including key expiry, and its CPU budget
 //	checkpoint  when checkpoints are taken
-//	write       delaying writes when background work lags
+//	write       refusing, holding and throttling writes
 //	memory      the maxmemory budget, the block cache and eviction
 //	disk        the disk bound, reclaiming space, and surviving a full disk
 //	database    the size limits and eviction policies of databases

@@ -131,30 +131,6 @@ func (sh *Shard) mayEvict() bool {
 	return p.evicts && !p.inDoubt && !sh.Engine.Keys().Importing()
 }
 
-// outOfMemory reports whether writes that need memory must be refused, because the shard is over its limit and nothing
-// can be freed.
-func (sh *Shard) outOfMemory() bool {
-	if sh.limits.Load().bound < 0 { // no data fits, even after eviction
-		return true
-	}
-	return sh.overMemoryLimit() && (!sh.mayEvict() || sh.nothingToEvict.Load()) && !sh.Engine.Keys().Freeing()
-}
-
-// holdsForMemory reports whether batches must wait until eviction, or the freeing of flushed data, has made room. It
-// wakes the evictor if necessary.
-func (sh *Shard) holdsForMemory() bool {
-	n := sh.Node
-	if !sh.BeyondLow() {
-		return false
-	}
-	n.wakeEvictor()
-	if !sh.overMemoryLimit() || !sh.Engine.Keys().Freeing() && (!sh.mayEvict() || sh.nothingToEvict.Load()) {
-		return false
-	}
-	n.loopsHeld.Store(true)
-	return true
-}
-
 // resumeProposals wakes the event loops if any of them is holding back batches.
 func (n *Node) resumeProposals() {
 	if n.loopsHeld.Swap(false) {

@@ -404,7 +404,7 @@ func (n *Node) Close(ctx context.Context, save bool) (err error) {
 			if errors.Is(e, raftfsm.ErrBehind) {
 				n.log.Info("stopping without a checkpoint: the next start replays the log", "shard", sh.ID, "error", e)
 				e = nil
-			} else if e != nil && n.reserve.outOfSpace() {
+			} else if e != nil && n.reserve.observe().OutOfSpace() {
 				n.log.Warn("stopping without a checkpoint, for which the disk has no room: the next start replays the log", "shard", sh.ID, "error", e)
 				e = nil
 			}

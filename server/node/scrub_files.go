@@ -42,7 +42,7 @@ func (n *Node) scrubFiles(ctx context.Context, r *scrubRun) {
 	}
 	f := &fileScrub{scrubRun: r, pass: state.Files, cpu: n.startCPUMeter()}
 	defer f.cpu.stop()
-	f.rate = max(minScrubRate, 2*float64(n.diskUsage())/max(interval.Seconds(), 1))
+	f.rate = max(minScrubRate, 2*float64(n.DiskUsage())/max(interval.Seconds(), 1))
 	if r.requested || !f.pass.Running {
 		f.pass = filePass{scrubPass: f.pass.scrubPass}
 		f.pass.begin(time.Now())

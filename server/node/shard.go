@@ -416,68 +416,12 @@ func (sh *Shard) keyCount() (total int64) {
 	return total
 }
 
-// HoldWrites reports whether batches must be held back instead of proposed: a checkpoint or evictions have to free
-// memory or disk space first, the write rate is limited (write_admission.go), or search indexes lag. The node calls Sessions.Room when they may
-// be retried.
-func (sh *Shard) HoldWrites() bool { return sh.WritesStalled() || sh.isThrottled() }
-
-// WritesStalled is HoldWrites without the short delays of the rate limit.
-func (sh *Shard) WritesStalled() bool {
-	if sh.Checkpoints.Failing.Load() && (sh.heldForMemory.Load() || sh.Node.shortOfSpace()) {
-		return false // waiting would not help; Refuse admits only deletions or writes that add no data
-	}
-	if sh.heldForMemory.Load() {
-		sh.Node.loopsHeld.Store(true)
-		return true
-	}
-	if sh.Search.HoldsWrites() {
-		sh.Node.loopsHeld.Store(true) // if the indexer's wake-up is missed, manageMemory repeats it
-		return true
-	}
-	return sh.holdsForMemory() || sh.holdsForDisk()
-}
-
-// Refuse returns the error reply for a write command that cannot be accepted now, or "".
-func (sh *Shard) Refuse(row *command.Command) string {
-	if row.Flags&command.DenyOOM != 0 && sh.outOfMemory() {
-		return command.OutOfMemory
-	}
-	if row.Flags&command.DenyOOM != 0 && sh.diskRefuses(row) {
-		return command.OutOfDisk
-	}
-	if sh.cannotPersist(row) {
-		return command.Misconf
-	}
-	if row.Flags&command.Write != 0 {
-		return sh.Node.RefuseUnsupported(row, row.Name)
-	}
-	return ""
-}
-
 // RefuseUnsupported returns the error for a client's command of the given name if some node cannot apply row, or "".
 func (n *Node) RefuseUnsupported(row *command.Command, name string) string {
 	if n.allNodesSupport(row) {
 		return ""
 	}
 	return "ERR not all nodes of the cluster support " + name + " yet: upgrade them to this release first"
-}
-
-// stopsWritesForCheckpointError reports whether checkpoints are failing and stop-writes-on-bgsave-error is on.
-func (sh *Shard) stopsWritesForCheckpointError() bool {
-	return sh.Checkpoints.Failing.Load() && sh.Node.config.Load().StopWritesOnBgsaveError
-}
-
-// ScriptOptions returns the flags that tell a script which writes the shard currently refuses.
-func (sh *Shard) ScriptOptions() (o command.ScriptOptions) {
-	if sh.outOfMemory() {
-		o |= command.NoRoom
-	} else if sh.outOfDisk() {
-		o |= command.NoRoom | command.NoDisk
-	}
-	if sh.stopsWritesForCheckpointError() || sh.refusesGrowth() {
-		o |= command.NoSaving
-	}
-	return o
 }
 
 // reload drops the front and rebuilds it from the store and the log. It waits for checkpoints and long reads in

@@ -7,32 +7,18 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-const (
-	maxUnarchivedBytes = 4 << 30 // bytes of a shard's log that are retained while uploads fail
-	lowDiskLogDivisor  = 64      // replaces pinnedLogDivisor when the disk is nearly full
-)
-
 // openArchive sets up log archiving for a shard that is being opened.
 func (sh *Shard) openArchive() {
 	sh.archive = sh.Node.backups.OpenArchive(sh.Ctx, sh.Node.Member.ID.Cluster, sh.ID, sh.Group, func() (unuse func(), ok bool) { return sh.Unuse, sh.Use() })
 }
 
-// unarchivedLogLimit returns how many bytes of each shard's log may be retained for archiving. The limit keeps an
-// unreachable backup location from filling the disk.
+// unarchivedLogLimit returns how many bytes of each shard's log may be retained for archiving.
 func (n *Node) unarchivedLogLimit() int64 {
-	size, part := n.Disk.size, int64(pinnedLogDivisor)
-	if size == 0 {
-		return maxUnarchivedBytes
+	d, used := n.decision(), int64(0)
+	if d.Bound > 0 {
+		used = n.DiskUsage()
 	}
-	if free, err := n.Disk.free(); err == nil && free < size/16 {
-		part = lowDiskLogDivisor
-	}
-	if bound := n.Disk.bound.Load(); bound > 0 && bound < size {
-		if size = bound; n.diskUsage() > diskLow(bound) {
-			part = lowDiskLogDivisor
-		}
-	}
-	return min(maxUnarchivedBytes, max(size/part/int64(max(len(n.Local()), 1)), minLogBytes))
+	return n.measureSpace(n.config.Load()).UnarchivedLog(d, used, len(n.Local()))
 }
 
 // restorePointLoop is the pseudo event loop ID in the origin of entries that are proposed for restore points.

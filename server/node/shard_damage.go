@@ -2,7 +2,6 @@ package node
 
 import (
 	"errors"
-	"math"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -93,20 +92,8 @@ func (sh *Shard) setAsideBytes() (size int64) {
 	return size
 }
 
-// A repair leaves 1/repairMarginDivisor of the disk free for the node's writes, but at most maxRepairMargin bytes.
-const (
-	repairMarginDivisor = 32
-	maxRepairMargin     = 256 << 20
-)
-
 // spaceForRepair implements raftfsm.RepairOptions.FreeSpace.
-func (n *Node) spaceForRepair() int64 {
-	free, err := n.Disk.free()
-	if err != nil {
-		return math.MaxInt64
-	}
-	return free - min(n.Disk.size/repairMarginDivisor, maxRepairMargin)
-}
+func (n *Node) spaceForRepair() int64 { return n.measureSpace(n.config.Load()).ForRepair() }
 
 // expiryPauseAfterDiscard is how long expired keys stay after an entry has been removed from the log. The entry may have been
 // the deletion of a damaged key, and each repetition would fail the clients' writes behind it.

@@ -19,18 +19,15 @@ import (
 // other replicas has everything that it has, and it could not win an election either. The term and the vote are kept.
 // Like any empty replica, the new one votes only in unanimous elections until it has caught up.
 
-const (
-	stagingCheckBytes  = 256 << 10 // of a snapshot, between two checks of the free space
-	stagingFreeDivisor = 64        // of the disk, which a snapshot leaves free for the node's other shards
-	maxStagingFree     = 64 << 20
-)
+// stagingCheckBytes is how much of a snapshot is received between two checks of the free space.
+const stagingCheckBytes = 256 << 10
 
 // logPosition identifies a log entry.
 type logPosition struct{ index, term uint64 }
 
 // Stage implements raftfsm.Engine. It fails with ENOSPC shortly before the snapshot would fill the disk.
 func (e indexedEngine) Stage(from io.Reader) (raftfsm.StagedCheckpoint, error) {
-	r := &stagingReader{from: from, disk: &e.shard.Node.Disk}
+	r := &stagingReader{from: from, node: e.shard.Node}
 	staged, err := e.Engine.Stage(r)
 	if err != nil && r.err != nil && !errors.Is(err, r.err) {
 		err = errors.Join(r.err, err)
@@ -41,7 +38,7 @@ func (e indexedEngine) Stage(from io.Reader) (raftfsm.StagedCheckpoint, error) {
 // stagingReader reads an incoming snapshot as long as the disk has room.
 type stagingReader struct {
 	from      io.Reader
-	disk      *disk
+	node      *Node
 	unchecked int // bytes read since the last check
 	err       error
 }
@@ -50,7 +47,7 @@ type stagingReader struct {
 func (r *stagingReader) Read(b []byte) (int, error) {
 	if r.unchecked >= stagingCheckBytes {
 		r.unchecked = 0
-		if free, err := r.disk.free(); err == nil && free < min(r.disk.size/stagingFreeDivisor, maxStagingFree) {
+		if !r.node.measureSpace(r.node.config.Load()).MayReceiveSnapshot() {
 			r.err = fmt.Errorf("the snapshot does not fit on the disk: %w", syscall.ENOSPC)
 		}
 	}

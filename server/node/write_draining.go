@@ -11,10 +11,6 @@ import (
 // command.Drains are admitted. They add a little data, and a script that starts with one can add any amount. They are
 // therefore refused too if the data outgrows the size at which the draining began.
 
-// diskDrainDivisor is the fraction of the disk's bound that draining may add. A database may double, because workers
-// often keep a record of each finished job.
-const diskDrainDivisor = 16
-
 // drainStart is the smallest size at which draining has been requested since a limit was reached, or 0.
 type drainStart struct{ bytes atomic.Int64 }
 
@@ -49,7 +45,7 @@ func (sh *Shard) forgetEndedDraining() {
 			start.reset()
 		}
 	}
-	if !sh.outOfDisk() {
+	if d, s := sh.observe(); !d.OutOfDisk(&s) {
 		sh.draining.disk.reset()
 	}
 }
@@ -63,24 +59,15 @@ func (sh *Shard) DatabaseRefuses(db int, row *command.Command) bool {
 	return !row.Has(command.Drains) || !sh.mayDrainDatabase(db)
 }
 
+// mayDrainDatabase lets a database double, because workers often keep a record of each finished job.
 func (sh *Shard) mayDrainDatabase(db int) bool {
 	size := sh.Engine.Keys().WatchedBytes(db)
 	return size <= 2*sh.draining.databases[db].at(size)
 }
 
-// diskRefuses reports whether maxdisk refuses a command that may add data.
-func (sh *Shard) diskRefuses(row *command.Command) bool {
-	if !sh.outOfDisk() {
-		sh.draining.disk.reset()
-		return false
-	}
-	return !row.Has(command.Drains) || !sh.mayDrainDisk()
-}
-
 func (sh *Shard) mayDrainDisk() bool {
-	d := &sh.Node.Disk
-	size, bound := d.charged.Load(), d.bound.Load()
-	return size <= max(sh.draining.disk.at(size), bound)+bound/diskDrainDivisor
+	d := sh.Node.decision()
+	return d.MayDrain(sh.draining.disk.at(d.Charged))
 }
 
 // DrainOption returns command.MayDrain if the limits in o, the result of ScriptOptionsIn, still admit draining.

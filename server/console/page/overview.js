@@ -44,6 +44,8 @@ export function alarms(info = {}, status = {}) {
     n => `${n} replicas are damaged: ${damaged[0].damage}`))
   if (info.larder_repairs > 0) list.push(`Repairs of damage on this node since its start: ${info.larder_repairs}. Check its disk.`)
   if (info.larder_disk_full === "1") list.push("The disk is full: writes that add data are refused.")
+  if (info.larder_writes_refused_cause === "maxmemory") list.push("maxmemory is reached: writes that add data are refused. Delete keys, or raise the limit.")
+  if (info.larder_writes_refused_cause === "followers-disk-full") list.push("The disks of too many followers are full: writes that add data are refused.")
   if (info.larder_writes_held === "1") list.push("Writes are stalled, waiting for memory or disk space.")
   if (info.rdb_last_bgsave_status === "err") list.push("The last checkpoint failed: the log grows, and a restart takes longer.")
   if (info.master_link_status === "down") list.push("This node is a follower, and its shard has no leader.")

@@ -1,4 +1,4 @@
-package node
+package governor
 
 import (
 	"math"
@@ -14,7 +14,7 @@ func TestEvictionIsStableAcrossNodes(t *testing.T) {
 		sizes[0], sizes[1] = sizes[0]+added/2, sizes[1]+added/2
 		total := sizes[0] + sizes[1]
 		for i := range sizes {
-			debts[i] = evictionDebt(debts[i], sizes[i]/total, total+bias[i], added, bound)
+			debts[i] = EvictionDebt(debts[i], sizes[i]/total, total+bias[i], added, bound)
 			sizes[i], debts[i] = sizes[i]-debts[i], 0
 		}
 	}
@@ -38,7 +38,7 @@ func TestEvictionDebt(t *testing.T) {
 		{"one large write", 0, (low + target) / 2, bound, (target - low) / 2},
 		{"a lowered bound", 0, 2 * bound, 0, 2*bound - target},
 	} {
-		if got := evictionDebt(c.debt, 1, c.size, c.added, bound); got != c.want {
+		if got := EvictionDebt(c.debt, 1, c.size, c.added, bound); got != c.want {
 			t.Errorf("%s: the debt is %.0f, want %.0f", c.name, got, c.want)
 		}
 	}

@@ -1,0 +1,49 @@
+// Package governor decides what a node does at its limits of disk space, memory and write rate. It has no goroutines,
+// files, locks or clock: package node observes, calls the functions here, and executes their results. Times are uptimes,
+// and sizes are in bytes. The thresholds are in thresholds.go.
+//
+// [Plan] turns the previous [Decision] and an [Observation] into the next one. The node publishes it through one pointer,
+// from which admission, background work and INFO read it. The state of a [Shard] can change with every command, so it is
+// not part of the decision, but an argument of [Decision.Refuse] and [Decision.Hold].
+//
+// # As the data approaches the bound
+//
+// The bound is maxdisk. Without maxdisk, a node that has an evicting policy takes a share of its file system, and a node
+// without one has no bound. Reads and deletions are never refused because of the bound.
+//
+//	share of the bound
+//	75 %    Stores compact in small steps, which need little additional space.
+//	87.5 %  Leaders start to evict, if the policy allows it (eviction.go). This level and the next count the live data
+//	        and the log. All others include garbage.
+//	89 %    Leaders evict any excess at once, and slow down writes until they have.
+//	90.6 %  Every replica of a cache frees garbage (garbage.go).
+//	95.3 %  Every replica frees garbage, whatever the policy, and writes are slowed down (pressure.go). If there is
+//	        nothing to free, a shard that cannot evict refuses writes that add data with OOM (admission.go).
+//	100 %   Writes to a shard that cannot evict wait. After ten seconds, those that add data are refused with OOM.
+//	106 %   Writes to a shard that can evict wait. After ten seconds without progress, they are refused likewise.
+//
+// Commands that drain a queue are still accepted while other writes are refused with OOM, up to a further sixteenth.
+//
+// # As the file system fills up
+//
+// Other programs can fill the file system at any time, so these rules (filesystem.go) apply regardless of the bound.
+//
+//  1. Checkpoints start early when the free space is getting short.
+//  2. Writes that add data are refused with MISCONF while the free space is still enough for the next checkpoint and a
+//     compaction. The node then frees all the garbage that it can. A cache without maxdisk skips these two stages, because
+//     its bound follows the free space.
+//  3. A write to a file that fails for lack of space uses the reserve, a set of placeholder files. Writes that add data are
+//     refused with MISCONF until it is refilled, and so are all other writes except deletions, unless
+//     stop-writes-on-bgsave-error is off.
+//  4. Each consumer must leave a part of the reserve. Of the clients' writes, FLUSHDB and FLUSHALL are accepted longest.
+//
+// A leader also refuses writes that add data if its quorum needs a follower that is short of space. Writes resume
+// automatically once there is room.
+//
+// # Adding a user of disk space
+//
+// Files that last, and that shrink when keys are deleted, count against the bound: add a field to [Usage], include it in
+// [Usage.Total], and fill it in Node.observeUsage. If they grow with the keys, also add them to the projection by which
+// eviction steers (server/node/disk_estimate.go). Temporary files must not cause evictions: add a method to [Space] that
+// limits them, as for repairs and incoming snapshots (space.go).
+package governor

@@ -1,0 +1,50 @@
+package governor
+
+import (
+	"cmp"
+	"slices"
+	"testing"
+	"time"
+)
+
+// Clients offer several times the rate that background work sustains. That work frees room in bursts, as checkpoints do.
+func TestRateControllerFindsTheSustainableRate(t *testing.T) {
+	const tick = RateInterval
+	for _, c := range []struct {
+		sustainable, offered float64
+		burst                time.Duration
+	}{
+		{0.05, 0.1, 200 * time.Millisecond},
+		{0.05, 1, 500 * time.Millisecond},
+		{0.005, 0.02, 400 * time.Millisecond},
+	} {
+		var controller RateController
+		var backlog, rate, second float64
+		var seconds []float64
+		// The pressure begins at a backlog of one burst, and the hard limit is at four.
+		perBurst := c.sustainable * c.burst.Seconds()
+		for now := tick; now <= time.Minute; now += tick {
+			admitted := c.offered
+			if rate > 0 {
+				admitted = min(admitted, rate)
+			}
+			spent := min(admitted*tick.Seconds(), 4*perBurst-backlog)
+			if backlog, second = backlog+spent, second+spent; now%c.burst == 0 {
+				backlog = max(backlog-perBurst, 0)
+			}
+			rate = controller.Update(Ramp(backlog, perBurst, 4*perBurst), tick, time.Duration(spent*float64(time.Second)), admitted < c.offered)
+			if now%time.Second == 0 {
+				seconds, second = append(seconds, second/c.sustainable), 0
+			}
+		}
+		if steady := seconds[20:]; slices.Min(steady) < 0.8 || slices.Max(steady) > 1.2 {
+			t.Errorf("%+v: the rates per second, over the sustainable one, are %.2f", c, seconds)
+		}
+		for range 10 * time.Second / tick {
+			rate = controller.Update(0, tick, time.Duration(min(cmp.Or(rate, 1), c.offered)*float64(tick)), rate > 0 && rate < c.offered)
+		}
+		if rate != 0 {
+			t.Errorf("%+v: the limit is still %f ten seconds after the pressure has ended", c, rate)
+		}
+	}
+}

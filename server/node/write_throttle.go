@@ -1,0 +1,129 @@
+package node
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/server/internal/governor"
+)
+
+const (
+	idleAdmissionInterval = 100 * time.Millisecond // replaces governor.RateInterval while no shard is written to
+
+	maxThrottleDebt  = 200 * time.Millisecond // longest time that writes wait to pay for earlier ones
+	minThrottleDelay = time.Millisecond       // shortest delay before held batches are retried
+)
+
+// writeThrottle enforces the rate of a governor.RateController.
+type writeThrottle struct {
+	limit         atomic.Pointer[rateLimit] // nil if writes are not throttled
+	spent         atomic.Int64              // total estimated apply cost of writes, as a time.Duration
+	delayed       atomic.Bool               // the limit has held a batch since the last update
+	wakeScheduled atomic.Bool               // a timer will wake the event loops
+
+	// Only admitWrites uses the rest.
+	controller governor.RateController
+	updatedAt  time.Duration // uptime
+	spentThen  time.Duration
+}
+
+// rateLimit admits work at a fixed rate from a starting time.
+type rateLimit struct {
+	from     time.Duration // uptime
+	spent    time.Duration // value of writeThrottle.spent that was paid for at that time
+	rate     float64
+	pressure WritePressure // that has led to the limit
+}
+
+// overspent returns by how much the total cost spent exceeds the cost that the limit allows until now.
+func (p *rateLimit) overspent(spent, now time.Duration) time.Duration {
+	return spent - p.spent - time.Duration(p.rate*float64(now-p.from))
+}
+
+// admitWrites updates the write throttles of all shards until ctx ends.
+func (n *Node) admitWrites(ctx context.Context) {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		}
+		interval, pressed := idleAdmissionInterval, false
+		n.Each(func(sh *Shard) {
+			b := &sh.throttle
+			if b.limit.Load() == nil && time.Duration(b.spent.Load()) == b.spentThen {
+				b.controller, b.updatedAt = governor.RateController{}, n.uptime()
+				return
+			}
+			pressure := sh.writePressure()
+			sh.updateThrottle(pressure)
+			interval, pressed = governor.RateInterval, pressed || b.limit.Load() != nil
+		})
+		n.throttling.Store(pressed)
+		timer.Reset(interval)
+	}
+}
+
+// updateThrottle sets or removes the shard's write rate limit.
+func (sh *Shard) updateThrottle(pressure WritePressure) {
+	b := &sh.throttle
+	old, now, spent := b.limit.Load(), sh.Node.uptime(), time.Duration(b.spent.Load())
+	rate := b.controller.Update(pressure.Level, now-b.updatedAt, spent-b.spentThen, b.delayed.Swap(false))
+	b.updatedAt, b.spentThen = now, spent
+	if rate == 0 {
+		if b.limit.Swap(nil) != nil {
+			sh.Node.resumeProposals()
+		}
+		return
+	}
+	p := &rateLimit{now, spent, rate, pressure}
+	if old != nil { // carry the debt over, or a small credit
+		p.spent -= min(max(old.overspent(spent, now), -time.Duration(rate*float64(governor.RateInterval))), time.Duration(rate*float64(maxThrottleDebt)))
+	}
+	b.limit.Store(p)
+}
+
+// Spend charges a proposed entry, given its number of client commands and its size, to the shard's write throttle.
+func (sh *Shard) Spend(commands, bytes int) {
+	sh.throttle.spent.Add(int64(engine.ApplyCost(commands, bytes)))
+}
+
+// isThrottled reports whether batches must wait for the rate limit. If so, it arranges for the event loops to be woken
+// when they may continue.
+func (sh *Shard) isThrottled() bool {
+	b := &sh.throttle
+	p := b.limit.Load()
+	if p == nil {
+		return false
+	}
+	over := p.overspent(time.Duration(b.spent.Load()), sh.Node.uptime())
+	if over <= 0 {
+		return false
+	}
+	sh.Node.loopsHeld.Store(true)
+	if !b.wakeScheduled.Swap(true) {
+		b.delayed.Store(true)
+		time.AfterFunc(min(max(time.Duration(float64(over)/p.rate), minThrottleDelay), governor.RateInterval), func() {
+			b.wakeScheduled.Store(false)
+			sh.Node.resumeProposals()
+		})
+	}
+	return true
+}
+
+// WriteDelays counts the write commands that have waited for the rate limit or at a hard limit.
+type WriteDelays struct {
+	Commands atomic.Int64
+	Time     atomic.Int64 // for which batches were held, as a time.Duration
+}
+
+// NoteDelayedWrites records that a batch with the given number of write commands was held for some time.
+func (n *Node) NoteDelayedWrites(commands int, held time.Duration) {
+	n.WriteDelays.Commands.Add(int64(commands))
+	n.WriteDelays.Time.Add(int64(held))
+	n.Delayed(EventWriteDelay, held)
+}

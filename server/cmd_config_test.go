@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -17,7 +17,7 @@ func TestConfigSetTakesEffect(t *testing.T) {
 	if ts.host.SyncsAlways() {
 		t.Error("batches are still sealed as under always")
 	}
-	if front, _ := node.Budgets(100<<20, 0); ts.host.Node.Sole().Engine.Keys().Stats().Budget != front {
+	if front, _ := governor.Budgets(100<<20, 0); ts.host.Node.Sole().Engine.Keys().Stats().Budget != front {
 		t.Errorf("the front's budget is %d, want %d", ts.host.Node.Sole().Engine.Keys().Stats().Budget, front)
 	}
 	c.Must("CONFIG SET maxmemory 200mb appendfsync nosuch", "-ERR CONFIG SET failed (possibly related to argument 'appendfsync') - "+

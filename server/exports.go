@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/server/commands"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/recovery"
 )
@@ -69,7 +70,7 @@ func Where(ctx context.Context, address string, own ...tls.Certificate) (peer, a
 }
 
 // HeapLimit returns the Go heap limit for the given maxmemory and machine memory, or 0 if there is no limit.
-func HeapLimit(maxmemory, machine int64) int64 { return node.HeapLimit(maxmemory, machine) }
+func HeapLimit(maxmemory, machine int64) int64 { return governor.HeapLimit(maxmemory, machine) }
 
 // HeapGrowth returns by how many bytes the Go heap may currently exceed HeapLimit, because memory for data has moved there.
 func HeapGrowth() int64 { return node.HeapGrowth() }

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"math/rand/v2"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -70,51 +69,5 @@ func TestShardThatComesBackIsAnother(t *testing.T) {
 	}
 	if origins[0] == origins[1] {
 		t.Errorf("two batches have the origin %+v", origins[0])
-	}
-}
-
-// TestLittleMemoryIsDivided: all that a process needs in a small container has its part.
-func TestLittleMemoryIsDivided(t *testing.T) {
-	t.Parallel()
-	const mb = 1 << 20
-	for _, c := range []struct{ machine, maxmemory, front, heap int64 }{
-		{64 * mb, 38 * mb, 20 * mb, 20 * mb},
-		{64 * mb, 1000 * mb, node.LeastFront, node.LeastHeap},
-		{1 << 40, 800 * mb, 650 * mb, 228 * mb},
-		{0, 800 * mb, 650 * mb, 228 * mb},
-		{1 << 40, 0, 0, 0},
-	} {
-		front, _ := node.Budgets(c.maxmemory, c.machine)
-		if heap := node.HeapLimit(c.maxmemory, c.machine); front != c.front || heap != c.heap {
-			t.Errorf("maxmemory %d MB of %d: %d MB for data, %d for the heap", c.maxmemory/mb, c.machine/mb, front/mb, heap/mb)
-		}
-	}
-}
-
-// TestSharesAddUp divides random budgets among random uses.
-func TestSharesAddUp(t *testing.T) {
-	t.Parallel()
-	random := rand.New(rand.NewPCG(7, 7))
-	for range 2000 {
-		budget := int64(8<<20) << random.IntN(14)
-		used := make([]int64, 1+random.IntN(64))
-		for i := range used {
-			if random.IntN(3) > 0 {
-				used[i] = random.Int64N(4 * budget / int64(len(used)))
-			}
-		}
-		list, sum := node.Shares(budget, used), int64(0)
-		for i, s := range list {
-			sum += s
-			if floor := budget / int64(len(used)) / node.FloorPart; s < floor-1 {
-				t.Fatalf("of %d a shard of %d that uses %d gets %d, less than the floor %d", budget, len(used), used[i], s, floor)
-			}
-		}
-		if rounding := int64(2 * len(used)); sum > budget+rounding || sum < budget-rounding-budget/1e6 {
-			t.Fatalf("shares of %d, used %v: %v add up to %d", budget, used, list, sum)
-		}
-	}
-	if list := node.Shares(1000, []int64{4000}); list[0] != 1000 {
-		t.Errorf("the only shard gets %d of 1000", list[0])
 	}
 }

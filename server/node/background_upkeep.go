@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
 // Each kind of background work has one goroutine for all shards. It polls every shard in turn, and starts a job for
@@ -92,7 +93,7 @@ func (sh *Shard) manageMemory() (hold bool) {
 	}
 	if p == keyspace.Hard { // the front's own overhead can cause that, and then no checkpoint would end the wait
 		s := keys.Stats()
-		hold = s.DirtyBytes > minCheckpointBytes(s.Budget)
+		hold = s.DirtyBytes > governor.MinCheckpointBytes(s.Budget)
 	}
 	sh.heldForMemory.Store(hold)
 	return hold && !sh.Checkpoints.Failing.Load()

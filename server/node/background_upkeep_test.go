@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
 // discardedReplies ignores the replies of a batch.
@@ -56,7 +57,7 @@ func TestWritesContinueWhenOverheadFillsTheFront(t *testing.T) {
 	for _, step := range []struct {
 		valueSize int64
 		hold      bool
-	}{{1, false}, {2 * minCheckpointBytes(budget), true}} {
+	}{{1, false}, {2 * governor.MinCheckpointBytes(budget), true}} {
 		set("key", step.valueSize)
 		if keys.Pressure() != keyspace.Hard {
 			t.Fatalf("the front is below its hard limit: %+v", keys.Stats().Stats)

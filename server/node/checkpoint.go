@@ -37,17 +37,6 @@ type checkpoints struct {
 const (
 	checkpointPollInterval = 100 * time.Millisecond
 	checkpointRetryDelay   = 5 * time.Second
-	// A checkpoint is due when a restart would need more than targetReplayTime to replay commands, or more than
-	// targetColdReplayTime including the cold reads that they cause. The second rule applies only above minReplayTime,
-	// so that checkpoints do not run back to back.
-	targetReplayTime     = governor.TargetReplayTime
-	targetColdReplayTime = 1500 * time.Millisecond
-	minReplayTime        = 400 * time.Millisecond
-	urgentReplayTime     = 3 * targetReplayTime // checkpoints run unpaced above this replay time
-	// maxIndexingWork bounds the replay of search documents, which the estimate of the engine understates: most are large
-	// collections. Replaying one takes about a fifth of the time that indexing it took.
-	maxIndexingWork   = 2 * time.Second
-	defaultDirtyLimit = 512 << 20 // dirty bytes that trigger a checkpoint if maxmemory is not set
 )
 
 // scheduleCheckpoints starts the checkpoints that are due (see checkpointDue), and updates the pace of background work,
@@ -101,9 +90,8 @@ type lastCheck struct {
 // wakeCheckpointer wakes scheduleCheckpoints.
 func (n *Node) wakeCheckpointer() { signal(n.checkNow) }
 
-// checkpointDue reports whether the shard needs a checkpoint: because the last one failed, too much data is dirty, the
-// log is long or slow to replay, or enough time has passed. pinned reports whether the shard's old entries keep too
-// many log segments on disk, which is also a reason.
+// checkpointDue reports whether the shard needs a checkpoint, because the last one failed or the governor asks for one.
+// pinned reports whether the shard's old entries keep too many log segments on disk.
 func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 	v := sh.Node.config.Load()
 	c := &sh.Checkpoints
@@ -118,37 +106,30 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 	}
 	keys := sh.Engine.Keys()
 	s := keys.Stats()
-	if sh.Engine.Store().Busy() && keys.Pressure() != keyspace.Hard {
-		return false
+	o := governor.Unsaved{
+		StoreBusy:   sh.Engine.Store().Busy(),
+		Budget:      s.Budget,
+		Dirty:       s.DirtyBytes,
+		Tombstones:  s.Tombstones,
+		Spilled:     s.Spilled > 0,
+		AllInMemory: sh.Node.policy.Load().allInMemory,
+		MaxLog:      sh.Node.checkpointLogBytes(v),
+		Scheduled:   saveDue(v.Save, s.DirtyKeys, now.Sub(last)),
+		PinsLog:     pinned,
 	}
-	limit := int64(defaultDirtyLimit)
-	if s.Budget > 0 {
-		limit = s.Budget * 3 / 8 // larger checkpoints make compactions cheaper
+	pressure := keys.Pressure()
+	o.OverBudget, o.FrontOverflows = pressure != keyspace.Easy, pressure == keyspace.Hard
+	o.ReplayTime, o.ColdReplayTime = sh.Engine.ReplayCost()
+	if sh.Engine.AppliedIndex() > writes {
+		if sh.Search != nil {
+			o.IndexingWork = sh.Search.WorkSinceCheckpoint()
+		}
+		o.Log = sh.Group.LogSinceCheckpoint()
+		o.OnlyMetadata = sh.ID == cluster.MetaGroup && sh.Group.IsSoleVoter() && !sh.Node.decision().Full
+		o.Scheduled = o.Scheduled || v.CheckpointInterval > 0 && now.Sub(last) > v.CheckpointInterval
 	}
-	applied := sh.Engine.AppliedIndex()
-	switch {
-	case s.DirtyBytes > limit:
-	// otherwise dropping clean entries makes room, and a small checkpoint would only add to the work of compactions
-	case s.DirtyBytes > minCheckpointBytes(s.Budget) && (keys.Pressure() == keyspace.Hard || keys.Pressure() == keyspace.Over && (s.Spilled > 0 || sh.Node.policy.Load().allInMemory)):
-	// a checkpoint frees the tombstones of evicted keys
-	case sh.Node.policy.Load().allInMemory && s.Budget > 0 && s.Tombstones > limit/6:
-	case sh.replayTooLong():
-	case applied > writes && sh.Search != nil && sh.Search.WorkSinceCheckpoint() > maxIndexingWork:
-	case applied > writes && sh.Group.LogSinceCheckpoint() > sh.Node.checkpointLogBytes(v):
-	case saveDue(v.Save, s.DirtyKeys, now.Sub(last)):
-	case applied > writes && v.CheckpointInterval > 0 && now.Sub(last) > v.CheckpointInterval:
-	// damage to the log must not cost the only copy of the cluster metadata, without which no shard opens
-	case applied > writes && sh.ID == cluster.MetaGroup && sh.Group.IsSoleVoter() && !sh.Node.Disk.Full.Load():
-	case pinned:
-	default:
-		return false
-	}
-	return true
+	return o.CheckpointDue()
 }
-
-// minCheckpointBytes returns the size of the dirty entries up to which lack of memory causes no checkpoint, given the
-// front's budget. Writes must not wait for memory below that size.
-func minCheckpointBytes(budget int64) int64 { return budget / 16 }
 
 // saveDue reports whether a save directive calls for a checkpoint, given the number of changed keys and the time since
 // the last checkpoint.
@@ -158,16 +139,10 @@ func saveDue(points []config.SavePoint, changed int64, since time.Duration) bool
 	})
 }
 
-// replayTooLong reports whether a restart would exceed the target replay time.
-func (sh *Shard) replayTooLong() bool {
-	commands, all := sh.Engine.ReplayCost()
-	return commands > targetReplayTime || commands > minReplayTime && all > targetColdReplayTime
-}
-
 // checkpointIsUrgent reports whether writes have outrun checkpoints so far that checkpoints must run unpaced.
 func (sh *Shard) checkpointIsUrgent() bool {
 	commands, _ := sh.Engine.ReplayCost()
-	return commands > urgentReplayTime
+	return commands > governor.UrgentReplayTime
 }
 
 // errCheckpointInProgress is returned when a client requests a checkpoint while another requested one is running.

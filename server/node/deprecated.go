@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/standby"
 )
 
@@ -37,3 +38,30 @@ func DirectSource(from string, network peer.Network) *cluster.AdminClient {
 	api, _ := standby.DirectSource(from, config.TLS{}, network) // without TLS files, it cannot fail
 	return api
 }
+
+// LeastHeap is the minimum size of the Go heap, in bytes.
+//
+// Deprecated: The server sizes its heap itself.
+const LeastHeap = governor.MinHeap
+
+// FloorPart sets the floor of Shares: a shard gets at least 1/FloorPart of an equal share.
+//
+// Deprecated: The node divides its memory itself.
+const FloorPart = governor.ShareFloorDivisor
+
+// Budgets returns the initial split of maxmemory between the fronts and the block cache, in bytes.
+//
+// Deprecated: Read [ShardFigures.Budget] and [Node.CacheSize].
+func Budgets(maxmemory, machine int64) (front, cache int64) {
+	return governor.Budgets(maxmemory, machine)
+}
+
+// HeapLimit returns the memory limit for the Go runtime in bytes, or 0 for no limit.
+//
+// Deprecated: Use HeapLimit of package server.
+func HeapLimit(maxmemory, machine int64) int64 { return governor.HeapLimit(maxmemory, machine) }
+
+// Shares divides a budget among shards, given the bytes that each one uses. used must not be empty.
+//
+// Deprecated: Read [ShardFigures.Budget].
+func Shares(budget int64, used []int64) []int64 { return governor.Shares(budget, used) }

@@ -8,20 +8,18 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/search/vector"
 	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
-// The fronts and the stores' block cache share one budget. The cache starts at the size that Budgets returns. While it
+// The fronts and the stores' block cache share one budget. The cache starts at the size that governor.Budgets returns. While it
 // is full and lookups miss, it grows by one step per second, up to the size at which the memory is worth more in the
-// front (usefulCacheSize).
+// front (governor.UsefulCacheSize).
 
 const (
-	minCache        = 4 << 20
-	maxCacheDivisor = 2  // the cache takes at most 1/maxCacheDivisor of the budget
-	cacheSteps      = 16 // the cache grows by 1/cacheSteps of the budget at a time
+	minCache   = 4 << 20
+	cacheSteps = 16 // the cache grows by 1/cacheSteps of the budget at a time
 	// minCacheMisses is the number of misses per second from which the cache grows.
 	minCacheMisses = 100
-	// indexBytesPerKey is the size of a key's share of Bloom filters and index blocks.
-	indexBytesPerKey = 3
 )
 
 // cacheShare tracks the size of the block cache.
@@ -35,27 +33,8 @@ type cacheShare struct {
 // all nodes in the process.
 var heapGrowth atomic.Int64
 
-// HeapGrowth returns by how many bytes the Go heap may currently exceed HeapLimit, because other budgets cover them.
+// HeapGrowth returns by how many bytes the Go heap may currently exceed its limit, because other budgets cover them.
 func HeapGrowth() int64 { return heapGrowth.Load() }
-
-// storedData describes the stores of a node.
-type storedData struct {
-	records    int64 // keys and nodes of large collections
-	tableBytes int64 // in tables, which are read through the block cache
-	totalBytes int64 // in tables and value files
-}
-
-// usefulCacheSize returns the size up to which the block cache saves more reads than the same memory would in the
-// front. Every cold lookup needs filters and indexes, so they are always included. Data blocks are included only if
-// they hold mostly keys and pointers to value files, so that a byte covers many more keys than in the front, and if a
-// large part of them fits: keys are ordered by hash, so no block is hotter than another.
-func usefulCacheSize(budget int64, d storedData) int64 {
-	useful := d.records * indexBytesPerKey
-	if d.totalBytes >= 4*d.tableBytes && d.tableBytes <= 2*budget {
-		useful += d.tableBytes + d.tableBytes/4 // blocks are cached uncompressed
-	}
-	return min(useful, budget/maxCacheDivisor, budget-LeastFront)
-}
 
 // locationLimit returns the part of a shard's budget that its store may use to cache the locations of values. A
 // location takes a small fraction of the memory of its value, and halves the cost of reading it. The cache is of little
@@ -91,8 +70,8 @@ func (n *Node) frontBudget(p *evictionPolicy) int64 {
 
 // openCache creates the block cache, with capacity to grow.
 func (n *Node) openCache(maxmemory int64) {
-	front, cache := Budgets(maxmemory, n.config.Memory())
-	n.cacheShare.capacity = max((front+cache)/maxCacheDivisor, cache)
+	front, cache := governor.Budgets(maxmemory, n.config.Memory())
+	n.cacheShare.capacity = max((front+cache)/governor.MaxCacheDivisor, cache)
 	n.cache = store.NewCache(n.cacheShare.capacity, int(n.Tables))
 	n.cache.SetSize(cache)
 	n.vectors = vector.NewCache()
@@ -122,7 +101,7 @@ func (n *Node) adaptCache(ctx context.Context) {
 		p, m := n.policy.Load(), n.cache.Metrics()
 		limit := p.baseCacheSize()
 		if !p.allInMemory && p.budget > 0 {
-			limit = max(limit, usefulCacheSize(p.budget+p.cache, n.storedData()))
+			limit = max(limit, governor.UsefulCacheSize(p.budget+p.cache, n.storedData()))
 		}
 		n.resizeCache(func(size int64) int64 {
 			// Pebble reserves a part of the cache for each store, so a full cache is smaller than its size.
@@ -142,16 +121,16 @@ func (n *Node) adaptCache(ctx context.Context) {
 }
 
 // storedData describes the stores of the shards that have cold keys.
-func (n *Node) storedData() (d storedData) {
+func (n *Node) storedData() (d governor.StoredData) {
 	n.Each(func(sh *Shard) {
 		keys := sh.Engine.Keys()
 		if keys.AllWarm() {
 			return
 		}
 		m := sh.Engine.Store().Metrics()
-		d.records += keys.Stored() + keys.Stats().Nodes
-		d.tableBytes += m.DiskBytes - m.TransientBytes - m.ValueBytes
-		d.totalBytes += m.DiskBytes - m.TransientBytes
+		d.Records += keys.Stored() + keys.Stats().Nodes
+		d.TableBytes += m.DiskBytes - m.TransientBytes - m.ValueBytes
+		d.TotalBytes += m.DiskBytes - m.TransientBytes
 	})
 	return d
 }

@@ -16,13 +16,11 @@ import (
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
-// With overflow no, all data is kept in memory and maxmemory limits its size. With overflow yes, only the disk limits
-// it (disk.go). To stay within the limit, the leader chooses keys by maxmemory-policy and deletes them through the log
-// (LARDER.EVICT). If the policy yields no keys, writes that need memory get the OOM error. Eviction starts at a low
-// watermark slightly below the limit, so that no client waits in the steady state. Above the limit, write batches are
-// held until there is room.
+// With overflow no, all data is kept in memory and maxmemory limits its size (governor.MemoryLimits). The leader chooses
+// keys by maxmemory-policy, and deletes them through the log (LARDER.EVICT).
 
 // evictionPolicy is an immutable digest of the memory and eviction directives.
 type evictionPolicy struct {
@@ -61,9 +59,6 @@ func (p *evictionPolicy) ranksColdKeysBy(prefer keyspace.Preference) bool {
 		}))
 }
 
-// evictionMargin returns how far below a limit eviction starts.
-func evictionMargin(bound int64) int64 { return min(max(bound/32, 64<<10), 8<<20) }
-
 // evictionRules maps each maxmemory-policy except noeviction to its rule for choosing keys.
 var evictionRules = map[config.Policy]keyspace.EvictionRule{
 	config.AllKeysLRU:     {Prefer: keyspace.LeastRecent},
@@ -84,10 +79,10 @@ func (n *Node) SetEviction(v *config.Values) {
 	p.databases, current = n.databasesInForce()
 	p.inDoubt = !current
 	p.evicts = (evicts || slices.ContainsFunc(p.databases, hasOwnEvictingPolicy)) && !v.ImportMode
-	if p.tinyLimit, p.tiny = tinyDataLimit(v.MaxMemory.Bytes); p.tiny {
+	if p.tinyLimit, p.tiny = governor.TinyDataLimit(v.MaxMemory.Bytes); p.tiny {
 		p.allInMemory = true
 	}
-	p.budget, p.cache = Budgets(v.MaxMemory.Bytes, n.config.Memory())
+	p.budget, p.cache = governor.Budgets(v.MaxMemory.Bytes, n.config.Memory())
 	if old := n.policy.Swap(p); old == nil || old.budget != p.budget || old.baseCacheSize() != p.baseCacheSize() {
 		n.resizeCache(func(int64) int64 { return p.baseCacheSize() })
 	}
@@ -104,25 +99,25 @@ func (n *Node) wakeEvictor() { signal(n.evictNow) }
 
 // exceeds reports whether the shard's data in memory exceeds mark. If some data could not be loaded for lack of memory,
 // exceeding the low watermark is sufficient.
-func (sh *Shard) exceeds(m *memoryLimits, mark int64) bool {
-	if m.bound == 0 {
+func (sh *Shard) exceeds(m *governor.MemoryLimits, mark int64) bool {
+	if m.Bound == 0 {
 		return false
 	}
 	keys := sh.Engine.Keys()
 	used := keys.Used()
-	return used > mark || used > m.low && !keys.AllWarm()
+	return used > mark || used > m.Low && !keys.AllWarm()
 }
 
 // overMemoryLimit reports whether the shard's data in memory exceeds its limit.
 func (sh *Shard) overMemoryLimit() bool {
 	m := sh.limits.Load()
-	return sh.exceeds(m, m.bound)
+	return sh.exceeds(m, m.Bound)
 }
 
 // BeyondLow reports whether the shard's data in memory exceeds the low watermark, at which eviction starts.
 func (sh *Shard) BeyondLow() bool {
 	m := sh.limits.Load()
-	return sh.exceeds(m, m.low)
+	return sh.exceeds(m, m.Low)
 }
 
 // mayEvict reports whether the policy allows eviction and no import into the shard is in progress.
@@ -168,8 +163,8 @@ func (sh *Shard) evictToLowWatermark(ctx context.Context, p *evictionPolicy) err
 	keys := sh.Engine.Keys()
 	for ctx.Err() == nil && sh.Group.CanRead() && !keys.Freeing() && sh.Node.policy.Load() == p && sh.mayEvict() {
 		m := sh.limits.Load()
-		want := keys.Used() - (m.low - (m.bound-m.low)/4)
-		if want <= 0 || m.bound == 0 {
+		want := keys.Used() - m.EvictionTarget()
+		if want <= 0 || m.Bound == 0 {
 			break
 		}
 		choice, timed, err := sh.chooseForNode(&sh.memoryChoosers, p, func(c *chooser, rule keyspace.EvictionRule) (keyspace.Choice, error) {

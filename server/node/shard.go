@@ -24,6 +24,7 @@ import (
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/backups"
+	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/waiting"
 )
 
@@ -81,7 +82,7 @@ type Shard struct {
 	lastCheck            lastCheck   // used only by scheduleCheckpoints
 	heldForMemory        atomic.Bool // writes wait until a checkpoint frees memory
 	throttle             writeThrottle
-	limits               atomic.Pointer[memoryLimits]
+	limits               atomic.Pointer[governor.MemoryLimits]
 	nothingToEvict       atomic.Bool // the last eviction for memory found no evictable key
 	nothingToEvictOnDisk atomic.Bool // the last eviction for disk space found no evictable key
 	memoryChoosers       chooserSet  // for JobEvict

@@ -14,7 +14,7 @@ func (sh *Shard) observe() (d *governor.Decision, s governor.Shard) {
 	s.QuorumShort = sh.followerSpace.quorumShort.Load()
 	s.CheckpointsFail = sh.Checkpoints.Failing.Load()
 	if limits != nil { // the meta group has none
-		s.NoDataFits, s.OverMemoryLimit = limits.bound < 0, sh.exceeds(limits, limits.bound)
+		s.NoDataFits, s.OverMemoryLimit = limits.Bound < 0, sh.exceeds(limits, limits.Bound)
 	}
 	if d.AboveHigh || s.OverMemoryLimit {
 		s.Now = n.uptime()

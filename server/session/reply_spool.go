@@ -10,7 +10,7 @@ import (
 
 const (
 	// Spooled replies may use 1/spoolMemoryDivisor of maxmemory, but at least minSpoolMemory bytes. The fronts' budget
-	// already excludes that memory (node.Budgets). An explicit maxmemory-clients overrides both.
+	// already excludes that memory (governor.Budgets). An explicit maxmemory-clients overrides both.
 	spoolMemoryDivisor = 16
 	minSpoolMemory     = 16 << 20
 	// spoolTrimTicks is the number of ticks between two calls of spool.Pool.Trim.

@@ -19,7 +19,7 @@ import (
 //     Host.ReadPatience, it is disconnected, because a client that sends everything first would never read. Push
 //     messages cannot be throttled, so they disconnect it immediately. CLIENT NO-EVICT exempts a client from both.
 //
-// The first 256 KiB of a client's unread replies are in the heap and reduce the fronts' budget (node.Budgets). The rest
+// The first 256 KiB of a client's unread replies are in the heap and reduce the fronts' budget (governor.Budgets). The rest
 // is in the spool (reply_spool.go), which has its own part of maxmemory and overflows to disk.
 
 const (

@@ -40,6 +40,11 @@
 // A leader also refuses writes that add data if its quorum needs a follower that is short of space. Writes resume
 // automatically once there is room.
 //
+// # Memory and overload
+//
+// maxmemory is divided among the shards (memory.go). Checkpoints free memory and bound the time of a restart
+// (checkpoint.go). If they or other background work fall behind, writes are slowed down (pressure.go).
+//
 // # Adding a user of disk space
 //
 // Files that last, and that shrink when keys are deleted, count against the bound: add a field to [Usage], include it in

@@ -132,11 +132,39 @@ const (
 	TransientReserveFloor  = 4  // compactions and small checkpoints, which free more than they take; large appends
 )
 
-// The time that a restart would need to replay the log, in ascending order.
+// Memory.
 const (
-	TargetReplayTime   = 900 * time.Millisecond // a checkpoint is due
-	throttleReplayTime = 5 * TargetReplayTime   // writes are slowed down
-	maxReplayTime      = 8 * TargetReplayTime   // the pressure reaches 1
+	MinFront    = 8 << 20  // minimum budget of the fronts
+	MinHeap     = 20 << 20 // minimum size of the Go heap
+	otherMemory = 20 << 20 // allowance for the binary, stacks and kernel overhead
+
+	emptyRedisBytes   = 1 << 20 // the memory that redis-server uses without any data
+	ShareFloorDivisor = 4       // a shard gets at least this fraction of an equal share
+	// minReducedBudget is the size below which the memory for cold keys does not reduce a front's budget. The overhead of a
+	// smaller front would keep it at its hard limit.
+	minReducedBudget = 6 << 20
+
+	MaxCacheDivisor  = 2 // the block cache takes at most this fraction of the budget
+	indexBytesPerKey = 3 // a key's share of Bloom filters and index blocks
+
+	defaultDirtyLimit = 512 << 20 // dirty bytes that trigger a checkpoint if maxmemory is not set
+)
+
+// The time that a restart would need to replay the commands in the log.
+const (
+	targetReplayTime   = 900 * time.Millisecond // a checkpoint is due
+	UrgentReplayTime   = 3 * targetReplayTime   // checkpoints run unpaced
+	throttleReplayTime = 5 * targetReplayTime   // writes are slowed down
+	maxReplayTime      = 8 * targetReplayTime   // the pressure reaches 1
+
+	// A checkpoint is also due at targetColdReplayTime, which includes the cold reads that the commands cause. That rule
+	// applies only above minReplayTime, so that checkpoints do not run back to back.
+	targetColdReplayTime = 1500 * time.Millisecond
+	minReplayTime        = 400 * time.Millisecond
+
+	// maxIndexingWork bounds the replay of search documents, which the estimate of the engine understates: most are large
+	// collections. Replaying one takes about a fifth of the time that indexing it took.
+	maxIndexingWork = 2 * time.Second
 )
 
 // Other sources of write pressure, which rises from 0 to 1 between each pair of values.

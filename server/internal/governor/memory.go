@@ -1,0 +1,124 @@
+package governor
+
+// maxmemory is one budget for all shards of the node. Each shard gets the memory that it uses plus an equal part of the
+// free memory. If none is free, shares are proportional to usage, subject to a floor.
+//
+// With overflow yes, a shard stays within its share by dropping entries that its store has, and only the disk limits the
+// data. With overflow no, the share limits the data. Eviction starts slightly below it, so that no client waits in the
+// steady state. Above it, writes wait for eviction, or are refused with OOM if no key can be evicted (admission.go).
+
+// MemoryLimits holds a shard's limit for data in memory and the low watermark at which eviction starts. A Bound of 0 means
+// no limit, and a negative one that no data fits.
+type MemoryLimits struct{ Bound, Low int64 }
+
+// evictionMargin returns how far below a limit eviction starts.
+func evictionMargin(bound int64) int64 { return min(max(bound/32, 64<<10), 8<<20) }
+
+// InMemoryLimits returns the limits of a shard that keeps all data in its share of the memory.
+func InMemoryLimits(share int64) MemoryLimits {
+	return MemoryLimits{share, share - evictionMargin(share)}
+}
+
+// EvictionTarget returns the size at which eviction stops.
+func (m *MemoryLimits) EvictionTarget() int64 { return m.Low - (m.Bound-m.Low)/4 }
+
+// TinyDataLimit reports whether maxmemory is set but below MinFront, and returns how many bytes of data it then
+// allows. No server can run in so little memory, but application tests use such values to provoke out-of-memory errors.
+// They therefore limit the data as in redis-server, even with overflow yes.
+func TinyDataLimit(maxmemory int64) (data int64, small bool) {
+	return max(maxmemory-emptyRedisBytes, 0), maxmemory > 0 && maxmemory < MinFront
+}
+
+// TinyLimits returns the limits of a shard that may hold data bytes under a tiny maxmemory. If data is 0, even an empty
+// shard exceeds them.
+func TinyLimits(data int64) MemoryLimits {
+	if data == 0 {
+		return MemoryLimits{-1, -1}
+	}
+	return MemoryLimits{data, data - min(evictionMargin(data), data/8)}
+}
+
+// Budgets returns the initial split of maxmemory between the fronts and the block cache, in bytes. machine is the
+// memory available to the process, or 0 if unknown. If it is scarce, the fronts shrink to leave room for the Go heap
+// and other overhead.
+func Budgets(maxmemory, machine int64) (front, cache int64) {
+	if maxmemory == 0 {
+		return 0, 64 << 20
+	}
+	cache = min(max(maxmemory/16, 4<<20), 128<<20)
+	front = maxmemory - maxmemory/8 - cache
+	if machine > 0 {
+		front = min(front, machine-MinHeap-otherMemory-cache)
+	}
+	return max(front, MinFront), cache
+}
+
+// HeapLimit returns the memory limit for the Go runtime in bytes, or 0 for no limit. It covers neither the fronts, which
+// are outside the Go heap, nor the block cache, which the node adds in builds without cgo.
+func HeapLimit(maxmemory, machine int64) int64 {
+	if maxmemory == 0 {
+		return 0
+	}
+	limit := maxmemory/8 + 128<<20
+	if machine > 0 {
+		front, cache := Budgets(maxmemory, machine)
+		limit = min(limit, max(machine-front-cache-otherMemory, MinHeap))
+	}
+	return limit
+}
+
+// Shares divides a budget among shards, given the bytes that each one uses. used must not be empty.
+func Shares(budget int64, used []int64) []int64 {
+	all, n := int64(0), int64(len(used))
+	for _, u := range used {
+		all += u
+	}
+	list := make([]int64, n)
+	if free := budget - all; free >= 0 {
+		for i, u := range used {
+			list[i] = u + free/n
+		}
+	} else {
+		for i, u := range used {
+			list[i] = int64(float64(budget) * float64(u) / float64(all))
+		}
+	}
+	floor := budget / n / ShareFloorDivisor
+	lacking, spare := int64(0), int64(0)
+	for _, s := range list {
+		lacking += max(floor-s, 0)
+		spare += max(s-floor, 0)
+	}
+	for i, s := range list {
+		if s < floor {
+			list[i] = floor
+		} else if lacking > 0 {
+			list[i] -= int64(float64(s-floor) * float64(lacking) / float64(spare))
+		}
+	}
+	return list
+}
+
+// FrontBudget returns the budget of a shard's front, given the shard's share and the memory that it uses for cold keys.
+func FrontBudget(share, coldKeys int64) int64 {
+	return max(share-coldKeys, share/4, min(share, minReducedBudget))
+}
+
+// StoredData describes the stores of a node.
+type StoredData struct {
+	Records    int64 // keys and nodes of large collections
+	TableBytes int64 // in tables, which are read through the block cache
+	TotalBytes int64 // in tables and value files
+}
+
+// UsefulCacheSize returns the size up to which the block cache saves more reads than the same memory would in the
+// front. Every cold lookup needs filters and indexes, so they are always included. Data blocks are included only if
+// they hold mostly keys and pointers to value files, so that a byte covers many more keys than in the front, and if a
+// large part of them fits: keys are ordered by hash, so no block is hotter than another.
+func UsefulCacheSize(budget int64, d StoredData) int64 {
+	useful := d.Records * indexBytesPerKey
+	if d.TotalBytes >= 4*d.TableBytes && d.TableBytes <= 2*budget {
+		useful += d.TableBytes + d.TableBytes/4 // blocks are cached uncompressed
+	}
+	return min(useful, budget/MaxCacheDivisor, budget-MinFront)
+}

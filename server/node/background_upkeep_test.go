@@ -9,16 +9,9 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/server/internal/governor"
 )
-
-// discardedReplies ignores the replies of a batch.
-type discardedReplies struct{}
-
-func (discardedReplies) Begin(int) reply.Writer { return reply.Discard }
-func (discardedReplies) End(int)                {}
 
 // The front's own overhead can exceed its hard limit. Writes must then wait only if enough is dirty to cause a checkpoint.
 func TestWritesContinueWhenOverheadFillsTheFront(t *testing.T) {

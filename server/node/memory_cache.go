@@ -11,9 +11,9 @@ import (
 	"github.com/larder-db/larder/server/internal/governor"
 )
 
-// The fronts and the stores' block cache share one budget. The cache starts at the size that governor.Budgets returns. While it
-// is full and lookups miss, it grows by one step per second, up to the size at which the memory is worth more in the
-// front (governor.UsefulCacheSize).
+// The fronts and the stores' block cache share one budget. The cache starts at the size that governor.Budgets returns.
+// While it is full and lookups miss, it grows by one step per second, up to the size at which the memory is worth more in
+// the front (governor.UsefulCacheSize).
 
 const (
 	minCache   = 4 << 20

@@ -49,5 +49,5 @@
 //	net_sentry.go      receiveLoop; one for each vote response that must be marked suspect
 //	net_pipeline.go    relayResponses, for each pipeline
 //
-// Close waits for all of them, and for the goroutines that receive snapshots.
+// Close waits for all of them, and for the goroutines that receive snapshots and keep the sources of repairs open.
 package raftfsm

@@ -166,7 +166,7 @@ func TestPatchRepairsAnyFileWithLittleTransfer(t *testing.T) {
 			want, size := state(t, intact), int(intact.Metrics().LiveBytes)
 			paths := damage.Files(disk, "shard", "*.sst", "*.val")
 			rng := rand.New(rand.NewPCG(1, 2))
-			for n := range long.Or(20*len(paths), 9) {
+			for n := range long.Or(20*len(paths), 6) {
 				path, kind := paths[rng.IntN(len(paths))], damage.Kinds[max(n%6-3, 0)]
 				if tables := damage.Files(disk, "shard", "*.sst"); n%2 == 0 {
 					path = tables[rng.IntN(len(tables))]

@@ -82,7 +82,7 @@ func TestRepairTransfersOnlyTheDamagedRecord(t *testing.T) {
 
 // The follower halts at a write to its damaged key. The others' checkpoints are before that write, or after it.
 func TestHaltedReplicaIsPatchedWhereverTheSourcesCheckpointsAre(t *testing.T) {
-	for _, checkpoints := range long.Or([]string{"older", "between", "after"}, []string{"between", "after"}) {
+	for _, checkpoints := range long.Or([]string{"older", "between", "after"}, []string{"between"}) {
 		t.Run(checkpoints, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				r := newPaddedRegion(t)

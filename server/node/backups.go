@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/internal/backups"
+	"github.com/larder-db/larder/server/internal/datadir"
 	"github.com/larder-db/larder/server/internal/standby"
 )
 
@@ -62,7 +63,7 @@ type serviceHost struct{ node *Node }
 func (h serviceHost) ID() string        { return h.node.Member.ID.Node }
 func (h serviceHost) ClusterID() string { return *h.node.Member.clusterID.Load() }
 func (h serviceHost) Predecessor() string {
-	return loadPredecessor(h.node.config.Load().Dir, h.ClusterID())
+	return datadir.LoadPredecessor(h.node.config.Load().Dir, h.ClusterID())
 }
 func (h serviceHost) NewToken() string                     { return RandomHex() }
 func (h serviceHost) View() *cluster.View                  { return h.node.Member.View() }

@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/internal/datadir"
 	"github.com/larder-db/larder/server/internal/governor"
 )
 
@@ -35,9 +36,6 @@ type diskReserve struct {
 	compactions      compactionGate
 	filesMu          lock.Leaf // held while files are deleted or created
 }
-
-// reserveDirName is the name of the reserve's directory in the data directory.
-const reserveDirName = "reserve"
 
 // minFreeBytes must be free besides the reserve before writes are accepted again.
 const minFreeBytes = 1 << 20
@@ -65,7 +63,7 @@ func (r *diskReserve) retryTableWrite(do func() error) error {
 
 // open creates the reserve in a data directory. disk is the size of the file system in bytes, or 0 if unknown.
 func (r *diskReserve) open(dir string, disk int64, free func() (int64, error)) error {
-	r.dir, r.free, r.fileSize = filepath.Join(dir, reserveDirName), free, governor.ReserveFileSize(disk)
+	r.dir, r.free, r.fileSize = filepath.Join(dir, datadir.ReserveName), free, governor.ReserveFileSize(disk)
 	return r.refill()
 }
 

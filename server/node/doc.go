@@ -3,7 +3,8 @@
 // limits it observes and executes, and server/internal/governor decides. Its files are grouped by prefix:
 //
 //	node        opening and closing the node, and the state that all shards share
-//	datadir     the data directory: creation, node identity, deletion, offline access
+//	datadir     the adapter to server/internal/datadir
+//	offline     access to the data directory of a stopped node
 //	shard       one replica, which opens and closes while the node runs
 //	routing     which shard runs a command, by slot
 //	background  periodic work for all shards, including key expiry, and its CPU budget

@@ -10,9 +10,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
-	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +25,7 @@ import (
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/background"
+	"github.com/larder-db/larder/server/internal/datadir"
 )
 
 // Member is this node's membership in its cluster: its identity, its connections to other nodes, and its replica of the
@@ -360,7 +359,7 @@ func (m *Member) openMeta(ctx context.Context, v *config.Values) error {
 	if m.ID.Founder {
 		first = []raft.Server{{ID: raft.ServerID(m.ID.Node), Address: raft.ServerAddress(m.self().Peer)}}
 	}
-	o := ShardOptions{ID: cluster.MetaGroup, dirName: metaDirName, isMeta: true, Self: raft.ServerID(m.ID.Node), Bootstrap: first, Seed: m.Seed}
+	o := ShardOptions{ID: cluster.MetaGroup, dirName: datadir.MetaName, isMeta: true, Self: raft.ServerID(m.ID.Node), Bootstrap: first, Seed: m.Seed}
 	m.attachTransport(&o)
 	sh, err := m.node.OpenShard(o)
 	if err != nil {
@@ -624,37 +623,4 @@ func (m *Member) closeEndpoint() error {
 // FolderOf returns the path of a shard's store directory.
 func (m *Member) FolderOf(id uint32) string {
 	return filepath.Join(m.node.config.Load().Dir, ShardFolder(id))
-}
-
-const shardPrefix = "shard-"
-
-// ShardFolder returns the name of a shard's store directory.
-func ShardFolder(id uint32) string { return shardPrefix + strconv.FormatUint(uint64(id), 10) }
-
-// metaDirName is the name of the meta group's store directory.
-const metaDirName = "meta"
-
-// groupDirName returns the name of the store directory of a shard or the meta group.
-func groupDirName(id uint32) string {
-	if id == cluster.MetaGroup {
-		return metaDirName
-	}
-	return ShardFolder(id)
-}
-
-// storedShardIDs returns the sorted IDs of the shards that have a store directory here.
-func (n *Node) storedShardIDs() (ids []uint32, err error) {
-	dirs, err := n.listSubdirs(n.config.Load().Dir)
-	if err != nil {
-		return nil, fmt.Errorf("the data directory cannot be read: %w", err)
-	}
-	for _, name := range dirs {
-		if number, ok := strings.CutPrefix(name, shardPrefix); ok {
-			if id, err := strconv.ParseUint(number, 10, 32); err == nil && id > 0 {
-				ids = append(ids, uint32(id))
-			}
-		}
-	}
-	slices.Sort(ids)
-	return ids, nil
 }

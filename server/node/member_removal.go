@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/server/internal/datadir"
 )
 
 // removalPollInterval is how often a node without a meta group leader asks whether it is still a member.
@@ -84,4 +85,12 @@ func (m *Member) peerAddresses(v *cluster.View) (list []string) {
 		}
 	}
 	return append(list, m.ID.Members...)
+}
+
+// exitRemoved records the node's removal for cluster-rejoin, and reports it as a fatal error.
+func (m *Member) exitRemoved(cause error) {
+	if err := datadir.MarkRemoved(m.node.config.Load().Dir, m.ID.Node); err != nil {
+		m.node.log.Warn("cannot record the node's removal in the data directory", "error", err)
+	}
+	m.node.Fatal(cause)
 }

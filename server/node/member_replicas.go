@@ -14,6 +14,7 @@ import (
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/datadir"
 )
 
 // The cluster metadata determines which shards are open on this node. A shard is opened if the metadata lists this node
@@ -110,7 +111,7 @@ func (m *Member) mustBootstrap(s *cluster.Shard) bool {
 // openStoredShards opens the shards that have a store directory here, except those that this node has yet to bootstrap.
 // v may be nil.
 func (m *Member) openStoredShards(v *cluster.View) error {
-	ids, err := m.node.storedShardIDs()
+	ids, err := m.node.dir().ShardIDs()
 	if err != nil {
 		return err
 	}
@@ -296,12 +297,12 @@ func (m *Member) removeReplicaIf(ctx context.Context, sh *Shard, confirm func() 
 		}
 	}
 	if err == nil {
-		err = errors.Join(deleteDir(m.node.files(), m.FolderOf(sh.ID), m.node.files().RemoveAll), os.RemoveAll(m.node.hotFilePath(sh.ID)))
+		err = errors.Join(datadir.Delete(m.node.files(), m.FolderOf(sh.ID), m.node.files().RemoveAll), os.RemoveAll(m.node.hotFilePath(sh.ID)))
 	}
 	if err != nil {
 		return fmt.Errorf("shard %d cannot be removed: %w", sh.ID, err)
 	}
-	m.node.removeSetAside(ShardFolder(sh.ID))
+	m.node.dir().RemoveSetAside(ShardFolder(sh.ID))
 	return nil
 }
 

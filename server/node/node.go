@@ -9,14 +9,11 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
@@ -29,22 +26,12 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/backups"
+	"github.com/larder-db/larder/server/internal/datadir"
 	"github.com/larder-db/larder/server/internal/standby"
 )
 
 // Node owns a data directory: the shared log, Raft's stable store, and the shard replicas, which open and close while
 // it runs (shard.go). It also holds the state that all shards share.
-//
-//	dir/LOCK         locked while the process runs
-//	dir/log/         the log of all shards
-//	dir/raft.db      terms and votes of all shards
-//	dir/node.json    the identity of this node; node.json-copy has it too
-//	dir/admin.token  gives the server's OS user access to the admin API
-//	dir/reserve/     space that is released when the disk is full (disk_reserve.go)
-//	dir/meta/        the store of the meta group
-//	dir/shard-<n>/   the store of shard n
-//	dir/gone-…/      the remains of a store that is being deleted
-//	dir/damaged-…/   a store or log that could not be opened, until it is repaired (datadir_damage.go)
 type Node struct {
 	config *config.Config
 	log    *slog.Logger
@@ -224,7 +211,7 @@ func (n *Node) openFiles() (err error) {
 		return fmt.Errorf("the data directory cannot be created: %w", err)
 	}
 	if n.options.Files != nil {
-		if err := makeDirSynced(n.options.Files, v.Dir); err != nil {
+		if err := datadir.MakeDirSynced(n.options.Files, v.Dir); err != nil {
 			return err
 		}
 	}
@@ -234,7 +221,7 @@ func (n *Node) openFiles() (err error) {
 			return err
 		}
 	}
-	if err = n.finishDeletions(v.Dir); err != nil {
+	if err = n.dir().FinishDeletions(); err != nil {
 		return err
 	}
 	n.openReserve(v.Dir)
@@ -243,14 +230,14 @@ func (n *Node) openFiles() (err error) {
 	if n.options.Files != nil {
 		allocate = nil
 	}
-	n.AOF, err = n.openLog(aof.Options{NoRoom: n.reserve.release, NoRoomForLarge: n.reserve.releaseForLargeAppend,
+	n.AOF, err = n.dir().OpenLog(aof.Options{NoRoom: n.reserve.release, NoRoomForLarge: n.reserve.releaseForLargeAppend,
 		FS: stallingFS{n.files(), &n.DiskStall}, Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.segmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
 		Synced: func(took time.Duration) { n.Delayed(EventSync, took) }, Rest: func() { time.Sleep(segmentFillDelay) }})
 	if err != nil {
 		return err
 	}
 	n.restrictPermissions(logDir)
-	if n.stable, err = n.openStable(v.Dir); err != nil {
+	if n.stable, err = n.dir().OpenStable(n.AOF); err != nil {
 		return err
 	}
 	limit, _ := FileLimit(0)
@@ -275,18 +262,6 @@ func (n *Node) closeFiles() (err error) {
 	n.cache, n.stable, n.AOF, n.yielder = nil, nil, nil, nil
 	return err
 }
-
-// LockFolder locks a data directory against other processes. Closing the result releases the lock.
-func LockFolder(dir string) (io.Closer, error) {
-	lock, err := vfs.Default.Lock(filepath.Join(dir, lockFile))
-	if err != nil {
-		return nil, fmt.Errorf("the data directory %s is in use by another server, or cannot be written: %w", dir, err)
-	}
-	return lock, nil
-}
-
-// lockFile is the name of the lock file in the data directory.
-const lockFile = "LOCK"
 
 // Local returns the open shards sorted by ID, without the meta group. The caller must not modify the slice.
 func (n *Node) Local() []*Shard { return *n.Shards.Load() }

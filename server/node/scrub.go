@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/datadir"
 )
 
 // Scrubbing finds damage in data that no client reads. Once per scrub-interval, and on request, two goroutines run:
@@ -26,7 +27,7 @@ import (
 // Their progress is saved in scrubFile, so that a restart does not begin again. Losing the file costs only that progress.
 
 const (
-	scrubFile = identityFile + "-scrub" // the name makes it part of the node's data (IsData)
+	scrubFile = datadir.IdentityFile + "-scrub" // the name makes it part of the node's data (IsData)
 
 	scrubPollInterval = time.Minute
 	scrubSaveInterval = time.Minute

@@ -2,7 +2,6 @@ package node
 
 import (
 	"errors"
-	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -10,8 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/datadir"
 )
 
 // shardDamage passes reports of damage to the shard's Raft group, which repairs the replica. The store may report
@@ -50,7 +51,8 @@ func (sh *Shard) repairOptions() *raftfsm.RepairOptions {
 	sh.damage.store.Store(sh.Engine.Store())
 	return &raftfsm.RepairOptions{
 		Engine: sh.Engine, Cluster: n.Member.ID.Cluster, Replicas: sh.listedReplicas,
-		FreeSpace: n.spaceForRepair, SetAsideBytes: sh.setAsideBytes, DeleteSetAside: func() { n.removeSetAside(groupDirName(sh.ID)) },
+		FreeSpace: n.spaceForRepair, SetAsideBytes: func() int64 { return n.dir().SetAsideBytes(sh.ID) },
+		DeleteSetAside: func() { n.dir().RemoveSetAside(datadir.GroupName(sh.ID)) },
 		OnChange: func(damaged bool) {
 			if damaged {
 				n.damage.everFound.Store(true)
@@ -77,19 +79,6 @@ func (sh *Shard) listedReplicas() (replicas []raft.Server) {
 		}
 	}
 	return replicas
-}
-
-// setAsideBytes returns the size of the shard's store that could not be opened, or 0 if there is none.
-func (sh *Shard) setAsideBytes() (size int64) {
-	n := sh.Node
-	dir := filepath.Join(n.config.Load().Dir, damagedPrefix+groupDirName(sh.ID))
-	names, _ := n.files().List(dir)
-	for _, name := range names {
-		if info, err := n.files().Stat(filepath.Join(dir, name)); err == nil {
-			size += info.Size()
-		}
-	}
-	return size
 }
 
 // spaceForRepair implements raftfsm.RepairOptions.FreeSpace.
@@ -151,4 +140,10 @@ func (n *Node) DamageFigures() (f DamageFigures) {
 		}
 	}
 	return f
+}
+
+// openEngine opens the shard's engine, on an empty store if its own is too damaged to open and other replicas exist.
+func (sh *Shard) openEngine(o engine.Options) (*engine.Engine, error) {
+	o.Store.Damaged = sh.ReportDamage
+	return sh.Node.dir().OpenEngine(sh.ID, sh.Node.stable.Group(sh.ID), o)
 }

@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"errors"
@@ -18,7 +18,7 @@ func TestDeletedFoldersLoseTheirNameFirst(t *testing.T) {
 	crash := errors.New("the power is gone")
 	for steps := range 2 + len(files) {
 		dir := t.TempDir()
-		path, other := filepath.Join(dir, ShardFolder(7)), filepath.Join(dir, ShardFolder(8))
+		path, other := filepath.Join(dir, ShardName(7)), filepath.Join(dir, ShardName(8))
 		for _, folder := range []string{path, other} {
 			if err := os.Mkdir(folder, 0o700); err != nil {
 				t.Fatal(err)
@@ -30,7 +30,7 @@ func TestDeletedFoldersLoseTheirNameFirst(t *testing.T) {
 			}
 		}
 		left := steps
-		err := deleteDir(vfs.Default, path, func(path string) error {
+		err := Delete(vfs.Default, path, func(path string) error {
 			entries, err := os.ReadDir(path)
 			if errors.Is(err, fs.ErrNotExist) {
 				return nil
@@ -54,12 +54,12 @@ func TestDeletedFoldersLoseTheirNameFirst(t *testing.T) {
 		if entries, err := os.ReadDir(path); err == nil && len(entries) < len(files) {
 			t.Errorf("after %d steps half a folder has its name", steps)
 		}
-		n := &Node{log: slog.New(slog.DiscardHandler)}
-		if err := n.finishDeletions(dir); err != nil {
+		d := Dir{Path: dir, FS: vfs.Default, Log: slog.New(slog.DiscardHandler)}
+		if err := d.FinishDeletions(); err != nil {
 			t.Fatal(err)
 		}
 		entries, err := os.ReadDir(dir)
-		if err != nil || len(entries) != 1 || entries[0].Name() != ShardFolder(8) {
+		if err != nil || len(entries) != 1 || entries[0].Name() != ShardName(8) {
 			t.Errorf("after %d steps and a start: %v, %v", steps, entries, err)
 		}
 	}
@@ -68,14 +68,14 @@ func TestDeletedFoldersLoseTheirNameFirst(t *testing.T) {
 // TestFolderIsDeletedAgain has a shard come back while what was left of it before is still there.
 func TestFolderIsDeletedAgain(t *testing.T) {
 	dir := t.TempDir()
-	path := filepath.Join(dir, ShardFolder(7))
-	for _, folder := range []string{path, filepath.Join(dir, deletedPrefix+ShardFolder(7), "more")} {
+	path := filepath.Join(dir, ShardName(7))
+	for _, folder := range []string{path, filepath.Join(dir, deletedPrefix+ShardName(7), "more")} {
 		if err := os.MkdirAll(folder, 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for range 2 { // the second time there is nothing
-		if err := deleteDir(vfs.Default, path, os.RemoveAll); err != nil {
+		if err := Delete(vfs.Default, path, os.RemoveAll); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/raftfsm"
@@ -24,18 +25,18 @@ import (
 //
 // Until node.json exists, the node has no identity and has made no promises to other nodes.
 
-// MakeFolder creates the data directory and any missing parents. Until the directory contains node.json, each call
+// Create creates the data directory and any missing parents. Until the directory contains node.json, each call
 // syncs the entries of the directory and its parents, even if another program created them. Otherwise a power loss
 // could remove the directory along with acknowledged writes.
-func MakeFolder(path string) error {
+func Create(path string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return err
 	}
-	if _, err := os.Stat(filepath.Join(path, identityFile)); err == nil {
+	if _, err := os.Stat(filepath.Join(path, IdentityFile)); err == nil {
 		return nil
 	}
-	return makeDirSynced(vfs.Default, path)
+	return MakeDirSynced(vfs.Default, path)
 }
 
 // The log directory has another name if the data directory contains a file called "log", to which users often redirect
@@ -45,8 +46,8 @@ const (
 	logNameBesideFile = "log.d"
 )
 
-// LogFolder returns the path of the log directory within the data directory dir.
-func LogFolder(on vfs.FS, dir string) string {
+// LogPath returns the path of the log directory within the data directory dir.
+func LogPath(on vfs.FS, dir string) string {
 	other := on.PathJoin(dir, logNameBesideFile)
 	if _, err := on.Stat(other); err == nil {
 		return other
@@ -58,15 +59,15 @@ func LogFolder(on vfs.FS, dir string) string {
 	return usual
 }
 
-// makeDirSynced creates a directory and its missing parents, and syncs every parent. path must be absolute.
-func makeDirSynced(on vfs.FS, path string) error {
+// MakeDirSynced creates a directory and its missing parents, and syncs every parent. path must be absolute.
+func MakeDirSynced(on vfs.FS, path string) error {
 	parent := on.PathDir(path)
 	if parent == path {
 		return nil
 	}
 	_, err := on.Stat(path)
 	existed := !errors.Is(err, fs.ErrNotExist)
-	if err := makeDirSynced(on, parent); err != nil {
+	if err := MakeDirSynced(on, parent); err != nil {
 		return err
 	}
 	if err := on.MkdirAll(path, 0o750); err != nil { // fails if path is not a directory
@@ -85,50 +86,35 @@ func isSyncUnsupported(err error) bool {
 	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EROFS)
 }
 
-// openStable opens raft.db, which stores terms and votes. Earlier releases could leave an incomplete file after an
+// OpenStable opens raft.db, which stores terms and votes. Earlier releases could leave an incomplete file after an
 // interrupted first start. It is recreated if the node has neither an identity nor a log, and so has promised nothing.
-func (n *Node) openStable(dir string) (*raftfsm.StableFile, error) {
-	path := filepath.Join(dir, "raft.db")
-	f, err := raftfsm.OpenStable(path, n.reserve.retryWithReserve)
+func (d Dir) OpenStable(log *aof.Log) (*raftfsm.StableFile, error) {
+	path := filepath.Join(d.Path, stableName)
+	f, err := raftfsm.OpenStable(path, d.RetryWithReserve)
 	if err == nil {
 		return f, nil
 	}
-	_, known, unreadable := LoadIdentity(dir)
-	if known || unreadable != nil || len(n.AOF.Shards()) > 0 {
+	_, known, unreadable := LoadIdentity(d.Path)
+	if known || unreadable != nil || len(log.Shards()) > 0 {
 		if errors.Is(err, raftfsm.ErrStable) {
 			err = fmt.Errorf("%w; on a single node, run `larder repair`; otherwise %s", err, raftfsm.ReplaceDataDirectory)
 		}
 		return nil, err
 	}
-	n.log.Warn("the first start was interrupted: recreating raft.db", "error", err)
+	d.Log.Warn("the first start was interrupted: recreating raft.db", "error", err)
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	return raftfsm.OpenStable(path, n.reserve.retryWithReserve)
-}
-
-// restrictPermissions removes the permissions of other users from a directory that holds data. Its parent may be
-// world-readable, because another program may have created it.
-func (n *Node) restrictPermissions(path string) {
-	if n.options.Files != nil {
-		return
-	}
-	info, err := os.Stat(path)
-	if err == nil && info.Mode().Perm()&0o007 != 0 {
-		err = os.Chmod(path, info.Mode().Perm()&^0o007)
-	}
-	if err != nil {
-		n.log.Warn("other users of this machine may be able to read the data", "dir", path, "error", err)
-	}
+	return raftfsm.OpenStable(path, d.RetryWithReserve)
 }
 
 // IsData reports whether the named entry of a data directory belongs to the node's data.
 func IsData(name string) bool {
 	switch name {
-	case lockFile, logName, logNameBesideFile, metaDirName, reserveDirName:
+	case lockFile, logName, logNameBesideFile, MetaName, ReserveName:
 		return true
 	}
-	for _, prefix := range []string{"raft.db", identityFile, shardPrefix, deletedPrefix, damagedPrefix, scratchPrefix} {
+	for _, prefix := range []string{stableName, IdentityFile, shardPrefix, deletedPrefix, damagedPrefix, ScratchPrefix} {
 		if strings.HasPrefix(name, prefix) {
 			return true
 		}
@@ -136,24 +122,24 @@ func IsData(name string) bool {
 	return false
 }
 
-// EmptyFolder removes all data from a data directory, node.json last. The caller holds the directory's lock.
-func EmptyFolder(dir string) error {
+// Empty removes all data from a data directory, node.json last. The caller holds the directory's lock.
+func Empty(dir string) error {
 	left, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
 	for _, e := range left {
-		if IsData(e.Name()) && e.Name() != identityFile && e.Name() != lockFile {
+		if IsData(e.Name()) && e.Name() != IdentityFile && e.Name() != lockFile {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
 		}
 	}
 	if err = errors.Join(err, config.SyncFolder(dir)); err != nil {
 		return err
 	}
-	return errors.Join(os.Remove(filepath.Join(dir, identityFile)), config.SyncFolder(dir))
+	return errors.Join(os.Remove(filepath.Join(dir, IdentityFile)), config.SyncFolder(dir))
 }
 
 // IsStartFile reports whether a starting node creates the named file before it has any data.
 func IsStartFile(name string) bool {
-	return name == lockFile || name == cluster.TokenFileName || strings.HasPrefix(name, identityFile+".") // a temporary node.json
+	return name == lockFile || name == cluster.TokenFileName || strings.HasPrefix(name, IdentityFile+".") // a temporary node.json
 }

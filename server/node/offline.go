@@ -20,6 +20,7 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/datadir"
 )
 
 // Offline gives access to a data directory on which no server is running. Package recovery uses it to restore a backup,
@@ -40,7 +41,7 @@ func OpenOffline(c *config.Config, log *slog.Logger, locked bool, files vfs.FS) 
 	}
 	err := n.openFiles()
 	if err == nil {
-		err = n.checkNeededEntries()
+		err = n.dir().CheckNeededEntries(n.AOF)
 	}
 	if err != nil {
 		return nil, errors.Join(err, n.Close(context.Background(), false))
@@ -59,7 +60,7 @@ func (o *Offline) SetIdentity(id Identity, address string) {
 }
 
 // Shards returns the sorted IDs of the shards that have a store directory.
-func (o *Offline) Shards() ([]uint32, error) { return o.node.storedShardIDs() }
+func (o *Offline) Shards() ([]uint32, error) { return o.node.dir().ShardIDs() }
 
 // Log returns a group's part of the log.
 func (o *Offline) Log(group uint32) *aof.ShardLog { return o.node.AOF.Shard(uint64(group)) }
@@ -73,7 +74,7 @@ func (o *Offline) SyncLog() error { return o.node.AOF.Sync() }
 // WithEngine opens a group's engine without Raft, calls work, and closes the engine. front is its memory budget in
 // bytes. random supplies the hash seed if the store is new.
 func (o *Offline) WithEngine(group uint32, front int64, random func() uint64, work func(*engine.Engine) error) error {
-	return o.withEngineIn(groupDirName(group), front, random, nil, work)
+	return o.withEngineIn(datadir.GroupName(group), front, random, nil, work)
 }
 
 // withEngineIn is WithEngine for the store in a subdirectory. damaged is store.Options.Damaged.
@@ -81,7 +82,7 @@ func (o *Offline) withEngineIn(dirName string, front int64, random func() uint64
 	n := o.node
 	e, err := engine.Open(engine.Options{
 		Random: random, Budget: front, Reserve: n.addressSpace(ShardOptions{isMeta: true}), Logger: n.log,
-		Store: store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, dirName), Damaged: damaged, Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, CopyAll: dirName == metaDirName},
+		Store: store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, dirName), Damaged: damaged, Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, CopyAll: dirName == datadir.MetaName},
 	})
 	if err != nil {
 		return err
@@ -120,7 +121,7 @@ func (o *Offline) TakeOver(ctx context.Context, shard uint32, shards int) (keys 
 // is nil, the node becomes the only voter of the existing group.
 func (o *Offline) OpenMeta(ctx context.Context, shards int, first []raft.Server) (*cluster.Meta, error) {
 	n, m := o.node, o.node.Member
-	sh, err := o.open(ctx, ShardOptions{ID: cluster.MetaGroup, dirName: metaDirName, isMeta: true, takeOver: first == nil, Bootstrap: first, shardCount: shards})
+	sh, err := o.open(ctx, ShardOptions{ID: cluster.MetaGroup, dirName: datadir.MetaName, isMeta: true, takeOver: first == nil, Bootstrap: first, shardCount: shards})
 	if err != nil {
 		return nil, fmt.Errorf("the meta group: %w", err)
 	}
@@ -167,3 +168,28 @@ type discardedReplies struct{}
 
 func (discardedReplies) Begin(int) reply.Writer { return reply.Discard }
 func (discardedReplies) End(int)                {}
+
+// WithDamagedEngine is WithEngine for a store whose files may be missing or truncated. damaged is called for each error
+// about damage, possibly concurrently.
+func (o *Offline) WithDamagedEngine(group uint32, damaged func(error), work func(*engine.Engine) error) error {
+	return o.withEngineIn(datadir.GroupName(group), LeastFront, o.node.Member.Seed, damaged, work)
+}
+
+// WithScratchEngine calls work with an empty engine in the scratch directory of the given name. If work returns no error
+// and true, the engine's store replaces the group's.
+func (o *Offline) WithScratchEngine(name string, group uint32, front int64, work func(*engine.Engine) (replace bool, err error)) (err error) {
+	n, replace := o.node, false
+	dir := filepath.Join(n.config.Load().Dir, datadir.ScratchPrefix+name)
+	if err := n.files().RemoveAll(dir); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, n.files().RemoveAll(dir)) }()
+	err = o.withEngineIn(datadir.ScratchPrefix+name, front, n.Member.Seed, nil, func(e *engine.Engine) (err error) {
+		replace, err = work(e)
+		return err
+	})
+	if err != nil || !replace {
+		return err
+	}
+	return n.dir().Replace(filepath.Join(n.config.Load().Dir, datadir.GroupName(group)), dir)
+}

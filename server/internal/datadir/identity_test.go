@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"os"
@@ -28,7 +28,7 @@ func TestIdentityIsKept(t *testing.T) {
 func TestDamagedIdentityIsRefused(t *testing.T) {
 	for _, text := range []string{"", "{", `{"node":"abc"}`, `{"node":"` + strings.Repeat("a", 40) + `","cluster":"x"}`, `{"nodes":1}`} {
 		dir := t.TempDir()
-		if err := os.WriteFile(filepath.Join(dir, identityFile), []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, IdentityFile), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if id, ok, err := LoadIdentity(dir); err == nil {
@@ -68,7 +68,7 @@ func TestOutdatedCopyOfTheIdentityIsIgnored(t *testing.T) {
 	}
 	id.Cluster = RandomHex()
 	files, _ := id.files()
-	if err := os.WriteFile(filepath.Join(dir, identityFile), files[0].content, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, IdentityFile), files[0].content, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got, _, err := LoadIdentity(dir); err != nil || got.Cluster != id.Cluster {

@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"testing"
@@ -13,7 +13,7 @@ func TestFoldersOutliveALossOfPower(t *testing.T) {
 		if err := disk.MkdirAll(from, 0o750); err != nil {
 			t.Fatal(err)
 		}
-		if err := makeDirSynced(disk, "/srv/cache/data"); err != nil {
+		if err := MakeDirSynced(disk, "/srv/cache/data"); err != nil {
 			t.Fatal(err)
 		}
 		f, err := disk.Create("/srv/cache/data/log", vfs.WriteCategoryUnspecified)

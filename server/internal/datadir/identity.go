@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"bytes"
@@ -29,7 +29,7 @@ type Identity struct {
 	// Members are the cluster addresses of the other nodes when this node joined. They are used until it learns newer
 	// ones.
 	Members []string `json:"members,omitempty"`
-	// Backs is the node that this node has promised to accept as the founder (member_bootstrap.go).
+	// Backs is the node that this node has promised to accept as the founder of a new cluster.
 	Backs string `json:"backs,omitempty"`
 	// Recovering is set while package recovery turns this node into the only member of a new cluster.
 	Recovering bool `json:"recovering,omitempty"`
@@ -44,18 +44,18 @@ type Identity struct {
 // outdated after a crash in Save, or if an earlier release has changed the identity. A valid node.json therefore prevails,
 // unless it differs in a single byte, which no change of the identity does.
 const (
-	identityFile     = "node.json"
-	identityCopyFile = identityFile + "-copy" // the name makes it part of the node's data (IsData)
+	IdentityFile     = "node.json"
+	identityCopyFile = IdentityFile + "-copy" // the name makes it part of the node's data (IsData)
 )
 
 // RandomHex returns a random ID of 40 hexadecimal digits.
 func RandomHex() string {
-	return fmt.Sprintf("%016x%016x%08x", RandomID(), RandomID(), uint32(RandomID()))
+	return fmt.Sprintf("%016x%016x%08x", rand.Uint64(), rand.Uint64(), rand.Uint32())
 }
 
 // LoadIdentity reads node.json from a data directory, or its copy if the file is damaged. ok is false if neither exists.
 func LoadIdentity(dir string) (id Identity, ok bool, err error) {
-	path := filepath.Join(dir, identityFile)
+	path := filepath.Join(dir, IdentityFile)
 	text, err := os.ReadFile(path)
 	if err == nil {
 		if id, err = decodeIdentity(text); err != nil {
@@ -132,7 +132,7 @@ type identityFileContent struct {
 func (id Identity) files() ([]identityFileContent, error) {
 	text, err := json.MarshalIndent(id, "", "  ")
 	text = append(text, '\n')
-	return []identityFileContent{{identityFile, text}, {identityCopyFile, identityCopy(text)}}, err
+	return []identityFileContent{{IdentityFile, text}, {identityCopyFile, identityCopy(text)}}, err
 }
 
 // Save atomically and durably writes node.json in a data directory, and then its copy.
@@ -169,6 +169,3 @@ func (id Identity) Scrub(dir string) (damage, err error) {
 	}
 	return damage, nil
 }
-
-// RandomID returns a random 64-bit number.
-func RandomID() uint64 { return rand.Uint64() }

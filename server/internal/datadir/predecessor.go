@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 
 // predecessorFile holds the ID of a restored or recovered cluster and that of the cluster it came from, separated by a
 // space. Only the cluster's first node has the file. Its name makes it part of the node's data (IsData).
-const predecessorFile = identityFile + "-predecessor"
+const predecessorFile = IdentityFile + "-predecessor"
 
 // SavePredecessor records in a data directory from which cluster its cluster was created.
 func SavePredecessor(dir, clusterID, predecessorID string) error {
@@ -21,8 +21,8 @@ func SavePredecessor(dir, clusterID, predecessorID string) error {
 	return nil
 }
 
-// loadPredecessor returns the ID that SavePredecessor has recorded for a cluster, or "" if there is none.
-func loadPredecessor(dir, clusterID string) string {
+// LoadPredecessor returns the ID that SavePredecessor has recorded for a cluster, or "" if there is none.
+func LoadPredecessor(dir, clusterID string) string {
 	text, _ := os.ReadFile(filepath.Join(dir, predecessorFile)) // most nodes have no such file
 	if predecessor, ok := strings.CutPrefix(string(text), clusterID+" "); ok && isHex40(predecessor) {
 		return predecessor

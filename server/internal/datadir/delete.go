@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"errors"
@@ -16,9 +16,9 @@ import (
 // the directory is renamed first, and the next start deletes any remains of a crash.
 const deletedPrefix = "gone-"
 
-// deleteDir renames a subdirectory of the data directory and then deletes it with remove, which may be slow and may be
+// Delete renames a subdirectory of the data directory and then deletes it with remove, which may be slow and may be
 // interrupted. A missing directory is not an error.
-func deleteDir(on vfs.FS, path string, remove func(path string) error) error {
+func Delete(on vfs.FS, path string, remove func(path string) error) error {
 	dir, name := filepath.Split(path)
 	aside := filepath.Join(dir, deletedPrefix+name)
 	if err := remove(aside); err != nil { // remains of an earlier deletion
@@ -35,10 +35,10 @@ func deleteDir(on vfs.FS, path string, remove func(path string) error) error {
 	return remove(aside)
 }
 
-// finishDeletions removes the remains of shard directories whose deletion was interrupted. A failure to remove one is
+// FinishDeletions removes the remains of shard directories whose deletion was interrupted. A failure to remove one is
 // only logged, since it merely wastes space.
-func (n *Node) finishDeletions(dir string) error {
-	dirs, err := n.listSubdirs(dir)
+func (d Dir) FinishDeletions() error {
+	dirs, err := d.listSubdirs()
 	if err != nil {
 		return fmt.Errorf("the data directory cannot be read: %w", err)
 	}
@@ -46,18 +46,18 @@ func (n *Node) finishDeletions(dir string) error {
 		if !strings.HasPrefix(name, deletedPrefix+shardPrefix) {
 			continue
 		}
-		if err := n.files().RemoveAll(filepath.Join(dir, name)); err != nil {
-			n.log.Warn("cannot delete the remaining files of a removed shard", "error", err)
+		if err := d.FS.RemoveAll(filepath.Join(d.Path, name)); err != nil {
+			d.Log.Warn("cannot delete the remaining files of a removed shard", "error", err)
 		}
 	}
 	return nil
 }
 
-// listSubdirs returns the names of the directories in dir.
-func (n *Node) listSubdirs(dir string) (dirs []string, err error) {
-	names, err := n.files().List(dir)
+// listSubdirs returns the names of the subdirectories.
+func (d Dir) listSubdirs() (dirs []string, err error) {
+	names, err := d.FS.List(d.Path)
 	for _, name := range names {
-		if info, err := n.files().Stat(filepath.Join(dir, name)); err == nil && info.IsDir() {
+		if info, err := d.FS.Stat(filepath.Join(d.Path, name)); err == nil && info.IsDir() {
 			dirs = append(dirs, name)
 		}
 	}

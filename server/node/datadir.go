@@ -1,0 +1,144 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/backups"
+	"github.com/larder-db/larder/server/internal/datadir"
+	"github.com/larder-db/larder/server/internal/standby"
+)
+
+// This file connects the node to package datadir, which documents the names that are forwarded here.
+
+// Identity is the content of node.json. It identifies the node for the lifetime of its data directory.
+type Identity = datadir.Identity
+
+// LogLoss describes the entries of a group that remain in a damaged log.
+type LogLoss = datadir.LogLoss
+
+// MakeFolder durably creates the data directory and any missing parents.
+func MakeFolder(path string) error { return datadir.Create(path) }
+
+// LockFolder locks a data directory against other processes. Closing the result releases the lock.
+func LockFolder(dir string) (io.Closer, error) { return datadir.Lock(dir) }
+
+// EmptyFolder removes all data from a data directory. The caller holds its lock.
+func EmptyFolder(dir string) error { return datadir.Empty(dir) }
+
+// LogFolder returns the path of the log directory within the data directory dir.
+func LogFolder(on vfs.FS, dir string) string { return datadir.LogPath(on, dir) }
+
+// ShardFolder returns the name of a shard's store directory.
+func ShardFolder(id uint32) string { return datadir.ShardName(id) }
+
+// IsData reports whether the named entry of a data directory belongs to the node's data.
+func IsData(name string) bool { return datadir.IsData(name) }
+
+// IsStartFile reports whether a starting node creates the named file before it has any data.
+func IsStartFile(name string) bool { return datadir.IsStartFile(name) }
+
+// LoadIdentity reads the identity of a data directory. ok is false if it has none.
+func LoadIdentity(dir string) (id Identity, ok bool, err error) { return datadir.LoadIdentity(dir) }
+
+// SavePredecessor records in a data directory from which cluster its cluster was created.
+func SavePredecessor(dir, clusterID, predecessorID string) error {
+	return datadir.SavePredecessor(dir, clusterID, predecessorID)
+}
+
+// RandomHex returns a random ID of 40 hexadecimal digits.
+func RandomHex() string { return datadir.RandomHex() }
+
+// RandomID returns a random 64-bit number.
+func RandomID() uint64 { return rand.Uint64() }
+
+// RepairLog reads the damaged log of a stopped node, and returns what remains for each group that has no other voter.
+// With replace, it replaces the log by those entries. The caller holds the directory's lock.
+func RepairLog(c *config.Config, log *slog.Logger, replace bool) ([]LogLoss, error) {
+	return newNode(c, log, nil).dir().RepairLog(replace)
+}
+
+// SetAsideDamagedStable renames the raft.db of a stopped node if it is damaged. The caller holds the directory's lock.
+func SetAsideDamagedStable(c *config.Config, log *slog.Logger) (damage, err error) {
+	return newNode(c, log, nil).dir().SetAsideDamagedStable()
+}
+
+// dir returns the node's data directory.
+func (n *Node) dir() datadir.Dir {
+	return datadir.Dir{Path: n.config.Load().Dir, FS: n.files(), Log: n.log, RetryWithReserve: n.reserve.retryWithReserve, Offline: n.damage.offline}
+}
+
+// resetIfRemoved implements cluster-rejoin.
+func (n *Node) resetIfRemoved() (err error) {
+	v := n.config.Load()
+	if !v.Cluster.Rejoin {
+		return nil
+	}
+	if v.Cluster.Join == "" {
+		return errors.New("cluster-rejoin needs cluster-join: the addresses through which a removed node joins again")
+	}
+	n.dirLock, err = n.dir().ResetIfRemoved(func(name string) bool {
+		shard, isHot := strings.CutPrefix(name, hotPrefix)
+		return name == backups.ClaimFile || name == standby.FollowFromFile || isHot && strings.Trim(shard, "0123456789") == ""
+	})
+	return err
+}
+
+// restrictPermissions removes the permissions of other users from a directory that holds data. Its parent may be
+// world-readable, because another program may have created it.
+func (n *Node) restrictPermissions(path string) {
+	if n.options.Files != nil {
+		return
+	}
+	info, err := os.Stat(path)
+	if err == nil && info.Mode().Perm()&0o007 != 0 {
+		err = os.Chmod(path, info.Mode().Perm()&^0o007)
+	}
+	if err != nil {
+		n.log.Warn("other users of this machine may be able to read the data", "dir", path, "error", err)
+	}
+}
+
+// removeDamagedFiles deletes the directories that were set aside once their replicas are intact, until ctx ends.
+func (n *Node) removeDamagedFiles(ctx context.Context) {
+	for {
+		allIntact := true
+		for _, sh := range n.All() {
+			if sh.Group.Damage().Damaged {
+				allIntact = false
+			} else if _, _, _, _, ok := sh.Engine.Durable(); ok {
+				n.dir().RemoveSetAside(datadir.GroupName(sh.ID))
+			}
+		}
+		if allIntact {
+			n.dir().RemoveSetAsideShared()
+		}
+		select {
+		case <-n.damage.repaired:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// warnOfLostWrites warns after a power loss that acknowledged writes may be missing, if this node is the only voter of
+// all its groups. Other replicas recover the writes from their peers, and log that themselves (raftfsm/vote_memory.go).
+func (n *Node) warnOfLostWrites() {
+	if !n.AOF.MayHaveForgotten() || slices.ContainsFunc(n.All(), func(sh *Shard) bool { return !sh.Group.IsSoleVoter() }) {
+		return
+	}
+	lost := "writes acknowledged in the last second before the crash may be missing"
+	if n.config.Load().AppendFsync == config.FsyncNo {
+		lost = "writes acknowledged shortly before the crash may be missing"
+	}
+	n.log.Warn("the machine crashed or lost power, and appendfsync acknowledges writes before they are on disk: " + lost)
+}

@@ -13,7 +13,7 @@
 //	memory      the maxmemory budget, the block cache and eviction
 //	disk        the disk bound, reclaiming space, and surviving a full disk
 //	database    the size limits and eviction policies of databases
-//	scrub       verifying files, and comparing replicas
+//	scrub       the adapter to server/internal/scrub
 //	warmup      reloading hot keys after a restart, and preloading them on followers
 //	member      cluster membership: bootstrap, joining, replicas, liveness, migrations, users
 //	topology    the cluster as clients see it, and leadership transfers

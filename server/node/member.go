@@ -256,7 +256,7 @@ func (m *Member) listen(v *config.Values) error {
 		Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load, Replicas: m.replicas, Log: m.localLog, Drives: m.migrationStatus, OneShard: !m.node.Clustered, Silent: m.unresponsiveFollowers, Hear: m.mergeSettings,
 		Snapshots: m.openSnapshot, Markable: m.markable, Backups: m.node.backups, Standby: m.node.standby, Meet: m.handleMeet, TakeUsers: m.loadLatestUsers,
 		SyncLog:  m.syncLog,
-		Scrubber: scrubService{m.node},
+		Scrubber: m.node.scrubber,
 	}), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
 	m.running.Go(func() {

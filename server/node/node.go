@@ -27,6 +27,7 @@ import (
 	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/backups"
 	"github.com/larder-db/larder/server/internal/datadir"
+	"github.com/larder-db/larder/server/internal/scrub"
 	"github.com/larder-db/larder/server/internal/standby"
 )
 
@@ -93,7 +94,7 @@ type Node struct {
 	loopsHeld        atomic.Bool // an event loop is holding back a batch; see resumeProposals
 	Disk             disk
 	reserve          diskReserve
-	scrubber         scrubber
+	scrubber         *scrub.Scrubber
 	warnedFull       bool // checkDiskFull has logged that the disk is full
 	Expiry           expiry
 	Expired          atomic.Int64 // number of keys deleted by active expiry
@@ -193,8 +194,8 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	n.background.Go(func() { n.reclaimDisk(background) })
 	n.background.Go(func() { n.watchFreeSpace(background) })
 	n.background.Go(func() { n.recoverSpace(background) })
-	n.background.Go(func() { n.runScrubs(background, &n.scrubber.files, n.scrubFiles) })
-	n.background.Go(func() { n.runScrubs(background, &n.scrubber.digests, n.compareReplicas) })
+	n.background.Go(func() { n.scrubber.VerifyFiles(background) })
+	n.background.Go(func() { n.scrubber.CompareReplicas(background) })
 	n.background.Go(func() { n.keepAllInMemory(background) })
 	n.background.Go(func() { n.backups.ArchiveLogs(background) })
 	n.background.Go(func() { n.saveHotListsPeriodically(background) })

@@ -2,304 +2,70 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"maps"
-	"os"
-	"path/filepath"
-	"runtime"
-	"sync/atomic"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/datadir"
+	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/server/internal/scrub"
 )
 
-// Scrubbing finds damage in data that no client reads. Once per scrub-interval, and on request, two goroutines run:
-//
-//   - scrubFiles verifies the checksums of the node's tables, value files and log segments (scrub_files.go).
-//   - compareReplicas compares the digests of the replicas of the shards that the node leads (scrub_digests.go).
-//
-// Their progress is saved in scrubFile, so that a restart does not begin again. Losing the file costs only that progress.
+// This file connects the node to package scrub.
 
-const (
-	scrubFile = datadir.IdentityFile + "-scrub" // the name makes it part of the node's data (IsData)
-
-	scrubPollInterval = time.Minute
-	scrubSaveInterval = time.Minute
-	firstScrubDelay   = time.Hour // after the start of a node that has never scrubbed
-	scrubLateFactor   = 3         // of scrub-interval
-
-	// A scheduled scrub rests for this multiple of the CPU time that it has used, so that each of its two parts takes
-	// 0.5 % of a core, not counting garbage collection.
-	scrubRestFactor = 200
-	// A requested scrub rests for this multiple.
-	requestedRestFactor = 2
-	// minScheduledRest is the shortest sleep of a scheduled scrub. Shorter rests add up, because each wake-up costs CPU
-	// time on other threads, which the meter does not see.
-	minScheduledRest = time.Second
-)
-
-// scrubState is the content of scrubFile.
-type scrubState struct {
-	Since   time.Time             `json:"since"` // when the node first ran with scrubbing
-	Files   filePass              `json:"files"`
-	Digests map[uint32]digestPass `json:"digests"` // by shard
-}
-
-// scrubPass is the state that both kinds of passes have.
-type scrubPass struct {
-	Running      bool      `json:"running,omitempty"`
-	Begun        time.Time `json:"begun,omitzero"`
-	Completed    time.Time `json:"completed,omitzero"`
-	Findings     int64     `json:"findings,omitempty"`      // of the running pass
-	LastFindings int64     `json:"last_findings,omitempty"` // of the last complete pass
-	Problem      string    `json:"problem,omitempty"`
-}
-
-// recheckDelay is how soon a pass that has found something is repeated, to confirm the repair.
-const recheckDelay = time.Hour
-
-// isDue reports whether the pass should run now, given the time at which the first one is due.
-func (p *scrubPass) isDue(now, first time.Time, interval time.Duration) bool {
-	switch {
-	case interval == 0:
-		return false
-	case p.Running || p.Begun.After(now): // the clock has been set back
-		return true
-	case p.Begun.IsZero():
-		return !now.Before(first)
-	case p.LastFindings > 0 && now.Sub(p.Completed) >= recheckDelay:
-		return true
-	}
-	return now.Sub(p.Begun) >= interval
-}
-
-func (p *scrubPass) begin(now time.Time) { p.Running, p.Begun, p.Findings = true, now, 0 }
-
-func (p *scrubPass) complete(now time.Time) {
-	if p.Findings == 0 {
-		p.Problem = ""
-	}
-	p.Running, p.Completed, p.LastFindings, p.Findings = false, now, p.Findings, 0
-}
-
-// scrubber is the state of a node's scrubbing.
-type scrubber struct {
-	files, digests scrubRequests
-
-	saveMu lock.Leaf // held while scrubFile is replaced
-	mu     struct {
-		lock.Leaf
-		scrubState
-		savedAt time.Time
-		unsaved bool
-	}
-}
-
-// scrubRequests counts the requests for one of the goroutines.
-type scrubRequests struct {
-	wake            chan struct{}
-	received, ended atomic.Int64
-}
-
-func (r *scrubRequests) pending() bool { return r.received.Load() != r.ended.Load() }
-
-// openScrubber loads the saved progress.
+// openScrubber loads the saved progress of the node's scrubbing.
 func (n *Node) openScrubber() {
-	s := &n.scrubber
-	s.files.wake, s.digests.wake = make(chan struct{}, 1), make(chan struct{}, 1)
-	text, err := os.ReadFile(filepath.Join(n.config.Load().Dir, scrubFile))
-	if err != nil || json.Unmarshal(text, &s.mu.scrubState) != nil {
-		s.mu.scrubState = scrubState{Since: time.Now()}
-	}
-	if s.mu.Digests == nil {
-		s.mu.Digests = map[uint32]digestPass{}
-	}
-	s.mu.savedAt = time.Now()
-}
-
-// state returns the current state, without the passes of the shards.
-func (s *scrubber) state() scrubState {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return scrubState{Since: s.mu.Since, Files: s.mu.Files}
-}
-
-// firstDue returns when the first pass is due.
-func (s *scrubState) firstDue(interval time.Duration) time.Time {
-	return s.Since.Add(min(interval, firstScrubDelay))
-}
-
-// updateScrub changes the state, and saves it unless that was done recently.
-func (n *Node) updateScrub(change func(*scrubState)) {
-	s := &n.scrubber
-	s.mu.Lock()
-	change(&s.mu.scrubState)
-	s.mu.unsaved = true
-	due := time.Since(s.mu.savedAt) >= scrubSaveInterval
-	s.mu.Unlock()
-	if due {
-		n.saveScrub()
-	}
-}
-
-// saveScrub writes scrubFile, if the state has changed.
-func (n *Node) saveScrub() {
-	s, local := &n.scrubber, n.Local()
-	s.mu.Lock()
-	state, unsaved := s.mu.scrubState, s.mu.unsaved
-	state.Digests = maps.Clone(state.Digests)
-	s.mu.savedAt, s.mu.unsaved = time.Now(), false
-	s.mu.Unlock()
-	if !unsaved {
-		return
-	}
-	kept := make(map[uint32]digestPass, len(local))
-	for _, sh := range local {
-		kept[sh.ID] = state.Digests[sh.ID]
-	}
-	state.Digests = kept
-	text, err := json.Marshal(state)
-	s.saveMu.Lock()
-	defer s.saveMu.Unlock()
-	if err = errors.Join(err, config.ReplaceFile(filepath.Join(n.config.Load().Dir, scrubFile), string(text))); err != nil {
-		n.log.Debug("cannot save the scrub's progress", "error", err)
-	}
+	n.scrubber = scrub.Open(scrubHost{n}, scrub.Options{
+		Config: n.config, Log: n.log, Release: Version, BackgroundLoop: backgroundLoop, Simulated: n.options.Files != nil,
+	})
 }
 
 // StartScrub starts a scrub of the node's files, and of the shards that it leads. One in progress starts over.
-func (n *Node) StartScrub() {
-	for _, r := range []*scrubRequests{&n.scrubber.files, &n.scrubber.digests} {
-		r.received.Add(1)
-		signal(r.wake)
-	}
-}
+func (n *Node) StartScrub() { n.scrubber.Start() }
 
 // ScrubStatus returns the status of the node's scrubbing.
-func (n *Node) ScrubStatus() cluster.ScrubStatus {
-	s, interval := &n.scrubber, n.config.Load().ScrubInterval
-	requested, state := s.files.pending() || s.digests.pending(), s.state() // in this order, the results of an ended request are included
-	files, since := state.Files, state.Since
-	status := cluster.ScrubStatus{
-		Running: requested || files.Running && interval > 0, Requested: requested,
-		DamagedFiles: max(files.Findings, files.LastFindings), Problem: files.Problem,
+func (n *Node) ScrubStatus() cluster.ScrubStatus { return n.scrubber.Status() }
+
+// scrubHost implements scrub.Node, which documents its methods.
+type scrubHost struct{ node *Node }
+
+func (h scrubHost) ID() string            { return h.node.Member.ID.Node }
+func (h scrubHost) Shards() []scrub.Shard { return scrubShards(h.node.Local()) }
+func (h scrubHost) Groups() []scrub.Shard { return scrubShards(h.node.All()) }
+func (h scrubHost) DiskUsage() int64      { return h.node.DiskUsage() }
+func (h scrubHost) Go(work func())        { h.node.background.Go(work) }
+
+func (h scrubHost) Shard(id uint32) scrub.Shard {
+	if sh := h.node.Shard(id); sh != nil {
+		return shardHost{sh}
 	}
-	if !files.Completed.IsZero() {
-		status.Verified, since = files.Completed.UnixMilli(), files.Completed
+	return nil
+}
+
+func (h scrubHost) ScrubNodeFiles() (damage, err error) {
+	identityDamage, identityErr := h.node.Member.ID.Scrub(h.node.config.Load().Dir)
+	stableDamage, stableErr := h.node.stable.Scrub()
+	return errors.Join(identityDamage, stableDamage), errors.Join(identityErr, stableErr)
+}
+
+func (h scrubHost) ScrubLog(at *uncached.Cursor, pace uncached.Pace) (more bool, damage, err error) {
+	return h.node.AOF.ScrubNext(at, pace)
+}
+
+func (h scrubHost) ReplaceLog(ctx context.Context) error {
+	_ = h.node.dropLogEntries(ctx) // only the result of the next step matters
+	return h.node.replaceLogFiles(ctx)
+}
+
+func (h scrubHost) RemoteDigest(ctx context.Context, id cluster.NodeID, q cluster.DigestRequest) (cluster.DigestResponse, error) {
+	m := h.node.Member
+	if v := m.View(); v != nil && v.Document.Node(id) != nil {
+		return m.client.Digest(ctx, v.Document.Node(id).Peer, q)
 	}
-	status.Late = interval > 0 && time.Since(since)/scrubLateFactor > interval
-	uncompared := false
-	for _, sh := range n.Local() {
-		pass := s.digestPass(sh.ID)
-		status.Running = status.Running || pass.Running && interval > 0 && sh.Group.CanRead()
-		status.Mismatches += max(pass.Findings, pass.LastFindings)
-		if status.Problem == "" {
-			status.Problem = pass.Problem
-		}
-		if at := pass.Completed.UnixMilli(); pass.Completed.IsZero() {
-			uncompared = true
-		} else if status.Compared == 0 || at < status.Compared {
-			status.Compared = at
-		}
+	return cluster.DigestResponse{}, errors.New("unknown node")
+}
+
+func scrubShards(shards []*Shard) (list []scrub.Shard) {
+	for _, sh := range shards {
+		list = append(list, shardHost{sh})
 	}
-	if uncompared {
-		status.Compared = 0
-	}
-	return status
+	return list
 }
-
-// scrubService implements cluster.Scrubber.
-type scrubService struct{ node *Node }
-
-func (s scrubService) Status() cluster.ScrubStatus { return s.node.ScrubStatus() }
-func (s scrubService) Start()                      { s.node.StartScrub() }
-
-func (s scrubService) Digest(ctx context.Context, q cluster.DigestRequest) (cluster.DigestResponse, error) {
-	return s.node.serveDigest(ctx, q)
-}
-
-// errScrubInterrupted ends a pass because of a newer request, or because scrubbing has been disabled.
-var errScrubInterrupted = errors.New("the scrub was interrupted")
-
-// scrubRun is one run of a scrubbing goroutine: scheduled, or for the requests received so far.
-type scrubRun struct {
-	node      *Node
-	requests  *scrubRequests
-	received  int64
-	requested bool
-	owedRest  time.Duration // less than minScheduledRest between calls of rest
-}
-
-// runScrubs calls scrub once per poll interval and after each request, until ctx ends.
-func (n *Node) runScrubs(ctx context.Context, requests *scrubRequests, scrub func(context.Context, *scrubRun)) {
-	defer n.saveScrub()
-	for range Every(ctx, scrubPollInterval, requests.wake) {
-		r := &scrubRun{node: n, requests: requests, received: requests.received.Load(), requested: requests.pending()}
-		scrub(ctx, r)
-		n.saveScrub()
-		if requests.ended.Store(r.received); requests.pending() {
-			signal(requests.wake)
-		}
-	}
-}
-
-// rest sleeps in proportion to the CPU time used, and at least for minRest in a scheduled run.
-func (r *scrubRun) rest(ctx context.Context, cpu, minRest time.Duration) error {
-	delay := cpu * requestedRestFactor
-	if !r.requested {
-		r.owedRest += max(cpu*scrubRestFactor, minRest)
-		if r.owedRest < minScheduledRest && !r.interrupted() {
-			return context.Cause(ctx)
-		}
-		delay, r.owedRest = r.owedRest, 0
-	}
-	timer := time.NewTimer(delay)
-	defer timer.Stop()
-	for !r.interrupted() {
-		select {
-		case <-timer.C:
-			return nil
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-r.requests.wake:
-		}
-	}
-	return errScrubInterrupted
-}
-
-// interrupted reports whether a newer request has arrived, or scheduled scrubbing has been disabled.
-func (r *scrubRun) interrupted() bool {
-	return r.requests.received.Load() != r.received || !r.requested && r.node.config.Load().ScrubInterval == 0
-}
-
-// cpuMeter measures the CPU time of the goroutine that has started it.
-type cpuMeter struct {
-	simulated bool // the result must not depend on the machine
-	last      time.Duration
-}
-
-// startCPUMeter locks the goroutine to its thread until the meter is stopped.
-func (n *Node) startCPUMeter() *cpuMeter {
-	runtime.LockOSThread()
-	m := &cpuMeter{simulated: n.options.Files != nil}
-	m.lap()
-	return m
-}
-
-// lap returns the CPU time since the last call.
-func (m *cpuMeter) lap() time.Duration {
-	var now unix.Timespec
-	if m.simulated || unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &now) != nil {
-		return 0
-	}
-	before := m.last
-	m.last = time.Duration(now.Nano())
-	return m.last - before
-}
-
-func (m *cpuMeter) stop() { runtime.UnlockOSThread() }

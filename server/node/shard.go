@@ -25,6 +25,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/backups"
 	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/scrub"
 	"github.com/larder-db/larder/server/waiting"
 )
 
@@ -72,7 +73,7 @@ type Shard struct {
 
 	archive *backups.Archive // nil for the meta group
 
-	digests       digestJobs
+	digests       scrub.DigestJobs
 	followerSpace followerSpace
 	unfitSnapshot atomic.Pointer[logPosition] // of a snapshot for which the disk had no room; see shard_outdated.go
 

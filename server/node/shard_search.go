@@ -93,7 +93,7 @@ func (e indexedEngine) Apply(index, term uint64, entry []byte, b *engine.Batch) 
 	if err := e.shard.Engine.Apply(index, term, entry, b); err != nil {
 		return err
 	}
-	e.shard.captureIfMarker(index, entry)
+	e.shard.digests.CaptureIfMarker(e.shard.Engine, index, entry)
 	return nil
 }
 

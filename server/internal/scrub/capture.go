@@ -1,4 +1,4 @@
-package node
+package scrub
 
 import (
 	"context"
@@ -19,8 +19,8 @@ const digestLoop = 1<<32 - 16
 // captureTimeout is how long a replica waits for a marker entry.
 const captureTimeout = 2 * digestTimeout
 
-// digestJobs is a replica's part in a comparison (scrub_digests.go).
-type digestJobs struct {
+// DigestJobs is a replica's part in a comparison (digests.go).
+type DigestJobs struct {
 	waiting atomic.Pointer[digestJob] // for its marker; whoever removes a job from here must send to its captured
 	latest  atomic.Pointer[digestJob]
 }
@@ -45,26 +45,26 @@ type capturedRange struct {
 
 var errNoMarker = errors.New("the marker entry has not been applied")
 
-// serveDigest executes a step of a comparison.
-func (n *Node) serveDigest(ctx context.Context, q cluster.DigestRequest) (none cluster.DigestResponse, _ error) {
-	sh := n.Shard(q.Shard)
+// Digest executes a step of a comparison.
+func (s *Scrubber) Digest(ctx context.Context, q cluster.DigestRequest) (none cluster.DigestResponse, _ error) {
+	sh := s.node.Shard(q.Shard)
 	if sh == nil {
 		return none, fmt.Errorf("this node has no replica of shard %d", q.Shard)
 	}
 	switch q.Step {
 	case cluster.DigestPrepare:
-		n.updateDigestPass(sh.ID, func(p *digestPass) {
+		s.updateDigestPass(sh.ID(), func(p *digestPass) {
 			if !p.Running || q.From == (keyspace.DigestPosition{}) {
 				p.begin(time.Now())
 			}
 			p.Next, p.Findings = q.From, q.Mismatches
 		})
-		if sh.Group.IsDamaged() {
+		if sh.Group().IsDamaged() {
 			return none, errors.New("the replica is damaged")
 		}
-		sh.prepareDigest(q.From, q.Index)
+		s.prepareDigest(sh, q.From, q.Index)
 	case cluster.DigestCollect:
-		job := sh.digests.latest.Load()
+		job := sh.DigestJobs().latest.Load()
 		if job == nil || job.from != q.From {
 			return none, errNoMarker
 		}
@@ -77,7 +77,7 @@ func (n *Node) serveDigest(ctx context.Context, q cluster.DigestRequest) (none c
 	case cluster.DigestDiverged:
 		sh.ReportDamage(fmt.Errorf("%w at log index %d", raftfsm.ErrDiverged, q.Index))
 	case cluster.DigestFinish:
-		n.updateDigestPass(sh.ID, func(p *digestPass) {
+		s.updateDigestPass(sh.ID(), func(p *digestPass) {
 			p.Findings = q.Mismatches
 			p.complete(time.Now())
 		})
@@ -88,11 +88,11 @@ func (n *Node) serveDigest(ctx context.Context, q cluster.DigestRequest) (none c
 }
 
 // prepareDigest starts a job that waits for the next marker entry after an index. It replaces a job that still waits.
-func (sh *Shard) prepareDigest(from keyspace.DigestPosition, after uint64) {
+func (s *Scrubber) prepareDigest(sh Shard, from keyspace.DigestPosition, after uint64) {
 	job := &digestJob{from: from, after: after, captured: make(chan capturedRange, 1), done: make(chan struct{})}
-	sh.digests.latest.Store(job)
+	sh.DigestJobs().latest.Store(job)
 	waits := make(chan struct{})
-	sh.Node.background.Go(func() {
+	s.node.Go(func() {
 		defer close(job.done)
 		if !sh.Use() {
 			job.err = raftfsm.ErrClosed
@@ -100,21 +100,21 @@ func (sh *Shard) prepareDigest(from keyspace.DigestPosition, after uint64) {
 			return
 		}
 		defer sh.Unuse()
-		if old := sh.digests.waiting.Swap(job); old != nil {
+		if old := sh.DigestJobs().waiting.Swap(job); old != nil {
 			old.captured <- capturedRange{err: errNoMarker}
 		}
 		close(waits)
-		job.response, job.err = sh.computeDigest(job)
+		job.response, job.err = s.computeDigest(sh, job)
 	})
 	<-waits
 }
 
 // computeDigest waits for the job's range to be captured, and reads it.
-func (sh *Shard) computeDigest(job *digestJob) (a cluster.DigestResponse, err error) {
-	ctx, cancel := context.WithTimeout(sh.Ctx, captureTimeout)
+func (s *Scrubber) computeDigest(sh Shard, job *digestJob) (a cluster.DigestResponse, err error) {
+	ctx, cancel := context.WithTimeout(sh.Context(), captureTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
-		if sh.digests.waiting.CompareAndSwap(job, nil) {
+		if sh.DigestJobs().waiting.CompareAndSwap(job, nil) {
 			job.captured <- capturedRange{err: errNoMarker}
 		}
 	})()
@@ -122,23 +122,23 @@ func (sh *Shard) computeDigest(job *digestJob) (a cluster.DigestResponse, err er
 	if c.err != nil {
 		return a, c.err
 	}
-	cpu := sh.Node.startCPUMeter()
+	cpu := s.startCPUMeter()
 	defer cpu.stop()
 	a.RangeDigest, err = c.Digest()
-	a.Index, a.Release, a.CPU = c.index, Version, int64(c.took+cpu.lap())
+	a.Index, a.Release, a.CPU = c.index, s.Release, int64(c.took+cpu.lap())
 	return a, errors.Join(err, c.Close())
 }
 
-// captureIfMarker is called after each log entry has been applied, and before the next one.
-func (sh *Shard) captureIfMarker(index uint64, entry []byte) {
-	job := sh.digests.waiting.Load()
+// CaptureIfMarker must be called after each log entry has been applied to e, and before the next one.
+func (j *DigestJobs) CaptureIfMarker(e *engine.Engine, index uint64, entry []byte) {
+	job := j.waiting.Load()
 	if job == nil || index <= job.after {
 		return
 	}
-	if h, _, err := engine.DecodeHeader(entry); err != nil || h.Origin.Loop != digestLoop || !sh.digests.waiting.CompareAndSwap(job, nil) {
+	if h, _, err := engine.DecodeHeader(entry); err != nil || h.Origin.Loop != digestLoop || !j.waiting.CompareAndSwap(job, nil) {
 		return
 	}
-	begun := sh.Node.uptime()
-	c, err := sh.Engine.Keys().CaptureRange(job.from)
-	job.captured <- capturedRange{c, index, sh.Node.uptime() - begun, err}
+	begun := time.Now()
+	c, err := e.Keys().CaptureRange(job.from)
+	job.captured <- capturedRange{c, index, time.Since(begun), err}
 }

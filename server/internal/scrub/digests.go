@@ -1,4 +1,4 @@
-package node
+package scrub
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 )
 
 // A shard's leader compares the replicas one range of records at a time. It asks them to prepare, and proposes an empty
-// marker entry. Each replica captures the range when it applies the marker (scrub_capture.go), so all digests describe
+// marker entry. Each replica captures the range when it applies the marker (capture.go), so all digests describe
 // the same log index, and writes continue. Replicas that differ from a majority are repaired like damaged ones. Without
 // a majority the mismatch is only reported. Every replica records the progress, so that a new leader continues.
 
@@ -33,44 +33,50 @@ type digestPass struct {
 	Next keyspace.DigestPosition `json:"next"`
 }
 
-func (s *scrubber) digestPass(shard uint32) digestPass {
+func (s *Scrubber) digestPass(shard uint32) digestPass {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.Digests[shard]
 }
 
-func (n *Node) updateDigestPass(shard uint32, change func(*digestPass)) {
-	n.updateScrub(func(s *scrubState) {
-		p := s.Digests[shard]
+func (s *Scrubber) updateDigestPass(shard uint32, change func(*digestPass)) {
+	s.updateScrub(func(state *scrubState) {
+		p := state.Digests[shard]
 		change(&p)
-		s.Digests[shard] = p
+		state.Digests[shard] = p
 	})
 }
 
-// compareReplicas continues or starts the comparisons that are due or requested, of the shards that this node leads.
-func (n *Node) compareReplicas(ctx context.Context, r *scrubRun) {
-	state, interval := n.scrubber.state(), n.config.Load().ScrubInterval
-	n.Each(func(sh *Shard) {
-		pass := n.scrubber.digestPass(sh.ID)
-		servers, _ := sh.Group.Configuration()
-		if len(servers) < 2 || !sh.Group.CanRead() || !r.requested && !pass.isDue(time.Now(), state.firstDue(interval), interval) {
+// compareShards continues or starts the comparisons that are due or requested, of the shards that this node leads.
+func (s *Scrubber) compareShards(ctx context.Context, r *scrubRun) {
+	state, interval := s.state(), s.Config.Load().ScrubInterval
+	compare := func(sh Shard) {
+		pass := s.digestPass(sh.ID())
+		servers, _ := sh.Group().Configuration()
+		if len(servers) < 2 || !sh.Group().CanRead() || !r.requested && !pass.isDue(time.Now(), state.firstDue(interval), interval) {
 			return
 		}
 		c := &comparison{scrubRun: r, shard: sh, failures: map[raft.ServerID]int{}}
 		if pass.Running && !r.requested {
 			c.next, c.mismatches = pass.Next, pass.Findings
 		}
-		err := c.run(sh.Ctx)
-		if err != nil && sh.Ctx.Err() == nil && ctx.Err() == nil && !errors.Is(err, errScrubInterrupted) && (r.requested || sh.Group.CanRead()) {
-			c.noteProblem(fmt.Sprintf("the replicas of shard %d cannot be compared: %v", sh.ID, err))
+		err := c.run(sh.Context())
+		if err != nil && sh.Context().Err() == nil && ctx.Err() == nil && !errors.Is(err, errScrubInterrupted) && (r.requested || sh.Group().CanRead()) {
+			c.noteProblem(fmt.Sprintf("the replicas of shard %d cannot be compared: %v", sh.ID(), err))
 		}
-	})
+	}
+	for _, sh := range s.node.Shards() {
+		if sh.Use() {
+			compare(sh)
+			sh.Unuse()
+		}
+	}
 }
 
 // comparison is one run over a shard.
 type comparison struct {
 	*scrubRun
-	shard      *Shard
+	shard      Shard
 	next       keyspace.DigestPosition
 	mismatches int64
 	failures   map[raft.ServerID]int
@@ -84,16 +90,16 @@ type replicaDigest struct {
 
 // noteProblem shows a problem in the status, and logs it unless it is known.
 func (c *comparison) noteProblem(problem string) {
-	if problem = background.OneLine(problem); c.node.scrubber.digestPass(c.shard.ID).Problem != problem {
-		c.node.log.Warn("scrub: " + problem)
-		c.node.updateDigestPass(c.shard.ID, func(p *digestPass) { p.Problem = problem })
+	if problem = background.OneLine(problem); c.scrubber.digestPass(c.shard.ID()).Problem != problem {
+		c.scrubber.Log.Warn("scrub: " + problem)
+		c.scrubber.updateDigestPass(c.shard.ID(), func(p *digestPass) { p.Problem = problem })
 	}
 }
 
 // run compares the remaining ranges.
 func (c *comparison) run(ctx context.Context) error {
 	for attempt := 1; ; {
-		next, more := c.shard.Engine.Keys().NextDigestPosition(c.next)
+		next, more := c.shard.Engine().Keys().NextDigestPosition(c.next)
 		if !more {
 			break
 		}
@@ -101,21 +107,21 @@ func (c *comparison) run(ctx context.Context) error {
 		cpu, err := c.compareRange(ctx)
 		if err == nil {
 			attempt = 1
-		} else if attempt++; attempt > maxDigestFailures || !c.shard.Group.CanRead() {
+		} else if attempt++; attempt > maxDigestFailures || !c.shard.Group().CanRead() {
 			return err
 		}
 		if err := c.rest(ctx, cpu, 0); err != nil {
 			return err
 		}
 	}
-	servers, _ := c.shard.Group.Configuration()
+	servers, _ := c.shard.Group().Configuration()
 	c.ask(ctx, slices.DeleteFunc(slices.Clone(servers), c.isLeftOut), cluster.DigestFinish, 0)
 	for _, s := range servers {
 		if c.failures[s.ID] > 0 && c.mismatches == 0 {
-			c.noteProblem(fmt.Sprintf("node %.8s was left out of the comparison of shard %d: it is down, behind, damaged or of another release", s.ID, c.shard.ID))
+			c.noteProblem(fmt.Sprintf("node %.8s was left out of the comparison of shard %d: it is down, behind, damaged or of another release", s.ID, c.shard.ID()))
 		}
 	}
-	c.node.log.Info("the scrub has compared the replicas", "shard", c.shard.ID, "mismatches", c.mismatches)
+	c.scrubber.Log.Info("the scrub has compared the replicas", "shard", c.shard.ID(), "mismatches", c.mismatches)
 	return nil
 }
 
@@ -125,18 +131,16 @@ func (c *comparison) isLeftOut(s raft.Server) bool { return c.failures[s.ID] >= 
 func (c *comparison) ask(ctx context.Context, servers []raft.Server, step cluster.DigestStep, index uint64) (responses []replicaDigest) {
 	ctx, cancel := context.WithTimeout(ctx, digestTimeout)
 	defer cancel()
-	m, q := c.node.Member, cluster.DigestRequest{Step: step, Shard: c.shard.ID, From: c.next, Index: index, Mismatches: c.mismatches}
+	node, q := c.scrubber.node, cluster.DigestRequest{Step: step, Shard: c.shard.ID(), From: c.next, Index: index, Mismatches: c.mismatches}
 	all, errs := make([]replicaDigest, len(servers)), make([]error, len(servers))
 	var calls sync.WaitGroup
 	for i, s := range servers {
 		calls.Go(func() {
 			all[i].server = s
-			if string(s.ID) == m.ID.Node {
-				all[i].DigestResponse, errs[i] = c.node.serveDigest(ctx, q)
-			} else if v := m.View(); v != nil && v.Document.Node(cluster.NodeID(s.ID)) != nil {
-				all[i].DigestResponse, errs[i] = m.client.Digest(ctx, v.Document.Node(cluster.NodeID(s.ID)).Peer, q)
+			if string(s.ID) == node.ID() {
+				all[i].DigestResponse, errs[i] = c.scrubber.Digest(ctx, q)
 			} else {
-				errs[i] = errors.New("unknown node")
+				all[i].DigestResponse, errs[i] = node.RemoteDigest(ctx, cluster.NodeID(s.ID), q)
 			}
 		})
 	}
@@ -159,7 +163,7 @@ func serversOf(digests []replicaDigest) (servers []raft.Server) {
 // compareRange compares the range at c.next and advances that. It returns the CPU time of all replicas together, because
 // this node does as much for the leaders of its other shards.
 func (c *comparison) compareRange(ctx context.Context) (cpu time.Duration, err error) {
-	group := c.shard.Group
+	group := c.shard.Group()
 	members, _ := group.Configuration()
 	servers := slices.DeleteFunc(slices.Clone(members), c.isLeftOut)
 	for _, s := range servers {
@@ -167,7 +171,7 @@ func (c *comparison) compareRange(ctx context.Context) (cpu time.Duration, err e
 	}
 	cpu = time.Duration(len(members)) * digestOverhead
 	errTooFew := errors.New("fewer than two are up to date, intact and of this release")
-	prepared := c.ask(ctx, servers, cluster.DigestPrepare, c.shard.Engine.AppliedIndex())
+	prepared := c.ask(ctx, servers, cluster.DigestPrepare, c.shard.Engine().AppliedIndex())
 	if len(prepared) < 2 {
 		return cpu, errTooFew
 	}
@@ -175,13 +179,13 @@ func (c *comparison) compareRange(ctx context.Context) (cpu time.Duration, err e
 	defer cancel()
 	index, _, err := group.Mark(marking, raftfsm.Hold{}, digestLoop, func() {})
 	if err == nil { // followers learn of a commit with the next entry
-		_, _, err = group.Mark(marking, raftfsm.Hold{}, backgroundLoop, func() {})
+		_, _, err = group.Mark(marking, raftfsm.Hold{}, c.scrubber.BackgroundLoop, func() {})
 	}
 	if err != nil {
 		return cpu, err
 	}
 	digests := slices.DeleteFunc(c.ask(ctx, serversOf(prepared), cluster.DigestCollect, index), func(d replicaDigest) bool {
-		return d.Index != index || d.Release != Version || d.End.Compare(c.next) <= 0
+		return d.Index != index || d.Release != c.scrubber.Release || d.End.Compare(c.next) <= 0
 	})
 	for _, d := range digests {
 		c.failures[d.server.ID] = 0
@@ -228,9 +232,9 @@ func (c *comparison) handleMismatch(ctx context.Context, index uint64, digests [
 		diverged = append(diverged, digests[i].server)
 		verdict = fmt.Sprintf("node %.8s is in the minority, and will be repaired", digests[i].server.ID)
 	}
-	c.node.updateDigestPass(c.shard.ID, func(p *digestPass) { p.Findings = c.mismatches })
+	c.scrubber.updateDigestPass(c.shard.ID(), func(p *digestPass) { p.Findings = c.mismatches })
 	if c.mismatches == 1 || len(diverged) > 0 {
-		c.noteProblem(fmt.Sprintf("the replicas of shard %d differ at log index %d, from slot %d on: %s", c.shard.ID, index, c.next.Slot, verdict))
+		c.noteProblem(fmt.Sprintf("the replicas of shard %d differ at log index %d, from slot %d on: %s", c.shard.ID(), index, c.next.Slot, verdict))
 	}
 	c.ask(ctx, diverged, cluster.DigestDiverged, index)
 }

@@ -1,4 +1,4 @@
-package node
+package scrub
 
 import (
 	"cmp"
@@ -35,14 +35,14 @@ type fileScrub struct {
 }
 
 // scrubFiles continues the verification of the node's files, or starts one if it is due or requested.
-func (n *Node) scrubFiles(ctx context.Context, r *scrubRun) {
-	state, interval := n.scrubber.state(), n.config.Load().ScrubInterval
+func (s *Scrubber) scrubFiles(ctx context.Context, r *scrubRun) {
+	state, interval := s.state(), s.Config.Load().ScrubInterval
 	if !r.requested && !state.Files.isDue(time.Now(), state.firstDue(interval), interval) {
 		return
 	}
-	f := &fileScrub{scrubRun: r, pass: state.Files, cpu: n.startCPUMeter()}
+	f := &fileScrub{scrubRun: r, pass: state.Files, cpu: s.startCPUMeter()}
 	defer f.cpu.stop()
-	f.rate = max(minScrubRate, 2*float64(n.DiskUsage())/max(interval.Seconds(), 1))
+	f.rate = max(minScrubRate, 2*float64(s.node.DiskUsage())/max(interval.Seconds(), 1))
 	if r.requested || !f.pass.Running {
 		f.pass = filePass{scrubPass: f.pass.scrubPass}
 		f.pass.begin(time.Now())
@@ -51,77 +51,72 @@ func (n *Node) scrubFiles(ctx context.Context, r *scrubRun) {
 	switch err := f.run(ctx); {
 	case err == nil:
 		f.pass.complete(time.Now())
-		n.log.Info("the scrub has verified all files", "damaged", f.pass.LastFindings, "took", time.Since(f.pass.Begun).Round(time.Millisecond))
+		s.Log.Info("the scrub has verified all files", "damaged", f.pass.LastFindings, "took", time.Since(f.pass.Begun).Round(time.Millisecond))
 	case ctx.Err() == nil && !errors.Is(err, errScrubInterrupted):
 		if problem := background.OneLine("a file cannot be verified: " + err.Error()); problem != f.pass.Problem {
 			f.pass.Problem = problem
-			n.log.Warn("a file cannot be verified; the scrub will try again", "error", err)
+			s.Log.Warn("a file cannot be verified; the scrub will try again", "error", err)
 		}
 	}
 	f.publish()
 }
 
-func (f *fileScrub) publish() { f.node.updateScrub(func(s *scrubState) { s.Files = f.pass }) }
+func (f *fileScrub) publish() { f.scrubber.updateScrub(func(s *scrubState) { s.Files = f.pass }) }
 
 // run verifies the remaining files of the pass.
 func (f *fileScrub) run(ctx context.Context) error {
-	n := f.node
-	for _, sh := range slices.SortedFunc(slices.Values(n.All()), func(a, b *Shard) int { return cmp.Compare(a.ID, b.ID) }) {
-		if sh.ID < f.pass.Shard {
+	node := f.scrubber.node
+	for _, sh := range slices.SortedFunc(slices.Values(node.Groups()), func(a, b Shard) int { return cmp.Compare(a.ID(), b.ID()) }) {
+		if sh.ID() < f.pass.Shard {
 			continue
 		}
-		if sh.ID > f.pass.Shard { // the cursors may be those of a shard that has left
-			f.pass.Shard, f.pass.Store, f.pass.Search = sh.ID, store.ScrubCursor{}, uncached.Cursor{}
+		if sh.ID() > f.pass.Shard { // the cursors may be those of a shard that has left
+			f.pass.Shard, f.pass.Store, f.pass.Search = sh.ID(), store.ScrubCursor{}, uncached.Cursor{}
 		}
-		if err := f.verifyShard(ctx, sh); err != nil && (sh.Ctx.Err() == nil || ctx.Err() != nil) {
+		if err := f.verifyShard(ctx, sh); err != nil && (sh.Context().Err() == nil || ctx.Err() != nil) {
 			return err
 		}
 	}
-	if err := f.verifyNodeFiles(ctx); err != nil {
+	err := f.verifyAll(ctx, func(uncached.Pace) (bool, error, error) {
+		damage, err := node.ScrubNodeFiles()
+		return false, damage, err
+	}, func(error) bool { return false })
+	if err != nil {
 		return err
 	}
 	damaged := false
-	err := f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) { return n.AOF.ScrubNext(&f.pass.Log, pace) },
+	err = f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) { return node.ScrubLog(&f.pass.Log, pace) },
 		func(error) bool { damaged = true; return true })
 	if damaged { // the entries have been applied, so a checkpoint makes their segments obsolete
-		_ = n.dropLogEntries(ctx) // only the result of the next step matters
-		if err := n.replaceLogFiles(ctx); err != nil {
-			n.log.Error("the damaged log segment cannot be removed yet", "error", err)
+		if err := node.ReplaceLog(ctx); err != nil {
+			f.scrubber.Log.Error("the damaged log segment cannot be removed yet", "error", err)
 		}
 	}
 	return err
 }
 
-// verifyNodeFiles verifies node.json and raft.db. Damaged ones are rewritten from memory.
-func (f *fileScrub) verifyNodeFiles(ctx context.Context) error {
-	n := f.node
-	return f.verifyAll(ctx, func(uncached.Pace) (bool, error, error) {
-		identityDamage, identityErr := n.Member.ID.Scrub(n.config.Load().Dir)
-		stableDamage, stableErr := n.stable.Scrub()
-		return false, errors.Join(identityDamage, stableDamage), errors.Join(identityErr, stableErr)
-	}, func(error) bool { return false })
-}
-
 // verifyShard verifies the files of a shard's store and search indexes.
-func (f *fileScrub) verifyShard(ctx context.Context, sh *Shard) error {
+func (f *fileScrub) verifyShard(ctx context.Context, sh Shard) error {
 	if !sh.Use() {
 		return nil
 	}
 	defer sh.Unuse()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(sh.Ctx, cancel)()
-	err := f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) { return sh.Engine.Store().ScrubNext(&f.pass.Store, pace) },
+	defer context.AfterFunc(sh.Context(), cancel)()
+	err := f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) {
+		return sh.Engine().Store().ScrubNext(&f.pass.Store, pace)
+	},
 		func(damage error) bool {
 			if errors.Is(damage, store.ErrCorrupt) {
 				sh.ReportDamage(damage)
 			}
 			return true
 		})
-	if err != nil || sh.Search == nil {
+	if err != nil {
 		return err
 	}
-	return f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) { return sh.Search.ScrubNext(&f.pass.Search, pace) },
+	return f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) { return sh.ScrubSearch(&f.pass.Search, pace) },
 		func(error) bool { return false }) // the indexes are being rebuilt
 }
 
@@ -134,7 +129,7 @@ func (f *fileScrub) verifyAll(ctx context.Context, next func(uncached.Pace) (mor
 	for {
 		more, damage, err := next(pace)
 		if damage != nil {
-			f.node.log.Error("the scrub has found a damaged file", "error", damage)
+			f.scrubber.Log.Error("the scrub has found a damaged file", "error", damage)
 			f.pass.Findings, f.pass.Problem = f.pass.Findings+1, background.OneLine(damage.Error())
 			more = repair(damage)
 		}

@@ -22,7 +22,7 @@ func (m *Member) openAdmin() error {
 		return err
 	}
 	api, err := cluster.Admin(cluster.AdminOptions{
-		Source: m.backupSource(), Drives: m.migrationStatus, OneShard: !m.node.Clustered, Marks: m.node.backups.RestorePoints(), Backups: m.node.backups, Standby: m.node.standby, Release: Version,
+		Source: m.backupSource(), Drives: m.MigrationStatus, OneShard: !m.node.Clustered, Marks: m.node.backups.RestorePoints(), Backups: m.node.backups, Standby: m.node.standby, Release: Version,
 		Access: cluster.Access{Token: v.Cluster.AdminToken, File: m.tokenFile, Users: m.node.authorizeUser, Default: m.node.authorizeDefault},
 		Debug:  m.node.options.Debug, Scrubber: m.node.scrubber,
 	})

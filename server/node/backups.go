@@ -61,7 +61,7 @@ func (n *Node) Standby() *StandbyFigures { return n.standby.Status() }
 type serviceHost struct{ node *Node }
 
 func (h serviceHost) ID() string        { return h.node.Member.ID.Node }
-func (h serviceHost) ClusterID() string { return *h.node.Member.clusterID.Load() }
+func (h serviceHost) ClusterID() string { return h.node.Member.ClusterID() }
 func (h serviceHost) Predecessor() string {
 	return datadir.LoadPredecessor(h.node.config.Load().Dir, h.ClusterID())
 }
@@ -69,7 +69,7 @@ func (h serviceHost) NewToken() string                     { return RandomHex() 
 func (h serviceHost) View() *cluster.View                  { return h.node.Member.View() }
 func (h serviceHost) Meta() *cluster.Meta                  { return h.node.Member.Meta.Load() }
 func (h serviceHost) Source() cluster.Source               { return h.node.Member.backupSource() }
-func (h serviceHost) LeaderLog(id uint32) cluster.ShardLog { return h.node.Member.leaderLog(id) }
+func (h serviceHost) LeaderLog(id uint32) cluster.ShardLog { return h.node.Member.LeaderLog(id) }
 func (h serviceHost) NewPace() func()                      { return h.node.newPace(lowPriorityCost) }
 func (h serviceHost) Network() peer.Network                { return h.node.options.Network }
 func (h serviceHost) Uptime() time.Duration                { return h.node.uptime() }
@@ -87,7 +87,7 @@ func (h serviceHost) LatestUsers(ctx context.Context) (*cluster.Users, error) {
 }
 
 func (h serviceHost) Statuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {
-	return h.node.Member.collectStatuses(ctx, v)
+	return h.node.Member.CollectStatuses(ctx, v)
 }
 
 func (h serviceHost) RequestBackup(ctx context.Context) error {

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"slices"
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
@@ -11,13 +10,6 @@ import (
 	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/standby"
 )
-
-// Present returns the shard's leader, and its other members that are reachable.
-//
-// Deprecated: Filter the result of [ClusterMap.Members] by [ClusterNode.Down].
-func (m *ClusterMap) Present(s *ClusterShard) []*ClusterNode {
-	return slices.DeleteFunc(m.Members(s), func(n *ClusterNode) bool { return n.Down && n.ID != s.Leader })
-}
 
 // BackupPlace returns the backup location that backup-to names, initializing it if the bucket is empty.
 //

@@ -15,8 +15,8 @@
 //	database    the size limits and eviction policies of databases
 //	scrub       the adapter to server/internal/scrub
 //	warmup      reloading hot keys after a restart, and preloading them on followers
-//	member      cluster membership: bootstrap, joining, replicas, liveness, migrations, users
-//	topology    the cluster as clients see it, and leadership transfers
+//	member      the meta group, the control API, and opening and deleting replicas as the metadata demands
+//	membership  the adapter to server/internal/membership
 //	admin       HTTP plumbing of the admin port
 //	backups     the adapter to server/internal/backups and server/internal/standby
 //	clock       the monotonic clock, and a wall clock that tests can shift

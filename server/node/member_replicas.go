@@ -13,6 +13,7 @@ import (
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/datadir"
 )
@@ -134,7 +135,7 @@ func (m *Member) openReplica(v *cluster.View, id uint32) error {
 	if v != nil {
 		o.shardCount = len(v.Document.Shards)
 		if m.mustBootstrap(v.Shard(id)) {
-			o.Bootstrap = []raft.Server{{ID: o.Self, Address: raft.ServerAddress(m.self().Peer)}}
+			o.Bootstrap = []raft.Server{{ID: o.Self, Address: raft.ServerAddress(m.Self().Peer)}}
 			m.Founding.Store(id, true)
 		}
 	}
@@ -309,4 +310,53 @@ func (m *Member) removeReplicaIf(ctx context.Context, sh *Shard, confirm func() 
 // MovesAsLeader reports whether slots or replicas are moving while this node leads some shard.
 func (n *Node) MovesAsLeader() bool {
 	return n.Moving.Load() && slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Group.CanRead() })
+}
+
+// Brake returns an error if a shard cannot accept a migration's commands now. Imported records are subject to the same
+// backpressure and refusals as client writes, and a shard starts importing slots only while it has all its voters.
+func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
+	for _, args := range commands {
+		if command.Imports(args) {
+			if sh.HoldWrites() {
+				return cluster.Busy("shard %d is short of memory", sh.ID)
+			}
+			if why := sh.Refuse(command.Lookup(args[0])); why != "" {
+				return cluster.Busy("shard %d refuses the write: %.80s", sh.ID, why)
+			}
+		}
+		if id, ok := command.SlotStepOf(args, command.SlotsState); ok && sh.Engine.Keys().ImportCatchesUp(id) && sh.Search.ScansSlots() {
+			return cluster.Busy("shard %d is adding the keys to its search indexes", sh.ID)
+		}
+		if id, begins := command.BeginsImport(args); begins {
+			v := m.View()
+			if v == nil {
+				return cluster.Busy("the cluster metadata is not known yet")
+			}
+			servers, _ := sh.Group.Configuration()
+			voters := 0
+			for _, s := range servers {
+				if s.Suffrage == raft.Voter {
+					voters++
+				}
+			}
+			if err := v.Document.Receives(id, sh.ID, voters); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Endow makes a newly bootstrapped shard disown all slots that the metadata s does not assign to it. It is called
+// before the shard is reported as born, and is idempotent.
+func (m *Member) Endow(ctx context.Context, sh *Shard, s *cluster.Shard) error {
+	foreign := s.Foreign()
+	if len(foreign) == 0 {
+		return nil
+	}
+	replies, err := cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop}.Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsDisown, 0, 0, foreign)})
+	if err != nil {
+		return err
+	}
+	return replies[0].Err()
 }

@@ -56,7 +56,8 @@ func (o *Offline) Close(ctx context.Context) error { return o.node.Close(ctx, fa
 // SetIdentity sets the node's identity, and the address that it has in the groups that it takes over. It must be called
 // before a group is opened.
 func (o *Offline) SetIdentity(id Identity, address string) {
-	o.node.Member, o.address = &Member{node: o.node, ID: id}, raft.ServerAddress(address)
+	o.node.Member, o.address = newMember(o.node), raft.ServerAddress(address)
+	o.node.Member.ID = id
 }
 
 // Shards returns the sorted IDs of the shards that have a store directory.
@@ -120,18 +121,13 @@ func (o *Offline) TakeOver(ctx context.Context, shard uint32, shards int) (keys 
 // OpenMeta opens the meta group, which stays open until Close. first is the initial configuration of a new group. If it
 // is nil, the node becomes the only voter of the existing group.
 func (o *Offline) OpenMeta(ctx context.Context, shards int, first []raft.Server) (*cluster.Meta, error) {
-	n, m := o.node, o.node.Member
+	m := o.node.Member
 	sh, err := o.open(ctx, ShardOptions{ID: cluster.MetaGroup, dirName: datadir.MetaName, isMeta: true, takeOver: first == nil, Bootstrap: first, shardCount: shards})
 	if err != nil {
 		return nil, fmt.Errorf("the meta group: %w", err)
 	}
-	m.client = cluster.NewClient(nil) // never contacts another node
-	meta, err := cluster.OpenMeta(cluster.MetaOptions{Self: cluster.NodeID(m.ID.Node), Group: sh.Group, Engine: sh.Engine, Client: m.client, Loop: metaLoop, Logger: n.log})
-	if err != nil {
-		return nil, err
-	}
-	m.Meta.Store(meta)
-	return meta, nil
+	m.Client = cluster.NewClient(nil) // never contacts another node
+	return m.OpenMeta(sh.Group, sh.Engine)
 }
 
 // open opens a group of which this node is, or becomes, the only voter, and waits until it is ready.

@@ -273,3 +273,21 @@ func followerUnreadyReason(s *raftfsm.Stats, self string) string {
 	}
 	return ""
 }
+
+// ServesLocalReads reports whether this node serves reads locally without READONLY: read-replica-local-reads is on, and
+// the node is a read replica of the only shard. A new replica forwards reads until it has received the shard's data.
+func (n *Node) ServesLocalReads() bool {
+	if !n.config.Load().Cluster.LocalReads {
+		return false
+	}
+	r := n.Routing.Load()
+	return r.Sole != nil && r.Sole.Engine.AppliedIndex() > 0 && r.Sole.isReadReplica(r.View)
+}
+
+// isReadReplica reports whether v lists this replica as a read replica. v may be nil.
+func (sh *Shard) isReadReplica(v *cluster.View) bool {
+	if v == nil || v.Shard(sh.ID) == nil {
+		return false
+	}
+	return slices.Contains(v.Document.Readers(v.Shard(sh.ID)), cluster.NodeID(sh.Node.Member.ID.Node))
+}

@@ -25,6 +25,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/backups"
 	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/membership"
 	"github.com/larder-db/larder/server/internal/scrub"
 	"github.com/larder-db/larder/server/waiting"
 )
@@ -46,7 +47,7 @@ type Shard struct {
 	Group   *raftfsm.Group
 	Search  *replica.Replica // nil for the meta group
 	raftLog *aof.ShardLog
-	syncs   syncRequests
+	syncs   membership.SyncRequests
 	Watches *waiting.Watches
 	Waiters *waiting.Waiters
 	Leases  *waiting.Leases

@@ -71,7 +71,7 @@ func (sh *Shard) export(ctx context.Context) (*raftfsm.Export, error) {
 			return sh.Group.Export()
 		}
 		select {
-		case <-time.After(joinRetryDelay / 10):
+		case <-time.After(shortRetryDelay):
 		case <-sh.Ctx.Done():
 			return nil, raftfsm.ErrNotLeader
 		case <-ctx.Done():

@@ -12,7 +12,7 @@ import (
 // command may still refer to them. Keys that expire at the source arrive as DEL. Nothing is evicted either, since the
 // source would not know about it.
 //
-// CONFIG SET import-mode applies to all nodes, but takes up to two seconds to reach them (member_settings.go). A shard
+// CONFIG SET import-mode applies to all nodes, but takes up to two seconds to reach them (package membership). A shard
 // led by another node may receive the importer's commands before that. Each replica therefore also suspends expiry for
 // a while after it applies such a command.
 //

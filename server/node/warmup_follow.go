@@ -82,7 +82,7 @@ func (sh *Shard) fetchHotFile(ctx context.Context, known string) ([]byte, error)
 	ctx, cancel := context.WithTimeout(ctx, hotSaveInterval)
 	defer cancel()
 	var file hotFileBuffer
-	err := m.client.Hot(ctx, v.Address(cluster.NodeID(leader)), sh.ID, known, &file)
+	err := m.Client.Hot(ctx, v.Address(cluster.NodeID(leader)), sh.ID, known, &file)
 	return file.bytes, err
 }
 

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"slices"
@@ -15,14 +15,14 @@ type ReplicaFigures struct {
 	ReaderLag     uint64 // committed entries that the slowest of them lacks; 0 unless this node leads
 }
 
-// ReplicaFigures counts the replicas of a shard that is open here.
-func (m *Member) ReplicaFigures(shard *ShardFigures) (f ReplicaFigures) {
-	v, sh := m.View(), m.node.Shard(shard.ID)
-	if v == nil || sh == nil || v.Shard(shard.ID) == nil {
+// CountReplicas counts the replicas of a shard that is open here, given its commit index.
+func (m *Member) CountReplicas(shard uint32, committed uint64) (f ReplicaFigures) {
+	v, sh := m.View(), m.node.Shard(shard)
+	if v == nil || sh == nil || v.Shard(shard) == nil {
 		return f
 	}
-	s := v.Shard(shard.ID)
-	silent, readers, followers := m.unresponsiveFilter(), v.Document.Readers(s), sh.Group.Followers()
+	s := v.Shard(shard)
+	silent, readers, followers := m.unresponsiveFilter(), v.Document.Readers(s), sh.Group().Followers()
 	f.ReadersWanted = v.Document.ReadReplicas
 	for _, id := range s.Replicas {
 		at := slices.IndexFunc(followers, func(r raftfsm.Follower) bool { return cluster.NodeID(r.ID) == id })
@@ -36,7 +36,7 @@ func (m *Member) ReplicaFigures(shard *ShardFigures) (f ReplicaFigures) {
 			f.Readers++
 		case at >= 0:
 			f.Readers++
-			f.ReaderLag = max(f.ReaderLag, shard.Raft.Committed-min(followers[at].Match, shard.Raft.Committed))
+			f.ReaderLag = max(f.ReaderLag, committed-min(followers[at].Match, committed))
 		}
 	}
 	return f

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -16,18 +16,18 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Map implements Topology. It combines the metadata with the local replicas' more recent knowledge of their leaders.
+// Map implements node.Topology. It combines the metadata with the local replicas' more recent knowledge of their leaders.
 // The result is cached until an input changes, because every HELLO needs it and it covers all shards of the cluster.
 func (m *Member) Map() *ClusterMap {
 	v := m.View()
 	if v == nil {
-		d := cluster.Document{ClusterID: m.ID.Cluster, Nodes: []cluster.Node{m.self()}}
+		d := cluster.Document{ClusterID: m.ID.Cluster, Nodes: []cluster.Node{m.Self()}}
 		v = cluster.NewView(&d)
 	}
 	now := &cachedMap{view: v, unresponsive: m.unresponsiveNodes(), leaders: map[uint32]leadership{}}
-	for _, sh := range m.node.Local() {
-		leader, term := m.LeaderOf(v, sh.ID)
-		now.leaders[sh.ID] = leadership{leader, term}
+	for _, sh := range m.node.Shards() {
+		leader, term := m.LeaderOf(v, sh.ID())
+		now.leaders[sh.ID()] = leadership{leader, term}
 	}
 	if last := m.lastMap.Load(); last != nil && last.view == v && slices.Equal(last.unresponsive, now.unresponsive) && maps.Equal(last.leaders, now.leaders) {
 		return last.result
@@ -61,8 +61,8 @@ type leadership struct {
 // LeaderOf returns a shard's leader and term according to the local replica, or according to v if there is none.
 func (m *Member) LeaderOf(v *cluster.View, id uint32) (cluster.NodeID, uint64) {
 	if sh := m.node.Shard(id); sh != nil {
-		_, leader := sh.Group.Leader()
-		return cluster.NodeID(leader), sh.Group.Term()
+		_, leader := sh.Group().Leader()
+		return cluster.NodeID(leader), sh.Group().Term()
 	}
 	if s := v.Shard(id); s != nil {
 		return s.Leader, s.Term
@@ -70,28 +70,28 @@ func (m *Member) LeaderOf(v *cluster.View, id uint32) (cluster.NodeID, uint64) {
 	return "", 0
 }
 
-// Progress implements Topology.
+// Progress implements node.Topology.
 func (m *Member) Progress(id uint32) ShardProgress {
 	sh := m.node.Shard(id)
 	if sh == nil {
 		return ShardProgress{}
 	}
-	p := ShardProgress{Applied: sh.Engine.AppliedIndex()}
-	if !sh.Group.IsSoleVoter() { // needed only for comparison with other replicas' offsets
-		p.Log = sh.Group.LastIndex()
+	p := ShardProgress{Applied: sh.Engine().AppliedIndex()}
+	if !sh.Group().IsSoleVoter() { // needed only for comparison with other replicas' offsets
+		p.Log = sh.Group().LastIndex()
 	}
-	always := m.node.config.Load().AppendFsync == config.FsyncAlways
-	for _, f := range sh.Group.Followers() {
+	always := m.config.Load().AppendFsync == config.FsyncAlways
+	for _, f := range sh.Group().Followers() {
 		r := ReplicaProgress{Node: string(f.ID), Held: f.Match, Behind: f.Silent, Online: f.Silent < unresponsiveAfter, Learner: f.Suffrage != raft.Voter}
 		if r.Synced = f.Match; !always {
-			r.Synced = sh.syncs.syncedIndex(r.Node, sh.Group.Term())
+			r.Synced = sh.SyncRequests().syncedIndex(r.Node, sh.Group().Term())
 		}
 		p.Replicas = append(p.Replicas, r)
 	}
 	return p
 }
 
-// Transfer implements Topology. It asks the shard's leader, through the control API if that is another node, until the
+// Transfer implements node.Topology. It asks the shard's leader, through the control API if that is another node, until the
 // transfer has succeeded or ctx ends.
 func (m *Member) Transfer(ctx context.Context, id uint32, to string) error {
 	v := m.View()
@@ -119,8 +119,8 @@ func (m *Member) Transfer(ctx context.Context, id uint32, to string) error {
 // successors returns the responsive voters of a shard other than its leader. If this node is the leader, the most
 // up-to-date ones come first.
 func (m *Member) successors(v *cluster.View, s *cluster.Shard) (list []string) {
-	if sh := m.node.Shard(s.ID); sh != nil && sh.Group.CanRead() {
-		for _, f := range sh.Group.Successors() {
+	if sh := m.node.Shard(s.ID); sh != nil && sh.Group().CanRead() {
+		for _, f := range sh.Group().Successors() {
 			list = append(list, string(f.ID))
 		}
 		return list
@@ -154,15 +154,18 @@ func (m *Member) appointLeader(ctx context.Context, s *cluster.Shard, to string,
 	return err
 }
 
-// maxTransferBackoff is the longest delay between two transfer requests.
-const maxTransferBackoff = time.Second
+// Bounds of the delay between two transfer requests.
+const (
+	minTransferBackoff = 50 * time.Millisecond
+	maxTransferBackoff = time.Second
+)
 
 // retryTransfer asks the shard's leader to transfer leadership until the node to leads, or any other node if to is "".
 // Retries are needed because the target may have to catch up. The leader also acts on the metadata, so it may transfer
 // before it is asked. Unless patient is true, retryTransfer gives up after the leader's first failed attempt.
 func (m *Member) retryTransfer(ctx context.Context, id uint32, to string, patient bool) error {
 	first := cluster.NodeID("")
-	for pause := shortRetryDelay; ; pause = backoff.Next(pause, shortRetryDelay, maxTransferBackoff) {
+	for pause := minTransferBackoff; ; pause = backoff.Next(pause, minTransferBackoff, maxTransferBackoff) {
 		v := m.View()
 		leader, _ := m.LeaderOf(v, id)
 		if first == "" {
@@ -182,16 +185,16 @@ func (m *Member) retryTransfer(ctx context.Context, id uint32, to string, patien
 }
 
 // requestTransfer asks a shard's leader once to transfer leadership. sh is the local replica, or nil.
-func (m *Member) requestTransfer(ctx context.Context, v *cluster.View, sh *Shard, id uint32, to string) error {
-	if sh != nil && sh.Group.CanRead() {
+func (m *Member) requestTransfer(ctx context.Context, v *cluster.View, sh Shard, id uint32, to string) error {
+	if sh != nil && sh.Group().CanRead() {
 		if to == "" {
-			return sh.Group.TransferToFurthest()
+			return sh.Group().TransferToFurthest()
 		}
-		return sh.Group.TransferLeadership(raft.ServerID(to), raft.ServerAddress(v.Address(cluster.NodeID(to))))
+		return sh.Group().TransferLeadership(raft.ServerID(to), raft.ServerAddress(v.Address(cluster.NodeID(to))))
 	}
 	leader := cluster.NodeID("")
 	if sh != nil {
-		_, known := sh.Group.Leader()
+		_, known := sh.Group().Leader()
 		leader = cluster.NodeID(known)
 	} else if s := v.Shard(id); s != nil {
 		leader = s.Leader
@@ -200,7 +203,7 @@ func (m *Member) requestTransfer(ctx context.Context, v *cluster.View, sh *Shard
 	if at == "" {
 		return fmt.Errorf("shard %d: %w", id, raftfsm.ErrNotLeader)
 	}
-	return m.client.Transfer(ctx, at, id, cluster.NodeID(to))
+	return m.Client.Transfer(ctx, at, id, cluster.NodeID(to))
 }
 
 // TransferPatience is the timeout of a leadership transfer.

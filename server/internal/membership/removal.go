@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/datadir"
 )
 
@@ -23,7 +24,7 @@ func (m *Member) watchForRemoval(ctx context.Context) {
 	if m.View() == nil && m.checkRemoved(ctx, &logLimit) { // the node has already waited for the metadata in vain
 		return
 	}
-	for range Every(ctx, removalPollInterval, nil) {
+	for range background.Every(ctx, removalPollInterval, nil) {
 		if m.checkRemoved(ctx, &logLimit) {
 			return
 		}
@@ -34,12 +35,12 @@ func (m *Member) watchForRemoval(ctx context.Context) {
 // was removed, checkRemoved reports a fatal error and returns true. logLimit rate-limits the log messages per address.
 func (m *Member) checkRemoved(ctx context.Context, logLimit *peer.Quiet) bool {
 	v := m.Meta.Load().View()
-	if _, leader := m.metaShard.Load().Group.Leader(); leader != "" && (v == nil || v.Node(cluster.NodeID(m.ID.Node)) != nil) {
+	if _, leader := m.metaGroup.Load().Leader(); leader != "" && (v == nil || v.Node(cluster.NodeID(m.ID.Node)) != nil) {
 		return false
 	}
 	for _, address := range m.peerAddresses(v) {
 		asking, cancel := context.WithTimeout(ctx, removalPollInterval)
-		_, err := m.client.Join(asking, address, m.ID.Cluster, m.self())
+		_, err := m.Client.Join(asking, address, m.ID.Cluster, m.Self())
 		cancel()
 		if err == nil {
 			break
@@ -49,7 +50,7 @@ func (m *Member) checkRemoved(ctx context.Context, logLimit *peer.Quiet) bool {
 			return true
 		}
 		if advice := rejectionAdvice(err); advice != "" && logLimit.May(address) {
-			m.node.log.Error(advice, "addr", address, "error", err)
+			m.log.Error(advice, "addr", address, "error", err)
 		}
 	}
 	return false
@@ -79,7 +80,7 @@ func (m *Member) peerAddresses(v *cluster.View) (list []string) {
 		}
 		return list
 	}
-	for _, s := range m.metaShard.Load().Group.Stats().Servers {
+	for _, s := range m.metaGroup.Load().Stats().Servers {
 		if string(s.ID) != m.ID.Node {
 			list = append(list, raftfsm.DialAddress(s.Address))
 		}
@@ -89,8 +90,8 @@ func (m *Member) peerAddresses(v *cluster.View) (list []string) {
 
 // exitRemoved records the node's removal for cluster-rejoin, and reports it as a fatal error.
 func (m *Member) exitRemoved(cause error) {
-	if err := datadir.MarkRemoved(m.node.config.Load().Dir, m.ID.Node); err != nil {
-		m.node.log.Warn("cannot record the node's removal in the data directory", "error", err)
+	if err := datadir.MarkRemoved(m.config.Load().Dir, m.ID.Node); err != nil {
+		m.log.Warn("cannot record the node's removal in the data directory", "error", err)
 	}
 	m.node.Fatal(cause)
 }

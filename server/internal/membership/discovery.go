@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"bufio"
@@ -21,12 +21,7 @@ const WhereCommand = "LARDER.WHERE"
 // the node has no such port. If the node does not answer in plain text, Where retries with TLS, presenting own as the
 // client certificate. The server's certificate is not verified: nothing secret is sent, and the node at the returned
 // addresses must authenticate itself.
-func Where(ctx context.Context, node string, own ...tls.Certificate) (peer, admin string, err error) {
-	return discoverAddresses(ctx, osNetwork, node, own...)
-}
-
-// discoverAddresses is Where on a given network.
-func discoverAddresses(ctx context.Context, on peer.Network, node string, own ...tls.Certificate) (peer, admin string, err error) {
+func Where(ctx context.Context, on peer.Network, node string, own ...tls.Certificate) (peer, admin string, err error) {
 	peer, admin, err = queryAddresses(ctx, on, node, nil)
 	var silence noRESPError
 	if !errors.As(err, &silence) {

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -25,7 +25,7 @@ import (
 //	promise    Once the expected number of nodes have met, the one with the smallest ID asks the others to back it.
 //	           A node backs at most one other, persists that promise first, and then does not bootstrap a cluster itself.
 //	bootstrap  The node that all expected nodes back creates the cluster, from a backup if restore-from is set
-//	           (member_bootstrap_restore.go). The others discover the cluster and join it.
+//	           (bootstrap_restore.go). The others discover the cluster and join it.
 //
 // A promise is released as soon as its recipient backs another node. Two clusters can therefore form only if twice the
 // expected number of nodes start at once and are partitioned. A node that has lost its disk learns of the existing
@@ -63,14 +63,14 @@ func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds boo
 	if m.Endpoint == nil {
 		return false, errors.New("cluster-expect needs a cluster port")
 	}
-	m.node.log.Info("waiting for the other nodes to bootstrap the cluster", "expected", v.Cluster.Expect)
+	m.log.Info("waiting for the other nodes to bootstrap the cluster", "expected", v.Cluster.Expect)
 	metCount, warned, restoreLogged := 0, time.Now(), time.Time{}
 	for {
 		met, member := m.meetPeers(ctx, v, false)
 		if i := slices.IndexFunc(met, func(x cluster.Meeting) bool { return x.Restoring }); i >= 0 {
 			if time.Since(restoreLogged) > background.SlowInterval {
 				restoreLogged = time.Now()
-				m.node.log.Info("waiting for another node to restore a backup and bootstrap the cluster", "node", met[i].Node)
+				m.log.Info("waiting for another node to restore a backup and bootstrap the cluster", "node", met[i].Node)
 			}
 			warned = time.Now()
 		}
@@ -80,7 +80,7 @@ func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds boo
 			return false, nil
 		case len(met) != metCount:
 			metCount = len(met)
-			m.node.log.Info("discovered nodes for the bootstrap", "nodes", metCount+1, "expected", v.Cluster.Expect)
+			m.log.Info("discovered nodes for the bootstrap", "nodes", metCount+1, "expected", v.Cluster.Expect)
 		}
 		if self := cluster.NodeID(m.ID.Node); len(met)+1 >= v.Cluster.Expect && m.bootstrap.mayBootstrap() && !slices.ContainsFunc(met, func(x cluster.Meeting) bool { return x.Node < self }) {
 			met, member = m.meetPeers(ctx, v, true)
@@ -111,13 +111,13 @@ func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds boo
 func (m *Member) warnOfSlowBootstrap(v *config.Values, found int) {
 	switch backs := m.bootstrap.greeting(m).Backs; {
 	case backs != "":
-		m.node.log.Warn("still waiting for the elected node to bootstrap the cluster: if that node is permanently gone, empty this node's data directory",
+		m.log.Warn("still waiting for the elected node to bootstrap the cluster: if that node is permanently gone, empty this node's data directory",
 			"node", backs)
 	case found >= v.Cluster.Expect:
-		m.node.log.Warn("still waiting for the other nodes to elect one that bootstraps the cluster: each must reach all others, so check their logs",
+		m.log.Warn("still waiting for the other nodes to elect one that bootstraps the cluster: each must reach all others, so check their logs",
 			"nodes", found, "expected", v.Cluster.Expect)
 	default:
-		m.node.log.Warn("still waiting for the other nodes to bootstrap the cluster: cluster-join must lead to all of them, and cluster-port must be the same on all",
+		m.log.Warn("still waiting for the other nodes to bootstrap the cluster: cluster-join must lead to all of them, and cluster-port must be the same on all",
 			"nodes", found, "expected", v.Cluster.Expect, "unanswered", strings.Join(m.bootstrap.unanswered, "; "))
 	}
 }
@@ -133,7 +133,7 @@ func (m *Member) meetPeers(ctx context.Context, v *config.Values, wantPromise bo
 	seen := map[cluster.NodeID]bool{self.Node: true}
 	m.bootstrap.unanswered = nil
 	for _, address := range m.resolveJoinAddresses(ctx, v) {
-		other, err := m.client.Meet(ctx, address, self)
+		other, err := m.Client.Meet(ctx, address, self)
 		switch {
 		case err != nil:
 			m.bootstrap.unanswered = append(m.bootstrap.unanswered, err.Error())
@@ -142,10 +142,10 @@ func (m *Member) meetPeers(ctx context.Context, v *config.Values, wantPromise bo
 		case seen[other.Node]: // this node, or one that has several addresses
 		case other.Expect != v.Cluster.Expect:
 			m.bootstrap.unanswered = append(m.bootstrap.unanswered, address+" has another cluster-expect")
-			m.bootstrap.warnOnce(m.node.log, "a node expects a different number of nodes: cluster-expect must be the same on all nodes", "addr", address, "there", other.Expect, "here", v.Cluster.Expect)
+			m.bootstrap.warnOnce(m.log, "a node expects a different number of nodes: cluster-expect must be the same on all nodes", "addr", address, "there", other.Expect, "here", v.Cluster.Expect)
 		case other.Restores != restoreSpec(v):
 			m.bootstrap.unanswered = append(m.bootstrap.unanswered, address+" would start with different data")
-			m.bootstrap.warnOnce(m.node.log, "a node would start with different data: restore-from, restore-at and the release must be the same on all nodes", "addr", address,
+			m.bootstrap.warnOnce(m.log, "a node would start with different data: restore-from, restore-at and the release must be the same on all nodes", "addr", address,
 				"there", redactRestoreSpec(other.Restores), "here", redactRestoreSpec(restoreSpec(v)))
 		default:
 			met = append(met, other)
@@ -173,7 +173,7 @@ func (m *Member) resolveJoinAddresses(ctx context.Context, v *config.Values) (li
 			if earlier, ok := ports[target]; !ok {
 				list, ports[target] = append(list, target), port
 			} else if earlier != port {
-				m.bootstrap.warnOnce(m.node.log, "several addresses in cluster-join lead to the same cluster port: nodes that share a host must not set cluster-port",
+				m.bootstrap.warnOnce(m.log, "several addresses in cluster-join lead to the same cluster port: nodes that share a host must not set cluster-port",
 					"addr", target)
 			}
 		}
@@ -193,7 +193,7 @@ func (m *Member) handleMeet(other cluster.Meeting) (cluster.Meeting, error) {
 	}
 	answer := g.greeting(m)
 	if answer.Cluster == "" && answer.Expect > 0 {
-		answer.Restores, answer.Restoring = restoreSpec(m.node.config.Load()), g.restoring.Load()
+		answer.Restores, answer.Restoring = restoreSpec(m.config.Load()), g.restoring.Load()
 	}
 	return answer, nil
 }
@@ -235,7 +235,7 @@ func (g *bootstrapState) promise(m *Member, other cluster.NodeID) error {
 	}
 	id := m.ID
 	id.Backs = string(other)
-	if err := id.Save(m.node.config.Load().Dir); err != nil {
+	if err := id.Save(m.config.Load().Dir); err != nil {
 		return err
 	}
 	g.mu.backs = other

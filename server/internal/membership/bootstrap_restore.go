@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -8,15 +8,16 @@ import (
 
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/datadir"
 )
 
-// When nodes bootstrap a cluster together (member_bootstrap.go) and restore-from is set, the founder restores the
+// When nodes bootstrap a cluster together (bootstrap.go) and restore-from is set, the founder restores the
 // backup before the cluster exists. The others have promised not to create a cluster, and join once the restore is
 // complete. If the founder is interrupted in any of these steps, its next start resumes:
 //
 //	election   all expected nodes back the founder; a restart repeats this with the same outcome
 //	node.json  "restoring" is set, so that a restart continues the restore
-//	restore    Options.Restore (Together in package recovery) fills the data directory
+//	restore    Node.Restore (Together in package recovery) fills the data directory
 //	node.json  "restoring" is cleared; the node is now the first member of the new cluster
 //
 // If the backup cannot be restored, the founder fails to start and no cluster is created. If the founder discovers a
@@ -51,49 +52,41 @@ func (m *Member) bootstrapFromBackup(ctx context.Context, v *config.Values) (fou
 	m.bootstrap.restoring.Store(true)
 	defer m.bootstrap.restoring.Store(false)
 	if _, member := m.meetPeers(ctx, v, false); member != "" {
-		return false, m.discardRestore(v, member)
+		return false, m.discardRestore(v, member, false)
 	}
-	n := m.node
-	if n.options.Restore == nil {
-		return false, errors.New("restore-from: this program cannot restore backups")
-	}
-	if err := n.closeFiles(); err != nil { // the restore opens them itself
-		return false, err
-	}
-	id, err := n.options.Restore(ctx, n.config, n.options, m.ID, m.self(), n.log)
+	id, err := m.node.Restore(ctx, m.ID, m.Self())
 	if err != nil {
 		return false, err
 	}
 	if _, member := m.meetPeers(ctx, v, false); member != "" {
-		return false, m.discardRestore(v, member)
+		return false, m.discardRestore(v, member, true)
 	}
 	id.Restoring, id.Goal = "", nil
 	if err := id.Save(v.Dir); err != nil {
 		return false, err
 	}
-	if err := n.openFiles(); err != nil {
+	if err := m.node.OpenFiles(); err != nil {
 		return false, err
 	}
 	m.ID.Cluster, m.ID.Seed, m.ID.Founder, m.ID.Backs, m.ID.Restoring, m.ID.Goal = id.Cluster, id.Seed, true, "", "", nil
 	m.clusterID.Store(&id.Cluster)
-	n.log.Info("the backup is restored: the other nodes can join", "cluster", id.Cluster)
+	m.log.Info("the backup is restored: the other nodes can join", "cluster", id.Cluster)
 	return true, nil
 }
 
 // discardRestore deletes any restored data and resets the node's identity, so that it can join an existing cluster.
-// member is the address of a node in that cluster, for the log.
-func (m *Member) discardRestore(v *config.Values, member string) error {
-	n := m.node
-	if m.ID.Restoring == "" && n.AOF != nil { // nothing has been restored
+// member is the address of a node in that cluster, for the log. restored reports whether this start has restored data.
+func (m *Member) discardRestore(v *config.Values, member string, restored bool) error {
+	if m.ID.Restoring == "" && !restored {
 		return nil
 	}
-	n.log.Warn("a cluster already exists: this node discards the restored data and joins it", "member", member)
-	if err := errors.Join(n.closeFiles(), EmptyFolder(v.Dir)); err != nil {
+	m.log.Warn("a cluster already exists: this node discards the restored data and joins it", "member", member)
+	if err := errors.Join(m.node.CloseFiles(), datadir.Empty(v.Dir)); err != nil {
 		return fmt.Errorf("cannot discard the restored data: %w", err)
 	}
 	m.ID.Cluster, m.ID.Seed, m.ID.Founder, m.ID.Backs, m.ID.Restoring, m.ID.Goal = "", 0, false, "", "", nil
 	if err := m.ID.Save(v.Dir); err != nil {
 		return err
 	}
-	return n.openFiles()
+	return m.node.OpenFiles()
 }

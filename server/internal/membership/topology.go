@@ -1,7 +1,6 @@
-package node
+package membership
 
 import (
-	"context"
 	"crypto/sha1"
 	"encoding/hex"
 	"fmt"
@@ -12,18 +11,6 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 )
-
-// Topology is the view of the cluster that the cluster and replication commands use. Its methods are safe for
-// concurrent use, and only Transfer blocks.
-type Topology interface {
-	// Map returns an immutable snapshot of the cluster as this node knows it.
-	Map() *ClusterMap
-	// Progress returns the replication progress of a shard. Replicas is empty unless this node is its leader.
-	Progress(shard uint32) ShardProgress
-	// Transfer transfers a shard's leadership to the voter to, or to the most up-to-date voter if to is "". It returns
-	// once that node leads, or with an error.
-	Transfer(ctx context.Context, shard uint32, to string) error
-}
 
 // ClusterMap lists the nodes, the owners of slots, and the leaders.
 type ClusterMap struct {

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"log/slog"
@@ -14,18 +14,18 @@ const eventsName = "notify-keyspace-events"
 // hearing is a member that only hears what others were told.
 func hearing(t *testing.T) *Member {
 	t.Helper()
-	c, _, err := config.Load(config.Options{Version: Version, Args: []string{"--dir", t.TempDir()}})
+	c, _, err := config.Load(config.Options{Version: "test", Args: []string{"--dir", t.TempDir()}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &Member{node: &Node{config: c, log: slog.New(slog.DiscardHandler)}}
+	m := New(nil, c, slog.New(slog.DiscardHandler), nil, "test")
 	m.watchSettings()
 	return m
 }
 
 func (m *Member) setsEvents(t *testing.T, value string) {
 	t.Helper()
-	if err := m.node.config.Set([]config.Pair{{Name: eventsName, Value: value}}, true); err != nil {
+	if err := m.config.Set([]config.Pair{{Name: eventsName, Value: value}}, true); err != nil {
 		t.Error(err)
 	}
 }
@@ -36,7 +36,7 @@ func TestHearsWhileAClientSets(t *testing.T) {
 	old := cluster.Setting{Name: eventsName, Value: "xK", At: 1}
 	heard := make(chan struct{})
 	first := true
-	m.node.config.OnChange(func(_, _ *config.Values) error {
+	m.config.OnChange(func(_, _ *config.Values) error {
 		if !first {
 			return nil
 		}
@@ -59,7 +59,7 @@ func TestHearsWhileAClientSets(t *testing.T) {
 	}, eventsName)
 	m.setsEvents(t, "AKE")
 	<-heard
-	if got := m.node.config.Load().Text(eventsName); got != "AKE" {
+	if got := m.config.Load().Text(eventsName); got != "AKE" {
 		t.Errorf("the client's value was undone: %q", got)
 	}
 }
@@ -71,14 +71,14 @@ func TestSetOnceMoreIsLater(t *testing.T) {
 	before := m.sharedSettings.list()[0]
 	m.setsEvents(t, "AKE")
 	m.mergeSettings([]cluster.Setting{{Name: eventsName, Value: "xK", At: before.At}})
-	if got := m.node.config.Load().Text(eventsName); got != "AKE" {
+	if got := m.config.Load().Text(eventsName); got != "AKE" {
 		t.Errorf("the client's value was undone: %q", got)
 	}
 	later := cluster.Setting{Name: eventsName, Value: "xK", At: before.At + 1e9}
 	if list := m.mergeSettings([]cluster.Setting{later}); len(list) != 1 || list[0] != later {
 		t.Errorf("after %v the node tells %v", later, list)
 	}
-	if got := m.node.config.Load().Text(eventsName); got != "xK" {
+	if got := m.config.Load().Text(eventsName); got != "xK" {
 		t.Errorf("what another node was told later is not set: %q", got)
 	}
 }

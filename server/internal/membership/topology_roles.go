@@ -1,10 +1,4 @@
-package node
-
-import (
-	"slices"
-
-	"github.com/larder-db/larder/cluster"
-)
+package membership
 
 // Roles presents the cluster in the model of Redis Cluster, in which each node is either a master or the replica of one
 // master. Client libraries keep one role per address, so a node that leads any shard is a master, and is not shown as a
@@ -96,22 +90,4 @@ func (m *ClusterMap) Masters(r Roles) (list []ClusterMaster) {
 		list = append(list, one)
 	}
 	return list
-}
-
-// ServesLocalReads reports whether this node serves reads locally without READONLY: read-replica-local-reads is on, and
-// the node is a read replica of the only shard. A new replica forwards reads until it has received the shard's data.
-func (n *Node) ServesLocalReads() bool {
-	if !n.config.Load().Cluster.LocalReads {
-		return false
-	}
-	r := n.Routing.Load()
-	return r.Sole != nil && r.Sole.Engine.AppliedIndex() > 0 && r.Sole.isReadReplica(r.View)
-}
-
-// isReadReplica reports whether v lists this replica as a read replica. v may be nil.
-func (sh *Shard) isReadReplica(v *cluster.View) bool {
-	if v == nil || v.Shard(sh.ID) == nil {
-		return false
-	}
-	return slices.Contains(v.Document.Readers(v.Shard(sh.ID)), cluster.NodeID(sh.Node.Member.ID.Node))
 }

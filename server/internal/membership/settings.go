@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 // configuration files apply again, as in Redis.
 //
 // The newest value wins. Values spread through the meta group's leader, which every node pings once a second
-// (member_liveness.go).
+// (liveness.go).
 
 // sharedDirectives are the directives whose values spread to all nodes.
 var sharedDirectives = []string{"import-mode", "notify-keyspace-events"}
@@ -37,7 +37,7 @@ type sharedSettings struct {
 func (m *Member) watchSettings() {
 	m.sharedSettings.changed = make(chan struct{}, 1)
 	for _, name := range sharedDirectives {
-		m.node.config.OnSet(func(v *config.Values) {
+		m.config.OnSet(func(v *config.Values) {
 			if !m.sharedSettings.receiving {
 				m.sharedSettings.set(name, v.Text(name), time.Now().UnixMilli())
 			}
@@ -85,14 +85,14 @@ func (m *Member) mergeSettings(received []cluster.Setting) []cluster.Setting {
 
 // adoptSetting sets a value that a client has set at another node, unless one has set a newer value here.
 func (m *Member) adoptSetting(s cluster.Setting) {
-	m.node.config.Alone(func(set func(pairs []config.Pair, local bool) error) {
+	m.config.Alone(func(set func(pairs []config.Pair, local bool) error) {
 		if !m.sharedSettings.storeNewer(s) {
 			return
 		}
 		m.sharedSettings.receiving = true
 		defer func() { m.sharedSettings.receiving = false }()
 		if err := set([]config.Pair{{Name: s.Name, Value: s.Value}}, true); err != nil {
-			m.node.log.Warn("cannot apply a directive that was set on another node", "directive", s.Name, "error", err)
+			m.log.Warn("cannot apply a directive that was set on another node", "directive", s.Name, "error", err)
 		}
 	})
 }
@@ -123,7 +123,7 @@ func (a *sharedSettings) storeNewer(s cluster.Setting) bool {
 // exchangeSettings pings the node at an address with this node's shared settings, and adopts the newer ones in the
 // reply.
 func (m *Member) exchangeSettings(ctx context.Context, address string) (cluster.Pong, error) {
-	p, err := m.client.Greet(ctx, address, m.sharedSettings.list())
+	p, err := m.Client.Greet(ctx, address, m.sharedSettings.list())
 	if err == nil {
 		m.mergeSettings(p.Settings)
 	}

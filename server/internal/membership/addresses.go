@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"errors"
@@ -16,8 +16,8 @@ const (
 	adminPortOffset   = 1000
 )
 
-// addresses holds the addresses that a node listens on and those that it announces, all as host:port.
-type addresses struct {
+// Addresses holds the addresses that a node listens on and those that it announces, all as host:port.
+type Addresses struct {
 	PeerBind []string // listen addresses of the cluster port; empty if the port stays closed
 	Admin    string   // listen address of the admin API; "" if it is disabled
 	Client   string   // announced client address
@@ -39,10 +39,10 @@ func derivedPort(given, base, offset int) int {
 
 // AddressesOf derives a node's addresses from its configuration. toMember is the local address of a connection to a
 // cluster member, or "". Its host is announced unless the configuration overrides it.
-func AddressesOf(v *config.Values, toMember string) addresses {
+func AddressesOf(v *config.Values, toMember string) Addresses {
 	c := &v.Cluster
 	port := derivedPort(c.Port, v.Port, clusterPortOffset)
-	a := addresses{}
+	a := Addresses{}
 	if admin := derivedPort(c.AdminPort, v.Port, adminPortOffset); admin > 0 {
 		a.Admin = net.JoinHostPort(c.AdminBind, strconv.Itoa(admin))
 	}

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"cmp"
@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // The leader of a migration's source shard drives the migration (cluster/migrate.go). Leadership can change, so every
@@ -66,7 +66,7 @@ func (g *migrations) startDrivers(ctx context.Context, v *cluster.View) {
 	for i := range v.Document.Migrations {
 		one := &v.Document.Migrations[i]
 		sh := g.member.node.Shard(one.From)
-		if sh == nil || !sh.Group.CanRead() {
+		if sh == nil || !sh.Group().CanRead() {
 			continue
 		}
 		driver := g.newDriver(sh, one)
@@ -79,7 +79,7 @@ func (g *migrations) startDrivers(ctx context.Context, v *cluster.View) {
 				return
 			}
 			defer sh.Unuse()
-			term := sh.Group.LeaderTerm()
+			term := sh.Group().LeaderTerm()
 			g.finishDriver(one, term, g.runDriver(ctx, sh, driver, one.ID))
 		})
 	}
@@ -98,8 +98,8 @@ func (g *migrations) forgetFinished(v *cluster.View) {
 
 // newDriver creates and registers a migration's driver. It returns nil if the migration already has one, is paused or
 // waiting for a retry, or would exceed maxConcurrentCopies.
-func (g *migrations) newDriver(sh *Shard, one *cluster.Migration) *cluster.Migrator {
-	term := sh.Group.LeaderTerm()
+func (g *migrations) newDriver(sh Shard, one *cluster.Migration) *cluster.Migrator {
+	term := sh.Group().LeaderTerm()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	copies := one.State == cluster.MigrationCopying
@@ -110,8 +110,8 @@ func (g *migrations) newDriver(sh *Shard, one *cluster.Migration) *cluster.Migra
 	}
 	m := g.member
 	driver := cluster.NewMigrator(cluster.MigratorOptions{
-		Document: m.Meta.Load(), Source: cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop},
-		Export: sh.Engine.SlotExport, Seed: sh.Engine.Keys().Seed, Target: m.leaderLog, Busy: m.node.checkpointing, Logger: m.node.log,
+		Document: m.Meta.Load(), Source: cluster.GroupLog{Group: sh.Group(), Loop: MigrationLoop},
+		Export: sh.Engine().SlotExport, Seed: sh.Engine().Keys().Seed, Target: m.LeaderLog, Busy: m.node.Checkpointing, Logger: m.log,
 	})
 	if g.mu.drivers == nil {
 		g.mu.drivers, g.mu.stopped = map[uint64]*cluster.Migrator{}, map[uint64]pausedMigration{}
@@ -141,18 +141,18 @@ func (g *migrations) finishDriver(begun *cluster.Migration, term uint64, err err
 }
 
 // runDriver runs a driver until it finishes or this node no longer leads the source shard.
-func (g *migrations) runDriver(ctx context.Context, sh *Shard, driver *cluster.Migrator, id uint64) error {
+func (g *migrations) runDriver(ctx context.Context, sh Shard, driver *cluster.Migrator, id uint64) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	defer context.AfterFunc(sh.Ctx, stop)()
+	defer context.AfterFunc(sh.Context(), stop)()
 	go func() { // exits when runDriver returns and cancels ctx
-		for range Every(ctx, migrationPollInterval, nil) {
-			if !sh.Group.CanRead() {
+		for range background.Every(ctx, migrationPollInterval, nil) {
+			if !sh.Group().CanRead() {
 				stop()
 			}
 		}
 	}()
-	log := g.member.node.log
+	log := g.member.log
 	err := driver.Run(ctx, id)
 	switch {
 	case err == nil:
@@ -164,15 +164,15 @@ func (g *migrations) runDriver(ctx context.Context, sh *Shard, driver *cluster.M
 	return err
 }
 
-// migrationStatus returns the progress and the last error of the migrations that this node drives, by ID.
-func (m *Member) migrationStatus() map[uint64]cluster.Drive {
+// MigrationStatus returns the progress and the last error of the migrations that this node drives, by ID.
+func (m *Member) MigrationStatus() map[uint64]cluster.Drive {
 	g := &m.migrations
 	g.mu.Lock()
 	driven, stopped := maps.Clone(g.mu.drivers), maps.Clone(g.mu.stopped)
 	g.mu.Unlock()
 	list := make(map[uint64]cluster.Drive, len(driven))
 	for id, r := range stopped {
-		if sh := m.node.Shard(r.from); sh != nil && sh.Group.CanRead() && r.lastErr != "" {
+		if sh := m.node.Shard(r.from); sh != nil && sh.Group().CanRead() && r.lastErr != "" {
 			list[id] = cluster.Drive{Trouble: r.lastErr}
 		}
 	}
@@ -182,71 +182,22 @@ func (m *Member) migrationStatus() map[uint64]cluster.Drive {
 	return list
 }
 
-// leaderLog returns a handle for proposing to a shard, on whichever node leads it.
-func (m *Member) leaderLog(id uint32) cluster.ShardLog {
-	return cluster.RemoteLog{Shard: id, Client: m.client, View: m.View, Local: m.localLog, Patience: targetLeaderTimeout,
+// LeaderLog returns a handle for proposing to a shard, on whichever node leads it.
+func (m *Member) LeaderLog(id uint32) cluster.ShardLog {
+	return cluster.RemoteLog{Shard: id, Client: m.Client, View: m.View, Local: m.LocalLog, Patience: targetLeaderTimeout,
 		Leader: func(id uint32) cluster.NodeID {
 			if sh := m.node.Shard(id); sh != nil {
-				_, leader := sh.Group.Leader()
+				_, leader := sh.Group().Leader()
 				return cluster.NodeID(leader)
 			}
 			return ""
 		}}
 }
 
-// localLog returns a handle for proposing to a shard if this node leads it, and otherwise nil.
-func (m *Member) localLog(id uint32) cluster.ShardLog {
-	if sh := m.node.Shard(id); sh != nil && sh.Group.State() == raft.Leader {
-		return cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop, Brake: func(commands [][][]byte) error { return m.Brake(sh, commands) }}
+// LocalLog returns a handle for proposing to a shard if this node leads it, and otherwise nil.
+func (m *Member) LocalLog(id uint32) cluster.ShardLog {
+	if sh := m.node.Shard(id); sh != nil && sh.Group().State() == raft.Leader {
+		return cluster.GroupLog{Group: sh.Group(), Loop: MigrationLoop, Brake: sh.Brake}
 	}
 	return nil
-}
-
-// Brake returns an error if a shard cannot accept a migration's commands now. Imported records are subject to the same
-// backpressure and refusals as client writes, and a shard starts importing slots only while it has all its voters.
-func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
-	for _, args := range commands {
-		if command.Imports(args) {
-			if sh.HoldWrites() {
-				return cluster.Busy("shard %d is short of memory", sh.ID)
-			}
-			if why := sh.Refuse(command.Lookup(args[0])); why != "" {
-				return cluster.Busy("shard %d refuses the write: %.80s", sh.ID, why)
-			}
-		}
-		if id, ok := command.SlotStepOf(args, command.SlotsState); ok && sh.Engine.Keys().ImportCatchesUp(id) && sh.Search.ScansSlots() {
-			return cluster.Busy("shard %d is adding the keys to its search indexes", sh.ID)
-		}
-		if id, begins := command.BeginsImport(args); begins {
-			v := m.View()
-			if v == nil {
-				return cluster.Busy("the cluster metadata is not known yet")
-			}
-			servers, _ := sh.Group.Configuration()
-			voters := 0
-			for _, s := range servers {
-				if s.Suffrage == raft.Voter {
-					voters++
-				}
-			}
-			if err := v.Document.Receives(id, sh.ID, voters); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// Endow makes a newly bootstrapped shard disown all slots that the metadata s does not assign to it. It is called
-// before the shard is reported as born, and is idempotent.
-func (m *Member) Endow(ctx context.Context, sh *Shard, s *cluster.Shard) error {
-	foreign := s.Foreign()
-	if len(foreign) == 0 {
-		return nil
-	}
-	replies, err := cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop}.Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsDisown, 0, 0, foreign)})
-	if err != nil {
-		return err
-	}
-	return replies[0].Err()
 }

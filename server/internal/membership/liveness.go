@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // Every node is a member of the meta group, so that group's leader knows which nodes are unresponsive. The other nodes
@@ -34,22 +35,14 @@ func (m *Member) unresponsiveNodes() []cluster.NodeID {
 	return list
 }
 
-// ClusterID returns the ID of the node's cluster, or "" if it has not joined one yet.
-func (m *Member) ClusterID() string {
-	if id := m.clusterID.Load(); id != nil {
-		return *id
-	}
-	return ""
-}
-
 // unresponsiveFollowers returns the unresponsive followers of the meta group. leads is false if this node is not its
 // leader.
 func (m *Member) unresponsiveFollowers() (list []cluster.NodeID, leads bool) {
-	system := m.metaShard.Load()
-	if system == nil || !system.Group.CanRead() {
+	group := m.metaGroup.Load()
+	if group == nil || !group.CanRead() {
 		return nil, false
 	}
-	for _, f := range system.Group.Followers() {
+	for _, f := range group.Followers() {
 		if f.Silent >= unresponsiveAfter {
 			list = append(list, cluster.NodeID(f.ID))
 		}
@@ -60,7 +53,7 @@ func (m *Member) unresponsiveFollowers() (list []cluster.NodeID, leads bool) {
 // watchLiveness keeps the list of unresponsive nodes up to date until ctx ends. Its pings also spread shared settings.
 func (m *Member) watchLiveness(ctx context.Context) {
 	m.refreshUnresponsive(ctx)
-	for range Every(ctx, livenessPollInterval, m.sharedSettings.changed) {
+	for range background.Every(ctx, livenessPollInterval, m.sharedSettings.changed) {
 		m.refreshUnresponsive(ctx)
 	}
 }
@@ -78,10 +71,10 @@ func (m *Member) queryUnresponsive(ctx context.Context) []cluster.NodeID {
 	if _, leads := m.unresponsiveFollowers(); leads || v == nil {
 		return nil
 	}
-	_, id := m.metaShard.Load().Group.Leader()
+	_, id := m.metaGroup.Load().Leader()
 	if leader := cluster.NodeID(id); leader != "" && string(leader) != m.ID.Node {
 		if p, ok := m.ping(ctx, v, leader); ok && p.Leads {
-			m.node.backups.SetLeaderStatus(p.Backups)
+			m.node.SetBackupStatus(p.Backups)
 			return p.Silent
 		}
 	}
@@ -133,9 +126,9 @@ func (m *Member) probeNodes(ctx context.Context, v *cluster.View) (silent []clus
 // statusTimeout bounds a status request, so that one hung node does not hold up the replies of the others.
 const statusTimeout = 5 * time.Second
 
-// collectStatuses requests the status of all other nodes concurrently, and returns the replies that arrive within
+// CollectStatuses requests the status of all other nodes concurrently, and returns the replies that arrive within
 // statusTimeout and before ctx ends.
-func (m *Member) collectStatuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {
+func (m *Member) CollectStatuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	answers := make([]cluster.NodeStatus, len(v.Document.Nodes))
@@ -145,7 +138,7 @@ func (m *Member) collectStatuses(ctx context.Context, v *cluster.View) []cluster
 			continue
 		}
 		calls.Go(func() {
-			if s, err := m.client.Status(ctx, n.Peer); err == nil && s.Node == n.ID {
+			if s, err := m.Client.Status(ctx, n.Peer); err == nil && s.Node == n.ID {
 				answers[i] = s
 			}
 		})

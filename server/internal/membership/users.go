@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // Users returns the ACL users in this node's copy of the metadata, or nil if none have been defined.
@@ -31,18 +32,13 @@ func (m *Member) FollowUsers(ctx context.Context, see func(*cluster.Users)) {
 	}
 }
 
-// SpreadPatience is how long SpreadUsers waits for other nodes. Tests raise it.
-var SpreadPatience = 3 * time.Second
-
 // SpreadUsers makes all other responsive nodes load the latest users, and waits until they have. A node that does not
-// answer in time gets the users with its next metadata update.
+// answer before ctx ends gets the users with its next metadata update.
 func (m *Member) SpreadUsers(ctx context.Context) {
 	v := m.View()
 	if v == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, SpreadPatience)
-	defer cancel()
 	silent := m.unresponsiveFilter()
 	var calls sync.WaitGroup
 	for _, n := range v.Document.Nodes {
@@ -50,8 +46,8 @@ func (m *Member) SpreadUsers(ctx context.Context) {
 			continue
 		}
 		calls.Go(func() {
-			if err := m.client.TakeUsers(ctx, n.Peer); err != nil { // an older release does not support the request
-				m.node.log.Debug("a node will load the changed users later", "node", n.ID, "error", err)
+			if err := m.Client.TakeUsers(ctx, n.Peer); err != nil { // an older release does not support the request
+				m.log.Debug("a node will load the changed users later", "node", n.ID, "error", err)
 			}
 		})
 	}
@@ -122,9 +118,9 @@ func sameUsers(a, b *cluster.Users) bool {
 // in time, so that the node's users may be outdated.
 func (m *Member) SeedUsers(ctx context.Context, lines [][]byte, files bool) (current bool, err error) {
 	meta, v := m.Meta.Load(), m.View()
-	current = v != nil && (m.joinView.Load() != nil || m.metaShard.Load().Group.IsSoleVoter())
+	current = v != nil && (m.joinView.Load() != nil || m.metaGroup.Load().IsSoleVoter())
 	if !current {
-		if latest, err := meta.Latest(Shortly(ctx, metadataTimeout)); err == nil {
+		if latest, err := meta.Latest(background.Shortly(ctx, metadataTimeout)); err == nil {
 			v, current = latest, true
 		}
 	}

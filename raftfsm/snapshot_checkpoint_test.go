@@ -113,7 +113,7 @@ func TestConcurrentCheckpointsAreOne(t *testing.T) {
 	<-inCommit
 	joined := make([]*sharedCheckpoint, 3)
 	for i := range joined {
-		c, ours := n.group.joinCheckpoint()
+		c, ours := n.group.joinCheckpoint(false)
 		if ours {
 			close(goOn)
 			t.Fatal("a call that finds a checkpoint under way begins another")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"os"
+	"slices"
 )
 
 // bbolt trusts the structure of its file: a flipped bit can make it loop and allocate without end. An existing stable store
@@ -38,12 +39,8 @@ func decodeStableFile(content []byte) (map[string][]byte, error) {
 	f := boltFile{content: content, pageSize: uint64(os.Getpagesize()), visited: map[uint64]bool{}}
 	var newest []byte
 	for id := range uint64(2) {
-		meta := subslice(f.content, id*f.pageSize+boltHeaderSize, boltMetaSize)
+		meta := validMeta(subslice(f.content, id*f.pageSize+boltHeaderSize, boltMetaSize))
 		if meta == nil {
-			continue
-		}
-		sum := fnv.New64a()
-		if _, _ = sum.Write(meta[:56]); sum.Sum64() != native.Uint64(meta[56:]) {
 			continue
 		}
 		if f.pageSize = uint64(native.Uint32(meta[8:])); newest == nil || native.Uint64(meta[48:]) > native.Uint64(newest[48:]) {
@@ -68,6 +65,27 @@ func decodeStableFile(content []byte) (map[string][]byte, error) {
 		return nil, fmt.Errorf("%w: a page or a record is invalid", ErrStable)
 	}
 	return records, nil
+}
+
+// validMeta returns a meta that matches its checksum, or nil. It corrects one flipped bit, because the other meta may lack
+// the latest write, such as a vote.
+func validMeta(found []byte) []byte {
+	meta := slices.Clone(found)
+	isValid := func() bool {
+		sum := fnv.New64a()
+		_, _ = sum.Write(meta[:56])
+		return sum.Sum64() == native.Uint64(meta[56:])
+	}
+	if meta == nil || isValid() {
+		return meta
+	}
+	for bit := range 8 * len(meta) {
+		if meta[bit/8] ^= 1 << (bit % 8); isValid() {
+			return meta
+		}
+		meta[bit/8] = found[bit/8]
+	}
+	return nil
 }
 
 // subslice returns length bytes of b from an offset on, or nil if b is too short.

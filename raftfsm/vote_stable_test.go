@@ -242,7 +242,6 @@ func TestFlippedBitInTheStableFileChangesNoRecord(t *testing.T) {
 	for i := range uint32(3) {
 		must(t, f.Group(i).SetUint64(keyCurrentTerm, 7))
 	}
-	must(t, f.rewrite())
 	must(t, f.Close())
 	content, err := os.ReadFile(path)
 	must(t, err)

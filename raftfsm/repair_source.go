@@ -182,6 +182,7 @@ func (g *Group) replayAndCheckpoint(ctx context.Context, e *engine.Engine, from 
 		return errors.Join(errors.New("its log lacks that entry"), err)
 	}
 	configuration, configurationIndex := from.Configuration, from.ConfigurationIndex
+	maxFirst := from.Index + 1 // of the log after the replay
 	for at := from.Index + 1; at <= index; at++ {
 		var l raft.Log
 		err := errors.Join(ctx.Err(), g.opts.Log.GetLog(at, &l))
@@ -193,10 +194,12 @@ func (g *Group) replayAndCheckpoint(ctx context.Context, e *engine.Engine, from 
 		}
 		if l.Type == raft.LogConfiguration {
 			configuration, configurationIndex = l.Data, l.Index
+		} else if l.Type == raft.LogNoop && at == from.Index+1 {
+			maxFirst = from.Index
 		}
 		pace()
 	}
-	if first, err := g.opts.Log.FirstIndex(); err != nil || first > from.Index+1 { // a placeholder may have replaced an entry
+	if first, err := g.opts.Log.FirstIndex(); err != nil || first > maxFirst { // a no-op at its start may be a placeholder for a command
 		return errors.Join(errors.New("its log has been truncated"), err)
 	}
 	c, err := e.BeginCheckpoint()

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
@@ -184,11 +185,27 @@ func (f *files) readCopy(path string, pace uncached.Pace) *fileCopy {
 	return decodeCopy(b)
 }
 
-// renewCopy writes the copy of an intact data file, unless it has a valid one.
+// renewCopy writes the copy of an intact data file, unless it has a valid one. Release 0.5.0 may have left the copy of an
+// earlier value file with the same number.
 func (f *files) renewCopy(path string, parts vitalParts, pace uncached.Pace) {
-	if parts != nil && f.readCopy(path, pace) == nil {
+	if c := f.readCopy(path, pace); c == nil || f.differs(path, c, pace) {
+		f.removeCopy(path)
 		f.writeCopy(path, parts)
 	}
+}
+
+// differs reports whether a data file is known to have other contents than a copy.
+func (f *files) differs(path string, c *fileCopy, pace uncached.Pace) bool {
+	file, err := uncached.Open(f.FS, path, pace)
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	return file.Size() != c.size || slices.ContainsFunc(c.extents, func(e extent) bool {
+		found := make([]byte, len(e.data))
+		_, err := file.ReadAt(found, e.offset)
+		return err == nil && !bytes.Equal(found, e.data)
+	})
 }
 
 // setCopySize records the size of a data file's copy.

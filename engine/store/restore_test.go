@@ -242,3 +242,30 @@ func TestCopiesAreRemovedWithTheirFiles(t *testing.T) {
 		t.Errorf("the copies have %d bytes, of which %d are counted", size, counted)
 	}
 }
+
+// Release 0.5.0 leaves the copy of a value file behind, and may give the file's number to a new one.
+func TestScrubReplacesTheCopyOfAnotherFile(t *testing.T) {
+	fs := vfs.NewMem()
+	s := openWith(t, layeredOptions(fs))
+	want := writeLayers(t, s)
+	closeStore(t, s)
+	const name = "000001.val"
+	files := fileBytes(t, fs)
+	size := int64(len(files[name]))
+	for _, staleSize := range []int64{size + 1, size} {
+		stale := &fileCopy{size: staleSize, extents: []extent{{size - 5, []byte("stale")}}}
+		on := memFSWith(t, mapWith(files, name+copyExtension, stale.encode()))
+		s = openWith(t, layeredOptions(on))
+		if found := scrubAll(t, s); found != nil {
+			t.Error(found)
+		}
+		closeStore(t, s)
+		scrubbed := fileBytes(t, on)
+		scrubbed[name][size-10] ^= 1 // in the dictionary
+		s = openWith(t, layeredOptions(memFSWith(t, scrubbed)))
+		if got := salvaged(t, s, want); len(got) != len(want) {
+			t.Errorf("a copy for %d of %d bytes: %d of %d keys are left", staleSize, size, len(got), len(want))
+		}
+		closeStore(t, s)
+	}
+}

@@ -8,14 +8,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// BenchmarkStoreLogs appends entries of 4 KiB, one per call, from several shards at once, on a real disk.
+// BenchmarkStoreLogs appends 4 KiB entries, one per call, from several shards concurrently, on a real disk.
 func BenchmarkStoreLogs(b *testing.B) {
 	for _, policy := range []SyncPolicy{Always, EverySec} {
 		for _, shards := range []int{1, 4} {
 			b.Run(fmt.Sprintf("%s/shards=%d", policy, shards), func(b *testing.B) {
 				l := mustOpen(b, Options{Dir: b.TempDir(), Policy: policy})
 				defer l.Close()
-				l.settle()
+				l.waitForKeeper()
 				data := entry(29, 1).Data[:4000]
 				b.SetBytes(int64(len(data)))
 				b.ReportAllocs()
@@ -32,7 +32,7 @@ func BenchmarkStoreLogs(b *testing.B) {
 	}
 }
 
-// storeMany appends n entries, one per call, and cuts now and then.
+// storeMany appends n entries, one per call, and cuts the log's prefix every 5000 entries.
 func storeMany(b *testing.B, s *ShardLog, data []byte, n int) {
 	log := &raft.Log{Term: 1, Data: data}
 	logs := []*raft.Log{log}
@@ -50,7 +50,7 @@ func storeMany(b *testing.B, s *ShardLog, data []byte, n int) {
 	}
 }
 
-// BenchmarkOpenNew makes a log in an empty folder.
+// BenchmarkOpenNew creates a log in an empty directory.
 func BenchmarkOpenNew(b *testing.B) {
 	for b.Loop() {
 		b.StopTimer()

@@ -12,7 +12,8 @@ import (
 	"github.com/larder-db/larder/aof/storetest"
 )
 
-func TestConformance(t *testing.T) {
+// TestLogStoreConformance runs the storetest suite on a ShardLog and, to validate the suite, on two reference stores.
+func TestLogStoreConformance(t *testing.T) {
 	t.Run("aof", func(t *testing.T) {
 		storetest.Run(t, func(t *testing.T) raft.LogStore {
 			l, err := aof.Open(aof.Options{FS: vfs.NewMem(), Dir: "log", SegmentSize: 16 << 10})

@@ -14,7 +14,7 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// tracker knows, for each shard, in which states its log may be found after a stop at this moment.
+// tracker records, for each shard, the states that its log may have after a crash at the current point in time.
 type tracker struct {
 	mu      sync.Mutex
 	allowed map[uint64][]state
@@ -22,7 +22,7 @@ type tracker struct {
 
 func newTracker() *tracker { return &tracker{allowed: make(map[uint64][]state)} }
 
-func (tr *tracker) now(shard uint64) state {
+func (tr *tracker) current(shard uint64) state {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	if a := tr.allowed[shard]; len(a) > 0 {
@@ -31,10 +31,10 @@ func (tr *tracker) now(shard uint64) state {
 	return state{}
 }
 
-// step runs an operation that takes the shard through the states. An error leaves them all possible, unless
-// the log goes on: then the shard is as it was.
+// step runs an operation that takes the shard through the given states. If the log fails permanently, all of them
+// remain possible. After any other error, the shard must be unchanged.
 func (tr *tracker) step(shard uint64, op func() error, through ...state) error {
-	before := tr.now(shard)
+	before := tr.current(shard)
 	tr.set(shard, append([]state{before}, through...))
 	err := op()
 	switch {
@@ -46,9 +46,9 @@ func (tr *tracker) step(shard uint64, op func() error, through ...state) error {
 	return err
 }
 
-// cut runs CutBelow. A state allows for a cut that was not made, so it does not matter if it fails halfway.
+// cut runs CutBelow. state.matches tolerates a cut that was lost, so a partial failure needs no special handling.
 func (tr *tracker) cut(s *ShardLog, below uint64) error {
-	before := tr.now(s.id)
+	before := tr.current(s.id)
 	tr.set(s.id, []state{before, before.cut(below)})
 	err := s.CutBelow(below)
 	if !errors.Is(err, ErrDead) {
@@ -70,15 +70,15 @@ func (tr *tracker) freeze(fn func(allowed map[uint64][]state)) {
 	fn(tr.allowed)
 }
 
-// workload runs operations of all kinds on three shards until one fails for good.
+// workload runs operations of all kinds on three shards. It stops early if the log fails permanently.
 func workload(l *Log, tr *tracker) error {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for i := range 90 {
 		shard := uint64(1 + i%2)
 		if i%30 == 5 {
-			shard = 3 // a quiet one, which has to be carried
+			shard = 3 // a mostly idle shard, whose entries must be carried forward
 		}
-		s, now := l.Shard(shard), tr.now(shard)
+		s, now := l.Shard(shard), tr.current(shard)
 		term := uint64(1 + i/10)
 		var err error
 		switch kind := rng.IntN(10); {
@@ -87,7 +87,7 @@ func workload(l *Log, tr *tracker) error {
 		case (kind == 1 || kind == 2 || kind == 3) && now.last > now.first:
 			err = tr.cut(s, now.last-1)
 		case i == 50:
-			err = tr.step(shard, func() error { return s.Reset(now.last+10, term) }, now.standIn(now.last+10, term))
+			err = tr.step(shard, func() error { return s.Reset(now.last+10, term) }, now.reset(now.last+10, term))
 		default:
 			first, last := now.last+1, now.last+1+uint64(rng.IntN(6))
 			var through []state
@@ -101,26 +101,27 @@ func workload(l *Log, tr *tracker) error {
 		}
 		if i%7 == 0 {
 			l.onTick()
-			if quiet := tr.now(3); quiet.last > 0 {
+			if quiet := tr.current(3); quiet.last > 0 {
 				if err := tr.cut(l.Shard(3), quiet.last); errors.Is(err, ErrDead) {
 					return err
 				}
 			}
 		}
-		l.settle()
+		l.waitForKeeper()
 	}
 	return nil
 }
 
-// verify opens what a stop left behind twice, with more entries stored in between.
-func verify(t *testing.T, fs vfs.FS, allowed map[uint64][]state) {
+// verifyRecovery opens the log after a crash and checks that each shard is in an allowed state. It then appends
+// entries, reopens the log and checks it again.
+func verifyRecovery(t *testing.T, fs vfs.FS, allowed map[uint64][]state) {
 	t.Helper()
 	opts, _ := testOptions(fs)
 	found := make(map[uint64]state)
 	l := mustOpen(t, opts)
 	for shard, states := range allowed {
 		s := l.Shard(shard)
-		st, err := oneOf(s, states)
+		st, err := matchingState(s, states)
 		if err != nil {
 			t.Fatalf("shard %d: %v", shard, err)
 		}
@@ -129,20 +130,20 @@ func verify(t *testing.T, fs vfs.FS, allowed map[uint64][]state) {
 	}
 	for _, shard := range l.Shards() {
 		if first, _ := l.Shard(shard).FirstIndex(); first > 0 && len(allowed[shard]) == 0 {
-			t.Fatalf("shard %d was invented", shard)
+			t.Fatalf("shard %d has entries, but was never written", shard)
 		}
 	}
 	must(t, l.Close())
 	l = mustOpen(t, opts)
 	for shard, st := range found {
 		if err := st.matches(l.Shard(shard)); err != nil {
-			t.Fatalf("shard %d, opened again: %v", shard, err)
+			t.Fatalf("shard %d after reopening: %v", shard, err)
 		}
 	}
 	must(t, l.Close())
 }
 
-func oneOf(s *ShardLog, states []state) (state, error) {
+func matchingState(s *ShardLog, states []state) (state, error) {
 	var errs []error
 	for _, st := range states {
 		err := st.matches(s)
@@ -154,15 +155,16 @@ func oneOf(s *ShardLog, states []state) (state, error) {
 	return state{}, errors.Join(errs...)
 }
 
-// TestCrashAtEveryOperation stops the machine before every operation on files, with none, some or all of
-// what was not synced on the disk. What was acknowledged is there, and nothing else.
-func TestCrashAtEveryOperation(t *testing.T) {
-	type stop struct {
+// TestCrashAtEveryOperationKeepsAcknowledgedEntries simulates a power loss before each file operation, keeping none,
+// some or all of the unsynced data. Recovery must find all acknowledged changes, and at most the operation in flight
+// besides.
+func TestCrashAtEveryOperationKeepsAcknowledgedEntries(t *testing.T) {
+	type crash struct {
 		fs      *vfs.MemFS
 		allowed map[uint64][]state
 		name    string
 	}
-	var stops []stop
+	var crashes []crash
 	mem, tr := vfs.NewCrashableMem(), newTracker()
 	points := 0
 	fs := errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -176,10 +178,10 @@ func TestCrashAtEveryOperation(t *testing.T) {
 				copied[shard] = states
 			}
 			for seed, percent := range []int{0, 100, 50, 50, 20, 80} {
-				stops = append(stops, stop{
+				crashes = append(crashes, crash{
 					fs:      mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rand.New(rand.NewPCG(uint64(points), uint64(seed)))}),
 					allowed: copied,
-					name:    fmt.Sprintf("point %d, seed %d, %d%% of what was not synced", points, seed, percent),
+					name:    fmt.Sprintf("point %d, seed %d, %d%% of unsynced data kept", points, seed, percent),
 				})
 			}
 		})
@@ -196,18 +198,18 @@ func TestCrashAtEveryOperation(t *testing.T) {
 		t.Fatal("the workload retires no segment")
 	}
 	must(t, l.Close())
-	for i := 0; i < len(stops); i += long.Or(race.Factor, 31) {
-		s := stops[i]
-		if !t.Run(s.name, func(t *testing.T) { verify(t, s.fs, s.allowed) }) {
+	for i := 0; i < len(crashes); i += long.Or(race.Factor, 31) {
+		s := crashes[i]
+		if !t.Run(s.name, func(t *testing.T) { verifyRecovery(t, s.fs, s.allowed) }) {
 			return
 		}
 	}
-	t.Logf("%d points", points)
+	t.Logf("%d crash points", points)
 }
 
-// TestErrorAtEveryOperation lets every operation on files fail in turn. The log then either goes on
-// without having lost anything, or is dead, and what was acknowledged is there afterwards.
-func TestErrorAtEveryOperation(t *testing.T) {
+// TestIOErrorAtEveryOperationKeepsAcknowledgedEntries fails each file operation in turn. The log must either continue,
+// or fail permanently and call Fatal once. In both cases, acknowledged entries survive a restart and a power loss.
+func TestIOErrorAtEveryOperationKeepsAcknowledgedEntries(t *testing.T) {
 	const tooMany = 10_000
 	for k := int32(0); k < tooMany; k += long.Or[int32](race.Factor, 23) {
 		mem, tr := vfs.NewCrashableMem(), newTracker()
@@ -217,11 +219,11 @@ func TestErrorAtEveryOperation(t *testing.T) {
 		if err == nil {
 			err = workload(l, tr)
 			dead := errors.Is(err, ErrDead)
-			// The failure may have struck in the background, after the last operation.
+			// The error may have hit a background goroutine after the workload's last operation.
 			if !dead && len(fatal.all()) > 0 && l.Sync() == nil {
-				t.Fatalf("operation %d: Fatal was called, but the log goes on", k)
+				t.Fatalf("operation %d: Fatal was called, but Sync still succeeds", k)
 			}
-			closeErr := l.Close() // joins the background, which may have been about to call Fatal
+			closeErr := l.Close() // waits for the background goroutines, which may be about to call Fatal
 			if dead && len(fatal.all()) == 0 {
 				t.Fatalf("operation %d: the log is dead, but Fatal was not called", k)
 			}
@@ -229,21 +231,21 @@ func TestErrorAtEveryOperation(t *testing.T) {
 				t.Fatalf("operation %d: Fatal was called %d times", k, len(fatal.all()))
 			}
 			if err == nil && closeErr == nil && index.Load() >= 0 {
-				return // no error fired: every operation has had its turn
+				return // no error was injected, so all operations have been covered
 			}
 		} else if !errors.Is(err, errorfs.ErrInjected) {
 			t.Fatalf("operation %d: %v", k, err)
 		}
 		allowed := tr.allowed
 		crashed := mem.CrashClone(vfs.CrashCloneCfg{})
-		if !t.Run(fmt.Sprintf("operation %d", k), func(t *testing.T) { verify(t, mem, allowed) }) {
+		if !t.Run(fmt.Sprintf("operation %d", k), func(t *testing.T) { verifyRecovery(t, mem, allowed) }) {
 			return
 		}
 		if !t.Run(fmt.Sprintf("operation %d, power lost", k), func(t *testing.T) {
 			if err := crashed.MkdirAll(testDir, 0o755); err != nil {
 				t.Fatal(err)
 			}
-			verify(t, crashed, allowed)
+			verifyRecovery(t, crashed, allowed)
 		}) {
 			return
 		}

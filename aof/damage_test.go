@@ -14,8 +14,8 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// smallLog builds a log over two segments and returns its files and the state of shard 1, which was truncated, cut
-// and carried. An entry of shard 2 keeps the first segment.
+// smallLog builds a log of two segments and returns its files and the state of shard 1, which was truncated, cut and
+// carried forward. An entry of shard 2 pins the first segment. If clean is false, the files are captured before Close.
 func smallLog(t *testing.T, clean bool) (image, state) {
 	t.Helper()
 	mem := vfs.NewCrashableMem()
@@ -32,7 +32,7 @@ func smallLog(t *testing.T, clean bool) (image, state) {
 	s = l.Shard(1)
 	must(t, s.CutBelow(3))
 	must(t, s.StoreLog(entry(7, 2)))
-	l.settle() // so that the successor of the last segment is there
+	l.waitForKeeper() // wait until the next segment is preallocated
 	st = st.stored(7, 7, 2).cut(3)
 	if !clean {
 		im := readImage(t, mem)
@@ -43,8 +43,8 @@ func smallLog(t *testing.T, clean bool) (image, state) {
 	return readImage(t, mem), st
 }
 
-// loadState reads the directory, and returns its first damage or else compares shard 1 with the state.
-func loadState(fs vfs.FS, st state) error {
+// loadAndCompare loads the log and returns the first damage found. If there is none, it compares shard 1 with st.
+func loadAndCompare(fs vfs.FS, st state) error {
 	ld, err := load(fs, testDir, openForReading(fs))
 	defer ld.close()
 	if err != nil {
@@ -56,15 +56,16 @@ func loadState(fs vfs.FS, st state) error {
 	return st.matches(newShardLog(nil, 1, *ld.shard(1)))
 }
 
-// TestFlippedByte flips each byte of a log in turn. What was vouched for is never lost without a word.
-func TestFlippedByte(t *testing.T) {
+// TestFlippedByteNeverLosesSyncedEntriesSilently corrupts each byte of a log in turn. Below the sync watermark, loading
+// must either return the correct entries or report an error.
+func TestFlippedByteNeverLosesSyncedEntriesSilently(t *testing.T) {
 	for _, clean := range []bool{true, false} {
 		im, st := smallLog(t, clean)
-		must(t, loadState(im.mount(t, "", nil), st))
+		must(t, loadAndCompare(im.mount(t, "", nil), st))
 		names := slices.Sorted(maps.Keys(im))
 		last := ""
 		for _, name := range names {
-			if _, ok := parseSegmentName(name); ok && !isUnbegun(t, im, name) {
+			if _, ok := parseSegmentName(name); ok && !isUnusedSegment(t, im, name) {
 				last = name
 			}
 		}
@@ -73,23 +74,24 @@ func TestFlippedByte(t *testing.T) {
 			if _, ok := parseSegmentName(name); !ok {
 				continue
 			}
-			tail := vouchedUpTo(im, name)
+			tail := maxWatermark(im, name)
 			for offset := range data {
 				if offset > segmentHeaderContent && offset < segmentHeaderSize && offset%512 != 0 || offset > int(tail)+3000 && offset%512 != 0 {
-					continue // bytes that are never read, but for a sample
+					continue // test only a sample of the bytes that are never read
 				}
 				if race.Enabled && offset%long.Or(16, 48) != 4 {
 					continue
 				}
 				data[offset] ^= 0x40
-				err := loadState(im.mount(t, name, data), st)
+				err := loadAndCompare(im.mount(t, name, data), st)
 				data[offset] ^= 0x40
 				switch {
 				case err == nil || errors.Is(err, ErrDamaged) || strings.Contains(err.Error(), "format version"):
 				case name == last && int64(offset) >= tail && !clean:
-					// The last entry, and the cut before it, had no voucher yet: they are cut off.
+					// No watermark covers the last entry and the preceding cut yet, so they are discarded as a torn
+					// tail.
 					data[offset] ^= 0x40
-					must(t, loadState(im.mount(t, name, data), st.truncated(st.last)))
+					must(t, loadAndCompare(im.mount(t, name, data), st.truncated(st.last)))
 					data[offset] ^= 0x40
 				default:
 					t.Fatalf("clean %v, %s, offset %d: %v", clean, name, offset, err)
@@ -99,13 +101,14 @@ func TestFlippedByte(t *testing.T) {
 	}
 }
 
-func isUnbegun(t *testing.T, im image, name string) bool {
+// isUnusedSegment reports whether a segment is preallocated but has no records yet.
+func isUnusedSegment(t *testing.T, im image, name string) bool {
 	t.Helper()
 	_, ok := decodeHeader(im[name][segmentHeaderSize:], segmentHeaderSize, incarnationOf(im[name]))
 	return !ok
 }
 
-// lastRecord returns where the last record of a segment begins.
+// lastRecord returns the offset of a segment's last record.
 func lastRecord(t *testing.T, im image, name string) int64 {
 	t.Helper()
 	data, last := im[name], int64(segmentHeaderSize)
@@ -119,8 +122,8 @@ func lastRecord(t *testing.T, im image, name string) int64 {
 	}
 }
 
-// vouchedUpTo returns the offset up to which a segment's records vouch.
-func vouchedUpTo(im image, name string) int64 {
+// maxWatermark returns the highest sync watermark in a segment's records.
+func maxWatermark(im image, name string) int64 {
 	data, watermark := im[name], int64(segmentHeaderSize)
 	for offset := watermark; ; {
 		r, ok := decodeHeader(data[offset:], offset, incarnationOf(data))
@@ -132,32 +135,32 @@ func vouchedUpTo(im image, name string) int64 {
 	}
 }
 
-// TestTruncatedFile shortens each file of a closed log, and removes it.
-func TestTruncatedFile(t *testing.T) {
+// TestTruncatedOrMissingSegmentIsDamage truncates or removes each used segment of a closed log, and expects ErrDamaged.
+func TestTruncatedOrMissingSegmentIsDamage(t *testing.T) {
 	im, st := smallLog(t, true)
 	for name, data := range im {
-		if _, ok := parseSegmentName(name); !ok || isUnbegun(t, im, name) {
+		if _, ok := parseSegmentName(name); !ok || isUnusedSegment(t, im, name) {
 			continue
 		}
 		for size := 0; size < len(data); size += 500 {
-			if err := loadState(im.mount(t, name, data[:size]), st); !errors.Is(err, ErrDamaged) {
+			if err := loadAndCompare(im.mount(t, name, data[:size]), st); !errors.Is(err, ErrDamaged) {
 				t.Fatalf("%s with %d of %d bytes: %v", name, size, len(data), err)
 			}
 		}
-		if err := loadState(im.mount(t, name, nil), st); !errors.Is(err, ErrDamaged) {
+		if err := loadAndCompare(im.mount(t, name, nil), st); !errors.Is(err, ErrDamaged) {
 			t.Fatalf("without %s: %v", name, err)
 		}
 	}
 }
 
-// TestUnsyncedPagesInAnyOrder writes without syncing and lets every subset of the pages written since the last
-// sync reach the disk. What was synced is there; after it, whole entries in order, and nothing else.
-func TestUnsyncedPagesInAnyOrder(t *testing.T) {
+// TestRecoveryToleratesReorderedUnsyncedPages writes without syncing, then persists each subset of the dirty pages.
+// Recovery must find all synced entries, followed only by a prefix of the later operations.
+func TestRecoveryToleratesReorderedUnsyncedPages(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	opts, _ := testOptions(mem)
 	opts.Policy, opts.SegmentSize = No, 64<<10
 	l := mustOpen(t, opts)
-	l.settle()
+	l.waitForKeeper()
 	s := l.Shard(1)
 	must(t, s.StoreLogs(batch(1, 3, 1)))
 	must(t, l.Sync())
@@ -184,11 +187,11 @@ func TestUnsyncedPagesInAnyOrder(t *testing.T) {
 		}
 	}
 	if len(dirty) < 6 || len(dirty) > 13 {
-		t.Fatalf("%d pages", len(dirty))
+		t.Fatalf("%d dirty pages, want 6 to 13", len(dirty))
 	}
 	found := make(map[uint64]bool)
 	for subset := range 1 << len(dirty) {
-		if !long.All() && subset%7 != 0 && subset&(subset+1) != 0 { // a sample, and the pages in their order
+		if !long.All() && subset%7 != 0 && subset&(subset+1) != 0 { // a sample, plus all in-order prefixes
 			continue
 		}
 		data := slices.Clone(before[name])
@@ -202,7 +205,7 @@ func TestUnsyncedPagesInAnyOrder(t *testing.T) {
 		if err != nil {
 			t.Fatalf("pages %b: %v", subset, err)
 		}
-		st, err := oneOf(newShardLog(nil, 1, *ld.shard(1)), states)
+		st, err := matchingState(newShardLog(nil, 1, *ld.shard(1)), states)
 		ld.close()
 		if err != nil {
 			t.Fatalf("pages %b: %v", subset, err)
@@ -210,13 +213,13 @@ func TestUnsyncedPagesInAnyOrder(t *testing.T) {
 		found[st.last] = true
 	}
 	if !found[40] || len(found) < 3 {
-		t.Fatalf("the subsets end at %v", found)
+		t.Fatalf("recovered last indexes %v, want at least three, including 40", found)
 	}
 }
 
-// TestVoucher shows the difference that a voucher makes: without it a flipped byte of the last entry cuts it, with it the
-// log is damaged. The voucher is written when the log falls idle, and only once.
-func TestVoucher(t *testing.T) {
+// TestIdleWatermarkDistinguishesDamageFromTornTail corrupts the last entry. Without a later watermark record, the entry
+// is discarded as a torn tail; with one, the log is reported as damaged. An idle log writes that record only once.
+func TestIdleWatermarkDistinguishesDamageFromTornTail(t *testing.T) {
 	mem := vfs.NewMem()
 	opts, _ := testOptions(mem)
 	l := mustOpen(t, opts)
@@ -224,23 +227,23 @@ func TestVoucher(t *testing.T) {
 	st := state{}.stored(1, 3, 1)
 	must(t, l.Shard(1).StoreLogs(batch(1, 2, 1)))
 	must(t, l.Shard(1).StoreLog(entry(3, 1)))
-	l.settle()
+	l.waitForKeeper()
 	im := readImage(t, mem)
 	name := segmentName(1)
 	offset := lastRecord(t, im, name)
 	flipped := slices.Clone(im[name])
 	flipped[offset+20] ^= 0xff
-	must(t, loadState(im.mount(t, name, flipped), st.truncated(3)))
+	must(t, loadAndCompare(im.mount(t, name, flipped), st.truncated(3)))
 
 	l.onTick()
 	l.onTick()
 	im = readImage(t, mem)
 	if lastRecord(t, im, name) <= offset {
-		t.Fatal("no voucher was written")
+		t.Fatal("no watermark record was written")
 	}
 	copy(im[name][offset:], flipped[offset:offset+40])
-	if err := loadState(im.mount(t, "", nil), st); !errors.Is(err, ErrDamaged) {
-		t.Fatalf("got %v", err)
+	if err := loadAndCompare(im.mount(t, "", nil), st); !errors.Is(err, ErrDamaged) {
+		t.Fatalf("got %v, want ErrDamaged", err)
 	}
 	written := l.Stats().Written
 	for range 5 {
@@ -251,15 +254,16 @@ func TestVoucher(t *testing.T) {
 	}
 }
 
-// TestVoucherAtEveryOffset covers the boundaries of the blocks that the search for vouchers examines.
-func TestVoucherAtEveryOffset(t *testing.T) {
+// TestWatermarkSearchFindsRecordAtEveryOffset covers the boundaries of the blocks that the search for a watermark
+// reads.
+func TestWatermarkSearchFindsRecordAtEveryOffset(t *testing.T) {
 	const bad, size = 64, int64(2*len(zeroBlock) + 200)
 	for _, filler := range []byte{0, 0xaa} {
 		for offset := int64(bad + alignment); offset+recordHeaderSize <= size; offset += alignment {
 			file := bytes.Repeat([]byte{filler}, int(size))
-			voucher := appendControl(nil, record{kind: kindEntry})
-			seal(voucher, offset, 7, bad+alignment)
-			copy(file[offset:], voucher)
+			watermarkRecord := appendControl(nil, record{kind: kindEntry})
+			seal(watermarkRecord, offset, 7, bad+alignment)
+			copy(file[offset:], watermarkRecord)
 			sc := scanner{segment: &segment{incarnation: 7}, file: bytes.NewReader(file), size: size}
 			if written, err := sc.wasWritten(bad, &finding{flaw: flawHole}); err != nil || !written {
 				t.Fatalf("filler %#x: the watermark at %d was not found: %v", filler, offset, err)
@@ -268,14 +272,14 @@ func TestVoucherAtEveryOffset(t *testing.T) {
 	}
 }
 
-// TestOldRecordsBehindTheTail fills a recycled segment anew with records of the same sizes, so that after the new
-// tail an old record begins exactly where the next new one would. It must not be taken for it.
-func TestOldRecordsBehindTheTail(t *testing.T) {
+// TestStaleRecordsInRecycledSegmentAreIgnored refills a recycled segment with records of the same size, so that a stale
+// record begins exactly at the new tail. Recovery must not accept it as an entry.
+func TestStaleRecordsInRecycledSegmentAreIgnored(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	opts, _ := testOptions(mem)
 	l := mustOpen(t, opts)
 	s := l.Shard(1)
-	same := func(index uint64) error {
+	storeFixedSize := func(index uint64) error {
 		log := entry(1, 1)
 		log.Index, log.Data, log.Extensions = index, []byte("of the same size"), nil
 		return s.StoreLog(log)
@@ -283,25 +287,25 @@ func TestOldRecordsBehindTheTail(t *testing.T) {
 	index := uint64(0)
 	for l.currentLocked().seq < 5 {
 		index++
-		must(t, same(index))
-		l.settle()
+		must(t, storeFixedSize(index))
+		l.waitForKeeper()
 	}
 	must(t, s.CutBelow(index))
-	l.settle()
+	l.waitForKeeper()
 	current := l.currentLocked().seq
 	for l.currentLocked().seq < current+3 {
 		index++
-		must(t, same(index))
-		l.settle()
+		must(t, storeFixedSize(index))
+		l.waitForKeeper()
 	}
 	for range 5 {
 		index++
-		must(t, same(index))
+		must(t, storeFixedSize(index))
 	}
 	path, end := segmentName(l.currentLocked().seq), l.currentLocked().end
 	im := readImage(t, mem)
 	if im[path][end+44] != byte(kindEntry) {
-		t.Fatal("there is no old record after the tail: this test shows nothing")
+		t.Fatal("test setup: no stale record follows the tail")
 	}
 	crashed := mem.CrashClone(vfs.CrashCloneCfg{})
 	must(t, l.Close())
@@ -313,14 +317,14 @@ func TestOldRecordsBehindTheTail(t *testing.T) {
 	}
 }
 
-// TestValueThatImitatesARecord stores a copy of the log's own last record as a value, at the right alignment, after
-// which the log is torn.
-func TestValueThatImitatesARecord(t *testing.T) {
+// TestRecordCopyInsideValueIsIgnored stores an aligned copy of a valid record as an entry's data, then tears the
+// original record. Recovery must discard the tail and not mistake the copy for a record.
+func TestRecordCopyInsideValueIsIgnored(t *testing.T) {
 	mem := vfs.NewMem()
 	opts, _ := testOptions(mem)
 	opts.Policy = No
 	l := mustOpen(t, opts)
-	l.settle()
+	l.waitForKeeper()
 	s := l.Shard(1)
 	must(t, s.StoreLogs(batch(1, 2, 1)))
 	must(t, l.Sync())
@@ -337,18 +341,18 @@ func TestValueThatImitatesARecord(t *testing.T) {
 	torn := slices.Clone(im[name])
 	clear(torn[offset : offset+8])
 	clear(torn[l.currentLocked().end:])
-	must(t, loadState(im.mount(t, name, torn), state{}.stored(1, 2, 1)))
+	must(t, loadAndCompare(im.mount(t, name, torn), state{}.stored(1, 2, 1)))
 }
 
-// TestUnknownVersion refuses a format from the future with its own words.
-func TestUnknownVersion(t *testing.T) {
+// TestUnknownFormatVersionIsRejected checks that the error names the segment's unsupported format version.
+func TestUnknownFormatVersionIsRejected(t *testing.T) {
 	s := &segment{seq: 1, path: testDir + "/" + segmentName(1)}
 	header := s.encodeHeader()
 	header[8] = 9
 	mem := vfs.NewMem()
 	must(t, mem.MkdirAll(testDir, 0o755))
-	putFile(t, mem, segmentName(1), resum(header))
+	putFile(t, mem, segmentName(1), fixHeaderChecksum(header))
 	if _, err := load(mem, testDir, openForReading(mem)); err == nil || !strings.Contains(err.Error(), "format version 9") {
-		t.Fatalf("got %v", err)
+		t.Fatalf("got %v, want an error that names format version 9", err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 const fuzzIncarnation = 0x1234567890abcdef
 
-// fuzzSegment returns a segment's file with these bytes after its header.
+// fuzzSegment returns an image of one segment, with body after its header.
 func fuzzSegment(body []byte) image {
 	s := &segment{seq: 1, incarnation: fuzzIncarnation}
 	data := make([]byte, segmentHeaderSize+len(body))
@@ -23,15 +23,15 @@ func fuzzSegment(body []byte) image {
 	return image{segmentName(1): data}
 }
 
-func sealedBeginning() []byte {
+func sealedBeginRecord() []byte {
 	buf := appendBeginRecord(nil, &beginInfo{start: 1, bootID: "boot"})
 	seal(buf, segmentHeaderSize, fuzzIncarnation, segmentHeaderSize)
 	return buf
 }
 
-// FuzzSegment reads any bytes as a segment.
+// FuzzSegment loads arbitrary bytes as a segment. Loading must succeed or return ErrDamaged.
 func FuzzSegment(f *testing.F) {
-	good := sealedBeginning()
+	good := sealedBeginRecord()
 	at := segmentHeaderSize + int64(len(good))
 	entries := appendEntry(appendEntry(nil, 1, storetest.Entry(1, 1)), 1, storetest.Entry(2, 1))
 	seal(entries, at, fuzzIncarnation, at)
@@ -51,13 +51,14 @@ func FuzzSegment(f *testing.F) {
 		}
 		for _, s := range ld.segments {
 			if s.end > int64(segmentHeaderSize+len(body)) {
-				t.Fatalf("records end at %d, after the file", s.end)
+				t.Fatalf("records end at offset %d, beyond the end of the file", s.end)
 			}
 		}
 	})
 }
 
-// FuzzRecord gives records of any kind and content valid checksums.
+// FuzzRecord reads records of arbitrary kind and content that have valid checksums. Reading must succeed or return
+// ErrDamaged.
 func FuzzRecord(f *testing.F) {
 	f.Add(byte(kindEntry), byte(0), byte(0), uint64(1), uint64(1), uint64(1), uint32(2), []byte("some data"), []byte{})
 	f.Add(byte(kindEntry), byte(0), byte(flagCompressed), uint64(1), uint64(1), uint64(1), uint32(0), []byte("\x80\x80\x80\x01xyz"), []byte{})
@@ -65,11 +66,11 @@ func FuzzRecord(f *testing.F) {
 	f.Add(byte(kindCarried), byte(0), byte(0), uint64(1), uint64(1), uint64(1), uint32(0), []byte{}, []byte{1, 2, 3})
 	f.Add(byte(kindStart), byte(0), byte(0), uint64(1), uint64(9), uint64(1), uint32(0), []byte{}, []byte{})
 	f.Add(byte(kindBegin), byte(0), byte(0), uint64(1), uint64(9), uint64(1), uint32(0), []byte{}, []byte{})
-	f.Fuzz(func(t *testing.T, k, raftType, flags byte, shard, index, term uint64, extensions uint32, payload, behind []byte) {
+	f.Fuzz(func(t *testing.T, k, raftType, flags byte, shard, index, term uint64, extensions uint32, payload, trailing []byte) {
 		if k == 0 || k >= byte(kindLimit) || flags >= flagsLimit || len(payload) > 1<<16 {
 			return
 		}
-		body := sealedBeginning()
+		body := sealedBeginRecord()
 		at := segmentHeaderSize + int64(len(body))
 		r := record{kind: kind(k), raftType: raftType, flags: flags, shard: shard, index: index, term: term, extensions: extensions}
 		one := finishRecord(append(beginRecord(nil, &r), payload...), 0)
@@ -78,14 +79,15 @@ func FuzzRecord(f *testing.F) {
 			body = append(body, one...)
 			at += int64(len(one))
 		}
-		fs := fuzzSegment(append(body, behind...)).mount(t, "", nil)
+		fs := fuzzSegment(append(body, trailing...)).mount(t, "", nil)
 		if err := Records(fs, testDir, func(uint64, *raft.Log) error { return nil }); err != nil && !errors.Is(err, ErrDamaged) {
 			t.Fatal(err)
 		}
 	})
 }
 
-// FuzzEntry stores any entry and reads it back.
+// FuzzEntry checks that any entry survives encoding and decoding, and that its record is valid only at its own offset
+// and under its own incarnation.
 func FuzzEntry(f *testing.F) {
 	f.Add([]byte("data"), []byte("extensions"), int64(5), uint8(0), 1)
 	f.Add([]byte("compressible"), []byte{}, int64(0), uint8(3), 1000)
@@ -104,13 +106,13 @@ func FuzzEntry(f *testing.F) {
 		seal(buf, 4096, fuzzIncarnation, 4096)
 		r, ok := decodeRecord(buf, 4096, fuzzIncarnation)
 		if !ok || r.shard != 9 {
-			t.Fatal("the record does not check out")
+			t.Fatal("the record fails verification")
 		}
 		if _, ok := decodeRecord(buf, 4104, fuzzIncarnation); ok {
-			t.Fatal("the record checks out at another offset")
+			t.Fatal("the record passes verification at another offset")
 		}
 		if _, ok := decodeRecord(buf, 4096, fuzzIncarnation+1); ok {
-			t.Fatal("the record checks out in another life")
+			t.Fatal("the record passes verification under another incarnation")
 		}
 		var got raft.Log
 		must(t, decodeEntry(&r, &got))
@@ -118,7 +120,7 @@ func FuzzEntry(f *testing.F) {
 	})
 }
 
-// BenchmarkOpen reads back a log of a hundred thousand entries.
+// BenchmarkOpen loads a log of 100,000 entries.
 func BenchmarkOpen(b *testing.B) {
 	dir := b.TempDir()
 	opts := Options{FS: vfs.Default, Dir: dir, Policy: No}

@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestGetHead: a command's head is what the entry is, without data; any other entry comes whole; a head that was changed
-// on disk is damage.
-func TestGetHead(t *testing.T) {
+// TestGetHeadOmitsOnlyCommandData checks that GetHead returns a command entry without its data, other entries in full,
+// and ErrLogNotFound for a missing index.
+func TestGetHeadOmitsOnlyCommandData(t *testing.T) {
 	log, err := Open(Options{FS: vfs.NewMem(), Dir: "log"})
 	if err != nil {
 		t.Fatal(err)
@@ -39,6 +39,6 @@ func TestGetHead(t *testing.T) {
 		}
 	}
 	if err := s.GetHead(4, new(raft.Log)); err != raft.ErrLogNotFound {
-		t.Errorf("an entry that is not there: %v", err)
+		t.Errorf("missing entry: got %v, want ErrLogNotFound", err)
 	}
 }

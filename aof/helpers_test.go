@@ -24,12 +24,12 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const testDir = "log"
 
-// drawn counts incarnations over all logs: a file that is opened again must not meet its old one.
-var drawn atomic.Uint64
+// incarnationCount is shared by all test logs, so that a reused file never gets the same incarnation twice.
+var incarnationCount atomic.Uint64
 
-// testOptions are small and under the test's control: nothing ticks on its own, and a failure is recorded.
-func testOptions(fs vfs.FS) (Options, *fatality) {
-	f := new(fatality)
+// testOptions returns options with small segments and no automatic ticks, and a recorder of calls to Options.Fatal.
+func testOptions(fs vfs.FS) (Options, *fatalRecorder) {
+	f := new(fatalRecorder)
 	return Options{
 		FS:          fs,
 		Dir:         testDir,
@@ -37,22 +37,22 @@ func testOptions(fs vfs.FS) (Options, *fatality) {
 		Ticks:       make(chan time.Time),
 		BootID:      "boot-1",
 		Fatal:       f.record,
-		Random:      func() uint64 { return drawn.Add(1) * 0x9e3779b97f4a7c15 },
+		Random:      func() uint64 { return incarnationCount.Add(1) * 0x9e3779b97f4a7c15 },
 	}, f
 }
 
-type fatality struct {
+type fatalRecorder struct {
 	sync.Mutex
 	errs []error
 }
 
-func (f *fatality) record(err error) {
+func (f *fatalRecorder) record(err error) {
 	f.Lock()
 	defer f.Unlock()
 	f.errs = append(f.errs, err)
 }
 
-func (f *fatality) all() []error {
+func (f *fatalRecorder) all() []error {
 	f.Lock()
 	defer f.Unlock()
 	return slices.Clone(f.errs)
@@ -74,8 +74,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// settle waits until the keeper has nothing left to do.
-func (l *Log) settle() {
+// waitForKeeper waits until the keeper goroutine has no segment left to preallocate or retire.
+func (l *Log) waitForKeeper() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for l.mu.failed == nil && (l.shouldPrepareLocked() || l.mu.retire || l.mu.keeping) {
@@ -84,7 +84,8 @@ func (l *Log) settle() {
 	}
 }
 
-// entry is determined by index and term. Its data does not compress, and its size varies, up to more than a segment.
+// entry returns an entry derived from index and term. Its data is incompressible and varies in size; some entries are
+// larger than a segment.
 func entry(index, term uint64) *raft.Log {
 	log := storetest.Entry(index, term)
 	rng := rand.New(rand.NewPCG(index, term))
@@ -110,7 +111,7 @@ func batch(first, last, term uint64) []*raft.Log {
 	return logs
 }
 
-// state is what a shard's log holds: entry i for first <= i <= last, of term terms[i].
+// state is the model of a shard's log: it holds the entries from first to last, and entry i has term terms[i].
 type state struct {
 	first, last uint64
 	terms       []uint64
@@ -145,23 +146,23 @@ func (s state) cut(below uint64) state {
 	return s
 }
 
-func (s state) standIn(index, term uint64) state {
-	s = state{terms: s.terms}.stored(index, index, standInTerm+term)
+func (s state) reset(index, term uint64) state {
+	s = state{terms: s.terms}.stored(index, index, placeholderTerm+term)
 	return s
 }
 
-// standInTerm marks, in a state, the term of a stand-in.
-const standInTerm = 1 << 32
+// placeholderTerm is added to a term in state.terms to mark the placeholder entry that Reset writes.
+const placeholderTerm = 1 << 32
 
 func (s state) want(index uint64) *raft.Log {
 	term := s.terms[index]
-	if term >= standInTerm {
-		return &raft.Log{Index: index, Term: term - standInTerm, Type: raft.LogNoop}
+	if term >= placeholderTerm {
+		return &raft.Log{Index: index, Term: term - placeholderTerm, Type: raft.LogNoop}
 	}
 	return entry(index, term)
 }
 
-// matches returns an error if the shard's log is not in the state. A prefix that was cut may be there again.
+// matches returns an error if the shard's log differs from s. A prefix that was cut is allowed to reappear.
 func (s state) matches(log *ShardLog) error {
 	first, _ := log.FirstIndex()
 	last, _ := log.LastIndex()
@@ -180,7 +181,7 @@ func (s state) matches(log *ShardLog) error {
 	return nil
 }
 
-// image is the contents of a folder, by file name.
+// image holds the contents of a log directory, by file name.
 type image map[string][]byte
 
 func readImage(t testing.TB, fs vfs.FS) image {
@@ -197,7 +198,8 @@ func readImage(t testing.TB, fs vfs.FS) image {
 	return im
 }
 
-// mount returns a file system with the image's files. A changed file stands in for the image's.
+// mount returns a file system with the image's files. The named file gets the contents changed, or is omitted if
+// changed is nil.
 func (im image) mount(t testing.TB, name string, changed []byte) vfs.FS {
 	t.Helper()
 	fs := vfs.NewMem()
@@ -221,11 +223,11 @@ func putFile(t testing.TB, fs vfs.FS, name string, data []byte) {
 	must(t, errors.Join(err, f.Close()))
 }
 
-// incarnationOf reads a segment's header from its bytes.
+// incarnationOf returns the incarnation in the header of a segment file.
 func incarnationOf(data []byte) uint64 { return binary.LittleEndian.Uint64(data[16:]) }
 
-// resum corrects the checksum of a segment's header.
-func resum(header []byte) []byte {
+// fixHeaderChecksum recomputes the checksum of a segment header.
+func fixHeaderChecksum(header []byte) []byte {
 	binary.LittleEndian.PutUint32(header[32:], crc32.Checksum(header[:32], castagnoli))
 	return header
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The next segment is filled in steps with rests between them, as long as the current one has much room; it is filled
-// all the same.
-func TestFillingRests(t *testing.T) {
+// TestPreallocationIsThrottled checks that the keeper pauses between the steps of preallocating the next segment, and
+// that it pauses less as the current segment fills up.
+func TestPreallocationIsThrottled(t *testing.T) {
 	const steps = 4
-	rests := 0
+	pauses := 0
 	o, _ := testOptions(vfs.NewMem())
 	o.SegmentSize = steps * fillStep
-	o.Rest = func() { rests++ }
+	o.Rest = func() { pauses++ }
 	l := mustOpen(t, o)
 	l.mu.Lock()
 	for l.mu.next == nil {
@@ -24,8 +24,8 @@ func TestFillingRests(t *testing.T) {
 	}
 	size := l.mu.next.size
 	l.mu.Unlock()
-	if rests != maxPauses*(steps-1) || size != steps*fillStep {
-		t.Errorf("%d rests, %d bytes are filled", rests, size)
+	if pauses != maxPauses*(steps-1) || size != steps*fillStep {
+		t.Errorf("%d pauses, %d bytes preallocated", pauses, size)
 	}
 	l.mu.Lock()
 	for _, c := range []struct {
@@ -36,27 +36,28 @@ func TestFillingRests(t *testing.T) {
 		got := l.pauseCountLocked(2 * fillStep)
 		l.currentLocked().end = end
 		if got != c.want {
-			t.Errorf("%+v: %d rests", c, got)
+			t.Errorf("%+v: got %d pauses", c, got)
 		}
 	}
 	l.mu.Unlock()
 	must(t, l.Close())
 }
 
-// Segments that may be retired neither wait for the end of filling nor make it hurry: each turn asks for both.
-func TestFillingRestsWhileSegmentsRetire(t *testing.T) {
+// TestRetirementProceedsDuringThrottledPreallocation checks that a request to retire segments neither waits for
+// preallocation to finish nor shortens its pauses. Each rotation requests both.
+func TestRetirementProceedsDuringThrottledPreallocation(t *testing.T) {
 	const steps = 4
 	var l *Log
 	opened := make(chan struct{})
-	rests, waiting := 0, 0
+	pauses, waiting := 0, 0
 	o, _ := testOptions(vfs.NewMem())
 	o.SegmentSize = steps * fillStep
 	o.Rest = func() {
 		<-opened
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		rests++
-		if rests%maxPauses == 1 {
+		pauses++
+		if pauses%maxPauses == 1 {
 			if l.mu.retire {
 				waiting++
 			}
@@ -65,19 +66,20 @@ func TestFillingRestsWhileSegmentsRetire(t *testing.T) {
 	}
 	l = mustOpen(t, o)
 	close(opened)
-	l.settle()
-	if rests != maxPauses*(steps-1) || waiting > 0 {
-		t.Errorf("%d rests, at %d of which segments still wait to be retired", rests, waiting)
+	l.waitForKeeper()
+	if pauses != maxPauses*(steps-1) || waiting > 0 {
+		t.Errorf("%d pauses, %d of them with a retirement still pending", pauses, waiting)
 	}
 	must(t, l.Close())
 }
 
-// A segment that nobody needs any more when the log turns is used again at once, instead of one that would have to be filled.
-func TestTurningUsesWhatItRetires(t *testing.T) {
+// TestRotationRecyclesRetiredSegment checks that a segment without live entries is retired at rotation and reused as
+// the next segment, so that no new file has to be preallocated.
+func TestRotationRecyclesRetiredSegment(t *testing.T) {
 	o, _ := testOptions(vfs.NewMem())
 	l := mustOpen(t, o)
 	s := l.Shard(1)
-	l.settle()
+	l.waitForKeeper()
 	must(t, s.StoreLogs(batch(1, 1, 1)))
 	must(t, s.DeleteRange(1, 1))
 	l.mu.Lock()
@@ -86,68 +88,69 @@ func TestTurningUsesWhatItRetires(t *testing.T) {
 		t.Error(err)
 	}
 	l.mu.Unlock()
-	l.settle()
+	l.waitForKeeper()
 	l.mu.Lock()
 	seq, spares, retired := l.mu.segments[0].seq, len(l.mu.spares), l.mu.segmentsRetired
 	l.mu.Unlock()
 	if seq != first+1 || retired != 1 || spares != 0 {
-		t.Errorf("the log begins at segment %d, was at %d; %d retired, %d are spare", seq, first, retired, spares)
+		t.Errorf("first segment %d (was %d), %d retired, %d spare; want the next segment, 1 retired, 0 spare", seq, first, retired, spares)
 	}
 	must(t, l.Close())
 }
 
-// silent is a time in which the disk answers no write: reached tells of a write, answer ends it.
-type silent struct{ reached, answer chan struct{} }
+// writeStall controls a blocked write: reached is closed when the write blocks, and closing release unblocks it.
+type writeStall struct{ reached, release chan struct{} }
 
-// silentFS is a disk that does not answer the write of the second entry while silence is not nil.
-type silentFS struct {
+// stallingFS blocks the write of the entry that contains "second" while stall is set.
+type stallingFS struct {
 	vfs.FS
-	silence *atomic.Pointer[silent]
+	stall *atomic.Pointer[writeStall]
 }
 
-type silentFile struct {
+type stallingFile struct {
 	vfs.File
-	silence *atomic.Pointer[silent]
+	stall *atomic.Pointer[writeStall]
 }
 
-func (fs silentFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+func (fs stallingFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := fs.FS.OpenReadWrite(name, category, opts...)
-	return silentFile{f, fs.silence}, err
+	return stallingFile{f, fs.stall}, err
 }
 
-func (f silentFile) WriteAt(b []byte, at int64) (int, error) {
-	if s := f.silence.Load(); s != nil && bytes.Contains(b, []byte("second")) {
+func (f stallingFile) WriteAt(b []byte, at int64) (int, error) {
+	if s := f.stall.Load(); s != nil && bytes.Contains(b, []byte("second")) {
 		close(s.reached)
-		<-s.answer
+		<-s.release
 	}
 	return f.File.WriteAt(b, at)
 }
 
-// TestFiguresOfASilentDisk: figures are there, and so is the list of shards that keep much, while a write waits for the disk.
-func TestFiguresOfASilentDisk(t *testing.T) {
-	var silence atomic.Pointer[silent]
-	o, _ := testOptions(silentFS{vfs.NewMem(), &silence})
+// TestStatsAndPinnedDoNotBlockOnStalledWrite checks that Stats and Pinned return while an append is blocked in the
+// disk.
+func TestStatsAndPinnedDoNotBlockOnStalledWrite(t *testing.T) {
+	var stall atomic.Pointer[writeStall]
+	o, _ := testOptions(stallingFS{vfs.NewMem(), &stall})
 	l := mustOpen(t, o)
 	defer l.Close()
 	s := l.Shard(1)
 	if err := s.StoreLog(&raft.Log{Index: 1, Term: 1, Data: []byte("first")}); err != nil {
 		t.Fatal(err)
 	}
-	l.settle() // Stats gives old figures if the keeper holds the lock for long
+	l.waitForKeeper() // Stats returns cached values if the keeper holds the lock for long
 	before := l.Stats()
-	answer, reached := make(chan struct{}), make(chan struct{})
-	silence.Store(&silent{reached, answer})
+	release, reached := make(chan struct{}), make(chan struct{})
+	stall.Store(&writeStall{reached, release})
 	stored := make(chan error, 1)
 	go func() { stored <- s.StoreLog(&raft.Log{Index: 2, Term: 1, Data: []byte("second")}) }()
 	<-reached
 	if got := l.Stats(); got.Written != before.Written || got.Segments != before.Segments {
-		t.Errorf("the figures are %+v, not %+v", got, before)
+		t.Errorf("Stats = %+v, want %+v", got, before)
 	}
 	if pinned := l.Pinned(0); pinned != nil {
-		t.Errorf("%v are to take checkpoints", pinned)
+		t.Errorf("Pinned = %v, want nil", pinned)
 	}
-	silence.Store(nil)
-	close(answer)
+	stall.Store(nil)
+	close(release)
 	if err := <-stored; err != nil {
 		t.Error(err)
 	}

@@ -21,7 +21,9 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-func TestReopen(t *testing.T) {
+// TestEntriesSurviveReopen appends to three shards across several restarts. It also checks that a closed log returns
+// ErrClosed.
+func TestEntriesSurviveReopen(t *testing.T) {
 	opts, _ := testOptions(vfs.NewMem())
 	want := map[uint64]state{}
 	for round := range uint64(6) {
@@ -45,8 +47,9 @@ func TestReopen(t *testing.T) {
 	}
 }
 
-// TestRefusals: what does not follow, or is too large, is refused and leaves the log as it was.
-func TestRefusals(t *testing.T) {
+// TestInvalidOperationsAreRejected checks that non-contiguous operations and oversized entries fail and leave the log
+// unchanged, and that Open reports all invalid options together.
+func TestInvalidOperationsAreRejected(t *testing.T) {
 	opts, fatal := testOptions(vfs.NewMem())
 	l := mustOpen(t, opts)
 	defer l.Close()
@@ -55,7 +58,7 @@ func TestRefusals(t *testing.T) {
 	gap := []*raft.Log{entry(10, 1), entry(12, 1)}
 	for name, err := range map[string]error{
 		"gap":            s.StoreLog(entry(11, 1)),
-		"again":          s.StoreLog(entry(9, 1)),
+		"duplicate":      s.StoreLog(entry(9, 1)),
 		"gap in a batch": s.StoreLogs(gap),
 		"middle":         s.DeleteRange(6, 7),
 		"cut beyond":     s.CutBelow(10),
@@ -72,7 +75,7 @@ func TestRefusals(t *testing.T) {
 	}
 	must(t, s.DeleteRange(20, 30))
 	must(t, state{}.stored(5, 9, 1).matches(s))
-	if err := s.matchesBytes(); err != nil || len(fatal.all()) > 0 {
+	if err := s.checkAccounting(); err != nil || len(fatal.all()) > 0 {
 		t.Fatal(err, fatal.all())
 	}
 	if _, err := Open(Options{SegmentSize: 5, Policy: 9}); err == nil || strings.Count(err.Error(), "\n") < 2 {
@@ -80,8 +83,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// matchesBytes compares the accounts of the shard with its entries.
-func (s *ShardLog) matchesBytes() error {
+// checkAccounting compares the shard's byte count and per-segment entry counts with its entry locations.
+func (s *ShardLog) checkAccounting() error {
 	e := &s.mu.entries
 	var bytes int64
 	live := make(map[uint32]int)
@@ -101,8 +104,8 @@ func (s *ShardLog) matchesBytes() error {
 	return nil
 }
 
-// TestLargeBatch stores more than one write takes, and an entry larger than a segment.
-func TestLargeBatch(t *testing.T) {
+// TestLargeBatchSurvivesReopen stores a batch that needs several writes and includes an entry larger than a segment.
+func TestLargeBatchSurvivesReopen(t *testing.T) {
 	mem := vfs.NewMem()
 	opts, _ := testOptions(mem)
 	l := mustOpen(t, opts)
@@ -128,8 +131,9 @@ func TestLargeBatch(t *testing.T) {
 	}
 }
 
-// TestSeveralShards runs everything at once, for the race detector and the order of the locks.
-func TestSeveralShards(t *testing.T) {
+// TestConcurrentShardsKeepTheirEntries runs appends, cuts, reads, syncs and policy changes concurrently, then checks
+// each shard after a restart. It also exercises the race detector and the lock order checks.
+func TestConcurrentShardsKeepTheirEntries(t *testing.T) {
 	opts, fatal := testOptions(vfs.NewMem())
 	opts.SegmentSize = 64 << 10
 	l := mustOpen(t, opts)
@@ -189,12 +193,12 @@ func TestSeveralShards(t *testing.T) {
 	defer l.Close()
 	for shard, st := range states {
 		must(t, st.matches(l.Shard(uint64(shard))))
-		must(t, l.Shard(uint64(shard)).matchesBytes())
+		must(t, l.Shard(uint64(shard)).checkAccounting())
 	}
 }
 
-// TestCloseWhileStoring closes the log under writers: each of them gets ErrClosed, and what was acknowledged is there.
-func TestCloseWhileStoring(t *testing.T) {
+// TestCloseDuringAppendsKeepsAcknowledgedEntries also checks that each concurrent writer gets ErrClosed.
+func TestCloseDuringAppendsKeepsAcknowledgedEntries(t *testing.T) {
 	opts, _ := testOptions(vfs.NewMem())
 	l := mustOpen(t, opts)
 	var writers sync.WaitGroup
@@ -213,7 +217,7 @@ func TestCloseWhileStoring(t *testing.T) {
 		})
 	}
 	for acked[0].Load() < 50 || acked[2].Load() < 50 {
-		l.settle()
+		l.waitForKeeper()
 	}
 	must(t, l.Close())
 	writers.Wait()
@@ -226,29 +230,29 @@ func TestCloseWhileStoring(t *testing.T) {
 	}
 }
 
-// TestQuietShard: a shard whose last entry must stay readable is reported as pinning the log, and carried
-// forward when its owner cuts.
-func TestQuietShard(t *testing.T) {
+// TestIdleShardIsCarriedForwardOnCut checks that Pinned reports an idle shard whose entries keep old segments alive,
+// and that CutBelow copies these entries forward so that the segments are retired.
+func TestIdleShardIsCarriedForwardOnCut(t *testing.T) {
 	mem := vfs.NewMem()
 	opts, _ := testOptions(mem)
 	l := mustOpen(t, opts)
 	quiet, busy := l.Shard(1), l.Shard(2)
 	must(t, quiet.Reset(40, 7))
 	must(t, quiet.StoreLogs(batch(41, 43, 8)))
-	st := state{}.standIn(40, 7).stored(41, 43, 8)
+	st := state{}.reset(40, 7).stored(41, 43, 8)
 	index := uint64(0)
 	for range 120 {
 		index++
 		must(t, busy.StoreLog(entry(index, 1)))
 		must(t, busy.CutBelow(index))
-		l.settle()
+		l.waitForKeeper()
 	}
 	if got := l.Pinned(4 * minSegmentSize); len(got) != 1 || got[0] != 1 {
 		t.Fatalf("pinned by %v", got)
 	}
 	before := l.Stats().Segments
 	must(t, quiet.CutBelow(40))
-	l.settle()
+	l.waitForKeeper()
 	if after := l.Stats().Segments; before < 5 || after > 2 {
 		t.Fatalf("%d segments before, %d after", before, after)
 	}
@@ -256,7 +260,7 @@ func TestQuietShard(t *testing.T) {
 		t.Fatalf("still pinned by %v", got)
 	}
 	must(t, st.matches(quiet))
-	must(t, quiet.matchesBytes())
+	must(t, quiet.checkAccounting())
 	must(t, l.Close())
 	l = mustOpen(t, opts)
 	defer l.Close()
@@ -264,9 +268,10 @@ func TestQuietShard(t *testing.T) {
 	must(t, l.Shard(1).StoreLog(entry(44, 8)))
 }
 
-// TestCarryAcrossATurn: the current segment, which holds the shard's newer entries, has no room for the copies of
-// the older ones. What is copied next must not depend on that segment, which goes when they are truncated.
-func TestCarryAcrossATurn(t *testing.T) {
+// TestCarriedEntriesSurviveSegmentRotation carries entries forward when the current segment, which holds the shard's
+// newer entries, has no room for the copies. The copies must not depend on that segment, which is retired once the
+// newer entries are truncated.
+func TestCarriedEntriesSurviveSegmentRotation(t *testing.T) {
 	opts, _ := testOptions(vfs.NewMem())
 	l := mustOpen(t, opts)
 	s, other := l.Shard(1), l.Shard(2)
@@ -277,24 +282,24 @@ func TestCarryAcrossATurn(t *testing.T) {
 	fill := func(size int) {
 		next++
 		must(t, other.StoreLog(sized(next, size)))
-		l.settle()
+		l.waitForKeeper()
 	}
 	must(t, s.StoreLog(sized(1, 1000)))
 	fill(6000)
-	fill(6000) // turns
+	fill(6000) // rotates to segment 2
 	must(t, s.StoreLog(sized(2, 100)))
 	fill(1500)
 	if seq := l.currentLocked().seq; seq != 2 {
 		t.Fatalf("current segment %d", seq)
 	}
-	must(t, s.CutBelow(1)) // carries
+	must(t, s.CutBelow(1)) // carries entry 1 forward
 	if seq := l.currentLocked().seq; seq != 3 {
-		t.Fatalf("current segment %d: the copies had room", seq)
+		t.Fatalf("current segment %d, want 3: the copies should not have fit", seq)
 	}
 	must(t, s.StoreLog(sized(3, 100)))
 	must(t, s.DeleteRange(2, 3))
 	must(t, other.CutBelow(next))
-	l.settle()
+	l.waitForKeeper()
 	if l.Stats().Segments != 1 {
 		t.Fatalf("%d segments", l.Stats().Segments)
 	}
@@ -306,9 +311,9 @@ func TestCarryAcrossATurn(t *testing.T) {
 	}
 }
 
-// TestFullDisk: when no new segment can be made, entries are refused, nothing is lost, and once there is
-// space the log goes on.
-func TestFullDisk(t *testing.T) {
+// TestAppendsResumeAfterFullDisk checks that appends are rejected without data loss while no segment can be created,
+// and succeed again once there is space.
+func TestAppendsResumeAfterFullDisk(t *testing.T) {
 	mem := vfs.NewMem()
 	var full atomic.Bool
 	opts, fatal := testOptions(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -319,24 +324,24 @@ func TestFullDisk(t *testing.T) {
 	})))
 	l := mustOpen(t, opts)
 	s := l.Shard(1)
-	l.settle()
+	l.waitForKeeper()
 	full.Store(true)
 	index, refused := uint64(0), error(nil)
 	for refused == nil && index < 1000 {
 		index++
 		refused = s.StoreLog(entry(index, 1))
-		l.settle()
+		l.waitForKeeper()
 	}
 	if !errors.Is(refused, syscall.ENOSPC) || errors.Is(refused, ErrDead) || l.Stats().PrepareErr == nil {
 		t.Fatalf("entry %d: %v; %v", index, refused, l.Stats().PrepareErr)
 	}
 	st := state{}.stored(1, index-1, 1)
 	must(t, st.matches(s))
-	must(t, s.CutBelow(index-1)) // what frees space must work
+	must(t, s.CutBelow(index-1)) // operations that free space must still work
 	st = st.cut(index - 1)
 	full.Store(false)
 	l.onTick()
-	l.settle()
+	l.waitForKeeper()
 	must(t, s.StoreLog(entry(index, 1)))
 	must(t, l.Close())
 	l = mustOpen(t, opts)
@@ -347,8 +352,8 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestFailedSync: after a failed sync nothing is written or synced again, and Fatal has been called once.
-func TestFailedSync(t *testing.T) {
+// TestFailedSyncFailsLogPermanently checks that no write or sync follows a failed sync, and that Fatal is called once.
+func TestFailedSyncFailsLogPermanently(t *testing.T) {
 	var fail, failed atomic.Bool
 	var later atomic.Int32
 	opts, fatal := testOptions(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -362,7 +367,7 @@ func TestFailedSync(t *testing.T) {
 		return nil
 	})))
 	l := mustOpen(t, opts)
-	l.settle()
+	l.waitForKeeper()
 	must(t, l.Shard(1).StoreLog(entry(1, 1)))
 	fail.Store(true)
 	for range 3 {
@@ -384,7 +389,9 @@ func TestFailedSync(t *testing.T) {
 	}
 }
 
-func TestMayHaveForgotten(t *testing.T) {
+// TestMayHaveForgottenAfterRebootWithoutSync checks that the flag is set only by an unclean shutdown and a reboot under
+// a policy other than Always, and that it persists until ClearForgotten.
+func TestMayHaveForgottenAfterRebootWithoutSync(t *testing.T) {
 	for _, c := range []struct {
 		policy SyncPolicy
 		change []SyncPolicy
@@ -416,7 +423,7 @@ func TestMayHaveForgotten(t *testing.T) {
 			if !c.clean {
 				must(t, l.Close())
 			}
-			for range 3 { // it is remembered over clean starts
+			for range 3 { // the flag persists across clean restarts
 				l = mustOpen(t, opts)
 				if l.MayHaveForgotten() != c.want {
 					t.Fatalf("MayHaveForgotten is %v", !c.want)
@@ -435,8 +442,9 @@ func TestMayHaveForgotten(t *testing.T) {
 	}
 }
 
-// TestEverySec: entries are written at once, and on stable storage after a tick.
-func TestEverySec(t *testing.T) {
+// TestEverySecWritesImmediatelyAndSyncsOnTick checks that an entry survives a process crash at once, but a power loss
+// only after the next tick.
+func TestEverySecWritesImmediatelyAndSyncsOnTick(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	opts, _ := testOptions(mem)
 	opts.Policy = EverySec
@@ -444,30 +452,32 @@ func TestEverySec(t *testing.T) {
 	defer l.Close()
 	st := state{}.stored(1, 1, 1)
 	must(t, l.Shard(1).StoreLog(entry(1, 1)))
-	must(t, loadState(mem, st))
-	must(t, loadState(mem.CrashClone(vfs.CrashCloneCfg{}), state{}))
+	must(t, loadAndCompare(mem, st))
+	must(t, loadAndCompare(mem.CrashClone(vfs.CrashCloneCfg{}), state{}))
 	l.onTick()
-	must(t, loadState(mem.CrashClone(vfs.CrashCloneCfg{}), st))
+	must(t, loadAndCompare(mem.CrashClone(vfs.CrashCloneCfg{}), st))
 }
 
-// TestKilledThenPowerLost: what a process finds that starts after another was killed is on stable storage before
-// it is used, whatever was synced by the other.
-func TestKilledThenPowerLost(t *testing.T) {
+// TestOpenSyncsEntriesLeftByKilledProcess checks that Open makes the previous process's unsynced entries durable, so
+// that they survive a later power loss.
+func TestOpenSyncsEntriesLeftByKilledProcess(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	opts, _ := testOptions(mem)
 	opts.Policy = No
 	killed := mustOpen(t, opts)
 	must(t, killed.Shard(1).StoreLogs(batch(1, 5, 1)))
-	killed.settle()
+	killed.waitForKeeper()
 	st := state{}.stored(1, 5, 1)
 	l := mustOpen(t, opts)
 	must(t, st.matches(l.Shard(1)))
-	must(t, loadState(mem.CrashClone(vfs.CrashCloneCfg{}), st))
+	must(t, loadAndCompare(mem.CrashClone(vfs.CrashCloneCfg{}), st))
 	must(t, l.Close())
 	must(t, killed.Close())
 }
 
-func TestTools(t *testing.T) {
+// TestOfflineToolsReportEntriesAndDamage checks the output and errors of Check, Records and Cat, and that they add or
+// remove no files.
+func TestOfflineToolsReportEntriesAndDamage(t *testing.T) {
 	im, st := smallLog(t, true)
 	fs := im.mount(t, "", nil)
 	var out strings.Builder
@@ -503,19 +513,19 @@ func TestTools(t *testing.T) {
 		t.Fatalf("check: %v\n%s", err, &out)
 	}
 	if after := readImage(t, fs); len(after) != len(im) {
-		t.Fatal("the tools have changed the folder")
+		t.Fatal("the tools changed the number of files in the directory")
 	}
 }
 
 func TestStoreLogsDoesNotAllocate(t *testing.T) {
 	if race.Enabled {
-		t.Skip("pools forget at random under the race detector")
+		t.Skip("sync.Pool drops items at random under the race detector")
 	}
 	opts, _ := testOptions(vfs.NewMem())
 	opts.SegmentSize = 4 << 20
 	l := mustOpen(t, opts)
 	defer l.Close()
-	l.settle()
+	l.waitForKeeper()
 	s := l.Shard(1)
 	index := uint64(1)
 	logs := batch(1, 32, 1)
@@ -536,14 +546,15 @@ func TestStoreLogsDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// Behind goes by where entries stand in the node's log, other shards' between them included.
-func TestBehind(t *testing.T) {
+// TestBehindAndBytesBelowMeasureLogDistance checks that Behind finds the entry a given number of bytes earlier in the
+// shared log, counting other shards' records, while BytesBelow counts only the shard's own entries.
+func TestBehindAndBytesBelowMeasureLogDistance(t *testing.T) {
 	opts, _ := testOptions(vfs.NewMem())
 	l := mustOpen(t, opts)
 	defer func() { must(t, l.Close()) }()
 	a, b := l.Shard(1), l.Shard(2)
 	if got := a.Behind(5, 1000); got != 0 {
-		t.Fatal("with nothing behind it: ", got)
+		t.Fatal("Behind on an empty log, want 0: ", got)
 	}
 	for i := uint64(1); i <= 200; i++ {
 		must(t, a.StoreLog(&raft.Log{Index: i, Data: make([]byte, 100)}))
@@ -558,8 +569,8 @@ func TestBehind(t *testing.T) {
 	}{
 		{200, 0, 200, 200},
 		{200, 1 << 40, 1, 1},
-		{100, 5000, 50, 75},     // some 140 bytes an entry
-		{200, 60_000, 160, 180}, // these segments are so small that a good part of each is not used
+		{100, 5000, 50, 75},     // about 140 bytes per entry
+		{200, 60_000, 160, 180}, // the segments are so small that much of each is unused
 		{250, 60_000, 160, 180},
 		{1, 5, 1, 1},
 	} {
@@ -576,13 +587,13 @@ func TestBehind(t *testing.T) {
 		t.Errorf("%d bytes below 151 after a cut", got)
 	}
 	if got := l.Shard(9).BytesBelow(7); got != 0 {
-		t.Errorf("%d bytes of nothing", got)
+		t.Errorf("BytesBelow on an empty shard = %d, want 0", got)
 	}
 	if got := a.Behind(200, 1<<40); got != 150 {
-		t.Error("after a cut: ", got)
+		t.Error("Behind after a cut, want 150: ", got)
 	}
 	if got := a.Behind(120, 1<<40); got != 120 {
-		t.Error("an entry that was cut: ", got)
+		t.Error("Behind for an entry that was cut, want 120: ", got)
 	}
 }
 
@@ -669,9 +680,10 @@ func TestMuchUnsyncedDataIsSyncedEarly(t *testing.T) {
 	})
 }
 
-// TestCarryBesideWriters: while old entries are read to be carried forward, the shard takes others, and may lose those that are read.
-func TestCarryBesideWriters(t *testing.T) {
-	for name, meanwhile := range map[string]func(s *ShardLog, st state) (state, error){
+// TestCarryForwardToleratesConcurrentChanges appends to, truncates or cuts a shard while its old entries are being read
+// to be carried forward. The change must be kept, and the old segments retired.
+func TestCarryForwardToleratesConcurrentChanges(t *testing.T) {
+	for name, concurrentOp := range map[string]func(s *ShardLog, st state) (state, error){
 		"stored":    func(s *ShardLog, st state) (state, error) { return st.stored(44, 50, 8), s.StoreLogs(batch(44, 50, 8)) },
 		"truncated": func(s *ShardLog, st state) (state, error) { return st.truncated(42), s.DeleteRange(42, 43) },
 		"cut":       func(s *ShardLog, st state) (state, error) { return st.cut(42), s.DeleteRange(40, 41) },
@@ -690,17 +702,17 @@ func TestCarryBesideWriters(t *testing.T) {
 			quiet, busy := l.Shard(1), l.Shard(2)
 			must(t, quiet.Reset(40, 7))
 			must(t, quiet.StoreLogs(batch(41, 43, 8)))
-			st := state{}.standIn(40, 7).stored(41, 43, 8)
+			st := state{}.reset(40, 7).stored(41, 43, 8)
 			for index := uint64(1); index <= 120; index++ {
 				must(t, busy.StoreLog(entry(index, 1)))
 				must(t, busy.CutBelow(index))
-				l.settle()
+				l.waitForKeeper()
 			}
 			change := func() {
 				ended := make(chan error)
 				go func() {
 					var err error
-					st, err = meanwhile(quiet, st)
+					st, err = concurrentOp(quiet, st)
 					ended <- err
 				}()
 				must(t, <-ended)
@@ -708,14 +720,14 @@ func TestCarryBesideWriters(t *testing.T) {
 			reading.Store(&change)
 			must(t, quiet.CutBelow(40))
 			if reading.Load() != nil {
-				t.Fatal("nothing was read")
+				t.Fatal("CutBelow read no entries to carry forward")
 			}
-			l.settle()
+			l.waitForKeeper()
 			if n := l.Stats().Segments; n > 2 {
 				t.Errorf("%d segments are left", n)
 			}
 			must(t, st.matches(quiet))
-			must(t, quiet.matchesBytes())
+			must(t, quiet.checkAccounting())
 			must(t, l.Close())
 			l = mustOpen(t, opts)
 			defer l.Close()

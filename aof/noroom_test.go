@@ -14,25 +14,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// copyingFS stands for a file system that never overwrites blocks in place: while it is full, a write of a record fails after so many
-// bytes.
-type copyingFS struct {
+// copyOnWriteFS simulates a copy-on-write file system, where even a write to preallocated space can fail with ENOSPC.
+type copyOnWriteFS struct {
 	vfs.FS
-	full *atomic.Int64 // bytes; below 0: there is room
+	writeLimit *atomic.Int64 // a write fails after this many bytes; negative means no limit
 }
 
-func (fs copyingFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+func (fs copyOnWriteFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := fs.FS.OpenReadWrite(name, c, opts...)
-	return copiedFile{f, fs.full}, err
+	return copyOnWriteFile{f, fs.writeLimit}, err
 }
 
-type copiedFile struct {
+type copyOnWriteFile struct {
 	vfs.File
-	full *atomic.Int64
+	writeLimit *atomic.Int64
 }
 
-func (f copiedFile) WriteAt(b []byte, at int64) (int, error) {
-	room := f.full.Load()
+func (f copyOnWriteFile) WriteAt(b []byte, at int64) (int, error) {
+	room := f.writeLimit.Load()
 	if room < 0 || int64(len(b)) <= room {
 		return f.File.WriteAt(b, at)
 	}
@@ -40,60 +39,61 @@ func (f copiedFile) WriteAt(b []byte, at int64) (int, error) {
 	return n, errors.Join(err, syscall.ENOSPC)
 }
 
-// longEntry is an entry with so many bytes that cannot be compressed.
+// longEntry returns an entry with the given number of incompressible bytes.
 func longEntry(index uint64, bytes int) *raft.Log {
 	data := make([]byte, bytes)
 	rand.NewChaCha8([32]byte{byte(index)}).Read(data)
 	return &raft.Log{Index: index, Term: 1, Data: data}
 }
 
-// TestNoRoomForRecords: where the disk has no room for records in a segment that is filled, they are refused whole, unless NoRoom makes
-// some. A refused entry is not there after a restart either, though most of its bytes were written.
-func TestNoRoomForRecords(t *testing.T) {
-	var full atomic.Int64
-	full.Store(-1)
-	opts, fatal := testOptions(copyingFS{vfs.NewMem(), &full})
-	makes := false
+// TestAppendWithoutSpaceIsRejectedAtomically checks that a batch that hits ENOSPC in a preallocated segment is rejected
+// as a whole, unless Options.NoRoom frees space. Rejected entries must not appear after a restart, even if they were
+// written.
+func TestAppendWithoutSpaceIsRejectedAtomically(t *testing.T) {
+	var writeLimit atomic.Int64
+	writeLimit.Store(-1)
+	opts, fatal := testOptions(copyOnWriteFS{vfs.NewMem(), &writeLimit})
+	canFreeSpace := false
 	opts.NoRoom = func() bool {
-		if makes {
-			full.Store(-1)
+		if canFreeSpace {
+			writeLimit.Store(-1)
 		}
-		return makes
+		return canFreeSpace
 	}
 	l := mustOpen(t, opts)
 	s := l.Shard(1)
-	l.settle()
+	l.waitForKeeper()
 	must(t, s.StoreLog(longEntry(1, 100)))
-	full.Store(1000)
+	writeLimit.Store(1000)
 	refused := s.StoreLogs([]*raft.Log{longEntry(2, 100), longEntry(3, 100), longEntry(4, 2000)})
 	if !errors.Is(refused, ErrNoRoom) || !errors.Is(refused, syscall.ENOSPC) || errors.Is(refused, ErrDead) {
-		t.Fatalf("%v", refused)
+		t.Fatalf("got %v, want ErrNoRoom and ENOSPC, but not ErrDead", refused)
 	}
 	if last, _ := s.LastIndex(); last != 1 {
-		t.Errorf("the log has entry %d", last)
+		t.Errorf("last index %d, want 1", last)
 	}
-	must(t, s.StoreLog(longEntry(2, 100))) // as long as one that was refused: what followed that must not follow this one
+	must(t, s.StoreLog(longEntry(2, 100))) // same size as the rejected entry 2, so the rejected entry 3 would directly follow it
 	must(t, l.Close())
-	full.Store(-1)
+	writeLimit.Store(-1)
 	l = mustOpen(t, opts)
 	defer func() { must(t, l.Close()) }()
 	s = l.Shard(1)
 	if last, _ := s.LastIndex(); last != 2 {
-		t.Errorf("after a restart the log has entry %d", last)
+		t.Errorf("last index %d after a restart, want 2", last)
 	}
-	l.settle()
-	full.Store(1000)
-	makes = true
+	l.waitForKeeper()
+	writeLimit.Store(1000)
+	canFreeSpace = true
 	must(t, s.StoreLogs([]*raft.Log{longEntry(3, 100), longEntry(4, 2000)}))
 	if last, _ := s.LastIndex(); last != 4 || len(fatal.all()) > 0 {
-		t.Errorf("the log has entry %d, fatal %v", last, fatal.all())
+		t.Errorf("last index %d, fatal errors %v; want 4 and none", last, fatal.all())
 	}
 }
 
 func TestLargeAppendLeavesRoomForTruncation(t *testing.T) {
-	var full atomic.Int64
-	full.Store(-1)
-	opts, fatal := testOptions(copyingFS{vfs.NewMem(), &full})
+	var writeLimit atomic.Int64
+	writeLimit.Store(-1)
+	opts, fatal := testOptions(copyOnWriteFS{vfs.NewMem(), &writeLimit})
 	reserve := 1
 	opts.NoRoomForLarge = func() bool { return false }
 	opts.NoRoom = func() bool {
@@ -101,41 +101,42 @@ func TestLargeAppendLeavesRoomForTruncation(t *testing.T) {
 			return false
 		}
 		reserve--
-		full.Store(minFill)
+		writeLimit.Store(minFill)
 		return true
 	}
 	l := mustOpen(t, opts)
 	defer func() { must(t, l.Close()) }()
 	s := l.Shard(1)
-	l.settle()
+	l.waitForKeeper()
 	must(t, s.StoreLog(longEntry(1, 100)))
-	full.Store(1000)
+	writeLimit.Store(1000)
 	if err := s.StoreLog(longEntry(2, 2*minFill)); !errors.Is(err, ErrNoRoom) || reserve != 1 {
 		t.Fatalf("large append: %v, reserve %d; want ErrNoRoom, reserve 1", err, reserve)
 	}
-	full.Store(0)
+	writeLimit.Store(0)
 	must(t, s.DeleteRange(1, 1))
 	if errs := fatal.all(); len(errs) > 0 {
 		t.Errorf("fatal errors: %v", errs)
 	}
 }
 
-// TestBatchWithoutRoomForItsEnd: the first part of a large batch, which is written by itself, is void if the second has no room.
-func TestBatchWithoutRoomForItsEnd(t *testing.T) {
-	var full atomic.Int64
-	full.Store(-1)
-	opts, fatal := testOptions(copyingFS{vfs.NewMem(), &full})
+// TestRejectedMultiWriteBatchIsRolledBack checks that the first write of a large batch is undone if the second hits
+// ENOSPC.
+func TestRejectedMultiWriteBatchIsRolledBack(t *testing.T) {
+	var writeLimit atomic.Int64
+	writeLimit.Store(-1)
+	opts, fatal := testOptions(copyOnWriteFS{vfs.NewMem(), &writeLimit})
 	opts.SegmentSize = 4 * maxWrite
 	l := mustOpen(t, opts)
 	s := l.Shard(1)
-	l.settle()
+	l.waitForKeeper()
 	must(t, s.StoreLog(longEntry(1, 100)))
-	full.Store(maxWrite / 2)
+	writeLimit.Store(maxWrite / 2)
 	batch := []*raft.Log{longEntry(2, 100), longEntry(3, maxWrite)}
 	if err := s.StoreLogs(batch); !errors.Is(err, ErrNoRoom) || strings.Contains(err.Error(), "partially written") {
-		t.Fatalf("%v", err)
+		t.Fatalf("got %v, want ErrNoRoom with a complete rollback", err)
 	}
-	full.Store(-1)
+	writeLimit.Store(-1)
 	must(t, s.StoreLogs([]*raft.Log{longEntry(2, 50)}))
 	must(t, l.Close())
 	l = mustOpen(t, opts)
@@ -146,36 +147,37 @@ func TestBatchWithoutRoomForItsEnd(t *testing.T) {
 	}
 }
 
-// TestNoRoomForTheBeginningOfASegment: a segment whose first record has no room gets no other before that. The log could not be opened again.
-func TestNoRoomForTheBeginningOfASegment(t *testing.T) {
-	var full atomic.Int64
-	full.Store(-1)
-	opts, fatal := testOptions(copyingFS{vfs.NewMem(), &full})
+// TestBeginRecordIsRetriedAfterFullDisk checks that a segment whose begin record hit ENOSPC gets no other record first,
+// which would make the log impossible to open.
+func TestBeginRecordIsRetriedAfterFullDisk(t *testing.T) {
+	var writeLimit atomic.Int64
+	writeLimit.Store(-1)
+	opts, fatal := testOptions(copyOnWriteFS{vfs.NewMem(), &writeLimit})
 	l := mustOpen(t, opts)
 	s := l.Shard(1)
-	l.settle()
+	l.waitForKeeper()
 	must(t, s.StoreLog(longEntry(1, minSegmentSize/2)))
-	l.settle()
-	full.Store(0)
+	l.waitForKeeper()
+	writeLimit.Store(0)
 	for range 2 {
 		if err := s.StoreLog(longEntry(2, minSegmentSize/2)); !errors.Is(err, ErrNoRoom) {
-			t.Fatalf("%v", err)
+			t.Fatalf("got %v, want ErrNoRoom", err)
 		}
 	}
-	full.Store(-1)
+	writeLimit.Store(-1)
 	must(t, s.StoreLog(longEntry(2, minSegmentSize/2)))
-	full.Store(0)
-	must(t, l.Close()) // without the mark of a clean stop
-	full.Store(-1)
+	writeLimit.Store(0)
+	must(t, l.Close()) // there is no space for the clean shutdown record
+	writeLimit.Store(-1)
 	l = mustOpen(t, opts)
 	defer func() { must(t, l.Close()) }()
 	if last, _ := l.Shard(1).LastIndex(); last != 2 || len(fatal.all()) > 0 {
-		t.Errorf("the log has entry %d, fatal %v", last, fatal.all())
+		t.Errorf("last index %d, fatal errors %v; want 2 and none", last, fatal.all())
 	}
 }
 
-// cachingFS stands for a network file system: writes go to a cache, and only a sync finds out that the disk is full. The cache keeps what could not
-// be written then, but the next sync leaves it out.
+// cachingFS simulates a network file system: writes go to a cache, and only a sync detects a full disk. Data that
+// failed to sync stays readable in the cache, but later syncs skip it.
 type cachingFS struct {
 	vfs.FS
 	full *atomic.Bool
@@ -230,9 +232,9 @@ func (f *cachedFile) Sync() error { return f.SyncData() }
 
 func (f *cachedFile) Close() error { return errors.Join(f.SyncData(), f.File.Close()) }
 
-// TestNoRoomAtASync: what a sync could not write for want of room is written again once there is some, and is there after a crash. Without room, the
-// log ends.
-func TestNoRoomAtASync(t *testing.T) {
+// TestSyncWithoutSpaceRewritesRecords checks that records whose sync hit a full disk are rewritten once Options.NoRoom
+// frees space, and survive a crash. If no space is freed, the log fails permanently.
+func TestSyncWithoutSpaceRewritesRecords(t *testing.T) {
 	var full atomic.Bool
 	disk := vfs.NewCrashableMem()
 	opts, fatal := testOptions(cachingFS{disk, &full})
@@ -247,7 +249,7 @@ func TestNoRoomAtASync(t *testing.T) {
 	}
 	l := mustOpen(t, opts)
 	s := l.Shard(1)
-	l.settle()
+	l.waitForKeeper()
 	must(t, s.StoreLog(longEntry(1, 100)))
 	full.Store(true)
 	must(t, s.StoreLogs([]*raft.Log{longEntry(2, 100), longEntry(3, 5000)}))
@@ -257,9 +259,9 @@ func TestNoRoomAtASync(t *testing.T) {
 	after := disk.CrashClone(vfs.CrashCloneCfg{})
 	full.Store(true)
 	if err := s.StoreLog(longEntry(4, 100)); !errors.Is(err, ErrDead) || !IsNoSpace(err) || len(fatal.all()) != 1 {
-		t.Errorf("without room: %v, fatal %v", err, fatal.all())
+		t.Errorf("without free space: got %v and fatal errors %v, want ErrDead and one fatal error", err, fatal.all())
 	}
-	_ = l.Close() // it has failed
+	_ = l.Close() // the log has already failed
 	opts, _ = testOptions(after)
 	l = mustOpen(t, opts)
 	defer func() { must(t, l.Close()) }()

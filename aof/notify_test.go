@@ -15,7 +15,7 @@ func TestStoreLogsNotifiesBetweenWriteAndSync(t *testing.T) {
 	opts, _ := testOptions(fs)
 	l := mustOpen(t, opts)
 	defer l.Close()
-	l.settle()
+	l.waitForKeeper()
 	lastAfterCrash := func(unsyncedPercent int) uint64 {
 		opts, _ := testOptions(fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsyncedPercent, RNG: rand.New(rand.NewPCG(1, 1))}))
 		reopened := mustOpen(t, opts)
@@ -36,13 +36,15 @@ func TestStoreLogsNotifiesBetweenWriteAndSync(t *testing.T) {
 	}
 }
 
-func TestStoreLogsNotifiesOnlyOfASync(t *testing.T) {
+// TestStoreLogsDoesNotNotifyWithoutSync checks that the callback is skipped if the write fails or the policy is
+// EverySec.
+func TestStoreLogsDoesNotNotifyWithoutSync(t *testing.T) {
 	var room atomic.Int64
 	room.Store(-1)
-	opts, _ := testOptions(copyingFS{vfs.NewMem(), &room})
+	opts, _ := testOptions(copyOnWriteFS{vfs.NewMem(), &room})
 	l := mustOpen(t, opts)
 	defer l.Close()
-	l.settle()
+	l.waitForKeeper()
 	unexpected := func() { t.Error("beforeSync was called") }
 	room.Store(2000)
 	if err := l.Shard(1).StoreLogsNotifying([]*raft.Log{longEntry(1, 3000)}, unexpected); !errors.Is(err, ErrNoRoom) {

@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// machine runs random operations on a log and compares its shards with their states.
+// machine is a rapid state machine that runs random operations on a log and compares each shard with its model.
 type machine struct {
 	mem    *vfs.MemFS
 	log    *Log
@@ -72,7 +72,7 @@ func (m *machine) cut(t *rapid.T) {
 		t.Skip("empty")
 	}
 	below := rapid.Uint64Range(st.first, st.last).Draw(t, "below")
-	if rapid.Bool().Draw(t, "most") {
+	if rapid.Bool().Draw(t, "all but last") {
 		below = st.last
 	}
 	ok(t, s.CutBelow(below))
@@ -83,12 +83,12 @@ func (m *machine) reset(t *rapid.T) {
 	s, st := m.pick(t)
 	index := rapid.Uint64Range(1, 200).Draw(t, "index")
 	ok(t, s.Reset(index, 5))
-	*st = st.standIn(index, 5)
+	*st = st.reset(index, 5)
 }
 
 func (m *machine) tick(*rapid.T) {
 	m.log.onTick()
-	m.log.settle()
+	m.log.waitForKeeper()
 }
 
 func (m *machine) reopen(t *rapid.T) {
@@ -96,7 +96,7 @@ func (m *machine) reopen(t *rapid.T) {
 	m.open(t)
 }
 
-// crash loses what was not synced. Cuts may be lost, so older entries may be there again.
+// crash drops unsynced data. Cuts may be lost, so older entries may reappear.
 func (m *machine) crash(t *rapid.T) {
 	crashed := m.mem.CrashClone(vfs.CrashCloneCfg{})
 	ok(t, m.log.Close())
@@ -114,14 +114,15 @@ func (m *machine) check(t *rapid.T) {
 	for shard, st := range m.states {
 		s := m.log.Shard(uint64(shard))
 		ok(t, st.matches(s))
-		ok(t, s.matchesBytes())
+		ok(t, s.checkAccounting())
 		if first, _ := s.FirstIndex(); first != st.first {
 			t.Fatalf("shard %d begins at %d, want %v", shard, first, st)
 		}
 	}
 }
 
-func TestAgainstModel(t *testing.T) {
+// TestRandomOperationsMatchModel runs random appends, truncations, cuts, resets, restarts and crashes on three shards.
+func TestRandomOperationsMatchModel(t *testing.T) {
 	if !long.All() {
 		must(t, flag.Set("rapid.checks", "25"))
 	}

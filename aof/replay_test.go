@@ -44,7 +44,7 @@ func randomLog(t *testing.T, seed uint64, steps int) (image, map[uint64]state) {
 		case choice == 4:
 			term++
 			must(t, s.Reset(st.last+3, term))
-			st = st.standIn(st.last+3, term)
+			st = st.reset(st.last+3, term)
 		case choice < 7:
 			l.onTick()
 		default:
@@ -53,7 +53,7 @@ func randomLog(t *testing.T, seed uint64, steps int) (image, map[uint64]state) {
 			st = st.stored(st.last+1, last, term)
 		}
 		states[id] = st
-		l.settle()
+		l.waitForKeeper()
 	}
 	must(t, l.Close())
 	return readImage(t, mem), states
@@ -112,7 +112,7 @@ func checkRecovers(fs vfs.FS, states map[uint64]state) (int, error) {
 				states[id] = st.cut(st.last)
 				err = errors.Join(err, l.Shard(id).CutBelow(st.last))
 			}
-			l.settle()
+			l.waitForKeeper()
 		}
 		if err := errors.Join(err, l.Close()); err != nil {
 			return 0, fmt.Errorf("start %d: %w", round+1, err)
@@ -125,11 +125,12 @@ func checkRecovers(fs vfs.FS, states map[uint64]state) (int, error) {
 func usedSegments(t *testing.T, im image) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(im)), func(name string) bool {
 		_, ok := parseSegmentName(name)
-		return !ok || isUnbegun(t, im, name)
+		return !ok || isUnusedSegment(t, im, name)
 	})
 }
 
-func TestFlippedBitCostsAtMostOneEntry(t *testing.T) {
+// TestFlippedBitDamagesAtMostOneEntry also checks that a flipped bit in a segment or record header damages no entry.
+func TestFlippedBitDamagesAtMostOneEntry(t *testing.T) {
 	race.Alone(t)
 	im, states := randomLog(t, 1, 30)
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -161,7 +162,9 @@ func TestFlippedBitCostsAtMostOneEntry(t *testing.T) {
 	}
 }
 
-func TestLostPagesAndSegmentsCostOnlyTheirEntries(t *testing.T) {
+// TestLostPagesAndSegmentsDamageOnlyTheirEntries zeroes pages and removes or truncates segments. The log must still
+// open, know every index and term, and be repairable.
+func TestLostPagesAndSegmentsDamageOnlyTheirEntries(t *testing.T) {
 	race.Alone(t)
 	total := 0
 	for seed := range uint64(long.Or(40, 3)) {
@@ -195,13 +198,14 @@ func TestLostPagesAndSegmentsCostOnlyTheirEntries(t *testing.T) {
 	}
 }
 
-// A crash leaves no later record that shows whether the last one was synced.
-func TestFlippedBitInTheLastEntryIsNoTornWrite(t *testing.T) {
+// TestFlippedBitInLastEntryIsNotATornWrite checks that the entry is kept for repair, although after a crash no later
+// record shows whether it was synced.
+func TestFlippedBitInLastEntryIsNotATornWrite(t *testing.T) {
 	mem := vfs.NewMem()
 	l, err := openQuietly(mem)
 	must(t, err)
 	must(t, l.Shard(1).StoreLogs(batch(1, 3, 1)))
-	l.settle()
+	l.waitForKeeper()
 	im, name := readImage(t, mem), segmentName(1)
 	must(t, l.Close())
 	for _, at := range []int64{0, 9, 44, recordHeaderSize + 1} {
@@ -219,7 +223,7 @@ func TestHoleWithoutLaterSummaryFailsOpen(t *testing.T) {
 	must(t, err)
 	name := segmentName(1)
 	must(t, l.Shard(2).StoreLog(entry(1, 1)))
-	l.settle()
+	l.waitForKeeper()
 	offset := lastRecord(t, readImage(t, mem), name)
 	must(t, l.Shard(1).StoreLogs(batch(1, 3, 1)))
 	im := readImage(t, mem)
@@ -248,7 +252,7 @@ func TestEveryReaderRecordsDamage(t *testing.T) {
 		s, notified := l.Shard(1), 0
 		s.NotifyDamage(func() { notified++ })
 		must(t, s.StoreLogs(batch(1, 2, 1)))
-		l.settle()
+		l.waitForKeeper()
 		offset := lastRecord(t, readImage(t, mem), oldest)
 		must(t, l.Shard(2).StoreLogs(batch(1, 40, 1)))
 		must(t, l.Shard(2).StoreLog(entry(41, 1)))
@@ -299,7 +303,9 @@ func (f badPageFile) ReadAt(b []byte, offset int64) (int, error) {
 	return f.File.ReadAt(b, offset)
 }
 
-func TestReadErrorCostsOnlyItsPage(t *testing.T) {
+// TestReadErrorDamagesOnlyItsPage checks that a log with an unreadable page opens and can be repaired, unless the page
+// holds the end of the log.
+func TestReadErrorDamagesOnlyItsPage(t *testing.T) {
 	im, states := randomLog(t, 1, 60)
 	names := usedSegments(t, im)
 	for _, name := range names[:len(names)-1] {
@@ -312,6 +318,6 @@ func TestReadErrorCostsOnlyItsPage(t *testing.T) {
 	tail := names[len(names)-1]
 	page := lastRecord(t, im, tail) / pageSize * pageSize
 	if _, err := openQuietly(badPageFS{im.mount(t, "", nil), tail, page}); !errors.Is(err, ErrDamaged) {
-		t.Errorf("an unreadable end: got %v, want %v", err, ErrDamaged)
+		t.Errorf("unreadable last page: got %v, want %v", err, ErrDamaged)
 	}
 }

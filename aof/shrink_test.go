@@ -30,12 +30,13 @@ func wantEntries(t *testing.T, l *Log, first, last uint64) {
 		var got raft.Log
 		must(t, l.Shard(1).GetLog(index, &got))
 		if string(got.Data) != string(entry(index, 1).Data) {
-			t.Fatalf("entry %d has other data than was stored", index)
+			t.Fatalf("entry %d differs from the stored data", index)
 		}
 	}
 }
 
-func TestShrinkLeavesTheFilesOfANewLog(t *testing.T) {
+// TestShrinkReducesFilesToSizeOfNewLog also checks that Stats reports the new size and that the live entry survives.
+func TestShrinkReducesFilesToSizeOfNewLog(t *testing.T) {
 	fs := vfs.NewMem()
 	opts, _ := testOptions(fs)
 	opts.SegmentSize, opts.Policy = 2*firstFill, No
@@ -43,10 +44,10 @@ func TestShrinkLeavesTheFilesOfANewLog(t *testing.T) {
 	const last = 8000
 	for first := uint64(1); first < last; first += 100 {
 		must(t, l.Shard(1).StoreLogs(batch(first, first+99, 1)))
-		l.settle()
+		l.waitForKeeper()
 	}
 	must(t, l.Shard(1).CutBelow(last))
-	l.settle()
+	l.waitForKeeper()
 	if size := directorySize(t, fs); size < 3*opts.SegmentSize {
 		t.Fatalf("the log has %d bytes before it shrinks, want at least three segments", size)
 	}
@@ -55,7 +56,7 @@ func TestShrinkLeavesTheFilesOfANewLog(t *testing.T) {
 		l.Shrink()
 		must(t, l.Shard(1).CutBelow(last))
 		l.WaitRetired()
-		l.settle()
+		l.waitForKeeper()
 		if size := directorySize(t, fs); size != step.want || l.Stats().Bytes != size {
 			t.Errorf("segments of %d bytes: the files have %d bytes and Stats reports %d, want %d", step.segment, size, l.Stats().Bytes, step.want)
 		}
@@ -66,8 +67,9 @@ func TestShrinkLeavesTheFilesOfANewLog(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestCrashDuringShrink crashes before each file operation, while another goroutine appends.
-func TestCrashDuringShrink(t *testing.T) {
+// TestCrashDuringShrinkKeepsAcknowledgedEntries crashes before each file operation of Shrink, while another goroutine
+// appends.
+func TestCrashDuringShrinkKeepsAcknowledgedEntries(t *testing.T) {
 	type crash struct {
 		fs           vfs.FS
 		acknowledged uint64
@@ -92,7 +94,7 @@ func TestCrashDuringShrink(t *testing.T) {
 	l := mustOpen(t, opts)
 	must(t, l.Shard(1).StoreLogs(batch(1, 10, 1)))
 	acknowledged.Store(10)
-	l.settle()
+	l.waitForKeeper()
 	recording.Store(true)
 	var appender sync.WaitGroup
 	appender.Go(func() {
@@ -107,7 +109,7 @@ func TestCrashDuringShrink(t *testing.T) {
 	for _, size := range []int64{2 * minSegmentSize, minSegmentSize} {
 		l.SetSegmentSize(size)
 		l.Shrink()
-		l.settle()
+		l.waitForKeeper()
 	}
 	appender.Wait()
 	must(t, l.Close())

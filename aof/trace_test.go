@@ -12,8 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// trace collects the operations that change files, apart for the keeper and for the callers, whose order
-// among each other is not fixed.
+// trace records the operations that modify files. It keeps the keeper's operations separate from the callers', because
+// their relative order is not deterministic.
 type trace struct {
 	mu             sync.Mutex
 	caller, keeper []string
@@ -32,7 +32,7 @@ var traced = map[errorfs.OpKind]string{
 
 func (tr *trace) String() string { return "trace" }
 
-// MaybeError injects nothing.
+// MaybeError records the operation and never injects an error.
 func (tr *trace) MaybeError(op errorfs.Op) error {
 	name, ok := traced[op.Kind]
 	if !ok {
@@ -70,9 +70,9 @@ func (tr *trace) flush() string {
 	return out.String()
 }
 
-// TestTrace shows which files are written, synced and renamed, and in which order. Files are named as
-// when they were opened: a segment may still be called a spare.
-func TestTrace(t *testing.T) {
+// TestFileOperationOrder compares the order of writes, syncs and renames with testdata/trace. A file appears under the
+// name that it was opened with, so a segment may appear as a spare.
+func TestFileOperationOrder(t *testing.T) {
 	tr := new(trace)
 	opts, _ := testOptions(errorfs.Wrap(vfs.NewMem(), tr))
 	var l *Log
@@ -113,7 +113,7 @@ func TestTrace(t *testing.T) {
 			t.Fatalf("unknown command %s", d.Cmd)
 		}
 		if l != nil {
-			l.settle()
+			l.waitForKeeper()
 		}
 		return tr.flush()
 	})

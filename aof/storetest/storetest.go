@@ -67,11 +67,11 @@ func Run(t *testing.T, open func(t *testing.T) raft.LogStore) {
 	}{
 		{"Empty", testEmpty},
 		{"StoreAndGet", testStoreAndGet},
-		{"CallerKeepsItsBytes", testCallerKeepsItsBytes},
+		{"ReadEntryIsNotOverwritten", testReadEntryIsNotOverwritten},
 		{"DeletePrefix", testDeletePrefix},
 		{"DeleteSuffix", testDeleteSuffix},
 		{"DeleteAll", testDeleteAll},
-		{"StartsAnywhere", testStartsAnywhere},
+		{"ArbitraryFirstIndex", testArbitraryFirstIndex},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.test(t, open(t)) })
 	}
@@ -138,7 +138,7 @@ func testStoreAndGet(t *testing.T, s raft.LogStore) {
 	Want(t, s, 1, 1501, 1)
 }
 
-func testCallerKeepsItsBytes(t *testing.T, s raft.LogStore) {
+func testReadEntryIsNotOverwritten(t *testing.T, s raft.LogStore) {
 	must(t, s.StoreLogs(Entries(1, 5, 3)))
 	var log raft.Log
 	must(t, s.GetLog(3, &log))
@@ -182,7 +182,7 @@ func testDeleteAll(t *testing.T, s raft.LogStore) {
 	Want(t, s, 31, 35, 2)
 }
 
-func testStartsAnywhere(t *testing.T, s raft.LogStore) {
+func testArbitraryFirstIndex(t *testing.T, s raft.LogStore) {
 	must(t, s.StoreLogs(Entries(1<<40, 1<<40+10, 7)))
 	Want(t, s, 1<<40, 1<<40+10, 7)
 }

@@ -6,19 +6,20 @@ import (
 	"time"
 )
 
-func newGate(hand func(sealedBatch)) *gate {
+func newGate(submit func(sealedBatch)) *gate {
 	start := time.Now()
-	return &gate{submit: hand, now: func() time.Duration { return time.Since(start) }}
+	return &gate{submit: submit, now: func() time.Duration { return time.Since(start) }}
 }
 
-// TestGate: batches go in rounds; one that waits can be taken back, one that has gone can not.
-func TestGate(t *testing.T) {
-	var gone []uint64
-	g := newGate(func(s sealedBatch) { gone = append(gone, s.number) })
+// TestGateSubmitsBatchesInRounds checks that queued batches are submitted together once the previous round commits or
+// is found to be stuck, and that only a queued batch can be recalled.
+func TestGateSubmitsBatchesInRounds(t *testing.T) {
+	var submitted []uint64
+	g := newGate(func(s sealedBatch) { submitted = append(submitted, s.number) })
 	want := func(numbers ...uint64) {
 		t.Helper()
-		if !slices.Equal(gone, numbers) {
-			t.Fatalf("gone: %v, want %v", gone, numbers)
+		if !slices.Equal(submitted, numbers) {
+			t.Fatalf("submitted %v, want %v", submitted, numbers)
 		}
 	}
 	for n := range uint64(4) {
@@ -26,10 +27,10 @@ func TestGate(t *testing.T) {
 	}
 	want(0)
 	if g.recall(0) {
-		t.Fatal("took back what has gone")
+		t.Fatal("a submitted batch was recalled")
 	}
 	if !g.recall(2) || g.recall(2) {
-		t.Fatal("a batch that waits is taken back once")
+		t.Fatal("a queued batch must be recallable exactly once")
 	}
 	g.noteCommitted(1)
 	want(0, 1, 3)

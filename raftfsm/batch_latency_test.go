@@ -7,22 +7,23 @@ import (
 	"time"
 )
 
-// TestPipelining: where commits take long, the next round begins a quarter of that time after the one before was stored. Where they are quick, and
-// while the leader stores, it waits.
-func TestPipelining(t *testing.T) {
+// TestGatePipelinesRoundsOnlyAtHighLatency checks that, with high commit latency, the next round starts a quarter of
+// that latency after the previous one was stored. With low latency, or while the leader is still storing, the next
+// round waits.
+func TestGatePipelinesRoundsOnlyAtHighLatency(t *testing.T) {
 	for _, test := range []struct {
-		name        string
-		sync, trip  time.Duration
-		gone, later int // of three batches: while the first is on its way, and a quarter of the way after the second was stored
+		name             string
+		sync, trip       time.Duration
+		submitted, later int // batches submitted, of three: a quarter of the latency after the first was stored, and after the second
 	}{
-		{"near", 300 * time.Microsecond, time.Millisecond, 1, 1},
-		{"far", 300 * time.Microsecond, 4 * time.Millisecond, 2, 3},
+		{"low latency", 300 * time.Microsecond, time.Millisecond, 1, 1},
+		{"high latency", 300 * time.Microsecond, 4 * time.Millisecond, 2, 3},
 		{"a sole voter with a slow disk", 8 * time.Millisecond, 0, 1, 1},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				var gone []uint64
-				g := newGate(func(s sealedBatch) { gone = append(gone, s.number) })
+				var submitted []uint64
+				g := newGate(func(s sealedBatch) { submitted = append(submitted, s.number) })
 				for range 2 * firstWindow {
 					g.enqueue(sealedBatch{}, nil)
 					time.Sleep(test.sync)
@@ -30,44 +31,45 @@ func TestPipelining(t *testing.T) {
 					time.Sleep(test.trip)
 					g.noteCommitted(1)
 				}
-				gone = nil
+				submitted = nil
 				g.enqueue(sealedBatch{number: 1}, nil)
 				g.enqueue(sealedBatch{number: 2}, nil)
 				time.Sleep(test.trip)
 				synctest.Wait()
-				if !slices.Equal(gone, []uint64{1}) {
-					t.Fatalf("%v went while the leader stored the first", gone)
+				if !slices.Equal(submitted, []uint64{1}) {
+					t.Fatalf("submitted %v while the leader was storing the first batch", submitted)
 				}
 				g.noteStored(1)
 				time.Sleep(test.trip/maxRounds + 1)
 				synctest.Wait()
-				if len(gone) != test.gone {
-					t.Fatalf("%v went while the first was on its way, want %d", gone, test.gone)
+				if len(submitted) != test.submitted {
+					t.Fatalf("submitted %v while the first batch was in flight, want %d batches", submitted, test.submitted)
 				}
 				g.enqueue(sealedBatch{number: 3}, nil)
 				g.noteStored(1)
 				time.Sleep(test.trip/maxRounds + 1)
 				synctest.Wait()
-				if len(gone) != test.later {
-					t.Fatalf("%v went after the second was stored, want %d", gone, test.later)
+				if len(submitted) != test.later {
+					t.Fatalf("submitted %v after the second batch was stored, want %d batches", submitted, test.later)
 				}
 				for range 3 {
 					g.noteCommitted(1)
 				}
-				if !slices.Equal(gone, []uint64{1, 2, 3}) {
-					t.Fatalf("gone in the end: %v", gone)
+				if !slices.Equal(submitted, []uint64{1, 2, 3}) {
+					t.Fatalf("submitted %v in total, want [1 2 3]", submitted)
 				}
 			})
 		})
 	}
 }
 
-// TestOrder: a batch that comes when the next round may begin does not overtake those that wait for it.
-func TestOrder(t *testing.T) {
+// TestGateKeepsBatchOrderWhilePipelining checks that a batch that arrives when the next round is due does not overtake
+// queued batches, also after a hold.
+func TestGateKeepsBatchOrderWhilePipelining(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var gone []uint64
+		var submitted []uint64
 		now := time.Duration(0)
-		g := newGate(func(s sealedBatch) { gone = append(gone, s.number) })
+		g := newGate(func(s sealedBatch) { submitted = append(submitted, s.number) })
 		g.now = func() time.Duration { return now }
 		for range 2 * firstWindow {
 			g.enqueue(sealedBatch{}, nil)
@@ -75,35 +77,36 @@ func TestOrder(t *testing.T) {
 			now += 10 * time.Millisecond
 			g.noteCommitted(1)
 		}
-		gone = nil
+		submitted = nil
 		g.enqueue(sealedBatch{number: 1}, nil)
 		g.noteStored(1)
 		g.enqueue(sealedBatch{number: 2}, nil)
 		now += 10 * time.Millisecond // the gate's timer has not run yet
 		g.enqueue(sealedBatch{number: 3}, nil)
-		if !slices.Equal(gone, []uint64{1, 2, 3}) {
-			t.Errorf("gone: %v", gone)
+		if !slices.Equal(submitted, []uint64{1, 2, 3}) {
+			t.Errorf("submitted %v, want [1 2 3]", submitted)
 		}
 		g.noteStored(2)
 		if !g.acquireHold(7) {
-			t.Fatal("it is held")
+			t.Fatal("acquireHold failed")
 		}
 		g.enqueue(sealedBatch{number: 4}, nil)
 		g.enqueue(sealedBatch{number: 5, jumpQueue: true}, nil)
 		if !g.releaseHold(7) {
-			t.Fatal("it was held")
+			t.Fatal("releaseHold failed")
 		}
 		now += 10 * time.Millisecond
 		g.enqueue(sealedBatch{number: 6}, nil)
-		if !slices.Equal(gone, []uint64{1, 2, 3, 5, 4, 6}) {
-			t.Errorf("gone: %v", gone)
+		if !slices.Equal(submitted, []uint64{1, 2, 3, 5, 4, 6}) {
+			t.Errorf("submitted %v, want [1 2 3 5 4 6]", submitted)
 		}
 		time.Sleep(time.Minute)
 	})
 }
 
-// TestReaperAndLongCommits: the reaper looks several times while a round is under way, and neither spoils the measurement nor misleads a handover.
-func TestReaperAndLongCommits(t *testing.T) {
+// TestStuckCheckToleratesSlowCommits calls resetIfStuck several times during each round. That must neither distort the
+// latency estimate nor make the gate appear drained during a leadership transfer.
+func TestStuckCheckToleratesSlowCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate(func(sealedBatch) {})
 		for range 2 * firstWindow {
@@ -120,7 +123,7 @@ func TestReaperAndLongCommits(t *testing.T) {
 			g.noteCommitted(1)
 		}
 		if !g.pipelining.Load() || g.mu.latency.minLatency < 50*time.Millisecond {
-			t.Errorf("commits take %v", g.mu.latency.minLatency)
+			t.Errorf("estimated commit latency %v, want at least 50ms and pipelining", g.mu.latency.minLatency)
 		}
 		g.enqueue(sealedBatch{}, nil)
 		g.beginTransfer()
@@ -129,14 +132,15 @@ func TestReaperAndLongCommits(t *testing.T) {
 			g.resetIfStuck()
 		}
 		if g.isDrained() {
-			t.Error("the gate forgets what is under way while the leadership is handed over")
+			t.Error("the gate reports drained with a round in flight during a leadership transfer")
 		}
 		time.Sleep(time.Minute)
 	})
 }
 
-// TestBusyProcessorIsNoDistance: where some rounds are quick, the others are slow for another reason.
-func TestBusyProcessorIsNoDistance(t *testing.T) {
+// TestCommitLatencyIsWindowMinimum checks that slow rounds among fast ones, as on a busy CPU, do not raise the latency
+// estimate, while a lasting increase does.
+func TestCommitLatencyIsWindowMinimum(t *testing.T) {
 	var w commitLatency
 	now := time.Duration(0)
 	for i := range 5 * sampleWindow {
@@ -152,7 +156,7 @@ func TestBusyProcessorIsNoDistance(t *testing.T) {
 			t.Fatalf("after %d rounds the shortest latency is %v", i+1, w.minLatency)
 		}
 	}
-	for range 2 * sampleWindow { // a follower has moved
+	for range 2 * sampleWindow { // the network latency has increased
 		w.noteSubmitted(1)
 		w.noteStored(1, now)
 		now += 3 * time.Millisecond

@@ -15,18 +15,19 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// once checks that a proposal was answered a single time and that no reply came after the answer.
-func (o *outcome) once(t *testing.T) {
+// checkDoneOnce checks that Done was called exactly once, and that no reply was written after it.
+func (o *outcome) checkDoneOnce(t *testing.T) {
 	t.Helper()
-	if n := o.times.Load(); n != 1 {
-		t.Errorf("answered %d times", n)
+	if n := o.doneCalls.Load(); n != 1 {
+		t.Errorf("Done was called %d times, want 1", n)
 	}
 	if o.replies.late > 0 {
-		t.Error("replies went to a batch that was given back")
+		t.Error("replies were written to the batch after Done")
 	}
 }
 
-// blockStore lets the node's StoreLogs of commands wait. It returns what tells of each wait, and what ends them all.
+// blockStore blocks the node's StoreLogs calls for commands. entered receives a value for each blocked call, and
+// release unblocks them all.
 func (n *node) blockStore() (entered <-chan struct{}, release func()) {
 	in, out := make(chan struct{}, 1000), make(chan struct{})
 	n.log.onStore = func(logs []*raft.Log) error {
@@ -48,7 +49,7 @@ func TestFollowerRefusesProposals(t *testing.T) {
 	if err := o.wait(t); !errors.Is(err, ErrNotLeader) {
 		t.Fatal(err)
 	}
-	o.once(t)
+	o.checkDoneOnce(t)
 }
 
 func TestFailedStoreIsIndeterminate(t *testing.T) {
@@ -67,10 +68,12 @@ func TestFailedStoreIsIndeterminate(t *testing.T) {
 	if err := o.wait(t); !errors.Is(err, ErrIndeterminate) {
 		t.Fatal(err)
 	}
-	o.once(t)
+	o.checkDoneOnce(t)
 }
 
-func TestLateEntryIsAppliedWithoutItsBatch(t *testing.T) {
+// TestTimedOutProposalIsAppliedWithoutReplies checks that a proposal that times out fails with ErrIndeterminate, and
+// that its entry is still applied later, without touching the batch.
+func TestTimedOutProposalIsAppliedWithoutReplies(t *testing.T) {
 	n := newNode(t, "a")
 	n.opts.Timeouts.Proposal = 30 * time.Millisecond
 	entered, release := n.blockStore()
@@ -88,16 +91,17 @@ func TestLateEntryIsAppliedWithoutItsBatch(t *testing.T) {
 	eventually(t, "the entry is applied", func() bool { return slices.Equal(n.engine.commands(), []string{"x"}) })
 	for _, c := range n.engine.appliedCalls() {
 		if c.withBatch {
-			t.Fatal("applied with the batch that was given back")
+			t.Fatal("the entry was applied with a batch that had already been returned")
 		}
 	}
 	eventually(t, "nothing is in flight", func() bool { return n.group.Stats().InFlight == 0 })
-	o.once(t)
-	takes(t, []*node{n}, "y")
+	o.checkDoneOnce(t)
+	eventuallyCommits(t, []*node{n}, "y")
 }
 
-// A batch that the FSM is applying when its time is up belongs to the FSM.
-func TestReaperLeavesWhatIsBeingApplied(t *testing.T) {
+// TestReaperSkipsBatchBeingApplied checks that a batch whose timeout expires while the FSM applies it completes
+// normally.
+func TestReaperSkipsBatchBeingApplied(t *testing.T) {
 	n := newNode(t, "a")
 	n.opts.Timeouts.Proposal = time.Millisecond
 	withBatch, release := make(chan bool, 1), make(chan struct{})
@@ -109,24 +113,26 @@ func TestReaperLeavesWhatIsBeingApplied(t *testing.T) {
 	n.open().ready()
 	defer n.close()
 	o := n.propose("x")
-	for !<-withBatch { // until one is applied before its time is up
+	for !<-withBatch { // retry until a batch reaches the FSM before its timeout
 		release <- struct{}{}
 		o = n.propose("x")
 	}
 	n.group.reapOnce(false)
 	time.Sleep(2 * time.Millisecond)
 	n.group.reapOnce(false)
-	if o.times.Load() != 0 {
-		t.Error("answered while it is being applied")
+	if o.doneCalls.Load() != 0 {
+		t.Error("Done was called while the batch was being applied")
 	}
 	release <- struct{}{}
 	if err := o.wait(t); err != nil || len(o.replies.ints) != 1 {
 		t.Fatal(err, o.replies.ints)
 	}
-	o.once(t)
+	o.checkDoneOnce(t)
 }
 
-func TestProposeNeverWaits(t *testing.T) {
+// TestProposeReturnsErrBusyAtInFlightLimit checks that Propose fails instead of blocking, and works again once batches
+// complete.
+func TestProposeReturnsErrBusyAtInFlightLimit(t *testing.T) {
 	n := newNode(t, "a")
 	n.opts.MaxInFlight = 5
 	entered, release := n.blockStore()
@@ -146,15 +152,16 @@ func TestProposeNeverWaits(t *testing.T) {
 		if err := o.wait(t); err != nil {
 			t.Fatal(err)
 		}
-		o.once(t)
+		o.checkDoneOnce(t)
 	}
-	more.once(t)
+	more.checkDoneOnce(t)
 	if err := n.propose("z").wait(t); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestCloseWaitsForWhatIsInFlight(t *testing.T) {
+// TestCloseWaitsForInFlightProposals also checks that new proposals fail with ErrClosed.
+func TestCloseWaitsForInFlightProposals(t *testing.T) {
 	n := newNode(t, "a")
 	entered, release := n.blockStore()
 	n.open().ready()
@@ -178,8 +185,8 @@ func TestCloseWaitsForWhatIsInFlight(t *testing.T) {
 	if err := o.wait(t); err != nil || len(o.replies.ints) != 1 {
 		t.Fatal(err)
 	}
-	o.once(t)
-	late.once(t)
+	o.checkDoneOnce(t)
+	late.checkDoneOnce(t)
 	after := n.propose("z")
 	if err := after.wait(t); !errors.Is(err, ErrClosed) && !errors.Is(err, ErrNotLeader) {
 		t.Fatal(err)
@@ -189,7 +196,7 @@ func TestCloseWaitsForWhatIsInFlight(t *testing.T) {
 	}
 }
 
-func TestCloseInAHurryAnswersEverything(t *testing.T) {
+func TestCloseWithCancelledContextCompletesProposals(t *testing.T) {
 	n := newNode(t, "a")
 	entered, release := n.blockStore()
 	n.open().ready()
@@ -207,13 +214,13 @@ func TestCloseInAHurryAnswersEverything(t *testing.T) {
 	if err := o.wait(t); err != nil && !errors.Is(err, ErrIndeterminate) {
 		t.Fatal(err)
 	}
-	o.once(t)
+	o.checkDoneOnce(t)
 }
 
-// Numbers begin anew with each start of the process and in each group. An entry from elsewhere, or of an earlier start,
-// must not find the batch that now has its number.
-func TestEntryOfAnotherOriginFindsNoBatch(t *testing.T) {
-	e := openTwin(&twinDisk{})
+// TestEntryMatchesBatchOnlyWithSameOrigin checks that an entry from another node, group or process start does not
+// complete the local batch with the same number. Batch numbers restart in each process and group.
+func TestEntryMatchesBatchOnlyWithSameOrigin(t *testing.T) {
+	e := openFakeEngine(&fakeDisk{})
 	register := newInFlight(1)
 	f := newFSM(&Options{Engine: e, Opening: 5, Group: 7, Fatal: func(err error) { t.Fatal(err) }}, register, newGate(nil), 0)
 	var answers []error
@@ -257,8 +264,9 @@ func TestFutureErrorsAreMapped(t *testing.T) {
 	}
 }
 
-// TestATooLargeBatchDeposesNobody: the log would refuse it, and Raft would give up its leadership and call it indeterminate.
-func TestATooLargeBatchDeposesNobody(t *testing.T) {
+// TestOversizedBatchIsRejectedWithoutLosingLeadership checks that the batch fails with ErrTooLarge before it reaches
+// the log. An error from the log would make Raft step down and leave the outcome indeterminate.
+func TestOversizedBatchIsRejectedWithoutLosingLeadership(t *testing.T) {
 	n := newNode(t, "a")
 	n.opts.MaxEntry = 1000
 	n.open().ready()
@@ -272,8 +280,9 @@ func TestATooLargeBatchDeposesNobody(t *testing.T) {
 	}
 }
 
-// TestClosingLate: who comes to close a group after its time finds that nothing is in flight, which is no fault.
-func TestClosingLate(t *testing.T) {
+// TestWaitEmptyWithExpiredContext checks that waitEmpty succeeds despite a cancelled context if nothing is in flight,
+// and fails if a barrier is.
+func TestWaitEmptyWithExpiredContext(t *testing.T) {
 	late, cancel := context.WithCancel(context.Background())
 	cancel()
 	for range 50 {
@@ -287,6 +296,6 @@ func TestClosingLate(t *testing.T) {
 	f.beginBarrier()
 	f.close()
 	if err := f.waitEmpty(late); err == nil {
-		t.Error("a barrier is under way, and nobody says so")
+		t.Error("waitEmpty succeeded with a barrier in flight")
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// benchEngine decodes and answers, and keeps nothing.
+// benchEngine decodes commands and replies to them, but stores nothing.
 type benchEngine struct {
-	twinEngine
+	fakeEngine
 	args [][]byte
 }
 
@@ -56,8 +56,8 @@ type discardReplies struct{}
 func (discardReplies) Begin(int) reply.Writer { return reply.Discard }
 func (discardReplies) End(int)                {}
 
-// BenchmarkPropose is a batch's way through the stock library: an operation is a batch, each event loop has one in
-// flight. There is no sync in it.
+// BenchmarkPropose measures a batch's path through hashicorp/raft, without disk syncs. One operation is one batch, and
+// each event loop has one batch in flight.
 func BenchmarkPropose(b *testing.B) {
 	for _, loops := range []int{1, 2, 4} {
 		for _, commands := range []int{10, 100} {
@@ -70,7 +70,7 @@ func BenchmarkPropose(b *testing.B) {
 
 func benchmarkPropose(b *testing.B, loops, commands int) {
 	n := newNode(b, "a")
-	n.opts.Engine = &benchEngine{twinEngine: twinEngine{disk: n.disk, events: &trace{}}}
+	n.opts.Engine = &benchEngine{fakeEngine: fakeEngine{disk: n.disk, events: &trace{}}}
 	n.opts.Log = benchLog{n.log}
 	n.open().ready()
 	b.ReportAllocs()
@@ -90,7 +90,7 @@ func benchmarkPropose(b *testing.B, loops, commands int) {
 			for range rounds {
 				batch.Reset(1 << 20)
 				for range commands {
-					batch.AddWrite(row, 0, args)
+					batch.AddWrite(setCommand, 0, args)
 				}
 				n.group.Propose(p)
 				<-back

@@ -9,7 +9,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestSlew(t *testing.T) {
+// TestSlewConvergesOnWallClock checks that the clock approaches the wall clock at between half and one and a half times
+// real speed.
+func TestSlewConvergesOnWallClock(t *testing.T) {
 	const s = int64(time.Second)
 	for _, c := range []struct {
 		name      string
@@ -33,7 +35,7 @@ func TestSlew(t *testing.T) {
 	}
 }
 
-func TestSlewNeverGoesBackNorTooFast(t *testing.T) {
+func TestSlewIsMonotonicAndRateLimited(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		now := rapid.Int64Range(0, 1<<61).Draw(t, "now")
 		wall := now + rapid.Int64Range(-1<<45, 1<<45).Draw(t, "ahead")
@@ -45,14 +47,14 @@ func TestSlewNeverGoesBackNorTooFast(t *testing.T) {
 				t.Fatalf("from %d to %d in %d", now, next, passed)
 			}
 			if next > wall && next-now > int64(passed)/2+1 {
-				t.Fatalf("ahead of the wall clock and still faster than half: %d to %d in %d", now, next, passed)
+				t.Fatalf("the clock is ahead of the wall clock but runs at more than half speed: %d to %d in %d", now, next, passed)
 			}
 			now = next
 		}
 	})
 }
 
-func TestClockIsNotBehindWhatWasApplied(t *testing.T) {
+func TestClockIsNeverBehindAppliedTimestamp(t *testing.T) {
 	at := time.UnixMilli(1_000_000)
 	c := newSlewedClock(func() time.Time { return at }, nil, new(NodeClock))
 	if now, _ := c.read(0); now != 1_000_000 {
@@ -68,8 +70,8 @@ func TestClockIsNotBehindWhatWasApplied(t *testing.T) {
 	}
 }
 
-// TestLeapRightAfterTheStart: what the wall clock does as soon as a replica is open is a leap, not where time begins.
-func TestLeapRightAfterTheStart(t *testing.T) {
+// TestWallClockJumpRightAfterOpenIsSlewed checks that a jump before the first reading is not taken as the initial time.
+func TestWallClockJumpRightAfterOpenIsSlewed(t *testing.T) {
 	n := newNode(t, "a")
 	var shift atomic.Int64
 	n.opts.WallShift = func(time.Time) time.Duration { return time.Duration(shift.Load()) }
@@ -81,9 +83,9 @@ func TestLeapRightAfterTheStart(t *testing.T) {
 	}
 }
 
-// TestReplicaOpenedAfterALeap: its clock is ahead neither of the wall clock nor of a replica that the node had before the leap. The two
-// agree once the leap is undone.
-func TestReplicaOpenedAfterALeap(t *testing.T) {
+// TestReplicaOpenedAfterWallClockJumpIsNotAhead checks that a new replica's clock is ahead of neither the wall clock
+// nor an older replica on the node, and that both replicas agree once the jump is reverted.
+func TestReplicaOpenedAfterWallClockJumpIsNotAhead(t *testing.T) {
 	for _, leap := range []time.Duration{time.Hour, -time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			var shift atomic.Int64
@@ -94,7 +96,7 @@ func TestReplicaOpenedAfterALeap(t *testing.T) {
 			}
 			want := func(when string, now int64) {
 				if off := time.Duration(after.group.Now()-now) * time.Millisecond; off.Abs() > 2*time.Second {
-					t.Errorf("after a leap of %v, %s: the clock is off by %v", leap, when, off)
+					t.Errorf("after a jump of %v, %s: the clock is off by %v", leap, when, off)
 				}
 			}
 			before.open()
@@ -107,13 +109,13 @@ func TestReplicaOpenedAfterALeap(t *testing.T) {
 			want("at the start", min(before.group.Now(), time.Now().Add(leap).UnixMilli()))
 			shift.Store(0)
 			time.Sleep(10 * time.Second)
-			want("when it is undone", before.group.Now())
+			want("after the jump is reverted", before.group.Now())
 		})
 	}
 }
 
-// The path without the lock follows the path with it, and never goes backward.
-func TestClockMillisFollowsRead(t *testing.T) {
+// TestLockFreeClockMatchesLockedClock checks that millis stays close to read and never goes backward.
+func TestLockFreeClockMatchesLockedClock(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		at, shift := time.UnixMilli(1_000_000), time.Duration(0)
 		source, shifted := func() time.Time { return at }, func(time.Time) time.Duration { return shift }

@@ -64,7 +64,7 @@ func newDirectNode(t *testing.T) *directNode {
 // reopen restarts the group on the same log and checkpoint.
 func (n *directNode) reopen() {
 	log := n.close().opts.Log
-	n.fresh()
+	n.resetProcess()
 	n.opts.Log = log
 	n.open().ready()
 }
@@ -77,8 +77,8 @@ func (n *directNode) inSession() bool {
 
 // write commits one command. If the group accepts the offer, the calling goroutine does the commit.
 func (n *directNode) write(command string, offerInline bool) (inline bool, err error) {
-	b := &engine.Batch{Replies: &recorded{}}
-	b.AddWrite(row, 0, [][]byte{[]byte(command)})
+	b := &engine.Batch{Replies: &replyRecorder{}}
+	b.AddWrite(setCommand, 0, [][]byte{[]byte(command)})
 	result := make(chan error, 2)
 	p := &Proposal{Batch: b, Done: func(_ *Proposal, err error) { result <- err }}
 	var commit func()
@@ -157,7 +157,7 @@ func TestDirectCommitsContinueDuringACheckpoint(t *testing.T) {
 		want := n.mustWrite("a", 5)
 		index := n.engine.AppliedIndex()
 		release, result := make(chan struct{}), make(chan error)
-		n.engine.onCommit = func(*twinCheckpoint) error { <-release; return nil }
+		n.engine.onCommit = func(*fakeCheckpoint) error { <-release; return nil }
 		go func() { result <- n.group.Checkpoint() }()
 		synctest.Wait()
 		want = append(want, n.mustWrite("b", 5)...)
@@ -189,7 +189,7 @@ func TestDirectCommitsEndWhenALearnerJoins(t *testing.T) {
 	})
 }
 
-func TestDirectCommitOnAFullDisk(t *testing.T) {
+func TestDirectCommitsResumeAfterFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newDirectNode(t)
 		want := n.mustWrite("a", 5)
@@ -211,8 +211,9 @@ func TestDirectCommitOnAFullDisk(t *testing.T) {
 	})
 }
 
-// An election makes Raft append an entry at an index that a direct entry already has.
-func TestElectionBeforeReportsLosesNothing(t *testing.T) {
+// TestElectionKeepsUnreportedDirectCommits forces an election, which makes Raft append an entry at an index that a
+// direct commit has already used. No write may be lost.
+func TestElectionKeepsUnreportedDirectCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newDirectNode(t)
 		want, instance := n.mustWrite("a", 5), n.group.raft()
@@ -227,19 +228,20 @@ func TestElectionBeforeReportsLosesNothing(t *testing.T) {
 	})
 }
 
-// A proposer may block on another shard before it gets to commit its round.
-func TestWorkerTakesOverARoundThatItsProposerDelays(t *testing.T) {
+// TestWorkerCommitsRoundOfDelayedProposer checks that later writes complete although the proposer delays its inline
+// commit, as when it blocks on another shard.
+func TestWorkerCommitsRoundOfDelayedProposer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newDirectNode(t)
 		want := n.mustWrite("a", 3)
 		synctest.Wait()
-		b := &engine.Batch{Replies: &recorded{}}
-		b.AddWrite(row, 0, [][]byte{[]byte("delayed")})
+		b := &engine.Batch{Replies: &replyRecorder{}}
+		b.AddWrite(setCommand, 0, [][]byte{[]byte("delayed")})
 		var commit func()
 		n.group.Propose(&Proposal{Batch: b, Done: func(*Proposal, error) {}, Inline: func(c func()) { commit = c }})
 		next := n.propose("next")
 		time.Sleep(time.Second)
-		completed := next.times.Load() == 1
+		completed := next.doneCalls.Load() == 1
 		commit()
 		if err := next.wait(t); err != nil || !completed {
 			t.Errorf("the next write completed before the proposer's commit: %v, with error %v; want true and nil", completed, err)
@@ -268,11 +270,12 @@ func TestHoldBlocksDirectCommits(t *testing.T) {
 	})
 }
 
-// Writers run beside checkpoints, elections and failing appends.
-func TestDirectCommitsUnderRandomEvents(t *testing.T) {
+// TestDirectCommitsSurviveRandomFaults runs writers concurrently with checkpoints, elections and failing appends. Each
+// acknowledged write must be applied once and in order, also after a restart.
+func TestDirectCommitsSurviveRandomFaults(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	c := &chance{random: rand.New(rand.NewPCG(seed, 0))}
+	c := &faultSource{random: rand.New(rand.NewPCG(seed, 0))}
 	n := newDirectNode(t)
 	flaky := func() error {
 		if c.oneIn(300) {

@@ -26,81 +26,81 @@ import (
 
 var errInjected = errors.New("injected")
 
-// chance is a source of faults that all of a test's goroutines share.
-type chance struct {
+// faultSource is a random source for fault injection that is safe for concurrent use.
+type faultSource struct {
 	mu     sync.Mutex
 	random *rand.Rand
 	off    atomic.Bool
 }
 
-// oneIn is true once in so many calls.
-func (c *chance) oneIn(n int) bool {
+// oneIn returns true with probability 1/n, unless faults are turned off.
+func (c *faultSource) oneIn(n int) bool {
 	if c.off.Load() {
 		return false
 	}
 	return c.below(n) == 0
 }
 
-func (c *chance) below(n int) int {
+func (c *faultSource) below(n int) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.random.IntN(n)
 }
 
-// faultyLog is a real log that fails and takes its time.
+// faultyLog wraps a real log and injects errors and delays.
 type faultyLog struct {
 	*aof.ShardLog
-	chance  *chance
+	faults  *faultSource
 	applied func() uint64
-	open    atomic.Bool // it must not fail while the group is being opened: that is refused
+	open    atomic.Bool // enables read errors, which would make Open fail
 }
 
 func (l *faultyLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
 func (l *faultyLog) StoreLogs(logs []*raft.Log) error {
 	switch {
-	case l.chance.oneIn(60):
+	case l.faults.oneIn(60):
 		return errInjected
-	case l.chance.oneIn(20):
-		time.Sleep(time.Duration(l.chance.below(10)) * time.Millisecond)
-	case l.chance.oneIn(150):
-		time.Sleep(timesOut.Heartbeat * 5) // the disk counts as stalled
+	case l.faults.oneIn(20):
+		time.Sleep(time.Duration(l.faults.below(10)) * time.Millisecond)
+	case l.faults.oneIn(150):
+		time.Sleep(shortTimeouts.Heartbeat * 5) // the disk counts as stalled
 	}
 	return l.ShardLog.StoreLogs(logs)
 }
 
 func (l *faultyLog) GetLog(index uint64, e *raft.Log) error {
-	if l.open.Load() && index <= l.applied() && l.chance.oneIn(100) {
+	if l.open.Load() && index <= l.applied() && l.faults.oneIn(100) {
 		return errInjected
 	}
 	return l.ShardLog.GetLog(index, e)
 }
 
 func (l *faultyLog) DeleteRange(from, to uint64) error {
-	if l.chance.oneIn(5) {
+	if l.faults.oneIn(5) {
 		return errInjected
 	}
 	return l.ShardLog.DeleteRange(from, to)
 }
 
-// unlucky is a replica with a real log and a real engine on a disk of its own.
-type unlucky struct {
+// faultyReplica is a replica with a real engine and a faultyLog on its own file system.
+type faultyReplica struct {
 	*node
-	fs    *vfs.MemFS
-	files *files
-	log   *faultyLog
-	net   *network
-	dead  atomic.Bool // it wants to end
+	fs      *vfs.MemFS
+	storage *replicaStorage
+	log     *faultyLog
+	net     *network
+	dead    atomic.Bool // Fatal was called
 }
 
-func (u *unlucky) load(c *chance) {
-	f, err := openFiles(u.fs, func(err error) { u.t.Error(err) })
+func (u *faultyReplica) load(c *faultSource) {
+	f, err := openStorage(u.fs, func(err error) { u.t.Error(err) })
 	if err != nil {
 		u.t.Fatal(err)
 	}
-	u.files = f
-	f.use(u.node)
-	u.log = &faultyLog{ShardLog: f.aof.Shard(7), chance: c, applied: f.engine.AppliedIndex}
+	u.storage = f
+	f.attach(u.node)
+	u.log = &faultyLog{ShardLog: f.aof.Shard(7), faults: c, applied: f.engine.AppliedIndex}
 	u.opts.Log = u.log
 	u.opts.Fatal = func(error) {
 		u.net.isolate(raft.ServerAddress(u.opts.ID))
@@ -108,16 +108,16 @@ func (u *unlucky) load(c *chance) {
 	}
 }
 
-// restart is a new process on the same disk.
-func (u *unlucky) restart(c *chance) {
+// restart simulates a new process on the same disk.
+func (u *faultyReplica) restart(c *faultSource) {
 	u.close()
-	u.files.close(u.t)
-	old, _ := u.opts.Transport.(*wire)
+	u.storage.close(u.t)
+	old, _ := u.opts.Transport.(*faultyTransport)
 	_, inner := raft.NewInmemTransportWithTimeout(old.LocalAddr(), time.Second)
-	mine := &wire{inner, u.net}
+	mine := &faultyTransport{inner, u.net}
 	u.net.mu.Lock()
 	for _, other := range u.net.nodes {
-		w, _ := other.opts.Transport.(*wire)
+		w, _ := other.opts.Transport.(*faultyTransport)
 		if other == u.node {
 			w = mine
 		}
@@ -134,9 +134,9 @@ func (u *unlucky) restart(c *chance) {
 	u.log.open.Store(true)
 }
 
-// Messages and answers are lost, disks are slow, stall, refuse to store, to read and to delete, replicas end and come back.
-// At the end all replicas have the same, and all that was acknowledged.
-func TestRandomFaultsLoseNothing(t *testing.T) {
+// TestRandomFaultsLoseNoAcknowledgedWrite drops requests and responses, delays and stalls disks, fails log operations,
+// and restarts replicas. Afterwards all replicas must have the same state, including every acknowledged write.
+func TestRandomFaultsLoseNoAcknowledgedWrite(t *testing.T) {
 	if !lock.Checked { // restarts sleep while they hold Group.swap
 		randomFaults(t)
 		return
@@ -147,25 +147,25 @@ func TestRandomFaultsLoseNothing(t *testing.T) {
 func randomFaults(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	c := &chance{random: rand.New(rand.NewPCG(seed, 0))}
+	c := &faultSource{random: rand.New(rand.NewPCG(seed, 0))}
 	c.off.Store(true)
-	list := map[*node]*unlucky{}
+	replicas := map[*node]*faultyReplica{}
 	net, leader, others := threeVoters(t, shortLog, func(n *node) {
 		n.opts.Timeouts.Stuck = 10 * time.Millisecond
 		n.opts.Timeouts.Proposal = 2 * time.Second
-		u := &unlucky{node: n, fs: vfs.NewMem()}
-		u.net = &network{cut: map[raft.ServerAddress]bool{}} // until there is one
+		u := &faultyReplica{node: n, fs: vfs.NewMem()}
+		u.net = &network{cut: map[raft.ServerAddress]bool{}} // replaced once threeVoters returns
 		u.load(c)
-		list[n] = u
+		replicas[n] = u
 	})
 	all := append(others, leader)
 	net.mu.Lock()
-	net.weather = func() (lost, answerLost bool) { return c.oneIn(40), c.oneIn(40) }
+	net.packetLoss = func() (lost, answerLost bool) { return c.oneIn(40), c.oneIn(40) }
 	net.mu.Unlock()
-	for _, u := range list {
+	for _, u := range replicas {
 		u.net = net
 	}
-	for _, u := range list {
+	for _, u := range replicas {
 		u.log.open.Store(true)
 	}
 	c.off.Store(false)
@@ -180,7 +180,7 @@ func randomFaults(t *testing.T) {
 	for i := range steps {
 		var leaders []*node
 		for _, n := range all {
-			u := list[n]
+			u := replicas[n]
 			if u.dead.Load() || c.oneIn(150) {
 				u.restart(c)
 			}
@@ -189,10 +189,10 @@ func randomFaults(t *testing.T) {
 			}
 		}
 		if c.oneIn(50) {
-			_ = all[c.below(3)].group.Checkpoint() // it may fail like everything else
+			_ = all[c.below(3)].group.Checkpoint() // may fail because of an injected fault
 		}
 		for _, n := range leaders {
-			if write(n, i) == nil {
+			if writeNumbered(n, i) == nil {
 				acknowledged = append(acknowledged, i)
 			}
 		}
@@ -201,44 +201,44 @@ func randomFaults(t *testing.T) {
 		}
 	}
 	c.off.Store(true)
-	for _, u := range list {
+	for _, u := range replicas {
 		if u.dead.Load() {
 			u.restart(c)
 		}
 	}
-	eventually(t, "a write at the end", func() bool { return write(leads(t, all), steps) == nil })
-	at := leads(t, all).opts.Engine.AppliedIndex()
+	eventually(t, "a final write succeeds", func() bool { return writeNumbered(waitForLeader(t, all), steps) == nil })
+	at := waitForLeader(t, all).opts.Engine.AppliedIndex()
 	for _, n := range all {
-		eventually(t, "all are there", func() bool { return n.opts.Engine.AppliedIndex() >= at })
+		eventually(t, "every replica catches up", func() bool { return n.opts.Engine.AppliedIndex() >= at })
 	}
-	eventually(t, "all agree", func() bool {
+	eventually(t, "the applied indexes match", func() bool {
 		a, b, c := all[0].opts.Engine.AppliedIndex(), all[1].opts.Engine.AppliedIndex(), all[2].opts.Engine.AppliedIndex()
 		return a == b && b == c
 	})
 	for _, n := range all {
-		f := list[n].files
-		if digest(t, f.engine) != digest(t, list[all[0]].files.engine) {
+		f := replicas[n].storage
+		if digest(t, f.engine) != digest(t, replicas[all[0]].storage.engine) {
 			t.Fatal("E8: digests differ")
 		}
-		have := members(t, f.engine)
+		have := setMembers(t, f.engine)
 		for _, i := range acknowledged {
 			if !slices.Contains(have, strconv.Itoa(i)) {
 				t.Errorf("%s lacks %d, which was acknowledged", n.opts.ID, i)
 			}
 		}
 	}
-	t.Logf("%d of %d writes acknowledged, %d members", len(acknowledged), steps, len(members(t, list[all[0]].files.engine)))
+	t.Logf("%d of %d writes acknowledged, %d members", len(acknowledged), steps, len(setMembers(t, replicas[all[0]].storage.engine)))
 	if len(acknowledged) < steps/10 {
 		t.Errorf("only %d writes were acknowledged", len(acknowledged))
 	}
 	for _, n := range all {
 		n.close()
-		list[n].files.close(t)
+		replicas[n].storage.close(t)
 	}
 }
 
-// write adds a member to a set, and sets a key, by way of one replica.
-func write(n *node, i int) error {
+// writeNumbered proposes a batch on n that sets a key to i and adds i to a set.
+func writeNumbered(n *node, i int) error {
 	b := &engine.Batch{Replies: discardReplies{}}
 	b.AddWrite(command.Lookup([]byte("SET")), 0, [][]byte{[]byte("SET"), fmt.Append(nil, "key", i%50), fmt.Append(nil, i)})
 	b.AddWrite(command.Lookup([]byte("SADD")), 0, [][]byte{[]byte("SADD"), []byte("set"), strconv.AppendInt(nil, int64(i), 10)})
@@ -247,8 +247,8 @@ func write(n *node, i int) error {
 	return <-result
 }
 
-// members lists the set's.
-func members(t *testing.T, e *engine.Engine) (list []string) {
+// setMembers returns the members of the set that writeNumbered fills.
+func setMembers(t *testing.T, e *engine.Engine) (list []string) {
 	t.Helper()
 	err := e.Keys().Each(func(tx *keyspace.Tx, db int, key []byte, x keyspace.Entry) error {
 		if x.Kind != value.String {

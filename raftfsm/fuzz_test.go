@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// FuzzStable: whatever a record of the stable store holds, it is a vote and a number, or an error.
+// FuzzStable checks that arbitrary stable store records decode to a vote or a term, or return an error.
 func FuzzStable(f *testing.F) {
 	f.Add([]byte("12345678server"), true)
 	f.Add([]byte("short"), true)
@@ -32,11 +32,11 @@ func FuzzStable(f *testing.F) {
 	})
 }
 
-// FuzzConfiguration: any bytes are a configuration or an error, not a panic of the library's.
+// FuzzConfiguration checks that decodeConfiguration never panics on arbitrary bytes.
 func FuzzConfiguration(f *testing.F) {
 	f.Add(raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "b"}}}))
 	f.Add([]byte{0xc1})
 	f.Fuzz(func(_ *testing.T, b []byte) {
-		_, _ = decodeConfiguration(b) // it returns
+		_, _ = decodeConfiguration(b) // must not panic
 	})
 }

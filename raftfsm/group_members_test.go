@@ -17,7 +17,7 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-func voters(g *Group) (voters, learners int) {
+func countMembers(g *Group) (voters, learners int) {
 	servers, _ := g.Configuration()
 	for _, s := range servers {
 		if s.Suffrage == raft.Voter {
@@ -29,12 +29,14 @@ func voters(g *Group) (voters, learners int) {
 	return voters, learners
 }
 
-// TestMembershipChanges: followers lose vote and place, the leader keeps its own until it has handed the leadership on,
-// and the last voter keeps it forever.
-func TestMembershipChanges(t *testing.T) { synctest.Test(t, testMembershipChanges) }
+// TestMembershipChangesProtectLeaderAndLastVoter checks that followers can be demoted and removed, the leader only
+// after a leadership transfer, and the last voter never. Changes based on a stale configuration index are rejected.
+func TestMembershipChangesProtectLeaderAndLastVoter(t *testing.T) {
+	synctest.Test(t, testMembershipChangesProtectLeaderAndLastVoter)
+}
 
-func testMembershipChanges(t *testing.T) {
-	_, leader, others := threeVoters(t, unhurried)
+func testMembershipChangesProtectLeaderAndLastVoter(t *testing.T) {
+	_, leader, others := threeVoters(t, stableLeader)
 	g, self := leader.group, leader.opts.ID
 	b, c := others[0].opts.ID, others[1].opts.ID
 	_, index := g.Configuration()
@@ -51,11 +53,11 @@ func testMembershipChanges(t *testing.T) {
 	if err := g.DemoteVoter(b, index); err != nil {
 		t.Fatal(err)
 	}
-	if v, l := voters(g); v != 2 || l != 1 {
+	if v, l := countMembers(g); v != 2 || l != 1 {
 		t.Fatalf("%d voters, %d learners", v, l)
 	}
 	if err := g.DemoteVoter(c, index); !errors.Is(err, ErrConfigurationChanged) {
-		t.Errorf("by an old configuration: %v", err)
+		t.Errorf("change with a stale configuration index: got %v, want ErrConfigurationChanged", err)
 	}
 	if err := g.RemoveServer(c, 0); err != nil {
 		t.Fatal(err)
@@ -71,71 +73,74 @@ func testMembershipChanges(t *testing.T) {
 	if err := g.AddNonvoter(c, raft.ServerAddress(c), 0); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the leadership is handed on", func() bool {
+	eventually(t, "leadership is transferred", func() bool {
 		return g.TransferLeadership(b, raft.ServerAddress(b)) == nil || others[0].group.CanRead()
 	})
-	eventually(t, "the other serves", others[0].group.CanRead)
+	eventually(t, "the new leader serves", others[0].group.CanRead)
 	if err := others[0].group.RemoveServer(self, 0); err != nil {
 		t.Fatal(err)
 	}
-	if v, l := voters(others[0].group); v != 1 || l != 1 {
+	if v, l := countMembers(others[0].group); v != 1 || l != 1 {
 		t.Fatalf("%d voters, %d learners", v, l)
 	}
 }
 
-// dispatched calls do in Raft's main goroutine when it has sent an entry, before it does anything else.
-type dispatched struct {
+// dispatchHook is a metrics sink that calls do on Raft's main goroutine right after it has dispatched an entry.
+type dispatchHook struct {
 	metrics.BlackholeSink
 	do func()
 }
 
-func (d *dispatched) AddSampleWithLabels(key []string, _ float32, _ []metrics.Label) {
+func (d *dispatchHook) AddSampleWithLabels(key []string, _ float32, _ []metrics.Label) {
 	if slices.Contains(key, "dispatchLog") {
 		d.do()
 	}
 }
 
-// ackWire tells when a replica has acknowledged a change of members and Raft knows it, which is when it is sent something
-// after the change. Another replica gets no entries from the change on.
-type ackWire struct {
+// ackTransport closes acked once Raft has processed a follower's acknowledgement of a configuration change, which shows
+// in a request that follows the change. From the change on, it drops all entries for the replica blockedID.
+type ackTransport struct {
 	Transport
-	change  *atomic.Uint64 // its index; 0: none yet
-	without raft.ServerID
-	known   chan struct{}
-	once    *sync.Once
+	change    *atomic.Uint64 // index of the configuration change, or 0
+	blockedID raft.ServerID
+	acked     chan struct{}
+	once      *sync.Once
 }
 
-func (w *ackWire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
+func (w *ackTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
 	change := w.change.Load()
 	if change == 0 || isHeartbeat(q) {
 		return w.Transport.AppendEntries(id, to, q, a)
 	}
-	if id == w.without {
-		return errNoWay
+	if id == w.blockedID {
+		return errUnreachable
 	}
 	if q.PrevLogEntry >= change {
-		w.once.Do(func() { close(w.known) })
+		w.once.Do(func() { close(w.acked) })
 	}
 	return w.Transport.AppendEntries(id, to, q, a)
 }
 
-// TestVoteThatCountsLate: a learner acknowledges its promotion before its vote counts, and the group, which needs it, goes on.
-func TestVoteThatCountsLate(t *testing.T) { synctest.Test(t, testVoteThatCountsLate) }
+// TestPromotionCommitsWhenLearnerAcknowledgesEarly makes a learner acknowledge its promotion before the leader counts
+// it as a voter. The change must commit although the quorum depends on that acknowledgement.
+func TestPromotionCommitsWhenLearnerAcknowledgesEarly(t *testing.T) {
+	synctest.Test(t, testPromotionCommitsWhenLearnerAcknowledgesEarly)
+}
 
-func testVoteThatCountsLate(t *testing.T) {
-	change, known, once := new(atomic.Uint64), make(chan struct{}), new(sync.Once)
-	var wires []*ackWire
+func testPromotionCommitsWhenLearnerAcknowledgesEarly(t *testing.T) {
+	change, acked, once := new(atomic.Uint64), make(chan struct{}), new(sync.Once)
+	var wires []*ackTransport
 	_, leader, others := threeVoters(t, func(n *node) {
-		wires = append(wires, &ackWire{n.opts.Transport, change, "", known, once})
+		wires = append(wires, &ackTransport{n.opts.Transport, change, "", acked, once})
 		n.opts.Transport = wires[len(wires)-1]
-		unhurried(n)
+		stableLeader(n)
 	})
 	g, learner := leader.group, others[0].opts.ID
 	if err := g.DemoteVoter(learner, 0); err != nil {
 		t.Fatal(err)
 	}
 	for _, w := range wires {
-		w.without = others[1].opts.ID
+		w.blockedID = others[1].opts.ID
 	}
 	leader.log.onStore = func(logs []*raft.Log) error {
 		if logs[0].Type == raft.LogConfiguration {
@@ -145,9 +150,9 @@ func testVoteThatCountsLate(t *testing.T) {
 	}
 	config := metrics.DefaultConfig("")
 	config.EnableRuntimeMetrics = false
-	sink := &dispatched{do: func() {
+	sink := &dispatchHook{do: func() {
 		if change.Load() > 0 {
-			<-known
+			<-acked
 		}
 	}}
 	_, err := metrics.NewGlobal(config, sink)
@@ -155,18 +160,19 @@ func testVoteThatCountsLate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer once.Do(func() { close(known) }) // should the leadership be lost
+	defer once.Do(func() { close(acked) }) // in case leadership is lost
 	if err := g.AddVoter(learner, raft.ServerAddress(learner), 0); err != nil {
 		t.Fatal(err)
 	}
-	if v, _ := voters(g); v != 3 {
+	if v, _ := countMembers(g); v != 3 {
 		t.Errorf("%d voters", v)
 	}
 }
 
-// TestChangesAreAnsweredWhileClosing: Raft stops without an answer to changes that are committed and not applied. Nobody waits for one.
-func TestChangesAreAnsweredWhileClosing(t *testing.T) {
-	for name, patient := range map[string]bool{"Close waits for Raft": true, "Close gives up": false} {
+// TestCloseCompletesPendingMembershipChanges checks that no caller hangs, although Raft shuts down without responding
+// to changes that are committed but not applied.
+func TestCloseCompletesPendingMembershipChanges(t *testing.T) {
+	for name, graceful := range map[string]bool{"Close waits for Raft": true, "Close gives up": false} {
 		t.Run(name, func(t *testing.T) {
 			const changes = 30
 			n := newNode(t, "a")
@@ -187,25 +193,25 @@ func TestChangesAreAnsweredWhileClosing(t *testing.T) {
 			eventually(t, "the changes are committed", func() bool { return len(n.group.Stats().Servers) == 1+changes })
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			if !patient {
+			if !graceful {
 				cancel()
 			}
 			closed := make(chan error, 1)
 			go func() { closed <- n.group.Close(ctx) }()
 			<-n.group.closing
-			eventually(t, "Raft stops if Close gives up", func() bool { return patient || n.group.State() == raft.Shutdown })
+			eventually(t, "Raft stops if Close gives up", func() bool { return graceful || n.group.State() == raft.Shutdown })
 			close(release)
 			for range changes {
 				select {
 				case err := <-answers:
-					if patient && err != nil {
-						t.Errorf("a change ends with %v", err)
+					if graceful && err != nil {
+						t.Errorf("membership change failed: %v", err)
 					}
-				case <-time.After(patience):
-					t.Fatal("a change is not answered")
+				case <-time.After(testTimeout):
+					t.Fatal("a membership change did not return")
 				}
 			}
-			if err := <-closed; patient && err != nil {
+			if err := <-closed; graceful && err != nil {
 				t.Error(err)
 			}
 		})

@@ -12,12 +12,12 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// entries fills a log with entries first … last of one term.
-func entries(t *testing.T, log *memoryLog, first, last, term uint64) {
+// storeEntries appends the entries from first to last, with the given term.
+func storeEntries(t *testing.T, log *memoryLog, first, last, term uint64) {
 	t.Helper()
 	for i := first; i <= last; i++ {
 		b := &engine.Batch{}
-		b.AddWrite(row, 0, [][]byte{fmt.Appendf(nil, "%d", i)})
+		b.AddWrite(setCommand, 0, [][]byte{fmt.Appendf(nil, "%d", i)})
 		if err := log.StoreLog(&raft.Log{Index: i, Term: term, Data: b.Seal(engine.Header{})}); err != nil {
 			t.Fatal(err)
 		}
@@ -28,21 +28,21 @@ func TestOpenReconcilesLogAndStore(t *testing.T) {
 	encoded := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}}})
 	for _, c := range []struct {
 		name               string
-		first, last, inLog uint64 // the log and its term; last 0: empty
-		index, term        uint64 // the checkpoint; index 0: none
+		first, last, inLog uint64 // the log's range and term; last is 0 if it is empty
+		index, term        uint64 // the checkpoint; index is 0 if there is none
 		stable             uint64
 		configuration      []byte
 		reset              bool
 		applied            int // after the replay
 		refused            string
 	}{
-		{name: "log goes on after the checkpoint", first: 10, last: 14, inLog: 3, index: 10, term: 3, stable: 3, applied: 4},
-		{name: "log begins right after it", first: 11, last: 14, inLog: 3, index: 10, term: 3, stable: 3, applied: 4},
-		{name: "log ends at it", first: 10, last: 10, inLog: 3, index: 10, term: 3, stable: 4},
-		{name: "log ends before it", first: 2, last: 9, inLog: 3, index: 10, term: 4, stable: 4, reset: true},
+		{name: "log continues after the checkpoint", first: 10, last: 14, inLog: 3, index: 10, term: 3, stable: 3, applied: 4},
+		{name: "log begins right after the checkpoint", first: 11, last: 14, inLog: 3, index: 10, term: 3, stable: 3, applied: 4},
+		{name: "log ends at the checkpoint", first: 10, last: 10, inLog: 3, index: 10, term: 3, stable: 4},
+		{name: "log ends before the checkpoint", first: 2, last: 9, inLog: 3, index: 10, term: 4, stable: 4, reset: true},
 		{name: "log is empty", index: 10, term: 3, stable: 3, reset: true},
 		{name: "log disagrees about the term", first: 5, last: 20, inLog: 2, index: 10, term: 3, stable: 3, reset: true},
-		{name: "a hole between", first: 12, last: 14, inLog: 3, index: 10, term: 3, stable: 3, refused: "are missing"},
+		{name: "gap between checkpoint and log", first: 12, last: 14, inLog: 3, index: 10, term: 3, stable: 3, refused: "are missing"},
 		{name: "store is gone", first: 5, last: 9, inLog: 3, stable: 3, refused: "no checkpoint"},
 		{name: "stable store is gone", first: 10, last: 14, inLog: 3, index: 10, term: 3, refused: "in term 0"},
 		{name: "stable store is old", index: 10, term: 3, stable: 2, refused: "in term 2"},
@@ -53,10 +53,10 @@ func TestOpenReconcilesLogAndStore(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			n := newNode(t, "a")
 			if c.last > 0 {
-				entries(t, n.log, c.first, c.last, c.inLog)
+				storeEntries(t, n.log, c.first, c.last, c.inLog)
 			}
 			if c.index > 0 {
-				*n.disk = twinDisk{ok: true, index: c.index, term: c.term, configuration: encoded, configIndex: 1}
+				*n.disk = fakeDisk{ok: true, index: c.index, term: c.term, configuration: encoded, configIndex: 1}
 				if c.configuration != nil {
 					n.disk.configuration = c.configuration
 				}
@@ -64,7 +64,7 @@ func TestOpenReconcilesLogAndStore(t *testing.T) {
 			if err := n.stable.Group(7).SetUint64(keyCurrentTerm, c.stable); err != nil {
 				t.Fatal(err)
 			}
-			n.fresh()
+			n.resetProcess()
 			err := n.tryOpen()
 			if c.refused != "" {
 				if err == nil || !strings.Contains(err.Error(), c.refused) {
@@ -91,27 +91,27 @@ func TestOpenReconcilesLogAndStore(t *testing.T) {
 	}
 }
 
-// failing is a stable store whose k-th write, counted from 0, and all later ones fail.
-type failing struct {
+// failingStable is a stable store whose SetUint64 fails once *left writes have succeeded.
+type failingStable struct {
 	raft.StableStore
 	left *int
 }
 
 var errCrash = errors.New("crash")
 
-func (f failing) SetUint64(key []byte, v uint64) error {
+func (f failingStable) SetUint64(key []byte, v uint64) error {
 	if *f.left--; *f.left < 0 {
 		return errCrash
 	}
 	return f.StableStore.SetUint64(key, v)
 }
 
-// crashAtEachStep opens a group again and again, with one step more each time until its disk fails, and then once without
-// failures, which check looks at. It ends when opening needs no more steps than it has: at least least of them.
-func crashAtEachStep(t *testing.T, least int, fresh func() *node, check func(n *node, steps int)) {
+// crashAtEachStep fails the k-th disk operation of Open, for k = 0, 1, and so on. After each failure it reopens the
+// group without faults and calls check. It stops when Open succeeds, which must take at least minSteps operations.
+func crashAtEachStep(t *testing.T, minSteps int, newReplica func() *node, check func(n *node, steps int)) {
 	t.Helper()
 	for k := 0; ; k++ {
-		n := fresh()
+		n := newReplica()
 		left := k
 		step := func() error {
 			if left--; left < 0 {
@@ -119,7 +119,7 @@ func crashAtEachStep(t *testing.T, least int, fresh func() *node, check func(n *
 			}
 			return nil
 		}
-		n.opts.Stable = failing{n.opts.Stable, &left}
+		n.opts.Stable = failingStable{n.opts.Stable, &left}
 		n.log.onStore = func([]*raft.Log) error { return step() }
 		n.opts.Sync = func() error {
 			err := step()
@@ -130,7 +130,7 @@ func crashAtEachStep(t *testing.T, least int, fresh func() *node, check func(n *
 		}
 		err := n.tryOpen()
 		if err == nil {
-			if k < least {
+			if k < minSteps {
 				t.Fatalf("only %d steps", k)
 			}
 			n.ready().close()
@@ -140,14 +140,14 @@ func crashAtEachStep(t *testing.T, least int, fresh func() *node, check func(n *
 			t.Fatal(err)
 		}
 		n.log.onStore = nil
-		n.fresh()
+		n.resetProcess()
 		n.open().ready()
 		check(n, k)
 		n.close()
 	}
 }
 
-func TestBootstrapGoesOnAfterACrash(t *testing.T) {
+func TestBootstrapResumesAfterCrash(t *testing.T) {
 	crashAtEachStep(t, 4, func() *node { return newNode(t, "a") }, func(n *node, _ int) {
 		if err := n.propose("x").wait(t); err != nil {
 			t.Fatal(err)
@@ -155,10 +155,10 @@ func TestBootstrapGoesOnAfterACrash(t *testing.T) {
 	})
 }
 
-func TestBootstrapIsIgnoredLater(t *testing.T) {
+func TestBootstrapIsIgnoredForExistingGroup(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	n.close()
-	n.fresh()
+	n.resetProcess()
 	n.opts.Bootstrap = []raft.Server{{ID: "b", Address: "b"}}
 	n.open().ready()
 	defer n.close()

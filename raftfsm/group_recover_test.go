@@ -8,21 +8,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// survivor is a replica of three that has heard of nobody since entry 9 of term 5, the last two of which nobody committed as
-// far as it knows.
+// survivor returns a stopped replica of a group of three whose peers are lost. Its log ends with entry 9 of term 5.
 func survivor(t *testing.T) *node {
 	n := newNode(t, "a")
 	n.opts.Bootstrap = []raft.Server{{ID: "a", Address: "a"}, {ID: "b", Address: "b"}, {ID: "c", Address: "c"}}
 	n.open().close()
-	entries(t, n.log, 2, 9, 5)
+	storeEntries(t, n.log, 2, 9, 5)
 	if err := n.stable.Group(7).SetUint64(keyCurrentTerm, 5); err != nil {
 		t.Fatal(err)
 	}
-	n.fresh()
+	n.resetProcess()
 	return n
 }
 
-func TestSurvivorTakesOver(t *testing.T) {
+// TestTakeOverMakesSurvivorSoleVoter checks that Options.TakeOver applies the whole log and leaves a writable group of
+// one.
+func TestTakeOverMakesSurvivorSoleVoter(t *testing.T) {
 	n := survivor(t)
 	before, err := Inspect(n.engine, n.log, n.stable.Group(7))
 	if err != nil || before.LastIndex != 9 || before.LastTerm != 5 || before.Term != 5 || before.Voters() != 3 {
@@ -45,10 +46,10 @@ func TestSurvivorTakesOver(t *testing.T) {
 	}
 	n.close()
 
-	// Asking again changes nothing, and it goes on without being asked.
-	n.fresh()
+	// A repeated takeover changes nothing, and the result persists without the option.
+	n.resetProcess()
 	n.open().ready().close()
-	n.fresh()
+	n.resetProcess()
 	n.opts.TakeOver = false
 	n.open().ready()
 	defer n.close()
@@ -58,7 +59,7 @@ func TestSurvivorTakesOver(t *testing.T) {
 	}
 }
 
-func TestTakeOverGoesOnAfterACrash(t *testing.T) {
+func TestTakeOverResumesAfterCrash(t *testing.T) {
 	crashAtEachStep(t, 3, func() *node {
 		n := survivor(t)
 		n.opts.TakeOver = true
@@ -70,7 +71,7 @@ func TestTakeOverGoesOnAfterACrash(t *testing.T) {
 	})
 }
 
-func TestNothingIsNothingToTakeOver(t *testing.T) {
+func TestTakeOverOfEmptyReplicaFails(t *testing.T) {
 	n := newNode(t, "a")
 	n.opts.Bootstrap, n.opts.TakeOver = nil, true
 	if err := n.tryOpen(); !errors.Is(err, ErrNothingHeld) {

@@ -16,7 +16,7 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-func TestProposalsAreAppliedAndAnswered(t *testing.T) {
+func TestConcurrentProposalsGetTheirOwnReplies(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	defer n.close()
 	const loops, rounds = 4, 50
@@ -43,7 +43,7 @@ func TestProposalsAreAppliedAndAnswered(t *testing.T) {
 	wg.Wait()
 	state := n.engine.commands()
 	if len(state) != 2*loops*rounds || len(seen) != len(state) {
-		t.Fatalf("%d commands ran, %d replies came", len(state), len(seen))
+		t.Fatalf("%d commands were applied, %d replies received", len(state), len(seen))
 	}
 	for i, c := range state {
 		if seen[int64(i+1)] != c {
@@ -52,8 +52,9 @@ func TestProposalsAreAppliedAndAnswered(t *testing.T) {
 	}
 }
 
-// The hour-long time-outs say that the start waits for none.
-func TestSoleVoterStandsAtOnceAndReplaysTheLog(t *testing.T) {
+// TestSoleVoterElectsItselfAtOnceAndReplaysLog restarts a sole voter, which must replay only the entries after its
+// checkpoint. The hour-long timeouts show that it waits for no election timeout.
+func TestSoleVoterElectsItselfAtOnceAndReplaysLog(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	for i := range 300 {
 		if err := n.propose(fmt.Sprint(i)).wait(t); err != nil {
@@ -69,27 +70,27 @@ func TestSoleVoterStandsAtOnceAndReplaysTheLog(t *testing.T) {
 	n.close()
 	at := n.disk.index
 
-	n.fresh()
+	n.resetProcess()
 	var prefetched []uint64
 	n.engine.onPrefetch = func([]byte) { prefetched = append(prefetched, n.engine.applied) }
 	n.open().ready()
 	defer n.close()
 	if !slices.Equal(n.engine.commands(), before) || n.engine.Clock() != clock {
-		t.Fatal("the state after the restart is another")
+		t.Fatal("the state differs after the restart")
 	}
 	for _, c := range n.engine.appliedCalls() {
 		if c.index <= at || c.withBatch {
-			t.Fatalf("%+v was applied at a replay from %d", c, at)
+			t.Fatalf("unexpected Apply %+v in a replay from index %d", c, at)
 		}
 	}
-	// 199 entries are replayed in batches of 128 at most: the fills of a whole batch start before it is applied.
+	// 199 entries are replayed in batches of at most 128. A whole batch is prefetched before it is applied.
 	if len(prefetched) != 199 || prefetched[0] != prefetched[50] {
-		t.Fatalf("the replay looked ahead %d times, first at %v", len(prefetched), prefetched[:min(60, len(prefetched))])
+		t.Fatalf("the replay prefetched %d entries, the first ones at applied indexes %v", len(prefetched), prefetched[:min(60, len(prefetched))])
 	}
 }
 
 func TestEntriesBelowTheCheckpointAreSkipped(t *testing.T) {
-	e := openTwin(&twinDisk{ok: true, index: 5})
+	e := openFakeEngine(&fakeDisk{ok: true, index: 5})
 	f := newFSM(&Options{Engine: e, Fatal: func(err error) { t.Fatal(err) }}, newInFlight(1), newGate(nil), 9)
 	entry := (&engine.Batch{}).Seal(engine.Header{})
 	var logs []*raft.Log
@@ -106,29 +107,31 @@ func TestEntriesBelowTheCheckpointAreSkipped(t *testing.T) {
 	}
 }
 
-func TestServesOnlyAfterItsBarrier(t *testing.T) {
+// TestLeaderServesOnlyAfterBarrier checks that a new leader serves no reads until it has applied the entries of earlier
+// terms.
+func TestLeaderServesOnlyAfterBarrier(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	if err := n.propose("x").wait(t); err != nil {
 		t.Fatal(err)
 	}
 	n.close()
-	n.fresh()
+	n.resetProcess()
 	hold, held := make(chan struct{}), make(chan struct{})
 	n.engine.onApply = func(uint64, *engine.Batch) error {
 		close(held)
 		<-hold
 		return nil
 	}
-	var told []bool
+	var notifications []bool
 	changed := make(chan struct{}, 1)
 	n.opts.OnLeadership = func(leader bool) {
-		told = append(told, leader)
+		notifications = append(notifications, leader)
 		wakeUp(changed)
 	}
 	n.open()
 	<-held
 	if n.group.State() != raft.Leader || n.group.CanRead() {
-		t.Fatalf("%v, reads: %v, with an old entry not applied yet", n.group.State(), n.group.CanRead())
+		t.Fatalf("state %v, CanRead = %v while an old entry is unapplied; want Leader and false", n.group.State(), n.group.CanRead())
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -139,28 +142,28 @@ func TestServesOnlyAfterItsBarrier(t *testing.T) {
 	n.ready()
 	eventually(t, "OnLeadership is called", func() bool { return len(changed) > 0 }) // after CanRead has become true
 	n.close()
-	if !slices.Equal(told, []bool{true, false}) {
-		t.Fatal("leadership as told: ", told)
+	if !slices.Equal(notifications, []bool{true, false}) {
+		t.Fatal("OnLeadership calls, want [true false]: ", notifications)
 	}
 	if n.group.CanRead() {
-		t.Fatal("reads after Close")
+		t.Fatal("CanRead is true after Close")
 	}
 }
 
-func TestProofOfAnEarlierTermDoesNotCount(t *testing.T) {
+func TestBarrierOfEarlierTermDoesNotAllowReads(t *testing.T) {
 	n := newNode(t, "a")
 	var serves atomic.Bool
 	n.opts.OnLeadership = serves.Store
 	n.open()
 	defer n.close()
-	eventually(t, "OnLeadership is called", serves.Load) // until then the group would prove its term again
+	eventually(t, "OnLeadership is called", serves.Load) // until then, the group could set barrierTerm again
 	n.group.barrierTerm.Add(^uint64(0))
 	if n.group.CanRead() {
-		t.Fatal("an earlier term's Barrier is taken for this one's")
+		t.Fatal("CanRead accepts the barrier of an earlier term")
 	}
 }
 
-func TestFeatureLevelEndsTheProcess(t *testing.T) {
+func TestEntryOfUnknownFeatureLevelIsFatal(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	n.close()
 	entry := (&engine.Batch{}).Seal(engine.Header{})
@@ -169,7 +172,7 @@ func TestFeatureLevelEndsTheProcess(t *testing.T) {
 	if err := n.log.StoreLog(&raft.Log{Index: last + 1, Term: 2, Data: entry}); err != nil {
 		t.Fatal(err)
 	}
-	n.fresh()
+	n.resetProcess()
 	n.open()
 	defer n.close()
 	eventually(t, "Fatal", func() bool { return n.fatal.Load() != nil })
@@ -182,12 +185,12 @@ func TestFeatureLevelEndsTheProcess(t *testing.T) {
 func TestNothingIsAppliedAfterAFailedApply(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	defer n.close()
-	wrong := errors.New("wrong")
-	n.engine.onApply = func(uint64, *engine.Batch) error { return wrong }
+	injected := errors.New("wrong")
+	n.engine.onApply = func(uint64, *engine.Batch) error { return injected }
 	if err := n.propose("x").wait(t); !errors.Is(err, ErrIndeterminate) {
 		t.Fatal(err)
 	}
-	if err := *n.fatal.Load(); !errors.Is(err, wrong) {
+	if err := *n.fatal.Load(); !errors.Is(err, injected) {
 		t.Fatal(err)
 	}
 	n.engine.onApply = nil
@@ -195,11 +198,11 @@ func TestNothingIsAppliedAfterAFailedApply(t *testing.T) {
 		t.Fatal(err, n.engine.commands())
 	}
 	if err := n.group.Checkpoint(); err == nil {
-		t.Fatal("a checkpoint of a state that has stopped")
+		t.Fatal("Checkpoint succeeded after Apply failed")
 	}
 }
 
-func TestOptionsReportEveryFault(t *testing.T) {
+func TestOptionsValidationReportsAllErrors(t *testing.T) {
 	_, err := Open(Options{})
 	for _, want := range []string{"ID", "Engine", "Log", "Stable", "Transport", "Sync", "Clock", "Random", "Fatal"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -213,7 +216,7 @@ func TestOptionsReportEveryFault(t *testing.T) {
 	}
 }
 
-func TestEntryIsStamped(t *testing.T) {
+func TestEntryHeaderHasSeedClockAndOrigin(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	defer n.close()
 	var headers []engine.Header

@@ -11,10 +11,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// jam is what a disk does that answers nobody until it is released.
-type jam struct{ until atomic.Pointer[chan struct{}] }
+// ioStall simulates a stalled disk: wait blocks from begin until release.
+type ioStall struct{ until atomic.Pointer[chan struct{}] }
 
-func (j *jam) begin() (release func()) {
+func (j *ioStall) begin() (release func()) {
 	c := make(chan struct{})
 	j.until.Store(&c)
 	return func() {
@@ -24,28 +24,30 @@ func (j *jam) begin() (release func()) {
 	}
 }
 
-func (j *jam) wait() {
+func (j *ioStall) wait() {
 	if c := j.until.Load(); c != nil {
 		<-*c
 	}
 }
 
-type jammedStable struct {
+type stallingStable struct {
 	raft.StableStore
-	jam *jam
+	stall *ioStall
 }
 
-func (s jammedStable) Set(key, value []byte) error {
-	s.jam.wait()
+func (s stallingStable) Set(key, value []byte) error {
+	s.stall.wait()
 	return s.StableStore.Set(key, value)
 }
 
-func (s jammedStable) SetUint64(key []byte, v uint64) error {
-	s.jam.wait()
+func (s stallingStable) SetUint64(key []byte, v uint64) error {
+	s.stall.wait()
 	return s.StableStore.SetUint64(key, v)
 }
 
-func TestDiskStallsBeyondTheBound(t *testing.T) {
+// TestDiskMonitorReportsStallAfterTimeout checks that a write counts as stalled after the timeout plus an allowance for
+// its size.
+func TestDiskMonitorReportsStallAfterTimeout(t *testing.T) {
 	now := time.Duration(0)
 	d := &diskMonitor{now: func() time.Duration { return now }, timeout: time.Second}
 	for _, c := range []struct {
@@ -62,7 +64,7 @@ func TestDiskStallsBeyondTheBound(t *testing.T) {
 	} {
 		now = 0
 		got := false
-		if err := d.track(c.of, c.bytes, func() error { now = c.passed; got = d.isStalled(); return errNoWay }); !errors.Is(err, errNoWay) {
+		if err := d.track(c.of, c.bytes, func() error { now = c.passed; got = d.isStalled(); return errUnreachable }); !errors.Is(err, errUnreachable) {
 			t.Fatal(err)
 		}
 		if got != c.want || d.isStalled() {
@@ -71,65 +73,67 @@ func TestDiskStallsBeyondTheBound(t *testing.T) {
 	}
 }
 
-// TestOverlappingWritesAreEachLookedAt: one that comes and goes hides none that hangs.
-func TestOverlappingWritesAreEachLookedAt(t *testing.T) {
+// TestDiskMonitorTracksOverlappingWrites checks that a short write does not hide an earlier one that is stalled.
+func TestDiskMonitorTracksOverlappingWrites(t *testing.T) {
 	now := time.Duration(0)
 	d := &diskMonitor{now: func() time.Duration { return now }, timeout: time.Second}
 	_ = d.track(&d.stable, 0, func() error {
 		now = 900 * time.Millisecond
 		_ = d.track(&d.stable, 0, func() error {
 			if now = time.Second + 1; !d.isStalled() {
-				t.Error("a later write hides the one that hangs")
+				t.Error("a later write hides the stalled one")
 			}
 			return nil
 		})
 		if !d.isStalled() {
-			t.Error("a write that has ended hides the one that hangs")
+			t.Error("a completed write hides the stalled one")
 		}
 		return nil
 	})
 	if d.isStalled() {
-		t.Error("nothing is under way")
+		t.Error("the disk is reported as stalled with no write in flight")
 	}
 }
 
-func TestALeaderWhoseLogStallsGivesWay(t *testing.T) {
-	synctest.Test(t, testALeaderWhoseLogStallsGivesWay)
+// TestLeaderWithStalledLogStepsDown checks that the leader stops serving and fails its proposals, that the other voters
+// elect a new leader, and that the old one follows once its disk recovers.
+func TestLeaderWithStalledLogStepsDown(t *testing.T) {
+	synctest.Test(t, testLeaderWithStalledLogStepsDown)
 }
 
-func testALeaderWhoseLogStallsGivesWay(t *testing.T) {
-	jams := map[raft.ServerID]*jam{}
+func testLeaderWithStalledLogStepsDown(t *testing.T) {
+	stalls := map[raft.ServerID]*ioStall{}
 	_, leader, others := threeVoters(t, func(n *node) {
-		j := &jam{}
-		jams[n.opts.ID] = j
+		j := &ioStall{}
+		stalls[n.opts.ID] = j
 		n.log.onStore = func([]*raft.Log) error { j.wait(); return nil }
 		n.opts.Timeouts.Stuck = 20 * time.Millisecond
 	})
-	release := jams[leader.opts.ID].begin()
+	release := stalls[leader.opts.ID].begin()
 	defer release()
 	doubtful := leader.propose("doubtful")
 	if err := doubtful.wait(t); !errors.Is(err, ErrIndeterminate) {
 		t.Fatal(err)
 	}
 	if leader.group.CanRead() || leader.group.State() == raft.Leader || leader.group.LeaderTerm() != 0 {
-		t.Fatal("a stalled leader takes itself for one")
+		t.Fatal("a stalled leader still reports that it leads")
 	}
 	refused := leader.propose("refused")
 	if err := refused.wait(t); !errors.Is(err, ErrNotLeader) {
 		t.Fatal(err)
 	}
-	if v, _ := leader.claim(); !errors.Is(<-v, ErrNotLeader) {
-		t.Fatal("a stalled leader proves itself")
+	if v, _ := leader.prove(); !errors.Is(<-v, ErrNotLeader) {
+		t.Fatal("Prove on a stalled leader did not return ErrNotLeader")
 	}
-	takes(t, others, "certain")
-	eventually(t, "the stalled leader knows of the next", func() bool {
+	eventuallyCommits(t, others, "certain")
+	eventually(t, "the stalled replica knows the new leader", func() bool {
 		_, id := leader.group.Leader()
-		return id == leads(t, others).opts.ID
+		return id == waitForLeader(t, others).opts.ID
 	})
 	release()
 	all := append(others, leader)
 	eventually(t, "the old leader follows", func() bool { return slices.Contains(leader.engine.commands(), "certain") })
-	if err := leads(t, all).propose("afterwards").wait(t); err != nil && !errors.Is(err, ErrIndeterminate) && !errors.Is(err, ErrNotLeader) {
+	if err := waitForLeader(t, all).propose("afterwards").wait(t); err != nil && !errors.Is(err, ErrIndeterminate) && !errors.Is(err, ErrNotLeader) {
 		t.Fatal(err)
 	}
 	eventually(t, "all agree", func() bool {
@@ -138,43 +142,45 @@ func testALeaderWhoseLogStallsGivesWay(t *testing.T) {
 	if slices.Contains(leader.engine.commands(), "doubtful") || slices.Contains(leader.engine.commands(), "refused") {
 		t.Fatal(leader.engine.commands())
 	}
-	doubtful.once(t)
-	refused.once(t)
+	doubtful.checkDoneOnce(t)
+	refused.checkDoneOnce(t)
 }
 
-// The leader hands its leadership on, and its stable store stalls while it writes down the term in which it would vote.
-func TestALeaderWhoseStableStoreStallsGivesWay(t *testing.T) {
-	synctest.Test(t, testALeaderWhoseStableStoreStallsGivesWay)
+// TestLeaderWithStalledStableStoreStepsDown stalls the stable store while the leader persists the new term during a
+// leadership transfer. It must stop serving, and follow once the store recovers.
+func TestLeaderWithStalledStableStoreStepsDown(t *testing.T) {
+	synctest.Test(t, testLeaderWithStalledStableStoreStepsDown)
 }
 
-func testALeaderWhoseStableStoreStallsGivesWay(t *testing.T) {
-	jams := map[raft.ServerID]*jam{}
+func testLeaderWithStalledStableStoreStepsDown(t *testing.T) {
+	stalls := map[raft.ServerID]*ioStall{}
 	_, leader, others := threeVoters(t, func(n *node) {
-		j := &jam{}
-		jams[n.opts.ID] = j
-		n.opts.Stable = jammedStable{n.opts.Stable, j}
+		j := &ioStall{}
+		stalls[n.opts.ID] = j
+		n.opts.Stable = stallingStable{n.opts.Stable, j}
 		n.opts.Timeouts.Stuck = 20 * time.Millisecond
 	})
-	release := jams[leader.opts.ID].begin()
+	release := stalls[leader.opts.ID].begin()
 	defer release()
 	handed := make(chan error, 1)
 	go func() {
 		handed <- leader.group.TransferLeadership(others[0].opts.ID, raft.ServerAddress(others[0].opts.ID))
 	}()
-	next := leads(t, others)
+	next := waitForLeader(t, others)
 	if err := next.propose("certain").wait(t); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "a stalled leader does not serve", func() bool { return !leader.group.CanRead() }) // the other may have been faster
+	eventually(t, "a stalled leader does not serve", func() bool { return !leader.group.CanRead() }) // the new leader may be ready first
 	release()
-	<-handed // with whatever the library makes of it
+	<-handed // either result is acceptable
 	eventually(t, "the old leader follows", leader.stateIs("certain"))
 }
 
-// A sole voter has nobody to give way to: what is proposed waits for the disk.
-func TestASoleVoterWaitsForItsDisk(t *testing.T) {
+// TestSoleVoterWaitsForStalledDisk checks that a sole voter stays leader, and that its proposal completes once the disk
+// recovers.
+func TestSoleVoterWaitsForStalledDisk(t *testing.T) {
 	n := newNode(t, "a")
-	j := &jam{}
+	j := &ioStall{}
 	n.log.onStore = func([]*raft.Log) error { j.wait(); return nil }
 	n.opts.Timeouts.Disk = time.Millisecond
 	n.open().ready()
@@ -183,8 +189,8 @@ func TestASoleVoterWaitsForItsDisk(t *testing.T) {
 	o := n.propose("slow")
 	eventually(t, "the disk stalls", n.group.disk.isStalled)
 	n.group.reapOnce(n.group.checkDiskStall(false))
-	if !n.group.CanRead() || n.group.State() != raft.Leader || o.times.Load() != 0 {
-		t.Fatal("a sole voter gives up")
+	if !n.group.CanRead() || n.group.State() != raft.Leader || o.doneCalls.Load() != 0 {
+		t.Fatal("a sole voter stepped down or failed its proposal")
 	}
 	release()
 	if err := o.wait(t); err != nil {

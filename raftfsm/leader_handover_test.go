@@ -12,56 +12,61 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// handTo asks a node to hand its leadership on to another.
-func (n *node) handTo(to *node) error {
+// transferTo transfers leadership from n to another node.
+func (n *node) transferTo(to *node) error {
 	return n.group.TransferLeadership(to.opts.ID, raft.ServerAddress(to.opts.ID))
 }
 
-// takes waits until a group takes a write.
-func takes(t *testing.T, nodes []*node, command string) {
+// eventuallyCommits retries a write on the leader among nodes until it succeeds.
+func eventuallyCommits(t *testing.T, nodes []*node, command string) {
 	t.Helper()
-	eventually(t, "the group takes "+command, func() bool {
+	eventually(t, "the group commits "+command, func() bool {
 		i := slices.IndexFunc(nodes, func(n *node) bool { return n.group.CanRead() })
 		return i >= 0 && nodes[i].propose(command).wait(t) == nil
 	})
 }
 
-// TestHandOverToOneThatIsAway: a follower is away and lacks entries, its leader is asked again and again to hand over to it, and
-// is cut off in the middle. Once all are back, whoever leads takes writes.
-func TestHandOverToOneThatIsAway(t *testing.T) { synctest.Test(t, testHandOverToOneThatIsAway) }
+// TestGroupRecoversFromTransferToUnreachableFollower repeatedly attempts a leadership transfer to a partitioned,
+// lagging follower, then partitions the leader too. After the network heals, the group must accept writes.
+func TestGroupRecoversFromTransferToUnreachableFollower(t *testing.T) {
+	synctest.Test(t, testGroupRecoversFromTransferToUnreachableFollower)
+}
 
-func testHandOverToOneThatIsAway(t *testing.T) {
+func testGroupRecoversFromTransferToUnreachableFollower(t *testing.T) {
 	network, leader, others := threeVoters(t)
 	all := append(slices.Clone(others), leader)
-	away := others[0]
+	lagging := others[0]
 	for range 3 {
-		network.isolate(raft.ServerAddress(away.opts.ID))
+		network.isolate(raft.ServerAddress(lagging.opts.ID))
 		for range 3 {
-			takes(t, []*node{leader, others[1]}, "missed")
-			if err := leader.handTo(away); err == nil {
-				t.Fatal("handed over to a node that is away")
+			eventuallyCommits(t, []*node{leader, others[1]}, "missed")
+			if err := leader.transferTo(lagging); err == nil {
+				t.Fatal("leadership was transferred to an unreachable node")
 			}
 		}
 		network.isolate(raft.ServerAddress(leader.opts.ID))
-		eventually(t, "the leader gives up", func() bool { return !leader.group.CanRead() })
+		eventually(t, "the leader steps down", func() bool { return !leader.group.CanRead() })
 		network.heal()
-		takes(t, all, "again")
-		leader = leads(t, all)
+		eventuallyCommits(t, all, "again")
+		leader = waitForLeader(t, all)
 		i := slices.IndexFunc(all, func(n *node) bool { return n != leader })
-		away = all[i]
-		others = slices.DeleteFunc(slices.Clone(all), func(n *node) bool { return n == leader || n == away })
-		others = append([]*node{away}, others...)
+		lagging = all[i]
+		others = slices.DeleteFunc(slices.Clone(all), func(n *node) bool { return n == leader || n == lagging })
+		others = append([]*node{lagging}, others...)
 	}
 }
 
-// TestHandOverUnderLoad: the node that was asked for leads, and what was proposed meanwhile is committed or certainly is not.
-func TestHandOverUnderLoad(t *testing.T) { synctest.Test(t, testHandOverUnderLoad) }
+// TestLeadershipTransferSucceedsUnderLoad completes five transfers while writes are proposed. After each, the old
+// leader must no longer report itself as leader.
+func TestLeadershipTransferSucceedsUnderLoad(t *testing.T) {
+	synctest.Test(t, testLeadershipTransferSucceedsUnderLoad)
+}
 
-func testHandOverUnderLoad(t *testing.T) {
+func testLeadershipTransferSucceedsUnderLoad(t *testing.T) {
 	_, leader, others := threeVoters(t, func(n *node) { n.opts.Timeouts.Stuck = 5 * time.Millisecond })
 	all := append(slices.Clone(others), leader)
 	for round := 0; round < 5; {
-		from := leads(t, all)
+		from := waitForLeader(t, all)
 		to := all[(slices.Index(all, from)+1)%len(all)]
 		stop, stopped := make(chan struct{}), make(chan struct{})
 		go func() {
@@ -70,18 +75,18 @@ func testHandOverUnderLoad(t *testing.T) {
 				select {
 				case <-stop:
 					return
-				case <-time.After(100 * time.Microsecond): // simulated time stands still under a load without rest
+				case <-time.After(100 * time.Microsecond): // simulated time advances only if the load pauses
 				}
 				if err := from.propose("load").wait(t); err != nil && !errors.Is(err, ErrNotLeader) {
-					t.Log("a proposal meanwhile:", err) // the leadership was lost in another way
+					t.Log("a concurrent proposal failed:", err) // leadership was lost for another reason
 				}
 			}
 		}()
-		err := from.handTo(to)
+		err := from.transferTo(to)
 		if err == nil {
 			round++
 			if _, known := from.group.Leader(); known == from.opts.ID {
-				t.Error("done, and the old leader leads")
+				t.Error("the old leader still leads after a successful transfer")
 			}
 		}
 		close(stop)
@@ -89,10 +94,13 @@ func testHandOverUnderLoad(t *testing.T) {
 	}
 }
 
-// TestHandOverBesideASnapshot: a follower that is sent a snapshot is not handed the leadership, and clients go on meanwhile.
-func TestHandOverBesideASnapshot(t *testing.T) { synctest.Test(t, testHandOverBesideASnapshot) }
+// TestNoTransferToFollowerThatNeedsSnapshot checks that the transfer fails until the follower has caught up, and that
+// writes continue in the meantime.
+func TestNoTransferToFollowerThatNeedsSnapshot(t *testing.T) {
+	synctest.Test(t, testNoTransferToFollowerThatNeedsSnapshot)
+}
 
-func testHandOverBesideASnapshot(t *testing.T) {
+func testNoTransferToFollowerThatNeedsSnapshot(t *testing.T) {
 	sending, release := make(chan struct{}, 100), make(chan struct{})
 	slow := func(n *node) {
 		shortLog(n)
@@ -113,98 +121,106 @@ func testHandOverBesideASnapshot(t *testing.T) {
 	network.isolate(raft.ServerAddress(behind.opts.ID))
 	rest := []*node{leader, others[1]}
 	for range 5 {
-		takes(t, rest, "missed")
+		eventuallyCommits(t, rest, "missed")
 	}
 	for _, n := range rest {
-		eventually(t, "a short log", func() bool { return n.group.Checkpoint() == nil && n.disk.ok && firstOf(n) > 3 })
+		eventually(t, "a short log", func() bool { return n.group.Checkpoint() == nil && n.disk.ok && firstLogIndex(n) > 3 })
 	}
 	network.heal()
 	<-sending
 	for range 3 {
-		if from := leads(t, all); from != behind {
-			if err := from.handTo(behind); err == nil {
-				t.Fatal("handed over to a node that needs a snapshot")
+		if from := waitForLeader(t, all); from != behind {
+			if err := from.transferTo(behind); err == nil {
+				t.Fatal("leadership was transferred to a node that needs a snapshot")
 			}
 		}
-		takes(t, rest, "meanwhile")
+		eventuallyCommits(t, rest, "meanwhile")
 	}
 	close(release)
-	eventually(t, "it is handed over once the node has caught up", func() bool {
-		return behind.group.CanRead() || leads(t, all).handTo(behind) == nil
+	eventually(t, "the transfer succeeds once the node has caught up", func() bool {
+		return behind.group.CanRead() || waitForLeader(t, all).transferTo(behind) == nil
 	})
 }
 
-// mutedWire swallows TimeoutNow until it is released.
-type mutedWire struct {
+// blockingTimeoutNow is a transport that reports the target of each TimeoutNow, blocks until release is closed, and
+// then fails without delivering the request.
+type blockingTimeoutNow struct {
 	Transport
-	told    chan raft.ServerID
+	targets chan raft.ServerID
 	release chan struct{}
 }
 
-func (w *mutedWire) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, _ *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) error {
-	w.told <- id
+func (w *blockingTimeoutNow) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, _ *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) error {
+	w.targets <- id
 	<-w.release
-	return errNoWay
+	return errUnreachable
 }
 
-// TestHandOverToOneThatHangs: the leader goes on, and tells nobody else to stand while the first may still do it.
-func TestHandOverToOneThatHangs(t *testing.T) { synctest.Test(t, testHandOverToOneThatHangs) }
+// TestPendingTimeoutNowBlocksSecondTransfer checks that, after a transfer to an unresponsive follower, the group
+// accepts writes, but the leader sends no second TimeoutNow while the first may still arrive.
+func TestPendingTimeoutNowBlocksSecondTransfer(t *testing.T) {
+	synctest.Test(t, testPendingTimeoutNowBlocksSecondTransfer)
+}
 
-func testHandOverToOneThatHangs(t *testing.T) {
-	told, release := make(chan raft.ServerID, 100), make(chan struct{})
+func testPendingTimeoutNowBlocksSecondTransfer(t *testing.T) {
+	targets, release := make(chan raft.ServerID, 100), make(chan struct{})
 	_, leader, others := threeVoters(t, func(n *node) {
-		n.opts.Transport = &mutedWire{n.opts.Transport, told, release}
+		n.opts.Transport = &blockingTimeoutNow{n.opts.Transport, targets, release}
 	})
-	for len(told) == 0 { // until then the follower may have been slow to answer
-		if err := leader.handTo(others[0]); err == nil {
-			t.Fatal("it leads without having been told")
+	for len(targets) == 0 { // until then the follower may have been slow to answer
+		if err := leader.transferTo(others[0]); err == nil {
+			t.Fatal("the transfer succeeded although TimeoutNow was not delivered")
 		}
-		leader = leads(t, append(others[:2:2], leader))
+		leader = waitForLeader(t, append(others[:2:2], leader))
 		if leader == others[0] {
 			t.Skip("the leadership was lost on a slow machine")
 		}
 	}
-	takes(t, append(others[:2:2], leader), "meanwhile")
-	if err := leader.handTo(others[1]); leader.group.CanRead() && !errors.Is(err, errTransferInProgress) {
-		t.Errorf("another hand-over ends with %v", err)
+	eventuallyCommits(t, append(others[:2:2], leader), "meanwhile")
+	if err := leader.transferTo(others[1]); leader.group.CanRead() && !errors.Is(err, errTransferInProgress) {
+		t.Errorf("second transfer: got %v, want errTransferInProgress", err)
 	}
-	if n := len(told); n != 1 {
-		t.Errorf("%d were told to stand", n)
+	if n := len(targets); n != 1 {
+		t.Errorf("%d TimeoutNow requests were sent, want 1", n)
 	}
 	close(release)
 }
 
-// TestSuccessorsAnswer: a follower that does not answer is passed over.
-func TestSuccessorsAnswer(t *testing.T) { synctest.Test(t, testSuccessorsAnswer) }
+// TestSuccessorsExcludeUnreachableFollower also checks that TransferToFurthest succeeds with the remaining follower.
+func TestSuccessorsExcludeUnreachableFollower(t *testing.T) {
+	synctest.Test(t, testSuccessorsExcludeUnreachableFollower)
+}
 
-func testSuccessorsAnswer(t *testing.T) {
+func testSuccessorsExcludeUnreachableFollower(t *testing.T) {
 	network, leader, others := threeVoters(t)
-	takes(t, []*node{leader}, "here")
+	eventuallyCommits(t, []*node{leader}, "here")
 	network.isolate(raft.ServerAddress(others[0].opts.ID))
-	eventually(t, "the other one is chosen", func() bool {
-		list := leads(t, []*node{leader, others[1]}).group.Successors()
+	eventually(t, "only the reachable follower is a successor", func() bool {
+		list := waitForLeader(t, []*node{leader, others[1]}).group.Successors()
 		return len(list) == 1 && list[0].ID != others[0].opts.ID
 	})
-	eventually(t, "somebody else leads", func() bool {
-		return leads(t, []*node{leader, others[1]}).group.TransferToFurthest() == nil
+	eventually(t, "leadership is transferred", func() bool {
+		return waitForLeader(t, []*node{leader, others[1]}).group.TransferToFurthest() == nil
 	})
 }
 
-// TestCheckpointDuringHandOver: nothing is wrong with the disk, and the checkpoint is taken.
-func TestCheckpointDuringHandOver(t *testing.T) { synctest.Test(t, testCheckpointDuringHandOver) }
+// TestCheckpointSucceedsDuringLeadershipTransfer takes a checkpoint while TimeoutNow is blocked.
+func TestCheckpointSucceedsDuringLeadershipTransfer(t *testing.T) {
+	synctest.Test(t, testCheckpointSucceedsDuringLeadershipTransfer)
+}
 
-func testCheckpointDuringHandOver(t *testing.T) {
-	told, release := make(chan raft.ServerID, 100), make(chan struct{})
+func testCheckpointSucceedsDuringLeadershipTransfer(t *testing.T) {
+	targets, release := make(chan raft.ServerID, 100), make(chan struct{})
 	_, leader, others := threeVoters(t, func(n *node) {
-		n.opts.Transport = &mutedWire{n.opts.Transport, told, release}
+		n.opts.Transport = &blockingTimeoutNow{n.opts.Transport, targets, release}
 	})
 	defer close(release)
-	takes(t, append(others[:2:2], leader), "x")
+	eventuallyCommits(t, append(others[:2:2], leader), "x")
 	done := make(chan error, 1)
-	go func() { done <- leader.handTo(others[0]) }()
+	go func() { done <- leader.transferTo(others[0]) }()
 	var err error
 	select {
-	case <-told:
+	case <-targets:
 	case err = <-done:
 		t.Skip("the leadership was lost on a slow machine: ", err)
 	}
@@ -212,18 +228,18 @@ func testCheckpointDuringHandOver(t *testing.T) {
 		t.Error(err)
 	}
 	if err := <-done; err == nil {
-		t.Error("it leads without having been told")
+		t.Error("the transfer succeeded although TimeoutNow was not delivered")
 	}
 }
 
-// TestHandOverToALearner: it has no vote, and says so.
-func TestHandOverToALearner(t *testing.T) { synctest.Test(t, testHandOverToALearner) }
+// TestTransferToLearnerIsRejected expects ErrNoVote.
+func TestTransferToLearnerIsRejected(t *testing.T) { synctest.Test(t, testTransferToLearnerIsRejected) }
 
-func testHandOverToALearner(t *testing.T) {
+func testTransferToLearnerIsRejected(t *testing.T) {
 	_, leader, others := threeVoters(t)
 	learner, voters := others[0], []*node{leader, others[1]}
-	eventually(t, "it learns, and is not made to lead", func() bool {
-		from := leads(t, voters).group
+	eventually(t, "the transfer to the learner fails with ErrNoVote", func() bool {
+		from := waitForLeader(t, voters).group
 		_ = from.DemoteVoter(learner.opts.ID, 0)
 		return errors.Is(from.TransferLeadership(learner.opts.ID, raft.ServerAddress(learner.opts.ID)), ErrNoVote)
 	})

@@ -11,27 +11,28 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// court is a confirmer without a Raft: time, leadership and answers are what the test says.
-type court struct {
+// testConfirmer is a confirmer without Raft. The test controls its clock, its leadership and the responses to its
+// probes.
+type testConfirmer struct {
 	*confirmer
 	t      *testing.T
 	clock  atomic.Int64
-	term   atomic.Uint64 // 0: does not lead
+	term   atomic.Uint64 // 0 if it is not the leader
 	ready  atomic.Bool
 	mu     sync.Mutex
 	config raft.Configuration
-	asked  chan ask
+	probes chan pendingProbe
 }
 
-// ask is a heartbeat that waits for the test to answer it.
-type ask struct {
+// pendingProbe is a heartbeat that waits for the test's response.
+type pendingProbe struct {
 	to     raft.ServerID
 	q      *raft.AppendEntriesRequest
 	answer chan error
 }
 
-func newCourt(t *testing.T, servers ...raft.Server) *court {
-	c := &court{t: t, asked: make(chan ask, 16)}
+func newTestConfirmer(t *testing.T, servers ...raft.Server) *testConfirmer {
+	c := &testConfirmer{t: t, probes: make(chan pendingProbe, 16)}
 	c.confirmer = &confirmer{
 		self: "self",
 		now:  func() time.Duration { return time.Duration(c.clock.Load()) },
@@ -49,8 +50,8 @@ func newCourt(t *testing.T, servers ...raft.Server) *court {
 			return c.config.Clone()
 		},
 		send: func(to raft.Server, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
-			w := ask{to.ID, q, make(chan error)}
-			c.asked <- w
+			w := pendingProbe{to.ID, q, make(chan error)}
+			c.probes <- w
 			*a = raft.AppendEntriesResponse{Term: q.Term, Success: true}
 			return <-w.answer
 		},
@@ -65,8 +66,8 @@ func newCourt(t *testing.T, servers ...raft.Server) *court {
 			go func() { c.wait(); close(done) }()
 			for {
 				select {
-				case w := <-c.asked:
-					w.answer <- errNoWay
+				case w := <-c.probes:
+					w.answer <- errUnreachable
 				case <-done:
 					return
 				}
@@ -76,7 +77,7 @@ func newCourt(t *testing.T, servers ...raft.Server) *court {
 	return c
 }
 
-func (c *court) configure(servers ...raft.Server) {
+func (c *testConfirmer) configure(servers ...raft.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.config.Servers = servers
@@ -85,49 +86,51 @@ func (c *court) configure(servers ...raft.Server) {
 func voter(id raft.ServerID) raft.Server    { return raft.Server{ID: id, Suffrage: raft.Voter} }
 func nonvoter(id raft.ServerID) raft.Server { return raft.Server{ID: id, Suffrage: raft.Nonvoter} }
 
-func (c *court) at(moment int64) *court {
-	c.clock.Store(moment)
+func (c *testConfirmer) at(now int64) *testConfirmer {
+	c.clock.Store(now)
 	return c
 }
 
-// exchange is a message of the term and its answer.
-func (c *court) exchange(id raft.ServerID, sent time.Duration, term uint64) {
+// exchange records a request of the given term, sent at the given time, and its successful response.
+func (c *testConfirmer) exchange(id raft.ServerID, sent time.Duration, term uint64) {
 	q := &raft.AppendEntriesRequest{Term: term}
 	c.noteSend(q)
 	c.noteResponse(id, sent, q, &raft.AppendEntriesResponse{Term: term, Success: true})
 }
 
-// verdict is where what Prove says arrives.
-type verdict chan error
+// proofResult receives the result of a leadership confirmation.
+type proofResult chan error
 
-func (c *court) claim(after time.Duration) verdict {
-	v := make(verdict, 2)
+func (c *testConfirmer) prove(after time.Duration) proofResult {
+	v := make(proofResult, 2)
 	c.confirm(after, func(err error) { v <- err })
 	return v
 }
 
-func (v verdict) is(t *testing.T, want error) {
+func (v proofResult) wantResult(t *testing.T, want error) {
 	t.Helper()
 	select {
 	case err := <-v:
 		if !errors.Is(err, want) || (err == nil) != (want == nil) {
-			t.Fatalf("%v, not %v", err, want)
+			t.Fatalf("got %v, want %v", err, want)
 		}
-	case <-time.After(patience):
-		t.Fatal("no answer")
+	case <-time.After(testTimeout):
+		t.Fatal("the confirmation did not complete")
 	}
 }
 
-func (v verdict) isOpen(t *testing.T) {
+func (v proofResult) wantPending(t *testing.T) {
 	t.Helper()
 	select {
 	case err := <-v:
-		t.Fatalf("answered with %v", err)
+		t.Fatalf("the confirmation completed with %v, want it pending", err)
 	default:
 	}
 }
 
-func TestQuorumOfSendTimes(t *testing.T) {
+// TestLeadershipIsConfirmedUpToQuorumSendTime checks that confirmedUntil is the latest send time that a quorum of
+// voters has acknowledged. Learners and non-members do not count.
+func TestLeadershipIsConfirmedUpToQuorumSendTime(t *testing.T) {
 	all := func(n int) (servers []raft.Server) {
 		for i := range n {
 			servers = append(servers, voter(raft.ServerID(fmt.Sprint(i))))
@@ -152,9 +155,9 @@ func TestQuorumOfSendTimes(t *testing.T) {
 		{"three others", all(3), []time.Duration{40, 10, 30}, 30},
 		{"one other", all(1), []time.Duration{40}, 40},
 		{"eleven", append(all(10), voter("self")), []time.Duration{1, 2, 3, 4, 5, 6, 7, 8, 9, 10}, 6},
-		{"nobody", all(0), nil, unconfirmed},
+		{"no voters", all(0), nil, unconfirmed},
 	} {
-		p := newCourt(t, c.servers...).at(1000)
+		p := newTestConfirmer(t, c.servers...).at(1000)
 		for i, sent := range c.sent {
 			p.exchange(raft.ServerID(fmt.Sprint(i)), sent, 3)
 		}
@@ -162,14 +165,14 @@ func TestQuorumOfSendTimes(t *testing.T) {
 			p.exchange(learner, 999, 3)
 		}
 		if got := p.confirmedUntil(); got != c.want {
-			t.Errorf("%s: %d, not %d", c.name, got, c.want)
+			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
 		}
 	}
 }
 
-func TestOnlyAnswersOfTheTermCount(t *testing.T) {
-	c := newCourt(t, voter("self"), voter("a"), voter("b")).at(100)
-	c.exchange("a", 50, 2) // an earlier leadership
+func TestOnlySuccessfulResponsesOfCurrentTermConfirmLeadership(t *testing.T) {
+	c := newTestConfirmer(t, voter("self"), voter("a"), voter("b")).at(100)
+	c.exchange("a", 50, 2) // an earlier term
 	if got := c.confirmedUntil(); got != unconfirmed {
 		t.Fatal(got)
 	}
@@ -181,7 +184,7 @@ func TestOnlyAnswersOfTheTermCount(t *testing.T) {
 		t.Fatal(got)
 	}
 	c.exchange("a", 60, 3)
-	c.exchange("a", 40, 3) // answers come in any order
+	c.exchange("a", 40, 3) // responses may arrive out of order
 	c.exchange("b", 99, 2)
 	if got := c.confirmedUntil(); got != 60 {
 		t.Fatal(got)
@@ -204,16 +207,17 @@ func TestOnlyAnswersOfTheTermCount(t *testing.T) {
 	}
 }
 
-// A change of the voters counts from the next answer on: before it is seen, no second change can be under way.
-func TestVotersAreReadAnew(t *testing.T) {
-	c := newCourt(t, voter("self")).at(100)
+// TestConfirmationFollowsVoterChanges checks that a changed set of voters takes effect with the next response. That
+// suffices because no second change can start before then.
+func TestConfirmationFollowsVoterChanges(t *testing.T) {
+	c := newTestConfirmer(t, voter("self")).at(100)
 	if c.confirmedUntil() != 100 {
-		t.Fatal("alone")
+		t.Fatal("a sole voter is not confirmed up to the current time")
 	}
 	c.configure(voter("self"), nonvoter("a"))
 	c.exchange("a", 10, 3)
 	if c.confirmedUntil() != 100 {
-		t.Fatal("alone with a learner")
+		t.Fatal("a sole voter with a learner is not confirmed up to the current time")
 	}
 	c.configure(voter("self"), voter("a"))
 	c.exchange("a", 20, 3)
@@ -227,171 +231,176 @@ func TestVotersAreReadAnew(t *testing.T) {
 	}
 }
 
-func TestProveAnswers(t *testing.T) {
-	c := newCourt(t, voter("self"), voter("a"), voter("b")).at(100)
+// TestConfirmationOutcomes checks that a confirmation succeeds after the barrier and a quorum's response to a late
+// enough request, and fails on loss of leadership, timeout or close.
+func TestConfirmationOutcomes(t *testing.T) {
+	c := newTestConfirmer(t, voter("self"), voter("a"), voter("b")).at(100)
 	c.exchange("a", 90, 3)
-	c.claim(90).is(t, nil)
-	late, later := c.claim(100), c.claim(105)
+	c.prove(90).wantResult(t, nil)
+	late, later := c.prove(100), c.prove(105)
 	c.exchange("b", 99, 3)
-	late.isOpen(t)
+	late.wantPending(t)
 	c.exchange("b", 100, 3)
-	late.is(t, nil)
-	later.isOpen(t)
+	late.wantResult(t, nil)
+	later.wantPending(t)
 	c.ready.Store(false)
 	c.exchange("a", 200, 3)
-	later.isOpen(t) // the Barrier is missing
+	later.wantPending(t) // the barrier has not been applied
 	c.ready.Store(true)
 	c.completeConfirmed()
-	later.is(t, nil)
+	later.wantResult(t, nil)
 
-	lost := c.claim(300)
+	lost := c.prove(300)
 	c.leadershipMayHaveChanged()
-	lost.isOpen(t)
+	lost.wantPending(t)
 	c.term.Store(0)
 	c.exchange("a", 300, 3)
-	lost.isOpen(t)
+	lost.wantPending(t)
 	c.leadershipMayHaveChanged()
-	lost.is(t, ErrNotLeader)
-	c.claim(300).is(t, ErrNotLeader)
+	lost.wantResult(t, ErrNotLeader)
+	c.prove(300).wantResult(t, ErrNotLeader)
 	if c.confirmedUntil() >= 0 {
-		t.Fatal("proven without leading")
+		t.Fatal("leadership is confirmed on a replica that is not the leader")
 	}
 
 	c.term.Store(4)
-	first := c.at(400).claim(400)
-	second := c.at(401).claim(401)
+	first := c.at(400).prove(400)
+	second := c.at(401).prove(401)
 	c.expire(400)
-	first.is(t, ErrUnproven)
-	second.isOpen(t)
+	first.wantResult(t, ErrUnproven)
+	second.wantPending(t)
 	c.close()
-	second.is(t, ErrClosed)
-	c.claim(1).is(t, ErrClosed)
+	second.wantResult(t, ErrClosed)
+	c.prove(1).wantResult(t, ErrClosed)
 }
 
-func TestTooManyWaiters(t *testing.T) {
-	c := newCourt(t, voter("self"), voter("a"), voter("b"))
+func TestConfirmationReturnsErrBusyAtWaiterLimit(t *testing.T) {
+	c := newTestConfirmer(t, voter("self"), voter("a"), voter("b"))
 	for range maxWaiters {
 		c.confirm(1, func(error) {})
 	}
-	c.claim(1).is(t, ErrBusy)
+	c.prove(1).wantResult(t, ErrBusy)
 }
 
-// Those who wait share the heartbeats: one to each voter is under way, and one more follows it.
-func TestRoundsAreShared(t *testing.T) {
-	c := newCourt(t, voter("self"), voter("a"), voter("b"), nonvoter("x")).at(10)
+// TestConcurrentConfirmationsShareProbes checks that a voter has at most one probe in flight, and that one further
+// probe serves all confirmations that arrived in the meantime.
+func TestConcurrentConfirmationsShareProbes(t *testing.T) {
+	c := newTestConfirmer(t, voter("self"), voter("a"), voter("b"), nonvoter("x")).at(10)
 	sent := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("self"), Addr: []byte("here")}, Term: 3,
 		PrevLogEntry: 7, PrevLogTerm: 2, LeaderCommitIndex: 6, Entries: []*raft.Log{{}}}
 	c.noteSend(sent)
-	one := c.claim(10)
-	first := <-c.asked // one answer makes a quorum, so one voter is asked
+	one := c.prove(10)
+	first := <-c.probes // one response completes the quorum, so only one voter is probed
 	if first.to != "a" {
 		t.Fatal(first)
 	}
 	q := first.q
 	if string(q.ID) != "self" || q.Term != 3 || string(q.Addr) != "here" || q.PrevLogEntry != 0 || q.PrevLogTerm != 0 ||
 		q.LeaderCommitIndex != 0 || len(q.Entries) != 0 {
-		t.Fatalf("no heartbeat of Raft's: %+v", q)
+		t.Fatalf("the probe is not a Raft heartbeat: %+v", q)
 	}
-	var more []verdict
+	var more []proofResult
 	for i := range 100 {
-		more = append(more, c.at(int64(20+i)).claim(time.Duration(20+i)))
+		more = append(more, c.at(int64(20+i)).prove(time.Duration(20+i)))
 	}
-	if len(c.asked) != 0 {
-		t.Fatal("a voter is asked twice at once")
+	if len(c.probes) != 0 {
+		t.Fatal("a voter has two probes in flight")
 	}
 	first.answer <- nil
-	one.is(t, nil)
-	next := <-c.asked // the one that follows is for all that came meanwhile
+	one.wantResult(t, nil)
+	next := <-c.probes // one probe for all confirmations that have arrived since the first
 	for _, v := range more {
-		v.isOpen(t)
+		v.wantPending(t)
 	}
 	next.answer <- nil
 	for _, v := range more {
-		v.is(t, nil)
+		v.wantResult(t, nil)
 	}
 	c.close()
 	c.wait()
-	if len(c.asked) != 0 {
-		t.Fatal("asked for nobody")
+	if len(c.probes) != 0 {
+		t.Fatal("a probe was sent with no confirmation pending")
 	}
 }
 
-// TestVotersThatHangAreNotWaitedFor: if who was asked fails, or takes its time, the others are asked.
-func TestVotersThatHangAreNotWaitedFor(t *testing.T) {
-	c := newCourt(t, voter("self"), voter("a"), voter("b")).at(10)
+// TestSlowProbeFallsBackToOtherVoters checks that the remaining voters are probed after slowProbeThreshold.
+func TestSlowProbeFallsBackToOtherVoters(t *testing.T) {
+	c := newTestConfirmer(t, voter("self"), voter("a"), voter("b")).at(10)
 	c.noteSend(&raft.AppendEntriesRequest{Term: 3})
-	one := c.claim(10)
-	a := <-c.asked
+	one := c.prove(10)
+	a := <-c.probes
 	c.probeAllIfSlow()
-	if len(c.asked) != 0 {
-		t.Fatal("everybody is asked at once")
+	if len(c.probes) != 0 {
+		t.Fatal("all voters were probed before slowProbeThreshold")
 	}
 	c.at(10 + int64(slowProbeThreshold))
 	c.probeAllIfSlow()
-	b := <-c.asked
+	b := <-c.probes
 	if a.to != "a" || b.to != "b" {
 		t.Fatal(a.to, b.to)
 	}
 	b.answer <- nil
-	one.is(t, nil)
-	two := c.at(10 + 2*int64(slowProbeThreshold)).claim(10 + 2*slowProbeThreshold) // a has not answered yet: b is asked
-	if b = <-c.asked; b.to != "b" {
+	one.wantResult(t, nil)
+	two := c.at(10 + 2*int64(slowProbeThreshold)).prove(10 + 2*slowProbeThreshold) // a has not responded yet, so b is probed
+	if b = <-c.probes; b.to != "b" {
 		t.Fatal(b.to)
 	}
 	b.answer <- nil
-	two.is(t, nil)
+	two.wantResult(t, nil)
 	a.answer <- nil
 	c.close()
 	c.wait()
 }
 
-// A voter that does not answer is left alone for a while, and Raft's own messages to it count.
-func TestVotersThatFailAreLeftAlone(t *testing.T) {
-	c := newCourt(t, voter("self"), voter("a")).at(10)
+// TestFailedProbeIsRetriedAfterDelay also checks that responses to Raft's own requests count during the delay.
+func TestFailedProbeIsRetriedAfterDelay(t *testing.T) {
+	c := newTestConfirmer(t, voter("self"), voter("a")).at(10)
 	c.noteSend(&raft.AppendEntriesRequest{Term: 3})
-	one := c.claim(10)
-	(<-c.asked).answer <- errNoWay
+	one := c.prove(10)
+	(<-c.probes).answer <- errUnreachable
 	c.wait()
-	two := c.at(59).claim(20)
+	two := c.at(59).prove(20)
 	c.wait()
-	if len(c.asked) != 0 {
-		t.Fatal("asked at once again")
+	if len(c.probes) != 0 {
+		t.Fatal("the voter was probed again before retryDelay")
 	}
 	c.exchange("a", 15, 3)
-	one.is(t, nil)
-	two.isOpen(t)
-	three := c.at(60).claim(60)
-	(<-c.asked).answer <- nil
-	two.is(t, nil)
-	three.is(t, nil)
+	one.wantResult(t, nil)
+	two.wantPending(t)
+	three := c.at(60).prove(60)
+	(<-c.probes).answer <- nil
+	two.wantResult(t, nil)
+	three.wantResult(t, nil)
 }
 
-// rail is a pipeline whose answers the test gives.
-type rail struct {
+// fakePipeline is a Raft pipeline whose responses the test supplies.
+type fakePipeline struct {
 	answers chan raft.AppendFuture
 	closed  atomic.Bool
 }
 
-type railFuture struct {
+type fakeFuture struct {
 	q   *raft.AppendEntriesRequest
 	a   *raft.AppendEntriesResponse
 	err error
 }
 
-func (f railFuture) Error() error                          { return f.err }
-func (f railFuture) Start() time.Time                      { return time.Time{} }
-func (f railFuture) Request() *raft.AppendEntriesRequest   { return f.q }
-func (f railFuture) Response() *raft.AppendEntriesResponse { return f.a }
+func (f fakeFuture) Error() error                          { return f.err }
+func (f fakeFuture) Start() time.Time                      { return time.Time{} }
+func (f fakeFuture) Request() *raft.AppendEntriesRequest   { return f.q }
+func (f fakeFuture) Response() *raft.AppendEntriesResponse { return f.a }
 
-func (r *rail) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	return railFuture{q, a, nil}, nil
+func (r *fakePipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	return fakeFuture{q, a, nil}, nil
 }
-func (r *rail) Consumer() <-chan raft.AppendFuture { return r.answers }
-func (r *rail) Close() error                       { r.closed.Store(true); return nil }
+func (r *fakePipeline) Consumer() <-chan raft.AppendFuture { return r.answers }
+func (r *fakePipeline) Close() error                       { r.closed.Store(true); return nil }
 
-func TestPipelinedAnswersCountFromTheirSending(t *testing.T) {
-	c := newCourt(t, voter("self"), voter("a"))
-	inner := &rail{answers: make(chan raft.AppendFuture)}
+// TestPipelinedResponsesConfirmTheirSendTime checks that a successful response confirms leadership as of its request's
+// send time, and that all responses reach Raft in order.
+func TestPipelinedResponsesConfirmTheirSendTime(t *testing.T) {
+	c := newTestConfirmer(t, voter("self"), voter("a"))
+	inner := &fakePipeline{answers: make(chan raft.AppendFuture)}
 	p := newObservedPipeline(inner, c.confirmer, &diskMonitor{}, "a", nil)
 	var futures []raft.AppendFuture
 	for i := range 4 {
@@ -402,13 +411,13 @@ func TestPipelinedAnswersCountFromTheirSending(t *testing.T) {
 		futures = append(futures, f)
 	}
 	c.at(1000)
-	failed := futures[3].(railFuture)
-	failed.err = errNoWay
+	failed := futures[3].(fakeFuture)
+	failed.err = errUnreachable
 	futures[3] = failed
 	for i, want := range []time.Duration{0, 10, 10, 10} {
 		inner.answers <- futures[i]
 		if got := <-p.Consumer(); got != futures[i] {
-			t.Fatal("the answers come in another order")
+			t.Fatal("the responses were reordered")
 		}
 		if got := c.confirmedUntil(); got != want {
 			t.Fatalf("after answer %d: %v", i, got)
@@ -422,7 +431,7 @@ func TestPipelinedAnswersCountFromTheirSending(t *testing.T) {
 	}
 }
 
-func (n *observedPipeline) at(c *court, moment int64) *observedPipeline {
-	c.at(moment)
+func (n *observedPipeline) at(c *testConfirmer, now int64) *observedPipeline {
+	c.at(now)
 	return n
 }

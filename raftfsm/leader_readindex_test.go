@@ -10,31 +10,31 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// tapped is a group in memory of voters a, b, c and of a learner n. a leads, and nothing happens by itself: the time-outs
-// are hours, so messages go because a test wants them to.
-type tapped struct {
-	t     *testing.T
-	nodes map[string]*node
-	taps  map[string]*tap
+// hookedGroup is an in-memory group of the voters a, b and c and the learner n, each with a hookTransport. With
+// quietTimeouts, only the test triggers elections and messages.
+type hookedGroup struct {
+	t          *testing.T
+	nodes      map[string]*node
+	transports map[string]*hookTransport
 }
 
-func newTapped(t *testing.T, times Timeouts) *tapped {
-	g := &tapped{t: t, nodes: map[string]*node{}, taps: map[string]*tap{}}
+func newHookedGroup(t *testing.T, times Timeouts) *hookedGroup {
+	g := &hookedGroup{t: t, nodes: map[string]*node{}, transports: map[string]*hookTransport{}}
 	start := time.Now() // of the test, whose time may be simulated
 	servers := []raft.Server{{ID: "a", Address: "a"}, {ID: "b", Address: "b"}, {ID: "c", Address: "c"},
 		{ID: "n", Address: "n", Suffrage: raft.Nonvoter}}
 	for _, s := range servers {
-		g.taps[string(s.ID)] = newTap(string(s.ID))
+		g.transports[string(s.ID)] = newHookTransport(string(s.ID))
 	}
 	for i, s := range servers {
-		for _, other := range g.taps {
-			g.taps[string(s.ID)].Connect(other.LocalAddr(), other.InmemTransport)
+		for _, other := range g.transports {
+			g.transports[string(s.ID)].Connect(other.LocalAddr(), other.InmemTransport)
 		}
 		n := newNode(t, string(s.ID))
 		n.opts.Opening = uint64(1000 * (i + 1))
 		n.opts.Bootstrap = servers
 		n.opts.Timeouts = times
-		n.opts.Transport = g.taps[string(s.ID)]
+		n.opts.Transport = g.transports[string(s.ID)]
 		n.opts.Uptime = func() time.Duration { return time.Since(start) }
 		g.nodes[string(s.ID)] = n.open()
 	}
@@ -43,7 +43,7 @@ func newTapped(t *testing.T, times Timeouts) *tapped {
 		closed := make(chan struct{})
 		for id, n := range g.nodes {
 			n.close()
-			answering.Go(func() { g.taps[id].refuse(closed) }) // the others do not wait for its answers
+			answering.Go(func() { g.transports[id].rejectAll(closed) }) // so that the other replicas do not wait for its responses
 		}
 		close(closed)
 		answering.Wait()
@@ -51,20 +51,20 @@ func newTapped(t *testing.T, times Timeouts) *tapped {
 	return g
 }
 
-// refuse answers what comes in with an error.
-func (p *tap) refuse(until chan struct{}) {
+// rejectAll fails all incoming requests until the channel is closed.
+func (p *hookTransport) rejectAll(until chan struct{}) {
 	for {
 		select {
 		case rpc := <-p.Consumer():
-			rpc.Respond(nil, errNoWay)
+			rpc.Respond(nil, errUnreachable)
 		case <-until:
 			return
 		}
 	}
 }
 
-// lead has a stand and win.
-func (g *tapped) lead() *node {
+// electA starts an election on a and waits until it serves.
+func (g *hookedGroup) electA() *node {
 	g.t.Helper()
 	a := g.nodes["a"]
 	if err := a.group.sentry.startElection("a"); err != nil {
@@ -73,78 +73,78 @@ func (g *tapped) lead() *node {
 	return a.ready()
 }
 
-// caughtUp waits until a replica has all that a has.
-func (g *tapped) caughtUp(id string) {
+// waitCaughtUp waits until a replica's log is as long as that of a.
+func (g *hookedGroup) waitCaughtUp(id string) {
 	g.t.Helper()
-	eventually(g.t, "it has everything", func() bool {
+	eventually(g.t, "the replica catches up", func() bool {
 		return g.nodes[id].group.raft().LastIndex() == g.nodes["a"].group.raft().LastIndex()
 	})
 }
 
-// quiet is for tests that want no message that they did not ask for.
-var quiet = Timeouts{Heartbeat: time.Hour, Lease: time.Hour, Commit: time.Hour, Stuck: 10 * time.Millisecond,
+// quietTimeouts are so long that Raft sends no messages on its own.
+var quietTimeouts = Timeouts{Heartbeat: time.Hour, Lease: time.Hour, Commit: time.Hour, Stuck: 10 * time.Millisecond,
 	Proposal: time.Hour, Proof: time.Hour, Beat: -1}
 
-func (n *node) claim() (verdict, time.Duration) {
-	v := make(verdict, 1)
+func (n *node) prove() (proofResult, time.Duration) {
+	v := make(proofResult, 1)
 	after := n.group.Uptime()
 	n.group.Prove(after, func(err error) { v <- err })
 	return v, after
 }
 
-func TestALeaderProvesItself(t *testing.T) {
-	g := newTapped(t, quiet)
-	a := g.lead()
+func TestProveSucceedsOnlyOnLeader(t *testing.T) {
+	g := newHookedGroup(t, quietTimeouts)
+	a := g.electA()
 	for range 10 {
-		v, after := a.claim()
-		v.is(t, nil)
+		v, after := a.prove()
+		v.wantResult(t, nil)
 		if a.group.Proven() < after {
-			t.Fatal("less is proven than was said")
+			t.Fatal("Proven is earlier than the confirmed time")
 		}
 	}
 	for _, id := range []string{"b", "n"} {
-		v, _ := g.nodes[id].claim()
-		v.is(t, ErrNotLeader)
+		v, _ := g.nodes[id].prove()
+		v.wantResult(t, ErrNotLeader)
 		if g.nodes[id].group.Proven() >= 0 {
-			t.Fatal("a follower proves something")
+			t.Fatal("Proven reports a time on a follower")
 		}
 	}
 }
 
-// Raft asks everybody, and the answer of a replica without a vote satisfies it. A new leader may long have been elected by
-// the voters, whom this one cannot reach.
-func TestAnswersOfLearnersProveNothing(t *testing.T) {
-	g := newTapped(t, quiet)
-	a := g.lead()
-	g.taps["a"].set(func() {
-		g.taps["a"].appendEntry = func(to raft.ServerID, _ *raft.AppendEntriesRequest, send func() error) error {
+// TestLearnerResponsesDoNotConfirmLeadership covers a case in which Raft's VerifyLeader wrongly succeeds: only a
+// learner responds, while the unreachable voters may have elected a new leader.
+func TestLearnerResponsesDoNotConfirmLeadership(t *testing.T) {
+	g := newHookedGroup(t, quietTimeouts)
+	a := g.electA()
+	g.transports["a"].set(func() {
+		g.transports["a"].appendEntry = func(to raft.ServerID, _ *raft.AppendEntriesRequest, send func() error) error {
 			if to != "n" {
-				return errNoWay
+				return errUnreachable
 			}
 			return send()
 		}
 	})
-	v, after := a.claim()
+	v, after := a.prove()
 	if err := a.group.raft().VerifyLeader().Error(); err != nil {
-		t.Fatal("the library has become careful: ", err)
+		t.Fatal("VerifyLeader no longer accepts a learner's response: ", err)
 	}
-	v.isOpen(t)
+	v.wantPending(t)
 	if a.group.Proven() >= after {
-		t.Fatal("proven by a learner")
+		t.Fatal("a learner's response confirmed leadership")
 	}
 }
 
-// An answer that was on its way before Raft was asked satisfies it too: what it says has been overtaken, perhaps, by an
-// election.
-func TestAnswersFromBeforeTheQuestionProveNothing(t *testing.T) {
-	g := newTapped(t, quiet)
-	a := g.lead()
-	g.caughtUp("b")
+// TestResponsesToEarlierRequestsDoNotConfirmLeadership covers a case in which Raft's VerifyLeader wrongly succeeds: the
+// response was already in flight when the check began, so an election may have happened since.
+func TestResponsesToEarlierRequestsDoNotConfirmLeadership(t *testing.T) {
+	g := newHookedGroup(t, quietTimeouts)
+	a := g.electA()
+	g.waitCaughtUp("b")
 	onItsWay, release := make(chan struct{}), make(chan struct{})
 	proofAsks, raftAsks := make(chan struct{}, 1), make(chan struct{}, 1)
 	var sent atomic.Bool
-	g.taps["a"].set(func() {
-		g.taps["a"].appendEntry = func(to raft.ServerID, q *raft.AppendEntriesRequest, send func() error) error {
+	g.transports["a"].set(func() {
+		g.transports["a"].appendEntry = func(to raft.ServerID, q *raft.AppendEntriesRequest, send func() error) error {
 			switch {
 			case to != "b":
 			case isHeartbeat(q) && string(q.Addr) == "a": // Raft's have the leader's progress before the address
@@ -161,39 +161,39 @@ func TestAnswersFromBeforeTheQuestionProveNothing(t *testing.T) {
 				<-release
 				return err
 			}
-			return errNoWay
+			return errUnreachable
 		}
 	})
 	o := a.propose("x")
-	<-onItsWay // b has it, and has answered
-	v, after := a.claim()
+	<-onItsWay // b has stored the entry and responded
+	v, after := a.prove()
 	<-proofAsks
 	asked := a.group.raft().VerifyLeader()
 	<-raftAsks
 	close(release)
 	if err := asked.Error(); err != nil {
-		t.Fatal("the library has become careful: ", err)
+		t.Fatal("VerifyLeader no longer accepts an earlier response: ", err)
 	}
 	if err := o.wait(t); err != nil {
 		t.Fatal(err)
 	}
-	v.isOpen(t)
+	v.wantPending(t)
 	if a.group.Proven() >= after {
-		t.Fatal("proven by an old answer")
+		t.Fatal("an earlier response confirmed leadership")
 	}
-	g.taps["a"].set(func() { g.taps["a"].appendEntry = nil })
-	eventually(t, "what later claims ask for serves the first", func() bool {
-		a.claim()
+	g.transports["a"].set(func() { g.transports["a"].appendEntry = nil })
+	eventually(t, "a later probe completes the first confirmation", func() bool {
+		a.prove()
 		return len(v) > 0
 	})
-	v.is(t, nil)
+	v.wantResult(t, nil)
 }
 
-// A leader that is cut off answers those who wait when it gives up.
-func TestLossOfLeadershipAnswersThoseWhoWait(t *testing.T) {
-	times := timesOut
+// TestLeadershipLossFailsPendingConfirmations checks that a partitioned leader returns ErrNotLeader when it steps down.
+func TestLeadershipLossFailsPendingConfirmations(t *testing.T) {
+	times := shortTimeouts
 	times.Proof = time.Hour
-	g := newTapped(t, times)
+	g := newHookedGroup(t, times)
 	var leader string
 	eventually(t, "a leader", func() bool {
 		for id, n := range g.nodes {
@@ -203,30 +203,31 @@ func TestLossOfLeadershipAnswersThoseWhoWait(t *testing.T) {
 		}
 		return leader != ""
 	})
-	g.taps[leader].set(func() { g.taps[leader].cut = true })
-	v, _ := g.nodes[leader].claim()
-	v.is(t, ErrNotLeader)
+	g.transports[leader].set(func() { g.transports[leader].cut = true })
+	v, _ := g.nodes[leader].prove()
+	v.wantResult(t, ErrNotLeader)
 }
 
-func TestProofTimesOut(t *testing.T) {
-	times := quiet
+func TestProveTimesOutWithoutQuorum(t *testing.T) {
+	times := quietTimeouts
 	times.Proof = time.Millisecond
-	g := newTapped(t, times)
-	a := g.lead()
-	g.taps["a"].set(func() { g.taps["a"].cut = true })
-	v, _ := a.claim()
-	v.is(t, ErrUnproven)
+	g := newHookedGroup(t, times)
+	a := g.electA()
+	g.transports["a"].set(func() { g.transports["a"].cut = true })
+	v, _ := a.prove()
+	v.wantResult(t, ErrUnproven)
 }
 
-// A voter that was cut off asks for pre-votes in vain: its term stays, so that it deposes nobody when it is back.
-func TestAVoterThatComesBackDeposesNobody(t *testing.T) {
-	synctest.Test(t, testAVoterThatComesBackDeposesNobody)
+// TestPartitionedVoterKeepsItsTerm checks that failed pre-votes do not raise a partitioned voter's term, so that it
+// rejoins as a follower without deposing the leader.
+func TestPartitionedVoterKeepsItsTerm(t *testing.T) {
+	synctest.Test(t, testPartitionedVoterKeepsItsTerm)
 }
 
-func testAVoterThatComesBackDeposesNobody(t *testing.T) {
-	times := timesOut
+func testPartitionedVoterKeepsItsTerm(t *testing.T) {
+	times := shortTimeouts
 	times.Stuck = time.Hour
-	g := newTapped(t, times)
+	g := newHookedGroup(t, times)
 	eventually(t, "a leader", func() bool {
 		return g.nodes["a"].group.CanRead() || g.nodes["b"].group.CanRead() || g.nodes["c"].group.CanRead()
 	})
@@ -234,39 +235,39 @@ func testAVoterThatComesBackDeposesNobody(t *testing.T) {
 	if g.nodes["a"].group.CanRead() {
 		lost = "b"
 	}
-	for _, p := range g.taps { // nobody reaches it either
+	for _, p := range g.transports { // partition it in both directions
 		p.set(func() { p.cutFrom = raft.ServerID(lost) })
 	}
-	p := g.taps[lost]
+	p := g.transports[lost]
 	p.set(func() { p.cut, p.preVotes = true, 0 })
 	r := g.nodes[lost].group.raft()
-	stands := func(times int) func() bool {
+	campaigned := func(times int) func() bool {
 		return func() bool {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			return p.preVotes > 2*times && r.State() == raft.Candidate
 		}
 	}
-	eventually(t, "it stands", stands(3)) // so that no vote from before is under way
+	eventually(t, "the voter becomes a candidate", campaigned(3)) // so that no earlier vote is in flight
 	term := r.CurrentTerm()
-	eventually(t, "it has stood several times", stands(8))
+	eventually(t, "the voter has tried several pre-votes", campaigned(8))
 	if got := r.CurrentTerm(); got != term {
-		t.Fatalf("its term grew from %d to %d", term, got)
+		t.Fatalf("the term grew from %d to %d", term, got)
 	}
-	for _, p := range g.taps {
+	for _, p := range g.transports {
 		p.set(func() { p.cutFrom, p.cut = "", false })
 	}
-	eventually(t, "it follows", func() bool {
+	eventually(t, "the voter becomes a follower", func() bool {
 		_, id := r.LeaderWithID()
 		return id != "" && r.State() == raft.Follower
 	})
 }
 
-// A transfer of leadership names the term, and works.
-func TestLeadershipIsHandedOver(t *testing.T) {
-	g := newTapped(t, quiet)
-	a := g.lead()
-	g.caughtUp("b")
+// TestLeadershipTransferElectsTarget checks that the target accepts the term in TimeoutNow and becomes leader.
+func TestLeadershipTransferElectsTarget(t *testing.T) {
+	g := newHookedGroup(t, quietTimeouts)
+	a := g.electA()
+	g.waitCaughtUp("b")
 	transferred := make(chan error, 1)
 	go func() { transferred <- a.group.TransferLeadership("b", "b") }()
 	g.nodes["b"].ready()

@@ -47,7 +47,7 @@ func testHolder(voters ...raft.ServerID) (*leaseHolder, *time.Duration, *raft.Co
 		configuration: func() raft.Configuration { return *config }}, now, config
 }
 
-func TestLeaseExpiry(t *testing.T) {
+func TestLeaseExpiryFollowsQuorumOfPromises(t *testing.T) {
 	const ms = time.Millisecond
 	type promise struct {
 		from             raft.ServerID
@@ -120,7 +120,8 @@ func TestLeaseIsRenewedWhileIdleAndUnderLoad(t *testing.T) {
 	})
 }
 
-// A voter without the option responds exactly like one of release 0.3.0.
+// TestNoLeaseUnlessEveryVoterPromises adds and removes a voter without the option, which responds exactly like one of
+// release 0.3.0.
 func TestNoLeaseUnlessEveryVoterPromises(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, leader, _ := threeVoters(t, withLeases, func(n *node) {
@@ -156,7 +157,8 @@ func TestNoLeaseDuringAConfigurationChange(t *testing.T) {
 	})
 }
 
-// A suspension advances the lease clock, but neither Uptime nor Raft's timers.
+// TestLeaseExpiresDuringASuspension simulates a system suspend, which advances the lease clock, but neither Uptime nor
+// Raft's timers.
 func TestLeaseExpiresDuringASuspension(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var suspended atomic.Int64
@@ -173,7 +175,8 @@ func TestLeaseExpiresDuringASuspension(t *testing.T) {
 	})
 }
 
-// Raft's LeadershipTransfer flag makes voters ignore their leader. Without a release, their promises still hold.
+// TestNoElectionDuringALease checks that voters keep their promises even if Raft's LeadershipTransfer flag makes them
+// ignore their leader, as long as that leader has not released them.
 func TestNoElectionDuringALease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net, leader, others := leasedVoters(t)
@@ -213,7 +216,7 @@ type lateTimeoutNow struct {
 
 func (l lateTimeoutNow) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) error {
 	l.deliveries <- func() error { return l.Transport.TimeoutNow(id, to, q, new(raft.TimeoutNowResponse)) }
-	return errNoWay
+	return errUnreachable
 }
 
 func TestNoLeaseWhileTimeoutNowMayArrive(t *testing.T) {
@@ -237,11 +240,11 @@ func TestNoLeaseWhileTimeoutNowMayArrive(t *testing.T) {
 	})
 }
 
-// loneVoter is replica "a" of three, whose peers the test plays.
+// loneVoter is replica "a" in a group of three. The test simulates its peers.
 type loneVoter struct {
 	*node
-	tap  *tap
-	peer *raft.InmemTransport
+	transport *hookTransport
+	peer      *raft.InmemTransport
 }
 
 func newLoneVoter(t *testing.T) *loneVoter {
@@ -255,11 +258,11 @@ func newLoneVoter(t *testing.T) *loneVoter {
 }
 
 func (v *loneVoter) start() {
-	v.fresh()
-	v.tap = newTap("a")
-	v.opts.Transport = v.tap
+	v.resetProcess()
+	v.transport = newHookTransport("a")
+	v.opts.Transport = v.transport
 	_, v.peer = raft.NewInmemTransportWithTimeout("c", time.Minute)
-	v.peer.Connect("a", v.tap.InmemTransport)
+	v.peer.Connect("a", v.transport.InmemTransport)
 	v.open()
 }
 
@@ -276,7 +279,7 @@ func (v *loneVoter) heartbeat(term uint64) {
 		v.t.Fatal(err)
 	}
 	answer := make(chan raft.RPCResponse, 1)
-	v.tap.handle(raft.RPC{Command: q, RespChan: answer})
+	v.transport.handle(raft.RPC{Command: q, RespChan: answer})
 	for _, a := range []*raft.AppendEntriesResponse{&queued, (<-answer).Response.(*raft.AppendEntriesResponse)} {
 		if got := decodePromise(a.Addr); !a.Success || got != v.group.opts.Timeouts.Heartbeat {
 			v.t.Fatalf("success: %t, promise %v, want %v", a.Success, got, v.group.opts.Timeouts.Heartbeat)
@@ -349,7 +352,8 @@ func TestPromiseSurvivesARestart(t *testing.T) {
 	}
 }
 
-// A snapshot install replaces the Raft instance, which forgets its leader.
+// TestPromiseSurvivesANewRaftInstance replaces the Raft instance, as a snapshot install does. The new instance does not
+// know the leader, but its vote must still wait for the promise to expire.
 func TestPromiseSurvivesANewRaftInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newLoneVoter(t)

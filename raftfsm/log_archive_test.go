@@ -9,8 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestLogIsKeptForAnArchive: a lone replica keeps nothing below its checkpoint but what the archive lacks, up to a bound.
-func TestLogIsKeptForAnArchive(t *testing.T) {
+// TestLogIsRetainedForArchive checks that a sole replica retains only unarchived entries below its checkpoint, up to a
+// byte limit.
+func TestLogIsRetainedForArchive(t *testing.T) {
 	n := newNode(t, "a").open()
 	defer func() { n.close() }()
 	n.group.KeepForArchive(0, 1<<20)
@@ -27,42 +28,43 @@ func TestLogIsKeptForAnArchive(t *testing.T) {
 		}
 	}
 	more()
-	if first := firstOf(n); first != 1 || n.group.LogKept() != 1<<20 {
-		t.Fatalf("the log begins at %d before anybody knows what the archive has", first)
+	if first := firstLogIndex(n); first != 1 || n.group.LogKept() != 1<<20 {
+		t.Fatalf("the log begins at %d while the archive's position is unknown, want 1", first)
 	}
 	n.group.KeepForArchive(20, 1<<20)
 	more()
-	if first := firstOf(n); first != 20 {
-		t.Fatalf("the log begins at %d, and the archive ends with 20", first)
+	if first := firstLogIndex(n); first != 20 {
+		t.Fatalf("the log begins at %d, want 20, the last archived entry", first)
 	}
-	n.group.KeepForArchive(20, 3000) // entries are of some 130 bytes
+	n.group.KeepForArchive(20, 3000) // entries are about 130 bytes each
 	more()
-	if kept := n.disk.index - firstOf(n); kept < 18 || kept > 30 {
-		t.Fatalf("%d entries are kept in 3000 bytes", kept)
+	if kept := n.disk.index - firstLogIndex(n); kept < 18 || kept > 30 {
+		t.Fatalf("%d entries are retained with a limit of 3000 bytes, want 18 to 30", kept)
 	}
 	n.group.KeepForArchive(n.group.Settled(), 3000)
 	if n.group.LogKept() != 0 {
-		t.Error("nothing is kept for an archive that has all, and files may stay for it")
+		t.Error("LogKept is not 0 although the archive is up to date")
 	}
 	n.group.KeepForArchive(1, 1<<20)
-	n.close() // it is alone, but leads no more
-	n.fresh()
+	n.close() // restart as the only member, not yet elected
+	n.resetProcess()
 	n.open()
 	n.group.KeepNoneForArchive()
 	n.ready()
 	more()
-	if first := firstOf(n); first != n.disk.index {
+	if first := firstLogIndex(n); first != n.disk.index {
 		t.Fatalf("the log begins at %d without an archive", first)
 	}
 }
 
-// TestFollowersKeepNothingForAnArchive: theirs may not move for as long as they follow.
-func TestFollowersKeepNothingForAnArchive(t *testing.T) {
-	synctest.Test(t, testFollowersKeepNothingForAnArchive)
+// TestFollowersRetainNoLogForArchive checks that only the leader honors KeepForArchive. A follower's archive position
+// may never advance.
+func TestFollowersRetainNoLogForArchive(t *testing.T) {
+	synctest.Test(t, testFollowersRetainNoLogForArchive)
 }
 
-func testFollowersKeepNothingForAnArchive(t *testing.T) {
-	_, leader, others := threeVoters(t, shortLog, unhurried)
+func testFollowersRetainNoLogForArchive(t *testing.T) {
+	_, leader, others := threeVoters(t, shortLog, stableLeader)
 	all := append([]*node{leader}, others...)
 	for _, n := range all {
 		n.group.KeepForArchive(0, 1<<20)
@@ -70,16 +72,18 @@ func testFollowersKeepNothingForAnArchive(t *testing.T) {
 	for i := range 20 {
 		commit(t, all, fmt.Sprint(i))
 	}
-	leader = leads(t, all)
+	leader = waitForLeader(t, all)
 	for _, n := range all {
 		eventually(t, "a checkpoint", func() bool { return n.group.Checkpoint() == nil && n.disk.index > 20 })
-		if first := firstOf(n); (first == 1) != (n == leader) {
+		if first := firstLogIndex(n); (first == 1) != (n == leader) {
 			t.Errorf("%s keeps its log from %d on", n.opts.ID, first)
 		}
 	}
 }
 
-func TestReadSettled(t *testing.T) {
+// TestReadSettledReturnsAppliedEntriesInChunks also checks the byte limit, the throttle callback, and the error for
+// compacted entries.
+func TestReadSettledReturnsAppliedEntriesInChunks(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	defer func() { n.close() }()
 	for i := range 10 {
@@ -87,40 +91,41 @@ func TestReadSettled(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	rests, at, before := 0, uint64(0), uint64(0)
+	throttleCalls, at, before := 0, uint64(0), uint64(0)
 	for at < n.group.Settled() {
-		term, entries, err := n.group.ReadSettled(at, 300, func() { rests++ })
+		term, entries, err := n.group.ReadSettled(at, 300, func() { throttleCalls++ })
 		if err != nil || term != before || len(entries) == 0 || len(entries) > 4 {
 			t.Fatalf("after %d of term %d: %d entries after term %d, %v", at, before, len(entries), term, err)
 		}
 		for _, l := range entries {
 			if at++; l.Index != at {
-				t.Fatalf("entry %d stands where %d should", l.Index, at)
+				t.Fatalf("got entry %d, want %d", l.Index, at)
 			}
 		}
 		before = entries[len(entries)-1].Term
 	}
-	if rests != int(at) {
-		t.Errorf("%d rests for %d entries", rests, at)
+	if throttleCalls != int(at) {
+		t.Errorf("%d throttle calls for %d entries", throttleCalls, at)
 	}
 	if _, entries, err := n.group.ReadSettled(at, 300, func() {}); len(entries) > 0 || err != nil {
-		t.Errorf("%d entries that were not applied, %v", len(entries), err)
+		t.Errorf("got %d entries beyond the applied index, error %v", len(entries), err)
 	}
 	if _, entries, err := n.group.ReadSettled(at-2, 1, func() {}); len(entries) != 1 || err != nil {
-		t.Errorf("a large entry: %d, %v", len(entries), err)
+		t.Errorf("with a limit below the entry size: got %d entries and error %v, want 1 entry", len(entries), err)
 	}
 	if err := n.group.Checkpoint(); err != nil {
 		t.Fatal(err)
 	}
 	for _, index := range []uint64{0, 5} {
 		if _, _, err := n.group.ReadSettled(index, 300, func() {}); !errors.Is(err, raft.ErrLogNotFound) {
-			t.Errorf("after %d, which is cut off: %v", index, err)
+			t.Errorf("after compacted entry %d: got %v, want ErrLogNotFound", index, err)
 		}
 	}
 }
 
-// TestStandInIsNotRead: a snapshot leaves an entry that has its index and term alone.
-func TestStandInIsNotRead(t *testing.T) {
+// TestReadSettledRejectsSnapshotPlaceholder resets the log during a read, as a snapshot install does. The placeholder
+// has only an index and a term, and must not be returned as an entry.
+func TestReadSettledRejectsSnapshotPlaceholder(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	defer func() { n.close() }()
 	for i := range 10 {
@@ -137,6 +142,6 @@ func TestStandInIsNotRead(t *testing.T) {
 		}
 	})
 	if !errors.Is(err, raft.ErrLogNotFound) || read != 3 {
-		t.Errorf("it was read: %v", err)
+		t.Errorf("got %v, want ErrLogNotFound at the third entry", err)
 	}
 }

@@ -12,15 +12,17 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// TestVotesWithABacklog: a follower whose state is far behind its log votes and stores entries. Otherwise nobody could be elected if the
-// leader were lost. It is not handed the leadership, and counts as behind until it has applied everything.
-func TestVotesWithABacklog(t *testing.T) { synctest.Test(t, testVotesWithABacklog) }
+// TestFollowerWithApplyBacklogStillVotes checks that a follower whose FSM is far behind its log takes part in a
+// failover, but is refused as the target of a leadership transfer. It becomes current once it has applied the backlog.
+func TestFollowerWithApplyBacklogStillVotes(t *testing.T) {
+	synctest.Test(t, testFollowerWithApplyBacklogStillVotes)
+}
 
-func testVotesWithABacklog(t *testing.T) {
+func testFollowerWithApplyBacklogStillVotes(t *testing.T) {
 	var slow atomic.Pointer[node]
 	release := make(chan struct{})
 	network, leader, others := threeVoters(t, func(n *node) {
-		n.opts.MaxInFlight = 1 // the library queues 128 batches, which hold few entries then
+		n.opts.MaxInFlight = 1 // Raft queues 128 batches for the FSM; this keeps them small
 		n.engine.onApply = func(uint64, *engine.Batch) error {
 			if slow.Load() == n {
 				<-release
@@ -37,39 +39,40 @@ func testVotesWithABacklog(t *testing.T) {
 		}
 	})
 	quick := []*node{leader, others[0]}
-	takes(t, quick, "w")
+	eventuallyCommits(t, quick, "w")
 	// Writes take no simulated time, so all of them could arrive before the state machine has begun with the first one, while it counts as idle.
-	eventually(t, "the state machine is held up", func() bool {
+	eventually(t, "the state machine is blocked", func() bool {
 		_, applying := behind.group.Applying()
 		return applying
 	})
 	for range 140 * (1 + barrierSlots) {
-		takes(t, quick, "w")
+		eventuallyCommits(t, quick, "w")
 	}
 	eventually(t, "the backlog is held back", behind.group.sentry.backlog.holdingBack.Load)
-	leader = leads(t, quick)
-	if err := leader.handTo(behind); !errors.Is(err, ErrNotReady) {
-		t.Errorf("a replica with a backlog is handed the leadership: %v", err)
+	leader = waitForLeader(t, quick)
+	if err := leader.transferTo(behind); !errors.Is(err, ErrNotReady) {
+		t.Errorf("transfer to a replica with a backlog: got %v, want ErrNotReady", err)
 	}
-	leader = leads(t, quick)
+	leader = waitForLeader(t, quick)
 	network.isolate(raft.ServerAddress(leader.opts.ID))
 	next := quick[0]
 	if next == leader {
 		next = quick[1]
 	}
-	eventually(t, "another leader", func() bool { // the one with the backlog, if the other lacks entries or is slow to stand
+	eventually(t, "another leader", func() bool { // the replica with the backlog may win if the other lacks entries or is slow to campaign
 		return next.group.State() == raft.Leader || behind.group.State() == raft.Leader
 	})
 	slow.Store(nil)
 	close(release)
-	takes(t, []*node{next, behind}, "after the failover")
+	eventuallyCommits(t, []*node{next, behind}, "after the failover")
 	eventually(t, "everything is applied", func() bool {
 		return behind.group.IsCurrent() && behind.engine.AppliedIndex() >= next.engine.AppliedIndex()
 	})
 }
 
-// TestABacklogYields: a replica with a backlog lets others stand first, but not forever, and not if it never had a leader.
-func TestABacklogYields(t *testing.T) {
+// TestReplicaWithBacklogDelaysItsCandidacy checks that the replica lets others campaign first, but only for a limited
+// time, and only if it has heard from a leader.
+func TestReplicaWithBacklogDelaysItsCandidacy(t *testing.T) {
 	now := time.Hour
 	o := &Options{}
 	b := backlog{opts: o, uptime: func() time.Duration { return now }, running: func() *instance { return nil }}
@@ -94,7 +97,7 @@ func TestABacklogYields(t *testing.T) {
 		}
 		now += c.later
 		if b.shouldYield() != c.want {
-			t.Errorf("%+v: it is otherwise", c)
+			t.Errorf("%+v: shouldYield returned the opposite", c)
 		}
 	}
 }

@@ -6,13 +6,14 @@ import (
 	"time"
 )
 
-// TestLoans: the log is kept from the lowest entry that somebody may still ask for, however often they ask.
-func TestLoans(t *testing.T) {
+// TestBackupPinsRetainLowestIndex checks that the log is pinned at the lowest index of all exports and unexpired
+// leases, and that the number of leases is bounded.
+func TestBackupPinsRetainLowestIndex(t *testing.T) {
 	l := &backupPins{}
 	want := func(now time.Duration, index uint64, ok bool) {
 		t.Helper()
 		if at, is := l.lowest(now); at != index || is != ok {
-			t.Fatalf("at %v: %d, %v; not %d, %v", now, at, is, index, ok)
+			t.Fatalf("lowest(%v) = %d, %v; want %d, %v", now, at, is, index, ok)
 		}
 	}
 	want(0, 0, false)
@@ -32,13 +33,14 @@ func TestLoans(t *testing.T) {
 		l.addLease(12+i, logLease{30 + uint64(i), 1000 + i})
 	}
 	if len(l.leases) > maxLogLeases {
-		t.Errorf("%d loans are remembered", len(l.leases))
+		t.Errorf("%d leases are tracked, want at most maxLogLeases", len(l.leases))
 	}
 	want(999, 30, true)
 }
 
-// TestLogStaysForABackup: a lone replica keeps what follows an export, though it takes checkpoints.
-func TestLogStaysForABackup(t *testing.T) {
+// TestLogIsRetainedAfterExport checks that a sole replica keeps the entries after an export's index across checkpoints,
+// also right after the export is closed.
+func TestLogIsRetainedAfterExport(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	defer n.close()
 	write := func() {
@@ -60,7 +62,7 @@ func TestLogStaysForABackup(t *testing.T) {
 	state := x.Index()
 	for range 2 {
 		write()
-		if first := firstOf(n); first > state {
+		if first := firstLogIndex(n); first > state {
 			t.Errorf("the log begins at %d, and the export ends at %d", first, state)
 		}
 		if x != nil {
@@ -75,7 +77,9 @@ func TestLogStaysForABackup(t *testing.T) {
 	}
 }
 
-func TestNamedLeases(t *testing.T) {
+// TestNamedLogLeasesAdvanceEndAndExpire also checks that an ended lease cannot be renewed, and that the number of names
+// is bounded.
+func TestNamedLogLeasesAdvanceEndAndExpire(t *testing.T) {
 	var now time.Duration
 	g := &Group{opts: Options{Uptime: func() time.Duration { return now }}}
 	want := func(index uint64, ok bool) {

@@ -13,7 +13,7 @@ import (
 
 // openWithLargeEntries returns a node on a real log, which has applied the returned commands of 1 MiB each.
 func openWithLargeEntries(t *testing.T) (n *node, commands []string) {
-	files, err := openFiles(vfs.NewMem(), func(err error) { t.Error(err) })
+	files, err := openStorage(vfs.NewMem(), func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestEntriesForFollowersAreLoadedInParts(t *testing.T) {
 func TestReplayLoadsEntriesBeyondTheReadAhead(t *testing.T) {
 	n, commands := openWithLargeEntries(t)
 	log := n.close().opts.Log
-	n.fresh()
+	n.resetProcess()
 	n.opts.Log, n.opts.ReadAhead = log, 1
 	n.open().ready()
 	if got := n.engine.commands(); !slices.Equal(got, commands) {
@@ -97,7 +97,7 @@ func TestReplayLoadsEntriesBeyondTheReadAhead(t *testing.T) {
 	}
 
 	stalled := n.group.opts
-	stalled.Engine = openTwin(&twinDisk{})
+	stalled.Engine = openFakeEngine(&fakeDisk{})
 	if size := totalEntryBytes(readRequest(t, runningLogStore(t, &stalled)).Entries); size > 6<<20 {
 		t.Errorf("Raft queues %d bytes for an FSM that makes no progress, want at most %d", size, 6<<20)
 	}
@@ -114,7 +114,8 @@ func (l damagedLog) GetSmallLog(index uint64, maxSize int, to *raft.Log) (bool, 
 	return l.Log.(smallReader).GetSmallLog(index, maxSize, to)
 }
 
-// Raft has to see the error, or it would retry the entry forever instead of sending a snapshot.
+// TestUnreadablePlaceholderFailsTheNextRead checks that GetLog reports an entry that failed to load. Otherwise Raft
+// would retry the entry forever instead of sending a snapshot.
 func TestUnreadablePlaceholderFailsTheNextRead(t *testing.T) {
 	n, _ := openWithLargeEntries(t)
 	o := n.group.opts

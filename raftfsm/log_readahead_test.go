@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestReplayLongerThanReadAhead: Raft looks through the whole tail of the log before anything is applied. The bound on
-// what is read ahead must not make it wait for the FSM then.
-func TestReplayLongerThanReadAhead(t *testing.T) {
+// TestReplayLongerThanReadAheadDoesNotBlock restarts with a log that exceeds the read-ahead limit. Raft scans the whole
+// log before it applies anything, so that scan must not wait for the FSM.
+func TestReplayLongerThanReadAheadDoesNotBlock(t *testing.T) {
 	n := newNode(t, "a")
 	n.opts.ReadAhead = 1
 	n.open().ready()
@@ -21,7 +21,7 @@ func TestReplayLongerThanReadAhead(t *testing.T) {
 		}
 	}
 	n.close()
-	n.fresh()
+	n.resetProcess()
 	n.open().ready()
 	defer n.close()
 	if got := len(n.engine.commands()); got != 200 {

@@ -8,8 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Whoever reads a log in order gets what it holds, in its order, from one goroutine or the other, also after the log's end was replaced.
-func TestReadAlong(t *testing.T) {
+// TestReplayPrefetcherReturnsCurrentEntries checks that a sequential reader gets a large share of its entries from the
+// prefetcher, and never a damaged entry or one from before invalidate.
+func TestReplayPrefetcherReturnsCurrentEntries(t *testing.T) {
 	var running sync.WaitGroup
 	term, ahead := uint64(1), 0
 	r := replayPrefetcher{lastAtOpen: 1000, spawn: running.Go, read: func(index uint64, l *raft.Log) error {
@@ -36,12 +37,13 @@ func TestReadAlong(t *testing.T) {
 	}
 	running.Wait()
 	if ahead < 400 {
-		t.Errorf("%d of 1000 entries were read ahead, not half of them", ahead)
+		t.Errorf("%d of 1000 entries were prefetched, want at least 400", ahead)
 	}
 }
 
-// TestReadAlongForSeveral: followers that lag ask for the same entries at once, and none is given a part of one.
-func TestReadAlongForSeveral(t *testing.T) {
+// TestReplayPrefetcherSupportsConcurrentReaders reads the same entries from several goroutines, as for lagging
+// followers. No reader may get a partial entry.
+func TestReplayPrefetcherSupportsConcurrentReaders(t *testing.T) {
 	const last = 2000
 	var reading, asking sync.WaitGroup
 	r := &replayPrefetcher{lastAtOpen: last, spawn: reading.Go, read: func(index uint64, l *raft.Log) error {

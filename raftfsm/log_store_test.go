@@ -14,7 +14,7 @@ import (
 	"github.com/larder-db/larder/aof"
 )
 
-// brokenLog fails where it is told to.
+// brokenLog returns the configured errors from reads and stores.
 type brokenLog struct {
 	*memoryLog
 	read, store error
@@ -34,11 +34,11 @@ func (l *brokenLog) StoreLogs(logs []*raft.Log) error {
 	return l.memoryLog.StoreLogs(logs)
 }
 
-// brokenStore is a log store with a log of 20 entries, whose engine has applied 15 and has a checkpoint at 10.
+// brokenStore returns a logStore with 20 entries, whose engine has applied 15 and has a checkpoint at 10.
 func brokenStore(t *testing.T) (s *logStore, l *brokenLog, fatal *error) {
 	l, fatal = &brokenLog{memoryLog: newMemoryLog()}, new(error)
-	entries(t, l.memoryLog, 1, 20, 1)
-	e := openTwin(&twinDisk{ok: true, index: 10})
+	storeEntries(t, l.memoryLog, 1, 20, 1)
+	e := openFakeEngine(&fakeDisk{ok: true, index: 10})
 	e.applied = 15
 	s = &logStore{Log: l, engine: e, disk: &diskMonitor{now: func() time.Duration { return 0 }}, logger: slog.New(slog.DiscardHandler),
 		sync: func() error { return nil }, fatal: func(err error) { *fatal = err }}
@@ -46,26 +46,28 @@ func brokenStore(t *testing.T) (s *logStore, l *brokenLog, fatal *error) {
 	return s, l, fatal
 }
 
-func TestUnreadableEntries(t *testing.T) {
+// TestReadErrorIsFatalOnlyForUnappliedEntries also checks that an unreadable entry below the checkpoint is reported as
+// missing.
+func TestReadErrorIsFatalOnlyForUnappliedEntries(t *testing.T) {
 	for _, c := range []struct {
-		index uint64
-		want  error
-		ends  bool
+		index     uint64
+		want      error
+		wantFatal bool
 	}{
 		{9, raft.ErrLogNotFound, false}, // a follower is sent the checkpoint
 		{10, errInjected, false},
 		{15, errInjected, false},
-		{16, nil, true}, // Raft would panic at an error
+		{16, nil, true}, // Raft would panic on an error
 	} {
 		s, l, fatal := brokenStore(t)
 		l.read = errInjected
-		if err := s.GetLog(c.index, &raft.Log{}); !errors.Is(err, c.want) || (*fatal != nil) != c.ends {
+		if err := s.GetLog(c.index, &raft.Log{}); !errors.Is(err, c.want) || (*fatal != nil) != c.wantFatal {
 			t.Errorf("entry %d: %v, fatal %v", c.index, err, *fatal)
 		}
 		l.read = raft.ErrLogNotFound
 		*fatal = nil
 		if err := s.GetLog(c.index, &raft.Log{}); !errors.Is(err, raft.ErrLogNotFound) || *fatal != nil {
-			t.Errorf("entry %d, which is not there: %v, fatal %v", c.index, err, *fatal)
+			t.Errorf("missing entry %d: %v, fatal %v", c.index, err, *fatal)
 		}
 	}
 }
@@ -88,13 +90,14 @@ func TestUnreadableEntryIsHarmlessAfterFatalReturns(t *testing.T) {
 	}
 }
 
-// After a cut suffix Raft takes the log to be longer than it is, until something is stored.
-func TestAFailureBehindACutSuffixEndsTheProcess(t *testing.T) {
+// TestStoreFailureAfterTruncationIsFatal checks that a failed append is fatal only directly after a suffix was
+// truncated. Until the next successful append, Raft's cached last index is beyond the end of the log.
+func TestStoreFailureAfterTruncationIsFatal(t *testing.T) {
 	s, l, fatal := brokenStore(t)
 	next := []*raft.Log{{Index: 18, Term: 2}}
 	l.store = errInjected
 	if err := s.StoreLogs(next); !errors.Is(err, errInjected) || *fatal != nil {
-		t.Fatal("a full disk alone ends nothing: ", err, *fatal)
+		t.Fatal("a store error without a truncation must not be fatal: ", err, *fatal)
 	}
 	if err := s.DeleteRange(18, 20); err != nil {
 		t.Fatal(err)
@@ -112,10 +115,10 @@ func TestAFailureBehindACutSuffixEndsTheProcess(t *testing.T) {
 	}
 }
 
-func TestALeaderThatLacksWhatWasAppliedIsLoud(t *testing.T) {
+func TestTruncatingAppliedEntriesIsFatal(t *testing.T) {
 	s, l, fatal := brokenStore(t)
 	if err := s.DeleteRange(15, 20); err == nil || *fatal == nil {
-		t.Fatal("what was applied is taken back")
+		t.Fatal("truncating an applied entry must fail and call Fatal")
 	}
 	if last, _ := l.LastIndex(); last != 20 {
 		t.Fatal(last)
@@ -126,18 +129,20 @@ func TestALeaderThatLacksWhatWasAppliedIsLoud(t *testing.T) {
 	}
 }
 
-// What is not written down must not be acted upon, and the library would panic.
-func TestAStableStoreThatFailsEndsTheProcess(t *testing.T) {
+// TestStableStoreWriteFailureIsFatal checks that Fatal is called, because Raft must not act on a term that was not
+// persisted.
+func TestStableStoreWriteFailureIsFatal(t *testing.T) {
 	var fatal error
 	left := 0
-	s := fatalStable{failing{NewMemoryStable().Group(7), &left}, func(err error) { fatal = err }}
+	s := fatalStable{failingStable{NewMemoryStable().Group(7), &left}, func(err error) { fatal = err }}
 	if err := s.SetUint64(keyCurrentTerm, 1); !errors.Is(err, errCrash) || !errors.Is(fatal, errCrash) {
 		t.Fatal(err, fatal)
 	}
 }
 
-// What was stored last is not read from the log again, is not the caller's memory, and goes when the log's end is cut.
-func TestRecentEntriesAreKept(t *testing.T) {
+// TestRecentEntriesAreCached checks that the newest small entries are served from memory, that the cache copies their
+// data, and that a truncation clears it.
+func TestRecentEntriesAreCached(t *testing.T) {
 	s, l, _ := brokenStore(t)
 	l.read = errInjected
 	var got raft.Log
@@ -151,7 +156,7 @@ func TestRecentEntriesAreKept(t *testing.T) {
 	}
 	store(21, 1, "nobody asks yet")
 	if s.cache.get(21, &got) {
-		t.Fatal("kept before somebody has asked")
+		t.Fatal("an entry was cached before the first read")
 	}
 	b := store(22, 1, "first")
 	copy(b, "other")
@@ -160,19 +165,19 @@ func TestRecentEntriesAreKept(t *testing.T) {
 	}
 	store(23, 1, strings.Repeat("x", maxCachedEntryBytes+1))
 	if s.cache.get(23, &got) {
-		t.Fatal("a long entry is kept")
+		t.Fatal("an oversized entry was cached")
 	}
 	for i := range uint64(cachedEntries) {
 		store(24+i, 1, "more")
 	}
 	if s.cache.get(22, &got) || !s.cache.get(24, &got) || s.cache.get(24+cachedEntries, &got) {
-		t.Fatal("not the newest are kept")
+		t.Fatal("the cache does not hold exactly the newest entries")
 	}
 	if err := s.DeleteRange(30, 23+cachedEntries); err != nil {
 		t.Fatal(err)
 	}
 	if s.cache.get(29, &got) || s.cache.get(30, &got) {
-		t.Fatal("kept beyond a cut")
+		t.Fatal("entries are still cached after a truncation")
 	}
 	store(30, 2, "anew")
 	if err := s.GetLog(30, &got); err != nil || got.Term != 2 {
@@ -180,13 +185,13 @@ func TestRecentEntriesAreKept(t *testing.T) {
 	}
 }
 
-// TestFollowerOnAFullDisk: it refuses commands, keeps what it has and takes Raft's own entries, so that it goes on to vote and to follow.
-// Entries that take the place of others are stored, since the log would have lost its end otherwise.
-func TestFollowerOnAFullDisk(t *testing.T) {
+// TestFollowerOnFullDiskRejectsOnlyNewCommands checks that the follower still stores Raft's own entries, so that it can
+// vote and follow, and entries that replace a truncated suffix.
+func TestFollowerOnFullDiskRejectsOnlyNewCommands(t *testing.T) {
 	s, l, fatal := brokenStore(t)
 	s.followerDiskFull = func() bool { return true }
 	if err := s.StoreLog(&raft.Log{Index: 21, Term: 1, Type: raft.LogCommand, Data: []byte("x")}); !errors.Is(err, aof.ErrNoRoom) {
-		t.Errorf("a command: %v", err)
+		t.Errorf("new command: got %v, want ErrNoRoom", err)
 	}
 	if last, _ := l.LastIndex(); last != 20 {
 		t.Errorf("the log ends at %d", last)
@@ -198,7 +203,7 @@ func TestFollowerOnAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.StoreLog(&raft.Log{Index: 20, Term: 3, Type: raft.LogCommand, Data: []byte("x")}); err != nil || *fatal != nil {
-		t.Errorf("in place of another: %v, fatal %v", err, *fatal)
+		t.Errorf("command that replaces a truncated entry: %v, fatal %v", err, *fatal)
 	}
 }
 
@@ -216,8 +221,9 @@ func (l *failingReadLog) GetLog(index uint64, e *raft.Log) error {
 	return l.memoryLog.GetLog(index, e)
 }
 
-// A new Raft instance passes all entries after the checkpoint to the FSM again, and panics if it cannot read one.
-func TestUnreadableAppliedEntryAfterRaftRestart(t *testing.T) {
+// TestReadErrorIsFatalOnlyDuringRaftReplay fails the read of an applied entry. A new Raft instance passes all entries
+// after the checkpoint to the FSM again, and would panic on the error; after that replay, the error is returned.
+func TestReadErrorIsFatalOnlyDuringRaftReplay(t *testing.T) {
 	for _, duringReplay := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newNode(t, "a")
@@ -225,9 +231,9 @@ func TestUnreadableAppliedEntryAfterRaftRestart(t *testing.T) {
 			n.opts.Log = log
 			n.open().ready()
 			defer n.close()
-			takes(t, []*node{n}, "x")
+			eventuallyCommits(t, []*node{n}, "x")
 			index := n.engine.AppliedIndex()
-			takes(t, []*node{n}, "y")
+			eventuallyCommits(t, []*node{n}, "y")
 			if duringReplay {
 				log.successes.Store(1) // Raft's scan for configurations
 				log.index.Store(index)

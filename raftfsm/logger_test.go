@@ -15,11 +15,11 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
-// TestRaftRepeatsItselfQuietly: what goes wrong with one replica is told once, for the time being; what is part of the course
-// of things is not told at all.
-func TestRaftRepeatsItselfQuietly(t *testing.T) {
-	var said bytes.Buffer
-	r := newRaftLogger(slog.New(slog.NewTextHandler(&said, nil)))
+// TestRaftLoggerSuppressesRepeatedAndExpectedErrors checks that a repeated error is logged once per peer and message,
+// and that routine events are not logged.
+func TestRaftLoggerSuppressesRepeatedAndExpectedErrors(t *testing.T) {
+	var logged bytes.Buffer
+	r := newRaftLogger(slog.New(slog.NewTextHandler(&logged, nil)))
 	named := r.Named("x")
 	for i := range 100 {
 		r.Error("failed to heartbeat to", "peer", "a", "error", fmt.Errorf("try %d: %w", i, os.ErrDeadlineExceeded))
@@ -31,7 +31,7 @@ func TestRaftRepeatsItselfQuietly(t *testing.T) {
 		r.Warn("failed to get previous log", "previous-index", 16, "last-index", 0, "error", raft.ErrLogNotFound)
 		r.Info("entering follower state")
 	}
-	if lines := strings.Count(said.String(), "\n"); lines != 3 {
-		t.Errorf("%d lines:\n%s", lines, said.String())
+	if lines := strings.Count(logged.String(), "\n"); lines != 3 {
+		t.Errorf("%d lines:\n%s", lines, logged.String())
 	}
 }

@@ -17,7 +17,7 @@ import (
 func endpoint(t testing.TB, id string) *peer.Endpoint {
 	t.Helper()
 	e, err := peer.Listen(peer.Options{Bind: []string{"127.0.0.1"}, Secret: "s3cret", NodeID: func() string { return id },
-		ClusterID: func() string { return "larder" }, HandshakeTimeout: patience})
+		ClusterID: func() string { return "larder" }, HandshakeTimeout: testTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,15 +31,16 @@ func endpoint(t testing.TB, id string) *peer.Endpoint {
 
 var processStart = time.Now()
 
-// fleet is some nodes with some groups each, over sockets. Addresses are in no configuration: they have to be resolved.
-type fleet struct {
+// tcpCluster runs several groups on several nodes over TCP. Raft's configurations hold stale addresses, so peers must
+// be resolved by ID.
+type tcpCluster struct {
 	t         testing.TB
 	endpoints map[raft.ServerID]*peer.Endpoint
 	groups    [][]*node // by group and node
 }
 
-func newFleet(t testing.TB, groups, size int, times Timeouts) *fleet {
-	f := &fleet{t: t, endpoints: map[raft.ServerID]*peer.Endpoint{}}
+func newTCPCluster(t testing.TB, groups, size int, times Timeouts) *tcpCluster {
+	f := &tcpCluster{t: t, endpoints: map[raft.ServerID]*peer.Endpoint{}}
 	var servers []raft.Server
 	addresses := map[raft.ServerID]raft.ServerAddress{}
 	for i := range size {
@@ -77,7 +78,7 @@ func newFleet(t testing.TB, groups, size int, times Timeouts) *fleet {
 	return f
 }
 
-func (f *fleet) leader(group int) (leader *node) {
+func (f *tcpCluster) leader(group int) (leader *node) {
 	f.t.Helper()
 	eventually(f.t, "a leader", func() bool {
 		for _, n := range f.groups[group] {
@@ -90,27 +91,28 @@ func (f *fleet) leader(group int) (leader *node) {
 	return leader
 }
 
-func TestGroupsOverSockets(t *testing.T) {
-	f := newFleet(t, 3, 3, Timeouts{Disk: time.Hour}) // a stalled leader proves nothing, even within its term
+// TestGroupsReplicateOverSharedTCPEndpoints commits writes and confirms leadership in three groups concurrently.
+func TestGroupsReplicateOverSharedTCPEndpoints(t *testing.T) {
+	f := newTCPCluster(t, 3, 3, Timeouts{Disk: time.Hour}) // a disk stall would invalidate leadership confirmations within a term
 	var all sync.WaitGroup
 	for group := range f.groups {
 		all.Go(func() {
 			committed := map[string]bool{}
-			for i := 0; len(committed) < 50; i++ { // leadership may change meanwhile, on a slow machine
+			for i := 0; len(committed) < 50; i++ { // leadership may change on a slow machine
 				leader := f.leader(group)
 				command := fmt.Sprintf("%d/%d", group, i)
 				if leader.propose(command).wait(t) == nil {
 					committed[command] = true
 				}
-				v := make(verdict, 1)
+				v := make(proofResult, 1)
 				term, after := leader.group.LeaderTerm(), leader.group.Uptime()
 				leader.group.Prove(after, func(err error) { v <- err })
 				if err := <-v; err == nil && leader.group.Proven() < after && term != 0 && leader.group.LeaderTerm() == term {
-					t.Error("less is proven than was said")
+					t.Error("Proven is earlier than the confirmed time")
 				}
 			}
 			for _, n := range f.groups[group] {
-				eventually(t, "every replica applies all", func() bool {
+				eventually(t, "every replica applies all writes", func() bool {
 					has := 0
 					for _, c := range n.engine.commands() {
 						if committed[c] {
@@ -125,32 +127,33 @@ func TestGroupsOverSockets(t *testing.T) {
 	all.Wait()
 }
 
-// All connections of a leader end at once, as with its process: the others elect another, and go on.
-func TestFailoverOverSockets(t *testing.T) {
-	f := newFleet(t, 1, 3, Timeouts{})
+// TestFailoverOverTCP closes all connections of the leader, as a process exit does. The other voters must elect a
+// leader and accept writes.
+func TestFailoverOverTCP(t *testing.T) {
+	f := newTCPCluster(t, 1, 3, Timeouts{})
 	first := f.leader(0)
 	down := time.Now()
 	if err := f.endpoints[first.opts.ID].Close(); err != nil {
 		t.Fatal(err)
 	}
-	v, _ := first.claim()
+	v, _ := first.prove()
 	if err := <-v; err == nil {
-		t.Fatal("proven without a connection")
+		t.Fatal("leadership was confirmed without a connection")
 	}
 	f.groups[0] = slices.DeleteFunc(f.groups[0], func(n *node) bool { return n == first })
 	f.leader(0)
-	t.Logf("another leads after %v", time.Since(down))
-	eventually(t, "the others go on", func() bool { // leadership may change again, on a slow machine
+	t.Logf("new leader after %v", time.Since(down))
+	eventually(t, "the remaining voters serve", func() bool { // leadership may change again, on a slow machine
 		second := f.leader(0)
-		v, _ := second.claim()
+		v, _ := second.prove()
 		return second.propose("y").wait(t) == nil && <-v == nil
 	})
 	first.close()
 }
 
-// TestOnlyTheReplicaThatIsMeantAnswers: a node has come to the address of a replica that is gone, as after its disk was wiped.
-// It neither votes for that one nor acknowledges anything, and is reached by its own name.
-func TestOnlyTheReplicaThatIsMeantAnswers(t *testing.T) {
+// TestMessagesToWrongNodeIDAreRejected simulates a node that has taken over the address of a lost replica, as after a
+// disk wipe. Every request for the old ID must fail with ErrOtherNode, while requests for its own ID succeed.
+func TestMessagesToWrongNodeIDAreRejected(t *testing.T) {
 	here, there := endpoint(t, "here"), endpoint(t, "there")
 	at := raft.ServerAddress(there.Addr().String())
 	answering := NewNetwork(NetworkOptions{Endpoint: there, Group: 3, Address: at})
@@ -175,7 +178,7 @@ func TestOnlyTheReplicaThatIsMeantAnswers(t *testing.T) {
 		func(raft.ServerID) raft.ServerAddress { return at },
 	} {
 		n := NewNetwork(NetworkOptions{Endpoint: here, Group: 3, Address: raft.ServerAddress(here.Addr().String()), Resolve: resolve,
-			Timeout: patience})
+			Timeout: testTimeout})
 		defer n.Close()
 		send := func(id raft.ServerID, at raft.ServerAddress) (errs []error) {
 			errs = append(errs, n.AppendEntries(id, at, &raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{}))
@@ -211,38 +214,39 @@ func TestOnlyTheReplicaThatIsMeantAnswers(t *testing.T) {
 	}
 }
 
-// The hour-long time-outs say that the start waits for none.
-func TestSoleVoterStandsAtOnceOverSockets(t *testing.T) {
-	f := newFleet(t, 2, 1, never)
+// TestSoleVoterElectsItselfAtOnceOverTCP also checks that Prove completes synchronously. The hour-long timeouts show
+// that the start waits for no election timeout.
+func TestSoleVoterElectsItselfAtOnceOverTCP(t *testing.T) {
+	f := newTCPCluster(t, 2, 1, longTimeouts)
 	for group := range f.groups {
 		n := f.groups[group][0].ready()
 		if err := n.propose("x").wait(t); err != nil {
 			t.Fatal(err)
 		}
-		v := make(verdict, 1)
+		v := make(proofResult, 1)
 		after := n.group.Uptime()
 		n.group.Prove(after, func(err error) { v <- err })
-		v.isDone(t)
+		v.wantImmediateSuccess(t)
 		if n.group.Proven() < after {
-			t.Fatal("not proven")
+			t.Fatal("leadership is not confirmed")
 		}
 	}
 }
 
-// isDone says that the answer was there when Prove returned.
-func (v verdict) isDone(t *testing.T) {
+// wantImmediateSuccess checks that the confirmation had succeeded when Prove returned.
+func (v proofResult) wantImmediateSuccess(t *testing.T) {
 	t.Helper()
 	if len(v) == 0 {
-		t.Fatal("not answered at once")
+		t.Fatal("Prove did not complete synchronously")
 	}
-	v.is(t, nil)
+	v.wantResult(t, nil)
 }
 
-// Messages travel past a leader's own main goroutine and disk, so proofs are pipelined.
+// BenchmarkProve measures concurrent leadership confirmations. Probes bypass the leader's main goroutine and its disk.
 func BenchmarkProve(b *testing.B) {
 	for _, size := range []int{1, 3} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
-			f := newFleet(b, 1, size, Timeouts{})
+			f := newTCPCluster(b, 1, size, Timeouts{})
 			g := f.leader(0).group
 			b.ReportAllocs()
 			b.RunParallel(func(pb *testing.PB) {
@@ -261,7 +265,7 @@ func BenchmarkProve(b *testing.B) {
 func BenchmarkProven(b *testing.B) {
 	for _, size := range []int{1, 3} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
-			f := newFleet(b, 1, size, Timeouts{})
+			f := newTCPCluster(b, 1, size, Timeouts{})
 			g := f.leader(0).group
 			b.ReportAllocs()
 			for b.Loop() {
@@ -271,9 +275,9 @@ func BenchmarkProven(b *testing.B) {
 	}
 }
 
-// BenchmarkProposeOverSockets shows what the sentry costs a committed entry: nothing beside the network and the codec.
+// BenchmarkProposeOverSockets commits entries on three voters over TCP, which includes the sentry's overhead.
 func BenchmarkProposeOverSockets(b *testing.B) {
-	n := newFleet(b, 1, 3, Timeouts{}).leader(0)
+	n := newTCPCluster(b, 1, 3, Timeouts{}).leader(0)
 	b.ReportAllocs()
 	for b.Loop() {
 		if err := n.propose("x").wait(b); err != nil {
@@ -282,9 +286,10 @@ func BenchmarkProposeOverSockets(b *testing.B) {
 	}
 }
 
-// TestNothingIsDecodedIntoAnAddress: Raft keeps answers and has the next ones decoded into them, in place. A replica whose own
-// address changed by that wrote its vote down as another's, and a group had two leaders in a term.
-func TestNothingIsDecodedIntoAnAddress(t *testing.T) {
+// TestResponsesDoNotAliasLocalAddress checks that EncodePeer and synthesized responses share no memory with the
+// replica's address. Raft decodes responses in place, which would change the address, misattribute a vote and allow two
+// leaders in a term.
+func TestResponsesDoNotAliasLocalAddress(t *testing.T) {
 	n := NewNetwork(NetworkOptions{Endpoint: endpoint(t, "a"), Address: "10.0.0.1:7000"})
 	t.Cleanup(func() { _ = n.Close() })
 	encoded := n.EncodePeer("a", "10.0.0.1:7000")
@@ -295,7 +300,7 @@ func TestNothingIsDecodedIntoAnAddress(t *testing.T) {
 	p := &confirmer{}
 	p.mu.term, p.mu.contacts = 5, map[raft.ServerID]*voterContact{"b": {lastAckedSend: time.Hour}}
 	p.now = func() time.Duration { return time.Hour }
-	s := newSentry(newTap("a"), p)
+	s := newSentry(newHookTransport("a"), p)
 	s.disk, s.skipWindow = &diskMonitor{now: p.now}, time.Second
 	q := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("a"), Addr: []byte("10.0.0.1:7000")}, Term: 5}
 	var a raft.AppendEntriesResponse
@@ -303,12 +308,13 @@ func TestNothingIsDecodedIntoAnAddress(t *testing.T) {
 		t.Fatal(err, a)
 	}
 	if len(a.ID)+len(a.Addr) > 0 {
-		t.Errorf("the answer has %q and %q of the request", a.ID, a.Addr)
+		t.Errorf("the response contains %q and %q from the request", a.ID, a.Addr)
 	}
 }
 
-// TestBusyFollowersHearHeartbeats: a replica that doubts itself needs them, however much else it answers.
-func TestBusyFollowersHearHeartbeats(t *testing.T) {
+// TestHeartbeatSkippingIsBounded checks that a busy follower still gets some heartbeats. A replica that may have lost
+// entries needs them to resume voting.
+func TestHeartbeatSkippingIsBounded(t *testing.T) {
 	var l skippedHeartbeats
 	sent := 0
 	for range 100 {

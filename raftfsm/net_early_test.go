@@ -20,33 +20,34 @@ import (
 	"github.com/larder-db/larder/aof"
 )
 
-// pipelinedWire is a wire with pipelines. It records the leaderProgress of the last heartbeat that it sent.
-type pipelinedWire struct {
-	*wire
+// pipelinedTransport is a faultyTransport with pipelines. It records the leaderProgress of the last heartbeat that it
+// sent.
+type pipelinedTransport struct {
+	*faultyTransport
 	progress atomic.Pointer[leaderProgress]
 }
 
-func (w *pipelinedWire) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
+func (w *pipelinedTransport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
 	p, err := w.InmemTransport.AppendEntriesPipeline(id, to)
-	return cuttablePipeline{p, w.wire, to}, err
+	return cuttablePipeline{p, w.faultyTransport, to}, err
 }
 
-func (w *pipelinedWire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
+func (w *pipelinedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
 	if p, _, ok := decodeProgress(q.Addr); ok {
 		w.progress.Store(&p)
 	}
-	return w.wire.AppendEntries(id, to, q, a)
+	return w.faultyTransport.AppendEntries(id, to, q, a)
 }
 
 type cuttablePipeline struct {
 	raft.AppendPipeline
-	wire *wire
-	to   raft.ServerAddress
+	transport *faultyTransport
+	to        raft.ServerAddress
 }
 
 func (p cuttablePipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if p.wire.isCut(p.to) {
-		return nil, errNoWay
+	if p.transport.isCut(p.to) {
+		return nil, errUnreachable
 	}
 	return p.AppendPipeline.AppendEntries(q, a)
 }
@@ -54,18 +55,18 @@ func (p cuttablePipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.Ap
 // diskVoter is a replica with a real log, on a disk whose syncs take simulated time.
 type diskVoter struct {
 	*node
-	fs       *vfs.MemFS
-	aof      *aof.Log
-	wire     *pipelinedWire
-	syncTime atomic.Int64
-	jam      jam // blocks syncs
-	full     atomic.Bool
+	fs        *vfs.MemFS
+	aof       *aof.Log
+	transport *pipelinedTransport
+	syncTime  atomic.Int64
+	stall     ioStall // blocks syncs
+	full      atomic.Bool
 }
 
 func (v *diskVoter) inject(op errorfs.Op) error {
 	switch {
 	case op.Kind == errorfs.OpFileSyncData:
-		v.jam.wait()
+		v.stall.wait()
 		time.Sleep(time.Duration(v.syncTime.Load()))
 	case op.Kind == errorfs.OpFileWriteAt && v.full.Load():
 		return syscall.ENOSPC
@@ -86,10 +87,10 @@ func openTestLog(t *testing.T, fs vfs.FS) *aof.Log {
 func diskVoters(t *testing.T, syncTimes ...time.Duration) (net *network, voters []*diskVoter) {
 	byNode := map[*node]*diskVoter{}
 	net, leader, others := threeVoters(t, func(n *node) {
-		v := &diskVoter{node: n, fs: vfs.NewCrashableMem(), wire: &pipelinedWire{wire: n.opts.Transport.(*wire)}}
+		v := &diskVoter{node: n, fs: vfs.NewCrashableMem(), transport: &pipelinedTransport{faultyTransport: n.opts.Transport.(*faultyTransport)}}
 		v.aof = openTestLog(t, errorfs.Wrap(v.fs, errorfs.InjectorFunc(v.inject)))
 		t.Cleanup(func() { _ = v.aof.Close() })
-		n.opts.Log, n.opts.Sync, n.opts.Transport = v.aof.Shard(7), v.aof.Sync, v.wire
+		n.opts.Log, n.opts.Sync, n.opts.Transport = v.aof.Shard(7), v.aof.Sync, v.transport
 		n.opts.Timeouts = Timeouts{}
 		byNode[n] = v
 	})
@@ -165,12 +166,13 @@ func TestAcknowledgedWritesAreSyncedOnAQuorum(t *testing.T) {
 	})
 }
 
-// The leader's sync never ends in its term. The followers have the entry, so the next leader commits it.
-func TestEarlyEntryOutlivesItsLeader(t *testing.T) {
+// TestEntryUnsyncedOnLeaderIsCommittedBySuccessor stalls the leader's sync for the rest of its term. The followers
+// already have the entry, so the next leader commits it.
+func TestEntryUnsyncedOnLeaderIsCommittedBySuccessor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, voters := diskVoters(t, 0, 0, 0)
 		leader := voters[0]
-		release := leader.jam.begin()
+		release := leader.stall.begin()
 		defer release()
 		last := leader.group.LastIndex()
 		o := leader.propose("early")
@@ -180,13 +182,13 @@ func TestEarlyEntryOutlivesItsLeader(t *testing.T) {
 				t.Errorf("voter %d: synced %v, applied %q", i, got, v.engine.commands())
 			}
 		}
-		if got, want := *leader.wire.progress.Load(), (leaderProgress{last + 1, last}); got != want {
+		if got, want := *leader.transport.progress.Load(), (leaderProgress{last + 1, last}); got != want {
 			t.Errorf("heartbeats report %+v, want %+v", got, want)
 		}
 		if err := o.wait(t); !errors.Is(err, ErrIndeterminate) {
 			t.Fatalf("got %v, want ErrIndeterminate", err)
 		}
-		takes(t, []*node{voters[1].node, voters[2].node}, "next")
+		eventuallyCommits(t, []*node{voters[1].node, voters[2].node}, "next")
 		release()
 		for _, v := range voters {
 			eventually(t, "all apply both writes", v.stateIs("first", "early", "next"))
@@ -202,7 +204,7 @@ func TestEntryWithoutRoomReachesNoFollower(t *testing.T) {
 			t.Fatalf("got %v, want ErrNoRoom", err)
 		}
 		voters[0].full.Store(false)
-		takes(t, []*node{voters[0].node, voters[1].node, voters[2].node}, "next")
+		eventuallyCommits(t, []*node{voters[0].node, voters[1].node, voters[2].node}, "next")
 		for _, v := range voters {
 			eventually(t, "all apply only the accepted writes", v.stateIs("first", "next"))
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// request is one for entries from 11 on, of these sizes.
-func request(sizes ...int) *raft.AppendEntriesRequest {
+// appendRequest returns a request with entries of the given sizes, starting at index 11.
+func appendRequest(sizes ...int) *raft.AppendEntriesRequest {
 	q := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 10, PrevLogTerm: 2, LeaderCommitIndex: 99}
 	for i, n := range sizes {
 		q.Entries = append(q.Entries, &raft.Log{Index: 11 + uint64(i), Term: 3, Data: make([]byte, n)})
@@ -19,18 +19,18 @@ func request(sizes ...int) *raft.AppendEntriesRequest {
 	return q
 }
 
-// laggard checks that what it is sent follows what it has, and is no more than a message holds.
-type laggard struct {
+// fakeFollower checks that each request continues its log and stays within the message size limit.
+type fakeFollower struct {
 	t      *testing.T
 	last   raft.Log
 	counts []int
 	answer func(message int) (success bool, err error)
 }
 
-func (f *laggard) take(q *raft.AppendEntriesRequest) (bool, error) {
+func (f *fakeFollower) receive(q *raft.AppendEntriesRequest) (bool, error) {
 	f.t.Helper()
 	if q.PrevLogEntry != f.last.Index || q.PrevLogTerm != f.last.Term || q.LeaderCommitIndex != 99 || q.Term != 3 {
-		f.t.Errorf("after %d of %d comes %+v", f.last.Index, f.last.Term, q)
+		f.t.Errorf("after entry %d of term %d, got request %+v", f.last.Index, f.last.Term, q)
 	}
 	if n := totalEntryBytes(q.Entries); n > maxPartBytes && len(q.Entries) > 1 {
 		f.t.Errorf("a message of %d entries holds %d bytes", len(q.Entries), n)
@@ -46,11 +46,15 @@ func (f *laggard) take(q *raft.AppendEntriesRequest) (bool, error) {
 	return ok, err
 }
 
-func newLaggard(t *testing.T) *laggard { return &laggard{t: t, last: raft.Log{Index: 10, Term: 2}} }
+func newFakeFollower(t *testing.T) *fakeFollower {
+	return &fakeFollower{t: t, last: raft.Log{Index: 10, Term: 2}}
+}
 
-const half = maxPartBytes / 2
+const halfPart = maxPartBytes / 2
 
-func TestMessagesAreBoundedInBytes(t *testing.T) {
+// TestAppendEntriesIsSplitBySize checks the parts that sendParts sends, and that the request is shortened to the
+// delivered entries if it stops early.
+func TestAppendEntriesIsSplitBySize(t *testing.T) {
 	always := func() bool { return true }
 	for name, c := range map[string]struct {
 		sizes  []int
@@ -60,20 +64,20 @@ func TestMessagesAreBoundedInBytes(t *testing.T) {
 		sent   int
 		failed bool
 	}{
-		"none":             {nil, nil, always, []int{0}, 0, false},
-		"what fits":        {[]int{half, half, 0}, nil, always, []int{3}, 3, false},
-		"more":             {[]int{half, half, 1, half, half}, nil, always, []int{2, 2, 1}, 5, false},
-		"very large":       {[]int{1, 3 * maxPartBytes, 1, 1}, nil, always, []int{1, 1, 2}, 4, false},
-		"the first fails":  {[]int{half, half, half}, func(int) (bool, error) { return false, errNoWay }, always, []int{2}, 3, true},
-		"the second fails": {[]int{half, half, half}, failsAt(1), always, []int{2, 1}, 2, false},
-		"not forever":      {[]int{half, half, half}, nil, func() bool { return false }, []int{2}, 2, false},
+		"none":                   {nil, nil, always, []int{0}, 0, false},
+		"fits in one part":       {[]int{halfPart, halfPart, 0}, nil, always, []int{3}, 3, false},
+		"several parts":          {[]int{halfPart, halfPart, 1, halfPart, halfPart}, nil, always, []int{2, 2, 1}, 5, false},
+		"very large":             {[]int{1, 3 * maxPartBytes, 1, 1}, nil, always, []int{1, 1, 2}, 4, false},
+		"the first fails":        {[]int{halfPart, halfPart, halfPart}, func(int) (bool, error) { return false, errUnreachable }, always, []int{2}, 3, true},
+		"the second fails":       {[]int{halfPart, halfPart, halfPart}, failsAt(1), always, []int{2, 1}, 2, false},
+		"stopped after one part": {[]int{halfPart, halfPart, halfPart}, nil, func() bool { return false }, []int{2}, 2, false},
 	} {
-		f := newLaggard(t)
+		f := newFakeFollower(t)
 		f.answer = c.answer
-		q := request(c.sizes...)
+		q := appendRequest(c.sizes...)
 		var a raft.AppendEntriesResponse
 		err := sendParts(q, &a, nil, c.more, func(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (err error) {
-			a.Success, err = f.take(q)
+			a.Success, err = f.receive(q)
 			return err
 		})
 		if !slices.Equal(f.counts, c.counts) || len(q.Entries) != c.sent || (err != nil) != c.failed || a.Success == c.failed {
@@ -85,20 +89,21 @@ func TestMessagesAreBoundedInBytes(t *testing.T) {
 func failsAt(message int) func(int) (bool, error) {
 	return func(i int) (bool, error) {
 		if i == message {
-			return false, errNoWay
+			return false, errUnreachable
 		}
 		return true, nil
 	}
 }
 
-// TestARefusedPartIsTheAnswer: Raft goes back to where the follower is.
-func TestARefusedPartIsTheAnswer(t *testing.T) {
-	f := newLaggard(t)
+// TestRejectedPartIsReportedToRaft checks that Raft gets the follower's rejection, so that it resumes from the
+// follower's last index.
+func TestRejectedPartIsReportedToRaft(t *testing.T) {
+	f := newFakeFollower(t)
 	f.answer = func(i int) (bool, error) { return i == 0, nil }
 	var a raft.AppendEntriesResponse
-	err := sendParts(request(half, half, half), &a, nil, func() bool { return true },
+	err := sendParts(appendRequest(halfPart, halfPart, halfPart), &a, nil, func() bool { return true },
 		func(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (err error) {
-			a.Success, err = f.take(q)
+			a.Success, err = f.receive(q)
 			a.LastLog = f.last.Index
 			return err
 		})
@@ -107,20 +112,21 @@ func TestARefusedPartIsTheAnswer(t *testing.T) {
 	}
 }
 
-// TestLaggardsAreSentParts: a transport of Raft's bounds what it sends, and Raft is told how far that came.
-func TestLaggardsAreSentParts(t *testing.T) {
+// TestTransportReportsPartialDeliveryToRaft checks that instanceTransport splits a large request and, if a later part
+// fails, shortens the request to the delivered entries.
+func TestTransportReportsPartialDeliveryToRaft(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	defer n.close()
-	f := newLaggard(t)
+	f := newFakeFollower(t)
 	f.answer = failsAt(2)
 	i := &instance{ready: make(chan struct{})}
 	i.context, i.cancel = context.WithCancel(context.Background())
 	defer i.cancel()
 	close(i.ready)
-	l := &instanceTransport{sentry: newSentry(hears{n.opts.Transport, f}, n.group.confirmer), group: n.group, instance: i}
+	l := &instanceTransport{sentry: newSentry(fakeFollowerTransport{n.opts.Transport, f}, n.group.confirmer), group: n.group, instance: i}
 	l.sentry.start(n.group)
 	defer func() { _ = l.sentry.close() }()
-	q := request(half, half, half, half, half, half)
+	q := appendRequest(halfPart, halfPart, halfPart, halfPart, halfPart, halfPart)
 	if err := l.AppendEntries("b", "b", q, &raft.AppendEntriesResponse{}); err != nil {
 		t.Fatal(err)
 	}
@@ -129,39 +135,40 @@ func TestLaggardsAreSentParts(t *testing.T) {
 	}
 }
 
-// hears is a transport with one follower.
-type hears struct {
+// fakeFollowerTransport delivers all requests to one fakeFollower.
+type fakeFollowerTransport struct {
 	Transport
-	follower *laggard
+	follower *fakeFollower
 }
 
-func (h hears) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (err error) {
-	a.Success, err = h.follower.take(q)
+func (h fakeFollowerTransport) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (err error) {
+	a.Success, err = h.follower.receive(q)
 	return err
 }
 
-// railTo is a pipeline to a follower that answers when it is told to.
-type railTo struct {
-	rail
-	follower *laggard
-	sent     []railFuture
+// fakeFollowerPipeline is a pipeline to a fakeFollower. The test decides when responses are delivered.
+type fakeFollowerPipeline struct {
+	fakePipeline
+	follower *fakeFollower
+	sent     []fakeFuture
 }
 
-func (r *railTo) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (r *fakeFollowerPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	var err error
-	if a.Success, err = r.follower.take(q); err != nil {
+	if a.Success, err = r.follower.receive(q); err != nil {
 		return nil, err
 	}
-	r.sent = append(r.sent, railFuture{q, a, nil})
+	r.sent = append(r.sent, fakeFuture{q, a, nil})
 	return r.sent[len(r.sent)-1], nil
 }
 
-func TestPipelinesSendParts(t *testing.T) {
-	c := newCourt(t, voter("self"), voter("a"))
-	inner := &railTo{rail: rail{answers: make(chan raft.AppendFuture)}, follower: newLaggard(t)}
+// TestPipelineSplitsLargeRequests also checks that Raft receives the response to every part.
+func TestPipelineSplitsLargeRequests(t *testing.T) {
+	c := newTestConfirmer(t, voter("self"), voter("a"))
+	inner := &fakeFollowerPipeline{fakePipeline: fakePipeline{answers: make(chan raft.AppendFuture)}, follower: newFakeFollower(t)}
 	p := newObservedPipeline(inner, c.confirmer, &diskMonitor{}, "a", nil)
 	defer func() { _ = p.Close() }()
-	q := request(half, half, half, half, 1)
+	q := appendRequest(halfPart, halfPart, halfPart, halfPart, 1)
 	if _, err := p.AppendEntries(q, &raft.AppendEntriesResponse{}); err != nil || len(q.Entries) != 5 {
 		t.Fatal(err, len(q.Entries))
 	}
@@ -169,29 +176,29 @@ func TestPipelinesSendParts(t *testing.T) {
 		t.Fatal(inner.follower.counts)
 	}
 	inner.sent[2].a.Success = false
-	for _, f := range inner.sent { // Raft hears of each
+	for _, f := range inner.sent { // Raft receives each response
 		inner.answers <- f
 		if got := <-p.Consumer(); got != raft.AppendFuture(f) {
-			t.Fatal("another answer")
+			t.Fatal("got the response to a different request")
 		}
 	}
-	q = request(half, half, half)
+	q = appendRequest(halfPart, halfPart, halfPart)
 	q.PrevLogEntry, q.PrevLogTerm = 15, 3
 	for i, l := range q.Entries {
 		l.Index = 16 + uint64(i)
 	}
 	if _, err := p.AppendEntries(q, &raft.AppendEntriesResponse{}); err != nil || len(q.Entries) != 2 {
-		t.Fatal("where nobody takes the answers it goes on: ", err, len(q.Entries))
+		t.Fatal("the pipeline must stop after one part once responses are no longer consumed: ", err, len(q.Entries))
 	}
 }
 
-// TestMessagesThatWaitAreBoundedInBytes: one that is larger by itself is let in all the same.
-func TestMessagesThatWaitAreBoundedInBytes(t *testing.T) {
-	_, p := guarded(t)
+// TestIncomingQueueIsBoundedInBytes checks that one oversized request is queued, and a second fails with errQueueFull.
+func TestIncomingQueueIsBoundedInBytes(t *testing.T) {
+	_, p := newTestSentry(t)
 	large := &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 1, Entries: []*raft.Log{{Index: 2, Data: make([]byte, maxQueuedRPCBytes+1)}}}
 	errs := make(chan error, 2)
 	for range 2 {
-		done := tell(t, p, large)
+		done := sendRPC(t, p, large)
 		go func() { errs <- <-done }()
 	}
 	if err := <-errs; err == nil || err.Error() != errQueueFull.Error() {
@@ -199,64 +206,64 @@ func TestMessagesThatWaitAreBoundedInBytes(t *testing.T) {
 	}
 }
 
-// deadlines is a connection that notes what it is told, in seconds.
-type deadlines struct {
+// deadlineConn is a connection that records its deadlines, in seconds.
+type deadlineConn struct {
 	net.Conn
 	read, write float64
 }
 
-func (d *deadlines) SetReadDeadline(t time.Time) error {
+func (d *deadlineConn) SetReadDeadline(t time.Time) error {
 	d.read = t.Sub(time.Unix(0, 0)).Seconds()
 	return nil
 }
 
-func (d *deadlines) SetWriteDeadline(t time.Time) error {
+func (d *deadlineConn) SetWriteDeadline(t time.Time) error {
 	d.write = t.Sub(time.Unix(0, 0)).Seconds()
 	return nil
 }
 
-func (d *deadlines) SetDeadline(t time.Time) error {
+func (d *deadlineConn) SetDeadline(t time.Time) error {
 	_ = d.SetReadDeadline(t)
 	return d.SetWriteDeadline(t)
 }
 
-func (d *deadlines) Write(b []byte) (int, error) { return len(b), nil }
+func (d *deadlineConn) Write(b []byte) (int, error) { return len(b), nil }
 
-// TestLargeMessagesHaveLonger: a follower stores what it was sent at the pace at which its disk counts as working, and the
-// link has to carry it before.
-func TestLargeMessagesHaveLonger(t *testing.T) {
-	var d deadlines
+// TestLargeMessagesExtendDeadlines checks that deadlines grow with message size, allowing for the network transfer and
+// for the follower's write at the minimum disk rate.
+func TestLargeMessagesExtendDeadlines(t *testing.T) {
+	var d deadlineConn
 	c := &pacedConn{Conn: &d}
 	write := func(n int) {
 		if _, err := c.Write(make([]byte, n)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	is := func(what string, read, write float64) {
+	wantDeadlines := func(what string, read, write float64) {
 		t.Helper()
 		if d.read != read || d.write != write {
-			t.Errorf("%s: read by %v, write by %v", what, d.read, d.write)
+			t.Errorf("%s: read deadline %v, write deadline %v", what, d.read, d.write)
 		}
 	}
 	at := func(s int64) time.Time { return time.Unix(s, 0) }
 	_ = c.SetDeadline(at(2))
 	write(100)
-	is("a heartbeat", 2, 2)
+	wantDeadlines("a heartbeat", 2, 2)
 	_ = c.SetDeadline(at(10))
 	write(16 << 20)
 	write(16 << 20)
-	is("a large message", 10+2+32, 10+2+32)
+	wantDeadlines("a large message", 10+2+32, 10+2+32)
 	_ = c.SetDeadline(at(100))
 	write(100)
-	is("a heartbeat after it", 100, 100)
+	wantDeadlines("a heartbeat after it", 100, 100)
 	_ = c.SetWriteDeadline(at(200))
 	write(16 << 20)
-	is("the first of a pipeline", 100, 200+1+16)
+	wantDeadlines("the first of a pipeline", 100, 200+1+16)
 	_ = c.SetWriteDeadline(at(201))
 	write(1)
-	is("the second", 100, 201)
+	wantDeadlines("the second", 100, 201)
 	_ = c.SetReadDeadline(at(300))
-	is("the first answer", 300+1+16, 201)
+	wantDeadlines("the first answer", 300+1+16, 201)
 	_ = c.SetReadDeadline(at(400))
-	is("the second answer", 400, 201)
+	wantDeadlines("the second answer", 400, 201)
 }

@@ -9,23 +9,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// deaf is a transport that reaches nobody.
-type deaf struct {
+// unreachableTransport fails every AppendEntries.
+type unreachableTransport struct {
 	Transport
-	asked chan struct{}
+	called chan struct{}
 }
 
-func (d deaf) AppendEntries(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error {
-	d.asked <- struct{}{}
-	return errNoWay
+func (d unreachableTransport) AppendEntries(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error {
+	d.called <- struct{}{}
+	return errUnreachable
 }
 
-// Entries that do not arrive are not given back to Raft, which would pause ever longer, before the follower has answered
-// something or the instance stops. Heartbeats are.
-func TestEntriesWaitForTheFollower(t *testing.T) {
+// TestFailedAppendBlocksUntilFollowerResponds checks that the error is withheld from Raft, which would back off
+// exponentially, until the follower responds to any request or the instance stops. Heartbeats fail at once.
+func TestFailedAppendBlocksUntilFollowerResponds(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	defer n.close()
-	d := deaf{n.opts.Transport, make(chan struct{}, 1)}
+	d := unreachableTransport{n.opts.Transport, make(chan struct{}, 1)}
 	i := &instance{ready: make(chan struct{})}
 	i.context, i.cancel = context.WithCancel(context.Background())
 	close(i.ready)
@@ -35,39 +35,42 @@ func TestEntriesWaitForTheFollower(t *testing.T) {
 	send := func(q *raft.AppendEntriesRequest) <-chan error {
 		done := make(chan error, 1)
 		go func() { done <- transport.AppendEntries("b", "b", q, &raft.AppendEntriesResponse{}) }()
-		<-d.asked
+		<-d.called
 		return done
 	}
 	entries := &raft.AppendEntriesRequest{PrevLogEntry: 4}
-	if err := <-send(&raft.AppendEntriesRequest{}); !errors.Is(err, errNoWay) {
+	if err := <-send(&raft.AppendEntriesRequest{}); !errors.Is(err, errUnreachable) {
 		t.Error("a heartbeat: ", err)
 	}
 	done := send(entries)
 	select {
 	case <-done:
-		t.Error("it did not wait")
+		t.Error("AppendEntries returned before the follower responded")
 	default:
 	}
 	n.group.reachability.noteResponse("b")
-	if err := <-done; !errors.Is(err, errNoWay) {
+	if err := <-done; !errors.Is(err, errUnreachable) {
 		t.Error(err)
 	}
 	done = send(entries)
 	i.cancel()
-	if err := <-done; !errors.Is(err, errNoWay) {
+	if err := <-done; !errors.Is(err, errUnreachable) {
 		t.Error(err)
 	}
 }
 
-// Raft sends a heartbeat's request again and again and has each answer decoded into the last one. What a made-up answer
-// shares with the request, the next real one would overwrite. The follower would take itself for the leader.
-func TestMadeUpAnswersShareNothing(t *testing.T) { synctest.Test(t, testMadeUpAnswersShareNothing) }
+// TestSynthesizedHeartbeatResponseDoesNotAliasRequest checks the response to a skipped heartbeat. Raft reuses the
+// request and decodes each response in place, so the next real response would overwrite the leader's ID with the
+// follower's.
+func TestSynthesizedHeartbeatResponseDoesNotAliasRequest(t *testing.T) {
+	synctest.Test(t, testSynthesizedHeartbeatResponseDoesNotAliasRequest)
+}
 
-func testMadeUpAnswersShareNothing(t *testing.T) {
+func testSynthesizedHeartbeatResponseDoesNotAliasRequest(t *testing.T) {
 	_, leader, others := threeVoters(t)
-	all, madeUp := append(others, leader), 0
-	eventually(t, "an answer is made up", func() bool { // leadership may move meanwhile, on a slow machine
-		leader = leads(t, all)
+	all, synthesized := append(others, leader), 0
+	eventually(t, "a heartbeat response is synthesized", func() bool { // leadership may change on a slow machine
+		leader = waitForLeader(t, all)
 		follower := all[0]
 		if follower == leader {
 			follower = all[1]
@@ -79,15 +82,15 @@ func testMadeUpAnswersShareNothing(t *testing.T) {
 			if err := leader.group.sentry.AppendEntries(follower.opts.ID, raft.ServerAddress(follower.opts.ID), q, &a); err != nil {
 				break
 			}
-			if len(a.ID)+len(a.Addr) == 0 { // a real one has the follower's
-				madeUp++
+			if len(a.ID)+len(a.Addr) == 0 { // a real response has the follower's ID and address
+				synthesized++
 			}
 			for _, b := range [][]byte{a.ID, a.Addr} {
 				if len(b) > 0 && (&b[0] == &q.ID[0] || &b[0] == &q.Addr[0]) {
-					t.Fatal("the answer shares the request's bytes")
+					t.Fatal("the response shares memory with the request")
 				}
 			}
 		}
-		return madeUp > 0
+		return synthesized > 0
 	})
 }

@@ -9,43 +9,43 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// tap is a transport in memory that a test listens in on.
-type tap struct {
+// hookTransport is an in-memory transport whose requests a test can intercept or drop.
+type hookTransport struct {
 	*raft.InmemTransport
 	handle func(raft.RPC) // the fast path
 
 	mu          sync.Mutex
 	appendEntry func(to raft.ServerID, q *raft.AppendEntriesRequest, send func() error) error
 	timeoutNow  func(*raft.TimeoutNowRequest)
-	cut         bool          // from everybody
-	cutFrom     raft.ServerID // from one
+	cut         bool          // drop requests to all peers
+	cutFrom     raft.ServerID // drop requests to this peer
 	preVotes    int
 }
 
-func newTap(id string) *tap {
+func newHookTransport(id string) *hookTransport {
 	_, inner := raft.NewInmemTransportWithTimeout(raft.ServerAddress(id), 20*time.Second)
-	return &tap{InmemTransport: inner}
+	return &hookTransport{InmemTransport: inner}
 }
 
-func (p *tap) SetHeartbeatHandler(handle func(raft.RPC)) { p.handle = handle }
+func (p *hookTransport) SetHeartbeatHandler(handle func(raft.RPC)) { p.handle = handle }
 
-func (p *tap) set(change func()) {
+func (p *hookTransport) set(change func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	change()
 }
 
-func (p *tap) isCut(to raft.ServerID) bool {
+func (p *hookTransport) isCut(to raft.ServerID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.cut || p.cutFrom == to
 }
 
-func (p *tap) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+func (p *hookTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-func (p *tap) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
+func (p *hookTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
 	a *raft.AppendEntriesResponse) error {
 	p.mu.Lock()
 	hook := p.appendEntry
@@ -53,7 +53,7 @@ func (p *tap) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.App
 	send := func() error { return p.InmemTransport.AppendEntries(id, to, q, a) }
 	switch {
 	case p.isCut(id):
-		return errNoWay
+		return errUnreachable
 	case hook != nil:
 		return hook(id, q, send)
 	default:
@@ -61,23 +61,23 @@ func (p *tap) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.App
 	}
 }
 
-func (p *tap) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest,
+func (p *hookTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest,
 	a *raft.RequestPreVoteResponse) error {
 	p.set(func() { p.preVotes++ })
 	if p.isCut(id) {
-		return errNoWay
+		return errUnreachable
 	}
 	return p.InmemTransport.RequestPreVote(id, to, q, a)
 }
 
-func (p *tap) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
+func (p *hookTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
 	if p.isCut(id) {
-		return errNoWay
+		return errUnreachable
 	}
 	return p.InmemTransport.RequestVote(id, to, q, a)
 }
 
-func (p *tap) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *raft.TimeoutNowRequest, a *raft.TimeoutNowResponse) error {
+func (p *hookTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *raft.TimeoutNowRequest, a *raft.TimeoutNowResponse) error {
 	p.mu.Lock()
 	hook := p.timeoutNow
 	p.mu.Unlock()
@@ -87,9 +87,9 @@ func (p *tap) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *raft.Timeou
 	return p.InmemTransport.TimeoutNow(id, to, q, a)
 }
 
-// guarded is a sentry without a Raft, in term 5, whose inbox the test reads.
-func guarded(t *testing.T) (*sentry, *tap) {
-	p := newTap("a")
+// newTestSentry returns a sentry in term 5 without Raft. The test consumes its incoming requests.
+func newTestSentry(t *testing.T) (*sentry, *hookTransport) {
+	p := newHookTransport("a")
 	s := newSentry(p, &confirmer{})
 	s.lossGuard = &lossGuard{fence: &s.fence, lastIndex: func() (uint64, bool) { return 0, false }}
 	s.goroutines.Go(s.receiveLoop)
@@ -105,9 +105,9 @@ func guarded(t *testing.T) (*sentry, *tap) {
 	return s, p
 }
 
-// tell has another node send a message to the tap's.
-func tell(t *testing.T, to *tap, command any) chan error {
-	from := newTap("b")
+// sendRPC sends a request from node b to the transport, and returns a channel for the result.
+func sendRPC(t *testing.T, to *hookTransport, command any) chan error {
+	from := newHookTransport("b")
 	from.Connect(to.LocalAddr(), to.InmemTransport)
 	done := make(chan error, 1)
 	go func() {
@@ -121,13 +121,13 @@ func tell(t *testing.T, to *tap, command any) chan error {
 	return done
 }
 
-// TestMessagesThatWaitAreBounded: while Raft takes none, as when its disk does not answer, senders give up on theirs and send
-// them again.
-func TestMessagesThatWaitAreBounded(t *testing.T) {
-	s, p := guarded(t)
+// TestIncomingQueueIsBoundedInCount checks that requests beyond maxQueuedRPCs fail with errQueueFull while Raft
+// consumes none, as during a disk stall.
+func TestIncomingQueueIsBoundedInCount(t *testing.T) {
+	s, p := newTestSentry(t)
 	refused := make(chan error, 2*maxQueuedRPCs)
 	for range 2 * maxQueuedRPCs {
-		done := tell(t, p, &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 1})
+		done := sendRPC(t, p, &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 1})
 		go func() { refused <- <-done }()
 	}
 	for range maxQueuedRPCs {
@@ -146,16 +146,16 @@ func TestMessagesThatWaitAreBounded(t *testing.T) {
 	}
 }
 
-func TestTimeoutNowIsOfTheTerm(t *testing.T) {
-	s, p := guarded(t)
+func TestTimeoutNowRequiresCurrentTerm(t *testing.T) {
+	s, p := newTestSentry(t)
 	for _, addr := range [][]byte{encodeTerm(4), encodeTerm(6), nil, []byte("127.0.0.1:7000"), encodeTerm(5)[:9],
 		append(encodeTerm(5), 0)} {
 		q := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: addr}}
-		if err := <-tell(t, p, q); !errors.Is(err, errStale) {
+		if err := <-sendRPC(t, p, q); !errors.Is(err, errStale) {
 			t.Errorf("%q: %v", addr, err)
 		}
 	}
-	done := tell(t, p, &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: encodeTerm(5)}})
+	done := sendRPC(t, p, &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: encodeTerm(5)}})
 	rpc := <-s.Consumer()
 	rpc.Respond(&raft.TimeoutNowResponse{}, nil)
 	if err := <-done; err != nil {
@@ -163,8 +163,9 @@ func TestTimeoutNowIsOfTheTerm(t *testing.T) {
 	}
 }
 
-func TestOnlyLeadersTellOthersToStand(t *testing.T) {
-	p := newTap("a")
+// TestOnlyLeaderSendsTimeoutNow also checks that the request carries the leader's term.
+func TestOnlyLeaderSendsTimeoutNow(t *testing.T) {
+	p := newHookTransport("a")
 	var sent *raft.TimeoutNowRequest
 	p.timeoutNow = func(q *raft.TimeoutNowRequest) { sent = q }
 	leads := false
@@ -175,21 +176,21 @@ func TestOnlyLeadersTellOthersToStand(t *testing.T) {
 	}
 	leads = true
 	if err := s.TimeoutNow("b", "b", &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ID: []byte("a")}}, nil); err == nil {
-		t.Fatal("nobody is there")
+		t.Fatal("TimeoutNow to an unconnected peer succeeded")
 	}
 	if term, ok := decodeTerm(sent.Addr); !ok || term != 9 || string(sent.ID) != "a" {
 		t.Fatalf("%+v", sent)
 	}
 }
 
-func TestCommitIndexIsCutToWhatIsVouchedFor(t *testing.T) {
-	s, p := guarded(t)
+func TestCommitIndexIsCappedAtLastEntryOfRequest(t *testing.T) {
+	s, p := newTestSentry(t)
 	for _, c := range []struct{ previous, entries, commit, want uint64 }{
 		{10, 0, 50, 10}, {10, 3, 50, 13}, {10, 3, 13, 13}, {10, 3, 12, 12}, {0, 0, 9, 0}, {0, 2, 9, 2}, {10, 3, 0, 0},
 	} {
 		q := &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: c.previous, LeaderCommitIndex: c.commit,
 			Entries: make([]*raft.Log, c.entries)}
-		done := tell(t, p, q)
+		done := sendRPC(t, p, q)
 		rpc := <-s.Consumer()
 		if got := rpc.Command.(*raft.AppendEntriesRequest).LeaderCommitIndex; got != c.want {
 			t.Errorf("%+v: %d", c, got)
@@ -201,23 +202,24 @@ func TestCommitIndexIsCutToWhatIsVouchedFor(t *testing.T) {
 	}
 }
 
-func TestOnlyHeartbeatsOfTheTermPassRaftsMainGoroutine(t *testing.T) {
-	s, p := guarded(t)
+// TestOnlyCurrentTermHeartbeatsUseFastPath checks that heartbeats of other terms are queued for Raft's main goroutine.
+func TestOnlyCurrentTermHeartbeatsUseFastPath(t *testing.T) {
+	s, p := newTestSentry(t)
 	answers := true
 	s.SetHeartbeatHandler(func(rpc raft.RPC) {
 		if answers {
-			rpc.Respond("passed by", nil)
+			rpc.Respond("fast path", nil)
 		}
 	})
-	for term, want := range map[uint64]any{4: "waited", 5: "passed by", 6: "waited"} {
+	for term, want := range map[uint64]any{4: "queued", 5: "fast path", 6: "queued"} {
 		answer := make(chan raft.RPCResponse, 1)
 		go p.handle(raft.RPC{Command: &raft.AppendEntriesRequest{Term: term}, RespChan: answer})
-		if want == "waited" {
+		if want == "queued" {
 			rpc := <-s.Consumer()
-			rpc.Respond("waited", nil)
+			rpc.Respond("queued", nil)
 		}
 		if got := <-answer; got.Response != want {
-			t.Errorf("term %d: %v, not %v", term, got.Response, want)
+			t.Errorf("term %d: got %v, want %v", term, got.Response, want)
 		}
 	}
 	answers = false // as Raft does when it has been stopped
@@ -228,17 +230,17 @@ func TestOnlyHeartbeatsOfTheTermPassRaftsMainGoroutine(t *testing.T) {
 	}
 }
 
-// While a heartbeat of term 5 is being looked at, the term does not become 6. The library would set it back to 5 after a
-// vote that was given in 6.
-func TestTheTermDoesNotChangeDuringAHeartbeat(t *testing.T) {
-	s, p := guarded(t)
+// TestTermCannotChangeDuringFastPathHeartbeat checks that term 6 is not persisted while a heartbeat of term 5 is
+// handled. Raft would otherwise reset the term to 5 after voting in term 6.
+func TestTermCannotChangeDuringFastPathHeartbeat(t *testing.T) {
+	s, p := newTestSentry(t)
 	stable := fencedStable{NewMemoryStable().Group(7), &s.fence}
 	under, proceed := make(chan struct{}), make(chan struct{})
 	var order []string
 	s.SetHeartbeatHandler(func(rpc raft.RPC) {
 		close(under)
 		<-proceed
-		if err := stable.SetUint64(keyCurrentTerm, 5); err != nil { // what Raft does when it was a candidate: no deadlock
+		if err := stable.SetUint64(keyCurrentTerm, 5); err != nil { // Raft does this if it was a candidate; it must not deadlock
 			t.Error(err)
 		}
 		order = append(order, "heartbeat")
@@ -248,7 +250,7 @@ func TestTheTermDoesNotChangeDuringAHeartbeat(t *testing.T) {
 	go p.handle(raft.RPC{Command: &raft.AppendEntriesRequest{Term: 5}, RespChan: answer})
 	<-under
 	if s.fence.mu.TryLock() {
-		t.Error("the term is free to change")
+		t.Error("the term fence is not locked during the heartbeat")
 	}
 	voted := make(chan error)
 	go func() {
@@ -264,15 +266,15 @@ func TestTheTermDoesNotChangeDuringAHeartbeat(t *testing.T) {
 		t.Fatal(order)
 	}
 	if err := stable.SetUint64(keyCurrentTerm, 5); err == nil {
-		t.Fatal("the term went back")
+		t.Fatal("the term was allowed to decrease")
 	}
 	if v, err := stable.GetUint64(keyCurrentTerm); v != 6 || err != nil {
 		t.Fatal(v, err)
 	}
 }
 
-func TestEachStartOfRaftReadsTheTerm(t *testing.T) {
-	s, _ := guarded(t)
+func TestTermFenceAdoptsStoredTermOnRaftStart(t *testing.T) {
+	s, _ := newTestSentry(t)
 	disk := NewMemoryStable().Group(7)
 	if err := disk.SetUint64(keyCurrentTerm, 8); err != nil { // while Raft was stopped
 		t.Fatal(err)
@@ -285,17 +287,17 @@ func TestEachStartOfRaftReadsTheTerm(t *testing.T) {
 	}
 }
 
-// TestEntriesOfALaterTermAreRefused: a deposed leader may send its successor's entries under its own term. A follower that stored them
-// would have a log of a later term than its stable store, and could not start after a crash.
+// TestEntriesOfALaterTermAreRefused sends entries of term 2 in a request of term 1, as a deposed leader may. A follower
+// that stored them would have a log with a later term than its stable store, and could not start after a crash.
 func TestEntriesOfALaterTermAreRefused(t *testing.T) {
 	n := twoMembers(t)
-	p := newTap("a")
+	p := newHookTransport("a")
 	n.opts.Transport = p
 	n.open()
 	defer n.close()
 	late := fromLeader(1, 1)
 	late.Entries = []*raft.Log{{Index: 2, Term: 1, Type: raft.LogNoop}, {Index: 3, Term: 2, Type: raft.LogNoop}}
-	if err := <-tell(t, p, late); !errors.Is(err, errStale) {
+	if err := <-sendRPC(t, p, late); !errors.Is(err, errStale) {
 		t.Errorf("entries of term 2 in a message of term 1: %v", err)
 	}
 	if err := checkTerm(&n.opts, n.group.LastIndex(), 0); err != nil {
@@ -303,7 +305,7 @@ func TestEntriesOfALaterTermAreRefused(t *testing.T) {
 	}
 	current := fromLeader(1, 1)
 	current.Term, current.Entries = 2, late.Entries
-	if err := <-tell(t, p, current); err != nil || n.group.LastIndex() != 3 {
+	if err := <-sendRPC(t, p, current); err != nil || n.group.LastIndex() != 3 {
 		t.Errorf("the same entries from the leader of term 2: %v, the log ends at %d", err, n.group.LastIndex())
 	}
 }

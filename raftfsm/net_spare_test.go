@@ -11,7 +11,8 @@ import (
 
 const fastSync, slowSync = 200 * time.Microsecond, 300 * time.Microsecond
 
-func TestRoleInCommit(t *testing.T) {
+// TestRoleInCommitDependsOnQuorum checks that a voter is spare only if a quorum has already acknowledged the entry.
+func TestRoleInCommitDependsOnQuorum(t *testing.T) {
 	three := []raft.Server{voter("self"), voter("a"), voter("b"), nonvoter("x")}
 	five := append([]raft.Server{voter("c"), voter("d")}, three...)
 	for _, test := range []struct {
@@ -30,7 +31,7 @@ func TestRoleInCommit(t *testing.T) {
 		{"second of five", five, []raft.ServerID{"b"}, "a", roleNeeded},
 		{"third of five", five, []raft.ServerID{"b", "c"}, "a", roleSpare},
 	} {
-		c := newCourt(t, test.servers...)
+		c := newTestConfirmer(t, test.servers...)
 		q := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 10}
 		c.noteSend(q)
 		for _, id := range test.earlier {
@@ -85,7 +86,7 @@ func TestSpareVoterReplacesAStalledOne(t *testing.T) {
 		_, voters := diskVoters(t, fastSync, fastSync, slowSync)
 		leader := voters[0]
 		countSyncs(t, leader, voters[2], 25)
-		defer voters[1].jam.begin()()
+		defer voters[1].stall.begin()()
 		if took, limit := leader.timeWrite(t, "stalled"), spareBatchDelay+slowSync; took > limit {
 			t.Errorf("the first write took %v, want at most %v", took, limit)
 		}

@@ -8,7 +8,7 @@ import (
 
 // A source may replace an entry with a placeholder after it has forked its store at the entry before.
 func TestForkDoesNotAdvanceOverAPlaceholder(t *testing.T) {
-	f, err := openFiles(vfs.NewMem(), func(err error) { t.Error(err) })
+	f, err := openStorage(vfs.NewMem(), func(err error) { t.Error(err) })
 	must(t, err)
 	defer f.close(t)
 	f.apply(t, 1, 1, entryOf([]string{"SET", "k", "v"}))

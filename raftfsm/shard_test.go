@@ -24,32 +24,32 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// files are a replica's real engine and real log on one disk.
-type files struct {
+// replicaStorage is a replica's real engine and real log on one file system.
+type replicaStorage struct {
 	engine *engine.Engine
 	aof    *aof.Log
 }
 
-var drawn atomic.Uint64
+var randomCounter atomic.Uint64
 
-func openFiles(fs vfs.FS, fatal func(error)) (*files, error) {
+func openStorage(fs vfs.FS, fatal func(error)) (*replicaStorage, error) {
 	e, err := engine.Open(engine.Options{
 		Store:   store.Options{FS: fs, Dir: "shard", TableSize: 16 << 10, MinValueSize: 32},
-		Random:  func() uint64 { return drawn.Add(1) },
+		Random:  func() uint64 { return randomCounter.Add(1) },
 		Reserve: 8 << 30,
 	})
 	if err != nil {
 		return nil, err
 	}
 	l, err := aof.Open(aof.Options{FS: fs, Dir: "log", SegmentSize: 64 << 10, Ticks: make(chan time.Time), BootID: "boot",
-		Fatal: fatal, Random: func() uint64 { return drawn.Add(1) * 0x9e3779b97f4a7c15 }})
+		Fatal: fatal, Random: func() uint64 { return randomCounter.Add(1) * 0x9e3779b97f4a7c15 }})
 	if err != nil {
 		return nil, err
 	}
-	return &files{e, l}, nil
+	return &replicaStorage{e, l}, nil
 }
 
-func (f *files) close(t testing.TB) {
+func (f *replicaStorage) close(t testing.TB) {
 	t.Helper()
 	if err := f.engine.Close(); err != nil {
 		t.Error(err)
@@ -59,12 +59,12 @@ func (f *files) close(t testing.TB) {
 	}
 }
 
-// use has the node work on them.
-func (f *files) use(n *node) {
+// attach configures the node to use this engine and log.
+func (f *replicaStorage) attach(n *node) {
 	n.opts.Engine, n.opts.Log, n.opts.Sync = ForEngine(f.engine, "", 7), f.aof.Shard(7), f.aof.Sync
 }
 
-// entryOf is a log entry with some commands.
+// entryOf encodes commands as a log entry.
 func entryOf(commands ...[]string) []byte {
 	b := &engine.Batch{}
 	for _, c := range commands {
@@ -77,7 +77,7 @@ func entryOf(commands ...[]string) []byte {
 	return slices.Clone(b.Seal(engine.Header{Clock: 1000, Seed: 1}))
 }
 
-// digest tells states apart, whatever the seed is that keys are ordered by.
+// digest hashes the engine's contents, independently of the seed that orders keys.
 func digest(t testing.TB, e *engine.Engine) (sum uint64) {
 	t.Helper()
 	err := e.Keys().Each(func(tx *keyspace.Tx, db int, key []byte, x keyspace.Entry) error {
@@ -86,7 +86,7 @@ func digest(t testing.TB, e *engine.Engine) (sum uint64) {
 		if x.Kind == value.String {
 			fmt.Fprintf(h, "%q", tx.Whole(db, key, x))
 		} else {
-			members := uint64(0) // in any order: a large set goes by the seed
+			members := uint64(0) // order-independent, because the order of a large set depends on the seed
 			for m := range tx.Set(db, key).All() {
 				one := fnv.New64a()
 				_, _ = one.Write(m)
@@ -106,8 +106,8 @@ func digest(t testing.TB, e *engine.Engine) (sum uint64) {
 var threeServers = raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{
 	{ID: "a", Address: "a"}, {ID: "b", Address: "b"}, {ID: "c", Address: "c"}}})
 
-// apply applies an entry and makes the checkpoint at it.
-func (f *files) apply(t testing.TB, index, term uint64, entry []byte) {
+// apply applies an entry and takes a checkpoint at its index.
+func (f *replicaStorage) apply(t testing.TB, index, term uint64, entry []byte) {
 	t.Helper()
 	if err := f.engine.Apply(index, term, entry, nil); err != nil {
 		t.Fatal(err)
@@ -121,8 +121,8 @@ func (f *files) apply(t testing.TB, index, term uint64, entry []byte) {
 	}
 }
 
-// manyOf are commands that fill some tables and a large set.
-func manyOf(prefix string) (commands [][]string) {
+// bulkCommands returns commands that fill several tables and a large set.
+func bulkCommands(prefix string) (commands [][]string) {
 	set := []string{"SADD", "set"}
 	for i := range 1000 {
 		commands = append(commands, []string{"SET", fmt.Sprint("key", i), fmt.Sprint(prefix, i)})
@@ -131,15 +131,16 @@ func manyOf(prefix string) (commands [][]string) {
 	return append(commands, set)
 }
 
-// E4, E5: a crash before any operation on files while a snapshot is being installed leaves the old state with the old log, or
-// the new one with a log that goes on after it. Once the leader has heard of it, it is the new one.
-func TestCrashAtEveryStepOfAnInstall(t *testing.T) {
-	source, err := openFiles(vfs.NewMem(), func(err error) { t.Error(err) })
+// TestSnapshotInstallIsAtomicAcrossCrashes crashes before each file operation of an install (E4, E5). Recovery must
+// find the old state with the old log, or the new state with a log that continues from it; after the acknowledgement,
+// only the latter.
+func TestSnapshotInstallIsAtomicAcrossCrashes(t *testing.T) {
+	source, err := openStorage(vfs.NewMem(), func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer source.close(t)
-	source.apply(t, 50, 8, entryOf(manyOf("new")...))
+	source.apply(t, 50, 8, entryOf(bulkCommands("new")...))
 	wanted := digest(t, source.engine)
 	pinned, err := ForEngine(source.engine, "", 7).PinCheckpoint()
 	if err != nil {
@@ -147,14 +148,14 @@ func TestCrashAtEveryStepOfAnInstall(t *testing.T) {
 	}
 
 	disk := vfs.NewCrashableMem()
-	var phase atomic.Int32 // before the install, in it, acknowledged
+	var phase atomic.Int32 // 0 before the install, 1 during it, 2 once it is acknowledged
 	fs, crashes := crashtest.Watch(disk, phase.Load)
-	f, err := openFiles(fs, func(err error) { t.Error(err) })
+	f, err := openStorage(fs, func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	entry := entryOf([]string{"SET", "key1", "old"}, []string{"SET", "old", "x"})
-	for i := uint64(1); i <= 80; i++ { // its log is longer than what it is sent
+	for i := uint64(1); i <= 80; i++ { // the log extends beyond the snapshot's index
 		if err := f.aof.Shard(7).StoreLog(&raft.Log{Index: i, Term: 1, Data: entry}); err != nil {
 			t.Fatal(err)
 		}
@@ -162,7 +163,7 @@ func TestCrashAtEveryStepOfAnInstall(t *testing.T) {
 	f.apply(t, 10, 1, entry)
 	before := digest(t, f.engine)
 	n := newNode(t, "a")
-	f.use(n)
+	f.attach(n)
 	if err := n.opts.Stable.SetUint64(keyCurrentTerm, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +186,7 @@ func TestCrashAtEveryStepOfAnInstall(t *testing.T) {
 	}
 	phase.Store(2)
 	if got := digest(t, f.engine); got != wanted {
-		t.Fatal("E8: another state than the leader's")
+		t.Fatal("E8: the state differs from the leader's")
 	}
 	if err := n.opts.Log.StoreLog(&raft.Log{Index: 51, Term: 9, Data: entry}); err != nil {
 		t.Fatal(err)
@@ -201,24 +202,24 @@ func TestCrashAtEveryStepOfAnInstall(t *testing.T) {
 	}
 	seen := map[uint64]int{}
 	for i := 0; i < len(all); i += race.Factor {
-		seen[afterCrash(t, all[i], before, wanted)]++
+		seen[checkAfterCrash(t, all[i], before, wanted)]++
 	}
 	t.Logf("%d crashes leave the old state, %d the new one", seen[10], seen[50])
 	if seen[10] == 0 || seen[50] == 0 {
-		t.Fatal("the crashes miss the swap")
+		t.Fatal("the crashes do not cover both sides of the state swap")
 	}
 }
 
-// afterCrash opens what a crash in an install left, and returns the checkpoint's index.
-func afterCrash(t *testing.T, c crashtest.Crash[int32], before, wanted uint64) uint64 {
+// checkAfterCrash opens and verifies the files left by a crash during an install, and returns the checkpoint's index.
+func checkAfterCrash(t *testing.T, c crashtest.Crash[int32], before, wanted uint64) uint64 {
 	t.Helper()
-	f, err := openFiles(c.FS, func(err error) { t.Error(err) })
+	f, err := openStorage(c.FS, func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatalf("%s: %v", c.What, err)
 	}
 	defer f.close(t)
 	n := newNode(t, "a")
-	f.use(n)
+	f.attach(n)
 	if err := n.opts.Stable.SetUint64(keyCurrentTerm, 9); err != nil {
 		t.Fatal(err)
 	}
@@ -242,21 +243,24 @@ func afterCrash(t *testing.T, c crashtest.Crash[int32], before, wanted uint64) u
 	return index
 }
 
-// E8: real engines and logs. One replica is cut off again and again until it is behind the log; all have the same digest then.
-func TestReplicasAgreeAfterInstalls(t *testing.T) { synctest.Test(t, testReplicasAgreeAfterInstalls) }
+// TestReplicasAgreeAfterSnapshotInstalls partitions each replica in turn until it needs a snapshot. With real engines
+// and logs, all replicas must end with the same digest (E8).
+func TestReplicasAgreeAfterSnapshotInstalls(t *testing.T) {
+	synctest.Test(t, testReplicasAgreeAfterSnapshotInstalls)
+}
 
-func testReplicasAgreeAfterInstalls(t *testing.T) {
+func testReplicasAgreeAfterSnapshotInstalls(t *testing.T) {
 	var mu sync.Mutex
-	real := map[*node]*files{}
+	storage := map[*node]*replicaStorage{}
 	network, leader, others := threeVoters(t, shortLog, func(n *node) {
-		f, err := openFiles(vfs.NewMem(), func(err error) { t.Error(err) })
+		f, err := openStorage(vfs.NewMem(), func(err error) { t.Error(err) })
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.use(n)
+		f.attach(n)
 		mu.Lock()
 		defer mu.Unlock()
-		real[n] = f
+		storage[n] = f
 	})
 	all := append(slices.Clone(others), leader)
 	commands := 0
@@ -267,7 +271,7 @@ func testReplicasAgreeAfterInstalls(t *testing.T) {
 				result := make(chan error, 1)
 				b.AddWrite(command.Lookup([]byte("SET")), 0, [][]byte{[]byte("SET"), fmt.Append(nil, "key", commands%700), fmt.Append(nil, commands)})
 				b.AddWrite(command.Lookup([]byte("SADD")), 0, [][]byte{[]byte("SADD"), []byte("set"), fmt.Append(nil, "member", commands)})
-				leads(t, nodes).group.Propose(&Proposal{Batch: b, Done: func(_ *Proposal, err error) { result <- err }})
+				waitForLeader(t, nodes).group.Propose(&Proposal{Batch: b, Done: func(_ *Proposal, err error) { result <- err }})
 				done = <-result == nil
 			}
 			commands++
@@ -282,30 +286,30 @@ func testReplicasAgreeAfterInstalls(t *testing.T) {
 		for _, n := range rest {
 			eventually(t, "a checkpoint", func() bool {
 				first, _ := n.opts.Log.FirstIndex()
-				at, _, _, _, _ := real[n].engine.Durable()
-				return n.group.Checkpoint() == nil && at > 100*uint64(round+1) && first > real[behind].engine.AppliedIndex()
+				at, _, _, _, _ := storage[n].engine.Durable()
+				return n.group.Checkpoint() == nil && at > 100*uint64(round+1) && first > storage[behind].engine.AppliedIndex()
 			})
 		}
 		network.heal()
 		write(all, 20)
-		at := leads(t, all).opts.Engine.AppliedIndex()
+		at := waitForLeader(t, all).opts.Engine.AppliedIndex()
 		for _, n := range all {
-			eventually(t, "all are there", func() bool { return real[n].engine.AppliedIndex() >= at })
+			eventually(t, "every replica catches up", func() bool { return storage[n].engine.AppliedIndex() >= at })
 		}
 	}
-	eventually(t, "all agree", func() bool {
-		return real[all[0]].engine.AppliedIndex() == real[all[1]].engine.AppliedIndex() &&
-			real[all[1]].engine.AppliedIndex() == real[all[2]].engine.AppliedIndex()
+	eventually(t, "the applied indexes match", func() bool {
+		return storage[all[0]].engine.AppliedIndex() == storage[all[1]].engine.AppliedIndex() &&
+			storage[all[1]].engine.AppliedIndex() == storage[all[2]].engine.AppliedIndex()
 	})
-	eventually(t, "E8: digests agree", func() bool { // what was proposed twice may still arrive
-		want := digest(t, real[all[0]].engine)
-		return digest(t, real[all[1]].engine) == want && digest(t, real[all[2]].engine) == want
+	eventually(t, "E8: digests agree", func() bool { // a retried proposal may still be applied
+		want := digest(t, storage[all[0]].engine)
+		return digest(t, storage[all[1]].engine) == want && digest(t, storage[all[2]].engine) == want
 	})
 	for _, n := range all {
 		if err := n.fatal.Load(); err != nil {
 			t.Fatal(*err)
 		}
 		n.close()
-		real[n].close(t)
+		storage[n].close(t)
 	}
 }

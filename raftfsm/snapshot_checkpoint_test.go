@@ -12,7 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestCheckpointStepByStep(t *testing.T) {
+// TestCheckpointSyncsCommitsAndCutsLogInOrder also checks the checkpoint's index, term and configuration.
+func TestCheckpointSyncsCommitsAndCutsLogInOrder(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	defer n.close()
 	for range 3 {
@@ -42,16 +43,16 @@ func TestCheckpointStepByStep(t *testing.T) {
 		t.Fatalf("the log begins at %d, the entry at %d: %v", first, at, err)
 	}
 
-	// Nothing has been committed since: success, and nothing is written.
+	// With no new entries, Checkpoint succeeds and writes nothing.
 	if err := n.group.Checkpoint(); err != nil {
 		t.Fatal(err)
 	}
-	if got := n.engine.events.take(); slices.Contains(got, "commit") || n.engine.open != 0 || n.engine.given != 1 {
-		t.Fatalf("%q, %d open, %d given back", got, n.engine.open, n.engine.given)
+	if got := n.engine.events.take(); slices.Contains(got, "commit") || n.engine.open != 0 || n.engine.cancelled != 1 {
+		t.Fatalf("events %q, %d checkpoints open, %d cancelled", got, n.engine.open, n.engine.cancelled)
 	}
 }
 
-func TestCheckpointBeforeAnythingIsApplied(t *testing.T) {
+func TestCheckpointOfEmptyReplicaSucceeds(t *testing.T) {
 	n := newNode(t, "a")
 	n.opts.Bootstrap = nil // a replica that joins: there is no log yet
 	n.open()
@@ -61,23 +62,25 @@ func TestCheckpointBeforeAnythingIsApplied(t *testing.T) {
 	}
 }
 
-func TestFailedCheckpointGivesTheEpochBack(t *testing.T) {
+// TestFailedCheckpointIsCancelled checks that a failed sync or commit cancels the engine's checkpoint and leaves the
+// log uncut, and that a retry succeeds.
+func TestFailedCheckpointIsCancelled(t *testing.T) {
 	n := newNode(t, "a")
-	wrong := errors.New("disk full")
+	injected := errors.New("disk full")
 	var failSync, failCommit error
 	n.opts.Sync = func() error { return failSync }
-	n.engine.onCommit = func(*twinCheckpoint) error { return failCommit }
+	n.engine.onCommit = func(*fakeCheckpoint) error { return failCommit }
 	n.open().ready()
 	defer n.close()
 	if err := n.propose("x").wait(t); err != nil {
 		t.Fatal(err)
 	}
 	for i, set := range []*error{&failSync, &failCommit} {
-		*set = wrong
+		*set = injected
 		err := n.group.Checkpoint()
-		// The library drops the error's identity, but not its text.
-		if err == nil || !strings.Contains(err.Error(), "disk full") || n.disk.ok || n.engine.open != 0 || n.engine.given != i+1 {
-			t.Fatalf("%v: durable %v, %d open, %d given back", err, n.disk.ok, n.engine.open, n.engine.given)
+		// Raft keeps the error's text, but does not wrap it.
+		if err == nil || !strings.Contains(err.Error(), "disk full") || n.disk.ok || n.engine.open != 0 || n.engine.cancelled != i+1 {
+			t.Fatalf("%v: durable %v, %d checkpoints open, %d cancelled", err, n.disk.ok, n.engine.open, n.engine.cancelled)
 		}
 		*set = nil
 	}
@@ -89,14 +92,14 @@ func TestFailedCheckpointGivesTheEpochBack(t *testing.T) {
 	}
 }
 
-func TestConcurrentCheckpointsAreOne(t *testing.T) {
+func TestConcurrentCheckpointCallsShareOneCheckpoint(t *testing.T) {
 	n := newNode(t, "a")
-	inCommit, goOn := make(chan struct{}), make(chan struct{})
+	inCommit, resume := make(chan struct{}), make(chan struct{})
 	commits := 0
-	n.engine.onCommit = func(*twinCheckpoint) error {
+	n.engine.onCommit = func(*fakeCheckpoint) error {
 		commits++
 		close(inCommit)
-		<-goOn
+		<-resume
 		return nil
 	}
 	n.open().ready()
@@ -115,16 +118,16 @@ func TestConcurrentCheckpointsAreOne(t *testing.T) {
 	for i := range joined {
 		c, ours := n.group.joinCheckpoint(false)
 		if ours {
-			close(goOn)
-			t.Fatal("a call that finds a checkpoint under way begins another")
+			close(resume)
+			t.Fatal("a second checkpoint began while one was in progress")
 		}
 		joined[i] = c
 	}
-	// Apply goes on while the checkpoint is written, and is not part of it.
+	// Entries are applied while the checkpoint is written, but are not part of it.
 	if err := n.propose("y").wait(t); err != nil {
 		t.Fatal(err)
 	}
-	close(goOn)
+	close(resume)
 	wg.Wait()
 	for _, c := range joined {
 		if <-c.done; c.err != nil {
@@ -136,9 +139,10 @@ func TestConcurrentCheckpointsAreOne(t *testing.T) {
 	}
 }
 
-// The library hands a snapshot that another node streams to the same store, perhaps between the steps of a checkpoint.
-func TestStreamedSnapshotIsRefused(t *testing.T) {
-	e := openTwin(&twinDisk{})
+// TestSnapshotStoreRejectsStreaming checks that Raft can neither write nor read a snapshot as a stream, that an attempt
+// does not disturb a checkpoint in progress, and that an open checkpoint pins the log.
+func TestSnapshotStoreRejectsStreaming(t *testing.T) {
+	e := openFakeEngine(&fakeDisk{})
 	f := newFSM(&Options{Engine: e, Sync: func() error { return nil }}, newInFlight(1), newGate(nil), 0)
 	f.appliedIndex = 10
 	begun, err := f.Snapshot()
@@ -151,14 +155,14 @@ func TestStreamedSnapshotIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := foreign.Write([]byte("state")); err == nil {
-		t.Fatal("a stream was taken")
+		t.Fatal("the sink accepted streamed data")
 	}
 	ours, err := store.Create(1, 10, 2, raft.Configuration{}, 1, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := begun.Persist(ours); err != nil || e.disk.index != 10 || e.disk.term != 2 {
-		t.Fatalf("%v: the checkpoint stands at %d of term %d", err, e.disk.index, e.disk.term)
+		t.Fatalf("%v: the checkpoint is at index %d, term %d", err, e.disk.index, e.disk.term)
 	}
 	meta, opened, err := store.Open("2-10")
 	if err != nil || meta.Index != 10 || meta.Term != 2 {
@@ -174,12 +178,12 @@ func TestStreamedSnapshotIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if at, ok := store.pins.lowest(); ok {
-		t.Fatal("the log is kept from ", at)
+		t.Fatal("the log is still pinned at ", at)
 	}
 }
 
-func TestCheckpointIndexMustCoverWhatWasApplied(t *testing.T) {
-	e := openTwin(&twinDisk{})
+func TestCheckpointBelowAppliedIndexIsRejected(t *testing.T) {
+	e := openFakeEngine(&fakeDisk{})
 	f := newFSM(&Options{Engine: e, Sync: func() error { return nil }}, newInFlight(1), newGate(nil), 0)
 	f.appliedIndex = 10
 	begun, err := f.Snapshot()
@@ -190,15 +194,15 @@ func TestCheckpointIndexMustCoverWhatWasApplied(t *testing.T) {
 		t.Fatal("entry 10 would be applied again after a restart at 9")
 	}
 	begun.Release()
-	if e.given != 1 {
-		t.Fatal("the epoch was not given back")
+	if e.cancelled != 1 {
+		t.Fatal("the checkpoint was not cancelled")
 	}
 }
 
 func TestDeleteRangeKeepsTheEntryAtTheCheckpoint(t *testing.T) {
 	for _, c := range []struct {
 		durable, from, to uint64 // durable 0: none
-		first, last       uint64 // what is left of 1 … 10; 0 means an error
+		first, last       uint64 // the remainder of entries 1 to 10; 0 means an error
 	}{
 		{5, 1, 5, 5, 10},
 		{5, 1, 4, 5, 10},
@@ -216,7 +220,7 @@ func TestDeleteRangeKeepsTheEntryAtTheCheckpoint(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		s := &logStore{Log: log, engine: openTwin(&twinDisk{ok: c.durable > 0, index: c.durable})}
+		s := &logStore{Log: log, engine: openFakeEngine(&fakeDisk{ok: c.durable > 0, index: c.durable})}
 		err := s.DeleteRange(c.from, c.to)
 		first, _ := log.FirstIndex()
 		last, _ := log.LastIndex()
@@ -230,8 +234,10 @@ func TestDeleteRangeKeepsTheEntryAtTheCheckpoint(t *testing.T) {
 	}
 }
 
-func TestStoreLogsStartsTheFillsFirst(t *testing.T) {
-	e := openTwin(&twinDisk{})
+// TestStoreLogsPrefetchesBeforeWriting also checks that only commands are prefetched, and that StoreLogs does not
+// allocate.
+func TestStoreLogsPrefetchesBeforeWriting(t *testing.T) {
+	e := openFakeEngine(&fakeDisk{})
 	log := newMemoryLog()
 	log.events = e.events
 	e.onPrefetch = func(entry []byte) { e.events.add("prefetch " + string(entry)) }
@@ -250,11 +256,11 @@ func TestStoreLogsStartsTheFillsFirst(t *testing.T) {
 		t.Fatalf("%q", got)
 	}
 	if !s.IsMonotonic() {
-		t.Fatal("the log has gaps")
+		t.Fatal("IsMonotonic = false, want true")
 	}
 	e.onPrefetch = nil
 	log.onStore = func([]*raft.Log) error { return errors.New("no") }
-	if n := testing.AllocsPerRun(100, func() { _ = s.StoreLogs(logs) }); n > 1 { // the error is one
+	if n := testing.AllocsPerRun(100, func() { _ = s.StoreLogs(logs) }); n > 1 { // the error accounts for one
 		t.Fatalf("%v allocations", n)
 	}
 }

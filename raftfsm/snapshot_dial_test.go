@@ -9,9 +9,11 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
-func TestSnapshotsTravelBetweenEndpoints(t *testing.T) {
+// TestSnapshotIsSentToResolvedAddress installs a snapshot over TCP, dialing the address that the follower's ID resolves
+// to.
+func TestSnapshotIsSentToResolvedAddress(t *testing.T) {
 	from, to := endpoint(t, "leader"), endpoint(t, "follower")
-	n := follower(t)
+	n := isolatedFollower(t)
 	l := to.Serve(peer.Service{Kind: peer.Snapshot, Group: 7})
 	served := make(chan struct{})
 	go func() { n.group.ServeSnapshots(l); close(served) }()
@@ -22,14 +24,14 @@ func TestSnapshotsTravelBetweenEndpoints(t *testing.T) {
 		return ""
 	})
 	if _, err := dial(context.Background(), "another", "nowhere"); err == nil {
-		t.Fatal("reached nowhere")
+		t.Fatal("dialing an unresolvable node succeeded")
 	}
 	conn, err := dial(context.Background(), "follower", "was elsewhere")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	o, stream := sent(t, 9, 50, 8)
+	o, stream := makeSnapshot(t, 9, 50, 8)
 	if err := o.write(conn); err != nil {
 		t.Fatal(err)
 	}

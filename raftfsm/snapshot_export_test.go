@@ -11,20 +11,20 @@ import (
 	"github.com/larder-db/larder/snapshot"
 )
 
-// An export ends when a snapshot from a leader is installed, which waits for whoever holds the old state. The next one has the new
-// state.
-func TestInstallEndsExports(t *testing.T) {
-	n := follower(t)
+// TestSnapshotInstallAbortsOpenExports checks that an export of the old state fails, since the install would have to
+// wait for it, and that the next export has the new state.
+func TestSnapshotInstallAbortsOpenExports(t *testing.T) {
+	n := isolatedFollower(t)
 	old, err := n.group.Export()
 	if err != nil {
 		t.Fatal(err)
 	}
-	o, stream := sent(t, 9, 50, 8)
-	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
+	o, stream := makeSnapshot(t, 9, 50, 8)
+	if got := replyKinds(sendSnapshot(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
 		t.Fatal(got)
 	}
 	if err := old.Write(context.Background(), io.Discard); !errors.Is(err, errExportReplaced) {
-		t.Errorf("it goes on: %v", err)
+		t.Errorf("export of the old state: got %v, want errExportReplaced", err)
 	}
 	x, err := n.group.Export()
 	if err != nil {
@@ -40,7 +40,7 @@ func TestInstallEndsExports(t *testing.T) {
 	over, cancel := context.WithCancel(context.Background())
 	cancel()
 	if err := x.Write(over, io.Discard); !errors.Is(err, context.Canceled) {
-		t.Errorf("it outlives its context: %v", err)
+		t.Errorf("export with a cancelled context: got %v, want context.Canceled", err)
 	}
 	if err := errors.Join(old.Close(), x.Close()); err != nil {
 		t.Error(err)

@@ -18,11 +18,11 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// shortLog keeps next to nothing of the log below a checkpoint.
+// shortLog configures a node to retain almost no log below its checkpoint.
 func shortLog(n *node) { n.opts.KeepBytes = 1 }
 
-// leads waits for a leader among nodes.
-func leads(t *testing.T, nodes []*node) (leader *node) {
+// waitForLeader waits until one of the nodes serves as leader, and returns it.
+func waitForLeader(t *testing.T, nodes []*node) (leader *node) {
 	t.Helper()
 	eventually(t, "a leader", func() bool {
 		i := slices.IndexFunc(nodes, func(n *node) bool { return n.group.CanRead() })
@@ -34,31 +34,32 @@ func leads(t *testing.T, nodes []*node) (leader *node) {
 	return leader
 }
 
-// commit proposes at whoever leads until it is committed there.
+// commit proposes a command on the current leader, and retries until it succeeds.
 func commit(t *testing.T, nodes []*node, command string) {
 	t.Helper()
 	for {
-		if err := leads(t, nodes).propose(command).wait(t); err == nil {
+		if err := waitForLeader(t, nodes).propose(command).wait(t); err == nil {
 			return
 		}
 	}
 }
 
-// firstOf is a node's first entry in the log.
-func firstOf(n *node) uint64 {
+// firstLogIndex returns the index of the first entry in the node's log.
+func firstLogIndex(n *node) uint64 {
 	first, _ := n.log.FirstIndex()
 	return first
 }
 
-// The stock way wedges here: the follower's log is longer than the snapshot's index, with entries that were never committed.
-func TestFollowerWithALongUncommittedTailIsInstalled(t *testing.T) {
-	synctest.Test(t, testFollowerWithALongUncommittedTailIsInstalled)
+// TestSnapshotReplacesLongUncommittedTail installs a snapshot on a follower whose log extends beyond the snapshot's
+// index with uncommitted entries. Raft's own InstallSnapshot gets stuck in this case.
+func TestSnapshotReplacesLongUncommittedTail(t *testing.T) {
+	synctest.Test(t, testSnapshotReplacesLongUncommittedTail)
 }
 
-func testFollowerWithALongUncommittedTailIsInstalled(t *testing.T) {
+func testSnapshotReplacesLongUncommittedTail(t *testing.T) {
 	for {
 		network, old, others := threeVoters(t, shortLog, func(n *node) {
-			n.opts.Timeouts.Stuck = 5 * time.Millisecond // so that the gate lets entries go one after the other
+			n.opts.Timeouts.Stuck = 5 * time.Millisecond // so that the gate keeps submitting batches without commits
 		})
 		all := append(slices.Clone(others), old)
 		commit(t, all, "first")
@@ -78,14 +79,14 @@ func testFollowerWithALongUncommittedTailIsInstalled(t *testing.T) {
 		network.isolate(raft.ServerAddress(old.opts.ID))
 		commit(t, others, "second")
 		for _, n := range others {
-			eventually(t, "both have it", func() bool { return slices.Contains(n.engine.commands(), "second") })
-			eventually(t, "a short log", func() bool { return n.group.Checkpoint() == nil && n.disk.ok && firstOf(n) > 3 })
+			eventually(t, "the write is applied", func() bool { return slices.Contains(n.engine.commands(), "second") })
+			eventually(t, "a short log", func() bool { return n.group.Checkpoint() == nil && n.disk.ok && firstLogIndex(n) > 3 })
 		}
 		longer, _ := old.log.LastIndex()
 		at := others[0].disk.index
 		network.heal()
 		eventually(t, "the old leader follows", func() bool {
-			return slices.Equal(old.engine.commands(), leads(t, all).engine.commands())
+			return slices.Equal(old.engine.commands(), waitForLeader(t, all).engine.commands())
 		})
 		commit(t, all, "third")
 		for _, n := range all {
@@ -96,9 +97,9 @@ func testFollowerWithALongUncommittedTailIsInstalled(t *testing.T) {
 		}
 		for _, o := range lost {
 			if err := o.wait(t); err == nil {
-				t.Fatal("a lost entry was answered with success")
+				t.Fatal("a proposal succeeded although its entry was lost")
 			}
-			o.once(t)
+			o.checkDoneOnce(t)
 		}
 		if longer <= at || old.engine.installed() == 0 {
 			continue // leadership was lost too early for a long tail, on a slow machine
@@ -107,11 +108,13 @@ func testFollowerWithALongUncommittedTailIsInstalled(t *testing.T) {
 	}
 }
 
-// A follower that is behind the log is installed and catches up, while the leader is under load and takes one checkpoint after
-// the other. The log that it needs next is kept for it.
-func TestFollowerRecoversUnderLoad(t *testing.T) { synctest.Test(t, testFollowerRecoversUnderLoad) }
+// TestFollowerCatchesUpFromSnapshotUnderLoad checks that a follower installs a snapshot and catches up while the leader
+// takes writes and frequent checkpoints. The leader must retain the entries that the follower needs next.
+func TestFollowerCatchesUpFromSnapshotUnderLoad(t *testing.T) {
+	synctest.Test(t, testFollowerCatchesUpFromSnapshotUnderLoad)
+}
 
-func testFollowerRecoversUnderLoad(t *testing.T) {
+func testFollowerCatchesUpFromSnapshotUnderLoad(t *testing.T) {
 	network, leader, others := threeVoters(t, shortLog)
 	all := append(slices.Clone(others), leader)
 	behind := others[0]
@@ -125,7 +128,7 @@ func testFollowerRecoversUnderLoad(t *testing.T) {
 			select {
 			case <-stop:
 				return
-			case <-time.After(100 * time.Microsecond): // simulated time stands still under a load without rest
+			case <-time.After(100 * time.Microsecond): // simulated time advances only if the load pauses
 			}
 			commit(t, []*node{leader, others[1]}, fmt.Sprint("load ", i))
 			mu.Lock()
@@ -149,13 +152,13 @@ func testFollowerRecoversUnderLoad(t *testing.T) {
 	network.heal()
 	eventually(t, "an install", func() bool { return behind.engine.installed() > 0 })
 	at := progress()
-	eventually(t, "it follows while the load goes on", func() bool {
+	eventually(t, "the follower keeps up with the load", func() bool {
 		return progress() > at+100 && len(behind.engine.commands()) > at+100
 	})
 	close(stop)
 	load.Wait()
 	for _, n := range all {
-		eventually(t, "all agree", n.stateIs(leads(t, all).engine.commands()...))
+		eventually(t, "all agree", n.stateIs(waitForLeader(t, all).engine.commands()...))
 		if err := n.fatal.Load(); err != nil {
 			t.Fatal(*err)
 		}
@@ -163,8 +166,9 @@ func testFollowerRecoversUnderLoad(t *testing.T) {
 	t.Logf("%d entries, %d installs", progress(), behind.engine.installed())
 }
 
-// follower is a replica that hears from nobody, with 3 commands applied, the last of them after its checkpoint at 4.
-func follower(t *testing.T) *node {
+// isolatedFollower returns a follower without reachable peers. Its log has three commands, the last one after its
+// checkpoint.
+func isolatedFollower(t *testing.T) *node {
 	n := newNode(t, "a").open().ready()
 	for i := range 3 {
 		if err := n.propose(fmt.Sprint("own ", i)).wait(t); err != nil {
@@ -176,7 +180,7 @@ func follower(t *testing.T) *node {
 			}
 		}
 	}
-	n.close().fresh()
+	n.close().resetProcess()
 	n.disk.configuration = raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{
 		{ID: "a", Address: "a"}, {ID: "b", Address: "b"}, {ID: "c", Address: "c"}}})
 	n.open()
@@ -184,14 +188,14 @@ func follower(t *testing.T) *node {
 	return n
 }
 
-// sent is the leader's side of an install of 100 commands at an index.
-func sent(t testing.TB, term, index, termAtIndex uint64) (offered offer, stream []byte) {
-	source := &twinDisk{ok: true, index: index, term: termAtIndex, clock: 5,
+// makeSnapshot returns the offer and the stream of a snapshot with 100 commands at the given index.
+func makeSnapshot(t testing.TB, term, index, termAtIndex uint64) (offered offer, stream []byte) {
+	source := &fakeDisk{ok: true, index: index, term: termAtIndex, clock: 5,
 		configuration: raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}, {ID: "b", Address: "b"}}})}
 	for i := range 100 {
 		source.state = append(source.state, fmt.Sprint("sent ", i))
 	}
-	p, err := openTwin(source).PinCheckpoint()
+	p, err := openFakeEngine(source).PinCheckpoint()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -202,8 +206,9 @@ func sent(t testing.TB, term, index, termAtIndex uint64) (offered offer, stream 
 	return offer{shard: 7, term: term, index: index, termAtIndex: termAtIndex}, b.Bytes()
 }
 
-// exchange speaks the sender's part with what is given, and returns all judgements.
-func exchange(t testing.TB, n *node, o offer, stream []byte) (judgements []offerReply) {
+// sendSnapshot acts as the leader: it sends the offer and, if the node accepts, the stream. It returns the node's
+// replies.
+func sendSnapshot(t testing.TB, n *node, o offer, stream []byte) (replies []offerReply) {
 	t.Helper()
 	here, there := net.Pipe()
 	served := make(chan struct{})
@@ -217,31 +222,32 @@ func exchange(t testing.TB, n *node, o offer, stream []byte) (judgements []offer
 	if err != nil {
 		t.Fatal(err)
 	}
-	judgements = append(judgements, v)
+	replies = append(replies, v)
 	if v.kind != replySend {
-		return judgements
+		return replies
 	}
 	if _, err := here.Write(stream); err != nil {
-		return judgements
+		return replies
 	}
 	if v, err = readOfferReply(here); err == nil {
-		judgements = append(judgements, v)
+		replies = append(replies, v)
 	}
-	return judgements
+	return replies
 }
 
-func kinds(judgements []offerReply) (k []byte) {
-	for _, v := range judgements {
+func replyKinds(replies []offerReply) (k []byte) {
+	for _, v := range replies {
 		k = append(k, v.kind)
 	}
 	return k
 }
 
-// A stream that is cut anywhere leaves state, log and Raft as they were.
-func TestCutStreamChangesNothing(t *testing.T) {
-	n := follower(t)
-	o, stream := sent(t, 9, 50, 8)
-	before, first := n.engine.commands(), firstOf(n)
+// TestTruncatedSnapshotStreamChangesNothing checks that a stream that ends at any offset, or a malformed offer, leaves
+// the state, the log and the Raft instance unchanged.
+func TestTruncatedSnapshotStreamChangesNothing(t *testing.T) {
+	n := isolatedFollower(t)
+	o, stream := makeSnapshot(t, 9, 50, 8)
+	before, first := n.engine.commands(), firstLogIndex(n)
 	last, _ := n.log.LastIndex()
 	raftBefore := n.group.raft()
 	for at := 0; at < len(stream); at += 1 + (race.Factor-1)*7 {
@@ -266,10 +272,10 @@ func TestCutStreamChangesNothing(t *testing.T) {
 		n.group.ServeSnapshot(there)
 	}
 	end, _ := n.log.LastIndex()
-	if !slices.Equal(n.engine.commands(), before) || firstOf(n) != first || end != last || n.group.raft() != raftBefore {
-		t.Fatal("a cut stream has changed something")
+	if !slices.Equal(n.engine.commands(), before) || firstLogIndex(n) != first || end != last || n.group.raft() != raftBefore {
+		t.Fatal("a truncated stream changed the replica")
 	}
-	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
+	if got := replyKinds(sendSnapshot(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
 		t.Fatal(got)
 	}
 	if got := n.engine.commands(); len(got) != 100 || got[99] != "sent 99" || n.engine.AppliedIndex() != 50 {
@@ -277,9 +283,11 @@ func TestCutStreamChangesNothing(t *testing.T) {
 	}
 }
 
-func TestInstallJudgesTermAndLog(t *testing.T) {
-	n := follower(t)
-	o, stream := sent(t, 9, 50, 8)
+// TestSnapshotOfferIsCheckedAgainstTermAndLog checks that a follower declines an offer with a stale term, the wrong
+// shard or an index that it already has, and verifies its state after a valid install.
+func TestSnapshotOfferIsCheckedAgainstTermAndLog(t *testing.T) {
+	n := isolatedFollower(t)
+	o, stream := makeSnapshot(t, 9, 50, 8)
 	term, _ := stableUint64(n.opts.Stable, keyCurrentTerm)
 	last, _ := n.log.LastIndex()
 	var l raft.Log
@@ -295,53 +303,53 @@ func TestInstallJudgesTermAndLog(t *testing.T) {
 		{offer{7, 9, last, l.Term}, offerReply{kind: replyHave, term: 9, index: last}},
 		{offer{8, 9, 50, 8}, offerReply{kind: replyFailed}},
 	} {
-		got := exchange(t, n, c.offer, nil)
+		got := sendSnapshot(t, n, c.offer, nil)
 		if got[0].reason = ""; len(got) != 1 || got[0] != c.want {
 			t.Errorf("%+v: %+v, want %+v", c.offer, got, c.want)
 		}
 	}
-	// What was offered and what comes must be the same.
-	if got := kinds(exchange(t, n, offer{7, 9, 49, 8}, stream)); !slices.Equal(got, []byte{replySend}) {
+	// The stream must match the offer.
+	if got := replyKinds(sendSnapshot(t, n, offer{7, 9, 49, 8}, stream)); !slices.Equal(got, []byte{replySend}) {
 		t.Fatal(got)
 	}
 	if n.engine.installed() > 0 {
-		t.Fatal("installed")
+		t.Fatal("a stream that differs from its offer was installed")
 	}
-	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
+	if got := replyKinds(sendSnapshot(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
 		t.Fatal(got)
 	}
-	// The leader's term is written down, the log is the stand-in alone, and Raft goes on from it.
+	// The leader's term is persisted, the log holds only the placeholder, and Raft continues from it.
 	if now, _ := stableUint64(n.opts.Stable, keyCurrentTerm); now != 9 {
 		t.Fatalf("term %d", now)
 	}
 	last, _ = n.log.LastIndex()
-	if err := n.log.GetLog(50, &l); err != nil || l.Term != 8 || last != 50 || firstOf(n) != 50 {
+	if err := n.log.GetLog(50, &l); err != nil || l.Term != 8 || last != 50 || firstLogIndex(n) != 50 {
 		t.Fatal(l, last, err)
 	}
 	s := n.group.Stats()
 	if s.State != "Follower" || s.Term != 9 || s.LastIndex != 50 || s.Durable != 50 || len(s.Servers) != 2 {
 		t.Fatalf("%+v", s)
 	}
-	if got := exchange(t, n, o, nil); got[0].kind != replyHave || got[0].index != 50 {
+	if got := sendSnapshot(t, n, o, nil); got[0].kind != replyHave || got[0].index != 50 {
 		t.Fatalf("%+v", got)
 	}
 }
 
-// A checkpoint under way is interrupted, and whoever waits for it is told of the next.
-func TestInstallInterruptsACheckpoint(t *testing.T) {
-	synctest.Test(t, testInstallInterruptsACheckpoint)
+// TestSnapshotInstallInterruptsCheckpoint also checks that the interrupted Checkpoint call returns without an error.
+func TestSnapshotInstallInterruptsCheckpoint(t *testing.T) {
+	synctest.Test(t, testSnapshotInstallInterruptsCheckpoint)
 }
 
-func testInstallInterruptsACheckpoint(t *testing.T) {
+func testSnapshotInstallInterruptsCheckpoint(t *testing.T) {
 	network, leader, others := threeVoters(t, shortLog)
 	all := append(slices.Clone(others), leader)
 	commit(t, all, "x")
 	n := others[0]
-	eventually(t, "it is there", func() bool { return slices.Contains(n.engine.commands(), "x") })
+	eventually(t, "the follower applies the write", func() bool { return slices.Contains(n.engine.commands(), "x") })
 	network.isolate(raft.ServerAddress(n.opts.ID))
 	inCommit := make(chan struct{})
 	var once sync.Once
-	n.engine.onCommit = func(c *twinCheckpoint) error {
+	n.engine.onCommit = func(c *fakeCheckpoint) error {
 		once.Do(func() { close(inCommit) })
 		<-c.interrupted
 		return errors.New("interrupted")
@@ -357,27 +365,28 @@ func testInstallInterruptsACheckpoint(t *testing.T) {
 		commit(t, []*node{leader, others[1]}, fmt.Sprint("y", i))
 	}
 	for _, n := range []*node{leader, others[1]} {
-		eventually(t, "a checkpoint", func() bool { return n.group.Checkpoint() == nil && firstOf(n) > 5 })
+		eventually(t, "a checkpoint", func() bool { return n.group.Checkpoint() == nil && firstLogIndex(n) > 5 })
 	}
 	network.heal()
 	eventually(t, "an install", func() bool { return n.engine.installed() > 0 })
 	if err := <-took; err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it follows", n.stateIs(leader.engine.commands()...))
+	eventually(t, "the follower catches up", n.stateIs(leader.engine.commands()...))
 	n.engine.mu.Lock()
 	defer n.engine.mu.Unlock()
-	if n.engine.open != 0 || n.engine.given == 0 {
-		t.Fatalf("%d epochs open, %d given back", n.engine.open, n.engine.given)
+	if n.engine.open != 0 || n.engine.cancelled == 0 {
+		t.Fatalf("%d checkpoints open, %d cancelled", n.engine.open, n.engine.cancelled)
 	}
 }
 
-func TestFailedInstallGoesOnAsBefore(t *testing.T) {
-	n := follower(t)
+// TestFailedSnapshotInstallKeepsOldState also checks that a retry succeeds.
+func TestFailedSnapshotInstallKeepsOldState(t *testing.T) {
+	n := isolatedFollower(t)
 	n.engine.onInstall = func() error { return errors.New("full disk") }
 	before := n.engine.commands()
-	o, stream := sent(t, 9, 50, 8)
-	got := exchange(t, n, o, stream)
+	o, stream := makeSnapshot(t, 9, 50, 8)
+	got := sendSnapshot(t, n, o, stream)
 	if len(got) != 2 || got[1].kind != replyFailed || !strings.Contains(got[1].reason, "full disk") {
 		t.Fatalf("%+v", got)
 	}
@@ -386,15 +395,16 @@ func TestFailedInstallGoesOnAsBefore(t *testing.T) {
 		t.Fatal("a failed install has changed something")
 	}
 	n.engine.onInstall = nil
-	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
+	if got := replyKinds(sendSnapshot(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
 		t.Fatal(got)
 	}
 }
 
-// One snapshot at a time, but a leader of a higher term need not wait for one before it.
-func TestHigherTermEndsAnInstall(t *testing.T) {
-	n := follower(t)
-	o, stream := sent(t, 9, 50, 8)
+// TestHigherTermPreemptsSnapshotInstall checks that a second offer is rejected during an install, unless it has a
+// higher term.
+func TestHigherTermPreemptsSnapshotInstall(t *testing.T) {
+	n := isolatedFollower(t)
+	o, stream := makeSnapshot(t, 9, 50, 8)
 	here, there := net.Pipe()
 	served := make(chan struct{})
 	go func() { n.group.ServeSnapshot(there); close(served) }()
@@ -404,22 +414,22 @@ func TestHigherTermEndsAnInstall(t *testing.T) {
 	if _, err := readOfferReply(here); err != nil {
 		t.Fatal(err)
 	}
-	if got := exchange(t, n, o, stream); got[0].kind != replyFailed || got[0].reason != errInstallInProgress.Error() {
+	if got := sendSnapshot(t, n, o, stream); got[0].kind != replyFailed || got[0].reason != errInstallInProgress.Error() {
 		t.Fatalf("%+v", got)
 	}
 	o.term++
-	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
+	if got := replyKinds(sendSnapshot(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
 		t.Fatal(got)
 	}
 	<-served
 	if _, err := here.Read(make([]byte, 1)); err == nil {
-		t.Fatal("the earlier one goes on")
+		t.Fatal("the earlier install's connection is still open")
 	}
 }
 
-func TestCloseEndsAnInstall(t *testing.T) {
-	n := follower(t)
-	o, _ := sent(t, 9, 50, 8)
+func TestCloseAbortsSnapshotInstall(t *testing.T) {
+	n := isolatedFollower(t)
+	o, _ := makeSnapshot(t, 9, 50, 8)
 	here, there := net.Pipe()
 	go n.group.ServeSnapshot(there)
 	if err := o.write(here); err != nil {
@@ -439,13 +449,15 @@ func TestCloseEndsAnInstall(t *testing.T) {
 	}
 }
 
-// A sender that falls silent does not keep the next one out.
-func TestSilentSenderIsGivenUp(t *testing.T) { synctest.Test(t, testSilentSenderIsGivenUp) }
+// TestStalledSnapshotSenderTimesOut checks that ServeSnapshot returns, so that it does not block the next sender.
+func TestStalledSnapshotSenderTimesOut(t *testing.T) {
+	synctest.Test(t, testStalledSnapshotSenderTimesOut)
+}
 
-func testSilentSenderIsGivenUp(t *testing.T) {
-	n := follower(t)
+func testStalledSnapshotSenderTimesOut(t *testing.T) {
+	n := isolatedFollower(t)
 	n.group.opts.Timeouts.Stall = 20 * time.Millisecond
-	o, _ := sent(t, 9, 50, 8)
+	o, _ := makeSnapshot(t, 9, 50, 8)
 	here, there := net.Pipe()
 	defer here.Close()
 	served := make(chan struct{})
@@ -459,7 +471,9 @@ func testSilentSenderIsGivenUp(t *testing.T) {
 	<-served
 }
 
-func TestLogIsKeptForFollowers(t *testing.T) {
+// TestLogPinsTrackFollowersAndCheckpoints checks that the log is pinned at the lowest index needed by an open
+// checkpoint or a follower, until that follower has caught up.
+func TestLogPinsTrackFollowersAndCheckpoints(t *testing.T) {
 	var p logPins
 	p.pinFollower("b", 10)
 	p.pinFollower("c", 20)
@@ -478,7 +492,7 @@ func TestLogIsKeptForFollowers(t *testing.T) {
 	x := &openCheckpoint{}
 	err := p.pinCheckpoint(x, func() (uint64, error) {
 		if at, ok := p.lowest(); !ok || at != 0 {
-			t.Fatal("cut while a checkpoint is being pinned: ", at)
+			t.Fatal("the log is not fully pinned while a checkpoint is being opened: ", at)
 		}
 		return 300, nil
 	})
@@ -490,30 +504,34 @@ func TestLogIsKeptForFollowers(t *testing.T) {
 	if at, ok := p.lowest(); ok || p.isPinnedFor("b") {
 		t.Fatal(at)
 	}
-	if err := p.pinCheckpoint(x, func() (uint64, error) { return 0, errNoWay }); err == nil {
-		t.Fatal("opened")
+	if err := p.pinCheckpoint(x, func() (uint64, error) { return 0, errUnreachable }); err == nil {
+		t.Fatal("pinCheckpoint ignored the error")
 	}
 	if at, ok := p.lowest(); ok {
 		t.Fatal(at)
 	}
 }
 
-func TestMembersKeepSomeLog(t *testing.T) { synctest.Test(t, testMembersKeepSomeLog) }
+// TestLogRetentionFollowsByteLimits checks that replicas retain KeepBytes of log below a checkpoint, that the leader
+// retains PinBytes while a follower catches up, and that CutLogTo lowers the limit.
+func TestLogRetentionFollowsByteLimits(t *testing.T) {
+	synctest.Test(t, testLogRetentionFollowsByteLimits)
+}
 
-func testMembersKeepSomeLog(t *testing.T) {
+func testLogRetentionFollowsByteLimits(t *testing.T) {
 	_, leader, others := threeVoters(t, func(n *node) { n.opts.KeepBytes, n.opts.PinBytes = 1000, 3000 })
 	all := append(slices.Clone(others), leader)
 	for i := range 50 {
 		commit(t, all, fmt.Sprintf("%0100d", i))
 	}
-	// Entries are of some 130 bytes.
+	// Entries are about 130 bytes each.
 	kept := func(n *node) uint64 {
 		t.Helper()
 		eventually(t, "a checkpoint", func() bool { return n.group.Checkpoint() == nil && n.disk.index > 40 })
 		if since := n.group.LogSinceCheckpoint(); since < 0 || since > n.log.Bytes()-n.log.BytesBelow(n.disk.index) {
 			t.Fatalf("%d bytes since the checkpoint", since)
 		}
-		return n.disk.index - firstOf(n)
+		return n.disk.index - firstLogIndex(n)
 	}
 	for _, n := range all {
 		eventually(t, "all is applied", func() bool { return len(n.engine.commands()) == 50 })
@@ -521,33 +539,33 @@ func testMembersKeepSomeLog(t *testing.T) {
 			t.Fatalf("%d entries are kept", got)
 		}
 	}
-	leader = leads(t, all)
+	leader = waitForLeader(t, all)
 	leader.group.pins.pinFollower("nobody", 1)
 	for i := range 50 {
 		commit(t, []*node{leader}, fmt.Sprintf("%0100d", i))
 	}
 	before := leader.disk.index
 	eventually(t, "a checkpoint", func() bool { return leader.group.Checkpoint() == nil && leader.disk.index > before })
-	if got := leader.disk.index - firstOf(leader); got < 18 || got > 30 || leader.group.LogKept() != 3000 {
-		t.Fatalf("%d entries are kept for one who catches up", got)
+	if got := leader.disk.index - firstLogIndex(leader); got < 18 || got > 30 || leader.group.LogKept() != 3000 {
+		t.Fatalf("%d entries are retained for a lagging follower, want 18 to 30", got)
 	}
 	leader.group.pins.unpinFollowers()
 	if err := leader.group.CutLog(); err != nil {
 		t.Fatal(err)
 	}
-	if got := leader.disk.index - firstOf(leader); got < 6 || got > 12 {
+	if got := leader.disk.index - firstLogIndex(leader); got < 6 || got > 12 {
 		t.Fatalf("%d entries are kept", got)
 	}
 	if err := leader.group.CutLogTo(300); err != nil {
 		t.Fatal(err)
 	}
-	if got := leader.disk.index - firstOf(leader); got < 1 || got > 4 {
+	if got := leader.disk.index - firstLogIndex(leader); got < 1 || got > 4 {
 		t.Fatalf("%d entries are kept in 300 bytes", got)
 	}
 }
 
-// A replica that is alone keeps the entry at its checkpoint and nothing below.
-func TestLoneReplicaKeepsNoLog(t *testing.T) {
+// TestSoleReplicaRetainsNoLogBelowCheckpoint checks that the log begins with the entry at the checkpoint.
+func TestSoleReplicaRetainsNoLogBelowCheckpoint(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	defer n.close()
 	for i := range 50 {
@@ -558,46 +576,46 @@ func TestLoneReplicaKeepsNoLog(t *testing.T) {
 	if err := n.group.Checkpoint(); err != nil {
 		t.Fatal(err)
 	}
-	if first := firstOf(n); first != n.disk.index || n.group.LogKept() != 0 {
+	if first := firstLogIndex(n); first != n.disk.index || n.group.LogKept() != 0 {
 		t.Fatalf("the log is kept from %d, the checkpoint is at %d", first, n.disk.index)
 	}
 }
 
-// A replica that joins with nothing is sent a snapshot, and learns the configuration from it.
-func TestNewReplicaBeginsWithASnapshot(t *testing.T) {
-	synctest.Test(t, testNewReplicaBeginsWithASnapshot)
+// TestNewReplicaStartsFromSnapshot checks that an empty replica gets its state and the configuration from a snapshot.
+func TestNewReplicaStartsFromSnapshot(t *testing.T) {
+	synctest.Test(t, testNewReplicaStartsFromSnapshot)
 }
 
-func testNewReplicaBeginsWithASnapshot(t *testing.T) {
+func testNewReplicaStartsFromSnapshot(t *testing.T) {
 	network, leader, others := threeVoters(t, shortLog)
 	all := append(slices.Clone(others), leader)
 	for i := range 10 {
 		commit(t, all, fmt.Sprint(i))
 	}
 	for _, n := range all {
-		eventually(t, "a checkpoint", func() bool { return n.group.Checkpoint() == nil && firstOf(n) > 5 })
+		eventually(t, "a checkpoint", func() bool { return n.group.Checkpoint() == nil && firstLogIndex(n) > 5 })
 	}
 	_, inner := raft.NewInmemTransportWithTimeout("d", time.Second)
 	n := newNode(t, "d")
 	shortLog(n)
-	n.opts.Bootstrap, n.opts.Timeouts, n.opts.Transport = nil, timesOut, &wire{inner, network}
+	n.opts.Bootstrap, n.opts.Timeouts, n.opts.Transport = nil, shortTimeouts, &faultyTransport{inner, network}
 	n.open()
 	t.Cleanup(func() { n.close() })
 	for _, m := range all {
-		other := m.opts.Transport.(*wire)
+		other := m.opts.Transport.(*faultyTransport)
 		inner.Connect(other.LocalAddr(), other.InmemTransport)
 		other.Connect("d", inner)
 	}
 	network.mu.Lock()
 	network.nodes["d"] = n
 	network.mu.Unlock()
-	eventually(t, "it is a member", func() bool {
-		return leads(t, all).group.raft().AddNonvoter("d", "d", 0, 0).Error() == nil
+	eventually(t, "the new replica is added", func() bool {
+		return waitForLeader(t, all).group.raft().AddNonvoter("d", "d", 0, 0).Error() == nil
 	})
 	commit(t, all, "last")
-	eventually(t, "it follows", func() bool { return slices.Equal(n.engine.commands(), leads(t, all).engine.commands()) })
+	eventually(t, "the new replica catches up", func() bool { return slices.Equal(n.engine.commands(), waitForLeader(t, all).engine.commands()) })
 	if n.engine.installed() == 0 || len(n.engine.commands()) != 11 {
 		t.Fatalf("%d installs, %q", n.engine.installed(), n.engine.commands())
 	}
-	eventually(t, "it knows the others", func() bool { return len(n.group.Stats().Servers) == 4 })
+	eventually(t, "the new replica has the configuration", func() bool { return len(n.group.Stats().Servers) == 4 })
 }

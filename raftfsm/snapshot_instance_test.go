@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// headLog notes which entries were read without their data.
+// headLog records which entries were read without their data.
 type headLog struct {
 	*memoryLog
 	heads []uint64
@@ -21,15 +21,16 @@ func (h *headLog) GetHead(index uint64, l *raft.Log) error {
 	return h.GetLog(index, l)
 }
 
-// eager is a transport whose leader speaks at the first moment at which Raft can hear it.
-type eager struct {
-	*tap
-	speak func(handle func(raft.RPC))
+// eagerTransport lets a test deliver a request as soon as Raft registers its heartbeat handler.
+type eagerTransport struct {
+	*hookTransport
+	onHandlerSet func(handle func(raft.RPC))
 }
 
-func (e *eager) SetHeartbeatHandler(handle func(raft.RPC)) { e.speak(handle) }
+func (e *eagerTransport) SetHeartbeatHandler(handle func(raft.RPC)) { e.onHandlerSet(handle) }
 
-// twoMembers is a replica of a group whose other member leads, in term 1, with a log that begins with the configuration.
+// twoMembers returns an unopened follower in term 1 of a group of two. Its log holds the configuration, followed by
+// logs.
 func twoMembers(t *testing.T, logs ...raft.Log) *node {
 	t.Helper()
 	n := newNode(t, "a")
@@ -54,15 +55,15 @@ func fromLeader(prev, commit uint64) *raft.AppendEntriesRequest {
 		Term: 1, PrevLogEntry: prev, PrevLogTerm: 1, LeaderCommitIndex: commit}
 }
 
-// TestWholeEntriesAreReadOnceRaftRuns: a leader that is heard in the middle of a start must not have entries applied, or sent
-// on, of which only the head was read.
-func TestWholeEntriesAreReadOnceRaftRuns(t *testing.T) {
+// TestHeadOnlyReadsEndBeforeRaftHandlesRequests delivers a request during Raft's startup. From then on entries must be
+// read in full, because they may be applied or replicated.
+func TestHeadOnlyReadsEndBeforeRaftHandlesRequests(t *testing.T) {
 	entry := raft.Log{Data: (&engine.Batch{}).Seal(engine.Header{})}
 	n := twoMembers(t, entry, entry, entry)
 	log := &headLog{memoryLog: n.log}
 	n.opts.Log = log
 	before := 0
-	n.opts.Transport = &eager{newTap("a"), func(handle func(raft.RPC)) {
+	n.opts.Transport = &eagerTransport{newHookTransport("a"), func(handle func(raft.RPC)) {
 		before = len(log.heads)
 		answer := make(chan raft.RPCResponse, 1)
 		handle(raft.RPC{Command: fromLeader(2, 0), RespChan: answer})
@@ -73,31 +74,31 @@ func TestWholeEntriesAreReadOnceRaftRuns(t *testing.T) {
 	n.open()
 	defer n.close()
 	if before == 0 || len(log.heads) != before {
-		t.Errorf("read without their data: %v, of them %d before Raft ran", log.heads, before)
+		t.Errorf("entries read without their data: %v, of which %d before Raft handled requests", log.heads, before)
 	}
 }
 
-// TestCheckpointWaitsForMembers: a replica that has in its log more changes of members than it may apply yet cannot take a
-// checkpoint, and nothing is wrong with that.
-func TestCheckpointWaitsForMembers(t *testing.T) {
+// TestCheckpointWaitsForUnappliedConfigurations checks that Checkpoint returns ErrBehind while the log has
+// configuration changes that cannot be applied yet, and succeeds once they commit.
+func TestCheckpointWaitsForUnappliedConfigurations(t *testing.T) {
 	entry := raft.Log{Data: (&engine.Batch{}).Seal(engine.Header{})}
 	configuration := raft.Log{Type: raft.LogConfiguration}
 	n := twoMembers(t, entry, configuration, configuration)
-	p := newTap("a")
+	p := newHookTransport("a")
 	n.opts.Transport = p
 	n.open()
 	defer n.close()
-	if err := <-tell(t, p, fromLeader(2, 2)); err != nil {
+	if err := <-sendRPC(t, p, fromLeader(2, 2)); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the first entry is applied", func() bool { return n.engine.AppliedIndex() == 2 })
 	if err := n.group.Checkpoint(); !errors.Is(err, ErrBehind) {
 		t.Error(err)
 	}
-	if err := <-tell(t, p, fromLeader(4, 4)); err != nil {
+	if err := <-sendRPC(t, p, fromLeader(4, 4)); err != nil {
 		t.Fatal(err)
 	}
-	for deadline := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); ; time.Sleep(time.Millisecond) {
 		err := n.group.Checkpoint()
 		if err == nil {
 			return

@@ -140,7 +140,7 @@ func TestApplyingRestsBehindAnInstall(t *testing.T) {
 
 // What an entry needs is fetched bit by bit, with rests, before it is applied.
 func TestPacedEntriesAreWarmedFirst(t *testing.T) {
-	e := openTwin(&twinDisk{})
+	e := openFakeEngine(&fakeDisk{})
 	e.onApply = func(index uint64, _ *engine.Batch) error {
 		e.events.add(fmt.Sprint("apply ", index))
 		return nil

@@ -13,38 +13,40 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// remembering is a lossGuard whose log and commit index the test sets.
-type remembering struct {
+// testLossGuard is a lossGuard whose last index and commit index the test sets.
+type testLossGuard struct {
 	lossGuard
-	fence               termFence
-	lastIndex, commited uint64
-	notes               []bool
+	fence                termFence
+	lastIndex, committed uint64
+	persisted            []bool
 }
 
-func newRemembering(term, last uint64) *remembering {
-	r := &remembering{lastIndex: last}
+func newTestLossGuard(term, last uint64) *testLossGuard {
+	r := &testLossGuard{lastIndex: last}
 	r.fence.term.Store(term)
 	r.lossGuard = lossGuard{
 		fence:       &r.fence,
-		commitIndex: func() uint64 { return r.commited },
+		commitIndex: func() uint64 { return r.committed },
 		lastIndex:   func() (uint64, bool) { return r.lastIndex, true },
-		persist:     func(doubt bool) error { r.notes = append(r.notes, doubt); return nil },
+		persist:     func(doubt bool) error { r.persisted = append(r.persisted, doubt); return nil },
 		warn:        func(string, ...any) {},
 	}
 	return r
 }
 
-func (r *remembering) heartbeat(from string, term, last, acknowledged uint64) *raft.AppendEntriesRequest {
+func (r *testLossGuard) heartbeat(from string, term, last, acknowledged uint64) *raft.AppendEntriesRequest {
 	m := &raft.AppendEntriesRequest{Term: term,
 		RPCHeader: raft.RPCHeader{ID: []byte(from), Addr: leaderProgress{last, acknowledged}.prependTo([]byte("address"))}}
 	r.observeLeader(m)
 	return m
 }
 
-func TestDoubtEndsBehindTheLeadersLog(t *testing.T) {
-	r := newRemembering(5, 10)
+// TestSuspicionEndsAfterCatchingUpWithLeader checks that a replica that may have lost entries stays suspect until it
+// has committed up to the last index in the current leader's second heartbeat.
+func TestSuspicionEndsAfterCatchingUpWithLeader(t *testing.T) {
+	r := newTestLossGuard(5, 10)
 	r.beginSuspicion("a test")
-	r.commited = 100
+	r.committed = 100
 	step := func(want bool, what string) {
 		t.Helper()
 		if r.suspect.Load() != want {
@@ -54,61 +56,63 @@ func TestDoubtEndsBehindTheLeadersLog(t *testing.T) {
 	if m := r.heartbeat("a", 5, 20, 0); string(m.Addr) != "address" {
 		t.Fatalf("Raft sees %q", m.Addr)
 	}
-	step(true, "the first heartbeat may be from before the start")
+	step(true, "the first heartbeat may predate the restart, and must not end the suspicion")
 	r.heartbeat("b", 6, 20, 0)
-	step(true, "each leader begins anew")
+	step(true, "a new leader's first heartbeat must not end the suspicion")
 	r.heartbeat("b", 4, 20, 0)
 	r.heartbeat("b", 4, 20, 0)
-	step(true, "a leader of the past says nothing")
-	r.commited = 29
+	step(true, "heartbeats of an earlier term must be ignored")
+	r.committed = 29
 	r.heartbeat("b", 6, 30, 0)
 	r.heartbeat("b", 6, 10, 0)
-	step(true, "the figure of the second heartbeat counts")
+	step(true, "the target must be the last index in the second heartbeat")
 	r.observeLeader(&raft.AppendEntriesRequest{Term: 6, RPCHeader: raft.RPCHeader{Addr: []byte("address")}})
-	step(true, "not everything is there")
-	r.commited = 30
+	step(true, "the suspicion ended before the target was committed")
+	r.committed = 30
 	r.observeLeader(&raft.AppendEntriesRequest{Term: 6, RPCHeader: raft.RPCHeader{Addr: []byte("address")}})
-	step(false, "everything is there")
-	if !slices.Equal(r.notes, []bool{true, false}) {
-		t.Fatal(r.notes)
+	step(false, "the suspicion did not end after the target was committed")
+	if !slices.Equal(r.persisted, []bool{true, false}) {
+		t.Fatal(r.persisted)
 	}
 }
 
-func TestWhatWasAcknowledgedAndIsGoneIsNoticed(t *testing.T) {
-	r := newRemembering(5, 10)
+// TestLossOfAcknowledgedEntriesIsDetected checks that a replica becomes suspect if the current leader reports an
+// acknowledged index beyond the end of its log.
+func TestLossOfAcknowledgedEntriesIsDetected(t *testing.T) {
+	r := newTestLossGuard(5, 10)
 	r.heartbeat("a", 5, 20, 10)
 	if r.suspect.Load() {
-		t.Fatal("all that was acknowledged is there")
+		t.Fatal("suspect although the log has all acknowledged entries")
 	}
 	r.heartbeat("a", 4, 20, 11)
 	if r.suspect.Load() {
-		t.Fatal("that was another term")
+		t.Fatal("suspect after a heartbeat of an earlier term")
 	}
 	r.heartbeat("a", 5, 20, 11)
 	if !r.suspect.Load() {
-		t.Fatal("an entry is gone")
+		t.Fatal("not suspect although an acknowledged entry is missing")
 	}
-	r.commited = 20
+	r.committed = 20
 	r.heartbeat("a", 5, 20, 11)
 	if r.suspect.Load() {
-		t.Fatal("it has caught up")
+		t.Fatal("still suspect after catching up")
 	}
 }
 
-// lossy is a group of three whose logs can be cut back while their owners are stopped.
-type lossy struct {
+// lossyGroup is a group of three whose stopped replicas can lose the end of their logs.
+type lossyGroup struct {
 	t   *testing.T
 	net *network
 	all []*node
 }
 
-func newLossy(t *testing.T) *lossy {
+func newLossyGroup(t *testing.T) *lossyGroup {
 	net, leader, others := threeVoters(t, func(n *node) { n.opts.Timeouts.Stuck = 20 * time.Millisecond })
-	return &lossy{t, net, append(others, leader)}
+	return &lossyGroup{t, net, append(others, leader)}
 }
 
-// restart opens a stopped node anew, without the last entries of its log. It says that it has lost power, if it has.
-func (l *lossy) restart(n *node, lose int, power bool) {
+// restart reopens a stopped node without the last lose entries of its log. powerLost sets Options.Forgot.
+func (l *lossyGroup) restart(n *node, lose int, powerLost bool) {
 	l.t.Helper()
 	last, _ := n.log.LastIndex()
 	if lose > 0 {
@@ -116,38 +120,38 @@ func (l *lossy) restart(n *node, lose int, power bool) {
 			l.t.Fatal(err)
 		}
 	}
-	old, _ := n.opts.Transport.(*wire)
-	n.fresh()
+	old, _ := n.opts.Transport.(*faultyTransport)
+	n.resetProcess()
 	_, inner := raft.NewInmemTransportWithTimeout(old.LocalAddr(), time.Second)
-	mine := &wire{inner, l.net}
+	mine := &faultyTransport{inner, l.net}
 	for _, other := range l.all {
-		w, _ := other.opts.Transport.(*wire)
+		w, _ := other.opts.Transport.(*faultyTransport)
 		if other == n {
 			w = mine
 		}
 		mine.Connect(w.LocalAddr(), w.InmemTransport)
 		w.Connect(mine.LocalAddr(), inner)
 	}
-	n.opts.Transport, n.opts.Forgot = mine, power
+	n.opts.Transport, n.opts.Forgot = mine, powerLost
 	n.open()
 }
 
-func (l *lossy) stop(nodes ...*node) {
+func (l *lossyGroup) stop(nodes ...*node) {
 	for _, n := range nodes {
 		n.close()
 	}
 }
 
-func (l *lossy) commit(what string) {
+func (l *lossyGroup) commit(what string) {
 	l.t.Helper()
-	eventually(l.t, "a write", func() bool { return leads(l.t, l.all).propose(what).wait(l.t) == nil })
+	eventually(l.t, "a write", func() bool { return waitForLeader(l.t, l.all).propose(what).wait(l.t) == nil })
 	for _, n := range l.all {
-		eventually(l.t, "all have it", func() bool { return slices.Contains(n.engine.commands(), what) })
+		eventually(l.t, "every replica applies the write", func() bool { return slices.Contains(n.engine.commands(), what) })
 	}
 }
 
-// behind is how many entries of a node's log follow the one with the command.
-func (l *lossy) behind(n *node, what string) (behind int) {
+// entriesAfter returns the number of entries in the node's log after the one with the given command.
+func (l *lossyGroup) entriesAfter(n *node, what string) (behind int) {
 	l.t.Helper()
 	last, _ := n.log.LastIndex()
 	for i := last; i > 0; i-- {
@@ -156,38 +160,38 @@ func (l *lossy) behind(n *node, what string) (behind int) {
 			return int(last - i)
 		}
 	}
-	l.t.Fatal(what, "is not there")
+	l.t.Fatal(what, "is not in the log")
 	return 0
 }
 
-// A and C have an entry, B does not. A ends, C loses power and the entry. B and C are a majority that lacks what was
-// acknowledged: they elect nobody until A is back, and then nothing is lost.
-func TestWhoForgotDoesNotHelpWhoNeverKnew(t *testing.T) {
-	synctest.Test(t, testWhoForgotDoesNotHelpWhoNeverKnew)
+// TestMajorityMissingAcknowledgedEntryElectsNoLeader commits an entry on A and C, but not B. A stops, and C loses the
+// entry in a power failure. B and C must elect no leader until A returns, so that the entry survives.
+func TestMajorityMissingAcknowledgedEntryElectsNoLeader(t *testing.T) {
+	synctest.Test(t, testMajorityMissingAcknowledgedEntryElectsNoLeader)
 }
 
-func testWhoForgotDoesNotHelpWhoNeverKnew(t *testing.T) {
-	l := newLossy(t)
+func testMajorityMissingAcknowledgedEntryElectsNoLeader(t *testing.T) {
+	l := newLossyGroup(t)
 	l.commit("first")
-	a := leads(t, l.all)
+	a := waitForLeader(t, l.all)
 	rest := slices.DeleteFunc(slices.Clone(l.all), func(n *node) bool { return n == a })
 	b, c := rest[0], rest[1]
 	l.net.isolate(raft.ServerAddress(b.opts.ID))
 	var kept *outcome
 	eventually(t, "a write without B", func() bool {
-		kept = leads(t, []*node{a, c}).propose("kept")
+		kept = waitForLeader(t, []*node{a, c}).propose("kept")
 		return kept.wait(t) == nil
 	})
-	eventually(t, "C has it", func() bool {
+	eventually(t, "A and C apply the write", func() bool {
 		return slices.Contains(c.engine.commands(), "kept") && slices.Contains(a.engine.commands(), "kept")
 	})
 	l.stop(a, c)
 	l.net.heal()
-	l.restart(c, l.behind(c, "kept")+1, true)
+	l.restart(c, l.entriesAfter(c, "kept")+1, true)
 	before := c.group.raft().CurrentTerm()
 	asked := b.group.raft().CurrentTerm()
-	for range 3 { // B and C stand again and again
-		eventually(t, "somebody stands", func() bool {
+	for range 3 { // B and C campaign repeatedly
+		eventually(t, "a replica campaigns", func() bool {
 			return b.group.raft().State() == raft.Candidate || c.group.raft().State() == raft.Candidate
 		})
 		if b.group.CanRead() || c.group.CanRead() {
@@ -195,100 +199,106 @@ func testWhoForgotDoesNotHelpWhoNeverKnew(t *testing.T) {
 		}
 	}
 	if !c.group.MayHaveForgotten() || c.group.raft().CurrentTerm() != before || b.group.raft().CurrentTerm() != asked {
-		t.Fatal("they voted")
+		t.Fatal("C is no longer suspect, or a term has advanced")
 	}
 	l.restart(a, 0, false)
 	for _, n := range l.all {
-		eventually(t, "nothing is lost", func() bool { return slices.Contains(n.engine.commands(), "kept") })
-		eventually(t, "all vote again", func() bool { return !n.group.MayHaveForgotten() })
+		eventually(t, "the write survives", func() bool { return slices.Contains(n.engine.commands(), "kept") })
+		eventually(t, "the replica is no longer suspect", func() bool { return !n.group.MayHaveForgotten() })
 	}
 	l.commit("afterwards")
 }
 
-// All lose power, each as much as it may. Who has most is elected once all are there, and not before.
-func TestTheLongestLogWins(t *testing.T) { synctest.Test(t, testTheLongestLogWins) }
+// TestLongestLogWinsAfterPowerLossOnAllVoters makes each voter lose a different number of entries. No leader may be
+// elected until all are back; then the one with the longest log wins.
+func TestLongestLogWinsAfterPowerLossOnAllVoters(t *testing.T) {
+	synctest.Test(t, testLongestLogWinsAfterPowerLossOnAllVoters)
+}
 
-func testTheLongestLogWins(t *testing.T) {
-	l := newLossy(t)
+func testLongestLogWinsAfterPowerLossOnAllVoters(t *testing.T) {
+	l := newLossyGroup(t)
 	l.commit("one")
 	l.commit("two")
 	l.commit("three")
 	l.stop(l.all...)
 	a, b, c := l.all[0], l.all[1], l.all[2]
-	l.restart(a, l.behind(a, "two")+1, true)
-	l.restart(b, l.behind(b, "three")+1, true)
+	l.restart(a, l.entriesAfter(a, "two")+1, true)
+	l.restart(b, l.entriesAfter(b, "three")+1, true)
 	for range 3 {
-		eventually(t, "somebody stands", func() bool {
+		eventually(t, "a replica campaigns", func() bool {
 			return a.group.raft().State() == raft.Candidate || b.group.raft().State() == raft.Candidate
 		})
 		if a.group.CanRead() || b.group.CanRead() {
-			t.Fatal("two of three that may have forgotten something have elected a leader")
+			t.Fatal("two suspect voters of three elected a leader")
 		}
 	}
-	l.restart(c, l.behind(c, "one"), true)
+	l.restart(c, l.entriesAfter(c, "one"), true)
 	eventually(t, "the longest log wins", func() bool { return b.group.CanRead() })
 	for _, n := range l.all {
 		eventually(t, "all agree", n.stateIs("one", "two"))
-		eventually(t, "all vote again", func() bool { return !n.group.MayHaveForgotten() })
+		eventually(t, "the replica is no longer suspect", func() bool { return !n.group.MayHaveForgotten() })
 	}
 	l.commit("afterwards")
 }
 
-func TestDoubtOutlivesARestart(t *testing.T) { synctest.Test(t, testDoubtOutlivesARestart) }
+// TestSuspicionSurvivesRestart also checks that a suspect replica rejects TimeoutNow, and is cleared once it catches
+// up.
+func TestSuspicionSurvivesRestart(t *testing.T) { synctest.Test(t, testSuspicionSurvivesRestart) }
 
-func testDoubtOutlivesARestart(t *testing.T) {
-	l := newLossy(t)
+func testSuspicionSurvivesRestart(t *testing.T) {
+	l := newLossyGroup(t)
 	l.commit("first")
 	a := l.all[0]
 	l.net.isolate(raft.ServerAddress(a.opts.ID))
 	l.stop(a)
 	l.restart(a, 0, true)
 	if !a.group.MayHaveForgotten() {
-		t.Fatal("it remembers")
+		t.Fatal("MayHaveForgotten is false after a power loss")
 	}
 	l.stop(a)
 	l.restart(a, 0, false)
 	if !a.group.MayHaveForgotten() {
-		t.Fatal("it has forgotten that it may have forgotten")
+		t.Fatal("MayHaveForgotten is false after a second restart")
 	}
 	if err := a.group.sentry.checkIncoming(&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: encodeTerm(a.group.raft().CurrentTerm())}}); !errors.Is(err, errSuspect) {
 		t.Fatal(err)
 	}
 	l.net.heal()
-	eventually(t, "it catches up", func() bool { return !a.group.MayHaveForgotten() })
+	eventually(t, "the replica catches up", func() bool { return !a.group.MayHaveForgotten() })
 	l.commit("afterwards")
 }
 
-func TestLogThatEndsBeforeItsCheckpointIsDoubted(t *testing.T) {
+func TestLogEndingBeforeCheckpointMakesReplicaSuspect(t *testing.T) {
 	n := newNode(t, "a")
 	n.opts.Bootstrap = nil
 	n.disk.ok, n.disk.index, n.disk.term, n.disk.configuration, n.disk.configIndex = true, 10, 1, threeServers, 1
 	if err := n.opts.Stable.SetUint64(keyCurrentTerm, 1); err != nil {
 		t.Fatal(err)
 	}
-	n.engine = openTwin(n.disk)
+	n.engine = openFakeEngine(n.disk)
 	n.opts.Engine = n.engine
-	entries(t, n.log, 1, 5, 1)
+	storeEntries(t, n.log, 1, 5, 1)
 	n.open()
 	defer n.close()
 	if !n.group.MayHaveForgotten() {
-		t.Fatal("five entries are gone and nobody asks")
+		t.Fatal("MayHaveForgotten is false although five entries are missing")
 	}
 }
 
-// A sole voter has nobody to catch up with. The node says what a loss of power means for its user.
-func TestASoleVoterNeedNotCatchUp(t *testing.T) {
+// TestSoleVoterIsNotSuspectAfterPowerLoss checks that a sole voter, which has no peer to catch up with, serves and logs
+// nothing about its votes.
+func TestSoleVoterIsNotSuspectAfterPowerLoss(t *testing.T) {
 	n := newNode(t, "a")
-	var said bytes.Buffer
-	n.opts.Logger = slog.New(slog.NewTextHandler(&said, nil))
+	var logged bytes.Buffer
+	n.opts.Logger = slog.New(slog.NewTextHandler(&logged, nil))
 	n.opts.Forgot = true
 	n.open().ready()
 	forgot := n.group.MayHaveForgotten()
 	n.close()
 	if forgot {
-		t.Fatal("with whom should it catch up?")
+		t.Fatal("MayHaveForgotten is true for a sole voter")
 	}
-	if s := said.String(); strings.Contains(s, "votes") {
-		t.Errorf("it says:\n%s", s)
+	if s := logged.String(); strings.Contains(s, "votes") {
+		t.Errorf("unexpected log output:\n%s", s)
 	}
 }

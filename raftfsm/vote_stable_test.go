@@ -16,14 +16,14 @@ import (
 
 // stableUnderTest is a stable store that can be closed and opened again.
 type stableUnderTest struct {
-	group func(id uint32) raft.StableStore
-	again func()
+	group  func(id uint32) raft.StableStore
+	reopen func()
 }
 
 func eachStable(t *testing.T, test func(t *testing.T, s *stableUnderTest)) {
 	t.Run("memory", func(t *testing.T) {
 		m := NewMemoryStable()
-		test(t, &stableUnderTest{group: m.Group, again: func() {}})
+		test(t, &stableUnderTest{group: m.Group, reopen: func() {}})
 	})
 	t.Run("file", func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "stable")
@@ -36,7 +36,7 @@ func eachStable(t *testing.T, test func(t *testing.T, s *stableUnderTest)) {
 		}
 		f := open()
 		s := &stableUnderTest{group: f.Group}
-		s.again = func() {
+		s.reopen = func() {
 			if err := f.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -48,7 +48,9 @@ func eachStable(t *testing.T, test func(t *testing.T, s *stableUnderTest)) {
 	})
 }
 
-func TestStableStoreConforms(t *testing.T) {
+// TestStableStoreKeepsValuesPerGroup checks missing keys, overwrites, isolation between groups, and persistence across
+// a reopen.
+func TestStableStoreKeepsValuesPerGroup(t *testing.T) {
 	eachStable(t, func(t *testing.T, s *stableUnderTest) {
 		one, two := s.group(1), s.group(2)
 		for _, key := range [][]byte{keyCurrentTerm, keyVoteTerm} {
@@ -88,17 +90,17 @@ func TestStableStoreConforms(t *testing.T) {
 				t.Fatal(v, err)
 			}
 			if _, err := two.Get(keyCandidate); err == nil {
-				t.Fatal("one group's vote is another's")
+				t.Fatal("one group's vote is visible in another group")
 			}
-			s.again()
+			s.reopen()
 			one, two = s.group(1), s.group(2)
 		}
 	})
 }
 
-// A crash after the term of a vote and before its candidate must leave the earlier vote whole. Otherwise the
-// candidate of term 4 would be granted the vote of term 5.
-func TestVoteIsOneWrite(t *testing.T) {
+// TestVoteTermAndCandidateAreWrittenAtomically checks that a crash between the two calls leaves the previous vote
+// intact. Otherwise the candidate of term 4 would be granted the vote of term 5.
+func TestVoteTermAndCandidateAreWrittenAtomically(t *testing.T) {
 	eachStable(t, func(t *testing.T, s *stableUnderTest) {
 		g := s.group(1)
 		must(t, g.SetUint64(keyVoteTerm, 4))
@@ -110,11 +112,11 @@ func TestVoteIsOneWrite(t *testing.T) {
 			if term != 4 || string(candidate) != "early" || err != nil || err2 != nil {
 				t.Fatalf("vote of term %d for %s: %v, %v", term, candidate, err, err2)
 			}
-			s.again()
+			s.reopen()
 			g = s.group(1)
 		}
 		if err := g.Set(keyCandidate, []byte("late")); err == nil {
-			t.Fatal("a candidate without a term was taken")
+			t.Fatal("a candidate was accepted without a vote term")
 		}
 	})
 }
@@ -129,8 +131,8 @@ func TestStableFileRefusesASecondProcess(t *testing.T) {
 	}
 }
 
-// Whatever byte of the file is wrong, and wherever it is cut: the values are as written, or there is an error, never
-// another value and never a panic.
+// TestStableFileReportsDamage flips bytes of the file and truncates it. Reads must return the written values or an
+// error, and never panic.
 func TestStableFileReportsDamage(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "stable")

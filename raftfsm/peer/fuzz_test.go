@@ -9,17 +9,16 @@ import (
 	"testing"
 )
 
-// tape plays what the other end says and records what this one answers.
-type tape struct {
+// scriptedConn supplies the remote end's bytes and records the local end's output.
+type scriptedConn struct {
 	io.Reader
-	said bytes.Buffer
+	written bytes.Buffer
 }
 
-func (t *tape) Write(b []byte) (int, error) { return t.said.Write(b) }
+func (t *scriptedConn) Write(b []byte) (int, error) { return t.written.Write(b) }
 
-// FuzzAccept has an acceptor read anything, with proofs that are right as far as the statement in it can be found: what a
-// peer gone mad may send. It must end with an error or a verdict, say at most a nonce to who has not proven itself, and
-// take no more memory than the bounds allow.
+// FuzzAccept feeds arbitrary handshakes to an acceptor, with or without a valid MAC. The acceptor must send at most a
+// nonce to an unauthenticated peer, and evaluate only authenticated statements within the size limit.
 func FuzzAccept(f *testing.F) {
 	s := statement{minVersion: 1, maxVersion: 1, service: Service{Raft, 3}, cluster: "larder", node: "a"}
 	f.Add([]byte("GET /"), []byte(nil), false)
@@ -28,8 +27,8 @@ func FuzzAccept(f *testing.F) {
 	f.Add([]byte(nil), append(s.encodeDialer(), "what a later version adds"...), true)
 	s.node = strings.Repeat("a", maxIDLength)
 	f.Add([]byte(nil), s.encodeDialer(), true)
-	f.Fuzz(func(t *testing.T, opening, said []byte, proven bool) {
-		opening, said = opening[:min(len(opening), 4096)], said[:min(len(said), 4096)]
+	f.Fuzz(func(t *testing.T, opening, payload []byte, proven bool) {
+		opening, payload = opening[:min(len(opening), 4096)], payload[:min(len(payload), 4096)]
 		var input bytes.Buffer
 		input.Write(opening)
 		if proven {
@@ -37,11 +36,11 @@ func FuzzAccept(f *testing.F) {
 			input.WriteString(greeting)
 			input.Write(make([]byte, nonceSize))
 			shadow := transcript{secret: "s"}
-			_ = writeStatement(&input, said, shadow.mac(dialerRole, said))
+			_ = writeStatement(&input, payload, shadow.mac(dialerRole, payload))
 		} else {
-			input.Write(said)
+			input.Write(payload)
 		}
-		rw := &tape{Reader: &input}
+		rw := &scriptedConn{Reader: &input}
 		h := transcript{secret: "s"}
 		judged := false
 		peer, v, err := h.accept(rw, bytes.NewReader(make([]byte, nonceSize)), s, func(statement) verdict {
@@ -49,38 +48,38 @@ func FuzzAccept(f *testing.F) {
 			return verdictOtherCluster
 		})
 		switch {
-		case !judged && (err == nil || rw.said.Len() > nonceSize):
-			t.Fatalf("%d bytes said to a stranger, error %v", rw.said.Len(), err)
-		case judged && (!proven || v != verdictOtherCluster || len(said) > maxStatementSize):
-			t.Fatal("judged without a proof")
+		case !judged && (err == nil || rw.written.Len() > nonceSize):
+			t.Fatalf("%d bytes sent to an unauthenticated peer, error %v", rw.written.Len(), err)
+		case judged && (!proven || v != verdictOtherCluster || len(payload) > maxStatementSize):
+			t.Fatal("an unauthenticated or oversized statement was evaluated")
 		case judged:
-			if !bytes.HasPrefix(said, peer.encodeDialer()) {
-				t.Fatalf("%+v was not said by %q", peer, said)
+			if !bytes.HasPrefix(payload, peer.encodeDialer()) {
+				t.Fatalf("decoded %+v, which does not match the input %q", peer, payload)
 			}
 		}
 	})
 }
 
-// FuzzDial is the same for the dialler: only an answer that is proven is ever read.
+// FuzzDial feeds arbitrary responses to a dialer, which must accept only authenticated ones.
 func FuzzDial(f *testing.F) {
 	s := statement{minVersion: 1, maxVersion: 1, verdict: verdictOtherVersion, cluster: "larder", node: "a"}
 	f.Add(s.encodeAcceptor(), true)
 	f.Add(s.encodeAcceptor(), false)
-	f.Fuzz(func(t *testing.T, said []byte, proven bool) {
-		said = said[:min(len(said), 4096)]
+	f.Fuzz(func(t *testing.T, payload []byte, proven bool) {
+		payload = payload[:min(len(payload), 4096)]
 		self := statement{minVersion: 1, maxVersion: 1, service: Service{Raft, 3}}
 		h := transcript{secret: "s"}
 		proof := make([]byte, sha256.Size)
 		if proven {
-			proof = h.mac(acceptorRole, self.encodeDialer(), said)
+			proof = h.mac(acceptorRole, self.encodeDialer(), payload)
 		}
 		input := bytes.NewBuffer(make([]byte, nonceSize))
-		_ = writeStatement(input, said, proof)
-		peer, err := h.dial(&tape{Reader: input}, bytes.NewReader(make([]byte, nonceSize)), self)
-		if err == nil && (!proven || !bytes.HasPrefix(said, peer.encodeAcceptor())) {
-			t.Fatalf("%+v was not said by %q", peer, said)
+		_ = writeStatement(input, payload, proof)
+		peer, err := h.dial(&scriptedConn{Reader: input}, bytes.NewReader(make([]byte, nonceSize)), self)
+		if err == nil && (!proven || !bytes.HasPrefix(payload, peer.encodeAcceptor())) {
+			t.Fatalf("accepted %+v from the unauthenticated or different input %q", peer, payload)
 		}
-		if !proven && len(said) <= maxStatementSize && !errors.Is(err, ErrSecret) {
+		if !proven && len(payload) <= maxStatementSize && !errors.Is(err, ErrSecret) {
 			t.Fatal(err)
 		}
 	})

@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// TestIDsOfAnyLength: an ID's length is a byte, and all that a byte can say is an ID's length.
-func TestIDsOfAnyLength(t *testing.T) {
+// TestHandshakeEncodesIDsOfEveryLength round-trips cluster and node IDs of every length that the one-byte prefix
+// allows.
+func TestHandshakeEncodesIDsOfEveryLength(t *testing.T) {
 	for n := range maxIDLength + 1 {
 		want := statement{minVersion: 1, maxVersion: 2, service: Service{Raft, 7}, cluster: strings.Repeat("c", n), node: strings.Repeat("n", maxIDLength-n)}
 		for _, got := range []func() (statement, error){

@@ -17,15 +17,15 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience bounds waits for what must happen; no test passes by waiting so long.
-const patience = 90 * time.Second
+// testTimeout bounds waits for events that must happen. Reaching it fails the test.
+const testTimeout = 90 * time.Second
 
 func id(s string) func() string { return func() string { return s } }
 
-// options are those of a member of cluster "larder" on a port of its own.
+// options returns the options of a member of cluster "larder" that listens on a free port.
 func options(node string) Options {
 	return Options{Bind: []string{"127.0.0.1"}, Secret: "s3cret", NodeID: id(node), ClusterID: id("larder"),
-		HandshakeTimeout: patience}
+		HandshakeTimeout: testTimeout}
 }
 
 func listen(t testing.TB, o Options) *Endpoint {
@@ -44,13 +44,13 @@ func listen(t testing.TB, o Options) *Endpoint {
 
 func dial(t testing.TB, from, to *Endpoint, s Service) (net.Conn, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	return from.Dial(ctx, to.Addr().String(), s)
 }
 
-// talk checks that what one end writes arrives at the other, both ways.
-func talk(t *testing.T, a, b net.Conn) {
+// checkRoundTrip checks that data arrives in both directions.
+func checkRoundTrip(t *testing.T, a, b net.Conn) {
 	t.Helper()
 	for range 2 {
 		if _, err := a.Write([]byte("hello")); err != nil {
@@ -68,7 +68,7 @@ func TestConnectionsReachTheirService(t *testing.T) {
 	a, b := listen(t, options("a")), listen(t, options("b"))
 	for _, s := range []Service{{Raft, 0}, {Raft, 1 << 30}, {Forward, 0}, {Control, 0}, {Snapshot, 3}} {
 		l := b.Serve(s)
-		dialled, err := dial(t, a, b, s)
+		dialed, err := dial(t, a, b, s)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -76,16 +76,16 @@ func TestConnectionsReachTheirService(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		talk(t, dialled, accepted)
-		if dialled.(*Conn).RemoteNode() != "b" || accepted.(*Conn).RemoteNode() != "a" ||
+		checkRoundTrip(t, dialed, accepted)
+		if dialed.(*Conn).RemoteNode() != "b" || accepted.(*Conn).RemoteNode() != "a" ||
 			accepted.(*Conn).RemoteCluster() != "larder" || accepted.(*Conn).Version() != maxProtocolVersion {
-			t.Fatalf("%+v %+v", dialled, accepted)
+			t.Fatalf("%+v %+v", dialed, accepted)
 		}
 	}
 }
 
-// TestOtherNodesAreNotSpokenTo: whoever means a node does not get another one that has its address.
-func TestOtherNodesAreNotSpokenTo(t *testing.T) {
+// TestDialNodeRejectsWrongNodeID checks that dialing fails with ErrOtherNode if a different node has the address.
+func TestDialNodeRejectsWrongNodeID(t *testing.T) {
 	a, b := listen(t, options("a")), listen(t, options("b"))
 	s := Service{Raft, 1}
 	b.Serve(s)
@@ -99,14 +99,16 @@ func TestOtherNodesAreNotSpokenTo(t *testing.T) {
 	_ = c.Close()
 }
 
-func TestRefusals(t *testing.T) {
+// TestHandshakeRejectsInvalidPeers covers a wrong secret, cluster or service, and an oversized ID. A node that has not
+// joined a cluster may use only the control service.
+func TestHandshakeRejectsInvalidPeers(t *testing.T) {
 	served := Service{Raft, 1}
 	for _, c := range []struct {
-		name   string
-		change func(dialler, acceptor *Options)
-		want   error
-		says   string
-		s      Service
+		name     string
+		change   func(dialer, acceptor *Options)
+		want     error
+		wantText string
+		s        Service
 	}{
 		{"another secret", func(d, _ *Options) { d.Secret = "guess" }, ErrSecret, "", served},
 		{"another cluster", func(d, _ *Options) { d.ClusterID = id("pantry") }, ErrOtherCluster, `"larder"`, served},
@@ -121,13 +123,13 @@ func TestRefusals(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			d, a := options("d"), options("a")
 			c.change(&d, &a)
-			dialler, acceptor := listen(t, d), listen(t, a)
+			dialer, acceptor := listen(t, d), listen(t, a)
 			acceptor.Serve(served)
 			acceptor.Serve(Service{Control, 0})
-			_, err := dial(t, dialler, acceptor, c.s)
+			_, err := dial(t, dialer, acceptor, c.s)
 			if c.want == nil && err != nil || c.want != nil && err == nil ||
-				c.want != errAny && !errors.Is(err, c.want) || err != nil && !strings.Contains(err.Error(), c.says) {
-				t.Fatalf("%v, not %v", err, c.want)
+				c.want != errAny && !errors.Is(err, c.want) || err != nil && !strings.Contains(err.Error(), c.wantText) {
+				t.Fatalf("got %v, want %v", err, c.want)
 			}
 		})
 	}
@@ -135,7 +137,7 @@ func TestRefusals(t *testing.T) {
 
 var errAny = errors.New("any error")
 
-func TestVersionsThatDoNotOverlap(t *testing.T) {
+func TestHandshakeRequiresCommonProtocolVersion(t *testing.T) {
 	a, b := listen(t, options("a")), listen(t, options("b"))
 	b.Serve(Service{Raft, 1})
 	for _, v := range [][2]uint16{{0, 0}, {2, 9}} {
@@ -152,14 +154,14 @@ func TestVersionsThatDoNotOverlap(t *testing.T) {
 	}
 }
 
-// A stranger hears nothing but the nonce that the handshake cannot do without, and that only after a greeting.
-func TestStrangersHearNothing(t *testing.T) {
+// TestUnauthenticatedClientReceivesAtMostANonce checks that the nonce is sent only after a valid greeting.
+func TestUnauthenticatedClientReceivesAtMostANonce(t *testing.T) {
 	e := listen(t, options("a"))
 	e.Serve(Service{Control, 0})
 	greet := greeting + strings.Repeat("n", nonceSize)
 	for _, c := range []struct {
-		says  string
-		hears int
+		sends     string
+		wantBytes int
 	}{
 		{"GET / HTTP/1.1\r\n\r\n", 0},
 		{"*1\r\n$4\r\nPING\r\n", 0},
@@ -172,23 +174,23 @@ func TestStrangersHearNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := conn.Write([]byte(c.says)); err != nil {
+		if _, err := conn.Write([]byte(c.sends)); err != nil {
 			t.Fatal(err)
 		}
 		heard, err := io.ReadAll(conn)
-		if len(heard) != c.hears || err != nil && !isReset(err) {
-			t.Errorf("%q hears %d bytes, %v", c.says, len(heard), err)
+		if len(heard) != c.wantBytes || err != nil && !isReset(err) {
+			t.Errorf("after sending %q: received %d bytes, error %v", c.sends, len(heard), err)
 		}
 		_ = conn.Close()
 	}
 }
 
-func TestSilentStrangersAreHungUpOn(t *testing.T) {
+func TestIdleHandshakesTimeOut(t *testing.T) {
 	o := options("a")
 	o.HandshakeTimeout = 50 * time.Millisecond
 	o.MaxHandshakes = 2
 	e := listen(t, o)
-	for range 8 { // more than may be under way: some are hung up on at once, the others in time
+	for range 8 { // more than MaxHandshakes: some are closed at once, the others on timeout
 		conn, err := net.Dial("tcp", e.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -200,14 +202,14 @@ func TestSilentStrangersAreHungUpOn(t *testing.T) {
 	}
 }
 
-// TestTooManyHandshakes: who comes beyond is hung up on, and the log tells of it once, however often it happens.
-func TestTooManyHandshakes(t *testing.T) {
+// TestExcessHandshakesAreClosedAndLoggedOnce checks connections beyond MaxHandshakes.
+func TestExcessHandshakesAreClosedAndLoggedOnce(t *testing.T) {
 	o := options("a")
 	o.MaxHandshakes = 1
 	now := time.Now()
-	o.Clock = func() time.Time { return now } // after slowHandshake the first one would have to make room
-	var said lines
-	o.Logger = slog.New(slog.NewTextHandler(&said, nil))
+	o.Clock = func() time.Time { return now } // otherwise the first connection would be evicted after slowHandshake
+	var logLines lineCounter
+	o.Logger = slog.New(slog.NewTextHandler(&logLines, nil))
 	e := listen(t, o)
 	first, err := net.Dial("tcp", e.Addr().String())
 	if err != nil {
@@ -217,7 +219,7 @@ func TestTooManyHandshakes(t *testing.T) {
 	if _, err := first.Write([]byte(greeting + strings.Repeat("n", nonceSize))); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := io.ReadFull(first, make([]byte, nonceSize)); err != nil { // it is under way
+	if _, err := io.ReadFull(first, make([]byte, nonceSize)); err != nil { // the handshake is in progress
 		t.Fatal(err)
 	}
 	for range 10 {
@@ -230,30 +232,32 @@ func TestTooManyHandshakes(t *testing.T) {
 			t.Fatal(heard, err)
 		}
 	}
-	if n := said.n.Load(); !toldOnce(int(n), now) {
-		t.Errorf("the log has %d lines about it", n)
+	if n := logLines.n.Load(); !loggedOnce(int(n), now) {
+		t.Errorf("%d log lines, want 1", n)
 	}
 }
 
-// toldOnce says whether n lines about one thing are as many as Quiet allows since begun: one, and another after each suppressInterval.
-func toldOnce(n int, begun time.Time) bool {
+// loggedOnce reports whether n repetitions of a log line are within Quiet's limit since begun: one, plus one per
+// suppressInterval.
+func loggedOnce(n int, begun time.Time) bool {
 	return n >= 1 && n <= 1+int(time.Since(begun)/suppressInterval)
 }
 
-// lines counts the lines of a log.
-type lines struct{ n atomic.Int64 }
+// lineCounter counts log lines.
+type lineCounter struct{ n atomic.Int64 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *lineCounter) Write(b []byte) (int, error) {
 	l.n.Add(1)
 	return len(b), nil
 }
 
-// An impostor that listens cannot make use of a dialler: it does not know the secret, whatever it repeats.
-func TestImpostorsAreNotBelieved(t *testing.T) {
+// TestDialRejectsListenerWithoutSecret checks that the handshake fails whatever the listener sends, including the
+// dialer's own messages.
+func TestDialRejectsListenerWithoutSecret(t *testing.T) {
 	e := listen(t, options("a"))
-	for name, answer := range map[string]func(hello, said []byte) []byte{
+	for name, answer := range map[string]func(hello, received []byte) []byte{
 		"nothing":    func([]byte, []byte) []byte { return nil },
-		"reflection": func(_, said []byte) []byte { return said },
+		"reflection": func(_, received []byte) []byte { return received },
 		"garbage":    func([]byte, []byte) []byte { return append([]byte{0, 9}, make([]byte, 9+32)...) },
 		"too much":   func([]byte, []byte) []byte { return []byte{0xff, 0xff} },
 	} {
@@ -273,15 +277,15 @@ func TestImpostorsAreNotBelieved(t *testing.T) {
 			if _, err := io.ReadFull(c, hello); err != nil {
 				return
 			}
-			// The dialler's own nonce as the acceptor's: what it then proves looks as much as possible like an answer.
+			// Echo the dialer's nonce, so that its proof resembles a valid response as closely as possible.
 			_, _ = c.Write(hello[len(greeting):])
 			statement, proof, err := readStatement(c)
 			if err != nil {
 				return
 			}
-			var said bytes.Buffer
-			_ = writeStatement(&said, statement, proof)
-			_, _ = c.Write(answer(hello, said.Bytes()))
+			var received bytes.Buffer
+			_ = writeStatement(&received, statement, proof)
+			_, _ = c.Write(answer(hello, received.Bytes()))
 		}()
 		_, err = e.Dial(context.Background(), l.Addr().String(), Service{Raft, 1})
 		if !errors.Is(err, ErrSecret) && !errors.Is(err, errMalformed) {
@@ -292,20 +296,20 @@ func TestImpostorsAreNotBelieved(t *testing.T) {
 	}
 }
 
-// TestListenNeedsASecret: also on this machine, where others may have no business with the node.
-func TestListenNeedsASecret(t *testing.T) {
+// TestListenRequiresSecret checks that this also holds on loopback, which other local users can reach.
+func TestListenRequiresSecret(t *testing.T) {
 	for _, bind := range []string{"127.0.0.1", "localhost", "*"} {
 		o := options("a")
 		o.Bind, o.Secret = []string{bind}, ""
 		if e, err := Listen(o); err == nil {
-			t.Errorf("it listens on %s", bind)
+			t.Errorf("Listen on %s succeeded without a secret", bind)
 			_ = e.Close()
 		}
 	}
 }
 
-// TestStrangersWhoSpeakTheProtocolGetNothing: it takes the secret, also where somebody tries none at all.
-func TestStrangersWhoSpeakTheProtocolGetNothing(t *testing.T) {
+// TestEveryServiceRequiresTheSecret dials each service with an empty and a wrong secret.
+func TestEveryServiceRequiresTheSecret(t *testing.T) {
 	e, stranger := listen(t, options("a")), listen(t, options("b"))
 	for _, secret := range []string{"", "guess"} {
 		stranger.opts.Secret = secret
@@ -318,7 +322,7 @@ func TestStrangersWhoSpeakTheProtocolGetNothing(t *testing.T) {
 	}
 }
 
-func TestServeAgainTakesOver(t *testing.T) {
+func TestServeReplacesPreviousListener(t *testing.T) {
 	a, b := listen(t, options("a")), listen(t, options("b"))
 	s := Service{Raft, 1}
 	first := b.Serve(s)
@@ -326,7 +330,7 @@ func TestServeAgainTakesOver(t *testing.T) {
 	if _, err := first.Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Fatal(err)
 	}
-	if err := first.Close(); err != nil { // it takes nothing away from its successor
+	if err := first.Close(); err != nil { // must not unregister the second listener
 		t.Fatal(err)
 	}
 	if _, err := dial(t, a, b, s); err != nil {
@@ -341,7 +345,7 @@ func TestServeAgainTakesOver(t *testing.T) {
 	}
 }
 
-func TestCloseEndsEverything(t *testing.T) {
+func TestCloseClosesConnectionsAndListeners(t *testing.T) {
 	a, b := listen(t, options("a")), listen(t, options("b"))
 	l := b.Serve(Service{Raft, 1})
 	conn, err := dial(t, a, b, Service{Raft, 1})
@@ -352,7 +356,7 @@ func TestCloseEndsEverything(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	waiting, err := dial(t, a, b, Service{Raft, 1}) // nobody accepts it
+	waiting, err := dial(t, a, b, Service{Raft, 1}) // never accepted
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -375,7 +379,7 @@ func TestCloseEndsEverything(t *testing.T) {
 	}
 }
 
-func TestDialEndsWithItsContext(t *testing.T) {
+func TestDialStopsWhenContextIsCancelled(t *testing.T) {
 	e := listen(t, options("a"))
 	l, err := net.Listen("tcp", "127.0.0.1:0") // accepts in the kernel, and never answers
 	if err != nil {
@@ -384,10 +388,10 @@ func TestDialEndsWithItsContext(t *testing.T) {
 	defer func() { _ = l.Close() }()
 	ctx, cancel := context.WithCancelCause(context.Background())
 	reason := errors.New("enough")
-	var dialled atomic.Bool
+	var dialed atomic.Bool
 	o := e.opts.Random
-	e.opts.Random = readerFunc(func(b []byte) (int, error) { // drawn once the connection is there
-		if dialled.CompareAndSwap(false, true) {
+	e.opts.Random = readerFunc(func(b []byte) (int, error) { // read once the TCP connection is established
+		if dialed.CompareAndSwap(false, true) {
 			cancel(reason)
 		}
 		return o.Read(b)

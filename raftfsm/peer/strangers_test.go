@@ -10,60 +10,62 @@ import (
 	"time"
 )
 
-// from is a connection from an address.
-type from struct {
+// connFrom is a connection with a given remote host.
+type connFrom struct {
 	net.Conn
 	host string
 }
 
-func (f *from) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(f.host), Port: 1} }
+func (f *connFrom) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(f.host), Port: 1} }
 
-// TestStrangersMakeRoom: one address does not keep the others out, nor do many that are silent.
-func TestStrangersMakeRoom(t *testing.T) {
+// TestPendingHandshakesAreEvictedFairly checks that, at the limit, a new connection evicts the oldest one of the host
+// with the most, or a slow one. Otherwise the new connection is rejected.
+func TestPendingHandshakesAreEvictedFairly(t *testing.T) {
 	now := time.Unix(100, 0)
 	s := pendingHandshakes{limit: 4}
-	add := func(host string) (*from, net.Conn) {
-		c := &from{host: host}
+	add := func(host string) (*connFrom, net.Conn) {
+		c := &connFrom{host: host}
 		return c, s.add(c, now)
 	}
-	var flood []*from
+	var flood []*connFrom
 	for range 4 {
-		c, leaves := add("10.0.0.1")
-		if leaves != nil {
-			t.Fatal("there was room")
+		c, evicted := add("10.0.0.1")
+		if evicted != nil {
+			t.Fatal("a connection was evicted below the limit")
 		}
 		flood = append(flood, c)
 	}
-	if c, leaves := add("10.0.0.1"); leaves != c {
-		t.Error("one of many from an address takes a place from another of them at once")
+	if c, evicted := add("10.0.0.1"); evicted != c {
+		t.Error("a new connection evicted a recent one from the same host")
 	}
 	for i, host := range []string{"10.0.0.2", "10.0.0.3"} {
-		if _, leaves := add(host); leaves != flood[i] {
-			t.Errorf("for %s not the oldest of the many leaves", host)
+		if _, evicted := add(host); evicted != flood[i] {
+			t.Errorf("%s did not evict the oldest connection of the busiest host", host)
 		}
 	}
-	if _, leaves := add("10.0.0.4"); leaves != flood[2] {
-		t.Error("two are no more than one")
+	if _, evicted := add("10.0.0.4"); evicted != flood[2] {
+		t.Error("the host with two connections did not lose one")
 	}
-	if c, leaves := add("10.0.0.5"); leaves != c {
-		t.Error("among equals another leaves than who came last")
+	if c, evicted := add("10.0.0.5"); evicted != c {
+		t.Error("with one connection per host, the new connection must be rejected")
 	}
 	now = now.Add(slowHandshake)
-	c, leaves := add("10.0.0.9")
-	if leaves == nil || leaves == c {
-		t.Error("who is slow does not make room")
+	c, evicted := add("10.0.0.9")
+	if evicted == nil || evicted == c {
+		t.Error("a slow handshake was not evicted")
 	}
 	s.remove(c)
-	if _, leaves := add("10.0.0.1"); leaves != nil {
-		t.Error("there was room again")
+	if _, evicted := add("10.0.0.1"); evicted != nil {
+		t.Error("a connection was evicted although a slot was free")
 	}
 	if len(s.list) != 4 {
-		t.Errorf("%d are kept", len(s.list))
+		t.Errorf("%d pending handshakes, want 4", len(s.list))
 	}
 }
 
-// TestAFloodFromOneAddressKeepsNobodyOut: nodes connect all the same.
-func TestAFloodFromOneAddressKeepsNobodyOut(t *testing.T) {
+// TestConnectionFloodFromOneHostDoesNotBlockPeers checks that a node can connect while another address fills all
+// handshake slots.
+func TestConnectionFloodFromOneHostDoesNotBlockPeers(t *testing.T) {
 	o := options("a")
 	o.MaxHandshakes = 4
 	e, node := listen(t, o), listen(t, options("b"))
@@ -80,31 +82,32 @@ func TestAFloodFromOneAddressKeepsNobodyOut(t *testing.T) {
 		if _, err := dial(t, node, e, Service{Raft, 1}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := l.Accept(); err != nil { // until then it may count as a stranger from the node's address
+		if _, err := l.Accept(); err != nil { // until Accept, it may count as a pending handshake of the node's address
 			t.Fatal(err)
 		}
 	}
 }
 
-// TestQuietIsBounded: beyond what is kept in mind all that is said counts as one thing.
-func TestQuietIsBounded(t *testing.T) {
+// TestLogSuppressionIsBounded checks that all messages beyond maxSuppressedKeys share one key in Quiet.
+func TestLogSuppressionIsBounded(t *testing.T) {
 	var q Quiet
-	said := 0
+	allowed := 0
 	for i := range 5 * maxSuppressedKeys {
 		if q.May(fmt.Sprint(i)) {
-			said++
+			allowed++
 		}
 	}
-	if said != maxSuppressedKeys+1 {
-		t.Errorf("%d were said", said)
+	if allowed != maxSuppressedKeys+1 {
+		t.Errorf("%d messages were allowed, want maxSuppressedKeys+1", allowed)
 	}
 	if q.May("0") {
-		t.Error("what was said first was forgotten")
+		t.Error("the first message is no longer suppressed")
 	}
 }
 
-// TestSessionsWaitForAccept: those that lose their leader come back together, and what finds no room is told once.
-func TestSessionsWaitForAccept(t *testing.T) {
+// TestAcceptQueueAbsorbsForwardingBursts checks that forwarded sessions, which reconnect together after a leader
+// change, are queued beyond the normal backlog. Overflow of another service's queue is logged once.
+func TestAcceptQueueAbsorbsForwardingBursts(t *testing.T) {
 	var log bytes.Buffer
 	o := options("a")
 	o.Logger = slog.New(slog.NewTextHandler(&log, nil))
@@ -128,11 +131,11 @@ func TestSessionsWaitForAccept(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, ok := c.(*Conn); !ok {
-			t.Fatal("not a connection of peers")
+			t.Fatal("Dial did not return a *Conn")
 		}
 		defer func() { _ = c.Close() }()
 	}
-	for deadline := time.Now().Add(patience); len(queue) < backlog; time.Sleep(time.Millisecond) { // Dial returns before they are queued
+	for deadline := time.Now().Add(testTimeout); len(queue) < backlog; time.Sleep(time.Millisecond) { // Dial returns before they are queued
 		if time.Now().After(deadline) {
 			t.Fatalf("%d connections are queued", len(queue))
 		}
@@ -141,13 +144,13 @@ func TestSessionsWaitForAccept(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := io.ReadAll(last); err != nil && !isReset(err) { // it is hung up on
+	if _, err := io.ReadAll(last); err != nil && !isReset(err) { // the acceptor closes it
 		t.Fatal(err)
 	}
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if n := bytes.Count(log.Bytes(), []byte("accept queue is full")); !toldOnce(n, begun) {
-		t.Errorf("it is told %d times", n)
+	if n := bytes.Count(log.Bytes(), []byte("accept queue is full")); !loggedOnce(n, begun) {
+		t.Errorf("the full queue was logged %d times, want 1", n)
 	}
 }

@@ -48,7 +48,7 @@ func sign(t *testing.T, template *x509.Certificate, by *authority) ([]byte, *ecd
 	return der, key
 }
 
-// config is that of a node that trusts the authority and is signed by signer.
+// config returns the TLS configuration of a node that trusts a and has a certificate from signer.
 func (a *authority) config(t *testing.T, signer *authority) *tls.Config {
 	t.Helper()
 	template := &x509.Certificate{SerialNumber: big.NewInt(2), NotAfter: time.Now().Add(time.Hour),
@@ -62,8 +62,9 @@ func (a *authority) config(t *testing.T, signer *authority) *tls.Config {
 
 func always(c *tls.Config) func() *tls.Config { return func() *tls.Config { return c } }
 
-// TestEachHandshakeAsksForTLS: both ends show and trust what their configuration has at that moment.
-func TestEachHandshakeAsksForTLS(t *testing.T) {
+// TestHandshakeUsesCurrentTLSConfig checks that both ends pick up rotated certificates and authorities without a
+// restart.
+func TestHandshakeUsesCurrentTLSConfig(t *testing.T) {
 	old, renewed := newAuthority(t), newAuthority(t)
 	s := Service{Raft, 1}
 	oa, ob := options("a"), options("b")
@@ -73,9 +74,9 @@ func TestEachHandshakeAsksForTLS(t *testing.T) {
 	oa.TLS, ob.TLS = ca.Load, cb.Load
 	a, b := listen(t, oa), listen(t, ob)
 	l := b.Serve(s)
-	shakes := func(want bool) {
+	checkHandshake := func(want bool) {
 		t.Helper()
-		dialled, err := dial(t, a, b, s)
+		dialed, err := dial(t, a, b, s)
 		if (err == nil) != want {
 			t.Fatal(err)
 		}
@@ -86,16 +87,18 @@ func TestEachHandshakeAsksForTLS(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		talk(t, dialled, accepted)
+		checkRoundTrip(t, dialed, accepted)
 	}
-	shakes(true)
+	checkHandshake(true)
 	cb.Store(renewed.config(t, renewed))
-	shakes(false)
+	checkHandshake(false)
 	ca.Store(renewed.config(t, renewed))
-	shakes(true)
+	checkHandshake(true)
 }
 
-func TestMutualTLS(t *testing.T) {
+// TestMutualTLSVerifiesBothEnds checks that untrusted or missing certificates, a wrong server name, plaintext and a
+// wrong secret are rejected.
+func TestMutualTLSVerifiesBothEnds(t *testing.T) {
 	ours, other := newAuthority(t), newAuthority(t)
 	s := Service{Raft, 1}
 	try := func(change func(a, b *Options)) error {
@@ -104,7 +107,7 @@ func TestMutualTLS(t *testing.T) {
 		change(&oa, &ob)
 		a, b := listen(t, oa), listen(t, ob)
 		l := b.Serve(s)
-		dialled, err := dial(t, a, b, s)
+		dialed, err := dial(t, a, b, s)
 		if err != nil {
 			return err
 		}
@@ -112,7 +115,7 @@ func TestMutualTLS(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		talk(t, dialled, accepted)
+		checkRoundTrip(t, dialed, accepted)
 		return nil
 	}
 	if err := try(func(_, _ *Options) {}); err != nil {
@@ -125,12 +128,12 @@ func TestMutualTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, change := range map[string]func(a, b *Options){
-		"a dialler signed by another": func(a, _ *Options) { a.TLS = always(ours.config(t, other)) },
-		"an acceptor of another":      func(_, b *Options) { b.TLS = always(ours.config(t, other)) },
-		"a dialler without any":       func(a, _ *Options) { a.TLS().Certificates = nil },
-		"another name":                func(a, _ *Options) { a.TLS().ServerName = "other.invalid" },
-		"plain to TLS":                func(a, _ *Options) { a.TLS = nil },
-		"TLS to plain":                func(_, b *Options) { b.TLS = nil },
+		"untrusted dialer":             func(a, _ *Options) { a.TLS = always(ours.config(t, other)) },
+		"untrusted acceptor":           func(_, b *Options) { b.TLS = always(ours.config(t, other)) },
+		"dialer without a certificate": func(a, _ *Options) { a.TLS().Certificates = nil },
+		"wrong server name":            func(a, _ *Options) { a.TLS().ServerName = "other.invalid" },
+		"plain to TLS":                 func(a, _ *Options) { a.TLS = nil },
+		"TLS to plain":                 func(_, b *Options) { b.TLS = nil },
 	} {
 		if err := try(change); err == nil {
 			t.Errorf("%s: no error", name)
@@ -166,7 +169,7 @@ func TestOptionalTLS(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			talk(t, dialed, accepted)
+			checkRoundTrip(t, dialed, accepted)
 			if _, secure := dialed.(*Conn).Conn.(*tls.Conn); secure != (i > 0 && j > 0) {
 				t.Errorf("%s to %s: TLS = %v", from, to, secure)
 			}

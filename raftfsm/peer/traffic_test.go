@@ -2,12 +2,13 @@ package peer
 
 import "testing"
 
-// TestTrafficIsReplication counts the bytes of groups, and not those of clients that are passed on.
-func TestTrafficIsReplication(t *testing.T) {
+// TestTrafficCountsOnlyReplicationBytes checks that Raft and snapshot bytes are counted, but forwarded client bytes are
+// not.
+func TestTrafficCountsOnlyReplicationBytes(t *testing.T) {
 	a, b := listen(t, options("a")), listen(t, options("b"))
 	for _, s := range []Service{{Raft, 1}, {Forward, 0}, {Snapshot, 1}} {
 		l := b.Serve(s)
-		dialled, err := dial(t, a, b, s)
+		dialed, err := dial(t, a, b, s)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -15,7 +16,7 @@ func TestTrafficIsReplication(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		talk(t, dialled, accepted) // five bytes each way
+		checkRoundTrip(t, dialed, accepted) // five bytes each way
 	}
 	for name, e := range map[string]*Endpoint{"a": a, "b": b} {
 		if got := e.Traffic(); got.In != 10 || got.Out != 10 || got.Connections != 3 || (got.Snapshots == 1) != (e == a) {

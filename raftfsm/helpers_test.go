@@ -27,8 +27,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// twinDisk is what of a twin engine survives a restart.
-type twinDisk struct {
+// fakeDisk holds the state of a fakeEngine that survives a restart.
+type fakeDisk struct {
 	mu            sync.Mutex
 	ok            bool
 	index, term   uint64
@@ -38,38 +38,38 @@ type twinDisk struct {
 	clock         int64
 }
 
-// twinEngine is a state machine whose state is the list of the commands it ran. It answers each command with the
-// number of commands so far.
-type twinEngine struct {
-	disk *twinDisk
+// fakeEngine is a state machine whose state is the list of applied commands. It replies to each command with the length
+// of that list.
+type fakeEngine struct {
+	disk *fakeDisk
 
-	mu      sync.Mutex
-	state   []string
-	applied uint64
-	clock   int64
-	calls   []applied
-	open    int // checkpoints begun, neither committed nor cancelled
-	given   int // epochs given back
+	mu        sync.Mutex
+	state     []string
+	applied   uint64
+	clock     int64
+	calls     []applyCall
+	open      int // checkpoints begun, neither committed nor cancelled
+	cancelled int // checkpoints cancelled
 
-	onApply    func(index uint64, b *engine.Batch) error // before anything is done
+	onApply    func(index uint64, b *engine.Batch) error // called before Apply changes anything
 	onPrefetch func(entry []byte)
-	onWarm     func() // in one step
-	onCommit   func(c *twinCheckpoint) error
+	onWarm     func() // called once per Warm, as its only step
+	onCommit   func(c *fakeCheckpoint) error
 	onInstall  func() error
 	installs   int
 	events     *trace
 }
 
-type applied struct {
+type applyCall struct {
 	index     uint64
 	withBatch bool
 }
 
-func openTwin(disk *twinDisk) *twinEngine {
-	return &twinEngine{disk: disk, state: slices.Clone(disk.state), applied: disk.index, clock: disk.clock, events: &trace{}}
+func openFakeEngine(disk *fakeDisk) *fakeEngine {
+	return &fakeEngine{disk: disk, state: slices.Clone(disk.state), applied: disk.index, clock: disk.clock, events: &trace{}}
 }
 
-func (e *twinEngine) Apply(index, _ uint64, entry []byte, b *engine.Batch) error {
+func (e *fakeEngine) Apply(index, _ uint64, entry []byte, b *engine.Batch) error {
 	if e.onApply != nil {
 		if err := e.onApply(index, b); err != nil {
 			return err
@@ -82,7 +82,7 @@ func (e *twinEngine) Apply(index, _ uint64, entry []byte, b *engine.Batch) error
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if index <= e.applied {
-		return fmt.Errorf("entry %d comes again after %d", index, e.applied)
+		return fmt.Errorf("entry %d is applied again after %d", index, e.applied)
 	}
 	e.clock = max(e.clock, h.Clock)
 	for i := 0; len(commands) > 0; i++ {
@@ -97,73 +97,73 @@ func (e *twinEngine) Apply(index, _ uint64, entry []byte, b *engine.Batch) error
 		}
 	}
 	e.applied = index
-	e.calls = append(e.calls, applied{index, b != nil})
+	e.calls = append(e.calls, applyCall{index, b != nil})
 	return nil
 }
 
-func (e *twinEngine) Prefetch(entry []byte) {
+func (e *fakeEngine) Prefetch(entry []byte) {
 	if e.onPrefetch != nil {
 		e.onPrefetch(entry)
 	}
 }
 
-func (e *twinEngine) Warm(_ []byte, step func()) {
+func (e *fakeEngine) Warm(_ []byte, step func()) {
 	if e.onWarm != nil {
 		e.onWarm()
 	}
 	step()
 }
 
-func (e *twinEngine) AppliedIndex() uint64 {
+func (e *fakeEngine) AppliedIndex() uint64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.applied
 }
 
-func (e *twinEngine) Clock() int64 {
+func (e *fakeEngine) Clock() int64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.clock
 }
 
-func (e *twinEngine) Durable() (index, term uint64, configuration []byte, configurationIndex uint64, ok bool) {
+func (e *fakeEngine) Durable() (index, term uint64, configuration []byte, configurationIndex uint64, ok bool) {
 	d := e.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.index, d.term, d.configuration, d.configIndex, d.ok
 }
 
-func (e *twinEngine) BeginCheckpoint() (Checkpoint, error) {
+func (e *fakeEngine) BeginCheckpoint() (Checkpoint, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.open > 0 {
-		return nil, errors.New("a checkpoint is under way")
+		return nil, errors.New("a checkpoint is in progress")
 	}
 	e.open++
 	e.events.add("begin")
-	return &twinCheckpoint{engine: e, state: slices.Clone(e.state), applied: e.applied, clock: e.clock,
+	return &fakeCheckpoint{engine: e, state: slices.Clone(e.state), applied: e.applied, clock: e.clock,
 		interrupted: make(chan struct{})}, nil
 }
 
-// PinCheckpoint and Stage speak the real stream: a command is a record.
-func (e *twinEngine) PinCheckpoint() (PinnedCheckpoint, error) {
+// PinCheckpoint and Stage use the real snapshot format, with one record per command.
+func (e *fakeEngine) PinCheckpoint() (PinnedCheckpoint, error) {
 	d := e.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.ok {
 		return nil, errors.New("no checkpoint")
 	}
-	return &twinPinned{snapshot.Header{Shard: 7, Index: d.index, Term: d.term, Configuration: d.configuration,
+	return &fakePinned{snapshot.Header{Shard: 7, Index: d.index, Term: d.term, Configuration: d.configuration,
 		ConfigurationIndex: d.configIndex, Seed: uint64(d.clock)}, slices.Clone(d.state)}, nil
 }
 
-func (e *twinEngine) Stage(from io.Reader) (StagedCheckpoint, error) {
+func (e *fakeEngine) Stage(from io.Reader) (StagedCheckpoint, error) {
 	r, err := snapshot.NewReader(from)
 	if err != nil {
 		return nil, err
 	}
 	defer r.Close()
-	s := &twinStaged{engine: e, header: r.Header()}
+	s := &fakeStaged{engine: e, header: r.Header()}
 	for {
 		_, value, err := r.Next()
 		if errors.Is(err, io.EOF) {
@@ -176,16 +176,16 @@ func (e *twinEngine) Stage(from io.Reader) (StagedCheckpoint, error) {
 	}
 }
 
-type twinPinned struct {
+type fakePinned struct {
 	header snapshot.Header
 	state  []string
 }
 
-func (p *twinPinned) At() (index, term uint64, configuration []byte, configurationIndex uint64) {
+func (p *fakePinned) At() (index, term uint64, configuration []byte, configurationIndex uint64) {
 	return p.header.Index, p.header.Term, p.header.Configuration, p.header.ConfigurationIndex
 }
 
-func (p *twinPinned) Write(to io.Writer) error {
+func (p *fakePinned) Write(to io.Writer) error {
 	w, err := snapshot.NewWriter(to, p.header)
 	for i := 0; err == nil && i < len(p.state); i++ {
 		err = w.Add(nil, []byte(p.state[i]))
@@ -196,25 +196,25 @@ func (p *twinPinned) Write(to io.Writer) error {
 	return err
 }
 
-func (p *twinPinned) WriteCompact(to io.Writer) error { return p.Write(to) }
+func (p *fakePinned) WriteCompact(to io.Writer) error { return p.Write(to) }
 
-func (p *twinPinned) Close() error { return nil }
+func (p *fakePinned) Close() error { return nil }
 
-type twinStaged struct {
-	engine *twinEngine
+type fakeStaged struct {
+	engine *fakeEngine
 	header snapshot.Header
 	state  []string
 }
 
-func (s *twinStaged) At() (index, term uint64) { return s.header.Index, s.header.Term }
-func (s *twinStaged) Discard() error           { return nil }
+func (s *fakeStaged) At() (index, term uint64) { return s.header.Index, s.header.Term }
+func (s *fakeStaged) Discard() error           { return nil }
 
-func (s *twinStaged) Install(context.Context) error {
+func (s *fakeStaged) Install(context.Context) error {
 	e, d := s.engine, s.engine.disk
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.open > 0 {
-		return errors.New("a checkpoint is under way")
+		return errors.New("a checkpoint is in progress")
 	}
 	if e.onInstall != nil {
 		if err := e.onInstall(); err != nil {
@@ -232,26 +232,26 @@ func (s *twinStaged) Install(context.Context) error {
 	return nil
 }
 
-func (e *twinEngine) installed() int {
+func (e *fakeEngine) installed() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.installs
 }
 
-func (e *twinEngine) commands() []string {
+func (e *fakeEngine) commands() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Clone(e.state)
 }
 
-func (e *twinEngine) appliedCalls() []applied {
+func (e *fakeEngine) appliedCalls() []applyCall {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Clone(e.calls)
 }
 
-type twinCheckpoint struct {
-	engine  *twinEngine
+type fakeCheckpoint struct {
+	engine  *fakeEngine
 	state   []string
 	applied uint64
 	clock   int64
@@ -261,9 +261,9 @@ type twinCheckpoint struct {
 	interrupt   sync.Once
 }
 
-func (c *twinCheckpoint) Interrupt() { c.interrupt.Do(func() { close(c.interrupted) }) }
+func (c *fakeCheckpoint) Interrupt() { c.interrupt.Do(func() { close(c.interrupted) }) }
 
-func (c *twinCheckpoint) Commit(index, term uint64, configuration []byte, configurationIndex uint64) error {
+func (c *fakeCheckpoint) Commit(index, term uint64, configuration []byte, configurationIndex uint64) error {
 	e := c.engine
 	if e.onCommit != nil {
 		if err := e.onCommit(c); err != nil {
@@ -280,9 +280,9 @@ func (c *twinCheckpoint) Commit(index, term uint64, configuration []byte, config
 	return nil
 }
 
-func (c *twinCheckpoint) Cancel() { c.end(true) }
+func (c *fakeCheckpoint) Cancel() { c.end(true) }
 
-func (c *twinCheckpoint) end(back bool) {
+func (c *fakeCheckpoint) end(cancelled bool) {
 	c.engine.mu.Lock()
 	defer c.engine.mu.Unlock()
 	if c.ended {
@@ -290,12 +290,12 @@ func (c *twinCheckpoint) end(back bool) {
 	}
 	c.ended = true
 	c.engine.open--
-	if back {
-		c.engine.given++
+	if cancelled {
+		c.engine.cancelled++
 	}
 }
 
-// trace records events in their order.
+// trace records events in order.
 type trace struct {
 	mu     sync.Mutex
 	events []string
@@ -315,7 +315,7 @@ func (t *trace) take() []string {
 	return e
 }
 
-// memoryLog is a Log over the library's in-memory store. Like the real one it copies what it stores.
+// memoryLog implements Log with Raft's in-memory store. Like the real log, it copies the entries that it stores.
 type memoryLog struct {
 	*raft.InmemStore
 	events  *trace
@@ -385,30 +385,30 @@ func (m *memoryLog) Behind(index uint64, bytes int64) uint64 {
 	return min(first, index)
 }
 
-// node is one replica with everything that survives its restart.
+// node is a test replica, including the state that survives its restart.
 type node struct {
 	t      testing.TB
-	disk   *twinDisk
+	disk   *fakeDisk
 	log    *memoryLog
 	stable *MemoryStable
-	engine *twinEngine
+	engine *fakeEngine
 	group  *Group
 	dialed atomic.Pointer[Group] // group, for the other replicas' goroutines
 	opts   Options
 	fatal  atomic.Pointer[error]
 }
 
-// patience bounds waits for what must happen; no test passes by waiting so long.
-const patience = 90 * time.Second
+// testTimeout bounds waits for events that must happen. Reaching it fails the test.
+const testTimeout = 90 * time.Second
 
-var timesOut = Timeouts{Heartbeat: 60 * time.Millisecond, Lease: 40 * time.Millisecond, Commit: 5 * time.Millisecond,
+var shortTimeouts = Timeouts{Heartbeat: 60 * time.Millisecond, Lease: 40 * time.Millisecond, Commit: 5 * time.Millisecond,
 	Stuck: 20 * time.Millisecond}
 
-// never is for tests in which no time-out may be what makes them pass.
-var never = Timeouts{Heartbeat: time.Hour, Lease: time.Hour / 2, Stuck: 10 * time.Millisecond, Proposal: time.Hour}
+// longTimeouts are for tests that must pass without any Raft timeout firing.
+var longTimeouts = Timeouts{Heartbeat: time.Hour, Lease: time.Hour / 2, Stuck: 10 * time.Millisecond, Proposal: time.Hour}
 
 func newNode(t testing.TB, id string) *node {
-	n := &node{t: t, disk: &twinDisk{}, log: newMemoryLog(), stable: NewMemoryStable()}
+	n := &node{t: t, disk: &fakeDisk{}, log: newMemoryLog(), stable: NewMemoryStable()}
 	n.opts = Options{
 		ID:        raft.ServerID(id),
 		Group:     7,
@@ -416,16 +416,16 @@ func newNode(t testing.TB, id string) *node {
 		Bootstrap: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}},
 		Clock:     time.Now,
 		Random:    func() uint64 { return 4 },
-		Timeouts:  never,
+		Timeouts:  longTimeouts,
 		Fatal:     func(err error) { n.fatal.Store(&err) },
 	}
-	n.fresh()
+	n.resetProcess()
 	return n
 }
 
-// fresh gives the node the engine of a new process.
-func (n *node) fresh() {
-	n.engine = openTwin(n.disk)
+// resetProcess gives the node a new engine and transport, as after a process restart.
+func (n *node) resetProcess() {
+	n.engine = openFakeEngine(n.disk)
 	n.log.events = n.engine.events
 	n.opts.Opening++
 	n.opts.Engine, n.opts.Log, n.opts.Stable = n.engine, n.log, n.stable.Group(7)
@@ -450,7 +450,7 @@ func (n *node) open() *node {
 
 func (n *node) ready() *node {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	if err := n.group.WaitReady(ctx); err != nil {
 		n.t.Fatal(err)
@@ -460,7 +460,7 @@ func (n *node) ready() *node {
 
 func (n *node) close() *node {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	if err := n.group.Close(ctx); err != nil {
 		n.t.Fatal(err)
@@ -468,24 +468,24 @@ func (n *node) close() *node {
 	return n
 }
 
-// outcome is what became of a proposal.
+// outcome tracks the result of a proposal.
 type outcome struct {
-	p       *Proposal
-	replies *recorded
-	done    chan error
-	times   atomic.Int32
+	p         *Proposal
+	replies   *replyRecorder
+	done      chan error
+	doneCalls atomic.Int32
 }
 
-var row = &command.Command{Name: "SET"}
+var setCommand = &command.Command{Name: "SET"}
 
 func (n *node) propose(commands ...string) *outcome {
-	o := &outcome{done: make(chan error, 4), replies: &recorded{}}
+	o := &outcome{done: make(chan error, 4), replies: &replyRecorder{}}
 	b := &engine.Batch{Replies: o.replies}
 	for _, c := range commands {
-		b.AddWrite(row, 0, [][]byte{[]byte(c)})
+		b.AddWrite(setCommand, 0, [][]byte{[]byte(c)})
 	}
 	o.p = &Proposal{Batch: b, Done: func(p *Proposal, err error) {
-		o.times.Add(1)
+		o.doneCalls.Add(1)
 		o.replies.freeze()
 		o.done <- err
 	}}
@@ -498,14 +498,14 @@ func (o *outcome) wait(t testing.TB) error {
 	select {
 	case err := <-o.done:
 		return err
-	case <-time.After(patience):
-		t.Fatal("the proposal is not done")
+	case <-time.After(testTimeout):
+		t.Fatal("timed out waiting for the proposal")
 		return nil
 	}
 }
 
-// recorded takes a batch's replies; one that comes after Done is kept apart.
-type recorded struct {
+// replyRecorder records a batch's replies, and counts those that arrive after Done.
+type replyRecorder struct {
 	reply.Writer
 	mu     sync.Mutex
 	ints   []int64
@@ -513,10 +513,10 @@ type recorded struct {
 	frozen bool
 }
 
-func (r *recorded) Begin(int) reply.Writer { return r }
-func (r *recorded) End(int)                {}
+func (r *replyRecorder) Begin(int) reply.Writer { return r }
+func (r *replyRecorder) End(int)                {}
 
-func (r *recorded) Int(n int64) {
+func (r *replyRecorder) Int(n int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.frozen {
@@ -526,19 +526,19 @@ func (r *recorded) Int(n int64) {
 	r.ints = append(r.ints, n)
 }
 
-func (r *recorded) freeze() {
+func (r *replyRecorder) freeze() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.frozen = true
 }
 
-// eventually waits for a condition that other goroutines bring about.
+// eventually polls ok until it returns true, and fails the test after testTimeout.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(testTimeout)
 	for !ok() {
 		if time.Now().After(deadline) {
-			t.Fatalf("never came: %s", what)
+			t.Fatalf("timed out waiting for: %s", what)
 		}
 		time.Sleep(time.Millisecond)
 	}

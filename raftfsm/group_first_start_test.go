@@ -18,8 +18,8 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// set has a node with a real engine store a key.
-func set(t *testing.T, n *node, key string) {
+// setKey commits a SET on a node with a real engine.
+func setKey(t *testing.T, n *node, key string) {
 	t.Helper()
 	b := &engine.Batch{Replies: discardReplies{}}
 	b.AddWrite(command.Lookup([]byte("SET")), 0, [][]byte{[]byte("SET"), []byte(key), []byte("x")})
@@ -30,9 +30,9 @@ func set(t *testing.T, n *node, key string) {
 	}
 }
 
-// A crash before any operation on files of a first start leaves a folder that the next start goes on with. What was
-// acknowledged is there.
-func TestCrashAtEveryStepOfAFirstStart(t *testing.T) {
+// TestCrashDuringFirstStartIsRecoverable crashes before each file operation of a first start. The next start must
+// succeed and keep the acknowledged write.
+func TestCrashDuringFirstStartIsRecoverable(t *testing.T) {
 	type known struct {
 		stored uint64 // the state's digest once a write was acknowledged
 		stable map[string][]byte
@@ -44,18 +44,18 @@ func TestCrashAtEveryStepOfAFirstStart(t *testing.T) {
 		defer stable.mu.Unlock()
 		return known{stored.Load(), maps.Clone(stable.mu.records)}
 	})
-	start := func(fs vfs.FS, stable *MemoryStable) (*files, *node) {
-		f, err := openFiles(fs, func(err error) { t.Error(err) })
+	start := func(fs vfs.FS, stable *MemoryStable) (*replicaStorage, *node) {
+		f, err := openStorage(fs, func(err error) { t.Error(err) })
 		if err != nil {
 			t.Fatal(err)
 		}
 		n := newNode(t, "a")
-		f.use(n)
+		f.attach(n)
 		n.opts.Stable = stable.Group(7)
 		return f, n.open().ready()
 	}
 	f, n := start(fs, stable)
-	set(t, n, "first")
+	setKey(t, n, "first")
 	stored.Store(digest(t, f.engine))
 	n.close()
 	f.close(t)
@@ -70,18 +70,17 @@ func TestCrashAtEveryStepOfAFirstStart(t *testing.T) {
 		left.mu.records = c.Before.stable
 		f, n := start(c.FS, left)
 		if sum := digest(t, f.engine); c.Before.stored != 0 && sum != c.Before.stored {
-			t.Errorf("%s: what was acknowledged is not there", c.What)
+			t.Errorf("%s: the acknowledged write is lost", c.What)
 		}
-		set(t, n, "next")
+		setKey(t, n, "next")
 		n.close()
 		f.close(t)
 	}
 	t.Logf("%d crashes", len(all))
 }
 
-// However far the making of the file came before a crash, the next start makes it anew: it has its name only when it is
-// whole.
-func TestStableFileIsMadeWholeOrNotAtAll(t *testing.T) {
+// TestStableFileCreationIsAtomic checks that OpenStable replaces a partially written temporary file left by a crash.
+func TestStableFileCreationIsAtomic(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "stable")
 	f, err := OpenStable(path)

@@ -14,18 +14,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-var errNoWay = errors.New("the network is down")
+var errUnreachable = errors.New("the network is down")
 
-// network connects replicas in memory and knows what goes wrong between them.
+// network connects replicas in memory and injects faults between them.
 type network struct {
 	mu      sync.Mutex
 	cut     map[raft.ServerAddress]bool
-	hold    raft.ServerAddress // whose entries are held up
-	deliver bool               // whether they arrive: then it is the answers that are held up
+	hold    raft.ServerAddress // the replica whose outgoing entries are blocked
+	deliver bool               // if set, the entries are delivered and only the responses are blocked
 	release chan struct{}
 	nodes   map[raft.ServerAddress]*node
-	// weather, if set, says of a message whether it is lost, or the answer to it.
-	weather func() (lost, answerLost bool)
+	// packetLoss, if set, decides for each request whether it or its response is lost.
+	packetLoss func() (lost, answerLost bool)
 }
 
 // dial is a SnapshotDialer: it connects to a replica over a pipe.
@@ -34,11 +34,11 @@ func (n *network) dial(from raft.ServerAddress) SnapshotDialer {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if n.cut[from] || n.cut[to] {
-			return nil, errNoWay
+			return nil, errUnreachable
 		}
 		group := n.nodes[to].dialed.Load()
 		if group == nil {
-			return nil, errNoWay
+			return nil, errUnreachable
 		}
 		here, there := net.Pipe()
 		go group.ServeSnapshot(there)
@@ -46,66 +46,67 @@ func (n *network) dial(from raft.ServerAddress) SnapshotDialer {
 	}
 }
 
-// wire is one replica's end. It has no pipelines, so that every message goes through AppendEntries.
-type wire struct {
+// faultyTransport is one replica's connection to a network. It has no pipelines, so all entries go through
+// AppendEntries.
+type faultyTransport struct {
 	*raft.InmemTransport
 	net *network
 }
 
-func (w *wire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+func (w *faultyTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-func (w *wire) isCut(to raft.ServerAddress) bool {
+func (w *faultyTransport) isCut(to raft.ServerAddress) bool {
 	w.net.mu.Lock()
 	defer w.net.mu.Unlock()
 	return w.net.cut[to] || w.net.cut[w.LocalAddr()]
 }
 
-// carry sends a message through the weather.
-func (w *wire) carry(to raft.ServerAddress, send func() error) error {
+// sendLossy calls send, subject to the network's partitions and packet loss.
+func (w *faultyTransport) sendLossy(to raft.ServerAddress, send func() error) error {
 	lost, answerLost := false, false
 	w.net.mu.Lock()
-	weather := w.net.weather
+	packetLoss := w.net.packetLoss
 	w.net.mu.Unlock()
-	if weather != nil {
-		lost, answerLost = weather()
+	if packetLoss != nil {
+		lost, answerLost = packetLoss()
 	}
 	if lost || w.isCut(to) {
-		return errNoWay
+		return errUnreachable
 	}
 	if err := send(); err != nil || !answerLost {
 		return err
 	}
-	return errNoWay
+	return errUnreachable
 }
 
-func (w *wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
+func (w *faultyTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
 	a *raft.AppendEntriesResponse) error {
 	if w.isCut(to) {
-		return errNoWay
+		return errUnreachable
 	}
 	w.net.mu.Lock()
 	held, deliver, release := w.net.hold == w.LocalAddr() && len(q.Entries) > 0, w.net.deliver, w.net.release
 	w.net.mu.Unlock()
 	if !held {
-		return w.carry(to, func() error { return w.InmemTransport.AppendEntries(id, to, q, a) })
+		return w.sendLossy(to, func() error { return w.InmemTransport.AppendEntries(id, to, q, a) })
 	}
 	if deliver {
 		_ = w.InmemTransport.AppendEntries(id, to, q, a)
 	}
 	<-release
-	return errNoWay
+	return errUnreachable
 }
 
-func (w *wire) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest,
+func (w *faultyTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest,
 	a *raft.RequestVoteResponse) error {
-	return w.carry(to, func() error { return w.InmemTransport.RequestVote(id, to, q, a) })
+	return w.sendLossy(to, func() error { return w.InmemTransport.RequestVote(id, to, q, a) })
 }
 
-func (w *wire) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest,
+func (w *faultyTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest,
 	a *raft.RequestPreVoteResponse) error {
-	return w.carry(to, func() error { return w.InmemTransport.RequestPreVote(id, to, q, a) })
+	return w.sendLossy(to, func() error { return w.InmemTransport.RequestPreVote(id, to, q, a) })
 }
 
 func (n *network) holdEntriesOf(who raft.ServerAddress, deliver bool) {
@@ -131,21 +132,22 @@ func (n *network) heal() {
 	}
 }
 
-// unhurried has a leader stay on a busy machine, for tests in which only one of them may answer.
-func unhurried(n *node) {
+// stableLeader lengthens the timeouts so that a busy machine causes no leader change.
+func stableLeader(n *node) {
 	n.opts.Timeouts.Heartbeat, n.opts.Timeouts.Lease = time.Second, time.Second
 }
 
-// threeVoters opens a group of three and returns its leader and the others. change, if there is one, may adapt each.
+// threeVoters opens a group of three and returns its leader and followers. Each change function is applied to every
+// node before it is opened.
 func threeVoters(t *testing.T, change ...func(n *node)) (net *network, leader *node, others []*node) {
 	net = &network{cut: make(map[raft.ServerAddress]bool), nodes: make(map[raft.ServerAddress]*node)}
 	var servers []raft.Server
 	var nodes []*node
-	var wires []*wire
+	var wires []*faultyTransport
 	for _, id := range []string{"a", "b", "c"} {
 		servers = append(servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
 		_, inner := raft.NewInmemTransportWithTimeout(raft.ServerAddress(id), time.Second)
-		wires = append(wires, &wire{inner, net})
+		wires = append(wires, &faultyTransport{inner, net})
 	}
 	for i, s := range servers {
 		for _, w := range wires {
@@ -154,8 +156,8 @@ func threeVoters(t *testing.T, change ...func(n *node)) (net *network, leader *n
 		n := newNode(t, string(s.ID))
 		n.opts.Opening = uint64(1000 * (i + 1))
 		n.opts.Bootstrap = servers
-		n.opts.Timeouts = timesOut
-		n.opts.Timeouts.Stuck = time.Hour // what wakes the reaper is the loss of leadership
+		n.opts.Timeouts = shortTimeouts
+		n.opts.Timeouts.Stuck = time.Hour // only the loss of leadership wakes the reaper
 		n.opts.Transport = wires[i]
 		n.opts.DialSnapshot = net.dial(s.Address)
 		for _, f := range change {
@@ -183,18 +185,19 @@ func threeVoters(t *testing.T, change ...func(n *node)) (net *network, leader *n
 	return net, leader, others
 }
 
-// held proposes at a leader whose entries are held up. Leadership may be lost before, on a slow machine.
-func held(t *testing.T, deliver bool) (net *network, leader *node, others []*node, o *outcome) {
+// proposeThenIsolate proposes a write on a leader whose replication is blocked, then partitions that leader. If deliver
+// is set, the followers store the entry. It retries if a slow machine causes an early leader change.
+func proposeThenIsolate(t *testing.T, deliver bool) (net *network, leader *node, others []*node, o *outcome) {
 	t.Helper()
 	for {
 		net, leader, others = threeVoters(t)
 		net.holdEntriesOf(raft.ServerAddress(leader.opts.ID), deliver)
 		o = leader.propose("doubtful")
 		eventually(t, "the entry is stored, or refused", func() bool {
-			return o.times.Load() > 0 || leader.has("doubtful") &&
-				(!deliver || others[0].has("doubtful") && others[1].has("doubtful"))
+			return o.doneCalls.Load() > 0 || leader.logContains("doubtful") &&
+				(!deliver || others[0].logContains("doubtful") && others[1].logContains("doubtful"))
 		})
-		if o.times.Load() == 0 {
+		if o.doneCalls.Load() == 0 {
 			net.isolate(raft.ServerAddress(leader.opts.ID))
 			return net, leader, others, o
 		}
@@ -202,8 +205,8 @@ func held(t *testing.T, deliver bool) (net *network, leader *node, others []*nod
 	}
 }
 
-// has says whether a node's log holds an entry with the command.
-func (n *node) has(command string) bool {
+// logContains reports whether the node's log holds an entry with the command.
+func (n *node) logContains(command string) bool {
 	first, _ := n.log.FirstIndex()
 	last, _ := n.log.LastIndex()
 	for i := first; i <= last; i++ {
@@ -220,17 +223,19 @@ func (n *node) stateIs(state ...string) func() bool {
 	return func() bool { return slices.Equal(n.engine.commands(), state) }
 }
 
-func TestLostLeadershipOfAnEntryThatIsCommittedLater(t *testing.T) {
-	synctest.Test(t, testLostLeadershipOfAnEntryThatIsCommittedLater)
+// TestIndeterminateProposalIsCommittedByNextLeader checks that a replicated proposal fails with ErrIndeterminate when
+// its leader is partitioned, and is later applied on all replicas without its batch.
+func TestIndeterminateProposalIsCommittedByNextLeader(t *testing.T) {
+	synctest.Test(t, testIndeterminateProposalIsCommittedByNextLeader)
 }
 
-func testLostLeadershipOfAnEntryThatIsCommittedLater(t *testing.T) {
-	net, leader, others, o := held(t, true)
+func testIndeterminateProposalIsCommittedByNextLeader(t *testing.T) {
+	net, leader, others, o := proposeThenIsolate(t, true)
 	if err := o.wait(t); !errors.Is(err, ErrIndeterminate) || !errors.Is(err, raft.ErrLeadershipLost) {
 		t.Fatal(err)
 	}
 	if leader.group.CanRead() {
-		t.Fatal("a leader without its followers serves")
+		t.Fatal("a partitioned leader still serves")
 	}
 	for _, n := range others {
 		eventually(t, "the others commit it", n.stateIs("doubtful"))
@@ -239,18 +244,20 @@ func testLostLeadershipOfAnEntryThatIsCommittedLater(t *testing.T) {
 	eventually(t, "the old leader applies it", leader.stateIs("doubtful"))
 	for _, c := range leader.engine.appliedCalls() {
 		if c.withBatch {
-			t.Fatal("applied with the batch that was given back")
+			t.Fatal("the entry was applied with a batch that had already been returned")
 		}
 	}
-	o.once(t)
+	o.checkDoneOnce(t)
 }
 
-func TestLostLeadershipOfAnEntryThatIsNeverCommitted(t *testing.T) {
-	synctest.Test(t, testLostLeadershipOfAnEntryThatIsNeverCommitted)
+// TestIndeterminateProposalIsDiscardedByNextLeader checks that an unreplicated proposal fails with ErrIndeterminate
+// when its leader is partitioned, and is never applied.
+func TestIndeterminateProposalIsDiscardedByNextLeader(t *testing.T) {
+	synctest.Test(t, testIndeterminateProposalIsDiscardedByNextLeader)
 }
 
-func testLostLeadershipOfAnEntryThatIsNeverCommitted(t *testing.T) {
-	net, leader, others, o := held(t, false)
+func testIndeterminateProposalIsDiscardedByNextLeader(t *testing.T) {
+	net, leader, others, o := proposeThenIsolate(t, false)
 	if err := o.wait(t); !errors.Is(err, ErrIndeterminate) {
 		t.Fatal(err)
 	}
@@ -259,7 +266,7 @@ func testLostLeadershipOfAnEntryThatIsNeverCommitted(t *testing.T) {
 		t.Fatal(err)
 	}
 	var certain *outcome
-	eventually(t, "the others go on", func() bool {
+	eventually(t, "the remaining voters commit a write", func() bool {
 		for _, n := range others {
 			if n.group.CanRead() {
 				certain = n.propose("certain")
@@ -270,7 +277,7 @@ func testLostLeadershipOfAnEntryThatIsNeverCommitted(t *testing.T) {
 	})
 	net.heal()
 	eventually(t, "the old leader follows", func() bool {
-		return slices.Contains(leader.engine.commands(), "certain") && !leader.has("doubtful")
+		return slices.Contains(leader.engine.commands(), "certain") && !leader.logContains("doubtful")
 	})
 	for _, n := range append(others, leader) {
 		eventually(t, "all agree", n.stateIs(others[0].engine.commands()...))
@@ -278,6 +285,6 @@ func testLostLeadershipOfAnEntryThatIsNeverCommitted(t *testing.T) {
 			t.Fatal(n.engine.commands())
 		}
 	}
-	o.once(t)
-	refused.once(t)
+	o.checkDoneOnce(t)
+	refused.checkDoneOnce(t)
 }

@@ -8,12 +8,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestVotesWaitForTheGroup: Raft runs a moment before the group goes by it, and on a machine that pauses just then its time to
-// stand may have come. What it asks of others looks at the group.
-func TestVotesWaitForTheGroup(t *testing.T) {
+// TestVoteRequestsWaitUntilInstanceIsReady checks that outgoing vote and pre-vote requests do not access the group
+// before it has adopted the Raft instance. Raft starts slightly earlier, and a process pause can trigger an election in
+// between.
+func TestVoteRequestsWaitUntilInstanceIsReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int32
-		s := newSentry(newTap("a"), &confirmer{})
+		s := newSentry(newHookTransport("a"), &confirmer{})
 		s.lossGuard = &lossGuard{}
 		s.ballots.otherVoters = func() int {
 			asked.Add(1)
@@ -25,12 +26,12 @@ func TestVotesWaitForTheGroup(t *testing.T) {
 		go func() { _ = l.RequestPreVote("b", "b", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{}) }()
 		synctest.Wait()
 		if n := asked.Load(); n != 0 {
-			t.Errorf("the group was looked at %d times before it goes by the instance", n)
+			t.Errorf("the group was accessed %d times before the instance was ready", n)
 		}
 		close(i.ready)
 		synctest.Wait()
 		if n := asked.Load(); n != 2 {
-			t.Errorf("%d were asked in the end", n)
+			t.Errorf("%d requests were sent after the instance was ready, want 2", n)
 		}
 	})
 }

@@ -86,7 +86,7 @@ var features = []feature{
 	{name: "outage", percent: 25, weight: 3, inject: inSource(outage)},
 	{name: "restart", percent: 25, weight: 2, inject: inSource(restart)},
 	{name: "save-kill", percent: 25, weight: 2, inject: inSource(saveAndKill)},
-	{name: "db-config-outage", percent: 40, needs: []string{"db-limit"}, weight: 3, inject: changeSettingsBeforeOutage},
+	{name: "db-config-outage", percent: 40, needs: []string{"db-limit"}, weight: 1, exclusive: true, inject: changeSettingsBeforeOutage},
 	{name: "rolling", percent: 20, weight: 1, exclusive: true, inject: inSource(rollingRestart)},
 	{name: "clock", percent: 20, weight: 1, inject: inSource(skewClock)},
 	{name: "suspend", percent: 25, replicated: true, weight: 3, targetsLeader: true, inject: inSource(suspend)},

@@ -94,21 +94,33 @@ func TestSimulate(t *testing.T) {
 // maxFailedSeeds is the number of failures after which a process of make simulate stops.
 const maxFailedSeeds = 20
 
+// unguidedSeeds is the number of seeds after which a process of make simulate forces pairs that are not covered yet.
+const unguidedSeeds = 20
+
 // simulateSeeds simulates consecutive seeds, or the same one with LARDER_SIMULATION_REPEAT, and at least one.
 func simulateSeeds(t *testing.T, duration time.Duration) {
 	requireSimulatedLocks(t)
-	seed, filter, start := firstSeed(t), os.Getenv("LARDER_SIMULATION_FEATURES"), time.Now()
+	seed, userFilter, start := firstSeed(t), os.Getenv("LARDER_SIMULATION_FEATURES"), time.Now()
+	repeat := os.Getenv("LARDER_SIMULATION_REPEAT") != ""
+	guided := userFilter == "" && !repeat && os.Getenv("LARDER_SIMULATION_COVERAGE") != ""
 	fmt.Printf("SEED=%d\n", seed)
 	var count, failed int
 	for count == 0 || time.Since(start) < duration && failed < maxFailedSeeds {
+		filter := userFilter
+		if guided && count >= unguidedSeeds {
+			uncovered, _ := UncoveredPairs(readCoverage(t))
+			if guided = len(uncovered) > 0; guided {
+				filter = pick(newRand(seed, "pair"), uncovered...)
+			}
+		}
 		exercised, passed := runSeed(t, Run{Seed: seed, MinDuration: 15 * time.Second, CopyObservation: time.Minute}, filter)
 		if count++; passed {
 			check(t, recordCoverage(exercised))
 		} else {
 			failed++
-			fmt.Printf("seed %d failed after %v\n", seed, time.Since(start).Round(time.Second))
+			fmt.Printf("a seed failed after %v: LARDER_SIMULATION_FEATURES=%q make simulate T=1m SEED=%d\n", time.Since(start).Round(time.Second), filter, seed)
 		}
-		if os.Getenv("LARDER_SIMULATION_REPEAT") == "" {
+		if !repeat {
 			seed++
 		}
 	}
@@ -129,15 +141,11 @@ func recordCoverage(exercised FeatureSet) error {
 	return errors.Join(err, f.Close())
 }
 
-// TestPrintCoverage is the last step of make simulate. It prints the pairs of features that no passing seed has covered.
-func TestPrintCoverage(t *testing.T) {
-	path := os.Getenv("LARDER_SIMULATION_COVERAGE")
-	if path == "" {
-		t.Skip("make simulate runs it")
-	}
-	text, err := os.ReadFile(path)
+// readCoverage returns the features of the seeds that have passed in any process of make simulate.
+func readCoverage(t *testing.T) (sets []FeatureSet) {
+	t.Helper()
+	text, err := os.ReadFile(os.Getenv("LARDER_SIMULATION_COVERAGE"))
 	check(t, err)
-	var sets []FeatureSet
 	for line := range strings.Lines(string(text)) {
 		set := FeatureSet{}
 		for _, name := range strings.Fields(line) {
@@ -145,6 +153,15 @@ func TestPrintCoverage(t *testing.T) {
 		}
 		sets = append(sets, set)
 	}
+	return sets
+}
+
+// TestPrintCoverage is the last step of make simulate. It prints the pairs of features that no passing seed has covered.
+func TestPrintCoverage(t *testing.T) {
+	if os.Getenv("LARDER_SIMULATION_COVERAGE") == "" {
+		t.Skip("make simulate runs it")
+	}
+	sets := readCoverage(t)
 	uncovered, possible := UncoveredPairs(sets)
 	fmt.Printf("%d seeds have covered %d of %d pairs of features\n", len(sets), possible-len(uncovered), possible)
 	const maxPrinted = 50

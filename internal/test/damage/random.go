@@ -56,7 +56,12 @@ func (p Part) Random(fs vfs.FS, dir string, stopped bool, rng *rand.Rand) string
 		kind = Flip
 	}
 	_ = File(fs, path, kind, rng) // the server may have removed the file, or the disk may be full
-	return fmt.Sprintf("%s %s", kind, strings.TrimPrefix(path, dir+"/"))
+	description := fmt.Sprintf("%s %s", kind, strings.TrimPrefix(path, dir+"/"))
+	if p == Stores && rng.IntN(2) == 0 { // so that the repair needs another replica
+		_ = RemoveCopies(fs, filepath.Dir(path))
+		description += " and the store's copies"
+	}
+	return description
 }
 
 // Half returns a random half of the part's files.

@@ -48,6 +48,7 @@ type Cluster struct {
 	shards  int // with more than one, the servers run in cluster mode
 
 	leaseReads    bool // the servers run with lease-reads yes
+	hasNodeLimit  bool // the servers run with maxdisk, or with overflow no
 	slotAlignment int  // migrations move multiples of so many slots
 
 	damaged        *Node // the only node whose files may be damaged, or nil
@@ -327,7 +328,7 @@ func (c *Cluster) checkHealthy() error {
 		}
 	}
 	if len(r.Groups) != c.shards+1 || !r.Settled {
-		return fmt.Errorf("%d groups, settled: %t", len(r.Groups), r.Settled)
+		return fmt.Errorf("%d groups, settled: %t, moves: %+v, migrations: %+v", len(r.Groups), r.Settled, r.Moves, r.Migrations)
 	}
 	return nil
 }
@@ -337,6 +338,7 @@ func (c *Cluster) AwaitHealthy() error {
 	return eventually("the cluster is not healthy", func() error {
 		c.resumePending()
 		c.restartExited()
+		c.cancelRejectedMigrations()
 		return c.checkHealthy()
 	})
 }

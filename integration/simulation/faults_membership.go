@@ -139,6 +139,20 @@ func (c *Cluster) resumePending() {
 	c.mu.Unlock()
 }
 
+// cancelRejectedMigrations cancels the migrations whose target is full and cannot evict. As documented, they would wait
+// for room.
+func (c *Cluster) cancelRejectedMigrations() {
+	if !c.hasNodeLimit {
+		return
+	}
+	status, _ := c.Members[0].status() // it is empty after an error
+	for _, m := range status.Migrations {
+		if strings.Contains(m.Trouble, "OOM") {
+			_ = c.Members[0].call(http.MethodDelete, "/v1/migrations/"+strconv.FormatUint(m.ID, 10), nil, nil) // the caller repeats it
+		}
+	}
+}
+
 // cancel cancels a move or a migration.
 func cancel(c *Cluster, s history.Step, rng *rand.Rand) error {
 	path, err := pickInProgress(c, s, rng)

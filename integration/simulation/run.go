@@ -173,6 +173,7 @@ func (r *Run) start() error {
 		}
 	}
 	r.source = r.newCluster("source", r.nodeCount(), slices.Concat(r.settings.nodeLimits(), r.archiveDirectives())...)
+	r.source.hasNodeLimit = r.settings.hasNodeLimit()
 	if r.Features["db-limit"] {
 		r.source.slotAlignment = slotsPerBlock
 	}

@@ -11,11 +11,11 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// fakeBackups are those of the node that leads the meta group. Other nodes have been told nothing.
+// fakeBackups implements Backups. Only the meta group's leader knows of the running backup and accepts changes.
 type fakeBackups struct {
-	node *testNode
-	mu   *lock.Leaf
-	now  *string // the one that is being taken, of all nodes
+	node    *testNode
+	mu      *lock.Leaf
+	running *string // name of the running backup, shared by all nodes
 }
 
 func (f fakeBackups) leads() bool { return f.node.meta.Load().Leads() }
@@ -24,10 +24,10 @@ func (f fakeBackups) Status() *BackupStatus {
 	leads := f.leads()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !leads || *f.now == "" {
+	if !leads || *f.running == "" {
 		return nil
 	}
-	return &BackupStatus{To: "place", Running: &BackupProgress{Name: *f.now, Shards: 2, Done: 1}}
+	return &BackupStatus{To: "place", Running: &BackupProgress{Name: *f.running, Shards: 2, Done: 1}}
 }
 
 func (f fakeBackups) List(context.Context) ([]BackupReport, error) {
@@ -40,7 +40,7 @@ func (f fakeBackups) Begin(context.Context) (string, error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	*f.now = "new"
+	*f.running = "new"
 	return "new", nil
 }
 
@@ -56,15 +56,18 @@ func (f fakeBackups) Remove(_ context.Context, name string) error {
 
 func (f fakeBackups) Logs() []ArchivedLog { return nil }
 
-// TestAdminOfBackups asks each node: one leads, and the others pass it on, and know at once what it does.
-func TestAdminOfBackups(t *testing.T) { inBubble(t, testAdminOfBackups) }
+// TestBackupAPIWorksThroughAnyNode checks that followers forward backup requests to the meta group's leader, and report its progress
+// immediately.
+func TestBackupAPIWorksThroughAnyNode(t *testing.T) {
+	inSimulatedTime(t, testBackupAPIWorksThroughAnyNode)
+}
 
-func testAdminOfBackups(t *testing.T, w *world) {
+func testBackupAPIWorksThroughAnyNode(t *testing.T, w *testNetwork) {
 	var mu lock.Leaf
-	now := ""
-	w.backups = func(n *testNode) Backups { return fakeBackups{n, &mu, &now} }
-	nodes := w.joined(1, 3)
-	w.eventually("all know the leader and the cluster", func() bool {
+	running := ""
+	w.backups = func(n *testNode) Backups { return fakeBackups{n, &mu, &running} }
+	nodes := w.startCluster(1, 3)
+	w.eventually("all nodes know the leader and the metadata", func() bool {
 		for _, n := range nodes {
 			if n.meta.Load().View() == nil {
 				return false
@@ -78,23 +81,23 @@ func testAdminOfBackups(t *testing.T, w *world) {
 	ctx := context.Background()
 	for _, n := range nodes {
 		c := n.admin("secret")
-		now = ""
+		running = ""
 		var begun BackupBegun
 		if err := c.Call(ctx, http.MethodPost, "/v1/backups", nil, &begun); err != nil || begun.Name != "new" {
-			t.Fatalf("%+v, %v", begun, err)
+			t.Fatalf("starting a backup: %+v, %v", begun, err)
 		}
 		if r, err := c.BackupStatus(ctx); err != nil || r.Backups == nil || r.Backups.Running == nil || r.Backups.Running.Name != "new" {
-			t.Errorf("%+v, %v", r.Backups, err)
+			t.Errorf("backup status: %+v, %v", r.Backups, err)
 		}
 		var b BackupReport
 		if err := c.Call(ctx, http.MethodGet, BackupPath("new"), nil, &b); err != nil || b.State != "running" || b.Progress == nil || b.Progress.Done != 1 {
-			t.Errorf("%+v, %v", b, err)
+			t.Errorf("running backup: %+v, %v", b, err)
 		}
 		if err := c.Call(ctx, http.MethodDelete, BackupPath("old"), nil, nil); err != nil {
 			t.Error(err)
 		}
 		if err := c.Call(ctx, http.MethodDelete, BackupPath("never"), nil, nil); err == nil || !strings.Contains(err.Error(), "no such backup") {
-			t.Errorf("%v", err)
+			t.Errorf("deleting an unknown backup: %v", err)
 		}
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// admin serves the node's admin API, and returns a client that is connected to it whatever address it names.
+// admin serves the node's admin API in memory, and returns a client for it.
 func (n *testNode) admin(token string) *AdminClient {
-	h, err := Admin(AdminOptions{Source: Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.list, Markable: n.markable}, Marks: &notedMarks{}, Backups: n.backups(), Access: Access{Token: token}, Release: "1.0"})
+	h, err := Admin(AdminOptions{Source: Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas, Markable: n.markable}, Marks: &memoryMarks{}, Backups: n.backups(), Access: Access{Token: token}, Release: "1.0"})
 	n.w.check(err)
 	l := newPipeListener()
 	s := &http.Server{Handler: h}
@@ -29,21 +29,23 @@ func (n *testNode) admin(token string) *AdminClient {
 	return &AdminClient{Address: "localhost", Token: token, HTTP: &http.Client{Transport: connections}}
 }
 
-func TestAdmin(t *testing.T) { inBubble(t, testAdmin) }
+// TestAdminAPIManagesCluster calls the routes for status, moves, migrations, shards and the replication factor, with valid and invalid
+// requests.
+func TestAdminAPIManagesCluster(t *testing.T) { inSimulatedTime(t, testAdminAPIManagesCluster) }
 
-func testAdmin(t *testing.T, w *world) {
-	nodes := w.joined(2, 4)
-	w.eventually("all have joined", func() bool { return len(nodes[0].document().Nodes) == 4 })
+func testAdminAPIManagesCluster(t *testing.T, w *testNetwork) {
+	nodes := w.startCluster(2, 4)
+	w.eventually("all nodes have joined", func() bool { return len(nodes[0].document().Nodes) == 4 })
 	c := nodes[1].admin("secret")
 	ctx := context.Background()
 	var r Report
-	w.eventually("it is settled", func() bool {
+	w.eventually("the cluster converges", func() bool {
 		var err error
 		r, err = c.Status(ctx)
-		return err == nil && r.Settled && len(r.Nodes) == 4 && len(r.Groups[1].Replicas) == 3 && w.settled(nodes...)
+		return err == nil && r.Settled && len(r.Nodes) == 4 && len(r.Groups[1].Replicas) == 3 && w.converged(nodes...)
 	})
 	if len(r.Groups) != 3 || r.Groups[0].Voters != 3 || r.Groups[1].Voters != 3 || !r.Nodes[3].Answers {
-		t.Errorf("%+v", r)
+		t.Errorf("unexpected status: %+v", r)
 	}
 	call := func(method, path string, body, out any) {
 		t.Helper()
@@ -63,14 +65,14 @@ func testAdmin(t *testing.T, w *world) {
 	var move Accepted
 	call(http.MethodPost, "/v1/moves", StartMove{s.ID, from, string(to)}, &move)
 	if move.ID == 0 {
-		t.Errorf("%+v", move)
+		t.Errorf("the move has no ID: %+v", move)
 	}
 	w.eventually("the move ends", func() bool {
 		var m MoveReport
 		err := c.Call(ctx, http.MethodGet, "/v1/moves/"+itoa(move.ID), nil, &m)
 		return err != nil && strings.Contains(err.Error(), "no such move")
 	})
-	w.eventually("there is nothing left to move", func() bool { // the cluster may move another replica first, to balance
+	w.eventually("the source node has no replica left", func() bool { // the cluster may move another replica first, to balance
 		err := c.Call(ctx, http.MethodPost, "/v1/moves", StartMove{s.ID, from, string(to)}, nil)
 		return err != nil && strings.Contains(err.Error(), "has no replica")
 	})
@@ -88,7 +90,7 @@ func testAdmin(t *testing.T, w *world) {
 	var m Migration
 	call(http.MethodGet, path, nil, &m)
 	if !m.Paused || m.State != MigrationCopying {
-		t.Errorf("%+v", m)
+		t.Errorf("got %+v, want a paused migration that is copying", m)
 	}
 	call(http.MethodPost, path+"/resume", nil, nil)
 	call(http.MethodDelete, path, nil, nil)
@@ -107,13 +109,14 @@ func testAdmin(t *testing.T, w *world) {
 
 func itoa(n uint64) string { return strconv.FormatUint(n, 10) }
 
-// TestOneShardStaysAlone: a node with cluster-enabled no serves nobody beside a second shard.
-func TestOneShardStaysAlone(t *testing.T) {
-	w := newWorld(t)
-	n := w.start(aNode(1, ""))
-	n.found(1, 3)
-	w.eventually("the document is there", func() bool { return len(n.document().Shards) == 1 })
-	h, err := Admin(AdminOptions{Source: Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.list}, OneShard: true})
+// TestAdminRefusesShardingWithClusterDisabled checks that shards and migrations cannot be added with cluster-enabled no, since such a
+// node can serve only one shard.
+func TestAdminRefusesShardingWithClusterDisabled(t *testing.T) {
+	w := newTestNetwork(t)
+	n := w.start(makeNode(1, ""))
+	n.bootstrap(1, 3)
+	w.eventually("the metadata is available", func() bool { return len(n.document().Shards) == 1 })
+	h, err := Admin(AdminOptions{Source: Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas}, OneShard: true})
 	w.check(err)
 	s := httptest.NewServer(h)
 	t.Cleanup(s.Close)
@@ -124,16 +127,17 @@ func TestOneShardStaysAlone(t *testing.T) {
 		}
 	}
 	if got := len(n.document().Shards); got != 1 {
-		t.Errorf("there are %d shards", got)
+		t.Errorf("got %d shards, want 1", got)
 	}
 }
 
-// TestAdminLetsIn: the admin API takes calls with the token, and calls without one unless a browser's page sent them.
-func TestAdminLetsIn(t *testing.T) { inBubble(t, testAdminLetsIn) }
+// TestAdminAuthorizesRequests checks that a configured token is required, and that without one, cross-site requests and Host headers
+// other than loopback are rejected.
+func TestAdminAuthorizesRequests(t *testing.T) { inSimulatedTime(t, testAdminAuthorizesRequests) }
 
-func testAdminLetsIn(t *testing.T, w *world) {
-	n := w.start(aNode(1, ""))
-	n.found(1, 3)
+func testAdminAuthorizesRequests(t *testing.T, w *testNetwork) {
+	n := w.start(makeNode(1, ""))
+	n.bootstrap(1, 3)
 	get := func(c *AdminClient, header, value string) int {
 		r, err := http.NewRequest(http.MethodGet, "http://"+c.Address+"/openapi.json", nil)
 		w.check(err)
@@ -146,62 +150,64 @@ func testAdminLetsIn(t *testing.T, w *world) {
 		w.check(err)
 		_ = a.Body.Close()
 		if a.StatusCode == http.StatusOK && !strings.Contains(string(text), "/v1/moves/{move}") {
-			t.Errorf("the description does not tell of the moves: %.200s", text)
+			t.Errorf("the OpenAPI description lacks the route for moves: %.200s", text)
 		}
 		return a.StatusCode
 	}
-	locked := n.admin("secret")
-	open := n.admin("")
+	withToken := n.admin("secret")
+	withoutToken := n.admin("")
 	for _, c := range []struct {
 		at            *AdminClient
 		header, value string
 		want          int
 	}{
-		{locked, "Authorization", "Bearer secret", 200},
-		{locked, "Authorization", "Bearer secrets", 401},
-		{locked, "Authorization", "secret", 401},
-		{locked, "X", "y", 401},
-		{open, "X", "y", 200},
-		{open, "Origin", "http://evil.example", 403},
-		{open, "Sec-Fetch-Site", "cross-site", 403},
-		{open, "Host", "evil.example", 403},
-		{open, "Host", "evil.example:7379", 403},
-		{open, "Host", "127.0.0.1.evil.example", 403},
-		{open, "Host", "10.0.0.1:7379", 403},
-		{open, "Host", "localhost:7379", 200},
-		{open, "Host", "LocalHost", 200},
-		{open, "Host", "127.0.0.2", 200},
-		{open, "Host", "[::1]:7379", 200},
-		{open, "Host", "[::1]", 200},
-		{locked, "Host", "evil.example", 401},
+		{withToken, "Authorization", "Bearer secret", 200},
+		{withToken, "Authorization", "Bearer secrets", 401},
+		{withToken, "Authorization", "secret", 401},
+		{withToken, "X", "y", 401},
+		{withoutToken, "X", "y", 200},
+		{withoutToken, "Origin", "http://evil.example", 403},
+		{withoutToken, "Sec-Fetch-Site", "cross-site", 403},
+		{withoutToken, "Host", "evil.example", 403},
+		{withoutToken, "Host", "evil.example:7379", 403},
+		{withoutToken, "Host", "127.0.0.1.evil.example", 403},
+		{withoutToken, "Host", "10.0.0.1:7379", 403},
+		{withoutToken, "Host", "localhost:7379", 200},
+		{withoutToken, "Host", "LocalHost", 200},
+		{withoutToken, "Host", "127.0.0.2", 200},
+		{withoutToken, "Host", "[::1]:7379", 200},
+		{withoutToken, "Host", "[::1]", 200},
+		{withToken, "Host", "evil.example", 401},
 	} {
 		if got := get(c.at, c.header, c.value); got != c.want {
-			t.Errorf("%s %s: %d, not %d", c.header, c.value, got, c.want)
+			t.Errorf("%s %s: got status %d, want %d", c.header, c.value, got, c.want)
 		}
 	}
 }
 
-// TestCallsAtANodeThatStarts: the admin API waits for the document of a node that has just started, but not for ever.
-func TestCallsAtANodeThatStarts(t *testing.T) { inBubble(t, testCallsAtANodeThatStarts) }
+// TestAdminWaitsForMetadataAtStartup checks that a request to a starting node waits for the cluster metadata, up to a timeout.
+func TestAdminWaitsForMetadataAtStartup(t *testing.T) {
+	inSimulatedTime(t, testAdminWaitsForMetadataAtStartup)
+}
 
-func testCallsAtANodeThatStarts(t *testing.T, w *world) {
-	n := w.start(aNode(1, ""))
+func testAdminWaitsForMetadataAtStartup(t *testing.T, w *testNetwork) {
+	n := w.start(makeNode(1, ""))
 	d, err := Found(clusterID, 7, n.self, 1, 3)
 	w.check(err)
 	r := n.open(MetaGroup, true)
 	w.check(r.WaitReady(t.Context()))
-	n.begin(r)
+	n.startAgent(r)
 	a := admin{AdminOptions: AdminOptions{Source: Source{Meta: n.meta.Load()}}}
 	if _, err := a.waitView(t.Context()); err == nil || !strings.Contains(err.Error(), ErrNoDocument.Error()) {
-		t.Errorf("without a document: %v", err)
+		t.Errorf("without metadata: %v", err)
 	}
-	founded := make(chan error, 1)
+	bootstrapped := make(chan error, 1)
 	go func() {
 		time.Sleep(metadataTimeout / 2)
-		founded <- n.meta.Load().Found(t.Context(), d)
+		bootstrapped <- n.meta.Load().Found(t.Context(), d)
 	}()
 	if v, err := a.waitView(t.Context()); err != nil || v.Document.ClusterID != clusterID {
-		t.Errorf("the document came meanwhile: %v", err)
+		t.Errorf("with metadata that arrives during the wait: %v", err)
 	}
-	w.check(<-founded)
+	w.check(<-bootstrapped)
 }

@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// simulated is a cluster all of whose moves end at once.
-type simulated struct {
+// balanceSim is a simulated cluster in which replica moves complete immediately.
+type balanceSim struct {
 	t       *testing.T
 	d       Document
 	silence Silence
 }
 
-// simulate makes a cluster whose replicas the ring has placed.
-func simulate(t *testing.T, nodes, shards, replicas, zones int) *simulated {
-	s := &simulated{t: t, silence: Silence{}}
+// newBalanceSim returns a cluster whose replicas are placed by the hash ring.
+func newBalanceSim(t *testing.T, nodes, shards, replicas, zones int) *balanceSim {
+	s := &balanceSim{t: t, silence: Silence{}}
 	s.d.ReplicationFactor = replicas
-	s.d.Nodes = nodesOf(1, nodes, zones)
+	s.d.Nodes = makeNodes(1, nodes, zones)
 	ring := NewRing(s.d.Nodes)
 	for i := range uint32(shards) {
 		s.d.Shards = append(s.d.Shards, Shard{ID: i + 1, Born: true, Replicas: ring.Place(i+1, replicas)})
@@ -26,8 +26,8 @@ func simulate(t *testing.T, nodes, shards, replicas, zones int) *simulated {
 	return s
 }
 
-// balance has everything move that should, and returns how many replicas did. Nothing is left to move after that.
-func (s *simulated) balance() (moved int) {
+// balance runs the balancer and returns the number of replicas moved. It checks that a second run moves none.
+func (s *balanceSim) balance() (moved int) {
 	for round := range 2 {
 		w := planning{Planner: &Planner{Seen: time.Second}, d: s.d, silence: s.silence}
 		wanted := newBalancer(&w).run(&s.d, func(*Shard) bool { return true })
@@ -38,16 +38,16 @@ func (s *simulated) balance() (moved int) {
 			shard.Replicas = wanted[shard.ID]
 		}
 		if moved += again; round > 0 && again > 0 {
-			s.t.Errorf("%d replicas move again", again)
+			s.t.Errorf("the second run moved %d replicas", again)
 		}
 	}
 	return moved
 }
 
-// check looks at how full the nodes are, and whether each shard is in as many zones as it could be.
-func (s *simulated) check(what string) {
+// check verifies that the nodes are evenly loaded, and that each shard spans as many zones as possible.
+func (s *balanceSim) check(what string) {
 	s.t.Helper()
-	load, zones, all := map[NodeID]int{}, map[string]bool{}, 0
+	load, zones, total := map[NodeID]int{}, map[string]bool{}, 0
 	up := s.d.upNodes()
 	zoneOf := map[NodeID]string{}
 	for _, n := range up {
@@ -60,7 +60,7 @@ func (s *simulated) check(what string) {
 		for _, id := range shard.Replicas {
 			load[id]++
 			in[zoneOf[id]] = true
-			all++
+			total++
 		}
 		if want := min(s.d.ReplicationFactor, len(up)); len(shard.Replicas) != want || len(load) != len(up) {
 			s.t.Fatalf("%s: shard %d is on %v", what, shard.ID, shard.Replicas)
@@ -69,69 +69,69 @@ func (s *simulated) check(what string) {
 			s.t.Fatalf("%s: shard %d is in %d zones, and could be in %d", what, shard.ID, len(in), want)
 		}
 	}
-	average := float64(all) / float64(len(up))
-	least, most := all, 0
+	average := float64(total) / float64(len(up))
+	minLoad, maxLoad := total, 0
 	for _, n := range load {
-		least, most = min(least, n), max(most, n)
+		minLoad, maxLoad = min(minLoad, n), max(maxLoad, n)
 	}
-	if float64(most) > average*1.1+1 || float64(least) < average*0.9-1 {
-		s.t.Errorf("%s: nodes have %d to %d replicas, the average is %.1f", what, least, most, average)
+	if float64(maxLoad) > average*1.1+1 || float64(minLoad) < average*0.9-1 {
+		s.t.Errorf("%s: nodes have %d to %d replicas, the average is %.1f", what, minLoad, maxLoad, average)
 	}
 }
 
-// TestBalance: whatever size a cluster has, and whoever comes and goes, no node has much more than another, and little more moves
-// than has to.
-func TestBalance(t *testing.T) {
+// TestBalancerEvensLoadWithFewMoves checks, for clusters of many sizes, that replicas stay evenly spread as nodes join and fail, with
+// few more moves than necessary.
+func TestBalancerEvensLoadWithFewMoves(t *testing.T) {
 	for _, c := range []struct{ nodes, shards, replicas, zones int }{
 		{4, 8, 3, 0}, {10, 64, 3, 0}, {10, 1000, 3, 0}, {12, 200, 3, 3}, {30, 500, 5, 3}, {60, 1000, 3, 3}, {99, 1000, 2, 3}, {250, 4000, 3, 5},
 	} {
 		t.Run(fmt.Sprintf("%d shards, %d replicas on %d nodes in %d zones", c.shards, c.replicas, c.nodes, c.zones), func(t *testing.T) {
-			s := simulate(t, c.nodes, c.shards, c.replicas, c.zones)
+			s := newBalanceSim(t, c.nodes, c.shards, c.replicas, c.zones)
 			s.balance()
-			s.check("what the ring has placed")
-			few := func(what string, moved, should int) {
+			s.check("initial placement")
+			checkMoves := func(what string, moved, minMoves int) {
 				t.Helper()
-				t.Logf("%s: %d replicas moved, %d had to", what, moved, should)
-				if slack := 2 + should/10; moved > should+slack {
-					t.Errorf("%s: %d replicas moved, %d had to", what, moved, should)
+				t.Logf("%s: %d replicas moved, the minimum is %d", what, moved, minMoves)
+				if slack := 2 + minMoves/10; moved > minMoves+slack {
+					t.Errorf("%s: %d replicas moved, the minimum is %d", what, moved, minMoves)
 				}
 			}
 
-			// One zone after the other gets a node more, so that they stay alike.
+			// Add one node to each zone, so that the zones stay equal in size.
 			for i := range max(c.zones, 1) {
-				s.d.Nodes = append(s.d.Nodes, nodesOf(c.nodes+1+i, 1, c.zones)...)
-				few("a node joins", s.balance(), c.shards*c.replicas/len(s.d.Nodes))
+				s.d.Nodes = append(s.d.Nodes, makeNodes(c.nodes+1+i, 1, c.zones)...)
+				checkMoves("a node joins", s.balance(), c.shards*c.replicas/len(s.d.Nodes))
 			}
 			s.check("nodes have joined")
 
-			had := 0
+			lostReplicas := 0
 			for i := range max(c.zones, 1) {
 				lost := s.d.Nodes[i].ID
 				for _, shard := range s.d.Shards {
 					if slices.Contains(shard.Replicas, lost) {
-						had++
+						lostReplicas++
 					}
 				}
 				s.d.Nodes[i].State = NodeGone
 			}
-			few("nodes are lost", s.balance(), had)
+			checkMoves("nodes are lost", s.balance(), lostReplicas)
 			s.check("nodes are lost")
 
 			if c.zones < 3 {
 				return
 			}
-			had = 0
+			lostReplicas = 0
 			for i := range s.d.Nodes {
 				if n := &s.d.Nodes[i]; n.Zone == "z1" && n.State == NodeUp {
 					n.State = NodeGone
 					for _, shard := range s.d.Shards {
 						if slices.Contains(shard.Replicas, n.ID) {
-							had++
+							lostReplicas++
 						}
 					}
 				}
 			}
-			few("a zone is lost", s.balance(), had)
+			checkMoves("a zone is lost", s.balance(), lostReplicas)
 			s.check("a zone is lost")
 		})
 	}

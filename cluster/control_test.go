@@ -10,39 +10,42 @@ import (
 	"testing"
 )
 
-// TestOtherProcessors: a node on another kind of processor is not taken in, whichever way it asks. One that does not tell is.
-func TestOtherProcessors(t *testing.T) { inBubble(t, testOtherProcessors) }
+// TestJoinRequiresSameCPUArchitecture checks both routes by which a node can join. A node that does not report its architecture is
+// accepted.
+func TestJoinRequiresSameCPUArchitecture(t *testing.T) {
+	inSimulatedTime(t, testJoinRequiresSameCPUArchitecture)
+}
 
-func testOtherProcessors(t *testing.T, w *world) {
-	a := w.start(aNode(1, ""))
-	a.found(1, 3)
-	w.eventually("the document is there", func() bool { return len(a.document().Nodes) == 1 })
-	joining := Join{Node: aNode(2, "")}
-	ask := func(path, processor string, body []byte) (int, string) {
+func testJoinRequiresSameCPUArchitecture(t *testing.T, w *testNetwork) {
+	a := w.start(makeNode(1, ""))
+	a.bootstrap(1, 3)
+	w.eventually("the metadata is available", func() bool { return len(a.document().Nodes) == 1 })
+	joining := Join{Node: makeNode(2, "")}
+	post := func(path, arch string, body []byte) (int, string) {
 		r := httptest.NewRequest(http.MethodPost, path, bytes.NewReader(body))
-		if processor != "" {
-			r.Header.Set("Larder-Processor", processor)
+		if arch != "" {
+			r.Header.Set("Larder-Processor", arch)
 		}
-		answer := httptest.NewRecorder()
-		a.server.Handler.ServeHTTP(answer, r)
-		return answer.Code, answer.Body.String()
+		response := httptest.NewRecorder()
+		a.server.Handler.ServeHTTP(response, r)
+		return response.Code, response.Body.String()
 	}
 	join, err := json.Marshal(joining)
 	w.check(err)
 	op, err := EncodeOp(joining)
 	w.check(err)
 	for path, body := range map[string][]byte{pathJoin: join, pathOp: op} {
-		if code, text := ask(path, "z80", body); code != http.StatusConflict || !strings.Contains(text, "the same CPU architecture") {
-			t.Errorf("%s on another processor: %d %s", path, code, text)
+		if code, text := post(path, "z80", body); code != http.StatusConflict || !strings.Contains(text, "the same CPU architecture") {
+			t.Errorf("%s from another architecture: %d %s", path, code, text)
 		}
 	}
 	if n := len(a.document().Nodes); n != 1 {
-		t.Errorf("%d nodes, though none was taken in", n)
+		t.Errorf("got %d nodes after refused joins, want 1", n)
 	}
 	for path, body := range map[string][]byte{pathJoin: join, pathOp: op} {
-		for _, processor := range []string{"", runtime.GOARCH} {
-			if code, text := ask(path, processor, body); code != http.StatusOK {
-				t.Errorf("%s on %q: %d %s", path, processor, code, text)
+		for _, arch := range []string{"", runtime.GOARCH} {
+			if code, text := post(path, arch, body); code != http.StatusOK {
+				t.Errorf("%s on %q: %d %s", path, arch, code, text)
 			}
 		}
 	}

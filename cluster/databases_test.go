@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-func TestDatabaseOps(t *testing.T) {
+// TestDatabaseOpsUpdateSettings checks the result or the refusal of each metadata operation on database settings.
+func TestDatabaseOpsUpdateSettings(t *testing.T) {
 	self := Node{ID: NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: databaseConfigLevel}
 	alone, err := Found(strings.Repeat("c", 40), 7, self, 1, 3)
 	if err != nil {

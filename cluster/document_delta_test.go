@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-// large is a document with so many nodes in three zones, and shards that the planner has placed.
-func large(t testing.TB, nodes, shards int) Document {
+// largeCluster returns the metadata of a cluster in three zones, with shards placed by the planner.
+func largeCluster(t testing.TB, nodes, shards int) Document {
 	t.Helper()
-	d, err := Found(clusterID, 1, aNode(1, "z1"), shards, 3)
+	d, err := Found(clusterID, 1, makeNode(1, "z1"), shards, 3)
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.Nodes = nodesOf(1, nodes, 3)
+	d.Nodes = makeNodes(1, nodes, 3)
 	for i := range d.Shards {
 		d.Shards[i].Born = true
 	}
@@ -23,14 +23,14 @@ func large(t testing.TB, nodes, shards int) Document {
 		t.Fatal(err)
 	}
 	d.Moves = nil
-	d = settle(t, d, nil)
+	d = planUntilStable(t, d, nil)
 	for i := range d.Shards {
 		d.Shards[i].Leader, d.Shards[i].Term = d.Shards[i].Replicas[0], 1
 	}
 	return d
 }
 
-func encoded(t testing.TB, d Document) []byte {
+func mustEncode(t testing.TB, d Document) []byte {
 	t.Helper()
 	text, err := d.Encode()
 	if err != nil {
@@ -39,8 +39,8 @@ func encoded(t testing.TB, d Document) []byte {
 	return text
 }
 
-// edited applies the edits from one text to another, and returns the result and how long the edits are.
-func edited(old, next []byte) (result []byte, length int) {
+// diffAndApply computes the edits from old to next and applies them. It returns the result and the size of the edits.
+func diffAndApply(old, next []byte) (result []byte, length int) {
 	for _, e := range diffEdits(old, next) {
 		result = append(append(result, old[e.Offset:e.Offset+e.Length]...), e.Text...)
 		length += 16 + len(e.Text)
@@ -48,32 +48,32 @@ func edited(old, next []byte) (result []byte, length int) {
 	return result, length
 }
 
-// TestVersionsCostWhatChanges: the edits between two versions are short, whatever the document's size, and a node that decodes only what
-// has changed gets the same document.
-func TestVersionsCostWhatChanges(t *testing.T) {
-	d := large(t, 60, 300)
+// TestMetadataDeltasAreSmall checks that the edits between two versions of large metadata are small, and that incremental decoding
+// gives the same metadata and reuses unchanged shards.
+func TestMetadataDeltasAreSmall(t *testing.T) {
+	d := largeCluster(t, 60, 300)
 	d.Users = &Users{Version: 1, List: []User{{Line: append([]byte("default on "), bytes.Repeat([]byte("~keys "), 1000)...), Born: 1}}}
-	known, err := new(decoded).decodeNext(encoded(t, d))
+	known, err := new(decoded).decodeNext(mustEncode(t, d))
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := d.Shards[150]
 	for _, o := range []Op{
 		SetLeader{s.ID, s.Replicas[1], 10},
-		Join{Node: aNode(61, `"},{"id":`)},
+		Join{Node: makeNode(61, `"},{"id":`)},
 		MoveReplica{Shard: s.ID, From: s.Replicas[2], To: id(61)},
 		EndMove{d.NextID, id(61)},
 		AddShards{2},
 		RemoveShard{301},
 	} {
-		d = must(t, d, o)
-		text := encoded(t, d)
-		if result, length := edited(known.text, text); !bytes.Equal(result, text) || length > 2000 {
-			t.Errorf("%T: edits of %d bytes for a document of %d; they are right: %t", o, length, len(text), bytes.Equal(result, text))
+		d = mustApply(t, d, o)
+		text := mustEncode(t, d)
+		if result, length := diffAndApply(known.text, text); !bytes.Equal(result, text) || length > 2000 {
+			t.Errorf("%T: edits of %d bytes for metadata of %d; correct result: %t", o, length, len(text), bytes.Equal(result, text))
 		}
 		next, err := known.decodeNext(text)
 		if err != nil || !reflect.DeepEqual(*next.Document, d) {
-			t.Fatalf("%T: another document is decoded: %v", o, err)
+			t.Fatalf("%T: incremental decoding gives different metadata: %v", o, err)
 		}
 		if &next.Shards[0].Replicas[0] != &known.Shards[0].Replicas[0] {
 			t.Errorf("%T: a shard that has not changed was decoded again", o)
@@ -82,15 +82,15 @@ func TestVersionsCostWhatChanges(t *testing.T) {
 	}
 }
 
-// FuzzNextVersion: whatever the bytes of a version are, its edits make them, and it is decoded as it is without the version before.
+// FuzzNextVersion checks, for arbitrary bytes, that the edits reproduce them and that incremental decoding agrees with Decode.
 func FuzzNextVersion(f *testing.F) {
-	d := three(f, 3)
-	old := encoded(f, d)
+	d := threeNodeCluster(f, 3)
+	old := mustEncode(f, d)
 	known, err := new(decoded).decodeNext(old)
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Add(encoded(f, must(f, d, SetLeader{2, id(3), 9})))
+	f.Add(mustEncode(f, mustApply(f, d, SetLeader{2, id(3), 9})))
 	for _, change := range [][2]string{
 		{`"shards":[`, `"shards": [`}, {`},{`, `} ,{`}, {`},{`, `},,{`}, {`"born":true`, `"borne":true`}, {`}]}`, `}],"nodes":[]}`}, {`}]}`, `}]`},
 		{`"nodes":[`, `"nodes":[],"nodes":[`}, {`"id":2`, `"id":1`},
@@ -98,8 +98,8 @@ func FuzzNextVersion(f *testing.F) {
 		f.Add(bytes.Replace(old, []byte(change[0]), []byte(change[1]), 1))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
-		if result, _ := edited(old, text); !bytes.Equal(result, text) {
-			t.Errorf("the edits make %q", result)
+		if result, _ := diffAndApply(old, text); !bytes.Equal(result, text) {
+			t.Errorf("the edits produce %q", result)
 		}
 		want, wantErr := Decode(text)
 		got, err := known.decodeNext(text)
@@ -110,9 +110,9 @@ func FuzzNextVersion(f *testing.F) {
 }
 
 func BenchmarkLargeDocument(b *testing.B) {
-	d := large(b, 200, 1000)
-	text := encoded(b, must(b, d, SetLeader{500, d.Shards[499].Replicas[1], 2}))
-	known, err := new(decoded).decodeNext(encoded(b, d))
+	d := largeCluster(b, 200, 1000)
+	text := mustEncode(b, mustApply(b, d, SetLeader{500, d.Shards[499].Replicas[1], 2}))
+	known, err := new(decoded).decodeNext(mustEncode(b, d))
 	if err != nil {
 		b.Fatal(err)
 	}

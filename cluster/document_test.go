@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-// id is a node's ID from a small number.
+// id returns the ID of test node n.
 func id(n int) NodeID { return NodeID(fmt.Sprintf("%040x", n)) }
 
-// aNode is a member that could be.
-func aNode(n int, zone string) Node {
+// makeNode returns a valid description of test node n.
+func makeNode(n int, zone string) Node {
 	return Node{
 		ID: id(n), Client: fmt.Sprintf("10.0.0.%d:6379", n), Peer: fmt.Sprintf("10.0.0.%d:16379", n),
 		Zone: zone, Release: "1.0", FeatureLevel: readReplicasLevel, State: NodeUp,
@@ -20,21 +20,21 @@ func aNode(n int, zone string) Node {
 
 const clusterID = "00000000000000000000000000000000000000cc"
 
-// founded is a cluster of one node, its shards born.
-func founded(t testing.TB, shards, replicas int) Document {
+// oneNodeCluster returns the metadata of a cluster of one node whose shards are bootstrapped.
+func oneNodeCluster(t testing.TB, shards, replicas int) Document {
 	t.Helper()
-	d, err := Found(clusterID, 1<<63+1, aNode(1, ""), shards, replicas)
+	d, err := Found(clusterID, 1<<63+1, makeNode(1, ""), shards, replicas)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, s := range d.Shards {
-		d = must(t, d, SetBorn{s.ID, id(1)})
+		d = mustApply(t, d, SetBorn{s.ID, id(1)})
 	}
 	return d
 }
 
-// must applies Ops that are not refused.
-func must(t testing.TB, d Document, list ...Op) Document {
+// mustApply applies operations in order, and fails the test if one is refused.
+func mustApply(t testing.TB, d Document, list ...Op) Document {
 	t.Helper()
 	for _, o := range list {
 		next, _, err := applyChange(d, o.Apply)
@@ -46,8 +46,9 @@ func must(t testing.TB, d Document, list ...Op) Document {
 	return d
 }
 
-func TestDocumentSurvivesEncoding(t *testing.T) {
-	d := must(t, founded(t, 3, 3), Join{Node: aNode(2, "z")}, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 9}}},
+// TestMetadataEncodingRoundTrips also checks that malformed encodings are rejected.
+func TestMetadataEncodingRoundTrips(t *testing.T) {
+	d := mustApply(t, oneNodeCluster(t, 3, 3), Join{Node: makeNode(2, "z")}, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 9}}},
 		MoveReplica{Shard: 3, From: id(1), To: id(2)})
 	b, err := d.Encode()
 	if err != nil {
@@ -60,7 +61,7 @@ func TestDocumentSurvivesEncoding(t *testing.T) {
 	for what, b := range map[string]string{
 		"unknown field":   strings.Replace(string(b), `"epoch"`, `"epocks"`, 1),
 		"unexpected data": string(b) + "{}",
-		"cut off":         string(b[:len(b)-1]),
+		"truncated":       string(b[:len(b)-1]),
 		"not JSON":        "x",
 		"empty":           "{}",
 	} {
@@ -70,19 +71,19 @@ func TestDocumentSurvivesEncoding(t *testing.T) {
 	}
 }
 
-func TestCloneSharesNothing(t *testing.T) {
-	d := must(t, founded(t, 2, 3), Join{Node: aNode(2, "z")}, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 9}}})
+func TestMetadataCloneIsDeep(t *testing.T) {
+	d := mustApply(t, oneNodeCluster(t, 2, 3), Join{Node: makeNode(2, "z")}, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 9}}})
 	before, _ := d.Encode()
 	c := d.Clone()
 	c.Voters[0], c.Nodes[0].Zone, c.Shards[0].Replicas[0], c.Shards[0].Slots[0].To, c.Migrations[0].Slots[0].To = "x", "x", "x", 5, 5
 	if after, _ := d.Encode(); string(after) != string(before) {
-		t.Fatal("a change of the copy changed the document")
+		t.Fatal("modifying the clone changed the original")
 	}
 }
 
-// TestValidateReportsEveryFault: all that is wrong is said at once.
+// TestValidateReportsEveryFault checks that Validate detects each kind of invalid metadata, and reports several faults together.
 func TestValidateReportsEveryFault(t *testing.T) {
-	for want, spoil := range map[string]func(d *Document){
+	for want, corrupt := range map[string]func(d *Document){
 		"the cluster's ID":                   func(d *Document) { d.ClusterID = "x" },
 		"the replication factor 0":           func(d *Document) { d.ReplicationFactor = 0 },
 		"there are no nodes":                 func(d *Document) { d.Nodes = nil },
@@ -122,24 +123,24 @@ func TestValidateReportsEveryFault(t *testing.T) {
 		"shard 1 does not own all":          func(d *Document) { d.Migrations[0].Slots[0].To = 9000 },
 		"is part of migration 2 and of":     func(d *Document) { d.Migrations = append(d.Migrations, d.Migrations[0]) },
 	} {
-		d := must(t, founded(t, 2, 3), Join{Node: aNode(2, "z")}, MoveReplica{Shard: 2, From: id(1), To: id(2)},
+		d := mustApply(t, oneNodeCluster(t, 2, 3), Join{Node: makeNode(2, "z")}, MoveReplica{Shard: 2, From: id(1), To: id(2)},
 			MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 9}}})
 		if err := d.Validate(); err != nil {
 			t.Fatal(err)
 		}
-		spoil(&d)
+		corrupt(&d)
 		if err := d.Validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("wanted a fault %q, got %v", want, err)
 		}
 	}
-	d := founded(t, 2, 3)
+	d := oneNodeCluster(t, 2, 3)
 	d.Nodes[0].Zone, d.Nodes[0].Release, d.Voters = "\x00", "\x01", nil
 	if err := d.Validate(); strings.Count(err.Error(), "\n") != 2 {
-		t.Errorf("three faults, told as %v", err)
+		t.Errorf("want three faults, got %v", err)
 	}
 }
 
-// ownerOf is the shard that owns a slot, by the map; 0: none does.
+// ownerOf returns the shard that owns a slot according to the metadata, or 0.
 func ownerOf(d *Document, slot uint16) uint32 {
 	for _, s := range d.Shards {
 		if overlap(s.Slots, []Range{{From: slot, To: slot}}) {
@@ -149,8 +150,8 @@ func ownerOf(d *Document, slot uint16) uint32 {
 	return 0
 }
 
-func TestViewFinds(t *testing.T) {
-	d := must(t, founded(t, 2, 3), Join{Node: aNode(2, "")}, SetLeader{2, id(2), 4}, SetLeader{2, id(1), 3})
+func TestViewLooksUpLeadersAndAddresses(t *testing.T) {
+	d := mustApply(t, oneNodeCluster(t, 2, 3), Join{Node: makeNode(2, "")}, SetLeader{2, id(2), 4}, SetLeader{2, id(1), 3})
 	v := NewView(&d)
 	if v.Leader(v.Shard(1)).ID != id(1) || v.Leader(v.Shard(2)).ID != id(2) || v.Shard(3) != nil {
 		t.Error("the leaders are wrong")
@@ -161,7 +162,7 @@ func TestViewFinds(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	d := founded(f, 2, 3)
+	d := oneNodeCluster(f, 2, 3)
 	b, _ := d.Encode()
 	f.Add(b)
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -23,14 +23,14 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// world connects nodes in memory.
-type world struct {
+// testNetwork connects test nodes in memory.
+type testNetwork struct {
 	t  *testing.T
 	mu sync.Mutex
-	// at is who listens at a peer address.
-	at    map[string]*testNode
-	wires map[string]*raft.InmemTransport // by group and node
-	// backups is what nodes do for backups; nil: nothing.
+	// byAddress maps peer addresses to nodes.
+	byAddress  map[string]*testNode
+	transports map[string]*raft.InmemTransport // by group and node
+	// backups, if set, returns a node's implementation of Backups.
 	backups func(*testNode) Backups
 }
 
@@ -41,25 +41,25 @@ func (n *testNode) backups() Backups {
 	return n.w.backups(n)
 }
 
-// silent says whether the node leads the meta group, and that it hears all.
-func (n *testNode) silent() ([]NodeID, bool) {
+// unresponsiveNodes implements ControlOptions.Silent. It returns no nodes, and whether this node leads the meta group.
+func (n *testNode) unresponsiveNodes() ([]NodeID, bool) {
 	m := n.meta.Load()
 	return nil, m != nil && m.Leads()
 }
 
-// testNode is a node whose server is this file: it opens the replicas that the document gives it.
+// testNode is a minimal server: it opens the replicas that the metadata assigns to it.
 type testNode struct {
-	w        *world
-	self     Node
-	log      *aof.Log
-	stable   *raftfsm.StableFile
-	server   *http.Server
-	listener *pipeListener
-	client   *Client
-	meta     atomic.Pointer[Meta]
-	agent    *Agent
-	cut      atomic.Bool // nobody reaches it
-	wires    []*raft.InmemTransport
+	w          *testNetwork
+	self       Node
+	log        *aof.Log
+	stable     *raftfsm.StableFile
+	server     *http.Server
+	listener   *pipeListener
+	client     *Client
+	meta       atomic.Pointer[Meta]
+	agent      *Agent
+	isolated   atomic.Bool // disconnected from all other nodes
+	transports []*raft.InmemTransport
 
 	serving sync.WaitGroup
 
@@ -73,7 +73,7 @@ type testReplica struct {
 	engine *engine.Engine
 }
 
-// pipeListener hands out in-memory connections.
+// pipeListener accepts in-memory connections.
 type pipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
@@ -100,7 +100,7 @@ func (l *pipeListener) dial(ctx context.Context, _, _ string) (net.Conn, error) 
 	case l.conns <- there:
 		return here, nil
 	case <-l.closed:
-		return nil, errCut
+		return nil, errUnreachable
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -109,70 +109,70 @@ func (l *pipeListener) dial(ctx context.Context, _, _ string) (net.Conn, error) 
 func (l *pipeListener) Close() error   { l.once.Do(func() { close(l.closed) }); return nil }
 func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{} }
 
-var errCut = errors.New("nobody answers there")
+var errUnreachable = errors.New("node is unreachable")
 
-func (w *world) dial(from *testNode) Dial {
+func (w *testNetwork) dial(from *testNode) Dial {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		w.mu.Lock()
-		n := w.at[address]
+		n := w.byAddress[address]
 		w.mu.Unlock()
-		if n == nil || n.cut.Load() || from.cut.Load() {
-			return nil, errCut
+		if n == nil || n.isolated.Load() || from.isolated.Load() {
+			return nil, errUnreachable
 		}
 		here, there := net.Pipe()
 		select {
 		case n.listener.conns <- there:
-			n.keep(there)
-			from.keep(here)
+			n.trackConn(there)
+			from.trackConn(here)
 			return here, nil
 		case <-n.listener.closed:
-			return nil, errCut
+			return nil, errUnreachable
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
 }
 
-// keep notes a connection, to be closed when the node is cut off.
-func (n *testNode) keep(c net.Conn) {
+// trackConn records a connection, so that isolate can close it.
+func (n *testNode) trackConn(c net.Conn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.conns = append(n.conns, c)
 }
 
-// inBubble runs a test in simulated time: it stands still while any goroutine can run. All that the test starts has to end with it, and no
-// goroutine may wait for a socket.
-func inBubble(t *testing.T, test func(t *testing.T, w *world)) {
-	synctest.Test(t, func(t *testing.T) { test(t, newWorld(t)) })
+// inSimulatedTime runs a test under synctest, whose clock advances only when all goroutines are blocked. The test must stop all its
+// goroutines, and none may block on a real socket.
+func inSimulatedTime(t *testing.T, test func(t *testing.T, w *testNetwork)) {
+	synctest.Test(t, func(t *testing.T) { test(t, newTestNetwork(t)) })
 }
 
-func newWorld(t *testing.T) *world {
-	return &world{t: t, at: map[string]*testNode{}, wires: map[string]*raft.InmemTransport{}}
+func newTestNetwork(t *testing.T) *testNetwork {
+	return &testNetwork{t: t, byAddress: map[string]*testNode{}, transports: map[string]*raft.InmemTransport{}}
 }
 
 var counter atomic.Uint64
 
-func (w *world) check(err error) {
+func (w *testNetwork) check(err error) {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// joined starts nodes that form a cluster with so many shards, of three replicas each.
-func (w *world) joined(shards, size int) (nodes []*testNode) {
+// startCluster starts a cluster of size nodes, with a replication factor of three.
+func (w *testNetwork) startCluster(shards, size int) (nodes []*testNode) {
 	for i := range size {
-		nodes = append(nodes, w.start(aNode(i+1, "")))
+		nodes = append(nodes, w.start(makeNode(i+1, "")))
 	}
-	nodes[0].found(shards, 3)
+	nodes[0].bootstrap(shards, 3)
 	for _, n := range nodes[1:] {
 		n.join(nodes[0])
 	}
 	return nodes
 }
 
-// start makes a node, listening, a member of nothing.
-func (w *world) start(self Node) *testNode {
+// start starts a node that listens but is not yet a member of a cluster.
+func (w *testNetwork) start(self Node) *testNode {
 	n := &testNode{w: w, self: self, replicas: map[uint32]*testReplica{}}
 	n.listener = newPipeListener()
 	n.client = NewClient(w.dial(n))
@@ -182,11 +182,11 @@ func (w *world) start(self Node) *testNode {
 	w.check(err)
 	n.stable, err = raftfsm.OpenStable(filepath.Join(dir, "raft.db"))
 	w.check(err)
-	n.server = &http.Server{Handler: Control(ControlOptions{Self: self.ID, Meta: n.meta.Load, Replicas: n.list, Log: n.shardLog, Markable: n.markable, Silent: n.silent, Backups: n.backups()})}
+	n.server = &http.Server{Handler: Control(ControlOptions{Self: self.ID, Meta: n.meta.Load, Replicas: n.openReplicas, Log: n.shardLog, Markable: n.markable, Silent: n.unresponsiveNodes, Backups: n.backups()})}
 	go func() { _ = n.server.Serve(n.listener) }()
 	w.mu.Lock()
-	old := w.at[self.Peer]
-	w.at[self.Peer] = n
+	old := w.byAddress[self.Peer]
+	w.byAddress[self.Peer] = n
 	w.mu.Unlock()
 	if old != nil {
 		old.isolate()
@@ -195,7 +195,7 @@ func (w *world) start(self Node) *testNode {
 	return n
 }
 
-func (n *testNode) list() map[uint32]Replica {
+func (n *testNode) openReplicas() map[uint32]Replica {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	m := map[uint32]Replica{}
@@ -205,7 +205,7 @@ func (n *testNode) list() map[uint32]Replica {
 	return m
 }
 
-// shardLog is the log of a shard that the node leads.
+// shardLog returns the log of a shard if the node leads it, or nil.
 func (n *testNode) shardLog(shard uint32) ShardLog {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -215,29 +215,29 @@ func (n *testNode) shardLog(shard uint32) ShardLog {
 	return nil
 }
 
-// markable is the node's replica of a shard.
+// markable returns the node's replica of a shard for creating restore points, or nil.
 func (n *testNode) markable(shard uint32) *Markable {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if r := n.replicas[shard]; r != nil {
-		return &Markable{Group: farGroup{r.Group, time.Duration(shard) * 10 * time.Millisecond}, Slots: r.engine.Keys().Slots, Loop: 1 << 19}
+		return &Markable{Group: delayedGroup{r.Group, time.Duration(shard) * 10 * time.Millisecond}, Slots: r.engine.Keys().Slots, Loop: 1 << 19}
 	}
 	return nil
 }
 
-// farGroup is a group that marks reach late: clients would write meanwhile if they could.
-type farGroup struct {
+// delayedGroup delays restore points, so that clients would write between those of two shards if writes were not held.
+type delayedGroup struct {
 	*raftfsm.Group
-	late time.Duration
+	delay time.Duration
 }
 
-func (g farGroup) Mark(ctx context.Context, h raftfsm.Hold, loop uint32, at func()) (index, term uint64, err error) {
-	time.Sleep(g.late)
+func (g delayedGroup) Mark(ctx context.Context, h raftfsm.Hold, loop uint32, at func()) (index, term uint64, err error) {
+	time.Sleep(g.delay)
 	return g.Group.Mark(ctx, h, loop, at)
 }
 
-// open opens a replica; founding says that it starts the group.
-func (n *testNode) open(group uint32, founding bool) *testReplica {
+// open opens a replica. If bootstrap is set, the replica bootstraps its Raft group.
+func (n *testNode) open(group uint32, bootstrap bool) *testReplica {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if r := n.replicas[group]; r != nil {
@@ -257,14 +257,14 @@ func (n *testNode) open(group uint32, founding bool) *testReplica {
 		Engine:    raftfsm.ForEngine(e, "test", group),
 		Log:       n.log.Shard(uint64(group)),
 		Stable:    n.stable.Group(group),
-		Transport: n.w.wire(n, group),
+		Transport: n.w.newTransport(n, group),
 		Sync:      n.log.Sync,
 		Clock:     time.Now,
 		Random:    func() uint64 { return counter.Add(1) },
 		Fatal:     func(err error) { n.w.t.Error(err) },
 		Timeouts:  raftfsm.Timeouts{Heartbeat: 300 * time.Millisecond, Lease: 300 * time.Millisecond},
 	}
-	if founding {
+	if bootstrap {
 		o.Bootstrap = []raft.Server{{ID: o.ID, Address: raft.ServerAddress(n.self.Peer)}}
 	}
 	g, err := raftfsm.Open(o)
@@ -274,54 +274,54 @@ func (n *testNode) open(group uint32, founding bool) *testReplica {
 	return r
 }
 
-// wire makes a node's transport for a group, joined up with the others'.
-func (w *world) wire(n *testNode, group uint32) raftfsm.Transport {
+// newTransport creates a node's transport for a group, connected to those of the other nodes.
+func (w *testNetwork) newTransport(n *testNode, group uint32) raftfsm.Transport {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	_, inner := raft.NewInmemTransportWithTimeout(raft.ServerAddress(n.self.Peer), time.Second)
 	prefix := fmt.Sprint(group, "/")
-	for key, other := range w.wires {
+	for key, other := range w.transports {
 		if len(key) > len(prefix) && key[:len(prefix)] == prefix {
 			inner.Connect(other.LocalAddr(), other)
 			other.Connect(inner.LocalAddr(), inner)
 		}
 	}
-	w.wires[prefix+string(n.self.ID)] = inner
-	n.wires = append(n.wires, inner)
+	w.transports[prefix+string(n.self.ID)] = inner
+	n.transports = append(n.transports, inner)
 	return inner
 }
 
-// found makes the node the first of a cluster.
-func (n *testNode) found(shards, replicas int) {
+// bootstrap creates a cluster with this node as its only member.
+func (n *testNode) bootstrap(shards, replicas int) {
 	d, err := Found(clusterID, 7, n.self, shards, replicas)
 	n.w.check(err)
 	r := n.open(MetaGroup, true)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	n.w.check(r.WaitReady(ctx))
-	n.begin(r)
+	n.startAgent(r)
 	n.w.check(n.meta.Load().Found(ctx, d))
 }
 
-// join takes the node into the cluster of a member.
+// join adds the node to the cluster of member.
 func (n *testNode) join(member *testNode) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	d, err := n.client.Join(ctx, member.self.Peer, "", n.self)
 	n.w.check(err)
 	if d.ClusterID != clusterID || d.Node(n.self.ID) == nil {
 		n.w.t.Fatalf("joined %+v", d)
 	}
-	n.begin(n.open(MetaGroup, false))
+	n.startAgent(n.open(MetaGroup, false))
 }
 
-// begin starts what follows the document.
-func (n *testNode) begin(r *testReplica) {
+// startAgent opens the metadata, and starts the agent and the goroutine that opens replicas.
+func (n *testNode) startAgent(r *testReplica) {
 	m, err := OpenMeta(MetaOptions{Self: n.self.ID, Group: r.Group, Engine: r.engine, Client: n.client, Loop: 1 << 17})
 	n.w.check(err)
 	n.meta.Store(m)
 	n.agent, err = StartAgent(AgentOptions{
-		Self: n.self.ID, Meta: m, Client: n.client, Replicas: n.list, Clock: time.Now,
+		Self: n.self.ID, Meta: m, Client: n.client, Replicas: n.openReplicas, Clock: time.Now,
 		Planner: Planner{ReplaceAfter: 1500 * time.Millisecond, Seen: time.Second},
 		Tick:    20 * time.Millisecond, Call: 500 * time.Millisecond, Rest: 300 * time.Millisecond,
 		Logger: slog.New(slog.NewTextHandler(n.w.t.Output(), nil)),
@@ -330,13 +330,13 @@ func (n *testNode) begin(r *testReplica) {
 	n.serving.Go(func() { n.serve(m) })
 }
 
-// serve opens and closes shards as the document says.
+// serve opens the node's replicas whenever the metadata changes.
 func (n *testNode) serve(m *Meta) {
 	for {
 		changed := m.Changed()
 		if v := m.View(); v != nil {
 			for _, s := range v.Document.Shards {
-				n.want(m, s)
+				n.openIfAssigned(m, s)
 			}
 		}
 		select {
@@ -347,19 +347,19 @@ func (n *testNode) serve(m *Meta) {
 	}
 }
 
-func (n *testNode) want(m *Meta, s Shard) {
+func (n *testNode) openIfAssigned(m *Meta, s Shard) {
 	voters, learners := m.View().Document.Desired(s.ID)
 	for _, id := range append(voters, learners...) {
 		if id != n.self.ID {
 			continue
 		}
-		founding := s.Founder == id && !s.Born
-		if !founding && !s.Born {
+		bootstrap := s.Founder == id && !s.Born
+		if !bootstrap && !s.Born {
 			return
 		}
-		n.open(s.ID, founding)
-		if founding {
-			ctx, cancel := context.WithTimeout(context.Background(), patience)
+		n.open(s.ID, bootstrap)
+		if bootstrap {
+			ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 			_, err := m.Do(ctx, SetBorn{s.ID, id})
 			cancel()
 			// Once the test has ended, nodes close one after the other, and the request may fail in any way.
@@ -370,9 +370,9 @@ func (n *testNode) want(m *Meta, s Shard) {
 	}
 }
 
-// isolate cuts the node off for good.
+// isolate disconnects the node permanently.
 func (n *testNode) isolate() {
-	n.cut.Store(true)
+	n.isolated.Store(true)
 	n.mu.Lock()
 	for _, c := range n.conns {
 		_ = c.Close()
@@ -380,8 +380,8 @@ func (n *testNode) isolate() {
 	n.mu.Unlock()
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
-	for _, w := range n.wires {
-		for _, other := range n.w.wires {
+	for _, w := range n.transports {
+		for _, other := range n.w.transports {
 			if other != w {
 				other.Disconnect(w.LocalAddr())
 				w.Disconnect(other.LocalAddr())
@@ -404,7 +404,7 @@ func (n *testNode) close() {
 	}
 	n.mu.Unlock()
 	for _, r := range replicas {
-		_ = r.Close(ctx) // a leader without its followers may have to be left hanging
+		_ = r.Close(ctx) // may time out on a leader whose followers are closed
 	}
 	if n.agent != nil {
 		n.agent.Close()
@@ -418,20 +418,20 @@ func (n *testNode) close() {
 	_ = n.log.Close()
 }
 
-// patience bounds waits for what must happen; no test passes by waiting so long.
-const patience = 90 * time.Second
+// waitTimeout bounds waits for events that must happen. Only a failing test reaches it.
+const waitTimeout = 90 * time.Second
 
-// eventually waits until something is so.
-func (w *world) eventually(what string, is func() bool) {
+// eventually polls until cond holds, and fails the test after waitTimeout.
+func (w *testNetwork) eventually(what string, cond func() bool) {
 	w.t.Helper()
-	for deadline := time.Now().Add(patience); !is(); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); !cond(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			w.t.Fatalf("not in time: %s", what)
+			w.t.Fatalf("timed out waiting until: %s", what)
 		}
 	}
 }
 
-// document is what a node knows.
+// document returns the node's current copy of the cluster metadata.
 func (n *testNode) document() *Document {
 	if m := n.meta.Load(); m != nil && m.View() != nil {
 		return m.View().Document
@@ -439,9 +439,8 @@ func (n *testNode) document() *Document {
 	return &Document{}
 }
 
-// settled says whether every group has the configuration that the document wants, as its leader sees it, and no move is
-// under way.
-func (w *world) settled(nodes ...*testNode) bool {
+// converged reports whether no move is in progress and every group's leader has the Raft configuration that the metadata specifies.
+func (w *testNetwork) converged(nodes ...*testNode) bool {
 	d := nodes[0].document()
 	if len(d.Moves) > 0 {
 		return false
@@ -449,7 +448,7 @@ func (w *world) settled(nodes ...*testNode) bool {
 	for group := range len(d.Shards) + 1 {
 		ok := false
 		for _, n := range nodes {
-			r := n.list()[uint32(group)]
+			r := n.openReplicas()[uint32(group)]
 			if r == nil || !r.CanRead() {
 				continue
 			}

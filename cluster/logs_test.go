@@ -8,23 +8,25 @@ import (
 	"testing"
 )
 
-// TestLogThroughAnyNode: the entries of a shard's log come from its leader, whichever node is asked. A stream that is cut off
-// anywhere is an error.
-func TestLogThroughAnyNode(t *testing.T) { inBubble(t, testLogThroughAnyNode) }
+// TestShardLogIsReadableThroughAnyNode checks that every node streams a shard's log from its leader, and that truncated streams and
+// invalid requests are errors.
+func TestShardLogIsReadableThroughAnyNode(t *testing.T) {
+	inSimulatedTime(t, testShardLogIsReadableThroughAnyNode)
+}
 
-func testLogThroughAnyNode(t *testing.T, w *world) {
-	l, stop := newLoaded(t, w)
+func testShardLogIsReadableThroughAnyNode(t *testing.T, w *testNetwork) {
+	l, stop := newPairWorkload(t, w)
 	defer stop()
 	first, _ := pairKeys(0)
 	for n := range int64(20) {
 		if !l.set(first, n) {
-			t.Fatal("the load has ended")
+			t.Fatal("the workload stopped early")
 		}
 	}
 	for i, n := range l.nodes {
 		c := n.admin("secret")
 		var stream []byte
-		l.eventually("the log comes", func() bool {
+		l.eventually("the log is readable", func() bool {
 			r, err := c.Log(t.Context(), 1, 2, math.MaxUint64)
 			if err != nil {
 				t.Log(err)
@@ -47,7 +49,7 @@ func testLogThroughAnyNode(t *testing.T, w *world) {
 		}
 		for n := range stream {
 			if _, err := read(stream[:n]); !errors.Is(err, io.ErrUnexpectedEOF) {
-				t.Fatalf("cut off after %d of %d bytes: %v", n, len(stream), err)
+				t.Fatalf("truncated to %d of %d bytes: %v", n, len(stream), err)
 			}
 		}
 		for _, wrong := range [][2]uint64{{0, 1}, {5, 4}} {

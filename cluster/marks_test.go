@@ -24,20 +24,20 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// loaded is a cluster of three shards on three nodes, with clients that write pairs: the second of a pair goes to another shard,
-// once the first is acknowledged.
-type loaded struct {
-	*world
-	nodes []*testNode
-	ctx   context.Context // ends with the load
-	busy  sync.WaitGroup
-	pairs atomic.Int64
-	moves atomic.Int64 // of slots
+// pairWorkload is a cluster of three shards on three nodes, with clients that write pairs of keys. The second key is written, to
+// another shard, after the first write is acknowledged.
+type pairWorkload struct {
+	*testNetwork
+	nodes      []*testNode
+	ctx        context.Context // canceled when the workload stops
+	workers    sync.WaitGroup
+	pairs      atomic.Int64
+	migrations atomic.Int64 // completed slot migrations
 }
 
 const pairWriters = 4
 
-// pairKeys are the keys of a writer. Both are in slots that move, from shard 1 and from shard 2 at first.
+// pairKeys returns a writer's keys. Both are in slots that migrate, initially owned by shards 1 and 2.
 func pairKeys(writer int) (first, second string) {
 	find := func(what string, from, to uint16) string {
 		for i := 0; ; i++ {
@@ -50,9 +50,9 @@ func pairKeys(writer int) (first, second string) {
 	return find("first", 0, 999), find("second", 6000, 6999)
 }
 
-func newLoaded(t *testing.T, w *world) (l *loaded, stop func()) {
-	l = &loaded{world: w, nodes: w.joined(3, 3)}
-	w.eventually("all is settled", func() bool { return w.settled(l.nodes...) && len(l.nodes[0].document().Nodes) == 3 })
+func newPairWorkload(t *testing.T, w *testNetwork) (l *pairWorkload, stop func()) {
+	l = &pairWorkload{testNetwork: w, nodes: w.startCluster(3, 3)}
+	w.eventually("the cluster converges", func() bool { return w.converged(l.nodes...) && len(l.nodes[0].document().Nodes) == 3 })
 	for _, s := range l.nodes[0].document().Shards {
 		own := [][][]byte{command.SlotsArgs(command.SlotsDisown, 0, 0, s.Foreign())}
 		w.eventually("a shard owns its slots", func() bool {
@@ -62,18 +62,18 @@ func newLoaded(t *testing.T, w *world) (l *loaded, stop func()) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	l.ctx = ctx
-	return l, func() { cancel(); l.busy.Wait() }
+	return l, func() { cancel(); l.workers.Wait() }
 }
 
-// log is a shard's log, as the first node finds it.
-func (l *loaded) log(shard uint32) ShardLog {
+// log returns a shard's log, accessed through the first node.
+func (l *pairWorkload) log(shard uint32) ShardLog {
 	n := l.nodes[0]
 	return RemoteLog{Shard: shard, Client: n.client, View: n.meta.Load().View, Local: n.shardLog, Patience: 5 * time.Second,
 		Leader: func(uint32) NodeID { return "" }}
 }
 
-// set sets a key, whoever leads the shard that owns it. It is false if the load has ended meanwhile.
-func (l *loaded) set(key string, n int64) bool {
+// set writes a key on the leader of the shard that owns it, with retries. It returns false if the workload stops first.
+func (l *pairWorkload) set(key string, n int64) bool {
 	for l.ctx.Err() == nil {
 		for _, node := range l.nodes {
 			for shard := uint32(1); shard <= 3; shard++ {
@@ -81,13 +81,13 @@ func (l *loaded) set(key string, n int64) bool {
 				if m == nil || m.Slots().State(keyspace.Slot([]byte(key))) != keyspace.Owned {
 					continue
 				}
-				group := m.Group.(farGroup).Group
+				group := m.Group.(delayedGroup).Group
 				if !group.CanRead() {
 					continue
 				}
 				replies := &logReplies{list: make([]LogReply, 1)}
 				b := &engine.Batch{Replies: replies}
-				args := words("SET", key, strconv.FormatInt(n, 10))
+				args := commandArgs("SET", key, strconv.FormatInt(n, 10))
 				b.AddWrite(command.Lookup(args[0]), 0, args)
 				done := make(chan error, 1)
 				group.Propose(&raftfsm.Proposal{Batch: b, Done: func(_ *raftfsm.Proposal, err error) { done <- err }})
@@ -96,27 +96,27 @@ func (l *loaded) set(key string, n int64) bool {
 				}
 			}
 		}
-		time.Sleep(time.Millisecond) // nobody leads
+		time.Sleep(time.Millisecond) // no leader yet
 	}
 	return false
 }
 
-// write writes pairs, leads on and moves slots to and fro until the load ends.
-func (l *loaded) write() {
+// run starts goroutines that write pairs, transfer leadership and migrate slots until the workload stops.
+func (l *pairWorkload) run() {
 	for i := range pairWriters {
 		first, second := pairKeys(i)
-		l.busy.Go(func() {
+		l.workers.Go(func() {
 			for n := int64(1); l.set(first, n) && l.set(second, n); n++ {
 				l.pairs.Add(1)
-				time.Sleep(5 * time.Millisecond) // simulated time goes on only while all rest
+				time.Sleep(5 * time.Millisecond) // simulated time advances only when all goroutines block
 			}
 		})
 	}
-	l.busy.Go(func() {
+	l.workers.Go(func() {
 		for i := 0; l.ctx.Err() == nil; i++ {
 			for _, n := range l.nodes {
-				if r := n.list()[uint32(i%3+1)]; r != nil && r.CanRead() {
-					_ = r.TransferToFurthest() // it may have to wait for a follower
+				if r := n.openReplicas()[uint32(i%3+1)]; r != nil && r.CanRead() {
+					_ = r.TransferToFurthest() // fails if no follower has caught up
 					break
 				}
 			}
@@ -124,17 +124,17 @@ func (l *loaded) write() {
 		}
 	})
 	for _, slots := range []Range{{From: 0, To: 999}, {From: 6000, To: 6999}} {
-		l.busy.Go(func() {
+		l.workers.Go(func() {
 			for to := uint32(3); l.ctx.Err() == nil; to = to%3 + 1 {
-				l.move(slots, to)
+				l.migrate(slots, to)
 				time.Sleep(200 * time.Millisecond)
 			}
 		})
 	}
 }
 
-// move takes slots to a shard, with as many drivers as it takes.
-func (l *loaded) move(slots Range, to uint32) {
+// migrate migrates slots to a shard, restarting the migrator until it completes.
+func (l *pairWorkload) migrate(slots Range, to uint32) {
 	meta := l.nodes[0].meta.Load()
 	from := ownerOf(meta.View().Document, slots.From)
 	if from == to {
@@ -152,28 +152,28 @@ func (l *loaded) move(slots Range, to uint32) {
 			n.mu.Unlock()
 			g := NewMigrator(MigratorOptions{Document: n.meta.Load(), Source: log, Export: e.SlotExport, Seed: e.Keys().Seed, Target: l.log})
 			ctx, cancel := context.WithTimeout(l.ctx, 5*time.Second)
-			_ = g.Run(ctx, id) // its leader may change
+			_ = g.Run(ctx, id) // fails if the leader changes
 			cancel()
 		}
 		if v, e := meta.Latest(l.ctx); e == nil && v.Document.Migration(id) == nil {
-			l.moves.Add(1)
+			l.migrations.Add(1)
 			return
 		}
 		time.Sleep(time.Millisecond)
 	}
 }
 
-func (l *loaded) marker(n *testNode) *Marker {
+func (l *pairWorkload) marker(n *testNode) *Marker {
 	return &Marker{Self: n.self.ID, Latest: n.meta.Load().Latest, Client: n.client, Markable: n.markable, Clock: time.Now}
 }
 
-// replayed is a shard as of some entry of its log.
-type replayed struct {
-	e    *engine.Engine
-	upTo uint64
+// replayedShard is a shard's state, rebuilt from a prefix of its log.
+type replayedShard struct {
+	e       *engine.Engine
+	applied uint64
 }
 
-func newReplayed(t *testing.T) *replayed {
+func newReplayedShard(t *testing.T) *replayedShard {
 	o := engine.Options{Store: store.Options{FS: vfs.NewMem(), Dir: "db"}, Random: func() uint64 { return 42 }, Reserve: 1 << 30, Logger: slog.New(slog.DiscardHandler)}
 	o.Store.Logger = o.Logger
 	e, err := engine.Open(o)
@@ -181,11 +181,11 @@ func newReplayed(t *testing.T) *replayed {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = e.Close() })
-	return &replayed{e: e}
+	return &replayedShard{e: e}
 }
 
-// advance applies a shard's log up to an entry, out of whichever node has that one.
-func (r *replayed) advance(t *testing.T, nodes []*testNode, shard uint32, to Position) {
+// advance applies a shard's log up to a position, reading from any node that has that entry.
+func (r *replayedShard) advance(t *testing.T, nodes []*testNode, shard uint32, to Position) {
 	t.Helper()
 	for _, n := range nodes {
 		log := n.log.Shard(uint64(shard))
@@ -193,11 +193,11 @@ func (r *replayed) advance(t *testing.T, nodes []*testNode, shard uint32, to Pos
 		if err := log.GetLog(to.Index, &l); err != nil || l.Term != to.Term {
 			continue
 		}
-		for r.upTo < to.Index {
-			if err := log.GetLog(r.upTo+1, &l); err != nil {
+		for r.applied < to.Index {
+			if err := log.GetLog(r.applied+1, &l); err != nil {
 				t.Fatal(err)
 			}
-			if r.upTo++; l.Type != raft.LogCommand {
+			if r.applied++; l.Type != raft.LogCommand {
 				continue
 			}
 			if err := r.e.Apply(l.Index, l.Term, l.Data, nil); err != nil {
@@ -209,23 +209,25 @@ func (r *replayed) advance(t *testing.T, nodes []*testNode, shard uint32, to Pos
 	t.Fatalf("no node has entry %+v of shard %d", to, shard)
 }
 
-func (r *replayed) get(t *testing.T, key string) (n int64) {
+func (r *replayedShard) get(t *testing.T, key string) (n int64) {
 	t.Helper()
 	var text bulkCapture
-	if _, err := r.e.Detached(command.Lookup([]byte("GET")), 0, words("GET", key), r.e.Clock(), 0, &text); err != nil {
+	if _, err := r.e.Detached(command.Lookup([]byte("GET")), 0, commandArgs("GET", key), r.e.Clock(), 0, &text); err != nil {
 		t.Fatal(err)
 	}
-	n, _ = strconv.ParseInt(string(text.bytes), 10, 64) // 0: it is not there
+	n, _ = strconv.ParseInt(string(text.bytes), 10, 64) // 0 if the key is missing
 	return n
 }
 
-// TestMarksCutExactly: clients write pairs over two shards, while leaders change, slots move and two nodes make marks. At each mark
-// each slot has one owner, and no second write of a pair is there without the first.
-func TestMarksCutExactly(t *testing.T) { inBubble(t, testMarksCutExactly) }
+// TestRestorePointsAreConsistentAcrossShards creates restore points from two nodes during writes, leader changes and migrations. At
+// each restore point, every key has one owner, and no second write of a pair is present without the first.
+func TestRestorePointsAreConsistentAcrossShards(t *testing.T) {
+	inSimulatedTime(t, testRestorePointsAreConsistentAcrossShards)
+}
 
-func testMarksCutExactly(t *testing.T, w *world) {
-	l, stop := newLoaded(t, w)
-	l.write()
+func testRestorePointsAreConsistentAcrossShards(t *testing.T, w *testNetwork) {
+	l, stop := newPairWorkload(t, w)
+	l.run()
 	var mu sync.Mutex
 	var cuts []Cut
 	var marking sync.WaitGroup
@@ -233,7 +235,7 @@ func testMarksCutExactly(t *testing.T, w *world) {
 	enough := func() bool {
 		mu.Lock()
 		defer mu.Unlock()
-		return len(cuts) >= 20 && l.moves.Load() >= 6 && time.Since(began) > 3*time.Second || len(cuts) > 0 && time.Since(began) > patience
+		return len(cuts) >= 20 && l.migrations.Load() >= 6 && time.Since(began) > 3*time.Second || len(cuts) > 0 && time.Since(began) > waitTimeout
 	}
 	for _, n := range l.nodes[:2] {
 		marking.Go(func() {
@@ -256,15 +258,15 @@ func testMarksCutExactly(t *testing.T, w *world) {
 	}
 	marking.Wait()
 	stop()
-	t.Logf("%d marks, %d pairs, in %v", len(cuts), l.pairs.Load(), time.Since(began))
+	t.Logf("%d restore points, %d pairs, in %v", len(cuts), l.pairs.Load(), time.Since(began))
 
-	shards := map[uint32]*replayed{1: newReplayed(t), 2: newReplayed(t), 3: newReplayed(t)}
+	shards := map[uint32]*replayedShard{1: newReplayedShard(t), 2: newReplayedShard(t), 3: newReplayedShard(t)}
 	var last Cut
 	moved := map[uint32]bool{}
-	for _, cut := range inOrder(cuts) {
+	for _, cut := range sortCuts(cuts) {
 		for id, r := range shards {
 			if cut.Shards[id].Index < last.Shards[id].Index {
-				t.Fatalf("mark %+v is neither before nor after %+v", cut, last)
+				t.Fatalf("restore point %+v is neither before nor after %+v", cut, last)
 			}
 			r.advance(t, l.nodes, id, cut.Shards[id])
 		}
@@ -279,24 +281,24 @@ func testMarksCutExactly(t *testing.T, w *world) {
 				}
 			}
 			if owners != 1 {
-				t.Fatalf("%s has %d owners at mark %+v", key, owners, cut)
+				t.Fatalf("%s has %d owners at restore point %+v", key, owners, cut)
 			}
 			return n
 		}
 		for i := range pairWriters {
 			first, second := pairKeys(i)
 			if a, b := read(first), read(second); b > a {
-				t.Fatalf("writer %d: %d of the second key without that of the first, which is %d, at mark %+v", i, b, a, cut)
+				t.Fatalf("writer %d: the second key is %d, ahead of the first at %d, at restore point %+v", i, b, a, cut)
 			}
 		}
 	}
-	if len(moved) < 3 && l.moves.Load() >= 6 {
+	if len(moved) < 3 && l.migrations.Load() >= 6 {
 		t.Errorf("the keys were in shards %v only", moved)
 	}
 }
 
-// inOrder sorts cuts by the log of a shard.
-func inOrder(cuts []Cut) []Cut {
+// sortCuts sorts restore points by their index in the log of shard 1.
+func sortCuts(cuts []Cut) []Cut {
 	for i := range cuts {
 		for j := i; j > 0 && cuts[j].Shards[1].Index < cuts[j-1].Shards[1].Index; j-- {
 			cuts[j], cuts[j-1] = cuts[j-1], cuts[j]
@@ -305,37 +307,40 @@ func inOrder(cuts []Cut) []Cut {
 	return cuts
 }
 
-// notedMarks keeps marks in memory.
-type notedMarks struct {
+// memoryMarks stores named restore points in memory.
+type memoryMarks struct {
 	mu   sync.Mutex
 	list []NamedCut
 }
 
-func (m *notedMarks) Takes(_ context.Context, name string) error {
+func (m *memoryMarks) Takes(_ context.Context, name string) error {
 	if name == "bad" {
-		return errors.New("not this one")
+		return errors.New("invalid name")
 	}
 	return nil
 }
 
-func (m *notedMarks) Keep(_ context.Context, c NamedCut) error {
+func (m *memoryMarks) Keep(_ context.Context, c NamedCut) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.list = append(m.list, c)
 	return nil
 }
 
-func (m *notedMarks) List(context.Context) ([]NamedCut, error) {
+func (m *memoryMarks) List(context.Context) ([]NamedCut, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.list, nil
 }
 
-// TestMarksThroughTheAdminAPI: one with a name is kept, and one without is only told.
-func TestMarksThroughTheAdminAPI(t *testing.T) { inBubble(t, testMarksThroughTheAdminAPI) }
+// TestAdminAPIStoresOnlyNamedRestorePoints checks that a named restore point is listed afterwards, an unnamed one is only returned,
+// and an invalid name is rejected.
+func TestAdminAPIStoresOnlyNamedRestorePoints(t *testing.T) {
+	inSimulatedTime(t, testAdminAPIStoresOnlyNamedRestorePoints)
+}
 
-func testMarksThroughTheAdminAPI(t *testing.T, w *world) {
-	l, stop := newLoaded(t, w)
+func testAdminAPIStoresOnlyNamedRestorePoints(t *testing.T, w *testNetwork) {
+	l, stop := newPairWorkload(t, w)
 	defer stop()
 	c := l.nodes[2].admin("secret")
 	var made NamedCut
@@ -350,7 +355,7 @@ func testMarksThroughTheAdminAPI(t *testing.T, w *world) {
 	if err := c.Call(t.Context(), http.MethodGet, "/v1/marks", nil, &list); err != nil || !reflect.DeepEqual(list, []NamedCut{made}) {
 		t.Errorf("%+v, %v", list, err)
 	}
-	if err := c.Call(t.Context(), http.MethodPost, "/v1/marks", MakeMark{Name: "bad"}, nil); err == nil || !strings.Contains(err.Error(), "not this one") {
+	if err := c.Call(t.Context(), http.MethodPost, "/v1/marks", MakeMark{Name: "bad"}, nil); err == nil || !strings.Contains(err.Error(), "invalid name") {
 		t.Error(err)
 	}
 }

@@ -7,13 +7,13 @@ import (
 	"pgregory.net/rapid"
 )
 
-// applyAction does to a group what the action says, and whatever is asked of it must be possible.
+// applyAction applies a membership change to a group, and fails the test if the change is not valid in the group's state.
 func applyAction(t *rapid.T, v *GroupView, a Action) {
 	votes, in := v.Members[a.Node]
 	switch a.Kind {
 	case ActAddLearner:
 		if in {
-			t.Fatalf("%v %s, who is there", a.Kind, a.Node)
+			t.Fatalf("%v %s, which is already a member", a.Kind, a.Node)
 		}
 		v.Members[a.Node] = false
 	case ActPromote:
@@ -39,7 +39,7 @@ func applyAction(t *rapid.T, v *GroupView, a Action) {
 	}
 }
 
-// checkMajority: the voters that have caught up are a majority of the voters.
+// checkMajority verifies that a majority of the voters has caught up, and that the leader is a voter.
 func checkMajority(t *rapid.T, v *GroupView, after Action) {
 	voters, ready := 0, 0
 	for id, votes := range v.Members {
@@ -58,9 +58,9 @@ func checkMajority(t *rapid.T, v *GroupView, after Action) {
 	}
 }
 
-// TestMembershipComesToItsEnd: any configuration that has a leader comes to any wanted one, if those who are to
-// be answer, though others may not. On the way there is always a majority that has caught up.
-func TestMembershipComesToItsEnd(t *testing.T) {
+// TestMembershipConvergesSafely checks that any Raft configuration with a leader reaches any desired one, if the desired members
+// respond. A majority of the voters is caught up after every step.
+func TestMembershipConvergesSafely(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		pool := make([]NodeID, 9)
 		for i := range pool {
@@ -75,7 +75,7 @@ func TestMembershipComesToItsEnd(t *testing.T) {
 		want := rapid.Permutation(pool).Draw(t, "want")
 		r := rapid.IntRange(1, 7).Draw(t, "replicas")
 		v.Voters, v.Learners = want[:VotersOf(r)], want[VotersOf(r):r]
-		// Some of those who are to go do not answer, but a majority of the voters does.
+		// Some departing voters are unresponsive, but never a majority.
 		dead := 0
 		for i, id := range now {
 			leaves := !slices.Contains(want[:r], id)
@@ -91,7 +91,7 @@ func TestMembershipComesToItsEnd(t *testing.T) {
 			}
 		}
 		checkMajority(t, &v, Action{})
-		late := map[NodeID]int{} // newcomers catch up some time after they came
+		late := map[NodeID]int{} // steps until each new learner catches up
 		for range 200 {
 			for id := range late {
 				if late[id]--; late[id] == 0 {
@@ -114,13 +114,14 @@ func TestMembershipComesToItsEnd(t *testing.T) {
 			checkMajority(t, &v, a)
 		}
 		if a := v.Next(); a.Kind != ActNone || !v.Settled() || v.Self != v.Voters[0] {
-			t.Fatalf("it ended with %v: %+v", a, v)
+			t.Fatalf("did not converge; next action %v: %+v", a, v)
 		}
 	})
 }
 
-// TestMembershipWhateverIsReady: with readiness drawn anew at each step nothing unsafe is done either.
-func TestMembershipWhateverIsReady(t *testing.T) {
+// TestMembershipIsSafeUnderRandomReadiness checks that no unsafe change is chosen when readiness and the desired members change at
+// every step.
+func TestMembershipIsSafeUnderRandomReadiness(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := GroupView{Self: id(1), Members: map[NodeID]bool{id(1): true}, Ready: map[NodeID]bool{}}
 		for range 40 {
@@ -134,7 +135,7 @@ func TestMembershipWhateverIsReady(t *testing.T) {
 			voted := v.Members[a.Node]
 			applyAction(t, &v, a)
 			if v.Paused && a.Kind != ActNone {
-				t.Fatal("it does not obey the pause")
+				t.Fatal("a paused group changed its membership")
 			}
 			if v.Members[a.Node] != voted {
 				checkMajority(t, &v, a)
@@ -143,8 +144,8 @@ func TestMembershipWhateverIsReady(t *testing.T) {
 	})
 }
 
-// script runs a group towards what it is to be and tells the steps.
-func script(t *testing.T, v GroupView) (steps []Action) {
+// membershipSteps returns the changes that take a group to its desired configuration.
+func membershipSteps(t *testing.T, v GroupView) (steps []Action) {
 	for range 50 {
 		a := v.Next()
 		if a.Kind == ActNone {
@@ -162,11 +163,11 @@ func script(t *testing.T, v GroupView) (steps []Action) {
 			v.Self = a.Node
 		}
 	}
-	t.Fatal("no end")
+	t.Fatal("the membership does not converge")
 	return nil
 }
 
-func TestMembershipSteps(t *testing.T) {
+func TestMembershipChangesInExpectedOrder(t *testing.T) {
 	a, b, c, d, e := id(1), id(2), id(3), id(4), id(5)
 	all := map[NodeID]bool{a: true, b: true, c: true, d: true}
 	for what, s := range map[string]struct {
@@ -185,11 +186,11 @@ func TestMembershipSteps(t *testing.T) {
 			GroupView{Self: a, Voters: []NodeID{d, b, c}, Members: map[NodeID]bool{a: true, b: true, c: true}, Ready: all},
 			[]Action{{ActAddLearner, d}, {ActPromote, d}, {ActTransfer, d}, {ActRemove, a}},
 		},
-		"a dead one is replaced": {
+		"a dead voter is replaced": {
 			GroupView{Self: a, Voters: []NodeID{a, b, d}, Members: map[NodeID]bool{a: true, b: true, c: true}, Ready: map[NodeID]bool{a: true, b: true, d: true}},
 			[]Action{{ActAddLearner, d}, {ActPromote, d}, {ActRemove, c}},
 		},
-		"the new one is dead": {
+		"the replacement is dead": {
 			GroupView{Self: a, Voters: []NodeID{a, b, d}, Members: map[NodeID]bool{a: true, b: true, c: true, d: false}, Ready: map[NodeID]bool{a: true, b: true, c: true}},
 			nil,
 		},
@@ -205,7 +206,7 @@ func TestMembershipSteps(t *testing.T) {
 			GroupView{Self: a, Voters: []NodeID{a, b, c}, Members: map[NodeID]bool{a: true, b: true, c: true, d: false}, Ready: all},
 			[]Action{{ActRemove, d}},
 		},
-		"those first who do not answer": {
+		"unresponsive voters are removed first": {
 			GroupView{Self: a, Voters: []NodeID{a}, Members: map[NodeID]bool{a: true, b: true, c: true, d: true, e: true}, Ready: map[NodeID]bool{a: true, b: true, c: true, d: true}},
 			[]Action{{ActRemove, e}, {ActRemove, b}, {ActRemove, c}, {ActRemove, d}},
 		},
@@ -213,7 +214,7 @@ func TestMembershipSteps(t *testing.T) {
 			GroupView{Self: a, Voters: []NodeID{a}, Learners: []NodeID{c}, Members: map[NodeID]bool{a: true, b: false, c: false}, Ready: map[NodeID]bool{a: true, b: true}},
 			nil,
 		},
-		"one that is dead does not keep it where three vote": {
+		"with three voters, a dead successor does not delay a learner's removal": {
 			GroupView{Self: a, Voters: []NodeID{a, b, c}, Learners: []NodeID{d}, Members: map[NodeID]bool{a: true, b: true, c: true, d: false, e: false}, Ready: map[NodeID]bool{a: true, b: true, c: true, e: true}},
 			[]Action{{ActRemove, e}},
 		},
@@ -222,8 +223,8 @@ func TestMembershipSteps(t *testing.T) {
 			nil,
 		},
 	} {
-		if got := script(t, s.view); !slices.Equal(got, s.want) {
-			t.Errorf("%s: %v, not %v", what, got, s.want)
+		if got := membershipSteps(t, s.view); !slices.Equal(got, s.want) {
+			t.Errorf("%s: got %v, want %v", what, got, s.want)
 		}
 	}
 }

@@ -14,15 +14,16 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// together has the leader get Ops while it is busy with another change, which calls first. It returns their results.
-func together(t *testing.T, m *Meta, first func(), list ...Op) ([]opDone, []error) {
+// applyAsBatch queues operations behind a blocked update, so that the leader handles them as one batch, and returns their results. The
+// blocked update calls beforeBatch when it resumes.
+func applyAsBatch(t *testing.T, m *Meta, beforeBatch func(), list ...Op) ([]opDone, []error) {
 	busy, release := make(chan struct{}), make(chan struct{})
 	var calls sync.WaitGroup
 	calls.Go(func() {
-		_, _ = m.Update(t.Context(), func(d Document) (Document, error) { // it changes nothing
+		_, _ = m.Update(t.Context(), func(d Document) (Document, error) { // a no-op update
 			close(busy)
 			<-release
-			first()
+			beforeBatch()
 			return d, nil
 		})
 	})
@@ -37,28 +38,29 @@ func together(t *testing.T, m *Meta, first func(), list ...Op) ([]opDone, []erro
 	return done, errs
 }
 
-// metaLeader waits until the cluster has settled, and returns the node that leads the meta group.
-func (w *world) metaLeader(nodes []*testNode) (leader *testNode) {
-	w.eventually("the cluster settles", func() bool {
+// metaLeader waits until the cluster has converged, and returns the meta group's leader.
+func (w *testNetwork) metaLeader(nodes []*testNode) (leader *testNode) {
+	w.eventually("the cluster converges", func() bool {
 		for _, n := range nodes {
 			if n.meta.Load().Leads() {
 				leader = n
 			}
 		}
-		return leader != nil && len(nodes[0].document().Voters) == 3 && len(nodes[0].document().Shards[0].Replicas) == 3 && w.settled(nodes...)
+		return leader != nil && len(nodes[0].document().Voters) == 3 && len(nodes[0].document().Shards[0].Replicas) == 3 && w.converged(nodes...)
 	})
 	return leader
 }
 
-// TestWaitingChangesShareAVersion: each of them has its own result, and a refused one does not affect the others.
-func TestWaitingChangesShareAVersion(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
-		nodes := w.joined(2, 3)
+// TestQueuedUpdatesShareOneVersion checks that batched operations get individual results, and that a refused one does not affect the
+// others.
+func TestQueuedUpdatesShareOneVersion(t *testing.T) {
+	inSimulatedTime(t, func(t *testing.T, w *testNetwork) {
+		nodes := w.startCluster(2, 3)
 		leader := w.metaLeader(nodes)
 		one := func(from, to uint32, slot uint16) Op {
 			return MigrateSlots{From: from, To: to, Slots: []Range{{From: slot, To: slot}}}
 		}
-		done, errs := together(t, leader.meta.Load(), func() {}, one(1, 2, 0), one(1, 2, 0), RemoveShard{7}, one(2, 1, Slots-1))
+		done, errs := applyAsBatch(t, leader.meta.Load(), func() {}, one(1, 2, 0), one(1, 2, 0), RemoveShard{7}, one(2, 1, Slots-1))
 		if errs[0] != nil || !errors.Is(errs[1], ErrRefused) || !errors.Is(errs[2], ErrRefused) || errs[3] != nil {
 			t.Fatal(errs)
 		}
@@ -72,27 +74,29 @@ func TestWaitingChangesShareAVersion(t *testing.T) {
 	})
 }
 
-// TestRefusalNeedsAStoredReason: a change is not refused because of another one that is never committed.
-func TestRefusalNeedsAStoredReason(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
-		leader := w.metaLeader(w.joined(2, 3))
+// TestUncommittedUpdateDoesNotCauseRefusal checks that an operation is not refused because it conflicts with one in the same batch
+// that never commits.
+func TestUncommittedUpdateDoesNotCauseRefusal(t *testing.T) {
+	inSimulatedTime(t, func(t *testing.T, w *testNetwork) {
+		leader := w.metaLeader(w.startCluster(2, 3))
 		o := MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 0}}}
-		_, errs := together(t, leader.meta.Load(), leader.isolate, o, o)
+		_, errs := applyAsBatch(t, leader.meta.Load(), leader.isolate, o, o)
 		for _, err := range errs {
 			if !errors.Is(err, raftfsm.ErrIndeterminate) {
-				t.Errorf("a leader that is cut off answers %v", err)
+				t.Errorf("an isolated leader returned %v, want ErrIndeterminate", err)
 			}
 		}
 	})
 }
 
-// TestEditsWaitForTheUpgrade: a node of an earlier release would stop at LARDER.META-EDIT.
-func TestEditsWaitForTheUpgrade(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
-		old := aNode(1, "")
+// TestMetadataEditsAreLoggedOnlyAfterUpgrade checks that LARDER.META-EDIT is not logged while a member runs a release that cannot
+// apply it.
+func TestMetadataEditsAreLoggedOnlyAfterUpgrade(t *testing.T) {
+	inSimulatedTime(t, func(t *testing.T, w *testNetwork) {
+		old := makeNode(1, "")
 		old.FeatureLevel = 2
 		n := w.start(old)
-		n.found(1, 3)
+		n.bootstrap(1, 3)
 		w.eventually("the shard's own updates are in the log", func() bool {
 			s := n.document().Shard(1)
 			return s != nil && s.Born && s.Leader != ""
@@ -113,7 +117,7 @@ func TestEditsWaitForTheUpgrade(t *testing.T) {
 		for _, c := range []struct {
 			op    Op
 			edits bool
-		}{{SetReplicationFactor{5}, false}, {Join{Node: aNode(1, "")}, false}, {SetReplicationFactor{3}, true}} {
+		}{{SetReplicationFactor{5}, false}, {Join{Node: makeNode(1, "")}, false}, {SetReplicationFactor{3}, true}} {
 			_, err := n.meta.Load().Do(t.Context(), c.op)
 			if w.check(err); hasEdits() != c.edits {
 				t.Errorf("after %+v the log has edits: %t", c.op, !c.edits)
@@ -122,23 +126,24 @@ func TestEditsWaitForTheUpgrade(t *testing.T) {
 	})
 }
 
-// TestRestBetweenVersions: in a large cluster a change waits for the rest after the one before, unless clients of frozen slots wait for it.
-func TestRestBetweenVersions(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
-		n := w.start(aNode(1, ""))
-		n.found(2, 1)
-		w.eventually("the shards are founded", func() bool { return n.document().Version > 0 && n.document().Shards[1].Born })
-		n.agent.Close() // it would ask the other nodes, which do not exist
+// TestLargeClusterThrottlesMetadataUpdates checks that updates are delayed in a large cluster, except those that clients of frozen
+// slots wait for.
+func TestLargeClusterThrottlesMetadataUpdates(t *testing.T) {
+	inSimulatedTime(t, func(t *testing.T, w *testNetwork) {
+		n := w.start(makeNode(1, ""))
+		n.bootstrap(2, 1)
+		w.eventually("the shards are bootstrapped", func() bool { return n.document().Version > 0 && n.document().Shards[1].Born })
+		n.agent.Close() // the agent would contact the other nodes, which do not exist
 		m := n.meta.Load()
 		_, err := m.Update(t.Context(), func(d Document) (Document, error) {
-			d.Nodes = nodesOf(1, 100, 0)
+			d.Nodes = makeNodes(1, 100, 0)
 			return d, nil
 		})
 		w.check(err)
 		id := n.document().NextID
 		for _, c := range []struct {
-			op    Op
-			rests bool
+			op        Op
+			throttled bool
 		}{
 			{MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 0}}}, true},
 			{AttemptMigration{Migration: id}, true},
@@ -148,7 +153,7 @@ func TestRestBetweenVersions(t *testing.T) {
 		} {
 			begun := time.Now()
 			_, err := m.Apply(t.Context(), c.op)
-			if w.check(err); time.Since(begun) >= 100*versionDelayPerNode != c.rests {
+			if w.check(err); time.Since(begun) >= 100*versionDelayPerNode != c.throttled {
 				t.Errorf("%T takes %v", c.op, time.Since(begun))
 			}
 		}

@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// A migration takes half of the time that it could have, less while others need it, and goes by what is usual of late.
-func TestMigrationRests(t *testing.T) {
+// TestMigrationPacerBacksOffUnderLoad checks that a migration pauses as long as each step took, and longer if the node is busy or the
+// step was slower than the recent baseline.
+func TestMigrationPacerBacksOffUnderLoad(t *testing.T) {
 	const ms = time.Millisecond
 	var p pacer
 	expect := func(took time.Duration, busy bool, want time.Duration) {
 		t.Helper()
 		if got := p.delayAfter(took, busy); got != want {
-			t.Errorf("after %v, busy: %v, it rests %v, want %v", took, busy, got, want)
+			t.Errorf("after a step of %v (busy: %v): got delay %v, want %v", took, busy, got, want)
 		}
 	}
 	expect(4*ms, false, 4*ms)
@@ -21,7 +22,7 @@ func TestMigrationRests(t *testing.T) {
 	expect(70*ms, false, maxPaceDelay)
 	expect(4*ms, true, maxPaceDelay)
 	expect(4*ms, false, 4*ms)
-	for range 2 * baselineRiseDivisor { // the machine has become slower for good
+	for range 2 * baselineRiseDivisor { // a lasting slowdown raises the baseline
 		p.delayAfter(10*ms, false)
 	}
 	expect(10*ms, false, 10*ms)

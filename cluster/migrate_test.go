@@ -21,62 +21,62 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// failure is what becomes of one thing that a driver asks for.
+// failure is a fault injected into one request of the migrator.
 type failure int
 
 const (
-	refusedOnce  failure = iota // it is not done
-	unknownOnce                 // it is done, and the answer is lost
-	lateOnce                    // it is done after the next, and the answer is lost
-	crashBefore                 // the driver ends before it
-	crashBehind                 // the driver ends, and it is done
-	cancelBefore                // somebody cancels the migration
-	pauseBefore                 // somebody pauses the migration, and has it go on once it rests
-	flushTarget                 // somebody flushes the target
-	failures
+	requestRejected failure = iota // the request fails and is not applied
+	replyLost                      // the request is applied, and its reply is lost
+	requestDelayed                 // the request is applied after the next one, and its reply is lost
+	crashBefore                    // the migrator crashes before the request is applied
+	crashAfter                     // the migrator crashes after the request is applied
+	cancelBefore                   // the migration is canceled
+	pauseBefore                    // the migration is paused, and resumed after the migrator stops
+	flushTarget                    // a client runs FLUSHALL on the target
+	numFailures
 )
 
-var errTest = errors.New("it failed")
+var errInjected = errors.New("injected failure")
 
-// moving is a cluster of two shards, between which slots move while their counters are counted up.
-type moving struct {
+// migrationFixture is a cluster of two shards that migrates slots while counters in them are incremented.
+type migrationFixture struct {
 	t        testing.TB
 	d        Document
-	shards   [2]*movingShard
+	shards   [2]*fixtureShard
 	counters []int64
 	next     int
 	crash    context.CancelCauseFunc
 
-	asked    int // by drivers so far
+	requests int // made by migrators so far
 	failAt   int
-	how      failure
+	fault    failure
 	fired    bool
-	waiting  func() // what comes late
+	delayed  func() // applies the delayed request
 	canceled bool
 }
 
-// movingShard is one shard's engine. It implements ShardLog.
-type movingShard struct {
-	m      *moving
+// fixtureShard is one shard's engine. It implements ShardLog.
+type fixtureShard struct {
+	m      *migrationFixture
 	e      *engine.Engine
 	index  uint64
 	target bool
 }
 
-func newMoving(t testing.TB) *moving {
-	m := &moving{t: t, d: founded(t, 2, 1), counters: make([]int64, 80)}
-	m.d = must(t, m.d, SetBorn{1, id(1)}, SetBorn{2, id(1)}, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 6000}, {From: 7000, To: 8000}}})
+func newMigrationFixture(t testing.TB) *migrationFixture {
+	m := &migrationFixture{t: t, d: oneNodeCluster(t, 2, 1), counters: make([]int64, 80)}
+	m.d = mustApply(t, m.d, SetBorn{1, id(1)}, SetBorn{2, id(1)}, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 6000}, {From: 7000, To: 8000}}})
 	for i := range m.shards {
-		m.begin(i)
+		m.bootstrapShard(i)
 	}
 	for range 300 {
-		m.load()
+		m.writeOnce()
 	}
 	return m
 }
 
-// begin founds a shard, with an engine that is new, for the slots that it has in the document.
-func (m *moving) begin(i int) {
+// bootstrapShard gives shard i an empty engine that owns the slots that the metadata assigns to it.
+func (m *migrationFixture) bootstrapShard(i int) {
 	m.t.Helper()
 	o := engine.Options{Store: store.Options{FS: vfs.NewMem(), Dir: "db"}, Random: func() uint64 { return 42 }, Reserve: 1 << 30}
 	o.Logger = slog.New(slog.NewTextHandler(io.Discard, nil))
@@ -86,11 +86,11 @@ func (m *moving) begin(i int) {
 		m.t.Fatal(err)
 	}
 	m.t.Cleanup(func() { _ = e.Close() })
-	m.shards[i] = &movingShard{m: m, e: e, target: i == 1}
+	m.shards[i] = &fixtureShard{m: m, e: e, target: i == 1}
 	m.shards[i].apply(command.SlotsArgs(command.SlotsDisown, 0, 0, m.d.Shards[i].Foreign()))
 }
 
-func (s *movingShard) apply(commands ...[][]byte) []LogReply {
+func (s *fixtureShard) apply(commands ...[][]byte) []LogReply {
 	replies := &logReplies{list: make([]LogReply, len(commands))}
 	b := &engine.Batch{Replies: replies}
 	for _, args := range commands {
@@ -103,20 +103,20 @@ func (s *movingShard) apply(commands ...[][]byte) []LogReply {
 	return replies.list
 }
 
-func words(list ...string) (args [][]byte) {
+func commandArgs(list ...string) (args [][]byte) {
 	for _, w := range list {
 		args = append(args, []byte(w))
 	}
 	return args
 }
 
-// load counts a counter up, and lets a set grow that becomes large.
-func (m *moving) load() {
+// writeOnce increments the next counter and adds a member to one of several growing sets.
+func (m *migrationFixture) writeOnce() {
 	i := m.next % len(m.counters)
 	m.next++
 	ran := 0
 	for _, s := range m.shards {
-		r := s.apply(words("INCR", "counter"+strconv.Itoa(i)), words("SADD", "{counter"+strconv.Itoa(i%8)+"}set", strconv.Itoa(m.next)))
+		r := s.apply(commandArgs("INCR", "counter"+strconv.Itoa(i)), commandArgs("SADD", "{counter"+strconv.Itoa(i%8)+"}set", strconv.Itoa(m.next)))
 		if r[0].Error == "" {
 			ran++
 		} else if _, refused := engine.ParseRefusal(r[0].Error); !refused {
@@ -124,82 +124,82 @@ func (m *moving) load() {
 		}
 	}
 	if ran > 1 {
-		m.t.Fatal("two shards count the same counter")
+		m.t.Fatal("both shards accepted a write to the same counter")
 	}
 	m.counters[i] += int64(ran)
 }
 
-// ask does what a driver asks for, or not.
-func (m *moving) ask(ctx context.Context, late bool, do func()) error {
-	m.load()
+// handleRequest runs a request of the migrator, and injects the fault if this is request number failAt.
+func (m *migrationFixture) handleRequest(ctx context.Context, canDelay bool, do func()) error {
+	m.writeOnce()
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	m.asked++
-	waiting := m.waiting
-	m.waiting = nil
+	m.requests++
+	delayed := m.delayed
+	m.delayed = nil
 	defer func() {
-		if waiting != nil {
-			waiting()
+		if delayed != nil {
+			delayed()
 		}
 	}()
-	if m.asked != m.failAt {
+	if m.requests != m.failAt {
 		do()
 		return nil
 	}
 	m.fired = true
-	switch how := m.how; {
-	case how == refusedOnce:
-		return errTest
-	case how == lateOnce && late:
-		m.waiting = do
+	switch fault := m.fault; {
+	case fault == requestRejected:
+		return errInjected
+	case fault == requestDelayed && canDelay:
+		m.delayed = do
 		return raftfsm.ErrIndeterminate
-	case how == unknownOnce || how == lateOnce:
+	case fault == replyLost || fault == requestDelayed:
 		do()
 		return raftfsm.ErrIndeterminate
-	case how == crashBehind:
+	case fault == crashAfter:
 		do()
 		fallthrough
-	case how == crashBefore:
-		m.crash(errTest)
-		return errTest
-	case how == cancelBefore:
+	case fault == crashBefore:
+		m.crash(errInjected)
+		return errInjected
+	case fault == cancelBefore:
 		if d, err := (CancelMigration{m.d.Migrations[0].ID}).Apply(m.d); err == nil {
 			m.d, m.canceled = d, true
 		}
-	case how == pauseBefore:
+	case fault == pauseBefore:
 		if d, err := (PauseMigration{m.d.Migrations[0].ID}).Apply(m.d); err == nil {
 			m.d = d
 		}
-	case how == flushTarget:
+	case fault == flushTarget:
 		m.flushTarget()
 	}
 	do()
 	return nil
 }
 
-// flushTarget removes what the target owns.
-func (m *moving) flushTarget() {
+// flushTarget runs FLUSHALL on the target, and resets the expected counters that it owns.
+func (m *migrationFixture) flushTarget() {
 	for i := range m.counters {
 		if m.shards[1].e.SlotState(keyspace.Slot([]byte("counter"+strconv.Itoa(i)))) == keyspace.Owned {
 			m.counters[i] = 0
 		}
 	}
-	m.shards[1].apply(words("FLUSHALL"))
+	m.shards[1].apply(commandArgs("FLUSHALL"))
 }
 
 // Propose implements ShardLog.
-func (s *movingShard) Propose(ctx context.Context, commands [][][]byte) (replies []LogReply, err error) {
-	err = s.m.ask(ctx, s.target, func() { replies = s.apply(commands...) })
+func (s *fixtureShard) Propose(ctx context.Context, commands [][][]byte) (replies []LogReply, err error) {
+	err = s.m.handleRequest(ctx, s.target, func() { replies = s.apply(commands...) })
 	return replies, err
 }
 
 // View implements MigrationDocument.
-func (m *moving) View() *View { d := m.d; return NewView(&d) }
+func (m *migrationFixture) View() *View { d := m.d; return NewView(&d) }
 
 // Do implements MigrationDocument.
-func (m *moving) Do(ctx context.Context, o Op) (v *View, err error) {
-	asked := m.ask(ctx, false, func() {
+func (m *migrationFixture) Do(ctx context.Context, o Op) (v *View, err error) {
+	asked := m.handleRequest(ctx, false, func() {
 		var d Document
 		if d, err = o.Apply(m.d); err == nil {
 			m.d = d
@@ -209,10 +209,10 @@ func (m *moving) Do(ctx context.Context, o Op) (v *View, err error) {
 	return v, errors.Join(asked, err)
 }
 
-// drive runs one driver.
-func (m *moving) drive() error { return m.driveBy(m) }
+// runMigrator runs one migrator until it finishes or fails.
+func (m *migrationFixture) runMigrator() error { return m.runMigratorWith(m) }
 
-func (m *moving) driveBy(d MigrationDocument) error {
+func (m *migrationFixture) runMigratorWith(d MigrationDocument) error {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	m.crash = cancel
@@ -223,8 +223,8 @@ func (m *moving) driveBy(d MigrationDocument) error {
 	return g.Run(ctx, m.d.Migrations[0].ID)
 }
 
-// run runs drivers, one after the other, until the migration has ended.
-func (m *moving) run() {
+// runToCompletion restarts the migrator until the migration has ended.
+func (m *migrationFixture) runToCompletion() {
 	m.t.Helper()
 	var err error
 	for range 12 {
@@ -232,26 +232,27 @@ func (m *moving) run() {
 			return
 		}
 		if m.d.Migrations[0].Paused && errors.Is(err, ErrPaused) {
-			m.d = must(m.t, m.d, ResumeMigration{m.d.Migrations[0].ID})
+			m.d = mustApply(m.t, m.d, ResumeMigration{m.d.Migrations[0].ID})
 		}
-		err = m.drive()
+		err = m.runMigrator()
 	}
 	if len(m.d.Migrations) > 0 {
 		m.t.Fatalf("the migration does not end: %+v: %v", m.d.Migrations, err)
 	}
 }
 
-// check makes sure that every counter is in one shard, the one that the map names, and that it is right.
-func (m *moving) check() {
+// check verifies that each counter has the expected value and is served only by its owner, and that no slot is left in a transitional
+// state.
+func (m *migrationFixture) check() {
 	m.t.Helper()
 	for range 2 * len(m.counters) {
-		m.load()
+		m.writeOnce()
 	}
 	for i, want := range m.counters {
 		key := "counter" + strconv.Itoa(i)
 		owner := ownerOf(&m.d, keyspace.Slot([]byte(key)))
 		for j, s := range m.shards {
-			r := s.apply(words("INCRBY", key, "0"))[0]
+			r := s.apply(commandArgs("INCRBY", key, "0"))[0]
 			switch {
 			case uint32(j+1) != owner && r.Error == "":
 				m.t.Fatalf("shard %d has %s, which shard %d owns", j+1, key, owner)
@@ -267,33 +268,34 @@ func (m *moving) check() {
 		slots := s.e.Keys().Slots()
 		for slot := range uint16(Slots) {
 			if n := slots.State(slot); n != keyspace.Owned && n != keyspace.Foreign {
-				m.t.Fatalf("slot %d is %v in the end", slot, n)
+				m.t.Fatalf("slot %d is still %v after the migration", slot, n)
 			}
 		}
 	}
 }
 
-// Whatever goes wrong at whatever step, the migration ends, no count is lost and none is there twice.
+// TestMigrationSurvivesFailures injects each kind of failure at each step. The migration must end with no increment lost or
+// duplicated.
 func TestMigrationSurvivesFailures(t *testing.T) {
 	race.Alone(t)
-	whole := newMoving(t)
-	whole.run()
-	whole.check()
-	t.Log("things asked for:", whole.asked)
-	for how := range failures {
-		t.Run(fmt.Sprint(how), func(t *testing.T) {
+	baseline := newMigrationFixture(t)
+	baseline.runToCompletion()
+	baseline.check()
+	t.Log("requests without failures:", baseline.requests)
+	for fault := range numFailures {
+		t.Run(fmt.Sprint(fault), func(t *testing.T) {
 			for at := 1; ; at++ {
-				if at > 20 && at < whole.asked-25 && at%(7*race.Factor) != 0 {
+				if at > 20 && at < baseline.requests-25 && at%(7*race.Factor) != 0 {
 					continue
 				}
-				if !long.All() && (at+int(how))%3 != 0 { // each step still meets several kinds of failure
+				if !long.All() && (at+int(fault))%3 != 0 { // each step still meets several kinds of failure
 					continue
 				}
 				fired := false
-				if !t.Run(fmt.Sprint(at), func(t *testing.T) { // whose engines end with it
-					m := newMoving(t)
-					m.how, m.failAt = how, at
-					m.run()
+				if !t.Run(fmt.Sprint(at), func(t *testing.T) { // a subtest, so that its engines are closed early
+					m := newMigrationFixture(t)
+					m.fault, m.failAt = fault, at
+					m.runToCompletion()
 					m.check()
 					fired = m.fired
 				}) || !fired {
@@ -304,34 +306,34 @@ func TestMigrationSurvivesFailures(t *testing.T) {
 	}
 }
 
-// goneAtLast has a large set deleted right before the slots are frozen, and counts the seals.
-type goneAtLast struct {
-	*movingShard
+// deleteAtFreezeShard deletes a large set just before the slots are frozen, and counts freezes and seals.
+type deleteAtFreezeShard struct {
+	*fixtureShard
 	freezes, seals int
 }
 
-func (s *goneAtLast) Propose(ctx context.Context, commands [][][]byte) ([]LogReply, error) {
+func (s *deleteAtFreezeShard) Propose(ctx context.Context, commands [][][]byte) ([]LogReply, error) {
 	for _, args := range commands {
 		switch string(args[1]) {
 		case command.SlotsFreeze:
 			s.freezes++
-			s.apply(words("DEL", "{counter1}huge"))
+			s.apply(commandArgs("DEL", "{counter1}huge"))
 		case command.SlotsSeal:
 			s.seals++
 		}
 	}
-	return s.movingShard.Propose(ctx, commands)
+	return s.fixtureShard.Propose(ctx, commands)
 }
 
-// The seal rides with the last changes. If those have so much removed that one entry does not, it is put again once the
-// target has nothing left to remove.
-func TestMigrationSealsOnceAllIsRemoved(t *testing.T) {
-	m := newMoving(t)
-	huge := words("SADD", "{counter1}huge")
+// TestMigrationRetriesSealAfterLargeDeletion checks that if the final changes delete more than one log entry can, the seal sent with
+// them is repeated after the target has finished deleting.
+func TestMigrationRetriesSealAfterLargeDeletion(t *testing.T) {
+	m := newMigrationFixture(t)
+	huge := commandArgs("SADD", "{counter1}huge")
 	for i := range 30_000 {
 		huge = append(huge, fmt.Appendf(nil, "%0700d", i))
 	}
-	source, target := &goneAtLast{movingShard: m.shards[0]}, &goneAtLast{movingShard: m.shards[1]}
+	source, target := &deleteAtFreezeShard{fixtureShard: m.shards[0]}, &deleteAtFreezeShard{fixtureShard: m.shards[1]}
 	source.apply(huge)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
@@ -347,40 +349,40 @@ func TestMigrationSealsOnceAllIsRemoved(t *testing.T) {
 		t.Fatalf("%d freezes, %d seals", source.freezes, target.seals)
 	}
 	m.check()
-	if r := target.apply(words("SCARD", "{counter1}huge"))[0]; r.Error != "" || r.firstNumber() != 0 {
-		t.Fatalf("the set is there: %+v", r)
+	if r := target.apply(commandArgs("SCARD", "{counter1}huge"))[0]; r.Error != "" || r.firstNumber() != 0 {
+		t.Fatalf("the deleted set exists on the target: %+v", r)
 	}
 }
 
-// TestRecoveryTakesBackWhatTheTargetLost: a cluster is recovered without the target of a migration that was decided already. What
-// the source holds frozen is served again.
-func TestRecoveryTakesBackWhatTheTargetLost(t *testing.T) {
-	m := newMoving(t)
+// TestRecoveryWithoutTargetUnfreezesSource recovers a cluster that lost the target of a committed migration, and checks that the
+// source serves its frozen slots again.
+func TestRecoveryWithoutTargetUnfreezesSource(t *testing.T) {
+	m := newMigrationFixture(t)
 	one := m.d.Migrations[0]
 	m.shards[0].apply(command.SlotsArgs(command.SlotsFreeze, one.ID, 1, one.Slots))
-	m.d = must(t, m.d, AttemptMigration{Migration: one.ID}, OwnMigration{Migration: one.ID, Attempt: 1})
-	for i := range m.counters { // the target's own are lost
+	m.d = mustApply(t, m.d, AttemptMigration{Migration: one.ID}, OwnMigration{Migration: one.ID, Attempt: 1})
+	for i := range m.counters { // the target's own counters are lost
 		if keyspace.Slot([]byte("counter"+strconv.Itoa(i))) >= 8192 {
 			m.counters[i] = 0
 		}
 	}
-	m.shards[1].apply(words("FLUSHALL"))
-	m.d = must(t, m.d, Recover{ClusterID: strings.Repeat("a", 40), Self: id(1), Held: []uint32{1}}, SetBorn{2, id(1)})
+	m.shards[1].apply(commandArgs("FLUSHALL"))
+	m.d = mustApply(t, m.d, Recover{ClusterID: strings.Repeat("a", 40), Self: id(1), Held: []uint32{1}}, SetBorn{2, id(1)})
 	m.canceled = true
-	m.run()
+	m.runToCompletion()
 	m.check()
 }
 
-// TestRecoveryEndsMigrations: a cluster is recovered with one shard of the two of a migration that was decided, wherever its
-// driver was then. It comes to its end: what the shard that is left has of the slots it keeps if it is to own them.
+// TestRecoveryEndsMigrations crashes a committed migration at each step, and recovers the cluster with only the source or only the
+// target. The migration must end, and the surviving shard must keep the data of the slots that it owns.
 func TestRecoveryEndsMigrations(t *testing.T) {
 	race.Alone(t)
 	for held := 1; held <= 2; held++ {
 		seen := map[MigrationState]int{}
 		for at := 1; ; at++ {
-			m := newMoving(t)
-			m.failAt, m.how = at, crashBehind
-			_ = m.drive()
+			m := newMigrationFixture(t)
+			m.failAt, m.fault = at, crashAfter
+			_ = m.runMigrator()
 			if len(m.d.Migrations) == 0 {
 				break
 			}
@@ -389,17 +391,17 @@ func TestRecoveryEndsMigrations(t *testing.T) {
 				continue
 			}
 			seen[state]++
-			lost := 2 - held // its index
-			m.d = must(t, m.d, Recover{ClusterID: strings.Repeat("a", 40), Self: id(1), Held: []uint32{uint32(held)}})
-			m.begin(lost)
-			m.d = must(t, m.d, SetBorn{uint32(lost + 1), id(1)})
+			lost := 2 - held // index of the lost shard
+			m.d = mustApply(t, m.d, Recover{ClusterID: strings.Repeat("a", 40), Self: id(1), Held: []uint32{uint32(held)}})
+			m.bootstrapShard(lost)
+			m.d = mustApply(t, m.d, SetBorn{uint32(lost + 1), id(1)})
 			for i := range m.counters {
 				if ownerOf(&m.d, keyspace.Slot([]byte("counter"+strconv.Itoa(i)))) == uint32(lost+1) {
 					m.counters[i] = 0
 				}
 			}
 			m.failAt, m.canceled = 0, state == MigrationOwned && lost == 1
-			m.run()
+			m.runToCompletion()
 			m.check()
 		}
 		if seen[MigrationOwned] < 2 || seen[MigrationFlipped] < 2 {
@@ -408,26 +410,26 @@ func TestRecoveryEndsMigrations(t *testing.T) {
 	}
 }
 
-// leaderless is the document while the meta group has no leader from some change on.
-type leaderless struct {
-	*moving
-	from Op
-	err  error
+// leaderlessMeta is a MigrationDocument that fails one operation, as if the meta group had lost its leader.
+type leaderlessMeta struct {
+	*migrationFixture
+	failOp Op
+	err    error
 }
 
-func (l leaderless) Do(ctx context.Context, o Op) (*View, error) {
-	if o != l.from {
-		return l.moving.Do(ctx, o)
+func (l leaderlessMeta) Do(ctx context.Context, o Op) (*View, error) {
+	if o != l.failOp {
+		return l.migrationFixture.Do(ctx, o)
 	}
 	if _, limited := ctx.Deadline(); o != (Look{}) && !limited {
-		l.t.Errorf("%T is asked for without end while the slots are frozen", o)
+		l.t.Errorf("%T has no deadline while the slots are frozen", o)
 	}
 	return nil, l.err
 }
 
-// TestMigrationThawsWithoutALeader: where nobody leads the meta group the slots are not frozen, or not for longer than a
-// migration may freeze them; unless they may be the target's.
-func TestMigrationThawsWithoutALeader(t *testing.T) {
+// TestMigrationUnfreezesWithoutMetaLeader checks that slots do not stay frozen when the meta group has no leader, unless their
+// ownership may have passed to the target.
+func TestMigrationUnfreezesWithoutMetaLeader(t *testing.T) {
 	own := OwnMigration{Migration: 1, Attempt: 1}
 	for _, c := range []struct {
 		from Op
@@ -439,19 +441,19 @@ func TestMigrationThawsWithoutALeader(t *testing.T) {
 		{own, refuse("no"), keyspace.Owned},
 		{own, raftfsm.ErrIndeterminate, keyspace.Frozen},
 	} {
-		m := newMoving(t)
-		err := m.driveBy(leaderless{m, c.from, c.err})
+		m := newMigrationFixture(t)
+		err := m.runMigratorWith(leaderlessMeta{m, c.from, c.err})
 		if got := m.shards[0].e.Keys().Slots().State(0); !errors.Is(err, c.err) || got != c.want {
-			t.Errorf("%T: %v: the slots are %v, not %v, and the driver ends with %v", c.from, c.err, got, c.want, err)
+			t.Errorf("%T: %v: the slots are %v, want %v; the migrator returned %v", c.from, c.err, got, c.want, err)
 		}
-		m.run()
+		m.runToCompletion()
 		m.check()
 	}
 }
 
-// busyLog is a target that is busy until somebody has looked.
+// busyLog is a target that rejects the commands selected by busy with ErrBusy.
 type busyLog struct {
-	*movingShard
+	*fixtureShard
 	busy func(args [][]byte) bool
 }
 
@@ -461,14 +463,15 @@ func (s *busyLog) Propose(ctx context.Context, commands [][][]byte) ([]LogReply,
 			return nil, Busy("it has one of three voters")
 		}
 	}
-	return s.movingShard.Propose(ctx, commands)
+	return s.fixtureShard.Propose(ctx, commands)
 }
 
-// A migration waits for a target that is busy, says so, and can be paused; while clients wait it gives up at once.
+// TestMigrationWaitsForABusyTarget checks that a migration retries a busy target, reports the reason and can be paused. While slots
+// are frozen, it fails immediately instead.
 func TestMigrationWaitsForABusyTarget(t *testing.T) {
-	m := newMoving(t)
+	m := newMigrationFixture(t)
 	id := m.d.Migrations[0].ID
-	target := &busyLog{movingShard: m.shards[1]}
+	target := &busyLog{fixtureShard: m.shards[1]}
 	g := NewMigrator(MigratorOptions{
 		Document: m, Source: m.shards[0], Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
 		Target: func(uint32) ShardLog { return target },
@@ -479,21 +482,21 @@ func TestMigrationWaitsForABusyTarget(t *testing.T) {
 		m.crash, target.busy = cancel, busy
 		return g.Run(ctx, id)
 	}
-	asked := 0
+	attempts := 0
 	begins := func(args [][]byte) bool { _, b := command.BeginsImport(args); return b }
 	err := run(func(args [][]byte) bool {
 		if !begins(args) {
 			return false
 		}
-		if asked++; asked == 2 && g.Waits() == "it has one of three voters" {
-			m.d = must(t, m.d, PauseMigration{id})
+		if attempts++; attempts == 2 && g.Waits() == "it has one of three voters" {
+			m.d = mustApply(t, m.d, PauseMigration{id})
 		}
 		return true
 	})
-	if !errors.Is(err, ErrPaused) || asked != 2 {
-		t.Fatalf("asked %d times: %v", asked, err)
+	if !errors.Is(err, ErrPaused) || attempts != 2 {
+		t.Fatalf("%d attempts: %v", attempts, err)
 	}
-	m.d = must(t, m.d, ResumeMigration{id})
+	m.d = mustApply(t, m.d, ResumeMigration{id})
 	if err := run(func(args [][]byte) bool { return string(args[1]) == command.SlotsSeal }); !errors.Is(err, ErrBusy) {
 		t.Fatal(err)
 	}
@@ -514,9 +517,10 @@ func TestMigrationWaitsForABusyTarget(t *testing.T) {
 	m.check()
 }
 
-// A shard that has not all its voters yet is given no slots, unless the migration is decided.
-func TestReceives(t *testing.T) {
-	d := must(t, founded(t, 2, 3), Join{Node: aNode(2, "")}, Join{Node: aNode(3, "")}, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 6000}}})
+// TestShardNeedsVotersToReceiveSlots checks that a shard with too few voters receives no slots, unless it is pinned or the migration
+// is already committed.
+func TestShardNeedsVotersToReceiveSlots(t *testing.T) {
+	d := mustApply(t, oneNodeCluster(t, 2, 3), Join{Node: makeNode(2, "")}, Join{Node: makeNode(3, "")}, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 6000}}})
 	one := d.Migrations[0].ID
 	for voters, want := range []bool{false, false, true, true} {
 		if err := d.Receives(one, 2, voters); (err == nil) != want || err != nil && !errors.Is(err, ErrBusy) {
@@ -524,69 +528,70 @@ func TestReceives(t *testing.T) {
 		}
 	}
 	if d.Receives(one+1, 2, 3) == nil {
-		t.Error("slots of a migration that nobody knows are taken")
+		t.Error("slots of an unknown migration were accepted")
 	}
 	pinned := d.Clone()
 	pinned.Shard(2).Pinned = true
 	if err := pinned.Receives(one, 2, 1); err != nil {
 		t.Error(err)
 	}
-	decided := must(t, d, AttemptMigration{Migration: one}, OwnMigration{Migration: one, Attempt: 1})
+	decided := mustApply(t, d, AttemptMigration{Migration: one}, OwnMigration{Migration: one, Attempt: 1})
 	if err := decided.Receives(one, 2, 1); err != nil {
 		t.Error(err)
 	}
 }
 
-// rewriting is a source and a target of which the last entries of the copy have large values rewritten.
-type rewriting struct {
-	*movingShard
-	source         *movingShard
-	rounds, behind int // behind: bytes of records that came while the slots were frozen
-	frozen         bool
+// rewritingShard overwrites large values on the source during the first imports, and counts the bytes imported while the slots are
+// frozen.
+type rewritingShard struct {
+	*fixtureShard
+	source              *fixtureShard
+	rounds, frozenBytes int // rewrites left; bytes imported while frozen
+	frozen              bool
 }
 
-func (s *rewriting) Propose(ctx context.Context, commands [][][]byte) ([]LogReply, error) {
+func (s *rewritingShard) Propose(ctx context.Context, commands [][][]byte) ([]LogReply, error) {
 	for _, args := range commands {
 		switch {
 		case string(args[1]) == command.SlotsFreeze:
 			s.frozen = true
 		case command.Imports(args) && s.frozen:
-			s.behind += len(args[5])
+			s.frozenBytes += len(args[5])
 		case command.Imports(args) && s.rounds > 0:
 			s.rounds--
 			for i := range 200 {
-				s.source.apply(words("SET", fmt.Sprintf("{counter1}big%d", i), strings.Repeat(strconv.Itoa(s.rounds), 10_000)))
+				s.source.apply(commandArgs("SET", fmt.Sprintf("{counter1}big%d", i), strings.Repeat(strconv.Itoa(s.rounds), 10_000)))
 			}
 		}
 	}
-	return s.movingShard.Propose(ctx, commands)
+	return s.fixtureShard.Propose(ctx, commands)
 }
 
-// The slots are not frozen while much is left to send, though in few records.
-func TestMigrationFreezesOnceLittleIsLeft(t *testing.T) {
-	m := newMoving(t)
-	target := &rewriting{movingShard: m.shards[1], source: m.shards[0], rounds: 40}
-	source := &rewriting{movingShard: m.shards[0]}
+// TestMigrationFreezesOnlyWithSmallBacklog checks that slots are not frozen while the backlog has few records but many bytes.
+func TestMigrationFreezesOnlyWithSmallBacklog(t *testing.T) {
+	m := newMigrationFixture(t)
+	target := &rewritingShard{fixtureShard: m.shards[1], source: m.shards[0], rounds: 40}
+	source := &rewritingShard{fixtureShard: m.shards[0]}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
 	m.crash = cancel
 	g := NewMigrator(MigratorOptions{
-		Document: m, Source: &froze{source, target}, Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
+		Document: m, Source: &freezeNotifier{source, target}, Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
 		Target: func(uint32) ShardLog { return target }, Little: 100 << 10,
 	})
 	if err := g.Run(ctx, m.d.Migrations[0].ID); err != nil {
 		t.Fatal(err)
 	}
-	if target.rounds > 0 || target.behind > 200<<10 {
-		t.Fatalf("%d rounds are left; %d bytes were sent while the slots were frozen", target.rounds, target.behind)
+	if target.rounds > 0 || target.frozenBytes > 200<<10 {
+		t.Fatalf("%d rounds are left; %d bytes were sent while the slots were frozen", target.rounds, target.frozenBytes)
 	}
 	m.check()
 }
 
-// froze tells the target's log that the source's slots are frozen.
-type froze struct{ source, target *rewriting }
+// freezeNotifier is a source that notifies the target when the slots are frozen.
+type freezeNotifier struct{ source, target *rewritingShard }
 
-func (s *froze) Propose(ctx context.Context, commands [][][]byte) ([]LogReply, error) {
+func (s *freezeNotifier) Propose(ctx context.Context, commands [][][]byte) ([]LogReply, error) {
 	replies, err := s.source.Propose(ctx, commands)
 	s.target.frozen = s.source.frozen
 	return replies, err

@@ -5,13 +5,14 @@ import (
 	"testing"
 )
 
-// TestOldMemberDuringUpgrade: a member that has not been upgraded yet is accepted after others have been. A downgrade is refused, but is no removal.
-func TestOldMemberDuringUpgrade(t *testing.T) {
-	d := three(t, 1)
+// TestOldMemberRejoinsDuringUpgrade checks that a member that is not upgraded yet can rejoin, and that a downgraded member is refused
+// without being reported as removed.
+func TestOldMemberRejoinsDuringUpgrade(t *testing.T) {
+	d := threeNodeCluster(t, 1)
 	upgraded, old := *d.Node(id(1)), *d.Node(id(2))
 	upgraded.FeatureLevel++
-	d = must(t, d, Join{ClusterID: d.ClusterID, Node: upgraded})
-	d = must(t, d, Join{ClusterID: d.ClusterID, Node: old})
+	d = mustApply(t, d, Join{ClusterID: d.ClusterID, Node: upgraded})
+	d = mustApply(t, d, Join{ClusterID: d.ClusterID, Node: old})
 	for i := range d.Nodes {
 		d.Nodes[i].FeatureLevel = upgraded.FeatureLevel
 	}

@@ -7,15 +7,15 @@ import (
 	"testing"
 )
 
-// three is a cluster of three nodes whose shards have three replicas.
-func three(t testing.TB, shards int) Document {
+// threeNodeCluster returns the metadata of a cluster of three nodes with three replicas per shard.
+func threeNodeCluster(t testing.TB, shards int) Document {
 	t.Helper()
-	d := must(t, founded(t, shards, 3), Join{Node: aNode(2, "")}, Join{Node: aNode(3, "")})
-	return settle(t, d, nil)
+	d := mustApply(t, oneNodeCluster(t, shards, 3), Join{Node: makeNode(2, "")}, Join{Node: makeNode(3, "")})
+	return planUntilStable(t, d, nil)
 }
 
-// settle runs the planner until it has nothing to do, each move ending at once.
-func settle(t testing.TB, d Document, silence Silence) Document {
+// planUntilStable runs the planner until it changes nothing. Each move completes immediately.
+func planUntilStable(t testing.TB, d Document, silence Silence) Document {
 	t.Helper()
 	p := Planner{ReplaceAfter: 1000, Seen: 10}
 	p.EnsureDefaults()
@@ -28,42 +28,43 @@ func settle(t testing.TB, d Document, silence Silence) Document {
 			return d
 		}
 		for _, m := range next.Moves {
-			next = must(t, next, EndMove{m.ID, m.To})
+			next = mustApply(t, next, EndMove{m.ID, m.To})
 		}
 		d = next
 	}
-	t.Fatal("the planner does not come to rest")
+	t.Fatal("the planner does not converge")
 	return d
 }
 
-func TestRefusals(t *testing.T) {
-	d := must(t, three(t, 2), Join{Node: aNode(4, "")}, Drain{id(2)})
-	d = must(t, d, MoveReplica{Shard: 2, From: d.Shards[1].Replicas[0], To: id(4)}, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 9}}})
+// TestInvalidOpsAreRefused checks the error of each invalid operation, and that the metadata is left unchanged.
+func TestInvalidOpsAreRefused(t *testing.T) {
+	d := mustApply(t, threeNodeCluster(t, 2), Join{Node: makeNode(4, "")}, Drain{id(2)})
+	d = mustApply(t, d, MoveReplica{Shard: 2, From: d.Shards[1].Replicas[0], To: id(4)}, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 9}}})
 	here := missingFrom(d.Shards[0].Replicas, []NodeID{id(2)})[0]
 	level := func(n Node, level int) Node { n.FeatureLevel = level; return n }
 	at := func(n Node, peer string) Node { n.Peer = peer; return n }
-	one := founded(t, 1, 3)
+	one := oneNodeCluster(t, 1, 3)
 	for _, c := range []struct {
 		d    Document
 		op   Op
 		want string
 	}{
-		{d, Join{ClusterID: strings.Repeat("0", 40), Node: aNode(5, "")}, "another cluster"},
-		{d, Join{ClusterID: d.ClusterID, Node: aNode(5, "")}, "was removed from the cluster"},
+		{d, Join{ClusterID: strings.Repeat("0", 40), Node: makeNode(5, "")}, "another cluster"},
+		{d, Join{ClusterID: d.ClusterID, Node: makeNode(5, "")}, "was removed from the cluster"},
 		{d, Recover{ClusterID: strings.Repeat("0", 40), Self: id(9)}, "not a member"},
 		{d, Join{Node: Node{ID: "x"}}, "not 40 hexadecimal digits"},
-		{d, Join{Node: at(aNode(5, ""), aNode(1, "").Peer)}, "has the address"},
-		{d, Join{Node: level(aNode(5, ""), 2)}, "use the same release"},
-		{d, Join{Node: level(aNode(5, ""), 0)}, "the feature level 0"},
+		{d, Join{Node: at(makeNode(5, ""), makeNode(1, "").Peer)}, "has the address"},
+		{d, Join{Node: level(makeNode(5, ""), 2)}, "use the same release"},
+		{d, Join{Node: level(makeNode(5, ""), 0)}, "the feature level 0"},
 		{d, Drain{id(9)}, "not a member"},
 		{one, Drain{id(1)}, "the last one"},
-		{three(t, 1), Drain{id(1)}, "add a node"},
+		{threeNodeCluster(t, 1), Drain{id(1)}, "add a node"},
 		{d, Undrain{id(9)}, "not a member"},
 		{d, Remove{id(9)}, "not a member"},
 		{one, Remove{id(1)}, "the last one"},
 		{lastVoter(t), Remove{id(1)}, "is the last voter of the meta group"},
-		{three(t, 1), Remove{id(1)}, "has a replica of shard 1"},
-		{must(t, one, Join{Node: aNode(2, "")}), Remove{id(1)}, "the only replica of shard 1"},
+		{threeNodeCluster(t, 1), Remove{id(1)}, "has a replica of shard 1"},
+		{mustApply(t, one, Join{Node: makeNode(2, "")}), Remove{id(1)}, "the only replica of shard 1"},
 		{d, SetReplicationFactor{0}, "number of replicas 0"},
 		{d, AddShards{0}, "cannot add 0 shards"},
 		{d, RemoveShard{9}, "no shard 9"},
@@ -98,31 +99,31 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("%T %+v: wanted a refusal with %q, got %v", c.op, c.op, c.want, err)
 		}
 		if after, _ := c.d.Encode(); string(after) != string(before) {
-			t.Errorf("%T %+v: changed the document it was given", c.op, c.op)
+			t.Errorf("%T %+v: modified its input", c.op, c.op)
 		}
 	}
-	d = must(t, d, Undrain{id(2)})
+	d = mustApply(t, d, Undrain{id(2)})
 	moving := MoveReplica{Shard: 2, From: d.Shards[1].Replicas[1], To: d.Moves[0].From}
 	if _, err := moving.Apply(d); err == nil || !strings.Contains(err.Error(), "is in progress") {
 		t.Errorf("a second move of a shard: %v", err)
 	}
 }
 
-// lastVoter is a cluster whose first node has nothing but the one vote of the meta group.
+// lastVoter returns a cluster whose first node has no replicas but is the meta group's only voter.
 func lastVoter(t testing.TB) Document {
-	d := must(t, founded(t, 1, 1), Join{Node: aNode(2, "")})
+	d := mustApply(t, oneNodeCluster(t, 1, 1), Join{Node: makeNode(2, "")})
 	d.Shards[0].Replicas = []NodeID{id(2)}
 	return d
 }
 
 func TestRecoverLeavesOneNode(t *testing.T) {
-	d := must(t, three(t, 3), Join{Node: aNode(4, "")})
-	d = must(t, d, Drain{id(2)}, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 9}}})
+	d := mustApply(t, threeNodeCluster(t, 3), Join{Node: makeNode(4, "")})
+	d = mustApply(t, d, Drain{id(2)}, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 9}}})
 	for i := range d.Shards {
-		d = must(t, d, SetBorn{d.Shards[i].ID, d.Shards[i].Founder}, SetLeader{d.Shards[i].ID, id(3), 7})
+		d = mustApply(t, d, SetBorn{d.Shards[i].ID, d.Shards[i].Founder}, SetLeader{d.Shards[i].ID, id(3), 7})
 	}
 	o := Recover{ClusterID: strings.Repeat("a", 40), Self: id(2), Held: []uint32{1, 3}}
-	r := must(t, d, o)
+	r := mustApply(t, d, o)
 	if r.ClusterID != o.ClusterID || len(r.Nodes) != 1 || r.Nodes[0].ID != id(2) || r.Nodes[0].State != NodeUp || r.Epoch <= d.Epoch || len(r.Moves) > 0 {
 		t.Errorf("%+v", r)
 	}
@@ -133,11 +134,11 @@ func TestRecoverLeavesOneNode(t *testing.T) {
 		}
 	}
 	if again, changed, err := applyChange(r, o.Apply); changed || err != nil {
-		t.Errorf("asked again: %+v, %v", again, err)
+		t.Errorf("repeated recovery: %+v, %v", again, err)
 	}
 }
 
-func TestOpsTravel(t *testing.T) {
+func TestOpEncodingRoundTrips(t *testing.T) {
 	for name, empty := range ops {
 		b, err := EncodeOp(empty())
 		if err != nil {
@@ -155,213 +156,218 @@ func TestOpsTravel(t *testing.T) {
 	}
 }
 
-// TestJoin: the same again changes nothing; other addresses are taken over; a member whose address another node turned
-// out to have is gone.
-func TestJoin(t *testing.T) {
-	d := must(t, founded(t, 1, 3), Join{Node: aNode(2, "")})
-	again := must(t, d, Join{ClusterID: clusterID, Node: aNode(2, "")})
+// TestRejoinUpdatesMembership checks that a repeated join is a no-op, that a member can change its address, and that a member
+// superseded by a new node at its address is removed.
+func TestRejoinUpdatesMembership(t *testing.T) {
+	d := mustApply(t, oneNodeCluster(t, 1, 3), Join{Node: makeNode(2, "")})
+	again := mustApply(t, d, Join{ClusterID: clusterID, Node: makeNode(2, "")})
 	if again.Version != d.Version {
 		t.Error("joining twice changed the document")
 	}
-	moved := aNode(2, "")
+	moved := makeNode(2, "")
 	moved.Peer = "10.9.9.9:1"
-	if d = must(t, d, Drain{id(2)}, Join{Node: moved}); d.Node(id(2)).Peer != moved.Peer || d.Node(id(2)).State != NodeDraining {
+	if d = mustApply(t, d, Drain{id(2)}, Join{Node: moved}); d.Node(id(2)).Peer != moved.Peer || d.Node(id(2)).State != NodeDraining {
 		t.Errorf("after a new address: %+v", d.Node(id(2)))
 	}
-	wiped := aNode(5, "")
+	wiped := makeNode(5, "")
 	wiped.Peer, wiped.Client = moved.Peer, moved.Client
-	if d = must(t, d, Join{Node: wiped, Superseded: []NodeID{id(2)}}); d.Node(id(2)).State != NodeGone || d.Node(id(5)) == nil {
+	if d = mustApply(t, d, Join{Node: wiped, Superseded: []NodeID{id(2)}}); d.Node(id(2)).State != NodeGone || d.Node(id(5)) == nil {
 		t.Errorf("after a wiped disk: %+v", d.Nodes)
 	}
-	if d = settle(t, d, nil); d.Node(id(2)) != nil {
-		t.Errorf("a node without anything whose address another one has is still there: %+v", d)
+	if d = planUntilStable(t, d, nil); d.Node(id(2)) != nil {
+		t.Errorf("the superseded node has no replicas but is still a member: %+v", d)
 	}
 }
 
-// TestGoneNodeIsRemoved: a node that is gone and to whose place nobody can come keeps its vote in the meta group until it
-// is drained. Then it can be removed, and the groups are smaller.
-func TestGoneNodeIsRemoved(t *testing.T) {
+// TestGoneNodeIsRemovableAfterDrain checks that a gone node without a replacement keeps its vote in the meta group until it is
+// drained. It can then be removed, which shrinks the group.
+func TestGoneNodeIsRemovableAfterDrain(t *testing.T) {
 	for _, c := range []struct{ nodes, replicas, voters int }{{5, 3, 3}, {3, 1, 1}, {3, 2, 1}, {2, 1, 1}} {
-		d := founded(t, 2, c.replicas)
+		d := oneNodeCluster(t, 2, c.replicas)
 		for n := 2; n <= c.nodes; n++ {
-			d = must(t, d, Join{Node: aNode(n, "")})
+			d = mustApply(t, d, Join{Node: makeNode(n, "")})
 		}
 		dead := id(c.nodes)
 		silence := Silence{dead: 5000}
-		d = settle(t, settle(t, d, nil), silence)
+		d = planUntilStable(t, planUntilStable(t, d, nil), silence)
 		if d.Node(dead).State != NodeGone {
 			t.Fatalf("%+v: %+v", c, d.Nodes)
 		}
 		if _, err := (Remove{dead}).Apply(d); c.nodes > 2 && err == nil {
-			t.Fatalf("%+v: removed with a vote", c)
+			t.Fatalf("%+v: a voter was removed without a drain", c)
 		}
-		d = settle(t, must(t, d, Drain{dead}), silence)
-		d = settle(t, must(t, d, Remove{dead}), silence)
+		d = planUntilStable(t, mustApply(t, d, Drain{dead}), silence)
+		d = planUntilStable(t, mustApply(t, d, Remove{dead}), silence)
 		if len(d.Voters) != c.voters {
 			t.Errorf("%+v: voters %v", c, d.Voters)
 		}
 	}
 }
 
-// TestGoneNodeIsNotDrainedInVain: where the others cannot take what it has, that is said. One whose address another has
-// goes by itself.
-func TestGoneNodeIsNotDrainedInVain(t *testing.T) {
-	d := settle(t, three(t, 1), Silence{id(3): 5000})
+// TestDrainOfGoneNodeNeedsReplacement checks that the drain is refused if too few nodes would remain, and that the node is removed
+// automatically once a new node has its address.
+func TestDrainOfGoneNodeNeedsReplacement(t *testing.T) {
+	d := planUntilStable(t, threeNodeCluster(t, 1), Silence{id(3): 5000})
 	if _, err := (Drain{id(3)}).Apply(d); err == nil || !strings.Contains(err.Error(), "2 nodes would be left, and shard 1 has 3 replicas") {
 		t.Errorf("drained: %v", err)
 	}
-	wiped := aNode(4, "")
-	wiped.Peer, wiped.Client = aNode(3, "").Peer, aNode(3, "").Client
-	d = must(t, d, Join{Node: wiped})
-	d = must(t, d, Drain{id(3)}, Join{ClusterID: clusterID, Node: wiped})
-	if d = settle(t, d, nil); d.Node(id(3)) != nil || len(d.Voters) != 3 {
+	wiped := makeNode(4, "")
+	wiped.Peer, wiped.Client = makeNode(3, "").Peer, makeNode(3, "").Client
+	d = mustApply(t, d, Join{Node: wiped})
+	d = mustApply(t, d, Drain{id(3)}, Join{ClusterID: clusterID, Node: wiped})
+	if d = planUntilStable(t, d, nil); d.Node(id(3)) != nil || len(d.Voters) != 3 {
 		t.Errorf("%+v", d)
 	}
 }
 
-// TestWhoseAddressIsTakenLendsNoVote: of two that are gone the one that may come back keeps the vote.
-func TestWhoseAddressIsTakenLendsNoVote(t *testing.T) {
-	d := founded(t, 1, 3)
+// TestSupersededNodeLosesVoteFirst checks that of two gone voters, the one whose address was reused is replaced, since only the other
+// can return.
+func TestSupersededNodeLosesVoteFirst(t *testing.T) {
+	d := oneNodeCluster(t, 1, 3)
 	for n := 2; n <= 5; n++ {
-		d = must(t, d, Join{Node: aNode(n, "")})
+		d = mustApply(t, d, Join{Node: makeNode(n, "")})
 	}
 	silence := Silence{id(4): 5000, id(5): 5000}
-	d = settle(t, settle(t, d, nil), silence)
+	d = planUntilStable(t, planUntilStable(t, d, nil), silence)
 	for _, at := range []int{4, 5} {
-		wiped := aNode(6, "")
-		wiped.Peer, wiped.Client = aNode(at, "").Peer, aNode(at, "").Client
-		next := settle(t, must(t, d, Join{Node: wiped}), silence)
+		wiped := makeNode(6, "")
+		wiped.Peer, wiped.Client = makeNode(at, "").Peer, makeNode(at, "").Client
+		next := planUntilStable(t, mustApply(t, d, Join{Node: wiped}), silence)
 		if len(next.Voters) != 5 || next.Node(id(at)) != nil || next.Node(id(9-at)) == nil {
 			t.Errorf("%d is replaced: voters %v of %+v", at, next.Voters, next.Nodes)
 		}
 	}
 }
 
-// TestMovedMemberSupersedesNobody: a member that starts at the address of another, which has moved and not told yet, is
-// refused. Once that one has told, or is gone, it is let in, and takes nobody's place.
-func TestMovedMemberSupersedesNobody(t *testing.T) {
-	d := three(t, 1)
-	x, y := aNode(2, ""), aNode(3, "")
+// TestMemberCannotSupersedeAnotherMember checks that a member that restarts at another member's address is refused until the other has
+// reported a new address or is gone.
+func TestMemberCannotSupersedeAnotherMember(t *testing.T) {
+	d := threeNodeCluster(t, 1)
+	x, y := makeNode(2, ""), makeNode(3, "")
 	x.Peer, x.Client = y.Peer, y.Client
 	y.Peer, y.Client = "10.9.9.9:1", "10.9.9.9:2"
 	moved := Join{ClusterID: clusterID, Node: x, Superseded: []NodeID{y.ID}}
 	if next, _, err := applyChange(d, moved.Apply); !errors.Is(err, ErrRefused) || next.Node(y.ID).State != NodeUp {
 		t.Errorf("%v: %+v", err, next.Nodes)
 	}
-	if told := must(t, d, Join{ClusterID: clusterID, Node: y}, moved); told.Node(x.ID).Peer != x.Peer || told.Node(y.ID).State != NodeUp {
-		t.Errorf("after the other has told: %+v", told.Nodes)
+	if updated := mustApply(t, d, Join{ClusterID: clusterID, Node: y}, moved); updated.Node(x.ID).Peer != x.Peer || updated.Node(y.ID).State != NodeUp {
+		t.Errorf("after the other member reported its address: %+v", updated.Nodes)
 	}
-	if later := must(t, settle(t, d, Silence{y.ID: 5000}), moved); later.Node(x.ID).Peer != x.Peer {
+	if later := mustApply(t, planUntilStable(t, d, Silence{y.ID: 5000}), moved); later.Node(x.ID).Peer != x.Peer {
 		t.Errorf("after the other is gone: %+v", later.Nodes)
 	}
 }
 
-func TestMigrationSteps(t *testing.T) {
-	d := must(t, founded(t, 2, 1), MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 100, To: 200}, {From: 50, To: 99}}})
+// TestMigrationStateTransitions checks which steps are allowed in each state of a migration, that they are idempotent, and when the
+// slot map changes.
+func TestMigrationStateTransitions(t *testing.T) {
+	d := mustApply(t, oneNodeCluster(t, 2, 1), MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 100, To: 200}, {From: 50, To: 99}}})
 	m := d.Migrations[0]
 	if !reflect.DeepEqual(m.Slots, []Range{{From: 50, To: 200}}) {
 		t.Fatalf("%+v", m)
 	}
 	epoch := d.Epoch
-	d = must(t, d, PauseMigration{m.ID})
+	d = mustApply(t, d, PauseMigration{m.ID})
 	if _, err := (OwnMigration{m.ID, 0}).Apply(d); err == nil {
 		t.Error("a paused migration took the slots")
 	}
-	d = must(t, d, ResumeMigration{m.ID}, AttemptMigration{m.ID, 0})
+	d = mustApply(t, d, ResumeMigration{m.ID}, AttemptMigration{m.ID, 0})
 	if _, err := (OwnMigration{m.ID, 0}).Apply(d); err == nil {
 		t.Error("a deposed leader took a step")
 	}
-	d = must(t, d, OwnMigration{m.ID, 1}, OwnMigration{m.ID, 1})
+	d = mustApply(t, d, OwnMigration{m.ID, 1}, OwnMigration{m.ID, 1})
 	if _, err := (CancelMigration{m.ID}).Apply(d); err == nil {
-		t.Error("canceled after the decision")
+		t.Error("a committed migration was canceled")
 	}
 	if d.Epoch != epoch {
 		t.Error("the epoch grew before the map changed")
 	}
-	d = must(t, d, FlipMigration{m.ID, 1}, FlipMigration{m.ID, 1})
+	d = mustApply(t, d, FlipMigration{m.ID, 1}, FlipMigration{m.ID, 1})
 	if d.Epoch != epoch+1 || !reflect.DeepEqual(d.Shards[0].Slots, []Range{{From: 0, To: 49}, {From: 201, To: 8191}}) ||
 		!reflect.DeepEqual(d.Shards[1].Slots, []Range{{From: 50, To: 200}, {From: 8192, To: 16383}}) {
 		t.Errorf("%+v", d.Shards)
 	}
-	if d = must(t, d, EndMigration{m.ID}, EndMigration{m.ID}); len(d.Migrations) != 0 {
+	if d = mustApply(t, d, EndMigration{m.ID}, EndMigration{m.ID}); len(d.Migrations) != 0 {
 		t.Errorf("%+v", d.Migrations)
 	}
-	d = must(t, d, MigrateSlots{From: 1, To: 2, Slots: d.Shards[0].Slots})
+	d = mustApply(t, d, MigrateSlots{From: 1, To: 2, Slots: d.Shards[0].Slots})
 	id := d.Migrations[0].ID
-	d = must(t, d, CancelMigration{id}, CancelMigration{id}, EndMigration{id})
+	d = mustApply(t, d, CancelMigration{id}, CancelMigration{id}, EndMigration{id})
 	if len(d.Migrations) != 0 || len(d.Shards[0].Slots) != 2 {
 		t.Errorf("%+v", d)
 	}
-	d = must(t, d, MigrateSlots{From: 1, To: 2, Slots: d.Shards[0].Slots})
+	d = mustApply(t, d, MigrateSlots{From: 1, To: 2, Slots: d.Shards[0].Slots})
 	id = d.Migrations[0].ID
-	d = must(t, d, OwnMigration{id, 0}, FlipMigration{id, 0}, EndMigration{id}, RemoveShard{1})
+	d = mustApply(t, d, OwnMigration{id, 0}, FlipMigration{id, 0}, EndMigration{id}, RemoveShard{1})
 	if len(d.Shards) != 1 || len(d.Shards[0].Slots) != 1 {
 		t.Errorf("%+v", d.Shards)
 	}
 }
 
-func TestCancelMove(t *testing.T) {
-	d := must(t, three(t, 1), Join{Node: aNode(4, "")})
+func TestCancelMoveRestoresPlacement(t *testing.T) {
+	d := mustApply(t, threeNodeCluster(t, 1), Join{Node: makeNode(4, "")})
 	from := d.Shards[0].Replicas[1]
 	before := d.Shards[0].Replicas
-	d = must(t, d, MoveReplica{Shard: 1, From: from, To: id(4)})
+	d = mustApply(t, d, MoveReplica{Shard: 1, From: from, To: id(4)})
 	if d.Shards[0].Replicas[1] != id(4) {
 		t.Fatal(d.Shards[0])
 	}
 	move := d.Moves[0].ID
-	d = must(t, d, PauseMove{move})
+	d = mustApply(t, d, PauseMove{move})
 	if !d.ShardPaused(1) {
 		t.Error("not paused")
 	}
-	d = must(t, d, ResumeMove{move}, CancelMove{move}, CancelMove{move}, EndMove{move, id(4)})
+	d = mustApply(t, d, ResumeMove{move}, CancelMove{move}, CancelMove{move}, EndMove{move, id(4)})
 	if d.MayDrop(1, id(4)) || len(d.Moves) != 1 {
-		t.Error("the replica may be dropped although the group may still count on it")
+		t.Error("the replica may be dropped while it may still be in the Raft group")
 	}
-	d = must(t, d, EndMove{move, from})
+	d = mustApply(t, d, EndMove{move, from})
 	if !d.MayDrop(1, id(4)) || d.MayDrop(1, from) || d.MayDrop(MetaGroup, id(4)) || !d.MayDrop(9, from) {
 		t.Error("the wrong replicas may be dropped")
 	}
 	if !reflect.DeepEqual(d.Shards[0].Replicas, before) || len(d.Moves) != 0 {
 		t.Errorf("%+v", d)
 	}
-	if after := settle(t, d, nil); !reflect.DeepEqual(after.Shards[0].Replicas, before) {
-		t.Error("the planner moved what somebody had canceled")
+	if after := planUntilStable(t, d, nil); !reflect.DeepEqual(after.Shards[0].Replicas, before) {
+		t.Error("the planner repeated a canceled move")
 	}
-	d = must(t, d, MoveReplica{Shard: 1, From: from, To: id(4)}, Undrain{from})
+	d = mustApply(t, d, MoveReplica{Shard: 1, From: from, To: id(4)}, Undrain{from})
 	d.Node(from).State = NodeGone
 	if _, err := (CancelMove{d.Moves[0].ID}).Apply(d); err == nil || !strings.Contains(err.Error(), "leaving or has left") {
 		t.Errorf("canceled back to a node that is gone: %v", err)
 	}
 }
 
-// TestWhoeverComesToLeadGoesOn: a failover is no reason for another one, unless the leaders would be badly spread.
-func TestWhoeverComesToLeadGoesOn(t *testing.T) {
+// TestFailoverLeaderStaysUnlessUnbalanced checks that a newly elected leader becomes the preferred one, unless the shard is pinned or
+// leaders would be unevenly spread.
+func TestFailoverLeaderStaysUnlessUnbalanced(t *testing.T) {
 	for _, c := range []struct {
-		shards int
-		pinned bool
-		goesOn bool
+		shards      int
+		pinned      bool
+		staysLeader bool
 	}{{1, false, true}, {1, true, false}, {3, false, false}} {
-		d := three(t, c.shards)
+		d := threeNodeCluster(t, c.shards)
 		first, next := d.Shards[0].Replicas[0], d.Shards[0].Replicas[1]
 		if c.pinned {
-			d = must(t, d, PreferLeader{1, first})
+			d = mustApply(t, d, PreferLeader{1, first})
 		}
-		d = settle(t, must(t, d, SetLeader{1, first, 2}, SetLeader{1, next, 3}), nil)
-		if s := d.Shards[0]; s.Leader != next || (s.Replicas[0] == next) != c.goesOn {
+		d = planUntilStable(t, mustApply(t, d, SetLeader{1, first, 2}, SetLeader{1, next, 3}), nil)
+		if s := d.Shards[0]; s.Leader != next || (s.Replicas[0] == next) != c.staysLeader {
 			t.Errorf("%+v: %+v", c, s)
 		}
 	}
 }
 
-// A shard forgets migrations once many others have come: none begins while an old one is under way.
-func TestOldMigrationsEndBeforeOthersBegin(t *testing.T) {
-	d := must(t, founded(t, 2, 1), MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 9}}})
+// TestOldMigrationBlocksNewOnes checks that no migration starts while a much older one is in progress, because shards remember only
+// recent migration IDs.
+func TestOldMigrationBlocksNewOnes(t *testing.T) {
+	d := mustApply(t, oneNodeCluster(t, 2, 1), MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 9}}})
 	next := MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 20, To: 29}}}
 	d.NextID += 500
-	must(t, d, next)
+	mustApply(t, d, next)
 	d.NextID += 20
 	if _, err := next.Apply(d); !errors.Is(err, ErrRefused) {
 		t.Fatal(err)
 	}
-	must(t, d, CancelMigration{d.Migrations[0].ID}, EndMigration{d.Migrations[0].ID}, next)
+	mustApply(t, d, CancelMigration{d.Migrations[0].ID}, EndMigration{d.Migrations[0].ID}, next)
 }

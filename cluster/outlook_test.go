@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// reported is a cluster as a survey finds it. Each word of a shard is a node's number and what its replica is: l leads, v votes, s votes and is
-// silent, b votes and is behind, n learns. Nodes with a silent replica do not answer.
-func reported(nodes int, shards ...string) *Report {
+// makeReport builds a status report. Each word of a shard is a node number and a replica state: l is the leader, v a voter, s an
+// unresponsive voter, b a lagging voter and n a learner. The node of an unresponsive replica is also unresponsive.
+func makeReport(nodes int, shards ...string) *Report {
 	r := &Report{}
 	for n := range nodes {
 		r.Nodes = append(r.Nodes, NodeReport{Node: Node{ID: id(n + 1), Client: "h:" + itoa(uint64(n+1))}, Answers: true})
@@ -34,28 +34,28 @@ func reported(nodes int, shards ...string) *Report {
 	return r
 }
 
-func TestOutlook(t *testing.T) {
-	mixed := reported(2, "1l 2n", "1l 2n")
+func TestOutlookDescribesFaultTolerance(t *testing.T) {
+	mixed := makeReport(2, "1l 2n", "1l 2n")
 	mixed.Nodes[1].OneShard = true
-	leaderless := reported(3, "1l 2v 3v")
+	leaderless := makeReport(3, "1l 2v 3v")
 	leaderless.Groups[MetaGroup].Leader = ""
 	for _, c := range []struct {
 		r    *Report
 		want string
 	}{
-		{reported(1, "1l"), "The loss of node h:1 stops shard 1, and its disk alone has all acknowledged writes: it is the only voter."},
-		{reported(2, "1l 2n", "1l 2n"), "The loss of node h:1 stops shard 1 and shard 2, and its disk alone has all acknowledged writes: it is the only voter."},
-		{reported(2, "1l 2n", "2l 1n"), "The loss of one more node may stop shard 1 and shard 2."},
-		{reported(3, "1l 2v 3v"), "Any one node may be lost: the others continue, with all data."},
-		{reported(5, "1l 2v 3v 4v 5v"), "Any 2 nodes may be lost: the others continue, with all data."},
-		{reported(5, "1l 2v 3v 4v 5v", "1l 2v 3v"), "Any one node may be lost: the others continue, with all data."},
-		{reported(3, "1l 2b 3v"), "The loss of one more node may stop shard 1."},
-		{reported(3, "1l 2v 3s"), "Node h:3 does not answer: start it again, or replace it. The loss of one more node may stop shard 1."},
-		{reported(5, "1l 2v 3v 4s 5s"), "Node h:4 and node h:5 do not answer: start them again, or replace them. The loss of one more node may stop shard 1."},
-		{reported(3, "1v 2s 3s"), "Node h:2 and node h:3 do not answer: start them again, or replace them. Shard 1 cannot serve commands until a majority of its voters answers."},
+		{makeReport(1, "1l"), "The loss of node h:1 stops shard 1, and its disk alone has all acknowledged writes: it is the only voter."},
+		{makeReport(2, "1l 2n", "1l 2n"), "The loss of node h:1 stops shard 1 and shard 2, and its disk alone has all acknowledged writes: it is the only voter."},
+		{makeReport(2, "1l 2n", "2l 1n"), "The loss of one more node may stop shard 1 and shard 2."},
+		{makeReport(3, "1l 2v 3v"), "Any one node may be lost: the others continue, with all data."},
+		{makeReport(5, "1l 2v 3v 4v 5v"), "Any 2 nodes may be lost: the others continue, with all data."},
+		{makeReport(5, "1l 2v 3v 4v 5v", "1l 2v 3v"), "Any one node may be lost: the others continue, with all data."},
+		{makeReport(3, "1l 2b 3v"), "The loss of one more node may stop shard 1."},
+		{makeReport(3, "1l 2v 3s"), "Node h:3 does not answer: start it again, or replace it. The loss of one more node may stop shard 1."},
+		{makeReport(5, "1l 2v 3v 4s 5s"), "Node h:4 and node h:5 do not answer: start them again, or replace them. The loss of one more node may stop shard 1."},
+		{makeReport(3, "1v 2s 3s"), "Node h:2 and node h:3 do not answer: start them again, or replace them. Shard 1 cannot serve commands until a majority of its voters answers."},
 		{leaderless, "Any one node may be lost: the others continue, with all data. The meta group has no leader: the cluster cannot be changed until one is elected."},
 		{mixed, "Node h:2 has cluster-enabled no, and so cannot serve commands while there are 2 shards: remove those without slots (larder cluster remove-shard)."},
-		{reported(1, "1l", "1l", "1l", "1l", "1l", "1l"), "The loss of node h:1 stops shard 1, shard 2, shard 3 and 3 more, and its disk alone has all acknowledged writes: it is the only voter."},
+		{makeReport(1, "1l", "1l", "1l", "1l", "1l", "1l"), "The loss of node h:1 stops shard 1, shard 2, shard 3 and 3 more, and its disk alone has all acknowledged writes: it is the only voter."},
 	} {
 		if got := c.r.Outlook(); got != c.want {
 			t.Errorf("got  %s\nwant %s", got, c.want)

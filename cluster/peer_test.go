@@ -11,9 +11,8 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
-// TestControlOverPeers: the control API over authenticated connections; who does not know the secret gets nothing, and
-// nothing that he asks for is of unknown outcome.
-func TestControlOverPeers(t *testing.T) {
+// TestControlAPIRequiresClusterSecret checks that a peer with a wrong secret is rejected, with an error that is not indeterminate.
+func TestControlAPIRequiresClusterSecret(t *testing.T) {
 	listen := func(n int, secret string) (*peer.Endpoint, *Client) {
 		e, err := peer.Listen(peer.Options{
 			Bind: []string{"127.0.0.1"}, Secret: secret,
@@ -33,7 +32,7 @@ func TestControlOverPeers(t *testing.T) {
 	handler := Control(ControlOptions{
 		Self: id(1), Meta: func() *Meta { return nil }, Replicas: func() map[uint32]Replica { return nil },
 	})
-	server := &http.Server{Handler: handler, ReadHeaderTimeout: patience}
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: waitTimeout}
 	served := make(chan error, 1)
 	l := e.Serve(peer.Service{Kind: peer.Control})
 	go func() { served <- server.Serve(l) }()
@@ -46,15 +45,15 @@ func TestControlOverPeers(t *testing.T) {
 		}
 	}()
 	ctx := context.Background()
-	_, friend := listen(2, "secret")
-	if p, err := friend.Ping(ctx, e.Addr().String()); err != nil || p.Node != id(1) {
+	_, trusted := listen(2, "secret")
+	if p, err := trusted.Ping(ctx, e.Addr().String()); err != nil || p.Node != id(1) {
 		t.Errorf("%v %+v", err, p)
 	}
-	if _, err := friend.Join(ctx, e.Addr().String(), "", aNode(2, "")); err == nil || errors.Is(err, raftfsm.ErrIndeterminate) {
-		t.Errorf("joining by one who is no member: %v", err)
+	if _, err := trusted.Join(ctx, e.Addr().String(), "", makeNode(2, "")); err == nil || errors.Is(err, raftfsm.ErrIndeterminate) {
+		t.Errorf("join through a non-member: %v", err)
 	}
-	_, stranger := listen(3, "guess")
-	if _, err := stranger.Join(ctx, e.Addr().String(), "", aNode(3, "")); !errors.Is(err, peer.ErrSecret) || errors.Is(err, raftfsm.ErrIndeterminate) {
+	_, untrusted := listen(3, "guess")
+	if _, err := untrusted.Join(ctx, e.Addr().String(), "", makeNode(3, "")); !errors.Is(err, peer.ErrSecret) || errors.Is(err, raftfsm.ErrIndeterminate) {
 		t.Errorf("with a wrong secret: %v", err)
 	}
 }

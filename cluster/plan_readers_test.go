@@ -6,13 +6,14 @@ import (
 	"testing"
 )
 
-// TestReadReplicas: of five replicas in three zones, three vote, one in each zone. If a voter's node is gone, a reader votes instead.
-func TestReadReplicas(t *testing.T) {
-	d := founded(t, 12, 3)
+// TestPlannerPlacesReadReplicas checks that with three voters and two read replicas, each of three zones has a voter, and that a voter
+// on a gone node is replaced.
+func TestPlannerPlacesReadReplicas(t *testing.T) {
+	d := oneNodeCluster(t, 12, 3)
 	for i := 2; i <= 6; i++ {
-		d = must(t, d, Join{Node: nodesOf(i, 1, 3)[0]})
+		d = mustApply(t, d, Join{Node: makeNodes(i, 1, 3)[0]})
 	}
-	d = settle(t, must(t, d, SetReadReplicas{2}), nil)
+	d = planUntilStable(t, mustApply(t, d, SetReadReplicas{2}), nil)
 	check := func(what string, gone NodeID) {
 		t.Helper()
 		for _, s := range d.Shards {
@@ -27,10 +28,10 @@ func TestReadReplicas(t *testing.T) {
 		}
 	}
 	check("six nodes", "")
-	d = settle(t, d, Silence{id(3): 1 << 60})
-	check("one is gone", id(3))
-	d = must(t, d, SetReadReplicas{0})
-	d = settle(t, d, nil)
+	d = planUntilStable(t, d, Silence{id(3): 1 << 60})
+	check("one node is gone", id(3))
+	d = mustApply(t, d, SetReadReplicas{0})
+	d = planUntilStable(t, d, nil)
 	for _, s := range d.Shards {
 		if len(s.Replicas) != 3 {
 			t.Errorf("without readers, shard %d has %d replicas", s.ID, len(s.Replicas))
@@ -41,8 +42,8 @@ func TestReadReplicas(t *testing.T) {
 	}
 }
 
-// TestNodesThatOnlyServeReads: such nodes hold the read replicas, in whatever order nodes join. They vote only while other nodes are missing.
-func TestNodesThatOnlyServeReads(t *testing.T) {
+// TestReadOnlyNodesHoldReadReplicas checks this for several join orders. Such nodes vote only while other nodes are missing.
+func TestReadOnlyNodesHoldReadReplicas(t *testing.T) {
 	check := func(what string, d Document, wantVoting int) {
 		t.Helper()
 		for _, s := range d.Shards {
@@ -57,13 +58,13 @@ func TestNodesThatOnlyServeReads(t *testing.T) {
 	for _, nodes := range []string{"abcAB", "aABbc", "aAAAaaa", "abcabDDD"} {
 		check(nodes, inZones(t, nodes, 12, 3, 2), 0)
 	}
-	d := settle(t, inZones(t, "abcAB", 12, 3, 2), Silence{id(2): 1 << 60})
+	d := planUntilStable(t, inZones(t, "abcAB", 12, 3, 2), Silence{id(2): 1 << 60})
 	check("a voter is gone", d, 1)
-	check("it is back", settle(t, d, Silence{id(2): 0}), 0)
+	check("the voter is back", planUntilStable(t, d, Silence{id(2): 0}), 0)
 
-	reader := aNode(1, "")
+	reader := makeNode(1, "")
 	reader.ReadsOnly, reader.FeatureLevel = true, readsOnlyLevel
-	if _, err := (Join{Node: reader}).Apply(three(t, 1)); !errors.Is(err, ErrRefused) {
+	if _, err := (Join{Node: reader}).Apply(threeNodeCluster(t, 1)); !errors.Is(err, ErrRefused) {
 		t.Errorf("among nodes of an earlier release: %v", err)
 	}
 }

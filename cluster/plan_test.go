@@ -12,26 +12,26 @@ import (
 	"pgregory.net/rapid"
 )
 
-// nodesOf makes n nodes, spread over some zones; 0: none has one.
-func nodesOf(first, n, zones int) []Node {
+// makeNodes returns n nodes spread over the given number of zones, or without zones if that is 0.
+func makeNodes(first, n, zones int) []Node {
 	var list []Node
 	for i := first; i < first+n; i++ {
 		zone := ""
 		if zones > 0 {
 			zone = fmt.Sprintf("z%d", i%zones)
 		}
-		list = append(list, aNode(i, zone))
+		list = append(list, makeNode(i, zone))
 	}
 	return list
 }
 
-// TestRingMovesOnlyToWhoCame: a node that joins takes at most one replica of a shard, and nothing moves between the
-// others; together that is about its share.
-func TestRingMovesOnlyToWhoCame(t *testing.T) {
+// TestRingMovesReplicasOnlyToNewNode checks that a new node takes about its fair share, at most one replica per shard, and that
+// nothing moves between other nodes.
+func TestRingMovesReplicasOnlyToNewNode(t *testing.T) {
 	const shards, replicas = 500, 3
 	for _, zones := range []int{0, 2, 3, 5} {
 		for _, n := range []int{3, 4, 6, 12} {
-			before, after := NewRing(nodesOf(1, n, zones)), NewRing(nodesOf(1, n+1, zones))
+			before, after := NewRing(makeNodes(1, n, zones)), NewRing(makeNodes(1, n+1, zones))
 			moved := 0
 			for s := range uint32(shards) {
 				a, b := before.Place(s, replicas), after.Place(s, replicas)
@@ -49,11 +49,12 @@ func TestRingMovesOnlyToWhoCame(t *testing.T) {
 	}
 }
 
-func TestRingProperties(t *testing.T) {
+// TestRingPlacesOnDistinctNodesAndZones also checks that the placement does not depend on the order of the nodes.
+func TestRingPlacesOnDistinctNodesAndZones(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n, zones := rapid.IntRange(1, 20).Draw(t, "nodes"), rapid.IntRange(0, 4).Draw(t, "zones")
 		r, shard := rapid.IntRange(1, 7).Draw(t, "replicas"), rapid.Uint32Range(1, 1000).Draw(t, "shard")
-		nodes := nodesOf(1, n, zones)
+		nodes := makeNodes(1, n, zones)
 		place := NewRing(nodes).Place(shard, r)
 		if len(place) != min(r, n) {
 			t.Fatalf("%d replicas on %d nodes: %v", r, n, place)
@@ -64,24 +65,24 @@ func TestRingProperties(t *testing.T) {
 			in[nodes[slices.IndexFunc(nodes, func(n Node) bool { return n.ID == p })].Zone]++
 		}
 		if len(seen) != len(place) {
-			t.Fatalf("a node has two: %v", place)
+			t.Fatalf("a node has two replicas: %v", place)
 		}
 		if want := min(max(zones, 1), n, len(place)); len(in) < want {
 			t.Fatalf("%d zones of %d have a replica: %v", len(in), want, place)
 		}
 		shuffled := rapid.Permutation(nodes).Draw(t, "order")
 		if !reflect.DeepEqual(NewRing(shuffled).Place(shard, r), place) {
-			t.Fatal("the order of the nodes makes a difference")
+			t.Fatal("the placement depends on the order of the nodes")
 		}
 	})
 }
 
-// TestGrowth: a lone node has all; the second learns; with three, all three hold the one shard and vote; a fourth takes
-// about a quarter of many.
-func TestGrowth(t *testing.T) {
-	d := settle(t, founded(t, 1, 3), nil)
+// TestPlannerAddsVotersAsClusterGrows checks the numbers of voters and learners for two to seven nodes, and that a fourth node takes
+// about a quarter of the replicas.
+func TestPlannerAddsVotersAsClusterGrows(t *testing.T) {
+	d := planUntilStable(t, oneNodeCluster(t, 1, 3), nil)
 	for n := 2; n <= 7; n++ {
-		d = settle(t, must(t, d, Join{Node: aNode(n, "")}), nil)
+		d = planUntilStable(t, mustApply(t, d, Join{Node: makeNode(n, "")}), nil)
 		voters, learners := d.Desired(1)
 		if want := []int{0, 1, 1, 3, 3, 3, 3, 3}[n]; len(voters) != want || len(voters)+len(learners) != min(n, 3) {
 			t.Errorf("%d nodes: voters %v, learners %v", n, voters, learners)
@@ -91,8 +92,8 @@ func TestGrowth(t *testing.T) {
 			t.Errorf("%d nodes: %d voters of the meta group, %d learners", n, len(voters), len(learners))
 		}
 	}
-	d = three(t, 64)
-	next := settle(t, must(t, d, Join{Node: aNode(4, "")}), nil)
+	d = threeNodeCluster(t, 64)
+	next := planUntilStable(t, mustApply(t, d, Join{Node: makeNode(4, "")}), nil)
 	moved := 0
 	for i := range d.Shards {
 		fresh := missingFrom(next.Shards[i].Replicas, d.Shards[i].Replicas)
@@ -106,8 +107,8 @@ func TestGrowth(t *testing.T) {
 	}
 }
 
-// leads counts what each node should lead.
-func leads(d Document) map[NodeID]int {
+// leaderCounts returns the number of shards of which each node is the preferred leader.
+func leaderCounts(d Document) map[NodeID]int {
 	m := map[NodeID]int{}
 	for _, n := range d.upNodes() {
 		m[n.ID] = 0
@@ -118,11 +119,11 @@ func leads(d Document) map[NodeID]int {
 	return m
 }
 
-// TestPlannerComesToRest: whatever happens to nodes, the plan ends, holds together, keeps replicas apart, has no shard
-// short that need not be, and spreads the leaders.
-func TestPlannerComesToRest(t *testing.T) {
+// TestPlannerConverges checks that after random joins, drains and failures, the planner reaches valid metadata with as many replicas
+// as possible and evenly spread leaders.
+func TestPlannerConverges(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		d := founded(t, rapid.IntRange(1, 40).Draw(rt, "shards"), rapid.IntRange(1, 5).Draw(rt, "replicas"))
+		d := oneNodeCluster(t, rapid.IntRange(1, 40).Draw(rt, "shards"), rapid.IntRange(1, 5).Draw(rt, "replicas"))
 		silence := Silence{}
 		last := 1
 		for range rapid.IntRange(1, 12).Draw(rt, "steps") {
@@ -130,29 +131,29 @@ func TestPlannerComesToRest(t *testing.T) {
 			switch rapid.IntRange(0, 6).Draw(rt, "what") {
 			case 0, 1, 2:
 				last++
-				d = must(t, d, Join{Node: nodesOf(last, 1, 3)[0]})
+				d = mustApply(t, d, Join{Node: makeNodes(last, 1, 3)[0]})
 			case 3:
-				d = tryStep(d, Drain{node})
+				d = applyIfAccepted(d, Drain{node})
 			case 4:
-				d = tryStep(d, Undrain{node})
+				d = applyIfAccepted(d, Undrain{node})
 			case 5:
 				silence[node] = time.Hour
 			case 6:
 				delete(silence, node)
 				silence[node] = 0
 			}
-			d = settle(t, d, silence)
-			d = tryStep(d, Remove{node})
+			d = planUntilStable(t, d, silence)
+			d = applyIfAccepted(d, Remove{node})
 		}
 		checkPlan(rt, d)
 	})
 }
 
-// TestNothingBreaksTheDocument: Ops, plans and nodes that come and go, in any order and with moves half done, never lead
-// to a change that does not hold together. All comes to rest once the moves end.
-func TestNothingBreaksTheDocument(t *testing.T) {
+// TestRandomOpsKeepMetadataValid interleaves operations, planning and node failures with unfinished moves. The metadata must stay
+// valid, and the planner must converge once the moves end.
+func TestRandomOpsKeepMetadataValid(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		d := founded(t, rapid.IntRange(1, 8).Draw(rt, "shards"), rapid.IntRange(1, 5).Draw(rt, "replicas"))
+		d := oneNodeCluster(t, rapid.IntRange(1, 8).Draw(rt, "shards"), rapid.IntRange(1, 5).Draw(rt, "replicas"))
 		p := Planner{ReplaceAfter: 1000, Seen: 10, MaxMoves: 3}
 		silence := Silence{}
 		last := 1
@@ -161,7 +162,7 @@ func TestNothingBreaksTheDocument(t *testing.T) {
 			number := uint64(rapid.IntRange(1, int(d.NextID)).Draw(rt, "number"))
 			shard := uint32(rapid.IntRange(1, len(d.Shards)).Draw(rt, "shard"))
 			list := []Op{
-				Join{Node: nodesOf(last+1, 1, 3)[0]}, Drain{node}, Undrain{node}, Remove{node}, Rebalance{},
+				Join{Node: makeNodes(last+1, 1, 3)[0]}, Drain{node}, Undrain{node}, Remove{node}, Rebalance{},
 				SetReplicationFactor{rapid.IntRange(1, 5).Draw(rt, "replicas")}, SetReadReplicas{rapid.IntRange(0, 2).Draw(rt, "readers")}, AddShards{1}, RemoveShard{shard},
 				MoveReplica{Shard: shard, From: node, To: other}, PauseMove{number}, ResumeMove{number}, CancelMove{number},
 				PreferLeader{shard, node}, SetBorn{shard, node}, SetLeader{shard, node, number},
@@ -182,7 +183,7 @@ func TestNothingBreaksTheDocument(t *testing.T) {
 				silence[node] = 0
 			case what == len(list)+2 && len(d.Moves) > 0:
 				m := d.Moves[int(number)%len(d.Moves)]
-				d = must(t, d, EndMove{m.ID, m.To})
+				d = mustApply(t, d, EndMove{m.ID, m.To})
 			default:
 				next, _, err := applyChange(d, func(d Document) (Document, error) { return p.Plan(d, silence, 0) })
 				if err != nil {
@@ -192,16 +193,16 @@ func TestNothingBreaksTheDocument(t *testing.T) {
 			}
 		}
 		for _, m := range d.Moves {
-			d = must(t, d, EndMove{m.ID, m.To})
+			d = mustApply(t, d, EndMove{m.ID, m.To})
 		}
 		for _, s := range d.Shards {
-			d = must(t, d, SetBorn{s.ID, s.Founder})
+			d = mustApply(t, d, SetBorn{s.ID, s.Founder})
 		}
-		checkPlan(rt, settle(t, d, silence))
+		checkPlan(rt, planUntilStable(t, d, silence))
 	})
 }
 
-func tryStep(d Document, o Op) Document {
+func applyIfAccepted(d Document, o Op) Document {
 	next, _, err := applyChange(d, o.Apply)
 	if err != nil {
 		return d
@@ -233,46 +234,46 @@ func checkPlan(t *rapid.T, d Document) {
 			for _, voter := range s.Replicas[:d.VotersIn(&s)] {
 				for _, reader := range s.Replicas[d.VotersIn(&s):] {
 					if !s.Pinned && !up[voter] && up[reader] {
-						t.Fatalf("shard %d: %s votes and is away, %s only reads: %+v", s.ID, voter, reader, d)
+						t.Fatalf("shard %d: voter %s is down while read replica %s is up: %+v", s.ID, voter, reader, d)
 					}
 				}
 			}
 		}
 	}
-	// With all nodes holding all shards the spread is perfect. Otherwise it is as good as the places allow: no shard
-	// could be handed on from a node to one that leads two less.
-	m := leads(d)
+	// Leaders are spread as evenly as the placement allows: no shard could move its leadership to a voter that leads at least two
+	// shards fewer.
+	m := leaderCounts(d)
 	for _, s := range d.Shards {
 		if s.Pinned {
 			continue
 		}
 		for _, to := range s.Replicas[1:d.VotersIn(&s)] {
 			if up[to] && m[s.Replicas[0]] >= m[to]+2 {
-				t.Fatalf("shard %d should be handed on from %s to %s: %v", s.ID, s.Replicas[0], to, m)
+				t.Fatalf("the leadership of shard %d should move from %s to %s: %v", s.ID, s.Replicas[0], to, m)
 			}
 		}
 	}
 }
 
-func TestLeadersSpread(t *testing.T) {
+func TestPlannerSpreadsLeadersEvenly(t *testing.T) {
 	for _, shards := range []int{1, 3, 16, 64} {
-		m := slices.Collect(maps.Values(leads(three(t, shards))))
+		m := slices.Collect(maps.Values(leaderCounts(threeNodeCluster(t, shards))))
 		if slices.Max(m)-slices.Min(m) > 1 {
 			t.Errorf("%d shards on three nodes: %v", shards, m)
 		}
 	}
-	d := settle(t, must(t, three(t, 64), Join{Node: aNode(4, "")}, Join{Node: aNode(5, "")}), nil)
-	if m := slices.Collect(maps.Values(leads(d))); slices.Max(m)-slices.Min(m) > 2 {
+	d := planUntilStable(t, mustApply(t, threeNodeCluster(t, 64), Join{Node: makeNode(4, "")}, Join{Node: makeNode(5, "")}), nil)
+	if m := slices.Collect(maps.Values(leaderCounts(d))); slices.Max(m)-slices.Min(m) > 2 {
 		t.Errorf("64 shards on five nodes: %v", m)
 	}
 }
 
-// TestGoneNode: with a spare its replicas go there, and no others move; without, it keeps its places; what comes back is
-// used again.
-func TestGoneNode(t *testing.T) {
-	d := three(t, 8)
+// TestGoneNodeIsReplacedOnlyBySpare checks that a gone node keeps its replicas until a spare node exists, that no other replicas move,
+// and that the node is marked up when it returns.
+func TestGoneNodeIsReplacedOnlyBySpare(t *testing.T) {
+	d := threeNodeCluster(t, 8)
 	gone := Silence{id(2): time.Hour}
-	alone := settle(t, d, gone)
+	alone := planUntilStable(t, d, gone)
 	for _, s := range alone.Shards {
 		if len(s.Replicas) != 3 || s.Replicas[0] == id(2) {
 			t.Errorf("without a spare: %v", s.Replicas)
@@ -281,48 +282,49 @@ func TestGoneNode(t *testing.T) {
 	if alone.Node(id(2)).State != NodeGone || len(alone.Voters) != 3 {
 		t.Errorf("%+v", alone)
 	}
-	repaired := settle(t, must(t, alone, Join{Node: aNode(4, "")}), gone)
+	repaired := planUntilStable(t, mustApply(t, alone, Join{Node: makeNode(4, "")}), gone)
 	for i, s := range repaired.Shards {
 		if slices.Contains(s.Replicas, id(2)) || !slices.Contains(s.Replicas, id(4)) || len(missingFrom(s.Replicas, d.Shards[i].Replicas)) != 1 {
 			t.Errorf("with a spare: %v became %v", d.Shards[i].Replicas, s.Replicas)
 		}
 	}
 	if slices.Contains(repaired.Voters, id(2)) {
-		t.Errorf("it still votes: %v", repaired.Voters)
+		t.Errorf("the gone node is still a voter: %v", repaired.Voters)
 	}
-	if back := settle(t, repaired, Silence{id(2): 0}); back.Node(id(2)).State != NodeUp {
-		t.Error("it does not come back")
+	if back := planUntilStable(t, repaired, Silence{id(2): 0}); back.Node(id(2)).State != NodeUp {
+		t.Error("the node is not up after it responded again")
 	}
-	if still := settle(t, d, Silence{id(2): 500}); !reflect.DeepEqual(still, d) {
-		t.Error("a node that is silent for less than replace-after was given up")
+	if still := planUntilStable(t, d, Silence{id(2): 500}); !reflect.DeepEqual(still, d) {
+		t.Error("the metadata changed before replace-after elapsed")
 	}
 }
 
-// TestNoReplicaForTheSilent: a node that has not been heard of lately gets nothing.
-func TestNoReplicaForTheSilent(t *testing.T) {
-	d := must(t, founded(t, 2, 3), Join{Node: aNode(2, "")})
-	if after := settle(t, d, Silence{id(2): 100}); len(after.Moves) > 0 || len(after.Shards[0].Replicas) != 1 {
+// TestUnresponsiveNodeGetsNoReplicas checks that the planner assigns nothing to a node that has not responded recently.
+func TestUnresponsiveNodeGetsNoReplicas(t *testing.T) {
+	d := mustApply(t, oneNodeCluster(t, 2, 3), Join{Node: makeNode(2, "")})
+	if after := planUntilStable(t, d, Silence{id(2): 100}); len(after.Moves) > 0 || len(after.Shards[0].Replicas) != 1 {
 		t.Errorf("%+v", after)
 	}
 }
 
-func TestMovesAtATime(t *testing.T) {
+func TestPlannerLimitsConcurrentMoves(t *testing.T) {
 	p := Planner{MaxMoves: 3}
 	p.EnsureDefaults()
-	d := must(t, founded(t, 16, 3), Join{Node: aNode(2, "")})
+	d := mustApply(t, oneNodeCluster(t, 16, 3), Join{Node: makeNode(2, "")})
 	d, err := p.Plan(d, nil, 77)
 	if err != nil || len(d.Moves) != 3 || d.Moves[0].Begun != 77 || d.Moves[0].To != id(2) || d.Moves[0].From != "" {
 		t.Fatalf("%v %+v", err, d.Moves)
 	}
 	d.Moves[0].Paused = true
 	if d, _ = p.Plan(d, nil, 77); len(d.Moves) != 4 {
-		t.Errorf("a paused move holds up others: %d", len(d.Moves))
+		t.Errorf("got %d moves, want 4: a paused move must not count toward the limit", len(d.Moves))
 	}
 }
 
-// TestLargeClustersMoveMoreAtATime: a lost zone is replaced by many nodes at once, none of which sends or receives more than MaxMoves shards.
-func TestLargeClustersMoveMoreAtATime(t *testing.T) {
-	d := large(t, 60, 300)
+// TestMoveLimitIsPerNode checks that many nodes replace a lost zone concurrently, and that none sends or receives more than MaxMoves
+// shards.
+func TestMoveLimitIsPerNode(t *testing.T) {
+	d := largeCluster(t, 60, 300)
 	for i := range d.Nodes {
 		if d.Nodes[i].Zone == "z1" {
 			d.Nodes[i].State = NodeGone
@@ -346,13 +348,14 @@ func TestLargeClustersMoveMoreAtATime(t *testing.T) {
 	}
 }
 
-// TestSlotsAreBalanced: of 100 nodes, none holds or leads more than 1.1 times the average of slots, also after nodes have joined.
+// TestSlotsAreBalanced checks that none of 100 nodes holds or leads more than 1.1 times the average number of slots after nodes have
+// joined.
 func TestSlotsAreBalanced(t *testing.T) {
-	d := large(t, 90, 500)
-	for _, n := range nodesOf(91, 10, 3) {
-		d = must(t, d, Join{Node: n})
+	d := largeCluster(t, 90, 500)
+	for _, n := range makeNodes(91, 10, 3) {
+		d = mustApply(t, d, Join{Node: n})
 	}
-	d = settle(t, d, nil)
+	d = planUntilStable(t, d, nil)
 	held, led := map[NodeID]int{}, map[NodeID]int{}
 	for _, s := range d.Shards {
 		led[s.Replicas[0]] += CountSlots(s.Slots)
@@ -368,31 +371,31 @@ func TestSlotsAreBalanced(t *testing.T) {
 	}
 }
 
-// TestMoveToANodeThatGoes: it gets another aim, or is taken back.
-func TestMoveToANodeThatGoes(t *testing.T) {
-	d := must(t, three(t, 1), Join{Node: aNode(4, "")}, Join{Node: aNode(5, "")})
+// TestMoveToGoneNodeIsCanceledOrRedirected checks that the move is canceled, or gets a new target if its source is draining.
+func TestMoveToGoneNodeIsCanceledOrRedirected(t *testing.T) {
+	d := mustApply(t, threeNodeCluster(t, 1), Join{Node: makeNode(4, "")}, Join{Node: makeNode(5, "")})
 	from := d.Shards[0].Replicas[0]
-	d = must(t, d, MoveReplica{Shard: 1, From: from, To: id(4)})
+	d = mustApply(t, d, MoveReplica{Shard: 1, From: from, To: id(4)})
 	p := Planner{ReplaceAfter: 1000}
 	p.EnsureDefaults()
 	silence := Silence{id(4): time.Hour}
-	back, err := p.Plan(d, silence, 0)
-	if err != nil || len(back.Moves) != 1 || back.Moves[0].To != from || !back.Moves[0].Canceled || !slices.Contains(back.Shards[0].Replicas, from) {
-		t.Errorf("%v %+v", err, back)
+	canceled, err := p.Plan(d, silence, 0)
+	if err != nil || len(canceled.Moves) != 1 || canceled.Moves[0].To != from || !canceled.Moves[0].Canceled || !slices.Contains(canceled.Shards[0].Replicas, from) {
+		t.Errorf("%v %+v", err, canceled)
 	}
-	d = must(t, d, Drain{from})
-	on, err := p.Plan(d, silence, 0)
-	if err != nil || len(on.Moves) != 2 || on.Moves[0].To != id(5) || !slices.Contains(on.Shards[0].Replicas, id(5)) {
-		t.Errorf("%v %+v", err, on)
+	d = mustApply(t, d, Drain{from})
+	redirected, err := p.Plan(d, silence, 0)
+	if err != nil || len(redirected.Moves) != 2 || redirected.Moves[0].To != id(5) || !slices.Contains(redirected.Shards[0].Replicas, id(5)) {
+		t.Errorf("%v %+v", err, redirected)
 	}
 }
 
-// TestMoveThatIsSentElsewhereKeepsBothInMind: the node that a move led to may have got the replica, and even the vote, by the
-// time that it is sent elsewhere. So it is not removed before the shard's group has let it go.
-func TestMoveThatIsSentElsewhereKeepsBothInMind(t *testing.T) {
-	d := must(t, three(t, 1), Join{Node: aNode(4, "")}, Join{Node: aNode(5, "")})
+// TestRedirectedMoveBlocksRemovalOfOldTarget checks that neither the source nor the old target can be removed until the move ends. The
+// old target may already be a voter.
+func TestRedirectedMoveBlocksRemovalOfOldTarget(t *testing.T) {
+	d := mustApply(t, threeNodeCluster(t, 1), Join{Node: makeNode(4, "")}, Join{Node: makeNode(5, "")})
 	from := d.Shards[0].Replicas[0]
-	d = must(t, d, MoveReplica{Shard: 1, From: from, To: id(4)}, Drain{from}, Drain{id(4)})
+	d = mustApply(t, d, MoveReplica{Shard: 1, From: from, To: id(4)}, Drain{from}, Drain{id(4)})
 	p := Planner{}
 	p.EnsureDefaults()
 	d, err := p.Plan(d, nil, 0)
@@ -405,35 +408,35 @@ func TestMoveThatIsSentElsewhereKeepsBothInMind(t *testing.T) {
 		}
 	}
 	for _, m := range d.Moves {
-		d = must(t, d, EndMove{m.ID, m.To})
+		d = mustApply(t, d, EndMove{m.ID, m.To})
 	}
-	d = settle(t, d, nil)
-	must(t, d, Remove{from}, Remove{id(4)})
+	d = planUntilStable(t, d, nil)
+	mustApply(t, d, Remove{from}, Remove{id(4)})
 }
 
-// TestDrainAndRemove: a drained node has nothing left and can go.
-func TestDrainAndRemove(t *testing.T) {
-	d := settle(t, must(t, three(t, 8), Join{Node: aNode(4, "")}), nil)
-	d = settle(t, must(t, d, Drain{id(1)}), nil)
-	d = must(t, d, Remove{id(1)})
+// TestDrainedNodeCanBeRemoved checks that a drain leaves a node without replicas or a vote.
+func TestDrainedNodeCanBeRemoved(t *testing.T) {
+	d := planUntilStable(t, mustApply(t, threeNodeCluster(t, 8), Join{Node: makeNode(4, "")}), nil)
+	d = planUntilStable(t, mustApply(t, d, Drain{id(1)}), nil)
+	d = mustApply(t, d, Remove{id(1)})
 	if len(d.Nodes) != 3 {
 		t.Errorf("%+v", d.Nodes)
 	}
-	d = settle(t, must(t, d, SetReplicationFactor{2}), nil)
-	d = settle(t, must(t, d, Drain{id(2)}), nil)
-	if d = must(t, d, Remove{id(2)}); len(d.Voters) != 1 {
+	d = planUntilStable(t, mustApply(t, d, SetReplicationFactor{2}), nil)
+	d = planUntilStable(t, mustApply(t, d, Drain{id(2)}), nil)
+	if d = mustApply(t, d, Remove{id(2)}); len(d.Voters) != 1 {
 		t.Errorf("%+v", d)
 	}
 }
 
-// TestWipedNodeIsReplacedByItsSuccessor: a node whose disk was wiped is gone, though it was heard of a moment ago. The node
-// that is there now takes its place, and nobody else's replica moves.
+// TestWipedNodeIsReplacedByItsSuccessor checks that a node whose disk was wiped is gone despite recent contact, and that only its
+// replicas move, to the new node at its address.
 func TestWipedNodeIsReplacedByItsSuccessor(t *testing.T) {
 	for wiped := 1; wiped <= 3; wiped++ {
-		d := three(t, 4)
-		successor := aNode(9, "")
+		d := threeNodeCluster(t, 4)
+		successor := makeNode(9, "")
 		successor.Peer, successor.Client = d.Node(id(wiped)).Peer, d.Node(id(wiped)).Client
-		d = must(t, d, Join{Node: successor, Superseded: []NodeID{id(wiped)}})
+		d = mustApply(t, d, Join{Node: successor, Superseded: []NodeID{id(wiped)}})
 		p := Planner{ReplaceAfter: 1000, Seen: 10, MaxMoves: 100}
 		d, err := p.Plan(d, Silence{id(wiped): 5, id(9): 0}, 0)
 		if err != nil {
@@ -453,9 +456,9 @@ func TestWipedNodeIsReplacedByItsSuccessor(t *testing.T) {
 	}
 }
 
-// TestNobodyIsGoneWithoutReplaceAfter: with 0 a node may be silent for as long as it likes.
-func TestNobodyIsGoneWithoutReplaceAfter(t *testing.T) {
-	d := must(t, three(t, 2), Join{Node: aNode(4, "")})
+// TestZeroReplaceAfterDisablesReplacement checks that an unresponsive node is then never marked gone.
+func TestZeroReplaceAfterDisablesReplacement(t *testing.T) {
+	d := mustApply(t, threeNodeCluster(t, 2), Join{Node: makeNode(4, "")})
 	p := Planner{ReplaceAfter: 0}
 	p.EnsureDefaults()
 	next, err := p.Plan(d, Silence{id(2): 1 << 62}, 0)
@@ -464,14 +467,14 @@ func TestNobodyIsGoneWithoutReplaceAfter(t *testing.T) {
 	}
 }
 
-// TestWhoStaysIsReplacedByWhoWasToGo: of three replicas one is to stay, on a node that turns out to be gone before the
-// others could go. One of those stays in its place.
-func TestWhoStaysIsReplacedByWhoWasToGo(t *testing.T) {
-	d := three(t, 8)
+// TestDepartingReplicaReplacesGoneSurvivor lowers the replication factor to 1. If the node chosen to keep a shard is gone before the
+// other replicas are removed, one of those is kept instead.
+func TestDepartingReplicaReplacesGoneSurvivor(t *testing.T) {
+	d := threeNodeCluster(t, 8)
 	p := Planner{ReplaceAfter: 1000, Seen: 10}
 	p.EnsureDefaults()
-	d = must(t, d, SetReplicationFactor{1})
-	on := func() (n int) {
+	d = mustApply(t, d, SetReplicationFactor{1})
+	replicasOnNode3 := func() (n int) {
 		for _, s := range d.Shards {
 			if slices.Contains(s.Replicas, id(3)) {
 				n++
@@ -484,11 +487,11 @@ func TestWhoStaysIsReplacedByWhoWasToGo(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if d = next; silent == 500 && on() == 0 {
-			t.Fatalf("it is to have no replica: %+v", d.Shards)
+		if d = next; silent == 500 && replicasOnNode3() == 0 {
+			t.Fatalf("node 3 was not chosen to keep any replica: %+v", d.Shards)
 		}
 	}
-	if on() > 0 {
+	if replicasOnNode3() > 0 {
 		t.Errorf("%+v, %+v", d.Shards, d.Moves)
 	}
 }

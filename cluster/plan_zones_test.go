@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// TestNoZoneHasMostVotes: each letter is the zone of a node, and the first five nodes vote. A capital letter is a silent node.
-func TestNoZoneHasMostVotes(t *testing.T) {
+// TestPlannerSpreadsMetaVotersOverZones describes each node by the letter of its zone, in upper case if it is unresponsive. The first
+// five nodes are the initial voters.
+func TestPlannerSpreadsMetaVotersOverZones(t *testing.T) {
 	for zones, want := range map[string]string{
 		"aaabcb":    "aabbc",
 		"aaaaabbcc": "aabbc",
@@ -47,23 +48,23 @@ func TestNoZoneHasMostVotes(t *testing.T) {
 	}
 }
 
-// inZones returns a settled cluster with one node for each letter, which names its zone. A capital letter is a node that only serves reads.
+// inZones returns a converged cluster with one node for each letter, which names its zone. A capital letter is a node that only serves reads.
 func inZones(t *testing.T, zones string, shards, replicas, readReplicas int) Document {
 	t.Helper()
-	d := founded(t, shards, replicas)
+	d := oneNodeCluster(t, shards, replicas)
 	d.Nodes[0].Zone, d.Nodes[0].FeatureLevel = zones[:1], readsOnlyLevel
 	if readReplicas > 0 {
-		d = must(t, d, SetReadReplicas{readReplicas})
+		d = mustApply(t, d, SetReadReplicas{readReplicas})
 	}
 	for i := 1; i < len(zones); i++ {
-		n := aNode(i+1, strings.ToLower(zones[i:i+1]))
+		n := makeNode(i+1, strings.ToLower(zones[i:i+1]))
 		n.FeatureLevel, n.ReadsOnly = readsOnlyLevel, n.Zone != zones[i:i+1]
-		d = settle(t, must(t, d, Join{Node: n}), nil)
+		d = planUntilStable(t, mustApply(t, d, Join{Node: n}), nil)
 	}
 	return d
 }
 
-// TestVotersSurviveTheLossOfAnyZone: wherever the nodes allow it, no zone has the majority of a shard or of the meta group.
+// TestVotersSurviveTheLossOfAnyZone checks that no zone has a majority of a group's voters, if the nodes allow that.
 func TestVotersSurviveTheLossOfAnyZone(t *testing.T) {
 	for _, zones := range []string{"aaabcbc", "aaaaabc", "aaaabbc", "aabbbcd", "abcaaaaab", "aaabbbccc"} {
 		for _, c := range []struct{ replicas, readers int }{{3, 0}, {4, 0}, {5, 0}, {6, 0}, {7, 0}, {3, 2}, {5, 2}} {
@@ -86,11 +87,11 @@ func TestVotersSurviveTheLossOfAnyZone(t *testing.T) {
 	}
 }
 
-func TestZoneWarning(t *testing.T) {
+func TestOutlookWarnsOfMajorityInOneZone(t *testing.T) {
 	for zones, want := range map[string]string{"abc": "", "aaa": "", "aabbc": "", "aab": `can stop shard 1: too many voters are in "a".`, "aaabc": `in "a".`} {
 		r := Report{Groups: []GroupReport{{Group: 1, Leader: id(0)}}}
 		for i, zone := range zones {
-			r.Nodes = append(r.Nodes, NodeReport{Node: aNode(i, string(zone)), Answers: true})
+			r.Nodes = append(r.Nodes, NodeReport{Node: makeNode(i, string(zone)), Answers: true})
 			r.Groups[0].Replicas = append(r.Groups[0].Replicas, ReplicaReport{Node: id(i), Role: "voter", Answers: true})
 		}
 		if got := r.Outlook(); !strings.HasSuffix(got, want) || strings.Contains(got, "zone") != (want != "") {

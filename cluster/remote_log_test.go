@@ -18,7 +18,7 @@ import (
 
 func FuzzCommands(f *testing.F) {
 	f.Add(encodeCommands(nil))
-	f.Add(encodeCommands([][][]byte{words("LARDER.SLOTS", "STATE", ""), words("x")}))
+	f.Add(encodeCommands([][][]byte{commandArgs("LARDER.SLOTS", "STATE", ""), commandArgs("x")}))
 	f.Add([]byte{255, 255, 255, 255, 255, 255, 255, 255, 255, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		commands, err := decodeCommands(b)
@@ -37,41 +37,42 @@ func FuzzCommands(f *testing.F) {
 	})
 }
 
-// TestCommandsAreFewerThanTheirBytes: each takes many times the memory that it takes bytes on its way.
-func TestCommandsAreFewerThanTheirBytes(t *testing.T) {
+// TestDecodeCommandsBoundsAllocation checks that input with a huge count of commands or arguments is rejected without allocating many
+// times its size.
+func TestDecodeCommandsBoundsAllocation(t *testing.T) {
 	const n = 1 << 20
 	for _, b := range [][]byte{
 		append(binary.AppendUvarint(nil, n), make([]byte, n)...),                     // commands without arguments
-		append(binary.AppendUvarint(append([]byte(nil), 1), n), make([]byte, n)...),  // arguments without bytes
-		append(binary.AppendUvarint(nil, n), bytes.Repeat([]byte{0xff, 0x7f}, n)...), // and what breaks off
+		append(binary.AppendUvarint(append([]byte(nil), 1), n), make([]byte, n)...),  // empty arguments
+		append(binary.AppendUvarint(nil, n), bytes.Repeat([]byte{0xff, 0x7f}, n)...), // truncated input
 		append(binary.AppendUvarint(append([]byte(nil), 1), n), bytes.Repeat([]byte{0xff, 0x7f}, n)...),
 	} {
-		var before, behind runtime.MemStats
+		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		_, err := decodeCommands(b)
-		runtime.ReadMemStats(&behind)
-		if took := behind.TotalAlloc - before.TotalAlloc; !errors.Is(err, errMalformedCommands) || took > 8*n {
-			t.Errorf("%x…: %d bytes took %d, %v", b[:8], len(b), took, err)
+		runtime.ReadMemStats(&after)
+		if allocated := after.TotalAlloc - before.TotalAlloc; !errors.Is(err, errMalformedCommands) || allocated > 8*n {
+			t.Errorf("%x…: %d bytes of input allocated %d, %v", b[:8], len(b), allocated, err)
 		}
 	}
 }
 
-// TestRemoteLogFindsTheLeader: whoever leads the shard gets the commands, and nobody else's answer counts; what no row of
-// a migration is, is refused there.
-func TestRemoteLogFindsTheLeader(t *testing.T) { inBubble(t, testRemoteLogFindsTheLeader) }
+// TestRemoteLogFindsTheLeader checks that commands reach the shard's leader despite a wrong hint, and that only migration commands are
+// accepted.
+func TestRemoteLogFindsTheLeader(t *testing.T) { inSimulatedTime(t, testRemoteLogFindsTheLeader) }
 
-func testRemoteLogFindsTheLeader(t *testing.T, w *world) {
-	nodes := w.joined(1, 3)
+func testRemoteLogFindsTheLeader(t *testing.T, w *testNetwork) {
+	nodes := w.startCluster(1, 3)
 	ctx := context.Background()
-	w.eventually("all is settled", func() bool { return w.settled(nodes...) && len(nodes[0].document().Nodes) == 3 })
+	w.eventually("the cluster converges", func() bool { return w.converged(nodes...) && len(nodes[0].document().Nodes) == 3 })
 	from := nodes[0]
 	if from.shardLog(1) != nil {
-		from = nodes[1] // which does not lead
+		from = nodes[1] // a follower
 	}
-	w.eventually("it knows the document", func() bool { return from.document().Shard(1) != nil })
+	w.eventually("the follower has the metadata", func() bool { return from.document().Shard(1) != nil })
 	log := RemoteLog{Shard: 1, Client: from.client, View: from.meta.Load().View, Patience: 5 * time.Second,
 		Local:  func(uint32) ShardLog { return nil },
-		Leader: func(uint32) NodeID { return from.self.ID }} // who is wrong
+		Leader: func(uint32) NodeID { return from.self.ID }} // a wrong hint
 	slots := []keyspace.SlotRange{{From: 1, To: 2}}
 	replies, err := log.Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsState, 1, 1, slots), command.SlotsArgs(command.SlotsState, 1, 0, slots)})
 	if err != nil || len(replies) != 2 || replies[0].firstNumber() != 2 || !errors.Is(replies[1].Err(), keyspace.ErrStale) {
@@ -82,8 +83,8 @@ func testRemoteLogFindsTheLeader(t *testing.T, w *world) {
 		replies, err := log.Propose(ctx, [][][]byte{large})
 		return err == nil && len(replies) == 1 && replies[0].Error != ""
 	})
-	if _, err := log.Propose(ctx, [][][]byte{words("SET", "a", "1")}); err == nil {
-		t.Error("a client's command was taken")
+	if _, err := log.Propose(ctx, [][][]byte{commandArgs("SET", "a", "1")}); err == nil {
+		t.Error("a client command was accepted")
 	}
 	log.Shard, log.Patience = 9, 50*time.Millisecond
 	if _, err := log.Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsState, 1, 1, slots)}); !errors.Is(err, raftfsm.ErrNotLeader) {
@@ -91,6 +92,6 @@ func testRemoteLogFindsTheLeader(t *testing.T, w *world) {
 	}
 	var none struct{}
 	if err := from.client.call(ctx, http.MethodPost, nodes[2].self.Peer, pathLog+"x", false, none, &none); err == nil {
-		t.Error("a shard without a number was found")
+		t.Error("a non-numeric shard ID was accepted")
 	}
 }

@@ -7,14 +7,16 @@ import (
 	"testing"
 )
 
-func TestFollowUsers(t *testing.T) {
+// TestStandbyMergesSourceUsersWithItsOwn checks that the source's users take precedence over local ones, and cannot be removed before
+// promotion.
+func TestStandbyMergesSourceUsersWithItsOwn(t *testing.T) {
 	lines := func(text string) (list [][]byte) {
 		for line := range strings.SplitSeq(text, ",") {
 			list = append(list, []byte(line))
 		}
 		return list
 	}
-	d := founded(t, 1, 1)
+	d := oneNodeCluster(t, 1, 1)
 	d.Source = strings.Repeat("c", 40)
 	d.Nodes[0].FeatureLevel = followedUsersLevel - 1
 	if _, err := (FollowUsers{lines("a on")}).Apply(d); !errors.Is(err, ErrRefused) {
@@ -31,16 +33,16 @@ func TestFollowUsers(t *testing.T) {
 		{SeedUsers{Node: d.Nodes[0].ID, Users: lines("b file,e file"), Files: true}, "[b off c on e file]"},
 		{SeedUsers{Node: d.Nodes[0].ID}, "[b off c on]"},
 	} {
-		if d = must(t, d, step.op); fmt.Sprintf("%s", d.Users.Lines()) != step.want {
+		if d = mustApply(t, d, step.op); fmt.Sprintf("%s", d.Users.Lines()) != step.want {
 			t.Fatalf("after %T: %s, want %s", step.op, d.Users.Lines(), step.want)
 		}
 	}
-	if same := must(t, d, FollowUsers{lines("b off,c on")}); same.Version != d.Version {
-		t.Error("unchanged users make a new version")
+	if same := mustApply(t, d, FollowUsers{lines("b off,c on")}); same.Version != d.Version {
+		t.Error("unchanged users created a new version")
 	}
 	remove := ChangeUsers{Version: d.Users.Version, Remove: []string{"b"}}
 	if _, err := remove.Apply(d); !errors.Is(err, ErrRefused) {
 		t.Errorf("removing a user of the source: %v", err)
 	}
-	must(t, must(t, d, Promote{}), remove)
+	mustApply(t, mustApply(t, d, Promote{}), remove)
 }

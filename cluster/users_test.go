@@ -14,8 +14,8 @@ func lines(list ...string) (out [][]byte) {
 	return out
 }
 
-// shown is the users of a document, each with the version that brought it.
-func shown(d Document) string {
+// formatUsers formats the version of the users, and each user with the version that created it.
+func formatUsers(d Document) string {
 	if d.Users == nil {
 		return "none"
 	}
@@ -27,8 +27,9 @@ func shown(d Document) string {
 	return b.String()
 }
 
-// TestUsersChange: whoever goes by an old version is refused, and nobody's files replace the users of several nodes.
-func TestUsersChange(t *testing.T) {
+// TestUserOpsCheckVersionAndSeedOnce checks that a change based on a stale version is refused, that one node's files do not replace
+// the users of a larger cluster, and that users survive a restore.
+func TestUserOpsCheckVersionAndSeedOnce(t *testing.T) {
 	node := func(i int) Node {
 		return Node{ID: NodeID(fmt.Sprintf("%040x", i)), Client: "a:1", Peer: fmt.Sprintf("a:%d", i+1), FeatureLevel: 1, State: NodeUp}
 	}
@@ -75,7 +76,7 @@ func TestUsersChange(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%+v: %v", c.steps, err)
 			}
-			got = shown(now)
+			got = formatUsers(now)
 		}
 		if got != c.want {
 			t.Errorf("%+v: %q, want %q", c.steps, got, c.want)
@@ -85,7 +86,7 @@ func TestUsersChange(t *testing.T) {
 	if err == nil {
 		kept, err = Restored(kept, strings.Repeat("d", 40), node(3))
 	}
-	if err != nil || shown(kept) != "1: a on/1" {
-		t.Errorf("a restored cluster has the users %q, %v", shown(kept), err)
+	if err != nil || formatUsers(kept) != "1: a on/1" {
+		t.Errorf("a restored cluster has the users %q, %v", formatUsers(kept), err)
 	}
 }

@@ -27,9 +27,9 @@ func TestBucketsConform(t *testing.T) {
 	t.Run("folder", func(t *testing.T) { buckettest.Conforms(t, backup.OpenFolder(vfs.Default, t.TempDir()+"/not/there")) })
 }
 
-// wholeOrNone fails if something at the place passes for a backup and is none. It says whether there is a whole one. One that is
-// encrypted is decrypted with a key of the tests' own.
-func wholeOrNone(t *testing.T, b backup.Bucket) (whole bool) {
+// hasCompleteBackup reports whether the bucket holds a complete backup. It fails the test if a backup is listed as complete but does
+// not verify. It decrypts with ourKey.
+func hasCompleteBackup(t *testing.T, b backup.Bucket) (complete bool) {
 	t.Helper()
 	place, err := backup.Open(context.Background(), b)
 	if errors.Is(err, backup.ErrNoPlace) {
@@ -48,36 +48,36 @@ func wholeOrNone(t *testing.T, b backup.Bucket) (whole bool) {
 	for _, found := range list {
 		if !found.Whole() {
 			if !errors.Is(found.Fault, backup.ErrUnfinished) {
-				t.Errorf("a backup that was interrupted: %v", found.Fault)
+				t.Errorf("an interrupted backup has the fault %v, want ErrUnfinished", found.Fault)
 			}
 			continue
 		}
 		if err := found.Verify(context.Background()); err != nil {
-			t.Errorf("a backup passes for whole: %v", err)
+			t.Errorf("a backup listed as complete does not verify: %v", err)
 		}
-		if n := found.Manifest.Keys(); n != 2*keysOfShard {
-			t.Errorf("it has %d keys", n)
+		if n := found.Manifest.Keys(); n != 2*keysPerShard {
+			t.Errorf("the backup has an unexpected number of keys: %d", n)
 		}
-		whole = true
+		complete = true
 	}
-	return whole
+	return complete
 }
 
-// TestFaultAtEveryOperation: whatever a bucket does wrong, once or from then on, there is a whole backup or none, and none if
-// it was said that there is none.
-func TestFaultAtEveryOperation(t *testing.T) {
-	t.Run("in clear", func(t *testing.T) { faultAtEveryOperation(t, nil) })
+// TestBackupIsAtomicUnderBucketFaults injects a transient or permanent fault at each bucket operation. A transient fault must not fail
+// the backup, a successful backup must be complete, and a partial one must not appear complete.
+func TestBackupIsAtomicUnderBucketFaults(t *testing.T) {
+	t.Run("unencrypted", func(t *testing.T) { faultAtEveryOperation(t, nil) })
 	t.Run("encrypted", func(t *testing.T) { faultAtEveryOperation(t, []string{ourPublicKey(t)}) })
 }
 
 func faultAtEveryOperation(t *testing.T, encryptTo []string) {
 	from := newSource(t)
 	for _, fault := range []buckettest.Fault{buckettest.Fails, buckettest.Late, buckettest.Half} {
-		for _, lasts := range []int{1, 1 << 30} {
+		for _, faultCount := range []int{1, 1 << 30} {
 			for n := long.Or(0, int(fault)); ; n += long.Or(1, 3) * race.Factor {
 				fired := false
 				b := &buckettest.Memory{Fault: func(at int, _ string) buckettest.Fault {
-					if at < n || at >= n+lasts {
+					if at < n || at >= n+faultCount {
 						return buckettest.None
 					}
 					fired = true
@@ -86,11 +86,11 @@ func faultAtEveryOperation(t *testing.T, encryptTo []string) {
 				o := options()
 				o.EncryptTo = encryptTo
 				_, err := backup.Take(context.Background(), from, b, o)
-				if err != nil && lasts == 1 {
-					t.Errorf("fault %d at operation %d alone ends the backup: %v", fault, n, err)
+				if err != nil && faultCount == 1 {
+					t.Errorf("a single fault %d at operation %d failed the backup: %v", fault, n, err)
 				}
-				if whole := wholeOrNone(t, buckettest.Of(b.Objects())); err == nil && !whole {
-					t.Errorf("fault %d from operation %d on, for %d: said to be taken, and is not there", fault, n, lasts)
+				if complete := hasCompleteBackup(t, buckettest.Of(b.Objects())); err == nil && !complete {
+					t.Errorf("fault %d from operation %d, %d times: Take succeeded, but there is no complete backup", fault, n, faultCount)
 				}
 				if !fired {
 					break
@@ -100,8 +100,9 @@ func faultAtEveryOperation(t *testing.T, encryptTo []string) {
 	}
 }
 
-// TestCrashAtEveryFileOperation stops the machine while a folder is written to, with what was not synced lost or not.
-func TestCrashAtEveryFileOperation(t *testing.T) {
+// TestBackupToDirectorySurvivesCrash simulates a crash at each file operation, with and without the loss of unsynced data. A partial
+// backup must not appear complete, and a finished one must survive.
+func TestBackupToDirectorySurvivesCrash(t *testing.T) {
 	disk := vfs.NewCrashableMem()
 	taken := false
 	fs, crashes := crashtest.Watch(disk, func() bool { return taken })
@@ -114,27 +115,27 @@ func TestCrashAtEveryFileOperation(t *testing.T) {
 	}
 	ends := 0
 	for _, c := range crashes.All() {
-		if whole := wholeOrNone(t, backup.OpenFolder(c.FS, "place")); c.Before && !whole {
-			t.Errorf("%s: the backup was taken, and is gone", c.What)
+		if complete := hasCompleteBackup(t, backup.OpenFolder(c.FS, "place")); c.Before && !complete {
+			t.Errorf("%s: the finished backup was lost", c.What)
 		}
 		if c.Before {
 			ends++
 		}
 	}
 	if ends == 0 {
-		t.Fatal("no crash after the end")
+		t.Fatal("no crash was simulated after the backup finished")
 	}
 }
 
-// TestErrorAtEveryFileOperation: whichever operation on files fails, alone or with all later ones that write, there is a whole backup or
-// none, and none if it was said that there is none.
-func TestErrorAtEveryFileOperation(t *testing.T) {
+// TestBackupIsAtomicUnderFileErrors fails each file operation, alone or with all later writes. A single error must not fail the
+// backup, a successful backup must be complete, and a partial one must not appear complete.
+func TestBackupIsAtomicUnderFileErrors(t *testing.T) {
 	from := newSource(t)
-	for _, stays := range []bool{false, true} {
+	for _, permanent := range []bool{false, true} {
 		for n := 0; ; n += long.Or(1, 3) * race.Factor {
 			disk := vfs.NewMem()
 			fs, failed := crashtest.FailAt(disk, n)
-			if stays {
+			if permanent {
 				fs = errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 					if failed() == "" || op.Kind.ReadOrWrite() == errorfs.OpIsRead {
 						return nil
@@ -149,26 +150,26 @@ func TestErrorAtEveryFileOperation(t *testing.T) {
 				}
 				break
 			}
-			if whole := wholeOrNone(t, backup.OpenFolder(disk, "place")); err == nil && !whole {
-				t.Errorf("%s, for good: %t: said to be taken, and is not there", failed(), stays)
+			if complete := hasCompleteBackup(t, backup.OpenFolder(disk, "place")); err == nil && !complete {
+				t.Errorf("%s (permanent: %t): Take succeeded, but there is no complete backup", failed(), permanent)
 			}
-			if err != nil && !stays {
-				t.Errorf("%s alone ends the backup: %v", failed(), err)
+			if err != nil && !permanent {
+				t.Errorf("a single error at %s failed the backup: %v", failed(), err)
 			}
 		}
 	}
 }
 
-// TestDamageIsTold changes every object in turn: a message names it, and nothing passes for whole.
-func TestDamageIsTold(t *testing.T) {
+// TestVerifyNamesDamagedObject truncates, corrupts and deletes each object of a backup in turn, and checks that the error names it.
+func TestVerifyNamesDamagedObject(t *testing.T) {
 	b := &buckettest.Memory{}
 	if _, err := backup.Take(context.Background(), newSource(t), b, options()); err != nil {
 		t.Fatal(err)
 	}
 	damages := map[string]func([]byte) []byte{
-		"cut off": func(b []byte) []byte { return b[:len(b)-1] },
-		"one bit": func(b []byte) []byte { b = bytes.Clone(b); b[len(b)/2] ^= 1; return b },
-		"missing": func([]byte) []byte { return nil },
+		"truncated": func(b []byte) []byte { return b[:len(b)-1] },
+		"bit flip":  func(b []byte) []byte { b = bytes.Clone(b); b[len(b)/2] ^= 1; return b },
+		"missing":   func([]byte) []byte { return nil },
 	}
 	for name, data := range b.Objects() {
 		for what, damage := range damages {
@@ -176,7 +177,7 @@ func TestDamageIsTold(t *testing.T) {
 			if objects[name] = damage(data); objects[name] == nil {
 				delete(objects, name)
 			}
-			err := restorable(buckettest.Of(objects))
+			err := verifyOnlyBackup(buckettest.Of(objects))
 			if name == "larder.json" && what == "missing" { // a lifecycle rule deletes it first
 				if err != nil {
 					t.Errorf("without %s: %v", name, err)
@@ -191,7 +192,8 @@ func TestDamageIsTold(t *testing.T) {
 	}
 }
 
-func restorable(b backup.Bucket) error {
+// verifyOnlyBackup verifies the bucket's backup. It fails unless there is exactly one.
+func verifyOnlyBackup(b backup.Bucket) error {
 	place, err := backup.Open(context.Background(), b)
 	if err != nil {
 		return err
@@ -203,8 +205,8 @@ func restorable(b backup.Bucket) error {
 	return list[0].Verify(context.Background())
 }
 
-// TestChoice is about which backup is restored.
-func TestChoice(t *testing.T) {
+// TestRestoreSelectsBackup checks the selection by name and by cluster, and that the default is the newest complete backup.
+func TestRestoreSelectsBackup(t *testing.T) {
 	ctx := context.Background()
 	b := &buckettest.Memory{}
 	from, o := newSource(t), options()
@@ -241,18 +243,18 @@ func TestChoice(t *testing.T) {
 		t.Errorf("another cluster: %v", err)
 	}
 	objects := b.Objects()
-	folder := from.document.ClusterID + "/backups/" + names[1]
-	delete(objects, folder+"/shard-2/000000.part")
+	dir := from.document.ClusterID + "/backups/" + names[1]
+	delete(objects, dir+"/shard-2/000000.part")
 	if got, err := choose(objects, "", ""); got != names[0] {
-		t.Errorf("the newest whole one: %s, %v", got, err)
+		t.Errorf("the newest complete backup: %s, %v", got, err)
 	}
 	if _, err := choose(objects, "", names[1]); err == nil || !strings.Contains(err.Error(), names[0]+" is complete") {
-		t.Errorf("a damaged one: %v", err)
+		t.Errorf("a damaged backup by name: %v", err)
 	}
 	other := newSource(t)
 	other.document.ClusterID = strings.Repeat("d", 40)
 	for shard := range other.streams {
-		other.streams[shard] = streamOf(t, other.document.ClusterID, shard)
+		other.streams[shard] = makeSnapshot(t, other.document.ClusterID, shard)
 	}
 	if _, err := backup.Take(ctx, other, b, o); err != nil {
 		t.Fatal(err)
@@ -262,8 +264,8 @@ func TestChoice(t *testing.T) {
 	}
 }
 
-// TestPlacesThatAreNone are refused with the reason, before anything is stored.
-func TestPlacesThatAreNone(t *testing.T) {
+// TestForeignOrNewerLocationIsRefused checks that nothing is written to a location that holds other files or has a newer format.
+func TestForeignOrNewerLocationIsRefused(t *testing.T) {
 	ctx := context.Background()
 	for objects, want := range map[[2]string]error{
 		{"thesis.txt", "words"}:             backup.ErrNoPlace,
@@ -280,14 +282,14 @@ func TestPlacesThatAreNone(t *testing.T) {
 	}
 }
 
-// TestSlotsOnTheMove: no backup is taken of shards that do not fit together.
-func TestSlotsOnTheMove(t *testing.T) {
+// TestBackupFailsIfSlotsMigrate checks that a migration before or during a backup fails it, and that no objects are left.
+func TestBackupFailsIfSlotsMigrate(t *testing.T) {
 	for what, change := range map[string]func(int, *cluster.Document){
-		"a migration is under way": func(_ int, d *cluster.Document) {
+		"a migration is in progress": func(_ int, d *cluster.Document) {
 			d.Migrations = []cluster.Migration{{ID: 1, From: 1, To: 2, Slots: []cluster.Range{{From: 1, To: 2}}, State: cluster.MigrationCopying}}
 		},
-		"slots have moved meanwhile": func(asked int, d *cluster.Document) {
-			if asked > 0 {
+		"slots moved during the backup": func(calls int, d *cluster.Document) {
+			if calls > 0 {
 				d.Shards[0].Slots[0].To--
 				d.Shards[1].Slots[0].From--
 			}
@@ -305,8 +307,8 @@ func TestSlotsOnTheMove(t *testing.T) {
 func TestBackupRecordsTheFeatureLevelOfTheNodes(t *testing.T) {
 	for _, levels := range [][2]int{{3, 3}, {3, 4}} { // before and after the snapshots
 		from := newSource(t)
-		from.change = func(asked int, d *cluster.Document) {
-			d.Nodes[0].FeatureLevel = levels[min(asked, 1)]
+		from.change = func(calls int, d *cluster.Document) {
+			d.Nodes[0].FeatureLevel = levels[min(calls, 1)]
 			d.Nodes = append(d.Nodes[:1:1], cluster.Node{
 				ID: cluster.NodeID(strings.Repeat("b", 40)), Client: "127.0.0.1:3", Peer: "127.0.0.1:4", FeatureLevel: 5, State: cluster.NodeUp,
 			})
@@ -321,8 +323,8 @@ func TestBackupRecordsTheFeatureLevelOfTheNodes(t *testing.T) {
 	}
 }
 
-// TestManifestsThatNobodyCouldRead are not stored: objects have a bound.
-func TestManifestsThatNobodyCouldRead(t *testing.T) {
+// TestOversizedManifestIsNotStored checks that a manifest larger than MaxObject, which could not be read back, is refused.
+func TestOversizedManifestIsNotStored(t *testing.T) {
 	long.Test(t, "encodes a manifest of 64 MB")
 	b := &buckettest.Memory{}
 	m, err := backup.Take(context.Background(), newSource(t), b, options())
@@ -335,8 +337,8 @@ func TestManifestsThatNobodyCouldRead(t *testing.T) {
 	}
 }
 
-// TestNodesShareAFolder: what one of them writes has another name than what another does, until it is whole.
-func TestNodesShareAFolder(t *testing.T) {
+// TestNodesUseDistinctTempFileNames checks that nodes that share a backup directory do not collide on temporary files.
+func TestNodesUseDistinctTempFileNames(t *testing.T) {
 	dir, next := t.TempDir(), uint64(0)
 	seen := map[uint64]bool{}
 	for range 3 {
@@ -344,26 +346,27 @@ func TestNodesShareAFolder(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		seen[b.(*backup.Folder).NextFile()] = true
+		seen[b.(*backup.Folder).NextTempNumber()] = true
 	}
 	if len(seen) != 3 {
-		t.Errorf("they begin at %v", seen)
+		t.Errorf("the first temporary file numbers are %v, want three distinct ones", seen)
 	}
 }
 
-// lookedAt counts the files that are looked at.
-type lookedAt struct {
+// statCountingFS counts calls of Stat.
+type statCountingFS struct {
 	vfs.FS
 	n int
 }
 
-func (l *lookedAt) Stat(name string) (vfs.FileInfo, error) {
+func (l *statCountingFS) Stat(name string) (vfs.FileInfo, error) {
 	l.n++
 	return l.FS.Stat(name)
 }
 
-// TestListFromTheMiddle looks at no file that comes before: a log has hundreds of thousands.
-func TestListFromTheMiddle(t *testing.T) {
+// TestDirectoryListingSkipsEarlierFiles checks that a listing does not stat the files before its start key. A log can have hundreds of
+// thousands.
+func TestDirectoryListingSkipsEarlierFiles(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.MkdirAll(dir+"/log/later", fs.ModePerm); err != nil {
 		t.Fatal(err)
@@ -373,7 +376,7 @@ func TestListFromTheMiddle(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	l := &lookedAt{FS: vfs.Default}
+	l := &statCountingFS{FS: vfs.Default}
 	found := 0
 	for _, err := range backup.OpenFolder(l, dir).List(context.Background(), "log/", "log/095") {
 		if err != nil {
@@ -382,6 +385,6 @@ func TestListFromTheMiddle(t *testing.T) {
 		found++
 	}
 	if found != 4 || l.n > 10 {
-		t.Errorf("%d objects, and %d files were looked at", found, l.n)
+		t.Errorf("listed %d objects with %d calls of Stat", found, l.n)
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/larder-db/larder/backup"
 )
 
-// startGuarded starts a store that takes one key at a time, and says where it is.
-func startGuarded(t *testing.T) (key *atomic.Value, place string) {
+// startKeyCheckingStore starts a fake S3 server that accepts only the access key in key, and returns its location.
+func startKeyCheckingStore(t *testing.T) (key *atomic.Value, location string) {
 	key = new(atomic.Value)
 	key.Store("first")
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -35,15 +35,16 @@ func startGuarded(t *testing.T) (key *atomic.Value, place string) {
 
 func put(b backup.Bucket) error { return b.Put(context.Background(), "name", []byte("data"), false) }
 
-// TestRenewedFile: a platform replaces the file with credentials. While it is away, the last ones are used on.
-func TestRenewedFile(t *testing.T) {
+// TestS3ReloadsCredentialsFile checks that a replaced credentials file takes effect, and that the last credentials are used while the
+// file is missing.
+func TestS3ReloadsCredentialsFile(t *testing.T) {
 	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_ACCESS_KEY", "AWS_SECRET_ACCESS_KEY", "AWS_SECRET_KEY", "AWS_PROFILE", "AWS_WEB_IDENTITY_TOKEN_FILE"} {
 		t.Setenv(name, "")
 	}
 	file := filepath.Join(t.TempDir(), "credentials")
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
-	key, place := startGuarded(t)
-	if _, err := backup.At(place, nil); !errors.Is(err, backup.ErrCredentials) {
+	key, location := startKeyCheckingStore(t)
+	if _, err := backup.At(location, nil); !errors.Is(err, backup.ErrCredentials) {
 		t.Errorf("without a file: %v", err)
 	}
 	write := func(id string) {
@@ -54,7 +55,7 @@ func TestRenewedFile(t *testing.T) {
 		}
 	}
 	write("first")
-	b := at(t, place)
+	b := openBucket(t, location)
 	if err := put(b); err != nil {
 		t.Fatal(err)
 	}
@@ -74,12 +75,13 @@ func TestRenewedFile(t *testing.T) {
 	}
 }
 
-// TestWebIdentity: the token that a platform keeps in a file is exchanged for credentials, and its newer one when those are about to expire.
-func TestWebIdentity(t *testing.T) {
-	key, place := startGuarded(t)
+// TestS3RefreshesWebIdentityCredentials checks that a web identity token file is exchanged for credentials, and is read again when
+// they expire.
+func TestS3RefreshesWebIdentityCredentials(t *testing.T) {
+	key, location := startKeyCheckingStore(t)
 	sts := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.FormValue("Action") != "AssumeRoleWithWebIdentity" || r.FormValue("RoleArn") != "role" {
-			http.Error(w, "what?", http.StatusBadRequest)
+			http.Error(w, "unexpected request", http.StatusBadRequest)
 			return
 		}
 		_, _ = fmt.Fprintf(w, `<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>%s</AccessKeyId>`+
@@ -94,7 +96,7 @@ func TestWebIdentity(t *testing.T) {
 	} {
 		t.Setenv(name, value)
 	}
-	b := at(t, place)
+	b := openBucket(t, location)
 	for _, name := range []string{"first", "second"} {
 		key.Store(name)
 		if err := os.WriteFile(token, []byte(name), 0o600); err != nil {

@@ -2,13 +2,13 @@ package backup
 
 import "context"
 
-// OpenAtOnce is Open for a place that does not rest after a failure.
-func OpenAtOnce(ctx context.Context, b Bucket) (*Place, error) { return open(ctx, b, 1) }
+// OpenWithoutBackoff is like Open, but retries failed operations without a delay.
+func OpenWithoutBackoff(ctx context.Context, b Bucket) (*Place, error) { return open(ctx, b, 1) }
 
-// NextFile is the number of the next temporary file.
-func (f *Folder) NextFile() uint64 { return f.tempCounter.Load() }
+// NextTempNumber returns the counter from which temporary files are named.
+func (f *Folder) NextTempNumber() uint64 { return f.tempCounter.Load() }
 
-// PutBackup stores a backup of which only the manifest is right: its parts have the sizes that it says.
+// PutBackup stores a fake backup: the manifest m, and zero-filled parts of the sizes that it lists.
 func PutBackup(ctx context.Context, b Bucket, m *Manifest) error {
 	text, err := m.encode()
 	if err != nil {
@@ -29,5 +29,7 @@ func PutBackup(ctx context.Context, b Bucket, m *Manifest) error {
 	return b.Put(ctx, m.dir()+"/"+manifestName, text, true)
 }
 
-// CreateAtOnce is Create for a place that does not rest after a failure.
-func CreateAtOnce(ctx context.Context, b Bucket) (*Place, error) { return create(ctx, b, nil, 1) }
+// CreateWithoutBackoff is like Create, but retries failed operations without a delay.
+func CreateWithoutBackoff(ctx context.Context, b Bucket) (*Place, error) {
+	return create(ctx, b, nil, 1)
+}

@@ -17,23 +17,24 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// TestSeveralShardsEndAtAMark: a backup has the log of each shard from its state to the mark, and says so.
-func TestSeveralShardsEndAtAMark(t *testing.T) {
+// TestMultiShardBackupEndsAtRestorePoint checks that a backup contains each shard's log from its snapshot to a common restore point,
+// which the manifest records.
+func TestMultiShardBackupEndsAtRestorePoint(t *testing.T) {
 	b := &buckettest.Memory{}
 	m, err := backup.Take(context.Background(), newSource(t), b, options())
 	if err != nil {
 		t.Fatal(err)
 	}
 	if m.Marked == 0 || len(m.Shards) != 2 {
-		t.Fatalf("%+v", m)
+		t.Fatalf("want two shards and a restore point: %+v", m)
 	}
 	for _, s := range m.Shards {
 		var size int64
 		for _, l := range s.Log {
 			size += l.Size
 		}
-		if s.Mark != (backup.Position{Index: markedAt, Term: 3}) || size == 0 {
-			t.Errorf("shard %d: marked at %+v, %d bytes of log", s.ID, s.Mark, size)
+		if s.Mark != (backup.Position{Index: restorePointIndex, Term: 3}) || size == 0 {
+			t.Errorf("shard %d: restore point at %+v, %d bytes of log", s.ID, s.Mark, size)
 		}
 	}
 	logs := 0
@@ -46,59 +47,62 @@ func TestSeveralShardsEndAtAMark(t *testing.T) {
 		}
 	}
 	if logs < 4 {
-		t.Errorf("%d parts of logs", logs)
+		t.Errorf("got %d log chunks, want at least 4", logs)
 	}
 }
 
-// forked is a cluster whose log is not what it was, or ends before the mark.
-type forked struct {
-	*source
+// wrongLogSource returns a different range of log entries than was requested.
+type wrongLogSource struct {
+	*fakeSource
 	log func(from, to uint64) (uint64, uint64)
 }
 
-func (f forked) Log(ctx context.Context, shard uint32, from, to uint64) (io.ReadCloser, error) {
+func (f wrongLogSource) Log(ctx context.Context, shard uint32, from, to uint64) (io.ReadCloser, error) {
 	from, to = f.log(from, to)
-	return f.source.Log(ctx, shard, from, to)
+	return f.fakeSource.Log(ctx, shard, from, to)
 }
 
-// TestNoBackupWithoutItsLog: what does not lead to the mark is no backup, and leaves nothing.
-func TestNoBackupWithoutItsLog(t *testing.T) {
+// TestBackupFailsIfLogMissesRestorePoint checks that a backup fails, and leaves no objects, if the log does not lead from the snapshot
+// to the restore point.
+func TestBackupFailsIfLogMissesRestorePoint(t *testing.T) {
 	for what, log := range map[string]func(from, to uint64) (uint64, uint64){
 		"other entries":  func(from, to uint64) (uint64, uint64) { return from + 2, to + 2 },
 		"ends too early": func(from, to uint64) (uint64, uint64) { return from, min(to, 8) },
 	} {
 		b := &buckettest.Memory{}
-		if _, err := backup.Take(context.Background(), forked{newSource(t), log}, b, options()); err == nil || len(b.Objects()) > 1 {
+		if _, err := backup.Take(context.Background(), wrongLogSource{newSource(t), log}, b, options()); err == nil || len(b.Objects()) > 1 {
 			t.Errorf("%s: %v, %d objects", what, err, len(b.Objects()))
 		}
 	}
 }
 
-// unmarked is a cluster that cannot be marked.
-type unmarked struct{ *source }
+// noRestorePointSource is a cluster that cannot create restore points.
+type noRestorePointSource struct{ *fakeSource }
 
-func (unmarked) Cut(context.Context) (cluster.Cut, error) { return cluster.Cut{}, cluster.ErrNoMark }
+func (noRestorePointSource) Cut(context.Context) (cluster.Cut, error) {
+	return cluster.Cut{}, cluster.ErrNoMark
+}
 
-func TestNoBackupWithoutAMark(t *testing.T) {
+func TestBackupFailsWithoutRestorePoint(t *testing.T) {
 	b := &buckettest.Memory{}
-	if _, err := backup.Take(context.Background(), unmarked{newSource(t)}, b, options()); !errors.Is(err, cluster.ErrNoMark) || len(b.Objects()) > 1 {
+	if _, err := backup.Take(context.Background(), noRestorePointSource{newSource(t)}, b, options()); !errors.Is(err, cluster.ErrNoMark) || len(b.Objects()) > 1 {
 		t.Errorf("%v, %d objects", err, len(b.Objects()))
 	}
 }
 
-// TestMomentWithinTheLogOfABackup: the leader changes while a backup is taken, and one request brings entries of both. What was written
-// up to a moment between them and the mark is restored.
-func TestMomentWithinTheLogOfABackup(t *testing.T) {
+// TestRestoreToTimeWithinBackupLog restores to a time before the backup's restore point, when one log request returned entries of two
+// terms. Exactly the entries up to that time must be restored.
+func TestRestoreToTimeWithinBackupLog(t *testing.T) {
 	ctx, b, from := context.Background(), &buckettest.Memory{}, newSource(t)
-	from.atOnce, from.apart = 100, 60_000
+	from.batchSize, from.entryGap = 100, 60_000
 	m, err := backup.Take(ctx, from, b, options())
 	if err != nil {
 		t.Fatal(err)
 	}
-	moment := time.UnixMilli(1_700_000_000_000 + 8*60_000 + 30_000) // entry 6 is of term 2, and 8 and 9 are of term 3
-	restores := func(what string, b backup.Bucket) *backup.Plan {
+	target := time.UnixMilli(1_700_000_000_000 + 8*60_000 + 30_000) // entry 6 is of term 2, and 8 and 9 are of term 3
+	planRestore := func(what string, b backup.Bucket) *backup.Plan {
 		t.Helper()
-		place, err := backup.OpenAtOnce(ctx, b)
+		place, err := backup.OpenWithoutBackoff(ctx, b)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -106,16 +110,16 @@ func TestMomentWithinTheLogOfABackup(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p, err := h.Plan(ctx, backup.Target{At: moment})
+		p, err := h.Plan(ctx, backup.Target{At: target})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if l := p.Shards[0].Log; len(l) != 2 || l[1].Last != markedAt {
+		if l := p.Shards[0].Log; len(l) != 2 || l[1].Last != restorePointIndex {
 			t.Errorf("%s: the log is read as %+v", what, l)
 		}
 		return p
 	}
-	p := restores("as it is taken", b)
+	p := planRestore("current chunk names", b)
 	var got []uint64
 	for e, err := range p.Entries(ctx, &p.Shards[0], 5) {
 		if err != nil {
@@ -124,32 +128,33 @@ func TestMomentWithinTheLogOfABackup(t *testing.T) {
 		got = append(got, e.Index)
 	}
 	if fmt.Sprint(got) != "[6 7 8]" {
-		t.Errorf("entries %v are restored", got)
+		t.Errorf("restored entries %v, want [6 7 8]", got)
 	}
-	for i := range m.Shards { // early releases gave all that one request had brought the clock of its last entry
+	for i := range m.Shards { // early releases named all chunks of a request after the time of its last entry
 		first := &m.Shards[i].Log[0].Name
 		last := m.Shards[i].Log[len(m.Shards[i].Log)-1].Name
 		*first = (*first)[:strings.LastIndex(*first, "-")] + last[strings.LastIndex(last, "-"):]
 	}
 	b = &buckettest.Memory{}
-	if _, err := backup.CreateAtOnce(ctx, b); err != nil {
+	if _, err := backup.CreateWithoutBackoff(ctx, b); err != nil {
 		t.Fatal(err)
 	}
 	if err := backup.PutBackup(ctx, b, m); err != nil {
 		t.Fatal(err)
 	}
-	restores("with the names of early releases", b)
+	planRestore("with the names of early releases", b)
 }
 
-// busy is a cluster that is written to all along: there is always an entry more. Its last shard takes ten minutes.
-type busy struct {
-	*source
-	last  atomic.Uint64
-	asked [4]atomic.Int32 // for the log of a shard
-	gone  uint32          // the shard whose log was cut
+// busySource is a cluster under constant writes, so that its logs always have another entry. The snapshot of its last shard takes ten
+// minutes.
+type busySource struct {
+	*fakeSource
+	last        atomic.Uint64
+	logRequests [4]atomic.Int32 // by shard
+	truncated   uint32          // the shard whose log was truncated
 }
 
-func (s *busy) Snapshot(ctx context.Context, shard uint32) (io.ReadCloser, error) {
+func (s *busySource) Snapshot(ctx context.Context, shard uint32) (io.ReadCloser, error) {
 	if int(shard) == len(s.streams) {
 		select {
 		case <-time.After(10 * time.Minute):
@@ -157,19 +162,19 @@ func (s *busy) Snapshot(ctx context.Context, shard uint32) (io.ReadCloser, error
 			return nil, ctx.Err()
 		}
 	}
-	return s.source.Snapshot(ctx, shard)
+	return s.fakeSource.Snapshot(ctx, shard)
 }
 
-func (s *busy) Cut(context.Context) (cluster.Cut, error) {
+func (s *busySource) Cut(context.Context) (cluster.Cut, error) {
 	at := s.last.Load()
 	return s.cutAt(cluster.Position{Index: at, Term: 2}), nil
 }
 
-func (s *busy) Log(_ context.Context, shard uint32, from, to uint64) (io.ReadCloser, error) {
-	if s.asked[shard].Add(1) > 1000 {
-		return nil, errors.New("it is asked again and again")
+func (s *busySource) Log(_ context.Context, shard uint32, from, to uint64) (io.ReadCloser, error) {
+	if s.logRequests[shard].Add(1) > 1000 {
+		return nil, errors.New("too many log requests")
 	}
-	if s.gone == shard {
+	if s.truncated == shard {
 		return nil, fmt.Errorf("%w: shard %d", cluster.ErrLogGone, shard)
 	}
 	if to == math.MaxUint64 {
@@ -182,9 +187,10 @@ func (s *busy) Log(_ context.Context, shard uint32, from, to uint64) (io.ReadClo
 	return io.NopCloser(strings.NewReader(string(append(b, 0)))), nil
 }
 
-// TestAllShardsAreFollowed: a shard that is written to all along does not keep others from their logs.
-func TestAllShardsAreFollowed(t *testing.T) {
-	from := &busy{source: sourceOf(t, 3)}
+// TestBackupPollsLogsOfAllShards checks that during a slow snapshot, a shard under constant writes does not starve the log copies of
+// the others.
+func TestBackupPollsLogsOfAllShards(t *testing.T) {
+	from := &busySource{fakeSource: newSourceWithShards(t, 3)}
 	from.last.Store(9)
 	synctest.Test(t, func(t *testing.T) {
 		b := &buckettest.Memory{}
@@ -192,16 +198,17 @@ func TestAllShardsAreFollowed(t *testing.T) {
 			t.Fatal(err)
 		}
 		for shard := 1; shard <= 2; shard++ {
-			if n := from.asked[shard].Load(); n < 20 || n > 40 { // every 20 seconds, and for the end
-				t.Errorf("shard %d was asked %d times", shard, n)
+			if n := from.logRequests[shard].Load(); n < 20 || n > 40 { // every 20 seconds, and once at the end
+				t.Errorf("the log of shard %d was requested %d times, want 20 to 40", shard, n)
 			}
 		}
 	})
 }
 
-// TestBackupEndsWithoutItsLog: that a log was cut is told when it is noticed, and not after hours with the other shards.
-func TestBackupEndsWithoutItsLog(t *testing.T) {
-	from := &busy{source: newSource(t), gone: 1}
+// TestBackupFailsFastOnTruncatedLog checks that a backup fails as soon as a shard's log is gone, without waiting for the other shards'
+// snapshots.
+func TestBackupFailsFastOnTruncatedLog(t *testing.T) {
+	from := &busySource{fakeSource: newSource(t), truncated: 1}
 	synctest.Test(t, func(t *testing.T) {
 		b, begun := &buckettest.Memory{}, time.Now()
 		_, err := backup.Take(context.Background(), from, b, options())
@@ -211,24 +218,24 @@ func TestBackupEndsWithoutItsLog(t *testing.T) {
 	})
 }
 
-// unsteady is a cluster of which connections break, each second one.
-type unsteady struct {
-	*source
-	asked int
+// flakyLogSource truncates every other log stream.
+type flakyLogSource struct {
+	*fakeSource
+	requests int
 }
 
-func (u *unsteady) Log(ctx context.Context, shard uint32, from, to uint64) (io.ReadCloser, error) {
-	log, err := u.source.Log(ctx, shard, from, to)
-	if u.asked++; u.asked%2 == 1 {
+func (u *flakyLogSource) Log(ctx context.Context, shard uint32, from, to uint64) (io.ReadCloser, error) {
+	log, err := u.fakeSource.Log(ctx, shard, from, to)
+	if u.requests++; u.requests%2 == 1 {
 		return io.NopCloser(io.LimitReader(log, 20)), err
 	}
 	return log, err
 }
 
-// TestBrokenConnectionIsNotTheEnd of a backup that may have taken hours.
-func TestBrokenConnectionIsNotTheEnd(t *testing.T) {
+// TestBackupRetriesBrokenLogStream checks that a broken connection does not fail the backup.
+func TestBackupRetriesBrokenLogStream(t *testing.T) {
 	b := &buckettest.Memory{}
-	if _, err := backup.Take(context.Background(), &unsteady{source: newSource(t)}, b, options()); err != nil || !wholeOrNone(t, b) {
+	if _, err := backup.Take(context.Background(), &flakyLogSource{fakeSource: newSource(t)}, b, options()); err != nil || !hasCompleteBackup(t, b) {
 		t.Error(err)
 	}
 }

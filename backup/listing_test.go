@@ -30,8 +30,8 @@ func (b *countingBucket) List(ctx context.Context, prefix, after string) iter.Se
 	}
 }
 
-// completeMark stores a complete mark at the end of the logs, with the given users.
-func (p *past) completeMark(users ...string) backup.Mark {
+// completeMark stores a complete restore point at the end of the logs, with the given users.
+func (p *archiveFixture) completeMark(users ...string) backup.Mark {
 	p.t.Helper()
 	m := backup.Mark{Time: p.now.UnixMilli(), Shards: map[uint32]backup.Position{}}
 	for shard, log := range p.logs {
@@ -45,8 +45,8 @@ func (p *past) completeMark(users ...string) backup.Mark {
 	return m
 }
 
-// step writes entries, stores them as one chunk for each shard, and stores a mark.
-func (p *past) step(entries int, users ...string) backup.Mark {
+// step writes entries, archives them as one chunk per shard, and stores a restore point.
+func (p *archiveFixture) step(entries int, users ...string) backup.Mark {
 	p.t.Helper()
 	p.write(entries, 1)
 	for shard := range p.logs {
@@ -55,21 +55,21 @@ func (p *past) step(entries int, users ...string) backup.Mark {
 	return p.completeMark(users...)
 }
 
-// TestListingsDoNotGrowWithTheHistory: each operation concerns a few chunks, and lists a small part of the bucket.
+// TestListingsDoNotGrowWithTheHistory checks that operations that need only a few log chunks list only a small part of the bucket.
 func TestListingsDoNotGrowWithTheHistory(t *testing.T) {
 	const steps = 100
-	ctx, p := t.Context(), newPast(t)
+	ctx, p := t.Context(), newArchiveFixture(t)
 	var marks []backup.Mark
 	for i := range steps {
 		marks = append(marks, p.step(100))
 		if i == 1 || i == steps/2 || i == steps-3 {
-			p.take(uint64(i))
+			p.takeBackup(uint64(i))
 		}
 	}
 	bucket := &countingBucket{Bucket: p.bucket}
-	place, err := backup.OpenAtOnce(ctx, bucket)
+	place, err := backup.OpenWithoutBackoff(ctx, bucket)
 	p.must(err)
-	whole, err := place.History(ctx, "", "")
+	fullHistory, err := place.History(ctx, "", "")
 	p.must(err)
 	middle := marks[steps/2+1]
 	at := time.UnixMilli(middle.Time)
@@ -78,7 +78,7 @@ func TestListingsDoNotGrowWithTheHistory(t *testing.T) {
 		p.must(err)
 		got, err := h.Plan(ctx, target)
 		p.must(err)
-		want, err := whole.Plan(ctx, target)
+		want, err := fullHistory.Plan(ctx, target)
 		for i := range want.Shards {
 			if g, w := got.Shards[i], want.Shards[i]; !reflect.DeepEqual(g.Log, w.Log) || g.Cut != w.Cut || g.Newest != w.Newest || g.Clock != w.Clock {
 				t.Errorf("%s: planned %+v, and with the whole log %+v", target, g, w)
@@ -87,10 +87,10 @@ func TestListingsDoNotGrowWithTheHistory(t *testing.T) {
 		return err
 	}
 	for name, operation := range map[string]func() error{
-		"status":              func() error { _, err := place.List(ctx, ""); return err },
-		"restore the newest":  func() error { return restore(backup.Target{}) },
-		"restore to a moment": func() error { return restore(backup.Target{At: at}) },
-		"a new leader":        func() error { _, err := place.LogSince(ctx, p.cluster(), 1, (steps-2)*100); return err },
+		"status":             func() error { _, err := place.List(ctx, ""); return err },
+		"restore the newest": func() error { return restore(backup.Target{}) },
+		"restore to a time":  func() error { return restore(backup.Target{At: at}) },
+		"a new leader":       func() error { _, err := place.LogSince(ctx, p.cluster(), 1, (steps-2)*100); return err },
 		"diff": func() error {
 			h, err := place.Catalog(ctx, "", "")
 			p.must(err)
@@ -105,7 +105,7 @@ func TestListingsDoNotGrowWithTheHistory(t *testing.T) {
 			follower := backup.Follower{Place: place, Cluster: p.cluster()}
 			found, err := follower.Search(ctx, backup.Search{After: before.Time, Until: middle.Time, Positions: before.Shards})
 			if found.Reachable != middle.Time {
-				t.Errorf("found %+v, want the mark of %d", found, middle.Time)
+				t.Errorf("found %+v, want the restore point at %d", found, middle.Time)
 			}
 			return err
 		},
@@ -113,7 +113,7 @@ func TestListingsDoNotGrowWithTheHistory(t *testing.T) {
 			_, err := place.Prune(ctx, backup.PruneOptions{Cluster: p.cluster(), Now: p.now, Keep: p.now.Sub(time.UnixMilli(marks[3].Time)), DryRun: true})
 			return err
 		},
-		"hourly pruning of marks": func() error {
+		"hourly pruning of restore points": func() error {
 			return place.PruneCompleteSince(ctx, p.cluster(), p.now.Add(-time.Hour), p.now, time.Time{})
 		},
 	} {
@@ -133,12 +133,13 @@ func TestListingsDoNotGrowWithTheHistory(t *testing.T) {
 			return
 		}
 	}
-	t.Error("Beyond ends where the listing for the cut did")
+	t.Error("Beyond did not list the entries after the target")
 }
 
-// TestSearchWithMissingObjects removes each object in turn, as if it had not arrived yet. The search finds the newest mark that does not need it.
-func TestSearchWithMissingObjects(t *testing.T) {
-	p := newPast(t)
+// TestStandbyFindsNewestReachableRestorePoint removes each object in turn, as if it had not been replicated yet. The search must find
+// the newest restore point that does not need it.
+func TestStandbyFindsNewestReachableRestorePoint(t *testing.T) {
+	p := newArchiveFixture(t)
 	var marks []backup.Mark
 	for range 7 {
 		marks = append(marks, p.step(2))
@@ -152,7 +153,7 @@ func TestSearchWithMissingObjects(t *testing.T) {
 		} else if strings.Contains(name, time.UnixMilli(marks[want].Time).UTC().Format("standby/20060102T150405")) {
 			want--
 		}
-		place, err := backup.OpenAtOnce(t.Context(), buckettest.Of(objects))
+		place, err := backup.OpenWithoutBackoff(t.Context(), buckettest.Of(objects))
 		p.must(err)
 		// The node leads shard 1. Shard 2 is unknown to the standby, so its log is needed from the beginning.
 		search := backup.Search{After: marks[0].Time - 1, Until: p.now.UnixMilli(), Positions: map[uint32]backup.Position{1: marks[0].Shards[1]}, LastShard: 1}
@@ -162,16 +163,16 @@ func TestSearchWithMissingObjects(t *testing.T) {
 		}
 		found, err := (&backup.Follower{Place: place, Cluster: p.cluster()}).Search(t.Context(), search)
 		if err != nil || found.Reachable != wantTime || errors.Is(found.Missing, backup.ErrLogBranch) || (found.Missing == nil) != (found.Newest == wantTime) {
-			t.Errorf("without %s: %+v, %v; want the mark of %d", name, found, err, wantTime)
+			t.Errorf("without %s: %+v, %v; want the restore point at %d", name, found, err, wantTime)
 		}
 	}
 }
 
-// TestRestoredUsers: a plan has the users of the last mark before its target.
-func TestRestoredUsers(t *testing.T) {
-	p := newPast(t)
+// TestRestoreUsesUsersOfLastRestorePoint checks that a restore gets the users of the last restore point before its target.
+func TestRestoreUsesUsersOfLastRestorePoint(t *testing.T) {
+	p := newArchiveFixture(t)
 	p.step(1)
-	name := p.take(1)
+	name := p.takeBackup(1)
 	first := p.step(1, "a on", "b \xff")
 	p.step(1, "a off")
 	h, err := p.place.Catalog(t.Context(), "", "")

@@ -12,8 +12,8 @@ import (
 	"github.com/larder-db/larder/backup/buckettest"
 )
 
-// TestMarks stores marks and finds them: in order, by name, by ID.
-func TestMarks(t *testing.T) {
+// TestRestorePointsAreListedAndFound checks the order of the list, the lookup by name and by ID, and that invalid names are rejected.
+func TestRestorePointsAreListedAndFound(t *testing.T) {
 	ctx := context.Background()
 	b := &buckettest.Memory{}
 	place, err := backup.Create(ctx, b, nil)
@@ -25,7 +25,7 @@ func TestMarks(t *testing.T) {
 		return backup.Mark{Name: name, Time: time, Shards: map[uint32]backup.Position{1: {Index: index, Term: 2}, 12: {Index: 9, Term: 1}}}
 	}
 	for _, m := range []backup.Mark{at("deploy", 1_800_000_000_002, 7), at("a.b-c_d", 1_800_000_000_001, 6), at("deploy", 1_800_000_000_000, 5)} {
-		for range 2 { // the second time nothing changes
+		for range 2 { // storing it again is a no-op
 			if err := place.PutMark(ctx, id, &m); err != nil {
 				t.Fatal(err)
 			}
@@ -37,7 +37,7 @@ func TestMarks(t *testing.T) {
 	}
 	for i, m := range list {
 		if m.Shards[1].Index != uint64(5+i) {
-			t.Errorf("mark %d is %+v", i, m)
+			t.Errorf("restore point %d is %+v", i, m)
 		}
 	}
 	for name, want := range map[string]int{"deploy": 2, list[0].ID(): 0, "a.b-c_d": 1} {
@@ -56,8 +56,9 @@ func TestMarks(t *testing.T) {
 	}
 }
 
-// TestDamagedMarkIsTold: it is named, and the others are found.
-func TestDamagedMarkIsTold(t *testing.T) {
+// TestDamagedRestorePointIsReported checks that the error names the damaged object, and that the other restore points are still
+// listed.
+func TestDamagedRestorePointIsReported(t *testing.T) {
 	ctx := context.Background()
 	b := &buckettest.Memory{}
 	place, err := backup.Create(ctx, b, nil)
@@ -72,17 +73,17 @@ func TestDamagedMarkIsTold(t *testing.T) {
 		}
 	}
 	name := id + "/marks/20270115T080000.000Z-bad.json"
-	whole := b.Objects()[name]
-	if whole == nil {
-		t.Fatal("it has another name")
+	intact := b.Objects()[name]
+	if intact == nil {
+		t.Fatal("the restore point is not stored under the expected name")
 	}
-	for n := range whole {
-		flipped := bytes.Clone(whole)
+	for n := range intact {
+		flipped := bytes.Clone(intact)
 		flipped[n] ^= 1
-		for what, object := range map[string][]byte{"cut off": whole[:n], "one bit": flipped} {
+		for what, object := range map[string][]byte{"truncated": intact[:n], "bit flip": flipped} {
 			objects := b.Objects()
 			objects[name] = object
-			place, err := backup.OpenAtOnce(ctx, buckettest.Of(objects))
+			place, err := backup.OpenWithoutBackoff(ctx, buckettest.Of(objects))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -10,8 +10,9 @@ import (
 	"github.com/larder-db/larder/backup/buckettest"
 )
 
-// TestPacer: an object waits for those before it, in whichever bucket, and not once nobody bounds it any more.
-func TestPacer(t *testing.T) {
+// TestPacerLimitsUploadRateAcrossBuckets checks that an upload waits for earlier ones to any bucket of the pacer, and that removing
+// the limit clears the backlog.
+func TestPacerLimitsUploadRateAcrossBuckets(t *testing.T) {
 	rate, now := int64(1000), time.Unix(1_800_000_000, 0)
 	p := &backup.Pacer{Rate: func() int64 { return rate }, Clock: func() time.Time { return now }}
 	a, b := p.Pace(&buckettest.Memory{}), p.Pace(&buckettest.Memory{})
@@ -22,7 +23,7 @@ func TestPacer(t *testing.T) {
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := b.Put(short, "second", []byte("x"), true); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("it did not wait: %v", err)
+		t.Fatalf("the second upload was not throttled: %v", err)
 	}
 	now = now.Add(2 * time.Hour)
 	if err := b.Put(t.Context(), "third", hour, true); err != nil {

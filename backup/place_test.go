@@ -13,13 +13,13 @@ import (
 	"github.com/larder-db/larder/backup/buckettest"
 )
 
-// lateView is a bucket that does not show an object yet when it is read for the first time.
-type lateView struct {
+// lateVisibleBucket reports the first object that is read as missing.
+type lateVisibleBucket struct {
 	*buckettest.Memory
 	read bool
 }
 
-func (b *lateView) Get(ctx context.Context, name string) ([]byte, error) {
+func (b *lateVisibleBucket) Get(ctx context.Context, name string) ([]byte, error) {
 	if !b.read {
 		b.read = true
 		return nil, fmt.Errorf("%s: %w", name, backup.ErrNotFound)
@@ -27,8 +27,9 @@ func (b *lateView) Get(ctx context.Context, name string) ([]byte, error) {
 	return b.Memory.Get(ctx, name)
 }
 
-// TestPlaceThatAnotherNodeMakes: all nodes of a cluster open the same place when they start, and one of them makes it.
-func TestPlaceThatAnotherNodeMakes(t *testing.T) {
+// TestCreateToleratesConcurrentCreation checks that Create succeeds if another node initializes the location between its read and its
+// listing, as when all nodes start together.
+func TestCreateToleratesConcurrentCreation(t *testing.T) {
 	ctx := context.Background()
 	b := &buckettest.Memory{}
 	if _, err := backup.Create(ctx, b, nil); err != nil {
@@ -37,13 +38,13 @@ func TestPlaceThatAnotherNodeMakes(t *testing.T) {
 	if err := b.Put(ctx, "cluster/log/shard-1/x.log", []byte("x"), true); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := backup.Create(ctx, &lateView{Memory: b}, nil); err != nil {
+	if _, err := backup.Create(ctx, &lateVisibleBucket{Memory: b}, nil); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestPlaceOnANewVolume: a new volume has a folder that is no backup's, and that only root may read.
-func TestPlaceOnANewVolume(t *testing.T) {
+// TestCreateIgnoresLostAndFound checks that a new volume counts as empty despite its lost+found directory.
+func TestCreateIgnoresLostAndFound(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "lost+found"), 0o700); err != nil {
 		t.Fatal(err)

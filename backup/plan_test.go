@@ -13,10 +13,10 @@ import (
 	"github.com/larder-db/larder/backup/buckettest"
 )
 
-// keepLog stores stretches of shards 1 and 2, each told as first-last before term, second of the clock.
-func keepLog(t *testing.T, place *backup.Place, stretches ...string) {
+// storeLogChunks stores the same log chunks for shards 1 and 2. Each is described as "FIRST-LAST PREVIOUS_TERM TERM SECOND".
+func storeLogChunks(t *testing.T, place *backup.Place, chunks ...string) {
 	t.Helper()
-	for _, text := range stretches {
+	for _, text := range chunks {
 		var first, last, before, term uint64
 		var second int64
 		if _, err := fmt.Sscanf(text, "%d-%d %d %d %d", &first, &last, &before, &term, &second); err != nil {
@@ -27,58 +27,59 @@ func keepLog(t *testing.T, place *backup.Place, stretches ...string) {
 			entries = append(entries, backup.Entry{Index: i, Term: term})
 		}
 		for shard := uint32(1); shard <= 2; shard++ {
-			about := backup.Stretch{Cluster: strings.Repeat("c", 40), Shard: shard, Before: before, Clock: 1_700_000_000_000 + 1000*second}
-			if _, err := place.PutLog(context.Background(), about, entries); err != nil {
+			header := backup.Stretch{Cluster: strings.Repeat("c", 40), Shard: shard, Before: before, Clock: 1_700_000_000_000 + 1000*second}
+			if _, err := place.PutLog(context.Background(), header, entries); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 }
 
-// TestPlan takes a backup at entry 5 of term 2, of second 0, and looks what can be restored with logs of all kinds.
-func TestPlan(t *testing.T) {
+// TestRestorePlanSelectsLogChunks takes a backup at entry 5, term 2, second 0, and checks which chunks a restore replays for various
+// targets, and for logs with overlaps, abandoned branches and gaps.
+func TestRestorePlanSelectsLogChunks(t *testing.T) {
 	second := func(n int) backup.Target { return backup.Target{At: time.UnixMilli(1_700_000_000_000 + 1000*int64(n))} }
 	plain := []string{"1-5 0 2 0", "6-8 2 2 10", "9-9 2 3 20", "10-12 3 3 30"}
 	for what, c := range map[string]struct {
-		log    []string
-		target backup.Target
-		want   string // indexes of the stretches that are read, or a part of the error
-		aside  int
+		log       []string
+		target    backup.Target
+		want      string // first indexes of the chunks to replay, or part of the error
+		abandoned int
 	}{
-		"newest":                  {plain, backup.Target{}, "6 9 10", 0},
-		"no log":                  {nil, backup.Target{}, "", 0},
-		"the backup alone":        {plain, backup.Target{Backup: "20261218T033658Z-7f3a"}, "", 0},
-		"a moment":                {plain, second(15), "6 9", 0},
-		"the moment of an entry":  {plain, second(20), "6 9 10", 0},
-		"after all":               {plain, second(90), "6 9 10", 0},
-		"before all":              {plain, second(-1), "earlier than the first backup", 0},
-		"a later backup's":        {plain, backup.Target{Backup: "x", At: second(1).At}, "no such backup", 0},
-		"two shards and an entry": {plain, backup.Target{Index: 7}, "specify a time or a restore point", 0},
-		"overlap":                 {[]string{"1-7 0 2 5", "3-8 2 2 10", "6-6 2 2 3", "7-12 2 2 30"}, backup.Target{}, "3 7", 0},
-		"a side branch":           {[]string{"1-5 0 2 0", "6-9 2 2 20", "8-12 2 3 30"}, backup.Target{}, "6 8", 2},
-		"a longer side branch":    {[]string{"6-99 2 2 20", "8-12 2 3 30"}, backup.Target{}, "6 8", 2},
-		"a hole":                  {[]string{"6-8 2 2 10", "10-12 2 2 30"}, backup.Target{}, "6", 0},
-		"after a hole":            {[]string{"6-8 2 2 10", "10-12 2 2 30"}, second(15), "gap after entry 8, written at 2023-11-14 22:13:30.000", 0},
-		"before a hole":           {[]string{"6-8 2 2 10", "10-12 2 2 30"}, second(9), "6", 0},
+		"newest":                    {plain, backup.Target{}, "6 9 10", 0},
+		"no log":                    {nil, backup.Target{}, "", 0},
+		"the backup alone":          {plain, backup.Target{Backup: "20261218T033658Z-7f3a"}, "", 0},
+		"a time between chunks":     {plain, second(15), "6 9", 0},
+		"the time of an entry":      {plain, second(20), "6 9 10", 0},
+		"after the last entry":      {plain, second(90), "6 9 10", 0},
+		"before the backup":         {plain, second(-1), "earlier than the first backup", 0},
+		"an unknown backup":         {plain, backup.Target{Backup: "x", At: second(1).At}, "no such backup", 0},
+		"an index with two shards":  {plain, backup.Target{Index: 7}, "specify a time or a restore point", 0},
+		"overlap":                   {[]string{"1-7 0 2 5", "3-8 2 2 10", "6-6 2 2 3", "7-12 2 2 30"}, backup.Target{}, "3 7", 0},
+		"an abandoned branch":       {[]string{"1-5 0 2 0", "6-9 2 2 20", "8-12 2 3 30"}, backup.Target{}, "6 8", 2},
+		"a longer abandoned branch": {[]string{"6-99 2 2 20", "8-12 2 3 30"}, backup.Target{}, "6 8", 2},
+		"a gap":                     {[]string{"6-8 2 2 10", "10-12 2 2 30"}, backup.Target{}, "6", 0},
+		"after a gap":               {[]string{"6-8 2 2 10", "10-12 2 2 30"}, second(15), "gap after entry 8, written at 2023-11-14 22:13:30.000", 0},
+		"before a gap":              {[]string{"6-8 2 2 10", "10-12 2 2 30"}, second(9), "6", 0},
 	} {
 		t.Run(what, func(t *testing.T) {
 			ctx, b := context.Background(), &buckettest.Memory{}
-			if _, err := backup.Take(ctx, stillSource(t), b, options()); err != nil {
+			if _, err := backup.Take(ctx, newIdleSource(t), b, options()); err != nil {
 				t.Fatal(err)
 			}
-			place, err := backup.OpenAtOnce(ctx, b)
+			place, err := backup.OpenWithoutBackoff(ctx, b)
 			if err != nil {
 				t.Fatal(err)
 			}
 			random := rand.New(rand.NewPCG(1, uint64(len(what))))
 			random.Shuffle(len(c.log), func(i, j int) { c.log[i], c.log[j] = c.log[j], c.log[i] })
-			keepLog(t, place, c.log...)
+			storeLogChunks(t, place, c.log...)
 			h, err := place.History(ctx, "", "")
 			if err != nil {
 				t.Fatal(err)
 			}
-			if len(h.Aside) != c.aside {
-				t.Errorf("aside are %+v", h.Aside)
+			if len(h.Aside) != c.abandoned {
+				t.Errorf("unexpected abandoned chunks: %+v", h.Aside)
 			}
 			p, err := h.Plan(ctx, c.target)
 			if err != nil {
@@ -93,43 +94,43 @@ func TestPlan(t *testing.T) {
 					got = append(got, fmt.Sprint(l.First))
 				}
 				if list := strings.Join(got, " "); list != c.want {
-					t.Errorf("shard %d reads the stretches from %s on", s.State.ID, list)
+					t.Errorf("shard %d replays the chunks that start at %s", s.State.ID, list)
 				}
 				index := s.State.Index
 				for e, err := range p.Beyond(ctx, &s, index) {
 					if index++; err != nil || e.Index != index {
-						t.Fatalf("%v, entry %d stands where %d should", err, e.Index, index)
+						t.Fatalf("%v; got entry %d, want %d", err, e.Index, index)
 					}
 				}
 			}
 			again, err := h.Resume(p.Backup.Name, p.Goal)
 			if err != nil || fmt.Sprint(again.Shards[0].Log) != fmt.Sprint(p.Shards[0].Log) {
-				t.Errorf("made again, the plan is another: %v, %+v", err, again)
+				t.Errorf("the resumed plan differs: %v, %+v", err, again)
 			}
 		})
 	}
 }
 
-// TestPieces: an entry in pieces comes back whole, or its log ends before it. A damaged stretch is named, with what can be had
-// without it.
-func TestPieces(t *testing.T) {
+// TestRestoreReassemblesSplitEntry checks that an entry larger than a chunk is restored intact, or that the log ends before it if a
+// piece is missing. The error for a damaged chunk names it and the latest restorable time.
+func TestRestoreReassemblesSplitEntry(t *testing.T) {
 	ctx, b := context.Background(), &buckettest.Memory{}
-	if _, err := backup.Take(ctx, stillSource(t), b, options()); err != nil {
+	if _, err := backup.Take(ctx, newIdleSource(t), b, options()); err != nil {
 		t.Fatal(err)
 	}
-	place, err := backup.OpenAtOnce(ctx, b)
+	place, err := backup.OpenWithoutBackoff(ctx, b)
 	if err != nil {
 		t.Fatal(err)
 	}
 	large := make([]byte, backup.StretchSize+7)
 	large[backup.StretchSize] = 9
-	about := backup.Stretch{Cluster: strings.Repeat("c", 40), Shard: 1, Before: 2, Clock: 1_700_000_020_000}
-	stored, err := place.PutLog(ctx, about, []backup.Entry{{Index: 6, Term: 2}, {Index: 7, Term: 2, Data: large}, {Index: 8, Term: 2}})
+	header := backup.Stretch{Cluster: strings.Repeat("c", 40), Shard: 1, Before: 2, Clock: 1_700_000_020_000}
+	stored, err := place.PutLog(ctx, header, []backup.Entry{{Index: 6, Term: 2}, {Index: 7, Term: 2, Data: large}, {Index: 8, Term: 2}})
 	if err != nil || len(stored) != 4 {
-		t.Fatalf("%d stretches, %v", len(stored), err)
+		t.Fatalf("%d chunks, %v", len(stored), err)
 	}
 	read := func(objects map[string][]byte) (entries []backup.Entry, err error) {
-		place, err := backup.OpenAtOnce(ctx, buckettest.Of(objects))
+		place, err := backup.OpenWithoutBackoff(ctx, buckettest.Of(objects))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -161,11 +162,11 @@ func TestPieces(t *testing.T) {
 	objects = b.Objects()
 	objects[stored[3].Name()] = []byte("x")
 	if _, err := read(objects); !errors.Is(err, backup.ErrDamaged) || !strings.Contains(err.Error(), stored[3].Name()) || !strings.Contains(err.Error(), `--at "2023-11-14 22:13:40.000 UTC"`) {
-		t.Errorf("a damaged stretch: %v", err)
+		t.Errorf("a damaged chunk: %v", err)
 	}
 }
 
-func TestMomentsAreRead(t *testing.T) {
+func TestRestoreTimeFormatsAreParsed(t *testing.T) {
 	want := time.Date(2026, 12, 18, 3, 40, 0, 0, time.UTC)
 	for _, text := range []string{"2026-12-18 03:40:00", "2026-12-18 03:40", "2026-12-18T03:40:00Z", "2026-12-18T05:40:00+02:00", "2026-12-18 05:40:00.000 +02:00", backup.Moment(want.UnixMilli())} {
 		if got, err := backup.ParseMoment(text); err != nil || !got.Equal(want) {
@@ -179,9 +180,9 @@ func TestMomentsAreRead(t *testing.T) {
 	}
 }
 
-// The headers of many small entries count towards the size of a chunk.
-func TestLogOfManySmallEntries(t *testing.T) {
-	place, err := backup.CreateAtOnce(t.Context(), &buckettest.Memory{})
+// TestChunkSizeCountsEntryHeaders checks that PutLog can store many small entries, whose headers add to the size of a chunk.
+func TestChunkSizeCountsEntryHeaders(t *testing.T) {
+	place, err := backup.CreateWithoutBackoff(t.Context(), &buckettest.Memory{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,81 +17,81 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// past is a cluster of one or two shards whose log and backups are at a place, and what truly happened.
-type past struct {
-	t      *testing.T
-	bucket *buckettest.Memory
-	place  *backup.Place
-	source *source
-	now    time.Time
-	logs   map[uint32][]event // what holds, by index from 1 on
-	kept   map[uint32]int     // entries of it that were given to the place
+// archiveFixture simulates a cluster that archives its logs and backups. It keeps the true history to compare with.
+type archiveFixture struct {
+	t        *testing.T
+	bucket   *buckettest.Memory
+	place    *backup.Place
+	source   *fakeSource
+	now      time.Time
+	logs     map[uint32][]fixtureEntry // the true log of each shard, starting at index 1
+	archived map[uint32]int            // number of entries already archived or skipped
 }
 
-type event struct {
+type fixtureEntry struct {
 	term  uint64
 	clock int64
 }
 
 const day = 24 * time.Hour
 
-func newPast(t *testing.T) *past {
+func newArchiveFixture(t *testing.T) *archiveFixture {
 	t.Helper()
-	p := &past{t: t, bucket: &buckettest.Memory{}, source: stillSource(t), now: time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC), logs: map[uint32][]event{}, kept: map[uint32]int{}}
+	p := &archiveFixture{t: t, bucket: &buckettest.Memory{}, source: newIdleSource(t), now: time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC), logs: map[uint32][]fixtureEntry{}, archived: map[uint32]int{}}
 	var err error
-	if p.place, err = backup.CreateAtOnce(context.Background(), p.bucket); err != nil {
+	if p.place, err = backup.CreateWithoutBackoff(context.Background(), p.bucket); err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
-func (p *past) cluster() string { return p.source.document.ClusterID }
+func (p *archiveFixture) cluster() string { return p.source.document.ClusterID }
 
-func (p *past) must(err error) {
+func (p *archiveFixture) must(err error) {
 	p.t.Helper()
 	if err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-// write appends entries to the logs of all shards, each a minute after the one before.
-func (p *past) write(n int, term uint64) {
+// write appends n entries to every shard's log, one minute apart.
+func (p *archiveFixture) write(n int, term uint64) {
 	for range n {
 		p.now = p.now.Add(time.Minute)
 		for shard := range p.source.streams {
-			p.logs[shard] = append(p.logs[shard], event{term, p.now.UnixMilli()})
+			p.logs[shard] = append(p.logs[shard], fixtureEntry{term, p.now.UnixMilli()})
 		}
 	}
 }
 
-// archive stores what is new of a shard's log, or leaves it out for good.
-func (p *past) archive(shard uint32, store bool) {
+// archive stores a shard's new entries. If store is false it skips them, which leaves a gap.
+func (p *archiveFixture) archive(shard uint32, store bool) {
 	p.t.Helper()
 	log := p.logs[shard]
-	for p.kept[shard] < len(log) {
-		from := p.kept[shard]
+	for p.archived[shard] < len(log) {
+		from := p.archived[shard]
 		to := from + 1
 		for to < len(log) && log[to].term == log[from].term {
 			to++
 		}
-		about := backup.Stretch{Cluster: p.cluster(), Shard: shard, Clock: log[to-1].clock}
+		header := backup.Stretch{Cluster: p.cluster(), Shard: shard, Clock: log[to-1].clock}
 		if from > 0 {
-			about.Before = log[from-1].term
+			header.Before = log[from-1].term
 		}
 		var entries []backup.Entry
 		for i := from; i < to; i++ {
 			entries = append(entries, backup.Entry{Index: uint64(i + 1), Term: log[i].term})
 		}
 		if store {
-			_, err := p.place.PutLog(context.Background(), about, entries)
+			_, err := p.place.PutLog(context.Background(), header, entries)
 			p.must(err)
 		}
-		p.kept[shard] = to
+		p.archived[shard] = to
 	}
 }
 
-// take has a backup of the state now.
-func (p *past) take(random uint64) string {
+// takeBackup stores a fake backup of the current state, and returns its name.
+func (p *archiveFixture) takeBackup(random uint64) string {
 	p.t.Helper()
 	m := &backup.Manifest{
 		Format: 1, Release: "test", FeatureLevel: 1, Name: fmt.Sprintf("%s-%04x", p.now.Format("20060102T150405Z"), uint16(random)),
@@ -109,7 +109,7 @@ func (p *past) take(random uint64) string {
 	return m.Name
 }
 
-func (p *past) mark(name string) {
+func (p *archiveFixture) putRestorePoint(name string) {
 	p.t.Helper()
 	m := backup.Mark{Name: name, Time: p.now.UnixMilli(), Shards: map[uint32]backup.Position{}}
 	for shard, log := range p.logs {
@@ -118,13 +118,13 @@ func (p *past) mark(name string) {
 	p.must(p.place.PutMark(context.Background(), p.cluster(), &m))
 }
 
-// atPlace is what the place has of the truth.
-type atPlace struct {
+// archiveContents is the backups at the location, and the entries of the true logs that are archived there.
+type archiveContents struct {
 	backups []*backup.Backup
-	entries map[uint32]map[uint64]uint64 // shard, index: term
+	entries map[uint32]map[uint64]uint64 // term by shard and index
 }
 
-func (p *past) look() (a atPlace) {
+func (p *archiveFixture) contents() (a archiveContents) {
 	p.t.Helper()
 	var err error
 	a.backups, err = p.place.List(context.Background(), p.cluster())
@@ -132,9 +132,9 @@ func (p *past) look() (a atPlace) {
 	a.entries = map[uint32]map[uint64]uint64{}
 	for shard, log := range p.logs {
 		a.entries[shard] = map[uint64]uint64{}
-		stretches, err := p.place.Log(context.Background(), p.cluster(), shard)
+		chunks, err := p.place.Log(context.Background(), p.cluster(), shard)
 		p.must(err)
-		for _, s := range stretches {
+		for _, s := range chunks {
 			for i := s.First; i <= s.Last; i++ {
 				if i <= uint64(len(log)) && log[i-1].term == s.Term {
 					a.entries[shard][i] = s.Term
@@ -145,8 +145,8 @@ func (p *past) look() (a atPlace) {
 	return a
 }
 
-// has says whether the state can be restored in which each shard has so many entries.
-func (p *past) has(a *atPlace, ends map[uint32]uint64) bool {
+// canRestore reports whether a has a backup and the log needed to restore every shard to its index in ends.
+func (p *archiveFixture) canRestore(a *archiveContents, ends map[uint32]uint64) bool {
 	return slices.ContainsFunc(a.backups, func(b *backup.Backup) bool {
 		if !b.Whole() {
 			return false
@@ -166,26 +166,26 @@ func (p *past) has(a *atPlace, ends map[uint32]uint64) bool {
 	})
 }
 
-// at is how many entries each shard had at a moment.
-func (p *past) at(clock int64) map[uint32]uint64 {
+// indexesAt returns each shard's last index at a point in time.
+func (p *archiveFixture) indexesAt(clock int64) map[uint32]uint64 {
 	ends := map[uint32]uint64{}
 	for shard, log := range p.logs {
-		n, _ := slices.BinarySearchFunc(log, clock+1, func(e event, at int64) int { return int(e.clock - at) })
+		n, _ := slices.BinarySearchFunc(log, clock+1, func(e fixtureEntry, at int64) int { return int(e.clock - at) })
 		ends[shard] = uint64(n)
 	}
 	return ends
 }
 
-// TestPruneKeepsWhatIsNeeded lets a cluster live for some weeks, with backups, marks, holes in the log, damage, entries that are
-// lost with the power, and a bucket with faults. Whatever is pruned, and when: each moment since the horizon and each mark that
-// could be restored can still be. And what is kept does not grow.
-func TestPruneKeepsWhatIsNeeded(t *testing.T) {
+// TestPruneKeepsEverythingRestorable simulates weeks of backups, restore points, log gaps, damage, power failures and bucket faults.
+// Every restore point, and every time within the retention period, that was restorable before a prune must be restorable after it. The
+// number of backups must stay bounded.
+func TestPruneKeepsEverythingRestorable(t *testing.T) {
 	for seed := range uint64(1 + long.Or(5, 1)/race.Factor) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			p := newPast(t)
+			p := newArchiveFixture(t)
 			random := rand.New(rand.NewPCG(seed, 1))
 			chance := func(n int) bool { return random.IntN(n) == 0 }
-			term, keep, most := uint64(1), time.Duration(1+random.IntN(4))*day, 0
+			term, keep, maxBackups := uint64(1), time.Duration(1+random.IntN(4))*day, 0
 			marks := map[string]map[uint32]uint64{}
 			for step := range 100 {
 				p.write(1+random.IntN(20), term)
@@ -197,12 +197,12 @@ func TestPruneKeepsWhatIsNeeded(t *testing.T) {
 				case chance(15): // the power fails, and the last entries are lost
 					term += 2
 					if chance(2) {
-						p.take(random.Uint64()) // of what is lost
+						p.takeBackup(random.Uint64()) // a backup that includes the lost entries
 					}
 					for shard, log := range p.logs {
 						lost := min(len(log)-1, random.IntN(6))
 						p.logs[shard] = log[:len(log)-lost]
-						p.kept[shard] = min(p.kept[shard], len(log)-lost)
+						p.archived[shard] = min(p.archived[shard], len(log)-lost)
 					}
 					for name, ends := range marks {
 						for shard, log := range p.logs {
@@ -213,24 +213,24 @@ func TestPruneKeepsWhatIsNeeded(t *testing.T) {
 					}
 					p.write(5, term)
 				case chance(4):
-					name := p.take(random.Uint64())
+					name := p.takeBackup(random.Uint64())
 					if chance(8) {
 						p.must(p.bucket.Delete(context.Background(), p.cluster()+"/backups/"+name+"/shard-1/000000.part"))
 					}
 				case chance(20):
 					name := fmt.Sprint("mark-", step)
-					p.mark(name)
-					marks[name] = p.at(p.now.UnixMilli())
+					p.putRestorePoint(name)
+					marks[name] = p.indexesAt(p.now.UnixMilli())
 				}
 				if !chance(3) {
 					continue
 				}
-				before := p.look()
+				before := p.contents()
 				if chance(4) {
 					at := p.bucket.Count() + random.IntN(30)
-					lasts := []int{3, 1 << 30}[random.IntN(2)] // all attempts of one operation, or whatever comes
+					faultCount := []int{3, 1 << 30}[random.IntN(2)] // all attempts of one operation, or all later operations
 					p.bucket.Fault = func(n int, _ string) buckettest.Fault {
-						if n < at || n-at >= lasts {
+						if n < at || n-at >= faultCount {
 							return buckettest.None
 						}
 						return buckettest.Fails
@@ -240,51 +240,51 @@ func TestPruneKeepsWhatIsNeeded(t *testing.T) {
 				if p.bucket.Fault = nil; err != nil && !errors.Is(err, buckettest.ErrFault) {
 					t.Fatal(err)
 				}
-				after := p.look()
+				after := p.contents()
 				horizon := p.now.Add(-keep).UnixMilli()
 				for _, e := range p.logs[1] {
-					if ends := p.at(e.clock); e.clock >= horizon && p.has(&before, ends) && !p.has(&after, ends) {
-						t.Fatalf("step %d: the moment %s could be restored before", step, time.UnixMilli(e.clock).UTC())
+					if ends := p.indexesAt(e.clock); e.clock >= horizon && p.canRestore(&before, ends) && !p.canRestore(&after, ends) {
+						t.Fatalf("step %d: pruning made the time %s unrestorable", step, time.UnixMilli(e.clock).UTC())
 					}
 				}
 				for name, ends := range marks {
-					if p.has(&before, ends) && !p.has(&after, ends) {
-						t.Fatalf("step %d: %s could be restored before", step, name)
+					if p.canRestore(&before, ends) && !p.canRestore(&after, ends) {
+						t.Fatalf("step %d: pruning made %s unrestorable", step, name)
 					}
 				}
 				if len(marks) == 0 {
-					most = max(most, len(after.backups))
+					maxBackups = max(maxBackups, len(after.backups))
 				}
 			}
-			if most > 40 {
-				t.Errorf("%d backups are kept", most)
+			if maxBackups > 40 {
+				t.Errorf("%d backups are kept", maxBackups)
 			}
 		})
 	}
 }
 
-// TestOrderWithinASecond: of two backups that were begun in the same second, the later one is the newest.
-func TestOrderWithinASecond(t *testing.T) {
-	p := newPast(t)
+// TestBackupsInSameSecondAreOrderedByTime checks that the order follows the start time, not the random suffix of the name.
+func TestBackupsInSameSecondAreOrderedByTime(t *testing.T) {
+	p := newArchiveFixture(t)
 	p.write(1, 1)
-	p.take(9)
+	p.takeBackup(9)
 	p.now = p.now.Add(time.Millisecond)
-	later := p.take(1)
-	if list := p.look().backups; list[len(list)-1].Name != later {
-		t.Errorf("the newest is %s, not %s", list[len(list)-1].Name, later)
+	later := p.takeBackup(1)
+	if list := p.contents().backups; list[len(list)-1].Name != later {
+		t.Errorf("the newest is %s, want %s", list[len(list)-1].Name, later)
 	}
 }
 
-// TestPruneTable has what goes at each run, one thing after the other.
-func TestPruneTable(t *testing.T) {
-	p := newPast(t)
+// TestPruneDeletesExpiredObjectsInStages checks how many backups, parts and log chunks each of a sequence of prunes deletes.
+func TestPruneDeletesExpiredObjectsInStages(t *testing.T) {
+	p := newArchiveFixture(t)
 	prune := func(what string, o backup.PruneOptions, backups, parts, log int) {
 		t.Helper()
 		o.Cluster, o.Now = p.cluster(), p.now
 		done, err := p.place.Prune(context.Background(), o)
 		p.must(err)
 		if len(done.Backups) != backups || len(done.Parts) != parts || done.Log != log {
-			t.Errorf("%s: %+v; want %d backups, %d parts, %d of the log", what, done, backups, parts, log)
+			t.Errorf("%s: %+v; want %d backups, %d parts, %d log chunks", what, done, backups, parts, log)
 		}
 	}
 	week := backup.PruneOptions{Keep: 7 * day}
@@ -293,71 +293,72 @@ func TestPruneTable(t *testing.T) {
 			p.write(1, 1)
 			p.archive(1, true)
 			p.archive(2, true)
-			names = append(names, p.take(1))
+			names = append(names, p.takeBackup(1))
 			p.now = p.now.Add(day)
 		}
 		return names
 	}
-	prune("an empty place", week, 0, 0, 0)
+	prune("an empty location", week, 0, 0, 0)
 	daily(7)
-	prune("one is as old as the horizon: only what it has of the log goes", week, 0, 0, 2)
+	prune("the oldest backup is at the horizon: only the log that it covers is deleted", week, 0, 0, 2)
 	names := daily(3)
 	prune("kept forever", backup.PruneOptions{}, 0, 0, 0)
 	dry := week
 	dry.DryRun = true
-	prune("only to look", dry, 3, 0, 0)
+	prune("dry run", dry, 3, 0, 0)
 	prune("older than the base", week, 3, 0, 0)
 	p.now = p.now.Add(day - time.Minute)
-	prune("a restore may have begun", week, 1, 0, 0)
+	prune("parts are kept for a restore in progress", week, 1, 0, 0)
 	p.now = p.now.Add(time.Minute)
-	prune("the rest of them", week, 0, 3, 2*3) // entries 2 to 4 of each shard
+	prune("the grace period has ended", week, 0, 3, 2*3) // entries 2 to 4 of each shard
 	prune("nothing is left to do", week, 0, 0, 0)
 	p.write(1, 1)
 	p.archive(1, true)
 	p.archive(2, true)
-	p.mark("before-deploy")
+	p.putRestorePoint("before-deploy")
 	daily(20)
-	prune("a mark keeps its backup, and a day is over", week, 18, 1, 2)
+	prune("a restore point keeps its backup, and a day has passed", week, 18, 1, 2)
 	p.now = p.now.Add(day)
-	prune("and the log between", week, 1, 18, 2*19) // 6 to 25, but for 11
-	if left := p.look().backups; left[0].Name != names[2] || !p.has(new(p.look()), map[uint32]uint64{1: 11, 2: 11}) {
-		t.Errorf("the oldest backup is %s, not %s, or the mark is lost", left[0].Name, names[2])
+	prune("the log after the restore point is deleted", week, 1, 18, 2*19) // 6 to 25, except 11
+	if left := p.contents().backups; left[0].Name != names[2] || !p.canRestore(new(p.contents()), map[uint32]uint64{1: 11, 2: 11}) {
+		t.Errorf("the oldest backup is %s, want %s; or the restore point is lost", left[0].Name, names[2])
 	}
 	week.Marks = true
-	prune("marks that may go", week, 1, 0, 0)
+	prune("restore points may expire", week, 1, 0, 0)
 	p.now = p.now.Add(100 * day)
-	prune("the last whole one stays", week, 5, 2, 4)
-	manifest := p.cluster() + "/backups/" + p.look().backups[len(p.look().backups)-1].Name + "/manifest.json"
+	prune("the last complete backup stays", week, 5, 2, 4)
+	manifest := p.cluster() + "/backups/" + p.contents().backups[len(p.contents().backups)-1].Name + "/manifest.json"
 	p.must(p.bucket.Delete(context.Background(), manifest))
 	p.now = p.now.Add(day)
-	prune("without a whole one the log stays", week, 0, 6, 0)
+	prune("without a complete backup the log stays", week, 0, 6, 0)
 	if _, err := p.place.Prune(context.Background(), backup.PruneOptions{Cluster: "abc", Keep: day, Now: p.now}); err == nil {
-		t.Error("the beginning of an ID names a cluster")
+		t.Error("a prefix of the cluster ID was accepted")
 	}
 }
 
-// TestRestoreOutlivesPrune: a restore that has begun reads on for a day, however often others prune. It goes on after it was interrupted.
-func TestRestoreOutlivesPrune(t *testing.T) {
-	p := newPast(t)
+// TestPruneSparesRunningRestoreForADay checks that the objects of an expired backup stay readable for a day, however often Prune runs.
+// An interrupted restore can resume in that time, but no new one can start.
+func TestPruneSparesRunningRestoreForADay(t *testing.T) {
+	p := newArchiveFixture(t)
 	p.write(3, 1)
-	first := p.take(1)
+	first := p.takeBackup(1)
 	p.write(3, 1)
 	p.archive(1, true)
 	p.archive(2, true)
-	ctx, moment := context.Background(), p.now
+	ctx, target := context.Background(), p.now
 	find := func() *backup.History {
 		h, err := p.place.History(ctx, p.cluster(), "")
 		p.must(err)
 		return h
 	}
-	plan, err := find().Plan(ctx, backup.Target{At: moment})
+	plan, err := find().Plan(ctx, backup.Target{At: target})
 	p.must(err)
 	for range 10 {
 		p.now = p.now.Add(day)
 		p.write(1, 1)
 		p.archive(1, true)
 		p.archive(2, true)
-		p.take(1)
+		p.takeBackup(1)
 	}
 	needs := p.bucket.Objects()
 	maps.DeleteFunc(needs, func(name string, _ []byte) bool {
@@ -374,23 +375,23 @@ func TestRestoreOutlivesPrune(t *testing.T) {
 		done, err := p.place.Prune(ctx, backup.PruneOptions{Cluster: p.cluster(), Keep: day, Now: p.now})
 		p.must(err)
 		if at == 0 && !slices.Contains(done.Backups, first) {
-			t.Fatalf("%s has not ended: %+v", first, done)
+			t.Fatalf("%s has not expired: %+v", first, done)
 		}
 		if err := plan.Backup.Reachable(ctx); (err == nil) != (at < day) {
-			t.Errorf("%s after the end: %v", at, err)
+			t.Errorf("%s after expiry: %v", at, err)
 		}
-		there := p.bucket.Objects()
+		stored := p.bucket.Objects()
 		for name := range needs {
-			if _, is := there[name]; is != (at < day) {
-				t.Errorf("%s after the end, %s is there: %t", at, name, is)
+			if _, exists := stored[name]; exists != (at < day) {
+				t.Errorf("%s after expiry, %s exists: %t", at, name, exists)
 			}
 		}
 		h := find()
 		if again, err := h.Resume(first, plan.Goal); at < day && (err != nil || again.Shards[0].Log[0] != plan.Shards[0].Log[0]) {
-			t.Errorf("%s after the end, the restore cannot go on: %v", at, err)
+			t.Errorf("%s after expiry, the restore cannot resume: %v", at, err)
 		}
 		if _, err := h.Plan(ctx, backup.Target{Backup: first}); err == nil {
-			t.Error("another restore begins")
+			t.Error("a new restore from the expired backup was allowed")
 		}
 	}
 }

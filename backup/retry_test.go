@@ -18,11 +18,11 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// outage is a bucket that answers nothing for a while, from an operation on.
-type outage struct {
+// outageBucket fails all operations for a period that starts after a number of successful ones.
+type outageBucket struct {
 	*buckettest.Memory
-	after int // operations that work before
-	lasts time.Duration
+	after    int // operations that succeed before the outage
+	duration time.Duration
 
 	mu struct {
 		sync.Mutex
@@ -31,7 +31,7 @@ type outage struct {
 	}
 }
 
-func (o *outage) fails() error {
+func (o *outageBucket) outageError() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.mu.count++; o.mu.count <= o.after {
@@ -40,61 +40,62 @@ func (o *outage) fails() error {
 	if o.mu.begun.IsZero() {
 		o.mu.begun = time.Now()
 	}
-	if time.Since(o.mu.begun) < o.lasts {
+	if time.Since(o.mu.begun) < o.duration {
 		return fmt.Errorf("slow down: %w", backup.ErrUnavailable)
 	}
 	return nil
 }
 
-func (o *outage) Put(ctx context.Context, name string, data []byte, ifAbsent bool) error {
-	if err := o.fails(); err != nil {
+func (o *outageBucket) Put(ctx context.Context, name string, data []byte, ifAbsent bool) error {
+	if err := o.outageError(); err != nil {
 		return err
 	}
 	return o.Memory.Put(ctx, name, data, ifAbsent)
 }
 
-func (o *outage) Get(ctx context.Context, name string) ([]byte, error) {
-	if err := o.fails(); err != nil {
+func (o *outageBucket) Get(ctx context.Context, name string) ([]byte, error) {
+	if err := o.outageError(); err != nil {
 		return nil, err
 	}
 	return o.Memory.Get(ctx, name)
 }
 
-func (o *outage) List(ctx context.Context, prefix, after string) iter.Seq2[backup.Object, error] {
-	if err := o.fails(); err != nil {
+func (o *outageBucket) List(ctx context.Context, prefix, after string) iter.Seq2[backup.Object, error] {
+	if err := o.outageError(); err != nil {
 		return func(yield func(backup.Object, error) bool) { yield(backup.Object{}, err) }
 	}
 	return o.Memory.List(ctx, prefix, after)
 }
 
-func (o *outage) Delete(ctx context.Context, names ...string) error {
-	if err := o.fails(); err != nil {
+func (o *outageBucket) Delete(ctx context.Context, names ...string) error {
+	if err := o.outageError(); err != nil {
 		return err
 	}
 	return o.Memory.Delete(ctx, names...)
 }
 
-// patientOptions are options with the pauses of a real place.
-func patientOptions() backup.Options {
+// optionsWithBackoff returns options with the production delays between retries.
+func optionsWithBackoff() backup.Options {
 	o := options()
 	o.Pause = 0
 	return o
 }
 
-// TestOutageOfMinutes: whichever operation meets an outage of nine minutes, a backup is taken, read, listed and pruned all the same.
-func TestOutageOfMinutes(t *testing.T) {
+// TestOperationsSurviveNineMinuteOutage starts an outage at each bucket operation in turn. Taking, listing, verifying and pruning a
+// backup must succeed, and the retries must be reported.
+func TestOperationsSurviveNineMinuteOutage(t *testing.T) {
 	from := newSource(t)
 	for after := 0; ; after++ {
 		fired := false
 		synctest.Test(t, func(t *testing.T) {
-			b := &outage{Memory: &buckettest.Memory{}, after: after, lasts: 9 * time.Minute}
+			b := &outageBucket{Memory: &buckettest.Memory{}, after: after, duration: 9 * time.Minute}
 			reports := 0
 			ctx := backup.WithRetries(t.Context(), &backup.Retries{Random: func() float64 { return 0.3 }, Report: func(r backup.Retry) {
 				if reports++; !errors.Is(r.Err, backup.ErrUnavailable) || r.Patience != 10*time.Minute || !strings.Contains(r.String(), "10m0s") {
 					t.Errorf("reported: %+v", r)
 				}
 			}})
-			m, err := backup.Take(ctx, from, b, patientOptions())
+			m, err := backup.Take(ctx, from, b, optionsWithBackoff())
 			if err != nil {
 				t.Fatalf("an outage after %d operations: %v", after, err)
 			}
@@ -122,75 +123,75 @@ func TestOutageOfMinutes(t *testing.T) {
 	}
 }
 
-// TestOutageEnds: what is away for good ends a backup after ten minutes, with the store's words. A caller that tries again itself gets
-// its answer at once.
-func TestOutageEnds(t *testing.T) {
+// TestBackupGivesUpAfterTenMinuteOutage checks that the backup then fails with the store's error. With Retries.Brief it fails within
+// seconds.
+func TestBackupGivesUpAfterTenMinuteOutage(t *testing.T) {
 	from := newSource(t)
 	for _, brief := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, begun := backup.WithRetries(t.Context(), &backup.Retries{Brief: brief}), time.Now()
-			_, err := backup.Take(ctx, from, &outage{Memory: &buckettest.Memory{}, after: 5, lasts: time.Hour}, patientOptions())
+			_, err := backup.Take(ctx, from, &outageBucket{Memory: &buckettest.Memory{}, after: 5, duration: time.Hour}, optionsWithBackoff())
 			if !errors.Is(err, backup.ErrUnavailable) || !strings.Contains(err.Error(), "slow down") {
 				t.Error(err)
 			}
 			if took := time.Since(begun); brief && took > 12*time.Second || !brief && (took < 10*time.Minute || took > 12*time.Minute) {
-				t.Errorf("brief=%v: it took %v", brief, took)
+				t.Errorf("brief=%v: failed after %v", brief, took)
 			}
 		})
 	}
 }
 
-// away is a cluster whose nodes are started anew: for two minutes none answers, and the stream that was read breaks off.
-type away struct {
-	*source
-	broken, back time.Time
+// restartingSource is a cluster that restarts: a snapshot stream breaks, and no node responds for two minutes.
+type restartingSource struct {
+	*fakeSource
+	stoppedAt, upAt time.Time
 }
 
-func (a *away) Snapshot(ctx context.Context, shard uint32) (io.ReadCloser, error) {
-	if shard == 1 && a.broken.IsZero() {
-		a.broken = time.Now()
-		a.back = a.broken.Add(2 * time.Minute)
+func (a *restartingSource) Snapshot(ctx context.Context, shard uint32) (io.ReadCloser, error) {
+	if shard == 1 && a.stoppedAt.IsZero() {
+		a.stoppedAt = time.Now()
+		a.upAt = a.stoppedAt.Add(2 * time.Minute)
 		half := a.streams[shard][:len(a.streams[shard])*2/3]
 		return io.NopCloser(io.MultiReader(bytes.NewReader(half), brokenReader{})), nil
 	}
-	if err := a.answers(); err != nil {
+	if err := a.connect(); err != nil {
 		return nil, err
 	}
-	return a.source.Snapshot(ctx, shard)
+	return a.fakeSource.Snapshot(ctx, shard)
 }
 
-func (a *away) answers() error {
-	if time.Now().Before(a.back) {
+func (a *restartingSource) connect() error {
+	if time.Now().Before(a.upAt) {
 		return errors.New("connection refused")
 	}
 	return nil
 }
 
-func (a *away) Cut(ctx context.Context) (cluster.Cut, error) {
-	a.back = time.Now().Add(time.Minute) // and again
-	return a.source.Cut(ctx)
+func (a *restartingSource) Cut(ctx context.Context) (cluster.Cut, error) {
+	a.upAt = time.Now().Add(time.Minute) // a second restart
+	return a.fakeSource.Cut(ctx)
 }
 
-func (a *away) Log(ctx context.Context, shard uint32, from, to uint64) (io.ReadCloser, error) {
-	if err := a.answers(); err != nil {
+func (a *restartingSource) Log(ctx context.Context, shard uint32, from, to uint64) (io.ReadCloser, error) {
+	if err := a.connect(); err != nil {
 		return nil, err
 	}
-	return a.source.Log(ctx, shard, from, to)
+	return a.fakeSource.Log(ctx, shard, from, to)
 }
 
 type brokenReader struct{}
 
 func (brokenReader) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
-// TestRestartOfTheSource does not end a backup that may have taken hours.
-func TestRestartOfTheSource(t *testing.T) {
-	from := &away{source: newSource(t)}
+// TestBackupSurvivesClusterRestart checks that a backup retries until the nodes are back.
+func TestBackupSurvivesClusterRestart(t *testing.T) {
+	from := &restartingSource{fakeSource: newSource(t)}
 	synctest.Test(t, func(t *testing.T) {
 		b := &buckettest.Memory{}
-		if _, err := backup.Take(t.Context(), from, b, patientOptions()); err != nil || !wholeOrNone(t, b) {
+		if _, err := backup.Take(t.Context(), from, b, optionsWithBackoff()); err != nil || !hasCompleteBackup(t, b) {
 			t.Error(err)
 		}
-		if from.broken.IsZero() {
+		if from.stoppedAt.IsZero() {
 			t.Error("no stream was broken")
 		}
 	})

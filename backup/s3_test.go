@@ -23,11 +23,11 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// objectStore is one store in this process, which can be made to fail.
+// objectStore is an in-process S3 server with fault injection.
 type objectStore struct {
 	handler http.Handler
 	count   atomic.Int64
-	fault   atomic.Pointer[func(n int) buckettest.Fault] // late requests may still come
+	fault   atomic.Pointer[func(n int) buckettest.Fault] // atomic, because abandoned requests may still arrive
 }
 
 func (s *objectStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -35,20 +35,20 @@ func (s *objectStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if n, next := int(s.count.Add(1))-1, s.fault.Load(); next != nil {
 		fault = (*next)(n)
 	}
-	answer := httptest.NewRecorder()
+	response := httptest.NewRecorder()
 	if fault != buckettest.Fails {
-		s.handler.ServeHTTP(answer, r)
+		s.handler.ServeHTTP(response, r)
 	}
 	if fault == buckettest.Fails || fault == buckettest.Late {
 		_, _ = io.Copy(io.Discard, r.Body)
 		http.Error(w, "slow down", http.StatusServiceUnavailable)
 		return
 	}
-	for name, values := range answer.Header() {
+	for name, values := range response.Header() {
 		w.Header()[name] = values
 	}
-	w.WriteHeader(answer.Code)
-	body := answer.Body.Bytes()
+	w.WriteHeader(response.Code)
+	body := response.Body.Bytes()
 	if fault == buckettest.Half && len(body) > 0 {
 		_, _ = w.Write(body[:len(body)/2])
 		panic(http.ErrAbortHandler)
@@ -56,8 +56,8 @@ func (s *objectStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(body)
 }
 
-// startStore starts a store with a bucket, and says where it is.
-func startStore(t *testing.T) (s *objectStore, place string) {
+// startStore starts an S3 server with one bucket, and returns its location.
+func startStore(t *testing.T) (s *objectStore, location string) {
 	t.Helper()
 	t.Setenv("AWS_ACCESS_KEY_ID", "who")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "a secret")
@@ -73,9 +73,9 @@ func startStore(t *testing.T) (s *objectStore, place string) {
 	return s, "s3://bucket/some/prefix?region=us-east-1&path-style=yes&endpoint=" + url.QueryEscape(server.URL)
 }
 
-func at(t *testing.T, place string) backup.Bucket {
+func openBucket(t *testing.T, location string) backup.Bucket {
 	t.Helper()
-	b, err := backup.At(place, rand.Uint64)
+	b, err := backup.At(location, rand.Uint64)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,33 +83,34 @@ func at(t *testing.T, place string) backup.Bucket {
 }
 
 func TestObjectStoreConforms(t *testing.T) {
-	_, place := startStore(t)
-	buckettest.Conforms(t, at(t, place))
+	_, location := startStore(t)
+	buckettest.Conforms(t, openBucket(t, location))
 }
 
-// TestObjectStoreFails: whichever request fails, is answered late or by half, once or from then on, there is a whole backup or none.
-func TestObjectStoreFails(t *testing.T) {
+// TestBackupIsAtomicUnderS3Faults makes each request fail, lose its response or return half of it, once or permanently. A single fault
+// must not fail the backup, a successful backup must be complete, and a partial one must not appear complete.
+func TestBackupIsAtomicUnderS3Faults(t *testing.T) {
 	from := newSource(t)
 	for _, fault := range []buckettest.Fault{buckettest.Fails, buckettest.Late, buckettest.Half} {
-		for _, lasts := range []int{1, 1 << 30} {
+		for _, faultCount := range []int{1, 1 << 30} {
 			for n := long.Or(0, int(fault)); ; n += long.Or(1, 5) * race.Factor {
-				s, place := startStore(t)
+				s, location := startStore(t)
 				var fired atomic.Bool
 				fails := func(at int) buckettest.Fault {
-					if at < n || at >= n+lasts {
+					if at < n || at >= n+faultCount {
 						return buckettest.None
 					}
 					fired.Store(true)
 					return fault
 				}
 				s.fault.Store(&fails)
-				_, err := backup.Take(context.Background(), from, at(t, place), options())
-				if err != nil && lasts == 1 {
-					t.Errorf("fault %d of request %d alone ends the backup: %v", fault, n, err)
+				_, err := backup.Take(context.Background(), from, openBucket(t, location), options())
+				if err != nil && faultCount == 1 {
+					t.Errorf("a single fault %d at request %d failed the backup: %v", fault, n, err)
 				}
 				s.fault.Store(nil)
-				if whole := wholeOrNone(t, at(t, place)); err == nil && !whole {
-					t.Errorf("fault %d from request %d on, for %d: said to be taken, and is not there", fault, n, lasts)
+				if complete := hasCompleteBackup(t, openBucket(t, location)); err == nil && !complete {
+					t.Errorf("fault %d from request %d, %d times: Take succeeded, but there is no complete backup", fault, n, faultCount)
 				}
 				if !fired.Load() {
 					break
@@ -119,10 +120,10 @@ func TestObjectStoreFails(t *testing.T) {
 	}
 }
 
-// TestPlacesByName is about what names no place.
-func TestPlacesByName(t *testing.T) {
+// TestInvalidS3LocationIsRejected checks the errors for malformed URLs, a missing bucket and missing credentials.
+func TestInvalidS3LocationIsRejected(t *testing.T) {
 	_, good := startStore(t)
-	for place, want := range map[string]string{
+	for location, want := range map[string]string{
 		"gs://bucket":                        "gs://",
 		"s3://":                              "no bucket",
 		"s3://bucket/../other":               "invalid prefix",
@@ -130,13 +131,13 @@ func TestPlacesByName(t *testing.T) {
 		"s3://bucket?endpiont=x":             "endpiont",
 		"s3://bucket?endpoint=127.0.0.1:900": "endpoint",
 	} {
-		if _, err := backup.At(place, rand.Uint64); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret@") {
-			t.Errorf("%s: %v", place, err)
+		if _, err := backup.At(location, rand.Uint64); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret@") {
+			t.Errorf("%s: %v", location, err)
 		}
 	}
-	if _, err := backup.Open(context.Background(), at(t, strings.Replace(good, "bucket", "other", 1))); err == nil || errors.Is(err, backup.ErrNoPlace) ||
+	if _, err := backup.Open(context.Background(), openBucket(t, strings.Replace(good, "bucket", "other", 1))); err == nil || errors.Is(err, backup.ErrNoPlace) ||
 		!strings.Contains(err.Error(), "bucket") {
-		t.Errorf("a bucket that is not there: %v", err)
+		t.Errorf("a missing bucket: %v", err)
 	}
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", t.TempDir()+"/none")
@@ -145,10 +146,10 @@ func TestPlacesByName(t *testing.T) {
 	}
 }
 
-// TestManyAreDeletedAtOnce: a backup has thousands of parts.
-func TestManyAreDeletedAtOnce(t *testing.T) {
-	s, place := startStore(t)
-	b, ctx := at(t, place), context.Background()
+// TestS3DeletesInBatches checks that deleting many objects takes few requests. A backup has thousands of parts.
+func TestS3DeletesInBatches(t *testing.T) {
+	s, location := startStore(t)
+	b, ctx := openBucket(t, location), context.Background()
 	var names []string
 	for i := range 30 {
 		names = append(names, fmt.Sprint("part-", i))
@@ -161,7 +162,7 @@ func TestManyAreDeletedAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := s.count.Load() - before; n > 3 {
-		t.Errorf("it took %d requests", n)
+		t.Errorf("the deletion took %d requests, want at most 3", n)
 	}
 	for o, err := range b.List(ctx, "", "") {
 		t.Errorf("%s is left, %v", o.Name, err)

@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/internal/agekeys"
 )
 
-func TestKeyFilesAsEditorsSaveThem(t *testing.T) {
+func TestKeyFilesAcceptEditorEncodings(t *testing.T) {
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ import (
 	"github.com/larder-db/larder/snapshot"
 )
 
-// Files with a private key each, for tests alone. testdata has a backup that is encrypted for the first one.
+// Files with one private test key each. The encrypted backup in testdata uses ourKey.
 const (
 	ourKey   = "testdata/keys/ours.txt"
 	otherKey = "testdata/keys/other.txt"
@@ -39,8 +39,9 @@ func identity(t *testing.T, file string) *age.X25519Identity {
 
 func ourPublicKey(t *testing.T) string { return identity(t, ourKey).Recipient().String() }
 
-// TestEncryptedBackup is read by who has one of the keys, as by age itself, and by nobody else. Lists need no key.
-func TestEncryptedBackup(t *testing.T) {
+// TestEncryptedBackupNeedsRecipientKey checks that each recipient's key decrypts the backup, also with the age library alone, and that
+// no other key does. Listing needs no key.
+func TestEncryptedBackupNeedsRecipientKey(t *testing.T) {
 	ctx := context.Background()
 	from, b, o := newSource(t), &buckettest.Memory{}, options()
 	public := filepath.Join(t.TempDir(), "public")
@@ -65,7 +66,7 @@ func TestEncryptedBackup(t *testing.T) {
 				t.Fatalf("%s has %d bytes, and begins with %.30q", name, len(object), object)
 			}
 		}
-		for _, name := range parts(objects, s.ID) {
+		for _, name := range partNames(objects, s.ID) {
 			content, err := age.Decrypt(bytes.NewReader(objects[name]), identity(t, ourKey))
 			if err != nil {
 				t.Fatal(err)
@@ -80,7 +81,7 @@ func TestEncryptedBackup(t *testing.T) {
 			t.Errorf("shard %d, decrypted by age: %d records, %v", s.ID, totals.Records, err)
 		}
 	}
-	for file, want := range map[string]string{ourKey: "", otherKey: "", "": "--identity", strangersKey(t): "a key that is not in"} {
+	for file, want := range map[string]string{ourKey: "", otherKey: "", "": "--identity", unrelatedKeyFile(t): "a key that is not in"} {
 		place, err := backup.Open(ctx, b)
 		if err == nil {
 			err = place.Unlock(file)
@@ -105,8 +106,8 @@ func TestEncryptedBackup(t *testing.T) {
 	}
 }
 
-// parts are the names of a shard's parts, in their order.
-func parts(objects map[string][]byte, shard uint32) (names []string) {
+// partNames returns the names of a shard's parts, in order.
+func partNames(objects map[string][]byte, shard uint32) (names []string) {
 	for name := range objects {
 		if strings.Contains(name, "/shard-"+string(rune('0'+shard))+"/") && strings.HasSuffix(name, ".part") {
 			names = append(names, name)
@@ -116,8 +117,8 @@ func parts(objects map[string][]byte, shard uint32) (names []string) {
 	return names
 }
 
-// strangersKey is a file with a key that nothing is encrypted for.
-func strangersKey(t *testing.T) string {
+// unrelatedKeyFile returns a file with a new key, for which nothing is encrypted.
+func unrelatedKeyFile(t *testing.T) string {
 	t.Helper()
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -130,8 +131,8 @@ func strangersKey(t *testing.T) string {
 	return file
 }
 
-// TestEncryptedLog comes back to who has the key. Damage is told, whatever byte it is in.
-func TestEncryptedLog(t *testing.T) {
+// TestEncryptedLogRoundTrips checks that reading the log needs the key, and that damage to any byte is reported.
+func TestEncryptedLogRoundTrips(t *testing.T) {
 	ctx := context.Background()
 	b := &buckettest.Memory{}
 	place, err := backup.Create(ctx, b, []string{ourPublicKey(t)})
@@ -157,12 +158,12 @@ func TestEncryptedLog(t *testing.T) {
 		}
 	}
 	name := stored[0].Name()
-	whole := b.Objects()[name]
-	for n := range whole {
+	intact := b.Objects()[name]
+	for n := range intact {
 		objects := b.Objects()
-		objects[name] = bytes.Clone(whole)
+		objects[name] = bytes.Clone(intact)
 		objects[name][n] ^= 1
-		damaged, err := backup.OpenAtOnce(ctx, buckettest.Of(objects))
+		damaged, err := backup.OpenWithoutBackoff(ctx, buckettest.Of(objects))
 		if err == nil {
 			err = damaged.Unlock(ourKey)
 		}
@@ -175,8 +176,8 @@ func TestEncryptedLog(t *testing.T) {
 	}
 }
 
-// TestKeysThatAreNone are refused before anything is stored, and private ones are never repeated.
-func TestKeysThatAreNone(t *testing.T) {
+// TestInvalidKeysAreRejected checks that nothing is stored with an invalid key, and that errors never contain a private key.
+func TestInvalidKeysAreRejected(t *testing.T) {
 	ctx := context.Background()
 	empty := filepath.Join(t.TempDir(), "empty")
 	if err := os.WriteFile(empty, nil, 0o600); err != nil {
@@ -200,6 +201,6 @@ func TestKeysThatAreNone(t *testing.T) {
 	}
 	t.Setenv(backup.IdentityVariable, "not/there")
 	if err := place.Unlock(""); err == nil {
-		t.Error("the environment names no file, and nobody says so")
+		t.Error("a missing key file named by the environment was not reported")
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/larder-db/larder/backup/buckettest"
 )
 
-// TestLogIsSearched: all entries that a place has of the shards' logs are read, each once, and those of another time are not fetched.
-func TestLogIsSearched(t *testing.T) {
+// TestHistoryLogReadsEachEntryOnce checks this for all shards, and that chunks outside the time range are not fetched.
+func TestHistoryLogReadsEachEntryOnce(t *testing.T) {
 	from := newSource(t)
-	from.apart = 1000
+	from.entryGap = 1000
 	b := &buckettest.Memory{}
 	if _, err := backup.Take(t.Context(), from, b, options()); err != nil {
 		t.Fatal(err)
@@ -40,7 +40,7 @@ func TestLogIsSearched(t *testing.T) {
 	}
 	for shard, indexes := range all {
 		for i, index := range indexes {
-			if want := uint64(6 + i); index != want || len(indexes) != markedAt-5 {
+			if want := uint64(6 + i); index != want || len(indexes) != restorePointIndex-5 {
 				t.Errorf("shard %d has the entries %v", shard, indexes)
 				break
 			}
@@ -48,6 +48,6 @@ func TestLogIsSearched(t *testing.T) {
 	}
 	before := b.Count()
 	if late := read(1_800_000_000_000, math.MaxInt64); len(late) != 0 || b.Count() != before {
-		t.Errorf("after the log's end there are %v, and %d objects were read", late, b.Count()-before)
+		t.Errorf("after the end of the log: got %v, and %d objects were read", late, b.Count()-before)
 	}
 }

@@ -22,45 +22,45 @@ import (
 	"github.com/larder-db/larder/snapshot"
 )
 
-// source is a cluster of two shards whose streams are made once.
-type source struct {
-	document cluster.Document
-	streams  map[uint32][]byte
-	still    bool   // nothing is written after the snapshots
-	atOnce   uint64 // entries that a request for the log brings
-	apart    int64  // milliseconds between two of them
-	asked    int
-	change   func(asked int, d *cluster.Document) // of what Document says; nil: it stays
+// fakeSource is a backup.Source with prebuilt snapshots and a generated log.
+type fakeSource struct {
+	document  cluster.Document
+	streams   map[uint32][]byte
+	idle      bool   // nothing is written after the snapshots
+	batchSize uint64 // maximum entries per log request
+	entryGap  int64  // milliseconds between entries
+	calls     int
+	change    func(calls int, d *cluster.Document) // if set, modifies the result of Document
 }
 
-func (s *source) Document(context.Context) (cluster.Document, error) {
+func (s *fakeSource) Document(context.Context) (cluster.Document, error) {
 	d := s.document.Clone()
 	if s.change != nil {
-		s.change(s.asked, &d)
+		s.change(s.calls, &d)
 	}
-	s.asked++
+	s.calls++
 	return d, nil
 }
 
-func (s *source) Snapshot(_ context.Context, shard uint32) (io.ReadCloser, error) {
+func (s *fakeSource) Snapshot(_ context.Context, shard uint32) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(s.streams[shard])), nil
 }
 
 const (
-	keysOfShard = 300
-	markedAt    = 9 // the index, of term 3
+	keysPerShard      = 300
+	restorePointIndex = 9 // its term is 3
 )
 
 // Cut implements backup.Source.
-func (s *source) Cut(context.Context) (cluster.Cut, error) {
-	at := cluster.Position{Index: markedAt, Term: 3}
-	if s.still {
+func (s *fakeSource) Cut(context.Context) (cluster.Cut, error) {
+	at := cluster.Position{Index: restorePointIndex, Term: 3}
+	if s.idle {
 		at = cluster.Position{Index: 5, Term: 2}
 	}
 	return s.cutAt(at), nil
 }
 
-func (s *source) cutAt(at cluster.Position) cluster.Cut {
+func (s *fakeSource) cutAt(at cluster.Position) cluster.Cut {
 	c := cluster.Cut{Time: 1_700_000_000_500, Shards: map[uint32]cluster.Position{}}
 	for shard := range s.streams {
 		c.Shards[shard] = at
@@ -69,10 +69,10 @@ func (s *source) cutAt(at cluster.Position) cluster.Cut {
 }
 
 // Log implements backup.Source.
-func (s *source) Log(_ context.Context, _ uint32, from, to uint64) (io.ReadCloser, error) {
+func (s *fakeSource) Log(_ context.Context, _ uint32, from, to uint64) (io.ReadCloser, error) {
 	term := func(index uint64) uint64 { return 2 + index/7 }
 	b := binary.AppendUvarint(nil, term(from-1))
-	for at := from; at <= min(to, from+s.atOnce-1, markedAt); at++ {
+	for at := from; at <= min(to, from+s.batchSize-1, restorePointIndex); at++ {
 		b = binary.AppendUvarint(b, term(at))
 		if at == 7 { // no command: a leader was elected
 			b = append(b, 0)
@@ -81,41 +81,41 @@ func (s *source) Log(_ context.Context, _ uint32, from, to uint64) (io.ReadClose
 		batch := &engine.Batch{}
 		args := [][]byte{[]byte("SET"), fmt.Appendf(nil, "later:%d", at), []byte("x")}
 		batch.AddWrite(command.Lookup(args[0]), 0, args)
-		entry := batch.Seal(engine.Header{Clock: 1_700_000_000_000 + int64(at)*s.apart})
+		entry := batch.Seal(engine.Header{Clock: 1_700_000_000_000 + int64(at)*s.entryGap})
 		b = append(binary.AppendUvarint(b, uint64(len(entry))+1), entry...)
 	}
 	return io.NopCloser(bytes.NewReader(append(b, 0))), nil
 }
 
-func newSource(t *testing.T) *source {
+func newSource(t *testing.T) *fakeSource {
 	t.Helper()
-	return sourceOf(t, 2)
+	return newSourceWithShards(t, 2)
 }
 
-func sourceOf(t *testing.T, shards int) *source {
+func newSourceWithShards(t *testing.T, shards int) *fakeSource {
 	t.Helper()
 	node := cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: 1}
 	d, err := cluster.Found(strings.Repeat("c", 40), 7, node, shards, 3)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &source{document: d, streams: map[uint32][]byte{}, atOnce: 2, apart: 1}
+	s := &fakeSource{document: d, streams: map[uint32][]byte{}, batchSize: 2, entryGap: 1}
 	for _, shard := range d.Shards {
-		s.streams[shard.ID] = streamOf(t, d.ClusterID, shard.ID)
+		s.streams[shard.ID] = makeSnapshot(t, d.ClusterID, shard.ID)
 	}
 	return s
 }
 
-// stillSource is a cluster to which nothing is written after the snapshots.
-func stillSource(t *testing.T) *source {
+// newIdleSource returns a cluster with no writes after its snapshots.
+func newIdleSource(t *testing.T) *fakeSource {
 	t.Helper()
 	s := newSource(t)
-	s.still = true
+	s.idle = true
 	return s
 }
 
-// streamOf is the snapshot of an engine with some keys.
-func streamOf(t *testing.T, clusterID string, shard uint32) []byte {
+// makeSnapshot returns the snapshot of an engine with keysPerShard keys.
+func makeSnapshot(t *testing.T, clusterID string, shard uint32) []byte {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()
@@ -132,7 +132,7 @@ func streamOf(t *testing.T, clusterID string, shard uint32) []byte {
 	defer func() { must(e.Close()) }()
 	random := rand.New(rand.NewPCG(1, uint64(shard)))
 	b := &engine.Batch{}
-	for i := range keysOfShard {
+	for i := range keysPerShard {
 		value := make([]byte, 500)
 		for i := range value {
 			value[i] = byte(random.Uint32())
@@ -153,7 +153,7 @@ func streamOf(t *testing.T, clusterID string, shard uint32) []byte {
 	return out.Bytes()
 }
 
-// options make small parts, and names that are the same each time.
+// options returns options that give small parts and deterministic names.
 func options() backup.Options {
 	now := time.Date(2026, 12, 18, 3, 36, 57, 0, time.UTC)
 	return backup.Options{

@@ -12,36 +12,37 @@ import (
 	"github.com/larder-db/larder/backup/buckettest"
 )
 
-// TestTail reads a log from position to position, as it grows, and says why that cannot go on.
-func TestTail(t *testing.T) {
+// TestTailFollowsGrowingLog reads a log in steps as chunks arrive, and checks the errors for a gap, an incomplete log and a diverged
+// log.
+func TestTailFollowsGrowingLog(t *testing.T) {
 	ctx := context.Background()
 	for name, c := range map[string]struct {
-		log  []string // as keepLog takes it; what begins with + comes after the first read
+		log  []string // as for storeLogChunks; chunks prefixed with + arrive after the first read
 		to   []backup.Position
 		want string // entries that are read, and the last error
 	}{
 		"grows":          {[]string{"1-5 0 2 0", "6-8 2 2 10", "+9-9 2 3 20", "+10-12 3 3 30"}, []backup.Position{{Index: 7, Term: 2}, {Index: 11, Term: 3}}, "4 5 6 7 | 8 9 10 11 |"},
 		"overlaps":       {[]string{"1-8 0 2 0", "+7-9 2 2 10"}, []backup.Position{{Index: 7, Term: 2}, {Index: 9, Term: 2}}, "4 5 6 7 | 8 9 |"},
-		"a hole":         {[]string{"1-5 0 2 0", "+7-9 2 2 10"}, []backup.Position{{Index: 5, Term: 2}, {Index: 9, Term: 2}}, "4 5 | " + backup.ErrLogHole.Error()},
+		"a gap":          {[]string{"1-5 0 2 0", "+7-9 2 2 10"}, []backup.Position{{Index: 5, Term: 2}, {Index: 9, Term: 2}}, "4 5 | " + backup.ErrLogHole.Error()},
 		"not there yet":  {[]string{"1-5 0 2 0"}, []backup.Position{{Index: 9, Term: 2}}, backup.ErrLogShort.Error()},
 		"begins earlier": {[]string{"1-2 0 2 0", "3-5 2 2 0", "+2-9 2 2 10"}, []backup.Position{{Index: 5, Term: 2}, {Index: 9, Term: 2}}, "4 5 | 6 7 8 9 |"},
 		"too late":       {[]string{"5-9 2 2 0"}, []backup.Position{{Index: 9, Term: 2}}, backup.ErrLogHole.Error()},
 		"lost at source": {[]string{"1-5 0 2 0", "+5-9 2 3 10"}, []backup.Position{{Index: 5, Term: 2}, {Index: 9, Term: 3}}, "4 5 | " + backup.ErrLogBranch.Error()},
 	} {
-		place, err := backup.CreateAtOnce(ctx, &buckettest.Memory{})
+		place, err := backup.CreateWithoutBackoff(ctx, &buckettest.Memory{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		tail := backup.Tail{Place: place, Cluster: strings.Repeat("c", 40), Shard: 1}
 		at, got := backup.Position{Index: 3, Term: 2}, ""
 		for round, to := range c.to {
-			for _, stretch := range c.log {
-				if later := strings.HasPrefix(stretch, "+"); later == (round == 1) {
-					keepLog(t, place, strings.TrimPrefix(stretch, "+"))
+			for _, chunk := range c.log {
+				if later := strings.HasPrefix(chunk, "+"); later == (round == 1) {
+					storeLogChunks(t, place, strings.TrimPrefix(chunk, "+"))
 				}
 			}
 			entries, err := tail.Entries(ctx, at, 0, to)
-			if err == nil { // as after a failure to apply them
+			if err == nil { // repeat the read, as after a failure to apply the entries
 				entries, err = tail.Entries(ctx, at, 0, to)
 			}
 			if err != nil {
@@ -62,10 +63,11 @@ func TestTail(t *testing.T) {
 	}
 }
 
-// TestCompleteMarks finds the newest mark before a moment, and keeps one of each minute after a day.
-func TestCompleteMarks(t *testing.T) {
+// TestStandbyRestorePointsAreFoundAndThinned checks the lookup of the newest restore point before a time, and that pruning keeps one
+// per minute after a day and none after the retention period.
+func TestStandbyRestorePointsAreFoundAndThinned(t *testing.T) {
 	ctx := context.Background()
-	p := newPast(t)
+	p := newArchiveFixture(t)
 	begun := p.now
 	for i := range 8 { // every 20 seconds
 		at := begun.Add(time.Duration(i) * 20 * time.Second)
@@ -82,7 +84,7 @@ func TestCompleteMarks(t *testing.T) {
 	}
 	for second, want := range map[int]uint64{-1: 0, 0: 1, 19: 1, 20: 2, 1000: 8} {
 		if got := find(second); got != want {
-			t.Errorf("the mark at second %d has entry %d, want %d", second, got, want)
+			t.Errorf("the restore point at second %d has entry %d, want %d", second, got, want)
 		}
 	}
 	prune := func(later, keep time.Duration) {
@@ -92,14 +94,14 @@ func TestCompleteMarks(t *testing.T) {
 	}
 	prune(day, 7*day)
 	if got := find(40); got != 3 {
-		t.Errorf("within a day, the mark at second 40 has entry %d, want 3", got)
+		t.Errorf("within a day, the restore point at second 40 has entry %d, want 3", got)
 	}
 	prune(2*day, 7*day)
 	if got, next := find(59), find(60); got != 1 || next != 4 {
-		t.Errorf("after a day, the marks at seconds 59 and 60 have entries %d and %d, want 1 and 4", got, next)
+		t.Errorf("after a day, the restore points at seconds 59 and 60 have entries %d and %d, want 1 and 4", got, next)
 	}
 	prune(8*day, day)
 	if got := find(1000); got != 0 {
-		t.Errorf("after the retention, there is a mark with entry %d", got)
+		t.Errorf("after the retention period, there is a restore point with entry %d", got)
 	}
 }

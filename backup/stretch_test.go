@@ -13,8 +13,8 @@ import (
 	"github.com/larder-db/larder/backup/buckettest"
 )
 
-// TestLogComesBack stores entries of all sizes, and reads them by what the list of names says.
-func TestLogComesBack(t *testing.T) {
+// TestArchivedLogRoundTrips stores entries of various sizes, and reads them back from the listed chunks.
+func TestArchivedLogRoundTrips(t *testing.T) {
 	ctx := context.Background()
 	b := &buckettest.Memory{}
 	place, err := backup.Create(ctx, b, nil)
@@ -30,20 +30,20 @@ func TestLogComesBack(t *testing.T) {
 		{Index: 7, Term: 2, Data: []byte("a")}, {Index: 8, Term: 2}, {Index: 9, Term: 3, Data: []byte{}},
 		{Index: 10, Term: 3, Data: large}, {Index: 11, Term: 3, Data: large[:backup.StretchSize]}, {Index: 12, Term: 4, Data: []byte("b")},
 	}
-	about := backup.Stretch{Cluster: strings.Repeat("c", 40), Shard: 3, Before: 1, Clock: 1_700_000_000_123}
-	stored, err := place.PutLog(ctx, about, want)
+	header := backup.Stretch{Cluster: strings.Repeat("c", 40), Shard: 3, Before: 1, Clock: 1_700_000_000_123}
+	stored, err := place.PutLog(ctx, header, want)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again, err := place.PutLog(ctx, about, want); err != nil || !reflect.DeepEqual(again, stored) {
-		t.Errorf("a second time: %v", err)
+	if again, err := place.PutLog(ctx, header, want); err != nil || !reflect.DeepEqual(again, stored) {
+		t.Errorf("storing the entries again: %v", err)
 	}
-	list, err := place.Log(ctx, about.Cluster, about.Shard)
+	list, err := place.Log(ctx, header.Cluster, header.Shard)
 	if err != nil || !reflect.DeepEqual(list, stored) {
 		t.Fatalf("%v\nlisted %+v\nstored %+v", err, list, stored)
 	}
 	var got []backup.Entry
-	before := about.Before
+	before := header.Before
 	for _, s := range list {
 		entries, err := place.ReadLog(ctx, &s)
 		if err != nil {
@@ -54,50 +54,51 @@ func TestLogComesBack(t *testing.T) {
 			last.Data = append(bytes.Clone(last.Data), entries[0].Data...)
 			continue
 		}
-		if s.Term != entries[0].Term || s.Before != before || s.Clock != about.Clock {
+		if s.Term != entries[0].Term || s.Before != before || s.Clock != header.Clock {
 			t.Errorf("%+v does not follow term %d", s, before)
 		}
 		got, before = append(got, entries...), s.Term
 	}
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("%d entries came back", len(got))
+		t.Errorf("the %d entries read differ from those stored", len(got))
 	}
 }
 
-// TestDamagedLogIsTold: an object that is not what was stored is named, whatever is wrong with it.
-func TestDamagedLogIsTold(t *testing.T) {
+// TestDamagedLogChunkIsReported checks that the error names a truncated or corrupted chunk, that a missing one is an error, and that
+// unrelated objects are not listed as chunks.
+func TestDamagedLogChunkIsReported(t *testing.T) {
 	ctx := context.Background()
 	b := &buckettest.Memory{}
 	place, err := backup.Create(ctx, b, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	about := backup.Stretch{Cluster: strings.Repeat("c", 40), Shard: 1, Before: 1}
-	stored, err := place.PutLog(ctx, about, []backup.Entry{{Index: 1, Term: 1, Data: []byte("one")}, {Index: 2, Term: 1, Data: []byte("two")}})
+	header := backup.Stretch{Cluster: strings.Repeat("c", 40), Shard: 1, Before: 1}
+	stored, err := place.PutLog(ctx, header, []backup.Entry{{Index: 1, Term: 1, Data: []byte("one")}, {Index: 2, Term: 1, Data: []byte("two")}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	name := stored[0].Name()
-	whole := b.Objects()[name]
+	intact := b.Objects()[name]
 	read := func(object []byte) error {
 		objects := b.Objects()
 		if objects[name] = object; object == nil {
 			delete(objects, name)
 		}
-		place, err := backup.OpenAtOnce(ctx, buckettest.Of(objects))
+		place, err := backup.OpenWithoutBackoff(ctx, buckettest.Of(objects))
 		if err != nil {
 			t.Fatal(err)
 		}
 		_, err = place.ReadLog(ctx, &stored[0])
 		return err
 	}
-	if err := read(whole); err != nil {
+	if err := read(intact); err != nil {
 		t.Fatal(err)
 	}
-	for n := range whole {
-		flipped := bytes.Clone(whole)
+	for n := range intact {
+		flipped := bytes.Clone(intact)
 		flipped[n] ^= 1
-		for what, object := range map[string][]byte{"cut off": whole[:n], "one bit": flipped} {
+		for what, object := range map[string][]byte{"truncated": intact[:n], "bit flip": flipped} {
 			if err := read(object); !errors.Is(err, backup.ErrDamaged) && !errors.Is(err, backup.ErrNewer) || !strings.Contains(err.Error(), name) {
 				t.Fatalf("%s at byte %d: %v", what, n, err)
 			}
@@ -108,10 +109,10 @@ func TestDamagedLogIsTold(t *testing.T) {
 	}
 	for _, other := range []string{"x.log", strings.Replace(name, "-1-1-", "-9-1-", 1)} {
 		objects := b.Objects()
-		objects[other[strings.LastIndex(other, "/")+1:]] = whole
-		place, _ := backup.OpenAtOnce(ctx, buckettest.Of(objects))
-		if list, err := place.Log(ctx, about.Cluster, 1); err != nil || len(list) != 1 {
-			t.Errorf("%s is taken for a stretch: %v, %v", other, list, err)
+		objects[other[strings.LastIndex(other, "/")+1:]] = intact
+		place, _ := backup.OpenWithoutBackoff(ctx, buckettest.Of(objects))
+		if list, err := place.Log(ctx, header.Cluster, 1); err != nil || len(list) != 1 {
+			t.Errorf("%s was listed as a chunk: %v, %v", other, list, err)
 		}
 	}
 }

@@ -7,8 +7,10 @@ import (
 	"github.com/larder-db/larder/backup"
 )
 
-func TestClaims(t *testing.T) {
-	ctx, p := t.Context(), newPast(t)
+// TestClaimDetectsSecondWriter checks that a node with a stale or conflicting claim, such as one started from a copied data directory,
+// gets ErrOtherWriter.
+func TestClaimDetectsSecondWriter(t *testing.T) {
+	ctx, p := t.Context(), newArchiveFixture(t)
 	p.must(p.place.CheckClaim(ctx, p.cluster(), "node", backup.Claim{}))
 	p.must(p.place.PutClaim(ctx, p.cluster(), "node", backup.Claim{Sequence: 1, Token: "a"}))
 	p.must(p.place.PutClaim(ctx, p.cluster(), "node", backup.Claim{Sequence: 2, Token: "b"}))
@@ -29,12 +31,13 @@ func TestClaims(t *testing.T) {
 	p.must(p.place.CheckClaim(ctx, p.cluster(), "other", backup.Claim{}))
 }
 
-// TestMixedLogIsReported: releases without claims may have stored two histories. A check and a restore fail where their chunks overlap.
+// TestMixedLogIsReported checks that verification and restore fail if overlapping chunks have different entries, which releases
+// without claims could store.
 func TestMixedLogIsReported(t *testing.T) {
 	for data, want := range map[string]error{"original": nil, "copy": backup.ErrMixedLog} {
-		ctx, p := t.Context(), newPast(t)
+		ctx, p := t.Context(), newArchiveFixture(t)
 		p.step(1)
-		p.take(1)
+		p.takeBackup(1)
 		put := func(first uint64, data string) {
 			entries := []backup.Entry{{Index: first, Term: 1, Data: []byte(data)}, {Index: first + 1, Term: 1, Data: []byte(data)}}
 			_, err := p.place.PutLog(ctx, backup.Stretch{Cluster: p.cluster(), Shard: 1, Before: 1, Clock: p.now.UnixMilli()}, entries)

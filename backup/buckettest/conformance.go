@@ -39,13 +39,13 @@ func Conforms(t *testing.T, b backup.Bucket) {
 		t.Fatalf("creating an existing object: %v", err)
 	}
 	if got, err := b.Get(ctx, "a/b"); err != nil || string(got) != "text of a/b" {
-		t.Fatalf("%q, %v", got, err)
+		t.Fatalf("reading an object: %q, %v", got, err)
 	}
 	if err := put("a/b", "", false); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := b.Get(ctx, "a/b"); err != nil || len(got) != 0 {
-		t.Fatalf("%q, %v", got, err)
+		t.Fatalf("reading an object overwritten with no data: %q, %v", got, err)
 	}
 	large := bytes.Repeat([]byte("0123456789abcdef"), 200_000)
 	if err := b.Put(ctx, "large", large, true); err != nil {
@@ -81,12 +81,12 @@ func Conforms(t *testing.T, b backup.Bucket) {
 	if got := list("", ""); !slices.Equal(got, []string{"ab/f", "large", "top"}) {
 		t.Fatalf("remaining objects: %q", got)
 	}
-	if err := put("a/c", "a folder's name is free again", true); err != nil {
+	if err := put("a/c", "the name of an emptied directory can be reused", true); err != nil {
 		t.Fatal(err)
 	}
-	over, cancel := context.WithCancel(ctx)
+	canceled, cancel := context.WithCancel(ctx)
 	cancel()
-	if err := b.Put(over, "late", nil, true); err == nil {
-		t.Error("an operation outlives its context")
+	if err := b.Put(canceled, "late", nil, true); err == nil {
+		t.Error("Put succeeded with a canceled context")
 	}
 }

@@ -40,17 +40,17 @@ func Log(ctx context.Context, p *backup.Place, clusterID string, shard uint32) (
 			if len(pieces[k]) < s.Pieces {
 				continue
 			}
-			whole := backup.Entry{Index: s.First, Term: s.Term}
+			joined := backup.Entry{Index: s.First, Term: s.Term}
 			for _, piece := range pieces[k] {
-				whole.Data = append(whole.Data, piece.Data...)
+				joined.Data = append(joined.Data, piece.Data...)
 			}
-			entries = []backup.Entry{whole}
+			entries = []backup.Entry{joined}
 		}
 		before := s.Before
 		for _, e := range entries {
 			k := entryKey{e.Index, e.Term}
-			if old, there := all[k]; there && (!bytes.Equal(old.entry.Data, e.Data) || old.before != before) {
-				return nil, fmt.Errorf("entry %d of term %d is there twice, and differs", e.Index, e.Term)
+			if old, ok := all[k]; ok && (!bytes.Equal(old.entry.Data, e.Data) || old.before != before) {
+				return nil, fmt.Errorf("entry %d of term %d is stored twice with different contents", e.Index, e.Term)
 			}
 			all[k] = linkedEntry{e, before}
 			if before = e.Term; k.term > newest.term || k.term == newest.term && k.index > newest.index {
@@ -59,8 +59,8 @@ func Log(ctx context.Context, p *backup.Place, clusterID string, shard uint32) (
 		}
 	}
 	for k := newest; ; {
-		l, there := all[k]
-		if !there {
+		l, ok := all[k]
+		if !ok {
 			slices.Reverse(log)
 			return log, nil
 		}

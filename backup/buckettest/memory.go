@@ -98,7 +98,7 @@ func (m *Memory) Put(ctx context.Context, name string, data []byte, ifAbsent boo
 		return err
 	}
 	return m.runWithFault(ctx, "put "+name, func(bool) error {
-		if _, there := m.mu.objects[name]; there && ifAbsent {
+		if _, exists := m.mu.objects[name]; exists && ifAbsent {
 			return backup.ErrExists
 		}
 		m.mu.objects[name] = bytes.Clone(data)
@@ -109,11 +109,11 @@ func (m *Memory) Put(ctx context.Context, name string, data []byte, ifAbsent boo
 // Get implements backup.Bucket.
 func (m *Memory) Get(ctx context.Context, name string) (data []byte, err error) {
 	err = m.runWithFault(ctx, "get "+name, func(half bool) error {
-		there, ok := m.mu.objects[name]
+		stored, ok := m.mu.objects[name]
 		if !ok {
 			return backup.ErrNotFound
 		}
-		if data = bytes.Clone(there); half {
+		if data = bytes.Clone(stored); half {
 			data = data[:len(data)/2]
 		}
 		return nil

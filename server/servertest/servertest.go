@@ -1,5 +1,5 @@
-// Package servertest has what tests of the server's packages share: a client that speaks to a server byte by byte, and shards that come
-// and go. Only tests import it.
+// Package servertest provides helpers for the tests of the server's packages: a raw RESP client, port allocation, and opening and
+// closing shards on a running node. Only tests import it.
 package servertest
 
 import (
@@ -18,23 +18,23 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// Patience bounds waits for what must happen; no test passes by waiting so long.
+// Patience is the timeout for events that must happen. Only a failing test reaches it.
 const Patience = redistest.Patience
 
-// given are the ports that TCPPort has returned.
-var given sync.Map
+// usedPorts is the set of ports that TCPPort has tried.
+var usedPorts sync.Map
 
-// TCPPort is a port that was free just now, another one each time, since the user of the last one may not listen yet. No connection
-// that goes out is given it, as systems take higher ones. Every other thousand is left to the default admin ports, port + 1000.
+// TCPPort returns a free port. It never returns a port twice, since an earlier caller may not be listening yet. The ports are below
+// the ephemeral range, and leave port + 1000 free for the default admin port.
 func TCPPort(t testing.TB) int {
 	t.Helper()
 	for range 100 {
 		port := 10_000 + 2000*rand.IntN(10) + rand.IntN(1000)
-		if _, had := given.LoadOrStore(port, true); had {
+		if _, used := usedPorts.LoadOrStore(port, true); used {
 			continue
 		}
 		if l, err := net.Listen("tcp", fmt.Sprint(":", port)); err == nil {
-			_ = l.Close() // it was only to see
+			_ = l.Close() // only a probe
 			return port
 		}
 	}
@@ -42,7 +42,7 @@ func TCPPort(t testing.TB) int {
 	return 0
 }
 
-// Client is redistest's, and so is what follows: most tests of the server need both packages.
+// Client and the functions below are re-exported from redistest, since most server tests need both packages.
 type Client = redistest.Client
 
 var (
@@ -55,20 +55,20 @@ var (
 	Elements  = redistest.Elements
 )
 
-// Eventually waits until ok.
+// Eventually polls until ok returns true, and fails the test after Patience. what describes the condition.
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(Patience); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
+			t.Fatalf("timed out waiting until: %s", what)
 		}
 	}
 }
 
-// OpenAnother opens a shard of the node's own beside its first.
+// OpenAnother bootstraps an additional single-replica shard on the node, and waits until it is ready.
 func OpenAnother(t testing.TB, n *node.Node, id uint32) *node.Shard {
 	t.Helper()
-	n.Member.Stop() // nobody else is to open and close shards
+	n.Member.Stop() // otherwise the member would open and close shards concurrently
 	n.Member.Following.Wait()
 	const address = raft.ServerAddress("here:1")
 	self := raft.ServerID(n.Member.ID.Node)
@@ -87,7 +87,7 @@ func OpenAnother(t testing.TB, n *node.Node, id uint32) *node.Shard {
 	return sh
 }
 
-// CloseAgain closes a shard while the server runs.
+// CloseAgain closes a shard of a running node.
 func CloseAgain(t testing.TB, n *node.Node, sh *node.Shard) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
@@ -97,7 +97,7 @@ func CloseAgain(t testing.TB, n *node.Node, sh *node.Shard) {
 	}
 }
 
-// Lent is the routing with a shard's slots at another node.
+// Lent returns a copy of r in which the shard is not local, and is led by the node at the address to.
 func Lent(r *node.Routing, sh *node.Shard, to string) *node.Routing {
 	r = r.Without(sh)
 	for i := range r.Owners {
@@ -108,6 +108,7 @@ func Lent(r *node.Routing, sh *node.Shard, to string) *node.Routing {
 	return r
 }
 
+// ArgsOf converts strings to command arguments.
 func ArgsOf(list ...string) (args [][]byte) {
 	for _, a := range list {
 		args = append(args, []byte(a))

@@ -1,4 +1,4 @@
-// Package damage damages the files of a node in the ways in which disks and operators do.
+// Package damage corrupts, truncates and removes a node's files, as faulty disks and operators do.
 package damage
 
 import (

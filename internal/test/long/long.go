@@ -1,4 +1,4 @@
-// Package long keeps tests out of make test that take long, or whose outcome depends on real time.
+// Package long excludes slow tests, and those that depend on real time, from make test.
 package long
 
 import (

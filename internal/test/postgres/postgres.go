@@ -77,7 +77,7 @@ func (s *Server) StartReplica(settings ...string) (*Server, error) {
 	return create(settings, "pg_basebackup", "--no-sync", "--checkpoint=fast", "--write-recovery-conf", "--dbname="+s.URL("postgres", "postgres")+"&application_name=replica")
 }
 
-// create has a program write a new data directory, and starts a server on it.
+// create runs a program that initializes a data directory, and starts a server on it.
 func create(settings []string, program string, args ...string) (_ *Server, err error) {
 	s := &Server{}
 	if s.bin, err = findPrograms(); err != nil {

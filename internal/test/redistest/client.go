@@ -12,30 +12,31 @@ import (
 	"time"
 )
 
-// Client speaks to a server, byte by byte as the test wants.
+// Client is a RESP client that sends and receives raw bytes. Its methods fail the test on errors.
 type Client struct {
 	net.Conn
 	T  testing.TB
 	In *bufio.Reader
 }
 
-// NewClient is a client on a connection, which ends with the test.
+// NewClient returns a client for conn, which it closes when the test ends.
 func NewClient(t testing.TB, conn net.Conn) *Client {
 	t.Helper()
-	t.Cleanup(func() { _ = conn.Close() }) // often closed already
+	t.Cleanup(func() { _ = conn.Close() }) // may be closed already
 	c := &Client{conn, t, bufio.NewReader(conn)}
-	c.patient()
+	c.resetDeadline()
 	return c
 }
 
-// patient gives what follows its time.
-func (c *Client) patient() {
-	_ = c.SetDeadline(time.Now().Add(Patience)) // fails if the connection is closed, and the next step says so
+// resetDeadline sets the deadline for the next operation.
+func (c *Client) resetDeadline() {
+	_ = c.SetDeadline(time.Now().Add(Patience)) // if the connection is closed, the next operation reports it
 }
 
+// Send writes raw bytes to the connection.
 func (c *Client) Send(raw string) {
 	c.T.Helper()
-	c.patient()
+	c.resetDeadline()
 	if _, err := io.WriteString(c.Conn, raw); err != nil {
 		c.T.Fatalf("send: %v", err)
 	}
@@ -48,17 +49,17 @@ func (c *Client) Do(args ...string) string {
 	return c.Reply()
 }
 
-// Must sends a line's command and wants that reply.
+// Must sends a command of space-separated arguments, and fails the test unless the reply is want.
 func (c *Client) Must(command, want string) {
 	c.T.Helper()
 	c.Send(Line(command))
 	c.Want(want)
 }
 
-// Reply reads one reply, as it is on the wire.
+// Reply reads one reply and returns its raw bytes.
 func (c *Client) Reply() string {
 	c.T.Helper()
-	c.patient()
+	c.resetDeadline()
 	var b bytes.Buffer
 	if err := ReadReply(c.In, &b); err != nil {
 		c.T.Fatalf("after %.100q: %v", b.String(), err)
@@ -66,7 +67,7 @@ func (c *Client) Reply() string {
 	return b.String()
 }
 
-// Want reads one reply and compares it.
+// Want reads one reply, and fails the test unless it equals want.
 func (c *Client) Want(want string) {
 	c.T.Helper()
 	if got := c.Reply(); got != want {
@@ -74,20 +75,20 @@ func (c *Client) Want(want string) {
 	}
 }
 
-// WantEnd wants the server to have closed the connection.
+// WantEnd fails the test unless the server closes the connection without sending more data.
 func (c *Client) WantEnd() {
 	c.T.Helper()
-	c.patient()
+	c.resetDeadline()
 	rest, err := io.ReadAll(c.In)
 	if len(rest) > 0 {
-		c.T.Fatalf("got %.300q, want the end", rest)
+		c.T.Fatalf("got %.300q, want EOF", rest)
 	}
 	if e, ok := err.(net.Error); ok && e.Timeout() {
 		c.T.Fatal("the connection is still open")
 	}
 }
 
-// Encode is a command as clients send it.
+// Encode encodes a command in RESP.
 func Encode(args ...string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "*%d\r\n", len(args))
@@ -97,10 +98,10 @@ func Encode(args ...string) string {
 	return b.String()
 }
 
-// Line splits a command at its spaces.
+// Line encodes a command of space-separated arguments in RESP.
 func Line(command string) string { return Encode(strings.Fields(command)...) }
 
-// Pipeline is commands, one to a line, as clients send them.
+// Pipeline encodes several commands, one per line, in RESP.
 func Pipeline(commands string) string {
 	var b strings.Builder
 	for l := range strings.Lines(commands) {
@@ -111,7 +112,7 @@ func Pipeline(commands string) string {
 	return b.String()
 }
 
-// Words splits a line into arguments; an argument may be quoted as a Go string is, which is redis-cli's way too.
+// Words splits a line into arguments. An argument may be a double-quoted Go string, much as in redis-cli.
 func Words(t testing.TB, line string) (args []string) {
 	t.Helper()
 	for line = strings.TrimSpace(line); line != ""; line = strings.TrimLeft(line, " \t") {

@@ -34,7 +34,7 @@ func (p Peer) Program(t testing.TB) string {
 	return program
 }
 
-// Start is the package's Start for the peer.
+// Start is like the function Start, but runs the peer's server.
 func (p Peer) Start(t testing.TB, directives ...string) *Server {
 	t.Helper()
 	return startProgram(t, p.Program(t), directives)

@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-// Bulk is a bulk string's reply.
+// Bulk encodes s as a bulk string.
 func Bulk(s string) string { return fmt.Sprintf("$%d\r\n%s\r\n", len(s), s) }
 
-// ReadReply copies one reply of RESP2 or RESP3, or a command, which has the form of one. An attribute, which precedes a reply, counts as one. An error says that it does not come, or that it is none;
-// out has what came of it.
+// ReadReply copies one RESP2 or RESP3 reply, or one command, to out. An attribute counts as a reply of its own. If the input is
+// truncated or malformed, it returns an error and out holds the bytes read so far.
 func ReadReply(in *bufio.Reader, out *bytes.Buffer) error {
 	head, err := in.ReadString('\n')
 	out.WriteString(head)
@@ -22,7 +22,7 @@ func ReadReply(in *bufio.Reader, out *bytes.Buffer) error {
 		return err
 	}
 	if len(head) < 3 || head[len(head)-2] != '\r' {
-		return fmt.Errorf("%.100q is no reply", head)
+		return fmt.Errorf("malformed reply %.100q", head)
 	}
 	n := 0
 	switch head[0] {
@@ -33,7 +33,7 @@ func ReadReply(in *bufio.Reader, out *bytes.Buffer) error {
 			return fmt.Errorf("bad length in %.100q", head)
 		}
 	default:
-		return fmt.Errorf("%.100q is no reply", head)
+		return fmt.Errorf("malformed reply %.100q", head)
 	}
 	switch head[0] {
 	case '$', '=':
@@ -41,7 +41,7 @@ func ReadReply(in *bufio.Reader, out *bytes.Buffer) error {
 			return nil
 		}
 		if _, err = io.CopyN(out, in, int64(n)+2); err == nil && !bytes.HasSuffix(out.Bytes(), []byte("\r\n")) {
-			err = fmt.Errorf("a string of %d bytes does not end there", n)
+			err = fmt.Errorf("no CRLF after a string of %d bytes", n)
 		}
 		return err
 	case '%', '|':
@@ -55,7 +55,7 @@ func ReadReply(in *bufio.Reader, out *bytes.Buffer) error {
 	return nil
 }
 
-// Split returns the replies that stand one after the other in text. An error says that the last one is not whole.
+// Split splits concatenated replies. It returns an error if one is truncated or malformed.
 func Split(text string) (replies []string, err error) {
 	in := bufio.NewReader(strings.NewReader(text))
 	for {
@@ -70,7 +70,7 @@ func Split(text string) (replies []string, err error) {
 	}
 }
 
-// Parts are the elements of an aggregate reply. A reply of another kind is its own only part.
+// Parts returns the raw elements of an aggregate reply. For any other reply it returns the reply itself.
 func Parts(t testing.TB, reply string) []string {
 	t.Helper()
 	_, elements, _ := strings.Cut(reply, "\r\n")
@@ -84,7 +84,7 @@ func Parts(t testing.TB, reply string) []string {
 	return parts
 }
 
-// Elements are the bulk strings of a reply, at any depth.
+// Elements returns the bulk strings in a reply, at any depth.
 func Elements(reply string) (list []string) {
 	for reply != "" {
 		head, rest, _ := strings.Cut(reply, "\r\n")
@@ -96,7 +96,7 @@ func Elements(reply string) (list []string) {
 	return list
 }
 
-// Parse turns a reply of RESP2 into strings, ints, nil and lists of them.
+// Parse decodes a RESP2 reply into a string, an int, nil, or a []any of those.
 func Parse(t testing.TB, reply string) any {
 	t.Helper()
 	switch head, rest, _ := strings.Cut(reply, "\r\n"); {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestReplies(t *testing.T) {
+func TestRepliesAreSplitAndParsed(t *testing.T) {
 	const reply = "*5\r\n$4\r\na\r\nb\r\n:7\r\n$-1\r\n*1\r\n$0\r\n\r\n+OK\r\n"
 	parts := []string{"$4\r\na\r\nb\r\n", ":7\r\n", "$-1\r\n", "*1\r\n$0\r\n\r\n", "+OK\r\n"}
 	if got := Parts(t, reply); !slices.Equal(got, parts) {
@@ -19,14 +19,14 @@ func TestReplies(t *testing.T) {
 		t.Errorf("the elements are %q", got)
 	}
 	if got := fmt.Sprintf("%#v", Parse(t, reply)); got != `[]interface {}{"a\r\nb", 7, interface {}(nil), []interface {}{""}, "OK"}` {
-		t.Errorf("it means %s", got)
+		t.Errorf("Parse returned %s", got)
 	}
 	if got, err := Split(reply + "%1\r\n_\r\n,1.5\r\n#t\r\n"); err != nil || !slices.Equal(got, []string{reply, "%1\r\n_\r\n,1.5\r\n", "#t\r\n"}) {
 		t.Errorf("split: %q, %v", got, err)
 	}
 	for _, wrong := range []string{"", "OK\r\n", "+OK\n", "+OK", "$3\r\nab\r\n", "$1\r\nabc", "$x\r\n", "$-2\r\n", "*2\r\n:1\r\n", "*1\r\n?\r\n"} {
 		if err := ReadReply(bufio.NewReader(strings.NewReader(wrong)), new(bytes.Buffer)); err == nil {
-			t.Errorf("%q is taken for a reply", wrong)
+			t.Errorf("the malformed reply %q was accepted", wrong)
 		}
 	}
 }

@@ -1,4 +1,5 @@
-// Package redistest has what tests need that compare with Redis: a real redis-server, and a client that speaks to it, and to Larder, byte by byte.
+// Package redistest supports tests that compare Larder with Redis. It starts a real redis-server, and provides a raw RESP client for
+// both servers.
 package redistest
 
 import (
@@ -16,17 +17,17 @@ import (
 	"github.com/larder-db/larder/internal/test/spawn"
 )
 
-// Patience bounds waits for what must happen; no test passes by waiting so long.
+// Patience is the timeout for events that must happen. Only a failing test reaches it.
 const Patience = 90 * time.Second
 
-// Server is a redis-server that ends with its test. Tests are written for version 7.0.
+// Server is a redis-server that is killed when its test ends. Tests are written for version 7.0.
 type Server struct {
 	Socket string // the path of the Unix socket on which it listens
 	t      testing.TB
 }
 
-// Start starts a redis-server that keeps nothing and listens on a Unix socket alone, unless the directives, written as on its command line,
-// say otherwise. Without a redis-server the test is skipped; under CI=true it fails.
+// Start starts a redis-server without persistence that listens only on a Unix socket. The directives are command-line arguments that
+// can override this. If redis-server is not installed, the test is skipped, or fails with CI=true.
 func Start(t testing.TB, directives ...string) *Server {
 	t.Helper()
 	return startProgram(t, spawn.Program(t, "redis-server"), directives)
@@ -34,16 +35,16 @@ func Start(t testing.TB, directives ...string) *Server {
 
 func startProgram(t testing.TB, program string, directives []string) *Server {
 	t.Helper()
-	folder, err := os.MkdirTemp("", "redis") // the path of a socket must be short, and those of test folders need not be
+	dir, err := os.MkdirTemp("", "redis") // t.TempDir may be too long for a socket path
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = os.RemoveAll(folder) }) // left over at worst
-	socket := filepath.Join(folder, "s")
-	return launch(t, program, socket, append([]string{"--port", "0", "--unixsocket", socket, "--save", "", "--dir", folder}, directives...))
+	t.Cleanup(func() { _ = os.RemoveAll(dir) }) // best effort
+	socket := filepath.Join(dir, "s")
+	return launch(t, program, socket, append([]string{"--port", "0", "--unixsocket", socket, "--save", "", "--dir", dir}, directives...))
 }
 
-// StartAs starts a redis-server with exactly these arguments, which have it listen on the socket.
+// StartAs starts a redis-server with exactly these arguments, which must make it listen on socket.
 func StartAs(t testing.TB, socket string, args ...string) *Server {
 	t.Helper()
 	return launch(t, spawn.Program(t, "redis-server"), socket, args)
@@ -52,42 +53,42 @@ func StartAs(t testing.TB, socket string, args ...string) *Server {
 func launch(t testing.TB, program, socket string, args []string) *Server {
 	t.Helper()
 	cmd := exec.Command(program, args...)
-	cmd.Env = append(os.Environ(), "LC_ALL=C") // SORT's order of texts
-	var said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &said, &said
+	cmd.Env = append(os.Environ(), "LC_ALL=C") // fixes the collation of SORT ALPHA
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
 	if err := spawn.Start(cmd); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan struct{})
+	exited := make(chan struct{})
 	go func() {
 		_ = cmd.Wait() // killed, or reported by the loop below
-		close(ended)
+		close(exited)
 	}()
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may have ended by itself
-		<-ended
+		_ = cmd.Process.Kill() // it may have exited already
+		<-exited
 	})
 	s := &Server{socket, t}
-	for deadline := time.Now().Add(Patience); !s.answers(); {
+	for deadline := time.Now().Add(Patience); !s.ready(); {
 		select {
-		case <-ended:
-			t.Fatalf("redis-server ended at once: %s", said.String())
+		case <-exited:
+			t.Fatalf("redis-server exited during startup: %s", output.String())
 		case <-time.After(5 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
-			t.Fatal("redis-server does not answer")
+			t.Fatal("redis-server does not respond")
 		}
 	}
 	return s
 }
 
-// answers tells whether the server takes commands, if only after a password.
-func (s *Server) answers() bool {
+// ready reports whether the server accepts commands, possibly only after authentication.
+func (s *Server) ready() bool {
 	err := Ping("unix", s.Socket)
 	return err == nil || strings.Contains(err.Error(), "-NOAUTH ")
 }
 
-// Ping tells why a server does not answer PING as it should.
+// Ping returns an error unless the server at addr replies to PING with PONG.
 func Ping(network, addr string) error {
 	conn, err := net.DialTimeout(network, addr, 5*time.Second)
 	if err != nil {
@@ -100,17 +101,17 @@ func Ping(network, addr string) error {
 	if _, err := conn.Write([]byte("PING\r\n")); err != nil {
 		return err
 	}
-	var answer bytes.Buffer
-	if err := ReadReply(bufio.NewReader(conn), &answer); err != nil {
+	var reply bytes.Buffer
+	if err := ReadReply(bufio.NewReader(conn), &reply); err != nil {
 		return err
 	}
-	if answer.String() != "+PONG\r\n" {
-		return fmt.Errorf("answered %q", answer.String())
+	if reply.String() != "+PONG\r\n" {
+		return fmt.Errorf("unexpected reply %q", reply.String())
 	}
 	return nil
 }
 
-// Dial is a client of the server.
+// Dial returns a new client of the server.
 func (s *Server) Dial() *Client {
 	s.t.Helper()
 	conn, err := net.Dial("unix", s.Socket)

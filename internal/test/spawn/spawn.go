@@ -1,4 +1,4 @@
-// Package spawn starts programs for tests. The system kills what it has started should the test program end first.
+// Package spawn starts child processes for tests. On Linux, the kernel kills them if the test binary exits first.
 package spawn
 
 import (
@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Program is the path of an installed program. Without it the test is skipped; under CI=true it fails.
+// Program returns the path of an installed program. If it is missing, the test is skipped, or fails with CI=true.
 func Program(t testing.TB, name string) string {
 	t.Helper()
 	program, err := exec.LookPath(name)
@@ -21,12 +21,12 @@ func Program(t testing.TB, name string) string {
 	return ""
 }
 
-// Start starts the process as cmd.Start does.
+// Start is like cmd.Start, but ties the child's lifetime to the test binary.
 func Start(cmd *exec.Cmd) error { return Within(cmd, nil) }
 
-// Within is Start within a function that prepares the process's thread, for example its network namespace; nil: none.
+// Within is like Start, but lets around, if not nil, prepare the starting thread, for example by entering a network namespace.
 func Within(cmd *exec.Cmd, around func(start func() error) error) error {
-	tieToUs(cmd)
+	killOnParentExit(cmd)
 	if around == nil {
 		return onStarter(cmd.Start)
 	}

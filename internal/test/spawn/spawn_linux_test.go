@@ -12,8 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestProcessesOutliveThreads: what a goroutine has started that had its thread for itself is still there when the thread has ended.
-func TestProcessesOutliveThreads(t *testing.T) {
+// TestChildSurvivesExitOfCallingThread checks that a child started by a goroutine locked to its thread keeps running after that thread
+// exits.
+func TestChildSurvivesExitOfCallingThread(t *testing.T) {
 	cmd := exec.Command("cat")
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -28,7 +29,7 @@ func TestProcessesOutliveThreads(t *testing.T) {
 	var attempt func()
 	attempt = func() {
 		runtime.LockOSThread()
-		if unix.Gettid() == unix.Getpid() { // the program's first thread does not end: another one
+		if unix.Gettid() == unix.Getpid() { // the main thread never exits, so retry on another
 			go attempt()
 			<-tested
 			return
@@ -45,14 +46,14 @@ func TestProcessesOutliveThreads(t *testing.T) {
 			break
 		}
 		if time.Since(begun) > time.Minute {
-			t.Fatal("the thread does not end")
+			t.Fatal("the thread did not exit")
 		}
 	}
 	if _, err := in.Write([]byte("alive\n")); err != nil {
 		t.Error(err)
 	}
-	if said, err := bufio.NewReader(out).ReadString('\n'); err != nil || said != "alive\n" {
-		t.Errorf("it says %q, %v", said, err)
+	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil || line != "alive\n" {
+		t.Errorf("the child echoed %q, %v", line, err)
 	}
 	if err := in.Close(); err != nil {
 		t.Error(err)

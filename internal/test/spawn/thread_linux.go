@@ -7,15 +7,15 @@ import (
 	"syscall"
 )
 
-// starter is the thread that starts processes. To the system a thread is the parent of what it started, and what is to die with its
-// parent dies with the thread: one that some goroutine has for itself ends with that goroutine, long before the program.
+// starter returns the channel of a dedicated thread that starts all processes. The kernel sends Pdeathsig when the parent thread
+// exits, and a thread locked to a goroutine exits with it, possibly long before the test binary.
 var starter = sync.OnceValue(func() chan<- func() {
 	work := make(chan func())
 	go serveStarts(work)
 	return work
 })
 
-// serveStarts runs as long as the test program does. Checks for leaked goroutines have to ignore it.
+// serveStarts runs until the test binary exits. Checks for leaked goroutines must ignore it.
 func serveStarts(work <-chan func()) {
 	runtime.LockOSThread()
 	for do := range work {
@@ -30,8 +30,8 @@ func onStarter(do func() error) error {
 	return <-result
 }
 
-// tieToUs has the system kill the process should the thread that starts it end before it.
-func tieToUs(cmd *exec.Cmd) {
+// killOnParentExit makes the kernel kill the process when the thread that started it exits.
+func killOnParentExit(cmd *exec.Cmd) {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}

@@ -6,4 +6,4 @@ import "os/exec"
 
 func onStarter(do func() error) error { return do() }
 
-func tieToUs(*exec.Cmd) {}
+func killOnParentExit(*exec.Cmd) {}

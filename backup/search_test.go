@@ -8,7 +8,8 @@ import (
 	"github.com/larder-db/larder/backup/buckettest"
 )
 
-// TestHistoryLogReadsEachEntryOnce checks this for all shards, and that chunks outside the time range are not fetched.
+// TestHistoryLogReadsEachEntryOnce checks that iterating over a location's logs yields each entry of each shard once, and
+// does not fetch chunks outside the time range.
 func TestHistoryLogReadsEachEntryOnce(t *testing.T) {
 	from := newSource(t)
 	from.entryGap = 1000

@@ -42,7 +42,8 @@ func TestPlannerPlacesReadReplicas(t *testing.T) {
 	}
 }
 
-// TestReadOnlyNodesHoldReadReplicas checks this for several join orders. Such nodes vote only while other nodes are missing.
+// TestReadOnlyNodesHoldReadReplicas checks, for several join orders, that read-only nodes get the read replicas, and vote
+// only while other nodes are missing.
 func TestReadOnlyNodesHoldReadReplicas(t *testing.T) {
 	check := func(what string, d Document, wantVoting int) {
 		t.Helper()

@@ -113,12 +113,7 @@ func newSweptNode(t *testing.T) *sweptNode {
 	set("small:", 5, 7, 1, "")
 	set("document:", 2, 9, 30, "")
 	remove("small:3")
-	servertest.Eventually(t, "the cluster metadata has a checkpoint", func() bool {
-		return slices.ContainsFunc(ts.host.Node.All(), func(sh *node.Shard) bool {
-			index, _, _, _, _ := sh.Engine.Durable()
-			return sh.ID == cluster.MetaGroup && index >= sh.Engine.AppliedIndex()
-		})
-	})
+	awaitMetaCheckpoint(t, ts)
 	ts.end(false)
 	n.keys = slices.Sorted(maps.Keys(n.latest))
 	if err := os.RemoveAll(filepath.Join(n.dir, "reserve")); err != nil { // large, and without contents
@@ -126,6 +121,16 @@ func newSweptNode(t *testing.T) *sweptNode {
 	}
 	n.files = filesIn(t, n.dir)
 	return n
+}
+
+func awaitMetaCheckpoint(t *testing.T, ts *testServer) {
+	t.Helper()
+	servertest.Eventually(t, "the cluster metadata has a checkpoint", func() bool {
+		return slices.ContainsFunc(ts.host.Node.All(), func(sh *node.Shard) bool {
+			index, _, _, _, _ := sh.Engine.Durable()
+			return sh.ID == cluster.MetaGroup && index >= sh.Engine.AppliedIndex()
+		})
+	})
 }
 
 // filesIn returns the relative paths of the files in a data directory, without the reserve.

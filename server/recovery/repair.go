@@ -48,8 +48,9 @@ var ErrDataLost = errors.New("the data listed above cannot be restored, and was 
 // repairJob is the state of one call of Repair.
 type repairJob struct {
 	RepairOptions
-	node *node.Offline
-	id   node.Identity
+	lostLog bool // the log has been cut, so every shard may have lost its latest writes
+	node    *node.Offline
+	id      node.Identity
 }
 
 // say prints a line of the report, which is best effort.
@@ -145,20 +146,21 @@ func (r *repairJob) repairLog(c *config.Config, log *slog.Logger) error {
 		return errors.New("nothing has been changed: start the server, which fetches the log from the other nodes")
 	}
 	r.say("the log has been replaced by its readable entries")
+	r.lostLog = true
 	return nil
 }
 
 // repairGroup verifies a group's store, and replaces it if it is damaged.
 func (r *repairJob) repairGroup(ctx context.Context, group uint32) error {
 	var cause error // why the store is useless
-	var dropped bool
+	var dropped, hasFeeds bool
 	err := r.node.WithScratchEngine("store", group, restoreFrontBytes, func(repaired *engine.Engine) (replace bool, err error) {
 		opened := false
 		err = r.node.WithDamagedEngine(group, func(error) {}, func(damaged *engine.Engine) (err error) {
 			if cause = r.checkContinues(damaged, group); cause != nil {
 				return nil
 			}
-			opened = true
+			opened, hasFeeds = true, hasOwnFeeds(damaged)
 			if err := r.restoreStable(group, damaged); err != nil {
 				return err
 			}
@@ -187,6 +189,9 @@ func (r *repairJob) repairGroup(ctx context.Context, group uint32) error {
 		r.say("%s: the store cannot be used: %v", groupName(group), cause)
 		return true, r.rebuild(ctx, group, repaired)
 	})
+	if err == nil && !dropped && r.lostLog && hasFeeds {
+		_, err = r.node.TakeOver(ctx, group, 1) // appends the reset records
+	}
 	if err != nil || !dropped {
 		return err
 	}

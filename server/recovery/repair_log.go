@@ -107,6 +107,10 @@ func (r *repairJob) replayWithoutLost(ctx context.Context, group uint32, s *keys
 		r.say("%s: dropped: database %d, key %q", groupName(group), k.DB, k.Key)
 		b.AddWrite(command.Lookup(del), k.DB, [][]byte{del, k.Key})
 	}
+	if hasOwnFeeds(e) {
+		reset := []byte(command.ResetFeeds)
+		b.AddWrite(command.Lookup(reset), 0, [][]byte{reset, []byte(keyspace.ResetByRestore)})
+	}
 	r.printDoubts(group, s, e)
 	index, term, _, _, _ := e.Durable()
 	if err := e.Apply(index+1, term, b.Seal(engine.Header{Clock: e.Clock()}), nil); err != nil {
@@ -114,6 +118,12 @@ func (r *repairJob) replayWithoutLost(ctx context.Context, group uint32, s *keys
 	}
 	r.say("%s: repaired; take a new backup", groupName(group))
 	return r.checkpointAlone(e, backup.Position{Index: index + 1, Term: term})
+}
+
+// hasOwnFeeds reports whether a shard has feeds that need a reset record after a loss. Those of a standby get one when
+// it is promoted.
+func hasOwnFeeds(e *engine.Engine) bool {
+	return e.Keys().Feeds() != nil && e.Keys().Following() == nil
 }
 
 // printDoubts prints the data that is kept, although it may differ from what clients last saw.

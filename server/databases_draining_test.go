@@ -54,6 +54,29 @@ func TestFullDatabaseCanBeDrainedButNotGrownWithoutBound(t *testing.T) {
 	c.Must("RPOPLPUSH jobs active", fmt.Sprintf("$1000\r\n%s\r\n", job))
 }
 
+func TestFullDatabaseRenewsLocksAndRunsFunctionsThatMoveData(t *testing.T) {
+	t.Parallel()
+	c, full := start(t).dial(), "-"+command.DatabaseFull(0)
+	c.Must("DB.CONFIG 0 MAXBYTES 64kb POLICY noeviction", "+OK\r\n")
+	c.Do("FUNCTION", "LOAD", "#!lua name=queue\nredis.register_function('call', function(_, args) return redis.call(unpack(args)) end)")
+	token, _, _ := strings.Cut(c.Do("CACHE.LOCK", "lock", "mine", "900000"), "\r\n:900000")
+	c.Must("RPUSH jobs"+strings.Repeat(" "+strings.Repeat("j", 1000), 100), ":100\r\n")
+	servertest.Eventually(t, "the database is full", func() bool { return databaseStat(c, 0, "full") == 1 })
+	for _, step := range [][2]string{
+		{"CACHE.LOCK lock mine 800000", token + "\r\n:800000"},
+		{"CACHE.LOCK lock mine 700000 WAIT 10", token + "\r\n:700000"},
+		{"FCALL call 0 CACHE.LOCK lock mine 600000", token + "\r\n:600000"},
+		{"CACHE.LOCK other mine 900000", full},
+		{"FCALL call 0 CACHE.LOCK other mine 900000", full},
+		{"FCALL call 0 RPOPLPUSH jobs active", "$1000"},
+		{"FCALL call 0 LPUSH jobs more", full},
+	} {
+		if got := c.Do(strings.Fields(step[0])...); !strings.HasPrefix(got, step[1]) {
+			t.Errorf("%s: got %.100q, want %q", step[0], got, step[1])
+		}
+	}
+}
+
 func TestFullCacheKeepsLocks(t *testing.T) {
 	t.Parallel()
 	for _, directives := range [][]string{{"db-config 0 maxbytes 256kb policy volatile-ttl"}, {"overflow no", "maxmemory 2mb", "maxmemory-policy allkeys-lfu"}} {

@@ -104,7 +104,7 @@ func TestFullDatabaseRefusesOnlyItsOwnGrowth(t *testing.T) {
 	c.Must("SET small 1", "+OK\r\n")
 	c.Must("RPUSH jobs "+strings.Repeat(strings.Repeat("j", 100)+" ", 1000), ":1000\r\n")
 	c.Must("SET more 1", full)
-	for _, script := range []string{"return redis.call('SET', 'more', 1)", "#!lua\nreturn 1"} {
+	for _, script := range []string{"return redis.call('SET', 'more', 1)", "#!lua\nreturn redis.call('SET', 'more', 1)"} {
 		if got := c.Do("EVAL", script, "0"); !strings.HasPrefix(got, strings.TrimSpace(full)) {
 			t.Errorf("%q: got %q", script, got)
 		}

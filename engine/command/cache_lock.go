@@ -132,5 +132,8 @@ func replyLock(tx *keyspace.Tx, key []byte, token uint64, e keyspace.Entry, foun
 	replyValue(tx, key, e, w)
 }
 
+// TakesLock reports whether c is CACHE.LOCK.
+func (c *Command) TakesLock() bool { return c.blockSpec != nil && c.blockSpec.form == formLock }
+
 // AskLock returns a CACHE.LOCK that only queries the holder of the lock in args.
 func AskLock(args [][]byte) [][]byte { return [][]byte{args[0], args[1], args[2], {'0'}} }

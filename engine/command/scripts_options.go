@@ -118,6 +118,7 @@ func (o ScriptOptions) checkFlags(f script.Flags, readOnly bool, db int) string 
 		return errScriptMisconf
 	case writes && readOnly:
 		return errScriptWriteFlag
+	case o&MayDrain != 0: // the first write decides, as in a script without flags
 	case writes && f&script.AllowOOM == 0 && o&NoDatabaseRoom != 0:
 		return DatabaseFull(db)
 	case writes && f&script.AllowOOM == 0 && o&NoDisk != 0:

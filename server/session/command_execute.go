@@ -197,7 +197,7 @@ func (s *session) writeScript(e *Entry, args [][]byte, p *script.Program) bool {
 	if r, lacks := ls.lacksSlot(slot); lacks {
 		return s.awaitSlot(e, ls.shard, r)
 	}
-	if why := s.callRefusal(ls.shard, e.Row, args); why != "" {
+	if why := s.callRefusal(ls.shard, e.Row, args); why != "" && !s.admitsRenewal(ls, e.Row, args) {
 		return s.reject(e, why)
 	}
 	if s.mustCheckWrite(ls, e, args) {

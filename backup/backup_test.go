@@ -333,7 +333,7 @@ func TestOversizedManifestIsNotStored(t *testing.T) {
 	}
 	m.Name, m.Release = strings.Replace(m.Name, "7f3a", "0000", 1), strings.Repeat("x", backup.MaxObject)
 	if err := backup.PutBackup(context.Background(), &buckettest.Memory{}, m); err == nil || !strings.Contains(err.Error(), "manifest has") {
-		t.Errorf("%.200v", err)
+		t.Errorf("want an error about the manifest's size, got %.200v", err)
 	}
 }
 

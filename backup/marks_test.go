@@ -33,7 +33,7 @@ func TestRestorePointsAreListedAndFound(t *testing.T) {
 	}
 	list, err := place.Marks(ctx, id)
 	if err != nil || len(list) != 3 {
-		t.Fatalf("%v, %v", list, err)
+		t.Fatalf("want three restore points, got %v, %v", list, err)
 	}
 	for i, m := range list {
 		if m.Shards[1].Index != uint64(5+i) {

@@ -84,7 +84,7 @@ func TestRestorePlanSelectsLogChunks(t *testing.T) {
 			p, err := h.Plan(ctx, c.target)
 			if err != nil {
 				if c.want == "" || !strings.Contains(err.Error(), c.want) {
-					t.Errorf("%v", err)
+					t.Errorf("unexpected error: %v", err)
 				}
 				return
 			}

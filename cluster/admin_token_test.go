@@ -70,7 +70,7 @@ func TestLoadTokenRejectsOtherFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := loadToken(path, at); got == nil || *got != (localToken{at, "t"}) {
-		t.Errorf("%+v", got)
+		t.Errorf("wrong token loaded from a valid file: %+v", got)
 	}
 	if err := os.Rename(path, path+"2"); err != nil {
 		t.Fatal(err)

@@ -34,7 +34,7 @@ func testClusterGrowsMovesAndHeals(t *testing.T, w *testNetwork) {
 	w.eventually("three voters", func() bool { return len(a.document().Voters) == 3 && w.converged(a, b, c) })
 	for _, s := range a.document().Shards {
 		if len(s.Replicas) != 3 {
-			t.Fatalf("%+v", s)
+			t.Fatalf("want three replicas: %+v", s)
 		}
 	}
 	w.eventually("the leaders are spread", func() bool {
@@ -199,6 +199,6 @@ func testControlAPITransfersLeadership(t *testing.T, w *testNetwork) {
 	}
 	s, err := nodes[0].client.Status(ctx, nodes[2].self.Peer)
 	if err != nil || s.Node != nodes[2].self.ID || len(s.Replicas) != 2 {
-		t.Errorf("%v %+v", err, s)
+		t.Errorf("unexpected node status: %v %+v", err, s)
 	}
 }

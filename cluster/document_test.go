@@ -174,7 +174,7 @@ func FuzzDecode(f *testing.F) {
 		p := Planner{}
 		p.EnsureDefaults()
 		if next, _, err := applyChange(d, func(d Document) (Document, error) { return p.Plan(d, nil, 0) }); err != nil {
-			t.Fatalf("%v: %+v", err, next)
+			t.Fatalf("planning failed on valid metadata: %v: %+v", err, next)
 		}
 	})
 }

@@ -345,7 +345,7 @@ func testAdminAPIStoresOnlyNamedRestorePoints(t *testing.T, w *testNetwork) {
 	c := l.nodes[2].admin("secret")
 	var made NamedCut
 	if err := c.Call(t.Context(), http.MethodPost, "/v1/marks", MakeMark{Name: "deploy"}, &made); err != nil || made.Name != "deploy" || len(made.Shards) != 3 || made.Time == 0 {
-		t.Errorf("%+v, %v", made, err)
+		t.Errorf("creating a named restore point: %+v, %v", made, err)
 	}
 	cut, err := c.Cut(t.Context())
 	if err != nil || cut.Shards[1].Index <= made.Shards[1].Index {
@@ -353,7 +353,7 @@ func testAdminAPIStoresOnlyNamedRestorePoints(t *testing.T, w *testNetwork) {
 	}
 	var list []NamedCut
 	if err := c.Call(t.Context(), http.MethodGet, "/v1/marks", nil, &list); err != nil || !reflect.DeepEqual(list, []NamedCut{made}) {
-		t.Errorf("%+v, %v", list, err)
+		t.Errorf("want only the named restore point: %+v, %v", list, err)
 	}
 	if err := c.Call(t.Context(), http.MethodPost, "/v1/marks", MakeMark{Name: "bad"}, nil); err == nil || !strings.Contains(err.Error(), "invalid name") {
 		t.Error(err)

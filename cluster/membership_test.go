@@ -18,22 +18,22 @@ func applyAction(t *rapid.T, v *GroupView, a Action) {
 		v.Members[a.Node] = false
 	case ActPromote:
 		if !in || votes || !v.Ready[a.Node] {
-			t.Fatalf("%v %s: %+v", a.Kind, a.Node, v)
+			t.Fatalf("%v %s is invalid in the state %+v", a.Kind, a.Node, v)
 		}
 		v.Members[a.Node] = true
 	case ActDemote:
 		if !votes || a.Node == v.Self {
-			t.Fatalf("%v %s: %+v", a.Kind, a.Node, v)
+			t.Fatalf("%v %s is invalid in the state %+v", a.Kind, a.Node, v)
 		}
 		v.Members[a.Node] = false
 	case ActRemove:
 		if !in || a.Node == v.Self {
-			t.Fatalf("%v %s: %+v", a.Kind, a.Node, v)
+			t.Fatalf("%v %s is invalid in the state %+v", a.Kind, a.Node, v)
 		}
 		delete(v.Members, a.Node)
 	case ActTransfer:
 		if !votes || !v.Ready[a.Node] || a.Node == v.Self {
-			t.Fatalf("%v %s: %+v", a.Kind, a.Node, v)
+			t.Fatalf("%v %s is invalid in the state %+v", a.Kind, a.Node, v)
 		}
 		v.Self = a.Node
 	}

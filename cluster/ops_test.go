@@ -125,12 +125,12 @@ func TestRecoverLeavesOneNode(t *testing.T) {
 	o := Recover{ClusterID: strings.Repeat("a", 40), Self: id(2), Held: []uint32{1, 3}}
 	r := mustApply(t, d, o)
 	if r.ClusterID != o.ClusterID || len(r.Nodes) != 1 || r.Nodes[0].ID != id(2) || r.Nodes[0].State != NodeUp || r.Epoch <= d.Epoch || len(r.Moves) > 0 {
-		t.Errorf("%+v", r)
+		t.Errorf("want a new cluster of node 2 alone: %+v", r)
 	}
 	for _, s := range r.Shards {
 		held := s.ID != 2
 		if !reflect.DeepEqual(s.Replicas, []NodeID{id(2)}) || s.Born != held || held != (s.Term == 7) || s.Leader != "" || !held && s.Founder != id(2) {
-			t.Errorf("%+v", s)
+			t.Errorf("unexpected shard after recovery: %+v", s)
 		}
 	}
 	if again, changed, err := applyChange(r, o.Apply); changed || err != nil {
@@ -191,7 +191,7 @@ func TestGoneNodeIsRemovableAfterDrain(t *testing.T) {
 		silence := Silence{dead: 5000}
 		d = planUntilStable(t, planUntilStable(t, d, nil), silence)
 		if d.Node(dead).State != NodeGone {
-			t.Fatalf("%+v: %+v", c, d.Nodes)
+			t.Fatalf("%+v: the dead node is not gone: %+v", c, d.Nodes)
 		}
 		if _, err := (Remove{dead}).Apply(d); c.nodes > 2 && err == nil {
 			t.Fatalf("%+v: a voter was removed without a drain", c)
@@ -216,7 +216,7 @@ func TestDrainOfGoneNodeNeedsReplacement(t *testing.T) {
 	d = mustApply(t, d, Join{Node: wiped})
 	d = mustApply(t, d, Drain{id(3)}, Join{ClusterID: clusterID, Node: wiped})
 	if d = planUntilStable(t, d, nil); d.Node(id(3)) != nil || len(d.Voters) != 3 {
-		t.Errorf("%+v", d)
+		t.Errorf("want node 3 removed and three voters: %+v", d)
 	}
 }
 
@@ -248,7 +248,7 @@ func TestMemberCannotSupersedeAnotherMember(t *testing.T) {
 	y.Peer, y.Client = "10.9.9.9:1", "10.9.9.9:2"
 	moved := Join{ClusterID: clusterID, Node: x, Superseded: []NodeID{y.ID}}
 	if next, _, err := applyChange(d, moved.Apply); !errors.Is(err, ErrRefused) || next.Node(y.ID).State != NodeUp {
-		t.Errorf("%v: %+v", err, next.Nodes)
+		t.Errorf("want a refusal that leaves the other member up, got %v: %+v", err, next.Nodes)
 	}
 	if updated := mustApply(t, d, Join{ClusterID: clusterID, Node: y}, moved); updated.Node(x.ID).Peer != x.Peer || updated.Node(y.ID).State != NodeUp {
 		t.Errorf("after the other member reported its address: %+v", updated.Nodes)
@@ -264,7 +264,7 @@ func TestMigrationStateTransitions(t *testing.T) {
 	d := mustApply(t, oneNodeCluster(t, 2, 1), MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 100, To: 200}, {From: 50, To: 99}}})
 	m := d.Migrations[0]
 	if !reflect.DeepEqual(m.Slots, []Range{{From: 50, To: 200}}) {
-		t.Fatalf("%+v", m)
+		t.Fatalf("the slot ranges were not merged: %+v", m)
 	}
 	epoch := d.Epoch
 	d = mustApply(t, d, PauseMigration{m.ID})
@@ -285,22 +285,22 @@ func TestMigrationStateTransitions(t *testing.T) {
 	d = mustApply(t, d, FlipMigration{m.ID, 1}, FlipMigration{m.ID, 1})
 	if d.Epoch != epoch+1 || !reflect.DeepEqual(d.Shards[0].Slots, []Range{{From: 0, To: 49}, {From: 201, To: 8191}}) ||
 		!reflect.DeepEqual(d.Shards[1].Slots, []Range{{From: 50, To: 200}, {From: 8192, To: 16383}}) {
-		t.Errorf("%+v", d.Shards)
+		t.Errorf("wrong epoch or slots after the flip: %+v", d.Shards)
 	}
 	if d = mustApply(t, d, EndMigration{m.ID}, EndMigration{m.ID}); len(d.Migrations) != 0 {
-		t.Errorf("%+v", d.Migrations)
+		t.Errorf("migrations remain after the end: %+v", d.Migrations)
 	}
 	d = mustApply(t, d, MigrateSlots{From: 1, To: 2, Slots: d.Shards[0].Slots})
 	id := d.Migrations[0].ID
 	d = mustApply(t, d, CancelMigration{id}, CancelMigration{id}, EndMigration{id})
 	if len(d.Migrations) != 0 || len(d.Shards[0].Slots) != 2 {
-		t.Errorf("%+v", d)
+		t.Errorf("a canceled migration remains or has moved slots: %+v", d)
 	}
 	d = mustApply(t, d, MigrateSlots{From: 1, To: 2, Slots: d.Shards[0].Slots})
 	id = d.Migrations[0].ID
 	d = mustApply(t, d, OwnMigration{id, 0}, FlipMigration{id, 0}, EndMigration{id}, RemoveShard{1})
 	if len(d.Shards) != 1 || len(d.Shards[0].Slots) != 1 {
-		t.Errorf("%+v", d.Shards)
+		t.Errorf("want one shard with all slots: %+v", d.Shards)
 	}
 }
 
@@ -326,7 +326,7 @@ func TestCancelMoveRestoresPlacement(t *testing.T) {
 		t.Error("the wrong replicas may be dropped")
 	}
 	if !reflect.DeepEqual(d.Shards[0].Replicas, before) || len(d.Moves) != 0 {
-		t.Errorf("%+v", d)
+		t.Errorf("the canceled move remains or has changed the replicas: %+v", d)
 	}
 	if after := planUntilStable(t, d, nil); !reflect.DeepEqual(after.Shards[0].Replicas, before) {
 		t.Error("the planner repeated a canceled move")
@@ -353,7 +353,7 @@ func TestFailoverLeaderStaysUnlessUnbalanced(t *testing.T) {
 		}
 		d = planUntilStable(t, mustApply(t, d, SetLeader{1, first, 2}, SetLeader{1, next, 3}), nil)
 		if s := d.Shards[0]; s.Leader != next || (s.Replicas[0] == next) != c.staysLeader {
-			t.Errorf("%+v: %+v", c, s)
+			t.Errorf("%+v: wrong leader or preferred leader: %+v", c, s)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func TestControlAPIRequiresClusterSecret(t *testing.T) {
 	ctx := context.Background()
 	_, trusted := listen(2, "secret")
 	if p, err := trusted.Ping(ctx, e.Addr().String()); err != nil || p.Node != id(1) {
-		t.Errorf("%v %+v", err, p)
+		t.Errorf("ping with the right secret: %v %+v", err, p)
 	}
 	if _, err := trusted.Join(ctx, e.Addr().String(), "", makeNode(2, "")); err == nil || errors.Is(err, raftfsm.ErrIndeterminate) {
 		t.Errorf("join through a non-member: %v", err)

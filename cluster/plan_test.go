@@ -280,7 +280,7 @@ func TestGoneNodeIsReplacedOnlyBySpare(t *testing.T) {
 		}
 	}
 	if alone.Node(id(2)).State != NodeGone || len(alone.Voters) != 3 {
-		t.Errorf("%+v", alone)
+		t.Errorf("want node 2 gone and still three voters: %+v", alone)
 	}
 	repaired := planUntilStable(t, mustApply(t, alone, Join{Node: makeNode(4, "")}), gone)
 	for i, s := range repaired.Shards {
@@ -303,7 +303,7 @@ func TestGoneNodeIsReplacedOnlyBySpare(t *testing.T) {
 func TestUnresponsiveNodeGetsNoReplicas(t *testing.T) {
 	d := mustApply(t, oneNodeCluster(t, 2, 3), Join{Node: makeNode(2, "")})
 	if after := planUntilStable(t, d, Silence{id(2): 100}); len(after.Moves) > 0 || len(after.Shards[0].Replicas) != 1 {
-		t.Errorf("%+v", after)
+		t.Errorf("the unresponsive node got a replica: %+v", after)
 	}
 }
 
@@ -313,7 +313,7 @@ func TestPlannerLimitsConcurrentMoves(t *testing.T) {
 	d := mustApply(t, oneNodeCluster(t, 16, 3), Join{Node: makeNode(2, "")})
 	d, err := p.Plan(d, nil, 77)
 	if err != nil || len(d.Moves) != 3 || d.Moves[0].Begun != 77 || d.Moves[0].To != id(2) || d.Moves[0].From != "" {
-		t.Fatalf("%v %+v", err, d.Moves)
+		t.Fatalf("want three moves to node 2, got %v %+v", err, d.Moves)
 	}
 	d.Moves[0].Paused = true
 	if d, _ = p.Plan(d, nil, 77); len(d.Moves) != 4 {
@@ -381,12 +381,12 @@ func TestMoveToGoneNodeIsCanceledOrRedirected(t *testing.T) {
 	silence := Silence{id(4): time.Hour}
 	canceled, err := p.Plan(d, silence, 0)
 	if err != nil || len(canceled.Moves) != 1 || canceled.Moves[0].To != from || !canceled.Moves[0].Canceled || !slices.Contains(canceled.Shards[0].Replicas, from) {
-		t.Errorf("%v %+v", err, canceled)
+		t.Errorf("want the move canceled, got %v %+v", err, canceled)
 	}
 	d = mustApply(t, d, Drain{from})
 	redirected, err := p.Plan(d, silence, 0)
 	if err != nil || len(redirected.Moves) != 2 || redirected.Moves[0].To != id(5) || !slices.Contains(redirected.Shards[0].Replicas, id(5)) {
-		t.Errorf("%v %+v", err, redirected)
+		t.Errorf("want the move redirected to node 5, got %v %+v", err, redirected)
 	}
 }
 
@@ -400,7 +400,7 @@ func TestRedirectedMoveBlocksRemovalOfOldTarget(t *testing.T) {
 	p.EnsureDefaults()
 	d, err := p.Plan(d, nil, 0)
 	if err != nil || d.Moves[0].To != id(5) {
-		t.Fatalf("%v %+v", err, d)
+		t.Fatalf("want the move redirected to node 5, got %v %+v", err, d)
 	}
 	for _, node := range []NodeID{from, id(4)} {
 		if _, err := (Remove{node}).Apply(d); !errors.Is(err, ErrRefused) {
@@ -420,12 +420,12 @@ func TestDrainedNodeCanBeRemoved(t *testing.T) {
 	d = planUntilStable(t, mustApply(t, d, Drain{id(1)}), nil)
 	d = mustApply(t, d, Remove{id(1)})
 	if len(d.Nodes) != 3 {
-		t.Errorf("%+v", d.Nodes)
+		t.Errorf("want three nodes: %+v", d.Nodes)
 	}
 	d = planUntilStable(t, mustApply(t, d, SetReplicationFactor{2}), nil)
 	d = planUntilStable(t, mustApply(t, d, Drain{id(2)}), nil)
 	if d = mustApply(t, d, Remove{id(2)}); len(d.Voters) != 1 {
-		t.Errorf("%+v", d)
+		t.Errorf("want one voter: %+v", d)
 	}
 }
 
@@ -463,7 +463,7 @@ func TestZeroReplaceAfterDisablesReplacement(t *testing.T) {
 	p.EnsureDefaults()
 	next, err := p.Plan(d, Silence{id(2): 1 << 62}, 0)
 	if err != nil || next.Node(id(2)).State != NodeUp {
-		t.Errorf("%v: %+v", err, next.Nodes)
+		t.Errorf("want node 2 up, got %v: %+v", err, next.Nodes)
 	}
 }
 
@@ -492,6 +492,6 @@ func TestDepartingReplicaReplacesGoneSurvivor(t *testing.T) {
 		}
 	}
 	if replicasOnNode3() > 0 {
-		t.Errorf("%+v, %+v", d.Shards, d.Moves)
+		t.Errorf("the gone node still has replicas: %+v, %+v", d.Shards, d.Moves)
 	}
 }

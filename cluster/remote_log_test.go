@@ -76,7 +76,7 @@ func testRemoteLogFindsTheLeader(t *testing.T, w *testNetwork) {
 	slots := []keyspace.SlotRange{{From: 1, To: 2}}
 	replies, err := log.Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsState, 1, 1, slots), command.SlotsArgs(command.SlotsState, 1, 0, slots)})
 	if err != nil || len(replies) != 2 || replies[0].firstNumber() != 2 || !errors.Is(replies[1].Err(), keyspace.ErrStale) {
-		t.Errorf("%+v, %v", replies, err)
+		t.Errorf("want one success and one ErrStale, got %+v, %v", replies, err)
 	}
 	large := command.ImportArgs(keyspace.ImportHead{Migration: 1, Attempt: 1, Entry: 1}, make([]byte, (90<<20)/race.Factor)) // a large request in any case
 	w.eventually("a large record is refused by the leader", func() bool {                                                    // storing it may cost the leadership, whose lease is short here

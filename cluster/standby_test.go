@@ -41,7 +41,7 @@ func TestStandbyMetadataFollowsShardReports(t *testing.T) {
 	early, _ := d.promoteOp(reports)
 	mark := FollowMark{StandbyMark{Cut{6, map[uint32]Position{1: {}, 4: {}}}, 5}} // shard 2 is removed, and so is the new shard 3
 	if d = mustApply(t, d, mark); len(d.Shards) != 3 || d.Shard(4) == nil {
-		t.Fatalf("%+v", d.Shards)
+		t.Fatalf("want shard 4 added: %+v", d.Shards)
 	}
 	for _, o := range []Op{early, mark} {
 		if _, err := o.Apply(d); !errors.Is(err, ErrRefused) {
@@ -58,7 +58,7 @@ func TestStandbyMetadataFollowsShardReports(t *testing.T) {
 	apply("slots have moved")
 	delete(reports, 2)
 	if s := d.Shard(4).Slots; len(s) != 1 || s[0].From != half-99 || d.Shard(2) != nil {
-		t.Errorf("%+v", d.Shards)
+		t.Errorf("want shard 2 removed and its slots on shard 4: %+v", d.Shards)
 	}
 	o, unready := d.promoteOp(reports)
 	if d = mustApply(t, d, o); unready != "" || *d.Promoted != (Promotion{Moment: 6}) {
@@ -74,7 +74,7 @@ func TestStandbyMetadataFollowsShardReports(t *testing.T) {
 	reports[4] = s
 	apply("all shards have stopped following")
 	if m := d.Migration(7); d.Source != "" || d.NextID != 8 || m == nil || m.State != MigrationCanceled || m.From != 1 || m.To != 4 {
-		t.Errorf("%+v", d)
+		t.Errorf("want no source and the import canceled: %+v", d)
 	}
 }
 
@@ -94,14 +94,14 @@ func TestForcedPromotionGivesEachSlotOneOwner(t *testing.T) {
 	}
 	o := d.FollowShards(said)
 	if o == nil || len(o.Orphans) != 2 || o.Orphans[0].Shard != 2 || o.Orphans[0].Migration != 7 || o.Orphans[1].Shard != 1 || o.Orphans[1].Migration != 0 {
-		t.Fatalf("%+v", o)
+		t.Fatalf("want two orphaned slot ranges: %+v", o)
 	}
 	said[2] = StandbyShard{Shard: 2, Ended: true, Slots: []Range{{}, {From: half, To: Slots - 1}}} // it owns slot 0 now
 	if o = d.FollowShards(said); o == nil || !o.End {
-		t.Fatalf("%+v", o)
+		t.Fatalf("want following to end: %+v", o)
 	}
 	next, _, err := applyChange(d, o.Apply)
 	if err != nil || next.Source != "" || len(without([]Range{{}}, next.Shard(2).Slots)) > 0 || len(without([]Range{{From: half, To: half}}, next.Shard(1).Slots)) > 0 {
-		t.Errorf("%v, %+v", err, next.Shards)
+		t.Errorf("wrong slot owners after the promotion: %v, %+v", err, next.Shards)
 	}
 }

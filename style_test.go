@@ -46,7 +46,7 @@ var layers = []layer{
 	{dir: "server/internal/datadir", imports: []string{"server/config", "backup", "cluster", "raftfsm", "aof", "engine"}},
 	{dir: "server/internal/membership", imports: []string{"server/internal/background", "server/internal/datadir", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
 	{dir: "server/internal/scrub", imports: []string{"server/internal/background", "server/internal/datadir", "server/config", "cluster", "raftfsm", "engine"}},
-	{dir: "server/internal/backups", imports: []string{"server/internal/background", "server/config", "backup", "cluster", "raftfsm", "snapshot", "engine"}},
+	{dir: "server/internal/backups", imports: []string{"server/internal/governor", "server/internal/background", "server/config", "backup", "cluster", "raftfsm", "snapshot", "engine"}},
 	{dir: "server/internal/tokens", imports: []string{"server/internal/background", "server/config"}},
 	{dir: "server/internal/standby", imports: []string{"server/internal/background", "server/certs", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
 	{dir: "server/internal/background"},

@@ -137,10 +137,9 @@ func (f *fsm) applyCommitted(logs []*raft.Log) {
 		switch l.Type {
 		case raft.LogCommand:
 			if f.pacer.isActive() {
-				f.pacer.apply(func() {
-					f.engine.Warm(l.Data, f.pacer.step)
-					f.apply(l, f.proposalNumbers[i])
-				})
+				f.engine.Warm(l.Data, f.pacer.step)
+				f.apply(l, f.proposalNumbers[i])
+				f.pacer.step()
 			} else {
 				f.apply(l, f.proposalNumbers[i])
 			}

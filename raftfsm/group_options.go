@@ -85,6 +85,10 @@ type Options struct {
 	// Uptime returns monotonic time since an origin that all groups of the node share. The default is the time since
 	// Open, by Clock.
 	Uptime func() time.Duration
+	// NewCopyPace returns the pacing function of one task that copies data to another replica, or catches up on the log.
+	// The task calls it after each step, and it may sleep. NewExportPace does the same for an Export. By default nothing
+	// is throttled.
+	NewCopyPace, NewExportPace func() func()
 	// LeaseReads makes this replica promise its leader not to vote for a heartbeat timeout after each heartbeat, and
 	// hold a read lease while it leads (lease_holder.go).
 	LeaseReads bool
@@ -182,6 +186,11 @@ func (o *Options) EnsureDefaults() {
 	if o.Uptime == nil && o.Clock != nil {
 		clock, start := o.Clock, o.Clock()
 		o.Uptime = func() time.Duration { return clock().Sub(start) }
+	}
+	for _, newPace := range []*func() func(){&o.NewCopyPace, &o.NewExportPace} {
+		if *newPace == nil {
+			*newPace = func() func() { return func() {} }
+		}
 	}
 	if o.LeaseClock == nil {
 		o.LeaseClock = o.Uptime

@@ -143,8 +143,7 @@ func (s *repairSession) send(write func(io.Writer) (damage, err error)) error {
 	if err := v.write(s.conn); err != nil {
 		return err
 	}
-	w := &snapshotWriter{to: s.conn, watch: s.watch, pacer: &sendPacer{pacer: s.group.newPacer(), checkUrgent: func() bool { return false }}, isLeader: func() bool { return true }}
-	w.pacer.begin()
+	w := &snapshotWriter{to: s.conn, watch: s.watch, pacer: &sendPacer{pace: s.group.opts.NewCopyPace()}, isLeader: func() bool { return true }}
 	damage, err := write(w)
 	if err != nil {
 		return err

@@ -66,11 +66,10 @@ func (x *Export) Index() uint64 {
 	return index
 }
 
-// Write writes the checkpoint in the compact format of package snapshot, throttled like a snapshot for a follower. It
+// Write writes the checkpoint in the compact format of package snapshot, throttled by Options.NewExportPace. It
 // fails when ctx ends or the store is about to be replaced, but does not interrupt a blocked write to w.
 func (x *Export) Write(ctx context.Context, w io.Writer) error {
-	p := &sendPacer{pacer: x.group.newPacer(), checkUrgent: func() bool { return false }}
-	p.begin()
+	p := &sendPacer{pace: x.group.opts.NewExportPace()}
 	return x.pinned.WriteCompact(exportWriter{ctx, x.context, w, p})
 }
 

@@ -106,7 +106,6 @@ func (g *Group) runSendProtocol(conn io.Reader, w *snapshotWriter, o offer, x *o
 	if v, err = readOfferReply(conn); err != nil || v.kind != replySend {
 		return v, err
 	}
-	w.pacer.begin()
 	if err := x.pinned.Write(w); err != nil {
 		return v, fmt.Errorf("send a snapshot: %w", err)
 	}

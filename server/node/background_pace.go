@@ -4,101 +4,130 @@ import (
 	"runtime"
 	"sync/atomic"
 	"time"
+
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
 // Background work yields to clients at short intervals (background_yield.go), and sleeps when it has used more than its
-// share of the CPUs. All background work of a node shares one CPU budget, because clients would otherwise suffer the
-// combined load of, say, two checkpoints, a backup and log archiving. The budget is smaller while slots or replicas
-// move, which gives every node extra entries to apply.
-const (
-	workSlice      = 200 * time.Microsecond // work between two yields
-	minPaceSleep   = time.Millisecond       // shorter sleeps take as long on an idle server
-	maxChargedWork = time.Millisecond       // longer intervals between calls are capped, since they may include waits
-	maxPaceSleep   = 20 * time.Millisecond
+// share of the CPUs, which package governor derives from the clients' delay. The tasks themselves update the share, so
+// it costs nothing while there are none.
 
-	// While all CPUs are busy, a yield takes 10 ms or more, which would leave a task at most 2 % of a CPU. After a yield
-	// of at least slowYield, a task that is exempt from the budget works half as long as it waited, up to maxWorkSlice.
-	slowYield    = 5 * time.Millisecond
-	maxWorkSlice = 10 * time.Millisecond
-
-	// Cost factors. Work with cost c may use 1/c of half the CPUs, or of one CPU on a machine with fewer than two.
-	normalCost      = 1.25
-	lowPriorityCost = 3 // for work that no client waits for
-	// for all work while Node.Moving is set
-	movingCost = 6
-)
-
-// cpuBudget is the CPU budget that all background work of a node shares.
-type cpuBudget struct {
-	usedUntil atomic.Int64 // uptime until which the budget is used up
+// cpuPacer is the state that all background work of a node shares. It has no lock, because tasks may hold any.
+type cpuPacer struct {
+	responses [16]responseCounts // by event loop
+	entries   atomic.Uint64      // log entries applied
+	sample    atomic.Pointer[shareSample]
+	budget    atomic.Pointer[governor.CPUBudget]
 }
 
-// charge charges work, weighted by cost, to the budget, and returns how long the caller must sleep, or 0.
-func (b *cpuBudget) charge(now, work time.Duration, cost float64, cpus int) time.Duration {
-	cost *= 2 / float64(max(cpus, 2))
-	for {
-		old := b.usedUntil.Load()
-		until := max(time.Duration(old), now-work) + time.Duration(cost*float64(work))
-		until = min(until, now+maxPaceSleep)
-		if b.usedUntil.CompareAndSwap(old, int64(until)) {
-			if until-now < minPaceSleep {
-				return 0
-			}
-			return until - now
+// responseCounts fills a cache line, so that event loops do not contend.
+type responseCounts struct {
+	all, slow atomic.Uint64
+	_         [48]byte
+}
+
+// shareSample is a share, and the totals at the uptime when it was computed.
+type shareSample struct {
+	share                        governor.CPUShare
+	at                           time.Duration
+	responses, slow, entriesSeen uint64
+}
+
+// NoteResponse records the time that an event loop has taken to answer a request. Slow responses throttle background work.
+func (n *Node) NoteResponse(loop int, took time.Duration) {
+	counts := &n.pacer.responses[loop%len(n.pacer.responses)]
+	counts.all.Add(1)
+	if took >= governor.SlowResponse {
+		counts.slow.Add(1)
+	}
+}
+
+// share returns the current share, which it first updates if that is due.
+func (p *cpuPacer) share(now time.Duration, moving bool) governor.CPUShare {
+	last := p.sample.Load()
+	if last != nil && now-last.at < governor.CPUShareInterval {
+		return last.share
+	}
+	next := &shareSample{share: governor.IdleCPUShare(), at: now, entriesSeen: p.entries.Load()}
+	for i := range p.responses {
+		next.slow += p.responses[i].slow.Load()
+		next.responses += p.responses[i].all.Load()
+	}
+	if last != nil {
+		next.share = last.share.Next(governor.ClientLoad{Elapsed: now - last.at, Responses: next.responses - last.responses,
+			Slow: next.slow - last.slow, Entries: next.entriesSeen - last.entriesSeen, Moving: moving})
+	}
+	p.sample.CompareAndSwap(last, next) // another task may have been first
+	return next.share
+}
+
+// charge charges work to the budget, and returns how long the task must sleep, or 0.
+func (p *cpuPacer) charge(share governor.CPUShare, priority governor.Priority, now, work time.Duration) time.Duration {
+	for cpus := runtime.GOMAXPROCS(0); ; {
+		old, budget := p.budget.Load(), new(governor.CPUBudget)
+		if old != nil {
+			*budget = *old
+		}
+		if sleep := budget.Charge(share, priority, now, work, cpus); p.budget.CompareAndSwap(old, budget) {
+			return sleep
 		}
 	}
 }
 
-// newPace returns a pacing function for one background task with the given cost factor. The task calls it every few
-// dozen microseconds. It yields to clients, and sleeps as needed to stay within the node's CPU budget.
-func (n *Node) newPace(cost float64) func() {
-	return n.newPaceUnless(cost, func() bool { return false })
+// newPace returns a pacing function for one background task. The task calls it at least once per millisecond of work.
+// It yields to clients, and sleeps as needed to stay within the share.
+func (n *Node) newPace(priority governor.Priority) func() {
+	return n.newPaceWith(priority, func() bool { return false }, n.uptime, n.pauseTask)
 }
 
 // newUrgentPace is like newPace, for work that writes depend on: it frees memory or disk space, or catches up on
-// compactions. The budget does not apply while writes are waiting for such work, or are about to.
+// compactions. It does not sleep while writes are waiting for such work, or are about to.
 func (n *Node) newUrgentPace() func() {
-	return n.newPaceUnless(normalCost, func() bool { return n.urgent.Load() || n.checkpointLags.Load() || n.throttling.Load() })
+	return n.newPaceWith(governor.Upkeep, func() bool { return n.urgent.Load() || n.checkpointLags.Load() || n.throttling.Load() }, n.uptime, n.pauseTask)
 }
 
-// newIdleAwarePace is like newPace, for work that benefits clients later. The budget does not apply while no client is
-// being served.
+// newIdleAwarePace is like newPace, for work that benefits clients later. It does not sleep while no client is being
+// served.
 func (n *Node) newIdleAwarePace() func() {
-	return n.newPaceUnless(normalCost, func() bool { return n.Serving().Idle() })
+	return n.newPaceWith(governor.Warming, func() bool { return n.Serving().Idle() }, n.uptime, n.pauseTask)
 }
 
-// newPaceUnless is newPace for a task that is exempt from the budget whenever exempt returns true.
-func (n *Node) newPaceUnless(baseCost float64, exempt func() bool) func() {
-	return n.newPaceWith(baseCost, exempt, n.uptime, func() { n.yielder.yield() })
+// pauseTask sleeps for d, or yields if d is 0.
+func (n *Node) pauseTask(d time.Duration) {
+	if d > 0 {
+		time.Sleep(d)
+	} else {
+		n.yielder.yield()
+	}
 }
 
-// newPaceWith is newPaceUnless with the given clock and yield function.
-func (n *Node) newPaceWith(baseCost float64, exempt func() bool, uptime func() time.Duration, yield func()) func() {
-	var lastWake atomic.Int64  // uptime at the end of the last yield or sleep
-	var lastYield atomic.Int64 // duration of the last yield
+// newPaceWith is newPace with the given clock and pause function, for a task that only yields while exempt returns true.
+func (n *Node) newPaceWith(priority governor.Priority, exempt func() bool, uptime func() time.Duration, pause func(time.Duration)) func() {
+	var lastWake atomic.Int64 // uptime at the end of the last pause
+	var overrun atomic.Int64  // how much longer than intended that pause took
 	return func() {
 		now := uptime()
 		work := now - time.Duration(lastWake.Load())
-		if work < workSlice {
+		if work < governor.MinWorkSlice {
 			return
 		}
-		isExempt := exempt()
-		if waited := time.Duration(lastYield.Load()); isExempt && waited >= slowYield && work < min(waited/2, maxWorkSlice) {
+		share, isExempt := n.pacer.share(now, n.Moving.Load()), exempt()
+		if work < share.Slice(time.Duration(overrun.Load()), isExempt) {
 			return
 		}
-		cost, sleep := baseCost, time.Duration(0)
-		if n.Moving.Load() {
-			cost = movingCost
+		var sleep time.Duration
+		if !isExempt && !share.Unlimited() {
+			sleep = n.pacer.charge(share, priority, now, work)
 		}
-		if !isExempt {
-			sleep = n.cpuBudget.charge(now, min(work, maxChargedWork), cost, runtime.GOMAXPROCS(0))
-		}
-		if sleep > 0 {
-			time.Sleep(sleep)
-		} else {
-			yield()
-			lastYield.Store(int64(uptime() - now))
-		}
-		lastWake.Store(int64(uptime()))
+		pause(sleep)
+		woken := uptime()
+		overrun.Store(int64(woken - now - sleep))
+		lastWake.Store(int64(woken))
 	}
+}
+
+// entryApplied is the shard's raftfsm.Options.OnApplied.
+func (sh *Shard) entryApplied() {
+	sh.Node.pacer.entries.Add(1)
+	sh.Waiters.Serve()
 }

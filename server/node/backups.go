@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/internal/backups"
 	"github.com/larder-db/larder/server/internal/datadir"
+	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/standby"
 )
 
@@ -70,7 +71,7 @@ func (h serviceHost) View() *cluster.View                  { return h.node.Membe
 func (h serviceHost) Meta() *cluster.Meta                  { return h.node.Member.Meta.Load() }
 func (h serviceHost) Source() cluster.Source               { return h.node.Member.backupSource() }
 func (h serviceHost) LeaderLog(id uint32) cluster.ShardLog { return h.node.Member.LeaderLog(id) }
-func (h serviceHost) NewPace() func()                      { return h.node.newPace(lowPriorityCost) }
+func (h serviceHost) NewPace(p governor.Priority) func()   { return h.node.newPace(p) }
 func (h serviceHost) Network() peer.Network                { return h.node.options.Network }
 func (h serviceHost) Uptime() time.Duration                { return h.node.uptime() }
 func (h serviceHost) UnarchivedLogLimit() int64            { return h.node.unarchivedLogLimit() }

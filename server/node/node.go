@@ -84,7 +84,7 @@ type Node struct {
 	importsCancelled atomic.Bool   // the last CONFIG SET of import-mode since startup was "no"
 	Replicated       atomic.Bool   // some local shard has another replica
 	Peers            atomic.Int32  // number of other nodes in the cluster
-	cpuBudget        cpuBudget     // shared by all background work
+	pacer            cpuPacer      // shared by all background work
 	Moving           atomic.Bool   // slots or replicas are moving between nodes, so background work slows down
 	urgent           atomic.Bool   // memory is short or compactions lag, so urgent work runs unpaced
 	throttling       atomic.Bool   // the writes of some shard have a rate limit, which has the same effect

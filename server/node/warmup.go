@@ -15,6 +15,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
 // A restart preserves the data, but empties the front. A node therefore periodically saves a list of each shard's most
@@ -82,7 +83,7 @@ func (n *Node) saveHotListsPeriodically(ctx context.Context) {
 func (n *Node) NoteHot() {
 	for _, sh := range n.Local() {
 		sh.startJob(jobHot, func(ctx context.Context) {
-			pace := n.newPace(lowPriorityCost)
+			pace := n.newPace(governor.Warming)
 			more := func() bool {
 				pace()
 				return ctx.Err() == nil
@@ -173,7 +174,7 @@ func (sh *Shard) warmUp(ctx context.Context) {
 	if err == nil {
 		list, err = parseHotFile(file)
 	}
-	keys, pace := sh.Engine.Keys(), sh.Node.newPace(normalCost)
+	keys, pace := sh.Engine.Keys(), sh.Node.newPace(governor.Upkeep) // clients are waiting for these keys
 	more := func() bool {
 		pace()
 		return ctx.Err() == nil

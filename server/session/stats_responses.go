@@ -64,7 +64,9 @@ func (s *session) advanceResponseTimer(waiting bool) {
 // stopResponseTimer records the response time if the last reply of the timed request is ready.
 func (s *session) stopResponseTimer() {
 	if t := &s.response; t.started && s.finished >= t.calls {
-		s.loop.metrics.responses.record(time.Since(t.began))
+		took := time.Since(t.began)
+		s.loop.metrics.responses.record(took)
+		s.host.Node.NoteResponse(s.loop.id, took)
 		*t = responseTimer{}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/background"
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
 // archives is the node-wide state of log archiving, which uploads the logs of the shards that this node leads to
@@ -61,7 +62,7 @@ func (s *Service) OpenArchive(ctx context.Context, clusterID string, shard uint3
 	if archivingEnabled(&s.config.Load().Backup) {
 		log.KeepForArchive(0, s.node.UnarchivedLogLimit())
 	}
-	return &Archive{ctx: ctx, log: log, cluster: clusterID, shard: shard, logger: s.log, pace: s.node.NewPace(), timeout: s.uploadTimeout, use: use}
+	return &Archive{ctx: ctx, log: log, cluster: clusterID, shard: shard, logger: s.log, pace: s.node.NewPace(governor.Redundancy), timeout: s.uploadTimeout, use: use}
 }
 
 // NoteRestorePoint starts the upload of a shard's log up to the entry of a restore point, without waiting for

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
 // OpenBucket opens the bucket for a backup location. Relative paths are rejected: the server's working directory is its
@@ -102,7 +103,7 @@ func (s *Service) openLocation(ctx context.Context) (*openedLocation, error) {
 	if err := s.claim(ctx, place); err != nil {
 		return nil, err
 	}
-	place.Rest = s.node.NewPace()
+	place.Rest = s.node.NewPace(governor.Redundancy)
 	p := &openedLocation{place, bucket, v.To, v.EncryptTo}
 	for {
 		old := s.location.Load()

@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/governor"
 )
 
 // Node is the node that a Service runs on. Its methods must be safe for concurrent use.
@@ -39,7 +40,7 @@ type Node interface {
 	// UnarchivedLogLimit returns how many bytes of each shard's log may be retained for archiving.
 	UnarchivedLogLimit() int64
 	// NewPace returns a function that a task calls frequently to stay within the node's CPU budget.
-	NewPace() func()
+	NewPace(governor.Priority) func()
 	// OpenBucket opens the bucket for a backup location.
 	OpenBucket(location string) (backup.Bucket, error)
 }
@@ -75,7 +76,7 @@ func New(node Node, c *config.Config, log *slog.Logger, release string) *Service
 			}
 			return p.Place, p.bucket, nil
 		},
-		source: func() backup.Source { return pacedSource{new(node.Source()), node.NewPace()} },
+		source: func() backup.Source { return pacedSource{new(node.Source()), node.NewPace(governor.Backup)} },
 		leads:  node.LeadsMeta, clusterID: node.ClusterID, collectGaps: s.collectLogGaps,
 		clock: time.Now, random: rand.Uint64, release: release, log: log,
 	})

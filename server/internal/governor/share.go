@@ -1,0 +1,130 @@
+package governor
+
+import (
+	"math"
+	"time"
+)
+
+// All background work of a node has one share of the CPUs, which follows the clients' delay. Without clients it is
+// unlimited. It shrinks quickly while responses are slow, and grows gradually while they are not. Work is charged to its own
+// priority and to all lower ones, so a priority gets what the higher ones leave of the share, but at least its floor.
+
+// Priority ranks background work, from the highest to the lowest.
+type Priority int
+
+// The priorities of background work.
+const (
+	Upkeep     Priority = iota // work that clients will wait for if it lags: checkpoints, compactions, eviction and expiry
+	Redundancy                 // snapshots for other replicas, repairs and log archiving
+	Backup                     // backups and exports
+	Warming                    // loading keys that no client has asked for
+	Priorities                 // the number of priorities
+)
+
+// cpuFloors are the fractions of the CPUs that each priority gets however slow the responses are. Upkeep has the most,
+// because delaying it only delays writes later.
+var cpuFloors = [Priorities]float64{Upkeep: 0.4, Redundancy: 0.15, Backup: 0.15, Warming: 0.05}
+
+const (
+	// CPUShareInterval is the minimum time between two calls of CPUShare.Next.
+	CPUShareInterval = 50 * time.Millisecond
+	// SlowResponse is the response time from which a client counts as delayed.
+	SlowResponse = 4 * time.Millisecond
+	// MinWorkSlice is the shortest time that a task works between two pauses.
+	MinWorkSlice = 200 * time.Microsecond
+
+	maxSlowFraction = 0.01 // of the responses; above it, the share shrinks
+	cpuShrinkFactor = 0.7
+	cpuGrowthFactor = 1.15 // per interval
+	minCPUShare     = 0.1
+	// A node with loadedRate requests or log entries per second limits the share to loadedCPUShare. Response times do not
+	// show how long a request has waited in its socket, or how much a follower delays its leader.
+	loadedRate     = 400
+	loadedCPUShare = 0.4
+
+	maxWorkSlice   = 10 * time.Millisecond
+	slowPause      = 5 * time.Millisecond // a pause that overruns by this much means that all CPUs are busy
+	maxChargedWork = time.Millisecond     // longer slices are capped, since they may include waits
+	minCPUSleep    = time.Millisecond     // shorter sleeps take as long on an idle server
+	maxCPUSleep    = 20 * time.Millisecond
+)
+
+// ClientLoad is the activity of a node's clients during an interval.
+type ClientLoad struct {
+	Elapsed   time.Duration
+	Responses uint64
+	Slow      uint64 // responses that took at least SlowResponse
+	Entries   uint64 // log entries applied, which is all that a follower sees of its leader's clients
+	Moving    bool   // slots or replicas are moving between nodes
+}
+
+// CPUShare is the share of the CPUs that background work may use. Start with [IdleCPUShare].
+type CPUShare struct {
+	fraction float64 // 1 means unlimited
+	idle     bool    // unlimited, and the last interval had no clients
+	moving   bool
+}
+
+// IdleCPUShare returns the share of a node without clients.
+func IdleCPUShare() CPUShare { return CPUShare{fraction: 1, idle: true} }
+
+// Next returns the share after an interval.
+func (s CPUShare) Next(load ClientLoad) CPUShare {
+	fraction := s.fraction * math.Pow(cpuGrowthFactor, float64(load.Elapsed)/float64(CPUShareInterval))
+	if float64(load.Slow) > maxSlowFraction*float64(load.Responses) {
+		fraction = s.fraction * cpuShrinkFactor
+	}
+	ceiling := 1.0
+	if float64(max(load.Responses, load.Entries)) >= loadedRate*load.Elapsed.Seconds() {
+		ceiling = loadedCPUShare
+	}
+	fraction = max(min(fraction, ceiling), minCPUShare)
+	return CPUShare{fraction: fraction, idle: fraction == 1 && load.Responses == 0 && load.Entries == 0, moving: load.Moving}
+}
+
+// Unlimited reports whether background work need not sleep.
+func (s CPUShare) Unlimited() bool { return s.fraction == 1 }
+
+// Slice returns how long a task works before it pauses again. overrun is how much longer than intended its last pause
+// took. While all CPUs are busy, even a yield takes 10 ms or more, so a fixed slice would starve the task. Urgent work is
+// work that writes are waiting for.
+func (s CPUShare) Slice(overrun time.Duration, urgent bool) time.Duration {
+	var slice time.Duration
+	switch {
+	case s.idle:
+		slice = 4 * overrun
+	case overrun < slowPause:
+	case urgent:
+		slice = overrun / 2
+	default:
+		slice = overrun / 6
+	}
+	return min(max(slice, MinWorkSlice), maxWorkSlice)
+}
+
+// CPUBudget records for each priority until when past work has used up the share and the floor. The zero value is unused.
+type CPUBudget struct {
+	shareUntil, floorUntil [Priorities]time.Duration
+}
+
+// Charge adds a slice of work that has ended at now to the budget, and returns how long the task must sleep, or 0. A
+// machine with one CPU counts as having two, since the floors would otherwise be too low.
+func (b *CPUBudget) Charge(s CPUShare, p Priority, now, work time.Duration, cpus int) time.Duration {
+	work = min(work, maxChargedWork)
+	extend := func(until *time.Duration, fraction float64) {
+		cost := time.Duration(float64(work) / (fraction * float64(max(cpus, 2))))
+		*until = min(max(*until, now-work)+cost, now+maxCPUSleep)
+	}
+	for lower := p; lower < Priorities; lower++ {
+		extend(&b.shareUntil[lower], s.fraction)
+	}
+	floor := cpuFloors[p]
+	if p == Upkeep && s.moving { // a move makes all replicas checkpoint and compact at the same time
+		floor = minCPUShare
+	}
+	extend(&b.floorUntil[p], floor)
+	if sleep := min(b.shareUntil[p], b.floorUntil[p]) - now; sleep >= minCPUSleep {
+		return sleep
+	}
+	return 0
+}

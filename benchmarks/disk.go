@@ -54,7 +54,7 @@ func (o *diskOptions) register() {
 	flag.DurationVar(&o.duration, "disk-duration", 0, "disk: length of each timed workload; default 10s, or 1s with -quick")
 	flag.DurationVar(&o.settle, "disk-settle", 20*time.Second, "disk: longest wait for a server to become idle after a load")
 	flag.StringVar(&o.runs, "disk-runs", strings.Join(diskRuns, ","), "disk: comma-separated runs")
-	flag.StringVar(&o.kvrocks, "kvrocks", os.Getenv("KVROCKS"), "disk and steady: the kvrocks binary, or none; default: $KVROCKS, or kvrocks in $PATH")
+	flag.StringVar(&o.kvrocks, "kvrocks", os.Getenv("KVROCKS"), "bulk, disk and steady: the kvrocks binary, or none; default: $KVROCKS, or kvrocks in $PATH")
 }
 
 // complete fills in the defaults and validates the options. rounds is the -rounds flag.

@@ -7,7 +7,8 @@
 // Both generate their own load (disk_load.go). The other parts compare with the installed redis-server, mostly through
 // redis-benchmark. Those from "replication" to "scrub" run several Larder processes (cluster.go).
 // The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
-// The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go). These three and "disk" run only if -only names them.
+// The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go).
+// The part "bulk" measures backups and new replicas (bulk.go). These four and "disk" run only if -only names them.
 //
 // The part "cores" measures one shard on 1, 2, 4 … CPUs, and its reads beside a slow script (cores.go).
 //
@@ -43,6 +44,7 @@ type bench struct {
 	report report
 
 	peerOptions   peerOptions
+	bulkOptions   bulkOptions
 	coresOptions  coresOptions
 	diskOptions   diskOptions
 	searchOptions searchOptions
@@ -111,12 +113,13 @@ var measurements = []measurement{
 	{"scrub", (*bench).scrub},
 	{"invalidation", (*bench).invalidation},
 	{"search", (*bench).search},
+	{"bulk", (*bench).bulk},
 	{"disk", (*bench).disk},
 	{"steady", (*bench).steady},
 }
 
 // longMeasurements can take hours, and run only if -only names them.
-var longMeasurements = []string{"invalidation", "search", "disk", "steady"}
+var longMeasurements = []string{"invalidation", "search", "bulk", "disk", "steady"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -136,12 +139,12 @@ func run() error {
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "interleaved rounds of which the median counts; default 5, 3 for disk and steady, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "interleaved rounds of which the median counts; default 5, 3 for bulk, disk and steady, or 1 with -quick")
 	quick := flag.Bool("quick", false, "one round with small sizes: shows that it works, measures little")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file that gets the results as JSON")
 	folder := flag.String("dir", "", "folder for the data, on the disk to measure; default: the system's for temporary files")
-	limit := flag.Duration("limit", 0, "after this long everything is ended; default 50m, or 4h with -only disk, search or steady")
+	limit := flag.Duration("limit", 0, "after this long everything is ended; default 50m, or 4h with -only bulk, disk, search or steady")
 	program := flag.String("larder", "", "larder's binary; default: built from the sources here")
 	var disk diskOptions
 	disk.register()
@@ -153,7 +156,12 @@ func run() error {
 	search.register()
 	var steady steadyOptions
 	steady.register()
+	var bulk bulkOptions
+	bulk.register()
 	flag.Parse()
+	if err := bulk.complete(*quick, *rounds); err != nil {
+		return err
+	}
 	if err := steady.complete(*quick, *rounds); err != nil {
 		return err
 	}
@@ -179,14 +187,14 @@ func run() error {
 	defer cancel()
 
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
-	b.coresOptions = cores
+	b.coresOptions, b.bulkOptions = cores, bulk
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}
 	if *rounds > 0 {
 		b.rounds = *rounds
 	}
-	if *only == "disk" || *only == "steady" {
+	if *only == "bulk" || *only == "disk" || *only == "steady" {
 		b.rounds = disk.rounds
 	}
 	chosen, err := choose(*only)

@@ -16,6 +16,7 @@ type report struct {
 	Notes   []string `json:"notes"`
 
 	Peers  []*peerReport `json:"peers,omitempty"`
+	Bulk   *bulkReport   `json:"bulk,omitempty"`
 	Disk   *diskReport   `json:"disk,omitempty"`
 	Search *searchReport `json:"search,omitempty"`
 	Steady *steadyReport `json:"steady,omitempty"`
@@ -126,6 +127,10 @@ func (r *report) print(w io.Writer) {
 	for _, peers := range r.Peers {
 		fmt.Fprintln(w)
 		peers.print(w)
+	}
+	if r.Bulk != nil {
+		fmt.Fprintln(w)
+		r.Bulk.print(w)
 	}
 	if r.Disk != nil {
 		fmt.Fprintln(w)

@@ -14,7 +14,8 @@ import (
 // ErrDamaged is wrapped by errors about stored objects that are missing or corrupt.
 var ErrDamaged = errors.New("the backup is damaged")
 
-// partWriter stores a stream as numbered parts. It never splits the bytes of one Write across parts.
+// partWriter stores a stream as numbered parts. It never splits the bytes of one Write across parts. A full part is
+// uploaded while the next one is filled, so the caller must call flush or wait in the end.
 type partWriter struct {
 	ctx         context.Context
 	bucket      retryingBucket
@@ -26,7 +27,9 @@ type partWriter struct {
 	buffer      objectBuffer   // the current part, as it will be stored
 	sum         hash.Hash      // SHA-256 of buffer
 	writer      io.WriteCloser // encrypts into buffer and sum; nil if no part is open
-	// the parts stored so far
+	uploading   objectBuffer   // the previous part
+	uploaded    chan error     // receives the result of its upload; nil if none is in flight
+	// the parts whose upload has started
 	parts []Part
 }
 
@@ -42,7 +45,7 @@ func newPartWriter(ctx context.Context, p *Place, dir string, shard uint32, size
 // Write implements io.Writer.
 func (w *partWriter) Write(b []byte) (int, error) {
 	if w.writer != nil && w.currentSize+len(b) > w.maxSize {
-		if err := w.flush(); err != nil {
+		if err := w.startUpload(); err != nil {
 			return 0, err
 		}
 	}
@@ -57,20 +60,39 @@ func (w *partWriter) Write(b []byte) (int, error) {
 	return w.writer.Write(b)
 }
 
-// flush stores the current part, if there is one.
+// flush stores the current part, if there is one, and waits until all parts are stored.
 func (w *partWriter) flush() error {
+	if err := w.startUpload(); err != nil {
+		return err
+	}
+	return w.wait()
+}
+
+// wait waits for the upload in flight, if there is one, and returns its error.
+func (w *partWriter) wait() (err error) {
+	if w.uploaded != nil {
+		err, w.uploaded = <-w.uploaded, nil
+	}
+	return err
+}
+
+// startUpload waits for the previous upload, and starts that of the current part, if there is one.
+func (w *partWriter) startUpload() error {
 	if w.writer == nil {
 		return nil
 	}
 	if err := w.writer.Close(); err != nil {
 		return err
 	}
-	if err := w.bucket.put(w.ctx, partName(w.dir, w.shard, len(w.parts)), w.buffer); err != nil {
+	if err := w.wait(); err != nil {
 		return err
 	}
+	name, part, result := partName(w.dir, w.shard, len(w.parts)), w.buffer, make(chan error, 1)
+	go func() { result <- w.bucket.put(w.ctx, name, part) }()
 	w.parts = append(w.parts, Part{int64(len(w.buffer)), hex.EncodeToString(w.sum.Sum(nil))})
 	w.sum.Reset()
-	w.buffer, w.writer, w.currentSize = w.buffer[:0], nil, 0
+	w.buffer, w.writer, w.currentSize = w.uploading[:0], nil, 0
+	w.uploading, w.uploaded = part, result
 	return nil
 }
 

@@ -280,6 +280,7 @@ func (r *errorTrackingReader) Read(b []byte) (int, error) {
 func (t *backupJob) storeSnapshot(ctx context.Context, s cluster.Shard, stream io.ReadCloser) (*Shard, error) {
 	defer func() { _ = stream.Close() }() // the copier detects a truncated stream
 	parts := newPartWriter(ctx, t.place, t.manifest.dir(), s.ID, t.opts.PartSize)
+	defer func() { _ = parts.wait() }() // after a failure, the caller deletes the parts
 	r, err := snapshot.NewCopier(stream, parts)
 	if err != nil {
 		return nil, err

@@ -46,7 +46,6 @@ func (c *backupNowCmd) Run() error {
 	if c.To == "" {
 		return c.runOnCluster()
 	}
-	lowerPriority()
 	to, err := backup.At(c.To, rand.Uint64)
 	if err != nil {
 		return err

@@ -42,7 +42,7 @@ const (
 	pruneIntervalOnFailure = time.Hour        // between prunings while backups fail, perhaps because the location is full
 	backupWarnInterval     = time.Hour        // between warnings that the backup is late
 	backupStartTimeout     = 10 * time.Second // how long a request waits for its backup to get a name
-	maxBackupPartBytes     = 16 << 20         // a part is held in memory
+	maxBackupPartBytes     = 8 << 20          // two parts are held in memory
 	minBackupPartBytes     = 1 << 20
 	backupPartSeconds      = 4 // seconds of backup-bandwidth that one part may use
 )

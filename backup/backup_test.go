@@ -388,3 +388,16 @@ func TestDirectoryListingSkipsEarlierFiles(t *testing.T) {
 		t.Errorf("listed %d objects with %d calls of Stat", found, l.n)
 	}
 }
+
+func TestProgressCoversAllShards(t *testing.T) {
+	var reported []float64
+	o := options()
+	o.Progress = func(done float64) { reported = append(reported, done) }
+	if _, err := backup.Take(t.Context(), newSource(t), &buckettest.Memory{}, o); err != nil {
+		t.Fatal(err)
+	}
+	// Each of the two shards is slightly larger than the interval between reports.
+	if len(reported) != 2 || reported[0] < 0.4 || reported[0] > 0.5 || reported[1] < 0.9 || reported[1] > 1 {
+		t.Errorf("got the fractions %v, want one a little below 0.5 and one a little below 1", reported)
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/snapshot"
 )
 
@@ -48,6 +49,9 @@ type Options struct {
 	Begins func(name string, shards int)
 	// Told, if set, is called after each shard's snapshot is stored.
 	Told func(s *Shard)
+	// Progress, if set, is called frequently while snapshots are read, with the fraction of the backup that has been read.
+	// All shards count the same, and so do the keys of a shard.
+	Progress func(done float64)
 	// ReleaseLog lets the cluster truncate the log after the snapshots as soon as Take returns. By default the log is
 	// retained for some minutes, so that a standby can continue from the backup.
 	ReleaseLog bool
@@ -66,6 +70,9 @@ func (o *Options) EnsureDefaults() {
 	}
 	if o.Begins == nil {
 		o.Begins = func(string, int) {}
+	}
+	if o.Progress == nil {
+		o.Progress = func(float64) {}
 	}
 	if o.Told == nil {
 		o.Told = func(*Shard) {}
@@ -140,10 +147,11 @@ func fetchMetadata(ctx context.Context, from Source) (d cluster.Document, err er
 
 // backupJob is the state of one call of Take.
 type backupJob struct {
-	source   Source
-	place    *Place
-	opts     Options
-	manifest *Manifest
+	source     Source
+	place      *Place
+	opts       Options
+	manifest   *Manifest
+	shardsDone int
 }
 
 // run stores each shard's snapshot and, for several shards, their logs up to a restore point. It then checks that no
@@ -172,6 +180,7 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 		}
 		m.Shards[i] = *taken
 		logs.addShard(&m.Shards[i])
+		t.shardsDone++
 		t.opts.Told(taken)
 	}
 	if len(m.Shards) > 1 {
@@ -304,24 +313,41 @@ func (t *backupJob) storeSnapshot(ctx context.Context, s cluster.Shard, stream i
 	if state.OnTheMove() {
 		return nil, ErrMoving
 	}
-	for err == nil {
-		_, _, err = r.Next()
-	}
-	if !errors.Is(err, io.EOF) {
+	keys := h.Keys()
+	if err := t.readRecords(r, keys); err != nil {
 		return nil, err
 	}
 	if err := parts.flush(); err != nil {
 		return nil, err
 	}
 	totals := r.Totals()
-	taken := &Shard{
-		ID: s.ID, Index: h.Index, Term: h.Term, Clock: state.Clock, State: state.Version,
+	return &Shard{
+		Keys: keys,
+		ID:   s.ID, Index: h.Index, Term: h.Term, Clock: state.Clock, State: state.Version,
 		Records: totals.Records, Bytes: totals.Bytes, Digest: hex.EncodeToString(totals.Digest[:]), Parts: parts.parts,
+	}, nil
+}
+
+// progressBytes is the amount of records between two calls of Options.Progress.
+const progressBytes = 128 << 10
+
+// readRecords reads a snapshot with the given number of keys to its end, and reports the progress.
+func (t *backupJob) readRecords(r *snapshot.Reader, keys int64) error {
+	for read, unreported := int64(0), 0; ; {
+		stored, value, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if store.IsKeyRecord(stored) && read < keys {
+			read++
+		}
+		if unreported += len(stored) + len(value); unreported >= progressBytes {
+			unreported = 0
+			t.opts.Progress((float64(t.shardsDone) + float64(read)/float64(max(keys, 1))) / float64(len(t.manifest.Shards)))
+		}
 	}
-	for _, n := range state.Keys {
-		taken.Keys += n
-	}
-	return taken, nil
 }
 
 // Time limits for cleaning up a failed backup. Listing and deleting each get cleanupTimeout, and deleting also gets

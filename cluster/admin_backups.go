@@ -33,6 +33,8 @@ type BackupProgress struct {
 	Shards int    `json:"shards" doc:"Total number of shards"`
 	Done   int    `json:"done" doc:"Number of shards stored so far"`
 	Bytes  int64  `json:"bytes" doc:"Bytes stored so far"`
+
+	Estimate *Estimate `json:"estimate,omitempty"`
 }
 
 // ArchivedLog is the archiving status of a shard's log.

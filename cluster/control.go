@@ -53,6 +53,8 @@ type ReplicaStatus struct {
 	Damage        string `json:"damage,omitempty"`         // the error by which damage was found, until it is repaired
 	RepairFailure string `json:"repair_failure,omitempty"` // why the latest attempt to repair it failed
 	Repairs       int64  `json:"repairs,omitempty"`
+
+	Copy *Estimate `json:"copy,omitempty"` // of the snapshot or the repaired store that it is receiving
 }
 
 // MemberInfo is one member of a group's Raft configuration.
@@ -120,6 +122,9 @@ func StatusOf(group uint32, r Replica) ReplicaStatus {
 		RepairFailure: s.Damage.Failure,
 		Repairs:       s.Damage.Repairs,
 		Members:       []MemberInfo{},
+	}
+	if c := s.Copy; c.TotalKeys > 0 {
+		out.Copy = NewEstimate(float64(c.Keys)/float64(c.TotalKeys), c.Elapsed)
 	}
 	servers, _ := r.Configuration()
 	for _, m := range servers {

@@ -64,6 +64,8 @@ type ReplicaReport struct {
 	Damage        string `json:"damage,omitempty" doc:"The error by which damage was found; empty once it is repaired"`
 	RepairFailure string `json:"repair_failure,omitempty" doc:"Why the latest attempt to repair the damage failed"`
 	Repairs       int64  `json:"repairs,omitempty" doc:"Repairs since the replica's node started"`
+
+	Copy *Estimate `json:"copy,omitempty" doc:"Present while the replica receives a copy of the shard, to catch up or to repair damage"`
 }
 
 // Votes reports whether the replica is a voter of its group.
@@ -217,6 +219,7 @@ func (d *Document) reportGroup(group uint32, replicas map[NodeID]*ReplicaStatus)
 		if s := replicas[id]; s != nil {
 			one.Answers, one.Applied, one.Behind = true, s.Applied, s.Behind
 			one.Damage, one.RepairFailure, one.Repairs = s.Damage, s.RepairFailure, s.Repairs
+			one.Copy = s.Copy
 			if leader != nil && leader.Committed > s.Committed {
 				one.Lag = leader.Committed - s.Committed
 			}

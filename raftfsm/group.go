@@ -19,6 +19,7 @@ type Group struct {
 	leaderChanges chan bool                // Raft's NotifyCh; any value makes watchLeadership check again
 	pins          logPins
 	archive       atomic.Pointer[archivePin]
+	copyBegun     atomic.Int64 // uptime when the latest snapshot or repair began to arrive
 	backupPins    backupPins
 	retainedBytes atomic.Int64 // bytes of log below the last checkpoint
 	inFlight      *inFlight

@@ -24,6 +24,14 @@ type Stats struct {
 	Behind    bool // the negation of Group.IsCurrent
 	Doubtful  bool // see Group.MayHaveForgotten
 	Damage    DamageStatus
+	Copy      CopyStatus
+}
+
+// CopyStatus is the progress of the snapshot or the repaired store that a replica is receiving. It is zero if there is
+// none, or without Options.Repair.
+type CopyStatus struct {
+	Keys, TotalKeys int64
+	Elapsed         time.Duration
 }
 
 // Stats returns the replica's current state.
@@ -45,6 +53,11 @@ func (g *Group) Stats() Stats {
 		Behind:    !g.IsCurrent(),
 		Doubtful:  g.MayHaveForgotten(),
 		Damage:    g.Damage(),
+	}
+	if r := g.opts.Repair; r != nil && r.Engine != nil {
+		if keys, total := r.Engine.Store().Staged(); total > 0 {
+			s.Copy = CopyStatus{keys, total, g.opts.Uptime() - time.Duration(g.copyBegun.Load())}
+		}
 	}
 	if f := g.raft().GetConfiguration(); f.Error() == nil {
 		s.Servers = f.Configuration().Servers

@@ -149,6 +149,7 @@ func (r *repairAttempt) replaceStore(ctx context.Context, base *repairSource, mi
 	if err != nil {
 		return err
 	}
+	g.copyBegun.Store(int64(g.opts.Uptime()))
 	if err = r.assemble(a, base); err == nil {
 		err = a.Finish()
 	}

@@ -132,6 +132,7 @@ func (g *Group) receiveSnapshot(ctx context.Context, conn io.ReadWriteCloser, o 
 	if err := v.write(conn); err != nil || v.kind != replySend {
 		return err
 	}
+	g.copyBegun.Store(int64(g.opts.Uptime()))
 	staged, err := g.opts.Engine.Stage(&watchedReader{conn, watch})
 	if aof.IsNoSpace(err) && g.opts.OnSnapshotNoSpace != nil {
 		g.opts.OnSnapshotNoSpace(o.index, o.termAtIndex)

@@ -70,6 +70,7 @@ func (a *Assembly) Add(from io.Reader) error {
 		return fmt.Errorf("the replica sent records of another shard: shard %d of cluster %q", h.Shard, h.Cluster)
 	case a.header == nil:
 		a.header = &h
+		a.replacement.Expect(h.Keys())
 	case h.Index != a.header.Index || h.Term != a.header.Term || !bytes.Equal(h.State, a.header.State):
 		return fmt.Errorf("the replicas' states at index %d differ", a.header.Index)
 	}

@@ -64,6 +64,15 @@ func (p *Pinned) write(to io.Writer, open func(io.Writer, Header) (*Writer, erro
 // Close releases the checkpoint.
 func (p *Pinned) Close() error { return p.view.Close() }
 
+// Keys returns the number of keys in the slots that the shard owns, or 0 if this release cannot read the state.
+func (h Header) Keys() (keys int64) {
+	state, _ := engine.SummarizeState(h.State)
+	for _, n := range state.Keys {
+		keys += n
+	}
+	return keys
+}
+
 // Staged is a snapshot that has been read and verified, but not yet installed.
 type Staged struct {
 	header      Header
@@ -95,6 +104,7 @@ func Stage(e *engine.Engine, cluster string, shard uint32, from io.Reader) (_ *S
 			err = errors.Join(err, replacement.Abort())
 		}
 	}()
+	replacement.Expect(h.Keys())
 	for {
 		key, value, err := r.Next()
 		if errors.Is(err, io.EOF) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/server"
 )
 
@@ -57,15 +58,46 @@ func (c *backupNowCmd) Run() error {
 	ctx, cancel := interruptible()
 	defer cancel()
 	begun := time.Now()
+	status := backupStatusLine{printed: begun}
 	m, err := backup.Take(ctx, client, to, backup.Options{
 		Release: server.Version, Clock: time.Now, Random: rand.Uint64, EncryptTo: c.EncryptTo, ReleaseLog: true,
-		Told: func(s *backup.Shard) { fmt.Printf("shard %d: %d keys, %s\n", s.ID, s.Keys, formatSize(s.Size())) },
+		Progress: func(done float64) { status.print(cluster.NewEstimate(done, time.Since(begun))) },
+		Told: func(s *backup.Shard) {
+			status.clear()
+			fmt.Printf("shard %d: %d keys, %s\n", s.ID, s.Keys, formatSize(s.Size()))
+		},
 	})
+	status.clear()
 	if err != nil {
 		return fmt.Errorf("backup failed: %w", err)
 	}
 	fmt.Printf("backup %s: %d keys, %s, in %s\n", m.Name, m.Keys(), formatSize(m.Size()), time.Since(begun).Round(time.Millisecond))
 	return nil
+}
+
+// backupStatusLine shows the progress of a backup on standard error, if that is a terminal. Scripts and cron jobs treat
+// other output there as a failure.
+type backupStatusLine struct {
+	printed time.Time // when it was last printed
+	visible bool
+}
+
+// print shows an estimate, at most once per second. It ignores nil, which older servers report.
+func (l *backupStatusLine) print(e *cluster.Estimate) {
+	if e == nil || time.Since(l.printed) < time.Second {
+		return
+	}
+	if l.printed, l.visible = time.Now(), stderrIsTerminal(); l.visible {
+		printStatusLine("backing up: " + e.String())
+	}
+}
+
+// clear removes the line, which must precede any other output.
+func (l *backupStatusLine) clear() {
+	if l.visible {
+		l.visible = false
+		printStatusLine("")
+	}
 }
 
 // formatSize formats a number of bytes in kB or MB.

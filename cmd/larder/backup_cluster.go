@@ -32,6 +32,8 @@ func (c *backupNowCmd) runOnCluster() error {
 		return fmt.Errorf("backup failed: %w", err)
 	}
 	fmt.Printf("backup %s started\n", begun.Name)
+	var status backupStatusLine
+	defer status.clear()
 	for done, waits := 0, false; ; {
 		select {
 		case <-time.After(backupPollInterval):
@@ -39,6 +41,9 @@ func (c *backupNowCmd) runOnCluster() error {
 			return fmt.Errorf("backup %s continues on the cluster; see larder backup status for its progress", begun.Name)
 		}
 		r, err := client.BackupStatus(ctx)
+		if s := r.Backups; s == nil || s.Running == nil || s.Running.Name != begun.Name || s.Running.Done > done {
+			status.clear()
+		}
 		switch s := r.Backups; {
 		case err != nil && ctx.Err() == nil:
 			return fmt.Errorf("cannot get the status of backup %s: %w", begun.Name, err)
@@ -56,6 +61,7 @@ func (c *backupNowCmd) runOnCluster() error {
 				done = s.Running.Done
 				fmt.Printf("%d of %d shards, %s\n", done, s.Running.Shards, formatSize(s.Running.Bytes))
 			}
+			status.print(s.Running.Estimate)
 		default:
 			return c.reportOutcome(ctx, client, begun.Name, s)
 		}

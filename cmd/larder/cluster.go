@@ -223,7 +223,13 @@ func printReport(w io.Writer, r *cluster.Report) error {
 			if v.RepairFailure != "" {
 				p("The last attempt to repair it failed: %s\n", v.RepairFailure)
 			}
+			if v.Copy != nil {
+				p("\nCopying group %d to node %s: %s\n", g.Group, shortID(v.Node), v.Copy)
+			}
 		}
+	}
+	if b := r.Backups; b != nil && b.Running != nil && b.Running.Estimate != nil {
+		p("\nTaking backup %s: %s\n", b.Running.Name, b.Running.Estimate)
 	}
 	if len(r.Moves) > 0 {
 		p("\nMOVE\tSHARD\tFROM\tTO\tSTEP\tENTRIES BEHIND\n")

@@ -46,7 +46,7 @@ func TestReportIsReadable(t *testing.T) {
 		Nodes: []cluster.NodeReport{{Node: cluster.Node{ID: "aaaaaaaaaaaa", Client: "h:1", Release: "1.2.3", State: cluster.NodeUp}, Answers: true, Replicas: 1, Leads: 1}},
 		Groups: []cluster.GroupReport{
 			{Group: 0, Term: 2, Replicas: []cluster.ReplicaReport{{Node: "aaaaaaaaaaaa", Role: "leader", Wanted: true}}},
-			{Group: 1, Slots: []cluster.Range{{From: 0, To: 9}}, Replicas: []cluster.ReplicaReport{{Node: "bbbbbbbbbbbb", Role: "voter", Lag: 7}}},
+			{Group: 1, Slots: []cluster.Range{{From: 0, To: 9}}, Replicas: []cluster.ReplicaReport{{Node: "bbbbbbbbbbbb", Role: "voter", Lag: 7, Copy: &cluster.Estimate{Percent: 40, Remaining: 90}}}},
 		},
 		Moves:      []cluster.MoveReport{{Move: cluster.Move{ID: 5, Shard: 1, To: "bbbbbbbbbbbb"}, Step: "adds the new replica"}},
 		Migrations: []cluster.MigrationReport{{Migration: cluster.Migration{ID: 6, From: 1, To: 2, State: cluster.MigrationCopying, Paused: true}, Sent: 1500000, Trouble: "shard 2 has 1 of 3 voters"}},
@@ -57,7 +57,7 @@ func TestReportIsReadable(t *testing.T) {
 	if first, _, _ := strings.Cut(out.String(), "\n"); first != "Shard 1 cannot serve commands until a majority of its voters answers." {
 		t.Errorf("the first line says %q", first)
 	}
-	for _, want := range []string{"changing", "aaaaaaaa  h:1      -     up     yes      1       1      1.2.3", "meta ", "aaaaaaaa*", "bbbbbbbb+ (leaves) (silent) (7 behind)", "adds the new replica", "copying, paused", "1.5 MB  shard 2 has 1 of 3 voters"} {
+	for _, want := range []string{"changing", "aaaaaaaa  h:1      -     up     yes      1       1      1.2.3", "meta ", "aaaaaaaa*", "bbbbbbbb+ (leaves) (silent) (7 behind)", "adds the new replica", "copying, paused", "Copying group 1 to node bbbbbbbb: 40%, about 1m30s left", "1.5 MB  shard 2 has 1 of 3 voters"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not in\n%s", want, out.String())
 		}

@@ -61,6 +61,11 @@ func appendRecordKey(b []byte, p Position, key []byte) []byte {
 // isNode reports whether a stored key belongs to a node's record.
 func isNode(stored []byte) bool { return stored[1]&(1<<7) != 0 }
 
+// IsKeyRecord reports whether a stored key belongs to the record of a key, rather than to a node or the deadline index.
+func IsKeyRecord(stored []byte) bool {
+	return len(stored) > slotSize && stored[0] == kindKeys && !isNode(stored)
+}
+
 // wellFormed reports whether the stored key of a key or a node has a valid length.
 func wellFormed(stored []byte) bool {
 	if len(stored) > slotSize && isNode(stored) {

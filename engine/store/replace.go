@@ -61,12 +61,25 @@ func (r *Replacement) Add(stored, value []byte) error {
 	if err := checkRecord(stored, value); err != nil {
 		return err
 	}
+	if IsKeyRecord(stored) {
+		r.store.stagedKeys.Add(1)
+	}
 	raw, err := r.values.add(stored, value)
 	if err != nil {
 		return err
 	}
 	return r.tables.set(stored, raw)
 }
+
+// Expect announces the number of keys that will be added, so that Store.Staged can report the progress.
+func (r *Replacement) Expect(keys int64) {
+	r.store.stagedKeys.Store(0)
+	r.store.expectedKeys.Store(keys)
+}
+
+// Staged returns the number of keys in the open replacement, and the number that it expects. The latter is 0 if it is
+// unknown or no replacement is open.
+func (s *Store) Staged() (keys, expected int64) { return s.stagedKeys.Load(), s.expectedKeys.Load() }
 
 // checkRecord returns an error unless the record is a well-formed record of a key, a node or the deadline index.
 func checkRecord(stored, value []byte) error {
@@ -219,6 +232,7 @@ func (r *Replacement) Abort() error {
 // end marks the replacement as closed, and allows views and garbage collection again.
 func (r *Replacement) end() {
 	r.closed = true
+	r.Expect(0)
 	if r.base != nil {
 		r.base.release()
 	}

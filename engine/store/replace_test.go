@@ -168,3 +168,20 @@ func TestReplacementWaitsForViews(t *testing.T) {
 		t.Fatal("not replaced")
 	}
 }
+
+func TestStagedCountsKeysUntilTheReplacementEnds(t *testing.T) {
+	source, target, _ := twoStores(t)
+	defer closeStore(t, source)
+	defer closeStore(t, target)
+	r := stage(t, target, source)
+	if keys, _ := target.Staged(); keys != 201 {
+		t.Errorf("got %d staged keys, want 201, without the node and the deadline", keys)
+	}
+	r.Expect(5)
+	if err := r.Abort(); err != nil {
+		t.Fatal(err)
+	}
+	if keys, expected := target.Staged(); keys != 0 || expected != 0 {
+		t.Errorf("after Abort: got %d of %d keys, want none", keys, expected)
+	}
+}

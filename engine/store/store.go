@@ -28,30 +28,31 @@ const floorMarker = "checkpoint"
 // Store is the on-disk state of one shard. Its methods are safe for concurrent use, except for Close, which must be the last
 // call. Only one checkpoint can be open at a time.
 type Store struct {
-	options       Options
-	fs            *files
-	db            *pebble.DB
-	cache         *Cache
-	ownCache      *Cache
-	writerOptions sstable.WriterOptions
-	ingestDir     string
-	stagingDir    string
-	floor         *atomicfs.Marker
-	compactions   compactions
-	values        valueFiles
-	locations     locationCache
-	collector     collector
-	space         spaceState
-	direct        directTables
-	suspects      suspects
-	commitLock    chan struct{} // see lockCommits
-	meta          atomic.Pointer[Meta]
-	failed        atomic.Pointer[fatalError]
-	failing       chan struct{} // closed once failed is set
-	closed        atomic.Bool
-	tableErrors   atomic.Int64  // see mayLogDamage
-	openedDamaged bool          // see tolerate
-	clones        atomic.Uint64 // number of the latest clone
+	options                  Options
+	fs                       *files
+	db                       *pebble.DB
+	cache                    *Cache
+	ownCache                 *Cache
+	writerOptions            sstable.WriterOptions
+	ingestDir                string
+	stagedKeys, expectedKeys atomic.Int64 // see Staged
+	stagingDir               string
+	floor                    *atomicfs.Marker
+	compactions              compactions
+	values                   valueFiles
+	locations                locationCache
+	collector                collector
+	space                    spaceState
+	direct                   directTables
+	suspects                 suspects
+	commitLock               chan struct{} // see lockCommits
+	meta                     atomic.Pointer[Meta]
+	failed                   atomic.Pointer[fatalError]
+	failing                  chan struct{} // closed once failed is set
+	closed                   atomic.Bool
+	tableErrors              atomic.Int64  // see mayLogDamage
+	openedDamaged            bool          // see tolerate
+	clones                   atomic.Uint64 // number of the latest clone
 
 	filters        filterSizes
 	largestFilters filterSizes

@@ -1,7 +1,7 @@
 // The cluster's backups and archived log.
 import {call} from "./api.js"
 import {html} from "./dom.js"
-import {count, moment, plural, size, span} from "./figures.js"
+import {count, estimate, moment, plural, size, span} from "./figures.js"
 import {Fault, Outcome, Sure, Table, Waiting, useAct, useLoad} from "./parts.js"
 import {useShared} from "./shared.js"
 
@@ -40,8 +40,8 @@ export function Backups() {
         ? `The last complete backup is ${span(Date.now() - backups.last_ok)} old.` : "There is no complete backup yet."}</span>${" "}
         Backup location: <code>${backups.to}</code>.`}</p>`}
     ${backups?.error && html`<p class="fault" role="alert">The last attempt failed: ${backups.error}</p>`}
-    ${going && html`<p role="status">Backup in progress: ${going.done} of ${plural(going.shards, "shard")}, ${size(going.bytes)}
-      <progress max=${going.shards} value=${going.done} aria-label="Shards stored"></progress></p>`}
+    ${going && html`<p role="status">Backup in progress: ${going.done} of ${plural(going.shards, "shard")}, ${size(going.bytes)}${going.estimate && ` (${estimate(going.estimate)})`}
+      <progress max="100" value=${going.estimate?.percent ?? 100 * going.done / going.shards} aria-label="Progress of the backup"></progress></p>`}
     <${Fault} of=${status.error} />
     ${changes && backups && html`<button type="button" class="main" disabled=${state.busy} onClick=${begin}>Take a backup now</button>`}
     <${Outcome} of=${state} />

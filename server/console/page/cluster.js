@@ -1,7 +1,7 @@
 // Nodes, shards, slots, and the moves and migrations in progress.
 import {call} from "./api.js"
 import {html, useState} from "./dom.js"
-import {count, moment, plural, size, span} from "./figures.js"
+import {count, estimate, moment, plural, size, span} from "./figures.js"
 import {uneven} from "./overview.js"
 import {Fault, Outcome, Sure, Table, Waiting, useAct, useLoad} from "./parts.js"
 import {useShared} from "./shared.js"
@@ -132,6 +132,8 @@ export function Cluster() {
         html`<${State} bad=${m.trouble}>${m.paused ? "paused" : m.state}${m.trouble && `: ${m.trouble}`}<//>`, size(m.sent),
           m.begun ? moment(m.begun) : "–",
         ...under("/v1/migrations", m)]} />
+    ${value.groups.flatMap(g => g.replicas.filter(r => r.copy).map(r => html`<p role="status">${r.damage ? "Repairing" : "Copying"} ${
+      g.group ? `shard ${g.group}` : "the meta group"} on ${node(r.node)}: ${estimate(r.copy)}</p>`))}
     <h2>Replica moves</h2>
     <${Portions} caption="Replica moves" none="No replicas are moving." heads=${["Shard", "From", "To", "Step", "Lag ",
       "Since", ...change]}

@@ -62,3 +62,6 @@ export function moment(ms) {
   return day(d) === day(new Date()) ? time : `${day(d)} ${time}`
 }
 export const plural = (n, one, many = one + "s") => `${count(n)} ${Number(n) === 1 ? one : many}`
+
+// estimate describes the progress of a backup, a copy or a repair.
+export const estimate = e => `${e.percent}%${e.remaining ? `, about ${span(1000 * e.remaining)} left` : ""}`

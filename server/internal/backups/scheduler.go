@@ -329,6 +329,9 @@ func (b *scheduler) takeBackup(ctx context.Context, v *config.Backup, to backup.
 				s.answerRequest(name, nil)
 			})
 		},
+		Progress: func(done float64) {
+			b.update(ctx, func(s *schedulerState) { s.progress.Estimate = cluster.NewEstimate(done, b.clock().Sub(start)) })
+		},
 		Told: func(*backup.Shard) { b.update(ctx, func(s *schedulerState) { s.progress.Done++ }) },
 	})
 	if err != nil {

@@ -32,6 +32,7 @@ const (
 	bulkRate     = 20_000 // requests per second
 	bulkMemoryMB = 256
 	bulkTimeout  = 20 * time.Minute // of one copy
+	bulkCatchUp  = 10 * time.Second // for the requests that were due during a copy
 	bulkPoll     = 100 * time.Millisecond
 )
 
@@ -287,6 +288,14 @@ func (s *bulkSession) measure(work, condition string, source *server, do func() 
 	record("s", ended.Sub(begun).Seconds())
 	if load == nil {
 		return nil
+	}
+	isBehind := func(client *paced) bool {
+		events := client.events()
+		return len(events) == 0 || events[len(events)-1].due < ended.Sub(origin)
+	}
+	if s.poll(bulkCatchUp, bulkPoll, func() (bool, error) { return !slices.ContainsFunc(load.clients, isBehind), nil }) != nil {
+		s.report.note("%s: the clients could not keep up their rate, so the round has no latencies.", work)
+		return s.ctx.Err()
 	}
 	load.stop()
 	succeeded, failed := latencies(load.events(), begun, ended)

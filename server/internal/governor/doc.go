@@ -45,6 +45,11 @@
 // maxmemory is divided among the shards (memory.go). Checkpoints free memory and bound the time of a restart
 // (checkpoint.go). If they or other background work fall behind, writes are slowed down (pressure.go).
 //
+// # CPU
+//
+// Background work has one share of the CPUs, which follows the clients' delay (share.go, with its own thresholds). It
+// changes faster than a [Decision], so the node keeps it apart.
+//
 // # Adding a user of disk space
 //
 // Files that last, and that shrink when keys are deleted, count against the bound: add a field to [Usage], include it in

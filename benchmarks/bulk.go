@@ -129,8 +129,8 @@ func (s *bulkSession) run() (err error) {
 	}
 	s.template = filepath.Join(s.dir, "bulk-template")
 	defer func() {
-		s.cluster.end()
-		s.master.end()
+		s.cluster.destroy()
+		s.master.destroy()
 		err = errors.Join(err, os.RemoveAll(s.template))
 	}()
 	if err := s.load(); err != nil {
@@ -159,10 +159,10 @@ func (s *bulkSession) load() (err error) {
 	if err := s.fill(source, s.keys, keyOf, s.valueSize); err != nil {
 		return err
 	}
-	if err := s.once(source, '+', "SAVE"); err != nil {
+	if err := s.runCommand(source, '+', "SAVE"); err != nil {
 		return err
 	}
-	if err := s.rest(source); err != nil {
+	if err := s.awaitAllIdle(source); err != nil {
 		return err
 	}
 	source.kill()
@@ -175,7 +175,7 @@ func (s *bulkSession) load() (err error) {
 	if err := s.fill(s.master, s.keys, keyOf, s.valueSize); err != nil {
 		return err
 	}
-	return s.rest(s.master)
+	return s.awaitAllIdle(s.master)
 }
 
 // startSource starts the source on a fresh copy of the template, and waits until it is idle.
@@ -191,7 +191,7 @@ func (s *bulkSession) startSource() (*server, error) {
 	if err := source.await(s.ctx, "SET ready 1\r\n", "+OK"); err != nil {
 		return nil, err
 	}
-	return source, s.rest(source)
+	return source, s.awaitAllIdle(source)
 }
 
 // measureBackup measures larder backup now, and the restore of that backup, which has no clients.
@@ -204,14 +204,14 @@ func (s *bulkSession) measureBackup(condition string) error {
 	defer os.RemoveAll(location)
 	defer os.RemoveAll(restored)
 	err = s.measure("backup", condition, source, func() error {
-		_, err := s.tool("backup", "now", "--addr", source.addr(), "--to", location)
+		_, err := s.runLarder("backup", "now", "--addr", source.addr(), "--to", location)
 		return err
 	})
-	if source.end(); err != nil || condition == "clients" {
+	if source.destroy(); err != nil || condition == "clients" {
 		return err
 	}
 	return s.measure("restore", condition, nil, func() error {
-		_, err := s.tool("restore", location, "--dir", restored)
+		_, err := s.runLarder("restore", location, "--dir", restored)
 		return err
 	})
 }
@@ -223,10 +223,10 @@ func (s *bulkSession) measureReplica(condition string) error {
 		return err
 	}
 	err = s.measure("replica", condition, source, func() error {
-		if _, err := s.cluster.add(); err != nil {
+		if _, err := s.cluster.addNode(); err != nil {
 			return err
 		}
-		c := caller{ctx: s.ctx, addrs: []string{source.addr()}}
+		c := failoverConn{ctx: s.ctx, addrs: []string{source.addr()}}
 		defer c.close()
 		request := fmt.Appendf(nil, "SET ready 1\r\nWAIT 1 %d\r\n", 5*bulkPoll.Milliseconds())
 		return s.poll(bulkTimeout, bulkPoll, func() (bool, error) {
@@ -234,37 +234,37 @@ func (s *bulkSession) measureReplica(condition string) error {
 			return string(replies) == "+OK\r\n:1\r\n", nil
 		})
 	})
-	s.cluster.end()
+	s.cluster.destroy()
 	if s.cluster.nodes = s.cluster.nodes[:1]; err != nil || s.master == nil {
 		return err
 	}
 	var replica *server
-	defer func() { replica.end() }()
+	defer func() { replica.destroy() }()
 	return s.measure("kvrocks", condition, s.master, func() (err error) {
 		marker := strconv.FormatInt(time.Now().UnixNano(), 10)
-		if err := s.once(s.master, '+', "SET", "ready", marker); err != nil {
+		if err := s.runCommand(s.master, '+', "SET", "ready", marker); err != nil {
 			return err
 		}
 		if replica, err = s.kvrocks(); err != nil {
 			return err
 		}
-		if err := s.once(replica, '+', "SLAVEOF", "127.0.0.1", strconv.Itoa(s.master.port)); err != nil {
+		if err := s.runCommand(replica, '+', "SLAVEOF", "127.0.0.1", strconv.Itoa(s.master.port)); err != nil {
 			return err
 		}
 		return s.poll(bulkTimeout, bulkPoll, func() (bool, error) {
-			return replica.askOnce("GET ready\r\n", fmt.Sprintf("$%d\r\n%s", len(marker), marker)) == nil, nil
+			return replica.probe("GET ready\r\n", fmt.Sprintf("$%d\r\n%s", len(marker), marker)) == nil, nil
 		})
 	})
 }
 
 // measure times do under a condition. Clients send their requests to source.
 func (s *bulkSession) measure(work, condition string, source *server, do func() error) error {
-	var load *running
+	var load *pacedLoad
 	switch condition {
 	case "busy":
 		for range 2 {
 			spin := exec.CommandContext(s.ctx, "sh", "-c", "while :; do :; done")
-			dieWithUs(spin)
+			killOnParentExit(spin)
 			if err := spin.Start(); err != nil {
 				return err
 			}
@@ -289,7 +289,7 @@ func (s *bulkSession) measure(work, condition string, source *server, do func() 
 	if load == nil {
 		return nil
 	}
-	isBehind := func(client *paced) bool {
+	isBehind := func(client *pacedClient) bool {
 		events := client.events()
 		return len(events) == 0 || events[len(events)-1].due < ended.Sub(origin)
 	}
@@ -300,10 +300,10 @@ func (s *bulkSession) measure(work, condition string, source *server, do func() 
 	load.stop()
 	succeeded, failed := latencies(load.events(), begun, ended)
 	if len(succeeded) == 0 {
-		return errors.Join(errors.New("no request succeeded"), load.fault())
+		return errors.Join(errors.New("no request succeeded"), load.firstError())
 	}
 	if failed > 0 {
-		s.report.note("%s: %d requests failed, the first with: %v", work, failed, load.fault())
+		s.report.note("%s: %d requests failed, the first with: %v", work, failed, load.firstError())
 	}
 	var pause time.Duration
 	for _, client := range load.clients {

@@ -14,58 +14,57 @@ import (
 	"time"
 )
 
-// What the measurements of a cluster take for granted of the command line stands here, and nowhere else. Every one of
-// them is behind "larder cluster".
+// Argument templates for "larder cluster". The benchmarks depend on no other part of its command line, except scrubCommand.
 var (
 	waitCommand   = []string{"wait", "--addr", "ADDR", "--voters", "VOTERS", "--timeout", "TIMEOUT"}
 	statusCommand = []string{"status", "--addr", "ADDR", "--json"}
-	// migrateCommand may return before the migration has ended: the status says when there is none any more.
+	// migrateCommand may return before the migration ends, so callers poll the status.
 	migrateCommand = []string{"migrate-slots", "--addr", "ADDR", "--from", "FROM", "--to", "TO", "--slots", "SLOTS"}
 )
 
-// clusterPatience is how long a cluster may take to become what it was asked to be, and how long a move may.
+// Timeouts for a cluster to converge, and for a migration or other cluster command to finish.
 const (
-	clusterPatience = time.Minute
-	movePatience    = 10 * time.Minute
+	clusterTimeout   = time.Minute
+	migrationTimeout = 10 * time.Minute
 )
 
-// cluster is several larder processes that know each other.
+// cluster is a cluster of Larder processes.
 type cluster struct {
 	b          *bench
-	directives []string // of every node
+	directives []string // passed to every node
 	nodes      []*server
-	distance   time.Duration // what a message between two nodes takes, besides this machine's own time
+	delay      time.Duration // added to each message between nodes
 	relays     []*relay
 }
 
-// startCluster starts n nodes, one after the other, and waits until every group has as many voters.
+// startCluster starts n nodes in sequence, and waits until every group has the given number of voters.
 func (b *bench) startCluster(n, voters int, directives ...string) (*cluster, error) {
-	return b.startDistant(0, n, voters, directives...)
+	return b.startDelayedCluster(0, n, voters, directives...)
 }
 
-// startDistant starts nodes whose messages to each other take this long.
-func (b *bench) startDistant(distance time.Duration, n, voters int, directives ...string) (*cluster, error) {
-	c := &cluster{b: b, distance: distance, directives: append([]string{"--appendfsync", "always", "--cluster-secret", "benchmarks"}, directives...)}
+// startDelayedCluster is like startCluster, but delays all messages between the nodes.
+func (b *bench) startDelayedCluster(delay time.Duration, n, voters int, directives ...string) (*cluster, error) {
+	c := &cluster{b: b, delay: delay, directives: append([]string{"--appendfsync", "always", "--cluster-secret", "benchmarks"}, directives...)}
 	for range n {
-		if _, err := c.add(); err != nil {
-			c.end()
+		if _, err := c.addNode(); err != nil {
+			c.destroy()
 			return nil, err
 		}
 	}
-	if err := c.wait(voters); err != nil {
-		c.end()
+	if err := c.awaitVoters(voters); err != nil {
+		c.destroy()
 		return nil, err
 	}
 	return c, nil
 }
 
-// add starts one more node, which joins those that there are, and waits until it answers.
-func (c *cluster) add() (*server, error) {
+// addNode starts a node that joins the cluster, and waits until it responds.
+func (c *cluster) addNode() (*server, error) {
 	dir, err := os.MkdirTemp(c.b.dir, "node-")
 	if err != nil {
 		return nil, err
 	}
-	ports, err := quietPorts(3)
+	ports, err := nonEphemeralPorts(3)
 	if err != nil {
 		return nil, err
 	}
@@ -73,8 +72,8 @@ func (c *cluster) add() (*server, error) {
 	s.args = append([]string{c.b.larder, "server", "--bind", "127.0.0.1", "--dir", dir, "--loglevel", "warning",
 		"--port", strconv.Itoa(ports[0]), "--cluster-port", strconv.Itoa(ports[1]), "--admin-port", strconv.Itoa(ports[2])},
 		c.directives...)
-	if c.distance > 0 {
-		r, err := startRelay(c.b.ctx, ports[1], c.distance)
+	if c.delay > 0 {
+		r, err := startRelay(c.b.ctx, ports[1], c.delay)
 		if err != nil {
 			return nil, err
 		}
@@ -91,12 +90,13 @@ func (c *cluster) add() (*server, error) {
 	return s, s.await(c.b.ctx, "PING\r\n", "+PONG")
 }
 
-func (c *cluster) end() {
+// destroy kills the nodes and removes their data.
+func (c *cluster) destroy() {
 	for _, s := range c.nodes {
-		s.end()
+		s.destroy()
 	}
 	for _, r := range c.relays {
-		r.end()
+		r.close()
 	}
 }
 
@@ -108,9 +108,9 @@ func (c *cluster) addrs() []string {
 	return addrs
 }
 
-// quietPorts are free ports below those that the system gives to outgoing connections: a node that is down for a while
-// finds its own again, and who dials it meanwhile cannot be connected with itself.
-func quietPorts(n int) ([]int, error) {
+// nonEphemeralPorts returns free ports below the ephemeral range. An outgoing connection then cannot take the port of a stopped node,
+// or connect to itself when it dials that port.
+func nonEphemeralPorts(n int) ([]int, error) {
 	var ports []int
 	for range 1000 {
 		port := 20000 + rand.IntN(12000)
@@ -118,7 +118,7 @@ func quietPorts(n int) ([]int, error) {
 		if err != nil {
 			continue
 		}
-		defer listener.Close() // all at once at the end, so that they differ
+		defer listener.Close() // kept open until return, so that the ports are distinct
 		if ports = append(ports, port); len(ports) == n {
 			return ports, nil
 		}
@@ -126,24 +126,24 @@ func quietPorts(n int) ([]int, error) {
 	return nil, errors.New("there are no free ports")
 }
 
-// command runs "larder cluster …" with its capital words replaced.
+// command runs "larder cluster" with the template's upper-case placeholders replaced.
 func (c *cluster) command(template []string, words ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(c.b.ctx, movePatience)
+	ctx, cancel := context.WithTimeout(c.b.ctx, migrationTimeout)
 	defer cancel()
-	args := append([]string{"cluster"}, filled(template, append(words, "ADDR", c.nodes[0].addr())...)...)
+	args := append([]string{"cluster"}, expandTemplate(template, append(words, "ADDR", c.nodes[0].addr())...)...)
 	out, err := exec.CommandContext(ctx, c.b.larder, args...).Output()
 	if err != nil {
 		var exit *exec.ExitError
 		if errors.As(err, &exit) {
 			err = fmt.Errorf("%w: %s", err, exit.Stderr)
 		}
-		return nil, fmt.Errorf("larder %s: %w; %s", strings.Join(args, " "), err, c.said())
+		return nil, fmt.Errorf("larder %s: %w; %s", strings.Join(args, " "), err, c.logs())
 	}
 	return out, nil
 }
 
-// filled replaces words, which come in pairs of name and value.
-func filled(template []string, words ...string) []string {
+// expandTemplate replaces placeholders in a template. words holds pairs of placeholder and value.
+func expandTemplate(template []string, words ...string) []string {
 	args := make([]string, len(template))
 	for i, arg := range template {
 		args[i] = arg
@@ -156,30 +156,30 @@ func filled(template []string, words ...string) []string {
 	return args
 }
 
-// said is what the nodes wrote, for a report of what went wrong.
-func (c *cluster) said() string {
+// logs returns the nodes' output, for error messages.
+func (c *cluster) logs() string {
 	var all strings.Builder
 	for _, s := range c.nodes {
-		if text := s.said.String(); text != "" {
-			fmt.Fprintf(&all, "%s said: %s\n", s.name, text)
+		if text := s.output.String(); text != "" {
+			fmt.Fprintf(&all, "output of %s: %s\n", s.name, text)
 		}
 	}
 	return all.String()
 }
 
-// wait returns when every group has so many voters.
-func (c *cluster) wait(voters int) error {
-	_, err := c.command(waitCommand, "VOTERS", strconv.Itoa(voters), "TIMEOUT", clusterPatience.String())
+// awaitVoters waits until every group has the given number of voters.
+func (c *cluster) awaitVoters(voters int) error {
+	_, err := c.command(waitCommand, "VOTERS", strconv.Itoa(voters), "TIMEOUT", clusterTimeout.String())
 	return err
 }
 
-// leader is the only node that says it leads.
+// leader waits until exactly one node reports that it is the leader, and returns it.
 func (c *cluster) leader() (*server, error) {
 	var found *server
-	err := c.b.poll(clusterPatience, 20*time.Millisecond, func() (bool, error) {
+	err := c.b.poll(clusterTimeout, 20*time.Millisecond, func() (bool, error) {
 		leaders := 0
 		for _, s := range c.nodes {
-			if s.askOnce("ROLE\r\n", "*3\r\n$6\r\nmaster\r\n") == nil {
+			if s.probe("ROLE\r\n", "*3\r\n$6\r\nmaster\r\n") == nil {
 				found = s
 				leaders++
 			}
@@ -187,36 +187,36 @@ func (c *cluster) leader() (*server, error) {
 		return leaders == 1, nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("no node leads alone: %w; %s", err, c.said())
+		return nil, fmt.Errorf("no unique leader: %w; %s", err, c.logs())
 	}
 	return found, nil
 }
 
-// caughtUp returns when all other nodes have a write of now.
-func (c *cluster) caughtUp() error {
+// awaitCaughtUp waits until all followers have a new write.
+func (c *cluster) awaitCaughtUp() error {
 	wanted := fmt.Sprintf("+OK\r\n:%d\r\n", len(c.nodes)-1)
-	question := fmt.Sprintf("SET caught-up now\r\nWAIT %d 1000\r\n", len(c.nodes)-1)
-	err := c.b.poll(clusterPatience, 20*time.Millisecond, func() (bool, error) {
+	request := fmt.Sprintf("SET caught-up now\r\nWAIT %d 1000\r\n", len(c.nodes)-1)
+	err := c.b.poll(clusterTimeout, 20*time.Millisecond, func() (bool, error) {
 		leader, err := c.leader()
 		if err != nil {
 			return false, err
 		}
-		caller := caller{ctx: c.b.ctx, addrs: []string{leader.addr()}}
+		caller := failoverConn{ctx: c.b.ctx, addrs: []string{leader.addr()}}
 		defer caller.close()
-		replies, err := caller.do([]byte(question), 2)
+		replies, err := caller.do([]byte(request), 2)
 		return err == nil && string(replies) == wanted, nil
 	})
 	if err != nil {
-		return fmt.Errorf("the nodes do not catch up: %w; %s", err, c.said())
+		return fmt.Errorf("the nodes do not catch up: %w; %s", err, c.logs())
 	}
 	return nil
 }
 
-// poll asks again and again until the answer is yes, for so long at most.
-func (b *bench) poll(patience, every time.Duration, done func() (bool, error)) error {
-	ctx, cancel := context.WithTimeout(b.ctx, patience)
+// poll calls done at each interval until it returns true or an error, or the timeout expires.
+func (b *bench) poll(timeout, interval time.Duration, done func() (bool, error)) error {
+	ctx, cancel := context.WithTimeout(b.ctx, timeout)
 	defer cancel()
-	ticker := time.NewTicker(every)
+	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for {
 		if ok, err := done(); ok || err != nil {
@@ -230,7 +230,7 @@ func (b *bench) poll(patience, every time.Duration, done func() (bool, error)) e
 	}
 }
 
-// clusterStatus is what is read of a cluster's status.
+// clusterStatus is the part of the cluster status that the benchmarks use.
 type clusterStatus struct {
 	Nodes []struct {
 		ID     string `json:"id"`
@@ -248,8 +248,8 @@ type shardStatus struct {
 	Leader   string
 }
 
-// readStatus reads what larder cluster status --json writes.
-func readStatus(text []byte) (clusterStatus, error) {
+// parseStatus parses the output of larder cluster status --json.
+func parseStatus(text []byte) (clusterStatus, error) {
 	var status struct {
 		clusterStatus
 		Groups []struct {
@@ -288,10 +288,10 @@ func (c *cluster) status() (clusterStatus, error) {
 	if err != nil {
 		return clusterStatus{}, err
 	}
-	return readStatus(out)
+	return parseStatus(out)
 }
 
-// clientOf is the address for clients of a node, and nodeAt the reverse.
+// clientOf returns a node's client address. nodeAt is the inverse.
 func (s clusterStatus) clientOf(id string) string {
 	for _, n := range s.Nodes {
 		if n.ID == id {
@@ -310,10 +310,10 @@ func (s clusterStatus) nodeAt(addr string) string {
 	return ""
 }
 
-// leaderOf is the node that leads a shard, as the status has it.
+// leaderOf waits until the status names a leader of the shard, and returns it.
 func (c *cluster) leaderOf(shard int) (*server, error) {
 	var found *server
-	err := c.b.poll(clusterPatience, 200*time.Millisecond, func() (bool, error) {
+	err := c.b.poll(clusterTimeout, 200*time.Millisecond, func() (bool, error) {
 		status, err := c.status()
 		if err != nil {
 			return false, err
@@ -328,7 +328,7 @@ func (c *cluster) leaderOf(shard int) (*server, error) {
 		return found != nil, nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("nobody leads shard %d: %w", shard, err)
+		return nil, fmt.Errorf("shard %d has no leader: %w", shard, err)
 	}
 	return found, nil
 }

@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// catchupLoad is the part of what two nodes can do that clients ask for while a third one joins.
+// catchupLoad is the client load while the third node joins, as a fraction of the peak throughput of two nodes.
 const catchupLoad = 0.25
 
-// joinSlows is the most that the join of a node may multiply the clients' p99 with.
-const joinSlows = 2
+// maxJoinP99Ratio is the target for the client p99 during a join, relative to the p99 before it.
+const maxJoinP99Ratio = 2
 
-// mixClient sends GET and SET by turns, of keys that keyOf names.
+// mixClient alternates GET and SET on random keys.
 type mixClient struct {
-	caller caller
+	caller failoverConn
 	keys   int
 	rng    *rand.Rand
 	out    []byte
@@ -26,30 +26,30 @@ func (m *mixClient) send(n int) error {
 	if n%2 == 0 {
 		m.out = appendCommand(m.out[:0], []byte("GET"), key)
 	} else {
-		randomise(m.rng, m.value[:])
+		randomize(m.rng, m.value[:])
 		m.out = appendCommand(m.out[:0], []byte("SET"), key, m.value[:])
 	}
 	_, err := m.caller.do(m.out, 1)
 	return err
 }
 
-// startMix has as many clients as every measurement send GET and SET at a rate together.
-func (b *bench) startMix(rate float64, keys int, addrs ...string) *running {
-	paceds := make([]*paced, clients)
+// startMix starts clients that send GET and SET at the given total rate.
+func (b *bench) startMix(rate float64, keys int, addrs ...string) *pacedLoad {
+	paceds := make([]*pacedClient, clients)
 	for i := range paceds {
-		m := &mixClient{caller: caller{ctx: b.ctx, addrs: addrs}, keys: keys, rng: rand.New(rand.NewPCG(uint64(i), 5))}
-		paceds[i] = &paced{period: time.Duration(clients / rate * float64(time.Second)), send: m.send}
+		m := &mixClient{caller: failoverConn{ctx: b.ctx, addrs: addrs}, keys: keys, rng: rand.New(rand.NewPCG(uint64(i), 5))}
+		paceds[i] = &pacedClient{period: time.Duration(clients / rate * float64(time.Second)), send: m.send}
 	}
 	return startPaced(b.ctx, paceds)
 }
 
-// catchup has a third node with an empty disk join two that hold many keys and work.
+// catchup measures how long an empty third node takes to join a loaded cluster of two, and the effect on client latency.
 func (b *bench) catchup() error {
 	c, err := b.startCluster(2, 1)
 	if err != nil {
 		return err
 	}
-	defer c.end()
+	defer c.destroy()
 	leader, err := c.leader()
 	if err != nil {
 		return err
@@ -58,35 +58,35 @@ func (b *bench) catchup() error {
 	if err := b.fill(leader, n, keyOf, valueBytes); err != nil {
 		return err
 	}
-	// With a checkpoint the log need not be kept: the third node gets a snapshot.
+	// A checkpoint lets the leader truncate its log, so the third node needs a snapshot.
 	if err := leader.await(b.ctx, "SAVE\r\n", "+OK"); err != nil {
 		return err
 	}
-	if err := c.caughtUp(); err != nil {
+	if err := c.awaitCaughtUp(); err != nil {
 		return err
 	}
-	if err := b.rest(c.nodes...); err != nil {
+	if err := b.awaitAllIdle(c.nodes...); err != nil {
 		return err
 	}
-	full, err := b.mix(leader, 0, b.sizes.mix/2)
+	full, err := b.runMix(leader, 0, b.sizes.mix/2)
 	if err != nil {
 		return err
 	}
 	rate := float64(len(full)) / (b.sizes.mix / 2).Seconds() * catchupLoad
-	if err := b.rest(c.nodes...); err != nil {
+	if err := b.awaitAllIdle(c.nodes...); err != nil {
 		return err
 	}
 
 	load := b.startMix(rate, n, leader.addr(), c.nodes[1].addr())
 	defer load.stop()
-	time.Sleep(time.Second) // all are connected
+	time.Sleep(time.Second) // let the clients connect
 	begun := time.Now()
 	time.Sleep(b.sizes.mix)
 	joining := time.Now()
-	if _, err := c.add(); err != nil {
+	if _, err := c.addNode(); err != nil {
 		return err
 	}
-	if err := c.wait(voters); err != nil {
+	if err := c.awaitVoters(voters); err != nil {
 		return err
 	}
 	joined := time.Now()
@@ -94,19 +94,19 @@ func (b *bench) catchup() error {
 	load.stop()
 
 	events := load.events()
-	alone, _ := latencies(events, begun, joining)
-	meanwhile, _ := latencies(events, joining, joined)
+	before, _ := latencies(events, begun, joining)
+	during, _ := latencies(events, joining, joined)
 	afterwards, _ := latencies(events, joined, joined.Add(b.sizes.mix))
 	_, failed := latencies(events, begun, joined.Add(b.sizes.mix))
 	work := fmt.Sprintf("a third node with an empty disk joins two with %s keys under a mix of %s/s", number(float64(n)), number(rate))
-	b.report.figure(work+": until it votes", "s", joined.Sub(joining).Seconds(), 0, 0)
-	b.report.figure("p99 of clients meanwhile over that before", "times", percentile(meanwhile, 99)/percentile(alone, 99), 0, joinSlows)
-	b.report.none("errors of clients meanwhile", failed)
-	b.report.note("p99 of the clients was %.2f ms before, %.2f ms meanwhile, %.2f ms with three voters; the longest %.0f, %.0f and %.0f ms.",
-		percentile(alone, 99), percentile(meanwhile, 99), percentile(afterwards, 99),
-		percentile(alone, 100), percentile(meanwhile, 100), percentile(afterwards, 100))
+	b.report.value(work+": until it votes", "s", joined.Sub(joining).Seconds(), 0, 0)
+	b.report.value("client p99 during the join, relative to before", "times", percentile(during, 99)/percentile(before, 99), 0, maxJoinP99Ratio)
+	b.report.wantZero("client errors during the join", failed)
+	b.report.note("Client p99 was %.2f ms before the join, %.2f ms during it and %.2f ms with three voters; the maximums were %.0f, %.0f and %.0f ms.",
+		percentile(before, 99), percentile(during, 99), percentile(afterwards, 99),
+		percentile(before, 100), percentile(during, 100), percentile(afterwards, 100))
 	if failed > 0 {
-		b.report.note("The first error: %v", load.fault())
+		b.report.note("The first error: %v", load.firstError())
 	}
 	return nil
 }

@@ -10,55 +10,55 @@ import (
 	"time"
 )
 
-// roundTrips are simulated: between two machines of a data centre, and between two data centres.
+// roundTrips are the simulated round-trip times: within a data center, and between two data centers.
 var roundTrips = []time.Duration{500 * time.Microsecond, 5 * time.Millisecond}
 
-// relayThreads is how many threads may sleep and none of the others wait.
+// relayThreads is a GOMAXPROCS high enough that relays sleeping in system calls do not delay other goroutines.
 const relayThreads = 64
 
-// distance measures writes that a second machine has to confirm: SET on three nodes of Larder, and SET with WAIT 1 on a redis-server
-// with one replica. A relay delays the messages between the processes.
+// distance measures replicated writes with network latency: SET on three Larder nodes, and SET with WAIT 1 on a redis-server with one
+// replica. Relays delay the messages between the processes.
 func (b *bench) distance() error {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(relayThreads)) // a thread that sleeps in a system call keeps its processor for a while
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(relayThreads)) // a thread that sleeps in a system call keeps its P for a while
 	for _, roundTrip := range roundTrips {
-		if err := b.distant(roundTrip); err != nil {
+		if err := b.measureWithRoundTrip(roundTrip); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (b *bench) distant(roundTrip time.Duration) error {
-	c, err := b.startDistant(roundTrip/2, voters, voters)
+func (b *bench) measureWithRoundTrip(roundTrip time.Duration) error {
+	c, err := b.startDelayedCluster(roundTrip/2, voters, voters)
 	if err != nil {
 		return err
 	}
-	defer c.end()
+	defer c.destroy()
 	redis, err := b.startRedis("--appendfsync", "always", "--repl-diskless-sync-delay", "0")
 	if err != nil {
 		return err
 	}
-	defer redis.end()
+	defer redis.destroy()
 	between, err := startRelay(b.ctx, redis.port, roundTrip/2)
 	if err != nil {
 		return err
 	}
-	defer between.end()
+	defer between.close()
 	replica, err := b.startRedis("--appendfsync", "always", "--replicaof", "127.0.0.1 "+strconv.Itoa(between.port()))
 	if err != nil {
 		return err
 	}
-	defer replica.end()
-	if err := b.poll(clusterPatience, 20*time.Millisecond, func() (bool, error) {
-		return redis.askOnce("WAIT 1 100\r\n", ":1") == nil, nil
+	defer replica.destroy()
+	if err := b.poll(clusterTimeout, 20*time.Millisecond, func() (bool, error) {
+		return redis.probe("WAIT 1 100\r\n", ":1") == nil, nil
 	}); err != nil {
 		return fmt.Errorf("the replica of redis-server does not connect: %w", err)
 	}
 	for _, n := range []int{1, clients} {
-		var ours, theirs []confirmed
+		var ours, theirs []confirmedSample
 		for round := range b.rounds {
 			for turn := range 2 {
-				if err := b.rest(append([]*server{redis, replica}, c.nodes...)...); err != nil {
+				if err := b.awaitAllIdle(append([]*server{redis, replica}, c.nodes...)...); err != nil {
 					return err
 				}
 				if (round+turn)%2 == 0 {
@@ -79,13 +79,13 @@ func (b *bench) distant(roundTrip time.Duration) error {
 		name := fmt.Sprintf("SET confirmed over a round trip of %v, %d at a time", roundTrip, n)
 		for _, f := range []struct {
 			name, unit string
-			of         func(confirmed) float64
+			of         func(confirmedSample) float64
 		}{
-			{name, "/s", func(s confirmed) float64 { return s.rate }},
-			{"p50 of " + name, "ms", func(s confirmed) float64 { return s.p50 }},
-			{"p99 of " + name, "ms", func(s confirmed) float64 { return s.p99 }},
-			{"the leader's processor time of " + name, "µs", func(s confirmed) float64 { return s.leader }},
-			{"a follower's processor time of " + name, "µs", func(s confirmed) float64 { return s.follower }},
+			{name, "/s", func(s confirmedSample) float64 { return s.rate }},
+			{"p50 of " + name, "ms", func(s confirmedSample) float64 { return s.p50 }},
+			{"p99 of " + name, "ms", func(s confirmedSample) float64 { return s.p99 }},
+			{"leader CPU time of " + name, "µs", func(s confirmedSample) float64 { return s.leader }},
+			{"follower CPU time of " + name, "µs", func(s confirmedSample) float64 { return s.follower }},
 		} {
 			b.report.ratio(f.name, f.unit, medianConfirmed(ours, f.of), medianConfirmed(theirs, f.of), 0, false)
 		}
@@ -93,13 +93,13 @@ func (b *bench) distant(roundTrip time.Duration) error {
 	return nil
 }
 
-// confirmed is what one run of confirmed writes measured.
-type confirmed struct {
+// confirmedSample is the result of one run of replicated writes.
+type confirmedSample struct {
 	rate, p50, p99   float64 // per second, milliseconds
-	leader, follower float64 // microseconds of processor time for a write; of each follower
+	leader, follower float64 // microseconds of CPU time per write; the mean over the followers
 }
 
-func medianConfirmed(samples []confirmed, of func(confirmed) float64) float64 {
+func medianConfirmed(samples []confirmedSample, of func(confirmedSample) float64) float64 {
 	values := make([]float64, len(samples))
 	for i, s := range samples {
 		values[i] = of(s)
@@ -107,66 +107,66 @@ func medianConfirmed(samples []confirmed, of func(confirmed) float64) float64 {
 	return median(values)
 }
 
-func (b *bench) confirmedByCluster(c *cluster, n int) (confirmed, error) {
+func (b *bench) confirmedByCluster(c *cluster, n int) (confirmedSample, error) {
 	leader, err := c.leader()
 	if err != nil {
-		return confirmed{}, err
+		return confirmedSample{}, err
 	}
 	followers := slices.DeleteFunc(slices.Clone(c.nodes), func(s *server) bool { return s == leader })
 	one, err := b.confirmedSets(n, leader, followers, "\r\n", 1)
 	if err != nil {
-		err = fmt.Errorf("%w; %s", err, c.said())
+		err = fmt.Errorf("%w; %s", err, c.logs())
 	}
 	return one, err
 }
 
-// confirmedSets has n clients write for a while, each one command after the other. after is what follows the value.
-func (b *bench) confirmedSets(n int, leader *server, followers []*server, after string, replies int) (confirmed, error) {
-	leaderBefore, err := leader.processorTime()
+// confirmedSets runs n clients that send unpipelined SETs. suffix is appended to each command after the value.
+func (b *bench) confirmedSets(n int, leader *server, followers []*server, suffix string, replies int) (confirmedSample, error) {
+	leaderBefore, err := leader.cpuTime()
 	if err != nil {
-		return confirmed{}, err
+		return confirmedSample{}, err
 	}
-	followersBefore, err := totalTime(followers)
+	followersBefore, err := totalCPUTime(followers)
 	if err != nil {
-		return confirmed{}, err
+		return confirmedSample{}, err
 	}
-	times, faults := make([][]time.Duration, n), make([]error, n)
+	times, errs := make([][]time.Duration, n), make([]error, n)
 	var group sync.WaitGroup
 	for i := range n {
-		group.Go(func() { times[i], faults[i] = b.setUntil(time.Now().Add(b.sizes.seconds), leader, after, replies) })
+		group.Go(func() { times[i], errs[i] = b.setUntil(time.Now().Add(b.sizes.seconds), leader, suffix, replies) })
 	}
 	group.Wait()
-	for _, err := range faults {
+	for _, err := range errs {
 		if err != nil {
-			return confirmed{}, fmt.Errorf("%s: %w", leader.name, err)
+			return confirmedSample{}, fmt.Errorf("%s: %w", leader.name, err)
 		}
 	}
-	leaderAfter, err := leader.processorTime()
+	leaderAfter, err := leader.cpuTime()
 	if err != nil {
-		return confirmed{}, err
+		return confirmedSample{}, err
 	}
-	followersAfter, err := totalTime(followers)
+	followersAfter, err := totalCPUTime(followers)
 	if err != nil {
-		return confirmed{}, err
+		return confirmedSample{}, err
 	}
 	all := slices.Concat(times...)
 	slices.Sort(all)
 	writes := float64(len(all))
-	return confirmed{
+	return confirmedSample{
 		rate: writes / b.sizes.seconds.Seconds(), p50: percentile(all, 50), p99: percentile(all, 99),
 		leader:   float64((leaderAfter - leaderBefore).Microseconds()) / writes,
 		follower: float64((followersAfter - followersBefore).Microseconds()) / writes / float64(len(followers)),
 	}, nil
 }
 
-// setUntil writes until then, and returns what each write took.
-func (b *bench) setUntil(end time.Time, s *server, after string, replies int) (times []time.Duration, err error) {
-	caller := caller{ctx: b.ctx, addrs: []string{s.addr()}}
+// setUntil sends SETs until end, and returns their latencies.
+func (b *bench) setUntil(end time.Time, s *server, suffix string, replies int) (times []time.Duration, err error) {
+	caller := failoverConn{ctx: b.ctx, addrs: []string{s.addr()}}
 	defer caller.close()
 	rng := rand.New(rand.NewPCG(rand.Uint64(), 0))
 	var command []byte
 	for began := time.Now(); began.Before(end); {
-		command = fmt.Appendf(command[:0], "SET key:%012d %064d%s", rng.IntN(b.sizes.keys), rng.Uint64(), after)
+		command = fmt.Appendf(command[:0], "SET key:%012d %064d%s", rng.IntN(b.sizes.keys), rng.Uint64(), suffix)
 		if _, err := caller.do(command, replies); err != nil {
 			return nil, err
 		}

@@ -11,28 +11,28 @@ import (
 
 const (
 	failoverWriters = 12
-	failoverPeriod  = 10 * time.Millisecond // of each writer
-	betweenKills    = time.Second           // of load on three nodes
+	failoverPeriod  = 10 * time.Millisecond // between the requests of one writer
+	betweenKills    = time.Second           // with all three nodes under load
 
-	failoverMedian = 1.0 // s until the next acknowledged write, at most
-	failoverWorst  = 2.5
+	maxMedianFailover = 1.0 // Targets for the seconds from a kill to the next acknowledged write.
+	maxWorstFailover  = 2.5
 )
 
-// writer sets keys that are never set again, so that each write that was acknowledged can be looked for.
+// writer writes each key only once, so that every acknowledged write can be verified.
 type writer struct {
-	id       int
-	caller   caller
-	goesHome atomic.Bool // to the node it began at
-	sent     int
-	acked    []int
-	out      []byte
+	id        int
+	caller    failoverConn
+	resetNode atomic.Bool // reconnect to the initial node
+	sent      int
+	acked     []int
+	out       []byte
 }
 
 func writtenKey(id, n int) []byte { return fmt.Appendf(nil, "written:%d:%d", id, n) }
 
 func (w *writer) send(n int) error {
-	if w.goesHome.CompareAndSwap(true, false) {
-		w.caller.turnTo(w.id % len(w.caller.addrs))
+	if w.resetNode.CompareAndSwap(true, false) {
+		w.caller.switchTo(w.id % len(w.caller.addrs))
 	}
 	w.out = appendCommand(w.out[:0], []byte("SET"), writtenKey(w.id, n), strconv.AppendInt(nil, int64(n), 10))
 	w.sent++
@@ -43,19 +43,20 @@ func (w *writer) send(n int) error {
 	return err
 }
 
-// failover kills the leader again and again while writers write on all nodes, and looks for all that was acknowledged.
+// failover repeatedly kills the leader while clients write through all nodes. It measures the outages, and verifies every acknowledged
+// write.
 func (b *bench) failover() error {
 	c, err := b.startCluster(voters, voters)
 	if err != nil {
 		return err
 	}
-	defer c.end()
+	defer c.destroy()
 	writers, load := c.startWriters()
 	defer load.stop()
 	var outages, everyone []float64
 	for kill := range b.sizes.kills {
 		for _, w := range writers {
-			w.goesHome.Store(true) // else all would end up at the same node
+			w.resetNode.Store(true) // otherwise all writers end up on one node
 		}
 		select {
 		case <-b.ctx.Done():
@@ -73,18 +74,18 @@ func (b *bench) failover() error {
 	acked, sent, lost := 0, 0, []string(nil)
 	for _, w := range writers {
 		w.caller.close()
-		missing, err := missingOf(c.nodes[0].addr(), w.id, w.acked)
+		missing, err := missingWrites(c.nodes[0].addr(), w.id, w.acked)
 		if err != nil {
-			return fmt.Errorf("look for what was written: %w; %s", err, c.said())
+			return fmt.Errorf("verify acknowledged writes: %w; %s", err, c.logs())
 		}
 		acked, sent, lost = acked+len(w.acked), sent+w.sent, append(lost, missing...)
 	}
 	work := fmt.Sprintf("leader killed -9 under load, %d times: until the next acknowledged write", len(outages))
-	b.report.figure(work+", median", "s", median(outages), 0, failoverMedian)
-	b.report.figure(work+", worst", "s", highest(outages), 0, failoverWorst)
-	b.report.figure("until every writer goes on, median", "s", median(everyone), 0, 0)
-	b.report.figure("until every writer goes on, worst", "s", highest(everyone), 0, 0)
-	b.report.none("acknowledged writes lost meanwhile", len(lost))
+	b.report.value(work+", median", "s", median(outages), 0, maxMedianFailover)
+	b.report.value(work+", worst", "s", maxOf(outages), 0, maxWorstFailover)
+	b.report.value("until every writer resumes, median", "s", median(everyone), 0, 0)
+	b.report.value("until every writer resumes, worst", "s", maxOf(everyone), 0, 0)
+	b.report.wantZero("acknowledged writes lost", len(lost))
 	b.report.note("%s writes were sent and %s acknowledged, by %d writers on three nodes.", number(float64(sent)), number(float64(acked)), failoverWriters)
 	if len(lost) > 0 {
 		b.report.note("Lost: %v", lost[:min(len(lost), 20)])
@@ -92,19 +93,19 @@ func (b *bench) failover() error {
 	return nil
 }
 
-// startWriters starts writers that begin at one node each, by turns.
-func (c *cluster) startWriters() ([]*writer, *running) {
-	writers, clients := make([]*writer, failoverWriters), make([]*paced, failoverWriters)
+// startWriters starts writers that are spread evenly over the nodes.
+func (c *cluster) startWriters() ([]*writer, *pacedLoad) {
+	writers, clients := make([]*writer, failoverWriters), make([]*pacedClient, failoverWriters)
 	for i := range writers {
-		w := &writer{id: i, caller: caller{ctx: c.b.ctx, addrs: c.addrs(), at: i % len(c.nodes)}}
-		writers[i], clients[i] = w, &paced{period: failoverPeriod, skip: true, send: w.send}
+		w := &writer{id: i, caller: failoverConn{ctx: c.b.ctx, addrs: c.addrs(), current: i % len(c.nodes)}}
+		writers[i], clients[i] = w, &pacedClient{period: failoverPeriod, skip: true, send: w.send}
 	}
 	return writers, startPaced(c.b.ctx, clients)
 }
 
-// killLeader measures from the leader's death until one writer, and until every writer, has had a write acknowledged. It
-// ends when the node is back and has caught up.
-func (c *cluster) killLeader(load *running) (first, all time.Duration, err error) {
+// killLeader kills the leader, and returns the times until the first writer and until all writers have a write acknowledged. It then
+// restarts the node and waits for it to catch up.
+func (c *cluster) killLeader(load *pacedLoad) (first, all time.Duration, err error) {
 	leader, err := c.leader()
 	if err != nil {
 		return 0, 0, err
@@ -112,10 +113,10 @@ func (c *cluster) killLeader(load *running) (first, all time.Duration, err error
 	before := time.Now()
 	leader.kill()
 	gone := time.Now()
-	err = c.b.poll(clusterPatience, 5*time.Millisecond, func() (bool, error) {
+	err = c.b.poll(clusterTimeout, 5*time.Millisecond, func() (bool, error) {
 		first, all = 0, 0
 		for _, p := range load.clients {
-			done, ok := firstAfter(p.events(), gone)
+			done, ok := firstSuccessAfter(p.events(), gone)
 			if !ok {
 				return false, nil
 			}
@@ -127,7 +128,7 @@ func (c *cluster) killLeader(load *running) (first, all time.Duration, err error
 		return true, nil
 	})
 	if err != nil {
-		return 0, 0, fmt.Errorf("writers do not go on: %w; the first failure was %w; %s", err, load.fault(), c.said())
+		return 0, 0, fmt.Errorf("the writers did not resume: %w; the first failure was %w; %s", err, load.firstError(), c.logs())
 	}
 	if err := leader.launch(); err != nil {
 		return 0, 0, err
@@ -135,11 +136,11 @@ func (c *cluster) killLeader(load *running) (first, all time.Duration, err error
 	if err := leader.await(c.b.ctx, "PING\r\n", "+PONG"); err != nil {
 		return 0, 0, err
 	}
-	return first, all, c.caughtUp()
+	return first, all, c.awaitCaughtUp()
 }
 
-// missingOf lists those of a writer's acknowledged keys that a node does not have.
-func missingOf(addr string, id int, acked []int) (missing []string, err error) {
+// missingWrites returns a writer's acknowledged keys that are missing or have a wrong value.
+func missingWrites(addr string, id int, acked []int) (missing []string, err error) {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		return nil, err
@@ -164,7 +165,7 @@ func missingOf(addr string, id int, acked []int) (missing []string, err error) {
 				return nil, err
 			}
 			if reply[0] == '-' {
-				return nil, fmt.Errorf("answered %.80q", reply)
+				return nil, fmt.Errorf("unexpected reply %.80q", reply)
 			}
 			text := strconv.Itoa(n)
 			if string(reply) != fmt.Sprintf("$%d\r\n%s\r\n", len(text), text) {
@@ -175,9 +176,9 @@ func missingOf(addr string, id int, acked []int) (missing []string, err error) {
 	return missing, nil
 }
 
-func highest(values []float64) (most float64) {
+func maxOf(values []float64) (result float64) {
 	for _, v := range values {
-		most = max(most, v)
+		result = max(result, v)
 	}
-	return most
+	return result
 }

@@ -5,8 +5,8 @@ import (
 	"strconv"
 )
 
-// leaseReadsFloor is the lowest acceptable throughput of lease reads, relative to reads on a single node.
-const leaseReadsFloor = 0.9
+// minLeaseReadRatio is the lowest acceptable throughput of lease reads, relative to reads on a single node.
+const minLeaseReadRatio = 0.9
 
 // leaseReads compares one client's GET on the leader of three voters with lease reads to that on a single node.
 func (b *bench) leaseReads() error {
@@ -14,12 +14,12 @@ func (b *bench) leaseReads() error {
 	if err != nil {
 		return err
 	}
-	defer c.end()
+	defer c.destroy()
 	single, err := b.startLarder("--appendfsync", "always")
 	if err != nil {
 		return err
 	}
-	defer single.end()
+	defer single.destroy()
 	leader, err := c.leader()
 	if err != nil {
 		return err
@@ -33,7 +33,7 @@ func (b *bench) leaseReads() error {
 	var samples [2][]sample // of the cluster and of the single node
 	for round := range b.rounds {
 		for turn := range 2 {
-			if err := b.rest(append([]*server{single}, c.nodes...)...); err != nil {
+			if err := b.awaitAllIdle(append([]*server{single}, c.nodes...)...); err != nil {
 				return err
 			}
 			if leader, err = c.leader(); err != nil {
@@ -43,13 +43,13 @@ func (b *bench) leaseReads() error {
 			one, err := b.redisBenchmarkWith([]*server{leader, single}[i],
 				"-c", "1", "-t", "get", "-n", strconv.Itoa(requests), "-r", strconv.Itoa(b.sizes.keys))
 			if err != nil {
-				return fmt.Errorf("%w; %s", err, c.said())
+				return fmt.Errorf("%w; %s", err, c.logs())
 			}
 			samples[i] = append(samples[i], one)
 		}
 	}
 	leased, alone := medianOf(samples[0], sample.perSecond), medianOf(samples[1], sample.perSecond)
-	b.report.figure("three voters with lease reads: GET, one client", "/s", leased, 0, 0)
-	b.report.atLeast("three voters with lease reads: GET, one client, over a single node's", "", leased/alone, leaseReadsFloor)
+	b.report.value("three voters with lease reads: GET, one client", "/s", leased, 0, 0)
+	b.report.atLeast("three voters with lease reads: GET, one client, over a single node's", "", leased/alone, minLeaseReadRatio)
 	return nil
 }

@@ -10,40 +10,39 @@ import (
 	"time"
 )
 
-// patience is how long a client of a cluster waits for a reply before it turns to another node.
-const patience = time.Second
+// requestTimeout is how long a cluster client waits for a reply before it tries another node.
+const requestTimeout = time.Second
 
-// origin is what the moments of events count from. As durations they hold no pointers: with a million of them, a collector
-// that had to look through them would stop the load, and take processors from the nodes, for tens of milliseconds each time.
+// origin is the zero point of event times. They are stored as durations because time.Time contains a pointer: scanning a million of
+// those would stall the load, and take CPU from the nodes, for tens of milliseconds per garbage collection.
 var origin = time.Now()
 
-// event is one request.
+// event records the timing of one request.
 type event struct {
-	due    time.Duration // when it should have been sent
+	due    time.Duration // scheduled send time
 	sent   time.Duration
-	done   time.Duration // when the reply, or the failure, was there
+	done   time.Duration // time of the reply or failure
 	failed bool
 }
 
-// paced sends one request after the other, each when it is due, until it is stopped, whatever happens to the nodes.
-type paced struct {
+// pacedClient sends requests one at a time on a fixed schedule until it is stopped. It continues after failures.
+type pacedClient struct {
 	period time.Duration
-	// skip leaves out what fell due during a request. Otherwise it is sent as soon as possible, and its time counts from
-	// when it was due, so that nobody who stalls can hide it by being asked less.
+	// skip drops requests that became due while another was in flight. Otherwise they are sent as soon as possible, and their latency
+	// counts from the scheduled time, which avoids coordinated omission.
 	skip bool
 	send func(n int) error
 	mu   struct {
 		sync.Mutex
-		chunks [][]event // all but the last one full
-		fault  error     // the first
+		chunks     [][]event // all but the last are full
+		firstError error
 	}
 }
 
-// chunkEvents is how many events of a client lie together. One slice for all would be copied by every client at the same
-// moment whenever it has doubled.
+// chunkEvents is the number of events per chunk. With a single slice, all clients would stall at the same time to grow it.
 const chunkEvents = 1 << 10
 
-func (p *paced) run(ctx context.Context, begin time.Time) {
+func (p *pacedClient) run(ctx context.Context, begin time.Time) {
 	wake := time.NewTimer(0)
 	defer wake.Stop()
 	for due, n := begin.Sub(origin), 0; ; n++ {
@@ -56,17 +55,17 @@ func (p *paced) run(ctx context.Context, begin time.Time) {
 		e := event{due: due, sent: time.Since(origin)}
 		err := p.send(n)
 		if ctx.Err() != nil {
-			return // the end, not an outcome
+			return // interrupted by stop, so not recorded
 		}
 		e.done, e.failed = time.Since(origin), err != nil
-		p.note(e, err)
+		p.record(e, err)
 		if due += p.period; p.skip {
 			due = max(due, e.done)
 		}
 	}
 }
 
-func (p *paced) note(e event, fault error) {
+func (p *pacedClient) record(e event, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if last := len(p.mu.chunks) - 1; last < 0 || len(p.mu.chunks[last]) == chunkEvents {
@@ -74,33 +73,33 @@ func (p *paced) note(e event, fault error) {
 	}
 	last := &p.mu.chunks[len(p.mu.chunks)-1]
 	*last = append(*last, e)
-	if p.mu.fault == nil {
-		p.mu.fault = fault
+	if p.mu.firstError == nil {
+		p.mu.firstError = err
 	}
 }
 
-func (p *paced) events() []event {
+func (p *pacedClient) events() []event {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Concat(p.mu.chunks...)
 }
 
-func (p *paced) fault() error {
+func (p *pacedClient) firstError() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.fault
+	return p.mu.firstError
 }
 
-// running is several paced clients.
-type running struct {
-	clients []*paced
+// pacedLoad is a set of running paced clients.
+type pacedLoad struct {
+	clients []*pacedClient
 	cancel  context.CancelFunc
 	group   sync.WaitGroup
 }
 
-// startPaced starts the clients, evenly apart within the first one's period.
-func startPaced(ctx context.Context, clients []*paced) *running {
-	r := &running{clients: clients}
+// startPaced starts the clients, staggered evenly over one period.
+func startPaced(ctx context.Context, clients []*pacedClient) *pacedLoad {
+	r := &pacedLoad{clients: clients}
 	ctx, r.cancel = context.WithCancel(ctx)
 	begin := time.Now()
 	for i, p := range clients {
@@ -109,14 +108,14 @@ func startPaced(ctx context.Context, clients []*paced) *running {
 	return r
 }
 
-// stop ends the clients once each has done with what it is at. It may be called again.
-func (r *running) stop() {
+// stop stops the clients and waits for their requests in flight. It is idempotent.
+func (r *pacedLoad) stop() {
 	r.cancel()
 	r.group.Wait()
 }
 
-// events are those of all clients, in no order.
-func (r *running) events() []event {
+// events returns the events of all clients, unsorted.
+func (r *pacedLoad) events() []event {
 	var all []event
 	for _, p := range r.clients {
 		all = append(all, p.events()...)
@@ -124,17 +123,17 @@ func (r *running) events() []event {
 	return all
 }
 
-// fault is the first failure of one of the clients.
-func (r *running) fault() error {
+// firstError returns the first error of any one client that had one.
+func (r *pacedLoad) firstError() error {
 	for _, p := range r.clients {
-		if err := p.fault(); err != nil {
+		if err := p.firstError(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// latencies of the requests that fell due between two moments and did not fail, sorted, with how many failed.
+// latencies returns the sorted latencies of the successful requests scheduled between from and to, and the number of failed ones.
 func latencies(events []event, from, to time.Time) (good []time.Duration, failed int) {
 	first, last := from.Sub(origin), to.Sub(origin)
 	for _, e := range events {
@@ -150,11 +149,11 @@ func latencies(events []event, from, to time.Time) (good []time.Duration, failed
 	return good, failed
 }
 
-// firstAfter finds, in one client's events, when the first request that was sent after a moment and did not fail was
-// answered; whatever had been sent before may have been answered by who died at that moment.
-func firstAfter(events []event, moment time.Time) (time.Time, bool) {
+// firstSuccessAfter returns when a client's first successful request sent after t completed. Earlier requests are ignored, since a
+// node killed at t may have served them.
+func firstSuccessAfter(events []event, t time.Time) (time.Time, bool) {
 	first := len(events)
-	for first > 0 && events[first-1].sent > moment.Sub(origin) {
+	for first > 0 && events[first-1].sent > t.Sub(origin) {
 		first--
 	}
 	for _, e := range events[first:] {
@@ -165,8 +164,8 @@ func firstAfter(events []event, moment time.Time) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// longestPause is the longest time, in one client's events that fell due between two moments, from when a request was due
-// until that one or a later one got through; one that never did counts until the last event.
+// longestPause returns the longest time from a request's scheduled time until it or a later request succeeded, over one client's
+// requests scheduled between from and to. Failures at the end count until the last event.
 func longestPause(events []event, from, to time.Time) (longest time.Duration) {
 	first, last := from.Sub(origin), to.Sub(origin)
 	waits, since := false, time.Duration(0)
@@ -185,41 +184,41 @@ func longestPause(events []event, from, to time.Time) (longest time.Duration) {
 	return longest
 }
 
-// caller is a client's connection. When it fails, the next call goes to the next address.
-type caller struct {
-	ctx   context.Context
-	addrs []string
-	at    int // into addrs
-	conn  net.Conn
-	in    *bufio.Reader
-	reply []byte
+// failoverConn is a client connection that moves to the next address after a failure.
+type failoverConn struct {
+	ctx     context.Context
+	addrs   []string
+	current int // index into addrs
+	conn    net.Conn
+	in      *bufio.Reader
+	reply   []byte
 }
 
-// do sends commands and returns as many replies, which are valid until the next call. An error reply is an error; the
-// connection stays.
-func (c *caller) do(commands []byte, replies int) ([]byte, error) {
+// do sends commands and returns the given number of replies, which are valid until the next call. An error reply is returned as an
+// error, but keeps the connection open.
+func (c *failoverConn) do(commands []byte, replies int) ([]byte, error) {
 	if err := c.exchange(commands, replies); err != nil {
-		c.turnTo((c.at + 1) % len(c.addrs))
+		c.switchTo((c.current + 1) % len(c.addrs))
 		return nil, err
 	}
 	if c.reply[0] == '-' {
-		return nil, fmt.Errorf("answered %.80q", c.reply)
+		return nil, fmt.Errorf("unexpected reply %.80q", c.reply)
 	}
 	return c.reply, nil
 }
 
-func (c *caller) exchange(commands []byte, replies int) error {
+func (c *failoverConn) exchange(commands []byte, replies int) error {
 	if err := c.ctx.Err(); err != nil {
 		return err
 	}
 	if c.conn == nil {
-		conn, err := net.DialTimeout("tcp", c.addrs[c.at], patience)
+		conn, err := net.DialTimeout("tcp", c.addrs[c.current], requestTimeout)
 		if err != nil {
 			return err
 		}
 		c.conn, c.in = conn, bufio.NewReader(conn)
 	}
-	if err := c.conn.SetDeadline(time.Now().Add(patience + time.Second*time.Duration(replies-1))); err != nil {
+	if err := c.conn.SetDeadline(time.Now().Add(requestTimeout + time.Second*time.Duration(replies-1))); err != nil {
 		return err
 	}
 	if _, err := c.conn.Write(commands); err != nil {
@@ -235,15 +234,15 @@ func (c *caller) exchange(commands []byte, replies int) error {
 	return nil
 }
 
-// turnTo has the next call go to an address.
-func (c *caller) turnTo(at int) {
+// switchTo closes the connection and selects the address for the next call.
+func (c *failoverConn) switchTo(at int) {
 	c.close()
-	c.at = at
+	c.current = at
 }
 
-func (c *caller) close() {
+func (c *failoverConn) close() {
 	if c.conn != nil {
-		_ = c.conn.Close() // nothing is written after
+		_ = c.conn.Close() // no writes are pending
 		c.conn = nil
 	}
 }

@@ -2,7 +2,7 @@ package main
 
 import "fmt"
 
-// voters is how many nodes a cluster of the measurements has.
+// voters is the number of nodes in a benchmark cluster.
 const voters = 3
 
 var replicationLoads = []load{
@@ -10,18 +10,18 @@ var replicationLoads = []load{
 	{"get", 1, "always", 0.7}, {"get", 16, "always", 0.8},
 }
 
-// replication measures what a leader of three voters does beside one redis-server.
+// replication compares the leader of three voters with a single redis-server.
 func (b *bench) replication() error {
 	c, err := b.startCluster(voters, voters)
 	if err != nil {
 		return err
 	}
-	defer c.end()
+	defer c.destroy()
 	redis, err := b.startRedis("--appendfsync", "always")
 	if err != nil {
 		return err
 	}
-	defer redis.end()
+	defer redis.destroy()
 	leader, err := c.leader()
 	if err != nil {
 		return err
@@ -32,17 +32,17 @@ func (b *bench) replication() error {
 		}
 	}
 	all := append([]*server{redis}, c.nodes...)
-	requests := int(b.sizes.seconds.Seconds() * 20_000) // of pipeline 1; deeper ones take less time each
+	requests := int(b.sizes.seconds.Seconds() * 20_000) // for pipeline 1; scaled up for deeper pipelines
 	ours, theirs := make([][]sample, len(replicationLoads)), make([][]sample, len(replicationLoads))
 	for round := range b.rounds {
 		for i, l := range replicationLoads {
 			for turn := range 2 {
-				if err := b.rest(all...); err != nil {
+				if err := b.awaitAllIdle(all...); err != nil {
 					return err
 				}
 				s, into := redis, theirs
 				if (round+turn)%2 == 0 {
-					// Whoever leads now: a figure of a node that forwards is another one.
+					// Find the current leader, since a node that forwards would give different results.
 					if s, err = c.leader(); err != nil {
 						return err
 					}
@@ -50,18 +50,18 @@ func (b *bench) replication() error {
 				}
 				one, err := b.runRedisBenchmark(s, l, requests*min(l.pipeline, 6), b.sizes.keys)
 				if err != nil {
-					return fmt.Errorf("%w; %s", err, c.said())
+					return fmt.Errorf("%w; %s", err, c.logs())
 				}
 				into[i] = append(into[i], one)
 			}
 		}
 	}
 	for i, l := range replicationLoads {
-		b.report.ratio(replicatedName(l), "/s", medianOf(ours[i], sample.perSecond), medianOf(theirs[i], sample.perSecond), l.floor, false)
+		b.report.ratio(replicatedName(l), "/s", medianOf(ours[i], sample.perSecond), medianOf(theirs[i], sample.perSecond), l.minRatio, false)
 	}
 	for i, l := range replicationLoads {
-		b.report.figure("p50 of "+replicatedName(l), "ms", medianOf(ours[i], sample.middle), medianOf(theirs[i], sample.middle), 0)
-		b.report.figure("p99 of "+replicatedName(l), "ms", medianOf(ours[i], sample.slow), medianOf(theirs[i], sample.slow), 0)
+		b.report.value("p50 of "+replicatedName(l), "ms", medianOf(ours[i], sample.p50Millis), medianOf(theirs[i], sample.p50Millis), 0)
+		b.report.value("p99 of "+replicatedName(l), "ms", medianOf(ours[i], sample.p99Millis), medianOf(theirs[i], sample.p99Millis), 0)
 	}
 	return nil
 }

@@ -5,16 +5,16 @@ import (
 	"strings"
 )
 
-// slotCount is how many hash slots there are.
+// slotCount is the number of hash slots.
 const slotCount = 16384
 
-// slotRange is the slots from From to To, both included.
+// slotRange is an inclusive range of slots.
 type slotRange struct {
 	From int `json:"from"`
 	To   int `json:"to"`
 }
 
-// slotOf is the slot of a key without a hash tag: its CRC16 (XMODEM), as the Redis Cluster specification has it.
+// slotOf returns the slot of a key without a hash tag, from its CRC16 (XMODEM) as in Redis Cluster.
 func slotOf(key []byte) int {
 	crc := uint16(0)
 	for _, c := range key {
@@ -30,7 +30,7 @@ func slotOf(key []byte) int {
 	return int(crc) % slotCount
 }
 
-func holds(ranges []slotRange, slot int) bool {
+func containsSlot(ranges []slotRange, slot int) bool {
 	for _, r := range ranges {
 		if r.From <= slot && slot <= r.To {
 			return true
@@ -39,8 +39,8 @@ func holds(ranges []slotRange, slot int) bool {
 	return false
 }
 
-// halved is the first half of the slots, and the rest.
-func halved(ranges []slotRange) (first, rest []slotRange) {
+// splitInHalf splits ranges into two halves with equal numbers of slots.
+func splitInHalf(ranges []slotRange) (first, rest []slotRange) {
 	left := 0
 	for _, r := range ranges {
 		left += r.To - r.From + 1
@@ -60,7 +60,7 @@ func halved(ranges []slotRange) (first, rest []slotRange) {
 	return first, rest
 }
 
-// slotText writes ranges as 0-99,200-299.
+// slotText formats ranges as in "0-99,200-299".
 func slotText(ranges []slotRange) string {
 	texts := make([]string, len(ranges))
 	for i, r := range ranges {
@@ -69,11 +69,11 @@ func slotText(ranges []slotRange) string {
 	return strings.Join(texts, ",")
 }
 
-// keysIn finds the numbers of the first n keys whose slots are in the ranges.
+// keysIn returns the numbers of the first n keys whose slots are in the ranges.
 func keysIn(ranges []slotRange, n int, key func(int) []byte) []int {
 	wanted := make([]bool, slotCount)
 	for slot := range wanted {
-		wanted[slot] = holds(ranges, slot)
+		wanted[slot] = containsSlot(ranges, slot)
 	}
 	numbers := make([]int, 0, n)
 	for i := 0; len(numbers) < n; i++ {
@@ -84,7 +84,7 @@ func keysIn(ranges []slotRange, n int, key func(int) []byte) []int {
 	return numbers
 }
 
-// listed is the key function of chosen numbers.
-func listed(numbers []int, key func(int) []byte) func(int) []byte {
+// selectKeys returns a key function that maps i to key(numbers[i]).
+func selectKeys(numbers []int, key func(int) []byte) func(int) []byte {
 	return func(i int) []byte { return key(numbers[i]) }
 }

@@ -24,10 +24,10 @@ func (b *bench) replicatedWrites() error {
 	if err != nil {
 		return err
 	}
-	defer c.end()
+	defer c.destroy()
 	redis, err := b.startReplicatedRedis(voters - 1)
 	for _, s := range redis {
-		defer s.end()
+		defer s.destroy()
 	}
 	if err != nil {
 		return err
@@ -40,7 +40,7 @@ func (b *bench) replicatedWrites() error {
 				side := (round + turn) % 2
 				one, err := b.runReplicatedLoad(l, primaries[side], slices.Concat(c.nodes, redis))
 				if err != nil {
-					return fmt.Errorf("%w; %s", err, c.said())
+					return fmt.Errorf("%w; %s", err, c.logs())
 				}
 				if round > 0 {
 					samples[side] = append(samples[side], one)
@@ -49,15 +49,15 @@ func (b *bench) replicatedWrites() error {
 		}
 		name, ours, theirs := "SET on three nodes, "+l.name, samples[0], samples[1]
 		b.report.ratioOfRounds(name, "/s", column(ours, sample.perSecond), column(theirs, sample.perSecond), l.minRatio, false)
-		b.report.figureOfRounds("p50 of "+name, "ms", column(ours, sample.middle), column(theirs, sample.middle), 0)
-		b.report.figureOfRounds("p99 of "+name, "ms", column(ours, sample.slow), column(theirs, sample.slow), 0)
+		b.report.valueOfRounds("p50 of "+name, "ms", column(ours, sample.p50Millis), column(theirs, sample.p50Millis), 0)
+		b.report.valueOfRounds("p99 of "+name, "ms", column(ours, sample.p99Millis), column(theirs, sample.p99Millis), 0)
 	}
 	return nil
 }
 
 // runReplicatedLoad waits until all servers are idle, and then runs the load on the server that primary returns.
 func (b *bench) runReplicatedLoad(l replicatedLoad, primary func() (*server, error), all []*server) (sample, error) {
-	if err := b.rest(all...); err != nil {
+	if err := b.awaitAllIdle(all...); err != nil {
 		return sample{}, err
 	}
 	s, err := primary()
@@ -68,8 +68,8 @@ func (b *bench) runReplicatedLoad(l replicatedLoad, primary func() (*server, err
 		"-r", strconv.Itoa(b.sizes.keys), "-d", strconv.Itoa(valueBytes))
 }
 
-// startReplicatedRedis starts a primary and its replicas, and waits until they are online. The primary is the first of the
-// servers, which the caller must end even after an error.
+// startReplicatedRedis starts a primary and its replicas, and waits until they are online. The primary is the first of the servers,
+// which the caller must destroy even after an error.
 func (b *bench) startReplicatedRedis(replicas int) (servers []*server, err error) {
 	for range 1 + replicas {
 		directives := []string{"--appendfsync", "always", "--repl-diskless-sync-delay", "0"}
@@ -81,8 +81,8 @@ func (b *bench) startReplicatedRedis(replicas int) (servers []*server, err error
 			return servers, err
 		}
 	}
-	err = b.poll(clusterPatience, 20*time.Millisecond, func() (bool, error) {
-		return servers[0].askOnce(fmt.Sprintf("WAIT %d 100\r\n", replicas), fmt.Sprintf(":%d", replicas)) == nil, nil
+	err = b.poll(clusterTimeout, 20*time.Millisecond, func() (bool, error) {
+		return servers[0].probe(fmt.Sprintf("WAIT %d 100\r\n", replicas), fmt.Sprintf(":%d", replicas)) == nil, nil
 	})
 	if err != nil {
 		return servers, fmt.Errorf("the replicas of redis-server do not connect: %w", err)

@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// collectionFloor is what commands on collections have to reach.
-const collectionFloor = 1.2
+// minCollectionRatio is the target throughput of collection commands, relative to redis-server.
+const minCollectionRatio = 1.2
 
-// Commands on collections, in redis-benchmark's words. It writes a random number with leading zeros, which is no rank or
-// index: commands that need one ask for the same place each time.
+// Collection commands, as arguments of redis-benchmark. Its random numbers have leading zeros and are not valid as a rank or index, so
+// commands that need one use a fixed position.
 var (
 	collectionWrites = [][]string{
 		{"HSET", "h", "memb__rand_int__", "memb__rand_int__"},
@@ -33,12 +33,12 @@ var (
 	}
 )
 
-// memberOf is the i-th member as redis-benchmark writes it, 16 bytes long.
+// memberOf returns the i-th member in redis-benchmark's format, which has 16 bytes.
 func memberOf(i int) []byte { return fmt.Appendf(nil, "memb%012d", i) }
 
 func isInteger(reply []byte) bool { return reply[0] == ':' }
 
-// adders are the commands that fill the collections h, z, s and l, the i-th element each.
+// adders append the command that adds the i-th element to each of the collections h, z, s and l.
 var adders = map[string]func(out []byte, i int) []byte{
 	"h": func(out []byte, i int) []byte {
 		return appendCommand(out, []byte("HSET"), []byte("h"), memberOf(i), memberOf(i))
@@ -50,48 +50,48 @@ var adders = map[string]func(out []byte, i int) []byte{
 	"l": func(out []byte, i int) []byte { return appendCommand(out, []byte("RPUSH"), []byte("l"), memberOf(i)) },
 }
 
-// fillWith runs n commands of an adder, in an order without pattern.
+// fillWith adds n elements in a scattered order.
 func (b *bench) fillWith(s *server, n int, add func(out []byte, i int) []byte) error {
-	return b.inParts(s, n, func(out []byte, _ *rand.Rand, _ []byte, i int) []byte {
+	return b.runPipelined(s, n, func(out []byte, _ *rand.Rand, _ []byte, i int) []byte {
 		return add(out, int(uint64(i)*2654435761%uint64(n)))
 	}, 0, isInteger)
 }
 
-// everysecPair starts both servers, with these directives besides.
-func (b *bench) everysecPair(directives ...string) (p pair, err error) {
+// startPair starts Larder and redis-server with appendfsync everysec and the given directives.
+func (b *bench) startPair(directives ...string) (p pair, err error) {
 	directives = append([]string{"--appendfsync", "everysec"}, directives...)
 	if p.larder, err = b.startLarder(directives...); err != nil {
 		return p, err
 	}
 	if p.redis, err = b.startRedis(directives...); err != nil {
-		p.larder.end()
+		p.larder.destroy()
 	}
 	return p, err
 }
 
-func (p pair) end() {
-	p.larder.end()
-	p.redis.end()
+func (p pair) destroy() {
+	p.larder.destroy()
+	p.redis.destroy()
 }
 
 func (p pair) both() []*server { return []*server{p.larder, p.redis} }
 
-// collections measures commands on collections of many members.
+// collections measures commands on large collections.
 func (b *bench) collections() error {
-	writes, err := b.everysecPair()
+	writes, err := b.startPair()
 	if err != nil {
 		return err
 	}
 	err = b.compareCommands(writes, collectionWrites, ", everysec")
-	writes.end()
+	writes.destroy()
 	if err != nil {
 		return err
 	}
-	reads, err := b.everysecPair()
+	reads, err := b.startPair()
 	if err != nil {
 		return err
 	}
-	defer reads.end()
+	defer reads.destroy()
 	for _, s := range reads.both() {
 		for _, add := range adders {
 			if err := b.fillWith(s, b.sizes.members, add); err != nil {
@@ -102,17 +102,17 @@ func (b *bench) collections() error {
 	if err := b.compareCommands(reads, collectionReads, fmt.Sprintf(", %s members", number(float64(b.sizes.members)))); err != nil {
 		return err
 	}
-	return b.combine(reads)
+	return b.compareSetOperations(reads)
 }
 
-// compareCommands measures each command in each round, on one server after the other.
-func (b *bench) compareCommands(p pair, commands [][]string, under string) error {
+// compareCommands measures the throughput of each command on both servers, in interleaved rounds.
+func (b *bench) compareCommands(p pair, commands [][]string, suffix string) error {
 	rates := make([][2][]float64, len(commands))
 	requests := strconv.Itoa(int(b.sizes.seconds.Seconds() * 250_000))
 	for range b.rounds {
 		for i, command := range commands {
 			for j, s := range p.both() {
-				if err := b.rest(p.both()...); err != nil {
+				if err := b.awaitAllIdle(p.both()...); err != nil {
 					return err
 				}
 				one, err := b.redisBenchmarkWith(s, append([]string{"-P", "16", "-n", requests, "-r", strconv.Itoa(b.sizes.members)}, command...)...)
@@ -131,21 +131,21 @@ func (b *bench) compareCommands(p pair, commands [][]string, under string) error
 				name = "ZRANGE of 10 by score"
 			}
 		}
-		b.report.ratioOfRounds(name+", pipeline 16"+under, "/s", rates[i][0], rates[i][1], collectionFloor, false)
+		b.report.ratioOfRounds(name+", pipeline 16"+suffix, "/s", rates[i][0], rates[i][1], minCollectionRatio, false)
 	}
 	return nil
 }
 
-// combine measures commands over two whole collections: how many a second.
-func (b *bench) combine(p pair) error {
+// compareSetOperations measures the throughput of commands that combine two whole collections.
+func (b *bench) compareSetOperations(p pair) error {
 	n := b.sizes.members
 	for _, s := range p.both() {
-		err := b.inParts(s, n, func(out []byte, _ *rand.Rand, _ []byte, i int) []byte {
+		err := b.runPipelined(s, n, func(out []byte, _ *rand.Rand, _ []byte, i int) []byte {
 			return appendCommand(out, []byte("SADD"), []byte("s2"), memberOf(i+n/2))
 		}, 0, isInteger)
 		for _, key := range []string{"za", "zb"} {
 			if err == nil {
-				err = b.inParts(s, n/10, func(out []byte, rng *rand.Rand, _ []byte, i int) []byte {
+				err = b.runPipelined(s, n/10, func(out []byte, rng *rand.Rand, _ []byte, i int) []byte {
 					return appendCommand(out, []byte("ZADD"), []byte(key), strconv.AppendInt(nil, rng.Int64N(1000), 10), memberOf(i*3/2))
 				}, 0, isInteger)
 			}
@@ -161,7 +161,7 @@ func (b *bench) combine(p pair) error {
 		var rates [2][]float64
 		for range b.rounds + 2 {
 			for j, s := range p.both() {
-				took, err := b.time(s, work.command)
+				took, err := b.timeCommand(s, work.command)
 				if err != nil {
 					return err
 				}
@@ -173,8 +173,8 @@ func (b *bench) combine(p pair) error {
 	return nil
 }
 
-// time sends one command and reads its whole reply.
-func (b *bench) time(s *server, command string) (time.Duration, error) {
+// timeCommand returns the time to send a command and read its whole reply.
+func (b *bench) timeCommand(s *server, command string) (time.Duration, error) {
 	conn, err := net.Dial("tcp", s.addr())
 	if err != nil {
 		return 0, err
@@ -190,14 +190,14 @@ func (b *bench) time(s *server, command string) (time.Duration, error) {
 	return time.Since(begun), err
 }
 
-// memberFloor is what a member may take up, relative to redis-server's.
-const memberFloor = 0.6
+// maxMemberBytesRatio is the target memory per member, relative to redis-server.
+const maxMemberBytesRatio = 0.6
 
 // members measures the growth of the resident size per member.
 func (b *bench) members() error {
 	n := b.sizes.manyMembers
 	for _, kind := range []struct{ key, name string }{{"z", "sorted set"}, {"h", "hash (16-byte fields and values)"}, {"s", "set"}} {
-		p, err := b.everysecPair()
+		p, err := b.startPair()
 		if err != nil {
 			return err
 		}
@@ -207,22 +207,22 @@ func (b *bench) members() error {
 				break
 			}
 		}
-		p.end()
+		p.destroy()
 		if err != nil {
 			return err
 		}
 		b.report.ratio(fmt.Sprintf("resident bytes per member, %s of %s members of 16 bytes", kind.name, number(float64(n))), "bytes",
-			bytes[0], bytes[1], memberFloor, true)
+			bytes[0], bytes[1], maxMemberBytesRatio, true)
 	}
 	return nil
 }
 
 func (b *bench) bytesPerMember(s *server, n int, add func([]byte, int) []byte) (float64, error) {
-	return b.growth(s, n, func() error { return b.fillWith(s, n, add) })
+	return b.rssGrowthPerItem(s, n, func() error { return b.fillWith(s, n, add) })
 }
 
-// growth is how much the resident size grows for each of n things that fill adds.
-func (b *bench) growth(s *server, n int, fill func() error) (float64, error) {
+// rssGrowthPerItem returns the growth of the resident size per item while fill adds n items.
+func (b *bench) rssGrowthPerItem(s *server, n int, fill func() error) (float64, error) {
 	before, err := s.resident()
 	if err != nil {
 		return 0, err
@@ -230,7 +230,7 @@ func (b *bench) growth(s *server, n int, fill func() error) (float64, error) {
 	if err := fill(); err != nil {
 		return 0, err
 	}
-	if err := b.rest(s); err != nil {
+	if err := b.awaitAllIdle(s); err != nil {
 		return 0, err
 	}
 	after, err := s.resident()

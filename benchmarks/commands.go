@@ -8,18 +8,18 @@ import (
 	"time"
 )
 
-// once sends a command whose reply has to be of a kind.
-func (b *bench) once(s *server, kind byte, command ...string) error {
+// runCommand sends one command, and checks that the reply has the given RESP type byte.
+func (b *bench) runCommand(s *server, kind byte, command ...string) error {
 	args := make([][]byte, len(command))
 	for i, word := range command {
 		args[i] = []byte(word)
 	}
-	return b.inParts(s, 1, func(out []byte, _ *rand.Rand, _ []byte, _ int) []byte { return appendCommand(out, args...) }, 0,
+	return b.runPipelined(s, 1, func(out []byte, _ *rand.Rand, _ []byte, _ int) []byte { return appendCommand(out, args...) }, 0,
 		func(reply []byte) bool { return reply[0] == kind })
 }
 
-// timed runs a program that may read a file from its standard input.
-func timed(cmd *exec.Cmd, stdin string) (time.Duration, error) {
+// timeProcess runs a program with the file stdin as its standard input, and returns its duration.
+func timeProcess(cmd *exec.Cmd, stdin string) (time.Duration, error) {
 	in, err := os.Open(stdin)
 	if err != nil {
 		return 0, err
@@ -27,8 +27,8 @@ func timed(cmd *exec.Cmd, stdin string) (time.Duration, error) {
 	defer in.Close()
 	cmd.Stdin = in
 	begin := time.Now()
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return 0, fmt.Errorf("%s: %w: %s", cmd, err, said)
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return 0, fmt.Errorf("%s: %w: %s", cmd, err, output)
 	}
 	return time.Since(begin), nil
 }

@@ -138,7 +138,7 @@ func (b *bench) cores() (err error) {
 		if n == len(cpus) {
 			s.name, s.clientCPUs = s.name+" shared with the load", cpus
 		}
-		defer func() { s.hot.end(); s.cold.end() }()
+		defer func() { s.hot.destroy(); s.cold.destroy() }()
 		if err := r.startServers(s, cpus[:n]); err != nil {
 			return err
 		}
@@ -164,7 +164,7 @@ func (r *coresRun) addRows(setups []*coreSetup) {
 	for _, x := range r.series {
 		for _, s := range setups {
 			if samples := x.samples[s]; len(samples) > 0 {
-				r.report.figureOfRounds(x.work+", "+s.name, x.unit, samples, nil, x.atMost)
+				r.report.valueOfRounds(x.work+", "+s.name, x.unit, samples, nil, x.atMost)
 			}
 		}
 	}
@@ -188,7 +188,7 @@ func (r *coresRun) startServers(s *coreSetup, cpus []string) (err error) {
 		if _, err := r.drive(srv, workload{keys: keys, valueSize: valueSize, connections: fillers, pipeline: fillDepth, writeShare: 1, sequential: true, requests: keys}); err != nil {
 			return srv, err
 		}
-		if err := r.once(srv, '+', "SAVE"); err != nil {
+		if err := r.runCommand(srv, '+', "SAVE"); err != nil {
 			return srv, err
 		}
 		return srv, r.awaitIdle(srv)
@@ -220,7 +220,7 @@ func (r *coresRun) calibrate(s *server, source string) (loops int, err error) {
 		var times []time.Duration
 		for range 3 {
 			began := time.Now()
-			if err := conns.list[0].ask("EVAL", source, "0", strconv.Itoa(loops)); err != nil {
+			if err := conns.list[0].do("EVAL", source, "0", strconv.Itoa(loops)); err != nil {
 				return 0, err
 			}
 			times = append(times, time.Since(began))
@@ -318,7 +318,7 @@ func (r *coresRun) measureBesideScript(s *coreSetup, i int, reads workload) erro
 	var times []time.Duration
 	stop := every(scriptPeriod, func() {
 		began := time.Now()
-		scriptErr = cmp.Or(scriptErr, conns.list[0].ask("EVAL", slowScripts[i].source, "0", s.loops[i]))
+		scriptErr = cmp.Or(scriptErr, conns.list[0].do("EVAL", slowScripts[i].source, "0", s.loops[i]))
 		times = append(times, time.Since(began))
 	})
 	result, err := r.drive(s.hot, reads)

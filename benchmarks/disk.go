@@ -39,20 +39,20 @@ var diskRuns = []string{runMain, runHot, runUncached, runAmplification, runSmall
 
 // diskOptions are the flags of the disk benchmark. Zero values are replaced by defaults.
 type diskOptions struct {
-	keys     int
-	memoryMB int
-	duration time.Duration
-	settle   time.Duration
-	runs     string
-	kvrocks  string
-	rounds   int
+	keys        int
+	memoryMB    int
+	duration    time.Duration
+	idleTimeout time.Duration
+	runs        string
+	kvrocks     string
+	rounds      int
 }
 
 func (o *diskOptions) register() {
 	flag.IntVar(&o.keys, "disk-keys", 0, "disk: keys with values of 1000 bytes, from which all other sizes follow; default 2000000, or 100000 with -quick")
 	flag.IntVar(&o.memoryMB, "disk-memory", 0, "disk: memory of each server in MiB; default 256 for 2000000 keys, and in proportion, but at least 16")
 	flag.DurationVar(&o.duration, "disk-duration", 0, "disk: length of each timed workload; default 10s, or 1s with -quick")
-	flag.DurationVar(&o.settle, "disk-settle", 20*time.Second, "disk: longest wait for a server to become idle after a load")
+	flag.DurationVar(&o.idleTimeout, "disk-settle", 20*time.Second, "disk: longest wait for a server to become idle after a load")
 	flag.StringVar(&o.runs, "disk-runs", strings.Join(diskRuns, ","), "disk: comma-separated runs")
 	flag.StringVar(&o.kvrocks, "kvrocks", os.Getenv("KVROCKS"), "bulk, disk and steady: the kvrocks binary, or none; default: $KVROCKS, or kvrocks in $PATH")
 }
@@ -146,7 +146,7 @@ func (b *bench) disk() error {
 			for i := range engines {
 				d := &diskSession{bench: b, engine: engines[(i+round)%len(engines)]}
 				err := part.run(d)
-				d.server.end()
+				d.server.destroy()
 				if err != nil {
 					return err
 				}
@@ -203,13 +203,13 @@ func (d *diskSession) largeValues() (err error) {
 	return nil
 }
 
-// load sets each of the workload's keys once, and lets the server settle.
+// load sets each of the workload's keys once, and waits for the server to become idle.
 func (d *diskSession) load(name string, w workload) error {
 	w.writeShare, w.pipeline, w.sequential, w.requests = 1, 16, true, w.keys-w.firstKey
 	if _, err := d.measure(name, w); err != nil {
 		return err
 	}
-	return d.restFor(d.diskOptions.settle, d.server)
+	return d.awaitAllIdleFor(d.diskOptions.idleTimeout, d.server)
 }
 
 // hotBesideCold compares the p99 of GETs of keys in memory, with and without cold GETs at half their maximum rate.
@@ -236,9 +236,9 @@ func (d *diskSession) hotBesideCold(cold workload) error {
 	if err = errors.Join(err, <-coldErr); err != nil {
 		return err
 	}
-	d.figure("p99 of hot GETs alone, ms", alone.p99(), target{})
-	d.figure("p99 of hot GETs beside cold GETs at half their maximum rate, ms", beside.p99(), target{})
-	d.figure("p99 of hot GETs beside cold GETs, over p99 alone", beside.p99()/alone.p99(), target{AtMost: 2})
+	d.addMetric("p99 of hot GETs alone, ms", alone.p99(), target{})
+	d.addMetric("p99 of hot GETs beside cold GETs at half their maximum rate, ms", beside.p99(), target{})
+	d.addMetric("p99 of hot GETs beside cold GETs, over p99 alone", beside.p99()/alone.p99(), target{AtMost: 2})
 	return nil
 }
 
@@ -254,8 +254,8 @@ func (d *diskSession) amplification(w workload) error {
 		return err
 	}
 	live := float64(w.keys * (diskKeySize + w.valueSize))
-	d.figure("bytes written per byte overwritten", s.WrittenPerRequest/float64(diskKeySize+w.valueSize), target{AtMost: 4})
-	d.figure("disk use over live data, without the log", s.DiskMB*(1<<20)/live, target{AtMost: 1.6})
+	d.addMetric("bytes written per byte overwritten", s.WrittenPerRequest/float64(diskKeySize+w.valueSize), target{AtMost: 4})
+	d.addMetric("disk use over live data, without the log", s.DiskMB*(1<<20)/live, target{AtMost: 1.6})
 	return nil
 }
 
@@ -303,7 +303,7 @@ func (d *diskSession) tenfoldKeys() (err error) {
 		}
 		cpu = append(cpu, s.CPUMicros)
 	}
-	d.figure("CPU time of a cold GET with ten times the keys, over that before", cpu[1]/cpu[0], target{AtMost: 1.5})
+	d.addMetric("CPU time of a cold GET with ten times the keys, over that before", cpu[1]/cpu[0], target{AtMost: 1.5})
 	return nil
 }
 
@@ -336,7 +336,7 @@ func (d *diskSession) evicting() (err error) {
 	if err != nil {
 		return err
 	}
-	d.figure("evicting: least live data over maxdisk", float64(fewest*(diskKeySize+diskValueSize))/float64(maxdisk), target{AtLeast: 0.5})
-	d.figure("evicting: largest size of data and log over maxdisk", float64(largest)/float64(maxdisk), target{})
+	d.addMetric("evicting: least live data over maxdisk", float64(fewest*(diskKeySize+diskValueSize))/float64(maxdisk), target{AtLeast: 0.5})
+	d.addMetric("evicting: largest size of data and log over maxdisk", float64(largest)/float64(maxdisk), target{})
 	return nil
 }

@@ -32,7 +32,7 @@ type workload struct {
 	dropCache   bool          // the server's files are dropped from the page cache, at the start and every half second
 }
 
-// outcome is the result of a workload at the client.
+// outcome is the result of a workload, as measured by the client.
 type outcome struct {
 	requests  int
 	elapsed   time.Duration
@@ -61,7 +61,7 @@ func (b *bench) drive(s *server, w workload) (o outcome, err error) {
 	var claimed, done atomic.Int64
 	latencies := make([][]time.Duration, w.connections)
 	began := time.Now()
-	err = conns.all(func(i int, c *talker) error {
+	err = conns.all(func(i int, c *respConn) error {
 		d := driver{workload: w, conn: c, in: bufio.NewReaderSize(c.Conn, 64<<10), value: make([]byte, (w.valueSize+7)&^7),
 			random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
 		if w.command != "" {
@@ -95,7 +95,7 @@ func (b *bench) drive(s *server, w workload) (o outcome, err error) {
 // driver is one connection of a workload.
 type driver struct {
 	workload
-	conn       *talker
+	conn       *respConn
 	in         *bufio.Reader
 	random     *rand.Rand
 	template   *template // nil for GETs and SETs
@@ -125,7 +125,7 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 		}
 		putDigits(key[len(key)-numberDigits:], d.keyNumber(first+i))
 		if d.random.Float64() < d.writeShare {
-			randomise(d.random, d.value)
+			randomize(d.random, d.value)
 			d.out = appendCommand(d.out, []byte("SET"), key, d.value[:d.valueSize])
 		} else {
 			d.out = appendCommand(d.out, []byte("GET"), key)
@@ -150,7 +150,7 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 		case bytes.Equal(line, valueHead):
 			_, err = d.in.Discard(d.valueSize + 2)
 		default:
-			err = fmt.Errorf("answered %.120q", line)
+			err = fmt.Errorf("unexpected reply %.120q", line)
 		}
 		if err != nil {
 			return 0, err
@@ -197,13 +197,13 @@ func (d *diskSession) measure(name string, w workload) (s diskSample, err error)
 	return s, nil
 }
 
-func (d *diskSession) figure(name string, value float64, t target) {
-	d.report.Disk.addFigure(name, d.engine.name, value, t)
+func (d *diskSession) addMetric(name string, value float64, t target) {
+	d.report.Disk.addMetric(name, d.engine.name, value, t)
 }
 
 // costs returns the CPU time of the process, and the bytes that it has written to files.
 func (s *server) costs() (cpu time.Duration, written int64, err error) {
-	if cpu, err = s.processorTime(); err != nil {
+	if cpu, err = s.cpuTime(); err != nil {
 		return 0, 0, err
 	}
 	field, err := s.proc("io", "write_bytes")

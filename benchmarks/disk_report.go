@@ -11,7 +11,7 @@ import (
 type diskReport struct {
 	Setup     string          `json:"setup"`
 	Workloads []*diskWorkload `json:"workloads"`
-	Figures   []*diskFigure   `json:"figures"`
+	Figures   []*diskMetric   `json:"figures"`
 }
 
 type diskWorkload struct {
@@ -30,13 +30,13 @@ type diskSample struct {
 	LogMB             float64 `json:"log_mib"`
 }
 
-// target is the bound for Larder's median of a figure. A zero field is no bound.
+// target is the bound for Larder's median of a metric. A zero field is no bound.
 type target struct {
 	AtMost  float64 `json:"at_most,omitempty"`
 	AtLeast float64 `json:"at_least,omitempty"`
 }
 
-type diskFigure struct {
+type diskMetric struct {
 	Name string `json:"name"`
 	target
 	Samples map[string][]float64 `json:"samples"` // by server
@@ -55,11 +55,11 @@ func (r *diskReport) addSample(name, server string, s diskSample) {
 		number(s.Rate), number(s.P99Millis), number(s.CPUMicros), number(s.WrittenPerRequest))
 }
 
-func (r *diskReport) addFigure(name, server string, value float64, t target) {
-	i := slices.IndexFunc(r.Figures, func(f *diskFigure) bool { return f.Name == name })
+func (r *diskReport) addMetric(name, server string, value float64, t target) {
+	i := slices.IndexFunc(r.Figures, func(f *diskMetric) bool { return f.Name == name })
 	if i < 0 {
 		i = len(r.Figures)
-		r.Figures = append(r.Figures, &diskFigure{name, t, map[string][]float64{}})
+		r.Figures = append(r.Figures, &diskMetric{name, t, map[string][]float64{}})
 	}
 	r.Figures[i].Samples[server] = append(r.Figures[i].Samples[server], value)
 	fmt.Fprintf(os.Stderr, "%s, %s: %s\n", server, name, number(value))

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestZipfKey(t *testing.T) {
+func TestZipfKeyFollowsDistribution(t *testing.T) {
 	const keys, draws = 1000, 100_000
 	counts := make([]float64, keys)
 	for i := range draws {
@@ -24,12 +24,12 @@ func TestZipfKey(t *testing.T) {
 	}
 }
 
-func TestDiskReport(t *testing.T) {
+func TestDiskReportShowsMediansAndVerdicts(t *testing.T) {
 	var r diskReport
 	for _, rate := range []float64{30, 90, 40} {
 		r.addSample("GET", "larder", diskSample{Rate: rate})
 		r.addSample("GET", "kvrocks", diskSample{Rate: 50})
-		r.addFigure("amplification", "larder", rate/10, target{AtMost: 4})
+		r.addMetric("amplification", "larder", rate/10, target{AtMost: 4})
 	}
 	var out strings.Builder
 	r.print(&out)

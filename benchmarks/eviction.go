@@ -11,69 +11,68 @@ import (
 	"strings"
 )
 
-// Eviction: both servers are used as caches of a data set that is a few times larger than what they may hold. Keys are
-// asked for as Zipf's law has it; who is not told the value sets it. What counts is the share of hits.
+// The eviction benchmark compares the hit ratios of Larder and redis-server as look-aside caches of a much larger data set. Keys are
+// requested with a Zipf distribution, and set after a miss.
 //
-// A byte of maxmemory holds more keys in one server than in the other, so the sizes are made equal by keys held, not by
-// bytes: Larder has a fixed maxmemory and is filled until it evicts; what it then holds, on average, is the size that
-// redis-server gets, whose maxmemory follows from what a key takes up in it. Before the hits are counted, a part of the
-// trace warms both up.
+// The servers fit different numbers of keys into the same maxmemory, so they are given equal capacity in keys. Larder has a fixed
+// maxmemory, and redis-server gets the maxmemory at which it holds Larder's average number of keys. The first part of the trace is a
+// warm-up and is not counted.
 
-// policies are those whose choice shows in the hits.
+// evictionPolicies are the policies that are compared.
 var evictionPolicies = []string{"allkeys-lru", "allkeys-lfu", "allkeys-random"}
 
 const (
-	zipfExponent   = 1.0
-	evictionSpread = 20  // times as many keys as are held
-	evictionWarm   = 0.4 // of the trace
-	evictionPoints = 2   // percentage points that the hits may fall behind
+	zipfExponent     = 1.0
+	evictionKeySpace = 20  // size of the key space over the cache's capacity
+	evictionWarmup   = 0.4 // fraction of the trace that is warm-up
+	maxHitRatioGap   = 2   // percentage points by which the hit ratio may trail redis-server's
 )
 
 func (b *bench) eviction() error {
 	for _, policy := range evictionPolicies {
-		if err := b.evictionOf(policy); err != nil {
+		if err := b.compareEviction(policy); err != nil {
 			return fmt.Errorf("%s: %w", policy, err)
 		}
 	}
 	return nil
 }
 
-func (b *bench) evictionOf(policy string) error {
+func (b *bench) compareEviction(policy string) error {
 	larder, err := b.startLarder("--appendfsync", "no", "--overflow", "no", "--maxmemory-policy", policy,
 		"--maxmemory", strconv.FormatInt(b.sizes.evictionMax, 10))
-	defer larder.end()
+	defer larder.destroy()
 	if err != nil {
 		return err
 	}
-	held, err := b.fillUp(larder)
+	held, err := b.measureCapacity(larder)
 	if err != nil {
 		return err
 	}
-	ours, held, err := b.hitsWhile(larder, held)
+	ours, held, err := b.measureHitRatio(larder, held)
 	if err != nil {
 		return err
 	}
 	redis, err := b.startRedis("--appendfsync", "no", "--maxmemory-policy", policy)
-	defer redis.end()
+	defer redis.destroy()
 	if err != nil {
 		return err
 	}
 	if err := b.limitRedis(redis, held); err != nil {
 		return err
 	}
-	theirs, redisHeld, err := b.hitsWhile(redis, held)
+	theirs, redisHeld, err := b.measureHitRatio(redis, held)
 	if err != nil {
 		return err
 	}
-	work := fmt.Sprintf("%s, Zipf %.1f over %s keys, hits", policy, zipfExponent, number(float64(evictionSpread*held)))
-	b.report.figure(work, "%", ours, theirs, 0)
-	b.report.atLeast(work+" less those of redis-server", "points", ours-theirs, -evictionPoints)
+	work := fmt.Sprintf("%s, Zipf %.1f over %s keys, hit ratio", policy, zipfExponent, number(float64(evictionKeySpace*held)))
+	b.report.value(work, "%", ours, theirs, 0)
+	b.report.atLeast(work+" minus that of redis-server", "points", ours-theirs, -maxHitRatioGap)
 	b.report.note("%s: larder held %s keys on average, redis-server %s.", policy, number(float64(held)), number(float64(redisHeld)))
 	return nil
 }
 
-// fillUp sets keys until the server has evicted some, and returns how many it holds.
-func (b *bench) fillUp(s *server) (held int, err error) {
+// measureCapacity sets keys until the server evicts, and returns the number that it holds. It then flushes them.
+func (b *bench) measureCapacity(s *server) (held int, err error) {
 	const step = 20_000
 	for at := 0; ; at += step {
 		from := at
@@ -93,8 +92,8 @@ func (b *bench) fillUp(s *server) (held int, err error) {
 	return held, s.await(b.ctx, "FLUSHALL\r\n", "+OK")
 }
 
-// limitRedis gives a redis-server the maxmemory at which it holds so many keys: it is filled with them, and what it then
-// uses is its bound. What clients take up does not count, as each of ours is small.
+// limitRedis sets redis-server's maxmemory to the memory that it uses with the given number of keys. Client buffers are negligible
+// here.
 func (b *bench) limitRedis(s *server, held int) error {
 	if err := b.fill(s, held, func(i int) []byte { return fmt.Appendf(nil, "fill:%012d", i) }, valueBytes); err != nil {
 		return err
@@ -109,31 +108,31 @@ func (b *bench) limitRedis(s *server, held int) error {
 	return s.await(b.ctx, fmt.Sprintf("CONFIG SET maxmemory %d\r\n", used), "+OK")
 }
 
-// hitsWhile uses the server as a cache and returns the share of hits, in percent, and how many keys it held on average
-// meanwhile. size is about how many it holds.
-func (b *bench) hitsWhile(s *server, size int) (share float64, held int, err error) {
-	keys := evictionSpread * size
+// measureHitRatio runs the trace, and returns the hit ratio in percent and the average number of keys held. size is the approximate
+// capacity.
+func (b *bench) measureHitRatio(s *server, size int) (percent float64, held int, err error) {
+	keys := evictionKeySpace * size
 	trace := newZipf(keys, rand.New(rand.NewPCG(7, uint64(keys))))
-	total := b.sizes.evictionAsks * size
-	warm := int(float64(total) * evictionWarm)
+	total := b.sizes.evictionGets * size
+	warm := int(float64(total) * evictionWarmup)
 	conn, err := net.Dial("tcp", s.addr())
 	if err != nil {
 		return 0, 0, err
 	}
 	defer conn.Close()
-	c := &cacheUser{conn: conn, in: bufio.NewReaderSize(conn, 1<<16), value: make([]byte, valueBytes)}
-	const part = 64
-	hits, asked, sum, samples := 0, 0, 0, 0
-	for at := 0; at < total && b.ctx.Err() == nil; at += part {
-		got, err := c.ask(trace, part)
+	c := &cacheClient{conn: conn, in: bufio.NewReaderSize(conn, 1<<16), value: make([]byte, valueBytes)}
+	const batch = 64
+	hits, requests, sum, samples := 0, 0, 0, 0
+	for at := 0; at < total && b.ctx.Err() == nil; at += batch {
+		got, err := c.getOrSet(trace, batch)
 		if err != nil {
 			return 0, 0, err
 		}
 		if at < warm {
 			continue
 		}
-		hits, asked = hits+got, asked+part
-		if at/part%512 == 0 {
+		hits, requests = hits+got, requests+batch
+		if at/batch%512 == 0 {
 			n, err := s.keys()
 			if err != nil {
 				return 0, 0, err
@@ -141,19 +140,19 @@ func (b *bench) hitsWhile(s *server, size int) (share float64, held int, err err
 			sum, samples = sum+n, samples+1
 		}
 	}
-	return 100 * float64(hits) / float64(max(asked, 1)), sum / max(samples, 1), b.ctx.Err()
+	return 100 * float64(hits) / float64(max(requests, 1)), sum / max(samples, 1), b.ctx.Err()
 }
 
-// cacheUser asks for keys and sets those that are not there.
-type cacheUser struct {
+// cacheClient gets keys, and sets those that are missing.
+type cacheClient struct {
 	conn       net.Conn
 	in         *bufio.Reader
 	out, reply []byte
 	value      []byte
 }
 
-// ask asks for n keys in a pipeline, sets those that were missed in another, and returns the hits.
-func (c *cacheUser) ask(trace *zipf, n int) (hits int, err error) {
+// getOrSet gets n keys in one pipeline, sets the missing ones in another, and returns the number of hits.
+func (c *cacheClient) getOrSet(trace *zipf, n int) (hits int, err error) {
 	picked := make([]int, n)
 	c.out = c.out[:0]
 	for i := range picked {
@@ -184,16 +183,15 @@ func (c *cacheUser) ask(trace *zipf, n int) (hits int, err error) {
 			return 0, err
 		}
 		if !bytes.HasPrefix(c.reply, []byte("+OK")) {
-			return 0, fmt.Errorf("SET was answered with %.80q", c.reply)
+			return 0, fmt.Errorf("unexpected reply to SET: %.80q", c.reply)
 		}
 	}
 	return hits, nil
 }
 
-// zipf draws keys 0 to n-1 with probabilities in proportion to 1/rank^zipfExponent; which key has which rank is a fixed
-// permutation.
+// zipf draws keys from 0 to n-1 with probabilities proportional to 1/rank^zipfExponent. A fixed permutation maps ranks to keys.
 type zipf struct {
-	sums  []float64 // of probabilities up to a rank
+	sums  []float64 // cumulative weights, by rank
 	ranks []int
 	rng   *rand.Rand
 }
@@ -221,9 +219,9 @@ func (z *zipf) next() int {
 	return z.ranks[low]
 }
 
-// info is one figure of INFO.
+// info returns an integer field of INFO.
 func (s *server) info(name string) (int, error) {
-	text, err := s.asked("INFO")
+	text, err := s.query("INFO")
 	if err != nil {
 		return 0, err
 	}
@@ -235,17 +233,17 @@ func (s *server) info(name string) (int, error) {
 	return 0, fmt.Errorf("%s: INFO has no %s", s.name, name)
 }
 
-// keys is how many keys the server holds.
+// keys returns the result of DBSIZE.
 func (s *server) keys() (int, error) {
-	text, err := s.asked("DBSIZE")
+	text, err := s.query("DBSIZE")
 	if err != nil {
 		return 0, err
 	}
 	return strconv.Atoi(strings.TrimSpace(strings.TrimPrefix(text, ":")))
 }
 
-// asked is the answer to a command without arguments.
-func (s *server) asked(command string) (string, error) {
+// query returns the raw reply to a command without arguments.
+func (s *server) query(command string) (string, error) {
 	conn, err := net.Dial("tcp", s.addr())
 	if err != nil {
 		return "", err

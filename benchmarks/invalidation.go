@@ -28,7 +28,7 @@ type invalidationRun struct {
 	*bench
 	db               *pgxpool.Pool
 	larder, follower *server
-	cache            *talker
+	cache            *respConn
 }
 
 func (b *bench) invalidation() error {
@@ -50,7 +50,7 @@ func (b *bench) invalidation() error {
 	if r.larder, err = b.startLarder("--notify-keyspace-events", "Eg"); err != nil {
 		return err
 	}
-	defer r.larder.end()
+	defer r.larder.destroy()
 	r.follower = &server{name: "follower", args: []string{b.larder, "invalidate", pg.URL("postgres", "postgres"), "--to", r.larder.addr(), "--delete", "users=user:{id}"}}
 	if err := r.follower.launch(); err != nil {
 		return err
@@ -78,8 +78,8 @@ func (r *invalidationRun) measure(rows int) error {
 		p50, p99 = append(p50, delays[len(delays)/2].Seconds()*1000), append(p99, delays[len(delays)*99/100].Seconds()*1000)
 	}
 	work := fmt.Sprintf("invalidation at %d commits per second: ", invalidationCommitRate)
-	r.report.figureOfRounds(work+"median delay", "ms", p50, nil, 0)
-	r.report.figureOfRounds(work+"p99 of the delay", "ms", p99, nil, 50)
+	r.report.valueOfRounds(work+"median delay", "ms", p50, nil, 0)
+	r.report.valueOfRounds(work+"p99 of the delay", "ms", p99, nil, 50)
 	for range r.rounds {
 		took, err := r.largeUpdate()
 		if err != nil {
@@ -88,13 +88,13 @@ func (r *invalidationRun) measure(rows int) error {
 		rates = append(rates, float64(rows)/took.Seconds())
 	}
 	work = fmt.Sprintf("invalidation of one UPDATE of %s rows: ", number(float64(rows)))
-	r.report.figureOfRounds(work+"after its commit", "rows/s", rates, nil, 0)
+	r.report.valueOfRounds(work+"after its commit", "rows/s", rates, nil, 0)
 	peak, err := r.follower.proc("status", "VmHWM")
 	if err != nil {
 		return err
 	}
 	kilobytes, err := strconv.ParseFloat(strings.Fields(peak)[0], 64)
-	r.report.figure(work+"the follower's peak RSS", "MB", kilobytes*1024/1e6, 0, 100)
+	r.report.value(work+"the follower's peak RSS", "MB", kilobytes*1024/1e6, 0, 100)
 	return err
 }
 
@@ -105,7 +105,7 @@ func (r *invalidationRun) awaitExists(key string, exists bool) error {
 		return (fmt.Sprint(reply) == "1") == exists, err
 	})
 	if err != nil {
-		return fmt.Errorf("%w; the follower logged: %s", err, r.follower.said.String())
+		return fmt.Errorf("%w; the follower logged: %s", err, r.follower.output.String())
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func (r *invalidationRun) commitDelays(count int) ([]time.Duration, error) {
 		return nil, err
 	}
 	subscriber := subscribers.list[0]
-	if err := errors.Join(r.cache.ask(set...), subscriber.ask("SUBSCRIBE", "__keyevent@0__:del"), subscriber.SetDeadline(time.Now().Add(invalidationTimeout))); err != nil {
+	if err := errors.Join(r.cache.do(set...), subscriber.do("SUBSCRIBE", "__keyevent@0__:del"), subscriber.SetDeadline(time.Now().Add(invalidationTimeout))); err != nil {
 		return nil, err
 	}
 	sent, deleted, errs := make([]time.Time, count), make([]time.Time, count), make([]error, invalidationWriters+1)
@@ -137,7 +137,7 @@ func (r *invalidationRun) commitDelays(count int) ([]time.Duration, error) {
 				_, errs[w] = r.db.Exec(r.ctx, "UPDATE users SET version = version + 1 WHERE id = $1", id)
 			}
 			if errs[w] != nil {
-				subscribers.hangUp()
+				subscribers.closeConns()
 			}
 		})
 	}
@@ -152,7 +152,7 @@ func (r *invalidationRun) commitDelays(count int) ([]time.Duration, error) {
 }
 
 // readDeletions reads one notification for each user, and records its time.
-func readDeletions(subscriber *talker, deleted []time.Time) error {
+func readDeletions(subscriber *respConn, deleted []time.Time) error {
 	for range deleted {
 		message, err := readValue(subscriber.in)
 		if err != nil {
@@ -169,7 +169,7 @@ func readDeletions(subscriber *talker, deleted []time.Time) error {
 
 // largeUpdate updates all rows, and returns the time from the commit until the key of the transaction's last change is deleted.
 func (r *invalidationRun) largeUpdate() (time.Duration, error) {
-	if err := r.cache.ask("SET", "user:0", "cached"); err != nil {
+	if err := r.cache.do("SET", "user:0", "cached"); err != nil {
 		return 0, err
 	}
 	if _, err := r.db.Exec(r.ctx, "UPDATE users SET version = version + 1 WHERE id > 0; UPDATE users SET version = version + 1 WHERE id = 0"); err != nil {

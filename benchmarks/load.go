@@ -14,22 +14,22 @@ import (
 	"time"
 )
 
-// keyOf is redis-benchmark's i-th key, which has 16 bytes.
+// keyOf returns the i-th key in redis-benchmark's format, which has 16 bytes.
 func keyOf(i int) []byte { return fmt.Appendf(nil, "key:%012d", i) }
 
-// shortKeyOf is one of 11 bytes.
+// shortKeyOf returns the i-th key of 11 bytes.
 func shortKeyOf(i int) []byte { return fmt.Appendf(nil, "%011d", i) }
 
-// fillers is the number of connections that fill a server, and fillDepth the commands in a pipeline of theirs.
+// The number of connections and the pipeline depth used to fill a server.
 const (
 	fillers   = 4
 	fillDepth = 128
 )
 
-// fill sets n keys to values that cannot be compressed.
+// fill sets n keys to incompressible values.
 func (b *bench) fill(s *server, n int, key func(int) []byte, size int) error {
-	return b.inParts(s, n, func(out []byte, rng *rand.Rand, value []byte, i int) []byte {
-		randomise(rng, value)
+	return b.runPipelined(s, n, func(out []byte, rng *rand.Rand, value []byte, i int) []byte {
+		randomize(rng, value)
 		return appendCommand(out, []byte("SET"), key(i), value)
 	}, size, func(reply []byte) bool { return bytes.HasPrefix(reply, []byte("+OK")) })
 }
@@ -37,41 +37,41 @@ func (b *bench) fill(s *server, n int, key func(int) []byte, size int) error {
 // readAll gets n keys, each of which must have a value of this size.
 func (b *bench) readAll(s *server, n int, key func(int) []byte, size int) error {
 	head := fmt.Appendf(nil, "$%d\r\n", size)
-	return b.inParts(s, n, func(out []byte, _ *rand.Rand, _ []byte, i int) []byte {
+	return b.runPipelined(s, n, func(out []byte, _ *rand.Rand, _ []byte, i int) []byte {
 		return appendCommand(out, []byte("GET"), key(i))
 	}, size, func(reply []byte) bool { return bytes.HasPrefix(reply, head) })
 }
 
-func randomise(rng *rand.Rand, value []byte) {
+func randomize(rng *rand.Rand, value []byte) {
 	for i := 0; i+8 <= len(value); i += 8 {
 		binary.LittleEndian.PutUint64(value[i:], rng.Uint64())
 	}
 }
 
-// inParts runs n commands in deep pipelines, split over a few connections, and checks every reply.
-func (b *bench) inParts(s *server, n int, command func(out []byte, rng *rand.Rand, value []byte, i int) []byte,
-	size int, good func(reply []byte) bool) error {
+// runPipelined runs n commands in deep pipelines on several connections, and checks every reply.
+func (b *bench) runPipelined(s *server, n int, command func(out []byte, rng *rand.Rand, value []byte, i int) []byte,
+	size int, validReply func(reply []byte) bool) error {
 	var group sync.WaitGroup
-	faults := make(chan error, fillers)
+	errs := make(chan error, fillers)
 	for part := range fillers {
 		from, to := n*part/fillers, n*(part+1)/fillers
 		group.Go(func() {
-			if err := runPart(b.ctx, s, from, to, command, size, good); err != nil {
-				faults <- err
+			if err := runPipelinedRange(b.ctx, s, from, to, command, size, validReply); err != nil {
+				errs <- err
 			}
 		})
 	}
 	group.Wait()
 	select {
-	case err := <-faults:
-		return fmt.Errorf("%s: %w; it said: %s", s.name, err, s.said.String())
+	case err := <-errs:
+		return fmt.Errorf("%s: %w; its output: %s", s.name, err, s.output.String())
 	default:
 		return nil
 	}
 }
 
-func runPart(ctx context.Context, s *server, from, to int, command func([]byte, *rand.Rand, []byte, int) []byte,
-	size int, good func([]byte) bool) error {
+func runPipelinedRange(ctx context.Context, s *server, from, to int, command func([]byte, *rand.Rand, []byte, int) []byte,
+	size int, validReply func([]byte) bool) error {
 	conn, err := net.Dial("tcp", s.addr())
 	if err != nil {
 		return err
@@ -95,8 +95,8 @@ func runPart(ctx context.Context, s *server, from, to int, command func([]byte, 
 			if reply, err = readReply(in, reply[:0]); err != nil {
 				return err
 			}
-			if !good(reply) {
-				return fmt.Errorf("command %d was answered with %.80q", at, reply)
+			if !validReply(reply) {
+				return fmt.Errorf("command %d: unexpected reply %.80q", at, reply)
 			}
 		}
 	}
@@ -112,13 +112,12 @@ func appendCommand(out []byte, args ...[]byte) []byte {
 	return append(out, "\r\n"...)
 }
 
-// mix sends GET and SET by turns over all connections at a rate, for a while, and returns the latencies, sorted. They
-// count from the moment when a request was due, so that a server which stalls cannot hide it by being asked less. A
-// rate of 0 sends as fast as answers come.
-func (b *bench) mix(s *server, rate float64, length time.Duration) ([]time.Duration, error) {
+// runMix alternates GET and SET on all connections at a total rate, and returns the sorted latencies. They count from each request's
+// scheduled time, which avoids coordinated omission. A rate of 0 sends as fast as the server replies.
+func (b *bench) runMix(s *server, rate float64, length time.Duration) ([]time.Duration, error) {
 	var group sync.WaitGroup
 	parts := make([][]time.Duration, clients)
-	faults := make(chan error, clients)
+	errs := make(chan error, clients)
 	begin := time.Now()
 	for i := range clients {
 		group.Go(func() {
@@ -129,13 +128,13 @@ func (b *bench) mix(s *server, rate float64, length time.Duration) ([]time.Durat
 			}
 			var err error
 			if parts[i], err = m.run(b.ctx); err != nil {
-				faults <- err
+				errs <- err
 			}
 		})
 	}
 	group.Wait()
 	select {
-	case err := <-faults:
+	case err := <-errs:
 		return nil, err
 	default:
 	}
@@ -144,13 +143,13 @@ func (b *bench) mix(s *server, rate float64, length time.Duration) ([]time.Durat
 	return all, nil
 }
 
-// mixer is one connection of the mix.
+// mixer is one connection of runMix.
 type mixer struct {
 	server *server
 	keys   int
 	begin  time.Time
 	length time.Duration
-	period time.Duration // 0: as fast as answers come
+	period time.Duration // 0: as fast as the server replies
 	rng    *rand.Rand
 }
 
@@ -171,7 +170,7 @@ func (m *mixer) run(ctx context.Context) ([]time.Duration, error) {
 		if n%2 == 0 {
 			out = appendCommand(out[:0], []byte("GET"), key)
 		} else {
-			randomise(m.rng, value)
+			randomize(m.rng, value)
 			out = appendCommand(out[:0], []byte("SET"), key, value)
 		}
 		if _, err := conn.Write(out); err != nil {
@@ -181,7 +180,7 @@ func (m *mixer) run(ctx context.Context) ([]time.Duration, error) {
 			return nil, err
 		}
 		if reply[0] == '-' {
-			return nil, fmt.Errorf("answered %.80q", reply)
+			return nil, fmt.Errorf("unexpected reply %.80q", reply)
 		}
 		now := time.Now()
 		latencies = append(latencies, now.Sub(due))
@@ -192,7 +191,7 @@ func (m *mixer) run(ctx context.Context) ([]time.Duration, error) {
 	return latencies, nil
 }
 
-// percentile of sorted latencies, in milliseconds.
+// percentile returns a percentile of sorted latencies, in milliseconds.
 func percentile(sorted []time.Duration, p float64) float64 {
 	if len(sorted) == 0 {
 		return 0

@@ -33,11 +33,11 @@ import (
 	"time"
 )
 
-// bench is what all measurements share.
+// bench holds the state shared by all benchmarks.
 type bench struct {
 	ctx    context.Context
 	dir    string // for data; removed at the end
-	larder string // program
+	larder string // path of the binary
 	redis  string
 	rounds int
 	sizes  sizes
@@ -51,37 +51,37 @@ type bench struct {
 	steadyOptions steadyOptions
 }
 
-// sizes is how much is measured.
+// sizes are the data sizes and durations of the benchmarks.
 type sizes struct {
-	keys          int           // of the parts that fill a server with strings
-	seconds       time.Duration // of each throughput measurement, about
-	manyKeys      int           // of memory per key and restart
+	keys          int           // for benchmarks that fill a server with strings
+	seconds       time.Duration // approximate length of a throughput measurement
+	manyKeys      int           // for memory per key and restart time
 	overflowBytes int64
 	overflowMax   int64 // maxmemory
 	mix           time.Duration
-	members       int           // of the collections that are read and combined
-	manyMembers   int           // of memory per member
-	hugeMembers   int           // of the largest collections
-	trickle       time.Duration // of the slow changes of a huge hash
-	evictionMax   int64         // maxmemory of Larder
-	evictionAsks  int           // times as many GETs as keys held
-	kills         int           // of leaders
-	workers       int           // that have nothing to do
-	warmupMax     int64         // maxmemory of a cache that is restarted
-	warmupUse     time.Duration // how long it is used before
+	members       int           // in the collections that are read and combined
+	manyMembers   int           // for memory per member
+	hugeMembers   int           // in the largest collections
+	observation   time.Duration // for observing background work
+	evictionMax   int64         // Larder's maxmemory
+	evictionGets  int           // GETs per key held
+	kills         int           // leader kills
+	workers       int           // idle clients blocked in BRPOP
+	warmupMax     int64         // maxmemory of the restarted cache
+	warmupUse     time.Duration // length of the load before the restart
 }
 
 var fullSizes = sizes{keys: 1_000_000, seconds: 4 * time.Second, manyKeys: 3_000_000,
 	overflowBytes: 3 << 30, overflowMax: 256 << 20, mix: 10 * time.Second,
-	members: 1_000_000, manyMembers: 3_000_000, hugeMembers: 10_000_000, trickle: time.Minute,
-	evictionMax: 64 << 20, evictionAsks: 40, kills: 30, workers: 10_000, warmupMax: 32 << 20, warmupUse: 40 * time.Second}
+	members: 1_000_000, manyMembers: 3_000_000, hugeMembers: 10_000_000, observation: time.Minute,
+	evictionMax: 64 << 20, evictionGets: 40, kills: 30, workers: 10_000, warmupMax: 32 << 20, warmupUse: 40 * time.Second}
 
 var quickSizes = sizes{keys: 100_000, seconds: time.Second, manyKeys: 300_000,
 	overflowBytes: 400 << 20, overflowMax: 64 << 20, mix: 3 * time.Second,
-	members: 100_000, manyMembers: 300_000, hugeMembers: 500_000, trickle: 5 * time.Second,
-	evictionMax: 24 << 20, evictionAsks: 30, kills: 5, workers: 1000, warmupMax: 16 << 20, warmupUse: 8 * time.Second}
+	members: 100_000, manyMembers: 300_000, hugeMembers: 500_000, observation: 5 * time.Second,
+	evictionMax: 24 << 20, evictionGets: 30, kills: 5, workers: 1000, warmupMax: 16 << 20, warmupUse: 8 * time.Second}
 
-// measurement is one part of the table.
+// measurement is a benchmark that -only can select.
 type measurement struct {
 	name string
 	run  func(*bench) error
@@ -143,7 +143,7 @@ func run() error {
 	quick := flag.Bool("quick", false, "one round with small sizes: shows that it works, measures little")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file that gets the results as JSON")
-	folder := flag.String("dir", "", "folder for the data, on the disk to measure; default: the system's for temporary files")
+	dataDir := flag.String("dir", "", "folder for the data, on the disk to measure; default: the system's for temporary files")
 	limit := flag.Duration("limit", 0, "after this long everything is ended; default 50m, or 4h with -only bulk, disk, search or steady")
 	program := flag.String("larder", "", "larder's binary; default: built from the sources here")
 	var disk diskOptions
@@ -201,7 +201,7 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	if b.dir, err = os.MkdirTemp(*folder, "larder-benchmarks-"); err != nil {
+	if b.dir, err = os.MkdirTemp(*dataDir, "larder-benchmarks-"); err != nil {
 		return err
 	}
 	defer os.RemoveAll(b.dir)
@@ -214,7 +214,7 @@ func run() error {
 	for _, m := range chosen {
 		fmt.Fprintf(os.Stderr, "== %s\n", m.name)
 		if err := m.run(b); err != nil {
-			b.report.print(os.Stdout) // what there is
+			b.report.print(os.Stdout) // partial results
 			return fmt.Errorf("%s: %w", m.name, err)
 		}
 	}
@@ -225,7 +225,7 @@ func run() error {
 	return nil
 }
 
-// choose picks the measurements that were named; none means all but the long ones.
+// choose returns the named measurements, or all but the long ones if only is empty.
 func choose(only string) ([]measurement, error) {
 	if only == "" {
 		return slices.DeleteFunc(slices.Clone(measurements), func(m measurement) bool { return isLong(m.name) }), nil
@@ -242,7 +242,7 @@ func choose(only string) ([]measurement, error) {
 			}
 		}
 		if len(chosen) == before {
-			return nil, fmt.Errorf("no measurement is called %q", name)
+			return nil, fmt.Errorf("unknown part %q", name)
 		}
 	}
 	return chosen, nil
@@ -277,7 +277,7 @@ func (b *bench) findPrograms(quick bool) error {
 	return build.Run()
 }
 
-// describeMachine notes what the figures depend on most.
+// describeMachine records the properties of the machine that affect the results most.
 func (b *bench) describeMachine() error {
 	version, err := exec.CommandContext(b.ctx, b.redis, "--version").Output()
 	if err != nil {
@@ -294,7 +294,7 @@ func (b *bench) describeMachine() error {
 	return nil
 }
 
-// syncTime is the median time of a small write in place that is synced.
+// syncTime returns the median time to overwrite and sync 4 KiB.
 func syncTime(dir string) (time.Duration, error) {
 	f, err := os.Create(filepath.Join(dir, "sync"))
 	if err != nil {

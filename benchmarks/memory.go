@@ -8,11 +8,11 @@ import (
 // keyBytes is the length of shortKeyOf's keys.
 const keyBytes = 11
 
-// memoryAndRestart fills both servers with many small keys: how much each grows, and how soon it answers after a kill.
+// memoryAndRestart fills both servers with small keys, and measures the memory per key and the restart time after a kill.
 func (b *bench) memoryAndRestart() error {
 	n := b.sizes.manyKeys
 	larder, err := b.startLarder("--appendfsync", "everysec")
-	defer larder.end()
+	defer larder.destroy()
 	if err != nil {
 		return err
 	}
@@ -21,7 +21,7 @@ func (b *bench) memoryAndRestart() error {
 		return err
 	}
 	redis, err := b.startRedis("--appendfsync", "everysec")
-	defer redis.end()
+	defer redis.destroy()
 	if err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func (b *bench) memoryAndRestart() error {
 	if err != nil {
 		return err
 	}
-	b.report.figure(fmt.Sprintf("memory per key over key and value, %s keys of %d + %d bytes",
+	b.report.value(fmt.Sprintf("memory per key over key and value, %s keys of %d + %d bytes",
 		number(float64(n)), keyBytes, valueBytes), "bytes", ours, theirs, 36)
 
 	oursRestart, err := b.restartTime(larder, n)
@@ -40,12 +40,12 @@ func (b *bench) memoryAndRestart() error {
 	if err != nil {
 		return err
 	}
-	b.report.figure(fmt.Sprintf("start to first answered GET after kill -9, %s keys", number(float64(n))), "s",
-		oursRestart.Seconds(), theirsRestart.Seconds(), startMost)
+	b.report.value(fmt.Sprintf("start to first answered GET after kill -9, %s keys", number(float64(n))), "s",
+		oursRestart.Seconds(), theirsRestart.Seconds(), maxStartSeconds)
 	return nil
 }
 
-// bytesPerKey is the growth of the resident size over n keys, less the keys' and values' own bytes.
+// bytesPerKey returns the growth of the resident size per key, excluding the bytes of the key and value.
 func (b *bench) bytesPerKey(s *server, n int) (float64, error) {
 	before, err := s.resident()
 	if err != nil {
@@ -54,14 +54,14 @@ func (b *bench) bytesPerKey(s *server, n int) (float64, error) {
 	if err := b.fill(s, n, shortKeyOf, valueBytes); err != nil {
 		return 0, err
 	}
-	if err := b.rest(s); err != nil {
+	if err := b.awaitAllIdle(s); err != nil {
 		return 0, err
 	}
 	after, err := s.resident()
 	return float64(after-before)/float64(n) - keyBytes - valueBytes, err
 }
 
-// restartTime is the median of a few kills, each right after some writes that only the log has.
+// restartTime returns the median time to restart after a kill, with recent writes that are only in the log.
 func (b *bench) restartTime(s *server, n int) (time.Duration, error) {
 	var times []time.Duration
 	for range min(3, b.rounds) {
@@ -73,8 +73,8 @@ func (b *bench) restartTime(s *server, n int) (time.Duration, error) {
 		if err := s.launch(); err != nil {
 			return 0, err
 		}
-		question := appendCommand(nil, []byte("GET"), shortKeyOf(n/2))
-		if err := s.await(b.ctx, string(question), fmt.Sprintf("$%d\r\n", valueBytes)); err != nil {
+		request := appendCommand(nil, []byte("GET"), shortKeyOf(n/2))
+		if err := s.await(b.ctx, string(request), fmt.Sprintf("$%d\r\n", valueBytes)); err != nil {
 			return 0, err
 		}
 		times = append(times, time.Since(before))

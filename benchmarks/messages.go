@@ -8,12 +8,13 @@ import (
 	"time"
 )
 
-// Messages between programs: streams, channels, clients that wait for work (waiting.go), and clients that keep what they read.
+// The messages benchmark covers streams, Pub/Sub, blocking commands (blocking.go) and client tracking.
 
-// messageFloor is what commands on streams have to reach, and GET on a connection that tracks its keys.
-const messageFloor = 0.9
+// minMessageRatio is the target throughput of stream commands relative to redis-server, and of GET with tracking relative to GET
+// without.
+const minMessageRatio = 0.9
 
-// Streams, in redis-benchmark's words.
+// streamWrites are stream commands, as arguments of redis-benchmark.
 var streamWrites = []struct {
 	name    string
 	command []string
@@ -22,20 +23,20 @@ var streamWrites = []struct {
 	{"XADD with MAXLEN ~ 10000", []string{"XADD", "short", "MAXLEN", "~", "10000", "*", "job", "memb__rand_int__", "state", "done"}},
 }
 
-// messages measures each load in each round, on one server after the other.
+// messages runs each messaging workload on both servers, in interleaved rounds.
 func (b *bench) messages() error {
-	p, err := b.everysecPair("--client-output-buffer-limit", "pubsub 0 0 0")
+	p, err := b.startPair("--client-output-buffer-limit", "pubsub 0 0 0")
 	if err != nil {
 		return err
 	}
-	defer p.end()
+	defer p.destroy()
 	for _, w := range streamWrites {
-		err := b.compare(p, w.name+", pipeline 16, everysec", messageFloor, func(b *bench, s *server) (float64, error) { return b.rate(s, w.command...) })
+		err := b.compare(p, w.name+", pipeline 16, everysec", minMessageRatio, func(b *bench, s *server) (float64, error) { return b.commandRate(s, w.command...) })
 		if err != nil {
 			return err
 		}
 	}
-	if err := b.compare(p, "XREADGROUP + XACK, pipeline 16, everysec", messageFloor, (*bench).readGroup); err != nil {
+	if err := b.compare(p, "XREADGROUP + XACK, pipeline 16, everysec", minMessageRatio, (*bench).readGroup); err != nil {
 		return err
 	}
 	for _, n := range []int{1, 100} {
@@ -47,7 +48,7 @@ func (b *bench) messages() error {
 	if err := b.tracking(p); err != nil {
 		return err
 	}
-	if err := b.handOver(p); err != nil {
+	if err := b.compareWakeup(p); err != nil {
 		return err
 	}
 	if err := b.idleWorkers(); err != nil {
@@ -56,35 +57,35 @@ func (b *bench) messages() error {
 	return b.entryBytes()
 }
 
-// compare reports the ratio of two rates.
-func (b *bench) compare(p pair, name string, floor float64, measure func(*bench, *server) (float64, error)) error {
+// compare measures a rate on both servers, and reports the ratio.
+func (b *bench) compare(p pair, name string, minRatio float64, measure func(*bench, *server) (float64, error)) error {
 	rates, err := b.alternate(p, measure)
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	b.report.ratioOfRounds(name, "/s", rates[0], rates[1], floor, false)
+	b.report.ratioOfRounds(name, "/s", rates[0], rates[1], minRatio, false)
 	return nil
 }
 
 // alternate measures both servers in turn, and returns the samples of each.
-func (b *bench) alternate(p pair, measure func(*bench, *server) (float64, error)) (figures [2][]float64, err error) {
+func (b *bench) alternate(p pair, measure func(*bench, *server) (float64, error)) (samples [2][]float64, err error) {
 	for range b.rounds {
 		for i, s := range p.both() {
-			if err := b.rest(p.both()...); err != nil {
-				return figures, err
+			if err := b.awaitAllIdle(p.both()...); err != nil {
+				return samples, err
 			}
-			figure, err := measure(b, s)
+			value, err := measure(b, s)
 			if err != nil {
-				return figures, err
+				return samples, err
 			}
-			figures[i] = append(figures[i], figure)
+			samples[i] = append(samples[i], value)
 		}
 	}
-	return figures, nil
+	return samples, nil
 }
 
-// rate is how often a second redis-benchmark runs a command, in pipelines of 16.
-func (b *bench) rate(s *server, command ...string) (float64, error) {
+// commandRate returns the throughput of a command under redis-benchmark, with pipelines of 16.
+func (b *bench) commandRate(s *server, command ...string) (float64, error) {
 	requests := strconv.Itoa(int(b.sizes.seconds.Seconds() * 100_000))
 	one, err := b.redisBenchmarkWith(s, append([]string{"-P", "16", "-n", requests, "-r", strconv.Itoa(b.sizes.members)}, command...)...)
 	return one.rate, err
@@ -92,24 +93,24 @@ func (b *bench) rate(s *server, command ...string) (float64, error) {
 
 // addEntries adds n entries of two fields to stream s.
 func (b *bench) addEntries(s *server, n int) error {
-	return b.inParts(s, n, func(out []byte, _ *rand.Rand, _ []byte, i int) []byte {
+	return b.runPipelined(s, n, func(out []byte, _ *rand.Rand, _ []byte, i int) []byte {
 		return appendCommand(out, []byte("XADD"), []byte("s"), []byte("*"), []byte("job"), memberOf(i), []byte("state"), []byte("done"))
 	}, 0, func(reply []byte) bool { return reply[0] == '$' })
 }
 
-// readGroup has a group's consumers take a stream's entries one by one and acknowledge them, and returns the commands a second.
+// readGroup returns the commands per second of a consumer group that reads and acknowledges entries one at a time.
 func (b *bench) readGroup(s *server) (float64, error) {
 	n := int(b.sizes.seconds.Seconds() * 50_000)
-	if err := b.once(s, ':', "DEL", "s"); err != nil {
+	if err := b.runCommand(s, ':', "DEL", "s"); err != nil {
 		return 0, err
 	}
 	if err := b.addEntries(s, n); err != nil {
 		return 0, err
 	}
-	if err := b.once(s, '+', "XGROUP", "CREATE", "s", "g", "0"); err != nil {
+	if err := b.runCommand(s, '+', "XGROUP", "CREATE", "s", "g", "0"); err != nil {
 		return 0, err
 	}
-	if err := b.rest(s); err != nil {
+	if err := b.awaitAllIdle(s); err != nil {
 		return 0, err
 	}
 	consumers, err := b.connect(s, clients)
@@ -123,11 +124,11 @@ func (b *bench) readGroup(s *server) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return float64(2*n) / took.Seconds(), b.once(s, ':', "DEL", "s")
+	return float64(2*n) / took.Seconds(), b.runCommand(s, ':', "DEL", "s")
 }
 
-// consume takes entries until there are none. Half of each pipeline acknowledges those of the one before.
-func consume(i int, c *talker) error {
+// consume reads entries until none are left. Each pipeline also acknowledges the entries of the previous one.
+func consume(i int, c *respConn) error {
 	const each = 8
 	name := fmt.Appendf(nil, "consumer%d", i)
 	var out, reply []byte
@@ -159,7 +160,7 @@ func consume(i int, c *talker) error {
 			}
 			lines := bytes.SplitN(reply, []byte("\r\n"), 9) // *1 *2 $1 s *1 *2 $length ID …
 			if len(lines) < 9 {
-				return fmt.Errorf("XREADGROUP was answered with %.80q", reply)
+				return fmt.Errorf("unexpected reply to XREADGROUP: %.80q", reply)
 			}
 			ids = append(ids, bytes.Clone(lines[7]))
 		}
@@ -169,7 +170,7 @@ func consume(i int, c *talker) error {
 	}
 }
 
-// publish returns how many messages a second reach n subscribers, all of them together.
+// publish returns the total messages per second delivered to n subscribers.
 func (b *bench) publish(s *server, n int) (float64, error) {
 	message := bytes.Repeat([]byte("x"), valueBytes)
 	sent := int(b.sizes.seconds.Seconds()*200_000) / (n + 9) * 10
@@ -179,12 +180,12 @@ func (b *bench) publish(s *server, n int) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if err := subscribers.all(func(_ int, c *talker) error { return c.ask("SUBSCRIBE", "news") }); err != nil {
+	if err := subscribers.all(func(_ int, c *respConn) error { return c.do("SUBSCRIBE", "news") }); err != nil {
 		return 0, err
 	}
-	heard := make(chan error, 1)
+	received := make(chan error, 1)
 	go func() {
-		heard <- subscribers.all(func(_ int, c *talker) error {
+		received <- subscribers.all(func(_ int, c *respConn) error {
 			_, err := c.in.Discard(size * sent)
 			return err
 		})
@@ -192,14 +193,14 @@ func (b *bench) publish(s *server, n int) (float64, error) {
 	begun := time.Now()
 	if _, err := b.redisBenchmarkWith(s, "-P", "16", "-n", strconv.Itoa(sent), "PUBLISH", "news", string(message)); err != nil {
 		subscribers.close()
-		<-heard
+		<-received
 		return 0, err
 	}
-	err = <-heard
+	err = <-received
 	return float64(n*sent) / time.Since(begun).Seconds(), err
 }
 
-// tracking compares GET on connections that track their keys with GET on others.
+// tracking compares the throughput of GET with and without client tracking.
 func (b *bench) tracking(p pair) error {
 	for _, s := range p.both() {
 		if err := b.fill(s, b.sizes.keys/10, keyOf, valueBytes); err != nil {
@@ -222,21 +223,21 @@ func (b *bench) tracking(p pair) error {
 		return err
 	}
 	ours, theirs := median(with[0])/median(without[0]), median(with[1])/median(without[1])
-	b.report.judge(row{Work: "GET, pipeline 16: connections that track their keys, beside others", Unit: "times", Larder: ours, Redis: theirs, Ratio: ours, Bound: messageFloor})
+	b.report.addWithVerdict(row{Work: "GET, pipeline 16: with client tracking, relative to without", Unit: "times", Larder: ours, Redis: theirs, Ratio: ours, Bound: minMessageRatio})
 	return nil
 }
 
 // entryBytes measures the growth of the resident size per entry of a stream.
 func (b *bench) entryBytes() error {
-	p, err := b.everysecPair()
+	p, err := b.startPair()
 	if err != nil {
 		return err
 	}
-	defer p.end()
+	defer p.destroy()
 	n := b.sizes.manyMembers
 	var bytes [2]float64
 	for i, s := range p.both() {
-		if bytes[i], err = b.growth(s, n, func() error { return b.addEntries(s, n) }); err != nil {
+		if bytes[i], err = b.rssGrowthPerItem(s, n, func() error { return b.addEntries(s, n) }); err != nil {
 			return err
 		}
 	}

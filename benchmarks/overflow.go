@@ -6,33 +6,33 @@ import (
 	"time"
 )
 
-// overflowValue is the size of values where data must not fit into memory.
+// overflowValue is the value size of the overflow benchmark.
 const overflowValue = 1024
 
-// overflow holds much more data than maxmemory, reads all of it, and then at random.
+// overflow writes much more data than maxmemory, and reads it sequentially and then at random.
 func (b *bench) overflow() error {
 	maxmemory := b.sizes.overflowMax
 	n := int(b.sizes.overflowBytes / overflowValue)
 	s, err := b.startLarder("--appendfsync", "everysec", "--maxmemory", strconv.FormatInt(maxmemory, 10))
-	defer s.end()
+	defer s.destroy()
 	if err != nil {
 		return err
 	}
-	highest := watchResident(s)
+	peakRSS := watchResident(s)
 	began := time.Now()
 	if err := b.fill(s, n, keyOf, overflowValue); err != nil {
 		return err
 	}
 	filled := time.Since(began)
-	whileWriting := highest()
+	whileWriting := peakRSS()
 
-	highest = watchResident(s)
+	peakRSS = watchResident(s)
 	began = time.Now()
 	if err := b.readAll(s, n, keyOf, overflowValue); err != nil {
 		return err
 	}
 	read := time.Since(began)
-	whileReading := highest()
+	whileReading := peakRSS()
 
 	const mb = 1 << 20
 	work := fmt.Sprintf("maxmemory %d MB, %d MB of data", maxmemory/mb, b.sizes.overflowBytes/mb)
@@ -40,27 +40,27 @@ func (b *bench) overflow() error {
 	if maxmemory == fullSizes.overflowMax {
 		bound = 435
 	}
-	b.report.figure(work+", highest resident size while all is read", "MB", float64(whileReading)/mb, 0, bound)
-	b.report.figure(work+", highest resident size while it is written", "MB", float64(whileWriting)/mb, 0, bound)
+	b.report.value(work+", peak RSS while reading", "MB", float64(whileReading)/mb, 0, bound)
+	b.report.value(work+", peak RSS while writing", "MB", float64(whileWriting)/mb, 0, bound)
 	b.report.note("%s: written in %v, every key read in %v.", work, filled.Round(time.Second), read.Round(time.Second))
-	alone, err := b.startPebble(maxmemory)
-	defer alone.end()
+	pebbleOnly, err := b.startPebble(maxmemory)
+	defer pebbleOnly.destroy()
 	if err != nil {
 		return err
 	}
-	if err := b.fill(alone, n, keyOf, overflowValue); err != nil {
+	if err := b.fill(pebbleOnly, n, keyOf, overflowValue); err != nil {
 		return err
 	}
-	return b.coldReads(s, alone, work, n)
+	return b.coldReads(s, pebbleOnly, work, n)
 }
 
-// coldReads are uniform random GETs, beside Pebble alone, in turns.
-func (b *bench) coldReads(s, alone *server, work string, n int) error {
+// coldReads compares uniform random GETs with those of a bare Pebble server, in interleaved rounds.
+func (b *bench) coldReads(s, pebbleOnly *server, work string, n int) error {
 	var rates, p99 [2][]float64
 	var cores, disk []float64
 	for range b.rounds {
-		for i, one := range []*server{s, alone} {
-			got, err := b.coldRound(one, []*server{alone, s}[i], n)
+		for i, one := range []*server{s, pebbleOnly} {
+			got, err := b.coldRound(one, []*server{pebbleOnly, s}[i], n)
 			if err != nil {
 				return err
 			}
@@ -70,16 +70,16 @@ func (b *bench) coldReads(s, alone *server, work string, n int) error {
 			}
 		}
 	}
-	b.report.ratioOfRounds(work+", uniform random GETs, pipeline 1, beside a server of Pebble alone", "/s", rates[0], rates[1], coldFloor, false)
-	b.report.figureOfRounds(work+", the same: p99", "ms", p99[0], p99[1], 0)
+	b.report.ratioOfRounds(work+", uniform random GETs, pipeline 1, compared with a bare Pebble server", "/s", rates[0], rates[1], minColdReadRatio, false)
+	b.report.valueOfRounds(work+", uniform random GETs: p99", "ms", p99[0], p99[1], 0)
 	b.report.note("Random GETs: the server used %.2f cores and read %.0f MB/s from the disk.", median(cores), median(disk))
 	return nil
 }
 
-// coldFloor is what part of Pebble's own reads Larder is to reach.
-const coldFloor = 0.7
+// minColdReadRatio is the target throughput of cold reads, relative to a bare Pebble server.
+const minColdReadRatio = 0.7
 
-// coldSample is what came of a round, with what the server used meanwhile.
+// coldSample is the result of one round, with the server's CPU and disk use.
 type coldSample struct {
 	sample
 	cores float64
@@ -87,10 +87,10 @@ type coldSample struct {
 }
 
 func (b *bench) coldRound(s, beside *server, n int) (c coldSample, err error) {
-	if err := b.rest(s, beside); err != nil {
+	if err := b.awaitAllIdle(s, beside); err != nil {
 		return c, err
 	}
-	used, err := s.processorTime()
+	used, err := s.cpuTime()
 	if err != nil {
 		return c, err
 	}
@@ -103,7 +103,7 @@ func (b *bench) coldRound(s, beside *server, n int) (c coldSample, err error) {
 		return c, err
 	}
 	took := time.Since(began).Seconds()
-	usedAfter, err := s.processorTime()
+	usedAfter, err := s.cpuTime()
 	if err != nil {
 		return c, err
 	}
@@ -112,7 +112,7 @@ func (b *bench) coldRound(s, beside *server, n int) (c coldSample, err error) {
 	return c, err
 }
 
-// watchResident samples the resident size until the returned function is called, which returns the highest.
+// watchResident samples the resident size until the returned function is called, which returns the peak.
 func watchResident(s *server) func() int64 {
 	stop, result := make(chan struct{}), make(chan int64)
 	go func() {

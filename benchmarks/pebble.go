@@ -15,12 +15,11 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// What is read from the disk costs what Pebble costs. So cold reads are measured beside a server that has Pebble and nothing else:
-// SET and GET on its keys, with as much memory for its cache as Larder may use. It is a process of its own, this program with the
-// argument pebbleServer.
+// pebbleServer is the argument that makes this program run as a minimal server with SET and GET directly on Pebble. It is the baseline
+// for cold reads, with a block cache as large as Larder's maxmemory.
 const pebbleServer = "pebble-server"
 
-// startPebble starts such a server with an empty folder.
+// startPebble starts a bare Pebble server on an empty directory.
 func (b *bench) startPebble(cache int64) (*server, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -29,12 +28,12 @@ func (b *bench) startPebble(cache int64) (*server, error) {
 	return b.start("pebble", []string{self, pebbleServer, "--cache", strconv.FormatInt(cache, 10)})
 }
 
-// servePebble is the server's process. It ends when it is killed.
+// servePebble runs the bare Pebble server until it is killed.
 func servePebble(args []string) error {
 	flags := flag.NewFlagSet(pebbleServer, flag.ContinueOnError)
 	dir, bind, port := flags.String("dir", "", ""), flags.String("bind", "", ""), flags.String("port", "", "")
 	cache := flags.Int64("cache", 0, "")
-	flags.String("loglevel", "", "as the others are told")
+	flags.String("loglevel", "", "ignored; all servers are started with this flag")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -47,11 +46,11 @@ func servePebble(args []string) error {
 		return err
 	}
 	return errors.Join(redcon.ListenAndServe(net.JoinHostPort(*bind, *port), func(conn redcon.Conn, cmd redcon.Command) {
-		answerPebble(db, conn, cmd.Args)
+		handlePebbleCommand(db, conn, cmd.Args)
 	}, nil, nil), db.Close())
 }
 
-func answerPebble(db *pebble.DB, conn redcon.Conn, args [][]byte) {
+func handlePebbleCommand(db *pebble.DB, conn redcon.Conn, args [][]byte) {
 	switch name := strings.ToUpper(string(args[0])); {
 	case name == "PING":
 		conn.WriteString("PONG")
@@ -64,7 +63,7 @@ func answerPebble(db *pebble.DB, conn redcon.Conn, args [][]byte) {
 			conn.WriteError("ERR " + err.Error())
 		default:
 			conn.WriteBulk(value)
-			_ = closer.Close() // gives a block back to the cache
+			_ = closer.Close() // releases the cached block
 		}
 	case name == "SET" && len(args) == 3:
 		if err := db.Set(args[1], args[2], pebble.NoSync); err != nil {

@@ -219,7 +219,7 @@ func (b *bench) comparePeers(contenders []contender, mode string) (err error) {
 		}
 		for _, c := range contenders {
 			s, err := b.start(c.name, slices.Concat(launcher, c.args, []string{"--appendfsync", w.syncPolicy}))
-			defer s.end()
+			defer s.destroy()
 			if err != nil {
 				return err
 			}
@@ -263,7 +263,7 @@ func (b *bench) preload(s *server, syncPolicy string, workloads []peerWorkload) 
 // measurePeer runs a workload once. The CPU time includes the background work that the writes cause, such as a checkpoint or a rewrite
 // of the log. Waiting for that work also keeps it out of the next server's run.
 func (b *bench) measurePeer(s *server, w peerWorkload) (sample peerSample, err error) {
-	cpuBefore, err := s.processorTime()
+	cpuBefore, err := s.cpuTime()
 	if err != nil {
 		return sample, err
 	}
@@ -279,7 +279,7 @@ func (b *bench) measurePeer(s *server, w peerWorkload) (sample peerSample, err e
 			return sample, err
 		}
 	}
-	cpuAfter, err := s.processorTime()
+	cpuAfter, err := s.cpuTime()
 	if err != nil {
 		return sample, err
 	}
@@ -287,7 +287,7 @@ func (b *bench) measurePeer(s *server, w peerWorkload) (sample peerSample, err e
 	if w.scratchKey == "" {
 		return sample, nil
 	}
-	if err := b.once(s, ':', "DEL", w.scratchKey); err != nil {
+	if err := b.runCommand(s, ':', "DEL", w.scratchKey); err != nil {
 		return sample, err
 	}
 	return sample, b.awaitIdle(s)
@@ -302,7 +302,7 @@ func (b *bench) awaitIdle(s *server) error {
 	}
 	conn := conns.list[0]
 	for deadline := time.Now().Add(maxIdleWait); time.Now().Before(deadline); {
-		before, err := s.processorTime()
+		before, err := s.cpuTime()
 		if err != nil {
 			return err
 		}
@@ -311,7 +311,7 @@ func (b *bench) awaitIdle(s *server) error {
 		if err != nil {
 			return err
 		}
-		after, err := s.processorTime()
+		after, err := s.cpuTime()
 		if err != nil {
 			return err
 		}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestPeerReport(t *testing.T) {
+func TestPeerReportComparesWithFasterPeer(t *testing.T) {
 	r := peerReport{Servers: []string{"Larder", "Redis", "Valkey"}}
 	for _, rate := range []float64{100, 900, 400} {
 		r.addSample("GET", "Larder", peerSample{Rate: rate, CPUMicros: rate / 100})
@@ -50,7 +50,7 @@ func TestPeerOptionsRejectBadValues(t *testing.T) {
 	}
 }
 
-func TestTemplate(t *testing.T) {
+func TestTemplateVariesNumbersAndValues(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	n := 40
 	got := newTemplate("ZADD z # m:#", 0, random).appendRequest(nil, random, func() int { n++; return n })

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// relay passes connections on to a port of this machine, and holds every byte back for a while in each direction, as a network does.
+// relay is a TCP proxy to a local port that delays data in both directions, to simulate network latency.
 type relay struct {
 	listener net.Listener
 	to       string
@@ -18,14 +18,14 @@ type relay struct {
 	cancel   context.CancelFunc
 }
 
-// arrival is what a relay has read and not yet passed on.
-type arrival struct {
+// delayedChunk is data that a relay has read but not yet forwarded.
+type delayedChunk struct {
 	bytes []byte
 	due   time.Time
 }
 
-// underWay is how many arrivals a direction of a connection holds before it reads no more.
-const underWay = 1024
+// maxDelayedChunks limits the chunks queued in each direction of a connection.
+const maxDelayedChunks = 1024
 
 func startRelay(ctx context.Context, port int, delay time.Duration) (*relay, error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -40,10 +40,10 @@ func startRelay(ctx context.Context, port int, delay time.Duration) (*relay, err
 
 func (r *relay) port() int { return r.listener.Addr().(*net.TCPAddr).Port }
 
-// end closes the relay and its connections.
-func (r *relay) end() {
+// close closes the relay and its connections.
+func (r *relay) close() {
 	r.cancel()
-	_ = r.listener.Close() // nothing is accepted any more
+	_ = r.listener.Close() // stops serve
 }
 
 func (r *relay) serve() {
@@ -52,14 +52,14 @@ func (r *relay) serve() {
 		if err != nil {
 			return
 		}
-		go r.connect(near)
+		go r.proxy(near)
 	}
 }
 
-// connect passes one connection on, until either side closes it.
-func (r *relay) connect(near net.Conn) {
+// proxy relays one connection until either side closes it.
+func (r *relay) proxy(near net.Conn) {
 	defer near.Close()
-	far, err := net.DialTimeout("tcp", r.to, patience)
+	far, err := net.DialTimeout("tcp", r.to, requestTimeout)
 	if err != nil {
 		return // the node is down, which its peer sees as a closed connection
 	}
@@ -68,11 +68,11 @@ func (r *relay) connect(near net.Conn) {
 	defer cancel()
 	ended := make(chan struct{}, 2)
 	for _, way := range [][2]net.Conn{{near, far}, {far, near}} {
-		arrivals := make(chan arrival, underWay)
-		go r.receive(ctx, way[0], arrivals)
+		chunks := make(chan delayedChunk, maxDelayedChunks)
+		go r.receive(ctx, way[0], chunks)
 		go func() {
 			defer func() { ended <- struct{}{} }()
-			pass(way[1], arrivals)
+			forward(way[1], chunks)
 		}()
 	}
 	select {
@@ -81,14 +81,14 @@ func (r *relay) connect(near net.Conn) {
 	}
 }
 
-func (r *relay) receive(ctx context.Context, from io.Reader, arrivals chan<- arrival) {
-	defer close(arrivals)
+func (r *relay) receive(ctx context.Context, from io.Reader, chunks chan<- delayedChunk) {
+	defer close(chunks)
 	b := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(b)
 		if n > 0 {
 			select {
-			case arrivals <- arrival{slices.Clone(b[:n]), time.Now().Add(r.delay)}:
+			case chunks <- delayedChunk{slices.Clone(b[:n]), time.Now().Add(r.delay)}:
 			case <-ctx.Done():
 				return
 			}
@@ -99,8 +99,8 @@ func (r *relay) receive(ctx context.Context, from io.Reader, arrivals chan<- arr
 	}
 }
 
-func pass(to io.Writer, arrivals <-chan arrival) {
-	for a := range arrivals {
+func forward(to io.Writer, chunks <-chan delayedChunk) {
+	for a := range chunks {
 		sleepExactly(time.Until(a.due))
 		if _, err := to.Write(a.bytes); err != nil {
 			return

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestDiscardReply(t *testing.T) {
+func TestDiscardReplyRejectsErrorsAndNulls(t *testing.T) {
 	for reply, wantOK := range map[string]bool{
 		"+OK\r\n": true, ":1\r\n": true, "*2\r\n$1\r\na\r\n$0\r\n\r\n": true,
 		"-ERR no\r\n": false, "$-1\r\n": false, "*2\r\n$1\r\na\r\n$-1\r\n": false, "$5\r\nab": false, "\n": false,

@@ -9,7 +9,7 @@ import (
 	"slices"
 )
 
-// report gathers the rows of the table.
+// report collects the results of all benchmarks.
 type report struct {
 	Machine string   `json:"machine"`
 	Rows    []row    `json:"rows"`
@@ -22,63 +22,64 @@ type report struct {
 	Steady *steadyReport `json:"steady,omitempty"`
 }
 
-// row is one line: a figure of larder's, redis-server's where there is one, and what is asked for.
+// row is one line of the table: Larder's result, redis-server's if it was measured, and the target.
 type row struct {
 	Work   string  `json:"work"`
 	Unit   string  `json:"unit"`
 	Larder float64 `json:"larder"`
 	Redis  float64 `json:"redis,omitempty"`
-	// Ratio is what is compared with the bound: Larder over Redis, or, without a peer, Larder's figure itself.
-	Ratio float64 `json:"ratio"`
-	Bound float64 `json:"bound,omitempty"`
-	Most  bool    `json:"at_most,omitempty"` // the bound is an upper one
-	Met   *bool   `json:"met,omitempty"`     // nil: the figure is only printed
+	// Ratio is the value compared with Bound: Larder over Redis, or Larder's result itself.
+	Ratio  float64 `json:"ratio"`
+	Bound  float64 `json:"bound,omitempty"`
+	AtMost bool    `json:"at_most,omitempty"` // Bound is an upper bound
+	Met    *bool   `json:"met,omitempty"`     // nil if there is no target
 
-	// The samples of which Larder and Redis are the medians, if the figure was measured in rounds.
+	// The samples whose medians are Larder and Redis, if the result was measured in rounds.
 	LarderRounds []float64 `json:"larder_rounds,omitempty"`
 	RedisRounds  []float64 `json:"redis_rounds,omitempty"`
 }
 
 // ratioOfRounds is like ratio for the medians of several rounds. The row also shows their ranges.
-func (r *report) ratioOfRounds(work, unit string, larder, redis []float64, bound float64, most bool) {
+func (r *report) ratioOfRounds(work, unit string, larder, redis []float64, bound float64, upperBound bool) {
 	ours, theirs := median(larder), median(redis)
-	r.judge(row{Work: work, Unit: unit, Larder: ours, Redis: theirs, Ratio: ours / theirs, Bound: bound, Most: most, LarderRounds: larder, RedisRounds: redis})
+	r.addWithVerdict(row{Work: work, Unit: unit, Larder: ours, Redis: theirs, Ratio: ours / theirs, Bound: bound, AtMost: upperBound, LarderRounds: larder, RedisRounds: redis})
 }
 
-// figureOfRounds is like figure for the medians of several rounds. The row also shows their ranges. redis may be nil.
-func (r *report) figureOfRounds(work, unit string, larder, redis []float64, most float64) {
-	w := row{Work: work, Unit: unit, Larder: median(larder), Ratio: median(larder), Bound: most, Most: true, LarderRounds: larder, RedisRounds: redis}
+// valueOfRounds is like value for the medians of several rounds. The row also shows their ranges. redis may be nil.
+func (r *report) valueOfRounds(work, unit string, larder, redis []float64, limit float64) {
+	w := row{Work: work, Unit: unit, Larder: median(larder), Ratio: median(larder), Bound: limit, AtMost: true, LarderRounds: larder, RedisRounds: redis}
 	if len(redis) > 0 {
 		w.Redis = median(redis)
 	}
-	r.judge(w)
+	r.addWithVerdict(w)
 }
 
-// ratio adds a figure that is judged by its ratio to redis-server's.
-func (r *report) ratio(work, unit string, larder, redis, bound float64, most bool) {
-	r.judge(row{Work: work, Unit: unit, Larder: larder, Redis: redis, Ratio: larder / redis, Bound: bound, Most: most})
+// ratio adds a row whose target applies to the ratio of Larder's result to redis-server's.
+func (r *report) ratio(work, unit string, larder, redis, bound float64, upperBound bool) {
+	r.addWithVerdict(row{Work: work, Unit: unit, Larder: larder, Redis: redis, Ratio: larder / redis, Bound: bound, AtMost: upperBound})
 }
 
-// figure adds one that is judged by itself; a bound of 0 judges nothing. redis is 0 where it has none.
-func (r *report) figure(work, unit string, larder, redis, most float64) {
-	r.judge(row{Work: work, Unit: unit, Larder: larder, Redis: redis, Ratio: larder, Bound: most, Most: true})
+// value adds a row with an absolute upper limit, or no target if limit is 0. redis is 0 if it was not measured.
+func (r *report) value(work, unit string, larder, redis, limit float64) {
+	r.addWithVerdict(row{Work: work, Unit: unit, Larder: larder, Redis: redis, Ratio: larder, Bound: limit, AtMost: true})
 }
 
-// atLeast adds one that must not be lower than a bound.
+// atLeast adds a row with an absolute lower bound.
 func (r *report) atLeast(work, unit string, larder, bound float64) {
-	r.judge(row{Work: work, Unit: unit, Larder: larder, Ratio: larder, Bound: bound})
+	r.addWithVerdict(row{Work: work, Unit: unit, Larder: larder, Ratio: larder, Bound: bound})
 }
 
-// none adds a number of things that must not be.
-func (r *report) none(work string, n int) {
+// wantZero adds a row for a count whose target is zero.
+func (r *report) wantZero(work string, n int) {
 	met := n == 0
-	r.add(row{Work: work, Larder: float64(n), Ratio: float64(n), Most: true, Met: &met})
+	r.add(row{Work: work, Larder: float64(n), Ratio: float64(n), AtMost: true, Met: &met})
 }
 
-func (r *report) judge(w row) {
+// addWithVerdict adds a row, and records whether it meets its bound.
+func (r *report) addWithVerdict(w row) {
 	if w.Bound != 0 {
 		met := w.Ratio >= w.Bound
-		if w.Most {
+		if w.AtMost {
 			met = w.Ratio <= w.Bound
 		}
 		w.Met = &met
@@ -105,7 +106,7 @@ func (w row) line() string {
 	}
 	if w.Met != nil {
 		word := "at least "
-		if w.Most {
+		if w.AtMost {
 			word = "at most "
 		}
 		bound, verdict = word+number(w.Bound), "**missed**"
@@ -119,7 +120,7 @@ func (w row) line() string {
 func (r *report) print(w io.Writer) {
 	fmt.Fprintf(w, "%s\n", r.Machine)
 	if len(r.Rows) > 0 {
-		fmt.Fprint(w, "\n| work | larder | redis-server | ratio | floor | |\n|---|---|---|---|---|---|\n")
+		fmt.Fprint(w, "\n| work | larder | redis-server | ratio | target | |\n|---|---|---|---|---|---|\n")
 	}
 	for _, row := range r.Rows {
 		fmt.Fprintln(w, row.line())
@@ -157,7 +158,7 @@ func (r *report) writeJSON(file string) error {
 	return os.WriteFile(file, append(b, '\n'), 0o644)
 }
 
-// number prints a figure with as many digits as say something.
+// number formats a result with a precision that suits its magnitude.
 func number(f float64) string {
 	switch {
 	case f == 0:

@@ -30,13 +30,13 @@ func (b *bench) scrub() error {
 	if err != nil {
 		return err
 	}
-	defer c.end()
+	defer c.destroy()
 	leader, err := c.leader()
 	if err == nil {
-		err = errors.Join(b.fill(leader, n, keyOf, scrubSmallValue), b.fill(leader, n, shortKeyOf, scrubLargeValue), c.caughtUp())
+		err = errors.Join(b.fill(leader, n, keyOf, scrubSmallValue), b.fill(leader, n, shortKeyOf, scrubLargeValue), c.awaitCaughtUp())
 	}
 	if err == nil {
-		err = errors.Join(c.askAll("SAVE"), b.rest(c.nodes...), b.awaitStableStore(leader))
+		err = errors.Join(c.broadcast("SAVE"), b.awaitAllIdle(c.nodes...), b.awaitStableStore(leader))
 	}
 	if err == nil {
 		b.report.note("Scrubbing: three nodes with %s keys, and maxmemory %d MiB.", number(float64(2*n)), maxmemory>>20)
@@ -48,12 +48,12 @@ func (b *bench) scrub() error {
 	return err
 }
 
-// askAll sends a command to each node.
-func (c *cluster) askAll(command ...string) error {
+// broadcast sends a command to each node.
+func (c *cluster) broadcast(command ...string) error {
 	for _, s := range c.nodes {
 		t, err := c.b.connect(s, 1)
 		if err == nil {
-			err = t.list[0].ask(command...)
+			err = t.list[0].do(command...)
 		}
 		if t.close(); err != nil {
 			return err
@@ -71,7 +71,7 @@ func (b *bench) awaitStableStore(s *server) error {
 		if now := storeFiles(s); !slices.Equal(now, files) {
 			files, changed = now, time.Now()
 		}
-		return time.Since(changed) > b.sizes.trickle/3, nil
+		return time.Since(changed) > b.sizes.observation/3, nil
 	})
 }
 
@@ -129,19 +129,19 @@ func (b *bench) scrubDisplacement(c *cluster, leader *server, hot int) error {
 	if err != nil {
 		return err
 	}
-	b.report.figure(fmt.Sprintf("requested scrub of %d MiB on each node, with digests", after.storeBytes>>20), "s", took.Seconds(), 0, 0)
+	b.report.value(fmt.Sprintf("requested scrub of %d MiB on each node, with digests", after.storeBytes>>20), "s", took.Seconds(), 0, 0)
 	b.report.atLeast(fmt.Sprintf("hits of %d hot keys in the front after a scrub (before: %.1f %%)", hot, before.hotHits), "%", after.hotHits, before.hotHits-1)
-	b.report.figure(fmt.Sprintf("block cache after a scrub (before: %d KiB)", before.blocks>>10), "KiB", float64(after.blocks>>10), 0, 0)
-	b.report.figure("store files that a scrub adds to the page cache", "%", 100*float64(after.pages-before.pages)/float64(after.storeBytes), 0, 1)
+	b.report.value(fmt.Sprintf("block cache after a scrub (before: %d KiB)", before.blocks>>10), "KiB", float64(after.blocks>>10), 0, 0)
+	b.report.value("store files that a scrub adds to the page cache", "%", 100*float64(after.pages-before.pages)/float64(after.storeBytes), 0, 1)
 	return nil
 }
 
 // scrubCPU measures a scheduled scrub whose interval is so short that only its share of the CPU limits it. A scrub at the
 // default interval is no faster.
 func (b *bench) scrubCPU(c *cluster) error {
-	idle, err := b.cpuShares(c.nodes, b.sizes.trickle/2)
+	idle, err := b.cpuShares(c.nodes, b.sizes.observation/2)
 	if err == nil {
-		err = c.askAll("CONFIG", "SET", "scrub-interval", "1")
+		err = c.broadcast("CONFIG", "SET", "scrub-interval", "1")
 	}
 	for _, s := range c.nodes {
 		if err == nil {
@@ -154,7 +154,7 @@ func (b *bench) scrubCPU(c *cluster) error {
 	if err != nil {
 		return err
 	}
-	busy, err := b.cpuShares(c.nodes, b.sizes.trickle)
+	busy, err := b.cpuShares(c.nodes, b.sizes.observation)
 	if err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (b *bench) scrubCPU(c *cluster) error {
 	for i := range busy {
 		highest = max(highest, busy[i]-idle[i])
 	}
-	b.report.figure("CPU time of a scheduled scrub at its highest rate, on the busiest node", "% of a core", highest, 0, scrubMaxCPU)
+	b.report.value("CPU time of a scheduled scrub at its highest rate, on the busiest node", "% of a core", highest, 0, scrubMaxCPU)
 	b.report.note("The nodes used %.2f %% of a core while idle, and %.2f %% while scrubbing.", idle, busy)
 	return nil
 }
@@ -179,7 +179,7 @@ func (b *bench) cpuShares(servers []*server, period time.Duration) ([]float64, e
 			}
 		}
 		for i, s := range servers {
-			used, err := s.processorTime()
+			used, err := s.cpuTime()
 			if err != nil {
 				return nil, err
 			}

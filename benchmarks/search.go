@@ -46,7 +46,7 @@ const (
 	clusteredDim  = 384
 	clusteredSeed = 1
 
-	maxSettleTime = 10 * time.Minute // for the background work after a load or a start
+	searchIdleTimeout = 10 * time.Minute // for the background work after a load or a start
 )
 
 // searchOptions are the flags of the search benchmark. Zero values are replaced by defaults.
@@ -205,7 +205,7 @@ func (b *bench) loadCorpus(c *corpus, dir string, table *searchTable) error {
 	}
 	indexed := time.Now()
 	table.add("load with pipelined HSET until indexed, documents/s", float64(c.size)/indexed.Sub(start).Seconds(), target{})
-	if err := b.restFor(maxSettleTime, s); err != nil {
+	if err := b.awaitAllIdleFor(searchIdleTimeout, s); err != nil {
 		return err
 	}
 	table.add("time from then until the server is idle, s", time.Since(indexed).Seconds(), target{})
@@ -230,12 +230,12 @@ func (b *bench) shutDown(s *server) error {
 		return err
 	}
 	select {
-	case <-s.ended:
+	case <-s.exited:
 	case <-b.ctx.Done():
 		return b.ctx.Err()
 	}
 	if !s.cmd.ProcessState.Success() {
-		return fmt.Errorf("%s did not shut down cleanly (%v): %s", s.name, s.cmd.ProcessState, s.said.String())
+		return fmt.Errorf("%s did not shut down cleanly (%v): %s", s.name, s.cmd.ProcessState, s.output.String())
 	}
 	return nil
 }
@@ -271,5 +271,5 @@ func (b *bench) awaitReady(s *server, documents int) error {
 	if err := b.awaitIndexed(s, documents); err != nil {
 		return err
 	}
-	return b.restFor(maxSettleTime, s)
+	return b.awaitAllIdleFor(searchIdleTimeout, s)
 }

@@ -31,7 +31,7 @@ func encodeCommand(words ...string) []byte {
 }
 
 // roundTrip sends an encoded command and returns its reply.
-func (c *talker) roundTrip(request []byte) (any, error) {
+func (c *respConn) roundTrip(request []byte) (any, error) {
 	if _, err := c.Write(request); err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (b *bench) writeDocuments(s *server, c *corpus, first, end int) error {
 		return err
 	}
 	var claimed atomic.Int64
-	return conns.all(func(_ int, conn *talker) error {
+	return conns.all(func(_ int, conn *respConn) error {
 		var out []byte
 		for {
 			start := first + int(claimed.Add(loadPipeline)) - loadPipeline
@@ -180,7 +180,7 @@ func (b *bench) searchOnce(s *server, requests [][]byte) ([]searchResult, error)
 		return nil, err
 	}
 	results := make([]searchResult, len(requests))
-	return results, conns.all(func(_ int, conn *talker) error {
+	return results, conns.all(func(_ int, conn *respConn) error {
 		for i, request := range requests {
 			reply, err := conn.roundTrip(request)
 			if err != nil {
@@ -220,7 +220,7 @@ func (b *bench) searchRate(s *server, load *searchLoad) (sample searchSample, er
 		return sample, err
 	}
 	sentBefore, start := load.sent.Load(), time.Now()
-	err = conns.all(func(_ int, conn *talker) error {
+	err = conns.all(func(_ int, conn *respConn) error {
 		for {
 			if _, err := conn.Write(load.requests[load.sent.Add(1)%int64(len(load.requests))]); err != nil {
 				return err
@@ -257,7 +257,7 @@ func (b *bench) searchRounds(s *server, requests [][]byte, table *searchTable, n
 
 // readCosts returns the CPU time of the process, and the bytes that it has read from the disk.
 func (s *server) readCosts() (cpu time.Duration, read int64, err error) {
-	if cpu, err = s.processorTime(); err != nil {
+	if cpu, err = s.cpuTime(); err != nil {
 		return 0, 0, err
 	}
 	read, err = s.diskRead()

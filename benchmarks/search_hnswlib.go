@@ -105,7 +105,7 @@ func (r *vectorRun) startHnswlib(launcher []string) (*hnswlib, error) {
 		strconv.Itoa(r.set.Dim), strconv.Itoa(neighborCount), strconv.Itoa(hnswlibM), strconv.Itoa(efConstruction)})
 	cmd := exec.CommandContext(r.ctx, args[0], args[1:]...)
 	cmd.Stderr = os.Stderr
-	dieWithUs(cmd)
+	killOnParentExit(cmd)
 	input, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err

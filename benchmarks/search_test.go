@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestSmallestEF(t *testing.T) {
+func TestSmallestEFFindsRecallThreshold(t *testing.T) {
 	for threshold := 1; threshold <= maxHnswlibEF+2; threshold++ {
 		var tried []int
 		got, err := smallestEF(float64(threshold), func(ef int) (float64, error) {
@@ -40,7 +40,7 @@ func TestParseSearchResult(t *testing.T) {
 	}
 }
 
-func TestSearchReport(t *testing.T) {
+func TestSearchReportShowsVerdicts(t *testing.T) {
 	var report searchReport
 	table := report.addTable("index")
 	table.addRecall("memory", 0.9499, target{AtLeast: minRecall})

@@ -335,8 +335,8 @@ func (r *vectorRun) awaitFirstSearch(s *server) (answered time.Time, documents i
 		select {
 		case <-r.ctx.Done():
 			return answered, 0, errors.Join(r.ctx.Err(), err)
-		case <-s.ended:
-			return answered, 0, fmt.Errorf("%s ended: %s", s.name, s.said.String())
+		case <-s.exited:
+			return answered, 0, fmt.Errorf("%s ended: %s", s.name, s.output.String())
 		case <-time.After(2 * time.Millisecond):
 		}
 	}

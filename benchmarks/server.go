@@ -15,26 +15,26 @@ import (
 	"time"
 )
 
-// server is a process that is measured.
+// server is a server process under test.
 type server struct {
-	name  string
-	port  int
-	dir   string
-	args  []string
-	cmd   *exec.Cmd
-	said  said
-	ended chan struct{}
+	name   string
+	port   int
+	dir    string
+	args   []string
+	cmd    *exec.Cmd
+	output outputBuffer
+	exited chan struct{}
 }
 
-// said keeps the beginning of what a server writes, to show if it fails.
-type said struct {
+// outputBuffer keeps the start of a server's output, for error messages.
+type outputBuffer struct {
 	mu struct {
 		sync.Mutex
 		text bytes.Buffer
 	}
 }
 
-func (s *said) Write(b []byte) (int, error) {
+func (s *outputBuffer) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.text.Len() < 1<<16 {
@@ -43,18 +43,18 @@ func (s *said) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (s *said) String() string {
+func (s *outputBuffer) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.text.String()
 }
 
-// startLarder starts larder with an empty folder.
+// startLarder starts Larder on an empty directory.
 func (b *bench) startLarder(directives ...string) (*server, error) {
 	return b.start("larder", append([]string{b.larder, "server"}, directives...))
 }
 
-// startRedis starts redis-server with an empty folder, with its log on and without RDB snapshots.
+// startRedis starts redis-server on an empty directory, with AOF enabled and RDB snapshots disabled.
 func (b *bench) startRedis(directives ...string) (*server, error) {
 	return b.start("redis-server", append([]string{b.redis, "--appendonly", "yes", "--save", ""}, directives...))
 }
@@ -70,7 +70,7 @@ func (b *bench) start(name string, args []string) (*server, error) {
 	return s, s.await(b.ctx, "PING\r\n", "+PONG")
 }
 
-// prepare makes an empty folder and finds a port for a server that is not launched yet.
+// prepare creates a directory and picks a port for a server, but does not launch it.
 func (b *bench) prepare(name string, args []string) (*server, error) {
 	dir, err := os.MkdirTemp(b.dir, name+"-")
 	if err != nil {
@@ -88,42 +88,43 @@ func (b *bench) prepare(name string, args []string) (*server, error) {
 // launch starts the process.
 func (s *server) launch() error {
 	s.cmd = exec.Command(s.args[0], s.args[1:]...)
-	s.cmd.Stdout, s.cmd.Stderr = &s.said, &s.said
-	dieWithUs(s.cmd)
+	s.cmd.Stdout, s.cmd.Stderr = &s.output, &s.output
+	killOnParentExit(s.cmd)
 	if err := s.cmd.Start(); err != nil {
 		return err
 	}
-	ended := make(chan struct{})
-	s.ended = ended
+	exited := make(chan struct{})
+	s.exited = exited
 	go func() {
-		_ = s.cmd.Wait() // killed by us, or reported by the failing connection
-		close(ended)
+		_ = s.cmd.Wait() // an unexpected exit shows up as a connection error
+		close(exited)
 	}()
 	return nil
 }
 
-// await asks until the answer begins as it should.
-func (s *server) await(ctx context.Context, question, answer string) error {
+// await repeats a request until the reply starts with wantPrefix.
+func (s *server) await(ctx context.Context, request, wantPrefix string) error {
 	deadline := time.Now().Add(2 * time.Minute)
 	for {
-		err := s.askOnce(question, answer)
+		err := s.probe(request, wantPrefix)
 		if err == nil {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-s.ended:
-			return fmt.Errorf("%s ended: %s", s.name, s.said.String())
+		case <-s.exited:
+			return fmt.Errorf("%s exited: %s", s.name, s.output.String())
 		case <-time.After(time.Millisecond):
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("%s does not answer: %w", s.name, err)
+			return fmt.Errorf("%s does not respond: %w", s.name, err)
 		}
 	}
 }
 
-func (s *server) askOnce(question, answer string) error {
+// probe sends a request on a new connection, and checks that the reply starts with wantPrefix.
+func (s *server) probe(request, wantPrefix string) error {
 	conn, err := net.DialTimeout("tcp", s.addr(), time.Second)
 	if err != nil {
 		return err
@@ -132,7 +133,7 @@ func (s *server) askOnce(question, answer string) error {
 	if err := conn.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		return err
 	}
-	if _, err := conn.Write([]byte(question)); err != nil {
+	if _, err := conn.Write([]byte(request)); err != nil {
 		return err
 	}
 	reply := make([]byte, 256)
@@ -140,28 +141,28 @@ func (s *server) askOnce(question, answer string) error {
 	if err != nil {
 		return err
 	}
-	if !strings.HasPrefix(string(reply[:n]), answer) {
-		return errors.New("answered " + strconv.Quote(string(reply[:n])))
+	if !strings.HasPrefix(string(reply[:n]), wantPrefix) {
+		return errors.New("unexpected reply " + strconv.Quote(string(reply[:n])))
 	}
 	return nil
 }
 
-// kill ends the process as kill -9 does.
+// kill sends SIGKILL and waits for the process to exit.
 func (s *server) kill() {
 	if s == nil {
 		return
 	}
-	_ = s.cmd.Process.Kill() // it may have ended by itself
-	<-s.ended
+	_ = s.cmd.Process.Kill() // it may have exited already
+	<-s.exited
 }
 
-// end kills the server and removes its data.
-func (s *server) end() {
+// destroy kills the server and removes its data.
+func (s *server) destroy() {
 	if s == nil {
 		return
 	}
 	s.kill()
-	_ = os.RemoveAll(s.dir) // the whole folder goes at the end in any case
+	_ = os.RemoveAll(s.dir) // the parent is removed at the end in any case
 }
 
 func (s *server) addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)) }
@@ -175,7 +176,7 @@ func freePort() (int, error) {
 	return listener.Addr().(*net.TCPAddr).Port, nil
 }
 
-// resident is the process's resident size in bytes, from /proc.
+// resident returns the process's resident size in bytes.
 func (s *server) resident() (int64, error) {
 	fields, err := s.proc("status", "VmRSS")
 	if err != nil {
@@ -185,7 +186,7 @@ func (s *server) resident() (int64, error) {
 	return kib << 10, err
 }
 
-// diskRead is how many bytes the process has had read from the disk.
+// diskRead returns the bytes that the process has read from the disk.
 func (s *server) diskRead() (int64, error) {
 	field, err := s.proc("io", "read_bytes")
 	if err != nil {
@@ -212,8 +213,8 @@ func procField(pid int, file, name string) (string, error) {
 	return "", fmt.Errorf("no %s in /proc/…/%s", name, file)
 }
 
-// processorTime returns the CPU time of the process and of its finished children, such as those that rewrite the log of Redis.
-func (s *server) processorTime() (time.Duration, error) {
+// cpuTime returns the CPU time of the process and of its finished children, such as those that rewrite the log of Redis.
+func (s *server) cpuTime() (time.Duration, error) {
 	b, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(s.cmd.Process.Pid), "stat"))
 	if err != nil {
 		return 0, err
@@ -231,14 +232,16 @@ func (s *server) processorTime() (time.Duration, error) {
 	return time.Duration(ticks) * 10 * time.Millisecond, nil // USER_HZ is 100 on every Linux that Go runs on
 }
 
-// rest waits until none of the servers is busy any more with what it does behind the clients' backs.
-func (b *bench) rest(servers ...*server) error { return b.restFor(time.Minute, servers...) }
+// awaitAllIdle waits up to a minute for the servers to finish their background work, judged by their CPU use.
+func (b *bench) awaitAllIdle(servers ...*server) error {
+	return b.awaitAllIdleFor(time.Minute, servers...)
+}
 
-// restFor is rest with a timeout, after which it returns nil.
-func (b *bench) restFor(timeout time.Duration, servers ...*server) error {
+// awaitAllIdleFor is like awaitAllIdle with the given timeout, whose expiry is not an error.
+func (b *bench) awaitAllIdleFor(timeout time.Duration, servers ...*server) error {
 	deadline := time.Now().Add(timeout)
 	for quiet := 0; quiet < 3 && time.Now().Before(deadline); {
-		before, err := totalTime(servers)
+		before, err := totalCPUTime(servers)
 		if err != nil {
 			return err
 		}
@@ -247,7 +250,7 @@ func (b *bench) restFor(timeout time.Duration, servers ...*server) error {
 			return b.ctx.Err()
 		case <-time.After(200 * time.Millisecond):
 		}
-		after, err := totalTime(servers)
+		after, err := totalCPUTime(servers)
 		if err != nil {
 			return err
 		}
@@ -258,9 +261,9 @@ func (b *bench) restFor(timeout time.Duration, servers ...*server) error {
 	return nil
 }
 
-func totalTime(servers []*server) (total time.Duration, err error) {
+func totalCPUTime(servers []*server) (total time.Duration, err error) {
 	for _, s := range servers {
-		t, err := s.processorTime()
+		t, err := s.cpuTime()
 		if err != nil {
 			return 0, err
 		}

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sleepExactly sleeps by a system call. Go's timers may be a millisecond late in a process that has nothing else to do.
+// sleepExactly sleeps in a system call, because Go's timers can be a millisecond late in an idle process.
 func sleepExactly(d time.Duration) {
 	if d <= 0 {
 		return

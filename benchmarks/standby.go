@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// standbyRate is how many commands a second the source of a standby gets. Half of them are SETs: a million a minute.
+// standbyRate is the commands per second sent to the source. Half are SETs, which makes a million per minute.
 const standbyRate = 2 * 1_000_000 / 60
 
-// standby measures how old the state of a standby cluster is while its source is written to.
+// standby measures how far a standby lags behind a source under write load.
 func (b *bench) standby() error {
 	for _, interval := range []int{1, 10} {
 		if err := b.standbyAge(interval); err != nil {
@@ -21,30 +21,30 @@ func (b *bench) standby() error {
 	return nil
 }
 
-// standbyAge does so for an interval of the log, in seconds.
+// standbyAge measures the lag with the given backup-log-interval, in seconds.
 func (b *bench) standbyAge(interval int) error {
-	place := filepath.Join(b.dir, "source-"+strconv.Itoa(interval))
-	source, err := b.startLarder("--backup-to", place, "--backup-log-interval", strconv.Itoa(interval))
+	location := filepath.Join(b.dir, "source-"+strconv.Itoa(interval))
+	source, err := b.startLarder("--backup-to", location, "--backup-log-interval", strconv.Itoa(interval))
 	if err != nil {
 		return err
 	}
-	defer source.end()
+	defer source.destroy()
 	if err := b.fill(source, b.sizes.keys, keyOf, valueBytes); err != nil {
 		return err
 	}
-	if _, err := b.tool("backup", "now", "--addr", source.addr(), "--to", place); err != nil {
+	if _, err := b.runLarder("backup", "now", "--addr", source.addr(), "--to", location); err != nil {
 		return err
 	}
-	follower, err := b.startLarder("--follow-from", place)
+	follower, err := b.startLarder("--follow-from", location)
 	if err != nil {
 		return err
 	}
-	defer follower.end()
+	defer follower.destroy()
 	load := b.startMix(standbyRate, b.sizes.keys, source.addr())
 	defer load.stop()
 	var ages []float64
-	time.Sleep(time.Duration(2*interval+5) * time.Second) // until it follows evenly
-	for end := time.Now().Add(max(b.sizes.trickle, time.Duration(3*interval)*time.Second)); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+	time.Sleep(time.Duration(2*interval+5) * time.Second) // wait for the steady state
+	for end := time.Now().Add(max(b.sizes.observation, time.Duration(3*interval)*time.Second)); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		age, err := follower.info("standby_age_seconds")
 		if err != nil {
 			return err
@@ -53,7 +53,7 @@ func (b *bench) standbyAge(interval int) error {
 	}
 	slices.Sort(ages)
 	work := fmt.Sprintf("a standby while its source gets a million SETs a minute, backup-log-interval %d", interval)
-	b.report.figure(work+": median age", "s", median(ages), 0, 0)
-	b.report.figure(work+": greatest age", "s", ages[len(ages)-1], 0, 0)
+	b.report.value(work+": median age", "s", median(ages), 0, 0)
+	b.report.value(work+": maximum age", "s", ages[len(ages)-1], 0, 0)
 	return nil
 }

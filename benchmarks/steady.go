@@ -71,7 +71,7 @@ type steadyOptions struct {
 	memoryMB           int
 	connections        int
 	duration, soak     time.Duration
-	ttl, settle        time.Duration
+	ttl, idleTimeout   time.Duration
 	directives         string
 	plots              string
 	rounds             int
@@ -92,7 +92,7 @@ func (o *steadyOptions) register() {
 	flag.DurationVar(&o.duration, "steady-duration", 0, "steady: a run ends after this time, or after three turnovers of the data; default 40s, or 3s with -quick")
 	flag.DurationVar(&o.soak, "steady-soak", 20*time.Minute, "steady: length of the soak workload")
 	flag.DurationVar(&o.ttl, "steady-ttl", 30*time.Second, "steady: TTL of the churn workload")
-	flag.DurationVar(&o.settle, "steady-settle", 3*time.Second, "steady: longest wait for a server to become idle after the prefill")
+	flag.DurationVar(&o.idleTimeout, "steady-settle", 3*time.Second, "steady: longest wait for a server to become idle after the prefill")
 	flag.StringVar(&o.directives, "steady-directives", "", "steady: more arguments for larder server, separated by spaces")
 	flag.StringVar(&o.plots, "steady-plots", filepath.Join("bin", "plots"), "steady: directory for the SVG plots")
 }
@@ -158,7 +158,7 @@ func (b *bench) steady() error {
 				name := servers[(i+round)%len(servers)]
 				s := &steadySession{bench: b, steadyWorkload: &w, options: o, serverName: name, program: programs[name], round: round + 1}
 				err := run(s)
-				s.server.end()
+				s.server.destroy()
 				if err != nil {
 					return fmt.Errorf("%s on %s: %w", w.name, name, err)
 				}
@@ -237,12 +237,12 @@ func (s *steadySession) startMemcached() (*server, error) {
 
 // storedKeys returns the number of keys in a server, including expired ones that it has not removed. Kvrocks does not count its keys.
 func (s *steadySession) storedKeys(target *server) (int, error) {
-	question, prefix := "DBSIZE\r\n", ":"
+	request, prefix := "DBSIZE\r\n", ":"
 	switch s.serverName {
 	case "kvrocks":
 		return 0, errors.ErrUnsupported
 	case "memcached":
-		question, prefix = "stats\r\n", "STAT curr_items "
+		request, prefix = "stats\r\n", "STAT curr_items "
 	}
 	conn, err := net.DialTimeout("tcp", target.addr(), time.Second)
 	if err != nil {
@@ -252,7 +252,7 @@ func (s *steadySession) storedKeys(target *server) (int, error) {
 	if err := conn.SetDeadline(time.Now().Add(time.Second)); err != nil {
 		return 0, err
 	}
-	if _, err := conn.Write([]byte(question)); err != nil {
+	if _, err := conn.Write([]byte(request)); err != nil {
 		return 0, err
 	}
 	for lines := bufio.NewScanner(conn); lines.Scan(); {

@@ -76,7 +76,7 @@ func (s *steadySession) prefill(g *generator, t traffic, target *server) error {
 	for _, p := range t.prefill() {
 		r, err := g.run(p)
 		if err != nil {
-			return fmt.Errorf("prefill: %w; the server's log: %s", err, target.said.String())
+			return fmt.Errorf("prefill: %w; the server's log: %s", err, target.output.String())
 		}
 		if r.failed > 0 && s.serverName != "memcached" { // memcached refuses writes while extstore is behind
 			return fmt.Errorf("prefill: %d requests failed, the first with %s", r.failed, r.firstError)
@@ -86,7 +86,7 @@ func (s *steadySession) prefill(g *generator, t traffic, target *server) error {
 	if _, expiring := t.(*churnTraffic); expiring {
 		return nil
 	}
-	return s.restFor(s.options.settle, target)
+	return s.awaitAllIdleFor(s.options.idleTimeout, target)
 }
 
 // fixedRate measures a workload on one server.
@@ -121,7 +121,7 @@ func (s *steadySession) fixedRate() error {
 	r, err := g.run(p)
 	stop()
 	if err != nil {
-		return fmt.Errorf("%w; the server's log: %s", err, s.server.said.String())
+		return fmt.Errorf("%w; the server's log: %s", err, s.server.output.String())
 	}
 	s.addResults(t, r, m)
 	return s.writePlot(t, r, m.samples, nil)

@@ -37,7 +37,7 @@ func (s *steadySession) smallValueThroughput() error {
 		}
 		s.add(step.name, o.rate(), goal{})
 		if w.sequential {
-			if err := s.restFor(s.options.settle, s.server); err != nil {
+			if err := s.awaitAllIdleFor(s.options.idleTimeout, s.server); err != nil {
 				return err
 			}
 		}
@@ -51,25 +51,25 @@ func (s *steadySession) jsonDiskUse() error {
 		return err
 	}
 	if s.serverName == "kvrocks" { // it compresses only if configured to, and by default not the levels that hold a data set this small
-		if err := s.once(s.server, '+', "CONFIG", "SET", "rocksdb.compression_start_level", "0"); err != nil {
+		if err := s.runCommand(s.server, '+', "CONFIG", "SET", "rocksdb.compression_start_level", "0"); err != nil {
 			return err
 		}
-		if err := s.once(s.server, '+', "CONFIG", "SET", "rocksdb.compression", "snappy"); err != nil {
+		if err := s.runCommand(s.server, '+', "CONFIG", "SET", "rocksdb.compression", "snappy"); err != nil {
 			return err
 		}
 	}
 	empty, _ := directoryUse(s.server.dir)
 	keys := s.dataBytes() / jsonValueSize
-	err := s.inParts(s.server, keys, func(out []byte, random *rand.Rand, value []byte, i int) []byte {
+	err := s.runPipelined(s.server, keys, func(out []byte, random *rand.Rand, value []byte, i int) []byte {
 		return appendCommand(out, []byte("SET"), keyOf(i), appendUserJSON(value[:0], random, i))
 	}, 2*jsonValueSize, func(reply []byte) bool { return reply[0] == '+' })
 	if err != nil {
 		return err
 	}
-	if err := s.once(s.server, '+', map[string]string{"larder": "SAVE", "kvrocks": "COMPACT"}[s.serverName]); err != nil {
+	if err := s.runCommand(s.server, '+', map[string]string{"larder": "SAVE", "kvrocks": "COMPACT"}[s.serverName]); err != nil {
 		return err
 	}
-	if err := s.restFor(30*time.Second, s.server); err != nil {
+	if err := s.awaitAllIdleFor(30*time.Second, s.server); err != nil {
 		return err
 	}
 	data, _ := directoryUse(s.server.dir)

@@ -20,7 +20,7 @@ func (s *steadySession) soak() error {
 	if err != nil {
 		return err
 	}
-	defer c.end()
+	defer c.destroy()
 	var leader atomic.Pointer[server]
 	g := &generator{ctx: s.ctx, protocol: s.protocol(), findServer: func() (int, error) {
 		found, err := c.leader()
@@ -38,7 +38,7 @@ func (s *steadySession) soak() error {
 	if err := s.prefill(g, t, leader.Load()); err != nil {
 		return err
 	}
-	if err := s.restFor(clusterPatience, c.nodes...); err != nil { // followers finish the prefill after the leader
+	if err := s.awaitAllIdleFor(clusterTimeout, c.nodes...); err != nil { // followers finish the prefill after the leader
 		return err
 	}
 
@@ -51,14 +51,14 @@ func (s *steadySession) soak() error {
 	stop()
 	faults.backup.Wait()
 	if err != nil {
-		return fmt.Errorf("%w; %s", err, c.said())
+		return fmt.Errorf("%w; %s", err, c.logs())
 	}
 	s.addResults(t, r, m)
 	s.add("backup, s", faults.backupTime.Seconds(), goal{})
 	if err := errors.Join(s.writePlot(t, r, m.samples, faults.events), faults.restartErr, faults.backupErr); err != nil {
-		return fmt.Errorf("%w; %s", err, c.said())
+		return fmt.Errorf("%w; %s", err, c.logs())
 	}
-	return c.caughtUp()
+	return c.awaitCaughtUp()
 }
 
 // soakFaults is the schedule of a soak run's events.
@@ -89,7 +89,7 @@ func (f *soakFaults) injectDue() {
 		{2 * length / 3, "backup", func() {
 			f.backup.Go(func() {
 				location := filepath.Join(s.dir, "soak-backup")
-				f.backupTime, f.backupErr = s.tool("backup", "now", "--addr", f.leader().addr(), "--to", location)
+				f.backupTime, f.backupErr = s.runLarder("backup", "now", "--addr", f.leader().addr(), "--to", location)
 				f.backupErr = cmp.Or(f.backupErr, os.RemoveAll(location))
 			})
 		}},

@@ -112,7 +112,7 @@ func TestGeneratorKeepsItsSchedule(t *testing.T) {
 	}
 }
 
-func TestSteadyReport(t *testing.T) {
+func TestSteadyReportShowsRatiosAndVerdicts(t *testing.T) {
 	var r steadyReport
 	for _, pause := range []float64{30, 90, 40} {
 		r.table("cache", "").add(pauseRow, "larder", pause, atMost(100, 25))
@@ -142,7 +142,7 @@ func TestPlotIsValidXML(t *testing.T) {
 	}
 }
 
-func TestUserJSON(t *testing.T) {
+func TestUserJSONIsValidAndOfExpectedSize(t *testing.T) {
 	document := appendUserJSON(nil, rand.New(rand.NewPCG(1, 2)), 123456)
 	if !json.Valid(document) || math.Abs(float64(len(document)-jsonValueSize)) > jsonValueSize/10 {
 		t.Errorf("want valid JSON of about %d bytes, got %d: %s", jsonValueSize, len(document), document)

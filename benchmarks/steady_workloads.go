@@ -60,12 +60,12 @@ func (w *stringWriter) get(c *loadConn, key int) {
 func (w *stringWriter) set(c *loadConn, key int, ttl time.Duration) {
 	size := w.minSize + int(uint64(key)*0x9e3779b97f4a7c15>>33)%(w.maxSize-w.minSize+1)
 	putDigits(w.key[len(w.key)-numberDigits:], key)
-	randomise(w.random, w.value[:(size+7)&^7])
+	randomize(w.random, w.value[:(size+7)&^7])
 	c.out = w.protocol.appendSet(c.out, w.key, w.value[:size], ttl)
 	c.expect(true, key)
 }
 
-// cacheTraffic is a look-aside cache: GETs with a Zipf distribution, and a SET after each miss. The SET takes the next place in the
+// cacheTraffic is a look-aside cache: GETs with a Zipf distribution, and a SET after each miss. The SET takes the next slot in the
 // schedule. With insertsOnly, each request sets a new key.
 type cacheTraffic struct {
 	stringWriter
@@ -258,7 +258,7 @@ func newSessionTraffic(dataBytes int) *commandTraffic {
 	t.setup = []phase{countedPhase(sessions, func(c *loadConn, session int) {
 		putDigits(create[1][len("session:"):], session)
 		for i := 3; i < len(create); i += 2 {
-			randomise(t.random, create[i])
+			randomize(t.random, create[i])
 		}
 		c.out = appendCommand(c.out, create...)
 		c.expect(true, session)

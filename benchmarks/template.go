@@ -34,7 +34,7 @@ func newTemplate(command string, valueSize int, random *rand.Rand) *template {
 			data = append(data, make([]byte, numberDigits)...)
 		case arg == "VALUE":
 			data = make([]byte, valueSize)
-			randomise(random, data)
+			randomize(random, data)
 		}
 		t.encoded = append(t.encoded, "$"+strconv.Itoa(len(data))+"\r\n"...)
 		switch {
@@ -53,7 +53,7 @@ func (t *template) appendRequest(out []byte, random *rand.Rand, nextNumber func(
 	for _, offset := range t.numberOffsets {
 		putDigits(t.encoded[offset:offset+numberDigits], nextNumber())
 	}
-	randomise(random, t.encoded[t.valueOffset:t.valueOffset+t.freshBytes])
+	randomize(random, t.encoded[t.valueOffset:t.valueOffset+t.freshBytes])
 	return append(out, t.encoded...)
 }
 

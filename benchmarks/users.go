@@ -23,7 +23,7 @@ const (
 
 func (b *bench) users() error {
 	s, err := b.startLarder()
-	defer s.end()
+	defer s.destroy()
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (b *bench) users() error {
 		{"ACL", "SETUSER", "limited", "on", "nopass", "~*", "+get", fmt.Sprint("max-commands-per-second=", greedyRate)},
 		{"ACL", "SETUSER", "unlimited", "on", "nopass", "~*", "+get"},
 	} {
-		if err := c.ask(command...); err != nil {
+		if err := c.do(command...); err != nil {
 			return err
 		}
 	}
@@ -53,17 +53,17 @@ func (b *bench) users() error {
 		}
 	}
 	work := fmt.Sprintf("p99 of GET beside a user with %d connections", greedyConnections)
-	b.report.figureOfRounds("p99 of GET without other users", "ms", p99[""], nil, 0)
-	b.report.figureOfRounds(work+" and no limit", "ms", p99["unlimited"], nil, 0)
-	b.report.figureOfRounds(work+" at its rate limit", "ms", p99["limited"], nil, 0)
-	b.report.figure(work+" at its rate limit, relative to none", "times", median(p99["limited"])/median(p99[""]), 0, maxSlowdown)
+	b.report.valueOfRounds("p99 of GET without other users", "ms", p99[""], nil, 0)
+	b.report.valueOfRounds(work+" and no limit", "ms", p99["unlimited"], nil, 0)
+	b.report.valueOfRounds(work+" at its rate limit", "ms", p99["limited"], nil, 0)
+	b.report.value(work+" at its rate limit, relative to none", "times", median(p99["limited"])/median(p99[""]), 0, maxSlowdown)
 	b.report.note("The limited user ran %s commands per second, with a limit of %s.", number(median(rates["limited"])), number(greedyRate))
 	return nil
 }
 
 // besideUser returns the p99 of the quiet connection in milliseconds, and the commands per second of the greedy user. If that user is
 // "", the quiet connection is alone.
-func (b *bench) besideUser(s *server, quiet *talker, user string) (p99, rate float64, err error) {
+func (b *bench) besideUser(s *server, quiet *respConn, user string) (p99, rate float64, err error) {
 	connections := greedyConnections
 	if user == "" {
 		connections = 0
@@ -79,8 +79,8 @@ func (b *bench) besideUser(s *server, quiet *talker, user string) (p99, rate flo
 	replies := make([]byte, greedyPipeline*len("$5\r\nvalue\r\n"))
 	done := make(chan error, 1)
 	go func() {
-		done <- greedy.all(func(_ int, c *talker) error {
-			err, replies := c.ask("AUTH", user, "any"), slices.Clone(replies)
+		done <- greedy.all(func(_ int, c *respConn) error {
+			err, replies := c.do("AUTH", user, "any"), slices.Clone(replies)
 			for err == nil && !stop.Load() {
 				if _, err = c.Write(pipeline); err == nil {
 					_, err = io.ReadFull(c.in, replies)
@@ -95,7 +95,7 @@ func (b *bench) besideUser(s *server, quiet *talker, user string) (p99, rate flo
 	begun, before := time.Now(), commands.Load()
 	for err == nil && time.Since(begun) < b.sizes.seconds {
 		sent := time.Now()
-		err = quiet.ask("GET", "key")
+		err = quiet.do("GET", "key")
 		latencies = append(latencies, time.Since(sent))
 		time.Sleep(quietInterval)
 	}

@@ -10,31 +10,31 @@ import (
 	"time"
 )
 
-// clients is the number of connections of every measurement.
+// clients is the default number of connections.
 const clients = 50
 
-// valueBytes is the size of the values but where data must not fit into memory.
+// valueBytes is the value size, except in benchmarks with more data than memory.
 const valueBytes = 64
 
 // load is a run of redis-benchmark.
 type load struct {
-	test     string // of redis-benchmark: set or get
+	test     string // redis-benchmark's test: set or get
 	pipeline int
-	policy   string // of the servers that it is run on
-	floor    float64
+	policy   string // the servers' appendfsync policy
+	minRatio float64
 }
 
-// sample is what redis-benchmark says of one run.
+// sample is the result of one run of redis-benchmark.
 type sample struct {
 	rate     float64 // per second
 	p50, p99 float64 // milliseconds
 }
 
 func (s sample) perSecond() float64 { return s.rate }
-func (s sample) middle() float64    { return s.p50 }
-func (s sample) slow() float64      { return s.p99 }
+func (s sample) p50Millis() float64 { return s.p50 }
+func (s sample) p99Millis() float64 { return s.p99 }
 
-// pair are the two that run side by side.
+// pair is the two servers that are compared.
 type pair struct{ larder, redis *server }
 
 func medianOf(samples []sample, of func(sample) float64) float64 { return median(column(samples, of)) }
@@ -51,20 +51,20 @@ func (b *bench) redisBenchmarkWith(s *server, args ...string) (sample, error) {
 	args = append([]string{"--csv", "-p", strconv.Itoa(s.port), "-c", strconv.Itoa(clients)}, args...)
 	out, err := exec.CommandContext(ctx, "redis-benchmark", args...).Output()
 	if err != nil {
-		return sample{}, fmt.Errorf("redis-benchmark on %s: %w; the server said: %s", s.name, err, s.said.String())
+		return sample{}, fmt.Errorf("redis-benchmark on %s: %w; the server's output: %s", s.name, err, s.output.String())
 	}
 	return parseCSV(string(out))
 }
 
-// parseCSV reads a header and one line, which name what redis-benchmark measured.
+// parseCSV parses redis-benchmark's CSV output: a header and one row.
 func parseCSV(text string) (sample, error) {
 	at := strings.Index(text, `"test"`)
 	if at < 0 {
-		return sample{}, fmt.Errorf("redis-benchmark said %q", text)
+		return sample{}, fmt.Errorf("unexpected output of redis-benchmark: %q", text)
 	}
 	lines, err := csv.NewReader(strings.NewReader(text[at:])).ReadAll()
 	if err != nil || len(lines) < 2 {
-		return sample{}, fmt.Errorf("redis-benchmark said %q: %w", text, err)
+		return sample{}, fmt.Errorf("unexpected output of redis-benchmark: %q: %w", text, err)
 	}
 	var one sample
 	for i, name := range lines[0] {

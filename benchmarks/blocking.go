@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// handOverMost is the longest time that a blocked client may wait for what is pushed, relative to redis-server's.
-const handOverMost = 1.2
+// maxWakeupRatio is the target latency of waking a blocked client, relative to redis-server.
+const maxWakeupRatio = 1.2
 
-// handOver measures how long it takes from a LPUSH until the client that is blocked in BRPOP has the element.
-func (b *bench) handOver(p pair) error {
+// compareWakeup measures the time from an LPUSH until a client blocked in BRPOP receives the element.
+func (b *bench) compareWakeup(p pair) error {
 	var p50, p99 [2][]float64
 	for range b.rounds {
 		for i, s := range p.both() {
-			if err := b.rest(p.both()...); err != nil {
+			if err := b.awaitAllIdle(p.both()...); err != nil {
 				return err
 			}
-			times, err := b.handOvers(s, int(b.sizes.seconds.Seconds()*250))
+			times, err := b.wakeupLatencies(s, int(b.sizes.seconds.Seconds()*250))
 			if err != nil {
 				return err
 			}
@@ -26,15 +26,15 @@ func (b *bench) handOver(p pair) error {
 	}
 	for _, part := range []struct {
 		name    string
-		figures [2][]float64
+		samples [2][]float64
 	}{{"median", p50}, {"p99", p99}} {
 		b.report.ratioOfRounds("LPUSH to a blocked BRPOP until the worker has it, everysec: "+part.name, "ms",
-			part.figures[0], part.figures[1], handOverMost, true)
+			part.samples[0], part.samples[1], maxWakeupRatio, true)
 	}
 	return nil
 }
 
-func (b *bench) handOvers(s *server, n int) ([]time.Duration, error) {
+func (b *bench) wakeupLatencies(s *server, n int) ([]time.Duration, error) {
 	both, err := b.connect(s, 2)
 	defer both.close()
 	if err != nil {
@@ -46,7 +46,7 @@ func (b *bench) handOvers(s *server, n int) ([]time.Duration, error) {
 		if err := worker.send("BRPOP", "jobs", "0"); err != nil {
 			return nil, err
 		}
-		time.Sleep(2 * time.Millisecond) // until it waits
+		time.Sleep(2 * time.Millisecond) // let the worker block
 		begun := time.Now()
 		if err := producer.send("LPUSH", "jobs", "job"); err != nil {
 			return nil, err
@@ -63,33 +63,33 @@ func (b *bench) handOvers(s *server, n int) ([]time.Duration, error) {
 	return times, nil
 }
 
-// Limits of the cost of many idle workers.
+// Targets for the cost of idle workers.
 const (
-	idleProcessor = 0.25 // of a core
-	idleBytes     = 4096 // for each
+	maxIdleCores = 0.25 // for all workers
+	maxIdleBytes = 4096 // per worker
 )
 
-// idleWorkers measures what clients cost that ask for work every second, in vain.
+// idleWorkers measures the CPU and memory cost of clients whose BRPOP times out every second.
 func (b *bench) idleWorkers() error {
 	n := b.sizes.workers
-	p, err := b.everysecPair("--maxclients", fmt.Sprint(n+100))
+	p, err := b.startPair("--maxclients", fmt.Sprint(n+100))
 	if err != nil {
 		return err
 	}
-	defer p.end()
+	defer p.destroy()
 	var share, bytes [2]float64
 	for i, s := range p.both() {
-		if share[i], bytes[i], err = b.idleAt(s, n); err != nil {
+		if share[i], bytes[i], err = b.measureIdleWorkers(s, n); err != nil {
 			return err
 		}
 	}
-	who := fmt.Sprintf("%s clients in BRPOP with a time-out of 1 s: ", number(float64(n)))
-	b.report.figure(who+"processor", "cores", share[0], share[1], idleProcessor)
-	b.report.figure(who+"resident bytes for each", "bytes", bytes[0], bytes[1], idleBytes)
+	prefix := fmt.Sprintf("%s clients in BRPOP with a timeout of 1 s: ", number(float64(n)))
+	b.report.value(prefix+"CPU", "cores", share[0], share[1], maxIdleCores)
+	b.report.value(prefix+"resident bytes per client", "bytes", bytes[0], bytes[1], maxIdleBytes)
 	return nil
 }
 
-func (b *bench) idleAt(s *server, n int) (share, bytes float64, err error) {
+func (b *bench) measureIdleWorkers(s *server, n int) (share, bytes float64, err error) {
 	before, err := s.resident()
 	if err != nil {
 		return 0, 0, err
@@ -99,27 +99,27 @@ func (b *bench) idleAt(s *server, n int) (share, bytes float64, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	const settling, measured = 3 * time.Second, 5 * time.Second
-	ends := time.Now().Add(settling + measured)
+	const rampUp, measured = 3 * time.Second, 5 * time.Second
+	ends := time.Now().Add(rampUp + measured)
 	done := make(chan error, 1)
 	go func() {
-		done <- workers.all(func(i int, c *talker) error {
-			time.Sleep(time.Duration(i) * time.Second / time.Duration(n)) // not all of them at once
+		done <- workers.all(func(i int, c *respConn) error {
+			time.Sleep(time.Duration(i) * time.Second / time.Duration(n)) // stagger the workers
 			for time.Now().Before(ends) {
-				if err := c.ask("BRPOP", "jobs", "1"); err != nil {
+				if err := c.do("BRPOP", "jobs", "1"); err != nil {
 					return err
 				}
 			}
 			return nil
 		})
 	}()
-	time.Sleep(settling)
-	used, err := s.processorTime()
+	time.Sleep(rampUp)
+	used, err := s.cpuTime()
 	if err == nil {
 		begun := time.Now()
 		time.Sleep(measured - 500*time.Millisecond)
 		var later time.Duration
-		later, err = s.processorTime()
+		later, err = s.cpuTime()
 		share = (later - used).Seconds() / time.Since(begun).Seconds()
 	}
 	after, sizeErr := s.resident()

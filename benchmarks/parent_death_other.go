@@ -4,4 +4,4 @@ package main
 
 import "os/exec"
 
-func dieWithUs(*exec.Cmd) {}
+func killOnParentExit(*exec.Cmd) {}

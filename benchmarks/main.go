@@ -139,12 +139,12 @@ func run() error {
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "interleaved rounds of which the median counts; default 5, 3 for bulk, disk and steady, or 1 with -quick")
-	quick := flag.Bool("quick", false, "one round with small sizes: shows that it works, measures little")
+	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for bulk, disk and steady, or 1 with -quick")
+	quick := flag.Bool("quick", false, "run one round with small sizes, as a smoke test")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
-	jsonFile := flag.String("json", "", "file that gets the results as JSON")
-	dataDir := flag.String("dir", "", "folder for the data, on the disk to measure; default: the system's for temporary files")
-	limit := flag.Duration("limit", 0, "after this long everything is ended; default 50m, or 4h with -only bulk, disk, search or steady")
+	jsonFile := flag.String("json", "", "file to write the results to, as JSON")
+	dataDir := flag.String("dir", "", "directory for the data, on the disk to measure; default: the system's temporary directory")
+	limit := flag.Duration("limit", 0, "time limit of the whole run; default 50m, or 4h with -only bulk, disk, search or steady")
 	program := flag.String("larder", "", "larder's binary; default: built from the sources here")
 	var disk diskOptions
 	disk.register()

@@ -26,6 +26,12 @@ import (
 // group, the HTTP servers, and the goroutines that open and close shards as the metadata demands (member_replicas.go).
 type Member struct {
 	*membership.Member
+	// The membership.Member maintains these fields.
+	ID       Identity
+	At       addresses
+	Endpoint *peer.Endpoint // the cluster port; nil if it is closed
+	Meta     atomic.Pointer[cluster.Meta]
+
 	node      *Node
 	control   *http.Server
 	admin     *http.Server          // nil if admin-port is closed
@@ -47,7 +53,9 @@ type Member struct {
 }
 
 func newMember(n *Node) *Member {
-	return &Member{Member: membership.New(memberHost{n}, n.config, n.log, n.options.Network, Version), node: n}
+	m := &Member{node: n}
+	m.Member = membership.New(memberHost{n}, membership.Shared{ID: &m.ID, At: &m.At, Meta: &m.Meta}, n.config, n.log, n.options.Network, Version)
+	return m
 }
 
 // openMember bootstraps, joins or rejoins the cluster, and opens the meta group. When it returns, the shards that the
@@ -67,6 +75,7 @@ func (n *Node) openMember(ctx context.Context) error {
 	if err := m.Listen(v, &n.Certificates); err != nil {
 		return err
 	}
+	m.Endpoint = m.Member.Endpoint
 	m.serveControl()
 	if err := m.BootstrapOrJoin(ctx, v); err != nil {
 		return err

@@ -233,7 +233,7 @@ func (g *bootstrapState) promise(m *Member, other cluster.NodeID) error {
 	if g.mu.decided || g.expect == 0 || g.mu.backs != "" || other >= cluster.NodeID(m.ID.Node) {
 		return nil
 	}
-	id := m.ID
+	id := *m.ID
 	id.Backs = string(other)
 	if err := id.Save(m.config.Load().Dir); err != nil {
 		return err

@@ -35,9 +35,9 @@ func (m *Member) Prepare(v *config.Values) (err error) {
 		clusterID = "" // a cluster that is being restored does not exist yet
 	}
 	m.clusterID.Store(&clusterID)
-	m.At = AddressesOf(v, "")
+	*m.At = AddressesOf(v, "")
 	if m.isNew {
-		m.At = AddressesOf(v, m.localAddress(append(joinAddresses(v), "")[0]))
+		*m.At = AddressesOf(v, m.localAddress(append(joinAddresses(v), "")[0]))
 		m.bootstrap.expect, m.bootstrap.mu.backs = v.Cluster.Expect, cluster.NodeID(m.ID.Backs)
 	}
 	m.watchSettings()
@@ -70,7 +70,7 @@ func (m *Member) BootstrapOrJoin(ctx context.Context, v *config.Values) (err err
 // initIdentity loads this node's identity or generates a new one, and checks it against the configuration. A new node
 // without cluster-join also gets a new cluster ID. known reports whether the identity existed before.
 func (m *Member) initIdentity(v *config.Values) (known bool, err error) {
-	if m.ID, known, err = datadir.LoadIdentity(v.Dir); err != nil {
+	if *m.ID, known, err = datadir.LoadIdentity(v.Dir); err != nil {
 		return known, err
 	}
 	joins := v.Cluster.Join != ""
@@ -100,7 +100,7 @@ func (m *Member) initIdentity(v *config.Values) (known bool, err error) {
 	if (!joins || v.Cluster.Expect > 0) && v.Cluster.Shards > 1 && !v.Cluster.Enabled {
 		return known, errors.New("more than one shard needs cluster-enabled yes: clients must route commands by slot")
 	}
-	m.ID = Identity{Node: datadir.RandomHex()}
+	*m.ID = Identity{Node: datadir.RandomHex()}
 	if !joins {
 		return known, m.createClusterIdentity(v)
 	}

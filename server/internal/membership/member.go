@@ -73,14 +73,19 @@ type Shard interface {
 // Identity is the content of node.json.
 type Identity = datadir.Identity
 
+// Shared points to the state that a Member maintains in released fields of its node.
+type Shared struct {
+	ID   *Identity
+	At   *Addresses
+	Meta *atomic.Pointer[cluster.Meta]
+}
+
 // Member is a node's membership in its cluster: its identity, its connections to other nodes, and its copy of the
 // cluster metadata.
 type Member struct {
-	ID       Identity
-	At       addresses
+	Shared
 	Endpoint *peer.Endpoint  // the cluster port; nil if it is closed
 	Client   *cluster.Client // calls the control API of other nodes
-	Meta     atomic.Pointer[cluster.Meta]
 
 	node    Node
 	config  *config.Config
@@ -113,8 +118,8 @@ const (
 )
 
 // New returns a Member that has no identity yet. network may be nil. release is the node's version.
-func New(node Node, c *config.Config, log *slog.Logger, network peer.Network, release string) *Member {
-	m := &Member{node: node, config: c, log: log, network: network, release: release}
+func New(node Node, shared Shared, c *config.Config, log *slog.Logger, network peer.Network, release string) *Member {
+	m := &Member{Shared: shared, node: node, config: c, log: log, network: network, release: release}
 	m.migrations.member = m
 	return m
 }

@@ -131,7 +131,7 @@ func usedSegments(t *testing.T, im image) []string {
 
 // TestFlippedBitDamagesAtMostOneEntry also checks that a flipped bit in a segment or record header damages no entry.
 func TestFlippedBitDamagesAtMostOneEntry(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	im, states := randomLog(t, 1, 30)
 	rng := rand.New(rand.NewPCG(1, 1))
 	for _, name := range usedSegments(t, im) {
@@ -165,7 +165,7 @@ func TestFlippedBitDamagesAtMostOneEntry(t *testing.T) {
 // TestLostPagesAndSegmentsDamageOnlyTheirEntries zeroes pages and removes or truncates segments. The log must still
 // open, know every index and term, and be repairable.
 func TestLostPagesAndSegmentsDamageOnlyTheirEntries(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	total := 0
 	for seed := range uint64(long.Or(40, 3)) {
 		im, states := randomLog(t, seed, 90)

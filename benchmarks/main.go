@@ -61,7 +61,6 @@ type sizes struct {
 	mix           time.Duration
 	members       int           // in the collections that are read and combined
 	manyMembers   int           // for memory per member
-	hugeMembers   int           // in the largest collections
 	observation   time.Duration // for observing background work
 	evictionMax   int64         // Larder's maxmemory
 	evictionGets  int           // GETs per key held
@@ -73,12 +72,12 @@ type sizes struct {
 
 var fullSizes = sizes{keys: 1_000_000, seconds: 4 * time.Second, manyKeys: 3_000_000,
 	overflowBytes: 3 << 30, overflowMax: 256 << 20, mix: 10 * time.Second,
-	members: 1_000_000, manyMembers: 3_000_000, hugeMembers: 10_000_000, observation: time.Minute,
+	members: 1_000_000, manyMembers: 3_000_000, observation: time.Minute,
 	evictionMax: 64 << 20, evictionGets: 40, kills: 30, workers: 10_000, warmupMax: 32 << 20, warmupUse: 40 * time.Second}
 
 var quickSizes = sizes{keys: 100_000, seconds: time.Second, manyKeys: 300_000,
 	overflowBytes: 400 << 20, overflowMax: 64 << 20, mix: 3 * time.Second,
-	members: 100_000, manyMembers: 300_000, hugeMembers: 500_000, observation: 5 * time.Second,
+	members: 100_000, manyMembers: 300_000, observation: 5 * time.Second,
 	evictionMax: 24 << 20, evictionGets: 30, kills: 5, workers: 1000, warmupMax: 16 << 20, warmupUse: 8 * time.Second}
 
 // measurement is a benchmark that -only can select.

@@ -277,7 +277,7 @@ func (m *migrationFixture) check() {
 // TestMigrationSurvivesFailures injects each kind of failure at each step. The migration must end with no increment lost or
 // duplicated.
 func TestMigrationSurvivesFailures(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	baseline := newMigrationFixture(t)
 	baseline.runToCompletion()
 	baseline.check()
@@ -376,7 +376,7 @@ func TestRecoveryWithoutTargetUnfreezesSource(t *testing.T) {
 // TestRecoveryEndsMigrations crashes a committed migration at each step, and recovers the cluster with only the source or only the
 // target. The migration must end, and the surviving shard must keep the data of the slots that it owns.
 func TestRecoveryEndsMigrations(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	for held := 1; held <= 2; held++ {
 		seen := map[MigrationState]int{}
 		for at := 1; ; at++ {

@@ -63,12 +63,12 @@ func startProcess(t testing.TB, cmd *exec.Cmd) *process {
 	return startWithin(t, cmd, nil)
 }
 
-// startWithin is startProcess with something around the start: see spawn.Within.
+// startWithin is startProcess with something around the start: see spawn.StartWithin.
 func startWithin(t testing.TB, cmd *exec.Cmd, around func(start func() error) error) *process {
 	t.Helper()
 	p := &process{cmd: cmd, ended: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = &p.output, &p.output
-	if err := spawn.Within(cmd, around); err != nil {
+	if err := spawn.StartWithin(cmd, around); err != nil {
 		t.Fatal(err)
 	}
 	go func() {
@@ -138,7 +138,7 @@ type server struct {
 	args    func(port int) []string
 	port    int
 	dir     string
-	around  func(start func() error) error // its starts (spawn.Within); nil: nothing is
+	around  func(start func() error) error // its starts (spawn.StartWithin); nil: nothing is
 	env     []string                       // nil: this process's
 }
 

@@ -266,7 +266,7 @@ func userStat(c *servertest.Client, user, part string) string {
 
 func TestConnectionsPerUser(t *testing.T) {
 	t.Parallel()
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	ts := start(t, fmt.Sprint("metrics-port ", port))
 	admin, first, second := ts.dial(), ts.dial(), ts.dial()
 	admin.Must("ACL SETUSER a:b on nopass +@all max-connections=1", "+OK\r\n")

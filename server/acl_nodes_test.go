@@ -17,7 +17,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-func init() { node.SpreadPatience = servertest.Patience }
+func init() { node.SpreadPatience = servertest.Timeout }
 
 // TestAllNodesHaveTheSameUsers changes users at one node and looks at the others, through the loss of a node, and at one that joins.
 func TestAllNodesHaveTheSameUsers(t *testing.T) {
@@ -117,14 +117,14 @@ func TestSettingAPasswordKeepsNobodyWaiting(t *testing.T) {
 // TestANodeThatJoinsHasTheUsers from its first client on.
 func TestANodeThatJoinsHasTheUsers(t *testing.T) {
 	t.Parallel()
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	lines := func(port int, more ...string) []string {
-		return append([]string{"cluster-enabled yes", "cluster-secret only-for-tests", "admin-port -1", fmt.Sprint("port ", port), fmt.Sprint("cluster-port ", servertest.TCPPort(t))}, more...)
+		return append([]string{"cluster-enabled yes", "cluster-secret only-for-tests", "admin-port -1", fmt.Sprint("port ", port), fmt.Sprint("cluster-port ", servertest.FreePort(t))}, more...)
 	}
 	first := start(t, lines(port)...).dial()
 	first.Must("ACL SETUSER alice on >pw +acl|whoami", "+OK\r\n")
 	first.Must("ACL SETUSER default resetpass >secret", "+OK\r\n")
-	c := start(t, lines(servertest.TCPPort(t), fmt.Sprint("cluster-join 127.0.0.1:", port))...).dial()
+	c := start(t, lines(servertest.FreePort(t), fmt.Sprint("cluster-join 127.0.0.1:", port))...).dial()
 	c.Must("ACL WHOAMI", "-NOAUTH Authentication required.\r\n")
 	c.Must("AUTH alice pw", "+OK\r\n")
 	c.Must("ACL WHOAMI", "$5\r\nalice\r\n")

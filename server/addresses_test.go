@@ -68,7 +68,7 @@ func TestTheClusterPortIsGuarded(t *testing.T) {
 // TestStrangersGetNothingFromTheClusterPort: a node without a secret has none, and one with a secret tells who speaks the
 // protocol, but does not know it, nothing either. The password would be no hindrance there.
 func TestStrangersGetNothingFromTheClusterPort(t *testing.T) {
-	port, other := servertest.TCPPort(t), servertest.TCPPort(t)
+	port, other := servertest.FreePort(t), servertest.FreePort(t)
 	alone := start(t, fmt.Sprintf("port %d", port), "requirepass p")
 	if alone.host.Node.Member.Endpoint != nil {
 		t.Errorf("it has a cluster port at %s", alone.host.Node.Member.Endpoint.Addr())

@@ -14,12 +14,12 @@ import (
 
 func TestAdminAPIAndConsoleOverTLS(t *testing.T) {
 	t.Parallel()
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	address := fmt.Sprint("127.0.0.1:", port)
 	s := startLoginServer(t, fmt.Sprint("tls-admin-port ", port), "admin-token operator", "tls-port 0", "tls-auth-clients yes")
 	s.admin.Must("ACL SETUSER jwt:web on +@all", replyOK)
 	httpClient := func(c *tls.Config) *http.Client {
-		return &http.Client{Transport: &http.Transport{TLSClientConfig: c, DisableKeepAlives: true}, Timeout: servertest.Patience}
+		return &http.Client{Transport: &http.Transport{TLSClientConfig: c, DisableKeepAlives: true}, Timeout: servertest.Timeout}
 	}
 	certified, token := httpClient(s.certificate([]string{"default"})), s.token("web", time.Hour)
 	for name, c := range map[string]struct {

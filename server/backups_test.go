@@ -19,13 +19,13 @@ import (
 // TestBackupTo has a server take backups by itself, and another one begin with the last of them.
 func TestBackupTo(t *testing.T) {
 	place := filepath.Join(t.TempDir(), "place")
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	s := start(t, fmt.Sprintf("admin-port %d", port), "backup-to "+place, "enable-protected-configs yes")
 	c := s.dial()
 	info := func() map[string]string { return infoFields(c.Do("INFO", "persistence")) }
 	waitFor := func(what string, is func() bool) {
 		t.Helper()
-		for end := time.Now().Add(servertest.Patience); !is(); time.Sleep(10 * time.Millisecond) {
+		for end := time.Now().Add(servertest.Timeout); !is(); time.Sleep(10 * time.Millisecond) {
 			if time.Now().After(end) {
 				t.Fatalf("%s: %v", what, info())
 			}
@@ -66,7 +66,7 @@ func TestBackupTo(t *testing.T) {
 
 // A full cache evicts keys to make room for retained log, so a backup must not leave any behind.
 func TestBackupReleasesTheLog(t *testing.T) {
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	s := start(t, fmt.Sprintf("admin-port %d", port), "enable-protected-configs yes")
 	c, sh := s.dial(), s.host.Node.Sole()
 	api := &cluster.AdminClient{Address: fmt.Sprintf("127.0.0.1:%d", port)}

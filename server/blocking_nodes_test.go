@@ -109,7 +109,7 @@ func TestBlockedWhileSlotsMove(t *testing.T) {
 	c.Send(servertest.Line("BLPOP " + key + " 1000"))
 	ts.waitsFor("keys", 1)
 	ts.lend(gone, "there:2")
-	servertest.CloseAgain(t, ts.host.Node, gone)
+	servertest.CloseShard(t, ts.host.Node, gone)
 	if got := c.Reply(); !strings.HasPrefix(got, "-MOVED ") || !strings.HasSuffix(got, " there:2\r\n") {
 		t.Errorf("the client is told %q", got)
 	}

@@ -75,7 +75,7 @@ func (h *theatre) arrives(a *actor) {
 			break
 		}
 	}
-	if err := a.theirs.SetReadDeadline(time.Now().Add(servertest.Patience)); err != nil {
+	if err := a.theirs.SetReadDeadline(time.Now().Add(servertest.Timeout)); err != nil {
 		h.t.Fatal(err)
 	}
 }

@@ -26,14 +26,14 @@ func (w cancelOnText) Write(line []byte) (int, error) {
 
 func TestBootstrapWarnsIfClusterPortHidesTheOtherNodes(t *testing.T) {
 	t.Parallel()
-	own, other := servertest.TCPPort(t), servertest.TCPPort(t)
+	own, other := servertest.FreePort(t), servertest.FreePort(t)
 	args := fmt.Sprintf("--bind 127.0.0.1 --admin-port -1 --port %d --cluster-port %d --cluster-secret s --cluster-expect 2 --cluster-join 127.0.0.1:%[1]d,127.0.0.1:%[3]d",
-		own, servertest.TCPPort(t), other)
+		own, servertest.FreePort(t), other)
 	c, _, err := config.Load(config.Options{Version: Version, Args: append(strings.Fields(args), "--dir", t.TempDir())})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), servertest.Timeout)
 	defer cancel()
 	log := slog.New(slog.NewTextHandler(cancelOnText{"must not set cluster-port", cancel}, nil))
 	if _, err := Start(ctx, c, log); err == nil || ctx.Err() != context.Canceled {

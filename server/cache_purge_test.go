@@ -118,7 +118,7 @@ func TestPurgeOfClusterRedirectsInsteadOfSkipping(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "cluster-enabled yes")
 	c, first := ts.dial(), ts.host.Node.Local()[0]
-	second := servertest.OpenAnother(t, ts.host.Node, 7)
+	second := servertest.OpenExtraShard(t, ts.host.Node, 7)
 	ts.split(second, first)
 	ts.lend(second, "there:1")
 	c.Must("CACHE.PURGE 0 a CLUSTER", "-MOVED 0 there:1\r\n")

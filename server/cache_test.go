@@ -149,7 +149,7 @@ func TestSomebodyElseBuilds(t *testing.T) {
 	late.Must("CACHE.FILL k "+token+" 3600000 old", ":0\r\n")
 	late.Must("DEL k", ":0\r\n")
 	for lease, stored := 200, false; !stored; lease *= 2 { // nobody takes over, and the lease is forgotten only after as much time again
-		if lease > int(servertest.Patience.Milliseconds()) {
+		if lease > int(servertest.Timeout.Milliseconds()) {
 			t.Fatal("who is a little late may not store the value")
 		}
 		token = fmt.Sprint(fetch(t, late, "k", "LEASE", fmt.Sprint(lease)).token)
@@ -207,7 +207,7 @@ func TestStaleValuesAreServed(t *testing.T) {
 	// A value that took long to build is built anew before it ends, but not at once, unless the machine stands still meanwhile.
 	f = fetch(t, c, "slow")
 	for life := 400; f.token != 0; life *= 2 {
-		if life > int(servertest.Patience.Milliseconds()) {
+		if life > int(servertest.Timeout.Milliseconds()) {
 			t.Fatalf("%+v", f)
 		}
 		time.Sleep(60 * time.Millisecond)

@@ -104,7 +104,7 @@ func TestClientInfoTellsWhatIsSet(t *testing.T) {
 // TestClientListFlagsAreRedis compares what clients that track are listed with.
 func TestClientListFlagsAreRedis(t *testing.T) {
 	t.Parallel()
-	theirs, port := startRedis(t), servertest.TCPPort(t)
+	theirs, port := startRedis(t), servertest.FreePort(t)
 	ours := start(t, "bind 127.0.0.1", fmt.Sprint("port ", port))
 	flags := func(dial func() *servertest.Client) (list []string) {
 		for _, way := range []string{"ON", "ON BCAST", "ON OPTIN NOLOOP", "ON REDIRECT"} {

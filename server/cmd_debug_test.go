@@ -164,6 +164,6 @@ func TestPopulateLeavesOut(t *testing.T) {
 	c.Send(servertest.Line("DEBUG POPULATE 100000"))
 	servertest.Eventually(t, "it is under way", func() bool { return gone.Engine.AppliedIndex() > 4 })
 	ts.lend(gone, "there:2")
-	servertest.CloseAgain(ts.t, ts.host.Node, gone)
+	servertest.CloseShard(ts.t, ts.host.Node, gone)
 	c.Want("+OK\r\n")
 }

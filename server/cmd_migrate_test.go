@@ -149,7 +149,7 @@ func TestMigrateErrorsAreRedis(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = silent.Close() }()
-	closed := fmt.Sprint(servertest.TCPPort(t)) // the kernel gives no other listener this port
+	closed := fmt.Sprint(servertest.FreePort(t)) // the kernel gives no other listener this port
 	port := relay(t, startRedis(t).path, nil)
 	names := strings.NewReplacer("PORT", port, "CLOSED", closed)
 	a, b := startRedis(t).dial(), start(t).dial()
@@ -294,7 +294,7 @@ func TestStopEndsMigrate(t *testing.T) {
 	}()
 	select {
 	case <-ended:
-	case <-time.After(servertest.Patience):
+	case <-time.After(servertest.Timeout):
 		t.Fatal("the server waits for MIGRATE's target")
 	}
 }

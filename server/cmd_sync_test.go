@@ -174,7 +174,7 @@ func TestBackupByRedisCLI(t *testing.T) {
 	if err != nil {
 		t.Skip(err)
 	}
-	port, folder := servertest.TCPPort(t), t.TempDir()
+	port, folder := servertest.FreePort(t), t.TempDir()
 	ts := start(t, "bind 127.0.0.1", fmt.Sprint("port ", port), "cluster-enabled yes")
 	c := ts.dial()
 	servertest.Eventually(t, "the cluster is up", func() bool { return c.Do("SET", "k", "v") == "+OK\r\n" })

@@ -30,7 +30,7 @@ type browser struct {
 // startWithConsole starts a server with a console, and a browser in front of it.
 func startWithConsole(t testing.TB, directives ...string) (*testServer, *browser) {
 	t.Helper()
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	ts := start(t, append([]string{fmt.Sprint("admin-port ", port)}, directives...)...)
 	return ts, newBrowser(t, port)
 }
@@ -43,7 +43,7 @@ func newBrowser(t testing.TB, port int) *browser {
 	}
 	own := &http.Transport{}
 	t.Cleanup(own.CloseIdleConnections)
-	return &browser{t, port, &http.Client{Jar: jar, Transport: own, Timeout: servertest.Patience}, "none"}
+	return &browser{t, port, &http.Client{Jar: jar, Transport: own, Timeout: servertest.Timeout}, "none"}
 }
 
 // call calls what is under a path, and returns the status and the body. more are further headers; an empty value leaves one out.
@@ -381,11 +381,11 @@ func TestConsoleRequestsEnd(t *testing.T) {
 // TestConsoleOfAFollower: where clients are not redirected, the node passes on what the console asks, too.
 func TestConsoleOfAFollower(t *testing.T) {
 	t.Parallel()
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	secret := "cluster-secret only-for-tests"
 	file := filepath.Join(t.TempDir(), "audit.log")
-	first := start(t, secret, fmt.Sprint("port ", port), fmt.Sprint("cluster-port ", servertest.TCPPort(t)), "admin-port -1")
-	_, b := startWithConsole(t, secret, fmt.Sprint("port ", servertest.TCPPort(t)), fmt.Sprint("cluster-port ", servertest.TCPPort(t)), fmt.Sprint("cluster-join 127.0.0.1:", port), "audit-log "+file)
+	first := start(t, secret, fmt.Sprint("port ", port), fmt.Sprint("cluster-port ", servertest.FreePort(t)), "admin-port -1")
+	_, b := startWithConsole(t, secret, fmt.Sprint("port ", servertest.FreePort(t)), fmt.Sprint("cluster-port ", servertest.FreePort(t)), fmt.Sprint("cluster-join 127.0.0.1:", port), "audit-log "+file)
 	b.logIn("default", "any") // a password is as good as none
 	// While the second node joins, there may be no leader for a moment.
 	servertest.Eventually(t, "a write is taken", func() bool { return b.run(withChanges, `["SET","k","v"]`)[0] == `{"status":"OK"}` })
@@ -411,7 +411,7 @@ func TestConsoleOfAFollower(t *testing.T) {
 func TestConsoleWhereClientsNeedTLS(t *testing.T) {
 	t.Parallel()
 	id := selfsigned.New(t, "server")
-	_, b := startWithConsole(t, fmt.Sprint("tls-port ", servertest.TCPPort(t)), "tls-cert-file "+id.CertFile, "tls-key-file "+id.KeyFile, "tls-ca-cert-file "+id.CertFile, "unixsocket \"\"")
+	_, b := startWithConsole(t, fmt.Sprint("tls-port ", servertest.FreePort(t)), "tls-cert-file "+id.CertFile, "tls-key-file "+id.KeyFile, "tls-ca-cert-file "+id.CertFile, "unixsocket \"\"")
 	b.logIn("default", "")
 	b.must(withChanges, `["SET","k","v"]`, `{"status":"OK"}`)
 	b.must("", `["GET","k"]`, `"v"`)
@@ -420,12 +420,12 @@ func TestConsoleWhereClientsNeedTLS(t *testing.T) {
 // TestConsoleReachesAllKeys: whichever node leads a key's shard, and with the rights that the user has here.
 func TestConsoleReachesAllKeys(t *testing.T) {
 	t.Parallel()
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	lines := func(port int, more ...string) []string {
-		return append([]string{"cluster-enabled yes", "cluster-secret only-for-tests", fmt.Sprint("port ", port), fmt.Sprint("cluster-port ", servertest.TCPPort(t))}, more...)
+		return append([]string{"cluster-enabled yes", "cluster-secret only-for-tests", fmt.Sprint("port ", port), fmt.Sprint("cluster-port ", servertest.FreePort(t))}, more...)
 	}
 	first, b := startWithConsole(t, lines(port, "shards 2", "replicas 1")...)
-	second, _ := startWithConsole(t, lines(servertest.TCPPort(t), fmt.Sprint("cluster-join 127.0.0.1:", port))...)
+	second, _ := startWithConsole(t, lines(servertest.FreePort(t), fmt.Sprint("cluster-join 127.0.0.1:", port))...)
 	// Commands wait only 2 s for a leader that is elected, but does not serve yet or is not known yet.
 	servertest.Eventually(t, "each node leads a shard, and the first redirects to the second", func() bool {
 		from, to := first.host.Node.Routing.Load(), second.host.Node.Routing.Load()

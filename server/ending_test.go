@@ -18,7 +18,7 @@ func (ts *testServer) endsSoon() {
 	}()
 	select {
 	case <-ended:
-	case <-time.After(servertest.Patience):
+	case <-time.After(servertest.Timeout):
 		ts.t.Fatal("the server does not end")
 	}
 }
@@ -51,7 +51,7 @@ func TestServerDoesNotWaitForPopulate(t *testing.T) {
 	ts := start(t, "cluster-enabled yes", "enable-debug-command yes")
 	ts.host.Node.Member.Stop() // nobody else is to change the routing
 	ts.host.Node.Member.Following.Wait()
-	r := servertest.Lent(ts.host.Node.Routing.Load(), ts.host.Node.Sole(), "10.0.0.9:7009")
+	r := servertest.WithRemoteShard(ts.host.Node.Routing.Load(), ts.host.Node.Sole(), "10.0.0.9:7009")
 	ts.host.Node.SetRouting(r)
 	ts.dial().Send(servertest.Line("DEBUG POPULATE 1000000000000000"))
 	ts.waitsFor("work", 1)

@@ -35,7 +35,7 @@ func TestExtraPorts(t *testing.T) {
 	ports := map[string]int{}
 	directives := []string{"bind 127.0.0.1", "admin-port -1", "tls-auth-clients no", "tls-cert-file " + cert.CertFile, "tls-key-file " + cert.KeyFile}
 	for _, name := range []string{"port", "tls-port", "sentinel-port", "tls-sentinel-port", "primary-port", "tls-primary-port"} {
-		ports[name] = servertest.TCPPort(t)
+		ports[name] = servertest.FreePort(t)
 		directives = append(directives, fmt.Sprint(name, " ", ports[name]))
 	}
 	f := newFakeTopology(1, 1)

@@ -49,7 +49,7 @@ func startForwarding(t testing.TB, directives ...string) (*testServer, *fakeLead
 func (ts *testServer) forwardTo(f *session.Forwarding) {
 	made := session.NewForwarding("self", slog.New(slog.DiscardHandler))
 	made.Leads, made.Leader, made.Dial, made.Pair, made.Adopt = f.Leads, f.Leader, f.Dial, ts.host.Net.Pair, ts.host.Net.Adopt
-	made.Patience, made.Drain, made.Leaderless = servertest.Patience, servertest.Patience, servertest.Patience
+	made.Patience, made.Drain, made.Leaderless = servertest.Timeout, servertest.Timeout, servertest.Timeout
 	ts.onLoop(func() { ts.host.Forwarding = made })
 }
 
@@ -68,7 +68,7 @@ func (l *fakeLeader) accept() *leaderConn {
 	select {
 	case c := <-l.conns:
 		return c
-	case <-time.After(servertest.Patience):
+	case <-time.After(servertest.Timeout):
 		l.t.Fatal("nobody connects")
 		return nil
 	}
@@ -109,7 +109,7 @@ func (c *leaderConn) receivesWithin(limit time.Duration) bool {
 		return false
 	}
 	_, err := c.In.Peek(1)
-	return err == nil && c.SetReadDeadline(time.Now().Add(servertest.Patience)) == nil
+	return err == nil && c.SetReadDeadline(time.Now().Add(servertest.Timeout)) == nil
 }
 
 // answers sends the reply of the first unanswered command.
@@ -223,7 +223,7 @@ func TestForwardWaitsForALeader(t *testing.T) {
 	c.Want("-CLUSTERDOWN the shard has no leader\r\n")
 	c.Want("-CLUSTERDOWN the shard has no leader\r\n")
 	c.Want("+PONG\r\n")
-	ts.onLoop(func() { ts.host.Forwarding.Patience = servertest.Patience })
+	ts.onLoop(func() { ts.host.Forwarding.Patience = servertest.Timeout })
 	l.leader.Store("")
 	c.Send(servertest.Pipeline("SET a 1"))
 	l.leader.Store("b")
@@ -247,14 +247,14 @@ func TestForwardedCallsWaitAnew(t *testing.T) {
 		if up = l.accept(); up.receivesWithin(first) {
 			break
 		}
-		if first > servertest.Patience {
+		if first > servertest.Timeout {
 			t.Fatal("the call is not forwarded")
 		}
 		ts, l = startForwarding(t)
 	}
 	up.gets("XREAD BLOCK 0 STREAMS s $")
 	time.Sleep(first) // what the call may wait for a connection
-	ts.onLoop(func() { ts.host.Forwarding.Patience = servertest.Patience })
+	ts.onLoop(func() { ts.host.Forwarding.Patience = servertest.Timeout })
 	l.leader.Store("")
 	up.Close()
 	c.Send(servertest.Pipeline("PING")) // it is answered after the call
@@ -478,7 +478,7 @@ func TestForwardingIsBounded(t *testing.T) {
 		c.Must("INCR a", clusterDown)
 	}
 	leader.onLoop(func() { leader.host.Forwarding.Leads = func() bool { return true } })
-	follower.onLoop(func() { follower.host.Forwarding.Patience = servertest.Patience })
+	follower.onLoop(func() { follower.host.Forwarding.Patience = servertest.Timeout })
 	c.Must("INCR a", ":1\r\n")
 }
 

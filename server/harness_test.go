@@ -87,7 +87,7 @@ func tryStartFile(t testing.TB, file, path string) (*testServer, error) {
 	if path == "" {
 		path = c.Load().UnixSocket
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), servertest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), servertest.Timeout)
 	defer cancel()
 	srv, err := StartWith(ctx, c, slog.New(slog.DiscardHandler), Options{OneOfMany: true})
 	if err != nil {

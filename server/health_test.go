@@ -39,7 +39,7 @@ func get(t *testing.T, port int, path string) (status int, body string) {
 // TestMetrics: a scrape has what the dashboards of redis_exporter show, and no key is in it.
 func TestMetrics(t *testing.T) {
 	t.Parallel()
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	ts := start(t, fmt.Sprint("metrics-port ", port), "requirepass secret")
 	c := ts.dial()
 	c.Must("AUTH secret", "+OK\r\n")
@@ -82,7 +82,7 @@ func TestMetrics(t *testing.T) {
 // TestHealth: a server is ready until it is asked to end, and says what it lacks.
 func TestHealth(t *testing.T) {
 	t.Parallel()
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	ts := start(t, fmt.Sprint("metrics-port ", port))
 	for path, want := range map[string]string{
 		"/livez":                          "ok",
@@ -106,7 +106,7 @@ func TestHealth(t *testing.T) {
 // TestMetricsOfACluster: slots are among the figures, and nothing is told twice, which would fail the scrape.
 func TestMetricsOfACluster(t *testing.T) {
 	t.Parallel()
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	start(t, "cluster-enabled yes", "cluster-port -1", "admin-port -1", "shards 2", fmt.Sprint("metrics-port ", port))
 	servertest.Eventually(t, "all slots are served", func() bool {
 		status, text := get(t, port, "/metrics")

@@ -18,7 +18,7 @@ func withTypedClients(t *testing.T, test func(t *testing.T, c *goredis.Client, p
 	ts := start(t)
 	for _, protocol := range []int{2, 3} {
 		t.Run(fmt.Sprint("RESP", protocol), func(t *testing.T) {
-			c := goredis.NewClient(&goredis.Options{Network: "unix", Addr: ts.path, Protocol: protocol, ReadTimeout: servertest.Patience})
+			c := goredis.NewClient(&goredis.Options{Network: "unix", Addr: ts.path, Protocol: protocol, ReadTimeout: servertest.Timeout})
 			defer c.Close()
 			test(t, c, protocol, func(what string, got any, err error, want string) {
 				t.Helper()

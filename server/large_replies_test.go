@@ -98,7 +98,7 @@ func TestLargeRepliesAreSpooled(t *testing.T) {
 func TestLargeRepliesOfUnknownLength(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"cluster-enabled no", "cluster-enabled yes"} {
-		ts := start(t, smallSpool, mode, "port "+strconv.Itoa(servertest.TCPPort(t)))
+		ts := start(t, smallSpool, mode, "port "+strconv.Itoa(servertest.FreePort(t)))
 		c := ts.dial()
 		d := fillLarge(c)
 		hasAll := func(command, head string) {

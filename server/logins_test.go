@@ -49,7 +49,7 @@ func startLoginServer(t *testing.T, directives ...string) *loginServer {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	s := &loginServer{port: servertest.TCPPort(t), tlsPort: servertest.TCPPort(t), ca: selfsigned.New(t, "ca"), key: issuer.NewKey("ES256", "k"),
+	s := &loginServer{port: servertest.FreePort(t), tlsPort: servertest.FreePort(t), ca: selfsigned.New(t, "ca"), key: issuer.NewKey("ES256", "k"),
 		logFile: filepath.Join(dir, "server.log"), auditFile: filepath.Join(dir, "audit.log")}
 	lines := append([]string{
 		"dir " + dir, "unixsocket " + filepath.Join(dir, "s"), "bind 127.0.0.1", fmt.Sprint("port ", s.port), "admin-port -1", "io-threads 1",
@@ -84,7 +84,7 @@ func onLeaderAndFollower(t *testing.T, test func(t *testing.T, s *loginServer)) 
 	t.Run("leader", func(t *testing.T) { test(t, startLoginServer(t)) })
 	t.Run("follower", func(t *testing.T) {
 		member := func(directive string) *loginServer {
-			return startLoginServer(t, "cluster-secret only-for-tests", fmt.Sprint("cluster-port ", servertest.TCPPort(t)), directive)
+			return startLoginServer(t, "cluster-secret only-for-tests", fmt.Sprint("cluster-port ", servertest.FreePort(t)), directive)
 		}
 		leader := member("replicas 1")
 		follower := member(fmt.Sprint("cluster-join 127.0.0.1:", leader.port))

@@ -149,7 +149,7 @@ func TestExpirySendsPendingRepliesAndStartsNoCommands(t *testing.T) {
 
 func TestTokensAreNeverLogged(t *testing.T) {
 	t.Parallel()
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	s := startLoginServer(t, fmt.Sprint("admin-port ", port), "slowlog-log-slower-than 0", "audit-commands @all")
 	s.admin.Must("ACL SETUSER jwt:web on +@all", replyOK)
 	monitor := s.dial()
@@ -254,7 +254,7 @@ func TestGoRedisLogsInWithoutPasswords(t *testing.T) {
 		s.admin.Must("ACL SETUSER alice on ~* +@all", replyOK)
 		ctx, stream := t.Context(), &tokenStream{token: s.token("web", time.Hour)}
 		connect := func(o goredis.Options, port int, user string) *goredis.Client {
-			o.Addr, o.PoolSize, o.ReadTimeout, o.PoolTimeout = fmt.Sprint("127.0.0.1:", port), 1, servertest.Patience, servertest.Patience
+			o.Addr, o.PoolSize, o.ReadTimeout, o.PoolTimeout = fmt.Sprint("127.0.0.1:", port), 1, servertest.Timeout, servertest.Timeout
 			client := goredis.NewClient(&o)
 			t.Cleanup(func() { _ = client.Close() })
 			if got, err := client.Do(ctx, "ACL", "WHOAMI").Text(); got != user || client.Incr(ctx, "n").Err() != nil {
@@ -283,7 +283,7 @@ func TestGoRedisLogsInWithoutPasswords(t *testing.T) {
 		}
 		select {
 		case <-events: // it has subscribed again, with the new token
-		case <-time.After(servertest.Patience):
+		case <-time.After(servertest.Timeout):
 			t.Fatal("the subscriber has not reconnected")
 		}
 
@@ -306,7 +306,7 @@ func TestNodeRedisLogsInWithoutPasswords(t *testing.T) {
 	onLeaderAndFollower(t, func(t *testing.T, s *loginServer) {
 		s.admin.Must("ACL SETUSER jwt:web on ~* &* +@all", replyOK)
 		s.admin.Must("ACL SETUSER ca on ~* +@all", replyOK) // the name in the CA's own certificate
-		ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), servertest.Timeout)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, "node", "testdata/node_redis_logins.js", fmt.Sprint(s.port), fmt.Sprint(s.tlsPort), s.ca.CertFile, s.ca.KeyFile,
 			s.token("web", time.Hour), s.token("web", 2*time.Hour))

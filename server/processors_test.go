@@ -82,7 +82,7 @@ func TestMovesAsLeader(t *testing.T) {
 	if !n.MovesAsLeader() {
 		t.Error("its shard is led here")
 	}
-	servertest.CloseAgain(ts.t, ts.host.Node, n.Sole())
+	servertest.CloseShard(ts.t, ts.host.Node, n.Sole())
 	if _, err := n.OpenShard(node.ShardOptions{ID: 2, Self: raft.ServerID(n.Member.ID.Node), Transport: raftfsm.NewLoopback("here:1"), Seed: n.Member.Seed}); err != nil {
 		t.Fatal(err)
 	}

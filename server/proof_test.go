@@ -21,8 +21,8 @@ func startThree(t *testing.T, directives ...string) []*testServer {
 	var list []*testServer
 	first := ""
 	for range 3 {
-		port := servertest.TCPPort(t)
-		lines := append([]string{"cluster-enabled yes", "cluster-secret only-for-tests", fmt.Sprintf("port %d", port), fmt.Sprintf("cluster-port %d", servertest.TCPPort(t)), "admin-port -1"}, directives...)
+		port := servertest.FreePort(t)
+		lines := append([]string{"cluster-enabled yes", "cluster-secret only-for-tests", fmt.Sprintf("port %d", port), fmt.Sprintf("cluster-port %d", servertest.FreePort(t)), "admin-port -1"}, directives...)
 		if first == "" {
 			first = fmt.Sprintf("127.0.0.1:%d", port)
 		} else {
@@ -65,7 +65,7 @@ func voters(sh *node.Shard) (n int) {
 func follow(t *testing.T, list []*testServer, command string) string {
 	t.Helper()
 	at := list[0].dial()
-	for end := time.Now().Add(servertest.Patience); time.Now().Before(end); {
+	for end := time.Now().Add(servertest.Timeout); time.Now().Before(end); {
 		at.Send(servertest.Line(command))
 		got := at.Reply()
 		if strings.HasPrefix(got, "-CLUSTERDOWN") || strings.HasPrefix(got, "-INDETERMINATE") {

@@ -93,7 +93,7 @@ func TestPubSubIsRedis(t *testing.T) {
 // TestShardChannelsHaveSlots compares one node of a cluster.
 func TestShardChannelsHaveSlots(t *testing.T) {
 	t.Parallel()
-	ours, theirs := start(t, "cluster-enabled yes"), startRedis(t, "--cluster-enabled", "yes", "--cluster-port", strconv.Itoa(servertest.TCPPort(t)))
+	ours, theirs := start(t, "cluster-enabled yes"), startRedis(t, "--cluster-enabled", "yes", "--cluster-port", strconv.Itoa(servertest.FreePort(t)))
 	theirs.dial().Must("CLUSTER ADDSLOTSRANGE 0 16383", "+OK\r\n")
 	for _, r := range []interface{ dial() *servertest.Client }{ours, theirs} {
 		servertest.Eventually(t, "the cluster serves", func() bool { return r.dial().Do("SET", "k", "1") == "+OK\r\n" })

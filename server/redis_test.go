@@ -299,7 +299,7 @@ func TestCommandTableIsRedis(t *testing.T) {
 	t.Parallel()
 	theirs, ours := map[string]any{}, map[string]any{}
 	for _, v := range parse(t, startRedis(t).dial().Do("COMMAND")).([]any) {
-		redistest.CommandOf72(v)
+		redistest.UpdateCommandInfoTo72(v)
 		metadata(v, theirs)
 	}
 	c := start(t).dial()

@@ -63,7 +63,7 @@ func TestShardThatAnOldDocumentFounds(t *testing.T) {
 	c.Must("SET a 1", "+OK\r\n")
 	m := ts.host.Node.Member
 	born := func(v *cluster.View) bool { return v.Shard(1).Born }
-	if _, err := m.Meta.Load().Wait(node.Shortly(t.Context(), servertest.Patience), born); err != nil {
+	if _, err := m.Meta.Load().Wait(node.Shortly(t.Context(), servertest.Timeout), born); err != nil {
 		t.Fatal(err)
 	}
 	m.Stop()

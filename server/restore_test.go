@@ -60,7 +60,7 @@ func kept(t *testing.T, format string) map[string][]byte {
 // restore restores the newest backup of a bucket.
 func restore(t *testing.T, b backup.Bucket, dir string) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), servertest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), servertest.Timeout)
 	defer cancel()
 	place, err := backup.Open(ctx, b)
 	if err == nil {

@@ -16,7 +16,7 @@ import (
 // startClusterRedis starts a redis-server that owns all slots.
 func startClusterRedis(t *testing.T) *redis {
 	t.Helper()
-	r := startRedis(t, "--port", strconv.Itoa(servertest.TCPPort(t)), "--cluster-port", strconv.Itoa(servertest.TCPPort(t)), "--cluster-enabled", "yes", "--enable-debug-command", "yes")
+	r := startRedis(t, "--port", strconv.Itoa(servertest.FreePort(t)), "--cluster-port", strconv.Itoa(servertest.FreePort(t)), "--cluster-enabled", "yes", "--enable-debug-command", "yes")
 	c := r.dial()
 	c.Must("CLUSTER ADDSLOTSRANGE 0 16383", "+OK\r\n")
 	servertest.Eventually(t, "the cluster is up", func() bool { return !strings.HasPrefix(c.Do("GET", "a"), "-") })
@@ -27,7 +27,7 @@ func startClusterRedis(t *testing.T) *redis {
 func startSplit(t *testing.T, directives ...string) *testServer {
 	t.Helper()
 	ts := start(t, append([]string{"cluster-enabled yes", "enable-debug-command yes"}, directives...)...)
-	ts.split(ts.host.Node.Sole(), servertest.OpenAnother(ts.t, ts.host.Node, 2), servertest.OpenAnother(ts.t, ts.host.Node, 3))
+	ts.split(ts.host.Node.Sole(), servertest.OpenExtraShard(ts.t, ts.host.Node, 2), servertest.OpenExtraShard(ts.t, ts.host.Node, 3))
 	return ts
 }
 
@@ -48,7 +48,7 @@ func (ts *testServer) split(list ...*node.Shard) {
 
 // lend gives a shard's slots to another node.
 func (ts *testServer) lend(sh *node.Shard, to string) {
-	ts.host.Node.SetRouting(servertest.Lent(ts.host.Node.Routing.Load(), sh, to))
+	ts.host.Node.SetRouting(servertest.WithRemoteShard(ts.host.Node.Routing.Load(), sh, to))
 }
 
 const clusterLines = `
@@ -289,7 +289,7 @@ func TestShardsCloseUnderLoad(t *testing.T) {
 	}
 	servertest.Eventually(t, "the load is on", func() bool { return gone.Engine.AppliedIndex() > 4 })
 	ts.lend(gone, "there:2")
-	servertest.CloseAgain(ts.t, ts.host.Node, gone)
+	servertest.CloseShard(ts.t, ts.host.Node, gone)
 	for range clients {
 		if err := <-ended; err != nil {
 			t.Error(err)

@@ -120,7 +120,7 @@ func TestScrubResultsSurviveARestart(t *testing.T) {
 
 // changeLocally executes a write on one replica, without the log.
 func changeLocally(t *testing.T, e *engine.Engine, args ...string) {
-	keys, tx, words := e.Keys(), new(keyspace.Tx), servertest.ArgsOf(args...)
+	keys, tx, words := e.Keys(), new(keyspace.Tx), servertest.Args(args...)
 	keys.Lock()
 	defer keys.Unlock()
 	tx.Begin(keys, keyspace.Writing, 0, e.Clock(), 0)

@@ -16,14 +16,14 @@ import (
 func TestSentinelClientFollows(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(1, 1)
-	ports := []int{servertest.TCPPort(t)}
+	ports := []int{servertest.FreePort(t)}
 	ts := startFake(t, f, fmt.Sprint("port ", ports[0]), "bind 127.0.0.1")
 	f.change(func(m *node.ClusterMap) {
 		m.Nodes[0].Host, m.Nodes[0].Port = "127.0.0.1", ports[0]
 		m.Nodes[1].Host, m.Nodes[1].Port = "127.0.0.1", ports[0]
 	})
 	ctx := context.Background()
-	s := goredis.NewSentinelClient(&goredis.Options{Addr: fmt.Sprint("127.0.0.1:", ports[0]), ReadTimeout: servertest.Patience})
+	s := goredis.NewSentinelClient(&goredis.Options{Addr: fmt.Sprint("127.0.0.1:", ports[0]), ReadTimeout: servertest.Timeout})
 	defer s.Close()
 	addr, err := s.GetMasterAddrByName(ctx, "mymaster").Result()
 	if err != nil || addr[0] != "127.0.0.1" || addr[1] != fmt.Sprint(ports[0]) {
@@ -62,7 +62,7 @@ func TestSentinelClientFollows(t *testing.T) {
 	f.change(func(m *node.ClusterMap) { m.Shards[0].Leader = fakeID(3) })
 	after := f.Map()
 	ts.leaderChanged(before.Node(fakeID(1)), after.Node(fakeID(3)))
-	msg, err := sub.ReceiveTimeout(ctx, servertest.Patience)
+	msg, err := sub.ReceiveTimeout(ctx, servertest.Timeout)
 	if got, ok := msg.(*goredis.Message); err != nil || !ok || got.Payload != fmt.Sprintf("mymaster 127.0.0.1 %d 10.0.0.3 7003", ports[0]) {
 		t.Fatal(msg, err)
 	}
@@ -98,7 +98,7 @@ func TestSwitchMasterIsNotMissed(t *testing.T) {
 func TestFailoverClient(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(1, 1)
-	a, b := servertest.TCPPort(t), servertest.TCPPort(t)
+	a, b := servertest.FreePort(t), servertest.FreePort(t)
 	first := startFake(t, f, fmt.Sprint("port ", a), "bind 127.0.0.1")
 	f.change(func(m *node.ClusterMap) {
 		m.Nodes[0].Host, m.Nodes[0].Port = "127.0.0.1", a
@@ -107,7 +107,7 @@ func TestFailoverClient(t *testing.T) {
 	})
 	startFake(t, f, fmt.Sprint("port ", b), "bind 127.0.0.1")
 	c := goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: []string{fmt.Sprint("127.0.0.1:", a)},
-		MaxRetries: 10, ReadTimeout: servertest.Patience})
+		MaxRetries: 10, ReadTimeout: servertest.Timeout})
 	defer c.Close()
 	ctx := context.Background()
 	port := func() string { return c.ConfigGet(ctx, "port").Val()["port"] }

@@ -252,7 +252,7 @@ func TestProtectedMode(t *testing.T) {
 	if outside == nil {
 		t.Skip("this machine has no address but loopback ones")
 	}
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	ts := start(t, fmt.Sprintf("port %d", port), "bind *")
 	dial := func(ip net.IP) *servertest.Client {
 		conn, err := net.Dial("tcp", net.JoinHostPort(ip.String(), strconv.Itoa(port)))

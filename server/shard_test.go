@@ -17,20 +17,20 @@ func TestShardsOpenAndCloseWhileTheServerRuns(t *testing.T) {
 	ts := start(t)
 	c := ts.dial()
 	c.Must("SET a 1", "+OK\r\n")
-	second := servertest.OpenAnother(ts.t, ts.host.Node, 2)
+	second := servertest.OpenExtraShard(ts.t, ts.host.Node, 2)
 	if ts.host.Node.Sole() != nil || len(ts.host.Node.Local()) != 2 {
 		t.Fatal("the second shard is not in the list")
 	}
 	if _, err := ts.host.Node.OpenShard(node.ShardOptions{ID: 2}); err == nil {
 		t.Fatal("a shard that is open opens again")
 	}
-	third := servertest.OpenAnother(ts.t, ts.host.Node, 3)
+	third := servertest.OpenExtraShard(ts.t, ts.host.Node, 3)
 	c.Must("SAVE", "+OK\r\n")
-	servertest.CloseAgain(ts.t, ts.host.Node, second)
-	if again := servertest.OpenAnother(ts.t, ts.host.Node, 2); again.Place != second.Place {
+	servertest.CloseShard(ts.t, ts.host.Node, second)
+	if again := servertest.OpenExtraShard(ts.t, ts.host.Node, 2); again.Place != second.Place {
 		t.Errorf("place %d is not used again, but %d", second.Place, again.Place)
 	}
-	servertest.CloseAgain(ts.t, ts.host.Node, third)
+	servertest.CloseShard(ts.t, ts.host.Node, third)
 	c.Must("GET a", "$1\r\n1\r\n")
 	if f := infoFields(c.Do("INFO", "larder")); f["shards"] != "2" {
 		t.Errorf("INFO shows %q shards, want 2", f["shards"])
@@ -50,7 +50,7 @@ func TestShardThatComesBackIsAnother(t *testing.T) {
 	n := start(t).host.Node
 	var origins []engine.Origin
 	for range 2 {
-		sh := servertest.OpenAnother(t, n, 2)
+		sh := servertest.OpenExtraShard(t, n, 2)
 		b := &engine.Batch{Replies: unheard{}}
 		b.AddWrite(command.Lookup([]byte("DEL")), 0, [][]byte{[]byte("DEL"), []byte("k")})
 		if err := sh.ProposeAndWait(t.Context(), b); err != nil {
@@ -65,7 +65,7 @@ func TestShardThatComesBackIsAnother(t *testing.T) {
 			t.Fatal(err)
 		}
 		origins = append(origins, h.Origin)
-		servertest.CloseAgain(t, n, sh)
+		servertest.CloseShard(t, n, sh)
 	}
 	if origins[0] == origins[1] {
 		t.Errorf("two batches have the origin %+v", origins[0])

@@ -31,7 +31,7 @@ func TestTLSKeyWithPassword(t *testing.T) {
 	if err := os.WriteFile(file, pem.EncodeToMemory(sealed), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	with := func(password string) (*testServer, error) {
 		return tryStart(t, fmt.Sprintf("tls-port %d", port), "tls-auth-clients no", "tls-cert-file "+id.CertFile, "tls-key-file "+file, "tls-key-file-pass "+password)
 	}
@@ -59,7 +59,7 @@ func (zeros) Read(p []byte) (int, error) {
 func TestTLSCiphers(t *testing.T) {
 	t.Parallel()
 	id := selfsigned.New(t, "server")
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	ts := start(t, fmt.Sprintf("tls-port %d", port), "tls-auth-clients no", "tls-cert-file "+id.CertFile, "tls-key-file "+id.KeyFile,
 		"tls-protocols TLSv1.2", "tls-ciphers ECDHE-ECDSA-AES256-GCM-SHA384:ECDHE-RSA-AES256-GCM-SHA384")
 	trust := id.Trust(t)

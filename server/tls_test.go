@@ -13,7 +13,7 @@ import (
 
 func dialTLS(t *testing.T, port int, c *tls.Config) (*servertest.Client, error) {
 	t.Helper()
-	d := tls.Dialer{NetDialer: &net.Dialer{Timeout: servertest.Patience}, Config: c}
+	d := tls.Dialer{NetDialer: &net.Dialer{Timeout: servertest.Timeout}, Config: c}
 	conn, err := d.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
 		return nil, err
@@ -24,7 +24,7 @@ func dialTLS(t *testing.T, port int, c *tls.Config) (*servertest.Client, error) 
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	first, second := selfsigned.New(t, "first"), selfsigned.New(t, "second")
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	ts := start(t, fmt.Sprintf("tls-port %d", port), "tls-auth-clients no", "tls-cert-file "+first.CertFile, "tls-key-file "+first.KeyFile)
 	c, err := dialTLS(t, port, first.Trust(t))
 	if err != nil {
@@ -63,7 +63,7 @@ func TestTLS(t *testing.T) {
 func TestTLSClientsMustShowCertificates(t *testing.T) {
 	t.Parallel()
 	id, stranger := selfsigned.New(t, "server"), selfsigned.New(t, "stranger")
-	port := servertest.TCPPort(t)
+	port := servertest.FreePort(t)
 	start(t, fmt.Sprintf("tls-port %d", port), "tls-cert-file "+id.CertFile, "tls-key-file "+id.KeyFile, "tls-ca-cert-file "+id.CertFile)
 	known, err := dialTLS(t, port, id.Trust(t, id.Pair))
 	if err != nil {

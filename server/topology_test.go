@@ -116,7 +116,7 @@ func (ts *testServer) onLoop(fn func()) {
 
 // goRedis is go-redis's client of the server.
 func (ts *testServer) goRedis() *goredis.Client {
-	c := goredis.NewClient(&goredis.Options{Network: "unix", Addr: ts.path, ReadTimeout: servertest.Patience})
+	c := goredis.NewClient(&goredis.Options{Network: "unix", Addr: ts.path, ReadTimeout: servertest.Timeout})
 	ts.t.Cleanup(func() { _ = c.Close() }) // it was only to ask
 	return c
 }
@@ -528,7 +528,7 @@ func TestFailoverPassesOverTheSilent(t *testing.T) {
 	servertest.Eventually(t, "the chosen one leads", chosen.host.Node.Shard(id).Group.CanRead)
 	servertest.Eventually(t, "it counts as chosen", func() bool { return chosen.host.Node.Member.View().Shard(id).Pinned })
 	away.end(false)
-	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), servertest.Timeout)
 	defer cancel()
 	if err := chosen.host.Node.Member.Transfer(ctx, id, ""); err != nil {
 		t.Fatal(err)
@@ -540,7 +540,7 @@ func TestFailoverPassesOverTheSilent(t *testing.T) {
 func TestClusterErrorsAreRedis(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"no", "yes"} {
-		theirs := startRedis(t, "--cluster-enabled", mode, "--cluster-port", strconv.Itoa(servertest.TCPPort(t))).dial()
+		theirs := startRedis(t, "--cluster-enabled", mode, "--cluster-port", strconv.Itoa(servertest.FreePort(t))).dial()
 		ours := start(t, "cluster-enabled "+mode).dial()
 		for _, l := range strings.Split(strings.TrimSpace(clusterErrorLines), "\n") {
 			words := strings.Fields(l)

@@ -12,7 +12,7 @@ import (
 // restartWith stops a server and starts another one on its data, and returns that one with its metrics port.
 func restartWith(t *testing.T, old *testServer, directives ...string) (ts *testServer, metricsPort int) {
 	t.Helper()
-	dir, port := old.host.Config.Load().Dir, servertest.TCPPort(t)
+	dir, port := old.host.Config.Load().Dir, servertest.FreePort(t)
 	old.end(true)
 	return start(t, append(directives, "dir "+dir, "bind 127.0.0.1", fmt.Sprint("metrics-port ", port))...), port
 }

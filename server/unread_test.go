@@ -15,7 +15,7 @@ import (
 // libraries do.
 func TestPipelineBeforeReading(t *testing.T) {
 	t.Parallel()
-	ca, port := selfsigned.New(t, "larder"), servertest.TCPPort(t)
+	ca, port := selfsigned.New(t, "larder"), servertest.FreePort(t)
 	ts := start(t, fmt.Sprintf("tls-port %d", port), "tls-auth-clients no", "tls-cert-file "+ca.CertFile, "tls-key-file "+ca.KeyFile)
 	_, follower := startPair(t)
 	overTLS, err := dialTLS(t, port, ca.Trust(t))

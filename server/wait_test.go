@@ -103,7 +103,7 @@ func connectPeers(t *testing.T, leader, follower *testServer) {
 func TestClientsThatGoAreForgotten(t *testing.T) {
 	t.Parallel()
 	id := selfsigned.New(t, "server")
-	plain, open, secure := servertest.TCPPort(t), servertest.TCPPort(t), servertest.TCPPort(t)
+	plain, open, secure := servertest.FreePort(t), servertest.FreePort(t), servertest.FreePort(t)
 	leader, follower := startPair(t, fmt.Sprint("port ", plain))
 	connectPeers(t, leader, follower)
 	ts := start(t, fmt.Sprint("port ", open), fmt.Sprint("tls-port ", secure), "tls-auth-clients no", "tls-cert-file "+id.CertFile, "tls-key-file "+id.KeyFile)

@@ -54,7 +54,7 @@ func TestWatchdogEndsWhatHasStopped(t *testing.T) {
 		if !strings.HasPrefix(what, "shard ") && !strings.HasPrefix(what, "event loop ") {
 			t.Errorf("it ends the server for %q", what)
 		}
-	case <-time.After(servertest.Patience):
+	case <-time.After(servertest.Timeout):
 		t.Fatal("nobody notices")
 	}
 }
@@ -70,7 +70,7 @@ func TestWatchdogEndsTheProcess(t *testing.T) {
 		ts.host.Node.Sole().Engine.Keys().Lock()
 		select {}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), servertest.Timeout)
 	defer cancel()
 	child := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestWatchdogEndsTheProcess$")
 	child.Env = append(os.Environ(), endsStuck+"=1")

@@ -33,7 +33,7 @@ func TestSyslog(t *testing.T) {
 
 	want := regexp.MustCompile(`^<140>\w{3} [ \d]\d \d\d:\d\d:\d\d cache\[\d+\]: .*msg="disk is full" shard=3$`)
 	buffer := make([]byte, 1024)
-	for deadline := time.Now().Add(redistest.Patience); ; { // a line is dropped if this process stalls for syslogTimeout
+	for deadline := time.Now().Add(redistest.Timeout); ; { // a line is dropped if this process stalls for syslogTimeout
 		log.Debug("below the level")
 		log.With("shard", 3).Warn("disk is full")
 		_ = daemon.SetReadDeadline(time.Now().Add(syslogRetry))

@@ -37,7 +37,7 @@ func TestStringRowsAgainstRedis(t *testing.T) {
 func since72(t *testing.T, theirs, ours string) bool {
 	info := redistest.Parse(t, theirs).([]any)
 	before := fmt.Sprint(info)
-	redistest.CommandOf72(info[0])
+	redistest.UpdateCommandInfoTo72(info[0])
 	after := fmt.Sprint(info)
 	return after != before && after == fmt.Sprint(redistest.Parse(t, ours))
 }

@@ -132,7 +132,7 @@ func TestTableIsRedis(t *testing.T) {
 	o := newRedis(t)
 	theirs := map[string]tableInfo{}
 	for _, group := range redistest.Parse(t, o.Theirs("COMMAND")).([]any) {
-		redistest.CommandOf72(group)
+		redistest.UpdateCommandInfoTo72(group)
 		info := parseInfo(group)
 		theirs[info.name] = info
 	}

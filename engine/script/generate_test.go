@@ -345,7 +345,7 @@ func program(seed uint64) string {
 
 // TestRandomProgramsDoWhatRedisDoes runs the same random programs in both.
 func TestRandomProgramsDoWhatRedisDoes(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	r := startRedis(t)
 	s := NewState(r)
 	faults := 0

@@ -188,7 +188,7 @@ func programs() int {
 // TestScriptsDoWhatRedisDoes runs every program of testdata in both. A line is a program; one that begins with a space
 // goes on with the line before.
 func TestScriptsDoWhatRedisDoes(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	r := startRedis(t)
 	s := NewState(r)
 	r.state = s
@@ -207,7 +207,7 @@ func TestScriptsDoWhatRedisDoes(t *testing.T) {
 // TestFunctionsTakeAnything calls each function of the library with every choice of up to three arguments from a list, and
 // compares what comes of it.
 func TestFunctionsTakeAnything(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	const program = `
 		local name, count = ARGV[1], tonumber(ARGV[2])
 		local f = loadstring("return " .. name)()

@@ -102,7 +102,7 @@ func (n *Node) startLocked() error {
 	if n.namespace != nil {
 		within = n.namespace.run
 	}
-	if err := spawn.Within(cmd, within); err != nil {
+	if err := spawn.StartWithin(cmd, within); err != nil {
 		return err
 	}
 	p := &process{cmd: cmd, exited: make(chan struct{}), sawFullDisk: n.mu.diskFull, outputStart: outputStart}

@@ -27,7 +27,7 @@ func startRedis(t *testing.T) *redis.Client {
 func clientOf(t *testing.T, server *redistest.Server) *redis.Client {
 	t.Helper()
 	client := redis.NewClient(&redis.Options{Network: "unix", Addr: server.Socket, Protocol: 2, DisableIdentity: true, MaxRetries: -1,
-		DialTimeout: redistest.Patience, ReadTimeout: redistest.Patience})
+		DialTimeout: redistest.Timeout, ReadTimeout: redistest.Timeout})
 	t.Cleanup(func() { client.Close() })
 	if info := client.Info(context.Background(), "server").Val(); !strings.Contains(info, "redis_version:7.0.") {
 		t.Skip("redis-server is not 7.0")

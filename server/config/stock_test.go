@@ -80,7 +80,7 @@ func TestStockFilesMatchRedis(t *testing.T) {
 			text := stockFile(t, 0, redisReleases, release)
 			text += "port 0\nsave \"\"\nlogfile \"\"\npidfile \"\"\ndir " + dir + "\nunixsocket " + filepath.Join(dir, "s") + "\n"
 			file := writeFile(t, dir, "redis.conf", text)
-			client := clientOf(t, redistest.StartAs(t, filepath.Join(dir, "s"), file))
+			client := clientOf(t, redistest.StartWithArgs(t, filepath.Join(dir, "s"), file))
 			sameAsRedis(t, client, load(t, file), "appendonly", "bind", "io-threads", "maxmemory")
 		})
 	}

@@ -18,15 +18,15 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// Patience is the timeout for events that must happen. Only a failing test reaches it.
-const Patience = redistest.Patience
+// Timeout is the timeout for events that must happen. Only a failing test reaches it.
+const Timeout = redistest.Timeout
 
-// usedPorts is the set of ports that TCPPort has tried.
+// usedPorts is the set of ports that FreePort has tried.
 var usedPorts sync.Map
 
-// TCPPort returns a free port. It never returns a port twice, since an earlier caller may not be listening yet. The ports are below
+// FreePort returns a free port. It never returns a port twice, since an earlier caller may not be listening yet. The ports are below
 // the ephemeral range, and leave port + 1000 free for the default admin port.
-func TCPPort(t testing.TB) int {
+func FreePort(t testing.TB) int {
 	t.Helper()
 	for range 100 {
 		port := 10_000 + 2000*rand.IntN(10) + rand.IntN(1000)
@@ -55,18 +55,18 @@ var (
 	Elements  = redistest.Elements
 )
 
-// Eventually polls until ok returns true, and fails the test after Patience. what describes the condition.
+// Eventually polls until ok returns true, and fails the test after Timeout. what describes the condition.
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(Patience); !ok(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(Timeout); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("timed out waiting until: %s", what)
 		}
 	}
 }
 
-// OpenAnother bootstraps an additional single-replica shard on the node, and waits until it is ready.
-func OpenAnother(t testing.TB, n *node.Node, id uint32) *node.Shard {
+// OpenExtraShard bootstraps an additional single-replica shard on the node, and waits until it is ready.
+func OpenExtraShard(t testing.TB, n *node.Node, id uint32) *node.Shard {
 	t.Helper()
 	n.Member.Stop() // otherwise the member would open and close shards concurrently
 	n.Member.Following.Wait()
@@ -79,7 +79,7 @@ func OpenAnother(t testing.TB, n *node.Node, id uint32) *node.Shard {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	defer cancel()
 	if err := sh.WaitReady(ctx); err != nil {
 		t.Fatal(err)
@@ -87,18 +87,18 @@ func OpenAnother(t testing.TB, n *node.Node, id uint32) *node.Shard {
 	return sh
 }
 
-// CloseAgain closes a shard of a running node.
-func CloseAgain(t testing.TB, n *node.Node, sh *node.Shard) {
+// CloseShard closes a shard of a running node.
+func CloseShard(t testing.TB, n *node.Node, sh *node.Shard) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	defer cancel()
 	if err := n.CloseShard(ctx, sh); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// Lent returns a copy of r in which the shard is not local, and is led by the node at the address to.
-func Lent(r *node.Routing, sh *node.Shard, to string) *node.Routing {
+// WithRemoteShard returns a copy of r in which the shard is not local, and is led by the node at the address to.
+func WithRemoteShard(r *node.Routing, sh *node.Shard, to string) *node.Routing {
 	r = r.Without(sh)
 	for i := range r.Owners {
 		if r.Owners[i].Shard == sh.ID {
@@ -108,8 +108,8 @@ func Lent(r *node.Routing, sh *node.Shard, to string) *node.Routing {
 	return r
 }
 
-// ArgsOf converts strings to command arguments.
-func ArgsOf(list ...string) (args [][]byte) {
+// Args converts strings to command arguments.
+func Args(list ...string) (args [][]byte) {
 	for _, a := range list {
 		args = append(args, []byte(a))
 	}

@@ -9,7 +9,7 @@ import (
 func TestNamesInTheLog(t *testing.T) {
 	table := NewTable(func(name string) (string, bool) { return "other", name == "get" }, nil)
 	for said, want := range map[string]string{"RESTORE-ASKING": "restore", "RESTORE": "RESTORE", "OTHER": "get", "SET": "SET"} {
-		args := servertest.ArgsOf(said, "key", "0", "payload")
+		args := servertest.Args(said, "key", "0", "payload")
 		if got := string(table.loggedArgs(table.Find(args[0]), args)[0]); got != want {
 			t.Errorf("%s is logged as %s, want %s", said, got, want)
 		}
@@ -19,7 +19,7 @@ func TestNamesInTheLog(t *testing.T) {
 // TestRenamedContainersInTheLog: a subcommand is logged under the name that its container has everywhere.
 func TestRenamedContainersInTheLog(t *testing.T) {
 	table := NewTable(func(name string) (string, bool) { return "xg", name == "xgroup" }, nil)
-	args := servertest.ArgsOf("XG", "CREATE", "key", "group", "$")
+	args := servertest.Args("XG", "CREATE", "key", "group", "$")
 	if got := string(table.loggedArgs(table.Called(args), args)[0]); got != "xgroup" {
 		t.Errorf("XG CREATE is logged as %s", got)
 	}

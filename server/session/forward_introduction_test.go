@@ -15,18 +15,18 @@ func TestIntroductions(t *testing.T) {
 		"LARDER.CLIENT,of-a-later-release,x,no-touch,1,resp3,1,db,7,name,worker,addr,10.0.0.1:5",
 		strings.Join(text(want.encode()), ","),
 	} {
-		if got, ok := parseIntroduction(servertest.ArgsOf(strings.Split(said, ",")...)); !ok || got != want {
+		if got, ok := parseIntroduction(servertest.Args(strings.Split(said, ",")...)); !ok || got != want {
 			t.Errorf("%s: %+v, %t", said, got, ok)
 		}
 	}
-	if got, ok := parseIntroduction(servertest.ArgsOf("LARDER.CLIENT")); !ok || got != (introduction{}) {
+	if got, ok := parseIntroduction(servertest.Args("LARDER.CLIENT")); !ok || got != (introduction{}) {
 		t.Errorf("nothing said: %+v, %t", got, ok)
 	}
 	for _, said := range []string{
 		"LARDER.CLIENT,addr", "LARDER.CLIENT,addr,x,db", "LARDER.CLIENT,db,-1", "LARDER.CLIENT,db,x", "LARDER.CLIENT,db,1000000",
 		"LARDER.CLIENT,10.0.0.1:5,worker,-7,1,1",
 	} {
-		if got, ok := parseIntroduction(servertest.ArgsOf(strings.Split(said, ",")...)); ok {
+		if got, ok := parseIntroduction(servertest.Args(strings.Split(said, ",")...)); ok {
 			t.Errorf("%s is taken for %+v", said, got)
 		}
 	}

@@ -32,7 +32,7 @@ type testServer struct {
 // start starts a server that ends with the test. Directives are lines of redis.conf. Commands wait for slots and leaders as long as tests do.
 func start(t testing.TB, directives ...string) *testServer {
 	t.Helper()
-	return startHost(t, servertest.Patience, directives)
+	return startHost(t, servertest.Timeout, directives)
 }
 
 func startHost(t testing.TB, patience time.Duration, directives []string) *testServer {
@@ -51,7 +51,7 @@ func startHost(t testing.TB, patience time.Duration, directives []string) *testS
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), servertest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), servertest.Timeout)
 	defer cancel()
 	log := slog.New(slog.DiscardHandler)
 	table := NewTable(func(string) (string, bool) { return "", false }, func() command.Thresholds { return Thresholds(c.Load()) })
@@ -76,7 +76,7 @@ func startHost(t testing.TB, patience time.Duration, directives []string) *testS
 }
 
 func (ts *testServer) end() {
-	ctx, cancel := context.WithTimeout(context.Background(), servertest.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), servertest.Timeout)
 	defer cancel()
 	if err := ts.host.Net.Close(ctx); err != nil {
 		ts.t.Error(err)

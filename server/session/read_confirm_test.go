@@ -11,7 +11,7 @@ import (
 func TestProofBehindTheEndOfAShard(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
-	sh := servertest.OpenAnother(ts.t, ts.host.Node, 2)
+	sh := servertest.OpenExtraShard(ts.t, ts.host.Node, 2)
 	var ls *loopShard
 	var b *batch
 	onLoop := func(do func(l *Loop)) {
@@ -27,7 +27,7 @@ func TestProofBehindTheEndOfAShard(t *testing.T) {
 		b.pending = append(b.pending, pendingReply{session: l.discard, slot: noSlot, entry: l.host.expireEntry})
 		ls.open, ls.confirmingBatch = nil, b
 	})
-	servertest.CloseAgain(ts.t, ts.host.Node, sh)
+	servertest.CloseShard(ts.t, ts.host.Node, sh)
 	onLoop(func(*Loop) {
 		before := ls.inFlight
 		ls.afterReadBatchConfirmed(b, sh.Group.Uptime(), nil)

@@ -12,7 +12,7 @@ import (
 func (x *twoShards) ledBy(who string) {
 	r := x.routes()
 	if who != "here" { // in one step: who waits is run by the first leader that it finds
-		r = servertest.Lent(r, x.shards[0], who)
+		r = servertest.WithRemoteShard(r, x.shards[0], who)
 	}
 	x.host.Node.SetRouting(r)
 }
@@ -105,7 +105,7 @@ func TestLeaderlessShardIsTold(t *testing.T) {
 	x := startShards(t, defaultRetryTimeout, nil)
 	c := x.dial()
 	x.ledBy("")
-	for range 2 * int(servertest.Patience/defaultRetryTimeout) {
+	for range 2 * int(servertest.Timeout/defaultRetryTimeout) {
 		c.Must("SET b 1", "-"+NoLeader.Error()+"\r\n")
 		c.Must("MULTI", "+OK\r\n")
 		c.Must("GET b", "-"+NoLeader.Error()+"\r\n")

@@ -31,14 +31,14 @@ type twoShards struct {
 
 func startTwoShards(t *testing.T, directives ...string) *twoShards {
 	t.Helper()
-	return startShards(t, servertest.Patience, directives)
+	return startShards(t, servertest.Timeout, directives)
 }
 
 // startShards starts both, at which commands wait for slots and leaders for so long.
 func startShards(t *testing.T, patience time.Duration, directives []string) *twoShards {
 	t.Helper()
 	ts := startHost(t, patience, append([]string{"cluster-enabled yes", "enable-debug-command yes"}, directives...))
-	x := &twoShards{testServer: ts, shards: [2]*node.Shard{ts.host.Node.Sole(), servertest.OpenAnother(ts.t, ts.host.Node, 2)}}
+	x := &twoShards{testServer: ts, shards: [2]*node.Shard{ts.host.Node.Sole(), servertest.OpenExtraShard(ts.t, ts.host.Node, 2)}}
 	self := cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "here:1", Peer: "here:2", FeatureLevel: 1, State: cluster.NodeUp}
 	d, err := cluster.Found(strings.Repeat("c", 40), 1, self, 2, 1)
 	if err != nil {

@@ -24,7 +24,7 @@ func distinct(r *rand.Rand, n int) map[string]string {
 }
 
 func TestFilledHashIsItsModel(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	for seed, n := range fillSizes {
 		r := rand.New(rand.NewPCG(uint64(seed), 11))
 		model := distinct(r, n)
@@ -148,7 +148,7 @@ func TestFilledListIsItsModel(t *testing.T) {
 }
 
 func TestFilledZSetIsItsModel(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	for seed, n := range fillSizes {
 		r := rand.New(rand.NewPCG(uint64(seed), 14))
 		model := map[string]float64{}

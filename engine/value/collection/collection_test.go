@@ -192,7 +192,7 @@ func checkSet(t *testing.T, s *Set, model map[string]bool) {
 }
 
 func TestIntersect(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	r := rand.New(rand.NewPCG(1, 1))
 	for range 60 {
 		var sets []*Set

@@ -42,7 +42,7 @@ func (h endingHash) expire(now int64, ended map[string]bool) {
 
 // TestDeadlinesAreTheirModel: fields that have ended are as if they were not there, be they removed or not.
 func TestDeadlinesAreTheirModel(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	for seed := range long.Or[uint64](6, 3) {
 		r := rand.New(rand.NewPCG(seed, 9))
 		m := newMemory(t)

@@ -118,7 +118,7 @@ func TestPathDoesNotChangeSearch(t *testing.T) {
 
 // TestDescentIntoLyingNodes: nodes that pass CheckNode but do not fit together make it end early, or anywhere within a node.
 func TestDescentIntoLyingNodes(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	for seed := range uint64(20) {
 		m := newMemory(t)
 		var s Set

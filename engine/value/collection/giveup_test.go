@@ -23,7 +23,7 @@ func (l *limited) Node(id uint32) []byte {
 
 // TestReadsGiveUpAnywhere: whichever look at a node is the first that fails, a read ends.
 func TestReadsGiveUpAnywhere(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	const n = 12000
 	hash, list, set, zset := newMemory(t), newMemory(t), newMemory(t), newMemory(t)
 	var h Hash
@@ -105,7 +105,7 @@ func TestReadsGiveUpAnywhere(t *testing.T) {
 
 // TestLongBoundsLeavePagesWide: members with long beginnings in common need long bounds; that must not make the tree high.
 func TestLongBoundsLeavePagesWide(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	m := newMemory(t)
 	var z ZSet
 	z.Open(m)

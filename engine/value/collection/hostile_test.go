@@ -52,7 +52,7 @@ func spoil(m *memory, r *rand.Rand) {
 
 // TestLyingNodes: nodes that pass CheckNode, but lie about what is below them, make no command panic or go on forever.
 func TestLyingNodes(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	for seed := range long.Or[uint64](150, 36) {
 		r := rand.New(rand.NewPCG(seed, 5))
 		m := newMemory(t)
@@ -118,7 +118,7 @@ func useZSet(z *ZSet, r *rand.Rand, m []byte) {
 
 // TestLyingStreams is TestLyingNodes for streams with groups.
 func TestLyingStreams(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	for seed := range long.Or[uint64](60, 15) {
 		r := rand.New(rand.NewPCG(seed, 6))
 		m := newMemory(t)

@@ -37,7 +37,7 @@ func randomID(r *rand.Rand) value.EntryID {
 }
 
 func TestGroupsAreTheirModel(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	for seed := range long.Or[uint64](4, 1) {
 		r := rand.New(rand.NewPCG(seed, 12))
 		m := newMemory(t)

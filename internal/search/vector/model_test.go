@@ -124,7 +124,7 @@ func (m *model) run() {
 }
 
 func TestModel(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	for seed := range long.Or(36, 12) {
 		distribution := distributions[seed%4]
 		spec := Spec{Metric: Metric(seed % 3), Dim: []int{3, 17, 1, 2, 40}[seed%5]}

@@ -41,7 +41,7 @@ func checkRecall(t *testing.T, f *fixture, set *vectors.Set, req Request) {
 }
 
 func TestRecall(t *testing.T) {
-	race.Alone(t)
+	race.SkipSequential(t)
 	set := vectors.Clustered(long.Or(50_000, 6000), 12, 100, 1)
 	order := make([]int, set.Len())
 	for i := range order {

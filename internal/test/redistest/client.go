@@ -30,7 +30,7 @@ func NewClient(t testing.TB, conn net.Conn) *Client {
 
 // resetDeadline sets the deadline for the next operation.
 func (c *Client) resetDeadline() {
-	_ = c.SetDeadline(time.Now().Add(Patience)) // if the connection is closed, the next operation reports it
+	_ = c.SetDeadline(time.Now().Add(Timeout)) // if the connection is closed, the next operation reports it
 }
 
 // Send writes raw bytes to the connection.

@@ -10,8 +10,8 @@ var redis72Tips = map[string][]any{
 	"scan":           {"nondeterministic_output", "request_policy:special", "response_policy:special"},
 }
 
-// CommandOf72 updates an entry of Redis 7.0's reply to COMMAND, as returned by Parse, to that of Redis 7.2.
-func CommandOf72(info any) {
+// UpdateCommandInfoTo72 updates an entry of Redis 7.0's reply to COMMAND, as returned by Parse, to that of Redis 7.2.
+func UpdateCommandInfoTo72(info any) {
 	f := info.([]any)
 	name, flags := f[0].(string), f[2].([]any)
 	if slices.Contains(flags, any("blocking")) { // 7.2 allows blocking commands in scripts
@@ -24,6 +24,6 @@ func CommandOf72(info any) {
 		f[7] = tips
 	}
 	for _, sub := range f[9].([]any) {
-		CommandOf72(sub)
+		UpdateCommandInfoTo72(sub)
 	}
 }

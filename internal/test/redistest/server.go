@@ -17,8 +17,8 @@ import (
 	"github.com/larder-db/larder/internal/test/spawn"
 )
 
-// Patience is the timeout for events that must happen. Only a failing test reaches it.
-const Patience = 90 * time.Second
+// Timeout is the timeout for events that must happen. Only a failing test reaches it.
+const Timeout = 90 * time.Second
 
 // Server is a redis-server that is killed when its test ends. Tests are written for version 7.0.
 type Server struct {
@@ -44,8 +44,8 @@ func startProgram(t testing.TB, program string, directives []string) *Server {
 	return launch(t, program, socket, append([]string{"--port", "0", "--unixsocket", socket, "--save", "", "--dir", dir}, directives...))
 }
 
-// StartAs starts a redis-server with exactly these arguments, which must make it listen on socket.
-func StartAs(t testing.TB, socket string, args ...string) *Server {
+// StartWithArgs starts a redis-server with exactly these arguments, which must make it listen on socket.
+func StartWithArgs(t testing.TB, socket string, args ...string) *Server {
 	t.Helper()
 	return launch(t, spawn.Program(t, "redis-server"), socket, args)
 }
@@ -69,7 +69,7 @@ func launch(t testing.TB, program, socket string, args []string) *Server {
 		<-exited
 	})
 	s := &Server{socket, t}
-	for deadline := time.Now().Add(Patience); !s.ready(); {
+	for deadline := time.Now().Add(Timeout); !s.ready(); {
 		select {
 		case <-exited:
 			t.Fatalf("redis-server exited during startup: %s", output.String())

@@ -22,10 +22,10 @@ func Program(t testing.TB, name string) string {
 }
 
 // Start is like cmd.Start, but ties the child's lifetime to the test binary.
-func Start(cmd *exec.Cmd) error { return Within(cmd, nil) }
+func Start(cmd *exec.Cmd) error { return StartWithin(cmd, nil) }
 
-// Within is like Start, but lets around, if not nil, prepare the starting thread, for example by entering a network namespace.
-func Within(cmd *exec.Cmd, around func(start func() error) error) error {
+// StartWithin is like Start, but lets around, if not nil, prepare the starting thread, for example by entering a network namespace.
+func StartWithin(cmd *exec.Cmd, around func(start func() error) error) error {
 	killOnParentExit(cmd)
 	if around == nil {
 		return onStarter(cmd.Start)

@@ -238,6 +238,9 @@ func (s *bulkSession) measureReplica(condition string) error {
 	if s.cluster.nodes = s.cluster.nodes[:1]; err != nil || s.master == nil {
 		return err
 	}
+	if err := s.restartMaster(); err != nil {
+		return err
+	}
 	var replica *server
 	defer func() { replica.destroy() }()
 	return s.measure("kvrocks", condition, s.master, func() (err error) {
@@ -255,6 +258,22 @@ func (s *bulkSession) measureReplica(condition string) error {
 			return replica.probe("GET ready\r\n", fmt.Sprintf("$%d\r\n%s", len(marker), marker)) == nil, nil
 		})
 	})
+}
+
+// restartMaster makes Kvrocks forget the checkpoint of the previous copy, which it would send again, and lets it keep the
+// WAL files that a replica needs after the copy.
+func (s *bulkSession) restartMaster() error {
+	s.master.kill()
+	if at := slices.Index(s.master.args, "--rocksdb.wal_ttl_seconds"); at >= 0 {
+		s.master.args = s.master.args[:at]
+	}
+	if err := errors.Join(os.RemoveAll(filepath.Join(s.master.dir, "checkpoint")), s.master.launch()); err != nil {
+		return err
+	}
+	if err := s.master.await(s.ctx, "PING\r\n", "+PONG"); err != nil {
+		return err
+	}
+	return s.awaitAllIdle(s.master)
 }
 
 // measure times do under a condition. Clients send their requests to source.

@@ -81,7 +81,7 @@ func fullDisk(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 
 // outOfSpaceExit matches the fatal log line of a node that could not record a checkpoint, or store entries that replace
 // others.
-var outOfSpaceExit = regexp.MustCompile(`exiting after a fatal error.*(: mark index \d+: |conflicting log entries were deleted).*no space left on device`)
+var outOfSpaceExit = regexp.MustCompile(`exiting after a fatal error.*(: mark index \d+: |conflicting log entries were deleted|MANIFEST .*failed).*no space left on device`)
 
 func restart(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	chosen, names := victims(c, s, rng)

@@ -47,7 +47,7 @@ func requireSimulatedLocks(t *testing.T) {
 }
 
 // runSeed simulates a seed in a subtest. It returns the features that took effect, and reports whether the seed passed.
-func runSeed(t *testing.T, r Run, filter string) (exercised FeatureSet, passed bool) {
+func runSeed(t *testing.T, r *Run, filter string) (exercised FeatureSet, passed bool) {
 	t.Helper()
 	var err error
 	r.Features, err = DrawFeatures(r.Seed, filter)
@@ -71,7 +71,7 @@ func TestFixedSeeds(t *testing.T) {
 		"shards db-directive db-config search collections expiry field-ttls locks rate-limits restore migrate db-config-outage",
 		"feeds queues scripts collections expiry field-ttls grace standby compact kill damage-values",
 	} {
-		runSeed(t, Run{Seed: uint64(seed), MinDuration: 6 * time.Second, CopyObservation: 2 * time.Second}, "only "+features)
+		runSeed(t, &Run{Seed: uint64(seed), MinDuration: 6 * time.Second, CopyObservation: 2 * time.Second}, "only "+features)
 	}
 }
 
@@ -113,7 +113,7 @@ func simulateSeeds(t *testing.T, duration time.Duration) {
 				filter = pick(newRand(seed, "pair"), uncovered...)
 			}
 		}
-		exercised, passed := runSeed(t, Run{Seed: seed, MinDuration: 15 * time.Second, CopyObservation: time.Minute}, filter)
+		exercised, passed := runSeed(t, &Run{Seed: seed, MinDuration: 15 * time.Second, CopyObservation: time.Minute}, filter)
 		if count++; passed {
 			check(t, recordCoverage(exercised))
 		} else {

@@ -104,8 +104,8 @@ func (o AdoptDatabases) Apply(d Document) (_ Document, err error) {
 }
 
 // OfferDirectives submits a node's db-config directives. A directive replaces the settings of its database only if it is
-// new or has changed: the node's directives differ from those that it offered last, and this one differs from the last
-// one that any node offered for the database. A standby only records the directives.
+// new or has changed: it differs from the one that the node offered last for the database, and from the last change
+// that any node offered for it. A standby only records the directives.
 type OfferDirectives struct {
 	Node       NodeID           `json:"node"`
 	Directives []DatabaseConfig `json:"directives"`
@@ -113,15 +113,16 @@ type OfferDirectives struct {
 	Seeded bool `json:"seeded,omitempty"`
 }
 
-// digest identifies the set of directives.
-func (o OfferDirectives) digest() string {
-	sorted := slices.SortedFunc(slices.Values(o.Directives), func(a, b DatabaseConfig) int { return cmp.Compare(a.DB, b.DB) })
-	var text []byte
-	for _, c := range sorted {
-		text = fmt.Appendf(text, "%d %s\n", c.DB, c.directive())
+// digests identifies the directive for each database.
+func (o OfferDirectives) digests() map[int]uint32 {
+	digests := map[int]uint32{}
+	for _, c := range o.Directives {
+		digests[c.DB] = directiveDigest(c.directive())
 	}
-	return fmt.Sprintf("%016x", xxh3.Hash(text))
+	return digests
 }
+
+func directiveDigest(directive string) uint32 { return uint32(xxh3.HashString(directive)) }
 
 // directive returns the form in which DatabaseRevision records a directive.
 func (c DatabaseConfig) directive() string { return fmt.Sprintf("%d %s", c.MaxBytes, c.Policy) }
@@ -129,7 +130,7 @@ func (c DatabaseConfig) directive() string { return fmt.Sprintf("%d %s", c.MaxBy
 // IsNew reports whether the operation would change d.
 func (o OfferDirectives) IsNew(d *Document) bool {
 	last, known := d.DirectiveDigests[o.Node]
-	return d.ShardsLogDatabases() && (known || len(o.Directives)+len(d.Databases) > 0) && last != o.digest()
+	return d.ShardsLogDatabases() && (known || len(o.Directives)+len(d.Databases) > 0) && (!known || !maps.Equal(last, o.digests()))
 }
 
 // Apply implements Op.
@@ -137,9 +138,14 @@ func (o OfferDirectives) Apply(d Document) (_ Document, err error) {
 	if !o.IsNew(&d) {
 		return d, nil
 	}
-	_, known := d.DirectiveDigests[o.Node]
+	last, known := d.DirectiveDigests[o.Node]
+	offered, all := o.digests(), map[NodeID]map[int]uint32{}
+	maps.Copy(all, d.DirectiveDigests)
+	maps.DeleteFunc(all, func(id NodeID, _ map[int]uint32) bool { return d.Node(id) == nil })
+	all[o.Node], d.DirectiveDigests = offered, all
 	for _, r := range d.DatabaseRevisions {
-		if _, kept := FindDatabase(o.Directives, r.DB); known && !kept { // it is new if it returns
+		_, had := last[r.DB]
+		if _, has := offered[r.DB]; had && !has && !d.hasDirective(r) { // it is new if it returns
 			s := d.databaseSetting(r.DB)
 			s.Directive = ""
 			if d, err = d.withDatabaseSetting(s); err != nil {
@@ -148,6 +154,9 @@ func (o OfferDirectives) Apply(d Document) (_ Document, err error) {
 		}
 	}
 	for _, c := range o.Directives {
+		if digest, had := last[c.DB]; had && digest == offered[c.DB] {
+			continue
+		}
 		s := d.databaseSetting(c.DB)
 		// Earlier releases kept no record, so DB.CONFIG may have replaced this very directive.
 		inherited := !known && s.Revision == 0 && !ConfigOf(s).isDefault()
@@ -159,9 +168,15 @@ func (o OfferDirectives) Apply(d Document) (_ Document, err error) {
 			return d, err
 		}
 	}
-	digests := map[NodeID]string{}
-	maps.Copy(digests, d.DirectiveDigests)
-	maps.DeleteFunc(digests, func(id NodeID, _ string) bool { return d.Node(id) == nil })
-	digests[o.Node], d.DirectiveDigests = o.digest(), digests
 	return d, nil
+}
+
+// hasDirective reports whether some node still has the directive that r records.
+func (d *Document) hasDirective(r DatabaseRevision) bool {
+	for _, digests := range d.DirectiveDigests {
+		if digest, has := digests[r.DB]; has && digest == directiveDigest(r.Directive) {
+			return true
+		}
+	}
+	return false
 }

@@ -64,9 +64,9 @@ type Document struct {
 	// Databases has the databases with a limit or a policy, sorted by number. It is never modified in place.
 	Databases []DatabaseConfig `json:"databases,omitempty"`
 	// DatabaseRevisions is sorted by database. DirectiveDigests identifies the db-config directives that each node offered
-	// last. Neither is modified in place.
-	DatabaseRevisions []DatabaseRevision `json:"database_revisions,omitempty"`
-	DirectiveDigests  map[NodeID]string  `json:"directive_digests,omitempty"`
+	// last, by database. Neither is modified in place.
+	DatabaseRevisions []DatabaseRevision        `json:"database_revisions,omitempty"`
+	DirectiveDigests  map[NodeID]map[int]uint32 `json:"directive_digests,omitempty"`
 	// Users is nil until users are defined. It is never modified in place.
 	Users *Users `json:"users,omitempty"`
 	// Source is the ID of the cluster that this one follows as a standby, or "".

@@ -90,7 +90,7 @@ func TestEvictionIsOrderedWithSettings(t *testing.T) {
 	s.at(1, 0, command.DatabaseSettingsArgs(revision(1, 10))) // delayed
 	s.commit()
 	s.crash(rand.New(rand.NewPCG(1, 2)))
-	if got, want := s.Keys().DatabaseLimit(0), (keyspace.DatabaseLimit{Bytes: 1000, Evicts: true}); got != want {
+	if got, want := s.Keys().DatabaseLimit(0), (keyspace.DatabaseLimit{Whole: 1000, Bytes: 1000, Evicts: true}); got != want {
 		t.Errorf("the limit is %+v, want %+v", got, want)
 	}
 	for _, c := range []struct {

@@ -37,7 +37,7 @@ func TestFeedSizeLimits(t *testing.T) {
 		},
 		"database": func(e *testEngine, _ keyspace.FeedDefinition) { e.limitDatabase(2*limit, "allkeys-lru") },
 		"node": func(e *testEngine, _ keyspace.FeedDefinition) {
-			e.want(":1", command.LimitFeeds, "0", fmt.Sprint(limit))
+			e.want(":1", command.LimitFeeds, "0", fmt.Sprint(limit), fmt.Sprint(limit))
 		},
 	} {
 		for _, rejects := range []bool{false, true} {
@@ -75,6 +75,50 @@ func TestFeedSizeLimits(t *testing.T) {
 				e.want("+OK", "SET", "k", value)
 			})
 		}
+	}
+}
+
+func TestFallingShareTrimsOnlyAcknowledgedRecords(t *testing.T) {
+	const whole, share = 256 << 10, 64 << 10
+	for name, lowerShare := range map[string]func(e *testEngine){
+		"fewer slots": func(e *testEngine) {
+			var args []string
+			for _, arg := range command.SlotsArgs(command.SlotsDisown, 0, 0, []keyspace.SlotRange{{From: keyspace.SlotCount / 4, To: keyspace.SlotCount - 1}}) {
+				args = append(args, string(arg))
+			}
+			e.want("+OK", args...)
+		},
+		"more replicas": func(e *testEngine) { e.want(":1", command.LimitFeeds, "0", fmt.Sprint(whole), fmt.Sprint(share)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := openWithFeed(t, testFeed("f"))
+			write := func(n int) {
+				for range n {
+					e.want("+OK", "SET", "{f}k", strings.Repeat("v", 500))
+				}
+			}
+			check := func(step string, low, high int64) {
+				t.Helper()
+				if f := e.feedStatus(); f.Bytes() < low || f.Bytes() > high || f.NeedsTrimming() || f.Quota != share {
+					t.Fatalf("%s: got %+v, want %d to %d bytes", step, f, low, high)
+				}
+			}
+			e.limitDatabase(2*whole, "allkeys-lru")
+			e.do("XGROUP", "CREATE", "f", "g", "0")
+			write(200)
+			lowerShare(e)
+			write(100)
+			e.want(":0", command.TrimFeeds)
+			e.want(":300", "XLEN", "f")
+			write(300)
+			check("at the whole quota", whole*3/4, whole)
+			e.do(command.ShrinkFeed, "0", "f", fmt.Sprint(whole))
+			check("shrunk", share*3/4, share)
+			write(200)
+			e.do("XGROUP", "SETID", "f", "g", "$")
+			e.do(command.TrimFeeds)
+			check("acknowledged", share*3/4, share)
+		})
 	}
 }
 

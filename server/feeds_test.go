@@ -93,6 +93,35 @@ func TestFeedLeavesHalfOfACacheToItsKeys(t *testing.T) {
 	}
 }
 
+// The unread records of one shard exceed its share of the whole cache, as after a stream has moved to a small shard.
+func TestUnreadRecordsAreLimitedInAllShardsTogether(t *testing.T) {
+	t.Parallel()
+	c := start(t, "cluster-enabled yes", "shards 4", "db-config 0 maxbytes 2mb policy allkeys-lru").dial()
+	c.Must("FEED.CREATE f", "+OK\r\n")
+	servertest.Eventually(t, "the feed has a quota", func() bool { return strings.HasSuffix(replyLine(c, "FEED.INFO f"), "quota :1048576") })
+	write := func(key string) {
+		for range 200 {
+			c.Must("SET "+key+" "+strings.Repeat("v", 4000), "+OK\r\n")
+		}
+	}
+	feed := func() (records, bytes int) {
+		_, line, _ := strings.Cut(replyLine(c, "INFO feeds"), "records=")
+		_, _ = fmt.Sscanf(line, "%d,bytes=%d", &records, &bytes) // 0 until the first poll
+		return records, bytes
+	}
+	write("a")
+	servertest.Eventually(t, "the feed has all records", func() bool { records, _ := feed(); return records == 200 })
+	write("b")
+	write("c")
+	servertest.Eventually(t, "the feed is trimmed to its quota", func() bool {
+		records, bytes := feed()
+		return records > 200 && bytes < 1100<<10 && bytes > 900<<10
+	})
+	if n := databaseStat(c, 0, "evicted_keys"); n > 0 {
+		t.Errorf("%d keys were evicted", n)
+	}
+}
+
 func TestFeedQuotaFollowsMaxDisk(t *testing.T) {
 	t.Parallel()
 	c := start(t, "maxdisk 64mb", "maxmemory-policy allkeys-lru").dial()

@@ -13,10 +13,12 @@ import (
 //	LARDER.ALTERFEED definition
 //	LARDER.DROPFEED database name
 //
-// A shard's leader proposes the others. The first replies with the number of trimmed records, and the others with 1.
+// A shard's leader proposes the others. The first replies with the number of trimmed records, the second with the
+// bytes that it has freed, and the others with 1.
 //
 //	LARDER.TRIMFEEDS
-//	LARDER.LIMITFEEDS database bytes
+//	LARDER.SHRINKFEED database name bytes
+//	LARDER.LIMITFEEDS database quota share
 //	LARDER.RESETFEEDS cause
 const (
 	CreateFeed = internalPrefix + "CREATEFEED"
@@ -26,6 +28,7 @@ const (
 	AlterFeed  = internalPrefix + "ALTERFEED"
 	LimitFeeds = internalPrefix + "LIMITFEEDS"
 	ResetFeeds = internalPrefix + "RESETFEEDS"
+	ShrinkFeed = internalPrefix + "SHRINKFEED"
 )
 
 var feedCommands = []Command{
@@ -50,7 +53,11 @@ var feedCommands = []Command{
 		Group: "stream", Since: "8.0.0", Summary: "Changes the limits of a change feed.",
 	},
 	{
-		Name: LimitFeeds, Arity: 3, Flags: Write, Do: limitFeeds,
+		Name: ShrinkFeed, Arity: 4, Flags: Write, Do: shrinkFeed,
+		Group: "stream", Since: "8.0.0", Summary: "Removes the oldest records of a change feed that exceeds its quota.",
+	},
+	{
+		Name: LimitFeeds, Arity: 4, Flags: Write, Do: limitFeeds,
 		Group: "stream", Since: "8.0.0", Summary: "Sets the share of the node's limit that each change feed of a database may take.",
 	},
 	{
@@ -89,9 +96,23 @@ func limitFeeds(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	if quota, ok := atLeastArg(w, args[2], 0, reply.NotInteger); ok {
-		tx.SetFeedQuotas(db, quota)
+	whole, ok := atLeastArg(w, args[2], 0, reply.NotInteger)
+	if !ok {
+		return
+	}
+	if share, ok := atLeastArg(w, args[3], 0, reply.NotInteger); ok {
+		tx.SetFeedQuotas(db, keyspace.FeedQuota{Whole: whole, Share: min(share, whole)})
 		w.Int(1)
+	}
+}
+
+func shrinkFeed(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	db, ok := dbArg(args, 1, w)
+	if !ok {
+		return
+	}
+	if bytes, ok := atLeastArg(w, args[3], 0, reply.NotInteger); ok {
+		w.Int(tx.ShrinkFeed(db, string(args[2]), bytes))
 	}
 }
 

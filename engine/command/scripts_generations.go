@@ -33,7 +33,7 @@ var generations = [][]string{
 	},
 	5: {"BF.DEBUG", "CF.DEBUG", CreateIndex, DropIndex},
 	6: {AlterIndex, SetAlias, DropAlias, CreateFeed, DropFeed, TrimFeeds},
-	7: {AdoptFeed, AlterFeed, LimitFeeds, ResetFeeds, setDatabases},
+	7: {AdoptFeed, AlterFeed, LimitFeeds, ResetFeeds, ShrinkFeed, setDatabases},
 }
 
 // generationLevels has the feature level that each generation needs. Older releases would stop at such a command in the

@@ -124,6 +124,7 @@ func (tx *Tx) MergeDatabaseSettings(s DatabaseSettings) {
 
 // DatabaseLimit is the part of a database's logged settings that applies to one shard.
 type DatabaseLimit struct {
+	Whole  int64 // the size limit for all shards together; 0 for none
 	Bytes  int64 // the shard's share of the size limit; 0 for none
 	Evicts bool  // the policy is not noeviction; false if the database has never had settings
 }
@@ -136,7 +137,7 @@ func (ks *Keyspace) DatabaseLimit(db int) DatabaseLimit {
 		return DatabaseLimit{}
 	}
 	d := &s.List[i]
-	return DatabaseLimit{ShareOfLimit(d.MaxBytes, ks.Slots().Served()), d.Policy != "noeviction" && (d.Policy != "" || s.DefaultEvicts)}
+	return DatabaseLimit{d.MaxBytes, ShareOfLimit(d.MaxBytes, ks.Slots().Served()), d.Policy != "noeviction" && (d.Policy != "" || s.DefaultEvicts)}
 }
 
 // DatabaseLimit calls Keyspace.DatabaseLimit.

@@ -86,7 +86,7 @@ type feed struct {
 	active    string       // the stream that receives records; "" if the shard owns no slot
 	departure feedPosition // the latest record that announced leaving slots
 	arrivals  []feedArrival
-	nodeQuota int64 // the bytes that the leader allows the streams at its node's limit; 0 for no limit
+	nodeQuota FeedQuota // what the leader allows the streams at its node's limit
 }
 
 // clone returns a copy that may be modified.

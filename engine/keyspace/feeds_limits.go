@@ -14,6 +14,9 @@ import (
 // in a database that evicts has a quota: the feeds of the database share half of its size limit, or of the node's. The
 // node's limit is not replicated, so the leader logs the resulting quotas (SetFeedQuotas).
 //
+// Each shard has a share of a quota, which falls when slots or replicas move. A share therefore trims only acknowledged
+// records. Others go when one shard holds the whole quota, or when its leader finds that all together do (ShrinkFeed).
+//
 // At every limit the oldest records go first. A rejecting feed trims only acknowledged ones, and then refuses writes.
 
 const (
@@ -31,18 +34,26 @@ func (d *FeedDefinition) trimSlack() int64 { return min(d.MaxLen/16, maxTrimSlac
 // lowestLimit returns the lower of two limits, where 0 means none.
 func lowestLimit(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
-// feedQuota returns the bytes that all streams of a feed may take in the shard, or 0 for no limit.
-func (ks *Keyspace) feedQuota(set *FeedSet, f *feed) int64 {
-	limit := ks.DatabaseLimit(f.DB)
-	if !limit.Evicts || limit.Bytes == 0 {
-		return f.nodeQuota
-	}
-	return lowestLimit(f.nodeQuota, max(limit.Bytes/2/int64(bits.OnesCount32(uint32(set.byDB[f.DB]))), 1))
+// FeedQuota limits the total size of a feed's streams, in bytes. The zero value means no limit.
+type FeedQuota struct {
+	Whole int64 // for all shards of the cluster or node; independent of their number and their slots
+	Share int64 // the part of one shard
 }
 
-// maxBytes returns the size limit of the feed's active stream, or 0 if there is none.
-func (t *feedTracker) maxBytes(f *feed) int64 {
-	return lowestLimit(f.MaxBytes, t.tx.ks.feedQuota(t.set, f))
+// databaseQuota returns the quota that a feed has from the limit of its database.
+func (ks *Keyspace) databaseQuota(set *FeedSet, f *feed) FeedQuota {
+	limit := ks.DatabaseLimit(f.DB)
+	if !limit.Evicts || limit.Bytes == 0 {
+		return FeedQuota{}
+	}
+	parts := 2 * int64(bits.OnesCount32(uint32(set.byDB[f.DB])))
+	return FeedQuota{Whole: max(limit.Whole/parts, 1), Share: max(limit.Bytes/parts, 1)}
+}
+
+// feedQuota combines the quotas of a feed's database and of the node.
+func (ks *Keyspace) feedQuota(set *FeedSet, f *feed) FeedQuota {
+	q := ks.databaseQuota(set, f)
+	return FeedQuota{Whole: lowestLimit(q.Whole, f.nodeQuota.Whole), Share: lowestLimit(q.Share, f.nodeQuota.Share)}
 }
 
 // excessBytes returns the bytes that must be trimmed to stay clear of a limit.
@@ -70,7 +81,11 @@ func oldestRecords(s *collection.Stream, bytes int64, keepsUnread bool) int {
 
 // applyMaxBytes trims an active stream that approaches its size limit.
 func (t *feedTracker) applyMaxBytes(f *feed, s *collection.Stream) {
-	t.trim(f, s, oldestRecords(s, excessBytes(s.Size(), t.maxBytes(f)), f.Reject))
+	q := t.tx.ks.feedQuota(t.set, f)
+	if q.Share < q.Whole {
+		t.trim(f, s, oldestRecords(s, excessBytes(s.Size(), q.Share), true))
+	}
+	t.trim(f, s, oldestRecords(s, excessBytes(s.Size(), lowestLimit(f.MaxBytes, q.Whole)), f.Reject))
 }
 
 // applyMaxLen trims a stream that has outgrown MaxLen.
@@ -140,7 +155,7 @@ func (tx *Tx) FullFeed(db int, key []byte) (name string) {
 
 // makeRoom reports whether a rejecting feed can take a record. At a limit, it trims acknowledged records first.
 func (t *feedTracker) makeRoom(f *feed, tail *feedTail) bool {
-	maxBytes := t.maxBytes(f)
+	maxBytes := lowestLimit(f.MaxBytes, t.tx.ks.feedQuota(t.set, f).Share)
 	long, large := f.MaxLen > 0 && int64(tail.Len()) >= f.MaxLen, maxBytes > 0 && tail.Size() >= maxBytes
 	if !long && !large {
 		return true
@@ -196,19 +211,42 @@ func (tx *Tx) TrimFeeds() (removed int) {
 			total += s.Size()
 		})
 		// Unacknowledged records go only if no stream has acknowledged ones.
-		quota, before := tx.ks.feedQuota(t.set, f), total
-		for _, keepsUnread := range []bool{true, f.Reject} {
-			if quota == 0 || total < before {
-				break
-			}
-			t.visitStreams(f, func(s *collection.Stream) {
-				size := s.Size()
-				trim(s, oldestRecords(s, excessBytes(total, quota), keepsUnread))
-				total -= size - s.Size()
-			})
+		q := tx.ks.feedQuota(t.set, f)
+		n, _ := t.freeBytes(f, excessBytes(total, q.Share), true)
+		if n == 0 {
+			n, _ = t.freeBytes(f, excessBytes(total, q.Whole), f.Reject)
 		}
+		removed += n
 	}
 	return removed
+}
+
+// freeBytes takes one step towards trimming some bytes from a feed's streams. It returns the records and bytes removed.
+func (t *feedTracker) freeBytes(f *feed, bytes int64, keepsUnread bool) (removed int, freed int64) {
+	if bytes <= 0 {
+		return 0, 0
+	}
+	t.visitStreams(f, func(s *collection.Stream) {
+		size, n := s.Size(), oldestRecords(s, bytes-freed, keepsUnread)
+		t.trim(f, s, n)
+		removed, freed = removed+n, freed+size-s.Size()
+	})
+	return removed, freed
+}
+
+// ShrinkFeed takes one step towards trimming some bytes from a feed whose unacknowledged records exceed a whole quota.
+// It stops at the shard's share, and returns the bytes that it has freed.
+func (tx *Tx) ShrinkFeed(db int, name string, bytes int64) int64 {
+	tx.beforeWrite()
+	i, exists := tx.Feeds().search(db, name)
+	if !exists {
+		return 0
+	}
+	t, f := tx.feeds, tx.Feeds().all[i]
+	var total int64
+	t.visitStreams(f, func(s *collection.Stream) { total += s.Size() })
+	_, freed := t.freeBytes(f, min(bytes, excessBytes(total, tx.ks.feedQuota(t.set, f).Share)), f.Reject)
+	return freed
 }
 
 // AlterFeed gives a feed the limits of a valid definition, and reports whether that has changed it.
@@ -235,8 +273,8 @@ func (tx *Tx) AlterFeed(d FeedDefinition) bool {
 	return true
 }
 
-// SetFeedQuotas sets the bytes that each feed of a database may take at the node's limit. 0 means no limit.
-func (tx *Tx) SetFeedQuotas(db int, quota int64) {
+// SetFeedQuotas sets the quota that each feed of a database has from the node's limit.
+func (tx *Tx) SetFeedQuotas(db int, quota FeedQuota) {
 	tx.beforeWrite()
 	for _, f := range tx.Feeds().list() {
 		if f.DB == db && f.nodeQuota != quota {

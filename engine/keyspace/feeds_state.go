@@ -13,7 +13,7 @@ import (
 //	definition  database, name, prefixes, classes, flags, MaxValue, MaxLen, Retain, MaxBytes if flagged
 //	position    stream, sequence number, the two parts of the ID, groups
 //	feed        definition, streams, active stream, position of the departure, arrivals (each: migration, position),
-//	            the node's quota if flagged
+//	            the node's quota and the shard's share of it if flagged
 
 // The flags of an encoded definition.
 const (
@@ -96,7 +96,7 @@ func (r *stateReader) feedPosition() feedPosition {
 
 func (f *feed) append(b []byte) []byte {
 	var flags uint64
-	if f.nodeQuota != 0 {
+	if f.nodeQuota.Whole != 0 {
 		flags = feedHasQuota
 	}
 	b = appendText(appendTexts(append(b, f.encode(flags)...), f.streams), f.active)
@@ -104,8 +104,8 @@ func (f *feed) append(b []byte) []byte {
 	for _, a := range f.arrivals {
 		b = a.after.append(appendNumbers(b, a.migration))
 	}
-	if f.nodeQuota != 0 {
-		b = appendNumbers(b, uint64(f.nodeQuota))
+	if f.nodeQuota.Whole != 0 {
+		b = appendNumbers(b, uint64(f.nodeQuota.Whole), uint64(f.nodeQuota.Share))
 	}
 	return b
 }
@@ -117,14 +117,14 @@ func (r *stateReader) feed() *feed {
 		f.arrivals = append(f.arrivals, feedArrival{migration: r.uvarint(), after: r.feedPosition()})
 	}
 	if hasQuota {
-		f.nodeQuota = int64(r.uvarint())
+		f.nodeQuota = FeedQuota{Whole: int64(r.uvarint()), Share: int64(r.uvarint())}
 	}
 	return f
 }
 
 // hasByteLimits reports whether the encoding has fields that release 0.5.0 cannot read.
 func (s *FeedSet) hasByteLimits() bool {
-	return slices.ContainsFunc(s.list(), func(f *feed) bool { return f.MaxBytes != 0 || f.nodeQuota != 0 })
+	return slices.ContainsFunc(s.list(), func(f *feed) bool { return f.MaxBytes != 0 || f.nodeQuota.Whole != 0 })
 }
 
 // append encodes the feeds for a checkpoint.

@@ -11,19 +11,33 @@ import (
 type FeedStatus struct {
 	FeedDefinition
 	Streams []FeedStreamStatus
-	// Quota is the size that the streams may have together in a database that evicts, or 0 for no limit. NodeQuota is
-	// the part of it that SetFeedQuotas has set.
-	Quota, NodeQuota int64
+	// Quota is the lower of the shard's shares of DatabaseQuota and NodeQuota, or 0 for no limit.
+	Quota                    int64
+	DatabaseQuota, NodeQuota FeedQuota
+}
+
+// Bytes returns the total size of the streams.
+func (f *FeedStatus) Bytes() (total int64) {
+	for _, s := range f.Streams {
+		total += s.Bytes
+	}
+	return total
+}
+
+// Surplus returns the bytes by which the streams exceed the shard's share of the quota.
+func (f *FeedStatus) Surplus() int64 {
+	if f.Quota == 0 {
+		return 0
+	}
+	return max(f.Bytes()-f.Quota, 0)
 }
 
 // NeedsTrimming reports whether TrimFeeds would remove records because of their age, or of a size limit that is exceeded.
 func (f *FeedStatus) NeedsTrimming() bool {
-	var total int64
-	for _, s := range f.Streams {
-		total += s.Bytes
-	}
+	total, whole := f.Bytes(), lowestLimit(f.DatabaseQuota.Whole, f.NodeQuota.Whole)
 	return slices.ContainsFunc(f.Streams, func(s FeedStreamStatus) bool {
-		return s.Outdated > 0 || s.Trimmable && (f.MaxBytes > 0 && s.Bytes > f.MaxBytes || f.Quota > 0 && total > f.Quota)
+		return s.Outdated > 0 || s.Acknowledged && f.Surplus() > 0 ||
+			s.Trimmable && (f.MaxBytes > 0 && s.Bytes > f.MaxBytes || whole > 0 && total > whole)
 	})
 }
 
@@ -42,6 +56,7 @@ type FeedStreamStatus struct {
 	Lag, LagMillis int64
 	Outdated       int64 // records that are older than Retain, and may be removed
 	Trimmable      bool  // a size limit may remove some records
+	Acknowledged   bool  // some of those are acknowledged
 }
 
 // FeedStatuses returns the status of all feeds at the time now, sorted by database and name. It leaves out the streams
@@ -49,7 +64,9 @@ type FeedStreamStatus struct {
 func (ks *Keyspace) FeedStatuses(now int64) (list []FeedStatus, err error) {
 	set := ks.Feeds()
 	for _, f := range set.list() {
-		status := FeedStatus{FeedDefinition: f.FeedDefinition, Quota: ks.feedQuota(set, f), NodeQuota: f.nodeQuota}
+		status := FeedStatus{
+			FeedDefinition: f.FeedDefinition, Quota: ks.feedQuota(set, f).Share, DatabaseQuota: ks.databaseQuota(set, f), NodeQuota: f.nodeQuota,
+		}
 		for _, name := range f.streams {
 			key := []byte(name)
 			if ks.Slots().hidden(Slot(key)) {
@@ -77,6 +94,7 @@ func (f *feed) streamStatus(key string, s *collection.Stream, quota, now int64) 
 	}
 	oldest := oldestUnacknowledged(s)
 	unacknowledged := status.Length - int64(s.Before(oldest))
+	status.Acknowledged = status.Trimmable && unacknowledged < status.Length
 	status.Full = f.Reject && status.Active && (f.MaxLen > 0 && unacknowledged >= f.MaxLen || isFilled(s, lowestLimit(f.MaxBytes, quota)))
 	if status.Groups > 0 {
 		status.Lag = unacknowledged

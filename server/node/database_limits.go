@@ -40,6 +40,8 @@ type databaseLimits struct {
 	lag       atomic.Uint64                    // the bits of the result of pressure
 	any       atomic.Bool                      // some database has a limit
 
+	feedSurplus [keyspace.Databases]atomic.Int64 // see measureFeedSurplus
+
 	// Only limitDatabases uses these.
 	limited   []int
 	lowWater  map[int]int64 // the smallest size of each database since it has exceeded its limit
@@ -143,8 +145,12 @@ func (sh *Shard) updateDatabaseLimits(p *evictionPolicy) {
 	for _, db := range limited {
 		d, size := p.database(db), keys.DatabaseSize(db)
 		limit := shardLimit(d.maxBytes, size)
-		l.limits[db].Store(limit)
-		bytes := keys.WatchedBytes(db)
+		var surplus int64
+		if d.evicts && limit > 0 {
+			surplus = l.feedSurplus[db].Load()
+		}
+		l.limits[db].Store(limit + surplus)
+		bytes := keys.WatchedBytes(db) - surplus
 		switch excess := float64(bytes) > evictionStart*float64(limit) && limit > 0; {
 		case !d.evicts || d.rule.Timed && size.Timed+size.Remnants == 0:
 			l.cannotFit[db].Store(true)
@@ -183,9 +189,11 @@ func (sh *Shard) evictToLimits(ctx context.Context, p *evictionPolicy, databases
 	for more := true; more && ctx.Err() == nil && sh.canEvictForLimits(); {
 		more = false
 		for _, db := range databases {
-			d, size := p.database(db), keys.DatabaseSize(db) // the size and the slots are of the same log index
+			surplus := sh.measureFeedSurplus(db)
+			d, size := p.database(db), keys.DatabaseSize(db)  // the size and the slots are of the same log index
+			surplus = max(surplus, sh.measureFeedSurplus(db)) // the feeds may have grown or shrunk meanwhile
 			limit := shardLimit(d.maxBytes, size)
-			want := size.Bytes - int64(evictionEnd*float64(limit))
+			want := size.Bytes - surplus - int64(evictionEnd*float64(limit))
 			if !d.evicts || limit == 0 || size.Accuracy != front.Counted || float64(want) < (evictionStart-evictionEnd)/2*float64(limit) {
 				continue
 			}

@@ -36,7 +36,10 @@ func (sh *Shard) surveyEvictableData(p *evictionPolicy) {
 	if now := sh.Node.uptime(); p.evicts && now >= e.surveyAt && !sh.Engine.Behind() {
 		e.surveyAt = now + evictableSurveyInterval
 		sh.startJob(jobMeasureEvictable, func(context.Context) {
-			feeds, _ := keys.FeedStatuses(keys.Clock()) // the store reports damage by itself
+			feeds, err := keys.FeedStatuses(keys.Clock())
+			if err == nil { // the store reports damage by itself
+				sh.publishFeedSurplus(feeds)
+			}
 			total, kept := unevictableBytes(p, keys.DatabaseSizes(), feeds)
 			e.total.Store(total)
 			e.kept.Store(kept)

@@ -6,11 +6,11 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// FeedQuotas returns the bytes that each feed of a database may take in the shard at the node's limit, or 0 for no
-// limit. The feeds of all databases that evict share half of maxdisk, or of the memory if all data must fit there. The
-// free space of the disk is no limit here, because records must not be lost when other files take it for a while.
-// The result is empty while the settings of databases are in doubt.
-func (sh *Shard) FeedQuotas(feeds []keyspace.FeedStatus) map[int]int64 {
+// FeedQuotas returns the quota that each feed of a database has from the node's limit, with an equal share for each of
+// the node's shards. The feeds of all databases that evict share half of maxdisk, or of the memory if all data must fit
+// there. The free space of the disk is no limit here, because records must not be lost when other files take it for a
+// while. The result is empty while the settings of databases are in doubt.
+func (sh *Shard) FeedQuotas(feeds []keyspace.FeedStatus) map[int]keyspace.FeedQuota {
 	n := sh.Node
 	p, limit := n.policy.Load(), n.config.Load().MaxDisk
 	if p.inDoubt || n.isOutdated(p) {
@@ -19,14 +19,42 @@ func (sh *Shard) FeedQuotas(feeds []keyspace.FeedStatus) map[int]int64 {
 	if memory := cmp.Or(p.tinyLimit, p.budget); p.allInMemory && memory > 0 {
 		limit = min(cmp.Or(limit, memory), memory)
 	}
-	quotas, sharing := map[int]int64{}, int64(0)
+	var sharing int64
 	for _, f := range feeds {
-		if quotas[f.DB] = 0; p.database(f.DB).evicts {
-			quotas[f.DB], sharing = limit/2/int64(max(len(n.Local()), 1)), sharing+1
+		if p.database(f.DB).evicts {
+			sharing++
 		}
 	}
-	for db := range quotas {
-		quotas[db] /= max(sharing, 1)
+	quotas := map[int]keyspace.FeedQuota{}
+	for _, f := range feeds {
+		var q keyspace.FeedQuota
+		if limit > 0 && p.database(f.DB).evicts {
+			q.Whole = max(limit/2/sharing, 1)
+			q.Share = max(q.Whole/int64(max(len(n.Local()), 1)), 1)
+		}
+		quotas[f.DB] = q
 	}
 	return quotas
+}
+
+// measureFeedSurplus returns the bytes by which the feeds of a database exceed the shard's share of its limit, and
+// publishes them. Keys are not evicted to make room for these unread records. After an error it returns the last result.
+func (sh *Shard) measureFeedSurplus(db int) int64 {
+	keys := sh.Engine.Keys()
+	if feeds, err := keys.FeedStatuses(keys.Clock()); err == nil {
+		sh.publishFeedSurplus(feeds)
+	}
+	return sh.databases.feedSurplus[db].Load()
+}
+
+func (sh *Shard) publishFeedSurplus(feeds []keyspace.FeedStatus) {
+	var surplus [keyspace.Databases]int64
+	for _, f := range feeds {
+		if q := f.DatabaseQuota; q.Share < q.Whole {
+			surplus[f.DB] += max(f.Bytes()-q.Share, 0)
+		}
+	}
+	for db, bytes := range surplus {
+		sh.databases.feedSurplus[db].Store(bytes)
+	}
 }

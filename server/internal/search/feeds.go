@@ -6,11 +6,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/session"
 )
 
 // Like indexes, change feeds are defined on every shard, so the FEED.* commands share this package's requests.
@@ -176,73 +174,4 @@ func mergeFeeds(statuses []keyspace.FeedStatus, shards int) (feeds []Feed) {
 		slices.SortFunc(f.Streams, func(a, b keyspace.FeedStreamStatus) int { return cmp.Compare(a.Key, b.Key) })
 	}
 	return feeds
-}
-
-// feedPollInterval is how often a node updates the status of the feeds in the shards that it leads.
-const feedPollInterval = time.Second
-
-// maxTrimSteps limits the entries with which one poll trims the feeds of a shard.
-const maxTrimSteps = 16
-
-// WatchFeeds starts the goroutine that updates LedFeeds and applies their limits, until Stop.
-func (s *Service) WatchFeeds() {
-	s.running.Go(func() {
-		for range node.Every(s.ctx, feedPollInterval, nil) {
-			var all []keyspace.FeedStatus
-			for _, sh := range s.host.Node.Local() {
-				if sh.Engine.Keys().Feeds() != nil && sh.Use() {
-					all = append(all, s.pollFeeds(sh)...)
-					sh.Unuse()
-				}
-			}
-			s.ledFeeds.Store(new(mergeFeeds(all, 0)))
-		}
-	})
-}
-
-// pollFeeds returns the status of a shard's feeds if this node leads it, and enforces the limits that no write does.
-func (s *Service) pollFeeds(sh *node.Shard) []keyspace.FeedStatus {
-	if !sh.Group.CanRead() {
-		return nil
-	}
-	list, err := sh.Engine.Keys().FeedStatuses(sh.Group.Now())
-	if err != nil {
-		s.host.Log.Warn("cannot read the status of feeds", "shard", sh.ID, "error", err)
-	}
-	quotas, logged := sh.FeedQuotas(list), map[int]bool{}
-	for _, f := range list {
-		if quota, known := quotas[f.DB]; known && f.NodeQuota != quota && !logged[f.DB] {
-			logged[f.DB] = true
-			s.proposeForFeeds(sh, command.LimitFeeds, strconv.AppendInt(nil, int64(f.DB), 10), strconv.AppendInt(nil, quota, 10))
-		}
-	}
-	if len(logged) > 0 || slices.ContainsFunc(list, func(f keyspace.FeedStatus) bool { return f.NeedsTrimming() }) {
-		for step := 0; step < maxTrimSteps && s.proposeForFeeds(sh, command.TrimFeeds) > 0; step++ {
-		}
-	}
-	return list
-}
-
-// proposeForFeeds proposes a command and returns its reply, or 0 if the shard accepts no writes now. The next poll tries
-// again.
-func (s *Service) proposeForFeeds(sh *node.Shard, name string, args ...[]byte) int64 {
-	row := command.Lookup([]byte(name))
-	if session.WriteRefusal(sh, row, false) != "" || s.host.Node.Pause.Holds(row) {
-		return 0
-	}
-	var replies integerReplies
-	b := &engine.Batch{Replies: &replies}
-	b.AddWrite(row, 0, append([][]byte{[]byte(name)}, args...))
-	if sh.ProposeAndWait(s.ctx, b) != nil {
-		return 0
-	}
-	return replies.sum
-}
-
-// LedFeeds returns the feeds with their streams in the shards that this node leads, as of the last poll.
-func (s *Service) LedFeeds() []Feed {
-	if list := s.ledFeeds.Load(); list != nil {
-		return *list
-	}
-	return nil
 }

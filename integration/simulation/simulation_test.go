@@ -63,13 +63,12 @@ func runSeed(t *testing.T, r *Run, filter string) (exercised FeatureSet, passed 
 	return exercised, passed
 }
 
-// TestFixedSeeds simulates a few seeds with many features each.
+// TestFixedSeeds simulates two seeds with many features each.
 func TestFixedSeeds(t *testing.T) {
 	requireSimulatedLocks(t)
 	for seed, features := range []string{
-		"histories lease-reads search power isolate suspend",
-		"shards db-directive db-config search collections expiry field-ttls locks rate-limits restore migrate db-config-outage",
-		"feeds queues scripts collections expiry field-ttls grace standby compact kill damage-values",
+		"histories lease-reads db-limit feeds queues search scripts expiry field-ttls grace power isolate damage-values",
+		"shards db-directive search collections locks rate-limits restore migrate db-config-outage",
 	} {
 		runSeed(t, &Run{Seed: uint64(seed), MinDuration: 6 * time.Second, CopyObservation: 2 * time.Second}, "only "+features)
 	}

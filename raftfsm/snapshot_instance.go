@@ -220,6 +220,11 @@ func (t *instanceTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddre
 	return t.sentry.RequestPreVote(id, to, q, a)
 }
 
+// errNotStored replaces the rejection of a follower whose log matches, but which cannot store the entries, as on a full
+// disk. After an error, Raft repeats the request. After a rejection it steps back, possibly to entries that the follower
+// has truncated. If it reaches the first entry, it sends that forever, and never a snapshot.
+var errNotStored = errors.New("the follower could not store the entries")
+
 // AppendEntries sends a request, in parts if it is large, and advances the follower's log pin. If a request other than
 // a heartbeat fails, it delays the error until the follower is reachable again (net_reach.go). It may also delay after
 // sending to a learner (net_gather.go).
@@ -242,6 +247,9 @@ func (t *instanceTransport) AppendEntries(id raft.ServerID, to raft.ServerAddres
 	}
 	if err == nil {
 		t.delayLearner(id, q)
+	}
+	if err == nil && !a.Success && !a.NoRetryBackoff && a.Term == q.Term && len(q.Entries) > 0 {
+		return errNotStored
 	}
 	return err
 }

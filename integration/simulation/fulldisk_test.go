@@ -17,6 +17,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/integration/history"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -112,5 +113,29 @@ func TestNoSpaceToReplaceEntries(t *testing.T) {
 		r.start()
 		check(t, awaitSameData(r.Members))
 		r.expect("acknowledged", "GET", "key")
+	})
+}
+
+// While a follower rejects entries for lack of space, the leader must not step back to entries that the follower has
+// truncated.
+func TestFollowerWithTruncatedLogCatchesUpAfterAFullDisk(t *testing.T) {
+	long.Test(t, "waits for a compaction and for Raft's backoff")
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1)
+		r.start()
+		for range 20 {
+			r.mustDo("INCR", "n")
+		}
+		check(t, awaitSameData(r.Members))
+		follower := r.Members[(r.leader().index+1)%3]
+		r.on(follower, "COMPACT")
+		r.await("the compaction ends", func() bool { return follower.info("larder_compact_in_progress") == "0" })
+		follower.disk.full.Store(true)
+		for range 40 {
+			r.mustDo("APPEND", "text", string(make([]byte, 8<<10)))
+			time.Sleep(100 * time.Millisecond)
+		}
+		follower.disk.free()
+		check(t, awaitSameData(r.Members))
 	})
 }

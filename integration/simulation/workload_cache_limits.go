@@ -96,12 +96,17 @@ func (c *cache) checkSize(limit, written int) error {
 		return nil
 	}
 	feedLow, feedHigh, err := r.feed.sizeBounds()
-	if low, high = low+feedLow, high+feedHigh; err != nil {
+	if err != nil {
 		return err
 	}
-	if float64(low) > (1+sizeTolerance)*float64(limit) {
-		return fmt.Errorf("a recount finds %d bytes or more under a limit of %d", low, limit)
+	limited := low
+	if !r.Features["shards"] { // otherwise a feed's bytes beyond a shard's share of its quota do not count
+		limited += feedLow
 	}
+	if float64(limited) > (1+sizeTolerance)*float64(limit) {
+		return fmt.Errorf("a recount finds %d bytes or more under a limit of %d", limited, limit)
+	}
+	low, high = low+feedLow, high+feedHigh
 	for _, reported := range c.reportedSizes() {
 		if float64(reported) < (1-sizeTolerance)*float64(low) || float64(reported) > (1+sizeTolerance)*float64(high) {
 			return fmt.Errorf("the reported size is %d, but a recount finds %d to %d bytes", reported, low, high)

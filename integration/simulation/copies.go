@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -50,16 +51,35 @@ func (r *Run) awaitArchive() error {
 			return fmt.Errorf("the backups are %+v, and the logs %+v", status.Backups, status.Logs)
 		}
 		for _, log := range status.Logs {
-			if log.Needs > 0 {
-				_ = n.call(http.MethodPost, "/v1/backups", nil, nil) // one may be running
-				time.Sleep(time.Second)
-			}
-			if log.Needs > 0 || log.Behind > 0 || log.Error != "" {
-				return fmt.Errorf("%+v", log)
+			if log.Behind > 0 || log.Error != "" {
+				err = fmt.Errorf("%+v", log)
 			}
 		}
-		return nil
+		planErr := r.planRestore(time.Now()) // the status may omit a gap after a failover
+		if planErr != nil {
+			_ = n.call(http.MethodPost, "/v1/backups", nil, nil) // one may be running
+			time.Sleep(time.Second)
+		}
+		return errors.Join(err, planErr)
 	})
+}
+
+// planRestore returns an error unless the backup location can be restored to a point in time.
+func (r *Run) planRestore(at time.Time) error {
+	ctx := context.Background()
+	bucket, err := backup.At(r.backupLocation(), func() uint64 { return 0 })
+	if err != nil {
+		return err
+	}
+	location, err := backup.Open(ctx, bucket)
+	if err != nil {
+		return err
+	}
+	catalog, err := location.Catalog(ctx, "", "")
+	if err == nil {
+		_, err = catalog.Plan(ctx, backup.Target{At: at, Now: at})
+	}
+	return err
 }
 
 // newCopy creates a cluster with the source's configuration. A copy of several shards has fewer nodes for the same data,

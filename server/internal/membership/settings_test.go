@@ -2,6 +2,7 @@ package membership
 
 import (
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,7 +19,7 @@ func hearing(t *testing.T) *Member {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := New(nil, c, slog.New(slog.DiscardHandler), nil, "test")
+	m := New(nil, Shared{ID: new(Identity), At: new(Addresses), Meta: new(atomic.Pointer[cluster.Meta])}, c, slog.New(slog.DiscardHandler), nil, "test")
 	m.watchSettings()
 	return m
 }

@@ -88,7 +88,7 @@ type process struct {
 	done chan struct{}
 
 	outOfSpace atomic.Bool // it has exited with outOfSpaceExit
-	lostLog    atomic.Bool // it has exited because its log is unreadable
+	metDamage  atomic.Bool // it has exited because its log is unreadable, or DEBUG RELOAD has met damage
 }
 
 // newCluster creates machines with directories below dir, without starting their servers.
@@ -226,11 +226,11 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 // exit is called where a real server would exit its process.
 func (p *process) exit(status int) {
 	p.host.Kill()
-	if output := p.node.output.String(); outOfSpaceExit.MatchString(output[max(strings.LastIndex(output, "exiting after a fatal error"), 0):]) {
-		p.outOfSpace.Store(true)
-	}
-	p.lostLog.Store(nodes.ExitedOnUnreadableLog(p.node.output.String()))
-	if p.disk.isFaulty() || p.lostLog.Load() || status == server.ExitRemoved && p.node.leaving.Load() {
+	output := p.node.output.String()
+	output = output[max(strings.LastIndex(output, "exiting after a fatal error"), 0):]
+	p.outOfSpace.Store(outOfSpaceExit.MatchString(output))
+	p.metDamage.Store(nodes.ExitedOnUnreadableLog(output) || strings.Contains(output, "reloading the store and the log"))
+	if p.disk.isFaulty() || p.metDamage.Load() || status == server.ExitRemoved && p.node.leaving.Load() {
 		return // the exit is expected
 	}
 	p.node.cluster.fail(fmt.Errorf("%s has exited unexpectedly with status %d", p.node.name(), status))

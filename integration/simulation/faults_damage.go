@@ -40,10 +40,10 @@ func damageOneNode(name string) clusterFault {
 	}
 }
 
-// restartExited restarts the damaged nodes that have exited because of their logs, as a service manager would.
+// restartExited restarts the damaged nodes that have exited because of the damage, as a service manager would.
 func (c *Cluster) restartExited() {
 	for _, n := range c.Members {
-		if (n == c.damaged || c.severalDamaged) && n.up && n.process.lostLog.Load() {
+		if (n == c.damaged || c.severalDamaged) && n.up && n.process.metDamage.Load() {
 			n.Kill()
 			n.Start()
 		}

@@ -605,6 +605,7 @@ func TestWatchesEndWithLeadership(t *testing.T) {
 func TestForwardSlowClient(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
+	follower.onLoop(func() { follower.host.ReadPatience = time.Hour }) // throttle the client, but never disconnect it
 	d := leader.dial()
 	const size = 1 << 20
 	d.Must("SETRANGE big "+strconv.Itoa(size-1)+" x", fmt.Sprintf(":%d\r\n", size))

@@ -118,23 +118,32 @@ func TestSearchLimits(t *testing.T) {
 	awaitNoQueryMemory(t, ts)
 }
 
+// TestSearchInterrupted checks that a query ends when its client disconnects, and when the server stops. The query would
+// otherwise run for longer than the test waits.
 func TestSearchInterrupted(t *testing.T) {
 	t.Parallel()
 	ts, c := startSlowSearches(t)
-	calls := 0
-	begin := func(options string) *servertest.Client {
-		searcher := ts.dial()
-		searcher.Send(servertest.Line(slowAggregation + options))
-		calls++
-		servertest.Eventually(t, "the search begins", func() bool {
-			return strings.Contains(c.Do("INFO", "commandstats"), fmt.Sprintf("cmdstat_ft.aggregate:calls=%d,", calls))
-		})
-		return searcher
+	step := " APPLY strlen(" + strings.Repeat("lower(upper(", 50) + "@padding" + strings.Repeat("))", 50) + ") AS x"
+	begin := func(searcher *servertest.Client) {
+		searcher.Send(servertest.Line("FT.AGGREGATE numbered * LOAD 1 @padding" + strings.Repeat(step, 250) + " GROUPBY 0 REDUCE SUM 1 @x TIMEOUT 0"))
+		servertest.Eventually(t, "the search begins", func() bool { return ts.host.Node.QueryMemory.Used() > 0 })
 	}
-	begin(" TIMEOUT 0").Close()
+	searcher := ts.dial()
+	begin(searcher)
+	searcher.Close()
 	servertest.Eventually(t, "the client is gone", func() bool { return infoOf(c, "connected_clients") == 1 })
 	awaitNoQueryMemory(t, ts)
-	begin(" TIMEOUT 0")
+
+	// A cursor outlives the client that opened it.
+	searcher = ts.dial()
+	_, id := cursorReply(t, replyLine(searcher, "FT.AGGREGATE numbered * LOAD 1 @padding WITHCURSOR COUNT 1"))
+	searcher.Close()
+	servertest.Eventually(t, "the client is gone", func() bool { return infoOf(c, "connected_clients") == 1 })
+	if _, next := cursorReply(t, replyLine(c, "FT.CURSOR READ numbered "+id+" COUNT 1000")); next != "0" {
+		t.Errorf("cursor %s is still open after its last row", next)
+	}
+
+	begin(c)
 	ts.end(false)
 	awaitNoQueryMemory(t, ts)
 }

@@ -141,7 +141,7 @@ func (s *Service) Aggregate(c Caller, args [][]byte, w *resp.Writer) error {
 		if len(list) == 0 {
 			return errNoIndex
 		}
-		a := &aggregation{aggregateCommand: x, merger: newMerger(list, &x.query), budget: s.newBudget(deadline)}
+		a := &aggregation{aggregateCommand: x, merger: newMerger(list, &x.query), budget: s.newBudget(c, deadline)}
 		a.pipeline = x.plan.Run(a.source, a.budget)
 		rows := newRowBuffer(w)
 		defer rows.Reset()

@@ -192,6 +192,7 @@ func (s *Service) ReadCursor(caller Caller, args [][]byte, w *resp.Writer) error
 		c.count = count
 	}
 	c.budget.SetDeadline(caller.Arrived.Add(c.timeout))
+	c.budget.SetAbandoned(caller.Gone) // a cursor outlives its earlier clients
 	rows := newRowBuffer(w)
 	defer rows.Reset()
 	ended, err := c.readRows(c.count, rows)

@@ -47,7 +47,7 @@ func (s *Service) Hybrid(c Caller, args [][]byte, w *resp.Writer) error {
 	}
 	deadline := c.Arrived.Add(x.timeout)
 	return s.retry(deadline, func() error {
-		f := &fusion{hybridCommand: x, service: s, request: c.request(opQuery, "ft.hybrid", args[1]), budget: s.newBudget(deadline), byKey: map[string]*fusedHit{}}
+		f := &fusion{hybridCommand: x, service: s, request: c.request(opQuery, "ft.hybrid", args[1]), budget: s.newBudget(c, deadline), byKey: map[string]*fusedHit{}}
 		defer f.budget.Release()
 		if err := f.addText(); err != nil {
 			return err

@@ -25,7 +25,7 @@ func (s *Service) TagValues(c Caller, args [][]byte, w *resp.Writer) error {
 			return errNoIndex
 		}
 		defer list.close()
-		b := s.newBudget(deadline)
+		b := s.newBudget(c, deadline)
 		defer b.Release()
 		var tags []string
 		for _, p := range list {
@@ -80,7 +80,7 @@ func (s *Service) explain(c Caller, command string, args [][]byte, write func(li
 	if err != nil {
 		return err
 	}
-	b := s.newBudget(c.Arrived.Add(x.timeout))
+	b := s.newBudget(c, c.Arrived.Add(x.timeout))
 	defer b.Release()
 	lines, err := replica.Explain(&x.query, def, b)
 	if err == nil {

@@ -157,7 +157,7 @@ func (s *Service) Search(c Caller, args [][]byte, w *resp.Writer) error {
 		if len(list) == 0 {
 			return errNoIndex
 		}
-		b := s.newBudget(deadline)
+		b := s.newBudget(c, deadline)
 		defer b.Release()
 		return x.reply(newMerger(list, &x.query), skipped, b, w)
 	})

@@ -102,9 +102,11 @@ func limitTimeout(d time.Duration) time.Duration {
 	return d
 }
 
-// newBudget returns the budget of a coordinator.
-func (s *Service) newBudget(deadline time.Time) *budget.Budget {
-	return budget.New(&s.host.Node.QueryMemory, deadline, s.ctx.Done())
+// newBudget returns the budget of a coordinator. It ends early if the client disconnects or the service stops.
+func (s *Service) newBudget(c Caller, deadline time.Time) *budget.Budget {
+	b := budget.New(&s.host.Node.QueryMemory, deadline, s.ctx.Done())
+	b.SetAbandoned(c.Gone)
+	return b
 }
 
 // replyError is the complete text of an error reply. Other errors get the code ERR.

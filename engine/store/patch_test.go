@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/internal/test/damage"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -314,34 +315,58 @@ func TestPatchIsRefusedAfterACheckpoint(t *testing.T) {
 	expectIntact(t, s, want)
 }
 
-func TestRepairContinuesAfterACrashAtAnyWrite(t *testing.T) {
+// damageTableAndValue returns a store with a damaged data block in a table, an unrelated damaged record in a value file,
+// and an intact source. The other blocks of a table are also read in the background, so their damage would be reported
+// at any time, even after the table has been restored.
+func damageTableAndValue(t *testing.T, keepCopies bool) (disk *vfs.MemFS, source *viewSource, want []string) {
 	shape := patchShape{keys: 600, value: func(i int, index uint64) []byte { return noise(i, index, 40+20*(i%2)) }}
-	disk := shape.build(t, 2)
+	disk = shape.build(t, 2)
 	intact := openUntilEnd(t, cloneDisk(disk))
-	want, source := state(t, intact), newViewSource(t, intact)
-	flipValues(t, disk, shape, 301)
-	if err := damage.File(disk, damage.Files(disk, "shard", "*.sst")[0], damage.Flip, rand.New(rand.NewPCG(1, 1))); err != nil {
-		t.Fatal(err)
+	flipValues(t, disk, shape, 10, 301)
+	if !keepCopies {
+		if err := damage.RemoveCopies(disk, "shard"); err != nil {
+			t.Fatal(err)
+		}
 	}
-	disk = cloneDisk(disk)
-	fs, crashes := crashtest.Watch(disk, func() bool { return true })
-	s := openWith(t, patchOptions(fs))
+	return disk, newViewSource(t, intact), state(t, intact)
+}
+
+func TestDamagedTableDoesNotHideADamagedValueFile(t *testing.T) {
+	disk, source, want := damageTableAndValue(t, false)
+	s := openUntilEnd(t, disk)
 	if err := patchAll(t, s, source); err != nil {
 		t.Fatal(err)
 	}
-	closeStore(t, s)
-	for i, crash := range crashes.All() {
-		if i%long.Or(1, 23) != 0 {
-			continue
-		}
-		s := openWith(t, patchOptions(crash.FS))
-		if err := patchAll(t, s, source); err != nil {
-			t.Errorf("%s: %v", crash.What, err)
-		}
-		if expectIntact(t, s, want); t.Failed() {
-			t.Fatal(crash.What)
-		}
-		closeStore(t, s)
+	expectIntact(t, s, want)
+}
+
+func TestRepairContinuesAfterACrashAtAnyWrite(t *testing.T) {
+	for name, keepCopies := range map[string]bool{"table is restored": true, "table is patched": false} {
+		t.Run(name, func(t *testing.T) {
+			disk, source, want := damageTableAndValue(t, keepCopies)
+			if err := fsutil.SyncDir(disk.OpenDir, "shard"); err != nil {
+				t.Fatal(err)
+			}
+			fs, crashes := crashtest.Watch(cloneDisk(disk), func() bool { return true })
+			s := openWith(t, patchOptions(fs))
+			if err := patchAll(t, s, source); err != nil {
+				t.Fatal(err)
+			}
+			closeStore(t, s)
+			for i, crash := range crashes.All() {
+				if i%long.Or(1, 23) != 0 {
+					continue
+				}
+				s := openWith(t, patchOptions(crash.FS))
+				if err := patchAll(t, s, source); err != nil {
+					t.Errorf("%s: %v", crash.What, err)
+				}
+				if expectIntact(t, s, want); t.Failed() {
+					t.Fatal(crash.What)
+				}
+				closeStore(t, s)
+			}
+		})
 	}
 }
 

@@ -161,7 +161,7 @@ func verifyDictionary(f *valueFile, file io.ReaderAt) error {
 }
 
 // checkLiveRecords verifies the records of a damaged value file that keys point to, on the disk, and returns the first
-// damage among them.
+// damage among them. If a table is unreadable, the damage names both files, so that a repair examines both.
 func (s *Store) checkLiveRecords(f *valueFile, pace uncached.Pace) (damage, err error) {
 	check := func(pointer) error { return f.corrupt(0, fs.ErrNotExist) }
 	file, err := uncached.Open(s.options.FS, f.path, pace)
@@ -177,7 +177,7 @@ func (s *Store) checkLiveRecords(f *valueFile, pace uncached.Pace) (damage, err 
 		}
 		var pointers []pointer
 		if pointers, from, err = s.pointersInto(f, from); errors.Is(err, ErrCorrupt) {
-			return err, nil
+			return fmt.Errorf("%s is damaged, and its keys cannot be listed: %w", f.path, err), nil
 		} else if err = cmp.Or(err, pace(0)); err != nil {
 			return nil, err
 		}

@@ -275,6 +275,10 @@ func TestComparisonBringsADamagedStoreToALaterIndex(t *testing.T) {
 	for _, shape := range patchShapes {
 		t.Run(shape.name, func(t *testing.T) {
 			disk, later := shape.build(t, 2), openUntilEnd(t, shape.build(t, 4))
+			// The damaged table must be replaced. If it were restored, a background read could still report it later.
+			if err := damage.RemoveCopies(disk, "shard"); err != nil {
+				t.Fatal(err)
+			}
 			rng := rand.New(rand.NewPCG(3, 4))
 			for _, pattern := range []string{"*.sst", "*.val"} {
 				if paths := damage.Files(disk, "shard", pattern); len(paths) > 0 {

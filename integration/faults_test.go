@@ -323,7 +323,7 @@ func tornServer(t *testing.T) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	content[bytes.LastIndex(content, tornMark)] ^= 1
+	clear(content[bytes.LastIndex(content, tornMark):][:len(tornMark)]) // one wrong bit would be damage, not a tear
 	if err := os.WriteFile(tail, content, 0o644); err != nil {
 		t.Fatal(err)
 	}

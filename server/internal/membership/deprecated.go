@@ -8,6 +8,3 @@ import "slices"
 func (m *ClusterMap) Present(s *ClusterShard) []*ClusterNode {
 	return slices.DeleteFunc(m.Members(s), func(n *ClusterNode) bool { return n.Down && n.ID != s.Leader })
 }
-
-// addresses is the name under which package node has released the type of Member.At.
-type addresses = Addresses

@@ -45,9 +45,9 @@ func (r *receiveSlot) acquire(term uint64, abort func()) (release func(), ok boo
 		if term <= r.term {
 			return nil, false
 		}
-		r.abort()
-		done := r.done
+		abortCurrent, done := r.abort, r.done
 		r.Unlock()
+		abortCurrent() // closing a connection takes locks
 		<-done
 		r.Lock()
 	}

@@ -30,7 +30,12 @@ const (
 	// at least minRecountInterval, and recountFactor times as long as the last count took.
 	minRecountInterval = 10 * time.Minute
 	recountFactor      = 100
-	measureBackoff     = time.Minute // after an error
+
+	// After an error, such as damage that is being repaired, a measurement is retried after measureRetryFactor times its
+	// duration, within these bounds. The database's limit is not enforced until then.
+	minMeasureRetryDelay = time.Second
+	maxMeasureRetryDelay = time.Minute
+	measureRetryFactor   = 10
 )
 
 // databaseLimits is the state with which a shard enforces the limits of databases.
@@ -48,8 +53,9 @@ type databaseLimits struct {
 	surveyed  time.Duration // uptime at which the need to measure was last checked
 	measureAt atomic.Int64  // uptime before which no database is measured
 
-	recountAt [keyspace.Databases]atomic.Int64 // uptime
-	choosers  chooserSet                       // for jobLimitDatabases
+	recountAt    [keyspace.Databases]atomic.Int64 // uptime
+	measureFails [keyspace.Databases]atomic.Bool  // the last measurement has failed
+	choosers     chooserSet                       // for jobLimitDatabases
 }
 
 // pressure returns the write pressure from databases that grow beyond their limits faster than they are evicted.
@@ -244,10 +250,13 @@ func (sh *Shard) measureDatabases(ctx context.Context, wanted map[int]front.Accu
 	for db, accuracy := range wanted {
 		begun := n.uptime()
 		if err := sh.Engine.Keys().MeasureDatabase(db, accuracy, func() bool { pace(); return ctx.Err() == nil }); err != nil {
-			n.log.Warn("the size of a database could not be determined; the node will retry", "shard", sh.ID, "database", db, "error", err)
-			l.measureAt.Store(int64(n.uptime() + measureBackoff))
+			if !l.measureFails[db].Swap(true) {
+				n.log.Warn("the size of a database could not be determined; the node will retry", "shard", sh.ID, "database", db, "error", err)
+			}
+			l.measureAt.Store(int64(n.uptime() + min(max(measureRetryFactor*(n.uptime()-begun), minMeasureRetryDelay), maxMeasureRetryDelay)))
 			continue
 		}
+		l.measureFails[db].Store(false)
 		l.recountAt[db].Store(int64(n.uptime() + max(minRecountInterval, recountFactor*(n.uptime()-begun))))
 	}
 }

@@ -14,6 +14,9 @@ type feature struct {
 	needs   []string
 	// replicated marks a feature that conflicts with single-node.
 	replicated bool
+	// maskedBy lists features with which the checks cannot see what this one provokes. One seed in focusOneIn has the
+	// feature without them, whatever its percent.
+	maskedBy []string
 
 	// keys adds a kind of key to the cache workload, whose checks then apply to it.
 	keys *keyKind
@@ -87,6 +90,8 @@ var features = []feature{
 	{name: "restart", percent: 25, weight: 2, inject: inSource(restart)},
 	{name: "save-kill", percent: 25, weight: 2, inject: inSource(saveAndKill)},
 	{name: "db-config-outage", percent: 40, needs: []string{"db-limit"}, weight: 1, exclusive: true, inject: changeSettingsBeforeOutage},
+	{name: "migrate-near-limit", percent: 30, needs: []string{"shards", "db-limit"}, maskedBy: []string{"feeds", "maxdisk", "no-overflow"},
+		exclusive: true, inject: migrateNearLimit}, // it takes too long to be repeated
 	{name: "rolling", percent: 20, weight: 1, exclusive: true, inject: inSource(rollingRestart)},
 	{name: "clock", percent: 20, weight: 1, inject: inSource(skewClock)},
 	{name: "suspend", percent: 25, replicated: true, weight: 3, targetsLeader: true, inject: inSource(suspend)},

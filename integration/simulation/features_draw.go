@@ -67,6 +67,9 @@ func DrawFeatures(seed uint64, filter string) (FeatureSet, error) {
 	if set.hasConflict() || set.hasAny(slices.Collect(maps.Keys(excluded))...) {
 		return nil, fmt.Errorf("no seed can have the features %q", filter)
 	}
+	if !excluded["only"] {
+		set.focus(seed, excluded)
+	}
 	for _, f := range features {
 		if excluded["only"] || excluded[f.name] || set[f.name] || !set.hasAll(f.needs) || newRand(seed, f.name).IntN(100) >= f.percent {
 			continue
@@ -76,6 +79,26 @@ func DrawFeatures(seed uint64, filter string) (FeatureSet, error) {
 		}
 	}
 	return set, nil
+}
+
+const focusOneIn = 8
+
+// focus adds a feature that others mask to one seed in focusOneIn and excludes those others, if the filter allows it.
+func (s FeatureSet) focus(seed uint64, excluded FeatureSet) {
+	for _, f := range features {
+		if f.maskedBy == nil || newRand(seed, "focus on "+f.name).IntN(focusOneIn) > 0 {
+			continue
+		}
+		with := maps.Clone(s)
+		with.addWithNeeds(f.name)
+		if with.hasConflict() || with.hasAny(f.maskedBy...) || with.hasAny(slices.Collect(maps.Keys(excluded))...) {
+			continue
+		}
+		maps.Copy(s, with)
+		for _, name := range f.maskedBy {
+			excluded[name] = true
+		}
+	}
 }
 
 // newRand returns a seed's random source for one purpose. Excluding a feature therefore leaves the other draws unchanged.

@@ -174,7 +174,7 @@ func TestPrintCoverage(t *testing.T) {
 
 func TestSeedsDrawEveryPairOfFeatures(t *testing.T) {
 	var sets []FeatureSet
-	for seed := range uint64(700) {
+	for seed := range uint64(1000) {
 		set, err := DrawFeatures(seed, "")
 		check(t, err)
 		if set.hasConflict() || slices.ContainsFunc(set.list(), func(f feature) bool { return !set.hasAll(f.needs) }) {
@@ -187,6 +187,27 @@ func TestSeedsDrawEveryPairOfFeatures(t *testing.T) {
 	}
 	if uncovered, possible := UncoveredPairs([]FeatureSet{{"kill": true, "feeds": true}}); len(uncovered) != possible-1 {
 		t.Errorf("one pair leaves %d of %d uncovered", len(uncovered), possible)
+	}
+}
+
+func TestSeedsOftenDrawFeaturesUnmasked(t *testing.T) {
+	const seeds = 1000
+	for _, f := range features {
+		if f.maskedBy == nil {
+			continue
+		}
+		count := 0
+		for seed := range uint64(seeds) {
+			set, err := DrawFeatures(seed, "")
+			check(t, err)
+			if set[f.name] && !set.hasAny(f.maskedBy...) {
+				count++
+			}
+		}
+		t.Logf("%d of %d seeds have %s without %v", count, seeds, f.name, f.maskedBy)
+		if count < seeds/focusOneIn {
+			t.Errorf("want at least %d", seeds/focusOneIn)
+		}
 	}
 }
 

@@ -173,6 +173,12 @@ func (c *cache) runBlock(block int, stop <-chan struct{}) {
 	})
 }
 
+// rewritePeriod returns the time in which the clients of a healthy cluster rewrite all keys except the bulk keys.
+func (c *cache) rewritePeriod() time.Duration {
+	small, _ := splitBulk(c.blocks[0])
+	return time.Duration(len(small)/cacheBatchKeys+1) * cacheInterval
+}
+
 func splitBulk(keys []*cachedKey) (small, bulk []*cachedKey) {
 	for _, k := range keys {
 		if k.kind == &bulkKeys {

@@ -24,7 +24,8 @@ func TestRestoreFromFollowsSuccessors(t *testing.T) {
 			c.Must("CONFIG SET backup-to "+place, "+OK\r\n")
 			servertest.Eventually(t, "a backup is taken", func() bool {
 				manifests, _ := filepath.Glob(filepath.Join(place, id, "backups", "*", "manifest.json"))
-				return len(manifests) > 0
+				// A node that stops while it stores the manifest deletes the backup again.
+				return len(manifests) > 0 && !strings.Contains(c.Do("INFO", "persistence"), "backup_last_ok_age:-1")
 			})
 		}
 		return id

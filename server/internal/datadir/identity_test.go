@@ -24,7 +24,7 @@ func TestIdentityIsKept(t *testing.T) {
 	}
 }
 
-// A folder whose identity cannot be read must not begin a life of its own.
+// A directory whose identity cannot be read must not get a new one.
 func TestDamagedIdentityIsRefused(t *testing.T) {
 	for _, text := range []string{"", "{", `{"node":"abc"}`, `{"node":"` + strings.Repeat("a", 40) + `","cluster":"x"}`, `{"nodes":1}`} {
 		dir := t.TempDir()

@@ -4,139 +4,89 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 )
 
 // diskReport has the results of the disk benchmark, with the samples of all rounds.
 type diskReport struct {
-	Setup     string          `json:"setup"`
-	Workloads []*diskWorkload `json:"workloads"`
-	Figures   []*diskMetric   `json:"figures"`
+	Setup       string     `json:"setup"`
+	Servers     []string   `json:"servers"`
+	RandomReads []float64  `json:"disk_random_reads_per_second"`
+	Rows        []*diskRow `json:"workloads"`
 }
 
-type diskWorkload struct {
-	Name    string                  `json:"name"`
-	Samples map[string][]diskSample `json:"samples"` // by server
+// diskRow has the results of one workload on one data set.
+type diskRow struct {
+	Name      string                  `json:"name"`
+	ColdReads bool                    `json:"-"`       // the rate is compared with the disk's random reads
+	Samples   map[string][]diskSample `json:"samples"` // by server
 }
 
 // diskSample is the result of one workload on one server in one round.
 type diskSample struct {
 	Rate              float64 `json:"requests_per_second"`
-	P99Millis         float64 `json:"p99_ms"` // of whole pipelines
+	LongestMillis     float64 `json:"longest_ms"` // of whole pipelines
+	P99Millis         float64 `json:"p99_ms"`
 	CPUMicros         float64 `json:"cpu_us_per_request"`
+	ReadPerRequest    float64 `json:"bytes_read_per_request"`
 	WrittenPerRequest float64 `json:"bytes_written_per_request"`
 	RSSMB             float64 `json:"peak_rss_mib"`
-	DiskMB            float64 `json:"disk_mib"` // at the end, without the log
-	LogMB             float64 `json:"log_mib"`
+	DiskMB            float64 `json:"disk_mib"` // at the end, with the log
 }
 
-// target is the bound for Larder's median of a metric. A zero field is no bound.
-type target struct {
-	AtMost  float64 `json:"at_most,omitempty"`
-	AtLeast float64 `json:"at_least,omitempty"`
+func (r *diskReport) addRow(name string, coldReads bool) *diskRow {
+	row := &diskRow{name, coldReads, map[string][]diskSample{}}
+	r.Rows = append(r.Rows, row)
+	return row
 }
 
-type diskMetric struct {
-	Name string `json:"name"`
-	target
-	Samples map[string][]float64 `json:"samples"` // by server
+func (row *diskRow) add(server string, s diskSample) {
+	row.Samples[server] = append(row.Samples[server], s)
+	fmt.Fprintf(os.Stderr, "%s, %s: %s/s, longest %s ms, %s µs CPU\n", server, row.Name, number(s.Rate), number(s.LongestMillis), number(s.CPUMicros))
 }
 
-var diskServers = []string{"larder", "kvrocks"}
-
-func (r *diskReport) addSample(name, server string, s diskSample) {
-	i := slices.IndexFunc(r.Workloads, func(w *diskWorkload) bool { return w.Name == name })
-	if i < 0 {
-		i = len(r.Workloads)
-		r.Workloads = append(r.Workloads, &diskWorkload{name, map[string][]diskSample{}})
-	}
-	r.Workloads[i].Samples[server] = append(r.Workloads[i].Samples[server], s)
-	fmt.Fprintf(os.Stderr, "%s, %s: %s/s, p99 %s ms, %s µs CPU, %s bytes written\n", server, name,
-		number(s.Rate), number(s.P99Millis), number(s.CPUMicros), number(s.WrittenPerRequest))
-}
-
-func (r *diskReport) addMetric(name, server string, value float64, t target) {
-	i := slices.IndexFunc(r.Figures, func(f *diskMetric) bool { return f.Name == name })
-	if i < 0 {
-		i = len(r.Figures)
-		r.Figures = append(r.Figures, &diskMetric{name, t, map[string][]float64{}})
-	}
-	r.Figures[i].Samples[server] = append(r.Figures[i].Samples[server], value)
-	fmt.Fprintf(os.Stderr, "%s, %s: %s\n", server, name, number(value))
-}
-
-// column returns one field of a server's samples.
-func (w *diskWorkload) column(server string, field func(diskSample) float64) []float64 {
-	return column(w.Samples[server], field)
-}
-
-// medianAndRange formats the samples of the rounds.
-func medianAndRange(values []float64) string {
-	switch len(values) {
-	case 0:
-		return ""
-	case 1:
-		return number(values[0])
-	}
-	return fmt.Sprintf("%s (%s–%s)", number(median(values)), number(slices.Min(values)), number(slices.Max(values)))
-}
-
-func verdict(met bool) string {
-	if met {
-		return "met"
-	}
-	return "**missed**"
-}
+const diskTableHead = "| workload | server | requests per second | over Kvrocks, by round | over the disk's reads | longest request, ms | p99, ms " +
+	"| CPU per request, µs | bytes read per request | bytes written per request | peak RSS, MiB | disk use, MiB |\n" +
+	"|---|---|---|---|---|---|---|---|---|---|---|---|\n"
 
 func (r *diskReport) print(out io.Writer) {
-	fmt.Fprintf(out, "%s\n\n| requests per second | larder | kvrocks | ratio | at least 1 |\n|---|---|---|---|---|\n", r.Setup)
-	for _, w := range r.Workloads {
-		rate := func(s diskSample) float64 { return s.Rate }
-		ours, theirs := w.column("larder", rate), w.column("kvrocks", rate)
-		ratio, met := "", ""
-		if len(ours) > 0 && len(theirs) > 0 {
-			ratio, met = fmt.Sprintf("%.2f", median(ours)/median(theirs)), verdict(median(ours) >= median(theirs))
-		}
-		fmt.Fprintf(out, "| %s | %s | %s | %s | %s |\n", w.Name, medianAndRange(ours), medianAndRange(theirs), ratio, met)
+	fmt.Fprintln(out, r.Setup)
+	if len(r.RandomReads) > 0 {
+		fmt.Fprintf(out, "The disk's random reads of 4 KiB per second, on one core: %s.\n", medianAndRange(r.RandomReads))
 	}
-	r.printCosts(out)
-	if len(r.Figures) > 0 {
-		fmt.Fprint(out, "\n| | larder | kvrocks | target | |\n|---|---|---|---|---|\n")
-	}
-	for _, f := range r.Figures {
-		ours, bound, met := f.Samples["larder"], "", ""
-		switch {
-		case len(ours) == 0:
-		case f.AtMost != 0:
-			bound, met = "at most "+number(f.AtMost), verdict(median(ours) <= f.AtMost)
-		case f.AtLeast != 0:
-			bound, met = "at least "+number(f.AtLeast), verdict(median(ours) >= f.AtLeast)
-		}
-		fmt.Fprintf(out, "| %s | %s | %s | %s | %s |\n", f.Name, medianAndRange(ours), medianAndRange(f.Samples["kvrocks"]), bound, met)
+	fmt.Fprint(out, "\n", diskTableHead)
+	for _, row := range r.Rows {
+		r.printRow(out, row)
 	}
 }
 
-func (r *diskReport) printCosts(out io.Writer) {
-	fields := []func(diskSample) float64{
-		func(s diskSample) float64 { return s.P99Millis },
-		func(s diskSample) float64 { return s.CPUMicros },
-		func(s diskSample) float64 { return s.WrittenPerRequest },
-		func(s diskSample) float64 { return s.RSSMB },
-		func(s diskSample) float64 { return s.DiskMB },
-		func(s diskSample) float64 { return s.LogMB },
-	}
-	fmt.Fprint(out, "\n| medians | server | p99 of a pipeline, ms | CPU per request, µs | bytes written per request | peak RSS, MiB | data on disk, MiB | log, MiB |\n",
-		"|---|---|---|---|---|---|---|---|\n")
-	for _, w := range r.Workloads {
-		for _, server := range diskServers {
-			if len(w.Samples[server]) == 0 {
-				continue
-			}
-			fmt.Fprintf(out, "| %s | %s |", w.Name, server)
-			for _, field := range fields {
-				fmt.Fprintf(out, " %s |", number(median(w.column(server, field))))
-			}
-			fmt.Fprintln(out)
+// printRow prints one line for each server.
+func (r *diskReport) printRow(out io.Writer, row *diskRow) {
+	for _, server := range r.Servers {
+		samples, peer := row.Samples[server], row.Samples["kvrocks"]
+		if len(samples) == 0 {
+			continue
 		}
+		rates := column(samples, func(s diskSample) float64 { return s.Rate })
+		var overPeer, overDisk []float64
+		for i := 0; server != "kvrocks" && i < min(len(rates), len(peer)); i++ {
+			overPeer = append(overPeer, rates[i]/peer[i].Rate)
+		}
+		if row.ColdReads && len(r.RandomReads) > 0 {
+			overDisk = []float64{median(rates) / median(r.RandomReads)}
+		}
+		fmt.Fprintf(out, "| %s | %s |", row.Name, server)
+		for _, values := range [][]float64{
+			rates, overPeer, overDisk,
+			column(samples, func(s diskSample) float64 { return s.LongestMillis }),
+			column(samples, func(s diskSample) float64 { return s.P99Millis }),
+			column(samples, func(s diskSample) float64 { return s.CPUMicros }),
+			column(samples, func(s diskSample) float64 { return s.ReadPerRequest }),
+			column(samples, func(s diskSample) float64 { return s.WrittenPerRequest }),
+			column(samples, func(s diskSample) float64 { return s.RSSMB }),
+			column(samples, func(s diskSample) float64 { return s.DiskMB }),
+		} {
+			fmt.Fprintf(out, " %s |", medianAndRange(values))
+		}
+		fmt.Fprintln(out)
 	}
 }

@@ -2,8 +2,10 @@ package main
 
 import (
 	"math"
+	"path"
 	"strings"
 	"testing"
+	"testing/fstest"
 )
 
 func TestZipfKeyFollowsDistribution(t *testing.T) {
@@ -24,18 +26,37 @@ func TestZipfKeyFollowsDistribution(t *testing.T) {
 	}
 }
 
-func TestDiskReportShowsMediansAndVerdicts(t *testing.T) {
-	var r diskReport
+func TestDiskReportShowsMediansAndRatios(t *testing.T) {
+	r := diskReport{Servers: []string{"larder", "kvrocks"}, RandomReads: []float64{100, 200, 400}}
+	row := &diskRow{Name: "GET", ColdReads: true, Samples: map[string][]diskSample{}}
+	r.Rows = append(r.Rows, row)
 	for _, rate := range []float64{30, 90, 40} {
-		r.addSample("GET", "larder", diskSample{Rate: rate})
-		r.addSample("GET", "kvrocks", diskSample{Rate: 50})
-		r.addMetric("amplification", "larder", rate/10, target{AtMost: 4})
+		row.Samples["larder"] = append(row.Samples["larder"], diskSample{Rate: rate, LongestMillis: 2 * rate})
+		row.Samples["kvrocks"] = append(row.Samples["kvrocks"], diskSample{Rate: 50})
 	}
 	var out strings.Builder
 	r.print(&out)
-	for _, want := range []string{"| GET | 40 (30–90) | 50 (50–50) | 0.80 | **missed** |", "| amplification | 4.00 (3.00–9.00) |  | at most 4.00 | met |"} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("the report lacks %q:\n%s", want, out.String())
+	if want := "| GET | larder | 40 (30–90) | 0.80 (0.60–1.80) | 0.20 | 80 (60–180) |"; !strings.Contains(out.String(), want) {
+		t.Errorf("the report lacks %q:\n%s", want, out.String())
+	}
+}
+
+func TestCgroupParentHasMemoryController(t *testing.T) {
+	for _, c := range []struct {
+		groups, delegating, want string
+		v2                       bool
+	}{
+		{"4:cpu,memory:/a/b\n0::/\n", "", "/sys/fs/cgroup/memory/a/b", false},
+		{"0::/a/b\n", "a", "/sys/fs/cgroup/a", true},
+		{"0::/\n", "", "/sys/fs/cgroup", true},
+		{"0::/a/b\n", "other", "", false},
+	} {
+		got, v2, err := cgroupParent(fstest.MapFS{
+			"proc/self/cgroup": {Data: []byte(c.groups)},
+			path.Join("sys/fs/cgroup", c.delegating, "cgroup.subtree_control"): {Data: []byte("cpu memory\n")},
+		})
+		if got != c.want || v2 != c.v2 || (err != nil) != (c.want == "") {
+			t.Errorf("%q: got %q, %t, %v; want %q, %t", c.groups, got, v2, err, c.want, c.v2)
 		}
 	}
 }

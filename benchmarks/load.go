@@ -105,11 +105,15 @@ func runPipelinedRange(ctx context.Context, s *server, from, to int, command fun
 
 func appendCommand(out []byte, args ...[]byte) []byte {
 	out = strconv.AppendInt(append(out, '*'), int64(len(args)), 10)
+	return appendArguments(append(out, "\r\n"...), args...)
+}
+
+func appendArguments(out []byte, args ...[]byte) []byte {
 	for _, a := range args {
-		out = strconv.AppendInt(append(out, "\r\n$"...), int64(len(a)), 10)
-		out = append(append(out, "\r\n"...), a...)
+		out = strconv.AppendInt(append(out, '$'), int64(len(a)), 10)
+		out = append(append(append(out, "\r\n"...), a...), "\r\n"...)
 	}
-	return append(out, "\r\n"...)
+	return out
 }
 
 // runMix alternates GET and SET on all connections at a total rate, and returns the sorted latencies. They count from each request's

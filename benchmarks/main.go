@@ -4,7 +4,7 @@
 //	go run ./benchmarks [-quick] [-rounds n] [-only name,…] [-json file]
 //
 // The part "peers" compares in-memory throughput with Redis 8.8 and Valkey 9.1 (peers.go), and "disk" compares with Kvrocks (disk.go).
-// Both generate their own load (disk_load.go). The other parts compare with the installed redis-server, mostly through
+// Both generate their own load (workload.go). The other parts compare with the installed redis-server, mostly through
 // redis-benchmark. Those from "replication" to "scrub" run several Larder processes (cluster.go).
 // The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
 // The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go).
@@ -42,6 +42,7 @@ type bench struct {
 	rounds int
 	sizes  sizes
 	report report
+	cgroup *memoryCgroup // for new servers; nil if their memory is not limited
 
 	peerOptions   peerOptions
 	bulkOptions   bulkOptions
@@ -53,30 +54,26 @@ type bench struct {
 
 // sizes are the data sizes and durations of the benchmarks.
 type sizes struct {
-	keys          int           // for benchmarks that fill a server with strings
-	seconds       time.Duration // approximate length of a throughput measurement
-	manyKeys      int           // for memory per key and restart time
-	overflowBytes int64
-	overflowMax   int64 // maxmemory
-	mix           time.Duration
-	members       int           // in the collections that are read and combined
-	manyMembers   int           // for memory per member
-	observation   time.Duration // for observing background work
-	evictionMax   int64         // Larder's maxmemory
-	evictionGets  int           // GETs per key held
-	kills         int           // leader kills
-	workers       int           // idle clients blocked in BRPOP
-	warmupMax     int64         // maxmemory of the restarted cache
-	warmupUse     time.Duration // length of the load before the restart
+	keys         int           // for benchmarks that fill a server with strings
+	seconds      time.Duration // approximate length of a throughput measurement
+	manyKeys     int           // for memory per key and restart time
+	mix          time.Duration
+	members      int           // in the collections that are read and combined
+	manyMembers  int           // for memory per member
+	observation  time.Duration // for observing background work
+	evictionMax  int64         // Larder's maxmemory
+	evictionGets int           // GETs per key held
+	kills        int           // leader kills
+	workers      int           // idle clients blocked in BRPOP
+	warmupMax    int64         // maxmemory of the restarted cache
+	warmupUse    time.Duration // length of the load before the restart
 }
 
-var fullSizes = sizes{keys: 1_000_000, seconds: 4 * time.Second, manyKeys: 3_000_000,
-	overflowBytes: 3 << 30, overflowMax: 256 << 20, mix: 10 * time.Second,
+var fullSizes = sizes{keys: 1_000_000, seconds: 4 * time.Second, manyKeys: 3_000_000, mix: 10 * time.Second,
 	members: 1_000_000, manyMembers: 3_000_000, observation: time.Minute,
 	evictionMax: 64 << 20, evictionGets: 40, kills: 30, workers: 10_000, warmupMax: 32 << 20, warmupUse: 40 * time.Second}
 
-var quickSizes = sizes{keys: 100_000, seconds: time.Second, manyKeys: 300_000,
-	overflowBytes: 400 << 20, overflowMax: 64 << 20, mix: 3 * time.Second,
+var quickSizes = sizes{keys: 100_000, seconds: time.Second, manyKeys: 300_000, mix: 3 * time.Second,
 	members: 100_000, manyMembers: 300_000, observation: 5 * time.Second,
 	evictionMax: 24 << 20, evictionGets: 30, kills: 5, workers: 1000, warmupMax: 16 << 20, warmupUse: 8 * time.Second}
 
@@ -91,7 +88,6 @@ var measurements = []measurement{
 	{"cores", (*bench).cores},
 	{"memory", (*bench).memoryAndRestart},
 	{"tenfold", (*bench).tenfold},
-	{"overflow", (*bench).overflow},
 	{"smoothness", (*bench).smoothness},
 	{"collections", (*bench).collections},
 	{"members", (*bench).members},
@@ -117,17 +113,13 @@ var measurements = []measurement{
 	{"steady", (*bench).steady},
 }
 
-// longMeasurements can take hours, and run only if -only names them.
+// longMeasurements take long or need special setup, and run only if -only names them.
 var longMeasurements = []string{"invalidation", "search", "bulk", "disk", "steady"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
 func main() {
-	do := run
-	if len(os.Args) > 1 && os.Args[1] == pebbleServer {
-		do = func() error { return servePebble(os.Args[2:]) }
-	}
-	if err := do(); err != nil {
+	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "benchmarks:", err)
 		os.Exit(1)
 	}

@@ -189,3 +189,27 @@ func median[T cmp.Ordered](values []T) T {
 	sorted := slices.Sorted(slices.Values(values))
 	return sorted[len(sorted)/2]
 }
+
+// target is the bound for Larder's median of a metric. A zero field is no bound.
+type target struct {
+	AtMost  float64 `json:"at_most,omitempty"`
+	AtLeast float64 `json:"at_least,omitempty"`
+}
+
+// medianAndRange formats the samples of the rounds.
+func medianAndRange(values []float64) string {
+	switch len(values) {
+	case 0:
+		return ""
+	case 1:
+		return number(values[0])
+	}
+	return fmt.Sprintf("%s (%s–%s)", number(median(values)), number(slices.Min(values)), number(slices.Max(values)))
+}
+
+func verdict(met bool) string {
+	if met {
+		return "met"
+	}
+	return "**missed**"
+}

@@ -21,6 +21,7 @@ type server struct {
 	port   int
 	dir    string
 	args   []string
+	cgroup *memoryCgroup // may be nil
 	cmd    *exec.Cmd
 	output outputBuffer
 	exited chan struct{}
@@ -80,14 +81,15 @@ func (b *bench) prepare(name string, args []string) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &server{name: name, dir: dir, port: port}
+	s := &server{name: name, dir: dir, port: port, cgroup: b.cgroup}
 	s.args = append(args, "--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--dir", dir, "--loglevel", "warning")
 	return s, nil
 }
 
 // launch starts the process.
 func (s *server) launch() error {
-	s.cmd = exec.Command(s.args[0], s.args[1:]...)
+	args := s.cgroup.wrap(s.args)
+	s.cmd = exec.Command(args[0], args[1:]...)
 	s.cmd.Stdout, s.cmd.Stderr = &s.output, &s.output
 	killOnParentExit(s.cmd)
 	if err := s.cmd.Start(); err != nil {

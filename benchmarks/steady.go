@@ -57,7 +57,6 @@ var steadyWorkloads = []steadyWorkload{
 	{name: "overload", title: "full cache at twice the sustainable rate", traffic: cacheOf(50, 250, false), evicts: true, overload: true},
 	{name: "overload-inserts", title: "new keys at twice the sustainable rate", traffic: cacheOf(50, 250, true), evicts: true, overload: true},
 	{name: "tenfold", title: "full cache with ten times the data and memory", traffic: cacheOf(50, 250, false), evicts: true, scale: 10},
-	{name: "small", title: "throughput with values of 100 bytes", peers: []string{"kvrocks"}, run: (*steadySession).smallValueThroughput},
 	{name: "json", title: "disk use of JSON values of 400 bytes", peers: []string{"kvrocks"}, run: (*steadySession).jsonDiskUse},
 	{name: "soak", title: "full cache on three nodes, with a failover and a backup", traffic: cacheOf(50, 250, false), evicts: true, run: (*steadySession).soak},
 }

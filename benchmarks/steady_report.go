@@ -87,8 +87,6 @@ func (r *steadyReport) addRatios() {
 		for _, row := range t.Rows {
 			suffix, base, g := ", over Kvrocks's", row.Samples["kvrocks"], goal{}
 			switch {
-			case t.Name == "small":
-				g = atLeast(1, 1.5)
 			case t.Name == "json":
 				g = atMost(1.25, 1)
 			case t.Name == "tenfold" && (row.Name == pauseRow || row.Name == cpuRow):

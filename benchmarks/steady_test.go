@@ -117,8 +117,8 @@ func TestSteadyReportShowsRatiosAndVerdicts(t *testing.T) {
 	for _, pause := range []float64{30, 90, 40} {
 		r.table("cache", "").add(pauseRow, "larder", pause, atMost(100, 25))
 		r.table("tenfold", "").add(pauseRow, "larder", 2*pause, goal{})
-		r.table("small", "").add("GET", "larder", pause, goal{})
-		r.table("small", "").add("GET", "kvrocks", 32, goal{})
+		r.table("json", "").add("size", "larder", pause, goal{})
+		r.table("json", "").add("size", "kvrocks", 32, goal{})
 	}
 	r.addRatios()
 	var out strings.Builder
@@ -126,7 +126,7 @@ func TestSteadyReportShowsRatiosAndVerdicts(t *testing.T) {
 	for _, want := range []string{
 		"| 40 (30–90) | at most 100: met | at most 25: **missed** |",
 		"over that of the cache workload | 2.00 | at most 1.5: **missed** |",
-		"| GET, over Kvrocks's | 1.25 |  | at least 1: met | at least 1.5: **missed** |",
+		"| size, over Kvrocks's | 1.25 |  | at most 1.25: met | at most 1: **missed** |",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the report lacks %q:\n%s", want, out.String())

@@ -24,12 +24,11 @@ type workload struct {
 	pipeline    int
 	writeShare  float64
 	zipf        bool          // keys are drawn with Zipf's exponent 0.99 instead of uniformly
-	sequential  bool          // keys are used in order, from firstKey on
-	firstKey    int           // only if sequential
+	sequential  bool          // keys are used in order
 	requests    int           // in all; 0: the workload runs for duration
 	duration    time.Duration // only if requests is 0
 	rate        float64       // requests per second; 0: as fast as the server replies
-	dropCache   bool          // the server's files are dropped from the page cache, at the start and every half second
+	multiSet    bool          // the keys of a pipeline are set by one MSET
 }
 
 // outcome is the result of a workload, as measured by the client.
@@ -106,7 +105,7 @@ type driver struct {
 func (d *driver) keyNumber(request int) int {
 	switch {
 	case d.sequential:
-		return d.firstKey + request
+		return request
 	case d.zipf:
 		return zipfKey(d.random.Float64(), d.keys)
 	default:
@@ -118,16 +117,24 @@ func (d *driver) keyNumber(request int) int {
 func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 	d.out = d.out[:0]
 	key := []byte("key:000000000000")
+	replies := count
+	if d.multiSet {
+		d.out, replies = fmt.Appendf(d.out, "*%d\r\n$4\r\nMSET\r\n", 1+2*count), 1
+	}
 	for i := range count {
 		if d.template != nil {
 			d.out = d.template.appendRequest(d.out, d.random, func() int { return d.keyNumber(first + i) })
 			continue
 		}
 		putDigits(key[len(key)-numberDigits:], d.keyNumber(first+i))
-		if d.random.Float64() < d.writeShare {
+		switch {
+		case d.multiSet:
+			randomize(d.random, d.value)
+			d.out = appendArguments(d.out, key, d.value[:d.valueSize])
+		case d.random.Float64() < d.writeShare:
 			randomize(d.random, d.value)
 			d.out = appendCommand(d.out, []byte("SET"), key, d.value[:d.valueSize])
-		} else {
+		default:
 			d.out = appendCommand(d.out, []byte("GET"), key)
 		}
 	}
@@ -137,7 +144,7 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 	}
 	var buffer [24]byte
 	valueHead := append(strconv.AppendInt(append(buffer[:0], '$'), int64(d.valueSize), 10), "\r\n"...)
-	for range count {
+	for range replies {
 		if d.template != nil {
 			if err := discardReply(d.in); err != nil {
 				return 0, err
@@ -157,48 +164,6 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 		}
 	}
 	return time.Since(sent), nil
-}
-
-// measure runs a workload and records it with the server's costs.
-func (d *diskSession) measure(name string, w workload) (s diskSample, err error) {
-	stop := func() {}
-	var dropErr error
-	if w.dropCache {
-		if err := dropPageCache(d.server.dir, true); err != nil {
-			return s, err
-		}
-		stop = every(500*time.Millisecond, func() { dropErr = dropPageCache(d.server.dir, false) })
-	}
-	cpuBefore, writtenBefore, err := d.server.costs()
-	if err != nil {
-		stop()
-		return s, err
-	}
-	peakRSS := watchResident(d.server)
-	o, err := d.drive(d.server, w)
-	s.RSSMB = float64(peakRSS()) / (1 << 20)
-	stop()
-	if err != nil {
-		return s, fmt.Errorf("%s: %w", name, err)
-	}
-	if dropErr != nil {
-		return s, dropErr
-	}
-	cpu, written, err := d.server.costs()
-	if err != nil {
-		return s, err
-	}
-	data, log := directoryUse(d.server.dir)
-	s.Rate, s.P99Millis = o.rate(), o.p99()
-	s.CPUMicros = float64((cpu - cpuBefore).Microseconds()) / float64(o.requests)
-	s.WrittenPerRequest = float64(written-writtenBefore) / float64(o.requests)
-	s.DiskMB, s.LogMB = float64(data)/(1<<20), float64(log)/(1<<20)
-	d.report.Disk.addSample(name, d.engine.name, s)
-	return s, nil
-}
-
-func (d *diskSession) addMetric(name string, value float64, t target) {
-	d.report.Disk.addMetric(name, d.engine.name, value, t)
 }
 
 // costs returns the CPU time of the process, and the bytes that it has written to files.

@@ -7,43 +7,9 @@ import (
 )
 
 const (
-	smallKeysPerMB = 6_000_000 / 128 // of memory
-	jsonValueSize  = 400
-	jsonRow        = "bytes on disk per key, without the log"
+	jsonValueSize = 400
+	jsonRow       = "bytes on disk per key, without the log"
 )
-
-// smallValueThroughput runs the workloads of the disk benchmark on values of 100 bytes, each for a tenth of the duration.
-func (s *steadySession) smallValueThroughput() error {
-	if err := s.startServer(); err != nil {
-		return err
-	}
-	steps := []struct {
-		name   string
-		change func(*workload)
-	}{
-		{"load, pipeline 16", func(w *workload) { w.writeShare, w.pipeline, w.sequential, w.requests = 1, 16, true, w.keys }},
-		{"GET, uniform", func(*workload) {}},
-		{"GET, uniform, pipeline 16", func(w *workload) { w.pipeline = 16 }},
-		{"GET, Zipf 0.99", func(w *workload) { w.zipf = true }},
-		{"half GET, half SET, Zipf 0.99", func(w *workload) { w.zipf, w.writeShare = true, 0.5 }},
-		{"overwrite, pipeline 16", func(w *workload) { w.writeShare, w.pipeline = 1, 16 }},
-	}
-	for _, step := range steps {
-		w := workload{keys: smallKeysPerMB * s.memoryMB(), valueSize: smallValueSize, connections: clients, pipeline: 1, duration: s.options.duration / 10}
-		step.change(&w)
-		o, err := s.drive(s.server, w)
-		if err != nil {
-			return fmt.Errorf("%s: %w", step.name, err)
-		}
-		s.add(step.name, o.rate(), goal{})
-		if w.sequential {
-			if err := s.awaitAllIdleFor(s.options.idleTimeout, s.server); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
 
 // jsonDiskUse loads JSON documents, and measures the disk use after Larder's checkpoint or Kvrocks's full compaction.
 func (s *steadySession) jsonDiskUse() error {

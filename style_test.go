@@ -41,7 +41,7 @@ var layers = []layer{
 	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
 	{dir: "server/hotkeys", imports: []string{"engine"}},
 	{dir: "server/waiting", imports: []string{"raftfsm", "engine"}},
-	{dir: "server/node", imports: []string{"internal/search", "server/internal/governor", "server/internal/datadir", "server/internal/membership", "server/internal/scrub", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/node", imports: []string{"server/internal/admin", "server/internal/faults", "server/internal/local", "server/internal/process", "server/internal/warmup", "internal/search", "server/internal/governor", "server/internal/datadir", "server/internal/membership", "server/internal/scrub", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/recovery", imports: []string{"server/node", "server/internal/standby", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/internal/datadir", imports: []string{"server/config", "backup", "cluster", "raftfsm", "aof", "engine"}},
 	{dir: "server/internal/membership", imports: []string{"server/internal/background", "server/internal/datadir", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
@@ -49,6 +49,11 @@ var layers = []layer{
 	{dir: "server/internal/backups", imports: []string{"server/internal/governor", "server/internal/background", "server/config", "backup", "cluster", "raftfsm", "snapshot", "engine"}},
 	{dir: "server/internal/tokens", imports: []string{"server/internal/background", "server/config"}},
 	{dir: "server/internal/standby", imports: []string{"server/internal/background", "server/certs", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
+	{dir: "server/internal/admin", imports: []string{"server/config", "cluster", "raftfsm/peer"}},
+	{dir: "server/internal/warmup", imports: shardComponent()},
+	{dir: "server/internal/local", imports: []string{"server/internal/background", "internal/search/replica", "raftfsm", "aof", "engine"}},
+	{dir: "server/internal/faults", imports: []string{"server/internal/process"}},
+	{dir: "server/internal/process", imports: []string{"server/internal/background"}},
 	{dir: "server/internal/background"},
 	{dir: "server/internal/governor", imports: []string{"engine/command"}},
 	{dir: "server/acl", imports: []string{"engine/rights"}},
@@ -80,6 +85,11 @@ var layers = []layer{
 	{dir: "benchmarks", imports: []string{"internal/test/pagecache", "internal/test/postgres", "internal/test/vectors"}, within: true},
 	{dir: "internal/search", imports: []string{"engine"}, within: true},
 	{dir: "internal/test", within: true},
+}
+
+// shardComponent returns the imports of a component that works on a node's shards, and the given ones.
+func shardComponent(imports ...string) []string {
+	return append(imports, "server/internal/local", "server/internal/governor", "server/internal/process", "server/internal/background", "server/config", "cluster", "raftfsm", "engine")
 }
 
 // leafPackages lists the small packages that every layer may import.

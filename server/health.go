@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/admin"
 	"github.com/larder-db/larder/server/metrics"
 	"github.com/larder-db/larder/server/node"
 )
@@ -24,7 +25,7 @@ func (srv *Server) listenMetrics(v *config.Values) error {
 		Handler:     metrics.Handler(srv.metricsSource()),
 		ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 16 << 10,
 	}
-	node.LimitVisitors(api, node.WebFiles/4)
+	admin.LimitConnections(api, node.WebFiles/4)
 	srv.metrics = api
 	return listenOnEach(v.Bind, v.MetricsPort, func(network, address string) (net.Addr, error) {
 		listener, err := srv.listenHTTP(network, address)

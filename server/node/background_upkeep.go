@@ -80,10 +80,7 @@ func (sh *Shard) manageMemory() (hold bool) {
 		sh.compactionsHeld.Store(false)
 		sh.Engine.Store().AllowCompactions()
 	}
-	if sh.warmup.loading.Load() && !sh.Engine.Behind() && !sh.Search.Recovering() {
-		keys.PauseSlotFills(false)
-		sh.startJob(jobWarm, sh.warmUp)
-	}
+	sh.warmup.Poll()
 	if keys.NeedsFilters() && !sh.Engine.Behind() {
 		sh.startJob(jobFilter, sh.buildFilters)
 	}

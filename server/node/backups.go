@@ -70,7 +70,7 @@ func (h serviceHost) NewToken() string                     { return RandomHex() 
 func (h serviceHost) View() *cluster.View                  { return h.node.Member.View() }
 func (h serviceHost) Meta() *cluster.Meta                  { return h.node.Member.Meta.Load() }
 func (h serviceHost) Source() cluster.Source               { return h.node.Member.backupSource() }
-func (h serviceHost) LeaderLog(id uint32) cluster.ShardLog { return h.node.Member.LeaderLog(id) }
+func (h serviceHost) LeaderLog(id uint32) cluster.ShardLog { return h.node.Member.core.LeaderLog(id) }
 func (h serviceHost) NewPace(p governor.Priority) func()   { return h.node.newPace(p) }
 func (h serviceHost) Network() peer.Network                { return h.node.options.Network }
 func (h serviceHost) Uptime() time.Duration                { return h.node.uptime() }
@@ -88,7 +88,7 @@ func (h serviceHost) LatestUsers(ctx context.Context) (*cluster.Users, error) {
 }
 
 func (h serviceHost) Statuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {
-	return h.node.Member.CollectStatuses(ctx, v)
+	return h.node.Member.core.CollectStatuses(ctx, v)
 }
 
 func (h serviceHost) RequestBackup(ctx context.Context) error {

@@ -179,7 +179,7 @@ func (sh *Shard) logNewDatabaseSettings(p *evictionPolicy) {
 	next := keyspace.DatabaseSettings{List: keyspace.MergeSettings(old.List, d.DatabaseSettings()), DefaultEvicts: p.evictsByDefault}
 	if next.Version() != old.Version() || next.DefaultEvicts != old.DefaultEvicts {
 		sh.startJob(jobLogDatabases, func(ctx context.Context) {
-			if log := sh.Node.Member.LocalLog(sh.ID); log != nil {
+			if log := sh.Node.Member.core.LocalLog(sh.ID); log != nil {
 				_ = logDatabaseSettings(ctx, log, next) // the next poll retries
 			}
 		})
@@ -208,7 +208,7 @@ func (n *Node) logInAllShards(ctx context.Context, d *cluster.Document) error {
 		workers.Go(func() {
 			defer func() { <-slots }()
 			for range Every(ctx, limitPollInterval, nil) {
-				if n.document().Shard(shard.ID) == nil || logDatabaseSettings(ctx, n.Member.LeaderLog(shard.ID), s) == nil {
+				if n.document().Shard(shard.ID) == nil || logDatabaseSettings(ctx, n.Member.core.LeaderLog(shard.ID), s) == nil {
 					return
 				}
 			}

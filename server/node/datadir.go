@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/larder-db/larder/server/internal/backups"
 	"github.com/larder-db/larder/server/internal/datadir"
 	"github.com/larder-db/larder/server/internal/standby"
+	"github.com/larder-db/larder/server/internal/warmup"
 )
 
 // This file connects the node to package datadir, which documents the names that are forwarded here.
@@ -87,8 +87,7 @@ func (n *Node) resetIfRemoved() (err error) {
 		return errors.New("cluster-rejoin needs cluster-join: the addresses through which a removed node joins again")
 	}
 	n.dirLock, err = n.dir().ResetIfRemoved(func(name string) bool {
-		shard, isHot := strings.CutPrefix(name, hotPrefix)
-		return name == backups.ClaimFile || name == standby.FollowFromFile || isHot && strings.Trim(shard, "0123456789") == ""
+		return name == backups.ClaimFile || name == standby.FollowFromFile || warmup.IsFile(name)
 	})
 	return err
 }

@@ -2,11 +2,13 @@ package node
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/admin"
 	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/standby"
 )
@@ -57,3 +59,8 @@ func HeapLimit(maxmemory, machine int64) int64 { return governor.HeapLimit(maxme
 //
 // Deprecated: Read [ShardFigures.Budget].
 func Shares(budget int64, used []int64) []int64 { return governor.Shares(budget, used) }
+
+// LimitVisitors limits the connections of an HTTP server. It must be called before the server starts serving.
+//
+// Deprecated: The server limits its HTTP ports itself.
+func LimitVisitors(api *http.Server, limit int) { admin.LimitConnections(api, limit) }

@@ -165,7 +165,7 @@ func (sh *Shard) whileShortOfSpace(compact func(ctx context.Context) error) {
 	}
 	ctx, cancel := context.WithCancel(sh.Ctx)
 	defer cancel()
-	n.background.Go(func() {
+	n.tasks.Go(func() {
 		for range Every(ctx, spacePollInterval, nil) {
 			if !n.shortOfSpace() {
 				cancel()

@@ -182,7 +182,7 @@ func (sh *Shard) reclaimGarbage(idle bool) {
 	}
 	m := sh.Engine.Store().Metrics()
 	size := m.DiskBytes - m.TransientBytes
-	if stored := sh.Engine.Keys().Stored(); size >= 4*minGarbage && sh.keyCount() < stored/2 {
+	if stored := sh.Engine.Keys().Stored(); size >= 4*minGarbage && sh.core.KeyCount() < stored/2 {
 		// The store learns of deletions only through a checkpoint, which logs its errors.
 		_ = sh.checkpoint()
 		b.until = n.uptime() + minReclaimBackoff

@@ -17,6 +17,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/admin"
 	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/datadir"
 	"github.com/larder-db/larder/server/internal/membership"
@@ -25,8 +26,8 @@ import (
 // Member is this node's membership in its cluster. To the membership.Member, it adds the node's replica of the meta
 // group, the HTTP servers, and the goroutines that open and close shards as the metadata demands (member_replicas.go).
 type Member struct {
-	*membership.Member
-	// The membership.Member maintains these fields.
+	core *membership.Member
+	// core maintains these fields.
 	ID       Identity
 	At       addresses
 	Endpoint *peer.Endpoint // the cluster port; nil if it is closed
@@ -34,9 +35,7 @@ type Member struct {
 
 	node      *Node
 	control   *http.Server
-	admin     *http.Server          // nil if admin-port is closed
-	tlsAdmin  *http.Server          // nil without tls-admin-port
-	tokenFile *cluster.TokenFile    // nil if there is none
+	admin     admin.Server
 	metaShard atomic.Pointer[Shard] // this node's replica of the meta group
 	agent     *cluster.Agent
 
@@ -54,7 +53,7 @@ type Member struct {
 
 func newMember(n *Node) *Member {
 	m := &Member{node: n}
-	m.Member = membership.New(memberHost{n}, membership.Shared{ID: &m.ID, At: &m.At, Meta: &m.Meta}, n.config, n.log, n.options.Network, Version)
+	m.core = membership.New(memberHost{n}, membership.Shared{ID: &m.ID, At: &m.At, Meta: &m.Meta}, n.config, n.log, n.options.Network, Version)
 	return m
 }
 
@@ -63,7 +62,7 @@ func newMember(n *Node) *Member {
 func (n *Node) openMember(ctx context.Context) error {
 	m, v := newMember(n), n.config.Load()
 	n.Member = m
-	if err := m.Prepare(v); err != nil {
+	if err := m.core.Prepare(v); err != nil {
 		return err
 	}
 	if err := n.Certificates.Load(v); err != nil {
@@ -72,12 +71,12 @@ func (n *Node) openMember(ctx context.Context) error {
 	keeping, end := context.WithCancel(context.Background())
 	m.stopCertReload = end
 	m.running.Go(func() { n.Certificates.Keep(keeping, n.log) })
-	if err := m.Listen(v, &n.Certificates); err != nil {
+	if err := m.core.Listen(v, &n.Certificates); err != nil {
 		return err
 	}
-	m.Endpoint = m.Member.Endpoint
+	m.Endpoint = m.core.Endpoint
 	m.serveControl()
-	if err := m.BootstrapOrJoin(ctx, v); err != nil {
+	if err := m.core.BootstrapOrJoin(ctx, v); err != nil {
 		return err
 	}
 	if err := background.LogIfSlow(n.log, "loading the cluster metadata", func() error { return m.openMetaShard(ctx, v) }); err != nil {
@@ -90,7 +89,7 @@ func (n *Node) openMember(ctx context.Context) error {
 	if err := background.LogIfSlow(n.log, "opening the shards and replaying their logs", func() error { return m.openInitialReplicas(ctx) }); err != nil {
 		return err
 	}
-	m.WarnIfAlone()
+	m.core.WarnIfAlone()
 	return m.start()
 }
 
@@ -99,7 +98,7 @@ func (m *Member) serveControl() {
 	if m.Endpoint == nil {
 		return
 	}
-	n, o := m.node, m.ControlOptions()
+	n, o := m.node, m.core.ControlOptions()
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
 	o.Backups, o.Standby, o.Scrubber = n.backups, n.standby, n.scrubber
 	m.control = &http.Server{Handler: cluster.Control(o), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
@@ -115,7 +114,7 @@ func (m *Member) serveControl() {
 func (m *Member) openMetaShard(ctx context.Context, v *config.Values) error {
 	var first []raft.Server
 	if m.ID.Founder {
-		first = []raft.Server{{ID: raft.ServerID(m.ID.Node), Address: raft.ServerAddress(m.Self().Peer)}}
+		first = []raft.Server{{ID: raft.ServerID(m.ID.Node), Address: raft.ServerAddress(m.core.Self().Peer)}}
 	}
 	o := ShardOptions{ID: cluster.MetaGroup, dirName: datadir.MetaName, isMeta: true, Self: raft.ServerID(m.ID.Node), Bootstrap: first, Seed: m.Seed}
 	m.attachTransport(&o)
@@ -126,12 +125,12 @@ func (m *Member) openMetaShard(ctx context.Context, v *config.Values) error {
 	}
 	m.metaShard.Store(sh)
 	sh.Engine.Store().AllowCompactions()
-	return m.LoadMetadata(ctx, v, sh.Group, sh.Engine)
+	return m.core.LoadMetadata(ctx, v, sh.Group, sh.Engine)
 }
 
 // attachTransport sets the Raft transport and the snapshot connections in a shard's options.
 func (m *Member) attachTransport(o *ShardOptions) {
-	address := raft.ServerAddress(m.Self().Peer)
+	address := raft.ServerAddress(m.core.Self().Peer)
 	if m.Endpoint == nil {
 		o.Transport = raftfsm.NewLoopback(address)
 		return
@@ -177,7 +176,7 @@ func (m *Member) replicas() map[uint32]cluster.Replica {
 func (m *Member) start() (err error) {
 	meta := m.Meta.Load()
 	m.agent, err = cluster.StartAgent(cluster.AgentOptions{
-		Self: cluster.NodeID(m.ID.Node), Meta: meta, Client: m.Client, Replicas: m.replicas,
+		Self: cluster.NodeID(m.ID.Node), Meta: meta, Client: m.core.Client, Replicas: m.replicas,
 		ReplaceAfter: func() time.Duration { return m.node.config.Load().Cluster.ReplaceAfter },
 		Clock:        time.Now, Logger: m.node.log,
 	})
@@ -191,7 +190,7 @@ func (m *Member) start() (err error) {
 	m.Stop = stop
 	m.Following.Go(func() { m.reconcileReplicas(ctx) })
 	m.Following.Go(func() { m.watchRouting(ctx) })
-	m.running.Go(func() { m.Run(ctx) })
+	m.running.Go(func() { m.core.Run(ctx) })
 	m.running.Go(func() { m.node.backups.ScheduleBackups(ctx) })
 	m.running.Go(func() { m.node.backups.CreateRestorePoints(ctx) })
 	m.running.Go(func() { m.node.standby.Coordinate(ctx) })
@@ -206,9 +205,34 @@ func (m *Member) start() (err error) {
 	return nil
 }
 
+// Console is the web console, which is served on the admin port.
+type Console = admin.Console
+
+// openAdmin serves the admin API and the console.
+func (m *Member) openAdmin() error {
+	n := m.node
+	m.admin = admin.Server{
+		Hooks:   admin.Hooks{Console: &n.Console, DefaultMayCall: &n.DefaultMayCall, AdminCalled: &n.AdminCalled},
+		Network: n.network(), Log: n.log, MaxConns: WebFiles - WebFiles/4, Address: m.At.Admin,
+	}
+	err := m.admin.Open(n.config.Load(), cluster.AdminOptions{
+		Source: m.backupSource(), Drives: m.core.MigrationStatus, OneShard: !n.Clustered, Release: Version, Debug: n.options.Debug,
+		Marks: n.backups.RestorePoints(), Backups: n.backups, Standby: n.standby, Scrubber: n.scrubber,
+	})
+	if m.admin.Address != m.At.Admin {
+		m.At.Admin = m.admin.Address
+	}
+	return err
+}
+
+// ServeTLSAdmin serves the admin API and the console on a listener for tls-admin-port, which is closed with the node.
+func (m *Member) ServeTLSAdmin(on net.Listener) {
+	m.admin.ServeTLS(on, m.node.Certificates.Listening())
+}
+
 // backupSource returns the access to the cluster's shards and metadata that backups read from.
 func (m *Member) backupSource() cluster.Source {
-	return cluster.Source{Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load(), Client: m.Client, Replicas: m.replicas, Snapshots: m.openSnapshot, Markable: m.markable, Clock: time.Now}
+	return cluster.Source{Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load(), Client: m.core.Client, Replicas: m.replicas, Snapshots: m.openSnapshot, Markable: m.markable, Clock: time.Now}
 }
 
 // close stops the member's goroutines and HTTP servers. The Node closes the shards.
@@ -225,17 +249,13 @@ func (m *Member) close() {
 	if meta := m.Meta.Load(); meta != nil {
 		meta.Close()
 	}
-	for _, api := range []*http.Server{m.control, m.admin, m.tlsAdmin} {
-		if api != nil {
-			_ = api.Close() // only closes connections
-		}
+	if m.control != nil {
+		_ = m.control.Close() // only closes connections
 	}
-	if m.tokenFile != nil {
-		_ = m.tokenFile.Remove() // a leftover token is no longer valid
-	}
+	m.admin.Close()
 	m.Following.Wait()
 	m.running.Wait()
-	m.CloseClient()
+	m.core.CloseClient()
 }
 
 // closeEndpoint closes the cluster port. It is called last, after all Raft groups are closed.

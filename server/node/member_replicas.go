@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -135,7 +134,7 @@ func (m *Member) openReplica(v *cluster.View, id uint32) error {
 	if v != nil {
 		o.shardCount = len(v.Document.Shards)
 		if m.mustBootstrap(v.Shard(id)) {
-			o.Bootstrap = []raft.Server{{ID: o.Self, Address: raft.ServerAddress(m.Self().Peer)}}
+			o.Bootstrap = []raft.Server{{ID: o.Self, Address: raft.ServerAddress(m.core.Self().Peer)}}
 			m.Founding.Store(id, true)
 		}
 	}
@@ -298,7 +297,7 @@ func (m *Member) removeReplicaIf(ctx context.Context, sh *Shard, confirm func() 
 		}
 	}
 	if err == nil {
-		err = errors.Join(datadir.Delete(m.node.files(), m.FolderOf(sh.ID), m.node.files().RemoveAll), os.RemoveAll(m.node.hotFilePath(sh.ID)))
+		err = errors.Join(datadir.Delete(m.node.files(), m.FolderOf(sh.ID), m.node.files().RemoveAll), sh.warmup.RemoveFile())
 	}
 	if err != nil {
 		return fmt.Errorf("shard %d cannot be removed: %w", sh.ID, err)

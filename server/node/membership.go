@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/membership"
 )
@@ -94,6 +95,66 @@ func Where(ctx context.Context, node string, own ...tls.Certificate) (peer, admi
 	return membership.Where(ctx, osNetwork, node, own...)
 }
 
+// ClusterID returns the ID of the node's cluster, or "" if it has not joined one yet.
+func (m *Member) ClusterID() string { return m.core.ClusterID() }
+
+// Seed returns the cluster's key hash seed.
+func (m *Member) Seed() uint64 { return m.core.Seed() }
+
+// View returns this node's copy of the cluster metadata, or nil if it has none yet.
+func (m *Member) View() *cluster.View { return m.core.View() }
+
+// Map implements Topology.
+func (m *Member) Map() *ClusterMap { return m.core.Map() }
+
+// LeaderOf returns a shard's leader and term according to the local replica, or according to v if there is none.
+func (m *Member) LeaderOf(v *cluster.View, id uint32) (cluster.NodeID, uint64) {
+	return m.core.LeaderOf(v, id)
+}
+
+// Progress implements Topology.
+func (m *Member) Progress(id uint32) ShardProgress { return m.core.Progress(id) }
+
+// Transfer implements Topology.
+func (m *Member) Transfer(ctx context.Context, id uint32, to string) error {
+	return m.core.Transfer(ctx, id, to)
+}
+
+// RequestSync has a node sync its log in the background, unless an earlier request is still in flight.
+func (m *Member) RequestSync(shard uint32, node string) { m.core.RequestSync(shard, node) }
+
+// DocumentFigures returns the metrics of the current cluster metadata.
+func (m *Member) DocumentFigures() DocumentFigures { return m.core.DocumentFigures() }
+
+// Traffic returns the counters of the traffic on the cluster port.
+func (m *Member) Traffic() peer.Traffic { return m.core.Traffic() }
+
+// ResetTraffic resets the counters that Traffic returns.
+func (m *Member) ResetTraffic() { m.core.ResetTraffic() }
+
+// Users returns the ACL users in this node's copy of the metadata, or nil if none have been defined.
+func (m *Member) Users() *cluster.Users { return m.core.Users() }
+
+// LatestUsers returns the users including all changes committed before the call.
+func (m *Member) LatestUsers(ctx context.Context) (*cluster.Users, error) {
+	return m.core.LatestUsers(ctx)
+}
+
+// FollowUsers calls see whenever the users change, until ctx ends.
+func (m *Member) FollowUsers(ctx context.Context, see func(*cluster.Users)) {
+	m.core.FollowUsers(ctx, see)
+}
+
+// ChangeUsers applies the operation that change derives from the current users, and returns the resulting users once this node has them.
+func (m *Member) ChangeUsers(ctx context.Context, change func(*cluster.Users) (*cluster.ChangeUsers, error)) (*cluster.Users, error) {
+	return m.core.ChangeUsers(ctx, change)
+}
+
+// SeedUsers offers the users from this node's configuration files to the cluster; cluster.SeedUsers decides whether they apply.
+func (m *Member) SeedUsers(ctx context.Context, lines [][]byte, files bool) (current bool, err error) {
+	return m.core.SeedUsers(ctx, lines, files)
+}
+
 // SpreadPatience is how long SpreadUsers waits for other nodes. Tests raise it.
 var SpreadPatience = 3 * time.Second
 
@@ -101,12 +162,12 @@ var SpreadPatience = 3 * time.Second
 func (m *Member) SpreadUsers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, SpreadPatience)
 	defer cancel()
-	m.Member.SpreadUsers(ctx)
+	m.core.SpreadUsers(ctx)
 }
 
 // ReplicaFigures counts the replicas of a shard that is open here.
 func (m *Member) ReplicaFigures(shard *ShardFigures) ReplicaFigures {
-	return m.CountReplicas(shard.ID, shard.Raft.Committed)
+	return m.core.CountReplicas(shard.ID, shard.Raft.Committed)
 }
 
 // memberHost implements membership.Node, which documents its methods.

@@ -27,6 +27,8 @@ import (
 	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/backups"
 	"github.com/larder-db/larder/server/internal/datadir"
+	"github.com/larder-db/larder/server/internal/faults"
+	"github.com/larder-db/larder/server/internal/process"
 	"github.com/larder-db/larder/server/internal/scrub"
 	"github.com/larder-db/larder/server/internal/standby"
 )
@@ -70,8 +72,7 @@ type Node struct {
 	backups *backups.Service
 	standby *standby.Service
 
-	stop       context.CancelFunc
-	background sync.WaitGroup
+	tasks background.Group
 
 	cacheShare   cacheShare
 	coldKeyBytes atomic.Int64 // heap used for the filters, the access history and the value locations of cold keys
@@ -114,6 +115,10 @@ type Node struct {
 	Pause      pause
 }
 
+type openingLock struct{} // Node.Opening
+
+var _ = lock.Order(openingLock{})
+
 // LogPolicy converts an appendfsync value to the log's sync policy.
 func LogPolicy(f config.Fsync) aof.SyncPolicy {
 	switch f {
@@ -148,7 +153,9 @@ func Open(ctx context.Context, c *config.Config, log *slog.Logger, fatal func(er
 // OpenWith is Open with options.
 func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal func(error), o Options) (_ *Node, err error) {
 	n := newNode(c, log, fatal)
-	n.options, n.DiskStall.lateHook = o, o.Late
+	if n.options = o; o.Late != nil {
+		n.DiskStall.BeforeVote = func() { o.Late(PointVote) }
+	}
 	if err := n.chooseLeaseClock(); err != nil {
 		return nil, err
 	}
@@ -176,31 +183,13 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	if !slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Engine.Behind() }) {
 		n.freeMemory() // garbage from the replay
 	}
-	background, stop := context.WithCancel(context.Background())
-	n.stop = stop
-	n.background.Go(func() { n.scheduleCheckpoints(background) })
-	n.background.Go(func() { n.manageMemory(background) })
-	n.background.Go(func() { n.removeDamagedFiles(background) })
-	n.background.Go(func() { n.adaptCache(background) })
-	n.background.Go(func() { n.returnIdleMemory(background) })
-	n.background.Go(func() { n.expireKeys(background) })
-	n.background.Go(func() { n.evictForMemory(background) })
-	n.background.Go(func() { n.watchDisk(background) })
-	n.background.Go(func() { n.evictForDisk(background) })
-	n.background.Go(func() { n.syncDatabases(background) })
-	n.background.Go(func() { n.limitDatabases(background) })
-	n.background.Go(func() { n.makeRoom(background) })
-	n.background.Go(func() { n.admitWrites(background) })
-	n.background.Go(func() { n.reclaimDisk(background) })
-	n.background.Go(func() { n.watchFreeSpace(background) })
-	n.background.Go(func() { n.recoverSpace(background) })
-	n.background.Go(func() { n.scrubber.VerifyFiles(background) })
-	n.background.Go(func() { n.scrubber.CompareReplicas(background) })
-	n.background.Go(func() { n.keepAllInMemory(background) })
-	n.background.Go(func() { n.backups.ArchiveLogs(background) })
-	n.background.Go(func() { n.saveHotListsPeriodically(background) })
-	n.background.Go(func() { n.standby.Follow(background) })
-	n.background.Go(func() { n.backups.RenewClaims(background) })
+	n.tasks.Start(
+		n.scheduleCheckpoints, n.admitWrites, n.expireKeys, n.removeDamagedFiles,
+		n.manageMemory, n.adaptCache, n.returnIdleMemory, n.keepAllInMemory, n.saveHotListsPeriodically,
+		n.watchDisk, n.watchFreeSpace, n.makeRoom, n.reclaimDisk, n.recoverSpace,
+		n.evictForMemory, n.evictForDisk, n.limitDatabases, n.syncDatabases,
+		n.scrubber.VerifyFiles, n.scrubber.CompareReplicas, n.backups.ArchiveLogs, n.backups.RenewClaims, n.standby.Follow,
+	)
 	return n, nil
 }
 
@@ -232,7 +221,7 @@ func (n *Node) openFiles() (err error) {
 		allocate = nil
 	}
 	n.AOF, err = n.dir().OpenLog(aof.Options{NoRoom: n.reserve.release, NoRoomForLarge: n.reserve.releaseForLargeAppend,
-		FS: stallingFS{n.files(), &n.DiskStall}, Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.segmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
+		FS: faults.WrapLog(n.files(), &n.DiskStall), Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.segmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
 		Synced: func(took time.Duration) { n.Delayed(EventSync, took) }, Rest: func() { time.Sleep(segmentFillDelay) }})
 	if err != nil {
 		return err
@@ -355,22 +344,21 @@ func (n *Node) Serving() Sessions { return *n.sessions.Load() }
 // Random returns a random number. It is the random source that the node passes to lower layers.
 func (n *Node) Random() uint64 { return rand.Uint64() }
 
-// processStart is the zero point of uptime.
-var processStart = time.Now()
+// Monotonic returns the time since the process started. It costs half as much as time.Now.
+func Monotonic() time.Duration { return process.Uptime() }
 
 // uptime returns the monotonic time since the process started. Leadership confirmations use this clock.
-func (n *Node) uptime() time.Duration { return time.Since(processStart) }
+func (n *Node) uptime() time.Duration { return process.Uptime() }
 
 // Close stops the background work, transfers leaderships, and closes the shards and files. If save is true, it first
 // checkpoints each shard so that the next start has nothing to replay, unless that takes longer than maxStopCheckpoint.
 func (n *Node) Close(ctx context.Context, save bool) (err error) {
-	if n.stop != nil {
-		n.stop()
+	if n.tasks.Cancel() {
 		for _, sh := range n.Local() {
 			sh.stop()
 		}
 		defer n.abortStoreWork(save).Stop()
-		n.background.Wait()
+		n.tasks.Wait()
 		n.urgent.Store(true)
 		n.saveHotListsAtStop()
 	}

@@ -1,6 +1,10 @@
 package node
 
-import "math"
+import (
+	"math"
+
+	"github.com/larder-db/larder/server/internal/process"
+)
 
 // The process's file descriptors are divided as follows. The log, the stores and the connections between nodes have
 // priority, because a store that cannot open a file behaves like a failing disk. Store tables can be closed and
@@ -33,7 +37,7 @@ const LoneFiles = NodeFiles + 2*StoreFiles + Refusals + WebFiles
 // FileLimit tries to raise the process's limit on open files to wanted, and returns the resulting limit. The error
 // explains why the limit is lower than wanted.
 func FileLimit(wanted int64) (limit int64, err error) {
-	l, err := raiseFileLimit(uint64(wanted))
+	l, err := process.RaiseFileLimit(uint64(wanted))
 	if l == 0 || l > math.MaxInt64 { // unknown or unlimited
 		l = math.MaxInt64
 	}

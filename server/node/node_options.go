@@ -13,6 +13,8 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/faults"
+	"github.com/larder-db/larder/server/internal/process"
 )
 
 // Options holds the dependencies and test hooks of a node that are not part of its configuration.
@@ -45,7 +47,7 @@ func (n *Node) chooseLeaseClock() (err error) {
 	if !n.config.Load().Cluster.LeaseReads || n.options.LeaseClock != nil {
 		return nil
 	}
-	if n.options.LeaseClock, err = systemLeaseClock(); err != nil {
+	if n.options.LeaseClock, err = process.LeaseClock(); err != nil {
 		return fmt.Errorf("lease-reads: %w", err)
 	}
 	return nil
@@ -66,6 +68,11 @@ const (
 	PointTurn Point = "turn" // the end of an event loop iteration
 	PointVote Point = "vote" // a term or a vote is about to be synced
 )
+
+// WallClock is the offset that the shards add to the machine's wall clock. DEBUG LARDER-CLOCK sets it.
+type WallClock = faults.WallClock
+
+type diskStall = faults.DiskStall
 
 // osNetwork is the real network.
 var osNetwork peer.Network = new(peer.System)

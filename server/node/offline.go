@@ -109,7 +109,7 @@ func (o *Offline) CatchUp(e *engine.Engine, group uint32) error {
 func (o *Offline) TakeOver(ctx context.Context, shard uint32, shards int) (keys int64, err error) {
 	sh, err := o.open(ctx, ShardOptions{ID: shard, takeOver: true, shardCount: shards})
 	if err == nil {
-		keys = sh.keyCount()
+		keys = sh.core.KeyCount()
 		err = errors.Join(o.resetFeeds(ctx, sh), o.node.CloseShard(ctx, sh))
 	}
 	if err != nil {
@@ -126,8 +126,8 @@ func (o *Offline) OpenMeta(ctx context.Context, shards int, first []raft.Server)
 	if err != nil {
 		return nil, fmt.Errorf("the meta group: %w", err)
 	}
-	m.Client = cluster.NewClient(nil) // never contacts another node
-	return m.OpenMeta(sh.Group, sh.Engine)
+	m.core.Client = cluster.NewClient(nil) // never contacts another node
+	return m.core.OpenMeta(sh.Group, sh.Engine)
 }
 
 // open opens a group of which this node is, or becomes, the only voter, and waits until it is ready.

@@ -31,7 +31,7 @@ func (h scrubHost) ID() string            { return h.node.Member.ID.Node }
 func (h scrubHost) Shards() []scrub.Shard { return scrubShards(h.node.Local()) }
 func (h scrubHost) Groups() []scrub.Shard { return scrubShards(h.node.All()) }
 func (h scrubHost) DiskUsage() int64      { return h.node.DiskUsage() }
-func (h scrubHost) Go(work func())        { h.node.background.Go(work) }
+func (h scrubHost) Go(work func())        { h.node.tasks.Go(work) }
 
 func (h scrubHost) Shard(id uint32) scrub.Shard {
 	if sh := h.node.Shard(id); sh != nil {
@@ -58,7 +58,7 @@ func (h scrubHost) ReplaceLog(ctx context.Context) error {
 func (h scrubHost) RemoteDigest(ctx context.Context, id cluster.NodeID, q cluster.DigestRequest) (cluster.DigestResponse, error) {
 	m := h.node.Member
 	if v := m.View(); v != nil && v.Document.Node(id) != nil {
-		return m.Client.Digest(ctx, v.Document.Node(id).Peer, q)
+		return m.core.Client.Digest(ctx, v.Document.Node(id).Peer, q)
 	}
 	return cluster.DigestResponse{}, errors.New("unknown node")
 }

@@ -21,12 +21,14 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/search/replica"
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/backups"
+	"github.com/larder-db/larder/server/internal/faults"
 	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/membership"
 	"github.com/larder-db/larder/server/internal/scrub"
+	"github.com/larder-db/larder/server/internal/warmup"
 	"github.com/larder-db/larder/server/waiting"
 )
 
@@ -64,10 +66,7 @@ type Shard struct {
 	Queries    context.Context
 	endQueries context.CancelFunc
 
-	uses struct {
-		lock.RWMutex[usesLock]      // held shared by users of the shard, exclusive to close it
-		closed                 bool // Use fails from now on
-	}
+	core local.Shard // shared with the components below
 	jobs [jobKinds]atomic.Bool
 
 	LockHad atomic.Uint64 // incremented whenever the job of LockIsFree acquires the keyspace lock
@@ -80,9 +79,9 @@ type Shard struct {
 
 	compactionsHeld      atomic.Bool // compactions are held until the backlog is applied (applyBacklog)
 	Checkpoints          checkpoints
-	warmup               warmup
-	lastCheck            lastCheck   // used only by scheduleCheckpoints
-	heldForMemory        atomic.Bool // writes wait until a checkpoint frees memory
+	warmup               *warmup.Shard // nil for the meta group
+	lastCheck            lastCheck     // used only by scheduleCheckpoints
+	heldForMemory        atomic.Bool   // writes wait until a checkpoint frees memory
 	throttle             writeThrottle
 	limits               atomic.Pointer[governor.MemoryLimits]
 	nothingToEvict       atomic.Bool // the last eviction for memory found no evictable key
@@ -173,6 +172,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	n.restrictPermissions(filepath.Join(n.config.Load().Dir, o.dirName))
 	keys := sh.Engine.Keys()
 	sh.attachKeyspace(keys)
+	sh.core = local.Shard{ID: sh.ID, Engine: sh.Engine, RaftLog: sh.raftLog, Ctx: sh.Ctx, Tasks: &n.tasks}
 	sh.Checkpoints.mu.last = time.Now()
 	last, err := sh.raftLog.LastIndex()
 	if err != nil {
@@ -190,7 +190,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		TakeOver:      o.takeOver,
 		Engine:        sh.stateMachine(),
 		Log:           sh.raftLog,
-		Stable:        stallingStable{n.stable.Group(o.ID), &n.DiskStall},
+		Stable:        faults.WrapStable(n.stable.Group(o.ID), &n.DiskStall),
 		Transport:     o.Transport,
 		DialSnapshot:  o.snapshots,
 		MaxEntry:      MostEntry,
@@ -238,6 +238,7 @@ func (sh *Shard) attachKeyspace(keys *keyspace.Keyspace) {
 // attachShard connects a shard whose Raft group has started to the rest of the node. last is the last index that its log had,
 // and opening is raftfsm.Options.Opening.
 func (n *Node) attachShard(sh *Shard, o *ShardOptions, last, opening uint64) {
+	sh.core.Group = sh.Group
 	sh.damage.attach(sh.Group)
 	if !o.isMeta && sh.Group.IsSoleVoter() && !sh.Group.IsDamaged() { // with other replicas, peers serve during the replay, and this one may be read early
 		sh.Engine.PutOff(last, opening)
@@ -250,8 +251,8 @@ func (n *Node) attachShard(sh *Shard, o *ShardOptions, last, opening uint64) {
 	if o.isMeta {
 		return
 	}
-	sh.warmup.loading.Store(true) // manageMemory starts the warm-up
-	sh.openArchive()              // before the first checkpoint, which would truncate the log
+	sh.warmup = warmup.New(warmupHost{n}, &sh.core, n.config.Load().Dir, n.log)
+	sh.openArchive() // before the first checkpoint, which would truncate the log
 	n.events.addShard(sh)
 	n.updateShards(func(list []*Shard) []*Shard { return append(list, sh) })
 }
@@ -295,7 +296,7 @@ func (sh *Shard) applyBacklog(ctx context.Context) {
 		}
 	}
 	sh.Node.freeMemory() // the memory that the backlog occupied
-	sh.Node.log.Info("the log backlog has been applied", "shard", sh.ID, "keys", sh.keyCount(), "took", time.Since(begun).Round(time.Millisecond))
+	sh.Node.log.Info("the log backlog has been applied", "shard", sh.ID, "keys", sh.core.KeyCount(), "took", time.Since(begun).Round(time.Millisecond))
 }
 
 // addressSpace returns how many bytes of virtual address space a shard's front may reserve, so that all fronts of the
@@ -342,9 +343,7 @@ func (n *Node) CloseShard(ctx context.Context, sh *Shard) error {
 	n.events.removeShard(sh)
 	sh.stop()
 	n.Serving().Forget(sh)
-	sh.uses.Lock()
-	sh.uses.closed = true
-	sh.uses.Unlock()
+	sh.core.EndUses()
 	if sh.incoming != nil {
 		_ = sh.incoming.Close() // only unblocks Accept
 	}
@@ -356,22 +355,13 @@ func (n *Node) CloseShard(ctx context.Context, sh *Shard) error {
 }
 
 // Use keeps the shard open until Unuse is called. It returns false if the shard is closing.
-func (sh *Shard) Use() bool {
-	if !sh.uses.TryRLock() {
-		return false
-	}
-	if sh.uses.closed {
-		sh.uses.RUnlock()
-		return false
-	}
-	return true
-}
+func (sh *Shard) Use() bool { return sh.core.Use() }
+
+// Unuse ends a successful Use.
+func (sh *Shard) Unuse() { sh.core.Unuse() }
 
 // wakeSessions makes the event loops retry the transactions that wait on this shard.
 func (sh *Shard) wakeSessions() { sh.Node.Serving().Wake(sh) }
-
-// Unuse ends a successful Use.
-func (sh *Shard) Unuse() { sh.uses.RUnlock() }
 
 // jobKind identifies a type of background job. A shard runs at most one job of each kind at a time.
 type jobKind int
@@ -384,9 +374,6 @@ const (
 	JobLoad
 	jobLock
 	jobBacklog
-	jobHot
-	jobWarm
-	jobFollow
 	jobFilter
 	jobLimitDatabases
 	jobMeasureDatabases
@@ -395,31 +382,13 @@ const (
 	jobKinds
 )
 
-// startJob runs job on a new goroutine, unless the shard is already running a job of that kind. Closing the shard
-// cancels the job's context and waits for the job.
+// startJob runs job in the background, unless the shard is already running one of that kind.
 func (sh *Shard) startJob(kind jobKind, job func(ctx context.Context)) {
-	if !sh.jobs[kind].CompareAndSwap(false, true) {
-		return
-	}
-	sh.Node.background.Go(func() {
-		defer sh.jobs[kind].Store(false)
-		if sh.Use() {
-			defer sh.Unuse()
-			job(sh.Ctx)
-		}
-	})
+	sh.core.Start(&sh.jobs[kind], job)
 }
 
 // Runs reports whether a job of the given kind is running.
 func (sh *Shard) Runs(kind jobKind) bool { return sh.jobs[kind].Load() }
-
-// keyCount returns the number of keys in all databases.
-func (sh *Shard) keyCount() (total int64) {
-	for _, keys := range sh.Engine.Keys().Stats().Keys {
-		total += keys
-	}
-	return total
-}
 
 // RefuseUnsupported returns the error for a client's command of the given name if some node cannot apply row, or "".
 func (n *Node) RefuseUnsupported(row *command.Command, name string) string {

@@ -27,7 +27,7 @@ func (m *Member) openSnapshot(ctx context.Context, id uint32, hot *cluster.HotQu
 	}
 	if hot != nil {
 		defer sh.Unuse()
-		return sh.openHotFile(hot)
+		return sh.warmup.OpenFile(hot)
 	}
 	if m.exports.Add(1) > maxExports {
 		m.exports.Add(-1)

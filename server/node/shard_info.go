@@ -28,7 +28,7 @@ type replayCost struct{ Commands, All time.Duration }
 // ShardFigures returns the metrics of all open shards except the meta group.
 func (n *Node) ShardFigures() (list []ShardFigures) {
 	n.Each(func(sh *Shard) {
-		f := ShardFigures{ID: sh.ID, Raft: sh.Group.Stats(), Store: sh.Engine.Store().Metrics(), Keys: sh.keyCount(), Budget: sh.Engine.Keys().Stats().Budget}
+		f := ShardFigures{ID: sh.ID, Raft: sh.Group.Stats(), Store: sh.Engine.Store().Metrics(), Keys: sh.core.KeyCount(), Budget: sh.Engine.Keys().Stats().Budget}
 		f.Store.DiskBytes += sh.Search.DiskBytes()
 		f.ColdReads, f.ExclusiveTime = sh.Engine.Keys().ColdReads(), sh.Engine.Keys().ExclusiveTime()
 		f.restart.Commands, f.restart.All = sh.Engine.ReplayCost()

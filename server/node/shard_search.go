@@ -51,6 +51,7 @@ func (sh *Shard) openSearch(dir string, lastIndex uint64, shards int) {
 		Resume:    n.resumeProposals,
 		DiskFull:  n.reserve.full.Load,
 	})
+	sh.core.Search = sh.Search
 	// A shard with indexes cannot defer entries, so its replay loads keys. The start of the warm-up ends the pause.
 	sh.Engine.Keys().PauseSlotFills(len(sh.Search.Definitions()) > 0)
 }

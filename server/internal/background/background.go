@@ -31,6 +31,20 @@ func Every(ctx context.Context, period time.Duration, wake <-chan struct{}) func
 	}
 }
 
+// Repeat calls step at once, and again after each delay that it returns, until ctx ends.
+func Repeat(ctx context.Context, step func() time.Duration) {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+			timer.Reset(step())
+		}
+	}
+}
+
 // Signal wakes the loop that receives from wake, a channel of capacity 1, unless a wake-up is already pending.
 func Signal(wake chan<- struct{}) {
 	select {

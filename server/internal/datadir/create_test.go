@@ -6,9 +6,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestFoldersOutliveALossOfPower: what is synced in a new data folder is there afterwards, whoever has made the folders above it.
-func TestFoldersOutliveALossOfPower(t *testing.T) {
-	for made, from := range map[string]string{"none": "/", "some": "/srv/cache", "all": "/srv/cache/data"} {
+// A file that is synced in a new data directory must survive, even if another program created the parents without a sync.
+func TestNewDirectoriesSurvivePowerLoss(t *testing.T) {
+	for existing, from := range map[string]string{"none": "/", "some": "/srv/cache", "all": "/srv/cache/data"} {
 		disk := vfs.NewCrashableMem()
 		if err := disk.MkdirAll(from, 0o750); err != nil {
 			t.Fatal(err)
@@ -37,7 +37,7 @@ func TestFoldersOutliveALossOfPower(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := disk.CrashClone(vfs.CrashCloneCfg{}).Stat("/srv/cache/data/log"); err != nil {
-			t.Errorf("where %s of the folders were there: %v", made, err)
+			t.Errorf("with %s of the directories created beforehand, the file is lost: %v", existing, err)
 		}
 	}
 }

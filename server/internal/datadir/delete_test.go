@@ -11,39 +11,39 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestDeletedFoldersLoseTheirNameFirst interrupts the deletion before each of its files. A folder that still has its name is whole,
-// and the next start leaves nothing of one that has lost it.
-func TestDeletedFoldersLoseTheirNameFirst(t *testing.T) {
+// The test interrupts the deletion before each file. A directory that still has its name must be complete, and the next
+// start must remove one that has been renamed.
+func TestDeleteIsAtomicAcrossCrashes(t *testing.T) {
 	files := []string{"MANIFEST", "000001.sst", "000002.sst"}
-	crash := errors.New("the power is gone")
+	crash := errors.New("power loss")
 	for steps := range 2 + len(files) {
 		dir := t.TempDir()
 		path, other := filepath.Join(dir, ShardName(7)), filepath.Join(dir, ShardName(8))
-		for _, folder := range []string{path, other} {
-			if err := os.Mkdir(folder, 0o700); err != nil {
+		for _, shardDir := range []string{path, other} {
+			if err := os.Mkdir(shardDir, 0o700); err != nil {
 				t.Fatal(err)
 			}
 			for _, name := range files {
-				if err := os.WriteFile(filepath.Join(folder, name), nil, 0o600); err != nil {
+				if err := os.WriteFile(filepath.Join(shardDir, name), nil, 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
 		}
-		left := steps
+		remaining := steps
 		err := Delete(vfs.Default, path, func(path string) error {
 			entries, err := os.ReadDir(path)
 			if errors.Is(err, fs.ErrNotExist) {
 				return nil
 			}
 			for _, e := range entries {
-				if left--; left < 0 {
+				if remaining--; remaining < 0 {
 					return crash
 				}
 				if err := os.Remove(filepath.Join(path, e.Name())); err != nil {
 					return err
 				}
 			}
-			if left--; left < 0 {
+			if remaining--; remaining < 0 {
 				return crash
 			}
 			return os.Remove(path)
@@ -52,7 +52,7 @@ func TestDeletedFoldersLoseTheirNameFirst(t *testing.T) {
 			t.Fatalf("after %d steps: %v", steps, err)
 		}
 		if entries, err := os.ReadDir(path); err == nil && len(entries) < len(files) {
-			t.Errorf("after %d steps half a folder has its name", steps)
+			t.Errorf("after %d steps, a partly deleted directory still has its name", steps)
 		}
 		d := Dir{Path: dir, FS: vfs.Default, Log: slog.New(slog.DiscardHandler)}
 		if err := d.FinishDeletions(); err != nil {
@@ -60,26 +60,26 @@ func TestDeletedFoldersLoseTheirNameFirst(t *testing.T) {
 		}
 		entries, err := os.ReadDir(dir)
 		if err != nil || len(entries) != 1 || entries[0].Name() != ShardName(8) {
-			t.Errorf("after %d steps and a start: %v, %v", steps, entries, err)
+			t.Errorf("after %d steps and a restart: got %v, %v; want only the other shard", steps, entries, err)
 		}
 	}
 }
 
-// TestFolderIsDeletedAgain has a shard come back while what was left of it before is still there.
-func TestFolderIsDeletedAgain(t *testing.T) {
+// A shard can be recreated and deleted again while the remains of its previous deletion still exist.
+func TestDeleteRemovesEarlierRemains(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, ShardName(7))
-	for _, folder := range []string{path, filepath.Join(dir, deletedPrefix+ShardName(7), "more")} {
-		if err := os.MkdirAll(folder, 0o700); err != nil {
+	for _, shardDir := range []string{path, filepath.Join(dir, deletedPrefix+ShardName(7), "more")} {
+		if err := os.MkdirAll(shardDir, 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for range 2 { // the second time there is nothing
+	for range 2 { // the second call finds no directory
 		if err := Delete(vfs.Default, path, os.RemoveAll); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) > 0 {
-		t.Errorf("left: %v, %v", entries, err)
+		t.Errorf("got %v, %v; want an empty directory", entries, err)
 	}
 }

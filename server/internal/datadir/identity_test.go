@@ -9,10 +9,10 @@ import (
 	"testing"
 )
 
-func TestIdentityIsKept(t *testing.T) {
+func TestIdentityRoundTrip(t *testing.T) {
 	dir := t.TempDir()
 	if _, ok, err := LoadIdentity(dir); ok || err != nil {
-		t.Fatalf("a new folder: %v, %v", ok, err)
+		t.Fatalf("an empty directory: got %v, %v; want no identity", ok, err)
 	}
 	want := Identity{Node: RandomHex(), Cluster: RandomHex(), Seed: 1<<64 - 1, Founder: true, Members: []string{"127.0.0.1:1"}}
 	if err := want.Save(dir); err != nil {
@@ -32,7 +32,7 @@ func TestDamagedIdentityIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		if id, ok, err := LoadIdentity(dir); err == nil {
-			t.Errorf("%q: %+v, %v", text, id, ok)
+			t.Errorf("%q: got %+v, %v; want an error", text, id, ok)
 		}
 	}
 }

@@ -1,12 +1,12 @@
 //go:build linux || darwin
 
-package node
+package process
 
 import "golang.org/x/sys/unix"
 
-// raiseFileLimit raises the limit on open files to wanted, or as far as permitted, and returns the resulting limit, or
+// RaiseFileLimit raises the limit on open files to wanted, or as far as permitted, and returns the resulting limit, or
 // 0 if it is unknown. The error explains why the limit is lower than wanted.
-func raiseFileLimit(wanted uint64) (uint64, error) {
+func RaiseFileLimit(wanted uint64) (uint64, error) {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
 		return 0, err

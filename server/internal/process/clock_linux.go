@@ -1,4 +1,4 @@
-package node
+package process
 
 import (
 	"fmt"
@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// systemLeaseClock returns a reader of CLOCK_BOOTTIME. Unlike Go's monotonic clock, it keeps running while the machine
+// LeaseClock returns a reader of CLOCK_BOOTTIME. Unlike Go's monotonic clock, it keeps running while the machine
 // is suspended.
-func systemLeaseClock() (func() time.Duration, error) {
+func LeaseClock() (func() time.Duration, error) {
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, new(unix.Timespec)); err != nil {
 		return nil, fmt.Errorf("read CLOCK_BOOTTIME: %w", err)
 	}

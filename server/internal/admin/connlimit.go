@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"crypto/tls"
@@ -22,9 +22,9 @@ type trackedConn struct {
 	since uint64 // connLimiter.sequence at its last state change
 }
 
-// LimitVisitors limits an HTTP server to most connections. It must be called before the server starts serving.
-func LimitVisitors(api *http.Server, most int) {
-	v := &connLimiter{limit: most, open: map[net.Conn]trackedConn{}}
+// LimitConnections limits the connections of an HTTP server. It must be called before the server starts serving.
+func LimitConnections(api *http.Server, limit int) {
+	v := &connLimiter{limit: limit, open: map[net.Conn]trackedConn{}}
 	api.ConnState = func(c net.Conn, state http.ConnState) {
 		victim := v.track(c, state)
 		if t, ok := victim.(*tls.Conn); ok {

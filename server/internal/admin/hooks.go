@@ -1,9 +1,9 @@
-package node
+package admin
 
 import (
-	"crypto/rand"
 	"net/http"
 	"strings"
+	"sync/atomic"
 
 	"github.com/larder-db/larder/cluster"
 )
@@ -15,12 +15,19 @@ type Console interface {
 	MayCall(r *http.Request, changes bool) (known bool, refusal *cluster.Refusal)
 }
 
+// Hooks points to the parts of the server that start after the node. Each holds nil until then.
+type Hooks struct {
+	Console        *atomic.Pointer[Console]
+	DefaultMayCall *atomic.Pointer[func(changes bool) *cluster.Refusal] // see cluster.Access.Default
+	AdminCalled    *atomic.Pointer[func(r *http.Request, status int)]   // called after each request to the API
+}
+
 // withConsole returns the handler of the admin port. It routes console paths to the Console and all others to api.
-func (n *Node) withConsole(api http.Handler) http.Handler {
+func (h Hooks) withConsole(api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if path := r.URL.Path; path != "/" && path != "/console" && !strings.HasPrefix(path, "/console/") {
 			api.ServeHTTP(w, r)
-		} else if c := n.Console.Load(); c != nil {
+		} else if c := h.Console.Load(); c != nil {
 			(*c).ServeHTTP(w, r)
 		} else {
 			http.Error(w, "the server is starting or stopping", http.StatusServiceUnavailable)
@@ -29,8 +36,8 @@ func (n *Node) withConsole(api http.Handler) http.Handler {
 }
 
 // authorizeUser delegates the authorization of an admin API request to the console. Without a console no user is known.
-func (n *Node) authorizeUser(r *http.Request, changes bool) (known bool, refusal *cluster.Refusal) {
-	if c := n.Console.Load(); c != nil {
+func (h Hooks) authorizeUser(r *http.Request, changes bool) (known bool, refusal *cluster.Refusal) {
+	if c := h.Console.Load(); c != nil {
 		return (*c).MayCall(r, changes)
 	}
 	return false, nil
@@ -38,20 +45,17 @@ func (n *Node) authorizeUser(r *http.Request, changes bool) (known bool, refusal
 
 // authorizeDefault authorizes a request without credentials, which has the permissions of the default user. It returns
 // nil if the request is allowed.
-func (n *Node) authorizeDefault(changes bool) *cluster.Refusal {
-	if judge := n.DefaultMayCall.Load(); judge != nil {
+func (h Hooks) authorizeDefault(changes bool) *cluster.Refusal {
+	if judge := h.DefaultMayCall.Load(); judge != nil {
 		return (*judge)(changes)
 	}
 	return &cluster.Refusal{Status: http.StatusServiceUnavailable, Why: "the server is starting, and does not know its users yet"}
 }
 
-// newToken generates a random token for a cluster.TokenFile.
-func newToken() string { return rand.Text() }
-
 // auditCalls wraps the admin API's handler so that each request is reported to AdminCalled.
-func (n *Node) auditCalls(handler http.Handler) http.Handler {
+func (h Hooks) auditCalls(handler http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		report := n.AdminCalled.Load()
+		report := h.AdminCalled.Load()
 		if report == nil {
 			handler.ServeHTTP(w, r)
 			return

@@ -1,4 +1,4 @@
-package node
+package warmup
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/process"
 )
 
 // Reads normally go to the leader, so a follower's front holds the keys that are written, not those that are read. A
@@ -25,7 +26,7 @@ const (
 // leaderHotList is the state of a follower's copy of the leader's list.
 type leaderHotList struct {
 	loadedID    string        // hotFileID of the list that was loaded, or ""
-	nextFetch   time.Duration // Monotonic time of the next fetch
+	nextFetch   time.Duration // uptime of the next fetch
 	frontResets uint64        // Keyspace.Anew at the time; it changes when a snapshot or a reload empties the front
 }
 
@@ -37,16 +38,16 @@ func hotFileID(file []byte) string {
 // loadLeaderHotList fetches, loads and saves the leader's hot key list if a fetch is due. It returns false if the
 // leader's list is unavailable. Loading stops when more returns false.
 func (sh *Shard) loadLeaderHotList(ctx context.Context, more func() bool) bool {
-	l, keys := &sh.warmup.leaderList, sh.Engine.Keys()
+	l, keys := &sh.leaderList, sh.Engine.Keys()
 	if resets := keys.Anew(); resets != l.frontResets {
 		*l = leaderHotList{frontResets: resets}
 	}
-	if l.loadedID != "" && Monotonic() < l.nextFetch {
+	if l.loadedID != "" && process.Uptime() < l.nextFetch {
 		return true
 	}
 	file, err := sh.fetchHotFile(ctx, l.loadedID)
 	if err != nil {
-		sh.Node.log.Debug("cannot fetch the leader's hot key list", "shard", sh.ID, "error", err)
+		sh.log.Debug("cannot fetch the leader's hot key list", "shard", sh.ID, "error", err)
 		return false
 	}
 	if len(file) == 0 {
@@ -55,17 +56,17 @@ func (sh *Shard) loadLeaderHotList(ctx context.Context, more func() bool) bool {
 	done := false
 	list, err := parseHotFile(file)
 	if err == nil {
-		sh.warmup.loaded.Store(0)
-		sh.warmup.total.Store(int64(list.Len()))
-		done, err = keys.FollowHot(list, more, func(n int) { sh.warmup.loaded.Add(int64(n)) })
+		sh.loaded.Store(0)
+		sh.total.Store(int64(list.Len()))
+		done, err = keys.FollowHot(list, more, func(n int) { sh.loaded.Add(int64(n)) })
 	}
 	if err != nil {
-		sh.Node.log.Warn("cannot load the leader's hot keys", "shard", sh.ID, "error", err)
+		sh.log.Warn("cannot load the leader's hot keys", "shard", sh.ID, "error", err)
 		return false
 	}
 	sh.writeHotFile(file)
 	if l.loadedID = ""; done { // an incompletely loaded list is fetched again
-		l.loadedID, l.nextFetch = hotFileID(file), Monotonic()+time.Duration(len(file)/hotFetchRate)*time.Second
+		l.loadedID, l.nextFetch = hotFileID(file), process.Uptime()+time.Duration(len(file)/hotFetchRate)*time.Second
 	}
 	return true
 }
@@ -73,16 +74,14 @@ func (sh *Shard) loadLeaderHotList(ctx context.Context, more func() bool) bool {
 // fetchHotFile fetches the leader's hot key file. The result is empty if the leader has none, or if its hotFileID
 // equals known.
 func (sh *Shard) fetchHotFile(ctx context.Context, known string) ([]byte, error) {
-	m := sh.Node.Member
-	v := m.View()
 	_, leader := sh.Group.Leader()
-	if leader == "" || v == nil || v.Address(cluster.NodeID(leader)) == "" {
+	if leader == "" {
 		return nil, raftfsm.ErrNotLeader
 	}
-	ctx, cancel := context.WithTimeout(ctx, hotSaveInterval)
+	ctx, cancel := context.WithTimeout(ctx, SaveInterval)
 	defer cancel()
 	var file hotFileBuffer
-	err := m.Client.Hot(ctx, v.Address(cluster.NodeID(leader)), sh.ID, known, &file)
+	err := sh.node.FetchHotFile(ctx, cluster.NodeID(leader), sh.ID, known, &file)
 	return file.bytes, err
 }
 
@@ -98,13 +97,13 @@ func (b *hotFileBuffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// openHotFile returns the shard's hot key file for a follower, or an empty one if the follower already has it. It fails
+// OpenFile returns the shard's hot key file for a follower, or an empty one if the follower already has it. It fails
 // unless this node leads the shard.
-func (sh *Shard) openHotFile(q *cluster.HotQuery) (cluster.Snapshot, error) {
+func (sh *Shard) OpenFile(q *cluster.HotQuery) (cluster.Snapshot, error) {
 	if !sh.Group.CanRead() {
 		return nil, raftfsm.ErrNotLeader
 	}
-	file, err := readHotFile(sh.Node.hotFilePath(sh.ID))
+	file, err := readHotFile(sh.path)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,5 @@
-package node
+// Package faults implements the faults that DEBUG injects into a running node: a stalled disk and a wrong clock.
+package faults
 
 import (
 	"sync/atomic"
@@ -6,40 +7,50 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/server/internal/process"
 )
 
-// diskStall implements DEBUG LARDER-DISK, which simulates an unresponsive disk. Writes to the log and to Raft's stable
+// DiskStall implements DEBUG LARDER-DISK, which simulates an unresponsive disk. Writes to the log and to Raft's stable
 // store block for a while. No write fails, and no data is lost.
-type diskStall struct {
-	until    atomic.Int64 // uptime at which the stall ends; 0 if there has been none
-	lateHook func(Point)  // Options.Late
+type DiskStall struct {
+	until      atomic.Int64 // uptime at which the stall ends; 0 if there has been none
+	BeforeVote func()       // if set, it is called before a term or a vote is written
 }
 
 // stallPollInterval is how often a blocked writer checks whether the stall has ended.
 const stallPollInterval = 5 * time.Millisecond
 
 // wait blocks while the disk is stalled.
-func (j *diskStall) wait() {
-	for until := j.until.Load(); until > 0 && time.Duration(until) > time.Since(processStart); until = j.until.Load() {
+func (j *DiskStall) wait() {
+	for until := j.until.Load(); until > 0 && time.Duration(until) > process.Uptime(); until = j.until.Load() {
 		time.Sleep(stallPollInterval)
 	}
 }
 
-// waitBeforeVote calls the PointVote hook, and then blocks while the disk is stalled.
-func (j *diskStall) waitBeforeVote() {
-	if j.lateHook != nil {
-		j.lateHook(PointVote)
+// waitBeforeVote calls BeforeVote, and then blocks while the disk is stalled.
+func (j *DiskStall) waitBeforeVote() {
+	if j.BeforeVote != nil {
+		j.BeforeVote()
 	}
 	j.wait()
 }
 
 // Set stalls the disk for d. A duration of 0 ends the stall.
-func (j *diskStall) Set(d time.Duration) { j.until.Store(int64(time.Since(processStart) + d)) }
+func (j *DiskStall) Set(d time.Duration) { j.until.Store(int64(process.Uptime() + d)) }
 
-// stallingFS wraps the log's file system so that writes obey a diskStall.
+// WrapLog returns a file system for the log whose writes obey the stall.
+func WrapLog(fs vfs.FS, stall *DiskStall) vfs.FS { return stallingFS{fs, stall} }
+
+// WrapStable returns a stable store whose writes obey the stall.
+func WrapStable(s raft.StableStore, stall *DiskStall) raft.StableStore {
+	return stallingStable{s, stall}
+}
+
+// stallingFS wraps the log's file system so that writes obey a DiskStall.
 type stallingFS struct {
 	vfs.FS
-	stall *diskStall
+	stall *DiskStall
 }
 
 // Unwrap implements vfs.FS.
@@ -54,10 +65,10 @@ func (fs stallingFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, 
 	return stallingFile{f, fs.stall}, nil
 }
 
-// stallingFile is a log segment whose writes and syncs obey a diskStall.
+// stallingFile is a log segment whose writes and syncs obey a DiskStall.
 type stallingFile struct {
 	vfs.File
-	stall *diskStall
+	stall *DiskStall
 }
 
 // WriteAt implements vfs.File.
@@ -78,10 +89,10 @@ func (f stallingFile) SyncData() error {
 	return f.File.SyncData()
 }
 
-// stallingStable is a Raft stable store whose writes obey a diskStall.
+// stallingStable is a Raft stable store whose writes obey a DiskStall.
 type stallingStable struct {
 	raft.StableStore
-	stall *diskStall
+	stall *DiskStall
 }
 
 // Set implements raft.StableStore. It first calls waitBeforeVote.

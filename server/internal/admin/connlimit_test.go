@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"io"
@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// TestIdleVisitorsGiveWay: connections that send nothing neither pile up nor keep a request out, and requests under way are not cut off.
-func TestIdleVisitorsGiveWay(t *testing.T) {
+// Idle connections must not accumulate or lock out a new request. Active requests must not be interrupted.
+func TestIdleConnectionsAreDisplaced(t *testing.T) {
 	t.Parallel()
-	const most = 4
+	const limit = 4
 	slow, begun := make(chan struct{}), make(chan struct{})
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
@@ -20,7 +20,7 @@ func TestIdleVisitorsGiveWay(t *testing.T) {
 		}
 		_, _ = io.WriteString(w, "served")
 	}))
-	LimitVisitors(s.Config, most)
+	LimitConnections(s.Config, limit)
 	s.Start()
 	defer s.Close()
 	get := func(path string) string {
@@ -39,7 +39,7 @@ func TestIdleVisitorsGiveWay(t *testing.T) {
 	go func() { long <- get("/slow") }()
 	<-begun
 	var idle []net.Conn
-	for range 5 * most {
+	for range 5 * limit {
 		c, err := net.Dial("tcp", s.Listener.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -47,16 +47,16 @@ func TestIdleVisitorsGiveWay(t *testing.T) {
 		defer c.Close()
 		idle = append(idle, c)
 	}
-	for _, c := range idle[:4*most] {
+	for _, c := range idle[:4*limit] {
 		if _, err := c.Read(make([]byte, 1)); err == nil {
-			t.Error("an idle connection beyond the limit is answered")
+			t.Error("an idle connection beyond the limit was not closed")
 		}
 	}
 	if got := get("/"); got != "served" {
-		t.Errorf("beside idle connections: %q", got)
+		t.Errorf("a new request got %q, want served", got)
 	}
 	close(slow)
 	if got := <-long; got != "served" {
-		t.Errorf("a long request: %q", got)
+		t.Errorf("the active request got %q, want served", got)
 	}
 }

@@ -1,0 +1,13 @@
+//go:build !linux
+
+package process
+
+import (
+	"errors"
+	"time"
+)
+
+// LeaseClock fails, because a clock that keeps running during a suspension is implemented only for Linux.
+func LeaseClock() (func() time.Duration, error) {
+	return nil, errors.New("it is supported only on Linux")
+}

@@ -200,6 +200,9 @@ func (ks *Keyspace) enqueueFills(entries []coldEntry, w *fillWaiter) (queued boo
 	}
 	f.requests.Add(int64(len(entries)))
 	batchKeys, limit := f.batchKeys(), f.workerLimit()
+	if ks.store.UsesDirectIO() {
+		batchKeys = int(max(min(maxBatchBytes/f.recordSize.Load(), maxBatchKeys), 1))
+	}
 	batches := (len(entries) + batchKeys - 1) / batchKeys
 	batchKeys = (len(entries) + batches - 1) / batches // batches of equal size
 	f.mu.Lock()

@@ -173,7 +173,7 @@ func (ks *Keyspace) fillHeads(b *fillBuffers) error {
 	ks.prepareReads(b)
 	sizes := make([]int, len(b.reads))
 	begun := ks.fills.now()
-	if err := ks.store.GetHeads(b.lookups, func(i int, head store.Head) error {
+	if err := ks.store.GetHeadBatch(b.lookups, func(i int, head store.Head) error {
 		if len(b.records) >= maxBatchBytes { // large inline values, written by an earlier release
 			head.Bytes = nil
 		}
@@ -241,7 +241,7 @@ func (ks *Keyspace) keepHeadLocked(l *front.Loc, head store.Head) {
 func (ks *Keyspace) loadHeadLocked(l *front.Loc) error {
 	found := false
 	lookup := store.Lookup{Position: storePosition(l), Key: l.Key}
-	err := ks.store.GetHeads([]store.Lookup{lookup}, func(_ int, head store.Head) error {
+	err := ks.store.GetHeadBatch([]store.Lookup{lookup}, func(_ int, head store.Head) error {
 		found = true
 		if s, ok := stubOf(head); ok {
 			ks.addStubLocked(l, s)

@@ -3,6 +3,8 @@ package store
 import (
 	"bytes"
 	"errors"
+	"slices"
+	"sync"
 )
 
 // Lookup names one record of a batch.
@@ -23,222 +25,251 @@ func (l Lookup) Compare(other Lookup) int {
 // in any order, and the value is valid only during the call. The first error, of a read or of fn, ends the batch and is returned. With a
 // location cache (SetLocationLimit), a concurrent checkpoint may be visible for only some of the keys.
 //
-// The lookups may have any order, but cost least when they are sorted by Lookup.Compare. On Linux, the values that are not in the page
-// cache are read from disk concurrently.
+// The lookups may have any order, but cost least when they are sorted by Lookup.Compare. On Linux, their reads from disk are
+// concurrent.
 func (s *Store) GetBatch(lookups []Lookup, fn func(i int, value []byte) error) error {
-	return s.getBatch(nil, lookups, fn)
+	return s.runBatch(nil, batchRequest{lookups: lookups, onValue: fn})
 }
 
 // GetBatch is Store.GetBatch in the view.
 func (v *View) GetBatch(lookups []Lookup, fn func(i int, value []byte) error) error {
-	return v.store.getBatch(v, lookups, fn)
+	return v.store.runBatch(v, batchRequest{lookups: lookups, onValue: fn})
 }
 
-// GetHeads is GetBatch for the heads of values. It reads no value file, and calls fn in the order of the lookups.
+// GetHeadBatch is GetBatch for the heads of values. It reads no value file.
+func (s *Store) GetHeadBatch(lookups []Lookup, fn func(i int, head Head) error) error {
+	return s.runBatch(nil, batchRequest{lookups: lookups, onHead: func(i int, _ []byte, head Head) error { return fn(i, head) }})
+}
+
+// GetHeads is GetHeadBatch with one read at a time. It calls fn in the order of the lookups.
 func (s *Store) GetHeads(lookups []Lookup, fn func(i int, head Head) error) error {
-	done, err := s.directHeads(len(lookups), false,
-		func(b []byte, i int) []byte { return appendRecordKey(b, lookups[i].Position, lookups[i].Key) },
-		func(i int, _ []byte, head Head) error { return fn(i, head) })
-	if err != nil || done == len(lookups) {
-		return err
+	err := s.usable()
+	for i := 0; i < len(lookups) && err == nil; i++ {
+		err = s.GetHeadBatch(lookups[i:i+1], func(_ int, head Head) error { return fn(i, head) })
 	}
-	return s.withReader(nil, func(r reader, b *readBuffers) error {
-		return r.seekEach(lookups[done:], b, func(i int) error {
-			head, err := r.head()
-			if err != nil {
-				return err
-			}
-			return fn(done+i, head)
-		})
-	})
+	return err
 }
 
-// batch is the state of one GetBatch.
+// batchRequest has either lookups or positions, and one of the callbacks. Positions need onHead.
+type batchRequest struct {
+	lookups   []Lookup
+	positions []Position
+	onValue   func(i int, value []byte) error
+	onHead    func(i int, key []byte, head Head) error
+}
+
+// batch is the state of one request. Each lookup takes the first of three ways that can decide it: the location cache
+// (locations.go), the tables' indexes in memory (direct.go), or a Pebble iterator.
 type batch struct {
-	store   *Store
-	lookups []Lookup
-	fn      func(i int, value []byte) error
+	batchRequest
+	store *Store
+	view  *View // nil for the current state
+
+	files   *fileSet   // that pointers refer to
+	changes uint64     // the location cache's count from before files was acquired
+	tables  *tableList // valid together with files; may be nil
+	missed  []int      // lookups that are left to the next way
+
+	reads   batchReads
 	buffers *readBuffers
-	started []startedRead
-	missed  []int // indexes of the lookups that need a seek
+	blocks  *blockReader
 }
 
-// startedRead is a lookup whose value is on its way from the disk to the page cache.
-type startedRead struct {
-	index int
-	at    location
-}
+var batches = sync.Pool{New: func() any { return new(batch) }}
 
-func (s *Store) getBatch(view *View, lookups []Lookup, fn func(i int, value []byte) error) error {
+func (s *Store) runBatch(view *View, request batchRequest) (err error) {
 	if err := s.usable(); err != nil {
 		return err
 	}
-	b := batch{store: s, lookups: lookups, fn: fn, buffers: newReadBuffers()}
-	defer b.buffers.recycle()
-	changes := s.locations.changes.Load()
-	files := s.values.acquire()
-	defer files.release()
-	useCache := view == nil && s.locations.bytes.Load() > 0
-	for i := range lookups {
-		var at location
-		cached := false
-		if useCache {
-			at, cached = files.locateCached(lookups[i].Position)
-		}
-		if !cached {
-			b.missed = append(b.missed, i)
-		} else if err := b.read(i, at, false); err != nil {
-			return s.noteDamage(err)
-		}
-	}
-	if view == nil && len(b.missed) > 0 {
-		if err := b.seekDirectly(files, changes); err != nil {
-			return err
-		}
-	}
-	for len(b.missed) > 0 || len(b.started) > 0 { // a started read may find another key's record
-		if err := b.finish(view); err != nil {
-			return s.noteDamage(err)
-		}
-	}
-	return nil
-}
-
-// seekDirectly looks the missed keys up without Pebble (direct.go), and keeps those in missed that are left to it. changes
-// is the location cache's count from before files was acquired.
-func (b *batch) seekDirectly(files *fileSet, changes uint64) (err error) {
-	s := b.store
 	defer s.recovered("read", &err)
-	r := s.newDirectReader(files, len(b.missed))
-	defer r.close()
-	left := b.missed[:0]
-	for _, i := range b.missed {
-		switch _, raw, result := r.seek(b.storedKey(i), false); {
-		case result == undecided:
-			left = append(left, i)
-		case result == absent:
-		case !isPointer(raw):
-			err = b.fn(i, raw)
-		default:
-			var at location
-			if at, err = files.locate(raw); err == nil {
-				s.locations.noteRead(b.lookups[i].Position, at.pointer, changes)
-				err = b.read(i, at, false)
-			}
-		}
-		if err != nil {
-			return err
-		}
+	b := batches.Get().(*batch)
+	b.batchRequest, b.store, b.view = request, s, view
+	b.buffers, b.blocks, b.reads.useDirect = newReadBuffers(), blockReaders.Get().(*blockReader), s.cache.modes.chooseForBatch()
+	defer b.close()
+	for i := range len(b.lookups) + len(b.positions) {
+		b.missed = append(b.missed, i)
 	}
-	b.missed = left
-	return nil
+	if view == nil {
+		err = b.seekWithoutPebble()
+	}
+	if err != nil || len(b.missed) == 0 {
+		return err
+	}
+	return b.seekInPebble()
 }
 
-// finish looks the missed keys up in Pebble, and waits for the reads that have been started.
-func (b *batch) finish(view *View) error {
-	if len(b.missed) == 0 {
-		return b.awaitStarted()
-	}
-	s := b.store
-	changes := s.locations.changes.Load()
-	return s.withReader(view, func(r reader, _ *readBuffers) error {
-		for _, i := range b.missed {
-			at, separated, err := b.seek(r, i)
-			if separated && err == nil {
-				if view == nil {
-					s.locations.noteRead(b.lookups[i].Position, at.pointer, changes)
-				}
-				err = b.read(i, at, false)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		b.missed = b.missed[:0]
-		return b.awaitStarted() // while the reader pins the files
-	})
+func (b *batch) close() {
+	b.closeReads()
+	b.buffers.recycle()
+	blockReaders.Put(b.blocks)
+	*b = batch{missed: b.missed[:0], reads: b.reads}
+	batches.Put(b)
 }
 
-// seek looks a key up in Pebble. It passes an inline value to fn, and returns the location of a value in a value file.
-func (b *batch) seek(r reader, i int) (at location, separated bool, err error) {
-	if found, err := r.seek(b.storedKey(i)); !found {
-		return at, false, err
+// target returns the stored key of a lookup, or its encoded position. The result is valid until the next call.
+func (b *batch) target(i int) []byte {
+	if b.positions != nil {
+		b.buffers.stored = appendPosition(b.buffers.stored[:0], b.positions[i])
+	} else {
+		b.buffers.stored = appendRecordKey(b.buffers.stored[:0], b.lookups[i].Position, b.lookups[i].Key)
 	}
-	raw, err := r.rawValue()
-	if err != nil {
-		return at, false, err
-	}
-	if !isPointer(raw) {
-		return at, false, b.fn(i, raw)
-	}
-	at, err = r.files.locate(raw)
-	return at, true, err
-}
-
-func (b *batch) storedKey(i int) []byte {
-	b.buffers.stored = appendRecordKey(b.buffers.stored[:0], b.lookups[i].Position, b.lookups[i].Key)
 	return b.buffers.stored
 }
 
-// read passes a value to fn. Unless wait is set, it only starts the read of a value that is not in the page cache.
-func (b *batch) read(i int, at location, wait bool) (err error) {
-	var value []byte
-	done := true
-	if wait {
-		value, err = b.store.readValue(at, b.storedKey(i), b.buffers)
-	} else {
-		value, done, err = b.store.readCachedValue(at, b.storedKey(i), b.buffers)
-	}
-	switch {
-	case at.valueSize == unknownSize && errors.Is(err, errOtherKey):
-		b.missed = append(b.missed, i)
-	case err != nil:
-		return err
-	case done:
-		return b.fn(i, value)
-	default:
-		b.started = append(b.started, startedRead{i, at})
-	}
-	return nil
-}
-
-func (b *batch) awaitStarted() error {
-	for _, r := range b.started {
-		if err := b.read(r.index, r.at, true); err != nil {
+// retryMissed calls seek for each missed lookup. Afterwards, missed has the lookups that were missed again.
+func (b *batch) retryMissed(seek func(i int) error) error {
+	n := len(b.missed)
+	for _, i := range b.missed {
+		if err := seek(i); err != nil {
 			return err
 		}
 	}
-	b.started = b.started[:0]
+	b.missed = slices.Delete(b.missed, 0, n)
 	return nil
 }
 
-// withReader calls fn with a reader for lookups in the view, or in the store if view is nil.
-func (s *Store) withReader(view *View, fn func(reader, *readBuffers) error) (err error) {
-	if err := s.usable(); err != nil {
+// miss leaves a lookup to the next way.
+func (b *batch) miss(i int) error {
+	b.missed = append(b.missed, i)
+	return nil
+}
+
+// seekWithoutPebble completes the lookups that the location cache or the tables' indexes can decide.
+func (b *batch) seekWithoutPebble() error {
+	s := b.store
+	b.changes = s.locations.changes.Load()
+	b.files = s.values.acquire()
+	defer b.files.release()
+	if b.onValue != nil && s.locations.bytes.Load() > 0 {
+		if err := b.retryMissed(b.seekCached); err != nil {
+			return err
+		}
+	}
+	seeks := len(b.missed)
+	if seeks > 0 {
+		b.tables = s.currentList(b.files, seeks)
+	}
+	if b.tables != nil {
+		defer func() { s.direct.hits.Add(int64(max(seeks-len(b.missed), 0))) }()
+		if err := b.retryMissed(func(i int) error { return b.seekInTables(i, 0) }); err != nil {
+			return err
+		}
+	}
+	return b.awaitReads()
+}
+
+func (b *batch) seekCached(i int) error {
+	if at, ok := b.files.locateCached(b.lookups[i].Position); ok {
+		return b.startRead(fileRead{lookup: i, kind: valueKind, at: at})
+	}
+	return b.miss(i)
+}
+
+// seekInTables starts the read of the next block that may have a key, searching from the given run on.
+func (b *batch) seekInTables(i, from int) error {
+	switch at, run, result := b.store.nextBlock(b.tables, from, b.blocks, b.target(i)); result {
+	case undecided:
+		return b.miss(i)
+	case maybePresent:
+		return b.startRead(fileRead{lookup: i, kind: tableKind, at: at, run: run})
+	}
+	return nil
+}
+
+// completeRead continues the lookup that has waited for a read.
+func (b *batch) completeRead(r fileRead, data []byte, err error) error {
+	switch {
+	case r.kind == tableKind && err != nil: // Pebble reports the error, unless a compaction has removed the table
+		return b.miss(r.lookup)
+	case r.kind == tableKind:
+		return b.searchBlock(r, data)
+	case err != nil:
 		return err
 	}
-	defer s.recovered("read", &err)
-	r, err := s.newLookupReader(view)
+	value, err := b.store.decodeRecord(r.at, data, b.target(r.lookup), b.buffers)
+	switch {
+	case err == nil:
+		return b.onValue(r.lookup, value)
+	case r.at.valueSize == unknownSize && errors.Is(err, errOtherKey): // a collision in the location cache
+		return b.miss(r.lookup)
+	}
+	return err
+}
+
+// searchBlock continues a lookup in the data block that has been read for it.
+func (b *batch) searchBlock(r fileRead, data []byte) error {
+	target := b.target(r.lookup)
+	switch e, ok := b.blocks.seek(data, target); {
+	case !ok:
+		return b.miss(r.lookup)
+	case !bytes.HasPrefix(e.stored, target) || b.positions == nil && len(e.stored) > len(target):
+		return b.seekInTables(r.lookup, r.run+1)
+	case e.deleted:
+		return nil
+	default:
+		return b.deliver(r.lookup, e.stored, e.raw)
+	}
+}
+
+// deliver passes a record to the callback, or starts the read of its value. raw is an inline value or a pointer.
+func (b *batch) deliver(i int, stored, raw []byte) error {
+	if b.onHead != nil {
+		head, err := b.files.headOf(raw)
+		if err != nil {
+			return err
+		}
+		return b.onHead(i, keyOf(stored), head)
+	}
+	if !isPointer(raw) {
+		return b.onValue(i, raw)
+	}
+	at, err := b.files.locate(raw)
+	if err != nil {
+		return err
+	}
+	if b.view == nil {
+		b.store.locations.noteRead(b.lookups[i].Position, at.pointer, b.changes)
+	}
+	return b.startRead(fileRead{lookup: i, kind: valueKind, at: at})
+}
+
+// seekInPebble completes all remaining lookups.
+func (b *batch) seekInPebble() (err error) {
+	b.changes = b.store.locations.changes.Load()
+	r, err := b.store.newLookupReader(b.view)
 	if err != nil {
 		return err
 	}
 	defer r.close(&err)
-	b := newReadBuffers()
-	defer b.recycle()
-	return fn(r, b)
-}
-
-// seekEach calls fn for each lookup whose key exists, with the iterator at the key and the stored key in b.stored.
-func (r reader) seekEach(lookups []Lookup, b *readBuffers, fn func(i int) error) error {
-	for i, l := range lookups {
-		b.stored = appendRecordKey(b.stored[:0], l.Position, l.Key)
-		found, err := r.seek(b.stored)
-		if found {
-			err = fn(i)
-		}
-		if err != nil {
+	b.files, b.tables = r.files, nil
+	slices.Sort(b.missed)
+	for _, i := range b.missed {
+		if err := b.seekWithIterator(r, i); err != nil {
 			return err
 		}
 	}
-	return nil
+	return b.awaitReads() // while the reader pins the files
+}
+
+func (b *batch) seekWithIterator(r reader, i int) error {
+	deliver := func() error {
+		raw, err := r.rawValue()
+		if err != nil {
+			return err
+		}
+		return b.deliver(i, r.it.Key(), raw)
+	}
+	target := b.target(i)
+	if b.positions == nil {
+		if found, err := r.seek(target); !found {
+			return err
+		}
+		return deliver()
+	}
+	for ok := r.seekPosition(target); ok && bytes.HasPrefix(r.it.Key(), target); ok = r.it.Next() {
+		if err := deliver(); err != nil {
+			return err
+		}
+	}
+	return b.store.explain("read", r.it.Error()) // the next seek would clear it
 }

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"slices"
 	"sort"
 	"sync/atomic"
@@ -13,7 +12,8 @@ import (
 
 // A lookup through Pebble opens an iterator on each level, and allocates and caches each block that it reads. Keys
 // are ordered by hash, so no block is hotter than another, and most of that work is wasted. A direct lookup instead searches an index that
-// stays in memory (direct_table.go), and reads one data block into a reused buffer.
+// stays in memory (direct_table.go), and reads one data block into a reused buffer (batch.go). That read may or may not use
+// direct I/O.
 //
 // It uses a list of the tables. Compactions do not change the contents of the store, so the list stays correct until
 // the next ingestion, and each ingestion publishes a new set of value files. A list is therefore used only with the set
@@ -144,7 +144,7 @@ func (s *Store) installList(list *tableList, tables map[uint64]*directTable) {
 	d.lookups.Store(0)
 	for number, t := range old {
 		if tables[number] == nil {
-			s.closeDirect(t)
+			s.values.handles.evict(&t.file)
 		}
 	}
 }
@@ -157,98 +157,21 @@ func (s *Store) tableDeleted(info pebble.TableDeleteInfo) {
 	t := d.mu.tables[uint64(info.FileNum)]
 	d.mu.Unlock()
 	if t != nil {
-		s.closeDirect(t)
+		s.values.handles.evict(&t.file)
 	}
 }
 
-// directReader looks keys up directly. Its results are valid until the next lookup.
-type directReader struct {
-	store  *Store
-	list   *tableList // nil if all lookups are left to Pebble
-	blocks *blockReader
-	hits   int64
-}
-
-// newDirectReader returns a reader for the given number of lookups. Their pointers refer to files, which the caller has
-// acquired and must not release before the reader is closed.
-func (s *Store) newDirectReader(files *fileSet, lookups int) directReader {
-	r := directReader{store: s, list: s.currentList(files, lookups)}
-	if r.list != nil {
-		r.blocks = blockReaders.Get().(*blockReader)
-	}
-	return r
-}
-
-func (r *directReader) close() {
-	if r.list != nil {
-		r.store.direct.hits.Add(r.hits)
-		blockReaders.Put(r.blocks)
-	}
-}
-
-// directResult is the outcome of a direct lookup.
-type directResult uint8
-
-const (
-	undecided directResult = iota // the lookup is left to Pebble
-	absent
-	present
-)
-
-// seek returns the stored key and the inline value or pointer of the record with the given stored key. If byPosition is
-// set, target is only a position, and the result is one of the records there.
-func (r *directReader) seek(target []byte, byPosition bool) (stored, raw []byte, result directResult) {
-	if r.list == nil {
-		return nil, nil, undecided
-	}
-	result = absent
-	for _, run := range r.list.runs {
-		i := sort.Search(len(run), func(i int) bool { return !run[i].endsBefore(target) })
-		if i == len(run) || run[i].beginsAfter(target) {
+// nextBlock returns the first block that may have target, searching the runs of the list from the given index on.
+func (s *Store) nextBlock(list *tableList, from int, r *blockReader, target []byte) (at location, run int, result directResult) {
+	for run = from; run < len(list.runs); run++ {
+		tables := list.runs[run]
+		i := sort.Search(len(tables), func(i int) bool { return !tables[i].endsBefore(target) })
+		if i == len(tables) || tables[i].beginsAfter(target) {
 			continue
 		}
-		e, ok := r.store.seekInTable(run[i], r.blocks, target)
-		if !ok {
-			return nil, nil, undecided
-		}
-		if e.stored != nil && (byPosition && bytes.HasPrefix(e.stored, target) || bytes.Equal(e.stored, target)) {
-			if !e.deleted {
-				stored, raw, result = e.stored, e.raw, present
-			}
-			break
+		if at, result = s.findBlock(tables[i], r, target); result != absent {
+			return at, run, result
 		}
 	}
-	r.hits++
-	return stored, raw, result
-}
-
-// directHeads looks up the heads of n records directly, until it meets one that is left to Pebble, and returns the
-// number of lookups that it has completed. target appends the argument of seek for the i-th record to b.
-func (s *Store) directHeads(n int, byPosition bool, target func(b []byte, i int) []byte, fn func(i int, key []byte, head Head) error) (done int, err error) {
-	if err := s.usable(); err != nil {
-		return 0, err
-	}
-	defer s.recovered("read", &err)
-	files, b := s.values.acquire(), newReadBuffers()
-	defer files.release()
-	defer b.recycle()
-	r := s.newDirectReader(files, n)
-	defer r.close()
-	for ; done < n; done++ {
-		b.stored = target(b.stored[:0], done)
-		stored, raw, result := r.seek(b.stored, byPosition)
-		if result == undecided {
-			break
-		}
-		if result == present {
-			head, err := files.headOf(raw)
-			if err == nil {
-				err = fn(done, keyOf(stored), head)
-			}
-			if err != nil {
-				return done, err
-			}
-		}
-	}
-	return done, nil
+	return at, run, absent
 }

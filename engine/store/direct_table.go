@@ -32,7 +32,6 @@ type directTable struct {
 
 	index   atomic.Pointer[tableIndex]
 	loading atomic.Bool // stays set: a table that cannot be loaded is left to Pebble
-	closed  atomic.Bool
 }
 
 // tableIndex locates the data blocks of a table with 12 bytes each.
@@ -89,11 +88,6 @@ func (t *directTable) beginsAfter(target []byte) bool {
 	return bytes.Compare(t.smallest[:min(len(t.smallest), len(target))], target) > 0
 }
 
-func (s *Store) closeDirect(t *directTable) {
-	t.closed.Store(true)
-	s.values.handles.evict(&t.file)
-}
-
 // window returns the 8 bytes of a key that follow the prefix. A key without the prefix is above all keys of the table.
 func (x *tableIndex) window(key []byte) uint64 {
 	rest, ok := bytes.CutPrefix(key, x.prefix)
@@ -111,37 +105,45 @@ type tableEntry struct {
 	deleted     bool
 }
 
-// seekInTable returns the newest version of the first key at or above target. It may return no entry if that key has
-// another position. target is within the bounds of the table. ok is false if the lookup is left to Pebble.
-func (s *Store) seekInTable(t *directTable, r *blockReader, target []byte) (e tableEntry, ok bool) {
+// directResult is the outcome of a search in the index of a table.
+type directResult uint8
+
+const (
+	undecided directResult = iota // the lookup is left to Pebble
+	absent
+	maybePresent
+)
+
+// findBlock returns the data block that has target, if the table has it. target is within the bounds of the table.
+func (s *Store) findBlock(t *directTable, r *blockReader, target []byte) (at location, result directResult) {
 	x := t.index.Load()
 	if x == nil {
 		if !t.loading.CompareAndSwap(false, true) {
-			return e, false
+			return at, undecided
 		}
 		var err error
 		if x, err = s.loadIndex(t, r); err != nil {
-			return e, false
+			return at, undecided
 		}
 		t.index.Store(x)
 	}
 	for _, d := range x.deletions {
 		if bytes.Compare(d.from, target) <= 0 && bytes.Compare(target, d.to) < 0 {
-			return e, false
+			return at, undecided
 		}
 	}
 	if x.filter != nil && !bloom.FilterPolicy(filterBits).MayContain(pebble.TableFilter, x.filter, target[:split(target)]) {
-		return e, true
+		return at, absent
 	}
 	i, ambiguous := slices.BinarySearch(x.limits, x.window(target))
-	if ambiguous || i == len(x.limits) {
-		return e, !ambiguous
+	if i == len(x.limits) {
+		return at, absent
 	}
-	data, err := s.readBlock(t, r, block.Handle{Offset: uint64(x.offsets[i]), Length: uint64(x.offsets[i+1]-x.offsets[i]) - block.TrailerLen}, maxPooledBuffer)
-	if err != nil {
-		return e, false
+	at.valueFile, at.offset, at.recordSize = &t.file, uint64(x.offsets[i]), uint64(x.offsets[i+1]-x.offsets[i])
+	if ambiguous || at.recordSize > maxPooledBuffer {
+		return at, undecided
 	}
-	return r.seek(data, target)
+	return at, maybePresent
 }
 
 // blockReader has the buffers and the decoder for one block at a time.
@@ -157,8 +159,14 @@ var blockReaders = sync.Pool{New: func() any {
 	return r
 }}
 
-// seek is seekInTable within a data block.
-func (r *blockReader) seek(data, target []byte) (e tableEntry, ok bool) {
+// seek returns the newest version of the first key at or above target in a data block, which is given as it is stored. ok is
+// false if the lookup is left to Pebble.
+func (r *blockReader) seek(stored, target []byte) (e tableEntry, ok bool) {
+	r.stored = append(r.stored[:0], stored...) // the decoder needs aligned memory; this is free if stored is r.stored
+	data, err := r.decode(block.Handle{Length: uint64(len(stored)) - block.TrailerLen}, maxPooledBuffer)
+	if err != nil {
+		return e, false
+	}
 	r.decoder.Init(&keySchema, data)
 	if r.iter.Init(&r.decoder, block.NoTransforms) != nil {
 		return e, false
@@ -181,18 +189,9 @@ func (s *Store) readBlock(t *directTable, r *blockReader, h block.Handle, maxSiz
 	if h.Length > maxSize {
 		return nil, errNotDirect
 	}
-	file, err := s.values.handles.open(s.fs, &t.file)
-	if err != nil {
-		return nil, err
-	}
 	r.stored = resize(r.stored, h.Length+block.TrailerLen)
-	n, err := file.file.ReadAt(r.stored, int64(h.Offset))
-	file.release()
-	if t.closed.Load() { // the file may have been opened again
-		s.closeDirect(t)
-	}
-	if n < len(r.stored) {
-		return nil, errors.Join(errNotDirect, err)
+	if err := s.readAt(&t.file, r.stored, h.Offset); err != nil {
+		return nil, err
 	}
 	return r.decode(h, maxSize)
 }

@@ -46,31 +46,10 @@ func (s *Store) scanHeads(v *View, bounds Range, fn func(p Position, key []byte,
 }
 
 // HeadsAtEach calls fn with the key and the head of the record at each position that has one. i is the index of the
-// position. If the hashes of several keys collide, fn may not be called for all of them. The lookups cost least if the
-// positions ascend.
+// position. If the hashes of several keys collide, fn may not be called for all of them. The calls come in any order.
+// The lookups cost least if the positions ascend.
 func (s *Store) HeadsAtEach(positions []Position, fn func(i int, key []byte, head Head) error) error {
-	done, err := s.directHeads(len(positions), true, func(b []byte, i int) []byte { return appendPosition(b, positions[i]) }, fn)
-	if err != nil || done == len(positions) {
-		return err
-	}
-	return s.withReader(nil, func(r reader, b *readBuffers) error {
-		for i := done; i < len(positions); i++ {
-			b.stored = appendPosition(b.stored[:0], positions[i])
-			for ok := r.seekPosition(b.stored); ok && bytes.HasPrefix(r.it.Key(), b.stored); ok = r.it.Next() {
-				head, err := r.head()
-				if err == nil {
-					err = fn(i, keyOf(r.it.Key()), head)
-				}
-				if err != nil {
-					return err
-				}
-			}
-			if err := r.it.Error(); err != nil { // the next seek would clear it
-				return s.explain("read", err)
-			}
-		}
-		return nil
-	})
+	return s.runBatch(nil, batchRequest{positions: positions, onHead: fn})
 }
 
 // seekPosition moves the iterator to the first record with the given encoded position, and reports whether it is at a

@@ -119,6 +119,7 @@ type Cache struct {
 	blocks  *pebble.Cache
 	tables  *pebble.FileCache
 	values  *handleCache
+	modes   *readModes
 	size    atomic.Int64 // capacity of the block cache, in bytes
 	shards  int64        // number of shards of the block cache
 	filters filterSizes  // of all its stores
@@ -147,7 +148,8 @@ func NewCache(bytes int64, tables ...int) *Cache {
 		shards: blockCacheShards(bytes),
 		blocks: pebble.NewCache(bytes),
 		tables: pebble.NewFileCache(tableShards, max(open-open/2, tableShards)),
-		values: &handleCache{capacity: max(open/2, 1)},
+		values: newHandleCache(max(open/2, 1)),
+		modes:  new(readModes),
 	}
 	c.size.Store(bytes)
 	return c

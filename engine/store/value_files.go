@@ -26,7 +26,10 @@ type valueFile struct {
 	garbage    atomic.Uint64              // estimated bytes of records that no key points to
 	damaged    atomic.Bool                // garbage collection cannot read the file, and skips it
 	dictionary atomic.Pointer[dictionary] // nil until a read needs it
-	handle     *handle                    // guarded by the lock of the handle cache; nil if the file is not open
+
+	// Guarded by the lock of the handle cache.
+	handles [accessKinds]*handle // nil if the file is not open
+	retired bool                 // the cache no longer keeps the file open
 }
 
 func (f *valueFile) size() int64 { return int64(f.dataSize + f.footerSize + f.dictionarySize) }

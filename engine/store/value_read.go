@@ -136,33 +136,8 @@ func (s *Store) readValue(at location, stored []byte, b *readBuffers) ([]byte, e
 	return s.decodeRecord(at, b.record, stored, b)
 }
 
-// readCachedValue is readValue if the record is in the page cache, or if the system cannot report whether it is. Otherwise it starts the
-// read from disk and returns without waiting, with ok false.
-func (s *Store) readCachedValue(at location, stored []byte, b *readBuffers) (value []byte, ok bool, err error) {
-	h, err := s.openHandle(at.valueFile)
-	if err != nil {
-		return nil, false, err
-	}
-	defer h.release()
-	if at.recordSize <= maxPooledBuffer && !h.blocking.Load() {
-		b.record = resize(b.record, at.recordSize)
-		complete, supported := readNoWait(h.file, b.record, int64(at.offset))
-		if complete {
-			value, err = s.decodeRecord(at, b.record, stored, b)
-			return value, true, err
-		}
-		if supported {
-			_ = h.file.Prefetch(int64(at.offset), int64(at.recordSize)) // only a hint: the later read reports errors
-			return nil, false, nil
-		}
-		h.blocking.Store(true)
-	}
-	value, err = s.readValue(at, stored, b)
-	return value, true, err
-}
-
 func (s *Store) openHandle(f *valueFile) (*handle, error) {
-	h, err := s.values.handles.open(s.fs, f)
+	h, err := s.values.handles.open(s.fs, f, bufferedAccess)
 	switch {
 	case isNotExist(err):
 		return nil, fmt.Errorf("store: read: %w: %s is missing; %s", ErrCorrupt, f.path, advice)

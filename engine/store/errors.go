@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"runtime"
 	"slices"
@@ -39,8 +40,9 @@ func (s *Store) explain(op string, err error) error {
 		return fmt.Errorf("store: %s: %w: %s: %w; %s", op, ErrCorrupt, info.Path, err, advice)
 	}
 	// Pebble has no sentinel error for a file whose size differs from that in the MANIFEST. It reports ErrDBNotPristine if the marker
-	// of the format is missing.
-	if pebble.IsCorruptionError(err) || isNotExist(err) || errors.Is(err, pebble.ErrDBNotPristine) || strings.Contains(err.Error(), "object size mismatch") {
+	// of the format is missing, and io.EOF if a table is truncated while it is open.
+	if pebble.IsCorruptionError(err) || isNotExist(err) || errors.Is(err, pebble.ErrDBNotPristine) || errors.Is(err, io.EOF) ||
+		strings.Contains(err.Error(), "object size mismatch") {
 		return fmt.Errorf("store: %s: %w: %s: %w; %s", op, ErrCorrupt, s.options.Dir, err, advice)
 	}
 	if errors.Is(err, syscall.EAGAIN) || strings.Contains(err.Error(), "lock held by current process") {

@@ -170,7 +170,7 @@ func TestHistoryOfThreeNodes(t *testing.T) {
 func TestEveryFault(t *testing.T) {
 	long.Test(t, "takes a second or more for each fault")
 	t.Parallel()
-	c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 3, Failover: true, DiskSize: diskSize, Seed: 1, Damage: true})
+	c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 3, Failover: true, DiskSize: diskSize, Seed: 1, Damage: true, Directives: []string{"--disk-direct-reads", "yes"}})
 	faults := AvailableFaults(c)
 	checkFaultsDocumented(t, c, faults)
 	var steps []Step

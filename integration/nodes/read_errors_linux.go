@@ -13,7 +13,8 @@ import (
 
 // readFilter makes reads of chosen files fail with EIO, as bad sectors do. It needs no privileges and no change to the server:
 // a node's processes inherit a seccomp filter from the thread that starts them, and the kernel then asks this program
-// about each pread. Sockets, and the MANIFEST at startup, are read with other system calls and are not affected.
+// about each pread and io_submit. Sockets, and the MANIFEST at startup, are read with other system calls and are not affected.
+// An io_submit covers several files, so it fails while any file is unreadable. The server repeats those reads with pread.
 type readFilter struct {
 	namespace     *namespace // the thread that has the filter
 	ownsNamespace bool
@@ -28,8 +29,10 @@ type (
 	seccompRequest struct {
 		id     uint64
 		thread uint32
-		_      [3]uint32 // flags, system call, architecture
-		_      uint64    // instruction pointer
+		_      uint32 // flags
+		call   int32
+		_      uint32 // architecture
+		_      uint64 // instruction pointer
 		args   [6]uint64
 	}
 	seccompResponse struct {
@@ -61,6 +64,7 @@ func newReadFilter(p *namespace) (f *readFilter, err error) {
 func (f *readFilter) install() error {
 	program := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // the number of the system call
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_IO_SUBMIT, Jt: 3},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_PREAD64, Jt: 2},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_PREADV2, Jt: 1},
 		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW},
@@ -93,19 +97,22 @@ func (f *readFilter) serve() {
 			continue
 		}
 		a := seccompResponse{id: q.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
-		if f.isUnreadable(q.thread, q.args[0]) {
+		if f.shouldFail(&q) {
 			a = seccompResponse{id: q.id, errno: -int32(unix.EIO)}
 		}
 		_, _, _ = unix.Syscall(unix.SYS_IOCTL, uintptr(f.listener), unix.SECCOMP_IOCTL_NOTIF_SEND, uintptr(unsafe.Pointer(&a)))
 	}
 }
 
-func (f *readFilter) isUnreadable(thread uint32, fd uint64) bool {
+func (f *readFilter) shouldFail(q *seccompRequest) bool {
 	files := f.unreadable.Load()
 	if files == nil || len(*files) == 0 {
 		return false
 	}
-	info, err := os.Stat(fmt.Sprintf("/proc/%d/fd/%d", thread, fd))
+	if q.call == unix.SYS_IO_SUBMIT {
+		return true
+	}
+	info, err := os.Stat(fmt.Sprintf("/proc/%d/fd/%d", q.thread, q.args[0]))
 	return err == nil && slices.ContainsFunc(*files, func(file os.FileInfo) bool { return os.SameFile(file, info) })
 }
 

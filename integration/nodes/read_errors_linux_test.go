@@ -12,7 +12,7 @@ import (
 
 func TestFailReadsInjectsReadErrors(t *testing.T) {
 	long.Test(t, "tests a fault that only long tests use")
-	c := Start(t, Options{Binary: larderBinary, Count: 1, Damage: true})
+	c := Start(t, Options{Binary: larderBinary, Count: 1, Damage: true, Directives: []string{"--disk-direct-reads", "yes"}})
 	if !c.CanFailReads() {
 		t.Skip("no seccomp filter can be installed")
 	}

@@ -24,6 +24,7 @@ type Values struct {
 	ProtoMaxBulkLen        int64
 	ClientQueryBufferLimit int64
 	DiskReadThreads        int
+	DirectReads            DirectReads
 	MaxReplySpill          int64
 	OutputLimits           [numClasses]OutputLimit // by ClientClass
 	IOThreads              int                     // event loops; 0: one per core
@@ -251,6 +252,15 @@ const (
 	LogNothing
 )
 
+// DirectReads is disk-direct-reads.
+type DirectReads int
+
+const (
+	DirectReadsAuto DirectReads = iota
+	DirectReadsNo
+	DirectReadsYes
+)
+
 // LogFormat is log-format.
 type LogFormat int
 
@@ -306,8 +316,9 @@ var (
 	facilityKind = choice[int]{
 		{"user", 1}, {"local0", 16}, {"local1", 17}, {"local2", 18}, {"local3", 19}, {"local4", 20}, {"local5", 21}, {"local6", 22}, {"local7", 23},
 	}
-	tlsAuthKind = choice[TLSAuth]{{"no", TLSAuthNo}, {"yes", TLSAuthYes}, {"optional", TLSAuthOptional}}
-	tlsUserKind = choice[TLSUserField]{{"CN", TLSUserCN}, {"URI", TLSUserURI}, {"off", TLSUserOff}}
+	directReadsKind = choice[DirectReads]{{"auto", DirectReadsAuto}, {"no", DirectReadsNo}, {"yes", DirectReadsYes}}
+	tlsAuthKind     = choice[TLSAuth]{{"no", TLSAuthNo}, {"yes", TLSAuthYes}, {"optional", TLSAuthOptional}}
+	tlsUserKind     = choice[TLSUserField]{{"CN", TLSUserCN}, {"URI", TLSUserURI}, {"off", TLSUserOff}}
 )
 
 func (f Fsync) String() string     { return fsyncKind.show(f) }

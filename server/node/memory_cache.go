@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/search/vector"
 	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/governor"
 )
 
@@ -74,6 +75,7 @@ func (n *Node) openCache(maxmemory int64) {
 	n.cacheShare.capacity = max((front+cache)/governor.MaxCacheDivisor, cache)
 	n.cache = store.NewCache(n.cacheShare.capacity, int(n.Tables))
 	n.cache.SetSize(cache)
+	n.cache.SetReadModes(readModes(n.config.Load(), n.config.Memory(), governor.StoredData{}))
 	n.vectors = vector.NewCache()
 	n.cacheShare.size.Store(cache)
 }
@@ -99,9 +101,10 @@ func (n *Node) adaptCache(ctx context.Context) {
 	defer func() { heapGrowth.Add(-growth) }()
 	for range Every(ctx, time.Second, nil) {
 		p, m := n.policy.Load(), n.cache.Metrics()
-		limit := p.baseCacheSize()
+		limit, stored := p.baseCacheSize(), n.storedData()
+		n.cache.SetReadModes(readModes(n.config.Load(), n.config.Memory(), stored))
 		if !p.allInMemory && p.budget > 0 {
-			limit = max(limit, governor.UsefulCacheSize(p.budget+p.cache, n.storedData()))
+			limit = max(limit, governor.UsefulCacheSize(p.budget+p.cache, stored))
 		}
 		n.resizeCache(func(size int64) int64 {
 			// Pebble reserves a part of the cache for each store, so a full cache is smaller than its size.
@@ -119,6 +122,24 @@ func (n *Node) adaptCache(ctx context.Context) {
 		growth = onHeap
 	}
 }
+
+// readModes returns how tables and value files are read. machine is the memory available to the process. Files that fit
+// into the page cache always use it, so that it warms up at full speed.
+func readModes(v *config.Values, machine int64, stored governor.StoredData) (tables, values store.ReadMode) {
+	mode := func(bytes int64) store.ReadMode {
+		switch {
+		case v.DirectReads == config.DirectReadsYes:
+			return store.ReadDirect
+		case v.DirectReads == config.DirectReadsNo || bytes <= machine-v.MaxMemory.Bytes-governor.MinHeap:
+			return store.ReadBuffered
+		}
+		return store.ReadAuto
+	}
+	return mode(stored.TableBytes), mode(stored.TotalBytes)
+}
+
+// ReadMetrics describes how the node's stores read cold keys.
+func (n *Node) ReadMetrics() store.ReadMetrics { return n.cache.ReadMetrics() }
 
 // storedData describes the stores of the shards that have cold keys.
 func (n *Node) storedData() (d governor.StoredData) {

@@ -166,6 +166,8 @@ type ControlOptions struct {
 	SyncLog func(shard uint32) (SyncedEntry, error)
 	// Scrubber starts scrubs, and takes part in comparisons of replicas.
 	Scrubber Scrubber
+	// Usage returns the node's limits and the sizes of its replicas.
+	Usage func() Usage
 }
 
 // Control returns the HTTP handler of the control API. It can be served before the node has joined a cluster.
@@ -175,6 +177,7 @@ func Control(o ControlOptions) http.Handler {
 	for pattern, answer := range map[string]func(*http.Request) (any, error){
 		"GET " + pathPing:      c.handlePing,
 		"GET " + pathStatus:    c.handleStatus,
+		"GET " + pathUsage:     c.handleUsage,
 		"POST " + pathOp:       c.handleOp,
 		"POST " + pathJoin:     c.handleJoin,
 		"POST " + pathTransfer: c.handleTransfer,

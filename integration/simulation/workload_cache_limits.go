@@ -134,10 +134,9 @@ func (c *cache) reportedSizes() (sizes []int) {
 	return sizes
 }
 
-// checkDiskUsage checks that each node's stores are within maxdisk. With several shards, a node that has more data than
-// their leaders may exceed it, because only leaders evict.
+// checkDiskUsage checks that each node's stores are within maxdisk.
 func (c *cache) checkDiskUsage() error {
-	if !c.owner.Features["maxdisk"] || c.owner.Features["shards"] {
+	if !c.owner.Features["maxdisk"] {
 		return nil
 	}
 	for _, n := range c.owner.source.Members {

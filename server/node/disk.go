@@ -30,6 +30,8 @@ type disk struct {
 	wake      chan struct{} // wakes makeRoom
 	evictNow  chan struct{} // wakes evictForDisk
 
+	logAllowance atomic.Int64 // governor.LogAllowance of evictForDisk
+
 	compactNow           chan struct{} // wakes reclaimDisk
 	compactionsRequested atomic.Int64  // number of StartCompaction calls
 	compactionsDone      atomic.Int64  // how many of them have been served

@@ -42,7 +42,9 @@ func (n *Node) evictForDisk(ctx context.Context) {
 			p, bound := n.policy.Load(), n.decision().Bound
 			var evictions sync.WaitGroup
 			var progress atomic.Bool
-			for _, sh := range n.assignEvictions(p, bound, log.Update(n.uptime(), n.AOF.Stats().Bytes, bound)) {
+			logBytes := log.Update(n.uptime(), n.AOF.Stats().Bytes, bound)
+			n.Disk.logAllowance.Store(int64(logBytes))
+			for _, sh := range n.assignEvictions(p, bound, logBytes) {
 				evictions.Go(func() {
 					if sh.Use() {
 						defer sh.Unuse()
@@ -80,10 +82,13 @@ func (n *Node) assignEvictions(p *evictionPolicy, bound int64, logBytes float64)
 		e, pressure := &sh.eviction, 0.0
 		if known && total > 0 && sh.mayEvict() && sh.Group.CanRead() {
 			share := e.bytes / total
-			e.debt = governor.EvictionDebt(e.debt, share, total+logBytes, added, bound)
+			excess, excessPressure := sh.diskExcess(e.estimate)
+			if e.debt = governor.EvictionDebt(e.debt, share, total+logBytes, added, bound); excess > 0 {
+				e.debt = max(e.debt, excess)
+			}
 			if e.debt > 0 && n.uptime() >= e.retryAt {
 				indebted = append(indebted, sh)
-				pressure = governor.EvictionPressure(total+logBytes, bound)
+				pressure = max(governor.EvictionPressure(total+logBytes, bound), excessPressure)
 			}
 		} else {
 			e.debt = 0

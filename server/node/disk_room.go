@@ -14,6 +14,7 @@ const evictableSurveyInterval = time.Second
 // evictableData is the size of a shard's data, and the part of it that no policy evicts.
 type evictableData struct {
 	total, kept atomic.Int64  // bytes
+	feeds       atomic.Int64  // bytes of the feeds, as far as they are within the node's quota
 	surveyAt    time.Duration // uptime; only limitDatabases uses it
 }
 

@@ -100,7 +100,7 @@ func (m *Member) serveControl() {
 	}
 	n, o := m.node, m.core.ControlOptions()
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
-	o.Backups, o.Standby, o.Scrubber = n.backups, n.standby, n.scrubber
+	o.Backups, o.Standby, o.Scrubber, o.Usage = n.backups, n.standby, n.scrubber, n.reportUsage
 	m.control = &http.Server{Handler: cluster.Control(o), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
 	m.running.Go(func() {

@@ -45,8 +45,10 @@ func (n *Node) divideMemory(shards []*Shard) {
 	}
 	list := make([]int64, len(shards))
 	forSearch := n.limitSearchMemory(shards, n.frontBudget(p))
+	var budget int64
 	if p.budget > 0 {
-		list = governor.Shares(max(n.frontBudget(p)-n.Serving().Unread()-forSearch, LeastFront), used)
+		budget = max(n.frontBudget(p)-n.Serving().Unread()-forSearch, LeastFront)
+		list = governor.Shares(budget, used)
 	}
 	var small []int64
 	if p.tiny {
@@ -67,8 +69,10 @@ func (n *Node) divideMemory(shards []*Shard) {
 		var m governor.MemoryLimits
 		if p.tiny {
 			m = governor.TinyLimits(small[i])
+			m.Node = p.tinyLimit
 		} else if p.allInMemory && p.budget > 0 {
 			m = governor.InMemoryLimits(list[i])
+			m.Node = budget
 		}
 		sh.limits.Store(&m)
 	}

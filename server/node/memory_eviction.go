@@ -97,9 +97,14 @@ func (n *Node) SetEviction(v *config.Values) {
 // wakeEvictor wakes evictForMemory.
 func (n *Node) wakeEvictor() { signal(n.evictNow) }
 
+// memoryLimits returns the shard's limits for data in memory, on this node and on those of its followers.
+func (sh *Shard) memoryLimits() governor.MemoryLimits {
+	return sh.ceiling().LimitMemory(*sh.limits.Load())
+}
+
 // exceeds reports whether the shard's data in memory exceeds mark. If some data could not be loaded for lack of memory,
 // exceeding the low watermark is sufficient.
-func (sh *Shard) exceeds(m *governor.MemoryLimits, mark int64) bool {
+func (sh *Shard) exceeds(m governor.MemoryLimits, mark int64) bool {
 	if m.Bound == 0 {
 		return false
 	}
@@ -110,13 +115,13 @@ func (sh *Shard) exceeds(m *governor.MemoryLimits, mark int64) bool {
 
 // overMemoryLimit reports whether the shard's data in memory exceeds its limit.
 func (sh *Shard) overMemoryLimit() bool {
-	m := sh.limits.Load()
+	m := sh.memoryLimits()
 	return sh.exceeds(m, m.Bound)
 }
 
 // BeyondLow reports whether the shard's data in memory exceeds the low watermark, at which eviction starts.
 func (sh *Shard) BeyondLow() bool {
-	m := sh.limits.Load()
+	m := sh.memoryLimits()
 	return sh.exceeds(m, m.Low)
 }
 
@@ -162,7 +167,7 @@ func (n *Node) evictForMemory(ctx context.Context) {
 func (sh *Shard) evictToLowWatermark(ctx context.Context, p *evictionPolicy) error {
 	keys := sh.Engine.Keys()
 	for ctx.Err() == nil && sh.Group.CanRead() && !keys.Freeing() && sh.Node.policy.Load() == p && sh.mayEvict() {
-		m := sh.limits.Load()
+		m := sh.memoryLimits()
 		want := keys.Used() - m.EvictionTarget()
 		if want <= 0 || m.Bound == 0 {
 			break

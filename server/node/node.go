@@ -187,7 +187,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 		n.scheduleCheckpoints, n.admitWrites, n.expireKeys, n.removeDamagedFiles,
 		n.manageMemory, n.adaptCache, n.returnIdleMemory, n.keepAllInMemory, n.saveHotListsPeriodically,
 		n.watchDisk, n.watchFreeSpace, n.makeRoom, n.reclaimDisk, n.recoverSpace,
-		n.evictForMemory, n.evictForDisk, n.limitDatabases, n.syncDatabases,
+		n.evictForMemory, n.evictForDisk, n.renewCeilings, n.limitDatabases, n.syncDatabases,
 		n.scrubber.VerifyFiles, n.scrubber.CompareReplicas, n.backups.ArchiveLogs, n.backups.RenewClaims, n.standby.Follow,
 	)
 	return n, nil

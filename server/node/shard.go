@@ -84,6 +84,7 @@ type Shard struct {
 	heldForMemory        atomic.Bool   // writes wait until a checkpoint frees memory
 	throttle             writeThrottle
 	limits               atomic.Pointer[governor.MemoryLimits]
+	lastCeiling          atomic.Pointer[shardCeiling]
 	nothingToEvict       atomic.Bool // the last eviction for memory found no evictable key
 	nothingToEvictOnDisk atomic.Bool // the last eviction for disk space found no evictable key
 	memoryChoosers       chooserSet  // for JobEvict

@@ -7,7 +7,9 @@ import (
 )
 
 // FeedQuotas returns the quota that each feed of a database has from the node's limit, with an equal share for each of
-// the node's shards. The feeds of all databases that evict share half of maxdisk, or of the memory if all data must fit
+// the shards on this node, or on a follower's node that has more.
+//
+// The feeds of all databases that evict share half of maxdisk, or of the memory if all data must fit
 // there. The free space of the disk is no limit here, because records must not be lost when other files take it for a
 // while. The result is empty while the settings of databases are in doubt.
 func (sh *Shard) FeedQuotas(feeds []keyspace.FeedStatus) map[int]keyspace.FeedQuota {
@@ -25,12 +27,13 @@ func (sh *Shard) FeedQuotas(feeds []keyspace.FeedStatus) map[int]keyspace.FeedQu
 			sharing++
 		}
 	}
+	shards := max(len(n.Local()), n.Member.core.MaxNeighborShards(sh.ID), 1)
 	quotas := map[int]keyspace.FeedQuota{}
 	for _, f := range feeds {
 		var q keyspace.FeedQuota
 		if limit > 0 && p.database(f.DB).evicts {
 			q.Whole = max(limit/2/sharing, 1)
-			q.Share = max(q.Whole/int64(max(len(n.Local()), 1)), 1)
+			q.Share = max(q.Whole/int64(shards), 1)
 		}
 		quotas[f.DB] = q
 	}
@@ -49,11 +52,14 @@ func (sh *Shard) measureFeedSurplus(db int) int64 {
 
 func (sh *Shard) publishFeedSurplus(feeds []keyspace.FeedStatus) {
 	var surplus [keyspace.Databases]int64
+	var total int64
 	for _, f := range feeds {
+		total += min(f.Bytes(), f.NodeQuota.Whole)
 		if q := f.DatabaseQuota; q.Share < q.Whole {
 			surplus[f.DB] += max(f.Bytes()-q.Share, 0)
 		}
 	}
+	sh.evictable.feeds.Store(total)
 	for db, bytes := range surplus {
 		sh.databases.feedSurplus[db].Store(bytes)
 	}

@@ -14,9 +14,11 @@ func (sh *Shard) observe() (d *governor.Decision, s governor.Shard) {
 	s.QuorumShort = sh.followerSpace.quorumShort.Load()
 	s.CheckpointsFail = sh.Checkpoints.Failing.Load()
 	if limits != nil { // the meta group has none
-		s.NoDataFits, s.OverMemoryLimit = limits.Bound < 0, sh.exceeds(limits, limits.Bound)
+		c := sh.ceiling()
+		m := c.LimitMemory(*limits)
+		s.NoDataFits, s.OverMemoryLimit, s.NeighborFull = m.Bound < 0, sh.exceeds(m, m.Bound), c.DiskFull
 	}
-	if d.AboveHigh || s.OverMemoryLimit {
+	if d.AboveHigh || s.OverMemoryLimit || s.NeighborFull {
 		s.Now = n.uptime()
 		s.EvictsFromDisk = sh.evictsFromDisk()
 		s.EvictsFromMemory = sh.mayEvict() && !sh.nothingToEvict.Load()

@@ -41,8 +41,9 @@ type Shard struct {
 	CheckpointsFail bool
 	NoDataFits      bool // maxmemory is too small even for an empty shard
 	OverMemoryLimit bool // all data must be in memory, and exceeds its limit
+	NeighborFull    bool // Ceiling.DiskFull
 
-	// Needed if Decision.AboveHigh or OverMemoryLimit.
+	// Needed if Decision.AboveHigh, OverMemoryLimit or NeighborFull.
 	Now              time.Duration
 	EvictsFromDisk   bool // the policy allows eviction, and the last attempt has found keys
 	EvictsFromMemory bool // likewise
@@ -113,7 +114,9 @@ func (s *Shard) OutOfMemory() bool {
 }
 
 // OutOfDisk reports whether the bound is reached, and waiting for room has failed or would be futile.
-func (d *Decision) OutOfDisk(s *Shard) bool { return d.outOfDisk(s.Now, s.EvictsFromDisk) }
+func (d *Decision) OutOfDisk(s *Shard) bool {
+	return s.NeighborFull && !s.EvictsFromDisk || d.outOfDisk(s.Now, s.EvictsFromDisk)
+}
 
 func (d *Decision) outOfDisk(now time.Duration, evicts bool) bool {
 	if !d.AboveHigh {

@@ -45,6 +45,11 @@
 // maxmemory is divided among the shards (memory.go). Checkpoints free memory and bound the time of a restart
 // (checkpoint.go). If they or other background work fall behind, writes are slowed down (pressure.go).
 //
+// # Other nodes
+//
+// A leader also keeps its shard within a fair part of the bound and the memory of followers that hold other shards
+// (ceiling.go).
+//
 // # CPU
 //
 // Background work has one share of the CPUs, which follows the clients' delay (share.go, with its own thresholds). It

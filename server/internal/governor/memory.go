@@ -9,14 +9,20 @@ package governor
 
 // MemoryLimits holds a shard's limit for data in memory and the low watermark at which eviction starts. A Bound of 0 means
 // no limit, and a negative one that no data fits.
-type MemoryLimits struct{ Bound, Low int64 }
+type MemoryLimits struct {
+	Bound, Low int64
+	Node       int64 // the limit for all shards of the node
+}
 
 // evictionMargin returns how far below a limit eviction starts.
 func evictionMargin(bound int64) int64 { return min(max(bound/32, 64<<10), 8<<20) }
 
+// smallMargin is evictionMargin for a limit that may be tiny.
+func smallMargin(bound int64) int64 { return min(evictionMargin(bound), bound/8) }
+
 // InMemoryLimits returns the limits of a shard that keeps all data in its share of the memory.
 func InMemoryLimits(share int64) MemoryLimits {
-	return MemoryLimits{share, share - evictionMargin(share)}
+	return MemoryLimits{Bound: share, Low: share - evictionMargin(share)}
 }
 
 // EvictionTarget returns the size at which eviction stops.
@@ -33,9 +39,9 @@ func TinyDataLimit(maxmemory int64) (data int64, small bool) {
 // shard exceeds them.
 func TinyLimits(data int64) MemoryLimits {
 	if data == 0 {
-		return MemoryLimits{-1, -1}
+		return MemoryLimits{Bound: -1, Low: -1}
 	}
-	return MemoryLimits{data, data - min(evictionMargin(data), data/8)}
+	return MemoryLimits{Bound: data, Low: data - smallMargin(data)}
 }
 
 // Budgets returns the initial split of maxmemory between the fronts and the block cache, in bytes. machine is the

@@ -3,6 +3,7 @@
 //	join, bootstrap  creating or joining a cluster, alone or together with other new nodes
 //	metadata         the node's copy of the cluster metadata
 //	liveness         which nodes are unresponsive
+//	neighbors        the usage of the nodes that hold other shards beside this node's
 //	removal          finding out that the node has been removed
 //	settings, users  directives and ACL users that all nodes share
 //	migrations       driving the migrations out of the shards that the node leads

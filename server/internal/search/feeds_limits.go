@@ -70,7 +70,7 @@ func limitFeeds(list []keyspace.FeedStatus, quotas map[int]keyspace.FeedQuota, p
 }
 
 // shrinkFeeds trims the feeds that exceed their share in a shard that this node leads, as far as their unacknowledged
-// records exceed a whole quota: that of the database in the cluster, or that of this node in its replicas.
+// records exceed a whole quota: that of the database in the cluster, or that of a node in its replicas.
 func (s *Service) shrinkFeeds(led map[*node.Shard][]keyspace.FeedStatus) {
 	inCluster, onNode := sync.OnceValue(s.clusterFeeds), sync.OnceValue(s.localFeeds)
 	freed := map[feedID]int64{}
@@ -81,10 +81,13 @@ func (s *Service) shrinkFeeds(led map[*node.Shard][]keyspace.FeedStatus) {
 			}
 			id, excess := feedID{f.DB, f.Name}, int64(0)
 			if q := f.DatabaseQuota; q.Share < q.Whole {
-				excess = unreadBytes(inCluster(), id) - q.Whole
+				excess = unreadBytes(inCluster().feeds(nil), id) - q.Whole
 			}
 			if q := f.NodeQuota; q.Share < q.Whole {
 				excess = max(excess, unreadBytes(onNode(), id)-q.Whole)
+				for _, shards := range sh.FeedNeighbors() {
+					excess = max(excess, unreadBytes(inCluster().feeds(shards), id)-q.Whole)
+				}
 			}
 			if excess > freed[id] && sh.Use() {
 				freed[id] += s.shrinkFeed(sh, id, excess-freed[id])
@@ -112,13 +115,20 @@ type feedID struct {
 }
 
 // clusterFeeds returns the statuses of the feeds in all shards, or nothing if a shard does not answer.
-func (s *Service) clusterFeeds() (all []keyspace.FeedStatus) {
+func (s *Service) clusterFeeds() parts {
 	list, err := s.scatter(time.Now().Add(feedPollInterval), func(int) request { return request{Op: opListFeeds} })
 	if err != nil {
 		return nil // the next poll tries again
 	}
+	return list
+}
+
+// feeds returns the statuses of the feeds in some shards, or in all if shards is nil.
+func (list parts) feeds(shards []uint32) (all []keyspace.FeedStatus) {
 	for _, p := range list {
-		all = append(all, p.Feeds...)
+		if shards == nil || slices.Contains(shards, p.shard) {
+			all = append(all, p.Feeds...)
+		}
 	}
 	return all
 }

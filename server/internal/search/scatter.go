@@ -82,7 +82,8 @@ func (s *Service) call(shard uint32, req request, deadline time.Time) (*response
 // part is the result of a read on one shard. It has the current page of a query.
 type part struct {
 	*response
-	rest pager // may be nil
+	rest  pager  // may be nil
+	shard uint32 // set by scatter
 }
 
 // peek returns the next hit, or nil at the end. It is valid until the hit is removed from Hits.
@@ -125,7 +126,10 @@ func (s *Service) scatter(deadline time.Time, build func(shards int) request) (p
 	}
 	req := build(len(ids))
 	list, errs := make(parts, len(ids)), make([]error, len(ids))
-	ask := func(i int) { list[i].response, list[i].rest, errs[i] = s.call(ids[i], req, deadline) }
+	ask := func(i int) {
+		list[i].shard = ids[i]
+		list[i].response, list[i].rest, errs[i] = s.call(ids[i], req, deadline)
+	}
 	if len(ids) == 1 {
 		ask(0)
 	} else {

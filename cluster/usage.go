@@ -1,0 +1,45 @@
+package cluster
+
+import (
+	"context"
+	"net/http"
+)
+
+const pathUsage = "/v1/usage"
+
+// Usage is a node's report on its limits and the sizes of its replicas, in bytes.
+type Usage struct {
+	Node    NodeID `json:"node"`
+	Version uint64 `json:"version"` // of the node's copy of the metadata
+
+	MemoryLimit int64 `json:"memory_limit,omitempty"` // 0 unless all data must fit into memory
+	DiskLimit   int64 `json:"disk_limit,omitempty"`   // 0 if there is none
+	Log         int64 `json:"log,omitempty"`          // the part of DiskLimit that the log needs
+
+	// Replicas has the replicas that are up to date, by shard.
+	Replicas map[uint32]ReplicaUsage `json:"replicas"`
+}
+
+// ReplicaUsage is the size of a replica's live data, and the part of it that is in feeds with a quota.
+type ReplicaUsage struct {
+	Memory     int64 `json:"memory,omitempty"`
+	FeedMemory int64 `json:"feed_memory,omitempty"`
+	Disk       int64 `json:"disk,omitempty"`
+	FeedDisk   int64 `json:"feed_disk,omitempty"`
+}
+
+// Usage returns the report of the node at address. Nodes of 0.5.0 and earlier return an error.
+func (c *Client) Usage(ctx context.Context, address string) (u Usage, err error) {
+	err = c.call(ctx, http.MethodGet, address, pathUsage, false, nil, &u)
+	return u, err
+}
+
+func (c control) handleUsage(*http.Request) (any, error) {
+	m := c.Meta()
+	if c.Usage == nil || m == nil || m.View() == nil {
+		return nil, refuse("this node cannot report its usage")
+	}
+	u := c.Usage()
+	u.Node, u.Version = c.Self, m.View().Document.Version
+	return u, nil
+}

@@ -1,0 +1,111 @@
+package governor
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// Only leaders evict keys and refuse writes. A follower's node that also holds other shards can be full while the leader's
+// has room. The leader therefore keeps its shard below a ceiling: the shard's fair part of each such neighbor.
+//
+// A ceiling is a size, not an amount to evict, and it does not depend on the follower's copy of the shard. A lagging copy
+// or a repeated report therefore evicts nothing twice, and a missing report only raises the ceiling. Ceilings lie slightly
+// below the neighbor's own watermarks, because it would otherwise make all the room in the shards that it leads.
+
+const (
+	CeilingPoll    = time.Second            // between two requests to a neighbor
+	CeilingTimeout = 500 * time.Millisecond // of a request
+	MaxCeilingAge  = 2 * time.Second        // from the request until the ceiling lapses
+
+	maxDiskPerByte      = 1.5 // of keys and values
+	diskHeadroomDivisor = 32  // of a neighbor's bound, by which its own shards can grow between two polls
+	minKeyRoomDivisor   = 8   // of a neighbor's capacity, which remains for keys while feeds await their trimming
+)
+
+// Size is the size of a shard's live data. Feeds is the part that its own quota limits, and that eviction cannot free.
+type Size struct{ Total, Feeds int64 }
+
+// PlausibleDiskSize caps the estimated size of a shard's live data, given the size of its keys and values. After many
+// deletions, the estimate can briefly be several times too high.
+func PlausibleDiskSize(estimate float64, data int64, searchRatio float64) float64 {
+	return min(estimate, maxDiskPerByte*float64(data)*(1+searchRatio))
+}
+
+// Neighbor describes the memory or the disk of a follower's node.
+type Neighbor struct {
+	Limit  int64  // 0 if there is none
+	Log    int64  // see LogAllowance
+	Others []Size // its other shards
+}
+
+// limit returns the limit that a leader with the limit own enforces for the neighbor, or 0. A neighbor counts as at least
+// as large as the leader's node, so that one small or misconfigured node cannot empty a cache.
+func (n Neighbor) limit(own int64) int64 {
+	if own <= 0 || n.Limit <= 0 || len(n.Others) == 0 {
+		return 0
+	}
+	return max(own, n.Limit)
+}
+
+// SharesFeedQuota reports whether the quota of feeds on a node with the limit own also applies to the neighbor. Limits that
+// are configured alike differ a little in practice.
+func (n Neighbor) SharesFeedQuota(own int64) bool { return n.limit(own) > 0 && n.Limit-own <= own/16 }
+
+// fairPart returns the size up to which a shard may grow within a capacity. All feeds keep their room. The rest is divided
+// equally, except that smaller shards leave what they do not use to the larger ones.
+func (n Neighbor) fairPart(capacity int64, shard Size) int64 {
+	feeds := min(shard.Feeds, shard.Total)
+	room, keys := capacity-feeds, make([]int64, len(n.Others))
+	for i, s := range n.Others {
+		keys[i] = max(s.Total-s.Feeds, 0)
+		room -= s.Total - keys[i]
+	}
+	room = max(room, capacity/minKeyRoomDivisor)
+	slices.Sort(keys)
+	for i, size := range keys {
+		room -= min(size, room/int64(len(keys)+1-i))
+	}
+	return feeds + room
+}
+
+// Ceiling holds the limits that a shard has from its neighbors. The zero value has none.
+type Ceiling struct {
+	Memory   int64 // for the data, if all of it is in memory
+	Disk     int64 // for the live data of a shard that evicts
+	DiskFull bool  // a shard that cannot evict refuses writes
+}
+
+// FitMemory lowers the ceiling to fit a neighbor's memory. own is MemoryLimits.Node on the leader.
+func (c *Ceiling) FitMemory(shard Size, own int64, n Neighbor) {
+	if limit := n.limit(own); limit > 0 {
+		shards := int64(len(n.Others) + 1)
+		part := n.fairPart(limit-2*shards*smallMargin(limit/shards), shard)
+		c.Memory = min(cmp.Or(c.Memory, part), part)
+	}
+}
+
+// FitDisk lowers the ceiling to fit a neighbor's disk. own is Decision.Bound on the leader.
+func (c *Ceiling) FitDisk(shard Size, own int64, n Neighbor) {
+	if bound := n.limit(own); bound > 0 {
+		part := n.fairPart(diskLow(bound)-bound/diskHeadroomDivisor-n.Log, shard)
+		c.Disk = min(cmp.Or(c.Disk, part), part)
+		c.DiskFull = c.DiskFull || shard.Total > n.fairPart(diskCompact(bound)-n.Log, shard)
+	}
+}
+
+// LimitMemory returns a shard's memory limits under the ceiling.
+func (c Ceiling) LimitMemory(m MemoryLimits) MemoryLimits {
+	if c.Memory > 0 {
+		m.Bound, m.Low = min(m.Bound, c.Memory), min(m.Low, c.Memory-smallMargin(c.Memory))
+	}
+	return m
+}
+
+// DiskExcess returns the bytes to evict from a shard whose live data has the given size, and the resulting write pressure.
+func (c Ceiling) DiskExcess(size float64) (bytes, pressure float64) {
+	if c.Disk == 0 {
+		return 0, 0
+	}
+	return max(size-float64(c.Disk), 0), EvictionPressure(size, c.Disk+c.Disk/7) // the bound whose diskLow is c.Disk
+}

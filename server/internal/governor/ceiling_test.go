@@ -1,0 +1,69 @@
+package governor
+
+import "testing"
+
+func TestFairPart(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		shard  Size
+		others []Size
+		want   int64
+	}{
+		{"an empty shard leaves all room", Size{}, []Size{{}}, 1200},
+		{"a small shard keeps its data", Size{}, []Size{{100, 0}}, 1100},
+		{"large shards get equal parts", Size{}, []Size{{5000, 0}, {900, 0}}, 400},
+		{"small and large shards", Size{}, []Size{{900, 0}, {200, 0}}, 500},
+		{"its own feed", Size{700, 600}, []Size{{900, 0}}, 900},
+		{"another shard's feed", Size{}, []Size{{1000, 600}}, 300},
+		{"feeds fill the node", Size{700, 600}, []Size{{700, 600}}, 675},
+	} {
+		if got := (Neighbor{Others: c.others}).fairPart(1200, c.shard); got != c.want {
+			t.Errorf("%s: %d of 1200, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+func TestCeilingWithUnequalLimits(t *testing.T) {
+	for _, c := range []struct{ own, neighbor, want int64 }{
+		{64 * mb, 64 * mb, 27 * mb},
+		{64 * mb, mb, 27 * mb},
+		{64 * mb, 128 * mb, 54 * mb},
+		{64 * mb, 0, 0},
+		{0, 64 * mb, 0},
+	} {
+		var got Ceiling
+		got.FitDisk(Size{Total: 40 * mb}, c.own, Neighbor{Limit: c.neighbor, Others: []Size{{Total: 100 * mb}}})
+		if want := (Ceiling{Disk: c.want, DiskFull: c.want == 27*mb}); got != want {
+			t.Errorf("limits of %d and %d MB: %+v, want %+v", c.own/mb, c.neighbor/mb, got, want)
+		}
+	}
+}
+
+// A node leads an empty shard, and follows full ones whose leaders have no other shard. All of them grow.
+func TestFollowedShardsLeaveMemoryForTheLedShard(t *testing.T) {
+	for _, limit := range []int64{8 * mb, 254 * mb, 16384 * mb} {
+		for shards := int64(2); shards <= 8; shards++ {
+			used := make([]int64, shards)
+			for range 2000 {
+				for i := 1; i < len(used); i++ {
+					n := Neighbor{Limit: limit}
+					for other, size := range used {
+						if other != i {
+							n.Others = append(n.Others, Size{Total: size})
+						}
+					}
+					var c Ceiling
+					c.FitMemory(Size{Total: used[i]}, limit, n)
+					used[i] = c.LimitMemory(InMemoryLimits(limit)).Low
+				}
+				used[0] = InMemoryLimits(Shares(limit, used)[0]).Low
+			}
+			var total int64
+			for _, size := range used {
+				if total += size; size < limit/shards*3/4 || total > limit {
+					t.Fatalf("under a limit of %d, the shards have %v", limit, used)
+				}
+			}
+		}
+	}
+}

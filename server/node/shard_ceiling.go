@@ -1,0 +1,121 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/governor"
+)
+
+// shardCeiling holds the limits that a leader enforces for the nodes of its followers. It is immutable.
+type shardCeiling struct {
+	governor.Ceiling
+	feedNeighbors [][]uint32 // see FeedNeighbors
+
+	// It lapses at an uptime, or earlier if the configuration or the shard's slots change.
+	expiresAt time.Duration
+	config    *config.Values
+	slots     *keyspace.SlotTable
+}
+
+var noCeiling shardCeiling
+
+// ceiling returns the ceiling that is in force.
+func (sh *Shard) ceiling() *shardCeiling {
+	n, c := sh.Node, sh.lastCeiling.Load()
+	if c == nil || c.config != n.config.Load() || c.slots != sh.Engine.Keys().Slots() || n.uptime() > c.expiresAt {
+		return &noCeiling
+	}
+	return c
+}
+
+// FeedNeighbors lists the shards of each other node on which the shard's feeds must stay within the node's quota.
+func (sh *Shard) FeedNeighbors() [][]uint32 { return sh.ceiling().feedNeighbors }
+
+// sizeForCeiling returns the disk space of the shard's live data. A cluster with several shards has only one database.
+func (sh *Shard) sizeForCeiling(e *spaceEstimate) float64 {
+	keys := sh.Engine.Keys()
+	return governor.PlausibleDiskSize(e.project(keys.Growth()), keys.DatabaseSize(0).Bytes, e.searchRatio)
+}
+
+// diskExcess returns the result of governor.Ceiling.DiskExcess for the shard.
+func (sh *Shard) diskExcess(e *spaceEstimate) (bytes, pressure float64) {
+	c := sh.ceiling()
+	if c.Disk == 0 || !sh.Use() {
+		return 0, 0
+	}
+	defer sh.Unuse()
+	return c.DiskExcess(sh.sizeForCeiling(e))
+}
+
+// reportUsage implements cluster.ControlOptions.Usage. It omits the replicas whose size is in doubt.
+func (n *Node) reportUsage() cluster.Usage {
+	u := cluster.Usage{DiskLimit: n.decision().Bound, Log: n.Disk.logAllowance.Load(), Replicas: map[uint32]cluster.ReplicaUsage{}}
+	n.Each(func(sh *Shard) {
+		keys := sh.Engine.Keys()
+		_, leader := sh.Group.Leader()
+		if leader == "" || !sh.Group.IsCurrent() || sh.Engine.Behind() || keys.Freeing() || keys.Slots().Any(keyspace.Importing) {
+			return
+		}
+		r := cluster.ReplicaUsage{Memory: keys.Used()}
+		if n.policy.Load().evicts {
+			r.FeedMemory = sh.evictable.feeds.Load()
+		}
+		if e := sh.space.estimate.Load(); e != nil {
+			r.Disk, r.FeedDisk = int64(sh.sizeForCeiling(e)), int64(float64(r.FeedMemory)*e.diskPerByte())
+		}
+		u.MemoryLimit, u.Replicas[sh.ID] = sh.limits.Load().Node, r
+	})
+	return u
+}
+
+// renewCeilings keeps the ceilings of the shards that the node leads up to date, until ctx ends.
+func (n *Node) renewCeilings(ctx context.Context) {
+	for range Every(ctx, governor.CeilingPoll, nil) {
+		next := map[uint32]*shardCeiling{}
+		n.Each(func(sh *Shard) {
+			if sh.Group.CanRead() && (sh.limits.Load().Node > 0 || n.decision().Bound > 0) {
+				next[sh.ID] = &shardCeiling{expiresAt: n.uptime() + governor.MaxCeilingAge, config: n.config.Load(), slots: sh.Engine.Keys().Slots()}
+			}
+		})
+		request, cancel := context.WithTimeout(ctx, governor.CeilingTimeout)
+		reports := n.Member.core.NeighborUsage(request, slices.Collect(maps.Keys(next)))
+		cancel()
+		var own cluster.Usage
+		if len(reports) > 0 {
+			own = n.reportUsage()
+		}
+		for _, sh := range n.Local() {
+			if _, current := own.Replicas[sh.ID]; !current || len(reports[sh.ID]) == 0 {
+				sh.lastCeiling.Store(nil)
+				continue
+			}
+			for _, neighbor := range reports[sh.ID] {
+				next[sh.ID].fit(sh.ID, own, neighbor)
+			}
+			sh.lastCeiling.Store(next[sh.ID])
+		}
+	}
+}
+
+// fit lowers a new ceiling to fit one neighbor.
+func (c *shardCeiling) fit(shard uint32, own, neighbor cluster.Usage) {
+	memory, disk := governor.Neighbor{Limit: neighbor.MemoryLimit}, governor.Neighbor{Limit: neighbor.DiskLimit, Log: neighbor.Log}
+	for id, r := range neighbor.Replicas {
+		if id != shard {
+			memory.Others = append(memory.Others, governor.Size{Total: r.Memory, Feeds: r.FeedMemory})
+			disk.Others = append(disk.Others, governor.Size{Total: r.Disk, Feeds: r.FeedDisk})
+		}
+	}
+	r := own.Replicas[shard]
+	c.FitMemory(governor.Size{Total: r.Memory, Feeds: r.FeedMemory}, own.MemoryLimit, memory)
+	c.FitDisk(governor.Size{Total: r.Disk, Feeds: r.FeedDisk}, own.DiskLimit, disk)
+	if memory.SharesFeedQuota(own.MemoryLimit) || own.MemoryLimit == 0 && disk.SharesFeedQuota(c.config.MaxDisk) {
+		c.feedNeighbors = append(c.feedNeighbors, slices.Collect(maps.Keys(neighbor.Replicas)))
+	}
+}

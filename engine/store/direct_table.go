@@ -34,19 +34,19 @@ type directTable struct {
 	loading atomic.Bool // stays set: a table that cannot be loaded is left to Pebble
 }
 
-// tableIndex locates the data blocks of a table with 12 bytes each.
+// tableIndex locates the data blocks of a table. The limit of a block is a key that is at or above all of the block's keys, and
+// below those of the next block. The index keeps the two parts of each limit that splitLimit returns.
 type tableIndex struct {
-	prefix []byte // which all keys of the table have; at most maxIndexPrefix bytes
-	// limits has, for each block, the 8 bytes after the prefix of a key that is at or above all of the block's keys, and
-	// below those of the next block.
-	limits    []uint64
+	slots     []uint64 // the distinct first parts
+	starts    []uint32 // for each of slots, the first block whose limit has it; then the number of blocks
+	limits    []uint64 // the second part for each block
 	offsets   []uint32 // of each block, and of the end of the last one
 	filter    []byte   // the table's Bloom filter, or nil
 	deletions []Range
 }
 
 const (
-	maxIndexPrefix  = positionSize - 8
+	bytesPerSlot    = 8 + 4
 	bytesPerBlock   = 8 + 4
 	maxDirectRanges = 64 // range deletions in a table; further ones are joined with the last
 )
@@ -75,7 +75,7 @@ func (t *directTable) indexBytes() int64 {
 	if x == nil {
 		return 0
 	}
-	return int64(len(x.limits)*bytesPerBlock + len(x.filter))
+	return int64(len(x.limits)*bytesPerBlock + len(x.slots)*bytesPerSlot + len(x.filter))
 }
 
 func (t *directTable) endsBefore(target []byte) bool {
@@ -88,15 +88,32 @@ func (t *directTable) beginsAfter(target []byte) bool {
 	return bytes.Compare(t.smallest[:min(len(t.smallest), len(target))], target) > 0
 }
 
-// window returns the 8 bytes of a key that follow the prefix. A key without the prefix is above all keys of the table.
-func (x *tableIndex) window(key []byte) uint64 {
-	rest, ok := bytes.CutPrefix(key, x.prefix)
-	if !ok {
-		return math.MaxUint64
+// splitLimit returns the kind, namespace and slot of a stored key, and the 8 bytes that follow them.
+func splitLimit(key []byte) (slot, rest uint64) {
+	var b [16]byte
+	copy(b[8-slotSize:], key)
+	return binary.BigEndian.Uint64(b[:]), binary.BigEndian.Uint64(b[8:])
+}
+
+// addBlock appends a block, given its limit and the offset of its end.
+func (x *tableIndex) addBlock(limit []byte, end uint32) {
+	slot, rest := splitLimit(limit)
+	if n := len(x.slots); n == 0 || x.slots[n-1] != slot {
+		x.slots, x.starts = append(x.slots, slot), append(x.starts, 0)
 	}
-	var b [8]byte
-	copy(b[:], rest)
-	return binary.BigEndian.Uint64(b[:])
+	x.limits, x.offsets = append(x.limits, rest), append(x.offsets, end)
+	x.starts[len(x.slots)] = uint32(len(x.limits))
+}
+
+// search returns the first block whose limit is at or above target. ambiguous reports whether the kept parts of that
+// limit equal those of target, which may then be in a later block.
+func (x *tableIndex) search(target []byte) (block int, ambiguous bool) {
+	slot, rest := splitLimit(target)
+	i, found := slices.BinarySearch(x.slots, slot)
+	if found {
+		block, ambiguous = slices.BinarySearch(x.limits[x.starts[i]:x.starts[i+1]], rest)
+	}
+	return int(x.starts[i]) + block, ambiguous
 }
 
 // tableEntry is an entry of a table. The zero value stands for none.
@@ -135,7 +152,7 @@ func (s *Store) findBlock(t *directTable, r *blockReader, target []byte) (at loc
 	if x.filter != nil && !bloom.FilterPolicy(filterBits).MayContain(pebble.TableFilter, x.filter, target[:split(target)]) {
 		return at, absent
 	}
-	i, ambiguous := slices.BinarySearch(x.limits, x.window(target))
+	i, ambiguous := x.search(target)
 	if i == len(x.limits) {
 		return at, absent
 	}
@@ -219,10 +236,7 @@ func (r *blockReader) decode(h block.Handle, maxSize uint64) ([]byte, error) {
 
 // loadIndex reads the index of a table.
 func (s *Store) loadIndex(t *directTable, r *blockReader) (x *tableIndex, err error) {
-	x = &tableIndex{prefix: t.smallest[:0]}
-	for n := 0; n < min(len(t.smallest), len(t.largest), maxIndexPrefix) && t.smallest[n] == t.largest[n]; n++ {
-		x.prefix = t.smallest[:n+1]
-	}
+	x = &tableIndex{starts: []uint32{0}}
 	layout, err := s.readLayout(t, x)
 	if err != nil {
 		return nil, err
@@ -243,7 +257,7 @@ func (s *Store) loadIndex(t *directTable, r *blockReader) (x *tableIndex, err er
 			if err != nil || h.Offset != uint64(x.offsets[len(x.limits)]) || end > math.MaxUint32 {
 				return nil, errors.Join(errNotDirect, err)
 			}
-			x.limits, x.offsets = append(x.limits, x.window(iter.Separator())), append(x.offsets, uint32(end))
+			x.addBlock(iter.Separator(), uint32(end))
 		}
 	}
 	for _, f := range layout.Filter {

@@ -150,6 +150,16 @@ func TestDirectLookupsAgreeWithTheModel(t *testing.T) {
 	f.verify()
 }
 
+// The table of a checkpoint has several namespaces and the meta record, so its keys have no common prefix.
+func TestDirectLookupsDecideKeysThatShareASlot(t *testing.T) {
+	const keys = 3000
+	f := newDirectFixture(t, Options{FS: vfs.NewMem(), Dir: "db", HoldCompactions: true}, keys)
+	f.checkpoint(nil, func(int) ([]byte, bool) { return make([]byte, 100), true })
+	if f.verify(); f.store.direct.hits.Load() != 3*keys {
+		t.Errorf("%d of %d lookups were direct", f.store.direct.hits.Load(), 3*keys)
+	}
+}
+
 func BenchmarkSmallValueLookup(b *testing.B) {
 	const keys = 400_000
 	f := newDirectFixture(b, Options{Dir: b.TempDir()}, keys)

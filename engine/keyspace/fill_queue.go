@@ -20,6 +20,8 @@ import (
 //     CPU. Reads from the disk go in small batches to many workers, so that the disk's queue stays full.
 //   - The size of a record. It limits the workers and the read-ahead of sessions, so that the values in flight take
 //     little memory.
+//
+// With direct I/O, the reads of a batch are concurrent, so a few workers take large batches whatever the time per key.
 
 const (
 	// DefaultFillWorkers is the default of Options.Workers.
@@ -34,6 +36,8 @@ const (
 	// maxBytesInFlight bounds the records that all workers read at a time, unless there are only minFillWorkers.
 	maxBytesInFlight = 4 << 20
 	minFillWorkers   = 2
+	// minDirectReads is the number of direct reads that the workers can have in flight, even with few CPUs.
+	minDirectReads = 256
 
 	// Limits on the read-ahead of one client.
 	maxWindowKeys  = 256
@@ -61,6 +65,7 @@ type fillScheduler struct {
 	keyLatency    atomic.Int64 // moving average, time.Duration
 	budgetWorkers atomic.Int64 // the limit on workers that follows from the budget; 0 for none
 	recordSize    atomic.Int64 // moving average, bytes
+	directIO      atomic.Bool  // Store.UsesDirectIO at the last request
 	requests      atomic.Int64 // fills requested, including duplicates
 
 	batches sync.WaitGroup // queued and running batches
@@ -78,7 +83,7 @@ type fillKey struct {
 
 // fillBatch is a worker's job: some keys, or one whole slot.
 type fillBatch struct {
-	entries  []coldEntry // sorted by position
+	entries  []coldEntry // those of one request are sorted by position
 	waiters  []*fillWaiter
 	queuedAt time.Duration // by fillScheduler.clock
 }
@@ -140,6 +145,9 @@ func (f *fillScheduler) observeLatency(keys int, elapsed time.Duration) {
 
 // batchKeys returns the number of keys per batch.
 func (f *fillScheduler) batchKeys() int {
+	if f.directIO.Load() {
+		return int(max(min(maxBatchBytes/f.recordSize.Load(), maxBatchKeys), 1))
+	}
 	return int(max(min(int64(batchDuration)/max(f.keyLatency.Load(), 1), maxWindowBytes/f.recordSize.Load(), maxBatchKeys), 1))
 }
 
@@ -159,7 +167,9 @@ func (f *fillScheduler) workerLimit() int {
 	if n := f.budgetWorkers.Load(); n > 0 {
 		limit = min(limit, n)
 	}
-	if f.keyLatency.Load() < int64(minDiskLatency) {
+	if f.directIO.Load() {
+		limit = min(limit, int64(max(2*runtime.GOMAXPROCS(0), minDirectReads/f.batchKeys())))
+	} else if f.keyLatency.Load() < int64(minDiskLatency) {
 		limit = min(limit, int64(max(runtime.GOMAXPROCS(0), minFillWorkers)))
 	}
 	return int(limit)
@@ -199,18 +209,19 @@ func (ks *Keyspace) enqueueFills(entries []coldEntry, w *fillWaiter) (queued boo
 		return false, nil
 	}
 	f.requests.Add(int64(len(entries)))
-	batchKeys, limit := f.batchKeys(), f.workerLimit()
-	if ks.store.UsesDirectIO() {
-		batchKeys = int(max(min(maxBatchBytes/f.recordSize.Load(), maxBatchKeys), 1))
-	}
-	batches := (len(entries) + batchKeys - 1) / batchKeys
-	batchKeys = (len(entries) + batches - 1) / batches // batches of equal size
+	f.directIO.Store(ks.store.UsesDirectIO())
+	maxKeys, limit := f.batchKeys(), f.workerLimit()
+	batches := (len(entries) + maxKeys - 1) / maxKeys
+	batchKeys := (len(entries) + batches - 1) / batches // batches of equal size
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.closed {
 		return false, errClosed
 	}
 	var open *fillBatch
+	if n := len(f.mu.queue); n > 0 && len(f.mu.queue[n-1].entries)+len(entries) <= maxKeys {
+		open, batchKeys = f.mu.queue[n-1], maxKeys // no worker has taken it yet
+	}
 	kept := 0
 	for _, e := range entries {
 		b := f.mu.inFlight[e.fillKey()]

@@ -148,11 +148,13 @@ func TestBatchesAdaptToLatencyAndSize(t *testing.T) {
 		{"page cache", 5 * time.Microsecond, 1000, maxBatchKeys, cpus, maxWindowKeys},
 		{"NVMe", 100 * time.Microsecond, 1000, 5, DefaultFillWorkers, maxWindowKeys},
 		{"network disk", 2 * time.Millisecond, 1000, 1, DefaultFillWorkers, maxWindowKeys},
+		{"direct I/O", 2 * time.Millisecond, 1000, maxBatchKeys, min(2*cpus, DefaultFillWorkers), maxWindowKeys},
 		{"large values", 2 * time.Millisecond, 1 << 20, 1, 4, 1},
 	} {
 		var ks Keyspace
 		f := &ks.fills
 		f.init(DefaultFillWorkers, nil)
+		f.directIO.Store(x.name == "direct I/O")
 		for range 200 {
 			f.observe(10, 10*x.size, 10*x.latency)
 		}

@@ -90,7 +90,9 @@ func (s *Store) runBatch(view *View, request batchRequest) (err error) {
 		b.missed = append(b.missed, i)
 	}
 	if view == nil {
+		lookups := len(b.missed)
 		err = b.seekWithoutPebble()
+		s.direct.observeBatch(lookups, len(b.missed))
 	}
 	if err != nil || len(b.missed) == 0 {
 		return err

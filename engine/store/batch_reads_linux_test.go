@@ -190,7 +190,7 @@ func TestReadModeFollowsThePageCache(t *testing.T) {
 		}
 	}
 	// The files are in the page cache, and the probes detect that.
-	for i := 0; i < 4*probeInterval && f.store.UsesDirectIO(); i++ {
+	for i := 0; i < 4*probeInterval && f.store.cache.ReadMetrics().Tables.Direct; i++ {
 		if err := f.store.GetHeadBatch(f.keys, func(int, Head) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
@@ -200,10 +200,20 @@ func TestReadModeFollowsThePageCache(t *testing.T) {
 	}
 }
 
+func TestLookupsThroughPebbleDoNotCountAsDirectIO(t *testing.T) {
+	f := newReadFixture(t, Options{Dir: directIODir(t), HoldCompactions: true}, ReadDirect)
+	for _, limit := range []int64{1 << 30, 0} {
+		f.store.SetIndexLimit(limit)
+		if f.verify(); f.store.UsesDirectIO() != (limit > 0) {
+			t.Errorf("UsesDirectIO is %t with %d bytes for indexes", f.store.UsesDirectIO(), limit)
+		}
+	}
+}
+
 // verifyFallback checks that a store which is forced to use direct I/O reads all keys without it.
 func verifyFallback(t *testing.T, o Options) {
 	f := newReadFixture(t, o, ReadDirect)
-	if f.verify(); f.store.UsesDirectIO() {
+	if f.verify(); f.store.cache.ReadMetrics().Tables.Direct {
 		t.Error("the store still reports direct I/O")
 	}
 }

@@ -30,11 +30,21 @@ type directTables struct {
 	lookups atomic.Int64              // since the list was made
 	listing atomic.Bool               // a goroutine is making a list
 	hits    atomic.Int64              // lookups that did not need Pebble
+	// missShare is a moving average of the share of lookups that are left to Pebble, in units of 1/shareScale.
+	missShare atomic.Int64
 
 	mu struct {
 		lock.Leaf
 		tables map[uint64]*directTable // those of the list, by file number
 	}
+}
+
+const shareScale = 1 << 16
+
+// observeBatch adds a batch to missShare. Concurrent updates may overwrite each other.
+func (d *directTables) observeBatch(lookups, missed int) {
+	share := d.missShare.Load()
+	d.missShare.Store(share + (int64(missed)*shareScale/int64(max(lookups, 1))-share)/16)
 }
 
 // tableList has the tables of the store at one point in time.

@@ -16,9 +16,10 @@ const (
 	// formatVersion is pinned, so that a newer Pebble does not upgrade stores automatically, which is irreversible. It is raised one
 	// release after the first release that can read the next format, and docs/upgrading.md lists it.
 	formatVersion = pebble.FormatValueSeparation
-	blockSize     = 4 << 10
-	filterBits    = 10
-	tableShards   = 2 // of the cache of open tables
+	// blockSize leaves room for a block's trailer and for rounding to sectors, so that a direct read fits into one page.
+	blockSize   = 4<<10 - 512 - 16
+	filterBits  = 10
+	tableShards = 2 // of the cache of open tables
 
 	// l0Sublevels is the number of sublevels at which level 0 is compacted. Each compaction rewrites the whole level below, whereas
 	// a sublevel adds only one filter probe to a direct lookup.
@@ -74,7 +75,7 @@ func (s *Store) pebbleOptions(cache *Cache) *pebble.Options {
 	for i := range o.Levels {
 		o.Levels[i] = pebble.LevelOptions{
 			BlockSize:      blockSize,
-			IndexBlockSize: blockSize,
+			IndexBlockSize: 4 << 10,
 			FilterPolicy:   bloom.FilterPolicy(filterBits),
 			Compression:    func() *sstable.CompressionProfile { return compression },
 		}

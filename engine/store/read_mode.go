@@ -106,9 +106,11 @@ func (s *Store) disableDirectIO(reason error) {
 	}
 }
 
-// UsesDirectIO reports whether batches currently read tables or value files with direct I/O.
+// UsesDirectIO reports whether batches currently use direct I/O, and rarely Pebble, which reads one block at a time. A
+// few large batches then keep the disk busy.
 func (s *Store) UsesDirectIO() bool {
-	return s.cache.modes.isDirect(tableKind, false) || s.cache.modes.isDirect(valueKind, false)
+	m := s.cache.modes
+	return (m.isDirect(tableKind, false) || m.isDirect(valueKind, false)) && s.direct.missShare.Load() < shareScale/16
 }
 
 // SetReadModes sets how the stores read tables and value files. The default is ReadAuto.

@@ -22,8 +22,9 @@ const (
 	// MaxReadSize is the size up to which a read always fits into an empty queue, in bytes.
 	MaxReadSize = 128 << 10
 
-	bufferSize   = 384 << 10
-	maxAlignment = 4 << 10
+	bufferSize   = 2 * Depth * pageSize
+	pageSize     = 4 << 10
+	maxAlignment = pageSize
 )
 
 // ErrBusy is returned by Acquire if all queues are in use.
@@ -99,6 +100,9 @@ func (q *Queue) Add(f File, offset int64, size int) (index int, ok bool) {
 	mask := f.alignment - 1
 	skip := int(offset & int64(mask))
 	start, length := (q.used+mask)&^mask, (skip+size+mask)&^mask
+	if start%pageSize+(length-1)%pageSize >= pageSize { // each page that a buffer touches is a separate segment for the device
+		start += pageSize - start%pageSize
+	}
 	if len(q.reads) == Depth || start+length > len(q.buffer) {
 		return 0, false
 	}

@@ -41,8 +41,8 @@ var layers = []layer{
 	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
 	{dir: "server/hotkeys", imports: []string{"engine"}},
 	{dir: "server/waiting", imports: []string{"raftfsm", "engine"}},
-	{dir: "server/node", imports: []string{"server/internal/admin", "server/internal/faults", "server/internal/local", "server/internal/process", "server/internal/warmup", "internal/search", "server/internal/governor", "server/internal/datadir", "server/internal/membership", "server/internal/scrub", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
-	{dir: "server/recovery", imports: []string{"server/node", "server/internal/standby", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/node", imports: []string{"server/internal/admin", "server/internal/dbconfig", "server/internal/diskspace", "server/internal/eviction", "server/internal/memory", "server/internal/faults", "server/internal/local", "server/internal/process", "server/internal/warmup", "internal/search", "server/internal/governor", "server/internal/datadir", "server/internal/membership", "server/internal/scrub", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/recovery", imports: []string{"server/node", "server/internal/datadir", "server/internal/standby", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/internal/datadir", imports: []string{"server/config", "backup", "cluster", "raftfsm", "aof", "engine"}},
 	{dir: "server/internal/membership", imports: []string{"server/internal/background", "server/internal/datadir", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
 	{dir: "server/internal/scrub", imports: []string{"server/internal/background", "server/internal/datadir", "server/config", "cluster", "raftfsm", "engine"}},
@@ -50,8 +50,13 @@ var layers = []layer{
 	{dir: "server/internal/tokens", imports: []string{"server/internal/background", "server/config"}},
 	{dir: "server/internal/standby", imports: []string{"server/internal/background", "server/certs", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
 	{dir: "server/internal/admin", imports: []string{"server/config", "cluster", "raftfsm/peer"}},
+	{dir: "server/internal/memory", imports: shardComponent("server/internal/eviction", "internal/search")},
+	{dir: "server/internal/eviction", imports: shardComponent("server/internal/diskspace", "server/internal/dbconfig")},
+	{dir: "server/internal/diskspace", imports: shardComponent("server/internal/reserve", "aof")},
+	{dir: "server/internal/reserve", imports: []string{"server/internal/governor", "server/internal/datadir", "aof", "engine/store"}},
+	{dir: "server/internal/dbconfig", imports: shardComponent()},
 	{dir: "server/internal/warmup", imports: shardComponent()},
-	{dir: "server/internal/local", imports: []string{"server/internal/background", "internal/search/replica", "raftfsm", "aof", "engine"}},
+	{dir: "server/internal/local", imports: []string{"server/internal/background", "internal/search/replica", "cluster", "raftfsm", "aof", "engine"}},
 	{dir: "server/internal/faults", imports: []string{"server/internal/process"}},
 	{dir: "server/internal/process", imports: []string{"server/internal/background"}},
 	{dir: "server/internal/background"},
@@ -395,5 +400,27 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 				t.Errorf("%s names %s, which does not exist", name, match[1])
 			}
 		}
+	}
+}
+
+// New work of a node belongs in a component under server/internal.
+func TestNodeStaysSmall(t *testing.T) {
+	const maxLines, maxFields = 6500, 15
+	lines, fields := 0, 0
+	for _, s := range sources(t) {
+		if path.Dir(s.path) != "server/node" || s.isTest {
+			continue
+		}
+		lines += bytes.Count(s.text, []byte("\n"))
+		for n := range ast.Preorder(s.file) {
+			if spec, ok := n.(*ast.TypeSpec); ok && spec.Name.Name == "Node" {
+				for _, field := range spec.Type.(*ast.StructType).Fields.List {
+					fields += len(slices.DeleteFunc(slices.Clone(field.Names), (*ast.Ident).IsExported))
+				}
+			}
+		}
+	}
+	if lines > maxLines || fields > maxFields {
+		t.Errorf("server/node has %d lines, and Node %d unexported fields; want at most %d and %d", lines, fields, maxLines, maxFields)
 	}
 }

@@ -36,7 +36,7 @@ func (srv *Server) listenTLSAdmin(v *config.Values) error {
 		if err != nil {
 			return nil, err
 		}
-		srv.host.Node.Member.ServeTLSAdmin(listener)
+		srv.host.Node.Internal().ServeTLSAdmin(listener)
 		return listener.Addr(), nil
 	}, func(address string, err error) {
 		srv.host.Log.Debug("not serving the admin API on an optional address", "addr", address, "error", err)

@@ -438,7 +438,7 @@ func infoPersistence(f *infoSnapshot, b *infoText) {
 	b.int("larder_checkpoint_index", int64(f.raft.Durable))
 	b.int("larder_checkpoint_last_msec", c.Took.Milliseconds())
 	b.flag("larder_writes_held", held)
-	b.text("larder_writes_refused_cause", cmp.Or(n.RefusalCause(), "none"))
+	b.text("larder_writes_refused_cause", cmp.Or(n.Internal().RefusalCause(), "none"))
 	b.flag("larder_disk_full", n.DiskFull())
 	left, of := n.DiskRoom()
 	b.int("larder_disk_left", left)

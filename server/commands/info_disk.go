@@ -22,7 +22,7 @@ func infoDiskTier(f *infoSnapshot, b *infoText, stores *store.Metrics) {
 	b.int("cold_read_usec", cold.Latency.Microseconds())
 	b.int("cold_read_p50_usec", cold.Percentile(50).Microseconds())
 	b.int("cold_read_p99_usec", cold.Percentile(99).Microseconds())
-	reads := f.host.Node.ReadMetrics()
+	reads := f.host.Node.Internal().ReadMetrics()
 	b.int("direct_reads", reads.DirectReads)
 	b.flag("table_reads_direct", reads.Tables.Direct)
 	b.float("table_page_cache_hit_ratio", reads.Tables.HitShare)

@@ -10,7 +10,7 @@ import (
 // Every returns an iterator for polling loops. It yields once per period, and immediately when it receives from wake,
 // until ctx ends. wake may be nil.
 //
-//	for range Every(ctx, evictPollInterval, n.evictNow) {
+//	for range Every(ctx, pollInterval, wake) {
 func Every(ctx context.Context, period time.Duration, wake <-chan struct{}) func(yield func() bool) {
 	return background.Every(ctx, period, wake)
 }

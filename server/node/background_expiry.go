@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/local"
 )
 
 const (
@@ -36,7 +37,7 @@ func (n *Node) expireKeys(ctx context.Context) {
 			if sh.Runs(jobExpire) {
 				return
 			}
-			if leads && n.importsCancelled.Load() && sh.Engine.Keys().Importing() {
+			if leads && n.Expiry.importsCancelled.Load() && sh.Engine.Keys().Importing() {
 				sh.startJob(jobExpire, sh.deleteImportProgress)
 				return
 			}
@@ -75,10 +76,12 @@ func repeatHz(ctx context.Context, hz func() int, do func()) {
 	}
 }
 
-// expiry measures the cost of searching for expired keys.
+// expiry is the state of the node's search for expired keys.
 type expiry struct {
 	Spent  atomic.Int64 // total search time, as a time.Duration
 	Capped atomic.Int64 // searches that stopped at a limit
+
+	importsCancelled atomic.Bool // the last CONFIG SET of import-mode since startup was "no"; see shard_import.go
 }
 
 // expirySuspended reports whether an operator has suspended active expiry.
@@ -185,13 +188,13 @@ func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, more bo
 // proposeExpiry deletes expired keys through the log and waits until the entry is applied. row is the descriptor of
 // ExpireCommand.
 func (sh *Shard) proposeExpiry(ctx context.Context, row *command.Command, keys []keyspace.Key) (err error) {
-	removed := removedKeyCounter{byDatabase: &sh.Node.ExpiredIn, databases: make([]int, 0, len(keys))}
+	removed := local.RemovedKeyCounter{ByDatabase: &sh.Node.ExpiredIn, Databases: make([]int, 0, len(keys))}
 	b := &engine.Batch{Replies: &removed}
 	for _, k := range keys {
 		b.AddWrite(row, k.DB, [][]byte{[]byte(ExpireCommand), k.Key})
-		removed.databases = append(removed.databases, k.DB)
+		removed.Databases = append(removed.Databases, k.DB)
 	}
 	err = sh.ProposeAndWait(ctx, b)
-	sh.Node.Expired.Add(removed.keys)
+	sh.Node.Expired.Add(removed.Keys)
 	return err
 }

@@ -18,6 +18,8 @@ type cpuPacer struct {
 	entries   atomic.Uint64      // log entries applied
 	sample    atomic.Pointer[shareSample]
 	budget    atomic.Pointer[governor.CPUBudget]
+	urgency   urgency
+	yielder   *netYielder
 }
 
 // responseCounts fills a cache line, so that event loops do not contend.
@@ -34,7 +36,7 @@ type shareSample struct {
 }
 
 // NoteResponse records the time that an event loop has taken to answer a request. Slow responses throttle background work.
-func (n *Node) NoteResponse(loop int, took time.Duration) {
+func (n internalNode) NoteResponse(loop int, took time.Duration) {
 	counts := &n.pacer.responses[loop%len(n.pacer.responses)]
 	counts.all.Add(1)
 	if took >= governor.SlowResponse {
@@ -83,7 +85,7 @@ func (n *Node) newPace(priority governor.Priority) func() {
 // newUrgentPace is like newPace, for work that writes depend on: it frees memory or disk space, or catches up on
 // compactions. It does not sleep while writes are waiting for such work, or are about to.
 func (n *Node) newUrgentPace() func() {
-	return n.newPaceWith(governor.Upkeep, func() bool { return n.urgent.Load() || n.checkpointLags.Load() || n.throttling.Load() }, n.uptime, n.pauseTask)
+	return n.newPaceWith(governor.Upkeep, n.upkeepIsUrgent, n.uptime, n.pauseTask)
 }
 
 // newIdleAwarePace is like newPace, for work that benefits clients later. It does not sleep while no client is being
@@ -97,7 +99,7 @@ func (n *Node) pauseTask(d time.Duration) {
 	if d > 0 {
 		time.Sleep(d)
 	} else {
-		n.yielder.yield()
+		n.pacer.yielder.yield()
 	}
 }
 

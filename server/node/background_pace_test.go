@@ -27,7 +27,7 @@ func TestBackgroundWorkSleepsOnlyForClients(t *testing.T) {
 			slept = 0
 			for end := now + time.Second; now < end; now += 100 * time.Microsecond {
 				if phase.slow {
-					n.NoteResponse(17, governor.SlowResponse)
+					n.Internal().NoteResponse(17, governor.SlowResponse)
 				}
 				pace()
 			}

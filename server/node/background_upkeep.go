@@ -2,10 +2,10 @@ package node
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/internal/governor"
 )
 
@@ -22,8 +22,8 @@ const (
 )
 
 // manageMemory runs Shard.manageMemory on all shards until ctx ends, and resumes held writes when no shard is short of
-// memory. Once a second it also advances the recency clock, divides the memory budget again, and calls checkDiskFull
-// and NoteDatabases.
+// memory. Once a second it also advances the recency clock, divides the memory budget again, and checks for a full disk
+// and for hidden databases.
 func (n *Node) manageMemory(ctx context.Context) {
 	poll := time.NewTicker(MemoryLook)
 	defer poll.Stop()
@@ -40,15 +40,15 @@ func (n *Node) manageMemory(ctx context.Context) {
 				sh.Engine.Keys().SetRecencyClock(now)
 				sh.Engine.Keys().Measure()
 			})
-			n.divideMemory(n.Local())
-			n.checkDiskFull()
+			n.memory.Divide()
+			n.space.CheckFull()
 			n.NoteDatabases()
 			continue
 		case <-poll.C:
 		}
 		hold, lagging := false, false
 		n.Each(func(sh *Shard) { hold, lagging = sh.manageMemory() || hold, lagging || sh.checkpointLags() })
-		n.checkpointLags.Store(lagging)
+		n.pacer.urgency.set(urgentCheckpoint, lagging)
 		if system := n.Member.metaShard.Load(); system != nil && system.Use() {
 			system.manageMemory()
 			system.Unuse()
@@ -124,14 +124,25 @@ func (sh *Shard) buildFilters(ctx context.Context) {
 	}
 }
 
-// backgroundLoop is the pseudo event loop ID in the origin of entries that background work proposes.
-const backgroundLoop = 1 << 16
+// urgency is the set of causes, apart from the disk, for which upkeep runs unpaced. One goroutine maintains each.
+type urgency struct{ causes atomic.Uint32 }
 
-// intSummer is a reply.Writer that adds integer replies to a total.
-type intSummer struct {
-	reply.Writer
-	to *int64
+const (
+	urgentBacklog    = 1 << iota // memory is short, compactions lag, or the log would take long to replay
+	urgentCheckpoint             // see Shard.checkpointLags
+	urgentThrottle               // the writes of some shard have a rate limit
+	urgentStop                   // the node is stopping
+)
+
+func (u *urgency) set(cause uint32, applies bool) {
+	if applies {
+		u.causes.Or(cause)
+	} else {
+		u.causes.And(^cause)
+	}
 }
 
-// Int implements reply.Writer.
-func (s intSummer) Int(n int64) { *s.to += n }
+// upkeepIsUrgent reports whether writes are waiting for upkeep, or are about to.
+func (n *Node) upkeepIsUrgent() bool {
+	return n.pacer.urgency.causes.Load() != 0 || n.space.Decision().WritesAwaitRoom()
+}

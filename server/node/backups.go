@@ -29,22 +29,24 @@ type ArchivedLog = backups.ArchivedLog
 type StandbyFigures = standby.Status
 
 // ArchivedLogs returns the archiving status of the shards that this node leads, or nil if archiving is disabled.
-func (n *Node) ArchivedLogs() []ArchivedLog { return n.backups.ArchivedLogs() }
+func (n *Node) ArchivedLogs() []ArchivedLog { return n.services.backups.ArchivedLogs() }
 
 // ArchiveFigures returns the archive fields of INFO: the age in seconds of the oldest unarchived write (-1 if archiving
 // is disabled), and the error of a shard whose last upload failed.
-func (n *Node) ArchiveFigures() (behind int64, failed string) { return n.backups.ArchiveSummary() }
+func (n *Node) ArchiveFigures() (behind int64, failed string) {
+	return n.services.backups.ArchiveSummary()
+}
 
 // BackupIsLate reports whether the cluster's next backup is overdue, as far as this node knows.
 func (n *Node) BackupIsLate() bool {
-	s := n.backups.Status()
+	s := n.services.backups.Status()
 	return s != nil && s.Late
 }
 
 // BackupFigures returns the backup fields of INFO: the age of the last complete backup in seconds (-1 if none is
 // known), the last error, and whether a backup is in progress.
 func (n *Node) BackupFigures() (age int64, failed string, taking bool) {
-	s := n.backups.Status()
+	s := n.services.backups.Status()
 	if s == nil {
 		return -1, "", false
 	}
@@ -56,7 +58,7 @@ func (n *Node) BackupFigures() (age int64, failed string, taking bool) {
 }
 
 // Standby returns the node's standby status, or nil if no local shard follows another cluster.
-func (n *Node) Standby() *StandbyFigures { return n.standby.Status() }
+func (n *Node) Standby() *StandbyFigures { return n.services.standby.Status() }
 
 // serviceHost implements backups.Node and standby.Node, which document its methods.
 type serviceHost struct{ node *Node }
@@ -92,7 +94,7 @@ func (h serviceHost) Statuses(ctx context.Context, v *cluster.View) []cluster.No
 }
 
 func (h serviceHost) RequestBackup(ctx context.Context) error {
-	_, err := h.node.backups.Begin(ctx)
+	_, err := h.node.services.backups.Begin(ctx)
 	return err
 }
 

@@ -43,9 +43,7 @@ const (
 // until ctx ends.
 func (n *Node) scheduleCheckpoints(ctx context.Context) {
 	for range Every(ctx, checkpointPollInterval, n.checkNow) {
-		d := n.decision()
-		hurry := d.AboveHigh && !d.Full // writes are waiting for a compaction
-		pinned := n.pinningShards()
+		hurry, pinned := false, n.space.PinningShards()
 		for _, sh := range n.All() {
 			if sh.skipIdleCheck() {
 				continue
@@ -56,12 +54,12 @@ func (n *Node) scheduleCheckpoints(ctx context.Context) {
 				sh.startJob(jobCheckpoint, func(context.Context) {
 					// runCheckpoint logs the error and records it for LASTSAVE and INFO.
 					if sh.checkpoint() == nil {
-						sh.unpinSegments()
+						sh.space.UnpinSegments()
 					}
 				})
 			}
 		}
-		n.urgent.Store(hurry)
+		n.pacer.urgency.set(urgentBacklog, hurry)
 	}
 }
 
@@ -112,8 +110,8 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 		Dirty:       s.DirtyBytes,
 		Tombstones:  s.Tombstones,
 		Spilled:     s.Spilled > 0,
-		AllInMemory: sh.Node.policy.Load().allInMemory,
-		MaxLog:      sh.Node.checkpointLogBytes(v),
+		AllInMemory: sh.Node.evictor.Policy().AllInMemory,
+		MaxLog:      sh.Node.space.CheckpointLogBytes(v),
 		Scheduled:   saveDue(v.Save, s.DirtyKeys, now.Sub(last)),
 		PinsLog:     pinned,
 	}
@@ -125,7 +123,7 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 			o.IndexingWork = sh.Search.WorkSinceCheckpoint()
 		}
 		o.Log = sh.Group.LogSinceCheckpoint()
-		o.OnlyMetadata = sh.ID == cluster.MetaGroup && sh.Group.IsSoleVoter() && !sh.Node.decision().Full
+		o.OnlyMetadata = sh.ID == cluster.MetaGroup && sh.Group.IsSoleVoter() && !sh.Node.space.Decision().Full
 		o.Scheduled = o.Scheduled || v.CheckpointInterval > 0 && now.Sub(last) > v.CheckpointInterval
 	}
 	return o.CheckpointDue()

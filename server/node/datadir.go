@@ -8,9 +8,11 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/backups"
 	"github.com/larder-db/larder/server/internal/datadir"
@@ -67,14 +69,19 @@ func RepairLog(c *config.Config, log *slog.Logger, replace bool) ([]LogLoss, err
 	return newNode(c, log, nil).dir().RepairLog(replace)
 }
 
-// SetAsideDamagedStable renames the raft.db of a stopped node if it is damaged. The caller holds the directory's lock.
-func SetAsideDamagedStable(c *config.Config, log *slog.Logger) (damage, err error) {
-	return newNode(c, log, nil).dir().SetAsideDamagedStable()
+// dataDir is the state of an open data directory.
+type dataDir struct {
+	lock          io.Closer
+	stable        *raftfsm.StableFile
+	offline       bool          // no replica can be repaired, so no file is set aside
+	everDamaged   atomic.Bool   // some replica has been damaged since startup
+	repaired      chan struct{} // wakes removeDamagedFiles
+	usedDatabases atomic.Int32  // see HiddenDatabases
 }
 
 // dir returns the node's data directory.
 func (n *Node) dir() datadir.Dir {
-	return datadir.Dir{Path: n.config.Load().Dir, FS: n.files(), Log: n.log, RetryWithReserve: n.reserve.retryWithReserve, Offline: n.damage.offline}
+	return datadir.Dir{Path: n.config.Load().Dir, FS: n.files(), Log: n.log, RetryWithReserve: n.space.Reserve.Retry, Offline: n.data.offline}
 }
 
 // resetIfRemoved implements cluster-rejoin.
@@ -86,7 +93,7 @@ func (n *Node) resetIfRemoved() (err error) {
 	if v.Cluster.Join == "" {
 		return errors.New("cluster-rejoin needs cluster-join: the addresses through which a removed node joins again")
 	}
-	n.dirLock, err = n.dir().ResetIfRemoved(func(name string) bool {
+	n.data.lock, err = n.dir().ResetIfRemoved(func(name string) bool {
 		return name == backups.ClaimFile || name == standby.FollowFromFile || warmup.IsFile(name)
 	})
 	return err
@@ -122,7 +129,7 @@ func (n *Node) removeDamagedFiles(ctx context.Context) {
 			n.dir().RemoveSetAsideShared()
 		}
 		select {
-		case <-n.damage.repaired:
+		case <-n.data.repaired:
 		case <-ctx.Done():
 			return
 		}

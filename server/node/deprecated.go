@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"net/http"
+	"sync/atomic"
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
@@ -17,7 +18,7 @@ import (
 //
 // Deprecated: Open the location with [OpenBucket] and [backup.Open].
 func (n *Node) BackupPlace(ctx context.Context) (*backup.Place, error) {
-	return n.backups.Location(ctx)
+	return n.services.backups.Location(ctx)
 }
 
 // PlaceOf splits a follow-from or restore-from value into the backup location and an optional cluster ID prefix.
@@ -64,3 +65,10 @@ func Shares(budget int64, used []int64) []int64 { return governor.Shares(budget,
 //
 // Deprecated: The server limits its HTTP ports itself.
 func LimitVisitors(api *http.Server, limit int) { admin.LimitConnections(api, limit) }
+
+type disk struct {
+	// Full is set while writes are refused because the bound is reached.
+	//
+	// Deprecated: Use [Node.DiskFull].
+	Full atomic.Bool
+}

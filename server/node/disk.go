@@ -1,78 +1,12 @@
 package node
 
 import (
-	"sync/atomic"
-
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/governor"
 )
 
-// disk connects the node to the governor, which decides how disk space is used. The node's loops observe the disk, and
-// execute the decision.
-type disk struct {
-	size int64                 // size of the file system at startup, in bytes; 0 if unknown
-	free func() (int64, error) // returns the free bytes
-
-	planning    lock.Leaf // guards observation, and orders the decisions
-	observation governor.Observation
-	decision    atomic.Pointer[governor.Decision] // nil before the first observation
-
-	// Full is set while writes are refused because the bound is reached.
-	//
-	// Deprecated: Use [Node.DiskFull].
-	Full atomic.Bool
-
-	excessLog atomic.Int64  // governor.Reclaimer.ExcessLog of makeRoom
-	wake      chan struct{} // wakes makeRoom
-	evictNow  chan struct{} // wakes evictForDisk
-
-	logAllowance atomic.Int64 // governor.LogAllowance of evictForDisk
-
-	compactNow           chan struct{} // wakes reclaimDisk
-	compactionsRequested atomic.Int64  // number of StartCompaction calls
-	compactionsDone      atomic.Int64  // how many of them have been served
-	compactionIncomplete atomic.Bool   // the last one has failed
-}
-
-// noDecision applies until the disk has been observed. It has no limits.
-var noDecision governor.Decision
-
-// decision returns the governor's current decision, which must not be modified.
-func (n *Node) decision() *governor.Decision {
-	if d := n.Disk.decision.Load(); d != nil {
-		return d
-	}
-	return &noDecision
-}
-
-// plan renews a part of the observation, and publishes the decision that follows from it. renew must not take locks.
-func (n *Node) plan(renew func(o *governor.Observation)) *governor.Decision {
-	n.Disk.planning.Lock()
-	defer n.Disk.planning.Unlock()
-	renew(&n.Disk.observation)
-	d := governor.Plan(*n.decision(), n.Disk.observation)
-	n.Disk.decision.Store(&d)
-	n.Disk.Full.Store(d.Full)
-	return &d
-}
-
-// measureDisk determines the size of the file system that holds a directory, and sets up disk.free.
-func (n *Node) measureDisk(dir string) {
-	n.Disk.free = func() (int64, error) {
-		u, err := vfs.Default.GetDiskUsage(dir)
-		return int64(u.AvailBytes), err
-	}
-	u, err := vfs.Default.GetDiskUsage(dir)
-	if err != nil {
-		n.log.Warn("cannot determine the disk size: set maxdisk to evict keys before the disk is full", "dir", dir, "error", err)
-		return
-	}
-	n.Disk.size = int64(u.TotalBytes)
-}
+// This file connects the node to package diskspace.
 
 // FreeOnDisk returns the free bytes on the file system that holds a directory, or -1 if they are unknown.
 func FreeOnDisk(dir string) int64 {
@@ -83,52 +17,32 @@ func FreeOnDisk(dir string) int64 {
 	return int64(u.AvailBytes)
 }
 
-// space returns the node's disk space, without the free space.
-func (n *Node) space(v *config.Values) governor.Space {
-	return governor.Space{Size: n.Disk.size, MaxDisk: v.MaxDisk}
+// DiskUsage returns the bytes that the stores, the search indexes and the log occupy.
+func (n *Node) DiskUsage() int64 { return n.space.Usage() }
+
+// DiskRoom returns the bytes that can still be written, and the capacity that they are part of. of is 0 if unknown.
+func (n *Node) DiskRoom() (left, of int64) {
+	d := n.space.Decision()
+	return d.RoomLeft, d.RoomTotal
 }
 
-// measureSpace returns the node's disk space, including the free space.
-func (n *Node) measureSpace(v *config.Values) governor.Space {
-	s := n.space(v)
-	if free, err := n.Disk.free(); err == nil { // measureDisk has logged the error
-		s.Free, s.FreeKnown = free, true
-	}
-	return s
-}
+// DiskFull reports whether the data has reached its disk bound or the file system is full.
+func (n *Node) DiskFull() bool { return n.space.Decision().Full || n.space.ShortOfSpace() }
 
-// segmentSize returns log-segment-size, capped for small disks.
-func (n *Node) segmentSize(v *config.Values) int64 {
-	return n.space(v).LogSegment(v.LogSegmentSize)
-}
+// StartCompaction requests that the node remove all deleted data from its files, in the background.
+func (n *Node) StartCompaction() { n.space.StartCompaction() }
 
-// checkpointLogBytes returns checkpoint-log-bytes, capped for small disks.
-func (n *Node) checkpointLogBytes(v *config.Values) int64 {
-	return n.space(v).CheckpointLog(v.CheckpointLogBytes)
-}
+// Compacting reports whether work that StartCompaction requested is unfinished.
+func (n *Node) Compacting() bool { return n.space.Compacting() }
 
-// logSpares returns the argument for aof.Log.SetSpares. If the segment size is capped, this is the number of segments
-// that one checkpoint retires, and otherwise 0.
-func (n *Node) logSpares(v *config.Values) int {
-	if size := n.segmentSize(v); size < v.LogSegmentSize {
-		return int(n.checkpointLogBytes(v)/size) + 1
-	}
-	return 0
-}
+// CompactionIncomplete reports whether the last requested compaction has left deleted data on disk.
+func (n *Node) CompactionIncomplete() bool { return n.space.CompactionIncomplete() }
 
-// retainLimits implements raftfsm.Options.RetainLimits. The limits apply to one shard. pinningShards applies keep to all
-// shards together.
-func (n *Node) retainLimits() (keep, pin int64) {
-	return n.space(n.config.Load()).RetainedLog(n.decision())
-}
+// diskHost implements diskspace.Node, which documents its methods.
+type diskHost struct{ node *Node }
 
-// tableSize returns store.Options.TableSize.
-func (n *Node) tableSize(v *config.Values) int64 {
-	return n.space(v).Table(store.DefaultTableSize)
-}
+func (h diskHost) Replicated() bool { return h.node.Replicated.Load() }
 
-// baseLevelSize returns store.Options.BaseLevelSize.
-func (n *Node) baseLevelSize(o ShardOptions) int64 {
-	v := n.config.Load()
-	return n.space(v).BaseLevel(v.MaxMemory.Bytes, o.shardCount)
+func (h diskHost) EvictionPolicy(v *config.Values) (exists, inForce bool) {
+	return !h.node.evictor.NeverEvicts(v), h.node.evictor.Policy().Evicts
 }

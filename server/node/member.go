@@ -83,7 +83,7 @@ func (n *Node) openMember(ctx context.Context) error {
 		return err
 	}
 	m.lackedMetadata = m.View() == nil
-	if err := n.standby.GuardFollowFrom(); err != nil {
+	if err := n.services.standby.GuardFollowFrom(); err != nil {
 		return err
 	}
 	if err := background.LogIfSlow(n.log, "opening the shards and replaying their logs", func() error { return m.openInitialReplicas(ctx) }); err != nil {
@@ -100,7 +100,7 @@ func (m *Member) serveControl() {
 	}
 	n, o := m.node, m.core.ControlOptions()
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
-	o.Backups, o.Standby, o.Scrubber, o.Usage = n.backups, n.standby, n.scrubber, n.reportUsage
+	o.Backups, o.Standby, o.Scrubber, o.Usage = n.services.backups, n.services.standby, n.services.scrubber, n.evictor.ReportUsage
 	m.control = &http.Server{Handler: cluster.Control(o), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
 	m.running.Go(func() {
@@ -191,13 +191,13 @@ func (m *Member) start() (err error) {
 	m.Following.Go(func() { m.reconcileReplicas(ctx) })
 	m.Following.Go(func() { m.watchRouting(ctx) })
 	m.running.Go(func() { m.core.Run(ctx) })
-	m.running.Go(func() { m.node.backups.ScheduleBackups(ctx) })
-	m.running.Go(func() { m.node.backups.CreateRestorePoints(ctx) })
-	m.running.Go(func() { m.node.standby.Coordinate(ctx) })
-	m.running.Go(func() { m.node.standby.WatchMetadata(ctx) })
+	m.running.Go(func() { m.node.services.backups.ScheduleBackups(ctx) })
+	m.running.Go(func() { m.node.services.backups.CreateRestorePoints(ctx) })
+	m.running.Go(func() { m.node.services.standby.Coordinate(ctx) })
+	m.running.Go(func() { m.node.services.standby.WatchMetadata(ctx) })
 	if m.lackedMetadata {
 		m.running.Go(func() {
-			if err := m.node.standby.CheckFollowFromLater(ctx); err != nil {
+			if err := m.node.services.standby.CheckFollowFromLater(ctx); err != nil {
 				m.node.Fatal(err)
 			}
 		})
@@ -217,7 +217,7 @@ func (m *Member) openAdmin() error {
 	}
 	err := m.admin.Open(n.config.Load(), cluster.AdminOptions{
 		Source: m.backupSource(), Drives: m.core.MigrationStatus, OneShard: !n.Clustered, Release: Version, Debug: n.options.Debug,
-		Marks: n.backups.RestorePoints(), Backups: n.backups, Standby: n.standby, Scrubber: n.scrubber,
+		Marks: n.services.backups.RestorePoints(), Backups: n.services.backups, Standby: n.services.standby, Scrubber: n.services.scrubber,
 	})
 	if m.admin.Address != m.At.Admin {
 		m.At.Admin = m.admin.Address
@@ -226,8 +226,8 @@ func (m *Member) openAdmin() error {
 }
 
 // ServeTLSAdmin serves the admin API and the console on a listener for tls-admin-port, which is closed with the node.
-func (m *Member) ServeTLSAdmin(on net.Listener) {
-	m.admin.ServeTLS(on, m.node.Certificates.Listening())
+func (n internalNode) ServeTLSAdmin(on net.Listener) {
+	n.Member.admin.ServeTLS(on, n.Certificates.Listening())
 }
 
 // backupSource returns the access to the cluster's shards and metadata that backups read from.

@@ -179,7 +179,9 @@ func (h memberHost) CloseFiles() error   { return h.node.closeFiles() }
 func (h memberHost) OpenFiles() error    { return h.node.openFiles() }
 func (h memberHost) Fatal(err error)     { h.node.Fatal(err) }
 
-func (h memberHost) SetBackupStatus(s *cluster.BackupStatus) { h.node.backups.SetLeaderStatus(s) }
+func (h memberHost) SetBackupStatus(s *cluster.BackupStatus) {
+	h.node.services.backups.SetLeaderStatus(s)
+}
 
 func (h memberHost) Shard(id uint32) membership.Shard {
 	if sh := h.node.Shard(id); sh != nil {

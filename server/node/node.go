@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
@@ -17,9 +16,7 @@ import (
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/search/budget"
-	"github.com/larder-db/larder/internal/search/vector"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/certs"
@@ -27,36 +24,30 @@ import (
 	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/backups"
 	"github.com/larder-db/larder/server/internal/datadir"
+	"github.com/larder-db/larder/server/internal/dbconfig"
+	"github.com/larder-db/larder/server/internal/diskspace"
+	"github.com/larder-db/larder/server/internal/eviction"
 	"github.com/larder-db/larder/server/internal/faults"
+	"github.com/larder-db/larder/server/internal/memory"
 	"github.com/larder-db/larder/server/internal/process"
 	"github.com/larder-db/larder/server/internal/scrub"
 	"github.com/larder-db/larder/server/internal/standby"
 )
 
 // Node owns a data directory: the shared log, Raft's stable store, and the shard replicas, which open and close while
-// it runs (shard.go). It also holds the state that all shards share.
+// it runs (shard.go). It opens, wires and closes the components that work on them.
 type Node struct {
-	config *config.Config
-	log    *slog.Logger
 	// reports an error that must terminate the process
-	Fatal   func(error)
-	options Options
+	Fatal func(error)
 
-	dirLock     io.Closer
 	AOF         *aof.Log
-	stable      *raftfsm.StableFile
-	cache       *store.Cache
-	QueryMemory budget.Pool // of searches
-	vectors     *vector.Cache
-	Tables      int64 // limit on the stores' open tables and value files
-	Threads     int   // number of event loops
-	Clustered   bool  // cluster mode: commands are routed by slot, and clients are redirected
-	sessions    atomic.Pointer[Sessions]
+	QueryMemory budget.Pool              // of searches
+	Tables      int64                    // limit on the stores' open tables and value files
+	Threads     int                      // number of event loops
+	Clustered   bool                     // cluster mode: commands are routed by slot, and clients are redirected
 	Shards      atomic.Pointer[[]*Shard] // open shards except the meta group, sorted by ID; copy-on-write
 	Routing     atomic.Pointer[Routing]
 	Opening     lock.Mutex[openingLock] // held while a shard opens or closes
-	events      events
-	damage      nodeDamage
 
 	Member       *Member
 	Certificates certs.Settings
@@ -66,53 +57,51 @@ type Node struct {
 	// DefaultMayCall is cluster.Access.Default; nil until the users are known.
 	DefaultMayCall atomic.Pointer[func(changes bool) *cluster.Refusal]
 
-	WarnedDatabases atomic.Bool  // NoteDatabases has logged its warning
-	usedDatabases   atomic.Int32 // see HiddenDatabases
+	WarnedDatabases atomic.Bool // NoteDatabases has logged its warning
 
-	backups *backups.Service
-	standby *standby.Service
-
-	tasks background.Group
-
-	cacheShare   cacheShare
-	coldKeyBytes atomic.Int64 // heap used for the filters, the access history and the value locations of cold keys
-
-	policy           atomic.Pointer[evictionPolicy]
-	checkNow         chan struct{} // wakes scheduleCheckpoints
-	evictNow         chan struct{} // wakes evictForMemory
-	Scheduled        atomic.Bool   // a BGREWRITEAOF is waiting for the running checkpoint
-	ExpireOff        atomic.Bool   // DEBUG SET-ACTIVE-EXPIRE 0
-	importsCancelled atomic.Bool   // the last CONFIG SET of import-mode since startup was "no"
-	Replicated       atomic.Bool   // some local shard has another replica
-	Peers            atomic.Int32  // number of other nodes in the cluster
-	pacer            cpuPacer      // shared by all background work
-	Moving           atomic.Bool   // slots or replicas are moving between nodes, so background work slows down
-	urgent           atomic.Bool   // memory is short or compactions lag, so urgent work runs unpaced
-	throttling       atomic.Bool   // the writes of some shard have a rate limit, which has the same effect
-	checkpointLags   atomic.Bool   // see Shard.checkpointLags
-	yielder          *netYielder
-	WriteDelays      WriteDelays
-	loopsHeld        atomic.Bool // an event loop is holding back a batch; see resumeProposals
-	Disk             disk
-	reserve          diskReserve
-	scrubber         *scrub.Scrubber
-	warnedFull       bool // checkDiskFull has logged that the disk is full
-	Expiry           expiry
-	Expired          atomic.Int64 // number of keys deleted by active expiry
+	Scheduled   atomic.Bool  // a BGREWRITEAOF is waiting for the running checkpoint
+	ExpireOff   atomic.Bool  // DEBUG SET-ACTIVE-EXPIRE 0
+	Replicated  atomic.Bool  // some local shard has another replica
+	Peers       atomic.Int32 // number of other nodes in the cluster
+	Moving      atomic.Bool  // slots or replicas are moving between nodes, so background work slows down
+	WriteDelays WriteDelays
+	Disk        disk
+	Expiry      expiry
+	Expired     atomic.Int64 // number of keys deleted by active expiry
 
 	ExpiredIn, EvictedIn RemovedKeys
-	databaseSync         databaseSync
-	databaseChanges      chan chan struct{} // asks limitDatabases to apply new settings, and to close the channel then
 
-	Evicted    atomic.Int64 // number of keys evicted
-	overLimit  overLimitTimer
-	memoryPeak atomic.Int64 // highest usage that Memory has seen
-	StartHeap  int64        // size of the Go heap after the data was opened
-	Latency    LatencyMonitor
-	Wall       WallClock
-	clock      raftfsm.NodeClock
-	DiskStall  diskStall
-	Pause      pause
+	Evicted   atomic.Int64 // number of keys evicted
+	StartHeap int64        // size of the Go heap after the data was opened
+	Latency   LatencyMonitor
+	Wall      WallClock
+	DiskStall diskStall
+	Pause     pause
+
+	config   *config.Config
+	log      *slog.Logger
+	options  Options
+	data     dataDir
+	clock    raftfsm.NodeClock
+	sessions sessionLink
+	events   events
+
+	tasks    background.Group // the background loops, and the jobs of all shards
+	pacer    cpuPacer
+	checkNow chan struct{} // wakes scheduleCheckpoints
+
+	space     *diskspace.Manager
+	memory    *memory.Manager
+	evictor   *eviction.Evictor
+	databases *dbconfig.Service
+	services  services
+}
+
+// services are the components that the control API and the admin API expose.
+type services struct {
+	backups  *backups.Service
+	standby  *standby.Service
+	scrubber *scrub.Scrubber
 }
 
 type openingLock struct{} // Node.Opening
@@ -131,11 +120,13 @@ func LogPolicy(f config.Fsync) aof.SyncPolicy {
 }
 
 func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
-	n := &Node{config: c, log: log, Fatal: fatal, Threads: eventLoopCount(c.Load()), Clustered: c.Load().Cluster.Enabled, checkNow: make(chan struct{}, 1), evictNow: make(chan struct{}, 1)}
-	n.databaseChanges = make(chan chan struct{})
-	n.Disk.wake, n.Disk.evictNow, n.Disk.compactNow = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
-	n.backups, n.standby = backups.New(serviceHost{n}, c, log, Version), standby.New(serviceHost{n}, c, log)
-	n.damage.repaired = make(chan struct{}, 1)
+	n := &Node{config: c, log: log, Fatal: fatal, Threads: eventLoopCount(c.Load()), Clustered: c.Load().Cluster.Enabled, checkNow: make(chan struct{}, 1)}
+	n.space = diskspace.New(diskHost{n}, diskspace.Options{Config: c, Log: log, Full: &n.Disk.Full})
+	n.databases = &dbconfig.Service{Node: evictionHost{n}, Config: c, Log: log}
+	n.evictor = eviction.New(evictionHost{n}, eviction.Options{Config: c, Log: log, Space: n.space, Settings: n.databases, Evicted: &n.Evicted, EvictedIn: &n.EvictedIn})
+	n.memory = &memory.Manager{Node: memoryHost{n}, Config: c, Policy: n.evictor.Policy, QueryMemory: &n.QueryMemory}
+	n.services.backups, n.services.standby = backups.New(serviceHost{n}, c, log, Version), standby.New(serviceHost{n}, c, log)
+	n.data.repaired = make(chan struct{}, 1)
 	n.Shards.Store(&[]*Shard{})
 	n.Serve(noSessions{})
 	n.SetRouting(soleRouting(nil))
@@ -175,7 +166,10 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	if err := n.openMember(ctx); err != nil {
 		return nil, err
 	}
-	n.syncDatabasesAtStartup(ctx)
+	if n.Member.metaShard.Load().Group.IsSoleVoter() {
+		n.databases.SyncAtStartup(ctx)
+	}
+	n.evictor.RefreshPolicy()
 	n.warnOfLostWrites()
 	if err := n.AOF.ClearForgotten(); err != nil { // each replica has recorded the possible loss by now
 		return nil, err
@@ -185,10 +179,10 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	}
 	n.tasks.Start(
 		n.scheduleCheckpoints, n.admitWrites, n.expireKeys, n.removeDamagedFiles,
-		n.manageMemory, n.adaptCache, n.returnIdleMemory, n.keepAllInMemory, n.saveHotListsPeriodically,
-		n.watchDisk, n.watchFreeSpace, n.makeRoom, n.reclaimDisk, n.recoverSpace,
-		n.evictForMemory, n.evictForDisk, n.renewCeilings, n.limitDatabases, n.syncDatabases,
-		n.scrubber.VerifyFiles, n.scrubber.CompareReplicas, n.backups.ArchiveLogs, n.backups.RenewClaims, n.standby.Follow,
+		n.manageMemory, n.memory.AdaptCache, n.returnIdleMemory, n.memory.KeepAllInMemory, n.saveHotListsPeriodically,
+		n.space.WatchUsage, n.space.WatchFreeSpace, n.space.FreeGarbage, n.space.ServeCompactions,
+		n.evictor.EvictForMemory, n.evictor.EvictForDisk, n.evictor.RenewCeilings, n.evictor.LimitDatabases, n.databases.Sync,
+		n.services.scrubber.VerifyFiles, n.services.scrubber.CompareReplicas, n.services.backups.ArchiveLogs, n.services.backups.RenewClaims, n.services.standby.Follow,
 	)
 	return n, nil
 }
@@ -205,51 +199,52 @@ func (n *Node) openFiles() (err error) {
 			return err
 		}
 	}
-	n.measureDisk(v.Dir)
-	if n.dirLock == nil {
-		if n.dirLock, err = LockFolder(v.Dir); err != nil {
+	n.space.Measure(v.Dir, n.options.Files != nil)
+	if n.data.lock == nil {
+		if n.data.lock, err = LockFolder(v.Dir); err != nil {
 			return err
 		}
 	}
 	if err = n.dir().FinishDeletions(); err != nil {
 		return err
 	}
-	n.openReserve(v.Dir)
+	if !n.options.OneOfMany {
+		n.space.OpenReserve(v.Dir)
+	}
 	logDir := LogFolder(n.files(), v.Dir)
-	allocate := allocateSegment
+	allocate := diskspace.AllocateSegment
 	if n.options.Files != nil {
 		allocate = nil
 	}
-	n.AOF, err = n.dir().OpenLog(aof.Options{NoRoom: n.reserve.release, NoRoomForLarge: n.reserve.releaseForLargeAppend,
-		FS: faults.WrapLog(n.files(), &n.DiskStall), Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.segmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
+	n.AOF, err = n.dir().OpenLog(aof.Options{NoRoom: n.space.Reserve.Release, NoRoomForLarge: n.space.Reserve.ReleaseForLargeAppend,
+		FS: faults.WrapLog(n.files(), &n.DiskStall), Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.space.SegmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
 		Synced: func(took time.Duration) { n.Delayed(EventSync, took) }, Rest: func() { time.Sleep(segmentFillDelay) }})
 	if err != nil {
 		return err
 	}
+	n.space.AOF = n.AOF
 	n.restrictPermissions(logDir)
-	if n.stable, err = n.dir().OpenStable(n.AOF); err != nil {
+	if n.data.stable, err = n.dir().OpenStable(n.AOF); err != nil {
 		return err
 	}
 	limit, _ := FileLimit(0)
 	n.Tables = TableFiles(limit, v.MaxClients)
-	n.openCache(v.MaxMemory.Bytes)
-	n.yielder = newNetYielder()
+	n.memory.OpenCache(v.MaxMemory.Bytes, n.Tables)
+	n.pacer.yielder = newNetYielder()
 	return nil
 }
 
 // closeFiles closes the resources of openFiles, but keeps the directory lock. No shard may be open.
 func (n *Node) closeFiles() (err error) {
-	if n.cache != nil {
-		n.cache.Close()
-	}
-	if n.stable != nil {
-		err = errors.Join(err, n.stable.Close())
+	n.memory.CloseCache()
+	if n.data.stable != nil {
+		err = errors.Join(err, n.data.stable.Close())
 	}
 	if n.AOF != nil {
 		err = errors.Join(err, n.AOF.Close())
 	}
-	err = errors.Join(err, n.yielder.close())
-	n.cache, n.stable, n.AOF, n.yielder = nil, nil, nil, nil
+	err = errors.Join(err, n.pacer.yielder.close())
+	n.data.stable, n.AOF, n.pacer.yielder = nil, nil, nil
 	return err
 }
 
@@ -325,6 +320,12 @@ type Sessions interface {
 	Mapped() int64
 }
 
+// sessionLink is the node's connection to its Sessions.
+type sessionLink struct {
+	atomic.Pointer[Sessions]
+	held atomic.Bool // an event loop is holding back a batch; see resumeProposals
+}
+
 // noSessions is the no-op Sessions that a node uses until the server calls Serve.
 type noSessions struct{}
 
@@ -359,7 +360,7 @@ func (n *Node) Close(ctx context.Context, save bool) (err error) {
 		}
 		defer n.abortStoreWork(save).Stop()
 		n.tasks.Wait()
-		n.urgent.Store(true)
+		n.pacer.urgency.set(urgentStop, true)
 		n.saveHotListsAtStop()
 	}
 	if save {
@@ -368,7 +369,7 @@ func (n *Node) Close(ctx context.Context, save bool) (err error) {
 			if errors.Is(e, raftfsm.ErrBehind) {
 				n.log.Info("stopping without a checkpoint: the next start replays the log", "shard", sh.ID, "error", e)
 				e = nil
-			} else if e != nil && n.reserve.observe().OutOfSpace() {
+			} else if e != nil && n.space.Reserve.Observe().OutOfSpace() {
 				n.log.Warn("stopping without a checkpoint, for which the disk has no room: the next start replays the log", "shard", sh.ID, "error", e)
 				e = nil
 			}
@@ -391,8 +392,8 @@ func (n *Node) Close(ctx context.Context, save bool) (err error) {
 		err = errors.Join(err, n.Member.closeEndpoint())
 	}
 	err = errors.Join(err, n.closeFiles())
-	if n.dirLock != nil {
-		err = errors.Join(err, n.dirLock.Close())
+	if n.data.lock != nil {
+		err = errors.Join(err, n.data.lock.Close())
 	}
 	return err
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/faults"
@@ -51,14 +50,6 @@ func (n *Node) chooseLeaseClock() (err error) {
 		return fmt.Errorf("lease-reads: %w", err)
 	}
 	return nil
-}
-
-// applySmallFiles applies Options.SmallFiles to the options of a store.
-func (n *Node) applySmallFiles(o store.Options) store.Options {
-	if n.options.SmallFiles {
-		o.MinValueSize, o.ValueFileSize = 2, 64<<10
-	}
-	return o
 }
 
 // Point identifies a place in the server's code at which Options.Late can inject a delay.

@@ -35,9 +35,9 @@ type Offline struct {
 // the meaning of Options.Files.
 func OpenOffline(c *config.Config, log *slog.Logger, locked bool, files vfs.FS) (*Offline, error) {
 	n := newNode(c, log, func(err error) { log.Error("the data directory cannot be changed", "error", err) })
-	n.options.Files, n.damage.offline = files, true
+	n.options.Files, n.data.offline = files, true
 	if locked {
-		n.dirLock = io.NopCloser(nil)
+		n.data.lock = io.NopCloser(nil)
 	}
 	err := n.openFiles()
 	if err == nil {
@@ -67,7 +67,7 @@ func (o *Offline) Shards() ([]uint32, error) { return o.node.dir().ShardIDs() }
 func (o *Offline) Log(group uint32) *aof.ShardLog { return o.node.AOF.Shard(uint64(group)) }
 
 // Stable returns the store of a group's term and vote.
-func (o *Offline) Stable(group uint32) raft.StableStore { return o.node.stable.Group(group) }
+func (o *Offline) Stable(group uint32) raft.StableStore { return o.node.data.stable.Group(group) }
 
 // SyncLog syncs the log.
 func (o *Offline) SyncLog() error { return o.node.AOF.Sync() }
@@ -83,7 +83,7 @@ func (o *Offline) withEngineIn(dirName string, front int64, random func() uint64
 	n := o.node
 	e, err := engine.Open(engine.Options{
 		Random: random, Budget: front, Reserve: n.addressSpace(ShardOptions{isMeta: true}), Logger: n.log,
-		Store: store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, dirName), Damaged: damaged, Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, CopyAll: dirName == datadir.MetaName},
+		Store: store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, dirName), Damaged: damaged, Cache: n.memory.Cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, CopyAll: dirName == datadir.MetaName},
 	})
 	if err != nil {
 		return err

@@ -99,7 +99,7 @@ func (n *Node) featureLevel() uint8 {
 }
 
 // Supports reports whether all nodes of the cluster can apply entries of a feature level.
-func (n *Node) Supports(level uint8) bool { return n.featureLevel() >= level }
+func (n internalNode) Supports(level uint8) bool { return n.featureLevel() >= level }
 
 // ShortCursors reports whether reads return the scan cursors of feature level 5. They do unless the cluster is known to
 // have a node that would misread them.

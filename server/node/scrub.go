@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/scrub"
 )
 
@@ -13,16 +14,16 @@ import (
 
 // openScrubber loads the saved progress of the node's scrubbing.
 func (n *Node) openScrubber() {
-	n.scrubber = scrub.Open(scrubHost{n}, scrub.Options{
-		Config: n.config, Log: n.log, Release: Version, BackgroundLoop: backgroundLoop, Simulated: n.options.Files != nil,
+	n.services.scrubber = scrub.Open(scrubHost{n}, scrub.Options{
+		Config: n.config, Log: n.log, Release: Version, BackgroundLoop: local.BackgroundLoop, Simulated: n.options.Files != nil,
 	})
 }
 
 // StartScrub starts a scrub of the node's files, and of the shards that it leads. One in progress starts over.
-func (n *Node) StartScrub() { n.scrubber.Start() }
+func (n *Node) StartScrub() { n.services.scrubber.Start() }
 
 // ScrubStatus returns the status of the node's scrubbing.
-func (n *Node) ScrubStatus() cluster.ScrubStatus { return n.scrubber.Status() }
+func (n *Node) ScrubStatus() cluster.ScrubStatus { return n.services.scrubber.Status() }
 
 // scrubHost implements scrub.Node, which documents its methods.
 type scrubHost struct{ node *Node }
@@ -42,7 +43,7 @@ func (h scrubHost) Shard(id uint32) scrub.Shard {
 
 func (h scrubHost) ScrubNodeFiles() (damage, err error) {
 	identityDamage, identityErr := h.node.Member.ID.Scrub(h.node.config.Load().Dir)
-	stableDamage, stableErr := h.node.stable.Scrub()
+	stableDamage, stableErr := h.node.data.stable.Scrub()
 	return errors.Join(identityDamage, stableDamage), errors.Join(identityErr, stableErr)
 }
 
@@ -51,8 +52,7 @@ func (h scrubHost) ScrubLog(at *uncached.Cursor, pace uncached.Pace) (more bool,
 }
 
 func (h scrubHost) ReplaceLog(ctx context.Context) error {
-	_ = h.node.dropLogEntries(ctx) // only the result of the next step matters
-	return h.node.replaceLogFiles(ctx)
+	return h.node.space.ReplaceLog(ctx)
 }
 
 func (h scrubHost) RemoteDigest(ctx context.Context, id cluster.NodeID, q cluster.DigestRequest) (cluster.DigestResponse, error) {

@@ -23,10 +23,13 @@ import (
 	"github.com/larder-db/larder/internal/search/replica"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/backups"
+	"github.com/larder-db/larder/server/internal/diskspace"
+	"github.com/larder-db/larder/server/internal/eviction"
 	"github.com/larder-db/larder/server/internal/faults"
 	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/membership"
+	"github.com/larder-db/larder/server/internal/memory"
 	"github.com/larder-db/larder/server/internal/scrub"
 	"github.com/larder-db/larder/server/internal/warmup"
 	"github.com/larder-db/larder/server/waiting"
@@ -66,37 +69,28 @@ type Shard struct {
 	Queries    context.Context
 	endQueries context.CancelFunc
 
-	core local.Shard // shared with the components below
-	jobs [jobKinds]atomic.Bool
+	core     local.Shard // shared with the components below
+	space    *diskspace.Shard
+	memory   *memory.Shard
+	eviction *eviction.Shard
+	warmup   *warmup.Shard // nil for the meta group
+	jobs     [jobKinds]atomic.Bool
 
 	LockHad atomic.Uint64 // incremented whenever the job of LockIsFree acquires the keyspace lock
 
 	archive *backups.Archive // nil for the meta group
 
 	digests       scrub.DigestJobs
-	followerSpace followerSpace
 	unfitSnapshot atomic.Pointer[logPosition] // of a snapshot for which the disk had no room; see shard_outdated.go
 
-	compactionsHeld      atomic.Bool // compactions are held until the backlog is applied (applyBacklog)
-	Checkpoints          checkpoints
-	warmup               *warmup.Shard // nil for the meta group
-	lastCheck            lastCheck     // used only by scheduleCheckpoints
-	heldForMemory        atomic.Bool   // writes wait until a checkpoint frees memory
-	throttle             writeThrottle
-	limits               atomic.Pointer[governor.MemoryLimits]
-	lastCeiling          atomic.Pointer[shardCeiling]
-	nothingToEvict       atomic.Bool // the last eviction for memory found no evictable key
-	nothingToEvictOnDisk atomic.Bool // the last eviction for disk space found no evictable key
-	memoryChoosers       chooserSet  // for JobEvict
-	databases            databaseLimits
-	draining             draining
-	eviction             diskEviction
-	space                shardSpace
-	evictable            evictableData
-	expiry               expiryBacklog
-	sublevels            atomic.Int64 // of the store's level 0, as of the last poll of scheduleCheckpoints
-	compactionBackoff    compactionBackoff
-	garbageBackoff       garbageBackoff
+	compactionsHeld atomic.Bool // compactions are held until the backlog is applied (applyBacklog)
+	Checkpoints     checkpoints
+	lastCheck       lastCheck   // used only by scheduleCheckpoints
+	heldForMemory   atomic.Bool // writes wait until a checkpoint frees memory
+	throttle        writeThrottle
+	draining        draining
+	expiry          expiryBacklog
+	sublevels       atomic.Int64 // of the store's level 0, as of the last poll of scheduleCheckpoints
 }
 
 // Watcher is a client that watches keys of a shard.
@@ -157,7 +151,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	}()
 	pace := n.newUrgentPace() // shared by the engine and the store, because a checkpoint calls both in turn
 	sh.Engine, err = sh.openEngine(engine.Options{
-		Store:     n.applySmallFiles(store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.dirName), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, CopyAll: o.isMeta, Yield: pace, TableSize: n.tableSize(n.config.Load()), BaseLevelSize: n.baseLevelSize(o)}),
+		Store:     n.storeOptions(o, pace),
 		Random:    o.Seed,
 		Budget:    LeastFront,
 		Reserve:   n.addressSpace(o),
@@ -173,7 +167,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	n.restrictPermissions(filepath.Join(n.config.Load().Dir, o.dirName))
 	keys := sh.Engine.Keys()
 	sh.attachKeyspace(keys)
-	sh.core = local.Shard{ID: sh.ID, Engine: sh.Engine, RaftLog: sh.raftLog, Ctx: sh.Ctx, Tasks: &n.tasks}
+	sh.createComponents()
 	sh.Checkpoints.mu.last = time.Now()
 	last, err := sh.raftLog.LastIndex()
 	if err != nil {
@@ -181,7 +175,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	}
 	if !o.isMeta {
 		sh.openSearch(filepath.Join(n.config.Load().Dir, o.dirName), last, o.shardCount)
-		n.divideMemory(append(slices.Clip(n.Local()), sh)) // the replay needs a memory budget
+		n.memory.Divide(sh.memory) // the replay needs a memory budget
 	}
 	sh.serving.Go(func() { logSlowEntries(sh.Ctx, n.log, uint32(sh.ID), sh.Engine.Running) }) // before the replay begins
 	opening := n.Random()
@@ -191,17 +185,17 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		TakeOver:      o.takeOver,
 		Engine:        sh.stateMachine(),
 		Log:           sh.raftLog,
-		Stable:        faults.WrapStable(n.stable.Group(o.ID), &n.DiskStall),
+		Stable:        faults.WrapStable(n.data.stable.Group(o.ID), &n.DiskStall),
 		Transport:     o.Transport,
 		DialSnapshot:  o.snapshots,
 		MaxEntry:      MostEntry,
 		MaxInFlight:   min(1000, max(120, 4*n.Threads+100)), // enough for all event loops plus background jobs
-		RetainLimits:  n.retainLimits,
+		RetainLimits:  n.space.RetainLimits,
 		Sync:          n.AOF.Sync,
 		Repair:        sh.repairOptions(),
 		DirectCommits: !o.isMeta,
-		DiskFull:      n.rejectsEntries,
-		ShortOfSpace:  n.shortOfSpace,
+		DiskFull:      n.space.Reserve.RejectsEntries,
+		ShortOfSpace:  n.space.ShortOfSpace,
 		Forgot:        n.AOF.MayHaveForgotten(),
 		Clock:         time.Now,
 		WallShift:     n.Wall.Offset,
@@ -228,6 +222,30 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	return sh, nil
 }
 
+// storeOptions returns the options of a shard's store.
+func (n *Node) storeOptions(o ShardOptions, pace func()) store.Options {
+	v := n.config.Load()
+	space := n.space.Space(v)
+	s := store.Options{
+		FS: n.space.Reserve.Wrap(n.files()), Dir: filepath.Join(v.Dir, o.dirName), Cache: n.memory.Cache, Logger: n.log, Fatal: n.Fatal,
+		HoldCompactions: true, CopyAll: o.isMeta, Yield: pace,
+		TableSize: space.Table(store.DefaultTableSize), BaseLevelSize: space.BaseLevel(v.MaxMemory.Bytes, o.shardCount),
+	}
+	if n.options.SmallFiles {
+		s.MinValueSize, s.ValueFileSize = 2, 64<<10
+	}
+	return s
+}
+
+// createComponents creates each component's state for a shard whose engine has opened.
+func (sh *Shard) createComponents() {
+	n := sh.Node
+	sh.core = local.Shard{ID: sh.ID, Engine: sh.Engine, RaftLog: sh.raftLog, Ctx: sh.Ctx, Tasks: &n.tasks}
+	sh.space = n.space.NewShard(&sh.core, shardHost{sh})
+	sh.eviction = n.evictor.NewShard(sh.space, shardHost{sh})
+	sh.memory = n.memory.NewShard(sh.eviction)
+}
+
 // attachKeyspace configures the keyspace of a newly opened engine, and creates the parts of the shard that observe it.
 func (sh *Shard) attachKeyspace(keys *keyspace.Keyspace) {
 	n := sh.Node
@@ -250,11 +268,16 @@ func (n *Node) attachShard(sh *Shard, o *ShardOptions, last, opening uint64) {
 		sh.serving.Go(func() { sh.Group.ServeSnapshots(sh.incoming) })
 	}
 	if o.isMeta {
+		n.space.Shards.Add(sh.space)
 		return
 	}
 	sh.warmup = warmup.New(warmupHost{n}, &sh.core, n.config.Load().Dir, n.log)
 	sh.openArchive() // before the first checkpoint, which would truncate the log
 	n.events.addShard(sh)
+	n.databases.Shards.Add(&sh.core) // before the evictor, which must know the shard's settings
+	n.space.Shards.Add(sh.space)
+	n.memory.Shards.Add(sh.memory)
+	n.evictor.Shards.Add(sh.eviction)
 	n.updateShards(func(list []*Shard) []*Shard { return append(list, sh) })
 }
 
@@ -341,6 +364,10 @@ func (n *Node) CloseShard(ctx context.Context, sh *Shard) error {
 		return list
 	})
 	n.unroute(sh)
+	n.evictor.Shards.Remove(sh.eviction)
+	n.memory.Shards.Remove(sh.memory)
+	n.space.Shards.Remove(sh.space)
+	n.databases.Shards.Remove(&sh.core)
 	n.events.removeShard(sh)
 	sh.stop()
 	n.Serving().Forget(sh)
@@ -351,7 +378,7 @@ func (n *Node) CloseShard(ctx context.Context, sh *Shard) error {
 	err := sh.Group.Close(ctx)
 	sh.serving.Wait()
 	err = errors.Join(err, sh.closeEngine())
-	n.divideMemory(n.Local())
+	n.memory.Divide()
 	return err
 }
 
@@ -376,10 +403,6 @@ const (
 	jobLock
 	jobBacklog
 	jobFilter
-	jobLimitDatabases
-	jobMeasureDatabases
-	jobLogDatabases
-	jobMeasureEvictable
 	jobKinds
 )
 
@@ -389,7 +412,15 @@ func (sh *Shard) startJob(kind jobKind, job func(ctx context.Context)) {
 }
 
 // Runs reports whether a job of the given kind is running.
-func (sh *Shard) Runs(kind jobKind) bool { return sh.jobs[kind].Load() }
+func (sh *Shard) Runs(kind jobKind) bool {
+	switch kind {
+	case JobEvict:
+		return sh.eviction.MemoryJob.Load()
+	case JobLoad:
+		return sh.memory.LoadJob.Load()
+	}
+	return sh.jobs[kind].Load()
+}
 
 // RefuseUnsupported returns the error for a client's command of the given name if some node cannot apply row, or "".
 func (n *Node) RefuseUnsupported(row *command.Command, name string) string {
@@ -435,6 +466,12 @@ func (sh *Shard) replay(from, to uint64, apply func(index, term uint64, entry []
 
 // MostEntry is the maximum size of a batch's log entry in bytes. Tests lower it.
 var MostEntry = raftfsm.MaxEntry
+
+// ProposeAndWait proposes a batch on behalf of background work and waits for its outcome. It waits even if ctx ends,
+// and then also returns the context's error.
+func (sh *Shard) ProposeAndWait(ctx context.Context, b *engine.Batch) error {
+	return sh.core.ProposeAndWait(ctx, b)
+}
 
 // WaitProven waits for a leadership confirmation, after which reads that arrived before the call may be answered. It
 // returns false if this node does not lead the shard. It must not be called on an event loop.

@@ -9,16 +9,16 @@ import (
 
 // openArchive sets up log archiving for a shard that is being opened.
 func (sh *Shard) openArchive() {
-	sh.archive = sh.Node.backups.OpenArchive(sh.Ctx, sh.Node.Member.ID.Cluster, sh.ID, sh.Group, func() (unuse func(), ok bool) { return sh.Unuse, sh.Use() })
+	sh.archive = sh.Node.services.backups.OpenArchive(sh.Ctx, sh.Node.Member.ID.Cluster, sh.ID, sh.Group, func() (unuse func(), ok bool) { return sh.Unuse, sh.Use() })
 }
 
 // unarchivedLogLimit returns how many bytes of each shard's log may be retained for archiving.
 func (n *Node) unarchivedLogLimit() int64 {
-	d, used := n.decision(), int64(0)
+	d, used := n.space.Decision(), int64(0)
 	if d.Bound > 0 {
 		used = n.DiskUsage()
 	}
-	return n.measureSpace(n.config.Load()).UnarchivedLog(d, used, len(n.Local()))
+	return n.space.MeasureSpace(n.config.Load()).UnarchivedLog(d, used, len(n.Local()))
 }
 
 // restorePointLoop is the pseudo event loop ID in the origin of entries that are proposed for restore points.
@@ -42,7 +42,7 @@ type archivingGroup struct {
 // Mark calls raftfsm.Group.Mark, and schedules the log up to the resulting entry for upload.
 func (g archivingGroup) Mark(ctx context.Context, h raftfsm.Hold, loop uint32, at func()) (index, term uint64, err error) {
 	if index, term, err = g.Group.Mark(ctx, h, loop, at); err == nil {
-		g.shard.Node.backups.NoteRestorePoint(g.shard.archive, index)
+		g.shard.Node.services.backups.NoteRestorePoint(g.shard.archive, index)
 	}
 	return index, term, err
 }

@@ -55,13 +55,10 @@ func (sh *Shard) repairOptions() *raftfsm.RepairOptions {
 		DeleteSetAside: func() { n.dir().RemoveSetAside(datadir.GroupName(sh.ID)) },
 		OnChange: func(damaged bool) {
 			if damaged {
-				n.damage.everFound.Store(true)
+				n.data.everDamaged.Store(true)
 				return
 			}
-			select {
-			case n.damage.repaired <- struct{}{}:
-			default:
-			}
+			signal(n.data.repaired)
 		},
 	}
 }
@@ -82,23 +79,16 @@ func (sh *Shard) listedReplicas() (replicas []raft.Server) {
 }
 
 // spaceForRepair implements raftfsm.RepairOptions.FreeSpace.
-func (n *Node) spaceForRepair() int64 { return n.measureSpace(n.config.Load()).ForRepair() }
+func (n *Node) spaceForRepair() int64 { return n.space.MeasureSpace(n.config.Load()).ForRepair() }
 
 // expiryPauseAfterDiscard is how long expired keys stay after an entry has been removed from the log. The entry may have been
 // the deletion of a damaged key, and each repetition would fail the clients' writes behind it.
 const expiryPauseAfterDiscard = time.Minute
 
-// nodeDamage is the node's state for damage and repairs.
-type nodeDamage struct {
-	everFound atomic.Bool   // some replica has been damaged since startup
-	repaired  chan struct{} // wakes removeDamagedFiles
-	offline   bool          // no replica can be repaired, so no file is set aside
-}
-
 // HasDamage reports whether a replica of some shard on this node has unreadable records. It is cheap enough for every
 // command.
 func (n *Node) HasDamage() bool {
-	return n.damage.everFound.Load() && slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Group.IsDamaged() })
+	return n.data.everDamaged.Load() && slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Group.IsDamaged() })
 }
 
 // FailUnlessDamaged handles the error of a read. Damage has been reported by the store, and affects only that read. So
@@ -145,5 +135,5 @@ func (n *Node) DamageFigures() (f DamageFigures) {
 // openEngine opens the shard's engine, on an empty store if its own is too damaged to open and other replicas exist.
 func (sh *Shard) openEngine(o engine.Options) (*engine.Engine, error) {
 	o.Store.Damaged = sh.ReportDamage
-	return sh.Node.dir().OpenEngine(sh.ID, sh.Node.stable.Group(sh.ID), o)
+	return sh.Node.dir().OpenEngine(sh.ID, sh.Node.data.stable.Group(sh.ID), o)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/server/internal/scrub"
 )
 
-// shardHost implements membership.Shard and scrub.Shard, which document its methods.
+// shardHost implements membership.Shard, scrub.Shard, diskspace.Replica and eviction.Replica, which document its methods.
 type shardHost struct{ *Shard }
 
 func (s shardHost) ID() uint32                             { return s.Shard.ID }
@@ -27,4 +27,18 @@ func (s shardHost) ScrubSearch(at *uncached.Cursor, pace uncached.Pace) (more bo
 		return false, nil, nil
 	}
 	return s.Search.ScrubNext(at, pace)
+}
+
+func (s shardHost) Checkpoint() error      { return s.checkpoint() }
+func (s shardHost) FreshCheckpoint() error { return s.freshCheckpoint() }
+func (s shardHost) CheckpointsFail() bool  { return s.Checkpoints.Failing.Load() }
+func (s shardHost) CompactionsHeld() bool  { return s.compactionsHeld.Load() }
+func (s shardHost) LimitsUpdated()         { s.forgetEndedDraining() }
+
+func (s shardHost) Evictable() (evicts bool, total, kept int64) { return s.eviction.Evictable() }
+
+func (s shardHost) StartCheckpoint() {
+	if !s.CheckpointsFail() {
+		s.startJob(jobCheckpoint, func(context.Context) { _ = s.checkpoint() }) // it logs its errors
+	}
 }

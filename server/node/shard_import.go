@@ -6,6 +6,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/local"
 )
 
 // While data is imported from another server (import-mode), expired keys are not deleted, because the importer's next
@@ -26,13 +27,13 @@ const importGraceMillis = 3000
 
 // watchImports records every CONFIG SET of import-mode, even one that does not change the value.
 func (n *Node) watchImports() {
-	n.config.OnSet(func(v *config.Values) { n.importsCancelled.Store(!v.ImportMode) }, "import-mode")
+	n.config.OnSet(func(v *config.Values) { n.Expiry.importsCancelled.Store(!v.ImportMode) }, "import-mode")
 }
 
 // ImportGivenUp reports whether CONFIG SET import-mode no has cancelled an import whose progress has not been deleted
 // yet.
 func (n *Node) ImportGivenUp() (givenUp bool) {
-	if n.importsCancelled.Load() {
+	if n.Expiry.importsCancelled.Load() {
 		n.Each(func(sh *Shard) { givenUp = givenUp || sh.Engine.Keys().ShownProgress() != "" })
 	}
 	return givenUp
@@ -42,18 +43,18 @@ func (n *Node) ImportGivenUp() (givenUp bool) {
 // room in the log, or because of damage. Such keys are still invisible to all clients except importers.
 func (sh *Shard) KeepsDue() bool {
 	keys := sh.Engine.Keys()
-	return sh.Node.reserve.full.Load() || sh.Node.config.Load().ImportMode || keys.Importing() || sh.Group.Now()-keys.Imported() < importGraceMillis ||
+	return sh.Node.space.Reserve.InUse() || sh.Node.config.Load().ImportMode || keys.Importing() || sh.Group.Now()-keys.Imported() < importGraceMillis ||
 		sh.Group.DiscardedWithin(expiryPauseAfterDiscard)
 }
 
 // deleteImportProgress deletes the progress records of all importers from the shard.
 func (sh *Shard) deleteImportProgress(ctx context.Context) {
 	row := command.Lookup([]byte("IMPORT.SET"))
-	b := &engine.Batch{Replies: new(removedKeyCounter)}
+	b := &engine.Batch{Replies: new(local.RemovedKeyCounter)}
 	for _, name := range sh.Engine.Keys().ImportsUnderWay() {
 		b.AddWrite(row, 0, [][]byte{[]byte(row.Name), name, {}})
 	}
-	if sh.Node.importsCancelled.Load() { // a new import may have started
+	if sh.Node.Expiry.importsCancelled.Load() { // a new import may have started
 		_ = sh.ProposeAndWait(ctx, b) // the next poll retries
 	}
 }

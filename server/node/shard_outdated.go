@@ -47,7 +47,7 @@ type stagingReader struct {
 func (r *stagingReader) Read(b []byte) (int, error) {
 	if r.unchecked >= stagingCheckBytes {
 		r.unchecked = 0
-		if !r.node.measureSpace(r.node.config.Load()).MayReceiveSnapshot() {
+		if !r.node.space.MeasureSpace(r.node.config.Load()).MayReceiveSnapshot() {
 			r.err = fmt.Errorf("the snapshot does not fit on the disk: %w", syscall.ENOSPC)
 		}
 	}

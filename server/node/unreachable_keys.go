@@ -32,7 +32,7 @@ func (n *Node) RoutingFault() string {
 // HiddenDatabases describes keys in databases that clients of this node cannot select, or returns "" if there are none.
 // It reports the state at the last call of NoteDatabases.
 func (n *Node) HiddenDatabases() string {
-	switch used := n.usedDatabases.Load(); {
+	switch used := n.data.usedDatabases.Load(); {
 	case n.Clustered && used > 1:
 		return fmt.Sprintf("database %d has keys, but cluster-enabled yes allows only database 0: restart with cluster-enabled no to reach them", used-1)
 	case int(used) > n.config.Load().Databases:
@@ -47,7 +47,7 @@ func (n *Node) NoteDatabases() {
 	for _, sh := range n.Local() {
 		used = max(used, sh.Engine.Keys().UsedDatabases())
 	}
-	n.usedDatabases.Store(int32(used))
+	n.data.usedDatabases.Store(int32(used))
 	if why := n.HiddenDatabases(); why != "" && !n.WarnedDatabases.Swap(true) {
 		n.log.Warn("some keys are unreachable", "reason", why)
 	}

@@ -51,7 +51,7 @@ func (h warmupHost) NewPace(p governor.Priority) func() { return h.node.newPace(
 
 func (h warmupHost) LoadWhile(ctx context.Context, shard uint32, more func() bool) {
 	if sh := h.node.Shard(shard); sh != nil {
-		sh.loadWhile(ctx, h.node.newIdleAwarePace, more)
+		sh.memory.LoadWhile(ctx, h.node.newIdleAwarePace, more)
 	}
 }
 

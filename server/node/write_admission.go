@@ -8,22 +8,12 @@ import (
 
 // observe returns the current decision, and the state of the shard that it needs. It runs for every write.
 func (sh *Shard) observe() (d *governor.Decision, s governor.Shard) {
-	n, limits := sh.Node, sh.limits.Load()
-	d = n.decision()
-	s.Reserve = n.reserve.observe()
-	s.QuorumShort = sh.followerSpace.quorumShort.Load()
+	n := sh.Node
+	d = n.space.Decision()
+	s.Reserve = n.space.Reserve.Observe()
+	s.QuorumShort = sh.space.QuorumShort()
 	s.CheckpointsFail = sh.Checkpoints.Failing.Load()
-	if limits != nil { // the meta group has none
-		c := sh.ceiling()
-		m := c.LimitMemory(*limits)
-		s.NoDataFits, s.OverMemoryLimit, s.NeighborFull = m.Bound < 0, sh.exceeds(m, m.Bound), c.DiskFull
-	}
-	if d.AboveHigh || s.OverMemoryLimit || s.NeighborFull {
-		s.Now = n.uptime()
-		s.EvictsFromDisk = sh.evictsFromDisk()
-		s.EvictsFromMemory = sh.mayEvict() && !sh.nothingToEvict.Load()
-		s.Freeing = sh.Engine.Keys().Freeing()
-	}
+	sh.eviction.Observe(d, &s)
 	if s.CheckpointsFail || s.Reserve.InUse {
 		s.FrontOverflows = sh.Engine.Keys().Pressure() == keyspace.Hard
 		s.StopWritesOnError = n.config.Load().StopWritesOnBgsaveError
@@ -43,7 +33,7 @@ func (sh *Shard) Refuse(row *command.Command) string {
 		}
 	}
 	if (s.CheckpointsFail || s.Reserve.InUse) && row.Has(command.FreesSpace) {
-		w.LogExhausted = sh.Node.logIsExhausted()
+		w.LogExhausted = sh.Node.space.LogIsExhausted()
 	}
 	if why := d.Refuse(&s, w); why != "" {
 		return why.Reply()
@@ -55,7 +45,7 @@ func (sh *Shard) Refuse(row *command.Command) string {
 }
 
 // RefusalCause names the limit at which some shard of the node would refuse a SET, or returns "".
-func (n *Node) RefusalCause() string {
+func (n internalNode) RefusalCause() string {
 	w := governor.Write{Command: command.Lookup([]byte("set"))}
 	for _, sh := range n.Local() {
 		d, s := sh.observe()
@@ -82,10 +72,26 @@ func (sh *Shard) WritesStalled() bool {
 	d, s := sh.observe()
 	why, evict := d.Hold(&s, governor.Waits{Checkpoint: sh.heldForMemory.Load(), Search: sh.Search.HoldsWrites(), Eviction: sh.BeyondLow()})
 	if why != "" {
-		sh.Node.loopsHeld.Store(true) // if a wake-up is missed, evictForMemory repeats it
+		sh.Node.sessions.held.Store(true) // if a wake-up is missed, the evictor repeats it
 	}
 	if evict {
-		sh.Node.wakeEvictor()
+		sh.Node.evictor.Wake()
 	}
 	return why != ""
+}
+
+// ScriptOptionsIn is ScriptOptions for a script that starts in the given database.
+func (sh *Shard) ScriptOptionsIn(db int) command.ScriptOptions {
+	o := sh.ScriptOptions()
+	if o&command.NoRoom == 0 && sh.IsDatabaseFull(db) && sh.Node.featureLevel() >= command.DatabaseFullLevel {
+		o |= command.NoRoom | command.NoDatabaseRoom
+	}
+	return o
+}
+
+// resumeProposals wakes the event loops if any of them is holding back batches.
+func (n *Node) resumeProposals() {
+	if n.sessions.held.Swap(false) {
+		n.Serving().Room()
+	}
 }

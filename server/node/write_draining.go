@@ -51,7 +51,7 @@ func (sh *Shard) forgetEndedDraining() {
 }
 
 // DatabaseRefuses reports whether the limit of a database refuses a command that may add data to it.
-func (sh *Shard) DatabaseRefuses(db int, row *command.Command) bool {
+func (sh internalShard) DatabaseRefuses(db int, row *command.Command) bool {
 	if !sh.IsDatabaseFull(db) {
 		sh.draining.databases[db].reset()
 		return false
@@ -66,12 +66,12 @@ func (sh *Shard) mayDrainDatabase(db int) bool {
 }
 
 func (sh *Shard) mayDrainDisk() bool {
-	d := sh.Node.decision()
+	d := sh.Node.space.Decision()
 	return d.MayDrain(sh.draining.disk.at(d.Charged))
 }
 
 // DrainOption returns command.MayDrain if the limits in o, the result of ScriptOptionsIn, still admit draining.
-func (sh *Shard) DrainOption(db int, o command.ScriptOptions) command.ScriptOptions {
+func (sh internalShard) DrainOption(db int, o command.ScriptOptions) command.ScriptOptions {
 	if o&command.NoRoom == 0 {
 		sh.draining.databases[db].reset()
 		sh.draining.disk.reset()

@@ -25,13 +25,13 @@ func (sh *Shard) writePressure() WritePressure {
 	}
 	b := governor.Backlog{
 		Sublevels:        sh.sublevels.Load(),
-		DiskEviction:     sh.eviction.pressure(),
-		DatabaseEviction: sh.databases.pressure(),
+		DiskEviction:     sh.eviction.DiskPressure(),
+		DatabaseEviction: sh.eviction.DatabasePressure(),
 		ExpiryOutrun:     sh.expiry.outrun.Load(),
 	}
 	b.ReplayTime, _ = sh.Engine.ReplayCost()
 	keys := sh.Engine.Keys()
-	if fits := sh.Node.policy.Load().allInMemory || keys.AllWarm() && keys.Pressure() == keyspace.Easy; !fits {
+	if fits := sh.Node.evictor.Policy().AllInMemory || keys.AllWarm() && keys.Pressure() == keyspace.Easy; !fits {
 		b.DirtyShare = keys.DirtyShare()
 	}
 	return d.Pressure(&s, b)

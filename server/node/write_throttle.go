@@ -63,7 +63,7 @@ func (n *Node) admitWrites(ctx context.Context) {
 			sh.updateThrottle(pressure)
 			interval, pressed = governor.RateInterval, pressed || b.limit.Load() != nil
 		})
-		n.throttling.Store(pressed)
+		n.pacer.urgency.set(urgentThrottle, pressed)
 		timer.Reset(interval)
 	}
 }
@@ -104,7 +104,7 @@ func (sh *Shard) isThrottled() bool {
 	if over <= 0 {
 		return false
 	}
-	sh.Node.loopsHeld.Store(true)
+	sh.Node.sessions.held.Store(true)
 	if !b.wakeScheduled.Swap(true) {
 		b.delayed.Store(true)
 		time.AfterFunc(min(max(time.Duration(float64(over)/p.rate), minThrottleDelay), governor.RateInterval), func() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/server/config"
 )
 
 // roomHeard counts how often loops are told that there is room.
@@ -33,8 +34,13 @@ func TestBrake(t *testing.T) {
 		}
 	}()
 	heard := &roomHeard{}
-	sh := &Shard{Node: &Node{}, Engine: e}
-	sh.Node.policy.Store(&evictionPolicy{})
+	c, _, err := config.Load(config.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	sh := &Shard{Node: newNode(c, quiet, nil), Engine: e}
+	sh.Node.SetEviction(c.Load())
+	sh.createComponents()
 	sh.Node.Serve(heard)
 	sh.Spend(1e9, 0)
 	sh.updateThrottle(sh.writePressure())

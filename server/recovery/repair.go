@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
@@ -18,6 +19,7 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/datadir"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -102,7 +104,7 @@ func Repair(ctx context.Context, c *config.Config, o RepairOptions, log *slog.Lo
 // repairNodeFiles rewrites a damaged node.json from its copy, and sets a damaged raft.db aside.
 func (r *repairJob) repairNodeFiles(c *config.Config, log *slog.Logger) error {
 	identityDamage, identityErr := r.id.Scrub(c.Load().Dir)
-	stableDamage, stableErr := node.SetAsideDamagedStable(c, log)
+	stableDamage, stableErr := datadir.Dir{Path: c.Load().Dir, FS: vfs.Default, Log: log}.SetAsideDamagedStable()
 	if damage := errors.Join(identityDamage, stableDamage); damage != nil {
 		r.say("%v", damage)
 	}

@@ -21,7 +21,7 @@ func (s *session) callRefusal(sh *node.Shard, row *command.Command, args [][]byt
 	} else if row.Flags&command.DenyOOM == 0 {
 		return ""
 	}
-	if sh.DatabaseRefuses(db, row) {
+	if sh.Internal().DatabaseRefuses(db, row) {
 		return command.DatabaseFull(db)
 	}
 	return ""

@@ -26,7 +26,7 @@ var audienceKinds = [...]struct {
 // attachAudience stores the current subscribers in logged, the logged form of the script command args. p is nil for a
 // function.
 func (s *session) attachAudience(ls *loopShard, row *command.Command, args [][]byte, p *script.Program, logged [][]byte) {
-	if s.host.Node.Supports(command.ScriptNodeStateLevel) {
+	if s.host.Node.Internal().Supports(command.ScriptNodeStateLevel) {
 		command.SetAudience(logged, s.audienceOf(ls, row, args, p))
 	}
 }

@@ -119,10 +119,10 @@ func (s *session) loggedScript(ls *loopShard, row *command.Command, args [][]byt
 		return row, args
 	}
 	o := hashOptions | ls.shard.ScriptOptionsIn(s.nextDB())
-	o |= ls.shard.DrainOption(s.nextDB(), o)
+	o |= ls.shard.Internal().DrainOption(s.nextDB(), o)
 	if s.inCluster() {
 		o |= command.InCluster
-		if s.host.Node.Supports(command.ScriptNodeStateLevel) && s.servesOtherShards(ls.shard) {
+		if s.host.Node.Internal().Supports(command.ScriptNodeStateLevel) && s.servesOtherShards(ls.shard) {
 			o |= command.SeveralShards
 		}
 	}

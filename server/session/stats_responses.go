@@ -66,7 +66,7 @@ func (s *session) stopResponseTimer() {
 	if t := &s.response; t.started && s.finished >= t.calls {
 		took := time.Since(t.began)
 		s.loop.metrics.responses.record(took)
-		s.host.Node.NoteResponse(s.loop.id, took)
+		s.host.Node.Internal().NoteResponse(s.loop.id, took)
 		*t = responseTimer{}
 	}
 }

@@ -7,7 +7,7 @@
 //	dir/raft.db      terms and votes of all shards
 //	dir/node.json    the identity of this node; node.json-copy has it too
 //	dir/admin.token  gives the server's OS user access to the admin API
-//	dir/reserve/     space that is released when the disk is full (server/node/disk_reserve.go)
+//	dir/reserve/     space that is released when the disk is full (server/internal/reserve)
 //	dir/meta/        the store of the meta group
 //	dir/shard-<n>/   the store of shard n
 //	dir/gone-…/      the remains of a store that is being deleted

@@ -1,5 +1,6 @@
 // Package governor decides what a node does at its limits of disk space, memory and write rate. It has no goroutines,
-// files, locks or clock: package node observes, calls the functions here, and executes their results. Times are uptimes,
+// files, locks or clock: the node and its components observe, call the functions here, and execute the results. Package
+// diskspace does so for the disk and its garbage, and package eviction for evictions. Times are uptimes,
 // and sizes are in bytes. The thresholds are in thresholds.go.
 //
 // [Plan] turns the previous [Decision] and an [Observation] into the next one. The node publishes it through one pointer,
@@ -9,9 +10,11 @@
 // # As the data approaches the bound
 //
 // The bound is maxdisk. Without maxdisk, a node that has an evicting policy takes a share of its file system, and a node
-// without one has no bound. Reads and deletions are never refused because of the bound.
+// without one has no bound. A cache is a node with an evicting policy. Reads and deletions are never refused because of
+// the bound, but deletions wait whenever other writes do.
 //
 //	share of the bound
+//	any     Stores that are half garbage are compacted, and an idle log shrinks (garbage_routine.go).
 //	75 %    Stores compact in small steps, which need little additional space.
 //	87.5 %  Leaders start to evict, if the policy allows it (eviction.go). This level and the next count the live data
 //	        and the log. All others include garbage.
@@ -40,6 +43,11 @@
 // A leader also refuses writes that add data if its quorum needs a follower that is short of space. Writes resume
 // automatically once there is room.
 //
+// # Garbage
+//
+// Deleted keys keep their space until a checkpoint and a compaction have run. One loop frees it on every replica, as
+// [Decision.GarbageWork] says: all of it on a full file system, in small steps near the bound, and otherwise by whole stores.
+//
 // # Memory and overload
 //
 // maxmemory is divided among the shards (memory.go). Checkpoints free memory and bound the time of a restart
@@ -57,8 +65,16 @@
 //
 // # Adding a user of disk space
 //
-// Files that last, and that shrink when keys are deleted, count against the bound: add a field to [Usage], include it in
-// [Usage.Total], and fill it in Node.observeUsage. If they grow with the keys, also add them to the projection by which
-// eviction steers (server/node/disk_estimate.go). Temporary files must not cause evictions: add a method to [Space] that
-// limits them, as for repairs and incoming snapshots (space.go).
+// Files that last, and that shrink when keys are deleted, count against the bound:
+//
+//  1. Add a field to [Usage], and include it in [Usage.Total].
+//  2. Fill it in observeUsage (server/internal/diskspace/usage.go).
+//  3. If the files grow with the keys, add them to the projection by which eviction steers
+//     (server/internal/diskspace/estimate.go).
+//
+// Temporary files do not count against the bound. Add a method to [Space] that limits them, as for repairs and incoming
+// snapshots (space.go), and call it on the result of diskspace.Manager.MeasureSpace before writing. Without maxdisk, they
+// lower a cache's bound like the files of any other program.
+//
+// Writes that must succeed even on a full file system go through package reserve.
 package governor

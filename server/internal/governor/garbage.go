@@ -2,6 +2,27 @@ package governor
 
 import "time"
 
+// GarbageWork lists the ways in which a node frees garbage now, from the most urgent. One loop executes them in turn.
+type GarbageWork struct {
+	Recover       bool // the file system is full: checkpoint and compact everything, with the help of the reserve
+	MakeRoom      bool // the bound is near: run the rounds of a Reclaimer
+	CompactStores bool // compact whole stores (CompactionDue); this takes long, so it is cancelled when the field is cleared
+}
+
+// GarbageWork returns the work that is due.
+func (d *Decision) GarbageWork(r Reserve) GarbageWork {
+	short := d.ShortOfSpace(r)
+	return GarbageWork{Recover: short, MakeRoom: d.FreeGarbage, CompactStores: !short && !d.WritesAwaitRoom()}
+}
+
+// WritesAwaitRoom reports whether writes are slowed down or held until garbage has been freed.
+func (d *Decision) WritesAwaitRoom() bool { return d.AboveHigh && !d.Full }
+
+// RecoveryCompactionDue reports whether a store on a full file system has enough garbage in its tables for a compaction.
+func RecoveryCompactionDue(size, tableGarbage int64) bool {
+	return tableGarbage >= max(int64(RecoveryGarbage*float64(size)), minRecoveryGarbage)
+}
+
 // Log is the state of the node's log.
 type Log struct {
 	Bytes   int64 // on disk

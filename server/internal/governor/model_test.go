@@ -89,9 +89,11 @@ func (m *model) tick(bytes, overwrites int64) {
 	if m.log.Bytes > m.space.CheckpointLog(128*mb) || d.CheckpointEarly || d.ShortOfSpace(Reserve{}) {
 		m.checkpoint()
 	}
-	if d.ShortOfSpace(Reserve{}) {
+	work := d.GarbageWork(Reserve{})
+	if work.Recover {
 		m.compact()
-	} else if d.FreeGarbage {
+	}
+	if work.MakeRoom {
 		m.makeRoom()
 	}
 }

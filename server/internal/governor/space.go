@@ -37,7 +37,7 @@ func (s Space) CheckpointLog(configured int64) int64 {
 
 // PinnedLog returns how many bytes of log segments a quiet shard's last entries may keep on disk.
 func (s Space) PinnedLog(checkpointLogBytes int64) int64 {
-	return s.limit(pinnedFactor*checkpointLogBytes, pinnedLogDivisor, minLogBytes)
+	return s.limit(pinnedFactor*min(checkpointLogBytes, math.MaxInt64/(4*pinnedFactor)), pinnedLogDivisor, minLogBytes)
 }
 
 // RetainedLog returns how much of a shard's log is kept for lagging followers, and how much for a snapshot or backup in

@@ -59,6 +59,16 @@ const (
 	logMemory = time.Minute // time constant with which the allowance for the log follows a log that shrinks
 )
 
+// Freeing garbage far from any limit.
+const (
+	minGarbage     = 4 << 20 // a store with less is not compacted
+	RoutineGarbage = 0.15    // share of garbage that remains in value files
+
+	idleLogTime  = 15 * time.Second // a log that grows by less than idleLogBytes in this time is idle
+	idleLogBytes = 64 << 10
+	smallSegment = 1 << 20 // size of the segment that aof.Log.Shrink switches to
+)
+
 // Freeing garbage near the bound.
 const (
 	// One step compacts at most 1/stepDivisor of the bound, because its output needs that much additional space.
@@ -75,6 +85,12 @@ const (
 
 	// checkpointBackoff is the least time between two checkpoints that only look for garbage.
 	checkpointBackoff = 500 * time.Millisecond
+)
+
+// Freeing garbage on a full file system.
+const (
+	RecoveryGarbage    = 1.0 / 32 // share of garbage that remains
+	minRecoveryGarbage = 64 << 10 // tables with less are not compacted
 )
 
 // On a small disk, or with a small maxdisk, the log is smaller than configured, because it would leave no room for

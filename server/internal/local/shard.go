@@ -1,7 +1,8 @@
 // Package local is the part of a node's replicas that all its components share: the engine, the Raft group, and the
-// rule that keeps them open. A component embeds a [Shard] in its own state for that replica.
+// rule that keeps them open. A component embeds a [Shard] in its own state for that replica, and keeps those in a [Set].
 //
-// A shard can close at any time. Access to its files must be bracketed by [Shard.Use] and [Shard.Unuse], as in a job.
+// A shard can close at any time. Access to its files must be bracketed by [Shard.Use] and [Shard.Unuse], as in a job
+// or in [Set.Each].
 package local
 
 import (

@@ -47,7 +47,7 @@ func (s *Service) pollFeeds(sh *node.Shard) []keyspace.FeedStatus {
 	if err != nil {
 		s.host.Log.Warn("cannot read the status of feeds", "shard", sh.ID, "error", err)
 	}
-	limitFeeds(list, sh.FeedQuotas(list), func(name string, args ...string) int64 { return s.proposeForFeeds(sh, name, args...) })
+	limitFeeds(list, sh.Internal().FeedQuotas(list), func(name string, args ...string) int64 { return s.proposeForFeeds(sh, name, args...) })
 	return list
 }
 
@@ -85,7 +85,7 @@ func (s *Service) shrinkFeeds(led map[*node.Shard][]keyspace.FeedStatus) {
 			}
 			if q := f.NodeQuota; q.Share < q.Whole {
 				excess = max(excess, unreadBytes(onNode(), id)-q.Whole)
-				for _, shards := range sh.FeedNeighbors() {
+				for _, shards := range sh.Internal().FeedNeighbors() {
 					excess = max(excess, unreadBytes(inCluster().feeds(shards), id)-q.Whole)
 				}
 			}

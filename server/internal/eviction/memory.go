@@ -1,0 +1,152 @@
+package eviction
+
+import (
+	"context"
+	"time"
+
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/internal/background"
+	"github.com/larder-db/larder/server/internal/governor"
+)
+
+// With overflow no, all data is kept in memory and maxmemory limits its size (governor.MemoryLimits). The leader chooses
+// keys by maxmemory-policy, and deletes them through the log (LARDER.EVICT).
+
+// overLimitTimer measures how long the data has exceeded its memory limit.
+type overLimitTimer struct {
+	lock.Leaf
+	since time.Time // zero while the data is within the limit
+	total time.Duration
+}
+
+const (
+	evictPollInterval = 10 * time.Millisecond
+	MaxBatchKeys      = 512 // maximum number of keys evicted by one log entry
+)
+
+// Wake wakes EvictForMemory.
+func (ev *Evictor) Wake() { background.Signal(ev.evictNow) }
+
+// memoryLimits returns the shard's limits for data in memory, on this node and on those of its followers.
+func (sh *Shard) memoryLimits() governor.MemoryLimits {
+	return sh.ceiling().LimitMemory(*sh.limits.Load())
+}
+
+// SetMemoryLimits sets the shard's limits for data in this node's memory.
+func (sh *Shard) SetMemoryLimits(m governor.MemoryLimits) { sh.limits.Store(&m) }
+
+// exceeds reports whether the shard's data in memory exceeds mark. If some data could not be loaded for lack of memory,
+// exceeding the low watermark is sufficient.
+func (sh *Shard) exceeds(m governor.MemoryLimits, mark int64) bool {
+	if m.Bound == 0 {
+		return false
+	}
+	keys := sh.Engine.Keys()
+	used := keys.Used()
+	return used > mark || used > m.Low && !keys.AllWarm()
+}
+
+// overMemoryLimit reports whether the shard's data in memory exceeds its limit.
+func (sh *Shard) overMemoryLimit() bool {
+	m := sh.memoryLimits()
+	return sh.exceeds(m, m.Bound)
+}
+
+// BeyondLow reports whether the shard's data in memory exceeds the low watermark, at which eviction starts.
+func (sh *Shard) BeyondLow() bool {
+	m := sh.memoryLimits()
+	return sh.exceeds(m, m.Low)
+}
+
+// EvictForMemory starts eviction jobs for shards above their low watermark, until ctx ends. Each poll also updates
+// ExceededTime, and lets the event loops retry the batches that they hold, for whatever reason.
+func (ev *Evictor) EvictForMemory(ctx context.Context) {
+	for range background.Every(ctx, evictPollInterval, ev.evictNow) {
+		p, beyond := ev.policy.Load(), false
+		for _, sh := range ev.Shards.Local() {
+			beyond = beyond || sh.overMemoryLimit()
+			if sh.mayEvict() && sh.BeyondLow() {
+				sh.Start(&sh.MemoryJob, func(ctx context.Context) {
+					if err := sh.evictToLowWatermark(ctx, p); err != nil {
+						ev.node.FailUnlessDamaged(err)
+					}
+					ev.node.ResumeProposals()
+				})
+			}
+		}
+		ev.trackOverLimit(beyond)
+		ev.node.ResumeProposals()
+		if beyond { // a resumed loop that must still hold its batch wakes this goroutine again at once
+			time.Sleep(time.Millisecond)
+		}
+	}
+}
+
+// evictToLowWatermark evicts keys until the data is slightly below the low watermark or no evictable key is found. It
+// stops early if leadership is lost or the policy changes.
+func (sh *Shard) evictToLowWatermark(ctx context.Context, p *Policy) error {
+	keys := sh.Engine.Keys()
+	for ctx.Err() == nil && sh.Group.CanRead() && !keys.Freeing() && sh.ev.policy.Load() == p && sh.mayEvict() {
+		m := sh.memoryLimits()
+		want := keys.Used() - m.EvictionTarget()
+		if want <= 0 || m.Bound == 0 {
+			break
+		}
+		choice, timed, err := sh.chooseForNode(&sh.memoryChoosers, p, func(c *chooser, rule keyspace.EvictionRule) (keyspace.Choice, error) {
+			return c.chooseInMemory(rule, want)
+		})
+		if err != nil {
+			return err
+		}
+		if sh.ev.isOutdated(p) { // the list may contain keys that were written under the new policy
+			break
+		}
+		sh.nothingToEvict.Store(choice.Exhausted)
+		if len(choice.Keys) == 0 || sh.proposeEviction(ctx, p, timed, choice.Keys) != nil {
+			break
+		}
+		if !sh.overMemoryLimit() {
+			sh.ev.node.ResumeProposals()
+		}
+	}
+	return nil
+}
+
+// trackOverLimit records whether the data currently exceeds its memory limit, for ExceededTime.
+func (ev *Evictor) trackOverLimit(over bool) {
+	e := &ev.overLimit
+	e.Lock()
+	defer e.Unlock()
+	switch {
+	case over && e.since.IsZero():
+		e.since = time.Now()
+	case !over && !e.since.IsZero():
+		e.total += time.Since(e.since)
+		e.since = time.Time{}
+	}
+}
+
+// ExceededTime returns how long the data has exceeded its memory limit, in total and in the current episode.
+func (ev *Evictor) ExceededTime() (total, current time.Duration) {
+	e := &ev.overLimit
+	e.Lock()
+	defer e.Unlock()
+	if !e.since.IsZero() {
+		current = time.Since(e.since)
+	}
+	return e.total + current, current
+}
+
+// ResetStats resets the eviction statistics.
+func (ev *Evictor) ResetStats() {
+	ev.Evicted.Store(0)
+	ev.EvictedIn.Reset()
+	e := &ev.overLimit
+	e.Lock()
+	defer e.Unlock()
+	e.total = 0
+	if !e.since.IsZero() {
+		e.since = time.Now()
+	}
+}

@@ -1,0 +1,81 @@
+package reserve
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+	"testing"
+
+	"github.com/larder-db/larder/server/internal/governor"
+)
+
+// A write that fails with ENOSPC or EDQUOT is retried while the reserve has files. Other errors do not use the reserve.
+func TestRetryUsesTheReserveUntilItIsEmpty(t *testing.T) {
+	t.Parallel()
+	for _, full := range []error{syscall.ENOSPC, syscall.EDQUOT} {
+		free := int64(1 << 30)
+		r := &Reserve{}
+		if err := r.Open(t.TempDir(), 64<<20, func() (int64, error) { return free, nil }); err != nil {
+			t.Fatal(err)
+		}
+		countFiles := func() int {
+			files, err := os.ReadDir(r.dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return len(files)
+		}
+		if countFiles() != governor.ReserveFiles || !isAllocated(r.filePath(0), r.fileSize) {
+			t.Fatalf("%d files; the first is allocated: %t", countFiles(), isAllocated(r.filePath(0), r.fileSize))
+		}
+		if err := r.Retry(func() error { return syscall.EIO }); err != syscall.EIO || r.full.Load() || countFiles() != governor.ReserveFiles {
+			t.Errorf("%v counts as a full disk", err)
+		}
+		tries := 0
+		err := r.Retry(func() error {
+			if tries++; tries < 4 {
+				return &os.PathError{Op: "write", Path: "x", Err: full}
+			}
+			return nil
+		})
+		if err != nil || !r.full.Load() || countFiles() != governor.ReserveFiles-3 {
+			t.Errorf("after three failures: %v, full %t, %d files", err, r.full.Load(), countFiles())
+		}
+		free = r.fileSize // enough for only one file
+		if err := r.Refill(); err != nil && !errors.Is(err, syscall.ENOSPC) {
+			t.Error(err)
+		}
+		free = 0
+		if err := r.Refill(); !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("a refill without space: got %v, want ENOSPC", err)
+		}
+		tries = 0
+		if err := r.Retry(func() error { tries++; return fmt.Errorf("write: %w", full) }); !errors.Is(err, full) || countFiles() != 0 || tries == 0 {
+			t.Errorf("a write that keeps failing: %v after %d tries, %d files", err, tries, countFiles())
+		}
+		free = 1 << 30
+		if err := r.Refill(); err != nil || r.InUse() || countFiles() != governor.ReserveFiles {
+			t.Errorf("a refill with space: %v, in use %t, %d files", err, r.InUse(), countFiles())
+		}
+	}
+}
+
+// A follower that rejects new entries must still store those that replace a conflicting suffix, or it exits.
+func TestLargeAppendsLeaveOnlyTheLastReserveFiles(t *testing.T) {
+	t.Parallel()
+	r := &Reserve{}
+	if err := r.Open(t.TempDir(), 64<<20, func() (int64, error) { return 1 << 30, nil }); err != nil {
+		t.Fatal(err)
+	}
+	for r.releaseAbove(governor.FollowerReserveFloor) {
+	}
+	if !r.ReleaseForLargeAppend() {
+		t.Error("a large append gets no space at the follower's floor")
+	}
+	for r.ReleaseForLargeAppend() {
+	}
+	if !r.Release() {
+		t.Error("large appends have left no space for a truncation")
+	}
+}

@@ -1,0 +1,90 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/dbconfig"
+	"github.com/larder-db/larder/server/internal/eviction"
+	"github.com/larder-db/larder/server/internal/local"
+)
+
+// This file connects the node to packages eviction and dbconfig.
+
+// EvictMost is the maximum number of keys evicted by one log entry.
+const EvictMost = eviction.MaxBatchKeys
+
+// RemovedKeys counts keys that the server has deleted by itself, by database.
+type RemovedKeys = local.RemovedKeys
+
+// DatabaseUsage describes a database's data in the shards that this node has.
+type DatabaseUsage = eviction.DatabaseUsage
+
+// SetEviction applies the memory and eviction directives in v to the node and all its shards.
+func (n *Node) SetEviction(v *config.Values) { n.evictor.SetPolicy(v) }
+
+// ExceededTime returns how long the data has exceeded its memory limit, in total and in the current episode.
+func (n *Node) ExceededTime() (total, current time.Duration) { return n.evictor.ExceededTime() }
+
+// ResetEvictions resets the eviction statistics.
+func (n *Node) ResetEvictions() { n.evictor.ResetStats() }
+
+// Databases returns the databases that have a limit or a policy, as far as this node knows.
+func (n *Node) Databases() []cluster.DatabaseConfig { return n.databases.Databases() }
+
+// DatabaseUsage returns the usage of all databases.
+func (n *Node) DatabaseUsage() [keyspace.Databases]DatabaseUsage { return n.evictor.DatabaseUsage() }
+
+// ConfigureDatabase changes the settings of a database for the whole cluster. When it returns, no shard evicts by the
+// earlier settings, and the new ones apply on this node.
+func (n *Node) ConfigureDatabase(ctx context.Context, db int, s config.DatabaseSettings) error {
+	ctx, cancel := context.WithTimeout(ctx, dbconfig.Timeout)
+	defer cancel()
+	err := n.databases.Configure(ctx, db, s)
+	if err == nil {
+		n.evictor.ApplySettings(ctx)
+	}
+	return err
+}
+
+// BeyondLow reports whether the shard's data in memory exceeds the low watermark, at which eviction starts.
+func (sh *Shard) BeyondLow() bool { return sh.eviction.BeyondLow() }
+
+// IsDatabaseFull reports whether writes that add data to a database must be refused because of its size limit.
+func (sh *Shard) IsDatabaseFull(db int) bool { return sh.eviction.IsDatabaseFull(db) }
+
+// HasDatabaseLimits reports whether any database has a size limit.
+func (sh *Shard) HasDatabaseLimits() bool { return sh.eviction.HasDatabaseLimits() }
+
+// FeedQuotas returns the quota that each feed of a database has from the node's limit.
+func (sh internalShard) FeedQuotas(feeds []keyspace.FeedStatus) map[int]keyspace.FeedQuota {
+	return sh.eviction.FeedQuotas(feeds)
+}
+
+// FeedNeighbors lists the shards of each other node on which the shard's feeds must stay within the node's quota.
+func (sh internalShard) FeedNeighbors() [][]uint32 { return sh.eviction.FeedNeighbors() }
+
+// evictionHost implements eviction.Node and dbconfig.Node, which document its methods.
+type evictionHost struct{ *Node }
+
+func (h evictionHost) ResumeProposals()                      { h.resumeProposals() }
+func (h evictionHost) NewUrgentPace() func()                 { return h.newUrgentPace() }
+func (h evictionHost) PolicyChanged(old, p *eviction.Policy) { h.memory.ApplyPolicy(old, p) }
+func (h evictionHost) Neighbors() eviction.Neighbors         { return h.Member.core }
+func (h evictionHost) ID() string                            { return h.Member.ID.Node }
+func (h evictionHost) Meta() *cluster.Meta                   { return h.Member.Meta.Load() }
+func (h evictionHost) LocalLog(id uint32) cluster.ShardLog   { return h.Member.core.LocalLog(id) }
+func (h evictionHost) LeaderLog(id uint32) cluster.ShardLog  { return h.Member.core.LeaderLog(id) }
+func (h evictionHost) RefreshPolicy()                        { h.evictor.RefreshPolicy() }
+
+func (h evictionHost) Document() *cluster.Document {
+	if h.Member != nil {
+		if v := h.Member.View(); v != nil {
+			return v.Document
+		}
+	}
+	return nil
+}

@@ -78,6 +78,30 @@ func TestSizesStayExactWhenNodesAreRemovedUnread(t *testing.T) {
 	}
 }
 
+// No command reads all nodes of a huge collection whose root has an estimate. Its database is counted again instead.
+func TestHugeCollectionWithEstimatedSizeIsCountedInTheBackground(t *testing.T) {
+	const estimatingLevel = 5
+	s := newShard(t, "shard")
+	defer func() { s.close() }()
+	s.atLevel(estimatingLevel, 1, 0, "SET", "other", "1")
+	for i := range collection.MaxCountedNodes + 300 {
+		s.atLevel(estimatingLevel, 1, 0, "RPUSH", "k", strings.Repeat("e", max(20000-200*i, 4000)))
+	}
+	s.atLevel(estimatingLevel, 1, 0, "LTRIM", "k", "100", "-1")
+	s.commit()
+	s.atLevel(FeatureLevel, 1, 0, "LPOP", "k", "10")
+	s.atLevel(FeatureLevel, 1, 0, "DEL", "k")
+	s.countedSizes()
+	if got := s.Keys().DatabaseSize(0); got.Accuracy != front.Extrapolated {
+		t.Errorf("before the next checkpoint, the size is %+v, want an estimate", got)
+	}
+	s.commit()
+	s.countedSizes()
+	if got, want := s.Keys().DatabaseSize(0), front.DataBytes(len("other"), 1, 0); got.Accuracy != front.Counted || got.Bytes != want {
+		t.Errorf("the size is %+v, want a count of %d bytes", got, want)
+	}
+}
+
 // An eviction that was chosen under earlier settings removes nothing, and the settings survive a restart.
 func TestEvictionIsOrderedWithSettings(t *testing.T) {
 	s := newShard(t, "shard")

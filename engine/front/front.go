@@ -97,6 +97,7 @@ type Space struct {
 
 	initialSize int64 // in bytes (growth_space.go)
 	accuracy    Accuracy
+	guesses     int64 // see NoteGuess
 
 	*pageTable
 }

@@ -38,3 +38,9 @@ func (sp *Space) TransferSize(to *Space, bytes int64) {
 	sp.growth -= bytes
 	to.growth += bytes
 }
+
+// NoteGuess records that Growth has changed by an estimate, so that the size has to be measured again.
+func (sp *Space) NoteGuess() { sp.guesses, sp.accuracy = sp.guesses+1, min(sp.accuracy, Extrapolated) }
+
+// Guesses returns the number of calls of NoteGuess.
+func (sp *Space) Guesses() int64 { return sp.guesses }

@@ -671,7 +671,7 @@ func (tx *Tx) Move(fromDB int, from []byte, toDB int, to []byte) {
 	tx.Touched(fromDB, from)
 	at := tx.ks.takePlacementLocked(&l)
 	if fromDB != toDB {
-		l.Space.TransferSize(tx.ks.mu.dbs[toDB], tx.ks.collectionBytesLocked(at, e.Value))
+		l.Space.TransferSize(tx.ks.mu.dbs[toDB], tx.ks.collectionBytesLocked(at, e.Value, l.Space, tx.ks.mu.dbs[toDB]))
 	}
 	if err := tx.ks.front.Remove(&l, tx.freshUse()); err != nil { // remove the root only
 		tx.fail(err)

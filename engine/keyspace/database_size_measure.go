@@ -18,7 +18,7 @@ var errAbandoned = errors.New("the measurement was abandoned")
 
 // MeasureDatabase determines the size of a database from its stored keys and notes: from all of them if want is
 // front.Counted, and otherwise from a sample. It reads a view of the last checkpoint, so a count is exact however the
-// data changes meanwhile.
+// data changes meanwhile, except for front.Space.NoteGuess.
 //
 // proceed is called between bounded steps, and abandons the work by returning false. A checkpoint that is being
 // committed, or a replacement of the store, abandons it too. The accuracy of the size then stays as it is.
@@ -50,13 +50,23 @@ func (m *measurement) measure(ks *Keyspace, spaces []*front.Space) error {
 		return errAbandoned
 	}
 	for _, sp := range spaces {
+		stored := m.stored.growthOf(sp)
+		ks.RLock()
+		_, accuracy := sp.Size()
+		futile := accuracy != front.Unmeasured && sp.Guesses() != stored.guesses
+		ks.RUnlock()
+		if futile {
+			continue
+		}
 		bytes, keys, complete, err := m.sumKeys(sp)
 		if err != nil {
 			return err
 		}
 		ks.mu.shardLock.Lock()
-		if _, accuracy := sp.Size(); complete {
-			sp.SetInitialSize(bytes-m.stored.growthOf(sp), front.Counted)
+		if _, accuracy := sp.Size(); complete && sp.Guesses() == stored.guesses {
+			sp.SetInitialSize(bytes-stored.bytes, front.Counted)
+		} else if complete {
+			sp.SetInitialSize(bytes-stored.bytes, front.Extrapolated)
 		} else if accuracy != front.Counted {
 			sp.SetInitialSize(bytes/keys*sp.Len()-sp.Growth(), front.Extrapolated)
 		}

@@ -11,8 +11,8 @@ import (
 
 // The nodes of a large collection count for the database of its key, wherever they are stored. Their removal subtracts
 // exactly what their writes have added, so errors cannot accumulate. A single cold node has its size in its head, and a
-// whole collection in its root. Below exactSizesLevel, trimming leaves only an estimate in the root. That is never used
-// here; the heads of the nodes are read instead.
+// whole collection in its root. Below exactSizesLevel, trimming leaves only an estimate in the root. The heads of the
+// nodes are then read instead. If they are too many for one command, the database is counted again after the next checkpoint.
 
 // exactSizesLevel is the feature level from which the size in a collection's root stays exact.
 const exactSizesLevel = 6
@@ -37,10 +37,15 @@ func (h *collectionHome) chargeKey(bytes int64) {
 	}
 }
 
-// collectionBytesLocked returns the size with which the nodes of a large collection count, given its root.
-func (ks *Keyspace) collectionBytesLocked(at placement, root []byte) int64 {
+// collectionBytesLocked returns the size with which the nodes of a large collection count, given its root. If that is an
+// estimate, the namespaces in affected have to be measured again.
+func (ks *Keyspace) collectionBytesLocked(at placement, root []byte, affected ...*front.Space) int64 {
 	number, nodes, size := collection.Nodes(root)
-	if collection.SizeIsEstimate(root) {
+	if collection.SizeIsEstimate(root) && nodes > collection.MaxCountedNodes {
+		for _, sp := range affected {
+			sp.NoteGuess()
+		}
+	} else if collection.SizeIsEstimate(root) {
 		if exact, err := ks.nodeBytesLocked(at, number); err == nil { // a damaged store is replaced, and measured again
 			size = exact
 		}

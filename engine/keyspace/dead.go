@@ -43,7 +43,7 @@ func (ks *Keyspace) abandonNodesLocked(l *front.Loc) {
 	number, nodes, _ := collection.Nodes(it.Value)
 	at := ks.takePlacementLocked(l)
 	ks.front.Forget(at.nodes, at.slot, nodes)
-	ks.front.NoteRemoved(l.Space, ks.collectionBytesLocked(at, it.Value))
+	ks.front.NoteRemoved(l.Space, ks.collectionBytesLocked(at, it.Value, l.Space))
 	ks.directories.Remove(number)
 	d := deadCollection{at.nodes, at.slot, number}
 	ks.mu.dead[d.id()] = struct{}{}

@@ -13,22 +13,22 @@ type StoredData struct {
 	placements *placements
 }
 
-// spaceGrowth is the result of front.Space.Growth for the namespace with a given number.
+// spaceGrowth has the results of front.Space.Growth and Guesses for the namespace with a given number.
 type spaceGrowth struct {
-	number uint32
-	bytes  int64
+	number         uint32
+	bytes, guesses int64
 }
 
 // growthOf returns the growth of a namespace as of the checkpoint.
-func (d *StoredData) growthOf(sp *front.Space) int64 {
+func (d *StoredData) growthOf(sp *front.Space) spaceGrowth {
 	if d.spaces != nil {
 		for _, g := range *d.spaces {
 			if g.number == sp.Number {
-				return g.bytes
+				return g
 			}
 		}
 	}
-	return 0
+	return spaceGrowth{}
 }
 
 // StoredData returns the description of the last checkpoint. It needs no lock.
@@ -46,8 +46,8 @@ func (ks *Keyspace) measureStoredLocked() StoredData {
 	d := StoredData{Growth: ks.front.Growth(), spaces: new([]spaceGrowth), slots: ks.Slots(), placements: new(ks.mu.placements)}
 	for _, sp := range ks.mu.dbs {
 		d.Records += sp.Len() + sp.Nodes.Len()
-		if bytes := sp.Growth(); bytes != 0 {
-			*d.spaces = append(*d.spaces, spaceGrowth{sp.Number, bytes})
+		if bytes := sp.Growth(); bytes != 0 || sp.Guesses() > 0 {
+			*d.spaces = append(*d.spaces, spaceGrowth{sp.Number, bytes, sp.Guesses()})
 		}
 	}
 	return d

@@ -295,11 +295,11 @@ func (c *core) subtractNode(size int) {
 	r.estimated = r.estimated && r.nodes > 0
 }
 
-// makeSizeExact replaces an estimated size in c.root, and returns the home as a Sizer. If the home does not keep sizes
-// exact, it returns nil instead.
+// makeSizeExact replaces an estimated size in c.root, and returns the home as a Sizer. It returns nil instead if the home
+// does not keep sizes exact, or if the estimate has to stay until the collection has fewer nodes.
 func (c *core) makeSizeExact() Sizer {
 	s, ok := c.home.(Sizer)
-	if !ok || !s.KeepsSizesExact() {
+	if !ok || !s.KeepsSizesExact() || c.root.estimated && c.root.nodes > MaxCountedNodes {
 		return nil
 	}
 	if c.root.estimated {

@@ -60,4 +60,7 @@ type Sizer interface {
 	NodeBytes() int64
 }
 
+// MaxCountedNodes is the largest number of nodes for which a command calls Sizer.NodeBytes. Changing it needs a feature level.
+const MaxCountedNodes = 4096
+
 const hashBits = 62

@@ -179,7 +179,12 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 	}
 	r := Survey(ctx, v, a.Self, local, a.Client, surveyTimeout)
 	slices.SortFunc(r.Logs, func(a, b ArchivedLog) int { return cmp.Compare(a.Shard, b.Shard) })
-	r.Backups = a.backupStatus(ctx)
+	// A shard's leader knows neither the gaps that earlier leaders have left, nor which gaps a backup has covered.
+	if r.Backups = a.backupStatus(ctx); r.Backups != nil && r.Backups.Gaps != nil {
+		for i := range r.Logs {
+			r.Logs[i].Needs = r.Backups.Gaps.Needs[r.Logs[i].Shard]
+		}
+	}
 	return &r, nil
 }
 

@@ -24,6 +24,12 @@ type BackupStatus struct {
 	Error   string          `json:"error,omitempty" doc:"Error of the last attempt"`
 	Running *BackupProgress `json:"running,omitempty" doc:"The backup in progress"`
 	Queued  string          `json:"queued,omitempty" doc:"Name of the requested backup that starts after the one in progress"`
+	Gaps    *ArchiveGaps    `json:"gaps,omitempty" doc:"Absent until the backup location has been listed"`
+}
+
+// ArchiveGaps lists the gaps in the archived logs that no backup covers.
+type ArchiveGaps struct {
+	Needs map[uint32]uint64 `json:"needs,omitempty" doc:"By shard, the index that the next backup must reach"`
 }
 
 // BackupProgress is the progress of a running backup.
@@ -43,6 +49,7 @@ type ArchivedLog struct {
 	Index  uint64 `json:"index" doc:"Index of the last archived entry"`
 	Time   int64  `json:"time,omitempty" doc:"Time of that entry in Unix milliseconds"`
 	Behind int64  `json:"behind" doc:"Age of the oldest unarchived write in seconds; 0 if all are archived"`
+	Term   uint64 `json:"term,omitempty" doc:"Term of the leader that archives the log; 0 until it has started"`
 	Needs  uint64 `json:"needs,omitempty" doc:"The archive has a gap before this entry; later writes can be restored only after the next backup"`
 	Error  string `json:"error,omitempty" doc:"Error of the last attempt"`
 }

@@ -39,7 +39,7 @@ func startBackup(c *Cluster, s history.Step, _ *rand.Rand) error {
 }
 
 // awaitArchive waits until the backup location has all writes of the source. Gaps in the archive cause only one automatic
-// backup per hour, so it requests one if there is a gap.
+// backup per hour, so it requests one if the status reports a gap.
 func (r *Run) awaitArchive() error {
 	n := r.source.Members[0]
 	return eventually("the archive is incomplete", func() error {
@@ -51,16 +51,15 @@ func (r *Run) awaitArchive() error {
 			return fmt.Errorf("the backups are %+v, and the logs %+v", status.Backups, status.Logs)
 		}
 		for _, log := range status.Logs {
-			if log.Behind > 0 || log.Error != "" {
+			if log.Behind > 0 || log.Error != "" || log.Needs > 0 {
 				err = fmt.Errorf("%+v", log)
 			}
 		}
-		planErr := r.planRestore(time.Now()) // the status may omit a gap after a failover
-		if planErr != nil {
+		if slices.ContainsFunc(status.Logs, func(log cluster.ArchivedLog) bool { return log.Needs > 0 }) {
 			_ = n.call(http.MethodPost, "/v1/backups", nil, nil) // one may be running
 			time.Sleep(time.Second)
 		}
-		return errors.Join(err, planErr)
+		return errors.Join(err, r.planRestore(time.Now()))
 	})
 }
 

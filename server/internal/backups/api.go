@@ -72,7 +72,7 @@ func (s *Service) Remove(ctx context.Context, name string) error {
 // Logs implements cluster.Backups.
 func (s *Service) Logs() (list []cluster.ArchivedLog) {
 	for _, l := range s.ArchivedLogs() {
-		out := cluster.ArchivedLog{Shard: l.Shard, Index: l.Index, Needs: l.Needs, Behind: l.lagSeconds(), Error: l.Error}
+		out := cluster.ArchivedLog{Shard: l.Shard, Index: l.Index, Term: l.term, Needs: l.Needs, Behind: l.lagSeconds(), Error: l.Error}
 		if !l.Time.IsZero() {
 			out.Time = l.Time.UnixMilli()
 		}

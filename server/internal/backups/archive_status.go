@@ -17,6 +17,8 @@ type ArchivedLog struct {
 	Needs   uint64        // because of a gap, a restore needs a backup at or after this index; 0 if no gap is known
 	Error   string        // error of the last upload, or ""
 	Failing time.Time     // since when all uploads have failed; zero if the last one succeeded
+
+	term uint64 // cluster.ArchivedLog.Term
 }
 
 // ArchivedLogs returns the archiving status of the shards that this node leads, or nil if archiving is disabled.
@@ -40,7 +42,7 @@ func (a *Archive) status(now time.Time) (l ArchivedLog, ok bool) {
 		return l, false
 	}
 	s := a.state()
-	l = ArchivedLog{Shard: a.shard, Index: s.last.index, Needs: s.minBackupIndex}
+	l = ArchivedLog{Shard: a.shard, Index: s.last.index, Needs: s.minBackupIndex, term: s.term}
 	if s.last.clock > 0 {
 		l.Time = time.UnixMilli(s.last.clock)
 	}

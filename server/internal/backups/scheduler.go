@@ -54,7 +54,7 @@ type schedulerDeps struct {
 	clusterID    func() string
 	openLocation func(ctx context.Context) (*backup.Place, backup.Bucket, error)
 	source       func() backup.Source
-	collectGaps  func(ctx context.Context) map[uint32]uint64 // collects logGaps.minIndexes from the shard leaders
+	collectLogs  func(ctx context.Context) map[uint32]cluster.ArchivedLog // asks the shard leaders
 	clock        func() time.Time
 	random       func() uint64
 	release      string // the server's version
@@ -171,7 +171,7 @@ func (b *scheduler) schedule(ctx context.Context, v *config.Backup, now time.Tim
 		since, backups := s.since, s.gaps.backups
 		b.rounds.Go(func() { b.queryGaps(ctx, since, backups) })
 	}
-	if s.cancelRound != nil || s.request == nil && s.queued == "" && (now.Before(s.retryAt) || s.hasListed && !s.isDue(v, now) && !s.isPruneDue(v, now)) {
+	if s.cancelRound != nil || s.request == nil && s.queued == "" && (now.Before(s.retryAt) || s.hasListed && !s.gaps.needScan() && !s.isDue(v, now) && !s.isPruneDue(v, now)) {
 		return late
 	}
 	round, end := context.WithCancelCause(ctx)
@@ -263,7 +263,10 @@ func (b *scheduler) backUpAndPrune(ctx context.Context, v *config.Backup) error 
 	if err != nil {
 		return err
 	}
-	list, needs, err := b.listBackups(ctx, v, place)
+	b.mu.Lock()
+	scan, leaderChanges := !b.mu.hasListed || b.mu.gaps.needScan(), b.mu.gaps.leaderChanges
+	b.mu.Unlock()
+	list, needs, err := b.listBackups(ctx, place, scan && archivingEnabled(v))
 	if err != nil {
 		return err
 	}
@@ -277,6 +280,7 @@ func (b *scheduler) backUpAndPrune(ctx context.Context, v *config.Backup) error 
 			}
 		}
 		s.gaps.add(needs)
+		s.gaps.scannedChanges = leaderChanges
 		if s.lastStart.After(now) { // clock skew between nodes
 			s.lastStart = now
 		}
@@ -379,6 +383,9 @@ func (b *scheduler) status() *cluster.BackupStatus {
 	out := &cluster.BackupStatus{To: redact.Location(s.location), Last: s.lastName, Late: s.isLate(v, now), Error: s.err, Queued: s.queued}
 	if !s.lastStart.IsZero() {
 		out.LastOK = s.lastStart.UnixMilli()
+	}
+	if s.hasListed {
+		out.Gaps = &cluster.ArchiveGaps{Needs: s.gaps.uncovered()}
 	}
 	if s.progress != nil {
 		running := *s.progress

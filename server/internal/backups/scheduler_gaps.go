@@ -3,6 +3,7 @@ package backups
 import (
 	"context"
 	"errors"
+	"maps"
 	"time"
 
 	"github.com/larder-db/larder/backup"
@@ -15,8 +16,8 @@ import (
 // a shard's leader changes during the outage. Entries after a gap are useless without a later backup, so one is taken
 // at once.
 //
-// The meta group's leader polls the shard leaders for the gaps that they have caused. When it takes over, it detects
-// gaps left by earlier leaders from the object names at the backup location.
+// The meta group's leader polls the shard leaders for the gaps that they have caused. When it takes over, and after
+// a shard's leader has changed, it detects gaps left by earlier leaders from the object names at the backup location.
 
 const (
 	gapQueryInterval  = 15 * time.Second
@@ -32,11 +33,15 @@ type logGaps struct {
 	lastRepair time.Time
 
 	backups int // backups taken during this leadership
+
+	terms          map[uint32]uint64 // by shard: the latest ArchivedLog.Term
+	leaderChanges  int               // how often one of them has risen
+	scannedChanges int               // leaderChanges when the last complete scan of the archived log began
 }
 
 // startQuery reports whether the shard leaders should be queried for gaps now, and if so records the time.
 func (l *logGaps) startQuery(v *config.Backup, now time.Time) bool {
-	if !archivingEnabled(v) || v.Interval == 0 || now.Sub(l.lastQuery) < gapQueryInterval {
+	if !archivingEnabled(v) || now.Sub(l.lastQuery) < gapQueryInterval {
 		return false
 	}
 	l.lastQuery = now
@@ -72,15 +77,33 @@ func (l *logGaps) noteBackupTaken(m *backup.Manifest, now time.Time) {
 	l.setBackup(m)
 }
 
-// hasUncoveredGap reports whether some shard's archived log has a gap after the newest backup.
-func (l *logGaps) hasUncoveredGap() bool {
-	for shard, from := range l.minIndexes {
-		if from > l.backupIndexes[shard] {
-			return true
+// noteReports records the statuses of the shard leaders.
+func (l *logGaps) noteReports(logs map[uint32]cluster.ArchivedLog) {
+	if l.terms == nil {
+		l.terms = map[uint32]uint64{}
+	}
+	needs := map[uint32]uint64{}
+	for shard, log := range logs {
+		if needs[shard] = log.Needs; log.Term > l.terms[shard] {
+			l.terms[shard] = log.Term
+			l.leaderChanges++
 		}
 	}
-	return false
+	l.add(needs)
 }
+
+// needScan reports whether a former leader of a shard may have left a gap that it has not reported.
+func (l *logGaps) needScan() bool { return l.scannedChanges < l.leaderChanges }
+
+// uncovered returns the part of minIndexes that lies after the newest backup.
+func (l *logGaps) uncovered() map[uint32]uint64 {
+	gaps := maps.Clone(l.minIndexes)
+	maps.DeleteFunc(gaps, func(shard uint32, from uint64) bool { return from <= l.backupIndexes[shard] })
+	return gaps
+}
+
+// hasUncoveredGap reports whether some shard's archived log has a gap after the newest backup.
+func (l *logGaps) hasUncoveredGap() bool { return len(l.uncovered()) > 0 }
 
 // needBackup reports whether a backup should be taken now because of a gap.
 func (l *logGaps) needBackup(now time.Time) bool {
@@ -93,7 +116,7 @@ func (l *logGaps) needBackup(now time.Time) bool {
 func (b *scheduler) queryGaps(ctx context.Context, since time.Time, backups int) {
 	ctx, cancel := context.WithTimeout(ctx, gapQueryInterval)
 	defer cancel()
-	needs := b.collectGaps(ctx)
+	logs := b.collectLogs(ctx)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &b.mu.schedulerState
@@ -101,20 +124,17 @@ func (b *scheduler) queryGaps(ctx context.Context, since time.Time, backups int)
 		return
 	}
 	before := s.gaps.hasUncoveredGap()
-	s.gaps.add(needs)
+	s.gaps.noteReports(logs)
 	if s.hasListed && !before && s.gaps.hasUncoveredGap() {
-		b.log.Info("the archived log at backup-to has a gap: the next backup is taken early", "to", redact.Location(s.location))
+		b.log.Info("the archived log at backup-to has a gap: later writes can be restored only after the next backup", "to", redact.Location(s.location))
 		b.wakeUp()
 	}
 }
 
-// listBackups lists the cluster's backups. The first call after a reset also scans the archived log, and returns its
+// listBackups lists the cluster's backups. If scan is set, it also scans the archived log, and returns its
 // gaps in the form of logGaps.minIndexes.
-func (b *scheduler) listBackups(ctx context.Context, v *config.Backup, place *backup.Place) ([]*backup.Backup, map[uint32]uint64, error) {
-	b.mu.Lock()
-	listed := b.mu.hasListed
-	b.mu.Unlock()
-	if listed || !archivingEnabled(v) {
+func (b *scheduler) listBackups(ctx context.Context, place *backup.Place, scan bool) ([]*backup.Backup, map[uint32]uint64, error) {
+	if !scan {
 		list, err := place.List(ctx, b.clusterID())
 		return list, nil, err
 	}
@@ -131,15 +151,6 @@ func (b *scheduler) listBackups(ctx context.Context, v *config.Backup, place *ba
 	return h.Backups, h.Needs(), nil
 }
 
-// collectLogGaps asks the shard leaders for the lowest index from which each archived log has no gaps.
-func (s *Service) collectLogGaps(ctx context.Context) map[uint32]uint64 {
-	needs := map[uint32]uint64{}
-	for shard, l := range s.collectArchivedLogs(ctx) {
-		needs[shard] = l.Needs
-	}
-	return needs
-}
-
 // collectArchivedLogs asks all nodes for the archiving status of the shards that they lead. If two nodes claim the same
 // shard, the higher values win.
 func (s *Service) collectArchivedLogs(ctx context.Context) map[uint32]cluster.ArchivedLog {
@@ -148,6 +159,7 @@ func (s *Service) collectArchivedLogs(ctx context.Context) map[uint32]cluster.Ar
 		for _, l := range list {
 			before := logs[l.Shard]
 			l.Needs, l.Index, l.Behind = max(l.Needs, before.Needs), max(l.Index, before.Index), max(l.Behind, before.Behind)
+			l.Term = max(l.Term, before.Term)
 			logs[l.Shard] = l
 		}
 	}

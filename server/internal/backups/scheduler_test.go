@@ -39,6 +39,7 @@ type backupWorld struct {
 	log         bytes.Buffer
 	drawn       uint64
 	needs       map[uint32]uint64 // gaps in the archived log; see logGaps.minIndexes
+	term        uint64            // of the leader of shard 1
 }
 
 func (w *backupWorld) Document(context.Context) (cluster.Document, error) { return w.doc.Clone(), nil }
@@ -52,6 +53,10 @@ func (w *backupWorld) Snapshot(ctx context.Context, _ uint32) (io.ReadCloser, er
 		}
 	}
 	return io.NopCloser(bytes.NewReader(w.stream)), nil
+}
+
+func (w *backupWorld) collectLogs(context.Context) map[uint32]cluster.ArchivedLog {
+	return map[uint32]cluster.ArchivedLog{1: {Shard: 1, Term: w.term, Needs: w.needs[1]}}
 }
 
 // Cut implements backup.Source. A single shard needs neither a restore point nor its log.
@@ -112,7 +117,7 @@ func (w *backupWorld) leader() *scheduler {
 			p, err := backup.Create(ctx, w.bucket, nil)
 			return p, w.bucket, err
 		},
-		source: func() backup.Source { return w }, collectGaps: func(context.Context) map[uint32]uint64 { return w.needs }, clock: func() time.Time { return w.now },
+		source: func() backup.Source { return w }, collectLogs: w.collectLogs, clock: func() time.Time { return w.now },
 		random: func() uint64 { w.drawn++; return w.drawn }, log: slog.New(slog.NewTextHandler(&w.log, nil)),
 	})
 }
@@ -284,7 +289,8 @@ func TestBackupHealsTheLog(t *testing.T) {
 	w.after(time.Minute, b, 3)
 }
 
-// TestHolesOfEarlierLeaders checks that a new leader detects gaps from the object names.
+// TestHolesOfEarlierLeaders checks that gaps are detected from the object names after the leader of a shard or of the meta
+// group has changed.
 func TestHolesOfEarlierLeaders(t *testing.T) {
 	w := newBackupWorld(t)
 	w.conf.LogInterval = 10 * time.Second
@@ -301,8 +307,20 @@ func TestHolesOfEarlierLeaders(t *testing.T) {
 		w.must(err)
 	}
 	put(6, 8)
-	w.after(time.Minute, w.leader(), 1)
+	b := w.leader()
+	w.after(time.Minute, b, 1)
+	if got := b.status().Gaps.Needs; len(got) > 0 {
+		t.Errorf("the status has the gaps %v, want none", got)
+	}
 	put(11, 12)
+	w.term++
+	w.conf.Interval = 0
+	w.after(gapQueryInterval, b, 1)
+	w.after(time.Second, b, 1)
+	if got := b.status().Gaps.Needs; got[1] != 10 {
+		t.Errorf("the status has the gaps %v, want one up to entry 10", got)
+	}
+	w.conf.Interval = time.Hour
 	w.after(time.Minute, w.leader(), 2)
 }
 

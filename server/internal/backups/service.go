@@ -77,7 +77,7 @@ func New(node Node, c *config.Config, log *slog.Logger, release string) *Service
 			return p.Place, p.bucket, nil
 		},
 		source: func() backup.Source { return pacedSource{new(node.Source()), node.NewPace(governor.Backup)} },
-		leads:  node.LeadsMeta, clusterID: node.ClusterID, collectGaps: s.collectLogGaps,
+		leads:  node.LeadsMeta, clusterID: node.ClusterID, collectLogs: s.collectArchivedLogs,
 		clock: time.Now, random: rand.Uint64, release: release, log: log,
 	})
 	return s

@@ -71,6 +71,7 @@ var features = []feature{
 	// Operations.
 	{name: "db-config", percent: 65, needs: []string{"db-limit"}, weight: 3, operation: changeSettings},
 	{name: "feed-alter", percent: 65, needs: []string{"feeds"}, weight: 2, operation: alterFeed},
+	{name: "purge", percent: 40, weight: 3, operation: purgePrefix},
 	{name: "backup", percent: 50, needs: []string{"archive"}, weight: 2, operation: onSource(startBackup)},
 	{name: "save", percent: 40, weight: 3, operation: onSomeNodes("BGSAVE")},
 	{name: "compact", percent: 35, weight: 2, operation: onSomeNodes("COMPACT")},

@@ -39,6 +39,8 @@ type cachedKey struct {
 
 	version     int       // as last read or acknowledged
 	writtenAt   time.Time // when the write of that version was sent
+	knownAt     time.Time // when that version was acknowledged, or first read
+	readAt      time.Time // when the latest read was sent
 	lastVersion int       // the highest that was sent
 	// unknown has the send times of the writes whose outcome is unknown, by version. They may take effect at any time.
 	unknown map[int]time.Time
@@ -88,6 +90,7 @@ type cache struct {
 
 	mu       sync.Mutex
 	sessions []ackedWrite // in the order of their acknowledgements
+	purges   []*purge
 }
 
 func newCache(r *Run) *cache {
@@ -203,7 +206,7 @@ func (c *cache) rewrite(client *client, keys []*cachedKey, rng *rand.Rand) (writ
 			}
 			versions[i], write = k.lastVersion, k.kind.write(k.name, k.value(k.lastVersion))
 		}
-		commands = append(commands, k.kind.read(k.name), write)
+		commands, k.readAt = append(commands, k.kind.read(k.name), write), time.Now()
 	}
 	sent := time.Now()
 	replies, errs := client.pipeline(commands...)
@@ -213,7 +216,7 @@ func (c *cache) rewrite(client *client, keys []*cachedKey, rng *rand.Rand) (writ
 		}
 		switch c.owner.outcomeOf(commands[2*i+1], errs[2*i+1]) {
 		case history.OK:
-			k.version, k.writtenAt = versions[i], sent
+			k.version, k.writtenAt, k.knownAt = versions[i], sent, time.Now()
 			if k.kind == &sessionKeys && k.version != absent {
 				c.mu.Lock()
 				c.sessions = append(c.sessions, ackedWrite{commands[2*i+1][2], sent, time.Now()})
@@ -238,6 +241,9 @@ func (c *cache) observe(k *cachedKey, reply nodes.Reply) {
 		c.owner.history.AddAnomaly("%v", err)
 		return
 	case version == k.version:
+		if _, purged := c.purgeOutcome(k); purged && version != absent {
+			c.owner.history.AddAnomaly("%s still has version %d after a complete purge", k.name, version)
+		}
 		return
 	case wasUnknown:
 		k.writtenAt = sent
@@ -246,14 +252,15 @@ func (c *cache) observe(k *cachedKey, reply nodes.Reply) {
 	default:
 		c.checkCause(k)
 	}
-	k.version = version
+	k.version, k.knownAt = version, time.Now()
 }
 
-// checkCause records an anomaly unless a missing key may have expired or been evicted.
+// checkCause records an anomaly unless a missing key may have expired, or been purged or evicted.
 func (c *cache) checkCause(k *cachedKey) {
 	s := c.owner.settings
 	possible := s.since(k.writtenAt.Add(-settingsDelay))
-	if k.kind.expires || slices.ContainsFunc(possible, func(d dbSettings) bool { return s.allowsEviction(d, k.kind) }) {
+	purged, _ := c.purgeOutcome(k)
+	if purged || k.kind.expires || slices.ContainsFunc(possible, func(d dbSettings) bool { return s.allowsEviction(d, k.kind) }) {
 		return
 	}
 	c.owner.history.AddAnomaly("%s has disappeared without a cause since its write at %v; the database has at most %d bytes, the settings %v and the default policy %s",
@@ -267,7 +274,7 @@ func (c *cache) readAll(from *Cluster, visit func(*cachedKey, nodes.Reply)) erro
 	for _, keys := range c.blocks {
 		var commands [][]string
 		for _, k := range keys {
-			commands = append(commands, k.kind.read(k.name))
+			commands, k.readAt = append(commands, k.kind.read(k.name)), time.Now()
 		}
 		replies, errs := client.pipeline(commands...)
 		for i, k := range keys {

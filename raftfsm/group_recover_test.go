@@ -78,3 +78,14 @@ func TestTakeOverOfEmptyReplicaFails(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// A learner may have entries of a term that its voter has forgotten.
+func TestRestoreStableRefusesVoterWithLearner(t *testing.T) {
+	n := newNode(t, "a")
+	n.opts.Bootstrap = []raft.Server{{ID: "a", Address: "a"}, {ID: "b", Address: "b", Suffrage: raft.Nonvoter}}
+	n.open().close()
+	n.resetProcess()
+	if restored, err := RestoreStable(n.engine, n.log, n.stable.Group(8), "a"); restored || !errors.Is(err, ErrVotesLost) {
+		t.Errorf("got %v, %v; want %v", restored, err, ErrVotesLost)
+	}
+}

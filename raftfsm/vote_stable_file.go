@@ -221,6 +221,9 @@ func catchCorruption(do func() error) (err error) {
 	return do()
 }
 
+// ErrVotesLost means that a replica cannot continue, because its stable store is lost and it is not its group's only member.
+var ErrVotesLost = errors.New("the replica has lost its votes, and its group has other members; " + ReplaceDataDirectory)
+
 // RestoreStable gives a closed replica the records that it needs to start, if its stable store has lost them. It reports
 // whether that was necessary. Only a group's sole member can do without its earlier votes; for others it is an error.
 func RestoreStable(e Engine, log Log, stable raft.StableStore, id raft.ServerID) (restored bool, err error) {
@@ -231,7 +234,7 @@ func RestoreStable(e Engine, log Log, stable raft.StableStore, id raft.ServerID)
 	case err != nil || r.Term >= r.LastTerm:
 		return false, err
 	case !r.IsSoleVoter(id):
-		return false, fmt.Errorf("the replica has lost its votes, and its group has other members; %s", ReplaceDataDirectory)
+		return false, ErrVotesLost
 	}
 	if err := stable.SetUint64(keyMembership, uint64(Alone)); err != nil {
 		return false, err

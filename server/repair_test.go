@@ -361,3 +361,36 @@ func TestRepairTracesWritesThatDependOnLostKeys(t *testing.T) {
 		t.Errorf("%d entries have an unknown effect, want %d; the report:\n%s", got, unknown, report)
 	}
 }
+
+func TestOneRepairRebuildsStoreAndRaftDB(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	ts := startIn(t, dir)
+	ts.dial().Must("SET key value", "+OK\r\n")
+	ts.end(false)
+	for _, file := range filesIn(t, dir) {
+		if file == "raft.db" || strings.HasPrefix(file, "shard-1/") {
+			if err := os.WriteFile(filepath.Join(dir, file), bytes.Repeat([]byte("x"), 1<<15), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if report := repairOffline(t, dir); !strings.Contains(report, "shard 1: rebuilt") {
+		t.Fatalf("the store was not rebuilt:\n%s", report)
+	}
+	startIn(t, dir).dial().Must("GET key", servertest.Bulk("value"))
+}
+
+func TestReloadSurvivesDamageThatTheReplayWouldRead(t *testing.T) {
+	t.Parallel()
+	dir, text := t.TempDir(), incompressibleText()
+	c := start(t, "dir "+dir, "checkpoint-interval 0", "enable-debug-command yes").dial()
+	c.Do("SET", "key", text)
+	c.Must("SAVE", "+OK\r\n")
+	c.Do("APPEND", "key", "more")
+	if err := damage.Text(vfs.Default, damage.StoreFiles(vfs.Default, dir), text[100:140]); err != nil {
+		t.Fatal(err)
+	}
+	c.Must("DEBUG RELOAD NOSAVE", "+OK\r\n")
+	c.Must("GET key", servertest.Bulk(text+"more"))
+}

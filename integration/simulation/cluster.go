@@ -88,7 +88,7 @@ type process struct {
 	done chan struct{}
 
 	outOfSpace atomic.Bool // it has exited with outOfSpaceExit
-	metDamage  atomic.Bool // it has exited because its log is unreadable, or DEBUG RELOAD has met damage
+	metDamage  atomic.Bool // it has exited because its log is unreadable, or a write during DEBUG RELOAD needs damaged data
 }
 
 // newCluster creates machines with directories below dir, without starting their servers.

@@ -273,7 +273,7 @@ func debugReload(c session.Client, args [][]byte, w *resp.Writer) {
 func debugLoadAOF(c session.Client, args [][]byte, _ *resp.Writer) { reload(c, args, false) }
 
 // reload rebuilds the shards from the store and the log on a worker, after taking a checkpoint if save is set. A
-// failure to reload is fatal.
+// failure after the reload has begun is fatal.
 func reload(c session.Client, args [][]byte, save bool) {
 	n := c.Host().Node
 	c.Slowly(args, func(_ [][]byte, w *resp.Writer) {
@@ -284,7 +284,9 @@ func reload(c session.Client, args [][]byte, save bool) {
 			}
 		}
 		if err := n.Reload(); err != nil {
-			n.Fatal(fmt.Errorf("reloading the store and the log: %w", err))
+			if !errors.Is(err, node.ErrNotReloaded) {
+				n.Fatal(fmt.Errorf("reloading the store and the log: %w", err))
+			}
 			w.Error("ERR Error trying to load the RDB dump: " + err.Error())
 			return
 		}

@@ -427,9 +427,12 @@ func (n *Node) HandOver() {
 	transfers.Wait()
 }
 
-// Reload drops the fronts of all shards and rebuilds them from the stores and the log. After an error the state is
-// unusable.
+// Reload drops the fronts of all shards and rebuilds them from the stores and the log. After an error other than
+// ErrNotReloaded, the state is unusable.
 func (n *Node) Reload() (err error) {
+	if n.Each(func(sh *Shard) { err = errors.Join(err, sh.prepareReload()) }); err != nil {
+		return err
+	}
 	n.Each(func(sh *Shard) { err = errors.Join(err, sh.reload()) })
 	return err
 }

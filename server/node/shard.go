@@ -430,40 +430,6 @@ func (n *Node) RefuseUnsupported(row *command.Command, name string) string {
 	return "ERR not all nodes of the cluster support " + name + " yet: upgrade them to this release first"
 }
 
-// reload drops the front and rebuilds it from the store and the log. It waits for checkpoints and long reads in
-// progress. After an error the shard's state is unusable.
-func (sh *Shard) reload() error {
-	durable, _, _, _, _ := sh.Engine.Durable()
-	if err := sh.replay(durable, sh.Engine.AppliedIndex(), func(uint64, uint64, []byte) error { return nil }); errors.Is(err, aof.ErrDamaged) {
-		_ = sh.freshCheckpoint() // if it fails, so does the replay
-	}
-	for {
-		err := sh.Engine.Reload(sh.replay)
-		if !errors.Is(err, keyspace.ErrCheckpointing) && !errors.Is(err, keyspace.ErrViewed) {
-			sh.Watches.TouchAll()
-			return err
-		}
-		time.Sleep(time.Millisecond)
-	}
-}
-
-// replay calls apply for each command entry in the log with an index in (from, to].
-func (sh *Shard) replay(from, to uint64, apply func(index, term uint64, entry []byte) error) error {
-	var l raft.Log
-	for i := from + 1; i <= to; i++ {
-		if err := sh.raftLog.GetLog(i, &l); err != nil {
-			return err
-		}
-		if l.Type != raft.LogCommand {
-			continue
-		}
-		if err := apply(l.Index, l.Term, l.Data); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // MostEntry is the maximum size of a batch's log entry in bytes. Tests lower it.
 var MostEntry = raftfsm.MaxEntry
 

@@ -96,6 +96,9 @@ func Repair(ctx context.Context, c *config.Config, o RepairOptions, log *slog.Lo
 			r.say("%s: it has other replicas, from which the running server repairs it", groupName(group))
 		} else if failure := r.repairGroup(ctx, group); failure != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", groupName(group), failure))
+			if errors.Is(failure, raftfsm.ErrVotesLost) { // a rebuilt store would make this node its shard's only member
+				break
+			}
 		}
 	}
 	return err
@@ -189,7 +192,10 @@ func (r *repairJob) repairGroup(ctx context.Context, group uint32) error {
 			return replace, err
 		}
 		r.say("%s: the store cannot be used: %v", groupName(group), cause)
-		return true, r.rebuild(ctx, group, repaired)
+		if err := r.rebuild(ctx, group, repaired); err != nil {
+			return false, err
+		}
+		return true, r.restoreStable(group, repaired)
 	})
 	if err == nil && !dropped && r.lostLog && hasFeeds {
 		_, err = r.node.TakeOver(ctx, group, 1) // appends the reset records
@@ -226,6 +232,11 @@ func (r *repairJob) rebuild(ctx context.Context, group uint32, e *engine.Engine)
 	last, err := r.node.Log(group).LastIndex()
 	if err != nil {
 		return err
+	}
+	// raft.db may be lost, but the log can still show other members. A damaged entry is no obstacle to using a backup.
+	if held, _ := raftfsm.Inspect(raftfsm.ForEngine(e, r.id.Cluster, group), r.node.Log(group), r.node.Stable(group)); len(held.Servers) > 1 &&
+		raftfsm.StoredMembership(r.node.Stable(group)) == raftfsm.Unrecorded {
+		return raftfsm.ErrVotesLost
 	}
 	if err := r.restoreUpTo(ctx, group, e, last); err != nil {
 		return err

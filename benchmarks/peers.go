@@ -46,7 +46,7 @@ func (o *peerOptions) register() {
 	flag.StringVar(&o.redis, "redis8", "", "peers: the server binary of Redis 8.8; default: $LARDER_REDIS8, or redis-server in $PATH")
 	flag.StringVar(&o.valkey, "valkey", "", "peers: the server binary of Valkey 9.1; default: $LARDER_VALKEY")
 	flag.StringVar(&o.cores, "peers-cores", coresShared, "peers: shared, pinned (the server on one core, the load on another), or shared,pinned")
-	flag.StringVar(&o.match, "peers-match", "", "peers: run only the workloads whose name contains this text")
+	flag.StringVar(&o.match, "peers-match", "", "peers: run only the workloads whose name contains this text, or one of several that are separated by |")
 	flag.IntVar(&o.keys, "peers-keys", 0, "peers: number of keys, and of fields in the large hash; default 300000, or 20000 with -quick")
 	flag.DurationVar(&o.duration, "peers-duration", 0, "peers: length of each workload; default 1s, or 100ms with -quick")
 }
@@ -97,11 +97,13 @@ func (o *peerOptions) workloads() []peerWorkload {
 			command: command, keys: o.keys, valueSize: valueBytes, connections: connections, pipeline: pipeline, duration: o.duration}}
 		if connections == 1 {
 			w.name = name + ", one client"
+		} else if connections != clients {
+			w.name = fmt.Sprintf("%s, %d connections", name, connections)
 		}
 		for _, change := range changes {
 			change(&w)
 		}
-		if strings.Contains(w.name, o.match) {
+		if slices.ContainsFunc(strings.Split(o.match, "|"), func(text string) bool { return strings.Contains(w.name, text) }) {
 			all = append(all, w)
 		}
 	}
@@ -116,6 +118,7 @@ func (o *peerOptions) workloads() []peerWorkload {
 	add("GET", get, set, clients, 16, readOnly)
 	add("GET", get, set, clients, 1, readOnly)
 	add("GET", get, set, 1, 1, readOnly)
+	add("GET", get, set, 1000, 1, readOnly)
 	add("MGET of 10", "MGET"+strings.Repeat(" key:#", 10), set, clients, 1, readOnly)
 	add("SET with EX", setEx, setEx, clients, 16)
 	add("SET with appendfsync always", set, set, clients, 16, always)

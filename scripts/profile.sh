@@ -14,7 +14,7 @@ work=$(mktemp -d)
 server=
 trap '[ -z "$server" ] || { kill -KILL "$server"; wait "$server" 2>/dev/null; } || true; rm -rf "$work"' EXIT
 
-"$GO" build -trimpath -o "$work/larder" ./cmd/larder
+CGO_ENABLED=0 "$GO" build -trimpath -o "$work/larder" ./cmd/larder
 pprof=$("$GO" tool -n pprof)
 cd "$work"
 mkdir data
@@ -53,6 +53,9 @@ timeout 120 redis-benchmark -p "$port" -q -r 300000 -P 16 -n 900000 SET cold:$n 
 record 16 SET cold:$n "$value"
 record 16 GET cold:$n
 record 1 GET cold:$n
+redis-cli -p "$port" CONFIG SET disk-direct-reads yes >/dev/null
+record 16 GET cold:$n
+redis-cli -p "$port" CONFIG SET disk-direct-reads auto >/dev/null
 record 16 SET short:$n "$value" EX 1
 
 # Naming the binary replaces its absolute path in the profile.

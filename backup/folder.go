@@ -88,7 +88,8 @@ func (f *Folder) writeFile(name string, data []byte) error {
 	if err != nil {
 		return err
 	}
-	piece := make([]byte, min(len(data), 1<<20)) // vfs.File.Write may modify its argument
+	to = vfs.NewSyncingFile(to, vfs.SyncingFileOptions{BytesPerSync: 1 << 20}) // one long sync would delay a log on the same disk
+	piece := make([]byte, min(len(data), 256<<10))                             // vfs.File.Write may modify its argument
 	for len(data) > 0 {
 		n := copy(piece, data)
 		if _, err := to.Write(piece[:n]); err != nil {

@@ -50,6 +50,9 @@ func (w *partWriter) Write(b []byte) (int, error) {
 		}
 	}
 	if w.writer == nil {
+		if cap(w.buffer) == 0 { // the second part is likely to be as large as the first
+			w.buffer = make(objectBuffer, 0, cap(w.uploading))
+		}
 		into, err := w.keys.encryptWriter(io.MultiWriter(&w.buffer, w.sum))
 		if err != nil {
 			return 0, err

@@ -89,6 +89,9 @@ type Options struct {
 	// The task calls it after each step, and it may sleep. NewExportPace does the same for an Export. By default nothing
 	// is throttled.
 	NewCopyPace, NewExportPace func() func()
+	// HasSpareCPUs reports whether a snapshot may be compressed on several CPUs now, whose time no pacing function would
+	// see. By default it never is.
+	HasSpareCPUs func() bool
 	// LeaseReads makes this replica promise its leader not to vote for a heartbeat timeout after each heartbeat, and
 	// hold a read lease while it leads (lease_holder.go).
 	LeaseReads bool

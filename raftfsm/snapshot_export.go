@@ -69,7 +69,7 @@ func (x *Export) Index() uint64 {
 // Write writes the checkpoint in the compact format of package snapshot, throttled by Options.NewExportPace. It
 // fails when ctx ends or the store is about to be replaced, but does not interrupt a blocked write to w.
 func (x *Export) Write(ctx context.Context, w io.Writer) error {
-	p := &sendPacer{pace: x.group.opts.NewExportPace()}
+	p := &sendPacer{pace: x.group.opts.NewExportPace(), hasSpareCPUs: x.group.opts.HasSpareCPUs}
 	return x.pinned.WriteCompact(exportWriter{ctx, x.context, w, p})
 }
 
@@ -93,6 +93,9 @@ type exportWriter struct {
 	to                   io.Writer
 	pacer                *sendPacer
 }
+
+// HasSpareCPUs is called by snapshot.Pinned.
+func (w exportWriter) HasSpareCPUs() bool { return w.pacer.allowsConcurrency() }
 
 // Write writes one frame and then throttles.
 func (w exportWriter) Write(b []byte) (int, error) {

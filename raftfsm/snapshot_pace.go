@@ -23,6 +23,7 @@ const (
 // sendPacer throttles the frames of a snapshot.
 type sendPacer struct {
 	pace           func()
+	hasSpareCPUs   func() bool // may be nil
 	checkUrgent    func() bool // reports whether the log retained for the follower is growing too large; may be nil
 	urgent         bool        // the latest result of checkUrgent
 	uncheckedBytes int         // bytes written since checkUrgent was called
@@ -39,6 +40,9 @@ func (p *sendPacer) writeFrame(b []byte, write func([]byte) (int, error)) (int, 
 	}
 	return n, err
 }
+
+// allowsConcurrency reports whether several frames may be compressed at a time.
+func (p *sendPacer) allowsConcurrency() bool { return p.hasSpareCPUs != nil && p.hasSpareCPUs() }
 
 // applyPacer throttles applying entries on a follower that has just installed a snapshot.
 type applyPacer struct {
@@ -66,7 +70,7 @@ func (p *applyPacer) step() {
 
 // newSendPacer returns a pacer for sending the snapshot at index.
 func (g *Group) newSendPacer(index uint64) *sendPacer {
-	return &sendPacer{pace: g.opts.NewCopyPace(), checkUrgent: func() bool { return g.isCatchUpUrgent(index) }}
+	return &sendPacer{pace: g.opts.NewCopyPace(), hasSpareCPUs: g.opts.HasSpareCPUs, checkUrgent: func() bool { return g.isCatchUpUrgent(index) }}
 }
 
 // isCatchUpUrgent reports whether the log after index exceeds a quarter of Options.PinBytes, so that a follower at

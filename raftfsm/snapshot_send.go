@@ -150,6 +150,9 @@ type snapshotWriter struct {
 	isLeader func() bool
 }
 
+// HasSpareCPUs is called by snapshot.Pinned.
+func (w *snapshotWriter) HasSpareCPUs() bool { return w.pacer.allowsConcurrency() }
+
 // Write writes one frame, throttles, and reports progress to the stallWatch.
 func (w *snapshotWriter) Write(b []byte) (int, error) {
 	if !w.isLeader() {

@@ -44,51 +44,6 @@ func frameChecksum(number uint64, header, compressed []byte) uint32 {
 	return crc32.Update(sum, castagnoli, compressed)
 }
 
-// frameWriter writes frames.
-type frameWriter struct {
-	w       io.Writer
-	encoder *zstd.Encoder
-	number  uint64
-	out     []byte
-}
-
-func newFrameWriter(w io.Writer, version byte) (*frameWriter, error) {
-	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
-		zstd.WithEncoderCRC(false), zstd.WithWindowSize(targetPayloadSize))
-	if err != nil {
-		return nil, err
-	}
-	if _, err := w.Write(append([]byte(magic), version)); err != nil {
-		return nil, err
-	}
-	return &frameWriter{w: w, encoder: encoder}, nil
-}
-
-// write writes a payload of the given kind, split into as many frames as needed.
-func (f *frameWriter) write(kind byte, raw []byte) error {
-	for len(raw) > targetPayloadSize {
-		if err := f.writeFrame(kind|flagContinued, raw[:targetPayloadSize]); err != nil {
-			return err
-		}
-		raw = raw[targetPayloadSize:]
-	}
-	return f.writeFrame(kind, raw)
-}
-
-// writeFrame compresses raw and writes it as one frame.
-func (f *frameWriter) writeFrame(kind byte, raw []byte) error {
-	f.out = append(f.out[:0], make([]byte, frameHeaderSize)...)
-	f.out = f.encoder.EncodeAll(raw, f.out)
-	header, compressed := f.out[:frameHeaderSize], f.out[frameHeaderSize:]
-	header[0] = kind
-	binary.LittleEndian.PutUint32(header[1:], uint32(len(raw)))
-	binary.LittleEndian.PutUint32(header[5:], uint32(len(compressed)))
-	binary.LittleEndian.PutUint32(header[9:], frameChecksum(f.number, header, compressed))
-	f.number++
-	_, err := f.w.Write(f.out)
-	return err
-}
-
 // frameReader reads frames.
 type frameReader struct {
 	r        io.Reader

@@ -39,7 +39,8 @@ func Pin(e *engine.Engine, cluster string, shard uint32) (*Pinned, error) {
 // Header returns the snapshot's header.
 func (p *Pinned) Header() Header { return p.header }
 
-// Write writes the whole snapshot.
+// Write writes the whole snapshot. If to has a method HasSpareCPUs() bool, several frames are compressed concurrently while
+// that returns true.
 func (p *Pinned) Write(to io.Writer) (Totals, error) { return p.write(to, NewWriter) }
 
 // WriteCompact writes the whole snapshot in the compact format (version 2).
@@ -52,6 +53,8 @@ func (p *Pinned) write(to io.Writer, open func(io.Writer, Header) (*Writer, erro
 	if err != nil {
 		return Totals{}, err
 	}
+	w.frames.cpus, _ = to.(cpuReporter)
+	defer w.frames.abandon()
 	if err := p.view.Records(w.Add); err != nil {
 		if errors.Is(err, store.ErrCorrupt) {
 			_ = w.frames.write(kindDamage, []byte(err.Error())) // the reader fails either way

@@ -112,7 +112,7 @@ func (v *View) RecordsAfter(after []byte, fn func(stored, value []byte) error) e
 	if after[0] < kindKeys || after[0] >= kindMeta {
 		return errKey
 	}
-	return v.store.walk(v, Range{from: append(after[:len(after):len(after)], 0), to: metaKey}, fn)
+	return v.export(Range{from: append(after[:len(after):len(after)], 0), to: metaKey}, fn)
 }
 
 // AllowOlder lets the replacement have a lower index than the store. The caller must still have the log in between.

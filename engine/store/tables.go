@@ -28,6 +28,8 @@ type tables struct {
 	writer *sstable.Writer
 	limit  []byte // of the open table
 	last   []byte // the stored key that was written last
+
+	unmeasured uint64 // bytes of the records since isFull last estimated the size
 }
 
 // set writes a record. Stored keys must be strictly ascending across calls of set and remove.
@@ -35,6 +37,7 @@ func (t *tables) set(stored, value []byte) error {
 	if err := t.advance(stored); err != nil {
 		return err
 	}
+	t.unmeasured += uint64(len(value))
 	return t.writer.Set(stored, value)
 }
 
@@ -53,12 +56,13 @@ func (t *tables) advance(stored []byte) error {
 		return fmt.Errorf("store: records out of order: %x after %x", stored, t.last)
 	}
 	t.last = append(t.last[:0], stored...)
+	t.unmeasured += uint64(len(stored))
 	var err error
 	switch {
 	case t.writer == nil:
 	case t.limit != nil && stored[0] == kindKeys && bytes.Compare(stored, t.limit) >= 0:
 		err = t.closeTable(t.limit)
-	case t.writer.Raw().EstimatedSize() >= t.size:
+	case t.isFull():
 		err = t.closeTable(stored)
 	}
 	if err != nil || t.writer != nil {
@@ -76,6 +80,15 @@ func (t *tables) advance(stored []byte) error {
 	t.paths = append(t.paths, path)
 	t.writer = sstable.NewWriter(objstorageprovider.NewFileWritable(f), t.options)
 	return nil
+}
+
+// isFull reports whether the open table has reached its size. The estimate is too costly to repeat for each record.
+func (t *tables) isFull() bool {
+	if t.unmeasured < t.size/1024 {
+		return false
+	}
+	t.unmeasured = 0
+	return t.writer.Raw().EstimatedSize() >= t.size
 }
 
 // closeTable writes all range deletions below bound to the open table, and closes the table.

@@ -69,11 +69,6 @@ func (it *UncachedIter) Next() bool {
 }
 
 func (it *UncachedIter) nextFromTables() (err error) {
-	defer func() {
-		if recover() != nil { // Pebble panics on some malformed tables, and after Close
-			err = errNotMergeable
-		}
-	}()
 	if err = it.view.store.usable(); err == nil && len(it.stored) == 0 {
 		err = it.tables.open(it.view, it.bounds, it.countRead)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/sstable/block"
 
 	"github.com/larder-db/larder/internal/uncached"
 )
@@ -15,8 +16,11 @@ import (
 // tableMerger reads the records of a range from the table files, without Pebble's iterators, which always fill the block
 // cache. Like a direct lookup (direct.go), it uses a list of the tables that is valid only with one set of value files.
 type tableMerger struct {
-	runs []*runCursor
-	next []byte // entries below this stored key have been returned, or are older versions of those
+	usePageCache bool
+
+	runs    []*runCursor
+	current *runCursor // at the record that was returned last, or nil
+	next    []byte     // entries below this stored key have been returned, or are older versions of those
 }
 
 // runCursor is a position in a sorted run of tables that do not overlap.
@@ -25,6 +29,9 @@ type runCursor struct {
 	bounds Range
 	pace   uncached.Pace
 	tables []pebble.SSTableInfo // not opened yet
+
+	usePageCache bool
+	blocks       block.BufferPool
 
 	file   *uncached.File
 	reader *sstable.Reader
@@ -49,15 +56,19 @@ func tableReaderOptions() sstable.ReaderOptions {
 }
 
 // open positions the merger before the first record of a range of the view. The caller must close it, also after an error.
-func (m *tableMerger) open(v *View, bounds Range, pace uncached.Pace) error {
+func (m *tableMerger) open(v *View, bounds Range, pace uncached.Pace) (err error) {
+	defer recoverMerge(&err)
 	s := v.store
+	m.next = bytes.Clone(bounds.from)
 	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(bounds.from, bounds.to))
 	if err != nil || v.files.uncommitted || s.values.current.Load() != v.files {
 		return errors.Join(errNotMergeable, err)
 	}
-	m.next = bytes.Clone(bounds.from)
-	for _, run := range append(slices.Collect(slices.Chunk(levels[0], 1)), levels[1:]...) { // tables of level 0 overlap
-		c := &runCursor{store: s, bounds: bounds, pace: pace, tables: run}
+	for _, run := range append(sortedRuns(levels[0]), levels[1:]...) {
+		if len(run) == 0 {
+			continue
+		}
+		c := &runCursor{store: s, bounds: bounds, pace: pace, tables: run, usePageCache: m.usePageCache}
 		m.runs = append(m.runs, c)
 		if err := c.openNextTable(); err != nil {
 			return err
@@ -66,8 +77,37 @@ func (m *tableMerger) open(v *View, bounds Range, pace uncached.Pace) error {
 	return nil
 }
 
-// advance returns the next record, which is valid until the next call. stored is nil at the end.
+// sortedRuns divides tables, which it reorders, into as few runs without overlaps as possible.
+func sortedRuns(tables []pebble.SSTableInfo) (runs [][]pebble.SSTableInfo) {
+	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int { return bytes.Compare(a.Smallest.UserKey, b.Smallest.UserKey) })
+	for _, t := range tables {
+		i := slices.IndexFunc(runs, func(run []pebble.SSTableInfo) bool {
+			end := run[len(run)-1].Largest
+			order := bytes.Compare(end.UserKey, t.Smallest.UserKey)
+			return order < 0 || order == 0 && end.IsExclusiveSentinel()
+		})
+		if i < 0 {
+			i, runs = len(runs), append(runs, nil)
+		}
+		runs[i] = append(runs[i], t)
+	}
+	return runs
+}
+
+// recoverMerge converts a panic into errNotMergeable. Pebble panics on some malformed tables, and after Close.
+func recoverMerge(err *error) {
+	if recover() != nil {
+		*err = errNotMergeable
+	}
+}
+
+// advance returns the next record, which is valid until the next call. stored is nil at the end. After an error, the
+// remaining records are those from m.next on.
 func (m *tableMerger) advance() (stored, raw []byte, err error) {
+	defer recoverMerge(&err)
+	if m.current != nil {
+		err, m.current = m.current.step(), nil
+	}
 	for err == nil {
 		c := m.first()
 		if c == nil {
@@ -84,13 +124,14 @@ func (m *tableMerger) advance() (stored, raw []byte, err error) {
 			err = c.step()
 			continue
 		}
+		kind := c.key.Kind()
+		if kind != pebble.InternalKeyKindSet && kind != pebble.InternalKeyKindSetWithDelete && kind != pebble.InternalKeyKindDelete {
+			return nil, nil, errNotMergeable
+		}
 		m.next = append(append(m.next[:0], c.key.UserKey...), 0)
-		switch c.key.Kind() {
-		case pebble.InternalKeyKindSet, pebble.InternalKeyKindSetWithDelete:
+		if kind != pebble.InternalKeyKindDelete {
+			m.current = c
 			return c.key.UserKey, c.raw, nil
-		case pebble.InternalKeyKindDelete:
-		default:
-			err = errNotMergeable
 		}
 	}
 	return nil, nil, err
@@ -131,7 +172,7 @@ func (m *tableMerger) close() {
 	for _, c := range m.runs {
 		c.closeTable()
 	}
-	m.runs = nil
+	m.runs, m.current = nil, nil
 }
 
 // step moves to the next entry of the run.
@@ -186,7 +227,11 @@ func (c *runCursor) openTable(info *pebble.SSTableInfo) (err error) {
 		return errNotMergeable
 	}
 	o, ctx := &c.store.options, context.Background()
-	if c.file, err = uncached.Open(o.FS, uncached.TablePath(o.FS, o.Dir, uint64(info.FileNum)), c.pace); err != nil {
+	open := uncached.Open
+	if c.usePageCache {
+		open = uncached.OpenCached
+	}
+	if c.file, err = open(o.FS, uncached.TablePath(o.FS, o.Dir, uint64(info.FileNum)), c.pace); err != nil {
 		return err
 	}
 	if c.reader, err = c.file.Table(tableReaderOptions()); err != nil {
@@ -199,8 +244,10 @@ func (c *runCursor) openTable(info *pebble.SSTableInfo) (err error) {
 	if c.newest = info.LargestSeqNum; info.SmallestSeqNum == info.LargestSeqNum {
 		sequence = sstable.SyntheticSeqNum(info.LargestSeqNum)
 	}
+	c.blocks.Init(4) // two levels of the index, and a data block before and after decompression
 	iter, err := c.reader.NewPointIter(ctx, sstable.IterOptions{
 		Transforms: sstable.IterTransforms{SyntheticSeqNum: sequence}, FilterBlockSizeLimit: sstable.NeverUseFilterBlock,
+		Env: sstable.ReadEnv{Block: block.ReadEnv{BufferPool: &c.blocks}},
 	})
 	if err != nil {
 		return err
@@ -230,4 +277,8 @@ func (c *runCursor) closeTable() {
 		_ = c.file.Close()
 	}
 	c.iter, c.reader, c.file = nil, nil, nil
+	defer recoverMerge(new(error)) // an earlier panic may have left a block in use
+	blocks := c.blocks
+	c.blocks = block.BufferPool{}
+	blocks.Release()
 }

@@ -13,6 +13,11 @@ const (
 
 	// maxCompressedValue is the size of the largest value that is compressed. Compression needs a second copy in memory.
 	maxCompressedValue = 4 << 20
+
+	// After maxCompressionFailures consecutive values that did not shrink, only one small value in compressionProbeInterval
+	// is tried, until one does.
+	maxCompressionFailures   = 256
+	compressionProbeInterval = 8
 )
 
 // valueWriter writes records, in the order of their keys, to as many value files as they need. It owns the files until they are
@@ -28,6 +33,8 @@ type valueWriter struct {
 	dictionary dictionaryEncoder
 	written    int64
 	buffer     []byte // not written to file yet
+
+	incompressible int // values since the last one that shrank
 
 	start, compressed, pointer []byte
 }
@@ -73,13 +80,16 @@ func (w *valueWriter) encodeRecord(stored, value []byte, accepted bool) ([]byte,
 
 // compress compresses a value on its own, if that saves an eighth of it.
 func (w *valueWriter) compress(value []byte) (codec byte, payload []byte) {
-	if len(value) > maxCompressedValue {
+	w.incompressible++
+	skip := len(value) <= maxDictionaryEntry && w.incompressible > maxCompressionFailures && w.incompressible%compressionProbeInterval != 0
+	if skip || len(value) > maxCompressedValue {
 		return codecNone, value
 	}
 	w.compressed = s2.EncodeSnappy(w.compressed[:cap(w.compressed)], value)
 	if !savesEnough(len(w.compressed), len(value)) {
 		return codecNone, value
 	}
+	w.incompressible = 0
 	return codecSnappy, w.compressed
 }
 

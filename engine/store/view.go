@@ -91,7 +91,7 @@ func (v *View) Iter(r Range) (it *Iter, err error) {
 // Records calls fn, in order, for every record except the meta record, in the form that Replacement.Add accepts. The stored key
 // and the value are valid only during the call. An error from fn stops the iteration and is returned.
 func (v *View) Records(fn func(stored, value []byte) error) error {
-	return v.store.walk(v, Range{from: []byte{kindKeys}, to: metaKey}, fn)
+	return v.export(Range{from: []byte{kindKeys}, to: metaKey}, fn)
 }
 
 // Close releases the view. Its iterators must have been closed. Further calls do nothing.

@@ -39,6 +39,15 @@ type File struct {
 
 // Open opens a file for reading.
 func Open(fs vfs.FS, path string, pace Pace) (*File, error) {
+	f, err := OpenCached(fs, path, pace)
+	if err == nil {
+		f.direct = setDirect(f.file, true)
+	}
+	return f, err
+}
+
+// OpenCached is like Open, but the file is read through the page cache.
+func OpenCached(fs vfs.FS, path string, pace Pace) (*File, error) {
 	file, err := fs.Open(path)
 	if err != nil {
 		return nil, err
@@ -47,7 +56,7 @@ func Open(fs vfs.FS, path string, pace Pace) (*File, error) {
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return &File{file: file, size: info.Size(), pace: pace, direct: setDirect(file, true)}, nil
+	return &File{file: file, size: info.Size(), pace: pace}, nil
 }
 
 // Borrow returns a File that reads through an open descriptor, and so through the page cache. Close leaves the descriptor

@@ -94,6 +94,9 @@ func (n *Node) newIdleAwarePace() func() {
 	return n.newPaceWith(governor.Warming, func() bool { return n.Serving().Idle() }, n.uptime, n.pauseTask)
 }
 
+// hasSpareCPUs reports whether one background task may use several CPUs now.
+func (n *Node) hasSpareCPUs() bool { return n.pacer.share(n.uptime(), n.Moving.Load()).Unlimited() }
+
 // pauseTask sleeps for d, or yields if d is 0.
 func (n *Node) pauseTask(d time.Duration) {
 	if d > 0 {

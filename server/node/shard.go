@@ -203,6 +203,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Uptime:        n.uptime,
 		NewCopyPace:   func() func() { return n.newPace(governor.Redundancy) },
 		NewExportPace: func() func() { return n.newPace(governor.Backup) },
+		HasSpareCPUs:  n.hasSpareCPUs,
 		LeaseReads:    !o.isMeta && n.config.Load().Cluster.LeaseReads,
 		LeaseClock:    n.options.LeaseClock,
 		Random:        n.Random,

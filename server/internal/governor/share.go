@@ -42,6 +42,7 @@ const (
 	loadedRate     = 400
 	loadedCPUShare = 0.4
 
+	idleWorkSlice  = time.Millisecond // a yield wakes another thread, which is wasted without clients
 	maxWorkSlice   = 10 * time.Millisecond
 	slowPause      = 5 * time.Millisecond // a pause that overruns by this much means that all CPUs are busy
 	maxChargedWork = time.Millisecond     // longer slices are capped, since they may include waits
@@ -92,7 +93,7 @@ func (s CPUShare) Slice(overrun time.Duration, urgent bool) time.Duration {
 	var slice time.Duration
 	switch {
 	case s.idle:
-		slice = 4 * overrun
+		slice = max(4*overrun, idleWorkSlice)
 	case overrun < slowPause:
 	case urgent:
 		slice = overrun / 2

@@ -88,7 +88,7 @@ func TestBusyCPUsDoNotStarveBackgroundWork(t *testing.T) {
 		urgent        bool
 		overrun, want time.Duration
 	}{
-		{IdleCPUShare(), false, 20 * time.Microsecond, MinWorkSlice},
+		{IdleCPUShare(), false, 20 * time.Microsecond, idleWorkSlice},
 		{IdleCPUShare(), false, 2 * ms, 8 * ms},
 		{loaded, true, 2 * ms, MinWorkSlice},
 		{loaded, true, 12 * ms, 6 * ms},

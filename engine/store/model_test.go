@@ -203,6 +203,9 @@ func walk(t *rapid.T, v *View) (out []string) {
 	if got, err := listUncached(v.UncachedIter(All())); err != nil || !slices.Equal(got, out) {
 		t.Fatalf("UncachedIter returned %v and error %v, want %v", got, err, out)
 	}
+	if got, err := listExported(v); err != nil || !slices.Equal(got, out) {
+		t.Fatalf("Records returned %v and error %v, want %v", got, err, out)
+	}
 	return out
 }
 

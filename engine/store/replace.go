@@ -44,7 +44,7 @@ func (s *Store) NewReplacement() (*Replacement, error) {
 		return nil, err
 	}
 	r := &Replacement{change: s.newChange(s.stagingDir), span: Range{[]byte{0}, []byte{kindAbove}}}
-	r.values.base = 0
+	r.values.base, r.values.mayWriteBehind = 0, true
 	if err := s.fs.MkdirAll(s.stagingDir, 0o755); err != nil {
 		r.end()
 		return nil, fmt.Errorf("store: %w", err)

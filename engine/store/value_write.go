@@ -27,6 +27,9 @@ type valueWriter struct {
 	yield func()
 	base  int64 // bytes of the other value files that the store will have
 
+	mayWriteBehind bool
+	behind         *writeBehind // owns the files from the second on, if mayWriteBehind is set
+
 	files      []*valueFile
 	file       vfs.File // the last of files, while it is open
 	sampler    sampler
@@ -98,7 +101,7 @@ func (w *valueWriter) prepareFile() error {
 	if w.file != nil && int64(w.last().dataSize) < w.store.valueFileSize(w.base+w.written) {
 		return nil
 	}
-	if err := w.finish(); err != nil {
+	if err := w.endFile(); err != nil {
 		return err
 	}
 	return w.create()
@@ -128,6 +131,12 @@ func (w *valueWriter) create() error {
 	}
 	w.files = append(w.files, f)
 	w.file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: bytesPerSync})
+	if w.mayWriteBehind && len(w.files) == 2 {
+		w.behind = newWriteBehind()
+	}
+	if w.behind != nil {
+		w.behind.begin(w.file, func(err error) error { return s.valueFileClosed(f, err) })
+	}
 	w.sampler = newSampler(f.number)
 	w.dictionary.reset(int(min(max(s.options.ValueFileSize/256, s2.MinDictSize), maxDictionarySize)))
 	if w.buffer == nil {
@@ -149,13 +158,18 @@ func (w *valueWriter) write(p []byte) error {
 	return nil
 }
 
-func (w *valueWriter) flush() error {
+func (w *valueWriter) flush() (err error) {
 	s := w.store
 	if err := s.failure(); err != nil {
 		return fmt.Errorf("store: %w", err)
 	}
 	w.yield()
-	n, err := w.file.Write(w.buffer)
+	n := len(w.buffer)
+	if w.behind != nil {
+		w.behind.write(w.buffer)
+	} else {
+		n, err = w.file.Write(w.buffer)
+	}
 	w.buffer = w.buffer[:0]
 	w.written += int64(n)
 	s.values.pendingBytes.Add(int64(n))
@@ -166,8 +180,16 @@ func (w *valueWriter) flush() error {
 	return nil
 }
 
-// finish completes and syncs the open file, if there is one.
+// finish completes the open file, if there is one, and waits until all files are synced.
 func (w *valueWriter) finish() error {
+	if err := w.endFile(); err != nil {
+		return err
+	}
+	return w.behind.wait(0)
+}
+
+// endFile completes the open file, if there is one, and syncs it or starts to.
+func (w *valueWriter) endFile() error {
 	if w.file == nil {
 		return nil
 	}
@@ -183,10 +205,18 @@ func (w *valueWriter) finish() error {
 	}
 	file := w.file
 	w.file = nil
-	if err := errors.Join(file.Sync(), file.Close()); err != nil {
+	if w.behind != nil {
+		return w.behind.wait(1)
+	}
+	return w.store.valueFileClosed(f, errors.Join(file.Sync(), file.Close()))
+}
+
+// valueFileClosed returns the error of writing a value file, if there is one, and otherwise copies the file's vital parts.
+func (s *Store) valueFileClosed(f *valueFile, err error) error {
+	if err != nil {
 		return fmt.Errorf("store: write %s: %w", f.path, err)
 	}
-	w.store.fs.writeCopy(f.path, w.store.fs.valueFileParts(f))
+	s.fs.writeCopy(f.path, s.fs.valueFileParts(f))
 	return nil
 }
 
@@ -200,10 +230,12 @@ func (w *valueWriter) disown() []*valueFile {
 
 // discard removes the files that the writer still owns.
 func (w *valueWriter) discard() (err error) {
-	if w.file != nil {
-		_ = w.file.Close() // the file is removed
-		w.file = nil
+	if w.behind != nil {
+		_ = w.behind.wait(0) // the files are removed
+	} else if w.file != nil {
+		_ = w.file.Close()
 	}
+	w.file = nil
 	for _, f := range w.disown() {
 		if removeErr := w.store.fs.removeFile(f.path); removeErr != nil && !isNotExist(removeErr) && err == nil {
 			err = fmt.Errorf("store: remove an uncommitted value file: %w", removeErr)

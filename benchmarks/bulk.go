@@ -6,12 +6,15 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -32,7 +35,6 @@ const (
 	bulkRate     = 20_000 // requests per second
 	bulkMemoryMB = 256
 	bulkTimeout  = 20 * time.Minute // of one copy
-	bulkCatchUp  = 10 * time.Second // for the requests that were due during a copy
 	bulkPoll     = 100 * time.Millisecond
 )
 
@@ -277,8 +279,8 @@ func (s *bulkSession) restartMaster() error {
 }
 
 // measure times do under a condition. Clients send their requests to source.
-func (s *bulkSession) measure(work, condition string, source *server, do func() error) error {
-	var load *pacedLoad
+func (s *bulkSession) measure(work, condition string, source *server, do func() error) (err error) {
+	var stopClients func() (*recording, error)
 	switch condition {
 	case "busy":
 		for range 2 {
@@ -290,9 +292,10 @@ func (s *bulkSession) measure(work, condition string, source *server, do func() 
 			defer func() { _, _ = spin.Process.Kill(), spin.Wait() }()
 		}
 	case "clients":
-		load = s.startMix(bulkRate, s.keys, source.addr())
-		defer load.stop()
-		time.Sleep(time.Second) // until all are connected
+		if stopClients, err = s.startClients(source); err != nil {
+			return err
+		}
+		defer stopClients()
 	}
 	begun := time.Now()
 	if err := do(); err != nil {
@@ -305,32 +308,59 @@ func (s *bulkSession) measure(work, condition string, source *server, do func() 
 		fmt.Fprintf(os.Stderr, "%s, %s: %s %s\n", work, condition, number(value), metric)
 	}
 	record("s", ended.Sub(begun).Seconds())
-	if load == nil {
+	if stopClients == nil {
 		return nil
 	}
-	isBehind := func(client *pacedClient) bool {
-		events := client.events()
-		return len(events) == 0 || events[len(events)-1].due < ended.Sub(origin)
+	r, err := stopClients()
+	if err != nil {
+		return err
 	}
-	if s.poll(bulkCatchUp, bulkPoll, func() (bool, error) { return !slices.ContainsFunc(load.clients, isBehind), nil }) != nil {
-		s.report.note("%s: the clients could not keep up their rate, so the round has no latencies.", work)
-		return s.ctx.Err()
+	if r.failed > 0 {
+		s.report.note("%s: %d requests failed, the first with %s", work, r.failed, r.firstError)
 	}
-	load.stop()
-	succeeded, failed := latencies(load.events(), begun, ended)
-	if len(succeeded) == 0 {
-		return errors.Join(errors.New("no request succeeded"), load.firstError())
-	}
-	if failed > 0 {
-		s.report.note("%s: %d requests failed, the first with: %v", work, failed, load.firstError())
-	}
-	var pause time.Duration
-	for _, client := range load.clients {
-		pause = max(pause, longestPause(client.events(), begun, ended))
-	}
-	record("ms p99", percentile(succeeded, 99))
-	record("ms pause", pause.Seconds()*1000)
+	record("ms p99", max(r.reads.percentile(99), r.writes.percentile(99)))
+	record("ms pause", max(r.reads.percentile(100), r.writes.percentile(100)))
 	return nil
+}
+
+// startClients sends GET and SET of random keys at bulkRate, and returns after a second, which is not recorded. stop may be
+// called repeatedly.
+func (s *bulkSession) startClients(source *server) (stop func() (*recording, error), err error) {
+	g, rng, value := &generator{ctx: s.ctx, protocol: respProtocol{}}, rand.New(rand.NewPCG(1, 5)), make([]byte, smallValueSize)
+	load := phase{rate: bulkRate, finished: func(elapsed time.Duration) bool { return elapsed >= time.Second }}
+	load.next = func(c *loadConn, _ time.Time) {
+		key, write := rng.IntN(s.keys), rng.IntN(2) == 0
+		if write {
+			randomize(rng, value)
+			c.out = appendCommand(c.out, []byte("SET"), keyOf(key), value)
+		} else {
+			c.out = g.protocol.appendGet(c.out, keyOf(key))
+		}
+		c.expect(write, key)
+	}
+	if err = g.connect(source.port, clients); err == nil {
+		_, err = g.run(load)
+	}
+	if err != nil {
+		g.close()
+		return nil, err
+	}
+	var (
+		stopped atomic.Bool
+		running sync.WaitGroup
+		result  *recording
+		runErr  error
+	)
+	load.finished = func(time.Duration) bool { return stopped.Load() }
+	running.Go(func() {
+		defer g.close()
+		result, runErr = g.run(load)
+	})
+	return func() (*recording, error) {
+		stopped.Store(true)
+		running.Wait()
+		return result, runErr
+	}, nil
 }
 
 // summarize adds the rows of the data set to the report. A ratio pairs the samples of the same round.

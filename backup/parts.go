@@ -42,17 +42,30 @@ func newPartWriter(ctx context.Context, p *Place, dir string, shard uint32, size
 	return w
 }
 
+// Small parts need little memory, and storing one occupies the CPU only briefly. Large ones keep the manifest short. So the
+// size starts at firstPartSize, and doubles after each partsPerSize parts.
+const (
+	firstPartSize = 8 << 20
+	partsPerSize  = 128
+)
+
+// partLimit returns the limit on the plaintext of a shard's part with the given number.
+func partLimit(number, maxSize int) int {
+	size := firstPartSize
+	for ; number >= partsPerSize && size < maxSize; number -= partsPerSize {
+		size *= 2
+	}
+	return min(size, maxSize)
+}
+
 // Write implements io.Writer.
 func (w *partWriter) Write(b []byte) (int, error) {
-	if w.writer != nil && w.currentSize+len(b) > w.maxSize {
+	if w.writer != nil && w.currentSize+len(b) > partLimit(len(w.parts), w.maxSize) {
 		if err := w.startUpload(); err != nil {
 			return 0, err
 		}
 	}
 	if w.writer == nil {
-		if cap(w.buffer) == 0 { // the second part is likely to be as large as the first
-			w.buffer = make(objectBuffer, 0, cap(w.uploading))
-		}
 		into, err := w.keys.encryptWriter(io.MultiWriter(&w.buffer, w.sum))
 		if err != nil {
 			return 0, err

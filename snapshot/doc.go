@@ -26,6 +26,8 @@
 // which never changes. The state belongs to the keyspace and has its own version. A writer that finds damage in its store
 // ends the stream with a frame of kind 4, which holds the error message, instead of the trailer.
 //
+// Where compression saves little, most zstd frames hold their payload uncompressed (frame_writer.go).
+//
 // Followers receive version 1, which earlier releases can read. Backups use version 2, which saves 11 bytes per key by
 // omitting the key's position. The reader recomputes it from the header's seed and the key (store.AppendCompact).
 package snapshot

@@ -13,10 +13,10 @@ const (
 	// maxCompressors limits the frames that are compressed concurrently. One reader of a store cannot feed more.
 	maxCompressors = 4
 
-	// Compression continues while it saves the payload's size divided by these numbers. It takes several times the CPU time
-	// of reading a store, which is worth more for a backup than for a stream that is not kept.
-	plainSavingDivisor   = 4
-	compactSavingDivisor = 16
+	// Compression takes several times the CPU time of reading a store. It continues while it saves a sixth of the payload,
+	// or a sixteenth for a backup that does not compete with clients.
+	savingDivisor       = 6
+	backupSavingDivisor = 16
 	// maxSkippedFrames is the largest number of frames that stay uncompressed after one has saved too little.
 	maxSkippedFrames = 32
 )
@@ -35,9 +35,9 @@ type frameWriter struct {
 
 	pending, free []*outgoingFrame
 
-	savingDivisor int
-	failures      int // consecutive samples that saved too little
-	skip          int // frames that will not be compressed
+	isBackup bool
+	failures int // consecutive samples that saved too little
+	skip     int // frames that will not be compressed
 }
 
 // outgoingFrame is a frame that has not been written yet, with reusable memory.
@@ -53,11 +53,7 @@ func newFrameWriter(w io.Writer, version byte) (*frameWriter, error) {
 	if _, err := w.Write(append([]byte(magic), version)); err != nil {
 		return nil, err
 	}
-	f := &frameWriter{w: w, savingDivisor: plainSavingDivisor}
-	if version == versionCompact {
-		f.savingDivisor = compactSavingDivisor
-	}
-	return f, nil
+	return &frameWriter{w: w, isBackup: version == versionCompact}, nil
 }
 
 // write writes a payload of the given kind, split into as many frames as needed.
@@ -86,7 +82,7 @@ func (f *frameWriter) writeFrame(kind byte, raw []byte) error {
 	case hasRecords && f.skip > 0:
 		f.skip--
 		frame.encoded = appendUncompressed(frame.encoded, raw)
-	case hasRecords && f.cpus != nil && f.cpus.HasSpareCPUs():
+	case hasRecords && f.failures == 0 && f.cpus != nil && f.cpus.HasSpareCPUs():
 		frame.raw = append(frame.raw[:0], raw...)
 		frame.compressing.Go(func() { frame.compress(frame.raw) })
 		return f.writePending(maxCompressors - 1)
@@ -138,12 +134,16 @@ func (f *frameWriter) writePending(keep int) error {
 // noteSaving decides from the sizes of a compressed frame how many frames stay uncompressed. The number grows slowly, so that
 // a few incompressible values do not affect the data around them.
 func (f *frameWriter) noteSaving(raw, compressed int) {
-	if compressed <= raw-raw/f.savingDivisor {
+	divisor := savingDivisor
+	if f.isBackup && (f.cpus == nil || f.cpus.HasSpareCPUs()) {
+		divisor = backupSavingDivisor
+	}
+	if compressed <= raw-raw/divisor {
 		f.skip, f.failures = 0, 0
 		return
 	}
 	f.failures++
-	f.skip = min(f.failures/4, maxSkippedFrames)
+	f.skip = min(f.failures-1, maxSkippedFrames)
 }
 
 // abandon waits for the compression of the frames that an error has left pending.

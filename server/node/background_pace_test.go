@@ -23,7 +23,7 @@ func TestBackgroundWorkSleepsOnlyForClients(t *testing.T) {
 		wantThrottled bool
 	}{{"no clients", false, false, false}, {"delayed clients", true, false, true}, {"urgent work", true, true, false}, {"the clients have left", false, false, false}} {
 		urgent = phase.urgent
-		for range 2 { // the share adapts during the first second
+		for range 3 { // the share adapts during the first two seconds
 			slept = 0
 			for end := now + time.Second; now < end; now += 100 * time.Microsecond {
 				if phase.slow {

@@ -62,7 +62,7 @@ func (s *Service) OpenArchive(ctx context.Context, clusterID string, shard uint3
 	if archivingEnabled(&s.config.Load().Backup) {
 		log.KeepForArchive(0, s.node.UnarchivedLogLimit())
 	}
-	return &Archive{ctx: ctx, log: log, cluster: clusterID, shard: shard, logger: s.log, pace: s.node.NewPace(governor.Redundancy), timeout: s.uploadTimeout, use: use}
+	return &Archive{ctx: ctx, log: log, cluster: clusterID, shard: shard, logger: s.log, pace: s.node.NewPace(governor.Archiving), timeout: s.uploadTimeout, use: use}
 }
 
 // NoteRestorePoint starts the upload of a shard's log up to the entry of a restore point, without waiting for

@@ -103,7 +103,7 @@ func (s *Service) openLocation(ctx context.Context) (*openedLocation, error) {
 	if err := s.claim(ctx, place); err != nil {
 		return nil, err
 	}
-	place.Rest = s.node.NewPace(governor.Redundancy)
+	place.Rest = s.node.NewPace(governor.Archiving)
 	p := &openedLocation{place, bucket, v.To, v.EncryptTo}
 	for {
 		old := s.location.Load()

@@ -15,15 +15,16 @@ type Priority int
 // The priorities of background work.
 const (
 	Upkeep     Priority = iota // work that clients will wait for if it lags: checkpoints, compactions, eviction and expiry
-	Redundancy                 // snapshots for other replicas, repairs and log archiving
+	Archiving                  // uploads of the log, which must keep up with the writes
+	Redundancy                 // snapshots for other replicas, and repairs
 	Backup                     // backups and exports
 	Warming                    // loading keys that no client has asked for
 	Priorities                 // the number of priorities
 )
 
 // cpuFloors are the fractions of the CPUs that each priority gets however slow the responses are. Upkeep has the most,
-// because delaying it only delays writes later.
-var cpuFloors = [Priorities]float64{Upkeep: 0.4, Redundancy: 0.15, Backup: 0.15, Warming: 0.05}
+// because delaying it only delays writes later. A copy costs its receiver more than its sender, whose pace both follow.
+var cpuFloors = [Priorities]float64{Upkeep: 0.4, Archiving: 0.15, Redundancy: 0.05, Backup: 0.05, Warming: 0.05}
 
 const (
 	// CPUShareInterval is the minimum time between two calls of CPUShare.Next.
@@ -33,14 +34,18 @@ const (
 	// MinWorkSlice is the shortest time that a task works between two pauses.
 	MinWorkSlice = 200 * time.Microsecond
 
-	maxSlowFraction = 0.01 // of the responses; above it, the share shrinks
-	cpuShrinkFactor = 0.7
-	cpuGrowthFactor = 1.15 // per interval
-	minCPUShare     = 0.1
+	maxSlowFraction   = 0.01 // of the responses; above it, the share shrinks
+	cpuShrinkFactor   = 0.7
+	cpuGrowthFactor   = 1.15 // per interval
+	minCPUShare       = 0.05
+	movingUpkeepFloor = 0.1
 	// A node with loadedRate requests or log entries per second limits the share to loadedCPUShare. Response times do not
 	// show how long a request has waited in its socket, or how much a follower delays its leader.
 	loadedRate     = 400
 	loadedCPUShare = 0.4
+	// The share restarts from initialCPUShare when such a load begins, and after staleCPUShare without an update.
+	initialCPUShare = 0.1
+	staleCPUShare   = time.Second
 
 	idleWorkSlice  = time.Millisecond // a yield wakes another thread, which is wasted without clients
 	maxWorkSlice   = 10 * time.Millisecond
@@ -71,13 +76,17 @@ func IdleCPUShare() CPUShare { return CPUShare{fraction: 1, idle: true} }
 
 // Next returns the share after an interval.
 func (s CPUShare) Next(load ClientLoad) CPUShare {
-	fraction := s.fraction * math.Pow(cpuGrowthFactor, float64(load.Elapsed)/float64(CPUShareInterval))
-	if float64(load.Slow) > maxSlowFraction*float64(load.Responses) {
-		fraction = s.fraction * cpuShrinkFactor
-	}
-	ceiling := 1.0
+	fraction, intervals, ceiling := s.fraction, float64(load.Elapsed)/float64(CPUShareInterval), 1.0
 	if float64(max(load.Responses, load.Entries)) >= loadedRate*load.Elapsed.Seconds() {
-		ceiling = loadedCPUShare
+		// The intervals in which no task has updated the share do not show that the clients tolerate it.
+		if ceiling = loadedCPUShare; fraction > ceiling || load.Elapsed > staleCPUShare {
+			fraction, intervals = initialCPUShare, 0
+		}
+	}
+	if float64(load.Slow) > maxSlowFraction*float64(load.Responses) {
+		fraction *= cpuShrinkFactor
+	} else {
+		fraction *= math.Pow(cpuGrowthFactor, intervals)
 	}
 	fraction = max(min(fraction, ceiling), minCPUShare)
 	return CPUShare{fraction: fraction, idle: fraction == 1 && load.Responses == 0 && load.Entries == 0, moving: load.Moving}
@@ -121,7 +130,7 @@ func (b *CPUBudget) Charge(s CPUShare, p Priority, now, work time.Duration, cpus
 	}
 	floor := cpuFloors[p]
 	if p == Upkeep && s.moving { // a move makes all replicas checkpoint and compact at the same time
-		floor = minCPUShare
+		floor = movingUpkeepFloor
 	}
 	extend(&b.floorUntil[p], floor)
 	if sleep := min(b.shareUntil[p], b.floorUntil[p]) - now; sleep >= minCPUSleep {

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// shareAfter returns the share after a second with the given load in each interval.
+// shareAfter returns the share after two seconds with the given load in each interval.
 func shareAfter(s CPUShare, load ClientLoad) CPUShare {
 	load.Elapsed = CPUShareInterval
-	for range time.Second / CPUShareInterval {
+	for range 2 * time.Second / CPUShareInterval {
 		s = s.Next(load)
 	}
 	return s
@@ -34,6 +34,11 @@ func TestCPUShareFollowsTheClientsDelay(t *testing.T) {
 			}
 		}
 	}
+	for elapsed, from := range map[time.Duration]CPUShare{CPUShareInterval: IdleCPUShare(), time.Minute: {fraction: loadedCPUShare}} {
+		if got := from.Next(ClientLoad{Elapsed: elapsed, Responses: 1e6}); got.fraction != initialCPUShare {
+			t.Errorf("from %v, after %v of load: got %+v, want a share of %v", from.fraction, elapsed, got, initialCPUShare)
+		}
+	}
 	low := CPUShare{fraction: minCPUShare}
 	if got := low.Next(ClientLoad{Elapsed: CPUShareInterval}); got.Unlimited() {
 		t.Error("one interval without responses lifted the limit, although the clients may be stalled")
@@ -53,8 +58,8 @@ func TestPrioritiesDivideTheCPUShare(t *testing.T) {
 		{CPUShare{fraction: 0.4}, 2, []Priority{Backup}, [Priorities]float64{Backup: 0.8}},
 		{CPUShare{fraction: 0.4}, 1, []Priority{Backup, Backup, Backup}, [Priorities]float64{Backup: 0.8}},
 		{CPUShare{fraction: 0.4}, 8, slices.Repeat([]Priority{Warming}, 20), [Priorities]float64{Warming: 3.2}},
-		{CPUShare{fraction: 0.4}, 2, []Priority{Redundancy, Backup, Warming}, [Priorities]float64{0, 0.8, 0.3, 0.1}},
-		{CPUShare{fraction: 0.1}, 2, []Priority{Upkeep, Redundancy, Backup, Warming}, [Priorities]float64{0.8, 0.3, 0.3, 0.1}},
+		{CPUShare{fraction: 0.4}, 2, []Priority{Redundancy, Backup, Warming}, [Priorities]float64{0, 0, 0.8, 0.1, 0.1}},
+		{CPUShare{fraction: 0.1}, 2, []Priority{Upkeep, Archiving, Redundancy, Backup, Warming}, [Priorities]float64{0.8, 0.3, 0.1, 0.1, 0.1}},
 		{CPUShare{fraction: 0.1, moving: true}, 2, []Priority{Upkeep, Upkeep}, [Priorities]float64{Upkeep: 0.2}},
 	} {
 		const length = 2 * time.Second

@@ -241,7 +241,7 @@ func (ks *Keyspace) keepHeadLocked(l *front.Loc, head store.Head) {
 func (ks *Keyspace) loadHeadLocked(l *front.Loc) error {
 	found := false
 	lookup := store.Lookup{Position: storePosition(l), Key: l.Key}
-	err := ks.store.GetHeadBatch([]store.Lookup{lookup}, func(_ int, head store.Head) error {
+	err := ks.store.GetHeads([]store.Lookup{lookup}, func(_ int, head store.Head) error {
 		found = true
 		if s, ok := stubOf(head); ok {
 			ks.addStubLocked(l, s)

@@ -41,11 +41,12 @@ func (s *Store) GetHeadBatch(lookups []Lookup, fn func(i int, head Head) error) 
 	return s.runBatch(nil, batchRequest{lookups: lookups, onHead: func(i int, _ []byte, head Head) error { return fn(i, head) }})
 }
 
-// GetHeads is GetHeadBatch with one read at a time. It calls fn in the order of the lookups.
+// GetHeads is GetHeadBatch with one buffered read at a time. It calls fn in the order of the lookups. It suits a caller
+// that holds a lock, because a busy scheduler may notice the completion of a direct read only after milliseconds.
 func (s *Store) GetHeads(lookups []Lookup, fn func(i int, head Head) error) error {
 	err := s.usable()
 	for i := 0; i < len(lookups) && err == nil; i++ {
-		err = s.GetHeadBatch(lookups[i:i+1], func(_ int, head Head) error { return fn(i, head) })
+		err = s.runBatch(nil, batchRequest{lookups: lookups[i : i+1], buffered: true, onHead: func(_ int, _ []byte, head Head) error { return fn(i, head) }})
 	}
 	return err
 }
@@ -54,6 +55,7 @@ func (s *Store) GetHeads(lookups []Lookup, fn func(i int, head Head) error) erro
 type batchRequest struct {
 	lookups   []Lookup
 	positions []Position
+	buffered  bool // use no direct I/O
 	onValue   func(i int, value []byte) error
 	onHead    func(i int, key []byte, head Head) error
 }
@@ -84,7 +86,10 @@ func (s *Store) runBatch(view *View, request batchRequest) (err error) {
 	defer s.recovered("read", &err)
 	b := batches.Get().(*batch)
 	b.batchRequest, b.store, b.view = request, s, view
-	b.buffers, b.blocks, b.reads.useDirect = newReadBuffers(), blockReaders.Get().(*blockReader), s.cache.modes.chooseForBatch()
+	b.buffers, b.blocks = newReadBuffers(), blockReaders.Get().(*blockReader)
+	if !b.buffered {
+		b.reads.useDirect = s.cache.modes.chooseForBatch()
+	}
 	defer b.close()
 	for i := range len(b.lookups) + len(b.positions) {
 		b.missed = append(b.missed, i)

@@ -140,6 +140,7 @@ func (s *Store) findBlock(t *directTable, r *blockReader, target []byte) (at loc
 		}
 		var err error
 		if x, err = s.loadIndex(t, r); err != nil {
+			t.loading.Store(!isShortage(err))
 			return at, undecided
 		}
 		t.index.Store(x)

@@ -122,7 +122,7 @@ func (q *Queue) Wait() {
 	}
 	if k.failure != nil {
 		for i := range q.reads {
-			q.reads[i].err = k.failure
+			q.reads[i].err = fmt.Errorf("%w: %w", errors.ErrUnsupported, k.failure)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (f wrongLogSource) Log(ctx context.Context, shard uint32, from, to uint64) 
 	return f.fakeSource.Log(ctx, shard, from, to)
 }
 
-// TestBackupFailsIfLogMissesRestorePoint checks that a backup fails, and leaves no objects, if the log does not lead from the snapshot
+// TestBackupFailsIfLogMissesRestorePoint checks that a backup fails, and leaves no parts, if the log does not lead from the snapshot
 // to the restore point.
 func TestBackupFailsIfLogMissesRestorePoint(t *testing.T) {
 	for what, log := range map[string]func(from, to uint64) (uint64, uint64){

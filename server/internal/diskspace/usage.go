@@ -13,7 +13,8 @@ import (
 func (mgr *Manager) observeUsage() (u governor.Usage) {
 	mgr.Shards.Each(func(sh *Shard) {
 		m := sh.Engine.Store().Metrics()
-		u.Stores += max(m.DiskBytes-m.TransientBytes-sh.space.pinned.Load(), 0)
+		transient := min(m.TransientBytes+sh.space.pinned.Load(), m.DiskBytes)
+		u.Stores, u.Transient = u.Stores+m.DiskBytes-transient, u.Transient+transient
 		u.Search += sh.Search.DiskBytes()
 	})
 	u.Log = mgr.AOF.Stats().Bytes

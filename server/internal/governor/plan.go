@@ -16,6 +16,9 @@ type Usage struct {
 	Stores int64
 	Search int64 // the search indexes
 	Log    int64
+
+	// Transient is the space that Stores excludes. It is not part of the total.
+	Transient int64
 }
 
 // Total returns the usage of all owners.
@@ -90,7 +93,7 @@ func (d *Decision) planBound(o *Disk) {
 }
 
 // bound returns the limit for the usage, or 0 for none. Without maxdisk, a cache may take seven eighths of its own usage
-// plus the free space, minus its working space, but at least half.
+// plus the free space, minus its working space, but at least half. Transient files count as free.
 func (o *Disk) bound(used int64) int64 {
 	if o.Space.MaxDisk > 0 || !o.HasEvictingPolicy {
 		return o.Space.MaxDisk
@@ -98,7 +101,7 @@ func (o *Disk) bound(used int64) int64 {
 	if !o.Space.FreeKnown {
 		return 0
 	}
-	room, need := used+o.Space.Free, compactionRoom+2*o.Space.CheckpointLog(o.CheckpointLogBytes)
+	room, need := used+o.Usage.Transient+o.Space.Free, compactionRoom+2*o.Space.CheckpointLog(o.CheckpointLogBytes)
 	return room - room/8 - min(3*room/8, need)
 }
 

@@ -71,3 +71,16 @@ func TestBound(t *testing.T) {
 		}
 	}
 }
+
+// Keys that are evicted during a backup become pinned garbage, so a bound that fell with it would empty the cache.
+func TestTransientFilesDoNotLowerTheDerivedBound(t *testing.T) {
+	boundWith := func(transient int64) int64 {
+		return Plan(Decision{}, Observation{Disk: Disk{
+			Space: Space{Size: 100 << 30, Free: 30<<30 - transient, FreeKnown: true},
+			Usage: Usage{Stores: 70 << 30, Transient: transient}, HasEvictingPolicy: true, Evicts: true,
+		}}).Bound
+	}
+	if got, want := boundWith(20<<30), boundWith(0); got != want {
+		t.Errorf("the bound is %d with transient files, want %d", got, want)
+	}
+}

@@ -133,7 +133,7 @@ func (e *Engine) Fork(ctx context.Context) (*Fork, error) {
 	}
 	o := e.options
 	o.Store.Dir, o.Store.HoldCompactions, o.Store.Fatal, o.Store.Damaged, o.Store.Yield = dir, true, nil, func(error) {}, nil
-	o.Budget, o.Reserve, o.ScriptLog, o.Pace = forkBudget, min(o.Reserve, forkReserve), nil, nil
+	o.Budget, o.Reserve, o.ScriptLog, o.Pace, o.Store.CheckpointYield = forkBudget, min(o.Reserve, forkReserve), nil, nil, nil
 	clone, err := Open(o)
 	if err != nil {
 		return nil, errors.Join(err, o.Store.FS.RemoveAll(dir))

@@ -76,6 +76,7 @@ func (s *Store) NewCheckpoint() (*Checkpoint, error) {
 	}
 	c := &Checkpoint{change: s.newChange(s.ingestDir), deletions: s.prepareCheckpoint()}
 	c.changes.tracked, c.tables.limitOf = c.values.base >= s.minUnlockedPass(), s.space.tableLimit
+	c.values.yield = s.options.CheckpointYield
 	s.locations.beginChange()
 	if err := s.fs.MkdirAll(s.ingestDir, 0o755); err != nil {
 		c.end()
@@ -270,8 +271,8 @@ func (c *Checkpoint) commit(m Meta) error {
 		return err
 	}
 	s.space.noteCheckpoint(c.deletions, c.changedBytes, c.tables.bytes+valueBytes)
-	s.collector.checkpointBytes.Store(valueBytes)
-	s.collector.noteCommit(&c.changes, valueBytes)
+	s.chargeCollector(valueBytes)
+	s.collector.noteCommit(&c.changes)
 	s.noteChanges(c.changed)
 	return s.publishMeta(m)
 }

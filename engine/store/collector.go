@@ -18,7 +18,7 @@ const (
 	// targetGarbage is the share in all files above which the collector runs. Under uniformly random overwrites, its victims then
 	// have about as much garbage as live data.
 	targetGarbage = 0.26
-	// maxGarbage is the share in all files above which checkpoints wait for the collector to keep up with them.
+	// maxGarbage is the share in all files above which the collector must free as much as checkpoints add.
 	maxGarbage = 0.28
 	// cheapGarbage is the share in one file at which the file is collected in any case.
 	cheapGarbage = 0.875
@@ -47,12 +47,11 @@ type collector struct {
 	surveyCredit    atomic.Int64 // number of files whose garbage is to be estimated
 	surveying       atomic.Bool  // estimates are being updated
 	checkpointBytes atomic.Int64 // of the value files of the last checkpoint
-	addedBytes      atomic.Int64 // of the value files of all checkpoints since the collector last read it
 	passes          atomic.Int64
 	copiedBytes     atomic.Int64
 
 	lastSurveyed uint64 // a file's number; belongs to the goroutine
-	fellBehind   bool   // checkpoints added more than the last unlocked pass freed; belongs to the goroutine
+	debt         collectorDebt
 
 	passLock chan struct{}             // serializes collectBest
 	watch    atomic.Pointer[passWatch] // of the unlocked pass; nil if there is none
@@ -118,6 +117,9 @@ func (s *Store) runCollector() {
 		if more = false; err == nil {
 			more, err = s.collectorRound(c.ctx)
 		}
+		if err != nil {
+			c.debt.pay(math.MaxInt64) // delaying writes would not help
+		}
 		if err != nil && !errors.Is(err, ErrReplacing) && c.ctx.Err() == nil && s.failure() == nil {
 			s.options.Logger.Error("garbage collection of value files failed; it is retried after the next checkpoint",
 				"dir", s.options.Dir, "error", err)
@@ -137,17 +139,13 @@ func (s *Store) collectorRound(ctx context.Context) (more bool, err error) {
 	}
 	best := s.pickVictims(targetGarbage, math.MaxUint64)
 	if len(best) == 0 {
-		c.addedBytes.Store(0)
-		c.fellBehind = false
+		c.debt.pay(math.MaxInt64)
 		return c.surveyCredit.Load() > 0, nil
 	}
-	if totalSize(best) >= s.minUnlockedPass() && !c.fellBehind {
-		freed, err := s.collectBest(ctx, targetGarbage)
-		garbage, total := s.values.current.Load().garbage()
-		c.fellBehind = c.addedBytes.Swap(0)*5/4 > freed && float64(garbage) > maxGarbage*float64(total)
+	if s.runsUnlocked(best) {
+		_, err := s.collectBest(ctx, targetGarbage)
 		return err == nil, err
 	}
-	c.fellBehind = false
 	if err := s.lockCommits(ctx, false); err != nil {
 		return false, err
 	}
@@ -157,7 +155,7 @@ func (s *Store) collectorRound(ctx context.Context) (more bool, err error) {
 	interrupts := c.interrupts.Load()
 	for owed := c.checkpointBytes.Load() * 5 / 4; ; {
 		victims := s.pickVictims(targetGarbage, math.MaxUint64)
-		if len(victims) == 0 {
+		if len(victims) == 0 || s.runsUnlocked(victims) {
 			return true, nil
 		}
 		freed, err := s.collect(ctx, victims)
@@ -170,6 +168,17 @@ func (s *Store) collectorRound(ctx context.Context) (more bool, err error) {
 			return true, nil
 		}
 	}
+}
+
+// runsUnlocked reports whether checkpoints may commit while the collector copies the victims.
+func (s *Store) runsUnlocked(victims []*valueFile) bool {
+	lag, _ := s.CollectionLag()
+	return totalSize(victims) >= s.minUnlockedPass() && lag < MaxCollectionLag
+}
+
+// passSize returns the bytes of victims from which a pass takes no more, if the store has total bytes of value files.
+func (s *Store) passSize(total int64) int64 {
+	return min(max(s.valueFileSize(total), total/16), 2*s.options.ValueFileSize)
 }
 
 // noteChanges schedules new estimates after a checkpoint that changed about so many keys. Any of them may have made a record garbage.
@@ -235,7 +244,7 @@ func (s *Store) pickVictims(target float64, maxNumber uint64) (victims []*valueF
 	take := func(f *valueFile) (more bool) {
 		victims = append(victims, f)
 		size += f.size()
-		return len(victims) < maxVictims && size < min(max(fileSize, total/16), 2*s.options.ValueFileSize)
+		return len(victims) < maxVictims && size < s.passSize(total)
 	}
 	slices.SortStableFunc(candidates, func(a, b candidate) int { return cmp.Compare(b.share, a.share) })
 	for _, c := range candidates {

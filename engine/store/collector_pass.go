@@ -111,7 +111,9 @@ func (p *pass) commit(victims []*valueFile) (freed int64, err error) {
 	}
 	s.collector.passes.Add(1)
 	s.collector.copiedBytes.Add(copied)
-	return totalSize(victims) - copied, nil
+	freed = totalSize(victims) - copied
+	s.collector.debt.pay(freed)
+	return freed, nil
 }
 
 func (p *pass) checkInterrupted() error {

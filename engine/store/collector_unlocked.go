@@ -79,9 +79,8 @@ func (w *passWatch) mayHaveChanged(stored []byte) bool {
 	return w.all || *word&mask != 0 || atStart || i > 0 && bytes.Compare(stored, w.dropped.ranges[i-1].to) < 0
 }
 
-// noteCommit records a checkpoint that adds valueBytes to the value files. The caller holds the commit lock.
-func (c *collector) noteCommit(changes *changedKeys, valueBytes int64) {
-	c.addedBytes.Add(valueBytes)
+// noteCommit records a checkpoint's changes for the unlocked pass. The caller holds the commit lock.
+func (c *collector) noteCommit(changes *changedKeys) {
 	w := c.watch.Load()
 	if w == nil {
 		return

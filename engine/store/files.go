@@ -39,6 +39,8 @@ type files struct {
 	fatal   func(message string) // does not return
 	failure func() error         // returns the error that forbids further writes, or nil
 
+	checkpointYield func() // replaces yield for the tables of a checkpoint
+
 	written          atomic.Int64 // bytes, since Open
 	stepBytes        atomic.Int64 // see Store.SetCrowded
 	abortCompactions atomic.Bool  // reads and writes of compactions fail
@@ -57,7 +59,7 @@ type files struct {
 }
 
 func newFiles(o *Options, fatal func(string), failure func() error) *files {
-	f := &files{FS: o.FS, dir: o.Dir, copyAll: o.CopyAll, fatal: fatal, failure: failure, yield: o.Yield}
+	f := &files{FS: o.FS, dir: o.Dir, copyAll: o.CopyAll, fatal: fatal, failure: failure, yield: o.Yield, checkpointYield: o.CheckpointYield}
 	f.manifest.busy = make(chan struct{}, 1)
 	f.mu.copySizes, f.mu.descriptors = map[string]int64{}, map[string][]*handle{}
 	return f
@@ -155,7 +157,14 @@ func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 			return nil, err
 		}
 	}
-	return writtenFile{file, f, category == compactionCategory, !strings.HasSuffix(name, ".log")}, nil
+	yield := f.yield
+	switch {
+	case strings.HasSuffix(name, ".log"):
+		yield = nil
+	case f.PathBase(f.PathDir(name)) == ingestDirName:
+		yield = f.checkpointYield
+	}
+	return writtenFile{file, f, category == compactionCategory, yield}, nil
 }
 
 // Open opens a file. Only compactions open files for sequential reads (see Store.pebbleOptions), so such files read ahead, yield
@@ -206,8 +215,8 @@ func (f *files) Unwrap() vfs.FS { return f.FS }
 type writtenFile struct {
 	vfs.File
 	files      *files
-	compaction bool // a compaction writes it
-	paced      bool // false for the empty write-ahead log, which Pebble writes while it holds its mutex
+	compaction bool   // a compaction writes it
+	yield      func() // nil for the empty write-ahead log, which Pebble writes while it holds its mutex
 }
 
 func (f writtenFile) Write(p []byte) (int, error) {
@@ -217,8 +226,8 @@ func (f writtenFile) Write(p []byte) (int, error) {
 	if f.compaction && f.files.abortCompactions.Load() {
 		return 0, errCompactionAborted
 	}
-	if f.paced {
-		f.files.yield()
+	if f.yield != nil {
+		f.yield()
 	}
 	n, err := f.File.Write(p)
 	f.files.written.Add(int64(n))

@@ -59,6 +59,8 @@ type Options struct {
 	// Yield is called every few dozen microseconds by compactions and checkpoints, to let other goroutines run. Default:
 	// runtime.Gosched.
 	Yield func()
+	// CheckpointYield replaces Yield for checkpoints. Default: Yield.
+	CheckpointYield func()
 }
 
 // EnsureDefaults sets unset options to their defaults.
@@ -74,6 +76,9 @@ func (o *Options) EnsureDefaults() {
 	}
 	if o.Yield == nil {
 		o.Yield = runtime.Gosched
+	}
+	if o.CheckpointYield == nil {
+		o.CheckpointYield = o.Yield
 	}
 	if o.TableSize == 0 {
 		o.TableSize = DefaultTableSize

@@ -66,7 +66,7 @@ func (sh *Shard) manageMemory() (hold bool) {
 	n, keys := sh.Node, sh.Engine.Keys()
 	if !sh.Runs(jobMemory) && keys.Upkeep() {
 		sh.startJob(jobMemory, func(ctx context.Context) {
-			pace := n.newUrgentPace()
+			pace := sh.memoryPace(n.newUrgentPace())
 			for more := true; more && ctx.Err() == nil; more = keys.Upkeep() {
 				pace()
 			}

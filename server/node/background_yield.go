@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"runtime"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -15,7 +16,8 @@ import (
 // A nil netYielder calls runtime.Gosched.
 type netYielder struct {
 	reader, writer *os.File
-	raw            syscall.RawConn // of reader
+	raw            syscall.RawConn               // of reader
+	polling        atomic.Pointer[chan struct{}] // closed when the poll in progress ends; nil if there is none
 }
 
 // newNetYielder returns nil if there can be no pipe.
@@ -32,12 +34,22 @@ func newNetYielder() *netYielder {
 	return y
 }
 
-// yield returns after the scheduler has polled the sockets. Concurrent callers take turns.
+// yield returns after the scheduler has polled the sockets. Concurrent callers share one poll: the pipe's lock is not
+// fair, so one task could starve another.
 func (y *netYielder) yield() {
 	if y == nil {
 		runtime.Gosched()
 		return
 	}
+	polled := make(chan struct{})
+	for !y.polling.CompareAndSwap(nil, &polled) {
+		if other := y.polling.Load(); other != nil {
+			<-*other
+			return
+		}
+	}
+	defer close(polled)
+	defer y.polling.Store(nil)
 	var b [1]byte
 	written := false
 	if y.raw.Read(func(fd uintptr) (done bool) {

@@ -150,14 +150,15 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		}
 	}()
 	pace := n.newUrgentPace() // shared by the engine and the store, because a checkpoint calls both in turn
+	checkpointPace := sh.memoryPace(pace)
 	sh.Engine, err = sh.openEngine(engine.Options{
-		Store:     n.storeOptions(o, pace),
+		Store:     n.storeOptions(o, pace, checkpointPace),
 		Random:    o.Seed,
 		Budget:    LeastFront,
 		Reserve:   n.addressSpace(o),
 		SpillDir:  n.spillDir(),
 		Logger:    n.log,
-		Pace:      pace,
+		Pace:      checkpointPace,
 		Clock:     Monotonic,
 		ScriptLog: n.logScript,
 	})
@@ -224,12 +225,12 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 }
 
 // storeOptions returns the options of a shard's store.
-func (n *Node) storeOptions(o ShardOptions, pace func()) store.Options {
+func (n *Node) storeOptions(o ShardOptions, pace, checkpointPace func()) store.Options {
 	v := n.config.Load()
 	space := n.space.Space(v)
 	s := store.Options{
 		FS: n.space.Reserve.Wrap(n.files()), Dir: filepath.Join(v.Dir, o.dirName), Cache: n.memory.Cache, Logger: n.log, Fatal: n.Fatal,
-		HoldCompactions: true, CopyAll: o.isMeta, Yield: pace,
+		HoldCompactions: true, CopyAll: o.isMeta, Yield: pace, CheckpointYield: checkpointPace,
 		TableSize: space.Table(store.DefaultTableSize), BaseLevelSize: space.BaseLevel(v.MaxMemory.Bytes, o.shardCount),
 	}
 	if n.options.SmallFiles {

@@ -1,17 +1,28 @@
 package node
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/server/internal/governor"
 )
 
 // WritePressure describes how far background work has fallen behind a shard's writes.
 type WritePressure = governor.Pressure
 
-// hurryDirtyShare is the share of dirty entries in the front's budget from which a checkpoint lags.
-const hurryDirtyShare = 0.45
+// Shares of dirty entries in the front's budget.
+const (
+	hurryDirtyShare = 0.45 // a checkpoint lags, and no longer sleeps
+	rushDirtyShare  = 0.6  // it also yields less often; see memoryPace
+)
+
+// A task that frees scarce memory works rushFactor times as long as its last pause took, up to maxRushSlice.
+const (
+	rushFactor   = 8
+	maxRushSlice = 10 * time.Millisecond
+)
 
 // throttleExpiryLag is the delay of expiry from which keys with a TTL may not be added faster than they are deleted.
 const throttleExpiryLag = 3 * time.Second
@@ -29,6 +40,8 @@ func (sh *Shard) writePressure() WritePressure {
 		DatabaseEviction: sh.eviction.DatabasePressure(),
 		ExpiryOutrun:     sh.expiry.outrun.Load(),
 	}
+	b.CollectionLag, b.CollectionOutrun = sh.Engine.Store().CollectionLag()
+	b.CollectionLag /= store.MaxCollectionLag
 	b.ReplayTime, _ = sh.Engine.ReplayCost()
 	keys := sh.Engine.Keys()
 	if fits := sh.Node.evictor.Policy().AllInMemory || keys.AllWarm() && keys.Pressure() == keyspace.Easy; !fits {
@@ -38,9 +51,46 @@ func (sh *Shard) writePressure() WritePressure {
 }
 
 // checkpointLags reports whether the running checkpoint must not be paced, because writes would soon be delayed for it.
+// It also updates sh.throttle.shortOfMemory, and starts a checkpoint that should not wait for the next poll.
 func (sh *Shard) checkpointLags() bool {
+	keys, dirty := sh.Engine.Keys(), 0.0
+	if (keys.Checkpointing() || sh.throttle.limit.Load() != nil) && !keys.AllWarm() {
+		dirty = keys.DirtyShare()
+	}
+	sh.throttle.shortOfMemory.Store(dirty > rushDirtyShare || sh.heldForMemory.Load() || dirty > 0 && sh.upkeepLags())
+	if dirty > hurryDirtyShare && !keys.Checkpointing() {
+		sh.Node.wakeCheckpointer()
+		return false
+	}
+	return dirty > hurryDirtyShare
+}
+
+// upkeepLags reports whether clean entries are dropped more slowly than the front grows. The front cannot be compacted
+// during a checkpoint, so writes that reach the hard limit would wait for the checkpoint's end.
+func (sh *Shard) upkeepLags() bool {
 	keys := sh.Engine.Keys()
-	return keys.Checkpointing() && !keys.AllWarm() && keys.DirtyShare() > hurryDirtyShare
+	budget := keys.Stats().Budget
+	return sh.Runs(jobMemory) && keys.Used() > budget+budget/16
+}
+
+// memoryPace wraps the pacing function of a task that frees the front's memory. On busy CPUs, a pause takes several
+// times as long as a slice of work, so the writers would outrun the task and then stall at the hard limit.
+func (sh *Shard) memoryPace(pace func()) func() {
+	return rushWhile(sh.throttle.shortOfMemory.Load, sh.Node.uptime, pace)
+}
+
+// rushWhile wraps a pacing function, so that it takes only a small part of a task's time while rush returns true.
+func rushWhile(rush func() bool, uptime func() time.Duration, pace func()) func() {
+	var sliceEnd atomic.Int64
+	return func() {
+		if !rush() {
+			pace()
+		} else if before := uptime(); before >= time.Duration(sliceEnd.Load()) {
+			pace()
+			now := uptime()
+			sliceEnd.Store(int64(now + min(rushFactor*(now-before), maxRushSlice)))
+		}
+	}
 }
 
 // WritePressure returns the highest pressure on any shard whose writes are being throttled.

@@ -12,8 +12,9 @@ import (
 const (
 	idleAdmissionInterval = 100 * time.Millisecond // replaces governor.RateInterval while no shard is written to
 
-	maxThrottleDebt  = 200 * time.Millisecond // longest time that writes wait to pay for earlier ones
-	minThrottleDelay = time.Millisecond       // shortest delay before held batches are retried
+	maxThrottleDebt  = 200 * time.Millisecond    // longest time that writes wait to pay for earlier ones
+	minThrottleDelay = time.Millisecond          // shortest delay before held batches are retried
+	maxTurnDelay     = governor.RateInterval / 2 // for which the other loops wait for the one whose turn it is
 )
 
 // writeThrottle enforces the rate of a governor.RateController.
@@ -22,6 +23,8 @@ type writeThrottle struct {
 	spent         atomic.Int64              // total estimated apply cost of writes, as a time.Duration
 	delayed       atomic.Bool               // the limit has held a batch since the last update
 	wakeScheduled atomic.Bool               // a timer will wake the event loops
+	turns         writeTurns
+	shortOfMemory atomic.Bool // writes wait for memory, or are about to
 
 	// Only admitWrites uses the rest.
 	controller governor.RateController
@@ -56,7 +59,7 @@ func (n *Node) admitWrites(ctx context.Context) {
 		n.Each(func(sh *Shard) {
 			b := &sh.throttle
 			if b.limit.Load() == nil && time.Duration(b.spent.Load()) == b.spentThen {
-				b.controller, b.updatedAt = governor.RateController{}, n.uptime()
+				sh.updateThrottle(WritePressure{}) // the measured rate must span the gaps between large writes
 				return
 			}
 			pressure := sh.writePressure()
@@ -101,18 +104,42 @@ func (sh *Shard) isThrottled() bool {
 		return false
 	}
 	over := p.overspent(time.Duration(b.spent.Load()), sh.Node.uptime())
-	if over <= 0 {
+	if over > 0 {
+		sh.scheduleRetry(time.Duration(float64(over) / p.rate))
+	}
+	return over > 0
+}
+
+// HoldBatch is HoldWrites for an event loop that proposes a batch if the result is false. Loops that wait for the rate
+// limit take turns.
+func (sh *Shard) HoldBatch(loop int) bool {
+	if sh.WritesStalled() {
+		return true
+	}
+	b := &sh.throttle
+	p := b.limit.Load()
+	if p == nil {
 		return false
 	}
+	wait := time.Duration(float64(p.overspent(time.Duration(b.spent.Load()), sh.Node.uptime())) / p.rate)
+	if b.turns.take(loop, wait <= 0, wait <= -maxTurnDelay) {
+		return false
+	}
+	sh.scheduleRetry(wait)
+	return true
+}
+
+// scheduleRetry wakes the event loops after the given time, or when the limit is next updated.
+func (sh *Shard) scheduleRetry(wait time.Duration) {
+	b := &sh.throttle
 	sh.Node.sessions.held.Store(true)
 	if !b.wakeScheduled.Swap(true) {
 		b.delayed.Store(true)
-		time.AfterFunc(min(max(time.Duration(float64(over)/p.rate), minThrottleDelay), governor.RateInterval), func() {
+		time.AfterFunc(min(max(wait, minThrottleDelay), governor.RateInterval), func() {
 			b.wakeScheduled.Store(false)
 			sh.Node.resumeProposals()
 		})
 	}
-	return true
 }
 
 // WriteDelays counts the write commands that have waited for the rate limit or at a hard limit.

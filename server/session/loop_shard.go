@@ -103,7 +103,7 @@ func (ls *loopShard) seal() {
 
 // mustHold reports whether the shard holds writes back, and records how long it has held the open batch b.
 func (ls *loopShard) mustHold(b *batch) bool {
-	hold := ls.shard.HoldWrites()
+	hold := ls.shard.HoldBatch(ls.loop.id)
 	switch {
 	case hold && ls.heldSince == 0:
 		ls.heldSince = node.Monotonic()

@@ -63,10 +63,14 @@ func (s *String) Write(from int, data []byte) {
 	}
 	before := s.root
 	s.root.count = max(s.root.count, from+len(data))
+	piece := s.piece
+	if before.nodes == 0 { // checking for each piece could read the disk
+		piece = s.addPiece
+	}
 	for len(data) > 0 {
 		id, at := uint32(from/pieceSize), from%pieceSize
 		n := min(len(data), pieceSize-at)
-		copy(s.piece(id, at+n)[at:], data[:n])
+		copy(piece(id, at+n)[at:], data[:n])
 		data, from = data[n:], from+n
 	}
 	if s.root != before {
@@ -77,14 +81,19 @@ func (s *String) Write(from int, data []byte) {
 // piece returns a piece for writing, after creating or extending it to at least n bytes.
 func (s *String) piece(id uint32, n int) []byte {
 	if !s.home.HasNode(id) {
-		s.root.nodes++
-		s.root.size += int64(1 + n)
-		b := s.home.AddNode(id, 1+n)
-		b[0] = pieceLevel
-		return b[1:]
+		return s.addPiece(id, n)
 	}
 	old := len(s.home.Node(id))
 	b := s.resizeNode(id, old, max(old, 1+n))
+	b[0] = pieceLevel
+	return b[1:]
+}
+
+// addPiece creates a piece of n bytes, and returns it for writing.
+func (s *String) addPiece(id uint32, n int) []byte {
+	s.root.nodes++
+	s.root.size += int64(1 + n)
+	b := s.home.AddNode(id, 1+n)
 	b[0] = pieceLevel
 	return b[1:]
 }

@@ -33,6 +33,8 @@ type Backlog struct {
 	ReplayTime       time.Duration // of the commands since the last checkpoint
 	DirtyShare       float64       // of the front's budget; 0 as long as all data fits into memory
 	Sublevels        int64         // of the store's level 0
+	CollectionLag    float64       // of the garbage in value files, over the lag at which checkpoints wait
+	CollectionOutrun bool          // that lag is growing
 	DiskEviction     float64       // see EvictionPressure
 	DatabaseEviction float64       // the pressure from databases that outgrow their limits
 	ExpiryOutrun     bool          // expiry lags, and keys with a TTL are added faster than they are deleted
@@ -43,6 +45,11 @@ func (d *Decision) Pressure(s *Shard, b Backlog) (p Pressure) {
 	p.raise("checkpoint", Ramp(float64(b.ReplayTime), float64(throttleReplayTime), float64(maxReplayTime)))
 	p.raise("memory", Ramp(b.DirtyShare, throttleDirtyShare, maxDirtyShare))
 	p.raise("compaction", Ramp(float64(b.Sublevels), ThrottleSublevels, maxSublevels))
+	collection := Ramp(b.CollectionLag, throttleCollectionLag, 1)
+	if !b.CollectionOutrun { // the lag takes many seconds to shrink, during which the rate would fall far too low
+		collection = min(collection, targetPressure)
+	}
+	p.raise("compaction", collection)
 	if !d.OutOfDisk(s) { // otherwise only writes that free space are accepted
 		if d.Bound > 0 {
 			p.raise("disk", Ramp(float64(d.Charged), float64(diskHigh(d.Bound)), float64(d.Bound)))
@@ -60,6 +67,7 @@ func (d *Decision) Pressure(s *Shard, b Backlog) (p Pressure) {
 type RateController struct {
 	base     float64       // 0 while there is no limit
 	measured float64       // moving average of the actual rate
+	peak     float64       // of measured; it decays slowly, so that a short pause of the writes does not lower the limit
 	calm     time.Duration // since there was pressure
 	unused   time.Duration // since the limit has delayed a write
 }
@@ -69,6 +77,7 @@ type RateController struct {
 func (c *RateController) Update(pressure float64, elapsed, spent time.Duration, delayed bool) (rate float64) {
 	seconds := max(elapsed, time.Microsecond).Seconds()
 	c.measured += (spent.Seconds()/seconds - c.measured) * -math.Expm1(-seconds/rateMemory.Seconds())
+	c.peak = max(c.measured, c.peak*math.Exp(-seconds/releaseDelay.Seconds()))
 	if c.calm += elapsed; pressure > 0 {
 		c.calm = 0
 	}
@@ -85,7 +94,10 @@ func (c *RateController) Update(pressure float64, elapsed, spent time.Duration, 
 	change := targetPressure - pressure + max(c.calm-calmDelay, 0).Seconds()/4
 	next := c.base * math.Exp(change*min(seconds, 1))
 	if c.unused > rateMemory { // the limit has no effect, so the pressure says nothing about it
-		next = min(max(next, min(c.base, minInitialRate)), max(2*c.measured, minInitialRate))
+		next = min(max(next, min(c.base, minInitialRate)), max(2*c.peak, minInitialRate))
+	}
+	if pressure > targetPressure { // a limit far above the actual rate would take seconds to have an effect
+		next = min(next, max(c.peak, minInitialRate))
 	}
 	c.base = max(next, minWriteRate)
 	return c.base * max(1-pressure*pressure, minRateFactor)

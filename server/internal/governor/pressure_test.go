@@ -48,3 +48,38 @@ func TestRateControllerFindsTheSustainableRate(t *testing.T) {
 		}
 	}
 }
+
+func TestRateLimitSurvivesShortPauseOfWrites(t *testing.T) {
+	var controller RateController
+	var before, after float64
+	for range time.Second / RateInterval {
+		controller.Update(0, RateInterval, RateInterval/5, false)
+	}
+	before = controller.Update(targetPressure, RateInterval, RateInterval/5, true)
+	for range time.Second / RateInterval {
+		after = controller.Update(0, RateInterval, 0, false)
+	}
+	if after < before {
+		t.Errorf("the limit is %.3f after a second without writes, want at least %.3f", after, before)
+	}
+}
+
+// A pass of the collector takes seconds, and frees its space at once.
+func TestRateFollowsSlowCollector(t *testing.T) {
+	const sustainable, offered, freedPerPass = 0.03, 0.06, 0.125
+	for _, pass := range []time.Duration{time.Second, 4 * time.Second, 8 * time.Second} {
+		var controller RateController
+		var rate, lag, peak float64
+		for now := RateInterval; now <= 5*time.Minute; now += RateInterval {
+			admitted := min(offered, cmp.Or(rate, offered))
+			if lag += freedPerPass * admitted / sustainable * RateInterval.Seconds() / pass.Seconds(); now%pass == 0 {
+				lag, peak = max(lag-freedPerPass, 0), lag
+			}
+			p := new(Decision).Pressure(&Shard{}, Backlog{CollectionLag: lag, CollectionOutrun: lag > peak})
+			rate = controller.Update(p.Level, RateInterval, time.Duration(admitted*float64(RateInterval)), admitted < offered)
+			if lag >= 1 || admitted < sustainable/2 {
+				t.Fatalf("passes of %v, after %v: lag %.2f, rate %.3f; want a lag below 1 and at least half of %v", pass, now, lag, admitted, sustainable)
+			}
+		}
+	}
+}

@@ -193,6 +193,8 @@ const (
 	ThrottleSublevels = 12
 	maxSublevels      = 22
 
+	throttleCollectionLag = 0.25 // see Backlog.CollectionLag
+
 	// expiryPressure applies while keys with a TTL are added faster than they are deleted. It is moderate, because expiry
 	// has no hard limit.
 	expiryPressure = 0.5

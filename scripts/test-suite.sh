@@ -72,6 +72,14 @@ use_race_server() {
   export LARDER_PROGRAM=$PWD/bin/race/larder
 }
 
+# deploy_digest prints a hash of the names and contents of the files that the slow tests of deploy/test cover.
+deploy_digest() {
+  local files
+  files=$(git ls-files --cached --others --exclude-standard -- deploy server/console Dockerfile .dockerignore ':!deploy/test/passed.sum' |
+    LC_ALL=C sort) || return
+  { echo "$files" && git hash-object --stdin-paths <<<"$files"; } | git hash-object --stdin
+}
+
 # shellcheck disable=SC2086 # Lists of import paths are split into words on purpose.
 case ${1:-} in
 packages)
@@ -118,9 +126,9 @@ client)
   go_test -count=1 -timeout 15m ./...
   ;;
 deploy)
-  # git diff also fails if the history is too short, and then everything runs.
-  if [ "${LARDER_TEST_ALL:-}" != 1 ] && git diff --quiet HEAD~10 -- deploy server/console Dockerfile .dockerignore 2>/dev/null; then
-    echo "deploy, server/console and Dockerfile have not changed in the last ten commits: running only the quick tests of deploy/test"
+  digest=$(deploy_digest) || digest= # outside a Git checkout, everything runs
+  if [ "${LARDER_TEST_ALL:-}" != 1 ] && [ -n "$digest" ] && grep -qsxF "$digest" deploy/test/passed.sum; then
+    echo "deploy, server/console and Dockerfile match deploy/test/passed.sum: running only the quick tests of deploy/test"
     cd deploy/test
     go_test -tags quick -count=1 -timeout 15m ./...
   else
@@ -129,6 +137,10 @@ deploy)
     run "$GO" vet ./...
     run "$staticcheck" ./...
     go_test -count=1 -timeout 45m ./...
+    if [ "${CI:-}" = true ] && [ -n "$digest" ]; then # otherwise the browser and package tests may have been skipped
+      echo "$digest" >passed.sum
+      echo "commit deploy/test/passed.sum, so that make test skips the slow tests until these files change"
+    fi
   fi
   ;;
 race-unit)

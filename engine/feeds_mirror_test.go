@@ -15,7 +15,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/document"
 	"github.com/larder-db/larder/engine/value/rdb"
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // feedRecord is a record of a feed, by field name.
@@ -249,14 +249,14 @@ func mirroredFeed(db int) []string {
 // Random commands of all kinds, also in scripts and transactions, go to one engine that is left alone and one that is
 // checkpointed, evicted from and crashed. Both have the same records, and these rebuild the data.
 func TestFeedMirrorsRandomCommands(t *testing.T) {
-	for _, seed := range race.Size([]uint64{0, 1, 2, 3, 4, 5, 6, 7}, []uint64{1, 2, 3}) {
+	for _, seed := range long.Or([]uint64{0, 1, 2, 3, 4, 5, 6, 7}, []uint64{1, 2, 3}) {
 		w := newTwins(t, seed, []int{60, 400}[seed%2])
 		w.g.latest, w.g.short = seed%4 == 2, seed%4 == 3
 		mirrors := []*mirror{newMirror(t, 0), newMirror(t, 1)}
 		for _, m := range mirrors[:1+seed%3%2] { // writes to a database without a feed may be deferred
 			w.applyWords(0, mirroredFeed(m.db)...)
 		}
-		for range race.Size(40, 8) {
+		for range long.Or(40, 8) {
 			for range w.g.r.IntN(40) {
 				w.apply()
 			}
@@ -295,7 +295,7 @@ func (w *twins) applyWords(db int, words ...string) {
 // Slots move back and forth under load, with failed attempts, flushes and crashes. The stream of "changes" is among
 // them, and that of "audit" is not.
 func TestFeedFollowsMigrations(t *testing.T) {
-	for _, seed := range race.Size([]uint64{0, 1, 2, 3, 4, 5}, []uint64{1}) {
+	for _, seed := range long.Or([]uint64{0, 1, 2, 3, 4, 5}, []uint64{1}) {
 		m := newMigrationTest(t, seed)
 		m.flushes = seed%2 == 1
 		var mirrors []*mirror
@@ -309,7 +309,7 @@ func TestFeedFollowsMigrations(t *testing.T) {
 			mirrors = append(mirrors, newMirror(t, db))
 		}
 		for id := range uint64(3) {
-			m.load(race.Size(1000, 150))
+			m.load(long.Or(1000, 150))
 			m.migrate(id + 1)
 			m.source, m.target = m.target, m.source
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -417,7 +418,7 @@ func (m *migrationTest) check() {
 // Slots move under load while either shard is checkpointed, evicted from and crashed: no write that was accepted is lost,
 // and none is there twice.
 func TestSlotsMove(t *testing.T) {
-	for _, seed := range race.Size([]uint64{0, 1, 2, 3, 4, 5}, []uint64{1}) {
+	for _, seed := range long.Or([]uint64{0, 1, 2, 3, 4, 5}, []uint64{1}) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := newMigrationTest(t, seed)
 			m.flushes = seed%2 == 1

@@ -16,7 +16,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/engine/value/rdb"
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // copying applies entries to one engine, and to another what a Recording makes of them. As in a replica of Redis, nothing ends by itself there.
@@ -128,7 +128,7 @@ func TestRecordingIsExact(t *testing.T) {
 	for seed := range uint64(6) {
 		x := newCopying(t)
 		g := &generator{r: rand.New(rand.NewPCG(seed, 77)), clock: 1_000_000, keys: 60, scripts: true, long: seed == 3, latest: seed > 3}
-		for i := range race.Size(700, 100) {
+		for i := range long.Or(700, 100) {
 			_, entry := g.batch()
 			h, _, err := DecodeHeader(entry)
 			if err != nil {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -56,12 +57,12 @@ func (g *generator) queueOf(x string) []string {
 // TestTwinsOfLatestTypes is TestTwinsMoveSlots with the latest types alone. In make test-all it draws a million commands,
 // and fewer under the race detector.
 func TestTwinsOfLatestTypes(t *testing.T) {
-	seeds := race.Size(10, 4)
+	seeds := long.Or(10, 4)
 	for seed := range uint64(seeds) {
 		w := newTwins(t, seed+300, 100)
 		w.trip, w.g.latest = &roundTrip{}, true
-		for i := 0; w.g.drawn < race.Size(1_000_000, 2_000)/seeds; i++ {
-			for range w.g.r.IntN(race.Size(200, 40)) {
+		for i := 0; w.g.drawn < long.Or(1_000_000/race.Factor, 2_000)/seeds; i++ {
+			for range w.g.r.IntN(long.Or(200, 40)) {
 				w.apply()
 			}
 			what := w.trouble()

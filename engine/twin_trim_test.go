@@ -3,7 +3,7 @@ package engine
 import (
 	"testing"
 
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // addMuch makes a list, a stream and a sorted set so long that what is trimmed is not read.
@@ -36,7 +36,7 @@ func (g *generator) much(list, stream, zset string) []string {
 func TestTwinsTrimMuch(t *testing.T) {
 	w := newTwins(t, 4, 60)
 	w.g.long = true
-	for i := range race.Size(24, 12) {
+	for i := range long.Or(24, 12) {
 		for range w.g.r.IntN(12) {
 			w.apply()
 		}

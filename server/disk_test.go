@@ -10,7 +10,6 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -84,9 +83,6 @@ func TestCacheStaysFull(t *testing.T) {
 
 func TestLargeCacheStaysFull(t *testing.T) {
 	long.Test(t, "writes 2 GB")
-	if race.Enabled {
-		t.Skip("too slow for the race detector; TestCacheStaysFull runs the same code")
-	}
 	testCacheStaysFull(t, 512<<20, "256mb")
 }
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
@@ -104,7 +104,7 @@ func TestNewerCommandsAreRedis8(t *testing.T) {
 	theirs, ours := redistest.Redis8.Start(t).Dial(), start(t, "appendfsync no").dial()
 	r := rand.New(rand.NewPCG(1, 2))
 	reported := map[string]bool{}
-	for round := range race.Size(600, 12) {
+	for round := range long.Or(600, 12) {
 		for _, c := range []*redistest.Client{theirs, ours} {
 			c.Do("HELLO", strconv.Itoa(2+round%2))
 			c.Do("FLUSHALL")

@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // damaged makes a store with several levels' worth of tables and returns its files and its state.
@@ -158,7 +158,7 @@ func TestFlippedBytes(t *testing.T) {
 	files = withoutCopies(files)
 	for name, data := range files {
 		reports := 0
-		for at := len(name) % 7; at < len(data); at += max(1, len(data)/race.Size(40, 6)) {
+		for at := len(name) % 7; at < len(data); at += max(1, len(data)/long.Or(40, 6)) {
 			flipped := mapWith(files, name, slices.Clone(data))
 			flipped[name][at] ^= 0x40
 			state, _, err := reopened(t, flipped)

@@ -75,6 +75,26 @@ func testCacheStaysFull(t *testing.T, maxdisk int64, maxmemory string) {
 	servertest.Eventually(t, "the files are within maxdisk", func() bool { return bytesOnDisk(c) <= maxdisk })
 }
 
+// Unlike TestCacheStaysFull, the client waits for eviction after each step, so the machine's speed does not matter.
+func TestCacheAtMaxDiskKeepsAcceptingWrites(t *testing.T) {
+	t.Parallel()
+	const maxdisk, steps = 16 << 20, 12
+	const step = maxdisk / diskValue / 8
+	c := startWithMaxDisk(t, maxdisk, "maxmemory-policy allkeys-lru", "maxmemory 16mb", "appendfsync always").dial()
+	for i := range steps {
+		if refusal := setRandom(c, i*step, (i+1)*step); refusal != "" {
+			t.Fatalf("after %d/8 of maxdisk: %q, want OK", i, refusal)
+		}
+		servertest.Eventually(t, "the files are within maxdisk", func() bool { return bytesOnDisk(c) <= maxdisk })
+	}
+	if live := liveBytes(c); live < maxdisk/3 {
+		t.Errorf("%d bytes of data are left, want at least a third of %d", live, maxdisk)
+	}
+	servertest.Eventually(t, "each key is present or counted as evicted", func() bool {
+		return int64(countPresent(c, "k", 0, steps*step))+infoOf(c, "evicted_keys") == steps*step
+	})
+}
+
 func TestCacheStaysFull(t *testing.T) {
 	long.Test(t, "needs eviction and compactions to keep pace in real time")
 	t.Parallel()

@@ -65,11 +65,12 @@ func (d *Decision) Pressure(s *Shard, b Backlog) (p Pressure) {
 
 // RateController computes a shard's write rate.
 type RateController struct {
-	base     float64       // 0 while there is no limit
-	measured float64       // moving average of the actual rate
-	peak     float64       // of measured; it decays slowly, so that a short pause of the writes does not lower the limit
-	calm     time.Duration // since there was pressure
-	unused   time.Duration // since the limit has delayed a write
+	base      float64       // 0 while there is no limit
+	measured  float64       // moving average of the actual rate
+	peak      float64       // of measured; it decays slowly, so that a short pause of the writes does not lower the limit
+	sustained float64       // like measured, over sustainedRateMemory
+	calm      time.Duration // since there was pressure
+	unused    time.Duration // since the limit has delayed a write
 }
 
 // Update returns the rate limit for the next interval, or 0 for none. The arguments describe the interval that has
@@ -77,7 +78,9 @@ type RateController struct {
 func (c *RateController) Update(pressure float64, elapsed, spent time.Duration, delayed bool) (rate float64) {
 	seconds := max(elapsed, time.Microsecond).Seconds()
 	c.measured += (spent.Seconds()/seconds - c.measured) * -math.Expm1(-seconds/rateMemory.Seconds())
-	c.peak = max(c.measured, c.peak*math.Exp(-seconds/releaseDelay.Seconds()))
+	running := min(seconds, rateMemory.Seconds()) // a longer interval means that the process was suspended
+	c.peak = max(c.measured, c.peak*math.Exp(-running/releaseDelay.Seconds()))
+	c.sustained += (c.measured - c.sustained) * -math.Expm1(-running/sustainedRateMemory.Seconds())
 	if c.calm += elapsed; pressure > 0 {
 		c.calm = 0
 	}
@@ -98,6 +101,9 @@ func (c *RateController) Update(pressure float64, elapsed, spent time.Duration, 
 	}
 	if pressure > targetPressure { // a limit far above the actual rate would take seconds to have an effect
 		next = min(next, max(c.peak, minInitialRate))
+	}
+	if pressure < severePressure { // the pressure stays high until a long compaction ends, however low the rate is
+		next = max(next, min(c.base, c.sustained/2))
 	}
 	c.base = max(next, minWriteRate)
 	return c.base * max(1-pressure*pressure, minRateFactor)

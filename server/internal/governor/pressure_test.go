@@ -83,3 +83,20 @@ func TestRateFollowsSlowCollector(t *testing.T) {
 		}
 	}
 }
+
+func TestRateDoesNotCollapseDuringLongCompaction(t *testing.T) {
+	const offered = 0.1
+	for _, pressure := range []float64{0.6, severePressure} {
+		var controller RateController
+		for range 20 * time.Second / RateInterval {
+			controller.Update(0, RateInterval, time.Duration(offered*float64(RateInterval)), false)
+		}
+		rate := offered
+		for range 6 * time.Second / RateInterval {
+			rate = controller.Update(pressure, RateInterval, time.Duration(rate*float64(RateInterval)), true)
+		}
+		if low, want := rate < offered/8, pressure >= severePressure; low != want {
+			t.Errorf("pressure %v: the rate falls from %v to %.3f; want it below an eighth: %t", pressure, offered, rate, want)
+		}
+	}
+}

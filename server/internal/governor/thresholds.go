@@ -211,6 +211,10 @@ const (
 	minInitialRate = 0.02
 	minRateFactor  = 0.25 // of the base rate, at the highest pressure
 
+	// Below severePressure, the base rate does not fall under half of the average rate over sustainedRateMemory.
+	severePressure      = 0.75
+	sustainedRateMemory = 5 * time.Second
+
 	rateMemory   = 250 * time.Millisecond // time constant of the measured rate
 	calmDelay    = time.Second            // without pressure, after which the base rate rises ever faster
 	releaseDelay = 2 * time.Second        // without pressure or delays, after which the limit is removed

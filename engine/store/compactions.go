@@ -2,6 +2,7 @@ package store
 
 import (
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -18,6 +19,7 @@ type compactions struct {
 		lock.Leaf
 		open     bool // between allow and Unregister
 		stopped  bool // allow no longer has an effect
+		failed   bool // a compaction has failed, and has not been followed by a pause yet
 		running  int
 		refusals int // number of refused calls of TrySchedule
 		grants   sync.WaitGroup
@@ -69,7 +71,7 @@ func (c *compactions) grant() {
 // Register records the database. Pebble calls it once, in Open.
 func (c *compactions) Register(_ int, db pebble.DBForCompaction) { c.db = db }
 
-// Unregister disables new compactions, and waits for grants in progress.
+// Unregister disables new compactions, and waits for grants and pauses in progress.
 func (c *compactions) Unregister() {
 	c.mu.Lock()
 	c.mu.open = false
@@ -101,9 +103,24 @@ func (c *compactions) MeasureCPU(pebble.CompactionGoroutineKind) {}
 // CumulativeStats yields the CPU. Pebble calls it periodically during a compaction.
 func (c *compactions) CumulativeStats(pebble.CompactionGrantHandleStats) { c.yield() }
 
-// Done records the end of a compaction.
+// noteFailure records that a compaction has failed. Pebble calls Done afterwards.
+func (c *compactions) noteFailure() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.failed = true
+}
+
+// Done records the end of a compaction. A failed one counts as running for another retryDelay.
 func (c *compactions) Done() {
 	c.mu.Lock()
+	if c.mu.failed && c.mu.open {
+		c.mu.failed = false
+		c.mu.grants.Add(1)
+		c.mu.Unlock()
+		time.Sleep(retryDelay)
+		c.mu.Lock()
+		c.mu.grants.Done()
+	}
 	c.mu.running--
 	c.mu.Unlock()
 	c.grant()

@@ -42,9 +42,9 @@ func (s *Store) noteDamage(err error) error {
 	return err
 }
 
-// tableStatsRetryDelay paces Pebble's collector of table statistics, which retries an unreadable table at once and forever.
-// The collector holds no lock when it reports the error.
-const tableStatsRetryDelay = 50 * time.Millisecond
+// retryDelay paces Pebble's collector of table statistics, and compactions of level 0. Both retry an unreadable table at once
+// and forever. Neither holds a lock during the pause.
+const retryDelay = 50 * time.Millisecond
 
 // damageLogInterval is how many errors about damaged tables share one log line. Background work repeats them.
 const damageLogInterval = 2048

@@ -109,7 +109,9 @@ func (s *Store) eventListener() *pebble.EventListener {
 				log.Error("compaction failed and will be retried", "error", err)
 			}
 			if isCalledBy("collectTableStats") {
-				time.Sleep(tableStatsRetryDelay)
+				time.Sleep(retryDelay)
+			} else {
+				s.compactions.noteFailure()
 			}
 		},
 		DataCorruption: func(info pebble.DataCorruptionInfo) {

@@ -150,6 +150,9 @@ func (s *Store) pebbleOptions() *pebble.Options {
 			},
 			FlushBegin: func(pebble.FlushInfo) { s.unflushedRemovals.Store(0) },
 			DataCorruption: func(info pebble.DataCorruptionInfo) {
+				if s.Err() != nil { // until the owner closes the Store, Pebble retries its background work without a pause
+					time.Sleep(pollInterval)
+				}
 				s.fail(fmt.Errorf("%s is damaged: %w", info.Path, info.Details))
 			},
 		},

@@ -1,0 +1,52 @@
+package store
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+func TestCompactionOfADamagedTableIsRetriedWithPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const maxFailures = 500
+		var failures atomic.Int64
+		var f *directFixture
+		fs := vfs.NewMem()
+		f = newDirectFixture(t, Options{FS: fs, Dir: "db", HoldCompactions: true, Damaged: func(error) {
+			if failures.Add(1) == maxFailures { // otherwise simulated time would never advance
+				f.store.compactions.stop()
+			}
+		}}, 50)
+		for range 3 * l0Sublevels {
+			f.checkpoint(nil, func(int) ([]byte, bool) { return make([]byte, 20), true })
+		}
+		synctest.Wait()
+		names, err := fs.List("db")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range names {
+			if !strings.HasSuffix(name, ".sst") {
+				continue
+			}
+			file, err := fs.OpenReadWrite("db/"+name, vfs.WriteCategoryUnspecified)
+			if err == nil {
+				_, err = file.WriteAt([]byte("damage"), 20)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			file.Close()
+		}
+		f.store.cache.SetSize(0)
+		f.store.AllowCompactions()
+		time.Sleep(10 * retryDelay)
+		if n := failures.Load(); n < 5 || n >= maxFailures {
+			t.Errorf("%d compactions failed within ten delays, want about 10", n)
+		}
+	})
+}

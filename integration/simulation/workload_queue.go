@@ -82,14 +82,34 @@ func (q *queue) work() (idle bool, err error) {
 	}
 	active, err := q.client.do("LRANGE", activeJobs, "0", "-1")
 	for _, job := range active.Elements {
-		number, _, _ := strings.Cut(job.Text, ":")
-		i, _ := strconv.Atoi(number)
-		q.taken[i] = true
+		q.markTaken(job.Text)
 		if _, err := q.client.do("LREM", activeJobs, "1", job.Text); err != nil {
 			return false, err
 		}
 	}
 	return err == nil && len(active.Elements) == 0, err
+}
+
+func (q *queue) markTaken(job string) {
+	number, _, _ := strings.Cut(job, ":")
+	i, _ := strconv.Atoi(number)
+	q.taken[i] = true
+}
+
+// workWithoutMoving completes one job where it is. It reports whether there was none.
+func (q *queue) workWithoutMoving() (idle bool, err error) {
+	for _, list := range []string{activeJobs, waitingJobs} {
+		last, err := q.client.do("LRANGE", list, "-1", "-1")
+		if err != nil {
+			return false, err
+		}
+		if len(last.Elements) > 0 {
+			q.markTaken(last.Elements[0].Text)
+			_, err = q.client.do("LREM", list, "-1", last.Elements[0].Text)
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 func (q *queue) verify() (err error) {
@@ -110,6 +130,9 @@ func (q *queue) checkLiveness() error {
 			if idle, err = q.work(); err != nil {
 				q.takes-- // each way of taking a job must work
 			}
+			if q.isRefusedAtMaxMemory(err) {
+				idle, err = q.workWithoutMoving()
+			}
 			return err
 		})
 		if err != nil {
@@ -122,6 +145,11 @@ func (q *queue) checkLiveness() error {
 		}
 	}
 	return nil
+}
+
+// isRefusedAtMaxMemory reports whether err is the refusal at maxmemory with overflow no. As in Redis, it includes moves.
+func (q *queue) isRefusedAtMaxMemory(err error) bool {
+	return q.owner.Features["no-overflow"] && hasCode(err, "OOM") && strings.Contains(err.Error(), "'maxmemory'")
 }
 
 // fill pushes jobs until the limit rejects one. That must happen before the queue has twice the size of the limit.

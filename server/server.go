@@ -41,6 +41,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/audit"
@@ -116,6 +117,8 @@ type Options struct {
 	OneOfMany bool
 	// SmallFiles makes the stores use value files of a few KiB, for nearly all values. It is for simulations.
 	SmallFiles bool
+	// WrapBucket, if set, wraps the buckets of backup-to and follow-from. It is for simulations.
+	WrapBucket func(backup.Bucket) backup.Bucket
 }
 
 // Start opens the data directory and starts listening. The server runs until Wait returns.
@@ -150,7 +153,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 		}
 	}()
 	options := node.Options{Network: peerNetwork(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, LeaseClock: o.LeaseClock,
-		OneOfMany: o.OneOfMany, SmallFiles: o.SmallFiles}
+		OneOfMany: o.OneOfMany, SmallFiles: o.SmallFiles, WrapBucket: o.WrapBucket}
 	options.Debug = srv.debugHandler()
 	if err := recovery.First(ctx, c, options, log); err != nil {
 		return nil, err

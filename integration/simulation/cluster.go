@@ -17,6 +17,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/integration/history"
 	"github.com/larder-db/larder/integration/nodes"
@@ -220,7 +221,7 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 	c.Load().LogSegmentSize = segmentSize // no server is reading the configuration yet
 	return server.StartWith(ctx, c, slog.New(suspendedLog{Handler: slog.NewTextHandler(&p.node.output, nil), suspension: &p.node.suspension}),
 		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.node.late, LeaseClock: p.node.leaseClock.now,
-			OneOfMany: true, SmallFiles: true})
+			OneOfMany: true, SmallFiles: true, WrapBucket: func(b backup.Bucket) backup.Bucket { return hostBucket{b, p.host} }})
 }
 
 // exit is called where a real server would exit its process.

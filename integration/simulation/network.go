@@ -116,6 +116,12 @@ func (h *Host) Kill() {
 	}
 }
 
+func (h *Host) isDead() bool {
+	h.network.mu.Lock()
+	defer h.network.mu.Unlock()
+	return h.dead
+}
+
 // opError returns the error of a failed call.
 func opError(op, address string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Addr: tcpAddr(address), Err: err}

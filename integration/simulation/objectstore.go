@@ -171,3 +171,24 @@ func (v storeView) Delete(ctx context.Context, names ...string) error {
 		return nil
 	})
 }
+
+// hostBucket is a bucket as one process sees it. The goroutines of a killed process run until they have shut down, and could
+// archive entries that its disk has lost, so their changes are discarded. Errors would delay the shutdown with retries.
+type hostBucket struct {
+	backup.Bucket
+	host *Host
+}
+
+func (b hostBucket) Put(ctx context.Context, name string, data []byte, ifAbsent bool) error {
+	if b.host.isDead() {
+		return nil
+	}
+	return b.Bucket.Put(ctx, name, data, ifAbsent)
+}
+
+func (b hostBucket) Delete(ctx context.Context, names ...string) error {
+	if b.host.isDead() {
+		return nil
+	}
+	return b.Bucket.Delete(ctx, names...)
+}

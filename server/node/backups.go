@@ -78,7 +78,13 @@ func (h serviceHost) Network() peer.Network                { return h.node.optio
 func (h serviceHost) Uptime() time.Duration                { return h.node.uptime() }
 func (h serviceHost) UnarchivedLogLimit() int64            { return h.node.unarchivedLogLimit() }
 
-func (h serviceHost) OpenBucket(location string) (backup.Bucket, error) { return OpenBucket(location) }
+func (h serviceHost) OpenBucket(location string) (backup.Bucket, error) {
+	bucket, err := OpenBucket(location)
+	if err == nil && h.node.options.WrapBucket != nil {
+		bucket = h.node.options.WrapBucket(bucket)
+	}
+	return bucket, err
+}
 
 func (h serviceHost) LeadsMeta() bool {
 	meta := h.Meta()

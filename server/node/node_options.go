@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
@@ -37,6 +38,8 @@ type Options struct {
 	OneOfMany bool
 	// SmallFiles makes the stores use value files of a few KiB, for nearly all values. It is for simulations.
 	SmallFiles bool
+	// WrapBucket, if set, wraps the buckets of backup-to and follow-from. It is for simulations.
+	WrapBucket func(backup.Bucket) backup.Bucket
 	// Debug, if set, serves the admin API's paths under /debug/.
 	Debug http.Handler
 }

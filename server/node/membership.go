@@ -183,18 +183,18 @@ func (h memberHost) SetBackupStatus(s *cluster.BackupStatus) {
 	h.node.services.backups.SetLeaderStatus(s)
 }
 
-func (h memberHost) Shard(id uint32) membership.Shard {
+func (h memberHost) Shard(id uint32) *membership.Shard {
 	if sh := h.node.Shard(id); sh != nil {
-		return shardHost{sh}
+		return &sh.membership
 	}
 	return nil
 }
 
-func (h memberHost) Shards() []membership.Shard {
+func (h memberHost) Shards() []*membership.Shard {
 	local := h.node.Local()
-	list := make([]membership.Shard, len(local))
+	list := make([]*membership.Shard, len(local))
 	for i, sh := range local {
-		list[i] = shardHost{sh}
+		list[i] = &sh.membership
 	}
 	return list
 }

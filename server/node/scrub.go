@@ -6,7 +6,6 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/uncached"
-	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/scrub"
 )
 
@@ -15,7 +14,7 @@ import (
 // openScrubber loads the saved progress of the node's scrubbing.
 func (n *Node) openScrubber() {
 	n.services.scrubber = scrub.Open(scrubHost{n}, scrub.Options{
-		Config: n.config, Log: n.log, Release: Version, BackgroundLoop: local.BackgroundLoop, Simulated: n.options.Files != nil,
+		Config: n.config, Log: n.log, Release: Version, Simulated: n.options.Files != nil,
 	})
 }
 
@@ -28,15 +27,14 @@ func (n *Node) ScrubStatus() cluster.ScrubStatus { return n.services.scrubber.St
 // scrubHost implements scrub.Node, which documents its methods.
 type scrubHost struct{ node *Node }
 
-func (h scrubHost) ID() string            { return h.node.Member.ID.Node }
-func (h scrubHost) Shards() []scrub.Shard { return scrubShards(h.node.Local()) }
-func (h scrubHost) Groups() []scrub.Shard { return scrubShards(h.node.All()) }
-func (h scrubHost) DiskUsage() int64      { return h.node.DiskUsage() }
-func (h scrubHost) Go(work func())        { h.node.tasks.Go(work) }
+func (h scrubHost) ID() string             { return h.node.Member.ID.Node }
+func (h scrubHost) Shards() []*scrub.Shard { return scrubShards(h.node.Local()) }
+func (h scrubHost) Groups() []*scrub.Shard { return scrubShards(h.node.All()) }
+func (h scrubHost) DiskUsage() int64       { return h.node.DiskUsage() }
 
-func (h scrubHost) Shard(id uint32) scrub.Shard {
+func (h scrubHost) Shard(id uint32) *scrub.Shard {
 	if sh := h.node.Shard(id); sh != nil {
-		return shardHost{sh}
+		return &sh.scrub
 	}
 	return nil
 }
@@ -63,9 +61,9 @@ func (h scrubHost) RemoteDigest(ctx context.Context, id cluster.NodeID, q cluste
 	return cluster.DigestResponse{}, errors.New("unknown node")
 }
 
-func scrubShards(shards []*Shard) (list []scrub.Shard) {
+func scrubShards(shards []*Shard) (list []*scrub.Shard) {
 	for _, sh := range shards {
-		list = append(list, shardHost{sh})
+		list = append(list, &sh.scrub)
 	}
 	return list
 }

@@ -52,7 +52,6 @@ type Shard struct {
 	Group   *raftfsm.Group
 	Search  *replica.Replica // nil for the meta group
 	raftLog *aof.ShardLog
-	syncs   membership.SyncRequests
 	Watches *waiting.Watches
 	Waiters *waiting.Waiters
 	Leases  *waiting.Leases
@@ -69,18 +68,19 @@ type Shard struct {
 	Queries    context.Context
 	endQueries context.CancelFunc
 
-	core     local.Shard // shared with the components below
-	space    *diskspace.Shard
-	memory   *memory.Shard
-	eviction *eviction.Shard
-	warmup   *warmup.Shard // nil for the meta group
-	jobs     [jobKinds]atomic.Bool
+	core       local.Shard // shared with the components below
+	space      *diskspace.Shard
+	memory     *memory.Shard
+	eviction   *eviction.Shard
+	scrub      scrub.Shard
+	membership membership.Shard
+	warmup     *warmup.Shard // nil for the meta group
+	jobs       [jobKinds]atomic.Bool
 
 	LockHad atomic.Uint64 // incremented whenever the job of LockIsFree acquires the keyspace lock
 
 	archive *backups.Archive // nil for the meta group
 
-	digests       scrub.DigestJobs
 	unfitSnapshot atomic.Pointer[logPosition] // of a snapshot for which the disk had no room; see shard_outdated.go
 
 	compactionsHeld atomic.Bool // compactions are held until the backlog is applied (applyBacklog)
@@ -246,6 +246,8 @@ func (sh *Shard) createComponents() {
 	sh.space = n.space.NewShard(&sh.core, shardHost{sh})
 	sh.eviction = n.evictor.NewShard(sh.space, shardHost{sh})
 	sh.memory = n.memory.NewShard(sh.eviction)
+	sh.scrub = scrub.Shard{Shard: &sh.core, ReportDamage: sh.ReportDamage}
+	sh.membership = membership.Shard{Shard: &sh.core, Brake: func(commands [][][]byte) error { return n.Member.Brake(sh, commands) }}
 }
 
 // attachKeyspace configures the keyspace of a newly opened engine, and creates the parts of the shard that observe it.

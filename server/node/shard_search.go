@@ -69,7 +69,7 @@ func (e indexedEngine) Apply(index, term uint64, entry []byte, b *engine.Batch) 
 	if err := e.shard.Engine.Apply(index, term, entry, b); err != nil {
 		return err
 	}
-	e.shard.digests.CaptureIfMarker(e.shard.Engine, index, entry)
+	e.shard.scrub.CaptureIfMarker(index, entry)
 	return nil
 }
 

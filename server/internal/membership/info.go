@@ -22,7 +22,7 @@ func (m *Member) CountReplicas(shard uint32, committed uint64) (f ReplicaFigures
 		return f
 	}
 	s := v.Shard(shard)
-	silent, readers, followers := m.unresponsiveFilter(), v.Document.Readers(s), sh.Group().Followers()
+	silent, readers, followers := m.unresponsiveFilter(), v.Document.Readers(s), sh.Group.Followers()
 	f.ReadersWanted = v.Document.ReadReplicas
 	for _, id := range s.Replicas {
 		at := slices.IndexFunc(followers, func(r raftfsm.Follower) bool { return cluster.NodeID(r.ID) == id })

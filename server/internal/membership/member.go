@@ -31,14 +31,15 @@ import (
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/datadir"
+	"github.com/larder-db/larder/server/internal/local"
 )
 
 // Node is what a Member needs of its node.
 type Node interface {
 	// Shard returns the open shard with the given ID, or nil.
-	Shard(id uint32) Shard
+	Shard(id uint32) *Shard
 	// Shards returns the open shards, without the meta group.
-	Shards() []Shard
+	Shards() []*Shard
 	// SyncLog syncs the log.
 	SyncLog() error
 	// Checkpointing reports whether a checkpoint is running, to which migrations yield.
@@ -56,19 +57,12 @@ type Node interface {
 }
 
 // Shard is the node's replica of a shard.
-type Shard interface {
-	ID() uint32
-	Group() *raftfsm.Group
-	Engine() *engine.Engine
-	// Context is cancelled when the shard starts to close.
-	Context() context.Context
-	// Use keeps the shard open until Unuse. It returns false if the shard is closing.
-	Use() bool
-	Unuse()
-	// SyncRequests returns the same value for as long as the shard is open.
-	SyncRequests() *SyncRequests
+type Shard struct {
+	*local.Shard
 	// Brake returns an error if the shard cannot accept a migration's commands now.
-	Brake(commands [][][]byte) error
+	Brake func(commands [][][]byte) error
+
+	syncs syncRequests
 }
 
 // Identity is the content of node.json.

@@ -66,7 +66,7 @@ func (g *migrations) startDrivers(ctx context.Context, v *cluster.View) {
 	for i := range v.Document.Migrations {
 		one := &v.Document.Migrations[i]
 		sh := g.member.node.Shard(one.From)
-		if sh == nil || !sh.Group().CanRead() {
+		if sh == nil || !sh.Group.CanRead() {
 			continue
 		}
 		driver := g.newDriver(sh, one)
@@ -79,7 +79,7 @@ func (g *migrations) startDrivers(ctx context.Context, v *cluster.View) {
 				return
 			}
 			defer sh.Unuse()
-			term := sh.Group().LeaderTerm()
+			term := sh.Group.LeaderTerm()
 			g.finishDriver(one, term, g.runDriver(ctx, sh, driver, one.ID))
 		})
 	}
@@ -98,8 +98,8 @@ func (g *migrations) forgetFinished(v *cluster.View) {
 
 // newDriver creates and registers a migration's driver. It returns nil if the migration already has one, is paused or
 // waiting for a retry, or would exceed maxConcurrentCopies.
-func (g *migrations) newDriver(sh Shard, one *cluster.Migration) *cluster.Migrator {
-	term := sh.Group().LeaderTerm()
+func (g *migrations) newDriver(sh *Shard, one *cluster.Migration) *cluster.Migrator {
+	term := sh.Group.LeaderTerm()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	copies := one.State == cluster.MigrationCopying
@@ -110,8 +110,8 @@ func (g *migrations) newDriver(sh Shard, one *cluster.Migration) *cluster.Migrat
 	}
 	m := g.member
 	driver := cluster.NewMigrator(cluster.MigratorOptions{
-		Document: m.Meta.Load(), Source: cluster.GroupLog{Group: sh.Group(), Loop: MigrationLoop},
-		Export: sh.Engine().SlotExport, Seed: sh.Engine().Keys().Seed, Target: m.LeaderLog, Busy: m.node.Checkpointing, Logger: m.log,
+		Document: m.Meta.Load(), Source: cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop},
+		Export: sh.Engine.SlotExport, Seed: sh.Engine.Keys().Seed, Target: m.LeaderLog, Busy: m.node.Checkpointing, Logger: m.log,
 	})
 	if g.mu.drivers == nil {
 		g.mu.drivers, g.mu.stopped = map[uint64]*cluster.Migrator{}, map[uint64]pausedMigration{}
@@ -141,13 +141,13 @@ func (g *migrations) finishDriver(begun *cluster.Migration, term uint64, err err
 }
 
 // runDriver runs a driver until it finishes or this node no longer leads the source shard.
-func (g *migrations) runDriver(ctx context.Context, sh Shard, driver *cluster.Migrator, id uint64) error {
+func (g *migrations) runDriver(ctx context.Context, sh *Shard, driver *cluster.Migrator, id uint64) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	defer context.AfterFunc(sh.Context(), stop)()
+	defer context.AfterFunc(sh.Ctx, stop)()
 	go func() { // exits when runDriver returns and cancels ctx
 		for range background.Every(ctx, migrationPollInterval, nil) {
-			if !sh.Group().CanRead() {
+			if !sh.Group.CanRead() {
 				stop()
 			}
 		}
@@ -172,7 +172,7 @@ func (m *Member) MigrationStatus() map[uint64]cluster.Drive {
 	g.mu.Unlock()
 	list := make(map[uint64]cluster.Drive, len(driven))
 	for id, r := range stopped {
-		if sh := m.node.Shard(r.from); sh != nil && sh.Group().CanRead() && r.lastErr != "" {
+		if sh := m.node.Shard(r.from); sh != nil && sh.Group.CanRead() && r.lastErr != "" {
 			list[id] = cluster.Drive{Trouble: r.lastErr}
 		}
 	}
@@ -187,7 +187,7 @@ func (m *Member) LeaderLog(id uint32) cluster.ShardLog {
 	return cluster.RemoteLog{Shard: id, Client: m.Client, View: m.View, Local: m.LocalLog, Patience: targetLeaderTimeout,
 		Leader: func(id uint32) cluster.NodeID {
 			if sh := m.node.Shard(id); sh != nil {
-				_, leader := sh.Group().Leader()
+				_, leader := sh.Group.Leader()
 				return cluster.NodeID(leader)
 			}
 			return ""
@@ -196,8 +196,8 @@ func (m *Member) LeaderLog(id uint32) cluster.ShardLog {
 
 // LocalLog returns a handle for proposing to a shard if this node leads it, and otherwise nil.
 func (m *Member) LocalLog(id uint32) cluster.ShardLog {
-	if sh := m.node.Shard(id); sh != nil && sh.Group().State() == raft.Leader {
-		return cluster.GroupLog{Group: sh.Group(), Loop: MigrationLoop, Brake: sh.Brake}
+	if sh := m.node.Shard(id); sh != nil && sh.Group.State() == raft.Leader {
+		return cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop, Brake: sh.Brake}
 	}
 	return nil
 }

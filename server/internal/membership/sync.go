@@ -19,8 +19,8 @@ const (
 	syncRetryDelay = 250 * time.Millisecond
 )
 
-// SyncRequests is the state of the sync requests for one shard.
-type SyncRequests struct {
+// syncRequests is the state of the sync requests for one shard.
+type syncRequests struct {
 	mu     lock.Leaf
 	byNode map[string]syncRequest
 }
@@ -35,21 +35,21 @@ type syncRequest struct {
 // of the shard, or this node. Progress reports the result.
 func (m *Member) RequestSync(shard uint32, node string) {
 	sh := m.node.Shard(shard)
-	if sh == nil || !sh.SyncRequests().begin(node) {
+	if sh == nil || !sh.syncs.begin(node) {
 		return
 	}
 	m.syncing.Go(func() {
 		if node == m.ID.Node {
-			sh.SyncRequests().end(node, cluster.SyncedEntry{}, m.node.SyncLog())
+			sh.syncs.end(node, cluster.SyncedEntry{}, m.node.SyncLog())
 			return
 		}
-		ctx, cancel := context.WithTimeout(sh.Context(), syncRequestTimeout)
+		ctx, cancel := context.WithTimeout(sh.Ctx, syncRequestTimeout)
 		defer cancel()
 		last, err := cluster.SyncedEntry{}, cluster.ErrNoDocument
 		if v := m.View(); v != nil {
 			last, err = m.Client.SyncLog(ctx, v.Address(cluster.NodeID(node)), shard)
 		}
-		sh.SyncRequests().end(node, last, err)
+		sh.syncs.end(node, last, err)
 	})
 }
 
@@ -60,15 +60,15 @@ func (m *Member) syncLog(shard uint32) (last cluster.SyncedEntry, err error) {
 		return last, fmt.Errorf("this node has no replica of shard %d", shard)
 	}
 	defer sh.Unuse()
-	last.Index = sh.Group().LastIndex()
-	if last.Term, err = sh.Group().TermAt(last.Index); err != nil {
+	last.Index = sh.Group.LastIndex()
+	if last.Term, err = sh.Group.TermAt(last.Index); err != nil {
 		return last, fmt.Errorf("entry %d of shard %d: %w", last.Index, shard, err)
 	}
 	return last, m.node.SyncLog()
 }
 
 // begin reports whether a request to node may start now, and if so marks it as in flight.
-func (x *SyncRequests) begin(node string) bool {
+func (x *syncRequests) begin(node string) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	r := x.byNode[node]
@@ -84,7 +84,7 @@ func (x *SyncRequests) begin(node string) bool {
 }
 
 // end records the result of a request.
-func (x *SyncRequests) end(node string, synced cluster.SyncedEntry, err error) {
+func (x *syncRequests) end(node string, synced cluster.SyncedEntry, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if err != nil {
@@ -95,7 +95,7 @@ func (x *SyncRequests) end(node string, synced cluster.SyncedEntry, err error) {
 }
 
 // syncedIndex returns the last index that node is known to have synced of the log of the leader of term.
-func (x *SyncRequests) syncedIndex(node string, term uint64) uint64 {
+func (x *syncRequests) syncedIndex(node string, term uint64) uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if last := x.byNode[node].synced; last.Term == term {

@@ -26,8 +26,8 @@ func (m *Member) Map() *ClusterMap {
 	}
 	now := &cachedMap{view: v, unresponsive: m.unresponsiveNodes(), leaders: map[uint32]leadership{}}
 	for _, sh := range m.node.Shards() {
-		leader, term := m.LeaderOf(v, sh.ID())
-		now.leaders[sh.ID()] = leadership{leader, term}
+		leader, term := m.LeaderOf(v, sh.ID)
+		now.leaders[sh.ID] = leadership{leader, term}
 	}
 	if last := m.lastMap.Load(); last != nil && last.view == v && slices.Equal(last.unresponsive, now.unresponsive) && maps.Equal(last.leaders, now.leaders) {
 		return last.result
@@ -61,8 +61,8 @@ type leadership struct {
 // LeaderOf returns a shard's leader and term according to the local replica, or according to v if there is none.
 func (m *Member) LeaderOf(v *cluster.View, id uint32) (cluster.NodeID, uint64) {
 	if sh := m.node.Shard(id); sh != nil {
-		_, leader := sh.Group().Leader()
-		return cluster.NodeID(leader), sh.Group().Term()
+		_, leader := sh.Group.Leader()
+		return cluster.NodeID(leader), sh.Group.Term()
 	}
 	if s := v.Shard(id); s != nil {
 		return s.Leader, s.Term
@@ -76,15 +76,15 @@ func (m *Member) Progress(id uint32) ShardProgress {
 	if sh == nil {
 		return ShardProgress{}
 	}
-	p := ShardProgress{Applied: sh.Engine().AppliedIndex()}
-	if !sh.Group().IsSoleVoter() { // needed only for comparison with other replicas' offsets
-		p.Log = sh.Group().LastIndex()
+	p := ShardProgress{Applied: sh.Engine.AppliedIndex()}
+	if !sh.Group.IsSoleVoter() { // needed only for comparison with other replicas' offsets
+		p.Log = sh.Group.LastIndex()
 	}
 	always := m.config.Load().AppendFsync == config.FsyncAlways
-	for _, f := range sh.Group().Followers() {
+	for _, f := range sh.Group.Followers() {
 		r := ReplicaProgress{Node: string(f.ID), Held: f.Match, Behind: f.Silent, Online: f.Silent < unresponsiveAfter, Learner: f.Suffrage != raft.Voter}
 		if r.Synced = f.Match; !always {
-			r.Synced = sh.SyncRequests().syncedIndex(r.Node, sh.Group().Term())
+			r.Synced = sh.syncs.syncedIndex(r.Node, sh.Group.Term())
 		}
 		p.Replicas = append(p.Replicas, r)
 	}
@@ -119,8 +119,8 @@ func (m *Member) Transfer(ctx context.Context, id uint32, to string) error {
 // successors returns the responsive voters of a shard other than its leader. If this node is the leader, the most
 // up-to-date ones come first.
 func (m *Member) successors(v *cluster.View, s *cluster.Shard) (list []string) {
-	if sh := m.node.Shard(s.ID); sh != nil && sh.Group().CanRead() {
-		for _, f := range sh.Group().Successors() {
+	if sh := m.node.Shard(s.ID); sh != nil && sh.Group.CanRead() {
+		for _, f := range sh.Group.Successors() {
 			list = append(list, string(f.ID))
 		}
 		return list
@@ -185,16 +185,16 @@ func (m *Member) retryTransfer(ctx context.Context, id uint32, to string, patien
 }
 
 // requestTransfer asks a shard's leader once to transfer leadership. sh is the local replica, or nil.
-func (m *Member) requestTransfer(ctx context.Context, v *cluster.View, sh Shard, id uint32, to string) error {
-	if sh != nil && sh.Group().CanRead() {
+func (m *Member) requestTransfer(ctx context.Context, v *cluster.View, sh *Shard, id uint32, to string) error {
+	if sh != nil && sh.Group.CanRead() {
 		if to == "" {
-			return sh.Group().TransferToFurthest()
+			return sh.Group.TransferToFurthest()
 		}
-		return sh.Group().TransferLeadership(raft.ServerID(to), raft.ServerAddress(v.Address(cluster.NodeID(to))))
+		return sh.Group.TransferLeadership(raft.ServerID(to), raft.ServerAddress(v.Address(cluster.NodeID(to))))
 	}
 	leader := cluster.NodeID("")
 	if sh != nil {
-		_, known := sh.Group().Leader()
+		_, known := sh.Group.Leader()
 		leader = cluster.NodeID(known)
 	} else if s := v.Shard(id); s != nil {
 		leader = s.Leader

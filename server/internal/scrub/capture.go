@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/cluster"
@@ -18,12 +17,6 @@ const digestLoop = 1<<32 - 16
 
 // captureTimeout is how long a replica waits for a marker entry.
 const captureTimeout = 2 * digestTimeout
-
-// DigestJobs is a replica's part in a comparison (digests.go).
-type DigestJobs struct {
-	waiting atomic.Pointer[digestJob] // for its marker; whoever removes a job from here must send to its captured
-	latest  atomic.Pointer[digestJob]
-}
 
 // digestJob computes the digest of one range.
 type digestJob struct {
@@ -53,18 +46,18 @@ func (s *Scrubber) Digest(ctx context.Context, q cluster.DigestRequest) (none cl
 	}
 	switch q.Step {
 	case cluster.DigestPrepare:
-		s.updateDigestPass(sh.ID(), func(p *digestPass) {
+		s.updateDigestPass(sh.ID, func(p *digestPass) {
 			if !p.Running || q.From == (keyspace.DigestPosition{}) {
 				p.begin(time.Now())
 			}
 			p.Next, p.Findings = q.From, q.Mismatches
 		})
-		if sh.Group().IsDamaged() {
+		if sh.Group.IsDamaged() {
 			return none, errors.New("the replica is damaged")
 		}
 		s.prepareDigest(sh, q.From, q.Index)
 	case cluster.DigestCollect:
-		job := sh.DigestJobs().latest.Load()
+		job := sh.latestJob.Load()
 		if job == nil || job.from != q.From {
 			return none, errNoMarker
 		}
@@ -77,7 +70,7 @@ func (s *Scrubber) Digest(ctx context.Context, q cluster.DigestRequest) (none cl
 	case cluster.DigestDiverged:
 		sh.ReportDamage(fmt.Errorf("%w at log index %d", raftfsm.ErrDiverged, q.Index))
 	case cluster.DigestFinish:
-		s.updateDigestPass(sh.ID(), func(p *digestPass) {
+		s.updateDigestPass(sh.ID, func(p *digestPass) {
 			p.Findings = q.Mismatches
 			p.complete(time.Now())
 		})
@@ -88,11 +81,11 @@ func (s *Scrubber) Digest(ctx context.Context, q cluster.DigestRequest) (none cl
 }
 
 // prepareDigest starts a job that waits for the next marker entry after an index. It replaces a job that still waits.
-func (s *Scrubber) prepareDigest(sh Shard, from keyspace.DigestPosition, after uint64) {
+func (s *Scrubber) prepareDigest(sh *Shard, from keyspace.DigestPosition, after uint64) {
 	job := &digestJob{from: from, after: after, captured: make(chan capturedRange, 1), done: make(chan struct{})}
-	sh.DigestJobs().latest.Store(job)
+	sh.latestJob.Store(job)
 	waits := make(chan struct{})
-	s.node.Go(func() {
+	sh.Tasks.Go(func() {
 		defer close(job.done)
 		if !sh.Use() {
 			job.err = raftfsm.ErrClosed
@@ -100,7 +93,7 @@ func (s *Scrubber) prepareDigest(sh Shard, from keyspace.DigestPosition, after u
 			return
 		}
 		defer sh.Unuse()
-		if old := sh.DigestJobs().waiting.Swap(job); old != nil {
+		if old := sh.waitingJob.Swap(job); old != nil {
 			old.captured <- capturedRange{err: errNoMarker}
 		}
 		close(waits)
@@ -110,11 +103,11 @@ func (s *Scrubber) prepareDigest(sh Shard, from keyspace.DigestPosition, after u
 }
 
 // computeDigest waits for the job's range to be captured, and reads it.
-func (s *Scrubber) computeDigest(sh Shard, job *digestJob) (a cluster.DigestResponse, err error) {
-	ctx, cancel := context.WithTimeout(sh.Context(), captureTimeout)
+func (s *Scrubber) computeDigest(sh *Shard, job *digestJob) (a cluster.DigestResponse, err error) {
+	ctx, cancel := context.WithTimeout(sh.Ctx, captureTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
-		if sh.DigestJobs().waiting.CompareAndSwap(job, nil) {
+		if sh.waitingJob.CompareAndSwap(job, nil) {
 			job.captured <- capturedRange{err: errNoMarker}
 		}
 	})()
@@ -129,16 +122,16 @@ func (s *Scrubber) computeDigest(sh Shard, job *digestJob) (a cluster.DigestResp
 	return a, errors.Join(err, c.Close())
 }
 
-// CaptureIfMarker must be called after each log entry has been applied to e, and before the next one.
-func (j *DigestJobs) CaptureIfMarker(e *engine.Engine, index uint64, entry []byte) {
-	job := j.waiting.Load()
+// CaptureIfMarker must be called after each log entry has been applied, and before the next one.
+func (sh *Shard) CaptureIfMarker(index uint64, entry []byte) {
+	job := sh.waitingJob.Load()
 	if job == nil || index <= job.after {
 		return
 	}
-	if h, _, err := engine.DecodeHeader(entry); err != nil || h.Origin.Loop != digestLoop || !j.waiting.CompareAndSwap(job, nil) {
+	if h, _, err := engine.DecodeHeader(entry); err != nil || h.Origin.Loop != digestLoop || !sh.waitingJob.CompareAndSwap(job, nil) {
 		return
 	}
 	begun := time.Now()
-	c, err := e.Keys().CaptureRange(job.from)
+	c, err := sh.Engine.Keys().CaptureRange(job.from)
 	job.captured <- capturedRange{c, index, time.Since(begun), err}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/background"
+	"github.com/larder-db/larder/server/internal/local"
 )
 
 // A shard's leader compares the replicas one range of records at a time. It asks them to prepare, and proposes an empty
@@ -50,19 +51,19 @@ func (s *Scrubber) updateDigestPass(shard uint32, change func(*digestPass)) {
 // compareShards continues or starts the comparisons that are due or requested, of the shards that this node leads.
 func (s *Scrubber) compareShards(ctx context.Context, r *scrubRun) {
 	state, interval := s.state(), s.Config.Load().ScrubInterval
-	compare := func(sh Shard) {
-		pass := s.digestPass(sh.ID())
-		servers, _ := sh.Group().Configuration()
-		if len(servers) < 2 || !sh.Group().CanRead() || !r.requested && !pass.isDue(time.Now(), state.firstDue(interval), interval) {
+	compare := func(sh *Shard) {
+		pass := s.digestPass(sh.ID)
+		servers, _ := sh.Group.Configuration()
+		if len(servers) < 2 || !sh.Group.CanRead() || !r.requested && !pass.isDue(time.Now(), state.firstDue(interval), interval) {
 			return
 		}
 		c := &comparison{scrubRun: r, shard: sh, failures: map[raft.ServerID]int{}}
 		if pass.Running && !r.requested {
 			c.next, c.mismatches = pass.Next, pass.Findings
 		}
-		err := c.run(sh.Context())
-		if err != nil && sh.Context().Err() == nil && ctx.Err() == nil && !errors.Is(err, errScrubInterrupted) && (r.requested || sh.Group().CanRead()) {
-			c.noteProblem(fmt.Sprintf("the replicas of shard %d cannot be compared: %v", sh.ID(), err))
+		err := c.run(sh.Ctx)
+		if err != nil && sh.Ctx.Err() == nil && ctx.Err() == nil && !errors.Is(err, errScrubInterrupted) && (r.requested || sh.Group.CanRead()) {
+			c.noteProblem(fmt.Sprintf("the replicas of shard %d cannot be compared: %v", sh.ID, err))
 		}
 	}
 	for _, sh := range s.node.Shards() {
@@ -76,7 +77,7 @@ func (s *Scrubber) compareShards(ctx context.Context, r *scrubRun) {
 // comparison is one run over a shard.
 type comparison struct {
 	*scrubRun
-	shard      Shard
+	shard      *Shard
 	next       keyspace.DigestPosition
 	mismatches int64
 	failures   map[raft.ServerID]int
@@ -90,16 +91,16 @@ type replicaDigest struct {
 
 // noteProblem shows a problem in the status, and logs it unless it is known.
 func (c *comparison) noteProblem(problem string) {
-	if problem = background.OneLine(problem); c.scrubber.digestPass(c.shard.ID()).Problem != problem {
+	if problem = background.OneLine(problem); c.scrubber.digestPass(c.shard.ID).Problem != problem {
 		c.scrubber.Log.Warn("scrub: " + problem)
-		c.scrubber.updateDigestPass(c.shard.ID(), func(p *digestPass) { p.Problem = problem })
+		c.scrubber.updateDigestPass(c.shard.ID, func(p *digestPass) { p.Problem = problem })
 	}
 }
 
 // run compares the remaining ranges.
 func (c *comparison) run(ctx context.Context) error {
 	for attempt := 1; ; {
-		next, more := c.shard.Engine().Keys().NextDigestPosition(c.next)
+		next, more := c.shard.Engine.Keys().NextDigestPosition(c.next)
 		if !more {
 			break
 		}
@@ -107,21 +108,21 @@ func (c *comparison) run(ctx context.Context) error {
 		cpu, err := c.compareRange(ctx)
 		if err == nil {
 			attempt = 1
-		} else if attempt++; attempt > maxDigestFailures || !c.shard.Group().CanRead() {
+		} else if attempt++; attempt > maxDigestFailures || !c.shard.Group.CanRead() {
 			return err
 		}
 		if err := c.rest(ctx, cpu, 0); err != nil {
 			return err
 		}
 	}
-	servers, _ := c.shard.Group().Configuration()
+	servers, _ := c.shard.Group.Configuration()
 	c.ask(ctx, slices.DeleteFunc(slices.Clone(servers), c.isLeftOut), cluster.DigestFinish, 0)
 	for _, s := range servers {
 		if c.failures[s.ID] > 0 && c.mismatches == 0 {
-			c.noteProblem(fmt.Sprintf("node %.8s was left out of the comparison of shard %d: it is down, behind, damaged or of another release", s.ID, c.shard.ID()))
+			c.noteProblem(fmt.Sprintf("node %.8s was left out of the comparison of shard %d: it is down, behind, damaged or of another release", s.ID, c.shard.ID))
 		}
 	}
-	c.scrubber.Log.Info("the scrub has compared the replicas", "shard", c.shard.ID(), "mismatches", c.mismatches)
+	c.scrubber.Log.Info("the scrub has compared the replicas", "shard", c.shard.ID, "mismatches", c.mismatches)
 	return nil
 }
 
@@ -131,7 +132,7 @@ func (c *comparison) isLeftOut(s raft.Server) bool { return c.failures[s.ID] >= 
 func (c *comparison) ask(ctx context.Context, servers []raft.Server, step cluster.DigestStep, index uint64) (responses []replicaDigest) {
 	ctx, cancel := context.WithTimeout(ctx, digestTimeout)
 	defer cancel()
-	node, q := c.scrubber.node, cluster.DigestRequest{Step: step, Shard: c.shard.ID(), From: c.next, Index: index, Mismatches: c.mismatches}
+	node, q := c.scrubber.node, cluster.DigestRequest{Step: step, Shard: c.shard.ID, From: c.next, Index: index, Mismatches: c.mismatches}
 	all, errs := make([]replicaDigest, len(servers)), make([]error, len(servers))
 	var calls sync.WaitGroup
 	for i, s := range servers {
@@ -163,7 +164,7 @@ func serversOf(digests []replicaDigest) (servers []raft.Server) {
 // compareRange compares the range at c.next and advances that. It returns the CPU time of all replicas together, because
 // this node does as much for the leaders of its other shards.
 func (c *comparison) compareRange(ctx context.Context) (cpu time.Duration, err error) {
-	group := c.shard.Group()
+	group := c.shard.Group
 	members, _ := group.Configuration()
 	servers := slices.DeleteFunc(slices.Clone(members), c.isLeftOut)
 	for _, s := range servers {
@@ -171,7 +172,7 @@ func (c *comparison) compareRange(ctx context.Context) (cpu time.Duration, err e
 	}
 	cpu = time.Duration(len(members)) * digestOverhead
 	errTooFew := errors.New("fewer than two are up to date, intact and of this release")
-	prepared := c.ask(ctx, servers, cluster.DigestPrepare, c.shard.Engine().AppliedIndex())
+	prepared := c.ask(ctx, servers, cluster.DigestPrepare, c.shard.Engine.AppliedIndex())
 	if len(prepared) < 2 {
 		return cpu, errTooFew
 	}
@@ -179,7 +180,7 @@ func (c *comparison) compareRange(ctx context.Context) (cpu time.Duration, err e
 	defer cancel()
 	index, _, err := group.Mark(marking, raftfsm.Hold{}, digestLoop, func() {})
 	if err == nil { // followers learn of a commit with the next entry
-		_, _, err = group.Mark(marking, raftfsm.Hold{}, c.scrubber.BackgroundLoop, func() {})
+		_, _, err = group.Mark(marking, raftfsm.Hold{}, local.BackgroundLoop, func() {})
 	}
 	if err != nil {
 		return cpu, err
@@ -232,9 +233,9 @@ func (c *comparison) handleMismatch(ctx context.Context, index uint64, digests [
 		diverged = append(diverged, digests[i].server)
 		verdict = fmt.Sprintf("node %.8s is in the minority, and will be repaired", digests[i].server.ID)
 	}
-	c.scrubber.updateDigestPass(c.shard.ID(), func(p *digestPass) { p.Findings = c.mismatches })
+	c.scrubber.updateDigestPass(c.shard.ID, func(p *digestPass) { p.Findings = c.mismatches })
 	if c.mismatches == 1 || len(diverged) > 0 {
-		c.noteProblem(fmt.Sprintf("the replicas of shard %d differ at log index %d, from slot %d on: %s", c.shard.ID(), index, c.next.Slot, verdict))
+		c.noteProblem(fmt.Sprintf("the replicas of shard %d differ at log index %d, from slot %d on: %s", c.shard.ID, index, c.next.Slot, verdict))
 	}
 	c.ask(ctx, diverged, cluster.DigestDiverged, index)
 }

@@ -66,14 +66,14 @@ func (f *fileScrub) publish() { f.scrubber.updateScrub(func(s *scrubState) { s.F
 // run verifies the remaining files of the pass.
 func (f *fileScrub) run(ctx context.Context) error {
 	node := f.scrubber.node
-	for _, sh := range slices.SortedFunc(slices.Values(node.Groups()), func(a, b Shard) int { return cmp.Compare(a.ID(), b.ID()) }) {
-		if sh.ID() < f.pass.Shard {
+	for _, sh := range slices.SortedFunc(slices.Values(node.Groups()), func(a, b *Shard) int { return cmp.Compare(a.ID, b.ID) }) {
+		if sh.ID < f.pass.Shard {
 			continue
 		}
-		if sh.ID() > f.pass.Shard { // the cursors may be those of a shard that has left
-			f.pass.Shard, f.pass.Store, f.pass.Search = sh.ID(), store.ScrubCursor{}, uncached.Cursor{}
+		if sh.ID > f.pass.Shard { // the cursors may be those of a shard that has left
+			f.pass.Shard, f.pass.Store, f.pass.Search = sh.ID, store.ScrubCursor{}, uncached.Cursor{}
 		}
-		if err := f.verifyShard(ctx, sh); err != nil && (sh.Context().Err() == nil || ctx.Err() != nil) {
+		if err := f.verifyShard(ctx, sh); err != nil && (sh.Ctx.Err() == nil || ctx.Err() != nil) {
 			return err
 		}
 	}
@@ -96,16 +96,16 @@ func (f *fileScrub) run(ctx context.Context) error {
 }
 
 // verifyShard verifies the files of a shard's store and search indexes.
-func (f *fileScrub) verifyShard(ctx context.Context, sh Shard) error {
+func (f *fileScrub) verifyShard(ctx context.Context, sh *Shard) error {
 	if !sh.Use() {
 		return nil
 	}
 	defer sh.Unuse()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(sh.Context(), cancel)()
+	defer context.AfterFunc(sh.Ctx, cancel)()
 	err := f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) {
-		return sh.Engine().Store().ScrubNext(&f.pass.Store, pace)
+		return sh.Engine.Store().ScrubNext(&f.pass.Store, pace)
 	},
 		func(damage error) bool {
 			if errors.Is(damage, store.ErrCorrupt) {
@@ -113,10 +113,10 @@ func (f *fileScrub) verifyShard(ctx context.Context, sh Shard) error {
 			}
 			return true
 		})
-	if err != nil {
+	if err != nil || sh.Search == nil {
 		return err
 	}
-	return f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) { return sh.ScrubSearch(&f.pass.Search, pace) },
+	return f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) { return sh.Search.ScrubNext(&f.pass.Search, pace) },
 		func(error) bool { return false }) // the indexes are being rebuilt
 }
 

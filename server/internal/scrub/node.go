@@ -10,12 +10,12 @@ package scrub
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/uncached"
-	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/local"
 )
 
 // Node is what a Scrubber needs of its node.
@@ -23,11 +23,11 @@ type Node interface {
 	// ID returns the node's ID.
 	ID() string
 	// Shard returns the open shard with the given ID, or nil.
-	Shard(id uint32) Shard
+	Shard(id uint32) *Shard
 	// Shards returns the open shards, without the meta group.
-	Shards() []Shard
+	Shards() []*Shard
 	// Groups returns the open shards and the meta group.
-	Groups() []Shard
+	Groups() []*Shard
 	// DiskUsage returns the size of the node's files in bytes.
 	DiskUsage() int64
 	// ScrubNodeFiles verifies node.json and raft.db, and rewrites damaged ones from memory.
@@ -38,26 +38,16 @@ type Node interface {
 	ReplaceLog(context.Context) error
 	// RemoteDigest sends a step of a comparison to another node.
 	RemoteDigest(context.Context, cluster.NodeID, cluster.DigestRequest) (cluster.DigestResponse, error)
-	// Go runs work in a goroutine that the node waits for when it closes.
-	Go(work func())
 }
 
 // Shard is the node's replica of a shard.
-type Shard interface {
-	ID() uint32
-	Group() *raftfsm.Group
-	Engine() *engine.Engine
-	// Context is cancelled when the shard starts to close.
-	Context() context.Context
-	// Use keeps the shard open until Unuse. It returns false if the shard is closing.
-	Use() bool
-	Unuse()
-	// DigestJobs returns the same value for as long as the shard is open.
-	DigestJobs() *DigestJobs
-	// ScrubSearch verifies the next file of the shard's search indexes, if it has any.
-	ScrubSearch(*uncached.Cursor, uncached.Pace) (more bool, damage, err error)
+type Shard struct {
+	*local.Shard
 	// ReportDamage starts the repair of the replica.
-	ReportDamage(error)
+	ReportDamage func(error)
+
+	waitingJob atomic.Pointer[digestJob] // waits for its marker; whoever removes a job from here must send to its captured
+	latestJob  atomic.Pointer[digestJob]
 }
 
 // Options holds the fixed properties of a Scrubber's node.
@@ -66,8 +56,6 @@ type Options struct {
 	Log    *slog.Logger
 	// Release is the node's version. Only replicas of one release are compared.
 	Release string
-	// BackgroundLoop is the pseudo event loop ID in the origin of the entries of background work.
-	BackgroundLoop uint32
 	// Simulated keeps the pace independent of the machine's CPU time.
 	Simulated bool
 }

@@ -166,7 +166,7 @@ func (s *Scrubber) saveScrub() {
 	}
 	kept := make(map[uint32]digestPass, len(local))
 	for _, sh := range local {
-		kept[sh.ID()] = state.Digests[sh.ID()]
+		kept[sh.ID] = state.Digests[sh.ID]
 	}
 	state.Digests = kept
 	text, err := json.Marshal(state)
@@ -200,8 +200,8 @@ func (s *Scrubber) Status() cluster.ScrubStatus {
 	status.Late = interval > 0 && time.Since(since)/scrubLateFactor > interval
 	uncompared := false
 	for _, sh := range s.node.Shards() {
-		pass := s.digestPass(sh.ID())
-		status.Running = status.Running || pass.Running && interval > 0 && sh.Group().CanRead()
+		pass := s.digestPass(sh.ID)
+		status.Running = status.Running || pass.Running && interval > 0 && sh.Group.CanRead()
 		status.Mismatches += max(pass.Findings, pass.LastFindings)
 		if status.Problem == "" {
 			status.Problem = pass.Problem

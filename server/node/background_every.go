@@ -15,9 +15,6 @@ func Every(ctx context.Context, period time.Duration, wake <-chan struct{}) func
 	return background.Every(ctx, period, wake)
 }
 
-// signal wakes the loop that receives from wake, unless a wake-up is already pending.
-func signal(wake chan<- struct{}) { background.Signal(wake) }
-
 // Shortly returns a context that times out after d, which should be short. It releases its resources when it ends, so
 // the caller need not cancel it.
 func Shortly(ctx context.Context, d time.Duration) context.Context {

@@ -109,7 +109,7 @@ func (b *expiryBacklog) clear() {
 
 // measureExpiryBacklog updates the backlog after a search. more reports whether the search has left keys behind.
 func (sh *Shard) measureExpiryBacklog(more bool) {
-	b, now := &sh.expiry, sh.Node.uptime()
+	b, now := &sh.expiry, Monotonic()
 	if !more {
 		b.clear()
 	}

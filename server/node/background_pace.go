@@ -79,23 +79,23 @@ func (p *cpuPacer) charge(share governor.CPUShare, priority governor.Priority, n
 // newPace returns a pacing function for one background task. The task calls it at least once per millisecond of work.
 // It yields to clients, and sleeps as needed to stay within the share.
 func (n *Node) newPace(priority governor.Priority) func() {
-	return n.newPaceWith(priority, func() bool { return false }, n.uptime, n.pauseTask)
+	return n.newPaceWith(priority, func() bool { return false }, Monotonic, n.pauseTask)
 }
 
 // newUrgentPace is like newPace, for work that writes depend on: it frees memory or disk space, or catches up on
 // compactions. It does not sleep while writes are waiting for such work, or are about to.
 func (n *Node) newUrgentPace() func() {
-	return n.newPaceWith(governor.Upkeep, n.upkeepIsUrgent, n.uptime, n.pauseTask)
+	return n.newPaceWith(governor.Upkeep, n.upkeepIsUrgent, Monotonic, n.pauseTask)
 }
 
 // newIdleAwarePace is like newPace, for work that benefits clients later. It does not sleep while no client is being
 // served.
 func (n *Node) newIdleAwarePace() func() {
-	return n.newPaceWith(governor.Warming, func() bool { return n.Serving().Idle() }, n.uptime, n.pauseTask)
+	return n.newPaceWith(governor.Warming, func() bool { return n.Serving().Idle() }, Monotonic, n.pauseTask)
 }
 
 // hasSpareCPUs reports whether one background task may use several CPUs now.
-func (n *Node) hasSpareCPUs() bool { return n.pacer.share(n.uptime(), n.Moving.Load()).Unlimited() }
+func (n *Node) hasSpareCPUs() bool { return n.pacer.share(Monotonic(), n.Moving.Load()).Unlimited() }
 
 // pauseTask sleeps for d, or yields if d is 0.
 func (n *Node) pauseTask(d time.Duration) {

@@ -75,7 +75,7 @@ func (h serviceHost) Source() cluster.Source               { return h.node.Membe
 func (h serviceHost) LeaderLog(id uint32) cluster.ShardLog { return h.node.Member.core.LeaderLog(id) }
 func (h serviceHost) NewPace(p governor.Priority) func()   { return h.node.newPace(p) }
 func (h serviceHost) Network() peer.Network                { return h.node.options.Network }
-func (h serviceHost) Uptime() time.Duration                { return h.node.uptime() }
+func (h serviceHost) Uptime() time.Duration                { return Monotonic() }
 func (h serviceHost) UnarchivedLogLimit() int64            { return h.node.unarchivedLogLimit() }
 
 func (h serviceHost) OpenBucket(location string) (backup.Bucket, error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/governor"
 )
 
@@ -86,7 +87,7 @@ type lastCheck struct {
 }
 
 // wakeCheckpointer wakes scheduleCheckpoints.
-func (n *Node) wakeCheckpointer() { signal(n.checkNow) }
+func (n *Node) wakeCheckpointer() { background.Signal(n.checkNow) }
 
 // checkpointDue reports whether the shard needs a checkpoint, because the last one failed or the governor asks for one.
 // pinned reports whether the shard's old entries keep too many log segments on disk.

@@ -345,11 +345,9 @@ func (n *Node) Serving() Sessions { return *n.sessions.Load() }
 // Random returns a random number. It is the random source that the node passes to lower layers.
 func (n *Node) Random() uint64 { return rand.Uint64() }
 
-// Monotonic returns the time since the process started. It costs half as much as time.Now.
+// Monotonic returns the time since the process started. It costs half as much as time.Now. Leadership
+// confirmations use this clock.
 func Monotonic() time.Duration { return process.Uptime() }
-
-// uptime returns the monotonic time since the process started. Leadership confirmations use this clock.
-func (n *Node) uptime() time.Duration { return process.Uptime() }
 
 // Close stops the background work, transfers leaderships, and closes the shards and files. If save is true, it first
 // checkpoints each shard so that the next start has nothing to replay, unless that takes longer than maxStopCheckpoint.

@@ -201,7 +201,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Clock:         time.Now,
 		WallShift:     n.Wall.Offset,
 		NodeClock:     &n.clock,
-		Uptime:        n.uptime,
+		Uptime:        Monotonic,
 		NewCopyPace:   func() func() { return n.newPace(governor.Redundancy) },
 		NewExportPace: func() func() { return n.newPace(governor.Backup) },
 		HasSpareCPUs:  n.hasSpareCPUs,

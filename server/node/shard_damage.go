@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/datadir"
 )
 
@@ -58,7 +59,7 @@ func (sh *Shard) repairOptions() *raftfsm.RepairOptions {
 				n.data.everDamaged.Store(true)
 				return
 			}
-			signal(n.data.repaired)
+			background.Signal(n.data.repaired)
 		},
 	}
 }

@@ -76,7 +76,7 @@ func (sh *Shard) upkeepLags() bool {
 // memoryPace wraps the pacing function of a task that frees the front's memory. On busy CPUs, a pause takes several
 // times as long as a slice of work, so the writers would outrun the task and then stall at the hard limit.
 func (sh *Shard) memoryPace(pace func()) func() {
-	return rushWhile(sh.throttle.shortOfMemory.Load, sh.Node.uptime, pace)
+	return rushWhile(sh.throttle.shortOfMemory.Load, Monotonic, pace)
 }
 
 // rushWhile wraps a pacing function, so that it takes only a small part of a task's time while rush returns true.

@@ -74,7 +74,7 @@ func (n *Node) admitWrites(ctx context.Context) {
 // updateThrottle sets or removes the shard's write rate limit.
 func (sh *Shard) updateThrottle(pressure WritePressure) {
 	b := &sh.throttle
-	old, now, spent := b.limit.Load(), sh.Node.uptime(), time.Duration(b.spent.Load())
+	old, now, spent := b.limit.Load(), Monotonic(), time.Duration(b.spent.Load())
 	rate := b.controller.Update(pressure.Level, now-b.updatedAt, spent-b.spentThen, b.delayed.Swap(false))
 	b.updatedAt, b.spentThen = now, spent
 	if rate == 0 {
@@ -103,7 +103,7 @@ func (sh *Shard) isThrottled() bool {
 	if p == nil {
 		return false
 	}
-	over := p.overspent(time.Duration(b.spent.Load()), sh.Node.uptime())
+	over := p.overspent(time.Duration(b.spent.Load()), Monotonic())
 	if over > 0 {
 		sh.scheduleRetry(time.Duration(float64(over) / p.rate))
 	}
@@ -121,7 +121,7 @@ func (sh *Shard) HoldBatch(loop int) bool {
 	if p == nil {
 		return false
 	}
-	wait := time.Duration(float64(p.overspent(time.Duration(b.spent.Load()), sh.Node.uptime())) / p.rate)
+	wait := time.Duration(float64(p.overspent(time.Duration(b.spent.Load()), Monotonic())) / p.rate)
 	if b.turns.take(loop, wait <= 0, wait <= -maxTurnDelay) {
 		return false
 	}

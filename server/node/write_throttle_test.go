@@ -47,7 +47,7 @@ func TestBrake(t *testing.T) {
 	if sh.isThrottled() {
 		t.Error("writes wait without any pressure")
 	}
-	sh.throttle.limit.Store(&rateLimit{from: sh.Node.uptime(), spent: time.Duration(sh.throttle.spent.Load()), rate: 1e-6})
+	sh.throttle.limit.Store(&rateLimit{from: Monotonic(), spent: time.Duration(sh.throttle.spent.Load()), rate: 1e-6})
 	if sh.isThrottled() {
 		t.Error("writes wait although nothing has been written under the limit")
 	}

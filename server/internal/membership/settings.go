@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // Some directives are only useful if all nodes agree on them. If a new leader had a different notify-keyspace-events, a
@@ -52,10 +53,7 @@ func (a *sharedSettings) set(name, value string, now int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.storeLocked(cluster.Setting{Name: name, Value: value, At: max(now, a.mu.settings[name].At+1)})
-	select {
-	case a.changed <- struct{}{}:
-	default:
-	}
+	background.Signal(a.changed)
 }
 
 func (a *sharedSettings) storeLocked(s cluster.Setting) {

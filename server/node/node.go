@@ -396,6 +396,28 @@ func (n *Node) Close(ctx context.Context, save bool) (err error) {
 	return err
 }
 
+// maxStopCheckpoint is how long a stopping node spends on checkpoints. A checkpoint only shortens the next start, since
+// the log has all writes, and service managers kill a process that is slow to stop (Docker after 10 s).
+const maxStopCheckpoint = 3 * time.Second
+
+// abortStoreWork aborts compactions and garbage collection immediately. It returns a timer that aborts checkpoints too:
+// after maxStopCheckpoint if save is true, and otherwise at once. The caller stops the timer.
+func (n *Node) abortStoreWork(save bool) *time.Timer {
+	shards := n.Local()
+	for _, sh := range shards {
+		sh.Engine.Store().StopBackground()
+	}
+	delay := time.Duration(0)
+	if save {
+		delay = maxStopCheckpoint
+	}
+	return time.AfterFunc(delay, func() {
+		for _, sh := range shards {
+			sh.Group.StopCheckpoints()
+		}
+	})
+}
+
 // minCloseTimeout is the time that Raft gets to resolve proposals in flight, no matter how long checkpoints and
 // leadership transfers have taken. A leader that reaches no follower fails its proposals when its lease expires.
 const minCloseTimeout = 3 * time.Second

@@ -64,7 +64,7 @@ func (b *bench) runReplicatedLoad(l replicatedLoad, primary func() (*server, err
 	if err != nil {
 		return sample{}, err
 	}
-	return b.redisBenchmarkWith(s, "-t", "set", "-c", strconv.Itoa(l.clients), "-n", strconv.Itoa(int(l.rate*b.sizes.seconds.Seconds())),
+	return b.redisBenchmarkWith(s, "-t", "set", "-c", strconv.Itoa(l.clients), "-n", strconv.Itoa(int(l.rate*b.sizes.mix.Seconds())),
 		"-r", strconv.Itoa(b.sizes.keys), "-d", strconv.Itoa(valueBytes))
 }
 

@@ -57,7 +57,7 @@ type sizes struct {
 	keys         int           // for benchmarks that fill a server with strings
 	seconds      time.Duration // approximate length of a throughput measurement
 	manyKeys     int           // for memory per key and restart time
-	mix          time.Duration
+	mix          time.Duration // length of the longer measurements
 	members      int           // in the collections that are read and combined
 	manyMembers  int           // for memory per member
 	observation  time.Duration // for observing background work

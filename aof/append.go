@@ -221,8 +221,11 @@ func (l *Log) rotateLocked() error {
 	if err := l.syncCurrentLocked(); err != nil {
 		return err
 	}
-	l.mu.retire = true // the old segment may never have had an entry
-	return l.beginNextLocked(l.mu.segments[0].seq)
+	if err := l.beginNextLocked(l.mu.segments[0].seq); err != nil {
+		return err
+	}
+	l.mu.retire = true // the old segment may never have had an entry; beginNextLocked has woken the keeper
+	return nil
 }
 
 // syncCurrentLocked syncs the current segment without releasing the lock.

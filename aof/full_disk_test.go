@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
@@ -174,6 +175,24 @@ func TestBeginRecordIsRetriedAfterFullDisk(t *testing.T) {
 	if last, _ := l.Shard(1).LastIndex(); last != 2 || len(fatal.all()) > 0 {
 		t.Errorf("last index %d, fatal errors %v; want 2 and none", last, fatal.all())
 	}
+}
+
+// TestWaitRetiredReturnsAfterFailedRotation relies on synctest, which reports a deadlock if WaitRetired blocks.
+func TestWaitRetiredReturnsAfterFailedRotation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var writeLimit atomic.Int64
+		writeLimit.Store(-1)
+		opts, _ := testOptions(copyOnWriteFS{vfs.NewMem(), &writeLimit})
+		l := mustOpen(t, opts)
+		must(t, l.Shard(1).StoreLog(longEntry(1, minSegmentSize/2)))
+		synctest.Wait()
+		writeLimit.Store(0)
+		if err := l.Shard(1).StoreLog(longEntry(2, minSegmentSize/2)); !errors.Is(err, ErrNoRoom) {
+			t.Errorf("got %v, want ErrNoRoom", err)
+		}
+		l.WaitRetired()
+		must(t, l.Close())
+	})
 }
 
 // cachingFS simulates a network file system: writes go to a cache, and only a sync detects a full disk. Data that

@@ -82,7 +82,21 @@ func TestLimitsLocksAndFeedsOfReleases(t *testing.T) {
 		return err == nil
 	})
 	want, settings := formatListing(t, old), databaseSettings(t, old)
+	records := asked(t, old, "XRANGE", "changes", "-", "+")
 	old.kill()
+	checkData := func(when string, s *server) {
+		t.Helper()
+		want, got := want, formatListing(t, s)
+		if s == restored { // a restore appends a reset record to the feed
+			last := asked(t, s, "XREVRANGE", "changes", "+", "-", "COUNT", 1)
+			if all := asked(t, s, "XRANGE", "changes", "-", "+"); all != records+" "+last || !strings.Contains(last, "reset") {
+				t.Errorf("%s: the feed has %s, want %s and a reset record", when, all, records)
+			}
+			feed := regexp.MustCompile(`(?m)^0 "changes" .*$`)
+			want, got = feed.ReplaceAllString(want, ""), feed.ReplaceAllString(got, "")
+		}
+		sameListing(t, when, want, got)
+	}
 
 	larderSays(t, restore...)
 	for _, s := range []*server{restored, newLarder(t, old.dir, outdatedDirective...)} {
@@ -94,11 +108,11 @@ func TestLimitsLocksAndFeedsOfReleases(t *testing.T) {
 		if bytes := countedBytes(t, s); bytes < 2<<20 || bytes > 7<<19 {
 			t.Errorf("database 0 has %d bytes, want about 3 MB", bytes)
 		}
-		sameListing(t, "at the first start", want, formatListing(t, s))
+		checkData("at the first start", s)
 		s.terminate()
 		s.restart()
 		countedBytes(t, s)
-		sameListing(t, "after a restart", want, formatListing(t, s))
+		checkData("after a restart", s)
 	}
 }
 

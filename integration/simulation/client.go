@@ -10,6 +10,7 @@ import (
 
 	"github.com/larder-db/larder/integration/history"
 	"github.com/larder-db/larder/integration/nodes"
+	"github.com/larder-db/larder/server/session"
 )
 
 // clientTimeout is how long the clients of a workload wait for a reply: longer than a failover, and shorter than many faults.
@@ -43,7 +44,9 @@ func (r *Run) outcomeOf(command []string, err error) history.Outcome {
 		return history.Unknown
 	}
 	outcome, unexpected := history.ClassifyError(string(text))
-	if unexpected {
+	// A damaged leader fails the reads that meet its damage if the other voters are damaged too, or unreachable.
+	excused := string(text) == session.Unreadable && r.source.severalDamaged.Load()
+	if unexpected && !excused {
 		r.history.AddAnomaly("%.40q returned %q", command, text)
 	}
 	return outcome

@@ -52,8 +52,8 @@ type Cluster struct {
 	hasNodeLimit  bool // the servers run with maxdisk, or with overflow no
 	slotAlignment int  // migrations move multiples of so many slots
 
-	damaged        *Node // the only node whose files may be damaged, or nil
-	severalDamaged bool  // any node's files may be damaged, but each record has an intact copy
+	damaged        *Node       // the only node whose files may be damaged, or nil
+	severalDamaged atomic.Bool // any node's files may be damaged, but each record has an intact copy
 
 	clients  *Host
 	mu       sync.Mutex

@@ -43,7 +43,7 @@ func damageOneNode(name string) clusterFault {
 // restartExited restarts the damaged nodes that have exited because of the damage, as a service manager would.
 func (c *Cluster) restartExited() {
 	for _, n := range c.Members {
-		if (n == c.damaged || c.severalDamaged) && n.up && n.process.metDamage.Load() {
+		if (n == c.damaged || c.severalDamaged.Load()) && n.up && n.process.metDamage.Load() {
 			n.Kill()
 			n.Start()
 		}
@@ -83,7 +83,7 @@ func startScrub(c *Cluster, s history.Step, _ *rand.Rand) error {
 
 // ensureIntact is awaitIntact for a cluster that may be damaged, and otherwise does nothing.
 func (c *Cluster) ensureIntact(timeout time.Duration) error {
-	if c.damaged == nil && !c.severalDamaged {
+	if c.damaged == nil && !c.severalDamaged.Load() {
 		return nil
 	}
 	return c.awaitIntact(timeout)
@@ -110,7 +110,8 @@ func (c *Cluster) awaitIntact(timeout time.Duration) error {
 			err = c.scrub(deadline)
 		}
 		if err == nil {
-			c.damaged, c.severalDamaged = nil, false
+			c.damaged = nil
+			c.severalDamaged.Store(false)
 			return nil
 		}
 		if time.Now().After(deadline) {

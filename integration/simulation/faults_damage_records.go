@@ -79,7 +79,7 @@ func (d recordDamage) inject(c *Cluster, values []string, count int, rng *rand.R
 	if len(victims) == 0 {
 		return fmt.Sprintf("%s damage to %s: none is on three nodes", skipped, d.name), noUndo
 	}
-	c.severalDamaged = true
+	c.severalDamaged.Store(true)
 	discovery := pick(rng, "killed", "stopped", "scrubbed", "running")
 	var stopped []*Node
 	for _, n := range c.Members {
@@ -156,7 +156,7 @@ func damageTwoStores(c *Cluster, s history.Step, rng *rand.Rand) (string, func()
 	if !slices.Equal(before, checkpointMarkers(victims)) {
 		return skipped + " damage to two stores: a newer checkpoint may have the only copies of writes", noUndo
 	}
-	c.severalDamaged = true
+	c.severalDamaged.Store(true)
 	var damaged []string
 	for _, n := range victims {
 		machine{n}.WithFiles(func(fs vfs.FS, dir string) {

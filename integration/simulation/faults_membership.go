@@ -202,7 +202,7 @@ func wipe(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 		c.fail(fmt.Errorf("before %s is wiped: %w", n.name(), err))
 		return skipped + " wipe", noUndo
 	}
-	if c.severalDamaged && !c.requireIntact("before "+n.name()+" is wiped") {
+	if c.severalDamaged.Load() && !c.requireIntact("before "+n.name()+" is wiped") {
 		return skipped + " wipe", noUndo
 	}
 	n.wipeAndRejoin(c.Members[s.Nodes[1]])

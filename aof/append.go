@@ -15,6 +15,8 @@ const (
 	// earlySyncBytes is the amount of unsynced data that starts a sync in the background. It shortens the sync at the end
 	// of a segment, for which all appends wait.
 	earlySyncBytes = 16 << 20
+	// fileBlockSize is the block size of common file systems.
+	fileBlockSize = 4096
 )
 
 // room selects how an append behaves when the current segment is full and the next one is not prepared.
@@ -128,13 +130,13 @@ func (l *Log) writeLocked(buf []byte) error {
 // even though the segment is preallocated. If the disk is full, the partial write is erased and the error wraps
 // ErrNoRoom. Any other error fails the log.
 func (l *Log) writeAtLocked(s *segment, buf []byte) error {
-	n, err := s.file.WriteAt(buf, s.end)
+	n, err := s.write(buf)
 	maxWritten, freeSpace := n, l.opts.NoRoom
 	if len(buf) > minFill {
 		freeSpace = l.opts.NoRoomForLarge
 	}
 	for IsNoSpace(err) && freeSpace() {
-		n, err = s.file.WriteAt(buf, s.end)
+		n, err = s.write(buf)
 		maxWritten = max(maxWritten, n)
 	}
 	if err == nil {
@@ -150,6 +152,19 @@ func (l *Log) writeAtLocked(s *segment, buf []byte) error {
 		err = errors.Join(err, erased)
 	}
 	return l.failLocked(err)
+}
+
+// write writes buf at the end of the segment. If buf ends within a new block, write first fills that block with zeros.
+// Otherwise the kernel would read the block's old contents once they have left the page cache, and all appends would wait
+// for that read behind the disk's other work.
+func (s *segment) write(buf []byte) (n int, err error) {
+	end := s.end + int64(len(buf))
+	if last := end - end%fileBlockSize; s.end <= last && last < end && last+fileBlockSize <= s.size {
+		if _, err := s.file.WriteAt(zeros[:fileBlockSize], last); err != nil && !IsNoSpace(err) {
+			return 0, err
+		}
+	}
+	return s.file.WriteAt(buf, s.end)
 }
 
 // erase overwrites n bytes at offset from with zeros, and syncs the file.

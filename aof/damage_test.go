@@ -276,7 +276,8 @@ func TestWatermarkSearchFindsRecordAtEveryOffset(t *testing.T) {
 // record begins exactly at the new tail. Recovery must not accept it as an entry.
 func TestStaleRecordsInRecycledSegmentAreIgnored(t *testing.T) {
 	mem := vfs.NewCrashableMem()
-	opts, _ := testOptions(mem)
+	// The zeros that appends write ahead of the tail are optional, and would erase the stale record.
+	opts, _ := testOptions(filteringFS{mem, func(_ vfs.File, b []byte, _ int64) bool { return len(b) != fileBlockSize }})
 	l := mustOpen(t, opts)
 	s := l.Shard(1)
 	storeFixedSize := func(index uint64) error {

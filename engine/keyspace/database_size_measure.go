@@ -91,14 +91,36 @@ func (m *measurement) sumKeys(sp *front.Space) (bytes, keys int64, complete bool
 		}
 		return true, err
 	})
-	for slot := uint16(0); slot < SlotCount && complete && err == nil && m.stored.slots.Any(Importing); slot++ {
-		if m.stored.slots.State(slot) == Importing { // its collections may be incomplete
+	if complete && err == nil && m.stored.slots.Any(Importing) {
+		var nodes int64
+		nodes, err = m.sumImportedNodes(sp.Nodes.Number)
+		bytes += nodes
+	}
+	return bytes, keys, complete, err
+}
+
+// sumImportedNodes returns the size of the nodes in the slots that are being imported, whose collections may be incomplete.
+// One seek skips any number of empty slots.
+func (m *measurement) sumImportedNodes(namespace uint32) (bytes int64, err error) {
+	for at := (store.Position{Namespace: namespace}); at.Slot < SlotCount && err == nil; at.Slot++ {
+		if m.stored.slots.State(at.Slot) != Importing {
+			continue
+		}
+		found := false
+		err = m.scan(store.InNamespace(namespace).From(at), func(p store.Position, _ []byte, _ store.Head) (more bool, err error) {
+			at.Slot, found = p.Slot, p.Slot < SlotCount
+			return false, nil
+		})
+		if err != nil || !found {
+			break
+		}
+		if m.stored.slots.State(at.Slot) == Importing {
 			var nodes int64
-			nodes, err = m.sumNodes(store.Position{Namespace: sp.Nodes.Number, Slot: slot}, maxCollection)
+			nodes, err = m.sumNodes(at, maxCollection)
 			bytes += nodes
 		}
 	}
-	return bytes, keys, complete, err
+	return bytes, err
 }
 
 // sumCollection returns the size of the nodes of the large collection whose root is at p.

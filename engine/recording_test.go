@@ -17,6 +17,7 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // copying applies entries to one engine, and to another what a Recording makes of them. As in a replica of Redis, nothing ends by itself there.
@@ -128,7 +129,7 @@ func TestRecordingIsExact(t *testing.T) {
 	for seed := range uint64(6) {
 		x := newCopying(t)
 		g := &generator{r: rand.New(rand.NewPCG(seed, 77)), clock: 1_000_000, keys: 60, scripts: true, long: seed == 3, latest: seed > 3}
-		for i := range long.Or(700, 100) {
+		for i := range long.Or(max(700/race.Factor, 100), 100) {
 			_, entry := g.batch()
 			h, _, err := DecodeHeader(entry)
 			if err != nil {

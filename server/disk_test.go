@@ -10,6 +10,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -103,6 +104,9 @@ func TestCacheStaysFull(t *testing.T) {
 
 func TestLargeCacheStaysFull(t *testing.T) {
 	long.Test(t, "writes 2 GB")
+	if race.Enabled {
+		t.Skip("TestCacheStaysFull runs the same code with less data")
+	}
 	testCacheStaysFull(t, 512<<20, "256mb")
 }
 

@@ -430,16 +430,11 @@ func TestDiskBound(t *testing.T) {
 		return c.Do("SET", fmt.Sprintf("k:%d", i), string(value))
 	}
 	n := 0
-	servertest.Eventually(t, "keys are evicted", func() bool {
-		for range 200 {
-			if reply := set(n); reply == "+OK\r\n" {
-				n++
-			} else {
-				t.Fatalf("%q", reply)
-			}
+	for ; n%200 != 0 || infoOf(c, "evicted_keys") == 0; n++ {
+		if reply := set(n); reply != "+OK\r\n" || n > 40_000 {
+			t.Fatalf("SET %d, before the first eviction: %q", n, reply)
 		}
-		return infoOf(c, "evicted_keys") > 0
-	})
+	}
 	servertest.Eventually(t, "the disk is within its bound", func() bool { return !ts.host.Node.DiskFull() && set(n) == "+OK\r\n" })
 	c.Must("CONFIG SET maxmemory-policy noeviction", "+OK\r\n")
 	gone := infoOf(c, "evicted_keys")

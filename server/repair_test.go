@@ -21,6 +21,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/damage"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/recovery"
@@ -188,12 +189,12 @@ func (n *sweptNode) maxLost(file string, kind damage.Kind) int {
 	return len(n.keys)
 }
 
-// eachDamage runs test for each file and kind of damage, or for a few of them in a short run.
+// eachDamage runs test for each file and kind of damage, or for a few of them in a short run or with the race detector.
 func eachDamage(t *testing.T, files []string, test func(t *testing.T, file string, kind damage.Kind, rng *rand.Rand)) {
 	sample := regexp.MustCompile(`^(raft\.db|node\.json|shard-1/(MANIFEST-\d+|000005\.sst))$`)
 	for i, file := range files {
 		for j, kind := range damage.Kinds {
-			if long.Or(true, sample.MatchString(file) && j == i%len(damage.Kinds)) {
+			if long.All() && !race.Enabled || sample.MatchString(file) && j == i%len(damage.Kinds) {
 				t.Run(fmt.Sprint(kind, " ", file), func(t *testing.T) { test(t, file, kind, rand.New(rand.NewPCG(uint64(i), 3))) })
 			}
 		}

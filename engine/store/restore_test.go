@@ -14,6 +14,7 @@ import (
 
 	"github.com/larder-db/larder/internal/test/damage"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // layeredOptions are those of the store that writeLayers fills.
@@ -138,7 +139,7 @@ func TestLossIsProportionalToTheDamage(t *testing.T) {
 		}
 		check(name+" truncated", mapWith(files, name, data[:len(data)/2]), limit)
 		offsets := []int{len(data) / 3, max(len(data)-20, 0)}
-		for at := 0; at < len(data) && long.Or(true, false); at += 1 + len(data)/20 {
+		for at := 0; at < len(data) && long.All() && !race.Enabled; at += 1 + len(data)/20 {
 			offsets = append(offsets, at)
 		}
 		for _, at := range offsets {

@@ -257,7 +257,7 @@ func TestFeedMirrorsRandomCommands(t *testing.T) {
 		for _, m := range mirrors[:1+seed%3%2] { // writes to a database without a feed may be deferred
 			w.applyWords(0, mirroredFeed(m.db)...)
 		}
-		for range long.Or(max(40/race.Factor, 8), 8) {
+		for range long.Or(max(40/race.Factor, 16), 8) {
 			for range w.g.r.IntN(40) {
 				w.apply()
 			}

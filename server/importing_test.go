@@ -5,7 +5,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -94,4 +98,28 @@ func TestImportersLearnOfAGiveUp(t *testing.T) {
 	ts.host.Node.ExpireOff.Store(false)
 	servertest.Eventually(t, "the progress is deleted", func() bool { return c.Do("IMPORT.GET", name) == "$-1\r\n" })
 	c.Must("CLIENT IMPORT-SOURCE ON", "-ERR Server is not in import mode\r\n")
+}
+
+// TestNewImportOutlastsAnOldCancellation applies a command that a follower has forwarded before its import-mode yes has
+// reached the leader. The leader must keep the progress for the two seconds that the setting may take.
+func TestNewImportOutlastsAnOldCancellation(t *testing.T) {
+	long.Test(t, "waits 3 s for the deletion of the progress")
+	t.Parallel()
+	ts := start(t)
+	c, name, sh := ts.dial(), keyspace.ProgressName(0), ts.host.Node.Shard(1)
+	c.Must("SET ready 1", "+OK\r\n")
+	c.Must("CONFIG SET import-mode no", "+OK\r\n")
+	cancelled := sh.Group.Now()
+	servertest.Eventually(t, "the cancellation is old", func() bool { return sh.Group.Now() > cancelled+1000 })
+
+	b := &engine.Batch{Replies: new(local.RemovedKeyCounter)}
+	args := [][]byte{[]byte("IMPORT.SET"), []byte(name), []byte("claim")}
+	b.Add(engine.Call{Row: command.Lookup(args[0]), Importer: true}, args)
+	if err := sh.ProposeAndWait(t.Context(), b); err != nil {
+		t.Fatal(err)
+	}
+	servertest.Eventually(t, "the progress is deleted", func() bool { return c.Do("IMPORT.GET", name) == "$-1\r\n" })
+	if kept := sh.Group.Now() - sh.Engine.Keys().Imported(); kept < 2000 {
+		t.Errorf("the progress was deleted after %d ms", kept)
+	}
 }

@@ -37,7 +37,7 @@ func (n *Node) expireKeys(ctx context.Context) {
 			if sh.Runs(jobExpire) {
 				return
 			}
-			if leads && n.Expiry.importsCancelled.Load() && sh.Engine.Keys().Importing() {
+			if leads && sh.Engine.Keys().Importing() && sh.importCancelled() {
 				sh.startJob(jobExpire, sh.deleteImportProgress)
 				return
 			}
@@ -81,7 +81,8 @@ type expiry struct {
 	Spent  atomic.Int64 // total search time, as a time.Duration
 	Capped atomic.Int64 // searches that stopped at a limit
 
-	importsCancelled atomic.Bool // the last CONFIG SET of import-mode since startup was "no"; see shard_import.go
+	importsCancelled atomic.Bool  // the last CONFIG SET of import-mode since startup was "no"; see shard_import.go
+	importModeSetAt  atomic.Int64 // the value of Monotonic at that CONFIG SET, in milliseconds
 }
 
 // expirySuspended reports whether an operator has suspended active expiry.

@@ -27,7 +27,21 @@ const importGraceMillis = 3000
 
 // watchImports records every CONFIG SET of import-mode, even one that does not change the value.
 func (n *Node) watchImports() {
-	n.config.OnSet(func(v *config.Values) { n.Expiry.importsCancelled.Store(!v.ImportMode) }, "import-mode")
+	n.config.OnSet(func(v *config.Values) {
+		n.Expiry.importModeSetAt.Store(Monotonic().Milliseconds())
+		n.Expiry.importsCancelled.Store(!v.ImportMode)
+	}, "import-mode")
+}
+
+// importCancelled reports whether the shard's import progress is to be deleted. If an importer has written since this node
+// saw import-mode no, another node may have a newer value, which gets importGraceMillis to arrive.
+func (sh *Shard) importCancelled() bool {
+	e := &sh.Node.Expiry
+	if !e.importsCancelled.Load() {
+		return false
+	}
+	sinceCancel := Monotonic().Milliseconds() - e.importModeSetAt.Load()
+	return sh.Group.Now()-sh.Engine.Keys().Imported() >= min(sinceCancel-1, importGraceMillis) // the two clocks round differently
 }
 
 // ImportGivenUp reports whether CONFIG SET import-mode no has cancelled an import whose progress has not been deleted
@@ -54,7 +68,7 @@ func (sh *Shard) deleteImportProgress(ctx context.Context) {
 	for _, name := range sh.Engine.Keys().ImportsUnderWay() {
 		b.AddWrite(row, 0, [][]byte{[]byte(row.Name), name, {}})
 	}
-	if sh.Node.Expiry.importsCancelled.Load() { // a new import may have started
+	if sh.importCancelled() { // a new import may have started
 		_ = sh.ProposeAndWait(ctx, b) // the next poll retries
 	}
 }

@@ -24,8 +24,9 @@
 //
 // Every record carries a sync watermark: the offset up to which its segment was synced when the record was written.
 // An invalid record is damaged if a later valid header in the segment has a watermark beyond its offset, or if only one
-// of its bits is wrong. Otherwise it and the remainder were never synced or reported as synced, and are discarded. When
-// the log becomes idle, and when it is closed, it writes an empty record whose watermark covers the preceding records.
+// of its bits is wrong, in a sector that does not look unwritten. Otherwise it and the remainder were never synced or
+// reported as synced, and are discarded. When the log becomes idle, and when it is closed, it writes an empty record
+// whose watermark covers the preceding records.
 //
 // Every Open starts a new segment, whose first record stores the end offset of the previous segment, so a discarded
 // tail never reappears.

@@ -217,6 +217,40 @@ func TestFlippedBitInLastEntryIsNotATornWrite(t *testing.T) {
 	}
 }
 
+// TestUnwrittenSectorWithOneSetBitIsATornWrite zeroes each sector of a last record that has one set bit per sector. The
+// log must open without that entry, unless a watermark shows that the record was synced.
+func TestUnwrittenSectorWithOneSetBitIsATornWrite(t *testing.T) {
+	for _, synced := range []bool{false, true} {
+		mem, name := vfs.NewMem(), segmentName(1)
+		l, err := openQuietly(mem)
+		must(t, err)
+		must(t, l.Shard(1).StoreLog(entry(1, 1)))
+		bitmap := make([]byte, 5*sectorSize)
+		for i := 0; i < len(bitmap); i += sectorSize {
+			bitmap[i] = 0x10
+		}
+		must(t, l.Shard(1).StoreLog(&raft.Log{Index: 2, Term: 1, Data: bitmap}))
+		l.waitForKeeper()
+		im := readImage(t, mem)
+		start := int(lastRecord(t, im, name))
+		if must(t, l.Close()); synced {
+			im = readImage(t, mem)
+		}
+		for sector := (start + recordHeaderSize + 8 + sectorSize) / sectorSize * sectorSize; sector < start+4*sectorSize; sector += sectorSize {
+			torn := slices.Clone(im[name])
+			clear(torn[sector:][:sectorSize])
+			l, err := openQuietly(im.mount(t, name, torn))
+			must(t, err)
+			last, _ := l.Shard(1).LastIndex()
+			_, _, damage := l.Shard(1).NextDamaged(1)
+			if (last == 2) != synced || (damage != nil) != synced {
+				t.Errorf("sector at %d, synced: %t: the log ends at %d, with damage %v", sector, synced, last, damage)
+			}
+			must(t, l.Close())
+		}
+	}
+}
+
 func TestHoleWithoutLaterSummaryFailsOpen(t *testing.T) {
 	mem := vfs.NewMem()
 	l, err := openQuietly(mem)

@@ -167,8 +167,8 @@ func (r *record) flippedBit(padded []byte) (bit int, ok bool) {
 const maxFlippedBitSearch = 64 << 10
 
 // wasWritten reports whether the record at offset is part of the log, and not of a torn tail. That is so if it is valid
-// but for one bit, or if a later watermark covers it. A valid header suffices for that: its watermark was correct when
-// written, even if its payload is torn.
+// but for one bit that no tear explains, or if a later watermark covers it. A valid header suffices for that: its
+// watermark was correct when written, even if its payload is torn.
 func (sc *scanner) wasWritten(offset int64, f *finding) (bool, error) {
 	if f.flaw == flawNone || f.flaw == flawCorrected {
 		return true, nil
@@ -178,13 +178,24 @@ func (sc *scanner) wasWritten(offset int64, f *finding) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		// If the record ends just after a sector boundary, a tear there may well change a single bit.
-		if bit, flipped := f.flippedBit(padded); ok && flipped && (bit/8 < len(padded)-alignment || (offset+f.size())%sectorSize != alignment) {
+		if bit, flipped := f.flippedBit(padded); ok && flipped && !mayBeUnwritten(padded, offset+recordHeaderSize, bit/8) {
 			return true, nil
 		}
 	}
 	at, err := sc.findHeader(offset, sc.size, func(r *record) bool { return r.watermark > offset })
 	return at < sc.size, err
+}
+
+// mayBeUnwritten reports whether an unwritten sector can explain that only byte i of a padded payload is wrong. start is
+// the payload's offset in the file. That is so if the payload has only zeros in that sector, as new segments do, or so few
+// bytes that the old contents of a recycled segment may nearly match them.
+func mayBeUnwritten(padded []byte, start int64, i int) bool {
+	from := i - int((start+int64(i))%sectorSize)
+	if from < 0 { // the sector has a part of the valid header
+		return false
+	}
+	part := padded[from:min(from+sectorSize, len(padded))]
+	return len(part) <= alignment || bytes.Equal(part, zeroBlock[:len(part)])
 }
 
 // tail calls fn for each record before the torn tail, and returns the offset at which that begins. It skips holes.

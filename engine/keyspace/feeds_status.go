@@ -32,11 +32,12 @@ func (f *FeedStatus) Surplus() int64 {
 	return max(f.Bytes()-f.Quota, 0)
 }
 
-// NeedsTrimming reports whether TrimFeeds would remove records because of their age, or of a size limit that is exceeded.
+// NeedsTrimming reports whether TrimFeeds would remove records because of their age, or of a size limit that is exceeded,
+// or would count a stream whose size is an estimate.
 func (f *FeedStatus) NeedsTrimming() bool {
 	total, whole := f.Bytes(), lowestLimit(f.DatabaseQuota.Whole, f.NodeQuota.Whole)
 	return slices.ContainsFunc(f.Streams, func(s FeedStreamStatus) bool {
-		return s.Outdated > 0 || s.Acknowledged && f.Surplus() > 0 ||
+		return s.Outdated > 0 || s.Estimated || s.Acknowledged && f.Surplus() > 0 ||
 			s.Trimmable && (f.MaxBytes > 0 && s.Bytes > f.MaxBytes || whole > 0 && total > whole)
 	})
 }
@@ -57,6 +58,7 @@ type FeedStreamStatus struct {
 	Outdated       int64 // records that are older than Retain, and may be removed
 	Trimmable      bool  // a size limit may remove some records
 	Acknowledged   bool  // some of those are acknowledged
+	Estimated      bool  // Bytes may be wrong, until the next record or TrimFeeds
 }
 
 // FeedStatuses returns the status of all feeds at the time now, sorted by database and name. It leaves out the streams
@@ -92,6 +94,7 @@ func (f *feed) streamStatus(key string, s *collection.Stream, quota, now int64) 
 		Key: key, Active: key == f.active, Length: int64(s.Len()), LastSeq: past.Added, LastID: past.Last,
 		Groups: int64(s.GroupCount()), Outdated: int64(f.outdated(s, now)), Bytes: s.Size(), Trimmable: oldestRecords(s, 1, f.Reject) > 0,
 	}
+	status.Estimated = s.SizeIsEstimate()
 	oldest := oldestUnacknowledged(s)
 	unacknowledged := status.Length - int64(s.Before(oldest))
 	status.Acknowledged = status.Trimmable && unacknowledged < status.Length

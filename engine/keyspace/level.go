@@ -15,7 +15,8 @@ package keyspace
 //	4   commands have limits on their memory and CPU time (docs/limits.md); see command/levels.go
 //	5   the commands and behavior of 0.5.0; see command/levels.go
 //	6   the commands and behavior of 0.6.0; see command/levels.go
-const NewestLevel = 6
+//	7   feeds count an estimated size before their limits apply (feeds_streams.go)
+const NewestLevel = 7
 
 // SetLevel sets the feature level of the entry being applied, until the next Begin.
 func (tx *Tx) SetLevel(level uint8) { tx.level = level }

@@ -119,6 +119,18 @@ func (s *Stream) Size() int64 {
 	return s.root.size
 }
 
+// SizeIsEstimate reports whether Size may be wrong.
+func (s *Stream) SizeIsEstimate() bool { return s.load() && s.root.estimated }
+
+// CountSize makes Size exact, if the home is a Sizer. Replacing an estimate takes time proportional to the number of
+// nodes, and constant memory.
+func (s *Stream) CountSize() {
+	if sizer, ok := s.home.(Sizer); ok && sizer.KeepsSizesExact() && s.SizeIsEstimate() {
+		s.root.size, s.root.estimated = sizer.NodeBytes(), false
+		s.save()
+	}
+}
+
 // Leading returns the number of entries in the first leaves that together take at least size bytes. It never counts
 // the last leaf.
 func (s *Stream) Leading(size int64) (n int) {

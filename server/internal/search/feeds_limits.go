@@ -146,12 +146,12 @@ func (s *Service) localFeeds() (all []keyspace.FeedStatus) {
 }
 
 // unreadBytes returns a lower bound for the size of a feed's unacknowledged records: that of the streams that have no
-// others. A migrating stream counts once, although two shards may list it.
+// others, and whose size is exact. A migrating stream counts once, although two shards may list it.
 func unreadBytes(statuses []keyspace.FeedStatus, id feedID) (total int64) {
 	var counted []string
 	for _, f := range statuses {
 		for _, s := range f.Streams {
-			if id == (feedID{f.DB, f.Name}) && !s.Acknowledged && !slices.Contains(counted, s.Key) {
+			if id == (feedID{f.DB, f.Name}) && !s.Acknowledged && !s.Estimated && !slices.Contains(counted, s.Key) {
 				total, counted = total+s.Bytes, append(counted, s.Key)
 			}
 		}

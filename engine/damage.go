@@ -72,7 +72,24 @@ func (e *Engine) CheckIntact() error {
 // entries in between again.
 func (e *Engine) Repair(ctx context.Context, r *store.Replacement) error {
 	r.AllowOlder()
-	return e.install(ctx, r)
+	return e.install(ctx, r, e.keys.Replace)
+}
+
+// Patch is Repair for a replacement that only restores the unreadable records of the last checkpoint. Search indexes stay
+// valid.
+func (e *Engine) Patch(ctx context.Context, r *store.Replacement) error {
+	r.AllowOlder()
+	return e.install(ctx, r, e.rewind)
+}
+
+// rewind is Keyspace.Rewind to the last checkpoint. A part of an entry may have changed other keys than the whole entry
+// will, so a broken state is replaced instead.
+func (e *Engine) rewind(swap func() error) error {
+	if e.broken.Load() {
+		return e.keys.Replace(swap)
+	}
+	index, _, _, _, _ := e.Durable()
+	return e.keys.Rewind(index, swap)
 }
 
 // Clear is Repair with the state of a new shard, which has no checkpoint.
@@ -100,9 +117,14 @@ const blankReserve = 64 << 20
 
 // Rollback returns to the last checkpoint, after which the caller applies the later entries again. Its requirements are
 // those of Install. It fails with keyspace.ErrViewed while a long read is in progress.
-func (e *Engine) Rollback() error {
+func (e *Engine) Rollback() error { return e.rollback(e.keys.Replace) }
+
+// Rewind is Rollback for a caller that removes no entry from the log. Search indexes stay valid.
+func (e *Engine) Rewind() error { return e.rollback(e.rewind) }
+
+func (e *Engine) rollback(replace func(swap func() error) error) error {
 	index, _, _, _, _ := e.Durable()
-	return e.keys.Replace(func() error {
+	return replace(func() error {
 		e.restartAt(index)
 		return nil
 	})

@@ -18,11 +18,11 @@ func (e *Engine) Install(ctx context.Context, r *store.Replacement) error {
 	if index, at := r.Meta().Index, e.applied.Load(); index < at {
 		return fmt.Errorf("install the state at %d: entry %d has been applied", index, at)
 	}
-	return e.install(ctx, r)
+	return e.install(ctx, r, e.keys.Replace)
 }
 
-// install implements Install and Repair.
-func (e *Engine) install(ctx context.Context, r *store.Replacement) error {
+// install implements Install, Repair and Patch. replace is a method of the keyspace.
+func (e *Engine) install(ctx context.Context, r *store.Replacement, replace func(swap func() error) error) error {
 	m := r.Meta()
 	if err := keyspace.CheckState(m.State); err != nil {
 		return fmt.Errorf("install the state at %d: %w", m.Index, err)
@@ -30,7 +30,7 @@ func (e *Engine) install(ctx context.Context, r *store.Replacement) error {
 	if err := r.Shut(ctx); err != nil {
 		return fmt.Errorf("install the state at %d: %w", m.Index, err)
 	}
-	err := e.keys.Replace(func() error {
+	err := replace(func() error {
 		if err := r.Commit(); err != nil {
 			return err
 		}

@@ -222,7 +222,7 @@ func (r *repairAttempt) advanceHalted(ctx context.Context) bool {
 	if i < 0 {
 		return false
 	}
-	err := e.Rollback()
+	err := e.Rewind()
 	if err == nil {
 		err = g.replayAndCheckpoint(ctx, e, from, r.sources[i].index, r.sources[i].term, func() {})
 	}
@@ -265,9 +265,13 @@ func (f *patchFetcher) install(ctx context.Context, plan *store.PatchPlan) error
 	}); err != nil {
 		return err
 	}
+	install := e.Patch
+	if plan == nil { // any record may change
+		install = e.Repair
+	}
 	err := patch.Finish(f.meta)
 	if err == nil {
-		err = g.installRepair(ctx, f.meta, func(ctx context.Context) error { return e.Repair(ctx, patch) }, func() {
+		err = g.installRepair(ctx, f.meta, func(ctx context.Context) error { return install(ctx, patch) }, func() {
 			if plan == nil {
 				g.damage.diverged.Store(false)
 			}

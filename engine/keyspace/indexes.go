@@ -46,6 +46,13 @@ type IndexListener interface {
 	AllChanged(entry uint64)
 }
 
+// RewindListener is an IndexListener that can follow a Rewind without treating all keys as changed.
+type RewindListener interface {
+	// Rewound reports that the state has returned to the checkpoint at index, and that unreadable keys may have become
+	// readable. The later entries will cause their notifications again.
+	Rewound(index uint64)
+}
+
 // Installed takes the place of a log index in notifications about a state that has been installed from a snapshot.
 const Installed = math.MaxUint64
 

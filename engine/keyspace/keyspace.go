@@ -357,6 +357,23 @@ func (ks *Keyspace) Replace(swap func() error) error {
 	})
 }
 
+// Rewind is Replace for a return to the checkpoint at index, after which the same log entries are applied again. swap may
+// only restore records of that checkpoint that were unreadable.
+func (ks *Keyspace) Rewind(index uint64, swap func() error) error {
+	return ks.resetState(swap, func() error {
+		l := ks.mu.indexListener
+		if r, ok := l.(RewindListener); ok {
+			r.Rewound(index)
+		} else if l != nil {
+			l.AllChanged(Installed)
+		}
+		if l != nil {
+			l.DefinitionsChanged(Installed, ks.mu.indexes)
+		}
+		return nil
+	})
+}
+
 // CheckState returns an error if a store with this encoded state could not be opened.
 func CheckState(state []byte) (err error) {
 	ks := &Keyspace{}

@@ -161,6 +161,7 @@ func (x *indexer) round(flush *flushRequest) error {
 	x.lastProgress.Store(int64(begun.Sub(x.opened)))
 	x.keys.RLock()
 	applied := x.options.Engine.AppliedIndex() // read first, and between entries: its changes are in the queue
+	x.limitProgress(x.queue.rewoundTo.Swap(nil))
 	x.keys.RUnlock()
 	c := x.queue.take()
 	defer func() {
@@ -315,14 +316,14 @@ func checkDefinition(d *keyspace.IndexDefinition) error {
 // reconcile makes the store's indexes those of the definitions. An index that is ahead of its definition stays: the replay
 // of the log is about to repeat its FT.ALTER.
 func (x *indexer) reconcile(b *index.Batch, c *changes) error {
-	if x.reconciled && !c.all && len(c.created) == 0 {
+	if x.reconciled && !c.all && !c.patched && len(c.created) == 0 {
 		return nil
 	}
 	x.reconciled, x.scans, c.altered = true, nil, map[string]bool{}
 	for i, old := range slices.Backward(slices.Clone(b.Indexes())) {
 		var err error
 		switch d := findDefinition(c.definitions, old.Name); {
-		case d == nil || c.all || c.created[d.Name]:
+		case d == nil || c.all || c.created[d.Name] || c.patched && old.Failures > 0: // damage counts as a failure
 			err = b.Drop(i)
 		case d.Spec == old.Spec || schema.Extends(old.Spec, d.Spec):
 		case schema.Extends(d.Spec, old.Spec) && checkDefinition(d) == nil:
@@ -344,10 +345,18 @@ func (x *indexer) reconcile(b *index.Batch, c *changes) error {
 	return nil
 }
 
+// limitProgress keeps a restart from skipping the entries after a rewind, since which the indexer may have read older values.
+func (x *indexer) limitProgress(rewoundTo *uint64) {
+	if rewoundTo != nil {
+		x.progress.Complete = min(x.progress.Complete, *rewoundTo)
+	}
+}
+
 // commit commits a batch, and returns the next one.
 func (x *indexer) commit(b *index.Batch) (*index.Batch, error) {
 	s := x.store.Load()
 	x.progress.Newest = max(x.progress.Newest, x.queue.newest.Load()) // read after the keys
+	x.limitProgress(x.queue.rewoundTo.Load())
 	x.progress.Term, x.progress.Work = x.term.Load(), x.WorkSinceCheckpoint()
 	if err := b.Commit(x.progress); err != nil {
 		return nil, err

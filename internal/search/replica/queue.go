@@ -29,6 +29,7 @@ type changes struct {
 	created map[string]bool // indexes whose contents are void, because changes went unrecorded while they did not exist
 	altered map[string]bool // indexes that the round has given new fields
 	all     bool            // the contents of all indexes are void
+	patched bool            // documents that were unreadable may be readable now
 
 	definitions []keyspace.IndexDefinition
 	sequence    uint64 // the number of notifications so far
@@ -48,6 +49,8 @@ type queue struct {
 	skipThrough    atomic.Uint64
 	newest         atomic.Uint64 // the last entry that has caused a notification
 	lastSlotChange atomic.Uint64 // the sequence of the last notification about slots
+	// rewoundTo is the index to which the keys have returned since the indexer's round began, or nil.
+	rewoundTo atomic.Pointer[uint64]
 
 	// These fields are guarded by the keyspace's lock.
 	prefixes    []string // sorted; none is a prefix of another
@@ -132,6 +135,14 @@ func (q *queue) AllChanged(entry uint64) {
 		q.skipThrough.Store(0)
 		q.newest.Store(0)
 	}
+}
+
+// Rewound implements keyspace.RewindListener. The indexes may be ahead of the keys until the entries have been applied
+// again, and those entries name all keys in which the two differ.
+func (q *queue) Rewound(index uint64) {
+	q.rewoundTo.Store(&index)
+	q.skipThrough.Store(0)
+	q.record(keyspace.Installed, func() { q.mu.patched = true })
 }
 
 // SlotsChanged implements keyspace.IndexListener.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"io/fs"
 	"slices"
 	"strings"
@@ -59,6 +60,53 @@ func TestIndexesThatDoNotFitTheLogAreRebuilt(t *testing.T) {
 		w.restart()
 		w.checkAll(1)
 		w.wantRebuilds(2)
+	})
+}
+
+// TestRewindNeedsNoRebuild returns to the checkpoint as a patch does, with and without a crash during the replay.
+func TestRewindNeedsNoRebuild(t *testing.T) {
+	for _, crash := range []bool{false, true} {
+		inBubble(t, fmt.Sprint("crash ", crash), func(t *testing.T) {
+			s := newShard(t, 1)
+			w := workload{s, 20}
+			w.createAll()
+			w.checkAll(0)
+			w.must(w.checkpoint())
+			w.diskFull.Store(true) // a scan would never finish
+			for i := range 10 {
+				w.do("HSET", fmt.Sprint("h:", i%4), "price", fmt.Sprint(i))
+			}
+			w.checkAll(1)
+			w.must(w.engine.Rewind())
+			next := w.engine.AppliedIndex()
+			w.must(w.engine.Apply(next+1, 1, w.log[next], nil))
+			synctest.Wait() // the index now has an older value of h:0
+			if crash {
+				w.restart()
+			} else {
+				w.replay()
+			}
+			w.checkAll(1)
+		})
+	}
+}
+
+// TestRewindRebuildsIndexesWithFailures checks that documents get another attempt, because a patch may have restored them.
+func TestRewindRebuildsIndexesWithFailures(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newBuiltShard(t)
+		w.do("HSET", "h:2", "price", "not a number")
+		w.checkAll(0)
+		w.do("DEL", "h:2")
+		w.must(w.checkpoint())
+		w.diskFull.Store(true)
+		w.must(w.engine.Rewind())
+		synctest.Wait()
+		if u := w.replica.Usage(); u.Failures != 0 || u.Building == 0 {
+			t.Errorf("%d failures are left and %d indexes are being built, want 0 and some", u.Failures, u.Building)
+		}
+		w.diskFull.Store(false)
+		w.checkAll(1)
 	})
 }
 

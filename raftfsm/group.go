@@ -130,7 +130,7 @@ func Open(o Options) (*Group, error) {
 	sole := g.IsSoleVoter()
 	g.lossGuard.logStartupLoss(sole)
 	if sole {
-		g.lossGuard.clearSuspicion("it is the only voter")
+		g.trustSoleVoter()
 		g.sentry.promises.discard()
 		g.goroutines.Go(g.electSelfNow)
 	}

@@ -62,6 +62,9 @@ type Options struct {
 	Transport Transport
 	// Forgot indicates that the log may have lost entries that this replica acknowledged (vote_memory.go).
 	Forgot bool
+	// OnRollback, if set, is called on a new leader whose group may have lost committed entries. It returns a batch that
+	// the leader commits before it serves, or nil (vote_rollback.go).
+	OnRollback func() *engine.Batch
 	// Sync blocks until everything appended to the log is on stable storage.
 	Sync func() error
 

@@ -170,6 +170,9 @@ func (g *Group) commitBarrier() uint64 {
 	if g.withoutDirect(func() error { return g.awaitFuture(g.raft().Barrier(0)) }) != nil || g.raft().CurrentTerm() != before {
 		return 0
 	}
+	if !g.reportRollback(before) {
+		return 0
+	}
 	return before
 }
 

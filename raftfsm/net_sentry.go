@@ -437,9 +437,11 @@ func (s *sentry) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.
 			*a = raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: q.ProtocolVersion}, Term: q.Term, Success: true}
 			return nil
 		}
-		m := *q
-		m.Addr = leaderProgress{max(s.lastIndex(), s.pipelines.lastEarlyIndex(q.Term)), s.confirmer.matchIndex(id, q.Term)}.prependTo(q.Addr)
-		q = &m
+		if !s.lossGuard.owesRollback(q.Term) { // otherwise the followers must stay suspect
+			m := *q
+			m.Addr = leaderProgress{max(s.lastIndex(), s.pipelines.lastEarlyIndex(q.Term)), s.confirmer.matchIndex(id, q.Term)}.prependTo(q.Addr)
+			q = &m
+		}
 	}
 	sent := s.confirmer.now()
 	err := s.lease.send(s.inner, id, to, q, a)
@@ -476,6 +478,9 @@ func (s *sentry) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.Re
 func (s *sentry) collectVote(b *ballot, header *raft.RPCHeader, granted *bool, send func() error) error {
 	suspect := s.lossGuard.suspect.Load()
 	err := send()
+	if isSuspect(*header) {
+		s.ballots.countSuspect(b)
+	}
 	suspect = suspect || s.lossGuard.suspect.Load() || isSuspect(*header)
 	*granted = s.ballots.recordVote(b, err == nil && *granted, suspect)
 	return err

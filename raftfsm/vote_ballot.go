@@ -57,6 +57,7 @@ type ballot struct {
 	term      uint64
 	asked     map[raft.ServerID]bool
 	missing   int           // votes not granted yet
+	suspects  int           // voters that have marked their response as suspect
 	decided   chan struct{} // closed once all votes are granted, one is refused, or a new round begins
 	unanimous bool          // all votes were granted
 	// onUnanimous was called
@@ -120,4 +121,21 @@ func (b *ballots) recordVote(r *ballot, granted, suspect bool) bool {
 		b.onUnanimous()
 	}
 	return r.unanimous
+}
+
+// countSuspect records that a response in a round came from a suspect voter.
+func (b *ballots) countSuspect(r *ballot) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	r.suspects++
+}
+
+// suspectsIn returns the number of other voters that were suspect when they voted for this replica in a term.
+func (b *ballots) suspectsIn(term uint64) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if r := b.mu.votes; r != nil && r.term == term {
+		return r.suspects
+	}
+	return 0
 }

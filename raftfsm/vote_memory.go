@@ -31,10 +31,14 @@ type lossGuard struct {
 	lastIndex   func() (index uint64, ok bool) // of this replica's log; ok is false before Raft has started
 	persist     func(suspect bool) error       // writes the suspect flag to the stable store
 	warn        func(msg string, args ...any)
+	// owesRollback is Group.owesRollback.
+	owesRollback func(term uint64) bool
 
 	startupReason string // why the replica was suspect at startup, or ""
 	suspect       atomic.Bool
-	unlogged      atomic.Bool // the suspicion was not logged, so its end is not logged either
+	unreported    atomic.Bool  // see trustSoleVoter
+	failedReports atomic.Int32 // see reportRollback
+	unlogged      atomic.Bool  // the suspicion was not logged, so its end is not logged either
 	mu            struct {
 		lock.Leaf
 		leader     string // the sender of the counted heartbeats
@@ -169,7 +173,7 @@ func (g *Group) MayHaveForgotten() bool { return g.lossGuard.suspect.Load() }
 
 func newLossGuard(g *Group, fence *termFence) *lossGuard {
 	return &lossGuard{
-		fence: fence,
+		fence: fence, owesRollback: g.owesRollback,
 		commitIndex: func() uint64 {
 			if i := g.running.Load(); i != nil {
 				return i.raft.CommitIndex()

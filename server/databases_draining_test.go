@@ -54,6 +54,35 @@ func TestFullDatabaseCanBeDrainedButNotGrownWithoutBound(t *testing.T) {
 	c.Must("RPOPLPUSH jobs active", fmt.Sprintf("$1000\r\n%s\r\n", job))
 }
 
+// TestRestartDoesNotRenewTheRoomForDraining lets a script double a full database, and checks that it stays refused.
+func TestRestartDoesNotRenewTheRoomForDraining(t *testing.T) {
+	t.Parallel()
+	const growing = "redis.call('RPOPLPUSH', 'jobs', 'jobs') return redis.call('LPUSH', 'jobs', ARGV[1])"
+	dir, job := t.TempDir(), strings.Repeat("j", 1000)
+	for run := range 3 {
+		ts := startIn(t, dir)
+		c := ts.dial()
+		if run == 0 {
+			c.Must("DB.CONFIG 0 MAXBYTES 64kb POLICY noeviction", "+OK\r\n")
+			c.Must("RPUSH jobs"+strings.Repeat(" "+job, 100), ":100\r\n")
+		}
+		servertest.Eventually(t, "the database is full", func() bool { return databaseStat(c, 0, "full") == 1 })
+		added := 0
+		for added < 150 && !strings.HasPrefix(c.Do("EVAL", growing, "0", job), "-OOM") {
+			added++
+		}
+		if (added > 5) != (run == 0) {
+			t.Fatalf("after %d restarts, the script added %d jobs", run, added)
+		}
+		c.Must("DB.CONFIG 1 MAXBYTES "+fmt.Sprint(run+1, "mb"), "+OK\r\n") // returns after a poll of the limits
+		if run == 2 {
+			c.Must("LTRIM jobs 0 99", "+OK\r\n")
+			c.Must("RPOPLPUSH jobs active", fmt.Sprintf("$1000\r\n%s\r\n", job))
+		}
+		ts.end(run == 0)
+	}
+}
+
 func TestFullDatabaseRenewsLocksAndRunsFunctionsThatMoveData(t *testing.T) {
 	t.Parallel()
 	c, full := start(t).dial(), "-"+command.DatabaseFull(0)

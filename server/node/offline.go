@@ -14,9 +14,6 @@ import (
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
@@ -143,27 +140,6 @@ func (o *Offline) open(ctx context.Context, s ShardOptions) (*Shard, error) {
 	}
 	return sh, sh.WaitReady(ctx)
 }
-
-// resetFeeds tells the consumers of a shard's feeds that it has been restored or recovered. A standby does so when it is
-// promoted.
-func (o *Offline) resetFeeds(ctx context.Context, sh *Shard) error {
-	if keys := sh.Engine.Keys(); keys.Feeds() == nil || keys.Following() != nil {
-		return nil
-	}
-	cause := keyspace.ResetByRestore
-	if o.node.Member.ID.Recovering {
-		cause = keyspace.ResetByRecovery
-	}
-	b := &engine.Batch{Replies: discardedReplies{}}
-	b.AddWrite(command.Lookup([]byte(command.ResetFeeds)), 0, [][]byte{[]byte(command.ResetFeeds), []byte(cause)})
-	return sh.ProposeAndWait(ctx, b)
-}
-
-// discardedReplies implements engine.Replies for commands that cannot fail.
-type discardedReplies struct{}
-
-func (discardedReplies) Begin(int) reply.Writer { return reply.Discard }
-func (discardedReplies) End(int)                {}
 
 // WithDamagedEngine is WithEngine for a store whose files may be missing or truncated. damaged is called for each error
 // about damage, possibly concurrently.

@@ -198,6 +198,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		DiskFull:      n.space.Reserve.RejectsEntries,
 		ShortOfSpace:  n.space.ShortOfSpace,
 		Forgot:        n.AOF.MayHaveForgotten(),
+		OnRollback:    sh.rollbackReporter(o.takeOver),
 		Clock:         time.Now,
 		WallShift:     n.Wall.Offset,
 		NodeClock:     &n.clock,
@@ -277,6 +278,7 @@ func (n *Node) attachShard(sh *Shard, o *ShardOptions, last, opening uint64) {
 	}
 	sh.warmup = warmup.New(warmupHost{n}, &sh.core, n.config.Load().Dir, n.log)
 	sh.openArchive() // before the first checkpoint, which would truncate the log
+	sh.restoreDraining(last)
 	n.events.addShard(sh)
 	n.databases.Shards.Add(&sh.core) // before the evictor, which must know the shard's settings
 	n.space.Shards.Add(sh.space)

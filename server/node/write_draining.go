@@ -12,7 +12,11 @@ import (
 // therefore refused too if the data outgrows the size at which the draining began.
 
 // drainStart is the smallest size at which draining has been requested since a limit was reached, or 0.
-type drainStart struct{ bytes atomic.Int64 }
+type drainStart struct {
+	bytes atomic.Int64
+	// restored is set from a restart until it is known whether the limit is still reached. Until then it only seems not to be.
+	restored atomic.Bool
+}
 
 // at returns the start, given the current size.
 func (d *drainStart) at(size int64) int64 {
@@ -26,7 +30,7 @@ func (d *drainStart) at(size int64) int64 {
 
 // reset is called while the limit is not reached.
 func (d *drainStart) reset() {
-	if d.bytes.Load() != 0 {
+	if d.bytes.Load() != 0 && !d.restored.Load() {
 		d.bytes.Store(0)
 	}
 }
@@ -35,11 +39,14 @@ func (d *drainStart) reset() {
 type draining struct {
 	databases [keyspace.Databases]drainStart
 	disk      drainStart
+	record    drainRecord
 }
 
 // forgetEndedDraining resets the starts for limits that are no longer reached. Writes do that too, but a follower gets
 // none, and they skip the check of a database without a limit.
 func (sh *Shard) forgetEndedDraining() {
+	defer sh.saveDraining()
+	sh.verifyRestoredDraining()
 	for db := range sh.draining.databases {
 		if start := &sh.draining.databases[db]; start.bytes.Load() != 0 && !sh.IsDatabaseFull(db) {
 			start.reset()

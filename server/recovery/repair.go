@@ -158,14 +158,14 @@ func (r *repairJob) repairLog(c *config.Config, log *slog.Logger) error {
 // repairGroup verifies a group's store, and replaces it if it is damaged.
 func (r *repairJob) repairGroup(ctx context.Context, group uint32) error {
 	var cause error // why the store is useless
-	var dropped, hasFeeds bool
+	var dropped bool
 	err := r.node.WithScratchEngine("store", group, restoreFrontBytes, func(repaired *engine.Engine) (replace bool, err error) {
 		opened := false
 		err = r.node.WithDamagedEngine(group, func(error) {}, func(damaged *engine.Engine) (err error) {
 			if cause = r.checkContinues(damaged, group); cause != nil {
 				return nil
 			}
-			opened, hasFeeds = true, hasOwnFeeds(damaged)
+			opened = true
 			if err := r.restoreStable(group, damaged); err != nil {
 				return err
 			}
@@ -197,7 +197,7 @@ func (r *repairJob) repairGroup(ctx context.Context, group uint32) error {
 		}
 		return true, r.restoreStable(group, repaired)
 	})
-	if err == nil && !dropped && r.lostLog && hasFeeds {
+	if err == nil && !dropped && r.lostLog && group != cluster.MetaGroup {
 		_, err = r.node.TakeOver(ctx, group, 1) // appends the reset records
 	}
 	if err != nil || !dropped {

@@ -22,26 +22,21 @@ type cpuPacer struct {
 	yielder   *netYielder
 }
 
-// responseCounts fills a cache line, so that event loops do not contend.
-type responseCounts struct {
-	all, slow atomic.Uint64
-	_         [48]byte
-}
+// responseCounts is a governor.Latencies that an event loop updates.
+type responseCounts [governor.LatencyBuckets]atomic.Uint64
 
 // shareSample is a share, and the totals at the uptime when it was computed.
 type shareSample struct {
-	share                        governor.CPUShare
-	at                           time.Duration
-	responses, slow, entriesSeen uint64
+	share       governor.CPUShare
+	at          time.Duration
+	responses   governor.Latencies
+	entriesSeen uint64
 }
 
-// NoteResponse records the time that an event loop has taken to answer a request. Slow responses throttle background work.
+// NoteResponse records the time that an event loop has taken to answer a request. Responses that background work
+// delays throttle that work.
 func (n internalNode) NoteResponse(loop int, took time.Duration) {
-	counts := &n.pacer.responses[loop%len(n.pacer.responses)]
-	counts.all.Add(1)
-	if took >= governor.SlowResponse {
-		counts.slow.Add(1)
-	}
+	n.pacer.responses[loop%len(n.pacer.responses)][governor.LatencyBucket(took)].Add(1)
 }
 
 // share returns the current share, which it first updates if that is due.
@@ -51,13 +46,15 @@ func (p *cpuPacer) share(now time.Duration, moving bool) governor.CPUShare {
 		return last.share
 	}
 	next := &shareSample{share: governor.IdleCPUShare(), at: now, entriesSeen: p.entries.Load()}
-	for i := range p.responses {
-		next.slow += p.responses[i].slow.Load()
-		next.responses += p.responses[i].all.Load()
+	for loop := range p.responses {
+		for i := range next.responses {
+			next.responses[i] += p.responses[loop][i].Load()
+		}
 	}
 	if last != nil {
-		next.share = last.share.Next(governor.ClientLoad{Elapsed: now - last.at, Responses: next.responses - last.responses,
-			Slow: next.slow - last.slow, Entries: next.entriesSeen - last.entriesSeen, Moving: moving})
+		load := governor.ClientLoad{Elapsed: now - last.at, Entries: next.entriesSeen - last.entriesSeen, Moving: moving}
+		load.Responses, load.Tail = next.responses.Since(&last.responses)
+		next.share = last.share.Next(load)
 	}
 	p.sample.CompareAndSwap(last, next) // another task may have been first
 	return next.share

@@ -17,19 +17,34 @@ func TestBackgroundWorkSleepsOnlyForClients(t *testing.T) {
 	pace := n.newPaceWith(governor.Backup, func() bool { return urgent }, func() time.Duration { return now }, func(d time.Duration) {
 		now, slept = now+d, slept+d
 	})
+	var lastSleep time.Duration // uptime
 	for _, phase := range []struct {
 		name          string
-		slow, urgent  bool
+		latency, harm time.Duration // of the responses; harm is added unless the task has just slept
+		urgent        bool
 		wantThrottled bool
-	}{{"no clients", false, false, false}, {"delayed clients", true, false, true}, {"urgent work", true, true, false}, {"the clients have left", false, false, false}} {
+	}{
+		{"no clients", 0, 0, false, false},
+		{"delayed clients", time.Millisecond, 20 * time.Millisecond, false, true},
+		{"urgent work", time.Millisecond, 20 * time.Millisecond, true, false},
+		{"the clients have left", 0, 0, false, false},
+		{"slow syncs", 30 * time.Millisecond, 0, false, false},
+	} {
 		urgent = phase.urgent
-		for range 3 { // the share adapts during the first two seconds
+		for range 4 { // the share adapts during the first three seconds
 			slept = 0
-			for end := now + time.Second; now < end; now += 100 * time.Microsecond {
-				if phase.slow {
-					n.Internal().NoteResponse(17, governor.SlowResponse)
+			for step, end := 0, now+time.Second; now < end; step, now = step+1, now+100*time.Microsecond {
+				if phase.latency > 0 && step%50 == 0 {
+					took := phase.latency
+					if now-lastSleep > 2*time.Millisecond {
+						took += phase.harm
+					}
+					n.Internal().NoteResponse(17, took)
 				}
-				pace()
+				before := slept
+				if pace(); slept > before {
+					lastSleep = now
+				}
 			}
 		}
 		if (slept > 0) != phase.wantThrottled {

@@ -6,8 +6,9 @@ import (
 )
 
 // All background work of a node has one share of the CPUs, which follows the clients' delay. Without clients it is
-// unlimited. It shrinks quickly while responses are slow, and grows gradually while they are not. Work is charged to its own
-// priority and to all lower ones, so a priority gets what the higher ones leave of the share, but at least its floor.
+// unlimited. It shrinks quickly while responses are slower than their baseline (baseline.go), and grows gradually while they
+// are not. Work is charged to its own priority and to all lower ones, so a priority gets what the higher ones leave of the
+// share, but at least its floor.
 
 // Priority ranks background work, from the highest to the lowest.
 type Priority int
@@ -29,12 +30,9 @@ var cpuFloors = [Priorities]float64{Upkeep: 0.4, Archiving: 0.15, Redundancy: 0.
 const (
 	// CPUShareInterval is the minimum time between two calls of CPUShare.Next.
 	CPUShareInterval = 50 * time.Millisecond
-	// SlowResponse is the response time from which a client counts as delayed.
-	SlowResponse = 4 * time.Millisecond
 	// MinWorkSlice is the shortest time that a task works between two pauses.
 	MinWorkSlice = 200 * time.Microsecond
 
-	maxSlowFraction   = 0.01 // of the responses; above it, the share shrinks
 	cpuShrinkFactor   = 0.7
 	cpuGrowthFactor   = 1.15 // per interval
 	minCPUShare       = 0.05
@@ -43,7 +41,8 @@ const (
 	// show how long a request has waited in its socket, or how much a follower delays its leader.
 	loadedRate     = 400
 	loadedCPUShare = 0.4
-	// The share restarts from initialCPUShare when such a load begins, and after staleCPUShare without an update.
+	// The share restarts from initialCPUShare when such a load begins, and after staleCPUShare without an update. Up to
+	// that share, slow responses raise the baseline.
 	initialCPUShare = 0.1
 	staleCPUShare   = time.Second
 
@@ -59,9 +58,9 @@ const (
 type ClientLoad struct {
 	Elapsed   time.Duration
 	Responses uint64
-	Slow      uint64 // responses that took at least SlowResponse
-	Entries   uint64 // log entries applied, which is all that a follower sees of its leader's clients
-	Moving    bool   // slots or replicas are moving between nodes
+	Tail      time.Duration // 99th percentile of the response times
+	Entries   uint64        // log entries applied, which is all that a follower sees of its leader's clients
+	Moving    bool          // slots or replicas are moving between nodes
 }
 
 // CPUShare is the share of the CPUs that background work may use. Start with [IdleCPUShare].
@@ -69,6 +68,7 @@ type CPUShare struct {
 	fraction float64 // 1 means unlimited
 	idle     bool    // unlimited, and the last interval had no clients
 	moving   bool
+	baseline baseline // of ClientLoad.Tail
 }
 
 // IdleCPUShare returns the share of a node without clients.
@@ -83,13 +83,17 @@ func (s CPUShare) Next(load ClientLoad) CPUShare {
 			fraction, intervals = initialCPUShare, 0
 		}
 	}
-	if float64(load.Slow) > maxSlowFraction*float64(load.Responses) {
+	if load.Elapsed > staleCPUShare { // no task has run, so none has delayed the responses
+		s.baseline = baseline{latency: load.Tail}
+	}
+	if s.baseline.observe(load.Tail, load.Elapsed, s.fraction <= initialCPUShare) {
 		fraction *= cpuShrinkFactor
 	} else {
 		fraction *= math.Pow(cpuGrowthFactor, intervals)
 	}
-	fraction = max(min(fraction, ceiling), minCPUShare)
-	return CPUShare{fraction: fraction, idle: fraction == 1 && load.Responses == 0 && load.Entries == 0, moving: load.Moving}
+	s.fraction = max(min(fraction, ceiling), minCPUShare)
+	s.idle, s.moving = s.fraction == 1 && load.Responses == 0 && load.Entries == 0, load.Moving
+	return s
 }
 
 // Unlimited reports whether background work need not sleep.

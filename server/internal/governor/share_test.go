@@ -21,12 +21,10 @@ func TestCPUShareFollowsTheClientsDelay(t *testing.T) {
 		load ClientLoad
 		want float64
 	}{
-		"no clients":         {ClientLoad{}, 1},
-		"a monitor":          {ClientLoad{Responses: 1}, 1},
-		"fast responses":     {ClientLoad{Responses: 1000, Slow: 5}, loadedCPUShare},
-		"slow responses":     {ClientLoad{Responses: 1000, Slow: 20}, minCPUShare},
-		"one delayed client": {ClientLoad{Responses: 2, Slow: 1}, minCPUShare},
-		"a busy follower":    {ClientLoad{Entries: 100}, loadedCPUShare},
+		"no clients":      {ClientLoad{}, 1},
+		"a monitor":       {ClientLoad{Responses: 1}, 1},
+		"fast responses":  {ClientLoad{Responses: 1000, Tail: 3 * time.Millisecond}, loadedCPUShare},
+		"a busy follower": {ClientLoad{Entries: 100}, loadedCPUShare},
 	} {
 		for _, from := range []CPUShare{IdleCPUShare(), {fraction: minCPUShare}} {
 			if got := shareAfter(from, c.load); got.fraction != c.want || got.idle != (c.load == ClientLoad{}) {
@@ -43,8 +41,79 @@ func TestCPUShareFollowsTheClientsDelay(t *testing.T) {
 	if got := low.Next(ClientLoad{Elapsed: CPUShareInterval}); got.Unlimited() {
 		t.Error("one interval without responses lifted the limit, although the clients may be stalled")
 	}
-	if got := low.Next(ClientLoad{Elapsed: 1000 * time.Hour}); got != IdleCPUShare() {
+	if got := low.Next(ClientLoad{Elapsed: 1000 * time.Hour}); !got.Unlimited() || !got.idle {
 		t.Errorf("after a long time without clients: got %+v, want no limit", got)
+	}
+}
+
+// Each case gives the tail latency of an interval as a function of the share, and runs for five minutes.
+func TestCPUShareFollowsOnlyItsOwnHarm(t *testing.T) {
+	const ms = time.Millisecond
+	constant := func(d time.Duration) func(int, float64) time.Duration {
+		return func(int, float64) time.Duration { return d }
+	}
+	harmAbove := func(base time.Duration, harmless float64) func(int, float64) time.Duration {
+		return func(_ int, share float64) time.Duration {
+			if share > harmless {
+				return 2*base + 10*ms
+			}
+			return base
+		}
+	}
+	for name, c := range map[string]struct {
+		responses uint64
+		tail      func(interval int, share float64) time.Duration
+		low, high float64 // bounds of the mean share
+	}{
+		"slow syncs":              {1, constant(6 * ms), 0.9, 1},
+		"slow syncs, under load":  {1000, constant(6 * ms), 0.9 * loadedCPUShare, loadedCPUShare},
+		"distant voters":          {1, constant(80 * ms), 0.85, 1},
+		"reads between writes":    {1, func(i int, _ float64) time.Duration { return time.Duration(i%2) * 40 * ms }, 0.8, 1},
+		"syncs with jitter":       {1, func(i int, _ float64) time.Duration { return time.Duration(4+i*7%11) * ms }, 0.8, 1},
+		"harm":                    {1000, harmAbove(ms, 0.15), 0.1, 0.15},
+		"harm beside slow syncs":  {1000, harmAbove(20*ms, 0.15), 0.1, 0.15},
+		"harm to a single client": {1, harmAbove(ms, 0.3), 0.2, 0.3},
+		"harm after a stall": {1000, func(i int, share float64) time.Duration {
+			if i < 40 {
+				return time.Second
+			}
+			return harmAbove(ms, 0.15)(i, share)
+		}, 0.1, 0.17},
+	} {
+		const intervals = int(5 * time.Minute / CPUShareInterval)
+		s, mean := IdleCPUShare(), 0.0
+		for i := range intervals {
+			s = s.Next(ClientLoad{Elapsed: CPUShareInterval, Responses: c.responses, Tail: c.tail(i, s.fraction)})
+			mean += s.fraction / float64(intervals)
+		}
+		if mean < c.low || mean > c.high {
+			t.Errorf("%s: the mean share is %.3f, want %.3f to %.3f", name, mean, c.low, c.high)
+		}
+	}
+}
+
+func TestTaskStartsWithTheBaselineOfEarlierResponses(t *testing.T) {
+	load := ClientLoad{Elapsed: time.Minute, Responses: 1200, Tail: 50 * time.Millisecond}
+	s := IdleCPUShare().Next(load)
+	load.Elapsed, load.Responses = CPUShareInterval, 1
+	for i := range 100 {
+		if s = s.Next(load); !s.Unlimited() {
+			t.Fatalf("interval %d: got %+v, want no limit", i, s)
+		}
+	}
+}
+
+func TestTailOfLatencies(t *testing.T) {
+	for d := time.Duration(1); d < 7*time.Second; d += d/7 + 1 {
+		var earlier Latencies
+		earlier[LatencyBucket(time.Hour)] = 1000
+		l := earlier
+		l[LatencyBucket(-1)] += 980
+		l[LatencyBucket(d)] += 10
+		l[LatencyBucket(time.Hour)] += 10
+		if count, tail := l.Since(&earlier); count != 1000 || tail > d || d-tail >= max(latencyUnit, tail/latencySteps) {
+			t.Errorf("got %d latencies with a tail of %v, want 1000 and the start of the bucket of %v", count, tail, d)
+		}
 	}
 }
 

@@ -1,0 +1,88 @@
+package governor
+
+import (
+	"math/bits"
+	"time"
+)
+
+// Slow syncs and distant voters make clients wait whether or not background work runs, so a latency alone says nothing
+// about the harm that the work does. The measure of harm is the excess over a baseline: the latency while there is little
+// or no such work. A controller that sees an excess throttles the work. If that does not help, the baseline rises to the
+// latency, and the work gets its resources back.
+
+const (
+	// toleratedDelay, plus 1/toleratedDivisor of the baseline, is the excess from which a latency counts as harm.
+	toleratedDelay   = 4 * time.Millisecond
+	toleratedDivisor = 4
+
+	baselineRiseDivisor = 3 // one observation closes this part of the gap
+
+	// After each baselineWindow, a baseline falls to the highest latency within it. After maxBaselineAge it is learned again,
+	// so that the work's own harm cannot preserve a baseline from worse times.
+	baselineWindow = 2 * time.Second
+	maxBaselineAge = 30 * time.Second
+)
+
+// baseline is the tail latency that remains without background work. The zero value tolerates only toleratedDelay.
+type baseline struct {
+	latency time.Duration
+	peak    time.Duration // the highest observation of the current window
+	window  time.Duration // the elapsed part of that window
+	age     time.Duration // the sum of the earlier windows
+}
+
+// limit returns the latency from which an observation counts as harm.
+func (b *baseline) limit() time.Duration {
+	return b.latency + b.latency/toleratedDivisor + toleratedDelay
+}
+
+// observe records the tail latency of an interval, and reports whether it exceeds the limit. throttled is true if there
+// was too little background work to cause an excess.
+func (b *baseline) observe(tail, elapsed time.Duration, throttled bool) (exceeded bool) {
+	exceeded = tail >= b.limit()
+	if throttled && tail > b.latency {
+		b.latency += (min(tail, 2*b.limit()) - b.latency) / baselineRiseDivisor // a single stall teaches little
+	}
+	b.peak = max(b.peak, tail)
+	if b.window += elapsed; b.window >= baselineWindow {
+		*b = baseline{latency: min(b.latency, b.peak), age: b.age + baselineWindow}
+	}
+	if b.age >= maxBaselineAge {
+		*b = baseline{}
+	}
+	return exceeded
+}
+
+const (
+	latencyUnit  = 250 * time.Microsecond
+	latencySteps = 4 // buckets per power of two
+
+	// LatencyBuckets is the length of Latencies. The last bucket begins at seven seconds.
+	LatencyBuckets = 14 * latencySteps
+)
+
+// Latencies is a histogram, indexed by LatencyBucket.
+type Latencies [LatencyBuckets]uint64
+
+// LatencyBucket returns the bucket of a latency.
+func LatencyBucket(d time.Duration) int {
+	units := uint64(max(d, 0) / latencyUnit)
+	shift := max(bits.Len64(units)-bits.Len64(latencySteps), 0)
+	return min(shift*latencySteps+int(units>>shift), LatencyBuckets-1)
+}
+
+// Since returns the number of latencies that were added after l was equal to earlier, and the start of the bucket that
+// holds their 99th percentile.
+func (l *Latencies) Since(earlier *Latencies) (count uint64, tail time.Duration) {
+	for i := range l {
+		count += l[i] - earlier[i]
+	}
+	var slower uint64
+	for i := len(l) - 1; i > 0; i-- {
+		if slower += l[i] - earlier[i]; slower > count/100 {
+			shift := max(i/latencySteps-1, 0)
+			return count, time.Duration(i-shift*latencySteps) << shift * latencyUnit
+		}
+	}
+	return count, 0
+}

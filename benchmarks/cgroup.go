@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -10,12 +11,16 @@ import (
 	"strings"
 )
 
-// memoryCgroup limits the memory of its processes, including their page cache, as a container does. A nil group has no limit.
-type memoryCgroup struct{ dir string }
+// controlGroup is a cgroup that limits its processes, as a container does. A nil group has no limit.
+type controlGroup struct {
+	dir string
+	v2  bool
+}
 
-// cgroupParent returns the directory in which this process creates memory cgroups. With cgroup v1, that is its own group. With v2,
-// only the root group can have both processes and limited children, so it is usually the parent. root is the root of the file system.
-func cgroupParent(root fs.FS) (dir string, v2 bool, err error) {
+// cgroupParent returns the directory in which this process creates cgroups, given the names of a controller in cgroup v1 and v2.
+// With v1, that is its own group. With v2, only the root group can have both processes and limited children, so it is usually the
+// parent. root is the root of the file system.
+func cgroupParent(v1Name, v2Name string, root fs.FS) (dir string, v2 bool, err error) {
 	groups, err := fs.ReadFile(root, "proc/self/cgroup")
 	if err != nil {
 		return "", false, err
@@ -24,44 +29,83 @@ func cgroupParent(root fs.FS) (dir string, v2 bool, err error) {
 	for line := range strings.Lines(string(groups)) {
 		switch fields := strings.SplitN(strings.TrimSpace(line), ":", 3); { // hierarchy:controllers:path
 		case len(fields) < 3:
-		case slices.Contains(strings.Split(fields[1], ","), "memory"):
-			return path.Join("/sys/fs/cgroup/memory", fields[2]), false, nil
+		case slices.Contains(strings.Split(fields[1], ","), v1Name):
+			return path.Join("/sys/fs/cgroup", v1Name, fields[2]), false, nil
 		case fields[0] == "0":
 			unified = fields[2]
 		}
 	}
 	for _, group := range []string{unified, path.Dir(unified)} {
 		dir := path.Join("sys/fs/cgroup", group)
-		if controllers, _ := fs.ReadFile(root, dir+"/cgroup.subtree_control"); slices.Contains(strings.Fields(string(controllers)), "memory") {
+		if controllers, _ := fs.ReadFile(root, dir+"/cgroup.subtree_control"); slices.Contains(strings.Fields(string(controllers)), v2Name) {
 			return "/" + dir, true, nil
 		}
 	}
-	return "", false, errors.New("the memory controller is not enabled for this process's cgroup")
+	return "", false, fmt.Errorf("the %s controller is not enabled for this process's cgroup", v2Name)
 }
 
-// newMemoryCgroup creates a group that does not swap. The caller removes it.
-func newMemoryCgroup(limitMB int) (*memoryCgroup, error) {
-	parent, v2, err := cgroupParent(os.DirFS("/"))
+// newCgroup creates a group for a controller, without limits. The caller removes it.
+func newCgroup(v1Name, v2Name string) (*controlGroup, error) {
+	parent, v2, err := cgroupParent(v1Name, v2Name, os.DirFS("/"))
 	if err != nil {
 		return nil, err
 	}
-	g := &memoryCgroup{}
-	if g.dir, err = os.MkdirTemp(parent, "larder-benchmarks-"); err != nil {
+	dir, err := os.MkdirTemp(parent, "larder-benchmarks-")
+	if err != nil {
+		return nil, err
+	}
+	return &controlGroup{dir, v2}, nil
+}
+
+// set writes one of the group's files.
+func (g *controlGroup) set(file, value string) error {
+	return os.WriteFile(path.Join(g.dir, file), []byte(value), 0)
+}
+
+// newMemoryCgroup creates a group that limits memory, including the page cache, and does not swap. The caller removes it.
+func newMemoryCgroup(limitMB int) (*controlGroup, error) {
+	g, err := newCgroup("memory", "memory")
+	if err != nil {
 		return nil, err
 	}
 	limitFile, swapFile := "memory.limit_in_bytes", "memory.swappiness"
-	if v2 {
+	if g.v2 {
 		limitFile, swapFile = "memory.max", "memory.swap.max"
 	}
-	if err := os.WriteFile(path.Join(g.dir, limitFile), []byte(strconv.Itoa(limitMB<<20)), 0); err != nil {
+	if err := g.set(limitFile, strconv.Itoa(limitMB<<20)); err != nil {
 		return nil, errors.Join(err, g.remove())
 	}
-	_ = os.WriteFile(path.Join(g.dir, swapFile), []byte("0"), 0) // kernels without swap lack the file
+	_ = g.set(swapFile, "0") // kernels without swap lack the file
 	return g, nil
 }
 
+// newWriteCgroup creates a group that limits the writes to a block device, which is given as "major:minor". The caller removes it.
+func newWriteCgroup(device string, writesPerSecond, bytesPerSecond int) (*controlGroup, error) {
+	g, err := newCgroup("blkio", "io")
+	if err != nil {
+		return nil, err
+	}
+	for file, value := range writeLimits(g.v2, device, writesPerSecond, bytesPerSecond) {
+		if err := g.set(file, value); err != nil {
+			return nil, errors.Join(err, g.remove())
+		}
+	}
+	return g, nil
+}
+
+// writeLimits returns the contents of the files that limit the writes to a device.
+func writeLimits(v2 bool, device string, writesPerSecond, bytesPerSecond int) map[string]string {
+	if v2 {
+		return map[string]string{"io.max": fmt.Sprintf("%s wiops=%d wbps=%d", device, writesPerSecond, bytesPerSecond)}
+	}
+	return map[string]string{
+		"blkio.throttle.write_iops_device": fmt.Sprint(device, " ", writesPerSecond),
+		"blkio.throttle.write_bps_device":  fmt.Sprint(device, " ", bytesPerSecond),
+	}
+}
+
 // wrap returns a command line that joins the group and then executes args, so that all memory of the process is charged to the group.
-func (g *memoryCgroup) wrap(args []string) []string {
+func (g *controlGroup) wrap(args []string) []string {
 	if g == nil {
 		return args
 	}
@@ -69,7 +113,7 @@ func (g *memoryCgroup) wrap(args []string) []string {
 }
 
 // remove deletes the group, whose processes must have exited.
-func (g *memoryCgroup) remove() error {
+func (g *controlGroup) remove() error {
 	if g == nil {
 		return nil
 	}

@@ -21,7 +21,7 @@ type diskServer struct {
 	bench  *bench
 	name   string
 	set    diskDataSet
-	cgroup *memoryCgroup
+	cgroup *controlGroup
 	server *server
 	synced bool // each write is synced before its reply
 }

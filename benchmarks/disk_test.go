@@ -51,7 +51,7 @@ func TestCgroupParentHasMemoryController(t *testing.T) {
 		{"0::/\n", "", "/sys/fs/cgroup", true},
 		{"0::/a/b\n", "other", "", false},
 	} {
-		got, v2, err := cgroupParent(fstest.MapFS{
+		got, v2, err := cgroupParent("memory", "memory", fstest.MapFS{
 			"proc/self/cgroup": {Data: []byte(c.groups)},
 			path.Join("sys/fs/cgroup", c.delegating, "cgroup.subtree_control"): {Data: []byte("cpu memory\n")},
 		})

@@ -10,6 +10,8 @@
 // The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go).
 // The part "bulk" measures backups and new replicas (bulk.go). These four and "disk" run only if -only names them.
 //
+// The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go). It needs root, and also runs only if -only names it.
+//
 // The part "cores" measures one shard on 1, 2, 4 … CPUs, and its reads beside a slow script (cores.go).
 //
 // One server is measured at a time, after the others have become idle. All traffic is on the loopback interface, the run has a time
@@ -42,7 +44,7 @@ type bench struct {
 	rounds int
 	sizes  sizes
 	report report
-	cgroup *memoryCgroup // for new servers; nil if their memory is not limited
+	cgroup *controlGroup // for new servers; nil if they have no limits
 
 	peerOptions   peerOptions
 	bulkOptions   bulkOptions
@@ -50,6 +52,8 @@ type bench struct {
 	diskOptions   diskOptions
 	searchOptions searchOptions
 	steadyOptions steadyOptions
+
+	slowDiskOptions slowDiskOptions
 }
 
 // sizes are the data sizes and durations of the benchmarks.
@@ -110,11 +114,12 @@ var measurements = []measurement{
 	{"search", (*bench).search},
 	{"bulk", (*bench).bulk},
 	{"disk", (*bench).disk},
+	{"slowdisk", (*bench).slowDisk},
 	{"steady", (*bench).steady},
 }
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"invalidation", "search", "bulk", "disk", "steady"}
+var longMeasurements = []string{"invalidation", "search", "bulk", "disk", "slowdisk", "steady"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -130,7 +135,7 @@ func run() error {
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for bulk, disk and steady, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for bulk, disk, slowdisk and steady, or 1 with -quick")
 	quick := flag.Bool("quick", false, "run one round with small sizes, as a smoke test")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file to write the results to, as JSON")
@@ -149,6 +154,8 @@ func run() error {
 	steady.register()
 	var bulk bulkOptions
 	bulk.register()
+	var slowDisk slowDiskOptions
+	slowDisk.register()
 	flag.Parse()
 	if err := bulk.complete(*quick, *rounds); err != nil {
 		return err
@@ -179,13 +186,14 @@ func run() error {
 
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
 	b.coresOptions, b.bulkOptions = cores, bulk
+	b.slowDiskOptions = slowDisk.complete(*quick)
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}
 	if *rounds > 0 {
 		b.rounds = *rounds
 	}
-	if *only == "bulk" || *only == "disk" || *only == "steady" {
+	if *only == "bulk" || *only == "disk" || *only == "slowdisk" || *only == "steady" {
 		b.rounds = disk.rounds
 	}
 	chosen, err := choose(*only)

@@ -21,7 +21,7 @@ type server struct {
 	port   int
 	dir    string
 	args   []string
-	cgroup *memoryCgroup // may be nil
+	cgroup *controlGroup // may be nil
 	cmd    *exec.Cmd
 	output outputBuffer
 	exited chan struct{}

@@ -56,6 +56,8 @@ func exportTo(t *testing.T, from string) string {
 	return path
 }
 
+// TestFileImportCarriesFeeds checks that importing an exported file restores a change feed with its records, its consumer group and its
+// pending entries, in each mode for existing keys. The feed continues after a reset record.
 func TestFileImportCarriesFeeds(t *testing.T) {
 	t.Parallel()
 	from, _ := startFeedSource(t)
@@ -90,6 +92,8 @@ func TestFileImportCarriesFeeds(t *testing.T) {
 	wantContinuedFeed(t, target, unread)
 }
 
+// TestLiveImportCarriesFeeds checks that an import from a running server, by PSYNC or by scanning, copies its change feeds, including
+// one that is created during the import.
 func TestLiveImportCarriesFeeds(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"psync", "scan"} {
@@ -122,7 +126,9 @@ func TestLiveImportCarriesFeeds(t *testing.T) {
 	}
 }
 
-// The records of a key continue in another stream, which must wait for the end of the imported one.
+// TestImportLinksTheStreamsOfAllShards checks that a feed that is imported into a cluster with another number of shards
+// keeps the order of each key's records. The stream that continues a key's records starts with a slots_in record that
+// names the end of the imported stream.
 func TestImportLinksTheStreamsOfAllShards(t *testing.T) {
 	t.Parallel()
 	from, source := startLarder(t, "--cluster-enabled", "yes", "--shards", "2")

@@ -12,10 +12,11 @@ import (
 	"github.com/larder-db/larder/psync"
 )
 
-// TestHungMaster: a master that does not answer keeps neither the pause nor its end from the others.
-func TestHungMaster(t *testing.T) {
-	var hung, well *mock
-	var paused, unpaused error
+// TestUnresponsiveMasterDoesNotBlockPauseOfOthers checks that CLIENT PAUSE and CLIENT UNPAUSE reach every master of the source even if
+// one never replies, and that both steps report the timeout.
+func TestUnresponsiveMasterDoesNotBlockPauseOfOthers(t *testing.T) {
+	var hung, healthy *mock
+	var pauseErr, unpauseErr error
 	for limit := 100 * time.Millisecond; limit < time.Minute; limit *= 2 {
 		hung = startMock(t, func(command string) string {
 			if command == "PING" {
@@ -23,36 +24,36 @@ func TestHungMaster(t *testing.T) {
 			}
 			return ""
 		})
-		well = startMock(t, func(string) string { return "+OK\r\n" })
-		all := []pausedMaster{{conn: hung.dial(t)}, {conn: well.dial(t)}}
-		paused = (&Finish{}).pauseAndDrain(nil, all, time.Now().Add(limit))
-		unpaused = callMasters(all, time.Now().Add(limit), "CLIENT", "UNPAUSE")
-		if !strings.Contains(fmt.Sprint(paused, unpaused), "write tcp") { // on a busy machine the time may be over before a command is sent
+		healthy = startMock(t, func(string) string { return "+OK\r\n" })
+		all := []pausedMaster{{conn: hung.dial(t)}, {conn: healthy.dial(t)}}
+		pauseErr = (&Finish{}).pauseAndDrain(nil, all, time.Now().Add(limit))
+		unpauseErr = callMasters(all, time.Now().Add(limit), "CLIENT", "UNPAUSE")
+		if !strings.Contains(fmt.Sprint(pauseErr, unpauseErr), "write tcp") { // on a busy machine, the deadline can pass before a command is sent
 			break
 		}
 	}
-	if !errors.Is(paused, os.ErrDeadlineExceeded) || !strings.Contains(paused.Error(), hung.address) {
-		t.Errorf("the pause: %v", paused)
+	if !errors.Is(pauseErr, os.ErrDeadlineExceeded) || !strings.Contains(pauseErr.Error(), hung.address) {
+		t.Errorf("pause: got %v, want a timeout that names the hung master", pauseErr)
 	}
-	if !errors.Is(unpaused, os.ErrDeadlineExceeded) {
-		t.Errorf("its end: %v", unpaused)
+	if !errors.Is(unpauseErr, os.ErrDeadlineExceeded) {
+		t.Errorf("unpause: got %v, want a timeout", unpauseErr)
 	}
-	for _, m := range []*mock{hung, well} {
+	for _, m := range []*mock{hung, healthy} {
 		for _, want := range []string{"PING", "CLIENT PAUSE 60000 WRITE", "CLIENT UNPAUSE"} {
 			if got := <-m.heard; got != want {
-				t.Errorf("%q, not %q", got, want)
+				t.Errorf("the master received %q, want %q", got, want)
 			}
 		}
 	}
 }
 
-// TestFinishAtAFollower: after REPLICAOF the server's leader ends the import, whichever node is named. If it does not, the source takes writes
-// again at once.
-func TestFinishAtAFollower(t *testing.T) {
+// TestFinishThroughFollowerReachesLeader checks that finishing an import that REPLICAOF started sends REPLICAOF NO ONE to the leader,
+// even if the user names a follower. If the leader refuses, the source is unpaused immediately.
+func TestFinishThroughFollowerReachesLeader(t *testing.T) {
 	bulk := func(text string) string { return fmt.Sprintf("$%d\r\n%s\r\n", len(text), text) }
 	for _, c := range []struct {
-		leader string // its answer to REPLICAOF NO ONE
-		wrong  string // in the error; empty: none
+		leader  string // the leader's reply to REPLICAOF NO ONE
+		wantErr string // a substring of the error; empty for success
 	}{{"+OK\r\n", ""}, {"-ERR the importer has not ended\r\n", "the importer has not ended"}} {
 		source := startMock(t, func(command string) string {
 			if command == "INFO replication" {
@@ -61,7 +62,7 @@ func TestFinishAtAFollower(t *testing.T) {
 			return "+OK\r\n"
 		})
 		stage := bulk((&Stage{Source: "redis://" + source.address + WithinMark, Position: psync.Position{History: strings.Repeat("a", 40), Offset: 7}}).String())
-		node := func(role func() string, takes string) *mock {
+		node := func(role func() string, noOneReply string) *mock {
 			return startMock(t, func(command string) string {
 				switch {
 				case command == "CLUSTER SLOTS":
@@ -71,7 +72,7 @@ func TestFinishAtAFollower(t *testing.T) {
 				case command == "ROLE":
 					return role()
 				case command == "REPLICAOF NO ONE":
-					return takes
+					return noOneReply
 				}
 				return "+OK\r\n"
 			})
@@ -83,19 +84,19 @@ func TestFinishAtAFollower(t *testing.T) {
 		leader := node(func() string { return slaveOf(source.address) }, c.leader)
 		follower := node(func() string { return slaveOf(leader.address) }, "-ERR this node is a follower: ask the leader\r\n")
 		until, err := Finish{To: follower.address, Pause: true, From: source.address}.Run()
-		if c.wrong == "" && (err != nil || until.IsZero()) || c.wrong != "" && (err == nil || !strings.Contains(err.Error(), c.wrong) || !until.IsZero()) {
-			t.Errorf("until %v: %v", until, err)
+		if c.wantErr == "" && (err != nil || until.IsZero()) || c.wantErr != "" && (err == nil || !strings.Contains(err.Error(), c.wantErr) || !until.IsZero()) {
+			t.Errorf("got the pause deadline %v and the error %v", until, err)
 		}
 		if !leader.heardOf("REPLICAOF NO ONE") || !source.heardOf("CLIENT PAUSE 60000 WRITE") {
-			t.Error("the leader was not asked, or the source not paused")
+			t.Error("the leader did not receive REPLICAOF NO ONE, or the source was not paused")
 		}
-		if source.heardOf("CLIENT UNPAUSE") != (c.wrong != "") {
-			t.Errorf("%q: the source takes writes again: %v", c.wrong, c.wrong == "")
+		if source.heardOf("CLIENT UNPAUSE") != (c.wantErr != "") {
+			t.Errorf("leader error %q: the source was unpaused: %v", c.wantErr, c.wantErr == "")
 		}
 	}
 }
 
-// heardOf says whether the server was told a command that has not been looked for, and forgets those before it.
+// heardOf reports whether the server has received command. It consumes the received commands up to that one.
 func (m *mock) heardOf(command string) bool {
 	for {
 		select {

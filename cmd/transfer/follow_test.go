@@ -14,11 +14,11 @@ import (
 	"github.com/larder-db/larder/psync"
 )
 
-// cut returns what a stream becomes: a line for each chunk, where each command and transaction is one of its own.
+// cut parses a replication stream, and returns one line that describes each command or transaction.
 func cut(t *testing.T, stream string, skips bool) (lines []string, f *feed, err error) {
 	t.Helper()
-	came := func(uint64) (time.Time, bool) { return time.UnixMilli(1000), true }
-	f = newFeedFromReader(iotest.HalfReader(strings.NewReader(stream)), 1000, came, 3, skips)
+	arrivalTime := func(uint64) (time.Time, bool) { return time.UnixMilli(1000), true }
+	f = newFeedFromReader(iotest.HalfReader(strings.NewReader(stream)), 1000, arrivalTime, 3, skips)
 	for err == nil {
 		var s chunk
 		before := f.offset()
@@ -38,55 +38,59 @@ func cut(t *testing.T, stream string, skips bool) (lines []string, f *feed, err 
 			line += "?"
 		}
 		if f.offset() <= before {
-			t.Fatal("the offset does not grow")
+			t.Fatal("the offset did not advance")
 		}
 		lines = append(lines, line)
 	}
 	return lines, f, err
 }
 
-func TestWhatSourcesSend(t *testing.T) {
+// TestParseReplicationStream checks how a source's replication stream is translated into commands for the target:
+// databases are tracked, commands without data are dropped, relative TTLs become absolute, and unsupported or malformed
+// input is an error unless it may be skipped.
+func TestParseReplicationStream(t *testing.T) {
 	for _, c := range []struct {
-		name, stream string
-		skips        bool
-		want, says   string
+		name, stream  string
+		skips         bool
+		want, wantErr string
 	}{
 		{name: "databases", stream: log("INCR a", "SELECT 0", "INCR a"), want: `3["INCR" "a"]||0["INCR" "a"]`},
 		{name: "a transaction", stream: log("MULTI", "SELECT 1", "SET a 1", "DEL b", "EXEC", "PING"), want: `1["SET" "a" "1"]1["DEL" "b"]|`},
 		{name: "no data", stream: log("PING", "PUBLISH a b", "REPLCONF GETACK *", "SCRIPT FLUSH", "PFCOUNT a"), want: `||?||`},
-		{name: "times to live of old sources",
+		{name: "relative TTLs from old sources",
 			stream: log("EXPIRE a 5", "SETEX a 5 v", "SET a v PX 5", "SET a v", "PEXPIREAT a 5", "RESTORE a 5 x"),
 			want:   `3["PEXPIREAT" "a" "6000"]|3["SET" "a" "v"]|3["SET" "a" "v"]|3["SET" "a" "v"]|3["PEXPIREAT" "a" "5"]|3["RESTORE" "a" "1005"]`},
-		{name: "moments", stream: log("SET a px EXAT 5", "SET a v PXAT 5", "GETEX a PERSIST", "RESTORE a 5 x ABSTTL"),
+		{name: "absolute expiry times", stream: log("SET a px EXAT 5", "SET a v PXAT 5", "GETEX a PERSIST", "RESTORE a 5 x ABSTTL"),
 			want: `3["SET" "a" "px"]|3["SET" "a" "v"]|3["GETEX" "a" "PERSIST"]|3["RESTORE" "a" "5"]`},
-		{name: "unknown commands", stream: log("TS.ADD doc . 1"), says: "TS.ADD"},
-		{name: "unknown commands left out", stream: log("TS.ADD doc . 1", "TS.ADD doc . 2", "INCR a"), skips: true, want: `||3["INCR" "a"]`},
-		{name: "scripts", stream: log("EVAL x 0"), skips: true, says: "lua-replicate-commands"},
-		{name: "no commands", stream: "hello\r\n", says: "invalid command stream"},
-		{name: "a database that cannot be", stream: log("SELECT -1"), says: "invalid command stream"},
+		{name: "unknown commands", stream: log("TS.ADD doc . 1"), wantErr: "TS.ADD"},
+		{name: "unknown commands are skipped", stream: log("TS.ADD doc . 1", "TS.ADD doc . 2", "INCR a"), skips: true, want: `||3["INCR" "a"]`},
+		{name: "scripts", stream: log("EVAL x 0"), skips: true, wantErr: "lua-replicate-commands"},
+		{name: "not a command", stream: "hello\r\n", wantErr: "invalid command stream"},
+		{name: "invalid database", stream: log("SELECT -1"), wantErr: "invalid command stream"},
 	} {
 		lines, f, err := cut(t, c.stream, c.skips)
 		if got := strings.Join(lines, "|"); got != c.want {
 			t.Errorf("%s: %s", c.name, got)
 		}
-		if c.says == "" && (!errors.Is(err, io.EOF) || f.offset() != 1000+uint64(len(c.stream))) || c.says != "" && !strings.Contains(err.Error(), c.says) {
+		if c.wantErr == "" && (!errors.Is(err, io.EOF) || f.offset() != 1000+uint64(len(c.stream))) || c.wantErr != "" && !strings.Contains(err.Error(), c.wantErr) {
 			t.Errorf("%s: %v at offset %d", c.name, err, f.offset())
 		}
 	}
 	_, f, _ := cut(t, log("TS.ADD doc . 1", "TS.ADD doc . 2"), true)
 	if left := (&survey{skipped: f.skipped}).unsupportedList(); !strings.Contains(left, "2 ×") || !strings.Contains(left, "TS.ADD") {
-		t.Error("left out: ", left)
+		t.Error("got the list of skipped commands ", left)
 	}
 }
 
-// TestFeed: whatever is taken together, all commands come once and in order, no transaction is torn, and half of one does not come.
-func TestFeed(t *testing.T) {
+// TestStreamChunksKeepOrderAndTransactions checks that the chunks of a replication stream contain every command once and in order, never
+// split a transaction, and omit an incomplete transaction at the end.
+func TestStreamChunksKeepOrderAndTransactions(t *testing.T) {
 	const all = 5000
 	var stream []byte
 	for i := range all {
 		stream = append(stream, log("MULTI", fmt.Sprint("SET a ", i), fmt.Sprint("SET b ", i), "EXEC")...)
 	}
-	whole := len(stream)
+	completeBytes := len(stream)
 	stream = append(stream, log("MULTI", "SET a x")...)
 	f := newFeedFromReader(bytes.NewReader(stream), 0, nil, 0, false)
 	ended := make(chan struct{})
@@ -106,7 +110,7 @@ func TestFeed(t *testing.T) {
 		}
 		for i := range s.calls {
 			if want := fmt.Sprintf(`["SET" "%c" "%d"]`, 'a'+n%2, n/2); s.describeCommand(i) != want {
-				t.Fatalf("got %s, not %s", s.describeCommand(i), want)
+				t.Fatalf("got %s, want %s", s.describeCommand(i), want)
 			}
 			n++
 		}
@@ -116,13 +120,14 @@ func TestFeed(t *testing.T) {
 		to = s.endOffset
 	}
 	<-ended
-	if n != 2*all || to != uint64(whole) {
-		t.Errorf("%d commands up to offset %d, not %d", n, to, whole)
+	if n != 2*all || to != uint64(completeBytes) {
+		t.Errorf("got %d commands up to offset %d, want offset %d", n, to, completeBytes)
 	}
 }
 
-// TestFeedThatNobodyTakes ends all the same.
-func TestFeedThatNobodyTakes(t *testing.T) {
+// TestStreamReaderStopsWithoutConsumer checks that the goroutine that reads a replication stream exits on stop, even if no
+// chunk is ever consumed.
+func TestStreamReaderStopsWithoutConsumer(t *testing.T) {
 	f := newFeedFromReader(strings.NewReader(strings.Repeat(log("INCR a"), 3*maxChunkCommands)), 0, nil, 0, false)
 	ended := make(chan struct{})
 	go func() {
@@ -133,7 +138,7 @@ func TestFeedThatNobodyTakes(t *testing.T) {
 	<-ended
 }
 
-// FuzzFeed: whatever a source sends, reading it ends, and what is to be applied are whole commands.
+// FuzzFeed checks that parsing any replication stream terminates, and yields only complete commands.
 func FuzzFeed(f *testing.F) {
 	f.Add([]byte(log("SELECT 1", "MULTI", "SET a 1 PX 5", "EXEC", "REPLCONF GETACK *", "EXPIRE a 1")))
 	f.Add([]byte("*2\r\n$536870912\r\nx"))
@@ -141,7 +146,7 @@ func FuzzFeed(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		lines, _, err := cut(t, string(b), true)
 		if err == nil {
-			t.Fatal("no end")
+			t.Fatal("parsing ended without an error or EOF")
 		}
 		for _, line := range lines {
 			if strings.Contains(line, errBadCommand.Error()) || strings.Contains(line, errTruncated.Error()) {
@@ -151,7 +156,8 @@ func FuzzFeed(f *testing.F) {
 	})
 }
 
-// TestChunksAreAppliedOnce: whatever is refused, and wherever the connection breaks, each command is done, and none twice.
+// TestChunksAreAppliedOnce checks that each replicated command is applied exactly once, although the target rejects commands and drops
+// connections. An importer must also notice when another one has advanced the stored offset.
 func TestChunksAreAppliedOnce(t *testing.T) {
 	f, address, end := startFlawed(t)
 	a := &applier{master: &master{}, worker: newWorker(&Target{seed: address}, &Dialer{}, nil), replicationID: func() string { return "history" }}
@@ -169,21 +175,22 @@ func TestChunksAreAppliedOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	a.stage.Offset-- // somebody else has come further
+	a.stage.Offset-- // as if another importer had advanced
 	s.endOffset++
 	if err := a.apply(t.Context(), &s); !errors.Is(err, errImportLost) {
-		t.Errorf("two importers at a time: %v", err)
+		t.Errorf("with a second importer: got %v, want errImportLost", err)
 	}
 	a.worker.close()
 	end()
 	f.mustHave(all * each)
 	if f.lost == 0 {
-		t.Error("every answer has arrived")
+		t.Error("the test lost no reply to EXEC")
 	}
 }
 
-// TestStages: what the server keeps says all, and what is none ends nothing but the import.
-func TestStages(t *testing.T) {
+// TestStageRoundTrip checks that an import's progress, as stored on the target, survives encoding and parsing, and that
+// malformed text is an error.
+func TestStageRoundTrip(t *testing.T) {
 	for _, s := range []Stage{
 		{Source: "redis://old:6379"}, {Source: "a source with blanks", Alone: true, DB: 127},
 		{Source: "redis://[::1]:6379", Alone: true, Position: psync.Position{History: "history", Offset: 1 << 62}, DB: 3},
@@ -199,8 +206,9 @@ func TestStages(t *testing.T) {
 	}
 }
 
-// TestStreamDatabase: a replica's file says which database the commands behind it begin with.
-func TestStreamDatabase(t *testing.T) {
+// TestStreamDatabaseFromRDBHeader checks that the database in which a replication stream starts is read from the RDB file's
+// repl-stream-db field, and is 0 if that field is missing or malformed.
+func TestStreamDatabaseFromRDBHeader(t *testing.T) {
 	for text, want := range map[string]int{
 		"REDIS0010\xfa\x09redis-ver\x067.0.15\xfa\x0arepl-bits0\xc0\x40\xfa\x0erepl-stream-db\xc0\x07\xfe": 7,
 		"REDIS0010\xfa\x0erepl-stream-db\x0212\xfe":                                                        12, "REDIS0010\xfa\x0erepl-stream-db\xc1\x01\x01\xfe": 257,

@@ -75,6 +75,8 @@ func wantWarnings(t *testing.T, got []string, want ...string) {
 	}
 }
 
+// TestIndexCommandActions checks that the FT.* commands in a source's stream, including RediSearch's internal forms, are classified as
+// creating, changing or dropping an index, or as irrelevant.
 func TestIndexCommandActions(t *testing.T) {
 	for _, c := range []struct {
 		db      int
@@ -99,6 +101,8 @@ func TestIndexCommandActions(t *testing.T) {
 	}
 }
 
+// TestIndexesInFiles checks that file imports create the search indexes that an AOF or a Larder export defines, and warn about those
+// that they cannot create, such as the indexes in an RDB file of Redis.
 func TestIndexesInFiles(t *testing.T) {
 	t.Parallel()
 	address, target := startLarder(t)
@@ -165,6 +169,8 @@ func startSearchSource(t *testing.T, file, stream string) string {
 	}).address
 }
 
+// TestIndexesInStream checks that a live import applies the index and alias commands of the replication stream in order with the writes,
+// and warns about the indexes that it cannot create.
 func TestIndexesInStream(t *testing.T) {
 	t.Parallel()
 	for _, clustered := range long.Or([]string{"no", "yes"}, []string{"no"}) {
@@ -207,7 +213,9 @@ func TestIndexesInStream(t *testing.T) {
 	}
 }
 
-func TestIndexesOfRunningSource(t *testing.T) {
+// TestIndexesOfLiveImportTarget checks that the importer warns about indexes that the source has and the target lacks, and that the
+// target's indexes survive the flush when a copy starts over.
+func TestIndexesOfLiveImportTarget(t *testing.T) {
 	t.Parallel()
 	address, target := startLarder(t)
 	target.Must("FT.CREATE present SCHEMA n NUMERIC", "+OK\r\n")

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// mock is a server that notes what it is told. It answers with what answer returns, or not at all.
+// mock is a server that sends each command that it receives to heard. It replies with the result of its answer function,
+// which may be empty.
 type mock struct {
 	address string
 	heard   chan string
@@ -52,7 +53,7 @@ func startMock(t *testing.T, answer func(command string) string) *mock {
 	return m
 }
 
-// dial connects to the server, until the test ends.
+// dial returns a connection to the server, which is closed when the test ends.
 func (m *mock) dial(t *testing.T) *conn {
 	t.Helper()
 	c, err := (&Dialer{}).dial(m.address)

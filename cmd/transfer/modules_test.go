@@ -7,6 +7,8 @@ import (
 	"testing"
 )
 
+// TestModuleCommandsBecomeExplicit checks that module commands from a source are rewritten to state the source's configured defaults and
+// to drop arguments that Redis ignores, so that they have the same effect on the target.
 func TestModuleCommandsBecomeExplicit(t *testing.T) {
 	changed := filterDefaults{
 		"bf-error-rate": "0.001", "bf-initial-size": "500", "bf-expansion-factor": "4",
@@ -45,6 +47,8 @@ func TestModuleCommandsBecomeExplicit(t *testing.T) {
 	}
 }
 
+// TestFilterDefaultsComeFromTheSource checks that the importer reads the source's Bloom and cuckoo filter defaults with CONFIG GET,
+// applies them to replicated commands, and warns where they differ from the target's.
 func TestFilterDefaultsComeFromTheSource(t *testing.T) {
 	m := startMock(t, func(string) string { return log("bf-error-rate 0.010000 cf-initial-size 100000 cf-expansion-factor 0") })
 	defaults := readFilterDefaults(&Dialer{}, m.address)
@@ -65,7 +69,8 @@ func TestFilterDefaultsComeFromTheSource(t *testing.T) {
 	}
 }
 
-// TestImportsFailOnlyWhereTheSourceSucceeded replays commands that Redis sends to replicas in spite of an error, and one that loses items.
+// TestImportsFailOnlyWhereTheSourceSucceeded checks that replaying module commands that also failed on the source, which Redis
+// replicates regardless, is not an error. A command that loses items only on the target must fail the import.
 func TestImportsFailOnlyWhereTheSourceSucceeded(t *testing.T) {
 	keys, _, _, err := replayed(t, log("BF.RESERVE b 0.001 1 NONSCALING", "BF.ADD b x", "BF.ADD b y", "BF.MADD b x y", "BF.INSERT b ERROR 0.1 NOCREATE ITEMS x",
 		"CMS.INITBYDIM s 10 1", "CMS.INCRBY s x 4294967295 x 1", "TOPK.RESERVE t 3", "TOPK.INCRBY t x 5 y 200000", "JSON.SET j $ {}", "JSON.MSET j $.a.b 1 new $ 1"))

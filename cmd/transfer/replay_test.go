@@ -24,7 +24,9 @@ func write(t *testing.T, dir, name, text string) string {
 	return path
 }
 
-func TestManifests(t *testing.T) {
+// TestAOFManifestParsing checks that an AOF manifest yields the base file and then the incremental files, and that malformed manifests
+// and paths outside the directory are rejected.
+func TestAOFManifestParsing(t *testing.T) {
 	for text, want := range map[string]string{
 		"file a.1.base.rdb seq 1 type b\nfile a.1.incr.aof seq 1 type i\nfile a.2.incr.aof seq 2 type i startoffset 5\n": "a.1.base.rdb a.1.incr.aof a.2.incr.aof",
 		"# a remark\nfile a.2.incr.aof seq 2 type i\nfile \"a b\" seq 1 type b\nfile old seq 0 type h\n":                 "a b a.2.incr.aof",
@@ -51,7 +53,8 @@ func TestManifests(t *testing.T) {
 	}
 }
 
-// replayed is what a log comes to: the keys of its RDB file.
+// replayed replays an AOF into an RDB file. It returns one element per resulting key, the unsupported commands, and
+// whether the AOF was truncated.
 func replayed(t *testing.T, log string) (keys []string, left map[string]*unsupported, cutOff bool, err error) {
 	t.Helper()
 	dir := t.TempDir()
@@ -83,7 +86,9 @@ func log(commands ...string) string {
 	return string(b)
 }
 
-func TestReplay(t *testing.T) {
+// TestReplayAOF checks the keys that result from replaying an AOF. A truncated command or transaction is dropped and reported, unknown
+// commands are skipped, and failing commands or malformed input are errors.
+func TestReplayAOF(t *testing.T) {
 	for _, c := range []struct {
 		name, log    string
 		keys, left   int
@@ -95,18 +100,19 @@ func TestReplay(t *testing.T) {
 		{name: "half a transaction", log: log("SET a 1", "MULTI", "SET b 1"), keys: 1, cutOff: true},
 		{name: "half a command", log: log("SET a 1") + "*2\r\n$3\r\nDE", keys: 1, cutOff: true},
 		{name: "unknown commands", log: log("SET b 1", "TS.ADD a . 1", "TS.ADD a . 2", "RENAME a c", "SET c 1"), keys: 1, left: 1},
-		{name: "what cannot be", log: log("LPUSH a 1", "INCR a"), fail: true},
-		{name: "a database too many", log: log("SELECT 128", "SET a 1"), fail: true},
-		{name: "no log", log: "*1\r\nhello\r\n", fail: true},
+		{name: "a failing command", log: log("LPUSH a 1", "INCR a"), fail: true},
+		{name: "database out of range", log: log("SELECT 128", "SET a 1"), fail: true},
+		{name: "not an AOF", log: "*1\r\nhello\r\n", fail: true},
 	} {
 		keys, left, cutOff, err := replayed(t, c.log)
 		if len(keys) != c.keys || len(left) != c.left || cutOff != c.cutOff || (err != nil) != c.fail {
-			t.Errorf("%s: %d keys, %d kinds left out, cut off %v, %v", c.name, len(keys), len(left), cutOff, err)
+			t.Errorf("%s: got %d keys, %d unsupported commands, truncated %v, error %v", c.name, len(keys), len(left), cutOff, err)
 		}
 	}
 }
 
-// FuzzReadCommand: whatever is in a log, reading it ends, and what is read is what would be written.
+// FuzzReadCommand checks that reading any AOF terminates with a known error, and that each parsed command survives
+// encoding and parsing again.
 func FuzzReadCommand(f *testing.F) {
 	f.Add([]byte(log("SET a 1", "DEL a")))
 	f.Add([]byte("*1000000\r\n$536870912\r\nx"))
@@ -128,24 +134,25 @@ func FuzzReadCommand(f *testing.F) {
 	})
 }
 
-// TestKeysThatTheLogLacks: redis-server 7.0 leaves out what made a key of zeros, and reads its log all the same.
-func TestKeysThatTheLogLacks(t *testing.T) {
+// TestReplayToleratesRenameOfMissingKey checks that renaming a missing key does not fail a replay, although other errors do. Redis 7.0
+// does not log a command that creates a string of zeros, and still loads such an AOF.
+func TestReplayToleratesRenameOfMissingKey(t *testing.T) {
 	keys, _, _, err := replayed(t, log("SELECT 0", "SET a 1", "RENAMENX zeros b", "RENAME zeros c", "SET d 1"))
 	if err != nil || len(keys) != 2 {
 		t.Errorf("%d keys, %v", len(keys), err)
 	}
 	if _, _, _, err := replayed(t, log("SELECT 0", "SET a x", "INCR a")); err == nil {
-		t.Error("a command that fails for another reason is passed over")
+		t.Error("a command that fails for another reason was ignored")
 	}
 }
 
-// TestTimesOfALog: times to live that are lengths begin with the import, also within scripts, and entries of streams were delivered when the log
-// says so. Moments stay what they were, though they may be over.
-func TestTimesOfALog(t *testing.T) {
+// TestReplayKeepsTimestamps checks that relative TTLs in an AOF, also within scripts, count from the start of the import. Absolute
+// expiry times, even past ones, and the delivery times of pending stream entries are kept.
+func TestReplayKeepsTimestamps(t *testing.T) {
 	begun := time.Now().UnixMilli()
 	dir := t.TempDir()
 	delivered := begun - 5000
-	text := log("SELECT 0", "SETEX relative 100 v", "SET option v", "EXPIRE option 100", "SET moment v PXAT 5000", "APPEND moment w",
+	text := log("SELECT 0", "SETEX relative 100 v", "SET option v", "EXPIRE option 100", "SET absolute v PXAT 5000", "APPEND absolute w",
 		"XADD stream 5-1 f v", "XGROUP CREATE stream group 0", fmt.Sprintf("XCLAIM stream group worker 0 5-1 TIME %d RETRYCOUNT 1 FORCE JUSTID LASTID 5-1", delivered))
 	text += string(appendCommand(nil, []byte("EVAL"), []byte("return redis.call('SETEX', KEYS[1], 100, 'v')"), []byte("1"), []byte("script")))
 	to := filepath.Join(dir, "out.rdb")
@@ -178,21 +185,21 @@ func TestTimesOfALog(t *testing.T) {
 		switch key := string(it.Key); key {
 		case "relative", "option", "script":
 			if it.Expire < begun+100_000 || it.Expire > time.Now().UnixMilli()+100_000 {
-				t.Errorf("%s ends at %d", key, it.Expire)
+				t.Errorf("%s expires at %d, want 100 s after the import", key, it.Expire)
 			}
-		case "moment":
+		case "absolute":
 			if it.Expire != 5000 || string(o.String) != "vw" {
-				t.Errorf("%s ends at %d, and is %q", key, it.Expire, o.String)
+				t.Errorf("%s expires at %d, and has the value %q", key, it.Expire, o.String)
 			}
 		case "stream":
 			for p := range o.Stream.Groups[0].Pending {
 				if p.Time != delivered {
-					t.Errorf("an entry was delivered at %d, and not at %d", p.Time, delivered)
+					t.Errorf("the entry was delivered at %d, want %d", p.Time, delivered)
 				}
 			}
 		}
 	}
 	if seen != 5 {
-		t.Errorf("%d keys", seen)
+		t.Errorf("got %d keys, want 5", seen)
 	}
 }

@@ -49,7 +49,7 @@ func newUnreachableLeader(t *testing.T) (*unreachableLeader, *Successor) {
 	return leader, &Successor{srv: leader, config: c, log: slog.New(slog.DiscardHandler)}
 }
 
-// resumes reports whether a look starts a job.
+// resumes reports whether one call of reconcile starts an import job.
 func resumes(leader *unreachableLeader, s *Successor) bool {
 	before := leader.dials.Load()
 	s.reconcile()
@@ -57,8 +57,9 @@ func resumes(leader *unreachableLeader, s *Successor) bool {
 	return leader.dials.Load() > before
 }
 
-// TestNoImportResumesWhileItIsGivenUp: such a job would switch import-mode on again after REPLICAOF NO ONE.
-func TestNoImportResumesWhileItIsGivenUp(t *testing.T) {
+// TestNoImportResumesDuringReplicaOfNoOne checks that an unfinished import is not resumed while REPLICAOF NO ONE runs, because the job
+// would switch import-mode on again. It is resumed if the command fails.
+func TestNoImportResumesDuringReplicaOfNoOne(t *testing.T) {
 	leader, s := newUnreachableLeader(t)
 	leader.onDial.Store(new(func() {
 		if resumes(leader, s) {
@@ -73,7 +74,8 @@ func TestNoImportResumesWhileItIsGivenUp(t *testing.T) {
 	}
 }
 
-// TestNoImportResumesFromOutdatedProgress: the job ends the import just after the look has read its progress.
+// TestNoImportResumesFromOutdatedProgress checks that an import is not resumed if its job finishes just after reconcile has read the
+// stored progress.
 func TestNoImportResumesFromOutdatedProgress(t *testing.T) {
 	leader, s := newUnreachableLeader(t)
 	s.mu.job = &importJob{}
@@ -83,7 +85,8 @@ func TestNoImportResumesFromOutdatedProgress(t *testing.T) {
 	}
 }
 
-// TestNoImportResumesAcrossATakeOver: REPLICAOF NO ONE begins and ends just after the look has read the progress.
+// TestNoImportResumesAcrossATakeOver checks that an import is not resumed if REPLICAOF NO ONE runs completely just after reconcile has
+// read the stored progress.
 func TestNoImportResumesAcrossATakeOver(t *testing.T) {
 	leader, s := newUnreachableLeader(t)
 	leader.onImport.Store(new(func() {
@@ -97,7 +100,8 @@ func TestNoImportResumesAcrossATakeOver(t *testing.T) {
 	}
 }
 
-// TestANewImportResumesWhereAnEarlierOneFailed: all imports from one source have the same progress while they copy.
+// TestANewImportResumesWhereAnEarlierOneFailed checks that an import that cannot continue is tried only once, but that a later import
+// from the same source is still resumed. While they copy, both have the same stored progress.
 func TestANewImportResumesWhereAnEarlierOneFailed(t *testing.T) {
 	leader, s := newUnreachableLeader(t)
 	copying := leader.progress

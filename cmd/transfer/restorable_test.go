@@ -12,7 +12,8 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// restoreOf is a RESTORE whose payload a later version of Redis has written, of a string or of a type that nobody knows.
+// restoreOf returns a RESTORE command with a payload of a later RDB version. The payload is a string if known is set, and otherwise has
+// an unknown type.
 func restoreOf(t *testing.T, key string, known bool) string {
 	t.Helper()
 	payload, err := rdb.AppendDump(nil, rdb.Object{Kind: value.String, String: []byte("value")})
@@ -28,7 +29,8 @@ func restoreOf(t *testing.T, key string, known bool) string {
 	return string(appendCommand(nil, []byte("RESTORE"), []byte(key), []byte("0"), payload, []byte("ABSTTL")))
 }
 
-// TestRestoreOfLaterVersions: a source that is followed, and a log, may have a RESTORE of Redis 8. It is taken if the type is known.
+// TestRestoreOfLaterVersions checks that a RESTORE payload from Redis 8, in a replication stream or an AOF, is accepted if its type is
+// known. An unknown type is an error unless it may be skipped.
 func TestRestoreOfLaterVersions(t *testing.T) {
 	f := newFeedFromReader(strings.NewReader(restoreOf(t, "a", true)), 0, nil, 0, false)
 	var s chunk
@@ -40,18 +42,18 @@ func TestRestoreOfLaterVersions(t *testing.T) {
 		t.Fatalf("%q, %v", args, err)
 	}
 	if o, err := rdb.ParseDump(args[3]); err != nil || string(o.String) != "value" {
-		t.Errorf("the server is sent %q, %v", o.String, err)
+		t.Errorf("the target received %q, %v", o.String, err)
 	}
 
 	if _, _, err := cut(t, restoreOf(t, "b", false), false); err == nil || !strings.Contains(err.Error(), "RESTORE") || !strings.Contains(err.Error(), "--skip-unsupported") {
 		t.Errorf("an unknown type: %v", err)
 	}
 	if lines, f, _ := cut(t, restoreOf(t, "b", false)+log("INCR a"), true); strings.Join(lines, "|") != `|3["INCR" "a"]` || len(f.skipped) != 1 {
-		t.Errorf("an unknown type that is left out: %q, %d kinds", lines, len(f.skipped))
+		t.Errorf("a skipped unknown type: got %q and %d kinds of skipped commands", lines, len(f.skipped))
 	}
 
 	keys, left, _, err := replayed(t, restoreOf(t, "a", true)+restoreOf(t, "b", false))
 	if err != nil || len(keys) != 1 || len(left) != 1 {
-		t.Errorf("a log brings %d keys, and lacks %d, %v", len(keys), len(left), err)
+		t.Errorf("replaying the AOF: got %d keys, %d unsupported commands and the error %v", len(keys), len(left), err)
 	}
 }

@@ -11,7 +11,8 @@ import (
 
 const importModeOn = "CONFIG SET import-mode yes"
 
-// startTarget is a server without import-mode. It has a stage unless that is empty, and refuses importers with the given error.
+// startTarget starts a mock target whose import-mode is off. It stores the progress stage, unless that is empty, and
+// rejects importers with refusal.
 func startTarget(t *testing.T, stage, refusal string) *mock {
 	t.Helper()
 	return startMock(t, func(command string) string {
@@ -29,8 +30,9 @@ func startTarget(t *testing.T, stage, refusal string) *mock {
 	})
 }
 
-// TestResumingNeverUndoesAGiveUp: CONFIG SET import-mode no arrives just before the server retries or resumes a REPLICAOF.
-func TestResumingNeverUndoesAGiveUp(t *testing.T) {
+// TestResumingNeverUndoesCancellation checks that retrying or resuming a REPLICAOF import fails, without switching import-mode on again,
+// if CONFIG SET import-mode no has just cancelled the import.
+func TestResumingNeverUndoesCancellation(t *testing.T) {
 	source := startMock(t, func(string) string { return "-LOADING Redis is loading the dataset in memory\r\n" })
 	path := "redis://" + source.address
 	copying := Stage{Source: path + WithinMark, Alone: true}
@@ -60,7 +62,8 @@ func TestResumingNeverUndoesAGiveUp(t *testing.T) {
 	}
 }
 
-// TestImportersRestoreTheModeOnlyAfterARestart: in both cases the server has a stage, and import-mode is off.
+// TestImportersRestoreTheModeOnlyAfterARestart checks that an importer switches import-mode on again if the target lost it in a restart,
+// but not if the import was cancelled. In both cases the target still stores the import's progress.
 func TestImportersRestoreTheModeOnlyAfterARestart(t *testing.T) {
 	stage := Stage{Source: "redis://old:6379"}
 	for refusal, restores := range map[string]bool{"ERR Server is not in import mode": true, psync.ImportGivenUp: false} {

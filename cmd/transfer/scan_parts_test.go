@@ -16,7 +16,8 @@ func mockOrigin(t *testing.T, answer func(command string) string) *origin {
 	return &origin{share: 100, conn: startMock(t, answer).dial(t)}
 }
 
-// TestElementTTLsAfterAnError reads two keys. The source rejects the request for the element TTLs of the first.
+// TestElementTTLsAfterAnError checks that an error from the source for one key's field or member TTLs disables such requests for later
+// keys only if the source does not support the command. Temporary and permission errors are reported.
 func TestElementTTLsAfterAnError(t *testing.T) {
 	for _, c := range []struct {
 		name, reply      string

@@ -17,8 +17,8 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// TestEventFlags: the source is asked for all that is missing, and no more.
-func TestEventFlags(t *testing.T) {
+// TestWithAllEventsAddsOnlyMissingFlags checks that the importer adds only the missing flags to the source's notify-keyspace-events.
+func TestWithAllEventsAddsOnlyMissingFlags(t *testing.T) {
 	for flags, want := range map[string]string{
 		"": "AK", "xE": "xEA", "AKE": "AKE", "AE": "AE", "g$lshzxetK": "g$lshzxetKA", "g$lshzxeK": "g$lshzxeKA", "A": "AK",
 	} {
@@ -28,8 +28,9 @@ func TestEventFlags(t *testing.T) {
 	}
 }
 
-// TestWhatSourcesTell: keys have any letters.
-func TestWhatSourcesTell(t *testing.T) {
+// TestChangedKeyParsesNotifications checks that the database and key are extracted from keyspace and keyevent notifications, even if the
+// key contains separators, and that other channels are ignored.
+func TestChangedKeyParsesNotifications(t *testing.T) {
 	for line, want := range map[string]keyName{
 		"__keyspace@0__:a__:b@ set": {0, "a__:b@"}, "__keyspace@12__: del": {12, ""}, "__keyevent@3__:set a__:b": {3, "a__:b"},
 	} {
@@ -45,8 +46,9 @@ func TestWhatSourcesTell(t *testing.T) {
 	}
 }
 
-// TestChanges: each key is read once, however often it is told, and in the order in which they came. Where there are too many, that is known.
-func TestChanges(t *testing.T) {
+// TestChangedKeysQueue checks that the queue of changed keys returns each key once, in order of arrival, and reports itself as
+// incomplete at its size limit until the next pass starts.
+func TestChangedKeysQueue(t *testing.T) {
 	c := newChanges()
 	for i := range 30 {
 		c.add(keyName{i % 3 / 2, fmt.Sprint(i % 15)})
@@ -54,7 +56,7 @@ func TestChanges(t *testing.T) {
 	c.drop(0, [][]byte{[]byte("1"), []byte("none")})
 	c.add(keyName{0, "1"})
 	if n := c.waiting(); n != 15 {
-		t.Errorf("%d keys wait", n)
+		t.Errorf("%d keys are queued, want 15", n)
 	}
 	var got []string
 	for {
@@ -65,20 +67,20 @@ func TestChanges(t *testing.T) {
 		got = append(got, fmt.Sprintf("%d%s", db, keys))
 	}
 	if want := "0[0 1 3 4] 0[6 7 9 10] 1[2 5 8 11] 0[12 13] 1[14]"; strings.Join(got, " ") != want {
-		t.Errorf("%s, not %s", got, want)
+		t.Errorf("got %s, want %s", got, want)
 	}
 	if c.waiting() != 0 || c.mu.bytes != 0 || len(c.mu.order) != 0 || c.isIncomplete() {
-		t.Errorf("something is left: %+v", &c.mu)
+		t.Errorf("the queue is not empty: %+v", &c.mu)
 	}
 	for i := 0; !c.isIncomplete(); i++ {
 		if i > maxChangesBytes>>20 {
-			t.Fatal("there is no bound")
+			t.Fatal("the queue grew beyond its limit")
 		}
 		c.add(keyName{0, fmt.Sprint(i) + strings.Repeat("x", 1<<20)})
 	}
 	c.beginPass()
 	if c.waiting() != 0 || c.isIncomplete() {
-		t.Error("what is about to be read is missing")
+		t.Error("a new pass did not reset the queue")
 	}
 }
 
@@ -92,8 +94,9 @@ func words(text string) iter.Seq[[]byte] {
 	}
 }
 
-// TestPrints: the order counts in lists alone, the parts in which a value comes nowhere, and everything else does.
-func TestPrints(t *testing.T) {
+// TestFingerprintsIdentifyValues checks that a value's fingerprint does not depend on how it is split into parts, or on the order of a
+// set's members, and that different values have different fingerprints.
+func TestFingerprintsIdentifyValues(t *testing.T) {
 	of := func(kind value.Kind, parts ...string) (p fingerprint) {
 		for _, part := range parts {
 			p.add(rdb.Object{Kind: kind, Elements: words(part)})
@@ -101,13 +104,13 @@ func TestPrints(t *testing.T) {
 		return p
 	}
 	if of(value.Set, "a b c") != of(value.Set, "c", "b a") || of(value.List, "a b c") != of(value.List, "a", "b c") {
-		t.Error("equal values have other prints")
+		t.Error("equal values have different fingerprints")
 	}
 	scored := func(score float64) fingerprint {
 		return fingerprintOf(rdb.Object{Kind: value.ZSet, Scores: func(yield func([]byte, float64) bool) { yield([]byte("m"), score) }})
 	}
 	if scored(0) != scored(math.Copysign(0, -1)) {
-		t.Error("there are two zeros")
+		t.Error("the scores 0 and -0 have different fingerprints")
 	}
 	timed := func(deadline int64) fingerprint {
 		f := value.Field{Name: []byte("f"), Value: []byte("v"), Deadline: deadline}
@@ -115,7 +118,7 @@ func TestPrints(t *testing.T) {
 	}
 	plain := fingerprintOf(rdb.Object{Kind: value.Hash, Fields: func(yield func(f, v []byte) bool) { yield([]byte("f"), []byte("v")) }})
 	if timed(0) != plain {
-		t.Error("a field that does not end is another one where others do")
+		t.Error("a field without a TTL has a different fingerprint in a hash with field TTLs")
 	}
 	stream := func(last uint64, pending ...uint64) fingerprint {
 		return fingerprintOf(rdb.Object{Kind: value.Stream, Stream: &rdb.Stream{
@@ -136,19 +139,20 @@ func TestPrints(t *testing.T) {
 	}
 	for i, p := range all {
 		if at := slices.Index(all, p); at != i {
-			t.Errorf("fingerprint %d is that of %d", i, at)
+			t.Errorf("fingerprint %d equals fingerprint %d", i, at)
 		}
 	}
 }
 
-// TestLaterVersions: a payload of a later version is read if its type is known.
-func TestLaterVersions(t *testing.T) {
+// TestPayloadOfLaterRDBVersionIsReadable checks that withVersion makes a DUMP payload of a later RDB version readable without modifying
+// its input, and returns other payloads unchanged.
+func TestPayloadOfLaterRDBVersionIsReadable(t *testing.T) {
 	payload, err := rdb.AppendDump(nil, rdb.Object{Kind: value.String, String: []byte("value")})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got := withVersion(payload); &got[0] != &payload[0] {
-		t.Error("a version that is known is changed")
+		t.Error("a payload of a known version was copied")
 	}
 	binary.LittleEndian.PutUint16(payload[len(payload)-10:], 80)
 	sum := ^crc64.Update(^uint64(0), crc64.MakeTable(0x95ac9329ac4bc9b5), payload[:len(payload)-8])
@@ -162,8 +166,9 @@ func TestLaterVersions(t *testing.T) {
 	}
 }
 
-// TestPortions: an answer gets near to its size, whatever the elements are like.
-func TestPortions(t *testing.T) {
+// TestPartSizeAdaptsToElementSize checks that the number of elements requested from a large value converges so that a reply is near
+// partBytes, for any element size.
+func TestPartSizeAdaptsToElementSize(t *testing.T) {
 	for _, size := range []int{0, 10, 1000, 10 << 20} {
 		n := partSize(16)
 		for range 10 {
@@ -175,32 +180,34 @@ func TestPortions(t *testing.T) {
 	}
 }
 
-// TestRest: where the source does not say what it tells, its keys are looked through more rarely once it has told of a change.
-func TestRest(t *testing.T) {
+// TestPassDelayGrowsAfterNotification checks that full scans of the source become less frequent once it has sent a notification for a
+// write. Notifications of expiry alone do not have that effect.
+func TestPassDelayGrowsAfterNotification(t *testing.T) {
 	c := newChanges()
 	c.addMessage([]byte("__keyspace@0__:a"), []byte("expired"))
 	c.addMessage([]byte("__keyevent@0__:expired"), []byte("a"))
 	if got := c.passDelay(time.Minute); got != passDelayFactor*time.Minute || c.waiting() != 1 {
-		t.Errorf("%s after a word of what has expired", got)
+		t.Errorf("the delay is %s after a notification of expiry", got)
 	}
 	c.addMessage([]byte("__keyevent@0__:set"), []byte("a"))
 	if got := c.passDelay(time.Minute); got != minNotifiedPassDelay {
-		t.Errorf("%s after a word of a change", got)
+		t.Errorf("the delay is %s after a notification of a write", got)
 	}
 	if got := c.passDelay(minNotifiedPassDelay); got != passDelayFactor*minNotifiedPassDelay {
-		t.Errorf("%s after a long pass", got)
+		t.Errorf("the delay is %s after a long pass", got)
 	}
 }
 
-// TestWeighBlindly: where the source does not say how large keys are, only some of those with elements are read together.
-func TestWeighBlindly(t *testing.T) {
-	here, there := net.Pipe()
-	source := &conn{Conn: there, in: bufio.NewReader(there)}
-	defer there.Close()
+// TestEstimateSizesWithoutMemoryUsage checks that key sizes are estimated from types and lengths if the source does not
+// support MEMORY USAGE.
+func TestEstimateSizesWithoutMemoryUsage(t *testing.T) {
+	clientEnd, sourceEnd := net.Pipe()
+	source := &conn{Conn: sourceEnd, in: bufio.NewReader(sourceEnd)}
+	defer sourceEnd.Close()
 	go func() {
 		answers := map[string]string{"MEMORY": "-ERR unknown command\r\n", "STRLEN": ":7\r\n", "HLEN": ":3\r\n", "LLEN": ":100000\r\n", "EXISTS": ":0\r\n"}
 		for {
-			command, err := source.read(maxReplyDepth) // it has the form of a reply
+			command, err := source.read(maxReplyDepth) // a command is encoded like an array reply
 			if err != nil {
 				return
 			}
@@ -208,12 +215,12 @@ func TestWeighBlindly(t *testing.T) {
 			if answer == "" { // TYPE
 				answer = "+" + string(command.list[1].text) + "\r\n"
 			}
-			if _, err := there.Write([]byte(answer)); err != nil {
+			if _, err := sourceEnd.Write([]byte(answer)); err != nil {
 				return
 			}
 		}
 	}()
-	o := &origin{share: 100, conn: &conn{Conn: here, in: bufio.NewReader(here), out: bufio.NewWriter(here)}}
+	o := &origin{share: 100, conn: &conn{Conn: clientEnd, in: bufio.NewReader(clientEnd), out: bufio.NewWriter(clientEnd)}}
 	defer o.disconnect()
 	for name, want := range map[string]int64{"string": 7, "hash": minAssumedKeyBytes, "list": 100000 * assumedElementBytes, "none": 0} {
 		if got, err := o.estimateSizes(0, [][]byte{[]byte(name)}); err != nil || got[0] != want {
@@ -222,8 +229,9 @@ func TestWeighBlindly(t *testing.T) {
 	}
 }
 
-// TestKeysOf: what INFO says of databases.
-func TestKeysOf(t *testing.T) {
+// TestParseKeyspaceInfo checks that the counts of keys and of keys with a TTL are parsed for each database in INFO, and that malformed
+// lines are ignored.
+func TestParseKeyspaceInfo(t *testing.T) {
 	got := parseKeyspaceInfo("# Keyspace\r\ndb0:keys=5,expires=0,avg_ttl=0\r\ndb12:keys=70,expires=1,avg_ttl=3,subexpiry=0\r\nother:keys=1\r\ndb1:keys=x\r\n")
 	if len(got) != 2 || got[0] != (keyCounts{5, 0}) || got[12] != (keyCounts{70, 1}) {
 		t.Errorf("%v", got)

@@ -8,21 +8,22 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// list is an answer of strings, which has the form of a command.
+// list encodes an array reply of strings, which has the same form as a command.
 var list = redistest.Encode
 
-// TestSettingsComeAlong: a server has the users of the source after a move, so that programs can log in, and others cannot.
-func TestSettingsComeAlong(t *testing.T) {
+// TestCopySettingsCopiesUsers checks that the source's ACL users or password are created on the target, for several versions of Redis.
+// Unsupported rules, existing users and a different eviction policy cause warnings.
+func TestCopySettingsCopiesUsers(t *testing.T) {
 	const open = "user default on nopass ~* &* +@all"
 	closed := "user default on #" + strings.Repeat("a", 64) + " ~* &* +@all"
 	app := "user app on #" + strings.Repeat("b", 64) + " ~app:* resetchannels -@all +get +json.get (~x -@all +set)"
 	for _, c := range []struct {
 		name     string
-		source   string // its answer to ACL LIST
-		password string // by which the import logs in there
-		have     string // the server's
+		source   string // the source's reply to ACL LIST
+		password string // the importer's password for the source
+		have     string // the target's reply to ACL LIST
 		policy   string
-		want     []string // what the server is told, after ACL SETUSER
+		want     []string // the arguments of each ACL SETUSER that the target receives
 		warns    []string
 	}{
 		{
@@ -44,7 +45,7 @@ func TestSettingsComeAlong(t *testing.T) {
 			name: "Redis 6.0 has no rules for channels", source: list("user default on nopass ~* +@all", "user app on ~* -@all +get"), have: list(open), policy: "noeviction",
 			want: []string{"app reset on ~* &* -@all +get"},
 		},
-		{name: "a service", source: "-NOPERM no\r\n", have: list(open), policy: "noeviction", warns: []string{"cannot list the source's users"}},
+		{name: "a managed service that forbids ACL LIST", source: "-NOPERM no\r\n", have: list(open), policy: "noeviction", warns: []string{"cannot list the source's users"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			answer := func(acl, policy string) func(string) string {
@@ -67,21 +68,21 @@ func TestSettingsComeAlong(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var told []string
+			var received []string
 			for len(target.heard) > 0 {
 				if words, is := strings.CutPrefix(<-target.heard, "ACL SETUSER "); is {
-					told = append(told, words)
+					received = append(received, words)
 				}
 			}
-			if !slices.Equal(told, c.want) {
-				t.Errorf("the server was told %q, not %q", told, c.want)
+			if !slices.Equal(received, c.want) {
+				t.Errorf("the target received %q, want %q", received, c.want)
 			}
 			if len(s.Warnings) != len(c.warns) {
 				t.Fatalf("warnings: %q", s.Warnings)
 			}
 			for i, w := range c.warns {
 				if !strings.Contains(s.Warnings[i], w) {
-					t.Errorf("warning %q says nothing of %s", s.Warnings[i], w)
+					t.Errorf("warning %q does not mention %s", s.Warnings[i], w)
 				}
 			}
 		})

@@ -11,12 +11,13 @@ import (
 	"testing"
 )
 
-// flawed is a server with one stream, which refuses a command now and then, breaks the connection before a transaction is done, or after.
+// flawed is an unreliable fake target with one stream. It periodically rejects a command, or drops the connection before or after it
+// executes a transaction.
 type flawed struct {
 	t       *testing.T
-	entries []int // by one connection at a time
+	entries []int // accessed by one connection at a time
 	stage   []byte
-	lost    int // transactions that were done, and nobody has heard of it
+	lost    int // the number of executed transactions whose reply was dropped
 	asked   atomic.Int64
 }
 
@@ -91,7 +92,7 @@ func (f *flawed) add(args []reply) string {
 	return "+" + string(args[2].text) + "\r\n"
 }
 
-// startFlawed starts such a server, and returns its address and what ends it.
+// startFlawed starts a flawed server, and returns its address and a function that stops it.
 func startFlawed(t *testing.T) (f *flawed, address string, end func()) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -118,8 +119,9 @@ func startFlawed(t *testing.T) (f *flawed, address string, end func()) {
 	}
 }
 
-// TestStreamsArriveWhole: whatever a server refuses for the moment, and wherever a connection breaks, no entry is missing.
-func TestStreamsArriveWhole(t *testing.T) {
+// TestStreamEntriesSurviveRetries checks that every entry of a stream reaches the target once and in order, although the target rejects
+// commands temporarily and drops connections.
+func TestStreamEntriesSurviveRetries(t *testing.T) {
 	f, address, end := startFlawed(t)
 	target, err := Connect(&Dialer{}, address)
 	if err != nil {
@@ -140,7 +142,7 @@ func TestStreamsArriveWhole(t *testing.T) {
 	f.mustHave(100 * all)
 }
 
-// mustHave fails the test unless the stream has so many entries, each once and in order.
+// mustHave fails the test unless the stream has the entries 1 to n in order.
 func (f *flawed) mustHave(n int) {
 	f.t.Helper()
 	want := make([]int, n)

@@ -14,41 +14,41 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// gathering is a server with one hash, of which it knows what has been done together.
-type gathering struct {
-	t         *testing.T
-	fields    map[string]string
-	deadlines map[string]string
-	begun     string // by RESTORE
-	expire    string
-	most      int // bytes of commands that came together
+// hashTarget is a fake target with one hash. It checks that each field arrives in the same batch as its expiry time.
+type hashTarget struct {
+	t             *testing.T
+	fields        map[string]string
+	deadlines     map[string]string
+	firstField    string // the field that RESTORE created
+	expire        string
+	maxBatchBytes int // the size of the largest batch of commands
 }
 
-func (g *gathering) Send(_ int, args ...[]byte) error {
-	g.t.Errorf("%.100q goes alone", args)
+func (g *hashTarget) Send(_ int, args ...[]byte) error {
+	g.t.Errorf("%.100q was sent outside a batch", args)
 	return nil
 }
 
-func (g *gathering) Ask(_ int, _ bool, args ...[]byte) (r reply, was bool, err error) {
+func (g *hashTarget) Ask(_ int, _ bool, args ...[]byte) (r reply, was bool, err error) {
 	switch string(args[0]) {
 	case "RESTORE":
 		o, err := rdb.ParseDump(args[3])
 		if err != nil || o.Len != 1 || o.Timed == nil {
-			g.t.Errorf("it begins with %q: %v", args, err)
+			g.t.Errorf("the first command is %q: %v", args, err)
 		}
 		for f := range o.Timed {
-			g.begun = string(f.Name)
-			g.fields[g.begun], g.deadlines[g.begun] = string(f.Value), fmt.Sprint(f.Deadline)
+			g.firstField = string(f.Name)
+			g.fields[g.firstField], g.deadlines[g.firstField] = string(f.Value), fmt.Sprint(f.Deadline)
 		}
 	case "PEXPIREAT":
 		g.expire = string(args[2])
 	default:
-		g.t.Errorf("%.100q is asked", args)
+		g.t.Errorf("unexpected command %.100q", args)
 	}
 	return reply{}, false, nil
 }
 
-func (g *gathering) AskAll(_ int, _ []byte, calls [][][]byte, _ func(ServerError) bool) error {
+func (g *hashTarget) AskAll(_ int, _ []byte, calls [][][]byte, _ func(ServerError) bool) error {
 	timed, size := map[string]bool{}, 0
 	for _, args := range calls {
 		size += len(bytes.Join(args, nil))
@@ -65,20 +65,21 @@ func (g *gathering) AskAll(_ int, _ []byte, calls [][][]byte, _ func(ServerError
 	}
 	for name, ends := range timed {
 		if ends == strings.HasPrefix(name, "stays") {
-			g.t.Errorf("%s came without its deadline, or got one", name)
+			g.t.Errorf("field %s lacks its expiry time, or has an unexpected one", name)
 		}
 	}
-	g.most = max(g.most, size)
+	g.maxBatchBytes = max(g.maxBatchBytes, size)
 	return nil
 }
 
-// TestTimedHashesGoInParts: a large hash is not sent as one command, and each field comes with its deadline.
-func TestTimedHashesGoInParts(t *testing.T) {
+// TestHashWithFieldTTLsIsSentInBatches checks that a large hash is imported in batches of bounded size, and that each field arrives
+// together with its expiry time.
+func TestHashWithFieldTTLsIsSentInBatches(t *testing.T) {
 	const fields, first = 20_000, 1 << 41
 	field := func(i int) value.Field {
 		f := value.Field{Name: fmt.Append(nil, "f", i), Value: make([]byte, 100), Deadline: first + int64(i%100)}
 		binary.BigEndian.PutUint64(f.Value, uint64(i))
-		_, _ = rand.NewChaCha8([32]byte(f.Value)).Read(f.Value) // what can be compressed is not large
+		_, _ = rand.NewChaCha8([32]byte(f.Value)).Read(f.Value) // random, so that compression does not shrink the value
 		if i%10 == 9 {
 			f.Name, f.Deadline = fmt.Append(nil, "stays", i), 0
 		}
@@ -96,9 +97,9 @@ func TestTimedHashesGoInParts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := &gathering{t: t, fields: map[string]string{}, deadlines: map[string]string{}}
-	taken := 0
-	l := &loader{sink: g, now: func() int64 { return 1 }, onWritten: func() { taken++ }}
+	g := &hashTarget{t: t, fields: map[string]string{}, deadlines: map[string]string{}}
+	written := 0
+	l := &loader{sink: g, now: func() int64 { return 1 }, onWritten: func() { written++ }}
 	in, err := rdb.NewFile(&file)
 	for err == nil {
 		var it *rdb.Item
@@ -111,15 +112,15 @@ func TestTimedHashesGoInParts(t *testing.T) {
 	}
 	for i := range fields {
 		f := field(i)
-		ends := fmt.Sprint(f.Deadline)
+		wantDeadline := fmt.Sprint(f.Deadline)
 		if f.Deadline == 0 {
-			ends = ""
+			wantDeadline = ""
 		}
-		if name := string(f.Name); g.fields[name] != string(f.Value) || g.deadlines[name] != ends {
-			t.Fatalf("%s is %.20q and ends at %q instead of %q", name, g.fields[name], g.deadlines[name], ends)
+		if name := string(f.Name); g.fields[name] != string(f.Value) || g.deadlines[name] != wantDeadline {
+			t.Fatalf("%s is %.20q and expires at %q, want %q", name, g.fields[name], g.deadlines[name], wantDeadline)
 		}
 	}
-	if len(g.fields) != fields || g.most > 2*maxAddBytes || g.expire != fmt.Sprint(first+1000) || taken != 1 {
-		t.Errorf("%d fields, up to %d bytes together; the key ends at %s", len(g.fields), g.most, g.expire)
+	if len(g.fields) != fields || g.maxBatchBytes > 2*maxAddBytes || g.expire != fmt.Sprint(first+1000) || written != 1 {
+		t.Errorf("got %d fields in batches of up to %d bytes; the key expires at %s", len(g.fields), g.maxBatchBytes, g.expire)
 	}
 }

@@ -8,7 +8,9 @@ import (
 	"testing"
 )
 
-func TestBatchesKnowTheirKeys(t *testing.T) {
+// TestBatchKeepsKeysAndCommands checks that a batch returns the key of each command, and that a command copied to another batch keeps
+// its bytes and gets the given mayBeDone flag.
+func TestBatchKeepsKeysAndCommands(t *testing.T) {
 	var b, moved batch
 	for i := range 200 {
 		key := strings.Repeat("k", i)
@@ -21,15 +23,16 @@ func TestBatchesKnowTheirKeys(t *testing.T) {
 		moved.appendFrom(&b, i, i%2 == 0)
 		at := len(moved.calls) - 1
 		if !bytes.Equal(moved.key(at), b.key(i)) || !bytes.Equal(moved.bytes[moved.commandStart(at):], b.bytes[b.commandStart(i):b.calls[i].end]) {
-			t.Fatalf("command %d is another one", i)
+			t.Fatalf("command %d changed when it was copied", i)
 		}
 		if moved.calls[at].mayBeDone != (i%2 == 0) {
-			t.Fatalf("command %d: unsure is %v", i, moved.calls[at].mayBeDone)
+			t.Fatalf("command %d: mayBeDone is %v", i, moved.calls[at].mayBeDone)
 		}
 	}
 }
 
-func TestRemedies(t *testing.T) {
+// TestClassifyError checks that a target's errors are classified as redirections, temporary, indeterminate or permanent.
+func TestClassifyError(t *testing.T) {
 	for text, want := range map[ServerError]errorClass{
 		"MOVED 1 a:1": classMoved, "CLUSTERDOWN no leader": classTemporary, "INDETERMINATE it may": classIndeterminate, "OOM no room": classPermanent, "BUSYKEY there": classPermanent,
 	} {
@@ -39,7 +42,8 @@ func TestRemedies(t *testing.T) {
 	}
 }
 
-func TestReplies(t *testing.T) {
+// TestReadReply checks that status, integer, null, bulk and nested array replies are parsed.
+func TestReadReply(t *testing.T) {
 	const in = "+OK\r\n:-5\r\n$-1\r\n$3\r\na\r\n\r\n*2\r\n$1\r\nx\r\n*1\r\n:7\r\n"
 	c := &conn{in: bufio.NewReader(strings.NewReader(in))}
 	var got []string
@@ -55,7 +59,7 @@ func TestReplies(t *testing.T) {
 	}
 }
 
-// FuzzReply: whatever a server says, reading it ends, and takes no more memory than comes.
+// FuzzReply checks that reading arbitrary bytes as replies terminates without a panic, even if they announce huge lengths.
 func FuzzReply(f *testing.F) {
 	f.Add([]byte("*3\r\n:1\r\n$2\r\nab\r\n-ERR x\r\n"))
 	f.Add([]byte("$1000000000\r\nab"))

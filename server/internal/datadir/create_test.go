@@ -6,7 +6,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// A file that is synced in a new data directory must survive, even if another program created the parents without a sync.
+// TestNewDirectoriesSurvivePowerLoss checks that a synced file in a new data directory survives a power loss, even if another program
+// created the parent directories without syncing them.
 func TestNewDirectoriesSurvivePowerLoss(t *testing.T) {
 	for existing, from := range map[string]string{"none": "/", "some": "/srv/cache", "all": "/srv/cache/data"} {
 		disk := vfs.NewCrashableMem()

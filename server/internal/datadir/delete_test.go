@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The test interrupts the deletion before each file. A directory that still has its name must be complete, and the next
-// start must remove one that has been renamed.
+// TestDeleteIsAtomicAcrossCrashes checks that a crash at any step of deleting a shard's directory never leaves a partial directory under
+// the shard's name, and that the next start removes the remains.
 func TestDeleteIsAtomicAcrossCrashes(t *testing.T) {
 	files := []string{"MANIFEST", "000001.sst", "000002.sst"}
 	crash := errors.New("power loss")
@@ -65,7 +65,8 @@ func TestDeleteIsAtomicAcrossCrashes(t *testing.T) {
 	}
 }
 
-// A shard can be recreated and deleted again while the remains of its previous deletion still exist.
+// TestDeleteRemovesEarlierRemains checks that deleting a shard's directory also removes the remains of an earlier, interrupted deletion
+// of the same shard.
 func TestDeleteRemovesEarlierRemains(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, ShardName(7))

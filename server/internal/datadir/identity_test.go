@@ -9,6 +9,7 @@ import (
 	"testing"
 )
 
+// TestIdentityRoundTrip checks that an empty directory has no identity, and that a saved identity loads unchanged.
 func TestIdentityRoundTrip(t *testing.T) {
 	dir := t.TempDir()
 	if _, ok, err := LoadIdentity(dir); ok || err != nil {
@@ -20,11 +21,12 @@ func TestIdentityRoundTrip(t *testing.T) {
 	}
 	got, ok, err := LoadIdentity(dir)
 	if !ok || err != nil || !reflect.DeepEqual(got, want) {
-		t.Fatalf("%+v, %v, %v; want %+v", got, ok, err, want)
+		t.Fatalf("got %+v, %v, %v; want %+v", got, ok, err, want)
 	}
 }
 
-// A directory whose identity cannot be read must not get a new one.
+// TestDamagedIdentityIsRefused checks that an empty, malformed or incomplete identity file is an error. The directory must not be
+// treated as new and get another identity.
 func TestDamagedIdentityIsRefused(t *testing.T) {
 	for _, text := range []string{"", "{", `{"node":"abc"}`, `{"node":"` + strings.Repeat("a", 40) + `","cluster":"x"}`, `{"nodes":1}`} {
 		dir := t.TempDir()
@@ -37,6 +39,8 @@ func TestDamagedIdentityIsRefused(t *testing.T) {
 	}
 }
 
+// TestIdentitySurvivesDamageToEitherFile checks that the identity still loads after any bit flip or truncation in either
+// node.json or its copy.
 func TestIdentitySurvivesDamageToEitherFile(t *testing.T) {
 	dir := t.TempDir()
 	want := Identity{Node: RandomHex(), Cluster: RandomHex(), Seed: 1234567, Founder: true}
@@ -60,7 +64,8 @@ func TestIdentitySurvivesDamageToEitherFile(t *testing.T) {
 	}
 }
 
-// An earlier release changes node.json, and leaves the copy as it is.
+// TestOutdatedCopyOfTheIdentityIsIgnored checks that node.json takes precedence over its copy. An earlier release updates node.json
+// without updating the copy.
 func TestOutdatedCopyOfTheIdentityIsIgnored(t *testing.T) {
 	dir, id := t.TempDir(), Identity{Node: RandomHex(), Cluster: RandomHex()}
 	if err := id.Save(dir); err != nil {

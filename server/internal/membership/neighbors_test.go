@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
+// unevenCluster returns the metadata of a cluster whose two shards have different voters.
 func unevenCluster() *cluster.Document {
 	return &cluster.Document{
 		Version: 7,
@@ -19,6 +20,8 @@ func unevenCluster() *cluster.Document {
 	}
 }
 
+// TestNeighborsHoldShardsThatTheLeaderLacks checks that a leader's neighbors are the other voters of its shard that also hold a shard
+// which the leader's node does not.
 func TestNeighborsHoldShardsThatTheLeaderLacks(t *testing.T) {
 	p := newPlacement(cluster.NewView(unevenCluster()))
 	for leader, want := range map[cluster.NodeID][]cluster.NodeID{"a": {"b", "c"}, "b": nil} {
@@ -28,6 +31,8 @@ func TestNeighborsHoldShardsThatTheLeaderLacks(t *testing.T) {
 	}
 }
 
+// TestOnlySettledReplicasCount checks that the disk usage that a node reports for a replica is ignored if the report is based on other
+// metadata, or if the replica is being moved or its slots migrated.
 func TestOnlySettledReplicasCount(t *testing.T) {
 	report := cluster.Usage{Node: "b", Version: 7, Replicas: map[uint32]cluster.ReplicaUsage{1: {}, 2: {}}}
 	for _, c := range []struct {
@@ -45,7 +50,7 @@ func TestOnlySettledReplicasCount(t *testing.T) {
 		d := unevenCluster()
 		c.change(d)
 		if got := slices.Sorted(maps.Keys(newPlacement(cluster.NewView(d)).settledReplicas("b", report))); !slices.Equal(got, c.want) {
-			t.Errorf("%s: shards %v count, want %v", c.name, got, c.want)
+			t.Errorf("%s: got the shards %v, want %v", c.name, got, c.want)
 		}
 	}
 }

@@ -12,8 +12,8 @@ import (
 
 const eventsName = "notify-keyspace-events"
 
-// hearing is a member that only hears what others were told.
-func hearing(t *testing.T) *Member {
+// newSettingsMember returns a member without a network that tracks the settings which nodes share.
+func newSettingsMember(t *testing.T) *Member {
 	t.Helper()
 	c, _, err := config.Load(config.Options{Version: "test", Args: []string{"--dir", t.TempDir()}})
 	if err != nil {
@@ -24,18 +24,20 @@ func hearing(t *testing.T) *Member {
 	return m
 }
 
-func (m *Member) setsEvents(t *testing.T, value string) {
+// configSetEvents sets notify-keyspace-events as a client's CONFIG SET does.
+func (m *Member) configSetEvents(t *testing.T, value string) {
 	t.Helper()
 	if err := m.config.Set([]config.Pair{{Name: eventsName, Value: value}}, true); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestHearsWhileAClientSets: what another node was told before arrives while a client's CONFIG SET is under way.
-func TestHearsWhileAClientSets(t *testing.T) {
-	m := hearing(t)
+// TestOlderSettingDoesNotUndoConcurrentConfigSet checks that an older value of a shared setting, which arrives from another node while a
+// client's CONFIG SET is in progress, does not overwrite the client's value.
+func TestOlderSettingDoesNotUndoConcurrentConfigSet(t *testing.T) {
+	m := newSettingsMember(t)
 	old := cluster.Setting{Name: eventsName, Value: "xK", At: 1}
-	heard := make(chan struct{})
+	merged := make(chan struct{})
 	first := true
 	m.config.OnChange(func(_, _ *config.Values) error {
 		if !first {
@@ -43,43 +45,44 @@ func TestHearsWhileAClientSets(t *testing.T) {
 		}
 		first = false
 		m.sharedSettings.mu.Lock()
-		m.sharedSettings.mu.settings = nil // as before the client's change was noted
+		m.sharedSettings.mu.settings = nil // the state before the client's change was recorded
 		m.sharedSettings.mu.Unlock()
 		go func() {
-			defer close(heard)
+			defer close(merged)
 			m.mergeSettings([]cluster.Setting{old})
 		}()
-		for range 20 { // nothing may come of it now, however long this takes
+		for range 20 { // the merge must wait for the CONFIG SET
 			if time.Sleep(time.Millisecond); len(m.sharedSettings.list()) > 0 {
-				t.Error("it was noted while something else is being set")
+				t.Error("the older setting was recorded during the CONFIG SET")
 				break
 			}
 		}
 		m.sharedSettings.set(eventsName, "AKE", 2)
 		return nil
 	}, eventsName)
-	m.setsEvents(t, "AKE")
-	<-heard
+	m.configSetEvents(t, "AKE")
+	<-merged
 	if got := m.config.Load().Text(eventsName); got != "AKE" {
 		t.Errorf("the client's value was undone: %q", got)
 	}
 }
 
-// TestSetOnceMoreIsLater: a client sets what is set, while another node was told something else before.
-func TestSetOnceMoreIsLater(t *testing.T) {
-	m := hearing(t)
-	m.setsEvents(t, "AKE")
+// TestRepeatedConfigSetRenewsTimestamp checks that setting a shared setting to its current value counts as a new change. It wins over an
+// earlier change on another node, and loses to a later one.
+func TestRepeatedConfigSetRenewsTimestamp(t *testing.T) {
+	m := newSettingsMember(t)
+	m.configSetEvents(t, "AKE")
 	before := m.sharedSettings.list()[0]
-	m.setsEvents(t, "AKE")
+	m.configSetEvents(t, "AKE")
 	m.mergeSettings([]cluster.Setting{{Name: eventsName, Value: "xK", At: before.At}})
 	if got := m.config.Load().Text(eventsName); got != "AKE" {
 		t.Errorf("the client's value was undone: %q", got)
 	}
 	later := cluster.Setting{Name: eventsName, Value: "xK", At: before.At + 1e9}
 	if list := m.mergeSettings([]cluster.Setting{later}); len(list) != 1 || list[0] != later {
-		t.Errorf("after %v the node tells %v", later, list)
+		t.Errorf("after merging %v, the node reports %v", later, list)
 	}
 	if got := m.config.Load().Text(eventsName); got != "xK" {
-		t.Errorf("what another node was told later is not set: %q", got)
+		t.Errorf("got %q, want the later value of the other node", got)
 	}
 }

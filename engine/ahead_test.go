@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// run draws reads that a client could send at once.
+// run returns a random pipeline of reads.
 func (g *generator) run() (run []Call) {
 	for len(run) < 2+g.r.IntN(20) {
 		key := g.key()
@@ -23,15 +23,15 @@ func (g *generator) run() (run []Call) {
 		}
 		args := byteArgs(words...)
 		run = append(run, Call{Row: command.Lookup(args[0]), DB: g.r.IntN(2), Args: args})
-		if n := len(run); n > 1 && g.r.IntN(4) == 0 { // once more on the same key
+		if n := len(run); n > 1 && g.r.IntN(4) == 0 { // repeat the previous key
 			run[n-1].DB, run[n-1].Args[1] = run[n-2].DB, run[n-2].Args[1]
 		}
 	}
 	return run
 }
 
-// answers are the replies to a run, those that cannot be given at once left out.
-func (w *twins) answers(r *Reader, run []Call, out *script) (replies []string) {
+// readReplies returns the replies to a pipeline. The reply is empty if a read cannot be answered immediately.
+func (w *twins) readReplies(r *Reader, run []Call, out *script) (replies []string) {
 	for _, c := range run {
 		outcome, err := r.Do(c.Row, c.DB, c.Args, out)
 		if err != nil {
@@ -46,9 +46,10 @@ func (w *twins) answers(r *Reader, run []Call, out *script) (replies []string) {
 	return replies
 }
 
-// TestWhatIsExpectedChangesNoAnswer compares a reader that has looked for a run's keys before with one that has not, while keys come,
-// go, end and move, and slots leave and come back. Some of what is expected does not come, or its bytes are another's by then.
-func TestWhatIsExpectedChangesNoAnswer(t *testing.T) {
+// TestLookaheadDoesNotChangeReplies checks that a reader that looks up a pipeline's keys in advance (Expect and Approach)
+// gives the same replies as one that does not, while keys change, expire and migrate. Some announced reads never arrive,
+// or their argument buffers are reused.
+func TestLookaheadDoesNotChangeReplies(t *testing.T) {
 	for seed := range uint64(2) {
 		w := newTwins(t, seed+200, []int{3000, 800}[seed])
 		if seed > 0 {
@@ -74,7 +75,7 @@ func TestWhatIsExpectedChangesNoAnswer(t *testing.T) {
 				ahead.Expect(c.Row, c.DB, c.Args)
 			}
 			ahead.Approach()
-			if w.g.r.IntN(3) == 0 { // the next bytes of the client take the place of these
+			if w.g.r.IntN(3) == 0 { // the client's next requests overwrite the argument buffers
 				for i, c := range w.g.run() {
 					if i < len(run) && len(c.Args) > 1 {
 						copy(run[i].Args[1], c.Args[1])
@@ -89,11 +90,11 @@ func TestWhatIsExpectedChangesNoAnswer(t *testing.T) {
 			if w.g.r.IntN(3) == 0 {
 				run = run[w.g.r.IntN(len(run)):]
 			}
-			got := w.answers(ahead, run, &e.out)
+			got := w.readReplies(ahead, run, &e.out)
 			ahead.End()
 			plain := e.NewReader()
 			plain.Begin(w.g.clock, 1)
-			want := w.answers(plain, run, &e.out)
+			want := w.readReplies(plain, run, &e.out)
 			plain.End()
 			for i := range want {
 				if got[i] != "" && want[i] != "" {

@@ -8,8 +8,9 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// E6, E8: what a start puts off changes nothing that anybody can see, whoever asks first.
-func TestTwinsPutOff(t *testing.T) {
+// TestDeferredReplayIsInvisible checks that an engine that defers commands while it replays the log after a crash gives the same replies
+// and digests as one that never crashed, whichever operation accesses the data first (invariants E6 and E8).
+func TestDeferredReplayIsInvisible(t *testing.T) {
 	behind := 0
 	for seed := range long.Or[uint64](4, 2) {
 		w := newTwins(t, seed, []int{3000, 60, 800, 10}[seed])
@@ -45,12 +46,12 @@ func TestTwinsPutOff(t *testing.T) {
 		}
 		w.compareReads()
 		if err := w.troubled.Settle(); err != nil || w.troubled.Behind() {
-			t.Errorf("something waits for ever: %v", err)
+			t.Errorf("deferred commands remain after Settle: %v", err)
 		}
 		w.plain.close()
 		w.troubled.close()
 	}
 	if behind == 0 {
-		t.Error("nothing was put off")
+		t.Error("no command was deferred")
 	}
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/larder-db/larder/engine/command"
 )
 
-// TestOmit: a batch without some of its calls is the batch that never had them.
-func TestOmit(t *testing.T) {
+// TestBatchOmit checks that omitting calls from a batch yields the same entry and calls as never adding them.
+func TestBatchOmit(t *testing.T) {
 	lines := []string{"SET a 1", "GET a", "LPOP list", "SET b 22", "GET b", "LPOP other", "DEL c"}
 	for _, omitted := range [][]int{{}, {2}, {0}, {6}, {2, 5}, {1, 2}, {0, 1, 2, 3, 4, 5, 6}} {
-		whole, want := &Batch{}, &Batch{}
+		full, want := &Batch{}, &Batch{}
 		for i, line := range lines {
 			args := byteArgs(strings.Fields(line)...)
-			for _, b := range []*Batch{whole, want} {
+			for _, b := range []*Batch{full, want} {
 				switch row := command.Lookup(args[0]); {
 				case b == want && slices.Contains(omitted, i):
 				case row.Flags&command.Write == 0:
@@ -26,23 +26,24 @@ func TestOmit(t *testing.T) {
 				}
 			}
 		}
-		whole.Omit(func(i int) bool { return slices.Contains(omitted, i) })
-		if whole.Writes() != want.Writes() || string(whole.Seal(Header{})) != string(want.Seal(Header{})) {
-			t.Errorf("without %v the entry is %q, not %q", omitted, whole.entry, want.entry)
+		full.Omit(func(i int) bool { return slices.Contains(omitted, i) })
+		if full.Writes() != want.Writes() || string(full.Seal(Header{})) != string(want.Seal(Header{})) {
+			t.Errorf("without %v: got the entry %q, want %q", omitted, full.entry, want.entry)
 		}
 		for i, c := range want.Calls() {
-			if got := whole.Calls()[i]; got.Row != c.Row || string(slices.Concat(whole.Args(i)...)) != string(slices.Concat(want.Args(i)...)) {
-				t.Errorf("without %v, call %d is %s %q", omitted, i, got.Row.Name, whole.Args(i))
+			if got := full.Calls()[i]; got.Row != c.Row || string(slices.Concat(full.Args(i)...)) != string(slices.Concat(want.Args(i)...)) {
+				t.Errorf("without %v, call %d is %s %q", omitted, i, got.Row.Name, full.Args(i))
 			}
 		}
-		if len(whole.Calls()) != len(want.Calls()) {
-			t.Errorf("without %v there are %d calls", omitted, len(whole.Calls()))
+		if len(full.Calls()) != len(want.Calls()) {
+			t.Errorf("without %v there are %d calls", omitted, len(full.Calls()))
 		}
 	}
 }
 
-// TestAllArgs: a batch tells the arguments of its calls, whether they go through the log or not. One of reads alone has no entry.
-func TestAllArgs(t *testing.T) {
+// TestBatchAllArgs checks that a batch returns the arguments of all its calls, both logged writes and unlogged reads, also
+// if it has only reads.
+func TestBatchAllArgs(t *testing.T) {
 	b := &Batch{}
 	for _, lines := range [][]string{{"GET a"}, {"SET a 1", "GET a", "MSET b 2 c 3", "DEL d"}, {"GET a", "GET b"}} {
 		for _, line := range lines {

@@ -10,11 +10,11 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// benchMembers is how many members the collections of the benchmarks have.
+// benchMembers is the number of elements that the benchmarks add to a collection.
 const benchMembers = 1 << 17
 
-// spread writes the i-th of a spread sequence of members, 16 bytes long.
-func spread(b []byte, i uint64) {
+// scatteredMember writes the i-th of a pseudo-random sequence of 16-byte members to b.
+func scatteredMember(b []byte, i uint64) {
 	i = i * 0x9e3779b97f4a7c15 >> 44
 	copy(b, "member:000000000")
 	for j := len(b) - 1; j >= 7; j-- {
@@ -23,12 +23,12 @@ func spread(b []byte, i uint64) {
 	}
 }
 
-// collectionBench is a command, and which of its arguments are members or numbers below benchMembers.
+// collectionBench is a command with the positions of the arguments that are filled with generated members or numbers.
 type collectionBench struct {
 	args    []string
 	members []int
 	numbers []int
-	of      int // of a read: which of benchWrites fills what it reads
+	of      int // for a read, the index in benchWrites of the command that creates its collection
 }
 
 var (
@@ -58,7 +58,7 @@ func (c *collectionBench) prepare() [][]byte {
 
 func (c *collectionBench) fill(args [][]byte, i uint64) {
 	for _, at := range c.members {
-		spread(args[at], i)
+		scatteredMember(args[at], i)
 	}
 	for _, at := range c.numbers {
 		args[at] = fmt.Append(args[at][:0], i*0x9e3779b97f4a7c15>>44)
@@ -78,7 +78,7 @@ func (e *testEngine) writeBench(b *testing.B, c *collectionBench, n int) {
 	}
 }
 
-// BenchmarkCollectionWrite changes collections of a million members.
+// BenchmarkCollectionWrite measures writes to large collections.
 func BenchmarkCollectionWrite(b *testing.B) {
 	for _, c := range benchWrites {
 		b.Run(c.args[0], func(b *testing.B) {
@@ -92,7 +92,7 @@ func BenchmarkCollectionWrite(b *testing.B) {
 	}
 }
 
-// BenchmarkCollectionRead reads from collections of a million members.
+// BenchmarkCollectionRead measures reads from large collections.
 func BenchmarkCollectionRead(b *testing.B) {
 	for _, c := range benchReads {
 		b.Run(c.args[0], func(b *testing.B) {
@@ -115,7 +115,8 @@ func BenchmarkCollectionRead(b *testing.B) {
 	}
 }
 
-// BenchmarkFilterRead asks full Bloom filters for items that they have: one in its key's entry, and one that is stored in pieces.
+// BenchmarkFilterRead measures lookups of existing items in two Bloom filters: one that is stored in its key's entry, and one that is
+// stored in pieces.
 func BenchmarkFilterRead(b *testing.B) {
 	for _, items := range []int{100_000, 1_000_000} {
 		b.Run(fmt.Sprint(items), func(b *testing.B) {

@@ -14,7 +14,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// silent takes replies and drops them.
+// silent discards all replies.
 type silent struct{}
 
 func (silent) Begin(int) reply.Writer { return reply.Discard }
@@ -22,7 +22,7 @@ func (silent) End(int)                {}
 
 const benchBatch = 100
 
-// keyOf writes the i-th of a spread sequence of keys, 11 bytes long.
+// keyOf writes the i-th of a pseudo-random sequence of 11-byte keys to key.
 func keyOf(key []byte, i uint64) {
 	i = i * 0x9e3779b97f4a7c15 >> 44 // below 1 << 20
 	for j := len(key) - 1; j >= 3; j-- {
@@ -47,7 +47,7 @@ func fillBench(b *testing.B, e *testEngine, n int) {
 	}
 }
 
-// applyBench applies a batch and makes it ready for the next commands.
+// applyBench applies a batch, and resets it for reuse.
 func (e *testEngine) applyBench(b testing.TB, batch *Batch) {
 	e.index++
 	if err := e.Apply(e.index, 1, batch.Seal(Header{Clock: 1}), batch); err != nil {
@@ -101,7 +101,7 @@ func BenchmarkReadGet(b *testing.B) {
 	}
 }
 
-// BenchmarkMemory reports the growth of resident size per key of 11 bytes with 64 bytes of value, beyond these.
+// BenchmarkMemory reports the memory overhead per key, beyond its 11 bytes of name and 64 bytes of value.
 func BenchmarkMemory(b *testing.B) {
 	const n = 3_000_000
 	for b.Loop() {
@@ -122,7 +122,7 @@ func BenchmarkMemory(b *testing.B) {
 	}
 }
 
-// residentSize is the process's, bytes; 0 where the system does not tell.
+// residentSize returns the resident size of the process in bytes, or 0 if it is unavailable.
 func residentSize(b *testing.B) int64 {
 	data, err := os.ReadFile("/proc/self/statm")
 	if err != nil {
@@ -135,7 +135,7 @@ func residentSize(b *testing.B) int64 {
 	return pages * int64(os.Getpagesize())
 }
 
-// Commands must not allocate: what they do each second would be garbage.
+// TestCommandsDoNotAllocate checks that applying SETs and serving GETs causes no heap allocation per command.
 func TestCommandsDoNotAllocate(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -166,7 +166,8 @@ func TestCommandsDoNotAllocate(t *testing.T) {
 	}
 }
 
-// BenchmarkLoad brings the whole store into memory, as a start does: 1024 slots of 2000 keys, after so much of what was hot.
+// BenchmarkLoad measures loading a store of 1024 slots with 2000 keys each into memory, as at startup, with and without
+// loading hot keys first.
 func BenchmarkLoad(b *testing.B) {
 	const slots, perSlot = 1024, 2000
 	fs := vfs.NewMem()

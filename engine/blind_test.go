@@ -39,12 +39,14 @@ func (e *testEngine) setColdKeys() {
 	e.chill()
 }
 
+// TestBlindCommandsReadNoValue checks that commands that do not need a cold key's old value, such as SET, DEL, TTL and STRLEN, reply
+// correctly without reading a value file.
 func TestBlindCommandsReadNoValue(t *testing.T) {
 	e, reads := openCountingValueReads(t)
 	for _, c := range []struct {
 		command, want string
 		keys          int
-		later         int64 // milliseconds
+		later         int64 // milliseconds by which the clock advances
 	}{
 		{"SET string new", "+OK", 3, 0},
 		{"SET hash new EX 10", "+OK", 3, 0},
@@ -82,7 +84,8 @@ func TestBlindCommandsReadNoValue(t *testing.T) {
 	}
 }
 
-// On an event loop, a blind read is cold until its head has been fetched. The stub does not outlive a change of the key.
+// TestBlindReadsOnALoop checks that STRLEN of a cold key on an event loop is answered after fetching only the key's metadata, and that
+// the cached metadata is discarded when the key changes.
 func TestBlindReadsOnALoop(t *testing.T) {
 	e, reads := openCountingValueReads(t)
 	e.setColdKeys()
@@ -113,7 +116,8 @@ func TestBlindReadsOnALoop(t *testing.T) {
 	}
 }
 
-// A view that began before a blind write still has the old value.
+// TestViewSurvivesBlindWrites checks that a point-in-time view still returns the old values of cold keys that are overwritten or deleted
+// without being read.
 func TestViewSurvivesBlindWrites(t *testing.T) {
 	e, _ := openCountingValueReads(t)
 	e.setColdKeys()
@@ -130,7 +134,8 @@ func TestViewSurvivesBlindWrites(t *testing.T) {
 	}
 }
 
-// An engine whose keys are cold gives the same replies as one that keeps them in memory.
+// TestBlindCommandsAgreeWithWarmOnes checks that random commands get the same replies from an engine whose keys are often cold as from
+// one that keeps all keys in memory.
 func TestBlindCommandsAgreeWithWarmOnes(t *testing.T) {
 	cold, _ := openCountingValueReads(t)
 	warm, _ := openCountingValueReads(t)

@@ -21,20 +21,20 @@ func lookup(name string) *command.Command { return command.Lookup([]byte(name)) 
 const (
 	crashRounds  = 2
 	crashEntries = 20
-	installedAt  = crashEntries + crashEntries/2 // where another replica's state is installed, in place of a checkpoint
+	installedAt  = crashEntries + crashEntries/2 // the index at which a snapshot is installed instead of a checkpoint
 )
 
-// workload is a fixed run of entries and checkpoints, with the digest after each entry.
+// workload is a fixed sequence of entries and checkpoints, with the digest after each entry.
 type workload struct {
 	log     [][]byte
-	digests [][2]uint64 // after as many entries
+	digests [][2]uint64 // indexed by the number of applied entries
 	source  *Engine     // has a checkpoint at installedAt
 
 	mu  sync.Mutex
 	now progress
 }
 
-// progress says how far a workload is.
+// progress records which checkpoints of a workload have begun and completed.
 type progress struct {
 	committed uint64 // index of the last checkpoint whose Commit returned nil
 	begun     uint64
@@ -61,8 +61,7 @@ func newWorkload(t *testing.T) *workload {
 	return w
 }
 
-// entry is a random one, or, now and then, one about large collections: made, deleted and made again, moved to another slot,
-// flushed and swapped, all in one entry.
+// entry returns a random entry. Every seventh one creates, deletes, renames, flushes and swaps large collections.
 func (w *workload) entry(g *generator, i int) []byte {
 	if i%7 != 1 {
 		_, entry := g.batch()
@@ -106,8 +105,8 @@ func (w *workload) get() progress {
 	return w.now
 }
 
-// run opens the engine once a round, applies entries, and writes a checkpoint amid them. A checkpoint that fails is
-// no end: the next one has to bring its changes as well.
+// run opens the engine once per round, applies entries, and writes checkpoints. It continues after a failed checkpoint, whose changes
+// the next one must include.
 func (w *workload) run(fs vfs.FS) (failed error) {
 	for range crashRounds {
 		e, err := tryOpen(fs)
@@ -159,8 +158,8 @@ func (w *workload) round(e *Engine) (failed error) {
 	return failed
 }
 
-// recover opens what a crash left: it must be the state at a completed checkpoint, and the entries after it bring it
-// to the end.
+// recover opens the files that a crash left. They must hold the state of a completed checkpoint, and replaying the later entries must
+// yield the final state.
 func (w *workload) recover(t *testing.T, fs vfs.FS, committed, begun uint64, what string) {
 	t.Helper()
 	e, err := tryOpen(fs)
@@ -177,7 +176,7 @@ func (w *workload) recover(t *testing.T, fs vfs.FS, committed, begun uint64, wha
 		t.Fatalf("E4: %s: at index %d, want %d to %d", what, at, committed, begun)
 	}
 	if got := digest(t, e); got != w.digests[at] {
-		t.Fatalf("E4: %s: at index %d, and not that state", what, at)
+		t.Fatalf("E4: %s: the digest does not match that of index %d", what, at)
 	}
 	for i := at + 1; i <= uint64(len(w.log)); i++ {
 		if err := e.Apply(i, 1, w.log[i-1], nil); err != nil {
@@ -185,11 +184,12 @@ func (w *workload) recover(t *testing.T, fs vfs.FS, committed, begun uint64, wha
 		}
 	}
 	if got := digest(t, e); got != w.digests[len(w.log)] {
-		t.Fatalf("E8: %s: replayed from %d, and another state", what, at)
+		t.Fatalf("E8: %s: wrong digest after replaying from index %d", what, at)
 	}
 }
 
-// E4, P6: a crash before every file operation that changes something.
+// TestCrashAtEveryWrite checks that after a crash before any modifying file operation, the store opens at a completed checkpoint, and
+// replay restores the final state (invariant E4).
 func TestCrashAtEveryWrite(t *testing.T) {
 	w := newWorkload(t)
 	fs, crashes := crashtest.Watch(vfs.NewCrashableMem(), w.get)
@@ -201,12 +201,13 @@ func TestCrashAtEveryWrite(t *testing.T) {
 		t.Fatalf("checkpoint at %d of %d, %d crashes", now.committed, len(w.log), len(all))
 	}
 	t.Logf("%d crashes", len(all))
-	for i := 0; i < len(all); i += long.Or(1, 13) * race.Factor { // each step of a crash has a turn
+	for i := 0; i < len(all); i += long.Or(1, 13) * race.Factor { // the stride visits every variant of a crash in turn
 		w.recover(t, all[i].FS, all[i].Before.committed, all[i].After.begun, all[i].What)
 	}
 }
 
-// E3, E4: an error at every file operation in turn. What a failed checkpoint had is in the next one; then a crash.
+// TestErrorAtEveryOperation fails each file operation in turn, and then crashes. The store must open at a completed checkpoint, and the
+// changes of a failed checkpoint must be in the next one (invariants E3 and E4).
 func TestErrorAtEveryOperation(t *testing.T) {
 	w := newWorkload(t)
 	for n := 0; ; n += long.Or(1, 13) * race.Factor {

@@ -27,8 +27,9 @@ func (e *testEngine) countedSizes() (bytes []int64) {
 	return bytes
 }
 
-// Cold nodes of uneven sizes are removed unread, at a level that leaves estimates in roots and at the current one. The
-// tracked size must equal a fresh count after each step, which shard.crash checks.
+// TestSizesStayExactWhenNodesAreRemovedUnread checks that the tracked size of a database equals a fresh count after cold collections are
+// trimmed, copied, moved and deleted without reading their nodes. It covers the current feature level, and an earlier one that stores
+// estimated sizes. shard.crash makes the comparison.
 func TestSizesStayExactWhenNodesAreRemovedUnread(t *testing.T) {
 	const elements, estimatingLevel = 400, 5
 	for _, c := range []struct {
@@ -78,7 +79,8 @@ func TestSizesStayExactWhenNodesAreRemovedUnread(t *testing.T) {
 	}
 }
 
-// No command reads all nodes of a huge collection whose root has an estimate. Its database is counted again instead.
+// TestHugeCollectionWithEstimatedSizeIsCountedInTheBackground checks that changing a huge collection whose stored size is an estimate
+// does not read all its nodes. Its database's size becomes an estimate, and is exact again after the next checkpoint and count.
 func TestHugeCollectionWithEstimatedSizeIsCountedInTheBackground(t *testing.T) {
 	const estimatingLevel = 5
 	s := newShard(t, "shard")
@@ -102,7 +104,8 @@ func TestHugeCollectionWithEstimatedSizeIsCountedInTheBackground(t *testing.T) {
 	}
 }
 
-// An eviction that was chosen under earlier settings removes nothing, and the settings survive a restart.
+// TestEvictionIsOrderedWithSettings checks that an eviction that was chosen under outdated database settings deletes nothing, that a
+// delayed older revision of the settings is ignored, and that the settings survive a restart.
 func TestEvictionIsOrderedWithSettings(t *testing.T) {
 	s := newShard(t, "shard")
 	defer func() { s.close() }()

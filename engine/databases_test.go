@@ -8,8 +8,9 @@ import (
 	"github.com/larder-db/larder/engine/command"
 )
 
-// TestDatabasesOfOldLogs: a log of a release that had sixteen databases is applied as it was then.
-func TestDatabasesOfOldLogs(t *testing.T) {
+// TestDatabaseLimitOfOldLogs checks that MOVE, COPY and SWAPDB, as logged by a release with 16 databases, still reject database 16 on
+// replay, while a newly logged MOVE accepts it.
+func TestDatabaseLimitOfOldLogs(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	e.want("+OK", "SET", "a", "1")
@@ -23,7 +24,7 @@ func TestDatabasesOfOldLogs(t *testing.T) {
 	}
 	const refused = "-ERR DB index is out of range\n"
 	if got := e.out.take(); got != refused+refused+refused {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want three errors", got)
 	}
 	e.want(":1", "EXISTS", "a")
 	e.want(":1", "MOVE", "a", "16")

@@ -17,7 +17,9 @@ import (
 	"github.com/larder-db/larder/internal/uncached"
 )
 
-func TestRangeDigestsLeaveTheCachesAlone(t *testing.T) {
+// TestRangeDigestsBypassCaches checks that computing the range digests for scrubbing does not load data into the front, the block cache,
+// the dictionary cache or the page cache.
+func TestRangeDigestsBypassCaches(t *testing.T) {
 	dir, cache := t.TempDir(), store.NewCache(64<<20)
 	defer cache.Close()
 	opened, err := Open(Options{

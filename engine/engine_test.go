@@ -44,8 +44,10 @@ func (s *script) Begin(int) reply.Writer       { return s }
 func (s *script) End(int)                      {}
 func (s *script) take() string                 { t := string(s.out); s.out = s.out[:0]; return t }
 
+// quiet returns a logger that discards its output.
 func quiet() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) }
 
+// testEngine is an engine with the last applied index, the clock for new entries, and the recorded replies.
 type testEngine struct {
 	*Engine
 	t     testing.TB
@@ -101,6 +103,7 @@ func (e *testEngine) do(words ...string) string {
 	return s[:len(s)-1]
 }
 
+// want applies one command, and fails the test unless it has the given reply.
 func (e *testEngine) want(want string, words ...string) {
 	e.t.Helper()
 	if got := e.do(words...); got != want {
@@ -108,6 +111,7 @@ func (e *testEngine) want(want string, words ...string) {
 	}
 }
 
+// commit writes a checkpoint.
 func (e *testEngine) commit() {
 	e.t.Helper()
 	c, err := e.BeginCheckpoint()
@@ -119,7 +123,7 @@ func (e *testEngine) commit() {
 	}
 }
 
-// chill drops from the front all that the store has.
+// chill makes all checkpointed keys cold, by dropping them from the front.
 func (e *testEngine) chill() {
 	e.Keys().SetBudget(1)
 	for e.Keys().Upkeep() {
@@ -134,7 +138,7 @@ func (e *testEngine) close() {
 	}
 }
 
-// writeValue writes all that a value holds, in its order.
+// writeValue writes the contents of a value to h, in their order.
 func writeValue(h io.Writer, tx *keyspace.Tx, db int, key []byte, x keyspace.Entry) {
 	part := func(b []byte) { fmt.Fprintf(h, "%d:%s", len(b), b) }
 	switch x.Kind {
@@ -160,14 +164,14 @@ func writeValue(h io.Writer, tx *keyspace.Tx, db int, key []byte, x keyspace.Ent
 			part(m)
 			fmt.Fprint(h, score)
 		}
-		z.Scan(0, z.Len(), func(m []byte, score float64) { // the other run
+		z.Scan(0, z.Len(), func(m []byte, score float64) { // the members are stored a second time, in another order
 			part(m)
 			fmt.Fprint(h, score)
 		})
 	}
 }
 
-// digest is a fingerprint of all that can be observed of the data, whatever the order of keys, and their number.
+// digest returns a hash of all observable data that is independent of the order of keys, and the number of keys.
 func digest(t testing.TB, e *Engine) (sum [2]uint64) {
 	t.Helper()
 	err := e.Keys().Each(func(tx *keyspace.Tx, db int, key []byte, x keyspace.Entry) error {
@@ -189,6 +193,8 @@ func digest(t testing.TB, e *Engine) (sum [2]uint64) {
 	return sum
 }
 
+// TestStateSurvivesCheckpointAndReopen checks that a reopened engine has exactly the keys of its last checkpoint, including deletions,
+// and none of the later writes.
 func TestStateSurvivesCheckpointAndReopen(t *testing.T) {
 	fs := vfs.NewMem()
 	e := openTest(t, fs)
@@ -217,8 +223,9 @@ func TestStateSurvivesCheckpointAndReopen(t *testing.T) {
 	e.want(fmt.Sprint(":", n/2), "DBSIZE")
 }
 
-// E6: what rides along draws from a generator of its own, so that writes draw the same where it does not run.
-func TestReadsThatRideAlongChangeNothing(t *testing.T) {
+// TestBatchedReadsDoNotAffectRandomWrites checks that reads in a batch use a separate random generator. Writes must draw the same
+// numbers on replicas that do not execute those reads (invariant E6).
+func TestBatchedReadsDoNotAffectRandomWrites(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	var drawn []uint64
@@ -238,12 +245,13 @@ func TestReadsThatRideAlongChangeNothing(t *testing.T) {
 		}
 	}
 	if drawn[0] != drawn[2] || drawn[1] != drawn[3] || drawn[0] == drawn[1] {
-		t.Fatalf("drawn %x", drawn)
+		t.Fatalf("the writes drew %x, want the same two distinct numbers with and without reads", drawn)
 	}
 }
 
-// Time never goes back inside Apply, so that what has expired stays away when a slower clock leads.
-func TestTimeGoesForwardOnly(t *testing.T) {
+// TestClockNeverGoesBackwards checks that an entry with an earlier timestamp, as from a leader with a slower clock, neither turns the
+// engine's clock back nor revives an expired key.
+func TestClockNeverGoesBackwards(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	e.clock = 1000
@@ -260,26 +268,27 @@ func TestTimeGoesForwardOnly(t *testing.T) {
 	e.want("_", "GET", "k")
 }
 
-// A string of 64 MB, grown in small steps: the cost is that of the steps, so this ends.
+// TestLargeStringsGrowInPlace checks that many small APPENDs and SETRANGEs on a 64 MB string neither copy it nor allocate its unwritten
+// zeros, and that a write to the cold string leaves its other bytes intact.
 func TestLargeStringsGrowInPlace(t *testing.T) {
 	fs := vfs.NewMem()
 	e := openTest(t, fs)
 	const size = 64 << 20 / race.Factor
 	e.want(fmt.Sprint(":", size), "SETRANGE", "s", fmt.Sprint(size-1), "x")
 	live := e.Keys().Stats().Live
-	for i := range 20_000 / race.Factor { // so many copies of 64 MB would take minutes
+	for i := range 20_000 / race.Factor { // copying 64 MB each time would take minutes
 		e.do("APPEND", "s", "0123456789")
 		e.do("SETRANGE", "s", fmt.Sprint(i*300), "y")
 	}
-	// Zeros that were never written take no room until something is written beside them.
+	// Unwritten zeros use memory only if they are next to written bytes.
 	if grown := e.Keys().Stats().Live - live; grown > 20_000/race.Factor*300+1<<20 {
-		t.Fatalf("what was written takes up %d bytes", grown)
+		t.Fatalf("the writes used %d bytes", grown)
 	}
 	e.want(fmt.Sprint(":", size+200_000/race.Factor), "STRLEN", "s")
 	before := digest(t, e.Engine)
 	e.commit()
 	e.chill()
-	e.do("SETRANGE", "s", "5", "z") // cold, and back
+	e.do("SETRANGE", "s", "5", "z") // change the cold string, and undo the change
 	e.do("SETRANGE", "s", "5", "\x00")
 	if digest(t, e.Engine) != before {
 		t.Fatal("the string changed")
@@ -287,11 +296,12 @@ func TestLargeStringsGrowInPlace(t *testing.T) {
 	e.close()
 }
 
-// Warm fetches one key after the other; who meets them then need not wait.
+// TestWarmFetchesInSteps checks that Warm loads an entry's cold keys one at a time, so that each can be read as soon as
+// its step is done.
 func TestWarmFetchesInSteps(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
-	keys := []string{"a", "b", "c", "d"} // of different slots
+	keys := []string{"a", "b", "c", "d"} // in different slots
 	for _, k := range keys {
 		e.do("SET", k, "1")
 	}
@@ -319,11 +329,13 @@ func TestWarmFetchesInSteps(t *testing.T) {
 		steps++
 	})
 	if steps != 3 {
-		t.Fatalf("%d steps", steps)
+		t.Fatalf("got %d steps, want 3", steps)
 	}
-	e.Warm(entry[:entryHeader-1], func() { t.Error("a step of no entry") })
+	e.Warm(entry[:entryHeader-1], func() { t.Error("Warm made a step for a truncated entry") })
 }
 
+// FuzzDecodeEntry checks that decoding and prefetching arbitrary bytes as an entry neither panics nor yields more
+// arguments than there are bytes.
 func FuzzDecodeEntry(f *testing.F) {
 	b := Batch{}
 	b.AddWrite(command.Lookup([]byte("SET")), 3, byteArgs("SET", "key", "value"))
@@ -338,7 +350,7 @@ func FuzzDecodeEntry(f *testing.F) {
 	e := openTest(f, vfs.NewMem())
 	e.do("SET", "cold", "1")
 	e.commit()
-	e.chill() // so that keys are looked for beforehand
+	e.chill() // prefetching only happens if there are cold keys
 	f.Cleanup(e.close)
 	f.Fuzz(func(t *testing.T, entry []byte) {
 		e.Prefetch(entry)
@@ -357,15 +369,17 @@ func FuzzDecodeEntry(f *testing.F) {
 	})
 }
 
-func TestApplyRefusesWhatIsNoEntry(t *testing.T) {
+// TestApplyRejectsMalformedEntries checks that Apply fails without advancing the applied index if an entry is truncated, or has an
+// unknown level, database or command, or the wrong arity.
+func TestApplyRejectsMalformedEntries(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	b := Batch{}
 	b.AddWrite(command.Lookup([]byte("SET")), 3, byteArgs("SET", "key", "value"))
-	whole := b.Seal(Header{})
-	for n := range whole {
-		if n != entryHeader && e.Apply(1, 1, whole[:n], nil) == nil {
-			t.Errorf("the first %d of %d bytes were applied", n, len(whole))
+	valid := b.Seal(Header{})
+	for n := range valid {
+		if n != entryHeader && e.Apply(1, 1, valid[:n], nil) == nil {
+			t.Errorf("the first %d of %d bytes were applied", n, len(valid))
 		}
 	}
 	for name, change := range map[string]func(b []byte){
@@ -374,10 +388,10 @@ func TestApplyRefusesWhatIsNoEntry(t *testing.T) {
 		"arity":    func(b []byte) { copy(b[entryHeader+1:], []byte{2, 3, 'S', 'E', 'T', 7}) },
 		"command":  func(b []byte) { b[entryHeader+3] = 'X' },
 	} {
-		entry := append([]byte(nil), whole...)
+		entry := append([]byte(nil), valid...)
 		change(entry)
 		if e.Apply(1, 1, entry, nil) == nil {
-			t.Errorf("another %s was applied", name)
+			t.Errorf("an entry with an invalid %s was applied", name)
 		}
 	}
 	if e.AppliedIndex() != 0 {

@@ -12,12 +12,13 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// Under every rule, eviction takes the ordinary keys, then the rate limiters, and then reports that only locks remain.
+// TestEvictionSparesLocksAndTakesRateLimitersLast checks that under every policy, eviction chooses ordinary keys first, then rate
+// limiters, and never locks, whether the keys are in memory or cold.
 func TestEvictionSparesLocksAndTakesRateLimitersLast(t *testing.T) {
 	const pages, limiters, locks = 20, 300, 300
 	for _, prefer := range []keyspace.Preference{keyspace.LeastRecent, keyspace.LeastFrequent, keyspace.AnyKey, keyspace.SoonestDue} {
-		for _, place := range []string{"resident", "cold", "cold with a hand", "only pages resident"} {
-			t.Run(fmt.Sprint(prefer, " ", place), func(t *testing.T) {
+		for _, location := range []string{"resident", "cold", "cold with a hand", "only pages resident"} {
+			t.Run(fmt.Sprint(prefer, " ", location), func(t *testing.T) {
 				e := openTest(t, vfs.NewMem())
 				defer e.close()
 				for i := range locks {
@@ -26,14 +27,14 @@ func TestEvictionSparesLocksAndTakesRateLimitersLast(t *testing.T) {
 				for i := range limiters {
 					e.do("CL.THROTTLE", fmt.Sprint("limiter:", i), "1", "1", "10")
 				}
-				if place == "only pages resident" {
+				if location == "only pages resident" {
 					e.commit()
 					e.chill()
 				}
 				for i := range pages {
 					e.do("SET", fmt.Sprint("page:", i), "text", "EX", "3600")
 				}
-				cold := strings.HasPrefix(place, "cold")
+				cold := strings.HasPrefix(location, "cold")
 				victims := e.Keys().NewVictims(rand.New(rand.NewPCG(1, 2)).Uint64)
 				hand, rule := victims.NewHand(), keyspace.EvictionRule{Prefer: prefer, Timed: true, Samples: 5}
 				var evicted []string
@@ -43,7 +44,7 @@ func TestEvictionSparesLocksAndTakesRateLimitersLast(t *testing.T) {
 						e.chill()
 					}
 					var err error
-					if place == "resident" || place == "cold" {
+					if location == "resident" || location == "cold" {
 						c.Keys, c.Exhausted, err = victims.Choose(rule, 1<<30, 200)
 					} else {
 						c, err = hand.Next(rule, 0.5, 1<<30, 200)
@@ -64,6 +65,8 @@ func TestEvictionSparesLocksAndTakesRateLimitersLast(t *testing.T) {
 	}
 }
 
+// TestApplyNeverEvictsALockOrTheProgressOfAnImport checks that a logged eviction deletes neither a lock nor an import's progress. An
+// entry of release 0.5.0 still evicts the lock on replay.
 func TestApplyNeverEvictsALockOrTheProgressOfAnImport(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()

@@ -13,7 +13,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// transaction makes the arguments of a LARDER.EXEC of lines.
+// transaction returns the arguments of a LARDER.EXEC with one command per line.
 func transaction(g command.Guard, db int, lines ...string) [][]byte {
 	args := command.BeginExec(g, len(lines))
 	for _, l := range lines {
@@ -30,7 +30,8 @@ func (e *testEngine) applyExec(term uint64, args [][]byte) (string, error) {
 	return e.out.take(), err
 }
 
-// TestExecGuards: a transaction of another term, or after its deadline, does nothing.
+// TestExecGuards checks that a logged transaction is aborted without effect if it is applied in a term other than its guard's, or after
+// its guard's deadline.
 func TestExecGuards(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -61,7 +62,8 @@ func TestExecGuards(t *testing.T) {
 	}
 }
 
-// TestMalformedExec: what is no transaction ends the replica, as every entry that it cannot read does, and does nothing before.
+// TestMalformedExec checks that Apply returns an error for a malformed transaction, or one with an unknown command, before it executes
+// any of its commands.
 func TestMalformedExec(t *testing.T) {
 	good := transaction(command.Guard{}, 0, "SET a 1", "GET a")
 	unknown := transaction(command.Guard{}, 0, "SET a 1", "NOSUCH a")
@@ -83,13 +85,15 @@ func TestMalformedExec(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 		if n := e.Keys().Stats().Keys[0]; n != 0 {
-			t.Errorf("%s: it wrote %d keys", name, n)
+			t.Errorf("%s: the transaction wrote %d keys", name, n)
 		}
 		e.close()
 	}
 }
 
-func TestFootprints(t *testing.T) {
+// TestBatchFootprint checks that a batch's footprint covers exactly the keys that it writes, and everything if a command affects whole
+// databases or does not declare its keys.
+func TestBatchFootprint(t *testing.T) {
 	cells := func(keys ...string) (out []uint16) {
 		for _, k := range keys {
 			out = append(out, CellOf([]byte(k)))
@@ -110,15 +114,15 @@ func TestFootprints(t *testing.T) {
 		got  Footprint
 		want Footprint
 	}{
-		"nothing":       {add(), Footprint{}},
-		"reads":         {add("GET a"), Footprint{}},
-		"writes":        {add("SET a 1", "GET b", "DEL c d"), Footprint{Cells: cells("a", "c", "d")}},
-		"two databases": {add("MOVE a 1"), Footprint{Cells: cells("a")}},
-		"all":           {add("SET a 1", "SWAPDB 1 2"), Footprint{All: true}},
-		"undeclared":    {add("LARDER.POPULATE 3"), Footprint{All: true}},
-		"expiry":        {add("LARDER.EXPIRE a b"), Footprint{Cells: cells("a", "b")}},
-		"transaction":   {exec.Footprint(), Footprint{Cells: cells("a", "c", "d")}},
-		"it flushes":    {all.Footprint(), Footprint{All: true}},
+		"nothing":                    {add(), Footprint{}},
+		"reads":                      {add("GET a"), Footprint{}},
+		"writes":                     {add("SET a 1", "GET b", "DEL c d"), Footprint{Cells: cells("a", "c", "d")}},
+		"two databases":              {add("MOVE a 1"), Footprint{Cells: cells("a")}},
+		"all":                        {add("SET a 1", "SWAPDB 1 2"), Footprint{All: true}},
+		"undeclared":                 {add("LARDER.POPULATE 3"), Footprint{All: true}},
+		"expiry":                     {add("LARDER.EXPIRE a b"), Footprint{Cells: cells("a", "b")}},
+		"transaction":                {exec.Footprint(), Footprint{Cells: cells("a", "c", "d")}},
+		"a transaction with a flush": {all.Footprint(), Footprint{All: true}},
 	} {
 		if c.got.All != c.want.All || !slices.Equal(c.got.Cells, c.want.Cells) {
 			t.Errorf("%s: %+v, want %+v", name, c.got, c.want)
@@ -126,6 +130,8 @@ func TestFootprints(t *testing.T) {
 	}
 }
 
+// TestPortableExec checks that a transaction is exported for Redis as MULTI, its writes with absolute expiry times, and EXEC. An aborted
+// or read-only transaction is omitted.
 func TestPortableExec(t *testing.T) {
 	args := transaction(command.Guard{Term: 4, Deadline: 1000}, 5, "SET a 1 EX 10", "GET b", "LARDER.EXPIRE c")
 	show := func(list []PortableCommand) (out []string) {
@@ -154,8 +160,9 @@ func TestPortableExec(t *testing.T) {
 	}
 }
 
-// TestRenamedContainers: release 0156cee logged a renamed container's subcommands under the new name, alone and in transactions.
-func TestRenamedContainers(t *testing.T) {
+// TestReplayOfRenamedContainerCommands checks that subcommands such as XGROUP CREATE are applied even if the log has their container
+// under the name given by rename-command, alone or in a transaction. Commit 0156cee logged them that way.
+func TestReplayOfRenamedContainerCommands(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	apply := func(args [][]byte) {

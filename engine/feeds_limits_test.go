@@ -26,7 +26,8 @@ func (e *testEngine) limitDatabase(maxBytes int64, policy string) {
 	e.do("LARDER.SETDATABASES", string(keyspace.DatabaseSettings{List: []keyspace.DatabaseSetting{{Revision: e.index, MaxBytes: maxBytes, Policy: policy}}}.Encode()))
 }
 
-// Each way to limit the size of a feed has the same effects, which survive a restart.
+// TestFeedSizeLimits checks that a feed's stream is trimmed to its size limit, whether that comes from MAXBYTES, the database or the
+// node, also after a restart. A feed that rejects writes when full does so until its records are acknowledged.
 func TestFeedSizeLimits(t *testing.T) {
 	const limit = 64 << 10
 	value := strings.Repeat("v", 500)
@@ -78,6 +79,8 @@ func TestFeedSizeLimits(t *testing.T) {
 	}
 }
 
+// TestFallingShareTrimsOnlyAcknowledgedRecords checks that when a shard's share of a feed's quota shrinks, unacknowledged records are
+// kept up to the whole quota. Only acknowledged records, or an explicit shrink, bring the stream down to the share.
 func TestFallingShareTrimsOnlyAcknowledgedRecords(t *testing.T) {
 	const whole, share = 256 << 10, 64 << 10
 	for name, lowerShare := range map[string]func(e *testEngine){
@@ -122,6 +125,8 @@ func TestFallingShareTrimsOnlyAcknowledgedRecords(t *testing.T) {
 	}
 }
 
+// TestFeedsShareHalfOfADatabaseThatEvicts checks that the feeds of a database with an eviction policy divide half of its size limit
+// among them, and have no quota under noeviction.
 func TestFeedsShareHalfOfADatabaseThatEvicts(t *testing.T) {
 	e := openWithFeed(t, testFeed("f"))
 	e.want(":1", createFeed(testFeed("g"))...)
@@ -132,7 +137,8 @@ func TestFeedsShareHalfOfADatabaseThatEvicts(t *testing.T) {
 	}
 }
 
-// A read commits the buffered records on one replica only, which must not change when a feed is trimmed or full.
+// TestFeedSizeLimitIgnoresReads checks that reads within a batch do not change when a feed is trimmed or becomes full. A read flushes
+// the buffered records on one replica only, so replicas would diverge.
 func TestFeedSizeLimitIgnoresReads(t *testing.T) {
 	var statuses [2]string
 	for i := range statuses {

@@ -247,8 +247,8 @@ func mirroredFeed(db int) []string {
 	return createFeed(d)
 }
 
-// Random commands of all kinds, also in scripts and transactions, go to one engine that is left alone and one that is
-// checkpointed, evicted from and crashed. Both have the same records, and these rebuild the data.
+// TestFeedMirrorsRandomCommands applies random commands, scripts and transactions to two engines, one of which is also checkpointed,
+// evicted from and crashed. Both must have the same feed records, and a consumer must be able to rebuild the database from them.
 func TestFeedMirrorsRandomCommands(t *testing.T) {
 	for _, seed := range long.Or([]uint64{0, 1, 2, 3, 4, 5, 6, 7}, []uint64{1, 2, 3}) {
 		w := newTwins(t, seed, []int{60, 400}[seed%2])
@@ -280,7 +280,7 @@ func TestFeedMirrorsRandomCommands(t *testing.T) {
 	}
 }
 
-// applyWords gives both twins an entry with one command.
+// applyWords applies an entry with one command to both engines.
 func (w *twins) applyWords(db int, words ...string) {
 	b := &Batch{}
 	addTo(b, db, byteArgs(words...))
@@ -293,8 +293,8 @@ func (w *twins) applyWords(db int, words ...string) {
 	}
 }
 
-// Slots move back and forth under load, with failed attempts, flushes and crashes. The stream of "changes" is among
-// them, and that of "audit" is not.
+// TestFeedFollowsMigrations checks that a consumer can rebuild the data from the feeds of two shards while slots migrate back and forth
+// under load, with failed attempts, flushes and crashes. One feed's stream migrates with the slots, and the other's does not.
 func TestFeedFollowsMigrations(t *testing.T) {
 	for _, seed := range long.Or([]uint64{0, 1, 2, 3, 4, 5}, []uint64{1}) {
 		m := newMigrationTest(t, seed)
@@ -335,7 +335,8 @@ func TestFeedFollowsMigrations(t *testing.T) {
 	}
 }
 
-// A replica of Redis gets the records as commands on a plain stream.
+// TestFeedIsRecordedAsAStream checks that a Redis replica receives a feed's records as commands on a plain stream, together with the
+// write that caused them.
 func TestFeedIsRecordedAsAStream(t *testing.T) {
 	x := newCopying(t)
 	d := testFeed("changes")

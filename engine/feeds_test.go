@@ -58,6 +58,8 @@ func (e *testEngine) wantError(part string, words ...string) {
 	}
 }
 
+// TestFeedRecords checks the event, type, old value and new value in a feed's records for writes of several types, expiry, renames,
+// eviction and flushes. Values over the limit are marked as truncated.
 func TestFeedRecords(t *testing.T) {
 	d := testFeed("f", "a", "b")
 	d.OldValues, d.MaxValue = true, 60
@@ -87,6 +89,8 @@ func TestFeedRecords(t *testing.T) {
 	e.want(":1", "DBSIZE")
 }
 
+// TestFeedFiltersEventsAndNeverFeedsAFeed checks that a feed records only the event classes in its definition, and that writes to a
+// feed's own stream are never recorded.
 func TestFeedFiltersEventsAndNeverFeedsAFeed(t *testing.T) {
 	d := testFeed("deletions")
 	d.Classes, d.NewValues = keyspace.ClassGeneric, false
@@ -99,6 +103,8 @@ func TestFeedFiltersEventsAndNeverFeedsAFeed(t *testing.T) {
 	e.wantRecords("all")
 }
 
+// TestFeedReadsOldValuesOfColdKeys checks that records contain the old values of cold keys that expire, or are deleted,
+// evicted or overwritten.
 func TestFeedReadsOldValuesOfColdKeys(t *testing.T) {
 	d := testFeed("f", "k")
 	d.NewValues, d.OldValues = false, true
@@ -118,6 +124,8 @@ func TestFeedReadsOldValuesOfColdKeys(t *testing.T) {
 	e.wantRecords("f", "event=expired key=k1"+old+"none", "event=del key=k2"+old+"none", "event=evicted key=k3"+old+"none", "event=set key=k4"+old+"string")
 }
 
+// TestFeedDefinitions checks the rules for creating and dropping feeds: names, repeated creation and the maximum number. Ordinary
+// commands cannot modify a feed's stream, and definitions survive a restart.
 func TestFeedDefinitions(t *testing.T) {
 	fs := vfs.NewMem()
 	e := openTest(t, fs)
@@ -150,6 +158,7 @@ func TestFeedDefinitions(t *testing.T) {
 	e.want(":0", "EXISTS", "f")
 }
 
+// TestFeedRetention checks that a feed's stream is trimmed to its maximum length and by the age of its records.
 func TestFeedRetention(t *testing.T) {
 	d := testFeed("f")
 	d.MaxLen, d.Retain = 3, 100
@@ -166,6 +175,8 @@ func TestFeedRetention(t *testing.T) {
 	}
 }
 
+// TestFullFeedRejectsWrites checks that a full feed with ONFULL REJECT refuses writes, scripts and transactions on its keys until
+// records are acknowledged. Other keys, expiry and scripts that have already written are unaffected.
 func TestFullFeedRejectsWrites(t *testing.T) {
 	d := testFeed("f", "k")
 	d.MaxLen, d.Retain, d.Reject = 2, 1, true
@@ -198,7 +209,8 @@ func TestFullFeedRejectsWrites(t *testing.T) {
 	e.want(":2", "XLEN", "f")
 }
 
-// A script pays for the values that a feed reads, even if they end up in no record. Its reads cost the feed nothing.
+// TestScriptsPayForFeedValues checks that the values that a feed reads for a script's writes count against the script's budget, even if
+// no record results. The script's reads cost nothing extra.
 func TestScriptsPayForFeedValues(t *testing.T) {
 	cost := func(prefix string, oldValues bool, call string) int64 {
 		d := testFeed("f", prefix)
@@ -219,7 +231,7 @@ func TestScriptsPayForFeedValues(t *testing.T) {
 	} {
 		plain, matching := cost("other", c.oldValues, c.call), cost("list", c.oldValues, c.call)
 		if c.pays && matching < 10*plain || !c.pays && matching > 2*plain {
-			t.Errorf("%s is worth %d SETs, and %d if no feed matches", c.call, matching, plain)
+			t.Errorf("%s costs as much as %d SETs, and %d if no feed matches", c.call, matching, plain)
 		}
 	}
 }
@@ -229,6 +241,8 @@ func exceedMemoryInRead(key string) []string {
 	return words(withAllowance("redis.call('SET', 'a', 1) local t = {} for i = 1, 100 do t[i] = redis.call('GET', '"+key+"') end", 0))
 }
 
+// TestFeedContinuesAfterAbortedScript checks that a feed records both the writes of a script that is aborted at its memory limit and the
+// writes that follow it.
 func TestFeedContinuesAfterAbortedScript(t *testing.T) {
 	e := openWithFeed(t, testFeed("f", "a"))
 	e.do("SET", "big", strings.Repeat("v", 100_000))
@@ -241,6 +255,7 @@ func TestFeedContinuesAfterAbortedScript(t *testing.T) {
 	e.wantRecords("f", "event=set key=a type=string value=1", "event=set key=a type=string value=2")
 }
 
+// TestFeedWithManyPrefixes checks that a feed with many overlapping prefixes records exactly the keys that match one of them.
 func TestFeedWithManyPrefixes(t *testing.T) {
 	prefixes := []string{"ba", "abc", "ab", "bcb", "c", "aab", "ca", "bb"}
 	e := openWithFeed(t, testFeed("f", prefixes...))

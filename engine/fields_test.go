@@ -10,7 +10,8 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// fillHash stores a hash whose field "soon" ends 1000 ms from now, "later" after 5000, and so many others never.
+// fillHash creates a hash whose field "soon" expires in 1000 ms and "later" in 5000 ms. It has the given number of other
+// fields, without a TTL.
 func fillHash(e *testEngine, key string, others int) {
 	e.t.Helper()
 	words := []string{"HSET", key, "soon", "1", "later", "2"}
@@ -22,16 +23,16 @@ func fillHash(e *testEngine, key string, others int) {
 	e.want("*1\n:1", "HPEXPIRE", key, "5000", "FIELDS", "1", "later")
 }
 
-// TestFieldsEndWhereverTheyAre: whether a hash is small or large, in memory, on disk, read from the log again or copied to another
-// replica, its fields end when they should, and the search for what is due finds them.
-func TestFieldsEndWhereverTheyAre(t *testing.T) {
+// TestHashFieldsExpireInEveryStorageState checks that hash fields expire on time, and that the search for expired keys finds them,
+// whether the hash is small or large, in memory, cold, reopened or installed from a snapshot.
+func TestHashFieldsExpireInEveryStorageState(t *testing.T) {
 	for _, others := range []int{0, 5, 3000} {
 		for name, move := range map[string]func(e *testEngine, fs *vfs.MemFS) *testEngine{
-			"in memory":      func(e *testEngine, _ *vfs.MemFS) *testEngine { return e },
-			"checkpointed":   func(e *testEngine, _ *vfs.MemFS) *testEngine { e.commit(); return e },
-			"on disk":        func(e *testEngine, _ *vfs.MemFS) *testEngine { e.commit(); e.chill(); return e },
-			"opened again":   func(e *testEngine, fs *vfs.MemFS) *testEngine { e.commit(); e.close(); return openTest(t, fs) },
-			"of a new state": installed,
+			"in memory":                 func(e *testEngine, _ *vfs.MemFS) *testEngine { return e },
+			"checkpointed":              func(e *testEngine, _ *vfs.MemFS) *testEngine { e.commit(); return e },
+			"on disk":                   func(e *testEngine, _ *vfs.MemFS) *testEngine { e.commit(); e.chill(); return e },
+			"reopened":                  func(e *testEngine, fs *vfs.MemFS) *testEngine { e.commit(); e.close(); return openTest(t, fs) },
+			"installed from a snapshot": viaSnapshot,
 		} {
 			t.Run(fmt.Sprintf("%s, %d others", name, others), func(t *testing.T) {
 				fs := vfs.NewMem()
@@ -40,7 +41,7 @@ func TestFieldsEndWhereverTheyAre(t *testing.T) {
 				e = move(e, fs)
 				defer func() { e.close() }()
 				if n := e.Keys().Stats().Fields[0]; n != 1 {
-					t.Fatalf("%d hashes have fields with deadlines", n)
+					t.Fatalf("%d hashes have field TTLs, want 1", n)
 				}
 				e.clock = 1_001_000
 				wantDue(e, "")
@@ -58,15 +59,15 @@ func TestFieldsEndWhereverTheyAre(t *testing.T) {
 				e.want(fmt.Sprint(":", others), "HLEN", "h")
 				wantDue(e, "")
 				if n := e.Keys().Stats().Fields[0]; n != 0 {
-					t.Fatalf("%d hashes have fields with deadlines", n)
+					t.Fatalf("%d hashes have field TTLs, want 0", n)
 				}
 			})
 		}
 	}
 }
 
-// installed is another engine that has got the state of e.
-func installed(e *testEngine, _ *vfs.MemFS) *testEngine {
+// viaSnapshot closes e, and returns a new engine in which e's state has been installed.
+func viaSnapshot(e *testEngine, _ *vfs.MemFS) *testEngine {
 	e.commit()
 	other := openTest(e.t, vfs.NewMem())
 	if err := transfer(e.Engine, other.Engine); err != nil {
@@ -77,7 +78,7 @@ func installed(e *testEngine, _ *vfs.MemFS) *testEngine {
 	return other
 }
 
-// wantDue has the search for what is due look everywhere.
+// wantDue searches the whole keyspace for expired data. It must find only the key want, or nothing if want is empty.
 func wantDue(e *testEngine, want string) {
 	e.t.Helper()
 	found := map[string]bool{}
@@ -91,26 +92,26 @@ func wantDue(e *testEngine, want string) {
 		}
 	}
 	if want == "" && len(found) > 0 || want != "" && (len(found) != 1 || !found[want]) {
-		e.t.Fatalf("at %d %v is due, want %q", e.clock, found, want)
+		e.t.Fatalf("at %d: the due keys are %v, want %q", e.clock, found, want)
 	}
 }
 
-// TestReadsDoNotSeeWhatIsOver has all kinds of reads look at hashes some of whose fields have ended, and are not removed yet. Those that an
-// answer depends on have to be removed first if the log's clock is not past their deadlines.
-func TestReadsDoNotSeeWhatIsOver(t *testing.T) {
+// TestReadsHideExpiredFields checks that no read path returns hash fields that have expired but are not yet deleted. If the reply
+// depends on such a field and the log's clock has not passed its expiry time, the leader must first delete it through the log.
+func TestReadsHideExpiredFields(t *testing.T) {
 	for _, others := range []int{0, 3, 3000} {
 		e := openTest(t, vfs.NewMem())
 		fillHash(e, "h", others)
 		fillHash(e, "over", 0)
 		e.want("*1\n:1", "HPEXPIRE", "over", "1000", "FIELDS", "1", "later")
-		for _, settled := range []bool{false, false, true} {
-			if e.commit(); settled {
+		for _, clockAdvanced := range []bool{false, false, true} {
+			if e.commit(); clockAdvanced {
 				e.clock = 1_001_001
 				e.do("SET", "clock", "moves")
 			}
 			for _, x := range []struct {
 				command, want string
-				asks          bool
+				needsDeletion bool
 			}{
 				{"HLEN h", fmt.Sprint(":", others+1), true},
 				{"HGET h soon", "_", true},
@@ -127,18 +128,18 @@ func TestReadsDoNotSeeWhatIsOver(t *testing.T) {
 				{"HGETALL over", "%0", true},
 				{"HLEN over", ":0", true},
 			} {
-				e.checkRead(strings.Fields(x.command), x.want, x.asks && !settled)
+				e.checkRead(strings.Fields(x.command), x.want, x.needsDeletion && !clockAdvanced)
 			}
 			e.chill()
 		}
 		if s := e.Keys().Stats(); s.Fields[0] != 2 || s.Keys[0] != 3 {
-			t.Fatalf("reads have changed something: %d hashes with deadlines of %d keys", s.Fields[0], s.Keys[0])
+			t.Fatalf("reads changed the data: %d hashes with field TTLs, %d keys", s.Fields[0], s.Keys[0])
 		}
 		e.close()
 	}
 }
 
-// checkRead has a read answered at 1_001_001 in all ways that there are. due: at the leader something has to be removed first.
+// checkRead runs a read at time 1_001_001 on every read path. If due is set, the leader must ask for a deletion first.
 func (e *testEngine) checkRead(words []string, want string, due bool) {
 	e.t.Helper()
 	const now = 1_001_001
@@ -159,28 +160,28 @@ func (e *testEngine) checkRead(words []string, want string, due bool) {
 	for name, answer := range map[string]func() (bool, error){
 		"the leader":        at(func(r *Reader) (Outcome, error) { return r.Do(row, 0, args, &e.out) }),
 		"a replica":         at(func(r *Reader) (Outcome, error) { return r.DoPast(row, 0, args, &e.out) }),
-		"the leader's copy": func() (bool, error) { return e.Detached(row, 0, args, now, 1, &e.out) },
-		"a replica's copy":  func() (bool, error) { return false, e.DetachedPast(row, 0, args, now, 1, &e.out) },
-		"a script on a copy": func() (bool, error) {
+		"the leader's view": func() (bool, error) { return e.Detached(row, 0, args, now, 1, &e.out) },
+		"a replica's view":  func() (bool, error) { return false, e.DetachedPast(row, 0, args, now, 1, &e.out) },
+		"a script on a view": func() (bool, error) {
 			eval := byteArgs(append([]string{"EVAL_RO", "return redis.call(unpack(ARGV))", "0"}, words...)...)
 			row, eval := command.ForLog(command.Lookup(eval[0]), eval)
 			_, err := e.DetachedScript(row, 0, eval, now, 1, nil, &e.out)
 			return false, err
 		},
-		"a read that rides along": func() (bool, error) {
+		"a read in a batch": func() (bool, error) {
 			b := Batch{Replies: &e.out}
 			b.AddRead(row, 0, args)
 			e.index++
 			return false, e.Apply(e.index, 1, b.Seal(Header{Clock: e.clock}), &b)
 		},
 	} {
-		if name == "a read that rides along" && e.clock < now {
-			continue // it would move the clock
+		if name == "a read in a batch" && e.clock < now {
+			continue // applying it would advance the clock
 		}
 		wait, err := answer()
 		got := strings.TrimSuffix(e.out.take(), "\n")
 		if err != nil || wait != (due && strings.HasPrefix(name, "the leader")) && got != "cold" {
-			e.t.Errorf("%s, for %s: it waits for a removal: %v, %v", words, name, wait, err)
+			e.t.Errorf("%s on %s: waits for a deletion: %v, error %v", words, name, wait, err)
 		}
 		if got = strings.Replace(got, "*0", "%0", 1); !wait && got != "cold" && got != strings.Replace(want, "*0", "%0", 1) {
 			e.t.Errorf("%s, for %s: %q, want %q", words, name, got, want)
@@ -188,9 +189,9 @@ func (e *testEngine) checkRead(words []string, want string, due bool) {
 	}
 }
 
-// TestReadsOfEndingFieldsAreNoWrites: where a field ends every millisecond, reads at the leader still cause few entries, and see no field
-// long after its end.
-func TestReadsOfEndingFieldsAreNoWrites(t *testing.T) {
+// TestReadsOfExpiringFieldsCauseFewEntries checks that reads of a hash in which a field expires every millisecond cause at most one log
+// entry per 50 ms, and never see a field that expired more than 50 ms ago.
+func TestReadsOfExpiringFieldsCauseFewEntries(t *testing.T) {
 	const fields = 1000
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -199,17 +200,17 @@ func TestReadsOfEndingFieldsAreNoWrites(t *testing.T) {
 		e.want(":1", "HSETEX", "h", "PXAT", fmt.Sprint(e.clock+int64(i)), "FIELDS", "1", fmt.Sprint("field ", i), "v")
 	}
 	start, entries := e.clock, 0
-	length, lasting := byteArgs("HLEN", "h"), byteArgs("HGET", "h", "stays")
+	length, persistent := byteArgs("HLEN", "h"), byteArgs("HGET", "h", "stays")
 	for now := start + 1; now <= start+fields; now++ {
 		r := e.NewReader()
 		r.Begin(now, 1)
 		outcome, err := r.Do(command.Lookup(length[0]), 0, length, &e.out)
 		got := e.out.take()
-		other, err2 := r.Do(command.Lookup(lasting[0]), 0, lasting, &e.out)
+		other, err2 := r.Do(command.Lookup(persistent[0]), 0, persistent, &e.out)
 		e.out.take()
 		r.End()
 		if err != nil || err2 != nil || other != Answered {
-			t.Fatalf("a field that stays: %v, %v, %v", other, err, err2)
+			t.Fatalf("reading a field without a TTL: %v, %v, %v", other, err, err2)
 		}
 		if outcome == Due {
 			entries++
@@ -223,12 +224,13 @@ func TestReadsOfEndingFieldsAreNoWrites(t *testing.T) {
 		}
 	}
 	if entries > fields/50+1 {
-		t.Fatalf("%d entries", entries)
+		t.Fatalf("the reads caused %d entries", entries)
 	}
 }
 
-// TestStateNamesFieldsOnlyWhereTheyAre: a state without deadlines of fields is what earlier releases read.
-func TestStateNamesFieldsOnlyWhereTheyAre(t *testing.T) {
+// TestCheckpointVersionRisesOnlyWithFieldTTLs checks that a checkpoint uses the newer format only while hashes with field TTLs exist, so
+// that earlier releases can read it otherwise.
+func TestCheckpointVersionRisesOnlyWithFieldTTLs(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	version := func() byte {
@@ -240,19 +242,20 @@ func TestStateNamesFieldsOnlyWhereTheyAre(t *testing.T) {
 	before := version()
 	e.want("*1\n:1", "HEXPIRE", "h", "10", "FIELDS", "1", "a")
 	if with := version(); with != 7 || before >= 7 {
-		t.Fatalf("the state has version %d, and %d without deadlines", with, before)
+		t.Fatalf("the format version is %d with field TTLs, and %d without", with, before)
 	}
 	e.want("*1\n:1", "HPERSIST", "h", "FIELDS", "1", "a")
 	if after := version(); after != before {
-		t.Fatalf("the state has version %d after the last deadline, %d before the first", after, before)
+		t.Fatalf("the format version is %d after removing the last field TTL, want %d", after, before)
 	}
 }
 
-// TestStatesOfEndingFields: a watched field that a later read may still see has yet to end.
-func TestStatesOfEndingFields(t *testing.T) {
+// TestWatchStatesOfExpiringFields checks that the key states that WATCH uses report a hash field as expired only once no
+// read can still see it.
+func TestWatchStatesOfExpiringFields(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
-	fillHash(e, "h", 1) // at 1_000_000; soon ends after 1000 ms, later after 5000
+	fillHash(e, "h", 1) // at 1_000_000; "soon" expires after 1000 ms, "later" after 5000
 	fillHash(e, "over", 0)
 	e.want("*1\n:1", "HPEXPIRE", "over", "1000", "FIELDS", "1", "later")
 	keys := []keyspace.Key{{Key: []byte("h")}, {Key: []byte("over")}}
@@ -280,8 +283,9 @@ func TestStatesOfEndingFields(t *testing.T) {
 	}
 }
 
-// TestTimeToLiveOfFieldThatIsShown: a field that a read still sees just after its end has no time left, and is there.
-func TestTimeToLiveOfFieldThatIsShown(t *testing.T) {
+// TestTTLOfJustExpiredFieldIsZero checks that a field that reads still see shortly after its expiry time is reported with a TTL of 0,
+// rather than as missing.
+func TestTTLOfJustExpiredFieldIsZero(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	fillHash(e, "h", 1)
@@ -307,8 +311,9 @@ func TestTimeToLiveOfFieldThatIsShown(t *testing.T) {
 	}
 }
 
-// TestReadsRestAfterAnyEntry: an entry with reads, or with a script, spares those that come after it one of their own.
-func TestReadsRestAfterAnyEntry(t *testing.T) {
+// TestAnyEntryPostponesFieldDeletion checks that after an entry with only reads or with a script, a read of a hash with newly expired
+// fields is answered without another log entry for a short time, but not after 100 ms.
+func TestAnyEntryPostponesFieldDeletion(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	length := byteArgs("HLEN", "h")

@@ -11,9 +11,9 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// TestStandbyIsItsSource: a shard that applies another one's entries has the same state, although the entries have other indexes, terms and clocks
-// in its own log, some are logged twice, and it crashes now and then.
-func TestStandbyIsItsSource(t *testing.T) {
+// TestStandbyMatchesSource checks that a standby shard that applies its source's entries reaches the same state, although its own log
+// has other indexes, terms and timestamps, some entries arrive twice, and it crashes at random.
+func TestStandbyMatchesSource(t *testing.T) {
 	for seed := range uint64(3) {
 		w := newTwins(t, seed, []int{3000, 60, 800}[seed])
 		fs := vfs.NewCrashableMem()
@@ -42,7 +42,7 @@ func TestStandbyIsItsSource(t *testing.T) {
 			at = to
 			switch r.IntN(12) {
 			case 0:
-				apply(&Batch{}) // a mark
+				apply(&Batch{}) // a restore point
 			case 1:
 				s.commit()
 			case 2:

@@ -8,8 +8,9 @@ import (
 	"github.com/larder-db/larder/engine/command"
 )
 
-// TestGrowthOfStrings: a write to a string adds to memory what the string lacks, and no zeros of a long one.
-func TestGrowthOfStrings(t *testing.T) {
+// TestGrowthEstimateOfStringWrites checks that the estimated memory growth of SETRANGE, SETBIT and BITFIELD counts only bytes that the
+// string does not have yet, and not the unwritten zeros of a long string.
+func TestGrowthEstimateOfStringWrites(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	e.do("SETRANGE", "short", "900000", "x")
@@ -32,7 +33,7 @@ func TestGrowthOfStrings(t *testing.T) {
 	} {
 		args := byteArgs(c.args...)
 		if got := r.Growth(command.Lookup(args[0]), 0, args); got != c.want {
-			t.Errorf("%q may add %d bytes, not %d", c.args, got, c.want)
+			t.Errorf("%q: the estimated growth is %d bytes, want %d", c.args, got, c.want)
 		}
 	}
 }

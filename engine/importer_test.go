@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// as is do for an importer, or for somebody else.
+// as applies one command from an importer or an ordinary client, and returns its reply on one line.
 func (e *testEngine) as(importer bool, words ...string) string {
 	e.t.Helper()
 	b := Batch{Replies: &e.out}
@@ -24,16 +24,16 @@ func (e *testEngine) as(importer bool, words ...string) string {
 	return strings.ReplaceAll(strings.TrimSuffix(e.out.take(), "\n"), "\n", " ")
 }
 
-// TestEntriesOfImporters: an entry says which of its commands are an importer's. All others are as older releases write them, and those
-// refuse what they do not know.
-func TestEntriesOfImporters(t *testing.T) {
+// TestEntryMarksImporterCommands checks that an entry records which of its commands come from an importer, in a form that older releases
+// reject. Entries without such commands keep their old encoding.
+func TestEntryMarksImporterCommands(t *testing.T) {
 	set, get := command.Lookup([]byte("SET")), command.Lookup([]byte("GET"))
 	plain, mixed := Batch{}, Batch{}
 	plain.AddWrite(set, 5, byteArgs("SET", "a", "1"))
 	entry := slices.Clone(plain.Seal(Header{Level: 1, Clock: 3}))
 	old := append([]byte{1, 3}, make([]byte, entryHeader-2)...)
 	if old = append(old, "\x05\x03\x03SET\x01a\x011"...); string(entry) != string(old) {
-		t.Errorf("%q, older releases write %q", entry, old)
+		t.Errorf("got the entry %q, want the old encoding %q", entry, old)
 	}
 
 	mixed.AddWrite(set, 5, byteArgs("SET", "a", "1"))
@@ -42,7 +42,7 @@ func TestEntriesOfImporters(t *testing.T) {
 	mixed.AddWrite(set, keyspace.Databases-1, byteArgs("SET", "c", "3"))
 	entry = mixed.Seal(Header{Clock: 3})
 	if entry[0] <= FeatureLevel {
-		t.Errorf("level %d: an older release takes the entry for one of its own", entry[0])
+		t.Errorf("level %d: an older release would accept the entry", entry[0])
 	}
 	h, rest, err := DecodeHeader(entry)
 	if err != nil || h.Level != FeatureLevel || h.Clock != 3 {
@@ -67,12 +67,13 @@ func TestEntriesOfImporters(t *testing.T) {
 	mixed.Reset(1 << 10)
 	mixed.AddWrite(set, 0, byteArgs("SET", "a", "1"))
 	if level := mixed.Seal(Header{})[0]; level != FeatureLevel {
-		t.Errorf("level %#x in the batch's next use", level)
+		t.Errorf("the reused batch has level %#x", level)
 	}
 }
 
-// TestMessagesOfImporters: the source of an import says which ID a message has got.
-func TestMessagesOfImporters(t *testing.T) {
+// TestImporterMaySetIDOfIdempotentMessage checks that only an importer may combine XADD IDMP with an explicit ID, and that a client's
+// retry of that message returns the imported ID.
+func TestImporterMaySetIDOfIdempotentMessage(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	add := []string{"XADD", "s", "IDMP", "producer", "name", "999000-1", "a", "1"}
 	if got := e.as(false, add...); !strings.Contains(got, "auto-generated") {
@@ -82,12 +83,13 @@ func TestMessagesOfImporters(t *testing.T) {
 		t.Errorf("an importer: %s", got)
 	}
 	if got := e.as(false, "XADD", "s", "IDMP", "producer", "name", "*", "a", "1"); !strings.Contains(got, "999000-1") {
-		t.Errorf("the message is sent again: %s", got)
+		t.Errorf("a retry of the message: %s", got)
 	}
 }
 
-// TestNothingIsDueForImporters goes through a source's commands that come long after they were run there, and what others see meanwhile.
-func TestNothingIsDueForImporters(t *testing.T) {
+// TestKeysDoNotExpireForImporters checks that an importer's commands treat expired keys and fields as live, because the source ran them
+// earlier, while other clients see those keys and fields as missing.
+func TestKeysDoNotExpireForImporters(t *testing.T) {
 	const importer, other = true, false
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -95,15 +97,15 @@ func TestNothingIsDueForImporters(t *testing.T) {
 	payload := strings.TrimPrefix(e.do("DUMP", "x"), "$")
 	e.do("DEL", "x")
 	for i, s := range []struct {
-		who    bool
-		words  string
-		want   string
-		passes int64 // milliseconds, before
+		isImporter bool
+		words      string
+		want       string
+		elapsed    int64 // milliseconds before the command
 	}{
 		{importer, "SET n 1 PX 1", "+OK", 0},
 		{other, "GET n", "_", 1000},
 		{other, "TYPE n", "+none", 0},
-		{other, "DBSIZE", ":1", 0}, // who reads removes nothing
+		{other, "DBSIZE", ":1", 0}, // reads delete nothing
 		{importer, "GET n", "$1", 0},
 		{importer, "PTTL n", ":0", 0},
 		{importer, "INCR n", ":2", 0},
@@ -114,9 +116,9 @@ func TestNothingIsDueForImporters(t *testing.T) {
 		{importer, "COPY m n", ":1", 0},
 		{importer, "PERSIST m", ":1", 0},
 		{other, "GET m", "$5", 0},
-		{other, "INCR n", ":1", 0}, // who writes removes the key before
+		{other, "INCR n", ":1", 0}, // a write deletes the expired key first
 		{importer, "INCR n", ":2", 0},
-		{importer, "PEXPIREAT m 1000", ":1", 0}, // past times to live are stored
+		{importer, "PEXPIREAT m 1000", ":1", 0}, // expiry times in the past are stored
 		{importer, "EXPIREAT n -5", ":1", 0},
 		{importer, "MGET m n", "*2 $5 $2", 0},
 		{other, "MGET m n", "*2 _ _", 0},
@@ -166,19 +168,20 @@ func TestNothingIsDueForImporters(t *testing.T) {
 		{other, "SET r y NX", "+OK", 0},
 		{importer, "DEL d r", ":2", 0},
 	} {
-		e.clock += s.passes
+		e.clock += s.elapsed
 		words := strings.Fields(s.words)
 		if j := slices.Index(words, "PAYLOAD"); j > 0 {
 			words[j] = payload
 		}
-		if got := e.as(s.who, words...); got != s.want {
-			t.Errorf("step %d, importer %t, %s: %q, want %q", i, s.who, s.words, got, s.want)
+		if got := e.as(s.isImporter, words...); got != s.want {
+			t.Errorf("step %d, importer %t, %s: %q, want %q", i, s.isImporter, s.words, got, s.want)
 		}
 	}
 }
 
-// TestTransactionsOfImporters: what holds for an importer's command holds for each one of its transaction.
-func TestTransactionsOfImporters(t *testing.T) {
+// TestKeysDoNotExpireInImporterTransactions checks that the commands in an importer's transaction see an expired key, and those in
+// another client's transaction do not.
+func TestKeysDoNotExpireInImporterTransactions(t *testing.T) {
 	const importer, other = true, false
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -200,9 +203,9 @@ func TestTransactionsOfImporters(t *testing.T) {
 	exec("*2\n:1\n$1\n", other)
 }
 
-// TestReadsOfImporters: an importer reads what has ended by a loop, by a worker and by a view, while others do not, and nobody has to have it
-// removed for him.
-func TestReadsOfImporters(t *testing.T) {
+// TestImporterReadsSeeExpiredKeys checks that an importer can read expired keys and fields on an event loop, on a worker and in a view,
+// without a prior deletion. Other clients cannot.
+func TestImporterReadsSeeExpiredKeys(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	e.as(true, "SET", "k", "v", "PX", "1")
@@ -215,15 +218,15 @@ func TestReadsOfImporters(t *testing.T) {
 			e.commit()
 			e.chill()
 		}
-		for _, c := range []struct{ words, theirs, others string }{
+		for _, c := range []struct{ words, importerReply, clientReply string }{
 			{"GET k", "$v", "_"}, {"HGET h f", "$v", "_"}, {"EXISTS k h", ":2", ":0"}, {"KEYS k*", "*1\n$k", "*0"},
 		} {
 			args := byteArgs(strings.Fields(c.words)...)
 			row := command.Lookup(args[0])
 			for _, importer := range []bool{true, false, true} {
-				want := c.others
+				want := c.clientReply
 				if importer {
-					want = c.theirs
+					want = c.importerReply
 				}
 				if !cold && c.words != "KEYS k*" {
 					r.Begin(now, 1)
@@ -231,7 +234,7 @@ func TestReadsOfImporters(t *testing.T) {
 					outcome, err := r.Do(row, 0, args, &e.out)
 					r.End()
 					if got := strings.TrimSpace(e.out.take()); err != nil || importer != (outcome == Answered) || importer && got != want {
-						t.Errorf("%s at once, importer %t: %q, %d, %v", c.words, importer, got, outcome, err)
+						t.Errorf("%s on an event loop, importer %t: %q, %d, %v", c.words, importer, got, outcome, err)
 					}
 				}
 				due, err := e.Detached(row, 0, args, keyspace.Moment(now, importer), 1, &e.out)
@@ -262,18 +265,18 @@ func TestReadsOfImporters(t *testing.T) {
 	}
 }
 
-// TestHashesThatImportersEmpty: others take a hash for gone once an importer has left nothing in it but fields that have ended. What they have
-// seen of it before, at the same time, does not count. So it is where reads ride along, where none do, and for reads.
-func TestHashesThatImportersEmpty(t *testing.T) {
+// TestHashEmptiedByImporterIsMissing checks that other clients see a hash as missing once an importer has left only expired fields in
+// it, even if they read it earlier at the same timestamp. The leader, which also executes reads, must agree with a follower.
+func TestHashEmptiedByImporterIsMissing(t *testing.T) {
 	type step struct {
 		importer, local bool
 		words           string
 	}
-	look := step{false, true, "HGET h live"}
+	read := step{false, true, "HGET h live"}
 	for _, empties := range []string{"HDEL h live", "HPEXPIREAT h 1000 FIELDS 1 live"} {
 		for _, entries := range [][][]step{
-			{{look, {true, false, empties}, {false, false, "SETNX h v"}}},
-			{{{false, false, "SET x 1"}, look}, {{true, false, empties}}, {{false, false, "SETNX h v"}}},
+			{{read, {true, false, empties}, {false, false, "SETNX h v"}}},
+			{{{false, false, "SET x 1"}, read}, {{true, false, empties}}, {{false, false, "SETNX h v"}}},
 		} {
 			leader, follower := openTest(t, vfs.NewMem()), openTest(t, vfs.NewMem())
 			for _, e := range []*testEngine{leader, follower} {
@@ -282,7 +285,7 @@ func TestHashesThatImportersEmpty(t *testing.T) {
 				e.as(true, "HPEXPIREAT", "h", "1", "FIELDS", "1", "ended")
 			}
 			r := leader.NewReader()
-			there := func(want string) {
+			wantExists := func(want string) {
 				t.Helper()
 				r.Begin(leader.clock, 1)
 				defer r.End()
@@ -291,7 +294,7 @@ func TestHashesThatImportersEmpty(t *testing.T) {
 					t.Errorf("%s: a read finds %q, want %q; %d, %v", empties, got, want, outcome, err)
 				}
 			}
-			there(":1\n")
+			wantExists(":1\n")
 			var got string
 			for _, steps := range entries {
 				b := Batch{Replies: &leader.out}
@@ -309,7 +312,7 @@ func TestHashesThatImportersEmpty(t *testing.T) {
 					t.Fatal(err)
 				}
 				if got = leader.out.take(); steps[0].importer {
-					there(":0\n")
+					wantExists(":0\n")
 				}
 			}
 			if !strings.HasSuffix(got, ":1\n") {

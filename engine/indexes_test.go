@@ -14,6 +14,8 @@ import (
 
 // The notifications about changes are tested in internal/search/replica.
 
+// TestIndexDefinitions checks that search index definitions can be created and dropped, are not overwritten by a conflicting one,
+// survive SWAPDB and a restart, and are deleted by FLUSHALL.
 func TestIndexDefinitions(t *testing.T) {
 	fs := vfs.NewMem()
 	e := openTest(t, fs)
@@ -40,6 +42,7 @@ func TestIndexDefinitions(t *testing.T) {
 	}
 }
 
+// TestIndexDefinitionsAreLimited checks that the number and the total size of search index definitions are limited.
 func TestIndexDefinitionsAreLimited(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()

@@ -12,8 +12,9 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// two opens engines with seeds of their own: one at index 100, one after it with other keys.
-func two(t *testing.T) (ahead, behind *testEngine, fs vfs.FS) {
+// openAheadAndBehind opens two engines with different hash seeds and keys. The first has a checkpoint at index 100, and
+// the second lags behind it.
+func openAheadAndBehind(t *testing.T) (ahead, behind *testEngine, fs vfs.FS) {
 	ahead = openTest(t, vfs.NewMem())
 	for i := range 100 {
 		ahead.do("SET", fmt.Sprint("key", i), fmt.Sprint("ahead", i))
@@ -42,8 +43,10 @@ func two(t *testing.T) (ahead, behind *testEngine, fs vfs.FS) {
 	return ahead, behind, fs
 }
 
-func TestReadersGoOnAfterAnInstall(t *testing.T) {
-	ahead, behind, _ := two(t)
+// TestReadersContinueAfterInstall checks that an existing reader sees only the new state after a snapshot is installed, and that the
+// engine then matches the snapshot's source.
+func TestReadersContinueAfterInstall(t *testing.T) {
+	ahead, behind, _ := openAheadAndBehind(t)
 	r := behind.NewReader()
 	read := func(key string) string {
 		t.Helper()
@@ -84,14 +87,16 @@ func TestReadersGoOnAfterAnInstall(t *testing.T) {
 	}
 }
 
+// TestInstallWaitsForLongReads checks that installing a snapshot waits for a running iteration over all keys, can be cancelled while it
+// waits, and succeeds afterwards.
 func TestInstallWaitsForLongReads(t *testing.T) {
-	ahead, behind, _ := two(t)
-	met := 0
+	ahead, behind, _ := openAheadAndBehind(t)
+	visited := 0
 	err := behind.Keys().Each(func(*keyspace.Tx, int, []byte, keyspace.Entry) error {
-		if met++; met > 1 {
+		if visited++; visited > 1 {
 			return nil
 		}
-		gone, cancel := context.WithCancel(context.Background())
+		cancelled, cancel := context.WithCancel(context.Background())
 		cancel()
 		v, err := ahead.Store().View()
 		if err != nil {
@@ -105,13 +110,13 @@ func TestInstallWaitsForLongReads(t *testing.T) {
 		if err = errors.Join(err, r.Finish(m), v.Close()); err != nil {
 			return err
 		}
-		if err := behind.Install(gone, r); !errors.Is(err, context.Canceled) {
-			t.Errorf("an install under a long read: %v", err)
+		if err := behind.Install(cancelled, r); !errors.Is(err, context.Canceled) {
+			t.Errorf("installing during a long read: got %v, want context.Canceled", err)
 		}
 		return r.Abort()
 	})
-	if err != nil || met != 100 {
-		t.Fatal(met, err)
+	if err != nil || visited != 100 {
+		t.Fatal(visited, err)
 	}
 	if err := transfer(ahead.Engine, behind.Engine); err != nil {
 		t.Fatal(err)
@@ -119,12 +124,14 @@ func TestInstallWaitsForLongReads(t *testing.T) {
 	behind.want("$ahead7", "GET", "key7")
 }
 
-func TestInstallRefusesWhatItCannotRead(t *testing.T) {
-	ahead, behind, _ := two(t)
+// TestInstallRejectsInvalidSnapshot checks that installing a snapshot with malformed metadata, or with an index below the applied one,
+// fails and leaves the state unchanged.
+func TestInstallRejectsInvalidSnapshot(t *testing.T) {
+	ahead, behind, _ := openAheadAndBehind(t)
 	before := digest(t, behind.Engine)
 	for _, m := range []store.Meta{
 		{Index: 1 << 40, State: []byte("no state")},
-		{Index: 70, State: meta(t, ahead).State},
+		{Index: 70, State: checkpointMeta(t, ahead).State},
 	} {
 		r, err := behind.Store().NewReplacement()
 		if err != nil {
@@ -145,7 +152,7 @@ func TestInstallRefusesWhatItCannotRead(t *testing.T) {
 	}
 }
 
-func meta(t *testing.T, e *testEngine) store.Meta {
+func checkpointMeta(t *testing.T, e *testEngine) store.Meta {
 	m, ok := e.Store().Meta()
 	if !ok {
 		t.Fatal("no checkpoint")
@@ -153,8 +160,10 @@ func meta(t *testing.T, e *testEngine) store.Meta {
 	return m
 }
 
-func TestInterruptedCheckpointGivesTheEpochBack(t *testing.T) {
-	_, e, _ := two(t)
+// TestInterruptedCheckpointLosesNoChanges checks that an interrupted checkpoint stops at once, and that the next
+// checkpoint includes its changes.
+func TestInterruptedCheckpointLosesNoChanges(t *testing.T) {
+	_, e, _ := openAheadAndBehind(t)
 	for i := range 2000 {
 		e.do("SET", fmt.Sprint("more", i), "x")
 	}
@@ -175,6 +184,6 @@ func TestInterruptedCheckpointGivesTheEpochBack(t *testing.T) {
 	e.commit()
 	e.chill()
 	if digest(t, e.Engine) != before {
-		t.Fatal("what an interrupted checkpoint had is lost")
+		t.Fatal("the changes of the interrupted checkpoint were lost")
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/larder-db/larder/engine/command"
 )
 
-// TestEntriesKeepTheirLevel: commands see the level of their entry, however they are applied, and the newest one in a new entry.
+// TestEntriesKeepTheirLevel checks that commands run at the feature level of their entry, also if their replay is deferred, and that a
+// new entry gets the current level.
 func TestEntriesKeepTheirLevel(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -36,16 +37,18 @@ func TestEntriesKeepTheirLevel(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !e.Behind() {
-		t.Fatal("the entry was applied at once")
+		t.Fatal("the entry was not deferred")
 	}
 	if err := e.Settle(); err != nil {
 		t.Fatal(err)
 	}
 	if got := e.backlog.tx.Level(); got != 1 {
-		t.Errorf("commands that were put off see level %d", got)
+		t.Errorf("deferred commands see level %d, want 1", got)
 	}
 }
 
+// TestLongBitOpKeepsProtectionAtEveryLevel checks that BITOP with a long result keeps the destination's protection from eviction
+// (BLESS), at an old and at the current feature level.
 func TestLongBitOpKeepsProtectionAtEveryLevel(t *testing.T) {
 	for _, level := range []uint8{3, FeatureLevel} {
 		s := newShard(t, "shard")

@@ -115,6 +115,8 @@ func (e *testEngine) addLargeHash(key string) {
 	e.want(":600", words...)
 }
 
+// TestReadsProceedDuringAScript checks that while a long script runs, reads of keys that its entry has not changed are answered, even
+// cold ones. Reads of changed keys or of the whole database wait, and then see all of the script's writes.
 func TestReadsProceedDuringAScript(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -172,6 +174,8 @@ type ignoredEvents struct{}
 
 func (ignoredEvents) Happened(int, []byte, keyspace.Event) {}
 
+// TestScriptsThatConflictWithAllReads checks that no read is admitted during a long script that has flushed or swapped a database, or
+// while keyspace notifications could reveal its writes.
 func TestScriptsThatConflictWithAllReads(t *testing.T) {
 	listen := func(e *testEngine) { e.Keys().Listen(keyspace.ClassString, ignoredEvents{}) }
 	for name, test := range map[string]struct {
@@ -200,7 +204,8 @@ func TestScriptsThatConflictWithAllReads(t *testing.T) {
 	}
 }
 
-// Whatever the commands of an entry have done so far, an admitted read sees the state before the entry.
+// TestAdmittedReadsSeeTheStateBeforeTheEntry checks that a read that is admitted during a long entry of random commands always sees the
+// state before that entry.
 func TestAdmittedReadsSeeTheStateBeforeTheEntry(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -246,15 +251,15 @@ func TestAdmittedReadsSeeTheStateBeforeTheEntry(t *testing.T) {
 	}
 }
 
-// Long scripts and transactions give all keys of a group the next version. At the same time readers load cold keys, and
-// checkpoints and eviction make them cold again.
+// TestReadersNeverSeePartOfAnEntry checks that concurrent readers see all or none of the writes of a long script or transaction, and
+// never an outdated version, while checkpoints and eviction keep making the keys cold.
 func TestReadersNeverSeePartOfAnEntry(t *testing.T) {
 	const groups, groupSize, readers = 24, 3, 2
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	keyOf := func(group, i int) string { return fmt.Sprintf("{%d}%d", i, group) } // groups share slots
 	padding := strings.Repeat(" ", 2000)
-	var applied [groups]atomic.Int64 // the version of each group that Apply has returned for
+	var applied [groups]atomic.Int64 // each group's version in the last completed Apply
 	for group := range groups {
 		e.do("MSET", keyOf(group, 0), "0", keyOf(group, 1), "0", keyOf(group, 2), "0")
 	}
@@ -276,7 +281,7 @@ func TestReadersNeverSeePartOfAnEntry(t *testing.T) {
 			for n := reader; !stop.Load(); n += 5 {
 				runtime.Gosched()
 				group := n % groups
-				least := applied[group].Load()
+				minVersion := applied[group].Load()
 				text, ok, err := readAsLoop(e.Engine, 1, 0, n%7 == 0, "MGET", keyOf(group, 0), keyOf(group, 1), keyOf(group, 2))
 				if !ok && err == nil {
 					continue
@@ -286,8 +291,8 @@ func TestReadersNeverSeePartOfAnEntry(t *testing.T) {
 					t.Errorf("group %d: got %q and error %v, want equal versions", group, got, err)
 					return
 				}
-				if version, _ := strconv.ParseInt(got[1], 10, 64); version < least {
-					t.Errorf("group %d: got version %d, want at least %d", group, version, least)
+				if version, _ := strconv.ParseInt(got[1], 10, 64); version < minVersion {
+					t.Errorf("group %d: got version %d, want at least %d", group, version, minVersion)
 					return
 				}
 			}
@@ -327,7 +332,8 @@ func (ignoredChanges) Reaped(int, []byte)               {}
 func (ignoredChanges) Flushing(int, keyspace.Look)      {}
 func (ignoredChanges) Swapping(int, int, keyspace.Look) {}
 
-// A tracking client hears of a feed's record while the record is still buffered.
+// TestObservedFeedConflictsWithItsBufferedRecords checks that a read of a feed's stream waits for a long script that has buffered
+// records. A tracking client may already have been notified of those records.
 func TestObservedFeedConflictsWithItsBufferedRecords(t *testing.T) {
 	e := openWithFeed(t, testFeed("f"))
 	e.do("SET", "first", "v")

@@ -16,7 +16,7 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// shard is an engine with its log, which outlives crashes.
+// shard is an engine with a log that survives crashes.
 type shard struct {
 	*testEngine
 	name string
@@ -30,7 +30,7 @@ func newShard(t testing.TB, name string) *shard {
 	return s
 }
 
-// at applies one command and returns its reply.
+// at applies one command at the given time, and returns its reply.
 func (s *shard) at(clock int64, db int, args [][]byte) string {
 	s.t.Helper()
 	b := Batch{Replies: &s.out}
@@ -48,7 +48,7 @@ func (s *shard) slots(step string, migration, attempt uint64, ranges []keyspace.
 	return s.at(0, 0, command.SlotsArgs(step, migration, attempt, ranges))
 }
 
-// crash loses what was not synced and applies the log again. The sizes of databases must be the same afterwards.
+// crash discards unsynced data, reopens the engine and replays the log. The sizes of the databases must be unchanged.
 func (s *shard) crash(r *rand.Rand) {
 	sizes := s.countedSizes()
 	image := s.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: r.IntN(2) * 100, RNG: r})
@@ -68,7 +68,7 @@ func (s *shard) crash(r *rand.Rand) {
 	}
 }
 
-// migrationTest moves slots between two shards under load, and has a third engine that owns everything do the same.
+// migrationTest migrates slots between two shards under load. A third engine, the model, owns all slots and applies the same commands.
 type migrationTest struct {
 	t              *testing.T
 	r              *rand.Rand
@@ -107,7 +107,7 @@ func (m *migrationTest) many(draw ...func() string) (out []string) {
 	return out
 }
 
-// command draws a command whose keys share a slot.
+// command returns a random command whose keys share a slot.
 func (m *migrationTest) command() []string {
 	tag := m.r.IntN(60)
 	if m.r.IntN(2) == 0 {
@@ -162,7 +162,7 @@ func (m *migrationTest) command() []string {
 	return []string{"MOVE", some(), m.number(3)}
 }
 
-// load runs commands at the shards that own their slots, and those that ran at the model too.
+// load sends n random commands to both shards. At most one may accept each, and its reply must match the model's.
 func (m *migrationTest) load(n int) {
 	m.t.Helper()
 	for range n {
@@ -198,7 +198,7 @@ func (m *migrationTest) load(n int) {
 	}
 }
 
-// flush has all shards forget a database, unless one of them has to wait.
+// flush flushes a database on all shards, unless the source refuses because slots are frozen.
 func (m *migrationTest) flush() {
 	db, args := m.r.IntN(3), byteArgs("FLUSHDB")
 	got := m.source.at(m.clock, db, args)
@@ -210,7 +210,7 @@ func (m *migrationTest) flush() {
 	m.model.at(m.clock, db, args)
 }
 
-// trouble is a checkpoint, eviction, or a crash; it says whether the source crashed.
+// trouble makes a random shard checkpoint, evict or crash. It reports whether the source crashed.
 func (m *migrationTest) trouble() (sourceCrashed bool) {
 	s := []*shard{m.source, m.target}[m.r.IntN(2)]
 	switch m.r.IntN(6) {
@@ -230,7 +230,7 @@ func (m *migrationTest) trouble() (sourceCrashed bool) {
 	return false
 }
 
-// attempt goes through a migration; false: it has to begin again. With done the target owns the slots.
+// attempt makes one attempt at a migration, with random failures. It reports whether the target is known to own the slots.
 func (m *migrationTest) attempt(id, attempt uint64) (owned bool) {
 	if got := m.target.slots(command.SlotsState, id, attempt, m.ranges); strings.HasPrefix(got, fmt.Sprintf("*5\n:%d\n", 4901+3001)) {
 		return true
@@ -276,7 +276,7 @@ func (m *migrationTest) attempt(id, attempt uint64) (owned bool) {
 		}
 		m.load(m.r.IntN(8))
 		if got := m.target.slots(command.SlotsDrop, id, attempt, m.ranges); m.r.IntN(4) == 0 && !strings.HasPrefix(got, "-LARDERSTATE") {
-			m.t.Fatal("a request that came late was granted: ", got)
+			m.t.Fatal("a delayed DROP was accepted: ", got)
 		}
 		if m.r.IntN(12) == 0 {
 			if m.trouble() {
@@ -321,7 +321,7 @@ func (m *migrationTest) attempt(id, attempt uint64) (owned bool) {
 	return m.r.IntN(3) > 0
 }
 
-// drop removes some of what a shard has of the slots; false: nothing was left.
+// drop deletes part of a shard's data in the migrating slots, and reports whether there was any.
 func (m *migrationTest) drop(s *shard, id, attempt uint64) bool {
 	m.t.Helper()
 	got := s.slots(command.SlotsDrop, id, attempt, m.ranges)
@@ -361,9 +361,9 @@ func (m *migrationTest) migrate(id uint64) {
 	}
 }
 
-// stale checks that a leader who was deposed can do nothing once a newer attempt is known.
+// stale checks that the steps of an older attempt, as from a deposed leader, are rejected once a newer attempt is known.
 func (m *migrationTest) stale(id, attempt uint64) {
-	m.must2(m.target.slots(command.SlotsState, id, attempt+1, m.ranges))
+	m.mustBeArray(m.target.slots(command.SlotsState, id, attempt+1, m.ranges))
 	for _, step := range []string{command.SlotsOwn, command.SlotsBeginImport, command.SlotsDrop, command.SlotsDisown, command.SlotsThaw} {
 		if got := m.target.slots(step, id, attempt, m.ranges); !errors.Is(command.SlotError(strings.TrimPrefix(got, "-")), keyspace.ErrStale) {
 			m.t.Fatalf("%s of an older attempt: %s", step, got)
@@ -375,7 +375,7 @@ func (m *migrationTest) stale(id, attempt uint64) {
 	}
 }
 
-func (m *migrationTest) must2(reply string) {
+func (m *migrationTest) mustBeArray(reply string) {
 	m.t.Helper()
 	if reply[0] != '*' {
 		m.t.Fatal(reply)
@@ -415,8 +415,8 @@ func (m *migrationTest) check() {
 	}
 }
 
-// Slots move under load while either shard is checkpointed, evicted from and crashed: no write that was accepted is lost,
-// and none is there twice.
+// TestSlotsMove migrates slots under load while both shards are checkpointed, evicted from and crashed. No accepted write may be lost or
+// applied twice.
 func TestSlotsMove(t *testing.T) {
 	for _, seed := range long.Or([]uint64{0, 1, 2, 3, 4, 5}, []uint64{1}) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -434,7 +434,7 @@ func TestSlotsMove(t *testing.T) {
 			if m.refused[keyspace.Frozen] == 0 || m.refused[keyspace.Foreign] == 0 || m.refused[keyspace.Importing] == 0 {
 				t.Errorf("refused: %v", m.refused)
 			}
-			t.Log("attempts that failed:", m.restarts, "refused:", m.refused)
+			t.Log("failed attempts:", m.restarts, "refused:", m.refused)
 			for _, s := range []*shard{m.source, m.target, m.model} {
 				s.crash(m.r)
 			}
@@ -446,8 +446,9 @@ func TestSlotsMove(t *testing.T) {
 	}
 }
 
-// TestSlotsBringLibraries: a shard that gets slots gets the libraries that it lacks, and keeps those that it has.
-func TestSlotsBringLibraries(t *testing.T) {
+// TestMigrationCopiesFunctionLibraries checks that a migration gives the target the function libraries that it lacks, without replacing
+// its own libraries or functions.
+func TestMigrationCopiesFunctionLibraries(t *testing.T) {
 	ranges := []keyspace.SlotRange{{From: 0, To: 99}}
 	source, target := newShard(t, "source"), newShard(t, "target")
 	load := func(s *shard, library, function, answer string) {
@@ -490,9 +491,9 @@ func TestSlotsBringLibraries(t *testing.T) {
 	}
 }
 
-// Of two large collections in different slots, one of them imported, the numbers may be the same. Who reads everything takes
-// no node of the one for the other's.
-func TestCollectionsOfOneNumber(t *testing.T) {
+// TestCollectionsWithSameNumberStayApart checks that iterating over all keys does not confuse the nodes of two large collections that
+// have the same internal number, because one of them was migrated from another shard.
+func TestCollectionsWithSameNumberStayApart(t *testing.T) {
 	first, second := "{b}zset", "{a}long" // in the order of their slots
 	slot := keyspace.Slot([]byte(second))
 	if keyspace.Slot([]byte(first)) >= slot {
@@ -500,7 +501,7 @@ func TestCollectionsOfOneNumber(t *testing.T) {
 	}
 	ranges := []keyspace.SlotRange{{From: slot, To: slot}}
 	source, target, model := newShard(t, "source"), newShard(t, "target"), newShard(t, "model")
-	sparse := byteArgs("SETRANGE", second, "1400000", "the end") // most of its pieces are not there
+	sparse := byteArgs("SETRANGE", second, "1400000", "the end") // sparse: most of its pieces are absent
 	zadd := []string{"ZADD", first}
 	for i := range 300 {
 		zadd = append(zadd, fmt.Sprint(i), fmt.Sprintf("a member that takes some room: %d", i))

@@ -14,9 +14,10 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// TestNotesAreNotSeen: to all other commands a value of CACHE.FILL is one of SET with a time to live, and one that is over, or absent, is
-// no key. Two engines get the same commands, but that one of them gets those.
-func TestNotesAreNotSeen(t *testing.T) {
+// TestCacheNotesAreInvisible checks that ordinary commands treat a value stored by CACHE.FILL like one stored by SET with a TTL, and a
+// stale or negative cache entry like a missing key. Two engines get the same random commands, with CACHE.FILL on one and its plain
+// equivalent on the other.
+func TestCacheNotesAreInvisible(t *testing.T) {
 	stale := 0
 	for seed := range uint64(4) {
 		g := &generator{r: rand.New(rand.NewPCG(seed, 5)), clock: 1_000_000, keys: 40, portable: true}
@@ -26,7 +27,7 @@ func TestNotesAreNotSeen(t *testing.T) {
 			same := args
 			if g.r.IntN(3) == 0 {
 				key := g.key()
-				if g.r.IntN(3) == 0 { // which collections take, too
+				if g.r.IntN(3) == 0 { // use the keys of collections too
 					key = []string{"hash", "set", "zset", "list", "stream", "other", "long"}[g.r.IntN(7)] + g.number(4)
 				}
 				args = g.cache(key)
@@ -57,7 +58,7 @@ func TestNotesAreNotSeen(t *testing.T) {
 		}
 		a, b := cached.Keys().Stats(), plain.Keys().Stats()
 		if a.Keys != b.Keys || a.Timed != b.Timed || b.Notes != 0 {
-			t.Errorf("keys %v and %v, with a time to live %v and %v, notes %d", a.Keys, b.Keys, a.Timed, b.Timed, b.Notes)
+			t.Errorf("keys %v and %v, with a TTL %v and %v, notes %d", a.Keys, b.Keys, a.Timed, b.Timed, b.Notes)
 		}
 		cached.close()
 		plain.close()
@@ -67,20 +68,21 @@ func TestNotesAreNotSeen(t *testing.T) {
 	}
 }
 
-// checkNotes compares notes with keys: what is known of a value stands beside a string, and what stands in place of a key where there is none.
+// checkNotes checks that each note about a filled value or a lock belongs to a string key, and that all other notes belong
+// to missing keys.
 func checkNotes(t *testing.T, e *Engine) {
 	t.Helper()
-	type place struct {
+	type dbKey struct {
 		db  int
 		key string
 	}
-	kinds := map[place]value.Kind{}
+	kinds := map[dbKey]value.Kind{}
 	err := e.Keys().Each(func(_ *keyspace.Tx, db int, key []byte, x keyspace.Entry) error {
-		kinds[place{db, string(key)}] = x.Kind
+		kinds[dbKey{db, string(key)}] = x.Kind
 		return nil
 	})
 	err = errors.Join(err, e.Keys().EachNote(func(db int, key []byte, x keyspace.Entry) error {
-		kind, note := kinds[place{db, string(key)}], keyspace.NoteKind(x.Value[0])
+		kind, note := kinds[dbKey{db, string(key)}], keyspace.NoteKind(x.Value[0])
 		if beside := note == keyspace.Filled || note == keyspace.Locked; beside != (kind == value.String) || !beside && kind != value.None {
 			t.Errorf("a note of kind %d at %q, which holds kind %d", note, key, kind)
 		}
@@ -91,7 +93,7 @@ func checkNotes(t *testing.T, e *Engine) {
 	}
 }
 
-// cache draws a command that makes notes, or looks at them.
+// cache returns a random command that creates or reads cache notes.
 func (g *generator) cache(k string) []string {
 	life, grace := "1"+g.number(1500), g.number(3000)
 	switch g.r.IntN(8) {
@@ -105,7 +107,7 @@ func (g *generator) cache(k string) []string {
 	return []string{"CACHE.FILL", k, "0", life, g.value(), "GRACE", grace}
 }
 
-// withoutNotes is what a command of cache does to keys; nil: nothing.
+// withoutNotes returns the plain command with the same effect on keys as a cache command, or nil if it has none.
 func withoutNotes(args []string) []string {
 	switch {
 	case args[0] == "CACHE.FETCH":

@@ -38,6 +38,8 @@ func (s *shard) atLevel(level uint8, clock int64, db int, words ...string) strin
 	return strings.TrimSuffix(s.out.take(), "\n")
 }
 
+// TestRenameAndMoveDoNotCopyNodes checks that MOVE and RENAME of a large cold list change only the two keys, without loading or copying
+// its nodes, and that the list survives a crash.
 func TestRenameAndMoveDoNotCopyNodes(t *testing.T) {
 	s := newShard(t, "shard")
 	defer func() { s.close() }()
@@ -57,6 +59,8 @@ func TestRenameAndMoveDoNotCopyNodes(t *testing.T) {
 	}
 }
 
+// TestMigrationRelocatesDisplacedCollections checks that a renamed large collection, whose nodes are still stored in its old slot,
+// survives the migration of that slot. After a migration, renames no longer leave nodes behind.
 func TestMigrationRelocatesDisplacedCollections(t *testing.T) {
 	s := newShard(t, "shard")
 	defer s.close()
@@ -83,8 +87,9 @@ func TestMigrationRelocatesDisplacedCollections(t *testing.T) {
 	}
 }
 
-// Entries of level 3 copy the nodes, so a shard that applies those is the model of one that displaces collections.
-func TestDisplacedCollectionsAreTheirModel(t *testing.T) {
+// TestDisplacedCollectionsMatchCopiedOnes checks that random commands have the same results whether RENAME and MOVE leave a large
+// collection's nodes in place or, as at feature level 3, copy them.
+func TestDisplacedCollectionsMatchCopiedOnes(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	model, s := newShard(t, "model"), newShard(t, "shard")
 	defer func() { model.close(); s.close() }()
@@ -153,6 +158,8 @@ func compareDetachedReads(t *testing.T, s, model *shard, clock int64) {
 	}
 }
 
+// TestRenameSeesPostponedDeletions checks that replaying a RENAME of a large collection first applies deferred commands, such as the
+// deletion of another renamed collection.
 func TestRenameSeesPostponedDeletions(t *testing.T) {
 	s := newShard(t, "shard")
 	defer s.close()

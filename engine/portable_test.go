@@ -17,7 +17,7 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// exporting applies entries to one engine, and what Portable makes of them to another, whose clock may be elsewhere.
+// exporting applies entries to one engine, and their translation by Portable to a second one, whose clock may differ.
 type exporting struct {
 	t        *testing.T
 	from, to *testEngine
@@ -29,7 +29,7 @@ func newExporting(t *testing.T) *exporting {
 	return x
 }
 
-// apply passes an entry on; the other side reads it at the given time, or, if that is 0, at the entry's own.
+// apply applies an entry to both engines. The second one applies it at time at, or at the entry's timestamp if at is 0.
 func (x *exporting) apply(entry []byte, at int64) {
 	x.t.Helper()
 	x.from.index++
@@ -52,7 +52,7 @@ func (x *exporting) apply(entry []byte, at int64) {
 		}
 		now := max(h.Clock, x.from.Clock())
 		for _, c := range Portable(db, args, now, now, 1) {
-			if c.DB >= 0 { // else MULTI or EXEC
+			if c.DB >= 0 { // skip MULTI and EXEC
 				row, args := command.ForLog(lookup(string(c.Args[0])), c.Args)
 				b.AddWrite(row, c.DB, args)
 			}
@@ -64,12 +64,12 @@ func (x *exporting) apply(entry []byte, at int64) {
 	}
 }
 
-// all are the keys of an engine with what they hold, by database and name.
-func all(t *testing.T, e *Engine) map[string]string {
+// rawValues returns the stored values of an engine, keyed by database and name.
+func rawValues(t *testing.T, e *Engine) map[string]string {
 	t.Helper()
 	found := map[string]string{}
 	if err := e.Keys().Each(func(_ *keyspace.Tx, db int, key []byte, x keyspace.Entry) error {
-		if x.Enc == value.Large { // how many there were before it does not count
+		if x.Enc == value.Large { // ignore the collection's internal number
 			x.Value = collection.WithNumber(x.Value, 0)
 		}
 		found[string([]byte{byte('0' + db)})+string(key)] = string(x.Value)
@@ -80,8 +80,8 @@ func all(t *testing.T, e *Engine) map[string]string {
 	return found
 }
 
-// TestPortableIsExactAtItsTime reads random commands at the times at which they were applied: the data are the same, keys
-// that came to their end in between included.
+// TestPortableIsExactAtItsTime checks that replaying the exported form of random commands at their original timestamps reproduces the
+// data, including expiry.
 func TestPortableIsExactAtItsTime(t *testing.T) {
 	for seed := range uint64(3) {
 		x := newExporting(t)
@@ -93,19 +93,20 @@ func TestPortableIsExactAtItsTime(t *testing.T) {
 				continue
 			}
 			if got, want := digest(t, x.to.Engine), digest(t, x.from.Engine); got != want {
-				t.Fatalf("seed %d: they part by entry %d", seed, i)
+				t.Fatalf("seed %d: the engines differ after entry %d", seed, i)
 			}
 		}
 	}
 }
 
-// TestPortableKeepsUntimedKeys reads random commands long after: keys that never had to do with a deadline are the same.
+// TestPortableKeepsUntimedKeys checks that replaying the exported form of random commands much later still reproduces all keys that
+// never depended on a timestamp.
 func TestPortableKeepsUntimedKeys(t *testing.T) {
 	kept := 0
 	for seed := range uint64(5) {
 		x := newExporting(t)
 		g := &generator{r: rand.New(rand.NewPCG(seed, 2)), clock: 1_000_000, keys: 400, portable: true}
-		timed := map[string]bool{} // names, whatever the database
+		timed := map[string]bool{} // key names, in any database
 		for range 80 {
 			_, entry := g.batch()
 			_, rest, err := DecodeHeader(entry)
@@ -119,7 +120,7 @@ func TestPortableKeepsUntimedKeys(t *testing.T) {
 				touches := slices.ContainsFunc(args, func(a []byte) bool {
 					return slices.Contains([]string{"PX", "PXAT", "PEXPIRE", "HPEXPIRE", "HPEXPIREAT"}, string(a))
 				})
-				switch string(args[0]) { // groups know when what was delivered
+				switch string(args[0]) { // consumer groups store delivery times
 				case "XGROUP", "XREADGROUP", "XCLAIM", "XAUTOCLAIM":
 					touches = true
 				}
@@ -130,7 +131,7 @@ func TestPortableKeepsUntimedKeys(t *testing.T) {
 			}
 			x.apply(entry, 1_000_000_000)
 		}
-		from, to := all(t, x.from.Engine), all(t, x.to.Engine)
+		from, to := rawValues(t, x.from.Engine), rawValues(t, x.to.Engine)
 		for key, want := range from {
 			if got, ok := to[key]; !timed[key[1:]] && (!ok || got != want) {
 				t.Errorf("seed %d: %q is %.50q, want %.50q", seed, key, got, want)
@@ -140,7 +141,7 @@ func TestPortableKeepsUntimedKeys(t *testing.T) {
 		}
 		for key := range to {
 			if _, ok := from[key]; !ok && !timed[key[1:]] {
-				t.Errorf("seed %d: %q is too much", seed, key)
+				t.Errorf("seed %d: unexpected key %q", seed, key)
 			}
 		}
 	}
@@ -149,7 +150,8 @@ func TestPortableKeepsUntimedKeys(t *testing.T) {
 	}
 }
 
-// TestPortableReadLate is what docs/redis-files.md says of an export that is read after a deadline which the keys outlived.
+// TestPortableReadLate checks which keys survive if an export is replayed after an expiry time that was later extended or removed.
+// docs/redis-files.md describes the result.
 func TestPortableReadLate(t *testing.T) {
 	x := newExporting(t)
 	b := &Batch{}
@@ -166,11 +168,11 @@ func TestPortableReadLate(t *testing.T) {
 	}
 	x.apply(slices.Clone(b.Seal(Header{Clock: 1_000_000, Seed: 1})), 1_050_000)
 	want := map[string]string{
-		"0future": "v", "0set": "w", // all that counts for them is still to come, or was never timed
-		"0added": "w", // begun anew by what followed
-		// past is gone as it should be; kept, renewed and copied are lost
+		"0future": "v", "0set": "w", // their final TTL is in the future, or they have none
+		"0added": "w", // recreated by the APPEND
+		// "past" has expired correctly. "kept", "renewed" and "copied" are lost.
 	}
-	got := all(t, x.to.Engine)
+	got := rawValues(t, x.to.Engine)
 	for _, e := range []map[string]string{got, want} {
 		for key := range e {
 			if got[key] != want[key] {
@@ -180,8 +182,9 @@ func TestPortableReadLate(t *testing.T) {
 	}
 }
 
-// TestPortableKeepsWhatIsNotDue: a read of several keys has those removed that are due, and names them all.
-func TestPortableKeepsWhatIsNotDue(t *testing.T) {
+// TestPortableExpireDeletesOnlyExpiredKeys checks that the exported form of LARDER.EXPIRE deletes only those of its keys that have
+// expired. A multi-key read logs all of its keys in that command.
+func TestPortableExpireDeletesOnlyExpiredKeys(t *testing.T) {
 	x := newExporting(t)
 	b := &Batch{}
 	for _, words := range [][]string{{"SET", "due", "v", "PX", "1000"}, {"SET", "timed", "v", "PX", "100000"}, {"SET", "untimed", "v"}} {
@@ -191,13 +194,14 @@ func TestPortableKeepsWhatIsNotDue(t *testing.T) {
 	b = &Batch{}
 	addTo(b, 0, byteArgs("LARDER.EXPIRE", "due", "timed", "untimed", "missing"))
 	x.apply(slices.Clone(b.Seal(Header{Clock: 1_005_000, Seed: 2})), 0)
-	if got, want := all(t, x.to.Engine), all(t, x.from.Engine); !maps.Equal(got, want) || len(got) != 2 {
-		t.Errorf("there are %q, not %q", got, want)
+	if got, want := rawValues(t, x.to.Engine), rawValues(t, x.from.Engine); !maps.Equal(got, want) || len(got) != 2 {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-// TestPortableNeverWaits: what an importer's command has not found must not keep up who reads the export.
-func TestPortableNeverWaits(t *testing.T) {
+// TestPortableNeverBlocks checks that blocking commands are exported inside MULTI and EXEC, so that they cannot block the server that
+// replays the export.
+func TestPortableNeverBlocks(t *testing.T) {
 	for words, wraps := range map[string]bool{
 		"BLPOP l 0": true, "BLMOVE l m LEFT LEFT 0": true, "BZMPOP 0 1 z MIN": true, "XREADGROUP GROUP g c BLOCK 0 STREAMS x >": true,
 		"XREADGROUP GROUP g c STREAMS x >": false, "LPOP l": false, "BLPOP": false,
@@ -216,7 +220,8 @@ func TestPortableNeverWaits(t *testing.T) {
 	}
 }
 
-// TestPortableLaterCommands: relative times become absolute, and a command that no Redis has becomes two that all have.
+// TestPortableLaterCommands checks that relative TTLs of set members are exported as absolute times, and that HIMPORT, which Redis
+// lacks, is exported as DEL and HSET.
 func TestPortableLaterCommands(t *testing.T) {
 	for words, want := range map[string]string{
 		"SADDEX EX MNX EX 5 MEMBERS 2 EX 9": "SADDEX EX MNX PXAT 6000 MEMBERS 2 EX 9",

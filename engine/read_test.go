@@ -8,7 +8,8 @@ import (
 	"github.com/larder-db/larder/engine/command"
 )
 
-// On a replica a key that is due counts as absent. That must not make a key absent that only the store has.
+// TestReplicaReadsColdKeysBesideDueOnes checks that a replica's MGET of an expired key and a cold key returns nil only for the expired
+// one, and loads the cold one.
 func TestReplicaReadsColdKeysBesideDueOnes(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -42,12 +43,13 @@ func TestReplicaReadsColdKeysBesideDueOnes(t *testing.T) {
 	r.Begin(later, 1)
 	defer r.End()
 	if outcome, err := r.DoPast(command.Lookup([]byte("GET")), 0, byteArgs("GET", "due"), &e.out); outcome != Answered || err != nil || e.out.take() != "_\n" {
-		t.Errorf("the key that is due alone: outcome %d, %v", outcome, err)
+		t.Errorf("reading only the expired key: outcome %d, %v", outcome, err)
 	}
 }
 
-// TestFetchWaitsForTheEnd: a value is stale once its key is removed. A DEL that was on its way by then would count it otherwise.
-func TestFetchWaitsForTheEnd(t *testing.T) {
+// TestCacheFetchWaitsForExpiry checks that CACHE.FETCH reports an expired value as stale or missing only after its key has been deleted
+// through the log. Otherwise a DEL in flight could still count the key.
+func TestCacheFetchWaitsForExpiry(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	args := byteArgs("CACHE.FETCH", "k")
@@ -61,14 +63,14 @@ func TestFetchWaitsForTheEnd(t *testing.T) {
 		}
 		return outcome, e.out.take()
 	}
-	for grace, then := range map[string]string{"1000": "*4\n+stale\n$old\n:0\n:999\n", "0": "*4\n+missing\n_\n:0\n:0\n"} {
+	for grace, want := range map[string]string{"1000": "*4\n+stale\n$old\n:0\n:999\n", "0": "*4\n+missing\n_\n:0\n:0\n"} {
 		e.do("CACHE.FILL", "k", "0", "5", "old", "GRACE", grace)
 		e.clock += 6
 		if outcome, _ := fetch(); outcome != Due {
-			t.Errorf("grace %s: outcome %d of a value whose time is over", grace, outcome)
+			t.Errorf("grace %s: got outcome %d for an expired value, want Due", grace, outcome)
 		}
 		e.do("LARDER.EXPIRE", "k")
-		if outcome, got := fetch(); outcome != Answered || got != then {
+		if outcome, got := fetch(); outcome != Answered || got != want {
 			t.Errorf("grace %s: outcome %d, %q", grace, outcome, got)
 		}
 	}

@@ -20,13 +20,14 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// copying applies entries to one engine, and to another what a Recording makes of them. As in a replica of Redis, nothing ends by itself there.
+// copying applies entries to one engine, and their effects, as a Recording produces them for Redis replicas, to a second one. As on a
+// Redis replica, keys never expire on their own there.
 type copying struct {
 	t        *testing.T
 	from, to *testEngine
 	effects  Batch
-	words    []string // of the entry's effects
-	ends     int      // commands of the log that had any
+	words    []string // the effects of the last entry
+	ends     int      // the number of its commands that had effects
 	lost     error
 }
 
@@ -64,7 +65,7 @@ func (x *copying) apply(h Header, entry []byte) {
 	}
 }
 
-// do applies one command at a moment, and returns what was made of it.
+// do applies one command at the given time, and returns its recorded effects.
 func (x *copying) do(clock int64, words ...string) []string {
 	x.t.Helper()
 	b := &Batch{}
@@ -74,7 +75,7 @@ func (x *copying) do(clock int64, words ...string) []string {
 	return x.words
 }
 
-// contents are the keys of an engine with all that a Redis has of them too. When a consumer was seen last is not told.
+// contents describes the keys of an engine, as far as a Redis replica can reproduce them. It omits when consumers were last seen.
 func contents(t *testing.T, e *Engine) map[string]string {
 	t.Helper()
 	found := map[string]string{}
@@ -87,7 +88,7 @@ func contents(t *testing.T, e *Engine) map[string]string {
 					text += fmt.Sprintf(" %s until %d", f.Name, f.Deadline)
 				}
 			}
-		case value.Top, value.TDigest: // a copy lacks bytes that are unused, and has its new nodes joined
+		case value.Top, value.TDigest: // a copy lacks unused bytes, and has its new nodes merged
 			payload, err := rdb.AppendDump(nil, rdb.Object{Kind: x.Kind, String: tx.Whole(db, key, x)})
 			if err != nil {
 				return err
@@ -124,7 +125,8 @@ func groups(s *collection.Stream) (text string) {
 	return text
 }
 
-// TestRecordingIsExact gives a server what was made of random commands of all kinds: it has the same data at all times.
+// TestRecordingIsExact checks that applying the recorded effects of random commands, which Redis replicas receive, keeps a second engine
+// identical to the first.
 func TestRecordingIsExact(t *testing.T) {
 	for seed := range uint64(6) {
 		x := newCopying(t)
@@ -150,7 +152,7 @@ func TestRecordingIsExact(t *testing.T) {
 			}
 			for key := range to {
 				if _, ok := from[key]; !ok {
-					t.Errorf("seed %d, entry %d: %s is too much: %s", seed, i, key, to[key])
+					t.Errorf("seed %d, entry %d: unexpected key %s: %s", seed, i, key, to[key])
 				}
 			}
 			_, rest, _ := DecodeHeader(entry)
@@ -159,7 +161,7 @@ func TestRecordingIsExact(t *testing.T) {
 				_, args, rest, _ = NextCommand(rest, nil)
 				t.Logf("the last entry has %.200q", args)
 			}
-			t.Fatalf("of which was made\n%s", strings.Join(x.words, "\n"))
+			t.Fatalf("its recorded effects are\n%s", strings.Join(x.words, "\n"))
 		}
 		if a, b := x.from.Keys().Libraries().All(), x.to.Keys().Libraries().All(); !slices.EqualFunc(a, b, func(a, b *keyspace.Library) bool {
 			return bytes.Equal(a.Source, b.Source)
@@ -169,7 +171,8 @@ func TestRecordingIsExact(t *testing.T) {
 	}
 }
 
-// TestRecordingOfFilters: a large filter is sent whole only when it is created.
+// TestRecordingOfFilters checks that a large filter or sketch is sent to Redis replicas as a RESTORE only when it is created or cannot
+// be updated by a command. Small ones are always sent whole.
 func TestRecordingOfFilters(t *testing.T) {
 	x := newCopying(t)
 	for _, c := range []struct{ command, sent string }{
@@ -195,12 +198,13 @@ func TestRecordingOfFilters(t *testing.T) {
 		t.Errorf("the copy has %q, want %q", to, from)
 	}
 	if sent := x.do(2_000_000, "BF.ADD", "large", "d"); len(sent) != 2 || !strings.HasPrefix(sent[1], `0 ["RESTORE"`) {
-		t.Errorf("a filter in place of one that has expired is sent as %.100q", sent)
+		t.Errorf("a filter that replaces an expired one is sent as %.100q", sent)
 	}
 }
 
-// TestRecordingSaysLittle: what changes a part of a large value is not told by the whole value, and what changes nothing is not told.
-func TestRecordingSaysLittle(t *testing.T) {
+// TestRecordingIsIncremental checks that a change to part of a large value is sent to Redis replicas as a small deterministic command,
+// and that a command without effect is not sent.
+func TestRecordingIsIncremental(t *testing.T) {
 	x := newCopying(t)
 	many := []string{"RPUSH", "l"}
 	fields := []string{"HSET", "h"}
@@ -242,17 +246,18 @@ func TestRecordingSaysLittle(t *testing.T) {
 		t.Errorf("SPOP: %q", got)
 	}
 	if got := x.do(1_000_200, "SET", "k", "w", "NX"); !slices.Equal(got, []string{`0 ["UNLINK" "k"]`, `0 ["SET" "k" "w"]`}) || x.ends != 1 {
-		t.Errorf("a key whose time had come: %q, %d commands", got, x.ends)
+		t.Errorf("SET NX on an expired key: %q, %d commands", got, x.ends)
 	}
 }
 
-// TestRecordingOfFields: a hash is gone without its last living field, whatever its name, and a replica has those that had ended.
+// TestRecordingOfFields checks that a Redis replica also deletes a hash when its last live field is deleted, although the replica still
+// holds the expired fields.
 func TestRecordingOfFields(t *testing.T) {
 	x := newCopying(t)
 	agree := func() {
 		t.Helper()
 		if from, to := contents(t, x.from.Engine), contents(t, x.to.Engine); !maps.Equal(from, to) {
-			t.Errorf("there is %v, want %v, by\n%s", to, from, strings.Join(x.words, "\n"))
+			t.Errorf("got %v, want %v, after the effects\n%s", to, from, strings.Join(x.words, "\n"))
 		}
 	}
 	x.do(1_000_000, "HSETEX", "fields", "PX", "50", "FIELDS", "1", "a", "v")
@@ -266,7 +271,8 @@ func TestRecordingOfFields(t *testing.T) {
 	agree()
 }
 
-// A script that is aborted in the middle of a read does not leave the recording inside a command.
+// TestRecordingContinuesAfterAbortedScript checks that after a script is aborted in the middle of a read, it and the next command are
+// each recorded as one unit for Redis replicas.
 func TestRecordingContinuesAfterAbortedScript(t *testing.T) {
 	for _, withFeed := range []bool{false, true} {
 		x := newCopying(t)

@@ -31,6 +31,8 @@ func execOf(commands ...[]string) (words []string) {
 	return words
 }
 
+// TestFullFeedRefusesAllWritesOfAScriptOrNone checks that a full feed never rejects a write in the middle of a script or transaction:
+// the first write decides for all. Entries of level 5 keep their old behavior.
 func TestFullFeedRefusesAllWritesOfAScriptOrNone(t *testing.T) {
 	decr, order := []string{"DECR", "stock"}, scriptOf(0, "SET order:9 paid")
 	for name, c := range map[string]struct {
@@ -58,6 +60,8 @@ func TestFullFeedRefusesAllWritesOfAScriptOrNone(t *testing.T) {
 	}
 }
 
+// TestScriptsDrainAtALimit checks that at a memory or disk limit, a script or transaction may add data only if its first write consumes
+// a queue item or renews a lock, and the entry allows draining. A rejected one must change nothing.
 func TestScriptsDrainAtALimit(t *testing.T) {
 	const full = command.NoRoom | command.NoDatabaseRoom
 	for _, o := range []command.ScriptOptions{full | command.MayDrain, command.NoRoom | command.NoDisk | command.MayDrain, full} {

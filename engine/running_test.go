@@ -23,6 +23,8 @@ func (p *runningProbe) Happened(int, []byte, keyspace.Event) {
 	p.seen = append(p.seen, fmt.Sprint(entry.Index, " ", entry.Command, " ", entry.DB, " ", entry.Key))
 }
 
+// TestRunningNamesTheCommand checks that Running reports the entry, command, database and key being applied, also within scripts and
+// transactions and during replay, and nothing afterwards.
 func TestRunningNamesTheCommand(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()

@@ -11,7 +11,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// doAt is do for an entry of a feature level, with a seed.
+// doAt is like do, for an entry with the given feature level and random seed.
 func (e *testEngine) doAt(level uint8, seed uint64, words ...string) string {
 	e.t.Helper()
 	b := Batch{Replies: &e.out}
@@ -23,8 +23,8 @@ func (e *testEngine) doAt(level uint8, seed uint64, words ...string) string {
 	return strings.TrimSuffix(e.out.take(), "\n")
 }
 
-// TestScriptsDrawNewNumbers: math.random differs from run to run, as in redis-server, and is the same on all replicas. In entries of level 1
-// it is what it was.
+// TestScriptsDrawNewNumbers checks that math.random returns different numbers in each script run, as in Redis, but the same numbers on
+// all replicas. Entries of level 1 keep the old fixed sequence.
 func TestScriptsDrawNewNumbers(t *testing.T) {
 	const draw = "return tostring(math.random())"
 	var seen [2][]string
@@ -44,12 +44,12 @@ func TestScriptsDrawNewNumbers(t *testing.T) {
 		t.Errorf("three runs draw %q", a)
 	}
 	if strings.Join(a, " ") != strings.Join(b, " ") {
-		t.Errorf("another replica draws %q, not %q", b, a)
+		t.Errorf("another replica draws %q, want %q", b, a)
 	}
 }
 
-// TestScriptsPayForElements: a script cannot go through large values again and again for next to nothing. In entries of level 1 it could, and
-// ends where it ended then.
+// TestScriptsPayForElements checks that commands that process large values count against a script's step budget by their size. Entries
+// of level 1 keep the old, lower cost.
 func TestScriptsPayForElements(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -66,12 +66,13 @@ func TestScriptsPayForElements(t *testing.T) {
 			return e.done.commands.Load() - before
 		}
 		if before, now := steps(1), steps(2); now < 5*before {
-			t.Errorf("%s is worth %d SETs, and was %d", call, now, before)
+			t.Errorf("%s costs as much as %d SETs, and %d at level 1", call, now, before)
 		}
 	}
 }
 
-// TestPatternsAreBounded: however long pattern and names are, SCAN and its kin come to an end soon, and no event loop waits for them.
+// TestPatternsAreBounded checks that KEYS and the SCAN commands leave expensive pattern matching to a worker instead of the event loop,
+// and fail if the pattern takes too long.
 func TestPatternsAreBounded(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -79,7 +80,7 @@ func TestPatternsAreBounded(t *testing.T) {
 		e.do("EVAL", "local name = ARGV[1]..('a'):rep(ARGV[2]) redis.call('SET',name,1) redis.call('SADD','S',name) redis.call('HSET','H',name,1) redis.call('ZADD','Z',1,name)",
 			"0", c, "60000")
 	}
-	long, hopeless := "*"+strings.Repeat("a", 2)+"b*", "*"+strings.Repeat("a", 1000)+"b*"
+	long, tooSlow := "*"+strings.Repeat("a", 2)+"b*", "*"+strings.Repeat("a", 1000)+"b*"
 	for _, args := range [][]string{{"SCAN", "0", "MATCH"}, {"SSCAN", "S", "0", "MATCH"}, {"HSCAN", "H", "0", "MATCH"}, {"ZSCAN", "Z", "0", "MATCH"}, {"KEYS"}} {
 		read := func(pattern string) (outcome Outcome, detached string) {
 			args := byteArgs(append(args, pattern)...)
@@ -98,15 +99,16 @@ func TestPatternsAreBounded(t *testing.T) {
 			return outcome, w.take()
 		}
 		if outcome, got := read(long); outcome != Cold || strings.HasPrefix(got, "-") {
-			t.Errorf("%s is %d on a loop, and then %.100q", args, outcome, got)
+			t.Errorf("%s: outcome %d on an event loop, and %.100q on a worker", args, outcome, got)
 		}
-		if outcome, got := read(hopeless); outcome != Cold || !strings.HasPrefix(got, "-ERR the pattern takes too long") {
-			t.Errorf("%s is %d on a loop, and then %.100q", args, outcome, got)
+		if outcome, got := read(tooSlow); outcome != Cold || !strings.HasPrefix(got, "-ERR the pattern takes too long") {
+			t.Errorf("%s: outcome %d on an event loop, and %.100q on a worker", args, outcome, got)
 		}
 	}
 }
 
-// TestScanOptionsKeepTheirErrors: scripts see errors, so those of level 1 stay what they were.
+// TestScanOptionsKeepTheirErrors checks that SCAN options that were added later still cause a syntax error in entries of level 1.
+// Scripts can observe errors, so replay must not change them.
 func TestScanOptionsKeepTheirErrors(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -119,8 +121,9 @@ func TestScanOptionsKeepTheirErrors(t *testing.T) {
 	}
 }
 
-// TestReadsBehindScriptsAreWhole: the budget that a script has left does not bound the commands after it.
-func TestReadsBehindScriptsAreWhole(t *testing.T) {
+// TestScriptBudgetDoesNotLimitLaterReads checks that a script's remaining budget does not apply to the commands that
+// follow it in the same batch.
+func TestScriptBudgetDoesNotLimitLaterReads(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	e.do("SET", strings.Repeat("a", 1000), "1")
@@ -133,11 +136,12 @@ func TestReadsBehindScriptsAreWhole(t *testing.T) {
 	}
 	e.out.take()
 	if e.tx.Strive(1 << 50); e.tx.Exhausted() {
-		t.Error("a read that follows a script may stop before its end")
+		t.Error("a read after a script is still limited by the script's budget")
 	}
 }
 
-// TestScriptBudgetTravelsWithTheEntry: only entries of level 4 run under the budget in their options, or may call WAIT.
+// TestScriptBudgetTravelsWithTheEntry checks that from feature level 4 on, a script runs under the step and memory limits stored in its
+// entry, and may call WAIT. Entries of level 3 keep the fixed limits.
 func TestScriptBudgetTravelsWithTheEntry(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()

@@ -9,6 +9,8 @@ import (
 	"github.com/larder-db/larder/engine/command"
 )
 
+// TestScriptsTakeNodeStateFromTheirEntry checks that PUBLISH, PUBSUB and DBSIZE in a script use the subscriber counts and shard
+// information stored in the entry, so that all replicas get the same result. Older entries keep their old results.
 func TestScriptsTakeNodeStateFromTheirEntry(t *testing.T) {
 	const source = `local numsub, size = redis.pcall('PUBSUB', 'NUMSUB', 'c'), redis.pcall('DBSIZE')
 		local seen = table.concat({redis.call('PUBLISH', 'c', 'm'), numsub.err or numsub[2], type(size)}, ',')

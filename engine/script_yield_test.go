@@ -15,6 +15,8 @@ func withAllowance(source string, allowance int64) [][]byte {
 	return command.WithScriptAllowance(command.WithScriptBudget(args, 50_000_000, 1<<20), allowance)
 }
 
+// TestScriptsYieldBeforeTheirFirstWrite checks that a script that exceeds its allowance of steps yields, even inside pcall, but only if
+// it has neither written nor published. Entries of level 4 never yield.
 func TestScriptsYieldBeforeTheirFirstWrite(t *testing.T) {
 	const (
 		busy    = "for i = 1, 2e6 do end "

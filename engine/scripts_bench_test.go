@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 )
 
-// benchedData is what the commands of benchedCalls work on: small and large values of each kind.
+// benchedData has the scripts that create small and large values of each type for benchedCalls.
 var benchedData = strings.Split(strings.TrimSpace(`
 for i=1,20000 do redis.call('SET','key:'..i,i) end
 for i=1,20000 do redis.call('SADD','S',i*7) redis.call('SADD','S2',i*5) redis.call('RPUSH','L','e'..i) end
@@ -27,7 +27,8 @@ redis.call('TDIGEST.CREATE','D','COMPRESSION',2000) for i=1,12000 do redis.call(
 redis.call('SET',('a'):rep(1e4),1) redis.call('SADD','names',('a'):rep(1e4)) redis.call('SET','n',1) redis.call('SET','dump',redis.call('DUMP','H'))
 `), "\n")
 
-// benchedCalls are calls of commands by a script that do much for what they cost it. Each command that scripts may call is in one of them.
+// benchedCalls lists calls that are expensive relative to their cost in a script's budget. It covers every command that
+// scripts may call.
 var benchedCalls = strings.Split(strings.TrimSpace(`
 GET n; SET n 1; GETSET n 1; GETDEL no; GETEX n; SETNX n 1; SETEX n 100 1; PSETEX n 100000 1; SUBSTR n 0 1; STRLEN n
 INCR n; DECR n; INCRBY n 2; DECRBY n 2; INCRBYFLOAT n 1.5; INCREX n
@@ -161,7 +162,7 @@ FLUSHDB
 FLUSHALL
 `), "\n")
 
-// notBenched are commands that no script gets through with, and a name of RESTORE.
+// notBenched lists a command that always fails in scripts, and an alias of RESTORE.
 var notBenched = map[string]bool{"FUNCTION": true, "RESTORE-ASKING": true}
 
 func callsOf(line string) (lua string) {
@@ -175,14 +176,14 @@ func callsOf(line string) (lua string) {
 	return lua
 }
 
-// evalNow is a script as it is logged now. It sees the newest commands.
+// evalNow returns a script as the current release logs it, so that it can call the newest commands.
 func evalNow(body string, args ...string) []string {
 	call := append([]string{"EVAL", body, "0"}, args...)
 	_, logged := command.LoggedScript(command.Lookup([]byte("EVAL")), byteArgs(call...), nil, 0, "")
 	return words(logged)
 }
 
-// BenchmarkCallBudget shows how long the budget of a script lasts that calls a command again and again, in milliseconds of processor time.
+// BenchmarkCallBudget reports how many milliseconds of CPU time a script's budget lasts if the script repeats one call.
 func BenchmarkCallBudget(b *testing.B) {
 	e := openTest(b, vfs.NewMem())
 	defer e.close()
@@ -211,7 +212,8 @@ func BenchmarkCallBudget(b *testing.B) {
 	}
 }
 
-// TestBenchedCallsAreAllCommands: a command that nobody has measured may cost a script far too little.
+// TestBenchedCallsAreAllCommands checks that BenchmarkCallBudget covers every command that scripts may call. An unmeasured command could
+// be charged far too little.
 func TestBenchedCallsAreAllCommands(t *testing.T) {
 	called := map[string]bool{}
 	for _, line := range benchedCalls {

@@ -9,7 +9,8 @@ import (
 	lua "github.com/larder-db/larder/engine/script"
 )
 
-// TestScriptsPayForTheirCalls: what a script has commands do counts as its own work, so that no loop of calls holds everybody up.
+// TestScriptsPayForTheirCalls checks that the work of the commands that a script calls counts against its budget, so that no loop of
+// calls can block the shard.
 func TestScriptsPayForTheirCalls(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -26,7 +27,8 @@ func TestScriptsPayForTheirCalls(t *testing.T) {
 	}
 }
 
-// TestScriptOptions: what a node knows when it logs a script counts wherever it is applied.
+// TestScriptOptions checks that a script obeys the node conditions stored in its entry (cluster mode, out of memory, failing
+// persistence) together with its own shebang flags, and that the original EVAL can be recovered from the log.
 func TestScriptOptions(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -63,13 +65,14 @@ func TestScriptOptions(t *testing.T) {
 			t.Errorf("options %d, %q: %s, want %s", c.options, c.body, got, c.want)
 		}
 		if back := command.Unlogged(args); len(back) != 3 || string(back[0]) != "EVAL" || string(back[1]) != c.body {
-			t.Errorf("%q is logged as %q, which was %q", c.body, args, back)
+			t.Errorf("%q is logged as %q, and recovered as %q", c.body, args, back)
 		}
 	}
 }
 
-// TestScriptsAreHeldToLimits: what a script's user may do comes with the entry, and whoever reads the log finds the command as it was typed.
-func TestScriptsAreHeldToLimits(t *testing.T) {
+// TestScriptsObeyLoggedACLRules checks that a script's calls are checked against the ACL rules stored in its entry, and that the
+// original command and source can be recovered from the log.
+func TestScriptsObeyLoggedACLRules(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	const limits = "@bob ~k* %R~r &c -@all +get +set +publish +sort +object|encoding\n~* +@all -flushall -object +object|help"
@@ -90,10 +93,10 @@ func TestScriptsAreHeldToLimits(t *testing.T) {
 		typed := byteArgs(append([]string{"EVALSHA", p.Hash, "0"}, strings.Fields(c.call)...)...)
 		_, args := command.LoggedScript(command.Lookup([]byte("EVALSHA")), typed, p, 0, c.limits)
 		if got := e.do(words(args)...); !strings.HasPrefix(got, c.want) {
-			t.Errorf("%s, held to %q: %s, want %s", c.call, c.limits, got, c.want)
+			t.Errorf("%s with the rules %q: got %s, want %s", c.call, c.limits, got, c.want)
 		}
 		if back := command.Unlogged(args); string(back[0]) != "EVAL" || string(back[1]) != p.Source() || len(back) != len(typed) {
-			t.Errorf("it is exported as %q", back)
+			t.Errorf("the script is exported as %q", back)
 		}
 		row, short := command.LoggedScript(command.Lookup([]byte("EVALSHA")), typed, p, command.ByHash, c.limits)
 		whole := command.WithSource(row, short, func([]byte) *lua.Program { return p })
@@ -103,8 +106,9 @@ func TestScriptsAreHeldToLimits(t *testing.T) {
 	}
 }
 
-// TestScriptsSeeWhatTheyDid: a script that an earlier release has logged meets the errors that it met then, whatever there is now.
-func TestScriptsSeeWhatTheyDid(t *testing.T) {
+// TestOldScriptsDoNotSeeNewCommands checks that a script logged by an earlier release gets the same errors on replay as it did then, for
+// commands and RDB formats that were added since.
+func TestOldScriptsDoNotSeeNewCommands(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	e.want(":1", "HSET", "h", "f", "v")
@@ -112,8 +116,8 @@ func TestScriptsSeeWhatTheyDid(t *testing.T) {
 	dumped := strings.TrimPrefix(e.do("DUMP", "h"), "$")
 	const unknown = "-ERR Unknown Redis command called from script"
 	for _, c := range []struct {
-		call      []string
-		then, now string
+		call               []string
+		oldReply, newReply string
 	}{
 		{[]string{"HPEXPIRETIME", "h", "FIELDS", "1", "f"}, unknown, "*1\n:1100000"},
 		{[]string{"hsetex", "g", "FIELDS", "1", "f", "v"}, unknown, ":1"},
@@ -128,7 +132,7 @@ func TestScriptsSeeWhatTheyDid(t *testing.T) {
 		for _, x := range []struct {
 			want string
 			args [][]byte
-		}{{c.then, typed}, {c.then, append(byteArgs("LARDER.EVAL", "1"), typed[1:]...)}, {c.then, limited}, {c.now, logged}} {
+		}{{c.oldReply, typed}, {c.oldReply, append(byteArgs("LARDER.EVAL", "1"), typed[1:]...)}, {c.oldReply, limited}, {c.newReply, logged}} {
 			if x.want == "$1-1" {
 				e.do("DEL", "x")
 			}
@@ -139,14 +143,14 @@ func TestScriptsSeeWhatTheyDid(t *testing.T) {
 	}
 	check := byteArgs("EVAL", "return redis.acl_check_cmd('HTTL', 'h', 'FIELDS', '1', 'f')", "0")
 	if got := e.do(words(check)...); !strings.Contains(got, "Invalid command") {
-		t.Errorf("an old script may ask for a command that was not there: %s", got)
+		t.Errorf("acl_check_cmd in an old script accepts a newer command: %s", got)
 	}
 	if _, check = command.ForLog(command.Lookup(check[0]), check); e.do(words(check)...) != ":1" {
-		t.Error("a script may not ask for a command of today")
+		t.Error("acl_check_cmd in a new script rejects a current command")
 	}
 }
 
-// words are a command's arguments as do takes them.
+// words converts a command's arguments to strings.
 func words(args [][]byte) (list []string) {
 	for _, a := range args {
 		list = append(list, string(a))
@@ -154,7 +158,8 @@ func words(args [][]byte) (list []string) {
 	return list
 }
 
-// TestScriptsWhileSlotsMove: no script changes a whole database while a slot is frozen, or reaches keys that are another shard's.
+// TestScriptsWhileSlotsMove checks that a script cannot flush or swap databases while a slot is frozen, and cannot access keys in slots
+// that the shard does not own.
 func TestScriptsWhileSlotsMove(t *testing.T) {
 	e := slotTest(t)
 	defer e.close()
@@ -171,8 +176,9 @@ func TestScriptsWhileSlotsMove(t *testing.T) {
 	e.want("$v", "EVAL", "return redis.call('GET', KEYS[1])", "1", "{mine}a")
 }
 
-// TestBudgetLeavesCommandsWhole: a script whose budget ends within the reply to a command that changes something has done all of it.
-func TestBudgetLeavesCommandsWhole(t *testing.T) {
+// TestScriptBudgetNeverInterruptsAWrite checks that a write is applied completely even if the script runs out of memory budget while
+// receiving its reply.
+func TestScriptBudgetNeverInterruptsAWrite(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	const fill = `
@@ -186,7 +192,7 @@ func TestBudgetLeavesCommandsWhole(t *testing.T) {
 	} {
 		e.do("FLUSHALL")
 		e.want("$full", "EVAL", fill, "0")
-		// Less room than the reply takes is left when the last command begins.
+		// The remaining budget is smaller than the reply of the last command.
 		got := e.do("EVAL", "while collectgarbage('count') < 262144 - 100 do local v = string.rep('x', 1e4) end "+c.last, "0")
 		if !strings.Contains(got, "budget of bytes") {
 			t.Fatal(got)
@@ -195,7 +201,8 @@ func TestBudgetLeavesCommandsWhole(t *testing.T) {
 	}
 }
 
-// TestKeptScripts: the log has the source of a long script once, and its hash from then on, over checkpoints and restarts.
+// TestKeptScripts checks that a long script's source is logged once and can then be run by its hash, also after checkpoints and a
+// restart. After a checkpoint, new entries must log the source again.
 func TestKeptScripts(t *testing.T) {
 	fs := vfs.NewMem()
 	e := openTest(t, fs)
@@ -207,16 +214,16 @@ func TestKeptScripts(t *testing.T) {
 	}
 	e.want("-"+command.NoSuchScript, logged(command.ByHash)...)
 	if e.KeepsScript(p.Hash) {
-		t.Error("a script is kept that was never there")
+		t.Error("an unknown script is reported as kept")
 	}
 	e.want(":1", logged(command.Keeps)...)
 	if !e.KeepsScript(p.Hash) {
-		t.Error("a script is not kept")
+		t.Error("the script is not kept")
 	}
 	e.want(":2", logged(command.ByHash)...)
 	e.commit()
 	if e.KeepsScript(p.Hash) {
-		t.Error("a script may be named by its hash whose source the log has no more")
+		t.Error("the script may still be logged by hash, although the log no longer has its source")
 	}
 	e.want(":3", logged(command.ByHash)...)
 	e.commit()
@@ -225,12 +232,13 @@ func TestKeptScripts(t *testing.T) {
 	defer e.close()
 	e.want(":4", logged(command.ByHash)...)
 	if back := command.Unlogged(byteArgs(logged(command.ByHash)...)); string(back[0]) != "EVALSHA" || string(back[1]) != p.Hash {
-		t.Errorf("it is exported as %q", back)
+		t.Errorf("the script is exported as %q", back)
 	}
 }
 
-// TestScriptsThatOnlyTry: off the log, a script keeps nothing, and where it meets a key that is due it begins anew elsewhere.
-func TestScriptsThatOnlyTry(t *testing.T) {
+// TestScriptsOutsideTheLog checks that a script that runs as a read does not add itself to the kept scripts. If it reads an expired key,
+// the event loop hands it to the log or to a worker, which treats the key as missing.
+func TestScriptsOutsideTheLog(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	e.want("+OK", "SET", "k", "v", "PX", "10")
@@ -255,18 +263,18 @@ func TestScriptsThatOnlyTry(t *testing.T) {
 		}
 	}
 	if e.KeepsScript(p.Hash) {
-		t.Error("a script is kept that no entry has")
+		t.Error("a script that was never logged is kept")
 	}
 	if changes, err := e.DetachedScript(row, 0, args, e.clock+100, 1, nil, &e.out); changes || err != nil || e.out.take() != "_\n" {
-		t.Errorf("a worker does not take the key for absent: %t, %v", changes, err)
+		t.Errorf("a worker did not treat the expired key as missing: %t, %v", changes, err)
 	}
 }
 
-// TestLongErrors: what a script ends with is bounded.
-func TestLongErrors(t *testing.T) {
+// TestScriptErrorsAreTruncated checks that a script's error message is truncated to about 1 MB.
+func TestScriptErrorsAreTruncated(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	if got := e.do("EVAL", "error(string.rep('x', 3e6))", "0"); len(got) < 1<<20 || len(got) > 1<<20+1000 {
-		t.Errorf("an error of %d bytes", len(got))
+		t.Errorf("the error has %d bytes", len(got))
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// roundTrip has slots leave a shard and come back, again and again.
+// roundTrip repeatedly exports slots from a shard, and imports them again.
 type roundTrip struct {
 	id      uint64
 	phase   int
@@ -26,7 +26,7 @@ type roundTrip struct {
 
 var tripSlots = []keyspace.SlotRange{{From: 0, To: 6000}, {From: 12000, To: 15000}}
 
-// batch is the next step.
+// batch returns the entry for the next step.
 func (x *roundTrip) batch(w *twins) (*Batch, []byte) {
 	step := func(name string) [][]byte {
 		x.phase++
@@ -38,7 +38,7 @@ func (x *roundTrip) batch(w *twins) (*Batch, []byte) {
 		x.id++
 		x.records, x.entry = nil, 0
 		args = step(command.SlotsFreeze)
-	case 1: // the records as they are while nothing changes them
+	case 1: // export the records of the frozen slots
 		e := w.plain.SlotExport(tripSlots)
 		for more := true; more; {
 			var parts [][]byte
@@ -72,7 +72,7 @@ func (x *roundTrip) batch(w *twins) (*Batch, []byte) {
 	return b, b.Seal(Header{Clock: w.g.clock, Seed: w.g.r.Uint64()})
 }
 
-// leftIn is how many keys, shown or not, slots have.
+// leftIn returns the size of the records that remain in the slots, including those hidden from clients.
 func (e *testEngine) leftIn(ranges []keyspace.SlotRange) (n int) {
 	x := e.SlotExport(ranges)
 	defer x.Close()
@@ -90,7 +90,7 @@ func (e *testEngine) leftIn(ranges []keyspace.SlotRange) (n int) {
 	}
 }
 
-// E8: as TestTwins, while slots leave and come back.
+// TestTwinsMoveSlots is TestTwins while slots are repeatedly exported and imported again (invariant E8).
 func TestTwinsMoveSlots(t *testing.T) {
 	for _, seed := range long.Or([]uint64{0, 1, 2}, []uint64{1}) {
 		w := newTwins(t, seed+100, []int{800, 60, 2000}[seed])
@@ -110,7 +110,8 @@ func TestTwinsMoveSlots(t *testing.T) {
 	}
 }
 
-// slotTest is a shard that owns the slots of keys that begin with "mine", froze those with "frozen" and imports "coming".
+// slotTest returns a shard that owns the slot of {mine}, has frozen that of {frozen}, imports that of {coming}, and does
+// not own that of {foreign}.
 func slotTest(t *testing.T) *testEngine {
 	e := openTest(t, vfs.NewMem())
 	of := func(tag string) []keyspace.SlotRange {
@@ -152,9 +153,9 @@ func slotTest(t *testing.T) *testEngine {
 	return e
 }
 
-// Commands on keys whose slots are not owned are refused, in entries, at once and detached; what names no keys sees what
-// is owned and what is frozen.
-func TestRefusals(t *testing.T) {
+// TestCommandsOnUnownedSlotsAreRefused checks that writes, transactions and reads are refused for keys in frozen, importing or foreign
+// slots. Commands that list keys see only the owned and the frozen slots.
+func TestCommandsOnUnownedSlotsAreRefused(t *testing.T) {
 	e := slotTest(t)
 	defer e.close()
 	for _, c := range []struct{ want, line string }{
@@ -174,7 +175,7 @@ func TestRefusals(t *testing.T) {
 		if state, refused := strings.CutPrefix(want, "-"); refused {
 			got := e.do(strings.Fields(c.line)...)
 			if r, ok := ParseRefusal(strings.TrimPrefix(got, "-")); !ok || r.State.String() != state {
-				t.Errorf("%s: %s, want it refused since a slot is %s", c.line, got, state)
+				t.Errorf("%s: got %s, want a refusal because the slot is %s", c.line, got, state)
 			}
 			continue
 		}
@@ -215,13 +216,13 @@ func (e *testEngine) checkReads(t *testing.T) {
 		if _, err := e.Detached(row, 0, byteArgs("GET", key), e.clock, 1, &e.out); !errors.As(err, &got) || got != refusal {
 			t.Errorf("GET %s, detached: %v", key, err)
 		}
-		if said := e.out.take(); said != "" {
-			t.Errorf("GET %s, detached: it says %q", key, said)
+		if written := e.out.take(); written != "" {
+			t.Errorf("GET %s, detached: unexpected reply %q", key, written)
 		}
 	}
 }
 
-// checkSeen lists the keys in every way there is.
+// checkSeen checks that every way of listing keys returns only those of the owned and the frozen slots.
 func (e *testEngine) checkSeen(t *testing.T) {
 	t.Helper()
 	want := []string{"{frozen}a", "{frozen}b", "{mine}a"}
@@ -250,7 +251,7 @@ func (e *testEngine) checkSeen(t *testing.T) {
 		}
 	}
 	if n := digest(t, e.Engine)[1]; n != 3 {
-		t.Errorf("a walk sees %d keys", n)
+		t.Errorf("iterating finds %d keys, want 3", n)
 	}
 	for tag, n := range map[string]int64{"mine": 1, "frozen": 2, "coming": 0, "foreign": 0} {
 		slot := keyspace.Slot([]byte(tag))
@@ -261,7 +262,7 @@ func (e *testEngine) checkSeen(t *testing.T) {
 	}
 }
 
-// Records that are none are refused whole.
+// FuzzImport checks that a migration's import of malformed records is rejected without changing the shard.
 func FuzzImport(f *testing.F) {
 	e := openTest(f, vfs.NewMem())
 	other := openTest(f, vfs.NewMem())
@@ -311,7 +312,8 @@ func FuzzImport(f *testing.F) {
 	})
 }
 
-// A slot is copied while another goroutine changes it, and a third one writes checkpoints and drops what is clean.
+// TestSlotsAreCopiedWhileInUse checks that migrating slots loses no data while another goroutine writes to them, checkpoints, and drops
+// keys from memory.
 func TestSlotsAreCopiedWhileInUse(t *testing.T) {
 	m := newMigrationTest(t, 7)
 	source, target := m.source, m.target
@@ -377,7 +379,7 @@ func TestSlotsAreCopiedWhileInUse(t *testing.T) {
 	}
 }
 
-// trip moves slots from one shard to another, as they are while nothing changes them.
+// trip migrates slots from one shard to another, without concurrent writes.
 func (m *migrationTest) trip(id uint64, from, to *shard) {
 	m.t.Helper()
 	m.must(from.slots(command.SlotsFreeze, id, 1, m.ranges))
@@ -405,8 +407,9 @@ func (m *migrationTest) trip(id uint64, from, to *shard) {
 	}
 }
 
-// Slots with large collections go to and fro for as long as one likes: the numbers of collections are not used up.
-func TestSlotsGoToAndFro(t *testing.T) {
+// TestRepeatedMigrationsDoNotExhaustCollectionNumbers checks that slots with large collections can migrate back and forth many times
+// without losing data or running out of internal collection numbers.
+func TestRepeatedMigrationsDoNotExhaustCollectionNumbers(t *testing.T) {
 	m := newMigrationTest(t, 1)
 	m.load(1500 / race.Factor)
 	want := digest(t, m.source.Engine)
@@ -429,19 +432,20 @@ func TestSlotsGoToAndFro(t *testing.T) {
 	}
 }
 
-// A shard whose numbers of large collections are all but used up takes no more data, and serves what it has.
-func TestNumbersUsedUp(t *testing.T) {
+// TestExhaustedCollectionNumbersRejectNewData checks that a shard that has nearly run out of internal numbers for large collections
+// rejects new data, but still reads, renames and deletes existing keys.
+func TestExhaustedCollectionNumbersRejectNewData(t *testing.T) {
 	s := newShard(t, "shard")
 	defer s.close()
 	s.at(0, 0, byteArgs("SET", "{a}small", "v"))
 	s.at(0, 0, byteArgs("SET", "{a}large", strings.Repeat("v", 100_000)))
 	slot := keyspace.Slot([]byte("b"))
 	ranges := []keyspace.SlotRange{{From: slot, To: slot}}
-	gone := binary.AppendUvarint([]byte{4, 0}, uint64(slot)) // a node that is gone, of a collection of a high number
-	gone = binary.AppendUvarint(gone, (1<<36-3)<<27)
+	tombstone := binary.AppendUvarint([]byte{4, 0}, uint64(slot)) // a deleted node of a collection with a very high number
+	tombstone = binary.AppendUvarint(tombstone, (1<<36-3)<<27)
 	for _, args := range [][][]byte{
 		command.SlotsArgs(command.SlotsDisown, 0, 0, ranges), command.SlotsArgs(command.SlotsBeginImport, 1, 1, ranges),
-		command.ImportArgs(keyspace.ImportHead{Migration: 1, Attempt: 1, Entry: 1, Seed: 42}, gone),
+		command.ImportArgs(keyspace.ImportHead{Migration: 1, Attempt: 1, Entry: 1, Seed: 42}, tombstone),
 	} {
 		if got := s.at(0, 0, args); got[0] == '-' {
 			t.Fatal(got)
@@ -465,8 +469,9 @@ func TestNumbersUsedUp(t *testing.T) {
 	}
 }
 
-// Changes are read by the megabyte, however few their records are.
-func TestChangesAreBounded(t *testing.T) {
+// TestMigrationChangesAreBoundedInBytes checks that the changes that a migration sends after its copy are returned in batches of a few
+// megabytes, even if they are few but large.
+func TestMigrationChangesAreBoundedInBytes(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	all := []keyspace.SlotRange{{From: 0, To: keyspace.SlotCount - 1}}
@@ -500,7 +505,7 @@ func TestChangesAreBounded(t *testing.T) {
 			bytes += len(p)
 		}
 		if total += bytes; bytes > 5<<20 {
-			t.Fatalf("%d bytes at a time", bytes)
+			t.Fatalf("got %d bytes in one batch", bytes)
 		}
 		if n, err = x.Changed(); err != nil {
 			t.Fatal(err)

@@ -8,6 +8,8 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
+// TestSpilledEntriesHoldWritersUntilTheCheckpoint checks that a write larger than the memory budget spills to disk, and holds back
+// further writers until the next checkpoint. The value must stay intact.
 func TestSpilledEntriesHoldWritersUntilTheCheckpoint(t *testing.T) {
 	s := newShard(t, "shard")
 	defer s.close()

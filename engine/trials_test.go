@@ -56,8 +56,8 @@ func coldCommand(text string, next *int) queuedCommand {
 	return c
 }
 
-// The first trials of a group of commands read nothing, so that all their misses are fetched together. Afterwards the commands find
-// their nodes in memory, also those of elements after the first.
+// TestTrialsFetchTogether checks that the dry runs that prefetch cold collection nodes for a group of commands make no disk reads of
+// their own, so that all misses are fetched together. The commands then find all their nodes in memory.
 func TestTrialsFetchTogether(t *testing.T) {
 	e := openColdCollections(t)
 	w := &nodeWarmer{keyspace: e.Keys(), stamp: e.clock}
@@ -94,6 +94,7 @@ func TestTrialsFetchTogether(t *testing.T) {
 	}
 }
 
+// TestTrialsOfWarmNodesDoNotAllocate checks that a prefetching dry run does not allocate if the command's nodes are already in memory.
 func TestTrialsOfWarmNodesDoNotAllocate(t *testing.T) {
 	e := openColdCollections(t)
 	w := &nodeWarmer{keyspace: e.Keys(), stamp: e.clock}

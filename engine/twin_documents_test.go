@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// document draws a JSON value. Most are small, and some longer than what an entry holds in one piece.
+// document returns a random JSON value. Most are small, and some are large enough to be stored in pieces.
 func (g *generator) document(depth int) string {
 	switch n := g.r.IntN(12); {
 	case n < 2 || depth == 0:
@@ -37,7 +37,7 @@ func (g *generator) path() string {
 		"$..[?(@." + g.name() + ">" + g.number(500) + ")]", "$..*"}[g.r.IntN(10)]
 }
 
-// filters draws a command on a Bloom filter. Some grow beyond what an entry holds in one piece.
+// filters returns a random command on a Bloom filter. Some filters grow large enough to be stored in pieces.
 func (g *generator) filters(k string) []string {
 	switch n := g.r.IntN(20); {
 	case n < 1:
@@ -56,7 +56,7 @@ func (g *generator) filters(k string) []string {
 	return append([]string{"BF.MEXISTS", k}, g.many(g.member)...)
 }
 
-// counts draws a command on a count-min sketch. Some are longer than what an entry holds in one piece.
+// counts returns a random command on a count-min sketch. Some sketches are large enough to be stored in pieces.
 func (g *generator) counts(k string) []string {
 	switch n := g.r.IntN(20); {
 	case n < 2:
@@ -71,7 +71,7 @@ func (g *generator) counts(k string) []string {
 	return append([]string{"CMS.QUERY", k}, g.many(g.member)...)
 }
 
-// tops draws a command on a list of frequent items. Items are more than it has room for, so that chance has a part in it.
+// tops returns a random command on a top-k sketch. The items outnumber its capacity, so that its random decay matters.
 func (g *generator) tops(k string) []string {
 	switch n := g.r.IntN(20); {
 	case n < 2:
@@ -88,7 +88,7 @@ func (g *generator) tops(k string) []string {
 	return append([]string{"TOPK.COUNT", k}, g.many(g.member)...)
 }
 
-// digests draws a command on a t-digest. Some have so many nodes that an entry does not hold them in one piece.
+// digests returns a random command on a t-digest. Some digests are large enough to be stored in pieces.
 func (g *generator) digests(k string) []string {
 	switch n := g.r.IntN(20); {
 	case n < 2:
@@ -111,7 +111,7 @@ func (g *generator) digests(k string) []string {
 	return []string{"TDIGEST.QUANTILE", k, "0", "0.1", "0.5", "0.99", "1"}
 }
 
-// cuckoos draws a command on a cuckoo filter. Some grow beyond what an entry holds in one piece.
+// cuckoos returns a random command on a cuckoo filter. Some filters grow large enough to be stored in pieces.
 func (g *generator) cuckoos(k string) []string {
 	switch n := g.r.IntN(20); {
 	case n < 1:
@@ -130,7 +130,7 @@ func (g *generator) cuckoos(k string) []string {
 	return append([]string{"CF.MEXISTS", k}, g.many(g.member)...)
 }
 
-// documents draws a command on a document.
+// documents returns a random command on a JSON document.
 func (g *generator) documents(k string) []string {
 	path := g.path()
 	switch n := g.r.IntN(40); {

@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// named are fields as most commands on deadlines take them.
+// named returns a random FIELDS clause.
 func (g *generator) named() []string {
 	fields := g.many(g.member)
 	return append([]string{"FIELDS", fmt.Sprint(len(fields))}, fields...)
 }
 
-// fields draws a command on the deadlines of a hash's fields. Most of these come while the run goes on.
+// fields returns a random command on the TTLs of a hash's fields. Most of the TTLs expire during the test.
 func (g *generator) fields(h string) []string {
 	condition := [][]string{nil, nil, nil, {"NX"}, {"XX"}, {"GT"}, {"LT"}}[g.r.IntN(7)]
 	at := fmt.Sprint(g.clock + int64(g.r.IntN(3000)) - 20)
@@ -44,7 +44,7 @@ func (g *generator) fields(h string) []string {
 	return []string{"HLEN", h}
 }
 
-// members draws a command on the deadlines of a set's members.
+// members returns a random command on the TTLs of a set's members.
 func (g *generator) members(s string) []string {
 	condition := [][]string{nil, nil, nil, {"NX"}, {"XX"}, {"GT"}, {"LT"}}[g.r.IntN(7)]
 	named := g.named()

@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// latestTypes draws a command on one of the types and deadlines that no Redis 7 has.
+// latestTypes returns a random command on a type or a kind of TTL that Redis 7 lacks.
 func (g *generator) latestTypes() []string {
 	suffix := fmt.Sprint(g.r.IntN(6))
 	if suffix == "0" {
@@ -46,7 +46,7 @@ func (g *generator) latestTypes() []string {
 	}
 }
 
-// queueOf draws a command on a stream and its messages that are given back.
+// queueOf returns a random command on a stream, including those that redeliver messages.
 func (g *generator) queueOf(x string) []string {
 	if g.r.IntN(3) > 0 {
 		return g.stream(x)
@@ -54,8 +54,8 @@ func (g *generator) queueOf(x string) []string {
 	return g.queue(x, "group"+g.number(2), "consumer"+g.number(5))
 }
 
-// TestTwinsOfLatestTypes is TestTwinsMoveSlots with the latest types alone. In make test-all it draws a million commands,
-// and fewer under the race detector.
+// TestTwinsOfLatestTypes is TestTwinsMoveSlots with only the types and TTLs that Redis 7 lacks. In make test-all it runs a million
+// commands, and fewer under the race detector.
 func TestTwinsOfLatestTypes(t *testing.T) {
 	seeds := long.Or(10, 4)
 	for seed := range uint64(seeds) {

@@ -2,12 +2,12 @@ package engine
 
 import "fmt"
 
-// entryID draws the ID of an entry that may be there: those with * have the time of their log entry.
+// entryID returns a random ID that may exist. Generated IDs have the timestamp of their log entry.
 func (g *generator) entryID() string {
 	return fmt.Sprint(max(g.clock-int64(g.r.IntN(3000)), 0), "-", g.r.IntN(3))
 }
 
-// stream draws a command on a stream. Few take entries away, so that some streams grow large.
+// stream returns a random command on a stream. Deletions are rare, so that some streams grow large.
 func (g *generator) stream(x string) []string {
 	if g.r.IntN(3) == 0 {
 		return g.streamGroup(x, "group"+g.number(2), "consumer"+g.number(5))
@@ -62,7 +62,7 @@ func (g *generator) streamGroup(x, group, consumer string) []string {
 	return []string{"XINFO", "STREAM", x, "FULL", "COUNT", "200"}
 }
 
-// queue draws a command on messages that are delivered, or sent, more than once.
+// queue returns a random command that redelivers or deduplicates stream messages.
 func (g *generator) queue(x, group, consumer string) []string {
 	switch n := g.r.IntN(20); {
 	case n < 4:
@@ -75,7 +75,7 @@ func (g *generator) queue(x, group, consumer string) []string {
 	return []string{"XADD", x, "IDMP", "producer" + g.number(4), g.number(30), "*", "sensor", g.number(30)}
 }
 
-// move draws a command that moves elements.
+// move returns a random command that moves elements between lists or sorted sets.
 func (g *generator) move(l, z, toList, toZSet string) []string {
 	ends := []string{"LEFT", "RIGHT"}
 	switch n := g.r.IntN(10); {

@@ -29,10 +29,10 @@ type generator struct {
 	keys     int
 	scripts  bool // some commands run in scripts
 	long     bool // some collections grow long, and are trimmed
-	portable bool // it draws nothing that no Redis has
-	short    bool // most entries have only commands that a start may put off
-	latest   bool // it draws nothing that a Redis 7 has
-	drawn    int  // commands so far
+	portable bool // generate only commands that Redis has
+	short    bool // most entries have only commands that replay may defer
+	latest   bool // generate only commands that Redis 7 lacks
+	drawn    int  // the number of commands generated so far
 }
 
 func (g *generator) key() string {
@@ -65,7 +65,7 @@ func (g *generator) value() string {
 
 func (g *generator) number(n int) string { return fmt.Sprint(g.r.IntN(n)) }
 
-// member draws one of many members of few collections.
+// member returns one of many random members.
 func (g *generator) member() string {
 	if g.r.IntN(60) == 0 {
 		return strings.Repeat(g.number(50), 1+g.r.IntN(700))
@@ -82,7 +82,7 @@ func (g *generator) many(draw ...func() string) (out []string) {
 	return out
 }
 
-// collection draws a command on a collection. Its keys are few, so that some of them grow large.
+// collection returns a random command on a collection. It uses few keys, so that some collections grow large.
 func (g *generator) collection() []string {
 	i := g.r.IntN(4)
 	key := func(kind string) string {
@@ -94,7 +94,7 @@ func (g *generator) collection() []string {
 	h, s, z, l := key("hash"), key("set"), key("zset"), key("list")
 	x := key("stream")
 	if g.long && g.r.IntN(4) == 0 {
-		return g.much(l, x, z)
+		return g.addOrTrim(l, x, z)
 	}
 	if !g.portable && g.r.IntN(8) == 0 {
 		return g.documents(key("document"))
@@ -127,7 +127,7 @@ func (g *generator) collection() []string {
 		return append([]string{"SADD", s}, g.many(score)...)
 	case n < 41:
 		return append([]string{"SREM", s}, g.many(g.member)...)
-	case n < 43 && !g.portable: // elsewhere it draws others, if a script has run before it
+	case n < 43 && !g.portable: // a replay of the export would pop other members, if a script ran before
 		return []string{"SPOP", s, g.number(30)}
 	case n < 46:
 		return []string{"SUNIONSTORE", key("set"), s, key("set")}
@@ -175,7 +175,7 @@ func (g *generator) collection() []string {
 
 const laterKinds = 6
 
-// later is how to draw a command on one of the types and deadlines that no Redis 7 has.
+// later returns the generator and the key name for the i-th of the types and kinds of TTL that Redis 7 lacks.
 func (g *generator) later(i int) (draw func(key string) []string, kind string) {
 	switch i {
 	case 0:
@@ -192,7 +192,7 @@ func (g *generator) later(i int) (draw func(key string) []string, kind string) {
 	return g.members, "set"
 }
 
-// command draws one command; relative times make some keys expire while the run goes on.
+// command returns a random command. Short TTLs make some keys expire during the test.
 func (g *generator) command() []string {
 	if g.latest {
 		return g.latestTypes()
@@ -263,7 +263,7 @@ func (g *generator) command() []string {
 	return []string{"EXISTS", k, other}
 }
 
-// laterStrings draws a command that came with Redis 8 or Valkey 9. Values are few, so that some conditions are met.
+// laterStrings returns a random string command of Redis 8 or Valkey 9. It uses few values, so that some conditions match.
 func (g *generator) laterStrings(k, other string) []string {
 	v, w := g.number(3), g.number(3)
 	digest := fmt.Sprintf("%016x", xxh3.HashString(w))
@@ -307,7 +307,7 @@ func (g *generator) laterStrings(k, other string) []string {
 	return args
 }
 
-// anyCommands is a script that runs the commands in ARGV, each after the number of its words.
+// anyCommands is a script that runs the commands in ARGV. Each is preceded by its number of arguments.
 const anyCommands = `
 	local replies, i = {}, 1
 	while i <= #ARGV do
@@ -318,7 +318,7 @@ const anyCommands = `
 	redis.call('SET', 'cost', os.clock())
 	return replies`
 
-// walk is a script that walks the database in small steps, and keeps what it is told.
+// walk is a script that scans the database in small steps, and stores a hash of the results.
 const walk = `
 	local cursor, seen = '0', {}
 	repeat
@@ -332,7 +332,7 @@ const walk = `
 	redis.call('SET', 'cost', os.clock())
 	return #seen`
 
-// script draws a script, which does not say which keys it uses.
+// script returns a random script that does not declare its keys.
 func (g *generator) script() []string {
 	if g.r.IntN(4) == 0 {
 		return g.kept(fmt.Sprint(1 + g.r.IntN(20)))
@@ -346,7 +346,7 @@ func (g *generator) script() []string {
 	return words
 }
 
-// kept draws a script that the log has with its source, or by its hash once the state keeps it. Some are so long that others go for them.
+// kept returns a script that is logged with its source or by its hash. Some are so long that they displace other kept scripts.
 func (g *generator) kept(step string) []string {
 	source := walk
 	if g.r.IntN(4) == 0 {
@@ -361,7 +361,7 @@ func (g *generator) kept(step string) []string {
 	return []string{"LARDER.EVAL", fmt.Sprint(command.ByHash), lua.Hash([]byte(source)), "0", step}
 }
 
-// function draws a command about libraries, or a call of a function, which is there at times.
+// function returns a random FUNCTION command, or a call of a function that may exist.
 func (g *generator) function() []string {
 	name := g.number(4)
 	switch n := g.r.IntN(20); {
@@ -383,9 +383,9 @@ func (g *generator) function() []string {
 	return call
 }
 
-// transaction draws a transaction of reads and writes, which may have come too late or in another term than its WATCH.
+// transaction returns a random transaction of reads and writes. Its guard may have expired, or name another term.
 func (g *generator) transaction() []string {
-	guard := command.Guard{Term: uint64(g.r.IntN(12)) / 5} // entries are of term 1
+	guard := command.Guard{Term: uint64(g.r.IntN(12)) / 5} // entries have term 1
 	if g.r.IntN(3) == 0 {
 		guard.Deadline = g.clock + int64(g.r.IntN(40)) - 10
 	}
@@ -404,26 +404,27 @@ func (g *generator) transaction() []string {
 	return words
 }
 
-// batch makes an entry and its batch.
+// batch returns a random batch and its entry.
 func (g *generator) batch() (*Batch, []byte) {
 	b := &Batch{}
 	short := g.short && g.r.IntN(30) > 0
 	n := 1 + g.r.IntN(8)
 	if short && g.r.IntN(10) == 0 {
-		n = 0 // reads alone
+		n = 0 // only reads
 	}
 	for n > 0 {
 		if args := byteArgs(g.command()...); !short || isDeferrable(args) {
-			addAs(b, !g.portable && (g.clock+int64(n))%5 == 0, g.db(), args) // some are an importer's
+			addAs(b, !g.portable && (g.clock+int64(n))%5 == 0, g.db(), args) // some come from an importer
 			g.drawn++
 			n--
 		}
 	}
-	g.clock += int64(g.r.IntN(20)) - 3 // it may go back
+	g.clock += int64(g.r.IntN(20)) - 3 // the clock may go backwards
 	return b, b.Seal(Header{Clock: g.clock, Seed: g.r.Uint64()})
 }
 
-// twins are two engines that get the same entries: one lives in peace, and is checkpointed only for the other's sake.
+// twins are two engines that apply the same entries. The troubled one is checkpointed, evicted from and crashed. The plain one is
+// checkpointed only to supply snapshots.
 type twins struct {
 	t        *testing.T
 	g        *generator
@@ -431,7 +432,7 @@ type twins struct {
 	troubled *testEngine
 	fs       *vfs.MemFS
 	failing  *atomic.Bool
-	log      [][]byte // the entry with index i stands at i-1
+	log      [][]byte // the entry with index i is at i-1
 	trip     *roundTrip
 }
 
@@ -443,7 +444,7 @@ func newTwins(t *testing.T, seed uint64, keys int) *twins {
 	return w
 }
 
-// faulty is the file system of the troubled twin: while failing is set, no new file can be made.
+// faulty returns the file system of the troubled twin. While failing is set, creating a file fails.
 func (w *twins) faulty() vfs.FS {
 	return errorfs.Wrap(w.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpCreate && w.failing.Load() {
@@ -453,7 +454,7 @@ func (w *twins) faulty() vfs.FS {
 	}))
 }
 
-// apply gives one entry to both and compares the replies.
+// apply applies a random entry to both engines, and compares the replies.
 func (w *twins) apply() {
 	b, entry := w.g.batch()
 	if w.trip != nil && w.g.r.IntN(12) == 0 {
@@ -485,7 +486,7 @@ func (w *twins) apply() {
 
 func (w *twins) compare(what string) {
 	w.t.Helper()
-	if x, y := digest(w.t, w.plain.Engine), digest(w.t, w.troubled.Engine); x != y { // first: figures leave out what is put off
+	if x, y := digest(w.t, w.plain.Engine), digest(w.t, w.troubled.Engine); x != y { // must come first, because statistics omit deferred commands
 		w.t.Fatalf("E8: after %s: digests %x and %x", what, x, y)
 	}
 	compareRanges(w.t, w.plain.Keys(), w.troubled.Keys(), what)
@@ -504,7 +505,7 @@ func (w *twins) compare(what string) {
 	}
 }
 
-// checkpoint writes one while entries go on being applied, or does not finish it.
+// checkpoint runs a checkpoint while more entries are applied. It may complete, fail or be cancelled.
 func (w *twins) checkpoint() string {
 	c, err := w.troubled.BeginCheckpoint()
 	if err != nil {
@@ -551,7 +552,7 @@ func (w *twins) upkeep(steps int) {
 	}
 }
 
-// crash loses what was not synced, and replays what comes after the store's index.
+// crash discards the troubled twin's unsynced data, and replays the entries after its checkpoint.
 func (w *twins) crash() string {
 	image := w.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: w.g.r.IntN(2) * 100, RNG: w.g.r})
 	w.troubled.close()
@@ -559,7 +560,7 @@ func (w *twins) crash() string {
 	w.troubled = openTest(w.t, w.faulty())
 	if w.g.r.IntN(4) > 0 {
 		w.troubled.PutOff(uint64(len(w.log)), 1)
-		w.troubled.Keys().SetBudget(int64(w.g.r.IntN(3)) * 60_000) // which bounds what is put off
+		w.troubled.Keys().SetBudget(int64(w.g.r.IntN(3)) * 60_000) // the budget limits how much replay defers
 	}
 	w.replay(w.troubled.Engine, uint64(len(w.log)))
 	return "a crash"
@@ -591,8 +592,8 @@ func (w *twins) reload() string {
 	return "a reload"
 }
 
-// install lets the troubled twin miss some entries and puts the other's state in place of its own. What goes wrong leaves
-// its own, and then the log has what it missed.
+// install lets the troubled twin miss some entries, and installs a snapshot of the plain one. If that fails, the troubled twin must keep
+// its state, and replays the missed entries.
 func (w *twins) install() string {
 	for range w.g.r.IntN(40) {
 		_, entry := w.g.batch()
@@ -622,7 +623,7 @@ func (w *twins) install() string {
 	return "an install"
 }
 
-// transfer installs what one engine's store holds upon another engine.
+// transfer installs a snapshot of one engine's store in another engine.
 func transfer(from, to *Engine) (err error) {
 	v, err := from.Store().View()
 	if err != nil {
@@ -656,6 +657,7 @@ func (w *twins) buildFilters() {
 	}
 }
 
+// trouble does something random to the troubled twin that must not change its data, and returns a description.
 func (w *twins) trouble() string {
 	defer w.buildFilters()
 	switch w.g.r.IntN(11) {
@@ -669,7 +671,7 @@ func (w *twins) trouble() string {
 		return "eviction"
 	case 5:
 		w.troubled.chill()
-		return "eviction of all"
+		return "eviction of all keys"
 	case 6:
 		w.troubled.Keys().SetBudget(0)
 		w.upkeep(1000)
@@ -683,14 +685,15 @@ func (w *twins) trouble() string {
 	return "expiry"
 }
 
-// expire proposes the deletion of keys that are due, as a leader does. Only one twin is asked; both delete.
+// expire makes the troubled twin search for expired keys, as a leader does.
 func (w *twins) expire() {
 	if _, err := w.troubled.Keys().Due(w.g.clock, 50, 20); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// E8: random entries to two engines, one of which is checkpointed, evicted, crashed and reopened at random.
+// TestTwins checks that two engines that apply the same random entries have the same replies and digests, although one of them is
+// checkpointed, evicted from, crashed and restored from snapshots at random (invariant E8).
 func TestTwins(t *testing.T) {
 	for seed := range uint64(3) {
 		w := newTwins(t, seed, []int{3000, 60, 800}[seed])
@@ -709,7 +712,7 @@ func TestTwins(t *testing.T) {
 	}
 }
 
-// compareReads asks both for every key, at once and detached.
+// compareReads reads every key from both engines, on an event loop or in a view, and compares the replies.
 func (w *twins) compareReads() {
 	w.troubled.chill()
 	var keys [keyspace.Databases][]string

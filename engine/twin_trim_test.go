@@ -6,8 +6,8 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// addMuch makes a list, a stream and a sorted set so long that what is trimmed is not read.
-const addMuch = `
+// addLongElements makes a list, a stream and a sorted set so long that trimming drops nodes without reading them.
+const addLongElements = `
 	for i = 1, 150 do
 		local v = string.rep('much', 200) .. i
 		redis.pcall('RPUSH', KEYS[1], v)
@@ -15,8 +15,8 @@ const addMuch = `
 		redis.pcall('ZADD', KEYS[3], i, v .. ARGV[1])
 	end`
 
-// much draws a command that adds much to collections, or takes much away.
-func (g *generator) much(list, stream, zset string) []string {
+// addOrTrim returns a random command that adds or removes many elements.
+func (g *generator) addOrTrim(list, stream, zset string) []string {
 	switch g.r.IntN(12) {
 	case 0:
 		return []string{"LTRIM", list, "150", "160"}
@@ -29,11 +29,11 @@ func (g *generator) much(list, stream, zset string) []string {
 	case 6:
 		return []string{"ZREMRANGEBYRANK", zset, "20", "-10"}
 	}
-	return []string{"EVAL", addMuch, "3", list, stream, zset, g.number(5)}
+	return []string{"EVAL", addLongElements, "3", list, stream, zset, g.number(5)}
 }
 
-// TestTwinsTrimMuch is TestTwins with long collections that are trimmed, cold on one of the two.
-func TestTwinsTrimMuch(t *testing.T) {
+// TestTwinsTrimLongCollections is TestTwins with long collections that are trimmed while they are cold on one of the two engines.
+func TestTwinsTrimLongCollections(t *testing.T) {
 	w := newTwins(t, 4, 60)
 	w.g.long = true
 	for i := range long.Or(24, 12) {

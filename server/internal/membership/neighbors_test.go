@@ -31,7 +31,7 @@ func TestNeighborsHoldShardsThatTheLeaderLacks(t *testing.T) {
 	}
 }
 
-// TestOnlySettledReplicasCount checks that the disk usage that a node reports for a replica is ignored if the report is based on other
+// TestOnlySettledReplicasCount checks that the disk usage that a node reports for a replica is ignored if the report is based on newer
 // metadata, or if the replica is being moved or its slots migrated.
 func TestOnlySettledReplicasCount(t *testing.T) {
 	report := cluster.Usage{Node: "b", Version: 7, Replicas: map[uint32]cluster.ReplicaUsage{1: {}, 2: {}}}

@@ -13,7 +13,7 @@ import (
 
 const noDatabase = "-NOPERM No permissions to access database\r\n"
 
-// databaseRules has the format of usersSay.
+// databaseRules is a script in the format of usersSay.
 const databaseRules = `
 ACL SETUSER x reset db=3,1,1
 ACL GETUSER x
@@ -117,13 +117,15 @@ ACL SETUSER u reset on nopass db=1 ~* +@all (db=2 ~public:* +get +select +eval)
 1: SELECT 5
 `
 
+// TestDatabaseRulesMatchValkey checks that ACL rules that restrict a user to databases give the same replies as in Valkey, and that the
+// same commands require access to a database, apart from documented exceptions.
 func TestDatabaseRulesMatchValkey(t *testing.T) {
 	t.Parallel()
 	b := &both{theirs: redistest.Valkey.Start(t).Dial, ours: start(t).dial, theirC: map[string]*servertest.Client{}, ourC: map[string]*servertest.Client{}}
 	for line := range strings.Lines(strings.TrimSpace(databaseRules)) {
 		line = strings.TrimSpace(line)
 		theirs, ours := b.do(line)
-		if line == "ACL LIST" { // the line of the default user, which is not bound, is that of Redis
+		if line == "ACL LIST" { // skip the default user, whose line has Redis's format
 			theirs, ours = fmt.Sprint(parse(t, theirs).([]any)[1:]), fmt.Sprint(parse(t, ours).([]any)[1:])
 		}
 		if theirs != ours {
@@ -131,7 +133,7 @@ func TestDatabaseRulesMatchValkey(t *testing.T) {
 		}
 	}
 
-	// Every command that both servers have needs a database in both or in neither, except for those of docs/security.md.
+	// Each command that both servers have requires database access in both or in neither, except for those in docs/security.md.
 	stricter := strings.Fields(`copy move monitor slowlog|get acl|log function|stats debug sync psync replicaof slaveof cluster|getkeysinslot cluster|countkeysinslot`)
 	b.do("ACL SETUSER none reset ~* &* +@all resetdbs")
 	for _, c := range parse(t, b.theirC["0"].Do("COMMAND")).([]any) {
@@ -156,7 +158,7 @@ func TestDatabaseRulesMatchValkey(t *testing.T) {
 	}
 }
 
-// boundClient returns a client in database 1 of a user that has all other permissions.
+// boundClient returns a client in database 1, whose user has all permissions but only that database.
 func boundClient(admin *servertest.Client, ts *testServer) *servertest.Client {
 	admin.Must("ACL SETUSER bound on nopass ~* &* +@all db=1", "+OK\r\n")
 	c := ts.dial()
@@ -165,6 +167,8 @@ func boundClient(admin *servertest.Client, ts *testServer) *servertest.Client {
 	return c
 }
 
+// TestBoundUserCannotReachOtherDatabases checks that a user who is restricted to one database cannot reveal or change others through any
+// command. Denials are logged and counted, and losing access ends a MONITOR or a blocked BLPOP.
 func TestBoundUserCannotReachOtherDatabases(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "enable-debug-command yes")
@@ -201,6 +205,8 @@ func TestBoundUserCannotReachOtherDatabases(t *testing.T) {
 	c.Want(noDatabase)
 }
 
+// TestBoundUserGetsNoMessagesAboutOtherDatabases checks that a user who is restricted to one database receives keyspace notifications
+// and tracking invalidations only for that database.
 func TestBoundUserGetsNoMessagesAboutOtherDatabases(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "notify-keyspace-events KEASTIV")
@@ -230,7 +236,8 @@ func TestBoundUserGetsNoMessagesAboutOtherDatabases(t *testing.T) {
 	}
 }
 
-// TestSelectorsApplyInTheirDatabases checks the commands that read keys which their arguments do not name.
+// TestSelectorsApplyInTheirDatabases checks that a selector's key patterns apply only in its databases, also for FT.SEARCH and SORT BY,
+// which read keys that their arguments do not name.
 func TestSelectorsApplyInTheirDatabases(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -250,6 +257,7 @@ func TestSelectorsApplyInTheirDatabases(t *testing.T) {
 	}
 }
 
+// TestForwardedScriptsAreBound checks that a script that a follower forwards to the leader is still restricted to its user's databases.
 func TestForwardedScriptsAreBound(t *testing.T) {
 	t.Parallel()
 	_, follower := startPair(t)
@@ -258,12 +266,14 @@ func TestForwardedScriptsAreBound(t *testing.T) {
 	c.Must("EVAL redis.call('INCR','a')return(redis.pcall('SELECT',0)) 0", "-ERR ACL failure in script: No permissions to access database\r\n")
 }
 
-// userStat returns a part of a user's line in INFO userstats, or "".
+// userStat returns a field of a user's line in INFO userstats, or "".
 func userStat(c *servertest.Client, user, part string) string {
 	found := regexp.MustCompile(`userstat_` + user + `:(?:.*,)?` + part + `=(\d+)`).FindStringSubmatch(c.Do("INFO", "userstats"))
 	return append(found, "", "")[1]
 }
 
+// TestConnectionsPerUser checks that a user's max-connections rule rejects further logins until a connection closes or resets, and that
+// per-user connections and commands appear in INFO and the metrics.
 func TestConnectionsPerUser(t *testing.T) {
 	t.Parallel()
 	port := servertest.FreePort(t)
@@ -301,6 +311,8 @@ func TestConnectionsPerUser(t *testing.T) {
 	}
 }
 
+// TestCommandsBeyondTheRateAreDelayed checks that commands beyond a user's max-commands-per-second are delayed rather than dropped or
+// reordered, and do not delay other clients of the same event loop.
 func TestCommandsBeyondTheRateAreDelayed(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")

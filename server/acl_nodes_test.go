@@ -19,7 +19,8 @@ import (
 
 func init() { node.SpreadPatience = servertest.Timeout }
 
-// TestAllNodesHaveTheSameUsers changes users at one node and looks at the others, through the loss of a node, and at one that joins.
+// TestAllNodesHaveTheSameUsers checks that creating, changing and deleting an ACL user on one node takes effect on all nodes, also after
+// one node has stopped.
 func TestAllNodesHaveTheSameUsers(t *testing.T) {
 	t.Parallel()
 	list := startThree(t)
@@ -28,7 +29,7 @@ func TestAllNodesHaveTheSameUsers(t *testing.T) {
 	clients := make([]*servertest.Client, len(list))
 	for i, ts := range list {
 		clients[i] = ts.dial()
-		clients[i].Must("AUTH alice pw", "+OK\r\n") // the change was answered once all nodes had it
+		clients[i].Must("AUTH alice pw", "+OK\r\n") // the reply came only after all nodes had the change
 	}
 	changeUsersAt(t, list, 2, clients[2], "ACL SETUSER alice -get")
 	clients[2].Must("GET a", noCommand("get"))
@@ -38,32 +39,32 @@ func TestAllNodesHaveTheSameUsers(t *testing.T) {
 	first.Must("ACL SETUSER alice on >pw +@all", "+QUEUED\r\n")
 	first.Must("EXEC", "*2\r\n:1\r\n+OK\r\n")
 	for _, c := range clients {
-		c.WantEnd() // the new user is another one, even where nobody saw that there was none in between
+		c.WantEnd() // the recreated user is a different one, even on nodes that never saw the deletion
 	}
 	for i := range clients {
 		clients[i] = list[i].dial()
 		servertest.Eventually(t, "the new user is known", func() bool { return clients[i].Do("AUTH", "alice", "pw") == "+OK\r\n" })
 	}
 	for _, ts := range list {
-		servertest.Eventually(t, "the cluster's document has three voters", func() bool {
+		servertest.Eventually(t, "the cluster metadata has three voters", func() bool {
 			return !slices.ContainsFunc(ts.host.Node.All(), func(sh *node.Shard) bool { return voters(sh) != 3 })
 		})
 	}
 	list[0].end(false)
 	clients[1].Must("ACL SETUSER bob on nopass", "+OK\r\n")
 	again := list[2].dial()
-	servertest.Eventually(t, "a user made without the first node is known", func() bool { return again.Do("AUTH", "bob", "x") == "+OK\r\n" })
+	servertest.Eventually(t, "a user created while the first node is down is known", func() bool { return again.Do("AUTH", "bob", "x") == "+OK\r\n" })
 	list[1].dial().Must("ACL DELUSER alice", ":1\r\n")
 	clients[1].WantEnd()
 	clients[2].WantEnd()
 }
 
-// changeUsersAt sends a change of users on c, a client of list[i]. The reply does not wait for a node that has been silent for 2 s, as any may be
-// on a busy machine. Only if that may have happened, changeUsersAt waits until all nodes have the change.
+// changeUsersAt sends a change of users on c, a client of list[i]. The reply does not wait for a node that has been unresponsive for 2
+// s, which can happen on a busy machine. Only in that case, changeUsersAt waits until all nodes have the change.
 func changeUsersAt(t *testing.T, list []*testServer, i int, c *servertest.Client, command string) {
 	t.Helper()
 	at := list[i].host
-	allAnswer := func() bool { // so recently that none can count as silent within the next second
+	allAnswer := func() bool { // so recently that none can count as unresponsive within the next second
 		for _, sh := range at.Node.All() {
 			if slices.ContainsFunc(sh.Group.Followers(), func(f raftfsm.Follower) bool { return f.Silent >= time.Second }) {
 				return false
@@ -81,31 +82,32 @@ func changeUsersAt(t *testing.T, list []*testServer, i int, c *servertest.Client
 		return
 	}
 	for _, ts := range list {
-		servertest.Eventually(t, "a node that was silent has the change", func() bool {
+		servertest.Eventually(t, "an unresponsive node has the change", func() bool {
 			return reflect.DeepEqual(ts.host.Accounts.Configured(), at.Accounts.Configured())
 		})
 	}
 }
 
-// TestSettingAPasswordKeepsNobodyWaiting: without a majority the cluster is asked in vain for the password, and other directives can be set.
-func TestSettingAPasswordKeepsNobodyWaiting(t *testing.T) {
+// TestSettingPasswordWithoutQuorumBlocksNoOtherConfigSet checks that CONFIG SET requirepass waits and then fails without a quorum,
+// leaving the password unchanged, and that other directives can be set while it waits.
+func TestSettingPasswordWithoutQuorumBlocksNoOtherConfigSet(t *testing.T) {
 	t.Parallel()
 	list := startThree(t)
-	first, other, looks := list[0].dial(), list[0].dial(), list[0].dial()
+	first, other, observer := list[0].dial(), list[0].dial(), list[0].dial()
 	first.Must("ACL SETUSER default nopass +@all", "+OK\r\n")
-	servertest.Eventually(t, "the cluster's document has three voters", func() bool {
+	servertest.Eventually(t, "the cluster metadata has three voters", func() bool {
 		return !slices.ContainsFunc(list[0].host.Node.All(), func(sh *node.Shard) bool { return voters(sh) != 3 })
 	})
 	list[1].end(false)
 	list[2].end(false)
 	answered := make(chan string, 1)
 	go func() { answered <- first.Do("CONFIG", "SET", "requirepass", "new") }()
-	servertest.Eventually(t, "the password is being set", func() bool { return strings.Contains(looks.Do("CLIENT", "LIST"), "cmd=config|set") })
+	servertest.Eventually(t, "the password is being set", func() bool { return strings.Contains(observer.Do("CLIENT", "LIST"), "cmd=config|set") })
 	other.Must("CONFIG SET timeout 77", "+OK\r\n")
 	other.Must("CONFIG GET timeout", "*2\r\n$7\r\ntimeout\r\n$2\r\n77\r\n")
 	select {
 	case got := <-answered:
-		t.Errorf("the cluster has a password without a majority, or somebody waited for it: %q", got)
+		t.Errorf("CONFIG SET requirepass returned %q before the other CONFIG SET finished", got)
 	default:
 	}
 	if got := <-answered; !strings.HasPrefix(got, "-ERR CONFIG SET failed (possibly related to argument 'requirepass')") {
@@ -114,7 +116,8 @@ func TestSettingAPasswordKeepsNobodyWaiting(t *testing.T) {
 	other.Must("CONFIG GET requirepass", "*2\r\n$11\r\nrequirepass\r\n$0\r\n\r\n")
 }
 
-// TestANodeThatJoinsHasTheUsers from its first client on.
+// TestANodeThatJoinsHasTheUsers checks that a node that joins a cluster enforces the cluster's users and passwords from
+// its first client on.
 func TestANodeThatJoinsHasTheUsers(t *testing.T) {
 	t.Parallel()
 	port := servertest.FreePort(t)
@@ -131,7 +134,7 @@ func TestANodeThatJoinsHasTheUsers(t *testing.T) {
 	c.Must("ACL LIST", noCommand("acl|list"))
 }
 
-// TestSecurityPageIsTrue runs the commands of docs/security.md.
+// TestSecurityPageIsTrue checks that the ACL and AUTH examples in docs/security.md succeed.
 func TestSecurityPageIsTrue(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../docs/security.md")
@@ -148,8 +151,9 @@ func TestSecurityPageIsTrue(t *testing.T) {
 	}
 }
 
-// TestUsersOutliveARestart: a node without files of users keeps those that it has.
-func TestUsersOutliveARestart(t *testing.T) {
+// TestUsersSurviveRestart checks that users and passwords that were set at run time survive a restart of a node without an ACL file, and
+// override its unchanged requirepass directive.
+func TestUsersSurviveRestart(t *testing.T) {
 	t.Parallel()
 	dir := "dir " + t.TempDir()
 	ts := start(t, dir, "requirepass old")
@@ -175,11 +179,12 @@ func TestUsersOutliveARestart(t *testing.T) {
 	c.Must("AUTH new", "+OK\r\n")
 }
 
-// TestFilesOfUsers: what a node that is alone finds in its files counts at each start.
-func TestFilesOfUsers(t *testing.T) {
+// TestACLFileAndUserDirectives checks that a single node takes its users from aclfile or from user directives at each start, that ACL
+// SAVE and ACL LOAD use the file, and that errors in it name the line.
+func TestACLFileAndUserDirectives(t *testing.T) {
 	t.Parallel()
-	folder := t.TempDir()
-	dir, file := "dir "+folder, filepath.Join(folder, "users.acl")
+	dataDir := t.TempDir()
+	dir, file := "dir "+dataDir, filepath.Join(dataDir, "users.acl")
 	write := func(text string) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -234,8 +239,9 @@ func TestFilesOfUsers(t *testing.T) {
 	}
 }
 
-// TestUsersAreRewritten: CONFIG REWRITE writes the users, as redis-server's does, and a start with that file has them again.
-func TestUsersAreRewritten(t *testing.T) {
+// TestConfigRewriteSavesUsers checks that CONFIG REWRITE writes the current users to the configuration file, as Redis does, and that a
+// restart with that file restores them.
+func TestConfigRewriteSavesUsers(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "larder.conf")
 	folder := t.TempDir()
@@ -263,8 +269,9 @@ func TestUsersAreRewritten(t *testing.T) {
 	}
 }
 
-// TestScriptsAtTheLeaderKnowTheUser: the node of a client judges its commands, and tells the leader what its scripts may do.
-func TestScriptsAtTheLeaderKnowTheUser(t *testing.T) {
+// TestForwardedScriptsUseCallersPermissions checks that a script that a follower forwards runs on the leader with the current
+// permissions of the client's user.
+func TestForwardedScriptsUseCallersPermissions(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
 	leader.dial().Must("SET x 1", "+OK\r\n")
@@ -282,16 +289,17 @@ func TestScriptsAtTheLeaderKnowTheUser(t *testing.T) {
 		t.Errorf("a script at the leader: %q", got)
 	}
 	if got := leader.dial().Do("CLIENT", "LIST"); !strings.Contains(got, " user=alice ") {
-		t.Errorf("the leader does not know whose commands it runs: %s", got)
+		t.Errorf("the leader's CLIENT LIST lacks the forwarded user: %s", got)
 	}
 	follower.dial().Must("ACL SETUSER alice ~x", "+OK\r\n")
 	if got := call("x"); got != "$1\r\n1\r\n" {
-		t.Errorf("a script with more rights: %q", got)
+		t.Errorf("a script after granting the key: %q", got)
 	}
 }
 
-// TestSubscribersLoseWhatTheyMayNotHear: as in Redis, their connections are closed.
-func TestSubscribersLoseWhatTheyMayNotHear(t *testing.T) {
+// TestRevokingChannelDisconnectsSubscribers checks that subscribers are disconnected when their user loses access to a subscribed
+// channel or pattern, as in Redis. Other subscribers stay.
+func TestRevokingChannelDisconnectsSubscribers(t *testing.T) {
 	t.Parallel()
 	for name, dial := range map[string]func() *servertest.Client{"redis-server": startRedis(t).dial, "larder": start(t).dial} {
 		admin := dial()
@@ -316,19 +324,20 @@ func TestSubscribersLoseWhatTheyMayNotHear(t *testing.T) {
 		})
 		admin.Must("PUBLISH a1 x", ":2\r\n")
 		if got := stays.Reply(); !strings.Contains(got, "message") {
-			t.Errorf("%s: who may still hear gets %q", name, got)
+			t.Errorf("%s: the remaining subscriber got %q", name, got)
 		}
 	}
 }
 
-// TestWhoWaitsLosesTheRight: what comes to a key after that is not for a client that may not have it any more, at whichever node it waits.
-func TestWhoWaitsLosesTheRight(t *testing.T) {
+// TestRevokingKeyUnblocksClients checks that a blocked client gets NOPERM when its user loses access to the key, on the leader and on a
+// follower, and does not consume later elements.
+func TestRevokingKeyUnblocksClients(t *testing.T) {
 	t.Parallel()
 	leader, follower := startSocketPair(t)
 	admin := leader.dial()
 	admin.Must("XGROUP CREATE s g $ MKSTREAM", "+OK\r\n")
-	var losers []*servertest.Client
-	waits := func(ts *testServer, line string) *servertest.Client {
+	var revoked []*servertest.Client
+	block := func(ts *testServer, line string) *servertest.Client {
 		c := ts.dial()
 		c.Must("AUTH alice x", "+OK\r\n")
 		c.Send(servertest.Line(line))
@@ -337,43 +346,44 @@ func TestWhoWaitsLosesTheRight(t *testing.T) {
 	for _, ts := range []*testServer{leader, follower} {
 		ts.dial().Must("ACL SETUSER alice on nopass +@all ~q ~s ~own", "+OK\r\n")
 		for _, line := range []string{"BLPOP own q 0", "XREAD BLOCK 0 STREAMS s $", "XREADGROUP GROUP g c BLOCK 0 STREAMS s >"} {
-			losers = append(losers, waits(ts, line))
+			revoked = append(revoked, block(ts, line))
 		}
 	}
-	keeps := waits(follower, "BLPOP own 0")
-	leader.waitsFor("keys", len(losers)+1)
+	permitted := block(follower, "BLPOP own 0")
+	leader.waitsFor("keys", len(revoked)+1)
 	for _, ts := range []*testServer{leader, follower} {
 		ts.dial().Must("ACL SETUSER alice resetkeys ~own", "+OK\r\n")
 	}
-	for _, c := range losers {
+	for _, c := range revoked {
 		c.Want(noKey)
 		c.Must("PING", "+PONG\r\n")
 	}
 	admin.Must("RPUSH q 1", ":1\r\n")
 	admin.Must("LPOP q", "$1\r\n1\r\n")
 	admin.Must("RPUSH own 1", ":1\r\n")
-	keeps.Want("*2\r\n$3\r\nown\r\n$1\r\n1\r\n")
+	permitted.Want("*2\r\n$3\r\nown\r\n$1\r\n1\r\n")
 }
 
-// TestWhatFollowsALostWait: a client that has sent more behind its wait gets the same answers in the same order at whichever node it is.
-func TestWhatFollowsALostWait(t *testing.T) {
+// TestPipelineContinuesAfterRevokedBlock checks that the commands pipelined behind a blocked command whose key is revoked get the same
+// replies, in order, on the leader and on a follower.
+func TestPipelineContinuesAfterRevokedBlock(t *testing.T) {
 	t.Parallel()
 	leader, follower := startSocketPair(t)
 	admin := leader.dial()
-	var losers []*servertest.Client
+	var revoked []*servertest.Client
 	for _, ts := range []*testServer{leader, follower} {
 		ts.dial().Must("ACL SETUSER alice on nopass +@all ~q ~other ~own", "+OK\r\n")
 		c := ts.dial()
 		c.Must("AUTH alice x", "+OK\r\n")
 		c.Send(servertest.Line("BLPOP q 0") + servertest.Line("SET own 1") + servertest.Line("BLPOP other 0") + servertest.Line("SET q 1") +
 			servertest.Line("GET own") + servertest.Line("PING"))
-		losers = append(losers, c)
+		revoked = append(revoked, c)
 	}
-	leader.waitsFor("keys", len(losers))
+	leader.waitsFor("keys", len(revoked))
 	for _, ts := range []*testServer{leader, follower} {
 		ts.dial().Must("ACL SETUSER alice resetkeys ~own", "+OK\r\n")
 	}
-	for _, c := range losers {
+	for _, c := range revoked {
 		for _, want := range []string{noKey, "+OK\r\n", noKey, noKey, "$1\r\n1\r\n", "+PONG\r\n"} {
 			c.Want(want)
 		}
@@ -383,8 +393,9 @@ func TestWhatFollowsALostWait(t *testing.T) {
 	admin.Must("EXISTS q", ":0\r\n")
 }
 
-// TestKillByUser: the leader knows whose clients another node's are.
-func TestKillByUser(t *testing.T) {
+// TestKillByUserMatchesForwardedClients checks that CLIENT KILL USER on the leader closes the connections that a follower forwards for
+// that user, and no others.
+func TestKillByUserMatchesForwardedClients(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
 	admin := leader.dial()
@@ -397,12 +408,13 @@ func TestKillByUser(t *testing.T) {
 	alice.Must("SET k 2", "+OK\r\n")
 	admin.Must("CLIENT KILL USER alice", ":1\r\n")
 	if got := admin.Do("CLIENT", "LIST"); strings.Contains(got, " user=alice ") || strings.Count(got, " user=default ") < 2 {
-		t.Errorf("these are left: %s", got)
+		t.Errorf("remaining clients: %s", got)
 	}
 }
 
-// TestDenialsAreNoted compares ACL LOG, but for what tells of the connection.
-func TestDenialsAreNoted(t *testing.T) {
+// TestACLLogMatchesRedis checks that ACL LOG has the same entries as in Redis after failed logins and denied commands, also in
+// transactions and scripts. Client details are not compared.
+func TestACLLogMatchesRedis(t *testing.T) {
 	t.Parallel()
 	b := newBoth(t, "acllog-max-len 5")
 	b.do("CONFIG SET acllog-max-len 5")
@@ -412,7 +424,7 @@ func TestDenialsAreNoted(t *testing.T) {
 		b.do(strings.TrimSpace(line))
 	}
 	theirs, ours := b.do("ACL LOG")
-	told := func(reply string) (list []string) {
+	summarize := func(reply string) (list []string) {
 		for _, e := range parse(t, reply).([]any) {
 			f := dictionary(e)
 			if !strings.Contains(f["client-info"].(string), " user=") || f["age-seconds"] == nil {
@@ -422,13 +434,13 @@ func TestDenialsAreNoted(t *testing.T) {
 		}
 		return list
 	}
-	first := dictionary(parse(t, ours).([]any)[4]) // the oldest that is left; 7.0 has no such fields
+	first := dictionary(parse(t, ours).([]any)[4]) // the oldest remaining entry; Redis 7.0 lacks these fields
 	created, updated := first["timestamp-created"].(int), first["timestamp-last-updated"].(int)
 	if first["entry-id"] != 4 || created < 1e12 || created >= 1e13 || updated < created {
 		t.Errorf("the oldest entry is %v", first)
 	}
-	if a, b := strings.Join(told(theirs), "\n"), strings.Join(told(ours), "\n"); a != b {
-		t.Errorf("redis-server notes\n%s\nLarder\n%s", a, b)
+	if a, b := strings.Join(summarize(theirs), "\n"), strings.Join(summarize(ours), "\n"); a != b {
+		t.Errorf("redis-server logs\n%s\nLarder\n%s", a, b)
 	}
 	b.do("ACL LOG RESET")
 	if theirs, ours := b.do("ACL LOG"); theirs != ours {
@@ -436,38 +448,38 @@ func TestDenialsAreNoted(t *testing.T) {
 	}
 }
 
-// TestUsersAreNotOutdatedAfterARestart: what was decided while a node was away holds there from the first client on. Without a majority it
-// cannot know, and asks those whom it has let in once it does.
+// TestUsersAreNotOutdatedAfterARestart checks that a restarted node enforces the password changes that it missed, from its first client
+// on. If it starts without a quorum, it admits clients by its old users, and requires them to log in once it has caught up.
 func TestUsersAreNotOutdatedAfterARestart(t *testing.T) {
 	long.Test(t, "waits for several elections")
 	t.Parallel()
 	const noAuth = "-NOAUTH Authentication required.\r\n"
 	list := startThree(t)
 	for _, ts := range list {
-		servertest.Eventually(t, "the cluster's document has three voters", func() bool {
+		servertest.Eventually(t, "the cluster metadata has three voters", func() bool {
 			return !slices.ContainsFunc(ts.host.Node.All(), func(sh *node.Shard) bool { return voters(sh) != 3 })
 		})
 	}
-	again := func(i int) { list[i] = startFile(t, list[i].host.Config.File()) }
+	restart := func(i int) { list[i] = startFile(t, list[i].host.Config.File()) }
 	list[2].end(false)
 	list[0].dial().Must("ACL SETUSER default >old", "+OK\r\n")
 	list[0].end(false)
 	list[1].end(false)
-	again(2)
-	c, hears := list[2].dial(), list[2].dial()
+	restart(2)
+	c, subscriber := list[2].dial(), list[2].dial()
 	c.Must("PING", "+PONG\r\n")
-	hears.Must("SUBSCRIBE a", "*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n")
-	again(0)
-	servertest.Eventually(t, "who came in by outdated users has to log in", func() bool { return c.Do("PING") == noAuth })
-	hears.WantEnd()
+	subscriber.Must("SUBSCRIBE a", "*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n")
+	restart(0)
+	servertest.Eventually(t, "a client admitted under outdated users must log in", func() bool { return c.Do("PING") == noAuth })
+	subscriber.WantEnd()
 	c.Must("AUTH old", "+OK\r\n")
 
-	again(1)
+	restart(1)
 	list[2].end(false)
 	admin := list[0].dial()
 	admin.Must("AUTH old", "+OK\r\n")
 	servertest.Eventually(t, "the password is changed", func() bool { return admin.Do("ACL", "SETUSER", "default", "resetpass", ">new") == "+OK\r\n" })
-	again(2)
+	restart(2)
 	c = list[2].dial()
 	c.Must("AUTH old", wrongPass)
 	c.Must("AUTH new", "+OK\r\n")

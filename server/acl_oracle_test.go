@@ -14,7 +14,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// usersSay is a conversation of several connections about users. A number and a colon name the connection; \s is a space within a word.
+// usersSay is a script of ACL commands on several connections. A number and a colon select the connection; \s is a space
+// within an argument.
 const usersSay = `
 ACL WHOAMI
 ACL SETUSER alice on >pw ~k:* +get
@@ -226,7 +227,7 @@ ACL SETUSER default on nopass
 CONFIG GET acllog-max-len
 `
 
-// both are the same clients of redis-server and of Larder.
+// both has matching clients of a reference server and of Larder.
 type both struct {
 	theirs, ours func() *servertest.Client
 	theirC, ourC map[string]*servertest.Client
@@ -238,13 +239,13 @@ func newBoth(t *testing.T, options ...string) *both {
 	return b
 }
 
-// do says a line to both, and returns what they answer.
+// do sends a script line to both servers, and returns their replies.
 func (b *both) do(line string) (theirs, ours string) {
-	number, said, found := strings.Cut(line, ": ")
+	number, request, found := strings.Cut(line, ": ")
 	if !found || len(number) != 1 {
-		number, said = "0", line
+		number, request = "0", line
 	}
-	words := strings.Fields(said)
+	words := strings.Fields(request)
 	for i := range words {
 		words[i] = strings.ReplaceAll(words[i], `\s`, " ")
 	}
@@ -254,8 +255,9 @@ func (b *both) do(line string) (theirs, ours string) {
 	return b.theirC[number].Do(words...), b.ourC[number].Do(words...)
 }
 
-// TestUsersAreThoseOfRedis holds a conversation with redis-server and with Larder.
-func TestUsersAreThoseOfRedis(t *testing.T) {
+// TestACLCommandsMatchRedis checks that a script of ACL commands, logins and denied commands gets the same replies from
+// Larder as from redis-server.
+func TestACLCommandsMatchRedis(t *testing.T) {
 	t.Parallel()
 	b := newBoth(t)
 	for line := range strings.Lines(strings.TrimSpace(usersSay)) {
@@ -270,10 +272,10 @@ func TestUsersAreThoseOfRedis(t *testing.T) {
 	}
 }
 
-// newSentences has what redis-server 7.0 says of denials in the words of 7.2. The user is alice, and that of ACL DRYRUN bob, or as given.
-func newSentences(reply string) string { return newSentencesOn("bob", reply) }
+// newSentences rewrites the ACL denials of Redis 7.0 in the wording of 7.2. It assumes the user alice, and bob for ACL DRYRUN.
+func newSentences(reply string) string { return toRedis72DenialsFor("bob", reply) }
 
-func newSentencesOn(user, reply string) string {
+func toRedis72DenialsFor(user, reply string) string {
 	if _, text, isBulk := strings.Cut(reply, "\r\n"); isBulk && strings.HasPrefix(text, "This user has") {
 		text = "User " + user + strings.TrimPrefix(strings.TrimSuffix(text, "\r\n"), "This user")
 		return fmt.Sprintf("$%d\r\n%s\r\n", len(text), text)
@@ -287,7 +289,7 @@ func newSentencesOn(user, reply string) string {
 	).Replace(reply)
 }
 
-// sorted has the rules about single commands in one order: redis-server's is that of a hash table.
+// sorted sorts the rules for single commands, which redis-server lists in hash table order.
 func sorted(reply string) string {
 	rules := regexp.MustCompile(`([+-][a-z][a-z|0-9-]*)( [+-][a-z][a-z|0-9-]*)+`)
 	reply = rules.ReplaceAllStringFunc(reply, func(run string) string {
@@ -295,21 +297,21 @@ func sorted(reply string) string {
 		slices.Sort(words)
 		return strings.Join(words, " ")
 	})
-	reply = regexp.MustCompile(`ACL failure in script: User \w+ has no permissions to run the '[^']+' command`).ReplaceAllString(reply, deniedThen)
+	reply = regexp.MustCompile(`ACL failure in script: User \w+ has no permissions to run the '[^']+' command`).ReplaceAllString(reply, redis70ScriptDenial)
 	return regexp.MustCompile(`, on @user_script:\d+\.`).ReplaceAllString(reply, "")
 }
 
-// deniedThen is what redis-server 7.0 says of any command that a script's user may not run.
-const deniedThen = "The user executing the script can't run this command or subcommand"
+// redis70ScriptDenial is the error of Redis 7.0 for any command that a script's user may not run.
+const redis70ScriptDenial = "The user executing the script can't run this command or subcommand"
 
-// randomRules are what the rules of TestRandomRulesAreThoseOfRedis are made of.
+// randomRules are the rules from which TestRandomACLRulesMatchRedis chooses.
 var randomRules = strings.Fields(`on off nopass resetpass >a <a resetkeys resetchannels allkeys allchannels ~* &* ~k:* ~k:? ~[xy] %R~r* %W~w* %RW~b* %R~* &c &c* &[xy]
 	+@all -@all allcommands nocommands clearselectors skip-sanitize-payload sanitize-payload (~x) (+get) (%R~x&+get) +select|0 +select|1 -select -select|0 +config|get -config|get
 	+config -config +object|encoding +ping -ping +GET -Set +nosuch +xinfo|nosuch ~ & %R %RW~ %X~a +acl|setuser|x`)
 
-// TestRandomRulesAreThoseOfRedis applies the same rules in both servers, and asks both what the user may run then: every command, with random
-// arguments. What Larder says of the user has to make the same user of redis-server.
-func TestRandomRulesAreThoseOfRedis(t *testing.T) {
+// TestRandomACLRulesMatchRedis applies the same random ACL rules in Larder and redis-server, and compares ACL DRYRUN of every command
+// with random arguments. Larder's ACL LIST output must also create an equivalent user in redis-server.
+func TestRandomACLRulesMatchRedis(t *testing.T) {
 	t.Parallel()
 	theirs, ours := startRedis(t).dial(), start(t).dial()
 	random := rand.New(rand.NewPCG(1, 2))
@@ -343,7 +345,7 @@ func TestRandomRulesAreThoseOfRedis(t *testing.T) {
 		}
 		line := strings.Fields(parse(t, ours.Do("ACL", "LIST")).([]any)[1].(string))
 		if got := theirs.Do(append([]string{"ACL", "SETUSER", "copy", "reset"}, line[2:]...)...); got != "+OK\r\n" {
-			t.Fatalf("round %d, %q: redis-server does not take %q: %s", round, list, line, got)
+			t.Fatalf("round %d, %q: redis-server rejects %q: %s", round, list, line, got)
 		}
 		var asked [][]string
 		for _, name := range names {
@@ -353,23 +355,23 @@ func TestRandomRulesAreThoseOfRedis(t *testing.T) {
 			}
 			asked = append(asked, args)
 		}
-		dryRuns := func(c *servertest.Client, user string) (replies []string) { // as if each was about u
+		dryRuns := func(c *servertest.Client, user string) (replies []string) { // with the user's name normalized to u
 			var all strings.Builder
 			for _, args := range asked {
 				all.WriteString(servertest.Encode(append([]string{"ACL", "DRYRUN", user}, args...)...))
 			}
 			c.Send(all.String())
 			for range asked {
-				replies = append(replies, newSentencesOn("u", c.Reply()))
+				replies = append(replies, toRedis72DenialsFor("u", c.Reply()))
 			}
 			return replies
 		}
-		theirsSay, oursSay, copySays := dryRuns(theirs, "u"), dryRuns(ours, "u"), dryRuns(theirs, "copy")
+		theirReplies, ourReplies, copyReplies := dryRuns(theirs, "u"), dryRuns(ours, "u"), dryRuns(theirs, "copy")
 		for i, args := range asked {
-			a, b, c := theirsSay[i], oursSay[i], copySays[i]
-			// PFMERGE of one key is a command whose keys redis-server does not find, and so does not judge.
-			unjudged := a != b && strings.HasPrefix(theirs.Do(append([]string{"COMMAND", "GETKEYS"}, args...)...), "-ERR Invalid arguments")
-			if a != c || a != b && !unjudged {
+			a, b, c := theirReplies[i], ourReplies[i], copyReplies[i]
+			// redis-server does not find the keys of a PFMERGE with one key, and so does not check them.
+			keysNotFound := a != b && strings.HasPrefix(theirs.Do(append([]string{"COMMAND", "GETKEYS"}, args...)...), "-ERR Invalid arguments")
+			if a != c || a != b && !keysNotFound {
 				t.Errorf("round %d, %q, %q:\n ours         %q\n theirs       %q\n theirs of ours %q", round, list, args, b, a, c)
 			}
 		}

@@ -19,8 +19,9 @@ func noCommandFor(user, name string) string {
 	return "-NOPERM User " + user + " has no permissions to run the '" + name + "' command\r\n"
 }
 
-// TestUserHasItsRights is the way of a user, from ACL SETUSER to what is refused.
-func TestUserHasItsRights(t *testing.T) {
+// TestUserPermissionsAreEnforced checks that a new user can log in and run only the permitted commands on the permitted keys, that
+// changes apply at once, and that deleting the user closes its connection.
+func TestUserPermissionsAreEnforced(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	admin, alice := ts.dial(), ts.dial()
@@ -39,8 +40,9 @@ func TestUserHasItsRights(t *testing.T) {
 	admin.Must("ACL USERS", "*1\r\n$7\r\ndefault\r\n")
 }
 
-// TestRightsChangeTwiceAroundEXEC: one that is judged, waits, and is judged again answers by the rights as they are in the end.
-func TestRightsChangeTwiceAroundEXEC(t *testing.T) {
+// TestPausedExecUsesLatestPermissions checks that an EXEC that waits for CLIENT PAUSE is checked against the user's permissions at the
+// time when it finally runs.
+func TestPausedExecUsesLatestPermissions(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	admin, alice := ts.dial(), ts.dial()
@@ -65,8 +67,9 @@ func TestRightsChangeTwiceAroundEXEC(t *testing.T) {
 	}
 }
 
-// TestFailedChangeKeepsTheDefaultUser: CONFIG SET changes all or nothing, the password that only the users' document has included.
-func TestFailedChangeKeepsTheDefaultUser(t *testing.T) {
+// TestFailedConfigSetKeepsDefaultPassword checks that a CONFIG SET of requirepass and an invalid directive changes nothing, including a
+// password that was set by ACL SETUSER.
+func TestFailedConfigSetKeepsDefaultPassword(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	admin := ts.dial()
@@ -80,8 +83,9 @@ func TestFailedChangeKeepsTheDefaultUser(t *testing.T) {
 	c.Must("AUTH a", "+OK\r\n")
 }
 
-// TestKeysAreFoundAsHandlersFindThem: words of a command that are the names of keys, too, hide no key from the rights.
-func TestKeysAreFoundAsHandlersFindThem(t *testing.T) {
+// TestKeysNamedLikeOptionsDoNotBypassACL checks that key permissions are checked on the right arguments of SORT, XREADGROUP and MIGRATE,
+// even if other arguments look like option names.
+func TestKeysNamedLikeOptionsDoNotBypassACL(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	admin, alice := ts.dial(), ts.dial()
@@ -104,7 +108,8 @@ func TestKeysAreFoundAsHandlersFindThem(t *testing.T) {
 	}
 }
 
-// TestRulesForSearch checks rules for search commands that Larder has, and for those that it lacks.
+// TestRulesForSearch checks that ACL categories and subcommand rules apply to the FT.* commands, and that rules for search commands that
+// Larder lacks are accepted.
 func TestRulesForSearch(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()

@@ -15,7 +15,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestAnnouncedAddressIsListenedOn: what others are told is where the node is, whatever address it calls them from.
+// TestAnnouncedAddressIsListenedOn checks that the cluster address that a node announces is one that it listens on, even if it connects
+// to other nodes from a different one.
 func TestAnnouncedAddressIsListenedOn(t *testing.T) {
 	for _, c := range []struct{ bind, toMember, want string }{
 		{"*", "10.0.0.7:40000", "10.0.0.7:16379"},
@@ -34,9 +35,10 @@ func TestAnnouncedAddressIsListenedOn(t *testing.T) {
 	}
 }
 
-// TestTheClusterPortIsGuarded: what asks for other nodes needs something that they have to prove.
-func TestTheClusterPortIsGuarded(t *testing.T) {
-	for _, c := range []struct{ directives, says string }{
+// TestClusterPortRequiresAuthentication checks that the cluster port is opened only with cluster-secret or cluster TLS, and that
+// directives which need the port are rejected without adequate authentication.
+func TestClusterPortRequiresAuthentication(t *testing.T) {
+	for _, c := range []struct{ directives, wantErr string }{
 		{"", ""},
 		{"--cluster-enabled yes --shards 4", ""},
 		{"--requirepass p", ""},
@@ -55,26 +57,26 @@ func TestTheClusterPortIsGuarded(t *testing.T) {
 			t.Fatal(err)
 		}
 		v := loaded.Load()
-		if err := node.MayHavePeers(v); (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
+		if err := node.MayHavePeers(v); (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
 			t.Errorf("%s: %v", c.directives, err)
 		}
 		guarded := strings.Contains(c.directives, "secret") || strings.Contains(c.directives, "tls-cluster")
 		if a := node.AddressesOf(v, ""); (len(a.PeerBind) > 0) != guarded {
-			t.Errorf("%s: it would listen on %q", c.directives, a.PeerBind)
+			t.Errorf("%s: the cluster port would listen on %q", c.directives, a.PeerBind)
 		}
 	}
 }
 
-// TestStrangersGetNothingFromTheClusterPort: a node without a secret has none, and one with a secret tells who speaks the
-// protocol, but does not know it, nothing either. The password would be no hindrance there.
-func TestStrangersGetNothingFromTheClusterPort(t *testing.T) {
+// TestClusterPortRejectsPeersWithoutSecret checks that a node without a cluster secret opens no cluster port, and that a node with one
+// refuses every service to a peer that knows only the client password.
+func TestClusterPortRejectsPeersWithoutSecret(t *testing.T) {
 	port, other := servertest.FreePort(t), servertest.FreePort(t)
 	alone := start(t, fmt.Sprintf("port %d", port), "requirepass p")
 	if alone.host.Node.Member.Endpoint != nil {
-		t.Errorf("it has a cluster port at %s", alone.host.Node.Member.Endpoint.Addr())
+		t.Errorf("the node has a cluster port at %s", alone.host.Node.Member.Endpoint.Addr())
 	}
 	if address, _, err := node.Where(context.Background(), net.JoinHostPort("127.0.0.1", strconv.Itoa(port))); err != nil || address != "" {
-		t.Errorf("it says that its cluster port is at %q: %v", address, err)
+		t.Errorf("the node reports a cluster port at %q: %v", address, err)
 	}
 	ts := start(t, fmt.Sprintf("cluster-port %d", other), "cluster-secret s", "requirepass p")
 	stranger, err := peer.Listen(peer.Options{Bind: []string{"127.0.0.1"}, Secret: "p", NodeID: func() string { return "stranger" },

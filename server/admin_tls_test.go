@@ -12,6 +12,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
+// TestAdminAPIAndConsoleOverTLS checks that the admin API over TLS needs both a client certificate and the admin token or a password,
+// and accepts no JWT. The console's login cookie must be Secure and HttpOnly.
 func TestAdminAPIAndConsoleOverTLS(t *testing.T) {
 	t.Parallel()
 	port := servertest.FreePort(t)

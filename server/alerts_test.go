@@ -19,11 +19,11 @@ import (
 
 const alertRules = "../deploy/alerts.yml"
 
-// scrape is what a server's /metrics answers, with replacements in what INFO says.
-func scrape(ts *testServer, instead ...string) string {
+// scrape returns a server's /metrics, after applying pairs of replacements to its INFO output.
+func scrape(ts *testServer, replacements ...string) string {
 	source := ts.metricsSource()
 	info := source.Info
-	source.Info = func() string { return strings.NewReplacer(instead...).Replace(info()) }
+	source.Info = func() string { return strings.NewReplacer(replacements...).Replace(info()) }
 	w := httptest.NewRecorder()
 	metrics.Handler(source).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", http.NoBody))
 	return w.Body.String()
@@ -44,18 +44,18 @@ func scrapeUntil(t *testing.T, ts *testServer, lines ...string) (text string) {
 	return text
 }
 
-// alarm is a situation in which an alert fires.
-type alarm struct {
-	alert   string // empty: none fires
+// alertCase is a set of scraped metrics with the alert that they must trigger.
+type alertCase struct {
+	alert   string // empty if no alert may fire
 	scrapes []string
-	// later are the values of series, by the beginning of their lines, as time goes on; all others stay as they were scraped.
+	// later maps the prefix of a series to its values over time. All other series keep their scraped value.
 	later map[string]string
 }
 
 var sample = regexp.MustCompile(`(?m)^((?:larder_|redis_rdb_)\w+)(?:\{(.*)\})? (\S+)$`)
 
-// test writes the alarm as a test of promtool: half an hour after the scrape, the alert fires.
-func (a *alarm) test(to *strings.Builder) {
+// test writes the case as a promtool unit test, which checks the alert an hour after the scrape.
+func (a *alertCase) test(to *strings.Builder) {
 	fmt.Fprintf(to, "- name: %q\n  interval: 1m\n  input_series:\n", a.alert)
 	for instance, text := range a.scrapes {
 		for _, s := range sample.FindAllStringSubmatch(text, -1) {
@@ -81,7 +81,8 @@ func (a *alarm) test(to *strings.Builder) {
 	fmt.Fprintf(to, "  promql_expr_test:\n  - {expr: 'clamp_max(count(ALERTS{alertname=\"%s\",alertstate=\"firing\"}), 1)', eval_time: 60m, exp_samples: [{labels: '{}', value: 1}]}\n", a.alert)
 }
 
-// TestAlerts provokes each alert of deploy/alerts.yml, and has Prometheus's own tool judge by what servers really say.
+// TestAlerts checks that each alert in deploy/alerts.yml fires on the metrics of servers in the matching state, and that none fires for
+// a healthy server. promtool evaluates the rules.
 func TestAlerts(t *testing.T) {
 	long.Test(t, "loses nodes, disks and backups, and waits until each alert is raised")
 	t.Parallel()
@@ -96,7 +97,7 @@ func TestAlerts(t *testing.T) {
 	if out, err := exec.Command(promtool, "check", "rules", rules).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	alarms := provoke(t)
+	alarms := provokeAlerts(t)
 	text, known := &strings.Builder{}, map[string]bool{}
 	fmt.Fprintf(text, "rule_files: [%q]\nevaluation_interval: 1m\ntests:\n", rules)
 	for _, a := range alarms {
@@ -116,17 +117,17 @@ func TestAlerts(t *testing.T) {
 	}
 	for _, name := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(string(written), -1) {
 		if !known[name[1]] {
-			t.Errorf("nothing provokes %s", name[1])
+			t.Errorf("no case triggers %s", name[1])
 		}
 	}
 }
 
-// provoke brings servers into the situations that the alerts are for.
-func provoke(t *testing.T) []alarm {
+// provokeAlerts puts servers into the states that the alerts detect, and returns their metrics.
+func provokeAlerts(t *testing.T) []alertCase {
 	t.Helper()
 	alone := start(t)
 	healthy := scrapeUntil(t, alone, "larder_disk_size_bytes [1-9].*")
-	room := map[string]string{"larder_disk_left_bytes": "1e18x120"} // whatever the disk of this machine has
+	room := map[string]string{"larder_disk_left_bytes": "1e18x120"} // independent of this machine's disk
 	full := scrapeUntil(t, start(t, "maxdisk 1"), "larder_disk_full 1", "larder_disk_left_bytes 0", "larder_disk_size_bytes 1")
 	archives := start(t, "backup-to /proc/no-such-folder", "backup-interval 1")
 	archives.dial().Must("SET a 1", "+OK\r\n")
@@ -139,7 +140,7 @@ func provoke(t *testing.T) []alarm {
 	stuck := scrapeUntil(t, feeding, `larder_feed_full{.*,feed="f"} 1`, `larder_feed_lag_records{.*} 1`)
 
 	three := startThree(t)
-	if _, err := three[0].host.Node.Member.Meta.Load().Do(t.Context(), cluster.SetReadReplicas{Replicas: 1}); err != nil { // there is no node for it
+	if _, err := three[0].host.Node.Member.Meta.Load().Do(t.Context(), cluster.SetReadReplicas{Replicas: 1}); err != nil { // no node is available for the read replica
 		t.Fatal(err)
 	}
 	unread := scrapeUntil(t, three[0], `larder_shard_read_replicas_wanted{.*,shard="1"} 1`, `larder_shard_read_replicas{.*,shard="1"} 0`)
@@ -147,7 +148,7 @@ func provoke(t *testing.T) []alarm {
 	away := scrapeUntil(t, three[0], `larder_shard_silent_replicas{.*,shard="1"} 1`)
 	three[1].end(false)
 	leaderless := scrapeUntil(t, three[0], `larder_shard_leader{.*,shard="1"} 0`)
-	return []alarm{
+	return []alertCase{
 		{scrapes: []string{healthy}, later: room},
 		{alert: "LarderIsDown", scrapes: []string{healthy}, later: map[string]string{"up": "1x5 0x120", "larder_": "1x5 _x120", "redis_": "1x5 _x120"}},
 		{alert: "LarderShardHasNoLeader", scrapes: []string{leaderless, healthy}},

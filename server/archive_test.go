@@ -19,11 +19,11 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// slowBucket answers nothing while it is held, as a file system may that is away: it does not even hear that nobody waits.
+// slowBucket blocks all uploads while it is held, and ignores cancellation, like an unreachable file system.
 type slowBucket struct {
 	*buckettest.Memory
 	held atomic.Pointer[chan struct{}]
-	puts atomic.Int32 // that wait
+	puts atomic.Int32 // the number of blocked uploads
 }
 
 func (b *slowBucket) Put(ctx context.Context, name string, data []byte, ifAbsent bool) error {
@@ -35,7 +35,7 @@ func (b *slowBucket) Put(ctx context.Context, name string, data []byte, ifAbsent
 	return b.Memory.Put(ctx, name, data, ifAbsent)
 }
 
-// hold has it answer nothing until the function that it returns is called.
+// hold blocks uploads until the returned function is called.
 func (b *slowBucket) hold() (release func()) {
 	until := make(chan struct{})
 	b.held.Store(&until)
@@ -45,22 +45,22 @@ func (b *slowBucket) hold() (release func()) {
 	})
 }
 
-// keepIn has nodes that a test starts find a bucket by any name but "nowhere".
+// keepIn makes every backup location except "nowhere" resolve to b, for the duration of the test.
 func keepIn(t *testing.T, b backup.Bucket) {
 	t.Helper()
 	before := node.OpenBucket
 	t.Cleanup(func() { node.OpenBucket = before })
-	node.OpenBucket = func(place string) (backup.Bucket, error) {
-		if place == "nowhere" {
-			return nil, errors.New("there is no such place")
+	node.OpenBucket = func(location string) (backup.Bucket, error) {
+		if location == "nowhere" {
+			return nil, errors.New("no such location")
 		}
 		return b, nil
 	}
 }
 
-// TestLogIsKeptWhileTheBucketHangs: three nodes are written to while the bucket answers nothing and leaders change. All of it
-// is there in the end, as the leaders have it.
-func TestLogIsKeptWhileTheBucketHangs(t *testing.T) {
+// TestArchivedLogIsCompleteAfterBucketHangs checks that writes succeed while backup storage hangs and leaders change, and that the
+// archived log finally matches the leaders' logs.
+func TestArchivedLogIsCompleteAfterBucketHangs(t *testing.T) {
 	long.Test(t, "waits until requests to a bucket time out")
 	b := &slowBucket{Memory: &buckettest.Memory{}}
 	keepIn(t, b)
@@ -78,7 +78,7 @@ func TestLogIsKeptWhileTheBucketHangs(t *testing.T) {
 		release := b.hold()
 		defer release()
 		write(3 * round)
-		servertest.Eventually(t, "somebody waits for the bucket", func() bool { return b.puts.Load() > 0 })
+		servertest.Eventually(t, "an upload is blocked", func() bool { return b.puts.Load() > 0 })
 		write(3*round + 1)
 		if round == 1 {
 			release()
@@ -87,7 +87,7 @@ func TestLogIsKeptWhileTheBucketHangs(t *testing.T) {
 			for _, sh := range ts.host.Node.Local() {
 				if sh.Group.CanRead() {
 					if err := sh.Group.TransferToFurthest(); err != nil {
-						t.Log("nobody else leads yet: ", err)
+						t.Log("leadership transfer failed: ", err)
 					}
 				}
 			}
@@ -98,13 +98,13 @@ func TestLogIsKeptWhileTheBucketHangs(t *testing.T) {
 		}
 		release()
 	}
-	place, err := backup.Open(context.Background(), b)
+	location, err := backup.Open(context.Background(), b)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, shard := range list[0].host.Node.Member.View().Document.Shards {
 		var leader *node.Shard
-		servertest.Eventually(t, "all is there", func() bool {
+		servertest.Eventually(t, "the whole log is archived", func() bool {
 			for _, ts := range list {
 				for _, l := range ts.host.Node.ArchivedLogs() {
 					sh := ts.host.Node.Shard(l.Shard)
@@ -116,7 +116,7 @@ func TestLogIsKeptWhileTheBucketHangs(t *testing.T) {
 			}
 			return false
 		})
-		got, err := buckettest.Log(context.Background(), place, list[0].host.Node.Member.ID.Cluster, shard.ID)
+		got, err := buckettest.Log(context.Background(), location, list[0].host.Node.Member.ID.Cluster, shard.ID)
 		if err != nil || len(got) < 1800 || got[0].Index > 2 {
 			t.Fatalf("%d entries of shard %d, %v", len(got), shard.ID, err)
 		}
@@ -126,15 +126,15 @@ func TestLogIsKeptWhileTheBucketHangs(t *testing.T) {
 		}
 		for i, e := range got {
 			if e.Index != want[i].Index || e.Term != want[i].Term || want[i].Type == raft.LogCommand && !bytes.Equal(e.Data, want[i].Data) {
-				t.Fatalf("entry %d of term %d is not what the leader has", e.Index, e.Term)
+				t.Fatalf("archived entry %d of term %d differs from the leader's", e.Index, e.Term)
 			}
 		}
 	}
 }
 
-// TestArchiveOfALoneNode: what a node had not sent when it ended stays in its log until it is there, whatever checkpoints come
-// before. The place can be changed while it runs, and a wrong one disturbs nobody.
-func TestArchiveOfALoneNode(t *testing.T) {
+// TestUnarchivedLogSurvivesRestarts checks that a single node keeps log entries across checkpoints and restarts until they are archived.
+// The backup location can be changed at run time, and an invalid one does not affect writes.
+func TestUnarchivedLogSurvivesRestarts(t *testing.T) {
 	b := &slowBucket{Memory: &buckettest.Memory{}}
 	keepIn(t, b)
 	dir := t.TempDir()
@@ -156,11 +156,11 @@ func TestArchiveOfALoneNode(t *testing.T) {
 		if n == 1 {
 			servertest.Eventually(t, "the node waits for the bucket", func() bool { return b.puts.Load() > 0 })
 		}
-		if n < 2 { // it stops all the same
+		if n < 2 { // a hanging upload must not prevent the shutdown
 			s.end(true)
 			continue
 		}
-		figure := func(name, want string) {
+		wantInfo := func(name, want string) {
 			t.Helper()
 			servertest.Eventually(t, name+" is "+want, func() bool {
 				_, rest, _ := strings.Cut(c.Do("INFO", "persistence"), "\r\n"+name+":")
@@ -168,30 +168,30 @@ func TestArchiveOfALoneNode(t *testing.T) {
 				return got == want
 			})
 		}
-		sent := func(entries int) {
+		wantArchived := func(entries int) {
 			t.Helper()
-			servertest.Eventually(t, "all is there", func() bool {
+			servertest.Eventually(t, "the whole log is archived", func() bool {
 				l := s.host.Node.ArchivedLogs()
 				return len(l) == 1 && l[0].Index == s.host.Node.Sole().Group.Settled()
 			})
-			place, err := backup.Open(context.Background(), b)
+			location, err := backup.Open(context.Background(), b)
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, err := buckettest.Log(context.Background(), place, s.host.Node.Member.ID.Cluster, 1)
+			got, err := buckettest.Log(context.Background(), location, s.host.Node.Member.ID.Cluster, 1)
 			if err != nil || len(got) < entries || got[0].Index != 1 {
 				t.Fatalf("%d entries: %v", len(got), err)
 			}
 		}
-		sent(300)
-		figure("backup_log_behind_seconds", "0")
+		wantArchived(300)
+		wantInfo("backup_log_behind_seconds", "0")
 		c.Must("CONFIG SET backup-to nowhere", "+OK\r\n")
-		figure("backup_log_last_error", "invalid backup location: there is no such place")
+		wantInfo("backup_log_last_error", "invalid backup location: no such location")
 		c.Must("SET later x", "+OK\r\n")
 		c.Must("CONFIG SET backup-to another", "+OK\r\n")
-		figure("backup_log_last_error", "")
-		sent(301)
+		wantInfo("backup_log_last_error", "")
+		wantArchived(301)
 		c.Must("CONFIG SET backup-log-interval 0", "+OK\r\n")
-		figure("backup_log_behind_seconds", "-1")
+		wantInfo("backup_log_behind_seconds", "-1")
 	}
 }

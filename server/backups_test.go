@@ -16,11 +16,12 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestBackupTo has a server take backups by itself, and another one begin with the last of them.
+// TestBackupTo checks that a server with backup-to takes a backup automatically and on request, that the admin API lists and deletes
+// backups, and that a new server can restore the latest one.
 func TestBackupTo(t *testing.T) {
-	place := filepath.Join(t.TempDir(), "place")
+	location := filepath.Join(t.TempDir(), "place")
 	port := servertest.FreePort(t)
-	s := start(t, fmt.Sprintf("admin-port %d", port), "backup-to "+place, "enable-protected-configs yes")
+	s := start(t, fmt.Sprintf("admin-port %d", port), "backup-to "+location, "enable-protected-configs yes")
 	c := s.dial()
 	info := func() map[string]string { return infoFields(c.Do("INFO", "persistence")) }
 	waitFor := func(what string, is func() bool) {
@@ -53,18 +54,19 @@ func TestBackupTo(t *testing.T) {
 		t.Error(err)
 	}
 	if err := call("GET", cluster.BackupPath(list[0].Name), nil); err == nil || !strings.Contains(err.Error(), "no such backup") {
-		t.Errorf("it was deleted: %v", err)
+		t.Errorf("the deleted backup: got %v, want \"no such backup\"", err)
 	}
 	if err := call("GET", cluster.BackupPath(begun.Name), nil); err != nil {
 		t.Error(err)
 	}
-	c.Must("CONFIG SET backup-to "+place+"/larder.json", "+OK\r\n")
-	waitFor("a place that is none", func() bool { return strings.Contains(info()["backup_last_error"], "larder.json") })
+	c.Must("CONFIG SET backup-to "+location+"/larder.json", "+OK\r\n")
+	waitFor("an invalid location is reported", func() bool { return strings.Contains(info()["backup_last_error"], "larder.json") })
 	s.end(false)
-	start(t, "restore-from "+place).dial().Must("GET key", "$5\r\nvalue\r\n")
+	start(t, "restore-from "+location).dial().Must("GET key", "$5\r\nvalue\r\n")
 }
 
-// A full cache evicts keys to make room for retained log, so a backup must not leave any behind.
+// TestBackupReleasesTheLog checks that a finished backup no longer retains the log, unless it is meant to seed a standby. A full cache
+// would evict keys to make room for retained log.
 func TestBackupReleasesTheLog(t *testing.T) {
 	port := servertest.FreePort(t)
 	s := start(t, fmt.Sprintf("admin-port %d", port), "enable-protected-configs yes")

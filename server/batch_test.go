@@ -8,23 +8,23 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestEntriesAreBounded: what no entry can hold is refused before it comes near the log, for certain, and what is within
-// bounds does not meet them because of what else goes in the same batch.
-func TestEntriesAreBounded(t *testing.T) {
+// TestOversizedCommandsAreRejectedBeforeTheLog checks that a command or transaction that exceeds the maximum entry size gets a definite
+// error, while smaller ones succeed even if together they exceed it.
+func TestOversizedCommandsAreRejectedBeforeTheLog(t *testing.T) {
 	before := node.MostEntry
 	t.Cleanup(func() { node.MostEntry = before })
 	node.MostEntry = 64 << 10
 	ts := start(t)
 	c := ts.dial()
-	half, whole := strings.Repeat("h", 40<<10), strings.Repeat("w", 64<<10)
+	half, oversized := strings.Repeat("h", 40<<10), strings.Repeat("w", 64<<10)
 	c.Send(strings.Repeat(servertest.Encode("SET", "k", half), 20))
 	for range 20 {
 		c.Want("+OK\r\n")
 	}
-	if got := c.Do("SET", "k", whole); got != "-ERR the command is too large for the log\r\n" {
+	if got := c.Do("SET", "k", oversized); got != "-ERR the command is too large for the log\r\n" {
 		t.Errorf("%.100q", got)
 	}
-	c.Must("SET k v", "+OK\r\n") // whoever leads does so still
+	c.Must("SET k v", "+OK\r\n") // the node is still the leader
 	c.Must("MULTI", "+OK\r\n")
 	if got := c.Do("SET", "k", half); got != "+QUEUED\r\n" {
 		t.Errorf("%.100q", got)
@@ -36,7 +36,7 @@ func TestEntriesAreBounded(t *testing.T) {
 		t.Errorf("%.100q", got)
 	}
 	c.Must("GET k", "$1\r\nv\r\n")
-	for range 3 { // with watched keys they go through the lane, and together if they may
+	for range 3 { // transactions with watched keys go through the lane, which also batches them
 		c.Send(servertest.Encode("WATCH", "w") + servertest.Encode("MULTI") + servertest.Encode("SET", "k", half) + servertest.Encode("EXEC"))
 		c.Want("+OK\r\n")
 		c.Want("+OK\r\n")

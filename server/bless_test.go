@@ -8,7 +8,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestBlessedKeysAreNotEvicted: they outlast all others. Where none else is left, writes are refused until one may go again.
+// TestBlessedKeysAreNotEvicted checks that keys protected by BLESS survive eviction. If only protected keys remain, writes are refused
+// until some protection is cleared.
 func TestBlessedKeysAreNotEvicted(t *testing.T) {
 	t.Parallel()
 	ts := start(t, policy("allkeys-lru")...)
@@ -37,5 +38,5 @@ func TestBlessedKeysAreNotEvicted(t *testing.T) {
 	for i := range 1000 {
 		c.Do("BLESS", "CLEAR", fmt.Sprint("all:", i), "NO-EVICT")
 	}
-	servertest.Eventually(t, "keys that may go again make room", func() bool { return c.Do("SET", "new", text) == "+OK\r\n" })
+	servertest.Eventually(t, "unprotected keys are evicted to make room", func() bool { return c.Do("SET", "new", text) == "+OK\r\n" })
 }

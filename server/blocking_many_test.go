@@ -7,15 +7,16 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestMovesOfSeveralWait: BLMOVEM with EXACTLY waits until there are enough elements, whichever command brings them, and holds up nobody else.
-func TestMovesOfSeveralWait(t *testing.T) {
+// TestBlockingMovesOfSeveralElements checks that BLMOVEM and BZMOVE are served by any command that adds enough elements. A BLMOVEM
+// EXACTLY that needs more does not hold up other blocked clients.
+func TestBlockingMovesOfSeveralElements(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	do := ts.dial()
 	array := func(elements ...string) string {
 		return servertest.Line(strings.Join(elements, " "))
 	}
-	for _, c := range []struct{ blocked, first, last, want, look, left string }{
+	for _, c := range []struct{ blocked, first, last, want, check, left string }{
 		{"BLMOVEM s d LEFT RIGHT 0 EXACTLY 3 BULK", "RPUSH s 1 2", "RPUSH s 3 4", array("1", "2", "3"), "LRANGE s 0 -1", array("4")},
 		{"BLMOVEM s d LEFT LEFT 0 EXACTLY 3 OBO", "RPUSH s 1 2", "LINSERT s BEFORE 2 x", array("2", "x", "1"), "LRANGE d 0 -1", array("2", "x", "1")},
 		{"BLMOVEM s d RIGHT LEFT 0 EXACTLY 2 BULK", "RPUSH s 1", "EVAL return(redis.call('RPUSH',KEYS[1],2)) 1 s", array("1", "2"), "EXISTS s", ":0\r\n"},
@@ -37,7 +38,7 @@ func TestMovesOfSeveralWait(t *testing.T) {
 		if got := blocked.Reply(); got != c.want {
 			t.Errorf("%s, after %s: %q, want %q", c.blocked, c.last, got, c.want)
 		}
-		do.Must(c.look, c.left)
+		do.Must(c.check, c.left)
 	}
 	do.Must("DEL s d", ":1\r\n")
 	many, few := ts.dial(), ts.dial()
@@ -55,20 +56,21 @@ func TestMovesOfSeveralWait(t *testing.T) {
 	}
 }
 
-// TestClaimsWait: XREADGROUP with BLOCK and CLAIM gets what becomes old enough while it waits, and what is given back.
-func TestClaimsWait(t *testing.T) {
+// TestBlockedClaimWakesUp checks that XREADGROUP with BLOCK and CLAIM returns when a pending message becomes idle long enough, is
+// released by XNACK, or a new one arrives.
+func TestBlockedClaimWakesUp(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	do := ts.dial()
 	do.Must("XGROUP CREATE s g 0 MKSTREAM", "+OK\r\n")
 	do.Must("XADD s 1-0 n 1", "$3\r\n1-0\r\n")
 	for _, c := range []struct{ claim, then string }{
-		{"CLAIM 50", "PING"},                                // it was pending before the client came
-		{"CLAIM 1000000", "XNACK s g FAIL IDS 1 1-0"},       // it is given back meanwhile
-		{"CLAIM 1000000 COUNT 5", "XADD s 2-0 n 2"},         // something new comes
+		{"CLAIM 50", "PING"},                                // the message was already pending
+		{"CLAIM 1000000", "XNACK s g FAIL IDS 1 1-0"},       // the message is released during the wait
+		{"CLAIM 1000000 COUNT 5", "XADD s 2-0 n 2"},         // a new message arrives
 		{"CLAIM 30 MAXCOUNT 1", "PING"},                     // only one may be claimed
-		{"CLAIM 1000000", "XNACK s g SILENT IDS 1 1-0"},     // again
-		{"NOACK CLAIM 1000000", "XNACK s g FAIL IDS 1 1-0"}, // and again
+		{"CLAIM 1000000", "XNACK s g SILENT IDS 1 1-0"},     // released silently
+		{"NOACK CLAIM 1000000", "XNACK s g FAIL IDS 1 1-0"}, // claimed with NOACK
 	} {
 		do.Do(strings.Fields("XREADGROUP GROUP g other STREAMS s >")...)
 		waiter := ts.dial()

@@ -17,8 +17,9 @@ import (
 	"github.com/larder-db/larder/server/transport"
 )
 
-// TestBlockedAtAnotherNode has clients of a node that does not lead wait at the leader.
-func TestBlockedAtAnotherNode(t *testing.T) {
+// TestBlockingCommandsThroughFollower checks that blocking commands that a follower forwards are served in order with those of the
+// leader's own clients, and time out normally.
+func TestBlockingCommandsThroughFollower(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
 	a, b, c := follower.dial(), leader.dial(), follower.dial()
@@ -36,7 +37,7 @@ func TestBlockedAtAnotherNode(t *testing.T) {
 	a.Must("BLPOP k 0", "*2\r\n$1\r\nk\r\n$1\r\n3\r\n")
 }
 
-// startSocketPair is startPair over sockets, which have two sides to end.
+// startSocketPair is like startPair, but forwards over sockets, whose two directions can be closed separately.
 func startSocketPair(t *testing.T) (leader, follower *testServer) {
 	t.Helper()
 	leader, follower = startPair(t)
@@ -52,8 +53,9 @@ func startSocketPair(t *testing.T) (leader, follower *testServer) {
 	return leader, follower
 }
 
-// TestUnblockedAtAnotherNode: CLIENT UNBLOCK ends the wait of a client whose command the leader runs, and what follows it is run.
-func TestUnblockedAtAnotherNode(t *testing.T) {
+// TestClientUnblockThroughFollower checks that CLIENT UNBLOCK on a follower ends a wait that was forwarded to the leader, and that the
+// client's pipelined commands then run.
+func TestClientUnblockThroughFollower(t *testing.T) {
 	t.Parallel()
 	leader, follower := startSocketPair(t)
 	a, b := follower.dial(), follower.dial()
@@ -74,11 +76,11 @@ func TestUnblockedAtAnotherNode(t *testing.T) {
 	a.Want("*2\r\n$1\r\nk\r\n$1\r\n1\r\n")
 }
 
-// TestKeysToWaitForAreBounded as those of WATCH are.
-func TestKeysToWaitForAreBounded(t *testing.T) {
+// TestBlockingKeysAreLimited checks that BLPOP and XREAD may block on at most 65,536 keys.
+func TestBlockingKeysAreLimited(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
-	const most = 1 << 16
+	const maxKeys = 1 << 16
 	wait := func(n int, before string, after ...string) string {
 		words := strings.Fields(before)
 		for i := range n {
@@ -86,20 +88,20 @@ func TestKeysToWaitForAreBounded(t *testing.T) {
 		}
 		return c.Do(append(words, after...)...)
 	}
-	ids := slices.Repeat([]string{"$"}, most+1)
+	ids := slices.Repeat([]string{"$"}, maxKeys+1)
 	const tooMany = "-ERR too many keys to wait for\r\n"
 	for name, got := range map[string][2]string{
-		"BLPOP": {wait(most, "BLPOP", "0.01"), wait(most+1, "BLPOP", "0.01")},
-		"XREAD": {wait(most, "XREAD BLOCK 1 STREAMS", ids[1:]...), wait(most+1, "XREAD BLOCK 1 STREAMS", ids...)},
+		"BLPOP": {wait(maxKeys, "BLPOP", "0.01"), wait(maxKeys+1, "BLPOP", "0.01")},
+		"XREAD": {wait(maxKeys, "XREAD BLOCK 1 STREAMS", ids[1:]...), wait(maxKeys+1, "XREAD BLOCK 1 STREAMS", ids...)},
 	} {
 		if got != [2]string{"*-1\r\n", tooMany} {
-			t.Errorf("%s is answered %q", name, got)
+			t.Errorf("%s: got %q", name, got)
 		}
 	}
 }
 
-// TestBlockedWhileSlotsMove has a client wait for a key whose shard is lent to another node.
-func TestBlockedWhileSlotsMove(t *testing.T) {
+// TestBlockedClientIsRedirectedWhenShardMoves checks that a blocked client gets MOVED when its key's shard moves to another node.
+func TestBlockedClientIsRedirectedWhenShardMoves(t *testing.T) {
 	t.Parallel()
 	ts := startSplit(t)
 	c := ts.dial()
@@ -111,11 +113,12 @@ func TestBlockedWhileSlotsMove(t *testing.T) {
 	ts.lend(gone, "there:2")
 	servertest.CloseShard(t, ts.host.Node, gone)
 	if got := c.Reply(); !strings.HasPrefix(got, "-MOVED ") || !strings.HasSuffix(got, " there:2\r\n") {
-		t.Errorf("the client is told %q", got)
+		t.Errorf("got %q, want MOVED", got)
 	}
 }
 
-// TestEachElementHasOneConsumer has clients take elements in all ways, and give up, and go, while others add them.
+// TestEachElementHasOneConsumer checks that no list element is delivered twice while producers push and blocked consumers pop, time out
+// and disconnect. Only elements in unread replies may be lost.
 func TestEachElementHasOneConsumer(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -124,7 +127,7 @@ func TestEachElementHasOneConsumer(t *testing.T) {
 	t.Logf("seed %d", seed)
 	var mu sync.Mutex
 	taken := map[string]int{}
-	unread := 0 // commands whose clients went before the reply
+	unread := 0 // an upper bound on the elements in replies that were never read
 	var work, feeding sync.WaitGroup
 	stop := make(chan struct{})
 	for i := range consumers {
@@ -175,7 +178,7 @@ func TestEachElementHasOneConsumer(t *testing.T) {
 	}
 	feeding.Wait()
 	c := ts.dial()
-	servertest.Eventually(t, "all is taken", func() bool { return c.Do("EXISTS", "q0", "q1") == ":0\r\n" })
+	servertest.Eventually(t, "the lists are empty", func() bool { return c.Do("EXISTS", "q0", "q1") == ":0\r\n" })
 	close(stop)
 	work.Wait()
 	mu.Lock()
@@ -188,5 +191,5 @@ func TestEachElementHasOneConsumer(t *testing.T) {
 			t.Errorf("%s was taken %d times", e, n)
 		}
 	}
-	servertest.Eventually(t, "nobody waits any more", func() bool { return ts.host.Node.Sole().Waiters.Figures() == 0 })
+	servertest.Eventually(t, "no client is blocked", func() bool { return ts.host.Node.Sole().Waiters.Figures() == 0 })
 }

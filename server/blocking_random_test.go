@@ -11,8 +11,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// jobs are elements that clients add, take, move and delete in all ways. In the end each one that was added is found exactly once: with who
-// has taken or deleted it, or in a key.
+// jobs tracks the elements that clients add, pop, move and delete. In the end, each must have been found exactly once: in
+// a reply or in a key.
 type jobs struct {
 	ts *testServer
 	sync.Mutex
@@ -20,7 +20,7 @@ type jobs struct {
 	found map[string]int
 }
 
-// jobQueues are lists that clients wait for, kept is where some move elements to, and ranked is a sorted set that they wait for.
+// jobQueues are the lists on which clients block. They also move elements to the list "kept", and block on the sorted set "ranked".
 var jobQueues = []string{"q0", "q1", "q2"}
 
 func (j *jobs) find(elements ...string) {
@@ -31,8 +31,8 @@ func (j *jobs) find(elements ...string) {
 	}
 }
 
-// jobber is one of the clients.
-type jobber struct {
+// jobClient is one of the clients.
+type jobClient struct {
 	*jobs
 	*servertest.Client
 	rng    *rand.Rand
@@ -40,7 +40,7 @@ type jobber struct {
 	number int
 }
 
-func (c *jobber) dial() {
+func (c *jobClient) dial() {
 	conn, err := net.Dial("unix", c.ts.path)
 	if err != nil {
 		panic(err)
@@ -48,8 +48,8 @@ func (c *jobber) dial() {
 	c.Client = servertest.NewClient(c.ts.t, conn)
 }
 
-// next is the name of a new element, which the caller is about to add.
-func (c *jobber) next() string {
+// next registers and returns the name of a new element, which the caller must add.
+func (c *jobClient) next() string {
 	c.number++
 	job := fmt.Sprintf("job-%s-%d", c.name, c.number)
 	c.Lock()
@@ -59,7 +59,7 @@ func (c *jobber) next() string {
 }
 
 // add adds an element or two.
-func (c *jobber) add() {
+func (c *jobClient) add() {
 	q := jobQueues[c.rng.IntN(len(jobQueues))]
 	switch c.rng.IntN(6) {
 	case 0:
@@ -75,15 +75,15 @@ func (c *jobber) add() {
 		for range 4 {
 			c.Reply()
 		}
-	case 5: // whoever waits has to have it before the next command of the pipeline
+	case 5: // a blocked client must be served before the next command of the pipeline
 		c.Send(servertest.Pipeline(fmt.Sprintf("RPUSH %s %s\nLPOP %s", q, c.next(), q)))
 		c.Reply()
 		c.find(elementsOf(c.Reply())...)
 	}
 }
 
-// take takes elements, or gives up soon.
-func (c *jobber) take() {
+// take pops elements with a short timeout.
+func (c *jobClient) take() {
 	q, other := jobQueues[c.rng.IntN(len(jobQueues))], jobQueues[c.rng.IntN(len(jobQueues))]
 	wait := fmt.Sprintf("%.3f", 0.001+c.rng.Float64()/20)
 	line := []string{
@@ -96,8 +96,8 @@ func (c *jobber) take() {
 	c.find(elementsOf(c.Do(strings.Fields(line)...))...)
 }
 
-// move has an element moved, and may go before it is. So nothing is lost with the connection.
-func (c *jobber) move() {
+// move moves elements between lists, and may disconnect before the reply. That must not lose an element.
+func (c *jobClient) move() {
 	from, to := jobQueues[c.rng.IntN(len(jobQueues))], append(jobQueues, "kept")[c.rng.IntN(len(jobQueues)+1)]
 	line := "BLMOVE " + from + " " + to + " LEFT RIGHT 0.02"
 	if c.rng.IntN(2) == 0 {
@@ -113,7 +113,7 @@ func (c *jobber) move() {
 }
 
 // remove deletes a whole key.
-func (c *jobber) remove() {
+func (c *jobClient) remove() {
 	q := jobQueues[c.rng.IntN(len(jobQueues))]
 	c.Send(servertest.Pipeline("MULTI\nLRANGE " + q + " 0 -1\nDEL " + q + "\nEXEC"))
 	for range 3 {
@@ -122,7 +122,7 @@ func (c *jobber) remove() {
 	c.find(elementsOf(c.Reply())...)
 }
 
-// elementsOf is the elements in a reply of any form.
+// elementsOf returns the elements in a reply of any shape.
 func elementsOf(reply string) (list []string) {
 	for line := range strings.SplitSeq(reply, "\r\n") {
 		if strings.HasPrefix(line, "job") {
@@ -132,7 +132,8 @@ func elementsOf(reply string) (list []string) {
 	return list
 }
 
-// TestBlockedClientsLoseNothing plays random scenarios with several clients that block.
+// TestBlockedClientsLoseNothing checks that every element ends up exactly once in a reply or a key, while concurrent clients randomly
+// push, block, move, delete and disconnect.
 func TestBlockedClientsLoseNothing(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
@@ -141,7 +142,7 @@ func TestBlockedClientsLoseNothing(t *testing.T) {
 	var work sync.WaitGroup
 	for i := range 12 {
 		work.Go(func() {
-			c := &jobber{jobs: j, rng: rand.New(rand.NewPCG(seed, uint64(i))), name: fmt.Sprint(i)}
+			c := &jobClient{jobs: j, rng: rand.New(rand.NewPCG(seed, uint64(i))), name: fmt.Sprint(i)}
 			c.dial()
 			for range 150 {
 				[]func(){c.add, c.add, c.take, c.take, c.take, c.move, c.remove}[c.rng.IntN(7)]()
@@ -151,7 +152,7 @@ func TestBlockedClientsLoseNothing(t *testing.T) {
 	}
 	work.Wait()
 	c := j.ts.dial()
-	servertest.Eventually(t, "all others have gone", func() bool {
+	servertest.Eventually(t, "all other clients have disconnected", func() bool {
 		return strings.Count(c.Do("CLIENT", "LIST"), "id=") == 1 && !j.ts.host.Node.Sole().Waiters.Any()
 	})
 	for _, key := range append([]string{"kept"}, jobQueues...) {

@@ -12,21 +12,21 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// theatre plays scenarios with several clients at a redis-server and at a server of ours. Whoever has a reply there has to have the same one
-// here, and who waits there has to wait here.
+// theatre runs multi-client scenarios against redis-server and Larder. Each client must get the same replies from both, and block on
+// both or on neither.
 type theatre struct {
 	t      *testing.T
 	theirs *redis
 	ours   *testServer
-	look   *servertest.Client // redis-server's, to see who waits
+	look   *servertest.Client // a redis-server client that checks which clients are blocked
 	proto  string
 	cast   map[string]*actor
 }
 
-// actor is a client at both servers.
+// actor is a client with a connection to each server.
 type actor struct {
 	theirs, ours *servertest.Client
-	id           string // at redis-server
+	id           string // the client ID on redis-server
 	ourID        string
 	waiting      bool // for a reply
 }
@@ -51,7 +51,7 @@ func (h *theatre) actor(name string) *actor {
 	return a
 }
 
-// blocked says who waits at redis-server, by ID.
+// blocked returns the IDs of the clients that are blocked on redis-server.
 func (h *theatre) blocked() map[string]bool {
 	list := map[string]bool{}
 	for l := range strings.Lines(h.look.Do("CLIENT", "LIST")) {
@@ -64,7 +64,7 @@ func (h *theatre) blocked() map[string]bool {
 	return list
 }
 
-// arrives waits until redis-server has answered the client, or lets it wait.
+// arrives waits until redis-server has replied to the client or blocked it.
 func (h *theatre) arrives(a *actor) {
 	for {
 		if err := a.theirs.SetReadDeadline(time.Now().Add(5 * time.Millisecond)); err != nil {
@@ -80,8 +80,8 @@ func (h *theatre) arrives(a *actor) {
 	}
 }
 
-// play plays a scenario: lines of a name and a command. "$name" in a command is that client's ID. A name alone waits for its reply. After
-// "name~" the command ends by itself: both replies are awaited, and nobody looks whether the client waits, which may be over by then.
+// play runs a scenario, whose lines have a client's name and a command. "$name" in a command is that client's ID. A name alone waits for
+// the client's reply. "name~" marks a command that times out: both replies are awaited, without checking whether the client blocks.
 func (h *theatre) play(script string) {
 	h.t.Helper()
 	h.cast = map[string]*actor{}
@@ -92,7 +92,7 @@ func (h *theatre) play(script string) {
 			h.step(l)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(h.cast)) { // whoever has had a reply too many shows it here
+	for _, name := range slices.Sorted(maps.Keys(h.cast)) { // detect surplus replies
 		if a := h.cast[name]; a.waiting {
 			h.step("end CLIENT UNBLOCK $" + name + " ERROR")
 		}
@@ -129,7 +129,7 @@ func (h *theatre) step(line string) {
 	h.compare(line)
 }
 
-// replied takes a client's reply from both servers.
+// replied reads and compares a client's replies from both servers.
 func (h *theatre) replied(name, line string) {
 	h.t.Helper()
 	a := h.cast[name]
@@ -139,8 +139,9 @@ func (h *theatre) replied(name, line string) {
 	}
 }
 
-// since72 is the reply of Redis 7.2 to an XREADGROUP that waited while its stream, or its group in there, was lost: the command runs again,
-// and answers what it finds. Redis 7.0 has errors of their own for that. The scenarios lose s, or other where there are two, and set s to a string.
+// since72 translates Redis 7.0's errors for an XREADGROUP whose stream or group was deleted while it blocked. Since Redis
+// 7.2, the command runs again and returns its ordinary error. The scenarios delete s, or other if there are two streams,
+// or overwrite s with a string.
 func (h *theatre) since72(reply, line string) string {
 	_, after, _ := strings.Cut(line, " ")
 	switch {
@@ -156,7 +157,7 @@ func (h *theatre) since72(reply, line string) string {
 	return "-NOGROUP No such key '" + key + "' or consumer group 'g' in XREADGROUP with GROUP option\r\n"
 }
 
-// compare takes the replies that a line has caused, and sees that the same clients wait.
+// compare reads the replies that a line has caused, and checks that as many clients are blocked on both servers.
 func (h *theatre) compare(line string) {
 	h.t.Helper()
 	waits := h.blocked()
@@ -169,10 +170,10 @@ func (h *theatre) compare(line string) {
 			h.replied(name, line)
 		}
 	}
-	servertest.Eventually(h.t, fmt.Sprintf("%d wait here after %q", n, line), func() bool { return h.ours.host.Totals().Clients.Waiting["keys"] == n })
+	servertest.Eventually(h.t, fmt.Sprintf("%d clients are blocked after %q", n, line), func() bool { return h.ours.host.Totals().Clients.Waiting["keys"] == n })
 }
 
-// scenarios are what TestBlockingIsRedis plays.
+// scenarios are the cases of TestBlockingCommandsMatchRedis.
 var scenarios = map[string]string{
 	"XREAD": `
 a XREAD BLOCK 0 STREAMS s $
@@ -274,7 +275,7 @@ b`,
 		a BLPOP k 0
 		b RPUSH k 4
 		b EXISTS k`,
-	"who waits longest is served first": `
+	"the longest waiting client is served first": `
 		a BLPOP k 0
 		b BRPOP k 0
 		c BLPOP k 0
@@ -297,14 +298,14 @@ b`,
 		a BLPOP k1 k1 0
 		c RPUSH k1 1 2
 		c LRANGE k1 0 -1`,
-	"a transaction feeds several": `
+	"a transaction pushes to several keys": `
 		a BLPOP k1 k2 0
 		b BLPOP k2 k1 0
 		c MULTI
 		c RPUSH k2 from2
 		c RPUSH k1 from1
 		c EXEC`,
-	"a transaction feeds and takes": `
+	"a transaction pushes and deletes": `
 		a BLPOP k 0
 		c MULTI
 		c RPUSH k 1 2
@@ -315,13 +316,13 @@ b`,
 		c LPUSH k 2
 		c EXEC
 		c LRANGE k 0 -1`,
-	"a script feeds": `
+	"a script pushes": `
 		a BLPOP k2 k1 0
 		b BRPOP k1 0
 		c EVAL redis.call('rpush','k1','x');redis.call('rpush','k2','y') 0
 		c EVAL return(redis.call('blmpop',0,1,'none','LEFT')) 0
 		c EVAL return(redis.call('bzmpop',0,1,'none','MIN')) 0`,
-	"nothing waits in a transaction": `
+	"commands do not block in a transaction": `
 		a MULTI
 		a BLPOP k 0
 		a BRPOP k 0
@@ -352,7 +353,7 @@ b`,
 		b BLMOVE k k LEFT RIGHT 0
 		c RPUSH k 1 2 3
 		c LRANGE k 0 -1`,
-	"a move to another kind": `
+	"a move to a key of another type": `
 		d SET s v
 		a BLMOVE k s LEFT LEFT 0
 		b BLPOP k 0
@@ -372,7 +373,7 @@ b`,
 		c BLPOP l 0
 		d RPUSH l 1 2 3 4 5
 		d RPUSH l 6`,
-	"other kinds appear": `
+	"keys of other types appear": `
 		a BLPOP k 0
 		b BZPOPMIN k 0
 		c SET k v
@@ -384,7 +385,7 @@ b`,
 		d SET s v
 		a BLPOP none s k 0
 		a BZPOPMIN none s 0`,
-	"other ways to feed": `
+	"other commands that add elements": `
 		a BLPOP k 0
 		d RPUSH l 1
 		d RENAME l k
@@ -437,14 +438,14 @@ b`,
 		c CLIENT UNBLOCK $a
 		c RPUSH k 1 2
 		a BLPOP k 0`,
-	"times": `
+	"timeouts": `
 		a~ BLPOP k 0.3
 		a~ BLMOVE k l LEFT LEFT 0.3
 		a BLPOP k 100000
 		b BLPOP k -1
 		b BLPOP k x
 		b RPUSH k 1`,
-	"a time to live ends": `
+	"a TTL expires": `
 		d RPUSH k 1
 		d PEXPIREAT k 1
 		a BLPOP k 0
@@ -461,7 +462,9 @@ b`,
 		b RPUSH k 1`,
 }
 
-func TestBlockingIsRedis(t *testing.T) {
+// TestBlockingCommandsMatchRedis runs scenarios with several clients and blocking list, sorted set and stream commands. Larder must
+// block the same clients and give the same replies as redis-server.
+func TestBlockingCommandsMatchRedis(t *testing.T) {
 	t.Parallel()
 	h := newTheatre(t)
 	for _, h.proto = range long.Or([]string{"2", "3"}, []string{"3"}) {

@@ -24,6 +24,8 @@ func (w cancelOnText) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
+// TestBootstrapWarnsIfClusterPortHidesTheOtherNodes checks that a node that waits for its peers to bootstrap a cluster logs a warning if
+// a custom cluster-port prevents it from finding them.
 func TestBootstrapWarnsIfClusterPortHidesTheOtherNodes(t *testing.T) {
 	t.Parallel()
 	own, other := servertest.FreePort(t), servertest.FreePort(t)

@@ -11,7 +11,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestCachePage plays the conversations of docs/cache.md. Tokens are other ones here, and times may have run on.
+// TestCachePage checks that the example sessions in docs/cache.md match the server's replies, apart from token values and elapsed time.
 func TestCachePage(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/cache.md")
@@ -19,8 +19,8 @@ func TestCachePage(t *testing.T) {
 		t.Fatal(err)
 	}
 	ts, clients, tokens := start(t), map[string]*servertest.Client{}, map[string]string{}
-	asked := regexp.MustCompile(`^([AB])> (.*)$`)
-	played := 0
+	prompt := regexp.MustCompile(`^([AB])> (.*)$`)
+	executed := 0
 	for i, block := range strings.Split(string(page), "```\n") {
 		if i%2 == 0 {
 			continue
@@ -28,7 +28,7 @@ func TestCachePage(t *testing.T) {
 		var got []string
 		for line := range strings.Lines(block) {
 			line = strings.TrimSuffix(line, "\n")
-			if m := asked.FindStringSubmatch(line); m != nil {
+			if m := prompt.FindStringSubmatch(line); m != nil {
 				if len(got) > 0 {
 					t.Fatalf("the page lacks %q before %s", got, line)
 				}
@@ -42,24 +42,24 @@ func TestCachePage(t *testing.T) {
 					}
 				}
 				got = shownReply(clients[m[1]].Do(words...))
-				played++
+				executed++
 				continue
 			}
 			if len(got) == 0 {
-				t.Fatalf("the page has more: %s", line)
+				t.Fatalf("the page has an extra line: %s", line)
 			}
 			if !sameShown(line, got[0], tokens) {
-				t.Errorf("the page says %q, the server %q", line, got[0])
+				t.Errorf("the page has %q, but the server replied %q", line, got[0])
 			}
 			got = got[1:]
 		}
 	}
-	if played < 9 {
-		t.Errorf("the page has %d commands", played)
+	if executed < 9 {
+		t.Errorf("the page has %d commands", executed)
 	}
 }
 
-// shownReply is a reply as redis-cli shows it: one line, or one for each element.
+// shownReply formats a reply as redis-cli does: one line, or one per element.
 func shownReply(reply string) (lines []string) {
 	parts := strings.Split(strings.TrimSuffix(reply, "\r\n"), "\r\n")
 	array := parts[0][0] == '*'
@@ -85,20 +85,20 @@ func shownReply(reply string) (lines []string) {
 	return lines
 }
 
-// sameShown compares a line of the page with what came. Tokens are long numbers, which it remembers, and times count down.
+// sameShown compares a line of the page with an actual line. It records long numbers as tokens, and allows times to have counted down.
 func sameShown(want, got string, tokens map[string]string) bool {
 	wanted, number, isNumber := strings.Cut(want, "(integer) ")
-	before, came, _ := strings.Cut(got, "(integer) ")
+	before, actual, _ := strings.Cut(got, "(integer) ")
 	if !isNumber || wanted != before {
 		return want == got
 	}
 	n, err := strconv.Atoi(number)
-	m, err2 := strconv.Atoi(came)
+	m, err2 := strconv.Atoi(actual)
 	switch {
 	case err != nil || err2 != nil:
 		return false
 	case len(number) > 12:
-		tokens[number] = came
+		tokens[number] = actual
 		return m > 0
 	case n >= 1000:
 		return m <= n && m > 0

@@ -24,6 +24,8 @@ func purgeAll(t *testing.T, c *servertest.Client, args ...string) (deleted, call
 	return deleted, calls
 }
 
+// TestPurgeRemovesEveryKindOfEntry checks that CACHE.PURGE removes the fresh, stale and negative entries, leases and ordinary keys under
+// a literal prefix, and nothing else: on one shard, on several, and through a follower.
 func TestPurgeRemovesEveryKindOfEntry(t *testing.T) {
 	t.Parallel()
 	const debug = "enable-debug-command yes"
@@ -77,6 +79,8 @@ func TestPurgeRemovesEveryKindOfEntry(t *testing.T) {
 	}
 }
 
+// TestPurgeSparesOtherDatabasesAndFeeds checks that CACHE.PURGE deletes neither the keys of other databases nor a feed's stream, and
+// that the feed records the deletion.
 func TestPurgeSparesOtherDatabasesAndFeeds(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
@@ -92,6 +96,8 @@ func TestPurgeSparesOtherDatabasesAndFeeds(t *testing.T) {
 	c.Must("EXISTS k:1", ":1\r\n")
 }
 
+// TestPurgeChecksArgumentsAndPermissions checks that CACHE.PURGE rejects invalid arguments and an empty prefix, and needs write
+// permission for every key with the prefix.
 func TestPurgeChecksArgumentsAndPermissions(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
@@ -114,6 +120,8 @@ func TestPurgeChecksArgumentsAndPermissions(t *testing.T) {
 	}
 }
 
+// TestPurgeOfClusterRedirectsInsteadOfSkipping checks that CACHE.PURGE with CLUSTER replies MOVED at a shard that another node leads.
+// Without that option it covers only local shards.
 func TestPurgeOfClusterRedirectsInsteadOfSkipping(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "cluster-enabled yes")

@@ -19,7 +19,7 @@ func readFetched(t *testing.T, reply string) (f fetched) {
 	t.Helper()
 	lines := strings.Split(strings.TrimSuffix(reply, "\r\n"), "\r\n")
 	if len(lines) < 5 || lines[0] != "*4" {
-		t.Fatalf("%q is no reply of CACHE.FETCH", reply)
+		t.Fatalf("%q is not a reply of CACHE.FETCH", reply)
 	}
 	f.state = strings.TrimPrefix(lines[1], "+")
 	if lines[2] != "$-1" {
@@ -36,7 +36,7 @@ func fetch(t *testing.T, c *servertest.Client, words ...string) fetched {
 	return readFetched(t, c.Do(append([]string{"CACHE.FETCH"}, words...)...))
 }
 
-// lease takes the right to build a key's value.
+// lease acquires the lease to build a key's value, and returns its token.
 func lease(t *testing.T, c *servertest.Client, key string) string {
 	t.Helper()
 	f := fetch(t, c, key, "LEASE", "3600000")
@@ -46,8 +46,9 @@ func lease(t *testing.T, c *servertest.Client, key string) string {
 	return fmt.Sprint(f.token)
 }
 
-// TestOneBuilds: of many who miss a value at once one builds it, and all others get it.
-func TestOneBuilds(t *testing.T) {
+// TestConcurrentMissesGrantOneLease checks that exactly one of many clients that miss a key with CACHE.FETCH gets the lease, and that
+// all others wait and receive the value that it stores.
+func TestConcurrentMissesGrantOneLease(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	const clients = 100
@@ -80,8 +81,9 @@ func TestOneBuilds(t *testing.T) {
 	}
 }
 
-// TestNothingIsStoredBehindAWrite: whatever names a key, or all keys, ends the right to store what was built before.
-func TestNothingIsStoredBehindAWrite(t *testing.T) {
+// TestWriteInvalidatesLease checks that any write to a key, and any flush or swap of its database, makes CACHE.FILL with an earlier
+// lease fail. A write to another key does not.
+func TestWriteInvalidatesLease(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	c, other := ts.dial(), ts.dial()
@@ -99,16 +101,16 @@ func TestNothingIsStoredBehindAWrite(t *testing.T) {
 		}
 		c.Must("CACHE.FILL k "+token+" 3600000 old", ":0\r\n")
 		c.Must("GET k", "$-1\r\n")
-		if i%2 == 0 { // whoever asks now builds
+		if i%2 == 0 { // the next client to ask gets a new lease
 			c.Must("CACHE.FILL k "+lease(t, c, key)+" 3600000 new", ":1\r\n")
 			c.Must("DEL k", ":1\r\n")
 		} else if f := fetch(t, other, key); f.token == 0 {
-			t.Errorf("after %q nobody may build: %+v", writes, f)
+			t.Errorf("no lease is granted after %q: %+v", writes, f)
 		} else {
 			other.Must("CACHE.FILL k "+fmt.Sprint(f.token)+" 0", ":1\r\n")
 		}
 	}
-	token := lease(t, c, "k") // a write to another key leaves it
+	token := lease(t, c, "k") // a write to another key leaves the lease valid
 	other.Must("SET l v", "+OK\r\n")
 	c.Do("MULTI")
 	c.Do("CACHE.FILL", "k", token, "3600000", "v")
@@ -116,8 +118,9 @@ func TestNothingIsStoredBehindAWrite(t *testing.T) {
 	c.Must("GET k", "$1\r\nv\r\n")
 }
 
-// TestSomebodyElseBuilds: who waits for a builder that gives up, goes, or is late takes his place.
-func TestSomebodyElseBuilds(t *testing.T) {
+// TestWaiterTakesOverLease checks that a client waiting in CACHE.FETCH gets the lease if its holder releases it, disconnects, is
+// invalidated or times out. A slightly late holder may still fill if no other client took over.
+func TestWaiterTakesOverLease(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	for _, end := range []func(builder *servertest.Client, token string){
@@ -148,9 +151,9 @@ func TestSomebodyElseBuilds(t *testing.T) {
 	}
 	late.Must("CACHE.FILL k "+token+" 3600000 old", ":0\r\n")
 	late.Must("DEL k", ":0\r\n")
-	for lease, stored := 200, false; !stored; lease *= 2 { // nobody takes over, and the lease is forgotten only after as much time again
+	for lease, stored := 200, false; !stored; lease *= 2 { // an expired lease stays valid for as long again, unless another client takes over
 		if lease > int(servertest.Timeout.Milliseconds()) {
-			t.Fatal("who is a little late may not store the value")
+			t.Fatal("a slightly late holder cannot store the value")
 		}
 		token = fmt.Sprint(fetch(t, late, "k", "LEASE", fmt.Sprint(lease)).token)
 		time.Sleep(time.Duration(lease) * 5 / 4 * time.Millisecond)
@@ -158,7 +161,8 @@ func TestSomebodyElseBuilds(t *testing.T) {
 	}
 }
 
-// TestStaleValuesAreServed: one client builds the next value, the others get the old one.
+// TestStaleValuesAreServed checks that while one client rebuilds a value in its grace period, others get the stale value or, with FRESH,
+// wait. It also covers the NOT option, and the early refresh of values that are slow to build.
 func TestStaleValuesAreServed(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -186,7 +190,7 @@ func TestStaleValuesAreServed(t *testing.T) {
 		t.Errorf("%+v", f)
 	}
 
-	// A client that knows the value to be void gets the right to replace it, or waits for the one who has it.
+	// With NOT, a client that knows the value to be outdated gets the lease, or waits for its holder.
 	if f := fetch(t, c, "k", "NOT", "other"); f.state != "fresh" || f.token != 0 {
 		t.Errorf("%+v", f)
 	}
@@ -204,7 +208,7 @@ func TestStaleValuesAreServed(t *testing.T) {
 		t.Errorf("%+v", f)
 	}
 
-	// A value that took long to build is built anew before it ends, but not at once, unless the machine stands still meanwhile.
+	// A value that was slow to build is refreshed before it expires, but not immediately, unless the machine stalls.
 	f = fetch(t, c, "slow")
 	for life := 400; f.token != 0; life *= 2 {
 		if life > int(servertest.Timeout.Milliseconds()) {
@@ -214,7 +218,7 @@ func TestStaleValuesAreServed(t *testing.T) {
 		c.Must(fmt.Sprintf("CACHE.FILL slow %d %d v", f.token, life), ":1\r\n")
 		f = fetch(t, c, "slow")
 	}
-	servertest.Eventually(t, "somebody builds it anew", func() bool {
+	servertest.Eventually(t, "a lease for the refresh is granted", func() bool {
 		f = fetch(t, c, "slow")
 		return f.token != 0
 	})
@@ -223,54 +227,9 @@ func TestStaleValuesAreServed(t *testing.T) {
 	}
 }
 
-// TestLocksAreServedInOrder: who waits for a lock gets it in turn, with tokens that grow.
-func TestLocksAreServedInOrder(t *testing.T) {
-	t.Parallel()
-	ts := start(t)
-	holder := ts.dial()
-	last, name := int64(0), "me"
-	read := func(reply string) (token int64) {
-		t.Helper()
-		if _, err := fmt.Sscanf(reply, "*3\r\n:%d\r\n", &token); err != nil {
-			t.Fatalf("%q", reply)
-		}
-		return token
-	}
-	last = read(holder.Do("CACHE.LOCK", "l", name, "3600000"))
-	waiting := map[string]*servertest.Client{}
-	for i := range 6 {
-		c := ts.dial()
-		waiting[fmt.Sprint("c", i)] = c
-		c.Send(servertest.Pipeline(fmt.Sprintf("CACHE.LOCK l c%d 3600000 WAIT 3600000", i)))
-		ts.waitsFor("keys", i+1)
-	}
-	if token := read(holder.Do("CACHE.LOCK", "l", name, "3600000", "WAIT", "3600000")); token != last {
-		t.Errorf("the holder waits for itself: %d, %d", token, last)
-	}
-	for i, free := range []string{"DEL l", "DELIFEQ l c0", "EVAL return(redis.call('DEL',KEYS[1])) 1 l", "FLUSHALL", "PEXPIRE l 1", "SET l other PX 1"} {
-		ts.dial().Do(strings.Fields(free)...)
-		c := waiting[fmt.Sprint("c", i)]
-		reply := c.Reply()
-		if token := read(reply); token <= last || !strings.HasSuffix(reply, fmt.Sprintf("c%d\r\n", i)) {
-			t.Errorf("after %s: %q, the last token was %d", free, reply, last)
-		} else {
-			last = token
-		}
-	}
-	if reply := holder.Do("CACHE.LOCK", "l", name, "3600000", "WAIT", "20"); read(reply) != 0 || !strings.HasSuffix(reply, "c5\r\n") {
-		t.Errorf("%q", reply)
-	}
-	if reply := holder.Do("CACHE.LOCK", "l", name, "3600000", "WAIT", "0"); read(reply) != 0 {
-		t.Errorf("%q", reply)
-	}
-	holder.Must("RPUSH list a", ":1\r\n")
-	if reply := holder.Do("CACHE.LOCK", "list", name, "3600000", "WAIT", "20"); !strings.HasPrefix(reply, "-WRONGTYPE") {
-		t.Errorf("%q", reply)
-	}
-}
-
-// TestCacheAtAnotherNode: clients of a node that does not lead build and wait at the leader.
-func TestCacheAtAnotherNode(t *testing.T) {
+// TestCacheLeasesThroughFollower checks that a follower's client can hold a lease and fill the value for the leader's clients, and that
+// its lease is released when it disconnects.
+func TestCacheLeasesThroughFollower(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
 	a, b := follower.dial(), leader.dial()
@@ -291,7 +250,8 @@ func TestCacheAtAnotherNode(t *testing.T) {
 	}
 }
 
-// TestCacheList: locks, builds and limits that refuse are listed with who has them.
+// TestCacheList checks that CACHE.LIST reports held locks, builds in progress and rate limiters that reject requests, with
+// their owners and waiters.
 func TestCacheList(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -326,20 +286,9 @@ func TestCacheList(t *testing.T) {
 	}
 }
 
-// TestOwnLockIsNotWaitedFor, were it on disk alone.
-func TestOwnLockIsNotWaitedFor(t *testing.T) {
-	t.Parallel()
-	ts := start(t, "enable-debug-command yes")
-	c := ts.dial()
-	first := c.Do("CACHE.LOCK", "l", "me", "336000000")
-	c.Must("DEBUG RELOAD", "+OK\r\n")
-	if again := c.Do("CACHE.LOCK", "l", "me", "336000000", "WAIT", "336000000"); again[:strings.LastIndex(again, ":")] != first[:strings.LastIndex(first, ":")] {
-		t.Errorf("%q, and then %q", first, again)
-	}
-}
-
-// TestUnblockedBuilderAtAnotherNode: who waited there in vain gets a reply of the same form.
-func TestUnblockedBuilderAtAnotherNode(t *testing.T) {
+// TestClientUnblockOfCacheWaitThroughFollower checks that a forwarded CACHE.FETCH or CACHE.LOCK that CLIENT UNBLOCK interrupts gets the
+// command's usual timeout reply.
+func TestClientUnblockOfCacheWaitThroughFollower(t *testing.T) {
 	t.Parallel()
 	leader, follower := startSocketPair(t)
 	a, b, c := follower.dial(), leader.dial(), follower.dial()

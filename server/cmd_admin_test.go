@@ -2,17 +2,13 @@ package server
 
 import (
 	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// compare sends the same lines to both servers, in both protocols.
+// compare sends the same commands to both servers in RESP2 and RESP3, and compares the replies.
 func compare(t *testing.T, theirs *redis, ours *testServer, lines string) {
 	t.Helper()
 	for _, proto := range []string{"2", "3"} {
@@ -31,7 +27,9 @@ func compare(t *testing.T, theirs *redis, ours *testServer, lines string) {
 	}
 }
 
-func TestAdminRepliesAreRedis(t *testing.T) {
+// TestAdminCommandsMatchRedis checks that administrative commands such as SAVE, SHUTDOWN, SLOWLOG, LATENCY, MEMORY and DEBUG give the
+// same replies and argument errors as in redis-server.
+func TestAdminCommandsMatchRedis(t *testing.T) {
 	t.Parallel()
 	// The slow logs are off: on a busy machine any command may take 10 ms.
 	theirs := startRedis(t, "--enable-debug-command", "yes", "--slowlog-log-slower-than", "-1")
@@ -121,8 +119,9 @@ func TestAdminRepliesAreRedis(t *testing.T) {
 	`)
 }
 
-// TestOutOfBandProtocol compares what is more than one reply: attributes and pushes.
-func TestOutOfBandProtocol(t *testing.T) {
+// TestAttributesAndPushesMatchRedis checks that DEBUG PROTOCOL sends the same attribute and push messages as redis-server,
+// in RESP2 and RESP3.
+func TestAttributesAndPushesMatchRedis(t *testing.T) {
 	t.Parallel()
 	theirs, ours := startRedis(t, "--enable-debug-command", "yes"), start(t, "enable-debug-command yes")
 	for _, proto := range []string{"2", "3"} {
@@ -142,6 +141,8 @@ func TestOutOfBandProtocol(t *testing.T) {
 	}
 }
 
+// TestDebugIsRefusedUnlessEnabled checks that DEBUG is refused with Redis's error by default, and allowed over a Unix socket with
+// enable-debug-command local.
 func TestDebugIsRefusedUnlessEnabled(t *testing.T) {
 	t.Parallel()
 	ours := start(t)
@@ -149,8 +150,9 @@ func TestDebugIsRefusedUnlessEnabled(t *testing.T) {
 	start(t, "enable-debug-command local").dial().Must("DEBUG SLEEP 0", "+OK\r\n") // over a Unix socket
 }
 
-// TestSaveWhileACheckpointIsUnderWay holds one open.
-func TestSaveWhileACheckpointIsUnderWay(t *testing.T) {
+// TestSaveDuringCheckpoint checks that SAVE and BGSAVE fail while a checkpoint runs, that BGREWRITEAOF is scheduled for afterwards, and
+// that INFO reports each state.
+func TestSaveDuringCheckpoint(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	c := ts.dial()
@@ -170,14 +172,15 @@ func TestSaveWhileACheckpointIsUnderWay(t *testing.T) {
 	if err := run(); err != nil {
 		t.Fatal(err)
 	}
-	// BGREWRITEAOF's worker joins the one under way, or takes one, and then takes another. Between the two, INFO shows none as scheduled or running.
+	// BGREWRITEAOF's worker joins the running checkpoint, or takes one, and then takes another. Between the two, INFO shows none as
+	// scheduled or running.
 	servertest.Eventually(t, "three checkpoints are counted", func() bool { return infoOf(c, "rdb_saves") >= saves+3 })
 	servertest.Eventually(t, "the scheduled checkpoint is done", func() bool {
 		f := infoFields(c.Do("INFO", "persistence"))
 		return f["rdb_bgsave_in_progress"] == "0" && f["aof_rewrite_scheduled"] == "0"
 	})
 	c.Must("BGREWRITEAOF", "+Background append only file rewriting started\r\n")
-	servertest.Eventually(t, "no checkpoint is under way", func() bool { return c.Do("SAVE") == "+OK\r\n" })
+	servertest.Eventually(t, "no checkpoint is running", func() bool { return c.Do("SAVE") == "+OK\r\n" })
 	if f := infoFields(c.Do("INFO", "persistence")); f["rdb_changes_since_last_save"] != "0" || f["larder_checkpoint_index"] == "0" {
 		t.Errorf("after SAVE: %v", f)
 	}
@@ -188,7 +191,9 @@ func TestSaveWhileACheckpointIsUnderWay(t *testing.T) {
 	c.Must("BGSAVE", "+Background saving started\r\n")
 }
 
-func TestShutdownAnswersNothing(t *testing.T) {
+// TestShutdownClosesWithoutReply checks that each form of SHUTDOWN stops the server cleanly. Earlier pipelined commands get their
+// replies; SHUTDOWN and later commands get none.
+func TestShutdownClosesWithoutReply(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"SHUTDOWN", "SHUTDOWN SAVE", "SHUTDOWN NOSAVE", "SHUTDOWN NOW FORCE"} {
 		ts := start(t)
@@ -203,127 +208,9 @@ func TestShutdownAnswersNothing(t *testing.T) {
 	}
 }
 
-func TestSlowLog(t *testing.T) {
-	t.Parallel()
-	ts := start(t, "enable-debug-command yes", "slowlog-log-slower-than 1000", "slowlog-max-len 3")
-	c := ts.dial()
-	c.Must("CLIENT SETNAME me", "+OK\r\n")
-	for i := range 5 {
-		c.Must(fmt.Sprintf("DEBUG SLEEP 0.00%d", i+1), "+OK\r\n")
-	}
-	c.Must("CONFIG SET slowlog-log-slower-than -1", "+OK\r\n")
-	c.Must("SLOWLOG LEN", ":3\r\n")
-	got := parse(t, c.Do("SLOWLOG", "GET", "2")).([]any)
-	if len(got) != 2 {
-		t.Fatalf("got %v", got)
-	}
-	newest := got[0].([]any)
-	took, _ := strconv.Atoi(fmt.Sprint(newest[2]))
-	if took < 5000 || fmt.Sprintf("%v %v", newest[3], newest[5]) != "[DEBUG SLEEP 0.005] me" || newest[0] == got[1].([]any)[0] {
-		t.Errorf("got %v", got)
-	}
-	c.Must("SLOWLOG RESET", "+OK\r\n")
-	c.Must("SLOWLOG GET", "*0\r\n")
-	c.Must("DEBUG SLEEP 0.001", "+OK\r\n")
-	c.Must("SLOWLOG LEN", ":0\r\n")
-}
-
-// TestSlowLogSeesEveryWay has everything count as slow: reads on a loop, after a write and cold, writes, the server's own
-// commands; passwords are not shown.
-func TestSlowLogSeesEveryWay(t *testing.T) {
-	t.Parallel()
-	ts := start(t, "enable-debug-command yes", "slowlog-log-slower-than -1")
-	c := ts.dial()
-	c.Must("SET cold 1", "+OK\r\n")
-	c.Must("DEBUG RELOAD", "+OK\r\n")
-	c.Must("CONFIG SET slowlog-log-slower-than 0", "+OK\r\n")
-	c.Must("GET cold", servertest.Bulk("1"))
-	c.Send(servertest.Pipeline(`
-		INCR first
-		GET first
-		SET second 2
-		LCS first second
-		GET second
-		PING
-		AUTH me secret
-		HELLO 2 AUTH me secret SETNAME x`))
-	for range 8 {
-		c.Reply()
-	}
-	c.Must("CONFIG SET slowlog-log-slower-than -1", "+OK\r\n")
-	var got []string
-	for _, e := range parse(t, c.Do("SLOWLOG", "GET", "-1")).([]any) {
-		got = append(got, fmt.Sprint(e.([]any)[3]))
-	}
-	slices.Reverse(got)
-	want := []string{
-		"[GET cold]", "[INCR first]", "[GET first]", "[SET second 2]", "[LCS first second]", "[GET second]", "[PING]",
-		"[AUTH (redacted) (redacted)]", "[HELLO 2 AUTH (redacted) (redacted) SETNAME x]",
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("the slow log has\n%q, want\n%q", got, want)
-	}
-}
-
-// TestLatencyIsWatched has a command take long enough for an event of each kind of reply.
-func TestLatencyIsWatched(t *testing.T) {
-	t.Parallel()
-	ts := start(t, "enable-debug-command yes")
-	c := ts.dial()
-	c.Must("DEBUG SLEEP 0.002", "+OK\r\n")
-	c.Must("LATENCY LATEST", "*0\r\n")
-	c.Must("CONFIG SET latency-monitor-threshold 2", "+OK\r\n")
-	c.Must("DEBUG SLEEP 0.003", "+OK\r\n")
-	c.Must("DEBUG SLEEP 0.002", "+OK\r\n")
-	latest := func() map[string][]any {
-		events := map[string][]any{}
-		for _, e := range parse(t, c.Do("LATENCY", "LATEST")).([]any) {
-			events[e.([]any)[0].(string)] = e.([]any)
-		}
-		return events
-	}
-	if e := latest()["command"]; len(e) != 4 || e[3] == 0 {
-		t.Errorf("LATEST has %v", e)
-	}
-	if h := parse(t, c.Do("LATENCY", "HISTORY", "command")).([]any); len(h) == 0 || len(h[0].([]any)) != 2 {
-		t.Errorf("HISTORY has %v", h)
-	}
-	if g := parse(t, c.Do("LATENCY", "GRAPH", "command")).(string); !strings.HasPrefix(g, "command - high ") || !strings.Contains(g, "#") {
-		t.Errorf("GRAPH draws %q", g)
-	}
-	if d := parse(t, c.Do("LATENCY", "DOCTOR")).(string); !strings.Contains(d, "command: ") || !strings.Contains(d, "SLOWLOG") {
-		t.Errorf("DOCTOR says %q", d)
-	}
-	c.Must("CONFIG SET latency-monitor-threshold 3599999", "+OK\r\n") // or what follows may be noted too
-	c.Must("LATENCY RESET command nosuch", ":1\r\n")
-	if e := latest()["command"]; e != nil {
-		t.Errorf("after RESET: %v", e)
-	}
-	ts.host.Node.Delayed(node.EventSync, time.Hour)
-	if e := latest()[node.EventSync]; len(e) == 0 || e[2] != 3_600_000 {
-		t.Errorf("LATEST has %v", e)
-	}
-}
-
-func TestLatencyHistogram(t *testing.T) {
-	t.Parallel()
-	c := start(t).dial()
-	for range 5 {
-		c.Must("SET a 1", "+OK\r\n")
-	}
-	c.Must("CLIENT ID", ":1\r\n")
-	all := dictionary(parse(t, c.Do("LATENCY", "HISTOGRAM", "set", "client", "nosuch", "get")))
-	if len(all) != 2 || all["client|id"] == nil {
-		t.Fatalf("got %v", all)
-	}
-	set := dictionary(all["set"])
-	h, ok := set["histogram_usec"].([]any)
-	if set["calls"] != 5 || !ok || len(h) == 0 || h[len(h)-1] != 5 {
-		t.Errorf("SET: %v", set)
-	}
-}
-
-func TestMemoryIsInBothTables(t *testing.T) {
+// TestMemorySubcommands checks that MEMORY USAGE and the server-wide MEMORY subcommands all work, and that MEMORY STATS
+// has Redis's fields.
+func TestMemorySubcommands(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
 	c.Must("SET a 1", "+OK\r\n")

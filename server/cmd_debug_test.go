@@ -9,8 +9,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// digestSteps changes strings, times to live and databases in every way that a reload could get wrong. Each step's
-// digest must be redis-server's, and stay what it is through RELOAD and LOADAOF.
+// digestSteps changes strings, TTLs and databases in the ways that a reload could get wrong.
 var digestSteps = []string{
 	"SET a 1\nSET b hello\nSET empty ",
 	"SELECT 3\nSET c 70000\nSELECT 15\nSET d x\nPEXPIREAT d 99999999999999",
@@ -23,7 +22,9 @@ var digestSteps = []string{
 	"SET last 1\nSELECT 9\nSET last 2",
 }
 
-func TestDigestIsRedisAndOutlivesReload(t *testing.T) {
+// TestDigestMatchesRedisAndSurvivesReload checks that DEBUG DIGEST equals redis-server's after each of digestSteps, and is unchanged by
+// DEBUG RELOAD and DEBUG LOADAOF.
+func TestDigestMatchesRedisAndSurvivesReload(t *testing.T) {
 	t.Parallel()
 	theirs := startRedis(t, "--enable-debug-command", "yes").dial()
 	ours := start(t, "enable-debug-command yes").dial()
@@ -51,6 +52,7 @@ func TestDigestIsRedisAndOutlivesReload(t *testing.T) {
 	}
 }
 
+// TestShardDigests checks that DEBUG LARDER-DIGESTS of a single shard reports the same digest as DEBUG DIGEST.
 func TestShardDigests(t *testing.T) {
 	t.Parallel()
 	c := start(t, "enable-debug-command yes").dial()
@@ -61,8 +63,9 @@ func TestShardDigests(t *testing.T) {
 	}
 }
 
-// TestPopulateIsRedis compares what is made, in one piece and in several, over what is there.
-func TestPopulateIsRedis(t *testing.T) {
+// TestPopulateMatchesRedis checks that DEBUG POPULATE creates the same data as in redis-server, in one batch or several, without
+// overwriting existing keys.
+func TestPopulateMatchesRedis(t *testing.T) {
 	t.Parallel()
 	theirs := startRedis(t, "--enable-debug-command", "yes").dial()
 	ours := start(t, "enable-debug-command yes").dial()
@@ -83,8 +86,8 @@ func TestPopulateIsRedis(t *testing.T) {
 	}
 }
 
-// TestSleepHoldsUpOneConnection has one connection wait until it is closed, while others go on.
-func TestSleepHoldsUpOneConnection(t *testing.T) {
+// TestDebugSleepBlocksOnlyItsConnection checks that DEBUG SLEEP delays neither other clients of the same event loop nor the shutdown.
+func TestDebugSleepBlocksOnlyItsConnection(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "enable-debug-command yes", "io-threads 1")
 	sleeper, other := ts.dial(), ts.dial()
@@ -92,11 +95,11 @@ func TestSleepHoldsUpOneConnection(t *testing.T) {
 	for range 100 {
 		other.Must("SET a 1", "+OK\r\n")
 	}
-	ts.end(false) // and does not wait for it
+	ts.end(false) // must not wait for the sleep
 	sleeper.WantEnd()
 }
 
-// TestReloadUnderLoad reloads while other connections write: nobody's write may be lost.
+// TestReloadUnderLoad checks that DEBUG RELOAD and DEBUG LOADAOF lose no concurrent write.
 func TestReloadUnderLoad(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "enable-debug-command yes")
@@ -130,14 +133,15 @@ func TestReloadUnderLoad(t *testing.T) {
 	c.Must("GET n", servertest.Bulk(strconv.Itoa(writers*writes)))
 }
 
-// TestThresholdsSteerEncodings: CONFIG SET changes what is said of keys that are there already.
-func TestThresholdsSteerEncodings(t *testing.T) {
+// TestEncodingThresholdsApplyToExistingKeys checks that OBJECT ENCODING and DEBUG OBJECT follow the configured thresholds, also for keys
+// that existed before a CONFIG SET.
+func TestEncodingThresholdsApplyToExistingKeys(t *testing.T) {
 	t.Parallel()
 	c := start(t, "enable-debug-command yes", "hash-max-ziplist-entries 1").dial()
 	c.Do("HSET", "h", "a", "1", "b", "2")
 	c.Do("SADD", "s", "1", "2")
 	c.Do("ZADD", "z", "1", "a", "2", "b")
-	says := func(key, want string) {
+	wantEncoding := func(key, want string) {
 		t.Helper()
 		if got := c.Do("OBJECT", "ENCODING", key); !strings.Contains(got, want) {
 			t.Errorf("%s is %q, want %s", key, got, want)
@@ -146,23 +150,23 @@ func TestThresholdsSteerEncodings(t *testing.T) {
 			t.Errorf("%s: %q, want %s", key, got, want)
 		}
 	}
-	says("h", "hashtable")
-	says("s", "intset")
-	says("z", "listpack")
+	wantEncoding("h", "hashtable")
+	wantEncoding("s", "intset")
+	wantEncoding("z", "listpack")
 	c.Do("CONFIG", "SET", "hash-max-listpack-entries", "2", "set-max-intset-entries", "1", "zset-max-listpack-value", "0")
-	says("h", "listpack")
-	says("s", "listpack")
-	says("z", "skiplist")
+	wantEncoding("h", "listpack")
+	wantEncoding("s", "listpack")
+	wantEncoding("z", "skiplist")
 }
 
-// TestPopulateLeavesOut has a shard go elsewhere in the middle: keys that are not served here are left out.
-func TestPopulateLeavesOut(t *testing.T) {
+// TestPopulateSurvivesShardMove checks that DEBUG POPULATE still succeeds if one of the node's shards moves away while it runs.
+func TestPopulateSurvivesShardMove(t *testing.T) {
 	t.Parallel()
 	ts := startSplit(t)
 	gone := ts.host.Node.Routing.Load().Owners[2].Local
 	c := ts.dial()
 	c.Send(servertest.Line("DEBUG POPULATE 100000"))
-	servertest.Eventually(t, "it is under way", func() bool { return gone.Engine.AppliedIndex() > 4 })
+	servertest.Eventually(t, "DEBUG POPULATE has started", func() bool { return gone.Engine.AppliedIndex() > 4 })
 	ts.lend(gone, "there:2")
 	servertest.CloseShard(ts.t, ts.host.Node, gone)
 	c.Want("+OK\r\n")

@@ -12,14 +12,14 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// relay listens on a port of its own and passes on what comes to a server's socket. seen is called with each piece of it before.
+// relay forwards a new TCP port to a server's Unix socket. It calls seen, if set, with each piece of data before forwarding it.
 func relay(t *testing.T, path string, seen func(piece []byte)) (port string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = ln.Close() }) // nobody comes any more
+	t.Cleanup(func() { _ = ln.Close() }) // ends the accept loop
 	go func() {
 		for {
 			in, err := ln.Accept()
@@ -28,7 +28,7 @@ func relay(t *testing.T, path string, seen func(piece []byte)) (port string) {
 			}
 			out, err := net.Dial("unix", path)
 			if err != nil {
-				_ = in.Close() // which says so
+				_ = in.Close() // the client sees the failure
 				return
 			}
 			go func() {
@@ -60,7 +60,7 @@ func (p watchedPipe) Write(b []byte) (int, error) {
 	return p.Writer.Write(b)
 }
 
-// values are keys of every type, and what reads them whole.
+// values creates keys of several types, and readings reads them back.
 const (
 	values = `
 SET string hello
@@ -98,13 +98,14 @@ func runEach(c *servertest.Client, commands string) (replies string) {
 	return replies
 }
 
-// TestMigrate moves keys from Larder to redis-server, from there to another Larder, and on to a third.
+// TestMigrate checks that MIGRATE copies and moves keys of several types from Larder to redis-server, back to Larder, and on to another
+// Larder. Without REPLACE, existing keys are an error and stay on the source.
 func TestMigrate(t *testing.T) {
 	t.Parallel()
 	theirs, first, second, third := startRedis(t), start(t), start(t), start(t)
 	from := first.dial()
 	runEach(from, values)
-	from.Do("SET", "large", strings.Repeat("all sorts of bytes ", 200_000)) // more than a bundle
+	from.Do("SET", "large", strings.Repeat("all sorts of bytes ", 200_000)) // larger than one batch of MIGRATE
 	want := runEach(from, readings)
 	for _, next := range []struct {
 		path string
@@ -122,10 +123,10 @@ func TestMigrate(t *testing.T) {
 			t.Errorf("copied:\n%.300q\n%.300q", got, want)
 		}
 		if got := send(""); got != "-ERR Target instance replied with error: BUSYKEY Target key name already exists.\r\n" {
-			t.Errorf("what is there already: %q", got)
+			t.Errorf("existing keys: %q", got)
 		}
 		if got := runEach(from, readings); got != want {
-			t.Errorf("refused, and yet gone:\n%.300q\n%.300q", got, want)
+			t.Errorf("the source changed after a refused MIGRATE:\n%.300q\n%.300q", got, want)
 		}
 		if got := send("REPLACE"); got != "+OK\r\n" {
 			t.Errorf("a move: %q", got)
@@ -141,14 +142,15 @@ func TestMigrate(t *testing.T) {
 	}
 }
 
-// TestMigrateErrorsAreRedis has both servers fail in the same ways.
-func TestMigrateErrorsAreRedis(t *testing.T) {
+// TestMigrateErrorsMatchRedis checks that MIGRATE reports bad arguments, an unreachable or unresponsive target and failed logins as
+// redis-server does, and that it is refused in a transaction.
+func TestMigrateErrorsMatchRedis(t *testing.T) {
 	t.Parallel()
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections, and never answers
+	unresponsive, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections, but never replies
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = silent.Close() }()
+	defer func() { _ = unresponsive.Close() }()
 	closed := fmt.Sprint(servertest.FreePort(t)) // the kernel gives no other listener this port
 	port := relay(t, startRedis(t).path, nil)
 	names := strings.NewReplacer("PORT", port, "CLOSED", closed)
@@ -175,9 +177,9 @@ COMMAND GETKEYS MIGRATE 127.0.0.1 PORT k 0 100 COPY
 			t.Errorf("%s ours   %q\n theirs %q", l, got, want)
 		}
 	}
-	// On a busy machine the time-out may end while a server connects or writes, which is another error than that of reading.
+	// On a busy machine the timeout may expire while a server connects or writes, which gives a different error than while it reads.
 	for timeout := 100; ; timeout *= 2 {
-		words := []string{"MIGRATE", "127.0.0.1", portOf(silent), "k", "0", fmt.Sprint(timeout)}
+		words := []string{"MIGRATE", "127.0.0.1", portOf(unresponsive), "k", "0", fmt.Sprint(timeout)}
 		got, want := b.Do(words...), a.Do(words...)
 		if got == want {
 			break
@@ -196,8 +198,9 @@ func portOf(ln net.Listener) string {
 	return port
 }
 
-// TestMigrateKeepsWhatIsWritten has a client write one of two keys just before they arrive.
-func TestMigrateKeepsWhatIsWritten(t *testing.T) {
+// TestMigrateKeepsConcurrentlyModifiedKey checks that a key that is written during its transfer stays on the source, with an error,
+// while the other keys are moved.
+func TestMigrateKeepsConcurrentlyModifiedKey(t *testing.T) {
 	t.Parallel()
 	theirs, ours := startRedis(t), start(t)
 	c, other := ours.dial(), ours.dial()
@@ -218,8 +221,8 @@ func TestMigrateKeepsWhatIsWritten(t *testing.T) {
 	there.Must("MGET busy quiet", "*2\r\n"+servertest.Bulk("1")+servertest.Bulk("1"))
 }
 
-// TestMigrateOfKeysThatEnd moves keys whose times come one after the other while they are moved: whatever is left of them goes.
-func TestMigrateOfKeysThatEnd(t *testing.T) {
+// TestMigrateOfExpiringKeys checks that MIGRATE succeeds although its keys keep expiring during the transfer.
+func TestMigrateOfExpiringKeys(t *testing.T) {
 	t.Parallel()
 	theirs, ours := startRedis(t), start(t)
 	c, port := ours.dial(), relay(t, theirs.path, nil)
@@ -239,7 +242,7 @@ func TestMigrateOfKeysThatEnd(t *testing.T) {
 	}
 }
 
-// TestMigrateInCluster moves keys of one slot.
+// TestMigrateInCluster checks that MIGRATE in cluster mode moves keys of one slot, and rejects keys of different slots.
 func TestMigrateInCluster(t *testing.T) {
 	t.Parallel()
 	theirs, ours := startRedis(t), start(t, "cluster-enabled yes")
@@ -258,7 +261,7 @@ func TestMigrateInCluster(t *testing.T) {
 	theirs.dial().Must("MGET {a}1 {a}2", "*2\r\n"+servertest.Bulk("1")+servertest.Bulk("2"))
 }
 
-// TestMigrateFromRedisCluster takes what a node of Redis Cluster sends.
+// TestMigrateFromRedisCluster checks that a Redis Cluster node can MIGRATE a key to Larder, with and without cluster mode.
 func TestMigrateFromRedisCluster(t *testing.T) {
 	t.Parallel()
 	theirs := startClusterRedis(t).dial()
@@ -270,19 +273,19 @@ func TestMigrateFromRedisCluster(t *testing.T) {
 	}
 }
 
-// TestStopEndsMigrate stops a server that waits for a target which says nothing.
+// TestStopEndsMigrate checks that shutdown does not wait for a MIGRATE whose target never replies.
 func TestStopEndsMigrate(t *testing.T) {
 	t.Parallel()
-	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	unresponsive, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = silent.Close() }()
+	defer func() { _ = unresponsive.Close() }()
 	ours := start(t)
 	c := ours.dial()
 	c.Must("SET k 1", "+OK\r\n")
-	c.Send(servertest.Line("MIGRATE 127.0.0.1 " + portOf(silent) + " k 0 3600000"))
-	conn, err := silent.Accept()
+	c.Send(servertest.Line("MIGRATE 127.0.0.1 " + portOf(unresponsive) + " k 0 3600000"))
+	conn, err := unresponsive.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -299,7 +302,8 @@ func TestStopEndsMigrate(t *testing.T) {
 	}
 }
 
-// TestMigrateToItself must not delete what it has just brought.
+// TestMigrateToItself checks that MIGRATE to the same server and database fails without deleting the key, and that it can move the key
+// to another database.
 func TestMigrateToItself(t *testing.T) {
 	t.Parallel()
 	ours := start(t)
@@ -315,7 +319,7 @@ func TestMigrateToItself(t *testing.T) {
 	c.Must("GET k", servertest.Bulk("1"))
 }
 
-// TestMigrateFromFollower asks a node that hands its commands on.
+// TestMigrateFromFollower checks that MIGRATE works when it is sent to a follower, which forwards it.
 func TestMigrateFromFollower(t *testing.T) {
 	t.Parallel()
 	theirs := startRedis(t)

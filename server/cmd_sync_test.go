@@ -18,8 +18,9 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestSyncGoesAtItsReadersPace: a file is whole however slowly it is read, holds nobody up, and ends with its reader.
-func TestSyncGoesAtItsReadersPace(t *testing.T) {
+// TestSyncSendsConsistentRDBToSlowReader checks that SYNC streams a complete point-in-time RDB file that is larger than the output
+// buffer limit, without blocking writes, also after another reader has disconnected.
+func TestSyncSendsConsistentRDBToSlowReader(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "enable-debug-command yes", "client-output-buffer-limit normal 4mb 2mb 1")
 	c := ts.dial()
@@ -59,7 +60,7 @@ func TestSyncGoesAtItsReadersPace(t *testing.T) {
 		if o, err := it.Part.Object(); err != nil || len(o.String) != 3000 {
 			t.Fatalf("%s has %d bytes, %v", it.Key, len(o.String), err)
 		}
-		if keys++; keys == 1 { // the file is of a moment that is over
+		if keys++; keys == 1 { // these writes must not appear in the file
 			c.Must("SET key:1 changed", "+OK\r\n")
 			c.Must("SET key:19999 changed", "+OK\r\n")
 		}
@@ -70,8 +71,9 @@ func TestSyncGoesAtItsReadersPace(t *testing.T) {
 	}
 }
 
-// aCopy asks for a copy as a replica of Redis does, and returns what is told of it, and the keys of the file.
-func aCopy(t *testing.T, reader *servertest.Client) (history string, offset int, keys int) {
+// fullResync requests a full synchronization as a Redis replica does. It returns the replication ID, the offset, and the
+// number of keys in the file.
+func fullResync(t *testing.T, reader *servertest.Client) (history string, offset int, keys int) {
 	t.Helper()
 	reader.Must("REPLCONF listening-port 6380 capa eof capa psync2", "+OK\r\n")
 	reader.Send(servertest.Encode("PSYNC", "?", "-1"))
@@ -90,7 +92,7 @@ func aCopy(t *testing.T, reader *servertest.Client) (history string, offset int,
 	return history, offset, keys - 1
 }
 
-// wantStream wants these bytes next.
+// wantStream fails the test unless the next bytes from reader are want.
 func wantStream(t *testing.T, reader *servertest.Client, want string) {
 	t.Helper()
 	got := make([]byte, len(want))
@@ -99,8 +101,8 @@ func wantStream(t *testing.T, reader *servertest.Client, want string) {
 	}
 }
 
-// TestReplicaGetsEveryChange: after the copy come all changes since its moment, and times to live of fields, which a file for Redis 7.0 cannot
-// have. Who comes back goes on where it was.
+// TestReplicaGetsEveryChange checks that after its RDB file, a Redis replica receives the field TTLs that the file cannot hold and all
+// later writes, and that it can resume with PSYNC after a disconnect.
 func TestReplicaGetsEveryChange(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -109,16 +111,16 @@ func TestReplicaGetsEveryChange(t *testing.T) {
 	c.Must("HPEXPIREAT h 9999999999999 FIELDS 1 f", "*1\r\n:1\r\n")
 	c.Must("SET before 1", "+OK\r\n")
 	reader := ts.dial()
-	history, offset, keys := aCopy(t, reader)
+	history, offset, keys := fullResync(t, reader)
 	if keys != 2 {
 		t.Errorf("%d keys", keys)
 	}
 	c.Must("SET after 1 PXAT 9999999999999", "+OK\r\n")
 	reader.Send(servertest.Encode("REPLCONF", "ACK", strconv.Itoa(offset)))
 	zero := servertest.Encode("SELECT", "0")
-	beside := zero + servertest.Encode("EVAL", command.TimeField, "1", "h", "f", "9999999999999")
+	fieldTTL := zero + servertest.Encode("EVAL", command.TimeField, "1", "h", "f", "9999999999999")
 	first := zero + servertest.Encode("SET", "after", "1", "PXAT", "9999999999999")
-	wantStream(t, reader, beside+first)
+	wantStream(t, reader, fieldTTL+first)
 	c.Must("INCR n", ":1\r\n")
 	second := servertest.Encode("SET", "n", "1")
 	wantStream(t, reader, second)
@@ -127,16 +129,16 @@ func TestReplicaGetsEveryChange(t *testing.T) {
 
 	again := ts.dial()
 	again.Must("REPLCONF capa eof", "+OK\r\n")
-	again.Send(servertest.Encode("PSYNC", history, strconv.Itoa(offset+len(beside)+len(first)+1)))
+	again.Send(servertest.Encode("PSYNC", history, strconv.Itoa(offset+len(fieldTTL)+len(first)+1)))
 	wantStream(t, again, "+CONTINUE "+history+"\r\n"+second)
 	c.Must("DEL n", ":1\r\n")
 	wantStream(t, again, servertest.Encode("UNLINK", "n"))
-	if history, _, keys := aCopy(t, ts.dial()); history == "" || keys != 3 { // it never says that it has it, when the server ends
+	if history, _, keys := fullResync(t, ts.dial()); history == "" || keys != 3 { // this replica never acknowledges the file before the shutdown
 		t.Errorf("%d keys in another copy", keys)
 	}
 }
 
-// TestReplicaAtAnyNode: every node sends its replicas all changes, whoever leads.
+// TestReplicaAtAnyNode checks that a Redis replica receives all writes from any node, leader or follower, also across a failover.
 func TestReplicaAtAnyNode(t *testing.T) {
 	t.Parallel()
 	list := startThree(t, "cluster-enabled no")
@@ -148,40 +150,40 @@ func TestReplicaAtAnyNode(t *testing.T) {
 	var readers []*servertest.Client
 	for _, ts := range list {
 		reader := ts.dial()
-		_, offset, _ := aCopy(t, reader)
+		_, offset, _ := fullResync(t, reader)
 		reader.Send(servertest.Encode("REPLCONF", "ACK", strconv.Itoa(offset)))
 		readers = append(readers, reader)
 	}
 	for _, value := range []string{"first", "second"} {
 		servertest.Eventually(t, "a leader takes writes", func() bool { return c.Do("SET", "k", value) == "+OK\r\n" })
 		for _, reader := range readers {
-			for got := ""; got != servertest.Encode("SET", "k", value); { // some may have been behind
+			for got := ""; got != servertest.Encode("SET", "k", value); { // the node may have lagged behind
 				got = reader.Reply()
 			}
 		}
 		if value == "first" {
-			servertest.Eventually(t, "whoever leads hands over", func() bool {
+			servertest.Eventually(t, "the leader transfers its leadership", func() bool {
 				return slices.ContainsFunc(nodes, func(c *servertest.Client) bool { return c.Do("FAILOVER") == "+OK\r\n" })
 			})
 		}
 	}
 }
 
-// TestBackupByRedisCLI has redis-cli fetch a file from each master, for which it says nothing before SYNC.
+// TestBackupByRedisCLI checks that redis-cli --cluster backup, which sends SYNC without a handshake, fetches an RDB file with the data.
 func TestBackupByRedisCLI(t *testing.T) {
 	t.Parallel()
 	cli, err := exec.LookPath("redis-cli")
 	if err != nil {
 		t.Skip(err)
 	}
-	port, folder := servertest.FreePort(t), t.TempDir()
+	port, dir := servertest.FreePort(t), t.TempDir()
 	ts := start(t, "bind 127.0.0.1", fmt.Sprint("port ", port), "cluster-enabled yes")
 	c := ts.dial()
 	servertest.Eventually(t, "the cluster is up", func() bool { return c.Do("SET", "k", "v") == "+OK\r\n" })
-	if out, err := exec.Command(cli, "--cluster", "backup", fmt.Sprint("127.0.0.1:", port), folder).CombinedOutput(); err != nil {
+	if out, err := exec.Command(cli, "--cluster", "backup", fmt.Sprint("127.0.0.1:", port), dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	files, err := filepath.Glob(filepath.Join(folder, "*.rdb"))
+	files, err := filepath.Glob(filepath.Join(dir, "*.rdb"))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("the backup has the files %v, %v", files, err)
 	}
@@ -190,7 +192,9 @@ func TestBackupByRedisCLI(t *testing.T) {
 	}
 }
 
-func TestSyncRefuses(t *testing.T) {
+// TestSyncRejectsUnsupportedReplicas checks that PSYNC without the eof capability, SYNC from a replica, and invalid
+// REPLCONF options are rejected.
+func TestSyncRejectsUnsupportedReplicas(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
 	if got := c.Do("PSYNC", "?", "-1"); !strings.HasPrefix(got, "-ERR Larder needs replicas that send REPLCONF capa eof") {

@@ -21,7 +21,7 @@ import (
 // coldServer has several times more data than memory, and a disk whose reads can be stalled.
 type coldServer struct {
 	*testServer
-	disk sync.RWMutex // locked: reads of the store wait
+	disk sync.RWMutex // while locked, reads of the store block
 	keys *keyspace.Keyspace
 }
 
@@ -76,13 +76,14 @@ func (cs *coldServer) coldKeys(n int) (keys []string) {
 	return keys
 }
 
-// TestColdReadsOverlap stalls the disk: the fills of all keys of a request must start nevertheless, and other clients must be served.
+// TestColdReadsOverlap checks that with a stalled disk, the loads of all cold keys of a pipeline, MGET, script or transaction start
+// concurrently, and other clients are still served. Replies must stay in order.
 func TestColdReadsOverlap(t *testing.T) {
 	t.Parallel()
 	cs := startColdServer(t)
 	c, other := cs.dial(), cs.dial()
 	other.Must("SELECT 1", "+OK\r\n")
-	for _, key := range cs.coldKeys(40) { // the size of records becomes known
+	for _, key := range cs.coldKeys(40) { // lets the server learn the size of records
 		c.Must("GET "+key, servertest.Bulk(coldValue(key)))
 	}
 	const n = 50

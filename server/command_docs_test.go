@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// newerSyntax is what later versions than 7.0 made of a command's arguments.
+// newerSyntax lists the arguments that commands have gained since Redis 7.0.
 var newerSyntax = map[string]string{
 	"bitcount":    "[end]",
 	"client|kill": "[MAXAGE]",
@@ -26,7 +26,8 @@ var newerSyntax = map[string]string{
 	"zunionstore": "COUNT",
 }
 
-// TestCommandDocs compares what COMMAND DOCS says with redis-server, argument by argument.
+// TestCommandDocs checks that every command has a summary and a complexity in COMMAND DOCS, and the same version, group and arguments as
+// in redis-server.
 func TestCommandDocs(t *testing.T) {
 	t.Parallel()
 	theirs, ours := startRedis(t).dial(), start(t).dial()

@@ -13,21 +13,20 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/server/certs/selfsigned"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// browser is a page of the console, as far as its calls go.
+// browser makes the HTTP requests of a console page.
 type browser struct {
 	t    testing.TB
 	port int
 	http *http.Client
-	key  string // of the login
+	key  string // the login's key
 }
 
-// startWithConsole starts a server with a console, and a browser in front of it.
+// startWithConsole starts a server with a console, and returns a browser for it.
 func startWithConsole(t testing.TB, directives ...string) (*testServer, *browser) {
 	t.Helper()
 	port := servertest.FreePort(t)
@@ -46,7 +45,8 @@ func newBrowser(t testing.TB, port int) *browser {
 	return &browser{t, port, &http.Client{Jar: jar, Transport: own, Timeout: servertest.Timeout}, "none"}
 }
 
-// call calls what is under a path, and returns the status and the body. more are further headers; an empty value leaves one out.
+// call sends a request, and returns the status and the body. more has pairs of header names and values; an empty value
+// removes the header.
 func (b *browser) call(method, path, body string, more ...string) (status int, text string) {
 	b.t.Helper()
 	r, err := http.NewRequest(method, fmt.Sprintf("http://127.0.0.1:%d%s", b.port, path), strings.NewReader(body))
@@ -77,7 +77,7 @@ func (b *browser) call(method, path, body string, more ...string) (status int, t
 	return a.StatusCode, string(all)
 }
 
-// wants calls, and wants that status and a body with that text.
+// wants sends a request, and checks its status and that its body contains want.
 func (b *browser) wants(status int, want, method, path, body string, more ...string) {
 	b.t.Helper()
 	if got, text := b.call(method, path, body, more...); got != status || !strings.Contains(text, want) {
@@ -115,7 +115,7 @@ func (b *browser) run(fields, commands string) (replies []string) {
 	return replies
 }
 
-// must runs a command, and wants that reply.
+// must runs a command, and checks its reply.
 func (b *browser) must(fields, command, want string) {
 	b.t.Helper()
 	if got := b.run(fields, command); len(got) != 1 || got[0] != want {
@@ -125,7 +125,8 @@ func (b *browser) must(fields, command, want string) {
 
 const withChanges = `"changes":true,`
 
-// TestConsoleRunsCommands as those of any client, and tells each reply from all others.
+// TestConsoleRunsCommands checks that the console API runs commands and transactions, encodes every reply type unambiguously as JSON,
+// and rejects commands that block or subscribe.
 func TestConsoleRunsCommands(t *testing.T) {
 	t.Parallel()
 	ts, b := startWithConsole(t)
@@ -178,7 +179,7 @@ func TestConsoleRunsCommands(t *testing.T) {
 		t.Errorf("a transaction: %s", got)
 	}
 	b.run(withChanges, `["MULTI"]`)
-	b.must("", `["GET","t"]`, `"1"`) // nothing stays behind
+	b.must("", `["GET","t"]`, `"1"`) // the open MULTI does not outlive its request
 	b.must(`"db":3,`, `["GET","t"]`, `null`)
 	b.must(`"changes":true,"db":3,`, `["SET","t","3"]`, `{"status":"OK"}`)
 	b.must(`"db":3,`, `["GET","t"]`, `"3"`)
@@ -192,8 +193,9 @@ func TestConsoleRunsCommands(t *testing.T) {
 	b.must("", `["GET","t"]`, `"1"`) // the next request gets another connection
 }
 
-// TestConsoleChangesNothingUnlessAsked: what is no read is refused, whoever asks.
-func TestConsoleChangesNothingUnlessAsked(t *testing.T) {
+// TestConsoleIsReadOnlyByDefault checks that the console rejects every command that could change data or settings unless the request
+// enables changes, and still runs reads.
+func TestConsoleIsReadOnlyByDefault(t *testing.T) {
 	t.Parallel()
 	ts, b := startWithConsole(t)
 	c := ts.dial()
@@ -219,7 +221,8 @@ func TestConsoleChangesNothingUnlessAsked(t *testing.T) {
 	c.Must("GET k", "$1\r\nv\r\n")
 }
 
-// TestConsoleLogins: who is logged in has the rights of the user, as long as the user may log in so.
+// TestConsoleLogins checks that a console login needs a valid password and has that user's permissions. It ends on logout, or when its
+// password or user is removed.
 func TestConsoleLogins(t *testing.T) {
 	t.Parallel()
 	ts, b := startWithConsole(t, "requirepass secret")
@@ -228,7 +231,7 @@ func TestConsoleLogins(t *testing.T) {
 	c.Must("ACL SETUSER ada on >pw ~app:* +@read", "+OK\r\n")
 	c.Must("SET app:1 v", "+OK\r\n")
 	b.wants(http.StatusUnauthorized, `{"error":"NOAUTH `, "POST", "/console/api/login", `{"user":"default","password":""}`)
-	c.Must("ACL LOG", "*0\r\n") // that was no guess
+	c.Must("ACL LOG", "*0\r\n") // an empty password is not logged as a failed login
 	b.wants(http.StatusUnauthorized, `{"error":"WRONGPASS `, "POST", "/console/api/login", `{"user":"ada","password":"no"}`)
 	if log := c.Do("ACL", "LOG"); !strings.Contains(log, "auth") || !strings.Contains(log, "ada") || !strings.Contains(log, "127.0.0.1") {
 		t.Errorf("ACL LOG has no failed login: %s", log)
@@ -253,11 +256,12 @@ func TestConsoleLogins(t *testing.T) {
 	other.logIn("ada", "new")
 	c.Must("ACL DELUSER ada", ":1\r\n")
 	c.Must("ACL SETUSER ada on >new ~* +@all", "+OK\r\n")
-	other.wants(http.StatusUnauthorized, "not logged in", "GET", "/console/api/me", "") // that is another one
+	other.wants(http.StatusUnauthorized, "not logged in", "GET", "/console/api/me", "") // the recreated user is a different one
 }
 
-// TestConsoleLoginsAreATabs: a cookie reaches whatever is at the same address, and is good for nothing without the key.
-func TestConsoleLoginsAreATabs(t *testing.T) {
+// TestConsoleLoginNeedsPerTabKey checks that a login's cookie is useless without its key, because other applications on the same host
+// also get the cookie. Logging out in one tab does not affect another.
+func TestConsoleLoginNeedsPerTabKey(t *testing.T) {
 	t.Parallel()
 	_, b := startWithConsole(t)
 	b.logIn("default", "")
@@ -273,8 +277,9 @@ func TestConsoleLoginsAreATabs(t *testing.T) {
 	b.must("", `["PING"]`, `{"status":"PONG"}`)
 }
 
-// TestConsoleKeepsStrangersOut: pages of others can have a browser send requests, but not these.
-func TestConsoleKeepsStrangersOut(t *testing.T) {
+// TestConsoleRejectsCrossSiteRequests checks that the console and the admin API reject requests from other origins, with a foreign Host,
+// or without the console's header.
+func TestConsoleRejectsCrossSiteRequests(t *testing.T) {
 	t.Parallel()
 	_, b := startWithConsole(t)
 	b.logIn("default", "")
@@ -290,7 +295,8 @@ func TestConsoleKeepsStrangersOut(t *testing.T) {
 	b.wants(http.StatusForbidden, "requests from browsers are refused", "GET", "/v1/status", "", "Larder-Console", "")
 }
 
-// TestConsoleBehindAToken: who gets in has a password, since a proxy may call from here for anybody. Nobody gets in while anybody may make users.
+// TestConsoleBehindAToken checks that with admin-token set, only users with a password may log in, because a proxy may connect from the
+// local host. No user may log in while the passwordless default user can change users.
 func TestConsoleBehindAToken(t *testing.T) {
 	t.Parallel()
 	guarded, g := startWithConsole(t, "admin-token t")
@@ -309,7 +315,8 @@ func TestConsoleBehindAToken(t *testing.T) {
 	g.wants(http.StatusOK, `"user":"ada"`, "POST", "/console/api/login", `{"user":"ada","password":"pw"}`, "Host", "example.com")
 }
 
-// TestConsoleLimits: what is too much is refused, and harms nobody.
+// TestConsoleLimits checks that the console rejects oversized and malformed requests, limits the size of replies, and evicts the oldest
+// logins when there are too many.
 func TestConsoleLimits(t *testing.T) {
 	t.Parallel()
 	ts, b := startWithConsole(t)
@@ -331,17 +338,18 @@ func TestConsoleLimits(t *testing.T) {
 	if got := b.run(withChanges, strings.Repeat(`["INCR","n"],`, 999)+`["INCR","n"]`); got[999] != "1000" {
 		t.Errorf("1000 commands: %s", got[999])
 	}
-	for range 30 { // the longest idle ones make room
+	for range 30 { // the longest idle logins are evicted
 		newBrowser(t, b.port).logIn("default", "")
 	}
 	b.wants(http.StatusUnauthorized, "not logged in", "GET", "/console/api/me", "")
-	servertest.Eventually(t, "there are only so many sessions", func() bool {
+	servertest.Eventually(t, "the number of sessions is limited", func() bool {
 		return strings.Count(c.Do("CLIENT", "LIST"), " name=console ") == 24
 	})
 }
 
-// TestConsoleRequestsEnd with who has sent them, and with the server.
-func TestConsoleRequestsEnd(t *testing.T) {
+// TestConsoleRequestsEndOnDisconnectAndShutdown checks that a blocked console command ends when its HTTP request is
+// cancelled or the server stops.
+func TestConsoleRequestsEndOnDisconnectAndShutdown(t *testing.T) {
 	t.Parallel()
 	ts, b := startWithConsole(t)
 	b.logIn("default", "")
@@ -358,7 +366,7 @@ func TestConsoleRequestsEnd(t *testing.T) {
 			a, err := b.http.Do(r)
 			if err == nil {
 				_, err = io.Copy(io.Discard, a.Body)
-				_ = a.Body.Close() // it was only read
+				_ = a.Body.Close() // the body was only read
 			}
 			done <- err
 		}()
@@ -369,16 +377,17 @@ func TestConsoleRequestsEnd(t *testing.T) {
 	done := ask(ctx)
 	cancel()
 	if err := <-done; err == nil {
-		t.Error("a WAIT for a follower that is not there was answered")
+		t.Error("WAIT for a missing follower returned")
 	}
 	servertest.Eventually(t, "the session has ended", func() bool { return !waits() })
-	b.must("", `["GET","k"]`, `"v"`) // who has left is still logged in
+	b.must("", `["GET","k"]`, `"v"`) // the login survives the cancelled request
 	done = ask(context.Background())
 	ts.end(false)
-	<-done // with whatever answer
+	<-done // with any result
 }
 
-// TestConsoleOfAFollower: where clients are not redirected, the node passes on what the console asks, too.
+// TestConsoleOfAFollower checks that the console of a second node can write and read through the leader and query the other node, and
+// that its login and admin calls are audited.
 func TestConsoleOfAFollower(t *testing.T) {
 	t.Parallel()
 	port := servertest.FreePort(t)
@@ -386,18 +395,18 @@ func TestConsoleOfAFollower(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "audit.log")
 	first := start(t, secret, fmt.Sprint("port ", port), fmt.Sprint("cluster-port ", servertest.FreePort(t)), "admin-port -1")
 	_, b := startWithConsole(t, secret, fmt.Sprint("port ", servertest.FreePort(t)), fmt.Sprint("cluster-port ", servertest.FreePort(t)), fmt.Sprint("cluster-join 127.0.0.1:", port), "audit-log "+file)
-	b.logIn("default", "any") // a password is as good as none
+	b.logIn("default", "any") // a user without a password accepts any
 	// While the second node joins, there may be no leader for a moment.
-	servertest.Eventually(t, "a write is taken", func() bool { return b.run(withChanges, `["SET","k","v"]`)[0] == `{"status":"OK"}` })
-	servertest.Eventually(t, "it is read", func() bool { return b.run("", `["GET","k"]`)[0] == `"v"` })
+	servertest.Eventually(t, "a write succeeds", func() bool { return b.run(withChanges, `["SET","k","v"]`)[0] == `{"status":"OK"}` })
+	servertest.Eventually(t, "the value is readable in the console", func() bool { return b.run("", `["GET","k"]`)[0] == `"v"` })
 	c := first.dial()
-	servertest.Eventually(t, "it is read at the other node", func() bool { return c.Do("GET", "k") == "$1\r\nv\r\n" })
+	servertest.Eventually(t, "the value is readable on the other node", func() bool { return c.Do("GET", "k") == "$1\r\nv\r\n" })
 	own := b.run("", `["CLIENT","LIST"]`)[0]
 	other := b.run(`"node":"`+first.host.Node.Member.ID.Node+`",`, `["CLIENT","LIST"]`)[0]
 	if own == other || !strings.Contains(own, "laddr=127.0.0.1:"+fmt.Sprint(b.port)) {
 		t.Errorf("the clients here are %s, and there %s", own, other)
 	}
-	servertest.Eventually(t, "the cluster's document has arrived", func() bool {
+	servertest.Eventually(t, "the cluster metadata has arrived", func() bool {
 		status, _ := b.call("GET", "/v1/status", "")
 		return status == http.StatusOK
 	})
@@ -407,7 +416,7 @@ func TestConsoleOfAFollower(t *testing.T) {
 	})
 }
 
-// TestConsoleWhereClientsNeedTLS: the console has no certificate, and needs none.
+// TestConsoleWhereClientsNeedTLS checks that the console works without a certificate when clients must use TLS.
 func TestConsoleWhereClientsNeedTLS(t *testing.T) {
 	t.Parallel()
 	id := selfsigned.New(t, "server")
@@ -417,7 +426,8 @@ func TestConsoleWhereClientsNeedTLS(t *testing.T) {
 	b.must("", `["GET","k"]`, `"v"`)
 }
 
-// TestConsoleReachesAllKeys: whichever node leads a key's shard, and with the rights that the user has here.
+// TestConsoleReachesAllKeys checks that in cluster mode the console reaches keys on every node, and enforces the user's
+// permissions on all of them.
 func TestConsoleReachesAllKeys(t *testing.T) {
 	t.Parallel()
 	port := servertest.FreePort(t)
@@ -471,117 +481,8 @@ func TestConsoleReachesAllKeys(t *testing.T) {
 	b.must(`"node":"`+second.host.Node.Member.ID.Node+`",`, `["DBSIZE"]`, `{"error":"NOPERM User ada has no permissions to run the 'dbsize' command"}`)
 }
 
-// TestAdminCallsOfUsers: the administrators' API goes by the same users, in the console and for programs.
-func TestAdminCallsOfUsers(t *testing.T) {
-	t.Parallel()
-	ts, b := startWithConsole(t, "admin-token t")
-	c := ts.dial()
-	c.Must("ACL SETUSER default -config", "+OK\r\n")
-	c.Must("ACL SETUSER looks on >pw +cluster", "+OK\r\n")
-	c.Must("ACL SETUSER runs on >pw +@admin +@dangerous +cluster", "+OK\r\n")
-	c.Must("ACL SETUSER reads on >pw ~* +get", "+OK\r\n")
-	c.Must("ACL SETUSER default -acl", "+OK\r\n")
-	program := newBrowser(t, b.port)
-	for _, x := range []struct {
-		user                  string
-		status, whole, change int
-	}{
-		{"looks", http.StatusOK, http.StatusForbidden, http.StatusForbidden},
-		{"reads", http.StatusForbidden, http.StatusForbidden, http.StatusForbidden},
-		{"runs", http.StatusOK, http.StatusOK, http.StatusOK},
-	} {
-		b.logIn(x.user, "pw")
-		b.wants(x.status, "", "GET", "/v1/status", "")
-		b.wants(x.status, "", "GET", "/v1/status", "", "Authorization", "Basic cHJveHk6cHc=") // a proxy's
-		b.wants(x.whole, "", "GET", "/v1/document", "")
-		b.wants(x.change, "", "POST", "/v1/rebalance", "")
-		r, err := http.NewRequest("GET", fmt.Sprintf("http://127.0.0.1:%d/v1/status", b.port), http.NoBody)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.SetBasicAuth(x.user, "pw")
-		basic := []string{"Authorization", r.Header.Get("Authorization"), "Larder-Console", "", "Sec-Fetch-Site", ""}
-		program.wants(x.status, "", "GET", "/v1/status", "", basic...)
-		program.wants(x.change, "", "POST", "/v1/rebalance", "", basic...)
-		program.wants(http.StatusForbidden, "browsers", "GET", "/v1/status", "", basic[:4]...)
-	}
-	tool := &cluster.AdminClient{Address: fmt.Sprint("127.0.0.1:", b.port), User: "looks", Password: "pw", HTTP: program.http}
-	if r, err := tool.Status(t.Context()); err != nil || len(r.Nodes) != 1 {
-		t.Errorf("as a user: %+v %v", r, err)
-	}
-	if _, err := tool.Document(t.Context()); err == nil || !strings.Contains(err.Error(), "@dangerous") {
-		t.Errorf("what tells all: %v", err)
-	}
-	program.wants(http.StatusUnauthorized, "admin-token", "GET", "/v1/status", "", "Larder-Console", "")
-	program.wants(http.StatusOK, "", "GET", "/v1/status", "", "Larder-Console", "", "Authorization", "Bearer t")
-	program.wants(http.StatusUnauthorized, "WRONGPASS", "GET", "/v1/status", "", "Authorization", "Basic bG9va3M6bm8=", "Larder-Console", "", "Sec-Fetch-Site", "")
-}
-
-// TestAdminCallsWithoutCredentials: they have the rights of the user default, as client connections have. Commands of the server's own user need no
-// password.
-func TestAdminCallsWithoutCredentials(t *testing.T) {
-	t.Parallel()
-	ts, b := startWithConsole(t, "requirepass secret")
-	anonymous := []string{"Larder-Console", "", "Sec-Fetch-Site", ""}
-	for _, path := range []string{"/v1/status", "/v1/document", "/v1/shards/1/snapshot", "/openapi.json"} {
-		b.wants(http.StatusUnauthorized, "the default user has a password", "GET", path, "", anonymous...)
-	}
-	b.wants(http.StatusUnauthorized, "the default user has a password", "POST", "/v1/rebalance", "", anonymous...)
-	b.wants(http.StatusUnauthorized, "the default user has a password", "GET", "/v1/status", "", append(anonymous, "Authorization", "Bearer x")...)
-
-	file := filepath.Join(ts.host.Config.Load().Dir, cluster.TokenFileName)
-	if about, err := os.Stat(file); err != nil || about.Mode() != 0o600 {
-		t.Fatalf("the token's file: %v %v", about, err)
-	}
-	address := fmt.Sprint("127.0.0.1:", b.port)
-	own := &cluster.AdminClient{Address: address, HTTP: b.http}
-	for range 2 {
-		if d, err := own.Document(t.Context()); err != nil || len(d.Nodes) != 1 {
-			t.Errorf("with the token's file: %+v %v", d, err)
-		}
-	}
-	if err := own.Call(t.Context(), http.MethodPost, "/v1/shards", cluster.AddShards{Count: -1}, nil); err == nil || strings.Contains(err.Error(), "password") {
-		t.Errorf("a call with a body: %v", err)
-	}
-	withPassword := &cluster.AdminClient{Address: address, HTTP: b.http, Password: "secret"}
-	if _, err := withPassword.Status(t.Context()); err != nil {
-		t.Errorf("with the password of default: %v", err)
-	}
-	withPassword.Password = "other"
-	if _, err := withPassword.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "WRONGPASS") {
-		t.Errorf("with a wrong password: %v", err)
-	}
-
-	c := ts.dial()
-	c.Must("AUTH secret", "+OK\r\n")
-	if got := c.Do("CONFIG", "SET", "requirepass", ""); got != "+OK\r\n" {
-		t.Fatal(got)
-	}
-	b.wants(http.StatusOK, "", "GET", "/v1/document", "", anonymous...)
-	c.Must("ACL SETUSER default -@dangerous +cluster|nodes", "+OK\r\n")
-	b.wants(http.StatusOK, "", "GET", "/v1/status", "", anonymous...)
-	b.wants(http.StatusForbidden, "@dangerous", "GET", "/v1/document", "", anonymous...)
-	b.wants(http.StatusForbidden, "@dangerous", "POST", "/v1/rebalance", "", anonymous...)
-	if _, err := own.Document(t.Context()); err != nil {
-		t.Errorf("with the token's file, where default may do little: %v", err)
-	}
-}
-
-// TestDataIsClosedToOtherUsers, even in a folder that they can read.
-func TestDataIsClosedToOtherUsers(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	if err := os.Chmod(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	start(t, "dir "+dir)
-	for _, name := range []string{"log", "meta", "shard-1", "raft.db"} {
-		if about, err := os.Stat(filepath.Join(dir, name)); err != nil || about.Mode().Perm()&0o007 != 0 {
-			t.Errorf("%s: %v %v", name, about, err)
-		}
-	}
-}
-
+// TestConsoleScansStayOutOfTheSlowLog checks that the console's own key browsing commands are omitted from the slow log, while a typed
+// KEYS and an application's SCAN are logged.
 func TestConsoleScansStayOutOfTheSlowLog(t *testing.T) {
 	t.Parallel()
 	ts, b := startWithConsole(t, "slowlog-log-slower-than 0")

@@ -29,6 +29,8 @@ func wantDrainable(t *testing.T, c *servertest.Client, refusal string) {
 	c.Must("DISCARD", "+OK\r\n")
 }
 
+// TestFullDatabaseCanBeDrainedButNotGrownWithoutBound checks that a full database without eviction rejects new data but lets workers
+// move jobs between queues, and that scripts cannot use this exception to grow it indefinitely.
 func TestFullDatabaseCanBeDrainedButNotGrownWithoutBound(t *testing.T) {
 	t.Parallel()
 	c, job := start(t).dial(), strings.Repeat("j", 1000)
@@ -83,6 +85,8 @@ func TestRestartDoesNotRenewTheRoomForDraining(t *testing.T) {
 	}
 }
 
+// TestFullDatabaseRenewsLocksAndRunsFunctionsThatMoveData checks that a full database lets holders renew locks and lets functions move
+// list elements, but rejects new locks and new elements.
 func TestFullDatabaseRenewsLocksAndRunsFunctionsThatMoveData(t *testing.T) {
 	t.Parallel()
 	c, full := start(t).dial(), "-"+command.DatabaseFull(0)
@@ -106,6 +110,7 @@ func TestFullDatabaseRenewsLocksAndRunsFunctionsThatMoveData(t *testing.T) {
 	}
 }
 
+// TestFullCacheKeepsLocks checks that eviction at a database's limit or at maxmemory never removes a lock.
 func TestFullCacheKeepsLocks(t *testing.T) {
 	t.Parallel()
 	for _, directives := range [][]string{{"db-config 0 maxbytes 256kb policy volatile-ttl"}, {"overflow no", "maxmemory 2mb", "maxmemory-policy allkeys-lfu"}} {

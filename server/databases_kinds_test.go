@@ -37,7 +37,7 @@ func (k *storedKind) do(c *servertest.Client, command string, item int) string {
 	return c.Do(strings.Fields(strings.NewReplacer("#", fmt.Sprint(item), "$", strings.Repeat("v", 1000)).Replace(command))...)
 }
 
-// store writes the items to database 1, and checks that it alone pays for them.
+// store writes the items to database 1, and checks that they count only towards that database's size.
 func (k *storedKind) store(t *testing.T, c *servertest.Client) {
 	t.Helper()
 	c.Must("SELECT 1", "+OK\r\n")
@@ -50,7 +50,7 @@ func (k *storedKind) store(t *testing.T, c *servertest.Client) {
 	}
 	servertest.Eventually(t, "all items are present", func() bool { return k.count(c) == storedItems })
 	if databaseStat(c, 1, "bytes") < storedItems*1000 || databaseStat(c, 0, "bytes") > 0 {
-		t.Fatalf("database 1 does not pay: %s", c.Do("INFO", "dbstats"))
+		t.Fatalf("the items do not count towards database 1 alone: %s", c.Do("INFO", "dbstats"))
 	}
 }
 
@@ -63,7 +63,8 @@ func (k *storedKind) count(c *servertest.Client) (n int) {
 	return n
 }
 
-// At the limit of its database, each kind of data is either evicted, or kept while writes are refused.
+// TestEachKindOfDataAtDatabaseLimit checks that at its database's size limit, each kind of data is either evicted or kept while the
+// database is full, as docs/databases.md specifies for the policy.
 func TestEachKindOfDataAtDatabaseLimit(t *testing.T) {
 	t.Parallel()
 	const limit = 64 << 10
@@ -96,7 +97,8 @@ func TestEachKindOfDataAtDatabaseLimit(t *testing.T) {
 	}
 }
 
-// At a limit of the node that nothing fits into, exactly the kinds that can be evicted disappear.
+// TestEachKindOfDataAtNodeLimit checks that at a maxmemory or maxdisk that no data fits into, exactly the evictable kinds
+// of data disappear.
 func TestEachKindOfDataAtNodeLimit(t *testing.T) {
 	long.Test(t, "waits for the polls of the disk usage")
 	t.Parallel()
@@ -125,7 +127,8 @@ func TestEachKindOfDataAtNodeLimit(t *testing.T) {
 	}
 }
 
-// The records of a feed count for its database. Indexes and libraries count for none, and survive the eviction of all keys.
+// TestFeedsIndexesAndLibrariesAtDatabaseLimit checks that a feed's records count towards its database's size, while indexes and function
+// libraries do not. All three survive eviction.
 func TestFeedsIndexesAndLibrariesAtDatabaseLimit(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
@@ -147,7 +150,8 @@ func TestFeedsIndexesAndLibrariesAtDatabaseLimit(t *testing.T) {
 	}
 }
 
-// A restored or recovered cluster may have metadata that is older than its shards.
+// TestShardSettingsReplaceOlderMetadata checks that if the cluster metadata has older database settings than a shard, as after a restore
+// or recovery, the shard's settings win.
 func TestShardSettingsReplaceOlderMetadata(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -167,7 +171,8 @@ func TestShardSettingsReplaceOlderMetadata(t *testing.T) {
 	c.Must("DBSIZE", ":200\r\n")
 }
 
-// A small cache does not hide that a queue beside it is about to reach maxdisk.
+// TestDiskRoomCountsDataThatIsNotEvicted checks that larder_disk_left falls near zero when a database without eviction fills maxdisk,
+// even though a small evicting database exists beside it.
 func TestDiskRoomCountsDataThatIsNotEvicted(t *testing.T) {
 	long.Test(t, "fills maxdisk")
 	t.Parallel()

@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// databaseStat returns a numeric part of a database's line in INFO dbstats, or -1.
+// databaseStat returns a numeric field of a database's line in INFO dbstats, or -1.
 func databaseStat(c *servertest.Client, db int, part string) int {
 	found := regexp.MustCompile(fmt.Sprintf(`dbstat_%d:(?:.*,)?%s=(\d+)`, db, part)).FindStringSubmatch(c.Do("INFO", "dbstats"))
 	if found == nil {
@@ -41,7 +41,7 @@ func databaseConfigReply(maxBytes int, policy string) string {
 	return fmt.Sprintf("*4\r\n$8\r\nmaxbytes\r\n:%d\r\n$6\r\npolicy\r\n$%d\r\n%s\r\n", maxBytes, len(policy), policy)
 }
 
-// TestDatabasesPage runs the commands of docs/databases.md.
+// TestDatabasesPage checks that the examples in docs/databases.md match the server's replies.
 func TestDatabasesPage(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/databases.md")
@@ -65,6 +65,8 @@ func TestDatabasesPage(t *testing.T) {
 	}
 }
 
+// TestInvalidDatabaseConfigChangesNothing checks that DB.CONFIG with invalid arguments returns an explanatory error and keeps the
+// settings, and that an invalid db-config directive prevents startup.
 func TestInvalidDatabaseConfigChangesNothing(t *testing.T) {
 	t.Parallel()
 	c := start(t, "db-config 1 maxbytes 1mb policy allkeys-lfu").dial()
@@ -93,6 +95,8 @@ func TestInvalidDatabaseConfigChangesNothing(t *testing.T) {
 	}
 }
 
+// TestFullDatabaseRefusesOnlyItsOwnGrowth checks that a full database rejects commands, scripts, COPY and MOVE that add to it, also
+// after a restart, while reads, deletions and other databases keep working.
 func TestFullDatabaseRefusesOnlyItsOwnGrowth(t *testing.T) {
 	t.Parallel()
 	dir := "dir " + t.TempDir()
@@ -131,6 +135,8 @@ func TestFullDatabaseRefusesOnlyItsOwnGrowth(t *testing.T) {
 	c.Must("SET more 1", "+OK\r\n")
 }
 
+// TestDatabaseEvictsOnlyItsOwnKeys checks that a database with its own limit and policy evicts down to just below that limit, with warm
+// or cold keys, and never evicts from another database.
 func TestDatabaseEvictsOnlyItsOwnKeys(t *testing.T) {
 	t.Parallel()
 	const limit = 256 << 10
@@ -154,7 +160,8 @@ func TestDatabaseEvictsOnlyItsOwnKeys(t *testing.T) {
 	}
 }
 
-// At the node's limit, a database's own policy overrides maxmemory-policy in both directions.
+// TestNodeLimitSparesProtectedDatabases checks that at the node's memory limit, a database's own policy overrides maxmemory-policy,
+// whether it enables or disables eviction.
 func TestNodeLimitSparesProtectedDatabases(t *testing.T) {
 	t.Parallel()
 	for _, directives := range [][]string{

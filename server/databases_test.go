@@ -9,7 +9,8 @@ import (
 
 const outOfRange = "-ERR DB index is out of range\r\n"
 
-// TestManyDatabases: clients use as many databases as databases says, by SELECT and by the numbers that commands name.
+// TestManyDatabases checks that with databases 100, SELECT, MOVE, COPY and SWAPDB accept indexes up to 99 and reject higher ones, also
+// in transactions.
 func TestManyDatabases(t *testing.T) {
 	t.Parallel()
 	c := start(t, "databases 100", "slowlog-log-slower-than 0").dial()
@@ -41,12 +42,13 @@ func TestManyDatabases(t *testing.T) {
 		t.Error(info)
 	}
 	if slow := c.Do("SLOWLOG", "GET", "-1"); strings.Contains(strings.ToUpper(slow), "LARDER.") {
-		t.Errorf("the slow log shows commands by their names in the log: %q", slow)
+		t.Errorf("the slow log shows internal command names: %q", slow)
 	}
 	c.Must("FLUSHALL", "+OK\r\n")
 	c.Must("DBSIZE", ":0\r\n")
 }
 
+// TestFewDatabases checks that with databases 4, MOVE and SWAPDB reject index 4.
 func TestFewDatabases(t *testing.T) {
 	t.Parallel()
 	c := start(t, "databases 4").dial()
@@ -56,8 +58,9 @@ func TestFewDatabases(t *testing.T) {
 	c.Must("MOVE a 3", ":1\r\n")
 }
 
-// TestDatabasesOfTheOwnNode: what counts is the configuration of the node that a client is connected to, not the leader's.
-func TestDatabasesOfTheOwnNode(t *testing.T) {
+// TestDatabaseCountIsPerNode checks that a client's database indexes are checked against the configuration of its own node, not the
+// leader's. The leader reports and warns about keys that its clients cannot select.
+func TestDatabaseCountIsPerNode(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t, "databases 40")
 	c := follower.dial()
@@ -82,6 +85,6 @@ func TestDatabasesOfTheOwnNode(t *testing.T) {
 	}
 	leader.host.Node.NoteDatabases()
 	if !leader.host.Node.WarnedDatabases.Load() {
-		t.Error("the leader's log says nothing of keys that its clients cannot select")
+		t.Error("the leader did not warn about keys that its clients cannot select")
 	}
 }

@@ -6,7 +6,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestDebugDisk: while the disk stands still, nothing is acknowledged that is not on it.
+// TestDebugDisk checks that while DEBUG LARDER-DISK stalls the disk, a write is neither acknowledged nor visible, and that
+// it completes afterwards.
 func TestDebugDisk(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "enable-debug-command yes")
@@ -18,7 +19,7 @@ func TestDebugDisk(t *testing.T) {
 	other.Must("DEBUG LARDER-DISK 60000", "+OK\r\n")
 	writer.Send(servertest.Line("SET k v"))
 	sh := ts.host.Node.Sole()
-	servertest.Eventually(t, "the write is on its way", func() bool { return sh.Group.Stats().InFlight > 0 })
+	servertest.Eventually(t, "the write is in flight", func() bool { return sh.Group.Stats().InFlight > 0 })
 	other.Must("EXISTS k", ":0\r\n")
 	other.Must("DEBUG LARDER-DISK 0", "+OK\r\n")
 	writer.Want("+OK\r\n")

@@ -52,31 +52,33 @@ func startWithMaxDisk(t *testing.T, maxdisk int64, directives ...string) *testSe
 	return start(t, append([]string{fmt.Sprint("maxdisk ", maxdisk), "log-segment-size 64mb", "appendfsync everysec"}, directives...)...)
 }
 
-// testCacheStaysFull writes four times maxdisk.
+// testCacheStaysFull writes four times maxdisk to a cache. No write may fail, the newest keys must remain, and live data must stay above
+// half of maxdisk.
 func testCacheStaysFull(t *testing.T, maxdisk int64, maxmemory string) {
 	c := startWithMaxDisk(t, maxdisk, "maxmemory-policy allkeys-lru", "maxmemory "+maxmemory).dial()
-	step, least, largest := int(maxdisk/diskValue/16), maxdisk, int64(0)
+	step, minLive, largest := int(maxdisk/diskValue/16), maxdisk, int64(0)
 	for i := range 4 * 16 {
 		if refusal := setRandom(c, i*step, (i+1)*step); refusal != "" {
 			t.Fatalf("after %d/16 of maxdisk: %q", i, refusal)
 		}
 		if i >= 16 {
-			least = min(least, liveBytes(c))
+			minLive = min(minLive, liveBytes(c))
 		}
 		largest = max(largest, bytesOnDisk(c))
 	}
-	t.Logf("live data: at least %d%% of maxdisk; files: at most %d%%", 100*least/maxdisk, 100*largest/maxdisk)
+	t.Logf("live data: at least %d%% of maxdisk; files: at most %d%%", 100*minLive/maxdisk, 100*largest/maxdisk)
 	newest := 2 * step
 	if got := countPresent(c, "k", 4*16*step-newest, 4*16*step); got < newest*9/10 {
 		t.Errorf("only %d of the newest %d keys are left", got, newest)
 	}
-	if least < maxdisk/2 {
-		t.Errorf("live data fell to %d bytes, want at least half of %d", least, maxdisk)
+	if minLive < maxdisk/2 {
+		t.Errorf("live data fell to %d bytes, want at least half of %d", minLive, maxdisk)
 	}
 	servertest.Eventually(t, "the files are within maxdisk", func() bool { return bytesOnDisk(c) <= maxdisk })
 }
 
-// Unlike TestCacheStaysFull, the client waits for eviction after each step, so the machine's speed does not matter.
+// TestCacheAtMaxDiskKeepsAcceptingWrites checks that a cache that is filled beyond maxdisk accepts all writes and counts each missing
+// key as evicted. Unlike in TestCacheStaysFull, the client waits for eviction after each step, so the machine's speed does not matter.
 func TestCacheAtMaxDiskKeepsAcceptingWrites(t *testing.T) {
 	t.Parallel()
 	const maxdisk, steps = 16 << 20, 12
@@ -96,12 +98,15 @@ func TestCacheAtMaxDiskKeepsAcceptingWrites(t *testing.T) {
 	})
 }
 
+// TestCacheStaysFull checks that a cache under continuous writes at a maxdisk of 24 MB rejects no write, and keeps at least half of
+// maxdisk as live data.
 func TestCacheStaysFull(t *testing.T) {
 	long.Test(t, "needs eviction and compactions to keep pace in real time")
 	t.Parallel()
 	testCacheStaysFull(t, 24<<20, "16mb")
 }
 
+// TestLargeCacheStaysFull is TestCacheStaysFull with a maxdisk of 512 MB.
 func TestLargeCacheStaysFull(t *testing.T) {
 	long.Test(t, "writes 2 GB")
 	if race.Enabled {
@@ -110,6 +115,8 @@ func TestLargeCacheStaysFull(t *testing.T) {
 	testCacheStaysFull(t, 512<<20, "256mb")
 }
 
+// TestMaxDiskWithoutEviction checks that without eviction, writes are refused only when data fills most of maxdisk. INFO and script
+// errors name the cause, queues can still be drained, and deletions make room again.
 func TestMaxDiskWithoutEviction(t *testing.T) {
 	t.Parallel()
 	const maxdisk = 24 << 20
@@ -152,7 +159,8 @@ func TestMaxDiskWithoutEviction(t *testing.T) {
 	servertest.Eventually(t, "deletions make room", func() bool { return setRandom(c, 0, 1) == "" })
 }
 
-// The log already has large segments when maxdisk is set.
+// TestLoweredMaxDiskShrinksTheLog checks that setting maxdisk at run time shrinks a log that already has large segments, without
+// evicting keys.
 func TestLoweredMaxDiskShrinksTheLog(t *testing.T) {
 	t.Parallel()
 	c := start(t, "log-segment-size 16mb", "appendfsync everysec", "maxmemory-policy allkeys-lru").dial()
@@ -163,7 +171,8 @@ func TestLoweredMaxDiskShrinksTheLog(t *testing.T) {
 	c.Must("DBSIZE", fmt.Sprintf(":%d\r\n", keys))
 }
 
-// An open view keeps evicted keys on disk, as a backup does.
+// TestOpenViewDoesNotEmptyTheCache checks that a cache at maxdisk does not evict most of its data while an open view, like that of a
+// backup, keeps evicted keys on disk.
 func TestOpenViewDoesNotEmptyTheCache(t *testing.T) {
 	t.Parallel()
 	const maxdisk = 16 << 20
@@ -189,6 +198,7 @@ func TestOpenViewDoesNotEmptyTheCache(t *testing.T) {
 	servertest.Eventually(t, "the files are within maxdisk", func() bool { return bytesOnDisk(c) <= maxdisk })
 }
 
+// TestSpaceReturnsAfterDeletions checks that the store shrinks automatically after most keys are deleted.
 func TestSpaceReturnsAfterDeletions(t *testing.T) {
 	t.Parallel()
 	c := start(t, "appendfsync everysec").dial()
@@ -203,6 +213,7 @@ func TestSpaceReturnsAfterDeletions(t *testing.T) {
 	servertest.Eventually(t, "the store shrinks", func() bool { return infoOf(c, "store_bytes_on_disk") < 2<<20 })
 }
 
+// TestCompact checks that COMPACT reclaims the space of overwritten values in the store and the log, and keeps all keys.
 func TestCompact(t *testing.T) {
 	t.Parallel()
 	c := start(t, "appendfsync everysec", "log-segment-size 2mb").dial()
@@ -220,6 +231,8 @@ func TestCompact(t *testing.T) {
 	c.Must("DBSIZE", fmt.Sprintf(":%d\r\n", keys))
 }
 
+// TestSaveWaitsForAutomaticCheckpoints checks that SAVE succeeds while automatic checkpoints run, and returns only when a checkpoint
+// includes all earlier writes.
 func TestSaveWaitsForAutomaticCheckpoints(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "appendfsync everysec")
@@ -256,6 +269,7 @@ func TestSaveWaitsForAutomaticCheckpoints(t *testing.T) {
 	}
 }
 
+// TestBlockCacheShare checks that overflow no gives most of the block cache's memory to the front, and that overflow yes gives it back.
 func TestBlockCacheShare(t *testing.T) {
 	t.Parallel()
 	c := start(t, "maxmemory 512mb").dial()
@@ -271,6 +285,7 @@ func TestBlockCacheShare(t *testing.T) {
 	}
 }
 
+// TestBlockCacheGrowsUnderColdReads checks that the block cache's budget grows under a workload of cold reads.
 func TestBlockCacheGrowsUnderColdReads(t *testing.T) {
 	long.Test(t, "reads for several seconds")
 	const keys = 150_000
@@ -295,6 +310,8 @@ func TestBlockCacheGrowsUnderColdReads(t *testing.T) {
 	})
 }
 
+// TestDiskTierInInfo checks that INFO reports plausible hit ratios, cold reads, live and garbage bytes and write amplification for data
+// larger than memory.
 func TestDiskTierInInfo(t *testing.T) {
 	t.Parallel()
 	c := start(t, "maxmemory 16mb", "appendfsync everysec").dial()
@@ -341,7 +358,7 @@ func newClusterWriter(t *testing.T, nodes []*testServer) *clusterWriter {
 func (w *clusterWriter) set(key string, size int) {
 	value := make([]byte, size)
 	_, _ = w.random.Read(value) // it never fails
-	servertest.Eventually(w.t, "a leader takes the write", func() bool {
+	servertest.Eventually(w.t, "a leader accepts the write", func() bool {
 		return slices.ContainsFunc(w.clients, func(c *servertest.Client) bool {
 			reply := c.Do("SET", key, string(value))
 			if strings.HasPrefix(reply, "-OOM") {
@@ -352,7 +369,8 @@ func (w *clusterWriter) set(key string, size int) {
 	})
 }
 
-// A shard that has become quiet keeps entries for its followers, more than the log can carry forward.
+// TestQuietShardDoesNotPinTheLog checks that an idle shard, which keeps many entries for its followers, does not prevent the shared log
+// from being truncated while another shard is busy.
 func TestQuietShardDoesNotPinTheLog(t *testing.T) {
 	long.Test(t, "writes 100 MB to three nodes")
 	nodes := startThree(t, "shards 2", "maxdisk 64mb", "appendfsync everysec")
@@ -368,22 +386,24 @@ func TestQuietShardDoesNotPinTheLog(t *testing.T) {
 	}
 }
 
+// TestReplicatedCacheStaysFull checks that a cache with three nodes and three shards at maxdisk rejects no write, and keeps at least
+// half of maxdisk as live data.
 func TestReplicatedCacheStaysFull(t *testing.T) {
 	long.Test(t, "writes 200 MB to three nodes")
 	const maxdisk, size = 64 << 20, 20_000
 	nodes := startThree(t, "shards 3", fmt.Sprint("maxdisk ", maxdisk), "maxmemory-policy allkeys-lru", "appendfsync everysec")
 	w := newClusterWriter(t, nodes)
-	least, largest := int64(maxdisk), int64(0)
+	minLive, largest := int64(maxdisk), int64(0)
 	for i := range 3 * maxdisk / size {
 		w.set(fmt.Sprint("k:", i), size)
 		if i > maxdisk/size && i%100 == 0 {
-			least = min(least, nodes[0].host.Node.Memory().Total*size)
+			minLive = min(minLive, nodes[0].host.Node.Memory().Total*size)
 			largest = max(largest, bytesOnDisk(w.clients[i/100%3]))
 		}
 	}
-	t.Logf("live data: at least %d%% of maxdisk; files: at most %d%%", 100*least/maxdisk, 100*largest/maxdisk)
-	if least < maxdisk/2 {
-		t.Errorf("live data fell to %d bytes, want at least half of %d", least, maxdisk)
+	t.Logf("live data: at least %d%% of maxdisk; files: at most %d%%", 100*minLive/maxdisk, 100*largest/maxdisk)
+	if minLive < maxdisk/2 {
+		t.Errorf("live data fell to %d bytes, want at least half of %d", minLive, maxdisk)
 	}
 	for _, c := range w.clients {
 		servertest.Eventually(t, "the files are within maxdisk", func() bool { return bytesOnDisk(c) <= maxdisk })

@@ -15,8 +15,9 @@ import (
 
 const clusterDown = "-CLUSTERDOWN the shard has no leader\r\n"
 
-// TestLostMajorityIsTold: whoever is left says that nobody leads, and sends nobody to a leader that was.
-func TestLostMajorityIsTold(t *testing.T) {
+// TestLostQuorumRepliesClusterDown checks that the last node of three replies CLUSTERDOWN instead of redirecting clients
+// to a former leader.
+func TestLostQuorumRepliesClusterDown(t *testing.T) {
 	long.Test(t, "waits until leaders are missed")
 	t.Setenv(heartbeat, "500ms")
 	list := startThree(t)
@@ -27,24 +28,24 @@ func TestLostMajorityIsTold(t *testing.T) {
 		ts.end(false)
 	}
 	c := list[2].dial()
-	servertest.Eventually(t, "the survivor says so", func() bool { return c.Do("GET", "a") == clusterDown })
+	servertest.Eventually(t, "the survivor replies CLUSTERDOWN", func() bool { return c.Do("GET", "a") == clusterDown })
 	c.Must("SET a 2", clusterDown)
 	c.Must("GET c", clusterDown)
 }
 
-// elected is a cluster in which a node has been elected, and leads no further than that: it cannot apply anything until release.
+// elected is a cluster with a newly elected leader that cannot apply entries until release is called.
 type elected struct {
 	t       *testing.T
 	list    []*testServer
 	at      int
-	shards  []*node.Shard // of key a
-	before  int           // who led before
+	shards  []*node.Shard // each node's replica of the shard of key a
+	before  int           // the previous leader
 	release func()
 }
 
 func startElected(t *testing.T) *elected {
 	t.Helper()
-	t.Setenv(heartbeat, "1s") // a hand-over to a node that is held up takes as long
+	t.Setenv(heartbeat, "1s") // a transfer to a stalled node takes this long
 	x := &elected{t: t, list: startThree(t)}
 	if got := follow(t, x.list, "SET a 1"); got != "+OK\r\n" {
 		t.Fatal(got)
@@ -53,7 +54,7 @@ func startElected(t *testing.T) *elected {
 		r := ts.host.Node.Routing.Load()
 		x.shards = append(x.shards, ts.host.Node.Shard(r.Owners[r.Slots[keyspace.Slot([]byte("a"))]].Shard))
 	}
-	servertest.Eventually(t, "one leads", func() bool {
+	servertest.Eventually(t, "a leader is elected", func() bool {
 		x.before = slices.IndexFunc(x.shards, (*node.Shard).Leads)
 		return x.before >= 0
 	})
@@ -75,23 +76,24 @@ func startElected(t *testing.T) *elected {
 	return x
 }
 
-// transfer has whoever leads hand the leadership on.
+// transfer transfers the leadership to the given node.
 func (x *elected) transfer(to int) {
 	x.t.Helper()
 	id := raft.ServerID(x.list[to].host.Node.Member.ID.Node)
-	servertest.Eventually(x.t, "it leads", func() bool {
+	servertest.Eventually(x.t, "the target is the leader", func() bool {
 		from := slices.IndexFunc(x.shards, (*node.Shard).Leads)
 		if from >= 0 && from != to {
 			group := x.shards[from].Group
 			servers := group.Stats().Servers
 			i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == id })
-			_ = group.TransferLeadership(id, servers[i].Address) // it may have lost it already
+			_ = group.TransferLeadership(id, servers[i].Address) // the node may have lost its leadership already
 		}
 		return x.shards[to].Leads()
 	})
 }
 
-// TestWatchWaitsForANewLeader: who has been elected a moment ago may not know yet what is acknowledged, and WATCH waits as reads do.
+// TestWatchWaitsForANewLeader checks that WATCH, like a read, waits until a new leader has applied all acknowledged writes, so that they
+// do not abort the transaction.
 func TestWatchWaitsForANewLeader(t *testing.T) {
 	long.Test(t, "needs a leader to stay with a short heartbeat")
 	x := startElected(t)
@@ -106,8 +108,9 @@ func TestWatchWaitsForANewLeader(t *testing.T) {
 	}
 }
 
-// TestFanOutsLeaveOutWhatIsLost: commands on all that a node leads leave out the shard whose leadership it loses while they wait for it.
-func TestFanOutsLeaveOutWhatIsLost(t *testing.T) {
+// TestFanOutSkipsShardAfterLostLeadership checks that DBSIZE, KEYS and SCAN skip a shard whose leadership the node loses
+// while they wait for it.
+func TestFanOutSkipsShardAfterLostLeadership(t *testing.T) {
 	long.Test(t, "needs leaders to stay with a short heartbeat")
 	for _, question := range []struct{ command, want string }{
 		{"DBSIZE", ":0\r\n"},

@@ -15,9 +15,9 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestNodesEncryptWhatTheyKeep: with backup-encrypt-to nothing with data is at backup-to in clear, neither backups nor the log. A
-// new cluster begins with it if it knows the private key, and else not at all.
-func TestNodesEncryptWhatTheyKeep(t *testing.T) {
+// TestBackupsAndArchivedLogAreEncrypted checks that with backup-encrypt-to, all backup parts and log chunks are encrypted, and that a
+// restore succeeds only with the private key.
+func TestBackupsAndArchivedLogAreEncrypted(t *testing.T) {
 	text, err := os.ReadFile(privateKey)
 	if err != nil {
 		t.Fatal(err)
@@ -26,24 +26,24 @@ func TestNodesEncryptWhatTheyKeep(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	place := filepath.Join(t.TempDir(), "place")
+	location := filepath.Join(t.TempDir(), "place")
 	s := start(t, "backup-log-interval 1", "enable-protected-configs yes")
 	c := s.dial()
 	c.Must("SET key value", "+OK\r\n")
-	c.Must("CONFIG SET backup-encrypt-to "+found[0].(*age.X25519Identity).Recipient().String()+" backup-to "+place, "+OK\r\n")
+	c.Must("CONFIG SET backup-encrypt-to "+found[0].(*age.X25519Identity).Recipient().String()+" backup-to "+location, "+OK\r\n")
 	kinds := func() map[string]int {
 		kinds := map[string]int{}
-		err := filepath.WalkDir(place, func(path string, e fs.DirEntry, err error) error {
+		err := filepath.WalkDir(location, func(path string, e fs.DirEntry, err error) error {
 			kind := filepath.Ext(path)
 			if err != nil || e.IsDir() || kind != ".part" && kind != ".log" {
-				return nil // what is being written comes and goes
+				return nil // temporary files may vanish
 			}
 			object, err := os.ReadFile(path)
-			if errors.Is(err, fs.ErrNotExist) { // a longer part of the log has taken its place since
+			if errors.Is(err, fs.ErrNotExist) { // a longer log chunk has replaced it
 				return nil
 			}
 			if err == nil && !bytes.HasPrefix(object, []byte("age-encryption.org/v1\n")) {
-				t.Errorf("%s is in clear", path)
+				t.Errorf("%s is not encrypted", path)
 			}
 			kinds[kind]++
 			return err
@@ -53,7 +53,7 @@ func TestNodesEncryptWhatTheyKeep(t *testing.T) {
 		}
 		return kinds
 	}
-	servertest.Eventually(t, "a backup and a part of the log", func() bool {
+	servertest.Eventually(t, "a backup and a log chunk exist", func() bool {
 		info := infoFields(c.Do("INFO", "persistence"))
 		c.Must("SET later x", "+OK\r\n")
 		return info["backup_last_ok_age"] != "-1" && kinds()[".log"] > 0
@@ -63,9 +63,9 @@ func TestNodesEncryptWhatTheyKeep(t *testing.T) {
 	}
 	s.end(false)
 	t.Setenv(backup.IdentityVariable, "")
-	if _, err := tryStart(t, "restore-from "+place); err == nil || !strings.Contains(err.Error(), "it is encrypted") {
+	if _, err := tryStart(t, "restore-from "+location); err == nil || !strings.Contains(err.Error(), "it is encrypted") {
 		t.Errorf("without the private key: %v", err)
 	}
 	t.Setenv(backup.IdentityVariable, privateKey)
-	start(t, "restore-from "+place).dial().Must("GET key", "$5\r\nvalue\r\n")
+	start(t, "restore-from "+location).dial().Must("GET key", "$5\r\nvalue\r\n")
 }

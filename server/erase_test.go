@@ -3,7 +3,6 @@ package server
 import (
 	"bytes"
 	"crypto/rand"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -91,32 +90,20 @@ func testErasure(t *testing.T, c *servertest.Client, nodes ...*testServer) {
 	c.Must("FT.SEARCH people * NOCONTENT", "*2\r\n:1\r\n"+servertest.Bulk("person:2"))
 }
 
+// TestCompactErasesDeletedValues checks that after COMPACT, deleted and overwritten values are in no file of the data directory,
+// including the log and search indexes.
 func TestCompactErasesDeletedValues(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "log-segment-size 1mb")
 	testErasure(t, ts.dial(), ts)
 }
 
+// TestCompactErasesDeletedValuesOnReplicas checks that after COMPACT on each of three nodes, deleted and overwritten values are in no
+// file of any node.
 func TestCompactErasesDeletedValuesOnReplicas(t *testing.T) {
 	long.Test(t, "waits for followers")
 	nodes := startThree(t, "cluster-enabled no", "log-segment-size 1mb")
 	c := nodes[0].dial()
 	c.Do("DEL", "a", "c")
 	testErasure(t, c, nodes...)
-}
-
-func TestSecretsOfDirectivesAreHidden(t *testing.T) {
-	t.Parallel()
-	const location = "ftp://host/path?token=hunter2"
-	c := start(t, "enable-protected-configs yes", "slowlog-log-slower-than 0").dial()
-	c.Must("CONFIG SET backup-to "+location, "+OK\r\n")
-	c.Do("CONFIG", "SET", "maxmemory-samples", "7", "backup-to", location, "masterauth", "hunter2", "backup_to", location, "odd")
-	for _, command := range [][]string{{"CONFIG", "GET", "backup-to"}, {"SLOWLOG", "GET"}} {
-		if reply := c.Do(command...); strings.Contains(reply, "hunter2") || !strings.Contains(reply, "backup-to") {
-			t.Errorf("%v: %q", command, reply)
-		}
-	}
-	if reply := c.Do("SLOWLOG", "GET"); !strings.Contains(reply, fmt.Sprint(servertest.Bulk("maxmemory-samples"), servertest.Bulk("7"))) {
-		t.Errorf("SLOWLOG GET hides an ordinary value: %q", reply)
-	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// heard is what a subscriber to all events of keys is told while do runs commands on another connection.
+// heard returns the keyspace notifications that a subscriber receives while do runs commands on another connection.
 func heard(t *testing.T, dial func() *servertest.Client, mask string, do func(c *servertest.Client)) string {
 	t.Helper()
 	const last = "__keyend__"
@@ -32,8 +32,9 @@ func heard(t *testing.T, dial func() *servertest.Client, mask string, do func(c 
 	}
 }
 
-// TestKeyEventsAreRedis compares what subscribers are told of keys, for each letter of the directive.
-func TestKeyEventsAreRedis(t *testing.T) {
+// TestKeyspaceNotificationsMatchRedis checks that a sequence of commands causes the same keyspace notifications as in redis-server, for
+// various settings of notify-keyspace-events.
+func TestKeyspaceNotificationsMatchRedis(t *testing.T) {
 	t.Parallel()
 	ours, theirs := start(t), startRedis(t)
 	const commands = `SET k v
@@ -90,8 +91,8 @@ FLUSHALL`
 	}
 }
 
-// TestExpiredIsTold: the event comes though nobody looks at the key.
-func TestExpiredIsTold(t *testing.T) {
+// TestActiveExpiryNotifies checks that an expired notification is sent even if no client accesses the key.
+func TestActiveExpiryNotifies(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	got := heard(t, ts.dial, "Ex", func(c *servertest.Client) {
@@ -103,7 +104,7 @@ func TestExpiredIsTold(t *testing.T) {
 	}
 }
 
-// firstDifference is the first line in which two texts differ, and the one before it.
+// firstDifference describes the first line in which two texts differ, and the line before it.
 func firstDifference(got, want string) string {
 	a, b := strings.Split(got, "\n"), strings.Split(want, "\n")
 	for i := range min(len(a), len(b)) {
@@ -114,7 +115,8 @@ func firstDifference(got, want string) string {
 	return fmt.Sprintf("%d lines instead of %d", len(a), len(b))
 }
 
-// TestOverwritesAndSubkeys needs no peer. It includes the expiry of some fields of a hash, and of its last ones.
+// TestOverwritesAndSubkeys checks the overwritten, type_changed and hexpired notifications without a reference server, including the
+// expiry of a hash's last fields.
 func TestOverwritesAndSubkeys(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "notify-keyspace-events EochT")

@@ -15,10 +15,10 @@ import (
 
 const oom = "-OOM command not allowed when used memory > 'maxmemory'.\r\n"
 
-// small is as little memory as a server can have for data: about 8 MB.
+// small has the directives of a server with the minimum of memory for data: about 8 MB.
 var small = []string{"overflow no", "maxmemory 8mb", "appendfsync everysec"}
 
-// infoOf is one figure of INFO.
+// infoOf returns a numeric field of INFO.
 func infoOf(c *servertest.Client, name string) int64 {
 	c.T.Helper()
 	n, err := strconv.ParseInt(infoFields(c.Do("INFO", "everything"))[name], 10, 64)
@@ -33,7 +33,7 @@ const fillValue = 1000
 // minSmallKeys is a number of values of fillValue bytes that must fit into a server with the directives of small.
 const minSmallKeys = 6000
 
-// fill sets keys prefix:from to prefix:to-1, with options, in pipelines. All must be accepted.
+// fill sets the keys prefix:from to prefix:to-1 in pipelines, with the given options of SET. All writes must succeed.
 func fill(c *servertest.Client, prefix string, from, to int, options ...string) {
 	c.T.Helper()
 	value := strings.Repeat("v", fillValue)
@@ -50,7 +50,7 @@ func fill(c *servertest.Client, prefix string, from, to int, options ...string) 
 	}
 }
 
-// countPresent counts which of the keys prefix:from to prefix:to-1 are there.
+// countPresent returns how many of the keys prefix:from to prefix:to-1 exist.
 func countPresent(c *servertest.Client, prefix string, from, to int) (n int) {
 	c.T.Helper()
 	for at := from; at < to; {
@@ -69,24 +69,24 @@ func countPresent(c *servertest.Client, prefix string, from, to int) (n int) {
 	return n
 }
 
-// atRest has keys counted while nothing is evicted or loaded, again if something was.
+// atRest calls count while no keys are being evicted or loaded, and repeats it if some were.
 func (ts *testServer) atRest(c *servertest.Client, count func()) {
 	ts.t.Helper()
 	sh := ts.host.Node.Sole()
-	rests := func() bool {
+	idle := func() bool {
 		return !sh.BeyondLow() && !sh.Runs(node.JobEvict) && !sh.Runs(node.JobLoad) && sh.Engine.Keys().AllWarm()
 	}
-	servertest.Eventually(ts.t, "evictions rest", func() bool {
-		if !rests() {
+	servertest.Eventually(ts.t, "eviction is idle", func() bool {
+		if !idle() {
 			return false
 		}
 		before := infoOf(c, "evicted_keys")
 		count()
-		return rests() && infoOf(c, "evicted_keys") == before
+		return idle() && infoOf(c, "evicted_keys") == before
 	})
 }
 
-// age moves the clock of uses on, which never goes back.
+// age advances the clock that eviction uses for recency.
 func (ts *testServer) age(rounds uint32) {
 	ts.host.Node.Sole().Engine.Keys().SetRecencyClock(1<<31 + 20*rounds)
 }
@@ -95,6 +95,8 @@ func policy(name string, more ...string) []string {
 	return append(append([]string{"maxmemory-policy " + name}, small...), more...)
 }
 
+// TestNoEviction checks that with noeviction, a full server keeps all keys and rejects writes that add data, until DEL, FLUSHALL or a
+// higher maxmemory makes room.
 func TestNoEviction(t *testing.T) {
 	t.Parallel()
 	ts := start(t, policy("noeviction")...)
@@ -120,11 +122,11 @@ func TestNoEviction(t *testing.T) {
 		}
 	}
 	if got := countPresent(c, "k", 0, n); got != n {
-		t.Errorf("%d of %d keys are there", got, n)
+		t.Errorf("%d of %d keys exist", got, n)
 	}
 	c.Must("EXPIRE k:1 1000", ":1\r\n")
 	if infoOf(c, "current_eviction_exceeded_time") < 0 || infoOf(c, "evicted_keys") != 0 {
-		t.Error("INFO tells of evictions")
+		t.Error("INFO reports evictions")
 	}
 	for i := range n / 4 { // DEL needs no room, and makes some
 		c.Send(servertest.Line(fmt.Sprintf("DEL k:%d", i)))
@@ -135,7 +137,7 @@ func TestNoEviction(t *testing.T) {
 	servertest.Eventually(t, "there is room again", func() bool { return c.Do("SET", "a", "b") == "+OK\r\n" })
 	fill(c, "m", 0, n/8)
 	c.Must("FLUSHALL", "+OK\r\n")
-	fill(c, "f", 0, n-n/10) // what was flushed takes no room, or is waited for
+	fill(c, "f", 0, n-n/10) // flushed data is not counted, or writes wait until it is freed
 	c.Must("CONFIG SET maxmemory 0", "+OK\r\n")
 	fill(c, "g", 0, n)
 	if countPresent(c, "f", 0, n-n/10) != n-n/10 || countPresent(c, "g", 0, n) != n {
@@ -143,13 +145,13 @@ func TestNoEviction(t *testing.T) {
 	}
 }
 
-// TestAllKeysPolicies: what is used stays, everything is accepted, memory stays within its bound, and the data is the same
-// after a restart, since evictions are in the log.
+// TestAllKeysPolicies checks that the allkeys policies accept all writes, keep memory within maxmemory and, except for random, keep
+// frequently used keys. Evictions are logged, so a reload gives the same data.
 func TestAllKeysPolicies(t *testing.T) {
 	for _, name := range long.Or([]string{"allkeys-lru", "allkeys-lfu", "allkeys-random"}, []string{"allkeys-lfu"}) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ts := start(t, policy(name, "enable-debug-command yes", "lfu-log-factor 0")...) // 0: every use counts
+			ts := start(t, policy(name, "enable-debug-command yes", "lfu-log-factor 0")...) // with a factor of 0, every access counts
 			c := ts.dial()
 			ts.age(0)
 			const hot, rounds, each = 1000, 8, 4000
@@ -186,7 +188,7 @@ func TestAllKeysPolicies(t *testing.T) {
 			if got := c.Do("DEBUG", "DIGEST"); got != digest {
 				t.Errorf("the digest was %q and is %q after a reload", digest, got)
 			}
-			servertest.Eventually(t, "all is loaded again", func() bool { return ts.host.Node.Sole().Engine.Keys().AllWarm() })
+			servertest.Eventually(t, "all keys are loaded again", func() bool { return ts.host.Node.Sole().Engine.Keys().AllWarm() })
 			c.Must("CONFIG RESETSTAT", "+OK\r\n")
 			if got := infoOf(c, "evicted_keys"); got != 0 {
 				t.Errorf("evicted_keys is %d after a reset", got)
@@ -211,7 +213,8 @@ func touchAll(c *servertest.Client, prefix string, from, to int) {
 	}
 }
 
-// TestVolatilePolicies: keys without a time to live are never touched; when only such are left, writes are refused.
+// TestVolatilePolicies checks that the volatile policies never evict a key without a TTL, choose among the others by the policy, and
+// refuse writes when only keys without a TTL remain.
 func TestVolatilePolicies(t *testing.T) {
 	for _, name := range long.Or([]string{"volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"}, []string{"volatile-ttl"}) {
 		t.Run(name, func(t *testing.T) {
@@ -221,22 +224,22 @@ func TestVolatilePolicies(t *testing.T) {
 			ts.age(0)
 			const plain, hot, each, rounds = 3000, 500, 2000, 8
 			fill(c, "plain", 0, plain)
-			fill(c, "hot", 0, hot, "EX", "100000") // ends last
+			fill(c, "hot", 0, hot, "EX", "100000") // these expire last
 			for r := range rounds {
 				ts.age(uint32(r + 1))
 				touchAll(c, "hot", 0, hot)
 				fill(c, "cold", r*each, (r+1)*each, "EX", strconv.Itoa(1000*(r+1)))
 			}
 			if got := countPresent(c, "plain", 0, plain); got != plain {
-				t.Errorf("%d of %d keys without a time to live are left", got, plain)
+				t.Errorf("%d of %d keys without a TTL remain", got, plain)
 			}
 			kept := countPresent(c, "hot", 0, hot)
 			if name != "volatile-random" && kept < hot*95/100 {
-				t.Errorf("%d of %d keys that others go before are left", kept, hot)
+				t.Errorf("%d of %d keys that should be evicted last remain", kept, hot)
 			}
 			if name == "volatile-ttl" {
 				if first, last := countPresent(c, "cold", 0, each), countPresent(c, "cold", (rounds-1)*each, rounds*each); first > each/20 || last < each/2 {
-					t.Errorf("of those that end first %d are left, of those that end last %d", first, last)
+					t.Errorf("%d of the keys that expire first remain, and %d of those that expire last", first, last)
 				}
 			}
 			value := strings.Repeat("v", fillValue)
@@ -249,34 +252,35 @@ func TestVolatilePolicies(t *testing.T) {
 				}
 			}
 			if left := countPresent(c, "cold", 0, rounds*each) + countPresent(c, "hot", 0, hot); n == 20_000 || left != 0 {
-				t.Errorf("%d keys without a time to live were taken, %d with one are left", n, left)
+				t.Errorf("%d keys without a TTL were accepted, and %d with a TTL remain", n, left)
 			}
 			if got := countPresent(c, "plain", 0, plain) + countPresent(c, "more", 0, n); got != plain+n {
-				t.Errorf("%d of %d keys without a time to live are left", got, plain+n)
+				t.Errorf("%d of %d keys without a TTL remain", got, plain+n)
 			}
 			c.Must("EXPIRE plain:0 1000", ":1\r\n")
 			for i := 1; i < 400; i++ {
 				c.Must(fmt.Sprintf("EXPIRE plain:%d 1000", i), ":1\r\n")
 			}
-			servertest.Eventually(t, "there is something to evict again", func() bool { return c.Do("SET", "a", value) == "+OK\r\n" })
+			servertest.Eventually(t, "keys can be evicted again", func() bool { return c.Do("SET", "a", value) == "+OK\r\n" })
 		})
 	}
 }
 
-// TestEvictionIsChosenAtRunTime switches a full server from one policy to another, and back to data on disk.
+// TestEvictionIsChosenAtRunTime checks that changing overflow and maxmemory-policy on a full server takes effect at once: it refuses
+// writes, then evicts down to memory, then overflows to disk again.
 func TestEvictionIsChosenAtRunTime(t *testing.T) {
 	long.Test(t, "waits for background loading, which yields to all other work, including parallel tests")
 	ts := start(t, "maxmemory 8mb", "appendfsync everysec")
 	c := ts.dial()
 	fill(c, "k", 0, 12_000)
 	if got := countPresent(c, "k", 0, 12_000); got != 12_000 {
-		t.Fatalf("with overflow yes %d keys are there", got)
+		t.Fatalf("with overflow yes, %d keys exist", got)
 	}
 	c.Must("CONFIG SET overflow no", "+OK\r\n")
 	servertest.Eventually(t, "with more data than memory writes are refused", func() bool { return c.Do("SETRANGE", "k:0", "0", "v") == oom })
 	c.Must("GET k:0", servertest.Bulk(strings.Repeat("v", fillValue)))
 	c.Must("CONFIG SET maxmemory-policy allkeys-lru", "+OK\r\n")
-	servertest.Eventually(t, "all that is left is in memory", func() bool {
+	servertest.Eventually(t, "all remaining keys are in memory", func() bool {
 		return ts.host.Node.Sole().Engine.Keys().AllWarm() && infoOf(c, "current_eviction_exceeded_time") == 0
 	})
 	left := 0
@@ -291,12 +295,13 @@ func TestEvictionIsChosenAtRunTime(t *testing.T) {
 	c.Must("CONFIG SET overflow yes", "+OK\r\n")
 	fill(c, "n", 0, 12_000)
 	if infoOf(c, "evicted_keys") != before || countPresent(c, "m", 0, 4000)+countPresent(c, "n", 0, 12_000) != 16_000 {
-		t.Error("keys were evicted that the policy does not let go")
+		t.Error("keys were evicted against the policy")
 	}
 }
 
-// TestFrequencyIsRedis: with a log factor of 0 each use counts, so that both servers must show the same counters.
-func TestFrequencyIsRedis(t *testing.T) {
+// TestAccessFrequencyMatchesRedis checks that OBJECT FREQ and OBJECT IDLETIME match redis-server after many kinds of access. With
+// lfu-log-factor 0, the counters are deterministic.
+func TestAccessFrequencyMatchesRedis(t *testing.T) {
 	t.Parallel()
 	begun := time.Now()
 	theirs := startRedis(t, "--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lfu", "--lfu-log-factor", "0", "--lfu-decay-time", "0").dial()
@@ -391,13 +396,13 @@ OBJECT IDLETIME i
 			dump = strings.SplitN(strings.TrimSuffix(want, "\r\n"), "\r\n", 2)[1]
 		}
 		if want != got && !nearly(words, want, got, time.Since(begun)) {
-			t.Errorf("%s behind %s: ours %q, theirs %q", strings.TrimSpace(l), before, got, want)
+			t.Errorf("%s after %s: ours %q, theirs %q", strings.TrimSpace(l), before, got, want)
 		}
 		before = strings.TrimSpace(l)
 	}
 }
 
-// nearly lets two idle times differ by the time that has passed since the servers started, rounded up to seconds.
+// nearly reports whether two idle times differ by at most the time since the servers started, rounded up to seconds.
 func nearly(words []string, want, got string, passed time.Duration) bool {
 	if words[0] != "OBJECT" || words[1] != "IDLETIME" {
 		return false
@@ -406,8 +411,8 @@ func nearly(words []string, want, got string, passed time.Duration) bool {
 	return time.Duration(apart-1)*time.Second <= passed
 }
 
-// TestOOMIsRedis asks a full redis-server.
-func TestOOMIsRedis(t *testing.T) {
+// TestOOMErrorMatchesRedis checks that the OOM error that these tests expect is the one that a full redis-server returns.
+func TestOOMErrorMatchesRedis(t *testing.T) {
 	t.Parallel()
 	c := startRedis(t, "--maxmemory", "1", "--maxmemory-policy", "volatile-ttl").dial()
 	c.Must("SET a 1", oom)
@@ -415,7 +420,8 @@ func TestOOMIsRedis(t *testing.T) {
 	c.Must("SET a 1", oom)
 }
 
-// TestDiskBound: with data on disk, a policy keeps the whole of it below maxdisk, and noeviction refuses.
+// TestDiskBound checks that with data on disk, an eviction policy keeps the files below maxdisk, and that noeviction
+// refuses writes instead.
 func TestDiskBound(t *testing.T) {
 	long.Test(t, "writes until a disk's bound is reached, one value at a time")
 	t.Parallel()
@@ -445,20 +451,20 @@ func TestDiskBound(t *testing.T) {
 			t.Fatalf("SET %d: %q", i, reply)
 		}
 	}
-	if got := infoOf(c, "evicted_keys"); got > gone+node.EvictMost { // an entry was under way
+	if got := infoOf(c, "evicted_keys"); got > gone+node.EvictMost { // one eviction entry may have been in flight
 		t.Errorf("noeviction: %d keys were evicted", got-gone)
 	}
 }
 
-// integerOf is the number in an integer reply.
+// integerOf returns the number in an integer reply.
 func integerOf(reply string) int64 {
 	n, _ := strconv.ParseInt(strings.Trim(reply, ":\r\n"), 10, 64) // 0 if it is another reply
 	return n
 }
 
-// TestWorkWithoutRoom: with memory full, scripts still release locks and read, and workers get and finish jobs; what adds data is refused,
-// groups and consumers included.
-func TestWorkWithoutRoom(t *testing.T) {
+// TestWorkersProceedWhenMemoryIsFull checks that with full memory, scripts can release locks and workers can read and acknowledge stream
+// messages, while new data, groups and consumers are refused.
+func TestWorkersProceedWhenMemoryIsFull(t *testing.T) {
 	ts := start(t, small...)
 	c := ts.dial()
 	const release = "if redis.call('GET',KEYS[1]) == ARGV[1] then return redis.call('DEL',KEYS[1]) end return 0"

@@ -7,8 +7,9 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestLongReadOfDueKeys has LCS meet keys whose time has come.
-func TestLongReadOfDueKeys(t *testing.T) {
+// TestLongReadOfExpiredKeys checks that LCS, which runs on a worker, treats an expired key as missing, and that each expiry and each
+// call is counted once.
+func TestLongReadOfExpiredKeys(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "enable-debug-command yes")
 	c := ts.dial()

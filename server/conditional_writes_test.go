@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// comparing is a conversation about the commands that redis-server 7.0 lacks: over the log, in transactions and in scripts. A number and
-// a colon name the connection; => begins the reply, whose lines end at a space.
-const comparing = `
+// conditionalWritesScript has commands and their expected replies. "1:" selects a second connection, "=>" starts the reply, and a space
+// in it stands for a line break.
+const conditionalWritesScript = `
 SET k 1 IFEQ 1 => $-1
 SET k 1 IFNE 1 => +OK
 set k 2 ifeq 1 get => $1 1
@@ -40,20 +40,22 @@ INCREX a BYFLOAT 0.1 => *2 ,1.1 ,0.1
 SET k v IFEQ w => _
 `
 
-func TestComparingCommands(t *testing.T) {
+// TestConditionalWriteCommands checks that SET IFEQ, DELEX, DELIFEQ, INCREX and MSETEX, which Redis 7.0 lacks, work alone, in
+// transactions and in scripts. A write whose condition fails does not abort a WATCH.
+func TestConditionalWriteCommands(t *testing.T) {
 	t.Parallel()
 	server := start(t)
 	clients := []interface{ Do(args ...string) string }{server.dial(), server.dial()}
-	for l := range strings.Lines(strings.TrimSpace(comparing)) {
-		said, want, _ := strings.Cut(strings.TrimSpace(l), " => ")
-		said, other := strings.CutPrefix(said, "1: ")
+	for l := range strings.Lines(strings.TrimSpace(conditionalWritesScript)) {
+		request, want, _ := strings.Cut(strings.TrimSpace(l), " => ")
+		request, other := strings.CutPrefix(request, "1: ")
 		c := clients[0]
 		if other {
 			c = clients[1]
 		}
 		want = strings.ReplaceAll(want, " ", "\r\n") + "\r\n"
-		if got := c.Do(strings.Fields(said)...); got != want && want != "...\r\n" {
-			t.Errorf("%s: %q, want %q", said, got, want)
+		if got := c.Do(strings.Fields(request)...); got != want && want != "...\r\n" {
+			t.Errorf("%s: %q, want %q", request, got, want)
 		}
 	}
 }

@@ -1,0 +1,74 @@
+package server
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/larder-db/larder/server/servertest"
+)
+
+// TestSlowLog checks that the slow log keeps the newest slow commands up to its maximum length, with their duration and client name, and
+// that it can be reset and disabled.
+func TestSlowLog(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "enable-debug-command yes", "slowlog-log-slower-than 1000", "slowlog-max-len 3")
+	c := ts.dial()
+	c.Must("CLIENT SETNAME me", "+OK\r\n")
+	for i := range 5 {
+		c.Must(fmt.Sprintf("DEBUG SLEEP 0.00%d", i+1), "+OK\r\n")
+	}
+	c.Must("CONFIG SET slowlog-log-slower-than -1", "+OK\r\n")
+	c.Must("SLOWLOG LEN", ":3\r\n")
+	got := parse(t, c.Do("SLOWLOG", "GET", "2")).([]any)
+	if len(got) != 2 {
+		t.Fatalf("got %v", got)
+	}
+	newest := got[0].([]any)
+	took, _ := strconv.Atoi(fmt.Sprint(newest[2]))
+	if took < 5000 || fmt.Sprintf("%v %v", newest[3], newest[5]) != "[DEBUG SLEEP 0.005] me" || newest[0] == got[1].([]any)[0] {
+		t.Errorf("got %v", got)
+	}
+	c.Must("SLOWLOG RESET", "+OK\r\n")
+	c.Must("SLOWLOG GET", "*0\r\n")
+	c.Must("DEBUG SLEEP 0.001", "+OK\r\n")
+	c.Must("SLOWLOG LEN", ":0\r\n")
+}
+
+// TestSlowLogCoversEveryExecutionPath checks that with a threshold of 0, the slow log has cold reads, batched reads, long reads, writes
+// and connection commands, in order and with passwords redacted.
+func TestSlowLogCoversEveryExecutionPath(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "enable-debug-command yes", "slowlog-log-slower-than -1")
+	c := ts.dial()
+	c.Must("SET cold 1", "+OK\r\n")
+	c.Must("DEBUG RELOAD", "+OK\r\n")
+	c.Must("CONFIG SET slowlog-log-slower-than 0", "+OK\r\n")
+	c.Must("GET cold", servertest.Bulk("1"))
+	c.Send(servertest.Pipeline(`
+		INCR first
+		GET first
+		SET second 2
+		LCS first second
+		GET second
+		PING
+		AUTH me secret
+		HELLO 2 AUTH me secret SETNAME x`))
+	for range 8 {
+		c.Reply()
+	}
+	c.Must("CONFIG SET slowlog-log-slower-than -1", "+OK\r\n")
+	var got []string
+	for _, e := range parse(t, c.Do("SLOWLOG", "GET", "-1")).([]any) {
+		got = append(got, fmt.Sprint(e.([]any)[3]))
+	}
+	slices.Reverse(got)
+	want := []string{
+		"[GET cold]", "[INCR first]", "[GET first]", "[SET second 2]", "[LCS first second]", "[GET second]", "[PING]",
+		"[AUTH (redacted) (redacted)]", "[HELLO 2 AUTH (redacted) (redacted) SETNAME x]",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the slow log has\n%q, want\n%q", got, want)
+	}
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/redistest"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -273,9 +274,9 @@ func TestACLCommandsMatchRedis(t *testing.T) {
 }
 
 // newSentences rewrites the ACL denials of Redis 7.0 in the wording of 7.2. It assumes the user alice, and bob for ACL DRYRUN.
-func newSentences(reply string) string { return toRedis72DenialsFor("bob", reply) }
+func newSentences(reply string) string { return newSentencesOn("bob", reply) }
 
-func toRedis72DenialsFor(user, reply string) string {
+func newSentencesOn(user, reply string) string {
 	if _, text, isBulk := strings.Cut(reply, "\r\n"); isBulk && strings.HasPrefix(text, "This user has") {
 		text = "User " + user + strings.TrimPrefix(strings.TrimSuffix(text, "\r\n"), "This user")
 		return fmt.Sprintf("$%d\r\n%s\r\n", len(text), text)
@@ -362,7 +363,7 @@ func TestRandomACLRulesMatchRedis(t *testing.T) {
 			}
 			c.Send(all.String())
 			for range asked {
-				replies = append(replies, toRedis72DenialsFor("u", c.Reply()))
+				replies = append(replies, newSentencesOn("u", c.Reply()))
 			}
 			return replies
 		}
@@ -385,4 +386,30 @@ var randomArgs = strings.Fields("k:1 k:22 x y r1 w1 b1 c c1 0 1 2 3 GET STORE BY
 
 func fits(arity, n int) bool {
 	return (&command.Command{Arity: arity}).ArityOK(n)
+}
+
+// TestACLRulesOfRedis8AndValkeyAreAccepted checks that ACL SETUSER accepts every command, subcommand and category of Redis 8 and Valkey,
+// even those that Larder lacks.
+func TestACLRulesOfRedis8AndValkeyAreAccepted(t *testing.T) {
+	t.Parallel()
+	for _, peer := range []redistest.Peer{redistest.Redis8, redistest.Valkey} {
+		t.Run(peer.Name, func(t *testing.T) {
+			theirs, ours := peer.Start(t).Dial(), start(t).dial()
+			var rules []string
+			for _, category := range redistest.Elements(theirs.Do("ACL", "CAT")) {
+				rules = append(rules, "+@"+category, "-@"+category)
+			}
+			for _, name := range redistest.Elements(theirs.Do("COMMAND", "LIST")) {
+				rules = append(rules, "+"+name, "-"+name)
+				if theirs.Do("ACL", "SETUSER", "ada", "reset", "+"+name+"|first") == "+OK\r\n" {
+					rules = append(rules, "+"+name+"|first")
+				}
+			}
+			for some := range slices.Chunk(rules, 100) {
+				if got := ours.Do(append([]string{"ACL", "SETUSER", "ada", "reset"}, some...)...); got != "+OK\r\n" {
+					t.Error(got)
+				}
+			}
+		})
+	}
 }

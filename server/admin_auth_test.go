@@ -107,3 +107,17 @@ func TestAdminCallsWithoutCredentials(t *testing.T) {
 		t.Errorf("with the token file and a restricted default user: %v", err)
 	}
 }
+
+// TestAdminTrustLoopback checks that admin-trust-loopback yes lets local admin API calls through without a password, but not from
+// browsers, and not if admin-token is set.
+func TestAdminTrustLoopback(t *testing.T) {
+	t.Parallel()
+	anonymous := []string{"Larder-Console", "", "Sec-Fetch-Site", ""}
+	_, b := startWithConsole(t, "requirepass secret")
+	b.wants(http.StatusUnauthorized, "admin-trust-loopback yes", "GET", "/v1/status", "", anonymous...)
+	_, b = startWithConsole(t, "requirepass secret", "admin-trust-loopback yes")
+	b.wants(http.StatusOK, "", "GET", "/v1/document", "", anonymous...)
+	b.wants(http.StatusForbidden, "browsers", "GET", "/v1/status", "", "Larder-Console", "")
+	_, b = startWithConsole(t, "admin-token t", "admin-trust-loopback yes")
+	b.wants(http.StatusUnauthorized, "admin-token", "GET", "/v1/status", "", anonymous...)
+}

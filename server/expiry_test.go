@@ -9,8 +9,9 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestExpiredAreFoundAtOnce: two searches find all keys whose time has come.
-func TestExpiredAreFoundAtOnce(t *testing.T) {
+// TestActiveExpiryFindsAllKeysInTwoSearches checks that two searches for expired keys find all of 1500, because the second resumes where
+// the first stopped.
+func TestActiveExpiryFindsAllKeysInTwoSearches(t *testing.T) {
 	t.Parallel()
 	// DEBUG does not stop a round of active expiry that has begun. Import mode keeps such a round from searching and deleting.
 	ts := start(t, "enable-debug-command yes", "import-mode yes")
@@ -30,7 +31,7 @@ func TestExpiredAreFoundAtOnce(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	found := map[string]bool{}
-	for range 2 { // a search ends when it has found so many keys as are deleted at a time, and the next one goes on there
+	for range 2 { // a search stops after one batch of keys, and the next one resumes there
 		list, err := sh.Due()
 		if err != nil {
 			t.Fatal(err)
@@ -40,6 +41,6 @@ func TestExpiredAreFoundAtOnce(t *testing.T) {
 		}
 	}
 	if len(found) != keys {
-		t.Errorf("%d keys of %d are found", len(found), keys)
+		t.Errorf("found %d of %d keys", len(found), keys)
 	}
 }

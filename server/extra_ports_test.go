@@ -29,6 +29,8 @@ func wantContains(t *testing.T, got string, parts ...string) {
 	}
 }
 
+// TestExtraPorts checks that sentinel-port behaves like a Redis Sentinel and serves only its commands and events, and that primary-port
+// always presents the node as a master, with and without TLS.
 func TestExtraPorts(t *testing.T) {
 	t.Parallel()
 	cert := selfsigned.New(t, "node")

@@ -11,6 +11,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
+// TestFeedCommands checks the arguments, errors and replies of FEED.CREATE, ALTER, INFO, LIST and DROP, that a full feed rejects writes,
+// and that each database has its own feeds.
 func TestFeedCommands(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
@@ -76,6 +78,8 @@ func TestFeedCommands(t *testing.T) {
 		XLEN f -> :1`)
 }
 
+// TestFeedLeavesHalfOfACacheToItsKeys checks that a feed in an evicting cache is limited to half of the cache's size, so that its
+// records do not displace all keys.
 func TestFeedLeavesHalfOfACacheToItsKeys(t *testing.T) {
 	t.Parallel()
 	for _, directives := range [][]string{
@@ -93,7 +97,8 @@ func TestFeedLeavesHalfOfACacheToItsKeys(t *testing.T) {
 	}
 }
 
-// The unread records of one shard exceed its share of the whole cache, as after a stream has moved to a small shard.
+// TestUnreadRecordsAreLimitedInAllShardsTogether checks that one shard's unread feed records may exceed its share of the quota, as after
+// a stream has moved to a small shard. The records of all shards together are trimmed to the quota, without evicting keys.
 func TestUnreadRecordsAreLimitedInAllShardsTogether(t *testing.T) {
 	t.Parallel()
 	c := start(t, "cluster-enabled yes", "shards 4", "db-config 0 maxbytes 2mb policy allkeys-lru").dial()
@@ -122,6 +127,8 @@ func TestUnreadRecordsAreLimitedInAllShardsTogether(t *testing.T) {
 	}
 }
 
+// TestFeedQuotaFollowsMaxDisk checks that feeds divide half of maxdisk among them under an eviction policy, and have no
+// quota under noeviction.
 func TestFeedQuotaFollowsMaxDisk(t *testing.T) {
 	t.Parallel()
 	c := start(t, "maxdisk 64mb", "maxmemory-policy allkeys-lru").dial()
@@ -132,6 +139,8 @@ func TestFeedQuotaFollowsMaxDisk(t *testing.T) {
 	servertest.Eventually(t, "the quota is lifted", func() bool { return strings.HasSuffix(replyLine(c, "FEED.INFO f"), "quota :0") })
 }
 
+// TestBoundUserSeesNoFeedsOfOtherDatabases checks that a user who is restricted to one database cannot see or change the feeds of
+// another, in INFO or with FEED commands.
 func TestBoundUserSeesNoFeedsOfOtherDatabases(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -150,6 +159,7 @@ func TestBoundUserSeesNoFeedsOfOtherDatabases(t *testing.T) {
 	}
 }
 
+// TestRecoveryResetsFeeds checks that forced recovery, which may lose writes, appends a reset record to each feed.
 func TestRecoveryResetsFeeds(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -168,7 +178,8 @@ func TestRecoveryResetsFeeds(t *testing.T) {
 	}
 }
 
-// The commands go through a follower, which forwards them with the user's permissions.
+// TestFeedPermissionsAndBlockedConsumer checks that creating a feed needs permission for its stream and for all keys with its prefixes,
+// and that a blocked consumer receives a new record. The commands go through a follower.
 func TestFeedPermissionsAndBlockedConsumer(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)

@@ -11,20 +11,20 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// fieldModel is a hash as Redis 8.0 has it, with the ends of its fields, Unix milliseconds; 0: never.
+// fieldModel is a hash with the semantics of Redis 8.0. Expiry times are in Unix milliseconds, and 0 means no TTL.
 type fieldModel struct {
-	values map[string]string
-	ends   map[string]int64
+	values   map[string]string
+	expiries map[string]int64
 }
 
 func (m *fieldModel) remove(field string) {
 	delete(m.values, field)
-	delete(m.ends, field)
+	delete(m.expiries, field)
 }
 
-// allows is what HPEXPIREAT's conditions say.
+// allows reports whether a condition of HPEXPIREAT permits the new expiry time.
 func (m *fieldModel) allows(field, condition string, at int64) bool {
-	old := m.ends[field]
+	old := m.expiries[field]
 	switch condition {
 	case "NX":
 		return old == 0
@@ -38,7 +38,7 @@ func (m *fieldModel) allows(field, condition string, at int64) bool {
 	return true
 }
 
-// each answers for every field, as most commands with FIELDS do.
+// each returns an array reply with one element per field, as most commands with FIELDS do.
 func each(fields []string, answer func(field string) string) string {
 	reply := fmt.Sprintf("*%d\r\n", len(fields))
 	for _, f := range fields {
@@ -49,16 +49,16 @@ func each(fields []string, answer func(field string) string) string {
 
 func intReply(n int64) string { return fmt.Sprintf(":%d\r\n", n) }
 
-// fieldTest draws commands on one hash, and says what Redis answers.
+// fieldTest generates commands on one hash, and predicts Redis's replies.
 type fieldTest struct {
 	*fieldModel
 	r      *rand.Rand
-	absent string // the reply for no value
+	absent string // the null reply
 }
 
 const (
-	fieldsEndAt = 4102444800000 // in the year 2100
-	longOver    = 1000
+	futureExpiry = 4102444800000 // in the year 2100
+	pastExpiry   = 1000
 )
 
 func (x *fieldTest) field() string { return "f" + strconv.Itoa(x.r.IntN(12)) }
@@ -83,56 +83,56 @@ func named(fields []string) string {
 	return fmt.Sprintf("FIELDS %d %s", len(fields), strings.Join(fields, " "))
 }
 
-// setEnd is what HPEXPIREAT does to one field.
-func (x *fieldTest) setEnd(field, condition string, at int64) int64 {
-	_, there := x.values[field]
+// setExpiry applies HPEXPIREAT to one field, and returns its reply.
+func (x *fieldTest) setExpiry(field, condition string, at int64) int64 {
+	_, exists := x.values[field]
 	switch {
-	case !there:
+	case !exists:
 		return -2
 	case !x.allows(field, condition, at):
 		return 0
-	case at == longOver:
+	case at == pastExpiry:
 		x.remove(field)
 		return 2
 	}
-	x.ends[field] = at
+	x.expiries[field] = at
 	return 1
 }
 
-// next is a command and its reply.
+// next returns a random command and its expected reply.
 func (x *fieldTest) next() (command, reply string) {
 	fields, f := x.fields(), x.field()
-	at := fieldsEndAt + x.r.Int64N(5)
+	at := futureExpiry + x.r.Int64N(5)
 	if x.r.IntN(8) == 0 {
-		at = longOver
+		at = pastExpiry
 	}
 	v := strconv.Itoa(x.r.IntN(100))
 	switch x.r.IntN(14) {
 	case 0, 1:
-		_, there := x.values[f]
+		_, exists := x.values[f]
 		x.values[f] = v
-		delete(x.ends, f)
-		return "HSET h " + f + " " + v, intReply(int64(1 - count(there)))
+		delete(x.expiries, f)
+		return "HSET h " + f + " " + v, intReply(int64(1 - count(exists)))
 	case 2, 3:
 		condition := []string{"", "", "NX", "XX", "GT", "LT"}[x.r.IntN(6)]
 		command = fmt.Sprintf("HPEXPIREAT h %d %s %s", at, condition, named(fields))
-		return command, each(fields, func(f string) string { return intReply(x.setEnd(f, condition, at)) })
+		return command, each(fields, func(f string) string { return intReply(x.setExpiry(f, condition, at)) })
 	case 4:
 		return "HPEXPIRETIME h " + named(fields), each(fields, func(f string) string {
-			if _, there := x.values[f]; !there {
+			if _, exists := x.values[f]; !exists {
 				return intReply(-2)
 			}
-			if at := x.ends[f]; at != 0 {
+			if at := x.expiries[f]; at != 0 {
 				return intReply(at)
 			}
 			return intReply(-1)
 		})
 	case 5:
 		return "HPERSIST h " + named(fields), each(fields, func(f string) string {
-			_, there := x.values[f]
-			old := x.ends[f]
-			delete(x.ends, f)
-			return intReply(map[bool]int64{true: 1, false: -1 - int64(1-count(there))}[old != 0])
+			_, exists := x.values[f]
+			old := x.expiries[f]
+			delete(x.expiries, f)
+			return intReply(map[bool]int64{true: 1, false: -1 - int64(1-count(exists))}[old != 0])
 		})
 	case 6:
 		return "HGETDEL h " + named(fields), each(fields, func(f string) string { defer x.remove(f); return x.value(f) })
@@ -142,9 +142,9 @@ func (x *fieldTest) next() (command, reply string) {
 			got := x.value(f)
 			switch {
 			case option == "PERSIST":
-				delete(x.ends, f)
+				delete(x.expiries, f)
 			case option != "":
-				x.setEnd(f, "", at)
+				x.setExpiry(f, "", at)
 			}
 			return got
 		})
@@ -155,9 +155,9 @@ func (x *fieldTest) next() (command, reply string) {
 		x.values[f] = strconv.Itoa(n + 5)
 		return "HINCRBY h " + f + " 5", intReply(int64(n + 5))
 	case 11:
-		_, there := x.values[f]
+		_, exists := x.values[f]
 		x.remove(f)
-		return "HDEL h " + f, intReply(int64(count(there)))
+		return "HDEL h " + f, intReply(int64(count(exists)))
 	case 12:
 		return "HMGET h " + strings.Join(fields, " "), each(fields, x.value)
 	}
@@ -171,8 +171,8 @@ func (x *fieldTest) setEx(fields []string, at int64, v string) (command, reply s
 	allowed := true
 	for _, f := range fields {
 		command += " " + f + " " + v
-		_, there := x.values[f]
-		allowed = allowed && (condition == "" || there == (condition == "FXX"))
+		_, exists := x.values[f]
+		allowed = allowed && (condition == "" || exists == (condition == "FXX"))
 	}
 	if !allowed {
 		return command, intReply(0)
@@ -180,10 +180,10 @@ func (x *fieldTest) setEx(fields []string, at int64, v string) (command, reply s
 	for _, f := range fields {
 		x.values[f] = v
 		if option != "KEEPTTL" {
-			delete(x.ends, f)
+			delete(x.expiries, f)
 		}
 		if strings.HasPrefix(option, "PXAT") {
-			x.setEnd(f, "", at)
+			x.setExpiry(f, "", at)
 		}
 	}
 	return command, intReply(1)
@@ -196,8 +196,9 @@ func count(is bool) int {
 	return 0
 }
 
-// TestFieldsAreTheirModel gives random commands on a hash, some of whose fields end meanwhile.
-func TestFieldsAreTheirModel(t *testing.T) {
+// TestHashFieldTTLCommandsMatchModel checks that random hash commands with field TTLs get the replies of a model of Redis 8.0, in RESP2
+// and RESP3, while some fields expire.
+func TestHashFieldTTLCommandsMatchModel(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	now := ts.host.Node.Local()[0].Group.Now
@@ -217,10 +218,10 @@ func TestFieldsAreTheirModel(t *testing.T) {
 					t.Fatalf("RESP%s, command %d: %s\nanswers %q\nwant    %q", proto, i, commands[i], got, want)
 				}
 			}
-			fields := x.fields() // some end, and no read sees them any more
+			fields := x.fields() // these expire, and must disappear from all reads
 			c.Do(strings.Fields("HPEXPIRE h 1 " + named(fields))...)
 			ended := now() + 60
-			servertest.Eventually(t, "the fields end", func() bool { return now() > ended })
+			servertest.Eventually(t, "the fields expire", func() bool { return now() > ended })
 			for _, f := range fields {
 				x.remove(f)
 			}
@@ -229,8 +230,9 @@ func TestFieldsAreTheirModel(t *testing.T) {
 	}
 }
 
-// TestLargeHashWhoseFieldsEnd: a read that a worker answers does not see fields that have ended, though nobody removes them but for it.
-func TestLargeHashWhoseFieldsEnd(t *testing.T) {
+// TestLongReadHidesExpiredFields checks that HKEYS of a large hash, which runs on a worker, omits expired fields although
+// active expiry is off.
+func TestLongReadHidesExpiredFields(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "enable-debug-command yes")
 	c := ts.dial()
@@ -250,7 +252,7 @@ func TestLargeHashWhoseFieldsEnd(t *testing.T) {
 	c.Do(words...)
 	now := ts.host.Node.Local()[0].Group.Now
 	ended := now() + 2
-	servertest.Eventually(t, "the fields end", func() bool { return now() > ended })
+	servertest.Eventually(t, "the fields expire", func() bool { return now() > ended })
 	if n := len(servertest.Elements(c.Do("HKEYS", "h"))); n != fields-ending {
 		t.Errorf("HKEYS has %d fields, want %d", n, fields-ending)
 	}
@@ -260,8 +262,9 @@ func TestLargeHashWhoseFieldsEnd(t *testing.T) {
 	c.Must("HLEN h", intReply(fields-ending))
 }
 
-// TestFieldsDoNotDelayKeys: the removal of many keys goes on without a pause though some of them are hashes of which fields are left.
-func TestFieldsDoNotDelayKeys(t *testing.T) {
+// TestFieldExpiryDoesNotStallKeyExpiry checks that one round of active expiry keeps deleting many expired keys, although some of its
+// hashes lose only fields and remain.
+func TestFieldExpiryDoesNotStallKeyExpiry(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "hz 1")
 	sh, off := ts.host.Node.Sole(), &ts.host.Node.ExpireOff
@@ -285,10 +288,10 @@ func TestFieldsDoNotDelayKeys(t *testing.T) {
 		c.Want("+OK\r\n")
 	}
 	ended := sh.Group.Now() + 2
-	servertest.Eventually(t, "all end", func() bool { return sh.Group.Now() > ended })
+	servertest.Eventually(t, "all TTLs have passed", func() bool { return sh.Group.Now() > ended })
 	left := func() int { return int(sh.Engine.Keys().Stats().Keys[0]) }
 	off.Store(false)
 	servertest.Eventually(t, "the removal begins", func() bool { return left() < keys+hashes })
-	off.Store(true) // what is under way goes on
+	off.Store(true) // the running round continues
 	servertest.Eventually(t, "most keys are removed", func() bool { return left() < keys/2 })
 }

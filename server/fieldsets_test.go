@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestFieldsets: a connection names fields, and its HIMPORT SET stores hashes of them, at the leader and at a follower.
+// TestFieldsets checks that HIMPORT PREPARE defines a per-connection list of fields from which HIMPORT SET creates hashes, on the leader
+// and through a follower, and that such lists are limited to 1 MB.
 func TestFieldsets(t *testing.T) {
 	leader, follower := startPair(t)
 	for name, s := range map[string]*testServer{"leader": leader, "follower": follower} {

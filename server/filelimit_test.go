@@ -6,8 +6,9 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// TestFilesAreDivided: what clients may use up leaves enough for stores and other nodes.
-func TestFilesAreDivided(t *testing.T) {
+// TestFileDescriptorBudget checks how the open file limit is divided: the descriptors available to clients exclude those reserved for
+// stores and other nodes, and table files get what maxclients leaves.
+func TestFileDescriptorBudget(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		what string
@@ -15,8 +16,8 @@ func TestFilesAreDivided(t *testing.T) {
 		room int64
 	}{
 		{"alone", fileUsage{limit: 1024, tables: 48, stores: 2}, 868},
-		{"its clients are there", fileUsage{limit: 1024, tables: 48, stores: 2, sockets: 869}, -1},
-		{"of three nodes", fileUsage{limit: 1024, tables: 48, stores: 2, peers: 2}, 852},
+		{"all clients are connected", fileUsage{limit: 1024, tables: 48, stores: 2, sockets: 869}, -1},
+		{"one of three nodes", fileUsage{limit: 1024, tables: 48, stores: 2, peers: 2}, 852},
 		{"clients of a follower", fileUsage{limit: 1024, tables: 48, stores: 2, peers: 2, sockets: 426, untrustedSockets: 426}, 0},
 		{"many shards", fileUsage{limit: 1024, tables: 48, stores: 33, peers: 2}, 170},
 	} {

@@ -10,7 +10,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// A follower applies entries without a pause, so its checkpoints rarely get the engine's lock unless it yields to them.
+// TestFollowersCheckpointUnderLoad checks that every node's dirty data stays bounded under continuous writes. A follower applies entries
+// without a pause, so its checkpoints rarely get the engine's lock unless it yields to them.
 func TestFollowersCheckpointUnderLoad(t *testing.T) {
 	long.Test(t, "writes 400,000 keys to three nodes")
 	const maxDirtyBytes = 32 << 20 // the fronts have about 10 MiB
@@ -24,7 +25,7 @@ func TestFollowersCheckpointUnderLoad(t *testing.T) {
 		for i := range 500 {
 			args = append(args, fmt.Sprintf("{%d}%d", batch, i), strings.Repeat("v", 150))
 		}
-		servertest.Eventually(t, "a leader takes the write", func() bool {
+		servertest.Eventually(t, "a leader accepts the write", func() bool {
 			return slices.ContainsFunc(clients, func(c *servertest.Client) bool { return c.Do(args...) == "+OK\r\n" })
 		})
 		for i, ts := range nodes {

@@ -16,16 +16,17 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// modelLeader is a counter that several leaders in turn keep, and that breaks, refuses and tarries at random.
+// modelLeader stands in for a series of leaders that randomly refuse commands, drop connections and delay replies. It records which
+// commands it executed.
 type modelLeader struct {
 	mu     sync.Mutex
 	rand   *rand.Rand
-	runs   []int // how often each command was run, by its number
+	runs   []int // how often each command was executed, by its number
 	order  []int
-	active int // the connections that were made
+	active int // the number of connections so far
 }
 
-// serve is a leader's side of one connection.
+// serve handles one forwarding connection.
 func (m *modelLeader) serve(conn net.Conn) {
 	defer conn.Close()
 	in := bufio.NewReader(conn)
@@ -44,7 +45,7 @@ func (m *modelLeader) serve(conn net.Conn) {
 		case words[0] == introducing:
 		case refused || dice < 8:
 			answer, refused = notLeader, true
-		case dice < 12: // gone before it is run
+		case dice < 12: // disconnect before executing the command
 			return
 		default:
 			n, _ := strconv.Atoi(words[1])
@@ -52,7 +53,7 @@ func (m *modelLeader) serve(conn net.Conn) {
 			m.runs[n]++
 			m.order = append(m.order, n)
 			m.mu.Unlock()
-			if answer = ":" + words[1] + "\r\n"; dice < 16 { // gone before it says so
+			if answer = ":" + words[1] + "\r\n"; dice < 16 { // disconnect before replying
 				return
 			}
 		}
@@ -65,8 +66,8 @@ func (m *modelLeader) serve(conn net.Conn) {
 	}
 }
 
-// TestForwardingNeverRepeats sends numbered commands by way of leaders that fail at random, and compares what the client
-// was told with what was run.
+// TestForwardingNeverRepeats forwards numbered commands to leaders that fail at random. No write may be executed twice or out of order,
+// an acknowledged one must have been executed, and a refused one must not.
 func TestForwardingNeverRepeats(t *testing.T) {
 	t.Parallel()
 	const commands = 400
@@ -87,7 +88,7 @@ func TestForwardingNeverRepeats(t *testing.T) {
 			}, Dial: func(context.Context, string) (net.Conn, error) {
 				here, there := net.Pipe()
 				m.mu.Lock()
-				m.active++ // the next is another node: it is tried without delay
+				m.active++ // the next leader is another node, which is tried without delay
 				m.mu.Unlock()
 				joined.Go(func() { m.serve(there) })
 				return here, nil
@@ -95,7 +96,7 @@ func TestForwardingNeverRepeats(t *testing.T) {
 			c := ts.dial()
 			read := rand.New(rand.NewPCG(seed, 2))
 			isRead := make([]bool, commands)
-			told := make([]string, commands)
+			replies := make([]string, commands)
 			for n := 0; n < commands; {
 				var b strings.Builder
 				first := n
@@ -108,20 +109,20 @@ func TestForwardingNeverRepeats(t *testing.T) {
 				}
 				c.Send(b.String())
 				for i := first; i < n; i++ {
-					told[i] = c.Reply()
+					replies[i] = c.Reply()
 				}
 			}
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			check(t, m, told, isRead)
+			check(t, m, replies, isRead)
 		})
 	}
 }
 
-func check(t *testing.T, m *modelLeader, told []string, isRead []bool) {
+func check(t *testing.T, m *modelLeader, replies []string, isRead []bool) {
 	t.Helper()
 	unknown := 0
-	for n, got := range told {
+	for n, got := range replies {
 		runs := m.runs[n]
 		switch {
 		case got == fmt.Sprintf(":%d\r\n", n):
@@ -139,7 +140,7 @@ func check(t *testing.T, m *modelLeader, told []string, isRead []bool) {
 			}
 		case got == lost || got == clusterDown:
 			if runs > 0 {
-				t.Errorf("%d was said not to be done, and was run", n)
+				t.Errorf("%d was reported as not executed, but was", n)
 			}
 		default:
 			t.Errorf("%d: %q", n, got)
@@ -149,12 +150,12 @@ func check(t *testing.T, m *modelLeader, told []string, isRead []bool) {
 	for _, n := range m.order {
 		if !isRead[n] {
 			if n < last {
-				t.Errorf("%d was run behind %d", n, last)
+				t.Errorf("%d was executed after %d", n, last)
 			}
 			last = n
 		}
 	}
-	if unknown == len(told) || last < 0 {
-		t.Errorf("nothing came through: %d unknown, %q", unknown, told[:10])
+	if unknown == len(replies) || last < 0 {
+		t.Errorf("no write succeeded: %d indeterminate, %q", unknown, replies[:10])
 	}
 }

@@ -19,21 +19,21 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// A fakeLeader takes a server's forwarded sessions and does with them what a test wants.
+// fakeLeader accepts a server's forwarding connections, and lets a test control the replies.
 type fakeLeader struct {
 	t      testing.TB
 	leads  atomic.Bool
 	leader atomic.Value // string
 	conns  chan *leaderConn
-	deaf   atomic.Bool // dialling node a fails
+	deaf   atomic.Bool // makes dialing node a fail
 }
 
 // leaderConn is one session's connection, as the leader sees it.
 type leaderConn struct {
 	*servertest.Client
 	node   string
-	before []int // introductions that came before each command that is unanswered
-	met    int   // those before the next
+	before []int // for each unanswered command, the number of LARDER.CLIENT commands before it
+	met    int   // the number of LARDER.CLIENT commands since the last other command
 }
 
 // startForwarding starts a server that forwards to l.
@@ -45,7 +45,7 @@ func startForwarding(t testing.TB, directives ...string) (*testServer, *fakeLead
 	return ts, l
 }
 
-// forwardTo has the server forward as f says. It gives up on nothing by itself unless the test says how soon.
+// forwardTo makes the server forward as f specifies, with timeouts that do not expire unless the test shortens them.
 func (ts *testServer) forwardTo(f *session.Forwarding) {
 	made := session.NewForwarding("self", slog.New(slog.DiscardHandler))
 	made.Leads, made.Leader, made.Dial, made.Pair, made.Adopt = f.Leads, f.Leader, f.Dial, ts.host.Net.Pair, ts.host.Net.Adopt
@@ -55,21 +55,21 @@ func (ts *testServer) forwardTo(f *session.Forwarding) {
 
 func (l *fakeLeader) dial(_ context.Context, node string) (net.Conn, error) {
 	if node == "a" && l.deaf.Load() {
-		return nil, errors.New("nobody listens")
+		return nil, errors.New("connection refused")
 	}
 	here, there := net.Pipe()
 	l.conns <- &leaderConn{Client: servertest.NewClient(l.t, there), node: node}
 	return here, nil
 }
 
-// accept is the next connection.
+// accept returns the next connection.
 func (l *fakeLeader) accept() *leaderConn {
 	l.t.Helper()
 	select {
 	case c := <-l.conns:
 		return c
 	case <-time.After(servertest.Timeout):
-		l.t.Fatal("nobody connects")
+		l.t.Fatal("no connection arrived")
 		return nil
 	}
 }
@@ -83,7 +83,7 @@ func (c *leaderConn) command() ([]string, error) {
 	return servertest.Elements(b.String()), nil
 }
 
-// gets wants a command to come next, introductions aside, which are accepted.
+// gets checks that the next command is want. It skips LARDER.CLIENT commands, which answers acknowledges.
 func (c *leaderConn) gets(want string) {
 	c.T.Helper()
 	for {
@@ -119,7 +119,7 @@ func (c *leaderConn) answers(raw string) {
 	c.before = c.before[1:]
 }
 
-// What nodes of all releases say to each other, and to clients.
+// The messages that nodes of all releases send to each other and to clients.
 const (
 	introducing   = "LARDER.CLIENT"
 	notLeader     = "!9\r\nNOTLEADER\r\n"
@@ -127,7 +127,9 @@ const (
 	indeterminate = "-INDETERMINATE the outcome of this command is not known: it may or may not have been applied\r\n"
 )
 
-func TestForwardedRepliesKeepTheirPlaces(t *testing.T) {
+// TestForwardedRepliesKeepPipelineOrder checks that forwarded and locally answered commands of a pipeline get their replies in request
+// order, also when the leader's replies arrive in fragments.
+func TestForwardedRepliesKeepPipelineOrder(t *testing.T) {
 	t.Parallel()
 	ts, l := startForwarding(t)
 	c := ts.dial()
@@ -153,21 +155,23 @@ func TestForwardedRepliesKeepTheirPlaces(t *testing.T) {
 	c.Want("$1\r\nc\r\n")
 }
 
-func TestForwardBreaks(t *testing.T) {
+// TestForwardingAfterLostConnection checks what happens to pipelined commands when the connection to the leader is lost. Unanswered
+// writes get INDETERMINATE, while reads and refused commands are retried on the next leader if that keeps their order.
+func TestForwardingAfterLostConnection(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		name, sent string
-		answers    []string // what the leader says before it goes
-		want       string   // what the client has then
-		again      string   // what the next leader gets
+		answers    []string // the leader's replies before it disconnects
+		want       string   // the replies that the client then gets
+		again      string   // the commands that the next leader receives
 	}{
 		{"an unanswered write", "SET a 1", nil, indeterminate, ""},
 		{"an unanswered read", "GET a", nil, "", "GET a"},
-		{"a read behind a write", "SET a 1\nGET a", nil, indeterminate, "GET a"},
+		{"a read after a write", "SET a 1\nGET a", nil, indeterminate, "GET a"},
 		{"a read before a write", "GET a\nSET a 1", nil, lost + indeterminate, ""},
 		{"an answered write", "SET a 1\nGET a", []string{"+OK\r\n"}, "+OK\r\n", "GET a"},
 		{"all refused", "SET a 1\nGET a\nSET b 2", []string{notLeader, notLeader, notLeader}, "", "SET a 1\nGET a\nSET b 2"},
-		{"refused, then not heard of", "SET a 1\nSET b 2", []string{notLeader}, lost + indeterminate, ""},
+		{"refused, then unanswered", "SET a 1\nSET b 2", []string{notLeader}, lost + indeterminate, ""},
 		{"refused, then done", "SET a 1\nSET b 2\nSET c 3", []string{notLeader, "+OK\r\n", notLeader}, lost + "+OK\r\n", "SET c 3"},
 		{"refused, then read", "SET a 1\nGET b", []string{notLeader}, "", "SET a 1\nGET b"},
 		{"a transaction", "MULTI\nSET a 1\nGET a\nEXEC", nil, "+OK\r\n+QUEUED\r\n+QUEUED\r\n" + indeterminate, ""},
@@ -183,7 +187,7 @@ func TestForwardBreaks(t *testing.T) {
 			for line := range strings.Lines(test.sent) {
 				up.gets(strings.TrimSpace(line))
 			}
-			l.leader.Store("b") // before the last answer, after which the leader is looked for
+			l.leader.Store("b") // before the last reply, which triggers a lookup of the leader
 			for _, answer := range test.answers {
 				up.answers(answer)
 			}
@@ -210,6 +214,8 @@ func TestForwardBreaks(t *testing.T) {
 	}
 }
 
+// TestForwardWaitsForALeader checks that a follower holds a command until a leader is known and reachable, and replies CLUSTERDOWN if
+// that takes too long.
 func TestForwardWaitsForALeader(t *testing.T) {
 	t.Parallel()
 	ts, l := startForwarding(t)
@@ -233,14 +239,15 @@ func TestForwardWaitsForALeader(t *testing.T) {
 	c.Want("+OK\r\n")
 }
 
-// TestForwardedCallsWaitAnew: a call that had to wait for its first connection may wait as long for the next one, however long its answer took.
-func TestForwardedCallsWaitAnew(t *testing.T) {
+// TestForwardingTimeoutRestartsOnRetry checks that a long blocking command that is retried after a lost connection gets a fresh timeout
+// for finding the next leader.
+func TestForwardingTimeoutRestartsOnRetry(t *testing.T) {
 	t.Parallel()
 	ts, l := startForwarding(t)
 	first := 250 * time.Millisecond
 	var c *servertest.Client
 	var up *leaderConn
-	for ; ; first *= 2 { // on a busy machine the call may be refused before it has its first connection
+	for ; ; first *= 2 { // on a busy machine, the command may time out before its first connection
 		ts.onLoop(func() { ts.host.Forwarding.Patience = first })
 		c = ts.dial()
 		c.Send(servertest.Pipeline("XREAD BLOCK 0 STREAMS s $"))
@@ -248,16 +255,16 @@ func TestForwardedCallsWaitAnew(t *testing.T) {
 			break
 		}
 		if first > servertest.Timeout {
-			t.Fatal("the call is not forwarded")
+			t.Fatal("the command was not forwarded")
 		}
 		ts, l = startForwarding(t)
 	}
 	up.gets("XREAD BLOCK 0 STREAMS s $")
-	time.Sleep(first) // what the call may wait for a connection
+	time.Sleep(first) // exceed the timeout for a connection
 	ts.onLoop(func() { ts.host.Forwarding.Patience = servertest.Timeout })
 	l.leader.Store("")
 	up.Close()
-	c.Send(servertest.Pipeline("PING")) // it is answered after the call
+	c.Send(servertest.Pipeline("PING")) // answered after the blocking command
 	l.leader.Store("b")
 	up = l.accept()
 	up.gets("XREAD BLOCK 0 STREAMS s $")
@@ -266,14 +273,16 @@ func TestForwardedCallsWaitAnew(t *testing.T) {
 	c.Want("+PONG\r\n")
 }
 
-func TestForwardGivesUpOnWhoDoesNotLead(t *testing.T) {
+// TestForwardingAbandonsFormerLeader checks that a write that a former leader never answers gets INDETERMINATE shortly after the leader
+// changes, and that later commands go to the new leader.
+func TestForwardingAbandonsFormerLeader(t *testing.T) {
 	t.Parallel()
 	ts, l := startForwarding(t)
 	ts.onLoop(func() { ts.host.Forwarding.Drain = 20 * time.Millisecond })
 	c := ts.dial()
 	c.Send(servertest.Pipeline("SET a 1"))
-	silent := l.accept()
-	silent.gets("SET a 1")
+	former := l.accept()
+	former.gets("SET a 1")
 	l.leader.Store("b")
 	ts.host.LeadershipMoved()
 	c.Want(indeterminate)
@@ -283,12 +292,14 @@ func TestForwardGivesUpOnWhoDoesNotLead(t *testing.T) {
 		t.Error(up.node)
 	}
 	up.gets("GET a")
-	silent.WantEnd()
+	former.WantEnd()
 }
 
+// TestForwardedWatch checks that a forwarded transaction is aborted if the connection that held its WATCH is lost or the leader changes,
+// and not if the client had sent UNWATCH.
 func TestForwardedWatch(t *testing.T) {
 	t.Parallel()
-	for _, how := range []string{"kept", "broken before EXEC", "broken behind EXEC", "refused", "broken behind UNWATCH"} {
+	for _, how := range []string{"kept", "broken before EXEC", "broken after EXEC", "refused", "broken after UNWATCH"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
 			ts, l := startForwarding(t)
@@ -310,7 +321,7 @@ func TestForwardedWatch(t *testing.T) {
 				c.Want("$-1\r\n")
 				c.Must("WATCH b", "+OK\r\n")
 			}
-			if how == "broken behind UNWATCH" {
+			if how == "broken after UNWATCH" {
 				c.Must("UNWATCH", "+OK\r\n")
 				up.gets("UNWATCH")
 				up.answers("+OK\r\n")
@@ -323,7 +334,7 @@ func TestForwardedWatch(t *testing.T) {
 				c.Want("*-1\r\n")
 				return
 			}
-			if how == "broken behind UNWATCH" {
+			if how == "broken after UNWATCH" {
 				up = l.accept()
 			}
 			up.gets("MULTI")
@@ -332,10 +343,10 @@ func TestForwardedWatch(t *testing.T) {
 			up.answers("+OK\r\n")
 			up.answers("+QUEUED\r\n")
 			switch how {
-			case "kept", "broken behind UNWATCH":
+			case "kept", "broken after UNWATCH":
 				up.answers("*1\r\n$1\r\n1\r\n")
 				c.Want("*1\r\n$1\r\n1\r\n")
-			case "broken behind EXEC":
+			case "broken after EXEC":
 				up.Close()
 				c.Want("*-1\r\n")
 			case "refused":
@@ -346,7 +357,8 @@ func TestForwardedWatch(t *testing.T) {
 	}
 }
 
-// TestForwardedTransactionWaitsAtTheLeader: how many followers have a transaction's writes only the leader knows.
+// TestForwardedTransactionWaitsAtTheLeader checks that WAIT and WAITAOF in a forwarded transaction report the leader's view of
+// replication, which only the leader has.
 func TestForwardedTransactionWaitsAtTheLeader(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
@@ -366,8 +378,9 @@ func TestForwardedTransactionWaitsAtTheLeader(t *testing.T) {
 	}
 }
 
-// TestForwardingIsNotSeen has a server whose clients are all forwarded answer as redis-server does.
-func TestForwardingIsNotSeen(t *testing.T) {
+// TestForwardedRepliesMatchRedis checks that a follower, which forwards all commands on keys, gives the same replies as redis-server,
+// including in transactions and with WATCH.
+func TestForwardedRepliesMatchRedis(t *testing.T) {
 	t.Parallel()
 	theirs := startRedis(t)
 	leader, ours := startPair(t)
@@ -454,7 +467,7 @@ RESET
 TYPE a
 `
 
-// startPair starts a server that leads, and one that forwards to it, which gets the directives.
+// startPair starts a leader, and a follower that forwards to it. The directives apply to the follower.
 func startPair(t testing.TB, directives ...string) (leader, follower *testServer) {
 	leader, follower = start(t, "io-threads 1"), start(t, append(directives, "io-threads 1")...)
 	yes, no := func() bool { return true }, func() bool { return false }
@@ -467,8 +480,9 @@ func startPair(t testing.TB, directives ...string) (leader, follower *testServer
 	return leader, follower
 }
 
-// TestForwardingIsBounded has two servers that both believe the other to lead.
-func TestForwardingIsBounded(t *testing.T) {
+// TestForwardingDoesNotLoop checks that a command fails with CLUSTERDOWN, without being executed, if it is forwarded to a node that does
+// not lead either.
+func TestForwardingDoesNotLoop(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
 	leader.onLoop(func() { leader.host.Forwarding.Leads = func() bool { return false } })
@@ -482,8 +496,9 @@ func TestForwardingIsBounded(t *testing.T) {
 	c.Must("INCR a", ":1\r\n")
 }
 
-// TestSessionsComeHome has the forwarding server come to lead itself.
-func TestSessionsComeHome(t *testing.T) {
+// TestForwardingStopsWhenNodeBecomesLeader checks that when a follower becomes the leader, its refused forwarded commands run locally
+// and in order, and that a WATCH made on the old leader aborts its transaction.
+func TestForwardingStopsWhenNodeBecomesLeader(t *testing.T) {
 	t.Parallel()
 	ts, l := startForwarding(t)
 	c, other := ts.dial(), ts.dial()
@@ -502,11 +517,11 @@ func TestSessionsComeHome(t *testing.T) {
 	second.answers(notLeader)
 	second.answers(notLeader)
 	second.answers(notLeader)
-	other.Want(":1\r\n") // by way of a connection to itself
+	other.Want(":1\r\n") // through a connection to itself
 	other.Want(":2\r\n")
 	other.Want("$1\r\n2\r\n")
 	other.Must("INCR a", ":3\r\n")
-	second.WantEnd() // it is not away any more
+	second.WantEnd() // the session no longer forwards
 	c.Send(servertest.Pipeline("MULTI\nGET a\nEXEC\nGET a"))
 	c.Want("+OK\r\n")
 	c.Want("+QUEUED\r\n")
@@ -514,7 +529,8 @@ func TestSessionsComeHome(t *testing.T) {
 	c.Want("$1\r\n3\r\n")
 }
 
-// TestForwardedScriptsOutliveTheLeader: a client that names a script by its hash does not have to know that another node leads.
+// TestForwardedScriptsOutliveTheLeader checks that a follower reloads its clients' scripts on a new leader before EVALSHA, so that
+// clients see no NOSCRIPT after a failover, except after SCRIPT FLUSH.
 func TestForwardedScriptsOutliveTheLeader(t *testing.T) {
 	t.Parallel()
 	ts, l := startForwarding(t)
@@ -570,7 +586,7 @@ func TestForwardedScriptsOutliveTheLeader(t *testing.T) {
 		c.Want(want)
 	}
 
-	// What the leader has forgotten, it is not given by itself.
+	// A flushed script is not reloaded.
 	c.Send(servertest.Encode("SCRIPT", "FLUSH"))
 	up.gets("SCRIPT FLUSH")
 	up.answers("+OK\r\n")
@@ -578,8 +594,8 @@ func TestForwardedScriptsOutliveTheLeader(t *testing.T) {
 	calls(up, two, "-NOSCRIPT No matching script. Please use EVAL.\r\n")
 }
 
-// TestWatchesEndWithLeadership has a client watch a key at a node that then leads no more: what it reads by way of the next
-// leader was not watched there.
+// TestWatchesEndWithLeadership checks that a transaction is aborted if its node loses the leadership after WATCH, because the new leader
+// did not watch the key.
 func TestWatchesEndWithLeadership(t *testing.T) {
 	t.Parallel()
 	ts, l := startForwarding(t)
@@ -601,7 +617,8 @@ func TestWatchesEndWithLeadership(t *testing.T) {
 	c.Want("$1\r\n1\r\n")
 }
 
-// TestForwardSlowClient has a client not read: what the leader sends must not pile up here.
+// TestForwardSlowClient checks that a follower buffers only a bounded part of the leader's replies for a client that does not read, and
+// still delivers them all.
 func TestForwardSlowClient(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
@@ -622,7 +639,7 @@ func TestForwardSlowClient(t *testing.T) {
 		buffered = max(buffered, n)
 	}
 	if buffered > 4*(1<<20) {
-		t.Errorf("%d bytes were kept for a client that does not read", buffered)
+		t.Errorf("%d bytes were buffered for a client that does not read", buffered)
 	}
 	for range gets {
 		if got := c.Reply(); len(got) < size {

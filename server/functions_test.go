@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// functionLines are a conversation about functions.
+// functionLines is a sequence of FUNCTION and FCALL commands.
 var functionLines = [][]string{
 	{"FUNCTION", "STATS"},
 	{"FUNCTION", "KILL"},
@@ -44,7 +44,8 @@ var functionLines = [][]string{
 	{"COMMAND", "GETKEYSANDFLAGS", "FCALL_RO", "f", "1", "a", "b", "c"},
 }
 
-func TestFunctionsAreRedis(t *testing.T) {
+// TestFunctionsMatchRedis checks that FUNCTION and FCALL commands give the same replies as in redis-server, in RESP2 and RESP3.
+func TestFunctionsMatchRedis(t *testing.T) {
 	t.Parallel()
 	for _, proto := range []string{"2", "3"} {
 		theirs, ours := startRedis(t).dial(), start(t).dial()
@@ -58,14 +59,15 @@ func TestFunctionsAreRedis(t *testing.T) {
 	}
 }
 
-// TestFunctionsOnEveryReplica loads a library at the node that leads both shards of three nodes, and compares what all have then.
+// TestFunctionsOnEveryReplica checks that a function library that is loaded on the leader can be called, respects its no-cluster flag,
+// and reaches all three nodes.
 func TestFunctionsOnEveryReplica(t *testing.T) {
 	t.Parallel()
 	list := startThree(t)
 	const code = "#!lua name=lib\nredis.register_function('add', function(k, a) return redis.call('INCRBY', k[1], a[1]) end)\n" +
 		"redis.register_function{function_name='alone', callback=function() end, flags={'no-cluster'}}"
 	try := 0
-	servertest.Eventually(t, "a leader stays for three commands", func() bool {
+	servertest.Eventually(t, "the leader is stable for three commands", func() bool {
 		c := leaderOf(t, list, "a", "0").dial()
 		try++
 		for _, step := range []struct {
@@ -92,8 +94,9 @@ func TestFunctionsOnEveryReplica(t *testing.T) {
 	}
 }
 
-// TestFunctionsTravel carries libraries from redis-server here and back.
-func TestFunctionsTravel(t *testing.T) {
+// TestFunctionDumpIsCompatibleWithRedis checks that FUNCTION DUMP and FUNCTION RESTORE carry libraries from redis-server
+// to Larder and back.
+func TestFunctionDumpIsCompatibleWithRedis(t *testing.T) {
 	t.Parallel()
 	theirs, ours := startRedis(t).dial(), start(t).dial()
 	load := func(c *servertest.Client, name string) {

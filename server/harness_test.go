@@ -18,15 +18,14 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	os.Setenv(heartbeat, "5s") // leaders stay when a busy machine does not run them for seconds
+	os.Setenv(heartbeat, "5s") // keeps leaders stable when a busy machine stalls them for seconds
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/larder-db/larder/internal/test/spawn.serveStarts"))
 }
 
-// heartbeat is the environment variable with Raft's heartbeat time-out. A test that waits until a leader is missed sets a short one.
+// heartbeat is the environment variable with Raft's heartbeat timeout. Tests that wait for the loss of a leader set a short one.
 const heartbeat = "LARDER_TEST_HEARTBEAT"
 
-// testServer is a server in this process, on a folder of its own, that listens on a Unix socket and on what the
-// directives add.
+// testServer is a server in this process with its own data directory. It listens on a Unix socket, and on any ports in its directives.
 type testServer struct {
 	*Server
 	t     testing.TB
@@ -34,17 +33,17 @@ type testServer struct {
 	ended sync.Once
 }
 
-// end stops the server and waits until it has.
+// end stops the server, and waits until it has stopped.
 func (ts *testServer) end(save bool) {
 	ts.ended.Do(func() {
 		ts.Stop(save)
 		if err := ts.Wait(); err != nil {
-			ts.t.Errorf("the server does not stop well: %v", err)
+			ts.t.Errorf("stopping the server: %v", err)
 		}
 	})
 }
 
-// start starts a server that ends with the test. Directives are lines of redis.conf.
+// start starts a server that is stopped when the test ends. Directives are lines of redis.conf.
 func start(t testing.TB, directives ...string) *testServer {
 	t.Helper()
 	ts, err := tryStart(t, directives...)
@@ -55,21 +54,21 @@ func start(t testing.TB, directives ...string) *testServer {
 }
 
 func tryStart(t testing.TB, directives ...string) (*testServer, error) {
-	folder, err := os.MkdirTemp("", "larder") // a socket's path is short
+	dir, err := os.MkdirTemp("", "larder") // short enough for a socket's path
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = os.RemoveAll(folder) }) // left over at worst
-	path := filepath.Join(folder, "s")
-	file := filepath.Join(folder, "larder.conf")
-	lines := append([]string{"dir " + folder, "port 0", "unixsocket " + path, "maxmemory 256mb", "log-segment-size 4mb", "search-timeout 90000"}, directives...)
+	t.Cleanup(func() { _ = os.RemoveAll(dir) }) // at worst, the directory remains
+	path := filepath.Join(dir, "s")
+	file := filepath.Join(dir, "larder.conf")
+	lines := append([]string{"dir " + dir, "port 0", "unixsocket " + path, "maxmemory 256mb", "log-segment-size 4mb", "search-timeout 90000"}, directives...)
 	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return tryStartFile(t, file, path)
 }
 
-// startFile starts a server with a configuration file, which says that it listens on the socket s in dir.
+// startFile starts a server with a configuration file, which must set unixsocket.
 func startFile(t testing.TB, file string) *testServer {
 	t.Helper()
 	ts, err := tryStartFile(t, file, "")

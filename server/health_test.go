@@ -13,7 +13,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// dashboardNames are what the dashboards and alerts of redis_exporter ask for, with their labels.
+// dashboardNames are the metrics, with their labels, that the dashboards and alerts of redis_exporter use.
 var dashboardNames = strings.Fields(`redis_up redis_uptime_in_seconds redis_connected_clients redis_blocked_clients redis_connected_slaves
 	redis_memory_used_bytes redis_memory_max_bytes redis_memory_used_rss_bytes redis_memory_fragmentation_ratio redis_mem_fragmentation_ratio
 	redis_commands_total{cmd redis_commands_duration_seconds_total{cmd redis_keyspace_hits_total redis_keyspace_misses_total
@@ -36,7 +36,8 @@ func get(t *testing.T, port int, path string) (status int, body string) {
 	return r.StatusCode, string(b)
 }
 
-// TestMetrics: a scrape has what the dashboards of redis_exporter show, and no key is in it.
+// TestMetrics checks that /metrics has every metric that redis_exporter's dashboards and those in deploy use, and reveals
+// no key or password.
 func TestMetrics(t *testing.T) {
 	t.Parallel()
 	port := servertest.FreePort(t)
@@ -53,11 +54,11 @@ func TestMetrics(t *testing.T) {
 	}
 	for _, name := range append(slices.Clone(dashboardNames), `larder_cache_fetch_total{cluster="`+ts.host.Node.Member.ClusterID()+`",state="missing"} 1`, `larder_shard_leader{cluster="`+ts.host.Node.Member.ClusterID()+`",shard="1"} 1`, "larder_log_syncs_total", "go_goroutines") {
 		if !strings.Contains(text, "\n"+name) {
-			t.Errorf("no %s", name)
+			t.Errorf("the metric %s is missing", name)
 		}
 	}
 	if strings.Contains(text, "somebody") || strings.Contains(text, "secret") {
-		t.Error("the metrics tell keys or passwords")
+		t.Error("the metrics reveal a key or a password")
 	}
 	if n := regexp.MustCompile(`(?m)^redis_db_keys\{db="db0"\} 1$`).FindString(text); n == "" {
 		t.Error("redis_db_keys is not 1")
@@ -69,8 +70,8 @@ func TestMetrics(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, name := range deployed.FindAllString(string(content), -1) {
-			if !strings.Contains(text, "\n"+name) && !strings.HasPrefix(name, "larder_invalidate_") && !strings.HasPrefix(name, "larder_backup_") && !strings.HasPrefix(name, "larder_feed_") && name != "larder_tls_certificate_expires_timestamp_seconds" { // there are none
-				t.Errorf("deploy/%s asks for %s, which is not there", file, name)
+			if !strings.Contains(text, "\n"+name) && !strings.HasPrefix(name, "larder_invalidate_") && !strings.HasPrefix(name, "larder_backup_") && !strings.HasPrefix(name, "larder_feed_") && name != "larder_tls_certificate_expires_timestamp_seconds" { // not exported by this server
+				t.Errorf("deploy/%s uses the metric %s, which is missing", file, name)
 			}
 		}
 	}
@@ -79,7 +80,8 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// TestHealth: a server is ready until it is asked to end, and says what it lacks.
+// TestHealth checks that /livez and /readyz pass on a healthy server and list their checks, and that /livez fails and names the
+// component when the watchdog finds a stall.
 func TestHealth(t *testing.T) {
 	t.Parallel()
 	port := servertest.FreePort(t)
@@ -96,14 +98,15 @@ func TestHealth(t *testing.T) {
 		}
 	}
 	what := "event loop 0"
-	servertest.Eventually(t, "what has stopped is told", func() bool {
-		ts.watchdog.stalled.Store(&what) // until the watchdog looks itself
+	servertest.Eventually(t, "/livez reports the stall", func() bool {
+		ts.watchdog.stalled.Store(&what) // until the watchdog's next check overwrites it
 		status, text := get(t, port, "/livez")
 		return status == http.StatusServiceUnavailable && strings.Contains(text, "[-]moves failed: event loop 0 has stopped\n")
 	})
 }
 
-// TestMetricsOfACluster: slots are among the figures, and nothing is told twice, which would fail the scrape.
+// TestMetricsOfACluster checks that in cluster mode /metrics reports the cluster's state and each shard's leader. A duplicate series
+// would fail the scrape.
 func TestMetricsOfACluster(t *testing.T) {
 	t.Parallel()
 	port := servertest.FreePort(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// hotSession is what HOTKEYS GET tells of a session.
+// hotSession returns the fields that HOTKEYS GET reports for a tracking session.
 func hotSession(t *testing.T, c *servertest.Client) map[string]any {
 	t.Helper()
 	list, ok := parse(t, c.Do("HOTKEYS", "GET")).([]any)
@@ -19,7 +19,8 @@ func hotSession(t *testing.T, c *servertest.Client) map[string]any {
 	return dictionary(list[0])
 }
 
-// TestHotKeysSession follows the documentation of Redis 8.6.
+// TestHotKeysSession checks that HOTKEYS START, STOP, GET and RESET behave as documented for Redis 8.6, and count the
+// bytes of each key exactly.
 func TestHotKeysSession(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
@@ -37,7 +38,7 @@ func TestHotKeysSession(t *testing.T) {
 	c.Must("GET big", "+QUEUED\r\n")
 	c.Do("EXEC")
 	if got := hotSession(t, c); got["tracking-active"] != 1 {
-		t.Errorf("it runs: %v", got)
+		t.Errorf("the session is not active: %v", got)
 	}
 	c.Must("HOTKEYS STOP", "+OK\r\n")
 	c.Must("GET later", "$-1\r\n")
@@ -51,15 +52,15 @@ func TestHotKeysSession(t *testing.T) {
 		"net-bytes-all-commands-all-slots sample-ratio selected-slots total-cpu-time-sys-ms total-cpu-time-user-ms total-net-bytes tracking-active"; strings.Join(names, " ") != want {
 		t.Errorf("the fields are %v", names)
 	}
-	// SET a: 27 bytes and 5 back; GET a: 20 and 7.
+	// SET a has a request of 27 bytes and a reply of 5; GET a has 20 and 7.
 	if want := fmt.Sprint([]any{"big", 3031 + 5 + 22 + 3009, "a", 20 * (27 + 5 + 20 + 7)}); !strings.HasPrefix(fmt.Sprint(got["by-net-bytes"]), want[:len(want)-1]) {
-		t.Errorf("the bytes are %v, not %s", got["by-net-bytes"], want)
+		t.Errorf("by-net-bytes is %v, want %s", got["by-net-bytes"], want)
 	}
 	if list, _ := got["by-cpu-time-us"].([]any); len(list) != 6 || slices.Contains(list, any("later")) {
-		t.Errorf("the processor's time is %v", list)
+		t.Errorf("by-cpu-time-us is %v", list)
 	}
 	if fmt.Sprintf("%v %v %v", got["selected-slots"], got["tracking-active"], got["sample-ratio"]) != "[[0 16383]] 0 1" || got["total-net-bytes"] != got["net-bytes-all-commands-all-slots"] {
-		t.Errorf("it tells %v", got)
+		t.Errorf("HOTKEYS GET returned %v", got)
 	}
 	c.Must("HOTKEYS RESET", "+OK\r\n")
 	c.Must("HOTKEYS GET", "*0\r\n")
@@ -67,12 +68,12 @@ func TestHotKeysSession(t *testing.T) {
 	servertest.Eventually(t, "the end of the session", func() bool { return hotSession(t, c)["tracking-active"] == 0 })
 	got = hotSession(t, c)
 	if _, cpu := got["by-cpu-time-us"]; cpu || got["sample-ratio"] != 7 || got["collection-duration-ms"] != 1000 {
-		t.Errorf("it tells %v", got)
+		t.Errorf("HOTKEYS GET returned %v", got)
 	}
 }
 
-// TestHotKeysStartIsJudged as Redis 8.6 does it.
-func TestHotKeysStartIsJudged(t *testing.T) {
+// TestHotKeysStartValidatesArguments checks that HOTKEYS START rejects invalid options with the errors of Redis 8.6.
+func TestHotKeysStartValidatesArguments(t *testing.T) {
 	t.Parallel()
 	alone, clustered := start(t).dial(), start(t, "cluster-enabled yes", "admin-port -1").dial()
 	for options, want := range map[string]string{
@@ -117,7 +118,7 @@ func TestHotKeysStartIsJudged(t *testing.T) {
 	}
 }
 
-// TestHotKeysOfSlots counts those of chosen slots alone.
+// TestHotKeysOfSlots checks that HOTKEYS START with SLOTS and SAMPLE tracks only a sample of the commands on the selected slots.
 func TestHotKeysOfSlots(t *testing.T) {
 	t.Parallel()
 	c := start(t, "cluster-enabled yes", "admin-port -1").dial()
@@ -131,19 +132,20 @@ func TestHotKeysOfSlots(t *testing.T) {
 	got := hotSession(t, c)
 	list, _ := got["by-net-bytes"].([]any)
 	if len(list) != 2 || list[0] != "a" || fmt.Sprint(got["selected-slots"]) != "[[1 2] [5] ["+slot+"]]" {
-		t.Fatalf("it tells %v", got)
+		t.Fatalf("HOTKEYS GET returned %v", got)
 	}
 	number := func(name string) int { return got[name].(int) }
 	all, chosen, sampled := number("net-bytes-all-commands-all-slots"), number("net-bytes-all-commands-selected-slots"), number("net-bytes-sampled-commands-selected-slots")
 	if twice := 2 * sampled; all != 2000*25 || chosen != 1000*25 || sampled < 300*25 || sampled > 700*25 || list[1] != twice || got["total-net-bytes"] != twice {
-		t.Errorf("of %d bytes %d are of the slots, and %d are sampled: %v", all, chosen, sampled, got)
+		t.Errorf("of %d bytes, %d are in the selected slots, and %d are sampled: %v", all, chosen, sampled, got)
 	}
 	if all, chosen, sampled := number("all-commands-all-slots-us"), number("all-commands-selected-slots-us"), number("sampled-commands-selected-slots-us"); all < chosen || chosen < sampled {
-		t.Errorf("of %d µs %d are of the slots, and %d are sampled", all, chosen, sampled)
+		t.Errorf("of %d µs, %d are in the selected slots, and %d are sampled", all, chosen, sampled)
 	}
 }
 
-// TestHotKeysWindows follows the documentation of Valkey 9.2.
+// TestHotKeysWindows checks continuous hot key tracking as documented for Valkey 9.2: HOTKEYS GET returns the most used keys of the last
+// time window, per database, and needs permission.
 func TestHotKeysWindows(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 2")
@@ -162,7 +164,7 @@ func TestHotKeysWindows(t *testing.T) {
 			}
 		}
 		list, _ = parse(t, c.Do("HOTKEYS", "GET")).([]any)
-		for _, x := range list { // of a window that ends in the middle of a round, others may be among them
+		for _, x := range list { // a window that ends in the middle of a round may list other keys
 			if k := dictionary(x); len(k) != 3 || k["key"] != "hot" || k["qps"] == 0 {
 				return false
 			}
@@ -181,7 +183,8 @@ func TestHotKeysWindows(t *testing.T) {
 	c.Must("HOTKEYS GET", noCommandFor("bob", "hotkeys|get"))
 }
 
-// TestHotKeysOfReadsBehindWrites: reads that follow a write in flight are answered together, without an entry of the log.
+// TestHotKeysOfReadsBehindWrites checks that hot key tracking counts reads that are pipelined after a write in flight, which take a
+// separate execution path.
 func TestHotKeysOfReadsBehindWrites(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()

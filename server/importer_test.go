@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// pass waits until the shard's clock has gone on by some milliseconds.
+// pass waits until the shard's clock has advanced by ms milliseconds.
 func (ts *testServer) pass(ms int64) {
 	sh := ts.host.Node.Sole()
 	for until := sh.Group.Now() + ms; sh.Group.Now() < until; {
@@ -20,8 +20,8 @@ func (ts *testServer) pass(ms int64) {
 	}
 }
 
-// TestImportSource: while import-mode is on, a client that says so works on keys whose time has come, in all ways in which commands are run.
-// Others do not see them, nothing removes them, and all that is over when the mode ends.
+// TestImportSource checks that in import-mode, a client with CLIENT IMPORT-SOURCE ON can use expired keys in commands, scripts and
+// transactions. Other clients do not see those keys, which are deleted only when the mode ends.
 func TestImportSource(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "hz 500")
@@ -76,33 +76,34 @@ func TestImportSource(t *testing.T) {
 		XREAD BLOCK 0 STREAMS none $ => *-1
 		PEXPIREAT n 1 => :1
 	`)
-	source.Send(servertest.Pipeline("INCR n\n GET n\n HGET h f\n")) // the reads ride along
+	source.Send(servertest.Pipeline("INCR n\n GET n\n HGET h f\n")) // the reads run in the write's batch
 	source.Want(":5\r\n")
 	source.Want(servertest.Bulk("5"))
 	source.Want(servertest.Bulk("1"))
-	ts.pass(50) // in which a good many searches could have found something
+	ts.pass(50) // long enough for many rounds of active expiry
 	other.Must("DBSIZE", ":2\r\n")
 
 	other.Must("CONFIG SET import-mode no", "+OK\r\n")
 	source.Must("GET n", "$-1\r\n")
-	servertest.Eventually(t, "what has ended is removed", func() bool { return other.Do("DBSIZE") == ":0\r\n" })
+	servertest.Eventually(t, "the expired keys are deleted", func() bool { return other.Do("DBSIZE") == ":0\r\n" })
 	shown("UI")
 	source.Must("CLIENT IMPORT-SOURCE OFF", "+OK\r\n")
 	shown("U")
 }
 
-// compareLines sends commands, one to a line, and wants the replies behind them, with blanks for the ends of their lines.
+// compareLines runs lines of the form "command => reply". A space in the reply stands for a line break.
 func compareLines(t *testing.T, c *servertest.Client, lines string) {
 	t.Helper()
 	for l := range strings.Lines(strings.TrimSpace(lines)) {
-		said, want, _ := strings.Cut(strings.TrimSpace(l), " => ")
-		if got := c.Do(strings.Fields(said)...); got != strings.ReplaceAll(want, " ", "\r\n")+"\r\n" {
-			t.Errorf("%s: %q, want %q", said, got, want)
+		request, want, _ := strings.Cut(strings.TrimSpace(l), " => ")
+		if got := c.Do(strings.Fields(request)...); got != strings.ReplaceAll(want, " ", "\r\n")+"\r\n" {
+			t.Errorf("%s: %q, want %q", request, got, want)
 		}
 	}
 }
 
-// TestNothingIsEvictedWhileImporting: where memory is used up, the importer is told, and no key goes before the mode ends.
+// TestNothingIsEvictedWhileImporting checks that in import-mode, full memory causes OOM errors instead of eviction, and that eviction
+// resumes when the mode ends.
 func TestNothingIsEvictedWhileImporting(t *testing.T) {
 	t.Parallel()
 	ts := start(t, policy("allkeys-lru", "import-mode yes")...)
@@ -117,15 +118,16 @@ func TestNothingIsEvictedWhileImporting(t *testing.T) {
 	if reply != oom {
 		t.Fatalf("after %d keys: %q", n, reply)
 	}
-	if there := countPresent(c, "k", 0, n); there != n || infoOf(c, "evicted_keys") != 0 {
-		t.Errorf("%d keys of %d are left, %d evicted", there, n, infoOf(c, "evicted_keys"))
+	if present := countPresent(c, "k", 0, n); present != n || infoOf(c, "evicted_keys") != 0 {
+		t.Errorf("%d keys of %d are left, %d evicted", present, n, infoOf(c, "evicted_keys"))
 	}
 	c.Must("CONFIG SET import-mode no", "+OK\r\n")
 	servertest.Eventually(t, "there is room again", func() bool { return c.Do("SET", "k", value) == "+OK\r\n" })
 }
 
-// TestLocksEndWhileImporting: who waits for a lock gets it when its time is over, though the key itself stays.
-func TestLocksEndWhileImporting(t *testing.T) {
+// TestLocksExpireWhileImporting checks that a waiting client acquires a lock when it expires, although import-mode keeps
+// the expired key.
+func TestLocksExpireWhileImporting(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "import-mode yes")
 	holder, next := ts.dial(), ts.dial()
@@ -138,12 +140,12 @@ func TestLocksEndWhileImporting(t *testing.T) {
 	}
 }
 
-// lateKeys are what the stream of lateCommands is about; the first letter says what a key mostly holds.
+// lateKeys are the keys that lateCommands uses. The first letter indicates a key's usual type.
 var lateKeys = strings.Fields("s0 s1 s2 s3 s4 s5 h0 h1 h2 l0 l1 l2 e0 e1 z0 z1")
 
-// lateCommands draws commands for a redis-server: one, or a transaction. Most keys end soon.
+// lateCommands returns a random command or transaction for redis-server. Most of its TTLs are a few milliseconds.
 func lateCommands(r *rand.Rand) [][]string {
-	n := func(most int) string { return strconv.Itoa(r.IntN(most)) }
+	n := func(limit int) string { return strconv.Itoa(r.IntN(limit)) }
 	key := func(letter string) string {
 		for {
 			if k := lateKeys[r.IntN(len(lateKeys))]; letter == "" || strings.HasPrefix(k, letter) {
@@ -199,14 +201,14 @@ func lateCommands(r *rand.Rand) [][]string {
 	return [][]string{{"DEL", key("")}}
 }
 
-// TestLateStreamEndsAsAtItsSource runs commands on a redis-server, most of whose keys live for milliseconds, and gives what it tells its
-// replicas to a server long after. An importer comes to the same data. To somebody else the commands mean something else by then.
-func TestLateStreamEndsAsAtItsSource(t *testing.T) {
+// TestDelayedReplicationStreamReproducesSource records the replication stream of a redis-server whose keys mostly live for milliseconds,
+// and replays it much later. An importer must reach the source's digest, and an ordinary client must not.
+func TestDelayedReplicationStreamReproducesSource(t *testing.T) {
 	t.Parallel()
 	redis := startRedis(t, "--repl-diskless-sync", "no", "--enable-debug-command", "yes")
 	replica, c := redis.dial(), redis.dial()
 	replica.Send(servertest.Line("SYNC"))
-	for { // its data, which there is none of yet
+	for { // skip the empty RDB file
 		line, err := replica.In.ReadString('\n')
 		if err != nil {
 			t.Fatal(err)
@@ -225,7 +227,7 @@ func TestLateStreamEndsAsAtItsSource(t *testing.T) {
 			c.Do(args...)
 		}
 	}
-	servertest.Eventually(t, "all that ends soon has ended", func() bool {
+	servertest.Eventually(t, "all short TTLs have expired", func() bool {
 		for _, key := range lateKeys {
 			var left int
 			if _, err := fmt.Sscanf(c.Do("PTTL", key), ":%d", &left); err != nil || left >= 0 && left < 1_000_000 {
@@ -234,7 +236,7 @@ func TestLateStreamEndsAsAtItsSource(t *testing.T) {
 		}
 		return true
 	})
-	// However few of the others it was at a time when their keys were there yet, this one was.
+	// This key always makes the ordinary client diverge, whatever the timing of the others.
 	for _, args := range [][]string{{"MULTI"}, {"SET", "saved", "1", "PX", "5"}, {"PERSIST", "saved"}, {"EXEC"}} {
 		c.Do(args...)
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestOnlyImportersWrite: while a running server's data is imported, the server is that server's replica for all others.
+// TestOnlyImportersWrite checks that during a live import, other clients see the server as a read-only replica of the source, also after
+// a restart, and that blocked clients are served only once the import ends.
 func TestOnlyImportersWrite(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -21,7 +22,7 @@ func TestOnlyImportersWrite(t *testing.T) {
 	other.Must("CONFIG SET import-mode yes", "+OK\r\n")
 	source.Must("CLIENT IMPORT-SOURCE on", "+OK\r\n")
 	other.Must("SET k v", "+OK\r\n")
-	shows := func(wants ...string) {
+	wantInfo := func(wants ...string) {
 		t.Helper()
 		info := other.Do("INFO", "replication")
 		for _, want := range wants {
@@ -30,23 +31,23 @@ func TestOnlyImportersWrite(t *testing.T) {
 			}
 		}
 	}
-	note := func(stage string) {
+	setProgress := func(stage string) {
 		t.Helper()
 		if got := source.Do("IMPORT.SET", keyspace.ProgressName(0), stage); got != "+OK\r\n" {
 			t.Fatal(got)
 		}
 	}
-	shows("role:master")
+	wantInfo("role:master")
 
 	worker := ts.dial()
 	worker.Send(servertest.Pipeline("BLPOP jobs 0"))
 	ts.waitsFor("keys", 1)
 
-	note("copying 5 0 alone redis://old:6380")
-	shows("role:slave", "master_host:old", "master_port:6380", "master_link_status:up", "master_sync_in_progress:1", "slave_repl_offset:0")
+	setProgress("copying 5 0 alone redis://old:6380")
+	wantInfo("role:slave", "master_host:old", "master_port:6380", "master_link_status:up", "master_sync_in_progress:1", "slave_repl_offset:0")
 	other.Must("ROLE", "*5\r\n$5\r\nslave\r\n$3\r\nold\r\n:6380\r\n$4\r\nsync\r\n:0\r\n")
-	note("history 77 0 alone redis://old:6380")
-	shows("master_sync_in_progress:0", "slave_repl_offset:77")
+	setProgress("history 77 0 alone redis://old:6380")
+	wantInfo("master_sync_in_progress:0", "slave_repl_offset:77")
 	other.Must("ROLE", "*5\r\n$5\r\nslave\r\n$3\r\nold\r\n:6380\r\n$9\r\nconnected\r\n:77\r\n")
 
 	const refused = "-READONLY You can't write against a read only replica.\r\n"
@@ -62,30 +63,31 @@ func TestOnlyImportersWrite(t *testing.T) {
 		t.Errorf("EXEC: %q", got)
 	}
 	other.Must("GET k", servertest.Bulk("v"))
-	reader := ts.dial() // it may be the old server, which keeps its data when it is told this
+	reader := ts.dial() // a replica could be the source itself, which keeps its data after this error
 	reader.Must("REPLCONF capa eof", "+OK\r\n")
 	reader.Must("PSYNC ? -1", "-NOMASTERLINK Can't SYNC while not connected with my master\r\n")
 	source.Must("SET k theirs", "+OK\r\n")
 	other.Must("GET k", servertest.Bulk("theirs"))
 
-	source.Must("RPUSH jobs theirs ours", ":2\r\n") // which their workers take, and not those who wait here
+	source.Must("RPUSH jobs theirs ours", ":2\r\n") // for the source's workers, not for clients blocked here
 	source.Must("LPOP jobs", servertest.Bulk("theirs"))
-	note("")
+	setProgress("")
 	worker.Want("*2\r\n" + servertest.Bulk("jobs") + servertest.Bulk("ours"))
-	note("history 77 0 alone redis://old:6380")
+	setProgress("history 77 0 alone redis://old:6380")
 
 	ts.end(false)
 	ts = startFile(t, filepath.Join(filepath.Dir(ts.path), "larder.conf"))
 	other = ts.dial()
-	shows("role:slave", "master_link_status:down", "slave_repl_offset:77")
+	wantInfo("role:slave", "master_link_status:down", "slave_repl_offset:77")
 	other.Must("SET k w", refused)
 	other.Must("FLUSHALL", "+OK\r\n")
-	shows("role:master")
+	wantInfo("role:master")
 	other.Must("SET k w", "+OK\r\n")
 }
 
-// TestImportersLearnOfAGiveUp: until its progress is deleted, an import that was given up looks like one that a restart has interrupted.
-func TestImportersLearnOfAGiveUp(t *testing.T) {
+// TestImportersLearnOfCancellation checks that CLIENT IMPORT-SOURCE ON reports a cancelled import until its progress is deleted. An
+// importer would otherwise mistake the cancellation for a restart.
+func TestImportersLearnOfCancellation(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "import-mode yes")
 	c, name := ts.dial(), keyspace.ProgressName(0)
@@ -100,8 +102,8 @@ func TestImportersLearnOfAGiveUp(t *testing.T) {
 	c.Must("CLIENT IMPORT-SOURCE ON", "-ERR Server is not in import mode\r\n")
 }
 
-// TestNewImportOutlastsAnOldCancellation applies a command that a follower has forwarded before its import-mode yes has
-// reached the leader. The leader must keep the progress for the two seconds that the setting may take.
+// TestNewImportOutlastsAnOldCancellation checks that a leader keeps a new import's progress for two seconds despite an earlier
+// cancellation. A follower may forward that command before its import-mode yes reaches the leader.
 func TestNewImportOutlastsAnOldCancellation(t *testing.T) {
 	long.Test(t, "waits 3 s for the deletion of the progress")
 	t.Parallel()

@@ -7,6 +7,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
+// TestSearchInInfoAndMetrics checks that INFO and the metrics report the number of search indexes, their documents, failures, memory and
+// disk usage, and the memory of open cursors.
 func TestSearchInInfoAndMetrics(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "search-query-memory 20000000")

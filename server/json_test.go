@@ -9,10 +9,10 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// wanted compares what a client's function has returned.
+// wanted checks that a client method succeeded, and that its result prints as want.
 type wanted func(what string, got any, err error, want string)
 
-// withTypedClients runs a test with a client for each version of the protocol.
+// withTypedClients runs a test with a go-redis client, in RESP2 and in RESP3.
 func withTypedClients(t *testing.T, test func(t *testing.T, c *goredis.Client, protocol int, want wanted)) {
 	t.Parallel()
 	ts := start(t)
@@ -30,8 +30,8 @@ func withTypedClients(t *testing.T, test func(t *testing.T, c *goredis.Client, p
 	}
 }
 
-// TestTypedJSON: go-redis's functions for documents work in both versions of the protocol.
-func TestTypedJSON(t *testing.T) {
+// TestJSONWithGoRedis checks that go-redis's typed JSON methods work in RESP2 and RESP3.
+func TestJSONWithGoRedis(t *testing.T) {
 	withTypedClients(t, func(t *testing.T, c *goredis.Client, protocol int, want wanted) {
 		ctx := t.Context()
 		key := fmt.Sprint("doc", protocol)

@@ -53,7 +53,8 @@ func awaitEmptySpool(t *testing.T, ts *testServer) {
 	servertest.Eventually(t, "the spool is empty", func() bool { return ts.host.Spool.InMemory()+ts.host.Spool.OnDisk() == 0 })
 }
 
-// TestLargeRepliesAreSpooled covers each path that a reply can take to its client.
+// TestLargeRepliesAreSpooled checks that a large reply spills to disk instead of staying in the heap, and arrives intact, on each
+// execution path: reads, writes, pipelines, transactions and scripts.
 func TestLargeRepliesAreSpooled(t *testing.T) {
 	t.Parallel()
 	ts := start(t, smallSpool)
@@ -95,6 +96,8 @@ func TestLargeRepliesAreSpooled(t *testing.T) {
 	}
 }
 
+// TestLargeRepliesOfUnknownLength checks that spooled replies whose length is not known in advance, such as those of KEYS, SSCAN, SPOP
+// and DUMP, arrive complete.
 func TestLargeRepliesOfUnknownLength(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"cluster-enabled no", "cluster-enabled yes"} {
@@ -137,6 +140,8 @@ func TestLargeRepliesOfUnknownLength(t *testing.T) {
 	}
 }
 
+// TestLargeRepliesThroughFollower checks that large forwarded replies are spooled on the follower, arrive intact, and are
+// freed on both nodes.
 func TestLargeRepliesThroughFollower(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
@@ -153,6 +158,8 @@ func TestLargeRepliesThroughFollower(t *testing.T) {
 	awaitEmptySpool(t, leader)
 }
 
+// TestReplyBeyondSpillLimit checks that a reply that exceeds max-reply-spill is replaced by an explanatory error, which INFO counts,
+// while neighboring replies are unaffected.
 func TestReplyBeyondSpillLimit(t *testing.T) {
 	t.Parallel()
 	ts := start(t, smallSpool, "max-reply-spill 512kb")
@@ -173,6 +180,8 @@ func TestReplyBeyondSpillLimit(t *testing.T) {
 	wantLarge(t, "GET", c.Do("GET", "string"), servertest.Bulk(d.text))
 }
 
+// TestSlowReaderDoesNotShrinkTheCache checks that a large unread reply is kept on disk rather than charged to the cache's memory, and is
+// freed when its client is killed.
 func TestSlowReaderDoesNotShrinkTheCache(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "maxmemory 64mb")

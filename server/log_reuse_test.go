@@ -6,7 +6,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// The meta group keeps no more log than a checkpoint of a shard covers, so segments are retired in steps that the log can reuse.
+// TestMetaGroupDoesNotPinTheLog checks that the idle meta group does not prevent old log segments from being retired after
+// a shard's checkpoint.
 func TestMetaGroupDoesNotPinTheLog(t *testing.T) {
 	t.Parallel()
 	const logBytes = 14 << 20 // less than a quiet shard may pin

@@ -172,6 +172,8 @@ func containsEach(text string, parts ...string) bool {
 	return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, part) })
 }
 
+// TestCertificateSelectsTheUser checks that a TLS client certificate logs in the user named by its common name or URI, on a leader and a
+// follower. Unknown and disabled users stay unauthenticated, and are logged.
 func TestCertificateSelectsTheUser(t *testing.T) {
 	t.Parallel()
 	onLeaderAndFollower(t, func(t *testing.T, s *loginServer) {
@@ -221,6 +223,8 @@ func TestCertificateSelectsTheUser(t *testing.T) {
 	})
 }
 
+// TestLoginsRespectMaxConnections checks that logins by certificate and by token obey the user's max-connections, and that a
+// passwordless default user causes a warning at startup.
 func TestLoginsRespectMaxConnections(t *testing.T) {
 	t.Parallel()
 	s := startLoginServer(t, `requirepass ""`)
@@ -237,6 +241,8 @@ func TestLoginsRespectMaxConnections(t *testing.T) {
 	s.dial().Must("AUTH "+s.token("web", time.Hour), refused)
 }
 
+// TestResumedTLSSessionsAreCheckedAgain checks that a resumed TLS session does not keep its login after the user is
+// disabled or the CA is replaced.
 func TestResumedTLSSessionsAreCheckedAgain(t *testing.T) {
 	t.Parallel()
 	s := startLoginServer(t)

@@ -30,6 +30,8 @@ func (s *loginServer) dialWithToken(lifetime time.Duration) *servertest.Client {
 	return c
 }
 
+// TestTokenSelectsTheUser checks that a valid JWT in AUTH or HELLO logs in the user jwt:SUBJECT, and that invalid tokens and unknown or
+// disabled users are rejected and audited with the reason.
 func TestTokenSelectsTheUser(t *testing.T) {
 	t.Parallel()
 	onLeaderAndFollower(t, func(t *testing.T, s *loginServer) {
@@ -84,7 +86,9 @@ func TestTokenSelectsTheUser(t *testing.T) {
 	})
 }
 
-func TestExpiryClosesConnections(t *testing.T) {
+// TestTokenExpiryClosesConnections checks that connections are closed when their JWT expires, whether idle, blocked, subscribed or in
+// MULTI, unless they have logged in again or been reset.
+func TestTokenExpiryClosesConnections(t *testing.T) {
 	t.Parallel()
 	onLeaderAndFollower(t, func(t *testing.T, s *loginServer) {
 		s.admin.Must("ACL SETUSER jwt:web on ~* &* +@all", replyOK)
@@ -119,7 +123,9 @@ func TestExpiryClosesConnections(t *testing.T) {
 	})
 }
 
-func TestExpirySendsPendingRepliesAndStartsNoCommands(t *testing.T) {
+// TestTokenExpirySendsPendingRepliesAndStartsNoCommands checks that a client whose JWT expires still receives its pending replies, but
+// runs no further commands, and is closed after a grace period if it does not read.
+func TestTokenExpirySendsPendingRepliesAndStartsNoCommands(t *testing.T) {
 	t.Parallel()
 	s := startLoginServer(t, "client-output-buffer-limit pubsub 0 0 0")
 	s.admin.Must("ACL SETUSER jwt:web on ~* &* +@all", replyOK)
@@ -147,6 +153,8 @@ func TestExpirySendsPendingRepliesAndStartsNoCommands(t *testing.T) {
 	servertest.Eventually(t, "the client that does not read is closed", func() bool { return !strings.Contains(s.admin.Do("CLIENT", "LIST"), "jwt:web") })
 }
 
+// TestTokensAreNeverLogged checks that JWTs never appear in MONITOR, the slow log, ACL LOG, INFO, the server's log or the audit log,
+// even after malformed login commands.
 func TestTokensAreNeverLogged(t *testing.T) {
 	t.Parallel()
 	port := servertest.FreePort(t)
@@ -179,6 +187,8 @@ func TestTokensAreNeverLogged(t *testing.T) {
 	}
 }
 
+// TestConfigSetReplacesKeysOnlyWithWorkingOnes checks that CONFIG SET jwt-keys takes effect only if the new key set can be loaded, and
+// is a protected directive. Without JWT settings, a token is an ordinary password.
 func TestConfigSetReplacesKeysOnlyWithWorkingOnes(t *testing.T) {
 	t.Parallel()
 	s := startLoginServer(t)
@@ -206,7 +216,8 @@ func TestConfigSetReplacesKeysOnlyWithWorkingOnes(t *testing.T) {
 	plain.Must("AUTH old "+token, replyOK) // without the directives, it is a password
 }
 
-// Users are replicated, but each node verifies tokens with its own keys.
+// TestTokensWorkOnEveryNode checks that a JWT logs in on each node of a cluster, with the user's permissions. Users are replicated, but
+// each node verifies tokens with its own keys.
 func TestTokensWorkOnEveryNode(t *testing.T) {
 	long.Test(t, "starts a cluster")
 	t.Parallel()
@@ -247,6 +258,8 @@ func (p *tokenStream) renew(token string) {
 	}
 }
 
+// TestGoRedisLogsInWithoutPasswords checks that go-redis logs in with a client certificate or a streamed JWT, and that its pooled, idle
+// and subscriber connections survive the token's renewal.
 func TestGoRedisLogsInWithoutPasswords(t *testing.T) {
 	t.Parallel()
 	onLeaderAndFollower(t, func(t *testing.T, s *loginServer) {
@@ -282,7 +295,7 @@ func TestGoRedisLogsInWithoutPasswords(t *testing.T) {
 			t.Errorf("the renewed connection was replaced: ID %d instead of %d, %v", got, id, err)
 		}
 		select {
-		case <-events: // it has subscribed again, with the new token
+		case <-events: // it has resubscribed with the new token
 		case <-time.After(servertest.Timeout):
 			t.Fatal("the subscriber has not reconnected")
 		}
@@ -297,6 +310,8 @@ func TestGoRedisLogsInWithoutPasswords(t *testing.T) {
 	})
 }
 
+// TestNodeRedisLogsInWithoutPasswords checks that node-redis logs in with a client certificate or a JWT, and keeps working after the
+// first token expires.
 func TestNodeRedisLogsInWithoutPasswords(t *testing.T) {
 	modules := filepath.Join(os.Getenv("LARDER_IOREDIS"), "node_modules")
 	if _, err := os.Stat(filepath.Join(modules, "redis")); err != nil {

@@ -9,7 +9,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// The test takes the place of a slow script that has written one key, and will write another.
+// TestLoopServesOthersDuringALongEntry checks that while a long entry holds the keyspace, the event loop answers reads of unchanged
+// keys, and conflicting commands wait and then see all its writes. The test itself acts as the slow script.
 func TestLoopServesOthersDuringALongEntry(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
@@ -55,7 +56,8 @@ func TestLoopServesOthersDuringALongEntry(t *testing.T) {
 	}
 }
 
-// The follower may have applied the whole entry already, and would never invalidate the old value for a tracking client.
+// TestForwardedReadsWaitForALongEntry checks that a forwarded read waits for a long entry, even if its key is still unchanged. The
+// follower may have applied the whole entry already, and would never invalidate the old value for a tracking client.
 func TestForwardedReadsWaitForALongEntry(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)

@@ -14,8 +14,9 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// After a loss of power a node without others says which writes may be missing, once, and does not talk of votes.
-func TestLossOfPowerIsToldInTheUsersWords(t *testing.T) {
+// TestPowerLossWarningOfSingleNode checks that after a power loss with appendfsync everysec, a single node warns once that the last
+// second of writes may be missing, without mentioning votes.
+func TestPowerLossWarningOfSingleNode(t *testing.T) {
 	dir, copied := t.TempDir(), filepath.Join(t.TempDir(), "d")
 	ts := start(t, "dir "+dir, "appendfsync everysec")
 	ts.dial().Must("SET a 1", "+OK\r\n")
@@ -34,13 +35,13 @@ func TestLossOfPowerIsToldInTheUsersWords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var said bytes.Buffer
-	n, err := node.Open(context.Background(), c, slog.New(slog.NewTextHandler(&said, nil)), func(err error) { t.Error(err) })
+	var logged bytes.Buffer
+	n, err := node.Open(context.Background(), c, slog.New(slog.NewTextHandler(&logged, nil)), func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	err = n.Close(context.Background(), false)
-	if s := said.String(); err != nil || strings.Count(s, "last second") != 1 || strings.Contains(s, "votes") {
-		t.Errorf("%v, and it says:\n%s", err, s)
+	if s := logged.String(); err != nil || strings.Count(s, "last second") != 1 || strings.Contains(s, "votes") {
+		t.Errorf("got the error %v and the log:\n%s", err, s)
 	}
 }

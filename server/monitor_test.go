@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// watched is a conversation of one client, for MONITOR to show.
+// watched is a script of one client's commands for MONITOR to show.
 const watched = `
 AUTH secret
 AUTH default secret
@@ -87,13 +87,13 @@ ECHO end
 
 var lineHead = regexp.MustCompile(`^\+\d+\.\d{6} \[(\d+) [^]]+\] `)
 
-// seen are the lines that a monitor reads until the end of the conversation.
+// seen returns the lines that a monitor receives up to the script's last command, without timestamps and addresses.
 func seen(t *testing.T, monitor *servertest.Client) (lines []string) {
 	t.Helper()
 	for {
 		line := monitor.Reply()
 		if !lineHead.MatchString(line) {
-			t.Fatalf("a monitor reads %q", line)
+			t.Fatalf("the monitor received %q", line)
 		}
 		lines = append(lines, lineHead.ReplaceAllString(line, "$1 "))
 		if strings.Contains(line, `"end"`) {
@@ -102,12 +102,14 @@ func seen(t *testing.T, monitor *servertest.Client) (lines []string) {
 	}
 }
 
-func TestMonitorIsRedis(t *testing.T) {
+// TestMonitorMatchesRedis checks that MONITOR shows the same commands as in redis-server, including transactions and redacted passwords,
+// on a single node and on a follower.
+func TestMonitorMatchesRedis(t *testing.T) {
 	t.Parallel()
-	talk := servertest.Pipeline(strings.NewReplacer(`\x00`, "\x00", `\r\n`, "\x07\x7f").Replace(watched))
+	commands := servertest.Pipeline(strings.NewReplacer(`\x00`, "\x00", `\r\n`, "\x07\x7f").Replace(watched))
 	watch := func(monitor, client *servertest.Client) []string {
 		monitor.Must("MONITOR", "+OK\r\n")
-		client.Send(talk)
+		client.Send(commands)
 		return seen(t, monitor)
 	}
 	theirs := startRedis(t)
@@ -115,7 +117,7 @@ func TestMonitorIsRedis(t *testing.T) {
 	_, follower := startPair(t)
 	for name, ts := range map[string]*testServer{"alone": start(t), "follower": follower} {
 		got := watch(ts.dial(), ts.dial())
-		if name == "follower" { // shows a transaction when it sends it, and not when the leader says that a key was touched
+		if name == "follower" { // a follower shows a transaction when it forwards it, even if WATCH then aborts it
 			got = slices.DeleteFunc(got, func(line string) bool { return strings.Contains(line, `"SET" "w" "3"`) })
 		}
 		if !slices.Equal(got, want) {
@@ -124,7 +126,9 @@ func TestMonitorIsRedis(t *testing.T) {
 	}
 }
 
-func TestMonitorSession(t *testing.T) {
+// TestMonitoringClientMatchesRedis checks that a client that runs MONITOR itself gets the same replies as from redis-server to its other
+// commands, up to and after RESET.
+func TestMonitoringClientMatchesRedis(t *testing.T) {
 	t.Parallel()
 	conversation := `
 MULTI
@@ -148,7 +152,7 @@ ECHO end`
 		var replies []string
 		for {
 			r := c.Reply()
-			if !lineHead.MatchString(r) { // it sees its own commands, among its replies
+			if !lineHead.MatchString(r) { // skip the monitor's lines for its own commands
 				replies = append(replies, r)
 			}
 			if strings.Contains(r, "end") {
@@ -164,8 +168,8 @@ ECHO end`
 	}
 }
 
-// TestMonitorEndsWithItsReader has a monitor read nothing.
-func TestMonitorEndsWithItsReader(t *testing.T) {
+// TestSlowMonitorIsDisconnected checks that a monitor that does not read is disconnected at the pubsub output buffer limit.
+func TestSlowMonitorIsDisconnected(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "client-output-buffer-limit pubsub 2mb 0 0")
 	monitor, c := ts.dial(), ts.dial()
@@ -175,9 +179,9 @@ func TestMonitorEndsWithItsReader(t *testing.T) {
 		t.Errorf("a monitor is listed as %q", list)
 	}
 	value := strings.Repeat("v", 100_000)
-	servertest.Eventually(t, "the monitor is sent away", func() bool {
+	servertest.Eventually(t, "the monitor is disconnected", func() bool {
 		c.Do("SET", "a", value)
 		return !strings.Contains(c.Do("CLIENT", "LIST"), "id="+id+" ")
 	})
-	servertest.Eventually(t, "nobody watches", func() bool { return !ts.host.IsMonitored() })
+	servertest.Eventually(t, "no monitor remains", func() bool { return !ts.host.IsMonitored() })
 }

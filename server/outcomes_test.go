@@ -9,8 +9,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestDisconnectedClient has clients end while their commands are on the way through the log. What was proposed is applied,
-// and nobody who comes after them, on the same loop and often with the same file number, is given their replies.
+// TestDisconnectedClient checks that the in-flight writes of a client that disconnects are still applied, and that their replies never
+// reach a later client on the same event loop, which often reuses the file descriptor.
 func TestDisconnectedClient(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
@@ -19,7 +19,7 @@ func TestDisconnectedClient(t *testing.T) {
 	before := int64(0)
 	for i := range 20 {
 		gone := ts.dial()
-		servertest.Eventually(t, "commands are on their way", func() bool {
+		servertest.Eventually(t, "commands are in flight", func() bool {
 			gone.Send(many)
 			return sh.Group.Stats().InFlight > 0
 		})
@@ -37,7 +37,8 @@ func TestDisconnectedClient(t *testing.T) {
 	}
 }
 
-// TestSlowClientOfReplicatedShard has a client read nothing of a lot that it asked for, and another one that goes on.
+// TestSlowClientOfReplicatedShard checks that on a replicated shard, a client that exceeds its output buffer limit is disconnected
+// without delaying another client, and that its writes are still applied.
 func TestSlowClientOfReplicatedShard(t *testing.T) {
 	t.Parallel()
 	list := startThree(t, "client-output-buffer-limit normal 1mb 0 0")
@@ -47,7 +48,7 @@ func TestSlowClientOfReplicatedShard(t *testing.T) {
 		}
 	}
 	tries := 0
-	servertest.Eventually(t, "a leader stays meanwhile", func() bool {
+	servertest.Eventually(t, "the leader is stable for a round", func() bool {
 		tries++
 		counter := fmt.Sprint("n", tries)
 		leader := leaderOf(t, list, "leads", "1")
@@ -65,11 +66,11 @@ func TestSlowClientOfReplicatedShard(t *testing.T) {
 			}
 		}
 		if n, err := io.Copy(io.Discard, slow.In); err == nil && n > 16<<20 {
-			t.Errorf("%d bytes came, everything", n)
+			t.Errorf("received %d bytes, want a disconnection before the end", n)
 		}
 		for {
 			switch got := other.Do("GET", counter); {
-			case strings.HasPrefix(got, "$1\r\n"): // what the slow client asked for is done
+			case strings.HasPrefix(got, "$1\r\n"): // the slow client's writes were applied
 				return true
 			case !leads(got):
 				return false

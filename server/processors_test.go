@@ -11,82 +11,87 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-func TestThrift(t *testing.T) {
+// TestCPULimiterHalvesCPUsOfQuietReplicatedNode checks that a replicated node drops to half of its CPUs after a period of low usage, and
+// returns to all of them when it is busy or no longer replicated.
+func TestCPULimiterHalvesCPUsOfQuietReplicatedNode(t *testing.T) {
 	x := newCPULimiter(8)
-	look := func(want int, replicated bool, used float64, times int) {
+	sample := func(want int, replicated bool, used float64, times int) {
 		t.Helper()
 		for i := range times {
 			if got := x.recordUsage(replicated, used); got != want {
-				t.Fatalf("%d processors instead of %d after %d looks", got, want, i+1)
+				t.Fatalf("got %d CPUs, want %d after %d samples", got, want, i+1)
 			}
 		}
 	}
-	look(8, false, 0, 100) // alone: all
-	look(8, true, 0.5, quietSamples-1)
-	look(4, true, 0.5, 1)
-	look(4, true, 3.7, 100) // between the marks nothing changes
-	look(4, true, 3.9, busySamples-1)
-	look(4, true, 3.7, 1)
-	look(4, true, 3.9, busySamples-1)
-	look(8, true, 3.9, 1)
-	look(8, true, 3.7, 100)
-	look(8, true, 3.5, quietSamples-1)
-	look(8, true, 3.7, 1)
-	look(8, true, 3.5, quietSamples-1)
-	look(4, true, 3.5, 1)
-	look(8, false, 3.5, 1) // alone again
+	sample(8, false, 0, 100) // a single node uses all CPUs
+	sample(8, true, 0.5, quietSamples-1)
+	sample(4, true, 0.5, 1)
+	sample(4, true, 3.7, 100) // nothing changes between the thresholds
+	sample(4, true, 3.9, busySamples-1)
+	sample(4, true, 3.7, 1)
+	sample(4, true, 3.9, busySamples-1)
+	sample(8, true, 3.9, 1)
+	sample(8, true, 3.7, 100)
+	sample(8, true, 3.5, quietSamples-1)
+	sample(8, true, 3.7, 1)
+	sample(8, true, 3.5, quietSamples-1)
+	sample(4, true, 3.5, 1)
+	sample(8, false, 3.5, 1) // no longer replicated
 	if x := newCPULimiter(1); x.reducedCPUs != 1 {
 		t.Fatal(x.reducedCPUs)
 	}
 }
 
-func TestSlowDisk(t *testing.T) {
+// TestCPULimiterDetectsSlowDisk checks that the disk counts as slow only under a sustained load of slow syncs, not after many fast ones
+// or an occasional slow one.
+func TestCPULimiterDetectsSlowDisk(t *testing.T) {
 	x := newCPULimiter(2)
-	look := func(want bool, n uint64, each time.Duration, times int) {
+	sample := func(want bool, n uint64, each time.Duration, times int) {
 		t.Helper()
 		for i := range times {
 			if got := x.recordSyncs(n, time.Duration(n)*each, cpuSampleInterval); got != want {
-				t.Fatalf("slow: %v after %d looks", got, i+1)
+				t.Fatalf("slow = %v after %d samples", got, i+1)
 			}
 		}
 	}
-	look(false, 0, 0, 100)
-	look(false, 400, 200*time.Microsecond, 100) // quick ones, however many
-	look(false, 1, 60*time.Millisecond, 1)      // one that takes long
-	look(false, 400, 200*time.Microsecond, 20)
-	for range 10 { // one a second
-		look(false, 1, 20*time.Millisecond, 1)
-		look(false, 0, 0, 9)
+	sample(false, 0, 0, 100)
+	sample(false, 400, 200*time.Microsecond, 100) // many fast syncs
+	sample(false, 1, 60*time.Millisecond, 1)      // a single slow one
+	sample(false, 400, 200*time.Microsecond, 20)
+	for range 10 { // one slow sync per second
+		sample(false, 1, 20*time.Millisecond, 1)
+		sample(false, 0, 0, 9)
 	}
-	look(true, 45, 2*time.Millisecond, 1)
-	look(true, 45, 2*time.Millisecond, 100)
-	look(true, 0, 0, 5)
+	sample(true, 45, 2*time.Millisecond, 1)
+	sample(true, 45, 2*time.Millisecond, 100)
+	sample(true, 0, 0, 5)
 	for range 20 {
 		x.recordSyncs(400, 80*time.Millisecond, cpuSampleInterval)
 	}
-	look(false, 400, 200*time.Microsecond, 1)
+	sample(false, 400, 200*time.Microsecond, 1)
 }
 
-// TestMovesAsLeader: only a node that leads uses all its processors for what moves.
+// TestMovesAsLeader checks that MovesAsLeader, which makes a node use all its CPUs, is true only while a move is in progress and the
+// node leads a shard.
 func TestMovesAsLeader(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	n := ts.host.Node
-	n.Member.Stop() // nobody else is to open and close shards
+	n.Member.Stop() // prevents concurrent opening and closing of shards
 	n.Member.Following.Wait()
 	n.Moving.Store(false)
 	if n.MovesAsLeader() {
-		t.Error("nothing moves")
+		t.Error("MovesAsLeader is true without a move")
 	}
 	n.Moving.Store(true)
 	if !n.MovesAsLeader() {
-		t.Error("its shard is led here")
+		t.Error("MovesAsLeader is false on the leader during a move")
 	}
 	servertest.CloseShard(ts.t, ts.host.Node, n.Sole())
 	if _, err := n.OpenShard(node.ShardOptions{ID: 2, Self: raft.ServerID(n.Member.ID.Node), Transport: raftfsm.NewLoopback("here:1"), Seed: n.Member.Seed}); err != nil {
 		t.Fatal(err)
 	}
 	if n.MovesAsLeader() {
-		t.Error("its shard is led by nobody")
+		t.Error("MovesAsLeader is true on a node that leads no shard")
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// startThree starts three servers that are one cluster, each shard with three voters.
+// startThree starts a cluster of three servers, in which each shard has three voters.
 func startThree(t *testing.T, directives ...string) []*testServer {
 	t.Helper()
 	var list []*testServer
@@ -33,7 +33,7 @@ func startThree(t *testing.T, directives ...string) []*testServer {
 	c := list[0].dial()
 	for _, ts := range list {
 		servertest.Eventually(t, "every shard and the meta group have three voters here", func() bool {
-			c.Do("SET", "a", "0") // who joins has something to catch up with
+			c.Do("SET", "a", "0") // gives joining nodes entries to catch up on
 			c.Do("SET", "c", "0")
 			v := ts.host.Node.Member.View()
 			if v == nil || len(v.Document.Nodes) != 3 {
@@ -60,8 +60,7 @@ func voters(sh *node.Shard) (n int) {
 	return n
 }
 
-// follow sends a command to where MOVED leads, as long as it is sent on, the shard has no leader, or a leader was deposed over
-// it. So it must be one that may be carried out twice.
+// follow sends a command, follows MOVED, and retries after CLUSTERDOWN and INDETERMINATE. The command must be safe to execute twice.
 func follow(t *testing.T, list []*testServer, command string) string {
 	t.Helper()
 	at := list[0].dial()
@@ -82,20 +81,20 @@ func follow(t *testing.T, list []*testServer, command string) string {
 			}
 		}
 	}
-	t.Fatalf("%s is sent around", command)
+	t.Fatalf("%s was redirected or retried until the timeout", command)
 	return ""
 }
 
-// leaderOf is the server that answers a read of a key, which all know.
+// leaderOf returns the server that answers a read of key, which must have the given value.
 func leaderOf(t *testing.T, list []*testServer, key, value string) (leader *testServer) {
 	t.Helper()
-	servertest.Eventually(t, "somebody leads", func() bool {
+	servertest.Eventually(t, "a node leads the shard", func() bool {
 		for _, ts := range list {
 			switch got := ts.dial().Do("GET", key); {
 			case got == servertest.Bulk(value):
 				leader = ts
 			case !strings.HasPrefix(got, "-MOVED") && !strings.HasPrefix(got, "-CLUSTERDOWN"):
-				t.Errorf("a replica answers %q", got)
+				t.Errorf("a replica replied %q", got)
 			}
 		}
 		return leader != nil
@@ -103,7 +102,7 @@ func leaderOf(t *testing.T, list []*testServer, key, value string) (leader *test
 	return leader
 }
 
-// leads says that a reply is not one of a server that has lost the lead, as on a busy machine one may.
+// leads reports whether a reply does not indicate lost leadership, which can happen on a busy machine.
 func leads(reply string) bool {
 	for _, code := range []string{"-MOVED", "-CLUSTERDOWN", "-INDETERMINATE", "-EXECABORT"} {
 		if strings.HasPrefix(reply, code) {
@@ -113,7 +112,7 @@ func leads(reply string) bool {
 	return true
 }
 
-// readBack has clients write at the leader and read there; false: it lost the lead meanwhile.
+// readBack has concurrent clients write on the leader and read their writes. It returns false if the node lost its leadership.
 func readBack(leader *testServer, clients, round int) bool {
 	var all sync.WaitGroup
 	var lost atomic.Bool
@@ -150,7 +149,7 @@ func readBack(leader *testServer, clients, round int) bool {
 	return !lost.Load()
 }
 
-// askReplica returns what a replica answers and should not.
+// askReplica checks a follower's replies with and without READONLY, and describes the wrong ones.
 func askReplica(ts *testServer, key, value string) (wrong string) {
 	c := ts.dial()
 	is := func(right func(reply string) bool, args ...string) {
@@ -161,7 +160,7 @@ func askReplica(ts *testServer, key, value string) (wrong string) {
 	exactly := func(want string) func(string) bool { return func(got string) bool { return got == want } }
 	moved := func(got string) bool { return strings.HasPrefix(got, "-MOVED") }
 	is(exactly("+OK\r\n"), "READONLY")
-	servertest.Eventually(ts.t, "the replica follows", func() bool { return c.Do("GET", key) == value })
+	servertest.Eventually(ts.t, "the replica has caught up", func() bool { return c.Do("GET", key) == value })
 	is(exactly("$-1\r\n"), "GET", "nosuch{a}")
 	is(moved, "SET", "a", "1")
 	is(exactly("+OK\r\n"), "READWRITE")
@@ -169,21 +168,21 @@ func askReplica(ts *testServer, key, value string) (wrong string) {
 	return wrong
 }
 
-// TestReadsAreProven has clients write at the leader and read there: what was acknowledged is read, pipelined or not, and
-// on replicas only READONLY connections read.
-func TestReadsAreProven(t *testing.T) {
+// TestLeaderReadsSeeAcknowledgedWrites checks that reads on the leader of three nodes see every acknowledged write, also in pipelines
+// and transactions, and that followers serve reads only after READONLY.
+func TestLeaderReadsSeeAcknowledgedWrites(t *testing.T) {
 	t.Parallel()
 	list := startThree(t, "shards 2")
 	if got := follow(t, list, "SET a 0"); got != "+OK\r\n" {
 		t.Fatal(got)
 	}
 	round := 0
-	servertest.Eventually(t, "a leader stays for a round", func() bool {
+	servertest.Eventually(t, "the leader is stable for a round", func() bool {
 		round++
 		return readBack(leaderOf(t, list, "a", "0"), 4, round) || t.Failed()
 	})
 	last := fmt.Sprintf("{a}%d:1", round)
-	servertest.Eventually(t, "a leader stays while the replicas are asked", func() bool {
+	servertest.Eventually(t, "the leader is stable while the followers are checked", func() bool {
 		leader := leaderOf(t, list, "a", "0")
 		wrong := ""
 		for _, ts := range list {
@@ -194,9 +193,9 @@ func TestReadsAreProven(t *testing.T) {
 		if wrong == "" {
 			return true
 		}
-		follow(t, list, "SET a 0") // one that has come to lead may have taken what was meant for a replica
+		follow(t, list, "SET a 0") // a new leader may have accepted a write that was meant for a follower
 		if !strings.Contains(wrong, "CLUSTERDOWN") && leaderOf(t, list, "a", "0") == leader {
-			t.Fatal("a replica answers ", wrong)
+			t.Fatal("a follower answered ", wrong)
 		}
 		return false
 	})

@@ -13,8 +13,8 @@ import (
 	"github.com/larder-db/larder/server/transport"
 )
 
-// TestSubscriptionsInTransactions compares all that both servers say: where several names are subscribed to, EXEC's array has more
-// replies than its length says.
+// TestSubscriptionsInTransactions checks that subscribing and publishing inside MULTI produces the same bytes as in redis-server. With
+// several channels, EXEC sends more replies than its array length announces.
 func TestSubscriptionsInTransactions(t *testing.T) {
 	t.Parallel()
 	ours, theirs := start(t), startRedis(t)
@@ -57,8 +57,9 @@ func replyBeforeOwnMessages(output string) string {
 	return ownMessagesThenCount.ReplaceAllString(output, "$2$1")
 }
 
-// TestPubSubIsRedis compares all that one connection is told, its own messages included.
-func TestPubSubIsRedis(t *testing.T) {
+// TestPubSubMatchesRedis checks that pub/sub commands on one connection produce the same bytes as in redis-server, including the
+// client's own messages and with CLIENT REPLY.
+func TestPubSubMatchesRedis(t *testing.T) {
 	t.Parallel()
 	ours, theirs := start(t), startRedis(t)
 	for _, commands := range []string{
@@ -90,7 +91,8 @@ func TestPubSubIsRedis(t *testing.T) {
 	}
 }
 
-// TestShardChannelsHaveSlots compares one node of a cluster.
+// TestShardChannelsHaveSlots checks that in cluster mode, shard channels follow the same slot rules as in redis-server, and ordinary
+// channels follow none.
 func TestShardChannelsHaveSlots(t *testing.T) {
 	t.Parallel()
 	ours, theirs := start(t, "cluster-enabled yes"), startRedis(t, "--cluster-enabled", "yes", "--cluster-port", strconv.Itoa(servertest.FreePort(t)))
@@ -119,7 +121,7 @@ func TestShardChannelsHaveSlots(t *testing.T) {
 	}
 }
 
-// hearAll is what a client is sent up to the answer to a PING.
+// hearAll sends a PING, and returns all that the client receives up to its reply.
 func hearAll(c *servertest.Client, token string) (all string) {
 	c.T.Helper()
 	c.Send(servertest.Encode("PING", token))
@@ -129,9 +131,9 @@ func hearAll(c *servertest.Client, token string) (all string) {
 	return all
 }
 
-// TestSubscribersHearTheSame has clients of both servers subscribe, leave and publish at random. What was published before a client's
-// command comes before the answer to it.
-func TestSubscribersHearTheSame(t *testing.T) {
+// TestRandomPubSubMatchesRedis checks that subscribers receive the same messages, in the same order, as from redis-server while clients
+// randomly subscribe, unsubscribe and publish.
+func TestRandomPubSubMatchesRedis(t *testing.T) {
 	t.Parallel()
 	ours, theirs := start(t, "io-threads 3"), startRedis(t)
 	r := rand.New(rand.NewPCG(3, 4))
@@ -159,7 +161,7 @@ func TestSubscribersHearTheSame(t *testing.T) {
 		at := r.IntN(len(mine))
 		words := []string{[]string{"", "S", "P"}[r.IntN(3)] + []string{"SUBSCRIBE", "SUBSCRIBE", "UNSUBSCRIBE"}[r.IntN(3)]}
 		if words[0][0] == 'P' {
-			words = append(words, []string{"a*", "b?"}[r.IntN(2)]) // no message matches two: redis-server sends them in any order
+			words = append(words, []string{"a*", "b?"}[r.IntN(2)]) // no message matches both: redis-server would send them in any order
 		} else {
 			words = append(words, names[r.IntN(len(names))], names[r.IntN(len(names))])
 		}
@@ -172,8 +174,8 @@ func TestSubscribersHearTheSame(t *testing.T) {
 	}
 }
 
-// TestMessagesFollowTheirWrites: whoever gets a message finds what its publisher wrote before it, in pipelines, transactions and scripts,
-// and also if the publisher has not waited for its replies.
+// TestMessagesFollowTheirWrites checks that a subscriber that receives a message can read what its publisher wrote before it, in
+// pipelines, transactions and scripts, even if the publisher disconnects without reading its replies.
 func TestMessagesFollowTheirWrites(t *testing.T) {
 	t.Parallel()
 	for _, publish := range []string{
@@ -193,14 +195,15 @@ func TestMessagesFollowTheirWrites(t *testing.T) {
 			}
 			want := strconv.Itoa(i)
 			if got := servertest.Elements(listener.Reply()); got[2] != want {
-				t.Fatalf("%q: message %d came as %q", publish, i, got)
+				t.Fatalf("%q: message %d is %q", publish, i, got)
 			}
 			reader.Must("GET k", servertest.Bulk(want))
 		}
 	}
 }
 
-// TestSlowSubscribersAreCutOff: others get every message.
+// TestSlowSubscribersAreCutOff checks that a subscriber that does not read is disconnected at its output buffer limit, while another one
+// receives every message.
 func TestSlowSubscribersAreCutOff(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 2", "client-output-buffer-limit pubsub 4mb 0 0")
@@ -215,25 +218,26 @@ func TestSlowSubscribersAreCutOff(t *testing.T) {
 			for range pipeline {
 				p.Reply()
 				if got := servertest.Elements(fast.Reply()); got[2] != text {
-					t.Fatalf("message %d came as %.100q", sent, got)
+					t.Fatalf("message %d is %.100q", sent, got)
 				}
 				sent++
 			}
 			if sent*size > 64<<20 {
-				t.Fatal("who does not read is not cut off")
+				t.Fatal("the slow subscriber was not disconnected")
 			}
 		}
 		if sent*size < 3<<20 {
-			t.Errorf("cut off after %d messages of %d bytes", sent, size)
+			t.Errorf("disconnected after only %d messages of %d bytes", sent, size)
 		}
 		fast.Do("UNSUBSCRIBE")
 	}
 }
 
-// sharedSize is of messages that subscribers share.
+// sharedSize is the size of a message whose buffer is shared among subscribers.
 const sharedSize = 100_000
 
-// TestScriptsPublish compares the messages of scripts with those of redis-server.
+// TestScriptsPublish checks that messages that scripts publish reach subscribers as in redis-server, also from read-only scripts,
+// failing scripts and transactions.
 func TestScriptsPublish(t *testing.T) {
 	t.Parallel()
 	ours, theirs := start(t), startRedis(t)
@@ -264,6 +268,35 @@ func TestScriptsPublish(t *testing.T) {
 			if got, want := hear(ours.dial(), ours.dial()), hear(theirs.dial(), theirs.dial()); got != want {
 				t.Errorf("%s of %q:\n ours   %.600q\n theirs %.600q", how, script, got, want)
 			}
+		}
+	}
+}
+
+// TestSubscribedInRESP2 checks that a subscribed RESP2 client may run only the same commands as in redis-server, with the same replies.
+func TestSubscribedInRESP2(t *testing.T) {
+	t.Parallel()
+	theirs, ours := startRedis(t).dial(), start(t).dial()
+	for _, l := range strings.Split(`SUBSCRIBE +switch-master
+PSUBSCRIBE +*
+SUBSCRIBE +switch-master
+GET a
+PING
+PING a
+PING a b
+UNSUBSCRIBE nosuch
+UNSUBSCRIBE +switch-master
+UNSUBSCRIBE
+MULTI
+PUNSUBSCRIBE
+PUNSUBSCRIBE
+GET a
+SUBSCRIBE
+SUBSCRIBE +a
+RESET
+GET a`, "\n") {
+		words := strings.Fields(l)
+		if want, got := theirs.Do(words...), ours.Do(words...); got != want {
+			t.Errorf("%s:\n ours   %.600q\n theirs %.600q", l, got, want)
 		}
 	}
 }

@@ -99,7 +99,9 @@ func sameButForTime(a, b string) bool {
 	})
 }
 
-func TestNewerCommandsAreRedis8(t *testing.T) {
+// TestNewerCommandsMatchRedis8 checks that random valid and invalid uses of the commands and options that Redis 7.0 lacks get the same
+// replies as from Redis 8.
+func TestNewerCommandsMatchRedis8(t *testing.T) {
 	t.Parallel()
 	theirs, ours := redistest.Redis8.Start(t).Dial(), start(t, "appendfsync no").dial()
 	r := rand.New(rand.NewPCG(1, 2))
@@ -130,8 +132,8 @@ func TestNewerCommandsAreRedis8(t *testing.T) {
 	}
 }
 
-// TestNewerEventsAreRedis8 compares the events of overwritten keys and of the fields of hashes.
-func TestNewerEventsAreRedis8(t *testing.T) {
+// TestNewerEventsMatchRedis8 checks that the keyspace notifications for overwritten keys and for hash fields match those of Redis 8.
+func TestNewerEventsMatchRedis8(t *testing.T) {
 	t.Parallel()
 	theirs, ours := redistest.Redis8.Start(t), start(t)
 	const commands = `SET k 1;SET k 2;SET k 3 NX;SETEX k 9000 1;GETSET k 2;MSET k 1 j 2 j 3;INCR k;APPEND k 1;RPUSH l a;SET l x;RPUSH src a;RENAME src l

@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// redis is a real redis-server 7.0 that lives as long as the test.
+// redis is a real redis-server 7.0 that runs until the test ends.
 type redis struct {
 	*redistest.Server
 	path string // of its Unix socket
@@ -27,9 +27,9 @@ func (r *redis) dial() *servertest.Client { return r.Dial() }
 // parse turns a RESP2 reply into strings, ints, nil and lists of them.
 var parse = redistest.Parse
 
-// TestErrorsAndRepliesAreRedis sends the same lines to both servers, in both protocols. Quotes as in redis-cli are not
-// needed: words are split at spaces, and "" is the empty word.
-func TestErrorsAndRepliesAreRedis(t *testing.T) {
+// TestConnectionAndServerCommandsMatchRedis checks that unknown commands and CLIENT, CONFIG, COMMAND, MODULE, HELLO and AUTH give the
+// same replies and errors as in redis-server, in RESP2 and RESP3. In the script, "" is an empty argument.
+func TestConnectionAndServerCommandsMatchRedis(t *testing.T) {
 	t.Parallel()
 	theirs, ours := startRedis(t), start(t)
 	for _, proto := range []string{"2", "3"} {
@@ -282,7 +282,7 @@ RESET x
 QUIT x
 `), "\n")
 
-// metadata is COMMAND INFO's element of a command with its subcommands' ones taken out, and those.
+// metadata adds the COMMAND INFO fields of a command and of each subcommand to into, by name.
 func metadata(v any, into map[string]any) {
 	f := v.([]any)
 	for _, sub := range f[9].([]any) {
@@ -291,11 +291,12 @@ func metadata(v any, into map[string]any) {
 	into[f[0].(string)] = f[1:9]
 }
 
-// ahead are commands of later versions of Redis, and of Valkey.
+// ahead lists the commands that Redis 7.0 lacks.
 var ahead = strings.Fields("bf.add bf.card bf.debug bf.exists bf.info bf.insert bf.loadchunk bf.madd bf.mexists bf.reserve bf.scandump bitrangeintarray bless bless|clear bless|get bless|scan bless|set blmovem bzmove cache.fetch cache.fill cache.limit cache.list cache.lock cache.purge cf.add cf.addnx cf.compact cf.count cf.debug cf.del cf.exists cf.info cf.insert cf.insertnx cf.loadchunk cf.mexists cf.reserve cf.scandump cl.throttle client|import-source client|no-touch client|setinfo cluster|migration cluster|myshardid cms.incrby cms.info cms.initbydim cms.initbyprob cms.merge cms.query compact db.config delex delifeq digest feed.alter feed.create feed.drop feed.info feed.list ft._list ft.aggregate ft.aliasadd ft.aliasdel ft.aliasupdate ft.alter ft.config ft.config|get ft.config|help ft.config|set ft.explain ft.explaincli ft.hybrid ft.tagvals ft.create ft.cursor ft.cursor|del ft.cursor|help ft.cursor|read ft.drop ft.dropindex ft.info ft.search hexpire hexpireat hexpiretime hgetdel hgetex himport himport|discard himport|discardall himport|pairs himport|prepare himport|set hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl import.get import.set increx json.arrappend json.arrindex json.arrinsert json.arrlen json.arrpop json.arrtrim json.clear json.debug json.debug|help json.debug|memory json.del json.forget json.get json.merge json.mget json.mset json.numincrby json.nummultby json.numpowby json.objkeys json.objlen json.resp json.set json.strappend json.strlen json.toggle json.type lmovem msetex saddex script|show sdiffcard sexpire sexpireat sexpiretime spersist spexpire spexpireat spexpiretime spttl sttl sunioncard tdigest.add tdigest.byrank tdigest.byrevrank tdigest.cdf tdigest.create tdigest.info tdigest.max tdigest.merge tdigest.min tdigest.quantile tdigest.rank tdigest.reset tdigest.revrank tdigest.trimmed_mean topk.add topk.count topk.incrby topk.info topk.list topk.query topk.reserve waitaof xackdel xcfgset xdelex xnack zmove zmovemember")
 
-// TestCommandTableIsRedis compares the whole table with what redis-server says of itself, both ways.
-func TestCommandTableIsRedis(t *testing.T) {
+// TestCommandTableMatchesRedis checks that COMMAND lists every command of redis-server with the same arity, flags and keys, and no
+// others except the known additions.
+func TestCommandTableMatchesRedis(t *testing.T) {
 	t.Parallel()
 	theirs, ours := map[string]any{}, map[string]any{}
 	for _, v := range parse(t, startRedis(t).dial().Do("COMMAND")).([]any) {
@@ -312,8 +313,8 @@ func TestCommandTableIsRedis(t *testing.T) {
 		b, ok := theirs[name]
 		switch {
 		case strings.HasPrefix(name, "larder"):
-			t.Errorf("%s is shown", name)
-		case name == "sentinel" || strings.HasPrefix(name, "sentinel|"): // Sentinels are other processes there
+			t.Errorf("the internal command %s is listed", name)
+		case name == "sentinel" || strings.HasPrefix(name, "sentinel|"): // Redis serves these from a separate Sentinel process
 		case !ok && !slices.Contains(ahead, name):
 			t.Errorf("Redis has no %s", name)
 		case ok && fmt.Sprint(a) != fmt.Sprint(b):

@@ -201,6 +201,8 @@ func eachDamage(t *testing.T, files []string, test func(t *testing.T, file strin
 	}
 }
 
+// TestRepairKeepsOrListsEveryKeyAfterDamageToAnyFile damages each file of a stopped node in each way, and runs larder repair. Every key
+// must then have its latest value or be listed as lost, and only a bounded number may be lost.
 func TestRepairKeepsOrListsEveryKeyAfterDamageToAnyFile(t *testing.T) {
 	t.Parallel()
 	n := newSweptNode(t)
@@ -233,7 +235,8 @@ func TestRepairKeepsOrListsEveryKeyAfterDamageToAnyFile(t *testing.T) {
 	})
 }
 
-// A node that counts as intact after a scrub must start again, and have every key.
+// TestRestartReadsEveryKeyAfterASuccessfulScrub damages each file of a running node. Once a scrub reports the node as intact, it must
+// restart and have every key.
 func TestRestartReadsEveryKeyAfterASuccessfulScrub(t *testing.T) {
 	t.Parallel()
 	n := newSweptNode(t)
@@ -270,7 +273,8 @@ func TestRestartReadsEveryKeyAfterASuccessfulScrub(t *testing.T) {
 	})
 }
 
-// The logged writes use lost keys in many ways. After the repair, a key has its last value, or is gone and listed.
+// TestRepairTracesWritesThatDependOnLostKeys checks that larder repair also drops and lists the keys that logged writes derived from a
+// lost key, through scripts, COPY, RENAME and other commands. All other keys keep their last value.
 func TestRepairTracesWritesThatDependOnLostKeys(t *testing.T) {
 	t.Parallel()
 	eval := func(script string, args ...string) []string { return append([]string{"EVAL", script}, args...) }
@@ -363,6 +367,8 @@ func TestRepairTracesWritesThatDependOnLostKeys(t *testing.T) {
 	}
 }
 
+// TestOneRepairRebuildsStoreAndRaftDB checks that a single larder repair rebuilds both a destroyed store and a destroyed
+// raft.db from the log.
 func TestOneRepairRebuildsStoreAndRaftDB(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -382,6 +388,8 @@ func TestOneRepairRebuildsStoreAndRaftDB(t *testing.T) {
 	startIn(t, dir).dial().Must("GET key", servertest.Bulk("value"))
 }
 
+// TestReloadSurvivesDamageThatTheReplayWouldRead checks that DEBUG RELOAD NOSAVE keeps a key whose stored value is damaged, although
+// replaying the log would have to read that value.
 func TestReloadSurvivesDamageThatTheReplayWouldRead(t *testing.T) {
 	t.Parallel()
 	dir, text := t.TempDir(), incompressibleText()

@@ -13,7 +13,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// oldDocument is what the node could meet while it goes through the meta group's log again: the cluster's document, changed.
+// oldDocument returns a modified copy of the cluster metadata, like an old version that a node sees while it replays the
+// meta group's log.
 func oldDocument(t *testing.T, m *node.Member, change func(*cluster.Document)) *cluster.View {
 	t.Helper()
 	text, err := json.Marshal(m.View().Document)
@@ -28,9 +29,9 @@ func oldDocument(t *testing.T, m *node.Member, change func(*cluster.Document)) *
 	return cluster.NewView(&d)
 }
 
-// TestOldDocumentsAreNotActedOn: a node that has been started again does not remove a replica, or begin a group, for what the
-// document said once.
-func TestOldDocumentsAreNotActedOn(t *testing.T) {
+// TestOutdatedMetadataIsNotActedOn checks that a restarted node neither removes a replica nor bootstraps a Raft group because of an
+// outdated version of the cluster metadata.
+func TestOutdatedMetadataIsNotActedOn(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	c := ts.dial()
@@ -50,13 +51,13 @@ func TestOldDocumentsAreNotActedOn(t *testing.T) {
 		t.Fatal(err)
 	}
 	if ts.host.Node.Shard(2) != nil {
-		t.Error("a group was begun that the cluster does not want")
+		t.Error("a shard was bootstrapped from outdated metadata")
 	}
 }
 
-// TestShardThatAnOldDocumentFounds: a start whose document is as old as the shard opens the shard that has been founded since.
-// Were that left for later, a shard that cannot be opened would not fail the start.
-func TestShardThatAnOldDocumentFounds(t *testing.T) {
+// TestOutdatedMetadataOpensExistingShard checks that a node whose metadata still lists a shard as not yet bootstrapped opens its
+// existing replica at startup, instead of bootstrapping it again. If opening were deferred, a damaged shard would not fail the start.
+func TestOutdatedMetadataOpensExistingShard(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	c := ts.dial()
@@ -67,7 +68,7 @@ func TestShardThatAnOldDocumentFounds(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Stop()
-	m.Following.Wait() // it would open the shard as well
+	m.Following.Wait() // the background loop would open the shard too
 	old := oldDocument(t, m, func(d *cluster.Document) { d.Shards[0].Born = false })
 	if err := ts.host.Node.CloseShard(t.Context(), ts.host.Node.Shard(1)); err != nil {
 		t.Fatal(err)
@@ -79,19 +80,19 @@ func TestShardThatAnOldDocumentFounds(t *testing.T) {
 		t.Fatal("the shard was not opened")
 	}
 	if _, founding := m.Founding.Load(uint32(1)); founding {
-		t.Error("it was founded again")
+		t.Error("the shard was bootstrapped again")
 	}
 }
 
-// TestRoutingDoesNotWaitForReplicas: while a replica is opened or removed, however long that takes, commands are run by the
-// document as it changes.
+// TestRoutingDoesNotWaitForReplicas checks that changes of the cluster metadata reach the routing table while opening or closing a
+// replica is blocked.
 func TestRoutingDoesNotWaitForReplicas(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	m := ts.host.Node.Member
-	ts.host.Node.Opening.Lock() // a shard is being closed
+	ts.host.Node.Opening.Lock() // as if a shard were being closed
 	defer ts.host.Node.Opening.Unlock()
-	if err := os.Mkdir(m.FolderOf(7), 0o700); err != nil { // this one is to be opened
+	if err := os.Mkdir(m.FolderOf(7), 0o700); err != nil { // a shard that is waiting to be opened
 		t.Fatal(err)
 	}
 	defer func() { _ = os.RemoveAll(m.FolderOf(7)) }()
@@ -107,13 +108,14 @@ func TestRoutingDoesNotWaitForReplicas(t *testing.T) {
 	}
 }
 
-// TestMostReplicas: the directive accepts more than a cluster takes, since members have always started with it. It means the most.
-func TestMostReplicas(t *testing.T) {
+// TestReplicasDirectiveIsCapped checks that replicas 7 and replicas 9, which earlier releases accepted, mean the maximum replication
+// factor, and that replicas 10 is rejected.
+func TestReplicasDirectiveIsCapped(t *testing.T) {
 	t.Parallel()
 	for _, directive := range []string{"replicas 7", "replicas 9"} {
 		ts := start(t, directive)
 		if n := ts.host.Node.Member.View().Document.ReplicationFactor; n != cluster.MaxReplicas {
-			t.Errorf("%s: a shard is to have %d replicas, not %d", directive, n, cluster.MaxReplicas)
+			t.Errorf("%s: the replication factor is %d, want %d", directive, n, cluster.MaxReplicas)
 		}
 	}
 	_, err := tryStart(t, "replicas 10")

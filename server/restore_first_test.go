@@ -7,16 +7,17 @@ import (
 	"testing"
 )
 
-// TestRestoreFrom has a server begin with a backup. It never starts without: neither empty, nor on half a restore.
+// TestRestoreFrom checks that a server with restore-from starts with the backup's data, and fails rather than starting empty or half
+// restored if the backup is missing, damaged or incompatible. Later starts keep their own data.
 func TestRestoreFrom(t *testing.T) {
 	const format = "format1"
-	place, dir := filepath.Join(t.TempDir(), "place"), t.TempDir()
-	for _, name := range []string{"larder.log", "larder.conf"} { // what a server has in its folder before it has data
+	location, dir := filepath.Join(t.TempDir(), "place"), t.TempDir()
+	for _, name := range []string{"larder.log", "larder.conf"} { // files that may exist before the first start
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	directives := []string{"dir " + dir, "cluster-enabled yes", "enable-debug-command yes", "restore-from " + place}
+	directives := []string{"dir " + dir, "cluster-enabled yes", "enable-debug-command yes", "restore-from " + location}
 	fails := func(want string, directives ...string) {
 		t.Helper()
 		for range 2 {
@@ -29,26 +30,26 @@ func TestRestoreFrom(t *testing.T) {
 		}
 	}
 	fails("larder.json is missing", directives...)
-	if err := os.CopyFS(place, os.DirFS(filepath.Join("..", "backup", "testdata", format))); err != nil {
+	if err := os.CopyFS(location, os.DirFS(filepath.Join("..", "backup", "testdata", format))); err != nil {
 		t.Fatal(err)
 	}
-	fails("cluster-enabled yes", "dir "+dir, "restore-from "+place)
-	fails("there is no such backup", "dir "+dir, "restore-from "+place+"#0123")
-	parts, err := filepath.Glob(filepath.Join(place, "*", "backups", "*", "shard-2", "*.part"))
+	fails("cluster-enabled yes", "dir "+dir, "restore-from "+location)
+	fails("there is no such backup", "dir "+dir, "restore-from "+location+"#0123")
+	parts, err := filepath.Glob(filepath.Join(location, "*", "backups", "*", "shard-2", "*.part"))
 	if err != nil || len(parts) == 0 {
 		t.Fatal(parts, err)
 	}
-	whole, err := os.ReadFile(parts[0])
+	intact, err := os.ReadFile(parts[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	damaged := append([]byte(nil), whole...)
+	damaged := append([]byte(nil), intact...)
 	damaged[len(damaged)/2] ^= 1
 	if err := os.WriteFile(parts[0], damaged, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	fails("was not restored", directives...)
-	if err := os.WriteFile(parts[0], whole, 0o600); err != nil {
+	if err := os.WriteFile(parts[0], intact, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	s := start(t, directives...)
@@ -56,7 +57,7 @@ func TestRestoreFrom(t *testing.T) {
 	c.Must("DEBUG DIGEST", "+"+keptBackups[format]+"\r\n")
 	c.Must("SET later data", "+OK\r\n")
 	s.end(false)
-	if err := os.RemoveAll(place); err != nil {
+	if err := os.RemoveAll(location); err != nil {
 		t.Fatal(err)
 	}
 	start(t, directives...).dial().Must("GET later", "$4\r\ndata\r\n")

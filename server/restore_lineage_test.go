@@ -10,9 +10,11 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
+// TestRestoreFromFollowsSuccessors checks that restore-from picks the newest backup along a chain of clusters that were restored from
+// each other, and needs an explicit choice if the original cluster outlived its successor.
 func TestRestoreFromFollowsSuccessors(t *testing.T) {
 	t.Parallel()
-	place := filepath.Join(t.TempDir(), "place")
+	location := filepath.Join(t.TempDir(), "place")
 	// generation restores a cluster, checks and changes its data, backs it up, and stops it. It returns the cluster's ID.
 	generation := func(restoreFrom, want, value string) string {
 		t.Helper()
@@ -21,9 +23,9 @@ func TestRestoreFromFollowsSuccessors(t *testing.T) {
 		c, id := ts.dial(), ts.host.Node.Member.ID.Cluster
 		c.Must("SET key "+value+" GET", want)
 		if value != "unsaved" {
-			c.Must("CONFIG SET backup-to "+place, "+OK\r\n")
+			c.Must("CONFIG SET backup-to "+location, "+OK\r\n")
 			servertest.Eventually(t, "a backup is taken", func() bool {
-				manifests, _ := filepath.Glob(filepath.Join(place, id, "backups", "*", "manifest.json"))
+				manifests, _ := filepath.Glob(filepath.Join(location, id, "backups", "*", "manifest.json"))
 				// A node that stops while it stores the manifest deletes the backup again.
 				return len(manifests) > 0 && !strings.Contains(c.Do("INFO", "persistence"), "backup_last_ok_age:-1")
 			})
@@ -31,19 +33,19 @@ func TestRestoreFromFollowsSuccessors(t *testing.T) {
 		return id
 	}
 	first := generation("", "$-1\r\n", "first")
-	generation(place, servertest.Bulk("first"), "second")
-	generation(place, servertest.Bulk("second"), "third")
-	generation(place, servertest.Bulk("third"), "unsaved")
-	generation(place+"#"+first[:8], servertest.Bulk("third"), "unsaved")
+	generation(location, servertest.Bulk("first"), "second")
+	generation(location, servertest.Bulk("second"), "third")
+	generation(location, servertest.Bulk("third"), "unsaved")
+	generation(location+"#"+first[:8], servertest.Bulk("third"), "unsaved")
 
 	// If the first cluster has outlived the restore, its successor was only a trial.
-	claims, _ := filepath.Glob(filepath.Join(place, first, "writers", "*", "*"))
+	claims, _ := filepath.Glob(filepath.Join(location, first, "writers", "*", "*"))
 	later := time.Now().Add(time.Hour)
 	if len(claims) == 0 || os.Chtimes(claims[0], later, later) != nil {
 		t.Fatalf("cannot renew one of the claims %v", claims)
 	}
-	if _, err := tryStart(t, "restore-from "+place); err == nil || !strings.Contains(err.Error(), "several clusters") {
+	if _, err := tryStart(t, "restore-from "+location); err == nil || !strings.Contains(err.Error(), "several clusters") {
 		t.Errorf("got %v, want an error about several clusters", err)
 	}
-	generation(place+"#"+first[:8], servertest.Bulk("first"), "unsaved")
+	generation(location+"#"+first[:8], servertest.Bulk("first"), "unsaved")
 }

@@ -23,21 +23,21 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// keptBackups are backups that earlier releases took, with the DEBUG DIGEST of what is in them. Each format has one, taken of a
-// cluster of two shards, and no file of it ever changes. That of format 2 is encrypted.
+// keptBackups maps the backups that earlier releases wrote to their DEBUG DIGEST. Each format has one, from a cluster of two shards, and
+// their files never change. The one of format 2 is encrypted.
 var keptBackups = map[string]string{
 	"format1": "d7f35431f6d7da357c1323d8e65c8e108390cd9c",
 	"format2": "53ecd6f2c5e6cf944d5e69a26ebd2b50d6820620",
-	// Its shards were written to while it was taken, and have their logs up to a mark.
+	// Its shards were written to during the backup, so it includes their logs up to a restore point.
 	"format2-marked": "cf029916c2d25075d415a8053be33d743f94ee36",
 	// It has a key of each kind, a function and a user.
 	"format2-kinds": "41f1de458fad89a43d695f9208daa2d82d41937e",
 }
 
-// privateKey is of the keys that backups of tests are encrypted for.
+// privateKey is the file that decrypts the test backups.
 var privateKey = filepath.Join("..", "backup", "testdata", "keys", "ours.txt")
 
-// kept is the objects of such a backup.
+// kept returns the objects of one of keptBackups.
 func kept(t *testing.T, format string) map[string][]byte {
 	t.Helper()
 	objects, root := map[string][]byte{}, filepath.Join("..", "backup", "testdata", format)
@@ -62,14 +62,14 @@ func restore(t *testing.T, b backup.Bucket, dir string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), servertest.Timeout)
 	defer cancel()
-	place, err := backup.Open(ctx, b)
+	location, err := backup.Open(ctx, b)
 	if err == nil {
-		err = place.Unlock(privateKey)
+		err = location.Unlock(privateKey)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	history, err := place.History(ctx, "", "")
+	history, err := location.History(ctx, "", "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func restore(t *testing.T, b backup.Bucket, dir string) error {
 	return Restore(ctx, c, RestoreOptions{Plan: plan, Out: io.Discard}, slog.New(slog.DiscardHandler))
 }
 
-// holds starts a server on a restored folder, and wants all of the backup to be there, after a restart too.
+// holds starts a server twice on a restored directory, and checks its digest each time.
 func holds(t *testing.T, dir, digest string) {
 	t.Helper()
 	for range 2 {
@@ -97,14 +97,16 @@ func holds(t *testing.T, dir, digest string) {
 	}
 }
 
-// refuses wants no server to start on a folder whose restore has not ended.
+// refuses checks that no server starts on a directory whose restore is incomplete.
 func refuses(t *testing.T, dir string) {
 	t.Helper()
 	if _, err := tryStart(t, "dir "+dir, "cluster-enabled yes"); err == nil || !strings.Contains(err.Error(), "larder restore") {
-		t.Fatalf("a server starts on half a restore: %v", err)
+		t.Fatalf("starting on an incomplete restore: got %v, want an error that names larder restore", err)
 	}
 }
 
+// TestBackupsOfReleases checks that a backup in each released format restores completely, including functions, consumer groups and
+// users, and that a restore never overwrites existing data.
 func TestBackupsOfReleases(t *testing.T) {
 	t.Parallel()
 	for format, digest := range keptBackups {
@@ -120,7 +122,7 @@ func TestBackupsOfReleases(t *testing.T) {
 			if err := restore(t, buckettest.Of(kept(t, format)), dir); !errors.Is(err, recovery.ErrNotEmpty) {
 				t.Fatalf("restored over data: %v", err)
 			}
-			if format == "format2-kinds" { // what the digest does not tell
+			if format == "format2-kinds" { // data that the digest does not cover
 				s := start(t, "dir "+dir, "cluster-enabled yes")
 				c := s.dial()
 				c.Must("FCALL add 0 1 2", ":3\r\n")
@@ -132,49 +134,50 @@ func TestBackupsOfReleases(t *testing.T) {
 	}
 }
 
-// TestRestoreGoesOn interrupts a restore at every operation of the bucket: by a bucket that is away from then on, and by a crash.
-// What is left starts no server, and another run ends it.
-func TestRestoreGoesOn(t *testing.T) {
+// TestInterruptedRestoreCanBeRepeated interrupts a restore at every operation on the bucket, by an outage and by a crash. No server may
+// start on the remains, and a second restore must complete.
+func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	objects, digest := kept(t, "format1"), keptBackups["format1"]
-	const looks = 7 // operations that find the backup
-	for n := looks; ; n++ {
-		whole, left := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "data")
+	const lookups = 7 // operations that find the backup
+	for n := lookups; ; n++ {
+		failed, crashed := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "data")
 		fired := false
 		b := buckettest.Of(objects)
 		b.Fault = func(at int, _ string) buckettest.Fault {
 			if at < n {
 				return buckettest.None
 			}
-			if !fired { // what a crash at this moment leaves
-				if err := crashtest.CopyFolder(left, whole); err != nil {
+			if !fired { // the files that a crash at this point would leave
+				if err := crashtest.CopyFolder(crashed, failed); err != nil {
 					t.Error(err)
 				}
 			}
 			fired = true
 			return buckettest.Fails
 		}
-		err := restore(t, b, whole)
+		err := restore(t, b, failed)
 		if !fired {
-			if err != nil || n == looks {
+			if err != nil || n == lookups {
 				t.Fatalf("after %d operations: %v", n, err)
 			}
 			break
 		}
 		if !errors.Is(err, buckettest.ErrFault) {
-			t.Fatalf("the bucket is away from operation %d on: %v", n, err)
+			t.Fatalf("with the bucket failing from operation %d on: %v", n, err)
 		}
-		for _, dir := range []string{whole, left} {
+		for _, dir := range []string{failed, crashed} {
 			refuses(t, dir)
 			if err := restore(t, buckettest.Of(objects), dir); err != nil {
-				t.Fatalf("interrupted at operation %d, again: %v", n, err)
+				t.Fatalf("repeating a restore that was interrupted at operation %d: %v", n, err)
 			}
 			holds(t, dir, digest)
 		}
 	}
 }
 
-// TestRestoreOfDamage ends with the name of what is damaged, and leaves the folder to another backup.
+// TestRestoreOfDamage checks that restoring a damaged backup fails with the name of the damaged object, and leaves the directory empty
+// for another restore.
 func TestRestoreOfDamage(t *testing.T) {
 	t.Parallel()
 	objects := kept(t, "format1")
@@ -193,7 +196,7 @@ func TestRestoreOfDamage(t *testing.T) {
 			t.Fatalf("%s is damaged: %v", name, err)
 		}
 		if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-			t.Fatalf("%v is left, %v", left, err)
+			t.Fatalf("the directory still has %v, %v", left, err)
 		}
 		if err := restore(t, buckettest.Of(objects), dir); err != nil {
 			t.Fatal(err)

@@ -23,7 +23,7 @@ func startClusterRedis(t *testing.T) *redis {
 	return r
 }
 
-// startSplit starts a server whose slots three shards share, in stripes.
+// startSplit starts a server whose slots are striped across three shards.
 func startSplit(t *testing.T, directives ...string) *testServer {
 	t.Helper()
 	ts := start(t, append([]string{"cluster-enabled yes", "enable-debug-command yes"}, directives...)...)
@@ -31,10 +31,10 @@ func startSplit(t *testing.T, directives ...string) *testServer {
 	return ts
 }
 
-// stripe is how many slots in a row are of one shard.
+// stripe is the number of consecutive slots that belong to one shard.
 const stripe = 500
 
-// split has shards share the slots in stripes.
+// split stripes the slots across the given shards.
 func (ts *testServer) split(list ...*node.Shard) {
 	r := &node.Routing{Owners: make([]node.Owner, 1), Self: node.Reach{Plain: "here:1"}, View: ts.host.Node.Member.View(), List: ts.host.Node.Shards.Load()}
 	for _, sh := range list {
@@ -46,7 +46,7 @@ func (ts *testServer) split(list ...*node.Shard) {
 	ts.host.Node.SetRouting(r)
 }
 
-// lend gives a shard's slots to another node.
+// lend routes a shard's slots to another node.
 func (ts *testServer) lend(sh *node.Shard, to string) {
 	ts.host.Node.SetRouting(servertest.WithRemoteShard(ts.host.Node.Routing.Load(), sh, to))
 }
@@ -116,15 +116,16 @@ const clusterLines = `
 	DEBUG DIGEST
 `
 
-// TestClusterRepliesAreRedis asks a node of one shard, and one of three.
-func TestClusterRepliesAreRedis(t *testing.T) {
+// TestClusterModeRepliesMatchRedis checks that multi-key commands, databases, SORT and transactions in cluster mode give the same
+// replies as in Redis Cluster, on a node with one shard and with three.
+func TestClusterModeRepliesMatchRedis(t *testing.T) {
 	t.Parallel()
 	compare(t, startClusterRedis(t), start(t, "cluster-enabled yes", "enable-debug-command yes"), clusterLines)
 	compare(t, startClusterRedis(t), startSplit(t), clusterLines)
 	compare(t, startRedis(t), start(t), "READONLY\nREADWRITE\nASKING\nASKING x\n")
 }
 
-// TestPipelineOverShards sends long pipelines over keys of three shards: replies keep their order.
+// TestPipelineOverShards checks that replies keep their request order in long pipelines whose keys belong to three shards.
 func TestPipelineOverShards(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"always", "everysec"} {
@@ -164,7 +165,8 @@ func TestPipelineOverShards(t *testing.T) {
 	}
 }
 
-func TestWhatNamesNoKeyIsAboutAllShards(t *testing.T) {
+// TestKeylessCommandsCoverAllShards checks that DBSIZE, KEYS, SCAN, RANDOMKEY, FLUSHALL and DEBUG POPULATE cover all shards of a node.
+func TestKeylessCommandsCoverAllShards(t *testing.T) {
 	t.Parallel()
 	ts := startSplit(t)
 	c := ts.dial()
@@ -207,7 +209,9 @@ func TestWhatNamesNoKeyIsAboutAllShards(t *testing.T) {
 	c.Must("GET key:7", servertest.Bulk("value:7"))
 }
 
-func TestTransactionsAreOfOneShard(t *testing.T) {
+// TestTransactionsAreLimitedToOneShard checks that a client cannot WATCH keys of two shards or queue a command on all shards, while
+// transactions within one shard work.
+func TestTransactionsAreLimitedToOneShard(t *testing.T) {
 	t.Parallel()
 	ts := startSplit(t)
 	c, other := ts.dial(), ts.dial()
@@ -228,6 +232,8 @@ func TestTransactionsAreOfOneShard(t *testing.T) {
 	c.Must("EXEC", "*1\r\n:2\r\n")
 }
 
+// TestOtherNodesSlotsAreRedirected checks that commands and queued transactions on another node's slots get MOVED, and CLUSTERDOWN if
+// the shard has no leader or the slot is unassigned.
 func TestOtherNodesSlotsAreRedirected(t *testing.T) {
 	t.Parallel()
 	ts := startSplit(t)
@@ -257,7 +263,8 @@ func TestOtherNodesSlotsAreRedirected(t *testing.T) {
 	c.Must("MGET a b", "-CLUSTERDOWN Hash slot not served\r\n")
 }
 
-// TestShardsCloseUnderLoad closes a shard while clients write to it: each command is answered, done or not.
+// TestShardsCloseUnderLoad checks that every command gets a valid reply, success or error, while a shard is closed under
+// concurrent writes.
 func TestShardsCloseUnderLoad(t *testing.T) {
 	t.Parallel()
 	ts := startSplit(t)
@@ -287,7 +294,7 @@ func TestShardsCloseUnderLoad(t *testing.T) {
 			ended <- nil
 		}()
 	}
-	servertest.Eventually(t, "the load is on", func() bool { return gone.Engine.AppliedIndex() > 4 })
+	servertest.Eventually(t, "the clients are writing", func() bool { return gone.Engine.AppliedIndex() > 4 })
 	ts.lend(gone, "there:2")
 	servertest.CloseShard(ts.t, ts.host.Node, gone)
 	for range clients {
@@ -298,8 +305,9 @@ func TestShardsCloseUnderLoad(t *testing.T) {
 	ts.dial().Must("PING", "+PONG\r\n")
 }
 
-// TestRunsWithoutArguments: of a run of reads that is looked at ahead, some may lack the key by which slots decide.
-func TestRunsWithoutArguments(t *testing.T) {
+// TestPipelinedReadsWithoutKeys checks that pipelined reads that lack their key argument get arity errors in cluster mode, where the
+// lookahead inspects keys to find their slots.
+func TestPipelinedReadsWithoutKeys(t *testing.T) {
 	t.Parallel()
 	c := start(t, "cluster-enabled yes", "cluster-port -1", "admin-port -1").dial()
 	c.Send("GET\r\nGET\r\nHGET a\r\nGET\r\nPING\r\n")

@@ -26,6 +26,8 @@ func countWithDoubles(t *testing.T, c *servertest.Client, before []string, after
 	return n
 }
 
+// TestCursorsFitIntoDoubles checks that every SCAN variant returns all elements to a client that stores the cursor as a floating-point
+// number, with and without cluster mode.
 func TestCursorsFitIntoDoubles(t *testing.T) {
 	t.Parallel()
 	const n = 600

@@ -62,6 +62,8 @@ func incompressibleText() (text string) {
 	return text
 }
 
+// TestScrubFindsDamageInEveryKindOfFile checks that a scrub detects a flipped bit in a table, a value file, a search index or the log,
+// and ignores one in a deleted value. Damaged index and log files are replaced.
 func TestScrubFindsDamageInEveryKindOfFile(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"table", "value", "dead value", "index", "log"} {
@@ -107,6 +109,7 @@ func TestScrubFindsDamageInEveryKindOfFile(t *testing.T) {
 	}
 }
 
+// TestScrubResultsSurviveARestart checks that the status of the last scrub is the same after a restart.
 func TestScrubResultsSurviveARestart(t *testing.T) {
 	t.Parallel()
 	dir := "dir " + t.TempDir()
@@ -130,6 +133,8 @@ func changeLocally(t *testing.T, e *engine.Engine, args ...string) {
 	}
 }
 
+// TestScrubRepairsReplicas checks that under concurrent writes, scrubs find and repair a replica that has diverged and one with a
+// damaged file, and leave the intact replica alone.
 func TestScrubRepairsReplicas(t *testing.T) {
 	long.Test(t, "repairs replicas of three nodes under load")
 	nodes := startThree(t, "cluster-enabled no", "log-segment-size 1mb", "maxmemory 16mb", "appendfsync everysec")

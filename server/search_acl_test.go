@@ -49,6 +49,8 @@ func checkSearchPermissions(c *servertest.Client, setUser func(rules string)) {
 	runExchanges(c, "FT.DROPINDEX numbered DD -> +OK")
 }
 
+// TestSearchPermissions checks that searches, aggregations and cursors return only the documents that the user may read, and that
+// FT.DROPINDEX DD needs write permission, on a leader and a follower.
 func TestSearchPermissions(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)

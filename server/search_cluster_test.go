@@ -51,7 +51,8 @@ func readCursorToEnd(c *servertest.Client, command string) (all string) {
 	return all
 }
 
-// TestSearchAcrossShards compares the replies of every node of a cluster with those of a single shard.
+// TestSearchAcrossShards checks that every node of a three-node cluster gives the same search and aggregation replies as a single shard,
+// and that cursors across nodes release their memory when they are evicted or a node stops.
 func TestSearchAcrossShards(t *testing.T) {
 	long.Test(t, "waits until the leaders of a cluster have spread")
 	t.Parallel()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -22,6 +23,8 @@ func cursorReply(t testing.TB, line string) (rows, id string) {
 	return line[len("*2 "):at], line[at+len(" :"):]
 }
 
+// TestSearchCursors checks that FT.CURSOR pages through an aggregation, is restricted to its user and index, expires when idle, and is
+// limited in number.
 func TestSearchCursors(t *testing.T) {
 	t.Parallel()
 	ts, c := startFruit(t, "search-query-memory 1gb")
@@ -70,7 +73,8 @@ func TestSearchCursors(t *testing.T) {
 	awaitNoQueryMemory(t, ts)
 }
 
-// TestSearchCursorOutlivesIndex removes the index, and its documents, under a cursor that has pages left.
+// TestSearchCursorOutlivesIndex checks that reading a cursor fails cleanly, and frees its memory, after its index has been
+// dropped or flushed.
 func TestSearchCursorOutlivesIndex(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -95,6 +99,8 @@ func startSlowSearches(t *testing.T, directives ...string) (*testServer, *server
 	return ts, c
 }
 
+// TestSearchLimits checks that queries fail at their timeout or at search-query-memory and free their memory, while a reply larger than
+// that limit is spooled and arrives intact.
 func TestSearchLimits(t *testing.T) {
 	t.Parallel()
 	ts, c := startSlowSearches(t, "search-query-memory 1mb", smallSpool)
@@ -148,7 +154,8 @@ func TestSearchInterrupted(t *testing.T) {
 	awaitNoQueryMemory(t, ts)
 }
 
-// TestSearchFollowsEviction writes several times as many documents as fit, and compares the index with the keys.
+// TestSearchFollowsEviction checks that after heavy eviction at maxmemory or maxdisk, a search index contains exactly the
+// remaining keys.
 func TestSearchFollowsEviction(t *testing.T) {
 	long.Test(t, "writes documents until many have been evicted")
 	for name, directives := range map[string][]string{
@@ -189,4 +196,25 @@ func incompressible(seed, size int) string {
 	b := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8), byte(seed >> 16)}).Read(b) // never fails
 	return string(b)
+}
+
+// TestIdleCursorsYieldTheirMemory checks that when query memory runs out, the longest idle cursors are closed to make room, while one
+// that is in use survives.
+func TestIdleCursorsYieldTheirMemory(t *testing.T) {
+	t.Parallel()
+	c := start(t, "search-query-memory 2mb").dial()
+	fillNumbered(c, 300, strings.Repeat("x", 2000))
+	var ids []string
+	for range 30 {
+		_, id := cursorReply(t, replyLine(c, "FT.AGGREGATE numbered * LOAD 1 @padding WITHCURSOR COUNT 1"))
+		if n, err := strconv.ParseInt(id, 10, 64); err != nil || n <= 0 || n >= 1<<53 {
+			t.Fatalf("got cursor %s, want one that a double represents exactly", id)
+		}
+		ids = append(ids, id)
+		runExchanges(c, "FT.CURSOR READ numbered "+ids[0]+" -> *2 *2 :300 …") // the first one stays in use
+	}
+	runExchanges(c, `
+		FT.SEARCH numbered "@n:[1 1]" -> *3 :1 doc:1 …
+		FT.CURSOR READ numbered `+ids[29]+` -> *2 *2 :300 …
+		FT.CURSOR READ numbered `+ids[1]+` -> -Cursor not found`)
 }

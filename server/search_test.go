@@ -83,6 +83,8 @@ func awaitNoQueryMemory(t *testing.T, servers ...*testServer) {
 	})
 }
 
+// TestSearchReplies checks the exact replies of FT.SEARCH and FT.AGGREGATE with their options, on hashes, JSON and
+// vectors, in RESP2 and RESP3.
 func TestSearchReplies(t *testing.T) {
 	t.Parallel()
 	_, c := startFruit(t)
@@ -143,6 +145,7 @@ func TestSearchReplies(t *testing.T) {
 		FT.SEARCH numbered "@v:[VECTOR_RANGE 0.1 $p]=>{$YIELD_DISTANCE_AS: d}" RETURN 1 d`+params+`*3 :1 doc:4 *2 d 0.0625`)
 }
 
+// TestSearchErrors checks the error replies of the FT.* commands for unknown indexes, invalid arguments and unsupported options.
 func TestSearchErrors(t *testing.T) {
 	t.Parallel()
 	_, c := startFruit(t)
@@ -199,7 +202,7 @@ func TestSearchErrors(t *testing.T) {
 	}
 }
 
-// checkSearchOrdering checks that searches keep their place in pipelines and transactions.
+// checkSearchOrdering checks that searches keep their order in pipelines and transactions.
 func checkSearchOrdering(c *servertest.Client) {
 	c.T.Helper()
 	const rounds = 20
@@ -233,6 +236,8 @@ func checkSearchOrdering(c *servertest.Client) {
 	runExchanges(c, "FT.SEARCH ordered * NOCONTENT -> *2 :1 o:1")
 }
 
+// TestSearchInPipelinesAndTransactions checks that a search sees the earlier writes of its pipeline or transaction, and that conflicting
+// commands cannot be queued after it, on a leader and a follower.
 func TestSearchInPipelinesAndTransactions(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
@@ -241,6 +246,8 @@ func TestSearchInPipelinesAndTransactions(t *testing.T) {
 	checkSearchOrdering(follower.dial())
 }
 
+// TestSearchAndDatabases checks that a search index covers only database 0, follows MOVE, COPY, RENAME and SWAPDB, and is dropped when
+// that database is flushed.
 func TestSearchAndDatabases(t *testing.T) {
 	t.Parallel()
 	_, c := startFruit(t, "enable-debug-command yes")
@@ -269,6 +276,8 @@ func TestSearchAndDatabases(t *testing.T) {
 		FT._LIST -> *0`)
 }
 
+// TestSearchAndExpiry checks that searches omit expired keys and hash fields even before they are deleted, and that active expiry
+// removes them from the index.
 func TestSearchAndExpiry(t *testing.T) {
 	t.Parallel()
 	_, c := startFruit(t, "enable-debug-command yes")
@@ -283,6 +292,7 @@ func TestSearchAndExpiry(t *testing.T) {
 	servertest.Eventually(t, "the expired key leaves the index", func() bool { return strings.Contains(replyLine(c, "FT.INFO fruit"), "+num_docs :2 ") })
 }
 
+// TestSearchDuringClientPause checks that CLIENT PAUSE WRITE holds back FT.DROPINDEX, but not FT.SEARCH.
 func TestSearchDuringClientPause(t *testing.T) {
 	t.Parallel()
 	ts, c := startFruit(t)

@@ -13,6 +13,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
+// TestSentinelClientFollows checks that go-redis's Sentinel client can query the leader, replicas, Sentinels and quorum, and receives
+// +switch-master after a change of leader.
 func TestSentinelClientFollows(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(1, 1)
@@ -46,11 +48,11 @@ func TestSentinelClientFollows(t *testing.T) {
 	}
 	f.change(func(m *node.ClusterMap) { m.Shards[0].Voters, m.Nodes[1].Down = 1, true })
 	if m, err := s.CkQuorum(ctx, "mymaster").Result(); err != nil || !strings.HasPrefix(m, "OK 1 usable Sentinels") {
-		t.Error("of one voter and two that learn: ", m, err)
+		t.Error("with one voter and two learners: ", m, err)
 	}
 	f.change(func(m *node.ClusterMap) { m.Shards[0].Voters, m.Nodes[2].Down = 3, true })
 	if m, err := s.CkQuorum(ctx, "mymaster").Result(); err == nil || !strings.HasPrefix(err.Error(), "NOQUORUM 1 usable Sentinels") {
-		t.Error("of three voters: ", m, err)
+		t.Error("with three voters: ", m, err)
 	}
 	f.change(func(m *node.ClusterMap) { m.Nodes[1].Down, m.Nodes[2].Down = false, false })
 	sub := s.Subscribe(ctx, "+switch-master")
@@ -68,33 +70,35 @@ func TestSentinelClientFollows(t *testing.T) {
 	}
 }
 
-// TestSwitchMasterIsNotMissed: that another node leads may be heard of before it is known to lead, and told then, once.
+// TestSwitchMasterIsNotMissed checks that +switch-master is published exactly once per confirmed change of leader, even if the new
+// leader was first seen as unconfirmed.
 func TestSwitchMasterIsNotMissed(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(1, 1)
 	ts := startFake(t, f)
 	c := ts.dial()
 	c.Must("SUBSCRIBE +switch-master", "*3\r\n$9\r\nsubscribe\r\n$14\r\n+switch-master\r\n:1\r\n")
-	alone := &Server{host: ts.host} // ts itself goes on announcing the real leader
-	look := func(leader int, led bool) {
+	alone := &Server{host: ts.host} // ts itself keeps announcing the real leader
+	setLeader := func(leader int, led bool) {
 		before := f.Map()
 		f.change(func(m *node.ClusterMap) { m.Shards[0].Leader, m.Shards[0].Led = fakeID(leader), led })
 		alone.topologyChanged(before, f.Map())
 	}
-	look(1, true)
-	look(3, false)
-	look(3, true)
-	look(3, true)
-	look(2, false)
-	look(3, true)
-	look(1, true)
+	setLeader(1, true)
+	setLeader(3, false)
+	setLeader(3, true)
+	setLeader(3, true)
+	setLeader(2, false)
+	setLeader(3, true)
+	setLeader(1, true)
 	for _, want := range []string{"mymaster 10.0.0.1 7001 10.0.0.3 7003", "mymaster 10.0.0.3 7003 10.0.0.1 7001"} {
 		c.Want("*3\r\n$7\r\nmessage\r\n$14\r\n+switch-master\r\n" + servertest.Bulk(want))
 	}
 	c.Must("PING", "*2\r\n$4\r\npong\r\n$0\r\n\r\n")
 }
 
-// TestFailoverClient has go-redis find the leader by way of Sentinel's commands, and use it.
+// TestFailoverClient checks that go-redis's failover client finds the leader through the Sentinel commands, and follows it
+// to another node.
 func TestFailoverClient(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(1, 1)
@@ -116,53 +120,25 @@ func TestFailoverClient(t *testing.T) {
 	}
 	before := f.Map()
 	f.change(func(m *node.ClusterMap) { m.Shards[0].Leader = fakeID(2) })
-	servertest.Eventually(t, "the client has gone to the new leader", func() bool {
+	servertest.Eventually(t, "the client has switched to the new leader", func() bool {
 		first.leaderChanged(before.Node(fakeID(1)), before.Node(fakeID(2)))
 		time.Sleep(5 * time.Millisecond)
 		return port() == fmt.Sprint(b)
 	})
 }
 
-func TestSubscribedInRESP2(t *testing.T) {
-	t.Parallel()
-	theirs, ours := startRedis(t).dial(), start(t).dial()
-	for _, l := range strings.Split(`SUBSCRIBE +switch-master
-PSUBSCRIBE +*
-SUBSCRIBE +switch-master
-GET a
-PING
-PING a
-PING a b
-UNSUBSCRIBE nosuch
-UNSUBSCRIBE +switch-master
-UNSUBSCRIBE
-MULTI
-PUNSUBSCRIBE
-PUNSUBSCRIBE
-GET a
-SUBSCRIBE
-SUBSCRIBE +a
-RESET
-GET a`, "\n") {
-		words := strings.Fields(l)
-		if want, got := theirs.Do(words...), ours.Do(words...); got != want {
-			t.Errorf("%s:\n ours   %.600q\n theirs %.600q", l, got, want)
-		}
-	}
-}
-
-// TestSentinelsOfANodeThatTheMapLacks: a node that has not learned that it is a member, or hears that it is none any more,
-// still answers with as many elements as it says.
-func TestSentinelsOfANodeThatTheMapLacks(t *testing.T) {
+// TestSentinelRepliesOfNonMember checks that a node that is missing from the cluster map, before joining or after removal, still sends
+// well-formed SENTINEL replies that count all listed nodes.
+func TestSentinelRepliesOfNonMember(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(3, 1)
 	f.change(func(m *node.ClusterMap) { m.Nodes = m.Nodes[:2] })
 	c := startFake(t, f).dial()
 	if got := c.Do("SENTINEL", "SENTINELS", "mymaster"); !strings.HasPrefix(got, "*2\r\n") {
-		t.Errorf("of two others: %.20q", got)
+		t.Errorf("SENTINEL SENTINELS: got %.20q, want two", got)
 	}
 	if got := c.Do("SENTINEL", "MASTER", "mymaster"); !strings.Contains(got, "num-other-sentinels\r\n$1\r\n2\r\n") {
-		t.Errorf("of two others: %q", got)
+		t.Errorf("SENTINEL MASTER: got %q, want two other Sentinels", got)
 	}
 	c.Must("PING", "+PONG\r\n")
 }

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"net"
 	"regexp"
 	"strconv"
 	"strings"
@@ -14,7 +13,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// clientField is a field of a client's line in CLIENT LIST.
+// clientField returns a field of a client's line in CLIENT LIST.
 func clientField(t testing.TB, asking *servertest.Client, id, name string) string {
 	t.Helper()
 	reply := asking.Do("CLIENT", "LIST", "ID", id)
@@ -25,12 +24,13 @@ func clientField(t testing.TB, asking *servertest.Client, id, name string) strin
 	return m[1]
 }
 
-// idOf is the number of a client's connection.
+// idOf returns a client's ID.
 func idOf(c *servertest.Client) string {
 	c.T.Helper()
 	return strings.Trim(c.Do("CLIENT", "ID"), ":\r\n")
 }
 
+// TestOutputLimit checks that a client whose reply exceeds the hard client-output-buffer-limit is disconnected.
 func TestOutputLimit(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "client-output-buffer-limit normal 1mb 0 0")
@@ -38,12 +38,12 @@ func TestOutputLimit(t *testing.T) {
 	c.Do("SET", "big", strings.Repeat("x", 16<<20))
 	c.Send(servertest.Line("GET big"))
 	if n, err := io.Copy(io.Discard, c.In); err == nil && n > 16<<20 {
-		t.Errorf("%d bytes came, all of the reply", n)
+		t.Errorf("received the whole reply of %d bytes", n)
 	}
 	ts.dial().Must("PING", "+PONG\r\n")
 }
 
-// TestOutputLimitBeforeLogin has a client without the password send commands and never read the errors.
+// TestOutputLimitBeforeLogin checks that an unauthenticated client that never reads its error replies is disconnected.
 func TestOutputLimitBeforeLogin(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "requirepass secret")
@@ -55,7 +55,8 @@ func TestOutputLimitBeforeLogin(t *testing.T) {
 	servertest.Eventually(t, "the client is closed", func() bool { return strings.Count(watching.Do("CLIENT", "LIST"), " addr=") == 1 })
 }
 
-// TestOutputLimitAroundLogin: the limit before a login does not hold for the replies of a pipeline that logs in first, or out last.
+// TestOutputLimitAroundLogin checks that the output limit for unauthenticated clients does not apply to large replies in a pipeline that
+// logs in first and resets last.
 func TestOutputLimitAroundLogin(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "requirepass secret")
@@ -73,7 +74,7 @@ func TestOutputLimitAroundLogin(t *testing.T) {
 	}
 }
 
-// TestSoftOutputLimit has a client leave less unread than the hard limit, for long.
+// TestSoftOutputLimit checks that a client that stays above the soft client-output-buffer-limit for its duration is disconnected.
 func TestSoftOutputLimit(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "client-output-buffer-limit normal 0 1mb 1")
@@ -85,14 +86,15 @@ func TestSoftOutputLimit(t *testing.T) {
 	watching.Must("PING", "+PONG\r\n")
 }
 
-// TestHeldRepliesAreBounded has replies wait after a write that takes its time.
+// TestHeldRepliesAreBounded checks that the server stops reading from a client once about a megabyte of replies is held behind an
+// unfinished write, and delivers them all afterwards.
 func TestHeldRepliesAreBounded(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	c, watching := ts.dial(), ts.dial()
 	id := idOf(c)
 	c.Must("SET a 0", "+OK\r\n")
-	ts.host.Node.Sole().Watches.Holding.Add(1) // no batch is proposed meanwhile
+	ts.host.Node.Sole().Watches.Holding.Add(1) // prevents batches from being proposed
 	text := strings.Repeat("x", 10_000)
 	const echoes = 3000
 	go func() { // the reader notices if it fails
@@ -101,7 +103,7 @@ func TestHeldRepliesAreBounded(t *testing.T) {
 	servertest.Eventually(t, "reading is paused", func() bool { return clientField(t, watching, id, "events") == "" })
 	n, err := strconv.Atoi(clientField(t, watching, id, "tot-mem"))
 	if err != nil || n > 2<<20 {
-		t.Errorf("%d bytes are kept behind a write (%v)", n, err)
+		t.Errorf("%d bytes are held behind a write (%v)", n, err)
 	}
 	ts.host.Node.Sole().Watches.Holding.Add(-1)
 	c.Want(":1\r\n")
@@ -110,6 +112,7 @@ func TestHeldRepliesAreBounded(t *testing.T) {
 	}
 }
 
+// TestMaxClients checks that a connection beyond maxclients is rejected and counted, and that raising the limit admits new ones.
 func TestMaxClients(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "maxclients 2")
@@ -123,11 +126,11 @@ func TestMaxClients(t *testing.T) {
 	servertest.Eventually(t, "the refused connection is gone", func() bool { return ts.host.Net.Connections() == 2 })
 	ts.dial().Must("PING", "+PONG\r\n")
 	if refused := infoFields(a.Do("INFO", "stats"))["rejected_connections"]; refused != "1" {
-		t.Errorf("%s refused", refused)
+		t.Errorf("rejected_connections is %s, want 1", refused)
 	}
 }
 
-// TestMaxClientsOfALeader: the clients of nodes that forward count there, and not at the leader.
+// TestMaxClientsOfALeader checks that connections that followers forward do not count towards the leader's maxclients.
 func TestMaxClientsOfALeader(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
@@ -146,6 +149,7 @@ func TestMaxClientsOfALeader(t *testing.T) {
 	}
 }
 
+// TestMaxClientsBeyondTheSystem checks that CONFIG SET rejects a maxclients that exceeds the operating system's file limit.
 func TestMaxClientsBeyondTheSystem(t *testing.T) {
 	c := start(t).dial()
 	got := c.Do("CONFIG", "SET", "maxclients", "4294967295")
@@ -154,7 +158,8 @@ func TestMaxClientsBeyondTheSystem(t *testing.T) {
 	}
 }
 
-func TestTimeout(t *testing.T) {
+// TestIdleClientTimeout checks that the timeout directive closes an idle connection.
+func TestIdleClientTimeout(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	idle := ts.dial()
@@ -163,52 +168,8 @@ func TestTimeout(t *testing.T) {
 	idle.WantEnd()
 }
 
-func TestAuthentication(t *testing.T) {
-	t.Parallel()
-	ts := start(t, "requirepass secret")
-	c := ts.dial()
-	const noAuth = "-NOAUTH Authentication required.\r\n"
-	for _, x := range []struct{ command, want string }{
-		{"PING", noAuth},
-		{"GET a", noAuth},
-		{"CLIENT LIST", noAuth},
-		{"GET", "-ERR wrong number of arguments for 'get' command\r\n"},
-		{"AUTH wrong", "-WRONGPASS invalid username-password pair or user is disabled.\r\n"},
-		{"AUTH default wrong", "-WRONGPASS invalid username-password pair or user is disabled.\r\n"},
-		{"SET a 1", noAuth},
-		{"AUTH secret", "+OK\r\n"},
-		{"SET a 1", "+OK\r\n"},
-		{"RESET", "+RESET\r\n"},
-		{"GET a", noAuth},
-		{"AUTH default secret", "+OK\r\n"},
-		{"GET a", servertest.Bulk("1")},
-	} {
-		c.Must(x.command, x.want)
-	}
-	if got := ts.dial().Do("HELLO", "3"); !strings.HasPrefix(got, "-NOAUTH HELLO must be called") {
-		t.Errorf("got %q", got)
-	}
-	if got := ts.dial().Do("HELLO", "3", "AUTH", "default", "secret"); !strings.HasPrefix(got, "%7\r\n") {
-		t.Errorf("got %q", got)
-	}
-}
-
-func TestPasswordChangesAtRunTime(t *testing.T) {
-	t.Parallel()
-	ts := start(t)
-	before := ts.dial()
-	before.Must("CONFIG SET requirepass secret", "+OK\r\n")
-	before.Must("PING", "+PONG\r\n") // who was in stays in
-	after := ts.dial()
-	after.Must("PING", "-NOAUTH Authentication required.\r\n")
-	before.Must("CONFIG SET requirepass new", "+OK\r\n")
-	after.Must("AUTH secret", "-WRONGPASS invalid username-password pair or user is disabled.\r\n")
-	before.Do("CONFIG", "SET", "requirepass", "")
-	after.Must("PING", "+PONG\r\n")
-	after.Do("SET", "a", strings.Repeat("x", 64<<10)) // more than the unknown may send
-	after.Must("STRLEN a", ":65536\r\n")
-}
-
+// TestLimitsOfTheUnauthenticated checks that an unauthenticated client is disconnected for too many or too long arguments, and that the
+// limits end as soon as a pipelined AUTH succeeds.
 func TestLimitsOfTheUnauthenticated(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "requirepass secret")
@@ -227,7 +188,7 @@ func TestLimitsOfTheUnauthenticated(t *testing.T) {
 	c.Want("+OK\r\n")
 }
 
-// TestQueryBufferLimit cannot see an error: like Redis, the server just closes.
+// TestQueryBufferLimit checks that a client that exceeds client-query-buffer-limit is disconnected without an error reply, as in Redis.
 func TestQueryBufferLimit(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -237,39 +198,7 @@ func TestQueryBufferLimit(t *testing.T) {
 	c.WantEnd()
 }
 
-func TestProtectedMode(t *testing.T) {
-	t.Parallel()
-	var outside net.IP
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, a := range addrs {
-		if n, ok := a.(*net.IPNet); ok && !n.IP.IsLoopback() && n.IP.To4() != nil {
-			outside = n.IP
-		}
-	}
-	if outside == nil {
-		t.Skip("this machine has no address but loopback ones")
-	}
-	port := servertest.FreePort(t)
-	ts := start(t, fmt.Sprintf("port %d", port), "bind *")
-	dial := func(ip net.IP) *servertest.Client {
-		conn, err := net.Dial("tcp", net.JoinHostPort(ip.String(), strconv.Itoa(port)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return servertest.NewClient(t, conn)
-	}
-	c := dial(outside)
-	c.Want(protectedModeReply)
-	c.WantEnd()
-	local := dial(net.IPv4(127, 0, 0, 1))
-	local.Must("CONFIG SET protected-mode no", "+OK\r\n")
-	dial(outside).Must("PING", "+PONG\r\n")
-	ts.dial().Must("PING", "+PONG\r\n")
-}
-
+// TestUnixSocketInClientList checks that CLIENT INFO shows a Unix socket client with the socket's path and the flag U.
 func TestUnixSocketInClientList(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -279,8 +208,8 @@ func TestUnixSocketInClientList(t *testing.T) {
 	}
 }
 
-// TestCloseUnderLoad stops a server whose clients are all at it: every reply that came is right, and nothing is left
-// running (see TestMain).
+// TestCloseUnderLoad checks that a server stops cleanly under load: clients get no errors other than that of the shutdown, and no
+// goroutine is left (see TestMain).
 func TestCloseUnderLoad(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -292,7 +221,7 @@ func TestCloseUnderLoad(t *testing.T) {
 		}() // until closed
 		go func() { done <- readAll(c) }()
 	}
-	servertest.Eventually(t, "work is done", func() bool { return ts.host.Node.Sole().Engine.AppliedIndex() > 20 })
+	servertest.Eventually(t, "the clients are writing", func() bool { return ts.host.Node.Sole().Engine.AppliedIndex() > 20 })
 	ts.end(true)
 	for range cap(done) {
 		if err := <-done; err != nil {
@@ -301,12 +230,12 @@ func TestCloseUnderLoad(t *testing.T) {
 	}
 }
 
-// readAll reads replies to the end; an error reply but for the shutdown is an error.
+// readAll reads replies until the connection closes. It fails on any error reply except that of the shutdown.
 func readAll(c *servertest.Client) error {
 	for {
 		var b bytes.Buffer
 		if err := servertest.ReadReply(c.In, &b); err != nil {
-			return nil // closed, in the middle of a reply perhaps
+			return nil // closed, possibly in the middle of a reply
 		}
 		if b.Bytes()[0] == '-' && !strings.Contains(b.String(), "shutting down") {
 			return fmt.Errorf("got %q", b.String())
@@ -314,6 +243,7 @@ func readAll(c *servertest.Client) error {
 	}
 }
 
+// TestRepliesInPieces checks that large pipelined replies arrive intact at a client that reads through a tiny buffer.
 func TestRepliesInPieces(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()

@@ -15,8 +15,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestRepliesComeInOrder sends long pipelines in which all ways of answering are mixed, cut up at random, and checks each
-// reply against a model.
+// TestRepliesComeInOrder checks that replies match a model, in order, for long, randomly fragmented pipelines that mix writes, warm,
+// cold and expired reads, long reads and connection commands.
 func TestRepliesComeInOrder(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"always", "everysec"} {
@@ -41,7 +41,7 @@ func TestRepliesComeInOrder(t *testing.T) {
 	}
 }
 
-// makeCold has the store alone hold all keys, and the front nothing.
+// makeCold drops all keys from memory, so that only the store has them.
 func (ts *testServer) makeCold() {
 	ts.t.Helper()
 	if err := ts.host.Node.Checkpoint(); err != nil {
@@ -52,7 +52,7 @@ func (ts *testServer) makeCold() {
 	}
 }
 
-// sendInPieces ends when all is sent or the connection is gone, which the reader notices.
+// sendInPieces sends text in random pieces. It stops silently if the connection closes, which the reader notices.
 func sendInPieces(c *servertest.Client, text string, random *rand.Rand) {
 	for len(text) > 0 {
 		n := min(1+random.IntN(3000), len(text))
@@ -63,7 +63,7 @@ func sendInPieces(c *servertest.Client, text string, random *rand.Rand) {
 	}
 }
 
-// model knows what replies must be.
+// model predicts the replies to commands on string keys.
 type model struct {
 	t      *testing.T
 	random *rand.Rand
@@ -77,7 +77,7 @@ func newModel(t *testing.T, random *rand.Rand) *model {
 
 func (m *model) key() string { return "k" + strconv.Itoa(m.random.IntN(200)) }
 
-// makeDue sets keys whose time has come when it returns, and which nobody has deleted.
+// makeDue creates keys that have expired, but have not been deleted, when it returns.
 func (m *model) makeDue(c *servertest.Client) {
 	m.t.Helper()
 	for range 20 {
@@ -103,7 +103,7 @@ func (m *model) get(k string) string {
 	return m.null()
 }
 
-// pipeline returns n commands and their replies, "" for those that are not foretold.
+// pipeline returns n commands and their replies. An empty reply is not predicted.
 func (m *model) pipeline(n int) (commands string, want []string) {
 	var b strings.Builder
 	add := func(reply string, args ...string) {
@@ -145,7 +145,7 @@ func (m *model) pipeline(n int) (commands string, want []string) {
 	return b.String(), want
 }
 
-// found is KEYS's reply for a pattern without wildcards.
+// found returns the reply of KEYS for a pattern without wildcards.
 func (m *model) found(k string) string {
 	if _, ok := m.keys[k]; ok {
 		return "*1\r\n" + servertest.Bulk(k)
@@ -160,7 +160,8 @@ func integer(one bool) string {
 	return ":0\r\n"
 }
 
-func TestHalfCommands(t *testing.T) {
+// TestCommandsSentByteByByte checks that RESP and inline commands are parsed correctly when they arrive one byte at a time.
+func TestCommandsSentByteByByte(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
 	text := servertest.Pipeline("SET a 1\nGET a\nPING\nKEYS a") + "INCR a\r\n"
@@ -172,6 +173,8 @@ func TestHalfCommands(t *testing.T) {
 	}
 }
 
+// TestProtocolErrorBehindWrites checks that the writes before a protocol error get their replies before the error closes the connection,
+// and that later commands do not run.
 func TestProtocolErrorBehindWrites(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -185,12 +188,13 @@ func TestProtocolErrorBehindWrites(t *testing.T) {
 	ts.dial().Must("GET never", "$-1\r\n")
 }
 
-// Reads are taken from the parser several at a time: what stands after them is still understood as of its own place.
-func TestReadsTakenTogether(t *testing.T) {
+// TestBatchedReadsKeepCommandOrder checks that parsing several reads at once does not affect the commands after them: a pipelined AUTH,
+// its relaxed limits, writes and a protocol error all take effect at their own position.
+func TestBatchedReadsKeepCommandOrder(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "requirepass secret")
 	c := ts.dial()
-	many := "DEL" + strings.Repeat(" no", 100) // more arguments than may be sent before the password
+	many := "DEL" + strings.Repeat(" no", 100) // more arguments than an unauthenticated client may send
 	c.Send(servertest.Pipeline("GET a\nGET a\nAUTH secret\n"+many+"\nSET a 1") + strings.Repeat(servertest.Line("GET a"), 40) +
 		servertest.Pipeline("KEYS a\nGET a\nNOSUCH\nGET a\nGET a\nSET a 2\nGET a") + "*x\r\n" + servertest.Line("SET a 3"))
 	c.Want("-NOAUTH Authentication required.\r\n")
@@ -210,6 +214,7 @@ func TestReadsTakenTogether(t *testing.T) {
 	c.WantEnd()
 }
 
+// TestProtocolSwitchInPipeline checks that HELLO and RESET in a pipeline change the encoding of later replies only.
 func TestProtocolSwitchInPipeline(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
@@ -221,6 +226,8 @@ func TestProtocolSwitchInPipeline(t *testing.T) {
 	}
 }
 
+// TestClientReply checks that CLIENT REPLY OFF and SKIP suppress exactly the right replies, for writes, cold and long reads and errors,
+// while the commands still run.
 func TestClientReply(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -256,7 +263,8 @@ func TestClientReply(t *testing.T) {
 	c.Want("+PONG\r\n")
 }
 
-// TestClientReplyInTransaction: as in Redis 7.0, the command does not abort a transaction. A client without replies would not notice that.
+// TestClientReplyInTransaction checks that CLIENT REPLY does not abort a transaction, as in Redis 7.0. A client without replies would
+// not notice an abort.
 func TestClientReplyInTransaction(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
@@ -270,6 +278,8 @@ func TestClientReplyInTransaction(t *testing.T) {
 	c.Must("GET k", "$1\r\nv\r\n")
 }
 
+// TestQuitBehindWrites checks that QUIT closes the connection only after the replies to earlier pipelined writes, and that later
+// commands do not run.
 func TestQuitBehindWrites(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -283,6 +293,8 @@ func TestQuitBehindWrites(t *testing.T) {
 	ts.dial().Must("GET n", servertest.Bulk("300"))
 }
 
+// TestEndOfInputBehindCommands checks that a client that closes its sending side still receives the replies to all
+// commands that it has sent.
 func TestEndOfInputBehindCommands(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -301,6 +313,7 @@ func TestEndOfInputBehindCommands(t *testing.T) {
 	}
 }
 
+// TestDeepPipelines checks that two concurrent pipelines of 30,000 commands each get correct replies in order.
 func TestDeepPipelines(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "appendfsync no")
@@ -336,6 +349,7 @@ func TestDeepPipelines(t *testing.T) {
 	}
 }
 
+// TestHugeValues checks that a value of many megabytes can be set and read back within one pipeline.
 func TestHugeValues(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -351,7 +365,8 @@ func TestHugeValues(t *testing.T) {
 	}
 }
 
-// TestWaitingCommandKeepsItsArguments has a command wait while more arrives.
+// TestWaitingCommandKeepsItsArguments checks that a command that waits for earlier ones keeps its arguments, although more input arrives
+// in the read buffer.
 func TestWaitingCommandKeepsItsArguments(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
@@ -370,6 +385,7 @@ func TestWaitingCommandKeepsItsArguments(t *testing.T) {
 	}
 }
 
+// TestManyClientsAtOnce checks that 40 concurrent clients each get their own replies, and lose no increment of a shared counter.
 func TestManyClientsAtOnce(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "appendfsync everysec")

@@ -12,6 +12,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
+// TestShardsOpenAndCloseWhileTheServerRuns checks that shards can be opened and closed while the server serves clients, that a shard
+// cannot be opened twice, and that a closed shard's index is reused.
 func TestShardsOpenAndCloseWhileTheServerRuns(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -22,13 +24,13 @@ func TestShardsOpenAndCloseWhileTheServerRuns(t *testing.T) {
 		t.Fatal("the second shard is not in the list")
 	}
 	if _, err := ts.host.Node.OpenShard(node.ShardOptions{ID: 2}); err == nil {
-		t.Fatal("a shard that is open opens again")
+		t.Fatal("an open shard was opened again")
 	}
 	third := servertest.OpenExtraShard(ts.t, ts.host.Node, 3)
 	c.Must("SAVE", "+OK\r\n")
 	servertest.CloseShard(ts.t, ts.host.Node, second)
 	if again := servertest.OpenExtraShard(ts.t, ts.host.Node, 2); again.Place != second.Place {
-		t.Errorf("place %d is not used again, but %d", second.Place, again.Place)
+		t.Errorf("the index %d was not reused: got %d", second.Place, again.Place)
 	}
 	servertest.CloseShard(ts.t, ts.host.Node, third)
 	c.Must("GET a", "$1\r\n1\r\n")
@@ -37,15 +39,15 @@ func TestShardsOpenAndCloseWhileTheServerRuns(t *testing.T) {
 	}
 }
 
-// unheard takes replies that nobody reads.
+// unheard discards all replies.
 type unheard struct{}
 
 func (unheard) Begin(int) reply.Writer { return reply.Discard }
 func (unheard) End(int)                {}
 
-// TestShardThatComesBackIsAnother: an entry that a replica proposed before it was closed is not taken for one that it proposes now. Its batch
-// would be answered before it is in the log.
-func TestShardThatComesBackIsAnother(t *testing.T) {
+// TestReopenedShardUsesNewOrigins checks that the entries of a reopened replica have other origins than those from before it was closed.
+// Otherwise an old entry could be mistaken for a new batch, which would be answered before it is logged.
+func TestReopenedShardUsesNewOrigins(t *testing.T) {
 	t.Parallel()
 	n := start(t).host.Node
 	var origins []engine.Origin

@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/redistest"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -70,5 +72,45 @@ func TestSlowLogCoversEveryExecutionPath(t *testing.T) {
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("the slow log has\n%q, want\n%q", got, want)
+	}
+}
+
+// TestSlowLogEntryLimits checks that slow log entries are truncated to slowlog-entry-max-argc and slowlog-entry-max-string-len.
+func TestSlowLogEntryLimits(t *testing.T) {
+	t.Parallel()
+	c := start(t, "slowlog-log-slower-than 0", "slowlog-entry-max-argc 3", "slowlog-entry-max-string-len 4").dial()
+	c.Must("MSET abcdef 1 b 2", "+OK\r\n")
+	want := []string{"MSET", "abcd... (2 more bytes)", "... (3 more arguments)"}
+	if got := redistest.Elements(c.Do("SLOWLOG", "GET", "1")); len(got) < 3 || !slices.Equal(got[:3], want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// TestSlowLogHasCommandsThatWaited checks that the slow log has blocking commands that were served, but not those that
+// timed out, as in redis-server.
+func TestSlowLogHasCommandsThatWaited(t *testing.T) {
+	t.Parallel()
+	ours, theirs := start(t), startRedis(t)
+	logged := func(dial func() *servertest.Client) (list []string) {
+		admin := dial()
+		admin.Must("CONFIG SET slowlog-log-slower-than 0", "+OK\r\n")
+		admin.Must("SLOWLOG RESET", "+OK\r\n")
+		for _, x := range [][2]string{{"BLPOP k 0", "RPUSH k 1"}, {"BZPOPMIN z 0", "ZADD z 1 a"}, {"XREAD BLOCK 0 STREAMS s $", "XADD s 1-1 a b"}, {"BLPOP none 0.01", "PING"}} {
+			worker := dial()
+			worker.Send(servertest.Line(x[0]))
+			if x[1] != "PING" {
+				servertest.Eventually(t, "the client is blocked", func() bool { return infoFields(admin.Do("INFO", "clients"))["blocked_clients"] == "1" })
+			}
+			admin.Do(strings.Fields(x[1])...)
+			worker.Reply()
+		}
+		log := admin.Do("SLOWLOG", "GET", "-1")
+		for _, name := range []string{"BLPOP", "BZPOPMIN", "XREAD", "RPUSH"} {
+			list = append(list, fmt.Sprint(name, " ", strings.Count(log, "\r\n"+name+"\r\n")))
+		}
+		return list
+	}
+	if got, want := fmt.Sprint(logged(ours.dial)), fmt.Sprint(logged(theirs.dial)); got != want {
+		t.Errorf("ours has %s, theirs %s", got, want)
 	}
 }

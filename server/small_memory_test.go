@@ -10,8 +10,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestSmallMaxMemory: applications' tests play "out of memory" with a maxmemory that no server works with. What is refused and evicted then
-// is what redis-server refuses and evicts, which takes up some 1 MB itself.
+// TestSmallMaxMemory checks that a tiny maxmemory, which applications' tests use to simulate full memory, rejects and evicts as in
+// redis-server, which itself uses about 1 MB.
 func TestSmallMaxMemory(t *testing.T) {
 	t.Parallel()
 	for _, overflow := range []string{"yes", "no"} {
@@ -23,7 +23,7 @@ func TestSmallMaxMemory(t *testing.T) {
 			noEviction := func(maxmemory string) {
 				t.Helper()
 				c.Must("CONFIG SET maxmemory "+maxmemory+" maxmemory-policy noeviction", "+OK\r\n")
-				// An eviction that was chosen before may still be on its way into the log, and deletes by name.
+				// An eviction that was chosen earlier may still be in flight, and deletes keys by name.
 				servertest.Eventually(t, "evictions end", func() bool { return !ts.host.Node.Sole().Runs(node.JobEvict) })
 			}
 			for _, maxmemory := range []string{"1", "1kb", "100kb", "1mb"} {
@@ -45,7 +45,7 @@ func TestSmallMaxMemory(t *testing.T) {
 			for ; n < 1000 && c.Do("SET", fmt.Sprint("n:", n), value) == "+OK\r\n"; n++ {
 			}
 			if n < 200 || n > 330 {
-				t.Errorf("%d values of 10 KB fit into 4 MB, in redis-server 300", n)
+				t.Errorf("%d values of 10 KB fit into 4 MB, want about 300 as in redis-server", n)
 			}
 			c.Must("CONFIG SET maxmemory 0", "+OK\r\n")
 			c.Must("SET k v", "+OK\r\n")
@@ -53,8 +53,8 @@ func TestSmallMaxMemory(t *testing.T) {
 	}
 }
 
-// TestPipelineOfLargeResults: commands of a few bytes that add much to memory are refused once it is used up, although one entry of the log
-// could hold all of them.
+// TestPipelineOfLargeResults checks that short pipelined commands that each add a megabyte are rejected once memory is full, although
+// one log entry could hold them all.
 func TestPipelineOfLargeResults(t *testing.T) {
 	t.Parallel()
 	const n = 40
@@ -87,14 +87,14 @@ func TestPipelineOfLargeResults(t *testing.T) {
 				}
 			}
 			if done < 4 || done > 10 {
-				t.Errorf("%d results of 1 MB fit beside one into 8 MB", done)
+				t.Errorf("%d results of 1 MB fit into 8 MB, want 4 to 10", done)
 			}
 		})
 	}
 }
 
-// TestMemoryOfTheDocument: what changes of the cluster's document leave behind is freed.
-func TestMemoryOfTheDocument(t *testing.T) {
+// TestOldClusterMetadataIsFreed checks that the meta group frees the memory of replaced versions of the cluster metadata.
+func TestOldClusterMetadataIsFreed(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	c := ts.dial()
@@ -112,7 +112,7 @@ func TestMemoryOfTheDocument(t *testing.T) {
 	}
 	for _, sh := range ts.host.Node.All() {
 		if sh.ID == cluster.MetaGroup {
-			servertest.Eventually(t, "what was replaced is freed", func() bool { return sh.Engine.Keys().Stats().Resident < 12<<20 })
+			servertest.Eventually(t, "the old versions are freed", func() bool { return sh.Engine.Keys().Stats().Resident < 12<<20 })
 			return
 		}
 	}

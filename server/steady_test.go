@@ -28,9 +28,9 @@ func setSmall(c *servertest.Client, prefix string, from, to int, options ...stri
 	}
 }
 
-// A cache of small values with long TTLs stays full while its data turns over, and keeps the keys that are in use.
-// The test is not parallel: under the race detector and beside other tests, one compaction can take longer than writes
-// wait at maxdisk.
+// TestCacheOfSmallValuesStaysFull checks that a cache of small values with long TTLs stays full while its data turns over, and keeps the
+// keys that are in use. The test is not parallel: under the race detector and beside other tests, one compaction can take longer than
+// writes wait at maxdisk.
 func TestCacheOfSmallValuesStaysFull(t *testing.T) {
 	long.Test(t, "measures a cache whose contents depend on the timing of compactions")
 	const maxdisk, batch, hot = 20 << 20, 500, 50
@@ -60,7 +60,7 @@ func TestCacheOfSmallValuesStaysFull(t *testing.T) {
 	servertest.Eventually(t, "the files are within maxdisk", func() bool { return bytesOnDisk(c) <= maxdisk })
 }
 
-// Writes that wait at a limit show in INFO and LATENCY.
+// TestDelayedWritesAreReported checks that writes that are delayed at maxdisk appear in INFO and LATENCY LATEST.
 func TestDelayedWritesAreReported(t *testing.T) {
 	t.Parallel()
 	c := startWithMaxDisk(t, 64<<20, "maxmemory-policy allkeys-lru", "latency-monitor-threshold 1").dial()

@@ -19,7 +19,8 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// A server whose disk is too slow for the last checkpoint stops without it, and without an error. The log has all writes.
+// TestStopAbortsASlowCheckpoint checks that a server whose disk is too slow for the final checkpoint stops without it and without an
+// error, and recovers all writes from the log.
 func TestStopAbortsASlowCheckpoint(t *testing.T) {
 	long.Test(t, "waits until a stop gives up its checkpoint")
 	const keys = 4000

@@ -14,6 +14,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
+// TestTLSKeyWithPassword checks that an encrypted private key is loaded with tls-key-file-pass, and that a wrong password
+// prevents startup.
 func TestTLSKeyWithPassword(t *testing.T) {
 	t.Parallel()
 	id := selfsigned.New(t, "server")
@@ -36,7 +38,7 @@ func TestTLSKeyWithPassword(t *testing.T) {
 		return tryStart(t, fmt.Sprintf("tls-port %d", port), "tls-auth-clients no", "tls-cert-file "+id.CertFile, "tls-key-file "+file, "tls-key-file-pass "+password)
 	}
 	if _, err := with("wrong"); err == nil {
-		t.Error("a wrong password is taken")
+		t.Error("a wrong password was accepted")
 	}
 	if _, err := with("secret"); err != nil {
 		t.Fatal(err)
@@ -48,7 +50,7 @@ func TestTLSKeyWithPassword(t *testing.T) {
 	c.Must("PING", "+PONG\r\n")
 }
 
-// zeros is no source of random numbers.
+// zeros is a reader of zeros, in place of a random source.
 type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) {
@@ -56,6 +58,7 @@ func (zeros) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// TestTLSCiphers checks that tls-ciphers selects the cipher suite, can be changed at run time, and rejects unknown names.
 func TestTLSCiphers(t *testing.T) {
 	t.Parallel()
 	id := selfsigned.New(t, "server")
@@ -80,6 +83,6 @@ func TestTLSCiphers(t *testing.T) {
 		t.Errorf("%s is used", tls.CipherSuiteName(got))
 	}
 	if got := plain.Do("CONFIG", "SET", "tls-ciphers", "NOSUCH"); !strings.Contains(got, "Unable to update TLS") {
-		t.Errorf("a cipher that is not there: %q", got)
+		t.Errorf("an unknown cipher: %q", got)
 	}
 }

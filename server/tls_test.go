@@ -21,6 +21,8 @@ func dialTLS(t *testing.T, port int, c *tls.Config) (*servertest.Client, error) 
 	return servertest.NewClient(t, conn), nil
 }
 
+// TestTLS checks that pipelines and large values work over TLS, and that CONFIG SET replaces the certificate only with a matching
+// certificate and key.
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	first, second := selfsigned.New(t, "first"), selfsigned.New(t, "second")
@@ -42,11 +44,11 @@ func TestTLS(t *testing.T) {
 	c.Want("+OK\r\n")
 	c.WantEnd()
 
-	// Other certificates, while the server runs.
+	// Replace the certificate at run time.
 	plain := ts.dial()
 	got := plain.Do("CONFIG", "SET", "tls-cert-file", second.CertFile, "tls-key-file", first.KeyFile)
 	if !strings.Contains(got, "Unable to update TLS configuration") {
-		t.Errorf("a key that does not fit: %q", got)
+		t.Errorf("a mismatched key: %q", got)
 	}
 	if _, err := dialTLS(t, port, first.Trust(t)); err != nil {
 		t.Errorf("the old certificate is not in use any more: %v", err)
@@ -60,6 +62,7 @@ func TestTLS(t *testing.T) {
 	}
 }
 
+// TestTLSClientsMustShowCertificates checks that by default a TLS client is admitted only with a certificate from the configured CA.
 func TestTLSClientsMustShowCertificates(t *testing.T) {
 	t.Parallel()
 	id, stranger := selfsigned.New(t, "server"), selfsigned.New(t, "stranger")
@@ -76,7 +79,7 @@ func TestTLSClientsMustShowCertificates(t *testing.T) {
 			continue
 		}
 		if _, err := c.In.ReadByte(); err == nil {
-			t.Error("a client without a certificate that is trusted is let in")
+			t.Error("a client without a trusted certificate was admitted")
 		}
 	}
 }

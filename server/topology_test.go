@@ -20,7 +20,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// fakeTopology is a cluster that a test makes up.
+// fakeTopology is a cluster map that a test controls.
 type fakeTopology struct {
 	mu struct {
 		sync.Mutex
@@ -69,8 +69,8 @@ func (f *fakeTopology) setProgress(shard uint32, p node.ShardProgress) {
 
 func fakeID(n int) string { return strings.Repeat(strconv.Itoa(n), 40) }
 
-// newFakeTopology has three nodes, of which self is the test's server, and shards that all of them hold and that node
-// leads turns to lead.
+// newFakeTopology returns a cluster of three nodes, in which self is the test's server. All nodes hold all shards, and
+// lead them round-robin.
 func newFakeTopology(self, shards int) *fakeTopology {
 	m := &node.ClusterMap{ID: strings.Repeat("c", 40), Epoch: 7, Self: fakeID(self)}
 	var ids []string
@@ -96,7 +96,7 @@ func newFakeTopology(self, shards int) *fakeTopology {
 	return f
 }
 
-// startFake starts a server that believes to be a node of f.
+// startFake starts a server that uses f as its view of the cluster.
 func startFake(t testing.TB, f *fakeTopology, directives ...string) *testServer {
 	t.Helper()
 	ts := start(t, append([]string{"io-threads 1"}, directives...)...)
@@ -114,13 +114,15 @@ func (ts *testServer) onLoop(fn func()) {
 	<-done
 }
 
-// goRedis is go-redis's client of the server.
+// goRedis returns a go-redis client of the server.
 func (ts *testServer) goRedis() *goredis.Client {
 	c := goredis.NewClient(&goredis.Options{Network: "unix", Addr: ts.path, ReadTimeout: servertest.Timeout})
-	ts.t.Cleanup(func() { _ = c.Close() }) // it was only to ask
+	ts.t.Cleanup(func() { _ = c.Close() }) // the error is irrelevant
 	return c
 }
 
+// TestClusterMapAsClientsReadIt checks that go-redis parses CLUSTER SLOTS, SHARDS, NODES and LINKS into the right map, and that CLUSTER
+// INFO reports a shard without a leader as a failure.
 func TestClusterMapAsClientsReadIt(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(1, 3)
@@ -176,7 +178,7 @@ func TestClusterMapAsClientsReadIt(t *testing.T) {
 	//lint:ignore SA1019 most clients ask for slots
 	slots, err = c.ClusterSlots(ctx).Result()
 	if err != nil || len(slots) != 3 || slots[1].Nodes[0].ID != fakeID(2) {
-		t.Errorf("slots with a node that does not answer: %+v %v", slots, err)
+		t.Errorf("CLUSTER SLOTS with an unresponsive node: %+v %v", slots, err)
 	}
 	raw.Must("CLUSTER COUNT-FAILURE-REPORTS "+fakeID(2), ":1\r\n")
 	raw.Must("SELECT 1", "-ERR SELECT is not allowed in cluster mode\r\n")
@@ -186,8 +188,9 @@ func TestClusterMapAsClientsReadIt(t *testing.T) {
 	}
 }
 
-// TestEveryNodeHasOneRole: client libraries keep one role for an address. Of five nodes that all hold four shards, the first leads two, and the
-// last two lead none.
+// TestEveryNodeHasOneRole checks that all CLUSTER commands and ROLE show each node as either a master or the replica of
+// one master, as client libraries require, even if it holds several shards. Of five nodes with four shards, the first
+// leads two, and the last two lead none.
 func TestEveryNodeHasOneRole(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(4, 4)
@@ -250,6 +253,8 @@ func TestEveryNodeHasOneRole(t *testing.T) {
 	}
 }
 
+// TestClusterFollower checks that on a follower, CLUSTER REPLICAS lists the node and CLUSTER FAILOVER transfers the leadership. Redis's
+// commands for changing the topology fail and name larder cluster instead.
 func TestClusterFollower(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(3, 1)
@@ -278,8 +283,8 @@ func TestClusterFollower(t *testing.T) {
 	}
 }
 
-// TestLeaderWithoutMajority: a node that led and has lost the others says so in every way that it is asked: it leads no more,
-// and knows of nobody who does.
+// TestLeaderWithoutMajority checks that a former leader that has lost its quorum reports itself as a replica without a master in ROLE,
+// INFO, HELLO and the CLUSTER commands.
 func TestLeaderWithoutMajority(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(1, 1)
@@ -304,6 +309,7 @@ func TestLeaderWithoutMajority(t *testing.T) {
 	c.Must("CLUSTER FAILOVER", "-ERR Master is down or failed: the shard's replicas are electing a new leader automatically\r\n")
 }
 
+// TestKeysInSlot checks that CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT return exactly the keys of a slot, up to the requested number.
 func TestKeysInSlot(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "cluster-enabled yes")
@@ -330,7 +336,9 @@ func TestKeysInSlot(t *testing.T) {
 	c.Must("CLUSTER GETKEYSINSLOT 15495 0", "*0\r\n")
 }
 
-func TestReplicationAsItIs(t *testing.T) {
+// TestRoleAndFailoverFollowTheTopology checks that ROLE, INFO replication and HELLO show the node as master or replica according to the
+// current leader, and that FAILOVER TO transfers the leadership.
+func TestRoleAndFailoverFollowTheTopology(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(1, 1)
 	ts := startFake(t, f)
@@ -345,7 +353,7 @@ func TestReplicationAsItIs(t *testing.T) {
 	c.Must("REPLICAOF NO ONE", "+OK\r\n")
 	c.Must("FAILOVER TO 10.0.0.9 7002", "-ERR FAILOVER target HOST and PORT is not a replica.\r\n")
 	c.Must("FAILOVER TO 10.0.0.2 7002 TIMEOUT 500", "+OK\r\n")
-	servertest.Eventually(t, "the leadership is handed over", func() bool {
+	servertest.Eventually(t, "the leadership is transferred", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return len(f.mu.transfers) == 1 && f.mu.transfers[0] == "1 "+fakeID(2)
@@ -370,7 +378,7 @@ func TestReplicationAsItIs(t *testing.T) {
 	}
 }
 
-// keyOf is a key of a shard of split's.
+// keyOf returns a key that belongs to the given shard.
 func (ts *testServer) keyOf(shard uint32) string {
 	r := ts.host.Node.Routing.Load()
 	for i := 0; ; i++ {
@@ -381,8 +389,9 @@ func (ts *testServer) keyOf(shard uint32) string {
 	}
 }
 
-// TestWaitIsAboutTheShardsWrittenTo: a node leads two shards, and who has written to the second wants to hear of its followers.
-func TestWaitIsAboutTheShardsWrittenTo(t *testing.T) {
+// TestWaitCoversTheShardsWrittenTo checks that on a node with several shards, WAIT counts the replicas of exactly the shards that the
+// client has written to, and fails if the node stops leading one of them.
+func TestWaitCoversTheShardsWrittenTo(t *testing.T) {
 	t.Parallel()
 	ts := startSplit(t, "io-threads 1")
 	f := newFakeTopology(1, 3)
@@ -390,7 +399,7 @@ func TestWaitIsAboutTheShardsWrittenTo(t *testing.T) {
 	leads := func(shard, leader int) {
 		f.change(func(m *node.ClusterMap) { m.Shards[shard-1].Leader = fakeID(leader) })
 	}
-	has := func(shard uint32, held ...uint64) {
+	setHeld := func(shard uint32, held ...uint64) {
 		p := node.ShardProgress{Applied: 1 << 40}
 		for i, h := range held {
 			p.Replicas = append(p.Replicas, node.ReplicaProgress{Node: fakeID(i + 2), Held: h, Synced: h, Online: true})
@@ -398,17 +407,17 @@ func TestWaitIsAboutTheShardsWrittenTo(t *testing.T) {
 		f.setProgress(shard, p)
 	}
 	leads(2, 1)
-	has(1, 1<<40, 1<<40)
-	has(2, 1<<40, 0)
+	setHeld(1, 1<<40, 1<<40)
+	setHeld(2, 1<<40, 0)
 	c := ts.dial()
-	c.Must("WAIT 0 0", ":1\r\n") // it has written nothing: the least of all
+	c.Must("WAIT 0 0", ":1\r\n") // without writes: the minimum over all shards
 	c.Must("SET "+ts.keyOf(1)+" v", "+OK\r\n")
 	c.Must("WAIT 0 0", ":2\r\n")
 	c.Must("SET "+ts.keyOf(2)+" v", "+OK\r\n")
 	c.Must("WAIT 0 0", ":1\r\n")
 	c.Must("WAITAOF 0 0 0", "*2\r\n:1\r\n:1\r\n")
 	c.Must("SET "+ts.keyOf(1)+" v", "+OK\r\n")
-	c.Must("WAIT 0 0", ":1\r\n") // the earlier write counts on
+	c.Must("WAIT 0 0", ":1\r\n") // the earlier write still counts
 	c.Must("MULTI", "+OK\r\n")
 	c.Must("SET "+ts.keyOf(1)+" v", "+QUEUED\r\n")
 	c.Must("WAIT 0 0", "+QUEUED\r\n")
@@ -416,27 +425,29 @@ func TestWaitIsAboutTheShardsWrittenTo(t *testing.T) {
 
 	c.Send(servertest.Line("WAIT 2 0"))
 	ts.waitsFor("replicas", 1)
-	has(2, 1<<40, ts.host.Node.Shard(2).Engine.AppliedIndex())
+	setHeld(2, 1<<40, ts.host.Node.Shard(2).Engine.AppliedIndex())
 	c.Want(":2\r\n")
 
-	has(2, 0, 0)
+	setHeld(2, 0, 0)
 	c.Send(servertest.Line("WAIT 1 0"))
 	ts.waitsFor("replicas", 1)
 	leads(2, 2)
 	c.Want("-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)\r\n")
 	c.Must("WAIT 0 0", "-ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is configured to be writable (which is not the default) writes to replicas are just local and are not propagated.\r\n")
-	c.Must("WAIT 0 0", ":2\r\n") // it was told, and goes on with what is led here
+	c.Must("WAIT 0 0", ":2\r\n") // after the error, only shards that are led here count
 
 	flusher := ts.dial()
 	leads(2, 1)
 	leads(3, 1)
-	has(3, 0, 0)
+	setHeld(3, 0, 0)
 	flusher.Must("SET "+ts.keyOf(1)+" v", "+OK\r\n")
 	flusher.Must("WAIT 0 0", ":2\r\n")
 	flusher.Must("FLUSHALL", "+OK\r\n")
 	flusher.Must("WAIT 0 0", ":0\r\n")
 }
 
+// TestWaitCountsFollowers checks that WAIT and WAITAOF count the followers that have stored or synced the writes, block until there are
+// enough, and fail when the leadership is lost.
 func TestWaitCountsFollowers(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(1, 1)
@@ -473,7 +484,7 @@ func TestWaitCountsFollowers(t *testing.T) {
 	}
 }
 
-// TestLearnersAreNotFailedOverTo: who has no vote cannot lead.
+// TestLearnersAreNotFailedOverTo checks that FAILOVER and SENTINEL FAILOVER never choose a learner, which has no vote.
 func TestLearnersAreNotFailedOverTo(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(1, 1)
@@ -487,7 +498,8 @@ func TestLearnersAreNotFailedOverTo(t *testing.T) {
 	c.Must("SENTINEL FAILOVER mymaster", "-NOGOODSLAVE No suitable replica to promote\r\n")
 }
 
-// TestFailoverThatFailsLeavesNoTrace: once FAILOVER has come to nothing, or was aborted, the document says again who is to lead.
+// TestFailoverThatFailsLeavesNoTrace checks that after a leadership transfer to a stopped node is aborted, the cluster metadata names
+// the original preferred leader again.
 func TestFailoverThatFailsLeavesNoTrace(t *testing.T) {
 	long.Test(t, "waits for hand-overs that time out")
 	t.Parallel()
@@ -502,42 +514,44 @@ func TestFailoverThatFailsLeavesNoTrace(t *testing.T) {
 			ctx, abort := context.WithCancel(t.Context())
 			ended := make(chan error, 1)
 			go func() { ended <- m.Transfer(ctx, id, other) }()
-			servertest.Eventually(t, "it is to lead", func() bool { return m.View().Shard(id).Replicas[0] == cluster.NodeID(other) })
+			servertest.Eventually(t, "the target is the preferred leader", func() bool { return m.View().Shard(id).Replicas[0] == cluster.NodeID(other) })
 			abort()
 			if err := <-ended; err == nil {
-				t.Error("a node leads that is not there")
+				t.Error("the transfer to a stopped node succeeded")
 			}
-			servertest.Eventually(t, "it is not to lead any more", func() bool { return m.View().Shard(id).Replicas[0] == wanted })
+			servertest.Eventually(t, "the original preferred leader is restored", func() bool { return m.View().Shard(id).Replicas[0] == wanted })
 			return
 		}
 	}
 }
 
-// TestFailoverPassesOverTheSilent: whoever is there comes to lead, of a shard whose leader an operator has chosen, too.
-func TestFailoverPassesOverTheSilent(t *testing.T) {
-	long.Test(t, "waits until a node counts as silent")
+// TestFailoverSkipsUnresponsiveNodes checks that a leadership transfer without a target picks a reachable node, also if an operator has
+// pinned the current leader.
+func TestFailoverSkipsUnresponsiveNodes(t *testing.T) {
+	long.Test(t, "waits until a node counts as unresponsive")
 	t.Parallel()
 	list := startThree(t)
 	leader := leaderOf(t, list, "a", "0")
 	id := leader.host.Node.Local()[0].ID
 	i := slices.Index(list, leader)
-	chosen, away := list[(i+1)%3], list[(i+2)%3]
+	chosen, stopped := list[(i+1)%3], list[(i+2)%3]
 	if err := leader.host.Node.Member.Transfer(t.Context(), id, chosen.host.Node.Member.ID.Node); err != nil {
 		t.Fatal(err)
 	}
-	servertest.Eventually(t, "the chosen one leads", chosen.host.Node.Shard(id).Group.CanRead)
-	servertest.Eventually(t, "it counts as chosen", func() bool { return chosen.host.Node.Member.View().Shard(id).Pinned })
-	away.end(false)
+	servertest.Eventually(t, "the chosen node leads", chosen.host.Node.Shard(id).Group.CanRead)
+	servertest.Eventually(t, "the leader is pinned", func() bool { return chosen.host.Node.Member.View().Shard(id).Pinned })
+	stopped.end(false)
 	ctx, cancel := context.WithTimeout(t.Context(), servertest.Timeout)
 	defer cancel()
 	if err := chosen.host.Node.Member.Transfer(ctx, id, ""); err != nil {
 		t.Fatal(err)
 	}
-	servertest.Eventually(t, "the other one that is there leads", leader.host.Node.Shard(id).Group.CanRead)
+	servertest.Eventually(t, "the remaining node leads", leader.host.Node.Shard(id).Group.CanRead)
 }
 
-// TestClusterErrorsAreRedis compares what a server says that is in cluster mode, and one that is not.
-func TestClusterErrorsAreRedis(t *testing.T) {
+// TestClusterErrorsMatchRedis checks that CLUSTER, FAILOVER, WAIT and related commands give the same errors as in redis-server, with and
+// without cluster mode.
+func TestClusterErrorsMatchRedis(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"no", "yes"} {
 		theirs := startRedis(t, "--cluster-enabled", mode, "--cluster-port", strconv.Itoa(servertest.FreePort(t))).dial()

@@ -17,7 +17,9 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-func TestMapOfTheDocument(t *testing.T) {
+// TestClusterMapFromMetadata checks that the map that clients see is derived from the cluster metadata and local liveness: addresses,
+// leaders, down nodes and migrations in progress.
+func TestClusterMapFromMetadata(t *testing.T) {
 	t.Parallel()
 	id := func(n int) cluster.NodeID { return cluster.NodeID(fakeID(n)) }
 	d := &cluster.Document{
@@ -52,14 +54,15 @@ func TestMapOfTheDocument(t *testing.T) {
 		Moves: []node.SlotMove{{Slots: []cluster.Range{{From: 100, To: 101}}, From: 2, To: 1}},
 	}
 	if n := got.Node(fakeID(3)); n != &got.Nodes[2] || got.Node(fakeID(4)) != nil {
-		t.Errorf("the third node is found as %+v", n)
+		t.Errorf("looking up the third node returned %+v", n)
 	}
 	if got = (&node.ClusterMap{ID: got.ID, Epoch: got.Epoch, Self: got.Self, Nodes: got.Nodes, Shards: got.Shards, Moves: got.Moves}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 }
 
-// TestForwardOverThePeerPort forwards as nodes do, with real connections, and follows the leader to another node.
+// TestForwardOverThePeerPort checks that forwarding works over real cluster port connections, including pipelines and large values, and
+// follows a change of leader.
 func TestForwardOverThePeerPort(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(3, 1)

@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// trackingScripts are conversations of two clients, a and b. What a client is sent is read up to the reply of its next PING.
+// trackingScripts are scripts for two clients, a and b. After each command, all that both have received is recorded.
 var trackingScripts = []string{
 	"a CLIENT TRACKING ON\na CLIENT TRACKINGINFO\na GET k\nb SET k 1\nb SET k 2\na GET k\na GET k\nb DEL k\na MGET k x y\nb MSET x 1 y 2\nb INCR z",
 	"a CLIENT TRACKING ON\na GET k\na SET k 1\na SET k 2\na CLIENT TRACKING OFF\na GET k\nb SET k 3\na CLIENT TRACKINGINFO\na CLIENT GETREDIR",
@@ -30,8 +30,9 @@ var trackingScripts = []string{
 	"a CLIENT TRACKING ON OPTIN\na CLIENT TRACKING ON OPTOUT\na CLIENT TRACKING ON BCAST\na CLIENT TRACKING ON\na CLIENT CACHING YES\na CLIENT CACHING MAYBE\na CLIENT TRACKING OFF\na CLIENT TRACKING ON BCAST PREFIX ab\na CLIENT TRACKING ON BCAST PREFIX abc\na CLIENT TRACKING ON\na RESET\na CLIENT TRACKINGINFO",
 }
 
-// TestTrackingIsRedis compares all that two clients are sent.
-func TestTrackingIsRedis(t *testing.T) {
+// TestTrackingMatchesRedis checks that CLIENT TRACKING sends the same invalidations and errors as redis-server in all its modes, in
+// RESP2 and RESP3.
+func TestTrackingMatchesRedis(t *testing.T) {
 	t.Parallel()
 	ours, theirs := start(t), startRedis(t)
 	for _, proto := range []string{"2", "3"} {
@@ -58,7 +59,7 @@ func tellTrackers(t *testing.T, dial func() *servertest.Client, proto, script st
 			continue
 		}
 		clients[words[0]].Send(servertest.Encode(words[1:]...))
-		// Then each is asked something, so that all that was said before has come.
+		// A round trip on each connection collects all earlier messages.
 		for _, name := range []string{words[0], "a", "b", "a"} {
 			c := clients[name]
 			c.Send(servertest.Encode("ECHO", "done"))
@@ -77,7 +78,8 @@ func tellTrackers(t *testing.T, dial func() *servertest.Client, proto, script st
 	return all.String()
 }
 
-// TestTrackingByAnotherClient has RESP2 clients told on a channel, and says when nobody is there to be told.
+// TestTrackingByAnotherClient checks that CLIENT TRACKING REDIRECT sends invalidations to a RESP2 subscriber, and reports a broken
+// redirection, as redis-server does.
 func TestTrackingByAnotherClient(t *testing.T) {
 	t.Parallel()
 	ours, theirs := start(t), startRedis(t)
@@ -89,25 +91,26 @@ func TestTrackingByAnotherClient(t *testing.T) {
 		listener.Do("SUBSCRIBE", "__redis__:invalidate")
 		a.Must("CLIENT TRACKING ON REDIRECT "+id, "+OK\r\n")
 		if got := a.Do("CLIENT", "GETREDIR"); got != ":"+id+"\r\n" {
-			t.Errorf("redirected to %q, not %s", got, id)
+			t.Errorf("redirected to %q, want %s", got, id)
 		}
 		a.Do("GET", "k")
 		b.Do("SET", "k", "1")
-		said := listener.Reply()
+		received := listener.Reply()
 		b.Do("FLUSHALL")
-		said += listener.Reply()
+		received += listener.Reply()
 		_ = listener.Close()
 		a.Do("GET", "k")
-		servertest.Eventually(t, "the listener has gone", func() bool { return !strings.Contains(b.Do("CLIENT", "LIST"), "id="+id+" ") })
+		servertest.Eventually(t, "the listener has disconnected", func() bool { return !strings.Contains(b.Do("CLIENT", "LIST"), "id="+id+" ") })
 		b.Do("SET", "k", "2")
-		return said + strings.ReplaceAll(a.Reply(), id, "ID")
+		return received + strings.ReplaceAll(a.Reply(), id, "ID")
 	}
 	if got, want := run(ours.dial), run(theirs.dial); got != want {
 		t.Errorf("ours %q, theirs %q", got, want)
 	}
 }
 
-// TestBroadcastsKeepNamesFromUsers: CLIENT TRACKING ON BCAST names the keys that the client's user may use, and no others.
+// TestBroadcastsKeepNamesFromUsers checks that CLIENT TRACKING BCAST sends invalidations only for the keys that the
+// client's user may access.
 func TestBroadcastsKeepNamesFromUsers(t *testing.T) {
 	ts := start(t)
 	admin, c := ts.dial(), ts.dial()
@@ -123,7 +126,8 @@ func TestBroadcastsKeepNamesFromUsers(t *testing.T) {
 	}
 }
 
-// TestScriptsTrackWhatTheyRead covers each way that a script runs: on the loop, on a worker, in the log, in a transaction, and forwarded.
+// TestScriptsTrackWhatTheyRead checks that the keys that a script reads are tracked for its client, whether the script runs on the event
+// loop, on a worker, in the log, in a transaction or forwarded.
 func TestScriptsTrackWhatTheyRead(t *testing.T) {
 	t.Parallel()
 	nodes := startThree(t, "cluster-enabled no")

@@ -17,6 +17,8 @@ func restartWith(t *testing.T, old *testServer, directives ...string) (ts *testS
 	return start(t, append(directives, "dir "+dir, "bind 127.0.0.1", fmt.Sprint("metrics-port ", port))...), port
 }
 
+// TestShardsWithoutClusterModeAreReported checks that a node that restarts without cluster mode on data with several shards rejects
+// commands with an explanation, and reports it in INFO and /readyz.
 func TestShardsWithoutClusterModeAreReported(t *testing.T) {
 	t.Parallel()
 	old := start(t, "cluster-enabled yes", "shards 2")
@@ -36,6 +38,8 @@ func TestShardsWithoutClusterModeAreReported(t *testing.T) {
 	}
 }
 
+// TestHiddenDatabasesAreReported checks that keys in a database that the configuration makes unreachable cause a warning in INFO and
+// /readyz, while the node stays ready.
 func TestHiddenDatabasesAreReported(t *testing.T) {
 	t.Parallel()
 	ts := start(t)

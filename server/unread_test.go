@@ -11,8 +11,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestPipelineBeforeReading has clients send far more than all buffers on the way hold before they read the first reply, as many client
-// libraries do.
+// TestPipelineBeforeReading checks that a client can send far more than all socket buffers hold before it reads the first reply, as many
+// libraries do: directly, over TLS and through a follower.
 func TestPipelineBeforeReading(t *testing.T) {
 	t.Parallel()
 	ca, port := selfsigned.New(t, "larder"), servertest.FreePort(t)
@@ -38,7 +38,8 @@ func TestPipelineBeforeReading(t *testing.T) {
 	}
 }
 
-// TestUnreadRepliesAreBounded has a client send commands and never read, beside others that do the same and then read.
+// TestUnreadRepliesAreBounded checks that a client that never reads is throttled at maxmemory-clients without affecting other clients,
+// and is evicted after a timeout.
 func TestUnreadRepliesAreBounded(t *testing.T) {
 	t.Parallel()
 	const bound = 32 << 20
@@ -55,7 +56,7 @@ func TestUnreadRepliesAreBounded(t *testing.T) {
 		}
 		return n
 	}
-	servertest.Eventually(t, "the client has its share", func() bool { return unread() > bound/2 })
+	servertest.Eventually(t, "the client's replies fill its share", func() bool { return unread() > bound/2 })
 	for range 3 {
 		other := ts.dial()
 		other.Send(strings.Repeat(servertest.Line("GET a"), 30))
@@ -64,15 +65,15 @@ func TestUnreadRepliesAreBounded(t *testing.T) {
 		}
 	}
 	if used, err := strconv.Atoi(infoFields(watching.Do("INFO", "memory"))["used_memory"]); err != nil || used < bound/2 {
-		t.Errorf("%d bytes of memory are in use (%v)", used, err)
+		t.Errorf("only %d bytes of memory are in use (%v)", used, err)
 	}
 	if n := unread(); n > bound || ts.host.Net.Unread() > bound+bound/4 {
-		t.Errorf("%d bytes wait for one client, and take up %d", n, ts.host.Net.Unread())
+		t.Errorf("one client has %d unread bytes, and all clients use %d", n, ts.host.Net.Unread())
 	}
-	for range 500 { // it goes on once it has read
+	for range 500 { // the server resumes once the client reads
 		never.Want(servertest.Bulk(value))
 	}
-	servertest.Eventually(t, "the client has its share again", func() bool { return unread() > bound/2 })
+	servertest.Eventually(t, "the client's replies fill its share again", func() bool { return unread() > bound/2 })
 	ts.onLoop(func() { ts.host.ReadPatience = time.Millisecond })
 	servertest.Eventually(t, "the client is closed", func() bool { return watching.Do("CLIENT", "LIST", "ID", id) == "$0\r\n\r\n" })
 	servertest.Eventually(t, "its memory is free", func() bool { return ts.host.Net.Unread() == 0 })
@@ -81,7 +82,8 @@ func TestUnreadRepliesAreBounded(t *testing.T) {
 	}
 }
 
-// TestUnreadMessagesAreBounded: where client-output-buffer-limit has no bound, that of all clients counts.
+// TestUnreadMessagesAreBounded checks that a subscriber or monitor that does not read is disconnected at maxmemory-clients, even if
+// client-output-buffer-limit is off.
 func TestUnreadMessagesAreBounded(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "client-output-buffer-limit pubsub 0 0 0", "maxmemory-clients 8mb")

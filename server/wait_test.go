@@ -14,13 +14,14 @@ import (
 	"github.com/larder-db/larder/server/transport"
 )
 
-// waitsFor waits until so many clients wait for something, which INFO names.
+// waitsFor waits until n clients are waiting for the reason what, as INFO names it.
 func (ts *testServer) waitsFor(what string, n int) {
 	ts.t.Helper()
-	servertest.Eventually(ts.t, fmt.Sprint(n, " wait for ", what), func() bool { return ts.host.Totals().Clients.Waiting[what] == n })
+	servertest.Eventually(ts.t, fmt.Sprint(n, " clients wait for ", what), func() bool { return ts.host.Totals().Clients.Waiting[what] == n })
 }
 
-// TestClientUnblock ends waits of other clients, as redis-server does, which has no followers either.
+// TestClientUnblock checks that CLIENT UNBLOCK ends another client's WAIT with the same replies as in redis-server, in its
+// TIMEOUT and ERROR modes.
 func TestClientUnblock(t *testing.T) {
 	t.Parallel()
 	ours, theirs := start(t), startRedis(t)
@@ -28,24 +29,24 @@ func TestClientUnblock(t *testing.T) {
 		blocked, c := dial(), dial()
 		id := blocked.Do("CLIENT", "ID")
 		id = id[1 : len(id)-2]
-		say := func(words ...string) { replies = append(replies, c.Do(words...)) }
-		say("CLIENT", "UNBLOCK", id)
+		run := func(words ...string) { replies = append(replies, c.Do(words...)) }
+		run("CLIENT", "UNBLOCK", id)
 		for _, how := range [][]string{nil, {"TIMEOUT"}, {"error"}} {
 			blocked.Send(servertest.Line("WAIT 1 0") + servertest.Line("PING"))
 			waits()
-			say(append([]string{"CLIENT", "UNBLOCK", id}, how...)...)
+			run(append([]string{"CLIENT", "UNBLOCK", id}, how...)...)
 			replies = append(replies, blocked.Reply(), blocked.Reply())
 		}
-		say("CLIENT", "UNBLOCK", id, "ERROR")
-		say("CLIENT", "UNBLOCK", "999999")
-		say("CLIENT", "UNBLOCK", "x")
-		say("CLIENT", "UNBLOCK", id, "soon")
+		run("CLIENT", "UNBLOCK", id, "ERROR")
+		run("CLIENT", "UNBLOCK", "999999")
+		run("CLIENT", "UNBLOCK", "x")
+		run("CLIENT", "UNBLOCK", id, "soon")
 		return replies
 	}
 	got := conversation(ours.dial, func() { ours.waitsFor("replicas", 1) })
-	look := theirs.dial()
+	observer := theirs.dial()
 	want := conversation(theirs.dial, func() {
-		servertest.Eventually(t, "it waits", func() bool { return infoFields(look.Do("INFO", "clients"))["blocked_clients"] == "1" })
+		servertest.Eventually(t, "the client is blocked", func() bool { return infoFields(observer.Do("INFO", "clients"))["blocked_clients"] == "1" })
 	})
 	for i := range want {
 		if got[i] != want[i] {
@@ -54,7 +55,8 @@ func TestClientUnblock(t *testing.T) {
 	}
 }
 
-// TestBlockedClientsAreShown counts them as redis-server does, and forgets those that go.
+// TestBlockedClientsAreShown checks that INFO counts blocked clients and those with a timeout, and stops counting a client
+// that disconnects.
 func TestBlockedClientsAreShown(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -64,18 +66,18 @@ func TestBlockedClientsAreShown(t *testing.T) {
 	ts.waitsFor("replicas", 2)
 	f := infoFields(c.Do("INFO", "clients"))
 	if f["blocked_clients"] != "2" || f["clients_in_timeout_table"] != "1" {
-		t.Errorf("blocked: %s, with an end: %s", f["blocked_clients"], f["clients_in_timeout_table"])
+		t.Errorf("blocked: %s, with a timeout: %s", f["blocked_clients"], f["clients_in_timeout_table"])
 	}
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
 	ts.waitsFor("replicas", 1)
 	if f = infoFields(c.Do("INFO", "clients")); f["blocked_clients"] != "1" || f["clients_in_timeout_table"] != "0" {
-		t.Errorf("after one has gone: %s, with an end: %s", f["blocked_clients"], f["clients_in_timeout_table"])
+		t.Errorf("after a disconnection: blocked: %s, with a timeout: %s", f["blocked_clients"], f["clients_in_timeout_table"])
 	}
 }
 
-// connectPeers has the follower forward by way of connections as nodes have them.
+// connectPeers makes the follower forward over real cluster port connections.
 func connectPeers(t *testing.T, leader, follower *testServer) {
 	t.Helper()
 	listen := func(name string) *peer.Endpoint {
@@ -98,9 +100,9 @@ func connectPeers(t *testing.T, leader, follower *testServer) {
 	})
 }
 
-// TestClientsThatGoAreForgotten has clients go while they wait for something that never comes, with and without commands that
-// came after it. redis-server forgets them alike, and those that only say that they will send no more.
-func TestClientsThatGoAreForgotten(t *testing.T) {
+// TestBlockedClientsThatDisconnectAreReleased checks that a blocked client is released when it closes or half-closes its connection,
+// with or without pipelined commands, over TCP, a Unix socket, TLS and forwarding.
+func TestBlockedClientsThatDisconnectAreReleased(t *testing.T) {
 	t.Parallel()
 	id := selfsigned.New(t, "server")
 	plain, open, secure := servertest.FreePort(t), servertest.FreePort(t), servertest.FreePort(t)
@@ -126,7 +128,7 @@ func TestClientsThatGoAreForgotten(t *testing.T) {
 	for _, way := range []struct {
 		name        string
 		dial        func() *servertest.Client
-		waits, asks *testServer // where the client waits, and where it has connected
+		waits, asks *testServer // the server where the client blocks, and the one that it is connected to
 	}{
 		{"plain", dialPlain(open), ts, ts}, {"unix", ts.dial, ts, ts}, {"tls", overTLS, ts, ts}, {"forwarded", dialPlain(plain), leader, follower},
 	} {
@@ -154,37 +156,9 @@ func TestClientsThatGoAreForgotten(t *testing.T) {
 	}
 }
 
-// TestSlowLogHasCommandsThatWaited compares which blocking commands SLOWLOG has: those that got something, and not those in vain.
-func TestSlowLogHasCommandsThatWaited(t *testing.T) {
-	t.Parallel()
-	ours, theirs := start(t), startRedis(t)
-	logged := func(dial func() *servertest.Client) (list []string) {
-		boss := dial()
-		boss.Must("CONFIG SET slowlog-log-slower-than 0", "+OK\r\n")
-		boss.Must("SLOWLOG RESET", "+OK\r\n")
-		for _, x := range [][2]string{{"BLPOP k 0", "RPUSH k 1"}, {"BZPOPMIN z 0", "ZADD z 1 a"}, {"XREAD BLOCK 0 STREAMS s $", "XADD s 1-1 a b"}, {"BLPOP none 0.01", "PING"}} {
-			worker := dial()
-			worker.Send(servertest.Line(x[0]))
-			if x[1] != "PING" {
-				servertest.Eventually(t, "it waits", func() bool { return infoFields(boss.Do("INFO", "clients"))["blocked_clients"] == "1" })
-			}
-			boss.Do(strings.Fields(x[1])...)
-			worker.Reply()
-		}
-		log := boss.Do("SLOWLOG", "GET", "-1")
-		for _, name := range []string{"BLPOP", "BZPOPMIN", "XREAD", "RPUSH"} {
-			list = append(list, fmt.Sprint(name, " ", strings.Count(log, "\r\n"+name+"\r\n")))
-		}
-		return list
-	}
-	if got, want := fmt.Sprint(logged(ours.dial)), fmt.Sprint(logged(theirs.dial)); got != want {
-		t.Errorf("ours has %s, theirs %s", got, want)
-	}
-}
-
-// TestForwardedClientsAreAnsweredAfterTheirEnd has a leader that answers late. It is told that the client will send no more, in case it
-// waits for something, and what it was not sent by then goes another way.
-func TestForwardedClientsAreAnsweredAfterTheirEnd(t *testing.T) {
+// TestHalfClosedClientGetsForwardedReplies checks that a client that has closed its sending side still gets the late replies of the
+// leader. The half-close is passed on to the leader, so later commands use a new connection.
+func TestHalfClosedClientGetsForwardedReplies(t *testing.T) {
 	t.Parallel()
 	ts, l := startForwarding(t)
 	ts.onLoop(func() {
@@ -203,7 +177,7 @@ func TestForwardedClientsAreAnsweredAfterTheirEnd(t *testing.T) {
 		up := l.accept()
 		up.gets("GET " + name)
 		if words, err := up.command(); err != io.EOF {
-			t.Fatalf("the leader got %q, %v, want the end", words, err)
+			t.Fatalf("the leader got %q, %v, want EOF", words, err)
 		}
 		up.answers(servertest.Bulk(name))
 		up.Close()
@@ -214,9 +188,9 @@ func TestForwardedClientsAreAnsweredAfterTheirEnd(t *testing.T) {
 	c.WantEnd()
 }
 
-// TestWhatIsAskedBeforeTheEndIsAnswered has clients end their side at once, as printf does before nc. Who is blocked by then is answered
-// nothing more.
-func TestWhatIsAskedBeforeTheEndIsAnswered(t *testing.T) {
+// TestHalfClosedClientGetsRepliesUnlessBlocked checks that a client that half-closes right after sending, like printf piped to nc, gets
+// the same replies as from redis-server: all of them, up to a command that blocks.
+func TestHalfClosedClientGetsRepliesUnlessBlocked(t *testing.T) {
 	t.Parallel()
 	ours, theirs := start(t), startRedis(t)
 	for _, sent := range []string{

@@ -7,7 +7,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// With appendfsync no, nothing but WAITAOF makes the nodes sync.
+// TestWaitAOFMakesFollowersSync checks that with appendfsync no, WAITAOF makes all three nodes sync the client's writes
+// before it returns.
 func TestWaitAOFMakesFollowersSync(t *testing.T) {
 	long.Test(t, "waits for a cluster of three nodes to form")
 	t.Parallel()

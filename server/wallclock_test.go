@@ -9,11 +9,12 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
+// TestWallClockShiftsAndSkews checks that the fault-injection clock applies a fixed shift plus a drift that grows with elapsed time.
 func TestWallClockShiftsAndSkews(t *testing.T) {
 	at := time.Unix(1000, 0)
 	var c node.WallClock
 	if got := c.Offset(at); got != 0 {
-		t.Errorf("untouched: %v", got)
+		t.Errorf("without a fault: %v", got)
 	}
 	c.Set(at, -time.Hour, 500)
 	for passed, want := range map[time.Duration]time.Duration{
@@ -27,7 +28,8 @@ func TestWallClockShiftsAndSkews(t *testing.T) {
 	}
 }
 
-// TestDebugClock: the data's time follows a small shift at once, and a leap only gradually.
+// TestDebugClock checks that TTLs follow a small shift by DEBUG LARDER-CLOCK at once, and a large jump only gradually, so that keys do
+// not expire at once.
 func TestDebugClock(t *testing.T) {
 	t.Parallel()
 	c := start(t, "enable-debug-command yes").dial()
@@ -48,11 +50,11 @@ func TestDebugClock(t *testing.T) {
 	c.Do("SET", "k", "v", "PX", "1000000")
 	wants("+OK\r\n", "DEBUG", "LARDER-CLOCK", "900")
 	if n := left(); n > 1000000-900 {
-		t.Errorf("900 ms ahead, %d ms are left", n)
+		t.Errorf("after a shift of 900 ms, the TTL is %d ms", n)
 	}
 	wants("+OK\r\n", "DEBUG", "LARDER-CLOCK", "3600000", "-200")
 	if n := left(); n < 0 {
-		t.Errorf("an hour ahead, and the key is gone at once: %d", n)
+		t.Errorf("after a jump of an hour, the key expired at once: %d", n)
 	}
 	const bad = "-ERR value is not an integer or out of range\r\n"
 	wants(bad, "DEBUG", "LARDER-CLOCK", "x")

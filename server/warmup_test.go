@@ -16,8 +16,9 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestWhatWasHotIsLoadedAgain behind a start, and whatever the file holds, the server starts and has its data.
-func TestWhatWasHotIsLoadedAgain(t *testing.T) {
+// TestHotKeysAreReloadedAfterRestart checks that a restart loads the keys in the hot key file into memory, and that a missing, empty or
+// damaged file affects neither startup nor the data.
+func TestHotKeysAreReloadedAfterRestart(t *testing.T) {
 	dir := t.TempDir()
 	hot := filepath.Join(dir, "hot-1")
 	const n = 2000
@@ -42,40 +43,41 @@ func TestWhatWasHotIsLoadedAgain(t *testing.T) {
 		c := ts.dial()
 		servertest.Eventually(t, "the end of the warm-up, "+damage, func() bool { return infoOf(c, "warmup_in_progress") == 0 })
 		if got := infoOf(c, "warmup_entries_loaded"); got != want {
-			t.Errorf("%s: %d entries were loaded, not %d", damage, got, want)
+			t.Errorf("%s: %d entries were loaded, want %d", damage, got, want)
 		}
 		if c.Do("DBSIZE") == ":0\r\n" {
 			fill(c, "k", 0, n)
 		}
 		if got := countPresent(c, "k", 0, n); got != n {
-			t.Errorf("%s: %d keys are there", damage, got)
+			t.Errorf("%s: %d keys exist", damage, got)
 		}
 	}
 	warm("without a file", nil, 0)
 	warm("with the file", nil, n/4)
-	warm("with half of it", func(b []byte) []byte { return b[:len(b)/2] }, 0)
-	warm("with another byte", func(b []byte) []byte { b[len(b)/2]++; return b }, 0)
-	warm("with an empty one", func([]byte) []byte { return []byte{} }, 0)
+	warm("with a truncated file", func(b []byte) []byte { return b[:len(b)/2] }, 0)
+	warm("with a corrupted byte", func(b []byte) []byte { b[len(b)/2]++; return b }, 0)
+	warm("with an empty file", func([]byte) []byte { return []byte{} }, 0)
 	warm("with the file once more", nil, n/4)
 	warm("without one again", func([]byte) []byte { return nil }, 0)
 	if left, err := filepath.Glob(hot + "*"); err != nil || fmt.Sprint(left) != fmt.Sprint([]string{hot}) {
-		t.Errorf("what is there: %v, %v", left, err)
+		t.Errorf("the hot key files are %v, %v", left, err)
 	}
 }
 
-// TestFailoverFindsWhatIsHotInMemory: the new leader has what was read at the old one, and little else of what was written as long ago.
-func TestFailoverFindsWhatIsHotInMemory(t *testing.T) {
+// TestNewLeaderHasHotKeysInMemory checks that after a failover, the new leader has the keys in memory that were read on the old one, and
+// few of the unread keys of the same age.
+func TestNewLeaderHasHotKeysInMemory(t *testing.T) {
 	long.Test(t, "writes three times maxmemory to three nodes")
 	t.Parallel()
 	list := startThree(t, "maxmemory 16mb")
 	const some = 1000
-	// In one slot: what is dropped is chosen among keys that stand together, and so small a front has few in each.
+	// All keys share a slot, because the front chooses the keys to drop among neighbors, and a small front has few per slot.
 	setAtLeader(t, list, "{1}hot", some, fillValue)
 	setAtLeader(t, list, "{1}other", some, fillValue)
 	setAtLeader(t, list, "{1}rest", 25*some, 2*fillValue) // three times maxmemory
 	now, second := uint32(time.Now().Unix())+100, uint32(0)
 	listed := func(ts *testServer) []byte {
-		b, _ := os.ReadFile(filepath.Join(filepath.Dir(ts.path), "hot-1")) // there is none before the first list
+		b, _ := os.ReadFile(filepath.Join(filepath.Dir(ts.path), "hot-1")) // the file does not exist before the first list
 		return b
 	}
 	leader := atLeader(t, list, func(leader *testServer, c *servertest.Client) bool {
@@ -92,12 +94,12 @@ func TestFailoverFindsWhatIsHotInMemory(t *testing.T) {
 			return sh.Group.CanRead()
 		}
 		leads := true
-		for range 2 { // the first list may have been begun before the reads above
+		for range 2 { // the first list may have been started before the reads above
 			if err := os.Remove(filepath.Join(filepath.Dir(leader.path), "hot-1")); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				t.Fatal(err)
 			}
 			leads = leads && whileItLeads("the leader's list", func() bool {
-				sh.Engine.Keys().SetRecencyClock(now + second) // a list is written only after another use
+				sh.Engine.Keys().SetRecencyClock(now + second) // a list is written only after another access
 				second++
 				if getAll(c, "{1}hot", 1) {
 					leader.host.Node.NoteHot()
@@ -124,7 +126,7 @@ func TestFailoverFindsWhatIsHotInMemory(t *testing.T) {
 			ok := getAll(c, prefix, some)
 			return infoOf(c, "front_misses") - was, ok
 		}
-		hots, first := missed("{1}hot") // what was loaded in vain for a leader that lost the lead counts too
+		hots, first := missed("{1}hot") // also counts loads on a leader that then lost its leadership
 		others, second := missed("{1}other")
 		hot, other = max(hot, hots), other+others
 		return first && second
@@ -135,11 +137,11 @@ func TestFailoverFindsWhatIsHotInMemory(t *testing.T) {
 	}
 }
 
-// atLeader has do work at the server that leads the first shard, again at the next one when do says that it lost the lead, as on a
-// busy machine it may. It returns the server at which do got through.
+// atLeader calls do on the leader of the first shard, and retries while do reports lost leadership, which can happen on a busy machine.
+// It returns the server on which do succeeded.
 func atLeader(t *testing.T, list []*testServer, do func(*testServer, *servertest.Client) bool) (leader *testServer) {
 	t.Helper()
-	servertest.Eventually(t, "a leader that keeps the lead", func() bool {
+	servertest.Eventually(t, "a stable leader", func() bool {
 		for _, ts := range list {
 			if sh := ts.host.Node.Shard(1); sh != nil && sh.Group.CanRead() && do(ts, ts.dial()) {
 				leader = ts
@@ -154,7 +156,7 @@ func atLeader(t *testing.T, list []*testServer, do func(*testServer, *servertest
 // setAtLeader sets keys prefix:0 to prefix:n-1 to values of size bytes.
 func setAtLeader(t *testing.T, list []*testServer, prefix string, n, size int) {
 	t.Helper()
-	for at := 0; at < n; at += setStep { // each step may take as long as one waits: with the race detector, on a busy machine, all would take longer
+	for at := 0; at < n; at += setStep { // each step has its own timeout, which all together could exceed under the race detector
 		setSome(t, list, prefix, at, min(at+setStep, n), size)
 	}
 }
@@ -188,7 +190,7 @@ func setSome(t *testing.T, list []*testServer, prefix string, at, n, size int) {
 	})
 }
 
-// getAll gets keys prefix:0 to prefix:n-1 with values of fillValue bytes; false: the server lost the lead meanwhile.
+// getAll reads the keys prefix:0 to prefix:n-1, whose values have fillValue bytes. It returns false if the server lost its leadership.
 func getAll(c *servertest.Client, prefix string, n int) bool {
 	c.T.Helper()
 	value := servertest.Bulk(strings.Repeat("v", fillValue))

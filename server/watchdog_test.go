@@ -15,12 +15,12 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// watchClosely has another watchdog look at the server in place of its own, nine times as often, which calls end.
+// watchClosely replaces the server's watchdog with one that checks nine times as often, and calls end.
 func watchClosely(t *testing.T, srv *Server, end func(what string)) {
 	t.Helper()
 	srv.stopWatchdog()
 	w := newWatchdog(slog.New(slog.DiscardHandler), srv.watchdogSubjects, end)
-	w.interval = 110 * time.Millisecond // a loop ticks in between
+	w.interval = 110 * time.Millisecond // long enough for an event loop to tick
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -33,9 +33,9 @@ func watchClosely(t *testing.T, srv *Server, end func(what string)) {
 	})
 }
 
-// A goroutine that has the key space's lock waits for what does not come, as it would in a deadlock. Nothing is asked of the
-// server: it is noticed all the same.
-func TestWatchdogEndsWhatHasStopped(t *testing.T) {
+// TestWatchdogDetectsDeadlock checks that the watchdog reports a stall when a goroutine blocks forever while it holds the keyspace lock,
+// even without any client.
+func TestWatchdogDetectsDeadlock(t *testing.T) {
 	ts := start(t)
 	ended := make(chan string, 1)
 	watchClosely(t, ts.Server, func(what string) { ended <- what })
@@ -52,17 +52,17 @@ func TestWatchdogEndsWhatHasStopped(t *testing.T) {
 	select {
 	case what := <-ended:
 		if !strings.HasPrefix(what, "shard ") && !strings.HasPrefix(what, "event loop ") {
-			t.Errorf("it ends the server for %q", what)
+			t.Errorf("the watchdog reported %q", what)
 		}
 	case <-time.After(servertest.Timeout):
-		t.Fatal("nobody notices")
+		t.Fatal("the watchdog did not detect the stall")
 	}
 }
 
-// endsStuck, in the environment, has TestWatchdogEndsTheProcess be the server that is ended.
+// endsStuck is the environment variable that makes TestWatchdogEndsTheProcess run as the deadlocked child process.
 const endsStuck = "LARDER_ENDS_STUCK"
 
-// What has stopped for good ends the process, and its last words are what every goroutine waited for.
+// TestWatchdogEndsTheProcess checks that a deadlock makes the process exit with a dump of all goroutines.
 func TestWatchdogEndsTheProcess(t *testing.T) {
 	if os.Getenv(endsStuck) != "" {
 		ts := start(t)
@@ -76,16 +76,17 @@ func TestWatchdogEndsTheProcess(t *testing.T) {
 	child.Env = append(os.Environ(), endsStuck+"=1")
 	out, err := child.CombinedOutput()
 	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || ctx.Err() != nil {
-		t.Fatalf("the process ends with %v, and says\n%s", err, out)
+		t.Fatalf("the process exited with %v, and printed\n%s", err, out)
 	}
 	for _, want := range []string{"is deadlocked", "server.TestWatchdogEndsTheProcess", "transport.(*Loop).run"} {
 		if !bytes.Contains(out, []byte(want)) {
-			t.Errorf("%q is not among the last words:\n%s", want, out)
+			t.Errorf("the output lacks %q:\n%s", want, out)
 		}
 	}
 }
 
-// A command that takes long holds the same lock, and is at work.
+// TestWatchdogWaitsForWork checks that the watchdog does not report a goroutine that holds the keyspace lock for long while it is
+// running, like a slow command.
 func TestWatchdogWaitsForWork(t *testing.T) {
 	ts := start(t)
 	ended := make(chan string, 1)
@@ -111,38 +112,41 @@ func TestWatchdogWaitsForWork(t *testing.T) {
 	}()
 	select {
 	case what := <-ended:
-		t.Errorf("it ends the server for %q", what)
-	case <-time.After(30 * 110 * time.Millisecond): // three times what it takes for what has stopped
+		t.Errorf("the watchdog reported %q", what)
+	case <-time.After(30 * 110 * time.Millisecond): // three times as long as detecting a stall takes
 	}
 }
 
-// Reads of a store that is slow hold the lock one after the other, and each waits for something else: it moves.
-func TestWatchdogSeesALockGoRound(t *testing.T) {
+// TestWatchdogToleratesContendedLock checks that the watchdog does not report a lock that is repeatedly released and reacquired by
+// blocked holders, like reads of a slow store.
+func TestWatchdogToleratesContendedLock(t *testing.T) {
 	ts := start(t)
 	ended := make(chan string, 1)
 	watchClosely(t, ts.Server, func(what string) { ended <- what })
 	keys := ts.host.Node.Sole().Engine.Keys()
 	for over := time.After(30 * 110 * time.Millisecond); ; {
 		keys.Lock()
-		select { // no sleep: that would be work
+		select { // a sleep would count as work
 		case <-time.After(20 * time.Millisecond):
 		case <-over:
 			keys.Unlock()
 			return
 		case what := <-ended:
 			keys.Unlock()
-			t.Fatalf("it ends the server for %q", what)
+			t.Fatalf("the watchdog reported %q", what)
 		}
 		keys.Unlock()
 	}
 }
 
-func TestWatchdogCounts(t *testing.T) {
+// TestWatchdogStallThreshold checks that the watchdog reports a subject only after enough consecutive checks without progress, and never
+// while it is idle or some goroutine is working.
+func TestWatchdogStallThreshold(t *testing.T) {
 	var list []watchdogSubject
 	working := false
 	w := newWatchdog(slog.New(slog.DiscardHandler), func() []watchdogSubject { return list }, nil)
 	w.anyActive = func() bool { return working }
-	look := func(times int, s ...watchdogSubject) (stuck string) {
+	check := func(times int, s ...watchdogSubject) (stuck string) {
 		t.Helper()
 		list = s
 		for range times {
@@ -155,28 +159,28 @@ func TestWatchdogCounts(t *testing.T) {
 	moved := uint64(0)
 	for range 50 {
 		moved++
-		if stuck := look(1, watchdogSubject{name: "a", counter: moved}, watchdogSubject{name: "idle", idle: true}); stuck != "" {
-			t.Fatalf("%s moves, or has nothing to do", stuck)
+		if stuck := check(1, watchdogSubject{name: "a", counter: moved}, watchdogSubject{name: "idle", idle: true}); stuck != "" {
+			t.Fatalf("%s was reported, although it progresses or is idle", stuck)
 		}
 	}
 	if !w.progressing.Load() {
-		t.Error("all of it moves")
+		t.Error("progressing is false although all subjects progress")
 	}
-	if stuck := look(2*maxStalledChecks-2, watchdogSubject{name: "a"}); stuck != "" {
-		t.Fatalf("%s is given up early", stuck)
+	if stuck := check(2*maxStalledChecks-2, watchdogSubject{name: "a"}); stuck != "" {
+		t.Fatalf("%s was reported too early", stuck)
 	}
 	if w.progressing.Load() {
-		t.Error("a does not move")
+		t.Error("progressing is true although a is stalled")
 	}
 	working = true
-	if stuck := look(10*maxStalledChecks, watchdogSubject{name: "a"}); stuck != "" {
-		t.Fatalf("%s is given up while somebody works", stuck)
+	if stuck := check(10*maxStalledChecks, watchdogSubject{name: "a"}); stuck != "" {
+		t.Fatalf("%s was reported while a goroutine is working", stuck)
 	}
 	working = false
-	if stuck := look(maxStalledChecks-1, watchdogSubject{name: "a"}); stuck != "" {
-		t.Fatalf("%s is given up early", stuck)
+	if stuck := check(maxStalledChecks-1, watchdogSubject{name: "a"}); stuck != "" {
+		t.Fatalf("%s was reported too early", stuck)
 	}
-	if stuck := look(1, watchdogSubject{name: "a"}); stuck != "a" {
-		t.Fatalf("%q is given up, not a", stuck)
+	if stuck := check(1, watchdogSubject{name: "a"}); stuck != "a" {
+		t.Fatalf("got the stalled subject %q, want a", stuck)
 	}
 }

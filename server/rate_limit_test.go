@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// TestRefusalsCostNoEntry: a request beyond its limit changes nothing, so the log hears nothing of it.
-func TestRefusalsCostNoEntry(t *testing.T) {
+// TestRejectedRateLimitRequestsAreNotLogged checks that a CACHE.LIMIT request that exceeds its limit adds no log entry, since it changes
+// nothing. It also checks WRONGTYPE and refunds.
+func TestRejectedRateLimitRequestsAreNotLogged(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	c := ts.dial()
@@ -27,7 +28,7 @@ func TestRefusalsCostNoEntry(t *testing.T) {
 		}
 	}
 	if after := entries(); before == "" || after != before {
-		t.Errorf("the log ended at %s, and ends at %s", before, after)
+		t.Errorf("the last log index went from %s to %s", before, after)
 	}
 	if got := c.Do("SET", "s", "v"); got != "+OK\r\n" {
 		t.Error(got)

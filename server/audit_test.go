@@ -12,7 +12,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestAudit: who did what is written down, without values and passwords.
+// TestAudit checks that the audit log records logins and the configured commands with their user, keys and outcome, but no values or
+// passwords, and that it is reopened after rotation.
 func TestAudit(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "audit.log")
@@ -24,7 +25,7 @@ func TestAudit(t *testing.T) {
 			return nil
 		}
 		for line := range strings.Lines(string(text)) {
-			if !strings.HasSuffix(line, "\n") { // it is being written
+			if !strings.HasSuffix(line, "\n") { // the line is still being written
 				break
 			}
 			var r audit.Record
@@ -50,7 +51,7 @@ func TestAudit(t *testing.T) {
 		"login default [] [] refused", "login default [] [] done", "command default get [k] [] done", "command default get [l] [] failed",
 		"command default config|set [] [maxmemory] under way", "command default acl|setuser [] [ada] under way", "command default flushall [] [] under way",
 	}
-	servertest.Eventually(t, "all is written down", func() bool { return len(read()) >= len(want) })
+	servertest.Eventually(t, "all records are written", func() bool { return len(read()) >= len(want) })
 	got := read()
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -62,7 +63,7 @@ func TestAudit(t *testing.T) {
 	if err := os.Rename(file, file+".1"); err != nil {
 		t.Fatal(err)
 	}
-	servertest.Eventually(t, "the file is made anew", func() bool {
+	servertest.Eventually(t, "the file is recreated", func() bool {
 		c.Do("GET", "k")
 		return len(read()) > 0
 	})

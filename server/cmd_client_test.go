@@ -12,12 +12,12 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// lineForm is a line of CLIENT LIST: Redis 7.0's fields in its order, and later ones.
+// lineForm matches a line of CLIENT LIST: the fields of Redis 7.0 in their order, and later ones.
 var lineForm = regexp.MustCompile(`^id=\d+ addr=\S+ laddr=\S+ fd=\d+ name=\S* age=\d+ idle=\d+ flags=\w+ db=\d+ sub=0 psub=0 ssub=0 multi=-1 watch=0 ` +
 	`qbuf=\d+ qbuf-free=\d+ argv-mem=\d+ multi-mem=0 rbs=\d+ rbp=\d+ obl=\d+ oll=\d+ omem=\d+ tot-mem=\d+ events=\w+ cmd=\S+ user=default redir=-1 ` +
 	`resp=[23] lib-name=\S* lib-ver=\S* tot-net-in=\d+ tot-net-out=\d+ tot-cmds=\d+$`)
 
-// clientLines are the lines of CLIENT LIST or INFO.
+// clientLines returns the lines of a reply to CLIENT LIST or CLIENT INFO, and checks their format.
 func clientLines(t *testing.T, reply string) []string {
 	t.Helper()
 	_, text, _ := strings.Cut(reply, "\r\n")
@@ -28,13 +28,15 @@ func clientLines(t *testing.T, reply string) []string {
 	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
 	for _, l := range lines {
 		if !lineForm.MatchString(l) {
-			t.Errorf("foreign line %q", l)
+			t.Errorf("malformed line %q", l)
 		}
 	}
 	return lines
 }
 
-func TestClientListAsksAllLoops(t *testing.T) {
+// TestClientListCoversAllEventLoops checks that CLIENT LIST shows the clients of all event loops in order of age, and
+// filters them by ID and type.
+func TestClientListCoversAllEventLoops(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 3")
 	var clients []*servertest.Client
@@ -70,7 +72,9 @@ func TestClientListAsksAllLoops(t *testing.T) {
 	}
 }
 
-func TestClientInfoTellsWhatIsSet(t *testing.T) {
+// TestClientInfoShowsConnectionSettings checks that CLIENT INFO shows the name, flags, database, protocol and library that a client has
+// set, and that RESET clears all but the library.
+func TestClientInfoShowsConnectionSettings(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
 	c.Do("HELLO", "3", "SETNAME", "bob")
@@ -101,8 +105,8 @@ func TestClientInfoTellsWhatIsSet(t *testing.T) {
 	}
 }
 
-// TestClientListFlagsAreRedis compares what clients that track are listed with.
-func TestClientListFlagsAreRedis(t *testing.T) {
+// TestClientListFlagsMatchRedis checks that tracking clients have the same flags in CLIENT INFO as in redis-server.
+func TestClientListFlagsMatchRedis(t *testing.T) {
 	t.Parallel()
 	theirs, port := startRedis(t), servertest.FreePort(t)
 	ours := start(t, "bind 127.0.0.1", fmt.Sprint("port ", port))
@@ -124,7 +128,7 @@ func TestClientListFlagsAreRedis(t *testing.T) {
 	}
 }
 
-// TestClientListCounts compares what a client has sent and received, and watches.
+// TestClientListCounts checks that CLIENT INFO reports a client's watched keys, commands, and bytes sent and received.
 func TestClientListCounts(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
@@ -140,10 +144,12 @@ func TestClientListCounts(t *testing.T) {
 	}
 	received := len("+OK\r\n+OK\r\n") + len(line)
 	if line = c.Do("CLIENT", "INFO"); !strings.Contains(line, fmt.Sprintf(" tot-net-out=%d ", received)) {
-		t.Errorf("%d bytes were received, and it says %q", received, line)
+		t.Errorf("%d bytes were received, but CLIENT INFO is %q", received, line)
 	}
 }
 
+// TestClientKill checks that CLIENT KILL closes exactly the connections that match its filters: ID, TYPE, USER, MAXAGE,
+// ADDR, LADDR and SKIPME.
 func TestClientKill(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 3")
@@ -170,7 +176,7 @@ func TestClientKill(t *testing.T) {
 	old := ts.dial()
 	old.Must("PING", "+PONG\r\n")
 	id = idOf(old)
-	servertest.Eventually(t, "it has been there for seconds", func() bool {
+	servertest.Eventually(t, "the client is four seconds old", func() bool {
 		_, age, _ := strings.Cut(c.Do("CLIENT", "LIST", "ID", id), " age=")
 		age, _, _ = strings.Cut(age, " ")
 		n, err := strconv.Atoi(age)
@@ -180,7 +186,7 @@ func TestClientKill(t *testing.T) {
 	young := ts.dial()
 	young.Must("PING", "+PONG\r\n")
 	if killed := c.Do("CLIENT", "KILL", "MAXAGE", "4"); killed == ":2\r\n" && time.Since(dialled) >= 4*time.Second {
-		young.WantEnd() // the machine has stood still, and it was old enough too
+		young.WantEnd() // the machine stalled, so this client was old enough too
 		young = ts.dial()
 	} else if killed != ":1\r\n" {
 		t.Fatalf("CLIENT KILL MAXAGE 4: %q", killed)
@@ -212,14 +218,14 @@ func TestClientKill(t *testing.T) {
 	last.WantEnd()
 }
 
-// TestNoTouch looks at idle times, which a read resets and a read of such a client does not.
+// TestNoTouch checks that reads by a client with CLIENT NO-TOUCH do not reset a key's idle time, although its TOUCH does.
 func TestNoTouch(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	c := ts.dial()
 	keys := ts.host.Node.Sole().Engine.Keys()
 	idle := func() bool {
-		keys.SetRecencyClock(uint32(1 << 31)) // far away from now: what is touched is idle for 0 s no more
+		keys.SetRecencyClock(uint32(1 << 31)) // far from the current time, so that an untouched key is no longer idle for 0 s
 		return c.Do("OBJECT", "IDLETIME", "a") != ":0\r\n"
 	}
 	c.Must("SET a 1", "+OK\r\n")
@@ -230,16 +236,17 @@ func TestNoTouch(t *testing.T) {
 	c.Want("+OK\r\n")
 	c.Want(servertest.Bulk("1"))
 	if !idle() {
-		t.Error("a read that should not has counted as a use")
+		t.Error("a read with NO-TOUCH reset the idle time")
 	}
-	servertest.Eventually(t, "TOUCH counts as a use", func() bool { // the server sets the clock, too, once a second
+	servertest.Eventually(t, "TOUCH resets the idle time", func() bool { // the server sets the clock, too, once a second
 		keys.SetRecencyClock(uint32(1 << 31))
 		c.Must("TOUCH a", ":1\r\n")
 		return !idle()
 	})
 }
 
-// TestPause has writes wait, then everything, until the pause is over or ended.
+// TestPause checks that CLIENT PAUSE WRITE blocks writes, but not reads and read-only scripts, until CLIENT UNPAUSE, that the longer of
+// two pauses applies, and that a pause ends by its timeout.
 func TestPause(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 2")
@@ -251,7 +258,7 @@ func TestPause(t *testing.T) {
 	other.Send(servertest.Line("GET a") + servertest.Line("INCR a") + servertest.Line("GET a"))
 	other.Want("$-1\r\n")
 	c.Send(servertest.Encode("EVAL", "#!lua flags=no-writes\nreturn redis.call('get', KEYS[1])", "1", "a") + servertest.Encode("EVAL_RO", "return 1", "0"))
-	c.Want("$-1\r\n") // scripts that promise to write nothing
+	c.Want("$-1\r\n") // scripts that are declared read-only
 	c.Want(":1\r\n")
 	third.Send(servertest.Line("INCR b"))
 	ts.waitsFor("pause", 2)
@@ -259,7 +266,7 @@ func TestPause(t *testing.T) {
 	if list := c.Do("CLIENT", "LIST"); strings.Count(list, "flags=bU") != 2 {
 		t.Errorf("CLIENT LIST has\n%s", list)
 	}
-	if err := third.Close(); err != nil { // one that waits goes away
+	if err := third.Close(); err != nil { // a paused client disconnects
 		t.Fatal(err)
 	}
 	c.Must("CLIENT UNPAUSE", "+OK\r\n")
@@ -268,18 +275,18 @@ func TestPause(t *testing.T) {
 	c.Must("INCR a", ":2\r\n")
 
 	c.Must("CLIENT PAUSE 100000 WRITE", "+OK\r\n")
-	c.Must("CLIENT PAUSE 50 WRITE", "+OK\r\n") // the longer one counts
+	c.Must("CLIENT PAUSE 50 WRITE", "+OK\r\n") // the longer pause applies
 	c.Send(servertest.Line("INCR a"))
 	ts.waitsFor("pause", 1)
 	other.Must("CLIENT UNPAUSE", "+OK\r\n")
 	c.Want(":3\r\n")
 
 	c.Must("CLIENT PAUSE 5 ALL", "+OK\r\n")
-	other.Must("GET a", servertest.Bulk("3")) // once it is over
+	other.Must("GET a", servertest.Bulk("3")) // after the pause
 	c.Must("INCR a", ":4\r\n")
 }
 
-// TestStopWhilePaused: nobody waits for the end of a pause when the server ends.
+// TestStopWhilePaused checks that shutdown does not wait for the end of a CLIENT PAUSE.
 func TestStopWhilePaused(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -288,4 +295,23 @@ func TestStopWhilePaused(t *testing.T) {
 	c.Send(servertest.Line("SET a 1"))
 	ts.waitsFor("pause", 1)
 	ts.end(true)
+}
+
+// TestWritePauseLetsReadOnlyScriptsPass checks that during CLIENT PAUSE WRITE, a transaction with only read-only scripts and functions
+// runs, while one with an ordinary script waits.
+func TestWritePauseLetsReadOnlyScriptsPass(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "io-threads 1")
+	c, admin := ts.dial(), ts.dial()
+	c.Do("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function{function_name='two', callback=function() return 2 end, flags={'no-writes'}}")
+	writer := ts.dial()
+	writer.Send(servertest.Line("MULTI") + servertest.Encode("EVAL", "return 3", "0"))
+	wantInOrder(writer, "+OK\r\n", "+QUEUED\r\n")
+	admin.Must("CLIENT PAUSE 600000 WRITE", "+OK\r\n")
+	c.Send(servertest.Line("MULTI") + servertest.Encode("EVAL", "#!lua flags=no-writes\nreturn 1", "0") + servertest.Pipeline("FCALL two 0\nEXEC"))
+	wantInOrder(c, "+OK\r\n", "+QUEUED\r\n", "+QUEUED\r\n", "*2\r\n:1\r\n:2\r\n")
+	writer.Send(servertest.Line("EXEC"))
+	ts.waitsFor("pause", 1)
+	admin.Must("CLIENT UNPAUSE", "+OK\r\n")
+	writer.Want("*1\r\n:3\r\n")
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// infoFields are INFO's lines by name.
+// infoFields returns the fields of an INFO reply by name.
 func infoFields(reply string) map[string]string {
 	fields := map[string]string{}
 	for l := range strings.Lines(reply) {
@@ -21,7 +21,7 @@ func infoFields(reply string) map[string]string {
 	return fields
 }
 
-// infoHeads are INFO's sections, in order.
+// infoHeads returns the section names of an INFO reply, in order.
 func infoHeads(reply string) (heads []string) {
 	for l := range strings.Lines(reply) {
 		if head, ok := strings.CutPrefix(strings.TrimSpace(l), "# "); ok {
@@ -42,11 +42,11 @@ var newer = strings.Fields(`
 	instantaneous_eventloop_duration_usec acl_access_denied_auth acl_access_denied_cmd acl_access_denied_key acl_access_denied_channel
 	acl_access_denied_db acl_access_denied_tls_cert`)
 
-// ofOurOwn are fields without Redis's or our prefix.
+// ofOurOwn are Larder's fields that lack the prefix larder_.
 var ofOurOwn = strings.Fields("go_version backup_log_behind_seconds backup_log_last_error backup_last_ok_age backup_last_error backup_late backup_in_progress standby_of standby_age_seconds standby_late_seconds standby_last_error")
 
-// TestInfoIsRedis compares the names of fields, section by section.
-func TestInfoIsRedis(t *testing.T) {
+// TestInfoFieldsMatchRedis checks that INFO has the sections and fields of redis-server, and only known additions.
+func TestInfoFieldsMatchRedis(t *testing.T) {
 	t.Parallel()
 	a, b := startRedis(t, "--appendonly", "yes").dial(), start(t).dial()
 	for _, c := range []*servertest.Client{a, b} {
@@ -77,7 +77,7 @@ func TestInfoIsRedis(t *testing.T) {
 	}
 }
 
-// isStat says whether a field is about a command: who has called which differs.
+// isStat reports whether a field is a per-command statistic. These differ with the commands that each server has run.
 func isStat(name string) bool {
 	return strings.HasPrefix(name, "cmdstat_") || strings.HasPrefix(name, "latency_percentiles_usec_")
 }
@@ -97,6 +97,7 @@ func difference(theirs, ours map[string]string) (missing, extra []string) {
 	return missing, extra
 }
 
+// TestInfoCounts checks that INFO counts hits, misses, connections, errors, keys and calls exactly, across event loops.
 func TestInfoCounts(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "enable-debug-command yes", "io-threads 2")
@@ -106,7 +107,7 @@ func TestInfoCounts(t *testing.T) {
 	other.Must("GET a", servertest.Bulk("1"))
 	c.Must("GET a", servertest.Bulk("1"))
 	c.Must("GET none", "$-1\r\n")
-	c.Send(servertest.Line("SET c 1") + servertest.Line("GET none") + servertest.Line("GET c")) // reads that ride after a write
+	c.Send(servertest.Line("SET c 1") + servertest.Line("GET none") + servertest.Line("GET c")) // reads in the batch of a write
 	c.Want("+OK\r\n")
 	c.Want("$-1\r\n")
 	c.Want(servertest.Bulk("1"))
@@ -143,7 +144,7 @@ func TestInfoCounts(t *testing.T) {
 	}
 }
 
-// splitStat divides a line of commandstats into how many calls there were and how long they took.
+// splitStat splits a line of commandstats into its counts and its durations.
 func splitStat(line string) (calls string, durations []string) {
 	var counts []string
 	for field := range strings.SplitSeq(line, ",") {
@@ -156,7 +157,7 @@ func splitStat(line string) (calls string, durations []string) {
 	return strings.Join(counts, ","), durations
 }
 
-// TestExpiredKeysAreCounted has keys go actively, and by a read.
+// TestExpiredKeysAreCounted checks that expired_keys counts keys that are deleted by active expiry and by a read.
 func TestExpiredKeysAreCounted(t *testing.T) {
 	t.Parallel()
 	c := start(t, "enable-debug-command yes").dial()
@@ -166,5 +167,5 @@ func TestExpiredKeysAreCounted(t *testing.T) {
 	c.Must("DEBUG SET-ACTIVE-EXPIRE 0", "+OK\r\n")
 	c.Must("SET a 1 PX 1", "+OK\r\n")
 	servertest.Eventually(t, "the key is gone", func() bool { return c.Do("GET", "a") == "$-1\r\n" })
-	servertest.Eventually(t, "it is counted", func() bool { return expired() == "2" })
+	servertest.Eventually(t, "the expiry is counted", func() bool { return expired() == "2" })
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// infoNumber is a field of INFO.
+// infoNumber returns a numeric field of INFO.
 func infoNumber(t *testing.T, c *servertest.Client, section, name string) float64 {
 	t.Helper()
 	text := infoFields(c.Do("INFO", section))[name]
@@ -23,7 +23,8 @@ func infoNumber(t *testing.T, c *servertest.Client, section, name string) float6
 	return n
 }
 
-// TestInfoCountsBytes compares the counted bytes with those that a client sends and gets.
+// TestInfoCountsBytes checks that INFO's network, read, error and command totals grow by exactly a client's traffic, and that CONFIG
+// RESETSTAT clears them.
 func TestInfoCountsBytes(t *testing.T) {
 	t.Parallel()
 	c := start(t, "io-threads 2").dial()
@@ -46,19 +47,20 @@ func TestInfoCountsBytes(t *testing.T) {
 			t.Errorf("%s went from %s to %s, want %d more", name, a[name], b[name], want)
 		}
 	}
-	servertest.Eventually(t, "rates are there", func() bool {
+	servertest.Eventually(t, "the rates are reported", func() bool {
 		f := infoFields(c.Do("INFO", "stats"))
 		return f["instantaneous_input_kbps"] != "0.00" && f["instantaneous_output_kbps"] != "0.00" &&
 			f["instantaneous_eventloop_cycles_per_sec"] != "0" && f["eventloop_duration_sum"] != "0"
 	})
 	c.Must("CONFIG RESETSTAT", "+OK\r\n")
 	if n := infoNumber(t, c, "stats", "total_net_input_bytes"); n > 100 {
-		t.Errorf("after RESETSTAT %v bytes came in", n)
+		t.Errorf("%v input bytes after RESETSTAT", n)
 	}
 }
 
-// TestInfoKnowsClients has clients that wait, are subscribed, have sent half a command, or a wrong password.
-func TestInfoKnowsClients(t *testing.T) {
+// TestInfoReportsClientStates checks that INFO reflects blocked and subscribed clients, a partly received command, failed logins and the
+// clients' memory.
+func TestInfoReportsClientStates(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 2", "requirepass secret")
 	login := func() *servertest.Client {
@@ -68,7 +70,7 @@ func TestInfoKnowsClients(t *testing.T) {
 	}
 	c, half, waits, a, b := login(), login(), login(), login(), login()
 	if c.Do("AUTH", "wrong") == "+OK\r\n" || c.Do("AUTH", "nobody", "secret") == "+OK\r\n" {
-		t.Error("a wrong password is right")
+		t.Error("a wrong password was accepted")
 	}
 	half.Send("*2\r\n$3\r\nGET\r\n$1000\r\n" + strings.Repeat("x", 700))
 	waits.Send(servertest.Line("WAIT 1 0"))
@@ -76,7 +78,7 @@ func TestInfoKnowsClients(t *testing.T) {
 		s.Do("SUBSCRIBE", "+switch-master")
 	}
 	b.Do("PSUBSCRIBE", "+*")
-	servertest.Eventually(t, "one waits, and one has sent half a command", func() bool {
+	servertest.Eventually(t, "one client is blocked, and one has sent half a command", func() bool {
 		f := infoFields(c.Do("INFO", "clients"))
 		buffer, err := strconv.Atoi(f["client_recent_max_input_buffer"])
 		return err == nil && buffer >= 700 && f["blocked_clients"] == "1" && f["clients_in_timeout_table"] == "0"
@@ -90,15 +92,15 @@ func TestInfoKnowsClients(t *testing.T) {
 		}
 	}
 	if n := infoNumber(t, c, "memory", "used_memory_startup"); n <= 0 {
-		t.Errorf("the server began with %v bytes", n)
+		t.Errorf("used_memory_startup is %v", n)
 	}
 	if n := infoNumber(t, c, "memory", "mem_clients_normal"); n < 5*500 {
-		t.Errorf("five clients take up %v bytes", n)
+		t.Errorf("five clients use only %v bytes", n)
 	}
 }
 
-// TestInfoKnowsDeadlines looks at the average time to live, and at what FLUSHALL frees.
-func TestInfoKnowsDeadlines(t *testing.T) {
+// TestInfoReportsAverageTTLAndFreedKeys checks that INFO reports the average TTL of a database, and counts the keys that FLUSHALL frees.
+func TestInfoReportsAverageTTLAndFreedKeys(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
 	c.Must("SET none 1", "+OK\r\n")
@@ -106,7 +108,7 @@ func TestInfoKnowsDeadlines(t *testing.T) {
 		c.Must(fmt.Sprintf("SET k%d 1 EX %d000", i, i), "+OK\r\n")
 	}
 	ttl := regexp.MustCompile(`db0:keys=10,expires=9,avg_ttl=(\d+)`)
-	servertest.Eventually(t, "the average of all is there", func() bool {
+	servertest.Eventually(t, "avg_ttl is the average of all TTLs", func() bool {
 		found := ttl.FindStringSubmatch(c.Do("INFO", "keyspace"))
 		if found == nil {
 			return false
@@ -120,7 +122,9 @@ func TestInfoKnowsDeadlines(t *testing.T) {
 	})
 }
 
-func TestInfoKnowsReplication(t *testing.T) {
+// TestInfoReportsReplicationTraffic checks that every node of a cluster reports replication bytes, cluster connections and the
+// replicated keys in INFO.
+func TestInfoReportsReplicationTraffic(t *testing.T) {
 	t.Parallel()
 	list := startThree(t)
 	if got := follow(t, list, "SET a 1 EX 1000"); got != "+OK\r\n" {
@@ -128,7 +132,7 @@ func TestInfoKnowsReplication(t *testing.T) {
 	}
 	for i, ts := range list {
 		c := ts.dial()
-		servertest.Eventually(t, fmt.Sprintf("node %d knows what is replicated", i), func() bool {
+		servertest.Eventually(t, fmt.Sprintf("node %d reports replication", i), func() bool {
 			f := infoFields(c.Do("INFO", "everything"))
 			return f["total_net_repl_input_bytes"] > "0" && f["total_net_repl_output_bytes"] > "0" && f["cluster_connections"] > "0" &&
 				strings.HasPrefix(f["db0"], "keys=") && !strings.Contains(f["db0"], "avg_ttl=0,")
@@ -136,8 +140,9 @@ func TestInfoKnowsReplication(t *testing.T) {
 	}
 }
 
-// TestFollowerKnowsItsLeadersSilence takes both others away from a follower.
-func TestFollowerKnowsItsLeadersSilence(t *testing.T) {
+// TestInfoReportsLostLeader checks that a follower reports its master link as down, and for how long, after both other
+// nodes have stopped.
+func TestInfoReportsLostLeader(t *testing.T) {
 	long.Test(t, "waits until a leader is missed")
 	t.Parallel()
 	list := startThree(t)
@@ -145,7 +150,7 @@ func TestFollowerKnowsItsLeadersSilence(t *testing.T) {
 		t.Fatal(got)
 	}
 	i := -1
-	servertest.Eventually(t, "the link of one that follows is up", func() bool {
+	servertest.Eventually(t, "a follower's master link is up", func() bool {
 		i = slices.IndexFunc(list, func(ts *testServer) bool {
 			f := infoFields(ts.dial().Do("INFO", "replication"))
 			return f["master_link_status"] == "up" && f["master_last_io_seconds_ago"] == "0"
@@ -158,13 +163,14 @@ func TestFollowerKnowsItsLeadersSilence(t *testing.T) {
 			ts.end(false)
 		}
 	}
-	servertest.Eventually(t, "the silence is counted", func() bool {
+	servertest.Eventually(t, "the link is reported as down", func() bool {
 		f := infoFields(c.Do("INFO", "replication"))
 		n, err := strconv.Atoi(f["master_link_down_since_seconds"])
 		return err == nil && n > 0 && f["master_link_status"] == "down" && f["master_last_io_seconds_ago"] == "-1"
 	})
 }
 
+// TestLatencyStats checks that INFO latencystats shows the configured percentiles per command, and nothing if latency-tracking is off.
 func TestLatencyStats(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
@@ -185,9 +191,9 @@ func TestLatencyStats(t *testing.T) {
 	}
 }
 
-// TestHitsAreThoseOfRedis has both servers count what reads look up: on the loop, after a write of the same pipeline, and in
-// a transaction.
-func TestHitsAreThoseOfRedis(t *testing.T) {
+// TestKeyspaceHitsMatchRedis checks that many commands change keyspace_hits and keyspace_misses as in redis-server: alone, pipelined
+// after a write, and in a transaction.
+func TestKeyspaceHitsMatchRedis(t *testing.T) {
 	t.Parallel()
 	reads := strings.Fields(`GET,s GET,none STRLEN,s STRLEN,none GETRANGE,s,0,1 GETRANGE,none,0,1 MGET,s,none,s2 MGET,none,none2 EXISTS,s,none
 		TYPE,s TYPE,none TTL,s TTL,none HGET,h,f HGET,h,no HGET,none,f HGETALL,h HGETALL,none HMGET,h,f,no HEXISTS,h,no HLEN,none
@@ -211,7 +217,7 @@ func TestHitsAreThoseOfRedis(t *testing.T) {
 			switch how {
 			case "alone":
 				c.Do(args...)
-			case "behind a write":
+			case "after a write":
 				c.Send(servertest.Encode("SET", "other", "v") + servertest.Encode(args...))
 				c.Reply()
 				c.Reply()
@@ -224,7 +230,7 @@ func TestHitsAreThoseOfRedis(t *testing.T) {
 			after := counted(c)
 			return [2]float64{after[0] - before[0], after[1] - before[1]}
 		}
-		for _, how := range []string{"alone", "behind a write", "in a transaction"} {
+		for _, how := range []string{"alone", "after a write", "in a transaction"} {
 			if theirs, ours := more(a, how), more(b, how); theirs != ours {
 				t.Errorf("%s, %s: hits and misses are %v, in Redis %v", read, how, ours, theirs)
 			}
@@ -232,7 +238,8 @@ func TestHitsAreThoseOfRedis(t *testing.T) {
 	}
 }
 
-// TestErrorCodesInInfo: a code that a script makes up is one word of a line, as redis-server writes it, and no line of its own.
+// TestErrorCodesInInfo checks that an error code that a script invents is sanitized in INFO errorstats, as in redis-server, so that it
+// cannot add lines or fields.
 func TestErrorCodesInInfo(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()

@@ -13,7 +13,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestEmptyTransactionKeepsItsPlace sends in one packet what the log answers and what the session answers by itself.
+// TestEmptyTransactionKeepsItsPlace checks that the reply to an empty transaction, which the session produces itself, follows the reply
+// to an earlier pipelined write, on a single node and a follower.
 func TestEmptyTransactionKeepsItsPlace(t *testing.T) {
 	t.Parallel()
 	_, follower := startPair(t)
@@ -46,7 +47,7 @@ LCS a b
 FLUSHDB
 `
 
-// answeredBySession are commands that a session answers by itself, or that all event loops do together.
+// answeredBySession are commands that a session answers itself, or that involve all event loops.
 const answeredBySession = `
 PING
 PING hello
@@ -125,8 +126,7 @@ SHUTDOWN ABORT
 FAILOVER ABORT
 `
 
-// answeredAlone are commands that Larder refuses inside of a transaction, or that would leave a hole in its reply: nobody could tell
-// where the next part begins.
+// answeredAlone are commands that Larder refuses inside a transaction, or that would leave a gap in EXEC's reply.
 const answeredAlone = `
 CLIENT REPLY ON
 CLIENT REPLY OFF
@@ -139,9 +139,9 @@ MIGRATE h 1 k 0 1 NOSUCH
 MIGRATE h
 `
 
-// TestRandomPipelinesAreRedis sends random commands, cut up at random, to redis-server and to Larder: all replies have to come in
-// the order of the commands, whoever answers them.
-func TestRandomPipelinesAreRedis(t *testing.T) {
+// TestRandomPipelinesMatchRedis checks that randomly fragmented pipelines of random commands and transactions get the same replies, in
+// the same order, as from redis-server, on a single node and a follower.
+func TestRandomPipelinesMatchRedis(t *testing.T) {
 	t.Parallel()
 	theirs := startRedis(t)
 	t.Run("alone", func(t *testing.T) {
@@ -177,7 +177,7 @@ func comparePipelines(t *testing.T, theirs *redis, ours *testServer, seed uint64
 	}
 }
 
-// randomPipeline is a conversation that ends with QUIT.
+// randomPipeline returns random commands that end with QUIT.
 func randomPipeline(random *rand.Rand) []string {
 	later := strings.Split(strings.TrimSpace(answeredLater), "\n")
 	bySession := strings.Split(strings.TrimSpace(answeredBySession), "\n")
@@ -197,7 +197,7 @@ func randomPipeline(random *rand.Rand) []string {
 			list = append(list, "WATCH a n")
 		case dice < 71:
 			list = append(list, "DISCARD", alone[random.IntN(len(alone))])
-		case dice < 72: // elsewhere the lines would come between the replies
+		case dice < 72: // outside a transaction, MONITOR's lines would interleave with the replies
 			list = append(list, "MULTI", "MONITOR", "EXEC")
 		default:
 			list = append(list, bySession[random.IntN(len(bySession))])
@@ -206,8 +206,7 @@ func randomPipeline(random *rand.Rand) []string {
 	return append(list, "DISCARD", "CLIENT REPLY ON", "ECHO end", "QUIT", "ECHO unheard")
 }
 
-// converse sends text in pieces and returns the replies, up to the end of the connection, which is reset where the server had not
-// read all.
+// converse sends text in pieces, and returns the replies until the connection closes. It may be reset, if the server has unread input.
 func converse(c *servertest.Client, text string, random *rand.Rand) (replies []string) {
 	pieces := rand.New(rand.NewPCG(random.Uint64(), 0))
 	sent := make(chan struct{})
@@ -220,13 +219,13 @@ func converse(c *servertest.Client, text string, random *rand.Rand) (replies []s
 		if _, err := c.In.Peek(1); err == io.EOF || errors.Is(err, syscall.ECONNRESET) {
 			return replies
 		} else if err != nil {
-			return append(replies, fmt.Sprint("the connection breaks: ", err))
+			return append(replies, fmt.Sprint("the connection failed: ", err))
 		}
 		replies = append(replies, comparable(c.Reply()))
 	}
 }
 
-// comparable leaves of replies that tell of one server's own figures only what they are about.
+// comparable reduces a reply that is specific to one server, such as INFO, to a marker of its kind.
 func comparable(reply string) string {
 	for _, about := range []string{"redis_version:", " laddr=", "Subcommands are:", "modules", "summary"} {
 		if strings.Contains(reply, about) {

@@ -63,6 +63,7 @@ XTRIM x MAXLEN 0
 EVAL redis.call('SADD','e',1,2,3)redis.call('SET','f',1) 0
 FLUSHDB`
 
+// TestChangesAreCountedAsInRedis checks that write commands increase rdb_changes_since_last_save by the same amounts as in redis-server.
 func TestChangesAreCountedAsInRedis(t *testing.T) {
 	t.Parallel()
 	ours, theirs := start(t).dial(), redistest.Start(t).Dial()
@@ -78,6 +79,7 @@ func TestChangesAreCountedAsInRedis(t *testing.T) {
 	}
 }
 
+// TestBlockingKeysOnNoKey checks that total_blocking_keys_on_nokey counts only the keys on which XREADGROUP blocks.
 func TestBlockingKeysOnNoKey(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -92,51 +94,8 @@ func TestBlockingKeysOnNoKey(t *testing.T) {
 	}
 }
 
-func TestWritePauseLetsReadOnlyScriptsPass(t *testing.T) {
-	t.Parallel()
-	ts := start(t, "io-threads 1")
-	c, admin := ts.dial(), ts.dial()
-	c.Do("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function{function_name='two', callback=function() return 2 end, flags={'no-writes'}}")
-	writer := ts.dial()
-	writer.Send(servertest.Line("MULTI") + servertest.Encode("EVAL", "return 3", "0"))
-	wantInOrder(writer, "+OK\r\n", "+QUEUED\r\n")
-	admin.Must("CLIENT PAUSE 600000 WRITE", "+OK\r\n")
-	c.Send(servertest.Line("MULTI") + servertest.Encode("EVAL", "#!lua flags=no-writes\nreturn 1", "0") + servertest.Pipeline("FCALL two 0\nEXEC"))
-	wantInOrder(c, "+OK\r\n", "+QUEUED\r\n", "+QUEUED\r\n", "*2\r\n:1\r\n:2\r\n")
-	writer.Send(servertest.Line("EXEC"))
-	ts.waitsFor("pause", 1)
-	admin.Must("CLIENT UNPAUSE", "+OK\r\n")
-	writer.Want("*1\r\n:3\r\n")
-}
-
-func TestReplyPrecedesOwnInvalidations(t *testing.T) {
-	t.Parallel()
-	ts := start(t, "io-threads 1")
-	other := ts.dial()
-	const invalidated = ">2\r\n$10\r\ninvalidate\r\n*1\r\n$3\r\ndst\r\n"
-	for _, mode := range []string{"ON", "ON BCAST PREFIX dst", "ON NOLOOP"} {
-		for _, feed := range []string{"", "RPUSH src v", "EVAL redis.call('RPUSH','src','v') 0"} {
-			c := ts.dial()
-			c.Do("HELLO", "3")
-			c.Must("CLIENT TRACKING "+mode, "+OK\r\n")
-			c.Do("LLEN", "dst")
-			if feed == "" {
-				other.Must("RPUSH src v", ":1\r\n")
-			}
-			c.Send(servertest.Line("BLMOVE src dst LEFT LEFT 0"))
-			if feed != "" {
-				ts.waitsFor("keys", 1)
-				other.Do(strings.Fields(feed)...)
-			}
-			c.Want(servertest.Bulk("v"))
-			if mode != "ON NOLOOP" {
-				c.Want(invalidated)
-			}
-			c.Must("QUIT", "+OK\r\n")
-		}
-	}
-}
-
+// TestFragmentationRatioOfAnIdleNode checks that an idle node reports a memory fragmentation ratio between 1 and the usual alert
+// threshold of 1.5.
 func TestFragmentationRatioOfAnIdleNode(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()

@@ -5,6 +5,8 @@ import (
 	"testing"
 )
 
+// TestScriptBudgetDirectives checks that script-max-steps and script-max-memory stop a script with an error that names the directive,
+// and that raising them at run time lets it finish.
 func TestScriptBudgetDirectives(t *testing.T) {
 	t.Parallel()
 	c := start(t, "script-max-steps 1000000", "script-max-memory 2mb").dial()
@@ -34,25 +36,4 @@ func TestScriptBudgetDirectives(t *testing.T) {
 		}
 	}
 	wantStop("script-max-memory", "EVAL", "local m = ('x'):rep(1000) for i = 1, 1e4 do redis.call('PUBLISH', 'c', m) end", "0")
-}
-
-func TestSmallDifferencesFromRedis8(t *testing.T) {
-	t.Parallel()
-	c := start(t).dial()
-	c.Must("EVAL return{redis.call('WAIT',1,0),redis.call('WAITAOF',0,1,0)} 0", "*2\r\n:0\r\n*2\r\n:0\r\n:0\r\n")
-	c.Must("FUNCTION flush x y", "-ERR unknown subcommand or wrong number of arguments for 'flush'. Try FUNCTION HELP.\r\n")
-	c.Must("XREADGROUP GROUP g c COUNT 1 STREAMS s",
-		"-ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be specified.\r\n")
-	if got, want := c.Do("COMMAND", "GETKEYS", "MIGRATE", "h", "1", "", "0", "1", "KEYS", "a", "b"), "*2\r\n$1\r\na\r\n$1\r\nb\r\n"; got != want {
-		t.Errorf("keys of MIGRATE: %q, want %q", got, want)
-	}
-	c.Do("HELLO", "3")
-	c.Do("SUBSCRIBE", "news")
-	const message = ">3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1\r\nx\r\n"
-	c.Must("PUBLISH news x", ":1\r\n")
-	c.Want(message)
-	c.Send("SET k v\r\nPUBLISH news x\r\n") // the second command waits for the first
-	for _, want := range []string{"+OK\r\n", ":1\r\n", message} {
-		c.Want(want)
-	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// seenScripts call commands that are done, fail, and are refused.
+// seenScripts call commands that succeed, fail or are rejected.
 var seenScripts = [][]string{
 	{"EVAL", "redis.call('SET','a',1) redis.pcall('GET') redis.pcall('nosuch') redis.pcall('LPUSH','a',1) redis.call('PUBLISH','x','y') return redis.call('get','a')", "0"},
 	{"EVAL", "return redis.call('LPUSH','a',1)", "0"},
@@ -26,11 +26,11 @@ var seenScripts = [][]string{
 
 var statLine = regexp.MustCompile(`(?m)^(cmdstat_\S+?:calls=\d+),\S*(,rejected_calls=\d+,failed_calls=\d+)|^errorstat_\S+`)
 
-// TestScriptCallsAreSeen compares what INFO, SLOWLOG and MONITOR have of commands that scripts call, on a node alone and on one that hands its
-// clients' commands on, with redis-server.
+// TestScriptCallsAreSeen checks that the commands that scripts call appear in INFO's command and error statistics, the slow log and
+// MONITOR as they do in redis-server.
 func TestScriptCallsAreSeen(t *testing.T) {
 	t.Parallel()
-	look := func(dial func() *servertest.Client) (stats, slow, lines []string) {
+	observe := func(dial func() *servertest.Client) (stats, slow, lines []string) {
 		monitor, c, admin := dial(), dial(), dial()
 		admin.Must("FLUSHALL", "+OK\r\n")
 		admin.Must("CONFIG SET slowlog-log-slower-than 0", "+OK\r\n")
@@ -58,8 +58,8 @@ func TestScriptCallsAreSeen(t *testing.T) {
 		}
 		return stats, slow, lines
 	}
-	stats, slow, lines := look(startRedis(t).dial)
-	ours, ourSlow, ourLines := look(start(t).dial)
+	stats, slow, lines := observe(startRedis(t).dial)
+	ours, ourSlow, ourLines := observe(start(t).dial)
 	if !slices.Equal(ours, stats) {
 		t.Errorf("INFO:\n ours   %q\n theirs %q", ours, stats)
 	}
@@ -71,7 +71,8 @@ func TestScriptCallsAreSeen(t *testing.T) {
 	}
 }
 
-// TestRenamedCommandsInScripts: rename-command counts for scripts and functions, too.
+// TestRenamedCommandsInScripts checks that rename-command also applies to calls from scripts and functions, and to their ACL checks, as
+// in redis-server.
 func TestRenamedCommandsInScripts(t *testing.T) {
 	t.Parallel()
 	theirs := startRedis(t, "--rename-command", "FLUSHALL", "", "--rename-command", "SET", "PUT").dial()
@@ -96,7 +97,8 @@ func TestRenamedCommandsInScripts(t *testing.T) {
 	}
 }
 
-// TestDebuggedScriptsDoNotRun: redis-cli --ldb does not look at the answer to SCRIPT DEBUG.
+// TestDebuggedScriptsDoNotRun checks that after SCRIPT DEBUG YES, a script fails and the connection closes without any effect. redis-cli
+// --ldb ignores the reply to SCRIPT DEBUG, and its user expects changes to be discarded.
 func TestDebuggedScriptsDoNotRun(t *testing.T) {
 	t.Parallel()
 	ours, theirs := start(t), startRedis(t)
@@ -109,7 +111,7 @@ func TestDebuggedScriptsDoNotRun(t *testing.T) {
 		}
 		return ended + failure[:5]
 	}
-	// Theirs cannot begin where the script does not compile.
+	// redis-server ends the session in the same way if the script does not compile.
 	if got, want := run(ours.dial(), "return redis.call('SET','a',1)"), run(theirs.dial(), "return ("); got != want {
 		t.Errorf("ours %q, theirs %q", got, want)
 	}
@@ -120,7 +122,8 @@ func TestDebuggedScriptsDoNotRun(t *testing.T) {
 	c.Must("EVAL return(1) 0", ":1\r\n")
 }
 
-// TestScriptsMayCallBlockingCommands: as in Redis 7.2, nothing comes in time.
+// TestScriptsMayCallBlockingCommands checks that a blocking command in a script returns immediately, as if it had timed
+// out, as in Redis 7.2.
 func TestScriptsMayCallBlockingCommands(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()

@@ -8,6 +8,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
+// TestScriptsCountSubscribersAsRedisDoes checks that PUBLISH and PUBSUB in scripts, functions and transactions return the same
+// subscriber counts as in redis-server.
 func TestScriptsCountSubscribersAsRedisDoes(t *testing.T) {
 	t.Parallel()
 	const body = `local c = 'ne' .. 'ws'
@@ -35,6 +37,8 @@ func TestScriptsCountSubscribersAsRedisDoes(t *testing.T) {
 	}
 }
 
+// TestScriptsNeverMissASubscriber checks that a script's PUBLISH never returns 0 for a channel with subscribers, even if there are too
+// many subscriptions to store exact counts in the log entry.
 func TestScriptsNeverMissASubscriber(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {

@@ -15,7 +15,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// scriptLines are a conversation about scripts, in quotes as redis-cli has them.
+// scriptLines is a sequence of EVAL and SCRIPT commands.
 var scriptLines = [][]string{
 	{"SCRIPT", "LOAD", "return redis.call('INCRBY',KEYS[1],ARGV[1])"},
 	{"EVALSHA", "3ad2a8f3ac9c1ff63ccea1f1ac5d1f6d1aa5d8a8", "0"},
@@ -68,7 +68,9 @@ var scriptLines = [][]string{
 	{"EVAL", "return redis.call('GET', KEYS[1])"},
 }
 
-func TestScriptsAreRedis(t *testing.T) {
+// TestScriptsMatchRedis checks that EVAL, EVALSHA and SCRIPT commands give the same replies as in redis-server, also in transactions, in
+// RESP2 and RESP3.
+func TestScriptsMatchRedis(t *testing.T) {
 	t.Parallel()
 	for _, proto := range []string{"2", "3"} {
 		theirs, ours := startRedis(t).dial(), start(t).dial()
@@ -82,7 +84,7 @@ func TestScriptsAreRedis(t *testing.T) {
 	}
 }
 
-// TestForwardedScripts runs scripts by way of a node that does not lead.
+// TestForwardedScripts checks that SCRIPT LOAD and EVALSHA work through a follower, also in a transaction.
 func TestForwardedScripts(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
@@ -105,7 +107,8 @@ func TestForwardedScripts(t *testing.T) {
 	c.Must("EXEC", "*1\r\n:0\r\n")
 }
 
-// TestScriptsOnEveryReplica runs scripts at the leader of three nodes, which draw and look at the time, and compares what all have then.
+// TestScriptsOnEveryReplica checks that scripts that use random numbers and the time leave all three replicas identical, and that
+// followers run only read-only scripts, and only after READONLY.
 func TestScriptsOnEveryReplica(t *testing.T) {
 	t.Parallel()
 	list := startThree(t, "enable-debug-command yes")
@@ -117,7 +120,7 @@ func TestScriptsOnEveryReplica(t *testing.T) {
 		redis.call('SPOP', KEYS[1], 5)
 		return redis.call('LLEN', KEYS[1] .. ':times')`
 	round := 0
-	servertest.Eventually(t, "a leader stays for a round", func() bool {
+	servertest.Eventually(t, "the leader is stable for a round", func() bool {
 		round++
 		leader, key := leaderOf(t, list, "a", "0"), fmt.Sprint("{a}set", round)
 		c := leader.dial()
@@ -138,7 +141,7 @@ func TestScriptsOnEveryReplica(t *testing.T) {
 				}
 				r.Must("READONLY", "+OK\r\n")
 				for _, call := range [][]string{{"EVAL_RO", get}, {"EVAL", "#!lua flags=no-writes\n" + get}} {
-					servertest.Eventually(t, "the replica has all", func() bool { return r.Do(call[0], call[1], "1", key) == size })
+					servertest.Eventually(t, "the replica has caught up", func() bool { return r.Do(call[0], call[1], "1", key) == size })
 				}
 				if got := r.Do("EVAL", get, "1", key); !strings.HasPrefix(got, "-MOVED ") {
 					wrong = append(wrong, "a replica runs a script that may write: "+got)
@@ -146,7 +149,7 @@ func TestScriptsOnEveryReplica(t *testing.T) {
 			}
 		}
 		if c.Do("SCARD", key) != size {
-			return false // another one leads
+			return false // the leader has changed
 		}
 		for _, w := range wrong {
 			t.Error(w)
@@ -157,11 +160,12 @@ func TestScriptsOnEveryReplica(t *testing.T) {
 	digests := func(ts *testServer) string { return ts.dial().Do("DEBUG", "LARDER-DIGESTS") }
 	want := digests(leader)
 	for _, ts := range list {
-		servertest.Eventually(t, "a replica has what the leader has", func() bool { return digests(ts) == want })
+		servertest.Eventually(t, "the replica has the leader's digests", func() bool { return digests(ts) == want })
 	}
 }
 
-// TestScriptKill: a script that never ends and changes nothing holds nobody up, and SCRIPT KILL ends it.
+// TestScriptKill checks that an endless read-only script does not block other clients, and ends on SCRIPT KILL or when its
+// client disconnects.
 func TestScriptKill(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -175,13 +179,14 @@ func TestScriptKill(t *testing.T) {
 	c.Send(servertest.Encode("EVAL_RO", "while true do end", "0"))
 	servertest.Eventually(t, "the script runs on a worker", func() bool { return ts.host.Running.Longest(false) != nil })
 	if conn, ok := c.Conn.(*net.TCPConn); ok {
-		_ = conn.SetLinger(0) // without this, it may still wait for the answer
+		_ = conn.SetLinger(0) // otherwise the client might seem to be waiting for the reply
 	}
 	c.Close() // a script ends with its client
 	servertest.Eventually(t, "no script runs", func() bool { return ts.host.Running.Longest(false) == nil })
 }
 
-// TestScriptsAreTriedFirst: a script that is not known is tried off the log, up to its first change, and has done everything once.
+// TestScriptsAreTriedFirst checks that an unknown script, which first runs outside the log until its first write, has its effects
+// exactly once, whether it is short or long.
 func TestScriptsAreTriedFirst(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
@@ -204,7 +209,7 @@ func TestScriptsAreTriedFirst(t *testing.T) {
 	}
 }
 
-// TestFunctionKill: functions that change nothing run beside everything else, too.
+// TestFunctionKill checks that FUNCTION KILL, but not SCRIPT KILL, ends an endless read-only function.
 func TestFunctionKill(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -227,7 +232,7 @@ func TestFunctionKill(t *testing.T) {
 	}
 }
 
-// TestScriptFlushWhileOneRuns: a script that runs is run to its end, whatever is forgotten meanwhile.
+// TestScriptFlushWhileOneRuns checks that a running script completes although SCRIPT FLUSH removes it from the cache.
 func TestScriptFlushWhileOneRuns(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -248,7 +253,7 @@ func TestScriptFlushWhileOneRuns(t *testing.T) {
 			}
 			time.Sleep(time.Millisecond)
 		}
-		<-replies // it was over before
+		<-replies // it finished too early
 		return false
 	})
 	other.Must("SCRIPT SHOW "+hash, servertest.Bulk(source))
@@ -260,22 +265,24 @@ func TestScriptFlushWhileOneRuns(t *testing.T) {
 	c.Must("GET n", servertest.Bulk(fmt.Sprint(runs)))
 }
 
-// TestScriptsOfKeysThatAreDue: clients with NO-TOUCH are answered too.
-func TestScriptsOfKeysThatAreDue(t *testing.T) {
+// TestReadOnlyScriptOnExpiredKeyWithNoTouch checks that a read-only script of a client with CLIENT NO-TOUCH gets nil for an expired key
+// that has not been deleted yet.
+func TestReadOnlyScriptOnExpiredKeyWithNoTouch(t *testing.T) {
 	t.Parallel()
 	c := start(t, "enable-debug-command yes").dial()
 	c.Must("DEBUG SET-ACTIVE-EXPIRE 0", "+OK\r\n")
 	c.Must("CLIENT NO-TOUCH ON", "+OK\r\n")
 	c.Must("SET k v PX 1", "+OK\r\n")
-	time.Sleep(20 * time.Millisecond) // its time is over
+	time.Sleep(20 * time.Millisecond) // lets the key expire
 	if got := c.Do("EVAL_RO", "return redis.call('GET', KEYS[1])", "1", "k"); got != "$-1\r\n" {
 		t.Error(got)
 	}
 }
 
-// TestScriptsLogWhereTheyRun: what a script gives to redis.log is in its server's log, and in no other's of the process.
+// TestScriptsLogWhereTheyRun checks that redis.log writes to the log of the server that runs the script, and not to that of another
+// server in the same process.
 func TestScriptsLogWhereTheyRun(t *testing.T) {
-	var said [2]strings.Builder
+	var logs [2]strings.Builder
 	var servers [2]*Server
 	for i := range servers {
 		dir := t.TempDir()
@@ -283,7 +290,7 @@ func TestScriptsLogWhereTheyRun(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if servers[i], err = Start(t.Context(), c, slog.New(slog.NewTextHandler(&said[i], nil))); err != nil {
+		if servers[i], err = Start(t.Context(), c, slog.New(slog.NewTextHandler(&logs[i], nil))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -301,7 +308,7 @@ func TestScriptsLogWhereTheyRun(t *testing.T) {
 		if err := srv.Wait(); err != nil {
 			t.Error(err)
 		}
-		if text := said[i].String(); strings.Count(text, "hello from") != 1 || !strings.Contains(text, fmt.Sprint("hello from ", i)) {
+		if text := logs[i].String(); strings.Count(text, "hello from") != 1 || !strings.Contains(text, fmt.Sprint("hello from ", i)) {
 			t.Errorf("the log of server %d:\n%s", i, text)
 		}
 	}

@@ -15,6 +15,8 @@ const spinScript = "for i = 1, tonumber(ARGV[1]) do end return redis.call('INCR'
 
 const endless = "1e15"
 
+// TestLoggedScriptsCanBeKilled checks that SCRIPT KILL and FUNCTION KILL end an endless script that runs from the log but has not
+// written yet, without any effect on the data.
 func TestLoggedScriptsCanBeKilled(t *testing.T) {
 	t.Parallel()
 	encode := servertest.Encode
@@ -47,7 +49,8 @@ func TestLoggedScriptsCanBeKilled(t *testing.T) {
 	}
 }
 
-// A script that yields still runs exactly once, and before the commands behind it.
+// TestYieldedScriptsKeepTheirPlace checks that a long script that yields still runs exactly once, before later pipelined commands, and
+// is counted once. A script cannot imitate a yield.
 func TestYieldedScriptsKeepTheirPlace(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1", "rename-command EVAL RUN")
@@ -68,6 +71,8 @@ func TestYieldedScriptsKeepTheirPlace(t *testing.T) {
 	wantInOrder(c, "+OK\r\n", "-"+command.ScriptYielded+"\r\n", servertest.Bulk("1"))
 }
 
+// TestOvertakenScriptGetsTryAgain checks that a script that unexpectedly yields, after later pipelined commands were batched with it,
+// gets TRYAGAIN without effect, and succeeds when it is repeated.
 func TestOvertakenScriptGetsTryAgain(t *testing.T) {
 	t.Parallel()
 	c := start(t, "io-threads 1").dial()
@@ -82,6 +87,7 @@ func TestOvertakenScriptGetsTryAgain(t *testing.T) {
 	wantInOrder(c, "+OK\r\n", ":1\r\n", servertest.Bulk("1"))
 }
 
+// TestWatchdogWaitsForScripts checks that the watchdog treats a running script as progress, and a stalled one not.
 func TestWatchdogWaitsForScripts(t *testing.T) {
 	w := newWatchdog(slog.New(slog.DiscardHandler), func() []watchdogSubject { return []watchdogSubject{{name: "shard 1"}} }, nil)
 	var polls uint64

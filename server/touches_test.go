@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// touches are commands of another client, after what makes the key, for a client that watches k. Most change nothing.
+// touches lists, before "=>", commands that create the key k, and after it a command that another client runs while k is watched. Most
+// change nothing.
 const touches = `
 SET k v => GETEX k PERSIST
 SET k v EX 100 => GETEX k PERSIST
@@ -85,8 +86,9 @@ XGROUP CREATE k g 0 MKSTREAM ; XADD k 1-1 f v ; XREADGROUP GROUP g c STREAMS k >
 XGROUP CREATE k g 0 MKSTREAM ; XADD k 1-1 f v ; XREADGROUP GROUP g c STREAMS k > => XAUTOCLAIM k g d 0 0
 `
 
-// TestTouchesAreRedis: what counts as a change of a watched key is what counts in redis-server.
-func TestTouchesAreRedis(t *testing.T) {
+// TestWatchConflictsMatchRedis checks that the same commands of another client abort a WATCH as in redis-server, especially writes that
+// change nothing.
+func TestWatchConflictsMatchRedis(t *testing.T) {
 	t.Parallel()
 	theirs, ours := startRedis(t), start(t)
 	a, b := theirs.dial(), ours.dial()
@@ -114,7 +116,7 @@ func TestTouchesAreRedis(t *testing.T) {
 			got[i] = c.watching.Do("EXEC")
 		}
 		if got[0] != got[1] {
-			t.Errorf("%s, then %s: EXEC says %q, redis-server's %q", setup, touch, got[1], got[0])
+			t.Errorf("%s, then %s: EXEC returned %q, and in redis-server %q", setup, touch, got[1], got[0])
 		}
 	}
 }

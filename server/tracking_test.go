@@ -158,3 +158,33 @@ func TestScriptsTrackWhatTheyRead(t *testing.T) {
 		}
 	}
 }
+
+// TestReplyPrecedesOwnInvalidations checks that a tracking client gets the reply to its BLMOVE before the invalidation that the move
+// causes, whether or not it blocked.
+func TestReplyPrecedesOwnInvalidations(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "io-threads 1")
+	other := ts.dial()
+	const invalidated = ">2\r\n$10\r\ninvalidate\r\n*1\r\n$3\r\ndst\r\n"
+	for _, mode := range []string{"ON", "ON BCAST PREFIX dst", "ON NOLOOP"} {
+		for _, feed := range []string{"", "RPUSH src v", "EVAL redis.call('RPUSH','src','v') 0"} {
+			c := ts.dial()
+			c.Do("HELLO", "3")
+			c.Must("CLIENT TRACKING "+mode, "+OK\r\n")
+			c.Do("LLEN", "dst")
+			if feed == "" {
+				other.Must("RPUSH src v", ":1\r\n")
+			}
+			c.Send(servertest.Line("BLMOVE src dst LEFT LEFT 0"))
+			if feed != "" {
+				ts.waitsFor("keys", 1)
+				other.Do(strings.Fields(feed)...)
+			}
+			c.Want(servertest.Bulk("v"))
+			if mode != "ON NOLOOP" {
+				c.Want(invalidated)
+			}
+			c.Must("QUIT", "+OK\r\n")
+		}
+	}
+}

@@ -13,10 +13,10 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// watchPolicies: with everysec several batches of a loop are in flight at a time.
+// watchPolicies are the sync policies to test. With everysec, an event loop has several batches in flight.
 var watchPolicies = []string{"appendfsync always", "appendfsync everysec"}
 
-// number reads a bulk string's number; 0 for none.
+// number returns the number in a bulk reply, or 0 for a null reply.
 func number(t testing.TB, reply string) int {
 	t.Helper()
 	if reply == "$-1\r\n" {
@@ -25,13 +25,13 @@ func number(t testing.TB, reply string) int {
 	_, text, _ := strings.Cut(reply, "\r\n")
 	n, err := strconv.Atoi(strings.TrimSpace(text))
 	if err != nil {
-		t.Errorf("no number: %q", reply)
+		t.Errorf("not a number: %q", reply)
 	}
 	return n
 }
 
-// TestWatchedCountersAreExact: many clients add to few counters by WATCH, GET, MULTI, SET, EXEC, while others write the same
-// keys in ways that do not change them or touch other keys. No addition may be lost.
+// TestWatchedCountersAreExact checks that no increment is lost when many clients update a few counters with WATCH and MULTI, while
+// others send writes that leave those counters unchanged.
 func TestWatchedCountersAreExact(t *testing.T) {
 	t.Parallel()
 	for _, policy := range watchPolicies {
@@ -45,7 +45,7 @@ func TestWatchedCountersAreExact(t *testing.T) {
 				c := ts.dial()
 				others.Go(func() {
 					for n := 0; !stop.Load(); n++ {
-						// It keeps the counters' cells busy without touching them: they exist throughout.
+						// These writes address the counters without changing them, because the counters always exist.
 						c.Send(servertest.Pipeline(fmt.Sprintf("SETNX counter%d x\nSET other%d %d\nGETEX counter%d\nMULTI\nSETNX counter%d y\nEXEC", n%counters, i, n, i%counters, n%counters)))
 						for range 6 {
 							c.Reply()
@@ -89,21 +89,21 @@ func TestWatchedCountersAreExact(t *testing.T) {
 				sum += number(t, setup.Do("GET", fmt.Sprint("counter", i)))
 			}
 			if sum != clients*additions {
-				t.Errorf("%d were added, the counters say %d", clients*additions, sum)
+				t.Errorf("%d increments succeeded, but the counters sum to %d", clients*additions, sum)
 			}
-			t.Logf("%d transactions went through, %d did not", passed.Load(), failed.Load())
+			t.Logf("%d transactions succeeded, and %d were aborted", passed.Load(), failed.Load())
 			if clients, keys := ts.host.Node.Sole().Watches.Figures(); clients != 0 || keys != 0 {
 				t.Errorf("%d clients still watch %d keys", clients, keys)
 			}
 			if n := ts.host.Node.Sole().Watches.Holding.Load(); n != 0 {
-				t.Errorf("%d transactions hold everybody else up", n)
+				t.Errorf("%d transactions still hold back proposals", n)
 			}
 		})
 	}
 }
 
-// TestTransfersKeepTheTotal: transactions move amounts between accounts, with and without WATCH, in two databases; whoever
-// looks sees the same total.
+// TestTransfersKeepTheTotal checks that readers always see the same total while transactions, with and without WATCH, move amounts
+// between accounts in two databases.
 func TestTransfersKeepTheTotal(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 4", "appendfsync everysec")
@@ -113,13 +113,13 @@ func TestTransfersKeepTheTotal(t *testing.T) {
 		setup.Must(fmt.Sprintf("SELECT %d", i%2), "+OK\r\n")
 		setup.Must(fmt.Sprintf("SET account%d %d", i, start), "+OK\r\n")
 	}
-	look := "MULTI\n"
+	readAllAccounts := "MULTI\n"
 	for i := range accounts {
-		look += fmt.Sprintf("SELECT %d\nGET account%d\n", i%2, i)
+		readAllAccounts += fmt.Sprintf("SELECT %d\nGET account%d\n", i%2, i)
 	}
-	look += "EXEC"
+	readAllAccounts += "EXEC"
 	total := func(c *servertest.Client) (sum int) {
-		c.Send(servertest.Pipeline(look))
+		c.Send(servertest.Pipeline(readAllAccounts))
 		for range 2*accounts + 1 {
 			c.Reply()
 		}
@@ -132,10 +132,10 @@ func TestTransfersKeepTheTotal(t *testing.T) {
 		return sum
 	}
 	var stop atomic.Bool
-	var lookers, movers sync.WaitGroup
+	var readers, movers sync.WaitGroup
 	for range 3 {
 		c := ts.dial()
-		lookers.Go(func() {
+		readers.Go(func() {
 			for !stop.Load() && !t.Failed() {
 				if sum := total(c); sum != accounts*start {
 					t.Errorf("the total is %d, want %d", sum, accounts*start)
@@ -149,7 +149,7 @@ func TestTransfersKeepTheTotal(t *testing.T) {
 		movers.Go(func() {
 			for range moves {
 				from, to, n := r.IntN(accounts), r.IntN(accounts), r.IntN(20)
-				if m%2 == 0 { // whatever the balances are
+				if m%2 == 0 { // without reading the balances
 					c.Send(servertest.Pipeline(fmt.Sprintf("MULTI\nSELECT %d\nDECRBY account%d %d\nSELECT %d\nINCRBY account%d %d\nEXEC", from%2, from, n, to%2, to, n)))
 					for range 5 {
 						c.Reply()
@@ -180,13 +180,14 @@ func TestTransfersKeepTheTotal(t *testing.T) {
 	}
 	movers.Wait()
 	stop.Store(true)
-	lookers.Wait()
+	readers.Wait()
 	if sum := total(setup); sum != accounts*start {
 		t.Errorf("the total is %d, want %d", sum, accounts*start)
 	}
 }
 
-// TestOverlappingTransactions: of two transactions that watch each other's keys and are sent at once, at most one goes through.
+// TestOverlappingTransactions checks that of two concurrent transactions that each write a key that the other watches, at
+// most one succeeds.
 func TestOverlappingTransactions(t *testing.T) {
 	t.Parallel()
 	for _, policy := range watchPolicies {
@@ -220,7 +221,7 @@ func TestOverlappingTransactions(t *testing.T) {
 			}
 		}
 		if both > 0 || one == 0 {
-			t.Errorf("%s: both went through %d times, one %d, none %d", policy, both, one, none)
+			t.Errorf("%s: both succeeded %d times, one %d times, and none %d times", policy, both, one, none)
 		}
 	}
 }

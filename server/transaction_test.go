@@ -10,14 +10,14 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// pair is the same conversation with redis-server and with Larder, over several connections.
+// pair runs the same commands on redis-server and Larder, over several connections.
 type pair struct {
 	t            *testing.T
 	name         string
 	theirs, ours []*servertest.Client
 }
 
-// newPair connects n clients to each server and empties it.
+// newPair connects n clients to each server, and flushes both.
 func newPair(t *testing.T, theirs *redis, ours *testServer, proto string, n int) *pair {
 	p := &pair{t: t}
 	for range n {
@@ -54,7 +54,7 @@ func (p *pair) run(script string) {
 	}
 }
 
-// transactions are conversations that have to go as with redis-server, byte by byte. Each starts without keys.
+// transactions are scripts whose replies must match redis-server's byte for byte. Each starts without keys.
 var transactions = strings.Split(strings.TrimSpace(`
 EXEC; EXEC a; DISCARD; DISCARD a; MULTI a; UNWATCH a; UNWATCH; WATCH
 MULTI; EXEC
@@ -158,7 +158,8 @@ MULTI; HSET h f 1; RPUSH l 1 2; SADD s x; ZADD z 1.5 x; HGETALL h; LRANGE l 0 -1
 SET a 1; WATCH a; DEBUG RELOAD; MULTI; PING; EXEC
 `), "\n")
 
-// TestRenamedCommandsAreLoggedByTheirNames: the log can be read whatever the configuration says.
+// TestRenamedCommandsAreLoggedByTheirNames checks that commands that were renamed by rename-command are logged under their original
+// names, so that the log can be replayed with any configuration.
 func TestRenamedCommandsAreLoggedByTheirNames(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "rename-command SET foo", "enable-debug-command yes")
@@ -171,7 +172,7 @@ func TestRenamedCommandsAreLoggedByTheirNames(t *testing.T) {
 	c.Must("MGET a b", "*2\r\n"+servertest.Bulk("1")+servertest.Bulk("2"))
 }
 
-// TestMoreArgumentsThanTheLogHolds: nothing that a client sends makes an entry that cannot be read.
+// TestMoreArgumentsThanTheLogHolds checks that a command with more arguments than a log entry can hold is rejected as a protocol error.
 func TestMoreArgumentsThanTheLogHolds(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -182,7 +183,7 @@ func TestMoreArgumentsThanTheLogHolds(t *testing.T) {
 	ts.dial().Must("PING", "+PONG\r\n")
 }
 
-// largeTransactions change large values in place, which is the shortest way through the key space.
+// largeTransactions returns scripts that change large watched values in place, which takes a separate code path.
 func largeTransactions() []string {
 	var h, l, z, s strings.Builder
 	for i := range 3000 {
@@ -218,7 +219,9 @@ func largeTransactions() []string {
 	return scripts
 }
 
-func TestTransactionsAreRedis(t *testing.T) {
+// TestTransactionsMatchRedis checks that MULTI, EXEC, DISCARD and WATCH give the same replies as in redis-server, with errors, databases
+// and concurrent writes of all types.
+func TestTransactionsMatchRedis(t *testing.T) {
 	t.Parallel()
 	theirs, ours := startRedis(t, "--enable-debug-command", "yes"), start(t, "enable-debug-command yes")
 	for _, proto := range []string{"2", "3"} {
@@ -227,7 +230,7 @@ func TestTransactionsAreRedis(t *testing.T) {
 			p.name = "RESP" + proto + ", " + script
 			p.do(0, "FLUSHALL")
 			p.run(script)
-			for i := range p.ours { // a script may have changed it
+			for i := range p.ours { // a script may have changed the protocol
 				p.theirs[i].Do("HELLO", proto)
 				p.ours[i].Do("HELLO", proto)
 			}

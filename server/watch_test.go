@@ -9,15 +9,14 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// pastDue sets the key with a short life and returns once its time has come. Nobody has touched it since.
+// pastDue sets key with a short TTL, and returns once it has expired, without accessing it.
 func pastDue(t *testing.T, c *servertest.Client, key string) {
 	t.Helper()
 	c.Must("SET "+key+" x PX 30", "+OK\r\n")
 	awaitWitness(t, c, 30)
 }
 
-// pastDueWatched is the same for a key that the watcher watches before its time comes. How long that takes is up to the
-// machine, so the key gets a longer life until it is still there after WATCH.
+// pastDueWatched is like pastDue, but watcher watches the key before it expires. On a slow machine it retries with a longer TTL.
 func pastDueWatched(t *testing.T, c, watcher *servertest.Client, key string) {
 	t.Helper()
 	for life := 30; ; life *= 2 {
@@ -31,15 +30,15 @@ func pastDueWatched(t *testing.T, c, watcher *servertest.Client, key string) {
 	}
 }
 
-// awaitWitness returns once a key that is set now with this life, in milliseconds, has ended.
+// awaitWitness sets a key with a TTL of life milliseconds, and returns once that key has expired.
 func awaitWitness(t *testing.T, c *servertest.Client, life int) {
 	t.Helper()
 	c.Must(fmt.Sprintf("SET witness x PX %d", life), "+OK\r\n")
-	servertest.Eventually(t, "the witness's time comes", func() bool { return c.Do("EXISTS", "witness") == ":0\r\n" })
+	servertest.Eventually(t, "the witness expires", func() bool { return c.Do("EXISTS", "witness") == ":0\r\n" })
 }
 
-// TestWatchedKeysThatExpire: a key that ends between WATCH and EXEC was touched; one that had ended before was not, until
-// somebody sets it again.
+// TestWatchedKeysThatExpire checks that a key that expires between WATCH and EXEC aborts the transaction. A key that had expired before
+// WATCH does so only if it is set again.
 func TestWatchedKeysThatExpire(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "enable-debug-command yes")
@@ -60,7 +59,7 @@ func TestWatchedKeysThatExpire(t *testing.T) {
 		a.Must("WATCH k", "+OK\r\n")
 		exec(command, passed)
 		a.Must("WATCH k", "+OK\r\n")
-		b.Must("GET k", "$-1\r\n") // which removes it
+		b.Must("GET k", "$-1\r\n") // deletes the expired key
 		exec(command, passed)
 
 		pastDue(t, b, "k")
@@ -75,8 +74,8 @@ func TestWatchedKeysThatExpire(t *testing.T) {
 	}
 }
 
-// TestWatchedFieldsThatExpire: where fields of a hash had ended before it was watched, their removal in parts is no news. What becomes of
-// the others is.
+// TestWatchedFieldsThatExpire checks that deleting hash fields that had expired before WATCH does not abort the transaction, while
+// changing or flushing the remaining fields does.
 func TestWatchedFieldsThatExpire(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "enable-debug-command yes")
@@ -99,8 +98,8 @@ func TestWatchedFieldsThatExpire(t *testing.T) {
 		b.Must("FLUSHALL", "+OK\r\n")
 		b.Do(set...)
 		b.Do(expire...)
-		ended := now() + 100 // until then a read may see them
-		servertest.Eventually(t, "the fields end", func() bool { return now() > ended })
+		ended := now() + 100 // until then, reads may still see them
+		servertest.Eventually(t, "the fields expire", func() bool { return now() > ended })
 		a.Must("WATCH h", "+OK\r\n")
 		for command := range strings.Lines(x.commands) {
 			b.Do(strings.Fields(command)...)
@@ -111,12 +110,12 @@ func TestWatchedFieldsThatExpire(t *testing.T) {
 		a.Must("MULTI", "+OK\r\n")
 		a.Must("HSET h new v", "+QUEUED\r\n")
 		if got := a.Do("EXEC"); got != x.want {
-			t.Errorf("%q: EXEC answers %q, want %q", x.commands, got, x.want)
+			t.Errorf("%q: EXEC returned %q, want %q", x.commands, got, x.want)
 		}
 	}
 }
 
-// TestWatchedKeysThatAreCold: they are fetched by WATCH.
+// TestWatchedKeysThatAreCold checks that WATCH detects changes to keys that are only on disk, and that transactions can read such keys.
 func TestWatchedKeysThatAreCold(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "enable-debug-command yes")
@@ -149,9 +148,8 @@ func TestWatchedKeysThatAreCold(t *testing.T) {
 	}
 }
 
-// TestWhoLeavesWatchesNothing: disconnecting, RESET and DISCARD end what was watched; a first WATCH that comes while writes are
-// in flight sees them.
-func TestWhoLeavesWatchesNothing(t *testing.T) {
+// TestWatchesAreReleased checks that RESET, DISCARD and a disconnection release a client's watched keys, and that INFO counts them.
+func TestWatchesAreReleased(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	watched := func(want int) {
@@ -183,7 +181,8 @@ func TestWhoLeavesWatchesNothing(t *testing.T) {
 	b.Must("GET a", "$-1\r\n")
 }
 
-// TestExecInPipelines: transactions between other commands, all in one go, with replies that are not wanted among them.
+// TestExecInPipelines checks that transactions keep their order among other pipelined commands, also with CLIENT REPLY SKIP, and that
+// HELLO inside a transaction changes the encoding of later replies.
 func TestExecInPipelines(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
@@ -212,7 +211,7 @@ func TestExecInPipelines(t *testing.T) {
 	}
 }
 
-// TestTransactionsAreBounded: by client-query-buffer-limit.
+// TestTransactionsAreBounded checks that a transaction whose queued commands exceed client-query-buffer-limit is rejected and aborted.
 func TestTransactionsAreBounded(t *testing.T) {
 	t.Parallel()
 	c := start(t, "client-query-buffer-limit 1mb").dial()

@@ -238,7 +238,7 @@ func TestParseKeyspaceInfo(t *testing.T) {
 	}
 }
 
-// TestFollowingWaitsForAllMasters: the import reports "following" only when every master is copied, since users may stop it then.
+// TestFollowingWaitsForAllMasters checks that the import reports "following" only when every master is copied, since users may stop it then.
 func TestFollowingWaitsForAllMasters(t *testing.T) {
 	quick, slow, step := new(scanner), new(scanner), ""
 	shareProgress([]*scanner{quick, slow}, func(sum Scanning) { step = sum.Step })

@@ -2,7 +2,9 @@ name: CI
 
 on:
   push:
+    branches: ["**"]
   pull_request:
+  workflow_call: # The release workflow tests tags.
 
 permissions:
   contents: read

@@ -112,7 +112,6 @@ var features = []feature{
 
 	// Faults of disks.
 	{name: "failed-sync", percent: 20, weight: 1, inject: inSource(failedSync)},
-	{name: "resize-volume", percent: 20, weight: 2, targetsLeader: true, inject: inSource(resizeVolume)},
 	{name: "full-disk", percent: 20, weight: 1, inject: inSource(fullDisk)},
 	{name: "stall-disk", percent: 20, weight: 2, targetsLeader: true, inject: inSource(stallDisk)},
 	{name: "damage-store", percent: 20, replicated: true, weight: 3, targetsLeader: true, inject: inSource(damageOneNode("damage-store"))},

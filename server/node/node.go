@@ -199,7 +199,7 @@ func (n *Node) openFiles() (err error) {
 			return err
 		}
 	}
-	n.space.Measure(v.Dir, n.options.Files)
+	n.space.Measure(v.Dir, n.options.Files != nil)
 	if n.data.lock == nil {
 		if n.data.lock, err = LockFolder(v.Dir); err != nil {
 			return err

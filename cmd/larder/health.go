@@ -80,7 +80,13 @@ func findContainerServer(proc string) []string {
 // commandLine returns the command line of a process, or a single empty string if it cannot be read.
 func commandLine(proc, process string) []string {
 	line, _ := os.ReadFile(filepath.Join(proc, process, "cmdline")) // the process may have exited
-	return strings.Split(strings.TrimRight(string(line), "\x00"), "\x00")
+	// Each argument ends with a NUL. Further NULs are an empty last argument, or the padding of hideSecrets, or both.
+	text := strings.TrimRight(string(line), "\x00")
+	words := strings.Split(text, "\x00")
+	if last := words[len(words)-1]; len(line) > len(text)+1 && strings.HasPrefix(last, "--") && !strings.ContainsAny(last, "= ") {
+		words = append(words, "") // the value of that directive
+	}
+	return words
 }
 
 // startsServer reports whether a command line runs a server.

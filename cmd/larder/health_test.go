@@ -119,3 +119,24 @@ func TestHealthAsksAnyListener(t *testing.T) {
 		}
 	}
 }
+
+// An empty last argument is kept, although hiding secrets pads the command line with the same byte.
+func TestHealthKeepsAnEmptyLastArgument(t *testing.T) {
+	proc := t.TempDir()
+	if err := os.Mkdir(filepath.Join(proc, "1"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	for line, want := range map[string]string{
+		"larder|--cluster-zone||":                     "larder|--cluster-zone|",
+		"larder|--requirepass|***|--cluster-zone||||": "larder|--requirepass|***|--cluster-zone|",
+		"larder|--cluster-zone||--requirepass|***|||": "larder|--cluster-zone||--requirepass|***",
+		"larder|--requirepass ***||||":                "larder|--requirepass ***",
+	} {
+		if err := os.WriteFile(filepath.Join(proc, "1", "cmdline"), []byte(strings.ReplaceAll(line, "|", "\x00")), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(commandLine(proc, "1"), "|"); got != want {
+			t.Errorf("%s: %s, want %s", line, got, want)
+		}
+	}
+}

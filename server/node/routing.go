@@ -240,31 +240,21 @@ func (sh *Shard) Unready() string {
 		return ""
 	}
 	s := sh.Group.Stats()
-	if sh.isReadReplica(sh.Node.Member.View()) {
-		return readReplicaUnreadyReason(&s)
+	self, mustVote := sh.Node.Member.ID.Node, true
+	if v := sh.Node.Member.View(); v != nil {
+		_, learners := v.Document.Desired(sh.ID)
+		mustVote = !slices.Contains(learners, cluster.NodeID(self))
 	}
-	return followerUnreadyReason(&s, sh.Node.Member.ID.Node)
+	return followerUnreadyReason(&s, self, mustVote)
 }
 
-// readReplicaUnreadyReason implements Unready for a read replica, which does not need a vote to be ready.
-func readReplicaUnreadyReason(s *raftfsm.Stats) string {
+// followerUnreadyReason implements Unready for a replica that is not serving as the leader. mustVote is false for a replica
+// that is meant to stay a learner: a read replica, or the last of an even number.
+func followerUnreadyReason(s *raftfsm.Stats, self string, mustVote bool) string {
 	switch {
 	case s.Leader == "":
 		return "has no leader"
-	case s.Damage.Damaged:
-		return "is being repaired"
-	case s.Behind:
-		return "has not applied its log yet"
-	}
-	return ""
-}
-
-// followerUnreadyReason implements Unready for a replica that should be a voter and is not serving as the leader.
-func followerUnreadyReason(s *raftfsm.Stats, self string) string {
-	switch {
-	case s.Leader == "":
-		return "has no leader"
-	case !slices.ContainsFunc(s.Servers, func(x raft.Server) bool { return string(x.ID) == self && x.Suffrage == raft.Voter }):
+	case !slices.ContainsFunc(s.Servers, func(x raft.Server) bool { return string(x.ID) == self && (x.Suffrage == raft.Voter || !mustVote) }):
 		return "is still being copied"
 	case s.Damage.Damaged:
 		return "is being repaired"

@@ -23,8 +23,19 @@ func TestFollowersThatAreNotReady(t *testing.T) {
 		{"a", raftfsm.Stats{Leader: "x", Servers: servers, Behind: true}, "has not applied its log yet"},
 		{"a", raftfsm.Stats{Leader: "x", Servers: servers}, ""},
 	} {
-		if got := followerUnreadyReason(&c.stats, c.self); got != c.want {
+		if got := followerUnreadyReason(&c.stats, c.self, true); got != c.want {
 			t.Errorf("%s of %+v: %q, want %q", c.self, c.stats, got, c.want)
+		}
+	}
+}
+
+// A replica that is meant to stay a learner is ready once it is a member and has caught up.
+func TestLearnerBecomesReady(t *testing.T) {
+	t.Parallel()
+	stats := raftfsm.Stats{Leader: "a", Servers: []raft.Server{{ID: "a", Suffrage: raft.Voter}, {ID: "b", Suffrage: raft.Nonvoter}}}
+	for self, want := range map[string]string{"b": "", "c": "is still being copied"} {
+		if got := followerUnreadyReason(&stats, self, false); got != want {
+			t.Errorf("%s: %q, want %q", self, got, want)
 		}
 	}
 }

@@ -132,9 +132,9 @@ func testInvalidJoinIsRefused(t *testing.T, w *testNetwork) {
 	w.eventually("the second node has the metadata", func() bool { return len(b.document().Nodes) == 2 })
 	ctx := context.Background()
 	for want, self := range map[string]func(*Node){
-		"has the address":      func(n *Node) { n.Client = a.self.Client },
-		"use the same release": func(n *Node) { n.FeatureLevel = 9 },
-		"not host:port":        func(n *Node) { n.Peer = "x" },
+		"has the address":    func(n *Node) { n.Client = a.self.Client },
+		"already uses level": func(n *Node) { n.FeatureLevel = 1 },
+		"not host:port":      func(n *Node) { n.Peer = "x" },
 	} {
 		n := makeNode(3, "")
 		self(&n)

@@ -28,7 +28,7 @@ func (o Join) Apply(d Document) (Document, error) {
 	if known == nil && o.ClusterID != "" {
 		return d, removal{refusal{"node " + string(n.ID) + " was removed from the cluster: to use its machine again, empty its data directory and join it as a new node"}}
 	}
-	if err := o.checkCompatible(&d, known); err != nil {
+	if err := o.checkCompatible(&d); err != nil {
 		return d, err
 	}
 	d = d.Clone()
@@ -54,27 +54,34 @@ func (o Join) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// checkCompatible returns a refusal if the node's release cannot work with those of the other members. known is its
-// existing entry, or nil. A new node must have the members' feature level. A member may return with its previous level
-// or a higher one, as in a rolling upgrade, since the cluster has written no entries above that level. In all other
-// cases its level must not be below another member's, whose entries it could not apply.
-func (o Join) checkCompatible(d *Document, known *Node) error {
+// checkCompatible returns a refusal if the node's release cannot apply the entries that the cluster may have written, or
+// uses a feature that a member lacks. Members may have any mix of levels, as in a rolling upgrade.
+func (o Join) checkCompatible(d *Document) error {
 	if old := find(d.Nodes, func(n *Node) bool { return n.ID != o.Node.ID && n.FeatureLevel < readsOnlyLevel }); old != nil && o.Node.ReadsOnly {
 		return refuse("node %s does not support read-replica-node: upgrade it first", old.Client)
 	}
-	if known != nil && known.State != NodeGone && o.Node.FeatureLevel >= known.FeatureLevel {
-		return nil
-	}
-	for _, other := range d.Nodes {
-		if other.ID == o.Node.ID || other.State == NodeGone {
-			continue
-		}
-		if o.Node.FeatureLevel < other.FeatureLevel || known == nil && o.Node.FeatureLevel > other.FeatureLevel {
-			return refuse("the node's release %q has feature level %d, but node %s with release %q has level %d: use the same release as the cluster",
-				o.Node.Release, o.Node.FeatureLevel, other.ID, other.Release, other.FeatureLevel)
-		}
+	if oldest := d.oldestNode(); oldest != nil && o.Node.FeatureLevel < oldest.FeatureLevel {
+		return refuse("the node's release %q has feature level %d, but the cluster already uses level %d: install release %q or a later one",
+			o.Node.Release, o.Node.FeatureLevel, oldest.FeatureLevel, oldest.Release)
 	}
 	return nil
+}
+
+// oldestNode returns the node with the lowest feature level, ignoring gone ones, or nil. The cluster writes entries at that
+// level. It has never used a higher one, because no node below the level may join or come back.
+func (d *Document) oldestNode() (oldest *Node) {
+	for i := range d.Nodes {
+		if n := &d.Nodes[i]; n.State != NodeGone && (oldest == nil || n.FeatureLevel < oldest.FeatureLevel) {
+			oldest = n
+		}
+	}
+	return oldest
+}
+
+// isOutdated reports whether the cluster's feature level has risen above that of a node while the node was gone.
+func (d *Document) isOutdated(n *Node) bool {
+	oldest := d.oldestNode()
+	return oldest != nil && n.FeatureLevel < oldest.FeatureLevel
 }
 
 // Drain moves a node's replicas to other nodes. It is refused if too few nodes would be left for them. It is also

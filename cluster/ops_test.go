@@ -54,7 +54,7 @@ func TestInvalidOpsAreRefused(t *testing.T) {
 		{d, Recover{ClusterID: strings.Repeat("0", 40), Self: id(9)}, "not a member"},
 		{d, Join{Node: Node{ID: "x"}}, "not 40 hexadecimal digits"},
 		{d, Join{Node: at(makeNode(5, ""), makeNode(1, "").Peer)}, "has the address"},
-		{d, Join{Node: level(makeNode(5, ""), 2)}, "use the same release"},
+		{d, Join{Node: level(makeNode(5, ""), 2)}, "already uses level"},
 		{d, Join{Node: level(makeNode(5, ""), 0)}, "the feature level 0"},
 		{d, Drain{id(9)}, "not a member"},
 		{one, Drain{id(1)}, "the last one"},

@@ -86,7 +86,7 @@ func (w *planning) updateNodeStates() {
 		switch {
 		case n.State == NodeUp && w.ReplaceAfter > 0 && silent > w.ReplaceAfter:
 			n.State = NodeGone
-		case n.State == NodeGone && known && silent <= w.Seen && !w.d.isSuperseded(n):
+		case n.State == NodeGone && known && silent <= w.Seen && !w.d.isSuperseded(n) && !w.d.isOutdated(n):
 			n.State = NodeUp // a superseded node never comes back, however recently it answered
 		}
 	}

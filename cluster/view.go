@@ -18,9 +18,9 @@ func NewView(d *Document) *View {
 	for i := range d.Nodes {
 		n := &d.Nodes[i]
 		v.nodes[n.ID] = n
-		if n.State != NodeGone && (v.Level == 0 || n.FeatureLevel < v.Level) {
-			v.Level = n.FeatureLevel
-		}
+	}
+	if oldest := d.oldestNode(); oldest != nil {
+		v.Level = oldest.FeatureLevel
 	}
 	for i := range d.Shards {
 		v.shards[d.Shards[i].ID] = &d.Shards[i]

@@ -48,8 +48,8 @@ func newerRelease(t *testing.T) string {
 	return program
 }
 
-// TestReleasesThatDoNotMatch: nodes of different feature levels do not come together, and what a newer release has written
-// is not for an older one. Each time the reason is told.
+// TestReleasesThatDoNotMatch: an older release can neither join a cluster that has used a newer feature level, nor open its
+// log. Both errors name the reason.
 func TestReleasesThatDoNotMatch(t *testing.T) {
 	long.Test(t, "builds a second release of the server")
 	t.Parallel()
@@ -57,12 +57,6 @@ func TestReleasesThatDoNotMatch(t *testing.T) {
 	first := newMember(t, nil)
 	older := first.program
 	first.start()
-	ahead := newMember(t, first)
-	ahead.program = newer
-	above, below := fmt.Sprintf("has feature level %d, but node", engine.FeatureLevel+1), fmt.Sprintf("has feature level %d, but node", engine.FeatureLevel)
-	if said := ahead.refused(); !strings.Contains(said, above) || !strings.Contains(said, "use the same release") {
-		t.Errorf("a node of a newer release says:\n%s", said)
-	}
 	first.terminate()
 	first.program = newer
 	first.restart()
@@ -70,7 +64,7 @@ func TestReleasesThatDoNotMatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	behind := newMember(t, first)
-	if said := behind.refused(); !strings.Contains(said, below) || !strings.Contains(said, "use the same release") {
+	if said := behind.refused(); !strings.Contains(said, fmt.Sprintf("has feature level %d, but the cluster already uses level %d", engine.FeatureLevel, engine.FeatureLevel+1)) {
 		t.Errorf("a node of an older release says:\n%s", said)
 	}
 	first.kill()

@@ -19,9 +19,15 @@ func (e *Endpoint) Dial(ctx context.Context, addr string, s Service) (net.Conn, 
 
 // DialNode is like Dial, but fails with ErrOtherNode if node is not empty and the peer has a different ID.
 func (e *Endpoint) DialNode(ctx context.Context, addr, node string, s Service) (net.Conn, error) {
-	c, err := e.dial(ctx, addr, node, s, e.opts.TLS != nil)
+	using := credentials{secret: e.opts.Secret, tls: e.opts.TLS != nil}
+	c, err := e.dial(ctx, addr, node, s, using)
 	if e.opts.TLSOptional && errors.Is(err, errNoTLS) {
-		c, err = e.dial(ctx, addr, node, s, false)
+		using.tls = false
+		c, err = e.dial(ctx, addr, node, s, using)
+	}
+	if e.opts.PreviousSecret != "" && errors.Is(err, ErrSecret) {
+		using.secret = e.opts.PreviousSecret
+		c, err = e.dial(ctx, addr, node, s, using)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("connect to peer %s: %w", addr, err)
@@ -29,7 +35,13 @@ func (e *Endpoint) DialNode(ctx context.Context, addr, node string, s Service) (
 	return c, nil
 }
 
-func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service, secure bool) (*Conn, error) {
+// credentials is how one attempt to connect authenticates.
+type credentials struct {
+	secret string
+	tls    bool
+}
+
+func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service, using credentials) (*Conn, error) {
 	deadline := e.opts.Clock().Add(e.opts.HandshakeTimeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		deadline = d
@@ -42,7 +54,7 @@ func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service, secur
 		_ = raw.Close()
 		return nil, ErrClosed
 	}
-	c, err := e.dialHandshake(ctx, raw, deadline, node, s, secure)
+	c, err := e.dialHandshake(ctx, raw, deadline, node, s, using)
 	if err != nil {
 		e.untrackConn(raw)
 		_ = raw.Close()
@@ -58,7 +70,7 @@ func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service, secur
 }
 
 // dialHandshake runs the dialer's side of the TLS and peer handshakes on raw, and checks the peer's identity.
-func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline time.Time, node string, s Service, secure bool) (*Conn, error) {
+func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline time.Time, node string, s Service, using credentials) (*Conn, error) {
 	self, err := e.localStatement()
 	if err != nil {
 		return nil, err
@@ -68,12 +80,12 @@ func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline tim
 		return nil, err
 	}
 	interrupted := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
-	c, binding, err := e.clientTLS(raw, secure)
+	c, binding, err := e.clientTLS(raw, using.tls)
 	if err != nil {
 		interrupted()
 		return nil, err
 	}
-	t := transcript{secret: e.opts.Secret, binding: binding}
+	t := transcript{secret: using.secret, binding: binding}
 	peer, err := t.dial(c, e.opts.Random, self)
 	if err == nil {
 		err = verdictError(self, peer)

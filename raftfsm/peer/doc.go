@@ -13,7 +13,8 @@
 //
 // Each ID is prefixed with its length (1 byte). Bytes after the last ID are reserved for later versions and ignored.
 // The MAC is HMAC-SHA256 keyed with the secret. Over TLS it also covers keying material from the TLS session, which
-// defeats a man in the middle.
+// defeats a man in the middle. While the secret is being rotated, A answers with the one of its two secrets that D has used,
+// and D connects again with its previous secret if A rejects the current one.
 //
 // Invariants:
 //

@@ -283,7 +283,7 @@ func (e *Endpoint) acceptHandshake(raw net.Conn) (*Conn, Service, error) {
 	if err != nil {
 		return nil, Service{}, err
 	}
-	t := transcript{secret: e.opts.Secret, binding: binding}
+	t := transcript{secret: e.opts.Secret, previousSecret: e.opts.PreviousSecret, binding: binding}
 	self, err := e.localStatement()
 	if err != nil {
 		return nil, Service{}, err

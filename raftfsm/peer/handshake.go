@@ -105,6 +105,7 @@ func (s *statement) decodeIDs(b []byte) error {
 // transcript holds the key and the inputs that both MACs of one handshake share.
 type transcript struct {
 	secret                     string
+	previousSecret             string // accept switches to it if the dialer has used it; "" for none
 	binding                    []byte // TLS channel binding; nil without TLS
 	dialerNonce, acceptorNonce nonce
 }
@@ -183,6 +184,9 @@ func (t *transcript) accept(rw io.ReadWriter, random io.Reader, self statement, 
 	received, mac, err := readStatement(rw)
 	if err != nil {
 		return theirs, v, err
+	}
+	if t.previousSecret != "" && !hmac.Equal(mac, t.mac(dialerRole, received)) {
+		t.secret = t.previousSecret
 	}
 	if !hmac.Equal(mac, t.mac(dialerRole, received)) {
 		return theirs, v, ErrSecret

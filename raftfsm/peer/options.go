@@ -20,6 +20,8 @@ type Options struct {
 	Port int
 	// Secret is shared by all nodes of the cluster. It is required unless TLS is set.
 	Secret string
+	// PreviousSecret, if set, is accepted too, and is tried if a peer rejects Secret.
+	PreviousSecret string
 	// TLS, if set, returns the TLS configuration for inbound and outbound connections. It is called for each handshake,
 	// so a renewed certificate takes effect immediately. The certificate is used as both server and client certificate.
 	// An acceptor is verified against RootCAs, and a dialer against ClientCAs, which defaults to RootCAs. Host names

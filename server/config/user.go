@@ -82,10 +82,13 @@ func withoutRedundantDefault(list []User, requirePass string) []User {
 	return slices.DeleteFunc(slices.Clone(list), func(u User) bool { return repeatsPassword(u, requirePass) })
 }
 
-// checkUsers drops a user directive that only repeats requirepass, and rejects user directives combined with aclfile.
+// checkUsers drops a user directive that only repeats requirepass, and rejects directives that conflict with aclfile.
 func (l *loader) checkUsers() {
 	v := l.values
 	v.Users = withoutRedundantDefault(v.Users, v.RequirePass)
+	if v.ACLFileWatch && v.ACLFile == "" {
+		l.addFault(Fault{Text: "aclfile-watch", Reason: "it needs an aclfile"})
+	}
 	if v.ACLFile != "" && len(v.Users) > 0 {
 		l.addFault(Fault{Text: "aclfile (and user)", Reason: "define users either in the aclfile or with user directives, not both"})
 	}

@@ -39,9 +39,11 @@ type Values struct {
 
 	// Access control.
 	RequirePass            string
+	RequirePassPrevious    string
 	MasterAuth             string
 	MasterUser             string
 	ACLFile                string // absolute; "" is none
+	ACLFileWatch           bool
 	ACLLogMaxLen           int64
 	ACLPubSubDefault       string   // "allchannels" or "resetchannels": channel permissions of new users
 	Users                  []User   // in the file's order
@@ -99,6 +101,7 @@ type Values struct {
 	Daemonize                 bool
 	Supervised                Supervisor
 	DisableTHP                bool
+	ShutdownDelay             time.Duration
 	ShutdownTimeout           time.Duration
 	ShutdownOnSigterm         ShutdownOptions
 	ShutdownOnSigint          ShutdownOptions
@@ -159,6 +162,7 @@ type Cluster struct {
 	Expect             int    // number of nodes that bootstrap together; 0 if Join names an existing cluster
 	Port               int    // 0: Values.Port + 10000; -1: none
 	Secret             string
+	PreviousSecret     string
 	TLS                bool
 	TLSOptional        bool
 	Rejoin             bool

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -54,6 +55,7 @@ type Member struct {
 func newMember(n *Node) *Member {
 	m := &Member{node: n}
 	m.core = membership.New(memberHost{n}, membership.Shared{ID: &m.ID, At: &m.At, Meta: &m.Meta}, n.config, n.log, n.options.Network, Version)
+	m.core.FeatureLevel = cmp.Or(n.options.FeatureLevel, m.core.FeatureLevel)
 	return m
 }
 

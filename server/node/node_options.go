@@ -40,6 +40,8 @@ type Options struct {
 	SmallFiles bool
 	// WrapBucket, if set, wraps the buckets of backup-to and follow-from. It is for simulations.
 	WrapBucket func(backup.Bucket) backup.Bucket
+	// FeatureLevel, if set, replaces the feature level that the node announces. It is for simulations of upgrades.
+	FeatureLevel int
 	// Debug, if set, serves the admin API's paths under /debug/.
 	Debug http.Handler
 }

@@ -154,7 +154,8 @@ func (m *Member) join(ctx context.Context, v *config.Values) error {
 		if errors.Is(err, peer.ErrSecret) {
 			secretFailures++ // a member that is shutting down can briefly cause this error too
 		}
-		if errors.Is(err, cluster.ErrRefused) || errors.Is(err, peer.ErrVersion) || errors.Is(err, peer.ErrOtherCluster) || secretFailures == maxSecretFailures {
+		refused := errors.Is(err, cluster.ErrRefused) && !isRefusedByOldLeader(err) // an upgraded member will take over
+		if refused || errors.Is(err, peer.ErrVersion) || errors.Is(err, peer.ErrOtherCluster) || secretFailures == maxSecretFailures {
 			return fmt.Errorf("cannot join the cluster of %s: %w", member, err)
 		}
 		if err.Error() != lastErr || time.Since(warned) > background.SlowInterval {
@@ -175,7 +176,7 @@ func (m *Member) joinOnce(ctx context.Context, v *config.Values, member string) 
 	defer cancel()
 	if v.Cluster.Expect > 0 { // the members' client ports may not be open yet
 		if _, address := m.meetPeers(ctx, v, false); address != "" {
-			return m.Client.Join(ctx, address, "", m.Self())
+			return m.requestJoin(ctx, address)
 		}
 	}
 	own, err := certs.AsClient(v.TLS)
@@ -189,7 +190,7 @@ func (m *Member) joinOnce(ctx context.Context, v *config.Values, member string) 
 	if err != nil {
 		return cluster.Document{}, err
 	}
-	return m.Client.Join(ctx, address, "", m.Self())
+	return m.requestJoin(ctx, address)
 }
 
 // WarnIfAlone warns if the configuration names other nodes but the data directory belongs to a single-node cluster.

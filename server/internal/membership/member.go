@@ -1,6 +1,7 @@
 // Package membership makes a node a member of its cluster, and keeps what the node knows about the others:
 //
 //	join, bootstrap  creating or joining a cluster, alone or together with other new nodes
+//	upgrade          joining a cluster whose meta group is led by an earlier release
 //	metadata         the node's copy of the cluster metadata
 //	liveness         which nodes are unresponsive
 //	neighbors        the usage of the nodes that hold other shards beside this node's
@@ -81,6 +82,8 @@ type Member struct {
 	Shared
 	Endpoint *peer.Endpoint  // the cluster port; nil if it is closed
 	Client   *cluster.Client // calls the control API of other nodes
+	// FeatureLevel is the level that the node announces. Simulations lower it before Prepare.
+	FeatureLevel int
 
 	node    Node
 	config  *config.Config
@@ -93,6 +96,8 @@ type Member struct {
 	clusterID atomic.Pointer[string] // copy of ID.Cluster for concurrent readers
 	metaGroup atomic.Pointer[raftfsm.Group]
 	joinView  atomic.Pointer[cluster.View] // metadata received when the node joined; nil if it did not join in this run
+
+	understatedLevel bool // the node has joined with a level below FeatureLevel (upgrade.go)
 
 	lastUnresponsive atomic.Pointer[[]cluster.NodeID] // result of the last liveness poll (liveness.go)
 	probeOffset      int                              // round-robin position of probeNodes; only watchLiveness uses it
@@ -114,7 +119,7 @@ const (
 
 // New returns a Member that has no identity yet. network may be nil. release is the node's version.
 func New(node Node, shared Shared, c *config.Config, log *slog.Logger, network peer.Network, release string) *Member {
-	m := &Member{Shared: shared, node: node, config: c, log: log, network: network, release: release}
+	m := &Member{Shared: shared, FeatureLevel: engine.FeatureLevel, node: node, config: c, log: log, network: network, release: release}
 	m.migrations.member = m
 	return m
 }
@@ -137,7 +142,7 @@ func (m *Member) Listen(v *config.Values, certificates *certs.Settings) error {
 		}
 		var err error
 		m.Endpoint, err = peer.Listen(peer.Options{
-			Bind: hosts, Port: port, Secret: v.Cluster.Secret, TLS: secure, TLSOptional: v.Cluster.TLSOptional,
+			Bind: hosts, Port: port, Secret: v.Cluster.Secret, PreviousSecret: v.Cluster.PreviousSecret, TLS: secure, TLSOptional: v.Cluster.TLSOptional,
 			NodeID:    func() string { return m.ID.Node },
 			ClusterID: func() string { return *m.clusterID.Load() },
 			Logger:    m.log,
@@ -181,8 +186,9 @@ func (m *Member) Run(ctx context.Context) {
 	if m.Endpoint != nil {
 		running.Go(func() { m.watchForRemoval(ctx) })
 		running.Go(func() { m.watchLiveness(ctx) })
+		running.Go(func() { m.takeOverFromOldLeader(ctx) })
 	}
-	if m.known {
+	if m.known || m.understatedLevel {
 		running.Go(func() { m.announce(ctx) })
 	}
 	m.driveMigrations(ctx)
@@ -207,7 +213,7 @@ func (m *Member) Self() cluster.Node {
 	admin := m.At.Admin
 	return cluster.Node{
 		ID: cluster.NodeID(m.ID.Node), Client: m.At.Client, Secure: m.At.secure, Peer: peerAddress, Admin: admin, Zone: v.Cluster.Zone, ReadsOnly: v.Cluster.ReadReplicaNode,
-		Release: m.release, FeatureLevel: engine.FeatureLevel, State: cluster.NodeUp,
+		Release: m.release, FeatureLevel: m.FeatureLevel, State: cluster.NodeUp,
 	}
 }
 

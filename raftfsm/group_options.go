@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -117,6 +118,10 @@ type Options struct {
 	Fatal func(error)
 	// OnLeadership, if set, is called sequentially for each change of CanRead. It must not block on the group.
 	OnLeadership func(leader bool)
+
+	// HoldCommands, if set, is called before a leadership transfer blocks new batches. It keeps the callers of Propose from
+	// starting batches until release is called, and waits for those that they have started, or until ctx ends.
+	HoldCommands func(ctx context.Context) (release func())
 
 	// OnLanded, if set, is called whenever a batch is applied, recalled or failed by Raft while SetWatched is on. It
 	// must not block.

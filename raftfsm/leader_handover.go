@@ -19,11 +19,11 @@ import (
 //
 //  1. Wait until the target is a responsive voter that is not receiving a snapshot and lacks few entries. Clients are
 //     unaffected.
-//  2. Block new batches in the gate, and wait until those in flight are committed and the target has them.
+//  2. Hold new commands, block new batches in the gate, and wait until those in flight are committed and the target has them.
 //  3. Send TimeoutNow. The target wins the election because it has the whole log.
 //  4. Unblock the gate. Raft rejects the queued batches if leadership has moved, and accepts them otherwise.
 //
-// Batches are blocked for at most two election timeouts, whatever the target does.
+// Commands wait for at most three election timeouts, whatever the target does.
 
 var (
 	// ErrNotReady means that a replica cannot take over leadership now, because it is unresponsive or has to catch up.
@@ -157,6 +157,12 @@ func (g *Group) awaitCaughtUp(id raft.ServerID) error {
 // this replica's term as leader ends. The RPC is added to the wait group and may outlive the call.
 func (g *Group) triggerElection(id raft.ServerID, address raft.ServerAddress, pendingRPC *sync.WaitGroup) error {
 	term, _ := g.leadingTerm()
+	if hold := g.opts.HoldCommands; hold != nil {
+		ctx, cancel := context.WithTimeout(g.context, g.opts.Timeouts.Election)
+		release := hold(ctx)
+		cancel()
+		defer release()
+	}
 	g.gate.beginTransfer()
 	defer func() {
 		g.gate.endTransfer()

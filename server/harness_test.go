@@ -33,8 +33,16 @@ type testServer struct {
 	ended sync.Once
 }
 
-// end stops the server, and waits until it has stopped.
+// end is stop, without waiting for commands in progress or for backup-to.
 func (ts *testServer) end(save bool) {
+	if err := ts.host.Config.Set([]config.Pair{{Name: "shutdown-timeout", Value: "0"}}, true); err != nil {
+		ts.t.Error(err)
+	}
+	ts.stop(save)
+}
+
+// stop stops the server and waits until it has.
+func (ts *testServer) stop(save bool) {
 	ts.ended.Do(func() {
 		ts.Stop(save)
 		if err := ts.Wait(); err != nil {

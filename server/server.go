@@ -15,7 +15,8 @@
 // Dependencies point downward: session imports node, and commands imports both. The only upward calls are those from the
 // node to the event loops, through node.Sessions.
 //
-//	server.go            Start, Wait, Stop; admission of clients
+//	server.go            Start; admission of clients
+//	drain.go             Stop and Wait: the steps of a shutdown
 //	topology_follow.go   forwarding, and leader changes for sessions and Sentinel clients
 //	watchdog.go          exits the process after a deadlock
 //	processors.go        how many CPUs the process uses
@@ -84,6 +85,9 @@ type Server struct {
 	stopOnce     sync.Once
 	stopped      chan struct{} // closed by Stop
 	stopRequests chan stopRequest
+
+	skipDelayOnce sync.Once
+	delaySkipped  chan struct{} // closed by SkipShutdownDelay
 }
 
 // stopRequest holds the arguments of Stop.
@@ -119,6 +123,8 @@ type Options struct {
 	SmallFiles bool
 	// WrapBucket, if set, wraps the buckets of backup-to and follow-from. It is for simulations.
 	WrapBucket func(backup.Bucket) backup.Bucket
+	// FeatureLevel, if set, replaces the feature level that the node announces. It is for simulations of upgrades.
+	FeatureLevel int
 }
 
 // Start opens the data directory and starts listening. The server runs until Wait returns.
@@ -133,7 +139,9 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 		o.Exit = os.Exit
 	}
 	srv := &Server{network: o.Network, delayHook: o.Late, exit: o.Exit, stopped: make(chan struct{}), stopRequests: make(chan stopRequest, 1)}
+	srv.delaySkipped = make(chan struct{})
 	srv.process = commands.NewProcess(srv.Stop)
+	srv.process.SkipShutdownDelay = srv.SkipShutdownDelay
 	srv.host = session.NewHost(c, log, newCommandTable(c, srv.process))
 	if err := checkAddressSpace(addressSpaceLimit()); err != nil {
 		return nil, err
@@ -154,7 +162,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	}()
 	options := node.Options{Network: peerNetwork(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, LeaseClock: o.LeaseClock,
 		OneOfMany: o.OneOfMany, SmallFiles: o.SmallFiles, WrapBucket: o.WrapBucket}
-	options.Debug = srv.debugHandler()
+	options.Debug, options.FeatureLevel = srv.debugHandler(), o.FeatureLevel
 	if err := recovery.First(ctx, c, options, log); err != nil {
 		return nil, err
 	}
@@ -200,6 +208,9 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	srv.cancelBackground = stop
 	srv.running.Go(func() { srv.host.Node.Member.FollowUsers(background, srv.host.TakeUsers) })
 	srv.running.Go(func() { srv.host.RenewUsers(background) })
+	if v.ACLFileWatch {
+		srv.running.Go(func() { srv.host.WatchACLFile(background) })
+	}
 	if o.SpareProcessors {
 		srv.running.Go(func() { srv.SpareProcessors(background) })
 	}
@@ -268,7 +279,7 @@ func (srv *Server) registerConfigHooks() {
 	srv.registerLoginHooks() // after the hooks that can fail, because a rollback would load the previous keys again
 	// This hook must be last so that it is never rolled back: the stored users may have had a different password than
 	// the configuration.
-	srv.host.Config.OnChange(func(_, new *config.Values) error { srv.host.SetPassword(new); return nil }, "requirepass")
+	srv.host.Config.OnChange(func(_, new *config.Values) error { srv.host.SetPassword(new); return nil }, "requirepass", "requirepass-previous")
 }
 
 // reloadTLS applies the tls-* directives, and the files that they name, to new connections of clients and nodes.
@@ -404,30 +415,6 @@ func (srv *Server) fatal(err error) {
 	}
 	srv.host.Log.Error("exiting after a fatal error to avoid serving wrong data; every acknowledged write is in the log", "error", err)
 	srv.exit(1)
-}
-
-// Stop requests a shutdown, which Wait carries out. If save is true, a checkpoint is taken first.
-func (srv *Server) Stop(save bool) {
-	srv.stopOnce.Do(func() {
-		close(srv.stopped)
-		srv.stopRequests <- stopRequest{save: save}
-	})
-}
-
-// Stopping returns a channel that is closed as soon as a shutdown is requested.
-func (srv *Server) Stopping() <-chan struct{} { return srv.stopped }
-
-// Wait blocks until Stop is called, and then shuts the server down.
-func (srv *Server) Wait() error {
-	r := <-srv.stopRequests
-	srv.host.Log.Info("stopping", "checkpoint", r.save)
-	ctx, cancel := context.WithTimeout(context.Background(), max(srv.host.Config.Load().ShutdownTimeout, 5*time.Second))
-	defer cancel()
-	err := srv.close(ctx, r.save)
-	if err == nil {
-		srv.host.Log.Info("stopped")
-	}
-	return err
 }
 
 // close stops all components that have been started, and closes the node. If save is true, it takes a checkpoint first.

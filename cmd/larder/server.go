@@ -164,13 +164,14 @@ func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launch
 // first clients.
 const startupSignalWait = time.Second
 
-// handleSignals stops the server on SIGTERM or SIGINT. During startup a signal calls cleanup and exits immediately,
-// which is safe because all acknowledged writes are in the log.
+// handleSignals stops the server on SIGTERM or SIGINT; a second signal ends shutdown-delay. During startup a signal calls
+// cleanup and exits immediately, which is safe because all acknowledged writes are in the log.
 func handleSignals(c *config.Config, started <-chan *server.Server, cleanup func(), log *slog.Logger) {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
 	go func() {
 		var srv *server.Server
+		signaled := false
 		for sig := range signals {
 			log.Info("signal received", "signal", sig.String())
 			if srv == nil {
@@ -187,6 +188,10 @@ func handleSignals(c *config.Config, started <-chan *server.Server, cleanup func
 			if sig == syscall.SIGINT {
 				o = v.ShutdownOnSigint
 			}
+			if o.Now || signaled {
+				srv.SkipShutdownDelay()
+			}
+			signaled = true
 			srv.Stop(!o.NoSave)
 		}
 	}()

@@ -194,7 +194,7 @@ func (f *shutdownFlags) parse(args [][]byte) bool {
 }
 
 // shutdown implements SHUTDOWN. No data is lost with or without a checkpoint, which only saves the next start from
-// replaying the log. NOW has no effect, because shutdown never waits for replicas, and a shutdown cannot be aborted.
+// replaying the log. NOW skips shutdown-delay. A shutdown cannot be aborted.
 func (p *Process) shutdown(c session.Client, args [][]byte, w *resp.Writer) {
 	var f shutdownFlags
 	if !f.parse(args[1:]) {
@@ -206,9 +206,15 @@ func (p *Process) shutdown(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	}
 	c.Host().Log.Info("shutdown requested by a client", "client", c.ID(), "addr", c.Addr())
-	if f.noSave {
+	stop := func(save bool) {
 		c.CloseAfterReply()
-		p.stop(false)
+		if f.now && p.SkipShutdownDelay != nil {
+			p.SkipShutdownDelay()
+		}
+		p.stop(save)
+	}
+	if f.noSave {
+		stop(false)
 		return
 	}
 	var err error
@@ -217,8 +223,7 @@ func (p *Process) shutdown(c session.Client, args [][]byte, w *resp.Writer) {
 			w.Error("ERR Errors trying to SHUTDOWN. Check logs.")
 			return
 		}
-		c.CloseAfterReply()
-		p.stop(err == nil)
+		stop(err == nil)
 	})
 }
 

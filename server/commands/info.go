@@ -535,6 +535,7 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 	b.flag("tls_files_unusable", tlsError != "")
 	b.text("tls_files_error", tlsError)
 	infoTokenKeys(f, b)
+	b.flag("aclfile_unusable", f.host.Accounts.FileUnusable())
 	b.int("log_segments", int64(logs.Segments))
 	b.int("log_spares", int64(logs.Spares))
 	b.int("log_bytes_on_disk", logs.Bytes)

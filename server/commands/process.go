@@ -13,6 +13,9 @@ import (
 type Process struct {
 	search *search.Service // see StartSearch
 
+	// SkipShutdownDelay, if set, is called by SHUTDOWN NOW.
+	SkipShutdownDelay func()
+
 	runID    string
 	Accepted atomic.Int64 // client connections accepted
 	// client connections refused

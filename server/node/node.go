@@ -90,6 +90,8 @@ type Node struct {
 	pacer    cpuPacer
 	checkNow chan struct{} // wakes scheduleCheckpoints
 
+	commandHolds atomic.Int32 // number of leadership transfers for which commands wait
+
 	space     *diskspace.Manager
 	memory    *memory.Manager
 	evictor   *eviction.Evictor

@@ -213,6 +213,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Fatal:         n.Fatal,
 		OnLanded:      sh.wakeSessions,
 		OnApplied:     sh.entryApplied,
+		HoldCommands:  sh.holdCommands,
 		Timeouts:      raftTimeouts(o.isMeta),
 		Logger:        n.log,
 

@@ -33,11 +33,13 @@ type Accounts struct {
 	// outdated is set while the users may be stale. Clients admitted without a password during that time must
 	// authenticate as soon as the default user turns out to have one.
 	outdated atomic.Bool
+	// fileProblem is the reason why the watched aclfile is not in effect, or nil.
+	fileProblem atomic.Pointer[string]
 
 	mu struct {
 		lock.Leaf
-		users    *cluster.Users
-		password string // requirepass
+		users     *cluster.Users
+		passwords passwords
 	}
 }
 
@@ -56,13 +58,38 @@ type Account struct {
 // User returns the current state of the user. A deleted user has no permissions.
 func (a *Account) User() *acl.User { return a.user.Load() }
 
-func newAccounts(t *Table, password string) *Accounts {
+// passwords holds requirepass and requirepass-previous.
+type passwords struct{ current, previous string }
+
+func passwordsOf(v *config.Values) passwords { return passwords{v.RequirePass, v.RequirePassPrevious} }
+
+// rules returns the ACL rules that replace a user's passwords with p.
+func (p passwords) rules() []string {
+	switch {
+	case p.current == "":
+		return []string{"resetpass", "nopass"}
+	case p.previous == "":
+		return []string{"resetpass", ">" + p.current}
+	}
+	return []string{"resetpass", ">" + p.current, ">" + p.previous}
+}
+
+// defaultUser returns the default user of a node whose cluster metadata does not define that user.
+func (p passwords) defaultUser(rules acl.Rules) *acl.User {
+	u := rules.Default(p.current)
+	if both, err := rules.Apply(u, p.rules()); err == nil { // any text is a valid password
+		return both
+	}
+	return u
+}
+
+func newAccounts(t *Table, p passwords) *Accounts {
 	a := &Accounts{commands: buildRuleTable(t)}
 	rules := acl.Rules{Commands: a.commands}
 	a.defaultAccount, a.peerAccount = &Account{}, &Account{}
-	a.defaultAccount.user.Store(rules.Default(password))
+	a.defaultAccount.user.Store(p.defaultUser(rules))
 	a.peerAccount.user.Store(rules.Default(""))
-	a.mu.password = password
+	a.mu.passwords = p
 	a.byName.Store(&map[string]*Account{acl.DefaultName: a.defaultAccount})
 	return a
 }
@@ -168,7 +195,7 @@ func (a *Accounts) applyUsers(users *cluster.Users) (changed bool) {
 	}
 	if !hasDefault {
 		a.defaultAccount.rulesLine = ""
-		a.defaultAccount.user.Store(rules.Default(a.mu.password))
+		a.defaultAccount.user.Store(a.mu.passwords.defaultUser(rules))
 	}
 	a.byName.Store(&next)
 	for name, account := range before {
@@ -180,14 +207,13 @@ func (a *Accounts) applyUsers(users *cluster.Users) (changed bool) {
 	return true
 }
 
-// setPassword applies a new requirepass. It becomes the default user's password unless the cluster metadata defines
-// that user.
-func (a *Accounts) setPassword(password string) {
+// setPasswords applies new passwords. They become the default user's unless the cluster metadata defines that user.
+func (a *Accounts) setPasswords(p passwords) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.mu.password = password
+	a.mu.passwords = p
 	if a.defaultAccount.rulesLine == "" {
-		a.defaultAccount.user.Store(acl.Rules{Commands: a.commands}.Default(password))
+		a.defaultAccount.user.Store(p.defaultUser(acl.Rules{Commands: a.commands}))
 	}
 }
 

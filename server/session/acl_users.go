@@ -25,7 +25,7 @@ func (c Client) ChangeUsers(change func([]*acl.User) ([]*acl.User, error), answe
 	s := c.s
 	s.changingUsers = true
 	var err error
-	c.Work(func() { err = s.host.changeUsers(change) }, func(w *resp.Writer) {
+	c.Work(func() { err = s.host.changeUsers(context.Background(), change) }, func(w *resp.Writer) {
 		s.changingUsers = false
 		if err != nil {
 			w.Error("ERR " + err.Error())
@@ -40,9 +40,9 @@ func (c Client) ChangeUsers(change func([]*acl.User) ([]*acl.User, error), answe
 
 // changeUsers commits the result of change to the cluster metadata, enforces it on this node, and notifies the other
 // nodes. It must not be called on a loop.
-func (h *Host) changeUsers(change func([]*acl.User) ([]*acl.User, error)) error {
+func (h *Host) changeUsers(ctx context.Context, change func([]*acl.User) ([]*acl.User, error)) error {
 	taken, changed := false, false
-	users, err := h.Node.Member.ChangeUsers(context.Background(), func(now *cluster.Users) (*cluster.ChangeUsers, error) {
+	users, err := h.Node.Member.ChangeUsers(ctx, func(now *cluster.Users) (*cluster.ChangeUsers, error) {
 		taken = h.Accounts.applyUsers(now) || taken
 		before := h.Accounts.List()
 		after, err := change(slices.Clone(before))
@@ -64,7 +64,7 @@ func (h *Host) changeUsers(change func([]*acl.User) ([]*acl.User, error)) error 
 		h.enforceUsers()
 	}
 	if err == nil && changed {
-		h.Node.Member.SpreadUsers(context.Background())
+		h.Node.Member.SpreadUsers(ctx)
 	}
 	return err
 }
@@ -105,26 +105,36 @@ func diffUsers(now *cluster.Users, before, after []*acl.User) *cluster.ChangeUse
 func (h *Host) SeedUsers(ctx context.Context) error {
 	v := h.Config.Load()
 	users, err := h.initialUsers()
-	if err == nil && h.Node.Member.Users() == nil { // otherwise the cluster keeps its users, or has only this node
+	stored := h.Node.Member.Users()
+	if err == nil && stored == nil { // otherwise the cluster keeps its users, or has only this node
 		err = checkUserLevels(h.Node.Member.View(), h.Node.Member.ID.Node, users)
 	}
-	if err != nil {
+	// A faulty file reaches all nodes at once, and must not keep them from restarting. WatchACLFile reports it.
+	keepsStored := v.ACLFileWatch && stored != nil && (err != nil || len(users) == 0)
+	if err != nil && !keepsStored {
 		return err
 	}
-	if v.ACLFile != "" && len(users) == 0 && v.RequirePass == "" { // accepted as in Redis, where ACL SAVE fills such a file later
+	if v.ACLFile != "" && len(users) == 0 && v.RequirePass == "" && !keepsStored { // accepted as in Redis, where ACL SAVE fills such a file later
 		h.Log.Warn("the aclfile has no users, so it sets no password for the default user", "file", h.aclFile())
 	}
 	lines := make([][]byte, len(users))
 	for i, u := range users {
 		lines[i] = []byte(u.Name + " " + u.String())
 	}
-	current, err := h.Node.Member.SeedUsers(ctx, lines, v.ACLFile != "" || v.UserLines)
+	hasFiles := v.ACLFile != "" || v.UserLines
+	if keepsStored {
+		lines, hasFiles = stored.Lines(), stored.FromFiles
+	}
+	current, err := h.Node.Member.SeedUsers(ctx, lines, hasFiles)
 	if err != nil {
 		return err
 	}
 	h.Accounts.applyUsers(h.Node.Member.Users())
 	if h.Accounts.outdated.Store(!current); !current {
 		h.Log.Warn("cannot get the current ACL users from a leader: using this node's saved users until one is reachable")
+	}
+	if !v.ACLFileWatch {
+		h.warnOfIgnoredUsers(users, hasFiles)
 	}
 	return nil
 }
@@ -197,25 +207,23 @@ func (h *Host) aclFile() string {
 	return filepath.Join(v.Dir, v.ACLFile)
 }
 
-// SetConfig implements CONFIG SET. If the cluster metadata defines the default user, a new requirepass becomes that
-// user's password on all nodes. The cluster is updated first, without holding up other configuration changes, because
-// that can take seconds. If the local change then fails, the user is restored.
+// SetConfig implements CONFIG SET. If the cluster metadata defines the default user, requirepass and
+// requirepass-previous change that user's passwords on all nodes. The cluster is updated first, without holding up other
+// configuration changes, because that can take seconds. If the local change then fails, the user is restored.
 func (h *Host) SetConfig(pairs []config.Pair, local bool) error {
-	i := slices.IndexFunc(pairs, func(p config.Pair) bool { return strings.EqualFold(p.Name, "requirepass") })
+	i := slices.IndexFunc(pairs, func(p config.Pair) bool {
+		return strings.EqualFold(p.Name, "requirepass") || strings.EqualFold(p.Name, "requirepass-previous")
+	})
 	if i < 0 || !h.Accounts.definesDefault() {
 		return h.Config.Set(pairs, local)
 	}
 	if err := h.Config.Check(pairs, local); err != nil {
 		return err
 	}
-	rule := "nopass"
-	if password := pairs[i].Value; password != "" {
-		rule = ">" + password
-	}
 	var before, after *acl.User
 	err := h.changeDefault(func(u *acl.User) (_ *acl.User, err error) {
 		before = u
-		after, err = h.Rules().Apply(u, []string{"resetpass", rule})
+		after, err = h.withPasswordsOf(pairs, u)
 		return after, err
 	})
 	if err != nil {
@@ -236,17 +244,41 @@ func (h *Host) SetConfig(pairs []config.Pair, local bool) error {
 	return err
 }
 
+// withPasswordsOf returns the default user u with the changes of requirepass and requirepass-previous among pairs.
+func (h *Host) withPasswordsOf(pairs []config.Pair, u *acl.User) (*acl.User, error) {
+	old, setsCurrent := passwordsOf(h.Config.Load()), false
+	next := old
+	for _, p := range pairs {
+		switch strings.ToLower(p.Name) {
+		case "requirepass":
+			next.current, setsCurrent = p.Value, true
+		case "requirepass-previous":
+			next.previous = p.Value
+		}
+	}
+	if setsCurrent {
+		return h.Rules().Apply(u, next.rules())
+	}
+	if without, err := h.Rules().Apply(u, []string{"<" + old.previous}); err == nil && old.previous != "" && old.previous != old.current {
+		u = without
+	}
+	if next.previous == "" || u.AnyPassword() {
+		return u, nil
+	}
+	return h.Rules().Apply(u, []string{">" + next.previous})
+}
+
 // changeDefault is changeUsers for the default user alone.
 func (h *Host) changeDefault(change func(*acl.User) (*acl.User, error)) error {
-	return h.changeUsers(func(users []*acl.User) (_ []*acl.User, err error) {
+	return h.changeUsers(context.Background(), func(users []*acl.User) (_ []*acl.User, err error) {
 		i := slices.IndexFunc(users, func(u *acl.User) bool { return u.Name == acl.DefaultName })
 		users[i], err = change(users[i])
 		return users, err
 	})
 }
 
-// SetPassword applies a changed requirepass on this node.
+// SetPassword applies a changed requirepass or requirepass-previous on this node.
 func (h *Host) SetPassword(v *config.Values) {
-	h.Accounts.setPassword(v.RequirePass)
+	h.Accounts.setPasswords(passwordsOf(v))
 	h.ApplyLimits(v)
 }

@@ -42,6 +42,9 @@ func (s *session) admit(e *Entry, args [][]byte) (_ *Entry, _ [][]byte, done boo
 		s.loop.endRead()
 		return nil, nil, s.awaitUnpause()
 	}
+	if s.awaitTransfer(e) {
+		return nil, nil, false
+	}
 	s.client.lastCommand = e
 	if s.client.Debugs && (row.HasSource() || row.BySHA()) {
 		return nil, nil, s.refuseDebugging(e)

@@ -23,6 +23,7 @@
 //	read*                   reads: leadership confirmation, cold keys, long log entries, reads on replicas
 //	reply_*                 reply order, large replies, output limits
 //	wait*                   blocking; wait.go explains how to add a kind of wait
+//	drain                   closing connections between commands when the server stops
 //	worker_*                work that must not run on an event loop
 //	transaction*            MULTI, EXEC and WATCH
 //	script_*                the script cache; where scripts run

@@ -28,6 +28,7 @@ type upstream struct {
 	wrongLeaderSince time.Time     // since when node is known not to be the leader, or zero
 	lastDial         time.Time     // when the last link was opened
 	redialDelay      time.Duration // minimum delay before the same node is dialed again
+	linkPoll         linkPoll
 
 	calls          []*forwardedCall // unanswered, in order
 	nextAnswer     int              // no call before this index awaits a reply
@@ -203,6 +204,9 @@ func (u *upstream) advanceCall(c *forwardedCall, now time.Time) {
 	case now.After(c.until):
 		c.decide(noLeaderReply)
 	}
+	if c.status == callUnsent {
+		u.linkPoll.start(u, now)
+	}
 }
 
 // recheckPermissions returns the error text if the client's user may no longer run c, or "". Permissions are checked
@@ -233,7 +237,11 @@ func (u *upstream) dialLeader(f *Forwarding) {
 		return
 	}
 	l := u.session.loop.transport
-	u.redialDelay = redialAfter + rand.N(redialAfter)
+	if node != u.node {
+		u.redialDelay = 0
+	}
+	u.redialDelay = min(max(u.redialDelay, minRedialDelay), maxRedialDelay)
+	u.redialDelay += rand.N(u.redialDelay)
 	u.era, u.loadedScripts = u.session.host.Scripts.era.Load()+1, nil
 	u.node, u.lastDial, u.connected, u.refused, u.wrongLeaderSince = node, now, false, false, time.Time{}
 	var k *uplink
@@ -245,9 +253,12 @@ func (u *upstream) dialLeader(f *Forwarding) {
 	u.link = k
 }
 
-// redialAfter is the minimum delay before a node is dialed again. Jitter adds up to the same amount, because all
-// sessions lose their links together.
-const redialAfter = 50 * time.Millisecond
+// The delay before a node is dialed again is short at first, because a new leader refuses calls for a few milliseconds. It
+// grows by a random amount with each dial, because all sessions lose their links together.
+const (
+	minRedialDelay = 2 * time.Millisecond
+	maxRedialDelay = 50 * time.Millisecond // before the random amount is added
+)
 
 // handleLinkEvent runs fn and resumes the session, unless k is no longer the session's link.
 func (u *upstream) handleLinkEvent(k *uplink, fn func()) {
@@ -260,7 +271,7 @@ func (u *upstream) handleLinkEvent(k *uplink, fn func()) {
 
 // onConnected sends the waiting calls on a link that has just connected.
 func (u *upstream) onConnected() {
-	u.connected, u.state = true, clientState{}
+	u.connected, u.state, u.linkPoll.until = true, clientState{}, time.Time{}
 	u.advanceAll()
 }
 

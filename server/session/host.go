@@ -64,7 +64,7 @@ func NewHost(c *config.Config, log *slog.Logger, table *Table) *Host {
 	h := &Host{Started: time.Now(), Config: c, Log: log, Table: table, Workers: NewWorkers(), retryTimeout: defaultRetryTimeout, ReadPatience: defaultReadTimeout}
 	h.Spool = spool.NewPool(c.Load().Dir)
 	h.limitSpool(c.Load())
-	h.Accounts = newAccounts(table, c.Load().RequirePass)
+	h.Accounts = newAccounts(table, passwordsOf(c.Load()))
 	h.expireRow = command.Lookup([]byte(node.ExpireCommand))
 	h.expireEntry = table.byRow[h.expireRow]
 	h.SetSync(c.Load().AppendFsync)

@@ -31,6 +31,7 @@ type Loop struct {
 	sessions          map[uint64]*session
 	discard           *session              // placeholder that receives the replies to internal calls
 	forwarded         map[*session]struct{} // sessions that forward their commands to the leader
+	draining          *drainPhase           // nil until the server stops
 	nextLoginDeadline time.Time             // no session has an earlier loginDeadline; zero if none has one
 }
 
@@ -139,6 +140,9 @@ func (l *Loop) dropShard(sh *node.Shard) {
 // endIteration runs after all ready connections have been read. It starts the iteration's leadership confirmations,
 // proposals and cold key fetches, and distributes its MONITOR lines.
 func (l *Loop) endIteration() {
+	if l.draining != nil {
+		l.closeDrainedSessions()
+	}
 	l.iteration++
 	l.endingIteration = true
 	for _, ls := range l.shards {

@@ -39,6 +39,8 @@ type Conn struct {
 	hungUp          bool  // the peer has closed its write side, and HungUp was called during a pause
 	backedUp        bool  // output has backed up since the last Drained call
 	closeAfterFlush bool  // close once the output is flushed
+	lingers         bool  // see Linger
+	lingerPolled    bool  // mayClose has scheduled a check
 	closing         bool  // close at the end of the turn
 	closed          bool  // Closed has been called
 	closeErr        error // for Closed
@@ -190,6 +192,9 @@ func (c *Conn) ReadingPaused() bool { return c.paused }
 
 // CloseAfterFlush closes the connection as soon as all output has been written. Nothing more is read.
 func (c *Conn) CloseAfterFlush() {
+	if c.lingers && !c.Closing() {
+		holdLastSegment(c)
+	}
 	c.closeAfterFlush = true
 	c.markDirty()
 }
@@ -293,7 +298,7 @@ func (c *Conn) finishTurn() {
 		}
 	}
 	switch {
-	case c.closing || c.closeAfterFlush && drained:
+	case c.closing || c.closeAfterFlush && drained && c.mayClose():
 		c.destroy()
 	case !drained:
 		c.backedUp = true
@@ -312,6 +317,7 @@ func (c *Conn) closeForServer() {
 	if c.closeErr == nil && !c.Closing() {
 		c.closeErr = ErrServerClosed
 	}
+	c.lingers = false
 	c.CloseAfterFlush()
 }
 

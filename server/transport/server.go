@@ -42,7 +42,8 @@ type Server struct {
 	idle         chan struct{} // signaled when the last connection closes during shutdown
 	stop         chan struct{} // closed when the loops end
 
-	stopAccepting chan struct{} // closed when the listeners end
+	stopAccepting     chan struct{} // closed when the first listeners end
+	stopAcceptingOnce sync.Once
 
 	netpollWake chan struct{} // wakes runNetpollWaker
 	watchdog    watchdog
@@ -268,25 +269,21 @@ func (s *Server) Close(ctx context.Context) error {
 	s.mu.Unlock()
 
 	s.closing.Store(true)
-	close(s.stopAccepting)
 	if !started {
 		for _, l := range s.loops {
 			l.poll.close()
 		}
 		return nil
 	}
-	var errs []error
-	for _, ln := range listeners {
-		errs = append(errs, ln.close())
-	}
+	err := s.closeListeners(listeners)
 	s.eachConn((*Conn).closeForServer)
-	errs = append(errs, s.waitIdle(ctx))
+	err = errors.Join(err, s.waitIdle(ctx))
 	close(s.stop)
 	for _, l := range s.loops {
 		l.Post(func() { l.quit = true })
 	}
 	s.goroutines.Wait()
-	return errors.Join(errs...)
+	return err
 }
 
 // eachConn asynchronously calls fn for every connection, on that connection's loop.

@@ -55,7 +55,8 @@ type archiveState struct {
 	generation     uint64 // incremented whenever the backup location changes
 	term           uint64 // leadership term in which last was determined; 0 if it must be determined again
 	last           archivedEntry
-	minBackupIndex uint64 // ArchivedLog.Needs
+	minBackupIndex uint64    // ArchivedLog.Needs
+	lastLed        time.Time // the last poll at which this replica led
 
 	pendingSince      int64     // shard clock of the oldest unarchived write; 0 if there is none
 	uploadingIndex    uint64    // last index of the upload in flight; 0 if there is none
@@ -96,6 +97,7 @@ func (a *Archive) poll(now time.Time, keep int64) (due time.Time, ok bool) {
 		s.pendingSince, s.nextPendingSince, s.err, s.failures = 0, 0, nil, 0
 		return due, false
 	}
+	s.lastLed = now
 	missing := settled > s.last.index || s.term != term && settled > 0
 	switch {
 	case !missing:

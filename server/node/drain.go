@@ -1,0 +1,47 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// batchWaiter is implemented by Sessions that support HoldsCommands.
+type batchWaiter interface {
+	// AwaitBatches waits until the event loops have no batches for the shard, or ctx ends.
+	AwaitBatches(ctx context.Context, sh *Shard) error
+}
+
+// holdCommands implements raftfsm.Options.HoldCommands. In cluster mode nothing is held, because sessions redirect the calls
+// of a batch that the transfer has rejected.
+func (sh *Shard) holdCommands(ctx context.Context) (release func()) {
+	n := sh.Node
+	sessions, ok := n.Serving().(batchWaiter)
+	if !ok || n.Clustered || n.Routing.Load().Sole != sh {
+		return func() {}
+	}
+	n.commandHolds.Add(1)
+	_ = sessions.AwaitBatches(ctx, sh) // after a timeout, the remaining batches fail without effect
+	return func() { n.commandHolds.Add(-1) }
+}
+
+// HoldsCommands reports whether commands for the leader must wait, because this node is transferring its leadership.
+func (n internalNode) HoldsCommands() bool { return n.commandHolds.Load() > 0 }
+
+// CanHandOver reports whether this node leads a group in which another voter could take over.
+func (n internalNode) CanHandOver() bool {
+	return slices.ContainsFunc(n.All(), func(sh *Shard) bool { return len(sh.Group.Successors()) > 0 })
+}
+
+// ArchiveRest uploads the log entries that no other node is sure to archive, until ctx ends: those of the shards that this
+// node has led since the given time, or that have no leader.
+func (n internalNode) ArchiveRest(ctx context.Context, since time.Time) {
+	n.services.backups.FlushArchives(ctx, since, func(shard uint32) bool {
+		sh := n.Shard(shard)
+		if sh == nil {
+			return false
+		}
+		_, leader := sh.Group.Leader()
+		return leader == "" || sh.Leads()
+	})
+}

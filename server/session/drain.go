@@ -1,0 +1,122 @@
+package session
+
+import (
+	"context"
+	"time"
+
+	"github.com/larder-db/larder/internal/backoff"
+)
+
+// A stopping node closes each connection at a point where the client can tell what has run, and can retry the rest:
+//
+//   - An active connection is closed together with the reply that leaves nothing in flight, outside a transaction.
+//   - An idle or blocked connection is closed after a grace period, in which it may become active.
+//   - After drainPatience, the remaining connections read no more. They are closed when all commands that they have read
+//     are answered.
+
+const (
+	// drainPatience is how long a client may take to finish its pipeline or transaction.
+	drainPatience = time.Second
+	// loopPollInterval is how often awaitLoops polls.
+	loopPollInterval = time.Millisecond
+)
+
+// drainPhase describes which sessions the loops are closing, and when. It is immutable.
+type drainPhase struct {
+	selects   func(*session) bool
+	idleGrace time.Duration // how long a connection must have been idle
+	deadline  time.Time     // when reading ends
+}
+
+// Drain closes the connections of clients between commands, and then those on which other nodes forward commands. It
+// returns when all are closed, or with an error when ctx ends. No new clients may be accepted.
+func (h *Host) Drain(ctx context.Context, idleGrace time.Duration) error {
+	if err := h.closeSessions(ctx, (*session).isDirect, idleGrace); err != nil || h.Forwarding == nil {
+		return err
+	}
+	if !h.Forwarding.Leads() {
+		// The other nodes close their links as soon as they know the next leader. If this node closed one first, a write
+		// on its way here would have an unknown outcome, although it would only have been refused.
+		patience, cancel := context.WithTimeout(ctx, drainPatience)
+		defer cancel()
+		_ = h.awaitLoops(patience, func(l *Loop) bool { return !l.hasSession((*session).isForwarded) }) // the rest is closed below
+	}
+	return h.closeSessions(ctx, (*session).isForwarded, 0)
+}
+
+func (s *session) isDirect() bool { return s.origin == nil }
+
+// isForwarded reports whether the session runs the commands of another node's client, rather than a pub/sub relay.
+func (s *session) isForwarded() bool { return s.origin != nil && !s.subscribed.Node }
+
+// hasSession reports whether a session of the loop satisfies selects.
+func (l *Loop) hasSession(selects func(*session) bool) bool {
+	for _, s := range l.sessions {
+		if selects(s) {
+			return true
+		}
+	}
+	return false
+}
+
+// closeSessions makes the loops close the selected sessions, and waits until they have.
+func (h *Host) closeSessions(ctx context.Context, selects func(*session) bool, idleGrace time.Duration) error {
+	phase := &drainPhase{selects: selects, idleGrace: idleGrace, deadline: time.Now().Add(drainPatience)}
+	return h.awaitLoops(ctx, func(l *Loop) bool {
+		l.draining = phase
+		return !l.hasSession(selects)
+	})
+}
+
+// awaitLoops calls done on each loop repeatedly, until it is true for all of them or ctx ends.
+func (h *Host) awaitLoops(ctx context.Context, done func(*Loop) bool) error {
+	results := make(chan bool, len(h.loops))
+	for {
+		for _, l := range h.loops {
+			if !l.transport.Post(func() { results <- done(l) }) {
+				results <- true // the loop has stopped
+			}
+		}
+		all := true
+		for range h.loops {
+			select {
+			case ok := <-results:
+				all = all && ok
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			}
+		}
+		if all {
+			return nil
+		}
+		if err := backoff.Sleep(ctx, loopPollInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// closeDrainedSessions closes the sessions of the current drainPhase that are ready for it. It runs at the end of each
+// event loop iteration, before the replies are flushed.
+func (l *Loop) closeDrainedSessions() {
+	phase, now := l.draining, l.transport.Now()
+	for _, s := range l.sessions {
+		if !phase.selects(s) || s.conn.Closing() || s.inputEnded {
+			continue
+		}
+		s.conn.Linger()
+		idle := now.Sub(s.lastActive()) >= phase.idleGrace
+		switch {
+		case !now.Before(phase.deadline) || idle && (s.waits.isBlocked() || s.upstream.blockedCall() != nil):
+			s.conn.PauseReading()
+			s.EOF(s.conn)
+		case (idle || s.conn.OutputBuffered() > 0) && s.isBetweenCommands():
+			s.conn.CloseAfterFlush()
+		}
+	}
+}
+
+// isBetweenCommands reports whether all of the client's input has been answered, and it has no open transaction.
+func (s *session) isBetweenCommands() bool {
+	return s.unfinished() == 0 && s.waits.kind == nil && len(s.pendingCommands) == 0 && s.runningExec == nil &&
+		s.multi == nil && s.watcher == nil && !s.upstream.watches() && !s.conn.HasInput()
+}

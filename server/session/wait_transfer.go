@@ -1,0 +1,65 @@
+package session
+
+import (
+	"context"
+	"time"
+
+	"github.com/larder-db/larder/server/node"
+)
+
+// Without cluster mode, a call that is in a batch cannot be forwarded any more, and fails if the leader changes before the
+// batch is proposed. During a leadership transfer, commands therefore wait before they are routed, and the transfer waits
+// for the existing batches. The commands then run here if the transfer has failed, and are otherwise forwarded.
+
+var forTransfer = &waitKind{name: "transfer", poll: func(s *session, _ any, _ time.Time) bool { return !s.host.Node.Internal().HoldsCommands() }}
+
+// awaitTransfer blocks the session if e needs the leader and a transfer is in progress. It reports whether it did, in which
+// case the command must be retried.
+func (s *session) awaitTransfer(e *Entry) bool {
+	if !s.host.Node.Internal().HoldsCommands() || !e.AtLeader() && e.Row.Name != execName {
+		return false
+	}
+	s.loop.endRead()
+	s.expiryApplied = false // more keys may expire during the wait
+	s.block(forTransfer, nil)
+	return true
+}
+
+// AwaitBatches waits until no loop has calls for the shard in a batch or a lane, or ctx ends. The node calls it after it has
+// begun to hold commands.
+func (d nodeSessions) AwaitBatches(ctx context.Context, sh *node.Shard) error {
+	return d[0].host.awaitLoops(ctx, func(l *Loop) bool {
+		ls := l.findShardState(sh)
+		return ls == nil || (ls.open == nil || len(ls.open.pending) == 0) && ls.inFlight == 0 && ls.confirmingBatch == nil && len(ls.lane.queue) == 0
+	})
+}
+
+// linkPollPeriod is how long a session polls for a link to the leader every few milliseconds. It covers a leadership
+// transfer. After a failure of the leader, the polls of each tick suffice.
+const linkPollPeriod = 250 * time.Millisecond
+
+// linkPoll is a polledWait that lets an upstream with unsent calls find the next leader without delay.
+type linkPoll struct {
+	upstream *upstream
+	active   bool
+	until    time.Time // zero until calls have waited since the last link connected
+}
+
+// start begins the polling for u, unless it is active or linkPollPeriod is over.
+func (p *linkPoll) start(u *upstream, now time.Time) {
+	if p.until.IsZero() {
+		p.until = now.Add(linkPollPeriod)
+	}
+	if !p.active && now.Before(p.until) {
+		p.upstream, p.active = u, true
+		u.session.loop.addPolled(p)
+	}
+}
+
+func (p *linkPoll) poll(now time.Time) (done bool) {
+	u := p.upstream
+	if p.active = u.session.upstream == u && u.hasUnsent() && now.Before(p.until); p.active {
+		u.poll()
+	}
+	return !p.active
+}

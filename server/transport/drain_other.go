@@ -1,0 +1,9 @@
+//go:build !linux
+
+package transport
+
+func unreadInKernel(int) int { return 0 }
+
+func holdLastSegment(*Conn) {}
+
+func finishSending(*Conn) bool { return true }

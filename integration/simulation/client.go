@@ -180,8 +180,11 @@ func (c *client) keys(pattern string) (keys map[string]bool, err error) {
 }
 
 // terms returns the Raft term of each group, or 0 for a group without a leader.
-func (c *Cluster) terms() (terms []uint64, err error) {
-	status, err := c.Members[0].status()
+func (c *Cluster) terms() ([]uint64, error) { return c.Members[0].terms() }
+
+// terms is Cluster.terms as the node sees them.
+func (n *Node) terms() (terms []uint64, err error) {
+	status, err := n.status()
 	for _, g := range status.Groups {
 		terms = append(terms, g.Term)
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/server"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 )
 
 const (
@@ -220,8 +221,16 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 	}
 	c.Load().LogSegmentSize = segmentSize // no server is reading the configuration yet
 	return server.StartWith(ctx, c, slog.New(suspendedLog{Handler: slog.NewTextHandler(&p.node.output, nil), suspension: &p.node.suspension}),
-		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.node.late, LeaseClock: p.node.leaseClock.now,
+		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.late, LeaseClock: p.node.leaseClock.now,
 			OneOfMany: true, SmallFiles: true, WrapBucket: func(b backup.Bucket) backup.Bucket { return hostBucket{b, p.host} }})
+}
+
+// late is the server's server.Options.Late.
+func (p *process) late(at node.Point) {
+	if at == node.PointVote {
+		p.disk.delayVote()
+	}
+	p.node.late(at)
 }
 
 // exit is called where a real server would exit its process.

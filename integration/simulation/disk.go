@@ -30,6 +30,7 @@ type disk struct {
 	failNextSync atomic.Bool
 	syncFailed   atomic.Bool
 	latency      *latencies
+	slow         atomic.Pointer[slowness] // the latest; may be nil
 
 	unreadable atomic.Pointer[[]string] // paths whose reads fail
 }
@@ -42,13 +43,9 @@ func newDisk(files *vfs.MemFS, latency *latencies) *disk {
 
 // injectError returns the error with which an operation fails, or nil.
 func (d *disk) injectError(op errorfs.Op) error {
+	d.delay(op)
 	switch op.Kind {
 	case errorfs.OpFileSync, errorfs.OpFileSyncData:
-		// Pebble syncs its empty write-ahead log while it holds a mutex, and waiting for that would stop simulated time. The same
-		// goes for the directory of a search index, whose compaction scheduler takes that mutex periodically.
-		if (filepath.Ext(op.Path) != ".log" || filepath.Base(filepath.Dir(op.Path)) == "log") && !isIndexMetadata(op.Path) {
-			d.latency.sync()
-		}
 		// A store that cannot sync while it opens or closes leaks goroutines, because a real process would exit.
 		if d.inUse.Load() && d.failNextSync.CompareAndSwap(true, false) {
 			d.syncFailed.Store(true)
@@ -75,6 +72,40 @@ func (d *disk) injectError(op errorfs.Op) error {
 		}
 	}
 	return nil
+}
+
+// delay lets an operation take its time.
+func (d *disk) delay(op errorfs.Op) {
+	// Pebble syncs its empty write-ahead log while it holds a mutex, and waiting for that would stop simulated time. The same
+	// goes for the directory of a search index, whose compaction scheduler takes that mutex periodically.
+	mayWait := func() bool {
+		return (filepath.Ext(op.Path) != ".log" || filepath.Base(filepath.Dir(op.Path)) == "log") && !isIndexMetadata(op.Path)
+	}
+	slow, delay := d.slow.Load(), time.Duration(0)
+	if (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) && mayWait() {
+		d.latency.sync()
+	}
+	if slow == nil {
+		return
+	}
+	switch op.Kind {
+	case errorfs.OpFileRead, errorfs.OpFileReadAt:
+		delay = slow.reads
+	case errorfs.OpFileWrite, errorfs.OpFileWriteAt:
+		delay = slow.writes
+	case errorfs.OpFileSync, errorfs.OpFileSyncData:
+		delay = slow.syncs
+	}
+	if delay > 0 && mayWait() {
+		slow.wait(delay)
+	}
+}
+
+// delayVote lets the write of a term or a vote take its time.
+func (d *disk) delayVote() {
+	if slow := d.slow.Load(); slow != nil {
+		slow.wait(max(slow.writes, slow.syncs))
+	}
 }
 
 // isIndexMetadata reports whether path is the directory of a search index, or a file in it other than a table.

@@ -31,6 +31,8 @@ type feature struct {
 	weight int
 	// exclusive marks a fault that must not overlap with other faults.
 	exclusive bool
+	// early marks an exclusive fault that comes before all others, because it checks the progress of an otherwise healthy cluster.
+	early bool
 	// targetsLeader marks a fault that hits the leader half of the time, instead of a random node.
 	targetsLeader bool
 }
@@ -114,6 +116,9 @@ var features = []feature{
 	{name: "failed-sync", percent: 20, weight: 1, inject: inSource(failedSync)},
 	{name: "full-disk", percent: 20, weight: 1, inject: inSource(fullDisk)},
 	{name: "stall-disk", percent: 20, weight: 2, targetsLeader: true, inject: inSource(stallDisk)},
+	{name: "slow-disks", percent: 30, weight: 3, targetsLeader: true, inject: inSource(slowDisks)},
+	{name: "degraded-disk", percent: 20, replicated: true, exclusive: true, early: true, targetsLeader: true, inject: inSource(degradeOneDisk)},
+	{name: "degraded-disks", percent: 12, exclusive: true, inject: inSource(degradeAllDisks)},
 	{name: "damage-store", percent: 20, replicated: true, weight: 3, targetsLeader: true, inject: inSource(damageOneNode("damage-store"))},
 	{name: "damage-index", percent: 30, needs: []string{"search"}, replicated: true, weight: 2, targetsLeader: true, inject: inSource(damageOneNode("damage-index"))},
 	{name: "damage-log", percent: 20, replicated: true, weight: 2, targetsLeader: true, inject: inSource(damageOneNode("damage-log"))},

@@ -39,6 +39,9 @@ func (r *Run) plan() []history.Step {
 		}
 	}
 	rng.Shuffle(len(pending), func(i, j int) { pending[i], pending[j] = pending[j], pending[i] })
+	if i := slices.IndexFunc(pending, func(f feature) bool { return f.early }); i > 0 {
+		pending[0], pending[i] = pending[i], pending[0]
+	}
 
 	var steps []history.Step
 	at, busyUntil := warmUp, warmUp

@@ -41,7 +41,7 @@ var layers = []layer{
 	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
 	{dir: "server/hotkeys", imports: []string{"engine"}},
 	{dir: "server/waiting", imports: []string{"raftfsm", "engine"}},
-	{dir: "server/node", imports: []string{"server/internal/admin", "server/internal/dbconfig", "server/internal/diskspace", "server/internal/eviction", "server/internal/memory", "server/internal/faults", "server/internal/local", "server/internal/process", "server/internal/warmup", "internal/search", "server/internal/governor", "server/internal/datadir", "server/internal/membership", "server/internal/scrub", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/node", imports: []string{"server/internal/admin", "server/internal/health", "server/internal/dbconfig", "server/internal/diskspace", "server/internal/eviction", "server/internal/memory", "server/internal/faults", "server/internal/local", "server/internal/process", "server/internal/warmup", "internal/search", "server/internal/governor", "server/internal/datadir", "server/internal/membership", "server/internal/scrub", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/recovery", imports: []string{"server/node", "server/internal/datadir", "server/internal/standby", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/internal/datadir", imports: []string{"server/config", "backup", "cluster", "raftfsm", "aof", "engine"}},
 	{dir: "server/internal/membership", imports: []string{"server/internal/background", "server/internal/datadir", "server/internal/local", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
@@ -55,6 +55,7 @@ var layers = []layer{
 	{dir: "server/internal/diskspace", imports: shardComponent("server/internal/reserve", "aof")},
 	{dir: "server/internal/reserve", imports: []string{"server/internal/governor", "server/internal/datadir", "aof", "engine/store"}},
 	{dir: "server/internal/dbconfig", imports: shardComponent()},
+	{dir: "server/internal/health", imports: shardComponent()},
 	{dir: "server/internal/warmup", imports: shardComponent()},
 	{dir: "server/internal/local", imports: []string{"server/internal/background", "internal/search/replica", "cluster", "raftfsm", "aof", "engine"}},
 	{dir: "server/internal/faults", imports: []string{"server/internal/process"}},
@@ -98,7 +99,7 @@ func shardComponent(imports ...string) []string {
 }
 
 // leafPackages lists the small packages that every layer may import.
-var leafPackages = []string{"lock", "internal/agekeys", "internal/aio", "internal/backoff", "internal/fsutil", "internal/redact", "internal/replyio", "internal/textfile", "internal/uncached"}
+var leafPackages = []string{"lock", "internal/agekeys", "internal/aio", "internal/backoff", "internal/diskwatch", "internal/fsutil", "internal/redact", "internal/replyio", "internal/textfile", "internal/uncached"}
 
 // testSupport lists the packages that every test may import. They import no production code.
 var testSupport = []string{"internal/test/damage", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors"}

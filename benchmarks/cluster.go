@@ -35,6 +35,8 @@ type cluster struct {
 	nodes      []*server
 	delay      time.Duration // added to each message between nodes
 	relays     []*relay
+
+	firstParent string // if set, the directory in which the first node keeps its data
 }
 
 // startCluster starts n nodes in sequence, and waits until every group has the given number of voters.
@@ -60,7 +62,11 @@ func (b *bench) startDelayedCluster(delay time.Duration, n, voters int, directiv
 
 // addNode starts a node that joins the cluster, and waits until it responds.
 func (c *cluster) addNode() (*server, error) {
-	dir, err := os.MkdirTemp(c.b.dir, "node-")
+	parent := c.b.dir
+	if len(c.nodes) == 0 && c.firstParent != "" {
+		parent = c.firstParent
+	}
+	dir, err := os.MkdirTemp(parent, "node-")
 	if err != nil {
 		return nil, err
 	}

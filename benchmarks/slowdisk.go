@@ -72,6 +72,9 @@ var slowDiskRows = []slowDiskRow{
 
 // slowDisk measures Larder on disks that are limited like network volumes.
 func (b *bench) slowDisk() error {
+	if err := b.slowLeader(); err != nil {
+		return err
+	}
 	return b.throttledNode()
 }
 

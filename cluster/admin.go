@@ -26,6 +26,8 @@ type AdminOptions struct {
 	Scrubber Scrubber                // may be nil
 	Access
 	Release string
+	// Health may be nil; see ControlOptions.
+	Health func(group uint32) Health
 	// Debug, if set, serves the paths under /debug/. They require the same permissions as changes.
 	Debug http.Handler
 }
@@ -178,6 +180,9 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 		return s
 	}
 	r := Survey(ctx, v, a.Self, local, a.Client, surveyTimeout)
+	if self := find(r.Nodes, func(n *NodeReport) bool { return n.ID == a.Self }); self != nil && a.Health != nil {
+		self.Health = new(a.Health(AllGroups))
+	}
 	slices.SortFunc(r.Logs, func(a, b ArchivedLog) int { return cmp.Compare(a.Shard, b.Shard) })
 	// A shard's leader knows neither the gaps that earlier leaders have left, nor which gaps a backup has covered.
 	if r.Backups = a.backupStatus(ctx); r.Backups != nil && r.Backups.Gaps != nil {

@@ -23,6 +23,11 @@ type AgentOptions struct {
 	Planner  Planner
 	// ReplaceAfter, if set, supplies Planner.ReplaceAfter for each planning run.
 	ReplaceAfter func() time.Duration
+	// Balance, if set, reports whether shards return to the preferred leaders that the planner has chosen. By default they do.
+	Balance func() bool
+	// Successor, if set, returns the fittest of the candidates for a group's leadership, or "" if none may take over. optional
+	// is true if this node could keep leading. By default the first candidate takes over.
+	Successor func(ctx context.Context, group uint32, candidates []NodeID, optional bool) NodeID
 	// Clock returns the wall clock time with a monotonic reading.
 	Clock func() time.Time
 	// Tick is the interval at which the agent polls when the metadata does not change.
@@ -270,8 +275,8 @@ func (a *Agent) mayNeedWork(v *View, group uint32, r Replica) bool {
 func (a *Agent) groupView(v *View, group uint32, r Replica) GroupView {
 	g := GroupView{Self: a.opts.Self, Paused: v.Document.ShardPaused(group), Members: map[NodeID]bool{}}
 	g.Voters, g.Learners = v.Document.Desired(group)
-	if at := slices.Index(g.Voters, a.opts.Self); group == MetaGroup && at > 0 {
-		g.Voters[0], g.Voters[at] = g.Voters[at], g.Voters[0] // any voter may keep leading the meta group
+	if at := slices.Index(g.Voters, a.opts.Self); at > 0 && a.keepsLeading(v, group) {
+		g.Voters[0], g.Voters[at] = g.Voters[at], g.Voters[0]
 	}
 	servers, index := r.Configuration()
 	g.Index = index
@@ -279,6 +284,30 @@ func (a *Agent) groupView(v *View, group uint32, r Replica) GroupView {
 		g.Members[NodeID(s.ID)] = s.Suffrage == raft.Voter
 	}
 	return g
+}
+
+// keepsLeading reports whether this node, a voter of the group, keeps leading it although another voter is preferred. Without
+// balancing, a shard still goes to a leader that an operator has chosen, and leaves a node that should lead nothing.
+func (a *Agent) keepsLeading(v *View, group uint32) bool {
+	if group == MetaGroup {
+		return true
+	}
+	if a.opts.Balance == nil || a.opts.Balance() {
+		return false
+	}
+	self := v.Document.Node(a.opts.Self)
+	return !v.Shard(group).Pinned && self != nil && self.State == NodeUp && !self.ReadsOnly
+}
+
+// chooseSuccessor returns the target of a transfer that Next has proposed, or "" if no voter is fit to lead.
+func (a *Agent) chooseSuccessor(group uint32, g *GroupView, proposed NodeID) NodeID {
+	switch {
+	case a.opts.Successor == nil:
+		return proposed
+	case slices.Contains(g.Voters, g.Self):
+		return a.opts.Successor(a.ctx, group, []NodeID{proposed}, true)
+	}
+	return a.opts.Successor(a.ctx, group, g.filter(g.Voters, func(id NodeID) bool { return g.Members[id] && g.Ready[id] }), false)
 }
 
 // inTransferCooldown reports whether the group's last leadership transfer was less than Rest ago.
@@ -312,6 +341,9 @@ func (a *Agent) manageGroup(group uint32, r Replica) {
 			return
 		}
 		if action.Kind == ActTransfer {
+			if action.Node = a.chooseSuccessor(group, &g, action.Node); action.Node == "" {
+				return
+			}
 			a.startTransferCooldown(group)
 		}
 		a.opts.Logger.Info("cluster: membership", "group", group, "change", action.Kind.String(), "node", action.Node)

@@ -50,6 +50,14 @@ type dialError struct{ error }
 
 func (u dialError) Unwrap() error { return u.error }
 
+// statusError is a failed response without a wireError, such as that to a path which the node's release lacks.
+type statusError struct {
+	message string
+	status  int
+}
+
+func (e statusError) Error() string { return e.message }
+
 // Error codes of the control API.
 const (
 	codeRefused       = "refused"
@@ -154,7 +162,7 @@ func (c *Client) send(ctx context.Context, method, address, path string, changes
 	if response.StatusCode != http.StatusOK {
 		f := wireError{Message: fmt.Sprintf("node %s returned %s", address, response.Status)}
 		if err := json.Unmarshal(answer, &f); err != nil {
-			return errors.New(f.Message)
+			return statusError{f.Message, response.StatusCode}
 		}
 		return f.decode()
 	}

@@ -168,6 +168,8 @@ type ControlOptions struct {
 	Scrubber Scrubber
 	// Usage returns the node's limits and the sizes of its replicas.
 	Usage func() Usage
+	// Health returns the node's health, with its fitness to lead the given group, or AllGroups.
+	Health func(group uint32) Health
 }
 
 // Control returns the HTTP handler of the control API. It can be served before the node has joined a cluster.
@@ -178,6 +180,7 @@ func Control(o ControlOptions) http.Handler {
 		"GET " + pathPing:      c.handlePing,
 		"GET " + pathStatus:    c.handleStatus,
 		"GET " + pathUsage:     c.handleUsage,
+		"GET " + pathHealth:    c.handleHealth,
 		"POST " + pathOp:       c.handleOp,
 		"POST " + pathJoin:     c.handleJoin,
 		"POST " + pathTransfer: c.handleTransfer,

@@ -20,6 +20,7 @@
 //	plan*.go, balance.go      the changes that the meta group's leader makes automatically
 //	ring.go                   consistent hashing for placing groups
 //	membership.go             the next step of a group towards its desired replicas
+//	fitness.go                the rule for leadership transfers, and the nodes' reports on their health
 //	migrate*.go               slot migrations; remote_log.go reaches the target shard's leader
 //	source.go, snapshots.go   reading shards for backups through any node; logs.go reads their logs
 //	marks.go                  restore points: consistent cuts through the logs of all shards

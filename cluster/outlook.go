@@ -15,6 +15,7 @@ func (r *Report) Outlook() string {
 	o := r.outlook()
 	var b strings.Builder
 	b.WriteString(r.damageWarning())
+	b.WriteString(r.diskWarning())
 	if missing := r.unresponsiveNodes(); len(missing) > 0 {
 		fmt.Fprintf(&b, "%s: start %s again, or replace %s. ", sentenceFor(missing, "does not answer", "do not answer"), pronounFor(missing), pronounFor(missing))
 	}

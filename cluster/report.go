@@ -36,6 +36,8 @@ type NodeReport struct {
 	Leads    int  `json:"leads" doc:"Number of shards that the node leads"`
 
 	Scrub *ScrubStatus `json:"scrub,omitempty" doc:"Absent if the node does not answer, or its release cannot scrub"`
+
+	Health *Health `json:"health,omitempty" doc:"Absent if the node is unreachable, or runs 0.6.0 or earlier. A node with a stalled disk may report nothing else"`
 }
 
 // GroupReport is the status of a Raft group.
@@ -92,6 +94,7 @@ type MigrationReport struct {
 func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, c *Client, timeout time.Duration) Report {
 	d := v.Document
 	answers := make([]*NodeStatus, len(d.Nodes))
+	healths := make([]*Health, len(d.Nodes))
 	var calls sync.WaitGroup
 	for i, n := range d.Nodes {
 		if n.ID == self {
@@ -102,6 +105,7 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 		calls.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
+			healths[i], _ = c.Health(ctx, n.Peer, n.ID, AllGroups) // first, because the status may wait for the disk
 			if s, err := c.Status(ctx, n.Peer); err == nil && s.Node == n.ID {
 				answers[i] = &s
 			}
@@ -120,7 +124,7 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 	replicas := map[uint32]map[NodeID]*ReplicaStatus{} // by group
 	for i, n := range d.Nodes {
 		statuses[n.ID] = answers[i]
-		r.Nodes = append(r.Nodes, NodeReport{Node: n, Answers: answers[i] != nil, OneShard: answers[i] != nil && answers[i].OneShard})
+		r.Nodes = append(r.Nodes, NodeReport{Node: n, Answers: answers[i] != nil, OneShard: answers[i] != nil && answers[i].OneShard, Health: healths[i]})
 		if answers[i] != nil {
 			r.Nodes[i].Scrub = answers[i].Scrub
 			r.Logs = append(r.Logs, answers[i].Logs...)

@@ -58,6 +58,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has less than 10% of its disk or of maxdisk left. Writes are rejected once it is full."}
+      - alert: LarderDiskIsSlow
+        expr: larder_disk_slow == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The disk of {{ $labels.instance }} is much slower than those of the other voters. Check the volume and its limits."}
+      - alert: LarderDiskIsStalled
+        expr: larder_disk_stalled == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The disk of {{ $labels.instance }} does not complete reads or writes. Check the volume, or replace the node."}
       - alert: LarderWritesAreHeld
         expr: larder_writes_held == 1
         for: 5m

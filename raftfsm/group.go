@@ -32,7 +32,6 @@ type Group struct {
 	confirmer     *confirmer
 	lease         *leaseHolder // nil without Options.LeaseReads
 	lossGuard     *lossGuard
-	disk          diskMonitor
 
 	damage         damageState
 	abstention     abstention
@@ -75,6 +74,7 @@ func Open(o Options) (*Group, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
+	o.watchOwnAppends()
 	g := &Group{
 		opts:          o,
 		leaderChanges: make(chan bool, 16),
@@ -91,9 +91,8 @@ func Open(o Options) (*Group, error) {
 	g.gate.submit, g.gate.now = g.submitToRaft, o.Uptime
 	g.context, g.cancel = context.WithCancel(context.Background())
 	g.confirmer = newConfirmer(g)
-	g.disk.now, g.disk.timeout = o.Uptime, o.Timeouts.Disk
 	g.sentry = newSentry(o.Transport, g.confirmer)
-	g.stable = fencedStable{fatalStable{monitoredStable{o.Stable, &g.disk}, o.Fatal}, &g.sentry.fence}
+	g.stable = fencedStable{fatalStable{timedStable{o.Stable, o.Disk}, o.Fatal}, &g.sentry.fence}
 	g.lossGuard = newLossGuard(g, &g.sentry.fence)
 	storedPromise, err := g.setUpLeases()
 	if err == nil && o.Repair != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/internal/diskwatch"
 )
 
 // Timeouts configures a group's timing. It cannot be changed while the group runs.
@@ -36,8 +37,7 @@ type Timeouts struct {
 	Stall time.Duration
 	// Proof is how long Prove waits for a quorum. A leader without one steps down earlier, when its lease expires.
 	Proof time.Duration
-	// Disk is how long a write to the log or the stable store may take before the replica counts as stalled
-	// (leader_disk.go).
+	// Disk is how long a write to the log or the stable store may take before the disk counts as stalled.
 	Disk time.Duration
 }
 
@@ -83,6 +83,18 @@ type Options struct {
 	// OnSnapshotNoSpace, if set, is called if the disk has no room for an incoming snapshot. index and term are those of
 	// the snapshot's last entry. It must not block.
 	OnSnapshotNoSpace func(index, term uint64)
+
+	// Disk times the writes to the log and the stable store. The default is a monitor for this group alone.
+	Disk *diskwatch.Monitor
+	// Stalled reports whether the replica must step aside because of its disk (leader_disk.go). It is called for every read.
+	// By default it reports whether a write has exceeded Timeouts.Disk.
+	Stalled func() bool
+	// Resigning, if set, reports whether the node is giving up its leaderships. The replica then accepts no transfer, and
+	// completes its own even if the batches in flight are slow.
+	Resigning func() bool
+	// RankSuccessors, if set, is consulted before every leadership transfer. It returns those of the voters that may take over,
+	// fittest first and otherwise in the given order, or an error if there are none. damaged is true if this replica is.
+	RankSuccessors func(ctx context.Context, voters []raft.ServerID, damaged bool) ([]raft.ServerID, error)
 
 	// Clock is the wall clock, with a monotonic reading if it has one.
 	Clock func() time.Time
@@ -220,6 +232,9 @@ func (o *Options) EnsureDefaults() {
 	}
 	if o.OnLanded == nil {
 		o.OnLanded = func() {}
+	}
+	if o.Resigning == nil {
+		o.Resigning = func() bool { return false }
 	}
 	if o.OnApplied == nil {
 		o.OnApplied = func() {}

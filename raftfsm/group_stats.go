@@ -90,17 +90,16 @@ func (g *Group) State() raft.RaftState {
 	return s
 }
 
-// Leader returns the known leader, or empty values if there is none. While the disk is stalled, it returns only a
-// leader of a later term from which a message has arrived.
+// Leader returns the known leader, or empty values if there is none. A leader of a later term counts as soon as its message
+// has arrived, because Raft first has to write the term, and so may be waiting for the disk.
 func (g *Group) Leader() (raft.ServerAddress, raft.ServerID) {
-	if g.damage.isHalted() && g.raft().State() == raft.Leader {
-		return "", ""
-	}
-	if !g.stalled() {
-		return g.raft().LeaderWithID()
-	}
-	if n := g.sentry.newLeader.Load(); n != nil && n.term > g.raft().CurrentTerm() {
+	r := g.raft()
+	if n := g.sentry.newLeader.Load(); n != nil && n.term > r.CurrentTerm() && g.State() != raft.Leader {
 		return n.address, n.id
 	}
-	return "", ""
+	address, id := r.LeaderWithID()
+	if id == g.opts.ID && (g.damage.isHalted() || g.stalled()) {
+		return "", ""
+	}
+	return address, id
 }

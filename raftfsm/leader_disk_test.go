@@ -45,56 +45,6 @@ func (s stallingStable) SetUint64(key []byte, v uint64) error {
 	return s.StableStore.SetUint64(key, v)
 }
 
-// TestDiskMonitorReportsStallAfterTimeout checks that a write counts as stalled after the timeout plus an allowance for
-// its size.
-func TestDiskMonitorReportsStallAfterTimeout(t *testing.T) {
-	now := time.Duration(0)
-	d := &diskMonitor{now: func() time.Duration { return now }, timeout: time.Second}
-	for _, c := range []struct {
-		of     *pendingWrites
-		bytes  int
-		passed time.Duration
-		want   bool
-	}{
-		{&d.log, 0, time.Second, false},
-		{&d.log, 0, time.Second + 1, true},
-		{&d.stable, 0, time.Second + 1, true},
-		{&d.log, 2 * minDiskRate, 3 * time.Second, false},
-		{&d.log, 2 * minDiskRate, 3*time.Second + 1, true},
-	} {
-		now = 0
-		got := false
-		if err := d.track(c.of, c.bytes, func() error { now = c.passed; got = d.isStalled(); return errUnreachable }); !errors.Is(err, errUnreachable) {
-			t.Fatal(err)
-		}
-		if got != c.want || d.isStalled() {
-			t.Errorf("%+v: %v, afterwards %v", c, got, d.isStalled())
-		}
-	}
-}
-
-// TestDiskMonitorTracksOverlappingWrites checks that a short write does not hide an earlier one that is stalled.
-func TestDiskMonitorTracksOverlappingWrites(t *testing.T) {
-	now := time.Duration(0)
-	d := &diskMonitor{now: func() time.Duration { return now }, timeout: time.Second}
-	_ = d.track(&d.stable, 0, func() error {
-		now = 900 * time.Millisecond
-		_ = d.track(&d.stable, 0, func() error {
-			if now = time.Second + 1; !d.isStalled() {
-				t.Error("a later write hides the stalled one")
-			}
-			return nil
-		})
-		if !d.isStalled() {
-			t.Error("a completed write hides the stalled one")
-		}
-		return nil
-	})
-	if d.isStalled() {
-		t.Error("the disk is reported as stalled with no write in flight")
-	}
-}
-
 // TestLeaderWithStalledLogStepsDown checks that the leader stops serving and fails its proposals, that the other voters
 // elect a new leader, and that the old one follows once its disk recovers.
 func TestLeaderWithStalledLogStepsDown(t *testing.T) {
@@ -187,7 +137,7 @@ func TestSoleVoterWaitsForStalledDisk(t *testing.T) {
 	defer n.close()
 	release := j.begin()
 	o := n.propose("slow")
-	eventually(t, "the disk stalls", n.group.disk.isStalled)
+	eventually(t, "the disk stalls", n.group.opts.Stalled)
 	n.group.reapOnce(n.group.checkDiskStall(false))
 	if !n.group.CanRead() || n.group.State() != raft.Leader || o.doneCalls.Load() != 0 {
 		t.Fatal("a sole voter stepped down or failed its proposal")

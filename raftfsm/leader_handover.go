@@ -17,13 +17,14 @@ import (
 // sending a snapshot. If leadership is lost during the wait, it never responds, and Raft rejects proposals in all later
 // terms too. The steps here are:
 //
-//  1. Wait until the target is a responsive voter that is not receiving a snapshot and lacks few entries. Clients are
-//     unaffected.
+//  1. Check that the target is fit to lead (Options.RankSuccessors). Wait until it is a responsive voter that is not receiving
+//     a snapshot and lacks few entries. Clients are unaffected.
 //  2. Hold new commands, block new batches in the gate, and wait until those in flight are committed and the target has them.
 //  3. Send TimeoutNow. The target wins the election because it has the whole log.
 //  4. Unblock the gate. Raft rejects the queued batches if leadership has moved, and accepts them otherwise.
 //
-// Commands wait for at most three election timeouts, whatever the target does.
+// Commands wait for at most three election timeouts, whatever the target does. A resigning leader may be slow itself, so it
+// waits longer for its batches in step 2, and then continues without them.
 
 var (
 	// ErrNotReady means that a replica cannot take over leadership now, because it is unresponsive or has to catch up.
@@ -38,25 +39,49 @@ var (
 // transferPollInterval is how often a leadership transfer checks its progress.
 const transferPollInterval = time.Millisecond
 
+// resignPatience is how long a resigning leader waits for its batches in flight, in election timeouts.
+const resignPatience = 4
+
 // TransferLeadership transfers leadership to the given voter, and returns nil once that voter leads. It first waits up
 // to one election timeout for an earlier transfer to finish.
 func (g *Group) TransferLeadership(id raft.ServerID, address raft.ServerAddress) error {
-	if err := g.transferLeadership(id, address); err != nil {
+	if _, _, err := g.transferTarget(id); err != nil && !errors.Is(err, ErrNotReady) {
 		return fmt.Errorf("shard %d: transfer leadership to %s: %w", g.opts.Group, id, err)
 	}
-	return nil
+	return g.transferToFittest([]Follower{{Server: raft.Server{ID: id, Address: address}}})
 }
 
-// TransferToFurthest transfers leadership to the first of Successors that is ready. It returns ErrNotReady if none is.
-func (g *Group) TransferToFurthest() error {
-	err := fmt.Errorf("shard %d: transfer leadership: %w", g.opts.Group, ErrNotReady)
-	for _, f := range g.Successors() {
-		if err = g.TransferLeadership(f.ID, f.Address); !errors.Is(err, ErrNotReady) {
-			return err
+// TransferToFurthest transfers leadership to the first of Successors that is fit and ready. It returns ErrNotReady if none is.
+func (g *Group) TransferToFurthest() error { return g.transferToFittest(g.Successors()) }
+
+// transferToFittest tries the candidates in the order of Options.RankSuccessors.
+func (g *Group) transferToFittest(candidates []Follower) (err error) {
+	var ids []raft.ServerID
+	addresses := map[raft.ServerID]raft.ServerAddress{}
+	for _, f := range candidates {
+		ids, addresses[f.ID] = append(ids, f.ID), f.Address
+	}
+	if rank := g.opts.RankSuccessors; rank != nil && len(ids) > 0 {
+		if ids, err = rank(g.context, ids, g.damage.shouldNotLead()); err != nil {
+			return fmt.Errorf("shard %d: transfer leadership: %w", g.opts.Group, unfitError{err})
+		}
+	}
+	err = fmt.Errorf("shard %d: transfer leadership: %w", g.opts.Group, ErrNotReady)
+	for _, id := range ids {
+		if err = g.transferLeadership(id, addresses[id]); err == nil {
+			return nil
+		}
+		if err = fmt.Errorf("shard %d: transfer leadership to %s: %w", g.opts.Group, id, err); !errors.Is(err, ErrNotReady) {
+			break
 		}
 	}
 	return err
 }
+
+// unfitError is an error of Options.RankSuccessors. It matches ErrNotReady.
+type unfitError struct{ error }
+
+func (e unfitError) Unwrap() []error { return []error{e.error, ErrNotReady} }
 
 // Successors returns the voters that could take over leadership, longest log first: those that are responsive and are
 // neither receiving a snapshot nor catching up after one. It is empty if this replica does not lead.
@@ -168,9 +193,15 @@ func (g *Group) triggerElection(id raft.ServerID, address raft.ServerAddress, pe
 		g.gate.endTransfer()
 		wakeUp(g.wakeReaper)
 	}()
+	resigning := g.opts.Resigning()
+	for round := 0; resigning && round < resignPatience; round++ {
+		if g.pollUntil(ErrNotReady, func() (bool, error) { return g.gate.isDrained() || g.State() != raft.Leader, nil }) == nil {
+			break
+		}
+	}
 	err := g.pollUntil(ErrNotReady, func() (bool, error) {
 		_, lacks, err := g.transferTarget(id)
-		return lacks == 0 && g.gate.isDrained(), err
+		return lacks == 0 && (resigning || g.gate.isDrained()), err
 	})
 	if err != nil {
 		return err

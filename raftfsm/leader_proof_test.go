@@ -401,7 +401,7 @@ func (r *fakePipeline) Close() error                       { r.closed.Store(true
 func TestPipelinedResponsesConfirmTheirSendTime(t *testing.T) {
 	c := newTestConfirmer(t, voter("self"), voter("a"))
 	inner := &fakePipeline{answers: make(chan raft.AppendFuture)}
-	p := newObservedPipeline(inner, c.confirmer, &diskMonitor{}, "a", nil)
+	p := newObservedPipeline(inner, c.confirmer, func() bool { return false }, "a", nil)
 	var futures []raft.AppendFuture
 	for i := range 4 {
 		f, err := p.at(c, int64(10*i)).AppendEntries(&raft.AppendEntriesRequest{Term: 3}, &raft.AppendEntriesResponse{Term: 3, Success: i != 2})

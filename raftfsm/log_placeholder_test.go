@@ -47,7 +47,7 @@ func readRequest(t *testing.T, s *logStore) *raft.AppendEntriesRequest {
 
 func runningLogStore(t *testing.T, o *Options) *logStore {
 	t.Helper()
-	s, err := newLogStore(o, &diskMonitor{})
+	s, err := newLogStore(o)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
+	"github.com/larder-db/larder/internal/diskwatch"
 )
 
 // logStore adapts the shard's log for Raft. It prefetches an entry's keys while the entry is being synced, caches and
@@ -21,7 +22,7 @@ type logStore struct {
 	readAhead        readAhead
 	prefetcher       replayPrefetcher
 	cache            entryCache
-	disk             *diskMonitor
+	disk             *diskwatch.Monitor
 	sync             func() error
 	fatal            func(error)
 	logger           *slog.Logger
@@ -45,12 +46,12 @@ var (
 	_ raft.MonotonicLogStore = (*logStore)(nil)
 )
 
-func newLogStore(o *Options, d *diskMonitor) (*logStore, error) {
+func newLogStore(o *Options) (*logStore, error) {
 	last, err := o.Log.LastIndex()
 	if err != nil {
 		return nil, fmt.Errorf("last index of the log: %w", err)
 	}
-	s := &logStore{Log: o.Log, engine: o.Engine, lastAtOpen: last, disk: d, sync: o.Sync, fatal: o.Fatal,
+	s := &logStore{Log: o.Log, engine: o.Engine, lastAtOpen: last, disk: o.Disk, sync: o.Sync, fatal: o.Fatal,
 		logger: o.Logger.With("shard", o.Group)}
 	s.readAhead.lastAtOpen = last
 	s.prefetcher.lastAtOpen, s.prefetcher.read = last, o.Log.GetLog
@@ -93,12 +94,12 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if appendLogs == nil {
 		appendLogs = s.Log.StoreLogs
 	}
-	err := s.disk.track(&s.disk.log, bytes, func() error {
-		if err := appendLogs(logs); err != nil || !configuration {
-			return err
-		}
-		return s.sync()
-	})
+	write := s.disk.Begin(diskwatch.Append, int64(bytes))
+	err := appendLogs(logs)
+	if err == nil && configuration {
+		err = s.sync()
+	}
+	write.End()
 	if err != nil && s.suffixDeleted {
 		s.fatal(fmt.Errorf("conflicting log entries were deleted, but their replacements cannot be stored: %w", err))
 	}
@@ -120,6 +121,7 @@ func (s *logStore) storeDirect(logs []*raft.Log) error {
 	for _, l := range logs {
 		s.prefetchKeys(l)
 	}
+	defer s.disk.Begin(diskwatch.Append, int64(totalEntryBytes(logs))).End()
 	return s.Log.StoreLogs(logs)
 }
 

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -40,7 +39,7 @@ func brokenStore(t *testing.T) (s *logStore, l *brokenLog, fatal *error) {
 	storeEntries(t, l.memoryLog, 1, 20, 1)
 	e := openFakeEngine(&fakeDisk{ok: true, index: 10})
 	e.applied = 15
-	s = &logStore{Log: l, engine: e, disk: &diskMonitor{now: func() time.Duration { return 0 }}, logger: slog.New(slog.DiscardHandler),
+	s = &logStore{Log: l, engine: e, logger: slog.New(slog.DiscardHandler),
 		sync: func() error { return nil }, fatal: func(err error) { *fatal = err }}
 	s.readAhead.running.Store(true)
 	return s, l, fatal

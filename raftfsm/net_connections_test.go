@@ -301,7 +301,7 @@ func TestResponsesDoNotAliasLocalAddress(t *testing.T) {
 	p.mu.term, p.mu.contacts = 5, map[raft.ServerID]*voterContact{"b": {lastAckedSend: time.Hour}}
 	p.now = func() time.Duration { return time.Hour }
 	s := newSentry(newHookTransport("a"), p)
-	s.disk, s.skipWindow = &diskMonitor{now: p.now}, time.Second
+	s.skipWindow = time.Second
 	q := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("a"), Addr: []byte("10.0.0.1:7000")}, Term: 5}
 	var a raft.AppendEntriesResponse
 	if err := s.AppendEntries("b", "b", q, &a); err != nil || !a.Success {

@@ -4,6 +4,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/larder-db/larder/internal/diskwatch"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -26,9 +27,9 @@ type pacedConn struct {
 // minLinkRate is the lowest throughput of a healthy link, in bytes per second.
 const minLinkRate = 1 << 20
 
-// extraTime returns the time needed to transmit and store a message of the given size at minLinkRate and minDiskRate.
+// extraTime returns the time needed to transmit and store a message of the given size at minLinkRate and diskwatch.MinRate.
 func extraTime(bytes int) time.Duration {
-	return time.Duration(bytes)*time.Second/minLinkRate + time.Duration(bytes)*time.Second/minDiskRate
+	return time.Duration(bytes)*time.Second/minLinkRate + time.Duration(bytes)*time.Second/diskwatch.MinRate
 }
 
 // Messages of up to smallMessage bytes get no deadline extension.

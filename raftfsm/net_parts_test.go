@@ -166,7 +166,7 @@ func (r *fakeFollowerPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *ra
 func TestPipelineSplitsLargeRequests(t *testing.T) {
 	c := newTestConfirmer(t, voter("self"), voter("a"))
 	inner := &fakeFollowerPipeline{fakePipeline: fakePipeline{answers: make(chan raft.AppendFuture)}, follower: newFakeFollower(t)}
-	p := newObservedPipeline(inner, c.confirmer, &diskMonitor{}, "a", nil)
+	p := newObservedPipeline(inner, c.confirmer, func() bool { return false }, "a", nil)
 	defer func() { _ = p.Close() }()
 	q := appendRequest(halfPart, halfPart, halfPart, halfPart, 1)
 	if _, err := p.AppendEntries(q, &raft.AppendEntriesResponse{}); err != nil || len(q.Entries) != 5 {

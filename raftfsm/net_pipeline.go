@@ -13,7 +13,7 @@ import (
 type observedPipeline struct {
 	inner     raft.AppendPipeline
 	confirmer *confirmer
-	disk      *diskMonitor
+	stalled   func() bool
 	to        raft.ServerID
 	load      entryLoader
 
@@ -36,11 +36,11 @@ type sentRequest struct {
 // pipelineDepth exceeds the number of requests that a transport keeps in flight.
 const pipelineDepth = 64
 
-func newObservedPipeline(inner raft.AppendPipeline, p *confirmer, d *diskMonitor, to raft.ServerID, load entryLoader) *observedPipeline {
+func newObservedPipeline(inner raft.AppendPipeline, p *confirmer, stalled func() bool, to raft.ServerID, load entryLoader) *observedPipeline {
 	n := &observedPipeline{
 		inner:     inner,
 		confirmer: p,
-		disk:      d,
+		stalled:   stalled,
 		to:        to,
 		load:      load,
 		standing:  followerStanding{wake: make(chan struct{}, 1)},
@@ -78,7 +78,7 @@ func (n *observedPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.A
 // send records the send time and sends one request. It fails while the disk is stalled. Raft abandons the pipeline
 // after an error, so a leftover sentRequest is harmless.
 func (n *observedPipeline) send(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse, stored <-chan struct{}) (raft.AppendFuture, error) {
-	if n.disk.isStalled() {
+	if n.stalled() {
 		return nil, errStalled
 	}
 	n.confirmer.noteSend(q)

@@ -34,6 +34,7 @@ import (
 //     (log_backlog.go).
 //   - A damaged replica rejects TimeoutNow, and a halted one learns of no commits (repair.go). A replica that has lost
 //     its log rejects vote requests (vote_abstain.go).
+//   - A replica that is stalled or resigning rejects TimeoutNow.
 //   - With lease reads, the response to a heartbeat carries a promise not to vote (lease_promise.go).
 //
 // The sentry skips a heartbeat if the follower has just acknowledged another message, which removes most of the cost of
@@ -46,8 +47,9 @@ type sentry struct {
 	fence     termFence
 	inbox     chan raft.RPC
 
-	lossGuard *lossGuard // nil before start
-	disk      *diskMonitor
+	lossGuard *lossGuard  // nil before start
+	stalled   func() bool // Group.stalled
+	resigning func() bool // Options.Resigning
 	damage    *damageState
 	abstains  *abstention
 	promises  *promiseKeeper // nil unless lease reads are on, or were in the previous run
@@ -70,6 +72,7 @@ type sentry struct {
 var (
 	errStale     = errors.New("the message is from another term")
 	errSuspect   = errors.New("the replica may have lost entries and cannot start an election")
+	errUnfit     = errors.New("the node is stopping, or its disk is slow")
 	errStopped   = errors.New("the replica is being stopped")
 	errQueueFull = errors.New("the replica has too many queued messages")
 )
@@ -91,7 +94,8 @@ type observedLeader struct {
 // start connects the sentry to its group and starts receiveLoop. It must be called before any message is sent or
 // received.
 func (s *sentry) start(g *Group) {
-	s.lossGuard, s.disk, s.damage, s.abstains = g.lossGuard, &g.disk, &g.damage, &g.abstention
+	s.lossGuard, s.damage, s.abstains = g.lossGuard, &g.damage, &g.abstention
+	s.stalled, s.resigning = g.stalled, g.opts.Resigning
 	s.shortOfSpace = g.opts.ShortOfSpace
 	s.lastIndex = func() uint64 {
 		index, _ := g.lossGuard.lastIndex()
@@ -118,6 +122,8 @@ func (s *sentry) start(g *Group) {
 // newSentry returns a sentry that is ready for start.
 func newSentry(inner Transport, p *confirmer) *sentry {
 	s := &sentry{inner: inner, confirmer: p, inbox: make(chan raft.RPC), stop: make(chan struct{})}
+	s.stalled = func() bool { return false }
+	s.resigning = s.stalled
 	s.backlog = backlog{opts: &Options{}, running: func() *instance { return nil }, uptime: func() time.Duration { return 0 }}
 	return s
 }
@@ -257,6 +263,9 @@ func (s *sentry) checkIncoming(command any) error {
 		}
 		if s.backlog.holdingBack.Load() {
 			return errBacklog
+		}
+		if s.stalled() || s.resigning() {
+			return errUnfit
 		}
 	}
 	return nil
@@ -425,7 +434,7 @@ func (l *skippedHeartbeats) trySkip(id raft.ServerID) bool {
 // either extended with leaderProgress, or skipped and answered locally. The call fails while the disk is stalled.
 func (s *sentry) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
 	a *raft.AppendEntriesResponse) error {
-	if s.disk.isStalled() {
+	if s.stalled() {
 		return errStalled
 	}
 	s.confirmer.noteSend(q)
@@ -457,7 +466,7 @@ func (s *sentry) openPipeline(id raft.ServerID, to raft.ServerAddress, load entr
 	if err != nil {
 		return nil, err
 	}
-	return newObservedPipeline(inner, s.confirmer, s.disk, id, load), nil
+	return newObservedPipeline(inner, s.confirmer, s.stalled, id, load), nil
 }
 
 // Consumer returns the channel from which Raft reads checked messages.
@@ -490,7 +499,7 @@ func (s *sentry) collectVote(b *ballot, header *raft.RPCHeader, granted *bool, s
 // this replica should yield to others, it reports a refusal without sending anything.
 func (s *sentry) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest,
 	a *raft.RequestPreVoteResponse) error {
-	if s.backlog.shouldYield() || s.damage.shouldYield(&s.backlog) {
+	if s.stalled() || s.backlog.shouldYield() || s.damage.shouldYield(&s.backlog) {
 		a.RPCHeader, a.Term = q.RPCHeader, q.Term // not granted
 		return nil
 	}

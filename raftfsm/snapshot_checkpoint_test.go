@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -241,7 +240,7 @@ func TestStoreLogsPrefetchesBeforeWriting(t *testing.T) {
 	log := newMemoryLog()
 	log.events = e.events
 	e.onPrefetch = func(entry []byte) { e.events.add("prefetch " + string(entry)) }
-	s := &logStore{Log: log, engine: e, disk: &diskMonitor{now: func() time.Duration { return 0 }},
+	s := &logStore{Log: log, engine: e,
 		sync: func() error { e.events.add("sync"); return nil }}
 	logs := []*raft.Log{
 		{Index: 1, Data: []byte("a")},

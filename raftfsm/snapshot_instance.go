@@ -38,7 +38,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	if err != nil {
 		return err
 	}
-	store, err := newLogStore(o, &g.disk)
+	store, err := newLogStore(o)
 	if err != nil {
 		return err
 	}

@@ -164,6 +164,8 @@ func provokeAlerts(t *testing.T) []alertCase {
 		{alert: "LarderDocumentIsLarge", scrapes: []string{scrape(alone, "document_bytes:", "document_bytes:7000")}},
 		{alert: "LarderDiskIsFull", scrapes: []string{full}},
 		{alert: "LarderDiskIsNearlyFull", scrapes: []string{full}},
+		{alert: "LarderDiskIsSlow", scrapes: []string{scrape(alone, "larder_disk_slow:0", "larder_disk_slow:1")}},
+		{alert: "LarderDiskIsStalled", scrapes: []string{scrape(alone, "larder_disk_stalled:0", "larder_disk_stalled:1")}},
 		{alert: "LarderWritesAreHeld", scrapes: []string{scrape(alone, "larder_writes_held:0", "larder_writes_held:1")}},
 		{alert: "LarderReplicaIsDamaged", scrapes: []string{scrape(alone, "larder_damaged_replicas:0", "larder_damaged_replicas:1")}},
 		{alert: "LarderCheckpointFailed", scrapes: []string{scrape(alone, "rdb_last_bgsave_status:ok", "rdb_last_bgsave_status:err")}},

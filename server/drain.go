@@ -7,7 +7,7 @@ import (
 
 // A server stops in five steps, each with a time limit:
 //
-//  1. It fails /readyz, and keeps serving for shutdown-delay, until load balancers have noticed.
+//  1. It fails /readyz, is unfit to lead, and keeps serving for shutdown-delay, until load balancers have noticed.
 //  2. At the beginning of that delay, it hands over its leaderships. It forwards or redirects commands from then on.
 //  3. It stops accepting clients, and closes each connection between commands, within shutdown-timeout.
 //  4. It archives the rest of the log.
@@ -58,6 +58,7 @@ func (srv *Server) Wait() error {
 
 // drain runs steps 1 to 4. A step that fails is logged, and does not keep the server from stopping.
 func (srv *Server) drain() {
+	srv.host.Node.Internal().Health().MarkStopping()
 	begun, v := time.Now(), srv.host.Config.Load()
 	grace := time.Duration(0)
 	if srv.handOverDuring(v.ShutdownDelay) {

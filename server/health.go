@@ -54,7 +54,7 @@ func (srv *Server) listenHTTP(network, address string) (net.Listener, error) {
 // metricsSource returns the data source of the metrics port.
 func (srv *Server) metricsSource() metrics.Source {
 	return metrics.Source{
-		Info:     func() string { return srv.process.Figures(srv.host) },
+		Info:     srv.metricsInfo,
 		Commands: srv.commandStats,
 		SlowLog:  srv.host.Slow.Len,
 		Stuck:    srv.stalledSubject,
@@ -62,8 +62,23 @@ func (srv *Server) metricsSource() metrics.Source {
 	}
 }
 
+// diskIsStalled reports whether the disk is stalled. A scrape then gets only the disk's health, because the other metrics need
+// locks whose holders may be waiting for the disk.
+func (srv *Server) diskIsStalled() bool { return srv.host.Node.Internal().Health().DiskIsStalled() }
+
+// metricsInfo returns the fields of INFO from which the metrics are derived.
+func (srv *Server) metricsInfo() string {
+	if srv.diskIsStalled() {
+		return srv.host.Node.Internal().Health().Info()
+	}
+	return srv.process.Figures(srv.host)
+}
+
 // commandStats returns the statistics of the commands whose latency has been measured.
 func (srv *Server) commandStats() (list []metrics.Command) {
+	if srv.diskIsStalled() {
+		return nil
+	}
 	for id, stat := range srv.host.Totals().Stats {
 		if stat.Timed() > 0 {
 			list = append(list, metrics.Command{Name: srv.host.Table.Names[id], CommandStat: stat})

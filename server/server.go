@@ -161,7 +161,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 		}
 	}()
 	options := node.Options{Network: peerNetwork(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, LeaseClock: o.LeaseClock,
-		OneOfMany: o.OneOfMany, SmallFiles: o.SmallFiles, WrapBucket: o.WrapBucket}
+		OneOfMany: o.OneOfMany, SmallFiles: o.SmallFiles, WrapBucket: o.WrapBucket, OpensPortsLater: true}
 	options.Debug, options.FeatureLevel = srv.debugHandler(), o.FeatureLevel
 	if err := recovery.First(ctx, c, options, log); err != nil {
 		return nil, err
@@ -195,7 +195,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	}
 	watchdogCtx, stopWatchdog := context.WithCancel(context.Background())
 	srv.watchdog, srv.stopWatchdog = newWatchdog(log, srv.watchdogSubjects, srv.exitDeadlocked), stopWatchdog
-	srv.watchdog.scriptPolls = srv.scriptPolls
+	srv.watchdog.scriptPolls, srv.watchdog.awaitsDisk = srv.scriptPolls, srv.host.Node.Internal().Health().Disk.Waiting
 	srv.watchdogRunning.Go(func() { srv.watchdog.run(watchdogCtx) })
 	if err := srv.listenMetrics(v); err != nil {
 		closeCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -203,6 +203,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 		return nil, errors.Join(err, srv.close(closeCtx, false))
 	}
 	srv.serving.Store(true)
+	srv.host.Node.Internal().Health().MarkServing()
 	srv.openConsole(v)
 	background, stop := context.WithCancel(context.Background())
 	srv.cancelBackground = stop

@@ -18,9 +18,8 @@ import (
 // forever, and other nodes would keep following an unresponsive leader. The service manager restarts the process.
 //
 // Once a second, the watchdog checks each subject for progress. After maxStalledChecks checks without progress, it also
-// inspects the goroutines. During a slow command or a disk stall, some goroutine is running or in a system call, and
-// the watchdog keeps waiting. After another maxStalledChecks consecutive checks in which all goroutines are blocked, it
-// declares a deadlock.
+// looks for a cause. It keeps waiting while the disk has an operation in flight, or a goroutine is running, as during a slow
+// command. After another maxStalledChecks consecutive checks without such a cause, it declares a deadlock.
 //
 // A late check means that the whole process was suspended, so the counts are reset.
 type watchdog struct {
@@ -28,6 +27,7 @@ type watchdog struct {
 	log        *slog.Logger
 	subjects   func() []watchdogSubject
 	anyActive  func() bool // reports whether any goroutine is active
+	awaitsDisk func() bool // reports whether the disk has an operation in flight; may be nil
 	onDeadlock func(stuck string)
 
 	scriptPolls func() uint64 // changes while a script runs inside Apply; may be nil
@@ -87,7 +87,7 @@ func (w *watchdog) check() string {
 	if progressing := stalled == ""; w.progressing.Swap(progressing) && !progressing {
 		w.log.Warn("no progress for several seconds: a slow command, a stalled disk, or a deadlock", "component", stalled)
 	}
-	if stalled == "" || w.anyActive() {
+	if stalled == "" || w.awaitsDisk != nil && w.awaitsDisk() || w.anyActive() {
 		w.blockedChecks = 0
 		w.stalled.Store(nil)
 		return ""

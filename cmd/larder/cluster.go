@@ -195,6 +195,11 @@ func printReport(w io.Writer, r *cluster.Report) error {
 	for _, line := range scrubLines(r, time.Now()) {
 		p("%s\n", line)
 	}
+	for _, n := range r.Nodes {
+		if h := n.Health; h != nil && h.Fitness != cluster.Fit {
+			p("node %s %s\n", shortID(n.ID), h.Fitness.Describe())
+		}
+	}
 	if line := standbyLine(r, time.Now()); line != "" {
 		p("%s\n", line)
 	}

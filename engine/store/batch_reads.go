@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/larder-db/larder/internal/aio"
+	"github.com/larder-db/larder/internal/diskwatch"
 )
 
 // The reads of a batch, of table blocks and of value records alike, run concurrently from one goroutine. A completed read
@@ -130,8 +131,10 @@ const notSubmitted = -1
 // runRound completes as many direct reads as the queue holds.
 func (b *batch) runRound() error {
 	var storage [aio.Depth]int
+	round := b.store.options.Disk.Begin(diskwatch.Read, 0)
 	q, indexes := b.reads.queue, b.submitRound(storage[:0])
 	q.Wait()
+	round.End()
 	defer q.Reset()
 	for i, index := range indexes {
 		var err error

@@ -11,12 +11,14 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 	"unsafe"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 
 	"github.com/larder-db/larder/internal/aio"
+	"github.com/larder-db/larder/internal/diskwatch"
 	"github.com/larder-db/larder/internal/test/pagecache"
 )
 
@@ -207,6 +209,14 @@ func TestLookupsThroughPebbleDoNotCountAsDirectIO(t *testing.T) {
 		if f.verify(); f.store.UsesDirectIO() != (limit > 0) {
 			t.Errorf("UsesDirectIO is %t with %d bytes for indexes", f.store.UsesDirectIO(), limit)
 		}
+	}
+}
+
+func TestDirectReadsAreTimed(t *testing.T) {
+	disk := diskwatch.New(func() time.Duration { return 0 })
+	newReadFixture(t, Options{Dir: directIODir(t), Disk: disk}, ReadDirect).verify()
+	if rounds, _ := disk.Totals(diskwatch.Read); rounds == 0 || disk.Waiting() {
+		t.Errorf("%d rounds were timed, and one is in flight: %t", rounds, disk.Waiting())
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/larder-db/larder/internal/diskwatch"
 )
 
 // Defaults of Options.
@@ -27,6 +29,8 @@ const defaultBaseLevelSize = 4 << 20
 type Options struct {
 	// FS is the file system; default: the operating system's.
 	FS vfs.FS
+	// Disk, if set, times the direct reads, which bypass FS.
+	Disk *diskwatch.Monitor
 	// Dir is the store's directory. It is created if it does not exist.
 	Dir string
 	// Cache is the node's block cache. Without one, the store has DefaultCacheSize and DefaultTables of its own.

@@ -68,12 +68,12 @@ const (
 	// maxRestWindows is the number of windows of which one must pass without an election. Moves also transfer leadership.
 	maxRestWindows = 3
 	// normalLatency is above the delays of healthy machines, and below those of degradeOneDisk.
-	normalLatency = 250 * time.Millisecond
+	normalLatency = 180 * time.Millisecond
 )
 
 // degradeOneDisk slows down or stalls one disk for a long time, and checks that the cluster gets around it.
 func degradeOneDisk(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
-	n, slow := c.Members[s.Nodes[0]], randomSlowness(rng, pick(rng, 300*time.Millisecond, 600*time.Millisecond, hang))
+	n, slow := c.Members[s.Nodes[0]], randomSlowness(rng, pick(rng, 200*time.Millisecond, 600*time.Millisecond, hang))
 	description := fmt.Sprintf("degraded disk of %s: %v", n.name(), slow)
 	if err := c.checkOneSlowDisk(n, slow); err != nil {
 		c.fail(fmt.Errorf("%s: %w", description, err))

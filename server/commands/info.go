@@ -443,6 +443,7 @@ func infoPersistence(f *infoSnapshot, b *infoText) {
 	left, of := n.DiskRoom()
 	b.int("larder_disk_left", left)
 	b.int("larder_disk_size", of)
+	b.WriteString(n.Internal().Health().Info())
 	damage := n.DamageFigures()
 	b.int("larder_damaged_replicas", damage.Damaged)
 	b.int("larder_halted_replicas", damage.Halted)

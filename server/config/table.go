@@ -203,6 +203,8 @@ var clusterTable = []Directive{
 		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.Cluster.LeaseReads })},
 	{Name: "sentinel-master-name", Flags: Mutable, Default: "mymaster", About: "Master name under which Sentinel clients look up the leader. Only with cluster-enabled no.",
 		setting: bindField(anyText{}, func(v *Values) *string { return &v.Cluster.SentinelMasterName })},
+	{Name: "leader-balancing", Flags: Mutable, Default: "yes", About: "Return shards to their preferred leaders. With no, even a new cluster's leaders are not spread. Set it on all nodes.",
+		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.Cluster.LeaderBalancing })},
 	{Name: "replace-after", Flags: Mutable, Default: "600", About: "Seconds after which the replicas of an unreachable node are recreated on other nodes; 0 means never. Use the same value on all nodes: that of the meta group's leader applies.",
 		setting: bindField(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Cluster.ReplaceAfter })},
 	{Name: "metrics-port", Default: "0", About: "HTTP port for /metrics, /livez and /readyz, without authentication; 0 disables it.",

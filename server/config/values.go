@@ -176,6 +176,7 @@ type Cluster struct {
 	ReadReplicaNode    bool
 	LocalReads         bool
 	LeaseReads         bool
+	LeaderBalancing    bool
 	ReplaceAfter       time.Duration
 	AdminPort          int // 0: Values.Port + 1000; -1: none
 	AdminBind          string

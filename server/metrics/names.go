@@ -155,6 +155,11 @@ var larderNames = map[string]metric{
 	"larder_disk_size":            gauge("disk_size_bytes").withHelp("Size of the disk, or maxdisk, in bytes."),
 	"restart_msec":                gauge("restart_expected_seconds").in(millis).withHelp("Estimated duration of a restart, in seconds."),
 
+	"larder_disk_slow":         gauge("disk_slow").withHelp("Whether the disk is much slower than those of the other voters."),
+	"larder_disk_stalled":      gauge("disk_stalled").withHelp("Whether an operation on the disk is overdue."),
+	"larder_disk_latency_usec": gauge("disk_latency_seconds").in(micros).withHelp("Recent latency of log appends or of reads, whichever is higher, in seconds."),
+	"larder_disk_oldest_usec":  gauge("disk_oldest_operation_seconds").in(micros).withHelp("Age of the oldest operation in flight on the disk, in seconds."),
+
 	"larder_exclusive_lock_usec": counter("exclusive_lock_seconds_total").in(micros).withHelp("Total time for which the shards' locks were held exclusively, in seconds."),
 
 	"larder_delayed_writes":      counter("delayed_writes_total").withHelp("Number of write commands that waited for background work to catch up."),

@@ -81,6 +81,9 @@ func (n *Node) openMember(ctx context.Context) error {
 	if err := m.core.BootstrapOrJoin(ctx, v); err != nil {
 		return err
 	}
+	if n.services.health.Start(m.core.Client, cluster.NodeID(m.ID.Node), m.core.Restarted()); !n.options.OpensPortsLater {
+		n.services.health.MarkServing()
+	}
 	if err := background.LogIfSlow(n.log, "loading the cluster metadata", func() error { return m.openMetaShard(ctx, v) }); err != nil {
 		return err
 	}
@@ -103,6 +106,7 @@ func (m *Member) serveControl() {
 	n, o := m.node, m.core.ControlOptions()
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
 	o.Backups, o.Standby, o.Scrubber, o.Usage = n.services.backups, n.services.standby, n.services.scrubber, n.evictor.ReportUsage
+	o.Health = n.services.health.Report
 	m.control = &http.Server{Handler: cluster.Control(o), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
 	m.running.Go(func() {
@@ -180,6 +184,8 @@ func (m *Member) start() (err error) {
 	m.agent, err = cluster.StartAgent(cluster.AgentOptions{
 		Self: cluster.NodeID(m.ID.Node), Meta: meta, Client: m.core.Client, Replicas: m.replicas,
 		ReplaceAfter: func() time.Duration { return m.node.config.Load().Cluster.ReplaceAfter },
+		Balance:      func() bool { return m.node.config.Load().Cluster.LeaderBalancing },
+		Successor:    m.node.services.health.Successor,
 		Clock:        time.Now, Logger: m.node.log,
 	})
 	if err != nil {
@@ -220,6 +226,7 @@ func (m *Member) openAdmin() error {
 	err := m.admin.Open(n.config.Load(), cluster.AdminOptions{
 		Source: m.backupSource(), Drives: m.core.MigrationStatus, OneShard: !n.Clustered, Release: Version, Debug: n.options.Debug,
 		Marks: n.services.backups.RestorePoints(), Backups: n.services.backups, Standby: n.services.standby, Scrubber: n.services.scrubber,
+		Health: n.services.health.Report,
 	})
 	if m.admin.Address != m.At.Admin {
 		m.At.Admin = m.admin.Address

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"runtime"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +27,7 @@ import (
 	"github.com/larder-db/larder/server/internal/diskspace"
 	"github.com/larder-db/larder/server/internal/eviction"
 	"github.com/larder-db/larder/server/internal/faults"
+	"github.com/larder-db/larder/server/internal/health"
 	"github.com/larder-db/larder/server/internal/memory"
 	"github.com/larder-db/larder/server/internal/process"
 	"github.com/larder-db/larder/server/internal/scrub"
@@ -104,6 +104,7 @@ type services struct {
 	backups  *backups.Service
 	standby  *standby.Service
 	scrubber *scrub.Scrubber
+	health   *health.Tracker
 }
 
 type openingLock struct{} // Node.Opening
@@ -128,6 +129,7 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n.evictor = eviction.New(evictionHost{n}, eviction.Options{Config: c, Log: log, Space: n.space, Settings: n.databases, Evicted: &n.Evicted, EvictedIn: &n.EvictedIn})
 	n.memory = &memory.Manager{Node: memoryHost{n}, Config: c, Policy: n.evictor.Policy, QueryMemory: &n.QueryMemory}
 	n.services.backups, n.services.standby = backups.New(serviceHost{n}, c, log, Version), standby.New(serviceHost{n}, c, log)
+	n.services.health = health.New(healthHost{n}, log, diskTimeout())
 	n.data.repaired = make(chan struct{}, 1)
 	n.Shards.Store(&[]*Shard{})
 	n.Serve(noSessions{})
@@ -219,7 +221,7 @@ func (n *Node) openFiles() (err error) {
 		allocate = nil
 	}
 	n.AOF, err = n.dir().OpenLog(aof.Options{NoRoom: n.space.Reserve.Release, NoRoomForLarge: n.space.Reserve.ReleaseForLargeAppend,
-		FS: faults.WrapLog(n.files(), &n.DiskStall), Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.space.SegmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
+		FS: n.services.health.Disk.Wrap(faults.WrapLog(n.files(), &n.DiskStall)), Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.space.SegmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
 		Synced: func(took time.Duration) { n.Delayed(EventSync, took) }, Rest: func() { time.Sleep(segmentFillDelay) }})
 	if err != nil {
 		return err
@@ -380,6 +382,7 @@ func (n *Node) Close(ctx context.Context, save bool) (err error) {
 		n.Member.close()
 		n.HandOver()
 	}
+	defer n.services.health.Close() // after the shards, whose closing ends its transfers
 	ctx, cancel := withMinTimeout(ctx, minCloseTimeout)
 	defer cancel()
 	for _, sh := range n.Local() {
@@ -431,22 +434,6 @@ func withMinTimeout(ctx context.Context, least time.Duration) (context.Context, 
 		return context.WithCancel(ctx)
 	}
 	return context.WithTimeout(context.WithoutCancel(ctx), least)
-}
-
-// HandOver transfers all of this node's leaderships to other nodes before it stops, which spares them an election
-// timeout. The agent and the control API must be closed first, so that leadership is not transferred back.
-func (n *Node) HandOver() {
-	var transfers sync.WaitGroup
-	for _, sh := range n.All() {
-		if sh.Group.CanRead() && len(sh.Group.Followers()) > 0 {
-			transfers.Go(func() {
-				if err := sh.Group.TransferToFurthest(); err != nil {
-					n.log.Warn("cannot transfer the shard's leadership before stopping", "shard", sh.ID, "error", err)
-				}
-			})
-		}
-	}
-	transfers.Wait()
 }
 
 // Reload drops the fronts of all shards and rebuilds them from the stores and the log. After an error other than

@@ -42,6 +42,8 @@ type Options struct {
 	WrapBucket func(backup.Bucket) backup.Bucket
 	// FeatureLevel, if set, replaces the feature level that the node announces. It is for simulations of upgrades.
 	FeatureLevel int
+	// OpensPortsLater indicates that the node is unfit to lead until its server reports that it accepts clients.
+	OpensPortsLater bool
 	// Debug, if set, serves the admin API's paths under /debug/.
 	Debug http.Handler
 }
@@ -87,6 +89,11 @@ func (n *Node) files() vfs.FS {
 		return n.options.Files
 	}
 	return vfs.Default
+}
+
+// storeFiles returns the file system of the stores and the search indexes.
+func (n *Node) storeFiles() vfs.FS {
+	return n.space.Reserve.Wrap(n.services.health.Disk.Wrap(n.files()))
 }
 
 // spillDir returns the directory for temporary files that hold data beyond maxmemory, or "" on a simulated file system.

@@ -197,6 +197,9 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		DirectCommits: !o.isMeta,
 		DiskFull:      n.space.Reserve.RejectsEntries,
 		ShortOfSpace:  n.space.ShortOfSpace,
+		Disk:          n.services.health.Disk,
+		Stalled:       n.services.health.StepsAside,
+		Resigning:     n.services.health.Resigning,
 		Forgot:        n.AOF.MayHaveForgotten(),
 		OnRollback:    sh.rollbackReporter(o.takeOver),
 		Clock:         time.Now,
@@ -218,6 +221,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Logger:        n.log,
 
 		OnSnapshotNoSpace: sh.noteSnapshotTooLarge,
+		RankSuccessors:    n.services.health.Ranking(o.ID),
 	})
 	if err != nil {
 		return nil, errors.Join(err, sh.closeEngine())
@@ -231,7 +235,7 @@ func (n *Node) storeOptions(o ShardOptions, pace, checkpointPace func()) store.O
 	v := n.config.Load()
 	space := n.space.Space(v)
 	s := store.Options{
-		FS: n.space.Reserve.Wrap(n.files()), Dir: filepath.Join(v.Dir, o.dirName), Cache: n.memory.Cache, Logger: n.log, Fatal: n.Fatal,
+		FS: n.storeFiles(), Disk: n.services.health.Disk, Dir: filepath.Join(v.Dir, o.dirName), Cache: n.memory.Cache, Logger: n.log, Fatal: n.Fatal,
 		HoldCompactions: true, CopyAll: o.isMeta, Yield: pace, CheckpointYield: checkpointPace,
 		TableSize: space.Table(store.DefaultTableSize), BaseLevelSize: space.BaseLevel(v.MaxMemory.Bytes, o.shardCount),
 	}

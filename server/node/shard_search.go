@@ -17,7 +17,7 @@ const searchDir = "search"
 func (sh *Shard) openSearch(dir string, lastIndex uint64, shards int) {
 	n := sh.Node
 	o := n.memory.SearchOptions(shards, n.options.SmallFiles || n.options.OneOfMany)
-	o.FS, o.Dir, o.Logger, o.Yield = n.space.Reserve.Wrap(n.files()), filepath.Join(dir, searchDir), n.log, runtime.Gosched
+	o.FS, o.Dir, o.Logger, o.Yield = n.storeFiles(), filepath.Join(dir, searchDir), n.log, runtime.Gosched
 	sh.Queries, sh.endQueries = context.WithCancel(sh.Ctx)
 	sh.Search = replica.Open(replica.Options{
 		Engine:    sh.Engine,

@@ -274,6 +274,19 @@ func (r *Replica) Usage() Usage {
 	return u
 }
 
+// Building reports whether an index cannot answer queries yet. It does not wait for the disk.
+func (r *Replica) Building() bool {
+	missing := len(r.queue.definitions())
+	if s := r.store.Load(); s != nil {
+		for _, x := range s.Indexes() {
+			if x.Missing == 0 {
+				missing--
+			}
+		}
+	}
+	return missing > 0
+}
+
 // ErrNoIndex is returned for a name that has no definition on the shard.
 var ErrNoIndex = errors.New("no such index")
 

@@ -24,6 +24,8 @@ export function alarms(info = {}, status = {}) {
   for (const what of ["replicas", "slots"]) {
     if (status.imbalance?.[what] > uneven) list.push(`A node has ${status.imbalance[what].toFixed(2)} times its share of ${what}.`)
   }
+  list.push(...each((status.nodes ?? []).filter(n => n.health && n.health.disk !== "healthy"), n => `The disk of ${n.client} is ${n.health.disk}.`,
+    n => `${n} nodes have slow or stalled disks.`))
   list.push(...each((status.nodes ?? []).filter(n => n.scrub?.mismatches), n => `Replicas on ${n.client} differed from others in the last scrub.`,
     n => `Replicas on ${n} nodes differed from others in the last scrub.`))
   list.push(...each((status.nodes ?? []).filter(n => n.scrub?.damaged_files), n => `The last scrub found damaged files on ${n.client}.`,

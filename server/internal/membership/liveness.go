@@ -35,6 +35,9 @@ func (m *Member) unresponsiveNodes() []cluster.NodeID {
 	return list
 }
 
+// Unresponsive returns the nodes that clients see flagged as failed. The caller must not modify the list.
+func (m *Member) Unresponsive() []cluster.NodeID { return m.unresponsiveNodes() }
+
 // unresponsiveFollowers returns the unresponsive followers of the meta group. leads is false if this node is not its
 // leader.
 func (m *Member) unresponsiveFollowers() (list []cluster.NodeID, leads bool) {

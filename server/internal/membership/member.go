@@ -217,6 +217,9 @@ func (m *Member) Self() cluster.Node {
 	}
 }
 
+// Restarted reports whether the node had an identity before this start.
+func (m *Member) Restarted() bool { return m.known }
+
 // Seed returns the cluster's key hash seed.
 func (m *Member) Seed() uint64 { return m.ID.Seed }
 

@@ -1,0 +1,236 @@
+// Package health judges a node's disk and its fitness to lead, and acts on the verdict.
+//
+//	tracker.go  observes the disk with package diskwatch, has package governor judge it, and reports the result
+//	peers.go    asks other nodes for their reports, and chooses the successors of a leader by cluster.Fitness
+//	resign.go   gives leaderships away while the node is stopping, or its disk is slow
+//
+// Nothing on the way to a verdict or a report waits for the disk, or for a lock whose holder may do so. That includes the
+// server's own log, which may be on the same disk.
+package health
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/diskwatch"
+	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/internal/background"
+	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/local"
+)
+
+// Node is what a Tracker needs of its node.
+type Node interface {
+	// Groups returns the open replicas, including the meta group's, which comes last.
+	Groups() []*local.Shard
+	// View returns the cluster metadata, or nil.
+	View() *cluster.View
+	// Unresponsive returns the nodes that are flagged as failed.
+	Unresponsive() []cluster.NodeID
+}
+
+const (
+	observeInterval = 100 * time.Millisecond
+	// restartHoldDown is how long a restarted node serves clients before shards return to it.
+	restartHoldDown = 5 * time.Second
+)
+
+// Tracker keeps the verdict on a node's health. It is safe for concurrent use.
+type Tracker struct {
+	// Disk times the node's I/O.
+	Disk *diskwatch.Monitor
+
+	node    Node
+	log     *slog.Logger
+	timeout time.Duration // raftfsm.Timeouts.Disk
+	created time.Time
+
+	// Start sets these.
+	client    *cluster.Client
+	self      cluster.NodeID
+	restarted bool
+
+	disk       atomic.Pointer[governor.DiskHealth]
+	stepsAside atomic.Bool // follows from disk; every read checks it
+	stopping   atomic.Bool
+	trustedAt  atomic.Int64 // the end of restartHoldDown; 0 until the node serves clients
+	peers      atomic.Pointer[peerDisks]
+	reasons    sync.Map // by group: why the agent is about to transfer its leadership
+
+	flagged struct {
+		lock.Leaf
+		at map[cluster.NodeID]time.Duration // when each node was last seen flagged as failed, within flagHoldDown
+	}
+
+	loops                         background.Group
+	wakePoll, wakeResign, wakeLog chan struct{}
+	resigning                     chan struct{} // semaphore; held during transferAll
+}
+
+// New returns the Tracker of a starting node. timeout is how long an append to the log may take.
+func New(node Node, log *slog.Logger, timeout time.Duration) *Tracker {
+	t := &Tracker{node: node, log: log, timeout: timeout, created: time.Now(),
+		wakePoll: make(chan struct{}, 1), wakeResign: make(chan struct{}, 1), wakeLog: make(chan struct{}, 1), resigning: make(chan struct{}, 1)}
+	t.Disk = diskwatch.New(t.now)
+	t.disk.Store(new(governor.DiskHealth))
+	t.flagged.at = map[cluster.NodeID]time.Duration{}
+	return t
+}
+
+// now returns a positive monotonic time.
+func (t *Tracker) now() time.Duration { return time.Since(t.created) + 1 }
+
+// Start starts the background work, before any group opens.
+func (t *Tracker) Start(client *cluster.Client, self cluster.NodeID, restarted bool) {
+	t.client, t.self, t.restarted = client, self, restarted
+	t.loops.Start(t.observe, onWake(t.wakePoll, t.pollPeers), onWake(t.wakeResign, t.resign), t.logChanges)
+}
+
+// onWake returns a loop that calls do after each signal.
+func onWake(wake <-chan struct{}, do func(context.Context)) func(context.Context) {
+	return func(ctx context.Context) {
+		for {
+			select {
+			case <-wake:
+				do(ctx)
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// Close stops the background work.
+func (t *Tracker) Close() {
+	t.loops.Cancel()
+	t.loops.Wait()
+}
+
+// MarkServing records that the node accepts clients.
+func (t *Tracker) MarkServing() {
+	at := t.now()
+	if t.restarted {
+		at += restartHoldDown
+	}
+	t.trustedAt.Store(int64(at))
+}
+
+// observe renews the verdict until ctx ends.
+func (t *Tracker) observe(ctx context.Context) {
+	last, skipped := t.now(), false
+	for range background.Every(ctx, observeInterval, nil) {
+		now := t.now()
+		// After a suspension of the process, operations seem old until their goroutines have run.
+		if skipped = !skipped && now-last > t.timeout/2; !skipped {
+			t.judge(now)
+		}
+		last = now
+		t.noteFlagged(now)
+	}
+}
+
+func (t *Tracker) judge(now time.Duration) {
+	before := t.disk.Load()
+	o := governor.IOObservation{Now: now, Timeout: t.timeout, Appends: t.stats(diskwatch.Append), Reads: t.stats(diskwatch.Read),
+		OldestBackground: max(t.Disk.Oldest(diskwatch.Sync), t.Disk.Oldest(diskwatch.Bulk))}
+	if p := t.peers.Load(); p != nil && now-p.at < 2*t.timeout {
+		o.Peers, o.Polled, o.Leads = p.list, true, len(t.ledGroups()) > 0
+	}
+	h := governor.JudgeDisk(*before, o)
+	t.disk.Store(&h)
+	t.stepsAside.Store(h.State == governor.DiskStalled && h.Resigns)
+	if h.Suspect {
+		background.Signal(t.wakePoll)
+	}
+	if t.Resigning() {
+		background.Signal(t.wakeResign)
+	}
+	if h.State != before.State || h.BacksOff != before.BacksOff {
+		background.Signal(t.wakeLog)
+	}
+}
+
+func (t *Tracker) stats(kind diskwatch.Kind) (s governor.IOStats) {
+	s.Count, s.Total = t.Disk.Totals(kind)
+	s.Oldest = t.Disk.Oldest(kind)
+	return s
+}
+
+// minLogInterval limits the log lines about a disk whose state keeps changing.
+const minLogInterval = time.Second
+
+// logChanges logs changes of the verdict until ctx ends.
+func (t *Tracker) logChanges(ctx context.Context) {
+	var logged governor.DiskHealth
+	onWake(t.wakeLog, func(ctx context.Context) {
+		h := *t.disk.Load()
+		switch {
+		case h.State == logged.State:
+		case h.State == governor.DiskHealthy:
+			t.log.Info("the disk is healthy again", "event", "disk")
+		case h.State == governor.DiskSlow:
+			t.log.Warn("the disk is slow, compared with those of the other voters; check the disk", "event", "disk", "latency", h.Latency.Round(time.Millisecond))
+		default:
+			t.log.Warn("the disk is stalled; check the disk", "event", "disk", "oldest_operation", h.Oldest.Round(time.Millisecond))
+		}
+		if h.BacksOff && !logged.BacksOff {
+			t.log.Warn("the disk became slow when this node took over from a slow leader, so the load is the likely cause; keeping leadership",
+				"event", "disk", "latency", h.Latency.Round(time.Millisecond))
+		}
+		logged = h
+		<-background.Shortly(ctx, minLogInterval).Done()
+	})(ctx)
+}
+
+// DiskIsStalled reports whether an operation on the disk is overdue.
+func (t *Tracker) DiskIsStalled() bool { return t.disk.Load().State == governor.DiskStalled }
+
+// StepsAside implements raftfsm.Options.Stalled.
+func (t *Tracker) StepsAside() bool { return t.stepsAside.Load() }
+
+// fitness returns the node's fitness to lead a group, or cluster.AllGroups.
+func (t *Tracker) fitness(group uint32) cluster.Fitness {
+	disk, trustedAt := t.disk.Load(), time.Duration(t.trustedAt.Load())
+	switch {
+	case t.Stopping():
+		return cluster.UnfitStopping
+	case disk.State == governor.DiskStalled:
+		return cluster.UnfitStalled
+	case trustedAt == 0:
+		return cluster.UnfitStarting
+	case disk.State == governor.DiskSlow:
+		return cluster.UnfitSlow
+	case slices.ContainsFunc(t.node.Groups(), func(sh *local.Shard) bool {
+		return (group == sh.ID || group == cluster.AllGroups) && sh.Search != nil && sh.Search.Building()
+	}):
+		return cluster.UnfitIndexing
+	case disk.HeldDown || t.now() < trustedAt:
+		return cluster.UnfitRecovering
+	}
+	return cluster.Fit
+}
+
+// Report implements cluster.ControlOptions.Health.
+func (t *Tracker) Report(group uint32) cluster.Health {
+	h := t.disk.Load()
+	r := cluster.Health{Disk: h.State.String(), Fitness: t.fitness(group), Latency: h.Latency.Microseconds(), Peak: h.Peak.Microseconds()}
+	if age := t.now() - h.Resigned.At; h.Resigned.At > 0 && age < governor.ResignationWindow {
+		r.Resigned = &cluster.Resignation{Age: age.Microseconds(), Latency: h.Resigned.Latency.Microseconds(), Futile: h.Resigned.Futile}
+	}
+	return r
+}
+
+// Info returns the lines of INFO about the node's health.
+func (t *Tracker) Info() string {
+	h, flags := t.disk.Load(), map[governor.DiskState]int{}
+	flags[h.State] = 1
+	return fmt.Sprintf("larder_disk_health:%s\r\nlarder_disk_slow:%d\r\nlarder_disk_stalled:%d\r\n"+
+		"larder_disk_latency_usec:%d\r\nlarder_disk_oldest_usec:%d\r\nlarder_fitness:%s\r\n",
+		h.State, flags[governor.DiskSlow], flags[governor.DiskStalled], h.Latency.Microseconds(), h.Oldest.Microseconds(), t.fitness(cluster.AllGroups))
+}

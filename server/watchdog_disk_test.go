@@ -1,0 +1,32 @@
+package server
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/larder-db/larder/internal/diskwatch"
+	"github.com/larder-db/larder/server/servertest"
+)
+
+// A direct read waits in the network poller, so that no goroutine seems active.
+func TestWatchdogWaitsForTheDisk(t *testing.T) {
+	ts := start(t)
+	ts.stopWatchdog()
+	ts.watchdogRunning.Wait()
+	w := newWatchdog(slog.New(slog.DiscardHandler), func() []watchdogSubject { return []watchdogSubject{{name: "shard 1"}} }, nil)
+	w.anyActive, w.awaitsDisk = func() bool { return false }, ts.watchdog.awaitsDisk
+	findDeadlock := func() (stuck string) {
+		for i := 0; i < 10*maxStalledChecks && stuck == ""; i++ {
+			stuck = w.check()
+		}
+		return stuck
+	}
+	disk := ts.host.Node.Internal().Health().Disk
+	read := disk.Begin(diskwatch.Read, 0)
+	if stuck := findDeadlock(); stuck != "" {
+		t.Errorf("%s counts as deadlocked during a read", stuck)
+	}
+	read.End()
+	defer disk.Begin(diskwatch.Append, 0).End() // it waits for a lock, not for the disk
+	servertest.Eventually(t, "the deadlock is found", func() bool { return findDeadlock() != "" })
+}

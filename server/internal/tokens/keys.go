@@ -76,6 +76,10 @@ func parseKey(raw []byte) (key, error) {
 	var usage struct {
 		Operations []string `json:"key_ops"`
 	}
+	raw, err := withoutCertificates(raw)
+	if err != nil {
+		return key{}, err
+	}
 	if err := cmp.Or(jwk.UnmarshalJSON(raw), json.Unmarshal(raw, &usage)); err != nil {
 		return key{}, err
 	}
@@ -103,6 +107,19 @@ func parseKey(raw []byte) (key, error) {
 		return key{}, errors.New("its use or key_ops excludes verifying signatures")
 	}
 	return k, nil
+}
+
+// withoutCertificates removes the optional X.509 members of a JSON Web Key. Verification does not use them, but jose
+// rejects a key if it cannot parse them, as with a certificate whose serial number is negative.
+func withoutCertificates(raw []byte) ([]byte, error) {
+	var members map[string]json.RawMessage
+	if err := json.Unmarshal(raw, &members); err != nil {
+		return nil, err
+	}
+	for _, name := range []string{"x5c", "x5u", "x5t", "x5t#S256"} {
+		delete(members, name)
+	}
+	return json.Marshal(members)
 }
 
 // verify returns the payload of a token that one of the keys has signed. The kid only narrows the search.

@@ -47,6 +47,15 @@ func TestUnusableKeysAreSkipped(t *testing.T) {
 	}
 }
 
+func TestCertificateMembersAreIgnored(t *testing.T) {
+	k := issuer.NewKey("ES256", "k")
+	for name, value := range map[string]any{"x5c": []string{"MAA="}, "x5u": "://", "x5t": "c2hvcnQ=", "x5t#S256": 7} {
+		if v := open(t, settings(writeFile(t, issuer.KeySet(k.JWK.With(name, value))))); !accepts(v, k) {
+			t.Errorf("a key with a malformed %s rejects its token", name)
+		}
+	}
+}
+
 func TestKeyFileMayBeInAnyEncoding(t *testing.T) {
 	k := issuer.NewKey("EdDSA", "k")
 	text := strings.ReplaceAll(issuer.KeySet(k.JWK), ",", ",\r\n  ") + "\r\n"

@@ -3,12 +3,10 @@ package client
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -24,6 +22,7 @@ type address struct {
 	useSentinel bool   // the URL has a master option, so the hosts are Sentinels
 	timeout     time.Duration
 	tls         *tls.Config // nil for plain TCP
+	tlsFiles    *tlsFiles   // the source of tls, if that is from the URL
 
 	credentials func(ctx context.Context) (user, password string, err error) // if set, overrides user and password
 }
@@ -97,7 +96,7 @@ var errNoTLS = errors.New("client: address: Options.TLS requires a TLS scheme su
 var errEscapes = errors.New("special characters in the user name and password must be percent-encoded: % as %25, / as %2F, ? as %3F, # as %23, @ as %40")
 
 // parseOptions parses the URL's query. If secure is set, it also builds the TLS configuration.
-func (a *address) parseOptions(options url.Values, secure bool) error {
+func (a *address) parseOptions(options url.Values, secure bool) (err error) {
 	files := map[string]string{}
 	for name, values := range options {
 		value := values[len(values)-1]
@@ -122,23 +121,7 @@ func (a *address) parseOptions(options url.Values, secure bool) error {
 	if !secure {
 		return nil
 	}
-	a.tls = &tls.Config{}
-	if name := files["ca"]; name != "" {
-		pem, err := os.ReadFile(name)
-		if err != nil {
-			return err
-		}
-		a.tls.RootCAs = x509.NewCertPool()
-		if !a.tls.RootCAs.AppendCertsFromPEM(pem) {
-			return fmt.Errorf("%s contains no certificate", name)
-		}
-	}
-	if files["cert"] != "" || files["key"] != "" {
-		pair, err := tls.LoadX509KeyPair(files["cert"], files["key"])
-		if err != nil {
-			return err
-		}
-		a.tls.Certificates = []tls.Certificate{pair}
-	}
-	return nil
+	a.tlsFiles = &tlsFiles{ca: files["ca"], cert: files["cert"], key: files["key"]}
+	a.tls, err = a.tlsFiles.load()
+	return err
 }

@@ -34,7 +34,7 @@ func OpenWith(url string, o Options) (*DB, error) {
 		if a.tls == nil {
 			return nil, errNoTLS
 		}
-		a.tls = o.TLS
+		a.tls, a.tlsFiles = o.TLS, nil
 	}
 	a.credentials = o.Credentials
 	if o.Logger == nil {

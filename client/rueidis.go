@@ -38,6 +38,9 @@ func dialRueidis(ctx context.Context, a *address, changed func(keys []string)) (
 			call, cancel := context.WithCancel(call)
 			defer cancel()
 			defer context.AfterFunc(ctx, cancel)()
+			if a.tlsFiles != nil {
+				config = a.tlsFiles.current()
+			}
 			if config != nil {
 				return (&tls.Dialer{NetDialer: dialer, Config: config}).DialContext(call, "tcp", host)
 			}

@@ -10,6 +10,8 @@ import (
 
 	"filippo.io/age"
 	"filippo.io/age/armor"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // newAgeKey returns a new key, and a file with its private part.
@@ -24,6 +26,48 @@ func newAgeKey(t *testing.T) (*age.X25519Identity, string) {
 		t.Fatal(err)
 	}
 	return key, file
+}
+
+func TestArchiveAndStandbyUseRotatedKeyFiles(t *testing.T) {
+	long.Test(t, "waits for a backup and for the archived log")
+	t.Parallel()
+	first, private := newAgeKey(t)
+	second, _ := newAgeKey(t)
+	location, public := t.TempDir(), filepath.Join(t.TempDir(), "public.txt")
+	write := func(path, text string) {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(public, first.Recipient().String())
+	source := startLarder(t, "--backup-to", location, "--backup-log-interval", "1", "--backup-encrypt-to", public)
+	c := clientOf(t, source)
+	eventually(t, "the first backup is complete", func() bool {
+		return !strings.Contains(c.Info(t.Context(), "persistence").Val(), "backup_last_ok_age:-1")
+	})
+	standby := newLarder(t, t.TempDir(), "--follow-from", location)
+	standby.env = append(standby.env, "LARDER_BACKUP_IDENTITY="+private)
+	standby.start()
+	copied := clientOf(t, standby)
+	replicate := func(key string) {
+		c.Set(t.Context(), key, 1, 0)
+		eventually(t, "the standby has "+key, func() bool { return copied.Exists(t.Context(), key).Val() == 1 })
+	}
+	replicate("before")
+
+	write(private, first.String()+"\n"+second.String())
+	write(public, second.Recipient().String())
+	eventually(t, "the log is encrypted for the second key", func() (found bool) {
+		c.Incr(t.Context(), "counter")
+		_ = filepath.WalkDir(location, func(path string, _ os.DirEntry, _ error) error { // objects come and go
+			object, _ := os.ReadFile(path)
+			_, err := age.Decrypt(bytes.NewReader(object), second)
+			found = found || err == nil && filepath.Ext(path) == ".log"
+			return nil
+		})
+		return found
+	})
+	replicate("after")
 }
 
 func TestEncryptedExportIsImportedOnlyWholeAndWithItsKey(t *testing.T) {

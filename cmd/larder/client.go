@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/larder-db/larder/cmd/transfer"
 	"github.com/larder-db/larder/internal/textfile"
@@ -30,11 +31,25 @@ type tlsFlags struct {
 func (l *clientFlags) dialer() (d transfer.Dialer, err error) {
 	d = transfer.Dialer{User: l.User, Password: l.Pass}
 	d.TLS, err = l.tlsConfig()
+	d.RenewTLS = l.renewing(d.TLS)
 	return d, err
 }
 
+// renewing returns a function that reads the certificate files again, since they may be renewed while a command runs.
+// While the files are unusable, that function returns the last valid configuration, starting with loaded.
+func (l tlsFlags) renewing(loaded *tls.Config) func() *tls.Config {
+	var valid atomic.Pointer[tls.Config]
+	valid.Store(loaded)
+	return func() *tls.Config {
+		if c, err := l.loadTLSConfig(); err == nil {
+			valid.Store(c)
+		}
+		return valid.Load()
+	}
+}
+
 // tlsConfig returns the TLS configuration, or nil without --tls.
-func (l *tlsFlags) tlsConfig() (*tls.Config, error) {
+func (l tlsFlags) tlsConfig() (*tls.Config, error) {
 	if l.TLS {
 		return l.loadTLSConfig()
 	}
@@ -45,7 +60,7 @@ func (l *tlsFlags) tlsConfig() (*tls.Config, error) {
 }
 
 // loadTLSConfig builds a TLS configuration from the certificate flags, regardless of --tls.
-func (l *tlsFlags) loadTLSConfig() (*tls.Config, error) {
+func (l tlsFlags) loadTLSConfig() (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: l.SNI, InsecureSkipVerify: l.Insecure}
 	if l.CACert != "" {
 		pem, err := textfile.ReadKeys(l.CACert)
@@ -58,14 +73,12 @@ func (l *tlsFlags) loadTLSConfig() (*tls.Config, error) {
 		}
 	}
 	if l.Cert != "" {
-		if _, err := textfile.ReadKeyPair(l.Cert, l.Key); err != nil {
+		own, err := textfile.ReadKeyPair(l.Cert, l.Key)
+		if err != nil {
 			return nil, fmt.Errorf("client certificate: %w", err)
 		}
-		// reloaded, since it may be renewed during a long import
-		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			own, err := textfile.ReadKeyPair(l.Cert, l.Key)
-			return &own, err
-		}
+		// Certificates would withhold one whose issuer the server does not list.
+		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &own, nil }
 	}
 	return c, nil
 }

@@ -102,9 +102,17 @@ func (t adminTarget) secureClient(address string) (*cluster.AdminClient, error) 
 	if err != nil {
 		return nil, err
 	}
-	// Commands that poll make a client for each call, whose idle connection would stay open.
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: secure, TLSHandshakeTimeout: adminTimeout, DisableKeepAlives: true}
+	transport := renewingTransport(flags.renewing(secure))
 	return &cluster.AdminClient{Address: address, Secure: true, Token: t.Token, User: t.User, Password: t.Password, HTTP: &http.Client{Transport: transport}}, nil
+}
+
+// renewingTransport sends each request over a new connection, with the TLS configuration that the function returns.
+type renewingTransport func() *tls.Config
+
+// RoundTrip implements http.RoundTripper.
+func (config renewingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config(), TLSHandshakeTimeout: adminTimeout, DisableKeepAlives: true}
+	return transport.RoundTrip(r)
 }
 
 // isNetworkError reports whether err is a network error other than a malformed address. A server that is still starting

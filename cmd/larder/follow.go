@@ -57,6 +57,7 @@ func (c *importCmd) parseSource(source string) (*origin, error) {
 		if o.TLS, err = certificates.loadTLSConfig(); err != nil {
 			return nil, err
 		}
+		o.RenewTLS = certificates.renewing(o.TLS)
 	}
 	return o, nil
 }

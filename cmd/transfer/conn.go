@@ -21,6 +21,8 @@ type Dialer struct {
 	TLS      *tls.Config // nil for plain TCP
 	User     string      // if empty, AUTH sends only the password
 	Password string      // if empty, AUTH is not sent
+	// RenewTLS, if set, returns the configuration for each new connection, in place of a non-nil TLS.
+	RenewTLS func() *tls.Config
 	// Through, if set, opens the connections. The address then serves only as a name.
 	Through func() (net.Conn, error)
 	// Importing puts the connections in importer mode (CLIENT IMPORT-SOURCE ON), in which commands treat no key as
@@ -83,8 +85,11 @@ func (d *Dialer) open(ctx context.Context, address string) (net.Conn, error) {
 		return nil, fmt.Errorf("%w: %w", errUnreachable, err)
 	}
 	if d.TLS != nil {
-		config := d.TLS.Clone()
-		if config.ServerName == "" {
+		config := d.TLS
+		if d.RenewTLS != nil {
+			config = d.RenewTLS()
+		}
+		if config = config.Clone(); config.ServerName == "" {
 			config.ServerName, _, _ = net.SplitHostPort(address)
 		}
 		secure := tls.Client(raw, config)

@@ -3,9 +3,11 @@ package agekeys
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 
 	"filippo.io/age"
@@ -70,4 +72,27 @@ func ReadPrivate(file string) ([]age.Identity, error) {
 		return nil, fmt.Errorf("the private keys in %s: %w", file, err)
 	}
 	return private, nil
+}
+
+// Version identifies the contents of key files, so that a long-running process can detect a rotation.
+type Version [sha256.Size]byte
+
+// ReadVersion returns the Version of the files at paths. It skips public keys and pipes, which cannot be read twice.
+// It returns previous if a file cannot be read, as while that is being replaced.
+func ReadVersion(previous Version, paths ...string) Version {
+	hash := sha256.New()
+	for _, path := range paths {
+		if path == "" || strings.HasPrefix(path, "age1") {
+			continue
+		}
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+			continue
+		}
+		text, err := textfile.ReadKeys(path)
+		if err != nil {
+			return previous
+		}
+		hash.Write(text)
+	}
+	return Version(hash.Sum(nil))
 }

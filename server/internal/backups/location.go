@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/internal/agekeys"
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/governor"
@@ -56,16 +57,17 @@ type openedLocation struct {
 	bucket    backup.Bucket
 	to        string
 	encryptTo []string
+	keyFiles  agekeys.Version
 }
 
 // matches reports whether p was opened with the backup-to and encryption recipients of v. p may be nil.
 func (p *openedLocation) matches(v *config.Backup) bool {
-	return p != nil && p.to == v.To && slices.Equal(p.encryptTo, v.EncryptTo)
+	return p != nil && p.to == v.To && slices.Equal(p.encryptTo, v.EncryptTo) && p.keyFiles == agekeys.ReadVersion(p.keyFiles, v.EncryptTo...)
 }
 
 // Location returns the backup location that backup-to names, initializing it if the bucket is empty. The location
-// stays open until the directives change. Location is safe for concurrent use, and blocks for as long as the bucket
-// does.
+// stays open until the directives or their key files change. Location is safe for concurrent use, and blocks for as
+// long as the bucket does.
 func (s *Service) Location(ctx context.Context) (*backup.Place, error) {
 	p, err := s.openLocation(ctx)
 	if err != nil {
@@ -88,6 +90,7 @@ func (s *Service) openLocation(ctx context.Context) (*openedLocation, error) {
 		return nil, fmt.Errorf("%w: %w", errNoBucket, err)
 	}
 	bucket = s.pacer.Pace(backup.Patient(bucket))
+	keyFiles := agekeys.ReadVersion(agekeys.Version{}, v.EncryptTo...) // first, so that a concurrent change is detected
 	place, err := backup.Create(ctx, bucket, v.EncryptTo)
 	if err != nil {
 		return nil, err
@@ -104,7 +107,7 @@ func (s *Service) openLocation(ctx context.Context) (*openedLocation, error) {
 		return nil, err
 	}
 	place.Rest = s.node.NewPace(governor.Archiving)
-	p := &openedLocation{place, bucket, v.To, v.EncryptTo}
+	p := &openedLocation{place, bucket, v.To, v.EncryptTo, keyFiles}
 	for {
 		old := s.location.Load()
 		if old.matches(v) { // another goroutine opened it first

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"regexp"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/agekeys"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/server/internal/background"
 )
@@ -61,10 +63,12 @@ func (s *Service) isChecked(shards map[uint32]backup.Position, hold uint64) bool
 	return hold != 0
 }
 
-// sourceLocation is the source's opened backup location, with the follow-from value that it was opened for.
+// sourceLocation is the source's opened backup location, with the follow-from value and the private keys that it was
+// opened with.
 type sourceLocation struct {
 	*backup.Follower
-	from string
+	from    string
+	keyFile agekeys.Version
 }
 
 // clusterSuffix matches the suffix of follow-from and restore-from that selects one of several clusters at a backup
@@ -224,9 +228,11 @@ func (s *Service) openSourceLocation(ctx context.Context, source string) (*backu
 	if from == "" {
 		return nil, errNoFollowFrom
 	}
-	if p := s.location.Load(); p != nil && p.from == from {
+	identity := os.Getenv(agekeys.IdentityVariable)
+	if p := s.location.Load(); p != nil && p.from == from && p.keyFile == agekeys.ReadVersion(p.keyFile, identity) {
 		return p.Follower, nil
 	}
+	keyFile := agekeys.ReadVersion(agekeys.Version{}, identity) // first, so that a concurrent change is detected
 	at, _ := SplitLocation(from)
 	bucket, err := s.node.OpenBucket(at)
 	if err != nil {
@@ -234,7 +240,7 @@ func (s *Service) openSourceLocation(ctx context.Context, source string) (*backu
 	}
 	place, err := backup.Open(ctx, watchedBucket{bucket, s})
 	if err == nil {
-		err = place.Unlock("")
+		err = place.Unlock(identity)
 	}
 	if err == nil {
 		err = checkHasSource(ctx, place, source)
@@ -243,7 +249,7 @@ func (s *Service) openSourceLocation(ctx context.Context, source string) (*backu
 		return nil, err
 	}
 	follower := &backup.Follower{Place: place, Cluster: source}
-	s.location.Store(&sourceLocation{follower, from})
+	s.location.Store(&sourceLocation{follower, from, keyFile})
 	return follower, nil
 }
 

@@ -133,6 +133,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "No larder invalidate follows the slot {{ $labels.slot }}: cached values become stale, and PostgreSQL retains WAL. Check its log."}
+      - alert: LarderInvalidationIsDegraded
+        expr: max by (slot, rule, remedy) (larder_invalidate_degraded) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "larder invalidate cannot delete single keys for the rule {{ $labels.rule }}, and purges its prefix instead. Remedy: {{ $labels.remedy }}"}
       - alert: LarderInvalidationRetainsWAL
         expr: max by (slot) (larder_invalidate_retained_wal_bytes) > 10e9
         for: 15m

@@ -176,6 +176,7 @@ func provokeAlerts(t *testing.T) []alertCase {
 		{alert: "LarderFeedLags", scrapes: []string{stuck}, later: map[string]string{"larder_feed_lag_seconds": "1+60x120"}},
 		{alert: "LarderInvalidationLags", scrapes: []string{"larder_invalidate_lag_seconds{slot=\"larder\"} 90\n"}},
 		{alert: "LarderInvalidationHasStopped", scrapes: []string{"larder_invalidate_active{slot=\"larder\"} 1\n"}, later: map[string]string{"larder_invalidate_active": "1x10 stale"}},
+		{alert: "LarderInvalidationIsDegraded", scrapes: []string{"larder_invalidate_degraded{slot=\"larder\",rule=\"a=b\",remedy=\"c\"} 1\n"}},
 		{alert: "LarderInvalidationRetainsWAL", scrapes: []string{"larder_invalidate_retained_wal_bytes{slot=\"larder\"} 2e10\n"}},
 		{alert: "LarderFeedIsFull", scrapes: []string{stuck}},
 		{alert: "LarderCertificateEnds", scrapes: []string{scrape(alone, "tls_certificate_expires:0", "tls_certificate_expires:86400")}},

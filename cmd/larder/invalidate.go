@@ -37,8 +37,8 @@ All keys with that prefix are deleted at the first start, and whenever changes m
 Together with CACHE.FETCH and CACHE.FILL, no outdated value stays in the cache. For availability, run a second
 follower with the same options: it takes over the slot when the first one fails.
 
-Exit codes: 0 stopped by a signal; 2 an option or a setting of PostgreSQL is wrong, and the message has the SQL
-that fixes it. Other errors are retried.`
+Exit codes: 0 stopped by a signal; 2 an option or a setting of PostgreSQL is wrong, and the message says how to
+fix it. Other errors are retried. A later problem with one table only degrades its rules, which the log reports.`
 }
 
 func (c *invalidateCmd) Run() error {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/backoff"
+	"github.com/larder-db/larder/lock"
 )
 
 const (
@@ -29,6 +31,18 @@ type Cache struct {
 	target *Target
 	db     int
 	stop   func() bool
+
+	mu struct { // the state of the current DeleteGroups
+		lock.Leaf
+		groups  map[string][]int // for the first key of each DEL
+		results []Deletion
+	}
+}
+
+// Deletion is the result of deleting a group of keys.
+type Deletion struct {
+	Deleted int64       // the number of keys that existed
+	Refused ServerError // not empty if the server refused to delete some of the keys
 }
 
 // ConnectCache connects to the server at address. When ctx ends, the methods of the Cache fail.
@@ -41,12 +55,22 @@ func ConnectCache(ctx context.Context, d Dialer, address string, db int) (*Cache
 		}
 		return nil, err
 	}
-	t.onReply = func(key []byte, _ reply, refused ServerError, _ bool) {
+	c := &Cache{ctx: ctx, target: t, db: db, stop: context.AfterFunc(ctx, func() { t.fail(context.Cause(ctx)) })}
+	t.onReply = c.recordReply
+	return c, nil
+}
+
+// recordReply adds the reply to a DEL to the result of its group. If the commands of several groups start with the same
+// key, a refusal counts for all of those groups, and deleted keys for the first.
+func (c *Cache) recordReply(key []byte, r reply, refused ServerError, _ bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, group := range c.mu.groups[string(key)] {
 		if refused != "" {
-			t.fail(fmt.Errorf("DEL %.100q: %w", key, refused))
+			c.mu.results[group].Refused = refused
 		}
+		c.mu.results[group].Deleted, r.n = c.mu.results[group].Deleted+r.n, 0
 	}
-	return &Cache{ctx: ctx, target: t, db: db, stop: context.AfterFunc(ctx, func() { t.fail(context.Cause(ctx)) })}, nil
 }
 
 // Close closes all connections.
@@ -60,24 +84,48 @@ func (c *Cache) Leaders() []string { return c.target.masterAddresses() }
 
 // Delete deletes the keys, and waits until the server has acknowledged all deletions.
 func (c *Cache) Delete(keys []string) error {
+	results, err := c.DeleteGroups([][]string{keys})
+	if err == nil && results[0].Refused != "" {
+		return fmt.Errorf("DEL: %w", results[0].Refused)
+	}
+	return err
+}
+
+// DeleteGroups deletes groups of keys concurrently, and returns the result of each group once the server has answered
+// all commands. A refusal affects only its group.
+func (c *Cache) DeleteGroups(groups [][]string) ([]Deletion, error) {
 	perCommand := maxDeleteKeys
 	if c.target.isCluster() {
 		perCommand = 1
 	}
+	c.mu.Lock()
+	c.mu.groups, c.mu.results = map[string][]int{}, make([]Deletion, len(groups))
+	for group, keys := range groups {
+		for chunk := range slices.Chunk(keys, perCommand) {
+			if owners := c.mu.groups[chunk[0]]; !slices.Contains(owners, group) {
+				c.mu.groups[chunk[0]] = append(owners, group)
+			}
+		}
+	}
+	c.mu.Unlock()
 	args := [][]byte{[]byte("DEL")}
-	for i, key := range keys {
-		if args = append(args, []byte(key)); len(args) <= perCommand && i+1 < len(keys) {
-			continue
+	for _, keys := range groups {
+		for chunk := range slices.Chunk(keys, perCommand) {
+			args = args[:1]
+			for _, key := range chunk {
+				args = append(args, []byte(key))
+			}
+			if err := c.target.Send(c.db, args...); err != nil {
+				return nil, err
+			}
 		}
-		if err := c.target.Send(c.db, args...); err != nil {
-			return err
-		}
-		args = args[:1]
 	}
 	if err := c.target.Settle(); err != nil {
-		return err
+		return nil, err
 	}
-	return c.checkConnections()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.results, c.checkConnections()
 }
 
 // checkConnections returns ErrConnectionLost if any connection has failed.
@@ -91,23 +139,29 @@ func (c *Cache) checkConnections() error {
 // Purge runs CACHE.PURGE over all shards, and returns the number of deleted keys.
 func (c *Cache) Purge(prefix string) (deleted int64, err error) {
 	for cursor := uint64(0); ; {
-		slot := uint16(keyspace.CursorSlot(keyspace.CursorPosition(cursor)))
-		r, err := c.call(slot, "CACHE.PURGE", strconv.FormatUint(cursor, 10), prefix, "CLUSTER")
-		if err != nil {
+		var n int64
+		cursor, n, err = c.PurgeStep(prefix, cursor)
+		if deleted += n; err != nil || cursor == 0 {
 			return deleted, err
 		}
-		if len(r.list) != 2 {
-			return deleted, errBadReply
-		}
-		deleted += r.list[1].n
-		cursor, err = strconv.ParseUint(string(r.list[0].text), 10, 64)
-		switch {
-		case err != nil || keyspace.CursorSlot(keyspace.CursorPosition(cursor)) >= keyspace.SlotCount:
-			return deleted, errBadReply
-		case cursor == 0:
-			return deleted, nil
-		}
 	}
+}
+
+// PurgeStep runs one step of a purge, which starts with cursor 0 and is complete when next is 0.
+func (c *Cache) PurgeStep(prefix string, cursor uint64) (next uint64, deleted int64, err error) {
+	slot := uint16(keyspace.CursorSlot(keyspace.CursorPosition(cursor)))
+	r, err := c.call(slot, "CACHE.PURGE", strconv.FormatUint(cursor, 10), prefix, "CLUSTER")
+	if err != nil {
+		return 0, 0, err
+	}
+	if len(r.list) != 2 {
+		return 0, 0, errBadReply
+	}
+	next, err = strconv.ParseUint(string(r.list[0].text), 10, 64)
+	if err != nil || keyspace.CursorSlot(keyspace.CursorPosition(next)) >= keyspace.SlotCount {
+		return 0, 0, errBadReply
+	}
+	return next, r.list[1].n, nil
 }
 
 // Get returns the value of a string key, or "" if the key does not exist.

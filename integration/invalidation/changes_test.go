@@ -30,7 +30,7 @@ func TestChangesDeleteTheirKeys(t *testing.T) {
 		CREATE TABLE "My Shop"."It=ems" (id uuid, shop bigint, color color, "Code" code, PRIMARY KEY (id, shop, color, "Code"));
 		ALTER TABLE users REPLICA IDENTITY FULL;
 		ALTER PUBLICATION larder ADD TABLE "My Shop"."It=ems"`)
-	s.rules = append(s.rules, "users=email:{email}", "public.USERS=all-users", `"My Shop"."It=ems"=item:{{{shop}}}:{id},{color},{Code}`)
+	s.rules = append(s.rules, " users = email:{email}\r\n", "public.USERS=all-users", `"My Shop"."It=ems"=item:{{{shop}}}:{id},{color},{Code}`)
 	f := s.follow()
 	const uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
 	s.checkChanges(
@@ -42,6 +42,14 @@ func TestChangesDeleteTheirKeys(t *testing.T) {
 		change{"BEGIN; UPDATE users SET version = 1 WHERE id = 4; SAVEPOINT a; DELETE FROM users WHERE id = 5; ROLLBACK TO a; DELETE FROM users WHERE id = 6; COMMIT", "user:4 user:6", "user:5"},
 		change{`INSERT INTO "My Shop"."It=ems" VALUES ('` + uuid + `', -7, 'red', 'x')`, "item:{-7}:" + uuid + ",red,x", "item:{-7}:" + uuid + ",blue,x"},
 	)
+
+	f.awaitLog("example=item:{42}:01234567-89ab-cdef-0123-456789abcdef,label,abc")
+	eventually(t, func() error {
+		if n := f.metric(`deleted_keys_total{rule="users=email:{email}"`); n != 4 {
+			return fmt.Errorf("the rule for emails has deleted %v keys, want 4", n)
+		}
+		return nil
+	})
 
 	s.do("CACHE.FILL", "user:30", 0, 3600_000)
 	s.set("user:7")
@@ -163,5 +171,32 @@ func TestLargeTransaction(t *testing.T) {
 	s.flush()
 	if n := f.metric("deletions_total"); n != 100_000 {
 		t.Errorf("got %v deletions, want 100000", n)
+	}
+}
+
+// TestEncodings has a value without a UTF-8 form, first in an unused column and then in a key.
+func TestEncodings(t *testing.T) {
+	long.Test(t, "starts servers")
+	t.Parallel()
+	for encoding, c := range map[string]struct{ text, unconvertible string }{
+		"WIN1252": {"é€", `\x81`}, "EUC_JP": {"日本", `\xa9a1`},
+	} {
+		t.Run(encoding, func(t *testing.T) {
+			t.Parallel()
+			s := newSetupWithEncoding(t, nil, encoding).startLarder(1)
+			s.exec(fmt.Sprintf(`CREATE TABLE tags (%[1]s text, kind text DEFAULT '', PRIMARY KEY (%[1]s, kind));
+				ALTER PUBLICATION larder RENAME TO %[1]s; ALTER PUBLICATION %[1]s ADD TABLE tags`, `"`+c.text+`"`))
+			s.rules = append(s.rules, "tags=☃:{"+c.text+"}{kind}")
+			f := s.follow("--publication", c.text)
+			bad := fmt.Sprintf("convert_from('%s', '%s')", c.unconvertible, encoding)
+			s.checkChanges(
+				change{"UPDATE users SET email = " + bad + " WHERE id = 1", "user:1", "user:2 ☃:x"},
+				change{"INSERT INTO tags VALUES ('" + c.text + "'), ('a')", "☃:a ☃:" + c.text, "☃:x"},
+				change{"INSERT INTO tags VALUES (" + bad + "), ('b" + c.text + "')", "☃:x ☃:b" + c.text, "user:2"},
+			)
+			if n := f.metric("reconnects_total"); n != 0 {
+				t.Errorf("got %v reconnections, want none", n)
+			}
+		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -79,7 +80,7 @@ func TestMissedChangesPurge(t *testing.T) {
 	}{
 		{"position deleted", "no_position", func(s *setup) { s.do("DEL", "larder:invalidate:"+s.name) }},
 		{"position overwritten", "no_position", func(s *setup) { s.do("SET", "larder:invalidate:"+s.name, "text") }},
-		{"new template", "new_rules", func(s *setup) { s.rules = append(s.rules, "users=profile:{id}") }},
+		{"new template", "new_rules", func(s *setup) { s.rules = []string{"users=user:{id}:profile"} }},
 		{"slot dropped", "missed_changes", func(s *setup) { s.exec("SELECT pg_drop_replication_slot('" + s.name + "')") }},
 		{"slot advanced", "missed_changes", func(s *setup) {
 			s.exec(update)
@@ -168,7 +169,9 @@ func TestFailoverOfPostgreSQLPurges(t *testing.T) {
 	s.server, s.db = replica, s.connect(replica, s.name)
 	s.exec("SELECT pg_promote()")
 	s.set("user:1", "other:1")
-	s.follow().awaitPurge("new_server")
+	f := s.follow()
+	f.awaitPurge("new_server")
+	f.awaitLog("pg_drop_replication_slot('" + s.name + "')")
 	s.expect(false, "user:1")
 	s.expect(true, "other:1")
 }
@@ -210,4 +213,55 @@ func TestDeletionsContinueWhileLarderIsFull(t *testing.T) {
 	s.do("CACHE.PURGE", 0, "filler:", "COUNT", 10_000)
 	s.flush()
 	s.expect(true, "user:2")
+}
+
+func TestDeletionsContinueOnFullDisk(t *testing.T) {
+	long.Test(t, "fills a disk")
+	t.Parallel()
+	s := newSetup(t, nil)
+	s.larder = nodes.Start(t, nodes.Options{Binary: larderBinary, Count: 1, DiskSize: 96 << 20, Directives: []string{"--log-segment-size", "4mb"}})
+	if !s.larder.HasPrivateDisks() {
+		t.Skip("cannot mount a file system")
+	}
+	n := s.larder.Nodes[0]
+	s.connectCache(n)
+	f := s.follow()
+	s.set("user:1", "user:2", "other:1")
+	must(t, n.FillDisk())
+	if !s.fillCache(20_000) {
+		t.Fatal("the disk did not become full")
+	}
+	f.awaitLog("MISCONF")
+	s.exec("UPDATE users SET version = 1 WHERE id = 1")
+	s.awaitDeleted("user:1")
+	s.expect(true, "user:2")
+	s.exec("TRUNCATE users")
+	s.awaitDeleted("user:2")
+	must(t, n.FreeDisk())
+	s.flush()
+	s.expect(true, "other:1")
+}
+
+func TestFrozenLarderDoesNotDelayShutdownOfPostgreSQL(t *testing.T) {
+	long.Test(t, "stops PostgreSQL")
+	t.Parallel()
+	s := newSetup(t, ownPostgres(t)).startLarder(1)
+	f := s.follow()
+	s.set("user:1")
+	s.larder.Nodes[0].Pause()
+	s.exec("UPDATE users SET version = 1")
+	eventually(t, func() error {
+		if lag := f.metric("lag_seconds"); lag < 3 {
+			return fmt.Errorf("the lag is %v s, so the follower is not waiting for Larder yet", lag)
+		}
+		return nil
+	})
+	s.server.Stop()
+	s.larder.Nodes[0].Resume()
+	f.awaitLog("msg=reconnecting ")
+	if _, first, _ := strings.Cut(f.log(), "msg=reconnecting "); !strings.HasPrefix(first, `cause="query PostgreSQL`) {
+		t.Errorf("the session has ended with %.200s, want an error of PostgreSQL before Larder's timeout", first)
+	}
+	must(t, s.server.Launch())
+	s.awaitDeleted("user:1")
 }

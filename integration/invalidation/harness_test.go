@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -121,6 +123,11 @@ type setup struct {
 // newSetup creates the database on a server, or on the shared one if that is nil. The table marks is for flush.
 func newSetup(t *testing.T, server *postgres.Server) *setup {
 	t.Helper()
+	return newSetupWithEncoding(t, server, "UTF8")
+}
+
+func newSetupWithEncoding(t *testing.T, server *postgres.Server, encoding string) *setup {
+	t.Helper()
 	if server == nil {
 		var err error
 		server, err = sharedPostgres()
@@ -128,8 +135,12 @@ func newSetup(t *testing.T, server *postgres.Server) *setup {
 	}
 	s := &setup{t: t, server: server, name: fmt.Sprint("test", nextDatabase.Add(1)), rules: []string{"users=user:{id}"}}
 	s.db = s.connect(server, "postgres")
-	s.exec("CREATE DATABASE " + s.name)
+	s.exec("CREATE DATABASE " + s.name + " TEMPLATE template0 ENCODING '" + encoding + "'")
 	s.exec("CREATE ROLE " + s.name + " LOGIN REPLICATION")
+	admin := s.db
+	t.Cleanup(func() { // the shared server has a limited number of slots
+		_, _ = admin.Exec(context.Background(), "SELECT pg_drop_replication_slot($1)", s.name) // there may be none
+	})
 	s.db = s.connect(server, s.name)
 	s.exec(`CREATE TABLE users (id int PRIMARY KEY, version int NOT NULL DEFAULT 0, email text);
 		CREATE TABLE marks (id serial PRIMARY KEY);
@@ -140,7 +151,7 @@ func newSetup(t *testing.T, server *postgres.Server) *setup {
 
 func (s *setup) connect(server *postgres.Server, database string) *pgxpool.Pool {
 	s.t.Helper()
-	pool, err := pgxpool.New(context.Background(), server.URL("postgres", database)+"&pool_max_conns=16")
+	pool, err := pgxpool.New(context.Background(), server.URL("postgres", database)+"&pool_max_conns=16&client_encoding=UTF8")
 	must(s.t, err)
 	s.t.Cleanup(pool.Close)
 	return pool
@@ -168,12 +179,17 @@ func (s *setup) awaitSQL(sql string) {
 	})
 }
 
+// version returns PostgreSQL's major version.
+func (s *setup) version() (major int) {
+	s.t.Helper()
+	must(s.t, s.db.QueryRow(s.t.Context(), "SELECT current_setting('server_version_num')::int / 10000").Scan(&major))
+	return major
+}
+
 // requireVersion skips the test on an older PostgreSQL.
 func (s *setup) requireVersion(major int) {
 	s.t.Helper()
-	var version int
-	must(s.t, s.db.QueryRow(s.t.Context(), "SELECT current_setting('server_version_num')::int / 10000").Scan(&version))
-	if version < major {
+	if version := s.version(); version < major {
 		s.t.Skipf("needs PostgreSQL %d, but this is %d: set LARDER_POSTGRES_BIN", major, version)
 	}
 }
@@ -353,15 +369,50 @@ func (f *follower) get(path string) (string, error) {
 
 func (f *follower) awaitReady() {
 	f.t.Helper()
+	if !f.starts() {
+		f.t.Fatal("the follower has exited")
+	}
+}
+
+// starts waits until the follower is ready or has exited, and reports whether it is ready.
+func (f *follower) starts() (ready bool) {
+	f.t.Helper()
 	eventually(f.t, func() error {
 		select {
 		case <-f.exited:
-			f.t.Fatal("the follower has exited")
+			return nil
 		default:
 		}
 		_, err := f.get("/readyz")
+		ready = err == nil
 		return err
 	})
+	return ready
+}
+
+// remedies returns the remedy of each degraded rule, from the metrics.
+func (f *follower) remedies() map[string]string {
+	f.t.Helper()
+	text, err := f.get("/metrics")
+	must(f.t, err)
+	remedies := map[string]string{}
+	for _, m := range regexp.MustCompile(`(?m)^larder_invalidate_degraded\{remedy=(".*"),rule="(.*)",slot=.* 1$`).FindAllStringSubmatch(text, -1) {
+		remedies[m[2]], err = strconv.Unquote(m[1])
+		must(f.t, err)
+	}
+	return remedies
+}
+
+// awaitDegraded waits until exactly the given rules are degraded, and returns their remedies.
+func (f *follower) awaitDegraded(rules ...string) (remedies map[string]string) {
+	f.t.Helper()
+	eventually(f.t, func() error {
+		if remedies = f.remedies(); !slices.Equal(slices.Sorted(maps.Keys(remedies)), rules) {
+			return fmt.Errorf("got the degraded rules %q, want %q", remedies, rules)
+		}
+		return nil
+	})
+	return remedies
 }
 
 // metric returns the sum of the samples whose lines start with larder_invalidate_ and the given text.
@@ -369,7 +420,7 @@ func (f *follower) metric(prefix string) (sum float64) {
 	f.t.Helper()
 	text, err := f.get("/metrics")
 	must(f.t, err)
-	samples := regexp.MustCompile(`(?m)^larder_invalidate_`+regexp.QuoteMeta(prefix)+`\S* (\S+)$`).FindAllStringSubmatch(text, -1)
+	samples := regexp.MustCompile(`(?m)^larder_invalidate_`+regexp.QuoteMeta(prefix)+`.* (\S+)$`).FindAllStringSubmatch(text, -1)
 	if len(samples) == 0 {
 		f.t.Fatalf("there is no metric %s", prefix)
 	}

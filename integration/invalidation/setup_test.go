@@ -16,59 +16,6 @@ import (
 	"github.com/larder-db/larder/server/certs/selfsigned"
 )
 
-// suggestedSQL returns the statements at the end of a follower's error message.
-func suggestedSQL(log string) []string {
-	_, fix, found := strings.Cut(log, "run in PostgreSQL:")
-	if !found {
-		return nil
-	}
-	return strings.Split(strings.TrimSpace(fix), "\n")
-}
-
-// TestWrongSetupGetsTheSQLThatFixesIt runs the suggested statements, after which the follower must start.
-func TestWrongSetupGetsTheSQLThatFixesIt(t *testing.T) {
-	long.Test(t, "starts many followers")
-	t.Parallel()
-	const partitions = `DROP TABLE users; CREATE TABLE users (id int, email text) PARTITION BY HASH (id);
-		CREATE TABLE a PARTITION OF users FOR VALUES WITH (MODULUS 2, REMAINDER 0);
-		CREATE TABLE b PARTITION OF users FOR VALUES WITH (MODULUS 2, REMAINDER 1);
-		ALTER TABLE users REPLICA IDENTITY FULL; ALTER PUBLICATION larder ADD TABLE users`
-	for _, c := range []struct {
-		sql, want string
-		version   int
-	}{
-		{sql: "DROP PUBLICATION larder", want: `publication "larder" does not exist`},
-		{sql: "ALTER PUBLICATION larder DROP TABLE users", want: "public.users is not in the publication"},
-		{sql: "ALTER PUBLICATION larder SET (publish = 'insert, update, delete')", want: "omits some operations"},
-		{sql: "ALTER PUBLICATION larder SET (publish_via_partition_root = true)", want: "publish_via_partition_root"},
-		{sql: "ALTER PUBLICATION larder SET TABLE marks, users WHERE (id > 5)", want: "row filter", version: 15},
-		{sql: "ALTER PUBLICATION larder SET TABLE marks, users (email)", want: `omits the column "id"`, version: 15},
-		{sql: "ALTER TABLE users REPLICA IDENTITY NOTHING", want: "not part of the replica identity"},
-		{sql: "ALTER TABLE users DROP CONSTRAINT users_pkey, ADD PRIMARY KEY (version, id) DEFERRABLE", want: "not part of the replica identity"},
-		{sql: "DELETE FROM users; ALTER TABLE users DROP CONSTRAINT users_pkey, ADD PRIMARY KEY (version) INCLUDE (id)", want: "not part of the replica identity"},
-		{sql: partitions, want: "of public.a is not part of the replica identity"},
-		{sql: "CREATE TABLE admins (PRIMARY KEY (id)) INHERITS (users)", want: "public.admins is not in the publication"},
-		{sql: "DROP PUBLICATION larder; CREATE PUBLICATION larder FOR ALL TABLES; ALTER TABLE users SET UNLOGGED", want: "is unlogged"},
-		{sql: "ALTER ROLE $USER NOREPLICATION", want: "may not use replication"},
-	} {
-		t.Run(c.want, func(t *testing.T) {
-			t.Parallel()
-			s := newSetup(t, nil)
-			s.requireVersion(c.version)
-			s.startLarder(1)
-			s.exec(strings.ReplaceAll(c.sql, "$USER", s.name))
-			log := s.launch().awaitExit(2)
-			if !strings.Contains(log, c.want) || suggestedSQL(log) == nil {
-				t.Fatalf("want a message with %q and SQL", c.want)
-			}
-			for _, sql := range suggestedSQL(log) {
-				s.exec(sql)
-			}
-			s.launch().awaitReady()
-		})
-	}
-}
-
 func TestSchemaPublicationAndIdentityIndexAreAccepted(t *testing.T) {
 	long.Test(t, "starts servers")
 	t.Parallel()
@@ -88,18 +35,45 @@ func TestWrongOptionsExitWithStatus2(t *testing.T) {
 	s.exec("SELECT pg_create_physical_replication_slot('" + s.name + "')")
 	s.startLarder(1)
 	for rule, want := range map[string]string{
-		"missing=user:{id}":    "table missing does not exist",
-		"users; --=user:{id}":  "does not exist",
-		"people=user:{id}":     "public.people is not an ordinary table",
-		"users=user:{name}":    `has no column "name"`,
-		"users=user:{born}":    "has the type date",
-		"users=user:{double}":  "is generated",
-		"users={id}":           "must start with a literal prefix",
-		"users=user:{id}:name": "belongs to another database or plugin",
+		"missing=user:{id}":                     "table missing does not exist",
+		"users; --=user:{id}":                   "does not exist",
+		"people=user:{id}":                      "public.people is not an ordinary table",
+		"users=user:{name}":                     `has no column "name"`,
+		"users=user:{born}":                     "has the type date",
+		"users=user:{double}":                   "is generated",
+		"users=user:{id},marks=mark:{id}":       "give each rule its own --delete",
+		"users=user:{id}\npublic.marks = m{id}": "give each rule its own --delete",
+		"users={id}":                            "must start with a literal prefix",
+		"users=user:{id}:name":                  "belongs to another database or plugin",
 	} {
 		s.rules = []string{rule}
 		if log := s.launch().awaitExit(2); !strings.Contains(log, want) {
 			t.Errorf("%s: got %q, want %q", rule, log, want)
+		}
+	}
+}
+
+func TestConnectionOptionsOfPsql(t *testing.T) {
+	long.Test(t, "starts many followers")
+	t.Parallel()
+	s := newSetup(t, nil).startLarder(1)
+	start := func(source string) *follower {
+		return launch(t, nil, source, "--slot", s.name, "--delete", s.rules[0], "--to", s.larder.Nodes[0].Addr())
+	}
+	url := s.server.URL(s.name, s.name)
+	for _, source := range []string{
+		url + "&keepalives=1&keepalives_idle=30&keepalives_interval=5&keepalives_count=3&tcp_user_timeout=9000&gssencmode=disable&sslcompression=0" +
+			"&fallback_application_name=x&ssl_min_protocol_version=TLSv1.2&load_balance_hosts=disable&client_encoding=auto&options=-c%20search_path%3Dpublic\n",
+		fmt.Sprintf("hostaddr=127.0.0.1 port=%d user=%s", s.server.Port, s.name),
+		fmt.Sprintf("host=localhost hostaddr=127.0.0.1 port=%d user=%s", s.server.Port, s.name),
+	} {
+		f := start(source)
+		f.awaitReady()
+		f.kill()
+	}
+	for _, option := range []string{"gssencmode", "sslcrl", "pgbouncer"} {
+		if log := start(url + "&" + option + "=require").awaitExit(2); !strings.Contains(log, option) {
+			t.Errorf("got %q, want a message that names %s", log, option)
 		}
 	}
 }
@@ -126,27 +100,34 @@ func TestFollowerRefusesToBeSynchronousStandby(t *testing.T) {
 	logs := []string{f.awaitExit(2)}
 	s.setStandbyNames("FIRST 1 (absent, LARDER_invalidate)")
 	for _, log := range append(logs, s.launch().awaitExit(2)) {
-		if !strings.Contains(log, "ALTER SYSTEM SET synchronous_standby_names") {
-			t.Errorf("got %q, want the SQL for synchronous_standby_names", log)
+		if !strings.Contains(log, "ALTER SYSTEM SET synchronous_standby_names") || suggestedSQL(log) != nil {
+			t.Errorf("got %q, want advice on synchronous_standby_names, but no SQL with made-up names", log)
 		}
 	}
 }
 
-// TestTLSAndPasswords also uses the ACL rule of the manual, and a database other than 0.
+// TestTLSAndPasswords renews all credential files. It also uses the ACL rule of the manual, and a database other than 0.
 func TestTLSAndPasswords(t *testing.T) {
 	long.Test(t, "starts PostgreSQL")
 	t.Parallel()
 	const postgresPassword, larderPassword = "p@ss/word#1", "larder-secret"
 	id := selfsigned.New(t, "localhost")
 	s := newSetup(t, ownPostgres(t))
-	for name, source := range map[string]string{"server.crt": id.CertFile, "server.key": id.KeyFile} {
-		pem, err := os.ReadFile(source)
-		must(t, err)
-		must(t, os.WriteFile(filepath.Join(s.server.Dir, name), pem, 0o600))
-		must(t, postgres.Own(filepath.Join(s.server.Dir, name)))
+	passwordFile := filepath.Join(t.TempDir(), "pgpass")
+	install := func(from selfsigned.Identity, password string) {
+		for target, source := range map[string]string{
+			filepath.Join(s.server.Dir, "server.crt"): from.CertFile, filepath.Join(s.server.Dir, "server.key"): from.KeyFile, id.CertFile: from.CertFile, id.KeyFile: from.KeyFile,
+		} {
+			pem, err := os.ReadFile(source)
+			must(t, err)
+			must(t, os.WriteFile(target, pem, 0o600))
+			must(t, postgres.Own(target))
+		}
+		must(t, os.WriteFile(passwordFile, []byte("*:*:*:*:"+password), 0o600))
+		s.exec("SET password_encryption = 'scram-sha-256'; ALTER ROLE " + s.name + " PASSWORD '" + password + "'")
 	}
+	install(id, postgresPassword)
 	must(t, os.WriteFile(filepath.Join(s.server.Dir, "pg_hba.conf"), []byte("host all postgres all trust\nhostssl all all all scram-sha-256\n"), 0o600))
-	s.exec("SET password_encryption = 'scram-sha-256'; ALTER ROLE " + s.name + " PASSWORD '" + postgresPassword + "'")
 	s.exec("ALTER SYSTEM SET ssl = on")
 	s.exec("SELECT pg_reload_conf()")
 
@@ -165,15 +146,28 @@ func TestTLSAndPasswords(t *testing.T) {
 	s.do(command...)
 
 	start := func(password string) *follower {
-		return launch(t, []string{"PGPASSWORD=" + password, "PGSSLMODE=verify-full", "PGSSLROOTCERT=" + id.CertFile, "REDISCLI_AUTH=" + larderPassword},
+		return launch(t, []string{"PGPASSWORD=" + password, "PGPASSFILE=" + passwordFile, "PGSSLMODE=verify-full", "PGSSLROOTCERT=" + id.CertFile, "REDISCLI_AUTH=" + larderPassword},
 			strings.TrimSuffix(s.server.URL(s.name, s.name), "?sslmode=disable"), "--slot", s.name, "--delete", "users=user:{id}",
 			"--to", address, "--db", "3", "--tls", "--cacert", id.CertFile, "--user", "invalidator")
 	}
-	wrong, f := start("wrong"+postgresPassword), start(postgresPassword)
+	wrong, f := start("wrong"+postgresPassword), start("")
 	wrong.awaitLog("password authentication failed")
 	f.awaitReady()
 	s.flush()
 	s.checkChanges(change{"UPDATE users SET version = 1 WHERE id = 1", "user:1", "user:2"}, change{"TRUNCATE users", "user:2", "other:1"})
+
+	renewed := selfsigned.New(t, "renewed")
+	install(renewed, postgresPassword+"2")
+	s.exec("SELECT pg_reload_conf()")
+	eventually(t, func() error {
+		conn, err := tls.Dial("tcp", address, renewed.Trust(t))
+		if err == nil {
+			conn.Close()
+		}
+		return err
+	})
+	s.exec("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '" + s.name + "'")
+	s.checkChanges(change{"INSERT INTO users VALUES (1)", "user:1", "user:2"})
 	if log := wrong.log() + f.log(); strings.Contains(log, postgresPassword) || strings.Contains(log, larderPassword) {
 		t.Error("a log has a password")
 	}

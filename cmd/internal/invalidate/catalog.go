@@ -1,44 +1,89 @@
 package invalidate
 
 import (
+	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 )
 
-// catalog is the follower's view of the tables that its rules name.
+// catalog is the follower's view of the tables that its rules name. It is immutable.
 type catalog struct {
-	// rules has the rules for each table that holds rows: a named table, or one of its partitions or child tables.
-	rules map[uint32][]*Rule
-	// fingerprint changes if rows may have come or gone without a change in the stream. It covers the versions of catalog
-	// rows, so a change that was undone between two checks changes it too.
+	snapshot    snapshot // the catalog reflects at least the transactions that this snapshot sees
+	publication publication
+	rules       []*ruleTables       // in the order of the rules
+	targets     map[uint32][]target // for each table that holds rows
+	// fingerprint covers the tables of all rules together. Release 0.6.0 stores and compares only that.
 	fingerprint string
+}
+
+// target is a rule that covers a table.
+type target struct {
+	rule   *Rule
+	opaque bool // the table's columns do not give the keys
+}
+
+// ruleTables holds the table that a rule names, and its partitions and child tables.
+type ruleTables struct {
+	rule   *Rule
+	root   uint32 // 0 if the table does not exist
+	tables []*table
+	// origin holds the facts that concern all tables: the root, and the version of the publication.
+	origin string
+	digest digest
+
+	problem     string // why the stream does not carry all keys of the rule, or ""
+	unfixable   string // a problem for which the follower has no SQL, or ""
+	unpublished bool   // rows may change without any message in the stream
 }
 
 // publication is a row of pg_publication.
 type publication struct {
-	OID           uint32
-	Version       string
-	AllTables     bool
-	AllOperations bool
-	ViaRoot       bool
+	OID              uint32 // 0 if it does not exist
+	Name             string // quoted if necessary
+	Version          string
+	AllTables        bool
+	AllOperations    bool
+	ChecksWrites     bool // it publishes updates and deletions, so its tables already have a replica identity
+	ViaRoot          bool
+	GeneratedColumns bool // publish_generated_columns
 }
+
+// differsInGeneratedColumns reports whether a later version of the publication has changed only that option.
+func (p *publication) differsInGeneratedColumns(later publication) bool {
+	later.Version, later.GeneratedColumns = p.Version, !later.GeneratedColumns
+	return *p == later
+}
+
+// Values of pg_class.relkind.
+const (
+	kindOrdinary    = "r"
+	kindPartitioned = "p"
+)
 
 // table is a named table, or one of its descendants.
 type table struct {
 	OID         uint32
 	Name        string // quoted, with its schema
-	Kind        string // pg_class.relkind
+	Kind        string
 	Logged      bool
-	FullRows    bool   // REPLICA IDENTITY FULL
+	Rewritten   bool // its file has been replaced, as by TRUNCATE or SET LOGGED
+	FullRows    bool // REPLICA IDENTITY FULL
+	Partition   bool
+	HasChildren bool
+	Parent      uint32 // 0 unless it has exactly one
 	Attachments string // the versions of its rows in pg_inherits
 	Memberships string // the catalog rows that put it into the publication; empty if there are none
 	Filtered    bool   // the publication has a row filter for it
+	ColumnList  bool   // the publication has a column list for it
+
+	columns     []column // those that the rule's template uses
+	problem     string
+	unpublished bool // the stream lacks some of its changes
+	vacant      bool // it is unpublished, but has never had a row
 }
 
 // column is a column of a table that a template uses.
@@ -47,191 +92,264 @@ type column struct {
 	Name      string
 	Number    int16
 	Type      string
-	Supported bool // applications format its values as PostgreSQL does
+	Output    string // the output function of its type, or of a domain's base type
 	Generated bool
 	Identity  bool // part of the index that is the replica identity
 	Published bool // not omitted by a column list
 }
 
+// exampleValues has a value for the output function of each type that a template may use. Applications format the
+// values of these types as PostgreSQL does.
+var exampleValues = map[string]string{
+	"int2out": "42", "int4out": "42", "int8out": "42", "textout": "abc", "varcharout": "abc", "enum_out": "label",
+	"uuid_out": "01234567-89ab-cdef-0123-456789abcdef",
+}
+
 const findTableQuery = `
-	SELECT c.oid, format('%I.%I', n.nspname, c.relname)
-	FROM parse_ident($1) AS name, pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+	SELECT c.oid FROM parse_ident($1) AS name, pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE CASE cardinality(name)
 	      WHEN 1 THEN c.relname = name[1]::name AND pg_table_is_visible(c.oid)
 	      WHEN 2 THEN c.relname = name[2]::name AND n.nspname = name[1]::name END`
 
-// tablesQuery lists the table $1 and its descendants, for the publication $2. A partition is also published through its
-// ancestors. pg_partition_tree and pg_publication_tables would wait for the lock of a long ALTER TABLE.
-const tablesQuery = `
-	WITH RECURSIVE tree(oid) AS (SELECT $1::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid),
+// publicationQuery returns one row, even if the publication $1 does not exist. to_jsonb reads the columns that older
+// versions lack.
+const publicationQuery = `
+	SELECT coalesce(p.oid, 0), quote_ident(name), coalesce(p.xmin::text, ''), puballtables IS TRUE,
+	       (pubinsert AND pubupdate AND pubdelete AND pubtruncate) IS TRUE, (pubupdate AND pubdelete) IS TRUE, pubviaroot IS TRUE,
+	       (to_jsonb(p)->>'pubgencols' = 's') IS TRUE
+	FROM (SELECT $1::text) AS wanted(name) LEFT JOIN pg_publication p ON p.pubname = name::name`
+
+// lineageQuery is a recursive query that pairs each table in tree with itself and, for a partition, with its ancestors,
+// through which it is also published. pg_partition_tree and pg_publication_tables would wait for the lock of a long
+// ALTER TABLE.
+const lineageQuery = `
 	lineage(oid, ancestor) AS (
 		SELECT oid, oid FROM tree
-		UNION SELECT l.oid, i.inhparent FROM lineage l JOIN pg_inherits i ON i.inhrelid = l.ancestor JOIN pg_class c ON c.oid = l.ancestor AND c.relispartition),
+		UNION SELECT l.oid, i.inhparent FROM lineage l JOIN pg_inherits i ON i.inhrelid = l.ancestor JOIN pg_class c ON c.oid = l.ancestor AND c.relispartition)`
+
+// tablesQuery lists the table $1 and its descendants, for the publication $2. Its parameter is schemaMembers.
+const tablesQuery = `
+	WITH RECURSIVE tree(oid) AS (SELECT $1::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid),` + lineageQuery + `,
 	members(oid, membership) AS (
-		SELECT l.oid, r.oid FROM lineage l JOIN pg_publication_rel r ON r.prrelid = l.ancestor AND r.prpubid = $2 %s),
+		SELECT l.oid, r.oid FROM lineage l JOIN pg_publication_rel r ON r.prrelid = l.ancestor AND r.prpubid = $2
+		UNION SELECT l.oid, s.oid FROM lineage l JOIN pg_class c ON c.oid = l.ancestor JOIN %s s ON s.pnnspid = c.relnamespace AND s.pnpubid = $2),
 	memberships(oid, list) AS (SELECT oid, string_agg(membership::text, ',' ORDER BY membership) FROM members GROUP BY oid)
-	SELECT c.oid, format('%%I.%%I', n.nspname, c.relname), c.relkind::text, c.relpersistence = 'p', c.relreplident = 'f',
-	       coalesce((SELECT string_agg(i.xmin::text, ',' ORDER BY i.inhparent) FROM pg_inherits i WHERE i.inhrelid = c.oid), ''),
-	       coalesce(m.list, ''), to_jsonb(r)->>'prqual' IS NOT NULL
+	SELECT c.oid, format('%%I.%%I', n.nspname, c.relname), c.relkind::text, c.relpersistence = 'p', c.relfilenode NOT IN (0, c.oid),
+	       c.relreplident = 'f', c.relispartition, c.relhassubclass, CASE parents.count WHEN 1 THEN parents.first ELSE 0 END,
+	       coalesce(parents.versions, ''), coalesce(m.list, ''), to_jsonb(r)->>'prqual' IS NOT NULL, to_jsonb(r)->>'prattrs' IS NOT NULL
 	FROM tree JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = c.relnamespace LEFT JOIN memberships m ON m.oid = c.oid
-	LEFT JOIN pg_publication_rel r ON r.prrelid = c.oid AND r.prpubid = $2
+	LEFT JOIN pg_publication_rel r ON r.prrelid = c.oid AND r.prpubid = $2,
+	LATERAL (SELECT count(*), min(i.inhparent), string_agg(i.xmin::text, ',' ORDER BY i.inhparent)
+	         FROM pg_inherits i WHERE i.inhrelid = c.oid) AS parents(count, first, versions)
 	ORDER BY c.oid`
 
-// schemaMembersQuery completes tablesQuery from schemaPublicationVersion on.
-const schemaMembersQuery = `
-		UNION SELECT l.oid, s.oid FROM lineage l JOIN pg_class c ON c.oid = l.ancestor
-		JOIN pg_publication_namespace s ON s.pnnspid = c.relnamespace AND s.pnpubid = $2`
+// schemaMembers returns pg_publication_namespace, or an empty stand-in for a version that lacks it.
+func schemaMembers(version int) string {
+	if version < schemaPublicationVersion {
+		return "(SELECT 0::oid AS oid, 0::oid AS pnpubid, 0::oid AS pnnspid WHERE false)"
+	}
+	return "pg_publication_namespace"
+}
 
-// columnsQuery lists the columns named $3 of the tables $1, for the publication $2. A domain has the output function of
-// its base type.
+// columnsQuery lists the columns named $3 of the tables $1, for the publication $2.
 const columnsQuery = `
-	SELECT a.attrelid, a.attname::text, a.attnum, format_type(a.atttypid, NULL),
-	       t.typoutput::text IN ('int2out', 'int4out', 'int8out', 'textout', 'varcharout', 'uuid_out', 'enum_out'), a.attgenerated <> '',
+	SELECT a.attrelid, a.attname::text, a.attnum, format_type(a.atttypid, NULL), t.typoutput::text, a.attgenerated <> '',
 	       EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indimmediate AND a.attnum = ANY (i.indkey[0:i.indnkeyatts - 1])
 	               AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident)),
 	       coalesce((SELECT to_jsonb(r)->'prattrs' @> to_jsonb(a.attnum) OR to_jsonb(r)->>'prattrs' IS NULL
 	                 FROM pg_publication_rel r WHERE r.prrelid = c.oid AND r.prpubid = $2), true)
 	FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid JOIN pg_type t ON t.oid = a.atttypid
-	WHERE a.attrelid = ANY ($1::oid[]) AND a.attname = ANY ($3::name[]) AND a.attnum > 0 AND NOT a.attisdropped`
+	WHERE a.attrelid = ANY ($1::oid[]) AND a.attname = ANY ($3::name[]) AND a.attnum > 0 AND NOT a.attisdropped
+	ORDER BY a.attnum`
 
-// catalogReader reads and checks the catalog once.
-type catalogReader struct {
-	db          database
-	version     int
-	name        string // of the publication
-	publication publication
+// findTable returns the OID of the table with an SQL name, or 0 if there is none.
+func (d *database) findTable(ctx context.Context, name string) (oid uint32, err error) {
+	err = d.queryRow(ctx, findTableQuery, []any{name}, &oid)
+	if errors.Is(err, pgx.ErrNoRows) || hasCode(err, classDataException) {
+		return 0, nil
+	}
+	return oid, err
 }
 
-// readCatalog returns the tables of the rules. It returns a SetupError if the stream would not carry all their keys.
-func (d database) readCatalog(ctx context.Context, version int, publicationName string, rules []Rule) (*catalog, error) {
-	r := catalogReader{db: d, version: version, name: publicationName}
-	roots, names := make([]uint32, len(rules)), make([]string, len(rules))
-	for i := range rules {
-		err := d.queryRow(ctx, findTableQuery, []any{rules[i].table}, &roots[i], &names[i])
-		if errors.Is(err, pgx.ErrNoRows) || hasCode(err, codeInvalidParameter) {
-			return nil, &SetupError{Problem: fmt.Sprintf("table %s does not exist in the database %s: write SCHEMA.TABLE if it is not in the user's search_path, and double quotes around a name with capitals",
-				rules[i].table, d.conn.Config().Database)}
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	if err := r.readPublication(ctx, slices.Compact(slices.Sorted(slices.Values(names)))); err != nil {
+// readCatalog returns the tables of the rules, and their problems.
+func (s *session) readCatalog(ctx context.Context) (c *catalog, err error) {
+	c = &catalog{targets: map[uint32][]target{}}
+	if c.snapshot, err = s.db.readSnapshot(ctx); err != nil {
 		return nil, err
 	}
-	c := &catalog{rules: map[uint32][]*Rule{}}
-	facts := []string{fmt.Sprint(r.publication.OID, " ", r.publication.Version)}
-	for i := range rules {
-		tables, ruleFacts, err := r.readTables(ctx, &rules[i], roots[i])
+	publications, err := queryRows[publication](ctx, s.db, publicationQuery, s.Publication)
+	if err != nil {
+		return nil, err
+	}
+	c.publication = publications[0]
+	facts := []string{fmt.Sprint(c.publication.OID, " ", c.publication.Version)}
+	for i := range s.Rules {
+		r, err := s.readTables(ctx, &s.Rules[i], c.publication.OID)
 		if err != nil {
 			return nil, err
 		}
-		for _, oid := range tables {
-			c.rules[oid] = append(c.rules[oid], &rules[i])
+		s.checkRule(c, r)
+		if err := s.db.markVacant(ctx, r); err != nil {
+			return nil, err
 		}
-		facts = append(facts, ruleFacts...)
+		r.origin = fmt.Sprint(facts[0], " ", r.root)
+		r.digest = r.digestOf(func(uint32) bool { return true })
+		r.unpublished = r.root == 0 || slices.ContainsFunc(r.tables, func(t *table) bool { return t.unpublished && !t.vacant })
+		c.rules = append(c.rules, r)
+		for _, t := range r.leaves() {
+			facts = append(facts, t.facts()...)
+		}
 	}
 	c.fingerprint = hashSet(facts)
 	return c, nil
 }
 
-// hashSet returns a short hash of a set of strings.
-func hashSet(set []string) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q", slices.Compact(slices.Sorted(slices.Values(set)))))
-	return fmt.Sprintf("%x", sum[:12])
+// readTables reads the tables of a rule, with their columns.
+func (s *session) readTables(ctx context.Context, rule *Rule, publication uint32) (r *ruleTables, err error) {
+	r = &ruleTables{rule: rule}
+	if r.root, err = s.db.findTable(ctx, rule.table); err != nil {
+		return nil, err
+	}
+	tables, err := queryRows[table](ctx, s.db, fmt.Sprintf(tablesQuery, schemaMembers(s.version)), r.root, publication)
+	if err != nil {
+		return nil, err
+	}
+	for i := range tables {
+		r.tables = append(r.tables, &tables[i])
+	}
+	if r.find(r.root) == nil { // dropped since findTable
+		r.root, r.tables = 0, nil
+	}
+	columns, err := queryRows[column](ctx, s.db, columnsQuery, oidsOf(r.leaves()), publication, rule.columns)
+	for _, c := range columns {
+		t := r.find(c.Table)
+		t.columns = append(t.columns, c)
+	}
+	return r, err
 }
 
-// readPublication reads and checks the publication. tables are the names for the statement that would create it.
-func (r *catalogReader) readPublication(ctx context.Context, tables []string) error {
-	list, err := queryRows[publication](ctx, r.db, `
-		SELECT oid, xmin::text, puballtables, pubinsert AND pubupdate AND pubdelete AND pubtruncate, pubviaroot
-		FROM pg_publication WHERE pubname = $1`, r.name)
-	switch name := quoteName(r.name); {
-	case err != nil:
-		return err
-	case len(list) == 0:
-		return &SetupError{fmt.Sprintf("publication %s does not exist", name), fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s;", name, strings.Join(tables, ", "))}
-	case !list[0].AllOperations:
-		return &SetupError{fmt.Sprintf("publication %s omits some operations", name), fmt.Sprintf("ALTER PUBLICATION %s SET (publish = 'insert, update, delete, truncate');", name)}
-	case list[0].ViaRoot:
-		return &SetupError{fmt.Sprintf("publication %s has publish_via_partition_root, which hides the TRUNCATE of a partition", name),
-			fmt.Sprintf("ALTER PUBLICATION %s SET (publish_via_partition_root = false);", name)}
+// find returns the table with an OID, or nil.
+func (r *ruleTables) find(oid uint32) *table {
+	if i, found := slices.BinarySearchFunc(r.tables, oid, func(t *table, oid uint32) int { return cmp.Compare(t.OID, oid) }); found {
+		return r.tables[i]
 	}
-	r.publication = list[0]
 	return nil
 }
 
-// readTables checks the tables of a rule. It returns those that hold rows, and the facts for the fingerprint.
-func (r *catalogReader) readTables(ctx context.Context, rule *Rule, root uint32) (oids []uint32, facts []string, err error) {
-	schemaMembers := ""
-	if r.version >= schemaPublicationVersion {
-		schemaMembers = schemaMembersQuery
-	}
-	tables, err := queryRows[table](ctx, r.db, fmt.Sprintf(tablesQuery, schemaMembers), root, r.publication.OID)
-	if err != nil {
-		return nil, nil, err
-	}
-	tables = slices.DeleteFunc(tables, func(t table) bool { return t.Kind == "p" })
+// leaves returns the tables that can hold rows.
+func (r *ruleTables) leaves() []*table {
+	return slices.DeleteFunc(slices.Clone(r.tables), func(t *table) bool { return t.Kind == kindPartitioned })
+}
+
+func oidsOf(tables []*table) []uint32 {
+	oids := make([]uint32, 0, len(tables)) // not nil, which would be NULL
 	for _, t := range tables {
 		oids = append(oids, t.OID)
 	}
-	list, err := queryRows[column](ctx, r.db, columnsQuery, oids, r.publication.OID, rule.columns)
-	if err != nil {
-		return nil, nil, err
-	}
-	columns := map[uint32][]column{}
-	for _, c := range list {
-		columns[c.Table] = append(columns[c.Table], c)
-		facts = append(facts, fmt.Sprint(c.Table, " ", c.Number, " ", c.Name, " ", c.Type))
-	}
-	var problems []*SetupError
-	for _, t := range tables {
-		facts = append(facts, fmt.Sprint(t.OID, " ", t.Attachments, " ", t.Memberships))
-		if problem := r.checkTable(rule, t, columns[t.OID]); problem != nil {
-			problems = append(problems, problem)
-		}
-	}
-	if len(problems) == 0 {
-		return oids, facts, nil
-	}
-	for _, other := range problems[1:] { // usually the same for every partition
-		if problems[0].Fix != "" && other.Fix != "" {
-			problems[0].Fix += "\n" + other.Fix
-		}
-	}
-	return nil, nil, problems[0]
+	return oids
 }
 
-// checkTable returns why the stream would not carry the keys of a rule for one table, or nil.
-func (r *catalogReader) checkTable(rule *Rule, t table, columns []column) *SetupError {
-	name := quoteName(r.name)
-	add := fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s;", name, t.Name)
-	addAgain := fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;\n%s", name, t.Name, add)
-	switch {
-	case t.Kind != "r":
-		return &SetupError{Problem: t.Name + " is not an ordinary table, so PostgreSQL does not publish its changes; name the underlying tables"}
-	case !t.Logged:
-		return &SetupError{t.Name + " is unlogged, so PostgreSQL does not publish its changes", fmt.Sprintf("ALTER TABLE %s SET LOGGED;", t.Name)}
-	case !r.publication.AllTables && t.Memberships == "":
-		return &SetupError{fmt.Sprintf("%s is not in the publication %s", t.Name, name), add}
-	case t.Filtered:
-		return &SetupError{fmt.Sprintf("publication %s has a row filter for %s", name, t.Name), addAgain}
-	}
-	for _, columnName := range rule.columns {
-		i := slices.IndexFunc(columns, func(c column) bool { return c.Name == columnName })
-		if i < 0 {
-			return &SetupError{Problem: fmt.Sprintf("%s has no column %q, which the template %s uses", t.Name, columnName, rule.template)}
-		}
-		switch c, subject := columns[i], fmt.Sprintf("column %q of %s", columnName, t.Name); {
-		case !c.Supported:
-			return &SetupError{Problem: fmt.Sprintf("%s has the type %s, but a template can use only integers, text, varchar, UUIDs and enums", subject, c.Type)}
-		case c.Generated:
-			return &SetupError{Problem: subject + " is generated, so a template cannot use it"}
-		case !c.Published:
-			return &SetupError{fmt.Sprintf("publication %s omits the %s", name, subject), addAgain}
-		case !c.Identity && !t.FullRows:
-			return &SetupError{subject + " is not part of the replica identity, so its old values are not published", fmt.Sprintf("ALTER TABLE %s REPLICA IDENTITY FULL;", t.Name)}
-		}
+// column returns the named column, or nil.
+func (t *table) column(name string) *column {
+	if i := slices.IndexFunc(t.columns, func(c column) bool { return c.Name == name }); i >= 0 {
+		return &t.columns[i]
 	}
 	return nil
+}
+
+// checkRule records the problems of a rule's tables, and adds the tables to the catalog's targets.
+func (s *session) checkRule(c *catalog, r *ruleTables) {
+	if r.root == 0 {
+		r.unfixable = fmt.Sprintf("table %s does not exist in the database %s: write SCHEMA.TABLE if it is not in the user's search_path, and double quotes around a name with capitals",
+			r.rule.table, s.db.conn.Config().Database)
+	}
+	r.problem = s.checkPublication(&c.publication)
+	for _, t := range r.leaves() {
+		unpublished, opaque := s.checkPublished(&c.publication, t), checkColumns(r.rule, t)
+		t.problem, t.unpublished = cmp.Or(unpublished, opaque, s.checkIdentity(t)), unpublished != ""
+		c.targets[t.OID] = append(c.targets[t.OID], target{r.rule, opaque != ""})
+		if t.Kind != kindOrdinary {
+			r.unfixable = cmp.Or(r.unfixable, unpublished)
+		}
+		r.problem, r.unfixable = cmp.Or(r.problem, t.problem), cmp.Or(r.unfixable, opaque)
+	}
+	r.problem = cmp.Or(r.unfixable, r.problem)
+}
+
+// checkPublication returns why the publication serves no rule, or "".
+func (s *session) checkPublication(p *publication) string {
+	switch {
+	case p.OID == 0:
+		return fmt.Sprintf("publication %s does not exist", quoteName(s.Publication))
+	case !p.AllOperations:
+		return fmt.Sprintf("publication %s omits some operations", quoteName(s.Publication))
+	}
+	return ""
+}
+
+func (s *session) viaRootProblem() string {
+	return fmt.Sprintf("publication %s has publish_via_partition_root, which hides the TRUNCATE of a partition", quoteName(s.Publication))
+}
+
+// checkPublished returns why the stream lacks changes of a table, or "".
+func (s *session) checkPublished(p *publication, t *table) string {
+	switch {
+	case t.Kind != kindOrdinary:
+		return t.Name + " is not an ordinary table, so PostgreSQL does not publish its changes; name the underlying tables"
+	case !p.AllOperations:
+		return s.checkPublication(p)
+	case p.ViaRoot && t.Partition:
+		return s.viaRootProblem()
+	case !t.Logged:
+		return t.Name + " is unlogged, so PostgreSQL does not publish its changes"
+	case !p.includes(t):
+		return fmt.Sprintf("%s is not in the publication %s", t.Name, quoteName(s.Publication))
+	case t.Filtered:
+		return fmt.Sprintf("publication %s has a row filter for %s", quoteName(s.Publication), t.Name)
+	}
+	return ""
+}
+
+func (p *publication) includes(t *table) bool { return p.AllTables || t.Memberships != "" }
+
+// checkColumns returns why the rows of a table do not give the keys of a rule, or "".
+func checkColumns(rule *Rule, t *table) string {
+	for _, name := range rule.columns {
+		switch c := t.column(name); {
+		case c == nil:
+			return fmt.Sprintf("%s has no column %q, which the template %s uses", t.Name, name, rule.template)
+		case exampleValues[c.Output] == "":
+			return fmt.Sprintf("column %q of %s has the type %s, but a template can use only integers, text, varchar, UUIDs and enums", name, t.Name, c.Type)
+		case c.Generated:
+			return fmt.Sprintf("column %q of %s is generated, so a template cannot use it", name, t.Name)
+		}
+	}
+	return ""
+}
+
+// checkIdentity returns why the changes of a table lack values of the template's columns, or "".
+func (s *session) checkIdentity(t *table) string {
+	for _, c := range t.columns {
+		switch {
+		case !c.Published:
+			return fmt.Sprintf("publication %s omits the column %q of %s", quoteName(s.Publication), c.Name, t.Name)
+		case !c.Identity && !t.FullRows:
+			return fmt.Sprintf("column %q of %s is not part of the replica identity, so its old values are not published", c.Name, t.Name)
+		}
+	}
+	return ""
+}
+
+// exampleKey returns a key that the rule could delete.
+func (r *ruleTables) exampleKey() string {
+	var values []string
+	leaves := r.leaves()
+	for _, name := range r.rule.columns {
+		value := "42"
+		if len(leaves) > 0 && leaves[0].column(name) != nil {
+			value = cmp.Or(exampleValues[leaves[0].column(name).Output], value)
+		}
+		values = append(values, value)
+	}
+	return r.rule.key(values)
 }

@@ -44,12 +44,14 @@ type Options struct {
 // Follower invalidates a cache, and reconnects after errors.
 type Follower struct {
 	Options
-	source *pgx.ConnConfig
+	source *pgx.ConnConfig // the last valid one; see connConfig
 	status *status
 
-	leaders        []string // of the cluster, at the last connection
-	failures       int      // sessions that have failed since a position was stored
-	slotUnreadable bool     // the next session must replace the slot
+	started        bool         // the rules have been accepted, so their problems now only degrade them
+	reports        []ruleReport // for each rule
+	leaders        []string     // of the cluster, at the last connection
+	failures       int          // sessions that have failed since a position was stored
+	slotUnreadable bool         // the next session must replace the slot
 }
 
 var slotName = regexp.MustCompile(`^[a-z0-9_]+$`)
@@ -75,7 +77,18 @@ func New(o Options) (*Follower, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Follower{Options: o, source: source, status: newStatus(o.Slot)}, nil
+	for _, name := range unsupportedVariables() {
+		o.Log.Warn("ignoring an unsupported variable of psql", "name", name)
+	}
+	var rules []Rule
+	for _, r := range o.Rules {
+		if !slices.ContainsFunc(rules, func(other Rule) bool { return other.String() == r.String() }) {
+			r.index = len(rules)
+			rules = append(rules, r)
+		}
+	}
+	o.Rules = rules
+	return &Follower{Options: o, source: source, status: newStatus(o.Slot, rules), reports: make([]ruleReport, len(rules))}, nil
 }
 
 // Handler serves /metrics, /livez and /readyz.
@@ -134,11 +147,11 @@ func (f *Follower) connectCache(ctx context.Context) (*transfer.Cache, error) {
 
 func (f *Follower) positionKey() string { return positionPrefix + f.Slot }
 
-// rulesHash identifies the rules, regardless of their order.
+// rulesHash identifies the rules, regardless of their order, as release 0.6.0 does.
 func (f *Follower) rulesHash() string {
 	var rules []string
 	for _, r := range f.Rules {
-		rules = append(rules, r.table+"="+r.template)
+		rules = append(rules, r.table+"="+r.typed)
 	}
 	return hashSet(rules)
 }

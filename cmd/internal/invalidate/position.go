@@ -14,6 +14,12 @@ const positionPrefix = "larder:invalidate:"
 type position struct {
 	origin
 	LSN string `json:"lsn"`
+	// Tables is catalog.fingerprint, or "" while a change of the tables awaits its purge. It counts only without ByRule.
+	Tables string `json:"tables"`
+
+	// Release 0.6.0 neither writes nor reads the following fields.
+	Publication uint32            `json:"publication,omitempty"` // its OID
+	ByRule      map[string]digest `json:"by_rule,omitempty"`     // by Rule.id; zero while a change awaits its purge
 }
 
 // origin identifies the stream of changes that a position belongs to.
@@ -21,44 +27,42 @@ type origin struct {
 	System   string `json:"system"`
 	Timeline int32  `json:"timeline"`
 	Replica  bool   `json:"replica"`
-	Rules    string `json:"rules"`  // a hash of the tables' names and the templates
-	Tables   string `json:"tables"` // catalog.fingerprint
+	Rules    string `json:"rules"` // a hash of the tables' names and the templates
 }
 
-// encode returns the stored form of the position at lsn.
-func (o origin) encode(lsn pglogrepl.LSN) string {
-	text, _ := json.Marshal(position{o, lsn.String()}) // strings, numbers and booleans cannot fail
+// parsePosition returns the zero position if text is not a stored one.
+func parsePosition(text string) (p position) {
+	if json.Unmarshal([]byte(text), &p) != nil {
+		return position{}
+	}
+	return p
+}
+
+func (p *position) encode() string {
+	text, _ := json.Marshal(p) // strings, numbers and booleans cannot fail
 	return string(text)
 }
 
-// The causes of a purge. They are the values of a metric's label.
-const (
-	causeNoPosition    = "no_position"    // the first start, or Larder has lost the position's key
-	causeNewServer     = "new_server"     // another PostgreSQL cluster, a failover, or a restore of PostgreSQL
-	causeNewRules      = "new_rules"      // the --delete options have changed
-	causeNewTables     = "new_tables"     // a table, partition, key column or the publication has changed
-	causeMissedChanges = "missed_changes" // the slot was lost, or Larder was restored
-	causeTruncate      = "truncate"
-	causeUnknownKey    = "unknown_key" // a change lacks a column of the template, or its key is too long
-)
-
-var allCauses = []string{causeNoPosition, causeNewServer, causeNewRules, causeNewTables, causeMissedChanges, causeTruncate, causeUnknownKey}
-
-// purgeCause returns why a cache with the stored position may have missed a change, or "" if it has not. The slot has
-// the changes from slotStart on, and the server's WAL ends at walEnd.
-func purgeCause(stored string, current origin, slotStart, walEnd pglogrepl.LSN) string {
-	var p position
-	if json.Unmarshal([]byte(stored), &p) != nil {
-		return causeNoPosition
+// hasRule reports whether the follower that stored the position had the rule. rules is the hash of all current rules.
+func (p *position) hasRule(rule *Rule, rules string) bool {
+	if p.ByRule == nil {
+		return p.Rules == rules && rule.typed == rule.template
 	}
+	_, found := p.ByRule[rule.id()]
+	return found
+}
+
+// purgeCause returns why a rule may have missed a change, or "" if it has not. sameTables is the result of comparing its
+// tables with the position. The slot has the changes from slotStart on, and the server's WAL ends at walEnd.
+func (p *position) purgeCause(current origin, rule *Rule, sameTables bool, slotStart, walEnd pglogrepl.LSN) string {
 	switch lsn, err := pglogrepl.ParseLSN(p.LSN); {
 	case err != nil:
 		return causeNoPosition
 	case p.System != current.System || p.Timeline != current.Timeline || p.Replica != current.Replica || lsn > walEnd:
 		return causeNewServer
-	case p.Rules != current.Rules:
+	case !p.hasRule(rule, current.Rules):
 		return causeNewRules
-	case p.Tables != current.Tables:
+	case !sameTables:
 		return causeNewTables
 	case lsn < slotStart:
 		return causeMissedChanges

@@ -9,28 +9,31 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/larder-db/larder/internal/backoff"
+	"github.com/larder-db/larder/lock"
 )
 
-const (
-	// queryTimeout limits each connection attempt and each query.
-	queryTimeout = 15 * time.Second
-	// defaultApplicationName is the follower's name in pg_stat_replication.
-	defaultApplicationName = "larder_invalidate"
-)
+// queryTimeout limits each connection attempt and each query.
+const queryTimeout = 15 * time.Second
 
-// SQLSTATE codes.
+// SQLSTATE codes, and classes of them.
 const (
+	classDataException   = "22"
 	codeInvalidParameter = "22023"
 	codeNoPrivilege      = "42501"
 	codeUndefinedObject  = "42704"
 	codeDuplicateObject  = "42710"
+	classLimitExceeded   = "54"
 	codeObjectInUse      = "55006"
+	codeFixedParameter   = "55P02"
+	codeLockNotAvailable = "55P03"
 )
 
-// hasCode reports whether err is an error of PostgreSQL with the given SQLSTATE.
+// hasCode reports whether err is an error of PostgreSQL with the given SQLSTATE, or in the given class.
 func hasCode(err error, code string) bool {
 	e, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && e.Code == code
+	return ok && strings.HasPrefix(e.Code, code)
 }
 
 // SetupError reports a wrong option or a wrong setting of PostgreSQL. Retrying does not help.
@@ -52,49 +55,40 @@ func quoteName(name string) string { return pgx.Identifier{name}.Sanitize() }
 // quoteLiteral returns an SQL string literal, for standard_conforming_strings and for replication commands.
 func quoteLiteral(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
 
-// parseSource parses a connection string, and completes it from the environment variables of libpq. Its errors do not
-// quote the string, because the password of a malformed one cannot be told from the rest.
-func parseSource(source string) (*pgx.ConnConfig, error) {
-	malformed := &SetupError{Problem: "the PostgreSQL connection string is malformed: expected postgres://USER@HOST:PORT/DATABASE, with special characters percent-encoded and the password in PGPASSWORD"}
-	if _, rest, isURL := strings.Cut(source, "://"); isURL {
-		// An unescaped /, ? or # in a password would move its remainder into parts that are logged.
-		if end := strings.IndexAny(rest, "/?#"); end >= 0 && strings.Contains(rest[end:], "@") {
-			return nil, malformed
-		}
-	}
-	config, err := pgx.ParseConfig(source)
-	if err != nil {
-		_, reason, _ := strings.Cut(err.Error(), "`: ")
-		if strings.HasPrefix(reason, "failed to configure TLS") || strings.HasPrefix(reason, "failed to read service") {
-			return nil, &SetupError{Problem: "PostgreSQL connection string: " + reason}
-		}
-		return nil, malformed
-	}
-	delete(config.RuntimeParams, "replication")
-	if config.RuntimeParams["application_name"] == "" {
-		config.RuntimeParams["application_name"] = defaultApplicationName
-	}
-	return config, nil
+// database is the follower's connection for queries. These read only catalogs, settings and the sizes of tables, so
+// they need no privileges. Queries are safe for concurrent use.
+type database struct {
+	mu   lock.Leaf // held during a query
+	conn *pgx.Conn
 }
 
-// database is the follower's connection for queries. These read only catalogs and settings, so they need no privileges
-// and wait for no lock on a table.
-type database struct{ conn *pgx.Conn }
-
-// openDatabase connects for queries.
-func openDatabase(ctx context.Context, config *pgx.ConnConfig) (database, error) {
+// openDatabase connects for queries. It modifies config.
+func openDatabase(ctx context.Context, config *pgx.ConnConfig) (*database, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	config = config.Copy()
 	config.RuntimeParams["client_encoding"] = "UTF8"
 	config.RuntimeParams["default_transaction_isolation"] = "read committed" // a serializable snapshot may be deferred
 	config.RuntimeParams["jit"] = "off"
 	conn, err := pgx.ConnectConfig(ctx, config)
-	return database{conn}, err
+	return &database{conn: conn}, err
+}
+
+// watch returns once ctx has ended or the connection has failed, as it does when PostgreSQL begins to shut down.
+func (d *database) watch(ctx context.Context) error {
+	for {
+		if err := backoff.Sleep(ctx, checkInterval); err != nil {
+			return err
+		}
+		if err := d.queryRow(ctx, `SELECT 1`, nil, new(int)); err != nil {
+			return err
+		}
+	}
 }
 
 // queryRow runs a query that returns one row, and scans the row into dest.
-func (d database) queryRow(ctx context.Context, sql string, args []any, dest ...any) error {
+func (d *database) queryRow(ctx context.Context, sql string, args []any, dest ...any) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if err := d.conn.QueryRow(ctx, sql, args...).Scan(dest...); err != nil {
@@ -104,7 +98,9 @@ func (d database) queryRow(ctx context.Context, sql string, args []any, dest ...
 }
 
 // queryRows runs a query, and returns each row as a T, whose fields are in the order of the columns.
-func queryRows[T any](ctx context.Context, d database, sql string, args ...any) ([]T, error) {
+func queryRows[T any](ctx context.Context, d *database, sql string, args ...any) ([]T, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	rows, _ := d.conn.Query(ctx, sql, args...) // CollectRows returns the error

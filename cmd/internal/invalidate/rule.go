@@ -3,8 +3,9 @@ package invalidate
 import (
 	"errors"
 	"fmt"
-	"slices"
+	"regexp"
 	"strings"
+	"unicode"
 )
 
 // maxKeyBytes limits the length of a key that is built from a row. The prefix is purged instead of a longer one.
@@ -14,16 +15,19 @@ const maxKeyBytes = 64 << 10
 type Rule struct {
 	table    string // an SQL name, optionally with a schema
 	template string
+	typed    string // the template with the white space around it, which release 0.6.0 took for part of the key
 	// A key is literals[0] + the value of columns[0] + literals[1] + …, so there is one more literal than columns.
 	literals []string
 	columns  []string
+	index    int // among the rules of a Follower
 }
 
-// ParseRule parses TABLE=TEMPLATE. In the template, {name} is the value of a column, and {{ and }} are literal braces.
+// ParseRule parses TABLE=TEMPLATE. In the template, {name} is the value of a column, {{ and }} are literal braces, and
+// {=} is a literal =. White space around the table and the template is ignored.
 func ParseRule(text string) (Rule, error) {
 	table, template := cutTable(text)
-	r := Rule{table: strings.TrimSpace(table), template: template}
-	if r.table == "" || template == "" {
+	r := Rule{table: strings.TrimFunc(table, isBlank), template: strings.TrimFunc(template, isBlank), typed: template}
+	if r.table == "" || r.template == "" {
 		return Rule{}, fmt.Errorf("--delete %q: expected TABLE=TEMPLATE, such as users=user:{id}", text)
 	}
 	if err := r.parseTemplate(); err != nil {
@@ -31,6 +35,15 @@ func ParseRule(text string) (Rule, error) {
 	}
 	return r, nil
 }
+
+// isBlank reports whether c is white space, or invisible like a byte-order mark.
+func isBlank(c rune) bool { return unicode.IsSpace(c) || unicode.Is(unicode.Cf, c) }
+
+// String returns TABLE=TEMPLATE.
+func (r *Rule) String() string { return r.table + "=" + r.template }
+
+// id identifies the rule in a stored position.
+func (r *Rule) id() string { return hashSet([]string{r.String()}) }
 
 // cutTable splits a rule at the first = outside double quotes.
 func cutTable(text string) (table, template string) {
@@ -52,6 +65,8 @@ func (r *Rule) parseTemplate() error {
 		switch {
 		case strings.HasPrefix(rest, "{{"), strings.HasPrefix(rest, "}}"):
 			literal, rest = append(literal, rest[0]), rest[2:]
+		case strings.HasPrefix(rest, "{=}"):
+			literal, rest = append(literal, '='), rest[3:]
 		case rest[0] == '{':
 			column, after, closed := strings.Cut(rest[1:], "}")
 			if !closed || column == "" || strings.Contains(column, "{") {
@@ -78,12 +93,49 @@ func (r *Rule) parseTemplate() error {
 // prefix returns the text that all keys of the rule start with.
 func (r *Rule) prefix() string { return r.literals[0] }
 
-// minimalPrefixes returns the sorted prefixes, without those that another one covers.
-func minimalPrefixes(prefixes []string) (minimal []string) {
-	for _, p := range slices.Sorted(slices.Values(prefixes)) {
-		if len(minimal) == 0 || !strings.HasPrefix(p, minimal[len(minimal)-1]) {
-			minimal = append(minimal, p)
+// key returns the key of a row whose columns have the first of the values.
+func (r *Rule) key(values []string) string {
+	key := r.prefix()
+	for i, literal := range r.literals[1:] {
+		key += values[i] + literal
+	}
+	return key
+}
+
+// embeddedRule matches a separator, and the table of a rule that may follow it.
+var embeddedRule = regexp.MustCompile(`[,;|\s]((?:"[^"]*"|[^\s,;|={}"])+)\s*=`)
+
+// embeddedTables returns the table of each part of the template that is itself a valid rule.
+func (r *Rule) embeddedTables() (tables []string) {
+	for _, match := range embeddedRule.FindAllStringSubmatchIndex(r.template, -1) {
+		if embedded, err := ParseRule(r.template[match[2]:]); err == nil {
+			tables = append(tables, embedded.table)
 		}
 	}
-	return minimal
+	return tables
+}
+
+// likelyMistakes are patterns in templates that are valid, but rarely meant.
+var likelyMistakes = []struct {
+	pattern *regexp.Regexp
+	reason  string
+}{
+	{regexp.MustCompile(`[,;|][^{}]*:|[,;]$`), "the template has a separator, but each key needs its own --delete"},
+	{regexp.MustCompile(`[\s\pZ\pC]`), "the template has white space or invisible characters"},
+	{regexp.MustCompile("^[\"'`“‘=>]|[\"'`”’]$"), "the template has quotes or an operator around it"},
+	{regexp.MustCompile(`[$%#]\{|\{\{\w+\}\}([^}]|$)|^[^{]*([$%<]|::\w+$)`), "a column is written as {name}"},
+	{regexp.MustCompile(`\*|^[^{]*:$`), "a template gives one key, not a pattern or a prefix"},
+}
+
+// doubt returns why the template is probably mistyped, or "".
+func (r *Rule) doubt() string {
+	if len(r.embeddedTables()) > 0 {
+		return "the template seems to contain a second rule, which needs its own --delete"
+	}
+	for _, mistake := range likelyMistakes {
+		if mistake.pattern.MatchString(r.template) {
+			return mistake.reason
+		}
+	}
+	return ""
 }

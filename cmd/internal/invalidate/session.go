@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -24,48 +22,47 @@ const (
 	maxPollDelay = 20 * time.Millisecond
 	// slowVisibility is how long a commit may stay invisible before the follower logs a warning.
 	slowVisibility = 5 * time.Second
-	// runningTransactionsTimeout is how long the purge at the start of a session waits for running transactions.
-	runningTransactionsTimeout = time.Second
 )
 
 // Errors that end a session without being faults.
 var (
-	errCatalogChanged  = errors.New("the tables or the publication have changed")
+	errSourceChanged   = errors.New("the server was promoted, or the publication was dropped or created")
 	errPositionChanged = errors.New("the position in Larder has changed")
 )
 
 // session follows the slot over one set of connections.
 type session struct {
 	*Follower
-	db      database
+	db      *database
 	cache   *transfer.Cache
-	stream  *stream
+	stream  *stream // nil while the publication does not exist
 	catalog *catalog
+	version int               // of PostgreSQL
+	names   map[string]string // see encodeNames
 	origin  origin
 
-	applied   pglogrepl.LSN // all changes before it have been invalidated
-	stored    string        // the value of the position's key; empty if the key is missing
-	protected bool          // this session has protected that key from eviction
-	cacheFull bool          // the last attempt to store the position was refused for lack of space
-	snapshot  *snapshot     // the latest one, or nil
+	applied  pglogrepl.LSN // all changes before it have been invalidated, or wait in purges or backlogs
+	purges   *purgeQueue
+	backlogs []backlog // for each rule
+
+	stored    string    // the value of the position's key; empty if the key is missing
+	protected bool      // this session has protected that key from eviction
+	nextStore time.Time // if not zero, Larder has refused the position, and this is the time of the next attempt
+	snapshot  *snapshot // the latest one, or nil
 	lastCheck time.Time
-	// If duePurge is not empty, it is the cause of a purge that must follow the transactions before dueAfter.
-	duePurge string
-	dueAfter uint32
 }
 
 // runSession connects, and follows the slot until ctx ends or an error occurs.
 func (f *Follower) runSession(ctx context.Context) (err error) {
-	s := &session{Follower: f}
-	if s.db, err = openDatabase(ctx, f.source); err != nil {
+	s := &session{Follower: f, purges: newPurgeQueue(), backlogs: make([]backlog, len(f.Rules))}
+	if s.db, err = openDatabase(ctx, f.connConfig()); err != nil {
+		if !f.started && (hasCode(err, codeUndefinedObject) || hasCode(err, codeInvalidParameter) || hasCode(err, codeFixedParameter)) {
+			return &SetupError{Problem: "PostgreSQL refuses an option of the connection string: " + err.Error()}
+		}
 		return err
 	}
 	defer closeConn(s.db.conn.PgConn())
-	server, err := s.db.readSettings(ctx)
-	if err != nil {
-		return err
-	}
-	if s.catalog, err = s.db.readCatalog(ctx, server.version, f.Publication, f.Rules); err != nil {
+	if err := s.inspectSource(ctx); err != nil {
 		return err
 	}
 	conn, err := s.openReplication(ctx)
@@ -77,6 +74,10 @@ func (f *Follower) runSession(ctx context.Context) (err error) {
 		return err
 	}
 	defer s.cache.Close()
+	if s.catalog.publication.OID == 0 { // reading the slot would fail, so all rules are purged until it exists
+		closeConn(conn)
+		return s.applyStream(ctx)
+	}
 	if err := s.ensureSlot(ctx, conn); err != nil {
 		return err
 	}
@@ -86,52 +87,61 @@ func (f *Follower) runSession(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("identify PostgreSQL: %w", err)
 	}
-	s.origin = origin{System: system.SystemID, Timeline: system.Timeline, Replica: server.replica, Rules: f.rulesHash(), Tables: s.catalog.fingerprint}
+	s.origin.System, s.origin.Timeline = system.SystemID, system.Timeline
 	if s.applied, err = s.acquireSlot(ctx, conn); err != nil {
 		return err
 	}
-	s.stream = newStream(conn, s.catalog, s.applied)
+	if s.catalog, err = s.readCatalog(ctx); err != nil { // the slot's previous holder may have seen a newer one
+		return err
+	}
+	s.stream = newStream(conn, newDecoder(s.catalog, s.names, s.db.needsConversion()), s.applied)
 
 	streamCtx, stop := context.WithCancelCause(ctx)
-	var receiver sync.WaitGroup
-	receiver.Go(func() {
+	var helpers sync.WaitGroup
+	helpers.Go(func() {
+		defer closeConn(conn) // at once, because a shutdown of PostgreSQL waits for this connection
 		if err := s.stream.receive(streamCtx); err != nil {
-			// The publication did not exist yet, or not all the time, when the slot's changes were made.
-			f.slotUnreadable = hasCode(err, codeUndefinedObject)
+			// These errors would recur at the same change: the publication did not exist at its time, a row filter
+			// has failed, or the row is too large.
+			f.slotUnreadable = hasCode(err, codeUndefinedObject) || hasCode(err, classDataException) || hasCode(err, classLimitExceeded)
 			stop(err)
 		}
 	})
-	stop(s.applyStream(streamCtx))
-	receiver.Wait()
+	helpers.Go(func() { stop(s.db.watch(streamCtx)) })
+	if err = s.resume(streamCtx); err == nil {
+		err = s.applyStream(streamCtx)
+	}
+	stop(err)
+	helpers.Wait()
 	return context.Cause(streamCtx)
 }
 
-// applyStream purges if necessary, and then applies batches until an error occurs.
-func (s *session) applyStream(ctx context.Context) error {
-	if err := s.resume(ctx); err != nil {
+// inspectSource reads and checks the server's settings and the catalog.
+func (s *session) inspectSource(ctx context.Context) error {
+	server, err := s.db.readSettings(ctx)
+	if err != nil {
 		return err
 	}
-	ticker := time.NewTicker(checkInterval)
-	defer ticker.Stop()
-	for err := s.checkpoint(ctx); ; {
-		if err != nil {
+	s.version, s.origin = server.version, origin{Replica: server.replica, Rules: s.rulesHash()}
+	if s.names, err = s.encodeNames(ctx); err != nil {
+		return err
+	}
+	if s.catalog, err = s.readCatalog(ctx); err != nil {
+		return err
+	}
+	if !s.started {
+		if err := s.acceptRules(ctx); err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-s.stream.ready:
-			err = s.apply(ctx, s.stream.take())
-		case <-ticker.C:
-			err = s.checkpoint(ctx)
-		}
+		s.started = true
+		s.logRules()
 	}
+	s.reportRules(ctx)
+	return nil
 }
 
-// resume compares the stored position with the slot, and purges all prefixes if changes may have been missed.
-//
-// A commit before the slot's start is not in the stream, but may still be invisible. The purge must therefore follow all
-// running transactions. If those take long, it runs now, and again after them.
+// resume compares the stored position with the slot and the catalog, and requests a purge for each rule that may have
+// missed changes.
 func (s *session) resume(ctx context.Context) (err error) {
 	if s.stored, err = s.cache.Get(s.positionKey()); err != nil {
 		return err
@@ -141,86 +151,76 @@ func (s *session) resume(ctx context.Context) (err error) {
 		return err
 	}
 	s.Log.Info("following PostgreSQL", "slot", s.Slot, "position", s.applied)
-	cause := purgeCause(s.stored, s.origin, s.applied, server.walEnd)
-	if cause == "" {
-		return nil
-	}
-	s.status.set(stateFollowing, "purging")
-	if server.replica { // a replica decodes only the commits that it has replayed
-		return s.purgeAll(cause)
-	}
-	if s.dueAfter, err = s.db.newTransactionID(ctx); err != nil {
-		return err
-	}
-	s.duePurge = cause
-	for end := time.Now().Add(runningTransactionsTimeout); time.Now().Before(end); {
-		if err := s.purgeIfDue(ctx); err != nil || s.duePurge == "" {
-			return err
+	stored, causes := parsePosition(s.stored), map[*Rule]string{}
+	for _, r := range s.catalog.rules {
+		sameTables := stored.Tables == s.catalog.fingerprint
+		if old, found := stored.ByRule[r.rule.id()]; found {
+			sameTables, err = s.db.continues(ctx, &s.catalog.publication, r, old.Hash, func(oid uint32) bool { return oid <= old.Newest })
+			if err != nil {
+				return err
+			}
 		}
-		if err := backoff.Sleep(ctx, maxPollDelay); err != nil {
-			return err
+		if cause := stored.purgeCause(s.origin, r.rule, sameTables, s.applied, server.walEnd); cause != "" {
+			causes[r.rule] = cause
 		}
 	}
-	s.Log.Warn("PostgreSQL has long transactions; the purge will be repeated when they have ended")
-	return s.purgeAll(cause)
+	if causes[&s.Rules[0]] == causeNewServer {
+		s.Log.Warn("PostgreSQL has failed over or was restored; if the previous server still runs, its inactive slot retains WAL until you drop it there",
+			"fix", fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", quoteLiteral(s.Slot)))
+	}
+	return s.purgeAfterRunning(ctx, causes)
 }
 
-// purgeIfDue runs the due purge, if there is one and the transactions before it have ended.
-func (s *session) purgeIfDue(ctx context.Context) error {
-	if s.duePurge == "" {
-		return nil
+// purgeAfterRunning requests purges for changes that are not in the stream. Their commits may still be invisible, so
+// the purges must follow all running transactions.
+func (s *session) purgeAfterRunning(ctx context.Context, causes map[*Rule]string) (err error) {
+	request := purgeRequest{from: s.applied}
+	if len(causes) > 0 && !s.origin.Replica { // a replica decodes only the commits that it has replayed
+		request.waits, request.notBefore = true, time.Now().Add(runningTransactionsTimeout)
+		if request.barrier, err = s.db.newTransactionID(ctx); err != nil {
+			return err
+		}
 	}
-	current, err := s.db.readSnapshot(ctx)
-	if err != nil || precedes(current.xmin, s.dueAfter) {
-		return err
+	for request.rule, request.cause = range causes {
+		s.purges.add(request)
 	}
-	cause := s.duePurge
-	s.duePurge = ""
-	return s.purgeAll(cause)
+	return nil
 }
 
-func (s *session) purgeAll(cause string) error {
-	causes := map[string]string{}
-	for i := range s.Rules {
-		causes[s.Rules[i].prefix()] = cause
+// applyStream applies batches, runs purges and stores positions, until an error occurs.
+func (s *session) applyStream(ctx context.Context) error {
+	checks, polls, always := time.NewTicker(checkInterval), time.NewTicker(maxPollDelay), make(chan time.Time)
+	defer checks.Stop()
+	defer polls.Stop()
+	close(always)
+	var batches <-chan struct{}
+	if s.stream != nil {
+		batches = s.stream.ready
 	}
-	return s.purge(causes)
-}
-
-// purge purges each prefix of a map from prefixes to causes.
-func (s *session) purge(causes map[string]string) error {
-	for _, prefix := range minimalPrefixes(slices.Collect(maps.Keys(causes))) {
-		began := time.Now()
-		deleted, err := s.cache.Purge(prefix)
+	for err := s.checkpoint(ctx); ; {
 		if err != nil {
-			return fmt.Errorf("purge %q: %w", prefix, err)
-		}
-		s.status.purges.WithLabelValues(causes[prefix]).Inc()
-		s.Log.Info("purged", "prefix", prefix, "cause", causes[prefix], "keys", deleted, "took", time.Since(began).Round(time.Millisecond))
-	}
-	return nil
-}
-
-// apply invalidates the keys of a batch.
-func (s *session) apply(ctx context.Context, b batch) error {
-	if err := s.awaitVisible(ctx, b.xids); err != nil {
-		return err
-	}
-	if len(b.keys) > 0 {
-		if err := s.cache.Delete(b.keys); err != nil {
 			return err
 		}
-		s.status.deletions.Add(float64(len(b.keys)))
+		var steps, starts <-chan time.Time
+		if len(s.purges.runs) > 0 {
+			steps = always
+		}
+		if len(s.purges.pending) > 0 {
+			starts = polls.C
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-batches:
+			err = s.apply(ctx, s.stream.take())
+		case <-starts:
+			err = s.startPurges(ctx)
+		case <-steps:
+			err = s.stepPurge(ctx)
+		case <-checks.C:
+			err = s.checkpoint(ctx)
+		}
 	}
-	if err := s.purge(b.purges); err != nil {
-		return err
-	}
-	for _, commit := range b.commits {
-		s.status.delay.Observe(max(time.Since(commit), 0).Seconds())
-	}
-	s.applied = max(s.applied, b.end)
-	s.status.reached(s.applied)
-	return nil
 }
 
 // awaitVisible waits until new queries see the transactions. That takes as long as their commits wait for a synchronous
@@ -256,6 +256,39 @@ func (s *session) awaitVisible(ctx context.Context, xids []uint32) error {
 	}
 }
 
+// refreshCatalog reads the catalog again, and requests purges for the rules whose rows may have changed unnoticed.
+func (s *session) refreshCatalog(ctx context.Context) error {
+	current, err := s.readCatalog(ctx)
+	if err != nil {
+		return err
+	}
+	if (current.publication.OID == 0) != (s.stream == nil) {
+		return errSourceChanged
+	}
+	causes := map[*Rule]string{}
+	for i, r := range current.rules {
+		old := *s.catalog.rules[i]
+		if old.root == r.root && s.catalog.publication.differsInGeneratedColumns(current.publication) {
+			old.origin = r.origin // the fix for one rule must not purge the others
+			old.digest = old.digestOf(old.covers)
+		}
+		continues, err := s.db.continues(ctx, &current.publication, r, old.digest.Hash, old.covers)
+		switch {
+		case err != nil:
+			return err
+		case !continues:
+			causes[r.rule] = causeNewTables
+		case r.unpublished:
+			s.purges.add(purgeRequest{rule: r.rule, cause: causeUnpublished, from: s.applied})
+		}
+	}
+	if s.catalog = current; s.stream != nil {
+		s.stream.setCatalog(current)
+	}
+	s.purges.release(current.snapshot.xmin)
+	return s.purgeAfterRunning(ctx, causes)
+}
+
 // checkSource checks the server's settings and the catalog again, and measures the lag.
 func (s *session) checkSource(ctx context.Context) error {
 	s.lastCheck, s.snapshot = time.Now(), nil // an old snapshot must not be compared across a wraparound
@@ -263,12 +296,11 @@ func (s *session) checkSource(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	current, err := s.db.readCatalog(ctx, server.version, s.Publication, s.Rules)
-	if err != nil {
-		return err
+	if server.replica != s.origin.Replica {
+		return errSourceChanged
 	}
-	if current.fingerprint != s.catalog.fingerprint || server.replica != s.origin.Replica {
-		return errCatalogChanged
+	if err := s.refreshCatalog(ctx); err != nil {
+		return err
 	}
 	slot, err := s.db.readSlot(ctx, s.Slot)
 	if err != nil {
@@ -277,55 +309,92 @@ func (s *session) checkSource(ctx context.Context) error {
 	if slot != nil && slot.Restart != 0 {
 		s.status.retained.Set(max(float64(server.walEnd)-float64(slot.Restart), 0))
 	}
-	s.status.observe(s.lastCheck, server.walEnd, s.applied)
+	s.status.observe(s.lastCheck, server.walEnd, s.invalidated(false))
 	return nil
 }
 
-// checkpoint checks the source, stores the position, and confirms it. The position is stored even if it is unchanged,
-// which detects a restore of Larder.
+// invalidated returns the position before which no change waits for a purge or in a backlog. Purges that are only to be
+// repeated count if withRepeats is set.
+func (s *session) invalidated(withRepeats bool) pglogrepl.LSN {
+	lsn := s.applied
+	for _, r := range s.purges.unfinished() {
+		if withRepeats || !r.repeat {
+			lsn = min(lsn, r.from)
+		}
+	}
+	for _, b := range s.backlogs {
+		if len(b.keys) > 0 {
+			lsn = min(lsn, b.from)
+		}
+	}
+	return lsn
+}
+
+// checkpoint checks the source, retries refused deletions, and stores the position. The position is stored even if it
+// is unchanged, which detects a restore of Larder.
 func (s *session) checkpoint(ctx context.Context) error {
 	if err := s.checkSource(ctx); err != nil {
 		return err
 	}
-	if err := s.purgeIfDue(ctx); err != nil {
+	if err := s.retryBacklogs(); err != nil {
 		return err
 	}
-	if s.duePurge != "" {
-		s.status.set(stateFollowing, "")
+	if s.reportRules(ctx); s.stream == nil {
+		s.status.set(stateStarting, "the publication does not exist")
 		return nil
 	}
-	err := s.storePosition()
-	if refused, ok := errors.AsType[transfer.ServerError](err); ok && strings.HasPrefix(string(refused), "OOM ") {
-		// Deletions still work, and matter more than the WAL that the slot retains.
-		if !s.cacheFull {
-			s.Log.Warn("Larder is full; deletions continue, but the slot retains WAL until the position can be stored", "error", err)
+	requests := s.purges.unfinished()
+	if !slices.ContainsFunc(requests, purgeRequest.startingUp) && time.Now().After(s.nextStore) {
+		if err := s.storePosition(requests); err != nil {
+			return err
 		}
-		s.cacheFull = true
-		s.status.set(stateFollowing, "Larder is too full to store the position")
-		return nil
 	}
-	if err != nil {
-		return err
+	switch {
+	case slices.ContainsFunc(requests, func(r purgeRequest) bool { return r.startingUp() && !r.repeat }):
+		s.status.set(stateFollowing, "purging")
+	case !s.nextStore.IsZero():
+		s.status.set(stateFollowing, "Larder refuses to store the position")
+	default:
+		s.status.set(stateFollowing, "")
 	}
-	s.cacheFull, s.failures = false, 0
-	s.stream.confirmed.Store(uint64(s.applied))
-	s.status.set(stateFollowing, "")
 	return nil
 }
 
-// storePosition replaces the position that this session has last read or stored.
-func (s *session) storePosition() error {
-	value := s.origin.encode(s.applied)
+// storePosition replaces the position that this session has last read or stored, and confirms it. requests are the
+// unfinished purges.
+func (s *session) storePosition(requests []purgeRequest) error {
+	lsn := s.invalidated(true)
+	p := position{origin: s.origin, LSN: lsn.String(), Tables: s.catalog.fingerprint, Publication: s.catalog.publication.OID, ByRule: map[string]digest{}}
+	for _, r := range s.catalog.rules {
+		p.ByRule[r.rule.id()] = r.digest
+	}
+	for _, r := range requests {
+		if r.cause == causeNewTables { // repeating the stream would not request it again
+			p.Tables, p.ByRule[r.rule.id()] = "", digest{}
+		}
+	}
+	began, value := time.Now(), p.encode()
 	swapped, err := s.cache.Swap(s.positionKey(), s.stored, value)
+	if err == nil && !swapped {
+		return errPositionChanged
+	}
+	if err == nil {
+		if s.stored = value; !s.protected {
+			err = s.cache.Protect(s.positionKey())
+			s.protected = err == nil
+		}
+	}
+	if isRefusal(err, "OOM", "MISCONF", "FEEDFULL", "NOPERM") { // deletions matter more than the WAL that the slot retains
+		if s.nextStore.IsZero() {
+			s.Log.Warn("Larder is full or refuses the position; deletions continue, but the slot retains WAL until the position is stored", "error", err)
+		}
+		s.nextStore = time.Now().Add(pauseFactor * time.Since(began)) // a full server may make a write wait first
+		return nil
+	}
 	if err != nil {
 		return err
 	}
-	if !swapped {
-		return errPositionChanged
-	}
-	if s.stored = value; !s.protected {
-		err = s.cache.Protect(s.positionKey())
-		s.protected = err == nil
-	}
-	return err
+	s.nextStore, s.failures = time.Time{}, 0
+	s.stream.confirmed.Store(uint64(lsn))
+	return nil
 }

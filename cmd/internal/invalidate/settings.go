@@ -16,6 +16,8 @@ const (
 	minReplicaVersion = 16_0000
 	// schemaPublicationVersion added FOR TABLES IN SCHEMA, row filters and column lists.
 	schemaPublicationVersion = 15_0000
+	// generatedColumnsVersion added publish_generated_columns, and requires it for generated columns in a replica identity.
+	generatedColumnsVersion = 18_0000
 )
 
 // settings describes a PostgreSQL server.
@@ -30,7 +32,7 @@ type settings struct {
 }
 
 // readSettings returns the server's current settings, or a SetupError if they do not allow following it.
-func (d database) readSettings(ctx context.Context) (s settings, err error) {
+func (d *database) readSettings(ctx context.Context) (s settings, err error) {
 	err = d.queryRow(ctx, `
 		SELECT current_setting('server_version_num')::int, pg_is_in_recovery(), current_setting('wal_level'),
 		       current_setting('hot_standby_feedback')::bool, current_setting('synchronous_standby_names'), current_setting('application_name'),
@@ -56,9 +58,9 @@ func (s *settings) check() error {
 		return &SetupError{"hot_standby_feedback is off on this replica, so a vacuum on the primary would invalidate the slot",
 			"ALTER SYSTEM SET hot_standby_feedback = on;" + reload}
 	case !s.replica && matchesStandbyList(s.standbyNames, s.application):
-		return &SetupError{
-			fmt.Sprintf("synchronous_standby_names is %q, which matches this follower (%s), so commits and the follower would wait for each other", s.standbyNames, s.application),
-			"ALTER SYSTEM SET synchronous_standby_names = 'standby1, standby2'; -- the application_name of each real standby, or '' for none" + reload}
+		// There is no SQL for this, because a wrong name would make all commits wait.
+		return &SetupError{Problem: fmt.Sprintf("synchronous_standby_names is %q, which matches this follower (%s), so commits and the follower would wait for each other; "+
+			"with ALTER SYSTEM SET synchronous_standby_names, list only the application_name of each real standby, as in pg_stat_replication", s.standbyNames, s.application)}
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ type slotState struct {
 }
 
 // readSlot returns the state of a slot, or nil if it does not exist.
-func (d database) readSlot(ctx context.Context, name string) (*slotState, error) {
+func (d *database) readSlot(ctx context.Context, name string) (*slotState, error) {
 	list, err := queryRows[slotState](ctx, d, `
 		SELECT coalesce(plugin = 'pgoutput' AND database = current_database(), false), coalesce(wal_status = 'lost', false),
 		       coalesce(active_pid, 0), coalesce(confirmed_flush_lsn, '0/0')::text, coalesce(restart_lsn, '0/0')::text
@@ -46,13 +46,10 @@ func (d database) readSlot(ctx context.Context, name string) (*slotState, error)
 func (s *session) openReplication(ctx context.Context) (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	config := s.source.Config.Copy()
+	config := &s.connConfig().Config
 	config.RuntimeParams["replication"] = "database"
 	config.RuntimeParams["wal_sender_timeout"] = senderTimeout
-	config.RuntimeParams["client_encoding"] = "UTF8"
-	if s.db.conn.PgConn().ParameterStatus("server_encoding") == "SQL_ASCII" { // a row with invalid UTF-8 would end the stream forever
-		config.RuntimeParams["client_encoding"] = "SQL_ASCII"
-	}
+	config.RuntimeParams["client_encoding"] = "SQL_ASCII" // no conversion; see encoding.go
 	conn, err := pgconn.ConnectConfig(ctx, config)
 	if hasCode(err, codeNoPrivilege) {
 		return nil, &SetupError{fmt.Sprintf("user %s may not use replication", quoteName(config.User)), fmt.Sprintf("ALTER ROLE %s REPLICATION;", quoteName(config.User))}
@@ -98,7 +95,7 @@ func (s *session) acquireSlot(ctx context.Context, conn *pgconn.PgConn) (start p
 	defer cancel()
 	err = pglogrepl.StartReplication(ctx, conn, quoteName(s.Slot), 0, pglogrepl.StartReplicationOptions{
 		Mode:       pglogrepl.LogicalReplication,
-		PluginArgs: []string{"proto_version '1'", "publication_names " + quoteLiteral(quoteName(s.Publication))},
+		PluginArgs: []string{"proto_version '1'", "publication_names " + quoteLiteral(quoteName(s.names[s.Publication]))},
 	})
 	if err != nil {
 		return 0, slotError("read", err)

@@ -22,7 +22,7 @@ func (s *snapshot) sees(xid uint32) bool {
 }
 
 // readSnapshot returns the server's current snapshot.
-func (d database) readSnapshot(ctx context.Context) (snapshot, error) {
+func (d *database) readSnapshot(ctx context.Context) (snapshot, error) {
 	var xmin, xmax int64
 	var running []int64
 	err := d.queryRow(ctx, `
@@ -38,7 +38,7 @@ func (d database) readSnapshot(ctx context.Context) (snapshot, error) {
 // newTransactionID returns an ID that is newer than those of all running transactions. A snapshot cannot provide one,
 // because its xmax follows the last completed transaction. The transaction writes nothing, so its commit waits for no
 // standby.
-func (d database) newTransactionID(ctx context.Context) (uint32, error) {
+func (d *database) newTransactionID(ctx context.Context) (uint32, error) {
 	var xid int64
 	if err := d.queryRow(ctx, `SELECT pg_current_xact_id()::text::int8`, nil, &xid); err != nil {
 		return 0, fmt.Errorf("find the running transactions: %w", err)

@@ -3,6 +3,7 @@ package invalidate
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/jackc/pglogrepl"
@@ -18,6 +19,8 @@ const (
 	// maxHealthyLag is the lag above which /readyz fails.
 	maxHealthyLag        = 30 * time.Second
 	maxConcurrentScrapes = 4
+	// maxLabelRunes limits the length of a remedy in a label. The log has all of it.
+	maxLabelRunes = 500
 )
 
 // state is the role of a follower.
@@ -34,12 +37,14 @@ const (
 // The lag is measured on one clock: the follower notes the time and the end of the WAL, and once it has applied that
 // position, every commit before that time has been invalidated.
 type status struct {
-	registry   *prometheus.Registry
-	deletions  prometheus.Counter
-	purges     *prometheus.CounterVec
-	reconnects prometheus.Counter
-	delay      prometheus.Histogram
-	retained   prometheus.Gauge
+	registry    *prometheus.Registry
+	deletions   prometheus.Counter
+	purges      *prometheus.CounterVec
+	reconnects  prometheus.Counter
+	delay       prometheus.Histogram
+	retained    prometheus.Gauge
+	deletedKeys []prometheus.Counter // for each rule
+	degraded    *prometheus.GaugeVec
 
 	mu struct {
 		lock.Leaf
@@ -51,7 +56,7 @@ type status struct {
 	}
 }
 
-func newStatus(slot string) *status {
+func newStatus(slot string, rules []Rule) *status {
 	s := &status{registry: prometheus.NewRegistry()}
 	s.mu.problem, s.mu.caughtUp = "starting", time.Now()
 	s.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -71,11 +76,32 @@ func newStatus(slot string) *status {
 	for _, cause := range allCauses {
 		s.purges.WithLabelValues(cause)
 	}
-	s.reconnects = add.NewCounter(prometheus.CounterOpts{Name: "larder_invalidate_reconnects_total", Help: "Reconnections after an error or a change of the tables."})
+	s.reconnects = add.NewCounter(prometheus.CounterOpts{Name: "larder_invalidate_reconnects_total", Help: "Reconnections after an error."})
 	s.delay = add.NewHistogram(prometheus.HistogramOpts{Name: "larder_invalidate_delay_seconds", Help: "Time from a commit, on PostgreSQL's clock, to the last deletion for it.",
 		Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, 1, 5, 30}})
 	s.retained = add.NewGauge(prometheus.GaugeOpts{Name: "larder_invalidate_retained_wal_bytes", Help: "WAL that PostgreSQL keeps for the slot."})
+	deleted := add.NewCounterVec(prometheus.CounterOpts{Name: "larder_invalidate_deleted_keys_total", Help: "Cached keys that a rule has deleted, without purges."}, []string{"rule"})
+	s.degraded = add.NewGaugeVec(prometheus.GaugeOpts{Name: "larder_invalidate_degraded", Help: "1 if the keys of a rule cannot be derived or deleted."}, []string{"rule", "remedy"})
+	for i := range rules {
+		s.deletedKeys = append(s.deletedKeys, deleted.WithLabelValues(labelValue(rules[i].String())))
+		s.setRemedy(&rules[i], "")
+	}
 	return s
+}
+
+func labelValue(text string) string { return strings.ToValidUTF8(text, "?") }
+
+// setRemedy marks a rule as degraded, or as healthy if remedy is "".
+func (s *status) setRemedy(rule *Rule, remedy string) {
+	name, value := labelValue(rule.String()), 0.0
+	if remedy != "" {
+		value = 1
+	}
+	if len([]rune(remedy)) > maxLabelRunes { // a part of a script must not be run
+		remedy = "see the log of larder invalidate"
+	}
+	s.degraded.DeletePartialMatch(prometheus.Labels{"rule": name})
+	s.degraded.WithLabelValues(name, labelValue(remedy)).Set(value)
 }
 
 // set records the follower's role, and the reason why it is not healthy, if any.

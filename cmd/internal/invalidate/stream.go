@@ -25,19 +25,20 @@ const (
 // stream receives the changes of a slot. They collect in one batch while the applier works on the previous one.
 type stream struct {
 	conn      *pgconn.PgConn
-	decoder   *decoder
 	confirmed atomic.Uint64 // the LSN that the server may forget
 	ready     chan struct{} // signals the applier that the pending batch may have work
-	taken     chan struct{} // signals the receiver that the pending batch was taken
+	resumed   chan struct{} // signals the receiver that it may no longer have to pause
 
 	mu struct {
 		lock.Leaf
+		decoder *decoder
 		pending batch
 	}
 }
 
-func newStream(conn *pgconn.PgConn, c *catalog, start pglogrepl.LSN) *stream {
-	s := &stream{conn: conn, decoder: newDecoder(c), ready: make(chan struct{}, 1), taken: make(chan struct{}, 1)}
+func newStream(conn *pgconn.PgConn, d *decoder, start pglogrepl.LSN) *stream {
+	s := &stream{conn: conn, ready: make(chan struct{}, 1), resumed: make(chan struct{}, 1)}
+	s.mu.decoder = d
 	s.confirmed.Store(uint64(start))
 	return s
 }
@@ -55,14 +56,23 @@ func (s *stream) take() (b batch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b, s.mu.pending = s.mu.pending, batch{}
-	signal(s.taken)
+	signal(s.resumed)
 	return b
 }
 
-func (s *stream) pendingFull() bool {
+// setCatalog gives the decoder a newer catalog.
+func (s *stream) setCatalog(c *catalog) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mu.pending.full()
+	s.mu.decoder.setCatalog(c)
+	signal(s.resumed)
+}
+
+// paused reports whether the receiver must wait for the applier.
+func (s *stream) paused() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.pending.full() || s.mu.decoder.awaitsCatalog
 }
 
 // receive reads the stream until ctx ends or the connection fails. It keeps sending status messages while the applier
@@ -104,7 +114,7 @@ func (s *stream) receiveUntil(ctx context.Context, deadline time.Time) (heard bo
 		message, err := s.receiveMessage(ctx, deadline)
 		switch m := message.(type) {
 		case nil:
-			return heard || s.pendingFull(), err
+			return heard || s.paused(), err
 		case *pgproto3.CopyData:
 			if err := s.handle(m.Data); err != nil {
 				return true, err
@@ -119,11 +129,11 @@ func (s *stream) receiveUntil(ctx context.Context, deadline time.Time) (heard bo
 	}
 }
 
-// receiveMessage waits until the pending batch has room, and returns the next message. It returns nil at the deadline.
+// receiveMessage waits while the stream is paused, and returns the next message. It returns nil at the deadline.
 func (s *stream) receiveMessage(ctx context.Context, deadline time.Time) (pgproto3.BackendMessage, error) {
-	for s.pendingFull() {
+	for s.paused() {
 		select {
-		case <-s.taken:
+		case <-s.resumed:
 		case <-ctx.Done():
 			return nil, nil
 		case <-time.After(time.Until(deadline)):
@@ -148,17 +158,17 @@ func (s *stream) handle(data []byte) error {
 		if err != nil {
 			return err
 		}
-		s.decoder.keepalive(b, m.ServerWALEnd)
+		s.mu.decoder.keepalive(b, m.ServerWALEnd)
 	case data[0] == pglogrepl.XLogDataByteID:
 		m, err := pglogrepl.ParseXLogData(data[1:])
 		if err == nil {
-			err = s.decoder.decode(b, m.WALData)
+			err = s.mu.decoder.decode(b, m.WALData)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if !s.decoder.inTransaction || s.mu.pending.full() {
+	if !s.mu.decoder.inTransaction || s.mu.pending.full() || s.mu.pending.needsCatalog {
 		signal(s.ready)
 	}
 	return nil

@@ -182,11 +182,16 @@ func (s *Server) Log() string {
 }
 
 // Crash ends the server without a checkpoint, so that the next Launch recovers from the WAL.
-func (s *Server) Crash() {
+func (s *Server) Crash() { s.end(syscall.SIGQUIT) }
+
+// Stop ends the server with a fast shutdown, which waits for its replication connections.
+func (s *Server) Stop() { s.end(syscall.SIGINT) }
+
+func (s *Server) end(signal syscall.Signal) {
 	if s.cmd == nil {
 		return
 	}
-	_ = s.cmd.Process.Signal(syscall.SIGQUIT) // it may have exited
+	_ = s.cmd.Process.Signal(signal) // it may have exited
 	select {
 	case <-s.exited:
 	case <-time.After(timeout):

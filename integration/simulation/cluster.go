@@ -77,6 +77,8 @@ type Node struct {
 	leaseClock driftingClock
 	suspension suspension
 
+	featureLevel atomic.Int32 // that the next server announces; 0 for this release's
+
 	up      bool     // a server runs, or is about to
 	process *process // the latest
 }
@@ -89,8 +91,9 @@ type process struct {
 	stop context.CancelFunc // starts a graceful shutdown
 	done chan struct{}
 
-	outOfSpace atomic.Bool // it has exited with outOfSpaceExit
-	metDamage  atomic.Bool // it has exited because its log is unreadable, or a write during DEBUG RELOAD needs damaged data
+	savesAtStop atomic.Bool // its shutdown takes a checkpoint
+	outOfSpace  atomic.Bool // it has exited with outOfSpaceExit
+	metDamage   atomic.Bool // it has exited because its log is unreadable, or a write during DEBUG RELOAD needs damaged data
 }
 
 // newCluster creates machines with directories below dir, without starting their servers.
@@ -208,7 +211,7 @@ func (p *process) run(ctx context.Context) {
 	p.disk.inUse.Store(true)
 	<-ctx.Done()
 	p.disk.inUse.Store(false)
-	srv.Stop(false)
+	srv.Stop(p.savesAtStop.Load())
 	if err := srv.Wait(); err != nil {
 		fmt.Fprintf(&n.output, "stopped: %v\n", err)
 	}
@@ -222,7 +225,7 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 	c.Load().LogSegmentSize = segmentSize // no server is reading the configuration yet
 	return server.StartWith(ctx, c, slog.New(suspendedLog{Handler: slog.NewTextHandler(&p.node.output, nil), suspension: &p.node.suspension}),
 		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.late, LeaseClock: p.node.leaseClock.now,
-			OneOfMany: true, SmallFiles: true, WrapBucket: func(b backup.Bucket) backup.Bucket { return hostBucket{b, p.host} }})
+			FeatureLevel: int(p.node.featureLevel.Load()), OneOfMany: true, SmallFiles: true, WrapBucket: func(b backup.Bucket) backup.Bucket { return hostBucket{b, p.host} }})
 }
 
 // late is the server's server.Options.Late.

@@ -91,6 +91,7 @@ var features = []feature{
 	{name: "power", percent: 35, weight: 6, targetsLeader: true, inject: inSource(powerFailure)},
 	{name: "outage", percent: 25, weight: 3, inject: inSource(outage)},
 	{name: "restart", percent: 25, weight: 2, inject: inSource(restart)},
+	{name: "graceful-stop", percent: 30, weight: 3, targetsLeader: true, inject: inSource(drainAndStop)},
 	{name: "save-kill", percent: 25, weight: 2, inject: inSource(saveAndKill)},
 	{name: "db-config-outage", percent: 40, needs: []string{"db-limit"}, weight: 1, exclusive: true, inject: changeSettingsBeforeOutage},
 	{name: "migrate-near-limit", percent: 30, needs: []string{"shards", "db-limit"}, maskedBy: []string{"feeds", "maxdisk", "no-overflow"},
@@ -101,6 +102,7 @@ var features = []feature{
 	{name: "hand-over", percent: 25, replicated: true, weight: 2, inject: inSource(handOver)},
 	{name: "torn", percent: 20, replicated: true, weight: 1, targetsLeader: true, inject: inSource(interruptHandOver)},
 	{name: "wipe", percent: 20, replicated: true, weight: 1, exclusive: true, inject: inSource(wipe)},
+	{name: "upgrade", percent: 15, replicated: true, exclusive: true, inject: inSource(upgradeAndWipe)},
 	{name: "remove", percent: 30, needs: []string{"shards"}, weight: 1, exclusive: true, inject: inSource(remove)},
 	{name: "standby-crash", percent: 60, needs: []string{"standby"}, weight: 3, inject: inStandby(kill, powerFailure, outage, restart)},
 

@@ -228,6 +228,9 @@ func (r *Run) newCluster(name string, nodes int, directives ...string) *Cluster 
 	if r.Features["lease-reads"] {
 		c.useLeaseReads(r.Seed)
 	}
+	if r.Features["upgrade"] && name == "source" {
+		c.startAtPreviousLevel()
+	}
 	for _, n := range c.Members {
 		n.extraArgs = slices.Concat(r.settings.directives(), directives)
 	}

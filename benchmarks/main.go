@@ -8,7 +8,7 @@
 // redis-benchmark. Those from "replication" to "scrub" run several Larder processes (cluster.go).
 // The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
 // The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go).
-// The part "bulk" measures backups and new replicas (bulk.go). These four and "disk" run only if -only names them.
+// The part "bulk" measures backups and new replicas (bulk.go). These four, "transfer" (rollout.go) and "disk" run only if -only names them.
 //
 // The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go). It needs root, and also runs only if -only names it.
 //
@@ -107,6 +107,8 @@ var measurements = []measurement{
 	{"lease", (*bench).leaseReads},
 	{"distance", (*bench).distance},
 	{"failover", (*bench).failover},
+	{"rollout", (*bench).rollout},
+	{"transfer", (*bench).readsAfterTransfer},
 	{"catchup", (*bench).catchup},
 	{"migration", (*bench).migration},
 	{"scrub", (*bench).scrub},
@@ -119,7 +121,7 @@ var measurements = []measurement{
 }
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"invalidation", "search", "bulk", "disk", "slowdisk", "steady"}
+var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "disk", "slowdisk", "steady"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 

@@ -17,8 +17,6 @@ import (
 const (
 	// handOverPatience is how long failed leadership transfers are repeated while another voter is responsive.
 	handOverPatience = 2 * time.Second
-	// handOverInterval is the pause between those attempts.
-	handOverInterval = 100 * time.Millisecond
 	// idleGrace is how long a connection must have been idle before it is closed, if there is a shutdown-delay. An active
 	// one is closed with its next reply instead, so that no command crosses the close.
 	idleGrace = 500 * time.Millisecond
@@ -58,11 +56,13 @@ func (srv *Server) Wait() error {
 
 // drain runs steps 1 to 4. A step that fails is logged, and does not keep the server from stopping.
 func (srv *Server) drain() {
-	srv.host.Node.Internal().Health().MarkStopping()
 	begun, v := time.Now(), srv.host.Config.Load()
-	grace := time.Duration(0)
-	if srv.handOverDuring(v.ShutdownDelay) {
-		grace = idleGrace
+	srv.handOver()
+	grace := min(idleGrace, v.ShutdownDelay)
+	select {
+	case <-time.After(v.ShutdownDelay - time.Since(begun)):
+	case <-srv.delaySkipped:
+		grace = 0
 	}
 	if err := srv.host.Net.StopAcceptingClients(); err != nil {
 		srv.host.Log.Warn("cannot close a client port", "error", err)
@@ -77,22 +77,11 @@ func (srv *Server) drain() {
 	srv.host.Node.Internal().ArchiveRest(archiving, begun)
 }
 
-// handOverDuring transfers the node's leaderships, and those that it gains until the delay is over. It reports whether the
-// server has waited for a delay.
-func (srv *Server) handOverDuring(delay time.Duration) (delayed bool) {
-	n, begun := srv.host.Node, time.Now()
-	for {
-		if n.Internal().CanHandOver() {
-			n.HandOver()
-		}
-		select {
-		case <-srv.delaySkipped:
-			delay = 0
-		default:
-		}
-		if elapsed := time.Since(begun); elapsed >= delay && (elapsed >= handOverPatience || !n.Internal().CanHandOver()) {
-			return delay > 0
-		}
-		time.Sleep(handOverInterval)
+// handOver makes the node unfit to lead, and transfers its leaderships. The node's health tracker keeps trying afterwards.
+func (srv *Server) handOver() {
+	ctx, cancel := context.WithTimeout(context.Background(), handOverPatience)
+	defer cancel()
+	if err := srv.host.Node.Internal().Health().HandOver(ctx); err != nil {
+		srv.host.Log.Warn("cannot transfer leadership before stopping", "error", err)
 	}
 }

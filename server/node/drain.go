@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"slices"
 	"time"
 )
 
@@ -20,18 +19,13 @@ func (sh *Shard) holdCommands(ctx context.Context) (release func()) {
 	if !ok || n.Clustered || n.Routing.Load().Sole != sh {
 		return func() {}
 	}
-	n.commandHolds.Add(1)
+	n.sessions.commandHolds.Add(1)
 	_ = sessions.AwaitBatches(ctx, sh) // after a timeout, the remaining batches fail without effect
-	return func() { n.commandHolds.Add(-1) }
+	return func() { n.sessions.commandHolds.Add(-1) }
 }
 
 // HoldsCommands reports whether commands for the leader must wait, because this node is transferring its leadership.
-func (n internalNode) HoldsCommands() bool { return n.commandHolds.Load() > 0 }
-
-// CanHandOver reports whether this node leads a group in which another voter could take over.
-func (n internalNode) CanHandOver() bool {
-	return slices.ContainsFunc(n.All(), func(sh *Shard) bool { return len(sh.Group.Successors()) > 0 })
-}
+func (n internalNode) HoldsCommands() bool { return n.sessions.commandHolds.Load() > 0 }
 
 // ArchiveRest uploads the log entries that no other node is sure to archive, until ctx ends: those of the shards that this
 // node has led since the given time, or that have no leader.

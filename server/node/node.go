@@ -90,8 +90,6 @@ type Node struct {
 	pacer    cpuPacer
 	checkNow chan struct{} // wakes scheduleCheckpoints
 
-	commandHolds atomic.Int32 // number of leadership transfers for which commands wait
-
 	space     *diskspace.Manager
 	memory    *memory.Manager
 	evictor   *eviction.Evictor
@@ -327,7 +325,8 @@ type Sessions interface {
 // sessionLink is the node's connection to its Sessions.
 type sessionLink struct {
 	atomic.Pointer[Sessions]
-	held atomic.Bool // an event loop is holding back a batch; see resumeProposals
+	held         atomic.Bool  // an event loop is holding back a batch; see resumeProposals
+	commandHolds atomic.Int32 // number of leadership transfers for which commands wait
 }
 
 // noSessions is the no-op Sessions that a node uses until the server calls Serve.

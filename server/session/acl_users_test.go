@@ -12,7 +12,7 @@ import (
 // TestFailedChangeEndsWhoIsGone: who tries to change the users learns of other nodes' changes, which count even if it fails.
 func TestFailedChangeEndsWhoIsGone(t *testing.T) {
 	ts := start(t)
-	err := ts.host.changeUsers(func(users []*acl.User) ([]*acl.User, error) {
+	err := ts.host.changeUsers(t.Context(), func(users []*acl.User) ([]*acl.User, error) {
 		bob, err := ts.host.Rules().Apply(ts.host.Rules().New("bob"), []string{"on", "nopass", "+@all"})
 		return append([]*acl.User{bob}, users...), err
 	})
@@ -35,7 +35,7 @@ func TestFailedChangeEndsWhoIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	wrong := errors.New("wrong")
-	if err := ts.host.changeUsers(func([]*acl.User) ([]*acl.User, error) { return nil, wrong }); !errors.Is(err, wrong) {
+	if err := ts.host.changeUsers(t.Context(), func([]*acl.User) ([]*acl.User, error) { return nil, wrong }); !errors.Is(err, wrong) {
 		t.Errorf("the change ends with %v", err)
 	}
 	c.WantEnd()

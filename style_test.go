@@ -31,7 +31,8 @@ type layer struct {
 // layers encodes the import rules of docs/architecture.md. The first entry that matches a package applies. No other layer
 // may import integration, benchmarks or cmd. Every package may also import those in leafPackages.
 var layers = []layer{
-	{dir: "cmd", imports: []string{"server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client", "internal/diagnostics", "internal/search/schema"}, within: true},
+	{dir: "cmd", imports: []string{"lardertest", "server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client", "internal/diagnostics", "internal/search/schema"}, within: true},
+	{dir: "lardertest", imports: []string{"server"}, within: true},
 	{dir: "server/commands", imports: []string{"server/internal/search", "server/internal/tokens", "server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
 	{dir: "server/internal/search", imports: []string{"server/session", "server/node", "server/resp", "internal/search", "cluster", "raftfsm", "engine"}},
 	{dir: "server/console", imports: []string{"server/acl", "server/session", "server/node", "server/waiting", "server/transport", "cluster", "engine/command"}},
@@ -99,7 +100,7 @@ func shardComponent(imports ...string) []string {
 }
 
 // leafPackages lists the small packages that every layer may import.
-var leafPackages = []string{"lock", "internal/agekeys", "internal/aio", "internal/backoff", "internal/diskwatch", "internal/fsutil", "internal/redact", "internal/replyio", "internal/textfile", "internal/uncached"}
+var leafPackages = []string{"lock", "internal/agekeys", "internal/aio", "internal/backoff", "internal/diskwatch", "internal/embedded", "internal/fsutil", "internal/redact", "internal/replyio", "internal/textfile", "internal/uncached"}
 
 // testSupport lists the packages that every test may import. They import no production code.
 var testSupport = []string{"internal/test/damage", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors"}

@@ -22,6 +22,8 @@ type slewedClock struct {
 	shift  func(time.Time) time.Duration // offset of the wall clock, not of real time; may be nil
 	node   *NodeClock
 	state  slewState
+	// skipped, if set, is added to the results. The state does not include it.
+	skipped func() time.Duration
 }
 
 // NodeClock is a node's wall clock, slewed like a shard's clock. The node's replicas share and advance it. A replica's
@@ -84,21 +86,29 @@ func (c *slewedClock) tick() (since time.Duration) {
 // since the first reading.
 func (c *slewedClock) read(floor int64) (now int64, since time.Duration) {
 	t, wall := c.readSource()
-	now, since = c.state.advance(t, wall, floor*int64(time.Millisecond))
-	return now / int64(time.Millisecond), since
+	skipped := c.skippedMillis()
+	now, since = c.state.advance(t, wall, (floor-skipped)*int64(time.Millisecond))
+	return now/int64(time.Millisecond) + skipped, since
+}
+
+func (c *slewedClock) skippedMillis() int64 {
+	if c.skipped == nil {
+		return 0
+	}
+	return c.skipped().Milliseconds()
 }
 
 // millis is like read without the monotonic time. Every event loop calls it for its reads, so it takes the lock only if
 // the result would differ from the last one, or the clock is slewing.
 func (c *slewedClock) millis(floor int64) int64 {
 	t, wall := c.readSource()
-	s := &c.state
-	now := s.publishedMillis.Load()
+	s, skipped := &c.state, c.skippedMillis()
+	now, floor := s.publishedMillis.Load(), floor-skipped
 	if now == wall/int64(time.Millisecond) && now >= floor && t.Sub(s.firstReading)-time.Duration(s.publishedElapsed.Load()) < time.Millisecond {
-		return now
+		return now + skipped
 	}
 	now, _ = s.advance(t, wall, floor*int64(time.Millisecond))
-	return now / int64(time.Millisecond)
+	return now/int64(time.Millisecond) + skipped
 }
 
 // advance slews the clock for the time elapsed until reading t, and raises it to at least floor. It returns the new

@@ -86,6 +86,7 @@ func Open(o Options) (*Group, error) {
 		closing:       make(chan struct{}),
 		stop:          make(chan struct{}),
 	}
+	g.clock.skipped = o.SkippedTime
 	g.serving.changed = make(chan struct{})
 	g.damage.wakeRepair, g.damage.wakeHandover = make(chan struct{}, 1), make(chan struct{}, 1)
 	g.gate.submit, g.gate.now = g.submitToRaft, o.Uptime

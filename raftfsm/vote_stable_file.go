@@ -187,6 +187,12 @@ func (f *StableFile) acquire() (release func()) {
 // Group returns the given group's part of the store. Call it once each time the group is opened.
 func (f *StableFile) Group(id uint32) raft.StableStore { return newGroupStable(f, id) }
 
+// SkipSyncs makes writes durable only against the end of the process, not against a power failure. It is for tests.
+func (f *StableFile) SkipSyncs() {
+	defer f.acquire()()
+	f.bolt.NoSync = true
+}
+
 // Close closes the file and releases its lock.
 func (f *StableFile) Close() error {
 	defer f.acquire()()

@@ -8,11 +8,19 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
+// raiseFileLimit is node.FileLimit, except that an embedded server leaves the limit of its process alone.
+func (srv *Server) raiseFileLimit(wanted int64) (limit int64, err error) {
+	if srv.embedded != nil {
+		wanted = 0
+	}
+	return node.FileLimit(wanted)
+}
+
 // fitMaxClients lowers maxclients at startup to fit the open file limit. It fails if not even one client fits.
 func (srv *Server) fitMaxClients() error {
 	wanted := srv.host.Config.Load().MaxClients
 	needed := wanted + node.LoneFiles + node.LeastTables
-	limit, err := node.FileLimit(needed + node.MostTables - node.LeastTables)
+	limit, err := srv.raiseFileLimit(needed + node.MostTables - node.LeastTables)
 	srv.fileLimit.Store(limit)
 	if limit >= needed {
 		return nil
@@ -32,7 +40,7 @@ func (srv *Server) fitMaxClients() error {
 // checkMaxClients tries to raise the open file limit for the wanted number of clients, and fails if it stays too low.
 func (srv *Server) checkMaxClients(wanted int64) error {
 	reserved := node.LoneFiles + srv.host.Node.Tables
-	limit, _ := node.FileLimit(wanted + reserved)
+	limit, _ := srv.raiseFileLimit(wanted + reserved)
 	srv.fileLimit.Store(limit)
 	if wanted <= limit-reserved {
 		return nil

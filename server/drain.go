@@ -44,7 +44,9 @@ func (srv *Server) Stopping() <-chan struct{} { return srv.stopped }
 func (srv *Server) Wait() error {
 	r := <-srv.stopRequests
 	srv.host.Log.Info("stopping", "checkpoint", r.save)
-	srv.drain()
+	if !srv.embedded.Killed() {
+		srv.drain()
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	err := srv.close(ctx, r.save)

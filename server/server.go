@@ -20,6 +20,7 @@
 //	topology_follow.go   forwarding, and leader changes for sessions and Sentinel clients
 //	watchdog.go          exits the process after a deadlock
 //	processors.go        how many CPUs the process uses
+//	embedded.go          the hooks of package lardertest
 //	health.go            the metrics port
 //	audit.go             the audit log
 //	diagnostics.go       profiles, INFO and the configuration on the admin port
@@ -44,6 +45,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/embedded"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/audit"
 	"github.com/larder-db/larder/server/commands"
@@ -63,6 +65,7 @@ type Server struct {
 	network   transport.Network // nil means the system's network
 	delayHook func(node.Point)  // Options.Late
 	exit      func(status int)
+	embedded  *embedded.Process // nil unless the server runs inside a test of package lardertest
 	process   *commands.Process
 	search    *search.Service // nil until the server listens
 	addrs     []net.Addr
@@ -119,6 +122,8 @@ type Options struct {
 	// collections, which would scan the memory of all servers, keeps no disk reserve, and reserves 16 GB of address
 	// space per shard.
 	OneOfMany bool
+	// Embedded is for package lardertest. It implies OneOfMany.
+	Embedded *embedded.Process
 	// SmallFiles makes the stores use value files of a few KiB, for nearly all values. It is for simulations.
 	SmallFiles bool
 	// WrapBucket, if set, wraps the buckets of backup-to and follow-from. It is for simulations.
@@ -138,12 +143,12 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	if o.Exit == nil {
 		o.Exit = os.Exit
 	}
-	srv := &Server{network: o.Network, delayHook: o.Late, exit: o.Exit, stopped: make(chan struct{}), stopRequests: make(chan stopRequest, 1)}
+	srv := &Server{network: o.Network, delayHook: o.Late, exit: o.Exit, embedded: o.Embedded, stopped: make(chan struct{}), stopRequests: make(chan stopRequest, 1)}
 	srv.delaySkipped = make(chan struct{})
 	srv.process = commands.NewProcess(srv.Stop)
 	srv.process.SkipShutdownDelay = srv.SkipShutdownDelay
 	srv.host = session.NewHost(c, log, newCommandTable(c, srv.process))
-	if err := checkAddressSpace(addressSpaceLimit()); err != nil {
+	if err := checkAddressSpace(addressSpaceLimit()); err != nil && o.Embedded == nil {
 		return nil, err
 	}
 	if err := srv.fitMaxClients(); err != nil {
@@ -161,7 +166,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 		}
 	}()
 	options := node.Options{Network: peerNetwork(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, LeaseClock: o.LeaseClock,
-		OneOfMany: o.OneOfMany, SmallFiles: o.SmallFiles, WrapBucket: o.WrapBucket, OpensPortsLater: true}
+		OneOfMany: o.OneOfMany || o.Embedded != nil, Embedded: o.Embedded, SmallFiles: o.SmallFiles, WrapBucket: o.WrapBucket, OpensPortsLater: true}
 	options.Debug, options.FeatureLevel = srv.debugHandler(), o.FeatureLevel
 	if err := recovery.First(ctx, c, options, log); err != nil {
 		return nil, err
@@ -196,7 +201,11 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	watchdogCtx, stopWatchdog := context.WithCancel(context.Background())
 	srv.watchdog, srv.stopWatchdog = newWatchdog(log, srv.watchdogSubjects, srv.exitDeadlocked), stopWatchdog
 	srv.watchdog.scriptPolls, srv.watchdog.awaitsDisk = srv.scriptPolls, srv.host.Node.Internal().Health().Disk.Waiting
-	srv.watchdogRunning.Go(func() { srv.watchdog.run(watchdogCtx) })
+	if o.Embedded != nil {
+		o.Embedded.Server = embeddedServer{srv}
+	} else { // the watchdog examines and ends the whole process
+		srv.watchdogRunning.Go(func() { srv.watchdog.run(watchdogCtx) })
+	}
 	if err := srv.listenMetrics(v); err != nil {
 		closeCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()

@@ -2,7 +2,6 @@ package commands
 
 import (
 	"strconv"
-	"time"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
@@ -103,8 +102,8 @@ func adminSub(name string, arity int, flags command.Flags, since, summary string
 	}
 }
 
-func timeCommand(_ session.Client, _ [][]byte, w *resp.Writer) {
-	now := time.Now()
+func timeCommand(c session.Client, _ [][]byte, w *resp.Writer) {
+	now := c.Host().Node.Internal().Now()
 	w.Array(2)
 	w.BulkString(strconv.FormatInt(now.Unix(), 10))
 	w.BulkString(strconv.Itoa(now.Nanosecond() / 1000))

@@ -24,7 +24,7 @@ const (
 // it also polls blocked clients and deletes the progress of cancelled imports.
 func (n *Node) expireKeys(ctx context.Context) {
 	pace := n.newUrgentPace()
-	repeatHz(ctx, func() int { return n.config.Load().HZ }, func() {
+	repeatHz(ctx, func() int { return n.config.Load().HZ }, n.Expiry.searchNow, func() {
 		if n.expirySuspended() {
 			n.Each(func(sh *Shard) { sh.expiry.clear() })
 			return
@@ -51,14 +51,17 @@ func (n *Node) expireKeys(ctx context.Context) {
 			}
 			begun := Monotonic()
 			if keys, more := sh.findExpired(pace); len(keys) > 0 || more {
+				sh.expiry.emptySearches.Store(0)
 				sh.startJob(jobExpire, func(ctx context.Context) { sh.deleteExpired(ctx, keys, more, begun) })
+			} else {
+				sh.expiry.emptySearches.Add(1)
 			}
 		})
 	})
 }
 
-// repeatHz calls do hz() times a second until ctx ends. The rate may change between calls.
-func repeatHz(ctx context.Context, hz func() int, do func()) {
+// repeatHz calls do hz() times a second, and for each signal of wake, until ctx ends. The rate may change between calls.
+func repeatHz(ctx context.Context, hz func() int, wake <-chan struct{}, do func()) {
 	rate := hz()
 	next := time.NewTicker(time.Second / time.Duration(rate))
 	defer next.Stop()
@@ -71,8 +74,9 @@ func repeatHz(ctx context.Context, hz func() int, do func()) {
 		case <-ctx.Done():
 			return
 		case <-next.C:
-			do()
+		case <-wake:
 		}
+		do()
 	}
 }
 
@@ -80,6 +84,8 @@ func repeatHz(ctx context.Context, hz func() int, do func()) {
 type expiry struct {
 	Spent  atomic.Int64 // total search time, as a time.Duration
 	Capped atomic.Int64 // searches that stopped at a limit
+
+	searchNow chan struct{} // wakes expireKeys
 
 	importsCancelled atomic.Bool  // the last CONFIG SET of import-mode since startup was "no"; see shard_import.go
 	importModeSetAt  atomic.Int64 // the value of Monotonic at that CONFIG SET, in milliseconds
@@ -94,6 +100,8 @@ func (n *Node) expirySuspended() bool {
 type expiryBacklog struct {
 	keys, lag atomic.Int64 // see keyspace.ExpiryBacklog
 	outrun    atomic.Bool  // expiry is far behind, and the number of keys with a TTL is growing
+
+	emptySearches atomic.Int64 // consecutive searches that have found nothing
 
 	// Only the goroutine that searches uses the rest.
 	measuredAt time.Duration // uptime

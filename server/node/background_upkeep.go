@@ -26,6 +26,9 @@ const (
 // and for hidden databases.
 func (n *Node) manageMemory(ctx context.Context) {
 	poll := time.NewTicker(MemoryLook)
+	if n.options.Embedded != nil { // hundreds of idle nodes may share the process
+		poll.Reset(5 * MemoryLook)
+	}
 	defer poll.Stop()
 	second := time.NewTicker(time.Second)
 	begun := time.Now()
@@ -35,7 +38,7 @@ func (n *Node) manageMemory(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-second.C:
-			now := uint32(begun.Add(time.Since(begun)).Unix()) // immune to jumps of the wall clock
+			now := uint32(begun.Add(time.Since(begun) + n.options.Embedded.Skipped()).Unix()) // immune to jumps of the wall clock
 			n.Each(func(sh *Shard) {
 				sh.Engine.Keys().SetRecencyClock(now)
 				sh.Engine.Keys().Measure()

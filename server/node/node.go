@@ -128,7 +128,7 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n.memory = &memory.Manager{Node: memoryHost{n}, Config: c, Policy: n.evictor.Policy, QueryMemory: &n.QueryMemory}
 	n.services.backups, n.services.standby = backups.New(serviceHost{n}, c, log, Version), standby.New(serviceHost{n}, c, log)
 	n.services.health = health.New(healthHost{n}, log, diskTimeout())
-	n.data.repaired = make(chan struct{}, 1)
+	n.data.repaired, n.Expiry.searchNow = make(chan struct{}, 1), make(chan struct{}, 1)
 	n.Shards.Store(&[]*Shard{})
 	n.Serve(noSessions{})
 	n.SetRouting(soleRouting(nil))
@@ -228,6 +228,9 @@ func (n *Node) openFiles() (err error) {
 	n.restrictPermissions(logDir)
 	if n.data.stable, err = n.dir().OpenStable(n.AOF); err != nil {
 		return err
+	}
+	if n.options.Embedded != nil {
+		n.data.stable.SkipSyncs()
 	}
 	limit, _ := FileLimit(0)
 	n.Tables = TableFiles(limit, v.MaxClients)
@@ -378,8 +381,9 @@ func (n *Node) Close(ctx context.Context, save bool) (err error) {
 		})
 	}
 	if n.Member != nil {
-		n.Member.close()
-		n.HandOver()
+		if n.Member.close(); !n.options.Embedded.Killed() {
+			n.HandOver()
+		}
 	}
 	defer n.services.health.Close() // after the shards, whose closing ends its transfers
 	ctx, cancel := withMinTimeout(ctx, minCloseTimeout)

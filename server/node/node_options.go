@@ -11,6 +11,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/embedded"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/faults"
@@ -36,6 +37,8 @@ type Options struct {
 	// OneOfMany indicates that the process hosts several nodes. The node then forces no garbage collections, keeps no
 	// disk reserve, and reserves only 16 GB of address space per shard.
 	OneOfMany bool
+	// Embedded is set if the node runs inside a test of package lardertest.
+	Embedded *embedded.Process
 	// SmallFiles makes the stores use value files of a few KiB, for nearly all values. It is for simulations.
 	SmallFiles bool
 	// WrapBucket, if set, wraps the buckets of backup-to and follow-from. It is for simulations.

@@ -205,6 +205,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Clock:         time.Now,
 		WallShift:     n.Wall.Offset,
 		NodeClock:     &n.clock,
+		SkippedTime:   n.options.Embedded.Skipped,
 		Uptime:        Monotonic,
 		NewCopyPace:   func() func() { return n.newPace(governor.Redundancy) },
 		NewExportPace: func() func() { return n.newPace(governor.Backup) },
@@ -259,9 +260,9 @@ func (sh *Shard) createComponents() {
 // attachKeyspace configures the keyspace of a newly opened engine, and creates the parts of the shard that observe it.
 func (sh *Shard) attachKeyspace(keys *keyspace.Keyspace) {
 	n := sh.Node
-	keys.SetRecencyClock(uint32(time.Now().Unix()))
+	keys.SetRecencyClock(uint32(n.Internal().Now().Unix()))
 	keys.SetShortCursors(n.ShortCursors)
-	sh.Waiters, sh.Leases = waiting.NewWaiters(keys), waiting.NewLeases(keys, n.Random, Monotonic)
+	sh.Waiters, sh.Leases = waiting.NewWaiters(keys), waiting.NewLeases(keys, n.Random, n.leaseClock)
 }
 
 // attachShard connects a shard whose Raft group has started to the rest of the node. last is the last index that its log had,
@@ -337,7 +338,12 @@ func (sh *Shard) applyBacklog(ctx context.Context) {
 // addressSpace returns how many bytes of virtual address space a shard's front may reserve, so that all fronts of the
 // process fit.
 func (n *Node) addressSpace(o ShardOptions) int64 {
-	if o.isMeta || n.options.OneOfMany {
+	switch {
+	case n.options.Embedded != nil && o.isMeta:
+		return 64 << 20
+	case n.options.Embedded != nil:
+		return max(768<<20, 4*n.config.Load().MaxMemory.Bytes)
+	case o.isMeta || n.options.OneOfMany:
 		return 1 << 34
 	}
 	return max((1<<45)/int64(max(o.shardCount, 32)), 1<<36)

@@ -239,6 +239,24 @@ func (r *Leases) onTimer(b *build) {
 	}
 }
 
+// ClockJumped expires the leases whose timers are late, because the clock has jumped forward.
+func (r *Leases) ClockJumped() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, b := range r.mu.builds {
+		switch left := b.expiresAt - r.clock(); {
+		case left > 0:
+			b.timer.Reset(left)
+		case left+b.duration <= 0:
+			r.endLocked(b)
+		default:
+			b.expired = true
+			b.timer.Reset(left + b.duration)
+			b.wakeWaiters()
+		}
+	}
+}
+
 // Leave removes a waiter, and returns the remaining time of the lease that it waited for. A concurrent call of Woken is
 // still possible.
 func (r *Leases) Leave(w *BuildWaiter) (left time.Duration) {

@@ -38,6 +38,15 @@ func (s *Service) WatchFeeds() {
 	})
 }
 
+// TrimFeeds applies the limits of feeds in the shards that this node leads, without waiting for the next poll.
+func (s *Service) TrimFeeds() {
+	s.host.Node.Each(func(sh *node.Shard) {
+		if sh.Engine.Keys().Feeds() != nil {
+			s.pollFeeds(sh)
+		}
+	})
+}
+
 // pollFeeds returns the status of a shard's feeds if this node leads it, and enforces the limits that no write does.
 func (s *Service) pollFeeds(sh *node.Shard) []keyspace.FeedStatus {
 	if !sh.Group.CanRead() {

@@ -1,0 +1,66 @@
+// Package embedded connects a server to the test in whose process it runs. Package lardertest is its only user, so the
+// server's exported API need not have these hooks.
+package embedded
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+)
+
+// Clock is the time that a test has skipped. All nodes of a cluster share one. The zero value has skipped none.
+type Clock struct{ skipped atomic.Int64 }
+
+// maxSkipped keeps all times within the range of a time.Duration since 1970.
+const maxSkipped = 100 * 365 * 24 * time.Hour
+
+// Skip adds d to the skipped time.
+func (c *Clock) Skip(d time.Duration) error {
+	switch {
+	case d < 0:
+		return errors.New("the clock cannot go back")
+	case d > maxSkipped-time.Duration(c.skipped.Load()):
+		return errors.New("the clock can advance by at most 100 years in all")
+	}
+	c.skipped.Add(int64(d))
+	return nil
+}
+
+// Process is one run of an embedded server. Such a server changes no setting of the real process, and never ends it.
+// The methods may be called on nil, which stands for a server with a process of its own.
+type Process struct {
+	Clock *Clock
+	// Server is set by the server when it has started.
+	Server Server
+
+	killed atomic.Bool
+}
+
+// Skipped returns how far the time that clients observe is ahead of the machine's.
+func (p *Process) Skipped() time.Duration {
+	if p == nil {
+		return 0
+	}
+	return time.Duration(p.Clock.skipped.Load())
+}
+
+// Now returns the time that clients observe.
+func (p *Process) Now() time.Time { return time.Now().Add(p.Skipped()) }
+
+// Kill records that the server has lost its network for good. Its stop then only releases resources.
+func (p *Process) Kill() { p.killed.Store(true) }
+
+// Killed reports whether Kill has been called.
+func (p *Process) Killed() bool { return p != nil && p.killed.Load() }
+
+// Server is the test's view of a running server.
+type Server interface {
+	// CatchUp does the work that has become due because the Clock has skipped d.
+	CatchUp(ctx context.Context, d time.Duration) error
+	// Leads reports whether the node serves the shard of a key as its leader.
+	Leads(key string) bool
+	// CheckFormed returns an error until a cluster of so many nodes has placed all replicas, and those of this node could
+	// take part in a failover.
+	CheckFormed(nodes int) error
+}

@@ -1,0 +1,71 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/node"
+)
+
+// embeddedServer implements embedded.Server, which documents its methods.
+type embeddedServer struct{ *Server }
+
+// CatchUp ends waits last, so that a client first gets the lock or lease that has expired during its wait.
+func (srv embeddedServer) CatchUp(ctx context.Context, d time.Duration) error {
+	if err := srv.host.Node.Internal().CatchUpWithClock(ctx); err != nil {
+		return fmt.Errorf("deleting the expired keys: %w", err)
+	}
+	srv.search.TrimFeeds()
+	return srv.host.ShortenWaits(ctx, d)
+}
+
+func (srv embeddedServer) Leads(key string) bool {
+	r := srv.host.Node.Routing.Load()
+	sh := r.Sole
+	if sh == nil {
+		sh = r.Owners[r.Slots[keyspace.Slot([]byte(key))]].Local
+	}
+	return sh != nil && sh.Group.CanRead()
+}
+
+func (srv embeddedServer) CheckFormed(nodes int) error {
+	n := srv.host.Node
+	view := n.Routing.Load().View
+	if view == nil || len(view.Document.Nodes) < nodes || len(view.Document.Moves)+len(view.Document.Migrations) > 0 {
+		return fmt.Errorf("the node has not seen all %d nodes take their places", nodes)
+	}
+	d, self := view.Document, cluster.NodeID(n.Member.ID.Node)
+	if nodes >= 3 && len(d.Voters) < 3 {
+		return fmt.Errorf("the cluster metadata has %d voters", len(d.Voters))
+	}
+	for _, s := range d.Shards {
+		switch {
+		case !s.Born || view.Leader(view.Shard(s.ID)) == nil:
+			return fmt.Errorf("shard %d has no leader", s.ID)
+		case len(s.Replicas) < min(nodes, d.ReplicationFactor) || slices.Contains(s.Replicas, self) && n.Shard(s.ID) == nil:
+			return fmt.Errorf("shard %d lacks replicas", s.ID)
+		}
+	}
+	for _, sh := range n.All() {
+		if !hasMembers(sh, d) || sh.Group.MayHaveForgotten() {
+			return fmt.Errorf("the replica of group %d has not caught up", sh.ID)
+		}
+	}
+	return nil
+}
+
+// hasMembers reports whether a replica knows a leader, and all the members that the metadata assigns to its group.
+func hasMembers(sh *node.Shard, d *cluster.Document) bool {
+	voters, learners := d.Desired(sh.ID)
+	servers, _ := sh.Group.Configuration()
+	_, leader := sh.Group.Leader()
+	return leader != "" && len(servers) == len(voters)+len(learners) && !slices.ContainsFunc(servers, func(s raft.Server) bool {
+		return (s.Suffrage == raft.Voter) != slices.Contains(voters, cluster.NodeID(s.ID))
+	})
+}

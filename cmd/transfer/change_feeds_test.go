@@ -131,7 +131,7 @@ func TestLiveImportCarriesFeeds(t *testing.T) {
 // names the end of the imported stream.
 func TestImportLinksTheStreamsOfAllShards(t *testing.T) {
 	t.Parallel()
-	from, source := startLarder(t, "--cluster-enabled", "yes", "--shards", "2")
+	from, source := startLarder(t, "cluster-enabled yes", "shards 2")
 	servertest.Eventually(t, "the feed is created", func() bool { return source.Do("FEED.CREATE", "f") == "+OK\r\n" })
 	const other = "f{0}" // f and b are in the first shard, and this stream and a in the second
 	for _, line := range []string{"XGROUP CREATE f workers 0", "XGROUP CREATE " + other + " workers 0", "SET a 1", "SET b 1"} {
@@ -148,7 +148,7 @@ func TestImportLinksTheStreamsOfAllShards(t *testing.T) {
 		}
 	}
 
-	back, cluster := startLarder(t, "--cluster-enabled", "yes", "--shards", "3")
+	back, cluster := startLarder(t, "cluster-enabled yes", "shards 3")
 	servertest.Eventually(t, "the cluster is ready", func() bool { return strings.Contains(cluster.Do("CLUSTER", "INFO"), "cluster_state:ok") })
 	if r, err := (Import{Path: exportTo(t, to), To: back, Existing: Refuse}).Run(); err != nil || r.Feeds != 1 {
 		t.Fatalf("got %+v and the error %v, want one feed", r, err)

@@ -5,46 +5,22 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"log/slog"
 	"net"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server"
-	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/lardertest"
 )
 
 // startLarder runs a server in the test's process, and returns its address and a client.
-func startLarder(t *testing.T, args ...string) (string, *redistest.Client) {
+func startLarder(t *testing.T, directives ...string) (string, *redistest.Client) {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
-	_ = listener.Close()
-	args = append([]string{"--dir", t.TempDir(), "--bind", "127.0.0.1", "--port", port, "--cluster-port", "-1", "--admin-port", "-1"}, args...)
-	c, _, err := config.Load(config.Options{Args: args})
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv, err := server.StartWith(t.Context(), c, slog.New(slog.DiscardHandler), server.Options{OneOfMany: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		srv.Stop(false)
-		if err := srv.Wait(); err != nil {
-			t.Error(err)
-		}
-	})
-	address := srv.Addrs()[0].String()
+	address := lardertest.Start(t, directives...).Addr()
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
 		t.Fatal(err)
@@ -174,7 +150,7 @@ func startSearchSource(t *testing.T, file, stream string) string {
 func TestIndexesInStream(t *testing.T) {
 	t.Parallel()
 	for _, clustered := range long.Or([]string{"no", "yes"}, []string{"no"}) {
-		address, target := startLarder(t, "--cluster-enabled", clustered)
+		address, target := startLarder(t, "cluster-enabled "+clustered)
 		stream := log("SELECT 0", "INCR n", "FT._CREATEIFNX first SCHEMA n TAG", "FT._ALIASADDIFNX old first", "FLUSHALL",
 			"HSET doc:1 n 1", "HSET tmp:1 n 1", "INCR n", "_FT._CREATEIFNX docs PREFIX 1 doc: SCHEMA n NUMERIC", "FT.CREATE docs SCHEMA n TAG",
 			"FT.CREATE tmp PREFIX 1 tmp: SCHEMA n TAG", "FT.CREATE refused TEMPORARY 5 SCHEMA n TAG", "FT._ALIASADDIFNX new docs",

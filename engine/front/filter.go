@@ -15,6 +15,10 @@ const (
 	// after the number of keys has doubled.
 	FilterBytesPerKey = 2
 
+	// minFilterBytesPerKey is the size of the smallest filter, which has three false positives in ten. If the limit is
+	// lower, only some pages have one.
+	minFilterBytesPerKey = 0.5
+
 	filterBlockSize = 64
 	// keysPerLookup is the number of keys that a scan reads in the time of one lookup.
 	keysPerLookup    = 16
@@ -150,16 +154,19 @@ func (f *Front) BeginFilterBuild() (b FilterBuild, ok bool) {
 		}
 	}
 	bytesPerKey := min(float64(f.filters.limit)/float64(allKeys+1), FilterBytesPerKey)
+	scarce := bytesPerKey < minFilterBytesPerKey
+	bytesPerKey = max(bytesPerKey, minFilterBytesPerKey)
 	for len(f.filters.queue) > 0 {
 		b, f.filters.queue[0] = f.filters.queue[0], FilterBuild{}
 		f.filters.queue = f.filters.queue[1:]
 		p := b.filter()
 		p.wasted, p.changes = 0, 0
-		if b.Space.dead || bytesPerKey < 1 { // a smaller filter would save few lookups
+		blocks := int64(bytesPerKey*float64(b.Space.sums[b.From/pageSlots]))/filterBlockSize + 1
+		if b.Space.dead || scarce && f.filters.bytes+(blocks-int64(len(p.current)))*filterBlockSize > f.filters.limit {
 			p.queued = false
 			continue
 		}
-		p.next = make(bloomFilter, int64(bytesPerKey*float64(b.Space.sums[b.From/pageSlots]))/filterBlockSize+1)
+		p.next = make(bloomFilter, blocks)
 		f.filters.bytes += int64(len(p.next)) * filterBlockSize
 		return b, true
 	}

@@ -67,3 +67,26 @@ func TestFiltersAnswerForAbsentKeys(t *testing.T) {
 		t.Errorf("after the filters were turned off, they take %d bytes or deny keys", used)
 	}
 }
+
+func TestFiltersDegradeGraduallyWithTheirLimit(t *testing.T) {
+	const keys, probes = 60_000, 8000
+	h := open(t, vfs.NewMem())
+	defer h.close()
+	h.PauseSlotFills(true)
+	h.setMany(0, 0, keys, noTTL)
+	h.checkpoint()
+	for i, c := range []struct{ limit, maxLookups int }{{keys * 3 / 4, probes / 4}, {keys / 4, probes * 4 / 5}} {
+		h.evictAll()
+		h.SetFilterLimit(0)
+		h.SetFilterLimit(int64(c.limit))
+		h.setMany(0, keys+i*probes, keys+(i+1)*probes, noTTL)
+		h.buildFilters(func() bool { return true })
+		if got := h.coldLookups("absent", probes); got > c.maxLookups {
+			t.Errorf("with %d bytes, %d of %d absent keys need a lookup, want at most %d", c.limit, got, probes, c.maxLookups)
+		}
+		if used := h.SetFilterLimit(int64(c.limit)); used > int64(c.limit+c.limit/8) || h.coldLookups("k", keys) != keys {
+			t.Errorf("with %d bytes, the filters take %d bytes or deny stored keys", c.limit, used)
+		}
+		h.checkpoint()
+	}
+}

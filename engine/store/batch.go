@@ -71,6 +71,7 @@ type batch struct {
 	changes uint64     // the location cache's count from before files was acquired
 	tables  *tableList // valid together with files; may be nil
 	missed  []int      // lookups that are left to the next way
+	counts  LookupCounts
 
 	reads   batchReads
 	buffers *readBuffers
@@ -98,6 +99,9 @@ func (s *Store) runBatch(view *View, request batchRequest) (err error) {
 		lookups := len(b.missed)
 		err = b.seekWithoutPebble()
 		s.direct.observeBatch(lookups, len(b.missed))
+		if b.counts.Direct = int64(lookups - len(b.missed)); err == nil {
+			s.cache.lookups.add(b.counts)
+		}
 	}
 	if err != nil || len(b.missed) == 0 {
 		return err
@@ -174,13 +178,40 @@ func (b *batch) seekCached(i int) error {
 
 // seekInTables starts the read of the next block that may have a key, searching from the given run on.
 func (b *batch) seekInTables(i, from int) error {
-	switch at, run, result := b.store.nextBlock(b.tables, from, b.blocks, b.target(i)); result {
+	switch c, result := b.store.nextBlock(b.tables, from, b.blocks, b.target(i)); result {
 	case undecided:
 		return b.miss(i)
 	case maybePresent:
-		return b.startRead(fileRead{lookup: i, kind: tableKind, at: at, run: run})
+		return b.startBlockRead(i, c, c.location())
 	}
 	return nil
+}
+
+func (b *batch) startBlockRead(i int, c blockCursor, at location) error {
+	if at.recordSize > maxPooledBuffer {
+		return b.miss(i)
+	}
+	return b.startRead(fileRead{lookup: i, kind: tableKind, at: at, cursor: c})
+}
+
+// seekPastBlock continues a lookup after a block in which all keys are below the target.
+func (b *batch) seekPastBlock(i int, c blockCursor) error {
+	switch {
+	case c.ambiguous && c.blocks == nil:
+		return b.miss(i)
+	case c.ambiguous && c.block+1 < len(c.blocks.blocks):
+		c.block++
+		return b.startBlockRead(i, c, c.location())
+	}
+	return b.seekPastTable(i, c)
+}
+
+// seekPastTable continues a lookup after reads in a table that does not have the key.
+func (b *batch) seekPastTable(i int, c blockCursor) error {
+	if c.lacksFilter && !c.isIndexBlock {
+		b.counts.ExtraReads++
+	}
+	return b.seekInTables(i, c.run+1)
 }
 
 // completeRead continues the lookup that has waited for a read.
@@ -188,6 +219,8 @@ func (b *batch) completeRead(r fileRead, data []byte, err error) error {
 	switch {
 	case r.kind == tableKind && err != nil: // Pebble reports the error, unless a compaction has removed the table
 		return b.miss(r.lookup)
+	case r.kind == tableKind && r.cursor.isIndexBlock:
+		return b.searchIndexBlock(r, data)
 	case r.kind == tableKind:
 		return b.searchBlock(r, data)
 	case err != nil:
@@ -203,14 +236,33 @@ func (b *batch) completeRead(r fileRead, data []byte, err error) error {
 	return err
 }
 
+// searchIndexBlock continues a lookup in the index block that has been read for it.
+func (b *batch) searchIndexBlock(r fileRead, data []byte) error {
+	b.counts.ExtraReads++
+	target, c := b.target(r.lookup), r.cursor
+	h, limit, ok := b.blocks.seekIndex(data, target)
+	switch {
+	case !ok:
+		return b.miss(r.lookup)
+	case limit == nil:
+		return b.seekPastBlock(r.lookup, c)
+	}
+	// A limit may be the beginning of the next block's first key.
+	c.blocks, c.isIndexBlock, c.ambiguous = nil, false, bytes.HasPrefix(limit, target)
+	r.at.offset, r.at.recordSize = h.Offset, uint64(blockEnd(h))-h.Offset
+	return b.startBlockRead(r.lookup, c, r.at)
+}
+
 // searchBlock continues a lookup in the data block that has been read for it.
 func (b *batch) searchBlock(r fileRead, data []byte) error {
 	target := b.target(r.lookup)
 	switch e, ok := b.blocks.seek(data, target); {
 	case !ok:
 		return b.miss(r.lookup)
+	case e.stored == nil:
+		return b.seekPastBlock(r.lookup, r.cursor)
 	case !bytes.HasPrefix(e.stored, target) || b.positions == nil && len(e.stored) > len(target):
-		return b.seekInTables(r.lookup, r.run+1)
+		return b.seekPastTable(r.lookup, r.cursor)
 	case e.deleted:
 		return nil
 	default:

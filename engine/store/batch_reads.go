@@ -23,7 +23,7 @@ type fileRead struct {
 	lookup int
 	at     location // for a block, only the file, the offset and recordSize are set
 	kind   fileKind
-	run    int // for a block: the index in tableList.runs of its table
+	cursor blockCursor // only for a block
 }
 
 // batchReads has the incomplete reads of a batch.
@@ -37,6 +37,7 @@ type batchReads struct {
 
 // startRead starts a read. It may complete the read before it returns.
 func (b *batch) startRead(r fileRead) error {
+	b.counts.Reads++
 	if b.reads.useDirect[r.kind] && r.at.recordSize <= aio.MaxReadSize && b.acquireQueue() {
 		b.reads.direct = append(b.reads.direct, r)
 		return nil

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"slices"
 	"sort"
 	"sync/atomic"
@@ -13,7 +14,7 @@ import (
 // A lookup through Pebble opens an iterator on each level, and allocates and caches each block that it reads. Keys
 // are ordered by hash, so no block is hotter than another, and most of that work is wasted. A direct lookup instead searches an index that
 // stays in memory (direct_table.go), and reads one data block into a reused buffer (batch.go). That read may or may not use
-// direct I/O.
+// direct I/O. If memory is short, some lookups need further reads (direct_memory.go).
 //
 // It uses a list of the tables. Compactions do not change the contents of the store, so the list stays correct until
 // the next ingestion, and each ingestion publishes a new set of value files. A list is therefore used only with the set
@@ -36,6 +37,8 @@ type directTables struct {
 	mu struct {
 		lock.Leaf
 		tables map[uint64]*directTable // those of the list, by file number
+		runs   [][]*directTable        // those of the list
+		usage  IndexUsage
 	}
 }
 
@@ -53,30 +56,11 @@ type tableList struct {
 	changes int64 // directTables.changes before it was made
 	count   int64
 	// runs has the tables in the order in which they are searched. Each run is sorted, and its tables do not overlap.
-	// It is empty if the indexes would exceed their limit.
 	runs [][]*directTable
 }
 
 // tablesPerLookup is the number of tables that can be listed in the time that one direct lookup saves.
 const tablesPerLookup = 8
-
-// SetIndexLimit bounds the memory for direct lookups, and returns the bytes in use, which are on the Go heap. The limit is
-// 0 after Open.
-func (s *Store) SetIndexLimit(bytes int64) (used int64) {
-	d := &s.direct
-	d.limit.Store(bytes)
-	d.mu.Lock()
-	for _, t := range d.mu.tables {
-		used += t.indexBytes()
-	}
-	d.mu.Unlock()
-	if used > bytes && d.listing.CompareAndSwap(false, true) {
-		defer d.listing.Store(false)
-		s.installList(nil, nil)
-		return 0
-	}
-	return used
-}
 
 // currentList returns a list that is valid together with files, or nil. lookups is the number of lookups that the caller
 // has. The list is renewed once they have paid for that.
@@ -106,41 +90,41 @@ func (s *Store) listTables(files *fileSet) {
 	if err != nil || s.values.current.Load() != files {
 		return
 	}
-	var indexBytes int64
-	for level, tables := range levels {
-		for i := range tables {
-			t := &tables[i]
-			list.count++
-			indexBytes += estimateIndexBytes(t, level < len(levels)-1)
-		}
-	}
-	if indexBytes > d.limit.Load() {
-		s.installList(list, nil)
-		return
-	}
-	known := make(map[uint64]*directTable, list.count)
+	known := make(map[uint64]*directTable)
 	d.mu.Lock()
 	for level, tables := range levels {
-		var run []*directTable
+		list.count += int64(len(tables))
+		var sorted []*directTable
 		for i := range tables {
 			if info := &tables[i]; info.Smallest.UserKey[0] < kindDue {
 				t := d.mu.tables[uint64(info.FileNum)]
 				if t == nil {
-					t = s.newDirectTable(info, level < len(levels)-1)
+					t = s.newDirectTable(info)
 				}
-				known[uint64(info.FileNum)], run = t, append(run, t)
+				t.inLastLevel.Store(level == len(levels)-1)
+				known[uint64(info.FileNum)], sorted = t, append(sorted, t)
 			}
 		}
-		if level == 0 { // its tables overlap, and the newest comes last
-			for i := range slices.Backward(run) {
-				list.runs = append(list.runs, run[i:i+1])
-			}
-		} else if len(run) > 0 {
-			list.runs = append(list.runs, run)
+		if level == 0 {
+			list.runs = appendLevel0Runs(list.runs, sorted)
+		} else if len(sorted) > 0 {
+			list.runs = append(list.runs, sorted)
 		}
 	}
 	d.mu.Unlock()
 	s.installList(list, known)
+}
+
+// appendLevel0Runs divides the tables of level 0, of which the newest comes last, into runs. The tables of a checkpoint
+// become one run.
+func appendLevel0Runs(runs [][]*directTable, tables []*directTable) [][]*directTable {
+	end := len(tables)
+	for i, t := range slices.Backward(tables) {
+		if i == 0 || bytes.Compare(tables[i-1].largest, t.smallest[:min(len(t.smallest), positionSize)]) >= 0 {
+			runs, end = append(runs, tables[i:end]), i
+		}
+	}
+	return runs
 }
 
 // installList makes list, which has the given tables, the current one, and closes all other tables.
@@ -148,7 +132,10 @@ func (s *Store) installList(list *tableList, tables map[uint64]*directTable) {
 	d := &s.direct
 	d.mu.Lock()
 	old := d.mu.tables
-	d.mu.tables = tables
+	if d.mu.tables, d.mu.runs = tables, nil; list != nil {
+		d.mu.runs = list.runs
+	}
+	d.choosePartsLocked()
 	d.mu.Unlock()
 	d.list.Store(list)
 	d.lookups.Store(0)
@@ -172,16 +159,17 @@ func (s *Store) tableDeleted(info pebble.TableDeleteInfo) {
 }
 
 // nextBlock returns the first block that may have target, searching the runs of the list from the given index on.
-func (s *Store) nextBlock(list *tableList, from int, r *blockReader, target []byte) (at location, run int, result directResult) {
-	for run = from; run < len(list.runs); run++ {
+func (s *Store) nextBlock(list *tableList, from int, r *blockReader, target []byte) (c blockCursor, result directResult) {
+	for run := from; run < len(list.runs); run++ {
 		tables := list.runs[run]
 		i := sort.Search(len(tables), func(i int) bool { return !tables[i].endsBefore(target) })
 		if i == len(tables) || tables[i].beginsAfter(target) {
 			continue
 		}
-		if at, result = s.findBlock(tables[i], r, target); result != absent {
-			return at, run, result
+		if c, result = s.findBlock(tables[i], r, target); result != absent {
+			c.run = run
+			return c, result
 		}
 	}
-	return at, run, absent
+	return c, absent
 }

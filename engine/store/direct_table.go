@@ -9,7 +9,6 @@ import (
 	"hash/crc32"
 	"math"
 	"math/bits"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -28,54 +27,67 @@ type directTable struct {
 	file              valueFile // only for its place in the cache of open files
 	smallest, largest []byte
 	endsOpen          bool // largest is the exclusive end of a range deletion
-	wantsFilter       bool
+	inLastLevel       atomic.Bool
+
+	// The sizes of the optional parts. They are estimates until the index has been loaded once.
+	dataIndexBytes, filterBytes atomic.Int64
+	wanted                      atomic.Uint32 // the indexParts that fit into memory
+	chosen                      indexParts    // the next value of wanted; guarded by directTables.mu
 
 	index   atomic.Pointer[tableIndex]
-	loading atomic.Bool // stays set: a table that cannot be loaded is left to Pebble
+	loading atomic.Bool // stays set if the table cannot be loaded
 }
 
-// tableIndex locates the data blocks of a table. The limit of a block is a key that is at or above all of the block's keys, and
-// below those of the next block. The index keeps the two parts of each limit that splitLimit returns.
+// tableIndex is the immutable part of a table that is in memory (direct_memory.go).
 type tableIndex struct {
-	slots     []uint64 // the distinct first parts
-	starts    []uint32 // for each of slots, the first block whose limit has it; then the number of blocks
-	limits    []uint64 // the second part for each block
-	offsets   []uint32 // of each block, and of the end of the last one
-	filter    []byte   // the table's Bloom filter, or nil
-	deletions []Range
+	indexBlocks *blockIndex
+	deletions   []Range
+
+	parts      indexParts
+	dataBlocks *blockIndex // nil without dataIndexPart
+	filter     []byte      // the table's Bloom filter; nil without filterPart, or if the table has none
 }
 
 const (
-	bytesPerSlot    = 8 + 4
-	bytesPerBlock   = 8 + 4
-	maxDirectRanges = 64 // range deletions in a table; further ones are joined with the last
+	maxDirectRanges = 64  // range deletions in a table; further ones are joined with the last
+	tableOverhead   = 512 // bytes of a directTable and its tableIndex, with their keys and path
 )
 
 var errNotDirect = errors.New("the table is not suited to direct lookups")
 
-func (s *Store) newDirectTable(info *pebble.SSTableInfo, wantsFilter bool) *directTable {
+func (s *Store) newDirectTable(info *pebble.SSTableInfo) *directTable {
 	t := &directTable{smallest: bytes.Clone(info.Smallest.UserKey), largest: bytes.Clone(info.Largest.UserKey),
-		endsOpen: info.Largest.IsExclusiveSentinel(), wantsFilter: wantsFilter}
+		endsOpen: info.Largest.IsExclusiveSentinel()}
 	t.file.path = s.options.FS.PathJoin(s.options.Dir, fmt.Sprintf("%06d.sst", uint64(info.FileNum)))
 	t.loading.Store(info.Virtual) // a patch has excised a part of the file
+
+	stats := &info.TableStats // zero until Pebble has loaded them
+	t.dataIndexBytes.Store(int64(max(info.Size, stats.RawKeySize+stats.RawValueSize)/blockSize+1) * indexBytesPerBlock)
+	t.filterBytes.Store(int64(stats.NumEntries) * filterBits / 8)
 	return t
 }
 
-// estimateIndexBytes returns about how much memory the index of a table takes, if half of its bytes are saved by compression.
-func estimateIndexBytes(info *pebble.SSTableInfo, withFilter bool) int64 {
-	size := int64(info.Size) * 2 / blockSize * bytesPerBlock
-	if withFilter {
-		size += int64(info.TableStats.NumEntries) * filterBits / 8
-	}
-	return size
-}
-
-func (t *directTable) indexBytes() int64 {
-	x := t.index.Load()
+// bytes returns the memory that a table takes with this index. x may be nil.
+func (x *tableIndex) bytes() int64 {
 	if x == nil {
 		return 0
 	}
-	return int64(len(x.limits)*bytesPerBlock + len(x.slots)*bytesPerSlot + len(x.filter))
+	return tableOverhead + x.indexBlocks.bytes() + x.dataBlocks.bytes() + int64(cap(x.filter))
+}
+
+// only returns the index without the optional parts that are not in keep. x may be nil.
+func (x *tableIndex) only(keep indexParts) *tableIndex {
+	if x == nil {
+		return nil
+	}
+	y := *x
+	if y.parts &= keep; keep&dataIndexPart == 0 {
+		y.dataBlocks = nil
+	}
+	if keep&filterPart == 0 {
+		y.filter = nil
+	}
+	return &y
 }
 
 func (t *directTable) endsBefore(target []byte) bool {
@@ -86,34 +98,6 @@ func (t *directTable) endsBefore(target []byte) bool {
 // beginsAfter reports whether all keys of the table are above those that begin with target.
 func (t *directTable) beginsAfter(target []byte) bool {
 	return bytes.Compare(t.smallest[:min(len(t.smallest), len(target))], target) > 0
-}
-
-// splitLimit returns the kind, namespace and slot of a stored key, and the 8 bytes that follow them.
-func splitLimit(key []byte) (slot, rest uint64) {
-	var b [16]byte
-	copy(b[8-slotSize:], key)
-	return binary.BigEndian.Uint64(b[:]), binary.BigEndian.Uint64(b[8:])
-}
-
-// addBlock appends a block, given its limit and the offset of its end.
-func (x *tableIndex) addBlock(limit []byte, end uint32) {
-	slot, rest := splitLimit(limit)
-	if n := len(x.slots); n == 0 || x.slots[n-1] != slot {
-		x.slots, x.starts = append(x.slots, slot), append(x.starts, 0)
-	}
-	x.limits, x.offsets = append(x.limits, rest), append(x.offsets, end)
-	x.starts[len(x.slots)] = uint32(len(x.limits))
-}
-
-// search returns the first block whose limit is at or above target. ambiguous reports whether the kept parts of that
-// limit equal those of target, which may then be in a later block.
-func (x *tableIndex) search(target []byte) (block int, ambiguous bool) {
-	slot, rest := splitLimit(target)
-	i, found := slices.BinarySearch(x.slots, slot)
-	if found {
-		block, ambiguous = slices.BinarySearch(x.limits[x.starts[i]:x.starts[i+1]], rest)
-	}
-	return int(x.starts[i]) + block, ambiguous
 }
 
 // tableEntry is an entry of a table. The zero value stands for none.
@@ -131,37 +115,63 @@ const (
 	maybePresent
 )
 
-// findBlock returns the data block that has target, if the table has it. target is within the bounds of the table.
-func (s *Store) findBlock(t *directTable, r *blockReader, target []byte) (at location, result directResult) {
-	x := t.index.Load()
+// blockCursor is the block of a table that a lookup reads next.
+type blockCursor struct {
+	run   int // the index in tableList.runs
+	table *directTable
+	// blocks is the index in memory that has the block. It is nil for a data block that an index block has named.
+	blocks       *blockIndex
+	block        int
+	isIndexBlock bool
+	ambiguous    bool // if all keys of the block are below the target, it may be in the next block
+	lacksFilter  bool // the table's filter would be consulted if it were in memory
+}
+
+// location returns the place of the block, which must be in c.blocks.
+func (c *blockCursor) location() location {
+	at := location{valueFile: &c.table.file}
+	at.offset, at.recordSize = c.blocks.extent(c.block)
+	return at
+}
+
+// findBlock returns the first block to read for target, which is within the bounds of the table.
+func (s *Store) findBlock(t *directTable, r *blockReader, target []byte) (c blockCursor, result directResult) {
+	x := s.indexOf(t, r)
 	if x == nil {
-		if !t.loading.CompareAndSwap(false, true) {
-			return at, undecided
-		}
-		var err error
-		if x, err = s.loadIndex(t, r); err != nil {
-			t.loading.Store(!isShortage(err))
-			return at, undecided
-		}
-		t.index.Store(x)
+		return c, undecided
 	}
 	for _, d := range x.deletions {
 		if bytes.Compare(d.from, target) <= 0 && bytes.Compare(target, d.to) < 0 {
-			return at, undecided
+			return c, undecided
 		}
 	}
 	if x.filter != nil && !bloom.FilterPolicy(filterBits).MayContain(pebble.TableFilter, x.filter, target[:split(target)]) {
-		return at, absent
+		return c, absent
 	}
-	i, ambiguous := x.search(target)
-	if i == len(x.limits) {
-		return at, absent
+	c = blockCursor{table: t, blocks: x.dataBlocks, lacksFilter: x.parts&filterPart == 0 && !t.inLastLevel.Load()}
+	if c.blocks == nil {
+		c.blocks, c.isIndexBlock = x.indexBlocks, true
 	}
-	at.valueFile, at.offset, at.recordSize = &t.file, uint64(x.offsets[i]), uint64(x.offsets[i+1]-x.offsets[i])
-	if ambiguous || at.recordSize > maxPooledBuffer {
-		return at, undecided
+	if c.block, c.ambiguous = c.blocks.search(target); c.block == len(c.blocks.blocks) {
+		return c, absent
 	}
-	return at, maybePresent
+	return c, maybePresent
+}
+
+// indexOf returns the index of a table, after loading the wanted parts that it lacks. It returns nil while another
+// goroutine loads the table for the first time, and if the table cannot be loaded.
+func (s *Store) indexOf(t *directTable, r *blockReader) *tableIndex {
+	x, wanted := t.index.Load(), indexParts(t.wanted.Load())
+	if x != nil && wanted&^x.parts == 0 || !t.loading.CompareAndSwap(false, true) {
+		return x
+	}
+	loaded, err := s.loadIndex(t, r, wanted)
+	if err == nil {
+		x = loaded
+		t.index.Store(x)
+	}
+	t.loading.Store(err != nil && !isShortage(err))
+	return x
 }
 
 // blockReader has the buffers and the decoder for one block at a time.
@@ -169,6 +179,7 @@ type blockReader struct {
 	stored, decompressed []byte
 	decoder              colblk.DataBlockDecoder
 	iter                 colblk.DataBlockIter
+	indexIter            colblk.IndexIter
 }
 
 var blockReaders = sync.Pool{New: func() any {
@@ -180,8 +191,7 @@ var blockReaders = sync.Pool{New: func() any {
 // seek returns the newest version of the first key at or above target in a data block, which is given as it is stored. ok is
 // false if the lookup is left to Pebble.
 func (r *blockReader) seek(stored, target []byte) (e tableEntry, ok bool) {
-	r.stored = append(r.stored[:0], stored...) // the decoder needs aligned memory; this is free if stored is r.stored
-	data, err := r.decode(block.Handle{Length: uint64(len(stored)) - block.TrailerLen}, maxPooledBuffer)
+	data, err := r.decodeCopy(stored)
 	if err != nil {
 		return e, false
 	}
@@ -200,6 +210,26 @@ func (r *blockReader) seek(stored, target []byte) (e tableEntry, ok bool) {
 		return tableEntry{stored: kv.K.UserKey, deleted: true}, true
 	}
 	return e, false
+}
+
+// seekIndex returns the first data block whose limit is at or above target in an index block, which is given as it is
+// stored. limit is nil if there is none. ok is false if the lookup is left to Pebble.
+func (r *blockReader) seekIndex(stored, target []byte) (h block.Handle, limit []byte, ok bool) {
+	data, err := r.decodeCopy(stored)
+	if err != nil || r.indexIter.Init(comparer, data, block.NoTransforms) != nil {
+		return h, nil, false
+	}
+	if !r.indexIter.SeekGE(target) {
+		return h, nil, true
+	}
+	found, err := r.indexIter.BlockHandleWithProperties()
+	return found.Handle, r.indexIter.Separator(), err == nil
+}
+
+// decodeCopy verifies and decompresses a block that is given with its trailer.
+func (r *blockReader) decodeCopy(stored []byte) ([]byte, error) {
+	r.stored = append(r.stored[:0], stored...) // the decoders need aligned memory; this is free if stored is r.stored
+	return r.decode(block.Handle{Length: uint64(len(stored)) - block.TrailerLen}, maxPooledBuffer)
 }
 
 // readBlock reads, verifies and decompresses a block of up to maxSize bytes into the buffers of r.
@@ -235,40 +265,66 @@ func (r *blockReader) decode(h block.Handle, maxSize uint64) ([]byte, error) {
 	return r.decompressed, block.DecompressInto(codec, data, r.decompressed)
 }
 
-// loadIndex reads the index of a table.
-func (s *Store) loadIndex(t *directTable, r *blockReader) (x *tableIndex, err error) {
-	x = &tableIndex{starts: []uint32{0}}
+// loadIndex reads the index of a table, with the given optional parts, and records the sizes of all parts.
+func (s *Store) loadIndex(t *directTable, r *blockReader, parts indexParts) (*tableIndex, error) {
+	x := &tableIndex{parts: dataIndexPart | filterPart}
 	layout, err := s.readLayout(t, x)
 	if err != nil {
 		return nil, err
 	}
-	x.limits, x.offsets = make([]uint64, 0, len(layout.Data)), append(make([]uint32, 0, len(layout.Data)+1), 0)
-	var iter colblk.IndexIter
+	var indexBlocks, dataBlocks blockIndexBuilder
 	for _, h := range layout.Index {
-		data, err := s.readBlock(t, r, h, maxPooledBuffer)
-		if err == nil {
-			err = iter.Init(comparer, data, block.NoTransforms)
-		}
+		limit, err := s.addDataBlocks(&dataBlocks, t, r, h)
 		if err != nil {
 			return nil, err
 		}
-		for ok := iter.First(); ok; ok = iter.Next() {
-			h, err := iter.BlockHandleWithProperties()
-			end := h.Offset + h.Length + block.TrailerLen
-			if err != nil || h.Offset != uint64(x.offsets[len(x.limits)]) || end > math.MaxUint32 {
-				return nil, errors.Join(errNotDirect, err)
-			}
-			x.addBlock(iter.Separator(), uint32(end))
+		if limit == nil {
+			continue
+		}
+		if indexBlocks.add(limit, uint32(h.Offset), uint32(blockEnd(h))); limit[0] >= kindDue {
+			break // lookups do not reach the remaining blocks
 		}
 	}
+	x.indexBlocks, x.dataBlocks = indexBlocks.finish(), dataBlocks.finish()
+	var filterBytes int64
 	for _, f := range layout.Filter {
-		if t.wantsFilter && f.Name == "fullfilter."+bloom.FilterPolicy(filterBits).Name() {
+		if f.Name != "fullfilter."+bloom.FilterPolicy(filterBits).Name() {
+			continue
+		}
+		if filterBytes = int64(f.Length); parts&filterPart != 0 {
 			if x.filter, err = s.readBlock(t, new(blockReader), f.Handle, math.MaxUint32); err != nil {
 				return nil, err
 			}
+			filterBytes = int64(cap(x.filter))
 		}
 	}
-	return x, nil
+	t.dataIndexBytes.Store(x.dataBlocks.bytes())
+	t.filterBytes.Store(filterBytes)
+	return x.only(parts), nil
+}
+
+// addDataBlocks adds the entries of an index block to b. It returns the last limit, which is valid until r is used again,
+// or nil if there is no entry.
+func (s *Store) addDataBlocks(b *blockIndexBuilder, t *directTable, r *blockReader, index block.Handle) (limit []byte, err error) {
+	if blockEnd(index) > math.MaxUint32 { // the data blocks precede it
+		return nil, errNotDirect
+	}
+	iter := &r.indexIter
+	data, err := s.readBlock(t, r, index, maxPooledBuffer)
+	if err == nil {
+		err = iter.Init(comparer, data, block.NoTransforms)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for ok := iter.First(); ok; ok = iter.Next() {
+		h, err := iter.BlockHandleWithProperties()
+		if limit = iter.Separator(); err != nil || len(limit) == 0 {
+			return nil, errors.Join(errNotDirect, err)
+		}
+		b.add(limit, uint32(h.Offset), uint32(blockEnd(h.Handle)))
+	}
+	return limit, nil
 }
 
 // readLayout returns the places of a table's blocks, and adds its range deletions to x.

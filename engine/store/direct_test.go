@@ -134,6 +134,9 @@ func TestDirectLookupsAgreeWithTheModel(t *testing.T) {
 			defer view.Close()
 		}
 		f.verify()
+		f.store.SetIndexLimit(1 + f.store.SetIndexLimit(1<<30)*int64(round%3)/3) // some or all tables lose their parts
+		f.verify()
+		f.store.SetIndexLimit(1 << 30)
 		if round%5 == 4 {
 			if err := f.store.Reclaim(context.Background()); err != nil {
 				t.Fatal(err)
@@ -141,10 +144,10 @@ func TestDirectLookupsAgreeWithTheModel(t *testing.T) {
 			f.verify()
 		}
 	}
-	if hits := f.store.direct.hits.Load(); hits < 3*keys*rounds/4 {
-		t.Errorf("only %d of %d lookups were direct", hits, 3*keys*rounds)
+	if hits := f.store.direct.hits.Load(); hits < 6*keys*rounds/4 {
+		t.Errorf("only %d of %d lookups were direct", hits, 6*keys*rounds)
 	}
-	if f.store.SetIndexLimit(1<<30) == 0 || f.store.SetIndexLimit(1) != 0 {
+	if f.store.SetIndexLimit(1<<30) == 0 || f.store.SetIndexLimit(0) != 0 {
 		t.Error("the memory of the indexes does not follow its limit")
 	}
 	f.verify()

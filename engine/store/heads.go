@@ -55,6 +55,7 @@ func (s *Store) HeadsAtEach(positions []Position, fn func(i int, key []byte, hea
 // seekPosition moves the iterator to the first record with the given encoded position, and reports whether it is at a
 // record. That may be a later one.
 func (r reader) seekPosition(position []byte) bool {
+	r.files.store.cache.lookups.inPebble.Add(1)
 	if r.unfiltered {
 		return r.it.SeekGEWithLimit(position, upperBound(position)) == pebble.IterValid
 	}

@@ -132,6 +132,7 @@ type Cache struct {
 	size    atomic.Int64 // capacity of the block cache, in bytes
 	shards  int64        // number of shards of the block cache
 	filters filterSizes  // of all its stores
+	lookups lookupCounters
 
 	releaseUnused *func() // ends the reservation by which SetSize limits the blocks; a pointer keeps Cache comparable
 }

@@ -31,6 +31,8 @@ const (
 	maxHitShare = 0.55
 	// One in probeInterval batches still uses the page cache, to measure the share and to let the cache warm up.
 	probeInterval = 64
+	// cachedPageSize is the least that a miss adds to the page cache.
+	cachedPageSize = 4 << 10
 	// minDirectHandles is the number of descriptors that direct I/O needs. A round keeps up to aio.Depth files open,
 	// and each queue has a descriptor.
 	minDirectHandles = 3*aio.Depth + aio.MaxQueues
@@ -59,6 +61,9 @@ type readModes struct {
 type kindMode struct {
 	configured atomic.Uint32 // a ReadMode
 	fewHits    atomic.Bool
+	// warmUpMisses is the number of misses that are expected while the page cache warms up; see SetWarmUp.
+	warmUpMisses atomic.Int64
+	misses       atomic.Int64 // since fewHits was set
 
 	mu struct {
 		lock.Leaf
@@ -83,14 +88,24 @@ func (k *kindMode) observe(c hitCount) {
 	}
 	share := float64(w.hits) / float64(w.reads)
 	k.fewHits.Store(share < minHitShare || k.fewHits.Load() && share <= maxHitShare)
+	if k.fewHits.Load() {
+		k.misses.Add(int64(w.reads - w.hits))
+	} else {
+		k.misses.Store(0)
+	}
 	*w, k.mu.missShare = hitCount{}, 1-share
+}
+
+// prefersDirect reports whether few reads hit the page cache, although it has had the time to warm up.
+func (k *kindMode) prefersDirect() bool {
+	return k.fewHits.Load() && k.misses.Load() >= k.warmUpMisses.Load()
 }
 
 // isDirect reports whether a kind of file is read with direct I/O. A probe uses direct I/O only if that is forced.
 func (m *readModes) isDirect(kind fileKind, probe bool) bool {
 	k := &m.kinds[kind]
 	mode := ReadMode(k.configured.Load())
-	return (mode == ReadDirect || mode == ReadAuto && !probe && k.fewHits.Load()) && m.unavailable.Load() == nil
+	return (mode == ReadDirect || mode == ReadAuto && !probe && k.prefersDirect()) && m.unavailable.Load() == nil
 }
 
 // chooseForBatch returns the kinds of files that the next batch reads with direct I/O.
@@ -117,6 +132,19 @@ func (s *Store) UsesDirectIO() bool {
 func (c *Cache) SetReadModes(tables, values ReadMode) {
 	c.modes.kinds[tableKind].configured.Store(uint32(tables))
 	c.modes.kinds[valueKind].configured.Store(uint32(values))
+}
+
+// SetWarmUp declares how many bytes of tables and of value files are expected to fit into the page cache, or 0 if they are
+// not. ReadAuto then keeps reading them through the page cache, so that it warms up at full speed. The measurement overrules
+// the expectation once the misses have loaded half of these bytes, and the share of hits is still low.
+func (c *Cache) SetWarmUp(tableBytes, valueBytes int64) {
+	for kind, bytes := range [fileKinds]int64{tableKind: tableBytes, valueKind: valueBytes} {
+		var misses int64
+		if bytes > 0 {
+			misses = bytes/2/cachedPageSize + 2*hitWindow // the share lags by a window
+		}
+		c.modes.kinds[kind].warmUpMisses.Store(misses)
+	}
 }
 
 // ReadMetrics describes how the stores that share a cache read cold keys.

@@ -26,6 +26,9 @@ func (n *Node) CacheSize() int64 { return n.memory.CacheSize() }
 // ReadMetrics describes how the node's stores read cold keys.
 func (n internalNode) ReadMetrics() store.ReadMetrics { return n.memory.Cache.ReadMetrics() }
 
+// LookupStats describes the cost of the node's lookups of cold keys.
+func (n internalNode) LookupStats() memory.LookupStats { return n.memory.LookupStats() }
+
 // SearchUsage describes the search indexes of a node.
 type SearchUsage = memory.SearchUsage
 

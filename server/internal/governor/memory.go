@@ -105,26 +105,75 @@ func Shares(budget int64, used []int64) []int64 {
 	return list
 }
 
-// FrontBudget returns the budget of a shard's front, given the shard's share and the memory that it uses for cold keys.
-func FrontBudget(share, coldKeys int64) int64 {
-	return max(share-coldKeys, share/4, min(share, minReducedBudget))
+// ColdMemory has a size for each use of memory that describes a shard's cold keys.
+type ColdMemory struct {
+	Indexes      int64 // and filters of tables, with which a lookup takes one read instead of several
+	Dictionaries int64 // of value files; they cannot be dropped, so any excess comes from the heap's allowance
+	Filters      int64 // of the front, which answer for absent keys without a read
+	Ages         int64 // for eviction under an LRU policy
+	History      int64 // for eviction under an LFU policy
+	Locations    int64 // of values, which halve the reads of a large value
+}
+
+// Total returns the sum of all uses.
+func (m ColdMemory) Total() int64 {
+	return m.Indexes + m.Dictionaries + m.Filters + m.Ages + m.History + m.Locations
+}
+
+// ColdKeys describes what a shard's cold keys can use.
+type ColdKeys struct {
+	Used              ColdMemory // under the previous limits
+	NeedAges          bool
+	NeedHistory       bool
+	AllLocationsBytes int64 // the memory for the locations of all keys, or 0 if no key is cold
+}
+
+// DivideShare returns the limit of each use within a shard's share, and the remainder for its front.
+//
+// The uses are served in the order of the reads that a byte saves, and each leaves what it does not need to the next. The
+// indexes may take everything but the front's minimum. The others have a cap, since a hit in the front saves all reads.
+func DivideShare(share int64, cold ColdKeys) (limits ColdMemory, front int64) {
+	room := share - share/minFrontDivisor
+	grant := func(most, used int64) (limit int64) {
+		limit = min(most, room)
+		room -= min(used, limit)
+		return limit
+	}
+	limits.Indexes = grant(share, cold.Used.Indexes)
+	limits.Dictionaries = grant(share/dictionaryDivisor, cold.Used.Dictionaries)
+	limits.Filters = grant(share/filterDivisor, cold.Used.Filters)
+	if cold.NeedAges {
+		limits.Ages = grant(share/agesDivisor, cold.Used.Ages)
+	}
+	if cold.NeedHistory {
+		limits.History = grant(share/historyDivisor, cold.Used.History)
+	}
+	if limit := min(share/locationDivisor, room); cold.AllLocationsBytes > 0 && cold.AllLocationsBytes <= maxKeysPerLocation*limit {
+		limits.Locations = limit
+	}
+	return limits, max(share-cold.Used.Total(), share/minFrontDivisor, min(share, minReducedBudget))
 }
 
 // StoredData describes the stores of a node.
 type StoredData struct {
 	Records    int64 // keys and nodes of large collections
-	TableBytes int64 // in tables, which are read through the block cache
+	TableBytes int64 // in tables
 	TotalBytes int64 // in tables and value files
+	IndexBytes int64 // the memory of the tables' indexes outside the block cache
+	// Iterated reports that a considerable part of the lookups use Pebble's iterators, and so the block cache.
+	Iterated bool
 }
 
 // UsefulCacheSize returns the size up to which the block cache saves more reads than the same memory would in the
-// front. Every cold lookup needs filters and indexes, so they are always included. Data blocks are included only if
-// they hold mostly keys and pointers to value files, so that a byte covers many more keys than in the front, and if a
-// large part of them fits: keys are ordered by hash, so no block is hotter than another.
-func UsefulCacheSize(budget int64, d StoredData) int64 {
-	useful := d.Records * indexBytesPerKey
+// front. Lookups through iterators need filters and index blocks. Data blocks are included only if they hold mostly keys
+// and pointers to value files, so that a byte covers many more keys than in the front, and if a large part of them fits:
+// keys are ordered by hash, so no block is hotter than another. The indexes of other lookups come first.
+func UsefulCacheSize(budget int64, d StoredData) (useful int64) {
+	if d.Iterated {
+		useful = d.Records * indexBytesPerKey
+	}
 	if d.TotalBytes >= 4*d.TableBytes && d.TableBytes <= 2*budget {
 		useful += d.TableBytes + d.TableBytes/4 // blocks are cached uncompressed
 	}
-	return min(useful, budget/MaxCacheDivisor, budget-MinFront)
+	return min(useful, (budget-d.IndexBytes)/MaxCacheDivisor, budget-MinFront)
 }

@@ -12,12 +12,14 @@ func TestUsefulCache(t *testing.T) {
 		data   StoredData
 		want   int64
 	}{
-		{"pointers that fit", 224 * mb, StoredData{mb, 40 * mb, 1000 * mb}, 53 * mb},
-		{"pointers that fit in part", 224 * mb, StoredData{5 * mb, 200 * mb, 5000 * mb}, 112 * mb},
-		{"pointers far beyond memory", 224 * mb, StoredData{25 * mb, 1000 * mb, 25000 * mb}, 75 * mb},
-		{"inline values", 224 * mb, StoredData{2 * mb, 250 * mb, 250 * mb}, 6 * mb},
-		{"a billion keys", 16384 * mb, StoredData{1000 * mb, 100_000 * mb, 100_000 * mb}, 3000 * mb},
-		{"the front keeps its minimum", 12 * mb, StoredData{25 * mb, 1000 * mb, 1000 * mb}, 4 * mb},
+		{"pointers that fit", 224 * mb, StoredData{mb, 40 * mb, 1000 * mb, 0, true}, 53 * mb},
+		{"pointers that fit in part", 224 * mb, StoredData{5 * mb, 200 * mb, 5000 * mb, 0, true}, 112 * mb},
+		{"pointers far beyond memory", 224 * mb, StoredData{25 * mb, 1000 * mb, 25000 * mb, 0, true}, 75 * mb},
+		{"inline values", 224 * mb, StoredData{2 * mb, 250 * mb, 250 * mb, 0, true}, 6 * mb},
+		{"a billion keys", 16384 * mb, StoredData{1000 * mb, 100_000 * mb, 100_000 * mb, 0, true}, 3000 * mb},
+		{"direct lookups", 448 * mb, StoredData{60 * mb, 7000 * mb, 7000 * mb, 20 * mb, false}, 0},
+		{"indexes come first", 112 * mb, StoredData{60 * mb, 7000 * mb, 7000 * mb, 20 * mb, true}, 46 * mb},
+		{"the front keeps its minimum", 12 * mb, StoredData{25 * mb, 1000 * mb, 1000 * mb, 0, true}, 4 * mb},
 	} {
 		if got := UsefulCacheSize(c.budget, c.data); got != c.want {
 			t.Errorf("%s: %d MB, want %d", c.name, got/mb, c.want/mb)
@@ -67,5 +69,46 @@ func TestSharesAddUp(t *testing.T) {
 	}
 	if list := Shares(1000, []int64{4000}); list[0] != 1000 {
 		t.Errorf("the only shard gets %d of 1000", list[0])
+	}
+}
+
+func TestIndexesComeFirst(t *testing.T) {
+	t.Parallel()
+	const share = 120 * mb
+	greedy := ColdMemory{Filters: share, Ages: share, Locations: share}
+	for _, c := range []struct {
+		indexes int64
+		want    ColdMemory
+	}{
+		{0, ColdMemory{Indexes: 90 * mb, Dictionaries: 15 * mb, Filters: 40 * mb, Ages: 15 * mb, Locations: 35 * mb}},
+		{40 * mb, ColdMemory{Indexes: 90 * mb, Dictionaries: 15 * mb, Filters: 40 * mb, Ages: 10 * mb}},
+		{85 * mb, ColdMemory{Indexes: 90 * mb, Dictionaries: 5 * mb, Filters: 5 * mb}},
+	} {
+		greedy.Indexes = c.indexes
+		if got, _ := DivideShare(share, ColdKeys{Used: greedy, NeedAges: true, AllLocationsBytes: 100 * mb}); got != c.want {
+			t.Errorf("with %d MB of indexes: got %+v, want %+v", c.indexes/mb, got, c.want)
+		}
+	}
+}
+
+// Each use takes what it wants, up to its limit. Once the limits have followed, all uses and the front fit into the share.
+func TestShareIsNeverExceeded(t *testing.T) {
+	t.Parallel()
+	random := rand.New(rand.NewPCG(8, 8))
+	for range 2000 {
+		share := int64(32*mb) << random.IntN(10)
+		size := func() int64 { return random.Int64N(share >> random.IntN(6)) }
+		want := ColdMemory{size(), size(), size(), size(), size(), size()}
+		cold := ColdKeys{NeedAges: random.IntN(2) == 0, NeedHistory: random.IntN(2) == 0, AllLocationsBytes: want.Locations}
+		var limits ColdMemory
+		var front int64
+		for range 8 {
+			limits, front = DivideShare(share, cold)
+			cold.Used = ColdMemory{min(want.Indexes, limits.Indexes), min(want.Dictionaries, limits.Dictionaries), min(want.Filters, limits.Filters),
+				min(want.Ages, limits.Ages), min(want.History, limits.History), min(want.Locations, limits.Locations)}
+		}
+		if front+cold.Used.Total() != share || front < share/minFrontDivisor {
+			t.Fatalf("share %d, wanted %+v: the front has %d beside %+v", share, want, front, cold.Used)
+		}
 	}
 }

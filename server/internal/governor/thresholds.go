@@ -160,6 +160,16 @@ const (
 	// smaller front would keep it at its hard limit.
 	minReducedBudget = 6 << 20
 
+	// Divisors of a shard's share: the minimum of its front, and the caps on the uses in ColdMemory.
+	minFrontDivisor   = 4
+	dictionaryDivisor = 8
+	filterDivisor     = 3
+	agesDivisor       = 8
+	historyDivisor    = 12
+	locationDivisor   = 3
+	// maxKeysPerLocation turns the cache of locations off if it could hold only a few of the keys.
+	maxKeysPerLocation = 4
+
 	MaxCacheDivisor  = 2 // the block cache takes at most this fraction of the budget
 	indexBytesPerKey = 3 // a key's share of Bloom filters and index blocks
 

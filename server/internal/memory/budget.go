@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/server/internal/eviction"
 	"github.com/larder-db/larder/server/internal/governor"
 )
@@ -11,26 +12,34 @@ import (
 // The memory budget is divided among the shards again when a shard opens or closes, when the configuration changes, and
 // once a second.
 
-// Limits on the memory for cold keys, as divisors of a shard's share.
-const (
-	filterDivisor  = 3  // for the filters that answer for absent keys
-	indexDivisor   = 4  // for the indexes of the store's tables
-	agesDivisor    = 8  // for their ages, under an LRU policy
-	historyDivisor = 12 // for their access counters, under an LFU policy
-)
+// applyShare divides a shard's share between its cold keys and its front, and returns the bytes that the former use.
+func (sh *Shard) applyShare(p *eviction.Policy, share int64) int64 {
+	keys, st := sh.Engine.Keys(), sh.Engine.Store()
+	cold := governor.ColdKeys{Used: sh.coldMemory(), NeedAges: p.RanksColdKeysBy(keyspace.LeastRecent), NeedHistory: p.RanksColdKeysBy(keyspace.LeastFrequent)}
+	if !p.AllInMemory && !keys.AllWarm() {
+		cold.AllLocationsBytes = max(keys.Stored(), 1) * store.LocationSize
+	}
+	limits, _ := governor.DivideShare(share, cold)
+	cold.Used = governor.ColdMemory{
+		Indexes:      st.SetIndexLimit(limits.Indexes),
+		Dictionaries: min(st.DictionaryBytes(), limits.Dictionaries),
+		Filters:      keys.SetFilterLimit(limits.Filters),
+		Ages:         keys.SetAgesLimit(limits.Ages),
+		History:      keys.SetHistoryLimit(limits.History),
+		Locations:    st.SetLocationLimit(limits.Locations),
+	}
+	sh.coldUsed.Store(&cold.Used)
+	_, front := governor.DivideShare(share, cold)
+	keys.SetBudget(front)
+	return cold.Used.Total()
+}
 
-// limitColdKeyMemory sets the limits on a shard's memory for cold keys, given its share, and returns the bytes in use.
-func (sh *Shard) limitColdKeyMemory(p *eviction.Policy, share int64) int64 {
-	var ages, history int64
-	if p.RanksColdKeysBy(keyspace.LeastRecent) {
-		ages = share / agesDivisor
+// coldMemory returns the memory that the shard used for its cold keys when its share was last applied.
+func (sh *Shard) coldMemory() governor.ColdMemory {
+	if used := sh.coldUsed.Load(); used != nil {
+		return *used
 	}
-	if p.RanksColdKeysBy(keyspace.LeastFrequent) {
-		history = share / historyDivisor
-	}
-	keys := sh.Engine.Keys()
-	return keys.SetFilterLimit(share/filterDivisor) + keys.SetAgesLimit(ages) + keys.SetHistoryLimit(history) +
-		sh.Engine.Store().SetIndexLimit(share/indexDivisor)
+	return governor.ColdMemory{}
 }
 
 // Divide assigns each shard its share of the memory budget, and applies the memory and eviction directives to it.
@@ -41,16 +50,17 @@ func (mgr *Manager) Divide(opening ...*Shard) {
 		return
 	}
 	p := mgr.Policy()
-	used := make([]int64, len(shards))
+	used, withCold := make([]int64, len(shards)), make([]int64, len(shards))
 	for i, sh := range shards {
 		used[i] = sh.Engine.Keys().Used()
+		withCold[i] = used[i] + sh.coldMemory().Total()
 	}
 	list := make([]int64, len(shards))
 	forSearch := mgr.limitSearchMemory(shards, mgr.frontBudget(p))
 	var budget int64
 	if p.Budget > 0 {
 		budget = max(mgr.frontBudget(p)-mgr.Node.UnreadReplies()-forSearch, governor.MinFront)
-		list = governor.Shares(budget, used)
+		list = governor.Shares(budget, withCold)
 	}
 	var small []int64
 	if p.Tiny {
@@ -60,11 +70,7 @@ func (mgr *Manager) Divide(opening ...*Shard) {
 	defer func() { mgr.coldKeyBytes.Store(onHeap) }()
 	for i, sh := range shards {
 		keys := sh.Engine.Keys()
-		coldBytes := sh.limitColdKeyMemory(p, list[i])
-		locationBytes := sh.Engine.Store().SetLocationLimit(locationLimit(sh, p, list[i]))
-		locationBytes += min(sh.Engine.Store().DictionaryBytes(), list[i]/8)
-		onHeap += coldBytes + locationBytes
-		keys.SetBudget(governor.FrontBudget(list[i], coldBytes+locationBytes))
+		onHeap += sh.applyShare(p, list[i])
 		keys.SetWhole(p.AllInMemory)
 		keys.SetFillWorkers(mgr.Config.Load().DiskReadThreads)
 		keys.CountUses(p.CountsUses(), p.LFU)

@@ -8,7 +8,6 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/search/vector"
 	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/eviction"
 	"github.com/larder-db/larder/server/internal/governor"
@@ -39,18 +38,6 @@ var heapGrowth atomic.Int64
 // HeapGrowth returns by how many bytes the Go heap may currently exceed its limit, because other budgets cover them.
 func HeapGrowth() int64 { return heapGrowth.Load() }
 
-// locationLimit returns the part of a shard's budget that its store may use to cache the locations of values. A
-// location takes a small fraction of the memory of its value, and halves the cost of reading it. The cache is of little
-// use if only a few of the keys fit into it.
-func locationLimit(sh *Shard, p *eviction.Policy, budget int64) int64 {
-	const budgetDivisor, maxKeysPerLocation = 3, 4
-	keys, limit := sh.Engine.Keys(), budget/budgetDivisor
-	if p.AllInMemory || keys.AllWarm() || keys.Stored()*store.LocationSize > maxKeysPerLocation*limit {
-		return 0
-	}
-	return limit
-}
-
 // baseCacheSize returns the minimum size of the block cache. It is small with overflow no, where the stores are rarely
 // read.
 func baseCacheSize(p *eviction.Policy) int64 {
@@ -77,7 +64,7 @@ func (mgr *Manager) OpenCache(maxmemory, tables int64) {
 	mgr.cacheShare.capacity = max((front+cache)/governor.MaxCacheDivisor, cache)
 	mgr.Cache = store.NewCache(mgr.cacheShare.capacity, int(tables))
 	mgr.Cache.SetSize(cache)
-	mgr.Cache.SetReadModes(readModes(mgr.Config.Load(), mgr.Config.Memory(), governor.StoredData{}))
+	mgr.setReadModes(governor.StoredData{})
 	mgr.vectors = vector.NewCache()
 	mgr.cacheShare.size.Store(cache)
 }
@@ -108,11 +95,14 @@ func (mgr *Manager) CacheSize() int64 { return mgr.cacheShare.size.Load() }
 // Divide.
 func (mgr *Manager) AdaptCache(ctx context.Context) {
 	var misses, growth int64
+	var lookups lookupWatch
 	defer func() { heapGrowth.Add(-growth) }()
 	for range background.Every(ctx, time.Second, nil) {
 		p, m := mgr.Policy(), mgr.Cache.Metrics()
 		limit, stored := baseCacheSize(p), mgr.storedData()
-		mgr.Cache.SetReadModes(readModes(mgr.Config.Load(), mgr.Config.Memory(), stored))
+		mgr.setReadModes(stored)
+		recent := mgr.observeLookups(&lookups)
+		stored.Iterated = recent.isIterated() || mgr.SearchUsage().Indexes > 0
 		if !p.AllInMemory && p.Budget > 0 {
 			limit = max(limit, governor.UsefulCacheSize(p.Budget+p.Cache, stored))
 		}
@@ -133,21 +123,6 @@ func (mgr *Manager) AdaptCache(ctx context.Context) {
 	}
 }
 
-// readModes returns how tables and value files are read. machine is the memory available to the process. Files that fit
-// into the page cache always use it, so that it warms up at full speed.
-func readModes(v *config.Values, machine int64, stored governor.StoredData) (tables, values store.ReadMode) {
-	mode := func(bytes int64) store.ReadMode {
-		switch {
-		case v.DirectReads == config.DirectReadsYes:
-			return store.ReadDirect
-		case v.DirectReads == config.DirectReadsNo || bytes <= machine-v.MaxMemory.Bytes-governor.MinHeap:
-			return store.ReadBuffered
-		}
-		return store.ReadAuto
-	}
-	return mode(stored.TableBytes), mode(stored.TotalBytes)
-}
-
 // storedData describes the stores of the shards that have cold keys.
 func (mgr *Manager) storedData() (d governor.StoredData) {
 	mgr.Shards.Each(func(sh *Shard) {
@@ -159,6 +134,7 @@ func (mgr *Manager) storedData() (d governor.StoredData) {
 		d.Records += keys.Stored() + keys.Stats().Nodes
 		d.TableBytes += m.DiskBytes - m.TransientBytes - m.ValueBytes
 		d.TotalBytes += m.DiskBytes - m.TransientBytes
+		d.IndexBytes += sh.coldMemory().Indexes
 	})
 	return d
 }

@@ -1,9 +1,10 @@
 // Package memory divides maxmemory among the fronts of a node's shards (budget.go), the block cache (cache.go) and search
-// (search.go), and loads cold data that fits (load.go). It never deletes keys: it passes each shard's limit to package
-// eviction.
+// (search.go), loads cold data that fits (load.go), and watches the cost of cold reads (reads.go). It never deletes keys: it
+// passes each shard's limit to package eviction.
 package memory
 
 import (
+	"log/slog"
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/store"
@@ -11,6 +12,7 @@ import (
 	"github.com/larder-db/larder/internal/search/vector"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/eviction"
+	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/local"
 )
 
@@ -30,6 +32,7 @@ type Manager struct {
 	Config      *config.Config
 	Policy      func() *eviction.Policy // returns the policy in force
 	QueryMemory *budget.Pool
+	Log         *slog.Logger
 
 	Shards local.Set[*Shard]
 	Cache  *store.Cache // the block cache of all stores
@@ -38,6 +41,7 @@ type Manager struct {
 	cacheShare   cacheShare
 	coldKeyBytes atomic.Int64 // heap used for the filters, the access history and the value locations of cold keys
 	peak         atomic.Int64
+	recent       atomic.Pointer[recentLookups]
 }
 
 // Shard is the state of one shard's memory.
@@ -47,6 +51,7 @@ type Shard struct {
 
 	mgr      *Manager
 	eviction *eviction.Shard
+	coldUsed atomic.Pointer[governor.ColdMemory]
 }
 
 // NewShard returns the state of a shard that is opening. The caller adds it to Shards once it is open.

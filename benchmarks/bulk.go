@@ -88,6 +88,8 @@ func (o *bulkOptions) selected(group []string) []string {
 type bulkSession struct {
 	*bench
 	keys, valueSize, memoryMB int
+	key                       func(int) []byte
+	rate                      float64 // of the clients' requests, per second
 
 	cluster  *cluster // its first node is the source
 	template string   // the source's data directory after the load
@@ -109,7 +111,8 @@ func (b *bench) bulk() error {
 	}
 	b.report.Bulk = &bulkReport{Rounds: o.rounds}
 	for _, dataSet := range o.selected(bulkDataSets) {
-		s := &bulkSession{bench: b, keys: int(1e6 * o.scale), valueSize: diskValueSize, memoryMB: max(int(bulkMemoryMB*o.scale), 16), samples: map[bulkKey][]float64{}}
+		s := &bulkSession{bench: b, keys: int(1e6 * o.scale), valueSize: diskValueSize, memoryMB: max(int(bulkMemoryMB*o.scale), 16),
+			key: keyOf, rate: bulkRate, samples: map[bulkKey][]float64{}}
 		if dataSet == "small" {
 			s.keys, s.valueSize = 4*s.keys, smallValueSize
 		}
@@ -187,6 +190,11 @@ func (s *bulkSession) startSource() (*server, error) {
 		return nil, err
 	}
 	syscall.Sync()
+	if source.cgroup != nil { // the copy's pages are charged to this process
+		if err := dropPageCache(source.dir, false); err != nil {
+			return nil, err
+		}
+	}
 	if err := source.launch(); err != nil {
 		return nil, err
 	}
@@ -240,6 +248,11 @@ func (s *bulkSession) measureReplica(condition string) error {
 	if s.cluster.nodes = s.cluster.nodes[:1]; err != nil || s.master == nil {
 		return err
 	}
+	return s.measureKvrocksReplica(condition)
+}
+
+// measureKvrocksReplica is measureReplica for Kvrocks.
+func (s *bulkSession) measureKvrocksReplica(condition string) error {
 	if err := s.restartMaster(); err != nil {
 		return err
 	}
@@ -323,18 +336,18 @@ func (s *bulkSession) measure(work, condition string, source *server, do func() 
 	return nil
 }
 
-// startClients sends GET and SET of random keys at bulkRate, and returns after a second, which is not recorded. stop may be
+// startClients sends GET and SET of random keys at s.rate, and returns after a second, which is not recorded. stop may be
 // called repeatedly.
 func (s *bulkSession) startClients(source *server) (stop func() (*recording, error), err error) {
 	g, rng, value := &generator{ctx: s.ctx, protocol: respProtocol{}}, rand.New(rand.NewPCG(1, 5)), make([]byte, smallValueSize)
-	load := phase{rate: bulkRate, finished: func(elapsed time.Duration) bool { return elapsed >= time.Second }}
+	load := phase{rate: s.rate, finished: func(elapsed time.Duration) bool { return elapsed >= time.Second }}
 	load.next = func(c *loadConn, _ time.Time) {
 		key, write := rng.IntN(s.keys), rng.IntN(2) == 0
 		if write {
 			randomize(rng, value)
-			c.out = appendCommand(c.out, []byte("SET"), keyOf(key), value)
+			c.out = appendCommand(c.out, []byte("SET"), s.key(key), value)
 		} else {
-			c.out = g.protocol.appendGet(c.out, keyOf(key))
+			c.out = g.protocol.appendGet(c.out, s.key(key))
 		}
 		c.expect(write, key)
 	}
@@ -372,12 +385,6 @@ func (s *bulkSession) summarize() {
 		}
 	}
 	seconds := func(work, condition string) []float64 { return s.samples[bulkKey{work, condition, "s"}] }
-	ratios := func(a, b []float64) (list []float64) {
-		for i := range min(len(a), len(b)) {
-			list = append(list, a[i]/b[i])
-		}
-		return list
-	}
 	for _, work := range []string{"backup", "restore", "replica", "kvrocks"} {
 		name, p99, pause, busy := work, target{AtMost: maxBulkP99}, target{AtMost: maxBulkPause}, target{AtMost: maxBusyTime}
 		if !slices.Contains(bulkWork, work) {
@@ -392,6 +399,14 @@ func (s *bulkSession) summarize() {
 	}
 	add("backup, idle: time over that of its restore", ratios(seconds("backup", "idle"), seconds("restore", "idle")), target{AtMost: maxBackupTime})
 	add("replica, idle: speed over Kvrocks's", ratios(seconds("kvrocks", "idle"), seconds("replica", "idle")), target{AtLeast: minReplicaSpeed})
+}
+
+// ratios divides the samples of the same rounds.
+func ratios(a, b []float64) (list []float64) {
+	for i := range min(len(a), len(b)) {
+		list = append(list, a[i]/b[i])
+	}
+	return list
 }
 
 // bulkReport holds the results of the bulk benchmark.

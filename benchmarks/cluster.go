@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -31,6 +32,7 @@ const (
 // cluster is a cluster of Larder processes.
 type cluster struct {
 	b          *bench
+	program    string   // the binary of new nodes, unless it is the benchmark's
 	directives []string // passed to every node
 	nodes      []*server
 	delay      time.Duration // added to each message between nodes
@@ -74,8 +76,8 @@ func (c *cluster) addNode() (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &server{name: fmt.Sprintf("node %d", len(c.nodes)+1), dir: dir, port: ports[0]}
-	s.args = append([]string{c.b.larder, "server", "--bind", "127.0.0.1", "--dir", dir, "--loglevel", "warning",
+	s := &server{name: fmt.Sprintf("node %d", len(c.nodes)+1), dir: dir, port: ports[0], cgroup: c.b.cgroup}
+	s.args = append([]string{cmp.Or(c.program, c.b.larder), "server", "--bind", "127.0.0.1", "--dir", dir, "--loglevel", "warning",
 		"--port", strconv.Itoa(ports[0]), "--cluster-port", strconv.Itoa(ports[1]), "--admin-port", strconv.Itoa(ports[2])},
 		c.directives...)
 	if c.delay > 0 {

@@ -87,14 +87,14 @@ func (o *diskOptions) register() {
 	dataSets, workloads, servers := diskNames()
 	flag.StringVar(&o.dataSets, "disk-sets", dataSets, "disk: comma-separated data sets, named by the size of their values")
 	flag.StringVar(&o.workloads, "disk-workloads", "", "disk: comma-separated workloads, of "+workloads+"; default: up to four for each data set")
-	flag.StringVar(&o.servers, "disk-servers", servers, "disk: comma-separated servers")
-	flag.StringVar(&o.baseline, "disk-baseline", "", "disk: a second larder binary, which runs as one more server")
+	flag.StringVar(&o.servers, "disk-servers", servers, "disk and scale: comma-separated servers")
+	flag.StringVar(&o.baseline, "disk-baseline", "", "disk and scale: a second larder binary, which runs as one more server")
 	flag.Float64Var(&o.scale, "disk-scale", 0, "disk: factor for the number of keys; default 1, or 0.05 with -quick")
-	flag.DurationVar(&o.duration, "disk-duration", 0, "disk: length of a round; default 10s, or 1s with -quick")
+	flag.DurationVar(&o.duration, "disk-duration", 0, "disk and scale: length of a round; default 10s, or 1s with -quick")
 	flag.DurationVar(&o.idleTimeout, "disk-settle", 15*time.Second, "disk: longest wait for a server to become idle after its load")
-	flag.BoolVar(&o.cgroups, "disk-cgroups", true, "disk: limit the memory and page cache of each server with a cgroup")
+	flag.BoolVar(&o.cgroups, "disk-cgroups", true, "disk and scale: limit the memory and page cache of each server with a cgroup")
 	flag.StringVar(&o.directives, "disk-directives", "", "disk: more arguments for larder server, separated by spaces; the baseline does not get them")
-	flag.StringVar(&o.kvrocks, "kvrocks", os.Getenv("KVROCKS"), "bulk, disk and steady: the kvrocks binary, or none; default: $KVROCKS, or kvrocks in $PATH")
+	flag.StringVar(&o.kvrocks, "kvrocks", os.Getenv("KVROCKS"), "bulk, disk, scale and steady: the kvrocks binary, or none; default: $KVROCKS, or kvrocks in $PATH")
 }
 
 // complete fills in the defaults and validates the options. rounds is the -rounds flag.
@@ -122,13 +122,9 @@ func (o *diskOptions) complete(quick bool, rounds int) error {
 // disk runs the disk benchmark. A data set that fails does not prevent the others.
 func (b *bench) disk() error {
 	o := &b.diskOptions
-	engines, err := b.diskEngines()
+	engines, err := b.selectedEngines()
 	if err != nil {
 		return err
-	}
-	engines = slices.DeleteFunc(engines, func(e diskEngine) bool { return !listHas(o.servers, e.name) })
-	if o.baseline != "" {
-		engines = append(engines, b.larderEngine("baseline", o.baseline))
 	}
 	r := &diskReport{Setup: fmt.Sprintf("Median (range) of %d rounds of %v. Latencies are those of whole pipelines.", o.rounds, o.duration)}
 	b.report.Disk = r

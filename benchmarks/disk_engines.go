@@ -4,19 +4,21 @@ import (
 	"cmp"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 )
 
 // diskEngine is one of the servers that are compared on data larger than memory. It starts with unsynced writes.
 type diskEngine struct {
-	name  string
-	start func(memoryMB int, extra ...string) (*server, error)
+	name    string
+	program string // the binary of Larder; empty for other servers
+	start   func(memoryMB int, extra ...string) (*server, error)
 }
 
 // larderEngine returns the engine for a binary of Larder.
 func (b *bench) larderEngine(name, program string) diskEngine {
-	return diskEngine{name, func(memoryMB int, extra ...string) (*server, error) {
+	return diskEngine{name, program, func(memoryMB int, extra ...string) (*server, error) {
 		return b.start("larder", append([]string{program, "server", "--appendfsync", "everysec", "--admin-port", "-1", "--maxmemory", fmt.Sprint(memoryMB, "mb")}, extra...))
 	}}
 }
@@ -40,9 +42,20 @@ func (b *bench) diskEngines() ([]diskEngine, error) {
 		return nil, err
 	}
 	b.report.note("%s: half of the memory as block cache, two write buffers of an eighth each, WAL without sync unless stated.", strings.TrimSpace(string(version)))
-	return append(engines, diskEngine{"kvrocks", func(memoryMB int, extra ...string) (*server, error) {
+	return append(engines, diskEngine{"kvrocks", "", func(memoryMB int, extra ...string) (*server, error) {
 		return b.startKvrocks(program, memoryMB, extra...)
 	}}), nil
+}
+
+// selectedEngines returns the engines that -disk-servers and -disk-baseline select.
+func (b *bench) selectedEngines() ([]diskEngine, error) {
+	o := &b.diskOptions
+	engines, err := b.diskEngines()
+	engines = slices.DeleteFunc(engines, func(e diskEngine) bool { return !listHas(o.servers, e.name) })
+	if o.baseline != "" {
+		engines = append(engines, b.larderEngine("baseline", o.baseline))
+	}
+	return engines, err
 }
 
 func (b *bench) startKvrocks(program string, memoryMB int, extra ...string) (*server, error) {

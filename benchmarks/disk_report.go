@@ -31,6 +31,8 @@ type diskSample struct {
 	WrittenPerRequest float64 `json:"bytes_written_per_request"`
 	RSSMB             float64 `json:"peak_rss_mib"`
 	DiskMB            float64 `json:"disk_mib"` // at the end, with the log
+
+	requests int
 }
 
 func (r *diskReport) addRow(name string, coldReads bool) *diskRow {

@@ -74,6 +74,8 @@ func (d *diskServer) suspend() error {
 	return err
 }
 
+func (d *diskServer) resume() error { return d.server.cmd.Process.Signal(syscall.SIGCONT) }
+
 // setSynced changes the durability of writes. Kvrocks needs a restart for that.
 func (d *diskServer) setSynced(synced bool) error {
 	if synced == d.synced {
@@ -98,7 +100,7 @@ func (d *diskServer) setSynced(synced bool) error {
 
 // runRound resumes the server for one round of a workload.
 func (d *diskServer) runRound(spec diskWorkload) (diskSample, error) {
-	if err := d.server.cmd.Process.Signal(syscall.SIGCONT); err != nil {
+	if err := d.resume(); err != nil {
 		return diskSample{}, err
 	}
 	if err := d.setSynced(!spec.unsynced); err != nil {
@@ -163,6 +165,7 @@ func (d *diskServer) measure(w workload) (diskSample, error) {
 		ReadPerRequest:    perRequest(read - readBefore),
 		WrittenPerRequest: perRequest(written - writtenBefore),
 		RSSMB:             float64(peakRSS) / (1 << 20),
+		requests:          o.requests,
 		DiskMB:            float64(data+log) / (1 << 20),
 	}, errors.Join(costsErr, readErr)
 }

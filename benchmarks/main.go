@@ -8,7 +8,8 @@
 // redis-benchmark. Those from "replication" to "scrub" run several Larder processes (cluster.go).
 // The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
 // The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go).
-// The part "bulk" measures backups and new replicas (bulk.go). These four, "transfer" (rollout.go) and "disk" run only if -only names them.
+// The part "bulk" measures backups and new replicas (bulk.go), and "scale" one large node (scale.go).
+// These, "transfer" (rollout.go) and "disk" run only if -only names them.
 //
 // The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go). It needs root, and also runs only if -only names it.
 //
@@ -50,6 +51,7 @@ type bench struct {
 	bulkOptions   bulkOptions
 	coresOptions  coresOptions
 	diskOptions   diskOptions
+	scaleOptions  scaleOptions
 	searchOptions searchOptions
 	steadyOptions steadyOptions
 
@@ -116,12 +118,13 @@ var measurements = []measurement{
 	{"search", (*bench).search},
 	{"bulk", (*bench).bulk},
 	{"disk", (*bench).disk},
+	{"scale", (*bench).largeNode},
 	{"slowdisk", (*bench).slowDisk},
 	{"steady", (*bench).steady},
 }
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "disk", "slowdisk", "steady"}
+var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "disk", "scale", "slowdisk", "steady"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -137,12 +140,12 @@ func run() error {
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for bulk, disk, slowdisk and steady, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for bulk, disk, scale, slowdisk and steady, or 1 with -quick")
 	quick := flag.Bool("quick", false, "run one round with small sizes, as a smoke test")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file to write the results to, as JSON")
 	dataDir := flag.String("dir", "", "directory for the data, on the disk to measure; default: the system's temporary directory")
-	limit := flag.Duration("limit", 0, "time limit of the whole run; default 50m, or 4h with -only bulk, disk, search or steady")
+	limit := flag.Duration("limit", 0, "time limit of the whole run; default 50m, or 4h with -only bulk, disk, scale, search or steady")
 	program := flag.String("larder", "", "larder's binary; default: built from the sources here")
 	var disk diskOptions
 	disk.register()
@@ -158,8 +161,10 @@ func run() error {
 	bulk.register()
 	var slowDisk slowDiskOptions
 	slowDisk.register()
+	var scale scaleOptions
+	scale.register()
 	flag.Parse()
-	if err := bulk.complete(*quick, *rounds); err != nil {
+	if err := errors.Join(scale.complete(*quick), bulk.complete(*quick, *rounds)); err != nil {
 		return err
 	}
 	if err := steady.complete(*quick, *rounds); err != nil {
@@ -187,7 +192,7 @@ func run() error {
 	defer cancel()
 
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
-	b.coresOptions, b.bulkOptions = cores, bulk
+	b.coresOptions, b.bulkOptions, b.scaleOptions = cores, bulk, scale
 	b.slowDiskOptions = slowDisk.complete(*quick)
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
@@ -195,7 +200,7 @@ func run() error {
 	if *rounds > 0 {
 		b.rounds = *rounds
 	}
-	if *only == "bulk" || *only == "disk" || *only == "slowdisk" || *only == "steady" {
+	if *only == "bulk" || *only == "disk" || *only == "scale" || *only == "slowdisk" || *only == "steady" {
 		b.rounds = disk.rounds
 	}
 	chosen, err := choose(*only)

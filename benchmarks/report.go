@@ -18,6 +18,7 @@ type report struct {
 	Peers  []*peerReport `json:"peers,omitempty"`
 	Bulk   *bulkReport   `json:"bulk,omitempty"`
 	Disk   *diskReport   `json:"disk,omitempty"`
+	Scale  *scaleReport  `json:"scale,omitempty"`
 	Search *searchReport `json:"search,omitempty"`
 	Steady *steadyReport `json:"steady,omitempty"`
 }
@@ -136,6 +137,10 @@ func (r *report) print(w io.Writer) {
 	if r.Disk != nil {
 		fmt.Fprintln(w)
 		r.Disk.print(w)
+	}
+	if r.Scale != nil {
+		fmt.Fprintln(w)
+		r.Scale.print(w)
 	}
 	if r.Search != nil {
 		fmt.Fprintln(w)

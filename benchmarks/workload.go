@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// workload is a stream of GETs and SETs, or of one other command. Every read must find its value.
+// workload is a stream of GETs and SETs, or of one other command. Every read must find its value, unless absent is set.
 type workload struct {
 	command     string // see newTemplate; if empty, GETs and SETs are mixed according to writeShare
 	keys        int
@@ -29,6 +29,10 @@ type workload struct {
 	duration    time.Duration // only if requests is 0
 	rate        float64       // requests per second; 0: as fast as the server replies
 	multiSet    bool          // the keys of a pipeline are set by one MSET
+	firstKey    int           // is added to the number of each key
+	scattered   bool          // keys are named by scatteredKeyOf
+	expiring    bool          // SETs have a TTL
+	absent      bool          // no read finds its key
 }
 
 // outcome is the result of a workload, as measured by the client.
@@ -49,6 +53,14 @@ func zipfKey(uniform float64, n int) int {
 	rank := min(int(math.Pow(low+uniform*(high-low), 1/power)-0.5), n-1)
 	return rank * 2_147_483_647 % n
 }
+
+// keptTTL is the TTL of expiring keys in seconds: ten years, so that kept data does not expire.
+var keptTTL = []byte("315360000")
+
+// scatter maps the numbers of keys to distinct ones of up to 12 digits, so that new keys do not arrive in sorted order.
+func scatter(i int) int { return i * 2_147_483_647 % 1_000_000_000_000 }
+
+func scatteredKeyOf(i int) []byte { return keyOf(scatter(i)) }
 
 // drive runs a workload against a server.
 func (b *bench) drive(s *server, w workload) (o outcome, err error) {
@@ -126,14 +138,22 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 			d.out = d.template.appendRequest(d.out, d.random, func() int { return d.keyNumber(first + i) })
 			continue
 		}
-		putDigits(key[len(key)-numberDigits:], d.keyNumber(first+i))
+		n := d.firstKey + d.keyNumber(first+i)
+		if d.scattered {
+			n = scatter(n)
+		}
+		putDigits(key[len(key)-numberDigits:], n)
 		switch {
 		case d.multiSet:
 			randomize(d.random, d.value)
 			d.out = appendArguments(d.out, key, d.value[:d.valueSize])
 		case d.random.Float64() < d.writeShare:
 			randomize(d.random, d.value)
-			d.out = appendCommand(d.out, []byte("SET"), key, d.value[:d.valueSize])
+			if d.expiring {
+				d.out = appendCommand(d.out, []byte("SET"), key, d.value[:d.valueSize], []byte("EX"), keptTTL)
+			} else {
+				d.out = appendCommand(d.out, []byte("SET"), key, d.value[:d.valueSize])
+			}
 		default:
 			d.out = appendCommand(d.out, []byte("GET"), key)
 		}
@@ -153,7 +173,7 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 		}
 		line, err := d.in.ReadSlice('\n')
 		switch {
-		case err != nil || string(line) == "+OK\r\n":
+		case err != nil || string(line) == "+OK\r\n" || d.absent && string(line) == "$-1\r\n":
 		case bytes.Equal(line, valueHead):
 			_, err = d.in.Discard(d.valueSize + 2)
 		default:

@@ -326,6 +326,7 @@ func TestDiskTierInInfo(t *testing.T) {
 	fields := infoFields(c.Do("INFO", "everything"))
 	for name, bounds := range map[string][2]float64{
 		"key_accesses": {keys / 10, keys / 10}, "memory_hit_ratio": {0, 0.7}, "cold_key_reads": {keys / 40, keys / 5}, "cold_read_p99_usec": {1, 1e9},
+		"cold_lookups": {keys / 40, 2 * keys}, "cold_lookup_file_reads": {keys / 40, 10 * keys}, "table_index_bytes": {1, keys * 10}, "table_index_missing_bytes": {0, 0},
 		"store_live_bytes": {keys * diskValue, keys * diskValue * 1.1}, "store_garbage_bytes": {0, keys * diskValue / 10}, "store_write_amplification": {1, 2},
 	} {
 		if got, err := strconv.ParseFloat(fields[name], 64); err != nil || got < bounds[0] || got > bounds[1] {

@@ -52,33 +52,33 @@ type lookupWatch struct {
 	warnedAt time.Time
 }
 
-// add includes the lookups since the last call, given the new totals.
-func (w *lookupWatch) add(now store.LookupCounts) {
-	direct, inPebble := float64(now.Direct-w.counts.Direct), float64(now.InPebble-w.counts.InPebble)
-	r, weight := w.recent, math.Exp2(-min((direct+inPebble)/lookupMemory, 1))
-	w.recent = recentLookups{
+// add includes the lookups since the last call, given the new totals. It reports whether they call for a warning.
+func (w *lookupWatch) add(total store.LookupCounts, now time.Time) (warn bool) {
+	direct, inPebble := float64(total.Direct-w.counts.Direct), float64(total.InPebble-w.counts.InPebble)
+	extraReads, weight := float64(total.ExtraReads-w.counts.ExtraReads), math.Exp2(-min((direct+inPebble)/lookupMemory, 1))
+	r := &w.recent
+	*r = recentLookups{
 		direct:     r.direct*weight + direct,
-		reads:      r.reads*weight + float64(now.Reads-w.counts.Reads),
-		extraReads: r.extraReads*weight + float64(now.ExtraReads-w.counts.ExtraReads),
+		reads:      r.reads*weight + float64(total.Reads-w.counts.Reads),
+		extraReads: r.extraReads*weight + extraReads,
 		inPebble:   r.inPebble*weight + inPebble,
 	}
-	w.counts = now
+	w.counts = total
+	return extraReads > 0 && r.direct >= warnLookups && r.extraReads >= warnExtraReads*r.direct && now.Sub(w.warnedAt) >= warnInterval
 }
 
 // observeLookups publishes the cost of recent lookups, and warns if more memory would lower it. It is called once a second.
 func (mgr *Manager) observeLookups(w *lookupWatch) recentLookups {
-	before := w.counts.ExtraReads
-	w.add(mgr.Cache.LookupCounts())
+	warn := w.add(mgr.Cache.LookupCounts(), time.Now())
 	r := w.recent
-	mgr.recent.Store(&r)
-	if w.counts.ExtraReads == before || r.direct < warnLookups || r.extraReads < warnExtraReads*r.direct || time.Since(w.warnedAt) < warnInterval {
+	if mgr.recent.Store(&r); !warn {
 		return r
 	}
 	if stats := mgr.LookupStats(); stats.Indexes.MissingBytes > 0 {
 		w.warnedAt = time.Now()
 		mgr.Log.Warn("the indexes of the tables do not fit into memory, so cold keys need extra reads: raise maxmemory by twice the missing bytes",
-			"missing-bytes", stats.Indexes.MissingBytes, "reads-per-lookup", math.Round(100*stats.ReadsPerLookup)/100,
-			"with-enough-memory", math.Round(100*(r.reads-r.extraReads)/r.direct)/100)
+			"missing_bytes", stats.Indexes.MissingBytes, "reads_per_lookup", math.Round(100*stats.ReadsPerLookup)/100,
+			"with_enough_memory", math.Round(100*(r.reads-r.extraReads)/r.direct)/100)
 	}
 	return r
 }

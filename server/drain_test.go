@@ -111,6 +111,7 @@ func TestStoppingLeaderAnswersEveryCommand(t *testing.T) {
 
 // During shutdown-delay a former leader is not ready, but accepts clients and forwards their commands.
 func TestShutdownDelayKeepsServing(t *testing.T) {
+	long.Test(t, "waits until the stopped nodes are missed")
 	t.Parallel()
 	list := startThree(t, "cluster-enabled no")
 	ts := list[leaderIndex(t, list)]

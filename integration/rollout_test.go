@@ -1,0 +1,60 @@
+package integration
+
+import (
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
+)
+
+// A node that loses its disk during the upgrade from the last release returns with this release, although the meta group's
+// leader is not upgraded yet. The upgrade then finishes.
+func TestDiskLostDuringUpgrade(t *testing.T) {
+	long.Test(t, "builds the last release and restarts every node of a cluster")
+	for upgraded := range 2 {
+		t.Run(fmt.Sprint(upgraded, " nodes upgraded"), func(t *testing.T) {
+			members := startReleasedCluster(t, releasedCommit)
+			if err := clientOf(t, members[0]).Set(t.Context(), "k", "v", 0).Err(); err != nil {
+				t.Fatal(err)
+			}
+			for done, m := range []*server{members[2], members[1], members[0]} {
+				m.terminate()
+				if done == upgraded {
+					if err := os.RemoveAll(m.dir); err != nil {
+						t.Fatal(err)
+					}
+				}
+				m.program = larderProgram
+				m.restart()
+				settle(t, m, 3)
+				awaitLevels(t, m, done+1)
+			}
+			if got := asked(t, members[2-upgraded], "GET", "k"); got != "v" {
+				t.Errorf("GET k = %q, want v", got)
+			}
+		})
+	}
+}
+
+// During the manual's rotation of the cluster secret, every node serves writes after each restart.
+func TestClusterSecretRotation(t *testing.T) {
+	long.Test(t, "restarts every node of a cluster twice")
+	members := startMembers(t, 3)
+	for _, previous := range []string{clusterSecret, ""} {
+		for _, m := range members {
+			m.terminate()
+			args := m.args
+			m.args = func(port int) []string {
+				return append(args(port), "--cluster-secret", "renewed", "--cluster-secret-previous", previous)
+			}
+			m.restart()
+			settle(t, m, 3)
+			for i, through := range members {
+				if err := clientOf(t, through).Incr(t.Context(), "n").Err(); err != nil {
+					t.Errorf("a write through node %d: %v", i, err)
+				}
+			}
+		}
+	}
+}

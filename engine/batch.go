@@ -23,6 +23,7 @@ type Call struct {
 	Args  [][]byte
 
 	Importer bool // the command treats no key as expired (keyspace.Tx.SetImporter)
+	NoTouch  bool // its reads leave the recency of their keys unchanged; not logged, because recency is local to a replica
 }
 
 // Batch collects commands into one log entry. Writes are encoded directly into the entry, which is their only copy. Local reads,

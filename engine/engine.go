@@ -264,7 +264,7 @@ type queuedCommand struct {
 	args [][]byte
 	mode keyspace.Mode
 
-	importer bool
+	importer, noTouch bool
 }
 
 // replay executes the commands of an entry without a batch, and discards the replies.
@@ -314,7 +314,7 @@ func (e *Engine) runBatch(rest []byte, b *Batch) (err error) {
 	for i := 0; i < len(b.calls); {
 		e.next, e.args = e.next[:0], e.args[:0]
 		for _, c := range b.calls[i:min(i+keyspace.Window, len(b.calls))] {
-			u := queuedCommand{cmd: c.Row, db: c.DB, args: c.Args, mode: keyspace.Riding, importer: c.Importer}
+			u := queuedCommand{cmd: c.Row, db: c.DB, args: c.Args, mode: keyspace.Riding, importer: c.Importer, noTouch: c.NoTouch}
 			if !c.Local {
 				u.mode = keyspace.Writing
 				if rest, err = e.decode(&u, rest); err != nil {
@@ -364,6 +364,7 @@ func (e *runner) runCommand(c *queuedCommand, w reply.Writer) error {
 	}
 	e.tx.Again(c.mode, c.db)
 	e.tx.SetImporter(c.importer)
+	e.tx.SetNoTouch(c.noTouch)
 	if r, ok := e.finder.refused(e.keys.Slots(), cmd, c.args); ok {
 		refusal := r // r itself stays off the heap
 		e.refusal = &refusal

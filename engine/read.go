@@ -52,7 +52,7 @@ type Outcome int
 const (
 	// Answered means that the reply is complete.
 	Answered Outcome = iota
-	// Cold means that the read needs data that is not in memory. The caller must discard the reply, and use Engine.Detached.
+	// Cold means that the read needs data that is not in memory. The caller must discard the reply, and use Engine.Read.
 	Cold
 	// Due means that an expired key must be deleted first. The caller must discard the reply.
 	Due
@@ -188,48 +188,64 @@ func (r *Reader) Growth(cmd *command.Command, db int, args [][]byte) int64 {
 // End releases the shared lock.
 func (r *Reader) End() { r.engine.keys.RUnlock() }
 
-// Detached serves a slow read, or one with cold keys, without holding the lock while the command runs. It may block on disk I/O,
-// so it must not be called on an event loop. If due is true, an expired key or hash field must be deleted first, and the caller
-// must discard the reply. If the shard does not own a key's slot, no reply is written, and the error wraps a Refusal.
-func (e *Engine) Detached(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) (due bool, err error) {
-	if command.RunsScripts(cmd, args) {
-		_, err = e.DetachedScript(cmd, db, args, now, seed, nil, w)
-		return false, err
-	}
-	d, keys, all := detachedKeys(&cmd, db, args)
-	before := e.keys.Slots()
-	var refusal error
-	due, err = e.keys.Detach(keys, all, db, now, seed, func(tx *keyspace.Tx) { refusal = e.runDetached(tx, d, before, cmd, args, w) })
-	return due, errors.Join(err, refusal, e.CheckIntact())
+// ReadOptions are the parameters of Engine.Read.
+type ReadOptions struct {
+	Now  int64 // the time against which deadlines are checked, in Unix milliseconds
+	Seed uint64
+	Past bool // expired keys count as absent, as on a replica, which cannot delete them
+	// Whole shows the command all keys at one point in time, and implies Past. It always applies to scripts.
+	Whole bool
+	Stop  func() error // if set, it is polled periodically, and aborts a script by returning an error
 }
 
-// DetachedPast is like Detached for a replica, which cannot delete expired keys. It treats them as absent.
-func (e *Engine) DetachedPast(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) error {
-	if command.RunsScripts(cmd, args) {
-		_, err := e.DetachedScript(cmd, db, args, now, seed, nil, w)
-		return err
+// Read serves a slow read, or one with cold keys, without holding the lock while the command runs. It may block on disk I/O,
+// so it must not be called on an event loop. The outcome is Answered, Due or Changes. If the shard does not own a key's slot,
+// no reply is written, and the error wraps a Refusal.
+func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, err error) {
+	cmd, finder := c.Row.Resolve(c.Args), &keyFinder{}
+	view := keyspace.DetachOptions{
+		Whole: o.Whole || command.RunsScripts(cmd, c.Args), Past: o.Past, ListsKeys: cmd.Flags&command.LongRead != 0 && len(cmd.Keys) == 0,
+		DB: c.DB, Now: o.Now, Seed: o.Seed, Importer: c.Importer, NoTouch: c.NoTouch, Stop: o.Stop,
 	}
-	d, keys, all := detachedKeys(&cmd, db, args)
+	if !view.Whole {
+		view.Keys = finder.add(nil, cmd, c.DB, c.Args)
+	}
+	var refusal error
 	before := e.keys.Slots()
-	var refusal error
-	err := e.keys.DetachPast(keys, all, db, now, seed, func(tx *keyspace.Tx) { refusal = e.runDetached(tx, d, before, cmd, args, w) })
-	return errors.Join(err, refusal, e.CheckIntact())
-}
-
-// DetachedScript is like Detached for scripts, and for transactions with scripts. They see all keys at one point in time, and
-// treat expired keys as absent. If changes is true, a script tried to write, and the caller must discard the reply. stop is
-// polled periodically, and aborts the script by returning an error.
-func (e *Engine) DetachedScript(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, stop func() error, w reply.Writer) (changes bool, err error) {
-	var refusal error
-	err = e.keys.DetachWhole(db, now, seed, stop, func(tx *keyspace.Tx) {
-		if r, refused := new(keyFinder).refused(tx.Slots(), cmd, args); refused {
-			refusal = r
-			return
+	due, err := e.keys.DetachWith(view, func(tx *keyspace.Tx) {
+		// A slot that is owned both before and after the keys are copied was owned in between.
+		r, refused := finder.refused(tx.Slots(), cmd, c.Args)
+		if !refused && !view.Whole && tx.Slots() != before {
+			r, refused = finder.refused(before, cmd, c.Args)
 		}
-		cmd.Run(tx, args, w)
-		changes = tx.WouldChange()
+		if refused {
+			refusal = r
+		} else if cmd.Run(tx, c.Args, w); tx.WouldChange() {
+			outcome = Changes
+		}
 	})
-	return changes, errors.Join(err, refusal, e.CheckIntact())
+	if due {
+		outcome = Due
+	}
+	return outcome, errors.Join(err, refusal, e.CheckIntact())
+}
+
+// Detached is Read with the default options. due reports the outcome Due.
+func (e *Engine) Detached(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) (due bool, err error) {
+	outcome, err := e.Read(Call{Row: cmd, DB: db, Args: args}, ReadOptions{Now: now, Seed: seed}, w)
+	return outcome == Due, err
+}
+
+// DetachedPast is Read with ReadOptions.Past.
+func (e *Engine) DetachedPast(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) error {
+	_, err := e.Read(Call{Row: cmd, DB: db, Args: args}, ReadOptions{Now: now, Seed: seed, Past: true}, w)
+	return err
+}
+
+// DetachedScript is Read with ReadOptions.Whole. changes reports the outcome Changes.
+func (e *Engine) DetachedScript(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, stop func() error, w reply.Writer) (changes bool, err error) {
+	outcome, err := e.Read(Call{Row: cmd, DB: db, Args: args}, ReadOptions{Now: now, Seed: seed, Whole: true, Stop: stop}, w)
+	return outcome == Changes, err
 }
 
 // KeepsScript reports whether a later entry may refer to a script by its hash: the state has the script, and its source is in an
@@ -242,27 +258,4 @@ func (e *Engine) KeepsScript(hash string) bool {
 // FunctionReads reports whether a function with this name exists and is declared read-only.
 func (e *Engine) FunctionReads(name []byte) bool {
 	return command.FunctionReads(e.keys.Libraries(), name)
-}
-
-// detachedKeys resolves *cmd to its subcommand, and returns the keys that a detached read needs. all is true if it needs the
-// whole keyspace.
-func detachedKeys(cmd **command.Command, db int, args [][]byte) (d *keyFinder, keys []keyspace.Key, all bool) {
-	d = &keyFinder{}
-	*cmd = (*cmd).Resolve(args)
-	return d, d.add(nil, *cmd, db, args), (*cmd).Flags&command.LongRead != 0 && len((*cmd).Keys) == 0
-}
-
-// runDetached runs a read on its copies of the keys, or returns a Refusal. before is the slot table from before the copies were
-// made. A slot that is owned both in before and in the current table was owned when they were made.
-func (e *Engine) runDetached(tx *keyspace.Tx, d *keyFinder, before *keyspace.SlotTable, cmd *command.Command, args [][]byte, w reply.Writer) error {
-	t := e.keys.Slots()
-	r, refused := d.refused(t, cmd, args)
-	if !refused && t != before {
-		r, refused = d.refused(before, cmd, args)
-	}
-	if refused {
-		return r
-	}
-	cmd.Run(tx, args, w)
-	return nil
 }

@@ -216,6 +216,11 @@ func (c *Command) run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if c.event.Class != 0 {
 		tx.TellChange(args[1], c.event)
 	}
+	c.reportLookups(tx, w)
+}
+
+// reportLookups passes the key hits and misses of a read that has just run to w.
+func (c *Command) reportLookups(tx *keyspace.Tx, w reply.Writer) {
 	if c.Flags&Write != 0 && !c.Gets {
 		return
 	}
@@ -227,13 +232,14 @@ func (c *Command) run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// Answer runs a read outside of a log entry. Unlike Run, it neither records effects nor reports lookups to w.
+// Answer runs a read outside of a log entry. Unlike Run, it records no effects.
 func (c *Command) Answer(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if c.reportsMisses {
 		tx.TellMisses(true)
 	}
 	c.Do(tx, args, w)
 	tx.EndCommand()
+	c.reportLookups(tx, w)
 }
 
 // deferToLog is called by the handler of a Tried command before its first change. If the command is running as a read,

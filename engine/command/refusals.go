@@ -26,6 +26,10 @@ func beginAdmission(tx *keyspace.Tx) {
 // runNested runs a command of a transaction or script, and notes whether it counts as an admitted write. A move from
 // an empty queue does not, if a limit has admitted it only for draining.
 func (c *Command) runNested(tx *keyspace.Tx, args [][]byte, w reply.Writer, draining bool) {
+	if c.Has(AlwaysTouches) && tx.NoTouch() {
+		tx.SetNoTouch(false)
+		defer tx.SetNoTouch(true)
+	}
 	a := tx.Admission()
 	earlier := a.Refusal
 	a.Refusal = ""

@@ -177,6 +177,7 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 	r.callRan, r.inCommand = true, true
 	cmd.runNested(r.tx, args, to, r.options&MayDrain != 0)
 	r.inCommand = false
+	cmd.reportLookups(r.tx, r.out)
 	if r.mode == keyspace.Reading && (r.tx.Cold() || r.tx.Due()) {
 		r.abortToRerun()
 	}

@@ -10,39 +10,58 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// Detach runs a read on the caller's goroutine without holding the lock during run. The read sees a consistent snapshot
-// of the given keys or, if all is set, of the keys of database db. If due is returned, an expired key or hash field
-// must be deleted first, and the result of run must be discarded.
-func (ks *Keyspace) Detach(keys []Key, all bool, db int, now int64, seed uint64, run func(tx *Tx)) (due bool, err error) {
-	return ks.detach(keys, all, db, now, seed, false, run)
+// DetachOptions are the parameters of a read that does not hold the lock while it runs.
+type DetachOptions struct {
+	// The read sees a consistent snapshot of Keys, or of all key names of DB if ListsKeys is set.
+	Keys      []Key
+	ListsKeys bool
+	// Whole selects a snapshot of all databases instead, and implies Past. Commands that list or count keys (KEYS, SCAN,
+	// DBSIZE, RANDOMKEY) then see the current state.
+	Whole bool
+	Past  bool // expired keys count as absent, for a caller that cannot have them deleted
+
+	DB                int
+	Now               int64 // in Unix milliseconds
+	Seed              uint64
+	Importer, NoTouch bool         // see Tx.SetImporter and Tx.SetNoTouch
+	Stop              func() error // if set, long-running commands poll it, and stop when it returns an error
 }
 
-// DetachPast is like Detach for callers that cannot have expired keys deleted. It treats such keys as absent.
-func (ks *Keyspace) DetachPast(keys []Key, all bool, db int, now int64, seed uint64, run func(tx *Tx)) (err error) {
-	_, err = ks.detach(keys, all, db, now, seed, true, run)
-	return err
-}
-
-// detach implements Detach and, if ignoreExpired is set, DetachPast. It copies small values in advance, and otherwise
-// reads from a view.
-func (ks *Keyspace) detach(keys []Key, all bool, db int, now int64, seed uint64, ignoreExpired bool, run func(tx *Tx)) (due bool, err error) {
+// DetachWith runs a read on the caller's goroutine without holding the lock during run. It copies small values in advance,
+// and otherwise reads from a view. If due is returned, an expired key or hash field must be deleted first, and the result
+// of run must be discarded.
+func (ks *Keyspace) DetachWith(o DetachOptions, run func(tx *Tx)) (due bool, err error) {
 	tx := &Tx{}
-	tx.Begin(ks, Detached, db, now, seed)
+	tx.Begin(ks, Detached, o.DB, Moment(o.Now, o.Importer), o.Seed)
+	tx.noTouch, tx.stop = o.NoTouch, o.Stop
 	defer func() { err = errors.Join(err, tx.closeViews()) }()
-	small := false
-	if all {
-		tx.scanView, err = ks.newKeyView(db)
-	} else if small, err = ks.warmIfSmall(keys); small {
-		due, err = ks.copyKeys(tx, keys, ignoreExpired)
+	past, small := o.Past || o.Whole, false
+	if o.Whole {
+		tx.fullView, err = ks.newFullView(false)
+	} else if o.ListsKeys {
+		tx.scanView, err = ks.newKeyView(o.DB)
+	} else if small, err = ks.warmIfSmall(o.Keys); small {
+		due, err = ks.copyKeys(tx, o.Keys, past)
 	} else if err == nil {
 		tx.fullView, err = ks.newFullView(true)
 	}
-	if err != nil || due && !ignoreExpired {
+	if err != nil || due && !past {
 		return due, err
 	}
 	tx.declaredCopies = len(tx.copies)
 	run(tx)
-	return tx.due && !ignoreExpired, tx.err
+	return tx.due && !past, tx.err
+}
+
+// Detach is DetachWith for the given keys or, if all is set, for the key names of database db.
+func (ks *Keyspace) Detach(keys []Key, all bool, db int, now int64, seed uint64, run func(tx *Tx)) (due bool, err error) {
+	return ks.DetachWith(DetachOptions{Keys: keys, ListsKeys: all, DB: db, Now: now, Seed: seed}, run)
+}
+
+// DetachPast is Detach with DetachOptions.Past.
+func (ks *Keyspace) DetachPast(keys []Key, all bool, db int, now int64, seed uint64, run func(tx *Tx)) (err error) {
+	_, err = ks.DetachWith(DetachOptions{Keys: keys, ListsKeys: all, Past: true, DB: db, Now: now, Seed: seed}, run)
+	return err
 }
 
 // ErrViewLimit is returned by a read over a view if writers changed too many keys while it ran.

@@ -3,7 +3,6 @@ package keyspace
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"slices"
 
 	"github.com/larder-db/larder/engine/front"
@@ -25,19 +24,10 @@ type fullView struct {
 	reportsDue bool // an expired key makes the transaction Due, in addition to being absent
 }
 
-// DetachWhole runs a read over a snapshot of all databases, on the caller's goroutine and without holding the lock
-// during run. Commands that list or count keys (KEYS, SCAN, DBSIZE, RANDOMKEY) see the current state instead. Expired
-// keys count as absent. If stop is not nil, long-running commands poll it, and stop when it returns an error.
+// DetachWhole is DetachWith with DetachOptions.Whole.
 func (ks *Keyspace) DetachWhole(db int, now int64, seed uint64, stop func() error, run func(tx *Tx)) (err error) {
-	tx := &Tx{}
-	tx.Begin(ks, Detached, db, now, seed)
-	tx.stop = stop
-	if tx.fullView, err = ks.newFullView(false); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, tx.closeViews()) }()
-	run(tx)
-	return tx.err
+	_, err = ks.DetachWith(DetachOptions{Whole: true, DB: db, Now: now, Seed: seed, Stop: stop}, run)
+	return err
 }
 
 // newFullView returns a snapshot of all databases, which the caller must close. See fullView for reportsDue.

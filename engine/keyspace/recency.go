@@ -60,6 +60,16 @@ func (tx *Tx) touch(l *front.Loc) {
 	tx.ks.front.Touch(l, tx.nextUse(l, tx.ks.front.Recency(l)))
 }
 
+// touchResident is touch for a detached transaction. It ignores a cold key.
+func (tx *Tx) touchResident(db int, key []byte) {
+	ks := tx.ks
+	ks.mu.RLock()
+	defer ks.mu.RUnlock()
+	if l := ks.front.Find(ks.mu.dbs[db], Slot(key), ks.hash(key), key); l.Known() && !ks.front.Item(&l).Tombstone {
+		tx.touch(&l)
+	}
+}
+
 // nextUse returns the recency word of the key at l after an access, given its current word.
 func (tx *Tx) nextUse(l *front.Loc, use uint32) uint32 {
 	u := &tx.ks.usage

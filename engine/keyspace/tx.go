@@ -231,6 +231,9 @@ func (tx *Tx) Log(level int, message string) {
 // SetNoTouch sets whether reads leave the recency of their keys unchanged (CLIENT NO-TOUCH), until the next Begin.
 func (tx *Tx) SetNoTouch(on bool) { tx.noTouch = on }
 
+// NoTouch returns the setting of SetNoTouch.
+func (tx *Tx) NoTouch() bool { return tx.noTouch }
+
 // SetTerm sets the term of the entry being applied, until the next Begin.
 func (tx *Tx) SetTerm(term uint64) { tx.term = term }
 
@@ -393,7 +396,11 @@ func (tx *Tx) get(db int, key []byte) (e Entry, ok bool) {
 		return e, true
 	}
 	if tx.mode == Detached {
-		return tx.detachedEntry(db, key)
+		copies := len(tx.copies)
+		if e, ok = tx.detachedEntry(db, key); ok && tx.fullView != nil && len(tx.copies) > copies && !tx.noTouch {
+			tx.touchResident(db, key) // without a view, copyKeys has done so
+		}
+		return e, ok
 	}
 	l, it, live := tx.find(db, key)
 	if tx.lookups.count(l.Hash, live) {
@@ -641,7 +648,9 @@ type keyCopy struct {
 // detachedEntry looks up a key in a detached transaction, and counts the hit or miss.
 func (tx *Tx) detachedEntry(db int, key []byte) (Entry, bool) {
 	c := tx.findCopy(db, key)
-	tx.lookups.count(tx.ks.hash(key), c.exists)
+	if tx.lookups.count(tx.ks.hash(key), c.exists) {
+		tx.notifyMiss(db, key)
+	}
 	return c.entry, c.exists
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -475,16 +476,16 @@ func readSlot(c session.Client, row *command.Command, args [][]byte) {
 		if sh == nil {
 			sh = r.Owners[r.Slots[slot]].Local
 		}
-		if sh == nil || !sh.Use() { // this node has no keys of the slot
-			if row == command.CountKeysInSlot {
-				w.Int(0)
-			} else {
-				w.Array(0)
-			}
-			return
+		err := node.ErrShardGone // this node has no keys of the slot
+		if sh != nil {
+			_, err = sh.Internal().Read(engine.Call{Row: row, Args: args}, engine.ReadOptions{}, w)
 		}
-		defer sh.Unuse()
-		if _, err := sh.Engine.Detached(row, 0, args, sh.Group.Now(), n.Random(), w); err != nil {
+		switch {
+		case err == node.ErrShardGone && row == command.CountKeysInSlot:
+			w.Int(0)
+		case err == node.ErrShardGone:
+			w.Array(0)
+		case err != nil:
 			c.Host().Log.Error("read failed: stored data is unreadable", "command", row.Name, "error", err)
 			w.Error(session.Unreadable)
 		}

@@ -162,20 +162,13 @@ func inspectKeys(c session.Client, args [][]byte, w *resp.Writer, do command.Han
 		return
 	}
 	c.Slowly(args, func(args [][]byte, w *resp.Writer) {
-		if !sh.Use() {
-			w.Error(session.NoLeader.Error())
-			return
-		}
-		defer sh.Unuse()
-		// A key that has expired but is not deleted yet is read again at time 0, when no key has expired.
-		now, before := sh.Group.Now(), *w
-		due, err := sh.Engine.Detached(row, db, args, now, sh.Node.Random(), w)
-		if due && err == nil {
-			*w = before
-			_, err = sh.Engine.Detached(row, db, args, 0, sh.Node.Random(), w)
-		}
+		// An importer also sees the keys that have expired but are not deleted yet.
+		_, err := sh.Internal().Read(engine.Call{Row: row, DB: db, Args: args, Importer: true}, engine.ReadOptions{}, w)
+		w.TakeLookups() // an inspection is no hit or miss
 		var refusal engine.Refusal
 		switch {
+		case err == node.ErrShardGone:
+			w.Error(session.NoLeader.Error())
 		case errors.As(err, &refusal):
 			w.Error(session.TryAgain.Error())
 		case err != nil:

@@ -121,7 +121,7 @@ func (p *Process) migrate(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error(why.Error())
 		return
 	}
-	if refused := sh.Refuse(c.Command().Row); refused != "" && !t.copy {
+	if refused := session.WriteRefusal(sh, c.Command().Row, c.IsImporter()); refused != "" && !t.copy {
 		w.Error(refused)
 		return
 	}

@@ -144,10 +144,10 @@ func (c *keyMigration) readKey(p *migratingKey) (exists bool, err error) {
 	}
 	row := command.Packed(func(payload []byte, expire int64) { p.payload, p.expire, exists = payload, expire, true })
 	w := &resp.Writer{}
-	err = c.shard.Engine.DetachedPast(row, c.sourceDB, [][]byte{[]byte(row.Name), p.key}, c.shard.Group.Now(), c.shard.Node.Random(), w)
+	_, err = c.shard.Internal().Read(engine.Call{Row: row, DB: c.sourceDB, Args: [][]byte{[]byte(row.Name), p.key}}, engine.ReadOptions{Past: true}, w)
 	var refusal engine.Refusal
 	switch {
-	case errors.As(err, &refusal):
+	case errors.As(err, &refusal), err == node.ErrShardGone:
 		return false, session.TryAgain
 	case err != nil:
 		return false, c.unreadable(err)

@@ -1,0 +1,35 @@
+package node
+
+import (
+	"cmp"
+	"errors"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/reply"
+)
+
+// ErrShardGone reports that a request had no effect, because the local replica is closing or has met damage. Another shard or
+// node serves its keys now.
+var ErrShardGone = errors.New("the shard is closing")
+
+// WhileOpen keeps the shard open while it calls read, which may wait for the disk. It returns read's error, or ErrShardGone.
+func (sh internalShard) WhileOpen(read func() error) error {
+	if !sh.Use() {
+		return ErrShardGone
+	}
+	defer sh.Unuse()
+	if err := read(); !sh.FailsOver(err) {
+		return err
+	}
+	return ErrShardGone
+}
+
+// Read calls engine.Engine.Read while the shard is open. It supplies the seed, and the current time unless o has one.
+func (sh internalShard) Read(c engine.Call, o engine.ReadOptions, w reply.Writer) (outcome engine.Outcome, err error) {
+	err = sh.WhileOpen(func() error {
+		o.Now, o.Seed = cmp.Or(o.Now, sh.Group.Now()), sh.Node.Random()
+		outcome, err = sh.Engine.Read(c, o, w)
+		return err
+	})
+	return outcome, err
+}

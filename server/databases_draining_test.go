@@ -108,6 +108,11 @@ func TestFullDatabaseRenewsLocksAndRunsFunctionsThatMoveData(t *testing.T) {
 			t.Errorf("%s: got %.100q, want %q", step[0], got, step[1])
 		}
 	}
+	c.Send(servertest.Pipeline("MULTI\nCACHE.LOCK lock mine 500000\nEXEC"))
+	wantInOrder(c, "+OK\r\n", "+QUEUED\r\n")
+	if got := c.Reply(); !strings.HasPrefix(got, "*1\r\n"+token+"\r\n:500000") {
+		t.Errorf("a renewal in a transaction: got %q", got)
+	}
 }
 
 // TestFullCacheKeepsLocks checks that eviction at a database's limit or at maxmemory never removes a lock.

@@ -36,7 +36,7 @@ func clientPause(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error("ERR timeout is out of range")
 	default:
 		c.Host().Pause(mode, time.Duration(millis)*time.Millisecond)
-		w.Simple(reply.OK)
+		c.Work(c.Host().AwaitAdmittedWrites, func(w *resp.Writer) { w.Simple(reply.OK) })
 	}
 }
 

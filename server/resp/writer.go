@@ -85,6 +85,19 @@ func (w *Writer) ErrorCode() string { return w.errorCode }
 // ResetErrors clears the error count and the error code.
 func (w *Writer) ResetErrors() { w.errorCount, w.errorCode = 0, "" }
 
+// HasNotes reports whether the writer has recorded an error, a missed key, a denial or a message.
+func (w *Writer) HasNotes() bool {
+	return w.errorCount|len(w.missed)|len(w.denied)|len(w.messages) != 0
+}
+
+// DropNotes forgets all that the writer has recorded beside its output.
+func (w *Writer) DropNotes() {
+	w.hits, w.misses, w.hasOffer = 0, 0, false
+	if w.HasNotes() {
+		w.errorCount, w.errorCode, w.missed, w.denied, w.messages, w.yielded = 0, "", nil, nil, nil, false
+	}
+}
+
 // Calling implements reply.Calls.
 func (w *Writer) Calling() {
 	if w.Calls != nil {

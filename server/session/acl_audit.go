@@ -40,45 +40,21 @@ func (h *Host) SetAudit(log *audit.Log, words []string) error {
 	return nil
 }
 
-// runAudited calls runMonitored and returns its result. If the command is selected for auditing, it records it with its
-// outcome.
-func (s *session) runAudited(e *Entry, args [][]byte) (done bool) {
-	called := e
-	if e.Container() && len(args) > 1 {
-		if called = s.host.Table.Sub(e, args[1]); called == nil {
-			return s.runMonitored(e, args) // replies that the subcommand is unknown
-		}
+// auditCommand records a request with its status, if its command is selected for auditing.
+func (s *session) auditCommand(r *request, e *Entry, args [][]byte) {
+	if !s.host.audit.selected[e.ID] {
+		return
 	}
-	if !s.host.audit.selected[called.ID] {
-		return s.runMonitored(e, args)
-	}
-	r := &audit.Record{Event: "command", User: s.userName(), Client: s.id(), Addr: s.clientAddr(), Command: called.Name, DB: s.db}
-	var names [][]byte
-	if at, err := called.Row.KeyPositions(args, nil); err == nil {
+	var keys [][]byte
+	if at, err := e.Row.KeyPositions(args, nil); err == nil {
 		for _, i := range at {
-			names = append(names, args[i])
+			keys = append(keys, args[i])
 		}
-		r.Keys = audit.Names(names)
 	}
-	r.About = audit.Names(auditSubjects(called.Name, args))
-	stat, unfinished, queues := s.loop.stats[called.ID], s.unfinished(), s.multi != nil
-	if !s.runMonitored(e, args) {
-		return false // recorded when it is retried
-	}
-	switch now := &s.loop.stats[called.ID]; {
-	case now.Rejected > stat.Rejected:
-		r.Outcome = "refused"
-	case now.Failed > stat.Failed:
-		r.Outcome = "failed"
-	case queues:
-		r.Outcome = "queued"
-	case s.unfinished() > unfinished || s.waits.kind != nil:
-		r.Outcome = "under way"
-	default:
-		r.Outcome = "done"
-	}
-	s.host.audit.log.Add(r)
-	return true
+	s.host.audit.log.Add(&audit.Record{
+		Event: "command", User: r.user.Name, Client: s.id(), Addr: s.clientAddr(), Command: e.Name, DB: r.db,
+		Keys: audit.Names(keys), About: audit.Names(auditSubjects(e.Name, args)), Outcome: statusNames[r.status],
+	})
 }
 
 // auditSubjects returns the directive or user names that a CONFIG or ACL command refers to. It never returns values.

@@ -150,7 +150,7 @@ func (s *session) recheckQueuedPermissions() {
 	m.db = s.db
 	for i := range m.queue {
 		q := &m.queue[i]
-		q.entry, q.logged = q.original, nil // the logged form of a script includes the user's old limits
+		q.entry = q.original
 		if q.entry.Row.Flags&command.RunsScript != 0 {
 			m.bytes += len(s.scriptLimits())
 		}
@@ -199,16 +199,6 @@ func (s *session) addToACLLog(reason, context, object, user string) {
 	s.host.Accounts.Log.Add(acl.Entry{
 		Reason: reason, Context: context, Object: object, User: user, Client: string(client[:len(client)-1]), At: time.Now(),
 	}, s.host.Config.Load().ACLLogMaxLen)
-}
-
-// recordScriptDenials records the denials that occurred in a script of the client.
-func (s *session) recordScriptDenials(list []resp.Denied) {
-	if s.closed { // ACL LOG needs the client's description
-		return
-	}
-	for _, d := range list {
-		s.recordDenial(rights.Denial(d.Denial), "lua", d.Object, s.userName())
-	}
 }
 
 // userName returns the name of the client's user. For a forwarded client, that is the user on the forwarding node.
@@ -268,8 +258,8 @@ func (s *session) endForbiddenWait() {
 		return
 	}
 	if c := s.upstream.blockedCall(); c != nil {
-		if why := s.checkPermissions(u, c.state.db, c.entry, c.args()); why != "" {
-			s.upstream.unblock([]byte("-" + why + "\r\n"))
+		if why := s.checkPermissions(u, c.db, c.entry, c.args()); why != "" {
+			s.upstream.unblock(encodeError(why))
 		}
 	}
 }

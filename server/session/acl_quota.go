@@ -33,8 +33,7 @@ type accountUsage struct {
 type quotaState struct {
 	counted      *Account      // the account whose connections include the session, or nil
 	flushedCount uint64        // the part of commandCount that has been added to an account
-	paidCount    uint64        // commandCount+1 if the next command has its place in the schedule
-	delayedUntil time.Duration // the node.Monotonic time at which that command may run
+	delayedUntil time.Duration // the node.Monotonic time at which a delayed command may run
 	delayedRate  int32         // the rate at which it was scheduled
 }
 
@@ -55,32 +54,28 @@ func (u *accountUsage) reserve(now time.Duration, rate int32) time.Duration {
 	}
 }
 
-// enforceQuota applies the limits of u to the next command. If ok is false, the command does not run now, and done
-// reports whether it was rejected or must be retried. Commands that log in or out are exempt, so that a client of the
+// enforceQuota applies the limits of the request's user. Commands that log in or out are exempt, so that a client of the
 // default user can always switch to another.
-func (s *session) enforceQuota(u *acl.User, e *Entry) (ok, done bool) {
-	if e != nil && e.Row.Flags&command.NoAuth != 0 || s.mustLogIn() {
-		return true, false
+func (s *session) enforceQuota(r *request) step {
+	if r.entry != nil && r.entry.Row.Flags&command.NoAuth != 0 || s.mustLogIn() {
+		return proceed
 	}
 	if s.counted != s.account && !s.countConnection(s.account) { // connected without a login while the limit was reached
-		return false, s.reject(e, s.account.refuseConnection())
+		return s.reject(r, s.account.refuseConnection())
 	}
-	if u.Quota.Rate == 0 || s.paidCount == s.commandCount+1 {
-		return true, false
+	rate := r.user.Quota.Rate
+	if rate == 0 {
+		return proceed
 	}
-	s.paidCount = s.commandCount + 1
 	usage, now := &s.account.usage, node.Monotonic()
-	delay := usage.reserve(now, u.Quota.Rate)
+	delay := usage.reserve(now, rate)
 	if delay == 0 {
-		return true, false
+		return proceed
 	}
 	usage.delayed.Add(1)
 	usage.delay.Add(int64(delay))
-	s.delayedUntil, s.delayedRate = now+delay, u.Quota.Rate
-	s.expiryApplied = false // more keys may expire during the delay
-	s.loop.endRead()
-	s.block(forRate, nil)
-	return false, false
+	s.delayedUntil, s.delayedRate = now+delay, rate
+	return s.obey(r, verdict{wait: forRate})
 }
 
 // countConnection moves the session to the connections of a. It returns false, and changes nothing, if a has reached its

@@ -30,40 +30,23 @@ type batch struct {
 	onComplete     func()        // posted to the loop on completion; allocated once
 	fromLane       bool          // built by the transaction lane
 	onLoop         bool          // the loop is answering the batch's reads itself, outside Apply
-	messages       []scriptMessages
-	denials        []scriptDenials
 	scriptGrowths  []scriptGrowth
 	scriptCalls    scriptCalls
-	reservedGrowth int64 // bytes that the calls may add to memory beyond the entry's size
-	hasRides       bool  // some calls serve blocked clients; see addRides
-	hasScripts     bool  // some calls are scripts or transactions
-	hasFills       bool  // some calls store values under a cache lease
-	voidsLeases    bool  // some calls void a cache lease whose value other clients wait for
+	position       [1]logPosition // at or shortly after the applied entry
+	permits        int            // number of permits that its writes have used
+	reservedGrowth int64          // bytes that the calls may add to memory beyond the entry's size
+	hasRides       bool           // some calls serve blocked clients; see addRides
+	hasScripts     bool           // some calls are scripts or transactions
+	hasFills       bool           // some calls store values under a cache lease
+	voidsLeases    bool           // some calls void a cache lease whose value other clients wait for
 }
 
-// scriptDenials lists the ACL denials in the scripts of one call.
-type scriptDenials struct {
-	call int
-	list []resp.Denied
-}
-
-// pendingReply links a call in a batch to the session that awaits its reply.
+// pendingReply is a call in a batch.
 type pendingReply struct {
-	session     *session
-	seq         uint64 // position among the session's calls
-	slot        int    // hash slot of the call's keys, or noSlot
-	entry       *Entry
-	resp3       bool
-	failed      bool
-	yielded     bool  // the call is a script that has yielded
-	silent      bool  // the reply is suppressed by CLIENT REPLY
-	growthIndex int32 // 1-based index into batch.scriptGrowths, or 0
-	end         int   // offset in batch.out at which the reply ends
-	took        time.Duration
-	hits        int32
-	misses      int32
-	reads       *scriptReads  // tracks the keys that the call's scripts read, or nil
-	exec        *execution    // the transaction that the call executes, or nil
+	call
+	result
+	end         int           // offset in batch.out at which the reply ends
+	growthIndex int32         // 1-based index into batch.scriptGrowths, or 0
 	ride        *waiting.Ride // the blocked client that the call serves, or nil
 }
 
@@ -86,178 +69,122 @@ func newBatch(l *Loop) *batch {
 
 // Begin implements engine.Replies.
 func (b *batch) Begin(i int) reply.Writer {
-	if len(b.scriptGrowths) > 0 {
-		b.measureScriptGrowth(i, false)
+	n := &b.pending[i]
+	if n.growthIndex > 0 {
+		b.measureScriptGrowth(n, false)
 	}
-	if x := b.pending[i].ride; x != nil {
-		return x.Reply()
+	if n.ride != nil {
+		return n.ride.Reply()
 	}
-	b.out.RESP3, b.scriptCalls.reads = b.pending[i].resp3, b.pending[i].reads
-	b.out.ResetErrors()
-	b.out.TakeDenied() // discard those of an earlier read that was abandoned
+	b.out.RESP3, b.scriptCalls.reads = n.resp3, n.reads
 	if i == 0 {
 		b.lastCallEnd = node.Monotonic()
 	}
 	if !b.onLoop && b.loop.host.Tracking.count.Load() > 0 {
-		b.owner.shard.Writer.Store(b.pending[i].session.id())
+		b.owner.shard.Writer.Store(n.session.id())
 	}
-	if x := b.pending[i].exec; x != nil {
-		return x.beginReply(&b.out)
-	}
-	return &b.out
+	return n.beginReply(&b.out)
 }
 
 // End implements engine.Replies.
 func (b *batch) End(i int) {
-	if len(b.scriptGrowths) > 0 {
-		b.measureScriptGrowth(i, true)
+	n, now := &b.pending[i], node.Monotonic()
+	if n.growthIndex > 0 {
+		b.measureScriptGrowth(n, true)
 	}
 	if !b.onLoop && b.owner.shard.Writer.Load() != 0 {
 		b.owner.shard.Writer.Store(0)
 	}
-	if b.pending[i].ride != nil {
-		b.pending[i].end, b.lastCallEnd = b.out.Len(), node.Monotonic()
-		return
+	if n.ride == nil {
+		n.result = n.endReply(&b.out, now-b.lastCallEnd)
 	}
-	x := b.pending[i].exec
-	if x != nil {
-		x.out.finishStep()
-	}
-	if !b.loop.host.endReply(&b.out) && x != nil {
-		x.replyLost = true
-	}
-	b.pending[i].end = b.out.Len()
-	hits, misses := b.out.TakeLookups()
-	b.pending[i].hits, b.pending[i].misses = int32(hits), int32(misses)
-	if list := b.out.TakeMessages(); len(list) > 0 {
-		b.messages = append(b.messages, scriptMessages{i, list})
-	}
-	if list := b.out.TakeDenied(); len(list) > 0 {
-		b.denials = append(b.denials, scriptDenials{i, list})
-	}
-	if b.out.Errors() > 0 {
-		b.pending[i].failed, b.pending[i].yielded = true, b.out.TakeYielded()
-		if _, refused := b.commands.Refused(i); !refused && !b.pending[i].yielded {
-			b.loop.host.Errors.count(b.out.ErrorCode())
-		}
-	}
-	now := node.Monotonic()
-	b.pending[i].took = now - b.lastCallEnd
-	b.lastCallEnd = now
+	n.end, b.lastCallEnd = b.out.Len(), now
 }
 
-// argsIfSlow returns the arguments of call i if it was slow enough for the slow log, and nil otherwise.
-func (b *batch) argsIfSlow(i int) [][]byte {
-	if !b.loop.host.isSlow(b.pending[i].took) {
-		return nil
+// argsOf returns the logged arguments of call i of a completed batch.
+func (b *batch) argsOf(i int) [][]byte {
+	if b.args == nil {
+		b.args = b.commands.AllArgs()
 	}
-	return command.Unlogged(b.commands.Args(i))
+	return b.args[i]
 }
 
-// answerSessions passes each reply of a completed batch to its session and updates the statistics. If the batch failed,
-// each call gets an error or is retried at the next leader.
+// answerSessions finishes the calls of a completed batch, except those that are retried.
 func (b *batch) answerSessions() {
-	l, start := b.loop, 0
+	l, start, calls := b.loop, 0, b.commands.Calls()
 	if b.err == nil {
 		l.leaderFound(b.owner.shard.ID)
 		l.mergeScriptCalls(&b.scriptCalls)
 		l.flushScriptLines()
+		b.position[0] = writtenTo(b.owner.shard)
 	}
-	calls, at := b.commands.Calls(), b.logPosition()
+	o := outcome{batch: b}
 	for i := range b.pending {
 		n := &b.pending[i]
-		if n.ride != nil {
-			continue
-		}
-		if b.err != nil {
-			var why error // set if the call was definitely not applied because this node lost the leadership
-			if errors.Is(b.err, raftfsm.ErrNotLeader) {
-				if why = n.session.notLeaderError(n.slot); b.retryAtNextLeader(i, why) {
-					continue
-				}
+		s := n.session
+		if b.err == nil {
+			o.result, o.reply, o.index, o.wrote = n.result, b.out.Output().Slice(start, n.end), i, nil
+			start = n.end
+			if b.hasScripts && n.took >= slowScript {
+				l.host.slowScriptsUntil.Store(int64(node.Monotonic() + slowScriptMemory))
 			}
-			var reply []byte
-			switch {
-			case n.silent:
-			case n.session.refuseOnError(b.err):
-				reply = []byte(notLeaderReply)
-			case why != nil:
-				reply = []byte("-" + why.Error() + "\r\n")
-			default:
-				reply = ErrorReply(b.err)
-			}
-			if n.exec != nil {
-				n.exec.completeCall(n.seq, encoded(reply), true)
-				continue
-			}
-			n.session.completeCall(n.seq, n.slot, encoded(reply))
-			continue
 		}
-		if b.hasScripts && n.took >= slowScript {
-			l.host.slowScriptsUntil.Store(int64(node.Monotonic() + slowScriptMemory))
-		}
-		reply := b.out.Output().Slice(start, n.end)
-		start = n.end
-		l.metrics.lookups[calls[i].DB].add(int(n.hits), int(n.misses))
-		b.publishScriptMessages(i)
-		if len(b.denials) > 0 && b.denials[0].call == i {
-			n.session.recordScriptDenials(b.denials[0].list)
-			b.denials = b.denials[1:]
-		}
-		if n.failed {
-			if r, refused := b.commands.Refused(i); refused {
-				b.handleRefusal(i, r)
-				continue
-			}
-			if n.yielded && b.handleYield(i) {
-				continue
-			}
-			l.stats[n.entry.ID].Failed++
-		}
-		if n.seq+1 == n.session.holdUntil && !n.yielded {
-			l.rateScript(n.session.script.probed, true)
-		}
-		if !calls[i].Local {
-			n.session.lastWrites.record(at)
-		}
-		if len(n.session.refusedCalls) > 0 {
-			n.session.failOvertakenCalls(n)
-		}
-		if n.entry != l.host.expireEntry && n.exec == nil {
-			n.session.recordDuration(n.entry, b.argsIfSlow(i), n.took)
-			b.countKeys(i, reply.Len())
-		}
-		if n.exec != nil {
-			n.session.recordDuration(n.entry, nil, n.took) // the slow log gets the transaction's commands instead
-			n.exec.completeCall(n.seq, reply, false)
-			continue
-		}
-		if n.entry == l.host.expireEntry {
-			expired := integerReply(reply.Prefix(maxHeaderLine))
+		switch {
+		case n.ride != nil:
+		case n.entry == l.host.expireEntry:
+			expired := integerReply(o.reply.Prefix(maxHeaderLine))
 			l.host.Node.Expired.Add(expired)
-			l.host.Node.ExpiredIn[calls[i].DB].Add(expired)
+			l.host.Node.ExpiredIn[n.db].Add(expired)
+			s.completeCall(n.seq, noSlot, resp.Reply{})
+		case b.err != nil:
+			b.failCall(i)
+		case o.failed() && b.runsAgain(i):
+		default:
+			if n.seq+1 == s.holdUntil && !(o.failed() && o.notes.yielded) {
+				l.rateScript(s.script.probed, true)
+			}
+			if len(s.refusedCalls) > 0 {
+				s.failOvertakenCalls(&n.call)
+			}
+			if !calls[i].Local {
+				o.wrote = b.position[:]
+			}
+			s.finish(&n.call, &o)
 		}
-		if n.silent {
-			reply = resp.Reply{}
-		}
-		n.session.completeCall(n.seq, n.slot, reply)
 	}
 }
 
-// logPosition returns a position in the shard's log at or shortly after the applied batch.
-func (b *batch) logPosition() logPosition {
-	return logPosition{b.owner.shard.ID, b.owner.shard.Engine.AppliedIndex()}
+// runsAgain takes over the failed call i if the shard has refused it or its script has yielded, and reports whether it did.
+func (b *batch) runsAgain(i int) bool {
+	if r, refused := b.commands.Refused(i); refused {
+		b.handleRefusal(i, r)
+		return true
+	}
+	return b.pending[i].notes.yielded && b.handleYield(i)
 }
 
-// dropReplies discards the replies written so far, before all calls run again.
+// failCall finishes call i of a failed batch with an error, or retries it at the next leader.
+func (b *batch) failCall(i int) {
+	c, reply := b.pending[i].call, ErrorReply(b.err)
+	if errors.Is(b.err, raftfsm.ErrNotLeader) { // the call was definitely not applied
+		why := c.session.notLeaderError(c.slot)
+		if c.session.origin == nil && c.session.shouldAwaitLeader(c.slot, why) {
+			b.handleRefusal(i, engine.Refusal{Slot: uint16(c.slot)})
+			return
+		}
+		reply = encodeError(why.Error())
+	}
+	if c.session.refuseOnError(b.err) {
+		reply = []byte(notLeaderReply)
+	}
+	c.session.finishUnapplied(c, reply)
+}
+
+// dropReplies discards the replies written so far.
 func (b *batch) dropReplies() {
 	b.out.Reset()
-	b.out.TakeLookups()
+	b.out.DropNotes()
 	b.scriptCalls.reset()
-	b.denials = nil
-	for i := range b.pending {
-		b.pending[i].failed = false
-	}
 }
 
 // proposalDone is the proposal's Done callback. It settles leases and blocked clients, and posts the batch back to its
@@ -274,16 +201,35 @@ func (b *batch) proposalDone(_ *raftfsm.Proposal, err error) {
 	b.loop.transport.Post(b.onComplete)
 }
 
-// addWrite appends a client's write and voids the cache leases on its keys. fills is set if the write may itself store
-// a value under a lease.
-func (b *batch) addWrite(c engine.Call, args [][]byte, fills bool) {
-	b.hasFills = b.hasFills || fills
-	b.hasScripts = b.hasScripts || c.Row.Flags&command.RunsScript != 0 || c.Row == command.Exec()
+// addWrite appends a client's write, which uses up its permit, and voids the cache leases on its keys.
+func (b *batch) addWrite(p *permit, w *write) {
+	assert(p.shard == b.owner, "a write has no permit")
+	b.loop.host.trace("log")
+	p.shard = nil
+	b.permits++
+	b.reservedGrowth += p.growth
+	b.hasFills = b.hasFills || w.fills
+	b.hasScripts = b.hasScripts || w.row.Flags&command.RunsScript != 0 || w.exec != nil
 	if leases := b.owner.shard.Leases; leases.Any() {
-		places, _ := b.loop.keyIndexes.lookup(c.Row.Resolve(args), args)
-		b.voidsLeases = leases.VoidBy(c.Row, c.DB, args, places) || b.voidsLeases
+		places, _ := b.loop.keyIndexes.lookup(w.row.Resolve(w.args), w.args)
+		b.voidsLeases = leases.VoidBy(w.row, w.db, w.args, places) || b.voidsLeases
 	}
-	b.commands.Add(c, args)
+	b.commands.Add(w.engineCall(w.row, nil), w.args)
+	b.pending = append(b.pending, pendingReply{call: *w.call})
+	if w.row.Grows == command.GrowsByScript {
+		b.scriptGrowths = append(b.scriptGrowths, scriptGrowth{script: hashOf(w.program)})
+		b.pending[len(b.pending)-1].growthIndex = int32(len(b.scriptGrowths))
+	}
+}
+
+// addRead appends a client's read, which is not logged.
+func (b *batch) addRead(c *call, row *command.Command, args [][]byte) {
+	b.loop.host.trace("batch")
+	read := c.engineCall(row, nil)
+	read.Local = true
+	b.hasScripts = b.hasScripts || row.Flags&command.RunsScript != 0
+	b.commands.Add(read, args)
+	b.pending = append(b.pending, pendingReply{call: *c})
 }
 
 // addRides serves clients that are blocked on keys to which the given write, the last call of the batch, may add
@@ -301,7 +247,7 @@ func (b *batch) addRides(row *command.Command, db int, args [][]byte) {
 				return false
 			}
 			b.commands.AddWrite(row, list[i].DB, args)
-			b.pending = append(b.pending, pendingReply{session: b.loop.discard, slot: noSlot, ride: ride})
+			b.pending = append(b.pending, pendingReply{call: call{session: b.loop.discard}, ride: ride})
 			b.hasRides = true
 			if f, ok := ride.Feeds(); ok {
 				list = append(list, f)
@@ -377,11 +323,8 @@ func (b *batch) reset() {
 	b.proposal.Inline = nil
 	clear(b.pending)
 	b.pending = b.pending[:0]
-	b.err, b.owner, b.args, b.messages, b.denials, b.hasFills, b.voidsLeases = nil, nil, nil, nil, nil, false, false
-	b.hasScripts = false
-	b.out.TakeLookups()
-	b.scriptCalls.reset()
-	if b.out.Reset(); cap(b.out.Buf) > maxRetainedBuffer {
+	b.err, b.owner, b.args, b.hasFills, b.hasScripts, b.voidsLeases = nil, nil, nil, false, false, false
+	if b.dropReplies(); cap(b.out.Buf) > maxRetainedBuffer {
 		b.out.Buf = nil
 	}
 }

@@ -23,7 +23,19 @@ type scriptGrowth struct {
 }
 
 // estimateGrowth returns how many bytes a write may add to memory beyond its arguments.
-func (ls *loopShard) estimateGrowth(row *command.Command, db int, args [][]byte, p *script.Program) int64 {
+func (ls *loopShard) estimateGrowth(w *write) (total int64) {
+	if w.exec == nil {
+		return ls.commandGrowth(w.row, w.db, w.args, w.program)
+	}
+	for i := range w.exec.steps {
+		q := &w.exec.steps[i]
+		total = min(total+ls.commandGrowth(q.entry.Row, q.db, q.args, nil), command.UnknownGrowth)
+	}
+	return total
+}
+
+// commandGrowth is estimateGrowth for one command.
+func (ls *loopShard) commandGrowth(row *command.Command, db int, args [][]byte, p *script.Program) int64 {
 	switch row.Grows {
 	case command.GrowsByArgs:
 		return 0
@@ -48,17 +60,6 @@ func hashOf(p *script.Program) string {
 	return p.Hash
 }
 
-// estimateGrowth returns the estimated growth of all queued commands, in bytes.
-func (m *transaction) estimateGrowth(ls *loopShard, db int) (total int64) {
-	if m.flags&command.Write == 0 {
-		return 0
-	}
-	for _, q := range m.queue {
-		total = min(total+ls.estimateGrowth(q.entry.Row, db, q.args, nil), command.UnknownGrowth)
-	}
-	return total
-}
-
 // admitGrowth reports whether a command that may add n bytes can join the unfinished batches. The first growing command
 // is always admitted. After a refusal, all growing commands are refused until a batch completes.
 func (ls *loopShard) admitGrowth(n int64) bool {
@@ -71,33 +72,20 @@ func (ls *loopShard) admitGrowth(n int64) bool {
 	return !ls.growthStalled
 }
 
-// reserveGrowth accounts n bytes of growth for the call last added, and arranges to measure it if it is a script.
-func (b *batch) reserveGrowth(n int64, row *command.Command, p *script.Program) {
-	b.reservedGrowth += n
-	b.owner.reservedGrowth += n
-	if row.Grows == command.GrowsByScript {
-		b.scriptGrowths = append(b.scriptGrowths, scriptGrowth{script: hashOf(p)})
-		b.pending[len(b.pending)-1].growthIndex = int32(len(b.scriptGrowths))
-	}
-}
-
-// measureScriptGrowth samples the live memory before or after call i, if that call is a script.
-func (b *batch) measureScriptGrowth(i int, after bool) {
-	at := b.pending[i].growthIndex
-	if at == 0 {
-		return
-	}
-	s, live := &b.scriptGrowths[at-1], b.owner.shard.Engine.Keys().Live()
+// measureScriptGrowth samples the live memory before or after a script.
+func (b *batch) measureScriptGrowth(n *pendingReply, after bool) {
+	s, live := &b.scriptGrowths[n.growthIndex-1], b.owner.shard.Engine.Keys().Live()
 	if after {
 		live = max(live-s.live, 0)
 	}
 	s.live = live
 }
 
-// releaseGrowth releases the growth reserved by a completed batch and updates the estimates for its scripts.
-func (ls *loopShard) releaseGrowth(b *batch) {
+// releasePermits releases the permits of a completed batch and updates the estimates for its scripts.
+func (ls *loopShard) releasePermits(b *batch) {
 	ls.reservedGrowth -= b.reservedGrowth
-	b.reservedGrowth = 0
+	ls.loop.permits -= b.permits
+	b.reservedGrowth, b.permits = 0, 0
 	grown := ls.loop.growthByScript
 	for _, s := range b.scriptGrowths {
 		if b.err == nil {

@@ -53,15 +53,11 @@ type purgeRun struct {
 func (c Client) Purge(args [][]byte, step PurgeStep) {
 	s := c.s
 	p := &purgeRun{
-		fanOutRun: fanOutRun{host: s.host, routing: s.host.Node.Routing.Load(), row: command.Lookup([]byte("DEL")), db: s.db, importer: s.isImporter()},
+		fanOutRun: fanOutRun{host: s.host, routing: s.host.Node.Routing.Load(), row: command.Lookup([]byte("DEL")), caller: s.caller()},
 		PurgeStep: step, secure: s.conn.Secure(),
 	}
 	p.Prefix = bytes.Clone(step.Prefix)
-	s.replyFromPool(s.host.Workers.proposals, nil, args, func(_ [][]byte, w *resp.Writer) { p.run(w) }, func() {
-		for _, at := range p.wrote {
-			s.lastWrites.record(at)
-		}
-	})
+	s.replyFromPool(s.host.Workers.proposals, nil, args, func(_ [][]byte, w *resp.Writer) { p.run(w) }, &p.wrote)
 }
 
 // run executes the step. While the cursor's slot is migrating, it retries for Host.retryTimeout.
@@ -154,7 +150,8 @@ func (p *purgeRun) purgeRange(sh *node.Shard, w *resp.Writer) (done bool) {
 // collectKeys returns the matching keys and notes from the cursor on, and the cursor up to which the list is complete.
 // That cursor is at most at the start of the slot end. The streams of feeds are omitted, because DEL refuses them.
 func (p *purgeRun) collectKeys(sh *node.Shard, end int) (keys [][]byte, next uint64, err error) {
-	err = sh.Engine.Keys().DetachPast(nil, false, p.db, keyspace.Moment(sh.Group.Now(), p.importer), 0, func(tx *keyspace.Tx) {
+	view := keyspace.DetachOptions{Past: true, DB: p.db, Now: sh.Group.Now(), Importer: p.importer}
+	_, err = sh.Engine.Keys().DetachWith(view, func(tx *keyspace.Tx) {
 		size := 0
 		visit := func(key []byte) {
 			if bytes.HasPrefix(key, p.Prefix) && !tx.Feeds().IsStream(p.db, key) {
@@ -200,7 +197,7 @@ func (p *purgeRun) deleteKeys(sh *node.Shard, keys [][]byte, w *resp.Writer) (de
 			return deleted, false
 		}
 		deleted += integerReply(answer.Writer.Buf)
-		p.wrote = append(p.wrote[:0], logPosition{sh.ID, sh.Engine.AppliedIndex()})
+		p.wrote = append(p.wrote[:0], writtenTo(sh))
 	}
 	return deleted, true
 }

@@ -143,18 +143,18 @@ func (c Client) Route(row *command.Command, args [][]byte) (*node.Shard, error) 
 // Slowly runs do on a worker, where it may block, and sends the reply that it writes. do gets a copy of args and must
 // not use the Client.
 func (c Client) Slowly(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
-	c.s.replyFromWorker(args, do)
+	c.s.replyFromPool(c.s.host.Workers.general, nil, args, do, new([]logPosition))
 }
 
 // Search is Slowly for a query. Queries have workers of their own, so that they cannot delay other commands. A query
 // that still waits for a worker is dropped when the client disconnects.
 func (c Client) Search(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
-	c.s.replyFromPool(c.s.host.Workers.searches, c.Gone(), args, do, func() {})
+	c.s.replyFromPool(c.s.host.Workers.searches, c.Gone(), args, do, new([]logPosition))
 }
 
 // Coordinate is Slowly for a command that waits for log entries or for other nodes.
 func (c Client) Coordinate(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
-	c.s.replyFromPool(c.s.host.Workers.proposals, nil, args, do, func() {})
+	c.s.replyFromPool(c.s.host.Workers.proposals, nil, args, do, new([]logPosition))
 }
 
 // Gone returns a channel that is closed when the client has disconnected.
@@ -166,20 +166,34 @@ func (c Client) Gone() <-chan struct{} {
 }
 
 // Work runs do on a worker and then calls answer on the event loop to write the reply.
-func (c Client) Work(do func(), answer func(w *resp.Writer)) { c.s.runOnWorkerThenReply(do, answer) }
+func (c Client) Work(do func(), answer func(w *resp.Writer)) {
+	c.s.runOnWorker(do, func() { c.s.respondAfterWait(answer) })
+}
 
 // Begin suspends the client until the caller passes the reply to end, from any goroutine. The function then runs on the
 // event loop before the reply is sent. args must stay valid until that time.
 func (c Client) Begin(args [][]byte) (end func(reply *resp.Writer, then func())) {
-	return c.s.beginAsync(args)
+	s, w := c.s, c.s.block(forWork, nil)
+	s.req.args = args
+	return func(reply *resp.Writer, then func()) {
+		s.loop.transport.Post(func() {
+			w.answer(func() {
+				then()
+				s.respond(&s.req, reply, node.Monotonic()-s.req.begun)
+			})
+		})
+	}
 }
 
 // Sleep suspends this client alone for pause and then replies OK.
-func (c Client) Sleep(args [][]byte, pause time.Duration) { c.s.sleep(args, pause) }
+func (c Client) Sleep(args [][]byte, pause time.Duration) {
+	c.s.req.args = resp.CloneArgs(args)
+	c.s.blockUntil(forSleep, nil, time.Now().Add(pause))
+}
 
 // Wrote counts all entries that sh has applied so far as writes of the client, so that a later WAIT covers them.
 func (c Client) Wrote(sh *node.Shard) {
-	c.s.lastWrites.record(logPosition{sh.ID, sh.Engine.AppliedIndex()})
+	c.s.lastWrites.record(writtenTo(sh))
 }
 
 // Has reports whether the client with the given ID belongs to the loop.

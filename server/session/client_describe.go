@@ -31,8 +31,8 @@ func (m sessionMemory) total() int {
 // memory returns the sizes of the session's buffers. It must run on the session's loop.
 func (s *session) memory() sessionMemory {
 	m := sessionMemory{unparsed: s.conn.Parser.Buffered(), replies: s.conn.OutputBuffered() + s.heldBytes + s.delayedBytes}
-	for _, args := range s.pendingCommands {
-		for _, a := range args {
+	for _, r := range s.pendingCommands {
+		for _, a := range r.args {
 			m.waiting += len(a)
 		}
 	}

@@ -72,24 +72,21 @@ func (c Client) DiscardFieldsets() int {
 	return n
 }
 
-// expandFieldset rewrites HIMPORT SET as the equivalent HIMPORT PAIRS. If the fieldset is unknown or does not match the
-// values, it replies with an error and returns nil.
-func (s *session) expandFieldset(e *Entry, args [][]byte) (*Entry, [][]byte) {
+// expandFieldset returns the HIMPORT PAIRS that is equivalent to a HIMPORT SET, or an error text.
+func (s *session) expandFieldset(args [][]byte) (pairs [][]byte, errText string) {
 	var fields [][]byte
 	if s.fieldsets != nil {
 		fields = s.fieldsets.byName[string(args[3])]
 	}
 	switch values := args[4:]; {
 	case fields == nil:
-		s.reject(e, command.NoFieldset)
-		return nil, nil
+		return nil, command.NoFieldset
 	case len(fields) != len(values):
-		s.reject(e, "ERR the number of values does not match the fieldset's fields")
-		return nil, nil
+		return nil, "ERR the number of values does not match the fieldset's fields"
 	}
-	out := append(make([][]byte, 0, 3+2*len(fields)), args[0], []byte("PAIRS"), args[2])
+	pairs = append(make([][]byte, 0, 3+2*len(fields)), args[0], []byte("PAIRS"), args[2])
 	for i, f := range fields {
-		out = append(out, f, args[4+i])
+		pairs = append(pairs, f, args[4+i])
 	}
-	return e.pairsEntry, out
+	return pairs, ""
 }

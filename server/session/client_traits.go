@@ -13,21 +13,17 @@ type Traits struct {
 
 	connectedAt time.Time
 	lastCommand *Entry
-	// CLIENT REPLY state. replySkip is set while CLIENT REPLY SKIP runs, and becomes skipNext for the following
-	// command.
-	replyOff, replySkip, skipNext bool
+	// CLIENT REPLY state. silent applies to the server command whose handler is running, and skipNext to the next request.
+	replyOff, silent, skipNext bool
 }
 
 // WantReplies implements CLIENT REPLY ON and OFF. It applies from the current command on.
 func (t *Traits) WantReplies(on bool) {
-	t.replyOff = !on
-	if on {
-		t.replySkip, t.skipNext = false, false
-	}
+	t.replyOff, t.silent, t.skipNext = !on, !on, false
 }
 
 // SkipReply implements CLIENT REPLY SKIP: it suppresses the reply to the next command.
-func (t *Traits) SkipReply() { t.replySkip = !t.replyOff }
+func (t *Traits) SkipReply() { t.skipNext = !t.replyOff }
 
 // FileWishes holds the REPLCONF options that affect the RDB transfer of SYNC and PSYNC.
 type FileWishes struct {
@@ -36,4 +32,10 @@ type FileWishes struct {
 	Functions bool // "rdb-filter-only functions": the file has no keys
 
 	Port int // "listening-port" of a Redis replica
+}
+
+// isImporter reports whether the client is an importer, for which keys never expire (keyspace.Tx.SetImporter). That
+// requires CLIENT IMPORT-SOURCE and import-mode. For a forwarded client, the forwarding node has checked import-mode.
+func (s *session) isImporter() bool {
+	return s.client.ImportSource && (s.origin != nil || s.host.Config.Load().ImportMode)
 }

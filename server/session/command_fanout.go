@@ -2,7 +2,6 @@ package session
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -16,6 +15,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -26,13 +26,11 @@ import (
 
 // fanOutRun is one execution of a command across shards.
 type fanOutRun struct {
+	caller
 	host     *Host
 	routing  *node.Routing
 	row      *command.Command
-	name     []byte // the command's name in the log
-	db       int
-	resp3    bool
-	importer bool          // the client is an importer
+	name     []byte        // the command's name in the log
 	replicas []*node.Shard // the follower replicas to read; nil selects the shards that this node leads
 	empty    bool          // this node has no shards
 	// the log positions of the writes, for WAIT
@@ -56,28 +54,22 @@ var fanOuts = map[string]func(f *fanOutRun, args [][]byte, w *resp.Writer){
 	"FUNCTION|RESTORE": (*fanOutRun).writeLibraries,
 }
 
-// fanOut starts a worker that runs a command across shards. It returns false if the command must wait for unfinished
-// calls.
-func (s *session) fanOut(e *Entry, args [][]byte) bool {
+// fanOut starts a worker that runs a request across shards.
+func (s *session) fanOut(r *request) step {
 	if s.unfinished() > 0 {
-		return false
+		return retry
 	}
 	s.loop.endRead()
-	s.loop.stats[e.ID].Calls++
-	f := &fanOutRun{host: s.host, routing: s.host.Node.Routing.Load(), row: e.Row, name: s.host.Table.logName(e), db: s.db, resp3: s.resp3, importer: s.isImporter()}
-	readOnly := s.readOnly
-	s.replyFromWorkerThen(args, func(args [][]byte, w *resp.Writer) {
+	e, readOnly := r.entry, s.readOnly
+	f := &fanOutRun{caller: r.caller, host: s.host, routing: s.host.Node.Routing.Load(), row: e.Row, name: s.host.Table.logName(e)}
+	s.replyFromPool(s.host.Workers.general, nil, r.args, func(args [][]byte, w *resp.Writer) {
 		if why := f.selectShards(readOnly); why != "" {
 			w.Error(why)
 			return
 		}
 		e.fanOut(f, args, w)
-	}, func() {
-		for _, at := range f.wrote {
-			s.lastWrites.record(at)
-		}
-	})
-	return true
+	}, &f.wrote)
+	return inFlight
 }
 
 // shardSnapshot lists the shards that a command covers, with their slot tables at one point in time.
@@ -163,15 +155,13 @@ func (f *fanOutRun) readShard(sh *node.Shard, args [][]byte, w *resp.Writer) []b
 
 // readShardInto is like readShard, but writes the shard's reply to part and reports whether the command succeeded.
 func (f *fanOutRun) readShardInto(part *resp.Writer, sh *node.Shard, args [][]byte, w *resp.Writer) bool {
-	now, err := keyspace.Moment(sh.Group.Now(), f.importer), error(nil)
-	if f.replicas != nil {
-		err = sh.Engine.DetachedPast(f.row, f.db, args, now, sh.Node.Random(), part)
-	} else {
-		if f.leaderLost = !sh.WaitProven(); f.leaderLost {
-			w.Error(NoLeader.Error())
-			return false
-		}
-		_, err = sh.Engine.Detached(f.row, f.db, args, now, sh.Node.Random(), part)
+	err := node.ErrShardGone
+	if f.replicas != nil || sh.WaitProven() {
+		_, err = sh.Internal().Read(f.engineCall(f.row, args), engine.ReadOptions{Past: f.replicas != nil}, part)
+	}
+	if f.leaderLost = err == node.ErrShardGone; f.leaderLost {
+		w.Error(NoLeader.Error())
+		return false
 	}
 	if err != nil {
 		w.Error(f.host.readFailure(f.row.Name, fmt.Errorf("shard %d: %w", sh.ID, err)))
@@ -558,7 +548,7 @@ func (f *fanOutRun) writeShards(h shardSnapshot, args [][]byte, done *bool, w *r
 		ok = err == nil && answer.Writer.Errors() == 0
 		switch {
 		case ok:
-			f.wrote = append(f.wrote, logPosition{sh.ID, sh.Engine.AppliedIndex()})
+			f.wrote = append(f.wrote, writtenTo(sh))
 			w.Buf, *done = append(w.Buf[:0], answer.Writer.Buf...), true
 		case *done:
 			w.Buf = w.Buf[:0]
@@ -578,27 +568,27 @@ func writeEncodedError(w *resp.Writer, reply []byte) {
 	w.Error(strings.TrimSuffix(string(reply[1:]), "\r\n"))
 }
 
-// writeShard proposes the command to one shard and waits for the result. A shard refuses it while a slot is frozen, so
-// writeShard retries until Host.retryTimeout has passed and then returns a TRYAGAIN reply.
+// writeShard proposes the command to one shard and waits for the result, and first for the end of a pause. A shard refuses it
+// while a slot is frozen, so writeShard retries until Host.retryTimeout has passed and then returns a TRYAGAIN reply.
 func (f *fanOutRun) writeShard(sh *node.Shard, args [][]byte) (SingleReply, error) {
 	for until := time.Now().Add(f.host.retryTimeout); ; time.Sleep(minPollInterval) {
 		answer := SingleReply{&resp.Writer{RESP3: f.resp3}}
-		b := &engine.Batch{Replies: answer}
-		b.AddWrite(f.row, f.db, args)
-		places, _ := f.row.KeyPositions(args, nil) // with invalid arguments the write changes nothing
-		waits := sh.Leases.VoidBy(f.row, f.db, args, places)
-		err := sh.ProposeAndWait(context.Background(), b)
-		if waits {
-			sh.Leases.WakeVoided()
-		}
-		_, refused := b.Refused(0)
-		if err != nil || !refused {
-			return answer, err
-		}
-		if time.Now().After(until) {
-			answer.Writer.Buf = answer.Writer.Buf[:0]
-			answer.Writer.Error(TryAgain.Error())
+		switch err := f.host.proposeOnWorker(sh, &f.caller, f.row, args, answer).(type) {
+		case DenialText:
+			answer.Writer.Error(err.Error())
 			return answer, nil
+		case engine.Refusal:
+			if dropReply(answer.Writer); time.Now().After(until) {
+				answer.Writer.Error(TryAgain.Error())
+				return answer, nil
+			}
+		default:
+			if err != errMustWait {
+				return answer, err
+			}
+			if f.host.Workers.Ending() || sh.Ctx.Err() != nil {
+				return answer, raftfsm.ErrNotLeader
+			}
 		}
 	}
 }

@@ -43,7 +43,7 @@ func (f *fanOutRun) writeLibraries(args [][]byte, w *resp.Writer) {
 			case answer.Writer.Errors() > 0:
 				refusal = answer.Writer.Buf
 			default:
-				f.wrote = append(f.wrote, logPosition{sh.ID, sh.Engine.AppliedIndex()})
+				f.wrote = append(f.wrote, writtenTo(sh))
 				done = answer.Writer.Buf
 			}
 			return true

@@ -1,8 +1,6 @@
 package session
 
 import (
-	"slices"
-
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -21,16 +19,16 @@ func (s *session) processInput() {
 			return
 		}
 		if len(s.pendingCommands) > 0 {
-			args := s.pendingCommands[0]
+			if next := s.pendingCommands[0]; next != &s.req {
+				*s.nextRequest() = *next
+			}
 			if s.pendingCommands = s.pendingCommands[1:]; len(s.pendingCommands) == 0 {
 				s.pendingCommands = nil
 			}
-			if !s.runCommand(s.findCommand(args[0]), args) {
-				s.pendingCommands = slices.Insert(s.pendingCommands, 0, args)
+			if s.attempt() == retry {
 				s.lookAhead()
 				return
 			}
-			s.expiryApplied = false // it applied only to the read that waited
 			continue
 		}
 		run := s.loop.parsed[:0]
@@ -56,24 +54,42 @@ func (s *session) processInput() {
 		if len(run) > 1 {
 			s.prefetchKeys(run)
 		}
-		for i := range run {
-			c := &run[i]
-			if s.conn.Closing() {
-				return
-			}
-			s.loop.current = c
-			done := !s.mustWait() && s.runCommand(c.entry, c.args)
-			s.loop.current = nil // the parser will reuse the memory of its arguments
-			c.routing, c.shard = nil, nil
-			if !done {
-				for _, c := range run[i:] {
-					s.pendingCommands = append(s.pendingCommands, resp.CloneArgs(c.args)) // the parser's memory is valid only until Data returns
-				}
-				s.lookAhead()
-				return
-			}
+		if !s.runGroup(run) {
+			s.lookAhead()
+			return
 		}
 	}
+}
+
+// runGroup attempts commands that were parsed together. If one must wait, it postpones the rest and returns false.
+func (s *session) runGroup(run []parsedCommand) bool {
+	for i := range run {
+		c, rest := &run[i], run[i:]
+		if s.conn.Closing() {
+			break
+		}
+		if i == 0 || !s.mustWait() {
+			r := s.nextRequest()
+			*r = request{}
+			r.entry, r.args, s.loop.current = c.entry, c.args, c
+			st := s.attempt()
+			s.loop.current = nil // the parser will reuse the memory of its arguments
+			c.routing, c.shard = nil, nil
+			if rest = rest[1:]; st != retry {
+				continue
+			}
+		}
+		for _, c := range rest {
+			s.postpone(c.entry, c.args)
+		}
+		return false
+	}
+	return true
+}
+
+// postpone appends a command to those that have not run yet. The parser's memory is valid only until Data returns.
+func (s *session) postpone(e *Entry, args [][]byte) {
+	s.pendingCommands = append(s.pendingCommands, &request{call: call{entry: e}, args: resp.CloneArgs(args), ownsArgs: true})
 }
 
 // findCommand returns the command with the name that the client sent, or nil.
@@ -148,15 +164,4 @@ func (s *session) routeQuickRead(c *parsedCommand) *loopShard {
 		c.routing, c.shard, c.slot = r, ls, slot
 	}
 	return ls
-}
-
-// requeue puts a command that had already started at the front of the session's input, to be run again.
-func (s *session) requeue(args [][]byte) {
-	s.pendingCommands = slices.Insert(s.pendingCommands, 0, args)
-	if t := s.tracking; t != nil {
-		t.caching = t.caching || t.lastCaching
-	}
-	if s.host.monitors.any() {
-		s.shownArgs = args
-	}
 }

@@ -31,7 +31,7 @@ func (s *session) route(row *command.Command, args [][]byte) (ls *loopShard, slo
 	}
 	at, _ := s.loop.keyIndexes.lookup(row, args)
 	if len(at) == 0 && row.Flags&command.RunsScript != 0 && s.multi == nil {
-		return s.shardForScripts(r, s.scriptRoute, row.IsRead() && s.readOnly)
+		return s.shardForScripts(r, s.req.scriptRoute, row.IsRead() && s.readOnly)
 	}
 	if len(at) == 0 {
 		return s.anyShard(r, row.IsRead() && s.readOnly)
@@ -100,32 +100,21 @@ func (s *session) notLeaderError(slot int) error {
 	return redirection(r, &r.Owners[r.Slots[slot]], slot, s.conn.Secure())
 }
 
-// redirect replies with the routing error why to a command on slot, or noSlot, and returns true. For EXEC it also
-// discards the transaction. There are two exceptions if why is NoLeader: a forwarded client gets notLeaderReply, and if
-// the shard is only temporarily leaderless, redirect blocks the session and returns false, so that the command is
-// retried.
-func (s *session) redirect(e *Entry, slot int, why error) bool {
+// redirect rejects a request with the routing error why. There are two exceptions if why is NoLeader: a forwarded client gets
+// notLeaderReply, and the request waits if its shard is only temporarily leaderless.
+func (s *session) redirect(r *request, why error) step {
 	if s.origin != nil && why == NoLeader {
-		return s.refuseForwarded()
+		return s.refuseForwarded(r)
 	}
-	if s.awaitLeader(slot, why) {
-		return false
+	if s.awaitLeader(r.slot, why) {
+		return retry
 	}
 	if isMoved(why) {
-		r := s.host.Node.Routing.Load()
-		s.loop.leaderFound(r.Owners[r.Slots[slot]].Shard)
+		routing := s.host.Node.Routing.Load()
+		s.loop.leaderFound(routing.Owners[routing.Slots[r.slot]].Shard)
 	}
-	if e.Row.Name != execName {
-		return s.reject(e, why.Error())
-	}
-	s.loop.stats[e.ID].Rejected++
-	s.rejected = true
-	s.discardTransaction()
-	w := s.writer()
-	w.Error(why.Error())
-	s.host.Errors.count(w.ErrorCode())
-	s.sendReply(w)
-	return true
+	s.markRefused(r)
+	return s.fail(r, why.Error())
 }
 
 // routingError returns the error reply for all data commands if the node's directives keep it from serving any key, or "".

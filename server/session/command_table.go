@@ -30,9 +30,8 @@ type Row struct {
 	Publishes bool
 	// Channels, if set, returns the command's shard channels. In cluster mode their slot determines which node runs it.
 	Channels func(args [][]byte) [][]byte
-	// handle, if set, is called instead of Run. It sends the reply itself, and returns false if the command must be
-	// retried later.
-	handle func(s *session, e *Entry, args [][]byte) bool
+	// handle, if set, is called instead of Run. It chooses the executor itself.
+	handle func(s *session, r *request) step
 	// Secret, if set, returns a predicate for the argument indexes that SLOWLOG and MONITOR redact.
 	Secret func(args [][]byte) func(i int) bool
 	// Denied, if set, returns an error text if the configuration forbids the command to the client, or "". MULTI does
@@ -75,6 +74,8 @@ type Entry struct {
 	differsInCluster bool
 	// namesDatabases is set if the arguments can contain database indexes.
 	namesDatabases bool
+	// rewritable is set if session.rewrite may change the command.
+	rewritable bool
 	// quickRead marks a read that the loop normally answers immediately.
 	quickRead bool
 	// pairsEntry is set for HIMPORT SET, and is the command that replaces it; see client_fieldsets.go.
@@ -121,6 +122,7 @@ func NewTable(renames func(name string) (string, bool), thresholds func() comman
 		t.Names = append(t.Names, name)
 		t.byRow[e.Row] = e
 		e.namesDatabases = e.Row.NamesDatabases()
+		e.rewritable = e.namesDatabases || e.Row.Builds || name == "himport|set"
 		e.channels = channelArgsByCommand[e.Row.Name]
 		e.access, e.oneKey = e.Row.OneKey()
 		if e.Own == nil {

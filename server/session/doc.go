@@ -5,20 +5,28 @@
 // # Terms
 //
 //   - A data command is in the engine's table and runs against a shard. A server command (Row) runs on the event loop.
-//   - A call is a command that was added to a batch or forwarded to the leader. It is unfinished until its reply has
+//   - A call is a request that was added to a batch or forwarded to the leader. It is unfinished until its reply has
 //     returned.
 //   - A forwarded client is connected to another node, which sends its commands to this one.
 //   - A key is due if its TTL has passed but the log has not deleted it yet.
 //
-// Most functions that handle a command return a bool. True means that the command was consumed: it was answered, queued
-// or started. False means that it must be retried: the session keeps it, and runs it again when the wait or the
-// unfinished calls have ended.
+// # The path of a request
+//
+// Every command is a request (request.go), and passes the same four stages. A rule for all commands belongs in one of them:
+//
+//	start.go    once           quota, argument rewriting, CLIENT REPLY; call count, MONITOR, audit log
+//	gate.go     each attempt   permissions, pause, route, slot; leadership for reads; checkWrite for all writes
+//	run*.go     one executor   the loop, a worker, a batch, or the leader (forward.go)
+//	finish.go   once           reply, errors, duration, slow log, lookups, keymiss events, hot keys, WAIT position
+//
+// A function that handles a request returns a step. After retry, the session keeps the request, and attempts it again when its
+// wait or its unfinished calls have ended. Executors apply no rules of their own.
 //
 // # Files
 //
 //	host, loop*, session*   the state of the process, of an event loop and of a client
 //	client*                 the API for handlers of server commands; per-client settings
-//	command_*               the command table; parsing, admission, routing and dispatch; commands on all shards
+//	command_*               the command table; parsing and routing; commands on all shards
 //	batch*                  the commands of one event loop iteration as one log entry
 //	read*                   reads: leadership confirmation, cold keys, long log entries, reads on replicas
 //	reply_*                 reply order, large replies, output limits

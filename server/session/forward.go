@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/engine/reply"
 )
 
 // Without cluster mode (cluster-enabled no), a follower forwards its clients' commands to the leader. Each session has
@@ -120,37 +119,32 @@ func (s *session) stopForwarding() {
 	delete(s.loop.forwarded, s)
 }
 
-// forward sends a command to the leader. It returns false if the command must wait for unfinished calls.
-func (s *session) forward(e *Entry, args [][]byte) bool {
-	ordinary := e.Own == nil || e.Own.Publishes
-	if !ordinary && s.unfinished() > 0 {
-		return false
+// forward sends a request to the leader.
+func (s *session) forward(r *request) step {
+	e := r.entry
+	if e.Own != nil && !e.Own.Publishes && s.unfinished() > 0 {
+		return retry
 	}
-	watch := e.Row.Name == "WATCH"
+	watch := e.Row.Name == watchName
 	if watch && s.watchLost { // EXEC will abort in any case
-		w := s.writer()
-		w.Simple(reply.OK)
-		s.sendReply(w)
-		return true
+		return s.runHandler(r)
 	}
-	c := &forwardedCall{entry: e, write: hasSideEffects(e), watch: watch}
-	c.request = appendCommand(nil, s.host.Table.withOriginalName(e, args))
-	c.scripts.record(s, e, args)
-	s.upstream.addTracked(c)
-	return true
+	c := &forwardedCall{write: hasSideEffects(e), watch: watch}
+	c.request = appendCommand(nil, s.host.Table.withOriginalName(e, r.args))
+	c.scripts.record(s, e, r.args)
+	return s.upstream.add(r, c)
 }
 
-// forwardExec sends a whole transaction to the leader. It returns false if EXEC must wait for unfinished calls. Server
-// commands that the leader need not answer run locally after the other replies have arrived. SELECT and HELLO run on
-// both nodes, since they affect the commands after them.
-func (s *session) forwardExec(e *Entry) bool {
+// forwardExec sends a whole transaction to the leader. Server commands that the leader need not answer run locally after the
+// other replies have arrived. SELECT and HELLO run on both nodes, since they affect the commands after them.
+func (s *session) forwardExec(r *request) step {
 	m, u := s.multi, s.upstream
 	watched := u.watches()
 	if s.unfinished() > 0 && (m.hasServer || watched) {
-		return false
+		return retry
 	}
-	x := s.newExecution(e)
-	c := &forwardedCall{entry: e, write: m.flags&(command.Write|command.MayReplicate) != 0, watched: watched}
+	x := s.newExecution(r, nil)
+	c := &forwardedCall{write: m.flags&(command.Write|command.MayReplicate) != 0, watched: watched}
 	c.request = appendCommand(nil, [][]byte{[]byte("MULTI")})
 	c.skippedReplies = 1
 	for i := range x.steps {
@@ -167,13 +161,10 @@ func (s *session) forwardExec(e *Entry) bool {
 	}
 	c.request = appendCommand(c.request, [][]byte{[]byte(execName)})
 	if m.hasServer {
-		c.exec = x
 		s.block(forWork, nil)
 	}
-	s.multi = nil
-	u.watchesKeys = false
-	u.addTracked(c)
-	return true
+	r.exec, s.multi, u.watchesKeys = x, nil, false
+	return u.add(r, c)
 }
 
 // hasSideEffects reports whether a command may write, publish or advance a cursor, so that it must not be repeated.

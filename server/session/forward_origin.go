@@ -6,7 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/resp"
 )
 
 // remoteClient describes the client of another node whose commands a session runs. That node has authenticated the
@@ -36,33 +36,18 @@ func (s *session) closeBlocked() {
 	s.conn.CloseAfterFlush()
 }
 
-// handlePeerCommand runs OriginCommand or pubsub.HearCommand, and reports whether it consumed the command. It
-// disconnects a peer that sends one of them malformed, or any other command before them.
-func (s *session) handlePeerCommand(args [][]byte) bool {
-	o := s.origin
-	if string(args[0]) == pubsub.HearCommand {
-		s.serveRelaySubscription(args)
-		return true
-	}
-	if string(args[0]) != OriginCommand {
-		if !o.introduced {
-			s.conn.Close()
-			return true
-		}
-		return false
-	}
+// acceptIntroduction runs OriginCommand. It disconnects a peer that sends a malformed one.
+func (s *session) acceptIntroduction(args [][]byte, w *resp.Writer) {
 	x, ok := parseIntroduction(args)
 	if !ok {
 		s.conn.Close()
-		return true
+		return
 	}
+	o := s.origin
 	o.addr, o.introduced, o.user, o.limits = x.addr, true, x.user, x.limits
 	s.client.Name, s.client.NoTouch, s.client.ImportSource = x.name, x.noTouch, x.importer
 	s.db, s.resp3 = x.db, x.resp3
-	w := s.writer()
 	w.Simple(reply.OK)
-	s.sendReply(w)
-	return true
 }
 
 // mustRefuseForwarded reports whether e is a forwarded command that needs the leader, and either this node is not the
@@ -85,15 +70,14 @@ func (s *session) refuseOnError(err error) bool {
 	return true
 }
 
-// refuseForwarded sends notLeaderReply for a forwarded command that was not run, and discards any open transaction. It
-// always returns true.
-func (s *session) refuseForwarded() bool {
-	s.origin.refused, s.rejected = true, true
+// refuseForwarded sends notLeaderReply for a forwarded command that was not run, and discards any open transaction.
+func (s *session) refuseForwarded(r *request) step {
+	s.origin.refused, r.exec = true, nil
+	s.markRefused(r)
 	s.discardTransaction()
 	w := s.writer()
 	w.Buf = append(w.Buf, notLeaderReply...)
-	s.sendReply(w)
-	return true
+	return s.respond(r, w, untimed)
 }
 
 // ServeForwarded serves the forwarded sessions of other nodes. ln must return only connections of authenticated nodes.

@@ -38,38 +38,23 @@ type upstream struct {
 	partial        bool             // a part of the first call's reply has been sent to the client
 	readPaused     bool             // the link's reader waits because the client reads slowly
 
-	state         clientState     // as last sent to the leader's session
+	state         caller          // as last sent to the leader's session; zero if that is unknown
 	era           int64           // the Scripts.era of this link
 	loadedScripts map[string]bool // hashes of the scripts that loadScripts sent on this link
 	watchesKeys   bool            // the leader's session watches keys
 }
 
-// clientState is the client's state that the leader's session needs in order to run a command.
-type clientState struct {
-	db      int
-	resp3   bool
-	noTouch bool
-	user    *acl.User
-	// distinguishes a real state from the zero value
-	known bool
-
-	importer bool
-}
-
 // forwardedCall is a command, or a whole transaction, that is forwarded to the leader.
 type forwardedCall struct {
-	entry          *Entry
+	call           // exec is set only if some steps of the transaction run locally
 	request        []byte
-	state          clientState
 	status         callStatus
-	skippedReplies int        // replies to discard before the call's own
-	write          bool       // it has side effects
-	watch          bool       // WATCH
-	watched        bool       // EXEC with watched keys
-	silent         bool       // the reply is suppressed by CLIENT REPLY
-	hidden         bool       // an internal call, whose reply the client does not get
-	exec           *execution // the transaction, if some of its steps run locally
-	parts          []int      // indexes of the transaction's steps that were sent
+	skippedReplies int   // replies to discard before the call's own
+	write          bool  // it has side effects
+	watch          bool  // WATCH
+	watched        bool  // EXEC with watched keys
+	hidden         bool  // an internal call, whose reply the client does not get
+	parts          []int // indexes of the transaction's steps that were sent
 	scripts        forwardedScripts
 	reportsReads   bool         // the leader must collect the keys that the call's scripts read
 	onReply        func([]byte) // receives the reply of a hidden call; may be nil
@@ -131,21 +116,9 @@ func (u *upstream) watches() bool {
 	return u != nil && (u.watchesKeys || u.pendingWatches > 0)
 }
 
-// add forwards a client's command and counts it as an unfinished call of the session.
-func (u *upstream) add(c *forwardedCall) {
-	s := u.session
-	s.loop.endRead()
-	s.loop.stats[c.entry.ID].Calls++
-	c.silent = s.repliesSuppressed()
-	s.client.skipNext = false
-	s.issued++
-	u.enqueue(c)
-}
-
-// enqueue appends a call with the client's current state, and sends it if the link is ready.
+// enqueue appends a call, and sends it if the link is ready.
 func (u *upstream) enqueue(c *forwardedCall) {
 	s := u.session
-	c.state = clientState{db: s.db, resp3: s.resp3, noTouch: s.client.NoTouch, user: s.account.User(), known: true, importer: s.isImporter()}
 	u.calls = append(u.calls, c)
 	u.bytes += len(c.request)
 	if c.watch {
@@ -168,7 +141,7 @@ func (u *upstream) unwatch() {
 	for _, c := range u.calls {
 		c.watch = false
 	}
-	u.enqueue(&forwardedCall{request: appendCommand(nil, [][]byte{[]byte("UNWATCH")}), hidden: true})
+	u.enqueue(&forwardedCall{call: call{caller: u.session.caller()}, request: appendCommand(nil, [][]byte{[]byte("UNWATCH")}), hidden: true})
 }
 
 // advanceAll opens a link if one is needed, sends the calls that can be sent, and fails those that have waited too
@@ -192,10 +165,10 @@ func (u *upstream) advanceCall(c *forwardedCall, now time.Time) {
 	switch {
 	case c.status != callUnsent:
 	case u.session.host.Node.RoutingFault() != "":
-		c.decide([]byte("-" + u.session.host.routingError() + "\r\n"))
+		c.decide(encodeError(u.session.host.routingError()))
 	case u.connected && !u.refused && !u.halfClosed && u.wrongLeaderSince.IsZero():
 		if why := u.recheckPermissions(c); why != "" {
-			c.decide([]byte("-" + why + "\r\n"))
+			c.decide(encodeError(why))
 			return
 		}
 		u.send(c)
@@ -215,13 +188,13 @@ func (u *upstream) advanceCall(c *forwardedCall, now time.Time) {
 func (u *upstream) recheckPermissions(c *forwardedCall) string {
 	now := u.session.account.User()
 	// the last case: the client has switched users since
-	if c.hidden || c.state.user == now || c.state.user == nil || c.state.user.Name != now.Name {
+	if c.hidden || c.user == now || c.user.Name != now.Name {
 		return ""
 	}
-	if c.state.user = now; c.exec != nil {
+	if c.user = now; c.exec != nil {
 		return ""
 	}
-	return u.session.checkPermissions(now, c.state.db, c.entry, c.args())
+	return u.session.checkPermissions(now, c.db, c.entry, c.args())
 }
 
 // hasUnsent reports whether a call is waiting to be sent.
@@ -271,16 +244,16 @@ func (u *upstream) handleLinkEvent(k *uplink, fn func()) {
 
 // onConnected sends the waiting calls on a link that has just connected.
 func (u *upstream) onConnected() {
-	u.connected, u.state, u.linkPoll.until = true, clientState{}, time.Time{}
+	u.connected, u.state, u.linkPoll.until = true, caller{}, time.Time{}
 	u.advanceAll()
 }
 
 // send appends a call to the output, preceded by the client state and the scripts that the leader's session lacks.
 func (u *upstream) send(c *forwardedCall) {
 	c.status, c.until = callSent, time.Time{}
-	if u.state != c.state {
-		u.state = c.state
-		u.out = appendCommand(u.out, u.session.introduce(c.state))
+	if u.state != c.caller {
+		u.state = c.caller
+		u.out = appendCommand(u.out, u.session.introduce(c.caller))
 		c.skippedReplies++
 	}
 	u.loadScripts(c)
@@ -295,12 +268,12 @@ func (u *upstream) send(c *forwardedCall) {
 		u.out = append(u.out, c.request...)
 	}
 	if c.exec != nil {
-		u.state = clientState{} // the transaction may change the state of the leader's session
+		u.state = caller{} // the transaction may change the state of the leader's session
 	}
 }
 
 // introduce returns the OriginCommand that describes the client in state st.
-func (s *session) introduce(st clientState) [][]byte {
+func (s *session) introduce(st caller) [][]byte {
 	x := introduction{addr: s.clientAddr(), name: s.client.Name, db: st.db, resp3: st.resp3, noTouch: st.noTouch, limits: s.host.Table.ScriptLimits(st.user), importer: st.importer}
 	if st.user.Name != acl.DefaultName {
 		x.user = st.user.Name
@@ -386,7 +359,7 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 		return
 	}
 	reply := encoded(b)
-	whole := c.exec != nil || c.onReply != nil || c.reply != nil || b[0] == notLeaderReply[0] && !u.partial
+	whole := c.exec != nil || c.onReply != nil || c.reply != nil || (b[0] == notLeaderReply[0] || b[0] == '-') && !u.partial
 	if whole {
 		if c.reply == nil {
 			c.reply = u.session.host.newWriter(false)
@@ -418,6 +391,7 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 	}
 	u.session.host.Scripts.markLoaded(c.scripts.loaded, u.era)
 	u.answerDecided()
+	isTail := u.partial
 	u.partial = !last
 	if c.watch && last && string(reply.Prefix(1)) == "+" {
 		u.watchesKeys = true
@@ -428,8 +402,10 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 			u.session.conn.Write(b)
 			u.session.checkOutput()
 		}
+	case isTail:
+		u.answer(u.popCall(), outcome{result: result{took: untimed}, reply: reply})
 	default:
-		u.answer(u.popCall(), reply)
+		u.answer(u.popCall(), outcomeOf(reply))
 	}
 }
 
@@ -440,13 +416,13 @@ func (c *forwardedCall) decide(reply []byte) { c.status, c.decidedReply = callDe
 func (u *upstream) answerDecided() {
 	for len(u.calls) > 0 && u.calls[0].status == callDecided {
 		c := u.popCall()
-		u.answer(c, encoded(c.decidedReply))
+		u.answer(c, outcomeOf(encoded(c.decidedReply)))
 	}
 }
 
 // answer completes a call that popCall has removed, and sends its reply, or the rest of it, to the client.
-func (u *upstream) answer(c *forwardedCall, reply resp.Reply) {
-	s := u.session
+func (u *upstream) answer(c *forwardedCall, o outcome) {
+	s, reply := u.session, o.reply
 	if u.bytes -= len(c.request); len(u.calls) == 0 {
 		u.calls = nil
 	}
@@ -459,20 +435,13 @@ func (u *upstream) answer(c *forwardedCall, reply resp.Reply) {
 	if c.hidden || s.closed {
 		return
 	}
-	if string(reply.Prefix(1)) == "-" {
-		s.loop.stats[c.entry.ID].Failed++
-	}
 	if c.exec != nil {
-		s.unblock()
-		if s.splitReply(c, reply) {
-			s.completeCall(s.finished, noSlot, resp.Reply{})
-			return
+		if s.unblock(); s.splitReply(c, reply) {
+			o.reply = resp.Reply{}
 		}
+		c.exec = nil // the leader has recorded the data commands
 	}
-	if c.silent {
-		reply = resp.Reply{}
-	}
-	s.completeCall(s.finished, noSlot, reply)
+	s.finish(&c.call, &o)
 }
 
 // splitReply prepares the leader's EXEC reply to be interleaved with the steps that run locally. It returns false if
@@ -632,7 +601,7 @@ func (u *upstream) linkLost(err error) {
 // repliesBeforeOwn returns the number of replies that precede the call's own. For a transaction, those are the replies
 // to MULTI and to the queued commands.
 func (c *forwardedCall) repliesBeforeOwn() int {
-	if c.entry != nil && c.entry.Row.Name == execName {
+	if c.isExec() {
 		return 1 + len(c.parts)
 	}
 	return 0
@@ -640,7 +609,7 @@ func (c *forwardedCall) repliesBeforeOwn() int {
 
 // timeoutReply returns the encoded timeout reply of a blocking call.
 func (c *forwardedCall) timeoutReply() []byte {
-	w := &resp.Writer{RESP3: c.state.resp3}
+	w := &resp.Writer{RESP3: c.resp3}
 	switch row := c.entry.Row; {
 	case row.Builds:
 		writeBuildTimeout(nil, &buildWait{}, w)
@@ -654,8 +623,8 @@ func (c *forwardedCall) timeoutReply() []byte {
 
 // nullReply returns the encoded null array: the reply of an aborted EXEC, and the timeout reply of most blocking
 // commands.
-func (c *forwardedCall) nullReply() []byte {
-	if c.state.resp3 {
+func (c *caller) nullReply() []byte {
+	if c.resp3 {
 		return []byte("_\r\n")
 	}
 	return []byte("*-1\r\n")
@@ -668,7 +637,7 @@ func (u *upstream) close() {
 		u.link = nil
 	}
 	u.connected, u.refused, u.halfClosed, u.readPaused, u.unblockReply = false, false, false, false, nil
-	u.state, u.wrongLeaderSince, u.silentSince, u.out = clientState{}, time.Time{}, time.Time{}, u.out[:0]
+	u.state, u.wrongLeaderSince, u.silentSince, u.out = caller{}, time.Time{}, time.Time{}, u.out[:0]
 	if u.watchesKeys {
 		u.watchesKeys = false
 		u.session.watchLost = true

@@ -39,6 +39,10 @@ type Host struct {
 	Tokens     *tokens.Verifier // may be nil; set before clients connect
 	Successor  Successor        // may be nil; set before clients connect
 
+	// Trace, if set, receives the executors and the kinds of wait that requests use, so that tests can prove their paths. Only
+	// builds with the tag lockorder call it.
+	Trace func(event string)
+
 	QueryLimitDisconnects  atomic.Int64 // clients closed because of client-query-buffer-limit
 	OutputLimitDisconnects atomic.Int64 // clients closed because they left too many replies unread
 
@@ -56,6 +60,7 @@ type Host struct {
 	expireRow    *command.Command
 	expireEntry  *Entry
 
+	workerWrites     atomic.Int64 // writes that workers are proposing
 	slowScriptsUntil atomic.Int64 // node.Monotonic until which scripts count as slow (loop_latency.go)
 }
 

@@ -39,6 +39,7 @@ type Loop struct {
 type loopBatches struct {
 	shards         []*loopShard // indexed by Shard.Place; entries are created on demand
 	reading        *loopShard   // the shard whose read lock the loop holds, or nil
+	permits        int          // writes that have passed the gate and have not completed
 	freeBatches    []*batch
 	growthByScript map[string]int64 // recent memory growth in bytes by script hash; "" for all functions
 

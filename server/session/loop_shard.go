@@ -23,7 +23,7 @@ type loopShard struct {
 	open           *batch
 	lastProposed   *batch // the most recently proposed batch, until it completes
 	inFlight       int    // batches proposed and not yet completed
-	reservedGrowth int64  // bytes that the open and in-flight batches may add to memory
+	reservedGrowth int64  // bytes that the writes with permits may add to memory
 	growthStalled  bool   // admitGrowth has refused a command since the last batch completed
 	stalled        []wait // sessions that wait for room in a batch
 	lane           lane
@@ -139,14 +139,12 @@ func (ls *loopShard) answerReads(b *batch) bool {
 	if ls.shard.Engine.Keys().InLongEntry() && b.hasForwardedCalls() { // see conflictsWithEntry
 		return false
 	}
-	ls.reader.SetNoTouch(false)
 	for i, c := range b.commands.Calls() {
 		if ls.reader.Conflicts(c.Row, c.DB, c.Args) { // in the log, the batch waits without blocking the loop
 			b.dropReplies()
 			return false
 		}
-		ls.reader.SetImporter(c.Importer)
-		outcome, err := ls.reader.Do(c.Row, c.DB, c.Args, b.Begin(i))
+		outcome, err := ls.read(&c, false, b.Begin(i))
 		if err != nil || outcome != engine.Answered {
 			b.dropReplies()
 			return false
@@ -161,7 +159,7 @@ func (ls *loopShard) answerReads(b *batch) bool {
 // completeBatch distributes the replies of a finished batch, resumes the waiting sessions and recycles the batch.
 func (ls *loopShard) completeBatch(b *batch) {
 	ls.inFlight--
-	ls.releaseGrowth(b)
+	ls.releasePermits(b)
 	if ls.lastProposed == b {
 		ls.lastProposed = nil
 	}
@@ -215,11 +213,11 @@ func ErrorReply(err error) []byte {
 	case errors.Is(err, raftfsm.ErrIndeterminate):
 		return IndeterminateReply
 	case errors.Is(err, raftfsm.ErrNotLeader):
-		return []byte("-" + NoLeader.Error() + "\r\n")
+		return encodeError(NoLeader.Error())
 	case errors.Is(err, raftfsm.ErrTooLarge):
-		return []byte("-" + tooLarge + "\r\n")
+		return encodeError(tooLarge)
 	case errors.Is(err, raftfsm.ErrNoRoom):
-		return []byte("-" + command.Misconf + "\r\n")
+		return encodeError(command.Misconf)
 	case errors.Is(err, raftfsm.ErrClosed):
 		return []byte("-ERR the server is shutting down\r\n")
 	}

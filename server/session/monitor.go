@@ -49,48 +49,18 @@ func (s *session) endMonitor() {
 	}
 }
 
-// runMonitored calls execute and returns its result. It also shows the command to the monitors, and ends the effect of
-// CLIENT CACHING.
-func (s *session) runMonitored(e *Entry, args [][]byte) (done bool) {
-	if s.tracking != nil {
-		defer func() {
-			if done {
-				s.endCaching(e)
-			}
-		}()
-	}
-	// the last case is an internal client of the server
-	if !s.host.monitors.any() || e == nil || s.origin != nil && s.origin.addr == "" {
-		return s.execute(e, args)
-	}
-	called := e
-	if e.Container() && len(args) > 1 {
-		if called = s.host.Table.Sub(e, args[1]); called == nil {
-			return s.execute(e, args) // replies that the subcommand is unknown
-		}
-	}
-	again := len(s.shownArgs) > 0 && &s.shownArgs[0] == &args[0]
-	queued := s.multi != nil && (called.Own == nil || !called.Own.InMulti)
-	words := monitorArgs(called, args) // args may be invalid after execute
-	s.rejected, s.startedExec = false, nil
-	if !s.execute(e, args) {
-		return false
-	}
-	x := s.startedExec
-	s.startedExec = nil
-	switch {
-	case again:
-		s.shownArgs = nil
-	case s.rejected || queued:
+// showRequest emits the MONITOR lines of a request. Those of a transaction in the lane follow when its fate is known.
+func (s *session) showRequest(r *request, e *Entry, args [][]byte) {
+	switch x := r.exec; {
+	case s.origin != nil && s.origin.addr == "": // an internal client of the server
 	case x == nil:
-		s.showToMonitors(s.db, words)
+		s.showToMonitors(s.db, monitorArgs(e, args))
 		s.loop.flushScriptLines()
 	default:
-		if x.monitorArgs = words; !x.usesLane {
+		if x.monitorArgs = monitorArgs(e, args); !x.usesLane {
 			x.showToMonitors(true)
 		}
 	}
-	return true
 }
 
 // showToMonitors emits the MONITOR lines of a transaction: its commands if runs is true, and then EXEC.

@@ -8,7 +8,6 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/pubsub"
-	"github.com/larder-db/larder/server/resp"
 )
 
 // Keyspace notifications follow notify-keyspace-events. On the leader, Apply reports events in redis-server's order
@@ -100,18 +99,3 @@ func (h *Host) publishEvent(channel, text []byte) {
 
 // eventsLag reports whether writes must wait because the loops are behind in delivering keyspace notifications.
 func (h *Host) eventsLag() bool { return h.events.Load() != 0 && h.Messages.IsFull() }
-
-// publishMisses publishes a keymiss event for each key.
-func (h *Host) publishMisses(keys []keyspace.Key) {
-	for _, k := range keys {
-		h.Happened(k.DB, k.Key, keyspace.Missed)
-	}
-}
-
-// recordLookups counts the hits and misses of a read that ran on a worker, and publishes its keymiss events.
-func (l *Loop) recordLookups(db int, w *resp.Writer) {
-	l.metrics.lookups[db].add(w.TakeLookups())
-	for _, m := range w.TakeMissed() {
-		l.host.Happened(m.DB, m.Key, keyspace.Missed)
-	}
-}

@@ -5,45 +5,26 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/pubsub"
-	"github.com/larder-db/larder/server/resp"
 )
 
 // PUBLISH is ordered with the other commands of its connection: a subscriber that receives the message and then reads a
 // key sees the publisher's earlier writes. But PUBLISH does not stall the pipeline. If calls are unfinished, it is
 // queued like a held reply (reply_order.go) and runs when they are answered.
 
-// heldCall is a publishing command that runs once all earlier calls are answered.
-type heldCall struct {
-	entry  *Entry
-	args   [][]byte
-	silent bool // the reply is suppressed by CLIENT REPLY
-}
-
-// heldCallSize is the memory of a heldCall beyond its arguments.
-const heldCallSize = 256
+// heldCallSize is the memory of a held request beyond its arguments.
+const heldCallSize = 384
 
 // forSubscribers is the kind of wait while loops are behind in delivering messages.
 var forSubscribers = &waitKind{name: "subscribers", poll: func(s *session, _ any, _ time.Time) bool { return !s.host.Messages.IsFull() }}
 
-// runPublish runs a publishing command, or queues it behind the unfinished calls. It returns false if the command must
-// be retried later.
-func (s *session) runPublish(e *Entry, args [][]byte) bool {
-	if s.host.Messages.IsFull() {
-		s.loop.endRead()
-		s.block(forSubscribers, nil)
-		return false
-	}
-	if s.unfinished() == 0 {
-		return s.runServerCommand(e, args)
-	}
-	s.loop.stats[e.ID].Calls++
-	c := &heldCall{entry: e, args: resp.CloneArgs(args), silent: s.repliesSuppressed()}
-	s.client.skipNext = false
-	h := heldReply{after: s.issued, call: c}
+// holdPublish queues a publishing command behind the unfinished calls.
+func (s *session) holdPublish(r *request) step {
+	r.keepArgs()
+	r.delivery = atOnce
+	h := heldReply{after: s.issued, call: new(*r)}
 	s.held = append(s.held, h)
 	s.heldBytes += h.size()
-	return true
+	return inFlight
 }
 
 // size returns the memory of the held reply or command, in bytes.
@@ -59,15 +40,10 @@ func (h *heldReply) size() int {
 }
 
 // runHeld runs a held command and sends its reply. The client may have disconnected.
-func (s *session) runHeld(c *heldCall) {
-	w := s.writer()
-	begun := node.Monotonic()
-	c.entry.Own.Run(Client{s}, c.args, w)
-	s.recordDuration(c.entry, c.args, node.Monotonic()-begun)
-	if !c.silent {
-		s.host.endReply(w)
-		s.send(w.Output())
-	}
+func (s *session) runHeld(r *request) {
+	w, begun := s.writer(), node.Monotonic()
+	r.entry.Own.Run(Client{s}, r.args, w)
+	s.respond(r, w, node.Monotonic()-begun)
 	late := s.delayed // the client may be a subscriber itself; messages that are already held go first
 	s.delayed, s.delayedBytes = nil, 0
 	for _, message := range late {
@@ -115,25 +91,4 @@ func (s *session) routeChannels(e *Entry, args [][]byte) (slot int, why error) {
 	}
 	_, slot, why = s.route(channelsRow, append([][]byte{args[0]}, channels...))
 	return slot, why
-}
-
-// scriptMessages lists the messages published by the scripts of one call.
-type scriptMessages struct {
-	call int
-	list []resp.Message
-}
-
-// publishScriptMessages publishes the messages of the scripts of call i. It runs before the call's reply is sent.
-func (b *batch) publishScriptMessages(i int) {
-	if len(b.messages) == 0 || b.messages[0].call != i {
-		return
-	}
-	for _, m := range b.messages[0].list {
-		kind := pubsub.Channel
-		if m.Shard {
-			kind = pubsub.ShardChannel
-		}
-		b.loop.host.Messages.Publish(kind, m.Channel, m.Text)
-	}
-	b.messages = b.messages[1:]
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/resp"
 )
 
 // Other nodes subscribe to messages on behalf of their clients (pubsub.Relay). Their relay sessions send no other
@@ -24,7 +25,7 @@ func (h *Host) StartRelay(o pubsub.RelayOptions) { h.relay = h.Messages.StartRel
 
 // serveRelaySubscription runs pubsub.HearCommand, by which another node subscribes or unsubscribes. It disconnects a
 // peer that sends a malformed command.
-func (s *session) serveRelaySubscription(args [][]byte) {
+func (s *session) serveRelaySubscription(args [][]byte, w *resp.Writer) {
 	kind := -1
 	if len(args) == 3 || len(args) == 4 {
 		kind = slices.Index(pubsub.Kinds[:], string(args[1]))
@@ -47,9 +48,7 @@ func (s *session) serveRelaySubscription(args [][]byte) {
 			s.host.Log.Warn("too many subscriptions: the clients of another node will miss the messages of a channel", "channel", string(args[2]))
 		}
 	}
-	w := s.writer()
 	w.Simple(reply.OK)
-	s.sendReply(w)
 }
 
 // slotCheckTicks is the number of ticks between checks for shard channels and blocked keys whose slots have moved.

@@ -1,9 +1,6 @@
 package session
 
-import (
-	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/resp"
-)
+import "github.com/larder-db/larder/engine/command"
 
 // A read of a cold key waits until the key is in the front, and then runs again on the loop:
 //
@@ -30,42 +27,38 @@ var forColdKeys = &waitKind{name: "disk"}
 
 // awaitCold blocks the session until the cold keys or tree nodes of a read are loaded. It returns false, without
 // blocking, if a fetch would not help.
-func (s *session) awaitCold(ls *loopShard, row *command.Command, args [][]byte) bool {
+func (s *session) awaitCold(r *request, ls *loopShard) bool {
 	before := ls.cold.Len()
 	s.loop.beginRead(ls)
-	ls.reader.CollectCold(&ls.cold, row, s.db, args)
-	return s.awaitCollected(ls, before)
+	ls.reader.CollectCold(&ls.cold, r.entry.Row, r.db, r.args)
+	return s.awaitCollected(r, ls, before)
 }
 
-// awaitColdTransaction is awaitCold for the commands that the session has queued.
-func (s *session) awaitColdTransaction(ls *loopShard) bool {
+// awaitColdTransaction is awaitCold for the data commands of a transaction.
+func (s *session) awaitColdTransaction(r *request, ls *loopShard) bool {
 	if ls.shard.Engine.Keys().AllWarm() {
 		return false
 	}
-	before, db := ls.cold.Len(), s.db
+	before := ls.cold.Len()
 	s.loop.beginRead(ls)
 	defer s.loop.endRead()
-	for _, q := range s.multi.queue {
-		if q.entry.Own == nil {
-			ls.reader.CollectCold(&ls.cold, q.entry.Row, db, q.args)
-		} else if q.entry.Row.Has(command.SelectsDatabase) {
-			if n, wrong := s.parseDBIndex(q.args[1]); wrong == "" {
-				db = n
-			}
+	for i := range r.exec.steps {
+		if q := &r.exec.steps[i]; q.isData {
+			ls.reader.CollectCold(&ls.cold, q.entry.Row, q.db, q.args)
 		}
 	}
-	return s.awaitCollected(ls, before)
+	return s.awaitCollected(r, ls, before)
 }
 
 // awaitCollected blocks the session until the items of ls.cold starting at index from are loaded. If a fetch would not
 // help or a limit is exceeded, it removes those items and returns false.
-func (s *session) awaitCollected(ls *loopShard, from int) bool {
+func (s *session) awaitCollected(r *request, ls *loopShard, from int) bool {
 	e := ls.shard.Engine
-	if n := ls.cold.Len() - from; n == 0 || n > maxCommandWindows*e.Keys().FetchWindow() || s.coldRounds >= maxColdRounds || e.Behind() {
+	if n := ls.cold.Len() - from; n == 0 || n > maxCommandWindows*e.Keys().FetchWindow() || r.coldRounds >= maxColdRounds || e.Behind() {
 		ls.cold.Truncate(from)
 		return false
 	}
-	s.coldRounds++
+	r.coldRounds++
 	ls.awaitingCold = append(ls.awaitingCold, s.block(forColdKeys, ls))
 	return true
 }
@@ -79,8 +72,7 @@ func (s *session) lookAhead() {
 	own, _ := s.waits.state.(*loopShard)
 	keys, bytes := own.shard.Engine.Keys().FetchWindow()-1, 0
 	for i := 0; i < len(s.pendingCommands) && keys > 0 && s.multi == nil; i++ {
-		args := s.pendingCommands[i]
-		e := s.findCommand(args[0])
+		e, args := s.pendingCommands[i].entry, s.pendingCommands[i].args
 		if e == nil || e.Own != nil || e.Container() {
 			break
 		}
@@ -89,7 +81,7 @@ func (s *session) lookAhead() {
 		}
 		if bytes += entrySize(args); i == len(s.pendingCommands)-1 && bytes < maxLookAheadBytes {
 			if next, ok, _ := s.conn.Parser.Next(&s.limits); ok { // the parser returns an error again later
-				s.pendingCommands = append(s.pendingCommands, resp.CloneArgs(next))
+				s.postpone(s.findCommand(next[0]), next)
 			}
 		}
 	}

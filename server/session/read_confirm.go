@@ -64,12 +64,11 @@ func (s *session) readsUnderLease(ls *loopShard) bool {
 	return true
 }
 
-// awaitConfirmation blocks the session until this node's leadership of the shard is confirmed or lost. It always
-// returns false, so that the command is retried.
-func (s *session) awaitConfirmation(ls *loopShard) bool {
+// awaitConfirmation blocks the session until this node's leadership of the shard is confirmed or lost.
+func (s *session) awaitConfirmation(ls *loopShard) step {
 	s.loop.endRead()
 	ls.awaitingConfirmation = append(ls.awaitingConfirmation, s.block(forConfirmation, nil))
-	return false
+	return retry
 }
 
 // requestConfirmation requests one leadership confirmation for all sessions that wait for one, and resumes them when it

@@ -24,7 +24,7 @@ func TestProofBehindTheEndOfAShard(t *testing.T) {
 		ls = l.shardState(sh)
 		b = ls.openBatch(0)
 		b.commands.AddRead(command.Lookup([]byte("GET")), 0, [][]byte{[]byte("GET"), []byte("a")})
-		b.pending = append(b.pending, pendingReply{session: l.discard, slot: noSlot, entry: l.host.expireEntry})
+		b.pending = append(b.pending, pendingReply{call: call{session: l.discard, slot: noSlot, entry: l.host.expireEntry}})
 		ls.open, ls.confirmingBatch = nil, b
 	})
 	servertest.CloseShard(ts.t, ts.host.Node, sh)

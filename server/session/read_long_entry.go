@@ -29,19 +29,19 @@ func (b *batch) hasForwardedCalls() bool {
 	return false
 }
 
-// awaitLongEntry blocks the session until the shard's current long entry ends, after which the command must be retried.
-// It returns false, without blocking, if there is no such entry or the command has already waited for one.
-func (s *session) awaitLongEntry(ls *loopShard) bool {
+// awaitLongEntry blocks the session until the shard's current long entry ends. It returns proceed if there is no such entry or
+// the request has already waited for one.
+func (s *session) awaitLongEntry(r *request, ls *loopShard) step {
 	keys := ls.shard.Engine.Keys()
-	if s.awaitedEntry || !keys.InLongEntry() {
-		return false
+	if r.awaitedEntry || !keys.InLongEntry() {
+		return proceed
 	}
 	if len(ls.awaitingEntry) == 0 && !keys.AfterLongEntry(func() { ls.loop.transport.Post(ls.resumeAfterEntry) }) {
-		return false
+		return proceed
 	}
-	s.awaitedEntry = true
+	r.awaitedEntry = true
 	ls.awaitingEntry = append(ls.awaitingEntry, s.block(forLongEntry, nil))
-	return true
+	return retry
 }
 
 // resumeAfterEntry resumes the sessions that awaitLongEntry has blocked.

@@ -1,12 +1,12 @@
 package session
 
 import (
-	"errors"
+	"time"
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
 )
 
 // A replica answers the reads of a READONLY connection from its own, possibly stale, data. For a command with keys,
@@ -30,124 +30,44 @@ func (s *session) execsLocally() bool {
 	return !s.multi.hasServer && s.readsLocally() && s.mayExecOnReplica()
 }
 
-// execOnStandby runs a read-only transaction on a standby cluster. It cannot use a batch, because a batch would have
-// the timestamp of the source's last entry. It returns false if EXEC must be retried later.
-func (s *session) execOnStandby(ls *loopShard, e *Entry) bool {
-	if s.unfinished() > 0 {
-		return false
-	}
-	if ls.shard.Leads() || !s.mayExecOnReplica() {
-		if ready, done := s.checkLeaderRead(ls, s.multi.slot, e); !ready {
-			return done
-		}
-	}
-	return s.execAtReplica(ls, e)
-}
-
 // mayExecOnReplica reports whether a replica may run the session's transaction.
 func (s *session) mayExecOnReplica() bool {
 	return s.mayReadStale() && s.watcher == nil && s.multi.flags&command.Write == 0
 }
 
-// execAtReplica runs a read-only transaction outside the log: on the loop if its keys are in memory and it has no long
-// reads, and otherwise on a worker. It returns false if EXEC must wait for unfinished calls.
-func (s *session) execAtReplica(ls *loopShard, e *Entry) bool {
+// execOutsideLog runs a read-only transaction on a replica or a standby: on the loop if its keys are in memory and it has no
+// long reads, and otherwise on a worker. A standby's batch would have the timestamp of the source's last entry.
+func (s *session) execOutsideLog(r *request, ls *loopShard) step {
 	if s.unfinished() > 0 {
-		return false
+		return retry
 	}
+	if ls.shard.Leads() || !s.mayExecOnReplica() {
+		if st := s.confirmLeader(r, ls); st != proceed {
+			return st
+		}
+	}
+	r.exec = s.newExecution(r, nil) // finishReadTransaction checks the watched keys
 	long := s.multi.flags&command.LongRead != 0
-	watcher := s.watcher
-	s.watcher = nil // the transaction needs no guard for the log: finishRead checks the watched keys
-	x := s.newExecution(e)
-	s.discardTransaction()
-	s.watcher = watcher
-	s.loop.stats[e.ID].Calls++
-	s.client.skipNext = false
 	if !long && !ls.shard.Engine.Keys().InLongEntry() { // the loop must not wait for the entry
 		s.loop.beginRead(ls)
-		ls.reader.SetNoTouch(s.client.NoTouch)
-		ls.reader.SetImporter(s.isImporter())
-		w := s.writer()
-		outcome, err := ls.reader.DoPast(command.Exec(), s.db, x.args, x.beginReply(w))
-		if err != nil {
-			return s.failRead(e, err)
-		}
-		if outcome == engine.Answered {
-			x.finishRead()
-			return true
+		if w, outcome, st := s.readOnLoop(r, ls, command.Exec(), r.exec.args); st != proceed {
+			return st
+		} else if outcome == engine.Answered {
+			return s.finishReadTransaction(r, w, s.loop.lap())
 		}
 	}
+	return s.startWorkerRead(s.newWorkerRead(r, ls, command.Exec(), r.exec.args, engine.ReadOptions{Past: true, Whole: long}))
+}
+
+// finishReadTransaction finishes a transaction that ran outside the log, or aborts it if a watched key was modified. The keys
+// are checked after the reads, so that no change before or during them is missed.
+func (s *session) finishReadTransaction(r *request, w *resp.Writer, took time.Duration) step {
 	s.loop.endRead()
-	sh, db, imports := ls.shard, s.db, s.isImporter()
-	w := s.host.newWriter(s.resp3)
-	var err error
-	s.runOnWorkerInto(w, func() {
-		if !sh.Use() {
-			err = errClosing
-			return
-		}
-		defer sh.Unuse()
-		now, out := keyspace.Moment(sh.Group.Now(), imports), x.beginReply(w)
-		if long {
-			_, err = sh.Engine.DetachedScript(command.Exec(), db, x.args, now, sh.Node.Random(), nil, out)
-		} else {
-			err = sh.Engine.DetachedPast(command.Exec(), db, x.args, now, sh.Node.Random(), out)
-		}
-		if sh.FailsOver(err) {
-			err = errClosing
-		}
-	}, func() {
-		var refusal engine.Refusal
-		switch {
-		case err == nil:
-			x.finishRead()
-			return
-		case errors.Is(err, errClosing):
-			err = s.notLeaderError(x.slot)
-		case errors.As(err, &refusal):
-			err = TryAgain
-		default:
-			err = DenialText(s.host.readFailure(e.Name, err))
-		}
-		s.unwatch()
-		w := s.writer()
-		w.Error(err.Error())
-		s.finishCommand(e, w)
-	})
-	return true
-}
-
-// finishRead completes a transaction that ran outside the log, or aborts it if a watched key was modified. The keys are
-// checked after the reads, so that no change before or during them is missed.
-func (x *execution) finishRead() {
-	s := x.session
-	if s.watcher != nil {
-		s.loop.endRead()
-		touched := s.watcher.Spoilt(true)
-		s.unwatch()
-		if touched {
-			w := s.writer()
-			w.NullArray()
-			s.finishCommand(x.entry, w)
-			return
-		}
+	if s.watcher != nil && s.watcher.Spoilt(true) {
+		return s.abortExec(r)
 	}
-	x.collectReplies()
-}
-
-// collectReplies takes the finished replies of the data commands and counts those commands. The session then sends
-// them, interleaved with the replies of the server commands.
-func (x *execution) collectReplies() {
-	x.out.finishStep()
-	x.replyLost = !x.session.host.endReply(x.out.Writer)
-	x.reply = x.out.Output().Slice(x.out.start, x.out.Len()).Clone()
-	x.out.Reset()
-	for i := range x.steps {
-		if step := &x.steps[i]; step.isData {
-			step.recordStats(x.session)
-		}
-	}
-	x.session.runningExec = x
+	s.discardTransaction()
+	return s.respond(r, w, took)
 }
 
 // askMaster is the error for a read without keys on a node that leads no shard, unless the connection is READONLY.

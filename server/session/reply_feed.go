@@ -5,7 +5,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -32,7 +31,7 @@ var forFeed = &waitKind{name: "feed", running: true}
 // is closed, which is the only way to signal a truncated reply. The stream is aborted as soon as ends reports that its
 // source is going away. Feed returns false, and does nothing, if too many feeds are running.
 func (c Client) Feed(ends func() bool, write func(to io.Writer) error) bool {
-	s, e, begun := c.s, c.s.client.lastCommand, c.s.commandStart
+	s, e := c.s, c.s.client.lastCommand
 	begins := make(chan wait, 1)
 	if !s.host.Workers.tryStartFeed(func() {
 		w := <-begins
@@ -44,8 +43,7 @@ func (c Client) Feed(ends func() bool, write func(to io.Writer) error) bool {
 					s.conn.Close()
 					return
 				}
-				s.recordDuration(e, nil, node.Monotonic()-begun)
-				s.finishCommand(e, &resp.Writer{})
+				s.respondAfterWait(func(*resp.Writer) {})
 			})
 		})
 	}) {

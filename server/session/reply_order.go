@@ -11,7 +11,7 @@ import (
 type heldReply struct {
 	after uint64 // it is sent when session.finished reaches this value
 	reply resp.Reply
-	call  *heldCall // a command to run at that point instead, or nil
+	call  *request // a command to run at that point instead, or nil
 }
 
 // handleProtocolError stops reading after malformed input. The connection closes after the pending replies and the
@@ -66,6 +66,7 @@ func (s *session) completeCall(seq uint64, slot int, reply resp.Reply) {
 	if s.closed && len(s.held) == 0 {
 		return
 	}
+	assert(seq >= s.finished && seq < s.issued, "a call is answered twice")
 	if seq != s.finished {
 		s.early.add(earlyReply{seq: seq, slot: slot, reply: reply.Clone()}, s.finished)
 		s.heldBytes += reply.Len()
@@ -188,26 +189,19 @@ func (s *session) writer() *resp.Writer {
 	}
 	w.Reset()
 	w.RESP3 = s.resp3
-	w.ResetErrors()
-	w.TakeDenied()
-	w.TakeOffer()
+	w.DropNotes()
 	s.loop.scriptCalls.reset()
 	return w
 }
 
-// sendReply sends the reply in w once all earlier calls are answered, unless CLIENT REPLY suppresses it, and resets w.
-func (s *session) sendReply(w *resp.Writer) {
-	if s.client.replyOff || s.client.skipNext {
-		s.client.skipNext = false
-		w.Reset()
-	}
-	if reply := w.Output(); len(reply.Bytes) >= minUncopiedReply && s.maySendNow(reply) {
+// sendReply sends a reply once all earlier calls are answered.
+func (s *session) sendReply(reply resp.Reply) {
+	if len(reply.Bytes) >= minUncopiedReply && s.maySendNow(reply) {
 		s.loop.endRead() // writers need not wait for the system call
 		s.conn.WriteNow(reply.Bytes)
 	} else {
 		s.queueReply(reply)
 	}
-	w.Reset()
 	s.checkOutput()
 }
 
@@ -220,6 +214,3 @@ func (s *session) maySendNow(reply resp.Reply) bool {
 	limit := s.outputLimit(s.host.Config.Load()).Hard
 	return s.unfinished() == 0 && reply.Spooled == nil && (limit == 0 || int64(len(reply.Bytes)) <= limit)
 }
-
-// repliesSuppressed reports whether CLIENT REPLY suppresses the next reply.
-func (s *session) repliesSuppressed() bool { return s.client.replyOff || s.client.skipNext }

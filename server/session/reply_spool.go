@@ -58,17 +58,6 @@ func (h *Host) endReply(w *resp.Writer) bool {
 	return err == nil
 }
 
-// moveReply appends the reply of another writer to w, and empties that writer.
-func (h *Host) moveReply(w, from *resp.Writer) {
-	h.endReply(from)
-	if out := from.Output(); string(out.Prefix(1)) == "-" {
-		writeEncodedError(w, out.Prefix(out.Len()))
-	} else {
-		w.Append(out)
-	}
-	from.Reset()
-}
-
 // lostRepliesPerWarning is the number of lost replies per logged warning.
 const lostRepliesPerWarning = 100
 

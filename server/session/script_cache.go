@@ -113,13 +113,13 @@ func (x *Scripts) Figures() (count, bytes int) {
 
 // loggedScript rewrites a script command into its form in the log: with the source in place of the hash, and with this
 // node's options and subscribers, the user's limits and the resource budget. p is nil for a function and for an unknown script, for
-// which the engine reports the error. hashOptions is the result of hashOptions, or 0.
-func (s *session) loggedScript(ls *loopShard, row *command.Command, args [][]byte, p *script.Program, hashOptions command.ScriptOptions) (*command.Command, [][]byte) {
+// which the engine reports the error. db is the selected database, and hashOptions the result of hashOptions, or 0.
+func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args [][]byte, p *script.Program, hashOptions command.ScriptOptions) (*command.Command, [][]byte) {
 	if row.Do == nil || len(args) < 3 {
 		return row, args
 	}
-	o := hashOptions | ls.shard.ScriptOptionsIn(s.nextDB())
-	o |= ls.shard.Internal().DrainOption(s.nextDB(), o)
+	o := hashOptions | ls.shard.ScriptOptionsIn(db)
+	o |= ls.shard.Internal().DrainOption(db, o)
 	if s.inCluster() {
 		o |= command.InCluster
 		if s.host.Node.Internal().Supports(command.ScriptNodeStateLevel) && s.servesOtherShards(ls.shard) {

@@ -61,10 +61,7 @@ func (c *scriptCalls) Called(db int, args [][]byte, ran bool, failure string) {
 		c.reads.add(c.host.Tracking, e.Row, args, c.viewTime)
 	}
 	stat.Calls++
-	stat.record(took)
-	if failure != "" {
-		stat.Failed++
-	}
+	stat.record(took, failure != "")
 	if c.host.isSlow(took) {
 		c.recordSlow(args, took)
 	}

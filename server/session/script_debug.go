@@ -1,21 +1,17 @@
 package session
 
 // refuseDebugging rejects a script that follows SCRIPT DEBUG. It mimics redis-server when a debugging session cannot
-// start: it ends the debugging session, sends an error, which redis-cli --ldb displays, and closes the connection. It
-// returns false if the command must be retried later.
-func (s *session) refuseDebugging(e *Entry) bool {
+// start: it ends the debugging session, sends an error, which redis-cli --ldb displays, and closes the connection.
+func (s *session) refuseDebugging(r *request) step {
 	if s.unfinished() > 0 {
-		return false
+		return retry
 	}
-	s.loop.endRead()
 	s.client.Debugs = false
-	s.loop.stats[e.ID].Rejected++
+	s.markRefused(r)
 	w := s.writer()
 	w.Array(1)
 	w.Simple("<endsession>")
 	w.Error("ERR Larder does not support script debugging: the script was not run")
-	s.host.Errors.count(w.ErrorCode())
-	s.sendReply(w)
-	s.conn.CloseAfterFlush()
-	return true
+	defer s.conn.CloseAfterFlush()
+	return s.respond(r, w, untimed)
 }

@@ -14,27 +14,29 @@ import (
 // loopProbeBudget applies to a probe on the loop. One that exceeds it runs again on a worker.
 var loopProbeBudget = script.Budget{Steps: 20_000, Bytes: 1 << 20}
 
-// scriptRoute is the result of probing a session's current script.
+// scriptRoute is the result of probing a script.
 type scriptRoute struct {
 	found bool
 	slot  int
 	final bool // the command is being retried, and needs no further probe
 }
 
-// locateScript probes a script if necessary, and stores the result in s.scriptRoute. p is nil for a function. It returns
-// false if the command must be retried later.
-func (s *session) locateScript(row *command.Command, args [][]byte, p *script.Program) bool {
-	if s.scriptRoute.final {
+// locateScript sets the request's program and, if necessary, probes it for its route. It returns false if the request must be
+// retried.
+func (s *session) locateScript(r *request) bool {
+	if r.program == nil {
+		r.program = s.program(r.entry.Row, r.args)
+	}
+	if r.scriptRoute.final {
 		return true
 	}
-	s.scriptRoute = scriptRoute{}
-	probe := s.newProbe(row, args, p)
+	probe := s.newProbe(r.entry.Row, r.args, r.program)
 	if probe == nil {
 		return true
 	}
 	slot, exhausted := probe.FirstSlot(loopProbeBudget)
 	if !exhausted {
-		s.scriptRoute = scriptRoute{slot >= 0, slot, true}
+		r.scriptRoute = scriptRoute{slot >= 0, slot, true}
 		return true
 	}
 	if s.unfinished() > 0 {
@@ -46,7 +48,7 @@ func (s *session) locateScript(row *command.Command, args [][]byte, p *script.Pr
 	budget := script.Budget{Steps: int(min(v.ScriptMaxSteps, usualAllowance)), Bytes: int(v.ScriptMemory() / maxLongScripts)}
 	workers.runInPool(workers.longScripts, nil, func() {
 		slot, _ := probe.FirstSlot(budget)
-		s.loop.transport.Post(func() { w.answer(func() { s.scriptRoute = scriptRoute{slot >= 0, slot, true} }) })
+		s.loop.transport.Post(func() { w.answer(func() { r.scriptRoute = scriptRoute{slot >= 0, slot, true} }) })
 	})
 	return false
 }

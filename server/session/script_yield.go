@@ -1,6 +1,7 @@
 package session
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/larder-db/larder/engine/command"
@@ -34,31 +35,24 @@ type scriptName struct {
 
 // batchedScript is a session's state for the script that it last added to a batch.
 type batchedScript struct {
-	seq          uint64 // position among the session's calls
-	commandCount uint64 // the session's commandCount before the script
-	kills        uint64 // Running.killRequests when the script was added
-	commandName  []byte // as sent by the client
+	request      request // without its arguments
+	commandCount uint64  // the session's commandCount, including the script
+	kills        uint64  // Running.killRequests when the script was added
+	commandName  []byte  // as sent by the client
 	probed       scriptName
-	probes       int   // number of scripts that the session has probed
-	stepsToWrite int64 // steps that the next script has taken on a worker before it attempted a write
-	resumesNext  bool  // the next script has yielded, and continues on a worker
+	probes       int // number of scripts that the session has probed
 }
 
-// planScript returns the allowance for a script that is about to join a batch, and whether later commands must wait for
-// it. p is nil for a function.
-func (s *session) planScript(e *Entry, args [][]byte, p *script.Program) (plan scriptPlan) {
-	var quick, rated bool
-	if e.Row.ByFunction() {
-		quick, rated = s.loop.quickScripts[scriptName{true, string(args[1])}]
-	} else {
-		quick, rated = s.loop.quickScripts[scriptName{false, hashOf(p)}]
-	}
-	switch steps := s.script.stepsToWrite; {
-	case steps > probeAllowance:
-		s.loop.rateScript(nameOfScript(e, args, p), false)
-		return scriptPlan{allowance: 2*steps + usualAllowance, holds: true}
+// planScript returns the allowance for a script that is about to join a batch, and whether later commands must wait for it.
+func (s *session) planScript(r *request) scriptPlan {
+	name := r.scriptName()
+	quick, rated := s.loop.quickScripts[name]
+	switch {
+	case r.stepsToWrite > probeAllowance:
+		s.loop.rateScript(name, false)
+		return scriptPlan{allowance: 2*r.stepsToWrite + usualAllowance, holds: true}
 	case !rated && s.script.probes < maxProbes:
-		return scriptPlan{allowance: probeAllowance, holds: true, probed: nameOfScript(e, args, p)}
+		return scriptPlan{allowance: probeAllowance, holds: true, probed: name}
 	}
 	return scriptPlan{allowance: usualAllowance, holds: rated && !quick}
 }
@@ -70,18 +64,25 @@ type scriptPlan struct {
 	probed    scriptName // zero unless the call decides whether the script is quick
 }
 
-func nameOfScript(e *Entry, args [][]byte, p *script.Program) scriptName {
-	if e.Row.ByFunction() {
-		return scriptName{true, string(args[1])}
+// scriptName returns the name of the script or function that the request runs.
+func (r *request) scriptName() scriptName {
+	if r.entry.Row.ByFunction() {
+		return scriptName{true, string(r.args[1])}
 	}
-	return scriptName{false, hashOf(p)}
+	return scriptName{false, hashOf(r.program)}
 }
 
-// noteBatchedScript records that the session's latest call is a script, sent with the given command name.
-func (s *session) noteBatchedScript(e *Entry, commandName []byte, plan scriptPlan) {
+// noteBatchedScript records a script that has become the session's latest call.
+func (s *session) noteBatchedScript(r *request, plan scriptPlan) {
+	if r.delivery != inSequence { // the attempt has not reached a batch
+		return
+	}
 	x := &s.script
-	x.seq, x.commandCount, x.kills = s.issued-1, s.commandCount, s.host.Running.killRequests(e.Row.ByFunction()).Load()
-	x.commandName, x.probed, x.stepsToWrite = append(x.commandName[:0], commandName...), plan.probed, 0
+	x.request, x.commandCount, x.kills = *r, s.commandCount, s.host.Running.killRequests(r.entry.Row.ByFunction()).Load()
+	x.request.args, x.commandName, x.probed = nil, append(x.commandName[:0], r.args[0]...), plan.probed
+	if !r.announced {
+		x.commandCount++
+	}
 	if plan.holds {
 		s.holdUntil = s.issued
 	}
@@ -90,14 +91,14 @@ func (s *session) noteBatchedScript(e *Entry, commandName []byte, plan scriptPla
 	}
 }
 
-// addScriptToBatch is addReadToBatch for a read-only script. typed is the command as the client sent it.
-func (s *session) addScriptToBatch(ls *loopShard, slot int, e *Entry, typed [][]byte, p *script.Program, row *command.Command, args [][]byte) bool {
-	plan := s.planScript(e, typed, p)
-	if !s.addReadToBatch(ls, slot, e, row, command.WithScriptAllowance(args, plan.allowance)) {
-		return false
+// addScriptToBatch is addReadToBatch for a read-only script in its logged form.
+func (s *session) addScriptToBatch(r *request, ls *loopShard, row *command.Command, args [][]byte) step {
+	if !s.mayBatchReads(ls) {
+		return retry
 	}
-	s.noteBatchedScript(e, typed[0], plan)
-	return true
+	plan := s.planScript(r)
+	defer s.noteBatchedScript(r, plan)
+	return s.addReadToBatch(r, ls, row, command.WithScriptAllowance(args, plan.allowance))
 }
 
 // rateScript records whether a script is quick.
@@ -117,31 +118,28 @@ func (l *Loop) rateScript(name scriptName, quick bool) {
 func (b *batch) handleYield(i int) bool {
 	n := &b.pending[i]
 	s, row := n.session, n.entry.Row
-	if b.args == nil {
-		b.args = b.commands.AllArgs()
-	}
-	args := resp.CloneArgs(command.Unlogged(b.args[i]))
+	args := resp.CloneArgs(command.Unlogged(b.argsOf(i)))
 	name := scriptName{row.ByFunction(), string(args[1])}
 	if !name.function && !strings.HasPrefix(string(args[0]), "EVALSHA") {
 		name.name = script.Hash(args[1])
 	}
 	b.loop.rateScript(name, false)
-	if s.closed || s.script.seq != n.seq || s.commandCount > s.script.commandCount+1 {
-		b.loop.host.Errors.count("TRYAGAIN")
+	if s.closed || s.script.request.seq != n.seq || s.commandCount > s.script.commandCount {
 		return false
 	}
 	if b.loop.host.Running.killRequests(name.function).Load() != s.script.kills {
-		(&refusedCall{pending: *n}).fail(DenialText("ERR " + errKilled.Error() + " script: " + name.name))
+		s.finishUnapplied(n.call, encodeError("ERR "+errKilled.Error()+" script: "+name.name))
 		return true
 	}
 	if args[0] = []byte(string(s.script.commandName)); row.BySHA() {
 		args[1] = []byte(name.name)
 	}
-	b.loop.stats[n.entry.ID].Calls--
-	s.commandCount--
-	s.client.skipNext = n.silent && !s.client.replyOff
-	s.script.resumesNext = true
-	s.requeue(args)
+	r := s.script.request
+	r.args, r.ownsArgs, r.announced, r.delivery, r.retries = args, true, true, afterCalls, retries{yielded: true}
+	if len(s.pendingCommands) > 0 && s.pendingCommands[0] == &s.req { // the next request waits for another attempt
+		s.pendingCommands[0], s.req = new(s.req), request{}
+	}
+	s.pendingCommands = slices.Insert(s.pendingCommands, 0, &r)
 	s.completeCall(n.seq, n.slot, resp.Reply{})
 	return true
 }

@@ -34,9 +34,8 @@ type session struct {
 	callState        // unanswered calls
 	blockState       // the current wait
 	transactionState // MULTI, WATCH, EXEC
-	messageState     // SUBSCRIBE, CLIENT TRACKING
+	messageState     // SUBSCRIBE, MONITOR, CLIENT TRACKING
 	outputState      // unread replies
-	monitorState     // MONITOR
 
 	upstream      *upstream      // forwards commands to the leader; nil if they run locally
 	origin        *remoteClient  // the forwarded client; nil for a direct client
@@ -44,9 +43,7 @@ type session struct {
 	replicaGone   chan struct{}  // non-nil for a Redis replica; closed on disconnect
 	runningScript *RunningScript // the script on a worker, or nil
 	script        batchedScript  // the latest script in a batch
-	scriptRoute   scriptRoute    // of the current script
 	lastWrites    writePositions // the writes that WAIT covers
-	commandStart  time.Duration  // start of the running server command
 	response      responseTimer
 	client        Traits
 
@@ -122,7 +119,7 @@ func (s *session) reset() {
 	s.endMonitor()
 	s.db, s.resp3, s.readOnly = 0, false, false
 	s.client.Name, s.fieldsets = "", nil
-	s.client.replyOff, s.client.replySkip, s.client.skipNext = false, false, false
+	s.client.replyOff, s.client.silent, s.client.skipNext = false, false, false
 	s.client.NoEvict, s.client.NoTouch, s.client.ImportSource, s.client.Debugs = false, false, false, false
 	if s.origin == nil {
 		s.loggedOut = s.loggedOut || s.limits.Authenticated
@@ -216,9 +213,6 @@ func (s *session) resumeCommands() {
 	s.deliverDelayed()
 	s.upstream.resumeReading()
 	s.processInput()
-	if s.waits.kind == nil && !s.slotDeadline.IsZero() {
-		s.slotDeadline = time.Time{}
-	}
 	s.deliverDelayed()
 	s.loop.endRead()
 	s.resuming = false

@@ -22,7 +22,8 @@ type identityState struct {
 // inputState is the state of a session's input.
 type inputState struct {
 	arrivedAt       time.Duration // group uptime by which the latest input had arrived, or justArrived
-	pendingCommands [][][]byte    // parsed commands that have not run yet
+	req             request       // the current request
+	pendingCommands []*request    // parsed commands that have not run yet; the first may be &req, to be retried
 	resuming        bool          // resumeCommands is running
 	readPaused      bool          // the session has paused reading
 	inputEnded      bool          // the peer has half-closed and all its input was read, or the input was malformed
@@ -42,20 +43,13 @@ type callState struct {
 	commandCount     uint64         // number of commands run, queued or rejected
 }
 
-// blockState is a session's current wait, and the retry state of its next command.
+// blockState is a session's current wait.
 type blockState struct {
-	waits         waitState
-	keyWait       *keyWait      // the wait for keys, or nil
-	buildWait     *buildWait    // the wait for a cache value, or nil
-	spareKeyWait  *keyWait      // kept for reuse, or nil
-	slotDeadline  time.Time     // deadline for all slot waits of the next command together
-	expiryApplied bool          // the next read has already waited for the deletion of expired keys
-	leaseShards   []*node.Shard // shards in which the session may hold cache leases
-	expiryRounds  int           // how often the next CACHE.FETCH has found its key expired
-	coldRounds    int           // how often the next command has waited for cold keys
-	awaitedEntry  bool          // the next command has waited for a long log entry
-	writeChecked  bool          // checkWrite has read the records of the next command
-	coldFetches   int           // how often the next CACHE.FETCH or CACHE.LOCK has found its key cold
+	waits        waitState
+	keyWait      *keyWait      // the wait for keys, or nil
+	buildWait    *buildWait    // the wait for a cache value, or nil
+	spareKeyWait *keyWait      // kept for reuse, or nil
+	leaseShards  []*node.Shard // shards in which the session may hold cache leases
 }
 
 // transactionState is a session's state for MULTI, WATCH and EXEC.
@@ -66,12 +60,13 @@ type transactionState struct {
 	runningExec *execution    // an EXEC whose reply is being assembled, or nil
 }
 
-// messageState is a session's state for pub/sub and client-side caching.
+// messageState is a session's state for pub/sub, MONITOR and client-side caching.
 type messageState struct {
 	subscribed        pubsub.Subscriptions
 	confirming        bool     // see Client.Confirming
 	delayed           [][]byte // push messages to send after the reply that is being assembled
 	delayedBytes      int
+	isMonitor         bool
 	tracking          *trackingState // CLIENT TRACKING state; nil if tracking is off
 	scriptReads       *scriptReads   // tracks the keys that the current command's scripts read, or nil
 	receivesForOthers bool           // the session receives the invalidations of other clients
@@ -82,12 +77,4 @@ type outputState struct {
 	lastReply          time.Time // time of the last reply that was not immediate
 	overSoftLimitSince time.Time // since when the output has exceeded the soft limit, or zero
 	unread             unreadState
-}
-
-// monitorState is a session's state for MONITOR, as a monitor and as a monitored client.
-type monitorState struct {
-	isMonitor   bool
-	rejected    bool       // the last command was not run
-	startedExec *execution // the transaction that the last command started, or nil
-	shownArgs   [][]byte   // a requeued command that the monitors have already seen
 }

@@ -19,6 +19,7 @@ func (l *Loop) countKeys(counts uint32, db int, e *Entry, args [][]byte, took ti
 	if e.Row.Has(command.InspectsKey) {
 		counts &^= hotkeys.Used
 	}
+	l.keyIndexes.invalidate()
 	places, whole := l.keyIndexes.lookup(e.Row, args)
 	if !whole {
 		return
@@ -39,26 +40,6 @@ func wireBytes(args [][]byte) int {
 		n += 5 + digits(len(a)) + len(a)
 	}
 	return n
-}
-
-// countKeys adds the keys of a completed command to the hot key counters, if any counter wants a sample.
-func (s *session) countKeys(db int, e *Entry, args [][]byte, took time.Duration, reply int) {
-	if counts := s.loop.hotKeys.Wants(); counts != 0 {
-		s.loop.countKeys(counts, db, e, args, took, reply)
-	}
-}
-
-// countKeys is like session.countKeys for call i of the batch.
-func (b *batch) countKeys(i, reply int) {
-	counts, n := b.loop.hotKeys.Wants(), &b.pending[i]
-	if counts == 0 {
-		return
-	}
-	if b.args == nil {
-		b.args = b.commands.AllArgs()
-	}
-	b.loop.keyIndexes.invalidate()
-	b.loop.countKeys(counts, b.commands.Calls()[i].DB, n.entry, command.Unlogged(b.args[i]), n.took, reply)
 }
 
 // HotKeysWindow returns the loop's last window of key counts. It must run on the loop.

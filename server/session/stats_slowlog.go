@@ -47,9 +47,9 @@ func (h *Host) isSlow(took time.Duration) bool {
 	return least >= 0 && took.Microseconds() >= least
 }
 
-// record adds a command of s, with secrets redacted. It must run on the session's loop.
+// record adds a command of s, with secrets redacted, unless args is nil. It must run on the session's loop.
 func (l *SlowLog) record(s *session, c *Entry, args [][]byte, took time.Duration) {
-	if s.client.Name == ConsoleName && consoleScans[c.Name] {
+	if args == nil || s.client.Name == ConsoleName && consoleScans[c.Name] {
 		return
 	}
 	e := SlowEntry{At: time.Now(), Took: took, Args: truncateSlowArgs(redact(c, args), s.host.Config.Load()), Addr: s.clientAddr(), Name: s.client.Name}

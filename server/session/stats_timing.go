@@ -4,7 +4,6 @@ import (
 	"math/bits"
 	"time"
 
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -35,11 +34,16 @@ func bucketOf(took time.Duration) int {
 // ClassEnd returns the upper bound of a histogram bucket in microseconds, as LATENCY HISTOGRAM reports it.
 func ClassEnd(class int) int64 { return 1 << (firstBucketShift + class) / 1000 }
 
-// record adds the duration of one call.
-func (c *CommandStat) record(d time.Duration) {
-	d = max(d, 0)
-	c.Spent += d
-	c.Histogram[bucketOf(d)]++
+// record adds the end of one call. d may be untimed.
+func (c *CommandStat) record(d time.Duration, failed bool) {
+	if failed {
+		c.Failed++
+	}
+	if d != untimed {
+		d = max(d, 0)
+		c.Spent += d
+		c.Histogram[bucketOf(d)]++
+	}
 }
 
 // Timed returns the number of calls in the histogram.
@@ -96,18 +100,4 @@ func (l *Loop) lap() time.Duration {
 	took := now - l.lastLap
 	l.lastLap = now
 	return took
-}
-
-// recordDuration records a command's execution time for INFO, SLOWLOG and LATENCY. It must run on the session's loop.
-// With nil args, the command is not added to the slow log.
-func (s *session) recordDuration(e *Entry, args [][]byte, d time.Duration) {
-	s.loop.stats[e.ID].record(d)
-	if args != nil && s.host.isSlow(d) {
-		s.host.Slow.record(s, e, args, d)
-	}
-	event := node.EventCommand
-	if e.Row.Flags&command.Fast != 0 {
-		event = node.EventFastCommand
-	}
-	s.host.Node.Delayed(event, d)
 }

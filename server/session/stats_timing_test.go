@@ -21,10 +21,10 @@ func TestClassesOfDurations(t *testing.T) {
 func TestPercentiles(t *testing.T) {
 	var s CommandStat
 	for range 90 {
-		s.record(1500 * time.Nanosecond)
+		s.record(1500*time.Nanosecond, false)
 	}
 	for range 10 {
-		s.record(100 * time.Microsecond)
+		s.record(100*time.Microsecond, false)
 	}
 	for percent, want := range map[float64][2]time.Duration{
 		0: {1024, 1100}, 50: {1500, 1700}, 90: {2048, 2048}, 91: {65536, 75000}, 100: {131072, 131072},

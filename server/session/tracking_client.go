@@ -3,6 +3,7 @@ package session
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/tidwall/redcon"
 
@@ -23,7 +24,6 @@ type TrackingOptions struct {
 type trackingState struct {
 	TrackingOptions
 	caching        bool // CLIENT CACHING applies to the next command
-	lastCaching    bool // it applied to the previous command, which may be requeued
 	redirectBroken bool // the REDIRECT target has disconnected
 }
 
@@ -96,27 +96,24 @@ func (s *session) untrack() {
 	s.host.Tracking.removeClient()
 }
 
-// tracksNextCommand reports whether the keys of the next command must be tracked individually.
-func (t *trackingState) tracksNextCommand() bool {
-	return !t.Broadcast && (!t.OptIn || t.caching) && (!t.OptOut || !t.caching)
+// tracks reports whether the keys of a command must be tracked individually. caching is set if CLIENT CACHING applies to it.
+func (t *trackingState) tracks(caching bool) bool {
+	return !t.Broadcast && (!t.OptIn || caching) && (!t.OptOut || !caching)
 }
 
 // trackCommand tracks the keys that a command, or each command of an EXEC, is about to read, if the tracking mode
 // selects it.
-func (s *session) trackCommand(e *Entry, args [][]byte) {
+func (s *session) trackCommand(r *request) {
 	s.scriptReads = nil
-	if e.Row.Name != execName {
-		if s.tracking.tracksNextCommand() {
-			s.trackKeys(e, args)
-		}
+	t, caching := s.tracking, r.caching
+	if !r.isExec() && t.tracks(caching) {
+		s.trackKeys(r.entry, r.args)
+	}
+	if !r.isExec() || s.multi == nil {
 		return
 	}
-	if s.multi == nil {
-		return
-	}
-	t := *s.tracking // a copy, to simulate CLIENT CACHING within the transaction
 	for _, q := range s.multi.queue {
-		if t.caching = t.caching || t.isCaching(q.entry, q.args); t.tracksNextCommand() {
+		if caching = caching || t.isCaching(q.entry, q.args); t.tracks(caching) {
 			s.trackKeys(q.entry, q.args)
 		}
 	}
@@ -150,8 +147,8 @@ func (s *session) trackKeys(e *Entry, args [][]byte) {
 // endCaching ends the effect of CLIENT CACHING after the command e, unless e is a CLIENT command or a transaction is
 // open.
 func (s *session) endCaching(e *Entry) {
-	if t := s.tracking; t != nil && s.multi == nil && e != nil && e.Row.Name != "CLIENT" {
-		t.lastCaching, t.caching = t.caching, false
+	if t := s.tracking; t != nil && s.multi == nil && !strings.HasPrefix(e.Name, "client") {
+		t.caching = false
 	}
 }
 

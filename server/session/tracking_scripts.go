@@ -131,20 +131,24 @@ func (s *session) trackScript(e *Entry, args [][]byte) {
 	}
 }
 
-// addTracked forwards a call. If its scripts are tracked, it also asks the leader for the keys that they have read.
-func (u *upstream) addTracked(c *forwardedCall) {
+// add forwards a request as the call c. If its scripts are tracked, it also asks the leader for the keys that they have read.
+func (u *upstream) add(r *request, c *forwardedCall) step {
 	s := u.session
 	reads := s.scriptReads
 	c.reportsReads = reads != nil
 	readTime := node.Monotonic() - repeatDelay // this node may have applied a change before the leader
-	u.add(c)
-	if reads == nil || s.upstream != u {
-		return
+	s.host.trace("forward")
+	s.loop.endRead()
+	if c.call = *s.issue(r); c.exec != nil && !c.exec.serverSteps {
+		c.exec = nil // the leader's reply is complete
 	}
-	u.enqueue(&forwardedCall{
-		request: appendCommand(nil, [][]byte{[]byte(readsCommand), []byte("END")}), hidden: true,
-		onReply: func(answer []byte) { s.trackReported(reads, answer, readTime) },
-	})
+	if u.enqueue(c); reads != nil && s.upstream == u {
+		u.enqueue(&forwardedCall{
+			call: call{caller: r.caller}, request: appendCommand(nil, [][]byte{[]byte(readsCommand), []byte("END")}), hidden: true,
+			onReply: func(answer []byte) { s.trackReported(reads, answer, readTime) },
+		})
+	}
+	return inFlight
 }
 
 // trackReported tracks the keys in the leader's reply to readsCommand. If the list is incomplete, it flushes the
@@ -165,14 +169,14 @@ func (s *session) trackReported(reads *scriptReads, answer []byte, readTime time
 	}
 }
 
-// serveReads runs readsCommand at the leader. It returns false if the command has to wait for the session's earlier calls.
-func (s *session) serveReads(args [][]byte) bool {
-	begins := len(args) == 2 && string(args[1]) == "BEGIN"
+// serveReads runs readsCommand at the leader.
+func (s *session) serveReads(r *request) step {
+	begins := len(r.args) == 2 && string(r.args[1]) == "BEGIN"
 	if !begins && s.unfinished() > 0 {
-		return false
+		return retry
 	}
 	if s.origin.refused { // the follower repeats this call after the refused script
-		return s.refuseForwarded()
+		return s.refuseForwarded(r)
 	}
 	w := s.writer()
 	keys, complete := s.scriptReads.take()
@@ -190,6 +194,5 @@ func (s *session) serveReads(args [][]byte) bool {
 	default:
 		w.Null()
 	}
-	s.sendReply(w)
-	return true
+	return s.respond(r, w, untimed)
 }

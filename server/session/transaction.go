@@ -28,8 +28,6 @@ type transaction struct {
 	hasData     bool          // it has a data command
 	needsLeader bool          // it has a command that must run on the leader
 	hasServer   bool          // it has a server command
-	needsSpace  bool          // it has a script, or a write without the trait FreesSpace
-	addsData    bool          // it has a command with DenyOOM and without the trait Drains
 	failed      bool          // a command was rejected, so EXEC aborts
 	slot        int           // hash slot of the keys, or noSlot
 	crossSlot   bool          // the keys are in several slots
@@ -49,19 +47,6 @@ type transaction struct {
 // conflicts reports whether the outcome would change if e ran before the queued server commands.
 func (m *transaction) conflicts(e *Entry) bool {
 	return m.dataAccess != nil && e.Own == nil && (m.dataAccess.Flags&command.Write != 0 || !e.Row.IsRead())
-}
-
-// descriptor describes the transaction as one command, for the checks that may refuse a write. It omits TouchesAll: the last
-// of a full disk's reserve is kept for commands such as FLUSHALL, whose entries are tiny.
-func (m *transaction) descriptor() *command.Command {
-	c := &command.Command{Flags: m.flags &^ command.TouchesAll}
-	if !m.needsSpace {
-		c.Traits = command.FreesSpace
-	}
-	if !m.addsData {
-		c.Traits |= command.Drains
-	}
-	return c
 }
 
 // execHeaderBytes is an upper bound on the logged header of a transaction, and on that of each of its commands.
@@ -84,54 +69,43 @@ type queuedCommand struct {
 	entry    *Entry
 	original *Entry // the command as queued; entry differs from it while permission is denied
 	args     [][]byte
-	logged   [][]byte        // the logged form of a script, with its source, or nil
-	program  *script.Program // the script in logged; nil for a function
+	program  *script.Program // the script that it runs, or nil
 }
 
 // maxQueuedArgs limits the arguments of a transaction. It is logged as one command, with one header of its own and one
 // for each queued command.
 const maxQueuedArgs = engine.MaxArgs - 2
 
-// enqueue validates a command, adds it to the open transaction and replies QUEUED. It returns false if the command must
-// wait for a leader.
-func (s *session) enqueue(e *Entry, args [][]byte) bool {
-	row, m := e.Row, s.multi
-	if row.Flags&command.NoMulti != 0 || e.Own != nil && e.Own.Alone {
-		return s.reject(e, "ERR Command not allowed inside a transaction")
-	}
-	if m.conflicts(e) {
-		return s.reject(e, "ERR this command cannot follow "+m.dataAccess.Name+" in a transaction, because it would run first")
-	}
-	var ls *loopShard
-	if e.Own == nil && !s.runsAtLeader() {
-		if row.Flags&command.RunsScript != 0 && !m.scriptRoute.found {
-			if !s.locateScript(row, args, s.program(row, args)) {
-				return false
-			}
-			m.scriptRoute = s.scriptRoute
+// enqueue validates a command, adds it to the open transaction and replies QUEUED. EXEC passes the gate for all commands, but
+// as in Redis, one that would be refused now is refused at once.
+func (s *session) enqueue(r *request) step {
+	e, row, args, m := r.entry, r.entry.Row, r.args, s.multi
+	isScript := row.Flags&command.RunsScript != 0
+	switch {
+	case row.Flags&command.NoMulti != 0 || e.Own != nil && e.Own.Alone:
+		return s.reject(r, notInMulti.Error())
+	case m.conflicts(e):
+		return s.reject(r, "ERR this command cannot follow "+m.dataAccess.Name+" in a transaction, because it would run first")
+	case isScript && !s.runsAtLeader():
+		if r.scriptRoute.final = r.scriptRoute.final || m.scriptRoute.found; !s.locateScript(r) {
+			return retry
 		}
-		shard, slot, why := s.checkQueueable(e, args)
-		ls = shard
-		if s.awaitLeader(slot, why) {
-			return false
-		}
-		if why != nil {
-			return s.deny(e, why)
+		if !m.scriptRoute.found {
+			m.scriptRoute = r.scriptRoute
 		}
 	}
-	if slot, why := s.routeChannels(e, args); why != nil {
-		if s.awaitLeader(slot, why) {
-			return false
-		}
-		return s.deny(e, why)
-	} else if slot != noSlot {
-		m.addSlot(slot)
+	ls, why := s.routeQueued(r)
+	if why != nil {
+		return s.redirect(r, why)
 	}
-	q := queuedCommand{entry: e, original: e, args: resp.CloneArgs(args)}
-	if row.Flags&command.RunsScript != 0 && ls != nil {
-		q.program = s.program(row, q.args)
-		_, q.logged = s.loggedScript(ls, row, s.host.Table.loggedArgs(e, q.args), q.program, 0)
-		args = q.logged
+	if r.db = m.db; ls != nil && row.Flags&command.Write != 0 && s.origin == nil { // a forwarded client sees only the reply of EXEC
+		if v := ls.checkCall(&r.call, args); v.refusal != "" {
+			return s.reject(r, v.refusal)
+		}
+	}
+	q := queuedCommand{entry: e, original: e, args: resp.CloneArgs(args), program: r.program}
+	if isScript && ls != nil {
+		_, args = s.loggedScript(ls, m.db, row, s.host.Table.loggedArgs(e, args), q.program, 0)
 		if mayUsePubSub(ls, row, q.args, q.program) {
 			m.audienceBytes += command.MaxAudienceBytes
 		}
@@ -141,13 +115,11 @@ func (s *session) enqueue(e *Entry, args [][]byte) bool {
 		size += len(a)
 	}
 	if m.args+len(args)+1 > maxQueuedArgs || m.entrySize(len(args)+1, size) > node.MostEntry || s.limits.QueryBuffer > 0 && int64(m.bytes+size) > s.limits.QueryBuffer {
-		return s.reject(e, "ERR the transaction is too large: see client-query-buffer-limit")
+		return s.reject(r, "ERR the transaction is too large: see client-query-buffer-limit")
 	}
 	m.args += len(args) + 1
 	m.bytes += size
 	m.flags |= row.Flags
-	m.needsSpace = m.needsSpace || row.Flags&(command.Write|command.RunsScript) != 0 && !row.Has(command.FreesSpace)
-	m.addsData = m.addsData || row.Flags&command.DenyOOM != 0 && !row.Has(command.Drains)
 	m.hasData, m.hasServer = m.hasData || e.Own == nil, m.hasServer || e.Own != nil
 	m.needsLeader = m.needsLeader || e.AtLeader()
 	if e.Own != nil && e.Own.AccessesData != nil && e.Own.AccessesData(q.args) && (m.dataAccess == nil || row.Flags&command.Write != 0) {
@@ -157,38 +129,34 @@ func (s *session) enqueue(e *Entry, args [][]byte) bool {
 	s.followSelect(&q)
 	w := s.writer()
 	w.Simple("QUEUED")
-	s.sendReply(w)
-	return true
+	r.status = queued
+	return s.respond(r, w, untimed)
 }
 
-// checkQueueable routes a data command for the open transaction and records its slot. It returns the shard and the
-// slot, or the error that keeps the command from being queued.
-func (s *session) checkQueueable(e *Entry, args [][]byte) (ls *loopShard, slot int, why error) {
-	m := s.multi
-	if e.fanOut != nil && s.inCluster() && len(s.host.Node.Local()) > 1 { // a transaction is confined to one shard
-		return nil, noSlot, notInMulti
-	}
-	ls, slot, why = s.route(e.Row, args)
-	if why == nil && e.differsInCluster && s.inCluster() {
-		if denied := command.DeniedInCluster(e.Row, args); denied != "" {
-			why = DenialText(denied)
+// routeQueued routes a command for the open transaction and records its slot. It returns the local shard of a data command, if
+// there is one, or the error that keeps the command from being queued.
+func (s *session) routeQueued(r *request) (ls *loopShard, why error) {
+	switch e := r.entry; {
+	case e.Own != nil:
+		r.slot, why = s.routeChannels(e, r.args)
+	case s.runsAtLeader():
+	case e.fanOut != nil && s.inCluster() && len(s.host.Node.Local()) > 1: // a transaction is confined to one shard
+		return nil, notInMulti
+	default:
+		ls, r.slot, why = s.route(e.Row, r.args)
+		if isMoved(why) && s.watcher != nil && s.watcher.Spoilt(false) {
+			return nil, nil // the slot has moved, so EXEC will abort, which is clearer than MOVED
+		}
+		if why == nil && e.differsInCluster && s.inCluster() {
+			if denied := command.DeniedInCluster(e.Row, r.args); denied != "" {
+				return nil, DenialText(denied)
+			}
 		}
 	}
-	if why != nil {
-		if s.watcher != nil && s.watcher.Spoilt(false) && isMoved(why) {
-			return nil, slot, nil // the slot has moved, so EXEC will abort, which is clearer than MOVED
-		}
-		return nil, slot, why
+	if why == nil && r.slot != noSlot {
+		s.multi.addSlot(r.slot)
 	}
-	if slot != noSlot {
-		m.addSlot(slot)
-	}
-	if e.Row.Flags&command.Write != 0 {
-		if refused := s.callRefusal(ls.shard, e.Row, args); refused != "" {
-			return nil, slot, DenialText(refused)
-		}
-	}
-	return ls, slot, nil
+	return ls, why
 }
 
 // execution is the state of a transaction from EXEC until its reply is complete.
@@ -197,16 +165,15 @@ type execution struct {
 	entry       *Entry // the entry of EXEC
 	steps       []execStep
 	args        [][]byte // the data commands in their logged form
-	cells       []uint16 // the watched keys' cells in raftfsm's in-flight filter
 	watcher     *node.Watcher
-	slot        int  // hash slot of the keys, or noSlot
-	serverSteps bool // some steps are server commands
-	silent      bool // the reply is suppressed by CLIENT REPLY
-	resp3       bool
-	usesLane    bool   // it was queued in a lane
+	dataSteps   bool   // some steps are data commands
+	serverSteps bool   // some steps are server commands
+	silent      bool   // the reply is suppressed by CLIENT REPLY
 	hasFills    bool   // it stores values under a cache lease
 	monitorArgs []byte // the arguments of EXEC for MONITOR; nil without monitors
 
+	usesLane  bool // it was queued in a lane
+	permit    permit
 	attempts  int  // how often entries in flight have delayed it
 	exclusive bool // it holds back all other writes
 
@@ -225,21 +192,20 @@ type execStep struct {
 	db        int  // the selected database after this step
 	forwarded bool // it is a server command that the leader answers
 	resp3     bool // the protocol of its reply
-	failed    bool
-	from, to  int // offsets of the reply in execution.reply
-	took      time.Duration
+	from, to  int  // offsets of the reply in execution.reply
+	result    result
 }
 
-// newExecution builds an execution from the session's open transaction, and encodes the data commands for the log.
-func (s *session) newExecution(e *Entry) *execution {
+// newExecution builds an execution from the session's open transaction, and encodes the data commands for the log. They run only if
+// the keys of watcher, which may be nil, are unmodified.
+func (s *session) newExecution(r *request, watcher *node.Watcher) *execution {
 	m := s.multi
-	x := &execution{session: s, entry: e, watcher: s.watcher, slot: m.slot, serverSteps: m.hasServer, silent: s.repliesSuppressed(), resp3: s.resp3}
+	x := &execution{session: s, entry: r.entry, watcher: watcher, dataSteps: m.hasData, serverSteps: m.hasServer, silent: r.silent}
 	x.steps = make([]execStep, len(m.queue))
 	x.out.x = x
 	var g command.Guard
 	if x.watcher != nil {
 		g = command.Guard{Term: x.watcher.Term, Deadline: x.watcher.Deadline}
-		x.cells = x.watcher.Cells
 	}
 	db, resp3, commands := s.db, s.resp3, 0
 	var data [][]byte
@@ -248,17 +214,18 @@ func (s *session) newExecution(e *Entry) *execution {
 		switch {
 		case x.steps[i].isData:
 			commands++
-			var args [][]byte
-			if q.entry.Row.Flags&command.RunsScript != 0 {
-				args = s.loggedAtExec(q)
-			}
-			if args == nil {
-				args = append([][]byte{s.host.Table.logName(q.entry)}, q.args[1:]...)
-				if q.entry.namesDatabases {
-					args = q.entry.Row.Logged(args)
+			row, args := q.entry.Row, append([][]byte{s.host.Table.logName(q.entry)}, q.args[1:]...)
+			switch {
+			case row.Flags&command.RunsScript != 0:
+				if q.program == nil { // another node may have been the leader when it was queued
+					q.program = s.program(row, q.args)
 				}
-			}
-			if row := q.entry.Row; row.Fills {
+				if ls, _ := s.execShard(); ls != nil {
+					_, args = s.loggedScript(ls, db, row, s.host.Table.loggedArgs(q.entry, q.args), q.program, 0)
+				}
+			case q.entry.namesDatabases:
+				args = row.Logged(args)
+			case row.Fills:
 				leased := false
 				_, args, leased = row.Leased(args)
 				x.hasFills = x.hasFills || leased
@@ -274,120 +241,100 @@ func (s *session) newExecution(e *Entry) *execution {
 		}
 	}
 	x.args = append(command.BeginExec(g, commands), data...)
-	if s.host.monitors.any() {
-		s.startedExec = x
-	}
 	return x
 }
 
-// loggedAtExec returns the logged form of a queued script, with the subscribers as they are now.
-func (s *session) loggedAtExec(q queuedCommand) [][]byte {
-	switch ls, _ := s.execShard(); {
-	case ls == nil:
-	case q.logged == nil: // another node was the leader when it was queued
-		_, q.logged = s.loggedScript(ls, q.entry.Row, s.host.Table.loggedArgs(q.entry, q.args), s.program(q.entry.Row, q.args), 0)
-	default:
-		s.attachAudience(ls, q.entry.Row, q.args, q.program, q.logged)
-	}
-	return q.logged
-}
-
-// execCommand implements EXEC. It returns false if the command must be retried later.
-func execCommand(s *session, e *Entry, _ [][]byte) bool {
+// execCommand implements EXEC.
+func execCommand(s *session, r *request) step {
 	m := s.multi
 	switch {
 	case m == nil:
-		return s.answerError(e, "ERR EXEC without MULTI")
+		return s.fail(r, "ERR EXEC without MULTI")
 	case m.failed:
-		s.discardTransaction()
-		return s.answerError(e, "EXECABORT Transaction discarded because of previous errors.")
-	case m.checkedUser != s.account.User():
+		return s.fail(r, "EXECABORT Transaction discarded because of previous errors.")
+	case m.checkedUser != r.user:
 		if s.recheckQueuedPermissions(); m.entrySize(0, 0) > node.MostEntry {
-			s.discardTransaction()
-			return s.answerError(e, tooLarge)
+			return s.fail(r, tooLarge)
 		}
-		return execCommand(s, e, nil)
-	case s.host.Node.Pause.Holds(&command.Command{Flags: m.flags}) && (s.host.Node.Pause.HoldsAll() || s.queuedWrites()):
-		s.loop.endRead()
-		return s.awaitUnpause()
 	}
 	if m.needsLeader && !s.execsLocally() || s.upstream.watches() {
-		forward, wait := s.decideForwarding()
-		if wait {
-			return false
+		if forward, wait := s.decideForwarding(); wait {
+			return retry
+		} else if forward && !s.watchLost {
+			return s.forwardExec(r)
 		}
-		if forward && !s.watchLost {
-			return s.forwardExec(e)
-		}
-	}
-	if s.watchLost {
-		return s.abortExec(e)
 	}
 	ls, why := s.execShard()
-	if why != nil && s.watcher != nil && s.watcher.Spoilt(false) {
-		return s.abortExec(e)
+	if s.watchLost || why != nil && s.watcher != nil && s.watcher.Spoilt(false) {
+		return s.abortExec(r)
 	}
-	if why != nil {
-		return s.redirect(e, s.multi.slot, why)
+	if r.slot = m.slot; why != nil {
+		return s.redirect(r, why)
 	}
 	if m.hasData {
-		if r, lacks := ls.lacksSlot(m.slot); lacks {
-			return s.awaitSlot(e, ls.shard, r)
-		}
-	}
-	if m.flags&command.Write != 0 && m.hasData {
-		if why := s.writeRefusal(ls.shard, m.descriptor()); why != "" {
-			return s.reject(e, why)
+		if refusal, lacks := ls.lacksSlot(m.slot); lacks {
+			return s.awaitSlot(r, ls.shard, refusal)
 		}
 	}
 	if s.unfinished() > 0 && (m.hasServer || s.watcher != nil) {
-		return false
+		return retry
 	}
 	s.loop.endRead()
 	switch {
 	case s.watcher != nil && s.watcher.Spoilt(!m.hasData):
-		return s.abortExec(e)
-	case len(m.queue) == 0: // earlier calls may still be unfinished
-		return s.answerEmptyExec(e)
+		return s.abortExec(r)
 	case !m.hasData:
-		x := s.newExecution(e)
+		r.exec = s.newExecution(r, nil)
 		s.discardTransaction()
-		s.loop.stats[e.ID].Calls++
-		s.client.skipNext = false
-		s.runningExec = x
-	case m.flags&command.Write == 0 && ls.shard.Engine.Keys().Following() != nil:
-		return s.execOnStandby(ls, e)
-	case s.watcher != nil:
-		x := s.newExecution(e)
-		s.multi = nil
-		s.loop.stats[e.ID].Calls++
-		s.block(forWork, nil)
-		ls.enqueueInLane(x)
-	default:
-		return s.execUnwatched(ls, e)
+		w := s.writer()
+		r.beginReply(w).Array(0) // runServerSteps replaces the reply if there are any commands
+		return s.respond(r, w, untimed)
+	case m.flags&command.Write == 0 && ls.shard.Engine.Keys().Following() != nil, s.mayExecOnReplica() && !ls.shard.Leads():
+		return s.execOutsideLog(r, ls)
 	}
-	return true
+	return s.execInBatch(r, ls)
 }
 
-// abortExec discards the transaction and sends the null reply, because a watched key was modified. It always returns
-// true.
-func (s *session) abortExec(e *Entry) bool {
-	s.loop.stats[e.ID].Calls++
+// execInBatch adds a transaction to the shard's lane if it has watched keys, and otherwise to the open batch.
+func (s *session) execInBatch(r *request, ls *loopShard) (st step) {
+	x := s.newExecution(r, s.watcher)
+	r.exec = x
+	switch w := x.asWrite(&r.call); {
+	case x.watcher != nil:
+		if x.permit, st = s.admitWrite(r, ls, &w); st != proceed {
+			return st
+		}
+		ls.enqueueInLane(x)
+	case s.multi.flags&(command.Write|command.LongRead) != 0:
+		st = s.propose(r, ls, &w)
+	case s.unfinished() == 0 && !ls.shard.Leads():
+		return s.redirect(r, s.notLeaderError(r.slot))
+	case s.unfinished() == 0 && s.awaitColdTransaction(r, ls): // it would need a log entry, and Apply would wait for the disk
+		return retry
+	default:
+		st = s.addReadToBatch(r, ls, w.row, w.args)
+	}
+	if !x.usesLane && r.delivery != inSequence {
+		return st
+	}
+	if s.multi = nil; x.usesLane || x.serverSteps {
+		s.block(forWork, nil)
+	}
+	return inFlight
+}
+
+// asWrite returns the transaction as the write of the call c.
+func (x *execution) asWrite(c *call) write {
+	return write{call: c, row: command.Exec(), args: x.args, fills: x.hasFills}
+}
+
+// abortExec discards the transaction and sends the null reply, because a watched key was modified.
+func (s *session) abortExec(r *request) step {
 	s.discardTransaction()
 	w := s.writer()
 	w.NullArray()
-	s.finishCommand(e, w)
-	return true
-}
-
-// answerEmptyExec replies to the EXEC of an empty transaction. It always returns true.
-func (s *session) answerEmptyExec(e *Entry) bool {
-	s.loop.stats[e.ID].Calls++
-	s.discardTransaction()
-	w := s.writer()
-	w.Array(0)
-	s.finishCommand(e, w)
-	return true
+	r.exec = nil
+	return s.respond(r, w, untimed)
 }
 
 // execShard returns the local shard that runs the transaction, or a routing error. Both are nil if there are no data
@@ -411,66 +358,6 @@ func (s *session) execShard() (ls *loopShard, why error) {
 		return nil, crossSlot
 	}
 	return ls, why
-}
-
-// answerError replies with an error that counts as a failed call rather than a rejected one. It always returns true.
-func (s *session) answerError(e *Entry, msg string) bool {
-	s.loop.stats[e.ID].Calls++
-	w := s.writer()
-	w.Error(msg)
-	s.finishCommand(e, w)
-	return true
-}
-
-// execUnwatched adds a transaction without watched keys to the shard's open batch, or runs it on a replica. It returns
-// false if EXEC must be retried later.
-func (s *session) execUnwatched(ls *loopShard, e *Entry) bool {
-	m := s.multi
-	if s.mayExecOnReplica() && !ls.shard.Leads() {
-		return s.execAtReplica(ls, e)
-	}
-	reads := m.flags&(command.Write|command.LongRead) == 0
-	if reads && s.unfinished() == 0 && !ls.shard.Leads() {
-		return s.redirect(e, m.slot, s.notLeaderError(m.slot))
-	}
-	// with cold keys it would need a log entry, and Apply would wait for the disk
-	if reads && s.unfinished() == 0 && s.awaitColdTransaction(ls) {
-		return false
-	}
-	grows := m.estimateGrowth(ls, s.db)
-	if !ls.admitGrowth(grows) {
-		ls.seal()
-		return s.awaitBatchRoom(ls)
-	}
-	b := ls.openBatch(m.entrySize(0, 0))
-	if b == nil {
-		return s.awaitBatchRoom(ls)
-	}
-	x := s.newExecution(e)
-	s.multi = nil
-	if reads {
-		b.commands.Add(engine.Call{Row: command.Exec(), DB: s.db, Local: true, Importer: s.isImporter()}, x.args)
-	} else {
-		b.addWrite(engine.Call{Row: command.Exec(), DB: s.db, Importer: s.isImporter()}, x.args, x.hasFills)
-	}
-	s.loop.stats[e.ID].Calls++
-	x.expectReply(b, m.slot)
-	b.reserveGrowth(grows, command.Exec(), nil)
-	if !reads {
-		b.addRides(command.Exec(), s.db, x.args)
-	}
-	if x.serverSteps {
-		s.block(forWork, nil)
-	}
-	return true
-}
-
-// expectReply registers x as the receiver of the reply to the call last added to b.
-func (x *execution) expectReply(b *batch, slot int) {
-	s := x.session
-	b.pending = append(b.pending, pendingReply{session: s, seq: s.issued, slot: slot, entry: x.entry, resp3: x.resp3, silent: x.silent, exec: x, reads: s.scriptReads})
-	s.client.skipNext = false
-	s.issued++
 }
 
 // partsWriter writes the reply of a transaction and records the offsets, duration and outcome of each data command.
@@ -508,59 +395,35 @@ func (p *partsWriter) finishStep() {
 	s := &p.x.steps[p.stepIndex]
 	s.to = p.Len() - p.start
 	now := node.Monotonic()
-	s.took = now - p.stepStart
-	p.stepStart = now
-	if s.failed = p.Errors() > 0; s.failed {
-		p.x.session.host.Errors.count(p.ErrorCode())
-	}
-	p.ResetErrors()
+	s.result, p.stepStart = takeResult(p.Writer, now-p.stepStart), now
 }
 
-// ran reports whether the data commands were executed, that is, whether the transaction was not aborted.
-func (x *execution) ran() bool { return x.out.stepIndex >= 0 }
-
-// completeCall accepts the reply of the data commands, or the error that replaced it if failed is set. It sends the
-// reply, or keeps it for runServerSteps if server commands remain to be run.
-func (x *execution) completeCall(seq uint64, reply resp.Reply, failed bool) {
+// complete records the data commands of a transaction, given their reply, and returns the reply to send. That is empty if
+// runServerSteps assembles it.
+func (x *execution) complete(reply resp.Reply) resp.Reply {
 	s := x.session
-	if x.ran() && !failed {
-		for i := range x.steps {
-			if step := &x.steps[i]; step.isData {
-				step.recordStats(s)
-			}
+	if x.serverSteps {
+		s.unblock()
+	}
+	if x.dataSteps && x.out.stepIndex < 0 { // the guard has aborted it
+		return reply
+	}
+	for i := range x.steps {
+		if q := &x.steps[i]; q.isData {
+			c, o := call{caller: caller{db: q.db}, entry: q.entry}, outcome{result: q.result, args: q.args}
+			s.loop.stats[q.entry.ID].Calls++
+			s.record(&c, &o, max(q.to-q.from, 0))
 		}
 	}
-	shown := reply
-	if x.silent {
-		shown = resp.Reply{}
-	}
-	if !x.serverSteps {
-		s.completeCall(seq, x.slot, shown)
-		return
-	}
-	s.unblock()
-	if failed || !x.ran() {
-		s.completeCall(seq, x.slot, shown)
-		return
-	}
-	s.completeCall(seq, x.slot, resp.Reply{})
-	if s.closed {
+	switch {
+	case !x.serverSteps:
+		return reply
+	case s.closed:
 		x.publishRemaining()
-		return
+	default:
+		x.reply, s.runningExec = reply.Clone(), x
 	}
-	x.reply = reply.Clone()
-	s.runningExec = x
-}
-
-// recordStats adds a completed data command to the statistics.
-func (p *execStep) recordStats(s *session) {
-	stat := &s.loop.stats[p.entry.ID]
-	stat.Calls++
-	if p.failed {
-		stat.Failed++
-	}
-	s.recordDuration(p.entry, p.args, p.took)
-	s.countKeys(p.db, p.entry, p.args, p.took, max(p.to-p.from, 0))
+	return resp.Reply{}
 }
 
 // runServerSteps advances the running EXEC by one step: it sends a data command's stored reply, runs a server command,
@@ -578,9 +441,6 @@ func (s *session) runServerSteps() {
 		x.reply.Release()
 		s.client.lastCommand = x.entry
 		s.endCaching(x.entry) // a CLIENT CACHING among the steps was about those behind it
-		if s.client.replySkip {
-			s.client.replySkip, s.client.skipNext = false, true
-		}
 		s.deliverDelayed()
 		return
 	}
@@ -596,14 +456,10 @@ func (s *session) runServerSteps() {
 	}
 	s.loop.stats[step.entry.ID].Calls++
 	s.client.lastCommand = step.entry
-	s.client.skipNext = x.silent
-	w := s.writer()
-	s.commandStart = node.Monotonic()
-	step.entry.Own.Run(Client{s}, step.args, w)
-	if s.waits.kind == nil {
-		s.recordDuration(step.entry, step.args, node.Monotonic()-s.commandStart)
-		s.finishCommand(step.entry, w)
-	}
+	r := s.nextRequest()
+	*r = request{args: step.args, started: true, announced: true} // it has passed the gate as a part of EXEC
+	r.call = call{caller: s.caller(), session: s, entry: step.entry, silent: x.silent || s.client.replyOff}
+	s.runHandler(r)
 }
 
 // writeReplyPart sends a part of the EXEC reply, unless CLIENT REPLY suppresses it.

@@ -6,6 +6,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -82,41 +83,6 @@ func (s *session) unwatch() {
 // maxWatched limits the keys that one client may watch or block on.
 const maxWatched = 1 << 16
 
-// runKeyedServerCommand runs a server command that inspects keys outside the log. It returns false if the command must
-// wait: for earlier calls, for a leader that has applied all acknowledged writes, or for a migrating slot, whose keys
-// could change unseen by this shard.
-func (s *session) runKeyedServerCommand(e *Entry, args [][]byte) bool {
-	if s.unfinished() > 0 {
-		return false
-	}
-	if keys := e.Own.KeysOf(args); len(keys) > 0 && s.multi == nil && !(s.watchLost && e.Row.Name == watchName) {
-		if here, done := s.canInspectKeys(e, append([][]byte{args[0]}, keys...)); !here {
-			return done
-		}
-	}
-	return s.runServerCommand(e, args)
-}
-
-// canInspectKeys reports whether this node may now inspect the keys args[1:] as their leader. If not, it blocks the
-// session or redirects the client, and done is the result that the command's handler must return.
-func (s *session) canInspectKeys(e *Entry, args [][]byte) (here, done bool) {
-	ls, slot, why := s.route(KeysRow, args)
-	if why != nil {
-		return false, s.redirect(e, slot, why)
-	}
-	if r, lacks := ls.lacksSlot(slot); lacks {
-		return false, s.awaitSlot(e, ls.shard, r)
-	}
-	switch {
-	case ls.shard.Group.CanRead():
-		here = !s.awaitLongEntry(ls)
-		return here, here
-	case ls.shard.Leads():
-		return false, s.awaitConfirmation(ls)
-	}
-	return false, s.redirect(e, slot, s.notLeaderError(slot))
-}
-
 // watchKeys implements WATCH. All earlier calls of the connection have completed, so none of its own writes is still to
 // be applied.
 func watchKeys(s *session, args [][]byte, w *resp.Writer) {
@@ -170,12 +136,17 @@ func watchKeys(s *session, args [][]byte, w *resp.Writer) {
 	}
 	imports := s.isImporter()
 	addWatches := func(wait bool) (bool, error) {
-		return sh.Engine.Keys().States(keys, keyspace.Moment(sh.Group.Now(), imports), wait, func(states []keyspace.KeyState) { sh.Watches.Add(watcher.Watcher, keys, states) })
+		return sh.Engine.Keys().States(keys, sh.Group.Now(), wait, func(states []keyspace.KeyState) {
+			if imports { // no key expires for an importer
+				clear(states)
+			}
+			sh.Watches.Add(watcher.Watcher, keys, states)
+		})
 	}
 	done, err := addWatches(false)
 	if err == nil && !done { // a key is cold
-		s.runOnWorkerThenReply(func() {
-			if err = errClosing; sh.Use() {
+		Client{s}.Work(func() {
+			if err = node.ErrShardGone; sh.Use() {
 				defer sh.Unuse()
 				_, err = addWatches(true)
 			}

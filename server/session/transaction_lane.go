@@ -18,8 +18,9 @@ type lane struct {
 // Otherwise a stream of writes could delay it forever.
 const attemptsBeforeExclusive = 8
 
-// enqueueInLane adds a transaction with watched keys to the lane.
+// enqueueInLane adds a transaction with watched keys to the lane. It has passed the gate, and holds its permit while it waits.
 func (ls *loopShard) enqueueInLane(x *execution) {
+	ls.loop.host.trace("lane")
 	x.usesLane = true
 	ls.lane.queue = append(ls.lane.queue, x)
 	ls.lane.recheck = true
@@ -124,11 +125,10 @@ func (ls *loopShard) abortLane() {
 // admit adds x to b if none of its watched keys was modified or can be modified by an entry in flight. It reports
 // whether it did.
 func (x *execution) admit(admission *raftfsm.Admission, b *batch) bool {
-	if !admission.Free(x.cells) || x.watcher.Dirty.Load() || admission.Term != x.watcher.Term {
+	if !admission.Free(x.watcher.Cells) || x.watcher.Dirty.Load() || admission.Term != x.watcher.Term {
 		return false
 	}
-	b.addWrite(engine.Call{Row: command.Exec(), DB: x.session.db, Importer: x.session.isImporter()}, x.args, x.hasFills)
-	x.expectReply(b, x.slot)
+	b.addWrite(&x.permit, new(x.asWrite(x.session.issue(&x.session.req))))
 	var f engine.Footprint
 	f.Add(command.Exec(), x.args)
 	admission.Admit(f)
@@ -151,15 +151,14 @@ func (x *execution) leaveLane() {
 	}
 }
 
-// abort unblocks the session and sends the null reply of an EXEC whose watched keys were modified.
+// abort finishes a transaction whose watched keys were modified while it was in the lane.
 func (x *execution) abort() {
-	s := x.session
-	s.unblock()
-	if s.closed {
-		return
+	s, ls := x.session, x.permit.shard
+	if x.permit.release(); x.permit.growth > 0 { // no batch may be left whose completion would wake the writes behind it
+		s.loop.transport.Post(ls.wakeStalled)
 	}
-	x.showToMonitors(false)
-	w := s.writer()
-	w.NullArray()
-	s.finishCommand(x.entry, w)
+	if s.unblock(); !s.closed {
+		x.showToMonitors(false)
+		s.abortExec(&s.req)
+	}
 }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -13,8 +12,8 @@ import (
 // parser.
 //
 //	begin     block takes the kind of wait and returns a handle, which is stored where the awaited event will find it.
-//	end       wait.answer writes a reply, or wait.end calls the kind's done function. Then the session resumes. If the handler
-//	          returned false, the command is retried instead. A wait ends once; later calls on its handle do nothing.
+//	end       wait.answer writes a reply, or wait.end calls the kind's done function. Then the session resumes. If the attempt
+//	          returned retry, the request is attempted again. A wait ends once; later calls on its handle do nothing.
 //	timeout   The loop ends waits whose deadline has passed, and CLIENT UNBLOCK ends them early. The kind's timeout function
 //	          writes the reply. Waits that retry their command have none.
 //	close     A closed client stops waiting. As in Redis, a blocked client that half-closes its connection is closed, because
@@ -24,7 +23,7 @@ import (
 //
 //	forElement = &waitKind{name: "element", blocked: true, timeout: noElement}
 //
-// The command's handler calls blockUntil with that kind, stores the handle and returns true. The awaited event calls
+// The command's handler calls blockUntil with that kind, stores the handle and returns inFlight. The awaited event calls
 // wait.answer with the reply. CLIENT LIST, blocked_clients in INFO, CLIENT UNBLOCK and the timeout directive all use
 // the waitKind. For blocking on keys there already is one (wait_keys.go).
 
@@ -88,6 +87,7 @@ func (s *session) block(k *waitKind, state any) wait { return s.blockUntil(k, st
 // blockUntil is block with a deadline. A zero time means none.
 func (s *session) blockUntil(k *waitKind, state any, until time.Time) wait {
 	l := s.loop
+	s.host.trace(k.name)
 	s.unblock()
 	l.lastWaitID++
 	w := wait{s, l.lastWaitID}
@@ -144,11 +144,14 @@ func (w wait) answer(finish func()) {
 	s.resumeCommands()
 }
 
-// reply ends the wait with the reply that write produces, and records the command's statistics.
+// reply ends the wait, and finishes the request with the reply that write produces.
 func (w wait) reply(write func(s *session, state any, w *resp.Writer)) {
-	s, state := w.session, w.session.waits.state
+	s, x := w.session, w.session.waits
 	w.answer(func() {
-		s.replyAfterWait(s.client.lastCommand, func(w *resp.Writer) { write(s, state, w) })
+		if x.kind.blocked { // as in Redis, the slow log omits a blocking command that was not served
+			s.req.args = nil
+		}
+		s.respondAfterWait(func(w *resp.Writer) { write(s, x.state, w) })
 	})
 }
 
@@ -332,33 +335,4 @@ func (l *Loop) Unblock(id uint64, withError bool) bool {
 	return true
 }
 
-var forSleep = &waitKind{name: "sleep", running: true, timeout: finishSleep}
-
-// sleep suspends this session alone for pause and then replies OK.
-func (s *session) sleep(args [][]byte, pause time.Duration) {
-	s.blockUntil(forSleep, resp.CloneArgs(args), time.Now().Add(pause))
-}
-
-// finishSleep writes the reply of sleep, and adds the command to the slow log if it qualifies.
-func finishSleep(s *session, state any, w *resp.Writer) {
-	args, _ := state.([][]byte)
-	if took := node.Monotonic() - s.commandStart; s.host.isSlow(took) {
-		s.host.Slow.record(s, s.client.lastCommand, args, took)
-	}
-	w.Simple(reply.OK)
-}
-
-// beginAsync implements Client.Begin.
-func (s *session) beginAsync(args [][]byte) (end func(reply *resp.Writer, then func())) {
-	e, begun := s.client.lastCommand, s.commandStart
-	w := s.block(forWork, nil)
-	return func(reply *resp.Writer, then func()) {
-		s.loop.transport.Post(func() {
-			w.answer(func() {
-				then()
-				s.recordDuration(e, args, node.Monotonic()-begun)
-				s.finishCommand(e, reply)
-			})
-		})
-	}
-}
+var forSleep = &waitKind{name: "sleep", running: true, timeout: func(_ *session, _ any, w *resp.Writer) { w.Simple(reply.OK) }}

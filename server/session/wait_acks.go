@@ -18,6 +18,9 @@ type logPosition struct {
 	index uint64
 }
 
+// writtenTo returns a position in the shard's log at or shortly after a write that has just been applied.
+func writtenTo(sh *node.Shard) logPosition { return logPosition{sh.ID, sh.Engine.AppliedIndex()} }
+
 // writePositions holds the log position of a session's last write to each shard.
 type writePositions struct {
 	latest logPosition   // the most recent write; index is 0 if there is none

@@ -25,6 +25,7 @@ import (
 type keyWait struct {
 	waiting.Waiter
 	session *session
+	caller  caller
 	entry   *Entry
 	args    [][]byte
 	bytes   []byte // backing array of args, if allocated by newKeyWait
@@ -46,14 +47,14 @@ type keyWait struct {
 // maxSpareKeyWait limits the capacity, in arguments and in bytes, of a keyWait that is kept for reuse.
 const maxSpareKeyWait = 512
 
-// newKeyWait returns a keyWait with a copy of args. It reuses the session's previous one, so that clients which keep
+// newKeyWait returns a keyWait with a copy of the request's arguments. It reuses the session's previous one, so that clients which keep
 // polling an empty queue cause almost no allocation.
-func (s *session) newKeyWait(e *Entry, args [][]byte) *keyWait {
-	x := s.spareKeyWait
+func (s *session) newKeyWait(r *request, sh *node.Shard, term uint64) *keyWait {
+	x, args := s.spareKeyWait, r.args
 	if s.spareKeyWait = nil; x == nil {
 		x = &keyWait{}
 	}
-	*x = keyWait{session: s, entry: e, args: x.args[:0], bytes: x.bytes[:0], reply: resp.Writer{Buf: x.reply.Buf[:0], RESP3: s.resp3, Spool: s.host.Spool}}
+	*x = keyWait{session: s, caller: r.caller, entry: r.entry, shard: sh, term: term, slot: r.slot, args: x.args[:0], bytes: x.bytes[:0], reply: resp.Writer{Buf: x.reply.Buf[:0], RESP3: s.resp3, Spool: s.host.Spool}}
 	n := 0
 	for _, a := range args {
 		n += len(a)
@@ -64,6 +65,7 @@ func (s *session) newKeyWait(e *Entry, args [][]byte) *keyWait {
 		x.bytes = append(x.bytes, a...)
 		x.args = append(x.args, x.bytes[at:len(x.bytes):len(x.bytes)])
 	}
+	r.args, r.ownsArgs, r.begun = x.args, true, node.Monotonic()
 	return x
 }
 
@@ -104,7 +106,7 @@ func tryCancelKeyWait(s *session, state any, write func(s *session, state any, w
 	s.keyWait = nil
 	x.cancelStreamRead()
 	s.recycleKeyWait(x)
-	s.commandStart = node.Monotonic() // time spent blocked is not execution time
+	s.req.begun = node.Monotonic() // time spent blocked is not execution time
 	return true
 }
 
@@ -119,56 +121,33 @@ func (s *session) abandonKeyWait() {
 	}
 }
 
-// awaitKeys starts a command that blocks on keys. It returns false if the command must be retried later.
-func (s *session) awaitKeys(e *Entry, args [][]byte) bool {
-	if s.unfinished() > 0 {
-		return false
+// awaitKeys starts a command that blocks on keys.
+func (s *session) awaitKeys(r *request) step {
+	ls, term, st := s.admitBlocking(r)
+	if st == proceed {
+		st = s.awaitLongEntry(r, ls)
 	}
-	ls, slot, why := s.route(e.Row, args)
-	if why != nil {
-		return s.redirect(e, slot, why)
-	}
-	if r, lacks := ls.lacksSlot(slot); lacks {
-		return s.awaitSlot(e, ls.shard, r)
-	}
-	if why := s.callRefusal(ls.shard, e.Row, args); why != "" {
-		return s.reject(e, why)
-	}
-	if ready, done := s.checkLeaderRead(ls, slot, e); !ready {
-		return done
-	}
-	if entrySize(args) > node.MostEntry {
-		return s.reject(e, tooLarge)
-	}
-	term := ls.shard.Group.LeaderTerm()
-	if term == 0 { // a new leader may not have applied all entries of earlier terms yet
-		return s.awaitConfirmation(ls)
-	}
-	if s.awaitLongEntry(ls) {
-		return false
+	if st != proceed {
+		return st
 	}
 	s.loop.endRead()
-	s.commandStart = node.Monotonic()
-	s.loop.stats[e.ID].Calls++
-	x := s.newKeyWait(e, args)
-	x.shard, x.term, x.slot = ls.shard, term, slot
-	w := s.writer()
+	x, w := s.newKeyWait(r, ls.shard, term), s.writer()
 	var ok bool
-	if x.Wanted, ok = e.Row.Wants(x.args, w); ok && len(x.Wanted.Keys) > maxWatched {
-		ok = false
-		w.Error(tooManyKeys)
+	if x.Wanted, ok = r.entry.Row.Wants(x.args, w); !ok {
+		return s.respond(r, w, untimed)
 	}
-	if !ok {
-		s.finishCommand(e, w)
-		return true
+	if len(x.Wanted.Keys) > maxWatched {
+		return s.fail(r, tooManyKeys)
 	}
-	x.DB, x.Client = s.db, x
+	x.DB, x.Client = r.db, x
 	if x.Wanted.Timeout > 0 {
 		x.until = time.Now().Add(x.Wanted.Timeout)
 	}
 	s.keyWait = x
-	x.register()
-	return true
+	if x.register(); r.finished {
+		return finished
+	}
+	return inFlight
 }
 
 // register checks the keys and adds the client to their waiters, on a worker if a key is cold or a long log entry
@@ -184,7 +163,7 @@ func (x *keyWait) register() {
 	var how waiting.Entered
 	var err error
 	s.runOnWorker(func() {
-		if err = errClosing; sh.Use() {
+		if err = node.ErrShardGone; sh.Use() {
 			defer sh.Unuse()
 			how, _, err = sh.Waiters.Add(&x.Waiter, now, true)
 		}
@@ -223,18 +202,20 @@ func (x *keyWait) afterRegistered(how waiting.Entered, err error) {
 		return
 	}
 	s.keyWait = nil
-	if err == errClosing {
+	switch {
+	case err == node.ErrShardGone:
 		x.runAgain()
-		return
+	case err != nil:
+		x.failUnreadable(err)
+	default:
+		s.fail(&s.req, reply.WrongType)
 	}
-	w := s.writer()
-	if err != nil {
-		s.host.Log.Error("blocking command failed: stored data is unreadable", "command", x.entry.Name, "error", err)
-		w.Error(unreadableOn(x.shard, err))
-	} else {
-		w.Error(reply.WrongType)
-	}
-	s.finishCommand(x.entry, w)
+}
+
+// failUnreadable finishes the request with the error for unreadable data.
+func (x *keyWait) failUnreadable(err error) {
+	x.session.host.Log.Error("blocking command failed: stored data is unreadable", "command", x.entry.Name, "error", err)
+	x.session.fail(&x.session.req, unreadableOn(x.shard, err))
 }
 
 // runAgain requeues the command with its remaining timeout.
@@ -247,14 +228,14 @@ func (x *keyWait) runAgain() {
 			x.args[x.Wanted.TimeoutAt] = strconv.AppendInt(nil, left.Milliseconds(), 10)
 		}
 	}
-	s.loop.stats[x.entry.ID].Calls-- // the retry counts it again
-	s.requeue(x.args)
+	s.req.retries = retries{}
+	s.requeue()
 }
 
 // Reply implements waiting.Client.
 func (x *keyWait) Reply() reply.Writer {
 	x.reply.Reset()
-	x.reply.ResetErrors()
+	x.reply.DropNotes()
 	if x.session.host.Tracking.count.Load() > 0 {
 		x.shard.Writer.Store(x.session.id())
 	}
@@ -287,22 +268,16 @@ func (x *keyWait) handleEnd(how waiting.Ending) {
 		x.earlyEnding = &how
 		return
 	}
-	s.keyWait = nil
-	s.commandStart = node.Monotonic()
+	s.keyWait, s.req.begun = nil, node.Monotonic()
 	switch {
 	case s.refuseOnError(how.Err):
 		x.wait.reply(func(_ *session, _ any, w *resp.Writer) { w.Buf = append(w.Buf, notLeaderReply...) })
 	case how.Err != nil:
 		x.reply.Reset()
-		x.reply.Buf = ErrorReply(how.Err)
-		x.wait.reply(x.writeReply)
+		x.wait.reply(func(_ *session, _ any, w *resp.Writer) { writeEncodedError(w, ErrorReply(how.Err)) })
 	case how.Taken:
-		s.lastWrites.record(logPosition{x.shard.ID, x.shard.Engine.AppliedIndex()})
-		if took := node.Monotonic() - s.commandStart; s.host.isSlow(took) {
-			s.host.Slow.record(s, x.entry, x.args, took)
-		}
 		s.recycleKeyWait(x) // the commands after the reply may reuse it
-		x.wait.reply(x.writeReply)
+		x.wait.answer(func() { s.respond(&s.req, &x.reply, node.Monotonic()-s.req.begun, writtenTo(x.shard)) })
 	case x.deferredClose:
 		s.closeBlocked()
 		x.wakeNextConsumer()
@@ -313,11 +288,6 @@ func (x *keyWait) handleEnd(how waiting.Ending) {
 		x.runAgain()
 		x.wait.end()
 	}
-}
-
-// writeReply moves the reply that the claim produced to w.
-func (x *keyWait) writeReply(_ *session, _ any, w *resp.Writer) {
-	x.session.host.moveReply(w, &x.reply)
 }
 
 // leadershipLost ends the wait because this node no longer leads the shard. In cluster mode the command runs again,

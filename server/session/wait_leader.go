@@ -1,10 +1,6 @@
 package session
 
-import (
-	"time"
-
-	"github.com/larder-db/larder/engine"
-)
+import "time"
 
 // A shard has no known leader for a few milliseconds during a leadership transfer, and for several hundred after a
 // leader fails. In cluster mode, commands wait for the next leader as they wait for migrating slots (wait_slot.go).
@@ -47,8 +43,7 @@ func (s *session) shouldAwaitLeader(slot int, why error) bool {
 	return s.loop.shouldAwaitLeader(r.Owners[r.Slots[slot]].Shard, time.Now())
 }
 
-// awaitLeader blocks the session if shouldAwaitLeader is true, and reports whether it did. In that case the caller must
-// return false, so that the command is retried.
+// awaitLeader blocks the session if shouldAwaitLeader is true, and reports whether it did.
 func (s *session) awaitLeader(slot int, why error) bool {
 	if !s.shouldAwaitLeader(slot, why) {
 		return false
@@ -71,16 +66,4 @@ func (s *session) lacksLeader(slot uint16, now time.Time) bool {
 		s.loop.leaderFound(shard)
 	}
 	return false
-}
-
-// retryAtNextLeader schedules a retry of call i, which was definitely not applied because this node lost the
-// leadership. why is the call's current routing error. It returns false if the call is forwarded or should not wait for
-// a leader.
-func (b *batch) retryAtNextLeader(i int, why error) bool {
-	n := &b.pending[i]
-	if n.session.origin != nil || !n.session.shouldAwaitLeader(n.slot, why) {
-		return false
-	}
-	b.handleRefusal(i, engine.Refusal{Slot: uint16(n.slot)})
-	return true
 }

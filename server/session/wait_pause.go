@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/larder-db/larder/engine/command"
 )
 
 // Pause starts or extends CLIENT PAUSE for the given duration. what selects the commands to pause, as in node.Pause.
@@ -24,13 +26,6 @@ func (h *Host) resumePaused() {
 	}
 }
 
-// awaitUnpause blocks the session until the pause ends. It always returns false, so that the command is retried.
-func (s *session) awaitUnpause() bool {
-	s.expiryApplied = false // more keys may expire during the pause
-	s.block(forPause, nil)
-	return false
-}
-
 // resumePaused resumes the loop's paused sessions in the order in which they were paused. It must run on the loop.
 func (l *Loop) resumePaused() {
 	var paused []wait
@@ -43,9 +38,30 @@ func (l *Loop) resumePaused() {
 	endAll(paused)
 }
 
-// queuedWrites reports whether the open transaction has a command that CLIENT PAUSE WRITE holds back.
-func (s *session) queuedWrites() bool {
-	return slices.ContainsFunc(s.multi.queue, func(q queuedCommand) bool {
-		return s.host.Node.Pause.Holds(q.entry.Row) && !s.isReadOnlyScript(q.entry.Row, q.args)
-	})
+// isPausing reports whether a CLIENT PAUSE is in effect. Either mode holds back a logged transaction.
+func (h *Host) isPausing() bool { return h.Node.Pause.Holds(command.Exec()) }
+
+// isPaused reports whether CLIENT PAUSE holds back a command of the client. As in Redis, replicas are never paused.
+func (s *session) isPaused(e *Entry, args [][]byte) bool {
+	pause := &s.host.Node.Pause
+	switch {
+	case s.replicaGone != nil:
+		return false
+	case pause.HoldsAll():
+		return true
+	case e.Row.Name == execName && s.multi != nil && !s.multi.failed:
+		return slices.ContainsFunc(s.multi.queue, func(q queuedCommand) bool { return s.isPaused(q.entry, q.args) })
+	}
+	return pause.Holds(e.Row) && !s.isReadOnlyScript(e.Row, args)
+}
+
+// AwaitAdmittedWrites returns once the writes that passed the gate before a pause have completed, or the pause has ended. It must
+// not be called on a loop.
+func (h *Host) AwaitAdmittedWrites() {
+	for h.isPausing() && !h.Workers.Ending() {
+		if h.workerWrites.Load() == 0 && slices.Max(Ask(h, func(l *Loop) int { return l.permits })) == 0 {
+			return
+		}
+		time.Sleep(minPollInterval)
+	}
 }

@@ -50,10 +50,11 @@ func pollSlotWait(s *session, state any, now time.Time) bool {
 
 // refusedCall is a call that was not applied, because of its slot's state or a leader change, and is to be retried.
 type refusedCall struct {
-	pending pendingReply
-	call    engine.Call // without its arguments
+	call
+	row     *command.Command // with args, the logged form
 	args    [][]byte
-	slot    uint16
+	local   bool   // it is a read
+	awaited uint16 // the slot that it waits for
 	until   time.Time
 }
 
@@ -67,20 +68,19 @@ func (ls *loopShard) lacksSlot(slot int) (r engine.Refusal, lacks bool) {
 	return r, r.State != keyspace.Owned
 }
 
-// awaitSlot blocks the session until the slot in r changes its state, and returns false so that the command is retried.
-// Once the command has waited for Host.retryTimeout in total, it replies TRYAGAIN and returns true.
-func (s *session) awaitSlot(e *Entry, sh *node.Shard, r engine.Refusal) bool {
+// awaitSlot blocks the session until the slot in refusal changes its state. Once the request has waited for Host.retryTimeout
+// in total, it gets TRYAGAIN instead.
+func (s *session) awaitSlot(r *request, sh *node.Shard, refusal engine.Refusal) step {
 	s.loop.endRead()
 	now := time.Now()
-	if s.slotDeadline.IsZero() {
-		s.slotDeadline = now.Add(s.host.retryTimeout)
+	if r.slotDeadline.IsZero() {
+		r.slotDeadline = now.Add(s.host.retryTimeout)
 	}
-	if !now.Before(s.slotDeadline) {
-		s.slotDeadline = time.Time{}
-		return s.redirect(e, int(r.Slot), TryAgain)
+	if !now.Before(r.slotDeadline) {
+		return s.redirect(r, TryAgain)
 	}
-	s.block(forSlot, &slotWait{shard: sh, slot: r.Slot, state: r.State, leads: sh.Leads(), until: s.slotDeadline})
-	return false
+	s.block(forSlot, &slotWait{shard: sh, slot: refusal.Slot, state: refusal.State, leads: sh.Leads(), until: r.slotDeadline})
+	return retry
 }
 
 // refusedCalls is a polledWait that retries a session's refused calls.
@@ -98,36 +98,19 @@ func (c refusedCalls) poll(now time.Time) (done bool) {
 // handleRefusal schedules a retry of the refused call i. It answers the call instead if it is a transaction with
 // watched keys or a later call on the slot has overtaken it.
 func (b *batch) handleRefusal(i int, r engine.Refusal) {
-	n := b.pending[i]
+	n, logged := b.pending[i].call, b.commands.Calls()[i]
 	s := n.session
-	if n.exec != nil && n.exec.watcher != nil { // a watched key may belong to another shard by now
-		w := resp.Writer{RESP3: n.resp3}
-		w.NullArray()
-		n.exec.completeCall(n.seq, w.Output(), true)
+	if s.closed || n.exec != nil && n.exec.watcher != nil { // a watched key may belong to another shard by now
+		s.finishUnapplied(n, n.nullReply())
 		return
 	}
-	if s.closed || s == b.loop.discard {
-		s.completeCall(n.seq, noSlot, resp.Reply{})
-		return
-	}
-	call := b.commands.Calls()[i]
-	call.Args = nil
-	c := &refusedCall{pending: n, call: call, slot: r.Slot, until: time.Now().Add(s.host.retryTimeout)}
-	c.pending.failed, c.pending.end, c.pending.took, c.pending.growthIndex = false, 0, 0, 0 // valid only in batch b
-	if n.exec != nil {
-		c.args = n.exec.args
-	} else {
-		if b.args == nil {
-			b.args = b.commands.AllArgs()
-		}
-		c.args = resp.CloneArgs(b.args[i])
-	}
+	c := &refusedCall{call: n, row: logged.Row, args: resp.CloneArgs(b.argsOf(i)), local: logged.Local, awaited: r.Slot, until: time.Now().Add(s.host.retryTimeout)}
 	if s.early.hasLaterReply(n.seq, int(r.Slot)) {
 		c.fail(TryAgain) // a later call on the slot has already completed
 		return
 	}
 	at, _ := slices.BinarySearchFunc(s.refusedCalls, n.seq, func(c *refusedCall, number uint64) int {
-		if c.pending.seq < number {
+		if c.seq < number {
 			return -1
 		}
 		return 1
@@ -139,9 +122,9 @@ func (b *batch) handleRefusal(i int, r engine.Refusal) {
 
 // failOvertakenCalls replies TRYAGAIN to the refused calls that precede the completed call by on the same slot.
 // Retrying them would reorder the commands.
-func (s *session) failOvertakenCalls(by *pendingReply) {
+func (s *session) failOvertakenCalls(by *call) {
 	s.refusedCalls = slices.DeleteFunc(s.refusedCalls, func(c *refusedCall) bool {
-		if int(c.slot) != by.slot || c.pending.seq > by.seq {
+		if int(c.awaited) != by.slot || c.seq > by.seq {
 			return false
 		}
 		c.fail(TryAgain)
@@ -149,21 +132,10 @@ func (s *session) failOvertakenCalls(by *pendingReply) {
 	})
 }
 
-// fail completes the call with an error reply.
+// fail finishes the call with an error reply.
 func (c *refusedCall) fail(why error) {
-	s := c.pending.session
-	s.loop.stats[c.pending.entry.ID].Failed++
-	w := resp.Writer{RESP3: c.pending.resp3}
-	w.Error(why.Error())
-	s.host.Errors.count(w.ErrorCode())
-	if c.pending.silent {
-		w.Buf = nil
-	}
-	if c.pending.exec != nil {
-		c.pending.exec.completeCall(c.pending.seq, w.Output(), true)
-		return
-	}
-	s.completeCall(c.pending.seq, noSlot, w.Output())
+	c.slot = noSlot // it has overtaken no other call
+	c.session.finishUnapplied(c.call, encodeError(why.Error()))
 }
 
 // retryRefusedCalls retries the session's refused calls in order, until one must wait. It does nothing while other
@@ -185,36 +157,46 @@ func (s *session) retryRefusedCalls(now time.Time) {
 	}
 }
 
-// retryCall adds a refused call to a batch again, or fails it. It returns false if the call must keep waiting.
+// retryCall passes a refused call through the gate and adds it to a batch again, or fails it. It returns false if the call must
+// keep waiting.
 func (s *session) retryCall(c *refusedCall, now time.Time) bool {
-	ls, why := s.localShard(s.host.Node.Routing.Load(), int(c.slot), c.call.Local)
-	if why == NoLeader && now.Before(c.until) {
-		return false
-	}
+	ls, why := s.localShard(s.host.Node.Routing.Load(), int(c.awaited), c.local)
 	if why == nil {
-		if _, lacks := ls.lacksSlot(int(c.slot)); lacks {
-			if now.Before(c.until) {
-				return false
-			}
+		if _, lacks := ls.lacksSlot(int(c.awaited)); lacks {
 			why = TryAgain
 		}
 	}
-	if why != nil {
+	var v verdict
+	if why == nil && !c.local {
+		if v = ls.checkCall(&c.call, command.Unlogged(c.args)); v.refusal != "" {
+			why = DenialText(v.refusal)
+		}
+	}
+	switch {
+	case v.wait != nil, (why == NoLeader || why == TryAgain) && now.Before(c.until):
+		return false
+	case why != nil:
 		c.fail(why)
 		return true
 	}
-	b := ls.openBatch(entrySize(c.args))
-	if b == nil {
-		return false
+	// The slot may have moved to a shard that does not hold the script which the command names by hash.
+	w := write{call: &c.call, row: c.row, args: command.WithSource(c.row, c.args, s.host.Scripts.Program)}
+	_, leased := command.LeaseOf(c.row, c.args)
+	w.fills = leased || c.exec != nil && c.exec.hasFills
+	var p permit
+	if !c.local {
+		if p = ls.issuePermit(&w); p.shard == nil {
+			return false
+		}
 	}
-	if c.call.Local {
-		b.commands.Add(c.call, c.args)
-	} else {
-		// The slot may have moved to a shard that does not hold the script which the command names by hash.
-		_, fills := command.LeaseOf(c.call.Row, c.args)
-		fills = fills || c.pending.exec != nil && c.pending.exec.hasFills
-		b.addWrite(c.call, command.WithSource(c.call.Row, c.args, s.host.Scripts.Program), fills)
+	b := ls.openBatch(entrySize(w.args))
+	switch {
+	case b == nil:
+		p.release()
+	case c.local:
+		b.addRead(w.call, w.row, w.args)
+	default:
+		b.addWrite(&p, &w)
 	}
-	b.pending = append(b.pending, c.pending)
-	return true
+	return b != nil
 }

@@ -331,28 +331,3 @@ func countUp(ctx context.Context, c *servertest.Client, prefix string) error {
 	}
 	return nil
 }
-
-// TestPatienceBeginsAnew: how long a command has waited for a slot does not count for the next, whoever has answered it.
-func TestPatienceBeginsAnew(t *testing.T) {
-	t.Parallel()
-	x := startTwoShards(t)
-	c := x.dial()
-	c.Must("SET b same", "+OK\r\n")
-	for _, question := range []string{"GET b", "LCS b b", "SET b same"} { // a worker answers LCS
-		x.step(x.shards[0], command.SlotsFreeze, "b")
-		c.Send(servertest.Line(question))
-		x.waits()
-		x.step(x.shards[0], command.SlotsThaw, "b")
-		c.Reply()
-		for _, waited := range Ask(x.host, func(l *Loop) (waited bool) {
-			for _, s := range l.sessions {
-				waited = waited || !s.slotDeadline.IsZero()
-			}
-			return waited
-		}) {
-			if waited {
-				t.Errorf("after %s some patience is used up", question)
-			}
-		}
-	}
-}

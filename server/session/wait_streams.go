@@ -1,7 +1,6 @@
 package session
 
 import (
-	"context"
 	"errors"
 	"time"
 
@@ -36,47 +35,25 @@ type streamWait struct {
 // finishes, because the worker may be consuming entries.
 var forStreamRead = &waitKind{name: "keys", blocked: true, running: true, timeout: writeKeysTimeout, tryCancel: tryCancelKeyWait}
 
-// awaitStreamEntries starts XREAD or XREADGROUP with BLOCK on the given number of keys. It returns false if the command
-// must be retried later.
-func (s *session) awaitStreamEntries(e *Entry, args [][]byte, keys int) bool {
-	if s.unfinished() > 0 {
-		return false
-	}
-	ls, slot, why := s.route(e.Row, args)
-	if why != nil {
-		return s.redirect(e, slot, why)
-	}
-	if r, lacks := ls.lacksSlot(slot); lacks {
-		return s.awaitSlot(e, ls.shard, r)
-	}
-	if why := s.writeRefusal(ls.shard, e.Row); why != "" && e.Row.Flags&command.Write != 0 {
-		return s.reject(e, why)
-	}
-	if ready, done := s.checkLeaderRead(ls, slot, e); !ready {
-		return done
-	}
-	if entrySize(args) > node.MostEntry {
-		return s.reject(e, tooLarge)
-	}
-	if keys > maxWatched {
-		return s.reject(e, tooManyKeys)
-	}
-	term := ls.shard.Group.LeaderTerm()
-	if term == 0 {
-		return s.awaitConfirmation(ls)
+// awaitStreamEntries starts XREAD or XREADGROUP with BLOCK.
+func (s *session) awaitStreamEntries(r *request) step {
+	ls, term, st := s.admitBlocking(r)
+	if st != proceed {
+		return st
 	}
 	s.loop.endRead()
-	s.commandStart = node.Monotonic()
-	s.loop.stats[e.ID].Calls++
-	x := &keyWait{session: s, entry: e, args: resp.CloneArgs(args), shard: ls.shard, term: term, slot: slot}
-	x.Wanted, _ = command.WantsEntries(e.Row, x.args) // the caller has validated the arguments
-	x.DB, x.Reads = s.db, true
-	x.stream.tracked = s.tracking != nil && s.tracking.tracksNextCommand()
+	x := s.newKeyWait(r, ls.shard, term)
+	x.Wanted, _ = command.WantsEntries(x.entry.Row, x.args) // the caller has validated the arguments
+	if len(x.Wanted.Keys) > maxWatched {
+		return s.reject(r, tooManyKeys)
+	}
+	x.DB, x.Reads = r.db, true
+	x.stream.tracked = s.tracking != nil && s.tracking.tracks(r.caching)
 	if x.Wanted.Timeout > 0 {
 		x.until = time.Now().Add(x.Wanted.Timeout)
 	}
 	x.startStreamRead()
-	return true
+	return inFlight
 }
 
 // startStreamRead blocks the session and starts a worker that registers the client as a waiter and reads the streams.
@@ -102,7 +79,8 @@ func (x *keyWait) startStreamRead() {
 		pool = s.host.Workers.proposals
 	}
 	s.host.Workers.runInPool(pool, cancelled, func() {
-		err := errClosing
+		s.host.trace("worker")
+		err := node.ErrShardGone
 		if sh.Use() {
 			var how waiting.Entered
 			if how, _, err = sh.Waiters.Add(&x.Waiter, sh.Group.Now(), true); err == nil && how != waiting.Left {
@@ -166,11 +144,15 @@ func (r *streamReply) End(int) {}
 // readStreams runs the command on a worker. XREADGROUP is proposed to the log only if entries are available.
 func (x *keyWait) readStreams(to *streamReply) error {
 	sh, row := x.shard, x.entry.Row
+	read := func(row *command.Command, w reply.Writer) error {
+		_, err := sh.Internal().Read(x.caller.engineCall(row, x.args), engine.ReadOptions{Past: true}, w)
+		return err
+	}
 	if row.Flags&command.Write == 0 {
-		return sh.Engine.DetachedPast(row, x.DB, x.args, sh.Group.Now(), sh.Node.Random(), to)
+		return read(row, to)
 	}
 	var news resp.Writer
-	if err := sh.Engine.DetachedPast(command.NewsRow, x.DB, x.args, sh.Group.Now(), sh.Node.Random(), &news); err != nil {
+	if err := read(command.NewsRow, &news); err != nil {
 		return err
 	}
 	if n := integerReply(news.Buf); n <= command.NoNews {
@@ -182,20 +164,15 @@ func (x *keyWait) readStreams(to *streamReply) error {
 		to.Waits(nil)
 		return nil
 	}
-	b := &engine.Batch{Replies: to}
-	b.AddWrite(row, x.DB, x.args)
 	to.wrote = true
-	if err := sh.ProposeAndWait(context.Background(), b); err != nil {
+	if err := x.session.host.proposeOnWorker(sh, &x.caller, row, x.args, to); err != nil {
 		return err
-	}
-	if refusal, refused := b.Refused(0); refused {
-		return refusal
 	}
 	if to.waits && !x.Wanted.Claims {
 		return nil
 	}
 	news.Buf = news.Buf[:0]
-	if err := sh.Engine.DetachedPast(command.NewsRow, x.DB, x.args, sh.Group.Now(), sh.Node.Random(), &news); err != nil {
+	if err := read(command.NewsRow, &news); err != nil {
 		return nil // the reply is already complete
 	}
 	switch n := integerReply(news.Buf); {
@@ -216,8 +193,10 @@ func (x *keyWait) afterStreamRead(found *streamReply, err error) {
 		return
 	}
 	var refusal engine.Refusal
-	again := errors.As(err, &refusal) || errors.Is(err, errClosing) || errors.Is(err, raftfsm.ErrNotLeader)
+	_, denied := err.(DenialText) // the next attempt is rejected at the gate
+	again := denied || errors.As(err, &refusal) || err == node.ErrShardGone || err == errMustWait || errors.Is(err, raftfsm.ErrNotLeader)
 	if err == nil && found.waits {
+		s.recordLookups(x.DB, new(takeResult(found.Writer, untimed)))
 		if found.ids != nil {
 			copy(x.args[len(x.args)-len(found.ids):], found.ids)
 		}
@@ -240,11 +219,18 @@ func (x *keyWait) afterStreamRead(found *streamReply, err error) {
 		x.wakeNextConsumer()
 	}
 	x.wait.answer(func() {
-		if again {
+		switch s.req.begun = node.Monotonic(); {
+		case again:
 			x.runAgain()
-			return
+		case err != nil && found.wrote:
+			s.respondAfterWait(func(w *resp.Writer) { writeEncodedError(w, ErrorReply(err)) })
+		case err != nil:
+			x.failUnreadable(err)
+		case found.wrote:
+			s.respond(&s.req, found.Writer, found.took, writtenTo(x.shard))
+		default:
+			s.respond(&s.req, found.Writer, found.took)
 		}
-		x.writeStreamReply(found, err)
 	})
 }
 
@@ -299,8 +285,7 @@ func (x *keyWait) scheduleClaimCheck(next time.Duration) {
 // finishDeferredCancel ends a wait that timed out or was cancelled during a read which then found nothing.
 func (x *keyWait) finishDeferredCancel() {
 	s := x.session
-	s.keyWait = nil
-	s.commandStart = node.Monotonic()
+	s.keyWait, s.req.begun = nil, node.Monotonic()
 	x.shard.Waiters.Leave(&x.Waiter)
 	x.wakeNextConsumer()
 	if x.deferredClose {
@@ -308,26 +293,6 @@ func (x *keyWait) finishDeferredCancel() {
 		return
 	}
 	x.wait.reply(x.deferredReply)
-}
-
-// writeStreamReply sends the result of a stream read, or its error, and updates the statistics.
-func (x *keyWait) writeStreamReply(found *streamReply, err error) {
-	s := x.session
-	w := s.writer()
-	switch {
-	case err != nil && found.wrote:
-		w.Buf = append(w.Buf, ErrorReply(err)...)
-	case err != nil:
-		s.host.Log.Error("read failed: stored data is unreadable", "command", x.entry.Name, "error", err)
-		w.Error(unreadableOn(x.shard, err))
-	default:
-		if found.wrote {
-			s.lastWrites.record(logPosition{x.shard.ID, x.shard.Engine.AppliedIndex()})
-		}
-		s.host.moveReply(w, found.Writer)
-	}
-	s.recordDuration(x.entry, x.args, found.took)
-	s.finishCommand(x.entry, w)
 }
 
 // streamChanged reads the streams again after a key has changed. If a read is running, the new one follows it.

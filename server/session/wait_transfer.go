@@ -13,18 +13,6 @@ import (
 
 var forTransfer = &waitKind{name: "transfer", poll: func(s *session, _ any, _ time.Time) bool { return !s.host.Node.Internal().HoldsCommands() }}
 
-// awaitTransfer blocks the session if e needs the leader and a transfer is in progress. It reports whether it did, in which
-// case the command must be retried.
-func (s *session) awaitTransfer(e *Entry) bool {
-	if !s.host.Node.Internal().HoldsCommands() || !e.AtLeader() && e.Row.Name != execName {
-		return false
-	}
-	s.loop.endRead()
-	s.expiryApplied = false // more keys may expire during the wait
-	s.block(forTransfer, nil)
-	return true
-}
-
 // AwaitBatches waits until no loop has calls for the shard in a batch or a lane, or ctx ends. The node calls it after it has
 // begun to hold commands.
 func (d nodeSessions) AwaitBatches(ctx context.Context, sh *node.Shard) error {

@@ -9,7 +9,7 @@ import (
 )
 
 // runOnWorker blocks the session, runs do on a worker, and then runs finish on the loop unless the client has
-// disconnected. finish sends the reply, with s.conn.Write or s.sendReply.
+// disconnected. finish finishes or requeues the request.
 func (s *session) runOnWorker(do, finish func()) {
 	w := s.block(forWork, nil)
 	s.host.Workers.Run(func() {
@@ -18,13 +18,8 @@ func (s *session) runOnWorker(do, finish func()) {
 	})
 }
 
-// runOnWorkerInto is runOnWorker for a job that writes its reply to out. It resets out afterwards, even if the client
-// has disconnected.
-func (s *session) runOnWorkerInto(out *resp.Writer, do, finish func()) {
-	s.runInPoolInto(s.host.Workers.general, nil, out, do, finish)
-}
-
-// runInPoolInto is runOnWorkerInto for a worker of the given pool. The job does not start once cancel is closed.
+// runInPoolInto is runOnWorker for a job of the given pool that writes its reply to out. It resets out afterwards, even if the
+// client has disconnected. The job does not start once cancel is closed.
 func (s *session) runInPoolInto(pool chan struct{}, cancel <-chan struct{}, out *resp.Writer, do, finish func()) {
 	w := s.block(forWork, nil)
 	s.host.Workers.runInPool(pool, cancel, func() {
@@ -36,12 +31,11 @@ func (s *session) runInPoolInto(pool chan struct{}, cancel <-chan struct{}, out 
 	})
 }
 
-// replyAfterWait completes a command that has waited: it records the duration and sends the reply that answer writes.
-func (s *session) replyAfterWait(e *Entry, answer func(w *resp.Writer)) {
-	s.recordDuration(e, nil, node.Monotonic()-s.commandStart)
+// respondAfterWait finishes the session's request, which has waited, with the reply that answer writes.
+func (s *session) respondAfterWait(answer func(w *resp.Writer)) {
 	w := s.writer()
 	answer(w)
-	s.finishCommand(e, w)
+	s.respond(&s.req, w, node.Monotonic()-s.req.begun)
 }
 
 // Gather answers the running command with data from all event loops. collect runs on each loop. answer then runs on the
@@ -49,7 +43,6 @@ func (s *session) replyAfterWait(e *Entry, answer func(w *resp.Writer)) {
 // own element and the last one posts the answer, so no lock is needed.
 func Gather[T any](c Client, collect func(l *Loop) T, answer func(parts []T, w *resp.Writer)) {
 	s := c.s
-	e := s.client.lastCommand
 	loops := s.host.loops
 	parts := make([]T, len(loops))
 	var left atomic.Int64
@@ -63,18 +56,10 @@ func Gather[T any](c Client, collect func(l *Loop) T, answer func(parts []T, w *
 				return
 			}
 			s.loop.transport.Post(func() {
-				w.answer(func() {
-					s.replyAfterWait(e, func(w *resp.Writer) { answer(parts, w) })
-				})
+				w.reply(func(_ *session, _ any, w *resp.Writer) { answer(parts, w) })
 			})
 		})
 	}
-}
-
-// runOnWorkerThenReply runs do on a worker and then calls answer on the loop to write the running command's reply.
-func (s *session) runOnWorkerThenReply(do func(), answer func(w *resp.Writer)) {
-	e := s.client.lastCommand
-	s.runOnWorker(do, func() { s.replyAfterWait(e, answer) })
 }
 
 // Ask runs collect on each event loop in turn, waits for it, and returns the results indexed by loop ID. A stopped loop
@@ -93,30 +78,16 @@ func Ask[T any](h *Host, collect func(l *Loop) T) []T {
 	return parts
 }
 
-// replyFromWorker runs do on a worker, where it may block, sends the reply that it writes, and records the duration. do
-// gets a copy of args and must not access the session or its loop.
-func (s *session) replyFromWorker(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
-	s.replyFromWorkerThen(args, do, func() {})
-}
-
-// replyFromWorkerThen is like replyFromWorker, and also calls then on the loop before the reply is sent.
-func (s *session) replyFromWorkerThen(args [][]byte, do func(args [][]byte, w *resp.Writer), then func()) {
-	s.replyFromPool(s.host.Workers.general, nil, args, do, then)
-}
-
-// replyFromPool is replyFromWorkerThen for a worker of the given pool.
-func (s *session) replyFromPool(pool chan struct{}, cancel <-chan struct{}, args [][]byte, do func(args [][]byte, w *resp.Writer), then func()) {
-	e := s.client.lastCommand
+// replyFromPool runs do on a worker of the given pool, and finishes the session's request with the reply that it writes. do gets
+// a copy of args, must not access the session or its loop, and adds the log positions of its writes to wrote.
+func (s *session) replyFromPool(pool chan struct{}, cancel <-chan struct{}, args [][]byte, do func(args [][]byte, w *resp.Writer), wrote *[]logPosition) {
 	args = resp.CloneArgs(args)
+	s.req.args = args
 	w := s.host.newWriter(s.resp3)
 	var took time.Duration
 	s.runInPoolInto(pool, cancel, w, func() {
 		begun := node.Monotonic()
 		do(args, w)
 		took = node.Monotonic() - begun
-	}, func() {
-		s.recordDuration(e, args, took)
-		then()
-		s.finishCommand(e, w)
-	})
+	}, func() { s.respond(&s.req, w, took, *wrote...) })
 }

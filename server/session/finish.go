@@ -1,0 +1,234 @@
+package session
+
+import (
+	"math"
+	"strings"
+	"time"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// The last stage has the rules that apply to the outcome of a request. Every executor ends in finish, exactly once per request.
+
+// untimed is the duration of a command that did not run on this node.
+const untimed = time.Duration(math.MinInt64)
+
+// result is the record that a command leaves beside its reply.
+type result struct {
+	took         time.Duration
+	hits, misses int32
+	notes        *notes // nil for most commands
+}
+
+// notes are the rare parts of a result.
+type notes struct {
+	failed, yielded bool
+	errorCode       string // for INFO errorstats; see ErrorCounts.count
+	missed          []resp.Missed
+	denied          []resp.Denied
+	messages        []resp.Message // published by scripts
+}
+
+func (x *result) failed() bool { return x.notes != nil && x.notes.failed }
+
+// takeResult removes the result of a command from the writer of its reply. Any goroutine may call it.
+func takeResult(w *resp.Writer, took time.Duration) result {
+	hits, misses := w.TakeLookups()
+	x := result{took: took, hits: int32(hits), misses: int32(misses)}
+	if w.HasNotes() {
+		x.notes = &notes{w.Errors() > 0, w.TakeYielded(), w.ErrorCode(), w.TakeMissed(), w.TakeDenied(), w.TakeMessages()}
+		w.ResetErrors()
+	}
+	return x
+}
+
+// beginReply returns the writer through which the engine appends the call's reply to w.
+func (c *call) beginReply(w *resp.Writer) reply.Writer {
+	if c.exec != nil {
+		return c.exec.beginReply(w)
+	}
+	return w
+}
+
+// endReply completes the call's reply in w, and returns the result.
+func (c *call) endReply(w *resp.Writer, took time.Duration) result {
+	if c.exec != nil {
+		c.exec.out.finishStep()
+	}
+	if !c.session.host.endReply(w) && c.exec != nil {
+		c.exec.replyLost = true
+	}
+	return takeResult(w, took)
+}
+
+// outcome is all that an executor passes to finish.
+type outcome struct {
+	result
+	reply resp.Reply
+	wrote []logPosition // for WAIT
+	// The arguments are args, or those of the call at index in batch. Without any, the slow log and the hot keys omit the command.
+	args  [][]byte
+	batch *batch
+	index int
+}
+
+// outcomeOf returns the outcome of a call that has only an encoded reply.
+func outcomeOf(reply resp.Reply) outcome {
+	o := outcome{result: result{took: untimed}, reply: reply}
+	if head := reply.Prefix(resp.ShownBytes); len(head) > 0 && head[0] == '-' {
+		o.notes = &notes{failed: true, errorCode: resp.ErrorCodeOf(string(head[1:]))}
+	}
+	return o
+}
+
+// arguments returns the command's arguments, or nil.
+func (o *outcome) arguments() [][]byte {
+	if o.batch != nil {
+		return command.Unlogged(o.batch.argsOf(o.index))
+	}
+	return o.args
+}
+
+// finish records the outcome of a call and delivers its reply.
+func (s *session) finish(c *call, o *outcome) {
+	assert(!c.finished, "a request finishes twice")
+	c.finished = true
+	for _, at := range o.wrote {
+		s.lastWrites.record(at)
+	}
+	reply := o.reply
+	s.record(c, o, reply.Len())
+	if c.exec != nil {
+		reply = c.exec.complete(reply)
+	}
+	if c.silent {
+		reply = resp.Reply{}
+	}
+	switch c.delivery {
+	case afterCalls:
+		s.sendReply(reply)
+	case inSequence:
+		s.completeCall(c.seq, c.slot, reply)
+	case atOnce:
+		s.send(reply)
+	}
+}
+
+// record adds a command that has ended, alone or in a transaction, to the statistics, the slow log, the latency monitor and
+// the hot keys.
+func (s *session) record(c *call, o *outcome, replyBytes int) {
+	l, e := s.loop, c.entry
+	if c.status == underWay {
+		if c.status = succeeded; o.failed() {
+			c.status = failed
+		}
+	}
+	s.recordLookups(c.db, &o.result)
+	if e == nil {
+		return
+	}
+	l.stats[e.ID].record(o.took, c.status == failed)
+	if o.took == untimed {
+		return
+	}
+	if s.host.isSlow(o.took) && !c.isExec() { // the slow log gets the transaction's commands instead
+		s.host.Slow.record(s, e, o.arguments(), o.took)
+	}
+	if o.took >= time.Millisecond { // the lowest threshold
+		event := node.EventCommand
+		if e.Row.Flags&command.Fast != 0 {
+			event = node.EventFastCommand
+		}
+		s.host.Node.Delayed(event, o.took)
+	}
+	if e.Own == nil {
+		if counts := l.hotKeys.Wants(); counts != 0 {
+			l.countKeys(counts, c.db, e, o.arguments(), o.took, replyBytes)
+		}
+	}
+}
+
+// recordLookups counts the hits and misses of a result, and publishes its notes.
+func (s *session) recordLookups(db int, x *result) {
+	s.loop.metrics.lookups[db].add(int(x.hits), int(x.misses))
+	if x.notes != nil {
+		s.publishNotes(x.notes)
+	}
+}
+
+// publishNotes counts a command's error, and publishes its keymiss events, its scripts' messages and their ACL denials.
+func (s *session) publishNotes(n *notes) {
+	s.host.Errors.count(n.errorCode)
+	for _, m := range n.missed {
+		s.host.Happened(m.DB, m.Key, keyspace.Missed)
+	}
+	for _, m := range n.messages {
+		kind := pubsub.Channel
+		if m.Shard {
+			kind = pubsub.ShardChannel
+		}
+		s.host.Messages.Publish(kind, m.Channel, m.Text)
+	}
+	if !s.closed { // ACL LOG needs the client's description
+		for _, d := range n.denied {
+			s.recordDenial(rights.Denial(d.Denial), "lua", d.Object, s.userName())
+		}
+	}
+}
+
+// respond finishes a request with the reply in w, and empties w.
+func (s *session) respond(r *request, w *resp.Writer, took time.Duration, wrote ...logPosition) step {
+	o := outcome{result: r.endReply(w, took), args: r.args, wrote: wrote}
+	o.reply = w.Output()
+	s.loop.mergeScriptCalls(w.Calls)
+	s.finish(&r.call, &o)
+	w.Reset()
+	return finished
+}
+
+// fail finishes a request with an error. For EXEC it also discards the transaction.
+func (s *session) fail(r *request, msg string) step {
+	if r.exec = nil; r.isExec() && s.multi != nil {
+		s.discardTransaction()
+	}
+	w := s.writer()
+	w.Error(msg)
+	return s.respond(r, w, untimed)
+}
+
+// reject is fail for a command that may not run.
+func (s *session) reject(r *request, msg string) step {
+	if s.markRefused(r); r.isExec() {
+		msg = "EXECABORT Transaction discarded because of: " + strings.TrimPrefix(msg, "ERR ")
+	}
+	return s.fail(r, msg)
+}
+
+// markRefused makes a request count as rejected, unless an earlier attempt has counted as a call, and spoils an open
+// transaction.
+func (s *session) markRefused(r *request) {
+	if !r.announced {
+		r.status = refused
+	}
+	if s.multi != nil {
+		s.multi.failed = true
+	}
+}
+
+// finishUnapplied finishes a call that has left its batch without a result.
+func (s *session) finishUnapplied(c call, reply []byte) {
+	if c.exec != nil && c.exec.serverSteps {
+		s.unblock()
+	}
+	c.exec = nil
+	s.finish(&c, new(outcomeOf(encoded(reply))))
+}
+
+// encodeError returns the encoded reply for an error text.
+func encodeError(msg string) []byte { return []byte("-" + msg + "\r\n") }

@@ -1,0 +1,271 @@
+package session
+
+import (
+	"fmt"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// The gate is the second stage. It has the rules that decide whether a request may run now, and applies them to every attempt:
+//
+//	admit          all commands
+//	locate         commands on a shard
+//	admitRead      reads that are answered outside the log
+//	checkWrite     all writes, on any path and any goroutine; a new rule for writes belongs here
+//	admitWrite     adds the limits of an event loop to checkWrite, and issues the permit without which no write joins a batch
+
+// admit checks whether the client may run a command now. e and args are the command as the client sent it.
+func (s *session) admit(r *request, e *Entry, args [][]byte) step {
+	if e == nil || s.origin != nil && !s.origin.introduced {
+		return s.runUnlisted(r)
+	}
+	why := ""
+	switch {
+	case e.Container() && len(args) > 1:
+		why = fmt.Sprintf("ERR unknown subcommand '%s'. Try %s HELP.", resp.Shortened(args[1], resp.ShownBytes), e.Row.Name)
+	case !e.Row.ArityOK(len(args)):
+		why = "ERR wrong number of arguments for '" + e.Name + "' command"
+	case e.Own != nil && e.Own.Denied != nil:
+		why = e.Own.Denied(Client{s})
+	}
+	if why == "" && s.mustLogIn() && e.Row.Flags&command.NoAuth == 0 {
+		why = "NOAUTH Authentication required."
+	}
+	if why == "" && !r.user.Rights.Unlimited {
+		why = s.checkPermissions(r.user, s.nextDB(), e, args)
+	}
+	if why != "" {
+		return s.reject(r, why)
+	}
+	if s.host.isPausing() && s.isPaused(e, args) {
+		return s.obey(r, verdict{wait: forPause})
+	}
+	if s.host.Node.Internal().HoldsCommands() && (e.AtLeader() || r.isExec()) {
+		return s.obey(r, verdict{wait: forTransfer})
+	}
+	s.client.lastCommand = e
+	if s.client.Debugs && (e.Row.HasSource() || e.Row.BySHA()) {
+		return s.refuseDebugging(r)
+	}
+	if s.isListener() {
+		s.deliverPublished()
+		why = s.deniedWhileSubscribed(e)
+	}
+	if why == "" && r.entry.pairsEntry != nil { // start could not rewrite it
+		_, why = s.expandFieldset(args)
+	}
+	switch {
+	case why != "":
+		return s.reject(r, why)
+	case s.origin != nil && (s.multi == nil || r.isExec()) && s.mustRefuseForwarded(e):
+		return s.refuseForwarded(r)
+	}
+	return proceed
+}
+
+// locate returns the local shard that owns the keys of a command now, and sets the request's slot.
+func (s *session) locate(r *request, row *command.Command, args [][]byte) (*loopShard, step) {
+	ls, slot, why := s.route(row, args)
+	if r.slot = slot; why != nil {
+		return nil, s.redirect(r, why)
+	}
+	if refusal, lacks := ls.lacksSlot(slot); lacks {
+		return nil, s.awaitSlot(r, ls.shard, refusal)
+	}
+	return ls, proceed
+}
+
+// admitRead checks that this node may answer a read from its own data now.
+func (s *session) admitRead(r *request, ls *loopShard) step {
+	if s.mayReadStale() && !ls.shard.Leads() {
+		return proceed
+	}
+	return s.confirmLeader(r, ls)
+}
+
+// confirmLeader checks that this node was the shard's leader when the request arrived, or later; see read_confirm.go.
+func (s *session) confirmLeader(r *request, ls *loopShard) step {
+	if !ls.shard.Group.LeaseReads() || !s.readsUnderLease(ls) {
+		switch ls.readiness(s.arrivedAt) {
+		case unconfirmed:
+			return s.awaitConfirmation(ls)
+		case notLeader:
+			return s.redirect(r, s.notLeaderError(r.slot))
+		}
+	}
+	s.loop.leaderFound(ls.shard.ID)
+	return proceed
+}
+
+// locateAtLeader is locate and confirmLeader for a command that must follow the session's unfinished calls.
+func (s *session) locateAtLeader(r *request) (*loopShard, step) {
+	if s.unfinished() > 0 {
+		return nil, retry
+	}
+	ls, st := s.locate(r, r.entry.Row, r.args)
+	if st != proceed {
+		return nil, st
+	}
+	return ls, s.confirmLeader(r, ls)
+}
+
+// admitBlocking passes a command that may wait for keys through the gate. It returns the shard and its leader's term.
+func (s *session) admitBlocking(r *request) (ls *loopShard, term uint64, st step) {
+	if ls, st = s.locateAtLeader(r); st == proceed && r.entry.Row.Flags&command.Write != 0 {
+		st = s.obey(r, ls.checkCall(&r.call, r.args))
+	}
+	if st != proceed {
+		return nil, 0, st
+	}
+	if entrySize(r.args) > node.MostEntry {
+		return nil, 0, s.reject(r, tooLarge)
+	}
+	if term = ls.shard.Group.LeaderTerm(); term == 0 { // a new leader may not have applied all entries of earlier terms yet
+		return nil, 0, s.awaitConfirmation(ls)
+	}
+	s.host.trace("blocking")
+	return ls, term, proceed
+}
+
+// verdict is the answer of a rule. The zero value admits the command.
+type verdict struct {
+	refusal string    // the error text, or ""
+	wait    *waitKind // the condition that the command must wait for, or nil
+}
+
+// obey rejects a request or blocks its session, as the verdict demands.
+func (s *session) obey(r *request, v verdict) step {
+	switch {
+	case v.refusal != "":
+		return s.reject(r, v.refusal)
+	case v.wait == nil:
+		return proceed
+	}
+	r.expiryApplied = false // more keys may expire during the wait
+	s.loop.endRead()
+	s.block(v.wait, nil)
+	return retry
+}
+
+// checkWrite applies the rules for all writes of clients to one command: a plain write, a script, a command of a transaction,
+// a blocking command, a call that is retried, or a write that a worker proposes. args is nil if they are not known.
+func checkWrite(sh *node.Shard, c *caller, row *command.Command, args [][]byte) verdict {
+	keys, writes := sh.Engine.Keys(), row.Flags&command.Write != 0
+	if at := keys.Following(); at != nil && writes {
+		return verdict{refusal: fmt.Sprintf("%s It is a standby of cluster %.8s.", command.ReadOnlyReplica, at.Cluster)}
+	}
+	// Other changes would conflict with an importer's commands. FLUSHALL is allowed, and abandons the import.
+	if writes && keys.Importing() && !c.importer && !row.Has(command.AllowedDuringImport) {
+		return verdict{refusal: command.ReadOnlyReplica}
+	}
+	if why := sh.Refuse(row); why != "" { // memory, disk and feature level
+		return verdict{refusal: why}
+	}
+	if args != nil && sh.HasDatabaseLimits() {
+		if db, grows := growingDatabase(row, c.db, args); grows && sh.Internal().DatabaseRefuses(db, row) {
+			return verdict{refusal: command.DatabaseFull(db)}
+		}
+	}
+	if sh.Node.Pause.Holds(row) {
+		return verdict{wait: forPause}
+	}
+	return verdict{}
+}
+
+// WriteRefusal returns the error text if sh cannot accept a write now, or "". It is checkWrite for server commands.
+func WriteRefusal(sh *node.Shard, row *command.Command, importer bool) string {
+	return checkWrite(sh, &caller{importer: importer}, row, nil).refusal
+}
+
+// checkCall calls checkWrite for a command, or for each write of a transaction.
+func (ls *loopShard) checkCall(c *call, args [][]byte) verdict {
+	if c.exec == nil {
+		row := c.entry.Row
+		v := checkWrite(ls.shard, &c.caller, row, args)
+		if v.refusal != "" && row.TakesLock() {
+			return checkWrite(ls.shard, &c.caller, ls.asRenewal(&c.caller, row, args), args)
+		}
+		return v
+	}
+	for i := range c.exec.steps {
+		q := &c.exec.steps[i]
+		if !q.isData || q.entry.Row.Flags&command.Write == 0 {
+			continue
+		}
+		part := call{caller: c.caller, entry: q.entry}
+		if part.db = q.db; q.entry.Row.Flags&command.TouchesAll != 0 { // the last of a full disk's reserve is for tiny entries
+			part.entry = &Entry{Row: new(*q.entry.Row)}
+			part.entry.Row.Flags &^= command.TouchesAll
+		}
+		v := ls.checkCall(&part, q.args)
+		if v.refusal != "" || v.wait != nil && !(v.wait == forPause && c.session.isReadOnlyScript(q.entry.Row, q.args)) {
+			return v
+		}
+	}
+	return verdict{}
+}
+
+// write is a call in the form in which it is logged.
+type write struct {
+	*call
+	row     *command.Command
+	args    [][]byte
+	program *script.Program // the script that it runs, or nil
+	fills   bool            // it may store a value under a cache lease
+}
+
+// permit admits one write to a shard's log. Until the write has completed or the permit is released, its growth stays
+// reserved, and CLIENT PAUSE does not reply.
+type permit struct {
+	shard  *loopShard // nil once the permit is used or released
+	growth int64      // bytes that the write may add to memory beyond its arguments
+}
+
+// admitWrite passes a request's write through the gate.
+func (s *session) admitWrite(r *request, ls *loopShard, w *write) (permit, step) {
+	s.loop.endRead() // the checks take the shard's lock
+	v := ls.checkCall(w.call, r.args)
+	if v.refusal == "" && entrySize(w.args) > node.MostEntry {
+		v.refusal = tooLarge
+	}
+	if v.wait == nil && s.host.eventsLag() {
+		v.wait = forSubscribers
+	}
+	if st := s.obey(r, v); st != proceed {
+		return permit{}, st
+	}
+	// A logged write that meets damage halts the replica, and fails the writes of other clients with it.
+	if sh := ls.shard; sh.Group.IsDamaged() && !r.loaded && sh.Engine.NeedsStore(w.row, r.db, w.args) {
+		row, db, args := w.row, r.db, resp.CloneArgs(w.args)
+		return permit{}, s.loadAndRetry(r, sh, func() error { return sh.Engine.CheckReadable(row, db, args) })
+	}
+	if p := ls.issuePermit(w); p.shard != nil {
+		return p, proceed
+	}
+	return permit{}, s.awaitBatchRoom(ls)
+}
+
+// issuePermit reserves the growth of a write that has passed checkCall. It returns the zero value if the write must wait for
+// a batch to complete.
+func (ls *loopShard) issuePermit(w *write) permit {
+	growth := ls.estimateGrowth(w)
+	if !ls.admitGrowth(growth) {
+		ls.seal()
+		return permit{}
+	}
+	ls.reservedGrowth += growth
+	ls.loop.permits++
+	return permit{ls, growth}
+}
+
+// release returns a permit whose write will not be proposed. It does nothing if the permit has been used.
+func (p *permit) release() {
+	if ls := p.shard; ls != nil {
+		ls.reservedGrowth -= p.growth
+		ls.loop.permits--
+		p.shard = nil
+	}
+}

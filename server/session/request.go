@@ -1,0 +1,177 @@
+package session
+
+import (
+	"slices"
+	"time"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// caller is the state of a client on which the result of a command depends. Every executor gets it, on any node.
+type caller struct {
+	db                       int
+	user                     *acl.User
+	resp3, noTouch, importer bool
+}
+
+// caller returns the client's current state.
+func (s *session) caller() caller {
+	return caller{s.db, s.account.User(), s.resp3, s.client.NoTouch, s.isImporter()}
+}
+
+// engineCall returns the engine's description of a command of the caller.
+func (c *caller) engineCall(row *command.Command, args [][]byte) engine.Call {
+	return engine.Call{Row: row, DB: c.db, Args: args, Importer: c.importer, NoTouch: c.noTouch && !row.Has(command.AlwaysTouches)}
+}
+
+// call is the part of a request that finish needs. A batch or the link to the leader holds a copy, so that the session can
+// continue with its next request.
+type call struct {
+	caller
+	session  *session
+	entry    *Entry       // the command or subcommand; nil if the name is unknown
+	exec     *execution   // the transaction that it executes, or nil
+	reads    *scriptReads // tracks the keys that its scripts read in a batch, or nil
+	seq      uint64       // position among the session's calls, if delivery is inSequence
+	slot     int          // hash slot of its keys, or noSlot
+	delivery delivery
+	status   status
+	silent   bool // the reply is suppressed by CLIENT REPLY
+	finished bool
+}
+
+// delivery determines the position of a reply in the client's output.
+type delivery uint8
+
+const (
+	afterCalls delivery = iota // after the replies to all unfinished calls
+	inSequence                 // at call.seq
+	atOnce                     // it has already waited for its position
+)
+
+// status is the outcome of a request as the audit log reports it.
+type status uint8
+
+const (
+	underWay status = iota
+	succeeded
+	failed
+	refused // it was rejected before it ran
+	queued
+)
+
+var statusNames = [...]string{underWay: "under way", succeeded: "done", failed: "failed", refused: "refused", queued: "queued"}
+
+// request is a command from its arrival until it has finished or become a call. It survives retries.
+type request struct {
+	call
+	args    [][]byte        // in the parser's buffer, unless ownsArgs is set
+	sent    *parsedCommand  // the command as the client sent it, if start has rewritten it
+	program *script.Program // the script that it runs, once that is known
+	begun   time.Duration   // when its execution began, if it ends with wait.reply
+
+	started, announced bool // see start.go
+	ownsArgs           bool
+	caching            bool // CLIENT CACHING applies to it
+	retries
+}
+
+// retries holds the findings of a request's earlier attempts, and limits the further ones.
+type retries struct {
+	slotDeadline  time.Time // for all slot waits together
+	scriptRoute   scriptRoute
+	stepsToWrite  int64 // steps that the script took on a worker before it attempted a write
+	coldRounds    uint8 // waits for cold keys
+	expiryRounds  uint8 // deletions of the expired key of a CACHE.FETCH
+	foundDue      bool  // a worker has met an expired key
+	expiryApplied bool  // the read has waited for the deletion of expired keys
+	awaitedEntry  bool  // it has waited for a long log entry
+	loaded        bool  // loadAndRetry has read its records
+	yielded       bool  // the script has yielded in a batch, and continues on a worker
+	writes        bool  // the script has attempted a write outside the log
+}
+
+// step is the result of a stage for one attempt at a request.
+type step uint8
+
+const (
+	proceed  step = iota // the next stage continues the attempt
+	retry                // the request is attempted again once the session's wait or its unfinished calls have ended
+	inFlight             // a worker, a batch, the leader or a wait will finish or requeue the request
+	finished
+)
+
+// attempt takes the session's request through the stages, as far as it gets now.
+func (s *session) attempt() step {
+	r, st := &s.req, proceed
+	s.loop.keyIndexes.invalidate()
+	r.caller, r.exec = s.caller(), nil
+	if !r.started {
+		st = s.start(r)
+	}
+	e, args := r.entry, r.args
+	if r.sent != nil {
+		e, args = r.sent.entry, r.sent.args
+	}
+	if st == proceed {
+		st = s.admit(r, e, args)
+	}
+	if st == proceed {
+		st = s.run(r)
+	}
+	assert(st != proceed && (st == finished) == r.finished, "the result of an attempt contradicts its request")
+	if st == retry {
+		s.requeue()
+	} else if !r.announced {
+		s.announce(r, e, args)
+	}
+	return st
+}
+
+// nextRequest returns the memory for the session's next request, which the caller overwrites.
+func (s *session) nextRequest() *request {
+	assert(!s.req.started || s.req.finished || s.req.delivery != afterCalls, "a request has not finished")
+	return &s.req
+}
+
+// requeue makes the session attempt its request again before any other.
+func (s *session) requeue() {
+	s.req.keepArgs()
+	s.pendingCommands = slices.Insert(s.pendingCommands, 0, &s.req)
+}
+
+// keepArgs makes the arguments outlive the attempt.
+func (r *request) keepArgs() {
+	if !r.ownsArgs {
+		r.args, r.ownsArgs = resp.CloneArgs(r.args), true
+	}
+}
+
+// issue turns a request into the session's next unfinished call. The caller stores a copy of the result.
+func (s *session) issue(r *request) *call {
+	r.delivery, r.seq, r.reads = inSequence, s.issued, s.scriptReads
+	s.issued++
+	return &r.call
+}
+
+// isExec reports whether the call is an EXEC.
+func (c *call) isExec() bool { return c.entry != nil && c.entry.Row.Name == execName }
+
+// assert checks an invariant in the builds that tests and the simulator use.
+func assert(holds bool, violation string) {
+	if lock.Checked && !holds {
+		panic("session: " + violation)
+	}
+}
+
+// trace calls Host.Trace.
+func (h *Host) trace(event string) {
+	if lock.Checked && h.Trace != nil {
+		h.Trace(event)
+	}
+}

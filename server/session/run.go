@@ -1,0 +1,62 @@
+package session
+
+import "github.com/larder-db/larder/engine/command"
+
+// The third stage runs a request on one of four executors: the loop (run_loop.go), a worker (run_worker.go), a batch
+// (run_batch.go) or the leader (forward.go). The functions for the kinds of command choose among them.
+
+// run sends an admitted request to the open transaction, to the leader, or to the function for its kind.
+func (s *session) run(r *request) step {
+	e, row := r.entry, r.entry.Row
+	if s.multi != nil && (e.Own == nil || !e.Own.InMulti) {
+		return s.enqueue(r)
+	}
+	if s.tracking != nil {
+		s.trackCommand(r)
+	}
+	if s.multi == nil && e.AtLeader() && (s.upstream != nil || s.runsAtLeader()) && !s.readsFromLocalReplica(e, r.args) {
+		if forward, wait := s.decideForwarding(); wait {
+			return retry
+		} else if forward {
+			return s.forward(r)
+		}
+	}
+	if e.differsInCluster && s.inCluster() {
+		if e.fanOut != nil {
+			return s.fanOut(r)
+		}
+		if _, _, why := s.route(row, r.args); why == nil {
+			if denied := command.DeniedInCluster(row, r.args); denied != "" {
+				return s.reject(r, denied)
+			}
+		}
+	}
+	switch {
+	case e.Own != nil:
+		return s.runServerCommand(r)
+	case row.Flags&command.RunsScript != 0:
+		return s.runScript(r)
+	case r.importer: // an importer's commands never block: they already succeeded on the source
+	case row.Waits(r.args):
+		if row.Tried {
+			return s.awaitLock(r)
+		}
+		return s.awaitKeys(r)
+	case row.Flags&command.Blocking != 0:
+		if _, waits := command.WantsEntries(row, r.args); waits {
+			return s.awaitStreamEntries(r)
+		}
+	}
+	switch {
+	case row.Tried && s.unfinished() == 0:
+		return s.tryAsRead(r)
+	case row.Fills:
+		if token, givesUp := command.GivesUp(r.args); givesUp {
+			return s.releaseLease(r, token)
+		}
+		return s.write(r)
+	case row.Flags&command.Write != 0:
+		return s.write(r)
+	}
+	return s.read(r)
+}

@@ -1,0 +1,63 @@
+package session
+
+import "github.com/larder-db/larder/engine/command"
+
+// write proposes a command or a script.
+func (s *session) write(r *request) step {
+	e := r.entry
+	ls, st := s.locate(r, e.Row, r.args)
+	if st != proceed {
+		return st
+	}
+	w := write{call: &r.call, row: e.Row, args: s.host.Table.loggedArgs(e, r.args), program: r.program}
+	if w.row.Fills {
+		w.row, w.args, w.fills = w.row.Leased(w.args)
+	}
+	if w.row.Flags&command.RunsScript == 0 {
+		return s.propose(r, ls, &w)
+	}
+	plan := s.planScript(r)
+	w.row, w.args = s.loggedScript(ls, r.db, w.row, w.args, r.program, s.hashOptions(ls, w.row, r.program))
+	w.args = command.WithScriptAllowance(w.args, plan.allowance)
+	defer s.noteBatchedScript(r, plan)
+	return s.propose(r, ls, &w)
+}
+
+// propose passes a request's write through the gate, and adds it to the shard's open batch.
+func (s *session) propose(r *request, ls *loopShard, w *write) step {
+	p, st := s.admitWrite(r, ls, w)
+	if st != proceed {
+		return st
+	}
+	b := ls.openBatch(entrySize(w.args))
+	if b == nil {
+		p.release()
+		return s.awaitBatchRoom(ls)
+	}
+	s.issue(r)
+	b.addWrite(&p, w)
+	b.addRides(w.row, r.db, w.args)
+	return inFlight
+}
+
+// addReadToBatch adds a read to the shard's open batch, so that it runs after the connection's unfinished writes. The read is
+// not logged.
+func (s *session) addReadToBatch(r *request, ls *loopShard, row *command.Command, args [][]byte) step {
+	s.loop.endRead() // openBatch may propose, and Apply needs the lock
+	b := ls.openBatch(0)
+	if b == nil {
+		return s.awaitBatchRoom(ls)
+	}
+	b.addRead(s.issue(r), row, args)
+	return inFlight
+}
+
+// mayBatchReads reports whether the session's reads can join a batch. Forwarded calls are answered in their own order, so no
+// local call may come between them.
+func (s *session) mayBatchReads(ls *loopShard) bool { return s.upstream == nil && ls.shard.Leads() }
+
+// awaitBatchRoom blocks the session until a batch of the shard completes.
+func (s *session) awaitBatchRoom(ls *loopShard) step {
+	ls.stalled = append(ls.stalled, s.block(forBatchRoom, nil))
+	return retry
+}

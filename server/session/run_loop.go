@@ -1,0 +1,101 @@
+package session
+
+import (
+	"fmt"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// runServerCommand runs a server command on the loop, once the calls and the keys that it depends on are ready.
+func (s *session) runServerCommand(r *request) step {
+	own := r.entry.Own
+	if slot, why := s.routeChannels(r.entry, r.args); why != nil {
+		r.slot = slot
+		return s.redirect(r, why)
+	}
+	switch {
+	case own.handle != nil:
+		return own.handle(s, r)
+	case own.Publishes && s.host.Messages.IsFull():
+		return s.obey(r, verdict{wait: forSubscribers})
+	case own.Publishes && s.unfinished() > 0:
+		return s.holdPublish(r)
+	case !own.Anytime && s.unfinished() > 0:
+		return retry
+	case own.KeysOf != nil && s.multi == nil && !(s.watchLost && own.Name == watchName):
+		if st := s.awaitInspection(r, own.KeysOf(r.args)); st != proceed {
+			return st
+		}
+	}
+	return s.runHandler(r)
+}
+
+// awaitInspection lets a server command proceed once it may inspect keys outside the log: on a leader that has applied all
+// acknowledged writes and owns their slot.
+func (s *session) awaitInspection(r *request, keys [][]byte) step {
+	if len(keys) == 0 {
+		return proceed
+	}
+	ls, st := s.locate(r, KeysRow, append([][]byte{r.args[0]}, keys...))
+	switch {
+	case st != proceed:
+		return st
+	case ls.shard.Group.CanRead():
+		return s.awaitLongEntry(r, ls)
+	case ls.shard.Leads():
+		return s.awaitConfirmation(ls)
+	}
+	return s.redirect(r, s.notLeaderError(r.slot))
+}
+
+// runHandler calls the handler of a server command. One that replies later is in the slow log only if it sets r.args.
+func (s *session) runHandler(r *request) step {
+	s.loop.endRead()
+	args, w := r.args, s.writer()
+	r.args, r.begun, s.client.silent = nil, node.Monotonic(), r.silent
+	r.entry.Own.Run(Client{s}, args, w)
+	r.silent = s.client.silent && !r.entry.Own.Confirms
+	if s.waits.kind != nil {
+		return inFlight
+	}
+	r.args = args
+	s.respond(r, w, node.Monotonic()-r.begun)
+	s.deliverDelayed()
+	return finished
+}
+
+// readOnLoop runs a read under the shard's lock, which the loop holds. If it returns proceed, the outcome is not NotOwned, and
+// w has the reply if the outcome is Answered.
+func (s *session) readOnLoop(r *request, ls *loopShard, row *command.Command, args [][]byte) (w *resp.Writer, outcome engine.Outcome, st step) {
+	s.host.trace("loop")
+	c := r.engineCall(row, args)
+	s.loop.scriptCalls.reads = s.scriptReads
+	w = s.writer()
+	outcome, err := ls.read(&c, false, r.beginReply(w))
+	if outcome == engine.Due && r.skipsExpired(ls.shard) {
+		outcome, err = ls.read(&c, true, r.beginReply(s.writer()))
+	}
+	switch {
+	case err != nil: // unless the cause is damage on disk, state that Apply produced is unreadable, which ends the process
+		s.loop.endRead()
+		s.host.Node.FailUnlessDamaged(fmt.Errorf("the data cannot be read: %w", err))
+		st = s.reject(r, "ERR the data cannot be read")
+	case outcome == engine.NotOwned:
+		st = s.awaitSlot(r, ls.shard, ls.reader.Refusal())
+	}
+	return w, outcome, st
+}
+
+// read runs a read on the loop's reader. If past is set, expired keys count as absent.
+func (ls *loopShard) read(c *engine.Call, past bool, w reply.Writer) (engine.Outcome, error) {
+	ls.reader.SetNoTouch(c.NoTouch)
+	ls.reader.SetImporter(c.Importer)
+	if past {
+		return ls.reader.DoPast(c.Row, c.DB, c.Args, w)
+	}
+	return ls.reader.Do(c.Row, c.DB, c.Args, w)
+}

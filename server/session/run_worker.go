@@ -1,0 +1,122 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// workerRead is a read that may wait for the disk or take long.
+type workerRead struct {
+	request *request
+	shard   *node.Shard
+	call    engine.Call
+	options engine.ReadOptions
+	reads   *scriptReads
+
+	out     resp.Writer
+	outcome engine.Outcome
+	err     error
+	took    time.Duration
+}
+
+// newWorkerRead prepares a request's read. The arguments must outlive the attempt.
+func (s *session) newWorkerRead(r *request, ls *loopShard, row *command.Command, args [][]byte, o engine.ReadOptions) *workerRead {
+	s.loop.endRead()
+	r.keepArgs()
+	return &workerRead{request: r, shard: ls.shard, call: r.engineCall(row, args), options: o, reads: s.scriptReads, out: *s.host.newWriter(r.resp3)}
+}
+
+// startWorkerRead blocks the session while a worker runs the read.
+func (s *session) startWorkerRead(j *workerRead) step {
+	s.runInPoolInto(s.host.Workers.general, nil, &j.out, j.run, j.complete)
+	return inFlight
+}
+
+// run runs the read on a worker, and replaces the results of an earlier run.
+func (j *workerRead) run() {
+	host := j.request.session.host
+	host.trace("worker")
+	begun := node.Monotonic()
+	j.out.Reset()
+	j.out.DropNotes()
+	j.out.Calls = &scriptCalls{host: host, reads: j.reads, viewTime: begun}
+	j.outcome, j.err = j.shard.Internal().Read(j.call, j.options, j.request.beginReply(&j.out))
+	j.took = node.Monotonic() - begun
+}
+
+// complete finishes or requeues the request. It runs on the loop.
+func (j *workerRead) complete() {
+	r, s, st := j.request, j.request.session, retry
+	refusal, refused := errors.AsType[engine.Refusal](j.err)
+	switch {
+	case refused:
+		st = s.awaitSlot(r, j.shard, refusal)
+	case j.err == node.ErrShardGone:
+	case j.err != nil:
+		st = s.fail(r, s.host.readFailure(r.entry.Name, j.err))
+	case j.outcome == engine.Due:
+		r.foundDue = true
+	case j.outcome == engine.Changes:
+		r.writes = true
+	case r.exec != nil:
+		st = s.finishReadTransaction(r, &j.out, j.took)
+	default:
+		st = s.respond(r, &j.out, j.took)
+	}
+	if st == retry {
+		s.requeue()
+	}
+}
+
+// loadAndRetry calls load on a worker to bring a request's records into memory, and then requeues the request. It waits for the
+// session's unfinished calls first, which may replace the records.
+func (s *session) loadAndRetry(r *request, sh *node.Shard, load func() error) step {
+	if s.unfinished() > 0 {
+		return retry
+	}
+	s.loop.endRead()
+	r.keepArgs()
+	var err error
+	s.runOnWorker(func() { err = sh.Internal().WhileOpen(load) }, func() {
+		if r.loaded = err == nil; r.loaded || err == node.ErrShardGone {
+			s.requeue()
+		} else {
+			s.fail(r, s.host.readFailure(r.entry.Name, err))
+		}
+	})
+	return inFlight
+}
+
+// errMustWait reports that the gate holds a worker's write back for now.
+var errMustWait = errors.New("the write must wait")
+
+// proposeOnWorker passes a write through the gate, proposes it as an entry of its own, and waits for the result. The write has
+// had no effect if the error is errMustWait, a DenialText or an engine.Refusal.
+func (h *Host) proposeOnWorker(sh *node.Shard, c *caller, row *command.Command, args [][]byte, to engine.Replies) error {
+	h.workerWrites.Add(1) // before the check, so that CLIENT PAUSE cannot miss it
+	defer h.workerWrites.Add(-1)
+	if v := checkWrite(sh, c, row, args); v.refusal != "" {
+		return DenialText(v.refusal)
+	} else if v.wait != nil {
+		return errMustWait
+	}
+	b := &engine.Batch{Replies: to}
+	b.AddWrite(row, c.db, args)
+	places, _ := row.KeyPositions(args, nil) // with invalid arguments the write changes nothing
+	if sh.Leases.VoidBy(row, c.db, args, places) {
+		defer sh.Leases.WakeVoided()
+	}
+	if err := sh.ProposeAndWait(context.Background(), b); err != nil {
+		return err
+	}
+	if refusal, refused := b.Refused(0); refused {
+		return refusal
+	}
+	return nil
+}

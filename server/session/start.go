@@ -1,0 +1,76 @@
+package session
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// The first stage has the rules that apply once to a request, however often it is attempted. start precedes the first attempt.
+// announce follows the first attempt that is not retried, so that a command which waits at the gate is neither counted nor shown.
+
+// start resolves the subcommand, rewrites the arguments, and applies CLIENT REPLY, CLIENT CACHING and the user's quota.
+func (s *session) start(r *request) step {
+	r.started, r.session, r.slot = true, s, noSlot
+	r.silent, s.client.skipNext = s.client.replyOff || s.client.skipNext, false
+	r.caching = s.tracking != nil && s.tracking.caching
+	if e := r.entry; e != nil {
+		if e.Container() && len(r.args) > 1 {
+			r.entry = cmp.Or(s.host.Table.Sub(e, r.args[1]), e)
+		}
+		if r.entry.rewritable && s.origin == nil && r.entry.Row.ArityOK(len(r.args)) { // a forwarding node has done so already
+			s.rewrite(r)
+		}
+	}
+	if r.user.Quota != (acl.Quota{}) {
+		return s.enforceQuota(r)
+	}
+	return proceed
+}
+
+// rewrite replaces a command whose meaning depends on the connection or on this node by one whose meaning does not.
+func (s *session) rewrite(r *request) {
+	e, args := r.entry, r.args
+	switch {
+	case e.namesDatabases:
+		args = e.Row.LimitDatabases(args, s.host.Config.Load().Databases)
+	case e.pairsEntry != nil:
+		if pairs, errText := s.expandFieldset(args); errText == "" {
+			e, args = e.pairsEntry, pairs
+		}
+	case e.Row.Builds && !r.user.Rights.Unlimited && !r.user.Rights.AllowsKeyIn(s.nextDB(), e.ruleCommand, args[1], rights.Write):
+		args = append(slices.Clone(args), []byte("LEASE"), []byte("0")) // a lease that cannot be filled would block other clients
+	}
+	if &args[0] != &r.args[0] {
+		r.sent = &parsedCommand{entry: r.entry, args: resp.CloneArgs(r.args)}
+		r.entry, r.args = e, args
+	}
+}
+
+// announce counts a request, and passes it to MONITOR and the audit log. e and args are the command as the client sent it.
+func (s *session) announce(r *request, e *Entry, args [][]byte) {
+	r.announced = true
+	s.commandCount++
+	if e == nil {
+		return
+	}
+	switch r.status {
+	case refused:
+		s.loop.stats[e.ID].Rejected++
+	case queued:
+	default:
+		s.loop.stats[r.entry.ID].Calls++
+		if s.host.monitors.any() {
+			s.showRequest(r, e, args)
+		}
+	}
+	if s.tracking != nil {
+		s.endCaching(e)
+	}
+	if s.host.audit != nil && s.origin == nil {
+		s.auditCommand(r, e, args)
+	}
+}

@@ -80,7 +80,7 @@ func (s *session) locate(r *request, row *command.Command, args [][]byte) (*loop
 
 // admitRead checks that this node may answer a read from its own data now.
 func (s *session) admitRead(r *request, ls *loopShard) step {
-	if s.mayReadStale() && !ls.shard.Leads() {
+	if s.confirmedShard == ls || s.mayReadStale() && !ls.shard.Leads() {
 		return proceed
 	}
 	return s.confirmLeader(r, ls)
@@ -95,6 +95,7 @@ func (s *session) confirmLeader(r *request, ls *loopShard) step {
 		case notLeader:
 			return s.redirect(r, s.notLeaderError(r.slot))
 		}
+		s.confirmedShard = ls
 	}
 	s.loop.leaderFound(ls.shard.ID)
 	return proceed

@@ -18,6 +18,9 @@ import (
 //	          confirms its leadership as of that time (raftfsm/leader_proof.go), sharing messages among all loops.
 //	resume    Reads that had arrived by a confirmed time are answered immediately, until new input arrives.
 //
+// The reads that a session runs in one go had all arrived before the first of them, so only that one checks the leadership
+// (session.confirmedShard).
+//
 // Reads in a batch with writes are answered when the entry is applied. A read-only batch is confirmed as a whole
 // (confirmReadBatch), and no later batch overtakes it.
 //

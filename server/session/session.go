@@ -213,6 +213,7 @@ func (s *session) resumeCommands() {
 	s.deliverDelayed()
 	s.upstream.resumeReading()
 	s.processInput()
+	s.confirmedShard = nil
 	s.deliverDelayed()
 	s.loop.endRead()
 	s.resuming = false

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"runtime"
@@ -15,7 +16,8 @@ import (
 )
 
 // The peers benchmark compares one Larder node with Redis and Valkey on data that fits in memory. All servers write a log, with the
-// same sync policy. They are loaded once and stay up. Each round runs every workload on one server after the other, in rotating order.
+// same sync policy. They are loaded once and stay up. Each round runs every workload on one server after the other, in random order.
+// The machine's speed drifts within seconds, so many short rounds (-rounds 12) give a steadier ratio than a few long ones.
 
 // Values of -peers-cores.
 const (
@@ -36,6 +38,7 @@ const (
 type peerOptions struct {
 	redis    string
 	valkey   string
+	baseline string
 	cores    string
 	match    string
 	keys     int
@@ -45,6 +48,7 @@ type peerOptions struct {
 func (o *peerOptions) register() {
 	flag.StringVar(&o.redis, "redis8", "", "peers: the server binary of Redis 8.8; default: $LARDER_REDIS8, or redis-server in $PATH")
 	flag.StringVar(&o.valkey, "valkey", "", "peers: the server binary of Valkey 9.1; default: $LARDER_VALKEY")
+	flag.StringVar(&o.baseline, "peers-baseline", "", "peers: another Larder binary to compare with, such as the last release")
 	flag.StringVar(&o.cores, "peers-cores", coresShared, "peers: shared, pinned (the server on one core, the load on another), or shared,pinned")
 	flag.StringVar(&o.match, "peers-match", "", "peers: run only the workloads whose name contains this text, or one of several that are separated by |")
 	flag.IntVar(&o.keys, "peers-keys", 0, "peers: number of keys, and of fields in the large hash; default 300000, or 20000 with -quick")
@@ -135,13 +139,16 @@ func (o *peerOptions) workloads() []peerWorkload {
 	return all
 }
 
+// baselineName stands for -peers-baseline in the report.
+const baselineName = "baseline"
+
 // contender is one of the servers that are compared.
 type contender struct {
 	name string
 	args []string
 }
 
-// contenders returns Larder, followed by the peers that are installed.
+// contenders returns Larder, followed by the peers that are installed and the baseline.
 func (b *bench) contenders() ([]contender, error) {
 	all := []contender{{"Larder", []string{b.larder, "server", "--admin-port", "-1"}}}
 	for _, peer := range []struct{ name, flag, program, variable, fallback string }{
@@ -174,6 +181,9 @@ func (b *bench) contenders() ([]contender, error) {
 			return nil, fmt.Errorf("both peers are %s", name)
 		}
 		all = append(all, contender{name, []string{program, "--appendonly", "yes", "--save", ""}})
+	}
+	if program := b.peerOptions.baseline; program != "" {
+		all = append(all, contender{baselineName, slices.Concat([]string{program}, all[0].args[1:])})
 	}
 	return all, nil
 }
@@ -232,10 +242,10 @@ func (b *bench) comparePeers(contenders []contender, mode string) (err error) {
 			servers[w.syncPolicy] = append(servers[w.syncPolicy], s)
 		}
 	}
-	for round := range b.rounds {
-		for i, w := range workloads {
-			for turn := range contenders {
-				s := servers[w.syncPolicy][(round+i+turn)%len(contenders)]
+	for range b.rounds {
+		for _, w := range workloads {
+			for _, i := range rand.Perm(len(contenders)) {
+				s := servers[w.syncPolicy][i]
 				sample, err := b.measurePeer(s, w)
 				if err != nil {
 					return fmt.Errorf("%s: %w", w.name, err)

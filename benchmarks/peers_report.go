@@ -50,7 +50,9 @@ func (r *peerReport) ratio(w *peerResult) (ratio float64, ok bool) {
 		if len(w.Samples[server]) == 0 {
 			return 0, false
 		}
-		medians = append(medians, median(column(w.Samples[server], peerSample.rate)))
+		if server != baselineName {
+			medians = append(medians, median(column(w.Samples[server], peerSample.rate)))
+		}
 	}
 	return medians[0] / slices.Max(medians[1:]), true
 }
@@ -67,6 +69,7 @@ func (r *peerReport) cells(w *peerResult, field func(peerSample) float64) string
 func (r *peerReport) print(out io.Writer) {
 	fmt.Fprintf(out, "%s\n", r.Setup)
 	r.printThroughput(out)
+	r.printRatiosByRound(out)
 	r.printTable(out, "CPU time per command, µs", peerSample.cpu)
 	r.printTable(out, "p99 of a pipeline, ms", peerSample.p99)
 }
@@ -91,6 +94,22 @@ func (r *peerReport) printThroughput(out io.Writer) {
 	emptyCells, worst := strings.Repeat(" |", len(r.Servers)), slices.Min(ratios)
 	fmt.Fprintf(out, "| **geometric mean** |%s **%.2f** |\n", emptyCells, math.Exp(logSum/float64(len(ratios))))
 	fmt.Fprintf(out, "| **worst**: %s |%s **%.2f** |\n", names[slices.Index(ratios, worst)], emptyCells, worst)
+}
+
+// printRatiosByRound compares Larder's rate with that of each other server in the same round, which cancels slow drifts of the machine.
+func (r *peerReport) printRatiosByRound(out io.Writer) {
+	printHeader(out, append([]string{"Larder's rate by round, over that of"}, r.Servers[1:]...))
+	for _, w := range r.Workloads {
+		cells, ours := []string{w.Name}, w.Samples[r.Servers[0]]
+		for _, server := range r.Servers[1:] {
+			var ratios []float64
+			for i, theirs := range w.Samples[server][:min(len(ours), len(w.Samples[server]))] {
+				ratios = append(ratios, ours[i].Rate/theirs.Rate)
+			}
+			cells = append(cells, medianAndRange(ratios))
+		}
+		fmt.Fprintf(out, "| %s |\n", strings.Join(cells, " | "))
+	}
 }
 
 func (r *peerReport) printTable(out io.Writer, title string, field func(peerSample) float64) {

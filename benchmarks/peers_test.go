@@ -24,6 +24,7 @@ func TestPeerReportComparesWithFasterPeer(t *testing.T) {
 		"| GET | 400 (100–900) | 50 (50–50) | 40 (40–40) | 8.00 |",
 		"| **geometric mean** | | | | **2.00** |",
 		"| **worst**: SET | | | | **0.50** |",
+		"| GET | 8.00 (2.00–18.00) | 10.00 (2.50–22) |",
 		"| GET | 4.00 (1.00–9.00) |",
 	} {
 		if !strings.Contains(out.String(), want) {

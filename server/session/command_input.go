@@ -141,8 +141,9 @@ func (s *session) prefetchKeys(run []parsedCommand) {
 	}
 	s.loop.beginRead(ls)
 	for i := range run {
-		if i == 0 || s.routeQuickRead(&run[i]) == ls {
-			ls.reader.Expect(run[i].entry.Row, s.db, run[i].args)
+		c := &run[i]
+		if i == 0 || !s.inCluster() && c.entry != nil && c.entry.quickRead || s.routeQuickRead(c) == ls { // without cluster mode there is one shard
+			ls.reader.Expect(c.entry.Row, s.db, c.args)
 		}
 	}
 	ls.reader.Approach()

@@ -106,6 +106,13 @@ func (s *session) runsAtLeader() bool {
 	return f != nil && s.origin == nil && !f.Leads()
 }
 
+// mayForward reports whether decideForwarding must be called. Once this node has been found to lead, that holds for the commands
+// that the session runs in one go. They would share a batch, which is proposed later in any case.
+func (s *session) mayForward() bool {
+	s.leadsHere = s.upstream == nil && (s.leadsHere || !s.runsAtLeader())
+	return !s.leadsHere
+}
+
 // readsFromLocalReplica reports whether the local replica answers a command instead of the leader. That is the case for
 // reads of a session that accepts stale data.
 func (s *session) readsFromLocalReplica(e *Entry, args [][]byte) bool {

@@ -215,6 +215,7 @@ type write struct {
 	row     *command.Command
 	args    [][]byte
 	program *script.Program // the script that it runs, or nil
+	size    int             // an upper bound on its size in the entry; set by admitWrite
 	fills   bool            // it may store a value under a cache lease
 }
 
@@ -229,7 +230,7 @@ type permit struct {
 func (s *session) admitWrite(r *request, ls *loopShard, w *write) (permit, step) {
 	s.loop.endRead() // the checks take the shard's lock
 	v := ls.checkCall(w.call, r.args)
-	if v.refusal == "" && entrySize(w.args) > node.MostEntry {
+	if w.size = entrySize(w.args); v.refusal == "" && w.size > node.MostEntry {
 		v.refusal = tooLarge
 	}
 	if v.wait == nil && s.host.eventsLag() {

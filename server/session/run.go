@@ -14,10 +14,7 @@ func (s *session) run(r *request) step {
 	if s.tracking != nil {
 		s.trackCommand(r)
 	}
-	if e.quickRead && s.confirmedShard != nil && s.upstream == nil && !e.differsInCluster && row.Flags&command.Blocking == 0 {
-		return s.read(r) // the common case in a pipeline of reads
-	}
-	if s.multi == nil && e.AtLeader() && (s.upstream != nil || s.runsAtLeader()) && !s.readsFromLocalReplica(e, r.args) {
+	if s.multi == nil && e.AtLeader() && s.mayForward() && !s.readsFromLocalReplica(e, r.args) {
 		if forward, wait := s.decideForwarding(); wait {
 			return retry
 		} else if forward {

@@ -29,7 +29,7 @@ func (s *session) propose(r *request, ls *loopShard, w *write) step {
 	if st != proceed {
 		return st
 	}
-	b := ls.openBatch(entrySize(w.args))
+	b := ls.openBatch(w.size)
 	if b == nil {
 		p.release()
 		return s.awaitBatchRoom(ls)

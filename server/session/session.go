@@ -213,7 +213,7 @@ func (s *session) resumeCommands() {
 	s.deliverDelayed()
 	s.upstream.resumeReading()
 	s.processInput()
-	s.confirmedShard = nil
+	s.confirmedShard, s.leadsHere = nil, false
 	s.deliverDelayed()
 	s.loop.endRead()
 	s.resuming = false

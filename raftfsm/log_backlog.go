@@ -265,11 +265,11 @@ func (b *backlog) shouldYield() bool {
 	return b.holdingBack.Load() && b.uptime()-time.Duration(b.lastMessage.Load()) < min(yieldHeartbeats*b.opts.Timeouts.Heartbeat, maxYield)
 }
 
-// IsCurrent reports whether this replica could serve as leader without delay: it already does, or it is intact and
-// has applied all but the most recent commits.
+// IsCurrent reports whether this replica could serve as leader without delay: it already does, or it is intact, is not
+// stalled, and has applied all but the most recent commits.
 func (g *Group) IsCurrent() bool {
 	if g.CanRead() {
 		return true
 	}
-	return g.sentry.backlog.isCurrent.Load() && !g.damage.shouldNotLead()
+	return g.sentry.backlog.isCurrent.Load() && !g.damage.shouldNotLead() && !g.stalled()
 }

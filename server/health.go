@@ -62,21 +62,35 @@ func (srv *Server) metricsSource() metrics.Source {
 	}
 }
 
-// diskIsStalled reports whether the disk is stalled. A scrape then gets only the disk's health, because the other metrics need
-// locks whose holders may be waiting for the disk.
-func (srv *Server) diskIsStalled() bool { return srv.host.Node.Internal().Health().DiskIsStalled() }
+// maxStalledScrape is how long a scrape waits for INFO while the disk is stalled.
+const maxStalledScrape = 500 * time.Millisecond
 
-// metricsInfo returns the fields of INFO from which the metrics are derived.
+// metricsInfo returns the fields of INFO from which the metrics are derived. INFO needs locks whose holders may be waiting for
+// a stalled disk. The scrape then gets only the disk's health, so that the alert names the cause.
 func (srv *Server) metricsInfo() string {
-	if srv.diskIsStalled() {
-		return srv.host.Node.Internal().Health().Info()
+	health := srv.host.Node.Internal().Health()
+	if !health.DiskIsStalled() {
+		return srv.process.Figures(srv.host)
 	}
-	return srv.process.Figures(srv.host)
+	if srv.scrapeBlocked.CompareAndSwap(false, true) {
+		result := make(chan string, 1)
+		go func() { // like a request's own goroutine, it ends with the stall
+			text := srv.process.Figures(srv.host)
+			srv.scrapeBlocked.Store(false)
+			result <- text
+		}()
+		select {
+		case text := <-result:
+			return text
+		case <-time.After(maxStalledScrape):
+		}
+	}
+	return health.Info()
 }
 
 // commandStats returns the statistics of the commands whose latency has been measured.
 func (srv *Server) commandStats() (list []metrics.Command) {
-	if srv.diskIsStalled() {
+	if srv.scrapeBlocked.Load() {
 		return nil
 	}
 	for id, stat := range srv.host.Totals().Stats {

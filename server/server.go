@@ -82,7 +82,8 @@ type Server struct {
 	stopWatchdog    context.CancelFunc // nil if the watchdog is not running
 	watchdogRunning sync.WaitGroup
 
-	fileLimit atomic.Int64 // open file limit of the process
+	fileLimit     atomic.Int64 // open file limit of the process
+	scrapeBlocked atomic.Bool  // see metricsInfo
 
 	serving      atomic.Bool // the event loops are running, so INFO can be computed
 	stopOnce     sync.Once

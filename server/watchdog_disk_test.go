@@ -2,9 +2,11 @@ package server
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/larder-db/larder/internal/diskwatch"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -29,4 +31,24 @@ func TestWatchdogWaitsForTheDisk(t *testing.T) {
 	read.End()
 	defer disk.Begin(diskwatch.Append, 0).End() // it waits for a lock, not for the disk
 	servertest.Eventually(t, "the deadlock is found", func() bool { return findDeadlock() != "" })
+}
+
+func TestMetricsShowAStallThatBlocksInfo(t *testing.T) {
+	long.Test(t, "waits for a stall in real time")
+	ts := start(t)
+	health, keys := ts.host.Node.Internal().Health(), ts.host.Node.Sole().Engine.Keys()
+	defer health.Disk.Begin(diskwatch.Append, 0).End()
+	servertest.Eventually(t, "the disk is stalled", health.DiskIsStalled)
+	if info := ts.metricsInfo(); !strings.Contains(info, "larder_disk_stalled:1") {
+		t.Errorf("the stall is missing from %q", info)
+	}
+	keys.Lock()
+	result := make(chan string)
+	go func() { result <- ts.metricsInfo() }()
+	info := <-result
+	keys.Unlock()
+	if !strings.Contains(info, "larder_disk_stalled:1") {
+		t.Errorf("with the keyspace locked, the stall is missing from %q", info)
+	}
+	servertest.Eventually(t, "INFO completes", func() bool { return !ts.scrapeBlocked.Load() })
 }

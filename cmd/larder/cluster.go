@@ -204,7 +204,7 @@ func printReport(w io.Writer, r *cluster.Report) error {
 		p("%s\n", line)
 	}
 	for _, n := range r.Nodes {
-		if h := n.Health; h != nil && h.Fitness != cluster.Fit {
+		if h := n.Health; h != nil && h.Fitness != cluster.Fit && h.Disk == "healthy" { // the outlook names the others
 			p("node %s %s\n", shortID(n.ID), h.Fitness.Describe())
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -80,6 +81,9 @@ func TestClusterGetsAroundTheLeadersDisk(t *testing.T) {
 					if n.Client == victim.addr(clientPort) && (n.Leads > 0 || n.Health == nil || n.Health.Disk != c.state) {
 						t.Errorf("the node leads %d shards, and its health is %+v; want a %s disk", n.Leads, n.Health, c.state)
 					}
+				}
+				if tolerant := strings.Contains(status.Outlook(), "Any one node may be lost"); tolerant && c.state == "stalled" {
+					t.Errorf("the stalled voter counts towards the quorum: %s", status.Outlook())
 				}
 				if !long.All() {
 					return
@@ -179,5 +183,31 @@ func TestStoppingLeaderChoosesTheFitVoter(t *testing.T) {
 		if time.Sleep(300 * time.Millisecond); !fit.IsLeader() || r.shardTerm() != term+1 {
 			t.Errorf("the fit voter does not lead, or the term has gone from %d to %d", term, r.shardTerm())
 		}
+	})
+}
+
+func TestLeadershipWaitsForSearchIndexes(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1)
+		r.start()
+		for i := range 20 {
+			r.expect("1", "HSET", "doc:"+strconv.Itoa(i), "n", "1", "text", damageValue(i))
+		}
+		check(t, awaitSameData(r.Members))
+		leader, target := r.Members[0], r.Members[1]
+		target.makeKeysCold()
+		undo := sync.OnceFunc((&slowness{reads: hang}).apply([]*Node{target}, hang))
+		defer undo()
+		r.expect("OK", "FT.CREATE", "docs", "PREFIX", "1", "doc:", "SCHEMA", "n", "NUMERIC")
+		time.Sleep(500 * time.Millisecond)
+		r.transferLeadership(target)
+		time.Sleep(500 * time.Millisecond) // the read is not overdue yet
+		if status := r.status(); !leader.IsLeader() || !slices.ContainsFunc(status.Nodes, func(n cluster.NodeReport) bool {
+			return n.Health.Fitness == cluster.UnfitIndexing
+		}) {
+			t.Error("the shard has moved to a node that is building an index, or no node reports that")
+		}
+		undo()
+		r.await("FAILOVER completes", target.IsLeader)
 	})
 }

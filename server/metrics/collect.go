@@ -286,8 +286,10 @@ func (s *scrape) sendDerived() {
 	for _, field := range []string{"role", "redis_version", "redis_build_id", "redis_mode", "os", "maxmemory_policy", "tcp_port", "run_id", "process_id", "master_replid"} {
 		info = append(info, label{field, s.fields[field]})
 	}
-	s.send("redis_instance_info", "Information about the server, in labels; always 1.", prometheus.GaugeValue, 1, info)
-	s.send("larder_info", "Larder's version and the cluster ID, in labels; always 1.", prometheus.GaugeValue, 1, []label{{"version", s.fields["larder_version"]}, {"cluster", s.fields["larder_cluster"]}})
+	if s.fields["redis_version"] != "" { // it is missing if a stalled disk has blocked INFO
+		s.send("redis_instance_info", "Information about the server, in labels; always 1.", prometheus.GaugeValue, 1, info)
+		s.send("larder_info", "Larder's version and the cluster ID, in labels; always 1.", prometheus.GaugeValue, 1, []label{{"version", s.fields["larder_version"]}, {"cluster", s.fields["larder_cluster"]}})
+	}
 	if n, ok := number(s.fields["mem_fragmentation_ratio"]); ok { // some dashboards use this name
 		s.send("redis_memory_fragmentation_ratio", "Value of mem_fragmentation_ratio in INFO.", prometheus.GaugeValue, n, nil)
 	}

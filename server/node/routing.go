@@ -239,6 +239,9 @@ func (sh *Shard) Unready() string {
 	if sh.Group.CanRead() {
 		return ""
 	}
+	if sh.Node.services.health.StepsAside() {
+		return "is on a stalled disk"
+	}
 	s := sh.Group.Stats()
 	self, mustVote := sh.Node.Member.ID.Node, true
 	if v := sh.Node.Member.View(); v != nil {

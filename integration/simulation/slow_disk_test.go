@@ -191,7 +191,7 @@ func TestLeadershipWaitsForSearchIndexes(t *testing.T) {
 		r := newRegion(t, 3, 1)
 		r.start()
 		for i := range 20 {
-			r.expect("1", "HSET", "doc:"+strconv.Itoa(i), "n", "1", "text", damageValue(i))
+			r.expect("2", "HSET", "doc:"+strconv.Itoa(i), "n", "1", "text", damageValue(i))
 		}
 		check(t, awaitSameData(r.Members))
 		leader, target := r.Members[0], r.Members[1]

@@ -232,7 +232,8 @@ func (h *DiskHealth) updateBackOff(o *IOObservation, sustained, overdue time.Dur
 	}
 }
 
-// latencyHistory has the mean latency of one kind of operation in the latest periods in which any completed.
+// latencyHistory has the mean latency of one kind of operation in the latest periods in which any completed, or one
+// was in flight throughout.
 type latencyHistory struct {
 	periods [latencyPeriods]struct{ end, mean time.Duration } // newest first; end is 0 for none
 	began   time.Duration                                     // the current period
@@ -240,14 +241,21 @@ type latencyHistory struct {
 }
 
 func (l *latencyHistory) observe(now time.Duration, s IOStats) {
-	if now-l.began < latencyPeriod {
+	length := now - l.began
+	if length < latencyPeriod*9/10 { // a call may be slightly early
 		return
 	}
 	if n := s.Count - l.before.Count; n > 0 {
-		copy(l.periods[1:], l.periods[:])
-		l.periods[0].end, l.periods[0].mean = now, (s.Total-l.before.Total)/time.Duration(n)
+		l.add(now, (s.Total-l.before.Total)/time.Duration(n))
+	} else if length <= s.Oldest && s.Oldest < 2*length { // only once, so that a single stall does not make a disk slow
+		l.add(now, s.Oldest)
 	}
 	l.began, l.before = now, s
+}
+
+func (l *latencyHistory) add(end, mean time.Duration) {
+	copy(l.periods[1:], l.periods[:])
+	l.periods[0].end, l.periods[0].mean = end, mean
 }
 
 type latencySummary struct {

@@ -103,6 +103,7 @@ func TestLeaderResignsOnceForABadDisk(t *testing.T) {
 	}{
 		{"slow appends", slowIO, 0, 3500 * time.Millisecond, DiskSlow},
 		{"slightly slow appends", 25 * time.Millisecond, 0, 3500 * time.Millisecond, DiskSlow},
+		{"nearly overdue appends", 750 * time.Millisecond, 0, 4 * time.Second, DiskSlow},
 		{"slow reads", fastIO, slowIO, 3500 * time.Millisecond, DiskSlow},
 		{"a hanging append", hungIO, 0, time.Second, DiskStalled},
 		{"a hanging read", fastIO, hungIO, 2200 * time.Millisecond, DiskStalled},

@@ -119,8 +119,8 @@ func TestLimitsLocksAndFeedsOfReleases(t *testing.T) {
 // During a rolling upgrade, every node leads once in each mixed state. No key of database 0 may be evicted, and the limit
 // of database 2 must hold.
 func TestRollingUpgradeKeepsLimits(t *testing.T) {
-	long.Test(t, "builds the last release and restarts every node of a cluster")
-	members := startReleasedCluster(t, releasedCommit, outdatedDirective...)
+	long.Test(t, "builds an earlier release and restarts every node of a cluster")
+	members := startReleasedCluster(t, releasesWithBackups[firstReleaseWithLimits], outdatedDirective...)
 	kilobyte := strings.Repeat("v", 1000)
 	eventually(t, "the directive applies", func() bool { return strings.Contains(asked(t, members[0], "DB.CONFIG", 0), "65536") })
 	send(t, connect(t, members[0]), "DB.CONFIG 0 MAXBYTES 1mb\nDB.CONFIG 2 MAXBYTES 100kb POLICY allkeys-lru\nSET key:# "+kilobyte+" 800")

@@ -22,11 +22,8 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// The last release, and the version that it reports.
-const (
-	releasedCommit  = "2e226dab"
-	releasedVersion = "0.5.0"
-)
+// releasedCommit is the last release, 0.6.0.
+const releasedCommit = "d12c8775"
 
 // releasedProgram returns the server binary of a release. It skips the test if the Git history lacks its commit.
 func releasedProgram(t *testing.T, commit string) string {
@@ -197,7 +194,7 @@ func awaitLevels(t *testing.T, through *server, upgraded int) {
 		for _, n := range report.Nodes {
 			if n.FeatureLevel == engine.FeatureLevel && n.Release == node.Version {
 				current++
-			} else if n.Release == releasedVersion {
+			} else if n.FeatureLevel < engine.FeatureLevel {
 				released++
 			}
 		}

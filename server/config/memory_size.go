@@ -141,3 +141,18 @@ func (memoryOrPercent) show(v MemorySize) string {
 }
 
 func (memoryOrPercent) file(v MemorySize) []string { return memoryShare{}.file(v) }
+
+// minDefaultPercent is the smallest share of the machine's memory to which fitDefaultMaxMemory lowers maxmemory.
+const minDefaultPercent = 25
+
+// fitDefaultMaxMemory lowers the default of maxmemory in a small container, so that the process's bound of
+// 1.25 × maxmemory + 100 MB fits into it. With overflow no, maxmemory limits the data, and keeps its default.
+func (l *loader) fitDefaultMaxMemory() {
+	if l.seen["maxmemory"] || !l.values.Overflow {
+		return
+	}
+	percent := max(80-80*100*mib/l.machineMemory-1, minDefaultPercent)
+	if percent < int64(l.values.MaxMemory.Percent) {
+		l.values.MaxMemory = MemorySize{Bytes: l.machineMemory / 100 * percent, Percent: int(percent)}
+	}
+}

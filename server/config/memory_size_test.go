@@ -1,6 +1,31 @@
 package config
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
+
+func TestDefaultMaxMemoryFitsSmallContainers(t *testing.T) {
+	for _, test := range []struct {
+		machine int64
+		args    string
+		percent int
+	}{
+		{512 * mib, "", 60},
+		{256 * mib, "", 48},
+		{64 * mib, "", 25},
+		{256 * mib, "--overflow no", 60},
+		{256 * mib, "--maxmemory 60%", 60},
+	} {
+		c, _, err := Load(Options{Args: strings.Fields(test.args), Memory: test.machine})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, want := c.Load().MaxMemory, (MemorySize{test.machine / 100 * int64(test.percent), test.percent}); got != want {
+			t.Errorf("%q with %d MB: got %+v, want %+v", test.args, test.machine/mib, got, want)
+		}
+	}
+}
 
 func TestDefaultScriptMemory(t *testing.T) {
 	for _, test := range []struct {

@@ -155,6 +155,28 @@ func TestForwardedRepliesKeepPipelineOrder(t *testing.T) {
 	c.Want("$1\r\nc\r\n")
 }
 
+func TestForwardedCommandsHaveResponseTimes(t *testing.T) {
+	t.Parallel()
+	ts, l := startForwarding(t)
+	c := ts.dial()
+	c.Send(servertest.Line("SET a 1"))
+	up := l.accept()
+	up.gets("SET a 1")
+	up.answers("+OK\r\n")
+	c.Want("+OK\r\n")
+	c.Send(servertest.Line("BLPOP jobs 1"))
+	up.gets("BLPOP jobs 1")
+	up.answers("*-1\r\n")
+	c.Want("*-1\r\n")
+	var timed uint64
+	for _, n := range ts.host.Totals().Responses {
+		timed += n
+	}
+	if timed != 1 {
+		t.Errorf("SET and BLPOP have %d response times, want 1", timed)
+	}
+}
+
 // TestForwardingAfterLostConnection checks what happens to pipelined commands when the connection to the leader is lost. Unanswered
 // writes get INDETERMINATE, while reads and refused commands are retried on the next leader if that keeps their order.
 func TestForwardingAfterLostConnection(t *testing.T) {

@@ -136,6 +136,9 @@ func (s *session) forward(r *request) step {
 	if watch && s.watchLost { // EXEC will abort in any case
 		return s.runHandler(r)
 	}
+	if e.Row.Flags&command.Blocking != 0 || e.Row.Has(command.WaitsForReplicas) {
+		s.response = responseTimer{} // a wait at the leader is no latency
+	}
 	c := &forwardedCall{write: hasSideEffects(e), watch: watch}
 	c.request = appendCommand(nil, s.host.Table.withOriginalName(e, r.args))
 	c.scripts.record(s, e, r.args)

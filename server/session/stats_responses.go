@@ -7,7 +7,7 @@ import (
 
 // A response time is the latency that a client sees, apart from the network: from the event loop iteration that reads a request or a
 // pipeline until its last reply is ready. It includes waiting for other clients, the log, the disk and the admission of writes.
-// Blocking commands such as BLPOP and WAIT are left out, and forwarded commands are timed by the leader. A session times one request
+// Blocking commands such as BLPOP and WAIT are left out. Forwarded commands are timed by both nodes. A session times one request
 // at a time, so input that arrives during that request is not timed.
 
 // ResponseTimes is a histogram with the buckets of CommandStat, extended to half an hour.
@@ -51,7 +51,7 @@ func (s *session) advanceResponseTimer(waiting bool) {
 		return
 	}
 	kind := s.waits.reportedKind()
-	if s.upstream != nil || kind != nil && kind.blocked && kind != forPause || !waiting && s.commandCount == t.commands {
+	if kind != nil && kind.blocked && kind != forPause || !waiting && s.commandCount == t.commands {
 		*t = responseTimer{}
 		return
 	}
@@ -66,7 +66,9 @@ func (s *session) stopResponseTimer() {
 	if t := &s.response; t.started && s.finished >= t.calls {
 		took := time.Since(t.began)
 		s.loop.metrics.responses.record(took)
-		s.host.Node.Internal().NoteResponse(s.loop.id, took)
+		if s.upstream == nil { // this node's background work does not delay the leader
+			s.host.Node.Internal().NoteResponse(s.loop.id, took)
+		}
 		*t = responseTimer{}
 	}
 }

@@ -25,6 +25,8 @@ type BackupStatus struct {
 	Running *BackupProgress `json:"running,omitempty" doc:"The backup in progress"`
 	Queued  string          `json:"queued,omitempty" doc:"Name of the requested backup that starts after the one in progress"`
 	Gaps    *ArchiveGaps    `json:"gaps,omitempty" doc:"Absent until the backup location has been listed"`
+
+	Unfinished string `json:"unfinished,omitempty" doc:"Name of the newest backup that was started or queued, until it or a retry is complete"`
 }
 
 // ArchiveGaps lists the gaps in the archived logs that no backup covers.

@@ -76,7 +76,7 @@ func (c *backupNowCmd) reportOutcome(ctx context.Context, client *cluster.AdminC
 		return nil
 	}
 	if s.Error == "" {
-		return fmt.Errorf("backup %s was interrupted: another node has taken over the backups", name)
+		return fmt.Errorf("backup %s was interrupted: another node has taken over the backups, and takes a new one; see larder backup status", name)
 	}
 	return fmt.Errorf("backup failed: %s", s.Error)
 }

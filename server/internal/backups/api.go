@@ -16,7 +16,10 @@ func (s *Service) Status() *cluster.BackupStatus {
 }
 
 // SetLeaderStatus records the status that the meta group's leader has reported. It is nil without backups.
-func (s *Service) SetLeaderStatus(status *cluster.BackupStatus) { s.leaderStatus.Store(status) }
+func (s *Service) SetLeaderStatus(status *cluster.BackupStatus) {
+	s.leaderStatus.Store(status)
+	s.scheduler.noteLeaderStatus(status)
+}
 
 // List implements cluster.Backups.
 func (s *Service) List(ctx context.Context) ([]cluster.BackupReport, error) {

@@ -26,7 +26,7 @@ import (
 //	due        the newest complete backup, by any leader, started at least backup-interval ago
 //	gap        the archived log has a gap after that backup (scheduler_gaps.go)
 //	postponed  slots are migrating between shards, which a backup cannot capture
-//	failed     the backup is retried with exponential backoff
+//	unfinished a backup has failed, or a change of leader has interrupted it; it is retried with exponential backoff
 //	late       it is overdue by a quarter of the interval; a warning is logged hourly
 //
 // A round lists the backup location, takes a backup if one is due, and prunes obsolete data. It runs on its own
@@ -71,6 +71,7 @@ type scheduler struct {
 	mu struct {
 		lock.Leaf
 		schedulerState
+		handover cluster.BackupStatus // To and Unfinished of the previous leader, which may have been this node
 	}
 }
 
@@ -85,6 +86,7 @@ type schedulerState struct {
 	lastStart   time.Time      // start time of that backup; zero if there is none
 	request     *backupRequest // pending request for an immediate backup, or nil
 	queued      string         // name of the backup that was requested during the running one, or ""
+	unfinished  string         // name of the newest started or queued backup, until one completes that covers it
 	retryAt     time.Time      // no scheduled round starts before this time
 	failures    int            // consecutive failed rounds
 	err         string         // error of the last round
@@ -154,6 +156,7 @@ func (b *scheduler) schedule(ctx context.Context, v *config.Backup, now time.Tim
 	defer b.mu.Unlock()
 	s := &b.mu.schedulerState
 	if s.location != "" && (!inCharge || s.location != v.To) {
+		b.mu.handover = cluster.BackupStatus{To: redact.Location(s.location), Unfinished: s.unfinished}
 		b.resetLocked(errLostLeadership)
 	}
 	if !inCharge {
@@ -161,6 +164,10 @@ func (b *scheduler) schedule(ctx context.Context, v *config.Backup, now time.Tim
 	}
 	if s.location == "" {
 		s.location, s.since, s.lastPrune = v.To, now, now
+		if b.mu.handover.To == redact.Location(v.To) {
+			s.unfinished = b.mu.handover.Unfinished
+		}
+		b.mu.handover = cluster.BackupStatus{}
 	}
 	if s.isLate(v, now) && now.Sub(s.lastWarning) >= backupWarnInterval {
 		s.lastWarning = now
@@ -183,9 +190,20 @@ func (b *scheduler) schedule(ctx context.Context, v *config.Backup, now time.Tim
 	return late
 }
 
-// isDue reports whether a backup should start, because of backup-interval or a gap in the archived log.
+// noteLeaderStatus records the backup that this node must repeat if it becomes the leader next. status may be nil.
+func (b *scheduler) noteLeaderStatus(status *cluster.BackupStatus) {
+	var handover cluster.BackupStatus
+	if status != nil {
+		handover.To, handover.Unfinished = status.To, status.Unfinished
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.handover = handover
+}
+
+// isDue reports whether a backup should start, because of an unfinished one, backup-interval, or a gap in the archived log.
 func (s *schedulerState) isDue(v *config.Backup, now time.Time) bool {
-	return v.Interval > 0 && (s.lastStart.IsZero() || now.Sub(s.lastStart) >= v.Interval || s.gaps.needBackup(now))
+	return s.unfinished != "" || v.Interval > 0 && (s.lastStart.IsZero() || now.Sub(s.lastStart) >= v.Interval || s.gaps.needBackup(now))
 }
 
 // isPruneDue reports whether backup-retention is set and pruneInterval has passed since the last pruning.
@@ -252,7 +270,7 @@ func (b *scheduler) runRound(ctx context.Context, v config.Backup) {
 	case errors.Is(err, backup.ErrMoving):
 		b.log.Info("the backup is postponed: slots are moving between shards")
 	case background.OneLine(err.Error()) != previousErr:
-		b.log.Warn("the cluster's backup failed; retrying", "to", redact.Location(v.To), "error", err)
+		b.log.Warn("the cluster's backup failed; retrying", "to", redact.Location(v.To), "error", err, "event", "backup")
 	}
 }
 
@@ -278,6 +296,9 @@ func (b *scheduler) backUpAndPrune(ctx context.Context, v *config.Backup) error 
 				s.lastName, s.lastStart = found.Name, found.Manifest.Time()
 				s.gaps.setBackup(found.Manifest)
 			}
+		}
+		if s.lastName >= s.unfinished { // names start with their time
+			s.unfinished = s.queued
 		}
 		s.gaps.add(needs)
 		s.gaps.scannedChanges = leaderChanges
@@ -327,11 +348,17 @@ func (b *scheduler) takeBackup(ctx context.Context, v *config.Backup, to backup.
 	m, err := backup.Take(ctx, b.source(), countedBucket{to, &b.storedBytes}, backup.Options{
 		Release: b.release, Clock: b.clock, Random: b.random, EncryptTo: v.EncryptTo, PartSize: partSize(v), Name: b.queuedName(), ReleaseLog: true,
 		Begins: func(name string, shards int) {
+			previous := ""
 			b.update(ctx, func(s *schedulerState) {
 				s.progress = &cluster.BackupProgress{Name: name, Begun: start.UnixMilli(), Shards: shards}
-				s.queued = ""
+				previous, s.unfinished, s.queued = s.unfinished, name, ""
 				s.answerRequest(name, nil)
 			})
+			if previous == "" || previous == name {
+				b.log.Info("backup started", "backup", name, "event", "backup")
+			} else {
+				b.log.Info("backup started in place of an interrupted one", "backup", name, "interrupted", previous, "event", "backup")
+			}
 		},
 		Progress: func(done float64) {
 			b.update(ctx, func(s *schedulerState) { s.progress.Estimate = cluster.NewEstimate(done, b.clock().Sub(start)) })
@@ -341,9 +368,9 @@ func (b *scheduler) takeBackup(ctx context.Context, v *config.Backup, to backup.
 	if err != nil {
 		return err
 	}
-	b.log.Info("backup completed", "backup", m.Name, "keys", m.Keys(), "bytes", m.Size(), "took", b.clock().Sub(start).Round(time.Millisecond))
+	b.log.Info("backup completed", "backup", m.Name, "keys", m.Keys(), "bytes", m.Size(), "took", b.clock().Sub(start).Round(time.Millisecond), "event", "backup")
 	b.update(ctx, func(s *schedulerState) {
-		s.lastName, s.lastStart, s.progress = m.Name, m.Time(), nil
+		s.lastName, s.lastStart, s.progress, s.unfinished = m.Name, m.Time(), nil, s.queued
 		s.gaps.noteBackupTaken(m, b.clock())
 	})
 	return nil
@@ -380,7 +407,7 @@ func (b *scheduler) status() *cluster.BackupStatus {
 	if s.location == "" {
 		return nil
 	}
-	out := &cluster.BackupStatus{To: redact.Location(s.location), Last: s.lastName, Late: s.isLate(v, now), Error: s.err, Queued: s.queued}
+	out := &cluster.BackupStatus{To: redact.Location(s.location), Last: s.lastName, Late: s.isLate(v, now), Error: s.err, Queued: s.queued, Unfinished: s.unfinished}
 	if !s.lastStart.IsZero() {
 		out.LastOK = s.lastStart.UnixMilli()
 	}
@@ -415,6 +442,7 @@ func (b *scheduler) requestBackup(ctx context.Context) (string, error) {
 		defer b.mu.Unlock()
 		if s.queued == "" {
 			s.queued = backup.NewName(b.clock(), b.random())
+			s.unfinished = s.queued
 		}
 		return s.queued, nil
 	}
@@ -489,13 +517,17 @@ func (b *scheduler) abort(name string) bool {
 	defer b.mu.Unlock()
 	s := &b.mu.schedulerState
 	if s.queued == name && name != "" {
-		s.queued, s.err = "", errBackupAborted.Error()
+		s.queued, s.unfinished, s.err = "", "", errBackupAborted.Error()
+		if s.progress != nil {
+			s.unfinished = s.progress.Name
+		}
 		return true
 	}
 	if s.progress == nil || s.progress.Name != name {
 		return false
 	}
 	s.cancelRound(errBackupAborted)
+	s.unfinished = s.queued
 	s.cancelRound, s.progress, s.err, s.retryAt = nil, nil, errBackupAborted.Error(), now.Add(backupWarnInterval)
 	return true
 }

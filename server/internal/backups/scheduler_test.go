@@ -261,6 +261,52 @@ func TestBackupsOnRequest(t *testing.T) {
 	}
 }
 
+func TestInterruptedManualBackupIsRepeated(t *testing.T) {
+	for _, c := range []struct {
+		name                           string
+		sameLeader, completes, aborted bool
+		want                           int
+	}{
+		{name: "by another leader", want: 1},
+		{name: "by the same leader", sameLeader: true, want: 1},
+		{name: "unless it has completed", completes: true, want: 1},
+		{name: "unless it was cancelled", aborted: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newBackupWorld(t)
+			w.conf.Interval = 0
+			old, next := w.leader(), w.leader()
+			w.after(0, old, 0)
+			w.hold = make(chan struct{})
+			request := &backupRequest{done: make(chan struct{})}
+			old.mu.request = request
+			old.poll(t.Context())
+			<-request.done
+			if c.aborted {
+				w.must(old.remove(t.Context(), request.name))
+			}
+			next.noteLeaderStatus(old.status())
+			if c.completes {
+				close(w.hold)
+				old.rounds.Wait()
+			}
+			w.leads.Store(false)
+			old.poll(t.Context())
+			old.rounds.Wait()
+			w.hold = nil
+			w.leads.Store(true)
+			if c.sameLeader {
+				next = old
+			}
+			w.after(time.Minute, next, c.want)
+			w.after(time.Hour, next, c.want)
+			if got, want := strings.Contains(w.log.String(), "interrupted="+request.name), !c.completes && !c.aborted; got != want {
+				t.Errorf("the log names the interrupted backup: %v, want %v\n%s", got, want, w.log.String())
+			}
+		})
+	}
+}
+
 // TestBackupHealsTheLog checks that a gap in the archived log causes a backup at once, but at most one per hour.
 func TestBackupHealsTheLog(t *testing.T) {
 	w := newBackupWorld(t)

@@ -20,6 +20,7 @@ type AdminOptions struct {
 	Source
 	Drives   func() map[uint64]Drive // see ControlOptions
 	OneShard bool                    // see ControlOptions
+	Machine  string                  // see ControlOptions
 	Marks    Marks                   // nil if named restore points are not supported
 	Backups  Backups                 // may be nil
 	Standby  Standby                 // may be nil
@@ -28,6 +29,8 @@ type AdminOptions struct {
 	Release string
 	// Health may be nil; see ControlOptions.
 	Health func(group uint32) Health
+	// Events, if set, returns the cluster's recent events, oldest first.
+	Events func(ctx context.Context) []Event
 	// Debug, if set, serves the paths under /debug/. They require the same permissions as changes.
 	Debug http.Handler
 }
@@ -84,6 +87,7 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	a.registerSnapshots()
 	a.registerMarks()
 	a.registerBackups()
+	a.registerEvents()
 	a.registerStandby()
 	a.registerScrub()
 	if o.Debug != nil {
@@ -176,6 +180,7 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 	}
 	local := func() NodeStatus {
 		s := localStatus(a.Self, a.Meta, a.Replicas, a.Drives, a.Backups, a.Standby)
+		s.Machine = a.Machine
 		s.OneShard, s.Scrub = a.OneShard, scrubStatusOf(a.Scrubber)
 		return s
 	}
@@ -190,6 +195,7 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 			r.Logs[i].Needs = r.Backups.Gaps.Needs[r.Logs[i].Shard]
 		}
 	}
+	r.Verdict = r.Outlook()
 	return &r, nil
 }
 

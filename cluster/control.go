@@ -72,6 +72,7 @@ type NodeStatus struct {
 	Logs     []ArchivedLog    `json:"logs,omitempty"`      // archiving status of the shards that it leads
 	Standby  []StandbyShard   `json:"standby,omitempty"`   // standby status of the shards that it leads
 	OneShard bool             `json:"one_shard,omitempty"` // the node has cluster-enabled no
+	Machine  string           `json:"machine,omitempty"`
 	Scrub    *ScrubStatus     `json:"scrub,omitempty"`
 }
 
@@ -144,6 +145,10 @@ type ControlOptions struct {
 	Log func(shard uint32) ShardLog
 	// OneShard is true if this node can serve clients only while there is a single shard (cluster-enabled no).
 	OneShard bool
+	// Machine identifies the machine that this node runs on, or is "".
+	Machine string
+	// MergeEvents records another node's events, and returns those that this node knows.
+	MergeEvents func(theirs []Event) []Event
 	// Drives returns the status of the migrations that this node drives, by ID.
 	Drives func() map[uint64]Drive
 	// Silent returns the unresponsive nodes, if this node leads the meta group.
@@ -186,6 +191,7 @@ func Control(o ControlOptions) http.Handler {
 		"POST " + pathTransfer: c.handleTransfer,
 		"POST " + pathSync:     c.handleSync,
 		"POST " + pathMeet:     c.handleMeet,
+		"POST " + pathEvents:   c.handleEvents,
 		"POST " + pathUsers:    c.handleTakeUsers,
 		"POST " + pathBackups:  c.handleBackup,
 		"POST " + pathStandby:  c.handleHold,
@@ -295,6 +301,7 @@ func (c control) handlePing(r *http.Request) (any, error) {
 // handleStatus returns this node's NodeStatus.
 func (c control) handleStatus(*http.Request) (any, error) {
 	s := localStatus(c.Self, c.Meta(), c.Replicas, c.Drives, c.Backups, c.Standby)
+	s.Machine = c.Machine
 	s.OneShard, s.Scrub = c.OneShard, scrubStatusOf(c.Scrubber)
 	return s, nil
 }

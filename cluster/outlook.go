@@ -37,7 +37,7 @@ func (r *Report) Outlook() string {
 	if o.metaLeaderless && len(o.stopped) == 0 {
 		b.WriteString(" The meta group has no leader: the cluster cannot be changed until one is elected.")
 	}
-	return b.String() + r.zoneWarning()
+	return b.String() + r.machineWarning() + r.zoneWarning()
 }
 
 // outlook is the fault tolerance that follows from a Report.

@@ -62,3 +62,23 @@ func TestOutlookDescribesFaultTolerance(t *testing.T) {
 		}
 	}
 }
+
+func TestOutlookWarnsOfSharedMachines(t *testing.T) {
+	for _, c := range []struct{ shard, machines, want string }{
+		{"1l 2v 3v", "aaa", " The loss of one machine can stop shard 1: the nodes h:1, h:2 and h:3 share one."},
+		{"1l 2v 3v", "aba", " The loss of one machine can stop shard 1: the nodes h:1 and h:3 share one."},
+		{"1l 2v 3v", "abc", ""},
+		{"1l 2v 3v", "a--", ""}, // unknown, as for an older release
+		{"1l 2v 3v 4v 5v", "aabbc", ""},
+		{"1l 2n", "aa", ""},
+	} {
+		r := makeReport(len(c.machines), c.shard)
+		want := r.Outlook() + c.want
+		for i, machine := range c.machines {
+			r.Nodes[i].Machine = strings.Trim(string(machine), "-")
+		}
+		if got := r.Outlook(); got != want {
+			t.Errorf("%s on %s: got %q, want %q", c.shard, c.machines, got, want)
+		}
+	}
+}

@@ -1,9 +1,6 @@
 package cluster
 
-import (
-	"fmt"
-	"slices"
-)
+import "slices"
 
 // minZoneVoters is the smallest group that can survive the loss of a zone.
 const minZoneVoters = 3
@@ -37,43 +34,6 @@ func (w *planning) shrinkForZones(voters []NodeID) []NodeID {
 		return w.d.Voters // a smaller group must not depend on an unresponsive node
 	}
 	return kept
-}
-
-// zoneWarning returns a sentence that names the groups that would stop if a single zone were lost. It returns "" if
-// there are none, or if all nodes are in one zone.
-func (r *Report) zoneWarning() string {
-	zoneOf, zones := map[NodeID]string{}, map[string]bool{}
-	for _, n := range r.Nodes {
-		zoneOf[n.ID], zones[n.Zone] = n.Zone, true
-	}
-	if len(zones) < 2 {
-		return ""
-	}
-	var groups, critical []string
-	for _, g := range r.Groups {
-		votes, total := map[string]int{}, 0
-		for _, replica := range g.Replicas {
-			if replica.Votes() {
-				votes[zoneOf[replica.Node]]++
-				total++
-			}
-		}
-		for zone, n := range votes {
-			if total-n > total/2 {
-				continue
-			}
-			name := fmt.Sprintf("shard %d", g.Group)
-			if g.Group == MetaGroup {
-				name = "the meta group"
-			}
-			groups, critical = append(groups, name), append(critical, fmt.Sprintf("%q", zone))
-		}
-	}
-	if len(groups) == 0 {
-		return ""
-	}
-	slices.Sort(critical)
-	return fmt.Sprintf(" The loss of one zone can stop %s: too many voters are in %s.", joinWords(slices.Compact(groups)), joinWords(slices.Compact(critical)))
 }
 
 // spreadVoters replaces meta group voters in a zone that has a majority of the votes, since losing that zone would stop

@@ -17,6 +17,7 @@ type Report struct {
 	ReplicationFactor int               `json:"replication_factor"`
 	ReadReplicas      int               `json:"read_replicas,omitempty" doc:"Additional non-voting replicas per shard"`
 	Settled           bool              `json:"settled" doc:"Every group has its desired members, and no move or migration is in progress"`
+	Verdict           string            `json:"verdict,omitempty" doc:"For operators: how many more failures the cluster tolerates"`
 	Imbalance         Imbalance         `json:"imbalance" doc:"Load of the fullest node, relative to a fair share"`
 	Nodes             []NodeReport      `json:"nodes"`
 	Groups            []GroupReport     `json:"groups" doc:"The meta group, which has number 0, and the shards"`
@@ -34,6 +35,8 @@ type NodeReport struct {
 	OneShard bool `json:"one_shard,omitempty" doc:"The node has cluster-enabled no, and so serves clients only while there is one shard"`
 	Replicas int  `json:"replicas" doc:"Number of shards that the node should hold"`
 	Leads    int  `json:"leads" doc:"Number of shards that the node leads"`
+
+	Machine string `json:"machine,omitempty" doc:"Equal for nodes that run on the same machine; absent if unknown"`
 
 	Scrub *ScrubStatus `json:"scrub,omitempty" doc:"Absent if the node does not answer, or its release cannot scrub"`
 
@@ -127,6 +130,7 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 		r.Nodes = append(r.Nodes, NodeReport{Node: n, Answers: answers[i] != nil, OneShard: answers[i] != nil && answers[i].OneShard, Health: healths[i]})
 		if answers[i] != nil {
 			r.Nodes[i].Scrub = answers[i].Scrub
+			r.Nodes[i].Machine = answers[i].Machine
 			r.Logs = append(r.Logs, answers[i].Logs...)
 			r.Standby = append(r.Standby, answers[i].Standby...)
 			for j, one := range answers[i].Replicas {

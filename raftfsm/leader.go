@@ -121,6 +121,9 @@ func (g *Group) watchLeadership(changes <-chan bool) {
 			wakeUp(g.wakeReaper)
 			g.confirmer.leadershipMayHaveChanged()
 			lost = lost || !leads
+			if leads {
+				g.logElection()
+			}
 		case <-electionDone:
 			electing = false
 		case term := <-barrierDone:
@@ -156,6 +159,22 @@ func (g *Group) watchLeadership(changes <-chan bool) {
 			g.goroutines.Go(func() { barrierDone <- g.commitBarrier() })
 		}
 	}
+}
+
+// logElection logs that this replica has won an election among several voters. It was a failover if the previous leader
+// had been silent for long enough to start one.
+func (g *Group) logElection() {
+	if g.IsSoleVoter() {
+		return
+	}
+	r := g.raft()
+	heard := r.LastContact()
+	if silent := g.opts.Clock().Sub(heard); !heard.IsZero() && silent >= g.opts.Timeouts.Heartbeat {
+		g.opts.Logger.Info("this node has replaced an unresponsive leader", "event", "failover", "shard", g.opts.Group, "term", r.CurrentTerm(),
+			"silent_for", silent.Round(time.Millisecond))
+		return
+	}
+	g.opts.Logger.Info("this node is now the leader", "event", "election", "shard", g.opts.Group, "term", r.CurrentTerm())
 }
 
 // barrierRetryDelay keeps a leader whose Barriers fail immediately, as during a leadership transfer, from retrying in a

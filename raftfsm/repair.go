@@ -193,7 +193,7 @@ func (g *Group) markIntact() {
 	d.lastFailure.Store(nil)
 	if d.cause.Swap(nil) != nil {
 		d.repairs.Add(1)
-		g.opts.Logger.Info("the replica is repaired", "shard", g.opts.Group)
+		g.opts.Logger.Info("the replica is repaired", "shard", g.opts.Group, "event", "repair")
 		g.notifyDamage(false)
 		wakeUp(d.wakeRepair)
 	}
@@ -250,7 +250,7 @@ func (g *Group) runRepairs() {
 		g.resumeAlone()
 		cause, halted := d.cause.Load(), d.halted.Load()
 		if cause != nil && cause != logged {
-			g.opts.Logger.Error("the replica is damaged", "shard", g.opts.Group, "error", *cause)
+			g.opts.Logger.Error("the replica is damaged", "shard", g.opts.Group, "error", *cause, "event", "damage")
 		}
 		if cause != logged || halted && !wasHalted {
 			retry, attempt, delay = nil, 0, minRepairDelay

@@ -109,14 +109,14 @@ func (g *Group) updateLogDamage() bool {
 	if _, cause := d.after(0); cause != nil {
 		if d.cause.Swap(&cause) == nil {
 			g.damage.found.Add(1)
-			g.opts.Logger.Error("the replica's log is damaged", "shard", g.opts.Group, "error", cause)
+			g.opts.Logger.Error("the replica's log is damaged", "shard", g.opts.Group, "error", cause, "event", "damage")
 		}
 		return true
 	}
 	d.lastFailure.Store(nil)
 	if d.cause.Swap(nil) != nil {
 		g.damage.repairs.Add(1)
-		g.opts.Logger.Info("the replica's log is repaired", "shard", g.opts.Group)
+		g.opts.Logger.Info("the replica's log is repaired", "shard", g.opts.Group, "event", "repair")
 		g.notifyDamage(g.damage.isDamaged())
 	}
 	return false

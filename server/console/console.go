@@ -203,6 +203,7 @@ func (c *Console) serveMe(w http.ResponseWriter, _ *http.Request, who *login) {
 	}
 	writeJSON(w, map[string]any{
 		"user": u.Name, "release": node.Version, "node": h.Node.Member.ID.Node, "shards": shards, "databases": databases,
+		"address":   h.Node.Member.At.Client,
 		"clustered": h.Node.Clustered, // if false, any node serves all keys
 	})
 }

@@ -21,7 +21,9 @@ import (
 	"github.com/larder-db/larder/server/internal/admin"
 	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/datadir"
+	eventlog "github.com/larder-db/larder/server/internal/events"
 	"github.com/larder-db/larder/server/internal/membership"
+	"github.com/larder-db/larder/server/internal/process"
 )
 
 // Member is this node's membership in its cluster. To the membership.Member, it adds the node's replica of the meta
@@ -77,6 +79,7 @@ func (n *Node) openMember(ctx context.Context) error {
 		return err
 	}
 	m.Endpoint = m.core.Endpoint
+	n.services.events.Connect(eventlog.Peers{Self: cluster.NodeID(m.ID.Node), View: m.View, Exchange: m.core.Client.ExchangeEvents})
 	m.serveControl()
 	if err := m.core.BootstrapOrJoin(ctx, v); err != nil {
 		return err
@@ -107,6 +110,7 @@ func (m *Member) serveControl() {
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
 	o.Backups, o.Standby, o.Scrubber, o.Usage = n.services.backups, n.services.standby, n.services.scrubber, n.evictor.ReportUsage
 	o.Health = n.services.health.Report
+	o.Machine, o.MergeEvents = process.Machine(), n.services.events.Merge
 	m.control = &http.Server{Handler: cluster.Control(o), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
 	m.running.Go(func() {
@@ -199,6 +203,7 @@ func (m *Member) start() (err error) {
 	m.Following.Go(func() { m.reconcileReplicas(ctx) })
 	m.Following.Go(func() { m.watchRouting(ctx) })
 	m.running.Go(func() { m.core.Run(ctx) })
+	m.running.Go(func() { m.node.services.events.Spread(ctx) })
 	m.running.Go(func() { m.node.services.backups.ScheduleBackups(ctx) })
 	m.running.Go(func() { m.node.services.backups.CreateRestorePoints(ctx) })
 	m.running.Go(func() { m.node.services.standby.Coordinate(ctx) })
@@ -226,7 +231,8 @@ func (m *Member) openAdmin() error {
 	err := m.admin.Open(n.config.Load(), cluster.AdminOptions{
 		Source: m.backupSource(), Drives: m.core.MigrationStatus, OneShard: !n.Clustered, Release: Version, Debug: n.options.Debug,
 		Marks: n.services.backups.RestorePoints(), Backups: n.services.backups, Standby: n.services.standby, Scrubber: n.services.scrubber,
-		Health: n.services.health.Report,
+		Health:  n.services.health.Report,
+		Machine: process.Machine(), Events: n.services.events.Collect,
 	})
 	if m.admin.Address != m.At.Admin {
 		m.At.Admin = m.admin.Address

@@ -25,6 +25,7 @@ import (
 	"github.com/larder-db/larder/server/internal/datadir"
 	"github.com/larder-db/larder/server/internal/dbconfig"
 	"github.com/larder-db/larder/server/internal/diskspace"
+	eventlog "github.com/larder-db/larder/server/internal/events"
 	"github.com/larder-db/larder/server/internal/eviction"
 	"github.com/larder-db/larder/server/internal/faults"
 	"github.com/larder-db/larder/server/internal/health"
@@ -103,6 +104,7 @@ type services struct {
 	standby  *standby.Service
 	scrubber *scrub.Scrubber
 	health   *health.Tracker
+	events   *eventlog.Log
 }
 
 type openingLock struct{} // Node.Opening
@@ -121,6 +123,8 @@ func LogPolicy(f config.Fsync) aof.SyncPolicy {
 }
 
 func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
+	recent := eventlog.New()
+	log = recent.Logger(log)
 	n := &Node{config: c, log: log, Fatal: fatal, Threads: eventLoopCount(c.Load()), Clustered: c.Load().Cluster.Enabled, checkNow: make(chan struct{}, 1)}
 	n.space = diskspace.New(diskHost{n}, diskspace.Options{Config: c, Log: log, Full: &n.Disk.Full})
 	n.databases = &dbconfig.Service{Node: evictionHost{n}, Config: c, Log: log}
@@ -128,6 +132,7 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n.memory = &memory.Manager{Node: memoryHost{n}, Config: c, Policy: n.evictor.Policy, QueryMemory: &n.QueryMemory, Log: log}
 	n.services.backups, n.services.standby = backups.New(serviceHost{n}, c, log, Version), standby.New(serviceHost{n}, c, log)
 	n.services.health = health.New(healthHost{n}, log, diskTimeout())
+	n.services.events = recent
 	n.data.repaired, n.Expiry.searchNow = make(chan struct{}, 1), make(chan struct{}, 1)
 	n.Shards.Store(&[]*Shard{})
 	n.Serve(noSessions{})

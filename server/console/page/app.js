@@ -110,7 +110,7 @@ function Top({view}) {
   return html`<header class=${changes ? "changes" : ""}>
     <div class="bar">
       <strong>Larder</strong>
-      <span class="who">${me.user}<span class="release"> · ${me.release}</span></span>
+      <span class="who">${me.user} on ${me.address}<span class="release"> · ${me.release}</span></span>
       <label class="switch"><input type="checkbox" role="switch" checked=${changes}
         onChange=${e => share({changes: e.target.checked})} /> Changes are ${changes ? "on" : "off"}</label>
       <button type="button" onClick=${leave}>Log out</button>

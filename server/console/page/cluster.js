@@ -116,6 +116,7 @@ export function Cluster() {
     ${(text || Math.max(nodes.size, shards.length) > portion) && html`<p class="line"><label class="grow">Find an address, zone or shard number
       <input type="search" value=${sought} autocapitalize="off" autocomplete="off" spellcheck=${false} onInput=${e => seek(e.target.value)} /></label></p>`}
     <h2>${plural(nodes.size, "node")}</h2>
+    ${value.verdict && html`<p role="status">${value.verdict}</p>`}
     ${nodes.size > 1 && shards.length > 1 && html`<p>The fullest node has <${Share} of=${value.imbalance.replicas} /> times its share of replicas,
       and <${Share} of=${value.imbalance.slots} /> times its share of slots.</p>`}
     <${Scrub} nodes=${value.nodes} replicated=${value.replication_factor + (value.read_replicas ?? 0) > 1} />

@@ -2,8 +2,11 @@
 import {call, info, one, reason} from "./api.js"
 import {Chart} from "./chart.js"
 import {html, useMemo} from "./dom.js"
+import {Events} from "./events.js"
 import {about, count, micros, moment, plural, size, span} from "./figures.js"
+import {limitAlarms} from "./limits.js"
 import {Bytes, Fault, Waiting, useLoad} from "./parts.js"
+import {shared} from "./shared.js"
 import {lately, load as slowCommands, slowLately} from "./slow.js"
 
 // uneven is the imbalance above which deploy/alerts.yml warns, too.
@@ -89,10 +92,12 @@ export function Overview() {
   const figures = useLoad(async () => info(await one("INFO", "all")), [], 10000)
   const status = useLoad(() => call("GET", "/v1/status"), [], 10000)
   const slow = useLoad(slowCommands, [], 10000)
-  const wrong = [...alarms(figures.value, status.value), ...slowLately(slow.value, (figures.value?.server_time_usec ?? Infinity) / 1000)]
+  const limits = useLoad(limitAlarms, [], 10000)
+  const wrong = [...alarms(figures.value, status.value), ...limits.value ?? [],
+    ...slowLately(slow.value, (figures.value?.server_time_usec ?? Infinity) / 1000)]
   const since = (figures.value?.server_time_usec ?? Infinity) / 1000 - lately
   const slowest = slow.value?.find(c => c.at >= since) // sorted by duration
-  const known = figures.value && status.value && (slow.value || slow.error)
+  const known = figures.value && status.value && (slow.value || slow.error) && (limits.value || limits.error)
   const i = figures.value
   // Until the history has its first sample, the metrics of INFO are shown instead.
   const now = i && {commands: Number(i.instantaneous_ops_per_sec), keys: keysIn(i), clients: Number(i.connected_clients), memory: Number(i.used_memory),
@@ -104,9 +109,11 @@ export function Overview() {
       <a href="#cluster">Show replication lag</a></p>`}
     ${wrong.length > 0 && html`<ul class="alarms" role="alert">${wrong.map(w => html`<li>${w}</li>`)}</ul>`}
     ${known && !wrong.length && html`<p class="well" role="status">No problems detected.</p>`}
+    ${status.value?.verdict && html`<p role="status">${status.value.verdict}</p>`}
     ${figures.error && html`<p class="quiet">Some metrics are unavailable: ${reason(figures.error)}.</p>`}
     ${status.error && html`<p class="quiet">The cluster's status is unavailable: ${reason(status.error)}.</p>`}
     ${slow.error && html`<p class="quiet">The slow log is unavailable: ${reason(slow.error)}.</p>`}
+    <h2>Node ${shared.me.address}</h2>
     <dl class="numbers">
       <${Figure} name="Commands per second" to="commands" value=${about(last("commands"))} />
       <${Figure} name="Keys" to="keys" value=${last("keys") == null ? "–" : count(last("keys"))} />
@@ -122,5 +129,6 @@ export function Overview() {
     ${!history.value ? !history.error && html`<${Waiting} />`
       : history.value.series.commands?.some(v => v != null) ? html`<${Charts} history=${history.value} />`
       : html`<p class="quiet">The server has just started: charts will appear within ${plural(history.value.every, "second")}.</p>`}
-    <${Fault} of=${history.error} />`
+    <${Fault} of=${history.error} />
+    <${Events} nodes=${status.value?.nodes} />`
 }

@@ -1,0 +1,47 @@
+//go:build !quick
+
+package test
+
+import (
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestOverviewShowsAFailover(t *testing.T) {
+	join := func(more ...string) *server {
+		return start(t, append(more, "--cluster-secret", "test", "--cluster-port", freePort(t), "--loglevel", "warning")...)
+	}
+	leader := join()
+	second := join("--cluster-join", "127.0.0.1:"+leader.port)
+	join("--cluster-join", "127.0.0.1:"+leader.port)
+	if out, err := exec.Command(program, "cluster", "wait", "--admin", "127.0.0.1:"+second.admin, "--voters", "3", "--settled", "--timeout", "2m").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	b := open(t, second, "overview", 1200)
+	b.sees("Node 127.0.0.1:" + second.port)
+	b.sees("Any one node may be lost")
+	if err := leader.process.Process.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	b.sees("This node has replaced an unresponsive leader")
+	b.sees("The loss of one more node may stop shard 1.")
+	b.picture("failover")
+}
+
+func TestOverviewWarnsOfLimits(t *testing.T) {
+	cert, key := filepath.Join(t.TempDir(), "tls.crt"), filepath.Join(t.TempDir(), "tls.key")
+	openssl := exec.Command("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=larder", "-keyout", key, "-out", cert)
+	if out, err := openssl.CombinedOutput(); err != nil {
+		t.Skipf("cannot create a certificate: %v\n%s", err, out)
+	}
+	s := start(t, "--tls-port", freePort(t), "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no",
+		"--db-config", "3", "maxbytes", "1mb", "policy", "noeviction")
+	eventually(t, "database 3 is full", func() bool {
+		return strings.Contains(s.do([]string{"SELECT", "3"}, []string{"APPEND", "k", strings.Repeat("x", 100_000)}), "-OOM")
+	})
+	b := open(t, s, "overview", 1200)
+	b.sees("The TLS certificate of this node expires in 1 d 23 h")
+	b.sees("Database 3 is full")
+}

@@ -27,7 +27,7 @@ STAGES = tools lint vet-macos test-unit test-client test-deploy test-race-unit t
 export LARDER_REDIS8 ?= $(CURDIR)/bin/redis8/bin/redis-server
 export LARDER_VALKEY ?= $(CURDIR)/bin/valkey/bin/valkey-server
 export LARDER_REDISVL ?= $(CURDIR)/bin/redisvl/bin/python
-# The same goes for a Kubernetes control plane, PostgreSQL 18 and older versions of node-redis, which only test-all needs.
+# The same goes for Kubernetes, PostgreSQL 18 and older versions of node-redis, which only test-all needs.
 export LARDER_KUBERNETES ?= $(CURDIR)/bin/kubernetes/bin
 export LARDER_POSTGRES_BIN ?= $(CURDIR)/bin/postgresql/bin
 export LARDER_NODE_REDIS ?= $(CURDIR)/bin/node-redis

@@ -24,6 +24,8 @@ type commands struct {
 	Repair     repairCmd     `cmd:"" help:"Find and repair damage in the data directory of a stopped single node."`
 	Snapshot   snapshotCmd   `cmd:"" help:"Inspect or verify a shard snapshot from a backup."`
 	Health     healthCmd     `cmd:"" help:"Check whether a server responds."`
+	PreStart   preStartCmd   `cmd:"" help:"In a Kubernetes pod, determine with how many nodes an empty one may bootstrap a cluster."`
+	PreUpgrade preUpgradeCmd `cmd:"" help:"In a Kubernetes pod, let Helm upgrade a StatefulSet that was scaled with kubectl."`
 	PreStop    preStopCmd    `cmd:"" help:"In a Kubernetes pod, wait until the node can stop without harm to its cluster."`
 	PreDelete  preDeleteCmd  `cmd:"" help:"In a Kubernetes pod, stop all nodes of a StatefulSet before it is uninstalled."`
 	Debug      debugCmd      `cmd:"" help:"Collect diagnostics from a running server."`

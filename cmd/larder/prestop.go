@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -19,6 +20,57 @@ type kubernetesFlags struct {
 
 func (f *kubernetesFlags) api() *prestop.API {
 	return prestop.NewAPI(net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")), f.Credentials)
+}
+
+// preStartCmd is the init container of the Helm chart's pods.
+type preStartCmd struct {
+	Dir     string        `required:"" placeholder:"PATH" help:"Data directory of the pod's server."`
+	Pod     string        `required:"" env:"POD" placeholder:"NAME" help:"Name of the pod, which belongs to a StatefulSet."`
+	Out     string        `required:"" placeholder:"FILE" help:"Configuration file to write, with cluster-expect."`
+	Timeout time.Duration `default:"15s" help:"Maximum time to wait for the Kubernetes API (default: ${default})."`
+	kubernetesFlags
+}
+
+// Help is shown below the options.
+func (*preStartCmd) Help() string {
+	return "No file is written if the node is already a member of a cluster, or if the Kubernetes API does not answer."
+}
+
+func (c *preStartCmd) Run() error {
+	if id, _, err := node.LoadIdentity(c.Dir); err != nil || id.Cluster != "" {
+		return nil // the server reports the error
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
+	defer cancel()
+	expect, err := c.api().ExpectedNodes(ctx, c.Pod)
+	if err == nil {
+		err = os.WriteFile(c.Out, fmt.Appendf(nil, "cluster-expect %d\n", expect), 0o644)
+	}
+	if err != nil {
+		printWarning("cluster-expect follows the replicas of the last Helm upgrade: " + err.Error())
+	}
+	return nil
+}
+
+// preUpgradeCmd is the pre-upgrade hook of the Helm chart.
+type preUpgradeCmd struct {
+	StatefulSet string        `arg:"" name:"statefulset" help:"Name of the StatefulSet."`
+	Timeout     time.Duration `default:"1m" help:"Maximum time to wait for the Kubernetes API (default: ${default})."`
+	kubernetesFlags
+}
+
+// Help is shown below the options.
+func (*preUpgradeCmd) Help() string {
+	return "The StatefulSet's fields lose kubectl as their manager, and keep their values. A failure is only a warning; helm upgrade may then need --force-conflicts."
+}
+
+func (c *preUpgradeCmd) Run() error {
+	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
+	defer cancel()
+	if err := c.api().DisownManualChanges(ctx, c.StatefulSet); err != nil {
+		printWarning("cannot change the field managers of " + c.StatefulSet + ": " + err.Error())
+	}
+	return nil
 }
 
 // preStopCmd is the preStop hook of the Helm chart's pods.

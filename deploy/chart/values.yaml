@@ -17,7 +17,13 @@ config: ""
 auth:
   # Name of a Secret with the client password. Without one, any client that can reach the pods has full access.
   existingSecret: ""
+  # During a rotation, the Secret's key with the suffix "-previous" is accepted too (see docs/kubernetes.md). Likewise in "cluster".
   key: password
+
+users:
+  # Name of a Secret with all ACL users, in the format of ACL LIST. Changes need no restart (see docs/security.md).
+  existingSecret: ""
+  key: users.acl
 
 # If issuer is set, clients can log in with JSON Web Tokens, such as those of service accounts (see docs/security.md). Set auth too.
 jwt:
@@ -42,13 +48,18 @@ cluster:
   existingSecret: ""
   key: cluster-secret
 
-# Changing these later takes extra steps (see docs/kubernetes.md).
 storage:
+  # Changing the size or the class later takes extra steps (see docs/kubernetes.md).
   size: 10Gi
   class: ""                  # defaults to the cluster's default StorageClass
+  # Retain or Delete the volume claims after an uninstall, and those of surplus pods. Delete needs Kubernetes 1.27.
+  # With whenScaled: Delete, scaling to zero deletes all data.
+  whenDeleted: Retain
+  whenScaled: Retain
 
 # If empty, the memory limit is 2Gi, unless config or extraArgs set maxmemory. maxmemory defaults to 60% of the limit. With only
 # requests, it defaults to 60% of the machine's memory for each pod on that machine. The data set may be larger than maxmemory.
+# Without a CPU request or limit, the pods request 250m.
 resources: {}
 #  requests: {cpu: "1", memory: 4Gi}
 #  limits: {memory: 4Gi}
@@ -78,6 +89,11 @@ backup:
   retentionSeconds: 604800
   # Public age keys to encrypt backups for.
   encryptTo: []
+  # Location from which a new cluster is restored, and optionally a time in UTC. A release that has data ignores both.
+  restoreFrom: ""
+  restoreAt: ""
+  # Name of a Secret with the private age key in key.txt. Set it only to restore encrypted backups.
+  identitySecret: ""
 
 # Followers that delete the keys of changed rows of PostgreSQL (see docs/invalidation.md).
 invalidate:
@@ -108,6 +124,19 @@ primary:
 sentinel:
   enabled: false
 
+networkPolicy:
+  enabled: false
+  # The peers, as in a rule's "from", that may reach the client ports. Empty means all pods of the namespace.
+  clients: []
+  #  - podSelector: {matchLabels: {app: shop}}
+  # Likewise for the metrics and admin ports.
+  operators: []
+  # If not empty, the nodes reach only each other, DNS, and what these rules allow. Include the Kubernetes API and backup.to.
+  egress: []
+
+# A stopping pod keeps accepting connections for this long, so that the Service and load balancers can remove it first.
+shutdownDelaySeconds: 5
+
 # A deleted pod keeps running until the cluster has a quorum without it. After a scale-down it first hands over its data. This needs
 # a Role, which the chart creates, and a connection from the pods to the Kubernetes API.
 safeStop:
@@ -115,6 +144,7 @@ safeStop:
   # The pod stops anyway after this time. It must suffice to copy one node's data.
   timeoutSeconds: 21600
   # Before an uninstall, a Job tells the pods that all of them are meant to stop. Without it, they take some minutes to find out.
+  # Another Job prepares an upgrade that follows "kubectl scale". Without it, Helm 4 needs --force-conflicts then.
   uninstallJob: true
 
 serviceAccount:
@@ -139,6 +169,10 @@ prometheusRule:
   enabled: false
   labels: {}
 
+maintenance:
+  # Name of a stopped pod. An idle pod then mounts its volume, for "larder cluster recover" (see docs/kubernetes.md).
+  volumeOf: ""
+
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
@@ -149,3 +183,7 @@ extraArgs: []
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+# Sidecars. Kubernetes stops them at once, while the node may have to wait for a quorum. A sidecar that the node needs, such as a
+# proxy, belongs in extraInitContainers, with restartPolicy: Always.
+extraContainers: []
+extraInitContainers: []

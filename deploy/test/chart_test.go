@@ -21,6 +21,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -31,7 +32,10 @@ import (
 type manifests struct {
 	nodes     appsv1.StatefulSet
 	followers appsv1.Deployment
-	config    corev1.ConfigMap
+	config    corev1.ConfigMap // of the pods' revision
+	bootstrap corev1.ConfigMap
+	policy    networkingv1.NetworkPolicy
+	idle      corev1.Pod // for maintenance
 	secret    corev1.Secret
 	budget    policyv1.PodDisruptionBudget
 	account   corev1.ServiceAccount
@@ -76,7 +80,7 @@ func render(t *testing.T, values string) (m manifests) {
 			if strings.TrimSpace(text) == "" {
 				continue
 			}
-			var kind metav1.TypeMeta
+			var kind metav1.PartialObjectMetadata
 			if err := yaml.Unmarshal([]byte(text), &kind); err != nil {
 				t.Fatalf("%s: %v\n%s", name, err, text)
 			}
@@ -84,9 +88,12 @@ func render(t *testing.T, values string) (m manifests) {
 			into := map[string]any{
 				"StatefulSet": &m.nodes, "ConfigMap": &m.config, "Secret": &m.secret, "PodDisruptionBudget": &m.budget, "Service": &service,
 				"Deployment": &m.followers, "PodMonitor": &map[string]any{}, "ServiceMonitor": &map[string]any{}, "PrometheusRule": &m.rules,
-				"ServiceAccount": &m.account, "Role": &m.role, "RoleBinding": &m.binding,
+				"ServiceAccount": &m.account, "Role": &m.role, "RoleBinding": &m.binding, "NetworkPolicy": &m.policy, "Pod": &m.idle,
 			}[kind.Kind]
-			if filepath.Base(name) == "uninstall.yaml" {
+			if kind.Kind == "ConfigMap" && kind.Name == "larder" {
+				into = &m.bootstrap
+			}
+			if filepath.Base(name) == "hooks.yaml" {
 				into = map[string]any{"Job": &m.job, "Role": &m.jobRole, "RoleBinding": &m.jobBinding}[kind.Kind]
 			}
 			if into == nil {
@@ -298,7 +305,7 @@ func TestChartWithAllValues(t *testing.T) {
 	if !slices.Equal(c.Args[len(c.Args)-2:], []string{"--loglevel", "debug"}) {
 		t.Errorf("arguments %q", c.Args)
 	}
-	if conf := m.config.Data["larder.conf"]; !strings.Contains(conf, "\nmaxmemory 1gb\nsave \"\"\n") || !strings.Contains(conf, "\ncluster-expect 5\n") {
+	if conf := m.config.Data["larder.conf"]; !strings.Contains(conf, "\nmaxmemory 1gb\nsave \"\"\n") {
 		t.Errorf("larder.conf:\n%s", conf)
 	}
 	for _, line := range []string{"port 0", "tls-port 6379", "tls-auth-clients optional", "tls-cluster yes", `backup-to "s3://bucket/larder?region=eu-central-1"`, "backup-interval 3600", "backup-retention 10000000", `backup-encrypt-to "age1a age1b"`} {
@@ -317,7 +324,7 @@ func TestChartWithAllValues(t *testing.T) {
 	if err := yaml.Unmarshal(alerts, &groups); err != nil || !reflect.DeepEqual(m.rules["spec"], groups) {
 		t.Errorf("%v: the alerts are\n%v", err, m.rules["spec"])
 	}
-	if len(spec.Volumes) != 3 || len(c.VolumeMounts) != 4 || len(spec.Tolerations) != 1 || spec.PriorityClassName != "high" {
+	if len(spec.Volumes) != 4 || len(c.VolumeMounts) != 5 || len(spec.Tolerations) != 1 || spec.PriorityClassName != "high" {
 		t.Errorf("%+v", spec)
 	}
 }
@@ -377,7 +384,7 @@ func TestChartRefusesUnknownValues(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, values := range []string{"replica: 5", "replicas: many", "auth: {secret: x}", "backup: {interval: 1}", "architecture: x86",
-		"tls: {cluster: maybe}", "securityContext: {runAsUser: me}", "extraArgs: [--maxdisk, 9007199254740993]"} {
+		"tls: {cluster: maybe}", "storage: {whenDeleted: delete}", "securityContext: {runAsUser: me}", "extraArgs: [--maxdisk, 9007199254740993]"} {
 		given, err := chartutil.ReadValues([]byte(values))
 		if err != nil {
 			t.Fatal(err)
@@ -406,7 +413,7 @@ func TestPodServes(t *testing.T) {
 	for _, arg := range c.Args {
 		args = append(args, there.Replace(arg))
 	}
-	args = append(args, "--bind", "127.0.0.1", "--port", port["redis"], "--cluster-port", port["cluster"], "--admin-port", port["admin"], "--metrics-port", port["metrics"])
+	args = append(args, "--cluster-expect", "1", "--bind", "127.0.0.1", "--port", port["redis"], "--cluster-port", port["cluster"], "--admin-port", port["admin"], "--metrics-port", port["metrics"])
 	pod := exec.Command(program, args...)
 	pod.Env = os.Environ()
 	for name, value := range map[string]string{"LARDER_CONF_CLUSTER_SECRET": "between nodes", "LARDER_CONF_REQUIREPASS": "for clients"} {

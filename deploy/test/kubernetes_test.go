@@ -3,231 +3,376 @@
 package test
 
 import (
-	"bufio"
 	"crypto/tls"
-	"encoding/json"
+	"crypto/x509"
+	"errors"
+	"flag"
 	"fmt"
-	"net"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
-
-	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 )
 
-// release is a Helm release of the chart in a test cluster.
-type release struct {
-	*kubelet
-	values  []string // arguments for --set; later ones win
-	written int      // the keys 0 to written-1 have been acknowledged
-}
+const (
+	// earlierCommit is release 0.6.0, whose chart and server the upgrade scenarios start with.
+	earlierCommit = "d12c8775"
+	// earlierVariable is set inside the cluster. It holds the path of that server, or "" if the Git history lacks the commit.
+	earlierVariable = "LARDER_TEST_EARLIER_PROGRAM"
+)
 
-// TestKubernetes takes one release through the procedures of docs/kubernetes.md, with a real API server, StatefulSet controller and Helm.
+// TestKubernetes runs the chart on a real Kubernetes (kubernetes/cluster.sh). Each scenario has its own release.
 func TestKubernetes(t *testing.T) {
-	bin := kubernetesPrograms(t)
-	if !isolate(t) {
+	earlier, inside := os.LookupEnv(earlierVariable)
+	if !inside {
+		runInKubernetes(t)
 		return
 	}
-	r := &release{kubelet: startKubelet(startControlPlane(t, bin)), values: []string{"auth.existingSecret=password", "config=maxmemory 128mb"}}
-	r.mustRun("kubectl", "create", "secret", "generic", "password", "--from-literal=password=secret")
-	cert := filepath.Join(r.dir, "tls.crt")
-	r.mustRun("kubectl", "create", "secret", "generic", "certificate", "--from-file="+cert, "--from-file=ca.crt="+cert, "--from-file="+filepath.Join(r.dir, "tls.key"))
-	for _, step := range []struct {
-		name string
-		run  func()
-	}{
-		{"install", r.install},
-		{"scale", r.scale},
-		{"roll out while a pod is down", r.rollOutDegraded},
-		{"change TLS", r.changeTLS},
-		{"grow the volumes", r.growVolumes},
-		{"uninstall", r.uninstall},
+	for tag, binary := range map[string]string{"current": program, "0.6.0": earlier} {
+		if binary == "" {
+			continue
+		}
+		if out, err := exec.Command("python3", "kubernetes/image.py", "registry.test/larder:"+tag, binary, "../..").CombinedOutput(); err != nil {
+			t.Fatalf("cannot load the image %s: %v\n%s", tag, err, out)
+		}
+	}
+	for name, scenario := range map[string]func(*release){
+		"installation": installation, "small-pod": smallPod, "rollout": rollout, "degraded-rollout": degradedRollout,
+		"mistyped-directive": mistypedDirective, "upgrade": upgradeFromEarlier, "lost-volume": lostVolumeDuringUpgrade,
+		"scaling": scaling, "no-split": scalingDoesNotSplit, "tls": changeTLS,
+		"rotate-password": rotatePassword, "rotate-cluster-secret": rotateClusterSecret, "users": declaredUsers,
+		"lost-quorum": lostQuorum, "restore": restore,
 	} {
-		t.Log(step.name)
-		step.run()
-	}
-	if n := r.crashes.Load(); n > 0 {
-		t.Errorf("containers exited %d times without being asked to", n)
-	}
-}
-
-func (r *release) helmUpgrade(chart string, values ...string) (string, error) {
-	return r.run("helm", "upgrade", "--install", "larder", chart, "--set", strings.Join(slices.Concat(r.values, values), ","))
-}
-
-func (r *release) upgrade(values ...string) {
-	r.t.Helper()
-	r.values = append(r.values, values...)
-	if out, err := r.helmUpgrade("../chart"); err != nil {
-		r.t.Fatalf("helm upgrade with %v: %v\n%s", values, err, out)
-	}
-}
-
-func (r *release) upgradeFails(message string, values ...string) {
-	r.t.Helper()
-	if out, err := r.helmUpgrade("../chart", values...); err == nil || !strings.Contains(out, message) {
-		r.t.Fatalf("helm upgrade with %v: %v, want an error with %q\n%s", values, err, message, out)
-	}
-}
-
-func (r *release) pods() []corev1.Pod {
-	var list corev1.PodList
-	r.check(r.call("GET", podsPath, nil, &list))
-	return list.Items
-}
-
-func (r *release) podIDs() (ids []types.UID) {
-	for _, pod := range r.pods() {
-		ids = append(ids, pod.UID)
-	}
-	return ids
-}
-
-// await waits until the rollout has finished and the cluster has settled with n nodes. It then checks all earlier writes on every node,
-// and adds one.
-func (r *release) await(n int) {
-	r.t.Helper()
-	for updated := range n + 1 { // each pod has its own timeout
-		eventually(r.t, "the rollout proceeds", func() bool {
-			var set appsv1.StatefulSet
-			r.check(r.call("GET", setPath, nil, &set))
-			s := set.Status
-			done := int(s.Replicas) == n && int(s.ReadyReplicas) == n && s.CurrentRevision == s.UpdateRevision
-			time.Sleep(100 * time.Millisecond)
-			return s.ObservedGeneration == set.Generation && int(s.UpdatedReplicas) >= updated && (updated < n || done)
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			scenario(newRelease(t))
 		})
 	}
-	admin := []string{"--admin", podIP(0) + ":7379", "--password", "secret"}
-	r.mustRun(program, append([]string{"cluster", "wait", "--settled", "--voters", fmt.Sprint(min(n, 3)), "--timeout", patience.String()}, admin...)...)
-	var status struct {
-		Replicas int `json:"replication_factor"`
-		Nodes    []struct{ State string }
+}
+
+// runInKubernetes runs the selected scenarios in another process, inside the namespaces of a new cluster.
+func runInKubernetes(t *testing.T) {
+	if os.Getenv("LARDER_TEST_ALL") != "1" {
+		t.Skip("a long test, which runs Kubernetes: set LARDER_TEST_ALL=1")
 	}
-	text := r.mustRun(program, append([]string{"cluster", "status", "--json"}, admin...)...)
-	r.check(json.Unmarshal([]byte(text), &status))
-	if got, want := fmt.Sprint(status), fmt.Sprintf("{3 [%s]}", strings.TrimSpace(strings.Repeat("{up} ", n))); got != want {
-		r.t.Fatalf("replicas and nodes are %s, want %s\n%s", got, want, text)
+	earlier, err := exec.Command("../../scripts/build-released.sh", earlierCommit).Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() != 3 {
+		t.Fatalf("cannot build %s: %v\n%s", earlierCommit, err, exit.Stderr)
 	}
-	r.writeKey(0)
-	exists := "EXISTS"
-	for key := range r.written {
-		exists += fmt.Sprint(" ", key)
+	_, scenarios, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
+	args := []string{os.Args[0], "-test.v", "-test.run=^TestKubernetes$/" + scenarios, "-test.parallel=" + flag.Lookup("test.parallel").Value.String()}
+	cluster := exec.Command("kubernetes/cluster.sh", args...)
+	cluster.Env = append(os.Environ(), earlierVariable+"="+strings.TrimSpace(string(earlier)), "LARDER_PROGRAM="+program)
+	var stderr strings.Builder
+	cluster.Stdout, cluster.Stderr = t.Output(), &stderr
+	cluster.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
+	if err := cluster.Run(); cluster.ProcessState.ExitCode() == 77 {
+		t.Skip(stderr.String())
+	} else if err != nil {
+		t.Fatalf("%v\n%s", err, stderr.String())
 	}
-	for i := range n {
-		eventually(r.t, "every node has all keys", func() bool { return r.ask(i, 6379, exists) == fmt.Sprint(":", r.written) })
-		if slices.Contains(r.values, "primary.enabled=true") {
-			eventually(r.t, "the primary and Sentinel ports answer", func() bool {
-				return r.ask(i, 6380, "SET 0 v") == "+OK" && r.ask(i, 26379, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster") == "*2"
-			})
+}
+
+// install installs three pods, and waits for them.
+func (r *release) install(values string) {
+	r.t.Helper()
+	r.upgrade(values)
+	r.await(3)
+}
+
+// installEarlier installs the chart and the server of 0.6.0.
+func (r *release) installEarlier() {
+	r.t.Helper()
+	if os.Getenv(earlierVariable) == "" {
+		r.t.Skip("the Git history lacks " + earlierCommit)
+	}
+	r.set(`image: {tag: "0.6.0"}`)
+	r.sh(`mkdir earlier
+		git -C deploy/.. archive ` + earlierCommit + ` deploy | tar -x -C earlier
+		helm install larder earlier/deploy/chart -f values.yaml`)
+	r.await(3)
+}
+
+// installation also grows the volumes, without the resizing of the claims, and uninstalls.
+func installation(r *release) {
+	r.install(`
+primary: {enabled: true}
+sentinel: {enabled: true}
+storage: {whenScaled: Delete}
+networkPolicy: {enabled: true, egress: [{ports: [{port: 6443}]}]}
+extraContainers: [{name: sidecar, image: "registry.test/larder:current", command: [sh, -c, "trap exit TERM; sleep 9999 & wait"]}]`)
+	host := strings.TrimSuffix(r.service(), "6379")
+	if got := r.ask(host+"6380", "SET", "k", "v") + r.ask(host+"26379", "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"); got != "+OK*2" {
+		r.t.Errorf("the primary and Sentinel ports reply %q, want +OK and *2", got)
+	}
+	if got := r.sh("kubectl exec larder-0 -- /larder cluster status"); !strings.Contains(got, "The loss of one machine can stop") {
+		r.t.Errorf("the status does not warn that the voters share a machine:\n%s", got)
+	}
+	r.sh("kubectl exec larder-0 -- /larder health")
+	r.checkNoRestarts()
+
+	before := r.podIDs()
+	r.upgradeFails("storage.size=20Gi", "--cascade=orphan")
+	r.sh("kubectl delete statefulset larder --cascade=orphan")
+	r.install("storage: {size: 20Gi}")
+	if after := r.podIDs(); !slices.Equal(before, after) {
+		r.t.Errorf("growing the volumes has replaced the pods %v with %v", before, after)
+	}
+
+	// An uninstall waits for no quorum, and keeps the data, although it scales to zero.
+	attach := r.detachVolume("larder-0")
+	r.sh("kubectl delete pod larder-0; helm uninstall larder")
+	eventually(r.t, "all pods are gone", func() bool { return len(r.pods()) == 0 })
+	attach()
+	r.install("")
+}
+
+func smallPod(r *release) {
+	r.upgrade("{replicas: 1, resources: {limits: {memory: 256Mi}}}")
+	r.await(1)
+	service, value := r.service(), strings.Repeat("x", 4<<20)
+	for i := range 80 {
+		if got := r.ask(service, "SET", fmt.Sprint("large:", i), value); got != "+OK" {
+			r.t.Fatalf("write %d: %s", i, got)
+		}
+	}
+	r.checkNoRestarts()
+}
+
+func rollout(r *release) {
+	r.install("")
+	before := r.podIDs()
+	r.unnoticed(func() {
+		r.set("config: maxmemory-policy allkeys-lru")
+		r.sh(r.manual("Upgrade", 1)[0])
+		r.await(3)
+	})
+	if after := r.podIDs(); slices.ContainsFunc(after, func(id string) bool { return slices.Contains(before, id) }) {
+		r.t.Errorf("the pods were %v and are %v, want all to be new", before, after)
+	}
+	r.checkNoRestarts()
+}
+
+func degradedRollout(r *release) {
+	r.install("")
+	attach := r.detachVolume("larder-0")
+	r.sh("kubectl delete pod larder-0")
+	before := r.get("pod/larder-2", ".metadata.uid")
+	r.upgrade("podAnnotations: {rollout: second}")
+	r.sh("kubectl delete pod larder-2 --wait=false") // a controller that counts unavailable pods would not
+	r.until("kubectl logs larder-2 | grep 'needs 2 of its 3 voters'")
+	r.write()
+	if r.get("pod/larder-2", ".metadata.uid") != before {
+		r.t.Fatal("a pod stopped while another was down")
+	}
+	attach()
+	r.await(3)
+}
+
+// mistypedDirective halts a rollout at its first pod. An old pod must then survive the restart of its container.
+func mistypedDirective(r *release) {
+	r.install("")
+	r.upgrade("config: maxmemory-polcy allkeys-lru")
+	r.until("kubectl logs larder-2 | grep 'Bad directive'")
+	r.sh(`sleep 15 # the kubelet refreshes mounted ConfigMaps every 10 s
+		kubectl exec larder-0 -- kill 1
+		kubectl wait pod larder-0 --for 'jsonpath={.status.containerStatuses[0].restartCount}=1' --timeout 2m`)
+	r.write()
+	r.upgrade(`config: ""`)
+	r.sh("kubectl delete pod larder-2")
+	r.await(3)
+}
+
+// upgradeFromEarlier first changes only the chart, as a values file with an image tag does. Pods of 0.6.0 do not drain, so clients may
+// see errors.
+func upgradeFromEarlier(r *release) {
+	r.installEarlier()
+	conf := r.get("configmap/larder", `.data.larder\.conf`)
+	r.underLoad(func() {
+		r.upgrade("config: maxmemory-policy allkeys-lru")
+		if got := r.get("configmap/larder", `.data.larder\.conf`); got != conf {
+			r.t.Errorf("the old pods' configuration has changed from\n%s\nto\n%s", conf, got)
+		}
+		r.await(3)
+		r.install("image: {tag: current}")
+	})
+	r.checkNoRestarts()
+}
+
+// lostVolumeDuringUpgrade halts the rollout after each pod, and replaces a volume: first under 0.6.0, and then under this release.
+func lostVolumeDuringUpgrade(r *release) {
+	r.installEarlier()
+	partition := func(n int) {
+		r.sh(fmt.Sprintf("kubectl patch statefulset larder -p 'spec: {updateStrategy: {rollingUpdate: {partition: %d}}}'", n))
+	}
+	partition(2)
+	r.underLoad(func() {
+		r.upgrade("image: {tag: current}")
+		for _, upgradedFrom := range []int{2, 1} {
+			partition(upgradedFrom)
+			r.await(3)
+			r.sh(r.manual("Replace a volume", 1)[0])
+			r.await(3)
+		}
+		partition(0)
+		r.await(3)
+	})
+}
+
+// scaling grows with kubectl and shrinks with Helm, and then grows again onto the volumes of the removed nodes.
+func scaling(r *release) {
+	r.install("")
+	before := r.podIDs()
+	r.unnoticed(func() {
+		r.sh("kubectl scale statefulset larder --replicas 5")
+		r.await(5)
+		r.install("")
+		r.upgrade("replicas: 5")
+		r.await(5)
+		r.install("replicas: 3")
+	})
+	if after := r.podIDs(); !slices.Equal(before, after) {
+		r.t.Errorf("scaling has replaced the pods %v with %v", before, after)
+	}
+	r.upgrade("replicas: 1")
+	r.await(1)
+}
+
+// scalingDoesNotSplit starts empty pods while those with data cannot start, in a release whose values have one replica.
+func scalingDoesNotSplit(r *release) {
+	const stopAll = `kubectl scale statefulset larder --replicas 0
+		kubectl wait statefulset larder --for 'jsonpath={.status.replicas}=0' --timeout 2m`
+	startAlone := func(empty string, withData ...string) {
+		var attach []func()
+		for _, pod := range withData {
+			attach = append(attach, r.detachVolume(pod))
+		}
+		r.sh("kubectl scale statefulset larder --replicas 3")
+		r.until("kubectl logs " + empty + " | grep -E 'waiting (to join|for the other nodes)'")
+		time.Sleep(5 * time.Second) // an empty pod that bootstraps a cluster does so at once
+		for _, attachOne := range attach {
+			attachOne()
+		}
+		r.await(3)
+	}
+	r.upgrade("replicas: 1")
+	r.await(1)
+	r.sh(stopAll)
+	startAlone("larder-1", "larder-0")
+	r.sh(stopAll + "\nkubectl delete pvc data-larder-0")
+	startAlone("larder-0", "larder-1", "larder-2")
+}
+
+func changeTLS(r *release) {
+	r.install("shutdownDelaySeconds: 0")
+	r.sh(`openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=larder -addext subjectAltName=DNS:larder -keyout tls.key -out tls.crt
+		kubectl create secret generic certificate --from-file tls.crt --from-file tls.key --from-file ca.crt=tls.crt`)
+	r.upgradeFails("tls.existingSecret=certificate,tls.cluster=true", "tls.cluster=optional")
+	attach := r.detachVolume("larder-2")
+	r.upgrade("tls: {existingSecret: certificate, cluster: optional}")
+	r.upgradeFails("tls.cluster=true", "has not finished")
+	attach()
+	r.tls = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "larder"}
+	r.tls.RootCAs.AppendCertsFromPEM([]byte(r.sh("cat tls.crt")))
+	r.await(3)
+	for _, mode := range []string{"true", "optional", "false"} {
+		r.install("tls: {cluster: " + mode + "}")
+		r.sh("kubectl exec larder-0 -- /larder health")
+	}
+}
+
+func rotatePassword(r *release) {
+	r.install("")
+	steps, old := r.manual("Rotate credentials", 2), r.password
+	r.env = append(r.env, "SECRET=larder-password", "KEY=password", "NEW=second-password")
+	r.unnoticed(func() { r.sh(steps[0]) })
+	r.password = "second-password"
+	r.unnoticed(func() { r.sh(steps[1]) })
+	r.await(3)
+	r.password = old
+	for _, pod := range r.pods() {
+		if got := r.ask(pod.Status.PodIP+":6379", "PING"); !strings.Contains(got, "WRONGPASS") {
+			r.t.Errorf("%s answers the old password with %q, want WRONGPASS", pod.Name, got)
 		}
 	}
 }
 
-// ask returns the first line of a pod's reply to a command, or an error text.
-func (r *release) ask(pod, port int, command string) string {
-	c, err := net.Dial("tcp", net.JoinHostPort(podIP(pod), fmt.Sprint(port)))
-	if err != nil {
-		return err.Error()
-	}
-	defer func() { _ = c.Close() }()
-	_ = c.SetDeadline(time.Now().Add(10 * time.Second))
-	if slices.Contains(r.values, "tls.existingSecret=certificate") {
-		c = tls.Client(c, r.tls)
-	}
-	_, _ = fmt.Fprintf(c, "AUTH secret\r\n%s\r\n", command)
-	in := bufio.NewReader(c)
-	_, _ = in.ReadString('\n')
-	line, _ := in.ReadString('\n')
-	return strings.TrimSpace(line)
-}
-
-func (r *release) writeKey(pod int) {
-	r.t.Helper()
-	eventually(r.t, "the cluster accepts a write", func() bool { return r.ask(pod, 6379, fmt.Sprint("SET ", r.written, " v")) == "+OK" })
-	r.written++
-}
-
-// install starts with the chart of 0.4.0, if the Git history has it, because a StatefulSet's immutable fields must not differ from it.
-func (r *release) install() {
-	archive := filepath.Join(r.dir, "released.tgz")
-	if out, err := exec.Command("git", "-C", "../..", "archive", "--prefix=larder/", "-o", archive, "416502cf:deploy/chart").CombinedOutput(); err != nil {
-		r.t.Logf("not upgrading from the released chart: %s", out)
-	} else if out, err := r.helmUpgrade(archive); err != nil {
-		r.t.Fatalf("%v\n%s", err, out)
-	} else {
-		r.await(3)
-	}
-	r.upgrade("primary.enabled=true", "sentinel.enabled=true")
-	r.await(3)
-}
-
-// scale grows and shrinks the cluster. The second growth reuses the volumes of removed nodes.
-func (r *release) scale() {
-	first := r.podIDs()[0]
-	for _, n := range []int{5, 3, 5, 1, 3} {
-		r.t.Log("to", n)
-		r.upgrade(fmt.Sprint("replicas=", n))
-		r.await(n)
-	}
-	if r.podIDs()[0] != first {
-		r.t.Error("scaling restarted pod 0")
-	}
-}
-
-func (r *release) rollOutDegraded() {
-	r.broken[0].Store(true)
-	eventually(r.t, "pod 0 is down", func() bool { return !r.running[0].Load() })
-	before := r.podIDs()
-	r.upgrade("podAnnotations.rollout=second")
-	// A controller that counts unavailable pods waits by itself, so the test does not depend on it for the deletion.
-	r.check(r.call("DELETE", podsPath+"/larder-2", nil, nil))
-	eventually(r.t, "the hook delays the stop", func() bool {
-		return strings.Contains(r.mustRun("tail", "-n", "200", r.logs[2].Name()), "needs 2 of its 3 voters")
+func rotateClusterSecret(r *release) {
+	r.install("")
+	r.env = append(r.env, "SECRET=larder-cluster", "KEY=cluster-secret", "NEW=second-secret")
+	r.unnoticed(func() {
+		for _, step := range r.manual("Rotate credentials", 2) {
+			r.sh(step)
+		}
 	})
-	r.writeKey(1)
-	if after := r.podIDs(); !slices.Equal(before, after) || !r.running[2].Load() {
-		r.t.Fatalf("a pod stopped while another was down: %v, then %v", before, after)
+	r.install("") // an upgrade keeps the new secret
+	const want = "LARDER_CONF_CLUSTER_SECRET=second-secret"
+	if got := r.sh("kubectl exec larder-0 -- env | grep CLUSTER_SECRET"); got != want {
+		r.t.Errorf("the pod has %q, want %q", got, want)
 	}
-	r.broken[0].Store(false)
-	r.await(3)
-}
-
-func (r *release) changeTLS() {
-	r.upgradeFails("tls.cluster=optional", "tls.existingSecret=certificate", "tls.cluster=true")
-	r.broken[2].Store(true)
-	r.upgrade("tls.existingSecret=certificate", "tls.cluster=optional")
-	r.upgradeFails("has not finished", "tls.cluster=true")
-	r.broken[2].Store(false)
-	r.await(3)
-	for _, mode := range []string{"true", "optional", "false"} {
-		r.upgrade("tls.cluster=" + mode)
-		r.await(3)
+	if got := r.sh("kubectl get secret larder-cluster -o jsonpath='{.data.cluster-secret}' | base64 -d"); got != "second-secret" {
+		r.t.Errorf("after an upgrade the secret is %q", got)
 	}
 }
 
-// growVolumes leaves out the resizing of the claims, which needs a storage driver.
-func (r *release) growVolumes() {
-	before := r.podIDs()
-	r.upgradeFails("--cascade=orphan", "storage.size=20Gi")
-	r.mustRun("kubectl", "delete", "statefulset", "larder", "--cascade=orphan")
-	r.upgrade("storage.size=20Gi")
-	r.await(3)
-	if after := r.podIDs(); !slices.Equal(before, after) {
-		r.t.Errorf("pods were restarted: %v, then %v", before, after)
+func declaredUsers(r *release) {
+	declare := func(password string) {
+		r.sh("kubectl create secret generic users --from-literal 'users.acl=user shop on >" + password + " ~* +@all' --dry-run=client -o yaml | kubectl apply -f -")
 	}
+	declare("first")
+	r.install("users: {existingSecret: users}")
+	service := r.service()
+	if got := r.ask(service, "AUTH", "shop", "first"); got != "+OK" {
+		r.t.Fatalf("the declared user gets %q", got)
+	}
+	r.unnoticed(func() {
+		declare("second")
+		for _, pod := range r.pods() {
+			eventually(r.t, pod.Name+" accepts only the new password", func() bool {
+				time.Sleep(time.Second)
+				address := pod.Status.PodIP + ":6379"
+				return r.ask(address, "AUTH", "shop", "second") == "+OK" && strings.Contains(r.ask(address, "AUTH", "shop", "first"), "WRONGPASS")
+			})
+		}
+	})
 }
 
-// uninstall must not wait for a quorum, although a pod is down. A new installation then finds the data.
-func (r *release) uninstall() {
-	r.broken[0].Store(true)
-	r.mustRun("helm", "uninstall", "larder")
-	eventually(r.t, "all pods are gone", func() bool { return len(r.pods()) == 0 })
-	r.broken[0].Store(false)
-	r.upgrade()
+func lostQuorum(r *release) {
+	r.install("storage: {whenScaled: Delete}")
+	r.unnoticed(func() { time.Sleep(time.Second) })
+	r.sh("kubectl exec larder-0 -- /larder cluster wait --settled; sleep 2") // a follower may get the last entries late
+	r.sh("kubectl delete pvc data-larder-0 data-larder-1 --wait=false; kubectl delete pod larder-0 larder-1 --now")
+	survivor := r.get("pod/larder-2", ".status.podIP") + ":6379"
+	eventually(r.t, "the quorum is lost", func() bool { return strings.Contains(r.ask(survivor, "GET", "k"), "CLUSTERDOWN") })
+	for _, step := range r.manual("Recover from quorum loss", 2) {
+		r.sh(step)
+	}
 	r.await(3)
+}
+
+// restore uses encrypted backups in a directory of the machine.
+func restore(r *release) {
+	if _, err := exec.LookPath("age-keygen"); err != nil {
+		r.t.Skip(err)
+	}
+	recipient := r.sh(`mkdir -m 777 backups; age-keygen -o key.txt; kubectl create secret generic identity --from-file key.txt >&2; age-keygen -y key.txt`)
+	r.install(fmt.Sprintf(`
+backup: {to: /backups, encryptTo: [%s], identitySecret: identity}
+config: backup-log-interval 1
+extraVolumes: [{name: backups, hostPath: {path: %q}}]
+extraVolumeMounts: [{name: backups, mountPath: /backups}]`, recipient, filepath.Join(r.dir, "backups")))
+	r.sh("kubectl exec larder-0 -- /larder backup now")
+	r.unnoticed(func() { time.Sleep(time.Second) }) // these writes are only in the archived log
+	r.sh("kubectl exec larder-0 -- /larder backup mark end")
+	before := r.get("pvc/data-larder-0", ".metadata.uid")
+	r.env = append(r.env, "LOCATION=/backups")
+	r.sh(r.manual("Restore a backup", 1)[0])
+	r.await(3)
+	if r.get("pvc/data-larder-0", ".metadata.uid") == before {
+		r.t.Error("the release still has its old volumes")
+	}
 }

@@ -35,11 +35,15 @@ type API struct{ address, credentials string }
 // NewAPI returns a client for the API server at address. credentials is the directory of a mounted service account.
 func NewAPI(address, credentials string) *API { return &API{address, credentials} }
 
-// object has the fields of StatefulSets and pods that the hook needs.
+// object has the fields of StatefulSets and pods that the hooks need.
 type object struct {
-	Metadata struct{ DeletionTimestamp string }
-	Spec     struct{ Replicas *int }
-	Status   struct{ Replicas int } // pods that exist, including terminating ones
+	Metadata struct {
+		DeletionTimestamp, ResourceVersion string
+		Annotations                        map[string]string
+		ManagedFields                      []map[string]any
+	}
+	Spec   struct{ Replicas *int }
+	Status struct{ Replicas int } // pods that exist, including terminating ones
 }
 
 // Replicas implements Kubernetes.
@@ -74,23 +78,22 @@ func (*API) ServiceIsGone(ctx context.Context, domain string) bool {
 	return ok && failure.IsNotFound
 }
 
+// stopPatch scales a StatefulSet to zero. Its volume claims are then subject only to the policy for its deletion.
+const stopPatch = `{"spec": {"replicas": 0, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"}}}`
+
 // StopAll scales a StatefulSet to zero, which tells the hooks of its pods that they need not keep a quorum. It returns
 // when the pods are gone, or with the last error when ctx ends.
 func (a *API) StopAll(ctx context.Context, set string) error {
-	for {
-		o, err := a.statefulSet(ctx, http.MethodPatch, set, `{"spec": {"replicas": 0}}`)
-		if errors.Is(err, errNotFound) || err == nil && o.Status.Replicas == 0 {
+	return retry(ctx, func() error {
+		o, err := a.statefulSet(ctx, http.MethodPatch, set, stopPatch)
+		if errors.Is(err, errNotFound) {
 			return nil
 		}
-		if err == nil {
+		if err == nil && o.Status.Replicas > 0 {
 			err = fmt.Errorf("%d pods have not stopped yet", o.Status.Replicas)
 		}
-		select {
-		case <-time.After(pollInterval):
-		case <-ctx.Done():
-			return err
-		}
-	}
+		return err
+	})
 }
 
 func (a *API) statefulSet(ctx context.Context, method, name, patch string) (object, error) {

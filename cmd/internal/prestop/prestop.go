@@ -13,6 +13,8 @@
 // An unknown state is never taken for a safe one. An uninstall also deletes the hook's permissions, so the chart first
 // scales the StatefulSet to zero (API.StopAll). If that is skipped, as when a namespace is deleted, the hook returns once
 // its permissions and the headless Service have both been gone for a while.
+//
+// The chart's other hooks, which run before a pod starts and before an upgrade, are in scale.go.
 package prestop
 
 import (

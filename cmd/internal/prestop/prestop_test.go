@@ -2,15 +2,11 @@ package prestop
 
 import (
 	"context"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -158,7 +154,7 @@ func TestRun(t *testing.T) {
 }
 
 func TestAPI(t *testing.T) {
-	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	api := startAPI(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer secret" {
 			t.Errorf("Authorization is %q", r.Header.Get("Authorization"))
 		}
@@ -168,7 +164,7 @@ func TestAPI(t *testing.T) {
 		case "deleted", "/api/v1/namespaces/ns/pods/deleted":
 			_, _ = fmt.Fprint(w, `{"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}, "spec": {"replicas": 3}}`)
 		case "stopping":
-			if patch, _ := io.ReadAll(r.Body); r.Method == http.MethodPatch && string(patch) == `{"spec": {"replicas": 0}}` {
+			if patch, _ := io.ReadAll(r.Body); r.Method == http.MethodPatch && string(patch) == stopPatch {
 				_, _ = fmt.Fprint(w, `{"spec": {"replicas": 0}, "status": {"replicas": 0}}`)
 			}
 		case "missing", "/api/v1/namespaces/ns/pods/missing":
@@ -182,16 +178,7 @@ func TestAPI(t *testing.T) {
 		default:
 			w.WriteHeader(http.StatusForbidden)
 		}
-	}))
-	defer server.Close()
-	dir := t.TempDir()
-	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
-	for name, text := range map[string]string{"token": "secret\n", "namespace": "ns", "ca.crt": string(ca)} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	api := NewAPI(server.Listener.Addr().String(), dir)
+	})
 	for set, want := range map[string]int{"live": 3, "deleted": 0, "missing": 0} {
 		if got, err := api.Replicas(t.Context(), set); got != want || err != nil {
 			t.Errorf("%s: got %d, %v, want %d", set, got, err, want)

@@ -30,6 +30,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 
 {{- /* A change of these lines restarts the pods. */}}
 {{- define "larder.conf" -}}
+include /dev/shm/larder-bootstrap.conf*
 protected-mode no
 metrics-port 9121
 cluster-join {{ include "larder.name" . }}-nodes:6379
@@ -84,6 +85,12 @@ jwt-keys-token-file /var/run/secrets/kubernetes.io/serviceaccount/token
 {{- end }}
 {{- end }}
 {{- with .Values.backup }}
+{{- with .restoreFrom }}
+restore-from {{ quote . }}
+{{- end }}
+{{- with .restoreAt }}
+restore-at {{ quote . }}
+{{- end }}
 {{- if .to }}
 backup-to {{ .to | quote }}
 backup-interval {{ int64 .intervalSeconds }}
@@ -98,13 +105,19 @@ backup-encrypt-to {{ join " " . | quote }}
 {{- end }}
 {{- end }}
 
-{{- /* The default is not in values.yaml, because Helm would merge it with the user's values: a request of 4Gi would get a limit of 2Gi. */}}
-{{- define "larder.resources" -}}
-{{- if .Values.resources }}
-{{- toYaml .Values.resources }}
-{{- else if regexMatch "(?im)^\\s*(--)?maxmemory\\s" (printf "%s\n%s" .Values.config (join "\n" .Values.extraArgs)) }}
-{{- "{}" }}
-{{- else }}
-{{- "limits: {memory: 2Gi}" }}
+{{- define "larder.confName" -}}
+{{ include "larder.name" . }}-{{ include "larder.conf" . | sha256sum | trunc 10 }}
 {{- end }}
+
+{{- /* The defaults are not in values.yaml, because Helm would merge them with the user's values: a request of 4Gi would get a limit of 2Gi. */}}
+{{- define "larder.resources" -}}
+{{- $resources := deepCopy (.Values.resources | default dict) }}
+{{- if not (or $resources (regexMatch "(?im)^\\s*(--)?maxmemory\\s" (printf "%s\n%s" .Values.config (join "\n" .Values.extraArgs)))) }}
+{{- $resources = dict "limits" (dict "memory" "2Gi") }}
+{{- end }}
+{{- $requests := $resources.requests | default dict }}
+{{- if not (or (hasKey $requests "cpu") (hasKey ($resources.limits | default dict) "cpu")) }}
+{{- $_ := set $resources "requests" (set $requests "cpu" "250m") }}
+{{- end }}
+{{- toYaml $resources }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- /* Settings that the nodes share with the uninstall Job. */}}
+{{- /* Settings that the nodes share with the Jobs and the maintenance pod. */}}
 {{- define "larder.podSettings" -}}
 serviceAccountName: {{ include "larder.serviceAccount" . }}
 enableServiceLinks: false

@@ -1,4 +1,7 @@
 {{- $name := include "larder.name" . }}
+{{- $imageIsOld := include "larder.imageIsOld" . }}
+{{- $preStart := and .Values.safeStop.enabled (not $imageIsOld) }}
+{{- $clusterSecret := .Values.cluster.existingSecret | default (printf "%s-cluster" $name) }}
 {{- include "larder.checkUpgrade" . }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -6,6 +9,7 @@ metadata:
   name: {{ $name }}
   labels: {{- include "larder.labels" . | nindent 4 }}
   annotations:
+    larder/replicas: {{ int .Values.replicas | quote }}
     larder/storage: {{ include "larder.storage" . | quote }}
     larder/cluster-tls: {{ include "larder.clusterTLS" . | quote }}
 spec:
@@ -13,6 +17,9 @@ spec:
   serviceName: {{ $name }}-nodes
   # A node becomes ready only with a quorum, so pods cannot start in order. The preStop hook keeps rollouts safe.
   podManagementPolicy: Parallel
+  {{- if has "Delete" (list .Values.storage.whenDeleted .Values.storage.whenScaled) }}
+  persistentVolumeClaimRetentionPolicy: {whenDeleted: {{ .Values.storage.whenDeleted }}, whenScaled: {{ .Values.storage.whenScaled }}}
+  {{- end }}
   selector:
     matchLabels: {{- include "larder.selector" . | nindent 6 }}
   template:
@@ -22,7 +29,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        checksum/config: {{ include "larder.conf" . | sha256sum }}
+        kubectl.kubernetes.io/default-container: larder
         prometheus.io/scrape: "true"
         prometheus.io/port: "9121"
         {{- with .Values.podAnnotations }}
@@ -43,6 +50,25 @@ spec:
           labelSelector:
             matchLabels: {{- include "larder.selector" $ | nindent 14 }}
         {{- end }}
+      {{- if or $preStart .Values.extraInitContainers }}
+      initContainers:
+        {{- with .Values.extraInitContainers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if $preStart }}
+        # Raises cluster-expect to the actual number of pods, which "kubectl scale" may have changed. The containers share /dev/shm;
+        # an emptyDir would make "kubectl drain" refuse to evict the pod.
+        - name: pre-start
+          {{- include "larder.containerSettings" . | nindent 10 }}
+          command: [/larder, pre-start, --dir, /data, --out, /dev/shm/larder-bootstrap.conf]
+          env:
+            - name: POD
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+          resources: {{- include "larder.resources" . | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+        {{- end }}
+      {{- end }}
       containers:
         - name: larder
           {{- include "larder.containerSettings" . | nindent 10 }}
@@ -64,17 +90,32 @@ spec:
             # Empty before Kubernetes 1.35, the first release that exposes a pod's zone.
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            # This pod's cluster-expect. The wildcard makes the file optional.
+            - name: LARDER_CONF_INCLUDE
+              value: /etc/larder-bootstrap/$(POD).conf*
+            {{- if and .Values.shutdownDelaySeconds (not $imageIsOld) }}
+            - name: LARDER_CONF_SHUTDOWN_DELAY
+              value: {{ int .Values.shutdownDelaySeconds | quote }}
+            {{- end }}
+            {{- if .Values.users.existingSecret }}
+            - {name: LARDER_CONF_ACLFILE, value: /etc/larder-users/users.acl}
+            - {name: LARDER_CONF_ACLFILE_WATCH, value: "yes"}
+            {{- end }}
+            {{- if .Values.backup.identitySecret }}
+            - {name: LARDER_BACKUP_IDENTITY, value: /etc/larder-identity/key.txt}
+            {{- end }}
             # Secrets are passed in the environment, because ps shows arguments.
             - name: LARDER_CONF_CLUSTER_SECRET
-              valueFrom:
-                secretKeyRef:
-                  name: {{ .Values.cluster.existingSecret | default (printf "%s-cluster" $name) }}
-                  key: {{ .Values.cluster.key }}
+              valueFrom: {secretKeyRef: {name: {{ $clusterSecret }}, key: {{ .Values.cluster.key }}}}
+            - name: LARDER_CONF_CLUSTER_SECRET_PREVIOUS
+              valueFrom: {secretKeyRef: {name: {{ $clusterSecret }}, key: {{ .Values.cluster.key }}-previous, optional: true}}
             {{- with .Values.auth.existingSecret }}
             {{- range list "LARDER_CONF_REQUIREPASS" "REDISCLI_AUTH" }} # the second is for redis-cli in the container
             - name: {{ . }}
               valueFrom: {secretKeyRef: {name: {{ $.Values.auth.existingSecret }}, key: {{ $.Values.auth.key }}}}
             {{- end }}
+            - name: LARDER_CONF_REQUIREPASS_PREVIOUS
+              valueFrom: {secretKeyRef: {name: {{ . }}, key: {{ $.Values.auth.key }}-previous, optional: true}}
             {{- end }}
             {{- with .Values.admin.existingSecret }}
             - name: LARDER_CONF_ADMIN_TOKEN
@@ -119,12 +160,20 @@ spec:
             terminationGracePeriodSeconds: 30 # a stuck node must not wait for its preStop hook
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
-            periodSeconds: 5
+            periodSeconds: 2
+            failureThreshold: 7
             timeoutSeconds: 5
           resources: {{- include "larder.resources" . | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /etc/larder}
+            - {name: bootstrap-release, mountPath: /etc/larder-bootstrap, readOnly: true}
+            {{- if .Values.users.existingSecret }}
+            - {name: declared-users, mountPath: /etc/larder-users, readOnly: true}
+            {{- end }}
+            {{- if .Values.backup.identitySecret }}
+            - {name: backup-identity, mountPath: /etc/larder-identity, readOnly: true}
+            {{- end }}
             {{- if .Values.tls.existingSecret }}
             - {name: tls, mountPath: /etc/larder-tls, readOnly: true}
             {{- if .Values.tls.clientSecret }}
@@ -134,9 +183,22 @@ spec:
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+        {{- with .Values.extraContainers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         - name: config
+          configMap: {name: {{ include "larder.confName" . }}}
+        - name: bootstrap-release
           configMap: {name: {{ $name }}}
+        {{- with .Values.users.existingSecret }}
+        - name: declared-users
+          secret: {secretName: {{ . }}, items: [{key: {{ $.Values.users.key }}, path: users.acl}]}
+        {{- end }}
+        {{- with .Values.backup.identitySecret }}
+        - name: backup-identity
+          secret: {secretName: {{ . }}}
+        {{- end }}
         {{- with .Values.tls.existingSecret }}
         - name: tls
           secret: {secretName: {{ . }}}

@@ -345,6 +345,7 @@ func (a *Agent) manageGroup(group uint32, r Replica) {
 				return
 			}
 			a.startTransferCooldown(group)
+			a.opts.Logger.Info("transferring the leadership", "event", "transfer", "shard", group, "to", action.Node, "reason", "this node is not the preferred leader")
 		}
 		a.opts.Logger.Info("cluster: membership", "group", group, "change", action.Kind.String(), "node", action.Node)
 		if err := changeMembership(r, action, configAddress(v, action.Node, r), g.Index); err != nil {

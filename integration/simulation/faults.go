@@ -71,11 +71,16 @@ func fullDisk(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 	disk.full.Store(true)
 	return "full disk of " + n.name(), func() {
 		disk.free()
-		time.Sleep(100 * time.Millisecond) // a write that has just failed may still make the node exit
-		if n.disk == disk && n.process.outOfSpace.Load() {
-			n.Kill()
-			n.Start()
-		}
+		n.restartIfOutOfSpace(disk)
+	}
+}
+
+// restartIfOutOfSpace restarts a node that has exited because d was full, unless it has crashed since.
+func (n *Node) restartIfOutOfSpace(d *disk) {
+	time.Sleep(100 * time.Millisecond) // a write that has just failed may still make the node exit
+	if n.disk == d && n.process.outOfSpace.Load() {
+		n.Kill()
+		n.Start()
 	}
 }
 

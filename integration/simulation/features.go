@@ -116,6 +116,7 @@ var features = []feature{
 
 	// Faults of disks.
 	{name: "failed-sync", percent: 20, weight: 1, inject: inSource(failedSync)},
+	{name: "resize-volume", percent: 20, weight: 2, targetsLeader: true, inject: inSource(resizeVolume)},
 	{name: "full-disk", percent: 20, weight: 1, inject: inSource(fullDisk)},
 	{name: "stall-disk", percent: 20, weight: 2, targetsLeader: true, inject: inSource(stallDisk)},
 	{name: "slow-disks", percent: 30, weight: 3, targetsLeader: true, inject: inSource(slowDisks)},

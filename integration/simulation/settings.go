@@ -202,7 +202,7 @@ func (s *cacheSettings) allowsEviction(d dbSettings, kind *keyKind) bool {
 	covered := !kind.neverEvicted && (slices.Contains(allKeysPolicies, policy) || kind.hasTTL && slices.Contains(volatilePolicies, policy))
 	// A feed can fill any limit.
 	canFill := d.maxBytes > 0 && (s.run.Features["feeds"] || float64(s.run.cache.maxBytes()) >= nearlyFull*float64(d.maxBytes))
-	return covered && (canFill || s.hasNodeLimit())
+	return covered && (canFill || s.hasNodeLimit() || s.run.Features["resize-volume"])
 }
 
 // read returns the settings that all nodes of a cluster report.

@@ -34,7 +34,7 @@ func (c *cache) checkLiveness() error {
 		if err := r.feed.compare(); err != nil {
 			return err
 		}
-		return errors.Join(c.checkSize(final.maxBytes, written), c.checkDiskUsage())
+		return errors.Join(c.checkSize(final.maxBytes, written), c.checkDiskUsage(), r.checkVolumeSizes())
 	})
 }
 

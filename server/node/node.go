@@ -206,7 +206,7 @@ func (n *Node) openFiles() (err error) {
 			return err
 		}
 	}
-	n.space.Measure(v.Dir, n.options.Files != nil)
+	n.space.Measure(v.Dir, n.options.Files)
 	if n.data.lock == nil {
 		if n.data.lock, err = LockFolder(v.Dir); err != nil {
 			return err

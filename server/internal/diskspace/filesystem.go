@@ -41,13 +41,16 @@ func (mgr *Manager) LogIsExhausted() bool {
 	return log.PrepareErr != nil && log.Room < r.FileSize()
 }
 
-// WatchFreeSpace observes the free space of this node and of its followers until ctx ends. It starts checkpoints early if
-// the space is getting short.
+// WatchFreeSpace observes the free space of this node and of its followers until ctx ends. It adapts the headroom, and starts
+// checkpoints early if the space is getting short.
 func (mgr *Manager) WatchFreeSpace(ctx context.Context) {
 	background.Repeat(ctx, func() time.Duration {
 		mgr.Shards.Each((*Shard).observeFollowers)
 		free := mgr.observeFreeSpace()
 		d := mgr.plan(func(o *governor.Observation) { o.FreeSpace = free })
+		if err := mgr.Reserve.SetHeadroom(d.Headroom(mgr.Reserve.Headroom(), mgr.Reserve.Observe())); err != nil {
+			mgr.Log.Debug("cannot hold disk space for compactions", "error", err)
+		}
 		for _, sh := range mgr.Shards.Local() {
 			if d.CheckpointEarly && !sh.Engine.Behind() {
 				sh.replica.StartCheckpoint()
@@ -59,11 +62,11 @@ func (mgr *Manager) WatchFreeSpace(ctx context.Context) {
 
 // observeFreeSpace returns the free space, and the sizes from which the needs of checkpoints and compactions follow.
 func (mgr *Manager) observeFreeSpace() (o governor.FreeSpace) {
-	free, err := mgr.free()
-	if err != nil || mgr.simulated { // Measure has logged the error; a simulated file system has no size
+	free, exact, _ := mgr.measureVolume() // Measure has logged the error
+	if !exact {
 		return o
 	}
-	o.Known, o.Free = true, free
+	o.Known, o.Free = true, free+mgr.Reserve.Headroom()
 	mgr.Shards.Each(func(sh *Shard) {
 		m := sh.Engine.Store().Metrics()
 		o.Dirty += sh.Engine.Keys().Stats().DirtyBytes
@@ -101,7 +104,11 @@ func (sh *Shard) observeFollowers() {
 
 // OpenReserve creates as much of the disk reserve as fits. If it does not all fit, the node starts with writes refused.
 func (mgr *Manager) OpenReserve(dir string) {
-	switch err := mgr.Reserve.Open(dir, mgr.size, mgr.free); {
+	free := func() (int64, error) {
+		bytes, _, err := mgr.measureVolume()
+		return bytes, err
+	}
+	switch err := mgr.Reserve.Open(dir, mgr.size.Load(), free); {
 	case aof.IsNoSpace(err):
 		mgr.Reserve.NoteFull()
 		mgr.warnedFull = true
@@ -121,7 +128,9 @@ const minLogRoomDivisor = 8
 // called once a second.
 func (mgr *Manager) CheckFull() {
 	r, log := &mgr.Reserve, mgr.AOF.Stats()
-	if aof.IsNoSpace(log.PrepareErr) && log.Room < mgr.SegmentSize(mgr.Config.Load())/minLogRoomDivisor {
+	if aof.IsNoSpace(log.PrepareErr) && r.Headroom() > 0 {
+		r.ReleaseHeadroom()
+	} else if aof.IsNoSpace(log.PrepareErr) && log.Room < mgr.SegmentSize(mgr.Config.Load())/minLogRoomDivisor {
 		r.NoteFull()
 	}
 	if r.InUse() && log.PrepareErr == nil {

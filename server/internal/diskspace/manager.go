@@ -9,6 +9,7 @@
 package diskspace
 
 import (
+	"cmp"
 	"log/slog"
 	"sync/atomic"
 
@@ -62,10 +63,10 @@ type Manager struct {
 	Polled  chan struct{} // signalled after each poll of WatchUsage, for eviction
 
 	node       Node
-	size       int64                 // size of the file system at startup, in bytes; 0 if unknown
-	free       func() (int64, error) // returns the free bytes
-	simulated  bool                  // the log and the stores are not on that file system
-	warnedFull bool                  // CheckFull has logged that the disk is full
+	dir        string
+	files      vfs.FS       // see Measure
+	size       atomic.Int64 // of the volume, in bytes; 0 if unknown
+	warnedFull bool         // CheckFull has logged that the disk is full
 
 	planning    lock.Leaf // guards observation, and orders the decisions
 	observation governor.Observation
@@ -118,32 +119,40 @@ func (mgr *Manager) plan(renew func(o *governor.Observation)) *governor.Decision
 	return &d
 }
 
-// Measure determines the size of the file system that holds a directory. simulated is true if the log and the
-// stores are on another one, which has no size.
-func (mgr *Manager) Measure(dir string, simulated bool) {
-	mgr.simulated = simulated
-	mgr.free = func() (int64, error) {
-		u, err := vfs.Default.GetDiskUsage(dir)
-		return int64(u.AvailBytes), err
-	}
-	u, err := vfs.Default.GetDiskUsage(dir)
-	if err != nil {
+// Measure selects the volume that holds a directory, and determines its size. files is the file system of the log and the
+// stores, or nil for the operating system's.
+func (mgr *Manager) Measure(dir string, files vfs.FS) {
+	mgr.dir, mgr.files = dir, files
+	if _, _, err := mgr.measureVolume(); err != nil {
 		mgr.Log.Warn("cannot determine the disk size: set maxdisk to evict keys before the disk is full", "dir", dir, "error", err)
-		return
 	}
-	mgr.size = int64(u.TotalBytes)
 }
 
-// Space returns the node's disk space, without the free space.
+// measureVolume updates the size of the volume, and returns its free bytes, without the headroom. If a simulated file system
+// has no size, the operating system's stands in for it, and exact is false.
+func (mgr *Manager) measureVolume() (free int64, exact bool, err error) {
+	u, err := cmp.Or(mgr.files, vfs.Default).GetDiskUsage(mgr.dir)
+	if exact = err == nil; !exact && mgr.files != nil {
+		u, err = vfs.Default.GetDiskUsage(mgr.dir)
+	}
+	if err != nil {
+		return 0, false, err
+	}
+	mgr.size.Store(int64(u.TotalBytes))
+	return int64(u.AvailBytes), exact, nil
+}
+
+// Space returns the node's disk space as it was last measured, without the free space.
 func (mgr *Manager) Space(v *config.Values) governor.Space {
-	return governor.Space{Size: mgr.size, MaxDisk: v.MaxDisk}
+	return governor.Space{Size: mgr.size.Load(), MaxDisk: v.MaxDisk}
 }
 
 // MeasureSpace returns the node's disk space, including the free space.
 func (mgr *Manager) MeasureSpace(v *config.Values) governor.Space {
+	free, _, err := mgr.measureVolume() // Measure has logged the error
 	s := mgr.Space(v)
-	if free, err := mgr.free(); err == nil { // Measure has logged the error
-		s.Free, s.FreeKnown = free, true
+	if err == nil {
+		s.Free, s.FreeKnown = free+mgr.Reserve.Headroom(), true
 	}
 	return s
 }

@@ -51,6 +51,7 @@ func (mgr *Manager) checkDiskUsage(nothingToFree bool) *governor.Decision {
 		Space:              mgr.MeasureSpace(v),
 		ExcessLog:          mgr.excessLog.Load(),
 		NothingToFree:      nothingToFree,
+		FailedCompactions:  mgr.Reserve.FailedCompactions(),
 		CheckpointLogBytes: v.CheckpointLogBytes,
 	}
 	disk.HasEvictingPolicy, disk.Evicts = mgr.node.EvictionPolicy(v)

@@ -39,7 +39,7 @@ func (ev *Evictor) EvictForDisk(ctx context.Context) {
 	var log governor.LogAllowance
 	for range background.Every(ctx, governor.MaxDiskPoll, ev.Space.Polled) {
 		for more := true; more && ctx.Err() == nil; {
-			p, bound := ev.policy.Load(), ev.Space.Decision().Bound
+			p, bound := ev.policy.Load(), ev.Space.Decision().EvictionBound()
 			var evictions sync.WaitGroup
 			var progress atomic.Bool
 			logBytes := log.Update(process.Uptime(), ev.Space.AOF.Stats().Bytes, bound)

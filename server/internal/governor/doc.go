@@ -34,7 +34,7 @@
 //  1. Checkpoints start early when the free space is getting short.
 //  2. Writes that add data are refused with MISCONF while the free space is still enough for the next checkpoint and a
 //     compaction. The node then frees all the garbage that it can. A cache without maxdisk skips these two stages, because
-//     its bound follows the free space.
+//     its bound follows the free space. It holds the room for a compaction instead (shrinking.go).
 //  3. A write to a file that fails for lack of space uses the reserve, a set of placeholder files. Writes that add data are
 //     refused with MISCONF until it is refilled, and so are all other writes except deletions, unless
 //     stop-writes-on-bgsave-error is off.

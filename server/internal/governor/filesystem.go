@@ -9,7 +9,7 @@ import "time"
 // FreeSpace is the part of an observation that concerns the file system.
 type FreeSpace struct {
 	Known bool  // otherwise the previous decision stands
-	Free  int64 // including files that are about to be deleted
+	Free  int64 // including files that are about to be deleted, and the headroom
 
 	Stored     int64 // size of the stores
 	ValueFiles int64 // the part of Stored that is in value files
@@ -31,11 +31,14 @@ func (d *Decision) planFreeSpace(o *FreeSpace) {
 		d.LowOnSpace = false
 		return
 	}
-	need := o.Dirty + min(o.ValueFiles/valueRoomDivisor, maxValueRoom) + o.Level0 + min((o.Stored-o.ValueFiles)/tableRoomDivisor, compactionRoom)
+	need := o.Dirty + valueRoom(o.ValueFiles) + o.Level0 + min((o.Stored-o.ValueFiles)/tableRoomDivisor, compactionRoom)
 	d.LowOnSpace = o.Free < need
 	d.CheckpointEarly = o.Free < need+o.Dirty && o.Dirty >= minEarlyCheckpoint
 	d.plentyOfSpace = o.Free >= need+plentyOfSpace
 }
+
+// valueRoom returns the room that garbage collection needs, given the size of the value files.
+func valueRoom(valueFiles int64) int64 { return min(valueFiles/valueRoomDivisor, maxValueRoom) }
 
 // FreeSpacePoll returns the time until Observation.FreeSpace must be renewed.
 func (d *Decision) FreeSpacePoll() time.Duration {

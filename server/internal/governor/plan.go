@@ -34,6 +34,8 @@ type Disk struct {
 	Unpinned      int64 // garbage that long reads have left behind; not part of Usage
 	NothingToFree bool  // Reclaimer.Finish has just reported this
 
+	FailedCompactions int64 // for lack of space, since the start
+
 	CheckpointLogBytes int64 // the directive
 	HasEvictingPolicy  bool  // the policy of the node or of a database is not noeviction
 	Evicts             bool  // such a policy is in force: import-mode is off
@@ -52,6 +54,7 @@ type Decision struct {
 	AboveHigh      bool  // Charged is above the high watermark
 	exhausted      bool  // and nothing can be freed
 	excess         excess
+	squeeze        squeeze
 	Full           bool // the bound makes some shard refuse writes
 
 	// RoomLeft is how much of RoomTotal can still be written, for alerts. RoomTotal is 0 while it is unknown.
@@ -61,14 +64,17 @@ type Decision struct {
 	LowOnSpace      bool  // the free space is not enough for the next checkpoint and a compaction
 	CheckpointEarly bool  // all shards take a checkpoint while it still fits
 	plentyOfSpace   bool
+	headroomNeeded  int64
 }
 
 // Plan returns the decision that follows last.
 func Plan(last Decision, o Observation) Decision {
 	d := last
 	d.planBound(&o.Disk)
+	d.planSqueeze(&o.Disk)
 	d.planRoom(&o.Disk)
 	d.planFreeSpace(&o.FreeSpace)
+	d.planHeadroom(&o)
 	return d
 }
 

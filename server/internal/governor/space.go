@@ -7,7 +7,7 @@ import (
 
 // Space is the disk space that a node has. Its methods give each user of the disk its part.
 type Space struct {
-	Size    int64 // of the file system at startup; 0 if unknown
+	Size    int64 // of the file system, which may change at any time; 0 if unknown
 	MaxDisk int64 // the directive; 0 if it is not set
 
 	// Only Plan and the limits of temporary data need the free space.

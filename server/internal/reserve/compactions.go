@@ -27,7 +27,12 @@ const (
 type compactionGate struct {
 	paused atomic.Bool // running compactions fail, and new ones wait
 	failed atomic.Bool // one has found the disk full since the last call of wait
+
+	failures atomic.Int64 // writes that have found the disk full
 }
+
+// FailedCompactions returns a number that grows whenever a compaction finds the disk full.
+func (r *Reserve) FailedCompactions() int64 { return r.compactions.failures.Load() }
 
 // wait returns when a compaction may create a file.
 func (g *compactionGate) wait() {
@@ -56,7 +61,9 @@ type compactionFile struct {
 // Write implements vfs.File.
 func (f compactionFile) Write(b []byte) (n int, err error) {
 	if err = syscall.ENOSPC; !f.gate.paused.Load() {
-		n, err = f.File.Write(b)
+		if n, err = f.File.Write(b); aof.IsNoSpace(err) {
+			f.gate.failures.Add(1)
+		}
 	}
 	if aof.IsNoSpace(err) {
 		f.gate.failed.Store(true)

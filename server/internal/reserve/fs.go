@@ -96,6 +96,7 @@ func (f tableFile) SyncData() error { return f.noteNoSpace(f.File.SyncData()) }
 // noteNoSpace records a full disk that a network file system reports only on a sync.
 func (f tableFile) noteNoSpace(err error) error {
 	if aof.IsNoSpace(err) {
+		f.reserve.ReleaseHeadroom() // for the next attempt
 		f.reserve.tableWriteFailed.Store(true)
 	}
 	return err

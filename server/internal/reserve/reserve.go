@@ -2,7 +2,7 @@
 // store's MANIFEST, and those needed to start. When such a write finds the disk full, one file is deleted and the write
 // is retried. Client writes are then refused until all files have been recreated. Tables and value files can use a part
 // of the reserve, and only while the node is freeing space. Otherwise a checkpoint that runs out of space
-// fails and is retried, and the log still has its data.
+// fails and is retried, and the log still has its data. A cache holds further space as headroom, which any write may use.
 package reserve
 
 import (
@@ -33,6 +33,7 @@ type Reserve struct {
 	filesLeft        atomic.Int32          // the files from 0 up to this number exist
 	tableFiles       atomic.Int32          // how many files, counted from the last, tables and value files may use
 	compactions      compactionGate
+	headroom         headroom
 	filesMu          lock.Leaf // held while files are deleted or created
 }
 
@@ -53,6 +54,9 @@ func (r *Reserve) retryTableWrite(do func() error) error {
 		if !aof.IsNoSpace(err) {
 			return err
 		}
+		if r.ReleaseHeadroom() {
+			continue
+		}
 		if files := int(r.tableFiles.Load()); files == 0 || !r.releaseAbove(governor.ReserveFiles-files) {
 			r.tableWriteFailed.Store(true)
 			return err
@@ -63,19 +67,20 @@ func (r *Reserve) retryTableWrite(do func() error) error {
 // Open creates the reserve in a data directory. disk is the size of the file system in bytes, or 0 if unknown.
 func (r *Reserve) Open(dir string, disk int64, free func() (int64, error)) error {
 	r.dir, r.free, r.fileSize = filepath.Join(dir, datadir.ReserveName), free, governor.ReserveFileSize(disk)
+	r.headroom.bytes.Store(allocatedBytes(r.headroomPath()))
 	return r.Refill()
 }
 
 func (r *Reserve) filePath(i int) string { return filepath.Join(r.dir, strconv.Itoa(i)) }
 
-// Release marks the disk as full, which refuses client writes, and deletes one reserve file. It returns false if none
-// is left.
-func (r *Reserve) Release() bool { return r.releaseAbove(0) }
+// Release frees the headroom. Without any, it marks the disk as full, which refuses client writes, and deletes one reserve
+// file. It returns false if none is left.
+func (r *Reserve) Release() bool { return r.ReleaseHeadroom() || r.releaseAbove(0) }
 
 // ReleaseForLargeAppend implements aof.Options.NoRoomForLarge. It goes below a follower's floor, because a full
 // follower exits if it cannot store the entries that replace a conflicting suffix.
 func (r *Reserve) ReleaseForLargeAppend() bool {
-	return r.releaseAbove(governor.TransientReserveFloor)
+	return r.ReleaseHeadroom() || r.releaseAbove(governor.TransientReserveFloor)
 }
 
 // releaseAbove is like Release, but leaves floor files.
@@ -107,6 +112,10 @@ func (r *Reserve) Refill() error {
 	r.filesMu.Lock()
 	defer r.filesMu.Unlock()
 	err := r.createFilesLocked()
+	if aof.IsNoSpace(err) && r.Headroom() > 0 {
+		r.removeHeadroomLocked()
+		err = r.createFilesLocked()
+	}
 	if err == nil {
 		r.full.Store(false) // under the lock, or the flag of a concurrent release would be lost
 	}
@@ -176,13 +185,16 @@ func allocateFile(name string, size int64) (err error) {
 }
 
 // isAllocated reports whether at least size bytes of disk blocks are allocated to the file.
-func isAllocated(name string, size int64) bool {
-	info, err := os.Stat(name)
-	if err != nil {
-		return false
+func isAllocated(name string, size int64) bool { return allocatedBytes(name) >= size }
+
+// allocatedBytes returns the size of a file's disk blocks, or 0 if it is unknown.
+func allocatedBytes(name string) int64 {
+	if info, err := os.Stat(name); err == nil {
+		if s, ok := info.Sys().(*syscall.Stat_t); ok {
+			return s.Blocks * 512
+		}
 	}
-	s, ok := info.Sys().(*syscall.Stat_t)
-	return ok && s.Blocks*512 >= size
+	return 0
 }
 
 // fillFile writes size incompressible bytes to f and syncs it.

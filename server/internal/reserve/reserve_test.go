@@ -79,3 +79,49 @@ func TestLargeAppendsLeaveOnlyTheLastReserveFiles(t *testing.T) {
 		t.Error("large appends have left no space for a truncation")
 	}
 }
+
+func TestHeadroomIsUsedBeforeTheReserve(t *testing.T) {
+	t.Parallel()
+	const size = 1 << 20
+	dir, free := t.TempDir(), int64(1<<30)
+	open := func() *Reserve {
+		r := &Reserve{}
+		if err := r.Open(dir, 64<<20, func() (int64, error) { return free, nil }); err != nil {
+			t.Fatal(err)
+		}
+		return r
+	}
+	r := open()
+	hold := func(size int64) {
+		t.Helper()
+		if err := r.SetHeadroom(size); r.headroom.unsupported {
+			t.Skip("the file system cannot allocate space")
+		} else if err != nil || r.Headroom() != size || !isAllocated(r.headroomPath(), size) || isAllocated(r.headroomPath(), 2*size) {
+			t.Fatalf("got a headroom of %d bytes and %v, want %d", r.Headroom(), err, size)
+		}
+	}
+	hold(4 * size)
+	hold(size)
+	if r = open(); r.Headroom() < size {
+		t.Errorf("after a restart: got a headroom of %d bytes, want %d", r.Headroom(), size)
+	}
+	for name, retry := range map[string]func(func() error) error{"log": r.Retry, "table": r.retryTableWrite} {
+		hold(size)
+		err := retry(func() error {
+			if isAllocated(r.headroomPath(), 1) {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		if err != nil || r.Observe().OutOfSpace() || r.Headroom() != 0 {
+			t.Errorf("%s: got %v, %+v and a headroom of %d bytes; want the write to use only the headroom", name, err, r.Observe(), r.Headroom())
+		}
+	}
+	if err := r.retryTableWrite(func() error { return syscall.ENOSPC }); err != syscall.ENOSPC || !r.Observe().TableWriteFailed {
+		t.Errorf("a write that keeps failing: got %v and %+v", err, r.Observe())
+	}
+	free = size
+	if err := r.SetHeadroom(size); err != nil || r.Headroom() != 0 {
+		t.Errorf("got %v and a headroom of %d bytes, want none that takes all free space", err, r.Headroom())
+	}
+}

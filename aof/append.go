@@ -332,6 +332,11 @@ func (l *Log) awaitSyncLocked(position int64) error {
 			continue
 		}
 		l.mu.syncing = true
+		if l.opts.BeforeSync != nil {
+			l.mu.Unlock()
+			l.opts.BeforeSync()
+			l.mu.Lock()
+		}
 		target, s := l.mu.written, l.currentLocked()
 		l.mu.Unlock()
 		began := l.opts.Now()

@@ -2,6 +2,7 @@ package aof
 
 import (
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -58,5 +59,30 @@ func TestAppendsNeedNoReads(t *testing.T) {
 		must(t, l.Shard(1).StoreLog(entry(index, 1)))
 		must(t, l.Shard(1).CutBelow(index))
 		l.waitForKeeper()
+	}
+}
+
+// An append that arrives while a sync is being delayed must not wait for the log's lock, or need a sync of its own.
+func TestDelayedSyncCoversLaterAppends(t *testing.T) {
+	var l *Log
+	var armed atomic.Bool
+	var later appendResult
+	opts, _ := testOptions(vfs.NewMem())
+	opts.BeforeSync = func() {
+		if armed.CompareAndSwap(true, false) {
+			var err error
+			later, err = l.append(appendControl(nil, record{kind: kindWatermark}), 0, useReserve, false)
+			must(t, err)
+		}
+	}
+	l = mustOpen(t, opts)
+	defer func() { must(t, l.Close()) }()
+	l.waitForKeeper()
+	armed.Store(true)
+	must(t, l.Shard(1).StoreLog(entry(1, 1)))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if later.position == 0 || l.mu.synced < later.position {
+		t.Errorf("the log is synced up to %d, want %d", l.mu.synced, later.position)
 	}
 }

@@ -150,6 +150,9 @@ func (l *Log) fill(s *segment, have, want int64) error {
 	enough := min(firstFill, want)
 	for have < want && (have < enough || !l.hurry.Load()) {
 		step := min(want-have, fillStep)
+		if l.opts.BeforeFill != nil && !l.hurry.Load() {
+			l.opts.BeforeFill(int(step))
+		}
 		if _, err := s.file.WriteAt(zeros[:step], have); err != nil {
 			return err
 		}

@@ -80,6 +80,11 @@ type Options struct {
 	Allocate func(f vfs.File, size, newSize int64) error
 	// Rest, if set, is called to pause between the steps of filling a segment that will not be needed soon.
 	Rest func()
+	// BeforeFill, if set, is called before n bytes of a segment are filled while no append waits for it. It may sleep.
+	BeforeFill func(n int)
+	// BeforeSync, if set, is called before a sync that appends share, without the log's lock. It may sleep, and the sync
+	// then also covers the appends of that time.
+	BeforeSync func()
 	// Ticks triggers the syncs of EverySec and the watermark records of an idle log. The default ticks once a second.
 	Ticks <-chan time.Time
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"math"
 	"path"
 	"strings"
@@ -57,6 +58,17 @@ func TestCgroupParentHasMemoryController(t *testing.T) {
 		})
 		if got != c.want || v2 != c.v2 || (err != nil) != (c.want == "") {
 			t.Errorf("%q: got %q, %t, %v; want %q, %t", c.groups, got, v2, err, c.want, c.v2)
+		}
+	}
+}
+
+func TestWriteLimitsOfBothCgroupVersions(t *testing.T) {
+	for v2, want := range map[bool]string{
+		false: "map[blkio.throttle.write_bps_device:7:1 125 blkio.throttle.write_iops_device:7:1 3]",
+		true:  "map[io.max:7:1 wiops=3 wbps=125]",
+	} {
+		if got := fmt.Sprint(writeLimits(v2, "7:1", 3, 125)); got != want {
+			t.Errorf("v2 %t: got %s, want %s", v2, got, want)
 		}
 	}
 }

@@ -24,11 +24,10 @@ const (
 const (
 	slowDiskValueSize   = 1000
 	slowDiskConnections = 50
-	overwriteRate       = 15_000 // per second
-	lightClientRate     = 20
+	lightClientRate     = 20 // writes per second
 	addedSyncDelay      = 2 * time.Millisecond
-	// overwriteWarmup is the time for which a restarted server gets overwrites before they are measured.
-	overwriteWarmup = 3 * time.Second
+	// A restarted server gets overwrites for 1/warmupDivisor of a round before they are measured, which fills its memory.
+	warmupDivisor = 2
 )
 
 // slowDiskOptions are the flags of the slowdisk benchmark.
@@ -40,7 +39,7 @@ type slowDiskOptions struct {
 }
 
 func (o *slowDiskOptions) register() {
-	flag.DurationVar(&o.duration, "slowdisk-duration", 0, "length of a round of overwrites; default 25s, or 3s with -quick")
+	flag.DurationVar(&o.duration, "slowdisk-duration", 0, "length of a round of overwrites; default 16s, or 3s with -quick")
 	flag.StringVar(&o.match, "slowdisk-match", "", "run only the rows of slowdisk whose names contain this text")
 	flag.StringVar(&o.image, "slowdisk-image", "", "file that keeps the filled device for later runs; default: a temporary file")
 }
@@ -50,7 +49,7 @@ func (o slowDiskOptions) complete(quick bool) slowDiskOptions {
 	if quick {
 		o.keys, o.duration = 100_000, cmp.Or(o.duration, 3*time.Second)
 	} else {
-		o.keys, o.duration = 500_000, cmp.Or(o.duration, 25*time.Second)
+		o.keys, o.duration = 500_000, cmp.Or(o.duration, 16*time.Second)
 	}
 	return o
 }
@@ -64,8 +63,10 @@ type slowDiskRow struct {
 }
 
 var slowDiskRows = []slowDiskRow{
-	{"p99 of overwrites, throttled", "ms", 0, (*bench).overwriteP99, maxThrottledP99Millis},
-	{"p99 of overwrites, with 2 ms added to syncs", "ms", addedSyncDelay, (*bench).overwriteP99, maxThrottledP99Millis},
+	{"p99 of 15 000 overwrites per second, throttled", "ms", 0, overwriteP99(15_000), maxThrottledP99Millis},
+	{"p99 of 15 000 overwrites per second, with 2 ms added to syncs", "ms", addedSyncDelay, overwriteP99(15_000), maxThrottledP99Millis},
+	// Idle CPUs let the log sync more often than the device allows.
+	{"p99 of 3 000 overwrites per second", "ms", 0, overwriteP99(3000), 0},
 	{"backup beside a light client over the backup alone, with 2 ms added to syncs", "", addedSyncDelay, (*bench).backupSlowdown, maxBackupSlowdown},
 	{"backup beside a light client over the backup alone, with 6 ms added to syncs", "", 3 * addedSyncDelay, (*bench).backupSlowdown, maxBackupSlowdown},
 }
@@ -165,18 +166,20 @@ func (b *bench) overwrite(s *server, rate float64, connections int, finished fun
 	return r, err
 }
 
-// overwriteP99 returns the p99 of overwrites at overwriteRate, in milliseconds from their scheduled times.
-func (b *bench) overwriteP99(s *server) (float64, error) {
-	var r *recording
-	for _, length := range []time.Duration{overwriteWarmup, b.slowDiskOptions.duration} {
-		var err error
-		if r, err = b.overwrite(s, overwriteRate, slowDiskConnections, func(elapsed time.Duration) bool { return elapsed >= length }); err != nil {
-			return 0, err
+// overwriteP99 returns a measurement of the p99 of overwrites at a rate per second, in milliseconds from their scheduled times.
+func overwriteP99(rate float64) func(*bench, *server) (float64, error) {
+	return func(b *bench, s *server) (float64, error) {
+		var r *recording
+		for _, length := range []time.Duration{b.slowDiskOptions.duration / warmupDivisor, b.slowDiskOptions.duration} {
+			var err error
+			if r, err = b.overwrite(s, rate, slowDiskConnections, func(elapsed time.Duration) bool { return elapsed >= length }); err != nil {
+				return 0, err
+			}
 		}
+		p99s := column(r.seconds, func(s *recordedSecond) float64 { return s.latencies.percentile(99) })
+		fmt.Fprintf(os.Stderr, "overwrites: p50 %.1f ms, p99 %.1f ms, p99 by second %.0f\n", r.writes.percentile(50), r.writes.percentile(99), p99s)
+		return r.writes.percentile(99), nil
 	}
-	p99s := column(r.seconds, func(s *recordedSecond) float64 { return s.latencies.percentile(99) })
-	fmt.Fprintf(os.Stderr, "overwrites: p50 %.1f ms, p99 %.1f ms, p99 by second %.0f\n", r.writes.percentile(50), r.writes.percentile(99), p99s)
-	return r.writes.percentile(99), nil
 }
 
 // backupSlowdown returns the duration of a backup beside one client that writes at lightClientRate, over that of a backup alone.

@@ -160,6 +160,9 @@ var larderNames = map[string]metric{
 	"larder_disk_latency_usec": gauge("disk_latency_seconds").in(micros).withHelp("Recent latency of log appends or of reads, whichever is higher, in seconds."),
 	"larder_disk_oldest_usec":  gauge("disk_oldest_operation_seconds").in(micros).withHelp("Age of the oldest operation in flight on the disk, in seconds."),
 
+	"larder_paced_write_rate": gauge("paced_write_bytes_per_second").withHelp("Limit on background writes that spares the log's syncs on a limited disk; 0 if there is none."),
+	"larder_paced_sync_rate":  gauge("paced_syncs_per_second").withHelp("Limit on the log's syncs on a disk that allows few operations; 0 if there is none."),
+
 	"larder_exclusive_lock_usec": counter("exclusive_lock_seconds_total").in(micros).withHelp("Total time for which the shards' locks were held exclusively, in seconds."),
 
 	"larder_delayed_writes":      counter("delayed_writes_total").withHelp("Number of write commands that waited for background work to catch up."),

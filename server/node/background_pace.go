@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/larder-db/larder/server/internal/diskpace"
 	"github.com/larder-db/larder/server/internal/governor"
 )
 
@@ -12,14 +13,15 @@ import (
 // share of the CPUs, which package governor derives from the clients' delay. The tasks themselves update the share, so
 // it costs nothing while there are none.
 
-// cpuPacer is the state that all background work of a node shares. It has no lock, because tasks may hold any.
-type cpuPacer struct {
+// workPacer is the state that all background work of a node shares. It has no lock, because tasks may hold any.
+type workPacer struct {
 	responses [16]responseCounts // by event loop
 	entries   atomic.Uint64      // log entries applied
 	sample    atomic.Pointer[shareSample]
 	budget    atomic.Pointer[governor.CPUBudget]
 	urgency   urgency
 	yielder   *netYielder
+	disk      diskpace.Pacer
 }
 
 // responseCounts is a governor.Latencies that an event loop updates.
@@ -40,7 +42,7 @@ func (n internalNode) NoteResponse(loop int, took time.Duration) {
 }
 
 // share returns the current share, which it first updates if that is due.
-func (p *cpuPacer) share(now time.Duration, moving bool) governor.CPUShare {
+func (p *workPacer) share(now time.Duration, moving bool) governor.CPUShare {
 	last := p.sample.Load()
 	if last != nil && now-last.at < governor.CPUShareInterval {
 		return last.share
@@ -61,7 +63,7 @@ func (p *cpuPacer) share(now time.Duration, moving bool) governor.CPUShare {
 }
 
 // charge charges work to the budget, and returns how long the task must sleep, or 0.
-func (p *cpuPacer) charge(share governor.CPUShare, priority governor.Priority, now, work time.Duration) time.Duration {
+func (p *workPacer) charge(share governor.CPUShare, priority governor.Priority, now, work time.Duration) time.Duration {
 	for cpus := runtime.GOMAXPROCS(0); ; {
 		old, budget := p.budget.Load(), new(governor.CPUBudget)
 		if old != nil {

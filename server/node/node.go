@@ -88,7 +88,7 @@ type Node struct {
 	events   events
 
 	tasks    background.Group // the background loops, and the jobs of all shards
-	pacer    cpuPacer
+	pacer    workPacer
 	checkNow chan struct{} // wakes scheduleCheckpoints
 
 	space     *diskspace.Manager
@@ -185,7 +185,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 		n.freeMemory() // garbage from the replay
 	}
 	n.tasks.Start(
-		n.scheduleCheckpoints, n.admitWrites, n.expireKeys, n.removeDamagedFiles,
+		n.scheduleCheckpoints, n.admitWrites, n.expireKeys, n.removeDamagedFiles, n.paceDisk,
 		n.manageMemory, n.memory.AdaptCache, n.returnIdleMemory, n.memory.KeepAllInMemory, n.saveHotListsPeriodically,
 		n.space.WatchUsage, n.space.WatchFreeSpace, n.space.FreeGarbage, n.space.ServeCompactions,
 		n.evictor.EvictForMemory, n.evictor.EvictForDisk, n.evictor.RenewCeilings, n.evictor.LimitDatabases, n.databases.Sync,
@@ -225,7 +225,7 @@ func (n *Node) openFiles() (err error) {
 	}
 	n.AOF, err = n.dir().OpenLog(aof.Options{NoRoom: n.space.Reserve.Release, NoRoomForLarge: n.space.Reserve.ReleaseForLargeAppend,
 		FS: n.services.health.Disk.Wrap(faults.WrapLog(n.files(), &n.DiskStall)), Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.space.SegmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
-		Synced: func(took time.Duration) { n.Delayed(EventSync, took) }, Rest: func() { time.Sleep(segmentFillDelay) }})
+		Synced: n.logSynced, BeforeSync: n.pacer.disk.BeforeSync, BeforeFill: n.pacer.disk.BeforeWrite, Rest: func() { time.Sleep(segmentFillDelay) }})
 	if err != nil {
 		return err
 	}

@@ -96,7 +96,7 @@ func (n *Node) files() vfs.FS {
 
 // storeFiles returns the file system of the stores and the search indexes.
 func (n *Node) storeFiles() vfs.FS {
-	return n.space.Reserve.Wrap(n.services.health.Disk.Wrap(n.files()))
+	return n.pacer.disk.Wrap(n.space.Reserve.Wrap(n.services.health.Disk.Wrap(n.files())))
 }
 
 // spillDir returns the directory for temporary files that hold data beyond maxmemory, or "" on a simulated file system.

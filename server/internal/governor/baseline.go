@@ -21,6 +21,8 @@ const (
 	// so that the work's own harm cannot preserve a baseline from worse times.
 	baselineWindow = 2 * time.Second
 	maxBaselineAge = 30 * time.Second
+	// A window with minThrottledObservations ignores all others, which may include harm.
+	minThrottledObservations = 4
 )
 
 // baseline is the tail latency that remains without background work. The zero value tolerates only toleratedDelay.
@@ -29,6 +31,10 @@ type baseline struct {
 	peak    time.Duration // the highest observation of the current window
 	window  time.Duration // the elapsed part of that window
 	age     time.Duration // the sum of the earlier windows
+
+	// the observations of the current window during which the work was throttled
+	throttled     int
+	throttledPeak time.Duration
 }
 
 // limit returns the latency from which an observation counts as harm.
@@ -43,8 +49,13 @@ func (b *baseline) observe(tail, elapsed time.Duration, throttled bool) (exceede
 	if throttled && tail > b.latency {
 		b.latency += (min(tail, 2*b.limit()) - b.latency) / baselineRiseDivisor // a single stall teaches little
 	}
-	b.peak = max(b.peak, tail)
+	if b.peak = max(b.peak, tail); throttled && tail > 0 {
+		b.throttled, b.throttledPeak = b.throttled+1, max(b.throttledPeak, tail)
+	}
 	if b.window += elapsed; b.window >= baselineWindow {
+		if b.throttled >= minThrottledObservations {
+			b.peak = b.throttledPeak
+		}
 		*b = baseline{latency: min(b.latency, b.peak), age: b.age + baselineWindow}
 	}
 	if b.age >= maxBaselineAge {

@@ -63,6 +63,11 @@
 // Background work has one share of the CPUs, which follows the clients' delay (share.go, with its own thresholds). It
 // changes faster than a [Decision], so the node keeps it apart.
 //
+// # Disk bandwidth
+//
+// If the log's syncs stall, background writes and the syncs themselves are paced (disk_pace.go, likewise). Package diskpace
+// observes and executes that.
+//
 // # Adding a user of disk space
 //
 // Files that last, and that shrink when keys are deleted, count against the bound:

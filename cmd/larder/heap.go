@@ -21,7 +21,7 @@ func tuneMemory(c *config.Config) {
 		return
 	}
 	machine := c.Memory()
-	apply := func(v *config.Values) { debug.SetMemoryLimit(softHeapLimit(v.MaxMemory.Bytes, machine)) }
+	apply := func(v *config.Values) { debug.SetMemoryLimit(softHeapLimit(v.MemoryBudget(), machine)) }
 	c.OnSet(apply, "maxmemory")
 	var adjust func(struct{})
 	adjust = func(struct{}) {

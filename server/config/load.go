@@ -72,7 +72,6 @@ func Load(o Options) (*Config, []Warning, error) {
 	if len(l.faults) > 0 {
 		return nil, nil, &LoadError{Version: o.Version, Faults: l.faults, Dropped: l.dropped}
 	}
-	l.fitDefaultMaxMemory()
 	l.resolveFilePaths()
 	l.warnCombinations()
 	c := &Config{file: file, memory: o.Memory, startDir: start}

@@ -142,17 +142,15 @@ func (memoryOrPercent) show(v MemorySize) string {
 
 func (memoryOrPercent) file(v MemorySize) []string { return memoryShare{}.file(v) }
 
-// minDefaultPercent is the smallest share of the machine's memory to which fitDefaultMaxMemory lowers maxmemory.
-const minDefaultPercent = 25
+// defaultMemoryPercent is the default of maxmemory.
+const defaultMemoryPercent = 60
 
-// fitDefaultMaxMemory lowers the default of maxmemory in a small container, so that the process's bound of
-// 1.25 × maxmemory + 100 MB fits into it. With overflow no, maxmemory limits the data, and keeps its default.
-func (l *loader) fitDefaultMaxMemory() {
-	if l.seen["maxmemory"] || !l.values.Overflow {
-		return
+// MemoryBudget returns the bytes that the server divides among its caches and its heap, or 0 for no limit. That is
+// maxmemory, except for its default in a small container, into which the process's bound of 1.25 × maxmemory + 100 MB would
+// not fit. With overflow no, the budget limits the data, and is never lowered.
+func (v *Values) MemoryBudget() int64 {
+	if v.MaxMemory.Percent != defaultMemoryPercent || !v.Overflow {
+		return v.MaxMemory.Bytes
 	}
-	percent := max(80-80*100*mib/l.machineMemory-1, minDefaultPercent)
-	if percent < int64(l.values.MaxMemory.Percent) {
-		l.values.MaxMemory = MemorySize{Bytes: l.machineMemory / 100 * percent, Percent: int(percent)}
-	}
+	return min(v.MaxMemory.Bytes, max((v.machineMemory-100*mib)/5*4, v.machineMemory/4))
 }

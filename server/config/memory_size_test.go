@@ -5,24 +5,24 @@ import (
 	"testing"
 )
 
-func TestDefaultMaxMemoryFitsSmallContainers(t *testing.T) {
+// TestMemoryBudgetFitsSmallContainers also checks that maxmemory itself keeps its default.
+func TestMemoryBudgetFitsSmallContainers(t *testing.T) {
 	for _, test := range []struct {
-		machine int64
-		args    string
-		percent int
+		machine, maxmemory, budget int64 // in MB
+		args                       string
 	}{
-		{512 * mib, "", 60},
-		{256 * mib, "", 48},
-		{64 * mib, "", 25},
-		{256 * mib, "--overflow no", 60},
-		{256 * mib, "--maxmemory 60%", 60},
+		{512, 307, 307, ""},
+		{256, 153, 124, ""},
+		{64, 38, 16, ""},
+		{256, 153, 153, "--overflow no"},
+		{256, 200, 200, "--maxmemory 200mb"},
 	} {
-		c, _, err := Load(Options{Args: strings.Fields(test.args), Memory: test.machine})
+		c, _, err := Load(Options{Args: strings.Fields(test.args), Memory: test.machine * mib})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, want := c.Load().MaxMemory, (MemorySize{test.machine / 100 * int64(test.percent), test.percent}); got != want {
-			t.Errorf("%q with %d MB: got %+v, want %+v", test.args, test.machine/mib, got, want)
+		if v := c.Load(); v.MaxMemory.Bytes/mib != test.maxmemory || v.MemoryBudget()/mib != test.budget {
+			t.Errorf("%+v: got maxmemory %d and the budget %d", test, v.MaxMemory.Bytes/mib, v.MemoryBudget()/mib)
 		}
 	}
 }

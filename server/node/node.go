@@ -239,7 +239,7 @@ func (n *Node) openFiles() (err error) {
 	}
 	limit, _ := FileLimit(0)
 	n.Tables = TableFiles(limit, v.MaxClients)
-	n.memory.OpenCache(v.MaxMemory.Bytes, n.Tables)
+	n.memory.OpenCache(v.MemoryBudget(), n.Tables)
 	n.pacer.yielder = newNetYielder()
 	return nil
 }

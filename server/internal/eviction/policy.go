@@ -48,7 +48,7 @@ func (ev *Evictor) SetPolicy(v *config.Values) {
 	if p.TinyLimit, p.Tiny = governor.TinyDataLimit(v.MaxMemory.Bytes); p.Tiny {
 		p.AllInMemory = true
 	}
-	p.Budget, p.Cache = governor.Budgets(v.MaxMemory.Bytes, ev.Config.Memory())
+	p.Budget, p.Cache = governor.Budgets(v.MemoryBudget(), ev.Config.Memory())
 	ev.node.PolicyChanged(ev.policy.Swap(p), p)
 	for _, sh := range ev.Shards.Local() {
 		sh.nothingToEvict.Store(false)

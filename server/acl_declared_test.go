@@ -122,6 +122,29 @@ func TestIgnoredUserDirectivesAreReported(t *testing.T) {
 	}
 }
 
+// A restart cannot change the passwords of a default user that the cluster stores, and must say so.
+func TestIgnoredPasswordIsReported(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	ts.dial().Must("ACL SETUSER default >old", "+OK\r\n")
+	for password, warns := range map[string]bool{"old": false, "new": true} {
+		c, _, err := config.Load(config.Options{Version: Version, Args: []string{"--requirepass", password}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var log strings.Builder
+		restarted := session.NewHost(c, slog.New(slog.NewTextHandler(&log, nil)), ts.host.Table)
+		restarted.Node = ts.host.Node
+		if err := restarted.SeedUsers(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+		restarted.Close()
+		if strings.Contains(log.String(), "ignoring requirepass") != warns {
+			t.Errorf("with requirepass %s the log is %q, want a warning: %t", password, &log, warns)
+		}
+	}
+}
+
 // The manual's rotation works whether requirepass or ACL SETUSER defines the default user.
 func TestPasswordRotation(t *testing.T) {
 	t.Parallel()

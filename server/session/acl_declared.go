@@ -133,3 +133,14 @@ func (h *Host) warnOfIgnoredUsers(configured []*acl.User, hasFiles bool) {
 			"users", strings.Join(names[:min(len(names), maxNamesInWarning)], " "), "count", len(names))
 	}
 }
+
+// warnOfIgnoredPassword warns if the cluster stores a default user whose passwords are not the configured ones, as after a
+// rotation by restarts.
+func (h *Host) warnOfIgnoredPassword(v *config.Values) {
+	stored := h.Accounts.Default()
+	configured, err := h.Rules().Apply(stored, passwordsOf(v).rules())
+	if v.RequirePass != "" && err == nil && configured.String() != stored.String() {
+		h.Log.Warn("ignoring requirepass and requirepass-previous: the cluster stores a default user with other passwords. " +
+			"Change them with CONFIG SET requirepass, ACL SETUSER or the aclfile")
+	}
+}

@@ -136,6 +136,7 @@ func (h *Host) SeedUsers(ctx context.Context) error {
 	if !v.ACLFileWatch {
 		h.warnOfIgnoredUsers(users, hasFiles)
 	}
+	h.warnOfIgnoredPassword(v)
 	return nil
 }
 

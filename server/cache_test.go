@@ -307,3 +307,20 @@ func TestClientUnblockOfCacheWaitThroughFollower(t *testing.T) {
 		}
 	}
 }
+
+// A client that loses its write permission while it waits must not get a lease that it cannot fill.
+func TestWaiterWithoutWritePermissionGetsNoLease(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	builder, next := ts.dial(), ts.dial()
+	builder.Must("ACL SETUSER app on nopass ~* +@all", "+OK\r\n")
+	next.Must("AUTH app any", "+OK\r\n")
+	token := lease(t, builder, "k")
+	next.Send(servertest.Pipeline("CACHE.FETCH k WAIT 3600000"))
+	ts.waitsFor("value", 1)
+	builder.Must("ACL SETUSER app resetkeys %R~*", "+OK\r\n")
+	builder.Must("CACHE.FILL k "+token+" 0", ":1\r\n")
+	if f := readFetched(t, next.Reply()); f.token != 0 {
+		t.Errorf("got %+v, want no token", f)
+	}
+}

@@ -473,3 +473,16 @@ func TestPauseWaitsForAdmittedWrites(t *testing.T) {
 		admin.Must("CLIENT UNPAUSE", "+OK\r\n")
 	}
 }
+
+// A pause does not hold back transactions that only read, so waiting for them could take forever.
+func TestPauseDoesNotWaitForReadOnlyTransactions(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "io-threads 1")
+	sh := ts.host.Node.Sole()
+	sh.Watches.Holding.Add(1) // no batch is proposed
+	defer sh.Watches.Holding.Add(-1)
+	admin := ts.dial()
+	ts.dial().Send(servertest.Pipeline("MULTI\nKEYS *\nEXEC"))
+	servertest.Eventually(t, "the transaction is admitted", func() bool { return strings.Contains(admin.Do("INFO", "commandstats"), "cmdstat_exec:") })
+	admin.Must("CLIENT PAUSE 600000 WRITE", "+OK\r\n")
+}

@@ -206,7 +206,7 @@ func (b *batch) addWrite(p *permit, w *write) {
 	assert(p.shard == b.owner, "a write has no permit")
 	b.loop.host.trace("log")
 	p.shard = nil
-	b.permits++
+	b.permits += p.writes
 	b.reservedGrowth += p.growth
 	b.hasFills = b.hasFills || w.fills
 	b.hasScripts = b.hasScripts || w.row.Flags&command.RunsScript != 0 || w.exec != nil

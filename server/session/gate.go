@@ -54,6 +54,9 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 		s.deliverPublished()
 		why = s.deniedWhileSubscribed(e)
 	}
+	if e.Row.Builds && r.sent == nil && s.origin == nil { // the user may have lost the permission for a lease during a wait
+		s.rewrite(r)
+	}
 	if why == "" && r.entry.pairsEntry != nil { // start could not rewrite it
 		_, why = s.expandFieldset(args)
 	}
@@ -224,6 +227,7 @@ type write struct {
 type permit struct {
 	shard  *loopShard // nil once the permit is used or released
 	growth int64      // bytes that the write may add to memory beyond its arguments
+	writes int        // its count in Loop.permits: 1, or 0 for a transaction that only reads, which no pause holds back
 }
 
 // admitWrite passes a request's write through the gate.
@@ -258,16 +262,20 @@ func (ls *loopShard) issuePermit(w *write) permit {
 		ls.seal()
 		return permit{}
 	}
+	p := permit{shard: ls, growth: growth}
+	if w.exec == nil || w.exec.hasWrites() {
+		p.writes = 1
+	}
 	ls.reservedGrowth += growth
-	ls.loop.permits++
-	return permit{ls, growth}
+	ls.loop.permits += p.writes
+	return p
 }
 
 // release returns a permit whose write will not be proposed. It does nothing if the permit has been used.
 func (p *permit) release() {
 	if ls := p.shard; ls != nil {
 		ls.reservedGrowth -= p.growth
-		ls.loop.permits--
+		ls.loop.permits -= p.writes
 		p.shard = nil
 	}
 }

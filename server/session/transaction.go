@@ -323,6 +323,16 @@ func (s *session) execInBatch(r *request, ls *loopShard) (st step) {
 	return inFlight
 }
 
+// hasWrites reports whether the transaction has a command that may change data.
+func (x *execution) hasWrites() bool {
+	for i := range x.steps {
+		if q := &x.steps[i]; q.isData && q.entry.Row.Flags&command.Write != 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // asWrite returns the transaction as the write of the call c.
 func (x *execution) asWrite(c *call) write {
 	return write{call: c, row: command.Exec(), args: x.args, fills: x.hasFills}

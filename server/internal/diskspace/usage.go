@@ -52,6 +52,7 @@ func (mgr *Manager) checkDiskUsage(nothingToFree bool) *governor.Decision {
 		ExcessLog:          mgr.excessLog.Load(),
 		NothingToFree:      nothingToFree,
 		FailedCompactions:  mgr.Reserve.FailedCompactions(),
+		OnlyFollows:        true,
 		CheckpointLogBytes: v.CheckpointLogBytes,
 	}
 	disk.HasEvictingPolicy, disk.Evicts = mgr.node.EvictionPolicy(v)
@@ -63,6 +64,7 @@ func (mgr *Manager) checkDiskUsage(nothingToFree bool) *governor.Decision {
 		disk.Data, disk.UnevictableData = disk.Data+total, disk.UnevictableData+kept
 		if evicts {
 			disk.EvictingShards++
+			disk.OnlyFollows = disk.OnlyFollows && !sh.Group.CanRead()
 		} else {
 			disk.OtherShards++
 		}

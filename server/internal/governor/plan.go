@@ -35,6 +35,7 @@ type Disk struct {
 	NothingToFree bool  // Reclaimer.Finish has just reported this
 
 	FailedCompactions int64 // for lack of space, since the start
+	OnlyFollows       bool  // the node leads no shard that evicts
 
 	CheckpointLogBytes int64 // the directive
 	HasEvictingPolicy  bool  // the policy of the node or of a database is not noeviction

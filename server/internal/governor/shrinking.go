@@ -61,11 +61,12 @@ type squeeze struct {
 }
 
 // planSqueeze lowers the goal of eviction while the compactions of a cache keep failing for lack of space, each time after
-// eviction has reached the last goal. A lack of progress is no reason, because a slow compaction makes none either.
+// eviction has reached the last goal. A lack of progress is no reason, because a slow compaction makes none either. A
+// follower evicts nothing, so its goal would keep falling until it became the leader.
 func (d *Decision) planSqueeze(o *Disk) {
 	s := &d.squeeze
 	failed := o.FailedCompactions > s.failures
-	if o.Space.MaxDisk > 0 || d.Bound == 0 || !o.Evicts || o.Now-s.lastAt > maxFailureGap {
+	if o.Space.MaxDisk > 0 || d.Bound == 0 || !o.Evicts || o.OnlyFollows || o.Now-s.lastAt > maxFailureGap {
 		*s = squeeze{}
 	}
 	if s.failures, s.free = o.FailedCompactions, o.Space.Free; !failed {

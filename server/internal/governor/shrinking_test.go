@@ -44,13 +44,13 @@ func TestOnlyFailingCompactionsEvictBeyondTheBound(t *testing.T) {
 	var d Decision
 	var now time.Duration
 	var failures, evictionRate int64
-	data := int64(1000 * mb)
+	data, follows := int64(1000*mb), false
 	run := func(length time.Duration, stored, free, failuresPerSecond, maxdisk int64) {
 		for range length / time.Second {
 			now, failures = now+time.Second, failures+failuresPerSecond
 			o := observeCache(now, stored, free, failures)
 			data -= evictionRate
-			o.Disk.Space.MaxDisk, o.Disk.Data = maxdisk, data
+			o.Disk.Space.MaxDisk, o.Disk.Data, o.Disk.OnlyFollows = maxdisk, data, follows
 			d = Plan(d, o)
 		}
 	}
@@ -74,6 +74,11 @@ func TestOnlyFailingCompactionsEvictBeyondTheBound(t *testing.T) {
 	want("after many failures", 10*mb)
 	run(time.Second, 8*mb, 72*mb, 0, 0)
 	want("after a compaction has succeeded", 40*mb)
+	follows = true
+	run(time.Hour, 70*mb, 10*mb, 1, 0)
+	follows = false
+	run(time.Second, 70*mb, 10*mb, 1, 0)
+	want("after a follower has become the leader", 40*mb)
 	run(time.Hour, 70*mb, 10*mb, 1, 50*mb)
 	want("with maxdisk", 50*mb)
 }

@@ -32,14 +32,18 @@ func (f *FeedStatus) Surplus() int64 {
 	return max(f.Bytes()-f.Quota, 0)
 }
 
-// NeedsTrimming reports whether TrimFeeds would remove records because of their age, or of a size limit that is exceeded,
-// or would count a stream whose size is an estimate.
+// NeedsTrimming reports whether TrimFeeds would remove records because of their age, or of a size limit that is exceeded.
 func (f *FeedStatus) NeedsTrimming() bool {
 	total, whole := f.Bytes(), lowestLimit(f.DatabaseQuota.Whole, f.NodeQuota.Whole)
 	return slices.ContainsFunc(f.Streams, func(s FeedStreamStatus) bool {
-		return s.Outdated > 0 || s.Estimated || s.Acknowledged && f.Surplus() > 0 ||
+		return s.Outdated > 0 || s.Acknowledged && f.Surplus() > 0 ||
 			s.Trimmable && (f.MaxBytes > 0 && s.Bytes > f.MaxBytes || whole > 0 && total > whole)
 	})
+}
+
+// HasEstimate reports whether the size of a stream is an estimate. From CountedFeedsLevel, TrimFeeds replaces it.
+func (f *FeedStatus) HasEstimate() bool {
+	return slices.ContainsFunc(f.Streams, func(s FeedStreamStatus) bool { return s.Estimated })
 }
 
 // FeedStreamStatus describes one stream of a feed.

@@ -53,15 +53,15 @@ func (t *feedTracker) openStream(db int, key string) *collection.Stream {
 	t.commitTails()
 	t.streamKey = append(t.streamKey[:0], key...)
 	s := t.writer.Stream(db, t.streamKey)
-	if t.tx.level >= countedFeedsLevel {
+	if t.tx.level >= CountedFeedsLevel {
 		s.CountSize()
 	}
 	return s
 }
 
-// countedFeedsLevel is the feature level from which no record is trimmed on an estimate of its stream's size. Only
+// CountedFeedsLevel is the feature level from which no record is trimmed on an estimate of its stream's size. Only
 // entries below exactSizesLevel leave an estimate, so a stream is counted once. That reads the head of each node.
-const countedFeedsLevel = 7
+const CountedFeedsLevel = 7
 
 // tailOf returns the open tail of the i-th feed.
 func (t *feedTracker) tailOf(i int) *feedTail {

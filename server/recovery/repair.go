@@ -158,14 +158,14 @@ func (r *repairJob) repairLog(c *config.Config, log *slog.Logger) error {
 // repairGroup verifies a group's store, and replaces it if it is damaged.
 func (r *repairJob) repairGroup(ctx context.Context, group uint32) error {
 	var cause error // why the store is useless
-	var dropped bool
+	var dropped, hasFeeds bool
 	err := r.node.WithScratchEngine("store", group, restoreFrontBytes, func(repaired *engine.Engine) (replace bool, err error) {
 		opened := false
 		err = r.node.WithDamagedEngine(group, func(error) {}, func(damaged *engine.Engine) (err error) {
 			if cause = r.checkContinues(damaged, group); cause != nil {
 				return nil
 			}
-			opened = true
+			opened, hasFeeds = true, hasOwnFeeds(damaged)
 			if err := r.restoreStable(group, damaged); err != nil {
 				return err
 			}
@@ -197,8 +197,12 @@ func (r *repairJob) repairGroup(ctx context.Context, group uint32) error {
 		}
 		return true, r.restoreStable(group, repaired)
 	})
-	if err == nil && !dropped && r.lostLog && group != cluster.MetaGroup {
-		_, err = r.node.TakeOver(ctx, group, 1) // appends the reset records
+	// The log may have created a feed. A replica without a recorded membership may be empty, or have other members.
+	hasFeeds = hasFeeds || group != cluster.MetaGroup && raftfsm.StoredMembership(r.node.Stable(group)) == raftfsm.Alone
+	if err == nil && !dropped && r.lostLog && hasFeeds {
+		if _, err = r.node.TakeOver(ctx, group, 1); errors.Is(err, raftfsm.ErrNothingHeld) { // appends the reset records
+			err = nil
+		}
 	}
 	if err != nil || !dropped {
 		return err

@@ -56,6 +56,9 @@ func (s *Service) pollFeeds(sh *node.Shard) []keyspace.FeedStatus {
 	if err != nil {
 		s.host.Log.Warn("cannot read the status of feeds", "shard", sh.ID, "error", err)
 	}
+	if sh.Node.Internal().Supports(keyspace.CountedFeedsLevel) && slices.ContainsFunc(list, func(f keyspace.FeedStatus) bool { return f.HasEstimate() }) {
+		s.proposeForFeeds(sh, command.TrimFeeds)
+	}
 	limitFeeds(list, sh.Internal().FeedQuotas(list), func(name string, args ...string) int64 { return s.proposeForFeeds(sh, name, args...) })
 	return list
 }

@@ -69,6 +69,7 @@ func TestOutdatedMetadataOpensExistingShard(t *testing.T) {
 	}
 	m.Stop()
 	m.Following.Wait() // the background loop would open the shard too
+	m.Founding.Clear() // and may not have cleared the record of the first bootstrap yet
 	old := oldDocument(t, m, func(d *cluster.Document) { d.Shards[0].Born = false })
 	if err := ts.host.Node.CloseShard(t.Context(), ts.host.Node.Shard(1)); err != nil {
 		t.Fatal(err)

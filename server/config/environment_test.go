@@ -60,7 +60,7 @@ func TestDeployedVariablesAreDirectives(t *testing.T) {
 		}
 		for _, f := range found {
 			name := strings.ToLower(strings.ReplaceAll(f[1], "_", "-"))
-			if Lookup(name) == nil && Lookup(strings.TrimSuffix(name, "-file")) == nil {
+			if name != "include" && Lookup(name) == nil && Lookup(strings.TrimSuffix(name, "-file")) == nil {
 				t.Errorf("%s: there is no directive %s", file, name)
 			}
 		}

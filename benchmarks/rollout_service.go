@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -22,7 +23,8 @@ const probePeriod = 250 * time.Millisecond
 type service struct {
 	nodes       []*server
 	healthPorts []int
-	file        string // lists the ready ports, for clients in other processes
+	probing     sync.Mutex // keeps an older probe from overwriting the result of a newer one
+	file        string     // lists the ready ports, for clients in other processes
 	ready       atomic.Pointer[[]int]
 	dials       atomic.Int64
 	refused     atomic.Int64
@@ -30,6 +32,8 @@ type service struct {
 
 // probe updates the list of ready nodes.
 func (s *service) probe() {
+	s.probing.Lock()
+	defer s.probing.Unlock()
 	client := http.Client{Timeout: time.Second}
 	var ports []int
 	for i, n := range s.nodes {

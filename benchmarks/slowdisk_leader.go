@@ -111,7 +111,7 @@ func (b *bench) recoverFrom(f diskFault, device *loopDevice) (took time.Duration
 }
 
 // awaitFastWrites calls inject, and appends to random keys through the followers. It returns the time until the end of the
-// last slow or failed write, or recoveryTimeout.
+// last slow or failed write, or recoveryTimeout. It fails if the fault has slowed no write by then.
 func (c *cluster) awaitFastWrites(inject func() error) (time.Duration, error) {
 	var writers sync.WaitGroup
 	defer writers.Wait()
@@ -139,15 +139,19 @@ func (c *cluster) awaitFastWrites(inject func() error) (time.Duration, error) {
 			}
 		})
 	}
+	var slow, fast int64 // since start: the last slow write of any writer, and the last fast write of the writer that is furthest behind
 	for time.Since(start) < recoveryTimeout && c.b.ctx.Err() == nil {
 		time.Sleep(fastWrite)
-		slow, fast := int64(0), int64(recoveryTimeout)
+		slow, fast = 0, int64(recoveryTimeout)
 		for i := range followers {
 			slow, fast = max(slow, lastSlow[i].Load()), min(fast, lastFast[i].Load())
 		}
 		if slow > 0 && time.Duration(fast-slow) >= recoveryQuiet {
 			return time.Duration(slow), nil
 		}
+	}
+	if slow == 0 && time.Duration(fast) > recoveryTimeout-recoveryQuiet {
+		return 0, errors.New("no write was slow, so the limit on the device had no effect")
 	}
 	return recoveryTimeout, c.b.ctx.Err()
 }

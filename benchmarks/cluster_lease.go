@@ -8,9 +8,17 @@ import (
 // minLeaseReadRatio is the lowest acceptable throughput of lease reads, relative to reads on a single node.
 const minLeaseReadRatio = 0.9
 
-// leaseReads compares one client's GET on the leader of three voters with lease reads to that on a single node.
+// leaseReads measures the cost of linearizable reads in a cluster, with and without leases.
 func (b *bench) leaseReads() error {
-	c, err := b.startCluster(voters, voters, "--lease-reads", "yes")
+	if err := b.compareClusterReads("no", 0); err != nil {
+		return err
+	}
+	return b.compareClusterReads("yes", minLeaseReadRatio)
+}
+
+// compareClusterReads compares one client's GET on the leader of three voters with that on a single node.
+func (b *bench) compareClusterReads(leaseReads string, minRatio float64) error {
+	c, err := b.startCluster(voters, voters, "--lease-reads", leaseReads)
 	if err != nil {
 		return err
 	}
@@ -48,8 +56,9 @@ func (b *bench) leaseReads() error {
 			samples[i] = append(samples[i], one)
 		}
 	}
-	leased, alone := medianOf(samples[0], sample.perSecond), medianOf(samples[1], sample.perSecond)
-	b.report.value("three voters with lease reads: GET, one client", "/s", leased, 0, 0)
-	b.report.atLeast("three voters with lease reads: GET, one client, over a single node's", "", leased/alone, minLeaseReadRatio)
+	replicated, alone := medianOf(samples[0], sample.perSecond), medianOf(samples[1], sample.perSecond)
+	work := "three voters with lease-reads " + leaseReads + ": GET, one client"
+	b.report.value(work, "/s", replicated, 0, 0)
+	b.report.atLeast(work+", over a single node's", "", replicated/alone, minRatio)
 	return nil
 }

@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// voters is the number of nodes in a benchmark cluster.
+const voters = 3
+
 // replicatedLoad is a run of unpipelined SETs by redis-benchmark.
 type replicatedLoad struct {
 	name     string

@@ -32,3 +32,8 @@ func timeProcess(cmd *exec.Cmd, stdin string) (time.Duration, error) {
 	}
 	return time.Since(begin), nil
 }
+
+// runLarder runs a larder subcommand and returns its duration.
+func (b *bench) runLarder(args ...string) (time.Duration, error) {
+	return timeProcess(exec.CommandContext(b.ctx, b.larder, args...), os.DevNull)
+}

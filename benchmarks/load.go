@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -114,85 +113,6 @@ func appendArguments(out []byte, args ...[]byte) []byte {
 		out = append(append(append(out, "\r\n"...), a...), "\r\n"...)
 	}
 	return out
-}
-
-// runMix alternates GET and SET on all connections at a total rate, and returns the sorted latencies. They count from each request's
-// scheduled time, which avoids coordinated omission. A rate of 0 sends as fast as the server replies.
-func (b *bench) runMix(s *server, rate float64, length time.Duration) ([]time.Duration, error) {
-	var group sync.WaitGroup
-	parts := make([][]time.Duration, clients)
-	errs := make(chan error, clients)
-	begin := time.Now()
-	for i := range clients {
-		group.Go(func() {
-			m := mixer{server: s, keys: b.sizes.keys, begin: begin, length: length, rng: rand.New(rand.NewPCG(uint64(i), 3))}
-			if rate > 0 {
-				m.period = time.Duration(float64(clients) / rate * float64(time.Second))
-				m.begin = begin.Add(m.period * time.Duration(i) / clients)
-			}
-			var err error
-			if parts[i], err = m.run(b.ctx); err != nil {
-				errs <- err
-			}
-		})
-	}
-	group.Wait()
-	select {
-	case err := <-errs:
-		return nil, err
-	default:
-	}
-	all := slices.Concat(parts...)
-	slices.Sort(all)
-	return all, nil
-}
-
-// mixer is one connection of runMix.
-type mixer struct {
-	server *server
-	keys   int
-	begin  time.Time
-	length time.Duration
-	period time.Duration // 0: as fast as the server replies
-	rng    *rand.Rand
-}
-
-func (m *mixer) run(ctx context.Context) ([]time.Duration, error) {
-	conn, err := net.Dial("tcp", m.server.addr())
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	in := bufio.NewReader(conn)
-	value := make([]byte, valueBytes)
-	var out, reply []byte
-	var latencies []time.Duration
-	for due, n := m.begin, 0; due.Sub(m.begin) < m.length; n++ {
-		time.Sleep(time.Until(due))
-		key := keyOf(m.rng.IntN(m.keys))
-		if n%2 == 0 {
-			out = appendCommand(out[:0], []byte("GET"), key)
-		} else {
-			randomize(m.rng, value)
-			out = appendCommand(out[:0], []byte("SET"), key, value)
-		}
-		if _, err := conn.Write(out); err != nil {
-			return nil, err
-		}
-		if reply, err = readReply(in, reply[:0]); err != nil {
-			return nil, err
-		}
-		if reply[0] == '-' {
-			return nil, fmt.Errorf("unexpected reply %.80q", reply)
-		}
-		now := time.Now()
-		latencies = append(latencies, now.Sub(due))
-		if due = due.Add(m.period); m.period == 0 {
-			due = now
-		}
-	}
-	return latencies, nil
 }
 
 // percentile returns a percentile of sorted latencies, in milliseconds.

@@ -5,7 +5,7 @@
 //
 // The part "peers" compares in-memory throughput with Redis 8.8 and Valkey 9.1 (peers.go), and "disk" compares with Kvrocks (disk.go).
 // Both generate their own load (workload.go). The other parts compare with the installed redis-server, mostly through
-// redis-benchmark. Those from "replication" to "scrub" run several Larder processes (cluster.go).
+// redis-benchmark. Those from "writes" to "scrub" run several Larder processes (cluster.go).
 // The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
 // The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go).
 // The part "bulk" measures backups and new replicas (bulk.go), and "scale" one large node (scale.go).
@@ -93,8 +93,6 @@ var measurements = []measurement{
 	{"peers", (*bench).peers},
 	{"cores", (*bench).cores},
 	{"memory", (*bench).memoryAndRestart},
-	{"tenfold", (*bench).tenfold},
-	{"smoothness", (*bench).smoothness},
 	{"collections", (*bench).collections},
 	{"members", (*bench).members},
 	{"types", (*bench).types},
@@ -102,16 +100,13 @@ var measurements = []measurement{
 	{"warmup", (*bench).warmup},
 	{"users", (*bench).users},
 	{"messages", (*bench).messages},
-	{"backup", (*bench).backup},
 	{"standby", (*bench).standby},
-	{"replication", (*bench).replication},
 	{"writes", (*bench).replicatedWrites},
 	{"lease", (*bench).leaseReads},
 	{"distance", (*bench).distance},
 	{"failover", (*bench).failover},
 	{"rollout", (*bench).rollout},
 	{"transfer", (*bench).readsAfterTransfer},
-	{"catchup", (*bench).catchup},
 	{"migration", (*bench).migration},
 	{"scrub", (*bench).scrub},
 	{"invalidation", (*bench).invalidation},
@@ -122,6 +117,9 @@ var measurements = []measurement{
 	{"slowdisk", (*bench).slowDisk},
 	{"steady", (*bench).steady},
 }
+
+// replacements maps the name of each removed benchmark to the benchmark that answers its question.
+var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady", "backup": "bulk", "replication": "writes", "catchup": "bulk"}
 
 // longMeasurements take long or need special setup, and run only if -only names them.
 var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "disk", "scale", "slowdisk", "steady"}
@@ -140,7 +138,7 @@ func run() error {
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for bulk, disk, scale, slowdisk and steady, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 12 for peers, 3 for bulk, disk, scale, slowdisk and steady, or 1 with -quick")
 	quick := flag.Bool("quick", false, "run one round with small sizes, as a smoke test")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file to write the results to, as JSON")
@@ -173,7 +171,7 @@ func run() error {
 	if err := search.complete(*quick); err != nil {
 		return err
 	}
-	if err := peers.complete(*quick); err != nil {
+	if err := peers.complete(*quick, *rounds); err != nil {
 		return err
 	}
 	if err := cores.complete(*quick); err != nil {
@@ -241,6 +239,9 @@ func choose(only string) ([]measurement, error) {
 		if name == "throughput" { // the former name
 			name = "peers"
 		}
+		if replacement, removed := replacements[name]; removed {
+			return nil, fmt.Errorf("the part %q was removed; use %q instead", name, replacement)
+		}
 		before := len(chosen)
 		for _, m := range measurements {
 			if m.name == name {
@@ -294,7 +295,7 @@ func (b *bench) describeMachine() error {
 		return err
 	}
 	words := strings.Fields(string(version))
-	b.report.Machine = fmt.Sprintf("%d cores, fdatasync of 4 KiB %v, %s, redis-server %s, %d rounds",
+	b.report.Machine = fmt.Sprintf("%d cores, fdatasync of 4 KiB %v, %s, redis-server %s, %d rounds unless stated",
 		runtime.NumCPU(), sync.Round(10*time.Microsecond), runtime.GOOS+"/"+runtime.GOARCH,
 		strings.TrimPrefix(words[min(2, len(words)-1)], "v="), b.rounds)
 	return nil

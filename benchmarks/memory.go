@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// maxStartSeconds is the target for the time from a start to the first reply.
+const maxStartSeconds = 1
+
 // keyBytes is the length of shortKeyOf's keys.
 const keyBytes = 11
 

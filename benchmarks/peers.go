@@ -17,7 +17,7 @@ import (
 
 // The peers benchmark compares one Larder node with Redis and Valkey on data that fits in memory. All servers write a log, with the
 // same sync policy. They are loaded once and stay up. Each round runs every workload on one server after the other, in random order.
-// The machine's speed drifts within seconds, so many short rounds (-rounds 12) give a steadier ratio than a few long ones.
+// The machine's speed drifts within seconds, so many short rounds give a steadier ratio than a few long ones.
 
 // Values of -peers-cores.
 const (
@@ -43,6 +43,7 @@ type peerOptions struct {
 	match    string
 	keys     int
 	duration time.Duration
+	rounds   int
 }
 
 func (o *peerOptions) register() {
@@ -52,15 +53,16 @@ func (o *peerOptions) register() {
 	flag.StringVar(&o.cores, "peers-cores", coresShared, "peers: shared, pinned (the server on one core, the load on another), or shared,pinned")
 	flag.StringVar(&o.match, "peers-match", "", "peers: run only the workloads whose name contains this text, or one of several that are separated by |")
 	flag.IntVar(&o.keys, "peers-keys", 0, "peers: number of keys, and of fields in the large hash; default 300000, or 20000 with -quick")
-	flag.DurationVar(&o.duration, "peers-duration", 0, "peers: length of each workload; default 1s, or 100ms with -quick")
+	flag.DurationVar(&o.duration, "peers-duration", 0, "peers: length of each workload; default 500ms, or 100ms with -quick")
 }
 
 // complete fills in the defaults and validates the options.
-func (o *peerOptions) complete(quick bool) error {
+func (o *peerOptions) complete(quick bool, rounds int) error {
+	o.rounds = max(rounds, 0)
 	if quick {
-		o.keys, o.duration = cmp.Or(o.keys, 20_000), cmp.Or(o.duration, 100*time.Millisecond)
+		o.keys, o.duration, o.rounds = cmp.Or(o.keys, 20_000), cmp.Or(o.duration, 100*time.Millisecond), cmp.Or(o.rounds, 1)
 	}
-	o.keys, o.duration = cmp.Or(o.keys, 300_000), cmp.Or(o.duration, time.Second)
+	o.keys, o.duration, o.rounds = cmp.Or(o.keys, 300_000), cmp.Or(o.duration, 500*time.Millisecond), cmp.Or(o.rounds, 12)
 	if o.keys < 10 || o.duration < 10*time.Millisecond {
 		return errors.New("-peers-keys must be at least 10, and -peers-duration at least 10ms")
 	}
@@ -218,7 +220,7 @@ func (b *bench) comparePeers(contenders []contender, mode string) (err error) {
 		placement = "The server runs on one core, and the load generator on another"
 	}
 	report := &peerReport{Cores: mode, Setup: fmt.Sprintf("%s. Unless stated: %d connections, %s keys or fields, values of %d bytes, appendfsync everysec. "+
-		"%v per workload. Median (range) of %d rounds.", placement, clients, number(float64(o.keys)), valueBytes, o.duration, b.rounds)}
+		"%v per workload. Median (range) of %d rounds.", placement, clients, number(float64(o.keys)), valueBytes, o.duration, o.rounds)}
 	for _, c := range contenders {
 		report.Servers = append(report.Servers, c.name)
 	}
@@ -242,7 +244,7 @@ func (b *bench) comparePeers(contenders []contender, mode string) (err error) {
 			servers[w.syncPolicy] = append(servers[w.syncPolicy], s)
 		}
 	}
-	for range b.rounds {
+	for range o.rounds {
 		for _, w := range workloads {
 			for _, i := range rand.Perm(len(contenders)) {
 				s := servers[w.syncPolicy][i]

@@ -43,18 +43,46 @@ func (r *peerReport) addSample(name, server string, s peerSample) {
 	fmt.Fprintf(os.Stderr, "%s, %s: %s/s, p99 %s ms, %s µs CPU\n", server, name, number(s.Rate), number(s.P99Millis), number(s.CPUMicros))
 }
 
-// ratio returns Larder's median throughput over that of the faster peer. ok is false if a server has no sample, as after an interrupt.
-func (r *peerReport) ratio(w *peerResult) (ratio float64, ok bool) {
-	var medians []float64
-	for _, server := range r.Servers {
-		if len(w.Samples[server]) == 0 {
-			return 0, false
+// ratios returns Larder's rate over that of a server in each round that both have finished. Comparing within a round cancels slow
+// drifts of the machine.
+func (r *peerReport) ratios(w *peerResult, server string) []float64 {
+	ours, theirs := w.Samples[r.Servers[0]], w.Samples[server]
+	ratios := make([]float64, min(len(ours), len(theirs)))
+	for i := range ratios {
+		ratios[i] = ours[i].Rate / theirs[i].Rate
+	}
+	return ratios
+}
+
+// ratiosToFasterPeer returns the ratios to the peer against which Larder's median ratio is lowest. It returns nil if a server has no
+// sample, as after an interrupt.
+func (r *peerReport) ratiosToFasterPeer(w *peerResult) (lowest []float64) {
+	for _, server := range r.Servers[1:] {
+		ratios := r.ratios(w, server)
+		if len(ratios) == 0 {
+			return nil
 		}
-		if server != baselineName {
-			medians = append(medians, median(column(w.Samples[server], peerSample.rate)))
+		if server != baselineName && (lowest == nil || quantile(ratios, 0.5) < quantile(lowest, 0.5)) {
+			lowest = ratios
 		}
 	}
-	return medians[0] / slices.Max(medians[1:]), true
+	return lowest
+}
+
+// quantile returns the q-quantile of values, interpolated between the two nearest.
+func quantile(values []float64, q float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	index, fraction := math.Modf(q * float64(len(sorted)-1))
+	below, above := sorted[int(index)], sorted[min(int(index)+1, len(sorted)-1)]
+	return below + fraction*(above-below)
+}
+
+// medianAndQuartiles formats the ratios of the rounds.
+func medianAndQuartiles(ratios []float64) string {
+	if len(ratios) < 2 {
+		return medianAndRange(ratios)
+	}
+	return fmt.Sprintf("%.2f (%.2f–%.2f)", quantile(ratios, 0.5), quantile(ratios, 0.25), quantile(ratios, 0.75))
 }
 
 // cells formats one field of a workload's samples, with a table cell for each server.
@@ -75,16 +103,17 @@ func (r *peerReport) print(out io.Writer) {
 }
 
 func (r *peerReport) printThroughput(out io.Writer) {
-	printHeader(out, slices.Concat([]string{"commands per second"}, r.Servers, []string{"ratio to the faster peer"}))
+	printHeader(out, slices.Concat([]string{"commands per second"}, r.Servers, []string{"ratio to the faster peer, by round: median (quartiles)"}))
 	var ratios []float64
 	var names []string
 	logSum := 0.0
 	for _, w := range r.Workloads {
-		ratio, ok := r.ratio(w)
-		if !ok {
+		byRound := r.ratiosToFasterPeer(w)
+		if byRound == nil {
 			continue
 		}
-		fmt.Fprintf(out, "| %s | %s | %.2f |\n", w.Name, r.cells(w, peerSample.rate), ratio)
+		fmt.Fprintf(out, "| %s | %s | %s |\n", w.Name, r.cells(w, peerSample.rate), medianAndQuartiles(byRound))
+		ratio := quantile(byRound, 0.5)
 		ratios, names = append(ratios, ratio), append(names, w.Name)
 		logSum += math.Log(ratio)
 	}
@@ -96,17 +125,13 @@ func (r *peerReport) printThroughput(out io.Writer) {
 	fmt.Fprintf(out, "| **worst**: %s |%s **%.2f** |\n", names[slices.Index(ratios, worst)], emptyCells, worst)
 }
 
-// printRatiosByRound compares Larder's rate with that of each other server in the same round, which cancels slow drifts of the machine.
+// printRatiosByRound compares Larder's rate with that of each other server in the same round.
 func (r *peerReport) printRatiosByRound(out io.Writer) {
-	printHeader(out, append([]string{"Larder's rate by round, over that of"}, r.Servers[1:]...))
+	printHeader(out, append([]string{"Larder's rate by round, median (quartiles), over that of"}, r.Servers[1:]...))
 	for _, w := range r.Workloads {
-		cells, ours := []string{w.Name}, w.Samples[r.Servers[0]]
+		cells := []string{w.Name}
 		for _, server := range r.Servers[1:] {
-			var ratios []float64
-			for i, theirs := range w.Samples[server][:min(len(ours), len(w.Samples[server]))] {
-				ratios = append(ratios, ours[i].Rate/theirs.Rate)
-			}
-			cells = append(cells, medianAndRange(ratios))
+			cells = append(cells, medianAndQuartiles(r.ratios(w, server)))
 		}
 		fmt.Fprintf(out, "| %s |\n", strings.Join(cells, " | "))
 	}

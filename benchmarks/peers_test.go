@@ -21,14 +21,38 @@ func TestPeerReportComparesWithFasterPeer(t *testing.T) {
 	var out strings.Builder
 	r.print(&out)
 	for _, want := range []string{
-		"| GET | 400 (100–900) | 50 (50–50) | 40 (40–40) | 8.00 |",
+		"| GET | 400 (100–900) | 50 (50–50) | 40 (40–40) | 8.00 (5.00–13.00) |",
 		"| **geometric mean** | | | | **2.00** |",
 		"| **worst**: SET | | | | **0.50** |",
-		"| GET | 8.00 (2.00–18.00) | 10.00 (2.50–22) |",
+		"| GET | 8.00 (5.00–13.00) | 10.00 (6.25–16.25) |",
 		"| GET | 4.00 (1.00–9.00) |",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the report lacks %q:\n%s", want, out.String())
+		}
+	}
+}
+
+func TestMedianOfEvenNumberOfRatiosFavorsNeitherServer(t *testing.T) {
+	if got, want := medianAndQuartiles([]float64{1.4, 0.6, 0.8, 1.2}), "1.00 (0.75–1.25)"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestPeersDefaultToTwelveShortRounds(t *testing.T) {
+	o := peerOptions{cores: coresShared}
+	if err := o.complete(false, 0); err != nil || o.rounds != 12 || o.duration >= time.Second {
+		t.Errorf("got %d rounds of %v and error %v, want 12 of under a second", o.rounds, o.duration, err)
+	}
+}
+
+func TestRemovedBenchmarksNameTheirReplacements(t *testing.T) {
+	for name, replacement := range replacements {
+		if _, err := choose(name); err == nil || !strings.Contains(err.Error(), replacement) {
+			t.Errorf("-only %s: got %v, want an error that names %s", name, err, replacement)
+		}
+		if _, err := choose(replacement); err != nil {
+			t.Errorf("the replacement of %s: %v", name, err)
 		}
 	}
 }
@@ -45,7 +69,7 @@ func TestPeerOptionsRejectBadValues(t *testing.T) {
 	for _, o := range []peerOptions{
 		{cores: "shared,both"}, {cores: coresShared, keys: -1}, {cores: coresShared, duration: -time.Second}, {cores: coresShared, match: "FLUSHALL"},
 	} {
-		if err := o.complete(false); err == nil {
+		if err := o.complete(false, 0); err == nil {
 			t.Errorf("%+v was accepted", o)
 		}
 	}

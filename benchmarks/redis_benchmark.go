@@ -16,14 +16,6 @@ const clients = 50
 // valueBytes is the value size, except in benchmarks with more data than memory.
 const valueBytes = 64
 
-// load is a run of redis-benchmark.
-type load struct {
-	test     string // redis-benchmark's test: set or get
-	pipeline int
-	policy   string // the servers' appendfsync policy
-	minRatio float64
-}
-
 // sample is the result of one run of redis-benchmark.
 type sample struct {
 	rate     float64 // per second
@@ -38,11 +30,6 @@ func (s sample) p99Millis() float64 { return s.p99 }
 type pair struct{ larder, redis *server }
 
 func medianOf(samples []sample, of func(sample) float64) float64 { return median(column(samples, of)) }
-
-func (b *bench) runRedisBenchmark(s *server, l load, requests, keys int) (sample, error) {
-	return b.redisBenchmarkWith(s, "-t", l.test, "-P", strconv.Itoa(l.pipeline), "-n", strconv.Itoa(requests), "-r", strconv.Itoa(keys),
-		"-d", strconv.Itoa(valueBytes))
-}
 
 // redisBenchmarkWith runs redis-benchmark with these arguments.
 func (b *bench) redisBenchmarkWith(s *server, args ...string) (sample, error) {

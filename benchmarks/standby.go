@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -56,4 +57,35 @@ func (b *bench) standbyAge(interval int) error {
 	b.report.value(work+": median age", "s", median(ages), 0, 0)
 	b.report.value(work+": maximum age", "s", ages[len(ages)-1], 0, 0)
 	return nil
+}
+
+// mixClient alternates GET and SET on random keys.
+type mixClient struct {
+	caller failoverConn
+	keys   int
+	rng    *rand.Rand
+	out    []byte
+	value  [valueBytes]byte
+}
+
+func (m *mixClient) send(n int) error {
+	key := keyOf(m.rng.IntN(m.keys))
+	if n%2 == 0 {
+		m.out = appendCommand(m.out[:0], []byte("GET"), key)
+	} else {
+		randomize(m.rng, m.value[:])
+		m.out = appendCommand(m.out[:0], []byte("SET"), key, m.value[:])
+	}
+	_, err := m.caller.do(m.out, 1)
+	return err
+}
+
+// startMix starts clients that send GET and SET at the given total rate.
+func (b *bench) startMix(rate float64, keys int, addrs ...string) *pacedLoad {
+	paceds := make([]*pacedClient, clients)
+	for i := range paceds {
+		m := &mixClient{caller: failoverConn{ctx: b.ctx, addrs: addrs}, keys: keys, rng: rand.New(rand.NewPCG(uint64(i), 5))}
+		paceds[i] = &pacedClient{period: time.Duration(clients / rate * float64(time.Second)), send: m.send}
+	}
+	return startPaced(b.ctx, paceds)
 }

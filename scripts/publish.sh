@@ -38,6 +38,10 @@ check() {
   [ "$tag" = "v$version" ] || fail "the tag is $tag, but server/node/version.go has version $version"
   [[ ${REGISTRY:-} =~ ^[a-z0-9.:-]+(/[a-z0-9._-]+)+$ ]] || fail "set REGISTRY to HOST/NAMESPACE, in lower case"
   [ "$(awk '/^## / { print $2; exit }' CHANGELOG.md)" = "$version" ] || fail "the first section of CHANGELOG.md is not for version $version"
+  # A tag cannot be taken back once its image is pushed, and the archives contain these files.
+  if [ -z "${DRY_RUN:-}" ] && grep -qE '^## .*\(unreleased\)|is not released yet' CHANGELOG.md README.md; then
+    fail "CHANGELOG.md or README.md still calls version $version unreleased"
+  fi
   grep -qx "version: $version" deploy/chart/Chart.yaml || fail "deploy/chart/Chart.yaml does not have version $version"
 }
 
@@ -58,7 +62,9 @@ prepare() {
   helm template larder "$work/larder" >"$work/manifests"
   grep -qF "image: \"$image\"" "$work/manifests" || fail "the chart does not use the image $image"
   helm package --destination "$out" "$work/larder"
-  (cd "$out" && sha256sum "larder_${version}"_* "$chart" >SHA256SUMS)
+  # Only the chart is added, so that a file from an earlier build gets no checksum.
+  { awk -v chart="$chart" '$2 != chart' "$out/SHA256SUMS" && (cd "$out" && sha256sum "$chart"); } >"$work/SHA256SUMS"
+  cp "$work/SHA256SUMS" "$out/SHA256SUMS"
 
   {
     # Relative links do not work on a release's page.

@@ -46,6 +46,14 @@ func TestReleasedAPIIsKept(t *testing.T) {
 	}
 }
 
+func TestAPICheckCoversLardertest(t *testing.T) {
+	for dir, want := range map[string]bool{"lardertest": true, "client": true, "server/servertest": false, "server/internal/admin": false} {
+		if got := isPublic(dir); got != want {
+			t.Errorf("isPublic(%q) = %v, want %v", dir, got, want)
+		}
+	}
+}
+
 func TestAPICheckFindsBreaks(t *testing.T) {
 	for _, c := range []struct {
 		name, before, after string
@@ -139,6 +147,9 @@ func (a api) brokenBy(next api) []string {
 
 // isPublic reports whether the package in dir is covered by the compatibility promise.
 func isPublic(dir string) bool {
+	if dir == "lardertest" { // unlike the other packages for tests, it is meant for other modules
+		return true
+	}
 	parts := strings.Split(dir, "/")
 	return !slices.Contains([]string{".", "integration", "benchmarks"}, parts[0]) &&
 		!slices.ContainsFunc(parts, func(p string) bool { return p == "internal" || strings.HasSuffix(p, "test") })

@@ -90,7 +90,8 @@ func (e *testEngine) leftIn(ranges []keyspace.SlotRange) (n int) {
 	}
 }
 
-// TestTwinsMoveSlots is TestTwins while slots are repeatedly exported and imported again (invariant E8).
+// TestTwinsMoveSlots checks that two engines that apply the same random entries keep the same replies and digests while slots are
+// repeatedly exported and imported again (invariant E8).
 func TestTwinsMoveSlots(t *testing.T) {
 	for _, seed := range long.Or([]uint64{0, 1, 2}, []uint64{1}) {
 		w := newTwins(t, seed+100, []int{800, 60, 2000}[seed])

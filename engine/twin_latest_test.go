@@ -54,8 +54,8 @@ func (g *generator) queueOf(x string) []string {
 	return g.queue(x, "group"+g.number(2), "consumer"+g.number(5))
 }
 
-// TestTwinsOfLatestTypes is TestTwinsMoveSlots with only the types and TTLs that Redis 7 lacks. In make test-all it runs a million
-// commands, and fewer under the race detector.
+// TestTwinsOfLatestTypes checks that two engines keep the same replies and digests under random commands on the types and TTLs that Redis 7
+// lacks, while slots are exported and imported again. In make test-all it runs a million commands, and fewer under the race detector.
 func TestTwinsOfLatestTypes(t *testing.T) {
 	seeds := long.Or(10, 4)
 	for seed := range uint64(seeds) {

@@ -32,7 +32,8 @@ func (g *generator) addOrTrim(list, stream, zset string) []string {
 	return []string{"EVAL", addLongElements, "3", list, stream, zset, g.number(5)}
 }
 
-// TestTwinsTrimLongCollections is TestTwins with long collections that are trimmed while they are cold on one of the two engines.
+// TestTwinsTrimLongCollections checks that two engines keep the same replies and digests when long collections are trimmed while one of the
+// engines has them only on disk.
 func TestTwinsTrimLongCollections(t *testing.T) {
 	w := newTwins(t, 4, 60)
 	w.g.long = true

@@ -93,6 +93,8 @@ func TestFaultyWatchedACLFileKeepsTheUsers(t *testing.T) {
 	}
 }
 
+// TestIgnoredUserDirectivesAreReported checks that a cluster member logs the names of the users whose user directives differ from the users
+// that the cluster stores, and logs nothing if all match.
 func TestIgnoredUserDirectivesAreReported(t *testing.T) {
 	t.Parallel()
 	const app, intern = "user app on >one ~* +@all", "user intern on >two"
@@ -122,7 +124,8 @@ func TestIgnoredUserDirectivesAreReported(t *testing.T) {
 	}
 }
 
-// A restart cannot change the passwords of a default user that the cluster stores, and must say so.
+// TestIgnoredPasswordIsReported checks that a node warns that its configured passwords have no effect if the cluster stores the default
+// user.
 func TestIgnoredPasswordIsReported(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
@@ -145,7 +148,8 @@ func TestIgnoredPasswordIsReported(t *testing.T) {
 	}
 }
 
-// The manual's rotation works whether requirepass or ACL SETUSER defines the default user.
+// TestPasswordRotation checks that the manual's steps for changing the password with requirepass-previous work whether requirepass or ACL
+// SETUSER defines the default user.
 func TestPasswordRotation(t *testing.T) {
 	t.Parallel()
 	for _, stored := range []bool{false, true} {

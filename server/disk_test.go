@@ -106,7 +106,8 @@ func TestCacheStaysFull(t *testing.T) {
 	testCacheStaysFull(t, 24<<20, "16mb")
 }
 
-// TestLargeCacheStaysFull is TestCacheStaysFull with a maxdisk of 512 MB.
+// TestLargeCacheStaysFull checks that a cache under continuous writes at a maxdisk of 512 MB rejects no write, and keeps at least half of
+// maxdisk as live data.
 func TestLargeCacheStaysFull(t *testing.T) {
 	long.Test(t, "writes 2 GB")
 	if race.Enabled {
@@ -269,7 +270,8 @@ func TestSaveWaitsForAutomaticCheckpoints(t *testing.T) {
 	}
 }
 
-// TestBlockCacheShare checks that overflow no gives most of the block cache's memory to the front, and that overflow yes gives it back.
+// TestBlockCacheShare checks that setting the directive overflow to no shrinks the block cache in favor of the keys in memory, and that
+// setting it to yes restores the block cache.
 func TestBlockCacheShare(t *testing.T) {
 	t.Parallel()
 	c := start(t, "maxmemory 512mb").dial()

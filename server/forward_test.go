@@ -155,6 +155,8 @@ func TestForwardedRepliesKeepPipelineOrder(t *testing.T) {
 	c.Want("$1\r\nc\r\n")
 }
 
+// TestForwardedCommandsHaveResponseTimes checks that a follower records the response time of a command that it forwards to the leader,
+// unless the command blocks.
 func TestForwardedCommandsHaveResponseTimes(t *testing.T) {
 	t.Parallel()
 	ts, l := startForwarding(t)

@@ -10,7 +10,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// A direct read waits in the network poller, so that no goroutine seems active.
+// TestWatchdogWaitsForTheDisk checks that the watchdog reports no deadlock while a disk read is in flight, although a direct read leaves no
+// goroutine active. A pending log append does not hide a deadlock.
 func TestWatchdogWaitsForTheDisk(t *testing.T) {
 	ts := start(t)
 	ts.stopWatchdog()
@@ -33,6 +34,7 @@ func TestWatchdogWaitsForTheDisk(t *testing.T) {
 	servertest.Eventually(t, "the deadlock is found", func() bool { return findDeadlock() != "" })
 }
 
+// TestMetricsShowAStallThatBlocksInfo checks that the metrics report a stalled disk even while INFO waits for the lock of the keyspace.
 func TestMetricsShowAStallThatBlocksInfo(t *testing.T) {
 	long.Test(t, "waits for a stall in real time")
 	ts := start(t)

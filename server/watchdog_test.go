@@ -139,8 +139,8 @@ func TestWatchdogToleratesContendedLock(t *testing.T) {
 	}
 }
 
-// TestWatchdogStallThreshold checks that the watchdog reports a subject only after enough consecutive checks without progress, and never
-// while it is idle or some goroutine is working.
+// TestWatchdogStallThreshold checks that the watchdog reports an event loop or shard as deadlocked only after enough consecutive checks
+// without progress, and never while it is idle or some goroutine is working.
 func TestWatchdogStallThreshold(t *testing.T) {
 	var list []watchdogSubject
 	working := false

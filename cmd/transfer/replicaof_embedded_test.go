@@ -25,7 +25,7 @@ func unusedPort(t *testing.T) string {
 	return strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
 }
 
-// TestReplicaOfInEmbeddedServer migrates from a redis-server to a server that runs inside the test process.
+// TestReplicaOfInEmbeddedServer checks that REPLICAOF imports the data of a redis-server into a server that runs inside the test process.
 func TestReplicaOfInEmbeddedServer(t *testing.T) {
 	port := unusedPort(t)
 	source := redistest.Start(t, "--port", port, "--bind", "127.0.0.1", "--repl-diskless-sync-delay", "0").Dial()

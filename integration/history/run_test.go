@@ -188,18 +188,18 @@ func TestEveryFault(t *testing.T) {
 	runAndCheck(t, &Run{Cluster: c, Seed: 1, Duration: at + time.Second, Faults: faults, Steps: steps, Clients: 8}, historyDir(t.Name()))
 }
 
-// checkFaultsDocumented checks that the table in docs/testing.md lists every fault and, if the cluster supports all faults, no
+// checkFaultsDocumented checks that the table in integration/README.md lists every fault and, if the cluster supports all faults, no
 // others.
 func checkFaultsDocumented(t *testing.T, c *nodes.Cluster, faults []Fault) {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/testing.md")
+	text, err := os.ReadFile("../README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, table, found := strings.Cut(string(text), "| fault | effect |\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 	if !found {
-		t.Fatal("docs/testing.md has no table of faults")
+		t.Fatal("integration/README.md has no table of faults")
 	}
 	exists := map[string]bool{}
 	for _, f := range faultsWithMoves(c) {
@@ -208,7 +208,7 @@ func checkFaultsDocumented(t *testing.T, c *nodes.Cluster, faults []Fault) {
 	for _, f := range faults {
 		exists[f.Name] = true
 		if name := strings.TrimSuffix(f.Name, "-leader"); !strings.Contains(table, "`"+name+"`") {
-			t.Errorf("docs/testing.md does not list the fault %s", name)
+			t.Errorf("integration/README.md does not list the fault %s", name)
 		}
 	}
 	if c.Net == nil || !c.HasPrivateDisks() || !c.CanFailReads() {
@@ -217,7 +217,7 @@ func checkFaultsDocumented(t *testing.T, c *nodes.Cluster, faults []Fault) {
 	for _, line := range strings.Split(table, "\n") {
 		for i, name := range strings.Split(strings.Split(line+"||", "|")[1], "`") {
 			if i%2 == 1 && !exists[name] {
-				t.Errorf("docs/testing.md lists the unknown fault %s", name)
+				t.Errorf("integration/README.md lists the unknown fault %s", name)
 			}
 		}
 	}

@@ -42,6 +42,11 @@ func (g *Group) restart(ctx context.Context, between func(old *instance) *applyP
 	return nil
 }
 
+// isRestarting reports whether Raft is stopped although the group is open.
+func (g *Group) isRestarting() bool {
+	return g.raft().State() == raft.Shutdown && g.context.Err() == nil
+}
+
 // A leader adopts a configuration change as soon as it proposes it. If the log rejects the entry, for example because
 // the disk is full, hashicorp/raft steps down but keeps the configuration, even in later terms, although no log
 // contains it. A sole voter would then wait forever for the vote of a node that never joined. So Raft is restarted from

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync/atomic"
@@ -118,4 +119,26 @@ func TestSoleVoterIsReelectedAtOnceAfterFailedAppend(t *testing.T) {
 		eventually(t, "the replica serves in a later term", func() bool { return n.group.LeaderTerm() > term })
 	}
 	eventuallyCommits(t, []*node{n}, "y")
+}
+
+// A follower's node forwards and redirects clients to the leader, also while a slow disk prolongs the install of a snapshot.
+func TestLeaderStaysKnownWhileRaftRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, leader, others := threeVoters(t, stableLeader)
+		eventuallyCommits(t, append(slices.Clone(others), leader), "x")
+		g := others[0].group
+		eventually(t, "the follower knows the leader", func() bool { return g.Stats().LeaderID == leader.opts.ID })
+		err := g.restartForInstall(t.Context(), func(context.Context, *instance) *applyPacer {
+			if _, id := g.Leader(); id != leader.opts.ID {
+				t.Errorf("got the leader %q, want %q", id, leader.opts.ID)
+			}
+			if id := g.Stats().LeaderID; id != "" {
+				t.Errorf("the stopped replica claims to follow %q", id)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	})
 }

@@ -37,6 +37,9 @@ type CopyStatus struct {
 // Stats returns the replica's current state.
 func (g *Group) Stats() Stats {
 	address, id := g.Leader()
+	if g.isRestarting() { // the replica follows no leader
+		address, id = "", ""
+	}
 	durable, _, _, _, _ := g.opts.Engine.Durable()
 	s := Stats{
 		State:     g.State().String(),
@@ -91,11 +94,14 @@ func (g *Group) State() raft.RaftState {
 }
 
 // Leader returns the known leader, or empty values if there is none. A leader of a later term counts as soon as its message
-// has arrived, because Raft first has to write the term, and so may be waiting for the disk.
+// has arrived, because Raft first has to write the term, and so may be waiting for the disk. For the same reason, the leader
+// stays known while Raft is stopped for a restart.
 func (g *Group) Leader() (raft.ServerAddress, raft.ServerID) {
 	r := g.raft()
-	if n := g.sentry.newLeader.Load(); n != nil && n.term > r.CurrentTerm() && g.State() != raft.Leader {
-		return n.address, n.id
+	if n := g.sentry.lastLeader.Load(); n != nil && g.State() != raft.Leader {
+		if term := r.CurrentTerm(); n.term > term || n.term == term && g.isRestarting() {
+			return n.address, n.id
+		}
 	}
 	address, id := r.LeaderWithID()
 	if id == g.opts.ID && (g.damage.isHalted() || g.stalled()) {

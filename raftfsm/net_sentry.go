@@ -61,7 +61,7 @@ type sentry struct {
 	skipped    skippedHeartbeats
 	ballots    ballots
 	backlog    backlog
-	newLeader  atomic.Pointer[observedLeader]
+	lastLeader atomic.Pointer[observedLeader]
 
 	shortOfSpace func() bool // Options.ShortOfSpace; see leader_space.go
 
@@ -84,7 +84,7 @@ const (
 	maxQueuedRPCBytes = 64 << 20
 )
 
-// observedLeader is the sender of a message with a later term, which Raft may not have processed yet.
+// observedLeader is the leader with the highest term that has sent a message. Raft may not have processed the message.
 type observedLeader struct {
 	term    uint64
 	id      raft.ServerID
@@ -275,8 +275,8 @@ func (s *sentry) checkIncoming(command any) error {
 // remembers the sender if its term is new.
 func (s *sentry) observeLeader(m *raft.AppendEntriesRequest) {
 	s.lossGuard.observeLeader(m)
-	if known := s.newLeader.Load(); m.Term > s.fence.term.Load() && (known == nil || known.term < m.Term) {
-		s.newLeader.Store(&observedLeader{m.Term, raft.ServerID(m.ID), s.inner.DecodePeer(m.Addr)})
+	if known := s.lastLeader.Load(); known == nil || known.term < m.Term {
+		s.lastLeader.Store(&observedLeader{m.Term, raft.ServerID(m.ID), s.inner.DecodePeer(m.Addr)})
 	}
 }
 

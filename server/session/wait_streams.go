@@ -90,9 +90,18 @@ func (x *keyWait) startStreamRead() {
 			}
 			sh.Unuse()
 		}
-		s.loop.transport.Post(func() { x.afterStreamRead(found, err) })
+		complete := func() { s.loop.transport.Post(func() { x.afterStreamRead(found, err) }) }
+		if err != nil {
+			time.AfterFunc(streamRetryDelay, complete)
+		} else {
+			complete()
+		}
 	})
 }
+
+// streamRetryDelay follows a failed read. The next attempt may pass the gate and fail again: a leader refuses proposals while
+// it prepares to restart Raft, for example.
+const streamRetryDelay = 5 * time.Millisecond
 
 // cancelStreamRead cancels a read that is still queued for a worker. Without it, the reads of clients that stopped
 // waiting would pile up.

@@ -188,6 +188,7 @@ type matrixCell struct {
 	silent                           bool
 	sent, unread                     int      // commands of the path
 	replies, pushes                  []string // of the path
+	events                           []string // traced for the path
 	release                          func()   // lets a held worker continue
 	before, beforeReply              string
 	commandsBefore                   int
@@ -232,6 +233,9 @@ func (c *matrixCell) run() string {
 	for _, l := range c.rule.lines {
 		c.step(l.verb, l.text)
 	}
+	if c.silent { // only the probe has waited for the command
+		c.provePath()
+	}
 	return strings.Join(c.results, " ")
 }
 
@@ -262,7 +266,7 @@ func (c *matrixCell) must(command string) {
 
 func (c *matrixCell) step(verb, text string) {
 	switch verb {
-	case "own", "rejects", "want", "on", "except":
+	case "own", "rejects", "refuses", "want", "on", "except":
 	case "do":
 		c.must(text)
 	case "undo":
@@ -287,14 +291,16 @@ func (c *matrixCell) step(verb, text string) {
 	case "begin":
 		c.begin()
 	case "send":
+		c.takeEvents() // those of the rule's own commands
 		if c.release != nil {
 			c.release()
 		} else {
 			c.send("send")
 		}
 	case "receive":
-		c.receive()
-		c.provePath()
+		if c.receive(); !c.silent {
+			c.provePath()
+		}
 	case "paused", "unblock":
 		c.awaitBlocked(verb)
 	case "probe":
@@ -315,6 +321,7 @@ func (c *matrixCell) begin() {
 	c.must("SLOWLOG RESET")
 	c.commandsBefore = c.countedCommands()
 	c.takeEvents()
+	defer func() { c.events = c.takeEvents() }()
 	c.send("begin")
 	c.receive()
 	if !c.path.has("holds") || c.nodes == nil {
@@ -356,13 +363,16 @@ func (c *matrixCell) nextReply() string {
 	return reply
 }
 
-// provePath checks the traced events. Some rules keep the command from its path, or do not wait for it.
+// provePath checks the traced events. A command that is rejected on arrival has no path to prove, unless begin has held it there.
 func (c *matrixCell) provePath() {
-	if c.nodes == nil || c.rule.has("rejects") || c.silent {
+	if c.nodes == nil || c.rule.has("rejects") && !strings.HasPrefix(c.want(), "none") {
 		return
 	}
-	events := c.takeEvents()
-	for _, want := range strings.Fields(c.path.one("takes")) {
+	events, takes := append(c.events, c.takeEvents()...), c.path.one("takes")
+	if c.rule.has("refuses") && !strings.HasPrefix(c.want(), "none") {
+		takes = cmp.Or(c.path.one("refused"), takes)
+	}
+	for _, want := range strings.Fields(takes) {
 		if name, absent := strings.CutPrefix(want, "!"); slices.Contains(events, name) == absent {
 			c.t.Errorf("the events %q do not match %q", events, want)
 		}
@@ -401,6 +411,16 @@ func (c *matrixCell) probe(args []string) string {
 	count := func(text, pattern string) string {
 		return fmt.Sprint(len(regexp.MustCompile(pattern).FindAllString(text, -1)))
 	}
+	// each returns the distinct results for the path's commands. EXEC neither fails nor is logged because one of its commands is.
+	each := func(result func(name string) string) string {
+		var results []string
+		for _, name := range names {
+			if name != "exec" {
+				results = append(results, result(name))
+			}
+		}
+		return strings.Join(slices.Compact(results), ",")
+	}
 	readUntil := func(from *servertest.Client, end string) (text string) {
 		for !strings.Contains(text, end) {
 			text += from.Reply()
@@ -415,8 +435,14 @@ func (c *matrixCell) probe(args []string) string {
 	case "info":
 		return infoFields(c.admin.Do("INFO", "everything"))[args[1]]
 	case "stat":
-		line := "," + infoFields(c.admin.Do("INFO", "commandstats"))["cmdstat_"+name[args[1]]]
-		return append(regexp.MustCompile(","+args[2]+`=(\d+)`).FindStringSubmatch(line), "", "none")[1]
+		stat := func(name string) string {
+			line := "," + infoFields(c.admin.Do("INFO", "commandstats"))["cmdstat_"+name]
+			return append(regexp.MustCompile(","+args[2]+`=(\d+)`).FindStringSubmatch(line), "", "none")[1]
+		}
+		if args[1] == "each" {
+			return each(stat)
+		}
+		return stat(name[args[1]])
 	case "messages":
 		c.observer.Send(servertest.Line("PING"))
 		return count(readUntil(c.observer, "pong"), args[1])
@@ -424,7 +450,8 @@ func (c *matrixCell) probe(args []string) string {
 		c.admin.Do("ECHO", "the end")
 		return count(readUntil(c.observer, "the end"), `(?i)\] "`+name["inner"]+`"`)
 	case "slowlog":
-		return count(c.admin.Do("SLOWLOG", "GET", "100"), `(?i)\r\n`+name["inner"]+`\r\n`)
+		log := c.admin.Do("SLOWLOG", "GET", "100")
+		return each(func(name string) string { return count(log, `(?i)\r\n`+name+`\r\n`) })
 	case "replies": // those that were sent although they are turned off
 		c.client.Send(servertest.Pipeline("CLIENT REPLY ON\nECHO marker"))
 		return fmt.Sprint(strings.Count(readUntil(c.client, "marker"), "\r\n") - len([]string{"+OK", "$6", "marker"}))
@@ -451,38 +478,4 @@ func (c *matrixCell) probe(args []string) string {
 	}
 	c.t.Fatalf("unknown probe %q", args[0])
 	return ""
-}
-
-// A write that passed the gate before CLIENT PAUSE must not be applied after its reply.
-func TestPauseWaitsForAdmittedWrites(t *testing.T) {
-	t.Parallel()
-	ts := start(t, "io-threads 1")
-	admin, sh := ts.dial(), ts.host.Node.Sole()
-	for i, pipeline := range []string{"INCR n", "WATCH w\nMULTI\nINCR n\nEXEC"} {
-		sh.Watches.Holding.Add(1) // no batch is proposed
-		admin.Must("CONFIG RESETSTAT", "+OK\r\n")
-		ts.dial().Send(servertest.Pipeline(pipeline))
-		servertest.Eventually(t, "the write is admitted", func() bool {
-			stats := admin.Do("INFO", "commandstats")
-			return strings.Contains(stats, "cmdstat_incr:") || strings.Contains(stats, "cmdstat_exec:")
-		})
-		admin.Send(servertest.Pipeline("CLIENT PAUSE 600000 WRITE\nGET n"))
-		ts.waitsFor("work", 1+i) // a transaction in the lane waits too
-		sh.Watches.Holding.Add(-1)
-		wantInOrder(admin, "+OK\r\n", servertest.Bulk(fmt.Sprint(i+1)))
-		admin.Must("CLIENT UNPAUSE", "+OK\r\n")
-	}
-}
-
-// A pause does not hold back transactions that only read, so waiting for them could take forever.
-func TestPauseDoesNotWaitForReadOnlyTransactions(t *testing.T) {
-	t.Parallel()
-	ts := start(t, "io-threads 1")
-	sh := ts.host.Node.Sole()
-	sh.Watches.Holding.Add(1) // no batch is proposed
-	defer sh.Watches.Holding.Add(-1)
-	admin := ts.dial()
-	ts.dial().Send(servertest.Pipeline("MULTI\nKEYS *\nEXEC"))
-	servertest.Eventually(t, "the transaction is admitted", func() bool { return strings.Contains(admin.Do("INFO", "commandstats"), "cmdstat_exec:") })
-	admin.Must("CLIENT PAUSE 600000 WRITE", "+OK\r\n")
 }

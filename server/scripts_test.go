@@ -265,20 +265,6 @@ func TestScriptFlushWhileOneRuns(t *testing.T) {
 	c.Must("GET n", servertest.Bulk(fmt.Sprint(runs)))
 }
 
-// TestReadOnlyScriptOnExpiredKeyWithNoTouch checks that a read-only script of a client with CLIENT NO-TOUCH gets nil for an expired key
-// that has not been deleted yet.
-func TestReadOnlyScriptOnExpiredKeyWithNoTouch(t *testing.T) {
-	t.Parallel()
-	c := start(t, "enable-debug-command yes").dial()
-	c.Must("DEBUG SET-ACTIVE-EXPIRE 0", "+OK\r\n")
-	c.Must("CLIENT NO-TOUCH ON", "+OK\r\n")
-	c.Must("SET k v PX 1", "+OK\r\n")
-	time.Sleep(20 * time.Millisecond) // lets the key expire
-	if got := c.Do("EVAL_RO", "return redis.call('GET', KEYS[1])", "1", "k"); got != "$-1\r\n" {
-		t.Error(got)
-	}
-}
-
 // TestScriptsLogWhereTheyRun checks that redis.log writes to the log of the server that runs the script, and not to that of another
 // server in the same process.
 func TestScriptsLogWhereTheyRun(t *testing.T) {

@@ -1,7 +1,6 @@
 package commands
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -314,7 +313,7 @@ func debugPopulate(c session.Client, args [][]byte, w *resp.Writer) {
 	if len(args) > 3 {
 		prefix = args[3]
 	}
-	p := populate{host: c.Host(), db: c.DB(), prefix: append([]byte(nil), prefix...), count: numbers[0], size: numbers[1]}
+	p := populate{host: c.Host(), db: c.DB(), importer: c.IsImporter(), prefix: append([]byte(nil), prefix...), count: numbers[0], size: numbers[1]}
 	c.Slowly(args, func(_ [][]byte, w *resp.Writer) { p.run(w) })
 }
 
@@ -322,6 +321,7 @@ func debugPopulate(c session.Client, args [][]byte, w *resp.Writer) {
 type populate struct {
 	host        *session.Host
 	db          int
+	importer    bool
 	prefix      []byte
 	count, size int64
 }
@@ -338,8 +338,8 @@ func (p *populate) run(w *resp.Writer) {
 			return
 		}
 		r := p.host.Node.Routing.Load()
-		for sh, b := range p.buildChunk(r, row, start, min(each, p.count-start)) {
-			why := p.propose(row, sh, b)
+		for sh, calls := range p.buildChunk(r, row, start, min(each, p.count-start)) {
+			why := p.propose(row, sh, calls)
 			if why == session.NoLeader && r.Sole == nil { // this node no longer serves those keys
 				continue
 			}
@@ -352,16 +352,13 @@ func (p *populate) run(w *resp.Writer) {
 	w.Simple(reply.OK)
 }
 
-// buildChunk returns, by shard, the batches that create count keys numbered from start. In cluster mode, it omits keys
+// buildChunk returns, by shard, the commands that create count keys numbered from start. In cluster mode, it omits keys
 // that this node does not serve.
-func (p *populate) buildChunk(r *node.Routing, row *command.Command, start, count int64) map[*node.Shard]*engine.Batch {
+func (p *populate) buildChunk(r *node.Routing, row *command.Command, start, count int64) map[*node.Shard][][][]byte {
 	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
-	batches := map[*node.Shard]*engine.Batch{}
+	batches := map[*node.Shard][][][]byte{}
 	add := func(sh *node.Shard, start, count int64) {
-		if batches[sh] == nil {
-			batches[sh] = &engine.Batch{Replies: session.SingleReply{Writer: &resp.Writer{}}}
-		}
-		batches[sh].AddWrite(row, p.db, [][]byte{[]byte(row.Name), number(count), p.prefix, number(p.size), number(start)})
+		batches[sh] = append(batches[sh], [][]byte{[]byte(row.Name), number(count), p.prefix, number(p.size), number(start)})
 	}
 	if sole := r.Sole; sole != nil {
 		add(sole, start, count)
@@ -376,30 +373,37 @@ func (p *populate) buildChunk(r *node.Routing, row *command.Command, start, coun
 	return batches
 }
 
-// propose waits until the shard accepts writes, proposes b and waits for the result. The error's text is the reply for
+// propose waits until the shard accepts writes, proposes calls and waits for the result. The error's text is the reply for
 // the client.
-func (p *populate) propose(row *command.Command, sh *node.Shard, b *engine.Batch) error {
+func (p *populate) propose(row *command.Command, sh *node.Shard, calls [][][]byte) error {
 	if !sh.Use() {
 		return session.NoLeader
 	}
 	defer sh.Unuse()
-	for sh.HoldWrites() && !p.host.Workers.Ending() && sh.Ctx.Err() == nil {
-		time.Sleep(node.MemoryLook)
+	answer := session.SingleReply{Writer: &resp.Writer{}}
+	for ; !p.host.Workers.Ending(); time.Sleep(node.MemoryLook) {
+		if sh.Ctx.Err() != nil {
+			return session.NoLeader
+		}
+		if sh.HoldWrites() {
+			continue
+		}
+		switch err := p.host.ProposeWrites(sh, p.db, p.importer, row, answer, calls...).(type) {
+		case nil, engine.Refusal:
+			if answer.Writer.Errors() == 0 {
+				return nil
+			}
+			head, _, _ := strings.Cut(string(answer.Writer.Buf[1:]), "\r\n")
+			return session.DenialText(head)
+		case session.DenialText:
+			return err
+		default:
+			if err != session.ErrMustWait {
+				return session.DenialText(strings.TrimSuffix(string(session.ErrorReply(err)[1:]), "\r\n"))
+			}
+		}
 	}
-	if p.host.Workers.Ending() {
-		return shuttingDown
-	}
-	if why := sh.Refuse(row); why != "" {
-		return session.DenialText(why)
-	}
-	if err := sh.ProposeAndWait(context.Background(), b); err != nil {
-		return session.DenialText(strings.TrimSuffix(string(session.ErrorReply(err)[1:]), "\r\n"))
-	}
-	if answer, ok := b.Replies.(session.SingleReply); ok && answer.Writer.Errors() > 0 {
-		head, _, _ := strings.Cut(string(answer.Writer.Buf[1:]), "\r\n")
-		return session.DenialText(head)
-	}
-	return nil
+	return shuttingDown
 }
 
 // debugProtocol implements DEBUG PROTOCOL. It replies with Redis's sample value of a RESP type, for testing client

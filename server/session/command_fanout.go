@@ -583,7 +583,7 @@ func (f *fanOutRun) writeShard(sh *node.Shard, args [][]byte) (SingleReply, erro
 				return answer, nil
 			}
 		default:
-			if err != errMustWait {
+			if err != ErrMustWait {
 				return answer, err
 			}
 			if f.host.Workers.Ending() || sh.Ctx.Err() != nil {

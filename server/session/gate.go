@@ -16,6 +16,7 @@ import (
 //	admitRead      reads that are answered outside the log
 //	checkWrite     all writes, on any path and any goroutine; a new rule for writes belongs here
 //	admitWrite     adds the limits of an event loop to checkWrite, and issues the permit without which no write joins a batch
+//	admitOffLoop   is checkWrite for writes with entries of their own: those of workers, and the pops of blocked clients
 
 // admit checks whether the client may run a command now. e and args are the command as the client sent it.
 func (s *session) admit(r *request, e *Entry, args [][]byte) step {
@@ -39,6 +40,9 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 	}
 	if why != "" {
 		return s.reject(r, why)
+	}
+	if s.multi != nil && s.multi.checkedUser != r.user && r.isExec() {
+		s.recheckQueuedPermissions()
 	}
 	if s.host.isPausing() && s.isPaused(e, args) {
 		return s.obey(r, verdict{wait: forPause})
@@ -155,29 +159,42 @@ func (s *session) obey(r *request, v verdict) step {
 }
 
 // checkWrite applies the rules for all writes of clients to one command: a plain write, a script, a command of a transaction,
-// a blocking command, a call that is retried, or a write that a worker proposes. args is nil if they are not known.
-func checkWrite(sh *node.Shard, c *caller, row *command.Command, args [][]byte) verdict {
+// a blocking command or its pop, a call that is retried, or a write that a worker proposes. args is nil if they are not known.
+// The verdict may have both a refusal and a wait.
+func checkWrite(sh *node.Shard, c *caller, row *command.Command, args [][]byte) (v verdict) {
+	if sh.Node.Pause.Holds(row) {
+		v.wait = forPause
+	}
 	keys, writes := sh.Engine.Keys(), row.Flags&command.Write != 0
-	if at := keys.Following(); at != nil && writes {
-		return verdict{refusal: fmt.Sprintf("%s It is a standby of cluster %.8s.", command.ReadOnlyReplica, at.Cluster)}
-	}
+	switch at := keys.Following(); {
+	case at != nil && writes:
+		v.refusal = fmt.Sprintf("%s It is a standby of cluster %.8s.", command.ReadOnlyReplica, at.Cluster)
 	// Other changes would conflict with an importer's commands. FLUSHALL is allowed, and abandons the import.
-	if writes && keys.Importing() && !c.importer && !row.Has(command.AllowedDuringImport) {
-		return verdict{refusal: command.ReadOnlyReplica}
+	case writes && keys.Importing() && !c.importer && !row.Has(command.AllowedDuringImport):
+		v.refusal = command.ReadOnlyReplica
+	default:
+		v.refusal = sh.Refuse(row) // memory, disk and feature level
 	}
-	if why := sh.Refuse(row); why != "" { // memory, disk and feature level
-		return verdict{refusal: why}
-	}
-	if args != nil && sh.HasDatabaseLimits() {
+	if v.refusal == "" && args != nil && sh.HasDatabaseLimits() {
 		if db, grows := growingDatabase(row, c.db, args); grows && sh.Internal().DatabaseRefuses(db, row) {
-			return verdict{refusal: command.DatabaseFull(db)}
+			v.refusal = command.DatabaseFull(db)
 		}
 	}
-	if sh.Node.Pause.Holds(row) {
-		return verdict{wait: forPause}
-	}
-	return verdict{}
+	return v
 }
+
+// admitOffLoop is checkWrite for a write that is proposed outside the batches of the loops. In place of a permit, the write
+// counts in offLoopWrites until the caller calls releaseOffLoop, whatever the verdict.
+func (h *Host) admitOffLoop(sh *node.Shard, c *caller, row *command.Command, args [][]byte) verdict {
+	h.offLoopWrites.Add(1) // before the check, so that CLIENT PAUSE cannot miss it
+	v := checkWrite(sh, c, row, args)
+	if v.wait != nil {
+		h.trace(v.wait.name)
+	}
+	return v
+}
+
+func (h *Host) releaseOffLoop() { h.offLoopWrites.Add(-1) }
 
 // WriteRefusal returns the error text if sh cannot accept a write now, or "". It is checkWrite for server commands.
 func WriteRefusal(sh *node.Shard, row *command.Command, importer bool) string {

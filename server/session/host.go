@@ -60,7 +60,7 @@ type Host struct {
 	expireRow    *command.Command
 	expireEntry  *Entry
 
-	workerWrites     atomic.Int64 // writes that workers are proposing
+	offLoopWrites    atomic.Int64 // see admitOffLoop
 	slowScriptsUntil atomic.Int64 // node.Monotonic until which scripts count as slow (loop_latency.go)
 }
 

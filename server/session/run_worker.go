@@ -93,30 +93,46 @@ func (s *session) loadAndRetry(r *request, sh *node.Shard, load func() error) st
 	return inFlight
 }
 
-// errMustWait reports that the gate holds a worker's write back for now.
-var errMustWait = errors.New("the write must wait")
+// ErrMustWait reports that the gate holds a worker's write back for now, as during CLIENT PAUSE.
+var ErrMustWait = errors.New("the write must wait")
 
-// proposeOnWorker passes a write through the gate, proposes it as an entry of its own, and waits for the result. The write has
-// had no effect if the error is errMustWait, a DenialText or an engine.Refusal.
+// ProposeWrites passes the writes of a server command through the gate, proposes them as one entry with one command for each list
+// of arguments, and waits for the result. The limits of databases do not apply. The writes have had no effect if the error is
+// ErrMustWait or a DenialText. With an engine.Refusal, only those in slots that the shard owns were applied.
+func (h *Host) ProposeWrites(sh *node.Shard, db int, importer bool, row *command.Command, to engine.Replies, calls ...[][]byte) error {
+	defer h.releaseOffLoop()
+	return proposeEntry(h.admitOffLoop(sh, &caller{db: db, importer: importer}, row, nil), sh, db, row, to, calls...)
+}
+
+// proposeOnWorker is ProposeWrites for a client's data command, to which all limits apply.
 func (h *Host) proposeOnWorker(sh *node.Shard, c *caller, row *command.Command, args [][]byte, to engine.Replies) error {
-	h.workerWrites.Add(1) // before the check, so that CLIENT PAUSE cannot miss it
-	defer h.workerWrites.Add(-1)
-	if v := checkWrite(sh, c, row, args); v.refusal != "" {
+	defer h.releaseOffLoop()
+	return proposeEntry(h.admitOffLoop(sh, c, row, args), sh, c.db, row, to, args)
+}
+
+// proposeEntry proposes calls if the gate's verdict admits them, and waits for the result.
+func proposeEntry(v verdict, sh *node.Shard, db int, row *command.Command, to engine.Replies, calls ...[][]byte) error {
+	if v.refusal != "" {
 		return DenialText(v.refusal)
 	} else if v.wait != nil {
-		return errMustWait
+		return ErrMustWait
 	}
-	b := &engine.Batch{Replies: to}
-	b.AddWrite(row, c.db, args)
-	places, _ := row.KeyPositions(args, nil) // with invalid arguments the write changes nothing
-	if sh.Leases.VoidBy(row, c.db, args, places) {
+	b, voids := &engine.Batch{Replies: to}, false
+	for _, args := range calls {
+		b.AddWrite(row, db, args)
+		places, _ := row.KeyPositions(args, nil) // with invalid arguments the write changes nothing
+		voids = sh.Leases.VoidBy(row, db, args, places) || voids
+	}
+	if voids {
 		defer sh.Leases.WakeVoided()
 	}
 	if err := sh.ProposeAndWait(context.Background(), b); err != nil {
 		return err
 	}
-	if refusal, refused := b.Refused(0); refused {
-		return refusal
+	for i := range calls {
+		if refusal, refused := b.Refused(i); refused {
+			return refusal
+		}
 	}
 	return nil
 }

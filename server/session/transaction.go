@@ -252,10 +252,8 @@ func execCommand(s *session, r *request) step {
 		return s.fail(r, "ERR EXEC without MULTI")
 	case m.failed:
 		return s.fail(r, "EXECABORT Transaction discarded because of previous errors.")
-	case m.checkedUser != r.user:
-		if s.recheckQueuedPermissions(); m.entrySize(0, 0) > node.MostEntry {
-			return s.fail(r, tooLarge)
-		}
+	case m.entrySize(0, 0) > node.MostEntry: // new permissions have made its scripts larger
+		return s.fail(r, tooLarge)
 	}
 	if m.needsLeader && !s.execsLocally() || s.upstream.watches() {
 		if forward, wait := s.decideForwarding(); wait {

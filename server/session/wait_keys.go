@@ -18,8 +18,8 @@ import (
 // served immediately.
 //
 // The wait ends when an element arrives, on timeout, on CLIENT UNBLOCK, or when this node loses the shard's leadership.
-// If the slot moves to another shard, or in cluster mode to another leader, the command runs again with the remaining
-// timeout. Commands in transactions and scripts never block.
+// If the slot moves to another shard, or in cluster mode to another leader, or if an element arrives during CLIENT PAUSE,
+// the command runs again with the remaining timeout. Commands in transactions and scripts never block.
 
 // keyWait is the state of a session that is blocked on keys.
 type keyWait struct {
@@ -245,6 +245,20 @@ func (x *keyWait) Reply() reply.Writer {
 // EndReply is called by the applying goroutine after the command that takes an element for the client.
 func (x *keyWait) EndReply() { x.shard.Writer.Store(0) }
 
+// AdmitPop passes the command that takes an element for the client through the gate. A client that has begun to wait is not refused
+// later, so only a wait counts. The command then runs again, and waits in its session.
+func (x *keyWait) AdmitPop() bool {
+	if x.session.host.admitOffLoop(x.shard, &x.caller, x.entry.Row, nil).wait != nil {
+		x.ReleasePop()
+		return false
+	}
+	x.session.host.trace("pop")
+	return true
+}
+
+// ReleasePop is called when a pop that AdmitPop has admitted is applied or has failed.
+func (x *keyWait) ReleasePop() { x.session.host.releaseOffLoop() }
+
 // Ended implements waiting.Client.
 func (x *keyWait) Ended(how waiting.Ending) {
 	x.session.loop.transport.Post(func() { x.handleEnd(how) })
@@ -284,7 +298,7 @@ func (x *keyWait) handleEnd(how waiting.Ending) {
 	case x.deferredReply != nil:
 		x.wait.reply(x.deferredReply)
 		x.wakeNextConsumer()
-	default: // the slot has moved, or the claim that delayed the cancellation yielded nothing
+	default: // the slot has moved, the gate holds the pop back, or the claim that delayed the cancellation yielded nothing
 		x.runAgain()
 		x.wait.end()
 	}

@@ -59,7 +59,7 @@ func (s *session) isPaused(e *Entry, args [][]byte) bool {
 // not be called on a loop.
 func (h *Host) AwaitAdmittedWrites() {
 	for h.isPausing() && !h.Workers.Ending() {
-		if h.workerWrites.Load() == 0 && slices.Max(Ask(h, func(l *Loop) int { return l.permits })) == 0 {
+		if h.offLoopWrites.Load() == 0 && slices.Max(Ask(h, func(l *Loop) int { return l.permits })) == 0 {
 			return
 		}
 		time.Sleep(minPollInterval)

@@ -203,7 +203,7 @@ func (x *keyWait) afterStreamRead(found *streamReply, err error) {
 	}
 	var refusal engine.Refusal
 	_, denied := err.(DenialText) // the next attempt is rejected at the gate
-	again := denied || errors.As(err, &refusal) || err == node.ErrShardGone || err == errMustWait || errors.Is(err, raftfsm.ErrNotLeader)
+	again := denied || errors.As(err, &refusal) || err == node.ErrShardGone || err == ErrMustWait || errors.Is(err, raftfsm.ErrNotLeader)
 	if err == nil && found.waits {
 		s.recordLookups(x.DB, new(takeResult(found.Writer, untimed)))
 		if found.ids != nil {

@@ -105,7 +105,7 @@ type Client interface {
 type Ending struct {
 	Taken bool  // the pop has written its reply
 	Err   error // the pop's entry failed, and was not or may not have been applied
-	Moved bool  // the shard did not own the key's slot, so the command must be executed again
+	Moved bool  // the command must be executed again: the shard did not own the key's slot, or the client did not admit the pop
 }
 
 // queue is a doubly linked list of one key's waiters, oldest first.

@@ -2,6 +2,7 @@ package waiting
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
@@ -43,7 +44,7 @@ func (r *Waiters) SetGroup(group Proposer) { r.group = group }
 // afterwards. The caller must not hold any lock.
 func (r *Waiters) Serve() {
 	for r.anyReady.Load() && r.claimReady() {
-		if len(r.claims) > 0 {
+		if r.admitClaims(); len(r.claims) > 0 {
 			r.propose()
 			return
 		}
@@ -143,6 +144,26 @@ func (r *Waiters) claimWaiters(q *queue, h keyspace.Holding, inspected bool, rea
 	return readers
 }
 
+// gatedClient is a Client whose pops need its consent. A Ride needs none, because it shares the entry of an admitted write.
+type gatedClient interface {
+	// AdmitPop reports whether a pop may be proposed now. If so, ReleasePop follows once the pop is applied or has failed.
+	AdmitPop() bool
+	ReleasePop()
+}
+
+// admitClaims drops the claims whose clients may not write now, and makes those clients run their commands again. If they kept
+// waiting, they could time out although their keys have elements.
+func (r *Waiters) admitClaims() {
+	r.claims = slices.DeleteFunc(r.claims, func(c claim) bool {
+		client, gated := c.waiter.Client.(gatedClient)
+		if !gated || client.AdmitPop() {
+			return false
+		}
+		r.releaseClaim(&c, Ending{Moved: true}, true)
+		return true
+	})
+}
+
 // propose proposes the pops of all claims as one log entry.
 func (r *Waiters) propose() {
 	b := &engine.Batch{Replies: r} // not reused: Raft may still read an entry after its proposal has completed
@@ -176,6 +197,9 @@ func (r *Waiters) End(i int) {
 // proposalDone is called when Serve's entry has been applied or has failed. It resolves all claims.
 func (r *Waiters) proposalDone(p *raftfsm.Proposal, err error) {
 	for i := range r.claims {
+		if client, gated := r.claims[i].waiter.Client.(gatedClient); gated {
+			client.ReleasePop()
+		}
 		_, refused := p.Batch.Refused(i)
 		r.resolveClaim(&r.claims[i], refused, err)
 	}

@@ -16,16 +16,16 @@ import (
 var errShardNotBorn = retryError{replyError("TRYAGAIN a new shard is still starting")}
 
 // executeFeedOp is execute for the operations on feeds.
-func executeFeedOp(sh *node.Shard, req *request) (*response, error) {
+func (s *Service) executeFeedOp(sh *node.Shard, req *request) (*response, error) {
 	switch req.Op {
 	case opCreateFeed:
 		name, args := command.CreateFeed, [][]byte{req.Spec}
 		for _, end := range req.Streams {
 			name, args = command.AdoptFeed, append(args, []byte(end))
 		}
-		return write(sh, req, name, args)
+		return s.write(sh, req, name, args)
 	case opAlterFeed:
-		return write(sh, req, command.AlterFeed, [][]byte{req.Spec})
+		return s.write(sh, req, command.AlterFeed, [][]byte{req.Spec})
 	case opFeedStreamEnds:
 		d, err := keyspace.DecodeFeedDefinition(req.Spec)
 		if err != nil {
@@ -34,7 +34,7 @@ func executeFeedOp(sh *node.Shard, req *request) (*response, error) {
 		ends, err := sh.Engine.Keys().FeedStreamEnds(&d, req.Streams, sh.Group.Now())
 		return &response{Names: ends}, err
 	case opDropFeed:
-		return write(sh, req, command.DropFeed, [][]byte{req.Spec, []byte(req.Index)})
+		return s.write(sh, req, command.DropFeed, [][]byte{req.Spec, []byte(req.Index)})
 	}
 	feeds, err := sh.Engine.Keys().FeedStatuses(sh.Group.Now())
 	return &response{Feeds: feeds}, err

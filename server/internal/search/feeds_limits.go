@@ -6,11 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/session"
 )
 
 // feedPollInterval is how often a node updates the status of the feeds in the shards that it leads.
@@ -174,18 +172,12 @@ func unreadBytes(statuses []keyspace.FeedStatus, id feedID) (total int64) {
 // proposeForFeeds proposes a command and returns its reply, or 0 if the shard accepts no writes now. The next poll tries
 // again.
 func (s *Service) proposeForFeeds(sh *node.Shard, name string, args ...string) int64 {
-	row := command.Lookup([]byte(name))
-	if session.WriteRefusal(sh, row, false) != "" || s.host.Node.Pause.Holds(row) {
-		return 0
-	}
 	var replies integerReplies
-	b := &engine.Batch{Replies: &replies}
 	words := [][]byte{[]byte(name)}
 	for _, arg := range args {
 		words = append(words, []byte(arg))
 	}
-	b.AddWrite(row, 0, words)
-	if sh.ProposeAndWait(s.ctx, b) != nil {
+	if s.host.ProposeWrites(sh, 0, false, command.Lookup(words[0]), &replies, words) != nil {
 		return 0
 	}
 	return replies.sum

@@ -2,7 +2,6 @@ package search
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -30,6 +29,7 @@ var (
 	errNoLeader   = retryError{replyError(session.NoLeader.Error())}
 	errSlotsMoved = retryError{replyError("TRYAGAIN slots have moved during the query")}
 	errReplaced   = retryError{replyError("TRYAGAIN the index was closed during the query")}
+	errPaused     = retryError{replyError("TRYAGAIN writes are paused on the leader of a shard")}
 	errDamaged    = retryError{replyError("TRYAGAIN documents cannot be read from the disk of a shard's leader; see larder cluster status")}
 )
 
@@ -53,14 +53,14 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 	case op == opDeleteDocuments:
 		r, err = s.deleteDocuments(sh, req, name, deadline)
 	case op.isOnFeeds():
-		if r, err = executeFeedOp(sh, req); err == nil && !op.writes() && s.slots.of(sh) != slots {
+		if r, err = s.executeFeedOp(sh, req); err == nil && !op.writes() && s.slots.of(sh) != slots {
 			err = errSlotsMoved // a migrating stream could be listed by both shards, or by neither
 		}
 		if op == opCreateFeed && err == nil && r.Count > 0 {
 			s.pollFeeds(sh) // so that the feed has its quota before the first write
 		}
 	case op.writes():
-		r, err = changeDefinitions(sh, req)
+		r, err = s.changeDefinitions(sh, req)
 	case op == opList:
 		r = &response{Aliases: sh.Search.Aliases()}
 		for _, d := range sh.Search.Definitions() {
@@ -119,22 +119,22 @@ func specOf(sh *node.Shard, name string) (string, error) {
 }
 
 // changeDefinitions logs the command for a write other than opDeleteDocuments.
-func changeDefinitions(sh *node.Shard, req *request) (*response, error) {
+func (s *Service) changeDefinitions(sh *node.Shard, req *request) (*response, error) {
 	index, mode := []byte(cmp.Or(req.Target, req.Index)), "ADD"
 	switch req.Op {
 	case opCreate:
-		return write(sh, req, command.CreateIndex, [][]byte{index, req.Spec})
+		return s.write(sh, req, command.CreateIndex, [][]byte{index, req.Spec})
 	case opAlter:
-		return write(sh, req, command.AlterIndex, [][]byte{index, req.Spec})
+		return s.write(sh, req, command.AlterIndex, [][]byte{index, req.Spec})
 	case opSetAlias:
 		if req.Replace {
 			mode = "UPDATE"
 		}
-		return write(sh, req, command.SetAlias, [][]byte{[]byte(req.Index), []byte(req.Target), []byte(mode)})
+		return s.write(sh, req, command.SetAlias, [][]byte{[]byte(req.Index), []byte(req.Target), []byte(mode)})
 	case opDropAlias:
-		return write(sh, req, command.DropAlias, [][]byte{index})
+		return s.write(sh, req, command.DropAlias, [][]byte{index})
 	}
-	return write(sh, req, command.DropIndex, [][]byte{index})
+	return s.write(sh, req, command.DropIndex, [][]byte{index})
 }
 
 // shardError explains the errors that the closing of a shard or of its indexes causes.
@@ -183,27 +183,27 @@ func (c *slotCache) of(sh *node.Shard) *index.Slots {
 }
 
 // write proposes one command for each list of arguments, in one entry. The response has the sum of their replies.
-func write(sh *node.Shard, req *request, name string, calls ...[][]byte) (*response, error) {
-	row := command.Lookup([]byte(name))
-	if why := session.WriteRefusal(sh, row, req.Importer); why != "" {
-		return nil, replyError(strings.Replace(why, name, strings.ToUpper(req.Command), 1))
+func (s *Service) write(sh *node.Shard, req *request, name string, calls ...[][]byte) (*response, error) {
+	for i, args := range calls {
+		calls[i] = append([][]byte{[]byte(name)}, args...)
 	}
 	var replies integerReplies
-	b := &engine.Batch{Replies: &replies}
-	for _, args := range calls {
-		b.AddWrite(row, keyspace.IndexedDB, append([][]byte{[]byte(name)}, args...))
-	}
-	if err := sh.ProposeAndWait(context.Background(), b); errors.Is(err, raftfsm.ErrNotLeader) && !errors.Is(err, raftfsm.ErrIndeterminate) {
-		return nil, errNoLeader
-	} else if err != nil {
+	switch err := s.host.ProposeWrites(sh, keyspace.IndexedDB, req.Importer, command.Lookup([]byte(name)), &replies, calls...).(type) {
+	case nil:
+		return &response{Count: replies.sum}, replies.err
+	case session.DenialText:
+		return nil, replyError(strings.Replace(err.Error(), name, strings.ToUpper(req.Command), 1))
+	case engine.Refusal:
+		return nil, errSlotsMoved
+	default:
+		if err == session.ErrMustWait {
+			return nil, errPaused
+		}
+		if errors.Is(err, raftfsm.ErrNotLeader) && !errors.Is(err, raftfsm.ErrIndeterminate) {
+			return nil, errNoLeader
+		}
 		return nil, encodedError(session.ErrorReply(err))
 	}
-	for i := range calls {
-		if _, refused := b.Refused(i); refused {
-			return nil, errSlotsMoved
-		}
-	}
-	return &response{Count: replies.sum}, replies.err
 }
 
 // encodedError converts an encoded error reply.
@@ -280,7 +280,7 @@ func (s *Service) deleteDocuments(sh *node.Shard, req *request, name string, dea
 		}
 	}
 	if len(calls) > 0 {
-		_, err = write(sh, req, "UNLINK", calls...)
+		_, err = s.write(sh, req, "UNLINK", calls...)
 	}
 	return &response{Total: results.Total, Count: int64(len(calls))}, err
 }

@@ -1,6 +1,7 @@
 package search
 
 import (
+	"errors"
 	"math/bits"
 	"slices"
 	"sync"
@@ -221,12 +222,15 @@ func (s *Service) eachShard(do func(shard uint32) error) error {
 	}
 }
 
-// writeShard sends a write to one shard, and retries it while it has had no effect.
+// writeShard sends a write to one shard, and retries it while it has had no effect. It waits for the end of a CLIENT PAUSE on the
+// shard's leader, however long that is.
 func (s *Service) writeShard(shard uint32, req request) (r *response, err error) {
-	deadline := time.Now().Add(max(s.timeout(), maxRetryTime))
-	err = s.retry(deadline, func() (err error) {
-		r, _, err = s.call(shard, req, deadline)
-		return err
-	})
+	for err = errPaused; errors.Is(err, errPaused); {
+		deadline := time.Now().Add(max(s.timeout(), maxRetryTime))
+		err = s.retry(deadline, func() (err error) {
+			r, _, err = s.call(shard, req, deadline)
+			return err
+		})
+	}
 	return r, err
 }

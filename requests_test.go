@@ -1,58 +1,158 @@
 package larder
 
 import (
+	"bytes"
+	"encoding/json"
 	"go/ast"
+	"go/importer"
+	"go/parser"
 	"go/token"
 	"go/types"
-	"path"
-	"regexp"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/larder-db/larder/lock"
 )
 
-// TestRequestRulesHaveOnePlace keeps executors from growing their own bookkeeping; see server/session/DESIGN.md. It matches
-// names, so it may report too much but misses no use of these fields and methods.
+// TestRequestRulesHaveOnePlace keeps executors from growing their own bookkeeping; see server/session/DESIGN.md.
 func TestRequestRulesHaveOnePlace(t *testing.T) {
-	counter := regexp.MustCompile(`\.(Calls|commandCount)$`)
-	outcome := regexp.MustCompile(`\.(Failed|Spent|Histogram\[.*\])$`)
-	read := regexp.MustCompile(`([rR]eader\.Do|\.DoPast|\.Detached(Past|Script)?|Engine\.Read)$`)
-	var recorders, readers []string
-	for _, s := range sources(t) {
-		for _, decl := range s.file.Decls {
-			f, ok := decl.(*ast.FuncDecl)
-			if !ok || s.isTest {
-				continue
+	t.Parallel()
+	counts := []string{"session.CommandStat.Calls", "session.callState.commandCount"}
+	outcomes := []string{"session.CommandStat.Failed", "session.CommandStat.Spent", "session.CommandStat.Histogram"}
+	reads := []string{"engine.Reader.Do", "engine.Reader.DoPast", "engine.Engine.Read"}
+	wrappers := []string{"engine.Engine.Detached", "engine.Engine.DetachedPast", "engine.Engine.DetachedScript"} // of Engine.Read
+
+	used, recorders, readers := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	eachFunctionAboveEngine(t, func(fset *token.FileSet, info *types.Info, f *ast.FuncDecl) {
+		function := methodName(info.Defs[f.Name].(*types.Func))
+		changes := func(target ast.Expr, op token.Token) {
+			name := memberName(info, target)
+			if slices.Contains(counts, name) && (op == token.DEC || op == token.SUB_ASSIGN) {
+				t.Errorf("%s: a call is counted once, by announce, and never taken back", fset.Position(target.Pos()))
 			}
-			changes := func(target ast.Expr, op token.Token) {
-				name := types.ExprString(target)
-				if counter.MatchString(name) && (op == token.DEC || op == token.SUB_ASSIGN) {
-					t.Errorf("%s: a call is counted once, by announce, and never taken back", s.at(target.Pos()))
+			if slices.Contains(outcomes, name) && function != "session.CommandStat.Add" { // Add merges statistics
+				recorders[function] = true
+			}
+		}
+		ast.Inspect(f, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.IncDecStmt:
+				changes(n.X, n.Tok)
+			case *ast.AssignStmt:
+				for _, target := range n.Lhs {
+					changes(target, n.Tok)
 				}
-				if outcome.MatchString(name) && path.Dir(s.path) == "server/session" && f.Name.Name != "Add" { // Add merges statistics
-					recorders = append(recorders, s.at(f.Pos()))
+			case *ast.SelectorExpr:
+				name := memberName(info, n)
+				used[name] = true
+				if all := slices.Concat(reads, wrappers); slices.Contains(all, name) && !slices.Contains(all, function) {
+					readers[function] = true
 				}
 			}
-			ast.Inspect(f, func(n ast.Node) bool {
-				switch n := n.(type) {
-				case *ast.IncDecStmt:
-					changes(n.X, n.Tok)
-				case *ast.AssignStmt:
-					for _, target := range n.Lhs {
-						changes(target, n.Tok)
-					}
-				case *ast.CallExpr:
-					if read.MatchString(types.ExprString(n.Fun)) {
-						readers = append(readers, s.at(f.Pos()))
-					}
-				}
-				return true
-			})
+			return true
+		})
+	})
+	for _, name := range slices.Concat(counts, outcomes, reads) {
+		if !used[name] {
+			t.Errorf("no function uses %s: update this test if it was renamed", name)
 		}
 	}
-	if recorders = slices.Compact(recorders); len(recorders) != 1 {
-		t.Errorf("one function must record durations and failures, not %q", recorders)
+	if len(recorders) != 1 {
+		t.Errorf("one function must record durations and failures, not %q", slices.Sorted(maps.Keys(recorders)))
 	}
-	if readers = slices.Compact(readers); len(readers) == 0 || len(readers) > 4 {
-		t.Errorf("at most four functions may run reads, not %q", readers)
+	if len(readers) > 4 {
+		t.Errorf("at most four functions may run reads, not %q", slices.Sorted(maps.Keys(readers)))
+	}
+}
+
+// memberName returns "package.Type.name" for an expression that selects a field, an element of a field or a method, or else "".
+// For a promoted member, Type is the embedded type.
+func memberName(info *types.Info, e ast.Expr) string {
+	switch e := ast.Unparen(e).(type) {
+	case *ast.IndexExpr:
+		return memberName(info, e.X)
+	case *ast.SelectorExpr:
+		selection := info.Selections[e]
+		if selection == nil {
+			return ""
+		}
+		if method, ok := selection.Obj().(*types.Func); ok {
+			return methodName(method)
+		}
+		owner, path := pointee(selection.Recv()), selection.Index()
+		for _, i := range path[:len(path)-1] {
+			owner = pointee(owner.Underlying().(*types.Struct).Field(i).Type())
+		}
+		return types.TypeString(owner, (*types.Package).Name) + "." + e.Sel.Name
+	}
+	return ""
+}
+
+// methodName returns "package.Type.name" for a method, and the full name for a function.
+func methodName(f *types.Func) string {
+	if receiver := f.Signature().Recv(); receiver != nil {
+		return types.TypeString(pointee(receiver.Type()), (*types.Package).Name) + "." + f.Name()
+	}
+	return f.FullName()
+}
+
+// pointee returns the type to which t points, or t if it is no pointer.
+func pointee(t types.Type) types.Type {
+	if p, ok := t.Underlying().(*types.Pointer); ok {
+		t = p.Elem()
+	}
+	return types.Unalias(t)
+}
+
+// eachFunctionAboveEngine type-checks the package engine and the packages that depend on it, without their tests, and calls visit
+// for each function. Their imports are read from the build cache.
+func eachFunctionAboveEngine(t *testing.T, visit func(*token.FileSet, *types.Info, *ast.FuncDecl)) {
+	list := exec.Command("go", "list", "-deps", "-export", "-json=ImportPath,Dir,GoFiles,Deps,Export")
+	if lock.Checked { // as in the other packages' tests, which have filled the cache
+		list.Args = append(list.Args, "-tags=lockorder")
+	}
+	list.Args, list.Stderr = append(list.Args, "./cmd/larder", "./lardertest"), os.Stderr
+	output, err := list.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	fset, exports := token.NewFileSet(), map[string]string{}
+	config := types.Config{Importer: importer.ForCompiler(fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })}
+	for packages := json.NewDecoder(bytes.NewReader(output)); packages.More(); { // each follows its dependencies
+		var p struct {
+			ImportPath, Dir, Export string
+			GoFiles, Deps           []string
+		}
+		if err := packages.Decode(&p); err != nil {
+			t.Fatal(err)
+		}
+		exports[p.ImportPath] = p.Export
+		if !slices.Contains(append(p.Deps, p.ImportPath), module+"/engine") {
+			continue
+		}
+		var files []*ast.File
+		for _, name := range p.GoFiles {
+			file, err := parser.ParseFile(fset, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
+			if err != nil {
+				t.Fatal(err)
+			}
+			files = append(files, file)
+		}
+		info := &types.Info{Defs: map[*ast.Ident]types.Object{}, Selections: map[*ast.SelectorExpr]*types.Selection{}}
+		if _, err := config.Check(p.ImportPath, fset, files, info); err != nil {
+			t.Fatal(err)
+		}
+		for _, file := range files {
+			for _, decl := range file.Decls {
+				if f, ok := decl.(*ast.FuncDecl); ok {
+					visit(fset, info, f)
+				}
+			}
+		}
 	}
 }

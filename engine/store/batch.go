@@ -71,6 +71,7 @@ type batch struct {
 	changes uint64     // the location cache's count from before files was acquired
 	tables  *tableList // valid together with files; may be nil
 	missed  []int      // lookups that are left to the next way
+	absent  int        // direct lookups of keys that no table has
 	counts  LookupCounts
 
 	reads   batchReads
@@ -98,7 +99,7 @@ func (s *Store) runBatch(view *View, request batchRequest) (err error) {
 	if view == nil {
 		lookups := len(b.missed)
 		err = b.seekWithoutPebble()
-		s.direct.observeBatch(lookups, len(b.missed))
+		s.direct.observeBatch(lookups, len(b.missed), b.absent)
 		if b.counts.Direct = int64(lookups - len(b.missed)); err == nil {
 			s.cache.lookups.add(b.counts)
 		}
@@ -184,6 +185,7 @@ func (b *batch) seekInTables(i, from int) error {
 	case maybePresent:
 		return b.startBlockRead(i, c, c.location())
 	}
+	b.absent++
 	return nil
 }
 

@@ -33,19 +33,24 @@ type directTables struct {
 	hits    atomic.Int64              // lookups that did not need Pebble
 	// missShare is a moving average of the share of lookups that are left to Pebble, in units of 1/shareScale.
 	missShare atomic.Int64
+	// absentCredit rises by absentWeight for each key that no table has, and falls by one for each lookup.
+	absentCredit atomic.Int64
 
 	mu struct {
 		lock.Leaf
 		tables map[uint64]*directTable // those of the list, by file number
 		runs   [][]*directTable        // those of the list
 		usage  IndexUsage
+
+		keepsLastFilters bool
 	}
 }
 
 const shareScale = 1 << 16
 
-// observeBatch adds a batch to missShare. Concurrent updates may overwrite each other.
-func (d *directTables) observeBatch(lookups, missed int) {
+// observeBatch adds a batch to absentCredit and missShare. Concurrent updates of the latter may overwrite each other.
+func (d *directTables) observeBatch(lookups, missed, absent int) {
+	d.absentCredit.Add(int64(absent*absentWeight - lookups))
 	share := d.missShare.Load()
 	d.missShare.Store(share + (int64(missed)*shareScale/int64(max(lookups, 1))-share)/16)
 }

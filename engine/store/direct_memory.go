@@ -11,8 +11,11 @@ import (
 //   - Without the index of the data blocks, a lookup first reads an index block.
 //   - Without the filter, a lookup reads a data block even if the key is in a lower level.
 //
-// So the smallest parts of whole runs come first. The last level needs no filters, because the front has its own for
-// absent keys.
+// So the smallest parts of whole runs come first.
+//
+// The filters of the last level save reads only for absent keys. The front answers for those once it has built its own
+// filters, but that takes a scan of the store. Until then, as after a restart, lookups of absent keys are frequent here, and
+// these filters are kept too, after all other parts and within half of the limit.
 
 // indexParts is a set of the optional parts of a tableIndex.
 type indexParts uint32
@@ -25,6 +28,13 @@ const (
 // loadMarginDivisor gives the part of the limit that is left free when a part is added. The limit varies in small steps,
 // and each would otherwise drop or load a part.
 const loadMarginDivisor = 32
+
+const (
+	// absentWeight is the number of lookups among which one must be for an absent key to justify the last level's filters.
+	absentWeight = 16
+	// lastFilterStepDivisor gives the part of the limit by which those filters may grow at a time, so that the front can make room.
+	lastFilterStepDivisor = 8
+)
 
 // IndexUsage describes the memory for the indexes and filters of tables, in bytes.
 type IndexUsage struct {
@@ -68,6 +78,7 @@ func (d *directTables) choosePartsLocked() {
 	limit := d.limit.Load()
 	room, usage := limit, IndexUsage{}
 	var candidates []runPart
+	var lastFilters runPart
 	for _, run := range d.mu.runs {
 		indexes, filters := runPart{tables: run, part: dataIndexPart}, runPart{tables: run, part: filterPart}
 		for _, t := range run {
@@ -78,6 +89,8 @@ func (d *directTables) choosePartsLocked() {
 		}
 		if candidates = append(candidates, indexes); !run[0].inLastLevel.Load() {
 			candidates = append(candidates, filters)
+		} else {
+			lastFilters = filters
 		}
 	}
 	slices.SortStableFunc(candidates, func(a, b runPart) int { return cmp.Compare(a.bytes, b.bytes) })
@@ -98,6 +111,7 @@ func (d *directTables) choosePartsLocked() {
 			}
 		}
 	}
+	d.chooseLastFiltersLocked(lastFilters, limit, room-limit/2)
 	for _, t := range d.mu.tables {
 		t.wanted.Store(uint32(t.chosen))
 		x := t.index.Load()
@@ -107,4 +121,29 @@ func (d *directTables) choosePartsLocked() {
 		usage.Bytes += t.index.Load().bytes()
 	}
 	d.mu.usage = usage
+}
+
+// chooseLastFiltersLocked adds the filters of the last level that fit into room, if lookups of absent keys call for them. They
+// do once their reads have cost as many bytes as the filters have, and until such lookups have been rare for a while.
+func (d *directTables) chooseLastFiltersLocked(filters runPart, limit, room int64) {
+	cost := (filters.bytes/blockSize + 1) * absentWeight
+	credit := min(max(d.absentCredit.Load(), 0), 2*cost)
+	d.absentCredit.Store(credit)
+	if d.mu.keepsLastFilters = credit >= cost || d.mu.keepsLastFilters && credit > 0; !d.mu.keepsLastFilters {
+		return
+	}
+	step := limit / lastFilterStepDivisor
+	for _, t := range filters.tables {
+		size := t.filterBytes.Load()
+		if indexParts(t.wanted.Load())&filterPart == 0 {
+			if step < 0 || size+limit/loadMarginDivisor > room {
+				continue
+			}
+			step -= size
+		}
+		if size <= room {
+			t.chosen |= filterPart
+			room -= size
+		}
+	}
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"testing"
 
@@ -28,6 +29,47 @@ func (f *directFixture) readsPerLookup(limit int64) (reads, extra float64) {
 		f.tb.Errorf("with %d bytes, %d lookups were left to Pebble", limit, after.InPebble-before.InPebble)
 	}
 	return float64(after.Reads-before.Reads) / float64(len(sample)), float64(after.ExtraReads-before.ExtraReads) / float64(len(sample))
+}
+
+// Lookups of absent keys stop reading the last level while they are frequent, and its filters are freed when they become rare.
+func TestLastLevelFiltersFollowLookupsOfAbsentKeys(t *testing.T) {
+	const keys, limit = 60_000, 1 << 20
+	f := newDirectFixture(t, Options{FS: vfs.NewMem(), Dir: "db", TableSize: 256 << 10}, keys)
+	f.checkpoint(nil, func(int) ([]byte, bool) { return make([]byte, 100), true })
+	if err := f.store.Reclaim(context.Background()); err != nil {
+		t.Fatal(err)
+	}
+	var absent []Lookup
+	for i := 0; i < keys; i += 41 {
+		k := f.keys[i]
+		k.Position.Hash ^= 1
+		absent = append(absent, k)
+	}
+	readsPerAbsentKey := func(limit int64) (reads float64) {
+		for range 3 {
+			f.store.SetIndexLimit(limit)
+			before := f.store.cache.LookupCounts().Reads
+			if err := f.store.GetBatch(absent, func(int, []byte) error { return errors.New("found an absent key") }); err != nil {
+				t.Fatal(err)
+			}
+			reads = float64(f.store.cache.LookupCounts().Reads-before) / float64(len(absent))
+		}
+		return reads
+	}
+	f.readsPerLookup(limit)
+	without := f.store.SetIndexLimit(limit)
+	if reads, with := readsPerAbsentKey(limit), f.store.SetIndexLimit(limit); reads > 0.05 || with < without+keys {
+		t.Errorf("got %.2f reads per absent key with %d bytes, want at most 0.05, and more than %d bytes", reads, with, without+keys)
+	}
+	small := 2*without + keys
+	reads := readsPerAbsentKey(small)
+	if usage := f.store.IndexUsage(); reads < 0.2 || reads > 0.9 || usage.Bytes > small/2 || usage.MissingBytes > 0 {
+		t.Errorf("with %d bytes: got %.2f reads per absent key and %+v, want some filters in half of the limit, and none missing", small, reads, usage)
+	}
+	f.readsPerLookup(limit)
+	if used := f.store.SetIndexLimit(limit); used != without {
+		t.Errorf("got %d bytes after lookups of existing keys, want %d", used, without)
+	}
 }
 
 // The store has values of 100 bytes, a tenth of which have been overwritten by four checkpoints.

@@ -28,6 +28,7 @@ Version: $version
 Architecture: $arch
 Maintainer: The Larder project <larder@localhost>
 Depends: adduser
+Recommends: ca-certificates
 Suggests: redis-tools
 Section: database
 Priority: optional

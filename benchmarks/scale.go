@@ -15,8 +15,8 @@ import (
 )
 
 // The scale benchmark measures one large node beside Kvrocks, in memory cgroups. Each server is filled once, in steps, and a tenth of
-// its keys are overwritten (scale_fill.go). Copies of that directory then run with each amount of memory, and take turns as in the disk
-// benchmark. Finally, each server gets a new replica (scale_replica.go).
+// its keys are overwritten (scale_fill.go). Copies of that directory then run with each amount of memory, Kvrocks only with the
+// middle one, and take turns as in the disk benchmark. Finally, each server gets a new replica (scale_replica.go).
 //
 // Memory is given for the reference size, and scaled with the data, so that a smaller run has the same ratios.
 
@@ -186,6 +186,9 @@ func (s *scaleSession) measureRequests() (err error) {
 	var servers []*scaleServer
 	for _, mb := range o.memoryMB {
 		for _, e := range s.engines {
+			if e.program == "" && mb != o.usualDataSet().memoryMB {
+				continue // each copy needs the disk space of the data
+			}
 			d := &scaleServer{diskServer{bench: s.bench, name: e.name, set: o.dataSet(mb)}, o.keys}
 			defer func() { err = errors.Join(err, d.close()) }()
 			elapsed, err := s.startFilled(&d.diskServer, e)

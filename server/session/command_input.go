@@ -5,10 +5,15 @@ import (
 	"github.com/larder-db/larder/server/resp"
 )
 
+// maxFinishedArgs is the number of arguments of commands that have run after which the parser may reuse their memory. Without
+// that, its list of arguments would grow with the length of a pipeline.
+const maxFinishedArgs = 256
+
 // processInput parses and runs commands until none are left or one must wait. Consecutive reads are parsed in small
 // groups so that their keys can be prefetched together. It never parses past a command that may change how later input
 // is interpreted.
 func (s *session) processInput() {
+	parsedArgs := 0
 	for !s.conn.Closing() && !s.mustWait() {
 		if s.runningExec != nil {
 			s.runServerSteps()
@@ -31,6 +36,10 @@ func (s *session) processInput() {
 			}
 			continue
 		}
+		if parsedArgs >= maxFinishedArgs {
+			s.conn.Parser.Release()
+			parsedArgs = 0
+		}
 		run := s.loop.parsed[:0]
 		for len(run) < cap(run) {
 			args, ok, err := s.conn.Parser.Next(&s.limits)
@@ -42,6 +51,7 @@ func (s *session) processInput() {
 				break
 			}
 			e := s.findCommand(args[0])
+			parsedArgs += len(args)
 			run = append(run, parsedCommand{entry: e, args: args})
 			// the last case will wait for a leadership confirmation
 			if e == nil || !e.quickRead || s.unfinished() > 0 || s.arrivedAt == justArrived && s.loop.needsConfirmation {

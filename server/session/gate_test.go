@@ -2,6 +2,7 @@ package session
 
 import (
 	"io"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -73,16 +74,22 @@ func TestRetriedCallsPassTheGate(t *testing.T) {
 func TestPipelinesDoNotAllocate(t *testing.T) {
 	const commands = 1000
 	c := start(t, "io-threads 1", "appendfsync no").dial()
-	for _, test := range [][2]string{{"SET k v", "+OK\r\n"}, {"GET k", servertest.Bulk("v")}} {
-		request, replies := []byte(strings.Repeat(servertest.Line(test[0]), commands)), make([]byte, commands*len(test[1]))
-		allocations := testing.AllocsPerRun(20, func() {
-			_, err := c.Write(request)
-			if _, readErr := io.ReadFull(c.In, replies); err != nil || readErr != nil {
-				t.Fatal(err, readErr)
-			}
-		})
-		if allocations > commands/4 {
-			t.Errorf("%d times %s allocate %.0f objects", commands, test[0], allocations)
+	for _, test := range []struct {
+		command, reply string
+		most           float64
+	}{{"SET k v", "+OK\r\n", 50}, {"GET k", servertest.Bulk("v"), 5}} {
+		request, replies := []byte(strings.Repeat(servertest.Line(test.command), commands)), make([]byte, commands*len(test.reply))
+		least := math.Inf(1) // the counts include background work
+		for range 20 {
+			least = min(least, testing.AllocsPerRun(1, func() {
+				_, err := c.Write(request)
+				if _, readErr := io.ReadFull(c.In, replies); err != nil || readErr != nil {
+					t.Fatal(err, readErr)
+				}
+			}))
+		}
+		if least > test.most {
+			t.Errorf("%d times %s allocate %.0f objects, want at most %.0f", commands, test.command, least, test.most)
 		}
 	}
 }

@@ -128,11 +128,11 @@ func TestPauseHoldsBackRunningServerCommands(t *testing.T) {
 		t.Run(c.write, func(t *testing.T) {
 			t.Parallel()
 			ts, admin := startFruit(t, "io-threads 1", "enable-debug-command yes")
-			var held atomic.Bool
-			ts.onTrace("pause", func() { held.Store(true) })
+			var attempts atomic.Int64
+			ts.onTrace("pause", func() { attempts.Add(1) })
 			before, writer := replyLine(admin, c.read), ts.dial()
 			writer.Send(servertest.Pipeline("MULTI\nCLIENT PAUSE 600000 WRITE\n" + c.write + "\nEXEC"))
-			servertest.Eventually(t, "the write is held back", held.Load)
+			servertest.Eventually(t, "the write is attempted again", func() bool { return attempts.Load() > 1 })
 			if got := replyLine(admin, c.read); got != before {
 				t.Errorf("%s = %s during the pause, want %s", c.read, got, before)
 			}

@@ -9,7 +9,8 @@ import "time"
 // A polling loop keeps its share of GOMAXPROCS, so it polls only while it is unlikely to delay other goroutines.
 
 // maxPollingSpan is how long after it last parked a loop may poll. Parking lets the scheduler run waiting goroutines.
-const maxPollingSpan = 500 * time.Microsecond
+// It also wakes several of the runtime's threads, which takes about as long as a request, so a span must cover dozens of requests.
+const maxPollingSpan = 2 * time.Millisecond
 
 // busyPoller is a poller whose events can arrive while the loop's goroutine runs.
 type busyPoller interface {

@@ -37,6 +37,7 @@ func (s *session) processInput() {
 			continue
 		}
 		if parsedArgs >= maxFinishedArgs {
+			s.loop.endRead() // the reader refers to the keys that it has prefetched
 			s.conn.Parser.Release()
 			parsedArgs = 0
 		}

@@ -282,6 +282,11 @@ func (m *Meta) Wait(ctx context.Context, wanted func(*View) bool) (*View, error)
 // Views returns an iterator that yields the current view immediately, after each change, and once per period, until ctx
 // ends. It yields nothing while there is no view.
 func (m *Meta) Views(ctx context.Context, period time.Duration) func(yield func(*View) bool) {
+	return m.ViewsOrWake(ctx, period, nil)
+}
+
+// ViewsOrWake is like Views, but also yields whenever it receives from wake.
+func (m *Meta) ViewsOrWake(ctx context.Context, period time.Duration, wake <-chan struct{}) func(yield func(*View) bool) {
 	return func(yield func(*View) bool) {
 		ticker := time.NewTicker(period)
 		defer ticker.Stop()
@@ -293,6 +298,7 @@ func (m *Meta) Views(ctx context.Context, period time.Duration) func(yield func(
 			select {
 			case <-ctx.Done():
 			case <-changed:
+			case <-wake:
 			case <-ticker.C:
 			}
 		}

@@ -48,6 +48,7 @@ type Group struct {
 	context      context.Context // cancelled when Close begins
 	cancel       context.CancelFunc
 	receiveSlot  receiveSlot
+	files        fileCopyState
 	reachability reachability
 	exports      exportCanceler
 	restartMu    lock.Mutex[restartLock] // held while the running instance is replaced, and by Close

@@ -157,6 +157,8 @@ type Options struct {
 	RetainLimits func() (keep, pin int64)
 	// DialSnapshot connects to a replica that needs a snapshot. If nil, this node cannot send snapshots.
 	DialSnapshot SnapshotDialer
+	// Files, if set, lets a replica without data receive the files of a store instead of a snapshot.
+	Files *FileOptions
 	// ReadAhead limits the bytes of entries that log replay has read but not yet applied.
 	ReadAhead int64
 	// MaxEntry limits the size of a batch's entry in bytes. The default and maximum is the constant MaxEntry.

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -129,11 +130,30 @@ func (g *Group) receiveSnapshot(ctx context.Context, conn io.ReadWriteCloser, o 
 	}
 	defer release()
 	v := g.evaluateOffer(o)
+	if g.files.received.Load() {
+		v = failedReply(errReopening)
+	} else if v.kind == replySend && g.asksForFiles() {
+		v.reason = store.TransferMagic
+	}
 	if err := v.write(conn); err != nil || v.kind != replySend {
 		return err
 	}
 	g.copyBegun.Store(int64(g.opts.Uptime()))
-	staged, err := g.opts.Engine.Stage(&watchedReader{conn, watch})
+	var from io.Reader = &watchedReader{conn, watch}
+	if g.opts.Files != nil {
+		var first [1]byte
+		if _, err := io.ReadFull(from, first[:]); err == io.EOF { // as after the repeated offer of files that were unusable
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if from = io.MultiReader(bytes.NewReader(first[:]), from); v.reason == store.TransferMagic && first[0] == v.reason[0] {
+			return g.receiveFiles(from, conn, o)
+		}
+		g.discardFiles()
+		g.files.receiveRecords.Store(false)
+	}
+	staged, err := g.opts.Engine.Stage(from)
 	if aof.IsNoSpace(err) && g.opts.OnSnapshotNoSpace != nil {
 		g.opts.OnSnapshotNoSpace(o.index, o.termAtIndex)
 	}

@@ -11,7 +11,7 @@ import (
 //
 //	sender    offer     version (1) = 1, shard (4), sender's term (8), index (8), term at index (8)
 //	receiver  reply     kind (1), term (8), index (8), reason length (2), reason
-//	sender    snapshot  in the format of package snapshot; only after replySend
+//	sender    snapshot  in the format of package snapshot; only after replySend. Or files: see snapshot_files.go
 //	receiver  reply     the result of the install
 //
 // Either side closes the connection on any error. The snapshot is then either not installed at all, or fully installed,
@@ -63,6 +63,7 @@ const (
 	replyHave      = 2 // the receiver has everything up to index
 	replyStaleTerm = 3 // the sender's term is stale; see term
 	replyFailed    = 4 // try again later; see reason
+	replyReopening = 5 // only after files (snapshot_files.go)
 )
 
 // offerReply is the receiver's reply to an offer or a snapshot.

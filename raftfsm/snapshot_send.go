@@ -73,17 +73,18 @@ func (g *Group) sendSnapshot(i *instance, id raft.ServerID, to raft.ServerAddres
 	defer cancel(nil)
 	watch := newStallWatch(g.opts.Timeouts.Stall, cancel)
 	defer watch.stop()
-	conn, err := g.opts.DialSnapshot(ctx, id, to)
-	if err != nil {
-		return fmt.Errorf("reach the follower: %w", err)
+	var v offerReply
+	var err error
+	if _, ok := g.deliveredOffer(id, q.Term); !ok {
+		w := &snapshotWriter{watch: watch, pacer: g.newSendPacer(x.meta.Index), isLeader: func() bool {
+			return i.raft.State() == raft.Leader && i.raft.CurrentTerm() == q.Term
+		}}
+		v, err = g.runSendProtocol(ctx, id, to, w, offer{shard: g.opts.Group, term: q.Term, index: x.meta.Index, termAtIndex: x.meta.Term}, x)
 	}
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	defer conn.Close()
-	w := &snapshotWriter{to: conn, watch: watch, pacer: g.newSendPacer(x.meta.Index), isLeader: func() bool {
-		return i.raft.State() == raft.Leader && i.raft.CurrentTerm() == q.Term
-	}}
-	o := offer{shard: g.opts.Group, term: q.Term, index: x.meta.Index, termAtIndex: x.meta.Term}
-	v, err := g.runSendProtocol(conn, w, o, x)
+	if o, ok := g.deliveredOffer(id, q.Term); ok && err == nil {
+		watch.noteProgress()
+		v, err = g.awaitReopening(ctx, id, to, o, x)
+	}
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		err = errors.Join(cause, err)
 	}
@@ -98,15 +99,29 @@ func (g *Group) sendSnapshot(i *instance, id raft.ServerID, to raft.ServerAddres
 	return nil
 }
 
-// runSendProtocol sends the offer and, if the follower requests it, the snapshot. It returns the follower's last reply.
-func (g *Group) runSendProtocol(conn io.Reader, w *snapshotWriter, o offer, x *openCheckpoint) (v offerReply, err error) {
+// runSendProtocol connects w to the follower, and sends the offer and, if the follower requests it, the snapshot. It returns
+// the follower's last reply.
+func (g *Group) runSendProtocol(ctx context.Context, id raft.ServerID, to raft.ServerAddress, w *snapshotWriter, o offer,
+	x *openCheckpoint) (v offerReply, err error) {
+	conn, err := g.opts.DialSnapshot(ctx, id, to)
+	if err != nil {
+		return v, fmt.Errorf("reach the follower: %w", err)
+	}
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	defer conn.Close()
+	w.to = conn
 	if err := o.write(w); err != nil {
 		return v, fmt.Errorf("offer a snapshot: %w", err)
 	}
 	if v, err = readOfferReply(conn); err != nil || v.kind != replySend {
 		return v, err
 	}
-	if err := x.pinned.Write(w); err != nil {
+	if files := g.pinFiles(ctx, v, o.term); files != nil {
+		err = g.sendFiles(conn, w, files, id, o)
+	} else {
+		err = x.pinned.Write(w)
+	}
+	if err != nil {
 		return v, fmt.Errorf("send a snapshot: %w", err)
 	}
 	w.watch.noteProgress()
@@ -136,6 +151,8 @@ func (g *Group) handleOfferReply(v offerReply, q *raft.InstallSnapshotRequest, a
 			return nil
 		}
 		return fmt.Errorf("the follower refused term %d in term %d", q.Term, v.term)
+	case replyReopening:
+		return errors.New("the log no longer continues from the files that the follower has received")
 	case replyFailed:
 		return fmt.Errorf("the follower could not install it: %s", v.reason)
 	}

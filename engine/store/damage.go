@@ -141,6 +141,11 @@ func (s *Store) Clone(ctx context.Context) (dir string, err error) {
 		return "", err
 	}
 	defer s.unlockCommits()
+	return s.cloneLocked()
+}
+
+// cloneLocked implements Clone. The caller holds the commit lock.
+func (s *Store) cloneLocked() (dir string, err error) {
 	on := s.options.FS
 	dir = on.PathJoin(s.options.Dir, cloneDirName, strconv.FormatUint(s.clones.Add(1), 10))
 	err = s.await("clone", func() error { return s.db.Checkpoint(dir) })

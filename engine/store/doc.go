@@ -15,6 +15,8 @@
 //   - Corruption is reported with the file's name, or repaired from a second copy (manifest.go, copies.go). It is never skipped,
 //     and never mistaken for an older or an empty store.
 //
+// A transfer (transfer.go) copies the files of a store into a new directory, and changes neither store.
+//
 // Stored keys have the following layout. Integers are big-endian, so that the byte order equals the order of positions.
 //
 //	0x10 namespace(4) slot(2) 0x00 hash(6) key                  a key's record; package front defines the value

@@ -46,7 +46,7 @@ func (s *Store) table(number uint64) dataFile {
 func (s *Store) valueFile(v *valueFile) dataFile {
 	d := dataFile{
 		path: v.path, size: v.size(), parts: s.fs.valueFileParts(v),
-		verify: func(f *uncached.File) error { return s.verifyValueFile(v, f) },
+		verify: func(f *uncached.File) error { return verifyValueFile(v, f) },
 		inUse:  func() bool { return v.sets.Load() > 0 },
 	}
 	if loaded := v.dictionary.Load(); loaded != nil {

@@ -124,8 +124,8 @@ func (s *Store) scrubValueFile(f *valueFile, pace uncached.Pace) (damage, err er
 }
 
 // verifyValueFile verifies all records of a value file, its footer and its dictionary.
-func (s *Store) verifyValueFile(f *valueFile, file *uncached.File) error {
-	for scanner := (&valueScanner{store: s, file: f, source: file}); !scanner.atEnd(); {
+func verifyValueFile(f *valueFile, file *uncached.File) error {
+	for scanner := (&valueScanner{file: f, source: file}); !scanner.atEnd(); {
 		if err := scanner.next(); err != nil {
 			return err
 		}

@@ -33,6 +33,7 @@ type disk struct {
 	slow         atomic.Pointer[slowness] // the latest; may be nil
 
 	unreadable atomic.Pointer[[]string] // paths whose reads fail
+	tripwire   atomic.Pointer[tripwire]
 }
 
 func newDisk(files *vfs.MemFS, latency *latencies) *disk {
@@ -44,6 +45,7 @@ func newDisk(files *vfs.MemFS, latency *latencies) *disk {
 // injectError returns the error with which an operation fails, or nil.
 func (d *disk) injectError(op errorfs.Op) error {
 	d.delay(op)
+	d.tripwire.Load().observe(op)
 	switch op.Kind {
 	case errorfs.OpFileSync, errorfs.OpFileSyncData:
 		// A store that cannot sync while it opens or closes leaks goroutines, because a real process would exit.

@@ -103,6 +103,7 @@ var features = []feature{
 	{name: "torn", percent: 20, replicated: true, weight: 1, targetsLeader: true, inject: inSource(interruptHandOver)},
 	{name: "wipe", percent: 20, replicated: true, weight: 1, exclusive: true, inject: inSource(wipe)},
 	{name: "upgrade", percent: 15, replicated: true, exclusive: true, inject: inSource(upgradeAndWipe)},
+	{name: "copy-files", percent: 20, replicated: true, weight: 1, exclusive: true, inject: inSource(disturbFileCopy)},
 	{name: "remove", percent: 30, needs: []string{"shards"}, weight: 1, exclusive: true, inject: inSource(remove)},
 	{name: "standby-crash", percent: 60, needs: []string{"standby"}, weight: 3, inject: inStandby(kill, powerFailure, outage, restart)},
 

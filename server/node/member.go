@@ -52,10 +52,13 @@ type Member struct {
 
 	lackedMetadata bool         // the node started without cluster metadata
 	exports        atomic.Int32 // number of snapshots open for export
+
+	wakeReplicas     chan struct{} // wakes reconcileReplicas
+	cannotMoveStores atomic.Bool   // a received store could not be put in place, so replicas ask for records
 }
 
 func newMember(n *Node) *Member {
-	m := &Member{node: n}
+	m := &Member{node: n, wakeReplicas: make(chan struct{}, 1)}
 	m.core = membership.New(memberHost{n}, membership.Shared{ID: &m.ID, At: &m.At, Meta: &m.Meta}, n.config, n.log, n.options.Network, Version)
 	m.core.FeatureLevel = cmp.Or(n.options.FeatureLevel, m.core.FeatureLevel)
 	return m

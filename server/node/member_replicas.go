@@ -170,7 +170,8 @@ func (m *Member) watchRouting(ctx context.Context) {
 // reports newly bootstrapped shards, until ctx ends.
 func (m *Member) reconcileReplicas(ctx context.Context) {
 	lastErr := ""
-	for v := range m.Meta.Load().Views(ctx, replicaPollInterval) {
+	for v := range m.Meta.Load().ViewsOrWake(ctx, replicaPollInterval, m.wakeReplicas) {
+		m.adoptReceivedStores(ctx)
 		m.dropOutdatedReplicas(ctx)
 		// A shard that fails to open is not fatal. Its other replicas keep serving, and the next poll retries.
 		if err := m.OpenAll(ctx, v); err != nil && err.Error() != lastErr {

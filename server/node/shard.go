@@ -82,6 +82,7 @@ type Shard struct {
 	archive *backups.Archive // nil for the meta group
 
 	unfitSnapshot atomic.Pointer[logPosition] // of a snapshot for which the disk had no room; see shard_outdated.go
+	receivedStore atomic.Pointer[string]      // see shard_received.go
 
 	compactionsHeld atomic.Bool // compactions are held until the backlog is applied (applyBacklog)
 	Checkpoints     checkpoints
@@ -221,6 +222,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Timeouts:      raftTimeouts(o.isMeta),
 		Logger:        n.log,
 
+		Files:             sh.fileOptions(o.isMeta),
 		OnSnapshotNoSpace: sh.noteSnapshotTooLarge,
 		RankSuccessors:    n.services.health.Ranking(o.ID),
 	})

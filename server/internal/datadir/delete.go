@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -19,20 +20,42 @@ const deletedPrefix = "gone-"
 // Delete renames a subdirectory of the data directory and then deletes it with remove, which may be slow and may be
 // interrupted. A missing directory is not an error.
 func Delete(on vfs.FS, path string, remove func(path string) error) error {
-	dir, name := filepath.Split(path)
-	aside := filepath.Join(dir, deletedPrefix+name)
-	if err := remove(aside); err != nil { // remains of an earlier deletion
-		return err
-	}
-	if err := on.Rename(path, aside); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	if err := fsutil.SyncDir(on.OpenDir, dir); err != nil {
+	aside, err := renameForDeletion(on, path, remove)
+	if err != nil || aside == "" {
 		return err
 	}
 	return remove(aside)
+}
+
+// renameForDeletion durably renames a directory, and returns its new path, or "" if it is missing.
+func renameForDeletion(on vfs.FS, path string, remove func(path string) error) (aside string, err error) {
+	dir, name := filepath.Split(path)
+	aside = filepath.Join(dir, deletedPrefix+name)
+	if err := remove(aside); err != nil { // remains of an earlier deletion
+		return "", err
+	}
+	if err := on.Rename(path, aside); errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	} else if err != nil {
+		return "", err
+	}
+	return aside, fsutil.SyncDir(on.OpenDir, dir)
+}
+
+// ReplaceBySubdirectory replaces a store without data by one that is complete and durable below it, at the given relative
+// path. A crash leaves either store, or none, which equals the first.
+func (d Dir) ReplaceBySubdirectory(path, subdirectory string) error {
+	aside, err := renameForDeletion(d.FS, path, d.FS.RemoveAll)
+	if err != nil || aside == "" {
+		return cmp.Or(err, fs.ErrNotExist)
+	}
+	if err := d.FS.Rename(filepath.Join(aside, subdirectory), path); err != nil {
+		return err
+	}
+	if err := fsutil.SyncDir(d.FS.OpenDir, filepath.Dir(path)); err != nil {
+		return err
+	}
+	return d.FS.RemoveAll(aside)
 }
 
 // FinishDeletions removes the remains of shard directories whose deletion was interrupted. A failure to remove one is

@@ -1,0 +1,122 @@
+package simulation
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/larder-db/larder/integration/history"
+	"github.com/larder-db/larder/internal/test/damage"
+)
+
+// copyTimeout is how long a wiped node may take to begin receiving files. It gets none if the stores are small.
+const copyTimeout = 20 * time.Second
+
+// The parts of paths by which a tripwire recognizes the steps of a copy.
+const (
+	sendingFiles    = "/clones/"
+	receivingFiles  = "/received/"
+	assemblingStore = "/received/store"
+	movingStore     = "/gone-shard"
+)
+
+// tripwire fires at a chosen write of one step of a copy.
+type tripwire struct {
+	step  string
+	left  atomic.Int64
+	fired chan struct{}
+}
+
+// observe counts an operation. w may be nil.
+func (w *tripwire) observe(op errorfs.Op) {
+	if w != nil && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, w.step) && w.left.Add(-1) == 0 {
+		close(w.fired)
+		time.Sleep(time.Microsecond) // the fault comes before the operation
+	}
+}
+
+// wipeUntilWrite wipes a node and restarts it. It returns at the given write of a step of the copy, counting from 1, and reports
+// whether there has been one.
+func (n *Node) wipeUntilWrite(via *Node, step string, write int) bool {
+	w := &tripwire{step: step, fired: make(chan struct{})}
+	w.left.Store(int64(write))
+	n.wipeAndRejoin(via)
+	for _, member := range n.cluster.Members {
+		member.disk.tripwire.Store(w)
+		defer member.disk.tripwire.Store(nil)
+	}
+	select {
+	case <-w.fired:
+		return true
+	case <-time.After(copyTimeout):
+		return false
+	}
+}
+
+// disturbFileCopy wipes a node, and injects a fault into it or into the sender while it receives the files of a store.
+func disturbFileCopy(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
+	n, via := c.Members[s.Nodes[0]], c.Members[s.Nodes[1]]
+	if !c.requireIntact("before " + n.name() + " is wiped") {
+		return skipped + " copy-files", noUndo
+	}
+	c.compact() // truncates the logs
+	description, undo := "no files are copied", noUndo
+	step, write := pick(rng, sendingFiles, receivingFiles), rng.IntN(pick(rng, 10, 60))
+	if rng.IntN(3) == 0 {
+		step, write = pick(rng, assemblingStore, movingStore), rng.IntN(3)
+	}
+	if n.wipeUntilWrite(via, step, 1+write) {
+		victim := pick(rng, n, n, via)
+		if i := slices.IndexFunc(c.Members, (*Node).hasPinnedFiles); i >= 0 && rng.IntN(3) > 0 {
+			victim = c.Members[i]
+		}
+		description, undo = disturb(c, victim, pick(rng, copyFaults...), rng)
+	}
+	return fmt.Sprintf("wipe %s; %s", n.name(), description), func() {
+		undo()
+		c.requireIntact("after " + n.name() + " was wiped")
+	}
+}
+
+// hasPinnedFiles reports whether one of the node's stores has a clone.
+func (n *Node) hasPinnedFiles() bool { return len(n.clonedFiles()) > 0 }
+
+// clonedFiles returns the data files in the clones of the node's stores.
+func (n *Node) clonedFiles() (paths []string) {
+	machine{n}.WithFiles(func(fs vfs.FS, dir string) { paths = damage.Files(fs, dir, "*.sst", "*.val") })
+	return slices.DeleteFunc(paths, func(path string) bool { return !strings.Contains(path, "/clones/") })
+}
+
+// copyFaults are the faults that disturb injects.
+var copyFaults = []string{"crash", "full disk", "isolation", "damage"}
+
+// disturb injects a fault into one side of a copy. Only a sender is damaged; other nodes crash instead.
+func disturb(c *Cluster, n *Node, fault string, rng *rand.Rand) (string, func()) {
+	step := history.Step{Nodes: append([]int{n.index}, slices.DeleteFunc(rng.Perm(len(c.Members)), func(i int) bool { return i == n.index })...)}
+	switch pinned := n.clonedFiles(); {
+	case fault == "full disk":
+		return fullDisk(c, step, rng)
+	case fault == "isolation":
+		return isolate(c, step, rng)
+	case fault == "damage" && len(pinned) > 0:
+		return damagePinnedFile(c, n, pick(rng, pinned...), rng)
+	}
+	kept := pick(rng, 0, 50, 100)
+	n.crash(kept, rng.Uint64())
+	return fmt.Sprintf("crash of %s, which keeps %d%% of its unsynced data", n.name(), kept), n.Start
+}
+
+// damagePinnedFile flips a bit in a file that a node is about to send. The store has the same file.
+func damagePinnedFile(c *Cluster, n *Node, path string, rng *rand.Rand) (description string, undo func()) {
+	c.damaged = n
+	machine{n}.WithFiles(func(fs vfs.FS, _ string) {
+		description = fmt.Sprintf("damage to %s: %v", path, damage.File(fs, path, damage.Flip, rng))
+	})
+	return description, c.restartExited
+}

@@ -1,0 +1,240 @@
+package raftfsm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/snapshot"
+)
+
+// A replica without data can take the files of the leader's store instead of its records (engine/store/transfer.go). It
+// says so in the reason of its replySend, which earlier releases ignore, and recognizes the files by their first byte.
+//
+//	sender    the files of its newest checkpoint, which may be later than the one that it has offered
+//	receiver  replyReopening; its owner then closes the group, replaces the store's directory, and opens the group again
+//	sender    offers that checkpoint on new connections, until the reply is replyHave
+//
+// The group then starts as after a crash in an install: with a store that is ahead of its log (reconcile).
+//
+// Each attempt pins the log and the newest files, and sends those that the receiver lacks. Once all are sent, the sender
+// retains the log and repeats that offer in later attempts too, since a later checkpoint would be sent as records.
+// If the log after the checkpoint has exceeded Options.PinBytes before that, the attempt fails, and the next one is shorter.
+// A leader's store stays open during its term, so the term labels the files; a new term starts from the beginning.
+//
+// If the files are damaged or do not fit, the next attempt sends records. That skips garbage, and starts a repair of the
+// sender if a record is unreadable.
+
+// FileOptions lets a group send and receive the files of its store.
+type FileOptions struct {
+	Store *store.Store
+	// Cluster is the ID of the cluster.
+	Cluster string
+	// MinBytes is the size from which a store is sent as files.
+	MinBytes int64
+	// Room returns how many more bytes an incoming store may take.
+	Room func() int64
+	// OnReceived is called with a path in the store's directory that holds a complete store. The owner must then close the
+	// group and its engine, and open them again: on the new store, if the old one still has no checkpoint. It must not block.
+	// If it is nil, the replica receives only records.
+	OnReceived func(path string)
+}
+
+// reopenPollInterval is how often the sender checks whether the receiver has opened the new store.
+const reopenPollInterval = 50 * time.Millisecond
+
+var (
+	errReopening    = errors.New("the replica is about to open the store that it has received")
+	errShortOfSpace = errors.New("this node is short of disk space, so it releases the files that it has pinned")
+)
+
+// fileCopyState is a group's state of sending and receiving files.
+type fileCopyState struct {
+	sendRecords    atomic.Bool // the next attempt sends records
+	receiveRecords atomic.Bool // the replica asks for records, until it gets some
+	received       atomic.Bool // OnReceived has been called
+	discarded      atomic.Bool // the store's directory is known to have no received files
+	delivered      sync.Map    // by raft.ServerID, the offer of the files that a follower may not have opened yet
+}
+
+func (g *Group) fileLabel(term uint64) string {
+	return fmt.Sprintf("shard %d of cluster %s in term %d", g.opts.Group, g.opts.Files.Cluster, term)
+}
+
+func (g *Group) isShortOfSpace() bool { return g.opts.ShortOfSpace != nil && g.opts.ShortOfSpace() }
+
+// pinFiles returns the files to send after a replySend, or nil if records are sent.
+func (g *Group) pinFiles(ctx context.Context, v offerReply, term uint64) *store.Transfer {
+	o := g.opts.Files
+	if o == nil || v.reason != store.TransferMagic || g.files.sendRecords.Swap(false) ||
+		g.IsDamaged() || g.isShortOfSpace() || o.Store.Metrics().LiveBytes < o.MinBytes {
+		return nil
+	}
+	t, err := o.Store.NewTransfer(ctx, g.fileLabel(term))
+	if err != nil {
+		g.opts.Logger.Warn("the store's files cannot be pinned; sending its records instead", "shard", g.opts.Group, "error", err)
+	}
+	return t
+}
+
+// spaceGuard is a writer that fails while the node is short of space.
+type spaceGuard struct {
+	io.Writer
+	group *Group
+}
+
+// Write implements io.Writer.
+func (w spaceGuard) Write(b []byte) (int, error) {
+	if w.group.isShortOfSpace() {
+		return 0, errShortOfSpace
+	}
+	return w.Writer.Write(b)
+}
+
+// duplex joins the two directions of a connection.
+type duplex struct {
+	io.Reader
+	io.Writer
+}
+
+// sendFiles sends and closes a transfer. o is the offer that the follower has accepted.
+func (g *Group) sendFiles(conn io.Reader, w io.Writer, t *store.Transfer, id raft.ServerID, o offer) (err error) {
+	defer func() { err = errors.Join(err, t.Close()) }()
+	o.index, o.termAtIndex = t.Meta().Index, t.Meta().Term
+	sent, err := t.Send(duplex{conn, spaceGuard{w, g}})
+	if errors.Is(err, store.ErrFilesUnusable) {
+		g.files.sendRecords.Store(true)
+	}
+	if err != nil {
+		return err
+	}
+	if !g.logContinuesFrom(o.index) {
+		return errors.New("the log no longer continues from these files; the next attempt sends those that have changed")
+	}
+	g.pins.pinFollower(id, o.index)
+	g.files.delivered.Store(id, o)
+	g.opts.Logger.Info("the store's files have been sent", "shard", g.opts.Group, "index", o.index, "bytes", sent)
+	return t.Finish(w)
+}
+
+// logContinuesFrom reports whether the log has the entry of a checkpoint, and hence all later ones.
+func (g *Group) logContinuesFrom(index uint64) bool {
+	first, err := g.opts.Log.FirstIndex()
+	durable, _, _, _, _ := g.opts.Engine.Durable()
+	return index == durable || err == nil && first <= index
+}
+
+// deliveredOffer returns the offer of the files that a follower has got in this term, if the log continues from them.
+func (g *Group) deliveredOffer(id raft.ServerID, term uint64) (o offer, ok bool) {
+	found, _ := g.files.delivered.Load(id)
+	if o, ok = found.(offer); ok && (o.term != term || !g.logContinuesFrom(o.index)) {
+		g.files.delivered.Delete(id)
+		return o, false
+	}
+	return o, ok
+}
+
+// awaitReopening repeats the offer of delivered files until the follower has opened them, or ctx ends. It then changes the
+// index from which Raft continues to theirs.
+func (g *Group) awaitReopening(ctx context.Context, id raft.ServerID, to raft.ServerAddress, o offer, x *openCheckpoint) (offerReply, error) {
+	for {
+		select {
+		case <-ctx.Done():
+			return offerReply{}, fmt.Errorf("the follower has not opened the files: %w", context.Cause(ctx))
+		case <-time.After(reopenPollInterval):
+		}
+		v, err := g.repeatOffer(ctx, id, to, o)
+		if err != nil || v.kind == replyFailed {
+			continue
+		}
+		if g.files.delivered.Delete(id); v.kind == replySend {
+			return v, errors.New("the follower could not use the files")
+		}
+		x.meta.Index = o.index
+		return v, nil
+	}
+}
+
+func (g *Group) repeatOffer(ctx context.Context, id raft.ServerID, to raft.ServerAddress, o offer) (offerReply, error) {
+	conn, err := g.opts.DialSnapshot(ctx, id, to)
+	if err != nil {
+		return offerReply{}, err
+	}
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	defer conn.Close()
+	if err := o.write(conn); err != nil {
+		return offerReply{}, err
+	}
+	return readOfferReply(conn)
+}
+
+// asksForFiles reports whether this replica asks for files in its next replySend.
+func (g *Group) asksForFiles() bool {
+	if g.opts.Files == nil || g.opts.Files.OnReceived == nil || g.files.receiveRecords.Load() {
+		return false
+	}
+	_, _, _, _, hasCheckpoint := g.opts.Engine.Durable()
+	first, err := g.opts.Log.FirstIndex()
+	return !hasCheckpoint && g.opts.Engine.AppliedIndex() == 0 && !g.IsDamaged() && err == nil && first <= 1
+}
+
+// receiveFiles receives a store, replies to the sender, and passes the store to the group's owner.
+func (g *Group) receiveFiles(from io.Reader, to io.Writer, o offer) error {
+	f := g.opts.Files
+	g.files.discarded.Store(false)
+	var meta store.Meta
+	path, err := f.Store.ReceiveFiles(duplex{from, to}, store.ReceiveOptions{Label: g.fileLabel(o.term), Room: f.Room,
+		Accept: func(m store.Meta) (keys int64, err error) {
+			if meta = m; m.Index < o.index || m.Term > o.term {
+				return 0, fmt.Errorf("the files are at index %d, term %d, but index %d was offered in term %d", m.Index, m.Term, o.index, o.term)
+			}
+			_, stateErr := engine.SummarizeState(m.State)
+			_, configurationErr := decodeConfiguration(m.Configuration)
+			return snapshot.Header{State: m.State}.Keys(), errors.Join(stateErr, configurationErr)
+		}})
+	if errors.Is(err, store.ErrFilesUnusable) {
+		g.files.receiveRecords.Store(true)
+	}
+	if err != nil {
+		return err
+	}
+	// A replica does not start with a store of a later term than its own. The leader's heartbeats raise that.
+	if term, err := stableUint64(g.opts.Stable, keyCurrentTerm); err != nil || term < meta.Term {
+		return errors.Join(fmt.Errorf("the files are of term %d, which this replica has not reached yet", meta.Term), err)
+	}
+	g.files.received.Store(true)
+	defer f.OnReceived(path)
+	v := offerReply{kind: replyReopening, term: o.term, index: meta.Index}
+	return v.write(to)
+}
+
+// discardFiles removes the files of earlier transfers. The caller holds the receiveSlot.
+func (g *Group) discardFiles() {
+	if g.opts.Files == nil || g.files.discarded.Load() {
+		return
+	}
+	err := g.opts.Files.Store.DiscardReceivedFiles()
+	if g.files.discarded.Store(err == nil); err != nil {
+		g.opts.Logger.Debug("the files of an incomplete copy cannot be removed", "shard", g.opts.Group, "error", err)
+	}
+}
+
+// DiscardUnusedFiles removes the files of an interrupted transfer if the replica has got its data in another way. The
+// owner calls it periodically.
+func (g *Group) DiscardUnusedFiles() {
+	if _, _, _, _, hasCheckpoint := g.opts.Engine.Durable(); !hasCheckpoint || g.files.discarded.Load() {
+		return
+	}
+	if release, ok := g.receiveSlot.acquire(0, func() {}); ok {
+		defer release()
+		g.discardFiles()
+	}
+}

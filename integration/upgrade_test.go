@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -179,6 +180,68 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		return len(slices.Compact(digests)) == 1
 	})
+}
+
+// TestRollingUpgradeCopiesReplicas adds replicas of both versions to leaders of both versions. Only two nodes of this version
+// copy files, and the last release opens such a copy.
+func TestRollingUpgradeCopiesReplicas(t *testing.T) {
+	long.Test(t, "builds the last release, and copies a store four times")
+	released := releasedProgram(t, releasedCommit)
+	first := newMember(t, nil, "--replicas", "5")
+	first.program = released
+	first.start()
+	values, w := make([]string, 160), connect(t, first)
+	for i := range values { // a smaller store would never be sent as files
+		value := make([]byte, 256<<10)
+		rand.Read(value)
+		values[i] = string(value)
+		w.want(t, "+OK\r\n", "SET", strconv.Itoa(i), values[i])
+	}
+	w.save(t) // truncates the log
+
+	members := []*server{first}
+	join := func(program, format string) *server {
+		t.Helper()
+		m := newMember(t, first)
+		m.program = program
+		m.start()
+		eventually(t, "a snapshot is installed", func() bool { return strings.Contains(m.output.String(), "a snapshot has been installed") })
+		if log := m.output.String(); strings.Contains(log, "as=files") != (format == "files") {
+			t.Fatalf("node %d has not received %s:\n%s", len(members)+1, format, log)
+		}
+		members = append(members, m)
+		return m
+	}
+	upgraded := join(larderProgram, "records")
+	join(larderProgram, "records")
+	settle(t, first, 3)
+	transferLeadership(t, members, upgraded)
+	join(released, "records")
+	transferLeadership(t, members, upgraded)
+	last := join(larderProgram, "files")
+	settle(t, first, 5)
+
+	verify := func(leader *server) {
+		t.Helper()
+		transferLeadership(t, members, leader)
+		c := clientOf(t, leader)
+		for i, want := range values {
+			if got, err := c.Get(t.Context(), strconv.Itoa(i)).Result(); err != nil || got != want {
+				t.Fatalf("GET %d on %s returns another value of %d bytes, %v", i, leader.addr(), len(got), err)
+			}
+		}
+	}
+	for _, m := range members[1:] {
+		verify(m)
+	}
+	last.terminate()
+	last.program = released
+	last.restart()
+	settle(t, first, 5)
+	verify(last)
+	if log := last.output.String(); strings.Contains(log, "damaged") {
+		t.Errorf("the release finds damage in the copied store:\n%s", log)
+	}
 }
 
 // awaitLevels waits until the cluster status shows the given number of upgraded nodes, and the release on all others. It

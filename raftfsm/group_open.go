@@ -56,6 +56,9 @@ func reconcile(o *Options) (lossReason string, err error) {
 	if _, err := decodeConfiguration(encoded); err != nil {
 		return "", fmt.Errorf("the store's checkpoint at %d: %w", index, err)
 	}
+	if suspect, _ := stableUint64(o.Stable, keySuspect); last == 0 && suspect != 0 { // it was empty, and has received files
+		return reasonEmpty, resetLog(o, index, term)
+	}
 	if last < index {
 		return fmt.Sprintf("its log ended at %d, before its checkpoint at %d", last, index), resetLog(o, index, term)
 	}

@@ -27,7 +27,8 @@ import (
 //
 // Each attempt pins the log and the newest files, and sends those that the receiver lacks. Once all are sent, the sender
 // retains the log and repeats that offer in later attempts too, since a later checkpoint would be sent as records.
-// If the log after the checkpoint has exceeded Options.PinBytes before that, the attempt fails, and the next one is shorter.
+// If the retained log has exceeded half of Options.PinBytes before that, the follower might lose it while catching up. The
+// attempt then fails, and the next one is shorter.
 // A leader's store stays open during its term, so the term labels the files; a new term starts from the beginning.
 //
 // If the files are damaged or do not fit, the next attempt sends records. That skips garbage, and starts a repair of the
@@ -116,8 +117,9 @@ func (g *Group) sendFiles(conn io.Reader, w io.Writer, t *store.Transfer, id raf
 	if err != nil {
 		return err
 	}
-	if !g.logContinuesFrom(o.index) {
-		return errors.New("the log no longer continues from these files; the next attempt sends those that have changed")
+	_, pinBytes := g.retention()
+	if durable, _, _, _, _ := g.opts.Engine.Durable(); g.opts.Log.Behind(durable, pinBytes/2) > o.index || !g.logContinuesFrom(o.index) {
+		return errors.New("the log has grown too much since these files; the next attempt sends those that have changed")
 	}
 	g.pins.pinFollower(id, o.index)
 	g.files.delivered.Store(id, o)

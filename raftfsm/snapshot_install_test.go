@@ -619,3 +619,48 @@ func testNewReplicaStartsFromSnapshot(t *testing.T) {
 	}
 	eventually(t, "the new replica has the configuration", func() bool { return len(n.group.Stats().Servers) == 4 })
 }
+
+// TestReturningReplicaIsNotSentItselfAsTheOnlyVoter moves a shard to another replica and back, without a checkpoint in between.
+func TestReturningReplicaIsNotSentItselfAsTheOnlyVoter(t *testing.T) {
+	synctest.Test(t, testReturningReplicaIsNotSentItselfAsTheOnlyVoter)
+}
+
+func testReturningReplicaIsNotSentItselfAsTheOnlyVoter(t *testing.T) {
+	network, first, others := threeVoters(t, shortLog, stableLeader)
+	second, id, address := others[0], first.opts.ID, raft.ServerAddress(first.opts.ID)
+	secondID, secondAddress := second.opts.ID, raft.ServerAddress(second.opts.ID)
+	if err := errors.Join(first.group.RemoveServer(others[1].opts.ID, 0), first.group.DemoteVoter(secondID, 0)); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 10 {
+		commit(t, []*node{first}, fmt.Sprint(i))
+	}
+	eventually(t, "a checkpoint", func() bool { return second.group.Checkpoint() == nil && firstLogIndex(second) > 8 })
+	if err := first.group.AddVoter(secondID, secondAddress, 0); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "leadership is transferred", func() bool {
+		return second.group.CanRead() || first.group.TransferLeadership(secondID, secondAddress) == nil && second.group.CanRead()
+	})
+	if err := second.group.RemoveServer(id, 0); err != nil {
+		t.Fatal(err)
+	}
+
+	first.close()
+	first.disk, first.log = &fakeDisk{}, newMemoryLog()
+	first.resetProcess()
+	_, inner := raft.NewInmemTransportWithTimeout(address, time.Second)
+	first.opts.Bootstrap, first.opts.Transport = nil, &faultyTransport{inner, network}
+	first.open()
+	other := second.opts.Transport.(*faultyTransport)
+	inner.Connect(secondAddress, other.InmemTransport)
+	other.Connect(address, inner)
+	if err := second.group.AddNonvoter(id, address, 0); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the replica catches up", func() bool { return len(first.engine.commands()) == 10 })
+	_, _, encoded, _, _ := first.engine.Durable()
+	if c, err := decodeConfiguration(encoded); err != nil || isSoleVoter(c, id) {
+		t.Fatalf("the replica's checkpoint has the configuration %v (%v), want one with another voter", c.Servers, err)
+	}
+}

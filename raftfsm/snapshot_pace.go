@@ -77,7 +77,8 @@ func (g *Group) newSendPacer(index uint64) *sendPacer {
 // index risks losing entries that it needs.
 func (g *Group) isCatchUpUrgent(index uint64) bool {
 	last, err := g.opts.Log.LastIndex()
-	return err != nil || g.opts.Log.Behind(last, g.opts.PinBytes/urgentDivisor) > index
+	_, pinBytes := g.retention()
+	return err != nil || g.opts.Log.Behind(last, pinBytes/urgentDivisor) > index
 }
 
 // newApplyPacer returns a pacer for the entries applied after a snapshot install.

@@ -68,6 +68,11 @@ func (g *Group) sendSnapshot(i *instance, id raft.ServerID, to raft.ServerAddres
 	}
 	log := g.opts.Logger.With("shard", g.opts.Group, "follower", id, "index", x.meta.Index)
 	log.Info("the follower needs a snapshot")
+	if isSoleVoter(x.meta.Configuration, id) {
+		// The follower has left the group since, and deleted its log. With that configuration it would elect itself.
+		g.tasks.Go(func() { _ = g.Checkpoint() }) // Raft retries
+		return errors.New("the last checkpoint has the follower as its only voter; taking a new one")
+	}
 	defer g.pins.beginSend(id)()
 	ctx, cancel := context.WithCancelCause(i.context)
 	defer cancel(nil)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"strings"
+	"regexp"
 
 	"github.com/zeebo/xxh3"
 )
@@ -57,10 +57,9 @@ type listedFile struct {
 	dataSize, footerSize, dictionarySize uint64
 }
 
-// isTransferred reports whether a file of a clone is sent. Pebble needs neither its options nor its empty log.
-func isTransferred(name string) bool {
-	return !strings.ContainsAny(name, `/\`) && (IsDataFile(name) || strings.HasPrefix(name, manifestPrefix) || strings.HasPrefix(name, "marker."))
-}
+// transferredName matches the files of a clone that are sent. Pebble needs neither its options nor its empty log. The receiver
+// accepts no other name.
+var transferredName = regexp.MustCompile(`^(\d{6,20}\.(sst|val)|MANIFEST-\d{6,20}|marker\.(manifest|format-version)\.\d{6,20}\.(MANIFEST-)?\d{1,20})$`)
 
 // receivedName returns the name under which the receiver keeps a file. It differs for all other contents.
 func (l *listing) receivedName(f *listedFile) string {
@@ -128,7 +127,7 @@ func readListing(from io.Reader) (*listing, error) {
 		name, rest, _ := readField(b)
 		b, ok = readUvarints(rest, &f.size, &f.modified, &f.inLevel0, &f.dataSize, &f.footerSize, &f.dictionarySize)
 		f.name = string(name)
-		ok = ok && isTransferred(f.name) && max(f.size, f.dataSize, f.footerSize, f.dictionarySize) <= maxTransferredLen &&
+		ok = ok && transferredName.MatchString(f.name) && max(f.size, f.dataSize, f.footerSize, f.dictionarySize) <= maxTransferredLen &&
 			(f.valueFile("") == nil || f.dataSize+f.footerSize+f.dictionarySize == f.size)
 		l.files = append(l.files, f)
 	}

@@ -257,10 +257,10 @@ func (r *receiver) assemble() error {
 		}
 		_ = link(from+copyExtension, to+copyExtension) // scrubbing writes a copy that is missing
 	}
-	if err := r.store.inspect(dir, r.listing); errors.Is(err, ErrCorrupt) {
-		return fmt.Errorf("store: %w: %v", ErrFilesUnusable, err)
-	} else if err != nil {
+	if err := r.store.inspect(dir, r.listing); isNoSpace(err) {
 		return err
+	} else if err != nil { // Pebble does not mark all errors of a damaged MANIFEST as corruption
+		return fmt.Errorf("store: %w: %v", ErrFilesUnusable, err)
 	}
 	// The name is that of atomicfs, which would panic if a sync failed.
 	floor, err := r.fs.Create(r.fs.PathJoin(dir, fmt.Sprintf("marker.%s.%06d.%x", floorMarker, 1, r.listing.meta.Index)), vfs.WriteCategoryUnspecified)
@@ -270,7 +270,7 @@ func (r *receiver) assemble() error {
 	return errors.Join(floor.Sync(), floor.Close(), fsutil.SyncDir(r.fs.OpenDir, dir))
 }
 
-// inspect opens the store in dir without changing it. It returns ErrCorrupt unless that has all of its files, and the
+// inspect opens the store in dir without changing it. It fails unless that has all of its files, and the
 // checkpoint of the listing.
 func (s *Store) inspect(dir string, l *listing) (err error) {
 	other := &Store{options: s.options, failing: make(chan struct{})}

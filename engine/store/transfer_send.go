@@ -16,12 +16,15 @@ import (
 	"github.com/larder-db/larder/internal/uncached"
 )
 
-// Transfer is the sender's side of a transfer (transfer.go). Its links keep the files of a checkpoint on the disk until
-// they have been sent, although compactions replace them. That space is not part of Metrics.
+// Transfer is the sender's side of a transfer (transfer.go). It keeps the files of a checkpoint on the disk until it is
+// closed, although compactions replace them.
 type Transfer struct {
 	fs      vfs.FS
 	dir     string
 	listing listing
+	// reader reads nothing. It makes Metrics report the replaced files as transient. The clone's links alone would look like
+	// another program's files, for which a cache would evict keys.
+	reader reader
 }
 
 // NewTransfer pins the files of the last checkpoint. The label must differ between any two times that a store is opened
@@ -34,11 +37,10 @@ func (s *Store) NewTransfer(ctx context.Context, label string) (*Transfer, error
 		return nil, err
 	}
 	t := &Transfer{fs: s.options.FS, listing: listing{label: label}}
-	values, err := t.pin(ctx, s)
-	if err != nil {
+	if err := t.pin(ctx, s); err != nil {
 		return nil, err
 	}
-	if err := t.list(s, values); err != nil {
+	if err := t.list(s, t.reader.files.files); err != nil {
 		return nil, errors.Join(err, t.Close())
 	}
 	return t, nil
@@ -61,18 +63,23 @@ func (s *Store) checkLinks() error {
 	return errors.Join(err, fs.Remove(path))
 }
 
-// pin clones the store, and returns the value files of the clone.
-func (t *Transfer) pin(ctx context.Context, s *Store) (values []*valueFile, err error) {
+// pin clones the store, and opens a reader with the same value files.
+func (t *Transfer) pin(ctx context.Context, s *Store) (err error) {
 	if err := s.lockCommits(ctx, true); err != nil {
-		return nil, err
+		return err
 	}
 	defer s.unlockCommits()
 	var ok bool
 	if t.listing.meta, ok = s.Meta(); !ok {
-		return nil, errors.New("store: there is no checkpoint")
+		return errors.New("store: there is no checkpoint")
 	}
-	t.dir, err = s.cloneLocked()
-	return s.values.current.Load().files, err
+	if t.dir, err = s.cloneLocked(); err != nil {
+		return err
+	}
+	if t.reader, err = s.newReader(nil, nil); err != nil {
+		return errors.Join(err, t.fs.RemoveAll(t.dir))
+	}
+	return nil
 }
 
 // list lists the files of the clone. The oldest data files come first: a later transfer is most likely to have them too.
@@ -95,7 +102,7 @@ func (t *Transfer) list(s *Store, values []*valueFile) error {
 	}
 	slices.SortFunc(names, func(a, b string) int { return cmp.Or(len(a)-len(b), cmp.Compare(a, b)) })
 	for _, name := range names {
-		if _, isValueFile := parseValueFileName(name); !isValueFile && isTransferred(name) {
+		if _, isValueFile := parseValueFileName(name); !isValueFile && transferredName.MatchString(name) {
 			f := listedFile{name: name}
 			if slices.Contains(level0, name) {
 				f.inLevel0 = 1
@@ -129,11 +136,6 @@ func (t *Transfer) Send(conn io.ReadWriter) (sent int64, err error) {
 	if _, err := io.ReadFull(conn, needed); err != nil {
 		return 0, err
 	}
-	for i, f := range t.listing.files {
-		if needed[i] == 0 {
-			t.unpin(&f)
-		}
-	}
 	buffer := make([]byte, transferChunkSize+checksumSize)
 	for i, f := range t.listing.files {
 		if needed[i] != 0 {
@@ -141,14 +143,9 @@ func (t *Transfer) Send(conn io.ReadWriter) (sent int64, err error) {
 				return sent, err
 			}
 			sent += int64(f.size)
-			t.unpin(&f)
 		}
 	}
 	return sent, nil
-}
-
-func (t *Transfer) unpin(f *listedFile) {
-	_ = t.fs.Remove(t.fs.PathJoin(t.dir, f.name)) // Close tries again
 }
 
 func (t *Transfer) sendFile(to io.Writer, f *listedFile, buffer []byte) error {
@@ -182,5 +179,8 @@ func (t *Transfer) Finish(to io.Writer) error {
 	return err
 }
 
-// Close releases the files that are still pinned. After a failure, the next Open does.
-func (t *Transfer) Close() error { return t.fs.RemoveAll(t.dir) }
+// Close releases the files. After a failure, the next Open does. It must precede the store's Close.
+func (t *Transfer) Close() (err error) {
+	defer t.reader.close(&err)
+	return t.fs.RemoveAll(t.dir)
+}

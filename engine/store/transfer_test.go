@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -62,6 +63,8 @@ type transferTrial struct {
 	link  *faultyLink // may be nil
 	room  int64       // 0 for no limit
 
+	transfer *Transfer // if nil, run creates one
+
 	sent      int64 // by a complete Send
 	assembled string
 }
@@ -69,9 +72,12 @@ type transferTrial struct {
 // run returns the receiver's error.
 func (x *transferTrial) run(t *testing.T, source, target *Store) error {
 	t.Helper()
-	transfer, err := source.NewTransfer(context.Background(), x.label)
-	if err != nil {
-		t.Fatal(err)
+	var err error
+	transfer := x.transfer
+	if transfer == nil {
+		if transfer, err = source.NewTransfer(context.Background(), x.label); err != nil {
+			t.Fatal(err)
+		}
 	}
 	out, in := net.Pipe()
 	if x.link != nil {
@@ -238,5 +244,64 @@ func TestTransferThatDoesNotFitLeavesNothing(t *testing.T) {
 	disk, err := failedTransfer(t, newTransferSource(t), transferTrial{room: 10_000})
 	if left := damage.Files(disk, "shard/"+receivedDirName, "*"); !errors.Is(err, ErrFilesUnusable) || !errors.Is(err, syscall.ENOSPC) || len(left) > 0 {
 		t.Errorf("got %v and the files %q, want a lack of space and no file", err, left)
+	}
+}
+
+func TestDamagedManifestIsNotTransferred(t *testing.T) {
+	source, rng := newTransferSource(t), rand.New(rand.NewPCG(3, 4))
+	fs := source.options.FS
+	for range long.Or(100, 5) {
+		transfer, err := source.NewTransfer(context.Background(), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := damage.File(fs, damage.Files(fs, transfer.dir, manifestPrefix+"*")[0], damage.Flip, rng); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := failedTransfer(t, source, transferTrial{transfer: transfer}); !errors.Is(err, ErrFilesUnusable) {
+			t.Fatalf("got %v, want %v", err, ErrFilesUnusable)
+		}
+	}
+}
+
+func TestFilesPinnedByATransferAreTransient(t *testing.T) {
+	source := newTransferSource(t)
+	transfer, err := source.NewTransfer(context.Background(), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want, before := contents(t, source), source.Metrics()
+	setNoise(t, source, 4, 200, 300, nil)
+	source.AllowCompactions()
+	if err := source.Reclaim(context.Background()); err != nil {
+		t.Fatal(err)
+	}
+	if m := source.Metrics(); m.ObsoleteBytes < before.ValueBytes/2 || m.TransientBytes <= m.ObsoleteBytes {
+		t.Errorf("%d bytes are transient, %d of them in value files; want most of the %d in value files, and some tables", m.TransientBytes, m.ObsoleteBytes, before.ValueBytes)
+	}
+	o, x := smallOptions(vfs.NewMem()), transferTrial{transfer: transfer}
+	target := openWith(t, o)
+	err = x.run(t, source, target)
+	if closeStore(t, target); err != nil {
+		t.Fatal(err)
+	}
+	o.Dir = o.FS.PathJoin(o.Dir, x.assembled)
+	copied := openWith(t, o)
+	defer closeStore(t, copied)
+	if !slices.Equal(contents(t, copied), want) {
+		t.Error("the copy differs from the pinned checkpoint")
+	}
+}
+
+func TestListingAcceptsOnlyTheNamesOfAStore(t *testing.T) {
+	for name, valid := range map[string]bool{
+		"000012.sst": true, "MANIFEST-000001": true, "marker.manifest.000001.MANIFEST-000001": true, "marker.format-version.000001.024": true,
+		"": false, "..": false, "../000012.sst": false, "/000012.sst": false, "000012.sst\n": false, "x.val": false, "LOCK": false,
+		"marker.checkpoint.000009.1": false, "MANIFEST-000001/000012.sst": false,
+	} {
+		l := listing{files: []listedFile{{name: name}}}
+		if _, err := readListing(bytes.NewReader(l.encode())); (err == nil) != valid {
+			t.Errorf("%q: got %v, want it to be accepted: %t", name, err, valid)
+		}
 	}
 }

@@ -24,7 +24,7 @@ func newCopyRegion(t *testing.T) (r *region, leader, follower *Node) {
 // interruptCopy wipes a follower, and returns at the given write of a step of its copy.
 func (r *region) interruptCopy(leader, follower *Node, step string, write int) {
 	r.t.Helper()
-	if !follower.wipeUntilWrite(leader, step, write) {
+	if !follower.wipeUntilWrite(leader, step, write, time.Microsecond) {
 		r.t.Fatalf("the copy has fewer than %d writes", write)
 	}
 }
@@ -65,14 +65,62 @@ func TestRestartedReplicaResumesItsCopy(t *testing.T) {
 		r.expect("OK", "SET", "after", "the crash")
 		r.on(leader, "SAVE")
 		n.Start()
-		r.expectCopied(n)
-		if sent := leader.lastSentBytes(); sent <= 0 || sent > paddingKeys*paddingValueSize*9/10 || !strings.Contains(n.output.String(), "as=files") {
-			t.Errorf("the second attempt has sent %d bytes of a store of %d", sent, paddingKeys*paddingValueSize)
+		r.expectResumed(leader, n)
+		if strings.Contains(n.output.String(), "before its checkpoint") {
+			t.Error("the new replica warns of lost entries")
+		}
+	})
+}
+
+// expectResumed checks that a node has been copied as files, and that the last attempt has sent only some of them.
+func (r *region) expectResumed(leader, n *Node) {
+	r.t.Helper()
+	r.expectCopied(n)
+	if sent := leader.lastSentBytes(); sent <= 0 || sent > paddingKeys*paddingValueSize*9/10 || !strings.Contains(n.output.String(), "as=files") {
+		r.t.Errorf("the last attempt has sent %d bytes of a store of %d", sent, paddingKeys*paddingValueSize)
+	}
+}
+
+func TestCopyResumesAfterAResetWhileTheSenderCompacts(t *testing.T) {
+	long.Test(t, "simulates a cluster")
+	simulate(t, func(t *testing.T) {
+		r, leader, n := newCopyRegion(t)
+		if !n.wipeUntilWrite(leader, receivingFiles, 120, 15*time.Second) {
+			t.Fatal("no files are copied")
+		}
+		r.Net.resetConnections(n.ip, leader.ip)
+		for i := range damageKeys / 4 {
+			r.expect("OK", "SET", damageKey(i), damageValue(i+1))
+		}
+		r.on(leader, "COMPACT")
+		r.expectResumed(leader, n)
+	})
+}
+
+func TestCopyThatOutlastsTheLogSendsOnlyTheChanges(t *testing.T) {
+	long.Test(t, "simulates a cluster")
+	simulate(t, func(t *testing.T) {
+		r, leader, n := newCopyRegion(t)
+		r.on(leader, "CONFIG", "SET", "maxdisk", "32mb") // a quarter of it may be retained
+		if !n.wipeUntilWrite(leader, receivingFiles, 1, 30*time.Second) {
+			t.Fatal("no files are copied")
+		}
+		value, random := make([]byte, 500_000), rand.NewChaCha8([32]byte{})
+		for range 20 {
+			_, _ = random.Read(value) // it never fails
+			r.expect("OK", "SET", "after", string(value))
+		}
+		r.expect("OK", "SET", "after", "the writes")
+		r.on(leader, "COMPACT")
+		r.expectResumed(leader, n)
+		if !strings.Contains(leader.output.String(), "the log has grown too much") {
+			t.Error("the first attempt has not reached the limit")
 		}
 	})
 }
 
 func TestDamageOfTheSenderIsRepairedInsteadOfCopied(t *testing.T) {
+	long.Test(t, "simulates a cluster")
 	simulate(t, func(t *testing.T) {
 		r, leader, n := newCopyRegion(t)
 		check(t, damage.Text(leader.disk.files, damage.StoreFiles(leader.disk.files, leader.dataDir()), paddingValue(7)[:200]))
@@ -104,15 +152,19 @@ func TestCopySurvivesACrashWhileTheStoreIsMoved(t *testing.T) {
 }
 
 func TestCopySurvivesFaultsOnBothSides(t *testing.T) {
-	long.Test(t, "simulates two dozen clusters")
-	for seed := range uint64(3) {
+	long.Test(t, "simulates thirty clusters")
+	for seed := range uint64(2) {
 		for i, fault := range copyFaults {
-			for _, step := range []string{sendingFiles, receivingFiles} {
-				t.Run(fmt.Sprintf("%s in %s, seed %d", fault, strings.Trim(step, "/"), seed), func(t *testing.T) {
+			for _, c := range []struct {
+				name, step string
+				writes     int // the fault comes at one of the step's first writes
+				hitsSender bool
+			}{{"a sender that pins", sendingFiles, 10, true}, {"a sender", receivingFiles, 1, true}, {"a receiver", receivingFiles, 100, false}} {
+				t.Run(fmt.Sprintf("%s of %s, seed %d", fault, c.name, seed), func(t *testing.T) {
 					simulate(t, func(t *testing.T) {
 						r, leader, n := newCopyRegion(t)
 						rng, victim := rand.New(rand.NewPCG(seed, uint64(i))), n
-						if r.interruptCopy(leader, n, step, 1+rng.IntN(70)); step == sendingFiles {
+						if r.interruptCopy(leader, n, c.step, 1+rng.IntN(c.writes)); c.hitsSender {
 							victim = leader
 						}
 						description, undo := disturb(r.Cluster, victim, fault, rng)

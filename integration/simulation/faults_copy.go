@@ -21,7 +21,7 @@ const copyTimeout = 20 * time.Second
 // The parts of paths by which a tripwire recognizes the steps of a copy.
 const (
 	sendingFiles    = "/clones/"
-	receivingFiles  = "/received/"
+	receivingFiles  = "/received" // the first write precedes the request for the files
 	assemblingStore = "/received/store"
 	movingStore     = "/gone-shard"
 )
@@ -30,6 +30,7 @@ const (
 type tripwire struct {
 	step  string
 	left  atomic.Int64
+	pause time.Duration // of that write, so that the fault comes first
 	fired chan struct{}
 }
 
@@ -37,14 +38,14 @@ type tripwire struct {
 func (w *tripwire) observe(op errorfs.Op) {
 	if w != nil && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, w.step) && w.left.Add(-1) == 0 {
 		close(w.fired)
-		time.Sleep(time.Microsecond) // the fault comes before the operation
+		time.Sleep(w.pause)
 	}
 }
 
 // wipeUntilWrite wipes a node and restarts it. It returns at the given write of a step of the copy, counting from 1, and reports
-// whether there has been one.
-func (n *Node) wipeUntilWrite(via *Node, step string, write int) bool {
-	w := &tripwire{step: step, fired: make(chan struct{})}
+// whether there has been one. That write is delayed by pause.
+func (n *Node) wipeUntilWrite(via *Node, step string, write int, pause time.Duration) bool {
+	w := &tripwire{step: step, pause: pause, fired: make(chan struct{})}
 	w.left.Store(int64(write))
 	n.wipeAndRejoin(via)
 	for _, member := range n.cluster.Members {
@@ -67,11 +68,11 @@ func disturbFileCopy(c *Cluster, s history.Step, rng *rand.Rand) (string, func()
 	}
 	c.compact() // truncates the logs
 	description, undo := "no files are copied", noUndo
-	step, write := pick(rng, sendingFiles, receivingFiles), rng.IntN(pick(rng, 10, 60))
+	step, write := pick(rng, sendingFiles, receivingFiles), rng.IntN(pick(rng, 1, 10, 60))
 	if rng.IntN(3) == 0 {
 		step, write = pick(rng, assemblingStore, movingStore), rng.IntN(3)
 	}
-	if n.wipeUntilWrite(via, step, 1+write) {
+	if n.wipeUntilWrite(via, step, 1+write, time.Microsecond) {
 		victim := pick(rng, n, n, via)
 		if i := slices.IndexFunc(c.Members, (*Node).hasPinnedFiles); i >= 0 && rng.IntN(3) > 0 {
 			victim = c.Members[i]
@@ -85,35 +86,40 @@ func disturbFileCopy(c *Cluster, s history.Step, rng *rand.Rand) (string, func()
 }
 
 // hasPinnedFiles reports whether one of the node's stores has a clone.
-func (n *Node) hasPinnedFiles() bool { return len(n.clonedFiles()) > 0 }
+func (n *Node) hasPinnedFiles() bool { return len(n.filesOf(sendingFiles)) > 0 }
 
-// clonedFiles returns the data files in the clones of the node's stores.
-func (n *Node) clonedFiles() (paths []string) {
+// filesOf returns the node's data files that belong to a step of a copy.
+func (n *Node) filesOf(step string) (paths []string) {
 	machine{n}.WithFiles(func(fs vfs.FS, dir string) { paths = damage.Files(fs, dir, "*.sst", "*.val") })
-	return slices.DeleteFunc(paths, func(path string) bool { return !strings.Contains(path, "/clones/") })
+	return slices.DeleteFunc(paths, func(path string) bool { return !strings.Contains(path, step) })
 }
 
 // copyFaults are the faults that disturb injects.
-var copyFaults = []string{"crash", "full disk", "isolation", "damage"}
+var copyFaults = []string{"crash", "full disk", "isolation", "reset", "damage"}
 
-// disturb injects a fault into one side of a copy. Only a sender is damaged; other nodes crash instead.
+// disturb injects a fault into one side of a copy. A node without files of the copy crashes instead of being damaged.
 func disturb(c *Cluster, n *Node, fault string, rng *rand.Rand) (string, func()) {
 	step := history.Step{Nodes: append([]int{n.index}, slices.DeleteFunc(rng.Perm(len(c.Members)), func(i int) bool { return i == n.index })...)}
-	switch pinned := n.clonedFiles(); {
+	switch files := slices.Concat(n.filesOf(sendingFiles), n.filesOf(receivingFiles)); {
 	case fault == "full disk":
 		return fullDisk(c, step, rng)
 	case fault == "isolation":
 		return isolate(c, step, rng)
-	case fault == "damage" && len(pinned) > 0:
-		return damagePinnedFile(c, n, pick(rng, pinned...), rng)
+	case fault == "reset":
+		for _, other := range step.Nodes[1:] {
+			c.Net.resetConnections(n.ip, c.Members[other].ip)
+		}
+		return "reset of the connections of " + n.name(), noUndo
+	case fault == "damage" && len(files) > 0:
+		return damageCopiedFile(c, n, pick(rng, files...), rng)
 	}
 	kept := pick(rng, 0, 50, 100)
 	n.crash(kept, rng.Uint64())
 	return fmt.Sprintf("crash of %s, which keeps %d%% of its unsynced data", n.name(), kept), n.Start
 }
 
-// damagePinnedFile flips a bit in a file that a node is about to send. The store has the same file.
-func damagePinnedFile(c *Cluster, n *Node, path string, rng *rand.Rand) (description string, undo func()) {
+// damageCopiedFile flips a bit in a file that a node has received, or is about to send. A sender's store has the same file.
+func damageCopiedFile(c *Cluster, n *Node, path string, rng *rand.Rand) (description string, undo func()) {
 	c.damaged = n
 	machine{n}.WithFiles(func(fs vfs.FS, _ string) {
 		description = fmt.Sprintf("damage to %s: %v", path, damage.File(fs, path, damage.Flip, rng))

@@ -79,6 +79,19 @@ func (n *Network) SetLink(from, to string, w LinkState) {
 	}
 }
 
+// resetConnections resets the connections between two machines, as a firewall does that has forgotten them.
+func (n *Network) resetConnections(a, b string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for c := range n.conns {
+		if c.host.ip == a && c.peerHost == b && c.out.err == nil {
+			c.out.err, c.in.err = syscall.ECONNRESET, syscall.ECONNRESET
+			c.in.changed.Broadcast()
+			c.out.changed.Broadcast()
+		}
+	}
+}
+
 func (n *Network) isCutLocked(from, to string) bool { return n.linkStates[[2]string{from, to}].Cut }
 
 // arrivalLocked returns the arrival time of data that is sent now.

@@ -46,16 +46,16 @@ func renameForDeletion(on vfs.FS, path string, remove func(path string) error) (
 // path. A crash leaves either store, or none, which equals the first.
 func (d Dir) ReplaceBySubdirectory(path, subdirectory string) error {
 	aside, err := renameForDeletion(d.FS, path, d.FS.RemoveAll)
-	if err != nil || aside == "" {
+	if aside == "" {
 		return cmp.Or(err, fs.ErrNotExist)
 	}
-	if err := d.FS.Rename(filepath.Join(aside, subdirectory), path); err != nil {
-		return err
+	if err == nil {
+		err = d.FS.Rename(filepath.Join(aside, subdirectory), path)
 	}
-	if err := fsutil.SyncDir(d.FS.OpenDir, filepath.Dir(path)); err != nil {
-		return err
+	if err == nil {
+		err = fsutil.SyncDir(d.FS.OpenDir, filepath.Dir(path))
 	}
-	return d.FS.RemoveAll(aside)
+	return errors.Join(err, d.FS.RemoveAll(aside)) // after a failure too: the next copy needs the space
 }
 
 // FinishDeletions removes the remains of shard directories whose deletion was interrupted. A failure to remove one is

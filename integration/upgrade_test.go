@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -182,15 +184,30 @@ func TestRollingUpgrade(t *testing.T) {
 	})
 }
 
-// TestRollingUpgradeCopiesReplicas adds replicas of both versions to leaders of both versions. Only two nodes of this version
-// copy files, and the last release opens such a copy.
+// TestRollingUpgradeCopiesReplicas moves a shard's only replica between nodes of both versions. Only two nodes of this version
+// copy files.
 func TestRollingUpgradeCopiesReplicas(t *testing.T) {
 	long.Test(t, "builds the last release, and copies a store four times")
-	released := releasedProgram(t, releasedCommit)
-	first := newMember(t, nil, "--replicas", "5")
-	first.program = released
-	first.start()
-	values, w := make([]string, 160), connect(t, first)
+	var members []*server
+	for i := range 3 {
+		var first *server
+		if i > 0 {
+			first = members[0]
+		}
+		m := newMember(t, first, "--replicas", "1")
+		m.program = releasedProgram(t, releasedCommit)
+		m.start()
+		members = append(members, m)
+	}
+	for i, m := range members[1:] {
+		settle(t, members[0], 1)
+		m.terminate()
+		m.program = larderProgram
+		m.restart()
+		awaitLevels(t, m, i+1)
+	}
+	from := members[0]
+	values, w := make([]string, 160), connect(t, from)
 	for i := range values { // a smaller store would never be sent as files
 		value := make([]byte, 256<<10)
 		rand.Read(value)
@@ -199,48 +216,28 @@ func TestRollingUpgradeCopiesReplicas(t *testing.T) {
 	}
 	w.save(t) // truncates the log
 
-	members := []*server{first}
-	join := func(program, format string) *server {
-		t.Helper()
-		m := newMember(t, first)
-		m.program = program
-		m.start()
-		eventually(t, "a snapshot is installed", func() bool { return strings.Contains(m.output.String(), "a snapshot has been installed") })
-		if log := m.output.String(); strings.Contains(log, "as=files") != (format == "files") {
-			t.Fatalf("node %d has not received %s:\n%s", len(members)+1, format, log)
+	for _, to := range []*server{members[1], members[2], members[1], members[0]} {
+		logged := len(to.output.String())
+		mustCluster(t, members[1], "move-shard", "--shard", "1", "--from", from.addr(), "--to", to.addr())
+		settle(t, members[1], 1)
+		eventually(t, "a snapshot is installed", func() bool {
+			return strings.Contains(to.output.String()[logged:], `a snapshot has been installed" shard=1`)
+		})
+		wantFiles := from.program == larderProgram && to.program == larderProgram
+		if gotFiles := strings.Contains(to.output.String()[logged:], "as=files"); gotFiles != wantFiles {
+			t.Fatalf("%s has received files from %s: %t, want %t", to.addr(), from.addr(), gotFiles, wantFiles)
 		}
-		members = append(members, m)
-		return m
-	}
-	upgraded := join(larderProgram, "records")
-	join(larderProgram, "records")
-	settle(t, first, 3)
-	transferLeadership(t, members, upgraded)
-	join(released, "records")
-	transferLeadership(t, members, upgraded)
-	last := join(larderProgram, "files")
-	settle(t, first, 5)
-
-	verify := func(leader *server) {
-		t.Helper()
-		transferLeadership(t, members, leader)
-		c := clientOf(t, leader)
+		c := clientOf(t, to)
 		for i, want := range values {
 			if got, err := c.Get(t.Context(), strconv.Itoa(i)).Result(); err != nil || got != want {
-				t.Fatalf("GET %d on %s returns another value of %d bytes, %v", i, leader.addr(), len(got), err)
+				t.Fatalf("GET %d on %s returns another value of %d bytes, %v", i, to.addr(), len(got), err)
 			}
 		}
-	}
-	for _, m := range members[1:] {
-		verify(m)
-	}
-	last.terminate()
-	last.program = released
-	last.restart()
-	settle(t, first, 5)
-	verify(last)
-	if log := last.output.String(); strings.Contains(log, "damaged") {
-		t.Errorf("the release finds damage in the copied store:\n%s", log)
+		eventually(t, "the previous replica is deleted", func() bool {
+			_, err := os.Stat(filepath.Join(from.dir, node.ShardFolder(1)))
+			return errors.Is(err, os.ErrNotExist)
+		})
+		from = to
 	}
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -148,7 +149,10 @@ func (s *Store) Clone(ctx context.Context) (dir string, err error) {
 func (s *Store) cloneLocked() (dir string, err error) {
 	on := s.options.FS
 	dir = on.PathJoin(s.options.Dir, cloneDirName, strconv.FormatUint(s.clones.Add(1), 10))
-	err = s.await("clone", func() error { return s.db.Checkpoint(dir) })
+	manifest, content := s.fs.manifest.current()
+	if err = s.await("clone", func() error { return s.db.Checkpoint(dir) }); err == nil {
+		err = s.fillEmptyManifest(on.PathJoin(dir, on.PathBase(manifest)), content)
+	}
 	for _, f := range s.values.current.Load().files {
 		if err != nil {
 			break
@@ -161,4 +165,18 @@ func (s *Store) cloneLocked() (dir string, err error) {
 		return "", errors.Join(err, on.RemoveAll(dir))
 	}
 	return dir, nil
+}
+
+// fillEmptyManifest writes the MANIFEST of a clone if Pebble has left it empty. Pebble copies as many bytes as it has written,
+// and so none of the MANIFEST that Open has found, which stays current until the first version edit.
+func (s *Store) fillEmptyManifest(path string, content []byte) error {
+	if info, err := s.options.FS.Stat(path); isNotExist(err) || err == nil && info.Size() > 0 {
+		return nil
+	}
+	file, err := s.options.FS.Create(path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(bytes.Clone(content)) // Write may modify its argument
+	return errors.Join(err, file.Close())
 }

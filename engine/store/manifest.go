@@ -59,6 +59,12 @@ func (m *manifestCopy) acquire() (release func()) {
 	return func() { <-m.busy }
 }
 
+// current returns the path and the contents of the current MANIFEST.
+func (m *manifestCopy) current() (path string, content []byte) {
+	defer m.acquire()()
+	return m.path, m.content
+}
+
 // begin makes the copy that of another file.
 func (m *manifestCopy) begin(path string, w *manifestWriter) {
 	defer m.acquire()()
@@ -226,9 +232,7 @@ func readFile(fs vfs.FS, path string) ([]byte, error) {
 // scrubManifest verifies the MANIFEST or its mirror, and rewrites it if it is damaged. damage then describes what was found.
 func (s *Store) scrubManifest(mirror bool, pace uncached.Pace) (damage, err error) {
 	m := &s.fs.manifest
-	release := m.acquire()
-	manifest, content := m.path, m.content
-	release()
+	manifest, content := m.current()
 	path := manifest
 	if mirror {
 		path = mirrorPath(s.options.FS, manifest)

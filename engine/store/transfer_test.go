@@ -305,3 +305,16 @@ func TestListingAcceptsOnlyTheNamesOfAStore(t *testing.T) {
 		}
 	}
 }
+
+func TestStoreIsTransferredRightAfterItIsOpened(t *testing.T) {
+	o := smallOptions(vfs.NewMem())
+	o.HoldCompactions = true
+	source := openWith(t, o)
+	setNoise(t, source, 1, 120, 300, nil)
+	for range 2 {
+		closeStore(t, source)
+		source = openWith(t, o)
+		completeTransfer(t, source, vfs.NewCrashableMem(), "")
+	}
+	closeStore(t, source)
+}

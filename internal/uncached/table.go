@@ -1,6 +1,7 @@
 package uncached
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/objstorage"
 	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -99,7 +101,42 @@ func VerifyTable(f *File, options sstable.ReaderOptions) (err error) {
 	if err != nil {
 		return err
 	}
-	return errors.Join(r.ValidateBlockChecksums(), r.Close())
+	return errors.Join(verifyBlocks(f, r), r.Close())
+}
+
+// verifyBlocks verifies the checksums of a table's blocks as they are stored. Reader.ValidateBlockChecksums would also allocate,
+// decompress and decode each block, which takes several times as long.
+func verifyBlocks(f *File, r *sstable.Reader) error {
+	l, err := r.Layout()
+	if err != nil {
+		return err
+	}
+	blocks := slices.Concat(l.Index, l.ValueBlock, []block.Handle{l.TopIndex, l.RangeDel, l.RangeKey, l.Properties, l.MetaIndex, l.BlobReferenceIndex})
+	for _, h := range l.Data {
+		blocks = append(blocks, h.Handle)
+	}
+	for _, h := range l.Filter {
+		blocks = append(blocks, h.Handle)
+	}
+	slices.SortFunc(blocks, func(a, b block.Handle) int { return cmp.Compare(a.Offset, b.Offset) })
+	var stored []byte
+	for _, h := range blocks {
+		if h.Length == 0 { // the table has no such block
+			continue
+		}
+		if h.Length > uint64(f.size) {
+			return fmt.Errorf("the block at offset %d is larger than the file", h.Offset)
+		}
+		size := int(h.Length) + block.TrailerLen
+		stored = slices.Grow(stored[:0], size)[:size]
+		if _, err := f.ReadAt(stored, int64(h.Offset)); err != nil {
+			return err
+		}
+		if err := block.ValidateChecksum(r.BlockReader().ChecksumType(), stored, h); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // TablePath returns the path of a table of the Pebble database in dir.

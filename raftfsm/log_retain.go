@@ -2,7 +2,9 @@ package raftfsm
 
 import (
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -137,12 +139,13 @@ func (p *logPins) advanceFollower(id raft.ServerID, index, committed uint64) {
 	}
 }
 
-// unpinFollowers removes the pins of all followers that are catching up. It is called when this replica no longer
-// leads.
-func (p *logPins) unpinFollowers() {
+// unpinFollowers removes the pins of the followers that are catching up, except those of the given servers.
+func (p *logPins) unpinFollowers(keep ...raft.Server) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	clear(p.mu.catchingUp)
+	maps.DeleteFunc(p.mu.catchingUp, func(id raft.ServerID, _ uint64) bool {
+		return !slices.ContainsFunc(keep, func(s raft.Server) bool { return s.ID == id })
+	})
 	p.updateCountsLocked()
 }
 
@@ -173,12 +176,14 @@ func (g *Group) retention() (keepBytes, pinBytes int64) {
 }
 
 // firstRetainedIndex returns the first entry to keep when the log is truncated below the checkpoint at index. At most
-// maxKeep bytes are kept for lagging followers that have no pin. If this replica does not lead, it also drops the
-// followers' pins.
+// maxKeep bytes are kept for lagging followers that have no pin. It also drops the pins of replicas that are no longer
+// its followers.
 func (g *Group) firstRetainedIndex(index uint64, maxKeep int64) uint64 {
 	keepBytes, pinBytes := g.retention()
 	if g.raft().State() != raft.Leader {
 		g.pins.unpinFollowers()
+	} else if f := g.raft().GetConfiguration(); f.Error() == nil { // does not block
+		g.pins.unpinFollowers(f.Configuration().Servers...)
 	}
 	keep := index
 	if !g.isOnlyMember() {

@@ -29,6 +29,7 @@ import (
 // retains the log and repeats that offer in later attempts too, since a later checkpoint would be sent as records.
 // If the retained log has exceeded half of Options.PinBytes before that, the follower might lose it while catching up. The
 // attempt then fails, and the next one is shorter.
+// An attempt also ends, and releases the files that compactions have replaced, once it has cost a quarter of the sender's free space.
 // A leader's store stays open during its term, so the term labels the files; a new term starts from the beginning.
 //
 // If the files are damaged or do not fit, the next attempt sends records. That skips garbage, and starts a repair of the
@@ -41,7 +42,7 @@ type FileOptions struct {
 	Cluster string
 	// MinBytes is the size from which a store is sent as files.
 	MinBytes int64
-	// Room returns how many more bytes an incoming store may take.
+	// Room returns how many more bytes an incoming store, or pinned files, may take.
 	Room func() int64
 	// OnReceived is called with a path in the store's directory that holds a complete store. The owner must then close the
 	// group and its engine, and open them again: on the new store, if the old one still has no checkpoint. It must not block.
@@ -59,11 +60,12 @@ var (
 
 // fileCopyState is a group's state of sending and receiving files.
 type fileCopyState struct {
-	sendRecords    atomic.Bool // the next attempt sends records
-	receiveRecords atomic.Bool // the replica asks for records, until it gets some
-	received       atomic.Bool // OnReceived has been called
-	discarded      atomic.Bool // the store's directory is known to have no received files
-	delivered      sync.Map    // by raft.ServerID, the offer of the files that a follower may not have opened yet
+	sendRecords    atomic.Bool  // the next attempt sends records
+	keepFilesUntil atomic.Int64 // the uptime until which a shortage of space fails attempts instead
+	receiveRecords atomic.Bool  // the replica asks for records, until it gets some
+	received       atomic.Bool  // OnReceived has been called
+	discarded      atomic.Bool  // the store's directory is known to have no received files
+	delivered      sync.Map     // by raft.ServerID, the offer of the files that a follower may not have opened yet
 }
 
 func (g *Group) fileLabel(term uint64) string {
@@ -72,29 +74,37 @@ func (g *Group) fileLabel(term uint64) string {
 
 func (g *Group) isShortOfSpace() bool { return g.opts.ShortOfSpace != nil && g.opts.ShortOfSpace() }
 
-// pinFiles returns the files to send after a replySend, or nil if records are sent.
-func (g *Group) pinFiles(ctx context.Context, v offerReply, term uint64) *store.Transfer {
+// pinFiles returns the files to send after a replySend, or nil if records are sent. Records make the follower discard the
+// files that it has, so a shortage of space soon after an attempt with files is an error instead.
+func (g *Group) pinFiles(ctx context.Context, v offerReply, term uint64) (*store.Transfer, error) {
 	o := g.opts.Files
-	if o == nil || v.reason != store.TransferMagic || g.files.sendRecords.Swap(false) ||
-		g.IsDamaged() || g.isShortOfSpace() || o.Store.Metrics().LiveBytes < o.MinBytes {
-		return nil
+	if o == nil || v.reason != store.TransferMagic || g.files.sendRecords.Swap(false) || g.IsDamaged() || o.Store.Metrics().LiveBytes < o.MinBytes {
+		return nil, nil
+	}
+	if g.isShortOfSpace() || o.Room() <= 0 {
+		if int64(g.opts.Uptime()) < g.files.keepFilesUntil.Load() {
+			return nil, errShortOfSpace
+		}
+		return nil, nil
 	}
 	t, err := o.Store.NewTransfer(ctx, g.fileLabel(term))
 	if err != nil {
 		g.opts.Logger.Warn("the store's files cannot be pinned; sending its records instead", "shard", g.opts.Group, "error", err)
 	}
-	return t
+	return t, nil
 }
 
-// spaceGuard is a writer that fails while the node is short of space.
+// spaceGuard is a writer that fails if the node is short of space, or has less than minRoom. Options.ShortOfSpace alone would
+// come too late, because it counts pinned files as about to be deleted.
 type spaceGuard struct {
 	io.Writer
-	group *Group
+	group   *Group
+	minRoom int64
 }
 
 // Write implements io.Writer.
 func (w spaceGuard) Write(b []byte) (int, error) {
-	if w.group.isShortOfSpace() {
+	if w.group.isShortOfSpace() || w.group.opts.Files.Room() < w.minRoom {
 		return 0, errShortOfSpace
 	}
 	return w.Writer.Write(b)
@@ -110,7 +120,8 @@ type duplex struct {
 func (g *Group) sendFiles(conn io.Reader, w io.Writer, t *store.Transfer, id raft.ServerID, o offer) (err error) {
 	defer func() { err = errors.Join(err, t.Close()) }()
 	o.index, o.termAtIndex = t.Meta().Index, t.Meta().Term
-	sent, err := t.Send(duplex{conn, spaceGuard{w, g}})
+	sent, err := t.Send(duplex{conn, spaceGuard{w, g, g.opts.Files.Room() / 4 * 3}})
+	g.files.keepFilesUntil.Store(int64(g.opts.Uptime() + g.opts.Timeouts.Stall))
 	if errors.Is(err, store.ErrFilesUnusable) {
 		g.files.sendRecords.Store(true)
 	}

@@ -513,13 +513,13 @@ func TestLogPinsTrackFollowersAndCheckpoints(t *testing.T) {
 }
 
 // TestLogRetentionFollowsByteLimits checks that replicas retain KeepBytes of log below a checkpoint, that the leader
-// retains PinBytes while a follower catches up, and that CutLogTo lowers the limit.
+// retains PinBytes while a follower catches up and is a member, and that CutLogTo lowers the limit.
 func TestLogRetentionFollowsByteLimits(t *testing.T) {
 	synctest.Test(t, testLogRetentionFollowsByteLimits)
 }
 
 func testLogRetentionFollowsByteLimits(t *testing.T) {
-	_, leader, others := threeVoters(t, func(n *node) { n.opts.KeepBytes, n.opts.PinBytes = 1000, 3000 })
+	_, leader, others := threeVoters(t, func(n *node) { n.opts.KeepBytes, n.opts.PinBytes, n.opts.DialSnapshot = 1000, 3000, nil })
 	all := append(slices.Clone(others), leader)
 	for i := range 50 {
 		commit(t, all, fmt.Sprintf("%0100d", i))
@@ -540,7 +540,10 @@ func testLogRetentionFollowsByteLimits(t *testing.T) {
 		}
 	}
 	leader = waitForLeader(t, all)
-	leader.group.pins.pinFollower("nobody", 1)
+	if err := leader.group.AddNonvoter("absent", "absent", 0); err != nil {
+		t.Fatal(err)
+	}
+	leader.group.pins.pinFollower("absent", 1)
 	for i := range 50 {
 		commit(t, []*node{leader}, fmt.Sprintf("%0100d", i))
 	}
@@ -549,8 +552,7 @@ func testLogRetentionFollowsByteLimits(t *testing.T) {
 	if got := leader.disk.index - firstLogIndex(leader); got < 18 || got > 30 || leader.group.LogKept() != 3000 {
 		t.Fatalf("%d entries are retained for a lagging follower, want 18 to 30", got)
 	}
-	leader.group.pins.unpinFollowers()
-	if err := leader.group.CutLog(); err != nil {
+	if err := errors.Join(leader.group.RemoveServer("absent", 0), leader.group.CutLog()); err != nil {
 		t.Fatal(err)
 	}
 	if got := leader.disk.index - firstLogIndex(leader); got < 6 || got > 12 {

@@ -121,9 +121,10 @@ func (g *Group) runSendProtocol(ctx context.Context, id raft.ServerID, to raft.S
 	if v, err = readOfferReply(conn); err != nil || v.kind != replySend {
 		return v, err
 	}
-	if files := g.pinFiles(ctx, v, o.term); files != nil {
+	files, err := g.pinFiles(ctx, v, o.term)
+	if files != nil {
 		err = g.sendFiles(conn, w, files, id, o)
-	} else {
+	} else if err == nil {
 		err = x.pinned.Write(w)
 	}
 	if err != nil {

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/larder-db/larder/integration/history"
 	"github.com/larder-db/larder/internal/test/damage"
 	"github.com/larder-db/larder/internal/test/long"
@@ -177,4 +179,38 @@ func TestCopySurvivesFaultsOnBothSides(t *testing.T) {
 			}
 		}
 	}
+}
+
+// reportFree makes a node's disk report the given free space of 2 GiB.
+func (n *Node) reportFree(bytes uint64) {
+	n.disk.files.TestingSetDiskUsage(vfs.DiskUsage{TotalBytes: 2 << 30, UsedBytes: 2<<30 - bytes, AvailBytes: bytes})
+}
+
+func TestSenderReleasesItsFilesLongBeforeItsDiskIsFull(t *testing.T) {
+	long.Test(t, "simulates a cluster")
+	simulate(t, func(t *testing.T) {
+		r, leader, n := newCopyRegion(t)
+		leader.reportFree(1 << 30)
+		r.interruptCopy(leader, n, receivingFiles, 1)
+		leader.reportFree(500 << 20)
+		r.expectCopied(n)
+		if !strings.Contains(leader.output.String(), "releases the files") || !strings.Contains(n.output.String(), "as=files") {
+			t.Error("want an attempt that ends for lack of space, and then one that sends the files")
+		}
+	})
+}
+
+func TestCopyResumesAfterTheSenderWasBrieflyFull(t *testing.T) {
+	long.Test(t, "simulates a cluster")
+	simulate(t, func(t *testing.T) {
+		r, leader, n := newCopyRegion(t)
+		if !n.wipeUntilWrite(leader, receivingFiles, 120, time.Second) {
+			t.Fatal("no files are copied")
+		}
+		leader.reportFree(0)
+		r.Net.resetConnections(n.ip, leader.ip)
+		time.Sleep(10 * time.Second)
+		leader.reportFree(1 << 30)
+		r.expectResumed(leader, n)
+	})
 }

@@ -434,13 +434,30 @@ func (ks *Keyspace) readHotBatch(batch []hotEntry, uses uint8) (retry []hotEntry
 		read.bytes, read.ends = read.bytes[:0], read.ends[:0]
 		return err
 	}
-	if err = ks.store.KeysAt(list, func(i int, key, record []byte) error {
-		if read.add(i, key, record); len(read.bytes) < maxMergeBytes {
-			return nil
+	// Hot keys are far apart in a large store, where an iterator would read ahead for each. Their heads take one read, and
+	// contain the small values.
+	var large []store.Lookup
+	var indexes, sizes []int
+	if err = ks.store.HeadsAtEach(list, func(i int, key []byte, head store.Head) error {
+		if head.Complete() && len(read.bytes)+head.Size < maxMergeBytes {
+			read.add(i, key, head.Bytes)
+		} else {
+			large, indexes, sizes = append(large, store.Lookup{Position: list[i], Key: slices.Clone(key)}), append(indexes, i), append(sizes, head.Size)
 		}
-		return enter()
+		return nil
 	}); err == nil {
 		err = enter()
+	}
+	for from, to := 0, 0; err == nil && from < len(large); from = to {
+		for size := 0; to < len(large) && size < maxMergeBytes; to++ {
+			size += sizes[to]
+		}
+		if err = ks.store.GetBatch(large[from:to], func(i int, record []byte) error {
+			read.add(indexes[from+i], large[from+i].Key, record)
+			return nil
+		}); err == nil {
+			err = enter()
+		}
 	}
 	return retry, inserted, err
 }

@@ -75,6 +75,38 @@ func TestHotKeysAreLoadedAgain(t *testing.T) {
 	}
 }
 
+// Hot keys are loaded by direct lookups, whether their values are in the tables or in value files. An iterator would read
+// ahead for each key.
+func TestHotKeysAreLoadedByDirectLookups(t *testing.T) {
+	h := &house{t: t, fs: vfs.NewMem(), now: 1000, cache: store.NewCache(1 << 20)}
+	defer h.cache.Close()
+	h.open()
+	defer func() { h.close() }()
+	const keys = 600
+	valueOf := func(i int) string { return strings.Repeat(fmt.Sprint(i%10), 1+i%2*15*i) }
+	for i := range keys {
+		h.set(fmt.Sprint("k", i), valueOf(i), 0)
+	}
+	list := h.HotKeys(1, 1<<20, goOn)
+	h.checkpoint()
+	h.reopen()
+	h.store.SetIndexLimit(1 << 20)
+	before := h.cache.LookupCounts().Direct
+	if err := h.LoadHot(list, goOn, func(int) {}); err != nil {
+		t.Fatal(err)
+	}
+	if direct := h.cache.LookupCounts().Direct - before; direct < keys {
+		t.Errorf("got %d direct lookups, want at least %d", direct, keys)
+	}
+	for i := range keys {
+		if key := fmt.Sprint("k", i); !h.resident(key) {
+			t.Fatalf("%s is not in memory", key)
+		} else {
+			h.want(key, valueOf(i))
+		}
+	}
+}
+
 // TestHotNodesAreLoadedAgain: what is used of a large value are its nodes.
 func TestHotNodesAreLoadedAgain(t *testing.T) {
 	h := open(t, vfs.NewMem())

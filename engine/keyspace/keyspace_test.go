@@ -30,6 +30,7 @@ type house struct {
 	*Keyspace
 	t     testing.TB
 	fs    vfs.FS
+	cache *store.Cache // may be nil
 	store *store.Store
 	now   int64
 	index uint64
@@ -45,7 +46,7 @@ func open(t testing.TB, fs vfs.FS) *house {
 func (h *house) open() {
 	h.t.Helper()
 	var err error
-	h.store, err = store.Open(store.Options{FS: h.fs, Dir: "db", Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
+	h.store, err = store.Open(store.Options{FS: h.fs, Dir: "db", Cache: h.cache, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
 	if err != nil {
 		h.t.Fatal(err)
 	}

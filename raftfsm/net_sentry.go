@@ -63,7 +63,8 @@ type sentry struct {
 	backlog    backlog
 	lastLeader atomic.Pointer[observedLeader]
 
-	shortOfSpace func() bool // Options.ShortOfSpace; see leader_space.go
+	shortOfSpace  func() bool             // Options.ShortOfSpace; see leader_space.go
+	beforeEntries func([]*raft.Log) error // Group.abstainIfReturning
 
 	stop       chan struct{}
 	goroutines sync.WaitGroup
@@ -96,7 +97,7 @@ type observedLeader struct {
 func (s *sentry) start(g *Group) {
 	s.lossGuard, s.damage, s.abstains = g.lossGuard, &g.damage, &g.abstention
 	s.stalled, s.resigning = g.stalled, g.opts.Resigning
-	s.shortOfSpace = g.opts.ShortOfSpace
+	s.shortOfSpace, s.beforeEntries = g.opts.ShortOfSpace, g.abstainIfReturning
 	s.lastIndex = func() uint64 {
 		index, _ := g.lossGuard.lastIndex()
 		return index
@@ -124,6 +125,7 @@ func newSentry(inner Transport, p *confirmer) *sentry {
 	s := &sentry{inner: inner, confirmer: p, inbox: make(chan raft.RPC), stop: make(chan struct{})}
 	s.stalled = func() bool { return false }
 	s.resigning = s.stalled
+	s.beforeEntries = func([]*raft.Log) error { return nil }
 	s.backlog = backlog{opts: &Options{}, running: func() *instance { return nil }, uptime: func() time.Duration { return 0 }}
 	return s
 }
@@ -229,6 +231,9 @@ func (s *sentry) checkIncoming(command any) error {
 			m.LeaderCommitIndex = last
 		}
 		s.observeLeader(m)
+		if err := s.beforeEntries(m.Entries); err != nil {
+			return err
+		}
 		if s.damage.isHalted() {
 			m.LeaderCommitIndex = 0
 			s.backlog.clearHeld()

@@ -114,7 +114,7 @@ func (g *Group) Damage() DamageStatus {
 		if failure != nil {
 			s.Failure = (*failure).Error()
 		}
-	} else if g.abstention.active.Load() {
+	} else if g.abstention.isDamage() {
 		s.Damaged, s.Cause = true, reasonLogLost
 	}
 	return s

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -12,6 +13,9 @@ import (
 // they acknowledged, possibly including configurations. Each abstains until it has caught up with a leader, by the rule
 // of vote_memory.go: it replicates, but neither votes nor campaigns. Unlike a suspect vote, an abstention also prevents
 // a unanimous election, because the entries were durable and clients were promised that they survive.
+//
+// A replica that returns to a group has deleted its log. It abstains in the same way if the leader's log still has a
+// configuration in which it was the only voter, because Raft would elect it on that configuration.
 
 // Membership is a replica's role in the last configuration that it knew. It is kept in the stable store, for decisions
 // at a startup at which the store or the log is unreadable.
@@ -33,6 +37,12 @@ var (
 	keyLogLost    = []byte("LogLost")
 )
 
+// Values of keyLogLost, which are the reasons to abstain. Release 0.6.0 treats all but 0 alike.
+const (
+	logDamaged = 1
+	logDeleted = 2 // the replica has returned to the group
+)
+
 const reasonLogLost = "the node's log was damaged, and the replica is fetching its entries from the leader"
 
 var errAbstains = errors.New("the replica has lost its log and does not vote until it has caught up")
@@ -47,14 +57,19 @@ func StoredMembership(s raft.StableStore) Membership {
 }
 
 // MarkLogLost makes a closed replica abstain from its next Open on. It must be called before the log is replaced.
-func MarkLogLost(s raft.StableStore) error { return s.SetUint64(keyLogLost, 1) }
+func MarkLogLost(s raft.StableStore) error { return s.SetUint64(keyLogLost, logDamaged) }
 
 // abstention tracks whether the replica abstains.
-type abstention struct{ active atomic.Bool }
+type abstention struct {
+	reason atomic.Uint64 // the value of keyLogLost
+}
 
-func (a *abstention) isActive() bool { return a != nil && a.active.Load() }
+func (a *abstention) isActive() bool { return a != nil && a.reason.Load() != 0 }
 
-// loadAbstention reads the mark of MarkLogLost. A takeover overrides it.
+// isDamage reports whether the replica abstains because its log was damaged.
+func (a *abstention) isDamage() bool { return a.reason.Load() == logDamaged }
+
+// loadAbstention resumes an abstention that the stable store records. A takeover overrides it.
 func (g *Group) loadAbstention() error {
 	lost, err := stableUint64(g.opts.Stable, keyLogLost)
 	switch {
@@ -63,9 +78,40 @@ func (g *Group) loadAbstention() error {
 	case g.opts.TakeOver:
 		return g.opts.Stable.SetUint64(keyLogLost, 0)
 	}
-	g.abstention.active.Store(true)
-	g.damage.found.Add(1)
+	g.abstention.reason.Store(lost)
+	if g.abstention.isDamage() {
+		g.damage.found.Add(1)
+	}
 	g.opts.Bootstrap = nil
+	return nil
+}
+
+// abstainIfReturning is called before Raft sees a leader's entries. It begins an abstention if the replica has not
+// caught up, and an entry makes it the only voter. That entry is outdated, because leaders neither demote nor remove
+// themselves. After an error, Raft must not see the entries.
+func (g *Group) abstainIfReturning(entries []*raft.Log) error {
+	if !g.lossGuard.suspect.Load() || g.abstention.isActive() || g.opts.Repair == nil { // runRepairs ends abstentions
+		return nil
+	}
+	if !slices.ContainsFunc(entries, func(l *raft.Log) bool {
+		if l == nil || l.Type != raft.LogConfiguration {
+			return false
+		}
+		c, err := decodeConfiguration(l.Data)
+		return err == nil && isSoleVoter(c, g.opts.ID)
+	}) {
+		return nil
+	}
+	if g.running.Load() == nil || !g.restartMu.TryLock() {
+		return errStopped // the leader retries
+	}
+	defer g.restartMu.Unlock()
+	if err := g.stable.SetUint64(keyLogLost, logDeleted); err != nil {
+		return err
+	}
+	g.abstention.reason.Store(logDeleted)
+	setTimeouts(g.raft(), neverCampaign, neverCampaign)
+	wakeUp(g.damage.wakeRepair) // the suspicion may have ended in the meantime
 	return nil
 }
 
@@ -79,18 +125,24 @@ func (g *Group) endAbstention() {
 	if g.context.Err() != nil || g.opts.Sync() != nil || g.stable.SetUint64(keyLogLost, 0) != nil {
 		return // the process is stopping
 	}
-	g.abstention.active.Store(false)
+	reason := g.abstention.reason.Swap(0)
 	g.restoreTimeouts(g.raft())
-	g.damage.repairs.Add(1)
-	g.opts.Logger.Info("the replica has fetched its log from the leader", "shard", g.opts.Group)
-	g.notifyDamage(g.damage.isDamaged())
+	if reason == logDamaged {
+		g.damage.repairs.Add(1)
+		g.opts.Logger.Info("the replica has fetched its log from the leader", "shard", g.opts.Group)
+		g.notifyDamage(g.damage.isDamaged())
+	}
 	wakeUp(g.damage.wakeRepair)
 }
 
 // restoreTimeouts replaces neverCampaign with the configured timeouts.
 func (g *Group) restoreTimeouts(r *raft.Raft) {
+	setTimeouts(r, g.opts.Timeouts.Heartbeat, g.opts.Timeouts.Election)
+}
+
+func setTimeouts(r *raft.Raft, heartbeat, election time.Duration) {
 	c := r.ReloadableConfig()
-	c.HeartbeatTimeout, c.ElectionTimeout = g.opts.Timeouts.Heartbeat, g.opts.Timeouts.Election
+	c.HeartbeatTimeout, c.ElectionTimeout = heartbeat, election
 	_ = r.ReloadConfig(c) // Open has validated the timeouts
 }
 

@@ -216,12 +216,12 @@ func (g *Group) detectLogLoss(lossReason string) error {
 		return err
 	}
 	switch {
-	case g.abstention.isActive():
+	case g.abstention.isDamage():
 		lossReason = reasonLogLost
 	case lossReason != "":
 	case g.opts.Forgot:
 		lossReason = reasonPowerLoss
-	case before != 0:
+	case before != 0 || g.abstention.isActive():
 		lossReason = "it had not caught up before its last shutdown"
 	default:
 		return nil

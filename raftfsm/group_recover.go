@@ -147,3 +147,14 @@ func Adopt(e Engine, log Log, stable raft.StableStore, sync func() error) error 
 	}
 	return sync()
 }
+
+// ResetStable discards the term, vote and marks that a deleted replica has left in its stable store, so that a group with
+// the same number can be bootstrapped. That is safe only if no other replica of the old group can reach the new one.
+func ResetStable(stable raft.StableStore) error {
+	for _, key := range [][]byte{keyCurrentTerm, keySuspect, keyLogLost, keyDamaged, keyMembership, keyVoteTerm} {
+		if err := stable.SetUint64(key, 0); err != nil {
+			return fmt.Errorf("reset %s: %w", key, err)
+		}
+	}
+	return errors.Join(stable.Set(keyCandidate, nil), stable.Set(keyServers, raft.EncodeConfiguration(raft.Configuration{})))
+}

@@ -29,6 +29,7 @@ import (
 //
 //	node.json          record the new cluster ID and set "recovering", which keeps servers from starting
 //	Raft groups        append a configuration entry to each, in a higher term
+//	missing shards     reset the term and vote, so that they can be bootstrapped
 //	cluster metadata   record the new ID, with this node as the only member
 //	node.json          clear "recovering"
 //
@@ -214,6 +215,11 @@ func (r *recoveryJob) run(ctx context.Context) error {
 			return err
 		}
 		held = append(held, g.group)
+	}
+	for _, id := range r.missingShards { // this node may have had a replica earlier
+		if err := raftfsm.ResetStable(n.Stable(id)); err != nil {
+			return fmt.Errorf("shard %d: %w", id, err)
+		}
 	}
 	meta, err := n.OpenMeta(ctx, len(r.oldMetadata.Shards), nil)
 	if err != nil {

@@ -22,7 +22,7 @@ type Stats struct {
 	InFlight  int    // batches
 	LogBytes  int64
 	Behind    bool // the negation of Group.IsCurrent
-	Doubtful  bool // see Group.MayHaveForgotten
+	Doubtful  bool // see Group.MayHaveForgotten; also set while the replica abstains
 	Damage    DamageStatus
 	Copy      CopyStatus
 }
@@ -54,7 +54,7 @@ func (g *Group) Stats() Stats {
 		InFlight:  g.inFlight.len(),
 		LogBytes:  g.opts.Log.Bytes(),
 		Behind:    !g.IsCurrent(),
-		Doubtful:  g.MayHaveForgotten(),
+		Doubtful:  g.MayHaveForgotten() || g.abstention.isActive(),
 		Damage:    g.Damage(),
 	}
 	if r := g.opts.Repair; r != nil && r.Engine != nil {

@@ -40,7 +40,7 @@ var (
 // Values of keyLogLost, which are the reasons to abstain. Release 0.6.0 treats all but 0 alike.
 const (
 	logDamaged = 1
-	logDeleted = 2 // the replica has returned to the group
+	logDeleted = 2 // the log was deleted on purpose, as when the replica left the group
 )
 
 const reasonLogLost = "the node's log was damaged, and the replica is fetching its entries from the leader"
@@ -58,6 +58,17 @@ func StoredMembership(s raft.StableStore) Membership {
 
 // MarkLogLost makes a closed replica abstain from its next Open on. It must be called before the log is replaced.
 func MarkLogLost(s raft.StableStore) error { return s.SetUint64(keyLogLost, logDamaged) }
+
+// PrepareDeletion must be called on a closed replica before its log and store are deleted. If the deletion is
+// interrupted, the store may be opened without the log, and its checkpoint may have this replica as the only voter. The
+// replica then abstains.
+func (g *Group) PrepareDeletion() error {
+	_, _, encoded, _, ok := g.opts.Engine.Durable()
+	if c, err := decodeConfiguration(encoded); !ok || err != nil || !isSoleVoter(c, g.opts.ID) || g.abstention.isActive() {
+		return nil
+	}
+	return g.opts.Stable.SetUint64(keyLogLost, logDeleted)
+}
 
 // abstention tracks whether the replica abstains.
 type abstention struct {

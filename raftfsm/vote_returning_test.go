@@ -125,3 +125,27 @@ func TestReturningReplicaDoesNotElectItselfDuringReplay(t *testing.T) {
 		}
 	})
 }
+
+// TestPartlyDeletedReplicaDoesNotElectItself reopens a replica whose log has been deleted, but not its store. The store's
+// checkpoint dates from the time when the replica was the only voter.
+func TestPartlyDeletedReplicaDoesNotElectItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, "a")
+		n.opts.Repair, n.opts.Timeouts = &RepairOptions{}, shortTimeouts
+		n.open()
+		commit(t, []*node{n}, "write")
+		eventually(t, "a checkpoint", func() bool { return n.group.Checkpoint() == nil })
+		n.close()
+		if err := n.group.PrepareDeletion(); err != nil {
+			t.Fatal(err)
+		}
+		n.log = newMemoryLog()
+		n.resetProcess()
+		n.open()
+		defer n.close()
+		time.Sleep(10 * n.opts.Timeouts.Heartbeat)
+		if state, doubtful := n.group.State(), n.group.Stats().Doubtful; state != raft.Follower || !doubtful {
+			t.Fatalf("the replica is a %v, and Doubtful is %v", state, doubtful)
+		}
+	})
+}

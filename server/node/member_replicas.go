@@ -289,6 +289,9 @@ func (m *Member) removeReplicaIf(ctx context.Context, sh *Shard, confirm func() 
 	if err == nil && !confirm() {
 		return nil
 	}
+	if e := sh.Group.PrepareDeletion(); !aof.IsNoSpace(e) { // a full disk needs the deletion all the more
+		err = errors.Join(err, e)
+	}
 	first, e := sh.raftLog.FirstIndex()
 	err = errors.Join(err, e)
 	last, e := sh.raftLog.LastIndex()

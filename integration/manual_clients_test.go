@@ -137,6 +137,10 @@ var manualClients = []manualClient{
 	{"phpredis", true, "php", "new RedisCluster("},
 }
 
+// restartAfterSegfault is a shell script that runs a driver, and answers with an error and restarts it after a segmentation
+// fault. phpredis can crash on a redirect, as docs/clients.md says.
+const restartAfterSegfault = `while :; do "$@"; status=$?; [ $status = 139 ] || exit $status; echo '{"error": "segmentation fault"}'; done`
+
 // command returns the command that runs the client's driver with the manual's code. It skips the test if the library is
 // not installed.
 func (m manualClient) command(t *testing.T, c *manualCluster) *exec.Cmd {
@@ -148,6 +152,9 @@ func (m manualClient) command(t *testing.T, c *manualCluster) *exec.Cmd {
 	switch m.language {
 	case "php":
 		cmd, check = exec.Command("php", file), exec.Command("php", "-r", "exit(extension_loaded('redis') ? 0 : 1);")
+		if m.sharded {
+			cmd = exec.Command("sh", "-c", restartAfterSegfault, "sh", "php", file)
+		}
 	case "ruby":
 		cmd, check = exec.Command("ruby", file), exec.Command("ruby", "-e", "require 'redis'")
 	default:

@@ -150,8 +150,7 @@ func TestReplicasWithoutTheirConfigurationElectNoLeader(t *testing.T) {
 			}
 		}
 		r.start()
-		r.awaitRepaired(0, r.Members[:2]...)
-		r.expectNoStoreReplaced()
+		r.awaitRepaired(0, r.Members[:2]...) // possibly by its store: the third node's log may begin after the damaged entries
 	})
 }
 

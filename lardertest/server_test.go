@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/lardertest"
 )
 
@@ -216,6 +217,9 @@ func TestParallelServersAreIndependentAndLeakNothing(t *testing.T) {
 	}
 	before, goroutines := state(), goleak.IgnoreCurrent()
 	servers := long.Or(100, 20)
+	if race.Enabled { // the detector's cost per operation grows with the number of goroutines
+		servers = 20
+	}
 	var tests, started sync.WaitGroup
 	started.Add(servers)
 	for i := range servers {

@@ -49,15 +49,19 @@ type runtimeMemory struct {
 // minGarbage is the least room for garbage. It includes the megabyte that the runtime keeps as headroom.
 const minGarbage = 3 << 20
 
+// minGarbageCap keeps a small maxmemory from making collections frequent.
+const minGarbageCap = 16 << 20
+
 // heapTarget returns the soft limit. It is the runtime's share of the resident size limit, unless that leaves so little
 // room for garbage that the collector would run continuously.
 //
-// In builds without cgo, such as releases, the live objects include the block cache. That takes less than half of
-// maxmemory, so its allowance for garbage stays within the quarter by which the resident size may exceed maxmemory.
+// The allowance for garbage is half of the memory in use, which includes the block cache in builds without cgo, such as
+// releases. It is capped at the quarter by which the resident size may exceed maxmemory, but not below minGarbageCap.
 // Fragmentation normally counts against that allowance. No collection reduces it, so it must not take all of it.
 func heapTarget(maxmemory int64, m runtimeMemory) int64 {
 	inUse := m.live + m.metadata
-	return max(maxmemory/8+26<<20, inUse+inUse/2, inUse+m.fragmented+max(m.live/8, minGarbage))
+	garbage := min(inUse/2, max(maxmemory/4, minGarbageCap))
+	return max(maxmemory/8+26<<20, inUse+garbage, inUse+m.fragmented+max(m.live/8, minGarbage))
 }
 
 func readRuntimeMemory() runtimeMemory {

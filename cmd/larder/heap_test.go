@@ -18,6 +18,16 @@ func TestHeapTargetLeavesRoomForGarbage(t *testing.T) {
 	}
 }
 
+// The resident size may exceed maxmemory by a quarter, so a large block cache and queries must not bring more garbage.
+func TestGarbageStaysWithinAQuarterOfMaxmemory(t *testing.T) {
+	for _, maxmemory := range []int64{64 << 20, 8 << 30} {
+		m := runtimeMemory{live: maxmemory * 3 / 4, metadata: 8 << 20}
+		if room := heapTarget(maxmemory, m) - m.live - m.metadata; room > maxmemory/4 {
+			t.Errorf("maxmemory %d: room for %d bytes of garbage, want at most %d", maxmemory, room, maxmemory/4)
+		}
+	}
+}
+
 func TestModerateFragmentationDoesNotRaiseHeapTarget(t *testing.T) {
 	compact := runtimeMemory{live: 100 << 20, metadata: 8 << 20}
 	fragmented := compact

@@ -243,3 +243,31 @@ FT.SEARCH index# * TIMEOUT 0 3`)
 	conn.want(t, ":3\r\n", "EXISTS", "key:1", "key:2", "doc:0")
 	conn.want(t, ":3\r\n", "DBSIZE")
 }
+
+// Pebble retries a failed automatic compaction before it starts a requested one. While the former cannot fit, COMPACT must
+// end, and the node must keep taking the checkpoints that make room.
+func TestFlushAllRecoversFromACompactionThatNeverFits(t *testing.T) {
+	long.Test(t, "fills a disk")
+	t.Parallel()
+	const sublevels = 8 // of level 0, from which it is compacted
+	disk := smallDisk(t, "96m")
+	s := startLarderIn(t, filepath.Join(disk, "data"))
+	conn := connect(t, s)
+	setBatches(t, conn, 200, 400)
+	conn.want(t, "+OK\r\n", "SAVE")
+	for batch := range sublevels - 1 {
+		conn.want(t, fmt.Sprintf(":%d\r\n", keysPerBatch), deletion(batch)...)
+		conn.want(t, "+OK\r\n", "SAVE")
+	}
+	s.terminate()
+	occupyDisk(t, disk, 0)
+	s.restart()
+	conn = connect(t, s)
+	deleteBatches(t, conn, 40)
+	eventually(t, "compactions keep failing", func() bool { return strings.Count(s.output.String(), "compaction failed") >= 5 })
+
+	conn.do(t, "COMPACT")
+	s.awaitLog(t, "the requested compaction has ended")
+	conn.want(t, "+OK\r\n", "FLUSHALL")
+	awaitService(t, conn)
+}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/server/internal/background"
+	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/process"
 )
 
@@ -72,11 +73,25 @@ func (mgr *Manager) compactAll(ctx context.Context) {
 func (mgr *Manager) eraseDeleted(ctx context.Context) error {
 	err := mgr.dropLogEntries(ctx)
 	mgr.Shards.Each(func(sh *Shard) {
-		if e := errors.Join(sh.Engine.Store().Erase(sh.Ctx, eraseViewTimeout), sh.Search.Erase(sh.Ctx)); e != nil {
+		if e := sh.eraseFiles(); e != nil {
 			err = errors.Join(err, fmt.Errorf("shard %d: %w", sh.ID, e))
 		}
 	})
 	return errors.Join(err, mgr.replaceLogFiles(ctx))
+}
+
+var errNoRoomToCompact = errors.New("the disk has no room for a compaction: delete keys or free space")
+
+// eraseFiles rewrites the files of the store and of the indexes. It gives up if compactions find the disk full.
+func (sh *Shard) eraseFiles() (err error) {
+	_ = runUntil(sh.Ctx, governor.MaxDiskPoll, sh.mgr.watchCompactionFailures(), func(ctx context.Context) error {
+		err = errors.Join(sh.Engine.Store().Erase(ctx, eraseViewTimeout), sh.Search.Erase(ctx))
+		if err != nil && ctx.Err() != nil && sh.Ctx.Err() == nil {
+			err = errNoRoomToCompact
+		}
+		return nil // runUntil would discard the error of cancelled work
+	})
+	return err
 }
 
 // ReplaceLog checkpoints the shards, and replaces the segments of the log.

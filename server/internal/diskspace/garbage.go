@@ -49,6 +49,13 @@ func (mgr *Manager) garbageWork() governor.GarbageWork {
 	return mgr.Decision().GarbageWork(mgr.Reserve.Observe())
 }
 
+// watchCompactionFailures returns a function that reports whether a compaction has found the disk full since this call. Pebble
+// retries an automatic compaction before it starts a requested one, so the latter may then never start.
+func (mgr *Manager) watchCompactionFailures() (failed func() bool) {
+	before := mgr.Reserve.FailedCompactions()
+	return func() bool { return mgr.Reserve.FailedCompactions() != before }
+}
+
 // runUntil calls work, and cancels it when ctx ends or stop returns true. It polls stop at the given interval, and not
 // after it has returned. Cancelled work has no error.
 func runUntil(ctx context.Context, interval time.Duration, stop func() bool, work func(context.Context) error) error {

@@ -20,16 +20,27 @@ type spaceRecovery struct {
 
 // recoverSpace frees all the space that it can on a full file system.
 func (mgr *Manager) recoverSpace(r *spaceRecovery) {
-	applied := uint64(0)
-	mgr.Shards.Each(func(sh *Shard) {
-		applied += sh.Engine.AppliedIndex()
-		sh.Engine.Keys().ReleaseSpillSpace()
-	})
-	if applied != r.applied || process.Uptime() >= r.retryAt {
+	mgr.Shards.Each(func(sh *Shard) { sh.Engine.Keys().ReleaseSpillSpace() })
+	if mgr.attemptDue(r) {
+		applied := mgr.appliedSum()
 		mgr.freeSpace(r)
 		r.applied, r.retryAt = applied, process.Uptime()+recoveryRetryDelay
 	}
-	mgr.Shards.Each((*Shard).compactDeletedKeys)
+	mgr.Shards.Each(func(sh *Shard) {
+		failed := mgr.watchCompactionFailures()
+		sh.compactDeletedKeys(func() bool { return failed() && mgr.attemptDue(r) })
+	})
+}
+
+// attemptDue reports whether freeSpace should run again.
+func (mgr *Manager) attemptDue(r *spaceRecovery) bool {
+	return mgr.appliedSum() != r.applied || process.Uptime() >= r.retryAt
+}
+
+// appliedSum returns the sum of the shards' applied indexes.
+func (mgr *Manager) appliedSum() (sum uint64) {
+	mgr.Shards.Each(func(sh *Shard) { sum += sh.Engine.AppliedIndex() })
+	return sum
 }
 
 // freeSpace checkpoints all shards, truncates the log, and collects the garbage in value files. All steps may use the
@@ -49,7 +60,7 @@ func (mgr *Manager) freeSpace(r *spaceRecovery) {
 		}
 	})
 	mgr.Shards.Each(func(sh *Shard) {
-		sh.whileShortOfSpace(func(ctx context.Context) error {
+		sh.whileShortOfSpace(nil, func(ctx context.Context) error {
 			return sh.Engine.Store().CollectGarbage(ctx, governor.RecoveryGarbage)
 		})
 	})
@@ -57,21 +68,22 @@ func (mgr *Manager) freeSpace(r *spaceRecovery) {
 
 // compactDeletedKeys compacts the store if its tables hold enough garbage. The estimate of that garbage appears some
 // time after a checkpoint.
-func (sh *Shard) compactDeletedKeys() {
+func (sh *Shard) compactDeletedKeys(preempt func() bool) {
 	m := sh.Engine.Store().Metrics()
 	if governor.RecoveryCompactionDue(m.DiskBytes, m.GarbageBytes-m.ValueGarbageBytes) {
-		sh.whileShortOfSpace(func(ctx context.Context) error { return sh.Engine.Store().ReclaimTo(ctx, governor.RecoveryGarbage) })
+		sh.whileShortOfSpace(preempt, func(ctx context.Context) error { return sh.Engine.Store().ReclaimTo(ctx, governor.RecoveryGarbage) })
 	}
 }
 
-// whileShortOfSpace runs a compaction that may use the reserve, and cancels it once the disk has room again.
-func (sh *Shard) whileShortOfSpace(compact func(ctx context.Context) error) {
-	recovered := func() bool { return !sh.mgr.garbageWork().Recover }
-	if recovered() || sh.replica.CompactionsHeld() {
+// whileShortOfSpace runs a compaction that may use the reserve, and cancels it once the disk has room again, or
+// preempt returns true. preempt may be nil.
+func (sh *Shard) whileShortOfSpace(preempt func() bool, compact func(ctx context.Context) error) {
+	stop := func() bool { return !sh.mgr.garbageWork().Recover || preempt != nil && preempt() }
+	if stop() || sh.replica.CompactionsHeld() {
 		return
 	}
 	sh.mgr.Reserve.LendToTables(governor.TransientReserveFloor, func() {
-		if err := runUntil(sh.Ctx, governor.MaxDiskPoll, recovered, compact); err != nil {
+		if err := runUntil(sh.Ctx, governor.MaxDiskPoll, stop, compact); err != nil {
 			sh.mgr.Log.Debug("the space of deleted keys cannot be freed yet", "shard", sh.ID, "error", err)
 		}
 	})

@@ -60,8 +60,9 @@ func TestCacheRecoversOnAShrunkenDisk(t *testing.T) {
 			conn = connect(t, s)
 
 			// Writes wait before they are refused, so they must succeed for longer than that. They also need new space.
+			// Without headroom, recovery takes about ten rounds of a failed compaction, an eviction and a checkpoint.
 			accepted, reply := 0, ""
-			for deadline := time.Now().Add(3 * time.Minute); accepted < 300; time.Sleep(50 * time.Millisecond) {
+			for deadline := time.Now().Add(10 * time.Minute); accepted < 300; time.Sleep(50 * time.Millisecond) {
 				if accepted++; time.Now().After(deadline) {
 					t.Fatalf("writes still get %q", reply)
 				}

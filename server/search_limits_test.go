@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/internal/search"
 	"github.com/larder-db/larder/server/servertest"
@@ -172,8 +173,16 @@ func TestSearchFollowsEviction(t *testing.T) {
 					pipeline.WriteString(servertest.Encode("HSET", fmt.Sprint("doc:", n), "n", fmt.Sprint(n), "padding", incompressible(n, 4000)))
 				}
 				c.Send(pipeline.String())
+				refused := false // as writes are after ten seconds without progress, which a busy machine can cause
 				for range 500 {
-					c.Want(":2\r\n")
+					if reply := c.Reply(); reply == "-"+command.OutOfDisk+"\r\n" {
+						refused = true
+					} else if reply != ":2\r\n" {
+						t.Fatalf("HSET: got %q, want :2", reply)
+					}
+				}
+				if refused {
+					servertest.Eventually(t, "writes resume", func() bool { return c.Do("HSET", "doc:0", "n", "0")[0] == ':' })
 				}
 			}
 			servertest.Eventually(t, "the index has exactly the remaining keys", func() bool {

@@ -19,6 +19,8 @@ for target in $targets; do
   mkdir -p "$work/$name/deploy"
   CGO_ENABLED=0 $go build -pgo=cmd/larder/release.pgo -trimpath -ldflags='-s -w' -o "$work/$name/larder" ./cmd/larder
   cp -R README.md CHANGELOG.md SECURITY.md docs "$work/$name"
+  # The manual also links to design pages and examples outside docs.
+  grep -oh '](\.\./[^)#]*' docs/*.md | cut -c6- | sort -u | tar -cf - -T - | tar -C "$work/$name" -xf -
   cp deploy/{larder.conf,larder.service,alerts.yml,grafana.json} "$work/$name/deploy"
   deploy/licences.sh >"$work/$name/LICENSE"
   tar -C "$work" --owner=0 --group=0 --numeric-owner -czf "$work/out/$name.tar.gz" "$name"

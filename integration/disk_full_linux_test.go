@@ -249,25 +249,27 @@ FT.SEARCH index# * TIMEOUT 0 3`)
 func TestFlushAllRecoversFromACompactionThatNeverFits(t *testing.T) {
 	long.Test(t, "fills a disk")
 	t.Parallel()
-	const sublevels = 8 // of level 0, from which it is compacted
+	const started = "+Background compaction started\r\n"
 	disk := smallDisk(t, "96m")
 	s := startLarderIn(t, filepath.Join(disk, "data"))
 	conn := connect(t, s)
-	setBatches(t, conn, 200, 400)
+	setBatches(t, conn, 200, 1)
+	conn.want(t, "+OK\r\n", "SAVE") // the first table goes to the last level, and later ones to level 0
+	setBatches(t, conn, 200, 350)   // more than the reserve, in too few checkpoints to start a compaction
 	conn.want(t, "+OK\r\n", "SAVE")
-	for batch := range sublevels - 1 {
-		conn.want(t, fmt.Sprintf(":%d\r\n", keysPerBatch), deletion(batch)...)
-		conn.want(t, "+OK\r\n", "SAVE")
-	}
 	s.terminate()
 	occupyDisk(t, disk, 0)
 	s.restart()
 	conn = connect(t, s)
-	deleteBatches(t, conn, 40)
+	for batch := range 40 { // each checkpoint adds a sublevel to level 0, until its compaction is due
+		eventually(t, "a deletion is checkpointed", func() bool {
+			return conn.do(t, deletion(batch)...)[0] == ':' && conn.do(t, "SAVE") == "+OK\r\n"
+		})
+	}
 	eventually(t, "compactions keep failing", func() bool { return strings.Count(s.output.String(), "compaction failed") >= 5 })
 
-	conn.do(t, "COMPACT")
-	s.awaitLog(t, "the requested compaction has ended")
+	conn.want(t, started, "COMPACT")
+	s.awaitLog(t, "the disk has no room for a compaction")
 	conn.want(t, "+OK\r\n", "FLUSHALL")
 	awaitService(t, conn)
 }

@@ -1,6 +1,7 @@
 package diskspace
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,10 +85,15 @@ var errNoRoomToCompact = errors.New("the disk has no room for a compaction: dele
 
 // eraseFiles rewrites the files of the store and of the indexes. It gives up if compactions find the disk full.
 func (sh *Shard) eraseFiles() (err error) {
-	_ = runUntil(sh.Ctx, governor.MaxDiskPoll, sh.mgr.watchCompactionFailures(), func(ctx context.Context) error {
-		err = errors.Join(sh.Engine.Store().Erase(ctx, eraseViewTimeout), sh.Search.Erase(ctx))
+	_ = runUntil(sh.Ctx, governor.MaxDiskPoll, watchFailures(sh.mgr.Reserve.FailedCompactions), func(ctx context.Context) error {
+		err = sh.Engine.Store().Erase(ctx, eraseViewTimeout)
+		if ctx.Err() == nil { // the indexes would be reopened, which takes space
+			err = errors.Join(err, sh.Search.Erase(ctx))
+		} else {
+			err = cmp.Or(err, ctx.Err())
+		}
 		if err != nil && ctx.Err() != nil && sh.Ctx.Err() == nil {
-			err = errNoRoomToCompact
+			err = fmt.Errorf("%w (%w)", errNoRoomToCompact, err)
 		}
 		return nil // runUntil would discard the error of cancelled work
 	})

@@ -49,11 +49,11 @@ func (mgr *Manager) garbageWork() governor.GarbageWork {
 	return mgr.Decision().GarbageWork(mgr.Reserve.Observe())
 }
 
-// watchCompactionFailures returns a function that reports whether a compaction has found the disk full since this call. Pebble
-// retries an automatic compaction before it starts a requested one, so the latter may then never start.
-func (mgr *Manager) watchCompactionFailures() (failed func() bool) {
-	before := mgr.Reserve.FailedCompactions()
-	return func() bool { return mgr.Reserve.FailedCompactions() != before }
+// watchFailures returns a function that reports whether a count of failed compactions has grown since this call. Pebble retries
+// an automatic compaction before it starts a requested one, so the latter may then never start.
+func watchFailures(count func() int64) (failed func() bool) {
+	before := count()
+	return func() bool { return count() != before }
 }
 
 // runUntil calls work, and cancels it when ctx ends or stop returns true. It polls stop at the given interval, and not

@@ -2,8 +2,10 @@ package diskspace
 
 import (
 	"context"
+	"path/filepath"
 	"time"
 
+	"github.com/larder-db/larder/server/internal/datadir"
 	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/process"
 )
@@ -27,7 +29,9 @@ func (mgr *Manager) recoverSpace(r *spaceRecovery) {
 		r.applied, r.retryAt = applied, process.Uptime()+recoveryRetryDelay
 	}
 	mgr.Shards.Each(func(sh *Shard) {
-		failed := mgr.watchCompactionFailures()
+		// Only the store's own failures count: a compaction that makes progress needs the reserve until its end.
+		dir := filepath.Join(mgr.dir, datadir.ShardName(sh.ID))
+		failed := watchFailures(func() int64 { return mgr.Reserve.FailedCompactionsIn(dir) })
 		sh.compactDeletedKeys(func() bool { return failed() && mgr.attemptDue(r) })
 	})
 }

@@ -27,23 +27,30 @@ func (fs reservingFS) Create(name string, category vfs.DiskWriteCategory) (f vfs
 		return fs.FS.Create(name, category)
 	}
 	if store.IsDataFile(name) {
-		if category == compactionCategory {
-			fs.reserve.compactions.wait()
+		if category != compactionCategory {
+			return fs.createTable(name, category)
 		}
-		err = fs.reserve.retryTableWrite(func() (err error) { f, err = fs.FS.Create(name, category); return err })
-		if err != nil {
-			return nil, err
+		gate, dir := &fs.reserve.compactions, fs.PathDir(name)
+		gate.wait()
+		if f, err = fs.createTable(name, category); err != nil {
+			return nil, gate.noteResult(dir, err)
 		}
-		if category == compactionCategory {
-			return compactionFile{tableFile{f, fs.reserve}, &fs.reserve.compactions}, nil
-		}
-		return tableFile{f, fs.reserve}, nil
+		return compactionFile{f, gate, dir}, nil
 	}
 	err = fs.reserve.Retry(func() (err error) { f, err = fs.FS.Create(name, category); return err })
 	if err != nil {
 		return nil, err
 	}
 	return reservingFile{f, fs.reserve}, nil
+}
+
+// createTable creates a table or value file.
+func (fs reservingFS) createTable(name string, category vfs.DiskWriteCategory) (f vfs.File, err error) {
+	err = fs.reserve.retryTableWrite(func() (err error) { f, err = fs.FS.Create(name, category); return err })
+	if err != nil {
+		return nil, err
+	}
+	return tableFile{f, fs.reserve}, nil
 }
 
 // Link implements vfs.FS.

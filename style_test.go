@@ -54,7 +54,7 @@ var layers = []layer{
 	{dir: "server/internal/admin", imports: []string{"server/config", "cluster", "raftfsm/peer"}},
 	{dir: "server/internal/memory", imports: shardComponent("server/internal/eviction", "internal/search")},
 	{dir: "server/internal/eviction", imports: shardComponent("server/internal/diskspace", "server/internal/dbconfig")},
-	{dir: "server/internal/diskspace", imports: shardComponent("server/internal/reserve", "aof")},
+	{dir: "server/internal/diskspace", imports: shardComponent("server/internal/reserve", "server/internal/datadir", "aof")},
 	{dir: "server/internal/diskpace", imports: []string{"server/internal/governor", "server/internal/background", "server/internal/process", "engine/store"}},
 	{dir: "server/internal/reserve", imports: []string{"server/internal/governor", "server/internal/datadir", "aof", "engine/store"}},
 	{dir: "server/internal/dbconfig", imports: shardComponent()},

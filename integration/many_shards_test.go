@@ -10,12 +10,13 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestManyShards: three nodes with 64 shards each, whose leaders are spread over them. Whichever node is lost, all shards are
-// served by the others, and nothing that was acknowledged is gone.
+// TestManyShards spreads the leaders of 64 shards over three nodes, and checks that all shards and acknowledged writes survive
+// the loss of a node. It uses the long heartbeat timeout: with the default, 195 replicas saturate a CPU that other tests share,
+// and keep deposing their leaders.
 func TestManyShards(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	const shards, keys = 64, 200
-	nodes := startMembers(t, 3, failover, "--cluster-enabled", "yes", "--shards", strconv.Itoa(shards))
+	nodes := startMembers(t, 3, "--cluster-enabled", "yes", "--shards", strconv.Itoa(shards))
 	r := status(t, nodes[0])
 	if len(r.Groups) != shards+1 {
 		t.Fatalf("%d groups", len(r.Groups))

@@ -56,7 +56,8 @@ func open(t *testing.T, s *server, view string, width int64) *tab {
 		said := ""
 		switch e := event.(type) {
 		case *log.EventEntryAdded: // what the server refuses is no complaint of the browser's
-			if e.Entry.Source != log.EntrySourceNetwork {
+			// A test may focus a field before the frame in which the browser would apply autofocus.
+			if e.Entry.Source != log.EntrySourceNetwork && !strings.HasPrefix(e.Entry.Text, "Autofocus processing was blocked") {
 				said = fmt.Sprintf("%s: %s %s", e.Entry.Source, e.Entry.Text, e.Entry.URL)
 			}
 		case *runtime.EventExceptionThrown:

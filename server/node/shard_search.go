@@ -23,7 +23,7 @@ func (sh *Shard) openSearch(dir string, lastIndex uint64, shards int) {
 		Engine:    sh.Engine,
 		Store:     o,
 		LastIndex: lastIndex,
-		Resume:    n.resumeProposals,
+		Resume:    func() { n.resumeProposals() },
 		DiskFull:  n.space.Reserve.InUse,
 	})
 	sh.core.Search = sh.Search

@@ -89,9 +89,11 @@ func (sh *Shard) ScriptOptionsIn(db int) command.ScriptOptions {
 	return o
 }
 
-// resumeProposals wakes the event loops if any of them is holding back batches.
-func (n *Node) resumeProposals() {
-	if n.sessions.held.Swap(false) {
+// resumeProposals wakes the event loops if any of them is holding back batches, and reports whether it has done so.
+func (n *Node) resumeProposals() bool {
+	held := n.sessions.held.Swap(false)
+	if held {
 		n.Serving().Room()
 	}
+	return held
 }

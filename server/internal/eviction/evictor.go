@@ -31,8 +31,8 @@ import (
 
 // Node is what an Evictor needs of its node.
 type Node interface {
-	// ResumeProposals lets the event loops retry the writes that they hold back.
-	ResumeProposals()
+	// ResumeProposals lets the event loops retry the writes that they hold back, and reports whether there were any.
+	ResumeProposals() bool
 	// NewUrgentPace returns the pacing function of a task that writes depend on.
 	NewUrgentPace() func()
 	// FailUnlessDamaged handles the error of a read.

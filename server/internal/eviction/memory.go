@@ -76,8 +76,7 @@ func (ev *Evictor) EvictForMemory(ctx context.Context) {
 			}
 		}
 		ev.trackOverLimit(beyond)
-		ev.node.ResumeProposals()
-		if beyond { // a resumed loop that must still hold its batch wakes this goroutine again at once
+		if resumed := ev.node.ResumeProposals(); resumed || beyond { // a resumed loop that must still hold its batch wakes this goroutine again at once
 			time.Sleep(time.Millisecond)
 		}
 	}

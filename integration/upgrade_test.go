@@ -25,8 +25,8 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// releasedCommit is the last release, 0.6.0.
-const releasedCommit = "d12c8775"
+// releasedCommit is the last release, 0.7.0.
+const releasedCommit = "16cf45dc"
 
 // releasedProgram returns the server binary of a release. It skips the test if the Git history lacks its commit.
 func releasedProgram(t *testing.T, commit string) string {

@@ -1,0 +1,29 @@
+package keyspace
+
+// nodeWeight is the typical size of a node of a large collection, in bytes.
+const nodeWeight = 3000
+
+// SlotWeights estimates the size of each slot before compression, from its numbers of keys and nodes. It assumes that all
+// keys have the same size. Importing and foreign slots have the weight 0. It does no I/O.
+func (ks *Keyspace) SlotWeights() []int64 {
+	ks.RLock()
+	defer ks.RUnlock()
+	weights, table := make([]int64, SlotCount), ks.Slots()
+	for _, sp := range ks.mu.dbs {
+		if sp.Len() == 0 {
+			continue
+		}
+		bytes, _ := sp.Size()
+		perNode := int64(nodeWeight)
+		if bytes > 0 {
+			perNode = min(perNode, bytes/max(sp.Nodes.Len(), 1))
+		}
+		perKey := max((bytes-perNode*sp.Nodes.Len())/sp.Len(), 1)
+		for slot := range uint16(SlotCount) {
+			if table.visible(slot) {
+				weights[slot] += perKey*int64(sp.SlotLen(slot)) + perNode*int64(sp.Nodes.SlotLen(slot))
+			}
+		}
+	}
+	return weights
+}

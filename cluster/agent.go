@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 )
@@ -406,10 +407,7 @@ func (a *Agent) dialAddress(v *View, id NodeID, r Replica) string {
 	return ""
 }
 
-// maxCaughtUpLag is how many entries a replica may lag and still count as caught up.
-const maxCaughtUpLag = 1000
-
-// caughtUpReplicas queries the members of a group, and returns the set of those that answer and have caught up.
+// caughtUpReplicas queries the members of a group, and returns the set of those that are available.
 func (a *Agent) caughtUpReplicas(v *View, group uint32, r Replica, g *GroupView) map[NodeID]bool {
 	here := r.Stats()
 	ready := map[NodeID]bool{a.opts.Self: true}
@@ -428,11 +426,12 @@ func (a *Agent) caughtUpReplicas(v *View, group uint32, r Replica, g *GroupView)
 				return
 			}
 			replica := find(s.Replicas, func(r *ReplicaStatus) bool { return r.Group == group })
-			// Applied counts only command entries, and Committed is 0 until a leader has reported it. A replica that
-			// may have lost entries is excluded, because giving it a vote could leave the group without a valid
-			// majority.
-			if replica != nil && !replica.Doubtful && !replica.Behind && replica.Committed > 0 && replica.Committed+maxCaughtUpLag >= here.Committed &&
-				replica.Applied+maxCaughtUpLag >= here.Applied {
+			if replica == nil {
+				return
+			}
+			// Applied counts only command entries, and Committed is 0 until a leader has reported it.
+			lags := replica.Committed == 0 || replica.Committed+MaxBehind < here.Committed || replica.Applied+MaxBehind < here.Applied
+			if (replica.condition() | condition.Lagging.When(lags)).Available() {
 				mu.Lock()
 				defer mu.Unlock()
 				ready[id] = true

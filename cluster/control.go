@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -49,12 +50,18 @@ type ReplicaStatus struct {
 	Behind    bool         `json:"behind,omitempty"`   // the replica has not yet applied recently committed entries
 	Doubtful  bool         `json:"doubtful,omitempty"` // it may have lost entries, so its vote counts only if all agree
 	Members   []MemberInfo `json:"members"`
+	Condition string       `json:"condition,omitempty"` // a condition.Set; releases up to 0.7.0 report only the fields above
 
 	Damage        string `json:"damage,omitempty"`         // the error by which damage was found, until it is repaired
 	RepairFailure string `json:"repair_failure,omitempty"` // why the latest attempt to repair it failed
 	Repairs       int64  `json:"repairs,omitempty"`
 
 	Copy *Estimate `json:"copy,omitempty"` // of the snapshot or the repaired store that it is receiving
+}
+
+// condition returns the condition that the replica has reported.
+func (s *ReplicaStatus) condition() condition.Set {
+	return condition.Parse(s.Condition) | condition.Behind.When(s.Behind) | condition.Suspect.When(s.Doubtful) | condition.Repairing.When(s.Damage != "")
 }
 
 // MemberInfo is one member of a group's Raft configuration.
@@ -118,6 +125,7 @@ func StatusOf(group uint32, r Replica) ReplicaStatus {
 		LogBytes:  s.LogBytes,
 		Behind:    s.Behind,
 		Doubtful:  s.Doubtful,
+		Condition: s.Condition.String(),
 
 		Damage:        s.Damage.Cause,
 		RepairFailure: s.Damage.Failure,

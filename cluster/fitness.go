@@ -7,11 +7,12 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"slices"
 	"strconv"
+
+	"github.com/larder-db/larder/internal/condition"
 )
 
-// Fitness is a node's most serious obstacle to leading a group.
+// Fitness names a node's most serious obstacle to leading a group. Package condition has their order and the rules.
 type Fitness string
 
 // The values of Fitness, from best to worst.
@@ -20,6 +21,8 @@ const (
 	UnfitRecovering Fitness = "recovering"
 	UnfitIndexing   Fitness = "indexing"
 	UnfitSlow       Fitness = "slow-disk"
+	UnfitStarved    Fitness = "starved"
+	UnfitBadLinks   Fitness = "bad-links"
 	UnfitFailed     Fitness = "failed" // as judged by another node
 	UnfitStarting   Fitness = "starting"
 	UnfitDamaged    Fitness = "damaged" // as a leader judges itself; a damaged follower rejects the transfer
@@ -27,33 +30,16 @@ const (
 	UnfitStopping   Fitness = "stopping"
 )
 
-type fitnessLevel struct {
-	fitness     Fitness
-	description string
-}
+// FitnessOf returns the Fitness of a node in the given condition.
+func FitnessOf(c condition.Set) Fitness { return cmp.Or(Fitness(c.Fitness().String()), Fit) }
 
-var fitnessLevels = []fitnessLevel{
-	{Fit, "is fit to lead"},
-	{UnfitRecovering, "has been fit to lead only briefly"},
-	{UnfitIndexing, "is building search indexes"},
-	{UnfitSlow, "has a slow disk"},
-	{UnfitFailed, "is flagged as failed, or does not answer"},
-	{UnfitStarting, "does not accept clients yet"},
-	{UnfitDamaged, "is damaged"},
-	{UnfitStalled, "has a stalled disk"},
-	{UnfitStopping, "is stopping"},
-}
-
-// rank returns the index in fitnessLevels. A value from a later release counts as UnfitFailed.
-func (f Fitness) rank() int {
-	if i := slices.IndexFunc(fitnessLevels, func(l fitnessLevel) bool { return l.fitness == f }); i >= 0 {
-		return i
-	}
-	return UnfitFailed.rank()
+// Condition returns the flag that f names. A value from a later release counts as UnfitFailed.
+func (f Fitness) Condition() condition.Set {
+	return cmp.Or(condition.Parse(string(f)).Fitness(), condition.Failed.When(f != Fit))
 }
 
 // Compare returns a negative number if f is better than other, and a positive one if it is worse.
-func (f Fitness) Compare(other Fitness) int { return cmp.Compare(f.rank(), other.rank()) }
+func (f Fitness) Compare(other Fitness) int { return f.Condition().CompareFitness(other.Condition()) }
 
 // Worse returns the worse of f and other.
 func (f Fitness) Worse(other Fitness) Fitness {
@@ -64,27 +50,18 @@ func (f Fitness) Worse(other Fitness) Fitness {
 }
 
 // Describe returns the predicate of a sentence about the node.
-func (f Fitness) Describe() string { return fitnessLevels[f.rank()].description }
+func (f Fitness) Describe() string { return f.Condition().Describe() }
 
-// MayReplace is the rule for every leadership transfer. It reports whether a node of fitness f may take over from a leader.
-// optional is true for a transfer that only serves balance, which needs a node that has been fit for some time.
-//
-// Any other transfer may also go to an unfit node, if the leader is worse: a stopping leader does better to hand over to a slow
-// disk than to leave an election. All replicas build a new index at the same time, so that prevents no such transfer.
+// MayReplace reports whether a node of fitness f may take over from a leader. optional is true for a transfer that only
+// serves balance.
 func (f Fitness) MayReplace(leader Fitness, optional bool) bool {
-	switch {
-	case optional:
-		return f == Fit
-	case f.Compare(UnfitStalled) >= 0:
-		return false
-	}
-	return f.Compare(UnfitRecovering) <= 0 || f.Compare(leader) < 0 || f == UnfitIndexing && leader == UnfitIndexing
+	return f.Condition().MayReplace(leader.Condition(), optional)
 }
 
 // Health is a node's report on its disk and its fitness to lead. A node gives it without waiting for its disk.
 type Health struct {
 	Disk    string  `json:"disk" enum:"healthy,slow,stalled" doc:"Slow means much slower than the disks of the other voters"`
-	Fitness Fitness `json:"fitness" doc:"fit, or why the node should not lead: recovering, indexing, slow-disk, starting, stalled-disk or stopping"`
+	Fitness Fitness `json:"fitness" doc:"fit, or why the node should not lead: recovering, indexing, slow-disk, starved, bad-links, starting, stalled-disk or stopping"`
 	Latency int64   `json:"latency_usec" doc:"Recent latency of log appends or of reads, whichever is higher"`
 	Peak    int64   `json:"peak_usec" doc:"Highest latency of the last two seconds, including operations in flight"`
 

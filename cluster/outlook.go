@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/larder-db/larder/internal/condition"
 )
 
 // MaxBehind is how many entries a voter may lag and still count as able to take over immediately.
-const MaxBehind = 1000
+const MaxBehind = condition.MaxLag
 
 // Outlook describes, for operators, which nodes are unresponsive and what the loss of one more node would do.
 func (r *Report) Outlook() string {
@@ -50,7 +52,7 @@ type outlook struct {
 	metaLeaderless bool     // the meta group has no leader
 }
 
-// outlook derives the fault tolerance from the report. Only voters that answer and have caught up count as available.
+// outlook derives the fault tolerance from the report.
 func (r *Report) outlook() (o outlook) {
 	o.tolerated = MaxReplicas
 	lone := map[NodeID]bool{}
@@ -60,7 +62,7 @@ func (r *Report) outlook() (o outlook) {
 			if v.Votes() {
 				voters++
 			}
-			if v.Votes() && v.Answers && !v.Behind && v.Damage == "" && v.Lag <= MaxBehind {
+			if v.Votes() && v.Available() {
 				ready++
 			}
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/larder-db/larder/internal/condition"
 )
 
 // Report is the status of the cluster for operators: the desired state, and the actual state that the nodes report.
@@ -66,6 +68,9 @@ type ReplicaReport struct {
 	Behind  bool   `json:"behind" doc:"The replica is still applying its log, and could not take over yet"`
 	Lag     uint64 `json:"lag" doc:"Log entries that the leader has committed and the replica does not know of"`
 
+	Condition string `json:"condition,omitempty" doc:"Comma-separated flags, the most serious first, such as cut-off or suspect; absent if there are none"`
+	Reason    string `json:"reason,omitempty" doc:"For operators: why the replica could not stand in for a lost one"`
+
 	Damage        string `json:"damage,omitempty" doc:"The error by which damage was found; empty once it is repaired"`
 	RepairFailure string `json:"repair_failure,omitempty" doc:"Why the latest attempt to repair the damage failed"`
 	Repairs       int64  `json:"repairs,omitempty" doc:"Repairs since the replica's node started"`
@@ -75,6 +80,18 @@ type ReplicaReport struct {
 
 // Votes reports whether the replica is a voter of its group.
 func (r *ReplicaReport) Votes() bool { return r.Role == "leader" || r.Role == "voter" }
+
+// condition returns the replica's condition. A report of a release up to 0.7.0 lacks the field of that name.
+func (r *ReplicaReport) condition() condition.Set {
+	return condition.Parse(r.Condition) | condition.Unresponsive.When(!r.Answers) | condition.Behind.When(r.Behind) |
+		condition.Repairing.When(r.Damage != "") | condition.Lagging.When(r.Lag > MaxBehind)
+}
+
+// Available reports whether the replica can stand in for a lost one.
+func (r *ReplicaReport) Available() bool { return r.condition().Available() }
+
+// WhyUnavailable returns the predicate of a sentence about the replica, or "" if it is Available.
+func (r *ReplicaReport) WhyUnavailable() string { return r.condition().Reason() }
 
 // MoveReport is the status of a move in progress.
 type MoveReport struct {
@@ -227,11 +244,13 @@ func (d *Document) reportGroup(group uint32, replicas map[NodeID]*ReplicaStatus)
 		if s := replicas[id]; s != nil {
 			one.Answers, one.Applied, one.Behind = true, s.Applied, s.Behind
 			one.Damage, one.RepairFailure, one.Repairs = s.Damage, s.RepairFailure, s.Repairs
-			one.Copy = s.Copy
+			one.Copy, one.Condition = s.Copy, s.condition().String()
 			if leader != nil && leader.Committed > s.Committed {
 				one.Lag = leader.Committed - s.Committed
 			}
 		}
+		c := one.condition()
+		one.Condition, one.Reason = c.String(), c.Reason()
 		r.Replicas = append(r.Replicas, one)
 	}
 	return r

@@ -1,7 +1,7 @@
 // Package raftfsm replicates one shard as a Raft group, using an unmodified hashicorp/raft. Its files are grouped by
 // prefix:
 //
-//	group     opening, membership changes and recovery of the group
+//	group     opening, membership changes and recovery of the group, and the replica's condition
 //	batch     proposing, tracking, applying and completing batches
 //	direct    committing batches without Raft, in a group with one member
 //	log       Raft's view of the log, and log retention

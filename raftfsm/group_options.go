@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/internal/diskwatch"
 )
 
@@ -92,6 +93,10 @@ type Options struct {
 	// Resigning, if set, reports whether the node is giving up its leaderships. The replica then accepts no transfer, and
 	// completes its own even if the batches in flight are slow.
 	Resigning func() bool
+	// NodeCondition, if set, returns the further flags that all replicas of the node share. It must not block.
+	NodeCondition func() condition.Set
+	// IsUnreachable, if set, reports whether this node's requests to another one fail. It must not block.
+	IsUnreachable func(raft.ServerID) bool
 	// RankSuccessors, if set, is consulted before every leadership transfer. It returns those of the voters that may take over,
 	// fittest first and otherwise in the given order, or an error if there are none. damaged is true if this replica is.
 	RankSuccessors func(ctx context.Context, voters []raft.ServerID, damaged bool) ([]raft.ServerID, error)
@@ -239,6 +244,12 @@ func (o *Options) EnsureDefaults() {
 	}
 	if o.Resigning == nil {
 		o.Resigning = func() bool { return false }
+	}
+	if o.NodeCondition == nil {
+		o.NodeCondition = func() condition.Set { return 0 }
+	}
+	if o.IsUnreachable == nil {
+		o.IsUnreachable = func(raft.ServerID) bool { return false }
 	}
 	if o.OnApplied == nil {
 		o.OnApplied = func() {}

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/internal/condition"
 )
 
 // Stats describes the state of a replica for operators.
@@ -25,6 +27,7 @@ type Stats struct {
 	Doubtful  bool // see Group.MayHaveForgotten; also set while the replica abstains
 	Damage    DamageStatus
 	Copy      CopyStatus
+	Condition condition.Set
 }
 
 // CopyStatus is the progress of the snapshot or the repaired store that a replica is receiving. It is zero if there is
@@ -54,8 +57,9 @@ func (g *Group) Stats() Stats {
 		InFlight:  g.inFlight.len(),
 		LogBytes:  g.opts.Log.Bytes(),
 		Behind:    !g.IsCurrent(),
-		Doubtful:  g.MayHaveForgotten() || g.abstention.isActive(),
+		Doubtful:  !g.electionCondition().MayVoteInMajority(),
 		Damage:    g.Damage(),
+		Condition: g.condition(),
 	}
 	if r := g.opts.Repair; r != nil && r.Engine != nil {
 		if keys, total := r.Engine.Store().Staged(); total > 0 {
@@ -87,7 +91,7 @@ func (g *Group) LastIndex() uint64 {
 // State returns the replica's Raft state. A leader that is halted or whose disk is stalled is reported as a follower.
 func (g *Group) State() raft.RaftState {
 	s := g.raft().State()
-	if s == raft.Leader && (g.stalled() || g.damage.isHalted()) {
+	if s == raft.Leader && !g.servingCondition().MayServe() {
 		return raft.Follower
 	}
 	return s
@@ -104,7 +108,7 @@ func (g *Group) Leader() (raft.ServerAddress, raft.ServerID) {
 		}
 	}
 	address, id := r.LeaderWithID()
-	if id == g.opts.ID && (g.damage.isHalted() || g.stalled()) {
+	if id == g.opts.ID && !g.servingCondition().MayServe() {
 		return "", ""
 	}
 	return address, id

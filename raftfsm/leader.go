@@ -17,16 +17,24 @@ func (g *Group) CanRead() bool {
 
 // servingTerm returns the current term and whether CanRead is true.
 func (g *Group) servingTerm() (term uint64, ok bool) {
-	term, ok = g.leadingTerm()
-	return term, ok && g.barrierTerm.Load() == term && !g.damage.isHalted()
+	term, ok = g.electedTerm()
+	return term, ok && g.barrierTerm.Load() == term && g.servingCondition().MayServe()
 }
 
 // leadingTerm returns the term in which this replica leads. ok is false if it does not lead or its disk is stalled.
 func (g *Group) leadingTerm() (term uint64, ok bool) {
+	if term, ok = g.electedTerm(); !ok || g.stepsAside() {
+		return 0, false
+	}
+	return term, true
+}
+
+// electedTerm returns the term in which Raft considers this replica the leader, whatever its condition.
+func (g *Group) electedTerm() (term uint64, ok bool) {
 	for {
 		r := g.raft()
 		term = r.CurrentTerm()
-		if r.State() != raft.Leader || g.stalled() {
+		if r.State() != raft.Leader {
 			return 0, false
 		}
 		if r.CurrentTerm() == term {
@@ -91,7 +99,7 @@ func isSoleVoter(c raft.Configuration, id raft.ServerID) bool {
 // electSelfNow starts an election on a sole voter, so that startup does not wait for the heartbeat timeout. If it
 // fails, that timeout starts the election.
 func (g *Group) electSelfNow() {
-	if g.State() == raft.Leader || g.damage.isHalted() { // the timeout fired first, and another election would depose this leader
+	if g.State() == raft.Leader || !g.servingCondition().MayServe() { // the timeout fired first, and another election would depose this leader
 		return
 	}
 	if err := g.sentry.startElection(g.opts.ID); err != nil {

@@ -45,15 +45,10 @@ func (s timedStable) SetUint64(key []byte, v uint64) error {
 	return s.StableStore.SetUint64(key, v)
 }
 
-// stalled reports whether the disk is stalled and this replica is not the only voter.
-func (g *Group) stalled() bool {
-	return g.opts.Stalled() && g.running.Load() != nil && !g.IsSoleVoter()
-}
-
 // checkDiskStall reports whether the replica is stalled. If that differs from the previous result, it logs the change
 // and wakes watchLeadership.
 func (g *Group) checkDiskStall(wasStalled bool) (stalled bool) {
-	stalled = g.stalled()
+	stalled = g.stepsAside()
 	if stalled && !wasStalled {
 		g.opts.Logger.Error("the disk is unresponsive: this replica cannot lead until it recovers; check the disk", "shard", g.opts.Group)
 	}

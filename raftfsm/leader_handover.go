@@ -62,7 +62,7 @@ func (g *Group) transferToFittest(candidates []Follower) (err error) {
 		ids, addresses[f.ID] = append(ids, f.ID), f.Address
 	}
 	if rank := g.opts.RankSuccessors; rank != nil && len(ids) > 0 {
-		if ids, err = rank(g.context, ids, g.damage.shouldNotLead()); err != nil {
+		if ids, err = rank(g.context, ids, g.electionCondition().MustHandOver()); err != nil {
 			return fmt.Errorf("shard %d: transfer leadership: %w", g.opts.Group, unfitError{err})
 		}
 	}

@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"bytes"
-	"errors"
 	"sync/atomic"
 	"time"
 
@@ -79,14 +78,7 @@ const (
 	// current when that takes longer than staleAfter.
 	currentWithin = time.Second
 	staleAfter    = 10 * time.Second
-
-	// A replica with a backlog lets others campaign first for yieldHeartbeats heartbeat timeouts, but at most for
-	// maxYield.
-	yieldHeartbeats = 10
-	maxYield        = 5 * time.Second
 )
-
-var errBacklog = errors.New("the replica has a backlog of entries to apply")
 
 // spanner is an optional interface of a Log that can measure a range of entries without reading them.
 type spanner interface {
@@ -257,19 +249,4 @@ func (b *backlog) repeatHeld() (m *raft.AppendEntriesRequest) {
 // leader was heard from recently.
 func (b *backlog) needsPoll() bool {
 	return (b.heldMessage != nil || !b.isCurrent.Load()) && b.uptime()-time.Duration(b.lastMessage.Load()) < b.opts.Timeouts.Heartbeat
-}
-
-// shouldYield reports whether this replica should let others campaign first, because it has a backlog and recently had
-// a leader.
-func (b *backlog) shouldYield() bool {
-	return b.holdingBack.Load() && b.uptime()-time.Duration(b.lastMessage.Load()) < min(yieldHeartbeats*b.opts.Timeouts.Heartbeat, maxYield)
-}
-
-// IsCurrent reports whether this replica could serve as leader without delay: it already does, or it is intact, is not
-// stalled, and has applied all but the most recent commits.
-func (g *Group) IsCurrent() bool {
-	if g.CanRead() {
-		return true
-	}
-	return g.sentry.backlog.isCurrent.Load() && !g.damage.shouldNotLead() && !g.stalled()
 }

@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -68,36 +67,4 @@ func testFollowerWithApplyBacklogStillVotes(t *testing.T) {
 	eventually(t, "everything is applied", func() bool {
 		return behind.group.IsCurrent() && behind.engine.AppliedIndex() >= next.engine.AppliedIndex()
 	})
-}
-
-// TestReplicaWithBacklogDelaysItsCandidacy checks that the replica lets others campaign first, but only for a limited
-// time, and only if it has heard from a leader.
-func TestReplicaWithBacklogDelaysItsCandidacy(t *testing.T) {
-	now := time.Hour
-	o := &Options{}
-	b := backlog{opts: o, uptime: func() time.Duration { return now }, running: func() *instance { return nil }}
-	for _, c := range []struct {
-		heartbeat     time.Duration
-		behind, heard bool
-		later         time.Duration
-		want          bool
-	}{
-		{defaultHeartbeat, true, false, 0, false},
-		{defaultHeartbeat, false, true, 0, false},
-		{defaultHeartbeat, true, true, 0, true},
-		{defaultHeartbeat, true, true, 9 * defaultHeartbeat, true},
-		{defaultHeartbeat, true, true, 10 * defaultHeartbeat, false},
-		{time.Second, true, true, maxYield, false},
-	} {
-		o.Timeouts.Heartbeat = c.heartbeat
-		b.holdingBack.Store(c.behind)
-		b.lastMessage.Store(0)
-		if c.heard {
-			b.noteLeaderMessage(0)
-		}
-		now += c.later
-		if b.shouldYield() != c.want {
-			t.Errorf("%+v: shouldYield returned the opposite", c)
-		}
-	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -28,13 +29,11 @@ import (
 //     entries from its log, and a follower whose log is ahead of its term refuses to start (checkTerm).
 //   - LeaderCommitIndex is capped at the last entry that the message verifies. A follower would otherwise apply it to
 //     its whole log, whose tail may come from an earlier leader.
-//   - A replica that may have lost entries rejects TimeoutNow, and its votes are marked suspect (vote_memory.go,
-//     vote_ballot.go).
+//   - The replica's condition decides whether it votes, campaigns and accepts TimeoutNow (group_condition.go). Votes that
+//     count only in a unanimous election are marked suspect (vote_ballot.go).
 //   - A replica with many entries to apply learns of commits in steps, so that Raft can still vote and store entries
 //     (log_backlog.go).
-//   - A damaged replica rejects TimeoutNow, and a halted one learns of no commits (repair.go). A replica that has lost
-//     its log rejects vote requests (vote_abstain.go).
-//   - A replica that is stalled or resigning rejects TimeoutNow.
+//   - A halted replica learns of no commits (repair.go).
 //   - With lease reads, the response to a heartbeat carries a promise not to vote (lease_promise.go).
 //
 // The sentry skips a heartbeat if the follower has just acknowledged another message, which removes most of the cost of
@@ -47,13 +46,13 @@ type sentry struct {
 	fence     termFence
 	inbox     chan raft.RPC
 
-	lossGuard *lossGuard  // nil before start
-	stalled   func() bool // Group.stalled
-	resigning func() bool // Options.Resigning
-	damage    *damageState
-	abstains  *abstention
-	promises  *promiseKeeper // nil unless lease reads are on, or were in the previous run
-	lease     *leaseHolder   // nil without lease reads
+	lossGuard   *lossGuard           // nil before start
+	condition   func() condition.Set // Group.electionCondition
+	stepsAside  func() bool          // Group.stepsAside
+	mayCampaign func() bool          // Group.mayCampaign
+	damage      *damageState
+	promises    *promiseKeeper // nil unless lease reads are on, or were in the previous run
+	lease       *leaseHolder   // nil without lease reads
 	// Timeouts.Beat
 	skipWindow time.Duration
 	lastIndex  func() uint64 // returns the last index of this replica's log
@@ -72,8 +71,6 @@ type sentry struct {
 
 var (
 	errStale     = errors.New("the message is from another term")
-	errSuspect   = errors.New("the replica may have lost entries and cannot start an election")
-	errUnfit     = errors.New("the node is stopping, or its disk is slow")
 	errStopped   = errors.New("the replica is being stopped")
 	errQueueFull = errors.New("the replica has too many queued messages")
 )
@@ -95,8 +92,8 @@ type observedLeader struct {
 // start connects the sentry to its group and starts receiveLoop. It must be called before any message is sent or
 // received.
 func (s *sentry) start(g *Group) {
-	s.lossGuard, s.damage, s.abstains = g.lossGuard, &g.damage, &g.abstention
-	s.stalled, s.resigning = g.stalled, g.opts.Resigning
+	s.lossGuard, s.damage = g.lossGuard, &g.damage
+	s.condition, s.stepsAside, s.mayCampaign = g.electionCondition, g.stepsAside, g.mayCampaign
 	s.shortOfSpace, s.beforeEntries = g.opts.ShortOfSpace, g.abstainIfReturning
 	s.lastIndex = func() uint64 {
 		index, _ := g.lossGuard.lastIndex()
@@ -123,8 +120,8 @@ func (s *sentry) start(g *Group) {
 // newSentry returns a sentry that is ready for start.
 func newSentry(inner Transport, p *confirmer) *sentry {
 	s := &sentry{inner: inner, confirmer: p, inbox: make(chan raft.RPC), stop: make(chan struct{})}
-	s.stalled = func() bool { return false }
-	s.resigning = s.stalled
+	s.condition = func() condition.Set { return 0 }
+	s.stepsAside, s.mayCampaign = func() bool { return false }, func() bool { return true }
 	s.beforeEntries = func([]*raft.Log) error { return nil }
 	s.backlog = backlog{opts: &Options{}, running: func() *instance { return nil }, uptime: func() time.Duration { return 0 }}
 	return s
@@ -240,11 +237,11 @@ func (s *sentry) checkIncoming(command any) error {
 		}
 		s.backlog.limitCommitIndex(m)
 	case *raft.RequestPreVoteRequest:
-		if s.abstains.isActive() {
+		if !s.condition().MayVote() {
 			return errAbstains
 		}
 	case *raft.RequestVoteRequest:
-		if s.abstains.isActive() {
+		if !s.condition().MayVote() {
 			return errAbstains
 		}
 		//lint:ignore SA1019 The unused field carries the released term.
@@ -257,21 +254,7 @@ func (s *sentry) checkIncoming(command any) error {
 			return fmt.Errorf("%w: it is from term %d, this is term %d", errStale, term, current)
 		}
 		s.promises.release(term)
-		if s.lossGuard.suspect.Load() {
-			return errSuspect
-		}
-		if s.damage.shouldNotLead() {
-			return errDamaged
-		}
-		if s.abstains.isActive() {
-			return errAbstains
-		}
-		if s.backlog.holdingBack.Load() {
-			return errBacklog
-		}
-		if s.stalled() || s.resigning() {
-			return errUnfit
-		}
+		return s.condition().CheckTakeOver()
 	}
 	return nil
 }
@@ -293,7 +276,7 @@ func (s *sentry) markIfSuspect(rpc raft.RPC) raft.RPC {
 	default:
 		return rpc
 	}
-	if !s.lossGuard.suspect.Load() {
+	if s.condition().MayVoteInMajority() {
 		return rpc
 	}
 	return s.rewriteResponse(rpc, markSuspect)
@@ -439,7 +422,7 @@ func (l *skippedHeartbeats) trySkip(id raft.ServerID) bool {
 // either extended with leaderProgress, or skipped and answered locally. The call fails while the disk is stalled.
 func (s *sentry) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
 	a *raft.AppendEntriesResponse) error {
-	if s.stalled() {
+	if s.stepsAside() {
 		return errStalled
 	}
 	s.confirmer.noteSend(q)
@@ -471,7 +454,7 @@ func (s *sentry) openPipeline(id raft.ServerID, to raft.ServerAddress, load entr
 	if err != nil {
 		return nil, err
 	}
-	return newObservedPipeline(inner, s.confirmer, s.stalled, id, load), nil
+	return newObservedPipeline(inner, s.confirmer, s.stepsAside, id, load), nil
 }
 
 // Consumer returns the channel from which Raft reads checked messages.
@@ -490,12 +473,12 @@ func (s *sentry) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.Re
 // collectVote calls send, which fills in header and granted, and records the vote in the ballot. It clears granted if
 // the vote does not count.
 func (s *sentry) collectVote(b *ballot, header *raft.RPCHeader, granted *bool, send func() error) error {
-	suspect := s.lossGuard.suspect.Load()
+	suspect := !s.condition().MayVoteInMajority()
 	err := send()
 	if isSuspect(*header) {
 		s.ballots.countSuspect(b)
 	}
-	suspect = suspect || s.lossGuard.suspect.Load() || isSuspect(*header)
+	suspect = suspect || !s.condition().MayVoteInMajority() || isSuspect(*header)
 	*granted = s.ballots.recordVote(b, err == nil && *granted, suspect)
 	return err
 }
@@ -504,7 +487,7 @@ func (s *sentry) collectVote(b *ballot, header *raft.RPCHeader, granted *bool, s
 // this replica should yield to others, it reports a refusal without sending anything.
 func (s *sentry) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest,
 	a *raft.RequestPreVoteResponse) error {
-	if s.stalled() || s.backlog.shouldYield() || s.damage.shouldYield(&s.backlog) {
+	if !s.mayCampaign() {
 		a.RPCHeader, a.Term = q.RPCHeader, q.Term // not granted
 		return nil
 	}

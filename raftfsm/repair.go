@@ -14,7 +14,7 @@ import (
 	"github.com/larder-db/larder/internal/backoff"
 )
 
-// A replica is in one of three conditions:
+// With regard to damage, a replica is in one of three states:
 //
 //	intact    no damage is known
 //	damaged   some records are unreadable. The state is right, so the replica keeps applying entries. It leads only if
@@ -22,7 +22,7 @@ import (
 //	halted    damaged, and an entry could not be applied. The replica neither applies entries nor serves, and leads only
 //	          long enough to replicate its log.
 //
-// In every condition it stores entries and votes, so the quorum is unaffected. A damaged replica patches its store
+// In every state it stores entries and votes, so the quorum is unaffected. A damaged replica patches its store
 // (repair_patch.go) with records that other replicas send (repair_source.go). A group's only member has no such source
 // (repair_alone.go). Damage to the log is repaired separately (repair_log.go).
 
@@ -66,7 +66,6 @@ type damageState struct {
 	diverged    atomic.Bool
 	minIndex    atomic.Uint64               // a new store must reach this index, because the log before it is unreadable
 	failed      atomic.Pointer[failedEntry] // the entry at which a group's only member has halted
-	lastLed     atomic.Int64                // uptime at which the damaged replica last stepped down
 	lastFailure atomic.Pointer[error]       // of the latest attempt to repair
 	fatal       atomic.Pointer[error]       // why the replica cannot continue at all
 	discardedAt atomic.Int64                // uptime at which a failed entry was last removed from the log; 0 if none was
@@ -84,12 +83,6 @@ func (d *damageState) isDamaged() bool { return d != nil && d.cause.Load() != ni
 func (d *damageState) isHalted() bool { return d.awaitsEntry() || d != nil && d.halted.Load() }
 
 func (d *damageState) awaitsEntry() bool { return d != nil && d.entries.waiting.Load() }
-
-// shouldNotLead reports whether an intact voter would be a better leader. A damaged entry matters only once an attempt to
-// fetch it has failed.
-func (d *damageState) shouldNotLead() bool {
-	return d.isDamaged() || d != nil && d.entries.lastFailure.Load() != nil || d.awaitsEntry()
-}
 
 // DamageStatus describes the damage of a replica for operators.
 type DamageStatus struct {
@@ -284,42 +277,23 @@ func (g *Group) noteRepairFailure(err error) {
 	}
 }
 
-// Durations in heartbeat timeouts. When the leader is lost, intact voters campaign first, then damaged ones, then halted
-// ones. A halted voter must be electable at all, because it may have the longest log.
+// Durations in heartbeat timeouts.
 const (
-	damagedYield  = 3
-	haltedYield   = 6
 	haltedTenure  = 4 // how long a halted leader replicates its log before it steps down without a successor
 	handoverPause = 4 // between a damaged leader's attempts to transfer leadership, after the first few
 )
-
-// shouldYield reports whether a damaged replica should let others campaign first. One that waits for a log entry
-// always does, because it could not replicate that entry.
-func (d *damageState) shouldYield(b *backlog) bool {
-	if d.awaitsEntry() {
-		return true
-	}
-	if !d.shouldNotLead() {
-		return false
-	}
-	yield := damagedYield * b.opts.Timeouts.Heartbeat
-	if d.isHalted() {
-		yield = haltedYield * b.opts.Timeouts.Heartbeat
-	}
-	return b.uptime()-time.Duration(max(b.lastMessage.Load(), d.lastLed.Load())) < yield
-}
 
 // runHandovers gives leadership away whenever this replica is damaged and leads, until the group closes. Damaged voters
 // refuse to take it.
 func (g *Group) runHandovers() {
 	for failures := 0; ; {
 		var pause <-chan time.Time
-		if g.damage.shouldNotLead() {
+		if c := g.electionCondition(); c.MustHandOver() {
 			delay := g.opts.Timeouts.Heartbeat / 2
 			if _, leads := g.leadingTerm(); !leads || g.IsSoleVoter() || g.TransferToFurthest() == nil {
 				failures = 0
-			} else if failures++; failures >= 2*haltedTenure && g.damage.isHalted() {
-				g.damage.lastLed.Store(int64(g.opts.Uptime()))
+			} else if failures++; failures >= 2*haltedTenure && !c.MayServe() {
+				g.lastLed.Store(int64(g.opts.Uptime()))
 				g.replaceInstance(g.running.Load(), "no intact voter can take over from this halted replica; stepping down")
 			} else if failures >= 2*haltedTenure {
 				delay = handoverPause * g.opts.Timeouts.Heartbeat

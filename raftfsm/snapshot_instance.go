@@ -101,7 +101,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 		_ = i.stop().Error() // it is always nil
 		return g.startInstance(applyFailed, pacer)
 	}
-	// A follower forgets its leader, and so votes, only after its timeout. Others' votes are not requested (shouldYield).
+	// A follower forgets its leader, and so votes, only after its timeout. Others' votes are not requested (mayCampaign).
 	if waiting && !g.abstention.isActive() && !isSoleVoter(i.raft.GetConfiguration().Configuration(), o.ID) {
 		g.restoreTimeouts(i.raft)
 	}

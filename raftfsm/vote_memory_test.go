@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"bytes"
-	"errors"
 	"log/slog"
 	"slices"
 	"strings"
@@ -260,7 +259,7 @@ func testSuspicionSurvivesRestart(t *testing.T) {
 	if !a.group.MayHaveForgotten() {
 		t.Fatal("MayHaveForgotten is false after a second restart")
 	}
-	if err := a.group.sentry.checkIncoming(&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: encodeTerm(a.group.raft().CurrentTerm())}}); !errors.Is(err, errSuspect) {
+	if err := a.group.sentry.checkIncoming(&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: encodeTerm(a.group.raft().CurrentTerm())}}); err == nil || !strings.Contains(err.Error(), "may have lost entries") {
 		t.Fatal(err)
 	}
 	l.net.heal()

@@ -324,6 +324,9 @@ func formatReplicas(list []cluster.ReplicaReport) string {
 		} else if r.Repairs > 0 {
 			text += " (repaired)"
 		}
+		if flag, _, _ := strings.Cut(r.Condition, ","); r.Reason != "" && r.Answers && r.Damage == "" {
+			text += " (" + flag + ")"
+		}
 		if r.Lag > 0 {
 			text += fmt.Sprintf(" (%d behind)", r.Lag)
 		}
@@ -372,21 +375,12 @@ func (c *clusterWaitCmd) Run() error {
 	}
 }
 
-// laggingVoter describes the first voter that is unresponsive or too far behind to replace a lost one. It returns "" if
-// there is none.
+// laggingVoter describes the first voter that could not stand in for a lost one. It returns "" if there is none.
 func laggingVoter(r *cluster.Report) string {
 	for _, g := range r.Groups {
 		for _, v := range g.Replicas {
-			switch {
-			case !v.Votes():
-			case !v.Answers:
-				return fmt.Sprintf("node %s, a voter in group %d, does not respond", shortID(v.Node), g.Group)
-			case v.Damage != "":
-				return fmt.Sprintf("the replica of group %d on node %s is damaged", g.Group, shortID(v.Node))
-			case v.Behind:
-				return fmt.Sprintf("node %s is still applying the log of group %d", shortID(v.Node), g.Group)
-			case v.Lag > cluster.MaxBehind:
-				return fmt.Sprintf("node %s is %d entries behind in group %d", shortID(v.Node), v.Lag, g.Group)
+			if v.Votes() && !v.Available() {
+				return fmt.Sprintf("the voter of group %d on node %s %s", g.Group, shortID(v.Node), v.WhyUnavailable())
 			}
 		}
 	}

@@ -83,9 +83,9 @@ func TestWaitSaysWhatLacks(t *testing.T) {
 	r.Settled = true
 	voter := cluster.ReplicaReport{Node: "bbbbbbbbbb", Role: "voter"}
 	for want, v := range map[string]func(v *cluster.ReplicaReport){
-		"node bbbbbbbb, a voter in group 1, does not respond": func(*cluster.ReplicaReport) {},
-		"node bbbbbbbb is 2000 entries behind in group 1":     func(v *cluster.ReplicaReport) { v.Answers, v.Lag = true, 2000 },
-		"node bbbbbbbb is still applying the log of group 1":  func(v *cluster.ReplicaReport) { v.Answers, v.Behind = true, true },
+		"the voter of group 1 on node bbbbbbbb does not answer":             func(*cluster.ReplicaReport) {},
+		"the voter of group 1 on node bbbbbbbb lacks over 1000 entries":     func(v *cluster.ReplicaReport) { v.Answers, v.Lag = true, 2000 },
+		"the voter of group 1 on node bbbbbbbb has not applied its log yet": func(v *cluster.ReplicaReport) { v.Answers, v.Behind = true, true },
 		"": func(v *cluster.ReplicaReport) { v.Answers, v.Lag = true, 7 },
 	} {
 		one := voter

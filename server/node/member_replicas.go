@@ -289,9 +289,8 @@ func (m *Member) removeReplicaIf(ctx context.Context, sh *Shard, confirm func() 
 	if err == nil && !confirm() {
 		return nil
 	}
-	if e := sh.Group.PrepareDeletion(); !aof.IsNoSpace(e) { // a full disk needs the deletion all the more
-		err = errors.Join(err, e)
-	}
+	// Without this record, an interrupted deletion could leave a replica that elects itself with stale data.
+	err = errors.Join(err, sh.Group.PrepareDeletion())
 	first, e := sh.raftLog.FirstIndex()
 	err = errors.Join(err, e)
 	last, e := sh.raftLog.LastIndex()

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -239,9 +240,6 @@ func (sh *Shard) Unready() string {
 	if sh.Group.CanRead() {
 		return ""
 	}
-	if sh.Node.services.health.StepsAside() {
-		return "is on a stalled disk"
-	}
 	s := sh.Group.Stats()
 	self, mustVote := sh.Node.Member.ID.Node, true
 	if v := sh.Node.Member.View(); v != nil {
@@ -254,17 +252,8 @@ func (sh *Shard) Unready() string {
 // followerUnreadyReason implements Unready for a replica that is not serving as the leader. mustVote is false for a replica
 // that is meant to stay a learner: a read replica, or the last of an even number.
 func followerUnreadyReason(s *raftfsm.Stats, self string, mustVote bool) string {
-	switch {
-	case s.Leader == "":
-		return "has no leader"
-	case !slices.ContainsFunc(s.Servers, func(x raft.Server) bool { return string(x.ID) == self && (x.Suffrage == raft.Voter || !mustVote) }):
-		return "is still being copied"
-	case s.Damage.Damaged:
-		return "is being repaired"
-	case s.Behind:
-		return "has not applied its log yet"
-	}
-	return ""
+	joined := slices.ContainsFunc(s.Servers, func(x raft.Server) bool { return string(x.ID) == self && (x.Suffrage == raft.Voter || !mustVote) })
+	return (s.Condition | condition.Joining.When(!joined)).Reason()
 }
 
 // ServesLocalReads reports whether this node serves reads locally without READONLY: read-replica-local-reads is on, and

@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -17,10 +18,10 @@ func TestFollowersThatAreNotReady(t *testing.T) {
 		stats raftfsm.Stats
 		want  string
 	}{
-		{"a", raftfsm.Stats{Servers: servers, Behind: true}, "has no leader"},
+		{"a", raftfsm.Stats{Servers: servers, Condition: condition.Leaderless | condition.Behind}, "has no leader"},
 		{"b", raftfsm.Stats{Leader: "x", Servers: servers}, "is still being copied"},
 		{"c", raftfsm.Stats{Leader: "x", Servers: servers}, "is still being copied"},
-		{"a", raftfsm.Stats{Leader: "x", Servers: servers, Behind: true}, "has not applied its log yet"},
+		{"a", raftfsm.Stats{Leader: "x", Servers: servers, Condition: condition.Behind}, "has not applied its log yet"},
 		{"a", raftfsm.Stats{Leader: "x", Servers: servers}, ""},
 	} {
 		if got := followerUnreadyReason(&c.stats, c.self, true); got != c.want {

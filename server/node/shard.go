@@ -201,6 +201,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Disk:          n.services.health.Disk,
 		Stalled:       n.services.health.StepsAside,
 		Resigning:     n.services.health.Resigning,
+		NodeCondition: n.services.health.Condition,
 		Forgot:        n.AOF.MayHaveForgotten(),
 		OnRollback:    sh.rollbackReporter(o.takeOver),
 		Clock:         time.Now,

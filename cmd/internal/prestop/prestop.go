@@ -191,7 +191,7 @@ func quorumRisk(r *cluster.Report, self cluster.NodeID, stopsFirst map[cluster.N
 			}
 			if v.Node == self {
 				votes = true
-			} else if v.Answers && !v.Behind && v.Lag <= cluster.MaxBehind && !stopsFirst[v.Node] {
+			} else if v.Available() && !stopsFirst[v.Node] {
 				remaining++
 			}
 		}

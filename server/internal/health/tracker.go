@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/internal/diskwatch"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/internal/background"
@@ -194,26 +195,25 @@ func (t *Tracker) DiskIsStalled() bool { return t.disk.Load().State == governor.
 // StepsAside implements raftfsm.Options.Stalled.
 func (t *Tracker) StepsAside() bool { return t.stepsAside.Load() }
 
+// Condition implements raftfsm.Options.NodeCondition.
+func (t *Tracker) Condition() condition.Set {
+	disk, trustedAt := t.disk.Load(), time.Duration(t.trustedAt.Load())
+	return condition.Stopping.When(t.Stopping()) |
+		condition.StalledDisk.When(disk.State == governor.DiskStalled) |
+		condition.Starting.When(trustedAt == 0) |
+		condition.SlowDisk.When(disk.State == governor.DiskSlow) |
+		condition.Recovering.When(disk.HeldDown || t.now() < trustedAt)
+}
+
 // fitness returns the node's fitness to lead a group, or cluster.AllGroups.
 func (t *Tracker) fitness(group uint32) cluster.Fitness {
-	disk, trustedAt := t.disk.Load(), time.Duration(t.trustedAt.Load())
-	switch {
-	case t.Stopping():
-		return cluster.UnfitStopping
-	case disk.State == governor.DiskStalled:
-		return cluster.UnfitStalled
-	case trustedAt == 0:
-		return cluster.UnfitStarting
-	case disk.State == governor.DiskSlow:
-		return cluster.UnfitSlow
-	case slices.ContainsFunc(t.node.Groups(), func(sh *local.Shard) bool {
-		return (group == sh.ID || group == cluster.AllGroups) && sh.Search != nil && sh.Search.Building()
-	}):
-		return cluster.UnfitIndexing
-	case disk.HeldDown || t.now() < trustedAt:
-		return cluster.UnfitRecovering
+	c := t.Condition()
+	if c.CompareFitness(condition.Indexing) < 0 { // otherwise the indexes do not matter, and asking them may wait for the disk
+		c |= condition.Indexing.When(slices.ContainsFunc(t.node.Groups(), func(sh *local.Shard) bool {
+			return (group == sh.ID || group == cluster.AllGroups) && sh.Search != nil && sh.Search.Building()
+		}))
 	}
-	return cluster.Fit
+	return cluster.FitnessOf(c)
 }
 
 // Report implements cluster.ControlOptions.Health.

@@ -1,0 +1,240 @@
+// Package condition decides when a replica may vote, campaign, lead and count as available.
+//
+// A replica's condition is a Set of flags, which is empty if nothing is wrong. The table in this file lists what each flag
+// forbids; a set forbids whatever any of its flags does. Other packages only raise flags and ask the methods of Set: package
+// raftfsm for Raft's messages, and package cluster for transfers, membership changes, probes, hooks and the status.
+package condition
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Set is the condition of a replica, or the part of it that all replicas of a node share.
+type Set uint32
+
+// Flags that the replica raises (package raftfsm).
+const (
+	Suspect       Set = 1 << iota // it may have lost entries that it acknowledged before they were synced
+	Abstaining                    // it has lost durable entries, so its configuration may be outdated too
+	Repairing                     // its store or log has damage, which may not affect it yet
+	Damaged                       // records are unreadable, or a damaged entry could not be fetched
+	Halted                        // it applies no entries until the damage is repaired
+	AwaitingEntry                 // it needs a damaged entry, which may be a configuration
+	Backlogged                    // it learns of commits in steps, because it has many entries to apply
+	Behind                        // it has not applied the recent commits
+	Leaderless                    // it knows no leader
+	CutOff                        // it hears from its leader, but cannot send it requests
+
+	// Flags that the node raises for all its replicas (package health).
+	SteppingAside // the disk is stalled, and those of the other voters are not
+	Resigning     // the node is giving its leaderships away
+	Stopping
+	StalledDisk
+	Starting
+	BadLinks // most links to the other voters are bad, and the links between those are not
+	Starved  // disk operations seem slow, because the process gets too little CPU time
+	SlowDisk
+	Indexing
+	Recovering // one of the node's other flags has ended only recently
+
+	// Flags that an observer raises (package cluster).
+	Unresponsive // the node has not answered the observer
+	Failed       // as Unresponsive, or clients see the node flagged as failed
+	Joining      // the replica does not have its place in the configuration yet
+	Stuck        // according to the leader, it acknowledges no entries
+	Lagging      // it lacks more than MaxLag entries
+)
+
+// MaxLag is how many entries a replica may lack without Lagging.
+const MaxLag = 1000
+
+// right is something that a flag can forbid. The methods of Set describe each.
+type right uint8
+
+const (
+	vote right = 1 << iota
+	voteInMajority
+	campaign
+	takeOver
+	lead
+	serve
+	keepLeading
+	available
+)
+
+// rule is the meaning of a flag.
+type rule struct {
+	flag    Set
+	name    string // in the APIs; it never changes
+	reason  string // the predicate of a sentence about the replica or its node
+	forbids right
+	// yield is the number of election timeouts for which the replica lets others campaign first, but at most for maxYield,
+	// if that is set. It must be electable in the end, because it may have the longest log.
+	yield    time.Duration
+	maxYield time.Duration
+	// unfit is set if the flag counts when a leader chooses its successor.
+	unfit bool
+}
+
+// rules lists the flags, the most serious first.
+var rules = [...]rule{
+	{flag: Unresponsive, name: "unresponsive", reason: "does not answer", forbids: available},
+	{flag: Stopping, name: "stopping", reason: "is stopping", unfit: true},
+	{flag: SteppingAside, name: "stepping-aside", reason: "is on a stalled disk", forbids: campaign | takeOver | lead | serve | available},
+	{flag: StalledDisk, name: "stalled-disk", reason: "has a stalled disk", unfit: true},
+	{flag: Leaderless, name: "leaderless", reason: "has no leader", forbids: available},
+	{flag: Joining, name: "joining", reason: "is still being copied", forbids: available},
+	{flag: Repairing, name: "repairing", reason: "is being repaired", forbids: available},
+	{flag: AwaitingEntry, name: "awaiting-entry", reason: "needs a damaged log entry", forbids: campaign | takeOver | serve | keepLeading | available},
+	{flag: Halted, name: "halted", reason: "applies no entries until it is repaired", forbids: takeOver | serve | keepLeading | available, yield: 6},
+	{flag: Damaged, name: "damaged", reason: "is damaged", forbids: takeOver | keepLeading | available, yield: 3, unfit: true},
+	{flag: CutOff, name: "cut-off", reason: "cannot reach its leader", forbids: available},
+	{flag: Stuck, name: "stuck", reason: "acknowledges no entries of its leader", forbids: available},
+	{flag: Behind, name: "behind", reason: "has not applied its log yet", forbids: available},
+	{flag: Lagging, name: "lagging", reason: "lacks over 1000 entries", forbids: available},
+	{flag: Abstaining, name: "abstaining", reason: "has lost its log, and has not caught up yet", forbids: vote | voteInMajority | campaign | takeOver | available},
+	{flag: Suspect, name: "suspect", reason: "may have lost entries, and has not caught up yet", forbids: voteInMajority | takeOver | available},
+	{flag: Backlogged, name: "backlogged", reason: "has a backlog of entries to apply", forbids: takeOver, yield: 10, maxYield: 5 * time.Second},
+	{flag: Starting, name: "starting", reason: "does not accept clients yet", unfit: true},
+	{flag: Failed, name: "failed", reason: "is flagged as failed, or does not answer", unfit: true},
+	{flag: BadLinks, name: "bad-links", reason: "has bad links to the other voters", yield: 8, unfit: true},
+	{flag: Starved, name: "starved", reason: "lacks CPU time", unfit: true},
+	{flag: SlowDisk, name: "slow-disk", reason: "has a slow disk", unfit: true},
+	{flag: Resigning, name: "resigning", reason: "is giving up its leaderships", forbids: takeOver},
+	{flag: Indexing, name: "indexing", reason: "is building search indexes", unfit: true},
+	{flag: Recovering, name: "recovering", reason: "has been fit to lead only briefly", unfit: true},
+}
+
+// When returns s if is holds, and otherwise the empty set.
+func (s Set) When(is bool) Set {
+	if is {
+		return s
+	}
+	return 0
+}
+
+// Has reports whether s has any of the given flags.
+func (s Set) Has(flags Set) bool { return s&flags != 0 }
+
+// first returns the most serious rule of s that matches, or nil.
+func (s Set) first(matches func(*rule) bool) *rule {
+	for i := 0; s != 0 && i < len(rules); i++ {
+		if r := &rules[i]; s.Has(r.flag) && matches(r) {
+			return r
+		}
+	}
+	return nil
+}
+
+func (s Set) obstacle(to right) *rule {
+	return s.first(func(r *rule) bool { return r.forbids&to != 0 })
+}
+
+func (s Set) allows(to right) bool { return s == 0 || s.obstacle(to) == nil }
+
+// MayVote reports whether the replica answers requests for its vote.
+func (s Set) MayVote() bool { return s.allows(vote) }
+
+// MayVoteInMajority reports whether the replica's vote counts as usual. If not, it counts only in a unanimous election.
+func (s Set) MayVoteInMajority() bool { return s.allows(voteInMajority) }
+
+// MayCampaign reports whether the replica may ask for votes, after it has been without a leader for the given time.
+func (s Set) MayCampaign(leaderless, electionTimeout time.Duration) bool {
+	return s.allows(campaign) && s.first(func(r *rule) bool {
+		return r.yield > 0 && leaderless < r.yield*electionTimeout && (r.maxYield == 0 || leaderless < r.maxYield)
+	}) == nil
+}
+
+// CheckTakeOver returns an error if the replica must reject a transfer of leadership.
+func (s Set) CheckTakeOver() error {
+	if r := s.obstacle(takeOver); r != nil {
+		return errors.New("the replica " + r.reason)
+	}
+	return nil
+}
+
+// MayLead reports whether a replica that was elected sends entries and heartbeats. If not, it is soon deposed.
+func (s Set) MayLead() bool { return s.allows(lead) }
+
+// MayServe reports whether a replica that was elected accepts reads and writes.
+func (s Set) MayServe() bool { return s.allows(serve) }
+
+// MustHandOver reports whether the replica transfers its leadership as soon as another voter can take over.
+func (s Set) MustHandOver() bool { return !s.allows(keepLeading) }
+
+// Available reports whether the replica can stand in for a lost one, and serve clients through its leader. Only such replicas
+// pass the readiness probe as followers, get a vote, let other nodes stop, and count towards the failures that a shard
+// tolerates.
+func (s Set) Available() bool { return s.allows(available) }
+
+// Reason returns why the replica is not Available, as the predicate of a sentence, or "".
+func (s Set) Reason() string {
+	if r := s.obstacle(available); r != nil {
+		return r.reason
+	}
+	return ""
+}
+
+// Describe returns the predicate of a sentence about the most serious flag.
+func (s Set) Describe() string {
+	if r := s.first(func(*rule) bool { return true }); r != nil {
+		return r.reason
+	}
+	return "is fit to lead"
+}
+
+// Fitness returns the most serious of the flags that count when a leader chooses its successor, or the empty set.
+func (s Set) Fitness() Set {
+	if r := s.first(func(r *rule) bool { return r.unfit }); r != nil {
+		return r.flag
+	}
+	return 0
+}
+
+// CompareFitness returns a negative number if s is fitter to lead than other, and a positive one if it is less fit.
+func (s Set) CompareFitness(other Set) int {
+	position := func(flag Set) uint { // the empty set comes last
+		return uint(slices.IndexFunc(rules[:], func(r rule) bool { return r.flag == flag }))
+	}
+	return cmp.Compare(position(other.Fitness()), position(s.Fitness()))
+}
+
+// MayReplace is the rule for every leadership transfer. It reports whether a node in condition s may take over from a leader.
+// optional is true for a transfer that only serves balance, which needs a node that has been fit for some time.
+//
+// Any other transfer may also go to an unfit node, if the leader is worse: a stopping leader does better to hand over to a slow
+// disk than to leave an election. All replicas build a new index at the same time, so that prevents no such transfer.
+func (s Set) MayReplace(leader Set, optional bool) bool {
+	switch {
+	case optional:
+		return s.Fitness() == 0
+	case s.CompareFitness(StalledDisk) >= 0:
+		return false
+	}
+	return s.CompareFitness(Recovering) <= 0 || s.CompareFitness(leader) < 0 || s.Fitness() == Indexing && leader.Fitness() == Indexing
+}
+
+// String returns the names of the flags, separated by commas, the most serious first.
+func (s Set) String() string {
+	var names []string
+	for i := range rules {
+		if s.Has(rules[i].flag) {
+			names = append(names, rules[i].name)
+		}
+	}
+	return strings.Join(names, ",")
+}
+
+// Parse is the inverse of String. It ignores the flags of later releases.
+func Parse(text string) (s Set) {
+	for name := range strings.SplitSeq(text, ",") {
+		for i := range rules {
+			s |= rules[i].flag.When(rules[i].name == name)
+		}
+	}
+	return s
+}

@@ -105,7 +105,7 @@ func shardComponent(imports ...string) []string {
 var leafPackages = []string{"lock", "internal/agekeys", "internal/aio", "internal/backoff", "internal/condition", "internal/diskwatch", "internal/embedded", "internal/fsutil", "internal/redact", "internal/replyio", "internal/textfile", "internal/uncached"}
 
 // testSupport lists the packages that every test may import. They import no production code.
-var testSupport = []string{"internal/test/damage", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors"}
+var testSupport = []string{"internal/test/damage", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/writeback"}
 
 // deterministicDirs must have their clocks and random sources injected, so that a replay repeats the original run.
 var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup", "server/internal/governor"}

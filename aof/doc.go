@@ -29,7 +29,8 @@
 // whose watermark covers the preceding records.
 //
 // Every Open starts a new segment, whose first record stores the end offset of the previous segment, so a discarded
-// tail never reappears.
+// tail never reappears. Before that, it rewrites the records that no watermark covers (rewrite.go): after a failed sync
+// they may be readable without being on the disk.
 //
 // # Damage
 //

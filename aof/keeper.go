@@ -253,7 +253,7 @@ func (l *Log) retireLocked() {
 }
 
 // recycleOrRemove waits for the segment's readers, then turns its file into a spare if keep is set and the file is
-// neither damaged nor oversized. Otherwise it removes the file.
+// not damaged, sparse or oversized. Otherwise it removes the file.
 func (l *Log) recycleOrRemove(s *segment, keep bool) (spare, error) {
 	s.pin.Lock()
 	file := s.file
@@ -262,11 +262,12 @@ func (l *Log) recycleOrRemove(s *segment, keep bool) (spare, error) {
 	if file == nil { // it was missing at Open
 		return spare{}, nil
 	}
-	if _, err := l.opts.FS.Stat(s.path); oserror.IsNotExist(err) { // damage, which no longer matters
+	info, err := l.opts.FS.Stat(s.path)
+	if oserror.IsNotExist(err) { // damage, which no longer matters
 		return spare{}, file.Close()
 	}
 	size := max(s.size, s.end)
-	if keep && !s.damaged && size <= 2*l.segmentSize.Load() {
+	if keep && !s.damaged && err == nil && !isSparse(info) && size <= 2*l.segmentSize.Load() {
 		sp := spare{name: spareName(s.seq), file: file, size: size}
 		if err := l.opts.FS.Rename(s.path, l.opts.FS.PathJoin(l.opts.Dir, sp.name)); err != nil {
 			return spare{}, errors.Join(fmt.Errorf("recycling %s: %w", s.path, err), file.Close())
@@ -306,7 +307,7 @@ func (l *Log) collectSpares(ld *loadedLog) error {
 		if err != nil {
 			return fmt.Errorf("getting the size of %s: %w", path, err)
 		}
-		if len(l.mu.spares) == maxSpares || info.Size() > 2*l.opts.SegmentSize || info.Size() == 0 {
+		if len(l.mu.spares) == maxSpares || info.Size() > 2*l.opts.SegmentSize || info.Size() == 0 || isSparse(info) {
 			if err := fs.Remove(path); err != nil && !oserror.IsNotExist(err) {
 				return fmt.Errorf("removing %s: %w", path, err)
 			}

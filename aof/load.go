@@ -28,6 +28,8 @@ type loadedLog struct {
 	last    beginInfo // the tail's begin record, with policy, start and forgot updated by later records
 	closed  bool      // the log was closed cleanly
 	records int
+	// watermark is the highest sync watermark in the tail.
+	watermark int64
 
 	flaws       []error // the first maxFlaws places with damage that loading has got past
 	corrections []correction
@@ -178,7 +180,7 @@ func (ld *loadedLog) readTailState() error {
 	}
 	hasState := ld.last.start != 0 // the begin record is intact
 	tail.end, err = sc.tail(func(offset int64, r *record) error {
-		ld.closed = r.kind == kindClosed
+		ld.closed, ld.watermark = r.kind == kindClosed, max(ld.watermark, r.watermark)
 		start := r.index
 		if r.isSummary() {
 			start = r.shard

@@ -133,9 +133,8 @@ func (l *Log) open() error {
 		if err := l.syncParent(); err != nil {
 			return err
 		}
-	} else if err := ld.segments[len(ld.segments)-1].file.Sync(); err != nil {
-		// The entries may be only in the page cache, and Raft will assume that they are durable.
-		return fmt.Errorf("syncing the log's last segment: %w", err)
+	} else if err := l.rewriteTail(ld); err != nil {
+		return err
 	}
 	if err := l.collectSpares(ld); err != nil {
 		return err

@@ -200,7 +200,12 @@ func mayBeUnwritten(padded []byte, start int64, i int) bool {
 
 // tail calls fn for each record before the torn tail, and returns the offset at which that begins. It skips holes.
 func (sc *scanner) tail(fn func(offset int64, r *record) error) (int64, error) {
-	for offset := int64(segmentHeaderSize); ; {
+	return sc.tailFrom(segmentHeaderSize, fn)
+}
+
+// tailFrom is like tail, but starts with the record at offset.
+func (sc *scanner) tailFrom(offset int64, fn func(offset int64, r *record) error) (int64, error) {
+	for {
 		f, err := sc.examine(offset)
 		if err != nil {
 			return 0, err

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -13,6 +15,7 @@ import (
 	"github.com/larder-db/larder/engine/store/crashtest"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/writeback"
 )
 
 // workload makes checkpoints of all kinds, collecting garbage and reopening the store in between. It keeps what must be there.
@@ -255,6 +258,43 @@ func TestCrashEverywhere(t *testing.T) {
 	t.Logf("%d crashes", len(all))
 	for i := 0; i < len(all); i += long.Or(1, 3) * race.Factor {
 		w.recover(t, all[i].FS, all[i].Before.committed, all[i].After.begun, all[i].What)
+	}
+}
+
+// E4: each sync fails in turn. The checkpoint with which the store then reopens must survive a power failure, because the log is
+// truncated up to it.
+func TestFailedSyncThenRestartThenPowerFailure(t *testing.T) {
+	states := reference(t).states
+	for n := int64(1); ; n += int64(long.Or(1, 3) * race.Factor) {
+		var syncs atomic.Int64
+		cache := vfs.NewCrashableMem()
+		fs := writeback.New(cache, func() error {
+			if syncs.Add(1) == n {
+				return syscall.EIO
+			}
+			return nil
+		})
+		w := &workload{states: states}
+		if err := w.run(t, fs); errors.Is(err, errWorkload) {
+			t.Fatal(n, err)
+		}
+		if syncs.Load() < n {
+			return
+		}
+		cache = crashtest.Left(cache, 100, 0, 0) // releases the lock of the failed store
+		restarted := writeback.New(cache, func() error { return nil })
+		restarted.Inherit(fs)
+		s, err := Open(smallOptions(restarted))
+		if err != nil {
+			t.Fatalf("after failed sync %d: %v", n, err)
+		}
+		m, _ := s.Meta()
+		closeStore(t, s)
+		disk := crashtest.Left(cache, 0, 0, 0)
+		if err := restarted.Forget(disk); err != nil {
+			t.Fatal(err)
+		}
+		w.recover(t, disk, m.Index, m.Index, fmt.Sprint("failed sync ", n))
 	}
 }
 

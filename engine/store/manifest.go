@@ -128,6 +128,9 @@ func (w *manifestWriter) Close() error {
 
 // restoreManifest restores the MANIFEST from its mirror, and Pebble's markers, as far as they are damaged. It leaves the
 // store to Pebble if that fails to list or lock it.
+//
+// It also replaces an intact MANIFEST with a copy. After a failed sync, the page cache can have edits that the disk lacks and
+// that no sync would write, and the caller is about to delete the tables and log entries that those edits make obsolete.
 func (s *Store) restoreManifest() (err error) {
 	fs, dir := s.options.FS, s.options.Dir
 	names, err := fs.List(dir)
@@ -152,15 +155,14 @@ func (s *Store) restoreManifest() (err error) {
 		return unreadable
 	}
 	mirrored, _ := readFile(fs, mirrorPath(fs, path)) // Open rewrites an unreadable mirror
-	if unreadable == nil && bytes.Equal(found, mirrored) {
-		return nil
+	switch merged := mergeRecords(found, mirrored); {
+	case len(merged) == 0:
+		return nil // Pebble reports the damage
+	case unreadable != nil || !bytes.HasPrefix(found, merged):
+		s.options.Logger.Warn("the MANIFEST is damaged or incomplete: restoring it from its mirror", "file", path)
+		found = merged
 	}
-	merged := mergeRecords(found, mirrored)
-	if len(merged) == 0 || unreadable == nil && bytes.HasPrefix(found, merged) {
-		return nil
-	}
-	s.options.Logger.Warn("the MANIFEST is damaged or incomplete: restoring it from its mirror", "file", path)
-	file, err := s.replaceManifestFile(path, merged)
+	file, err := s.replaceManifestFile(path, found)
 	if err != nil {
 		return err
 	}

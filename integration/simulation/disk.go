@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/internal/test/writeback"
 )
 
 // fullDiskAftermath is how long after the end of a full disk a start may still fail because of it.
@@ -23,6 +24,7 @@ const fullDiskAftermath = time.Second
 type disk struct {
 	vfs.FS
 	files        *vfs.MemFS
+	writeback    *writeback.FS // knows the pages that failed syncs have not written
 	links        sync.Mutex
 	full         atomic.Bool  // no file can be created or grow
 	freedAt      atomic.Int64 // when it was last full, in Unix nanoseconds
@@ -38,8 +40,19 @@ type disk struct {
 
 func newDisk(files *vfs.MemFS, latency *latencies) *disk {
 	d := &disk{files: files, latency: latency}
-	d.FS = errorfs.Wrap(crashtest.LockedLinks{MemFS: files, Mu: &d.links}, errorfs.InjectorFunc(d.injectError))
+	d.writeback = writeback.New(crashtest.LockedLinks{MemFS: files, Mu: &d.links}, d.syncError)
+	d.FS = errorfs.Wrap(d.writeback, errorfs.InjectorFunc(d.injectError))
 	return d
+}
+
+// syncError returns the error with which a sync fails, or nil.
+func (d *disk) syncError() error {
+	// A store that cannot sync while it opens or closes leaks goroutines, because a real process would exit.
+	if d.inUse.Load() && d.failNextSync.CompareAndSwap(true, false) {
+		d.syncFailed.Store(true)
+		return syscall.EIO
+	}
+	return nil
 }
 
 // injectError returns the error with which an operation fails, or nil.
@@ -47,12 +60,6 @@ func (d *disk) injectError(op errorfs.Op) error {
 	d.delay(op)
 	d.tripwire.Load().observe(op)
 	switch op.Kind {
-	case errorfs.OpFileSync, errorfs.OpFileSyncData:
-		// A store that cannot sync while it opens or closes leaks goroutines, because a real process would exit.
-		if d.inUse.Load() && d.failNextSync.CompareAndSwap(true, false) {
-			d.syncFailed.Store(true)
-			return syscall.EIO
-		}
 	case errorfs.OpFileRead, errorfs.OpFileReadAt:
 		if slices.Contains(d.unreadablePaths(), op.Path) {
 			return &fs.PathError{Op: "read", Path: op.Path, Err: syscall.EIO}
@@ -133,11 +140,17 @@ func (d *disk) free() {
 	d.full.Store(false)
 }
 
-// afterCrash returns a clone of the disk that has the given percentage of the unsynced data.
+// afterCrash returns a clone of the disk that has the given percentage of the unsynced data. With 100 the page cache
+// survives, and with it the pages that failed syncs have not written.
 func (d *disk) afterCrash(kept int, seed uint64) *disk {
 	d.links.Lock()
 	defer d.links.Unlock()
 	next := newDisk(crashtest.Left(d.files, kept, seed, 0), d.latency)
+	if kept == 100 {
+		next.writeback.Inherit(d.writeback)
+	} else if err := d.writeback.Forget(next.files); err != nil {
+		panic(err) // the clone is in memory, and has no faults
+	}
 	next.unreadable.Store(d.unreadable.Load())
 	return next
 }

@@ -49,14 +49,20 @@ func powerFailure(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	return fmt.Sprintf("power failure of %s, which keep %d%% of their unsynced data", names, kept), func() { each(chosen, (*Node).Start) }
 }
 
-// failedSync makes a node's next sync fail. The node must exit, and restarts from the contents of its disk.
+// failedSync makes a node's next sync fail. The node must exit. Usually it restarts with its page cache, which has data that
+// the disk lacks, and loses power only after it has acknowledged more writes.
 func failedSync(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	n := c.Members[s.Nodes[0]]
-	disk, seed := n.disk, rng.Uint64()
+	disk, seed, keepsCache := n.disk, rng.Uint64(), rng.IntN(4) > 0
 	disk.failNextSync.Store(true)
 	return "a sync of " + n.name() + " fails", func() {
 		disk.failNextSync.Store(false)
 		if n.disk == disk && disk.syncFailed.Load() {
+			if keepsCache {
+				n.Kill()
+				n.Start()
+				time.Sleep(2 * time.Second)
+			}
 			n.crash(50, seed)
 			n.Start()
 		}

@@ -132,10 +132,8 @@ func (r *Reserve) createFilesLocked() error {
 	i := 0
 	defer func() { r.filesLeft.Store(int32(i)) }()
 	for ; i < governor.ReserveFiles; i++ {
-		if _, err := os.Stat(r.filePath(i)); err == nil {
+		if r.holdsSpace(i) {
 			continue
-		} else if !errors.Is(err, fs.ErrNotExist) {
-			return err
 		}
 		if err := r.checkFree(r.fileSize); err != nil {
 			return err
@@ -155,6 +153,10 @@ func (r *Reserve) createFilesLocked() error {
 	}
 	return err
 }
+
+// holdsSpace reports whether reserve file i exists and occupies disk space. In a copy of the data directory it is empty or sparse.
+// The size of the files depends on that of the disk, so half of it suffices.
+func (r *Reserve) holdsSpace(i int) bool { return isAllocated(r.filePath(i), (r.fileSize+1)/2) }
 
 // checkFree returns ENOSPC if the disk is known to have fewer than bytes free.
 func (r *Reserve) checkFree(bytes int64) error {

@@ -125,3 +125,21 @@ func TestHeadroomIsUsedBeforeTheReserve(t *testing.T) {
 		t.Errorf("got %v and a headroom of %d bytes, want none that takes all free space", err, r.Headroom())
 	}
 }
+
+// A copy of the data directory has the reserve's files, but not their space.
+func TestCopiedReserveIsAllocatedAgain(t *testing.T) {
+	t.Parallel()
+	r := &Reserve{}
+	err := r.Open(t.TempDir(), 64<<20, func() (int64, error) { return 1 << 30, nil })
+	for i, size := range []int64{0, r.fileSize} {
+		err = errors.Join(err, os.Remove(r.filePath(i)), os.WriteFile(r.filePath(i), nil, 0o600), os.Truncate(r.filePath(i), size))
+	}
+	if err = errors.Join(err, r.Refill()); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 2 {
+		if got := allocatedBytes(r.filePath(i)); got < r.fileSize {
+			t.Errorf("file %d occupies %d bytes, want %d", i, got, r.fileSize)
+		}
+	}
+}

@@ -92,6 +92,36 @@ func fullResync(t *testing.T, reader *servertest.Client) (history string, offset
 	return history, offset, keys - 1
 }
 
+// TestReplicaWithoutEndMarks checks that a client that has not announced the eof capability gets the file's length, and then the
+// later writes without an acknowledgement.
+func TestReplicaWithoutEndMarks(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "enable-debug-command yes")
+	c, reader := ts.dial(), ts.dial()
+	c.Must("DEBUG POPULATE 500 key 3000", "+OK\r\n")
+	reader.Send(servertest.Encode("PSYNC", "?", "-1"))
+	var history string
+	var offset, size, keys int64
+	if _, err := fmt.Fscanf(reader.In, "+FULLRESYNC %s %d\r\n", &history, &offset); err != nil {
+		t.Fatal(err)
+	}
+	c.Must("SET after 1", "+OK\r\n")
+	if _, err := reader.In.ReadString('$'); err != nil { // newlines may precede it
+		t.Fatal(err)
+	}
+	if _, err := fmt.Fscanf(reader.In, "%d\r\n", &size); err != nil {
+		t.Fatal(err)
+	}
+	f, err := rdb.NewFile(io.LimitReader(reader.In, size))
+	for keys = -1; err == nil; keys++ {
+		_, err = f.Next()
+	}
+	if !errors.Is(err, io.EOF) || keys != 500 {
+		t.Fatalf("got %d keys and %v, want 500 and the end of the file", keys, err)
+	}
+	wantStream(t, reader, servertest.Encode("SELECT", "0")+servertest.Encode("SET", "after", "1"))
+}
+
 // wantStream fails the test unless the next bytes from reader are want.
 func wantStream(t *testing.T, reader *servertest.Client, want string) {
 	t.Helper()
@@ -192,14 +222,11 @@ func TestBackupByRedisCLI(t *testing.T) {
 	}
 }
 
-// TestSyncRejectsUnsupportedReplicas checks that PSYNC without the eof capability, SYNC from a replica, and invalid
+// TestSyncRejectsUnsupportedReplicas checks that SYNC from a replica and invalid
 // REPLCONF options are rejected.
 func TestSyncRejectsUnsupportedReplicas(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
-	if got := c.Do("PSYNC", "?", "-1"); !strings.HasPrefix(got, "-ERR Larder needs replicas that send REPLCONF capa eof") {
-		t.Errorf("PSYNC of an old replica: %q", got)
-	}
 	c.Must("REPLCONF listening-port 6380", "+OK\r\n")
 	c.Must("REPLCONF capa eof capa psync2", "+OK\r\n")
 	if got := c.Do("SYNC"); !strings.HasPrefix(got, "-ERR Redis replicas must use PSYNC") {

@@ -239,3 +239,19 @@ func TestStopArchivesTheRestOfTheLog(t *testing.T) {
 		})
 	}
 }
+
+// A client that does not read its replies delays a shutdown, but does not make it fail.
+func TestUnreadRepliesDoNotFailTheShutdown(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "shutdown-timeout 0")
+	c := ts.dial()
+	c.Must("SETRANGE large 20000000 x", ":20000001\r\n")
+	conn := ts.dialTCP()
+	if _, err := io.WriteString(conn, "GET large\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := conn.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	ts.end(true) // it fails the test on an error
+}

@@ -446,7 +446,13 @@ func (srv *Server) close(ctx context.Context, save bool) error {
 		srv.search.Stop()
 	}
 	if srv.host.Net != nil {
-		err = srv.host.Net.Close(ctx)
+		// Clients that do not read their replies are no failure of the server. They must not use up the node's time either.
+		flushing, cancel := context.WithTimeout(ctx, closeTimeout/2)
+		defer cancel()
+		if err = srv.host.Net.Close(flushing); errors.Is(err, context.DeadlineExceeded) {
+			srv.host.Log.Warn("closed connections whose clients have not read their replies")
+			err = nil
+		}
 	}
 	srv.process.Close()
 	srv.host.Close()

@@ -25,6 +25,9 @@ import (
 //	← REPLCONF ACK <offset>             once it has loaded the file; it accepts no commands before that
 //	→ commands (replicationBacklog), indefinitely; the replica acknowledges them every second
 //
+// A client that has not sent REPLCONF capa eof gets the file's length in place of the marks (psync_sized.go), and the commands
+// right after the file.
+//
 // The offset corresponds exactly to the snapshot, because recording starts while writes are excluded. A replica that
 // reconnects sends its replication ID and offset, and resumes from there if the backlog still covers it.
 
@@ -38,7 +41,6 @@ const (
 
 const (
 	replicaNeedsOneShard = "ERR Larder cannot serve Redis replicas in cluster mode or with several shards: use larder export to get RDB files"
-	replicaNeedsEOF      = "ERR Larder needs replicas that send REPLCONF capa eof, as Redis does since 4.0"
 	importInProgress     = "NOMASTERLINK Can't SYNC while not connected with my master"
 )
 
@@ -62,9 +64,6 @@ func (p *Process) psync(c session.Client, args [][]byte, w *resp.Writer) {
 	case n.Clustered || len(shards) != 1:
 		w.Error(replicaNeedsOneShard)
 		return
-	case !options.OpenEnd:
-		w.Error(replicaNeedsEOF)
-		return
 	case shards[0].Engine.Keys().Importing():
 		// The caller may be the source of the import. A full resynchronization would make it drop its data, whereas
 		// this error does not.
@@ -77,6 +76,9 @@ func (p *Process) psync(c session.Client, args [][]byte, w *resp.Writer) {
 		limit: func() config.OutputLimit { return settings.Load().OutputLimits[config.ClassReplica] }}
 	f := replicaSender{backlog: &p.replicas, replica: r, shard: shards[0], stopped: c.Host().Workers.Stopped(),
 		logger: c.Host().Log.With("client", c.ID(), "addr", c.Addr())}
+	if !options.OpenEnd {
+		f.spoolDir = settings.Load().Dir
+	}
 	if next, ok := value.ParseInt(args[2]); ok && next > 0 {
 		r.id = string(args[1])
 		f.resumes = p.replicas.resume(r, shards[0].Engine.Keys(), next-1)
@@ -105,6 +107,7 @@ type replicaSender struct {
 	snapshotSentAt time.Time // when the snapshot was sent; zero unless the replica is loading it
 	stream         *session.Stream
 	logger         *slog.Logger
+	spoolDir       string // directory for a sizedSnapshot; "" if the replica accepts end marks
 }
 
 // send performs the resynchronization and then streams the backlog, until an error occurs or the replica is dropped.
@@ -184,6 +187,9 @@ func (f *replicaSender) fullResync() error {
 	if len(deadlines.commands) == 0 {
 		f.backlog.allowResume(f.replica)
 	}
+	if f.spoolDir != "" {
+		f.backlog.acknowledge(f.replica.client, 0)
+	}
 	f.snapshotSentAt = time.Now()
 	for {
 		online, err := f.backlog.replicaStatus(f.replica)
@@ -213,33 +219,49 @@ func (f *replicaSender) fullResync() error {
 // writeSnapshot attaches the replica to the backlog and sends +FULLRESYNC and the RDB file. It collects the TTLs of
 // hash fields in deadlines.
 func (f *replicaSender) writeSnapshot(deadlines *fieldTTLCommands) error {
+	if f.spoolDir == "" {
+		mark := randomHexID()
+		err := f.writeRDB(f.stream, "$EOF:"+mark+"\r\n", deadlines)
+		if err == nil {
+			_, err = io.WriteString(f.stream, mark)
+		}
+		return err
+	}
+	sized, err := newSizedSnapshot(f.stream, f.spoolDir)
+	if err != nil {
+		return err
+	}
+	defer sized.file.Close()
+	if err := f.writeRDB(sized, "", deadlines); err != nil {
+		return err
+	}
+	return sized.send()
+}
+
+// writeRDB attaches the replica to the backlog, sends +FULLRESYNC and header, and writes the RDB file to file.
+func (f *replicaSender) writeRDB(file io.Writer, header string, deadlines *fieldTTLCommands) error {
 	if !f.shard.Use() {
 		return session.NoLeader
 	}
 	defer f.shard.Unuse()
-	keys, mark := f.shard.Engine.Keys(), randomHexID()
+	keys := f.shard.Engine.Keys()
 	indexes := search.Definitions(f.shard)
 	search.WarnNotReplicated(f.logger, indexes)
-	err := command.SaveForReplica(keys, func() { f.backlog.attach(f.replica, keys) }, func() (*rdb.FileWriter, error) {
-		if _, err := fmt.Fprintf(f.stream, "+FULLRESYNC %s %d\r\n$EOF:%s\r\n", f.replica.id, f.replica.sentOffset, mark); err != nil {
+	return command.SaveForReplica(keys, func() { f.backlog.attach(f.replica, keys) }, func() (*rdb.FileWriter, error) {
+		if _, err := fmt.Fprintf(f.stream, "+FULLRESYNC %s %d\r\n%s", f.replica.id, f.replica.sentOffset, header); err != nil {
 			return nil, err
 		}
 		version := rdb.FileVersion
 		if keys.HasStreams() || len(keys.Libraries().All()) > 0 {
 			version = rdb.Version
 		}
-		out := rdb.NewFileWriter(f.stream, version)
+		out := rdb.NewFileWriter(file, version)
 		err := out.Aux("larder-ver", node.Version)
 		for _, d := range indexes { // for larder import; Redis ignores them
 			err = errors.Join(err, out.Index(d.Spec))
 		}
 		return out, errors.Join(err, saveFeeds(out, keys.Feeds()))
 	}, deadlines.add)
-	if err != nil {
-		return err
-	}
-	_, err = io.WriteString(f.stream, mark)
-	return err
 }
 
 // fieldTTLCommands collects the encoded commands that set the TTLs of hash fields. They are sent after the snapshot,

@@ -55,10 +55,11 @@ func mustParse(t *testing.T, text string) *Rule {
 
 func TestLikelyMistakesAreReported(t *testing.T) {
 	for want, templates := range map[bool][]string{
-		false: {"user:{id}", "all-users", "order:{{{user}}}:{id}", "user:id={id},shop={shop}", "item:{a},{b}", "users::{id}", "a{=}{b}"},
+		false: {"user:{id}", "order:{{{user}}}:{id}", "user:id={id},shop={shop}", "item:{a},{b}", "users::{id}", "a{=}{b}"},
 		true: {
 			"user:{id},orders=order:{id}", "user:{id}\norders = o{id}", "user:{id},profile:{id}", "user:{id},", "user: {id}", "user:\u200b{id}", `"user:{id}"`,
 			"=user:{id}", ">user:{id}", "user:${id}", "user:{{id}}", "user:$id", "user:%s", "user:<id>", "user::id", "user:*", "user:{id}:*", "user:",
+			"user:id", "all-users", "a{=}b",
 		},
 	} {
 		for _, template := range templates {

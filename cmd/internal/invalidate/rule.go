@@ -125,6 +125,7 @@ var likelyMistakes = []struct {
 	{regexp.MustCompile("^[\"'`“‘=>]|[\"'`”’]$"), "the template has quotes or an operator around it"},
 	{regexp.MustCompile(`[$%#]\{|\{\{\w+\}\}([^}]|$)|^[^{]*([$%<]|::\w+$)`), "a column is written as {name}"},
 	{regexp.MustCompile(`\*|^[^{]*:$`), "a template gives one key, not a pattern or a prefix"},
+	{regexp.MustCompile(`^([^{]|\{\{|\{=\})*$`), "the template has no column such as {id}, so all rows share one key"},
 }
 
 // doubt returns why the template is probably mistyped, or "".

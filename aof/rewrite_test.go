@@ -1,6 +1,7 @@
 package aof
 
 import (
+	"log/slog"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -28,7 +29,7 @@ func TestFailedSyncThenRestartThenPowerFailure(t *testing.T) {
 				return nil
 			})
 			opts, _ := testOptions(fs)
-			opts.Policy = policy
+			opts.Policy, opts.Logger = policy, slog.New(slog.DiscardHandler)
 			tr := newTracker()
 			if l, err := Open(opts); err == nil {
 				_ = workload(l, tr) // it ends at the failure

@@ -27,10 +27,14 @@ func (srv *Server) debugHandler() http.Handler {
 // CONFIG GET, it omits user and rename-command.
 func redactedConfig(c *config.Config) string {
 	var b strings.Builder
-	for _, pair := range c.Get("*") {
+	var names []string
+	for _, d := range config.Directives() {
+		names = append(names, d.Name)
+	}
+	for _, pair := range c.Get(names...) {
 		d := config.Lookup(pair.Name)
 		switch {
-		case d.Inert || d.Name != pair.Name: // the latter is an alias
+		case d.Inert:
 		case d.Flags&config.Sensitive != 0 && pair.Value != "":
 			fmt.Fprintf(&b, "%s (hidden)\n", d.Name)
 		default:

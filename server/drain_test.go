@@ -243,7 +243,7 @@ func TestStopArchivesTheRestOfTheLog(t *testing.T) {
 // A client that does not read its replies delays a shutdown, but does not make it fail.
 func TestUnreadRepliesDoNotFailTheShutdown(t *testing.T) {
 	t.Parallel()
-	ts := start(t, "shutdown-timeout 0")
+	ts := start(t, fmt.Sprint("port ", servertest.FreePort(t)))
 	c := ts.dial()
 	c.Must("SETRANGE large 20000000 x", ":20000001\r\n")
 	conn := ts.dialTCP()

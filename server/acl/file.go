@@ -39,7 +39,9 @@ func (r Rules) parseWords(name string, words []string) (*User, error) {
 	if open != "" {
 		return nil, &RuleError{open, errors.New("Unmatched parenthesis in selector definition")}
 	}
-	return r.Apply(r.New(name), rules)
+	u := r.New(name)
+	u.previous = previousPassword(rules)
+	return r.Apply(u, rules)
 }
 
 // ReadKept parses a user from the cluster metadata, which another release may have written. Unknown rules are skipped
@@ -155,7 +157,7 @@ func CheckName(name string) error {
 func WriteFile(users []*User) string {
 	var b strings.Builder
 	for _, u := range users {
-		b.WriteString(u.Line() + "\n")
+		b.WriteString("user " + u.Name + " " + u.StoredRules() + "\n")
 	}
 	return b.String()
 }

@@ -53,6 +53,7 @@ type User struct {
 	enabled, noPass bool
 	sanitize        sanitizeFlag
 	passwords       []string // SHA-256 hashes in hexadecimal
+	previous        string   // the one among them that a rotation will remove, or ""; see rotation.go
 	selectors       []*rights.Selector
 	limits          string
 	text            string
@@ -80,6 +81,9 @@ func (r Rules) Default(password string) *User {
 
 // precompute sets the fields that derive from the user's rules: Rights, limits and text.
 func (u *User) precompute() {
+	if !slices.Contains(u.passwords, u.previous) {
+		u.previous = ""
+	}
 	u.Rights = rights.New(u.selectors)
 	u.limits = rights.Named(u.Rights.Limits(), u.Name)
 	u.text = u.describe()
@@ -135,7 +139,7 @@ func (r Rules) apply(u *User, rule string) error {
 		u.noPass, u.passwords = true, nil
 		return nil
 	case "resetpass":
-		u.noPass, u.passwords = false, nil
+		u.noPass, u.passwords, u.previous = false, nil, ""
 		return nil
 	case "sanitize-payload":
 		u.sanitize = sanitizeOn

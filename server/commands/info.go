@@ -540,6 +540,7 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 	b.text("tls_files_error", tlsError)
 	infoTokenKeys(f, b)
 	b.flag("aclfile_unusable", f.host.Accounts.FileUnusable())
+	b.flag("aclfile_differs", f.host.Accounts.FileDiffers())
 	b.int("log_segments", int64(logs.Segments))
 	b.int("log_spares", int64(logs.Spares))
 	b.int("log_bytes_on_disk", logs.Bytes)

@@ -84,7 +84,8 @@ func (c *Config) OnRewrite(users func() []User) {
 }
 
 // Get returns the directives whose names or aliases match any of the glob patterns, in order of name, each name once,
-// in the form of CONFIG GET. A pattern without wildcards comes back as it was spelled. Backup locations are redacted.
+// in the form of CONFIG GET. A pattern without wildcards comes back as it was spelled. URLs are redacted, and
+// wildcards do not match Unlisted directives.
 func (c *Config) Get(patterns ...string) []Pair {
 	v := c.Load()
 	var pairs []Pair
@@ -93,7 +94,7 @@ func (c *Config) Get(patterns ...string) []Pair {
 			continue
 		}
 		for _, name := range append([]string{d.Name}, d.Aliases...) {
-			if spelled, ok := firstMatch(patterns, name); ok {
+			if spelled, ok := firstMatch(patterns, name, d.Flags&Unlisted == 0); ok {
 				pairs = append(pairs, Pair{spelled, redactedValue(d.Name, d.setting.get(v))})
 			}
 		}
@@ -101,14 +102,15 @@ func (c *Config) Get(patterns ...string) []Pair {
 	return pairs
 }
 
-// firstMatch reports whether a pattern matches name, and returns the name as CONFIG GET spells it.
-func firstMatch(patterns []string, name string) (spelled string, ok bool) {
+// firstMatch reports whether a pattern matches name, and returns the name as CONFIG GET spells it. Patterns with
+// wildcards count only if listed is set.
+func firstMatch(patterns []string, name string, listed bool) (spelled string, ok bool) {
 	for _, p := range patterns {
 		if !strings.ContainsAny(p, "[*?") {
 			if strings.EqualFold(p, name) {
 				return p, true
 			}
-		} else if matchName(p, name) {
+		} else if listed && matchName(p, name) {
 			return name, true
 		}
 	}

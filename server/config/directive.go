@@ -24,6 +24,9 @@ const (
 	Sensitive
 	// FileOnly directives are not available to CONFIG GET and CONFIG SET.
 	FileOnly
+	// Unlisted directives are secrets that Redis lacks. CONFIG GET returns them only by their exact names, because
+	// monitoring tools publish all results of a pattern except the secrets that they know.
+	Unlisted
 )
 
 // Directive describes a configuration directive.

@@ -64,7 +64,8 @@ var backupTable = []Directive{
 
 // redactedValue returns the value of a directive without the parts of a location that may be secret.
 func redactedValue(name, value string) string {
-	if name == "backup-to" || name == "restore-from" || name == "follow-from" || name == "jwt-keys" {
+	if name == "backup-to" || name == "restore-from" || name == "follow-from" || name == "jwt-keys" ||
+		name == "jwt-issuer" && strings.Contains(value, "://") {
 		return urlredact.Location(value)
 	}
 	return value

@@ -172,6 +172,7 @@ var larderNames = map[string]metric{
 	"larder_expiry_lag_ms":       gauge("expiry_lag_seconds").in(millis).withHelp("Time since the oldest of those keys has expired, in seconds."),
 
 	"tls_certificate_expires":   gauge("tls_certificate_expires_timestamp_seconds").withHelp("Expiry time of the TLS certificate, in Unix seconds."),
+	"aclfile_differs":           gauge("aclfile_differs").withHelp("1 if the cluster's users differ from those of the watched aclfile."),
 	"aclfile_unusable":          gauge("aclfile_unusable").withHelp("1 if aclfile-watch cannot apply the aclfile."),
 	"tls_files_unusable":        gauge("tls_files_unusable").withHelp("1 if the TLS files on disk cannot be loaded, or if clients or other nodes would reject them."),
 	"jwt_keys":                  gauge("jwt_keys").withHelp("Number of keys that can verify tokens."),

@@ -12,3 +12,6 @@ func (n *Node) Internal() internalNode { return internalNode{n} }
 
 // Internal gives access to the methods for the server's own packages, which may change in any release.
 func (sh *Shard) Internal() internalShard { return internalShard{sh} }
+
+// Joined reports whether the node has joined its cluster since it started.
+func (n internalNode) Joined() bool { return n.Member.core.Joined() }

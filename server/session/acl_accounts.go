@@ -35,6 +35,13 @@ type Accounts struct {
 	outdated atomic.Bool
 	// fileProblem is the reason why the watched aclfile is not in effect, or nil.
 	fileProblem atomic.Pointer[string]
+	// fileDiffers is set while the watched aclfile is valid, but the cluster has other users.
+	fileDiffers atomic.Bool
+	// startedWithPassword is true if the node has started with requirepass. The other nodes then have it too, unlike a value
+	// from CONFIG SET.
+	startedWithPassword bool
+	// opened, if set, is called after each change that lets clients in without a password.
+	opened func()
 
 	mu struct {
 		lock.Leaf
@@ -63,28 +70,16 @@ type passwords struct{ current, previous string }
 
 func passwordsOf(v *config.Values) passwords { return passwords{v.RequirePass, v.RequirePassPrevious} }
 
-// rules returns the ACL rules that replace a user's passwords with p.
-func (p passwords) rules() []string {
-	switch {
-	case p.current == "":
-		return []string{"resetpass", "nopass"}
-	case p.previous == "":
-		return []string{"resetpass", ">" + p.current}
-	}
-	return []string{"resetpass", ">" + p.current, ">" + p.previous}
+// applyTo returns u with exactly the passwords p.
+func (p passwords) applyTo(u *acl.User) *acl.User {
+	return u.WithPrevious("").WithPassword(p.current).WithPrevious(p.previous)
 }
 
 // defaultUser returns the default user of a node whose cluster metadata does not define that user.
-func (p passwords) defaultUser(rules acl.Rules) *acl.User {
-	u := rules.Default(p.current)
-	if both, err := rules.Apply(u, p.rules()); err == nil { // any text is a valid password
-		return both
-	}
-	return u
-}
+func (p passwords) defaultUser(rules acl.Rules) *acl.User { return p.applyTo(rules.Default("")) }
 
 func newAccounts(t *Table, p passwords) *Accounts {
-	a := &Accounts{commands: buildRuleTable(t)}
+	a := &Accounts{commands: buildRuleTable(t), startedWithPassword: p.current != ""}
 	rules := acl.Rules{Commands: a.commands}
 	a.defaultAccount, a.peerAccount = &Account{}, &Account{}
 	a.defaultAccount.user.Store(p.defaultUser(rules))
@@ -166,6 +161,7 @@ func (a *Accounts) Commands() *rights.Table { return a.commands }
 // applyUsers installs the users of the cluster metadata and reports whether it did. It ignores a version that is not
 // newer than the installed one.
 func (a *Accounts) applyUsers(users *cluster.Users) (changed bool) {
+	defer a.reportOpening(a.Default())
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if users == nil || a.mu.users != nil && users.Version <= a.mu.users.Version {
@@ -207,8 +203,16 @@ func (a *Accounts) applyUsers(users *cluster.Users) (changed bool) {
 	return true
 }
 
+// reportOpening calls opened if the default user needs no password, but did before a change.
+func (a *Accounts) reportOpening(before *acl.User) {
+	if a.opened != nil && !before.Open() && a.Default().Open() {
+		a.opened()
+	}
+}
+
 // setPasswords applies new passwords. They become the default user's unless the cluster metadata defines that user.
 func (a *Accounts) setPasswords(p passwords) {
+	defer a.reportOpening(a.Default())
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.mu.passwords = p

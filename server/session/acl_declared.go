@@ -19,7 +19,7 @@ import (
 
 // With aclfile-watch, each node applies its aclfile to the cluster when the file differs from the one that the same node
 // applied last. Comparing it with the cluster's users instead would let a node whose file is updated late bring back a
-// revoked password, at each poll or restart.
+// revoked password, at each poll or restart. For the same reason, a node that joins only records its file.
 
 const (
 	// aclFilePollInterval is how often the aclfile is read. A text counts once two polls in a row have seen it, because the
@@ -34,6 +34,8 @@ var errNoDeclaredUsers = errors.New("the file has no users; to remove all others
 // WatchACLFile applies the aclfile whenever it changes, until ctx ends.
 func (h *Host) WatchACLFile(ctx context.Context) {
 	var seen, applied string
+	var declared []*acl.User // of applied
+	var compared *cluster.Users
 	for range background.Every(ctx, aclFilePollInterval, nil) {
 		text, err := config.ReadText(h.aclFile())
 		if err == nil && text != seen {
@@ -41,15 +43,33 @@ func (h *Host) WatchACLFile(ctx context.Context) {
 			continue
 		}
 		if err == nil && (text != applied || text == "") {
-			if err = h.applyACLFile(ctx, text); err == nil {
-				applied = text
+			var users []*acl.User
+			if users, err = h.applyACLFile(ctx, text); err == nil {
+				applied, declared, compared = text, users, nil
 			}
 		}
 		if ctx.Err() == nil {
 			h.reportACLFile(err)
 		}
+		if stored := h.Node.Member.Users(); err == nil && stored != nil && (compared == nil || compared.Version != stored.Version) {
+			compared = stored
+			h.TakeUsers(stored)
+			h.reportDifferences(h.differingUsers(stored, h.withProtectedDefault(declared)))
+		}
 	}
 }
+
+// reportDifferences records the names of the users that differ between the watched aclfile and the cluster, and warns when
+// they begin to differ.
+func (h *Host) reportDifferences(names []string) {
+	if differed := h.Accounts.fileDiffers.Swap(len(names) > 0); len(names) > 0 && !differed {
+		h.Log.Warn("this node's aclfile is not in effect: the cluster has other users. Update the file, or apply it with ACL LOAD on this node",
+			"file", h.aclFile(), "users", joinSome(names), "count", len(names))
+	}
+}
+
+// FileDiffers reports whether the cluster's users differ from those of the watched aclfile.
+func (a *Accounts) FileDiffers() bool { return a.fileDiffers.Load() }
 
 // reportACLFile records why the watched aclfile is not in effect, or that it is if err is nil. It logs each new reason.
 func (h *Host) reportACLFile(err error) {
@@ -66,40 +86,74 @@ func (h *Host) reportACLFile(err error) {
 // FileUnusable reports whether the watched aclfile could not be applied.
 func (a *Accounts) FileUnusable() bool { return a.fileProblem.Load() != nil }
 
-// applyACLFile replaces the cluster's users with those in text, unless they are the ones that this node applied last. A
-// standby keeps the users of its source.
-func (h *Host) applyACLFile(ctx context.Context, text string) error {
+// digestOf identifies the users of an aclfile in this cluster.
+func (h *Host) digestOf(declared []*acl.User) string {
+	sorted := slices.SortedFunc(slices.Values(declared), func(a, b *acl.User) int { return strings.Compare(a.Name, b.Name) })
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(h.Node.Member.ClusterID()+"\n"+acl.WriteFile(sorted))))
+}
+
+// recordJoiningFile records the aclfile of a node that has just joined as applied, because it may be older than the cluster's
+// users. declared is empty if the file is unusable. The first usable one is then only recorded too.
+func (h *Host) recordJoiningFile(declared []*acl.User) error {
+	if err := datadir.SetAppliedUsers(h.Config.Load().Dir, h.digestOf(declared)); err != nil {
+		return fmt.Errorf("record the aclfile of the joining node: %w", err)
+	}
+	return nil
+}
+
+// applyACLFile replaces the cluster's users with those in text, unless they are the ones that this node applied last, and
+// returns them. A standby keeps the users of its source.
+func (h *Host) applyACLFile(ctx context.Context, text string) ([]*acl.User, error) {
 	declared, err := h.Rules().ReadFile(h.aclFile(), text)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if len(declared) == 0 {
-		return errNoDeclaredUsers
+		return nil, errNoDeclaredUsers
 	}
-	slices.SortFunc(declared, func(a, b *acl.User) int { return strings.Compare(a.Name, b.Name) })
-	dir := h.Config.Load().Dir
-	digest := fmt.Sprintf("%x", sha256.Sum256([]byte(h.Node.Member.ClusterID()+"\n"+acl.WriteFile(declared))))
-	if datadir.AppliedUsers(dir) == digest {
-		return nil
+	dir, digest := h.Config.Load().Dir, h.digestOf(declared)
+	switch datadir.AppliedUsers(dir) {
+	case digest:
+		return declared, nil
+	case h.digestOf(nil):
+		return declared, h.recordJoiningFile(declared)
 	}
 	ctx, cancel := context.WithTimeout(ctx, aclFileApplyTimeout)
 	defer cancel()
 	latest, err := h.Node.Member.LatestUsers(ctx) // outdated users could equal the file by chance
 	if err != nil {
-		return err
+		return nil, err
 	}
+	keptDefault := false
 	err = h.changeUsers(ctx, func(current []*acl.User) ([]*acl.User, error) {
-		own := slices.DeleteFunc(slices.Clone(declared), func(u *acl.User) bool { return isFollowed(latest, u.Name) })
+		own := h.withProtectedDefault(declared)
+		keptDefault = len(own) > len(declared)
+		own = slices.DeleteFunc(own, func(u *acl.User) bool { return isFollowed(latest, u.Name) })
 		return append(own, slices.DeleteFunc(current, func(u *acl.User) bool { return !isFollowed(latest, u.Name) })...), nil
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	h.Log.Info("applied the aclfile to the cluster", "file", h.aclFile(), "users", len(declared))
+	if keptDefault {
+		h.Log.Warn("keeping the default user, which the aclfile lacks: without it, clients would get all permissions without a password. "+
+			"Declare it in the file", "file", h.aclFile())
+	}
 	if err := datadir.SetAppliedUsers(dir, digest); err != nil {
 		h.Log.Warn("cannot record that the aclfile was applied, so the next start applies it again", "error", err)
 	}
-	return nil
+	return declared, nil
+}
+
+// withProtectedDefault returns a copy of declared, with the cluster's default user added if its omission would give clients
+// all permissions without a password. The file may be half written.
+func (h *Host) withProtectedDefault(declared []*acl.User) []*acl.User {
+	users := slices.Clone(declared)
+	hasPassword := h.Accounts.startedWithPassword && h.Config.Load().RequirePass != ""
+	if !hasPassword && h.Accounts.definesDefault() && !slices.ContainsFunc(users, func(u *acl.User) bool { return u.Name == acl.DefaultName }) {
+		users = append(users, h.Accounts.Default())
+	}
+	return users
 }
 
 // isFollowed reports whether a standby has copied the named user from its source. users may be nil.
@@ -107,16 +161,16 @@ func isFollowed(users *cluster.Users, name string) bool {
 	return users != nil && slices.Contains(users.Followed, name)
 }
 
-// maxNamesInWarning limits the user names in the warning of warnOfIgnoredUsers.
+// maxNamesInWarning limits the user names in a warning.
 const maxNamesInWarning = 20
 
-// warnOfIgnoredUsers warns if the cluster's users differ from those of this node's files, which were therefore ignored.
-// hasFiles is false if the node has neither an aclfile nor user directives.
-func (h *Host) warnOfIgnoredUsers(configured []*acl.User, hasFiles bool) {
-	stored := h.Node.Member.Users()
-	if stored == nil || !hasFiles && !stored.FromFiles {
-		return
-	}
+func joinSome(names []string) string {
+	return strings.Join(names[:min(len(names), maxNamesInWarning)], " ")
+}
+
+// differingUsers returns the sorted names of the users that differ between the installed users of the cluster, which are
+// stored, and configured. It omits those that a standby has from its source.
+func (h *Host) differingUsers(stored *cluster.Users, configured []*acl.User) []string {
 	differing := map[string]bool{}
 	for _, line := range stored.Lines() {
 		name, _, _ := strings.Cut(string(line), " ")
@@ -127,10 +181,20 @@ func (h *Host) warnOfIgnoredUsers(configured []*acl.User, hasFiles bool) {
 		differing[u.Name] = current == nil || current.String() != u.String()
 	}
 	maps.DeleteFunc(differing, func(name string, differs bool) bool { return !differs || isFollowed(stored, name) })
-	if names := slices.Sorted(maps.Keys(differing)); len(names) > 0 {
+	return slices.Sorted(maps.Keys(differing))
+}
+
+// warnOfIgnoredUsers warns if the cluster's users differ from those of this node's files, which were therefore ignored.
+// hasFiles is false if the node has neither an aclfile nor user directives.
+func (h *Host) warnOfIgnoredUsers(configured []*acl.User, hasFiles bool) {
+	stored := h.Node.Member.Users()
+	if stored == nil || !hasFiles && !stored.FromFiles {
+		return
+	}
+	if names := h.differingUsers(stored, configured); len(names) > 0 {
 		h.Log.Warn("ignoring this node's user directives or aclfile: the cluster keeps its stored users, which differ. "+
 			"Change them with ACL SETUSER, ACL DELUSER or ACL LOAD, or set aclfile-watch yes",
-			"users", strings.Join(names[:min(len(names), maxNamesInWarning)], " "), "count", len(names))
+			"users", joinSome(names), "count", len(names))
 	}
 }
 
@@ -138,8 +202,7 @@ func (h *Host) warnOfIgnoredUsers(configured []*acl.User, hasFiles bool) {
 // rotation by restarts.
 func (h *Host) warnOfIgnoredPassword(v *config.Values) {
 	stored := h.Accounts.Default()
-	configured, err := h.Rules().Apply(stored, passwordsOf(v).rules())
-	if v.RequirePass != "" && err == nil && configured.String() != stored.String() {
+	if v.RequirePass != "" && passwordsOf(v).applyTo(stored).String() != stored.String() {
 		h.Log.Warn("ignoring requirepass and requirepass-previous: the cluster stores a default user with other passwords. " +
 			"Change them with CONFIG SET requirepass, ACL SETUSER or the aclfile")
 	}

@@ -85,7 +85,7 @@ func diffUsers(now *cluster.Users, before, after []*acl.User) *cluster.ChangeUse
 	}
 	var o cluster.ChangeUsers
 	for _, u := range after {
-		if line := u.Name + " " + u.String(); !same[u] && kept[u.Name] != line {
+		if line := u.Name + " " + u.StoredRules(); !same[u] && kept[u.Name] != line {
 			o.Set = append(o.Set, []byte(line))
 		}
 		delete(kept, u.Name)
@@ -105,7 +105,13 @@ func diffUsers(now *cluster.Users, before, after []*acl.User) *cluster.ChangeUse
 func (h *Host) SeedUsers(ctx context.Context) error {
 	v := h.Config.Load()
 	users, err := h.initialUsers()
+	if v.ACLFileWatch && h.Node.Internal().Joined() {
+		if err := h.recordJoiningFile(users); err != nil {
+			return err
+		}
+	}
 	stored := h.Node.Member.Users()
+	h.Accounts.applyUsers(stored)    // so that a file that opens the default user is reported
 	if err == nil && stored == nil { // otherwise the cluster keeps its users, or has only this node
 		err = checkUserLevels(h.Node.Member.View(), h.Node.Member.ID.Node, users)
 	}
@@ -119,7 +125,7 @@ func (h *Host) SeedUsers(ctx context.Context) error {
 	}
 	lines := make([][]byte, len(users))
 	for i, u := range users {
-		lines[i] = []byte(u.Name + " " + u.String())
+		lines[i] = []byte(u.Name + " " + u.StoredRules())
 	}
 	hasFiles := v.ACLFile != "" || v.UserLines
 	if keepsStored {
@@ -222,10 +228,9 @@ func (h *Host) SetConfig(pairs []config.Pair, local bool) error {
 		return err
 	}
 	var before, after *acl.User
-	err := h.changeDefault(func(u *acl.User) (_ *acl.User, err error) {
-		before = u
-		after, err = h.withPasswordsOf(pairs, u)
-		return after, err
+	err := h.changeDefault(func(u *acl.User) (*acl.User, error) {
+		before, after = u, h.withPasswordsOf(pairs, u)
+		return after, nil
 	})
 	if err != nil {
 		return &config.SetError{Name: pairs[i].Name, Reason: err}
@@ -245,28 +250,25 @@ func (h *Host) SetConfig(pairs []config.Pair, local bool) error {
 	return err
 }
 
-// withPasswordsOf returns the default user u with the changes of requirepass and requirepass-previous among pairs.
-func (h *Host) withPasswordsOf(pairs []config.Pair, u *acl.User) (*acl.User, error) {
-	old, setsCurrent := passwordsOf(h.Config.Load()), false
-	next := old
+// withPasswordsOf returns the default user u with the changes of requirepass and requirepass-previous among pairs. The
+// previous password is the one that is stored with u, because this node's directives may be outdated.
+func (h *Host) withPasswordsOf(pairs []config.Pair, u *acl.User) *acl.User {
+	if own := passwordsOf(h.Config.Load()); own.previous != own.current {
+		u = u.AssumePrevious(own.previous)
+	}
+	set := map[string]string{}
 	for _, p := range pairs {
-		switch strings.ToLower(p.Name) {
-		case "requirepass":
-			next.current, setsCurrent = p.Value, true
-		case "requirepass-previous":
-			next.previous = p.Value
-		}
+		set[strings.ToLower(p.Name)] = p.Value
 	}
-	if setsCurrent {
-		return h.Rules().Apply(u, next.rules())
+	current, setsCurrent := set["requirepass"]
+	previous, setsPrevious := set["requirepass-previous"]
+	switch {
+	case !setsPrevious:
+		return u.WithPassword(current)
+	case !setsCurrent:
+		return u.WithPrevious(previous)
 	}
-	if without, err := h.Rules().Apply(u, []string{"<" + old.previous}); err == nil && old.previous != "" && old.previous != old.current {
-		u = without
-	}
-	if next.previous == "" || u.AnyPassword() {
-		return u, nil
-	}
-	return h.Rules().Apply(u, []string{">" + next.previous})
+	return passwords{current, previous}.applyTo(u)
 }
 
 // changeDefault is changeUsers for the default user alone.

@@ -70,6 +70,9 @@ func NewHost(c *config.Config, log *slog.Logger, table *Table) *Host {
 	h.Spool = spool.NewPool(c.Load().Dir)
 	h.limitSpool(c.Load())
 	h.Accounts = newAccounts(table, passwordsOf(c.Load()))
+	h.Accounts.opened = func() {
+		log.Warn("the default user no longer has a password: every client that can connect gets its permissions")
+	}
 	h.expireRow = command.Lookup([]byte(node.ExpireCommand))
 	h.expireEntry = table.byRow[h.expireRow]
 	h.SetSync(c.Load().AppendFsync)

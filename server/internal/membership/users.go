@@ -148,3 +148,6 @@ func (m *Member) LatestUsers(ctx context.Context) (*cluster.Users, error) {
 	}
 	return v.Document.Users, nil
 }
+
+// Joined reports whether the node has joined its cluster since it started.
+func (m *Member) Joined() bool { return m.joinView.Load() != nil }

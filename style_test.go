@@ -69,7 +69,7 @@ var layers = []layer{
 	{dir: "server/certs", imports: []string{"server/config"}, within: true},
 	{dir: "server/config", imports: []string{"server/escapes"}},
 	{dir: "server/internal/spool"},
-	{dir: "server/transport", imports: []string{"server/resp", "server/internal/spool"}},
+	{dir: "server/transport", imports: []string{"server/resp", "server/internal/governor", "server/internal/spool"}},
 	{dir: "server/resp", imports: []string{"server/escapes", "server/internal/spool", "engine/reply"}},
 	{dir: "server/escapes"},
 	{dir: "server", imports: []string{"backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "internal/diagnostics"}, within: true},

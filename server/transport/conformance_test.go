@@ -247,7 +247,7 @@ func TestPair(t *testing.T) {
 func TestManyConnections(t *testing.T) {
 	eachTransport(t, func(t *testing.T, h *house) {
 		total := long.Or(2000, 400)
-		if h.addr.Network() == "tcp" && t.Name() == "TestManyConnections/tls" {
+		if strings.HasSuffix(t.Name(), "tls") {
 			total /= 10 // handshakes are dear
 		}
 		var workers sync.WaitGroup

@@ -27,6 +27,8 @@ type Conn struct {
 	trusted bool
 	sysfd   int // the socket's descriptor, valid while the connection is open; -1 if unknown
 
+	linkMemory int32 // bytes; see Server.LinkMemory
+
 	out      output
 	lastRead time.Time
 
@@ -296,6 +298,9 @@ func (c *Conn) finishTurn() {
 		if drained, err = c.link.flush(c); err != nil {
 			c.fail(err)
 		}
+	}
+	if c.out.tail != nil && len(c.out.tail) == 0 { // the handler has called Out, but appended nothing
+		c.out.recycleTail()
 	}
 	switch {
 	case c.closing || c.closeAfterFlush && drained && c.mayClose():

@@ -37,6 +37,7 @@ type epoll struct {
 	n            int         // events collected and not yet dispatched
 	onNextTick   []func()    // callbacks for the next tick
 	batcher      *ioBatcher  // io_uring batching; nil if not in use
+	tls          *tlsScratch // nil until the loop has a TLS connection
 	onFallback   func(error) // called with the reason when io_uring cannot be used
 }
 

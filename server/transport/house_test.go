@@ -159,7 +159,7 @@ type givenNetwork struct {
 func (*givenNetwork) Pair() (a, b net.Conn, err error) { return Pair() }
 
 // transports are all ways to connect; the conformance tests run over each.
-var transports = []string{"epoll", "single", "unix", "portable", "given", "tls"}
+var transports = []string{"epoll", "single", "unix", "portable", "given", "tls", "portable-tls"}
 
 func eachTransport(t *testing.T, test func(t *testing.T, h *house), change ...func(h *house, o *Options)) {
 	for _, kind := range transports {
@@ -173,7 +173,7 @@ func newHouse(t *testing.T, kind string, change ...func(h *house, o *Options)) *
 	h := &house{t: t, reasons: make(chan error, 10_000), conns: make(chan *Conn, 10_000)}
 	opts := Options{
 		Loops:    2,
-		Portable: kind == "portable",
+		Portable: strings.HasPrefix(kind, "portable"),
 		NewHandler: func(c *Conn) Handler {
 			h.opened.Add(1)
 			h.conns <- c
@@ -201,7 +201,7 @@ func newHouse(t *testing.T, kind string, change ...func(h *house, o *Options)) *
 	h.server = s
 	h.dial = func() (net.Conn, error) { return net.Dial(h.addr.Network(), h.addr.String()) }
 	switch kind {
-	case "tls":
+	case "tls", "portable-tls":
 		serverConfig, clientConfig := certificates(t)
 		h.addr, err = s.ListenTLS("tcp", "127.0.0.1:0", serverConfig)
 		h.dial = func() (net.Conn, error) { return tls.Dial("tcp", h.addr.String(), clientConfig) }
@@ -224,6 +224,9 @@ func newHouse(t *testing.T, kind string, change ...func(h *house, o *Options)) *
 		}
 		if s.Connections() != 0 {
 			t.Errorf("%d connections left", s.Connections())
+		}
+		if s.LinkMemory() != 0 {
+			t.Errorf("%d bytes of links are still counted", s.LinkMemory())
 		}
 		if s.Unread() != 0 || s.Mapped() != 0 {
 			t.Errorf("%d bytes of output are still counted, %d of them mapped", s.Unread(), s.Mapped())

@@ -35,6 +35,7 @@ type Server struct {
 	openConns    atomic.Int64  // connections, including those not yet adopted by their loop
 	trustedConns atomic.Int64  // subset of openConns with trusted peers
 	outputMemory queueMemory   // memory of unwritten output
+	linkMemory   atomic.Int64  // see LinkMemory
 	activeLoops  atomic.Int32  // number of loops that receive new connections
 	pollingLoops atomic.Int32  // loops that are busy polling
 	wakeups      atomic.Uint64 // posts that found their loop asleep
@@ -47,6 +48,7 @@ type Server struct {
 
 	netpollWake chan struct{} // wakes runNetpollWaker
 	watchdog    watchdog
+	gate        *handshakeGate
 	goroutines  sync.WaitGroup
 
 	mu struct {
@@ -70,6 +72,7 @@ func New(opts Options) (*Server, error) {
 	}
 	s := &Server{opts: opts, idle: make(chan struct{}, 1), stop: make(chan struct{}), stopAccepting: make(chan struct{}), netpollWake: make(chan struct{}, 1)}
 	s.watchdog.wake = make(chan struct{}, 1)
+	s.gate = newHandshakeGate(s)
 	s.outputMemory.spool = opts.Spool
 	s.SetKeepAlive(opts.KeepAlive)
 	for id := range opts.Loops {
@@ -242,6 +245,7 @@ func (s *Server) newConn(remote, local net.Addr, trusted bool) *Conn {
 
 // connClosed updates the counts for a closed connection, and wakes Close after the last one.
 func (s *Server) connClosed(c *Conn) {
+	c.setLinkMemory(0)
 	c.loop.connCount.Add(-1)
 	last := s.openConns.Add(-1) == 0
 	if c.trusted {

@@ -42,6 +42,13 @@ const inputEvents = unix.EPOLLIN | unix.EPOLLRDHUP
 
 // ready implements eventHandler.
 func (s *socket) ready(events uint32) {
+	if s.handleEvents(events) {
+		s.read()
+	}
+}
+
+// handleEvents handles all events except wanted input, and reports whether the socket must be read.
+func (s *socket) handleEvents(events uint32) (read bool) {
 	const errorEvents = unix.EPOLLHUP | unix.EPOLLERR
 	c := s.c
 	if events&unix.EPOLLOUT != 0 {
@@ -49,7 +56,7 @@ func (s *socket) ready(events uint32) {
 	}
 	switch {
 	case s.received.pending || c.wantsData() && events&(inputEvents|errorEvents) != 0:
-		s.read()
+		return true
 	case events&errorEvents != 0: // the peer is gone; epoll reports this regardless of the registration
 		c.fail(s.lastError())
 	case events&inputEvents != 0: // unregister lazily: most pauses end before input arrives
@@ -60,6 +67,7 @@ func (s *socket) ready(events uint32) {
 			c.handleHangUp()
 		}
 	}
+	return false
 }
 
 // register changes what the socket is registered for.
@@ -124,14 +132,19 @@ func (s *socket) flush(c *Conn) (drained bool, err error) {
 		return false, err
 	}
 	drained = c.out.size() == 0
+	return drained, s.updateEvents(drained)
+}
+
+// updateEvents registers the socket for the events that its connection needs after a flush.
+func (s *socket) updateEvents(drained bool) error {
 	want := s.events & inputEvents
-	if c.wantsData() {
+	if s.c.wantsData() {
 		want |= unix.EPOLLIN
 	}
 	if !drained {
 		want |= unix.EPOLLOUT
 	}
-	return drained, s.register(want)
+	return s.register(want)
 }
 
 // writeOutput writes until the output is empty, the socket is full, or maxFlush bytes have been written.

@@ -34,6 +34,8 @@ type stream struct {
 	conn   net.Conn
 	sysfd  int
 
+	needsHandshake bool // conn is a TLS connection that was passed to Adopt or Admit
+
 	in         []byte        // input not yet copied to the parser
 	inputHeld  bool          // the loop owns in, and reading is paused
 	hungUp     bool          // epoll has reported a hang-up
@@ -61,24 +63,37 @@ type stream struct {
 func startStream(s *Server, conn net.Conn, trusted bool, user any) {
 	c := s.newConn(conn.RemoteAddr(), conn.LocalAddr(), trusted)
 	c.User = user
-	st := &stream{
-		c: c, server: s, conn: conn, sysfd: descriptor(conn),
-		resumeRead: make(chan struct{}, 1), done: make(chan struct{}),
-	}
-	st.mu.wake.L = &st.mu
-	st.mu.queue.memory = &s.outputMemory
-	st.deliverInputFn, st.markDirtyFn = st.deliverInput, c.markDirty
 	if t, ok := conn.(*tls.Conn); ok {
 		c.secure = true
 		// The deadline covers reads and writes, because either can start the handshake.
 		_ = t.SetDeadline(time.Now().Add(s.opts.HandshakeTimeout)) // fails if closed: so will the handshake
 	}
-	c.link, c.sysfd = st, st.sysfd
+	st := newStream(c, conn)
+	st.needsHandshake = c.secure
+	c.setLinkMemory(streamBytes)
 	c.loop.Post(func() {
 		c.adopt()
-		s.goFunc(st.readLoop)
-		s.goFunc(st.writeLoop)
+		st.start()
 	})
+}
+
+// newStream makes a stream on conn the link of c.
+func newStream(c *Conn, conn net.Conn) *stream {
+	st := &stream{
+		c: c, server: c.loop.server, conn: conn, sysfd: descriptor(conn),
+		resumeRead: make(chan struct{}, 1), done: make(chan struct{}),
+	}
+	st.mu.wake.L = &st.mu
+	st.mu.queue.memory = &st.server.outputMemory
+	st.deliverInputFn, st.markDirtyFn = st.deliverInput, c.markDirty
+	c.link, c.sysfd = st, st.sysfd
+	return st
+}
+
+// start starts the reading and writing goroutines.
+func (st *stream) start() {
+	st.server.goFunc(st.readLoop)
+	st.server.goFunc(st.writeLoop)
 }
 
 // descriptor returns the file descriptor underlying conn, for display only, or -1.
@@ -111,7 +126,7 @@ func unwrapConn(conn net.Conn) net.Conn {
 
 // readLoop completes the TLS handshake, if any, and then passes input to the loop until the connection ends.
 func (st *stream) readLoop() {
-	if t, ok := st.conn.(*tls.Conn); ok {
+	if t, ok := st.conn.(*tls.Conn); ok && st.needsHandshake {
 		err := t.HandshakeContext(context.Background()) // bounded by the deadline that startStream set
 		if err == nil {
 			err = t.SetDeadline(time.Time{})
@@ -346,6 +361,9 @@ func (s *Server) openStreamListener(network, addr string, config *tls.Config) (l
 	if err != nil {
 		return nil, nil, err
 	}
+	if config != nil {
+		s.gate.start()
+	}
 	sl := &streamListener{server: s, ln: ln, config: config, done: make(chan struct{})}
 	s.goFunc(sl.run)
 	return sl, ln.Addr(), nil
@@ -376,9 +394,10 @@ func (sl *streamListener) run() {
 			_ = t.SetKeepAliveConfig(s.keepAliveConfig()) // failure is harmless
 		}
 		if sl.config != nil {
-			conn = tls.Server(conn, sl.config)
+			startHandshake(s, conn, sl.config)
+		} else {
+			startStream(s, conn, sl.trusted, nil)
 		}
-		startStream(s, conn, sl.trusted, nil)
 	}
 }
 

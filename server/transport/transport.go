@@ -27,9 +27,12 @@
 //
 // # Transports
 //
-// On Linux, plain TCP and Unix sockets of the system's network are registered with their loop's epoll instance (socket_linux.go). Everywhere
-// else, and for TLS, a connection has two goroutines (stream.go). One reads and posts the input, and waits
-// until the loop has consumed it. The other writes the output that the loop queues.
+// On Linux, the sockets that a listener accepts from the system's network are registered with their loop's epoll instance
+// (socket_linux.go), and the loop also encrypts and decrypts their TLS records (tls_linux.go). Any other connection has two
+// goroutines (stream.go). One reads and posts the input, and waits until the loop has consumed it. The other writes the output
+// that the loop queues.
+//
+// A TLS handshake runs on a goroutine of its own (handshake.go), within a share of the CPU time (handshake_gate.go).
 package transport
 
 import (

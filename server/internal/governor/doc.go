@@ -63,6 +63,11 @@
 // Background work has one share of the CPUs, which follows the clients' delay (share.go, with its own thresholds). It
 // changes faster than a [Decision], so the node keeps it apart.
 //
+// # Queues
+//
+// Work that clients abandon and retry under overload, such as TLS handshakes, waits in a [Queue] (queue.go). A [QueueShare] limits
+// its CPU time while other work is delayed (queue_share.go).
+//
 // # Disk bandwidth
 //
 // If the log's syncs stall, background writes and the syncs themselves are paced (disk_pace.go, likewise). Package diskpace

@@ -1,0 +1,241 @@
+package transport
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// maxSealed bounds the plaintext that is encrypted for one write, and thereby the ciphertext that waits for a full socket.
+	maxSealed = 64 << 10
+	// maxUnwritten bounds that ciphertext together with the replies to key updates, which a peer can request without reading.
+	maxUnwritten = 4 * maxSealed
+)
+
+var (
+	// errNoInput interrupts tls.Conn.Read, which can be called again after a temporary error.
+	errNoInput       error = unix.EAGAIN
+	errUnreadRecords       = errors.New("the peer does not read its TLS records")
+)
+
+// tlsScratch holds the buffers that the TLS connections of a loop share.
+type tlsScratch struct {
+	received []byte
+	sealed   []byte // records that the current connection has produced
+}
+
+// tlsSocket is the link of a TLS connection whose socket is registered with its loop's epoll instance. The loop encrypts
+// and decrypts, so an idle connection has neither a goroutine nor a buffer.
+//
+// Unless the handler pauses, each read decrypts all complete records. Further input is then in the kernel, where epoll sees it.
+type tlsSocket struct {
+	socket
+	tls     *tls.Conn
+	buffers tlsBuffers
+	scratch *tlsScratch
+
+	mayRead   bool   // the current read has not made its system call yet
+	leftovers bool   // s.tls may hold input, from its handshake or from before a pause
+	unwritten []byte // records that the socket has not taken
+	plainSize int    // of the output in unwritten
+}
+
+// attachTLSSocket moves a connection whose handshake is complete from the runtime's poller to its loop. It returns false
+// and changes nothing if that is not possible.
+func attachTLSSocket(c *Conn, conn *tls.Conn, w *wire) bool {
+	poll, ok := c.loop.poll.(*epoll)
+	if !ok || c.loop.server.opts.Portable {
+		return false
+	}
+	fd, err := -1, error(unix.EBADF)
+	withDescriptor(w.Conn, func(accepted int) { fd, err = unix.FcntlInt(uintptr(accepted), unix.F_DUPFD_CLOEXEC, 0) })
+	if err != nil {
+		return false
+	}
+	if poll.tls == nil {
+		poll.tls = &tlsScratch{received: make([]byte, 0, maxRead)}
+	}
+	s := &tlsSocket{socket: socket{c: c, poll: poll, sysfd: fd, events: inputEvents}, tls: conn, scratch: poll.tls, leftovers: true}
+	if poll.add(fd, s.events, s) != nil {
+		unix.Close(fd)
+		return false
+	}
+	_ = w.Conn.Close() // the socket stays open through fd
+	s.buffers, _ = buffersOf(conn)
+	w.via, c.link, c.sysfd = s, s, fd
+	return true
+}
+
+// ready implements eventHandler.
+func (s *tlsSocket) ready(events uint32) {
+	if s.handleEvents(events) {
+		s.read()
+	}
+}
+
+// read reads once, and passes the plaintext and any EOF or error to the connection.
+func (s *tlsSocket) read() {
+	c := s.c
+	s.mayRead, s.leftovers = true, false
+	own := s.buffers.borrow(s.scratch.received)
+	var err error
+	for err == nil && c.wantsData() {
+		// The handler must see a full buffer before the next one is requested, or the parser would move a complete argument.
+		var n int
+		if n, err = s.decrypt(c.Parser.Buffer(1)); n > 0 {
+			c.Parser.Wrote(n)
+			c.handleInput(n)
+		} else {
+			c.Parser.Release()
+		}
+	}
+	s.buffers.giveBack(own)
+	if len(s.scratch.sealed) > 0 { // an alert, or the reply to a key update
+		_ = s.writeSealed() // flush meets the error again
+		c.markDirty()
+	}
+	switch err {
+	case nil:
+		s.leftovers = true
+	case errNoInput:
+	case io.EOF:
+		c.handleEOF()
+	default:
+		c.fail(fmt.Errorf("transport: read: %w", err))
+	}
+}
+
+// decrypt fills buf with plaintext, or returns the reason why it could not.
+func (s *tlsSocket) decrypt(buf []byte) (total int, err error) {
+	for total < len(buf) && err == nil {
+		var n int
+		n, err = s.tls.Read(buf[total:])
+		total += n
+	}
+	return total, err
+}
+
+// Read implements io.Reader for s.tls. It makes one system call per read, so that other connections get their turn.
+func (s *tlsSocket) Read(p []byte) (int, error) {
+	if !s.mayRead {
+		return 0, errNoInput
+	}
+	s.mayRead = false
+	switch n, errno := readNonblock(s.sysfd, p); {
+	case errno == unix.EAGAIN || errno == unix.EINTR:
+		return 0, errNoInput
+	case errno != 0:
+		return 0, errno
+	case n == 0:
+		return 0, io.EOF
+	default:
+		return n, nil
+	}
+}
+
+// Write implements io.Writer for s.tls, which cannot resume a partial write. The caller of s.tls calls writeSealed afterwards.
+func (s *tlsSocket) Write(p []byte) (int, error) {
+	if len(s.unwritten) > maxUnwritten {
+		return 0, errUnreadRecords
+	}
+	s.scratch.sealed = append(s.scratch.sealed, p...)
+	return len(p), nil
+}
+
+// writeSealed writes the waiting records, followed by the new ones, and keeps the part that the socket does not take.
+func (s *tlsSocket) writeSealed() error {
+	records := s.scratch.sealed
+	s.scratch.sealed = records[:0]
+	memory := &s.c.out.memory.heap
+	shared := s.unwritten == nil
+	if !shared {
+		memory.Add(-int64(len(s.unwritten)))
+		records = append(s.unwritten, records...)
+	}
+	n, errno := writeNonblock(s.sysfd, records)
+	switch rest := records[n:]; {
+	case len(rest) == 0:
+		s.unwritten, s.plainSize = nil, 0
+		return nil
+	case shared:
+		s.unwritten = append([]byte(nil), rest...)
+	default:
+		s.unwritten = rest
+	}
+	memory.Add(int64(len(s.unwritten)))
+	if errno == 0 || errno == unix.EINTR {
+		return nil
+	}
+	return writeError(errno)
+}
+
+// flush implements link.
+func (s *tlsSocket) flush(c *Conn) (drained bool, err error) {
+	if s.unwritten != nil {
+		err = s.writeSealed()
+	}
+	for written := 0; err == nil && s.unwritten == nil && c.out.size() > 0 && written < maxFlush; {
+		if s.plainSize, err = s.seal(&c.out); err != nil {
+			s.scratch.sealed = s.scratch.sealed[:0]
+			return false, fmt.Errorf("transport: write: %w", err)
+		}
+		written += s.plainSize
+		c.recordWrite(s.plainSize)
+		err = s.writeSealed()
+	}
+	if err != nil {
+		return false, err
+	}
+	if s.leftovers && c.wantsData() {
+		s.leftovers = false
+		c.loop.Post(s.readLeftovers) // posted, because Data must be called before OnTurnEnd
+	}
+	drained = c.out.size() == 0 && s.unwritten == nil
+	return drained, s.updateEvents(drained)
+}
+
+// readLeftovers reads input that epoll cannot report.
+func (s *tlsSocket) readLeftovers() {
+	if s.leftovers = true; s.c.wantsData() {
+		s.read()
+	}
+}
+
+// seal encrypts and removes up to maxSealed bytes of output, and returns their number.
+func (s *tlsSocket) seal(out *output) (total int, err error) {
+	if len(out.chunks) == 0 && len(out.tail) <= maxSealed { // the common case: one short buffer
+		total, err = s.tls.Write(out.tail)
+		out.recycleTail()
+		return total, err
+	}
+	out.seal()
+	for err == nil && out.bytes > 0 && total < maxSealed {
+		var n int
+		if readErr := out.chunks[0].peek(func(data []byte) { n, err = s.tls.Write(data[:min(len(data), maxSealed-total)]) }); readErr != nil {
+			return total, readErr
+		}
+		out.consume(n)
+		total += n
+	}
+	return total, err
+}
+
+// tryWrite implements link. It would save no copy, because records are encrypted into a buffer in any case.
+func (s *tlsSocket) tryWrite([]byte) int { return 0 }
+
+// unsent implements link.
+func (s *tlsSocket) unsent() int { return s.plainSize }
+
+// close implements link. It sends the closing alert if the socket has room.
+func (s *tlsSocket) close() {
+	if s.unwritten == nil && s.tls.CloseWrite() == nil && len(s.scratch.sealed) > 0 {
+		_ = s.writeSealed() // the peer may be gone
+	}
+	s.c.out.memory.heap.Add(-int64(len(s.unwritten)))
+	s.unwritten, s.plainSize = nil, 0
+	s.socket.close()
+}

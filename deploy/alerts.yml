@@ -13,6 +13,12 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "Shard {{ $labels.shard }} has no leader: a majority of its replicas is unreachable. Run larder cluster status."}
+      # A rolling restart raises the term by one or two per node.
+      - alert: LarderElectionsAreFrequent
+        expr: delta(larder_raft_term[10m]) > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The Raft term on {{ $labels.instance }} has risen by more than 10 in ten minutes. Check for throttled CPUs, packet loss and slow disks."}
       - alert: LarderReplicaIsAway
         expr: max by (cluster, shard) (larder_shard_silent_replicas) > 0
         for: 5m
@@ -73,6 +79,17 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Writes on {{ $labels.instance }} are stalled, waiting for memory, disk space, a checkpoint or search indexes."}
+      # The rate of the total delay is the mean length of the queue.
+      - alert: LarderHandshakesAreDelayed
+        expr: rate(larder_handshake_delay_seconds_total[5m]) > 1 and rate(larder_handshake_delay_seconds_total[5m]) > 0.25 * rate(larder_handshakes_total[5m])
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "New TLS connections to {{ $labels.instance }} wait for CPU time. Add CPUs, or make clients keep their connections."}
+      - alert: LarderHandshakesFail
+        expr: rate(larder_handshakes_refused_total[5m]) + rate(larder_handshakes_abandoned_total[5m]) > 1
+        for: 10m
+        labels: {severity: critical}
+        annotations: {summary: "TLS connections to {{ $labels.instance }} time out while they wait for CPU time. Add CPUs, or make clients keep their connections."}
       - alert: LarderReplicaIsDamaged
         expr: larder_damaged_replicas > 0 or increase(larder_damage_found_total[15m]) > 0
         labels: {severity: warning}

@@ -31,12 +31,18 @@ func tuneMemory(c *config.Config) {
 	adjust(struct{}{})
 }
 
-// softHeapLimit returns heapTarget, capped by server.HeapLimit. Without maxmemory there is no limit.
+// softHeapLimit returns the limit for the runtime's current memory. Without maxmemory there is no limit.
 func softHeapLimit(maxmemory, machine int64) int64 {
 	if maxmemory == 0 {
 		return math.MaxInt64
 	}
-	return min(heapTarget(maxmemory, readRuntimeMemory()), server.HeapLimit(maxmemory, machine)+server.HeapGrowth())
+	return cappedHeapTarget(maxmemory, server.HeapLimit(maxmemory, machine)+server.HeapGrowth(), readRuntimeMemory())
+}
+
+// cappedHeapTarget returns heapTarget, capped by budget as far as collections can meet it. A lower limit would free no
+// memory, but keep the collector running.
+func cappedHeapTarget(maxmemory, budget int64, m runtimeMemory) int64 {
+	return min(heapTarget(maxmemory, m), max(budget, m.minLimit()))
 }
 
 // runtimeMemory describes the memory that the runtime counts towards its limit, besides garbage and free pages.
@@ -48,6 +54,11 @@ type runtimeMemory struct {
 
 // minGarbage is the least room for garbage. It includes the megabyte that the runtime keeps as headroom.
 const minGarbage = 3 << 20
+
+// minLimit returns the lowest limit at which the collector does not run continuously.
+func (m runtimeMemory) minLimit() int64 {
+	return m.live + m.metadata + m.fragmented + max(m.live/8, minGarbage)
+}
 
 // minGarbageCap keeps a small maxmemory from making collections frequent.
 const minGarbageCap = 16 << 20
@@ -61,7 +72,7 @@ const minGarbageCap = 16 << 20
 func heapTarget(maxmemory int64, m runtimeMemory) int64 {
 	inUse := m.live + m.metadata
 	garbage := min(inUse/2, max(maxmemory/4, minGarbageCap))
-	return max(maxmemory/8+26<<20, inUse+garbage, inUse+m.fragmented+max(m.live/8, minGarbage))
+	return max(maxmemory/8+26<<20, inUse+garbage, m.minLimit())
 }
 
 func readRuntimeMemory() runtimeMemory {

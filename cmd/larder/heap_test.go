@@ -1,6 +1,10 @@
 package main
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/larder-db/larder/server"
+)
 
 // With a limit below the memory that a collection cannot free, the collector runs continuously, even on an idle server.
 func TestHeapTargetLeavesRoomForGarbage(t *testing.T) {
@@ -9,7 +13,7 @@ func TestHeapTargetLeavesRoomForGarbage(t *testing.T) {
 		for _, live := range []int64{mib, 17 * mib, 900 * mib} {
 			for _, fragmented := range []int64{0, live / 2, 3 * live} {
 				m := runtimeMemory{live: live, metadata: 8 * mib, fragmented: fragmented}
-				room := heapTarget(maxmemory, m) - m.live - m.metadata - m.fragmented
+				room := cappedHeapTarget(maxmemory, server.HeapLimit(maxmemory, 0), m) - m.live - m.metadata - m.fragmented
 				if want := max(live/8, minGarbage); room < want {
 					t.Errorf("maxmemory %d, %+v: room for %d bytes of garbage, want at least %d", maxmemory, m, room, want)
 				}

@@ -350,7 +350,7 @@ func infoMemory(f *infoSnapshot, b *infoText) {
 	b.int("mem_replication_backlog", 0) // followers get their entries from the log
 	b.int("mem_total_replication_buffers", 0)
 	b.int("mem_clients_slaves", 0)
-	b.int("mem_clients_normal", int64(f.loops.Clients.Memory))
+	b.int("mem_clients_normal", int64(f.loops.Clients.Memory)+f.host.Net.LinkMemory())
 	b.int("mem_cluster_links", 0)
 	b.int("mem_aof_buffer", 0) // entries are written without a separate buffer
 	b.text("mem_allocator", "larder-front")

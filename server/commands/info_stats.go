@@ -29,6 +29,7 @@ func infoStats(f *infoSnapshot, b *infoText) {
 	b.float("instantaneous_input_repl_kbps", recent[session.RatedPeersIn]/1024)
 	b.float("instantaneous_output_repl_kbps", recent[session.RatedPeersOut]/1024)
 	b.int("rejected_connections", f.process.Refused.Load())
+	infoHandshakes(f, b)
 	b.int("sync_full", f.peers.Snapshots)
 	b.int("sync_partial_ok", 0)
 	b.int("sync_partial_err", 0)
@@ -71,6 +72,16 @@ func infoStats(f *infoSnapshot, b *infoText) {
 	b.int("acl_access_denied_channel", srv.Accounts.Denied[rights.DeniedChannel].Load())
 	b.int("acl_access_denied_tls_cert", srv.Accounts.DeniedCertificate.Load())
 	b.int("acl_access_denied_db", srv.Accounts.DeniedDatabase.Load())
+}
+
+// infoHandshakes writes the statistics of the clients' TLS handshakes.
+func infoHandshakes(f *infoSnapshot, b *infoText) {
+	h := f.host.Net.Handshakes()
+	b.int("larder_handshakes", h.Completed)
+	b.int("larder_handshakes_waiting", int64(h.Waiting))
+	b.int("larder_handshake_delay_usec", h.Delay.Microseconds())
+	b.int("larder_handshakes_refused", h.Refused)
+	b.int("larder_handshakes_abandoned", h.Abandoned)
 }
 
 // infoExpiryAndEviction writes the counters for expired and evicted keys, and for evicted clients, replies and scripts.

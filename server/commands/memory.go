@@ -40,7 +40,7 @@ func memoryStats(c session.Client, args [][]byte, _ *resp.Writer) {
 	srv := c.Host()
 	c.Slowly(args, func(_ [][]byte, w *resp.Writer) {
 		m := srv.Node.Memory()
-		m.Clients = int64(srv.Totals().Clients.Memory)
+		m.Clients = int64(srv.Totals().Clients.Memory) + srv.Net.LinkMemory()
 		writeMemoryStats(m, w)
 	})
 }

@@ -165,6 +165,12 @@ var larderNames = map[string]metric{
 
 	"larder_exclusive_lock_usec": counter("exclusive_lock_seconds_total").in(micros).withHelp("Total time for which the shards' locks were held exclusively, in seconds."),
 
+	"larder_handshakes":           counter("handshakes_total").withHelp("Number of completed TLS handshakes with clients."),
+	"larder_handshakes_waiting":   gauge("handshakes_waiting").withHelp("Number of TLS handshakes that wait for CPU time."),
+	"larder_handshake_delay_usec": counter("handshake_delay_seconds_total").in(micros).withHelp("Total time for which TLS handshakes have waited for CPU time, in seconds."),
+	"larder_handshakes_refused":   counter("handshakes_refused_total").withHelp("Number of TLS handshakes that were closed because they had waited too long, or too many were waiting."),
+	"larder_handshakes_abandoned": counter("handshakes_abandoned_total").withHelp("Number of TLS handshakes whose connection was closed while they waited."),
+
 	"larder_delayed_writes":      counter("delayed_writes_total").withHelp("Number of write commands that waited for background work to catch up."),
 	"larder_write_delay_usec":    counter("write_delay_seconds_total").in(micros).withHelp("Total time for which batches of writes were held back, in seconds."),
 	"larder_write_pressure":      gauge("write_pressure").withHelp("How far background work is behind the writes: 0 if it keeps up, 1 at a hard limit."),

@@ -55,6 +55,13 @@ type memoryHost struct{ *Node }
 func (h memoryHost) UnreadReplies() int64  { return h.Serving().Unread() }
 func (h memoryHost) NewUrgentPace() func() { return h.newUrgentPace() }
 
+func (h memoryHost) ConnectionMemory() int64 {
+	if s, ok := h.Serving().(interface{ ConnectionMemory() int64 }); ok { // Sessions is released, and gets no new methods
+		return s.ConnectionMemory()
+	}
+	return 0
+}
+
 // MemoryFigures is a breakdown of the node's memory usage. Sizes are in bytes.
 type MemoryFigures struct {
 	Keys    keyspace.Stats

@@ -14,6 +14,9 @@ import (
 // sessionBytes is the memory of a client, excluding its buffers.
 const sessionBytes = int(unsafe.Sizeof(session{}) + unsafe.Sizeof(transport.Conn{}))
 
+// sessionOverhead estimates the further bytes of an idle client: its addresses and names, and its entries in maps.
+const sessionOverhead = 768
+
 // sessionMemory holds the sizes of a client's buffers, in bytes.
 type sessionMemory struct {
 	unparsed  int // input that has not been parsed yet

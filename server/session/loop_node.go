@@ -39,6 +39,12 @@ func (d nodeSessions) Unread() int64 {
 	return h.Net.UnreadInHeap() + max(h.Spool.InMemory()-spoolReserve(h.Config.Load()), 0)
 }
 
+// ConnectionMemory returns the estimated memory of all connections without their input and replies, for the node's budget.
+func (d nodeSessions) ConnectionMemory() int64 {
+	net := d[0].host.Net
+	return int64(net.Connections())*int64(sessionBytes+sessionOverhead) + net.LinkMemory()
+}
+
 // Mapped implements node.Sessions. It returns the memory that the transport has mapped outside the Go heap.
 func (d nodeSessions) Mapped() int64 { return d[0].host.Net.Mapped() }
 

@@ -152,6 +152,9 @@ func (r *request) keepArgs() {
 	}
 }
 
+// dropArgs keeps an idle session from holding the memory of its last request, which has finished.
+func (r *request) dropArgs() { r.args, r.sent, r.program, r.exec = nil, nil, nil, nil }
+
 // issue turns a request into the session's next unfinished call. The caller stores a copy of the result.
 func (s *session) issue(r *request) *call {
 	r.delivery, r.seq, r.reads = inSequence, s.issued, s.scriptReads

@@ -231,6 +231,9 @@ func (s *session) resumeCommands() {
 			s.conn.ResumeReading()
 		}
 	}
+	if !blocked && s.unfinished() == 0 {
+		s.req.dropArgs()
+	}
 	switch {
 	case s.unfinished() > 0:
 	case s.inputEnded && !blocked:

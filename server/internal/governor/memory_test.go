@@ -112,3 +112,12 @@ func TestShareIsNeverExceeded(t *testing.T) {
 		}
 	}
 }
+
+func TestConnectionCharge(t *testing.T) {
+	const mib = 1 << 20
+	for _, c := range []struct{ maxmemory, bytes, want int64 }{{16 * mib, mib, 0}, {4096 * mib, 60 * mib, 0}, {320 * mib, 60 * mib, 80 * mib}} {
+		if got := ConnectionCharge(c.maxmemory, c.bytes); got != c.want {
+			t.Errorf("ConnectionCharge(%d, %d) = %d, want %d", c.maxmemory, c.bytes, got, c.want)
+		}
+	}
+}

@@ -154,6 +154,9 @@ const (
 	MinHeap     = 20 << 20 // minimum size of the Go heap
 	otherMemory = 20 << 20 // allowance for the binary, stacks and kernel overhead
 
+	connectionDivisor    = 32 // of maxmemory, for the reserve of connections
+	minConnectionReserve = 2 << 20
+
 	emptyRedisBytes   = 1 << 20 // the memory that redis-server uses without any data
 	ShareFloorDivisor = 4       // a shard gets at least this fraction of an equal share
 	// minReducedBudget is the size below which the memory for cold keys does not reduce a front's budget. The overhead of a

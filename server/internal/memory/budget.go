@@ -57,17 +57,18 @@ func (mgr *Manager) Divide(opening ...*Shard) {
 	}
 	list := make([]int64, len(shards))
 	forSearch := mgr.limitSearchMemory(shards, mgr.frontBudget(p))
-	var budget int64
+	var budget, forConnections int64
 	if p.Budget > 0 {
-		budget = max(mgr.frontBudget(p)-mgr.Node.UnreadReplies()-forSearch, governor.MinFront)
+		forConnections = governor.ConnectionCharge(mgr.Config.Load().MemoryBudget(), mgr.Node.ConnectionMemory())
+		budget = max(mgr.frontBudget(p)-mgr.Node.UnreadReplies()-forConnections-forSearch, governor.MinFront)
 		list = governor.Shares(budget, withCold)
 	}
 	var small []int64
 	if p.Tiny {
 		small = governor.Shares(p.TinyLimit, used)
 	}
-	onHeap := forSearch
-	defer func() { mgr.coldKeyBytes.Store(onHeap) }()
+	onHeap := forSearch + forConnections
+	defer func() { mgr.chargedHeap.Store(onHeap) }()
 	for i, sh := range shards {
 		keys := sh.Engine.Keys()
 		onHeap += sh.applyShare(p, list[i])

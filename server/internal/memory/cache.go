@@ -114,7 +114,7 @@ func (mgr *Manager) AdaptCache(ctx context.Context) {
 			return max(min(size, limit), baseCacheSize(p))
 		})
 		misses = m.Misses
-		onHeap := mgr.coldKeyBytes.Load()
+		onHeap := mgr.chargedHeap.Load()
 		if store.CacheOnHeap {
 			onHeap += mgr.CacheSize()
 		}

@@ -20,6 +20,8 @@ import (
 type Node interface {
 	// UnreadReplies returns the bytes of memory held by replies that clients have not read yet.
 	UnreadReplies() int64
+	// ConnectionMemory returns the estimated bytes that connections keep on the Go heap while they are idle.
+	ConnectionMemory() int64
 	// NewUrgentPace returns the pacing function of a task that writes depend on.
 	NewUrgentPace() func()
 	// FailUnlessDamaged handles the error of a read.
@@ -37,11 +39,11 @@ type Manager struct {
 	Shards local.Set[*Shard]
 	Cache  *store.Cache // the block cache of all stores
 
-	vectors      *vector.Cache
-	cacheShare   cacheShare
-	coldKeyBytes atomic.Int64 // heap used for the filters, the access history and the value locations of cold keys
-	peak         atomic.Int64
-	recent       atomic.Pointer[recentLookups]
+	vectors     *vector.Cache
+	cacheShare  cacheShare
+	chargedHeap atomic.Int64 // heap that is charged to the fronts: for cold keys, search and connections
+	peak        atomic.Int64
+	recent      atomic.Pointer[recentLookups]
 }
 
 // Shard is the state of one shard's memory.

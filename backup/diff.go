@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -131,17 +129,12 @@ func (h *History) markOfBackup(at time.Time) *Mark {
 
 // allLogs lists each shard's log chunks from the given position on, including shards created after the last backup.
 func (p *Place) allLogs(ctx context.Context, clusterID string, from map[uint32]Position) (map[uint32][]Stretch, error) {
-	dirs, err := p.bucket.directories(ctx, path.Join(clusterID, logDir)+"/", "shard-")
+	shards, err := p.loggedShards(ctx, clusterID)
 	if err != nil {
 		return nil, err
 	}
 	logs := map[uint32][]Stretch{}
-	for _, dir := range dirs {
-		number, err := strconv.ParseUint(strings.TrimPrefix(dir, "shard-"), 10, 32)
-		if err != nil {
-			continue
-		}
-		shard := uint32(number)
+	for _, shard := range shards {
 		if logs[shard], err = p.LogSince(ctx, clusterID, shard, from[shard].Index); err != nil {
 			return nil, err
 		}

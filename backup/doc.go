@@ -30,6 +30,8 @@
 //	stretch.go            log chunks (Stretch)
 //	marks.go              restore points (Mark)
 //	history.go, plan.go   which states can be restored, and how
+//	topology.go           shards that were added or removed after a backup
+//	handover.go           cuts that leave each migrating slot with one owner
 //	standby.go            complete restore points; follower.go finds the newest one that a standby can reach
 //	listing.go            bounded listings
 //	search.go             reading the archived log across holes

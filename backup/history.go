@@ -160,11 +160,17 @@ func (h *History) listLog(ctx context.Context, base *Backup, isLast func(*Stretc
 			}
 		}
 	}
+	if err := h.addEmptyStates(ctx, states); err != nil {
+		return err
+	}
 	h.shards, h.Aside, h.overlaps = map[uint32][]run{}, nil, nil
 	for shard, bases := range states {
 		var index uint64
-		if base != nil && base.Manifest.shard(shard) != nil {
-			index = base.Manifest.shard(shard).Index
+		if base != nil {
+			if base.Manifest.hasRemoved(shard) {
+				continue
+			}
+			index = base.Manifest.startOf(shard).Index
 		}
 		log, err := h.place.logAround(ctx, h.Cluster, shard, index, isLast)
 		if err != nil {
@@ -351,7 +357,7 @@ func (h *History) Spans() (list []Span) {
 		if !b.Whole() {
 			continue
 		}
-		s := h.spanOf(b)
+		s := h.spanOf(b, h.shardsFrom(b.Manifest))
 		if n := len(list); n > 0 && s.From <= list[n-1].To {
 			list[n-1].To, list[n-1].Newest = max(list[n-1].To, s.To), list[n-1].Newest || s.Newest
 			continue
@@ -362,13 +368,16 @@ func (h *History) Spans() (list []Span) {
 }
 
 // spanOf returns the interval that can be restored from a backup: from the latest of its shards' snapshots to the
-// earliest hole in any shard's log, or else to the end of the log.
-func (h *History) spanOf(b *Backup) Span {
+// earliest hole in the logs of the given shards, or else to the end of those logs.
+func (h *History) spanOf(b *Backup, shards []uint32) Span {
 	s := Span{Backup: b.Name, Newest: true}
 	var end, hole int64
-	for i := range b.Manifest.Shards {
-		state := &b.Manifest.Shards[i]
+	for _, shard := range shards {
+		state := b.Manifest.startOf(shard)
 		r, newest := h.runOf(state)
+		if r == nil { // the shard was added later, and only a later backup has it
+			continue
+		}
 		s.From, end = max(s.From, state.Clock), max(end, r.endClock)
 		if !newest && (hole == 0 || r.endClock < hole) {
 			s.Newest, hole = false, r.endClock
@@ -387,7 +396,7 @@ func (h *History) Needs() map[uint32]uint64 {
 	needs := map[uint32]uint64{}
 	for shard, runs := range h.shards {
 		for _, r := range slices.Backward(runs) {
-			if !r.sideBranch {
+			if !r.sideBranch && h.backupWithout(shard) == nil {
 				needs[shard] = r.first.Index
 				break
 			}
@@ -410,7 +419,11 @@ func (h *History) Holes() (list []Hole) {
 		for i := range runs {
 			r := &runs[i]
 			if i > 0 && (logged || r.numBackups == 0) && !runs[i-1].sideBranch && !r.sideBranch { // a gap before archiving began is not a hole
-				list = append(list, Hole{Shard: shard, After: runs[i-1].last, Next: r.first, From: runs[i-1].endClock, To: r.startClock})
+				hole := Hole{Shard: shard, After: runs[i-1].last, Next: r.first, From: runs[i-1].endClock, To: r.startClock}
+				if b := h.backupWithout(shard); hole.To == 0 && b != nil {
+					hole.To = b.Manifest.lastClock()
+				}
+				list = append(list, hole)
 			}
 			logged = logged || slices.ContainsFunc(r.log, func(s Stretch) bool { return s.Backup == "" })
 		}

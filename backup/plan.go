@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"time"
 )
@@ -47,13 +48,15 @@ func (t Target) String() string {
 // Plan describes a restore: for each shard, a backup's snapshot and the log to replay up to a cut.
 type Plan struct {
 	Backup *Backup
-	Shards []ShardPlan // in the order of the backup's manifest
+	Shards []ShardPlan // the shards that existed at the target, ordered by ID
 	Goal   Goal
 	Exact  bool // the cuts form a restore point, so the shards are mutually consistent
 	place  *Place
 
-	listedToCut bool  // the listing of the log stopped at the cut
-	markTime    int64 // time of the target's restore point
+	anchor      anchor // has no shards if the target is a restore point or a backup
+	logFault    error  // see Fault
+	listedToCut bool   // the listing of the log stopped at the cut
+	markTime    int64  // time of the target's restore point
 }
 
 // Goal is the part of a plan that is persisted, so that an interrupted restore resumes with the same result.
@@ -70,7 +73,7 @@ type Goal struct {
 
 // ShardPlan is one shard's part of a Plan.
 type ShardPlan struct {
-	State *Shard // the snapshot in the backup
+	State *Shard // the snapshot in the backup; only an ID for a shard that was added later
 	// the chunks to replay
 	Log []Stretch
 	Cut Cut
@@ -78,7 +81,9 @@ type ShardPlan struct {
 	// milliseconds.
 	Clock int64
 	// Newest is true if no entry after the cut is stored.
-	Newest       bool
+	Newest bool
+	// EndsBefore is the ID of a migration if the cut was moved back to before its handover, and otherwise 0.
+	EndsBefore   uint64
 	untrimmedLog []Stretch // the listed chunks after the snapshot, including those beyond the cut
 }
 
@@ -94,8 +99,9 @@ var (
 	ErrBranch   = errors.New("the cluster lost these entries and replaced them with others")
 )
 
-// Plan determines how to restore the target, without reading any part or log chunk. The error wraps ErrNoMoment if the
-// stored data does not reach the target, and ErrLocked if the private key for the backup is missing.
+// Plan determines how to restore the target. It reads no snapshot, and of the log only the part after the last
+// restore point. The error wraps ErrNoMoment if the stored data does not reach the target, and ErrLocked if the private key for
+// the backup is missing.
 func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
 	if !t.Now.IsZero() && t.At.After(t.Now) {
 		return nil, fmt.Errorf("%s: %w: it is in the future", t, ErrNoMoment)
@@ -103,6 +109,9 @@ func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
 	p, err := h.findPlan(ctx, t)
 	if err == nil {
 		err = p.checkKeys()
+	}
+	if err == nil {
+		err = h.checkHandovers(ctx, p, t)
 	}
 	if err != nil {
 		return nil, err
@@ -149,17 +158,22 @@ func (h *History) Resume(backup string, g Goal) (*Plan, error) {
 		return nil, err
 	}
 	p := Alone(b)
-	p.Goal = g
-	for i := range p.Shards {
-		s := &p.Shards[i]
-		r, newest := h.runOf(s.State)
-		s.Log, s.Clock, s.Newest, s.Cut = r.log, r.endClock, newest, g.Cuts[s.State.ID]
-		if at := s.Cut.Until; at > 0 { // part of the log may have been deleted since the restore began
-			if err := s.cutAtTime(at, r); err != nil {
-				return nil, fmt.Errorf("shard %d: the restore cannot be resumed: %w", s.State.ID, err)
-			}
+	shards := slices.Sorted(maps.Keys(g.Cuts))
+	if len(shards) == 0 { // the goal of a release that restored only whole backups
+		shards = slices.Sorted(maps.Keys(p.Goal.Cuts))
+	}
+	p.Goal, p.Shards = g, nil
+	for _, shard := range shards {
+		s, r, err := h.newShardPlan(b.Manifest, shard)
+		s.Cut = g.Cuts[shard]
+		if err == nil && s.Cut.Until > 0 { // part of the log may have been deleted since the restore began
+			err = s.cutAtTime(s.Cut.Until, r)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("shard %d: the restore cannot be resumed: %w", shard, err)
 		}
 		s.trimLog()
+		p.Shards = append(p.Shards, s)
 	}
 	return p, p.checkKeys()
 }
@@ -210,7 +224,11 @@ func (h *History) findPlan(ctx context.Context, t Target) (*Plan, error) {
 		if !b.Whole() || t.Backup != "" && b.Name != t.Backup {
 			continue
 		}
-		p, err := h.planFrom(b, t, mark)
+		a, err := h.anchorFor(ctx, b, t, mark)
+		if err != nil {
+			return nil, err
+		}
+		p, err := h.planFrom(b, t, mark, a)
 		if err == nil {
 			return p, nil
 		}
@@ -243,7 +261,7 @@ func (h *History) planFromNewest(ctx context.Context, t Target, mark *Mark) (*Pl
 		precedes = func(s *Shard) bool { return s.Index <= t.Index }
 		isLast = func(s *Stretch) bool { return s.Last > t.Index }
 	case mark != nil:
-		precedes = func(s *Shard) bool { return s.Index <= mark.Shards[s.ID].Index }
+		precedes = func(s *Shard) bool { at, ok := mark.Shards[s.ID]; return !ok || s.Index <= at.Index }
 		isLast = func(s *Stretch) bool { return s.Last > mark.Shards[s.Shard].Index }
 	}
 	b := h.newestBackup(precedes)
@@ -256,7 +274,11 @@ func (h *History) planFromNewest(ctx context.Context, t Target, mark *Mark) (*Pl
 	if err := h.listLog(ctx, b, isLast); err != nil {
 		return nil, err
 	}
-	p, err := h.planFrom(b, t, mark)
+	a, err := h.anchorFor(ctx, b, t, mark)
+	if err != nil {
+		return nil, err
+	}
+	p, err := h.planFrom(b, t, mark, a)
 	if err != nil {
 		return nil, nil
 	}
@@ -310,47 +332,62 @@ func Alone(b *Backup) *Plan {
 // errBeforeBackup means that the target precedes a backup's snapshot.
 var errBeforeBackup = errors.New("it is earlier than the first backup")
 
-// planFrom returns the plan that reaches the target from backup b. mark is the target's restore point, or nil.
-func (h *History) planFrom(b *Backup, t Target, mark *Mark) (*Plan, error) {
-	p := Alone(b)
-	if t.Index > 0 && len(p.Shards) > 1 {
-		return nil, fmt.Errorf("each of the %d shards has its own log indexes: specify a time or a restore point", len(p.Shards))
+// anchorFor returns the anchor of a restore from backup b. mark is the target's restore point, which needs none, or nil.
+func (h *History) anchorFor(ctx context.Context, b *Backup, t Target, mark *Mark) (anchor, error) {
+	switch {
+	case mark != nil:
+		return anchor{}, nil
+	case t.Index > 0:
+		return h.findAnchor(ctx, b.Manifest, 0)
+	case !t.At.IsZero(): // a cut by a leader's clock must not precede the anchor
+		return h.findAnchor(ctx, b.Manifest, t.At.UnixMilli()-maxClockSkew)
 	}
-	limit := h.spanOf(b) // without an explicit target, all shards stop at the earliest hole
-	for i := range p.Shards {
-		s := &p.Shards[i]
-		r, newest := h.runOf(s.State)
-		if r.sideBranch && t.Backup == "" {
-			return nil, fmt.Errorf("backup %s, shard %d: %w", b.Name, s.State.ID, ErrBranch)
-		}
-		s.Log, s.Clock, s.Newest, s.Cut = r.log, r.endClock, newest, Cut{Index: r.last.Index}
-		var err error
+	return h.findAnchor(ctx, b.Manifest, maxMarkTime)
+}
+
+// planFrom returns the plan that reaches the target from backup b. mark is the target's restore point, or nil. a is the
+// result of anchorFor.
+func (h *History) planFrom(b *Backup, t Target, mark *Mark, a anchor) (*Plan, error) {
+	p := &Plan{Backup: b, place: b.place, anchor: a}
+	var shards []uint32
+	switch {
+	case t.Index > 0 && len(b.Manifest.Shards) > 1:
+		return nil, fmt.Errorf("each of the %d shards has its own log indexes: specify a time or a restore point", len(b.Manifest.Shards))
+	case t.Index > 0:
+		shards = a.shardIDs()
+	case mark == nil:
+		shards = h.shardsAfter(b.Manifest, &a)
+	case !mark.follows(b.Manifest):
+		return nil, errBeforeBackup
+	default:
+		shards, p.markTime = mark.shardIDs(), mark.Time
+	}
+	limit := h.spanOf(b, shards) // without an explicit target, all shards stop at the earliest hole
+	for _, shard := range shards {
+		s, r, err := h.newShardPlan(b.Manifest, shard)
 		switch {
+		case err != nil:
+			return nil, err
+		case r.sideBranch && t.Backup == "":
+			return nil, fmt.Errorf("backup %s, shard %d: %w", b.Name, shard, ErrBranch)
 		case !t.At.IsZero():
 			err = s.cutAtTime(t.At.UnixMilli(), r)
 		case t.Index > 0:
 			err = s.cutAtEntry(Position{Index: t.Index}, r)
 		case mark != nil:
-			at, ok := mark.Shards[s.State.ID]
-			if !ok {
-				return nil, fmt.Errorf("restore point %s does not include shard %d", mark.Name, s.State.ID)
-			}
-			err = s.cutAtEntry(at, r)
+			err = s.cutAtEntry(mark.Shards[shard], r)
+		case !limit.Newest && r.endClock > limit.To && limit.To < a.Time+maxClockSkew && a.Shards[shard].Index > 0:
+			err = s.cutAtEntry(a.Shards[shard], r) // a cut by the clock could precede the anchor
 		case !limit.Newest && r.endClock > limit.To:
 			s.Cut, s.Newest, s.Clock = Cut{Until: limit.To}, false, limit.To
 		}
 		if err != nil {
-			return nil, fmt.Errorf("shard %d: %w", s.State.ID, err)
+			return nil, fmt.Errorf("shard %d: %w", shard, err)
 		}
 		s.trimLog()
-	}
-	if mark != nil {
-		p.markTime = mark.Time
+		p.Shards = append(p.Shards, s)
 	}
 	p.Exact = mark != nil || b.Manifest.Marked != 0 && !slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return s.Cut.Index != s.State.Mark.Index })
-	if mark != nil && len(mark.Shards) > len(p.Shards) {
-		return nil, fmt.Errorf("restore point %s has %d shards, but backup %s has %d", mark.Name, len(mark.Shards), b.Name, len(p.Shards))
-	}
 	return p, nil
 }
 
@@ -373,7 +410,7 @@ func (h *History) Proof() (last *Backup, p *Plan, err error) {
 	for _, s := range last.Manifest.Shards {
 		m.Shards[s.ID] = Position{Index: s.Index, Term: s.Term}
 	}
-	if p, err = h.planFrom(before, Target{Backup: before.Name}, m); err == nil {
+	if p, err = h.planFrom(before, Target{Backup: before.Name}, m, anchor{}); err == nil {
 		err = p.checkKeys()
 	}
 	if err != nil {

@@ -4,10 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 )
 
@@ -69,8 +68,12 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 	if err != nil {
 		return done, fmt.Errorf("nothing was deleted, because an unreadable restore point may need the data: %w", err)
 	}
+	shards, err := p.loggedShards(ctx, o.Cluster)
+	if err != nil {
+		return done, err
+	}
 	logs := map[uint32][]Stretch{}
-	for _, shard := range shardsOf(backups) {
+	for _, shard := range shards {
 		if logs[shard], err = p.logRange(ctx, o.Cluster, shard, 0, prunableUntil(o, backups, shard)); err != nil {
 			return done, err
 		}
@@ -86,8 +89,8 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 }
 
 // prunableUntil returns the isLast predicate that ends the listing of a shard's log. Nothing can be deleted after the
-// newest intact backup before the horizon or, if there is none, after the oldest intact backup. If the shard has no
-// intact backup, the whole log is listed.
+// newest intact backup before the horizon or, if there is none, after the oldest intact backup. If no intact backup
+// contains the shard, its whole log is listed.
 func prunableUntil(o PruneOptions, backups []*Backup, shard uint32) func(*Stretch) bool {
 	var index uint64
 	for _, b := range backups {
@@ -128,7 +131,7 @@ func (p *Place) filterInactive(ctx context.Context, now time.Time, leftovers []*
 }
 
 // deleteSelected deletes the restore points, expires the backups, and deletes the log chunks and the leftover backups,
-// in that order. Leftovers go last, because their parts identify the shards whose logs must be pruned.
+// in that order.
 func (p *Place) deleteSelected(ctx context.Context, o PruneOptions, c pruneSelection) (done Pruned, err error) {
 	del := func(names ...string) error {
 		if o.DryRun {
@@ -256,7 +259,7 @@ func selectForPruning(o PruneOptions, backups []*Backup, marks []Mark, logs map[
 	if oldest == nil {
 		return c // without a backup there is no way to tell which chunks are needed
 	}
-	for _, shard := range shardsOf(backups) {
+	for _, shard := range slices.Sorted(maps.Keys(logs)) {
 		for _, s := range logs[shard] {
 			if !need.isNeeded(&s, oldest) {
 				c.log = append(c.log, s)
@@ -299,7 +302,7 @@ func (b *Backup) isOnSideBranch(logs map[uint32][]Stretch) bool {
 // baseBackup returns the newest intact backup that precedes the restore point and is not on a side branch, or nil.
 func (m *Mark) baseBackup(backups []*Backup, logs map[uint32][]Stretch) *Backup {
 	for _, b := range slices.Backward(backups) {
-		if b.Whole() && !b.isOnSideBranch(logs) && !slices.ContainsFunc(b.Manifest.Shards, func(s Shard) bool { return s.Index > m.Shards[s.ID].Index }) {
+		if b.Whole() && !b.isOnSideBranch(logs) && m.follows(b.Manifest) {
 			return b
 		}
 	}
@@ -345,7 +348,7 @@ func (n *logNeeds) keepBetween(b *Manifest, m *Mark) {
 }
 
 // isNeeded reports whether a chunk must be kept. For a shard that no retained backup contains, chunks are kept unless
-// they are more than leftoverAge older than the oldest such backup.
+// the shard was removed before the oldest such backup, and they are more than leftoverAge older than that.
 func (n *logNeeds) isNeeded(s *Stretch, oldest *Manifest) bool {
 	if slices.ContainsFunc(n.markRanges[s.Shard], func(m [2]uint64) bool { return s.Last > m[0] && s.First <= m[1] }) {
 		return true
@@ -353,7 +356,7 @@ func (n *logNeeds) isNeeded(s *Stretch, oldest *Manifest) bool {
 	if from, known := n.afterIndex[s.Shard]; known {
 		return s.Last > from
 	}
-	return s.Clock >= oldest.Begun-leftoverAge.Milliseconds()
+	return !oldest.hasRemoved(s.Shard) || s.Clock >= oldest.Begun-leftoverAge.Milliseconds()
 }
 
 // shard returns the shard with the given ID, or nil.
@@ -362,26 +365,4 @@ func (m *Manifest) shard(id uint32) *Shard {
 		return &m.Shards[i]
 	}
 	return nil
-}
-
-// shardsOf returns the sorted IDs of the shards in the backups, taken from their manifests or else from their object
-// names.
-func shardsOf(backups []*Backup) (ids []uint32) {
-	for _, b := range backups {
-		if b.Manifest != nil {
-			for _, s := range b.Manifest.Shards {
-				ids = append(ids, s.ID)
-			}
-			continue
-		}
-		for name := range b.objects {
-			if number, is := strings.CutPrefix(path.Base(path.Dir(name)), "shard-"); is {
-				if id, err := strconv.ParseUint(number, 10, 32); err == nil {
-					ids = append(ids, uint32(id))
-				}
-			}
-		}
-	}
-	slices.Sort(ids)
-	return slices.Compact(ids)
 }

@@ -50,5 +50,5 @@ func chunksWithin(log []Stretch, since, until int64) []Stretch {
 	return log
 }
 
-// Shards returns the number of shards that appear in the cluster's backups. The log must have been listed.
+// Shards returns the number of shards that appear in the cluster's backups or were added after one. The log must have been listed.
 func (h *History) Shards() int { return len(h.shards) }

@@ -71,7 +71,7 @@ func (c *backupCheckCmd) Run() error {
 		return err
 	}
 	for _, h := range histories {
-		err = errors.Join(err, printLogProblems(h), h.CheckOverlaps(ctx))
+		err = errors.Join(err, printLogProblems(h), h.CheckOverlaps(ctx), checkPlan(ctx, h))
 		if c.Restore {
 			err = errors.Join(err, c.checkByRestore(ctx, h))
 		}
@@ -84,6 +84,21 @@ func (c *backupCheckCmd) check(ctx context.Context, b *backup.Backup) error {
 		return b.Fault
 	}
 	return b.Verify(ctx)
+}
+
+// checkPlan plans a restore of the newest state as larder restore would, and returns an error if that fails or ends early.
+func checkPlan(ctx context.Context, h *backup.History) error {
+	plan, err := h.Plan(ctx, backup.Target{})
+	switch {
+	case errors.Is(err, backup.ErrLocked), errors.Is(err, backup.ErrNoBackup): // the first needs --identity, and the second is reported already
+		return nil
+	case err == nil:
+		err = errors.Join(plan.Fault(), plan.Incomplete())
+	}
+	if err != nil {
+		return fmt.Errorf("cluster %.8s: the newest state cannot be restored: take a backup: %w", h.Cluster, err)
+	}
+	return nil
 }
 
 // maxListedAside limits how many log chunks outside the history are listed.

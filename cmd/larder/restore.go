@@ -75,6 +75,9 @@ func (c *restoreCmd) Run() error {
 		return err
 	}
 	printPlan(os.Stdout, plan)
+	if err := plan.Fault(); err != nil {
+		return fmt.Errorf("nothing was restored: %w%s", err, alternativeHint(err, plan, history))
+	}
 	if c.DryRun {
 		fmt.Printf("It can be restored into %s. Nothing has been changed.\n", c.Dir)
 		return nil
@@ -118,10 +121,16 @@ func printPlan(w io.Writer, p *backup.Plan) {
 				size += l.Size
 			}
 			what = fmt.Sprintf("from the backup and %s of log in %d objects", formatSize(size), len(s.Log))
+			if !s.State.HasSnapshot() {
+				what = fmt.Sprintf("added after the backup, from %s of log in %d objects", formatSize(size), len(s.Log))
+			}
 		}
 		end := ""
 		if s.Newest {
 			end = "; this is the latest stored state"
+		}
+		if s.EndsBefore != 0 {
+			end = fmt.Sprintf("; it ends before the handover of migration %d, which the other shard's log does not reach", s.EndsBefore)
 		}
 		say("shard %d: %s, up to %s%s\n", s.State.ID, what, backup.Moment(s.Clock), end)
 		first, last = min(first, s.Clock), max(last, s.Clock)

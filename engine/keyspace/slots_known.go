@@ -54,3 +54,16 @@ func (ks *Keyspace) Order() (rank [Databases]int) {
 	}
 	return rank
 }
+
+// HasForeignKeys reports whether any foreign slot still has keys or nodes.
+func (ks *Keyspace) HasForeignKeys() bool {
+	ks.mu.RLock()
+	defer ks.mu.RUnlock()
+	t, isEmpty := ks.Slots(), ks.slotEmptyFunc()
+	for slot := range uint16(SlotCount) {
+		if t.State(slot) == Foreign && !isEmpty(slot) {
+			return true
+		}
+	}
+	return false
+}

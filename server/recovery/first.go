@@ -103,8 +103,8 @@ func planInitialRestore(ctx context.Context, c *config.Config, network peer.Netw
 		return nil, err
 	}
 	b, m := p.Backup, p.Backup.Manifest
-	if len(m.Shards) > 1 && !c.Load().Cluster.Enabled {
-		return nil, fmt.Errorf("backup %s has %d shards, which need cluster-enabled yes", b.Name, len(m.Shards))
+	if len(p.Shards) > 1 && !c.Load().Cluster.Enabled {
+		return nil, fmt.Errorf("backup %s has %d shards, which need cluster-enabled yes", b.Name, len(p.Shards))
 	}
 	log.Info("restoring a backup", "backup", b.Name, "cluster", b.Cluster, "taken", m.Time(), "keys", m.Keys(), "bytes", p.Size(), "target", p.Goal.Target)
 	return p, nil

@@ -31,11 +31,11 @@ import (
 // so nodes of the old one cannot join it by mistake. The steps are:
 //
 //  1. Write the new identity to node.json, with "restoring" set.
-//  2. Install each shard's snapshot and replay the archived log after it (restore_log.go).
+//  2. Install each shard's snapshot, if it has one, and replay the archived log after it (restore_log.go).
 //  3. Assign one owner to each migrating slot (restore_slots.go), and postpone expiry times if requested
 //     (restore_deadlines.go).
 //  4. Start each shard's log with a configuration in which this node is the only voter.
-//  5. Create the meta group, with the backup's shards and slots and the users of the restored point in time.
+//  5. Create the meta group, with the shards, slots and users of the restored point in time.
 //  6. Clear "restoring".
 //
 // If the process ends before the last step, no server starts on the directory. The same command, or the next start with
@@ -327,8 +327,11 @@ func (r *restoreJob) loadShard(ctx context.Context, e *engine.Engine, s *backup.
 }
 
 // installSnapshot replaces the engine's state with a shard's snapshot from a backup, after checking it against the
-// manifest.
+// manifest. It does nothing for a shard that was added after the backup.
 func installSnapshot(ctx context.Context, e *engine.Engine, b *backup.Backup, s *backup.Shard) (err error) {
+	if !s.HasSnapshot() {
+		return nil
+	}
 	stream := b.Open(ctx, s)
 	defer func() { err = errors.Join(err, stream.Close()) }()
 	staged, err := snapshot.Stage(e, b.Cluster, s.ID, stream)

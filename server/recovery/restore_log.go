@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -79,6 +81,9 @@ func checkpointAt(e *engine.Engine, at backup.Position) error {
 	index, _, configuration, configurationIndex, _ := e.Durable()
 	if at.Index <= index {
 		return nil
+	}
+	if len(configuration) == 0 { // a shard without a snapshot; the takeover adds its voter
+		configuration = raft.EncodeConfiguration(raft.Configuration{})
 	}
 	c, err := e.BeginCheckpoint()
 	if err != nil {

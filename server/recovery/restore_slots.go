@@ -14,8 +14,8 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// Each shard is cut by its own clock, so a slot may have been migrating between two of them. The shards' slot states
-// determine its owner (keyspace/slots.go):
+// A slot may have been migrating between two shards at their cuts. The shards' slot states determine its owner
+// (keyspace/slots.go). The plan rules out the last two cases, unless the leaders' clocks were seconds apart:
 //
 //	one shard owns it                     that shard keeps it; other shards drop their copies
 //	none owns it, one has it frozen       that shard keeps it: the target had not taken over yet
@@ -37,11 +37,12 @@ type shardSlots struct {
 	slots         *keyspace.SlotTable
 	lastMigration uint64 // the highest migration ID that the shard has seen
 	index         uint64 // of the checkpoint
+	hasLeftovers  bool   // the shard had not finished dropping the slots that it has released
 }
 
 func readShardSlots(e *engine.Engine) *shardSlots {
 	index, _, _, _, _ := e.Durable()
-	return &shardSlots{slots: e.Keys().Slots(), lastMigration: e.Keys().LastMigration(), index: index}
+	return &shardSlots{slots: e.Keys().Slots(), lastMigration: e.Keys().LastMigration(), index: index, hasLeftovers: e.Keys().HasForeignKeys()}
 }
 
 // ownerOf returns the shard that owns the slot or else has it frozen, and the shard that is importing it. Either is 0
@@ -68,7 +69,7 @@ func (o slotOwners) ownerOf(slot uint16) (owner, importing uint32, err error) {
 }
 
 // assignSlots gives each slot exactly one owner, persists the final cuts and ends all migrations. It returns the
-// backup's cluster metadata with the resulting slot ranges.
+// backup's cluster metadata with the plan's shards and the resulting slot ranges.
 func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*cluster.Document, error) {
 	var has [keyspace.SlotCount]uint32
 	for slot := range has {
@@ -97,25 +98,25 @@ func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*cluster.Do
 	if err != nil {
 		return nil, err
 	}
-	d.Migrations = nil
-	for i := range d.Shards {
-		s := &d.Shards[i]
-		s.Slots = slotRanges(func(slot uint16) bool { return has[slot] == s.ID })
-		d.NextID = max(d.NextID, o[s.ID].lastMigration+1)
+	d.Migrations, d.Moves, d.Shards = nil, nil, nil // cluster.Restored places the shards
+	for i := range r.plan.Shards {
+		id := r.plan.Shards[i].State.ID
+		d.Shards = append(d.Shards, cluster.Shard{ID: id, Slots: slotRanges(func(slot uint16) bool { return has[slot] == id })})
+		d.LastShard, d.NextID = max(d.LastShard, id), max(d.NextID, o[id].lastMigration+1)
 	}
 	for i := range r.plan.Shards {
 		if err := r.endMigrations(&r.plan.Shards[i], o, &has); err != nil {
 			return nil, err
 		}
 	}
-	return &d, d.Validate()
+	return &d, nil
 }
 
 // replayUntilOwned replays a shard's log beyond its cut until the shard owns the slot, and updates o.
 func (r *restoreJob) replayUntilOwned(ctx context.Context, o slotOwners, shard uint32, slot uint16) error {
 	i := slices.IndexFunc(r.plan.Shards, func(s backup.ShardPlan) bool { return s.State.ID == shard })
 	if i < 0 {
-		return fmt.Errorf("%w: no shard of the backup has slot %d; choose another time, or a later backup", errSlotOwnership, slot)
+		return fmt.Errorf("%w: no shard has slot %d; choose another time, or a later backup", errSlotOwnership, slot)
 	}
 	s := &r.plan.Shards[i]
 	return r.withEngine(s, func(e *engine.Engine) error {
@@ -149,7 +150,7 @@ func (r *restoreJob) saveCuts(o slotOwners) error {
 func (r *restoreJob) endMigrations(s *backup.ShardPlan, o slotOwners, has *[keyspace.SlotCount]uint32) error {
 	shard, cut := s.State.ID, r.id.Goal.Cuts[s.State.ID].Index
 	t := o[shard].slots
-	if o[shard].index > cut || !t.Any(keyspace.Frozen) && !t.Any(keyspace.Importing) {
+	if o[shard].index > cut || !t.Any(keyspace.Frozen) && !t.Any(keyspace.Importing) && !o[shard].hasLeftovers {
 		return nil
 	}
 	var migrations []uint64
@@ -186,6 +187,10 @@ func (r *restoreJob) endMigrations(s *backup.ShardPlan, o slotOwners, has *[keys
 					return fmt.Errorf("migration %d: %s: %w", id, s.step, err)
 				}
 			}
+		}
+		foreign := slotRanges(func(slot uint16) bool { return t.State(slot) == keyspace.Foreign })
+		if err := applyMigrationStep(e, at, command.SlotsArgs(command.SlotsDrop, 0, 0, foreign), len(foreign)); err != nil {
+			return fmt.Errorf("drop migrated slots: %w", err)
 		}
 		return checkpointAt(e, at)
 	})

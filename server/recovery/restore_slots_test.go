@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -74,15 +73,9 @@ func TestSlotsHaveOneOwner(t *testing.T) {
 			for shard, s := range l.shards {
 				l.archive(shard, 1, uint64(len(s.log)))
 			}
-			refused := 0
 			for moment := first; moment <= begun+30; moment += 10 {
 				dir := filepath.Join(t.TempDir(), "data")
-				err := l.restore(dir, backup.Target{At: time.UnixMilli(moment)})
-				if err != nil && strings.Contains(err.Error(), "choose another time") {
-					refused++
-					continue
-				}
-				must(t, err)
+				must(t, l.restore(dir, backup.Target{At: time.UnixMilli(moment)}))
 				found := map[string]int{}
 				for shard := range l.shards {
 					e := restoredShard(t, dir, shard)
@@ -101,9 +94,6 @@ func TestSlotsHaveOneOwner(t *testing.T) {
 						t.Errorf("%d ms after the beginning %s is there %d times", moment-first, k, found[k])
 					}
 				}
-			}
-			if (refused > 0) != (ahead < 0) || refused > 2 {
-				t.Errorf("%d moments are refused", refused)
 			}
 		})
 	}

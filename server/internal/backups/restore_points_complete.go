@@ -2,6 +2,7 @@ package backups
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/larder-db/larder/backup"
@@ -153,6 +154,8 @@ func (s *Service) waitArchived(ctx context.Context, mark *backup.Mark) error {
 		for shard, at := range mark.Shards {
 			if l, known := logs[shard]; known && l.Index >= at.Index {
 				stored++
+			} else if v := s.node.View(); v != nil && shard <= v.Document.LastShard && v.Shard(shard) == nil {
+				return fmt.Errorf("shard %d has been removed", shard)
 			}
 		}
 		if stored == len(mark.Shards) {

@@ -51,33 +51,26 @@ func (srv *Server) servePeers() error {
 	return srv.host.ServeForwarded(m.Endpoint.Serve(peer.Service{Kind: peer.Forward}))
 }
 
-// startRelay relays messages published on other nodes to local subscribers. In cluster mode it subscribes to all other
-// nodes, and otherwise only to the leader, where all messages are published.
+// startRelay relays messages published on other nodes to local subscribers. Outside cluster mode, clients publish at the
+// leader, so a subscription waits only for that node. The others are sources too, because they may be in cluster mode
+// during a rolling restart, or be about to lead.
 func (srv *Server) startRelay() {
 	m := srv.host.Node.Member
-	sources := func() []string {
-		f := srv.host.Forwarding
-		if f.Leads() {
-			return nil
-		}
-		if leader := f.Leader(); leader != "" && leader != m.ID.Node {
-			return []string{leader}
-		}
-		return nil
-	}
-	if srv.host.Node.Clustered {
-		sources = func() (list []string) {
-			if v := m.View(); v != nil {
-				for _, n := range v.Document.Nodes {
-					if string(n.ID) != m.ID.Node {
-						list = append(list, string(n.ID))
-					}
+	o := pubsub.RelayOptions{Dial: srv.dialForward, Counts: !srv.host.Node.Clustered, Log: srv.host.Log}
+	o.Sources = func() (list []string) {
+		if v := m.View(); v != nil {
+			for _, n := range v.Document.Nodes {
+				if string(n.ID) != m.ID.Node {
+					list = append(list, string(n.ID))
 				}
 			}
-			return list
 		}
+		return list
 	}
-	srv.host.StartRelay(pubsub.RelayOptions{Sources: sources, Dial: srv.dialForward, Counts: !srv.host.Node.Clustered, Log: srv.host.Log})
+	if !srv.host.Node.Clustered {
+		o.Main = srv.host.Forwarding.Leader
+	}
+	srv.host.StartRelay(o)
 }
 
 // dialForward connects to another node's service for forwarded sessions.
@@ -98,6 +91,9 @@ func (srv *Server) pollTopology(ctx context.Context, topology node.Topology) {
 	before := topology.Map()
 	for range node.Every(ctx, leaderPollInterval, nil) {
 		after := topology.Map()
+		if _, leads := after.Own(); leads {
+			srv.host.NoteLeading()
+		}
 		srv.topologyChanged(before, after)
 		before = after
 	}

@@ -36,6 +36,7 @@ type Relay struct {
 		changes   uint64 // number of subscription changes so far
 		links     map[string]*link
 		sources   []string  // as of the last poll; they have no links while the relay is idle
+		main      string    // the result of RelayOptions.Main, as of the last poll
 		idleSince time.Time // when a poll first found no subscriptions; zero while there are some
 		waiters   []waiter  // oldest first
 	}
@@ -44,6 +45,7 @@ type Relay struct {
 // RelayOptions configures a Relay.
 type RelayOptions struct {
 	Sources func() []string // returns the nodes that publish messages for this node's clients
+	Main    func() string   // if set, returns the only source for which subscriptions wait
 	Dial    func(ctx context.Context, node string) (net.Conn, error)
 	Counts  bool // whether the sources include this node's clients in their subscriber counts
 	Log     *slog.Logger
@@ -91,6 +93,12 @@ func (r *Relay) run() {
 	ticker := time.NewTicker(relayPollInterval)
 	defer ticker.Stop()
 	for r.ctx.Err() == nil {
+		if r.opts.Main != nil {
+			main := r.opts.Main()
+			r.mu.Lock()
+			r.mu.main = main
+			r.mu.Unlock()
+		}
 		r.updateSources(r.opts.Sources(), r.hub.hasClientSubscriptions())
 		r.releaseWaiters(time.Now())
 		select {
@@ -189,7 +197,7 @@ func (h *Hub) WhenKnown(then func()) (waits bool) {
 // ackedLocked reports whether all responsive sources have acknowledged the given number of changes.
 func (r *Relay) ackedLocked(changes uint64) bool {
 	for _, l := range r.mu.links {
-		if !l.unresponsive && l.ackedChanges < changes {
+		if !l.unresponsive && l.ackedChanges < changes && (r.opts.Main == nil || l.node == r.mu.main) {
 			return false
 		}
 	}

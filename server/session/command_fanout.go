@@ -35,7 +35,12 @@ type fanOutRun struct {
 	empty    bool          // this node has no shards
 	// the log positions of the writes, for WAIT
 	wrote      []logPosition
-	leaderLost bool // the last read failed because this node no longer leads the shard
+	flushed    []*node.Shard // the shards that have applied the write
+	leaderLost bool          // the last read failed because this node no longer leads the shard
+
+	scope       *scanScope  // the slots that a scan must cover; nil for other commands
+	scanFailure string      // why advanceCursor could not cover the scope
+	formerlyLed *node.Shard // the follower replica that advanceCursor has chosen for slots of the scope
 }
 
 // fanOuts maps each command that runs across shards to its implementation.
@@ -156,8 +161,8 @@ func (f *fanOutRun) readShard(sh *node.Shard, args [][]byte, w *resp.Writer) []b
 // readShardInto is like readShard, but writes the shard's reply to part and reports whether the command succeeded.
 func (f *fanOutRun) readShardInto(part *resp.Writer, sh *node.Shard, args [][]byte, w *resp.Writer) bool {
 	err := node.ErrShardGone
-	if f.replicas != nil || sh.WaitProven() {
-		_, err = sh.Internal().Read(f.engineCall(f.row, args), engine.ReadOptions{Past: f.replicas != nil}, part)
+	if past := f.replicas != nil || sh == f.formerlyLed; past || sh.WaitProven() {
+		_, err = sh.Internal().Read(f.engineCall(f.row, args), engine.ReadOptions{Past: past}, part)
 	}
 	if f.leaderLost = err == node.ErrShardGone; f.leaderLost {
 		w.Error(NoLeader.Error())
@@ -330,7 +335,13 @@ func (f *fanOutRun) scan(args [][]byte, w *resp.Writer) {
 	cursor, err := strconv.ParseUint(string(args[at]), 10, 64)
 	var sh *node.Shard
 	if err == nil {
-		sh = f.advanceCursor(&cursor)
+		if f.scanFailure = f.setScanScope(cursor); f.scanFailure == "" {
+			sh = f.advanceCursor(&cursor)
+		}
+	}
+	if f.scanFailure != "" {
+		w.Error(f.scanFailure)
+		return
 	}
 	if sh == nil {
 		f.scanEmpty(args, w)
@@ -353,11 +364,11 @@ func (f *fanOutRun) scan(args [][]byte, w *resp.Writer) {
 		}
 		if f.leaderLost || sh.Engine.Keys().Slots() != table || !isListed(table.State(uint16(slot))) {
 			dropReply(w)
-			before := sh
+			before, wasFollower := sh, sh == f.formerlyLed
 			if sh = f.advanceCursor(&cursor); sh == nil {
 				break
 			}
-			if f.leaderLost && sh == before { // this node believes that it leads, but cannot confirm it
+			if f.leaderLost && sh == before && wasFollower == (sh == f.formerlyLed) { // this node believes that it leads, but cannot confirm it
 				w.Error(NoLeader.Error())
 				return
 			}
@@ -383,6 +394,12 @@ func (f *fanOutRun) scan(args [][]byte, w *resp.Writer) {
 	if f.host.Node.ShortCursors() {
 		cursor = keyspace.ShortCursor(cursor)
 	}
+	if cursor != 0 { // after a failure, the next call tries the same slot again
+		f.host.scanScopes.issue(cursor, f.scope, node.Monotonic())
+	} else if f.scanFailure != "" {
+		w.Error(f.scanFailure)
+		return
+	}
 	w.Array(2)
 	w.BulkString(strconv.FormatUint(cursor, 10))
 	w.Array(n)
@@ -393,14 +410,19 @@ func (f *fanOutRun) scan(args [][]byte, w *resp.Writer) {
 func cursorSlot(cursor uint64) int { return keyspace.CursorSlot(keyspace.CursorPosition(cursor)) }
 
 // advanceCursor returns the local shard that holds the cursor's slot. If there is none, it first advances the cursor to
-// the next slot that is held locally. After the last such slot it sets the cursor to 0 and returns nil.
+// the next slot that is held locally. After the last such slot it sets the cursor to 0 and returns nil. If it cannot
+// read a slot of the scope, it stops there, sets f.scanFailure and returns nil.
 func (f *fanOutRun) advanceCursor(cursor *uint64) *node.Shard {
 	f.routing = f.host.Node.Routing.Load()
 	slot := cursorSlot(*cursor)
 	for at := slot; at < cluster.Slots; at++ {
 		sh := f.shardForSlot(at)
-		if sh == nil {
+		if f.formerlyLed = nil; sh == nil && !f.scope.has(at) {
 			continue
+		}
+		if sh == nil {
+			sh, f.scanFailure = f.replicaForSlot(at)
+			f.formerlyLed = sh
 		}
 		if at != slot {
 			*cursor = keyspace.SlotCursor(at)
@@ -440,6 +462,9 @@ func (f *fanOutRun) rangeEnd(sh *node.Shard, table *keyspace.SlotTable, slot int
 	here := func(slot int) bool {
 		if other := r.Taken(slot); other != nil {
 			return other == sh
+		}
+		if sh == f.formerlyLed {
+			return f.scope.has(slot) && isListed(table.State(uint16(slot)))
 		}
 		return r.Owners[r.Slots[slot]].Local == sh && isListed(table.State(uint16(slot)))
 	}
@@ -501,6 +526,11 @@ func appendBulk(dst, s []byte) []byte {
 // meantime, keys may have escaped from a pending shard to a finished one, so it repeats the command. Once any shard has
 // applied the command, a failure is reported as INDETERMINATE.
 func (f *fanOutRun) writeAllShards(args [][]byte, w *resp.Writer) {
+	pending := f.shards() // as selectShards has seen them
+	if f.awaitsLeader() {
+		w.Error(NoLeader.Error())
+		return
+	}
 	if f.rejectIfUnwritable(w) {
 		return
 	}
@@ -511,9 +541,15 @@ func (f *fanOutRun) writeAllShards(args [][]byte, w *resp.Writer) {
 		if !f.writeShards(before, args, &done, w) {
 			return
 		}
+		pending = slices.DeleteFunc(pending, func(sh *node.Shard) bool { return slices.Contains(f.flushed, sh) })
 		if before.equal(f.snapshotShards()) {
 			switch {
+			case done && len(pending) > 0: // this node has lost a shard before its turn
+				w.Buf = w.Buf[:0]
+				writeEncodedError(w, IndeterminateReply)
 			case done:
+			case f.empty && f.host.ledRecently():
+				w.Error(command.ReadOnlyReplica)
 			case f.empty:
 				w.Simple(reply.OK)
 			default:
@@ -548,7 +584,7 @@ func (f *fanOutRun) writeShards(h shardSnapshot, args [][]byte, done *bool, w *r
 		ok = err == nil && answer.Writer.Errors() == 0
 		switch {
 		case ok:
-			f.wrote = append(f.wrote, writtenTo(sh))
+			f.wrote, f.flushed = append(f.wrote, writtenTo(sh)), append(f.flushed, sh)
 			w.Buf, *done = append(w.Buf[:0], answer.Writer.Buf...), true
 		case *done:
 			w.Buf = w.Buf[:0]

@@ -50,7 +50,9 @@ type Host struct {
 	LostReplies  atomic.Int64  // replies replaced by an error because the spool was full
 	ReadPatience time.Duration // how long a throttled client may read nothing; set before clients connect
 
-	audit        *Audit        // nil if auditing is off; set before clients connect
+	audit        *Audit // nil if auditing is off; set before clients connect
+	scanScopes   scanScopes
+	lastLed      atomic.Int64  // see NoteLeading
 	retryTimeout time.Duration // how long commands wait for a slot or a leader before they fail
 	relay        *pubsub.Relay // receives messages from other nodes; may be nil
 	loops        []*Loop

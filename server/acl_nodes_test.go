@@ -333,7 +333,7 @@ func TestRevokingChannelDisconnectsSubscribers(t *testing.T) {
 // follower, and does not consume later elements.
 func TestRevokingKeyUnblocksClients(t *testing.T) {
 	t.Parallel()
-	leader, follower := startSocketPair(t)
+	leader, follower := startPair(t)
 	admin := leader.dial()
 	admin.Must("XGROUP CREATE s g $ MKSTREAM", "+OK\r\n")
 	var revoked []*servertest.Client
@@ -368,7 +368,7 @@ func TestRevokingKeyUnblocksClients(t *testing.T) {
 // replies, in order, on the leader and on a follower.
 func TestPipelineContinuesAfterRevokedBlock(t *testing.T) {
 	t.Parallel()
-	leader, follower := startSocketPair(t)
+	leader, follower := startPair(t)
 	admin := leader.dial()
 	var revoked []*servertest.Client
 	for _, ts := range []*testServer{leader, follower} {

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/servertest"
-	"github.com/larder-db/larder/server/transport"
 )
 
 // TestBlockingCommandsThroughFollower checks that blocking commands that a follower forwards are served in order with those of the
@@ -37,27 +35,18 @@ func TestBlockingCommandsThroughFollower(t *testing.T) {
 	a.Must("BLPOP k 0", "*2\r\n$1\r\nk\r\n$1\r\n3\r\n")
 }
 
-// startSocketPair is like startPair, but forwards over sockets, whose two directions can be closed separately.
-func startSocketPair(t *testing.T) (leader, follower *testServer) {
-	t.Helper()
-	leader, follower = startPair(t)
-	follower.onLoop(func() {
-		follower.host.Forwarding.Dial = func(context.Context, string) (net.Conn, error) {
-			here, there, err := transport.Pair()
-			if err == nil {
-				leader.host.Net.Adopt(there)
-			}
-			return here, err
-		}
-	})
-	return leader, follower
-}
-
 // TestClientUnblockThroughFollower checks that CLIENT UNBLOCK on a follower ends a wait that was forwarded to the leader, and that the
 // client's pipelined commands then run.
 func TestClientUnblockThroughFollower(t *testing.T) {
 	t.Parallel()
-	leader, follower := startSocketPair(t)
+	for _, shared := range []bool{true, false} {
+		t.Run(fmt.Sprint("shared=", shared), func(t *testing.T) { testClientUnblockThroughFollower(t, shared) })
+	}
+}
+
+func testClientUnblockThroughFollower(t *testing.T, shared bool) {
+	leader, follower := startPair(t)
+	connectPeers(t, leader, follower, shared)
 	a, b := follower.dial(), follower.dial()
 	id := strings.Trim(a.Do("CLIENT", "ID"), ":\r\n")
 	a.Send(servertest.Pipeline("BLPOP k 0\nRPUSH after 1"))

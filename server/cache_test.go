@@ -290,7 +290,7 @@ func TestCacheList(t *testing.T) {
 // command's usual timeout reply.
 func TestClientUnblockOfCacheWaitThroughFollower(t *testing.T) {
 	t.Parallel()
-	leader, follower := startSocketPair(t)
+	leader, follower := startPair(t)
 	a, b, c := follower.dial(), leader.dial(), follower.dial()
 	id := strings.Trim(a.Do("CLIENT", "ID"), ":\r\n")
 	lease(t, b, "k")

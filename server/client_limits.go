@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strconv"
 
 	"github.com/larder-db/larder/server/config"
@@ -51,28 +52,24 @@ func (srv *Server) checkMaxClients(wanted int64) error {
 
 // fileUsage holds the open file limit and the node's consumers of file descriptors.
 type fileUsage struct {
-	limit            int64
-	tables           int64
-	stores           int64 // including the cluster metadata store
-	peers            int64 // other nodes that replicate local shards
-	sockets          int64 // client connections, including forwarded ones
-	untrustedSockets int64 // subset of sockets that may need a forwarding connection
+	limit   int64
+	tables  int64
+	stores  int64 // including the cluster metadata store
+	peers   int64 // other nodes that replicate local shards
+	sockets int64 // client connections, and those that carry forwarded clients
 }
 
 // available returns how many more sockets may be opened. It is negative if too many are open.
 func (u fileUsage) available() int64 {
-	return u.limit - node.NodeFiles - node.Refusals - node.WebFiles - u.tables - u.stores*(node.StoreFiles+node.PeerFiles*u.peers) - u.sockets - u.untrustedSockets
+	return u.limit - node.NodeFiles - node.Refusals - node.WebFiles - u.tables - u.stores*(node.StoreFiles+node.PeerFiles*u.peers) - u.sockets
 }
 
 // availableFiles returns how many more sockets the open file limit allows. It is negative if too many are open.
 func (srv *Server) availableFiles() int64 {
 	n := srv.host.Node
-	u := fileUsage{limit: srv.fileLimit.Load(), tables: n.Tables, stores: int64(len(n.Local())) + 1, sockets: int64(srv.host.Net.Connections())}
+	u := fileUsage{limit: srv.fileLimit.Load(), tables: n.Tables, stores: int64(len(n.Local())) + 1, sockets: int64(srv.host.Net.Sockets() + srv.host.ForwardingSockets())}
 	if n.Replicated.Load() {
 		u.peers = int64(n.Peers.Load())
-		if !n.Clustered {
-			u.untrustedSockets = int64(srv.host.Net.Strangers())
-		}
 	}
 	return u.available()
 }
@@ -94,4 +91,14 @@ func (srv *Server) fitMaxBulkLen() error {
 	}
 	srv.host.Log.Warn("reduced proto-max-bulk-len because the memory limit is low; give the process at least 1 GB to allow larger arguments", "memory", memory, "proto-max-bulk-len", fit)
 	return srv.host.Config.Set([]config.Pair{{Name: "proto-max-bulk-len", Value: strconv.FormatInt(fit, 10)}}, true)
+}
+
+// clientIDBase returns the number after which this process's client IDs begin. A node that can have peers draws it at
+// random, so that the ID of a client names no other client on another node or after a restart. IDs stay below 2^53, which
+// JavaScript and Lua can represent.
+func (srv *Server) clientIDBase() uint64 {
+	if srv.host.Node.Member.Endpoint == nil {
+		return 0
+	}
+	return rand.Uint64N(1 << 52)
 }

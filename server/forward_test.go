@@ -19,7 +19,7 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// fakeLeader accepts a server's forwarding connections, and lets a test control the replies.
+// fakeLeader accepts a server's forwarding connections, one per session as before 0.8.0, and lets a test control the replies.
 type fakeLeader struct {
 	t      testing.TB
 	leads  atomic.Bool
@@ -48,7 +48,7 @@ func startForwarding(t testing.TB, directives ...string) (*testServer, *fakeLead
 // forwardTo makes the server forward as f specifies, with timeouts that do not expire unless the test shortens them.
 func (ts *testServer) forwardTo(f *session.Forwarding) {
 	made := session.NewForwarding("self", slog.New(slog.DiscardHandler))
-	made.Leads, made.Leader, made.Dial, made.Pair, made.Adopt = f.Leads, f.Leader, f.Dial, ts.host.Net.Pair, ts.host.Net.Adopt
+	made.Leads, made.Leader, made.Dial, made.DialLink = f.Leads, f.Leader, f.Dial, f.DialLink
 	made.Patience, made.Drain, made.Leaderless = servertest.Timeout, servertest.Timeout, servertest.Timeout
 	ts.onLoop(func() { ts.host.Forwarding = made })
 }
@@ -496,9 +496,9 @@ func startPair(t testing.TB, directives ...string) (leader, follower *testServer
 	leader, follower = start(t, "io-threads 1"), start(t, append(directives, "io-threads 1")...)
 	yes, no := func() bool { return true }, func() bool { return false }
 	leader.forwardTo(&session.Forwarding{Leads: yes, Leader: func() string { return "self" }})
-	follower.forwardTo(&session.Forwarding{Leads: no, Leader: func() string { return "leader" }, Dial: func(context.Context, string) (net.Conn, error) {
+	follower.forwardTo(&session.Forwarding{Leads: no, Leader: func() string { return "leader" }, DialLink: func(context.Context, string) (net.Conn, error) {
 		here, there := net.Pipe()
-		leader.host.Net.Adopt(there)
+		leader.host.Net.AdoptLink(there)
 		return here, nil
 	}})
 	return leader, follower

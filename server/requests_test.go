@@ -63,6 +63,9 @@ var matrixDirectives = []string{
 	"slowlog-log-slower-than 0", "notify-keyspace-events Km", "appendfsync no", "io-threads 1",
 }
 
+// matrixNodes lists the kinds of node that paths use.
+var matrixNodes = []string{"", "follower", "replica", "spare", "failover"}
+
 // matrixTarget is the set of servers on which cells run, one after the other.
 type matrixTarget struct {
 	front, executor func() *servertest.Client // dial the client's node, and the node that runs its command
@@ -72,6 +75,8 @@ type matrixTarget struct {
 	events chan string
 	hold   atomic.Pointer[sync.WaitGroup] // if set, the next worker waits for it
 	held   atomic.Bool
+
+	changeLeader func() // makes the next forwarded command go to a former leader first; nil on most targets
 }
 
 // startMatrixTarget starts a single node, or a cluster of two whose second node is used as the given kind of node.
@@ -94,13 +99,22 @@ func startMatrixTarget(t *testing.T, node string) *matrixTarget {
 		if node == "replica" {
 			first, second = append(first, "replicas 1", "read-replicas 1"), append(second, "read-replica-node yes", "read-replica-local-reads yes")
 		}
+		if node == "spare" {
+			first = append(first, "replicas 1")
+		}
 		add(first...)
 		add(second...)
 		m.nodes[0].dial().Must("SET k v", "+OK\r\n") // a replica serves local reads once it has applied an entry
-		servertest.Eventually(t, "the second node has a replica", func() bool {
+		servertest.Eventually(t, "the second node has its role", func() bool {
 			n := m.nodes[1].host.Node
+			if node == "spare" {
+				return m.nodes[1].host.Forwarding.Leader() != ""
+			}
 			return n.Routing.Load().Sole != nil && n.ServesLocalReads() == (node == "replica")
 		})
+	}
+	if node == "failover" {
+		m.addFormerLeader()
 	}
 	if m.executor = m.nodes[0].dial; node == "replica" {
 		m.executor = m.front
@@ -135,7 +149,7 @@ func TestRulesOnAllPaths(t *testing.T) {
 	if !lock.Checked {
 		t.Skip("only a build with the tag lockorder traces the paths")
 	}
-	for _, node := range []string{"", "follower", "replica"} {
+	for _, node := range matrixNodes {
 		t.Run(cmp.Or(node, "single"), func(t *testing.T) {
 			t.Parallel()
 			runMatrix(t, startMatrixTarget(t, node), node)
@@ -152,7 +166,7 @@ func TestRulesAreThoseOfValkey(t *testing.T) {
 		options = append(options, "--"+name, value)
 	}
 	valkey := redistest.Valkey.Start(t, options...)
-	for _, node := range []string{"", "follower", "replica"} {
+	for _, node := range matrixNodes {
 		runMatrix(t, &matrixTarget{front: valkey.Dial, executor: valkey.Dial}, node)
 	}
 }
@@ -162,11 +176,18 @@ func runMatrix(t *testing.T, m *matrixTarget, node string) {
 	admin := m.executor()
 	admin.Must("ACL SETUSER app on nopass allkeys allchannels +@all", "+OK\r\n")
 	admin.Must("DEBUG SET-ACTIVE-EXPIRE 0", "+OK\r\n")
+	front := m.front()
+	awaitUser := func() {
+		servertest.Eventually(t, "the client's node knows the user", func() bool {
+			return front.Do("ACL", "GETUSER", "app") == admin.Do("ACL", "GETUSER", "app")
+		})
+	}
 	for _, rule := range readMatrixFile(t, "rules.txt") {
 		for _, path := range readMatrixFile(t, "paths.txt") {
 			if path.one("node") != node || rule.kind != "all" && rule.kind != path.kind || rule.has("own") && m.nodes == nil {
 				continue
 			}
+			awaitUser()
 			t.Run(rule.name+"/"+path.kind+" "+path.name, func(t *testing.T) {
 				c := &matrixCell{t: t, matrixTarget: m, rule: rule, path: path}
 				if got, want := c.run(), c.want(); got != want {
@@ -257,7 +278,7 @@ func (c *matrixCell) must(command string) {
 	if reply := c.do(command); reply[0] == '-' {
 		c.t.Fatalf("%s: %s", command, reply)
 	}
-	if len(c.nodes) > 1 {
+	if len(c.nodes) > 1 && c.path.one("node") != "spare" {
 		index := c.nodes[0].host.Node.Sole().Engine.AppliedIndex()
 		c.nodes[0].host.Node.Sole().Group.Expedite()
 		servertest.Eventually(c.t, "the follower has caught up", func() bool { return c.nodes[1].host.Node.Sole().Engine.AppliedIndex() >= index })
@@ -292,6 +313,9 @@ func (c *matrixCell) step(verb, text string) {
 		c.begin()
 	case "send":
 		c.takeEvents() // those of the rule's own commands
+		if c.changeLeader != nil {
+			c.changeLeader()
+		}
 		if c.release != nil {
 			c.release()
 		} else {

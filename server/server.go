@@ -325,6 +325,7 @@ func (srv *Server) listen(v *config.Values) error {
 		Spool:         srv.host.Spool,
 		OnSingleCalls: onSingleCalls,
 		Loops:         srv.host.Node.Threads,
+		IDBase:        srv.clientIDBase(),
 		NewHandler:    srv.host.NewSession,
 		Accept:        srv.accept,
 		Full:          srv.filesExhausted,
@@ -399,7 +400,7 @@ const (
 func (srv *Server) accept(c *transport.Conn) (reply []byte, ok bool) {
 	hasFiles := srv.availableFiles() >= 0
 	if c.Trusted() {
-		return nil, hasFiles
+		return nil, hasFiles || c.Multiplexed()
 	}
 	srv.process.Accepted.Add(1)
 	v := srv.host.Config.Load()

@@ -34,10 +34,26 @@ func (srv *Server) startForwarding() error {
 		leader, _ := m.LeaderOf(v, v.Document.Shards[0].ID)
 		return string(leader)
 	}
-	f.Dial = srv.dialForward
-	f.Pair, f.Adopt = srv.host.Net.Pair, srv.host.Net.Adopt
+	f.Candidates = srv.otherVoters
+	f.Dial, f.DialLink = srv.dialForward, srv.dialLink
 	srv.host.Forwarding = f
 	return srv.servePeers()
+}
+
+// otherVoters returns the other nodes that vote in the only shard.
+func (srv *Server) otherVoters() (nodes []string) {
+	m := srv.host.Node.Member
+	v := m.View()
+	if v == nil || len(v.Document.Shards) == 0 {
+		return nil
+	}
+	s := &v.Document.Shards[0]
+	for _, id := range s.Replicas[:v.Document.VotersIn(s)] {
+		if string(id) != m.ID.Node {
+			nodes = append(nodes, string(id))
+		}
+	}
+	return nodes
 }
 
 // servePeers starts the pub/sub relay, and serves search requests and forwarded sessions from other nodes.
@@ -48,6 +64,10 @@ func (srv *Server) servePeers() error {
 	}
 	srv.startRelay()
 	srv.search.Serve(m.Endpoint.Serve(peer.Service{Kind: peer.Search}))
+	// Shared links come first: a node that finds only the other service takes this one for an earlier release.
+	if err := srv.host.ServeLinks(m.Endpoint.Serve(peer.Service{Kind: peer.Link})); err != nil {
+		return err
+	}
 	return srv.host.ServeForwarded(m.Endpoint.Serve(peer.Service{Kind: peer.Forward}))
 }
 
@@ -73,14 +93,23 @@ func (srv *Server) startRelay() {
 	srv.host.StartRelay(o)
 }
 
-// dialForward connects to another node's service for forwarded sessions.
+// dialForward connects to another node for a single session.
 func (srv *Server) dialForward(ctx context.Context, node string) (net.Conn, error) {
+	return srv.dialService(ctx, node, peer.Forward)
+}
+
+// dialLink opens a shared link to another node.
+func (srv *Server) dialLink(ctx context.Context, node string) (net.Conn, error) {
+	return srv.dialService(ctx, node, peer.Link)
+}
+
+func (srv *Server) dialService(ctx context.Context, node string, kind byte) (net.Conn, error) {
 	m := srv.host.Node.Member
 	v := m.View()
 	if v == nil || v.Address(cluster.NodeID(node)) == "" || m.Endpoint == nil {
 		return nil, fmt.Errorf("the address of node %.40s is unknown", node)
 	}
-	return m.Endpoint.DialNode(ctx, v.Address(cluster.NodeID(node)), node, peer.Service{Kind: peer.Forward})
+	return m.Endpoint.DialNode(ctx, v.Address(cluster.NodeID(node)), node, peer.Service{Kind: kind})
 }
 
 // leaderPollInterval is how often the server checks whether its only shard has a new leader.

@@ -77,8 +77,9 @@ func TestBlockedClientsAreShown(t *testing.T) {
 	}
 }
 
-// connectPeers makes the follower forward over real cluster port connections.
-func connectPeers(t *testing.T, leader, follower *testServer) {
+// connectPeers makes the follower forward over real cluster port connections. Unless shared is set, the leader lacks shared
+// links, like a release before 0.8.0.
+func connectPeers(t *testing.T, leader, follower *testServer, shared bool) {
 	t.Helper()
 	listen := func(name string) *peer.Endpoint {
 		e, err := peer.Listen(peer.Options{Bind: []string{"127.0.0.1"}, Secret: "a secret of this test",
@@ -93,10 +94,18 @@ func connectPeers(t *testing.T, leader, follower *testServer) {
 	if err := leader.host.ServeForwarded(to.Serve(peer.Service{Kind: peer.Forward})); err != nil {
 		t.Fatal(err)
 	}
-	follower.onLoop(func() {
-		follower.host.Forwarding.Dial = func(ctx context.Context, node string) (net.Conn, error) {
-			return from.DialNode(ctx, to.Addr().String(), node, peer.Service{Kind: peer.Forward})
+	if shared {
+		if err := leader.host.ServeLinks(to.Serve(peer.Service{Kind: peer.Link})); err != nil {
+			t.Fatal(err)
 		}
+	}
+	dialer := func(kind byte) func(context.Context, string) (net.Conn, error) {
+		return func(ctx context.Context, node string) (net.Conn, error) {
+			return from.DialNode(ctx, to.Addr().String(), node, peer.Service{Kind: kind})
+		}
+	}
+	follower.onLoop(func() {
+		follower.host.Forwarding.Dial, follower.host.Forwarding.DialLink = dialer(peer.Forward), dialer(peer.Link)
 	})
 }
 
@@ -107,7 +116,10 @@ func TestBlockedClientsThatDisconnectAreReleased(t *testing.T) {
 	id := selfsigned.New(t, "server")
 	plain, open, secure := servertest.FreePort(t), servertest.FreePort(t), servertest.FreePort(t)
 	leader, follower := startPair(t, fmt.Sprint("port ", plain))
-	connectPeers(t, leader, follower)
+	connectPeers(t, leader, follower, true)
+	unshared := servertest.FreePort(t)
+	oldLeader, oldFollower := startPair(t, fmt.Sprint("port ", unshared))
+	connectPeers(t, oldLeader, oldFollower, false)
 	ts := start(t, fmt.Sprint("port ", open), fmt.Sprint("tls-port ", secure), "tls-auth-clients no", "tls-cert-file "+id.CertFile, "tls-key-file "+id.KeyFile)
 	dialPlain := func(port int) func() *servertest.Client {
 		return func() *servertest.Client {
@@ -131,6 +143,7 @@ func TestBlockedClientsThatDisconnectAreReleased(t *testing.T) {
 		waits, asks *testServer // the server where the client blocks, and the one that it is connected to
 	}{
 		{"plain", dialPlain(open), ts, ts}, {"unix", ts.dial, ts, ts}, {"tls", overTLS, ts, ts}, {"forwarded", dialPlain(plain), leader, follower},
+		{"forwarded without a shared link", dialPlain(unshared), oldLeader, oldFollower},
 	} {
 		for _, after := range []string{"", "PING\n", "GET a\n", "GET a\nPING\n"} {
 			for _, half := range []bool{false, true} {

@@ -60,6 +60,17 @@ func slowLinks(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	return fmt.Sprintf("a delay of %v from and to %s", w.Delay, c.Members[s.Nodes[0]].name()), c.setLinks(w, c.links(s.Nodes[0], s.Nodes[1:], true, true)...)
 }
 
+// resetLinks resets a node's connections to the others. Delays make it likely that commands are in flight on them.
+func resetLinks(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
+	n, delay := c.Members[s.Nodes[0]], time.Duration(1+rng.IntN(50))*time.Millisecond
+	undo := c.setLinks(LinkState{Delay: delay}, c.links(s.Nodes[0], s.Nodes[1:], true, true)...)
+	time.Sleep(4 * delay)
+	for _, other := range s.Nodes[1:] {
+		c.Net.resetConnections(n.ip, c.Members[other].ip)
+	}
+	return fmt.Sprintf("reset of the connections of %s, with a delay of %v", n.name(), delay), undo
+}
+
 // clientLinks cuts or delays the link between the clients and a node, in one direction.
 func clientLinks(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	n := c.Members[s.Nodes[0]]

@@ -55,6 +55,7 @@ var features = []feature{
 	// Data.
 	{name: "feeds", percent: 35, workload: newFeed},
 	{name: "queues", percent: 45, workload: newQueue},
+	{name: "forwarding", percent: 60, replicated: true, workload: newForwarding},
 	{name: "huge-collection", percent: 30, workload: newHugeCollection},
 	{name: "search", percent: 50, keys: &documentKeys},
 	{name: "collections", percent: 50, keys: &collectionKeys},
@@ -113,6 +114,7 @@ var features = []feature{
 	{name: "bridge", percent: 25, replicated: true, weight: 2, inject: inSource(bridge)},
 	{name: "late", percent: 25, replicated: true, weight: 2, targetsLeader: true, inject: inSource(delayInbound)},
 	{name: "slow", percent: 20, replicated: true, weight: 2, inject: inSource(slowLinks)},
+	{name: "reset-links", percent: 30, replicated: true, weight: 4, targetsLeader: true, inject: inSource(resetLinks)},
 	{name: "clients", percent: 20, weight: 1, inject: inSource(clientLinks)},
 
 	// Faults of disks.
@@ -136,7 +138,7 @@ var features = []feature{
 
 // conflicts lists the sets of features that no seed has together.
 var conflicts = func() [][]string {
-	sets := [][]string{{"no-overflow", "maxdisk"}, {"no-overflow", "huge-collection"}}
+	sets := [][]string{{"no-overflow", "maxdisk"}, {"no-overflow", "huge-collection"}, {"shards", "forwarding"}}
 	// With several shards there is only one database, so these workloads would lose keys to the cache's limit.
 	for _, durable := range []string{"histories", "queues", "huge-collection"} {
 		for _, limit := range []string{"db-limit", "maxdisk", "no-overflow"} {

@@ -67,7 +67,7 @@ func runSeed(t *testing.T, r *Run, filter string) (exercised FeatureSet, passed 
 func TestFixedSeeds(t *testing.T) {
 	requireSimulatedLocks(t)
 	for seed, features := range []string{
-		"histories lease-reads db-limit feeds queues search scripts expiry field-ttls grace power isolate damage-values",
+		"histories lease-reads db-limit feeds queues search scripts expiry field-ttls grace power isolate damage-values forwarding reset-links",
 		"shards db-directive search collections locks rate-limits restore migrate db-config-outage",
 	} {
 		runSeed(t, &Run{Seed: uint64(seed), MinDuration: 6 * time.Second, CopyObservation: 2 * time.Second}, "only "+features)

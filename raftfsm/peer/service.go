@@ -17,7 +17,8 @@ type Service struct {
 const (
 	Raft     byte = 'r' // Raft messages of one group
 	Snapshot byte = 's' // snapshot transfers of one group
-	Forward  byte = 'f' // forwarded client sessions
+	Forward  byte = 'f' // one forwarded client session
+	Link     byte = 'l' // many forwarded client sessions, since 0.8.0
 	Search   byte = 'q' // search requests to the leaders of shards
 	Control  byte = 'c' // cluster management requests; the only kind open to non-members
 )
@@ -30,6 +31,8 @@ func (s Service) String() string {
 		return fmt.Sprintf("snapshots of group %d", s.Group)
 	case Forward:
 		return "forwarding"
+	case Link:
+		return "shared links"
 	case Search:
 		return "search"
 	case Control:

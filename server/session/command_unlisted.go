@@ -15,6 +15,8 @@ func (s *session) runUnlisted(r *request) step {
 	switch name := args[0]; {
 	case s.origin != nil && string(name) == pubsub.HearCommand:
 		s.serveRelaySubscription(args, w)
+	case s.origin != nil && string(name) == changesCommand:
+		s.serveChanges(w)
 	case s.origin != nil && string(name) == OriginCommand:
 		s.acceptIntroduction(args, w)
 	case s.origin != nil && !s.origin.introduced:

@@ -35,7 +35,7 @@
 //	worker_*                work that must not run on an event loop
 //	transaction*            MULTI, EXEC and WATCH
 //	script_*                the script cache; where scripts run
-//	forward*                forwarding commands from a follower to the leader
+//	forward*                forwarding commands from a follower to the leader, over shared links
 //	acl_*                   users, logins, permission checks, the audit log
 //	cache_*                 leases, locks and rate limits of the CACHE commands
 //	pubsub_*, tracking*     messages, keyspace notifications, client-side caching

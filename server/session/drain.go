@@ -106,7 +106,7 @@ func (l *Loop) closeDrainedSessions() {
 		s.conn.Linger()
 		idle := now.Sub(s.lastActive()) >= phase.idleGrace
 		switch {
-		case !now.Before(phase.deadline) || idle && (s.waits.isBlocked() || s.upstream.blockedCall() != nil):
+		case !now.Before(phase.deadline) || idle && (s.waits.isBlocked() || s.upstream.blockedCall() != nil || s.upstream.unsentWait() != nil):
 			s.conn.PauseReading()
 			s.EOF(s.conn)
 		case (idle || s.conn.OutputBuffered() > 0) && s.isBetweenCommands():

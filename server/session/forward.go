@@ -11,7 +11,7 @@ import (
 )
 
 // Without cluster mode (cluster-enabled no), a follower forwards its clients' commands to the leader. Each session has
-// its own connection (forward_upstream.go), which the leader serves with an ordinary session (forward_origin.go).
+// its own uplink (forward_upstream.go, forward_link.go), which the leader serves with an ordinary session (forward_origin.go).
 // Invariants:
 //
 //   - The client gets its replies in command order. A forwarded call counts among the session's unfinished calls, like
@@ -21,6 +21,7 @@ import (
 //     have been applied, because that would reorder them (linkLost).
 //   - A forwarded command is never forwarded again: a node that is not the leader refuses it. After its first refusal,
 //     the receiving session refuses all commands, so that the calls are resent in order.
+//   - A blocked call follows the leader with its remaining timeout (forward_blocked.go).
 //   - A call that cannot be sent waits for a limited time and then gets CLUSTERDOWN.
 //   - A transaction is queued locally until EXEC and sent as a whole. Keys are watched at the leader. They count as
 //     modified if the connection is lost, as do keys that were watched locally before another node became the leader.
@@ -33,9 +34,14 @@ import (
 type Forwarding struct {
 	Leads  func() bool   // reports whether this node is the leader and ready to serve
 	Leader func() string // returns the last known leader, or ""
-	Dial   func(ctx context.Context, node string) (net.Conn, error)
-	// Pair and Adopt are the methods of transport.Server. They are used to connect to this node itself.
-	Pair  func() (a, b net.Conn, err error)
+	// Candidates returns the other nodes that may become the leader. Links to them are kept open. It may be nil.
+	Candidates func() []string
+	// DialLink opens a shared link. If it is nil, or fails with peer.ErrUnknownService, each session connects with Dial.
+	DialLink, Dial func(ctx context.Context, node string) (net.Conn, error)
+
+	// Deprecated: Pair and Adopt are not used.
+	Pair func() (a, b net.Conn, err error)
+	// Deprecated: see Pair.
 	Adopt func(conn net.Conn)
 
 	self string
@@ -48,6 +54,7 @@ type Forwarding struct {
 	ctx        context.Context
 	stop       context.CancelFunc
 	goroutines sync.WaitGroup
+	dialTurns  chan struct{} // limits the concurrent calls of Dial
 }
 
 const (
@@ -61,6 +68,7 @@ const (
 // NewForwarding returns a Forwarding with default timeouts for the node self. The caller sets the callbacks.
 func NewForwarding(self string, log *slog.Logger) *Forwarding {
 	f := &Forwarding{self: self, log: log, Patience: defaultForwardTimeout, Drain: defaultDrainTimeout, Leaderless: defaultLeaderlessTimeout}
+	f.dialTurns = make(chan struct{}, maxSocketDials)
 	f.ctx, f.stop = context.WithCancel(context.Background())
 	return f
 }
@@ -96,7 +104,7 @@ func (s *session) decideForwarding() (forward, wait bool) {
 		s.watchLost = true
 	}
 	s.upstream = newUpstream(s)
-	s.loop.forwarded[s] = struct{}{}
+	s.loop.forwarded[s.upstream] = struct{}{}
 	return true, false
 }
 
@@ -122,8 +130,8 @@ func (s *session) readsFromLocalReplica(e *Entry, args [][]byte) bool {
 // stopForwarding closes the session's link, so that this node runs its commands again.
 func (s *session) stopForwarding() {
 	s.upstream.close()
+	delete(s.loop.forwarded, s.upstream)
 	s.upstream = nil
-	delete(s.loop.forwarded, s)
 }
 
 // forward sends a request to the leader.
@@ -139,8 +147,12 @@ func (s *session) forward(r *request) step {
 	if e.Row.Flags&command.Blocking != 0 || e.Row.Has(command.WaitsForReplicas) {
 		s.response = responseTimer{} // a wait at the leader is no latency
 	}
-	c := &forwardedCall{write: hasSideEffects(e), watch: watch}
-	c.request = appendCommand(nil, s.host.Table.withOriginalName(e, r.args))
+	c := s.loop.newForwardedCall()
+	c.write, c.watch = hasSideEffects(e), watch
+	if e.Row.Flags&command.Blocking != 0 {
+		c.wait = newForwardedWait(r, s.loop.transport.Now())
+	}
+	c.request = appendCommand(c.request, s.host.Table.withOriginalName(e, r.args))
 	c.scripts.record(s, e, r.args)
 	return s.upstream.add(r, c)
 }
@@ -184,8 +196,14 @@ func hasSideEffects(e *Entry) bool {
 
 // pollUpstreams makes each forwarding session check whether the leader has changed.
 func (l *Loop) pollUpstreams() {
-	for s := range l.forwarded {
-		s.upstream.poll()
+	if len(l.forwarded) == 0 {
+		return
+	}
+	leader := l.host.Forwarding.Leader()
+	for u := range l.forwarded {
+		if u.needsPoll(leader) {
+			u.poll()
+		}
 	}
 }
 
@@ -196,6 +214,7 @@ func (h *Host) LeadershipMoved() {
 		l.transport.Post(func() {
 			l.pollUpstreams()
 			l.checkKeyWaits()
+			l.pollChangeRelay()
 		})
 	}
 	if h.relay != nil {

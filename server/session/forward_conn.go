@@ -1,7 +1,6 @@
 package session
 
 import (
-	"context"
 	"net"
 
 	"github.com/larder-db/larder/raftfsm/peer"
@@ -31,19 +30,4 @@ func (l peerListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	return wrapPeerConn(conn), nil
-}
-
-// dialNode connects to a node, which may be this one: if this node becomes the leader while a session has calls to
-// resend, they take the usual forwarding path.
-func (f *Forwarding) dialNode(ctx context.Context, node string) (net.Conn, error) {
-	if node != f.self {
-		conn, err := f.Dial(ctx, node)
-		return wrapPeerConn(conn), err
-	}
-	here, there, err := f.Pair()
-	if err != nil {
-		return nil, err
-	}
-	f.Adopt(there)
-	return here, nil
 }

@@ -2,180 +2,173 @@ package session
 
 import (
 	"context"
-	"io"
+	"errors"
 	"net"
-	"sync"
+	"slices"
 	"time"
 
-	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/transport"
+	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/server/internal/mux"
 )
 
-// uplink is one session's connection to the leader. It has three goroutines: one dials and then reads, one writes, and
-// one closes the connection. They reach the session only by posting to its loop. After each read, the reader waits
-// until the loop has consumed the data.
-type uplink struct {
-	resume chan struct{} // lets the reader continue; capacity 1
-	closed chan struct{} // closed by close
-	stop   context.CancelFunc
+// Each loop has one shared link to each node to which it forwards, and one to each node that may become the leader. A
+// failover therefore costs no handshake, however many clients there are.
 
-	mu struct {
-		lock.Leaf
-		wake   sync.Cond // signals the writer when out, ended or closed changes
-		out    []byte
-		ended  bool // half-close the connection after out
-		closed bool
-	}
-}
+// nodeLink is a loop's shared link to one node, which may be this node.
+type nodeLink struct {
+	loop *Loop
+	node string
+	link *mux.Link // nil unless it is open
 
-// uplinkEvents are the callbacks that an uplink posts to the session's loop.
-type uplinkEvents struct {
-	connected func()
-	// arrived receives reply bytes and the offsets at which replies end. Both are valid until resumeReading is called.
-	arrived func(b []byte, ends []int)
-	lost    func(err error)
+	waiting  []*uplink
+	dialing  bool
+	failures int       // consecutive dials that failed
+	failedAt time.Time // of the last of them
+	err      error     // of the last of them
+	usedAt   time.Time
 }
 
 const (
-	maxUplinkBuffer   = 16 << 10
-	uplinkDialTimeout = time.Second
+	linkDialTimeout = 3 * time.Second
+	// After a failed dial, uplinks fail at once for a delay that doubles from minLinkBackoff to maxLinkBackoff.
+	minLinkBackoff = 5 * time.Millisecond
+	maxLinkBackoff = 200 * time.Millisecond
+	// spareLinkBackoff is the delay before a link that no uplink waits for is dialed again.
+	spareLinkBackoff = 2 * time.Second
+	// oldReleaseBackoff is how long a node that lacks shared links is assumed not to have been upgraded.
+	oldReleaseBackoff = 5 * time.Second
+	// linkIdleTimeout is how long a link that is neither used nor to a candidate stays open.
+	linkIdleTimeout = time.Minute
+	// linkCheckTicks is the number of ticks between runs of maintainLinks.
+	linkCheckTicks = 5
 )
 
-// openUplink starts dialing node in the background. post runs a function on the session's loop, and returns false if
-// the loop has stopped.
-func (f *Forwarding) openUplink(node string, post func(func()) bool, events uplinkEvents) *uplink {
-	ctx, cancel := context.WithCancel(f.ctx)
-	k := &uplink{resume: make(chan struct{}, 1), closed: make(chan struct{}), stop: cancel}
-	k.mu.wake.L = &k.mu
-	f.goroutines.Go(func() { k.run(ctx, f, node, post, events) })
+// openUplink starts connecting to a new session on node.
+func (l *Loop) openUplink(node string, user uplinkUser) *uplink {
+	k, n := &uplink{loop: l, user: user}, l.linkTo(node)
+	if n.waiting = append(n.waiting, k); len(n.waiting) == 1 {
+		l.transport.Post(n.serveWaiting)
+	}
 	return k
 }
 
-// run dials node, starts the writing and closing goroutines, and then reads until the link ends.
-func (k *uplink) run(ctx context.Context, f *Forwarding, node string, post func(func()) bool, events uplinkEvents) {
-	dialling, cancel := context.WithTimeout(ctx, uplinkDialTimeout)
-	conn, err := f.dialNode(dialling, node)
-	cancel()
-	if err != nil {
-		post(func() { events.lost(err) })
+func (l *Loop) linkTo(node string) *nodeLink {
+	n := l.links[node]
+	if n == nil {
+		n = &nodeLink{loop: l, node: node}
+		l.links[node] = n
+	}
+	n.usedAt = l.transport.Now()
+	return n
+}
+
+// lacksSharedLinks reports whether each uplink needs a socket of its own.
+func (n *nodeLink) lacksSharedLinks() bool {
+	f := n.loop.host.Forwarding
+	return n.node != f.self && f.DialLink == nil || errors.Is(n.err, peer.ErrUnknownService) && n.sinceFailure() < oldReleaseBackoff
+}
+
+func (n *nodeLink) sinceFailure() time.Duration { return n.loop.transport.Now().Sub(n.failedAt) }
+
+// serveWaiting connects or fails the waiting uplinks, or dials the link for them.
+func (n *nodeLink) serveWaiting() {
+	if n.dialing || len(n.waiting) == 0 {
 		return
 	}
+	sockets := n.lacksSharedLinks()
+	backoff := min(minLinkBackoff<<min(n.failures, 8), maxLinkBackoff)
+	if n.link == nil && !sockets && (n.err == nil || n.sinceFailure() >= backoff) {
+		n.dial()
+		return
+	}
+	list := n.waiting
+	n.waiting = nil
+	for _, k := range list {
+		switch {
+		case k.closed:
+		case n.link != nil:
+			k.openChannel(n.link)
+		case sockets:
+			k.dialSocket(n.node)
+		default:
+			k.lose(n.err)
+		}
+	}
+}
+
+// dial starts opening the link in the background.
+func (n *nodeLink) dial() {
+	h, f := n.loop.host, n.loop.host.Forwarding
+	dial := f.DialLink
+	if n.node == f.self {
+		dial = h.dialSelf
+	}
+	n.dialing = true
 	f.goroutines.Go(func() {
-		select {
-		case <-k.closed:
-		case <-ctx.Done():
+		ctx, cancel := context.WithTimeout(f.ctx, linkDialTimeout)
+		defer cancel()
+		conn, err := dial(ctx, n.node)
+		if !n.loop.transport.Post(func() { n.afterDial(conn, err) }) && err == nil {
+			_ = conn.Close() // never used
 		}
-		_ = conn.Close() // there is no use for an error here
 	})
-	f.goroutines.Go(func() { k.writeLoop(conn, post, events) })
-	if post(events.connected) {
-		k.readLoop(ctx, conn, post, events)
-	}
 }
 
-// readLoop posts incoming data to the loop until the link is closed or fails.
-func (k *uplink) readLoop(ctx context.Context, conn net.Conn, post func(func()) bool, events uplinkEvents) {
-	var scanner resp.ReplyScanner
-	var ends []int
-	buf := make([]byte, initialUplinkBuffer)
-	for {
-		n, err := conn.Read(buf)
-		if n > 0 {
-			var bad error
-			if ends, bad = scanner.Feed(buf[:n], ends[:0]); bad != nil {
-				post(func() { events.lost(bad) })
-				return
-			}
-			if !post(func() { events.arrived(buf[:n], ends) }) {
-				return
-			}
-			select {
-			case <-k.resume:
-			case <-k.closed:
-				return
-			case <-ctx.Done():
-				return
-			}
-			if n == len(buf) && n < maxUplinkBuffer {
-				buf = make([]byte, maxUplinkBuffer)
-			}
-		}
-		if err != nil {
-			post(func() { events.lost(err) })
-			return
-		}
+// dialSelf opens a link to this node. If it becomes the leader while a session has calls to resend, they take the usual
+// forwarding path.
+func (h *Host) dialSelf(context.Context, string) (net.Conn, error) {
+	here, there, err := h.Net.Pair()
+	if err == nil {
+		h.Net.AdoptLink(there)
 	}
+	return here, err
 }
 
-// initialUplinkBuffer is the size of the read buffer until a read fills it.
-const initialUplinkBuffer = 1 << 10
-
-// resumeReading signals that the posted data was consumed, so that the reader can continue.
-func (k *uplink) resumeReading() {
-	select {
-	case k.resume <- struct{}{}:
-	default: // already signaled
-	}
-}
-
-// writeLoop writes the queued bytes to conn until the link is closed, is half-closed or fails.
-func (k *uplink) writeLoop(conn net.Conn, post func(func()) bool, events uplinkEvents) {
-	var b []byte
-	for {
-		k.mu.Lock()
-		for len(k.mu.out) == 0 && !k.mu.closed && !k.mu.ended {
-			k.mu.wake.Wait()
-		}
-		if k.mu.closed || len(k.mu.out) == 0 {
-			closed := k.mu.closed
-			k.mu.Unlock()
-			if !closed && !transport.EndWriting(conn) {
-				post(func() { events.lost(io.EOF) })
-			}
-			return
-		}
-		if cap(b) > maxRetainedBuffer {
-			b = nil
-		}
-		b, k.mu.out = k.mu.out, b[:0]
-		k.mu.Unlock()
-		if _, err := conn.Write(b); err != nil {
-			post(func() { events.lost(err) })
-			return
+func (n *nodeLink) afterDial(conn net.Conn, err error) {
+	if n.dialing = false; err == nil {
+		if n.link = n.loop.transport.StartLink(wrapPeerConn(conn), n.afterClose); n.link == nil {
+			err = mux.ErrClosed
 		}
 	}
+	if n.err = err; err == nil {
+		n.failures = 0
+	} else {
+		n.failures, n.failedAt = n.failures+1, n.loop.transport.Now()
+	}
+	n.serveWaiting()
 }
 
-// send queues a copy of b for writing.
-func (k *uplink) send(b []byte) {
-	if len(b) == 0 {
+func (n *nodeLink) afterClose(err error) {
+	if errors.Is(err, mux.ErrUnresponsive) || errors.Is(err, mux.ErrProtocol) {
+		n.loop.host.Forwarding.log.Warn("closing the link for forwarded clients", "node", n.node, "clients", n.link.Channels(), "error", err)
+	}
+	n.link = nil
+}
+
+// maintainLinks opens links to the candidates for the leadership if the loop has clients, and closes idle links. It is
+// called on each tick.
+func (l *Loop) maintainLinks() {
+	if l.ticks%linkCheckTicks != 0 || len(l.links) == 0 && len(l.sessions) == 0 || l.host.Forwarding == nil {
 		return
 	}
-	k.mu.Lock()
-	k.mu.out = append(k.mu.out, b...)
-	k.mu.wake.Signal()
-	k.mu.Unlock()
-}
-
-// closeWrite half-closes the connection after all queued bytes are written.
-func (k *uplink) closeWrite() {
-	k.mu.Lock()
-	k.mu.ended = true
-	k.mu.wake.Signal()
-	k.mu.Unlock()
-}
-
-// close closes the link. It may still post events, which the upstream ignores.
-func (k *uplink) close() {
-	k.mu.Lock()
-	if k.mu.closed {
-		k.mu.Unlock()
-		return
+	if f := l.host.Forwarding; f.Candidates != nil && l.draining == nil && l.hasSession((*session).isDirect) {
+		for _, node := range f.Candidates() {
+			n := l.linkTo(node)
+			if n.link == nil && !n.dialing && !n.lacksSharedLinks() && n.sinceFailure() >= spareLinkBackoff {
+				n.dial()
+			}
+		}
 	}
-	k.mu.closed = true
-	k.mu.wake.Signal()
-	k.mu.Unlock()
-	close(k.closed)
-	k.stop()
+	now := l.transport.Now()
+	for node, n := range l.links {
+		n.waiting = slices.DeleteFunc(n.waiting, func(k *uplink) bool { return k.closed })
+		switch {
+		case n.dialing || len(n.waiting) > 0 || n.link != nil && n.link.Channels() > 0:
+			n.usedAt = now
+		case now.Sub(n.usedAt) >= linkIdleTimeout:
+			if delete(l.links, node); n.link != nil {
+				n.link.Close()
+			}
+		}
+	}
 }

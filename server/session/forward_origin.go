@@ -1,7 +1,9 @@
 package session
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"net"
 
 	"github.com/larder-db/larder/engine/reply"
@@ -27,6 +29,29 @@ const notLeaderReply = "!9\r\nNOTLEADER\r\n"
 // leftReply tells the forwarding node that a blocked session is closing because the link was half-closed. The blocked
 // command had no effect, and later commands were not run. No command's reply starts like it.
 const leftReply = "!4\r\nLEFT\r\n"
+
+// waitingReplyTag begins the text of a notice that precedes the reply of a blocked XREAD. The stream IDs after which the
+// client waits follow, separated by spaces. Only nodes that use shared links get the notice.
+const waitingReplyTag = "WAITING "
+
+// sendWaitingReply reports the resolved IDs of a blocked XREAD to the forwarding node. The session has no unfinished calls.
+func (s *session) sendWaitingReply(ids [][]byte) {
+	text := waitingReplyTag + string(bytes.Join(ids, []byte(" ")))
+	s.conn.Write(fmt.Appendf(nil, "!%d\r\n%s\r\n", len(text), text))
+}
+
+// parseWaitingReply returns the IDs in a whole reply, and reports whether it is such a notice.
+func parseWaitingReply(reply []byte) (ids [][]byte, ok bool) {
+	_, text, _ := bytes.Cut(reply, []byte("\r\n"))
+	if text, ok = bytes.CutPrefix(text, []byte(waitingReplyTag)); !ok || reply[0] != '!' {
+		return nil, false
+	}
+	return bytes.Fields(text), true
+}
+
+// resumesWaits reports whether a command that is blocked on keys may run again after a change of leader. A node that uses
+// no shared link would resend it with its full timeout, and with an unresolved $ in XREAD.
+func (s *session) resumesWaits() bool { return s.origin == nil || s.conn.Multiplexed() }
 
 // closeBlocked closes a blocked session whose client has half-closed the connection.
 func (s *session) closeBlocked() {
@@ -82,3 +107,6 @@ func (s *session) refuseForwarded(r *request) step {
 
 // ServeForwarded serves the forwarded sessions of other nodes. ln must return only connections of authenticated nodes.
 func (h *Host) ServeForwarded(ln net.Listener) error { return h.Net.ServeTrusted(peerListener{ln}) }
+
+// ServeLinks is ServeForwarded for shared links.
+func (h *Host) ServeLinks(ln net.Listener) error { return h.Net.ServeLinks(peerListener{ln}) }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidwall/redcon"
 
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -30,13 +29,13 @@ type upstream struct {
 	redialDelay      time.Duration // minimum delay before the same node is dialed again
 	linkPoll         linkPoll
 
-	calls          []*forwardedCall // unanswered, in order
-	nextAnswer     int              // no call before this index awaits a reply
-	pendingWatches int              // number of WATCH calls in calls
-	bytes          int              // total size of the requests in calls
-	out            []byte           // encoded commands not yet passed to the link
-	partial        bool             // a part of the first call's reply has been sent to the client
-	readPaused     bool             // the link's reader waits because the client reads slowly
+	calls          []*forwardedCall  // unanswered, in order
+	firstCall      [1]*forwardedCall // backs calls while there is only one
+	nextAnswer     int               // no call before this index awaits a reply
+	pendingWatches int               // number of WATCH calls in calls
+	bytes          int               // total size of the requests in calls
+	partial        bool              // a part of the first call's reply has been sent to the client
+	readPaused     bool              // the link's reader waits because the client reads slowly
 
 	state         caller          // as last sent to the leader's session; zero if that is unknown
 	era           int64           // the Scripts.era of this link
@@ -56,11 +55,36 @@ type forwardedCall struct {
 	hidden         bool  // an internal call, whose reply the client does not get
 	parts          []int // indexes of the transaction's steps that were sent
 	scripts        forwardedScripts
-	reportsReads   bool         // the leader must collect the keys that the call's scripts read
-	onReply        func([]byte) // receives the reply of a hidden call; may be nil
-	reply          *resp.Writer // accumulates a reply that is needed as a whole
-	decidedReply   []byte       // the reply, if status is callDecided
-	until          time.Time    // deadline for waiting for a link; zero if the call is not waiting yet
+	reportsReads   bool           // the leader must collect the keys that the call's scripts read
+	onReply        func([]byte)   // receives the reply of a hidden call; may be nil
+	reply          *resp.Writer   // accumulates a reply that is needed as a whole
+	decidedReply   []byte         // the reply, if status is callDecided
+	wait           *forwardedWait // set if the command may block
+	until          time.Time      // deadline for waiting for a link; zero if the call is not waiting yet
+}
+
+// Calls are reused, up to maxFreeCalls per loop, with request buffers of up to maxFreeRequest bytes.
+const (
+	maxFreeCalls   = 1024
+	maxFreeRequest = 512
+)
+
+// newForwardedCall returns an empty call.
+func (l *Loop) newForwardedCall() (c *forwardedCall) {
+	n := len(l.freeCalls)
+	if n == 0 {
+		return &forwardedCall{}
+	}
+	c, l.freeCalls = l.freeCalls[n-1], l.freeCalls[:n-1]
+	return c
+}
+
+// freeForwardedCall keeps an answered call for reuse.
+func (l *Loop) freeForwardedCall(c *forwardedCall) {
+	if len(l.freeCalls) < maxFreeCalls && cap(c.request) <= maxFreeRequest {
+		*c = forwardedCall{request: c.request[:0]}
+		l.freeCalls = append(l.freeCalls, c)
+	}
 }
 
 // args parses the call's request and returns its first command.
@@ -119,6 +143,9 @@ func (u *upstream) watches() bool {
 // enqueue appends a call, and sends it if the link is ready.
 func (u *upstream) enqueue(c *forwardedCall) {
 	s := u.session
+	if len(u.calls) == 0 {
+		u.calls = u.firstCall[:0]
+	}
 	u.calls = append(u.calls, c)
 	u.bytes += len(c.request)
 	if c.watch {
@@ -128,7 +155,6 @@ func (u *upstream) enqueue(c *forwardedCall) {
 		u.dialLeader(s.host.Forwarding)
 	}
 	u.advanceCall(c, s.loop.transport.Now()) // only this call: tens of thousands may precede it
-	u.flush()
 	u.answerDecided()
 }
 
@@ -156,7 +182,6 @@ func (u *upstream) advanceAll() {
 	for _, c := range u.calls {
 		u.advanceCall(c, now)
 	}
-	u.flush()
 	u.answerDecided()
 }
 
@@ -174,7 +199,7 @@ func (u *upstream) advanceCall(c *forwardedCall, now time.Time) {
 		u.send(c)
 	case c.until.IsZero():
 		c.until = now.Add(u.session.host.Forwarding.Patience)
-	case now.After(c.until):
+	case now.After(c.until) && !c.wait.outlasts(now):
 		c.decide(noLeaderReply)
 	}
 	if c.status == callUnsent {
@@ -209,7 +234,6 @@ func (u *upstream) dialLeader(f *Forwarding) {
 	if node == "" || node == u.node && now.Sub(u.lastDial) < u.redialDelay {
 		return
 	}
-	l := u.session.loop.transport
 	if node != u.node {
 		u.redialDelay = 0
 	}
@@ -217,13 +241,7 @@ func (u *upstream) dialLeader(f *Forwarding) {
 	u.redialDelay += rand.N(u.redialDelay)
 	u.era, u.loadedScripts = u.session.host.Scripts.era.Load()+1, nil
 	u.node, u.lastDial, u.connected, u.refused, u.wrongLeaderSince = node, now, false, false, time.Time{}
-	var k *uplink
-	k = f.openUplink(node, l.Post, uplinkEvents{
-		connected: func() { u.handleLinkEvent(k, func() { u.onConnected() }) },
-		arrived:   func(b []byte, ends []int) { u.handleLinkEvent(k, func() { u.onData(b, ends) }) },
-		lost:      func(err error) { u.handleLinkEvent(k, func() { u.linkLost(err) }) },
-	})
-	u.link = k
+	u.link = u.session.loop.openUplink(node, u)
 }
 
 // The delay before a node is dialed again is short at first, because a new leader refuses calls for a few milliseconds. It
@@ -233,40 +251,42 @@ const (
 	maxRedialDelay = 50 * time.Millisecond // before the random amount is added
 )
 
-// handleLinkEvent runs fn and resumes the session, unless k is no longer the session's link.
-func (u *upstream) handleLinkEvent(k *uplink, fn func()) {
-	if u.link != k || u.session.upstream != u {
-		return
-	}
-	fn()
+// uplinkConnected implements uplinkUser. It sends the waiting calls.
+func (u *upstream) uplinkConnected() {
+	u.connected, u.state, u.linkPoll.until = true, caller{}, time.Time{}
+	u.advanceAll()
 	u.session.resumeCommands()
 }
 
-// onConnected sends the waiting calls on a link that has just connected.
-func (u *upstream) onConnected() {
-	u.connected, u.state, u.linkPoll.until = true, caller{}, time.Time{}
-	u.advanceAll()
+// uplinkReceived implements uplinkUser.
+func (u *upstream) uplinkReceived(b []byte, ends []int) {
+	u.onData(b, ends)
+	u.session.resumeCommands()
 }
 
-// send appends a call to the output, preceded by the client state and the scripts that the leader's session lacks.
+// uplinkLost implements uplinkUser.
+func (u *upstream) uplinkLost(err error) {
+	u.linkLost(err)
+	u.session.resumeCommands()
+}
+
+// send sends a call, preceded by the client state and the scripts that the leader's session lacks.
 func (u *upstream) send(c *forwardedCall) {
 	c.status, c.until = callSent, time.Time{}
+	if c.wait != nil {
+		u.prepareWait(c)
+	}
 	if u.state != c.caller {
 		u.state = c.caller
-		u.out = appendCommand(u.out, u.session.introduce(c.caller))
+		u.sendCommand(u.session.introduce(c.caller)...)
 		c.skippedReplies++
 	}
 	u.loadScripts(c)
 	if c.reportsReads {
-		u.out = appendCommand(u.out, [][]byte{[]byte(readsCommand), []byte("BEGIN")})
+		u.sendCommand([]byte(readsCommand), []byte("BEGIN"))
 		c.skippedReplies++
 	}
-	if len(c.request) > maxRetainedBuffer { // the link makes its own copy
-		u.flush()
-		u.link.send(c.request)
-	} else {
-		u.out = append(u.out, c.request...)
-	}
+	u.link.send(c.request)
 	if c.exec != nil {
 		u.state = caller{} // the transaction may change the state of the leader's session
 	}
@@ -281,15 +301,8 @@ func (s *session) introduce(st caller) [][]byte {
 	return x.encode()
 }
 
-// flush passes the buffered output to the link.
-func (u *upstream) flush() {
-	if u.link != nil && len(u.out) > 0 {
-		u.link.send(u.out)
-	}
-	if u.out = u.out[:0]; cap(u.out) > maxRetainedBuffer {
-		u.out = nil
-	}
-}
+// sendCommand sends a command that is not a call.
+func (u *upstream) sendCommand(args ...[]byte) { u.link.send(appendCommand(nil, args)) }
 
 // onData processes reply bytes from the leader. ends lists the offsets in b at which replies end.
 func (u *upstream) onData(b []byte, ends []int) {
@@ -340,6 +353,8 @@ func (u *upstream) nextSentIndex() int {
 // popCall removes and returns the first call.
 func (u *upstream) popCall() (c *forwardedCall) {
 	c, u.calls, u.nextAnswer = u.calls[0], u.calls[1:], max(u.nextAnswer-1, 0)
+	u.firstCall[0] = nil // it holds c, or calls has outgrown it
+	u.startWaitClock()
 	return c
 }
 
@@ -382,15 +397,12 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 			u.handleLeftReply(at)
 			return
 		}
-	}
-	// This call was run, so earlier refused calls cannot be resent without reordering.
-	for _, r := range u.calls[:at] {
-		if r.status == callRefused {
-			r.decide(leaderLostReply)
+		if c.wait != nil && u.handleWaitReply(at, reply) {
+			return
 		}
 	}
 	u.session.host.Scripts.markLoaded(c.scripts.loaded, u.era)
-	u.answerDecided()
+	u.answerBefore(at)
 	isTail := u.partial
 	u.partial = !last
 	if c.watch && last && string(reply.Prefix(1)) == "+" {
@@ -409,6 +421,17 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 	}
 }
 
+// answerBefore answers the calls before the one at the given index, which may have run. Those that were refused can no
+// longer be resent without reordering.
+func (u *upstream) answerBefore(at int) {
+	for _, c := range u.calls[:at] {
+		if c.status == callRefused {
+			c.decide(leaderLostReply)
+		}
+	}
+	u.answerDecided()
+}
+
 // decide sets the call's reply locally. It is sent once all earlier calls are answered.
 func (c *forwardedCall) decide(reply []byte) { c.status, c.decidedReply = callDecided, reply }
 
@@ -423,6 +446,7 @@ func (u *upstream) answerDecided() {
 // answer completes a call that popCall has removed, and sends its reply, or the rest of it, to the client.
 func (u *upstream) answer(c *forwardedCall, o outcome) {
 	s, reply := u.session, o.reply
+	defer s.loop.freeForwardedCall(c)
 	if u.bytes -= len(c.request); len(u.calls) == 0 {
 		u.calls = nil
 	}
@@ -480,71 +504,10 @@ func (c *forwardedCall) locateParts(reply resp.Reply) bool {
 // reconnect replaces the link after a refusal, once all sent calls are answered or refused.
 func (u *upstream) reconnect() { u.linkLost(errAnotherLeads) }
 
-// mayBlock reports whether the oldest unanswered call is a blocking command, WAIT or WAITAOF, which would explain an
-// unresponsive leader.
-func (u *upstream) mayBlock() bool {
-	for _, c := range u.calls {
-		if c.status == callSent {
-			if c.hidden {
-				return false
-			}
-			row := c.entry.Row
-			return row.Flags&command.Blocking != 0 || row.Has(command.WaitsForReplicas)
-		}
-	}
-	return false
-}
-
-// blockedCall returns the call that may be blocked at the leader, such as BLPOP, or nil. u may be nil.
-func (u *upstream) blockedCall() *forwardedCall {
-	if u == nil || u.halfClosed || !u.connected || !u.mayBlock() {
-		return nil
-	}
-	if c := u.calls[u.nextSentIndex()]; c.entry.Row.Flags&command.Blocking != 0 {
-		return c
-	}
-	return nil
-}
-
-// unblock cancels a call that may be blocked at the leader, as for CLIENT UNBLOCK, and reports whether there was one.
-// It half-closes the link. If the leader's session is indeed blocked, it sends leftReply, and the client gets reply, or
-// the timeout reply if that is nil.
-func (u *upstream) unblock(reply []byte) bool {
-	c := u.blockedCall()
-	if c == nil {
-		return false
-	}
-	if u.unblockReply = reply; reply == nil {
-		u.unblockReply = c.timeoutReply()
-	}
-	u.halfClosed = true
-	u.link.closeWrite()
-	return true
-}
-
-// handleLeftReply handles leftReply for the call at the given index. After unblock, it answers that call and resends
-// the later ones. Otherwise the client had half-closed its connection, which is now closed.
-func (u *upstream) handleLeftReply(at int) {
-	verdict := u.unblockReply
-	u.close()
-	if verdict == nil {
-		u.session.conn.CloseAfterFlush()
-		return
-	}
-	u.calls[at].reply = nil
-	u.calls[at].decide(verdict)
-	for _, c := range u.calls[at+1:] {
-		if c.status == callSent {
-			c.status, c.skippedReplies = callUnsent, c.repliesBeforeOwn()
-		}
-	}
-	u.lastDial = time.Time{} // the node is reachable, so redial immediately
-	u.advanceAll()
-}
-
 // linkLost closes the link and decides the outcome of the calls that were sent and not answered:
 //
 //	a write                    INDETERMINATE: it may have been applied, and is never repeated
+//	a blocking pop             the client's connection is closed (abandonAt)
 //	a read, or a refused call  resent, unless a later write may have been applied; then CLUSTERDOWN
 //	EXEC with watched keys     instead of being resent, the null reply, as if a key had been modified
 //
@@ -554,6 +517,9 @@ func (u *upstream) linkLost(err error) {
 	s := u.session
 	if u.connected && !errors.Is(err, errAnotherLeads) {
 		s.host.Forwarding.log.Debug("a connection to the leader was lost", "node", u.node, "client", s.conn.ID(), "unanswered", len(u.calls), "error", err)
+	}
+	if u.unblockReply != nil && len(u.calls) > 0 && u.calls[0].status == callRefused { // the leader changed during unblock
+		u.calls[0].decide(u.unblockReply)
 	}
 	// the leader's session was blocked and closed as expected
 	closedWhileBlocked := u.halfClosed && u.unblockReply == nil && u.mayBlock() && !errors.Is(err, errAnotherLeads)
@@ -569,7 +535,8 @@ func (u *upstream) linkLost(err error) {
 	}
 	now := s.loop.transport.Now()
 	mayResend := true // no later call was, or may have been, applied
-	for _, c := range slices.Backward(u.calls) {
+	unknownPop := -1
+	for i, c := range slices.Backward(u.calls) {
 		unknown := c.status == callSent
 		if c.status != callSent && c.status != callRefused {
 			continue
@@ -577,6 +544,8 @@ func (u *upstream) linkLost(err error) {
 		mayResend = mayResend && !(unknown && c.write)
 		c.reply = nil
 		switch {
+		case unknown && c.wait.pops():
+			unknownPop = i
 		case unknown && c.write:
 			c.decide(IndeterminateReply)
 		case mayResend && c.watched:
@@ -589,6 +558,10 @@ func (u *upstream) linkLost(err error) {
 		default:
 			c.decide(leaderLostReply)
 		}
+	}
+	if unknownPop >= 0 {
+		u.abandonAt(unknownPop)
+		return
 	}
 	for _, c := range u.calls {
 		if c.status == callUnsent && c.watched {
@@ -607,20 +580,6 @@ func (c *forwardedCall) repliesBeforeOwn() int {
 	return 0
 }
 
-// timeoutReply returns the encoded timeout reply of a blocking call.
-func (c *forwardedCall) timeoutReply() []byte {
-	w := &resp.Writer{RESP3: c.resp3}
-	switch row := c.entry.Row; {
-	case row.Builds:
-		writeBuildTimeout(nil, &buildWait{}, w)
-	case row.Tried:
-		writeUnknownLockHolder(w)
-	default:
-		return c.nullReply()
-	}
-	return w.Buf
-}
-
 // nullReply returns the encoded null array: the reply of an aborted EXEC, and the timeout reply of most blocking
 // commands.
 func (c *caller) nullReply() []byte {
@@ -637,11 +596,20 @@ func (u *upstream) close() {
 		u.link = nil
 	}
 	u.connected, u.refused, u.halfClosed, u.readPaused, u.unblockReply = false, false, false, false, nil
-	u.state, u.wrongLeaderSince, u.silentSince, u.out = caller{}, time.Time{}, time.Time{}, u.out[:0]
+	u.state, u.wrongLeaderSince, u.silentSince = caller{}, time.Time{}, time.Time{}
 	if u.watchesKeys {
 		u.watchesKeys = false
 		u.session.watchLost = true
 	}
+}
+
+// needsPoll reports whether poll may have work. Most sessions are idle or blocked, and connected to the leader.
+func (u *upstream) needsPoll(leader string) bool {
+	if u.link == nil {
+		return len(u.calls) > 0
+	}
+	return !u.connected || u.node != leader || !u.wrongLeaderSince.IsZero() || u.refused || u.halfClosed || u.readPaused ||
+		len(u.calls) > 0 && u.session.hungUp
 }
 
 // poll drops a link to a node that is no longer the leader, passes on a client's half-close, and retries failed
@@ -666,30 +634,4 @@ func (u *upstream) poll() {
 	u.propagateHalfClose(now)
 	u.advanceAll()
 	u.session.resumeCommands()
-}
-
-// halfCloseIfBlocked half-closes the link if a call may be blocked at the leader, so that the leader takes no element
-// for a client that has disconnected. u may be nil.
-func (u *upstream) halfCloseIfBlocked() {
-	if u.blockedCall() != nil {
-		u.halfClosed = true
-		u.link.closeWrite()
-	}
-}
-
-// propagateHalfClose half-closes the link once the client has half-closed its connection and the leader is blocked or
-// unresponsive. Unsent calls use a new link if the leader answers the earlier ones.
-func (u *upstream) propagateHalfClose(now time.Time) {
-	switch {
-	// with readPaused, it is this node that does not read
-	case u.halfClosed || u.readPaused || !u.connected || !u.session.hungUp || !u.awaitsReply():
-		u.silentSince = time.Time{}
-	case u.blockedCall() != nil:
-		u.halfCloseIfBlocked()
-	case u.silentSince.IsZero():
-		u.silentSince = now
-	case now.Sub(u.silentSince) > halfCloseDelay:
-		u.halfClosed = true
-		u.link.closeWrite()
-	}
 }

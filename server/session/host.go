@@ -62,6 +62,7 @@ type Host struct {
 	expireRow    *command.Command
 	expireEntry  *Entry
 
+	uplinkSockets    atomic.Int64 // see ForwardingSockets
 	offLoopWrites    atomic.Int64 // see admitOffLoop
 	slowScriptsUntil atomic.Int64 // node.Monotonic until which scripts count as slow (loop_latency.go)
 }
@@ -96,9 +97,9 @@ func (h *Host) Open(net *transport.Server) {
 	for i, tl := range net.Loops() {
 		l := &Loop{
 			host: h, transport: tl, id: i,
-			sessions:  map[uint64]*session{},
-			discard:   &session{host: h, inputState: inputState{closed: true}},
-			forwarded: map[*session]struct{}{},
+			sessions:       map[uint64]*session{},
+			discard:        &session{host: h, inputState: inputState{closed: true}},
+			loopForwarding: loopForwarding{forwarded: map[*upstream]struct{}{}, links: map[string]*nodeLink{}},
 		}
 		l.parsed, l.growthByScript, l.leaderless = make([]parsedCommand, 0, keyspace.Window), map[string]int64{}, map[uint32]leaderlessPeriod{}
 		l.stats, l.hotKeys = make([]CommandStat, len(h.Table.Names)), hotkeys.NewCounter(&h.HotKeys, tl.Now)

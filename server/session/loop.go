@@ -25,14 +25,14 @@ type Loop struct {
 	loopOutput
 	loopMonitors
 	loopLatency
+	loopForwarding
 
 	needsConfirmation bool        // a local shard has several voters, so reads need a leadership confirmation
 	out               resp.Writer // shared buffer for the replies of reads and server commands
 	sessions          map[uint64]*session
-	discard           *session              // placeholder that receives the replies to internal calls
-	forwarded         map[*session]struct{} // sessions that forward their commands to the leader
-	draining          *drainPhase           // nil until the server stops
-	nextLoginDeadline time.Time             // no session has an earlier loginDeadline; zero if none has one
+	discard           *session    // placeholder that receives the replies to internal calls
+	draining          *drainPhase // nil until the server stops
+	nextLoginDeadline time.Time   // no session has an earlier loginDeadline; zero if none has one
 }
 
 // loopBatches is a loop's per-shard and batching state.
@@ -44,6 +44,14 @@ type loopBatches struct {
 	growthByScript map[string]int64 // recent memory growth in bytes by script hash; "" for all functions
 
 	quickScripts map[scriptName]bool // whether a script has written or ended within probeAllowance
+}
+
+// loopForwarding is a loop's state for forwarding commands to the leader.
+type loopForwarding struct {
+	forwarded map[*upstream]struct{} // of the sessions that forward
+	links     map[string]*nodeLink   // by node
+	freeCalls []*forwardedCall
+	replyEnds []int // scratch space for resp.ReplyScanner
 }
 
 // loopCommand is a loop's scratch state for the current command.
@@ -213,7 +221,9 @@ func (l *Loop) tick() {
 		}
 	}
 	l.expireLogins()
+	l.maintainLinks()
 	l.pollUpstreams()
+	l.pollChangeRelay()
 	l.unsubscribeMovedChannels()
 	l.checkKeyWaits()
 	l.sampleRates()

@@ -90,6 +90,7 @@ type retries struct {
 	expiryRounds  uint8 // deletions of the expired key of a CACHE.FETCH
 	foundDue      bool  // a worker has met an expired key
 	expiryApplied bool  // the read has waited for the deletion of expired keys
+	awaitedRelay  bool  // CLIENT TRACKING has waited for the relay of changes
 	awaitedEntry  bool  // it has waited for a long log entry
 	loaded        bool  // loadAndRetry has read its records
 	yielded       bool  // the script has yielded in a batch, and continues on a worker

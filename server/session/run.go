@@ -11,6 +11,9 @@ func (s *session) run(r *request) step {
 	if s.multi != nil && (e.Own == nil || !e.Own.InMulti) {
 		return s.enqueue(r)
 	}
+	if e.Own != nil && s.awaitChangeRelay(r) {
+		return retry
+	}
 	if s.tracking != nil {
 		s.trackCommand(r)
 	}

@@ -48,7 +48,7 @@ func (x *forwardedScripts) addSource(s *session, source []byte) {
 	}
 }
 
-// loadScripts buffers a SCRIPT LOAD ahead of c for each script that c runs by hash, unless the current leader already
+// loadScripts sends a SCRIPT LOAD ahead of c for each script that c runs by hash, unless the current leader already
 // has it or it is not cached locally. The replies are discarded.
 func (u *upstream) loadScripts(c *forwardedCall) {
 	for _, hash := range c.scripts.byHash {
@@ -60,7 +60,7 @@ func (u *upstream) loadScripts(c *forwardedCall) {
 			u.loadedScripts = map[string]bool{}
 		}
 		u.loadedScripts[hash] = true
-		u.out = appendCommand(u.out, [][]byte{[]byte("SCRIPT"), []byte("LOAD"), []byte(source)})
+		u.sendCommand([]byte("SCRIPT"), []byte("LOAD"), []byte(source))
 		c.skippedReplies++
 		c.scripts.loaded = append(c.scripts.loaded, hash)
 	}

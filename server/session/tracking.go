@@ -13,8 +13,8 @@ import (
 
 // CLIENT TRACKING notifies clients when keys that they cache change. The node to which a client is connected records
 // its keys before they are read, even if another node answers the read. Apply reports every changed key, on leaders and
-// followers alike, so no messages between nodes are needed. An invalidation follows the replies to the client's earlier
-// commands, so a client never receives an old value after its invalidation.
+// followers alike; a node without a replica hears of them from the leader (tracking_relay.go). An invalidation follows the
+// replies to the client's earlier commands, so a client never receives an old value after its invalidation.
 //
 // Apply and all loops access the keys, so they are split into stripes with one lock each. Invalidations are queued for
 // the client's loop.
@@ -34,7 +34,8 @@ type Tracking struct {
 	changeTimes changeTimes
 
 	queues     []invalidationQueue // indexed by loop ID
-	leaderless map[uint32]bool     // by shard ID; used only by the first loop
+	relay      changeRelay
+	leaderless map[uint32]bool // by shard ID; used only by the first loop
 
 	// repeats holds the invalidations to send a second time; see repeatDelay.
 	repeats struct {
@@ -432,11 +433,14 @@ func (l *Loop) sendInvalidations() {
 	var order []group
 	for i := range list {
 		x := &list[i]
-		if s := l.sessions[x.id]; x.own && s != nil && s.keyWait != nil {
+		s := l.sessions[x.id]
+		if x.own && s != nil && s.keyWait != nil {
 			s.keyWait.changedKeys = true
 		}
 		x.own = false // a key appears once in a broadcast, whoever has changed it
 		switch {
+		case x.broadcast && s != nil && s.origin != nil:
+			s.relayChange(x.db, x.key)
 		case x.id == 0:
 			for _, s := range l.sessions {
 				if s.tracking != nil {
@@ -444,7 +448,7 @@ func (l *Loop) sendInvalidations() {
 				}
 			}
 		case x.broadcast:
-			if s := l.sessions[x.id]; s == nil || !s.mayKnowKey(x.db, x.key) {
+			if s == nil || !s.mayKnowKey(x.db, x.key) {
 				continue
 			}
 			x.db = 0 // a message names a key once, even if it changed in several databases
@@ -456,7 +460,7 @@ func (l *Loop) sendInvalidations() {
 				broad[g], seen[*x] = append(broad[g], x.key), true
 			}
 		default:
-			if s := l.sessions[x.id]; s != nil && s.tracking != nil {
+			if s != nil && s.tracking != nil {
 				s.sendInvalidation([]string{x.key})
 			}
 		}

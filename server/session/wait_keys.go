@@ -1,13 +1,14 @@
 package session
 
 import (
+	"errors"
 	"math"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/waiting"
@@ -17,9 +18,9 @@ import (
 // leader, atomically with the check of its keys. A client whose keys already hold an element takes the same path and is
 // served immediately.
 //
-// The wait ends when an element arrives, on timeout, on CLIENT UNBLOCK, or when this node loses the shard's leadership.
-// If the slot moves to another shard, or in cluster mode to another leader, or if an element arrives during CLIENT PAUSE,
-// the command runs again with the remaining timeout. Commands in transactions and scripts never block.
+// The wait ends when an element arrives, on timeout, or on CLIENT UNBLOCK. If the slot moves to another shard or another
+// leader, or if an element arrives during CLIENT PAUSE, the command runs again with the remaining timeout. Commands in
+// transactions and scripts never block.
 
 // keyWait is the state of a session that is blocked on keys.
 type keyWait struct {
@@ -222,11 +223,7 @@ func (x *keyWait) failUnreadable(err error) {
 func (x *keyWait) runAgain() {
 	s := x.session
 	if !x.until.IsZero() {
-		left := max(time.Until(x.until), time.Millisecond)
-		x.args[x.Wanted.TimeoutAt] = strconv.AppendFloat(nil, left.Seconds(), 'f', 3, 64)
-		if x.Reads || x.Wanted.Gone {
-			x.args[x.Wanted.TimeoutAt] = strconv.AppendInt(nil, left.Milliseconds(), 10)
-		}
+		x.args[x.Wanted.TimeoutAt] = encodeTimeout(time.Until(x.until), !x.Reads && !x.Wanted.Gone)
 	}
 	s.req.retries = retries{}
 	s.requeue()
@@ -286,7 +283,9 @@ func (x *keyWait) handleEnd(how waiting.Ending) {
 	switch {
 	case s.refuseOnError(how.Err):
 		x.wait.reply(func(_ *session, _ any, w *resp.Writer) { w.Buf = append(w.Buf, notLeaderReply...) })
-	case how.Err != nil:
+	case x.mustClose(how.Err):
+		s.conn.CloseAfterFlush()
+	case how.Err != nil && !x.mayRunAgain(how.Err):
 		x.reply.Reset()
 		x.wait.reply(func(_ *session, _ any, w *resp.Writer) { writeEncodedError(w, ErrorReply(how.Err)) })
 	case how.Taken:
@@ -298,18 +297,27 @@ func (x *keyWait) handleEnd(how waiting.Ending) {
 	case x.deferredReply != nil:
 		x.wait.reply(x.deferredReply)
 		x.wakeNextConsumer()
-	default: // the slot has moved, the gate holds the pop back, or the claim that delayed the cancellation yielded nothing
+	default: // the slot or the leader has moved, the gate holds the pop back, or the claim that delayed the cancellation yielded nothing
 		x.runAgain()
 		x.wait.end()
 	}
 }
 
-// leadershipLost ends the wait because this node no longer leads the shard. In cluster mode the command runs again,
-// which redirects the client to the new leader; if a claim is in flight, its outcome ends the wait. All other clients
-// get UNBLOCKED. That includes forwarded ones, because their node would resend the original command, with the full
-// timeout and with an unresolved $ in XREAD.
+// mustClose reports whether the client is closed because err leaves the outcome of its pop unknown. That happens on the
+// client's own node, and without cluster mode; see forward_blocked.go.
+func (x *keyWait) mustClose(err error) bool {
+	return errors.Is(err, raftfsm.ErrIndeterminate) && x.session.origin == nil && x.slot == noSlot && !x.Wanted.Gone
+}
+
+// mayRunAgain reports whether err means that the pop was not applied because another node leads.
+func (x *keyWait) mayRunAgain(err error) bool {
+	return errors.Is(err, raftfsm.ErrNotLeader) && !errors.Is(err, raftfsm.ErrIndeterminate)
+}
+
+// leadershipLost ends the wait because this node no longer leads the shard. The command runs again, which forwards it,
+// refuses it, or redirects the client to the new leader. If a claim is in flight, its outcome ends the wait.
 func (x *keyWait) leadershipLost() {
-	if x.session.origin != nil || x.slot == noSlot {
+	if !x.session.resumesWaits() {
 		x.session.cancelWait(func(_ *session, _ any, w *resp.Writer) { w.Error(unblockedByRoleChange) })
 		return
 	}

@@ -57,19 +57,20 @@ func TestServedBeforeItWaits(t *testing.T) {
 	c.Must("GET none", "$-1\r\n")
 }
 
-// TestLeadershipLostAtOnce: a client began to wait in a term that was over before the loop looked.
+// TestLeadershipLostAtOnce checks that a command runs again if its wait began in a term that had already ended.
 func TestLeadershipLostAtOnce(t *testing.T) {
 	t.Parallel()
-	_, c := blocked(t, func(x *keyWait) {
+	ts, c := blocked(t, func(x *keyWait) {
 		l := x.session.loop
 		l.findShardState(x.shard).checkedTerm = x.term
 		x.term++
 		x.afterRegistered(waiting.Waits, nil)
-		if l.checkKeyWaits(); x.session.keyWait != nil {
-			t.Error("the client waits forever")
+		if l.checkKeyWaits(); x.session.keyWait == x {
+			t.Error("the client still waits in the earlier term")
 		}
 	})
-	c.Want("-" + unblockedByRoleChange + "\r\n")
+	ts.dial().Must("RPUSH k 1", ":1\r\n")
+	c.Want("*2\r\n$1\r\nk\r\n$1\r\n1\r\n")
 }
 
 // TestNobodyComesBetween: what is pushed is the waiting client's before the next command, be it one of the same pipeline.

@@ -2,6 +2,7 @@ package session
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/larder-db/larder/engine"
@@ -207,7 +208,11 @@ func (x *keyWait) afterStreamRead(found *streamReply, err error) {
 	if err == nil && found.waits {
 		s.recordLookups(x.DB, new(takeResult(found.Writer, untimed)))
 		if found.ids != nil {
-			copy(x.args[len(x.args)-len(found.ids):], found.ids)
+			ids := x.args[len(x.args)-len(found.ids):]
+			if s.conn.Multiplexed() && slices.ContainsFunc(ids, isRelativeID) {
+				s.sendWaitingReply(found.ids)
+			}
+			copy(ids, found.ids)
 		}
 		x.stream.foundNothing, x.stream.nextClaimIn = true, found.nextClaimIn
 	}
@@ -226,6 +231,10 @@ func (x *keyWait) afterStreamRead(found *streamReply, err error) {
 	failed := err != nil || found.Errors() > 0
 	if notified := !x.shard.Waiters.Leave(&x.Waiter); notified || failed && x.stream.foundNothing {
 		x.wakeNextConsumer()
+	}
+	if x.mustClose(err) {
+		s.conn.CloseAfterFlush()
+		return
 	}
 	x.wait.answer(func() {
 		switch s.req.begun = node.Monotonic(); {

@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"io"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/server/internal/spool"
@@ -31,6 +32,8 @@ type Conn struct {
 
 	out      output
 	lastRead time.Time
+
+	peerHungUp atomic.Bool // for a channel of a shared link; see HasHungUp
 
 	received uint64 // bytes
 	sent     uint64 // bytes, including those queued in the link
@@ -83,7 +86,7 @@ func (c *Conn) adopt() {
 	c.markDirty()
 }
 
-// ID returns the connection's number, unique within the server, from 1. Any goroutine may call it.
+// ID returns the connection's number, unique within the server, from Options.IDBase + 1. Any goroutine may call it.
 func (c *Conn) ID() uint64 { return c.id }
 
 // Loop returns the loop that the connection belongs to. Any goroutine may call it.
@@ -212,7 +215,7 @@ func (c *Conn) Closing() bool { return c.closing || c.closeAfterFlush || c.close
 
 // HasHungUp asks the kernel whether the peer has closed its write side, which the loop may not have seen yet. Any
 // goroutine may call it. If c is already closed, the result may refer to another connection that reuses the descriptor.
-func (c *Conn) HasHungUp() bool { return c.sysfd >= 0 && hasHungUp(c.sysfd) }
+func (c *Conn) HasHungUp() bool { return c.peerHungUp.Load() || c.sysfd >= 0 && hasHungUp(c.sysfd) }
 
 // wantsData reports whether the connection should be read from.
 func (c *Conn) wantsData() bool { return !c.paused && !c.sawEOF && !c.Closing() }

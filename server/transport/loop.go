@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/internal/mux"
 )
 
 // Loop is one event loop: a goroutine that serves its connections turn by turn.
@@ -32,6 +33,8 @@ type Loop struct {
 	running         []func() // swapped with posted.fns to reuse both slices
 	conns           map[uint64]*Conn
 	dirty           []*Conn
+	sharedLinks     map[*mux.Link]struct{}
+	linkFlushes     []func() // of the shared links that have frames to send
 	now             time.Time
 	nextNetpollWake time.Time // when the loop next calls wakeNetpoll, unless it parks first
 	polling         busyPolling
@@ -202,6 +205,7 @@ func (l *Loop) requestTick() {
 
 // flushDirty flushes or closes every connection that was marked dirty in this turn.
 func (l *Loop) flushDirty() {
+	l.flushLinks() // other nodes can work on forwarded requests while the sockets are written
 	l.poll.sendBatch(l.dirty)
 	for i := 0; i < len(l.dirty); i++ { // handlers may make more connections dirty
 		c := l.dirty[i]
@@ -210,4 +214,5 @@ func (l *Loop) flushDirty() {
 		c.finishTurn()
 	}
 	l.dirty = l.dirty[:0]
+	l.flushLinks()
 }

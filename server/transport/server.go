@@ -32,6 +32,8 @@ type Server struct {
 	loops        []*Loop
 	keepAlive    atomic.Int64 // time.Duration
 	lastID       atomic.Uint64
+	sharedLinks  atomic.Int64  // see Links
+	channelConns atomic.Int64  // subset of trustedConns that shared links carry
 	openConns    atomic.Int64  // connections, including those not yet adopted by their loop
 	trustedConns atomic.Int64  // subset of openConns with trusted peers
 	outputMemory queueMemory   // memory of unwritten output
@@ -56,6 +58,8 @@ type Server struct {
 		started   bool
 		closed    bool
 		listeners []listener
+
+		linksAdopted map[string]int // by the node that dialed them
 	}
 }
 
@@ -75,6 +79,7 @@ func New(opts Options) (*Server, error) {
 	s.gate = newHandshakeGate(s)
 	s.outputMemory.spool = opts.Spool
 	s.SetKeepAlive(opts.KeepAlive)
+	s.lastID.Store(opts.IDBase)
 	for id := range opts.Loops {
 		l, err := newLoop(id, s)
 		if err != nil {
@@ -232,12 +237,18 @@ func (s *Server) newConn(remote, local net.Addr, trusted bool) *Conn {
 			best = l
 		}
 	}
-	best.connCount.Add(1)
+	return best.newConn(remote, local, trusted)
+}
+
+// newConn creates a connection on this loop. Any goroutine may call it.
+func (l *Loop) newConn(remote, local net.Addr, trusted bool) *Conn {
+	s := l.server
+	l.connCount.Add(1)
 	if trusted { // before openConns, so that Strangers never counts it
 		s.trustedConns.Add(1)
 	}
 	s.openConns.Add(1)
-	c := &Conn{id: s.lastID.Add(1), loop: best, remote: remote, local: local, trusted: trusted}
+	c := &Conn{id: s.lastID.Add(1), loop: l, remote: remote, local: local, trusted: trusted}
 	c.out.memory = &s.outputMemory
 	c.Parser.OffHeap = true // destroy resets it
 	return c
@@ -284,7 +295,7 @@ func (s *Server) Close(ctx context.Context) error {
 	err = errors.Join(err, s.waitIdle(ctx))
 	close(s.stop)
 	for _, l := range s.loops {
-		l.Post(func() { l.quit = true })
+		l.Post(l.stop)
 	}
 	s.goroutines.Wait()
 	return err

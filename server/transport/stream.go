@@ -316,6 +316,7 @@ type streamListener struct {
 	ln      net.Listener
 	config  *tls.Config // nil: not TLS
 	trusted bool
+	shared  bool // its connections are shared links
 	done    chan struct{}
 }
 
@@ -388,6 +389,10 @@ func (sl *streamListener) run() {
 			if !s.sleepOneTick() {
 				return
 			}
+			continue
+		}
+		if sl.shared {
+			s.AdoptLink(conn)
 			continue
 		}
 		if t, ok := conn.(*net.TCPConn); ok {

@@ -30,7 +30,8 @@
 // On Linux, the sockets that a listener accepts from the system's network are registered with their loop's epoll instance
 // (socket_linux.go), and the loop also encrypts and decrypts their TLS records (tls_linux.go). Any other connection has two
 // goroutines (stream.go). One reads and posts the input, and waits until the loop has consumed it. The other writes the output
-// that the loop queues.
+// that the loop queues. The clients of other nodes are channels of shared links, and have neither a socket nor goroutines
+// (channel.go).
 //
 // A TLS handshake runs on a goroutine of its own (handshake.go), within a share of the CPU time (handshake_gate.go).
 package transport
@@ -91,6 +92,8 @@ var ErrServerClosed = errors.New("transport: server closed")
 type Options struct {
 	// Loops is the number of event loops. Default: GOMAXPROCS.
 	Loops int
+	// IDBase is added to the IDs of all connections.
+	IDBase uint64
 	// NewHandler makes the session of a new connection, on the connection's loop. Required.
 	NewHandler func(c *Conn) Handler
 	// Accept, if set, is called for each new connection, on its loop, before NewHandler. If ok is false, reply is sent

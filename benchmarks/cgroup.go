@@ -62,6 +62,19 @@ func (g *controlGroup) set(file, value string) error {
 	return os.WriteFile(path.Join(g.dir, file), []byte(value), 0)
 }
 
+// limitCPUs sets the quota of a group of the cpu controller, in cores. 0 lifts it.
+func (g *controlGroup) limitCPUs(cpus float64) error {
+	const periodMicros = 100_000 // the default
+	file, quota := "cpu.cfs_quota_us", "-1"
+	if g.v2 {
+		file, quota = "cpu.max", "max"
+	}
+	if cpus > 0 {
+		quota = strconv.Itoa(int(cpus * periodMicros))
+	}
+	return g.set(file, quota)
+}
+
 // newMemoryCgroup creates a group that limits memory, including the page cache, and does not swap. The caller removes it.
 func newMemoryCgroup(limitMB int) (*controlGroup, error) {
 	g, err := newCgroup("memory", "memory")

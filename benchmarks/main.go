@@ -11,7 +11,8 @@
 // The part "bulk" measures backups and new replicas (bulk.go), and "scale" one large node (scale.go).
 // These, "transfer" (rollout.go) and "disk" run only if -only names them.
 //
-// The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go). It needs root, and also runs only if -only names it.
+// The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go), and "fleet" thousands of TLS clients under CPU quotas
+// (fleet.go). They need root, and also run only if -only names them.
 //
 // The part "cores" measures one shard on 1, 2, 4 … CPUs, and its reads beside a slow script (cores.go).
 //
@@ -51,6 +52,7 @@ type bench struct {
 	bulkOptions   bulkOptions
 	coresOptions  coresOptions
 	diskOptions   diskOptions
+	fleetOptions  fleetOptions
 	scaleOptions  scaleOptions
 	searchOptions searchOptions
 	steadyOptions steadyOptions
@@ -116,13 +118,14 @@ var measurements = []measurement{
 	{"scale", (*bench).largeNode},
 	{"slowdisk", (*bench).slowDisk},
 	{"steady", (*bench).steady},
+	{"fleet", (*bench).fleet},
 }
 
 // replacements maps the name of each removed benchmark to the benchmark that answers its question.
 var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady", "backup": "bulk", "replication": "writes", "catchup": "bulk"}
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "disk", "scale", "slowdisk", "steady"}
+var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "disk", "scale", "slowdisk", "steady", "fleet"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -138,7 +141,7 @@ func run() error {
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 12 for peers, 3 for bulk, disk, scale, slowdisk and steady, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 12 for peers, 3 for bulk, disk, fleet, scale, slowdisk and steady, or 1 with -quick")
 	quick := flag.Bool("quick", false, "run one round with small sizes, as a smoke test")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file to write the results to, as JSON")
@@ -161,8 +164,10 @@ func run() error {
 	slowDisk.register()
 	var scale scaleOptions
 	scale.register()
+	var fleet fleetOptions
+	fleet.register()
 	flag.Parse()
-	if err := errors.Join(scale.complete(*quick), bulk.complete(*quick, *rounds)); err != nil {
+	if err := errors.Join(fleet.complete(*quick, *rounds), scale.complete(*quick), bulk.complete(*quick, *rounds)); err != nil {
 		return err
 	}
 	if err := steady.complete(*quick, *rounds); err != nil {
@@ -190,7 +195,7 @@ func run() error {
 	defer cancel()
 
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
-	b.coresOptions, b.bulkOptions, b.scaleOptions = cores, bulk, scale
+	b.coresOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions = cores, bulk, scale, fleet
 	b.slowDiskOptions = slowDisk.complete(*quick)
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
@@ -198,7 +203,7 @@ func run() error {
 	if *rounds > 0 {
 		b.rounds = *rounds
 	}
-	if *only == "bulk" || *only == "disk" || *only == "scale" || *only == "slowdisk" || *only == "steady" {
+	if *only == "bulk" || *only == "disk" || *only == "fleet" || *only == "scale" || *only == "slowdisk" || *only == "steady" {
 		b.rounds = disk.rounds
 	}
 	chosen, err := choose(*only)

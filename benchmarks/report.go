@@ -70,6 +70,11 @@ func (r *report) atLeast(work, unit string, larder, bound float64) {
 	r.addWithVerdict(row{Work: work, Unit: unit, Larder: larder, Ratio: larder, Bound: bound})
 }
 
+// atLeastOfRounds is like atLeast for the median of several rounds. The row also shows their range.
+func (r *report) atLeastOfRounds(work string, larder []float64, bound float64) {
+	r.addWithVerdict(row{Work: work, Larder: median(larder), Ratio: median(larder), Bound: bound, LarderRounds: larder})
+}
+
 // wantZero adds a row for a count whose target is zero.
 func (r *report) wantZero(work string, n int) {
 	met := n == 0

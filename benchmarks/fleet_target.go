@@ -1,0 +1,180 @@
+package main
+
+import (
+	"cmp"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// fleetTarget is a Larder cluster or one Valkey, with TLS and CPU quotas.
+type fleetTarget struct {
+	b        *bench
+	cluster  *cluster // nil for Valkey
+	servers  []*server
+	admins   []*redis.Client // on the plain port of each server
+	tlsAddrs []string
+	trust    *tls.Config
+	cgroups  []*controlGroup
+}
+
+// findValkey returns the path of Valkey's server.
+func (b *bench) findValkey() (string, error) {
+	return exec.LookPath(cmp.Or(b.peerOptions.valkey, os.Getenv("LARDER_VALKEY"), "valkey-server"))
+}
+
+// startFleetTarget starts "larder" or "valkey", and writes the keys that fleets use.
+func (b *bench) startFleetTarget(name string) (*fleetTarget, error) {
+	t := &fleetTarget{b: b}
+	if err := t.start(name); err != nil {
+		t.destroy()
+		return nil, err
+	}
+	return t, nil
+}
+
+func (t *fleetTarget) start(name string) error {
+	b, count := t.b, 1
+	directives, err := t.createCertificate()
+	if err != nil {
+		return err
+	}
+	if name == "larder" {
+		t.cluster, count = &cluster{b: b}, voters
+	}
+	ports, err := nonEphemeralPorts(count)
+	if err != nil {
+		return err
+	}
+	for _, port := range ports {
+		t.tlsAddrs = append(t.tlsAddrs, net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
+		if err := t.addServer(slices.Concat(directives, []string{"--tls-port", strconv.Itoa(port), "--appendfsync", "always", "--maxmemory", "1gb"})); err != nil {
+			return err
+		}
+	}
+	primary := t.servers[0]
+	if t.cluster != nil {
+		if err := t.cluster.awaitVoters(voters); err != nil {
+			return err
+		}
+		if primary, err = t.cluster.leader(); err != nil {
+			return err
+		}
+	}
+	return b.fill(primary, fleetKeys, keyOf, fleetValueBytes)
+}
+
+// addServer starts a server in a cgroup of its own. The quota applies from the start, because Go's runtime adapts to it.
+func (t *fleetTarget) addServer(directives []string) (err error) {
+	b := t.b
+	if cpus := b.fleetOptions.cpus; cpus > 0 {
+		if b.cgroup, err = newCgroup("cpu", "cpu"); err != nil {
+			return fmt.Errorf("cannot create a cgroup; run as root, or with -fleet-cpus 0: %w", err)
+		}
+		t.cgroups = append(t.cgroups, b.cgroup)
+		defer func() { b.cgroup = nil }()
+		if err := b.cgroup.limitCPUs(cpus); err != nil {
+			return err
+		}
+	}
+	var s *server
+	if t.cluster != nil {
+		t.cluster.directives = append(directives, "--cluster-secret", "benchmarks", "--tls-cluster", "yes")
+		s, err = t.cluster.addNode()
+	} else {
+		program, _ := b.findValkey() // a missing program fails to start
+		s, err = b.start("valkey", append([]string{program, "--appendonly", "yes", "--save", ""}, directives...))
+	}
+	if s != nil {
+		t.servers, t.admins = append(t.servers, s), append(t.admins, redis.NewClient(&redis.Options{Addr: s.addr(), ReadTimeout: clusterTimeout, MaxRetries: -1}))
+	}
+	return err
+}
+
+// createCertificate creates a certificate with a P-256 key that serves as the authority and for all servers. It returns the
+// directives that use it.
+func (t *fleetTarget) createCertificate() (directives []string, err error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: "fleet"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true}
+	certDER, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
+	if err != nil {
+		return nil, err
+	}
+	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return nil, err
+	}
+	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certDER})
+	t.trust = &tls.Config{RootCAs: x509.NewCertPool()}
+	t.trust.RootCAs.AppendCertsFromPEM(certPEM)
+	certFile, keyFile := filepath.Join(t.b.dir, "fleet.crt"), filepath.Join(t.b.dir, "fleet.key")
+	err = errors.Join(os.WriteFile(certFile, certPEM, 0o600), os.WriteFile(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600))
+	return []string{"--tls-cert-file", certFile, "--tls-key-file", keyFile, "--tls-ca-cert-file", certFile, "--tls-auth-clients", "no"}, err
+}
+
+// limitCPUs sets the quota of all servers, or lifts it if cpus is 0.
+func (t *fleetTarget) limitCPUs(cpus float64) (err error) {
+	for _, g := range t.cgroups {
+		err = errors.Join(err, g.limitCPUs(cpus))
+	}
+	return err
+}
+
+// term returns the highest Raft term of the nodes, or 0 for Valkey.
+func (t *fleetTarget) term() (highest int, err error) {
+	if t.cluster == nil {
+		return 0, nil
+	}
+	for _, admin := range t.admins {
+		info := admin.InfoMap(t.b.ctx, "larder")
+		term, err := strconv.Atoi(info.Item("Larder", "raft_term"))
+		if err != nil {
+			return 0, fmt.Errorf("reading raft_term: %w", cmp.Or(info.Err(), err))
+		}
+		highest = max(highest, term)
+	}
+	return highest, nil
+}
+
+// failOver sends FAILOVER to the leader, and returns once that node has given up its role.
+func (t *fleetTarget) failOver(leader *server) error {
+	admin := t.admins[slices.Index(t.servers, leader)]
+	if err := admin.Do(t.b.ctx, "FAILOVER").Err(); err != nil {
+		return fmt.Errorf("FAILOVER: %w", err)
+	}
+	return t.b.poll(clusterTimeout, 5*time.Millisecond, func() (bool, error) {
+		role, err := admin.Do(t.b.ctx, "ROLE").Slice()
+		return len(role) > 0 && role[0] != "master", err
+	})
+}
+
+// destroy stops the servers, and removes their data and cgroups.
+func (t *fleetTarget) destroy() {
+	_ = t.limitCPUs(0) // only speeds up the exit
+	for i, s := range t.servers {
+		_ = t.admins[i].Close()
+		s.destroy()
+	}
+	for _, g := range t.cgroups {
+		_ = g.remove() // an empty group does no harm
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -278,4 +279,26 @@ func TestNodeWithoutAReplicaRelaysChanges(t *testing.T) {
 
 	stranger := strings.Trim(writer.Do("CLIENT", "ID"), ":\r\n")
 	spare.dial().Must("CLIENT TRACKING ON REDIRECT "+stranger, "-ERR The client ID you want redirect to does not exist\r\n")
+}
+
+func TestFollowerThatAppliesNothingRelaysChanges(t *testing.T) {
+	long.Test(t, "stalls a disk for several seconds")
+	t.Parallel()
+	list := startThree(t, "cluster-enabled no", "enable-debug-command yes")
+	at := leaderIndex(t, list)
+	writer, follower := list[at].dial(), list[(at+1)%3]
+	admin, c := follower.dial(), follower.dial()
+	c.Do("HELLO", "3")
+	c.Must("CLIENT TRACKING ON BCAST PREFIX k", "+OK\r\n")
+	admin.Must("DEBUG LARDER-DISK 60000", "+OK\r\n")
+	defer admin.Must("DEBUG LARDER-DISK 0", "+OK\r\n")
+	servertest.Eventually(t, "the follower is subscribed", func() bool {
+		writer.Do("INCR", "other")
+		return infoOf(writer, "tracking_clients") == 1
+	})
+	writer.Must("SET k 1", "+OK\r\n")
+	for !strings.HasSuffix(c.Reply(), "*1\r\n$1\r\nk\r\n") { // flushes come first
+	}
+	admin.Must("DEBUG LARDER-DISK 0", "+OK\r\n")
+	servertest.Eventually(t, "the subscription has ended", func() bool { return infoOf(writer, "tracking_clients") == 0 })
 }

@@ -12,9 +12,10 @@ import (
 	"github.com/larder-db/larder/server/resp"
 )
 
-// Without cluster mode, a node that has no replica forwards all reads and applies no changes. While it has tracking
-// clients, it therefore subscribes to the names of all keys that change on the leader. Changes that happen without a
-// subscription are unknown, so clients flush their caches when it ends, when it begins again, and regularly in between.
+// Without cluster mode, a node forwards reads even if it has no replica, or one that is being copied or repaired. It then
+// applies no recent changes, so while it has tracking clients, it subscribes to the names of all keys that change on the
+// leader. Changes that happen without a subscription are unknown, so clients flush their caches when it is lost, when it
+// begins again, and regularly in between.
 
 // changesCommand subscribes a node to the changed keys. After the reply OK, the leader sends an array with the database and
 // the name of each one, or a push that invalidates all keys.
@@ -25,6 +26,8 @@ const (
 	relayTimeout = time.Second
 	// relayRetryDelay is the delay before the same node is asked again, and the interval of flushes without a subscription.
 	relayRetryDelay = time.Second
+	// replicaSettleTime is how long the replica must have been behind before the relay starts, and current before it ends.
+	replicaSettleTime = 2 * time.Second
 )
 
 // changeRelay is a node's subscription to the changed keys. It implements uplinkUser, and belongs to the first loop.
@@ -32,13 +35,14 @@ type changeRelay struct {
 	subscribed atomic.Bool  // any goroutine may read it
 	wantedAt   atomic.Int64 // Unix time at which CLIENT TRACKING last waited; any goroutine may set it
 
-	tracking  *Tracking
-	active    bool // the node depends on the relay
-	link      *uplink
-	node      string // dialed last
-	dialedAt  time.Time
-	flushedAt time.Time
-	partial   []byte // the beginning of a message
+	tracking    *Tracking
+	needed      bool      // the local replica does not report recent changes
+	confirmedAt time.Time // when the replica last agreed with needed
+	link        *uplink
+	node        string // dialed last
+	dialedAt    time.Time
+	flushedAt   time.Time
+	partial     []byte // the beginning of a message
 }
 
 // forChangeRelay is the kind of wait of CLIENT TRACKING. Its state is the deadline.
@@ -68,16 +72,18 @@ func (s *session) awaitChangeRelay(r *request) bool {
 }
 
 // pollChangeRelay starts, moves or ends the subscription. It is called on each tick and on leadership changes.
-//
-// A node that gets a replica stays subscribed as long as it has tracking clients, because the replica needs time to catch up.
 func (l *Loop) pollChangeRelay() {
 	if l.id != 0 {
 		return
 	}
 	h, now := l.host, l.transport.Now()
 	x, hasClients := &h.Tracking.relay, h.Tracking.count.Load() > 0
-	wanted := hasClients || now.Sub(time.Unix(x.wantedAt.Load(), 0)) < 3*relayTimeout
-	if x.active = wanted && (h.lacksReplica() || x.active && !h.Forwarding.Leads()); !x.active {
+	if wanted := hasClients || now.Sub(time.Unix(x.wantedAt.Load(), 0)) < 3*relayTimeout; !wanted || h.Forwarding == nil {
+		x.needed, x.confirmedAt = false, now
+	} else {
+		x.observeReplica(h, now)
+	}
+	if !x.needed {
 		x.unsubscribe()
 		return
 	}
@@ -92,6 +98,15 @@ func (l *Loop) pollChangeRelay() {
 	if hasClients && !x.subscribed.Load() && now.Sub(x.flushedAt) >= relayRetryDelay {
 		x.flushedAt = now
 		h.Tracking.invalidateAll()
+	}
+}
+
+// observeReplica updates needed.
+func (x *changeRelay) observeReplica(h *Host, now time.Time) {
+	sh, f := h.Node.Routing.Load().Sole, h.Forwarding
+	needed := sh == nil || !sh.Group.IsCurrent() && f.Leader() != f.self
+	if needed == x.needed || sh == nil || now.Sub(x.confirmedAt) >= replicaSettleTime {
+		x.needed, x.confirmedAt = needed, now
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -29,6 +30,9 @@ type AdminOptions struct {
 	Release string
 	// Health may be nil; see ControlOptions.
 	Health func(group uint32) Health
+	// Sizes and EvictForReplicas may be nil; see AgentOptions.
+	Sizes            SizesFunc
+	EvictForReplicas func() bool
 	// Events, if set, returns the cluster's recent events, oldest first.
 	Events func(ctx context.Context) []Event
 	// Debug, if set, serves the paths under /debug/. They require the same permissions as changes.
@@ -84,6 +88,7 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	a.registerShards()
 	a.registerMoves()
 	a.registerMigrations()
+	a.registerReshard()
 	a.registerSnapshots()
 	a.registerMarks()
 	a.registerBackups()
@@ -184,7 +189,11 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 		s.OneShard, s.Scrub = a.OneShard, scrubStatusOf(a.Scrubber)
 		return s
 	}
+	var sizes *sizeTable
+	var measuring sync.WaitGroup
+	measuring.Go(func() { sizes = a.collectSizes(ctx, v.Document, SizesRequest{SlotWeights: v.Document.Reshard != nil}) })
 	r := Survey(ctx, v, a.Self, local, a.Client, surveyTimeout)
+	measuring.Wait()
 	if self := find(r.Nodes, func(n *NodeReport) bool { return n.ID == a.Self }); self != nil && a.Health != nil {
 		self.Health = new(a.Health(AllGroups))
 	}
@@ -195,6 +204,7 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 			r.Logs[i].Needs = r.Backups.Gaps.Needs[r.Logs[i].Shard]
 		}
 	}
+	r.addSizes(v.Document, sizes, a.planner(), a.Clock())
 	r.Verdict = r.Outlook()
 	return &r, nil
 }
@@ -259,8 +269,7 @@ func (a admin) registerNodes() {
 			return a.apply(ctx, op(id))
 		}
 	}
-	register(a, http.MethodPost, "/v1/nodes/{node}/drain", "drain-node", "Move a node's replicas to other nodes",
-		about(func(id NodeID) Op { return &Drain{id} }))
+	register(a, http.MethodPost, "/v1/nodes/{node}/drain", "drain-node", "Move a node's replicas to other nodes", a.drain)
 	register(a, http.MethodPost, "/v1/nodes/{node}/undrain", "undrain-node", "Return a drained node to service",
 		about(func(id NodeID) Op { return &Undrain{id} }))
 	register(a, http.MethodDelete, "/v1/nodes/{node}", "remove-node", "Remove a node that has no replicas",
@@ -306,13 +315,7 @@ func (a admin) registerShards() {
 		}
 		return &body[[]GroupReport]{r.Groups[1:]}, nil
 	})
-	register(a, http.MethodPost, "/v1/shards", "add-shards", "Add shards, without slots",
-		func(ctx context.Context, in *body[AddShards]) (*body[Accepted], error) {
-			if err := a.checkClusterMode(ctx); err != nil {
-				return nil, err
-			}
-			return a.apply(ctx, &in.Body)
-		})
+	register(a, http.MethodPost, "/v1/shards", "add-shards", "Add shards, without slots", a.addShards)
 	register(a, http.MethodDelete, "/v1/shards/{shard}", "remove-shard", "Remove a shard that owns no slots",
 		func(ctx context.Context, in *shardPath) (*body[Accepted], error) {
 			return a.apply(ctx, &RemoveShard{in.Shard})

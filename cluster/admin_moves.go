@@ -21,6 +21,12 @@ type StartMigration struct {
 	Slots []Range `json:"slots" maxItems:"16384"`
 }
 
+// evictingInput is a request that needs room on other nodes.
+type evictingInput[T any] struct {
+	Evict bool `query:"evict" doc:"Let a cache evict keys if the data does not fit"`
+	Body  T
+}
+
 type movePath struct {
 	Move uint64 `path:"move"`
 }
@@ -59,8 +65,8 @@ func (a admin) registerMoves() {
 	register(a, http.MethodDelete, "/v1/moves/{move}", "cancel-move", "Cancel a move", about(func(id uint64) Op { return &CancelMove{id} }))
 }
 
-// startMove resolves the request's node names and applies MoveReplica. The response has the move's ID.
-func (a admin) startMove(ctx context.Context, in *body[StartMove]) (*body[Accepted], error) {
+// startMove resolves the request's node names and applies MoveReplica if the replica fits. The response has the move's ID.
+func (a admin) startMove(ctx context.Context, in *evictingInput[StartMove]) (*body[Accepted], error) {
 	from, err := a.resolveNode(ctx, in.Body.From)
 	if err != nil {
 		return nil, err
@@ -69,7 +75,11 @@ func (a admin) startMove(ctx context.Context, in *body[StartMove]) (*body[Accept
 	if err != nil {
 		return nil, err
 	}
-	return a.applyWithID(ctx, &MoveReplica{Shard: in.Body.Shard, From: from, To: to, Now: a.Clock().UnixMilli()})
+	op := &MoveReplica{Shard: in.Body.Shard, From: from, To: to, Now: a.Clock().UnixMilli()}
+	if err := a.checkMove(ctx, op, in.Evict); err != nil {
+		return nil, err
+	}
+	return a.applyWithID(ctx, op)
 }
 
 func (a admin) registerMigrations() {
@@ -107,11 +117,15 @@ func (a admin) registerMigrations() {
 		about(func(id uint64) Op { return &CancelMigration{id} }))
 }
 
-// startMigration applies MigrateSlots, provided that all nodes are in cluster mode. The response has the migration's
+// startMigration applies MigrateSlots, provided that all nodes are in cluster mode and the slots fit. The response has the migration's
 // ID.
-func (a admin) startMigration(ctx context.Context, in *body[StartMigration]) (*body[Accepted], error) {
+func (a admin) startMigration(ctx context.Context, in *evictingInput[StartMigration]) (*body[Accepted], error) {
 	if err := a.checkClusterMode(ctx); err != nil {
 		return nil, err
 	}
-	return a.applyWithID(ctx, &MigrateSlots{From: in.Body.From, To: in.Body.To, Slots: in.Body.Slots, Now: a.Clock().UnixMilli()})
+	op := &MigrateSlots{From: in.Body.From, To: in.Body.To, Slots: in.Body.Slots, Now: a.Clock().UnixMilli()}
+	if err := a.checkMigration(ctx, op, in.Evict); err != nil {
+		return nil, err
+	}
+	return a.applyWithID(ctx, op)
 }

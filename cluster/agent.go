@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -29,6 +30,12 @@ type AgentOptions struct {
 	// Successor, if set, returns the fittest of the candidates for a group's leadership, or "" if none may take over. optional
 	// is true if this node could keep leading. By default the first candidate takes over.
 	Successor func(ctx context.Context, group uint32, candidates []NodeID, optional bool) NodeID
+	// Sizes, if set, measures this node. Without it, the planner counts replicas, and a reshard makes no progress.
+	Sizes SizesFunc
+	// EvictForReplicas, if set, reports whether keys may be evicted to make room for the replicas that shards lack.
+	EvictForReplicas func() bool
+	// BackupPending, if set, reports whether a backup is running, or waits for a gap between migrations.
+	BackupPending func() bool
 	// Clock returns the wall clock time with a monotonic reading.
 	Clock func() time.Time
 	// Tick is the interval at which the agent polls when the metadata does not change.
@@ -78,6 +85,8 @@ type Agent struct {
 	cancel   context.CancelFunc
 	loops    sync.WaitGroup
 	lastSeen liveness
+	unplaced atomic.Int64 // see UnplacedReplicas
+	sizes    *sizeMonitor // nil without AgentOptions.Sizes
 
 	mu struct {
 		lock.Leaf
@@ -96,6 +105,9 @@ func StartAgent(o AgentOptions) (*Agent, error) {
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	a.mu.busy, a.mu.nextTransfer = map[uint32]bool{}, map[uint32]time.Time{}
 	a.lastSeen.mu.lastAnswer = map[NodeID]time.Time{}
+	if a.sizes = newSizeMonitor(&a.opts); a.sizes != nil {
+		a.loops.Go(a.reshardLoop)
+	}
 	a.loops.Go(a.planLoop)
 	a.loops.Go(a.membershipLoop)
 	return a, nil
@@ -112,14 +124,21 @@ func (a *Agent) Close() {
 func (a *Agent) planLoop() {
 	var pings sync.WaitGroup
 	defer pings.Wait()
+	var awaited <-chan struct{}
+	if a.sizes != nil {
+		defer a.sizes.polls.Wait()
+		awaited = a.sizes.awaited
+	}
 	led := false
-	for v := range a.opts.Meta.Views(a.ctx, a.opts.Tick) {
+	for v := range a.opts.Meta.ViewsOrWake(a.ctx, a.opts.Tick, awaited) {
 		leads := a.opts.Meta.Leads()
 		if leads && !led {
 			a.lastSeen.reset() // contact times from an earlier leadership are outdated
+			a.sizes.reset()
 		}
 		led = leads
 		if !leads {
+			a.unplaced.Store(0)
 			continue
 		}
 		for _, n := range v.Document.Nodes {
@@ -127,16 +146,25 @@ func (a *Agent) planLoop() {
 		}
 		now := a.opts.Clock()
 		silence := a.lastSeen.silence(v.Document, a.opts.Self, now)
+		sizes := a.sizes.poll(a.ctx, v.Document)
+		if sizes != nil {
+			a.unplaced.Store(int64(len(v.Document.unplacedReplicas(sizes, a.planner()))))
+		}
 		_, err := a.opts.Meta.Update(a.ctx, func(d Document) (Document, error) {
-			return a.planner().Plan(d, silence, now.UnixMilli())
+			return a.planner().plan(d, silence, sizes, now.UnixMilli()), nil
 		})
 		a.logError("plan", err)
 	}
 }
 
-// planner returns the planner with the current ReplaceAfter.
+// UnplacedReplicas returns the number of shards that lack a replica because no node has room for it. It is 0 unless this node
+// leads the meta group.
+func (a *Agent) UnplacedReplicas() int { return int(a.unplaced.Load()) }
+
+// planner returns the planner with the current settings.
 func (a *Agent) planner() *Planner {
 	p := a.opts.Planner
+	p.evictForReplicas = a.opts.EvictForReplicas != nil && a.opts.EvictForReplicas()
 	if a.opts.ReplaceAfter != nil {
 		p.ReplaceAfter = a.opts.ReplaceAfter()
 		p.EnsureDefaults()

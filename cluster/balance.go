@@ -13,6 +13,9 @@ import (
 //   - those in a zone that has at least two more replicas of their shard than another zone that could take them
 //   - some on nodes whose load is far above the average, or that can supply a node far below it
 //
+// A node's load is the sum of its replicas' weights. Room comes before zones, and zones before load: a replica goes to a
+// zone that has one already, or is not placed at all, rather than to a node that it would overfill.
+//
 // The result is deterministic, and a balanced placement is left unchanged. A joining node therefore takes its share
 // without any moves between the other nodes, and the replicas of a lost node go to the least loaded ones. Balancing
 // stops within 10% of the average, so that adding or removing one shard moves nothing else.
@@ -20,20 +23,24 @@ type balancer struct {
 	nodes  []*balanceNode // sorted by ID
 	byID   map[NodeID]*balanceNode
 	factor int
+
+	room        *room
+	weights     map[uint32]int64
+	onlyRepairs bool
 }
 
 // balanceNode is a node that may hold replicas, with its planned load.
 type balanceNode struct {
 	Node
-	alive bool // the node has answered recently, and can receive replicas
-	// number of replicas
-	load   int
+	alive  bool // the node has answered recently, and can receive replicas
+	load   int64
 	shards []*balanceShard // unpinned shards that have a replica here
 }
 
 // balanceShard is a shard whose replicas may move.
 type balanceShard struct {
 	id     uint32
+	weight int64
 	pinned bool // only replicas on draining or gone nodes move
 	nodes  []*balanceNode
 }
@@ -44,7 +51,7 @@ func newBalancer(w *planning) *balancer { return newBalancerFor(w, w.d.upNodes()
 
 // newBalancerFor returns a balancer that places factor replicas of each shard on the given nodes.
 func newBalancerFor(w *planning, nodes []Node, factor int) *balancer {
-	b := &balancer{byID: map[NodeID]*balanceNode{}, factor: factor}
+	b := &balancer{byID: map[NodeID]*balanceNode{}, factor: factor, room: w.room, weights: w.weights, onlyRepairs: w.onlyRepairs}
 	for _, n := range nodes {
 		known := &balanceNode{Node: n, alive: w.isAlive(n.ID)}
 		b.nodes = append(b.nodes, known)
@@ -60,10 +67,10 @@ func (b *balancer) run(d *Document, mayMove func(*Shard) bool) map[uint32][]Node
 	var shards []*balanceShard
 	for i := range d.Shards {
 		s := &d.Shards[i]
-		p := &balanceShard{id: s.ID, pinned: s.Pinned}
+		p := &balanceShard{id: s.ID, weight: max(b.weights[s.ID], 1), pinned: s.Pinned}
 		for _, id := range s.Replicas {
 			if n := b.byID[id]; n != nil {
-				n.load++
+				n.load += p.weight
 				p.nodes = append(p.nodes, n)
 			}
 		}
@@ -80,14 +87,19 @@ func (b *balancer) run(d *Document, mayMove func(*Shard) bool) map[uint32][]Node
 			}
 		}
 	}
+	slices.SortStableFunc(shards, func(a, b *balanceShard) int { return cmp.Compare(b.weight, a.weight) }) // large ones are harder to place
 	for _, p := range shards {
 		for len(p.nodes) < b.factor && b.addReplica(p) {
 		}
-		if !p.pinned {
-			b.spreadOverZones(p)
-		}
 	}
-	b.evenLoad(shards)
+	if !b.onlyRepairs {
+		for _, p := range shards {
+			if !p.pinned {
+				b.spreadOverZones(p)
+			}
+		}
+		b.evenLoad(shards)
+	}
 	out := make(map[uint32][]NodeID, len(shards))
 	for _, p := range shards {
 		list := make([]NodeID, len(p.nodes))
@@ -99,23 +111,41 @@ func (b *balancer) run(d *Document, mayMove func(*Shard) bool) map[uint32][]Node
 	return out
 }
 
-// addReplica adds a replica in the zone that has the fewest replicas of the shard. It returns false if no node can take
-// one.
+// addReplica adds a replica in the zone that has the fewest replicas of the shard. It prefers fit nodes with room, then
+// any node with room, and then one that may evict keys for it. It returns false if no node can take one.
 func (b *balancer) addReplica(p *balanceShard) bool {
-	n := b.pickInEmptiestZone(p, len(p.nodes))
-	if n == nil {
-		return false
+	for _, accepts := range []func(NodeID) bool{
+		func(id NodeID) bool { return b.room.welcomes(id, p.id, forRepair) },
+		func(id NodeID) bool { return b.room.fits(id, p.id, forRepair) },
+		func(id NodeID) bool { return b.room.mayEvictFor(id, p.id) },
+	} {
+		if n := b.pickInEmptiestZone(p, len(p.nodes), accepts); n != nil {
+			b.placeReplica(p, n)
+			return true
+		}
 	}
+	var candidates []NodeID
+	for _, n := range b.nodes {
+		if n.alive && !slices.Contains(p.nodes, n) {
+			candidates = append(candidates, n.ID)
+		}
+	}
+	b.room.block(p.id, candidates)
+	return false
+}
+
+// placeReplica adds a replica of the shard to a node, and books its room.
+func (b *balancer) placeReplica(p *balanceShard, n *balanceNode) {
 	p.nodes = append(p.nodes, n)
-	n.load++
-	return true
+	n.load += p.weight
+	b.room.book(n.ID, p.id)
 }
 
 // pickInEmptiestZone returns a node for a new replica from the zone with the fewest replicas of the shard. It returns
-// nil if all eligible zones have more than limit.
-func (b *balancer) pickInEmptiestZone(p *balanceShard, limit int) *balanceNode {
+// nil if all zones with a node that accepts it have more than limit.
+func (b *balancer) pickInEmptiestZone(p *balanceShard, limit int, accepts func(NodeID) bool) *balanceNode {
 	for count := 0; count <= limit; count++ {
-		if n := b.leastLoaded(p, func(n *balanceNode) bool { return p.countInZone(n.Zone) == count }); n != nil {
+		if n := b.leastLoaded(p, func(n *balanceNode) bool { return p.countInZone(n.Zone) == count && accepts(n.ID) }); n != nil {
 			return n
 		}
 	}
@@ -129,13 +159,12 @@ func (b *balancer) spreadOverZones(p *balanceShard) {
 		if from == nil {
 			return
 		}
-		to := b.pickInEmptiestZone(p, p.countInZone(from.Zone)-2)
+		to := b.pickInEmptiestZone(p, p.countInZone(from.Zone)-2, func(id NodeID) bool { return b.room.welcomes(id, p.id, forChoice) })
 		if to == nil {
 			return
 		}
 		b.dropReplica(p, from)
-		p.nodes = append(p.nodes, to)
-		to.load++
+		b.placeReplica(p, to)
 	}
 }
 
@@ -168,7 +197,7 @@ func (b *balancer) leastUseful(p *balanceShard) (found *balanceNode) {
 // dropReplica removes the shard's replica from a node, and lowers that node's load.
 func (b *balancer) dropReplica(p *balanceShard, n *balanceNode) {
 	p.nodes = slices.DeleteFunc(p.nodes, func(o *balanceNode) bool { return o == n })
-	n.load--
+	n.load -= p.weight
 }
 
 // countInZone returns the number of the shard's replicas in a zone.
@@ -189,7 +218,7 @@ func (p *balanceShard) tieBreak(n *balanceNode) uint64 {
 // evenLoad moves replicas from the most loaded nodes to the least loaded ones while some node is more than 10% off the
 // average.
 func (b *balancer) evenLoad(shards []*balanceShard) {
-	all := 0
+	var all int64
 	for _, n := range b.nodes {
 		all += n.load
 	}
@@ -245,7 +274,8 @@ func (b *balancer) fillUnderloaded(order []*balanceNode, low float64) bool {
 }
 
 // tryMove moves one replica between two nodes, if that narrows their load difference without worsening a shard's spread
-// over zones. It reports whether it did.
+// over zones. It reports whether it did. The difference must be at least one and a half times the replica's weight, so
+// the loads must change by a whole weight before the replica could move back.
 func (b *balancer) tryMove(from, to *balanceNode) bool {
 	if !to.alive || from.load < to.load+2 {
 		return false
@@ -253,10 +283,10 @@ func (b *balancer) tryMove(from, to *balanceNode) bool {
 	var found *balanceShard
 	var rank uint64
 	for _, p := range from.shards {
-		if slices.Contains(p.nodes, to) || to.Zone != from.Zone && p.countInZone(to.Zone) >= p.countInZone(from.Zone) {
+		if 2*(from.load-to.load) < 3*p.weight || slices.Contains(p.nodes, to) || to.Zone != from.Zone && p.countInZone(to.Zone) >= p.countInZone(from.Zone) {
 			continue
 		}
-		if m := p.tieBreak(to); found == nil || m < rank {
+		if m := p.tieBreak(to); (found == nil || m < rank) && b.room.welcomes(to.ID, p.id, forChoice) {
 			found, rank = p, m
 		}
 	}
@@ -266,7 +296,8 @@ func (b *balancer) tryMove(from, to *balanceNode) bool {
 	found.nodes[slices.Index(found.nodes, from)] = to
 	from.shards = slices.DeleteFunc(from.shards, func(p *balanceShard) bool { return p == found })
 	to.shards = append(to.shards, found)
-	from.load--
-	to.load++
+	from.load -= found.weight
+	to.load += found.weight
+	b.room.book(to.ID, found.id)
 	return true
 }

@@ -181,6 +181,8 @@ type ControlOptions struct {
 	Scrubber Scrubber
 	// Usage returns the node's limits and the sizes of its replicas.
 	Usage func() Usage
+	// Sizes measures the node for the planner.
+	Sizes SizesFunc
 	// Health returns the node's health, with its fitness to lead the given group, or AllGroups.
 	Health func(group uint32) Health
 }
@@ -194,6 +196,7 @@ func Control(o ControlOptions) http.Handler {
 		"GET " + pathStatus:    c.handleStatus,
 		"GET " + pathUsage:     c.handleUsage,
 		"GET " + pathHealth:    c.handleHealth,
+		"POST " + pathSizes:    c.handleSizes,
 		"POST " + pathOp:       c.handleOp,
 		"POST " + pathJoin:     c.handleJoin,
 		"POST " + pathTransfer: c.handleTransfer,

@@ -18,6 +18,8 @@
 //	control.go, client.go     the control API between nodes
 //	agent.go                  the goroutines that plan and change Raft configurations
 //	plan*.go, balance.go      the changes that the meta group's leader makes automatically
+//	sizes*.go, room.go        the nodes' reports on their capacity and data, and the ledger that keeps plans within it
+//	reshard.go                the steps that change the number of shards, and their rehearsal
 //	ring.go                   consistent hashing for placing groups
 //	membership.go             the next step of a group towards its desired replicas
 //	fitness.go                the rule for leadership transfers, and the nodes' reports on their health

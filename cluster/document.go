@@ -61,6 +61,11 @@ type Document struct {
 	Shards     []Shard     `json:"shards"`
 	Moves      []Move      `json:"moves,omitempty"`
 	Migrations []Migration `json:"migrations,omitempty"`
+	// Reshard is nil unless a reshard is in progress. It is never modified in place.
+	Reshard *Reshard `json:"reshard,omitempty"`
+	// BalanceBytes makes the planner balance the sizes of the replicas instead of their numbers. The first new node, Rebalance
+	// or reshard after all nodes support it sets it permanently, so that an upgrade alone moves no data.
+	BalanceBytes bool `json:"balance_bytes,omitempty"`
 	// Databases has the databases with a limit or a policy, sorted by number. It is never modified in place.
 	Databases []DatabaseConfig `json:"databases,omitempty"`
 	// DatabaseRevisions is sorted by database. DirectiveDigests identifies the db-config directives that each node offered
@@ -223,7 +228,7 @@ func strictJSON(b []byte, v any) error {
 	return nil
 }
 
-// Clone returns a copy that can be modified. Databases, Users, Mark and Promoted remain shared.
+// Clone returns a copy that can be modified. Reshard, Databases, Users, Mark and Promoted remain shared.
 func (d Document) Clone() Document {
 	d.Voters = slices.Clone(d.Voters)
 	d.Nodes = slices.Clone(d.Nodes)

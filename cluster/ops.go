@@ -64,6 +64,11 @@ var ops = map[string]func() Op{
 	"own-migration":          func() Op { return &OwnMigration{} },
 	"flip-migration":         func() Op { return &FlipMigration{} },
 	"end-migration":          func() Op { return &EndMigration{} },
+	"start-reshard":          func() Op { return &StartReshard{} },
+	"pause-reshard":          func() Op { return &PauseReshard{} },
+	"resume-reshard":         func() Op { return &ResumeReshard{} },
+	"cancel-reshard":         func() Op { return &CancelReshard{} },
+	"add-shards-on":          func() Op { return &addShardsOn{} },
 	"change-users":           func() Op { return &ChangeUsers{} },
 	"seed-users":             func() Op { return &SeedUsers{} },
 	"configure-database":     func() Op { return &ConfigureDatabase{} },
@@ -212,7 +217,7 @@ func Found(clusterID string, seed uint64, first Node, shards, replicationFactor 
 	return d, nil
 }
 
-// Rebalance unpins all shards, so that the planner may place them again.
+// Rebalance unpins all shards, so that the planner may place them again, and sets BalanceBytes if all nodes support it.
 type Rebalance struct{}
 
 // Apply implements Op.
@@ -221,6 +226,7 @@ func (o Rebalance) Apply(d Document) (Document, error) {
 	for i := range d.Shards {
 		d.Shards[i].Pinned = false
 	}
+	d.BalanceBytes = d.BalanceBytes || d.nodeWithoutSizes() == nil
 	return d, nil
 }
 
@@ -258,8 +264,11 @@ func (o SetReadReplicas) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
+// maxShardID is the ID beyond which no more shards are added.
+const maxShardID = 1 << 30
+
 // AddShards adds shards without slots, each with its founder as the only replica. Migrations then move slots to them.
-// It is refused on a standby.
+// It is refused on a standby, and during a reshard.
 type AddShards struct {
 	Count int `json:"count"`
 }
@@ -269,6 +278,9 @@ func (o AddShards) Apply(d Document) (Document, error) {
 	if d.Source != "" {
 		return d, errStandbyShards
 	}
+	if err := d.checkNoReshard(); err != nil {
+		return d, err
+	}
 	if o.Count < 1 || o.Count > MaxShards-len(d.Shards) {
 		return d, refuse("cannot add %d shards: there are %d, and the maximum is %d", o.Count, len(d.Shards), MaxShards)
 	}
@@ -277,7 +289,7 @@ func (o AddShards) Apply(d Document) (Document, error) {
 		return d, refuse("there is no node that could bootstrap a shard")
 	}
 	d = d.Clone()
-	if d.LastShard > 1<<30 {
+	if d.LastShard > maxShardID {
 		return d, refuse("shard IDs are exhausted")
 	}
 	for range o.Count {
@@ -288,7 +300,7 @@ func (o AddShards) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// RemoveShard removes a shard that owns no slots. It is refused on a standby, and while a move or migration involves
+// RemoveShard removes a shard that owns no slots. It is refused on a standby, during a reshard, and while a move or migration involves
 // the shard.
 type RemoveShard struct {
 	Shard uint32 `json:"shard"`
@@ -301,6 +313,8 @@ func (o RemoveShard) Apply(d Document) (Document, error) {
 	}
 	s := d.Shard(o.Shard)
 	switch {
+	case d.Reshard != nil:
+		return d, d.checkNoReshard()
 	case s == nil:
 		return d, refuse("there is no shard %d", o.Shard)
 	case len(s.Slots) > 0:

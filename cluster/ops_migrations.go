@@ -13,7 +13,7 @@ import (
 
 // MigrateSlots starts a migration of slots from one shard to another. It is refused on a standby, and unless both
 // shards are bootstrapped, From owns the slots, and none of them is already migrating. It is also refused while there
-// are too many migrations, or a very old one.
+// are too many migrations, a very old one, or a reshard.
 type MigrateSlots struct {
 	From  uint32  `json:"from"`
 	To    uint32  `json:"to"`
@@ -23,6 +23,14 @@ type MigrateSlots struct {
 
 // Apply implements Op.
 func (o MigrateSlots) Apply(d Document) (Document, error) {
+	if err := d.checkNoReshard(); err != nil {
+		return d, err
+	}
+	return o.start(d)
+}
+
+// start is Apply for the pieces of a reshard too.
+func (o MigrateSlots) start(d Document) (Document, error) {
 	from, to := d.Shard(o.From), d.Shard(o.To)
 	switch {
 	case d.Source != "":

@@ -51,6 +51,7 @@ func (o Join) Apply(d Document) (Document, error) {
 		return d, refuse("the cluster already has the maximum of %d nodes", MaxNodes)
 	}
 	d.Nodes = append(d.Nodes, n)
+	d.BalanceBytes = d.BalanceBytes || d.nodeWithoutSizes() == nil
 	return d, nil
 }
 

@@ -25,7 +25,7 @@ func (o Recover) Apply(d Document) (Document, error) {
 	d.ClusterID = o.ClusterID
 	self := *d.Node(o.Self)
 	self.State = NodeUp
-	d.Nodes, d.Voters, d.Moves = []Node{self}, []NodeID{o.Self}, nil
+	d.Nodes, d.Voters, d.Moves, d.Reshard = []Node{self}, []NodeID{o.Self}, nil, nil
 	for i := range d.Shards {
 		s := &d.Shards[i]
 		s.Replicas, s.Pinned, s.Leader = []NodeID{o.Self}, false, ""

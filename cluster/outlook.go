@@ -23,7 +23,7 @@ func (r *Report) Outlook() string {
 	}
 	switch {
 	case len(o.oneShard) > 0:
-		fmt.Fprintf(&b, "%s, and so cannot serve commands while there are %d shards: remove those without slots (larder cluster remove-shard).",
+		fmt.Fprintf(&b, "%s, and so cannot serve commands while there are %d shards: merge them with larder cluster reshard 1.",
 			sentenceFor(o.oneShard, "has cluster-enabled no", "have cluster-enabled no"), len(r.Groups)-1)
 	case len(o.stopped) > 0:
 		b.WriteString(sentenceFor(o.stopped, "cannot serve commands until a majority of its voters answers.", "cannot serve commands until a majority of their voters answers."))
@@ -39,7 +39,7 @@ func (r *Report) Outlook() string {
 	if o.metaLeaderless && len(o.stopped) == 0 {
 		b.WriteString(" The meta group has no leader: the cluster cannot be changed until one is elected.")
 	}
-	return b.String() + r.machineWarning() + r.zoneWarning()
+	return b.String() + r.machineWarning() + r.zoneWarning() + strings.Join(append([]string{""}, r.Warnings...), " ")
 }
 
 // outlook is the fault tolerance that follows from a Report.

@@ -11,7 +11,7 @@ import (
 // and periodically. It decides which nodes are gone, which vote in the meta group, where replicas are placed, and which
 // of them should lead.
 //
-// All nodes should hold about the same number of replicas (see balancer). In pinned shards, only replicas on draining
+// All nodes should have about the same load (see balancer), and none gets a replica for which it has no room (see room). In pinned shards, only replicas on draining
 // or gone nodes move. A replica is never given up before there is a node to replace it, so in a cluster of three, a
 // gone node stays in its shards until a fourth node joins.
 type Planner struct {
@@ -23,6 +23,8 @@ type Planner struct {
 	// receiver. It also limits the moving shards in the whole cluster, unless there are more nodes than that; then the
 	// limit is one per node.
 	MaxMoves int
+
+	evictForReplicas bool // a replica that a shard lacks may go to a node that must evict keys for it
 }
 
 // EnsureDefaults sets default values for unset fields.
@@ -43,28 +45,29 @@ func (p *Planner) EnsureDefaults() {
 type Silence map[NodeID]time.Duration
 
 // Plan returns the desired metadata. now is in Unix milliseconds. It is a pure function, and planning its result again
-// changes nothing, unless moves were held back by MaxMoves.
+// changes nothing, unless moves were held back by MaxMoves. It assumes that all nodes have room for any shard.
 func (p *Planner) Plan(d Document, silence Silence, now int64) (Document, error) {
-	w := planning{Planner: p, d: d.Clone(), silence: silence, now: now}
-	w.updateNodeStates()
-	w.upNodes, w.byID = map[NodeID]bool{}, make(map[NodeID]*Node, len(w.d.Nodes))
-	for i := range w.d.Nodes {
-		w.byID[w.d.Nodes[i].ID] = &w.d.Nodes[i]
-	}
-	for _, n := range w.d.upNodes() {
-		w.upNodes[n.ID] = true
-	}
-	w.ring = sync.OnceValue(func() *Ring { return NewRing(w.d.upNodes()) })
+	return p.plan(d, silence, nil, now), nil
+}
+
+// plan is Plan with the sizes of nodes and shards, which may be nil.
+func (p *Planner) plan(d Document, silence Silence, sizes *sizeTable, now int64) Document {
+	states := planning{Planner: p, d: d.Clone(), silence: silence}
+	states.updateNodeStates()
+	w := newPlanning(p, states.d, silence, sizes)
+	w.now = now
 	if len(w.upNodes) == 0 {
-		return w.d, nil // with no node up, all replicas stay in place
+		return w.d // with no node up, all replicas stay in place
 	}
 	w.planMetaVoters()
 	w.reuseSurplusReplicas()
 	w.redirectMoves()
 	w.promoteReaders()
-	w.planReplicas()
+	if sizes == nil || !sizes.pending {
+		w.planReplicas()
+	}
 	w.planLeaders()
-	return w.d, nil
+	return w.d
 }
 
 // planning is the state of one run of the planner.
@@ -76,6 +79,31 @@ type planning struct {
 	byID    map[NodeID]*Node
 	upNodes map[NodeID]bool
 	ring    func() *Ring // ring of the up nodes; built lazily, since most runs need none
+
+	room        *room            // nil without sizes
+	weights     map[uint32]int64 // see shardWeights; nil if all replicas count the same
+	onlyRepairs bool             // no replica moves for the sake of balance or zones
+}
+
+// newPlanning starts a run that modifies d. sizes may be nil.
+func newPlanning(p *Planner, d Document, silence Silence, sizes *sizeTable) *planning {
+	w := &planning{Planner: p, d: d, silence: silence, upNodes: map[NodeID]bool{}, byID: make(map[NodeID]*Node, len(d.Nodes))}
+	for i := range d.Nodes {
+		n := &d.Nodes[i]
+		if w.byID[n.ID] = n; n.State == NodeUp {
+			w.upNodes[n.ID] = true
+		}
+	}
+	w.ring = sync.OnceValue(func() *Ring { return NewRing(w.d.upNodes()) })
+	w.room = newRoom(&w.d, sizes, p.evictForReplicas)
+	w.onlyRepairs = d.Reshard != nil
+	if sizes != nil && d.BalanceBytes {
+		w.weights = shardWeights(&w.d, func(shard uint32) int64 { return sizes.shards[shard].Disk })
+		// Migrating slots count twice.
+		w.onlyRepairs = w.onlyRepairs || slices.ContainsFunc(d.Migrations, func(m Migration) bool { return !m.Paused }) ||
+			slices.ContainsFunc(d.Shards, func(s Shard) bool { _, known := sizes.shards[s.ID]; return !known })
+	}
+	return w
 }
 
 // updateNodeStates marks nodes as gone or up again, and removes superseded nodes that no longer hold anything.
@@ -203,7 +231,8 @@ func (w *planning) redirectMoves() {
 			return slices.ContainsFunc(w.d.Moves, func(o Move) bool { return o.Shard == s.ID && o.From == id })
 		}
 		for _, id := range w.ring().Fill(s.ID, len(w.upNodes)+len(stay), stay)[len(stay):] {
-			if w.isAlive(id) && !leaving(id) {
+			if w.isAlive(id) && !leaving(id) && (w.room.fits(id, s.ID, forRepair) || w.room.mayEvictFor(id, s.ID)) {
+				w.room.book(id, s.ID)
 				left := Move{Shard: s.ID, From: m.To, Begun: w.now}
 				m.To, s.Replicas[at] = id, id
 				w.d.addMove(left)
@@ -245,6 +274,9 @@ func (w *planning) planReplicas() {
 			}
 			if !s.Born || moving[s.ID] || w.urgency(s) != urgency || !hasRoom(snapshotSender(s)) {
 				continue
+			}
+			if chosen := w.d.chosenReplicas(s); chosen != nil {
+				wanted[s.ID] = chosen
 			}
 			before := *s
 			if fresh, moves := w.placeShard(s, wanted[s.ID], hasRoom); moves {
@@ -289,6 +321,10 @@ func (w *planning) urgency(s *Shard) int {
 // and have room. It returns those nodes, and whether it added moves.
 func (w *planning) placeShard(s *Shard, want []NodeID, hasRoom func(NodeID) bool) (fresh []NodeID, moves bool) {
 	want = w.padWithCurrent(want, s.Replicas, min(w.d.totalReplicas(), len(s.Replicas)))
+	if w.room.isBlocked(s.ID) { // even a superseded node keeps its seat, or two of three replicas would have one vote
+		rest := missingFrom(s.Replicas, want)
+		want = append(want, rest[:min(len(rest), max(min(w.d.totalReplicas(), len(s.Replicas))-len(want), 0))]...)
+	}
 	want = inPlaceOf(s.Replicas, want)
 	gone := missingFrom(s.Replicas, want)
 	fresh = missingFrom(want, s.Replicas)

@@ -1,6 +1,9 @@
 package cluster
 
-import "slices"
+import (
+	"iter"
+	"slices"
+)
 
 // union returns the slots that are in a or b, as sorted and merged ranges.
 func union(a, b []Range) []Range {
@@ -64,4 +67,33 @@ func evenRanges(n int) []Range {
 		out[i] = Range{From: uint16(i * Slots / n), To: uint16((i+1)*Slots/n - 1)}
 	}
 	return out
+}
+
+// splitRanges returns the first n slots of the ranges, and the others.
+func splitRanges(ranges []Range, n int) (first, rest []Range) {
+	for _, r := range ranges {
+		switch length := int(r.To-r.From) + 1; {
+		case n >= length:
+			first, n = append(first, r), n-length
+		case n > 0:
+			cut := r.From + uint16(n)
+			first, rest, n = append(first, Range{From: r.From, To: cut - 1}), append(rest, Range{From: cut, To: r.To}), 0
+		default:
+			rest = append(rest, r)
+		}
+	}
+	return first, rest
+}
+
+// slotsIn yields the slots of the ranges in order.
+func slotsIn(ranges []Range) iter.Seq[uint16] {
+	return func(yield func(uint16) bool) {
+		for _, r := range ranges {
+			for slot := int(r.From); slot <= int(r.To); slot++ {
+				if !yield(uint16(slot)) {
+					return
+				}
+			}
+		}
+	}
 }

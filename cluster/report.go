@@ -18,13 +18,15 @@ type Report struct {
 	Epoch             uint64            `json:"epoch" doc:"Epoch of the slot map; grows with each change that clients see"`
 	ReplicationFactor int               `json:"replication_factor"`
 	ReadReplicas      int               `json:"read_replicas,omitempty" doc:"Additional non-voting replicas per shard"`
-	Settled           bool              `json:"settled" doc:"Every group has its desired members, and no move or migration is in progress"`
+	Settled           bool              `json:"settled" doc:"Every group has its desired members, and no move, migration or reshard is in progress"`
 	Verdict           string            `json:"verdict,omitempty" doc:"For operators: how many more failures the cluster tolerates"`
 	Imbalance         Imbalance         `json:"imbalance" doc:"Load of the fullest node, relative to a fair share"`
 	Nodes             []NodeReport      `json:"nodes"`
 	Groups            []GroupReport     `json:"groups" doc:"The meta group, which has number 0, and the shards"`
 	Moves             []MoveReport      `json:"moves"`
 	Migrations        []MigrationReport `json:"migrations"`
+	Reshard           *ReshardReport    `json:"reshard,omitempty" doc:"Present while a reshard is in progress"`
+	Warnings          []string          `json:"warnings,omitempty" doc:"Sentences about missing room and unreachable databases; the verdict includes them"`
 	BackupsReport
 	Standby  []StandbyShard `json:"standby,omitempty" doc:"The shards of a standby cluster"`
 	Promoted *Promotion     `json:"promoted,omitempty" doc:"Present if the cluster is a promoted standby"`
@@ -39,6 +41,8 @@ type NodeReport struct {
 	Leads    int  `json:"leads" doc:"Number of shards that the node leads"`
 
 	Machine string `json:"machine,omitempty" doc:"Equal for nodes that run on the same machine; absent if unknown"`
+
+	Space *NodeSpace `json:"space,omitempty" doc:"Absent if the node does not answer, or runs 0.7.0 or earlier"`
 
 	Scrub *ScrubStatus `json:"scrub,omitempty" doc:"Absent if the node does not answer, or its release cannot scrub"`
 
@@ -55,6 +59,7 @@ type GroupReport struct {
 	Settled  bool            `json:"settled" doc:"The group has a leader and its desired members"`
 	Pinned   bool            `json:"pinned" doc:"The replicas were placed manually"`
 	Replicas []ReplicaReport `json:"replicas"`
+	Load     *ShardLoad      `json:"load,omitempty" doc:"Absent for the meta group, and if no replica reports it"`
 }
 
 // ReplicaReport is the status of a replica.
@@ -134,7 +139,7 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 	calls.Wait()
 	r := Report{
 		ClusterID: d.ClusterID, Version: d.Version, Epoch: d.Epoch, ReplicationFactor: d.ReplicationFactor, ReadReplicas: d.ReadReplicas,
-		Settled:       len(d.Moves)+len(d.Migrations) == 0,
+		Settled:       len(d.Moves)+len(d.Migrations) == 0 && d.Reshard == nil,
 		Promoted:      d.Promoted,
 		Imbalance:     d.Imbalance(),
 		BackupsReport: BackupsReport{Logs: []ArchivedLog{}},

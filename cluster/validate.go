@@ -44,6 +44,7 @@ func (d *Document) Validate() error {
 	d.validateShards(&f, members)
 	d.validateMoves(&f)
 	d.validateMigrations(&f)
+	d.validateReshard(&f)
 	d.validateUsers(&f)
 	d.validateDatabases(&f)
 	return errors.Join(f...)

@@ -39,6 +39,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.db }} has reached its MAXBYTES and refuses writes. Delete keys, or raise the limit with DB.CONFIG."}
+      - alert: LarderReplicaHasNoRoom
+        expr: max by (cluster) (larder_cluster_unplaced_replicas) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} shards lack a replica because no node has room for it. Add nodes. larder cluster status names the missing space."}
       - alert: LarderReplicasAreUneven
         expr: max by (cluster) (larder_cluster_replica_imbalance) > 1.5
         for: 30m
@@ -48,7 +53,7 @@ groups:
         expr: max by (cluster) (larder_cluster_slot_imbalance) > 1.5 unless max by (cluster) (larder_cluster_replica_imbalance) > 1.5
         for: 30m
         labels: {severity: warning}
-        annotations: {summary: "A node has {{ $value }} times its share of slots, because the shards differ in size. Move slots to the smaller shards. See larder cluster status."}
+        annotations: {summary: "A node has {{ $value }} times its share of slots, because the shards differ in size. Run larder cluster reshard with the current number of shards."}
       - alert: LarderDocumentIsLarge
         expr: max by (cluster) (larder_cluster_document_bytes) > 6 * 1024 * 1024
         for: 5m

@@ -37,7 +37,7 @@ func (srv embeddedServer) Leads(key string) bool {
 func (srv embeddedServer) CheckFormed(nodes int) error {
 	n := srv.host.Node
 	view := n.Routing.Load().View
-	if view == nil || len(view.Document.Nodes) < nodes || len(view.Document.Moves)+len(view.Document.Migrations) > 0 {
+	if view == nil || len(view.Document.Nodes) < nodes || len(view.Document.Moves)+len(view.Document.Migrations) > 0 || view.Document.Reshard != nil {
 		return fmt.Errorf("the node has not seen all %d nodes take their places", nodes)
 	}
 	d, self := view.Document, cluster.NodeID(n.Member.ID.Node)

@@ -25,7 +25,7 @@ func TestShardsWithoutClusterModeAreReported(t *testing.T) {
 	c := old.dial()
 	servertest.Eventually(t, "both shards serve", func() bool { return c.Do("SET", "a", "v")+c.Do("SET", "b", "v") == "+OK\r\n+OK\r\n" })
 	ts, port := restartWith(t, old)
-	const why = "the cluster has 2 shards, but this node has cluster-enabled no: restart it with cluster-enabled yes"
+	const why = "the cluster has 2 shards, but this node has cluster-enabled no: restart it with cluster-enabled yes, or run larder cluster reshard 1"
 	c = ts.dial()
 	for _, line := range []string{"GET a", "SET b v", "PING", "DBSIZE", "SCAN 0", "BLPOP l 0", "EVAL return 0", "WATCH a", "PUBLISH c m", "FLUSHALL"} {
 		c.Must(line, "-CLUSTERDOWN "+why+"\r\n")

@@ -100,12 +100,15 @@ func (l *backupStatusLine) clear() {
 	}
 }
 
-// formatSize formats a number of bytes in kB or MB.
+// formatSize formats a number of bytes in kB, MB or GB.
 func formatSize(n int64) string {
 	if n < 1e6 {
 		return fmt.Sprintf("%.1f kB", float64(n)/1e3)
 	}
-	return fmt.Sprintf("%.1f MB", float64(n)/1e6)
+	if n < 1e10 {
+		return fmt.Sprintf("%.1f MB", float64(n)/1e6)
+	}
+	return fmt.Sprintf("%.1f GB", float64(n)/1e9)
 }
 
 // openLocation opens a backup location. If keys is nil, encrypted data cannot be read.

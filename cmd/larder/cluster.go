@@ -31,14 +31,15 @@ type clusterCmd struct {
 	Remove       clusterRemoveCmd    `cmd:"" help:"Remove a drained node."`
 	Replicas     clusterReplicasCmd  `cmd:"" help:"Set the number of replicas per shard."`
 	ReadReplicas clusterReadersCmd   `cmd:"" help:"Set the number of additional, non-voting read replicas per shard."`
+	Reshard      clusterReshardCmd   `cmd:"" help:"Change the number of shards, and divide the slots equally among them."`
 	AddShards    clusterAddShardsCmd `cmd:"" help:"Add shards, which initially own no slots."`
 	RemoveShard  clusterRmShardCmd   `cmd:"" help:"Remove a shard that owns no slots."`
 	Rebalance    clusterRebalanceCmd `cmd:"" help:"Rebalance the replicas of all shards, including manually placed ones."`
 	MoveShard    clusterMoveCmd      `cmd:"" help:"Move a shard's replica to another node."`
 	MigrateSlots clusterMigrateCmd   `cmd:"" help:"Migrate slots from one shard to another."`
-	Pause        clusterPauseCmd     `cmd:"" help:"Pause a move or a migration."`
-	Resume       clusterResumeCmd    `cmd:"" help:"Resume a move or a migration."`
-	Cancel       clusterCancelCmd    `cmd:"" help:"Cancel a move or a migration."`
+	Pause        clusterPauseCmd     `cmd:"" help:"Pause a move, a migration or the reshard."`
+	Resume       clusterResumeCmd    `cmd:"" help:"Resume a move, a migration or the reshard."`
+	Cancel       clusterCancelCmd    `cmd:"" help:"Cancel a move, a migration or the reshard."`
 	Scrub        clusterScrubCmd     `cmd:"" help:"Verify the files of all nodes, and compare the replicas."`
 	Promote      clusterPromoteCmd   `cmd:"" help:"Promote a standby cluster so that it accepts writes."`
 	Recover      clusterRecoverCmd   `cmd:"" help:"Bootstrap a new cluster from one node after the permanent loss of a majority. Loses writes."`
@@ -208,13 +209,16 @@ func printReport(w io.Writer, r *cluster.Report) error {
 			p("node %s %s\n", shortID(n.ID), h.Fitness.Describe())
 		}
 	}
+	if r.Reshard != nil {
+		p("%s\n", reshardLine(r.Reshard))
+	}
 	if line := standbyLine(r, time.Now()); line != "" {
 		p("%s\n", line)
 	}
 	p("\n")
-	p("NODE\tCLIENTS\tZONE\tSTATE\tANSWERS\tSHARDS\tLEADS\tRELEASE\n")
+	p("NODE\tCLIENTS\tZONE\tSTATE\tANSWERS\tSHARDS\tLEADS\tRELEASE\tDATA\n")
 	for _, n := range r.Nodes {
-		p("%s\t%s\t%s\t%s\t%s\t%d\t%d\t%s\n", shortID(n.ID), n.Client, orDash(n.Zone), n.State, yesNo(n.Answers), n.Replicas, n.Leads, orDash(n.Release))
+		p("%s\t%s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\n", shortID(n.ID), n.Client, orDash(n.Zone), n.State, yesNo(n.Answers), n.Replicas, n.Leads, orDash(n.Release), formatSpace(n.Space))
 	}
 	p("\nSHARD\tSLOTS\tTERM\tREPLICAS (* leads, + votes, - learns, ! missing)\n")
 	for _, g := range r.Groups {
@@ -228,6 +232,7 @@ func printReport(w io.Writer, r *cluster.Report) error {
 		}
 		p("%s\t%s\t%s\t%s\n", name, slots, term, formatReplicas(g.Replicas))
 	}
+	p("%s", formatLoads(r.Groups))
 	for _, g := range r.Groups {
 		for _, v := range g.Replicas {
 			if v.Damage != "" {
@@ -405,6 +410,9 @@ func (c *clusterWaitCmd) unmetCondition(r *cluster.Report) string {
 	}
 	if !c.Settled {
 		return ""
+	}
+	if r.Reshard != nil {
+		return reshardLine(r.Reshard)
 	}
 	if !r.Settled {
 		return "changes are in progress"

@@ -90,12 +90,13 @@ type clusterMoveCmd struct {
 	Shard uint32 `required:"" help:"The shard's number."`
 	From  string `required:"" help:"ID, ID prefix or address of the node that has the replica."`
 	To    string `required:"" help:"ID, ID prefix or address of the destination node."`
+	Evict bool   `help:"Let a cache evict keys if the replica does not fit."`
 	Watch bool   `help:"Wait for the move to finish, and print its steps. Fails if it is canceled."`
 }
 
 func (c *clusterMoveCmd) Run() error {
 	var done cluster.Accepted
-	if err := c.call(http.MethodPost, "/v1/moves", cluster.StartMove{Shard: c.Shard, From: c.From, To: c.To}, &done); err != nil {
+	if err := c.call(http.MethodPost, withEvict("/v1/moves", c.Evict), cluster.StartMove{Shard: c.Shard, From: c.From, To: c.To}, &done); err != nil {
 		return err
 	}
 	fmt.Println("move", done.ID)
@@ -118,6 +119,14 @@ func (c *clusterMoveCmd) Run() error {
 	return err
 }
 
+// withEvict returns the path of a request that may allow evictions.
+func withEvict(path string, evict bool) string {
+	if evict {
+		return path + "?evict=true"
+	}
+	return path
+}
+
 // isAssigned reports whether the node with the given ID, prefix or address is assigned a replica of shard.
 func isAssigned(r *cluster.Report, shard uint32, node string) bool {
 	var d cluster.Document
@@ -135,6 +144,7 @@ type clusterMigrateCmd struct {
 	From  uint32 `required:"" help:"The shard that owns the slots."`
 	To    uint32 `required:"" help:"The destination shard."`
 	Slots string `required:"" help:"Slots to migrate, such as 0-99,200."`
+	Evict bool   `help:"Let a cache evict keys if the slots do not fit."`
 	Watch bool   `help:"Wait for the migration to finish, and print its steps. Fails if it is canceled."`
 }
 
@@ -144,7 +154,7 @@ func (c *clusterMigrateCmd) Run() error {
 		return err
 	}
 	var done cluster.Accepted
-	if err := c.call(http.MethodPost, "/v1/migrations", cluster.StartMigration{From: c.From, To: c.To, Slots: slots}, &done); err != nil {
+	if err := c.call(http.MethodPost, withEvict("/v1/migrations", c.Evict), cluster.StartMigration{From: c.From, To: c.To, Slots: slots}, &done); err != nil {
 		return err
 	}
 	fmt.Println("migration", done.ID)
@@ -204,11 +214,12 @@ func (t adminTarget) watch(step func(*cluster.Report) string) error {
 	}
 }
 
-// taskTarget holds the flags that select a move or a migration.
+// taskTarget holds the flags that select a move, a migration or the reshard.
 type taskTarget struct {
 	adminTarget
 	Move      uint64 `help:"ID of the move." xor:"task"`
 	Migration uint64 `help:"ID of the migration." xor:"task"`
+	Reshard   bool   `help:"The reshard in progress." xor:"task"`
 }
 
 func (t taskTarget) path(rest string) (string, error) {
@@ -217,8 +228,10 @@ func (t taskTarget) path(rest string) (string, error) {
 		return fmt.Sprintf("/v1/moves/%d%s", t.Move, rest), nil
 	case t.Migration != 0:
 		return fmt.Sprintf("/v1/migrations/%d%s", t.Migration, rest), nil
+	case t.Reshard:
+		return "/v1/reshard" + rest, nil
 	}
-	return "", errors.New("specify --move NUMBER or --migration NUMBER")
+	return "", errors.New("specify --move NUMBER or --migration NUMBER, or --reshard")
 }
 
 func (t taskTarget) do(method, rest string) error {

@@ -50,6 +50,7 @@ type Cluster struct {
 	shards  int // with more than one, the servers run in cluster mode
 
 	leaseReads    bool // the servers run with lease-reads yes
+	reshards      bool // the number of shards may change
 	hasNodeLimit  bool // the servers run with maxdisk, or with overflow no
 	slotAlignment int  // migrations move multiples of so many slots
 
@@ -340,8 +341,8 @@ func (c *Cluster) checkHealthy() error {
 			return fmt.Errorf("group %d has %d voters", g.Group, voters)
 		}
 	}
-	if len(r.Groups) != c.shards+1 || !r.Settled {
-		return fmt.Errorf("%d groups, settled: %t, moves: %+v, migrations: %+v", len(r.Groups), r.Settled, r.Moves, r.Migrations)
+	if len(r.Groups) != c.shards+1 && !c.reshards || !r.Settled {
+		return fmt.Errorf("%d groups, settled: %t, moves: %+v, migrations: %+v, reshard: %+v", len(r.Groups), r.Settled, r.Moves, r.Migrations, r.Reshard)
 	}
 	return nil
 }

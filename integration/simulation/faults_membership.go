@@ -43,8 +43,7 @@ func migrateSlots(c *Cluster, s history.Step, rng *rand.Rand) error {
 	for _, g := range r.Groups {
 		for _, owned := range g.Slots {
 			if owned.From <= slot && slot <= owned.To {
-				to := 1 + (int(g.Group)+rng.IntN(c.shards-1))%c.shards
-				return c.adminNode(s).call(http.MethodPost, "/v1/migrations", cluster.StartMigration{From: g.Group, To: uint32(to),
+				return c.adminNode(s).call(http.MethodPost, "/v1/migrations", cluster.StartMigration{From: g.Group, To: otherShard(&r, g.Group, rng),
 					Slots: []cluster.Range{{From: slot, To: min(owned.To, slot+length)}}}, nil)
 			}
 		}
@@ -58,7 +57,7 @@ func moveReplica(c *Cluster, s history.Step, rng *rand.Rand) error {
 	if err != nil {
 		return err
 	}
-	shard := uint32(1 + rng.IntN(c.shards))
+	shard := otherShard(&r, cluster.MetaGroup, rng)
 	from, to, err := history.RandomMove(&r, shard, rng)
 	if err != nil {
 		return err
@@ -75,7 +74,7 @@ func drain(c *Cluster, s history.Step, _ *rand.Rand) error {
 	return errors.Join(err, c.adminNode(s).call(http.MethodPost, cluster.NodePath(n, "/undrain"), nil, nil))
 }
 
-// pickInProgress returns the API path of a random move or migration. If none is in progress, it starts one.
+// pickInProgress returns the API path of a random move, migration or reshard. If none is in progress, it starts one.
 func pickInProgress(c *Cluster, s history.Step, rng *rand.Rand) (path string, err error) {
 	for range 2 {
 		r, err := c.adminNode(s).status()
@@ -88,6 +87,9 @@ func pickInProgress(c *Cluster, s history.Step, rng *rand.Rand) (path string, er
 		}
 		for _, m := range r.Migrations {
 			all = append(all, "/v1/migrations/"+strconv.FormatUint(m.ID, 10))
+		}
+		if r.Reshard != nil {
+			all = append(all, "/v1/reshard")
 		}
 		if len(all) > 0 {
 			return all[rng.IntN(len(all))], nil
@@ -139,13 +141,16 @@ func (c *Cluster) resumePending() {
 	c.mu.Unlock()
 }
 
-// cancelRejectedMigrations cancels the migrations whose target is full and cannot evict. As documented, they would wait
+// cancelRejectedMigrations cancels the migrations and the reshard whose target is full and cannot evict. As documented, they would wait
 // for room.
 func (c *Cluster) cancelRejectedMigrations() {
-	if !c.hasNodeLimit {
+	if !c.hasNodeLimit && !c.reshards {
 		return
 	}
 	status, _ := c.Members[0].status() // it is empty after an error
+	if r := status.Reshard; r != nil && (strings.Contains(r.Trouble, "OOM") || strings.Contains(r.Trouble, " lacks ")) {
+		_ = c.Members[0].call(http.MethodDelete, "/v1/reshard", nil, nil) // the caller repeats it
+	}
 	for _, m := range status.Migrations {
 		if strings.Contains(m.Trouble, "OOM") {
 			_ = c.Members[0].call(http.MethodDelete, "/v1/migrations/"+strconv.FormatUint(m.ID, 10), nil, nil) // the caller repeats it
@@ -255,6 +260,9 @@ func (c *Cluster) resumeAll() error {
 		if m.Paused {
 			err = errors.Join(err, n.call(http.MethodPost, "/v1/migrations/"+strconv.FormatUint(m.ID, 10)+"/resume", nil, nil))
 		}
+	}
+	if r.Reshard != nil && r.Reshard.State == "paused" {
+		err = errors.Join(err, n.call(http.MethodPost, "/v1/reshard/resume", nil, nil))
 	}
 	for _, node := range r.Nodes {
 		if node.State == cluster.NodeDraining {

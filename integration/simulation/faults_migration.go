@@ -32,7 +32,7 @@ func migrateNearLimit(r *Run, s history.Step, rng *rand.Rand) (string, func()) {
 
 	from, slots := longestRange(status)
 	slots.To = min(slots.To, slots.From+pick[uint16](rng, 2, 3)*slotsPerBlock-1)
-	to := 1 + from%uint32(c.shards)
+	to := otherShard(&status, from, rng)
 	metaLeader := max(c.NodeIndex(string(status.Groups[0].Leader)), 0)
 	others := slices.DeleteFunc(slices.Clone(s.Nodes), func(i int) bool { return i == metaLeader })
 	delay := time.Duration(50+rng.IntN(151)) * time.Millisecond

@@ -81,6 +81,7 @@ var features = []feature{
 	{name: "drop-caches", percent: 35, weight: 2, operation: onSomeNodes("DEBUG", "RELOAD", "NOSAVE")},
 	{name: "scrub", percent: 35, weight: 2, operation: onSource(startScrub)},
 	{name: "migrate", percent: 80, needs: []string{"shards"}, weight: 6, operation: onSource(migrateSlots)},
+	{name: "reshard", percent: 50, needs: []string{"shards"}, weight: 3, operation: reshard},
 	{name: "move", percent: 55, needs: []string{"shards"}, weight: 3, operation: onSource(moveReplica)},
 	{name: "drain", percent: 35, needs: []string{"shards"}, weight: 1, operation: onSource(drain)},
 	{name: "hold", percent: 35, needs: []string{"shards"}, weight: 2, operation: onSource(pauseAndResume)},
@@ -97,6 +98,8 @@ var features = []feature{
 	{name: "db-config-outage", percent: 40, needs: []string{"db-limit"}, weight: 1, exclusive: true, inject: changeSettingsBeforeOutage},
 	{name: "migrate-near-limit", percent: 30, needs: []string{"shards", "db-limit"}, maskedBy: []string{"feeds", "maxdisk", "no-overflow"},
 		exclusive: true, inject: migrateNearLimit}, // it takes too long to be repeated
+	{name: "move-near-maxdisk", percent: 50, needs: []string{"shards", "maxdisk"}, maskedBy: otherLimits, exclusive: true, inject: moveNearLimit},
+	{name: "move-near-maxmemory", percent: 90, needs: []string{"shards", "no-overflow"}, exclusive: true, inject: moveNearLimit},
 	{name: "rolling", percent: 20, weight: 1, exclusive: true, inject: inSource(rollingRestart)},
 	{name: "clock", percent: 20, weight: 1, inject: inSource(skewClock)},
 	{name: "suspend", percent: 25, replicated: true, weight: 3, targetsLeader: true, inject: inSource(suspend)},
@@ -136,6 +139,9 @@ var features = []feature{
 	{name: "standby-damage", percent: 60, needs: []string{"standby"}, weight: 3, inject: damageStandby},
 }
 
+// otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.
+var otherLimits = []string{"db-limit", "feeds"}
+
 // conflicts lists the sets of features that no seed has together.
 var conflicts = func() [][]string {
 	sets := [][]string{{"no-overflow", "maxdisk"}, {"no-overflow", "huge-collection"}, {"shards", "forwarding"}}
@@ -144,6 +150,9 @@ var conflicts = func() [][]string {
 		for _, limit := range []string{"db-limit", "maxdisk", "no-overflow"} {
 			sets = append(sets, []string{"shards", durable, limit})
 		}
+	}
+	for _, name := range otherLimits {
+		sets = append(sets, []string{"move-near-maxdisk", name}, []string{"move-near-maxmemory", name})
 	}
 	for _, f := range features {
 		if f.replicated {

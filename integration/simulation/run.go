@@ -225,6 +225,7 @@ func (r *Run) newCluster(name string, nodes int, directives ...string) *Cluster 
 		shards = 2
 	}
 	c := newCluster(r.Seed, nodes, shards, filepath.Join(r.Dir, name))
+	c.reshards = r.Features.hasAny("reshard", "move-near-maxdisk", "move-near-maxmemory")
 	if r.Features["lease-reads"] {
 		c.useLeaseReads(r.Seed)
 	}

@@ -205,8 +205,8 @@ func TestSeedsOftenDrawFeaturesUnmasked(t *testing.T) {
 			}
 		}
 		t.Logf("%d of %d seeds have %s without %v", count, seeds, f.name, f.maskedBy)
-		if count < seeds/focusOneIn {
-			t.Errorf("want at least %d", seeds/focusOneIn)
+		if want := seeds / focusOneIn * (focusOneIn - 1) / focusOneIn; count < want { // an earlier focus may exclude it
+			t.Errorf("want at least %d", want)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
@@ -45,6 +46,7 @@ type cachedKey struct {
 	// unknown has the send times of the writes whose outcome is unknown, by version. They may take effect at any time.
 	unknown map[int]time.Time
 
+	surplus         bool // rewrite deletes it
 	verifiedVersion int
 }
 
@@ -87,6 +89,10 @@ type cache struct {
 	owner  *Run
 	db     int
 	blocks [blockCount][]*cachedKey
+
+	// maxBulkKeys, unless it is nil, makes the clients write no bulk key, and delete all but that many of each block.
+	maxBulkKeys   atomic.Pointer[int]
+	refusedWrites atomic.Int64 // with OOM
 
 	mu       sync.Mutex
 	sessions []ackedWrite // in the order of their acknowledgements
@@ -167,13 +173,31 @@ func (c *cache) runBlock(block int, stop <-chan struct{}) {
 		for i := range cacheBatchKeys {
 			batch = append(batch, small[(batches*cacheBatchKeys+i)%len(small)])
 		}
-		if batches++; len(bulk) > 0 && (bulkWrites < len(bulk) || batches%4 == 0) {
+		if batches++; c.deleteSurplus(client, bulk) {
+			bulkWrites = max(bulkWrites, len(bulk))
+		} else if len(bulk) > 0 && (bulkWrites < len(bulk) || batches%4 == 0) {
 			batch, bulkWrites = append(batch, bulk[bulkWrites%len(bulk)]), bulkWrites+1
 		}
 		if errs := c.rewrite(client, batch, rng); hasCode(errs[0], "MOVED") {
 			c.rewrite(client, batch, rng)
 		}
 	})
+}
+
+// deleteSurplus deletes the bulk keys of a block that exceed maxBulkKeys, and reports whether that is set.
+func (c *cache) deleteSurplus(client *client, bulk []*cachedKey) bool {
+	keep := c.maxBulkKeys.Load()
+	if keep == nil {
+		return false
+	}
+	for _, k := range bulk[*keep:] {
+		if k.version != absent {
+			k.surplus = true
+			c.rewrite(client, []*cachedKey{k}, nil)
+			k.surplus = false
+		}
+	}
+	return true
 }
 
 // rewritePeriod returns the time in which the clients of a healthy cluster rewrite all keys except the bulk keys.
@@ -200,7 +224,7 @@ func (c *cache) rewrite(client *client, keys []*cachedKey, rng *rand.Rand) (writ
 	versions := make([]int, len(keys))
 	for i, k := range keys {
 		write := []string{"DEL", k.name}
-		if rng == nil || rng.IntN(deleteOneIn) > 0 {
+		if !k.surplus && (rng == nil || rng.IntN(deleteOneIn) > 0) {
 			if k.lastVersion++; k.kind.valueless {
 				k.lastVersion = 1
 			}
@@ -226,6 +250,9 @@ func (c *cache) rewrite(client *client, keys []*cachedKey, rng *rand.Rand) (writ
 			if _, earlier := k.unknown[versions[i]]; !earlier {
 				k.unknown[versions[i]] = sent
 			}
+		}
+		if hasCode(errs[2*i+1], "OOM") {
+			c.refusedWrites.Add(1)
 		}
 		writeErrs = append(writeErrs, errs[2*i+1])
 	}

@@ -207,6 +207,8 @@ var clusterTable = []Directive{
 		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.Cluster.LeaderBalancing })},
 	{Name: "replace-after", Flags: Mutable, Default: "600", About: "Seconds after which the replicas of an unreachable node are recreated on other nodes; 0 means never. Use the same value on all nodes: that of the meta group's leader applies.",
 		setting: bindField(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Cluster.ReplaceAfter })},
+	{Name: "evict-for-replicas", Flags: Mutable, Default: "no", About: "Let a cache evict keys to make room for the replicas of a lost or drained node. With no, a replica that fits nowhere is not replaced. Use the same value on all nodes.",
+		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.Cluster.EvictForReplicas })},
 	{Name: "metrics-port", Default: "0", About: "HTTP port for /metrics, /livez and /readyz, without authentication; 0 disables it.",
 		setting: bindField(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.MetricsPort })},
 	{Name: "admin-port", Default: "0", About: "HTTP port of the admin API and the console; 0 means port + 1000, and -1 disables it.",

@@ -177,6 +177,7 @@ type Cluster struct {
 	LocalReads         bool
 	LeaseReads         bool
 	LeaderBalancing    bool
+	EvictForReplicas   bool
 	ReplaceAfter       time.Duration
 	AdminPort          int // 0: Values.Port + 1000; -1: none
 	AdminBind          string

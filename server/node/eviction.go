@@ -64,6 +64,9 @@ func (sh internalShard) FeedQuotas(feeds []keyspace.FeedStatus) map[int]keyspace
 	return sh.eviction.FeedQuotas(feeds)
 }
 
+// CountRequests adds to the number of requests that clients have sent to the shard.
+func (sh internalShard) CountRequests(n int64) { sh.eviction.CountRequests(n) }
+
 // FeedNeighbors lists the shards of each other node on which the shard's feeds must stay within the node's quota.
 func (sh internalShard) FeedNeighbors() [][]uint32 { return sh.eviction.FeedNeighbors() }
 

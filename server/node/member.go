@@ -112,7 +112,7 @@ func (m *Member) serveControl() {
 	n, o := m.node, m.core.ControlOptions()
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
 	o.Backups, o.Standby, o.Scrubber, o.Usage = n.services.backups, n.services.standby, n.services.scrubber, n.evictor.ReportUsage
-	o.Health = n.services.health.Report
+	o.Health, o.Sizes = n.services.health.Report, m.reportSizes
 	o.Machine, o.MergeEvents = process.Machine(), n.services.events.Merge
 	m.control = &http.Server{Handler: cluster.Control(o), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
@@ -193,7 +193,8 @@ func (m *Member) start() (err error) {
 		ReplaceAfter: func() time.Duration { return m.node.config.Load().Cluster.ReplaceAfter },
 		Balance:      func() bool { return m.node.config.Load().Cluster.LeaderBalancing },
 		Successor:    m.node.services.health.Successor,
-		Clock:        time.Now, Logger: m.node.log,
+		Sizes:        m.reportSizes, EvictForReplicas: m.evictsForReplicas, BackupPending: m.node.services.backups.Pending,
+		Clock: time.Now, Logger: m.node.log,
 	})
 	if err != nil {
 		return err
@@ -221,6 +222,33 @@ func (m *Member) start() (err error) {
 	return nil
 }
 
+// reportSizes implements cluster.SizesFunc.
+func (m *Member) reportSizes(ctx context.Context, q cluster.SizesRequest) (cluster.NodeSizes, error) {
+	s, err := m.node.evictor.ReportSizes(ctx, q)
+	if err != nil {
+		return s, err
+	}
+	h := m.node.services.health.Report(cluster.AllGroups)
+	s.Node, s.Unfit = cluster.NodeID(m.ID.Node), h.Disk != "healthy" || h.Fitness == cluster.UnfitStopping
+	for _, l := range m.node.services.backups.Logs() {
+		if r, listed := s.Replicas[l.Shard]; listed {
+			r.ArchiveLag = l.Behind
+			s.Replicas[l.Shard] = r
+		}
+	}
+	return s, nil
+}
+
+func (m *Member) evictsForReplicas() bool { return m.node.config.Load().Cluster.EvictForReplicas }
+
+// UnplacedReplicas calls cluster.Agent.UnplacedReplicas.
+func (n internalNode) UnplacedReplicas() int {
+	if n.Member == nil || n.Member.agent == nil {
+		return 0
+	}
+	return n.Member.agent.UnplacedReplicas()
+}
+
 // Console is the web console, which is served on the admin port.
 type Console = admin.Console
 
@@ -234,7 +262,8 @@ func (m *Member) openAdmin() error {
 	err := m.admin.Open(n.config.Load(), cluster.AdminOptions{
 		Source: m.backupSource(), Drives: m.core.MigrationStatus, OneShard: !n.Clustered, Release: Version, Debug: n.options.Debug,
 		Marks: n.services.backups.RestorePoints(), Backups: n.services.backups, Standby: n.services.standby, Scrubber: n.services.scrubber,
-		Health:  n.services.health.Report,
+		Health: n.services.health.Report,
+		Sizes:  m.reportSizes, EvictForReplicas: m.evictsForReplicas,
 		Machine: process.Machine(), Events: n.services.events.Collect,
 	})
 	if m.admin.Address != m.At.Admin {

@@ -188,7 +188,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 		n.scheduleCheckpoints, n.admitWrites, n.expireKeys, n.removeDamagedFiles, n.paceDisk,
 		n.manageMemory, n.memory.AdaptCache, n.returnIdleMemory, n.memory.KeepAllInMemory, n.saveHotListsPeriodically,
 		n.space.WatchUsage, n.space.WatchFreeSpace, n.space.FreeGarbage, n.space.ServeCompactions,
-		n.evictor.EvictForMemory, n.evictor.EvictForDisk, n.evictor.RenewCeilings, n.evictor.LimitDatabases, n.databases.Sync,
+		n.evictor.EvictForMemory, n.evictor.EvictForDisk, n.evictor.RenewCeilings, n.evictor.LimitDatabases, n.evictor.MeasureShards, n.databases.Sync,
 		n.services.scrubber.VerifyFiles, n.services.scrubber.CompareReplicas, n.services.backups.ArchiveLogs, n.services.backups.RenewClaims, n.services.standby.Follow,
 	)
 	return n, nil

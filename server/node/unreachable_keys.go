@@ -18,7 +18,7 @@ func routingFault(v *cluster.View, localShards int) string {
 	if shards <= 1 {
 		return ""
 	}
-	return fmt.Sprintf("the cluster has %d shards, but this node has cluster-enabled no: restart it with cluster-enabled yes", shards)
+	return fmt.Sprintf("the cluster has %d shards, but this node has cluster-enabled no: restart it with cluster-enabled yes, or run larder cluster reshard 1", shards)
 }
 
 // RoutingFault returns why the node's directives keep it from serving any key, or "".
@@ -33,12 +33,19 @@ func (n *Node) RoutingFault() string {
 // It reports the state at the last call of NoteDatabases.
 func (n *Node) HiddenDatabases() string {
 	switch used := n.data.usedDatabases.Load(); {
+	case n.Clustered && used > 1 && n.hasSeveralShards():
+		return fmt.Sprintf("database %d has keys, but several shards allow only database 0: run larder cluster reshard 1, and then restart with cluster-enabled no to reach them", used-1)
 	case n.Clustered && used > 1:
 		return fmt.Sprintf("database %d has keys, but cluster-enabled yes allows only database 0: restart with cluster-enabled no to reach them", used-1)
 	case int(used) > n.config.Load().Databases:
 		return fmt.Sprintf("database %d has keys that clients cannot select: set databases to at least %d to reach them", used-1, used)
 	}
 	return ""
+}
+
+func (n *Node) hasSeveralShards() bool {
+	d := evictionHost{n}.Document()
+	return d != nil && len(d.Shards) > 1
 }
 
 // NoteDatabases updates the result of HiddenDatabases, and logs a warning the first time that there is one.

@@ -62,8 +62,8 @@ func (sh *Shard) verifyRestoredDraining() {
 		if !d.databases[db].restored.Load() {
 			continue
 		}
-		limit, size := keys.DatabaseLimit(db).Bytes, keys.DatabaseSize(db)
-		if limit == 0 || size.Accuracy == front.Counted && size.Bytes <= limit || sh.IsDatabaseFull(db) {
+		limit, size := keys.DatabaseLimit(db).Whole, keys.DatabaseSize(db)
+		if limit == 0 || size.Accuracy == front.Counted && size.Bytes <= sh.eviction.DatabaseLimit(db) || sh.IsDatabaseFull(db) {
 			d.databases[db].restored.Store(false)
 		}
 	}

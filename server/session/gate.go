@@ -82,6 +82,7 @@ func (s *session) locate(r *request, row *command.Command, args [][]byte) (*loop
 	if refusal, lacks := ls.lacksSlot(slot); lacks {
 		return nil, s.awaitSlot(r, ls.shard, refusal)
 	}
+	ls.countRequest(r)
 	return ls, proceed
 }
 

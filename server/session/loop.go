@@ -160,6 +160,10 @@ func (l *Loop) endIteration() {
 			ls.sealLane()
 			ls.seal()
 			ls.fetchCold()
+			if ls.requests > 0 {
+				ls.shard.Internal().CountRequests(ls.requests)
+				ls.requests = 0
+			}
 		}
 	}
 	l.endingIteration = false

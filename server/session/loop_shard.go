@@ -18,7 +18,8 @@ type loopShard struct {
 	loop  *Loop
 	shard *node.Shard
 
-	reader *engine.Reader
+	reader   *engine.Reader
+	requests int64 // routed to the shard in this iteration
 	// the batch being filled, or nil
 	open           *batch
 	lastProposed   *batch // the most recently proposed batch, until it completes
@@ -40,6 +41,14 @@ type loopShard struct {
 	confirmingBatch      *batch        // a read-only batch that waits for a confirmation, or nil
 
 	checkedTerm uint64 // the leadership term at the last checkKeyWaits, or termUnchecked
+}
+
+// countRequest adds a request to the shard's request rate, unless an earlier attempt has.
+func (ls *loopShard) countRequest(r *request) {
+	if !r.counted {
+		r.counted = true
+		ls.requests++
+	}
 }
 
 // maxPipelinedBatches is the number of batches that a loop may have in flight for a shard if entries are acknowledged

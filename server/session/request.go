@@ -88,6 +88,7 @@ type retries struct {
 	stepsToWrite  int64 // steps that the script took on a worker before it attempted a write
 	coldRounds    uint8 // waits for cold keys
 	expiryRounds  uint8 // deletions of the expired key of a CACHE.FETCH
+	counted       bool  // it is included in the request rate of a shard
 	foundDue      bool  // a worker has met an expired key
 	expiryApplied bool  // the read has waited for the deletion of expired keys
 	awaitedRelay  bool  // CLIENT TRACKING has waited for the relay of changes

@@ -156,6 +156,9 @@ func (s *session) routeQueued(r *request) (ls *loopShard, why error) {
 	if why == nil && r.slot != noSlot {
 		s.multi.addSlot(r.slot)
 	}
+	if why == nil && ls != nil {
+		ls.countRequest(r)
+	}
 	return ls, why
 }
 

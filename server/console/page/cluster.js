@@ -56,6 +56,25 @@ function Scrub({nodes, replicated}) {
     ${list.filter(n => n.scrub.problem).slice(0, 5).map(n => html`<p class="fault">${n.client}: ${n.scrub.problem}</p>`)}`
 }
 
+// Reshard shows the progress of a reshard, and has the buttons that pause and cancel it.
+function Reshard({of, changes, busy, does}) {
+  const paused = of.state === "paused"
+  return html`<h2>Reshard</h2>
+    <p role="status">Changing to ${plural(of.shards, "shard")}: ${of.state}. ${count(of.moved)} of ${plural(of.slots, "slot")} have moved (${
+      estimate(of.estimate)}), and about ${size(of.bytes_left)} remain.</p>
+    ${of.trouble && html`<p class="fault">${of.trouble}</p>`}
+    ${changes && of.state !== "canceled" && html`<p class="does">
+      <button type="button" disabled=${busy} onClick=${does("POST", `/v1/reshard/${paused ? "resume" : "pause"}`)}>${paused ? "Resume" : "Pause"}</button>
+      <${Sure} label="Cancel" ask="Cancel the reshard? Slots that have moved stay where they are." yes="Yes" busy=${busy} act=${does("DELETE", "/v1/reshard")} /></p>`}`
+}
+
+// space returns the size of a node's data and its capacity: in memory if that is the fuller one, and otherwise on disk.
+function space({used, capacity}) {
+  const share = part => capacity[part] ? (used[part] ?? 0) / capacity[part] : -1
+  const part = share("memory") > share("disk") ? "memory" : "disk"
+  return html`${size(used[part] ?? 0)}${capacity[part] > 0 && html`<br /><small>of ${size(capacity[part])}${part === "memory" && " in memory"}</small>`}`
+}
+
 export function Cluster() {
   const {changes, me} = useShared()
   const {value, error, reload} = useLoad(() => call("GET", "/v1/status"), [], 3000)
@@ -84,7 +103,7 @@ export function Cluster() {
     html`<b>${n.client}</b>${n.id === me.node && html` <small>this node</small>`}<br />
       <small><code>${n.id.slice(0, 8)}</code>${n.zone && ` in ${n.zone}`}</small>`,
     html`<${State} bad=${!n.answers}>${n.answers ? states[n.state] ?? n.state : "unresponsive"}<//>`,
-    n.leads, n.replicas, n.release,
+    n.leads, n.replicas, n.space ? space(n.space) : "–", n.release,
     ...changes ? [n.state === "up"
       ? html`<${Sure} label="Drain" ask="Move its replicas to other nodes?" yes="Yes, drain" busy=${state.busy}
           act=${does("POST", `/v1/nodes/${n.id}/drain`, `${n.client} is being drained.`)} />`
@@ -96,6 +115,7 @@ export function Cluster() {
     r.lag > 0 && `, ${plural(r.lag, "entry", "entries")} behind`}</small></li>`
   const shardRow = g => [
     g.group || "meta", g.group ? count(slots(g.slots)) : "", g.group ? written(g.slots) : "",
+    ...g.load ? [count(g.load.keys), size(g.load.bytes), count(g.load.requests)] : ["", "", ""],
     html`<ul class="plain">${g.replicas.map(replica)}</ul>`,
     html`<${State} bad=${trouble(g) > 1}>${["healthy", "changing", "replica missing", "no leader"][trouble(g)]}<//>`,
   ]
@@ -120,11 +140,12 @@ export function Cluster() {
     ${nodes.size > 1 && shards.length > 1 && html`<p>The fullest node has <${Share} of=${value.imbalance.replicas} /> times its share of replicas,
       and <${Share} of=${value.imbalance.slots} /> times its share of slots.</p>`}
     <${Scrub} nodes=${value.nodes} replicated=${value.replication_factor + (value.read_replicas ?? 0) > 1} />
-    <${Portions} caption="Nodes" none="No matching nodes." heads=${["Node", "State", "Leads ", "Shards ", "Release", ...change]}
+    <${Portions} caption="Nodes" none="No matching nodes." heads=${["Node", "State", "Leads ", "Shards ", "Data ", "Release", ...change]}
       items=${foundNodes} row=${nodeRow} urgency=${n => !n.answers ? 2 : n.state === "up" ? 0 : 1} />
+    ${value.reshard && html`<${Reshard} of=${value.reshard} changes=${changes} busy=${state.busy} does=${does} />`}
     <h2>${plural(shards.length, "shard")}</h2>
     ${value.read_replicas > 0 && html`<${Readers} each=${value.read_replicas} shards=${shards} />`}
-    <${Portions} caption="Shards" none="No matching shards." heads=${["Shard", "Slots ", "Ranges", "Replicas", "State"]}
+    <${Portions} caption="Shards" none="No matching shards." heads=${["Shard", "Slots ", "Ranges", "Keys ", "Size ", "Requests/s ", "Replicas", "State"]}
       items=${foundShards} row=${shardRow} urgency=${trouble} />
     <h2>Slot migrations</h2>
     <${Portions} caption="Slot migrations" none="No slots are moving." heads=${["From", "To", "Slots ", "State", "Sent ",

@@ -15,6 +15,9 @@ func (s *Service) Status() *cluster.BackupStatus {
 	return s.leaderStatus.Load()
 }
 
+// Pending implements cluster.AgentOptions.BackupPending. It must be called only while no slots are migrating.
+func (s *Service) Pending() bool { return s.scheduler.pending() }
+
 // SetLeaderStatus records the status that the meta group's leader has reported. It is nil without backups.
 func (s *Service) SetLeaderStatus(status *cluster.BackupStatus) {
 	s.leaderStatus.Store(status)

@@ -88,6 +88,7 @@ type schedulerState struct {
 	queued      string         // name of the backup that was requested during the running one, or ""
 	unfinished  string         // name of the newest started or queued backup, until one completes that covers it
 	retryAt     time.Time      // no scheduled round starts before this time
+	postponed   bool           // the last round has met a migration
 	failures    int            // consecutive failed rounds
 	err         string         // error of the last round
 	lastPrune   time.Time
@@ -246,7 +247,7 @@ func (b *scheduler) runRound(ctx context.Context, v config.Backup) {
 	previousErr := ""
 	if !b.update(ctx, func(s *schedulerState) {
 		previousErr = s.err
-		s.cancelRound, s.progress = nil, nil
+		s.cancelRound, s.progress, s.postponed = nil, nil, errors.Is(err, backup.ErrMoving)
 		if err != nil { // on success, the next round serves requests that arrived during this one
 			s.answerRequest("", err)
 		}
@@ -460,6 +461,18 @@ func (b *scheduler) requestBackup(ctx context.Context) (string, error) {
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}
+}
+
+// pending reports whether a backup is running or has been postponed. A postponed one is retried at once.
+func (b *scheduler) pending() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	s := &b.mu.schedulerState
+	if s.postponed = s.postponed && (s.cancelRound != nil || s.isDue(b.config(), b.clock())); s.postponed {
+		s.retryAt = time.Time{}
+		b.wakeUp()
+	}
+	return s.postponed || s.progress != nil
 }
 
 // wakeUp makes the scheduler poll at once. It does not block.

@@ -116,3 +116,15 @@ func (sh *Shard) updatePinned(e *Estimate) {
 		s.pinned.Store(min(s.pinned.Load(), max(e.TableGarbage-e.LiveTables/32, 0)))
 	}
 }
+
+// LiveBytes estimates the disk space of the shard's live data, and returns Estimate.SearchRatio too. A node without a bound
+// makes no estimates, so the result then includes garbage.
+func (sh *Shard) LiveBytes() (bytes, searchRatio float64) {
+	keys := sh.Engine.Keys()
+	if e := sh.Estimate(); e != nil && sh.mgr.Decision().Bound > 0 {
+		return e.Project(keys.Growth()), e.SearchRatio
+	}
+	m, search := sh.Engine.Store().Metrics(), float64(sh.Search.DiskBytes())
+	bytes = float64(max(m.DiskBytes-m.TransientBytes, 0) + max(keys.Growth().Net()-keys.StoredData().Growth.Net(), 0))
+	return bytes + search, search / max(bytes, search/16, 1)
+}

@@ -14,7 +14,7 @@ import (
 )
 
 // A shard's leader enforces the size limits of databases: it evicts keys through the log, or refuses writes before they
-// are logged. Replicas therefore need not agree on sizes. Each shard has a part of a limit in proportion to its slots.
+// are logged. Replicas therefore need not agree on sizes. The shards share a limit by their use (shares.go).
 
 const (
 	limitPollInterval     = 10 * time.Millisecond
@@ -40,10 +40,11 @@ const (
 
 // databaseLimits is the state with which a shard enforces the limits of databases.
 type databaseLimits struct {
-	limits    [keyspace.Databases]atomic.Int64 // the shard's part of each limit, in bytes; 0 for none
-	cannotFit [keyspace.Databases]atomic.Bool  // no key of the database can be evicted, so writes beyond the limit are refused
-	lag       atomic.Uint64                    // the bits of the write pressure
-	any       atomic.Bool                      // some database has a limit
+	limits    [keyspace.Databases]atomic.Int64 // the shard's part of each limit plus feedSurplus, in bytes; 0 for none
+	parts     [keyspace.Databases]atomic.Pointer[limitPart]
+	cannotFit [keyspace.Databases]atomic.Bool // no key of the database can be evicted, so writes beyond the limit are refused
+	lag       atomic.Uint64                   // the bits of the write pressure
+	any       atomic.Bool                     // some database has a limit
 
 	feedSurplus [keyspace.Databases]atomic.Int64 // see measureFeedSurplus
 
@@ -68,6 +69,9 @@ func (sh *Shard) IsDatabaseFull(db int) bool {
 	return limit > 0 && sh.Engine.Keys().WatchedBytes(db) > limit
 }
 
+// DatabaseLimit returns the shard's current part of a database's limit. It is 0 if there is none, or none is known yet.
+func (sh *Shard) DatabaseLimit(db int) int64 { return sh.databases.limits[db].Load() }
+
 // HasDatabaseLimits reports whether any database has a size limit.
 func (sh *Shard) HasDatabaseLimits() bool { return sh.databases.any.Load() }
 
@@ -85,8 +89,9 @@ func (ev *Evictor) LimitDatabases(ctx context.Context) {
 		}
 		ev.RefreshPolicy()
 		p, interval := ev.policy.Load(), idleLimitPollInterval
+		uses := ev.databaseUses(p)
 		ev.Shards.Each(func(sh *Shard) {
-			if sh.updateDatabaseLimits(p); sh.HasDatabaseLimits() {
+			if sh.updateDatabaseLimits(p, uses); sh.HasDatabaseLimits() {
 				interval = limitPollInterval
 			}
 			sh.surveyDatabases(p, done != nil)
@@ -116,20 +121,8 @@ func (sh *Shard) slotShare() float64 {
 	return float64(sh.Engine.Keys().Slots().Served()) / keyspace.SlotCount
 }
 
-// shardLimit returns the limit for the size s of a database whose limit in all shards is maxBytes.
-//
-// During a migration, s includes keys of other shards, whose size is not known. The shard then allows for the most that
-// they can take, which is the whole limit.
-func shardLimit(maxBytes int64, s keyspace.DatabaseSize) int64 {
-	maxBytes = min(maxBytes, math.MaxInt64/4)
-	if s.Migrating {
-		return keyspace.ShareOfLimit(maxBytes, s.Slots) + maxBytes
-	}
-	return keyspace.ShareOfLimit(maxBytes, s.Slots)
-}
-
 // updateDatabaseLimits publishes the shard's limits and the write pressure, and starts eviction if it is needed.
-func (sh *Shard) updateDatabaseLimits(p *Policy) {
+func (sh *Shard) updateDatabaseLimits(p *Policy, uses *databaseUses) {
 	l, keys := &sh.databases, sh.Engine.Keys()
 	var limited []int
 	for _, c := range p.databases {
@@ -148,7 +141,9 @@ func (sh *Shard) updateDatabaseLimits(p *Policy) {
 	pressure, canEvict := 0.0, sh.canEvictForLimits()
 	for _, db := range limited {
 		d, size := p.database(db), keys.DatabaseSize(db)
-		limit := shardLimit(d.maxBytes, size)
+		part := uses.partOf(sh.ID, db, d, size.Slots)
+		l.parts[db].Store(&part)
+		limit := part.limit(d.maxBytes, size)
 		var surplus int64
 		if d.evicts && limit > 0 {
 			surplus = l.feedSurplus[db].Load()
@@ -196,7 +191,7 @@ func (sh *Shard) evictToLimits(ctx context.Context, p *Policy, databases []int) 
 			surplus := sh.measureFeedSurplus(db)
 			d, size := p.database(db), keys.DatabaseSize(db)  // the size and the slots are of the same log index
 			surplus = max(surplus, sh.measureFeedSurplus(db)) // the feeds may have grown or shrunk meanwhile
-			limit := shardLimit(d.maxBytes, size)
+			limit := l.parts[db].Load().limit(d.maxBytes, size)
 			want := size.Bytes - surplus - int64(evictionEnd*float64(limit))
 			if !d.evicts || limit == 0 || size.Accuracy != front.Counted || float64(want) < (evictionStart-evictionEnd)/2*float64(limit) {
 				continue
@@ -263,13 +258,13 @@ func (sh *Shard) measureDatabases(ctx context.Context, wanted map[int]front.Accu
 type DatabaseUsage struct {
 	Keys, Bytes int64
 	Estimated   bool  // Bytes comes from a sample, or is incomplete
-	Limit       int64 // the part of the database's limit that belongs to these shards
+	Limit       int64 // the part of the database's limit that the other shards leave to these
 	Full        bool  // writes that add data are refused in some shard
 }
 
 // DatabaseUsage returns the usage of all databases.
 func (ev *Evictor) DatabaseUsage() (usage [keyspace.Databases]DatabaseUsage) {
-	p := ev.policy.Load()
+	p, slots, local := ev.policy.Load(), 0, map[uint32]bool{}
 	ev.Shards.Each(func(sh *Shard) {
 		for db, s := range sh.Engine.Keys().DatabaseSizes() {
 			u := &usage[db]
@@ -278,9 +273,11 @@ func (ev *Evictor) DatabaseUsage() (usage [keyspace.Databases]DatabaseUsage) {
 			u.Estimated = u.Estimated || s.Accuracy != front.Counted
 			u.Full = u.Full || sh.IsDatabaseFull(db)
 		}
-		for _, c := range p.databases {
-			usage[c.DB].Limit += keyspace.ShareOfLimit(c.MaxBytes, sh.Engine.Keys().Slots().Served())
-		}
+		slots, local[sh.ID] = slots+sh.Engine.Keys().Slots().Served(), true
 	})
+	uses := ev.databaseUses(p)
+	for _, c := range p.databases {
+		usage[c.DB].Limit = max(keyspace.ShareOfLimit(c.MaxBytes, slots), uses.leftFor(local, c.DB, c.MaxBytes))
+	}
 	return usage
 }

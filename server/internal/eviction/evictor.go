@@ -5,6 +5,8 @@
 //	disk.go       the disk bound
 //	databases.go  the limits of databases
 //	ceiling.go    the limits of the followers' nodes
+//	shares.go     the parts that shards have of the limit of a database
+//	sizes.go      the node's report for the placement of replicas
 //	feeds.go      the part of those limits that change feeds get
 //	victims.go    the choice of keys
 package eviction
@@ -79,11 +81,13 @@ type Evictor struct {
 	databaseChanges chan chan struct{} // asks LimitDatabases to apply new settings, and to close the channel then
 	logAllowance    atomic.Int64       // governor.LogAllowance of EvictForDisk
 	overLimit       overLimitTimer
+	sizeRequests    chan sizeRequest // for MeasureShards
+	remoteSizes     atomic.Pointer[remoteSizes]
 }
 
 // New returns an Evictor. SetPolicy must be called before a shard opens.
 func New(node Node, o Options) *Evictor {
-	return &Evictor{Options: o, node: node, evictNow: make(chan struct{}, 1), databaseChanges: make(chan chan struct{})}
+	return &Evictor{Options: o, node: node, evictNow: make(chan struct{}, 1), databaseChanges: make(chan chan struct{}), sizeRequests: make(chan sizeRequest)}
 }
 
 // Policy returns the policy in force.
@@ -107,6 +111,7 @@ type Shard struct {
 	databases            databaseLimits
 	disk                 diskEviction
 	evictable            evictableData
+	requests             requestRate
 }
 
 // NewShard returns the state of a shard that is opening. The caller adds it to Shards once it is open.

@@ -1,0 +1,71 @@
+package cluster
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+)
+
+// ReshardRequest is a request to change the number of shards.
+type ReshardRequest struct {
+	Shards int  `json:"shards" doc:"The number of shards at the end"`
+	Evict  bool `json:"evict,omitempty" doc:"Let a cache evict keys where the data does not fit"`
+	DryRun bool `json:"dry_run,omitempty" doc:"Check and return the plan, but change nothing"`
+}
+
+func (a admin) registerReshard() {
+	register(a, http.MethodPost, "/v1/reshard", "start-reshard", "Add or remove shards, and divide the slots equally among them", a.startReshard)
+	register(a, http.MethodGet, "/v1/reshard", "watch-reshard", "Get the progress of the reshard; 404 if none is in progress",
+		func(ctx context.Context, _ *noInput) (*body[ReshardReport], error) {
+			r, err := a.survey(ctx)
+			if err != nil {
+				return nil, err
+			}
+			if r.Reshard == nil {
+				return nil, huma.NewError(http.StatusNotFound, errNoReshard.Error())
+			}
+			return &body[ReshardReport]{*r.Reshard}, nil
+		})
+	about := func(op func() Op) func(context.Context, *noInput) (*body[Accepted], error) {
+		return func(ctx context.Context, _ *noInput) (*body[Accepted], error) { return a.apply(ctx, op()) }
+	}
+	register(a, http.MethodPost, "/v1/reshard/pause", "pause-reshard", "Pause the reshard", about(func() Op { return &PauseReshard{} }))
+	register(a, http.MethodPost, "/v1/reshard/resume", "resume-reshard", "Resume the reshard", about(func() Op { return &ResumeReshard{a.Clock().UnixMilli()} }))
+	register(a, http.MethodDelete, "/v1/reshard", "cancel-reshard", "Cancel the reshard; slots that have moved stay where they are",
+		about(func() Op { return &CancelReshard{} }))
+}
+
+// startReshard checks the preconditions of a reshard, rehearses it, and starts it.
+func (a admin) startReshard(ctx context.Context, in *body[ReshardRequest]) (*body[ReshardPlan], error) {
+	latest, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	v, err := a.Meta.Latest(latest)
+	if err != nil {
+		return nil, adminError(err)
+	}
+	op := &StartReshard{Shards: in.Body.Shards, Evict: in.Body.Evict, Now: a.Clock().UnixMilli()}
+	d, err := op.Apply(*v.Document)
+	if err != nil {
+		return nil, adminError(err)
+	}
+	if a.Sizes == nil {
+		return nil, adminError(refuse("this node cannot measure the shards"))
+	}
+	sizes := a.collectSizes(ctx, v.Document, SizesRequest{SlotWeights: true})
+	if op.Shards > 1 {
+		if err := a.checkSeveralShards(ctx, sizes); err != nil {
+			return nil, err
+		}
+	}
+	plan, err := d.rehearseReshard(sizes)
+	if err != nil {
+		return nil, adminError(err)
+	}
+	if !in.Body.DryRun {
+		if _, err := a.apply(ctx, op); err != nil {
+			return nil, err
+		}
+	}
+	return &body[ReshardPlan]{plan}, nil
+}

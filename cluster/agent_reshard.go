@@ -1,0 +1,51 @@
+package cluster
+
+import "time"
+
+// reshardLoop executes the reshard while this node leads the meta group.
+func (a *Agent) reshardLoop() {
+	var idleSince time.Time // zero while a piece is in progress
+	for v := range a.opts.Meta.Views(a.ctx, a.opts.Tick) {
+		d := v.Document
+		switch {
+		case d.Reshard == nil || d.Reshard.Paused || !a.opts.Meta.Leads():
+			idleSince = time.Time{}
+		case len(d.Migrations) > 0:
+			idleSince = time.Time{}
+			a.guardPiece(d)
+		default:
+			if idleSince.IsZero() {
+				idleSince = a.opts.Clock()
+			}
+			a.stepReshard(d, a.opts.Clock().Sub(idleSince))
+		}
+	}
+}
+
+// guardPiece applies Document.guardPiece with the latest reports.
+func (a *Agent) guardPiece(d *Document) {
+	sizes := a.sizes.recent(d)
+	if d.guardPiece(sizes).Reshard == d.Reshard {
+		return
+	}
+	a.opts.Logger.Warn("a piece of the reshard is larger than the room on its nodes; it is canceled", "event", "reshard", "migration", d.Reshard.Piece)
+	_, err := a.opts.Meta.Update(a.ctx, func(d Document) (Document, error) { return d.guardPiece(sizes), nil })
+	a.logError("cancel a piece of the reshard", err)
+}
+
+// stepReshard measures all nodes, and takes the next step of the reshard if that is possible.
+func (a *Agent) stepReshard(seen *Document, idle time.Duration) {
+	in := reshardInputs{sizes: a.sizes.source.collect(a.ctx, seen, SizesRequest{SlotWeights: true}, sizesTimeout), idle: idle, now: a.opts.Clock().UnixMilli()}
+	in.backupPending = a.opts.BackupPending != nil && a.opts.BackupPending()
+	d, err := a.opts.Meta.Update(a.ctx, func(d Document) (Document, error) {
+		if d.Reshard == nil || d.Reshard.Piece != seen.Reshard.Piece { // the sizes are outdated
+			return d, nil
+		}
+		next, _ := d.stepReshard(in)
+		return next, nil
+	})
+	a.logError("continue the reshard", err)
+	if err == nil && d.Reshard == nil {
+		a.opts.Logger.Info("the reshard has ended", "event", "reshard", "shards", len(d.Shards), "canceled", seen.Reshard.Canceled)
+	}
+}

@@ -1,0 +1,273 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+)
+
+// rehearse returns the plan of a reshard, without starting it.
+func (c *sizedCluster) rehearse(o StartReshard) (ReshardPlan, error) {
+	d, err := o.Apply(c.d)
+	if err != nil {
+		return ReshardPlan{}, err
+	}
+	return d.rehearseReshard(c.sizes(true))
+}
+
+// step takes one step of the reshard, and returns why it waits.
+func (c *sizedCluster) step(in reshardInputs) (wait string) {
+	c.t.Helper()
+	if in.sizes == nil {
+		in.sizes = c.sizes(true)
+	}
+	c.change(func(d Document) (next Document, _ error) {
+		next, wait = d.stepReshard(in)
+		return next, nil
+	})
+	return wait
+}
+
+// startPiece takes steps until a piece is being copied.
+func (c *sizedCluster) startPiece() Migration {
+	c.t.Helper()
+	for len(c.d.Migrations) == 0 {
+		c.settle()
+		if wait := c.step(reshardInputs{}); wait != "" {
+			c.t.Fatal(wait)
+		}
+	}
+	return c.d.Migrations[0]
+}
+
+func (c *sizedCluster) finishMigrations() {
+	c.t.Helper()
+	for _, m := range c.d.Migrations {
+		if m.State == MigrationCopying {
+			for _, node := range c.d.Shard(m.To).Replicas {
+				if !c.d.Reshard.Evict {
+					c.checkRoom(node, c.sizeOf(m.Slots), m)
+				}
+			}
+			c.apply(OwnMigration{m.ID, 0})
+			c.apply(FlipMigration{m.ID, 0})
+		}
+		c.apply(EndMigration{m.ID})
+	}
+}
+
+// finishReshard executes the reshard, and checks its outcome.
+func (c *sizedCluster) finishReshard() {
+	c.t.Helper()
+	want := c.d.Reshard.Shards
+	for c.d.Reshard != nil {
+		if c.finishMigrations(); !c.d.Shards[len(c.d.Shards)-1].Born {
+			c.settle()
+		}
+		if wait := c.step(reshardInputs{}); wait != "" {
+			c.t.Fatal(wait)
+		}
+	}
+	for _, s := range c.d.Shards {
+		if n := CountSlots(s.Slots); len(c.d.Shards) != want || n < Slots/want || n > Slots/want+1 || len(s.Replicas) != 3 {
+			c.t.Fatalf("shard %d of %d has %d slots and %d replicas, want %d equal shards", s.ID, len(c.d.Shards), n, len(s.Replicas), want)
+		}
+	}
+}
+
+// newSmallCluster is newSizedCluster with data that fills a share of the fullest node, and that takes few pieces.
+func newSmallCluster(t rapid.TB, nodes, shards int, share float64) *sizedCluster {
+	c := newSizedCluster(t, nodes, shards)
+	c.fill(1)
+	c.capacity = 0
+	for _, n := range c.d.Nodes {
+		c.capacity = max(c.capacity, int64(float64(c.used(n.ID))/share))
+	}
+	return c
+}
+
+func TestFullCacheGrowsFromThreeNodesToSix(t *testing.T) {
+	for _, shards := range []int{2, 3, 6} {
+		c := newSmallCluster(t, 3, 1, 1)
+		_, err := c.rehearse(StartReshard{Shards: shards})
+		if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "node 10.0.0.") || !strings.Contains(err.Error(), " MB of disk space for shard 2") {
+			t.Fatalf("on three full nodes: %v", err)
+		}
+		if _, err := c.rehearse(StartReshard{Shards: shards, Evict: true}); err != nil {
+			t.Fatalf("with evictions: %v", err)
+		}
+		c.durable = true
+		if _, err := c.rehearse(StartReshard{Shards: shards, Evict: true}); err == nil || strings.Contains(err.Error(), "--evict") {
+			t.Fatalf("with evictions that the policy forbids: %v", err)
+		}
+		c.join(3)
+		plan, err := c.rehearse(StartReshard{Shards: shards})
+		if err != nil || len(plan.Add) != shards-1 {
+			t.Fatalf("on six nodes: %+v, %v", plan, err)
+		}
+		c.apply(StartReshard{Shards: shards})
+		c.finishReshard()
+		for _, n := range plan.Nodes {
+			if got := c.used(n.Node); got > c.capacity*7/10 || got < n.After-1<<20 || got > n.After+1<<20 {
+				t.Errorf("%d shards: node %s has %d of %d bytes, and the plan said %d", shards, n.Client, got, c.capacity, n.After)
+			}
+		}
+	}
+}
+
+// TestAcceptedReshardCompletes checks that a reshard that passes its rehearsal neither waits for room nor overfills a node.
+func TestAcceptedReshardCompletes(t *testing.T) {
+	accepted := 0
+	for i := range 12 {
+		nodes, from, to := 3+i%5, 1+i%4, 1+i*3%5
+		c := newSmallCluster(t, nodes, from, 0.2+0.06*float64(i))
+		c.slots[Slots-1-i*1000] += c.capacity / 10 // a hash tag
+		if plan, err := c.rehearse(StartReshard{Shards: to}); err == nil && len(plan.Transfers) > 0 {
+			accepted++
+			c.apply(StartReshard{Shards: to})
+			c.finishReshard()
+		}
+	}
+	if accepted < 4 || accepted > 10 {
+		t.Errorf("%d of 12 plans were accepted", accepted)
+	}
+}
+
+func TestReshardMovesFewestSlots(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		from, to := rapid.IntRange(1, 60).Draw(rt, "from"), rapid.IntRange(1, MaxShards).Draw(rt, "to")
+		d := oneNodeCluster(t, from, 1)
+		d.Nodes[0].FeatureLevel = sizesLevel
+		if d = mustApply(t, d, StartReshard{Shards: to}); d.Reshard == nil {
+			if from != to {
+				rt.Fatal("no reshard has started")
+			}
+			return
+		}
+		if _, total := d.reshardProgress(); total > Slots-min(from, to)*(Slots/max(from, to)) {
+			rt.Fatalf("%d slots move", total)
+		}
+		text, _ := d.Encode()
+		if again, err := Decode(text); err != nil || !reflect.DeepEqual(again, d) {
+			rt.Fatalf("the metadata does not survive its encoding: %v", err)
+		}
+	})
+}
+
+func TestReshardPausesAndCancels(t *testing.T) {
+	c := newSmallCluster(t, 3, 1, 0.4)
+	c.apply(StartReshard{Shards: 3})
+	for _, o := range []Op{StartReshard{Shards: 2}, AddShards{1}, RemoveShard{1}, MigrateSlots{From: 1, To: 2}} {
+		if _, err := o.Apply(c.d); err == nil || !strings.Contains(err.Error(), "a reshard to 3 shards is in progress") {
+			t.Errorf("%T: %v", o, err)
+		}
+	}
+	c.startPiece()
+	c.apply(CancelReshard{})
+	c.finishMigrations()
+	if c.step(reshardInputs{}); c.d.Reshard != nil || len(c.d.Shards) != 1 {
+		t.Fatalf("a cancellation before the first handover leaves %+v and %d shards", c.d.Reshard, len(c.d.Shards))
+	}
+
+	c.apply(StartReshard{Shards: 3})
+	c.startPiece()
+	c.finishMigrations()
+	if wait := c.step(reshardInputs{backupPending: true}); wait != "waits for a backup" || len(c.d.Migrations) > 0 {
+		t.Fatalf("during a backup: %q, %v", wait, c.d.Migrations)
+	}
+	c.startPiece()
+	c.apply(PauseReshard{})
+	c.finishMigrations()
+	if c.step(reshardInputs{}); len(c.d.Migrations) > 0 {
+		t.Fatal("a paused reshard has started a piece")
+	}
+	c.apply(ResumeReshard{})
+	c.startPiece()
+	c.apply(CancelReshard{})
+	c.finishMigrations()
+	if c.step(reshardInputs{}); c.d.Reshard != nil || len(c.d.Shards) != 2 {
+		t.Fatalf("a later cancellation leaves %+v and %d shards", c.d.Reshard, len(c.d.Shards))
+	}
+	c.apply(StartReshard{Shards: 3})
+	c.finishReshard()
+}
+
+func TestShardIsRemovedOnlyOnceItsLogIsArchived(t *testing.T) {
+	c := newSizedCluster(t, 3, 2)
+	c.apply(StartReshard{Shards: 1})
+	c.startPiece()
+	c.finishMigrations()
+	sizes := c.sizes(true).withShard(2, shardSize{ReplicaSize{Leads: true, ArchiveLag: 3}, true})
+	if wait := c.step(reshardInputs{sizes: sizes, idle: 2 * time.Second}); !strings.Contains(wait, "archived") {
+		t.Errorf("it waits for %q", wait)
+	}
+	if c.step(reshardInputs{sizes: sizes, idle: 3 * time.Second}); len(c.d.Shards) != 1 || c.d.Reshard != nil {
+		t.Errorf("%d shards and %+v remain", len(c.d.Shards), c.d.Reshard)
+	}
+}
+
+// TestUnderestimatedSlotIsNotRetriedForever has a slot whose few keys are much larger than the others.
+func TestUnderestimatedSlotIsNotRetriedForever(t *testing.T) {
+	c := newSmallCluster(t, 3, 1, 0.6)
+	c.apply(StartReshard{Shards: 2})
+	c.startPiece()
+	for range 2 * maxCaution {
+		if c.d.guardPiece(c.sizes(false)).Migrations[0].State != MigrationCopying {
+			t.Fatal("a piece that fits is canceled")
+		}
+		overfull := c.sizes(false).withShard(2, shardSize{ReplicaSize{Size: Size{Disk: c.capacity / 3}}, true})
+		c.change(func(d Document) (Document, error) { return d.guardPiece(overfull), nil })
+		if state := c.d.Migrations[0].State; state != MigrationCanceled {
+			t.Fatalf("a piece that does not fit is %s", state)
+		}
+		c.finishMigrations()
+		if wait := c.step(reshardInputs{}); wait != "" {
+			if !strings.Contains(wait, "larder cluster reshard 2 --evict") {
+				t.Errorf("it waits with %q", wait)
+			}
+			return
+		}
+	}
+	t.Error("the reshard keeps trying")
+}
+
+func TestReshardPreconditions(t *testing.T) {
+	for want, prepare := range map[string]func(*sizedCluster){
+		"upgrade or remove node 10.0.0.2": func(c *sizedCluster) { c.d.Nodes[1].FeatureLevel-- },
+		"standby":                         func(c *sizedCluster) { c.d.Source = clusterID },
+		"is in progress: wait for its end": func(c *sizedCluster) {
+			c.apply(MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 0}}})
+		},
+		"node 10.0.0.3:6379 does not report": func(c *sizedCluster) { c.silence[id(3)] = time.Second },
+	} {
+		c := newSizedCluster(t, 3, 2)
+		prepare(c)
+		if _, err := c.rehearse(StartReshard{Shards: 3}); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+	c := newSizedCluster(t, 3, 2)
+	for _, n := range []int{-1, 0, MaxShards + 1} {
+		if _, err := c.rehearse(StartReshard{Shards: n}); err == nil || !strings.Contains(err.Error(), fmt.Sprint("invalid number of shards ", n)) {
+			t.Errorf("%d shards: %v", n, err)
+		}
+	}
+}
+
+func TestShrinkingKeepsShardsOnAllNodes(t *testing.T) {
+	c := newSizedCluster(t, 3, 1)
+	c.join(3)
+	for _, shards := range []int{4, 2} {
+		c.apply(StartReshard{Shards: shards})
+		c.finishReshard()
+	}
+	if shared := slices.DeleteFunc(slices.Clone(c.d.Shards[0].Replicas), func(id NodeID) bool { return !slices.Contains(c.d.Shards[1].Replicas, id) }); len(shared) > 0 {
+		t.Errorf("the nodes %v have both shards", shared)
+	}
+}

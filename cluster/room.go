@@ -1,0 +1,269 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+)
+
+// headroom is the part of a node's capacity that a change must leave free, in sixteenths.
+type headroom int64
+
+const (
+	// forRepair applies to a replica that a shard lacks.
+	forRepair headroom = 0
+	// forRunning applies to a piece of a reshard that is being copied. The margin absorbs the age of the reports.
+	forRunning headroom = 1
+	// forChoice applies to changes that could wait. The margin absorbs errors of estimates, and the growth of the data and the log.
+	forChoice headroom = 2
+)
+
+// busyLogBytes is the size to which a migration can make an idle log grow. On a small disk, a log takes at most about a quarter.
+const busyLogBytes = 1 << 30
+
+// room is the ledger in which a plan books the space that it takes on each node. A node is charged for all replicas that it
+// has, should have or is giving up, and for the slots that are being migrated to them. Space is never credited before it is free.
+type room struct {
+	sizes *sizeTable
+	evict bool // the operator allows evictions to make room
+
+	held     map[NodeID][]uint32
+	holders  map[uint32][]NodeID // of each shard, before the plan
+	inbound  map[uint32]Size     // slots that are being migrated to each shard
+	used     map[NodeID]Size
+	largeLog int64 // the largest log of a node; that of a new node grows likewise
+
+	// newShard, if set, is a shard that a reshard is about to fill, and newShardNeeds returns the room that this takes on a node.
+	newShard      uint32
+	newShardNeeds func(NodeID) Size
+
+	// blocked has the shards that lack a replica although there is a node for it. The value is nil if a report is missing.
+	blocked map[uint32]*shortage
+}
+
+// newRoom returns the ledger for some metadata, or nil if sizes is nil. A nil room admits everything.
+func newRoom(d *Document, sizes *sizeTable, evict bool) *room {
+	if sizes == nil {
+		return nil
+	}
+	r := &room{sizes: sizes, evict: evict, held: map[NodeID][]uint32{}, holders: map[uint32][]NodeID{}, inbound: map[uint32]Size{},
+		used: map[NodeID]Size{}, blocked: map[uint32]*shortage{}}
+	if len(d.Migrations) > 0 {
+		slots := sizes.slotSizes(d)
+		for _, m := range d.Migrations {
+			if m.State == MigrationCopying {
+				total, _ := slots.of(m.Slots)
+				r.inbound[m.To] = r.inbound[m.To].plus(total)
+			}
+		}
+	}
+	for i := range d.Shards {
+		r.holders[d.Shards[i].ID] = slices.Clone(d.Shards[i].Replicas)
+	}
+	for _, m := range d.Moves {
+		if m.From != "" {
+			r.holders[m.Shard] = append(r.holders[m.Shard], m.From)
+		}
+	}
+	for i := range d.Shards {
+		for _, node := range r.holders[d.Shards[i].ID] {
+			r.book(node, d.Shards[i].ID)
+		}
+	}
+	for node, report := range sizes.nodes {
+		r.largeLog = max(r.largeLog, report.Log)
+		for shard := range report.Replicas {
+			r.book(node, shard)
+		}
+	}
+	return r
+}
+
+// book charges a node for a replica, unless it has been charged already.
+func (r *room) book(node NodeID, shard uint32) {
+	if r != nil && !slices.Contains(r.held[node], shard) {
+		r.held[node] = append(r.held[node], shard)
+		r.used[node] = r.used[node].plus(r.sizeOf(shard))
+	}
+}
+
+func (r *room) sizeOf(shard uint32) Size { return r.sizes.shards[shard].plus(r.inbound[shard]) }
+
+// usable returns the size of the data that a node may hold. It is meaningful only for the parts of the capacity that have a limit.
+func (r *room) usable(n *NodeSizes, h headroom) Size {
+	margin := Size{n.Capacity.Disk / 16 * int64(h), n.Capacity.Memory / 16 * int64(h)}
+	log := r.largeLog
+	if h != forRepair {
+		log = max(log, busyLogBytes)
+	}
+	margin.Disk = max(margin.Disk, min(log, n.Capacity.Disk/4)+margin.Disk/4)
+	return n.Capacity.minus(margin)
+}
+
+// lack returns by how much more data would exceed the capacity of a node. It is zero for a node without a report.
+func (r *room) lack(node NodeID, more Size, h headroom) Size {
+	n := r.sizes.nodes[node]
+	if n == nil {
+		return Size{}
+	}
+	lack := r.used[node].plus(more).minus(r.usable(n, h))
+	if n.Capacity.Disk == 0 {
+		lack.Disk = 0
+	}
+	if n.Capacity.Memory == 0 {
+		lack.Memory = 0
+	}
+	return lack
+}
+
+// lackForReplica returns what a node lacks for a new replica of a shard.
+func (r *room) lackForReplica(node NodeID, shard uint32, h headroom) Size {
+	n, more := r.sizes.nodes[node], r.sizeOf(shard)
+	if n == nil || slices.Contains(r.held[node], shard) {
+		return Size{}
+	}
+	if shard == r.newShard {
+		more, h = r.newShardNeeds(node), forChoice
+	}
+	// However small a shard is, it gets a quarter of an equal share of the memory.
+	more.Memory = max(more.Memory, n.Capacity.Memory/4/int64(len(r.held[node])+1))
+	lack := r.lack(node, more, h)
+	if lack != (Size{}) && shard != r.newShard && r.mirrors(node, shard) {
+		return Size{}
+	}
+	return lack
+}
+
+// mirrors reports whether a node with a new replica would hold only shards that one of the shard's nodes holds too, and is
+// about as large as that node. It then evicts and refuses nothing that the other would not. Without this rule, no node could
+// replace one of a full cache.
+func (r *room) mirrors(node NodeID, shard uint32) bool {
+	own := r.sizes.nodes[node].Capacity
+	covers := func(own, other int64) bool { return own == 0 || other > 0 && own >= other-other/16 }
+	isAsLargeAs := func(id NodeID) bool {
+		other := r.sizes.nodes[id]
+		return other != nil && covers(own.Disk, other.Capacity.Disk) && covers(own.Memory, other.Capacity.Memory)
+	}
+	return slices.ContainsFunc(r.holders[shard], func(other NodeID) bool {
+		if slices.ContainsFunc(r.held[node], func(s uint32) bool { return !slices.Contains(r.holders[s], other) }) {
+			return false
+		}
+		if r.sizes.nodes[other] == nil { // a lost node is assumed to have been like its peers
+			return slices.ContainsFunc(r.holders[shard], isAsLargeAs)
+		}
+		return isAsLargeAs(other)
+	})
+}
+
+// knows reports whether the reports suffice to decide if a replica fits on a node.
+func (r *room) knows(node NodeID, shard uint32) bool {
+	_, known := r.sizes.shards[shard]
+	return known && r.sizes.nodes[node] != nil
+}
+
+// fits reports whether a node has room for a new replica of a shard.
+func (r *room) fits(node NodeID, shard uint32, h headroom) bool {
+	return r == nil || r.knows(node, shard) && r.lackForReplica(node, shard, h) == Size{}
+}
+
+// welcomes reports whether a node has room for a new replica, and is fit to receive it.
+func (r *room) welcomes(node NodeID, shard uint32, h headroom) bool {
+	return r == nil || r.fits(node, shard, h) && !r.sizes.nodes[node].Unfit
+}
+
+// mayEvictFor reports whether a node may take data of a shard without having room, because keys will be evicted instead.
+func (r *room) mayEvictFor(node NodeID, shard uint32) bool {
+	return r != nil && r.evict && r.knows(node, shard) && r.canEvictFor(node, shard)
+}
+
+// canEvictFor reports whether eviction could make room on a node for data of a shard.
+func (r *room) canEvictFor(node NodeID, shard uint32) bool {
+	keeps := func(id uint32) bool { s := r.sizes.shards[id]; return s.measured && !s.Evictable }
+	return !keeps(shard) && !slices.ContainsFunc(r.held[node], keeps)
+}
+
+// shortage describes a node that has no room for data of a shard.
+type shortage struct {
+	node      NodeID
+	shard     uint32
+	lack      Size
+	evictable bool // eviction could make the room
+}
+
+// block records that none of the candidates can take a replica that a shard lacks, and which of them comes closest.
+func (r *room) block(shard uint32, candidates []NodeID) {
+	if r == nil || len(candidates) == 0 {
+		return
+	}
+	var closest *shortage
+	for _, node := range candidates {
+		lack := r.lackForReplica(node, shard, forRepair)
+		if lack != (Size{}) && (closest == nil || lack.Disk+lack.Memory < closest.lack.Disk+closest.lack.Memory) {
+			closest = &shortage{node, shard, lack, r.canEvictFor(node, shard)}
+		}
+	}
+	r.blocked[shard] = closest
+}
+
+// isBlocked reports whether block has been called for a shard.
+func (r *room) isBlocked(shard uint32) bool {
+	if r == nil {
+		return false
+	}
+	_, blocked := r.blocked[shard]
+	return blocked
+}
+
+// shortageForSlots returns the worst shortage among the nodes of the shard to, if slots of the shard from are migrated to it, or
+// nil. more returns the room that this takes on a node.
+func (r *room) shortageForSlots(from, to uint32, more func(NodeID) Size, h headroom) (worst *shortage) {
+	for _, node := range r.holders[to] {
+		lack := r.lack(node, more(node), h)
+		if lack != (Size{}) && !r.mayEvictFor(node, from) && (worst == nil || lack.Disk+lack.Memory > worst.lack.Disk+worst.lack.Memory) {
+			worst = &shortage{node, to, lack, r.canEvictFor(node, from)}
+		}
+	}
+	return worst
+}
+
+// describe returns a clause such as "node 10.0.0.1:6379 lacks 1.5 GB of disk space for shard 2".
+func (s *shortage) describe(d *Document) string {
+	name, bytes, resource := string(s.node), s.lack.Disk, "disk space"
+	if n := d.Node(s.node); n != nil {
+		name = n.Client
+	}
+	if s.lack.Memory > s.lack.Disk {
+		bytes, resource = s.lack.Memory, "memory"
+	}
+	return fmt.Sprintf("node %s lacks %s of %s for shard %d", name, formatBytes(max(bytes, 100)), resource, s.shard)
+}
+
+// explain is describe with the remedies. evictOption tells how to allow evictions.
+func (s *shortage) explain(d *Document, evictOption string) string {
+	limit := "maxdisk or enlarge the volume"
+	if s.lack.Memory > s.lack.Disk {
+		limit = "maxmemory"
+	}
+	last := "delete keys"
+	if s.evictable {
+		last = "allow evictions with " + evictOption
+	}
+	return fmt.Sprintf("%s: add nodes, raise %s, or %s", s.describe(d), limit, last)
+}
+
+// minShardWeight is the least load that a replica counts as. Shards that are much smaller are balanced by their number.
+const minShardWeight = 16 << 20
+
+// shardWeights returns the load that a replica of each shard puts on its node: its size, plus a part for the work that every
+// replica causes. The sizes are rounded, so that small changes do not decide between equally loaded nodes.
+func shardWeights(d *Document, sizeOf func(shard uint32) int64) map[uint32]int64 {
+	var total int64
+	for i := range d.Shards {
+		total += sizeOf(d.Shards[i].ID)
+	}
+	base := max(total/int64(len(d.Shards))/4, minShardWeight)
+	weights := make(map[uint32]int64, len(d.Shards))
+	for i := range d.Shards {
+		weights[d.Shards[i].ID] = base + sizeOf(d.Shards[i].ID)&^(1<<20-1)
+	}
+	return weights
+}

@@ -1,0 +1,252 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+)
+
+const pathSizes = "/v1/sizes"
+
+// sizesLevel is the feature level of the first release that reports NodeSizes, and supports Document.BalanceBytes and
+// Document.Reshard.
+const sizesLevel = 8
+
+// Size is an amount of live data, in bytes.
+type Size struct {
+	Disk   int64 `json:"disk,omitempty"`
+	Memory int64 `json:"memory,omitempty" doc:"Matters only on nodes that keep all data in memory"`
+}
+
+func (s Size) plus(o Size) Size    { return Size{s.Disk + o.Disk, s.Memory + o.Memory} }
+func (s Size) minus(o Size) Size   { return Size{max(s.Disk-o.Disk, 0), max(s.Memory-o.Memory, 0)} }
+func (s Size) atLeast(o Size) Size { return Size{max(s.Disk, o.Disk), max(s.Memory, o.Memory)} }
+func (s Size) atMost(o Size) Size  { return Size{min(s.Disk, o.Disk), min(s.Memory, o.Memory)} }
+
+func (s Size) times(factor float64) Size {
+	const maxBytes = 1 << 48 // so that the sum of all slots cannot overflow
+	return Size{int64(min(float64(s.Disk)*factor, maxBytes)), int64(min(float64(s.Memory)*factor, maxBytes))}
+}
+
+// NodeSizes is a node's report on its capacity and the sizes of its replicas.
+type NodeSizes struct {
+	Node NodeID `json:"node"`
+	// Capacity is the size of the data and the log up to which the node evicts no key and refuses no write. A part that is 0 has no limit.
+	Capacity Size                   `json:"capacity"`
+	Log      int64                  `json:"log,omitempty"`   // the recent peak of the log's size
+	Unfit    bool                   `json:"unfit,omitempty"` // the node is stopping, or its disk is not healthy
+	Replicas map[uint32]ReplicaSize `json:"replicas"`
+
+	legacy bool // the node's release reports no sizes
+}
+
+// ReplicaSize is a node's report on the data of one replica.
+type ReplicaSize struct {
+	Size
+	Current   bool `json:"current,omitempty"` // the replica is up to date
+	Leads     bool `json:"leads,omitempty"`
+	Evictable bool `json:"evictable,omitempty"` // eviction can free most of the data
+
+	Keys         int64 `json:"keys,omitempty"`
+	Requests     int64 `json:"requests,omitempty"`      // per second, on this node
+	LastDatabase int   `json:"last_database,omitempty"` // the highest database that has keys
+	ArchiveLag   int64 `json:"archive_lag,omitempty"`   // see ArchivedLog.Behind
+
+	Limited     LimitedDatabases `json:"limited,omitzero"`
+	SlotWeights map[uint16]int64 `json:"slot_weights,omitempty"` // see SizesRequest; proportional to the slots' sizes
+}
+
+// LimitedDatabases has the sizes that count against the limits of databases in one shard.
+type LimitedDatabases struct {
+	Slots int           `json:"slots,omitempty"` // the number of slots that the shard served at the time
+	Bytes map[int]int64 `json:"bytes,omitempty"` // by database; only sizes that are known exactly
+}
+
+// SizesRequest asks a node for its NodeSizes.
+type SizesRequest struct {
+	// SlotWeights asks for the weights of the slots in the shards that the node leads.
+	SlotWeights bool `json:"slot_weights,omitempty"`
+	// Limited has the latest reports of all shards. Only the meta group's leader sends it.
+	Limited map[uint32]LimitedDatabases `json:"limited,omitempty"`
+}
+
+// SizesFunc measures this node. It fails if ctx ends first.
+type SizesFunc func(ctx context.Context, q SizesRequest) (NodeSizes, error)
+
+func (c control) handleSizes(r *http.Request) (any, error) {
+	b, err := readBody(r)
+	if err != nil {
+		return nil, err
+	}
+	var q SizesRequest
+	if err := json.Unmarshal(b, &q); err != nil { // tolerates fields from a later release
+		return nil, fmt.Errorf("%w: %w", errInvalid, err)
+	}
+	if c.Sizes == nil {
+		return nil, refuse("this node cannot report its sizes")
+	}
+	return c.Sizes(r.Context(), q)
+}
+
+// SharesLimitsByUse reports whether the shards divide the limits of databases by their use. Until all nodes can, each shard
+// has a part in proportion to its slots.
+func (d *Document) SharesLimitsByUse() bool {
+	oldest := d.oldestNode()
+	return oldest != nil && oldest.FeatureLevel >= sizesLevel
+}
+
+// nodeWithoutSizes returns a node, possibly a gone one, that cannot decode the metadata of sizesLevel, or nil.
+func (d *Document) nodeWithoutSizes() *Node {
+	return find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < sizesLevel })
+}
+
+// sizeSource asks nodes for their sizes.
+type sizeSource struct {
+	self   NodeID
+	local  SizesFunc
+	client *Client
+}
+
+// ask returns the report of a node, or nil if it gives none in time.
+func (s sizeSource) ask(ctx context.Context, n *Node, q SizesRequest, timeout time.Duration) *NodeSizes {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var report NodeSizes
+	var err error
+	if n.ID == s.self {
+		report, err = s.local(ctx, q)
+	} else {
+		err = s.client.call(ctx, http.MethodPost, n.Peer, pathSizes, false, q, &report)
+	}
+	if e, ok := errors.AsType[statusError](err); ok && e.status == http.StatusNotFound {
+		return &NodeSizes{Node: n.ID, legacy: true}
+	}
+	if err != nil || report.Node != n.ID {
+		return nil
+	}
+	return &report
+}
+
+// collect asks all nodes that are not gone concurrently.
+func (s sizeSource) collect(ctx context.Context, d *Document, q SizesRequest, timeout time.Duration) *sizeTable {
+	answers := make([]*NodeSizes, len(d.Nodes))
+	var calls sync.WaitGroup
+	for i := range d.Nodes {
+		if d.Nodes[i].State != NodeGone {
+			calls.Go(func() { answers[i] = s.ask(ctx, &d.Nodes[i], q, timeout) })
+		}
+	}
+	calls.Wait()
+	return newSizeTable(d, slices.DeleteFunc(answers, func(n *NodeSizes) bool { return n == nil }))
+}
+
+// sizeTable combines the reports of the nodes. It is the planner's input, and is not modified.
+type sizeTable struct {
+	nodes  map[NodeID]*NodeSizes
+	shards map[uint32]shardSize // lacks the shards whose size is not known
+	// pending is set while the first report of a node is expected. Placing replicas without it would waste moves.
+	pending bool
+}
+
+// shardSize combines the reports on the replicas of a shard.
+type shardSize struct {
+	ReplicaSize // of the most reliable replica, except that Size is the largest among equally reliable ones
+	measured    bool
+}
+
+// newSizeTable combines reports. The size of a shard is that of its largest current replica. Without one, any replica counts
+// that is not being copied.
+func newSizeTable(d *Document, reports []*NodeSizes) *sizeTable {
+	t := &sizeTable{nodes: map[NodeID]*NodeSizes{}, shards: map[uint32]shardSize{}}
+	arriving := map[replicaID]bool{}
+	for _, m := range d.Moves {
+		arriving[replicaID{m.Shard, m.To}] = true
+	}
+	requests := map[uint32]int64{}
+	for _, n := range reports {
+		t.nodes[n.Node] = n
+		for id, r := range n.Replicas {
+			requests[id] += r.Requests
+			best := t.shards[id]
+			switch {
+			case !r.Current && (best.Current || arriving[replicaID{id, n.Node}]):
+				continue
+			case !best.measured || r.Current && !best.Current:
+				best.ReplicaSize = r
+			case r.Leads:
+				r.Size = r.atLeast(best.Size)
+				best.ReplicaSize = r
+			default:
+				best.Size = r.atLeast(best.Size)
+			}
+			t.shards[id] = shardSize{best.ReplicaSize, true}
+		}
+	}
+	for id, s := range t.shards {
+		s.Requests = requests[id]
+		t.shards[id] = s
+	}
+	isLegacy := func(id NodeID) bool { return t.nodes[id] != nil && t.nodes[id].legacy }
+	for i := range d.Shards {
+		s := &d.Shards[i]
+		if _, known := t.shards[s.ID]; !known && (!s.Born || slices.ContainsFunc(s.Replicas, isLegacy)) {
+			t.shards[s.ID] = shardSize{}
+		}
+	}
+	return t
+}
+
+// replicaID names the replica of a shard on a node.
+type replicaID struct {
+	shard uint32
+	node  NodeID
+}
+
+// slotSizes has the estimated size of each slot.
+type slotSizes []Size
+
+// slotSizes divides the size of each shard among its slots: by their weights if those were requested, and otherwise equally.
+func (t *sizeTable) slotSizes(d *Document) slotSizes {
+	sizes := make(slotSizes, Slots)
+	for i := range d.Shards {
+		shard, owned := t.shards[d.Shards[i].ID], d.Shards[i].Slots
+		weight := func(slot uint16) float64 {
+			if shard.SlotWeights == nil {
+				return 1
+			}
+			return float64(shard.SlotWeights[slot])
+		}
+		total := 0.0
+		for slot := range slotsIn(owned) {
+			total += weight(slot)
+		}
+		for slot := range slotsIn(owned) {
+			sizes[slot] = shard.times(weight(slot) / max(total, 1))
+		}
+	}
+	return sizes
+}
+
+// of returns the total size of some slots, and the size of the largest one.
+func (s slotSizes) of(ranges []Range) (total, largest Size) {
+	for slot := range slotsIn(ranges) {
+		total, largest = total.plus(s[slot]), largest.atLeast(s[slot])
+	}
+	return total, largest
+}
+
+// formatBytes formats a size for messages.
+func formatBytes(n int64) string {
+	switch {
+	case n < 1e6:
+		return fmt.Sprintf("%.1f kB", float64(n)/1e3)
+	case n < 1e9:
+		return fmt.Sprintf("%.1f MB", float64(n)/1e6)
+	}
+	return fmt.Sprintf("%.1f GB", float64(n)/1e9)
+}

@@ -1,0 +1,132 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/larder-db/larder/cluster"
+)
+
+type clusterReshardCmd struct {
+	adminTarget
+	Count  int  `arg:"" help:"Number of shards at the end."`
+	DryRun bool `help:"Check and print the plan, but change nothing."`
+	Evict  bool `help:"Let a cache evict keys where the data does not fit."`
+	Watch  bool `help:"Wait for the reshard to finish, and print its progress. Fails if it is canceled."`
+}
+
+func (c *clusterReshardCmd) Run() error {
+	var plan cluster.ReshardPlan
+	if err := c.call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: c.Count, Evict: c.Evict, DryRun: c.DryRun}, &plan); err != nil {
+		return err
+	}
+	if len(plan.Nodes) == 0 {
+		fmt.Println("Nothing to do: the slots are already divided equally among that many shards.")
+		return nil
+	}
+	if err := printReshardPlan(os.Stdout, &plan); err != nil {
+		return err
+	}
+	switch {
+	case c.DryRun:
+		fmt.Println("\nThis was a dry run: nothing has changed.")
+		return nil
+	case !c.Watch:
+		fmt.Println("\nThe reshard has started. larder cluster status shows its progress.")
+		return nil
+	}
+	fmt.Println()
+	var complete bool
+	var shown cluster.ReshardReport
+	err := c.watch(func(r *cluster.Report) string {
+		if r.Reshard == nil {
+			complete = len(r.Groups)-1 == c.Count && hasTransferredAll(r, &plan)
+			return ""
+		}
+		if now := r.Reshard; now.State != shown.State || now.Moved != shown.Moved || now.Trouble != shown.Trouble {
+			shown = *now
+		}
+		return reshardLine(&shown)
+	})
+	if err == nil && !complete {
+		err = fmt.Errorf("the reshard was canceled: run larder cluster reshard %d again to continue", c.Count)
+	}
+	return err
+}
+
+// hasTransferredAll reports whether the targets of a plan own its slots.
+func hasTransferredAll(r *cluster.Report, plan *cluster.ReshardPlan) bool {
+	for _, t := range plan.Transfers {
+		if !hasSlots(r, t.To, t.Slots) {
+			return false
+		}
+	}
+	return true
+}
+
+func printReshardPlan(w io.Writer, plan *cluster.ReshardPlan) error {
+	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
+	for _, s := range plan.Add {
+		p("add shard %d on %s\n", s.Shard, strings.Join(s.Nodes, ", "))
+	}
+	for _, x := range plan.Transfers {
+		p("migrate slots %s from shard %d to shard %d: about %s\n", formatRanges(x.Slots), x.From, x.To, formatSize(x.Bytes))
+	}
+	for _, id := range plan.Remove {
+		p("remove shard %d\n", id)
+	}
+	p("\nNODE\tCLIENTS\tDATA NOW\tAFTERWARDS\tCAPACITY\n")
+	for _, n := range plan.Nodes {
+		p("%s\t%s\t%s\t%s\t%s\n", shortID(n.Node), n.Client, formatSize(n.Before), formatSize(n.After), formatCapacity(n.Capacity))
+	}
+	return t.Flush()
+}
+
+func formatCapacity(bytes int64) string {
+	if bytes == 0 {
+		return "-"
+	}
+	return formatSize(bytes)
+}
+
+// reshardLine describes the progress of a reshard.
+func reshardLine(r *cluster.ReshardReport) string {
+	line := fmt.Sprintf("reshard to %d: %s, %d of %d slots moved, %s", r.Shards, r.State, r.Moved, r.Slots, r.Estimate)
+	if r.Trouble != "" {
+		line += ": " + r.Trouble
+	}
+	return line
+}
+
+// formatSpace returns the size of a node's data and its capacity: in memory if that is the fuller one, and otherwise on disk.
+func formatSpace(s *cluster.NodeSpace) string {
+	share := func(used, capacity int64) float64 { return float64(used) / float64(max(capacity, 1)) }
+	switch {
+	case s == nil:
+		return "-"
+	case s.Capacity.Memory > 0 && (s.Capacity.Disk == 0 || share(s.Used.Memory, s.Capacity.Memory) > share(s.Used.Disk, s.Capacity.Disk)):
+		return formatSize(s.Used.Memory) + " of " + formatSize(s.Capacity.Memory) + " in memory"
+	case s.Capacity.Disk > 0:
+		return formatSize(s.Used.Disk) + " of " + formatSize(s.Capacity.Disk)
+	}
+	return formatSize(s.Used.Disk)
+}
+
+// formatLoads returns a table of the keys, the size and the request rate of each shard, or "" if none is known.
+func formatLoads(groups []cluster.GroupReport) string {
+	var rows strings.Builder
+	for _, g := range groups {
+		if l := g.Load; l != nil {
+			fmt.Fprintf(&rows, "%d\t%d\t%s\t%d\n", g.Group, l.Keys, formatSize(l.Bytes), l.Requests)
+		}
+	}
+	if rows.Len() == 0 {
+		return ""
+	}
+	return "\nSHARD\tKEYS\tSIZE\tREQUESTS/S\n" + rows.String()
+}

@@ -1,0 +1,195 @@
+package simulation
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/test/long"
+)
+
+// writeValues writes keys of 8 KB until some bytes have been accepted or a write is refused, and returns the accepted bytes.
+func (r *region) writeValues(prefix string, bytes int) (accepted int) {
+	r.t.Helper()
+	kind := keyKind{valueBytes: 8 << 10}
+	c := r.client()
+	defer c.close()
+	for i := 0; accepted < bytes; i++ {
+		k := cachedKey{name: fmt.Sprint(prefix, i), kind: &kind}
+		_, err := c.do("SET", k.name, k.value(1))
+		if hasCode(err, "MOVED") {
+			_, err = c.do("SET", k.name, k.value(1))
+		}
+		if hasCode(err, "OOM") {
+			break
+		}
+		check(r.t, err)
+		accepted += kind.valueBytes
+		time.Sleep(20 * time.Millisecond)
+	}
+	return accepted
+}
+
+func (r *region) expectRefusal(want, method, path string, body any) {
+	r.t.Helper()
+	if err := r.Members[0].call(method, path, body, nil); err == nil || !strings.Contains(err.Error(), want) {
+		r.t.Errorf("%s %s: %v, want %q", method, path, err, want)
+	}
+}
+
+// metaLeader returns the node that leads the meta group.
+func (r *region) metaLeader() (leader *Node) {
+	r.t.Helper()
+	r.await("the meta group has no leader", func() bool {
+		status := r.status()
+		for _, n := range status.Nodes {
+			if n.ID == status.Groups[0].Leader {
+				leader = r.Members[r.NodeIndex(n.Client)]
+			}
+		}
+		return leader != nil
+	})
+	return leader
+}
+
+func (r *region) awaitReshard(shards int) {
+	r.t.Helper()
+	r.await("the reshard is in progress", func() bool {
+		time.Sleep(time.Second)
+		status, err := r.Members[0].status()
+		return err == nil && status.Settled && len(status.Groups) == shards+1
+	})
+}
+
+// TestFullCacheGrowsWithoutEvictions follows the manual from three nodes to six. The meta group's leader crashes on the way.
+func TestFullCacheGrowsWithoutEvictions(t *testing.T) {
+	long.Test(t, "fills a cluster")
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 6, 1, "--cluster-enabled", "yes", "--maxdisk", "4mb", "--maxmemory-policy", "allkeys-lru", "--replace-after", "600")
+		all := r.Members
+		r.Members = all[:3]
+		r.start()
+		r.writeValues("key:", 5<<20)
+		time.Sleep(5 * time.Second)
+		keys := r.keys()
+		r.expectRefusal("of disk space for shard 2: add nodes", http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 2})
+
+		r.Members = all
+		r.start()
+		r.call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 4, DryRun: true}, nil)
+		if status := r.status(); status.Reshard != nil || len(status.Groups) != 2 || status.Groups[1].Load.Keys != int64(len(keys)) {
+			t.Fatalf("after the dry run: %+v, with the load %+v", status, status.Groups[1].Load)
+		}
+		r.call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 4}, nil)
+		r.await("no slot has moved", func() bool { return r.status().Reshard.Moved > 0 })
+		leader := r.metaLeader()
+		leader.Kill()
+		leader.Start()
+		r.awaitReshard(4)
+		time.Sleep(5 * time.Second)
+		if after := r.keys(); len(after) != len(keys) {
+			t.Errorf("%d of %d keys are left", len(after), len(keys))
+		}
+	})
+}
+
+func TestLostNodeDoesNotOverfillOthers(t *testing.T) {
+	long.Test(t, "fills a cluster")
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 6, 2, "--maxdisk", "4mb")
+		r.start()
+		r.await("a node has two replicas", func() bool { return r.status().Imbalance.Replicas == 1 })
+		if got := r.writeValues("key:", 9<<19); got < 9<<19 {
+			t.Fatalf("only %d bytes were accepted", got)
+		}
+		if verdict := r.status().Verdict; !strings.Contains(verdict, "could not be replaced") {
+			t.Errorf("before the loss: %s", verdict)
+		}
+		r.expectRefusal("lacks", http.MethodPost, cluster.NodePath(r.Members[5].addr(clientPort), "/drain"), nil)
+		r.Members[5].Kill()
+		time.Sleep(15 * time.Second)
+		if verdict := r.status().Verdict; !strings.Contains(verdict, "needs a new replica, but node") {
+			t.Errorf("after the loss: %s", verdict)
+		}
+		r.await("the metric is missing", func() bool {
+			return r.metaLeader().info("unplaced_replicas") == "1"
+		})
+		if got := r.writeValues("new:", 128<<10); got < 128<<10 {
+			t.Errorf("only %d more bytes were accepted", got)
+		}
+	})
+}
+
+// TestShardsShareDatabaseLimit has nodes that lack some shards, and learn their sizes from the meta group's leader.
+func TestShardsShareDatabaseLimit(t *testing.T) {
+	const limit = 1 << 20
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 3, "--replicas", "1")
+		each(r.Members, (*Node).Start)
+		r.await("the shards are not spread", func() bool {
+			status, err := r.Members[0].status()
+			return err == nil && len(status.Nodes) == 3 && status.Settled && status.Imbalance.Replicas == 1
+		})
+		r.expect("OK", "DB.CONFIG", "0", "MAXBYTES", fmt.Sprint(limit), "POLICY", "noeviction")
+		time.Sleep(time.Second)
+		if got := r.writeValues("{b}", 2*limit); got < limit*95/100 || got > limit*105/100 {
+			t.Errorf("one hash tag took %d bytes under a limit of %d", got, limit)
+		}
+		time.Sleep(3 * time.Second)
+		if got := r.writeValues("{a}", limit); got > limit/20 {
+			t.Errorf("another shard took %d more bytes", got)
+		}
+		r.expect("OK", "DB.CONFIG", "0", "POLICY", "allkeys-lru")
+		time.Sleep(time.Second)
+		r.writeValues("{a}", limit/4)
+		time.Sleep(4 * time.Second)
+		sizes := map[string]int{}
+		for key := range r.keys() {
+			sizes[key[:3]] += 8 << 10
+		}
+		if total := sizes["{a}"] + sizes["{b}"]; sizes["{a}"] != limit/4 || total < limit*9/10 || total > limit {
+			t.Errorf("the hash tags have %v bytes under a limit of %d", sizes, limit)
+		}
+	})
+}
+
+func TestSecondShardNeedsEmptyDatabases(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 1, 1)
+		r.start()
+		r.expectRefusal("has cluster-enabled no", http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 2})
+		r.expect("OK", "SET", "key", "value")
+		r.mustDo("MOVE", "key", "3")
+		r.Members[0].Stop()
+		r.Members[0].extraArgs = []string{"--cluster-enabled", "yes"}
+		r.start()
+		r.expectRefusal("database 3 has keys", http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 2})
+		r.expectRefusal("database 3 has keys", http.MethodPost, "/v1/shards", cluster.AddShards{Count: 1})
+	})
+}
+
+// TestShardsMergeWithoutClusterMode follows the advice of a node that was restarted with cluster-enabled no.
+func TestShardsMergeWithoutClusterMode(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 1, 3)
+		r.start()
+		r.writeValues("key:", 80<<10)
+		r.Members[0].Stop()
+		r.Members[0].extraArgs = []string{"--cluster-enabled", "no", "--shards", "1"}
+		r.Members[0].Start()
+		r.await("the node gives no advice", func() bool {
+			_, err := r.Members[0].Command("GET", "key:0")
+			return err != nil && strings.Contains(err.Error(), "larder cluster reshard 1")
+		})
+		time.Sleep(time.Second) // all shards have a leader
+		r.call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 1}, nil)
+		r.awaitReshard(1)
+		r.await("the node does not serve all keys", func() bool {
+			reply, err := r.Members[0].Command("KEYS", "*")
+			return err == nil && len(reply.Elements) == 10
+		})
+	})
+}

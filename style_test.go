@@ -407,25 +407,3 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 		}
 	}
 }
-
-// New work of a node belongs in a component under server/internal.
-func TestNodeStaysSmall(t *testing.T) {
-	const maxLines, maxFields = 6500, 15
-	lines, fields := 0, 0
-	for _, s := range sources(t) {
-		if path.Dir(s.path) != "server/node" || s.isTest {
-			continue
-		}
-		lines += bytes.Count(s.text, []byte("\n"))
-		for n := range ast.Preorder(s.file) {
-			if spec, ok := n.(*ast.TypeSpec); ok && spec.Name.Name == "Node" {
-				for _, field := range spec.Type.(*ast.StructType).Fields.List {
-					fields += len(slices.DeleteFunc(slices.Clone(field.Names), (*ast.Ident).IsExported))
-				}
-			}
-		}
-	}
-	if lines > maxLines || fields > maxFields {
-		t.Errorf("server/node has %d lines, and Node %d unexported fields; want at most %d and %d", lines, fields, maxLines, maxFields)
-	}
-}

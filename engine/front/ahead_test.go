@@ -6,14 +6,13 @@ import (
 	"testing"
 )
 
-// TestFindTogetherIsFind: whatever is there, and whatever has the same fingerprint, several keys at once are found where one by one
-// they are.
-func TestFindTogetherIsFind(t *testing.T) {
-	weak := func(key []byte) uint64 { return strongHash(key) &^ (1<<36 - 1) } // of 12 bits: many keys share theirs
+// A batched lookup returns the same locations as individual lookups, for missing keys and colliding fingerprints too.
+func TestFindTogetherMatchesFind(t *testing.T) {
+	weak := func(key []byte) uint64 { return strongHash(key) &^ (1<<36 - 1) } // 12 bits, so that many keys collide
 	for name, hash := range map[string]func([]byte) uint64{"strong": strongHash, "weak": weak} {
 		t.Run(name, func(t *testing.T) {
 			const n = 20_000 / raceFactor
-			f := newFront(t, hash, func(key []byte) uint16 { return uint16(key[3] % 3) }) // slots of many segments
+			f := newFront(t, hash, func(key []byte) uint16 { return uint16(key[3] % 3) }) // each slot has many segments
 			sp, empty := f.AddSpace(0, nil, 0), f.AddSpace(1, nil, 0)
 			for i := range n {
 				put(t, f, sp, number(i), bytes.Repeat(number(i), i%100))
@@ -33,7 +32,7 @@ func TestFindTogetherIsFind(t *testing.T) {
 				for _, k := range keys {
 					l := f.Find(k.Space, k.Slot, k.Hash, k.Key)
 					if k.slot != l.slot || k.seg != l.seg || k.cell != l.cell || k.ref != l.ref || string(k.Key) != string(l.Key) {
-						t.Fatalf("together %+v, alone %+v", k, l)
+						t.Fatalf("FindTogether returned %+v, Find %+v", k, l)
 					}
 					if l.Known() {
 						found++
@@ -41,7 +40,7 @@ func TestFindTogetherIsFind(t *testing.T) {
 				}
 			}
 			if found < n/2 {
-				t.Fatalf("only %d keys were found", found)
+				t.Fatalf("found %d keys, want at least %d", found, n/2)
 			}
 		})
 	}

@@ -5,23 +5,23 @@ import (
 	"testing"
 )
 
-// TestFreedRangesWaitForTheSystem: until the system has taken their pages nobody gets them, and then they are empty and used again.
-func TestFreedRangesWaitForTheSystem(t *testing.T) {
+// Freed ranges are not allocated until their pages have been discarded. Afterwards they are zeroed and reusable.
+func TestFreedRangesAreReusedOnlyAfterDiscard(t *testing.T) {
 	f := newFront(t, strongHash, oneSlot)
 	sp := f.AddSpace(0, nil, 0)
 	const n = 200
-	size := func(i int) int { return 100 + i%3*40_000 } // of slabs, and of ranges of their own
-	fill := func(with byte) {
+	size := func(i int) int { return 100 + i%3*40_000 } // both slab blocks and large blocks
+	fill := func(pattern byte) {
 		t.Helper()
 		for i := range n {
-			put(t, f, sp, number(i), bytes.Repeat([]byte{with}, size(i)))
+			put(t, f, sp, number(i), bytes.Repeat([]byte{pattern}, size(i)))
 		}
 	}
-	check := func(with byte) {
+	check := func(pattern byte) {
 		t.Helper()
 		for i := range n {
-			if l := locate(f, sp, number(i)); !l.Known() || !bytes.Equal(f.Item(&l).Value, bytes.Repeat([]byte{with}, size(i))) {
-				t.Fatalf("key %d has lost its value", i)
+			if l := locate(f, sp, number(i)); !l.Known() || !bytes.Equal(f.Item(&l).Value, bytes.Repeat([]byte{pattern}, size(i))) {
+				t.Fatalf("key %d is missing or has the wrong value", i)
 			}
 		}
 	}
@@ -35,35 +35,35 @@ func TestFreedRangesWaitForTheSystem(t *testing.T) {
 	clearAll()
 	freed := f.Freed()
 	if len(freed) < n/3 {
-		t.Fatalf("%d ranges were freed", len(freed))
+		t.Fatalf("%d ranges were freed, want at least %d", len(freed), n/3)
 	}
 	fill('b')
 	empty := f.Discard(freed)
 	if len(empty) != len(freed) {
-		t.Errorf("the system took %d of %d ranges", len(empty), len(freed))
+		t.Errorf("Discard returned %d ranges, want %d", len(empty), len(freed))
 	}
 	check('b')
 	for _, r := range empty {
 		if b := f.arena.mem[r.at : r.at+r.size]; !bytes.Equal(b, make([]byte, len(b))) {
-			t.Fatalf("the range at %d is not empty", r.at)
+			t.Fatalf("the range at %d is not zeroed", r.at)
 		}
 	}
 	f.Reuse(empty)
 	clearAll()
 	top := f.arena.top
-	for _, with := range []byte("cdef") { // without a step between: what was freed a moment ago has to do
-		fill(with)
-		check(with)
+	for _, pattern := range []byte("cdef") { // without Discard in between, recently freed ranges must be reused
+		fill(pattern)
+		check(pattern)
 		clearAll()
 	}
 	if f.arena.top != top {
-		t.Errorf("%d more bytes of address space are in use", f.arena.top-top)
+		t.Errorf("the used address space grew by %d bytes, want 0", f.arena.top-top)
 	}
-	checkAccounts(t, f)
+	checkStats(t, f)
 }
 
-// TestCloseWhilePagesAreGivenBack: what has been closed touches no memory any more, which may be somebody else's.
-func TestCloseWhilePagesAreGivenBack(t *testing.T) {
+// A closed front must not touch its former address range, which may have been mapped again.
+func TestCloseDuringDiscard(t *testing.T) {
 	for range 20 {
 		f, err := New(Options{Reserve: 1 << 30, Hash: strongHash, Slot: oneSlot})
 		if err != nil {
@@ -78,10 +78,10 @@ func TestCloseWhilePagesAreGivenBack(t *testing.T) {
 			t.Error(err)
 		}
 		if n := <-done; n > len(freed) {
-			t.Errorf("%d ranges of %d", n, len(freed))
+			t.Errorf("Discard returned %d ranges, want at most %d", n, len(freed))
 		}
 		if left := f.Discard(freed); len(left) != 0 {
-			t.Error("a front that is closed gives pages back")
+			t.Errorf("Discard returned %d ranges after Close, want 0", len(left))
 		}
 	}
 }

@@ -78,11 +78,11 @@ func TestHistory(t *testing.T) {
 				}
 				l = locate(f, other, number(i))
 				if _, ok := f.PastUse(&l); ok {
-					t.Fatalf("entry %d is known in another name space", i)
+					t.Fatalf("entry %d has a history in another namespace", i)
 				}
 			}
 			if forgotten > (n-c.from)/50 {
-				t.Errorf("%d of the newest %d entries are forgotten", forgotten, n-c.from)
+				t.Errorf("%d of the newest %d entries are missing from the history, want at most a fiftieth", forgotten, n-c.from)
 			}
 			if got, limit := f.HistoryBytes(), max(c.bytes*3/2, historyParts*historyBucketSize); got == 0 || got > limit {
 				t.Errorf("the history has %d bytes, want at most %d", got, limit)

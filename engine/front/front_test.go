@@ -58,70 +58,70 @@ func TestOneSlotWithManyKeys(t *testing.T) {
 	for i := range n {
 		put(t, f, sp, number(i), number(i))
 	}
-	checkAccounts(t, f)
+	checkStats(t, f)
 	for i := range n {
 		if l := locate(f, sp, number(i)); !l.Known() || !bytes.Equal(f.Item(&l).Value, number(i)) {
-			t.Fatalf("key %d is lost", i)
+			t.Fatalf("key %d is missing or has the wrong value", i)
 		}
 	}
-	met := make([]bool, n)
+	visited := make([]bool, n)
 	last, steps := Position{}, 0
 	w := f.BeginView([]*Space{sp})
 	for more := true; more; steps++ {
 		count := 0
 		_, _, more = w.Step(100, func(r Record) {
 			i := binary.BigEndian.Uint32(r.Key)
-			if met[i] || r.compare(last) < 0 {
-				t.Fatalf("key %d again, or out of order", i)
+			if visited[i] || r.compare(last) < 0 {
+				t.Fatalf("key %d is repeated or out of order", i)
 			}
-			met[i], last = true, r.Position
+			visited[i], last = true, r.Position
 			count++
 		})
 		if count > 100+maxHomes {
-			t.Fatalf("a step of %d records", count)
+			t.Fatalf("a step returned %d records, want at most %d", count, 100+maxHomes)
 		}
 	}
 	w.End()
 	for i := range n {
-		if !met[i] {
+		if !visited[i] {
 			t.Fatalf("the walk missed key %d", i)
 		}
 		remove(t, f, sp, number(i))
 	}
-	checkAccounts(t, f)
+	checkStats(t, f)
 	if s := f.Stats(); s.Entries != 0 || s.Live != 0 || s.DirtyKeys != 0 || sp.Len() != 0 {
-		t.Fatalf("left: %+v", s)
+		t.Fatalf("stats after removing all keys: %+v, want an empty front", s)
 	}
 }
 
-// Hashes that all but coincide: what cannot be stored is an error, and what was stored stays.
+// With nearly identical hashes, a key that does not fit is rejected, and the stored keys are kept.
 func TestEqualHashesLoseNoKey(t *testing.T) {
 	f := newFront(t, func(key []byte) uint64 { return uint64(key[3]) % 4 << 46 }, oneSlot)
 	sp := f.AddSpace(0, nil, 0)
-	stored, refused := map[int]bool{}, 0
+	stored, rejected := map[int]bool{}, 0
 	for i := range 4000 {
 		l := locate(f, sp, number(i))
 		switch err := f.Put(&l, Item{Kind: value.String, Value: number(i)}, 0); {
 		case err == nil:
 			stored[i] = true
 		case errors.Is(err, errFull):
-			refused++
+			rejected++
 		default:
 			t.Fatal(err)
 		}
 	}
-	if refused == 0 || len(stored) < 4*400 {
-		t.Fatalf("%d stored, %d refused", len(stored), refused)
+	if rejected == 0 || len(stored) < 4*400 {
+		t.Fatalf("%d keys were stored and %d rejected, want at least 1600 and 1", len(stored), rejected)
 	}
 	for i := range stored {
 		if l := locate(f, sp, number(i)); !l.Known() || !bytes.Equal(f.Item(&l).Value, number(i)) {
-			t.Fatalf("key %d is lost", i)
+			t.Fatalf("key %d is missing or has the wrong value", i)
 		}
 	}
 }
 
-// A slab that is being emptied may be given up by others, and its addresses become something else.
-func TestCompactionOutlivesItsSlab(t *testing.T) {
+// Deletions may free the slab that is being compacted, and its addresses may then be reused.
+func TestSlabFreedDuringCompaction(t *testing.T) {
 	f := newFront(t, strongHash, modelSlot)
 	sp := f.AddSpace(0, nil, 0)
 	const n = 6000
@@ -147,10 +147,10 @@ func TestCompactionOutlivesItsSlab(t *testing.T) {
 	for range 100 {
 		f.Compact(1000)
 	}
-	checkAccounts(t, f)
+	checkStats(t, f)
 	for i := range 50 {
 		if l := locate(f, sp, number(i)); !l.Known() || len(f.Item(&l).Value) != 40_000 {
-			t.Fatalf("key %d is lost", i)
+			t.Fatalf("key %d is missing or has the wrong length", i)
 		}
 	}
 }
@@ -169,7 +169,7 @@ func TestStepIsBoundedInBytes(t *testing.T) {
 		bytes := 0
 		_, _, more = w.Step(1000, func(r Record) { bytes += len(r.Value); total++ })
 		if bytes > stepBytes+size {
-			t.Fatalf("a step of %d bytes", bytes)
+			t.Fatalf("a step returned %d bytes, want at most %d", bytes, stepBytes+size)
 		}
 		put(t, f, sp, number(total%n), make([]byte, 10)) // some before the cursor, some after
 	}
@@ -179,8 +179,8 @@ func TestStepIsBoundedInBytes(t *testing.T) {
 	w.End()
 }
 
-// A range may begin anywhere: segments are split elsewhere when a cursor comes back.
-func TestRangeBeginsAmidASegment(t *testing.T) {
+// A range may start at any hash, because segment boundaries can change between two uses of a cursor.
+func TestRangeStartsInsideSegment(t *testing.T) {
 	f := newFront(t, strongHash, oneSlot)
 	sp := f.AddSpace(0, nil, 0)
 	const n = 200
@@ -196,17 +196,17 @@ func TestRangeBeginsAmidASegment(t *testing.T) {
 			to = f.Range(sp, to.Slot, to.Hash, 1, func(r Record) { got = append(got, r.Hash) })
 		}
 		if !slices.Equal(got, hashes[i:]) {
-			t.Fatalf("from the %d-th hash on: %d keys, want %d", i, len(got), n-i)
+			t.Fatalf("range from hash %d: got %d keys, want %d", i, len(got), n-i)
 		}
 	}
 }
 
-// Whoever goes through all slots need not look at pages that nothing was ever in, and passes by no other.
-func TestUnusedPagesArePassedBy(t *testing.T) {
+// Iteration over the slots skips exactly the pages that were never allocated.
+func TestNextAllocatedSlotSkipsUnusedPages(t *testing.T) {
 	f := newFront(t, strongHash, func(key []byte) uint16 { return binary.BigEndian.Uint16(key[2:]) })
 	sp := f.AddSpace(0, nil, 0)
 	if got := sp.nextAllocatedSlot(0); got != Slots {
-		t.Errorf("slot %d of a name space that nobody uses", got)
+		t.Errorf("nextAllocatedSlot(0) of an empty namespace = %d, want %d", got, Slots)
 	}
 	for _, slot := range []int{300, Slots - 1} {
 		put(t, f, sp, number(slot), nil)
@@ -214,13 +214,13 @@ func TestUnusedPagesArePassedBy(t *testing.T) {
 	const last = Slots - pageSlots
 	for from, want := range map[uint16]uint16{0: pageSlots, pageSlots: pageSlots, 511: 511, 512: last, last - 1: last, Slots - 1: Slots - 1} {
 		if got := sp.nextAllocatedSlot(from); got != want {
-			t.Errorf("from slot %d on it is %d, not %d", from, got, want)
+			t.Errorf("nextAllocatedSlot(%d) = %d, want %d", from, got, want)
 		}
 	}
 }
 
-// Clear while a view is read: the view still sees what it began with, and nothing is left afterwards.
-func TestClearLeavesViewsTheirEntries(t *testing.T) {
+// A view keeps its contents across Clear, and all memory is freed after the view ends.
+func TestViewSurvivesClear(t *testing.T) {
 	f := newFront(t, strongHash, modelSlot)
 	sp := f.AddSpace(0, nil, 0)
 	const n = 2000
@@ -231,7 +231,7 @@ func TestClearLeavesViewsTheirEntries(t *testing.T) {
 	count := 0
 	emit := func(r Record) {
 		if !bytes.Equal(r.Value, r.Key) {
-			t.Fatalf("%x holds %x", r.Key, r.Value)
+			t.Fatalf("key %x has value %x, want a copy of the key", r.Key, r.Value)
 		}
 		count++
 	}
@@ -253,11 +253,11 @@ func TestClearLeavesViewsTheirEntries(t *testing.T) {
 	for f.Free(100) {
 	}
 	if s := f.Stats(); s.Entries != 0 || s.Live != 0 || s.DirtyBytes != 0 || s.Doomed != 0 {
-		t.Fatalf("left: %+v", s)
+		t.Fatalf("stats after Clear and Free: %+v, want an empty front", s)
 	}
 }
 
-// Sizes drift at random; compaction keeps what the system has given within 1.15 of what is in use.
+// While value sizes drift randomly, compaction keeps resident memory close to live memory.
 func TestResidentStaysNearLive(t *testing.T) {
 	f := newFront(t, strongHash, func(key []byte) uint16 { return uint16(strongHash(key)) % 128 })
 	sp := f.AddSpace(0, nil, 0)
@@ -278,32 +278,32 @@ func TestResidentStaysNearLive(t *testing.T) {
 				f.Compact(256)
 			}
 		}
-		steps := settle(t, f)
+		steps := compactFully(t, f)
 		s := f.Stats()
 		ratio := float64(s.Resident) / float64(s.Live)
 		t.Logf("phase %d: live %d MB, resident %d MB, %.3f, %d more steps", phase, s.Live>>20, s.Resident>>20, ratio, steps)
-		if s.Resident > s.Live+s.Live/10+3<<20 { // a slab of each class is never full
-			t.Errorf("phase %d: resident is %.3f of live", phase, ratio)
+		if s.Resident > s.Live+s.Live/10+3<<20 { // allows one partly filled slab per size class
+			t.Errorf("phase %d: resident memory is %.3f times live memory, want at most 1.1 times plus 3 MB", phase, ratio)
 		}
 	}
-	checkAccounts(t, f)
+	checkStats(t, f)
 }
 
-// settle compacts until nothing is found to do, in several goes since each looks at a sample of the slabs.
-func settle(t *testing.T, f *Front) (steps int) {
+// compactFully compacts until no work is left. It needs several attempts, because each samples only some of the slabs.
+func compactFully(t *testing.T, f *Front) (steps int) {
 	for idle := 0; f.Wasteful() && idle < 200; steps++ {
 		if !f.Compact(256) {
 			idle++
 		}
 		if steps > 100_000 {
-			t.Fatal("compaction goes on forever")
+			t.Fatal("compaction does not terminate")
 		}
 	}
 	return steps
 }
 
-// Compaction while a walk holds old versions ends by itself.
-func TestCompactionEndsBesideAWalk(t *testing.T) {
+// Compaction terminates while a walk retains old versions.
+func TestCompactionTerminatesDuringWalk(t *testing.T) {
 	f := newFront(t, strongHash, modelSlot)
 	sp := f.AddSpace(0, nil, 0)
 	const n = 20_000
@@ -321,17 +321,17 @@ func TestCompactionEndsBesideAWalk(t *testing.T) {
 	}
 	for i := 0; f.Wasteful() && f.Compact(100); i++ {
 		if i > 10_000 {
-			t.Fatal("compaction goes on forever")
+			t.Fatal("compaction does not terminate")
 		}
 	}
 	w.End()
-	settle(t, f)
+	compactFully(t, f)
 	if s := f.Stats(); s.Resident-s.Live > s.Live/12+2<<20 {
-		t.Fatalf("resident %d, live %d", s.Resident, s.Live)
+		t.Fatalf("%d bytes are resident for %d live bytes, want an excess of at most a twelfth plus 2 MB", s.Resident, s.Live)
 	}
 }
 
-// Blocks of all sizes never overlap and keep their bytes while they are taken, resized and given back.
+// Blocks of all sizes never overlap, and keep their contents while blocks are allocated, resized and released.
 func TestArenaBlocksKeepTheirBytes(t *testing.T) {
 	a, err := newArena(4<<30, "")
 	if err != nil {
@@ -385,7 +385,7 @@ func TestArenaBlocksKeepTheirBytes(t *testing.T) {
 		a.release(b.r)
 	}
 	if a.live != 0 {
-		t.Fatalf("live %d after all was given back", a.live)
+		t.Fatalf("%d bytes are live after releasing all blocks, want 0", a.live)
 	}
 }
 
@@ -405,7 +405,7 @@ func TestSlotAtCountsKeys(t *testing.T) {
 	}
 	for slot, at := range slots {
 		if uint32(len(at)) != sp.SlotLen(slot) {
-			t.Errorf("slot %d: %d places for %d keys", slot, len(at), sp.SlotLen(slot))
+			t.Errorf("slot %d: got %d distinct indexes, want %d", slot, len(at), sp.SlotLen(slot))
 		}
 	}
 }
@@ -421,35 +421,35 @@ func BenchmarkPutNew(b *testing.B) {
 	b.ReportMetric(float64(s.Live)/float64(s.Entries), "bytes/key")
 }
 
-// TestReserveKeepsWhatIsThere: entries that came before the rest of their slot are found, and walked in order, among all.
-func TestReserveKeepsWhatIsThere(t *testing.T) {
-	for _, few := range []int{0, 1, 300, 1200} {
+// Entries that were inserted before Reserve are still found, and are walked in order with the later ones.
+func TestReserveKeepsExistingEntries(t *testing.T) {
+	for _, existing := range []int{0, 1, 300, 1200} {
 		f := newFront(t, strongHash, oneSlot)
 		sp := f.AddSpace(0, nil, 0)
-		for i := range few {
+		for i := range existing {
 			put(t, f, sp, number(i), number(i))
 		}
 		const n = 2000
 		if err := f.Reserve(sp, 77, n); err != nil {
 			t.Fatal(err)
 		}
-		checkAccounts(t, f)
-		for i := few; i < n; i++ {
+		checkStats(t, f)
+		for i := existing; i < n; i++ {
 			put(t, f, sp, number(i), number(i))
 		}
-		checkAccounts(t, f)
+		checkStats(t, f)
 		w, last, count := f.BeginView([]*Space{sp}), Position{}, 0
 		for more := true; more; {
 			_, _, more = w.Step(100, func(r Record) {
 				if l := locate(f, sp, r.Key); r.compare(last) < 0 || !l.Known() || !bytes.Equal(f.Item(&l).Value, r.Key) {
-					t.Fatalf("%d entries: key %x is out of order, or not found", few, r.Key)
+					t.Fatalf("%d existing entries: key %x is missing or out of order", existing, r.Key)
 				}
 				last = r.Position
 				count++
 			})
 		}
 		if w.End(); count != n {
-			t.Errorf("%d entries before: %d of %d keys", few, count, n)
+			t.Errorf("%d existing entries: walked %d keys, want %d", existing, count, n)
 		}
 	}
 }

@@ -15,28 +15,28 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// content is what the model knows of one key.
+// content is the model's state of one key.
 type content struct {
-	value  string
-	expire int64
-	gone   bool
+	value   string
+	expire  int64
+	deleted bool
 }
 
 func contentOf(it Item) content {
 	if it.Tombstone {
-		return content{gone: true}
+		return content{deleted: true}
 	}
 	return content{value: string(it.Value), expire: it.Expire}
 }
 
-// seen is one record that a walk met or has to meet.
-type seen struct {
+// walkRecord is a record that a walk returned, or is expected to return.
+type walkRecord struct {
 	pos Position
 	key string
 	content
 }
 
-func compareSeen(a, b seen) int {
+func compareRecords(a, b walkRecord) int {
 	if c := a.pos.compare(b.pos); c != 0 {
 		return c
 	}
@@ -44,23 +44,23 @@ func compareSeen(a, b seen) int {
 }
 
 type modelSpace struct {
-	sp     *Space
-	truth  map[string]content // live keys
-	stored map[string]content // what the store has of it
+	sp      *Space
+	current map[string]content // live keys
+	stored  map[string]content // the contents of the store
 }
 
 type modelWalk struct {
 	w    *Walk
-	want []seen
-	got  []seen
+	want []walkRecord
+	got  []walkRecord
 	more bool
 }
 
-// model drives a front beside plain maps that play its owner: the store, and the truth.
+// model drives a front together with maps that hold the current and the stored state of every key.
 type model struct {
 	t      testing.TB
 	f      *Front
-	pick   func(n int) int // the source of chance: below n
+	pick   func(n int) int // returns a random number in [0, n)
 	keys   []string
 	spaces []*modelSpace
 	next   uint32
@@ -68,12 +68,12 @@ type model struct {
 	views  []*modelWalk
 
 	checkpoint *modelWalk
-	covered    []*modelSpace // by the checkpoint
+	covered    []*modelSpace // the namespaces in the checkpoint
 	settling   bool
 	durable    bool
 
 	build     *FilterBuild // in progress
-	unscanned []string     // the keys that it has yet to look for in the store
+	unscanned []string     // the keys that the build has not yet looked up in the store
 
 	commits, evictions int
 }
@@ -113,7 +113,7 @@ func (m *model) close() {
 
 func (m *model) newSpace() *modelSpace {
 	m.next++
-	return &modelSpace{sp: m.f.AddSpace(m.next-1, nil, 0), truth: map[string]content{}, stored: map[string]content{}}
+	return &modelSpace{sp: m.f.AddSpace(m.next-1, nil, 0), current: map[string]content{}, stored: map[string]content{}}
 }
 
 func (m *model) must(err error) {
@@ -127,7 +127,7 @@ func (m *model) find(s *modelSpace, key string) Loc {
 	return m.f.Find(s.sp, modelSlot(k), m.f.hash(s.sp, k), k)
 }
 
-// warm is find after a fill where only the store may have the key.
+// warm is like find, but first fills the front from the store if the key may exist only there.
 func (m *model) warm(s *modelSpace, key string) Loc {
 	l := m.find(s, key)
 	if l.Known() || l.Final() {
@@ -163,11 +163,11 @@ func (m *model) step() {
 		l := m.warm(s, key)
 		it := Item{Kind: value.String, Value: m.value(), Expire: int64(m.pick(2) * m.pick(1000))}
 		m.must(m.f.Put(&l, it, m.clock))
-		s.truth[key] = contentOf(it)
+		s.current[key] = contentOf(it)
 	case op < 45:
 		if l := m.warm(s, key); l.Known() && !m.f.Item(&l).Tombstone {
 			m.must(m.f.Remove(&l, m.clock))
-			delete(s.truth, key)
+			delete(s.current, key)
 		}
 	case op < 55:
 		m.grow(s, key)
@@ -225,7 +225,7 @@ func (m *model) stepFilter() {
 	}
 }
 
-// rank is by age, or nil, by which tombstones alone are dropped.
+// rank returns a function that ranks entries by age, or sometimes nil, which evicts only tombstones.
 func (m *model) rank() func(use uint32) uint32 {
 	if m.pick(4) == 0 {
 		return nil
@@ -238,7 +238,7 @@ func (m *model) grow(s *modelSpace, key string) {
 	if !l.Known() || m.f.Item(&l).Tombstone {
 		return
 	}
-	c := s.truth[key]
+	c := s.current[key]
 	n := len(c.value) + m.pick(50) - 10
 	if m.pick(10) == 0 {
 		n += m.pick(100000)
@@ -249,26 +249,26 @@ func (m *model) grow(s *modelSpace, key string) {
 	want := make([]byte, n)
 	copy(want, c.value)
 	if !bytes.Equal(b, want) {
-		m.t.Fatalf("Grow of %q to %d: kept bytes changed, or new ones are not zero", key, n)
+		m.t.Fatalf("Grow of %q to %d: the old bytes changed, or the new bytes are not zero", key, n)
 	}
 	if n > 0 {
 		at := m.pick(n)
 		b[at], want[at] = 'x', 'x'
 	}
 	c.value = string(want)
-	s.truth[key] = c
+	s.current[key] = c
 }
 
-// entries lists what the front has, with dirty alone if asked, as walks must meet it.
-func (m *model) entries(spaces []*modelSpace, dirty bool) (list []seen) {
+// entries returns the front's entries in walk order. If dirty is set, it returns only the dirty ones.
+func (m *model) entries(spaces []*modelSpace, dirty bool) (list []walkRecord) {
 	for _, s := range spaces {
 		for _, key := range m.keys {
 			if l := m.find(s, key); l.Known() && (!dirty || m.f.Dirty(&l)) {
-				list = append(list, seen{Position{s.sp.Number, l.Slot, l.Hash}, key, contentOf(m.f.Item(&l))})
+				list = append(list, walkRecord{Position{s.sp.Number, l.Slot, l.Hash}, key, contentOf(m.f.Item(&l))})
 			}
 		}
 	}
-	slices.SortFunc(list, compareSeen)
+	slices.SortFunc(list, compareRecords)
 	return list
 }
 
@@ -286,21 +286,21 @@ func (m *model) begin(views *[]*modelWalk) {
 
 func (m *model) advance(w *modelWalk) {
 	_, _, w.more = w.w.Step(1+m.pick(20), func(r Record) {
-		w.got = append(w.got, seen{r.Position, string(r.Key), contentOf(r.Item)})
+		w.got = append(w.got, walkRecord{r.Position, string(r.Key), contentOf(r.Item)})
 	})
 	m.must(w.w.Err())
 	if w.more {
 		return
 	}
 	if !slices.Equal(w.got, w.want) {
-		m.t.Fatalf("a walk met %d records, want %d: %v", len(w.got), len(w.want), difference(w.got, w.want))
+		m.t.Fatalf("the walk returned %d records, want %d: %v", len(w.got), len(w.want), difference(w.got, w.want))
 	}
 }
 
-func difference(got, want []seen) string {
+func difference(got, want []walkRecord) string {
 	for i := range max(len(got), len(want)) {
 		if i >= len(got) || i >= len(want) || got[i] != want[i] {
-			return fmt.Sprintf("from %d on: got %.200v, want %.200v", i, got[min(i, len(got)):min(i+2, len(got))], want[min(i, len(want)):min(i+2, len(want))])
+			return fmt.Sprintf("at record %d: got %.200v, want %.200v", i, got[min(i, len(got)):min(i+2, len(got))], want[min(i, len(want)):min(i+2, len(want))])
 		}
 	}
 	return "none"
@@ -308,7 +308,7 @@ func difference(got, want []seen) string {
 
 func (m *model) stepView(i int) {
 	v := m.views[i]
-	if m.pick(40) != 0 { // now and then one is given up early
+	if m.pick(40) != 0 { // occasionally end a view early
 		if m.advance(v); v.more {
 			return
 		}
@@ -317,7 +317,7 @@ func (m *model) stepView(i int) {
 	m.views = slices.Delete(m.views, i, i+1)
 }
 
-// stepCheckpoint begins a checkpoint, goes on with it, or ends it one way or the other.
+// stepCheckpoint begins, advances, commits or aborts a checkpoint.
 func (m *model) stepCheckpoint() {
 	c := m.checkpoint
 	switch {
@@ -331,7 +331,7 @@ func (m *model) stepCheckpoint() {
 			m.checkpoint = nil
 		}
 	case c.more && m.pick(60) != 0:
-		for range 1 + m.pick(20) { // most steps lead over empty slots
+		for range 1 + m.pick(20) { // most steps cover only empty slots
 			if m.advance(c); !c.more {
 				break
 			}
@@ -345,10 +345,10 @@ func (m *model) stepCheckpoint() {
 	}
 }
 
-func (m *model) commit(records []seen) {
+func (m *model) commit(records []walkRecord) {
 	for _, r := range records {
 		i := slices.IndexFunc(m.covered, func(s *modelSpace) bool { return s.sp.Number == r.pos.Space })
-		if r.gone {
+		if r.deleted {
 			delete(m.covered[i].stored, r.key)
 		} else {
 			m.covered[i].stored[r.key] = r.content
@@ -357,24 +357,24 @@ func (m *model) commit(records []seen) {
 }
 
 func (m *model) checkKey(s *modelSpace, key string) {
-	truth, live := s.truth[key]
+	current, live := s.current[key]
 	stored, have := s.stored[key]
 	l := m.find(s, key)
 	switch {
 	case l.Known():
 		got := contentOf(m.f.Item(&l))
-		if got.gone == live || live && got != truth {
-			m.t.Fatalf("E1: %q is %.60v in the front, the truth is %.60v (%t)", key, got, truth, live)
+		if got.deleted == live || live && got != current {
+			m.t.Fatalf("E1: %q is %.60v in the front, want %.60v (exists: %t)", key, got, current, live)
 		}
-		if !m.f.Dirty(&l) && (got.gone == have || have && got != stored) {
-			m.t.Fatalf("E2: %q is clean and %.60v, the store has %.60v (%t)", key, got, stored, have)
+		if !m.f.Dirty(&l) && (got.deleted == have || have && got != stored) {
+			m.t.Fatalf("E2: %q is clean with %.60v, but the store has %.60v (exists: %t)", key, got, stored, have)
 		}
 	case l.Final():
 		if live || have {
-			m.t.Fatalf("%q is in the store (%t) or live (%t), and a miss is final", key, have, live)
+			m.t.Fatalf("a miss of %q is final, but the key is stored (%t) or live (%t)", key, have, live)
 		}
-	case live != have || truth != stored:
-		m.t.Fatalf("E3: %q is not in the front, the truth is %.60v (%t), the store has %.60v (%t)", key, truth, live, stored, have)
+	case live != have || current != stored:
+		m.t.Fatalf("E3: %q is not in the front and should be %.60v (exists: %t), but the store has %.60v (exists: %t)", key, current, live, stored, have)
 	}
 }
 
@@ -385,7 +385,7 @@ func (m *model) checkAll() {
 		slots := map[uint16]uint32{}
 		for _, key := range m.keys {
 			m.checkKey(s, key)
-			if c, ok := s.truth[key]; ok {
+			if c, ok := s.current[key]; ok {
 				slots[modelSlot([]byte(key))]++
 				size += DataBytes(len(key), len(c.value), c.expire)
 				if c.expire != 0 {
@@ -393,8 +393,8 @@ func (m *model) checkAll() {
 				}
 			}
 		}
-		if s.sp.Len() != int64(len(s.truth)) || s.sp.Timed() != timed {
-			m.t.Fatalf("Len %d, want %d; Timed %d, want %d", s.sp.Len(), len(s.truth), s.sp.Timed(), timed)
+		if s.sp.Len() != int64(len(s.current)) || s.sp.Timed() != timed {
+			m.t.Fatalf("Len %d, want %d; Timed %d, want %d", s.sp.Len(), len(s.current), s.sp.Timed(), timed)
 		}
 		if s.sp.growth != size {
 			m.t.Fatalf("the namespace has grown by %d bytes, want %d", s.sp.growth, size)
@@ -409,11 +409,11 @@ func (m *model) checkAll() {
 	if m.f.AllComplete() != complete {
 		m.t.Fatalf("AllComplete is %t, want %t", !complete, complete)
 	}
-	checkAccounts(m.t, m.f)
+	checkStats(m.t, m.f)
 }
 
-// checkAccounts recounts what Stats reports.
-func checkAccounts(t testing.TB, f *Front) {
+// checkStats recomputes the values that Stats reports, and compares them.
+func checkStats(t testing.TB, f *Front) {
 	t.Helper()
 	var entries, live, keys, dirty, tombstones int64
 	for i := range f.segments {
@@ -445,12 +445,12 @@ func checkAccounts(t testing.TB, f *Front) {
 				keys++
 				dirty += size
 				if s.dirty[tagOf(m)-1]&partOf(cellFP(c)) == 0 {
-					t.Fatalf("segment %d holds an entry of dirty tag %d and does not say so", i, tagOf(m))
+					t.Fatalf("segment %d has an entry with dirty tag %d, which its dirty mask omits", i, tagOf(m))
 				}
 			}
 		}
 		if n != s.n {
-			t.Fatalf("segment %d says %d cells, has %d", i, s.n, n)
+			t.Fatalf("segment %d records %d cells, but has %d", i, s.n, n)
 		}
 	}
 	for _, w := range f.walks {
@@ -465,7 +465,7 @@ func checkAccounts(t testing.TB, f *Front) {
 	}
 }
 
-// finish lets everything under way end, deletes all, and looks at what is left.
+// finish completes all walks, deletes all keys, and checks that the front is empty.
 func (m *model) finish() {
 	m.checkAll()
 	for len(m.views) > 0 {
@@ -475,16 +475,16 @@ func (m *model) finish() {
 		m.stepCheckpoint()
 	}
 	for _, s := range m.spaces {
-		for key := range maps.Clone(s.truth) {
+		for key := range maps.Clone(s.current) {
 			l := m.warm(s, key)
 			m.must(m.f.Remove(&l, m.clock))
-			delete(s.truth, key)
+			delete(s.current, key)
 		}
 	}
 	m.checkAll()
-	for i := 0; i == 0 || m.f.DirtyBytes() > 0; i++ { // a checkpoint may be given up
+	for i := 0; i == 0 || m.f.DirtyBytes() > 0; i++ { // a checkpoint may be aborted
 		if i > 100 {
-			m.t.Fatal("entries stay dirty")
+			m.t.Fatal("entries are still dirty after 100 checkpoints")
 		}
 		m.stepCheckpoint()
 		for m.checkpoint != nil {
@@ -493,26 +493,26 @@ func (m *model) finish() {
 		for m.f.Free(1000) {
 		}
 	}
-	for m.f.Stats().Entries > 0 { // clean tombstones of fills
+	for m.f.Stats().Entries > 0 { // clean tombstones that fills inserted
 		if m.f.Evict(1<<40, 1000, m.rank()) == 0 {
-			m.t.Fatalf("%d entries stay", m.f.Stats().Entries)
+			m.t.Fatalf("%d entries cannot be evicted", m.f.Stats().Entries)
 		}
 	}
 	m.checkAll()
 	if s := m.f.Stats(); s.Live != 0 || s.DirtyKeys != 0 || s.Doomed != 0 || s.Tombstones != 0 {
-		m.t.Fatalf("all is deleted, and %+v is left", s)
+		m.t.Fatalf("stats after deleting all keys: %+v, want an empty front", s)
 	}
 }
 
-// E1, E2, E3 at the front: random work beside a model, short runs that shrink.
-func TestFrontIsItsModel(t *testing.T) {
+// Checks the invariants E1, E2 and E3 against a model, in short random runs that rapid can shrink.
+func TestFrontMatchesModel(t *testing.T) {
 	for name, hash := range map[string]func([]byte) uint64{"strong": strongHash, "weak": weakHash} {
 		t.Run(name, func(t *testing.T) {
 			rapid.Check(t, func(rt *rapid.T) {
 				pick := func(n int) int { return rapid.IntRange(0, n-1).Draw(rt, "") }
 				m := newModel(t, pick, 30, hash)
 				defer m.close()
-				m.t = fatal{t, rt}
+				m.t = rapidTB{t, rt}
 				for range rapid.IntRange(1, 300).Draw(rt, "steps") {
 					m.step()
 				}
@@ -522,18 +522,18 @@ func TestFrontIsItsModel(t *testing.T) {
 	}
 }
 
-// fatal hands failures to rapid, which shrinks them.
-type fatal struct {
+// rapidTB reports failures to rapid, which shrinks the failing input.
+type rapidTB struct {
 	testing.TB
 	rt *rapid.T
 }
 
-func (f fatal) Helper()                      {}
-func (f fatal) Fatal(args ...any)            { f.rt.Fatal(args...) }
-func (f fatal) Fatalf(form string, a ...any) { f.rt.Fatalf(form, a...) }
+func (f rapidTB) Helper()                      {}
+func (f rapidTB) Fatal(args ...any)            { f.rt.Fatal(args...) }
+func (f rapidTB) Fatalf(form string, a ...any) { f.rt.Fatalf(form, a...) }
 
-// The same, in long runs with enough keys for splits.
-func TestFrontIsItsModelForLong(t *testing.T) {
+// Like TestFrontMatchesModel, but in long runs with enough keys to split segments.
+func TestFrontMatchesModelInLongRuns(t *testing.T) {
 	for seed := range long.Or[uint64](4, 2) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		m := newModel(t, r.IntN, []int{20, 400, 3000, 6000}[seed], []func([]byte) uint64{strongHash, weakHash, strongHash, strongHash}[seed])

@@ -11,9 +11,9 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestSampleMeetsAllOnce goes once round from any place: every live entry comes up once, those with a time to live alone
-// where they are asked for, and tombstones and other name spaces never.
-func TestSampleMeetsAllOnce(t *testing.T) {
+// A full cycle from any cursor visits every live entry once, or every entry with a TTL if requested. It never visits tombstones or other
+// namespaces.
+func TestSampleVisitsEveryEntryOnce(t *testing.T) {
 	for name, slot := range map[string]func([]byte) uint16{"one slot": oneSlot, "many": modelSlot, "spread": func(k []byte) uint16 { return uint16(strongHash(k)) % Slots }} {
 		t.Run(name, func(t *testing.T) {
 			f := newFront(t, strongHash, slot)
@@ -33,20 +33,20 @@ func TestSampleMeetsAllOnce(t *testing.T) {
 				}
 				for range 20 {
 					for _, timed := range []bool{false, true} {
-						met := map[string]bool{}
+						visited := map[string]bool{}
 						start := f.RandomPlace(sp, rng.Uint64(), rng.Uint64())
 						f.SampleFrom(sp, start, 1<<30, 1<<30, timed, func(s Sampled) {
-							if met[string(s.Key)] {
-								t.Fatalf("%x comes up twice", s.Key)
+							if visited[string(s.Key)] {
+								t.Fatalf("key %x was sampled twice", s.Key)
 							}
-							met[string(s.Key)] = true
+							visited[string(s.Key)] = true
 							l := locate(f, sp, s.Key)
 							if it := f.Item(&l); s.Expire != it.Expire || s.Use != f.Recency(&l) || s.Bytes != EntryBytes(len(s.Key), len(it.Value), it.Expire) {
-								t.Fatalf("%x: %+v", s.Key, s)
+								t.Fatalf("key %x: the sample %+v does not match the entry", s.Key, s)
 							}
 						})
-						if want := sp.Len(); !timed && int64(len(met)) != want || timed && int64(len(met)) != sp.Timed() {
-							t.Fatalf("of %d keys, %d with a time to live, a sample (%t) meets %d", want, sp.Timed(), timed, len(met))
+						if want := sp.Len(); !timed && int64(len(visited)) != want || timed && int64(len(visited)) != sp.Timed() {
+							t.Fatalf("%d keys, %d with a TTL: a sample (TTL only: %t) visited %d", want, sp.Timed(), timed, len(visited))
 						}
 					}
 				}
@@ -60,56 +60,56 @@ func TestSampleMeetsAllOnce(t *testing.T) {
 	}
 }
 
-// TestSampleGoesOn takes a few entries at a time, each time from where the last one ended, and misses none.
-func TestSampleGoesOn(t *testing.T) {
+// Small samples that each resume at the previous cursor miss no entry.
+func TestSampleResumesAtCursor(t *testing.T) {
 	f := newFront(t, strongHash, func(k []byte) uint16 { return uint16(k[3]%3) * 5000 })
 	sp := f.AddSpace(0, nil, 0)
 	const n = 3000
 	for i := range n {
 		put(t, f, sp, number(i), nil)
 	}
-	met, total := map[string]bool{}, 0
+	visited, total := map[string]bool{}, 0
 	var at Place
 	for range n/7 + 1 {
-		at = f.SampleFrom(sp, at, 7, 1000, false, func(s Sampled) { met[string(s.Key)] = true; total++ })
+		at = f.SampleFrom(sp, at, 7, 1000, false, func(s Sampled) { visited[string(s.Key)] = true; total++ })
 	}
-	if len(met) != n || total != 7*(n/7+1) {
-		t.Errorf("%d visits met %d of %d keys", total, len(met), n)
+	if len(visited) != n || total != 7*(n/7+1) {
+		t.Errorf("%d visits covered %d of %d keys", total, len(visited), n)
 	}
-	looked := 0
-	f.SampleFrom(sp, at, 5, 40, true, func(Sampled) { looked++ })
-	if looked != 0 {
-		t.Error("found a time to live where there is none")
+	sampled := 0
+	f.SampleFrom(sp, at, 5, 40, true, func(Sampled) { sampled++ })
+	if sampled != 0 {
+		t.Errorf("sampled %d keys with a TTL, want 0", sampled)
 	}
 }
 
-// TestRandomPlacesAreFair: samples of a few come upon all keys about equally often.
-func TestRandomPlacesAreFair(t *testing.T) {
+// Small samples from random cursors visit all keys about equally often.
+func TestRandomSamplesAreUniform(t *testing.T) {
 	for _, n := range []int{50, long.Or(20_000, 5_000)} {
 		f := newFront(t, strongHash, func(k []byte) uint16 { return uint16(strongHash(k)>>20) % Slots })
 		sp := f.AddSpace(0, nil, 0)
 		for i := range n {
 			put(t, f, sp, fmt.Appendf(nil, "k%d", i), nil)
 		}
-		met := map[string]int{}
+		visited := map[string]int{}
 		rng := rand.New(rand.NewPCG(3, 4))
-		const each = 200
-		for range each * n / 5 {
-			f.SampleFrom(sp, f.RandomPlace(sp, rng.Uint64(), rng.Uint64()), 5, 10, false, func(s Sampled) { met[string(s.Key)]++ })
+		const visitsPerKey = 200
+		for range visitsPerKey * n / 5 {
+			f.SampleFrom(sp, f.RandomPlace(sp, rng.Uint64(), rng.Uint64()), 5, 10, false, func(s Sampled) { visited[string(s.Key)]++ })
 		}
-		seldom := 0
+		rare := 0
 		for i := range n {
-			if met[fmt.Sprintf("k%d", i)] < each/10 {
-				seldom++
+			if visited[fmt.Sprintf("k%d", i)] < visitsPerKey/10 {
+				rare++
 			}
 		}
-		if seldom > n/100 {
-			t.Errorf("%d of %d keys come up less than a tenth as often as the others", seldom, n)
+		if rare > n/100 {
+			t.Errorf("%d of %d keys were sampled less than a tenth as often as expected", rare, n)
 		}
 	}
 }
 
-// TestReturning is the memory of tombstones and of what a walk has put aside.
+// Returning counts tombstones, and the old versions that are saved for a walk.
 func TestReturning(t *testing.T) {
 	f := newFront(t, strongHash, oneSlot)
 	sp := f.AddSpace(0, nil, 0)
@@ -119,7 +119,7 @@ func TestReturning(t *testing.T) {
 	remove(t, f, sp, []byte("a"))
 	tombstone := int64(blockSize(entryHeader + 1))
 	if got := f.Returning(); got != f.Live()-before+int64(blockSize(entryHeader+8+1+1000)) {
-		t.Errorf("%d bytes return of %d, %d before", got, f.Live(), before)
+		t.Errorf("Returning() = %d, with %d live bytes now and %d before the removal", got, f.Live(), before)
 	}
 	if got := f.Stats().Tombstones; got != tombstone {
 		t.Errorf("%d bytes of tombstones, want %d", got, tombstone)
@@ -130,11 +130,11 @@ func TestReturning(t *testing.T) {
 	for w.Settle(true, 1<<20) {
 	}
 	if got := f.Returning(); got != tombstone {
-		t.Errorf("%d bytes return behind the checkpoint, want %d", got, tombstone)
+		t.Errorf("Returning() = %d after the checkpoint, want %d", got, tombstone)
 	}
 }
 
-// A step in which entries go settles fewer of them than of those that stay: it takes as long.
+// Dropping a tombstone costs more than cleaning a live entry, so a step settles fewer tombstones.
 func TestSettlingTombstonesTakesMoreSteps(t *testing.T) {
 	const n = 1000
 	f := newFront(t, strongHash, func(key []byte) uint16 { return binary.BigEndian.Uint16(key[2:]) })
@@ -152,14 +152,14 @@ func TestSettlingTombstonesTakesMoreSteps(t *testing.T) {
 	for i := range n {
 		put(t, f, sp, number(i), []byte("v"))
 	}
-	stay := settle()
+	liveSteps := settle()
 	for i := range n {
 		remove(t, f, sp, number(i))
 	}
 	if tombstones := f.Stats().Tombstones; tombstones == 0 {
 		t.Fatal("there are no tombstones")
 	}
-	if gone := settle(); gone < stay*2 || f.Stats().Entries != 0 {
-		t.Errorf("%d steps settle %d tombstones, %d as many entries; %d entries are left", gone, n, stay, f.Stats().Entries)
+	if tombstoneSteps := settle(); tombstoneSteps < liveSteps*2 || f.Stats().Entries != 0 {
+		t.Errorf("%d steps for %d tombstones, %d for as many live entries, %d entries left; want at least twice the steps and no entries", tombstoneSteps, n, liveSteps, f.Stats().Entries)
 	}
 }

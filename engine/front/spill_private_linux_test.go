@@ -17,7 +17,7 @@ func usePrivateMapping(t *testing.T) {
 
 func TestPrivatelyMappedSpill(t *testing.T) {
 	usePrivateMapping(t)
-	t.Run("model", TestSpillingFrontIsItsModel)
+	t.Run("model", TestSpillingFrontMatchesModel)
 	t.Run("limit", TestDirtyEntriesBeyondTheLimitLeaveMemory)
 }
 

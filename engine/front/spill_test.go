@@ -34,7 +34,7 @@ func drain(t *testing.T, f *Front, maxResident int64) {
 	}
 }
 
-func TestSpillingFrontIsItsModel(t *testing.T) {
+func TestSpillingFrontMatchesModel(t *testing.T) {
 	r := rand.New(rand.NewPCG(7, 1))
 	m := newModel(t, r.IntN, 400, strongHash)
 	m.close()
@@ -58,7 +58,7 @@ func TestSpillingFrontIsItsModel(t *testing.T) {
 		t.Fatalf("entries were spilled at only %d checks", spilled)
 	}
 	m.f.SetLimit(0)
-	m.begin(&m.views) // its end asks for a pass
+	m.begin(&m.views) // ending a view requests a drain pass
 	for m.checkpoint != nil {
 		m.stepCheckpoint()
 	}
@@ -79,7 +79,7 @@ func TestDirtyEntriesBeyondTheLimitLeaveMemory(t *testing.T) {
 		check := func() {
 			for i := range total / size {
 				if l := locate(f, sp, number(i)); !l.Known() || !bytes.Equal(f.Item(&l).Value, valueOf(i)) {
-					t.Fatalf("values of %d bytes: key %d is lost", size, i)
+					t.Fatalf("values of %d bytes: key %d is missing or has the wrong value", size, i)
 				}
 				peak = max(peak, mappedFileBytes()-before)
 			}
@@ -127,16 +127,16 @@ func TestCheckpointOfDeletedSpilledNodesMapsLittle(t *testing.T) {
 	defer w.End()
 	for f.FreeNodes(sp.Nodes, 7, 1, 1000) {
 	}
-	before, peak, met, last := mappedFileBytes(), int64(0), 0, Position{}
+	before, peak, visited, last := mappedFileBytes(), int64(0), 0, Position{}
 	for more := true; more; {
 		_, _, more = w.Step(256, func(r Record) {
-			if met > 0 && r.compare(last) <= 0 {
-				t.Fatalf("record %d is repeated or out of order", met)
+			if visited > 0 && r.compare(last) <= 0 {
+				t.Fatalf("record %d is repeated or out of order", visited)
 			}
-			met, last, peak = met+1, r.Position, max(peak, mappedFileBytes()-before)
+			visited, last, peak = visited+1, r.Position, max(peak, mappedFileBytes()-before)
 		})
 	}
-	if met != nodes || peak > 6*spillWindow {
-		t.Errorf("the walk met %d nodes with %d bytes mapped, want %d with at most %d", met, peak, nodes, 6*spillWindow)
+	if visited != nodes || peak > 6*spillWindow {
+		t.Errorf("the walk visited %d nodes with %d bytes mapped, want %d with at most %d", visited, peak, nodes, 6*spillWindow)
 	}
 }

@@ -22,7 +22,7 @@ func evictAll(f *Front) {
 	}
 }
 
-// wantInView checks the value that a view has of a key; "" stands for none, which sends the reader to the store.
+// wantInView checks a key's value in a view. An empty want means that the key must be read from the store.
 func wantInView(t *testing.T, f *Front, w *Walk, sp *Space, key []byte, want string) {
 	t.Helper()
 	if it, known := w.Lookup(sp, f.slotOf(sp, key), f.hash(sp, key), key); string(it.Value) != want || known != (want != "") {
@@ -82,12 +82,12 @@ func TestSparseViewLimit(t *testing.T) {
 	defer w.End()
 	for i := range 100 {
 		if got, want := errors.Is(w.Err(), ErrViewLimit), i > 10; got != want {
-			t.Fatalf("after %d changes: %v", i, w.Err())
+			t.Fatalf("after %d changes: Err() = %v, want ErrViewLimit only after more than 10", i, w.Err())
 		}
 		put(t, f, sp, number(i), []byte("new"))
 	}
 	if n := w.kept.Len(); n > 11 {
-		t.Errorf("the view has saved %d versions", n)
+		t.Errorf("the view has saved %d versions, want at most 11", n)
 	}
 }
 

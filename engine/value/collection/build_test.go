@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// fillSizes are numbers of elements on both sides of what fits into one chunk, one leaf, one page, two levels of pages.
+// fillSizes are element counts just below and above the capacity of a chunk, a leaf, a page and two levels of pages.
 var fillSizes = []int{0, 1, SmallMembers, SmallMembers + 1, SmallIntegers, SmallIntegers + 1, SmallFields + 1, 3000, long.Or(40000, 12000)}
 
 func distinct(r *rand.Rand, n int) map[string]string {
@@ -23,18 +23,18 @@ func distinct(r *rand.Rand, n int) map[string]string {
 	return all
 }
 
-func TestFilledHashIsItsModel(t *testing.T) {
+func TestFilledHashMatchesModel(t *testing.T) {
 	race.SkipSequential(t)
 	for seed, n := range fillSizes {
 		r := rand.New(rand.NewPCG(uint64(seed), 11))
 		model := distinct(r, n)
-		m := newMemory(t)
+		m := newMemHome(t)
 		var h Hash
 		h.Open(m)
 		m.now = 100
 		deadlines := map[string]int64{}
 		h.Fill(n, func(yield func(f value.Field) bool) {
-			var f, v []byte // lent
+			var f, v []byte // reused for every field
 			for key, val := range model {
 				f, v = append(f[:0], key...), append(v[:0], val...)
 				at := max(0, r.Int64N(300)-50)
@@ -47,11 +47,11 @@ func TestFilledHashIsItsModel(t *testing.T) {
 			if got, _ := h.Deadline([]byte(f)); at != 0 && at < m.now {
 				delete(model, f)
 			} else if got != at {
-				t.Fatalf("%q ends at %d, want %d", f, got, at)
+				t.Fatalf("the deadline of %q is %d, want %d", f, got, at)
 			}
 		}
 		if h.core.Len() != len(model) {
-			t.Fatalf("%d fields are there, %d have not ended", h.core.Len(), len(model))
+			t.Fatalf("the hash stores %d fields, want the %d unexpired ones", h.core.Len(), len(model))
 		}
 		m.check(pairs)
 		checkHash(t, &h, model)
@@ -72,11 +72,11 @@ func TestFilledHashIsItsModel(t *testing.T) {
 	}
 }
 
-func TestFilledSetIsItsModel(t *testing.T) {
+func TestFilledSetMatchesModel(t *testing.T) {
 	for seed, n := range fillSizes {
 		r := rand.New(rand.NewPCG(uint64(seed), 12))
 		model := distinct(r, n)
-		m := newMemory(t)
+		m := newMemHome(t)
 		var s Set
 		s.Open(m)
 		s.Fill(n, func(yield func(e []byte) bool) {
@@ -90,7 +90,7 @@ func TestFilledSetIsItsModel(t *testing.T) {
 		seen := 0
 		for e := range s.All() {
 			if _, ok := model[string(e)]; !ok {
-				t.Fatalf("%q is no member", e)
+				t.Fatalf("All returned the unexpected member %q", e)
 			}
 			seen++
 		}
@@ -99,20 +99,20 @@ func TestFilledSetIsItsModel(t *testing.T) {
 		}
 		for key := range model {
 			if !s.Has([]byte(key)) || s.Has([]byte(key+"?")) {
-				t.Fatalf("Has(%q) is wrong", key)
+				t.Fatalf("Has(%q) is false, or is true with a suffix", key)
 			}
 		}
 	}
 }
 
-func TestFilledListIsItsModel(t *testing.T) {
+func TestFilledListMatchesModel(t *testing.T) {
 	for seed, n := range fillSizes {
 		r := rand.New(rand.NewPCG(uint64(seed), 13))
 		var model []string
 		for range n {
 			model = append(model, string(member(r, 1000)))
 		}
-		m := newMemory(t)
+		m := newMemHome(t)
 		var l List
 		l.Open(m)
 		l.Fill(func(yield func(e []byte) bool) {
@@ -147,7 +147,7 @@ func TestFilledListIsItsModel(t *testing.T) {
 	}
 }
 
-func TestFilledZSetIsItsModel(t *testing.T) {
+func TestFilledZSetMatchesModel(t *testing.T) {
 	race.SkipSequential(t)
 	for seed, n := range fillSizes {
 		r := rand.New(rand.NewPCG(uint64(seed), 14))
@@ -155,7 +155,7 @@ func TestFilledZSetIsItsModel(t *testing.T) {
 		for len(model) < n {
 			model[string(member(r, 1<<20))] = float64(r.IntN(n)) - float64(n)/2
 		}
-		m := newMemory(t)
+		m := newMemHome(t)
 		var z ZSet
 		z.Open(m)
 		z.Fill(n, func(yield func(e []byte, score float64) bool) {
@@ -165,13 +165,13 @@ func TestFilledZSetIsItsModel(t *testing.T) {
 				}
 			}
 		})
-		for range 2 { // as it was filled, and after changes
+		for range 2 { // directly after Fill, and after updates
 			m.check(scored, pairs)
 			rank := 0
 			for e, score := range z.From(0) {
 				want, ok := model[string(e)]
-				if found, there := z.Score(e); !ok || !there || score != want || found != want {
-					t.Fatalf("%q has %v, %v, want %v", e, score, found, want)
+				if found, exists := z.Score(e); !ok || !exists || score != want || found != want {
+					t.Fatalf("%q has score %v in From and %v in Score, want %v", e, score, found, want)
 				}
 				if rank%100 == 0 {
 					if at, ok := z.Rank(e); !ok || at != rank {

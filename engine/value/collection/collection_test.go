@@ -13,10 +13,10 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// rounds is how many changes a model test makes; every so many the whole is checked.
+// rounds is the number of operations in a model test. The whole collection is checked at intervals.
 const rounds = 6000
 
-// phases make collections grow and shrink by turns, through all bounds.
+// growing reports whether round i is in a growth phase. Collections alternately grow and shrink across all size thresholds.
 func growing(i int) bool { return i/1500%2 == 0 }
 
 func member(r *rand.Rand, space int) []byte {
@@ -30,10 +30,10 @@ func member(r *rand.Rand, space int) []byte {
 	return fmt.Appendf(nil, "member:%d", n)
 }
 
-func TestHashIsItsModel(t *testing.T) {
+func TestHashMatchesModel(t *testing.T) {
 	for seed := range uint64(4) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		m := newMemory(t)
+		m := newMemHome(t)
 		var h Hash
 		h.Open(m)
 		model := map[string]string{}
@@ -43,21 +43,21 @@ func TestHashIsItsModel(t *testing.T) {
 			case op < 2 || op < 8 != growing(i):
 				_, want := model[string(f)]
 				if got := h.Delete(f); got != want {
-					t.Fatalf("Delete(%q) = %v", f, got)
+					t.Fatalf("Delete(%q) = %v, want %v", f, got, want)
 				}
 				delete(model, string(f))
 			default:
 				v := member(r, 100)
-				_, had := model[string(f)]
-				if added := h.Set(f, v); added == had {
-					t.Fatalf("Set(%q): added %v", f, added)
+				_, existed := model[string(f)]
+				if added := h.Set(f, v); added == existed {
+					t.Fatalf("Set(%q) = %v, want %v", f, added, !existed)
 				}
 				model[string(f)] = string(v)
 			}
 			f = member(r, 1500)
 			got, ok := h.Get(f)
-			if want, there := model[string(f)]; ok != there || string(got) != want {
-				t.Fatalf("Get(%q) = %q, %v, want %q, %v", f, got, ok, want, there)
+			if want, exists := model[string(f)]; ok != exists || string(got) != want {
+				t.Fatalf("Get(%q) = %q, %v, want %q, %v", f, got, ok, want, exists)
 			}
 			if i%97 == 0 || len(model) == 0 {
 				m.check(pairs)
@@ -84,24 +84,24 @@ func checkHash(t *testing.T, h *Hash, model map[string]string) {
 		i++
 	}
 	if i != len(model) {
-		t.Fatalf("All gave %d, want %d", i, len(model))
+		t.Fatalf("All returned %d fields, want %d", i, len(model))
 	}
 	seen := map[string]bool{}
 	for cursor, first := uint64(0), true; first || cursor != 0; first = false {
 		cursor = h.Scan(cursor, 10, func(f, v []byte) {
 			if seen[string(f)] {
-				t.Fatalf("Scan gave %q twice", f)
+				t.Fatalf("Scan returned %q twice", f)
 			}
 			seen[string(f)] = true
 		})
 	}
 	if len(seen) != len(model) {
-		t.Fatalf("Scan gave %d, want %d", len(seen), len(model))
+		t.Fatalf("Scan returned %d fields, want %d", len(seen), len(model))
 	}
 }
 
-func TestSmallHashKeepsTheOrderOfInsertion(t *testing.T) {
-	m := newMemory(t)
+func TestSmallHashKeepsInsertionOrder(t *testing.T) {
+	m := newMemHome(t)
 	var h Hash
 	h.Open(m)
 	var want []string
@@ -111,7 +111,7 @@ func TestSmallHashKeepsTheOrderOfInsertion(t *testing.T) {
 		want = append(want, f)
 	}
 	if h.Large() {
-		t.Fatal("it is large already")
+		t.Fatal("the hash has the large encoding with only SmallFields fields")
 	}
 	h.Set([]byte("f5"), []byte("other"))
 	var got []string
@@ -123,18 +123,18 @@ func TestSmallHashKeepsTheOrderOfInsertion(t *testing.T) {
 	}
 	h.Set([]byte("one more"), nil)
 	if !h.Large() || h.Len() != SmallFields+1 {
-		t.Fatal("it did not become large")
+		t.Fatalf("Large() = %t and Len() = %d, want true and %d", h.Large(), h.Len(), SmallFields+1)
 	}
 	h.Delete([]byte("one more"))
 	if !h.Large() {
-		t.Fatal("it went back")
+		t.Fatal("the hash returned to the small encoding")
 	}
 }
 
-func TestSetIsItsModel(t *testing.T) {
+func TestSetMatchesModel(t *testing.T) {
 	for seed := range uint64(4) {
 		r := rand.New(rand.NewPCG(seed, 2))
-		m := newMemory(t)
+		m := newMemHome(t)
 		var s Set
 		s.Open(m)
 		model := map[string]bool{}
@@ -146,17 +146,17 @@ func TestSetIsItsModel(t *testing.T) {
 			}
 			if op := r.IntN(10); op < 2 || op < 8 != growing(i) {
 				if got := s.Remove(x); got != model[string(x)] {
-					t.Fatalf("Remove(%q) = %v", x, got)
+					t.Fatalf("Remove(%q) = %v, want %v", x, got, !got)
 				}
 				delete(model, string(x))
 			} else {
 				if got := s.Add(x); got == model[string(x)] {
-					t.Fatalf("Add(%q) = %v", x, got)
+					t.Fatalf("Add(%q) = %v, want %v", x, got, !got)
 				}
 				model[string(x)] = true
 			}
 			if x = member(r, 2000); s.Has(x) != model[string(x)] {
-				t.Fatalf("Has(%q) = %v", x, s.Has(x))
+				t.Fatalf("Has(%q) = %v, want %v", x, s.Has(x), model[string(x)])
 			}
 			if i%97 == 0 {
 				m.check(members)
@@ -172,7 +172,7 @@ func checkSet(t *testing.T, s *Set, model map[string]bool) {
 	last := int64(math.MinInt64)
 	for x := range s.All() {
 		if !model[string(x)] {
-			t.Fatalf("All gave %q", x)
+			t.Fatalf("All returned the unexpected member %q", x)
 		}
 		if s.Integers() {
 			v, ok := value.ParseInt(x)
@@ -182,12 +182,12 @@ func checkSet(t *testing.T, s *Set, model map[string]bool) {
 			last = v
 		}
 		if !bytes.Equal(s.At(n), x) {
-			t.Fatalf("At(%d) is not %q", n, x)
+			t.Fatalf("At(%d) = %q, want %q", n, s.At(n), x)
 		}
 		n++
 	}
 	if n != len(model) || s.Len() != n {
-		t.Fatalf("All gave %d, Len is %d, want %d", n, s.Len(), len(model))
+		t.Fatalf("All returned %d members and Len is %d, want %d", n, s.Len(), len(model))
 	}
 }
 
@@ -200,7 +200,7 @@ func TestIntersect(t *testing.T) {
 		k := 1 + r.IntN(4)
 		for range k {
 			s := &Set{}
-			s.Open(newMemory(t))
+			s.Open(newMemHome(t))
 			for range []int{0, 5, 100, 700, 3000}[r.IntN(5)] {
 				x := fmt.Append(nil, r.IntN(4000))
 				if r.IntN(2) == 0 {
@@ -218,7 +218,7 @@ func TestIntersect(t *testing.T) {
 		}
 		for x, n := range counts {
 			if got[x] != (n == k) {
-				t.Fatalf("%q is in %d of %d sets, the intersection has it: %v", x, n, k, got[x])
+				t.Fatalf("%q is in %d of %d sets; in the intersection: %v", x, n, k, got[x])
 			}
 		}
 	}
@@ -233,10 +233,10 @@ func compareScored(a, b scoredMember) int {
 	return cmp.Or(cmp.Compare(a.score, b.score), cmp.Compare(a.m, b.m))
 }
 
-func TestZSetIsItsModel(t *testing.T) {
+func TestZSetMatchesModel(t *testing.T) {
 	for seed := range uint64(4) {
 		r := rand.New(rand.NewPCG(seed, 3))
-		m := newMemory(t)
+		m := newMemHome(t)
 		var z ZSet
 		z.Open(m)
 		model := map[string]float64{}
@@ -253,7 +253,7 @@ func TestZSetIsItsModel(t *testing.T) {
 		}
 		for i := range rounds {
 			x := member(r, 1500)
-			_, had := model[string(x)]
+			_, existed := model[string(x)]
 			switch op := r.IntN(60); {
 			case op == 0 && len(model) > 0:
 				from := r.IntN(len(model))
@@ -264,20 +264,20 @@ func TestZSetIsItsModel(t *testing.T) {
 					delete(model, e.m)
 				}
 			case op < 12 || op < 48 != growing(i):
-				if got := z.Remove(x); got != had {
-					t.Fatalf("Remove(%q) = %v", x, got)
+				if got := z.Remove(x); got != existed {
+					t.Fatalf("Remove(%q) = %v, want %v", x, got, existed)
 				}
 				delete(model, string(x))
 			default:
 				s := score()
-				if added := z.Set(x, s); added == had {
-					t.Fatalf("Set(%q): added %v", x, added)
+				if added := z.Set(x, s); added == existed {
+					t.Fatalf("Set(%q) = %v, want %v", x, added, !existed)
 				}
 				model[string(x)] = s
 			}
 			got, ok := z.Score(x)
-			if want, there := model[string(x)]; ok != there || math.Float64bits(got) != math.Float64bits(want) {
-				t.Fatalf("Score(%q) = %v, %v, want %v, %v", x, got, ok, want, there)
+			if want, exists := model[string(x)]; ok != exists || math.Float64bits(got) != math.Float64bits(want) {
+				t.Fatalf("Score(%q) = %v, %v, want %v, %v", x, got, ok, want, exists)
 			}
 			if i%97 == 0 {
 				m.check(scored, pairs)
@@ -334,9 +334,9 @@ func checkZSet(t *testing.T, z *ZSet, list []scoredMember, at float64) {
 	}
 }
 
-func TestStringIsItsModel(t *testing.T) {
+func TestStringMatchesModel(t *testing.T) {
 	r := rand.New(rand.NewPCG(9, 9))
-	m := newMemory(t)
+	m := newMemHome(t)
 	var s String
 	s.Open(m)
 	s.Create(0)
@@ -364,9 +364,9 @@ func TestStringIsItsModel(t *testing.T) {
 		size += int64(len(b))
 	}
 	if s.root.nodes != uint32(n) || s.root.size != size {
-		t.Fatalf("%d nodes of %d bytes, the root says %d and %d", n, size, s.root.nodes, s.root.size)
+		t.Fatalf("%d nodes of %d bytes, but the root records %d and %d", n, size, s.root.nodes, s.root.size)
 	}
-	copied := newMemory(t)
+	copied := newMemHome(t)
 	CopyLarge(m, copied)
 	var c String
 	c.Open(copied)
@@ -378,7 +378,7 @@ func TestStringIsItsModel(t *testing.T) {
 func TestBelowLex(t *testing.T) {
 	for _, n := range []int{0, 10, 2000} {
 		var z ZSet
-		z.Open(newMemory(t))
+		z.Open(newMemHome(t))
 		for i := range n {
 			z.Set(fmt.Appendf(nil, "%05d", i*2), 7)
 		}
@@ -394,10 +394,10 @@ func TestBelowLex(t *testing.T) {
 	}
 }
 
-func TestListIsItsModel(t *testing.T) {
+func TestListMatchesModel(t *testing.T) {
 	for seed := range uint64(4) {
 		r := rand.New(rand.NewPCG(seed, 4))
-		m := newMemory(t)
+		m := newMemHome(t)
 		var l List
 		l.Open(m)
 		var model [][]byte
@@ -452,7 +452,7 @@ func checkList(t *testing.T, l *List, model [][]byte, r *rand.Rand) {
 	next := from
 	for i, v := range l.From(from) {
 		if i != next || !bytes.Equal(v, model[i]) {
-			t.Fatalf("From(%d): place %d is %q, want %q", from, i, v, model[next])
+			t.Fatalf("From(%d): element %d is %q, want %q", from, i, v, model[next])
 		}
 		next++
 	}
@@ -462,18 +462,18 @@ func checkList(t *testing.T, l *List, model [][]byte, r *rand.Rand) {
 	next = from
 	for i, v := range l.Backward(from) {
 		if i != next || !bytes.Equal(v, model[i]) {
-			t.Fatalf("Backward(%d): place %d is %q", from, i, v)
+			t.Fatalf("Backward(%d): element %d is %q, want index %d and its value", from, i, v, next)
 		}
 		next--
 	}
 	if next != -1 {
-		t.Fatalf("Backward(%d) ended at %d", from, next)
+		t.Fatalf("Backward(%d) ended at %d, want -1", from, next)
 	}
 }
 
-// TestNodeNumbersComeRound: a list that is a queue forever uses up all numbers, and then uses them again.
-func TestNodeNumbersComeRound(t *testing.T) {
-	m := newMemory(t)
+// A list that is used as a queue eventually exhausts the node numbers, and must then reuse them.
+func TestNodeNumbersWrapAround(t *testing.T) {
+	m := newMemHome(t)
 	var l List
 	l.Open(m)
 	v := bytes.Repeat([]byte("x"), 500)
@@ -489,13 +489,13 @@ func TestNodeNumbersComeRound(t *testing.T) {
 	}
 	m.check(plain)
 	if l.Len() != 50 {
-		t.Fatalf("Len = %d", l.Len())
+		t.Fatalf("Len = %d, want 50", l.Len())
 	}
 }
 
-// FuzzCheckNode: whatever passes the check can be read without harm.
+// A node that passes CheckNode can be read without a panic.
 func FuzzCheckNode(f *testing.F) {
-	m := newMemory(f)
+	m := newMemHome(f)
 	var h Hash
 	h.Open(m)
 	for i := range 400 {
@@ -528,12 +528,12 @@ func FuzzCheckNode(f *testing.F) {
 		p.findIndex(1)
 		o := p.open()
 		if o.size() != len(b) {
-			return // bytes after the last bound
+			return // trailing bytes after the last bound
 		}
 		out := make(page, o.size())
 		o.write(out)
 		if !bytes.Equal(out, b) {
-			t.Fatalf("written again: %x, was %x", out, b)
+			t.Fatalf("re-encoded page is %x, want %x", out, b)
 		}
 	})
 }

@@ -12,16 +12,16 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// endingField is a field of the model: its value, and when it ends.
-type endingField struct {
+// expiringField is the model's value and deadline of a field.
+type expiringField struct {
 	val string
-	at  int64 // 0: never
+	at  int64 // 0 if the field does not expire
 }
 
-type endingHash map[string]endingField
+type expiringHash map[string]expiringField
 
-// first is the earliest deadline.
-func (h endingHash) first() (at int64) {
+// first returns the earliest deadline.
+func (h expiringHash) first() (at int64) {
 	for _, f := range h {
 		if f.at != 0 && (at == 0 || f.at < at) {
 			at = f.at
@@ -30,85 +30,85 @@ func (h endingHash) first() (at int64) {
 	return at
 }
 
-// expire moves what has ended at now to ended.
-func (h endingHash) expire(now int64, ended map[string]bool) {
+// expire moves the fields whose deadline is before now into expired.
+func (h expiringHash) expire(now int64, expired map[string]bool) {
 	for name, f := range h {
 		if f.at != 0 && now > f.at {
 			delete(h, name)
-			ended[name] = true
+			expired[name] = true
 		}
 	}
 }
 
-// TestDeadlinesAreTheirModel: fields that have ended are as if they were not there, be they removed or not.
-func TestDeadlinesAreTheirModel(t *testing.T) {
+// Expired fields are invisible, whether or not they have been removed yet.
+func TestFieldDeadlinesMatchModel(t *testing.T) {
 	race.SkipSequential(t)
 	for seed := range long.Or[uint64](6, 3) {
 		r := rand.New(rand.NewPCG(seed, 9))
-		m := newMemory(t)
+		m := newMemHome(t)
 		var h Hash
 		h.Open(m)
-		model, ended := endingHash{}, map[string]bool{}
+		model, expired := expiringHash{}, map[string]bool{}
 		m.now = 1 << 40
 		for i := range rounds {
 			if m.now += r.Int64N(2); r.IntN(1000) == 0 {
 				m.now += 1000
 			}
-			if model.expire(m.now, ended); len(model) == 0 {
+			if model.expire(m.now, expired); len(model) == 0 {
 				if m.root != nil && !h.Over() {
-					t.Fatalf("a hash of %d ended fields is there", len(ended))
+					t.Fatalf("the hash has not expired, although all %d of its fields have", len(expired))
 				}
 				m.Drop()
-				clear(ended)
+				clear(expired)
 			}
 			f, v := member(r, 1500), member(r, 100)
 			name := string(f)
-			old, there := model[name]
+			old, exists := model[name]
 			switch op := r.IntN(20); {
 			case op < 6 && growing(i), op < 1:
-				if h.Set(f, v) == there {
-					t.Fatalf("Set(%q) of a field that is there: %v", f, there)
+				if h.Set(f, v) == exists {
+					t.Fatalf("Set(%q) = %v, want %v", f, exists, !exists)
 				}
-				model[name] = endingField{string(v), 0}
+				model[name] = expiringField{string(v), 0}
 			case op < 9 && growing(i):
-				if h.Update(f, v) == there {
-					t.Fatalf("Update(%q) of a field that is there: %v", f, there)
+				if h.Update(f, v) == exists {
+					t.Fatalf("Update(%q) = %v, want %v", f, exists, !exists)
 				}
-				model[name] = endingField{string(v), old.at}
+				model[name] = expiringField{string(v), old.at}
 			case op < 10:
-				if h.Delete(f) != there {
-					t.Fatalf("Delete(%q) of a field that is there: %v", f, there)
+				if h.Delete(f) != exists {
+					t.Fatalf("Delete(%q) = %v, want %v", f, !exists, exists)
 				}
 				delete(model, name)
 			case op < 12:
 				h.SetDeadline(f, 0)
-				if there {
-					model[name] = endingField{old.val, 0}
+				if exists {
+					model[name] = expiringField{old.val, 0}
 				}
 			case op < 18:
 				at := m.now + r.Int64N(5000)
 				h.SetDeadline(f, at)
-				if there {
-					model[name] = endingField{old.val, at}
+				if exists {
+					model[name] = expiringField{old.val, at}
 				}
 			case op < 19:
-				if got := h.Expire(1<<30, nil); got != len(ended) {
-					t.Fatalf("Expire removed %d fields, want %d", got, len(ended))
+				if got := h.Expire(1<<30, nil); got != len(expired) {
+					t.Fatalf("Expire removed %d fields, want %d", got, len(expired))
 				}
-				clear(ended)
+				clear(expired)
 			}
-			if model[name] != (endingField{}) {
-				delete(ended, name)
+			if model[name] != (expiringField{}) {
+				delete(expired, name)
 			}
 			at, ok := h.Deadline(f)
-			if want, there := model[name]; ok != there || at != want.at {
-				t.Fatalf("the deadline of %q is %d, %v, want %d, %v", f, at, ok, want.at, there)
+			if want, exists := model[name]; ok != exists || at != want.at {
+				t.Fatalf("the deadline of %q is %d, %v, want %d, %v", f, at, ok, want.at, exists)
 			}
 			if first := h.FirstDeadline(); first != model.first() {
-				t.Fatalf("%d is the earliest deadline, want %d", first, model.first())
+				t.Fatalf("FirstDeadline() = %d, want %d", first, model.first())
 			}
 			if len(model) == 0 {
-				clear(ended)
+				clear(expired)
 			}
 			if i%97 == 0 || len(model) == 0 {
 				m.check(pairs)
@@ -122,12 +122,12 @@ func TestDeadlinesAreTheirModel(t *testing.T) {
 	}
 }
 
-// TestExpireTakesTurns: a large hash may lose its fields a bounded number at a time, and goes with the last one.
-func TestExpireTakesTurns(t *testing.T) {
-	m := newMemory(t)
+// A large hash removes expired fields in bounded batches, and is deleted with its last field.
+func TestExpireRemovesFieldsInBatches(t *testing.T) {
+	m := newMemHome(t)
 	var h Hash
 	h.Open(m)
-	const fields, least = 5000, 700
+	const fields, batchSize = 5000, 700
 	name := func(i int) []byte { return fmt.Append(nil, "field ", i) }
 	for i := range fields {
 		h.Set(name(i), []byte("v"))
@@ -136,26 +136,26 @@ func TestExpireTakesTurns(t *testing.T) {
 	h.Set([]byte("stays"), nil)
 	m.now = 1000
 	for left := fields; left > 0; {
-		n := h.Expire(least, nil)
-		if n != min(least, left) || h.Len() != 1 || h.core.Len() != 1+left-n {
-			t.Fatalf("%d of %d fields went, %d are there, and %d show", n, left, h.core.Len(), h.Len())
+		n := h.Expire(batchSize, nil)
+		if n != min(batchSize, left) || h.Len() != 1 || h.core.Len() != 1+left-n {
+			t.Fatalf("Expire removed %d of %d fields; %d are stored and %d visible", n, left, h.core.Len(), h.Len())
 		}
 		left -= n
 		m.check(pairs)
 	}
 	if m.due = 0; value.FirstDeadline(value.Hash, m.enc, m.root) != 0 || len(m.root) != rootSize {
-		t.Fatal("a hash without deadlines keeps room for them")
+		t.Fatal("a hash without deadlines still reserves space for them")
 	}
 	h.SetDeadline([]byte("stays"), 2000)
 	m.now = 2000
-	stays := !h.Over()
+	aliveAtDeadline := !h.Over()
 	m.now++
-	if !stays || !h.Over() || h.Expire(1, nil) != 1 || m.root != nil || len(m.nodes) > 0 {
-		t.Fatal("the hash did not go with its last field")
+	if !aliveAtDeadline || !h.Over() || h.Expire(1, nil) != 1 || m.root != nil || len(m.nodes) > 0 {
+		t.Fatal("the hash was not deleted exactly when its last field expired")
 	}
 }
 
-// TestPairsWithDeadlines: a pair is what it was made of, whatever its field's length, and one without a deadline pays nothing.
+// Pairs round-trip for every field length, and a pair without a deadline uses no space for one.
 func TestPairsWithDeadlines(t *testing.T) {
 	for _, n := range []int{0, 1, 127, 128, 300, 1 << 14, 1 << 21} {
 		field := []byte(strings.Repeat("f", n))
@@ -163,11 +163,11 @@ func TestPairsWithDeadlines(t *testing.T) {
 			e := appendTimedPair(nil, field, []byte("value"), at)
 			key, val, got := openPair(e)
 			if !bytes.Equal(key, field) || string(val) != "value" || got != at || !bytes.Equal(pairs.keyOf(e), field) || string(valueOf(e)) != "value" || deadlineOf(e) != at {
-				t.Fatalf("a field of %d bytes that ends at %d came back with %d bytes, %q, %d", n, at, len(key), val, got)
+				t.Fatalf("a field of %d bytes with deadline %d was decoded with %d bytes, value %q and deadline %d", n, at, len(key), val, got)
 			}
 		}
 		if e := appendTimedPair(nil, field, nil, 0); !bytes.Equal(e, appendPair(nil, field, nil)) {
-			t.Fatal("a field without a deadline has room for one")
+			t.Fatal("a field without a deadline reserves space for one")
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// descend goes down to a member's leaf; nil if there is none.
-func descend(m *memory, kind value.Kind, member []byte) (leaf []byte, at int) {
+// descend returns a member's leaf and its estimated offset there, or nil if there is no leaf.
+func descend(m *memHome, kind value.Kind, member []byte) (leaf []byte, at int) {
 	d, ok := Descend(kind, m.enc, m.root, member, m.Hash(member))
 	for ok && !d.AtLeaf() {
 		ok = d.Pass(m.nodes[d.Node])
@@ -21,10 +21,10 @@ func descend(m *memory, kind value.Kind, member []byte) (leaf []byte, at int) {
 	return m.nodes[d.Node], d.Guess(m.nodes[d.Node])
 }
 
-// TestDescentEndsWhereTheSearchDoes: for members that are there and others, and close to the element.
-func TestDescentEndsWhereTheSearchDoes(t *testing.T) {
+// A descent reaches the same leaf as a search, for existing and missing members, and estimates an offset near the element.
+func TestDescentMatchesSearch(t *testing.T) {
 	for _, kind := range []value.Kind{value.Hash, value.Set, value.ZSet} {
-		m := newMemory(t)
+		m := newMemHome(t)
 		var h Hash
 		var s Set
 		var z ZSet
@@ -44,7 +44,7 @@ func TestDescentEndsWhereTheSearchDoes(t *testing.T) {
 		}
 		add([]byte("small"))
 		if leaf, _ := descend(m, kind, []byte("small")); leaf != nil {
-			t.Errorf("%v: a small one has leaves", kind)
+			t.Errorf("%v: the descent found a leaf in a small collection", kind)
 		}
 		const n = 20_000 / race.Factor
 		for i := range n {
@@ -59,21 +59,21 @@ func TestDescentEndsWhereTheSearchDoes(t *testing.T) {
 			pos, found := tree.seek(&q)
 			leaf, at := descend(m, kind, member)
 			if leaf == nil || &leaf[0] != &m.nodes[pos.leaf][0] {
-				t.Fatalf("%v: %s stands in another leaf", kind, member)
+				t.Fatalf("%v: the descent to %s reached a different leaf than the search", kind, member)
 			}
 			if from, _ := pos.chunk.span(min(pos.at, pos.chunk.count()-1)); found && max(at-1-from, from-at+1) > 1000 {
 				far++
 			}
 		}
 		if far > n/100 {
-			t.Errorf("%v: %d of %d guesses are far from the element", kind, far, n)
+			t.Errorf("%v: %d of %d estimates are far from the element, want at most a hundredth", kind, far, n)
 		}
 	}
 }
 
 // hintingHome is a home that suggests the same path for every member.
 type hintingHome struct {
-	*memory
+	*memHome
 	path Path
 }
 
@@ -81,7 +81,7 @@ func (h *hintingHome) PathTo(uint64) Path { return h.path }
 
 // A search finds the same position with its own path, another member's path, a random path, and none.
 func TestPathDoesNotChangeSearch(t *testing.T) {
-	home := &hintingHome{memory: newMemory(t)}
+	home := &hintingHome{memHome: newMemHome(t)}
 	var h Hash
 	h.Open(home)
 	const fields = 3000
@@ -116,30 +116,30 @@ func TestPathDoesNotChangeSearch(t *testing.T) {
 	}
 }
 
-// TestDescentIntoLyingNodes: nodes that pass CheckNode but do not fit together make it end early, or anywhere within a node.
-func TestDescentIntoLyingNodes(t *testing.T) {
+// With nodes that pass CheckNode but are mutually inconsistent, a descent stops early or returns an offset within a node.
+func TestDescentWithInconsistentNodes(t *testing.T) {
 	race.SkipSequential(t)
 	for seed := range uint64(20) {
-		m := newMemory(t)
+		m := newMemHome(t)
 		var s Set
 		s.Open(m)
 		for i := range 500 * (1 + int(seed)) {
 			s.Add(fmt.Append(nil, "member", i))
 		}
 		r := rand.New(rand.NewPCG(seed, 6))
-		spoil(m, r)
+		corruptNodes(m, r)
 		for i := range 1000 / race.Factor {
 			for _, kind := range []value.Kind{value.Set, value.ZSet, value.List, value.String, value.Stream} {
 				if leaf, at := descend(m, kind, fmt.Append(nil, "member", i)); at < 0 || at > len(leaf) {
-					t.Fatalf("seed %d: place %d of %d", seed, at, len(leaf))
+					t.Fatalf("seed %d: offset %d is outside a leaf of %d bytes", seed, at, len(leaf))
 				}
 			}
 		}
 	}
 	if _, ok := Descend(value.Hash, value.Large, NoRoot[:10], nil, 0); ok {
-		t.Error("a short root leads somewhere")
+		t.Error("Descend accepted a truncated root")
 	}
 	if _, ok := Descend(value.Hash, value.Large, NoRoot, nil, 0); ok {
-		t.Error("an empty root leads somewhere")
+		t.Error("Descend accepted an empty root")
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 // directoryHome is a home with directories. It counts the nodes that are read through the tree.
 type directoryHome struct {
-	*memory
+	*memHome
 	dirs      *Directories
 	limit     int64
 	cold      func(id uint32) bool // may be nil
@@ -26,7 +26,7 @@ func (h *directoryHome) DirectoryLimit() int64     { return h.limit }
 
 func (h *directoryHome) Node(id uint32) []byte {
 	h.treeReads.Add(1)
-	return h.memory.Node(id)
+	return h.memHome.Node(id)
 }
 
 func (h *directoryHome) ResidentNode(id uint32) []byte {
@@ -45,8 +45,8 @@ func directoryValue(i int) string { return fmt.Sprint(i, strings.Repeat("v", 250
 
 // newDirectoryHash returns a hash of directoryFields fields, with the given collection number.
 func newDirectoryHash(t *testing.T, dirs *Directories, number uint64) (*Hash, *directoryHome) {
-	home := &directoryHome{memory: newMemory(t), dirs: dirs, limit: 1 << 20}
-	home.made, home.seed = number-1, number
+	home := &directoryHome{memHome: newMemHome(t), dirs: dirs, limit: 1 << 20}
+	home.lastNumber, home.seed = number-1, number
 	h := &Hash{}
 	h.Open(home)
 	for i := range directoryFields {
@@ -73,7 +73,7 @@ func readFields(t *testing.T, home *directoryHome, n int) float64 {
 	return float64(home.treeReads.Load()-before) / float64(n*int(h.root.heights[0]))
 }
 
-func TestDirectoryIsItsModel(t *testing.T) {
+func TestDirectoryMatchesModel(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 10))
 	dirs := &Directories{}
 	h, home := newDirectoryHash(t, dirs, 1)

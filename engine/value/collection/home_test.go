@@ -7,24 +7,24 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// memory is a Home on Go's heap. It checks that nodes are used as they should be, moves what is resized, and destroys what
-// is gone, so that a stale slice shows.
-type memory struct {
-	t     testing.TB
-	root  []byte
-	enc   value.Encoding
-	nodes map[uint32][]byte
-	made  uint64
-	due   int64 // as it was told last
-	now   int64
-	seed  uint64
+// memHome is a Home on the Go heap. It checks that nodes are used correctly. It moves every resized node and overwrites the old copy, which
+// exposes stale slices.
+type memHome struct {
+	t          testing.TB
+	root       []byte
+	enc        value.Encoding
+	nodes      map[uint32][]byte
+	lastNumber uint64
+	due        int64 // the argument of the last call to Due
+	now        int64
+	seed       uint64
 }
 
-func newMemory(t testing.TB) *memory { return &memory{t: t, nodes: map[uint32][]byte{}, seed: 42} }
+func newMemHome(t testing.TB) *memHome { return &memHome{t: t, nodes: map[uint32][]byte{}, seed: 42} }
 
-func (m *memory) Root() ([]byte, value.Encoding) { return m.root, m.enc }
+func (m *memHome) Root() ([]byte, value.Encoding) { return m.root, m.enc }
 
-// resized is a copy of n bytes; the old one is overwritten.
+// resized returns a copy of b with length n, and overwrites b.
 func resized(b []byte, n int) []byte {
 	out := make([]byte, n)
 	copy(out, b)
@@ -34,54 +34,54 @@ func resized(b []byte, n int) []byte {
 	return out
 }
 
-func (m *memory) ResizeRoot(n int, enc value.Encoding) []byte {
+func (m *memHome) ResizeRoot(n int, enc value.Encoding) []byte {
 	m.root, m.enc = resized(m.root, n), enc
 	return m.root
 }
 
-func (m *memory) Due(at int64) {
+func (m *memHome) Due(at int64) {
 	if first := value.FirstDeadline(value.Hash, m.enc, m.root); first != at {
-		m.t.Fatalf("the entry says %d, its home is told %d", first, at)
+		m.t.Fatalf("the root's first deadline is %d, but Due was called with %d", first, at)
 	}
 	m.due = at
 }
 
-func (m *memory) Now() int64 { return m.now }
+func (m *memHome) Now() int64 { return m.now }
 
-func (m *memory) Over(deadline int64) bool { return deadline != 0 && m.now > deadline }
+func (m *memHome) Over(deadline int64) bool { return deadline != 0 && m.now > deadline }
 
-func (m *memory) Drop() { m.root, m.enc, m.nodes = nil, 0, map[uint32][]byte{} }
+func (m *memHome) Drop() { m.root, m.enc, m.nodes = nil, 0, map[uint32][]byte{} }
 
-func (m *memory) Node(id uint32) []byte {
+func (m *memHome) Node(id uint32) []byte {
 	b, ok := m.nodes[id]
 	if !ok {
-		m.t.Fatalf("there is no node %d", id)
+		m.t.Fatalf("node %d does not exist", id)
 	}
 	return b
 }
 
-func (m *memory) ResizeNode(id uint32, n int) []byte {
+func (m *memHome) ResizeNode(id uint32, n int) []byte {
 	m.nodes[id] = resized(m.Node(id), n)
 	return m.nodes[id]
 }
 
-func (m *memory) WriteNode(id uint32) []byte { return m.ResizeNode(id, len(m.Node(id))) }
+func (m *memHome) WriteNode(id uint32) []byte { return m.ResizeNode(id, len(m.Node(id))) }
 
-func (m *memory) NewCollection() uint64 { m.made++; return m.made }
+func (m *memHome) NewCollection() uint64 { m.lastNumber++; return m.lastNumber }
 
-func (m *memory) AddNode(id uint32, n int) []byte {
+func (m *memHome) AddNode(id uint32, n int) []byte {
 	if _, ok := m.nodes[id]; ok {
-		m.t.Fatalf("node %d is there already", id)
+		m.t.Fatalf("node %d already exists", id)
 	}
 	m.nodes[id] = make([]byte, n)
 	return m.nodes[id]
 }
 
-func (m *memory) HasNode(id uint32) bool { _, ok := m.nodes[id]; return ok }
+func (m *memHome) HasNode(id uint32) bool { _, ok := m.nodes[id]; return ok }
 
-func (m *memory) RemoveNode(id uint32) { m.Node(id); delete(m.nodes, id) }
+func (m *memHome) RemoveNode(id uint32) { m.Node(id); delete(m.nodes, id) }
 
-func (m *memory) Renew(keep []uint32) uint64 {
+func (m *memHome) Renew(keep []uint32) uint64 {
 	kept := map[uint32][]byte{}
 	for _, id := range keep {
 		kept[id] = resized(m.Node(id), len(m.Node(id)))
@@ -90,17 +90,17 @@ func (m *memory) Renew(keep []uint32) uint64 {
 	return m.NewCollection()
 }
 
-func (m *memory) Unread(int, int64) {}
-func (m *memory) Passed(int)        {}
+func (m *memHome) Unread(int, int64) {}
+func (m *memHome) Passed(int)        {}
 
-func (m *memory) Hash(member []byte) uint64 { return xxh3.HashSeed(member, m.seed) >> 2 }
+func (m *memHome) Hash(member []byte) uint64 { return xxh3.HashSeed(member, m.seed) >> 2 }
 
-// check goes through the whole and says whether counts, bounds, order and figures hold.
-func (m *memory) check(shapes ...shape) {
+// check traverses all trees, and verifies their counts, bounds, order and sizes.
+func (m *memHome) check(shapes ...shape) {
 	m.t.Helper()
 	if m.enc != value.Large || m.root == nil {
 		if len(m.nodes) > 0 {
-			m.t.Fatalf("%d nodes of a small collection", len(m.nodes))
+			m.t.Fatalf("a small collection has %d nodes, want 0", len(m.nodes))
 		}
 		if m.root != nil {
 			kind := value.None
@@ -119,25 +119,25 @@ func (m *memory) check(shapes ...shape) {
 	for run, s := range shapes {
 		n := c.checkNode(m, s, c.root.roots[run], int(c.root.heights[run])-1, nil, nil, &seen, &size)
 		if n != c.root.count {
-			m.t.Fatalf("run %d has %d elements, the root says %d", run, n, c.root.count)
+			m.t.Fatalf("tree %d has %d elements, but the root records %d", run, n, c.root.count)
 		}
 	}
 	if due := c.root.due; due != 0 || len(shapes) == 1 && c.root.heights[deadlineTree] != 0 {
 		n := c.checkNode(m, scored, c.root.roots[deadlineTree], int(c.root.heights[deadlineTree])-1, nil, nil, &seen, &size)
 		h := &Hash{hashed{core: c}}
 		if n == 0 || n != h.timedFields() || m.due != due {
-			m.t.Fatalf("%d fields have deadlines, from %d on; the home was told %d", n, due, m.due)
+			m.t.Fatalf("%d fields have deadlines, the earliest is %d, and Due was called with %d", n, due, m.due)
 		}
 	}
 	if seen != len(m.nodes) || seen != int(c.root.nodes) {
-		m.t.Fatalf("%d nodes are reached, there are %d, the root says %d", seen, len(m.nodes), c.root.nodes)
+		m.t.Fatalf("%d nodes are reachable, %d exist, and the root records %d", seen, len(m.nodes), c.root.nodes)
 	}
 	if !c.root.fits(size) {
-		m.t.Fatalf("nodes have %d bytes, the root says %d", size, c.root.size)
+		m.t.Fatalf("the nodes have %d bytes, but the root records %d", size, c.root.size)
 	}
 }
 
-// fits says whether the root's size is that of the nodes, or about that where it is estimated.
+// fits reports whether the root records the given size, or roughly that size if it holds an estimate.
 func (r *root) fits(size int64) bool {
 	if r.estimated {
 		return r.size > size/3 && r.size < size*3
@@ -145,8 +145,8 @@ func (r *root) fits(size int64) bool {
 	return size == r.size
 }
 
-// checkNode checks one node, all of whose order keys are to be in [low, high), and returns how many elements it has.
-func (c *core) checkNode(m *memory, s shape, id uint32, level int, low, high *searchKey, seen *int, size *int64) (n int) {
+// checkNode checks a subtree whose keys must be in [low, high), and returns its number of elements.
+func (c *core) checkNode(m *memHome, s shape, id uint32, level int, low, high *searchKey, seen *int, size *int64) (n int) {
 	m.t.Helper()
 	b := m.Node(id)
 	*seen++
@@ -168,7 +168,7 @@ func (c *core) checkNode(m *memory, s shape, id uint32, level int, low, high *se
 			last = &searchKey{c.majorOf(s, e), s.keyOf(e)}
 		}
 		if len(b) > leafMax && leaf.count() > 1 {
-			m.t.Fatalf("leaf of %d bytes with %d elements", len(b), leaf.count())
+			m.t.Fatalf("a leaf with %d elements has %d bytes, want at most %d", leaf.count(), len(b), leafMax)
 		}
 		return leaf.count()
 	}
@@ -186,7 +186,7 @@ func (c *core) checkNode(m *memory, s shape, id uint32, level int, low, high *se
 		}
 		k := c.checkNode(m, s, p.id(i), level-1, from, to, seen, size)
 		if k != p.count(i) {
-			m.t.Fatalf("child %d of page %d has %d elements, the page says %d", i, id, k, p.count(i))
+			m.t.Fatalf("child %d of page %d has %d elements, but the page records %d", i, id, k, p.count(i))
 		}
 		n += k
 	}

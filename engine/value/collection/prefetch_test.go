@@ -34,7 +34,7 @@ func TestPrefetchAroundStaysWithinChunk(t *testing.T) {
 
 // In a collection that is prefetched, the estimated offset is close to the element.
 func TestPrefetchedOffsetIsNearElement(t *testing.T) {
-	m := newMemory(t)
+	m := newMemHome(t)
 	var h Hash
 	h.Open(m)
 	const fields = 12_000

@@ -10,13 +10,13 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// longText is one of those of which a thousand make hundreds of leaves.
+// longText returns an element so long that a thousand of them fill hundreds of leaves.
 func longText(i int) []byte {
 	return fmt.Appendf(nil, "%09d%s", i, bytes.Repeat([]byte("x"), 700+i%250))
 }
 
-// someSpan draws places of which many go, at either end or in the midst.
-func someSpan(r *rand.Rand, n int) (from, to int) {
+// randomRange returns a range of indexes at the start, at the end or in the middle of n elements.
+func randomRange(r *rand.Rand, n int) (from, to int) {
 	from, to = r.IntN(n+1), r.IntN(n+1)
 	if from > to {
 		from, to = to, from
@@ -30,10 +30,10 @@ func someSpan(r *rand.Rand, n int) (from, to int) {
 	return from, to
 }
 
-func TestListLosesMuchAtOnce(t *testing.T) {
+func TestListBulkRemoval(t *testing.T) {
 	for seed := range uint64(4) {
 		r := rand.New(rand.NewPCG(seed, 21))
-		m := newMemory(t)
+		m := newMemHome(t)
 		var l List
 		l.Open(m)
 		var model [][]byte
@@ -47,7 +47,7 @@ func TestListLosesMuchAtOnce(t *testing.T) {
 				l.Insert(at, v)
 				model = slices.Insert(model, at, v)
 			}
-			from, to := someSpan(r, len(model))
+			from, to := randomRange(r, len(model))
 			if r.IntN(2) == 0 {
 				l.RemoveRange(from, to)
 				model = slices.Delete(model, from, to)
@@ -61,10 +61,10 @@ func TestListLosesMuchAtOnce(t *testing.T) {
 	}
 }
 
-func TestZSetLosesMuchAtOnce(t *testing.T) {
+func TestZSetBulkRemoval(t *testing.T) {
 	for seed := range uint64(2) {
 		r := rand.New(rand.NewPCG(seed, 22))
-		m := newMemory(t)
+		m := newMemHome(t)
 		var z ZSet
 		z.Open(m)
 		var model []int // members by rank
@@ -74,8 +74,8 @@ func TestZSetLosesMuchAtOnce(t *testing.T) {
 				z.Set(longText(n), float64(n/7))
 				model = append(model, n)
 			}
-			from, to := someSpan(r, len(model))
-			if r.IntN(2) == 0 && to-from < len(model)/2 { // nearly all goes
+			from, to := randomRange(r, len(model))
+			if r.IntN(2) == 0 && to-from < len(model)/2 { // remove nearly everything
 				from, to = min(len(model), 30), len(model)
 			}
 			z.RemoveRange(from, to)
@@ -88,7 +88,7 @@ func TestZSetLosesMuchAtOnce(t *testing.T) {
 			for member, score := range z.From(0) {
 				found, ok := z.Score(member)
 				if !bytes.Equal(member, longText(model[i])) || score != float64(model[i]/7) || !ok || found != score {
-					t.Fatalf("rank %d is %.12q with %v, found with %v, want %d", i, member, score, found, model[i])
+					t.Fatalf("rank %d is %.12q with score %v in From and %v in Score, want member %d", i, member, score, found, model[i])
 				}
 				i++
 			}
@@ -96,10 +96,10 @@ func TestZSetLosesMuchAtOnce(t *testing.T) {
 	}
 }
 
-func TestStreamLosesMuchAtOnce(t *testing.T) {
+func TestStreamBulkRemoval(t *testing.T) {
 	for seed := range uint64(2) {
 		r := rand.New(rand.NewPCG(seed, 23))
-		m := newMemory(t)
+		m := newMemHome(t)
 		var s Stream
 		s.Open(m)
 		model := modelStream{}
@@ -124,47 +124,47 @@ func TestStreamLosesMuchAtOnce(t *testing.T) {
 				n = max(len(model.entries)-r.IntN(30), 0)
 			}
 			if got := s.Trim(n); got != n {
-				t.Fatalf("Trim(%d) = %d", n, got)
+				t.Fatalf("Trim(%d) = %d, want %d", n, got, n)
 			}
 			model.entries = model.entries[n:]
 			m.checkStream()
-			checkStreamIs(t, &s, &model, r)
+			checkStreamMatches(t, &s, &model, r)
 			if s.PendingCount(g) != pending || s.HeldCount(g, c) != pending {
 				t.Fatalf("%d entries are pending, %d for the consumer, want %d", s.PendingCount(g), s.HeldCount(g, c), pending)
 			}
-			if what := r.IntN(3); what > 0 {
+			if op := r.IntN(3); op > 0 {
 				if s.RemoveConsumer(g, []byte("c"), c); s.PendingCount(g) != 0 {
-					t.Fatalf("%d entries are pending for nobody", s.PendingCount(g))
+					t.Fatalf("%d entries are pending after their consumer was removed, want 0", s.PendingCount(g))
 				}
-				if what == 2 {
+				if op == 2 {
 					s.RemoveGroup(name, g)
 				}
 				m.checkStream()
-				checkStreamIs(t, &s, &model, r)
+				checkStreamMatches(t, &s, &model, r)
 			}
 		}
 	}
 }
 
-// frugal is a home that counts the leaves that are read.
-type frugal struct {
-	*memory
+// countingHome counts the leaves that are read.
+type countingHome struct {
+	*memHome
 	leaves int
 }
 
-func (f *frugal) Node(id uint32) []byte {
-	b := f.memory.Node(id)
+func (f *countingHome) Node(id uint32) []byte {
+	b := f.memHome.Node(id)
 	if b[0] == leafLevel || b[0] == entryLevel {
 		f.leaves++
 	}
 	return b
 }
 
-// TestWhatGoesIsNotRead: removing most of a collection reads no more leaves than stay, or than stand at the edges.
-func TestWhatGoesIsNotRead(t *testing.T) {
+// A bulk removal reads only the leaves that remain, or those at the edges of the range.
+func TestBulkRemovalDoesNotReadRemovedLeaves(t *testing.T) {
 	const n = 4000
-	list := func(change func(l *List)) func(home Home, f *frugal) {
-		return func(home Home, f *frugal) {
+	list := func(change func(l *List)) func(home Home, f *countingHome) {
+		return func(home Home, f *countingHome) {
 			var l List
 			l.Open(home)
 			for i := range n {
@@ -174,8 +174,8 @@ func TestWhatGoesIsNotRead(t *testing.T) {
 			change(&l)
 		}
 	}
-	stream := func(change func(s *Stream)) func(home Home, f *frugal) {
-		return func(home Home, f *frugal) {
+	stream := func(change func(s *Stream)) func(home Home, f *countingHome) {
+		return func(home Home, f *countingHome) {
 			var s Stream
 			s.Open(home)
 			for i := range n {
@@ -185,7 +185,7 @@ func TestWhatGoesIsNotRead(t *testing.T) {
 			change(&s)
 		}
 	}
-	zset := func(home Home, f *frugal) {
+	zset := func(home Home, f *countingHome) {
 		var z ZSet
 		z.Open(home)
 		for i := range n {
@@ -195,21 +195,21 @@ func TestWhatGoesIsNotRead(t *testing.T) {
 		z.RemoveRange(0, n-10)
 	}
 	for _, x := range []struct {
-		what   string
-		do     func(home Home, f *frugal)
+		name   string
+		do     func(home Home, f *countingHome)
 		leaves int
 	}{
-		{"half a list goes", list(func(l *List) { l.RemoveRange(0, n/2) }), 2},
-		{"the midst of a list goes", list(func(l *List) { l.RemoveRange(n/4, n/2) }), 4},
-		{"the midst of a list stays", list(func(l *List) { l.Keep(n/2, n/2+10) }), 10},
-		{"half a stream goes", stream(func(s *Stream) { s.Trim(n / 2) }), 2},
-		{"a stream goes but for its end", stream(func(s *Stream) { s.Trim(n - 10) }), 10},
-		{"a stream is emptied", stream(func(s *Stream) { s.Trim(n) }), 0},
-		{"a sorted set goes but for its end", zset, 20},
+		{"remove half of a list", list(func(l *List) { l.RemoveRange(0, n/2) }), 2},
+		{"remove the middle of a list", list(func(l *List) { l.RemoveRange(n/4, n/2) }), 4},
+		{"keep the middle of a list", list(func(l *List) { l.Keep(n/2, n/2+10) }), 10},
+		{"trim half of a stream", stream(func(s *Stream) { s.Trim(n / 2) }), 2},
+		{"trim all but the end of a stream", stream(func(s *Stream) { s.Trim(n - 10) }), 10},
+		{"trim a whole stream", stream(func(s *Stream) { s.Trim(n) }), 0},
+		{"remove all but the end of a sorted set", zset, 20},
 	} {
-		f := &frugal{memory: newMemory(t)}
+		f := &countingHome{memHome: newMemHome(t)}
 		if x.do(f, f); f.leaves > x.leaves {
-			t.Errorf("%s: %d leaves were read, want at most %d", x.what, f.leaves, x.leaves)
+			t.Errorf("%s: %d leaves were read, want at most %d", x.name, f.leaves, x.leaves)
 		}
 	}
 }

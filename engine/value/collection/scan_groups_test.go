@@ -6,14 +6,14 @@ import (
 )
 
 // groupingHome puts the members into 64 groups.
-type groupingHome struct{ *memory }
+type groupingHome struct{ *memHome }
 
 func (groupingHome) CursorGroupBits() uint { return 56 }
 
 func TestScanEndsBetweenGroups(t *testing.T) {
 	const members = 1000
 	var h Hash
-	h.Open(groupingHome{newMemory(t)})
+	h.Open(groupingHome{newMemHome(t)})
 	for i := range members {
 		h.Set([]byte(strconv.Itoa(i)), []byte("v"))
 	}

@@ -11,16 +11,16 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// TestTimedSetsAreTheirModel: members that have ended are as if they were not there, in sets of integers, small sets and large ones.
-func TestTimedSetsAreTheirModel(t *testing.T) {
+// Expired members are invisible in integer sets, small sets and large sets.
+func TestTimedSetsMatchModel(t *testing.T) {
 	for seed := range uint64(8) {
 		r := rand.New(rand.NewPCG(seed, 19))
-		m := newMemory(t)
+		m := newMemHome(t)
 		var s Set
 		s.Open(m)
 		model := map[string]int64{}
 		m.now = 1 << 40
-		draw := func() []byte {
+		randomMember := func() []byte {
 			if seed%4 == 0 {
 				return strconv.AppendInt(nil, int64(r.IntN(120)), 10)
 			}
@@ -32,17 +32,17 @@ func TestTimedSetsAreTheirModel(t *testing.T) {
 			if len(model) == 0 {
 				m.Drop()
 			}
-			x := draw()
-			old, there := model[string(x)]
+			x := randomMember()
+			old, exists := model[string(x)]
 			switch op := r.IntN(20); {
 			case op < 7 && growing(i), op < 2:
-				if s.Add(x) == there {
-					t.Fatalf("Add(%q) of a member that is there: %v", x, there)
+				if s.Add(x) == exists {
+					t.Fatalf("Add(%q) = %v, want %v", x, exists, !exists)
 				}
 				model[string(x)] = old
 			case op < 10:
-				if s.Remove(x) != there {
-					t.Fatalf("Remove(%q) is not %v", x, there)
+				if s.Remove(x) != exists {
+					t.Fatalf("Remove(%q) = %v, want %v", x, !exists, exists)
 				}
 				delete(model, string(x))
 			case op < 15:
@@ -61,17 +61,17 @@ func TestTimedSetsAreTheirModel(t *testing.T) {
 				if r.IntN(3) > 0 {
 					at = m.now + r.Int64N(3000)
 				}
-				if s.SetDeadline(x, at); there {
+				if s.SetDeadline(x, at); exists {
 					model[string(x)] = at
 				}
 			case op < 16:
 				before := s.Len()
 				if s.Expire(r.IntN(20), nil); s.Len() != before {
-					t.Fatalf("%d members are left of %d", s.Len(), before)
+					t.Fatalf("Len() = %d after Expire, want %d", s.Len(), before)
 				}
 			}
 			if at, ok := s.Deadline(x); at != model[string(x)] || ok != s.Has(x) {
-				t.Fatalf("%q ends at %d, %v, want %d", x, at, ok, model[string(x)])
+				t.Fatalf("Deadline(%q) = %d, %v, want %d", x, at, ok, model[string(x)])
 			}
 			if i%53 == 0 {
 				checkTimedSet(t, &s, model)
@@ -87,14 +87,14 @@ func checkTimedSet(t *testing.T, s *Set, model map[string]int64) {
 	for f := range s.Members() {
 		all = append(all, string(f.Name))
 		if want, ok := model[string(f.Name)]; !ok || f.Deadline != want {
-			t.Fatalf("%q ends at %d, want %d, %v", f.Name, f.Deadline, want, ok)
+			t.Fatalf("the deadline of %q is %d, want %d (in the model: %v)", f.Name, f.Deadline, want, ok)
 		}
 		if f.Deadline != 0 && (first == 0 || f.Deadline < first) {
 			first = f.Deadline
 		}
 	}
 	if len(all) != len(model) || s.Len() != len(model) || s.FirstDeadline() != first {
-		t.Fatalf("%d of %d members, want %d; the first ends at %d, want %d", len(all), s.Len(), len(model), s.FirstDeadline(), first)
+		t.Fatalf("Members returned %d and Len is %d, want %d; the first deadline is %d, want %d", len(all), s.Len(), len(model), s.FirstDeadline(), first)
 	}
 	for i, m := range all {
 		if i < 50 && string(s.At(i)) != m {
@@ -109,9 +109,9 @@ func checkTimedSet(t *testing.T, s *Set, model map[string]int64) {
 		}
 	}
 	if seen != len(model) {
-		t.Fatalf("a scan has %d members of %d", seen, len(model))
+		t.Fatalf("Scan returned %d members, want %d", seen, len(model))
 	}
 	if _, large := s.load(); len(model) > 0 && first == 0 && !large && s.enc == value.Timed {
-		t.Fatal("a small set without deadlines is not plain")
+		t.Fatal("a small set without deadlines still has the timed encoding")
 	}
 }

@@ -20,7 +20,7 @@ type modelPending struct {
 	count  uint64
 }
 
-// modelGroup is a group in the plainest form.
+// modelGroup is the model of a consumer group.
 type modelGroup struct {
 	last      value.EntryID
 	read      int64
@@ -36,11 +36,11 @@ func randomID(r *rand.Rand) value.EntryID {
 	return id
 }
 
-func TestGroupsAreTheirModel(t *testing.T) {
+func TestGroupsMatchModel(t *testing.T) {
 	race.SkipSequential(t)
 	for seed := range long.Or[uint64](4, 1) {
 		r := rand.New(rand.NewPCG(seed, 12))
-		m := newMemory(t)
+		m := newMemHome(t)
 		var s Stream
 		s.Open(m)
 		model := map[string]*modelGroup{}
@@ -49,7 +49,7 @@ func TestGroupsAreTheirModel(t *testing.T) {
 			g, ok := s.Group([]byte(name))
 			want := model[name]
 			if ok != (want != nil) {
-				t.Fatalf("%s is there: %v", name, ok)
+				t.Fatalf("Group(%s) reports existence %v, want %v", name, ok, !ok)
 			}
 			switch {
 			case !ok:
@@ -75,7 +75,7 @@ func TestGroupsAreTheirModel(t *testing.T) {
 			s.RemoveGroup([]byte(name), g)
 		}
 		if m.checkStream(); len(m.nodes) > 0 {
-			t.Fatalf("%d nodes are left", len(m.nodes))
+			t.Fatalf("%d nodes are left after removing all groups, want 0", len(m.nodes))
 		}
 	}
 }
@@ -87,8 +87,8 @@ func changeGroup(t *testing.T, s *Stream, g Group, model *modelGroup, r *rand.Ra
 		name = strings.Repeat(name, 200)
 	}
 	c, ok := s.Consumer(g, []byte(name))
-	if times, there := model.consumers[name]; ok != there || ok && (c.Seen != times[0] || c.Active != times[1]) {
-		t.Fatalf("%.20s is %+v, %v, want %v, %v", name, c, ok, times, there)
+	if times, exists := model.consumers[name]; ok != exists || ok && (c.Seen != times[0] || c.Active != times[1]) {
+		t.Fatalf("%.20s is %+v, %v, want %v, %v", name, c, ok, times, exists)
 	}
 	if !ok {
 		c = s.AddConsumer(g, []byte(name), int64(r.IntN(1000)), NeverActive)
@@ -115,7 +115,7 @@ func changeGroup(t *testing.T, s *Stream, g Group, model *modelGroup, r *rand.Ra
 			id = have.ID
 			break
 		}
-		if _, there := model.pending[id]; r.IntN(12) == 0 {
+		if _, exists := model.pending[id]; r.IntN(12) == 0 {
 			last := modelPending{time: firstReleased - 1}
 			for _, p := range model.pending {
 				if p.holder == "" {
@@ -123,15 +123,15 @@ func changeGroup(t *testing.T, s *Stream, g Group, model *modelGroup, r *rand.Ra
 				}
 			}
 			s.Release(g, id, 5)
-			if p, ok := s.Pending(g, id); !ok || !p.Released() || !there && p.Time <= last.time || there && p.Time <= last.time && model.pending[id].time != last.time {
-				t.Fatalf("released: %+v, %v, after %d", p, ok, last.time)
+			if p, ok := s.Pending(g, id); !ok || !p.Released() || !exists && p.Time <= last.time || exists && p.Time <= last.time && model.pending[id].time != last.time {
+				t.Fatalf("after Release: Pending returned %+v, %v; the previous release time is %d", p, ok, last.time)
 			} else {
 				model.pending[id] = modelPending{"", p.Time, 5}
 			}
 			continue
 		}
 		if _, want := model.pending[id]; s.Acknowledge(g, id) != want {
-			t.Fatalf("Acknowledge(%v) is not %v", id, want)
+			t.Fatalf("Acknowledge(%v) = %v, want %v", id, !want, want)
 		}
 		delete(model.pending, id)
 	}
@@ -145,7 +145,7 @@ func checkGroups(t *testing.T, s *Stream, model map[string]*modelGroup, r *rand.
 			t.Fatalf("group %s, want %s", name, names[0])
 		}
 		names = names[1:]
-		var other Stream // what is visited must not be disturbed
+		var other Stream // a second handle, so that the iteration is not disturbed
 		other.Open(s.home)
 		want := model[string(name)]
 		if g.Last != want.last || g.Read != want.read {
@@ -154,7 +154,7 @@ func checkGroups(t *testing.T, s *Stream, model map[string]*modelGroup, r *rand.
 		checkGroup(t, &other, g, want, randomID(r))
 	}
 	if len(names) > 0 || s.GroupCount() != len(model) {
-		t.Fatalf("%v are missing of %d", names, s.GroupCount())
+		t.Fatalf("Groups omitted %v; GroupCount() = %d, want %d", names, s.GroupCount(), len(model))
 	}
 }
 
@@ -162,7 +162,7 @@ func checkGroup(t *testing.T, s *Stream, g Group, model *modelGroup, from value.
 	t.Helper()
 	ids := slices.SortedFunc(maps.Keys(model.pending), value.EntryID.Compare)
 	if last, ok := s.LastPending(g); ok != (len(ids) > 0) || ok && last != ids[len(ids)-1] {
-		t.Fatalf("the last pending is %v, %v", last, ok)
+		t.Fatalf("LastPending returned %v, %v, want the last of %d pending entries", last, ok, len(ids))
 	}
 	if s.PendingCount(g) != len(ids) || s.ConsumerCount(g) != len(model.consumers) {
 		t.Fatalf("%d pending, %d consumers, want %d, %d", s.PendingCount(g), s.ConsumerCount(g), len(ids), len(model.consumers))
@@ -170,7 +170,7 @@ func checkGroup(t *testing.T, s *Stream, g Group, model *modelGroup, from value.
 	at, _ := slices.BinarySearchFunc(ids, from, value.EntryID.Compare)
 	all := slices.Collect(s.PendingFrom(g, from))
 	if len(all) != len(ids)-at {
-		t.Fatalf("%d are pending from %v, want %d", len(all), from, len(ids)-at)
+		t.Fatalf("%d entries are pending from %v, want %d", len(all), from, len(ids)-at)
 	}
 	if s.IsOrdered(g) {
 		slices.SortStableFunc(ids, func(a, b value.EntryID) int { return cmp.Compare(model.pending[a].time, model.pending[b].time) })
@@ -179,7 +179,7 @@ func checkGroup(t *testing.T, s *Stream, g Group, model *modelGroup, from value.
 			some := s.LongestPending(g, last, 7)
 			for _, p := range some {
 				if p.ID != ids[0] || p.Time != model.pending[p.ID].time {
-					t.Fatalf("%+v is pending for longest, want %v", p, ids[0])
+					t.Fatalf("LongestPending returned %+v, want %v", p, ids[0])
 				}
 				ids = ids[1:]
 			}
@@ -189,7 +189,7 @@ func checkGroup(t *testing.T, s *Stream, g Group, model *modelGroup, from value.
 			last = &some[6]
 		}
 		if len(ids) > 0 {
-			t.Fatalf("%d entries are not in the order of times", len(ids))
+			t.Fatalf("LongestPending omitted %d entries", len(ids))
 		}
 		ids = slices.SortedFunc(maps.Keys(model.pending), value.EntryID.Compare)
 	}
@@ -210,14 +210,14 @@ func checkGroup(t *testing.T, s *Stream, g Group, model *modelGroup, from value.
 		}
 	}
 	if !slices.Equal(consumers, slices.Sorted(maps.Keys(model.consumers))) {
-		t.Fatalf("consumers %.100q", consumers)
+		t.Fatalf("got consumers %.100q, want %.100q", consumers, slices.Sorted(maps.Keys(model.consumers)))
 	}
 }
 
-// TestNumbersAreGivenAgain: an owner whose greatest number is in use still gets members.
-func TestNumbersAreGivenAgain(t *testing.T) {
+// A group whose highest consumer number is in use assigns the unused lower numbers.
+func TestConsumerNumbersAreReused(t *testing.T) {
 	var s Stream
-	s.Open(newMemory(t))
+	s.Open(newMemHome(t))
 	g := s.AddGroup([]byte("g"), value.EntryID{}, 0)
 	for _, name := range []string{"1", "2", "3"} {
 		s.AddConsumer(g, []byte(name), 0, 0)
@@ -225,16 +225,16 @@ func TestNumbersAreGivenAgain(t *testing.T) {
 	s.addName(g.number, []byte("last"), maxMemberNumber, Consumer{number: maxMemberNumber}.record())
 	s.save()
 	if c := s.AddConsumer(g, []byte("4"), 0, 0); c.number != 4 {
-		t.Fatalf("number %d", c.number)
+		t.Fatalf("the new consumer has number %d, want 4", c.number)
 	}
 	c, _ := s.Consumer(g, []byte("2"))
 	s.RemoveConsumer(g, []byte("2"), c)
 	if c := s.AddConsumer(g, []byte("5"), 0, 0); c.number != 2 {
-		t.Fatalf("number %d", c.number)
+		t.Fatalf("the new consumer has number %d, want 2", c.number)
 	}
 	last, _ := s.Consumer(g, []byte("last"))
 	s.Deliver(g, last, Pending{ID: value.EntryID{Ms: 1}})
 	if n := s.HeldCount(g, last); n != 1 {
-		t.Fatalf("%d pending for the last", n)
+		t.Fatalf("the consumer with the highest number has %d pending entries, want 1", n)
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// TestMessagesAreKnown compares the messages that a stream knows with a model: none is forgotten before its time, unless its producer has sent
-// too many since, and those of producers that have gone are forgotten in the end.
-func TestMessagesAreKnown(t *testing.T) {
+// Compares a stream's record of idempotent messages with a model. A message is remembered until it expires or its producer has sent too
+// many newer ones. The messages of inactive producers are eventually dropped.
+func TestIdempotentMessagesMatchModel(t *testing.T) {
 	type message struct{ producer, name string }
 	r := rand.New(rand.NewPCG(5, 6))
-	m := newMemory(t)
+	m := newMemHome(t)
 	var s Stream
 	s.Open(m)
 	s.Create()
@@ -22,7 +22,7 @@ func TestMessagesAreKnown(t *testing.T) {
 			s.SetMessageRules(rules)
 		}
 		if _, n := s.MessageCount(); n != 0 || s.MessageRules() != rules {
-			t.Fatalf("%d messages are left, with %+v", n, s.MessageRules())
+			t.Fatalf("%d messages with rules %+v, want 0 with %+v", n, s.MessageRules(), rules)
 		}
 		sent := map[string][]message{}
 		ids := map[message]value.EntryID{}
@@ -40,7 +40,7 @@ func TestMessagesAreKnown(t *testing.T) {
 			known := at > 0 && at <= int(rules.Most) && int64(ids[x].Ms) > now-rules.Seconds*1000
 			id, ok := s.Message([]byte(x.producer), []byte(x.name), now)
 			if ok != known || ok && id != ids[x] {
-				t.Fatalf("%v is %v, %v, want %v, %v", x, id, ok, ids[x], known)
+				t.Fatalf("Message(%v) = %v, %v, want %v, %v", x, id, ok, ids[x], known)
 			}
 			if !ok {
 				ids[x] = value.EntryID{Ms: uint64(now), Seq: uint64(i)}
@@ -50,7 +50,7 @@ func TestMessagesAreKnown(t *testing.T) {
 		}
 		producers, messages := s.MessageCount()
 		if messages > producers*int(rules.Most) || producers > 8 {
-			t.Errorf("%d messages of %d producers are noted", messages, producers)
+			t.Errorf("the stream tracks %d messages of %d producers, want at most %d each and 8 producers", messages, producers, rules.Most)
 		}
 		m.checkStream()
 	}

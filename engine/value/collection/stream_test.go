@@ -17,7 +17,7 @@ type modelEntry struct {
 	fields [][]byte
 }
 
-// modelStream is a stream in the plainest form.
+// modelStream is the model of a stream.
 type modelStream struct {
 	entries []modelEntry
 	past    StreamPast
@@ -28,7 +28,7 @@ func (m *modelStream) at(id value.EntryID) (int, bool) {
 	return i, i < len(m.entries) && m.entries[i].id == id
 }
 
-// randomFields draws an entry's fields: mostly of few shapes, with values of all sizes and numbers.
+// randomFields returns the fields of an entry. Most entries share a few field names; the values are numbers and strings of all sizes.
 func randomFields(r *rand.Rand) (fields [][]byte) {
 	text := func() []byte {
 		switch r.IntN(12) {
@@ -58,10 +58,10 @@ func randomFields(r *rand.Rand) (fields [][]byte) {
 	return fields
 }
 
-func TestStreamIsItsModel(t *testing.T) {
+func TestStreamMatchesModel(t *testing.T) {
 	for seed := range uint64(4) {
 		r := rand.New(rand.NewPCG(seed, 11))
-		m := newMemory(t)
+		m := newMemHome(t)
 		var s Stream
 		s.Open(m)
 		model := modelStream{}
@@ -71,7 +71,7 @@ func TestStreamIsItsModel(t *testing.T) {
 			case op < 2 && n > 0:
 				k := r.IntN(min(n, 100)) + 1
 				if got := s.Trim(k); got != k {
-					t.Fatalf("Trim(%d) = %d", k, got)
+					t.Fatalf("Trim(%d) = %d, want %d", k, got, k)
 				}
 				model.entries = model.entries[k:]
 			case op < 4 && n > 0 || op < 16 && !growing(i):
@@ -81,7 +81,7 @@ func TestStreamIsItsModel(t *testing.T) {
 				}
 				at, ok := model.at(id)
 				if got := s.Delete(id); got != ok {
-					t.Fatalf("Delete(%v) = %v", id, got)
+					t.Fatalf("Delete(%v) = %v, want %v", id, got, ok)
 				}
 				if ok {
 					model.entries = slices.Delete(model.entries, at, at+1)
@@ -102,13 +102,13 @@ func TestStreamIsItsModel(t *testing.T) {
 			}
 			if i%97 == 0 {
 				m.checkStream()
-				checkStreamIs(t, &s, &model, r)
+				checkStreamMatches(t, &s, &model, r)
 			}
 		}
 	}
 }
 
-func checkStreamIs(t *testing.T, s *Stream, model *modelStream, r *rand.Rand) {
+func checkStreamMatches(t *testing.T, s *Stream, model *modelStream, r *rand.Rand) {
 	t.Helper()
 	if s.Len() != len(model.entries) || s.Past() != model.past {
 		t.Fatalf("%d entries, %+v, want %d, %+v", s.Len(), s.Past(), len(model.entries), model.past)
@@ -116,7 +116,7 @@ func checkStreamIs(t *testing.T, s *Stream, model *modelStream, r *rand.Rand) {
 	at := value.EntryID{Ms: uint64(r.IntN(rounds / 2)), Seq: uint64(r.IntN(2))}
 	from, found := model.at(at)
 	if s.Before(at) != from || s.Has(at) != found {
-		t.Fatalf("%d before %v, %v, want %d, %v", s.Before(at), at, s.Has(at), from, found)
+		t.Fatalf("%d entries before %v, Has = %v, want %d, %v", s.Before(at), at, s.Has(at), from, found)
 	}
 	i := from
 	for e := range s.From(at) {
@@ -134,7 +134,7 @@ func checkStreamIs(t *testing.T, s *Stream, model *modelStream, r *rand.Rand) {
 		checkEntry(t, e, model.entries[from])
 	}
 	if from != 0 {
-		t.Fatalf("Backward left %d", from)
+		t.Fatalf("Backward omitted %d entries", from)
 	}
 }
 
@@ -152,13 +152,13 @@ func checkEntry(t *testing.T, e *StreamEntry, want modelEntry) {
 			i += 2
 		}
 		if i != len(want.fields) {
-			t.Fatalf("%v has %d fields of %d", e.ID, i/2, len(want.fields)/2)
+			t.Fatalf("%v has %d fields, want %d", e.ID, i/2, len(want.fields)/2)
 		}
 	}
 }
 
-// checkStream is check for a stream.
-func (m *memory) checkStream() {
+// checkStream is like check, for a stream.
+func (m *memHome) checkStream() {
 	m.t.Helper()
 	if m.root == nil {
 		return
@@ -172,21 +172,21 @@ func (m *memory) checkStream() {
 	seen, size := 0, int64(0)
 	if h := int(s.root.heights[entryTree]); h > 0 {
 		if n := s.checkEntries(m, s.root.roots[entryTree], h-1, value.EntryID{}, value.LastEntryID, &seen, &size); n != s.root.count {
-			m.t.Fatalf("%d entries, the root says %d", n, s.root.count)
+			m.t.Fatalf("%d entries, but the root records %d", n, s.root.count)
 		}
 	} else if s.root.count != 0 {
-		m.t.Fatalf("the root says %d entries, and there is no run", s.root.count)
+		m.t.Fatalf("the root records %d entries, but has no entry tree", s.root.count)
 	}
 	if h := int(s.root.heights[groupTree]); h > 0 {
 		s.checkNode(m, grouped, s.root.roots[groupTree], h-1, nil, nil, &seen, &size)
 	}
 	if seen != len(m.nodes) || seen != int(s.root.nodes) || !s.root.fits(size) {
-		m.t.Fatalf("%d nodes of %d bytes are reached, there are %d; the root says %d of %d", seen, size, len(m.nodes), s.root.nodes, s.root.size)
+		m.t.Fatalf("%d nodes of %d bytes are reachable, and %d exist; the root records %d nodes of %d bytes", seen, size, len(m.nodes), s.root.nodes, s.root.size)
 	}
 }
 
-// checkEntries checks a node whose IDs are to be from low to high.
-func (s *Stream) checkEntries(m *memory, id uint32, level int, low, high value.EntryID, seen *int, size *int64) (n int) {
+// checkEntries checks a subtree whose IDs must be in [low, high], and returns its number of entries.
+func (s *Stream) checkEntries(m *memHome, id uint32, level int, low, high value.EntryID, seen *int, size *int64) (n int) {
 	m.t.Helper()
 	b := m.Node(id)
 	*seen++
@@ -202,7 +202,7 @@ func (s *Stream) checkEntries(m *memory, id uint32, level int, low, high value.E
 		for i := range leaf.chunk.count() {
 			e, _ := leaf.idOf(leaf.chunk.elem(i))
 			if e.Compare(low) < 0 || e.Compare(high) > 0 {
-				m.t.Fatalf("%v is not from %v to %v", e, low, high)
+				m.t.Fatalf("ID %v is outside [%v, %v]", e, low, high)
 			}
 			low, _ = e.Next()
 		}
@@ -226,7 +226,7 @@ func (s *Stream) checkEntries(m *memory, id uint32, level int, low, high value.E
 		}
 		k := s.checkEntries(m, p.id(i), level-1, from, to, seen, size)
 		if k != p.count(i) {
-			m.t.Fatalf("child %d has %d entries, the page says %d", i, k, p.count(i))
+			m.t.Fatalf("child %d has %d entries, but the page records %d", i, k, p.count(i))
 		}
 		n += k
 	}

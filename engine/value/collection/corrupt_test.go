@@ -11,26 +11,25 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// hostile is a home whose nodes pass CheckNode but need not fit together. A node that is not there reads as one that cannot
-// be had.
-type hostile struct{ *memory }
+// corruptHome is a home whose nodes pass CheckNode but may be mutually inconsistent. A missing node is reported as unavailable.
+type corruptHome struct{ *memHome }
 
-func (h hostile) Node(id uint32) []byte { return h.nodes[id] }
+func (h corruptHome) Node(id uint32) []byte { return h.nodes[id] }
 
-func (h hostile) ResizeNode(id uint32, n int) []byte {
+func (h corruptHome) ResizeNode(id uint32, n int) []byte {
 	h.nodes[id] = resized(h.nodes[id], n)
 	return h.nodes[id]
 }
 
-func (h hostile) AddNode(id uint32, n int) []byte {
+func (h corruptHome) AddNode(id uint32, n int) []byte {
 	h.nodes[id] = make([]byte, n)
 	return h.nodes[id]
 }
 
-func (h hostile) RemoveNode(id uint32) { delete(h.nodes, id) }
+func (h corruptHome) RemoveNode(id uint32) { delete(h.nodes, id) }
 
-// spoil changes some bytes of some nodes such that each still passes CheckNode.
-func spoil(m *memory, r *rand.Rand) {
+// corruptNodes changes random bytes in random nodes, such that each node still passes CheckNode.
+func corruptNodes(m *memHome, r *rand.Rand) {
 	for id := range uint32(len(m.nodes)) {
 		b := m.nodes[id]
 		if len(b) == 0 || r.IntN(3) > 0 {
@@ -50,13 +49,13 @@ func spoil(m *memory, r *rand.Rand) {
 	}
 }
 
-// TestLyingNodes: nodes that pass CheckNode, but lie about what is below them, make no command panic or go on forever.
-func TestLyingNodes(t *testing.T) {
+// Nodes that pass CheckNode but misdescribe their children cause no panic and no endless loop.
+func TestInconsistentNodes(t *testing.T) {
 	race.SkipSequential(t)
 	for seed := range long.Or[uint64](150, 36) {
 		r := rand.New(rand.NewPCG(seed, 5))
-		m := newMemory(t)
-		home := hostile{m}
+		m := newMemHome(t)
+		home := corruptHome{m}
 		var l List
 		var z ZSet
 		var h Hash
@@ -76,7 +75,7 @@ func TestLyingNodes(t *testing.T) {
 				h.Set(name(i), name(i))
 			}
 		}
-		spoil(m, r)
+		corruptNodes(m, r)
 		for range 60 {
 			i := r.IntN(n)
 			switch {
@@ -116,13 +115,13 @@ func useZSet(z *ZSet, r *rand.Rand, m []byte) {
 	}
 }
 
-// TestLyingStreams is TestLyingNodes for streams with groups.
-func TestLyingStreams(t *testing.T) {
+// Like TestInconsistentNodes, for streams with consumer groups.
+func TestInconsistentStreamNodes(t *testing.T) {
 	race.SkipSequential(t)
 	for seed := range long.Or[uint64](60, 15) {
 		r := rand.New(rand.NewPCG(seed, 6))
-		m := newMemory(t)
-		home := hostile{m}
+		m := newMemHome(t)
+		home := corruptHome{m}
 		var s Stream
 		s.Open(home)
 		n := 500 + r.IntN(1000)
@@ -133,7 +132,7 @@ func TestLyingStreams(t *testing.T) {
 			s.Append(id(i), randomFields(r))
 			s.Deliver(g, c, Pending{ID: id(i), Count: 1})
 		}
-		spoil(m, r)
+		corruptNodes(m, r)
 		for range 40 {
 			i := id(r.IntN(n))
 			useStream(&s, r, g, c, other, i)

@@ -9,8 +9,8 @@ import (
 	"github.com/larder-db/larder/server/acl"
 )
 
-// TestFailedChangeEndsWhoIsGone: who tries to change the users learns of other nodes' changes, which count even if it fails.
-func TestFailedChangeEndsWhoIsGone(t *testing.T) {
+// A change of users first picks up the changes of other nodes. These disconnect deleted users even if the change itself fails.
+func TestFailedUserChangeDisconnectsDeletedUsers(t *testing.T) {
 	ts := start(t)
 	err := ts.host.changeUsers(t.Context(), func(users []*acl.User) ([]*acl.User, error) {
 		bob, err := ts.host.Rules().Apply(ts.host.Rules().New("bob"), []string{"on", "nopass", "+@all"})
@@ -34,9 +34,9 @@ func TestFailedChangeEndsWhoIsGone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wrong := errors.New("wrong")
-	if err := ts.host.changeUsers(t.Context(), func([]*acl.User) ([]*acl.User, error) { return nil, wrong }); !errors.Is(err, wrong) {
-		t.Errorf("the change ends with %v", err)
+	errInjected := errors.New("injected error")
+	if err := ts.host.changeUsers(t.Context(), func([]*acl.User) ([]*acl.User, error) { return nil, errInjected }); !errors.Is(err, errInjected) {
+		t.Errorf("changeUsers returned %v, want the injected error", err)
 	}
 	c.WantEnd()
 }

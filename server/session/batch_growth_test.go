@@ -6,9 +6,9 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestGrowthIsTakenInOrder: while a command that may add much to memory waits for the batches under way, others that add to memory wait
-// behind it. A steady stream of those would keep it waiting for ever.
-func TestGrowthIsTakenInOrder(t *testing.T) {
+// While a command that may use much memory waits for the batches in flight, other commands that use memory queue behind it. Otherwise a
+// steady stream of them would starve it.
+func TestMemoryGrowthIsAdmittedInOrder(t *testing.T) {
 	ts := start(t, "io-threads 1")
 	first, large, small, other := ts.dial(), ts.dial(), ts.dial(), ts.dial()
 	first.Must("RPUSH l 1 2", ":2\r\n")
@@ -18,52 +18,52 @@ func TestGrowthIsTakenInOrder(t *testing.T) {
 		ts.onLoop(func() { n = len(ts.host.loops[0].shardState(sh).stalled) })
 		return n
 	}
-	sh.Watches.Holding.Add(1) // no batch is proposed meanwhile
+	sh.Watches.Holding.Add(1) // no batch is proposed
 	first.Send(servertest.Line("SETRANGE a 1000 x"))
-	servertest.Eventually(t, "the first one is in a batch", func() (grows bool) {
+	servertest.Eventually(t, "the first command is in a batch", func() (grows bool) {
 		ts.onLoop(func() { grows = ts.host.loops[0].shardState(sh).reservedGrowth > 0 })
 		return grows
 	})
 	large.Send(servertest.Line("SORT l DESC GET k* STORE d"))
-	servertest.Eventually(t, "the large one waits", func() bool { return stalled() == 1 })
-	small.Send(servertest.Line("SETRANGE d 9 x")) // before the large one it would make a string
+	servertest.Eventually(t, "the large command waits", func() bool { return stalled() == 1 })
+	small.Send(servertest.Line("SETRANGE d 9 x")) // would create a string if it ran before SORT
 	other.Send(servertest.Line("SET b 1"))
-	servertest.Eventually(t, "the small one waits, and what adds nothing more does not", func() (so bool) {
+	servertest.Eventually(t, "the small command waits, and the plain SET does not", func() (ok bool) {
 		ts.onLoop(func() {
 			ls := ts.host.loops[0].shardState(sh)
-			so = len(ls.stalled) == 2 && len(ls.open.pending) == 2
+			ok = len(ls.stalled) == 2 && len(ls.open.pending) == 2
 		})
-		return so
+		return ok
 	})
 	sh.Watches.Holding.Add(-1)
-	ts.onLoop(func() {}) // at the end of its turn the batch is proposed
+	ts.onLoop(func() {}) // the batch is proposed at the end of the loop's turn
 	first.Want(":1001\r\n")
 	other.Want("+OK\r\n")
 	large.Want(":2\r\n")
 	small.Want("-WRONGTYPE Operation against a key holding the wrong kind of value\r\n")
 }
 
-// TestScriptsAreMeasured: what a script adds to memory counts for that script, whatever else is in its batch.
-func TestScriptsAreMeasured(t *testing.T) {
+// Memory growth is attributed to the script that caused it, regardless of the other commands in the batch.
+func TestGrowthIsMeasuredPerScript(t *testing.T) {
 	ts := start(t, "io-threads 1")
 	c := ts.dial()
 	c.Do("EVAL", "return redis.call('SET','x','1')", "0")
-	grows, stays := "return redis.call('SET',KEYS[1],('v'):rep(50000))", "return redis.call('INCR',KEYS[1])"
-	c.Send(servertest.Encode("EVAL", stays, "1", "n") + servertest.Line("SET a 1") + servertest.Encode("EVAL", grows, "1", "b") + servertest.Encode("EVAL", stays, "1", "n"))
+	largeWrite, smallWrite := "return redis.call('SET',KEYS[1],('v'):rep(50000))", "return redis.call('INCR',KEYS[1])"
+	c.Send(servertest.Encode("EVAL", smallWrite, "1", "n") + servertest.Line("SET a 1") + servertest.Encode("EVAL", largeWrite, "1", "b") + servertest.Encode("EVAL", smallWrite, "1", "n"))
 	for _, want := range []string{":1\r\n", "+OK\r\n", "+OK\r\n", ":2\r\n"} {
 		c.Want(want)
 	}
 	ts.onLoop(func() {
-		large, few := 0, 0
+		large, small := 0, 0
 		for _, n := range ts.host.loops[0].growthByScript {
 			if n >= 50000 {
 				large++
 			} else if n < 1000 {
-				few++
+				small++
 			}
 		}
-		if large != 1 || few != 2 {
-			t.Errorf("the scripts have added %v", ts.host.loops[0].growthByScript)
+		if large != 1 || small != 2 {
+			t.Errorf("growth by script is %v, want one large and two small values", ts.host.loops[0].growthByScript)
 		}
 	})
 }

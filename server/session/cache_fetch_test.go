@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// lease takes the right to build a key's value, as CACHE.FETCH answers it.
+// lease acquires the lease on a key with CACHE.FETCH, and returns its token.
 func lease(t *testing.T, c *servertest.Client, words ...string) (token string) {
 	t.Helper()
 	if len(words) == 1 {
@@ -19,12 +19,12 @@ func lease(t *testing.T, c *servertest.Client, words ...string) (token string) {
 	reply := c.Do(append([]string{"CACHE.FETCH"}, words...)...)
 	lines := strings.Split(reply, "\r\n")
 	if len(lines) < 5 || lines[len(lines)-3] == ":0" {
-		t.Fatalf("%q gives no right to build %s", reply, words)
+		t.Fatalf("got %q, want a lease from CACHE.FETCH %s", reply, words)
 	}
 	return lines[len(lines)-3][1:]
 }
 
-// hold keeps a shard's batches from being proposed, until release.
+// hold prevents a shard's batches from being proposed until release is called.
 func (x *twoShards) hold(sh *node.Shard) (release func()) {
 	sh.Watches.Holding.Add(1)
 	return func() {
@@ -33,25 +33,25 @@ func (x *twoShards) hold(sh *node.Shard) (release func()) {
 	}
 }
 
-// batched waits until so many commands are in a shard's open batches.
+// batched waits until a shard's open batches contain want commands in total.
 func (x *twoShards) batched(sh *node.Shard, want int) {
 	x.t.Helper()
 	servertest.Eventually(x.t, "the commands are in a batch", func() bool {
 		n := 0
-		for _, of := range Ask(x.host, func(l *Loop) int {
+		for _, count := range Ask(x.host, func(l *Loop) int {
 			if ls := l.findShardState(sh); ls != nil && ls.open != nil {
 				return len(ls.open.pending)
 			}
 			return 0
 		}) {
-			n += of
+			n += count
 		}
 		return n == want
 	})
 }
 
-// TestNothingIsStoredBehindAFlushOfShards: FLUSHALL ends the right to build values in all shards, were they without keys.
-func TestNothingIsStoredBehindAFlushOfShards(t *testing.T) {
+// FLUSHALL revokes the leases of all shards, including shards without keys.
+func TestFlushAllRevokesLeasesOfAllShards(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c, other := x.dial(), x.dial()
@@ -63,8 +63,8 @@ func TestNothingIsStoredBehindAFlushOfShards(t *testing.T) {
 	}
 }
 
-// TestRefusedFillsAreJudgedAgain: a value that was on its way when its slot was frozen is not stored behind what has come since.
-func TestRefusedFillsAreJudgedAgain(t *testing.T) {
+// A fill that a frozen slot rejected checks its lease again on retry, so it cannot overwrite a later write.
+func TestRetriedFillRechecksLease(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	source := x.shards[0]
@@ -91,10 +91,10 @@ func TestRefusedFillsAreJudgedAgain(t *testing.T) {
 	}
 }
 
-// TestNothingIsStoredOverAWriteInFlight: what was on its way when the right was given, or names its keys nowhere, counts too.
-func TestNothingIsStoredOverAWriteInFlight(t *testing.T) {
+// A write that was already in flight when a lease was granted also revokes it, including a write in a transaction.
+func TestFillDoesNotOverwriteWriteInFlight(t *testing.T) {
 	t.Parallel()
-	x := startTwoShards(t, "io-threads 1") // else the value may be stored before the write
+	x := startTwoShards(t, "io-threads 1") // with several loops, the fill could precede the write
 	c, other := x.dial(), x.dial()
 	for _, first := range []string{"SET b new", "MULTI\nSET b new\nEXEC"} {
 		release := x.hold(x.shards[0])
@@ -112,8 +112,8 @@ func TestNothingIsStoredOverAWriteInFlight(t *testing.T) {
 	}
 }
 
-// TestLeasesEndWithTheirFills: a fill that stores nothing, whyever, keeps nobody from building.
-func TestLeasesEndWithTheirFills(t *testing.T) {
+// A fill releases its lease even if it stores nothing.
+func TestFillAlwaysReleasesLease(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c, other := x.dial(), x.dial()
@@ -124,47 +124,47 @@ func TestLeasesEndWithTheirFills(t *testing.T) {
 	c.Want("*1\r\n:1\r\n")
 	token = lease(t, other, "b", "LEASE", "3600000")
 	if got := other.Do("CACHE.FILL", "b", token, "9223372036854775807", "v"); got[0] != '-' {
-		t.Error(got)
+		t.Errorf("CACHE.FILL with an overflowing TTL returned %q, want an error", got)
 	}
 	lease(t, c, "b", "LEASE", "3600000")
 }
 
-// TestWhoWaitsForAVoidedValueBuilds: he need not wait for who builds what must not be stored any more.
-func TestWhoWaitsForAVoidedValueBuilds(t *testing.T) {
+// When a lease is revoked, a waiting client gets a new lease without waiting for the old holder.
+func TestWaiterGetsLeaseAfterRevocation(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c, waiting, other := x.dial(), x.dial(), x.dial()
-	for _, ends := range []string{"DEL b", "FLUSHALL", "MULTI\nDEL b\nEXEC"} {
+	for _, revoke := range []string{"DEL b", "FLUSHALL", "MULTI\nDEL b\nEXEC"} {
 		lease(t, c, "b", "LEASE", "3600000")
 		waiting.Send(servertest.Pipeline("CACHE.FETCH b WAIT 3600000"))
 		servertest.Eventually(t, "a client waits", func() bool { return x.shards[0].Leases.Waited.Load() > 0 })
 		x.shards[0].Leases.Waited.Store(0)
-		other.Send(servertest.Pipeline(ends))
-		for range strings.Count(ends, "\n") + 1 {
+		other.Send(servertest.Pipeline(revoke))
+		for range strings.Count(revoke, "\n") + 1 {
 			other.Reply()
 		}
 		reply := waiting.Reply()
 		if parts := strings.Split(reply, "\r\n"); parts[1] != "+missing" || parts[3] == ":0" {
-			t.Errorf("after %s: %q", ends, reply)
+			t.Errorf("after %s: got %q, want a miss with a lease", revoke, reply)
 		} else {
 			waiting.Must("CACHE.FILL b "+parts[3][1:]+" 0", ":1\r\n")
 		}
 	}
 }
 
-// TestWhoWaitsInVainIsToldForHowLong somebody else still has the right to build the value.
-func TestWhoWaitsInVainIsToldForHowLong(t *testing.T) {
+// A client whose wait times out gets the remaining time of the other client's lease.
+func TestFetchTimeoutReportsRemainingLeaseTime(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c, waiting := x.dial(), x.dial()
 	lease(t, c, "b", "LEASE", "3600000")
 	if got := waiting.Do("CACHE.FETCH", "b", "WAIT", "1"); !strings.HasPrefix(got, "*4\r\n+missing\r\n$-1\r\n:0\r\n:35") {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want a miss without a lease and with almost an hour remaining", got)
 	}
 }
 
-// TestWhoAsksForALockDoesNotWait: with 0 milliseconds the command only asks, whatever WAIT says.
-func TestWhoAsksForALockDoesNotWait(t *testing.T) {
+// With a TTL of 0, CACHE.LOCK only queries the lock, and ignores WAIT.
+func TestLockQueryDoesNotWait(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c := x.dial()
@@ -173,8 +173,8 @@ func TestWhoAsksForALockDoesNotWait(t *testing.T) {
 	c.Must("CACHE.LOCK b me 0 WAIT 3600000", "*3\r\n:0\r\n:-1\r\n"+servertest.Bulk("other"))
 }
 
-// TestClosedShardsAreForgotten: a client that had the right to build a value of a shard keeps nothing of it once it is closed.
-func TestClosedShardsAreForgotten(t *testing.T) {
+// When a shard closes, sessions drop their leases and their references to it.
+func TestClosingShardReleasesLeases(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c := x.dial()
@@ -184,12 +184,12 @@ func TestClosedShardsAreForgotten(t *testing.T) {
 		l.endShardWaits(sh)
 		for _, s := range l.sessions {
 			if len(s.leaseShards) > 0 {
-				t.Error("a session knows the shard")
+				t.Error("a session still references the closed shard")
 			}
 		}
 		return 0
 	})
 	if sh.Leases.Any() {
-		t.Error("a lease is left")
+		t.Error("the closed shard still has a lease")
 	}
 }

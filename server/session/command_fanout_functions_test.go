@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestLibrariesAreInAllShards: where slots decide, FUNCTION is about all shards that the node leads, whatever one of them lacks.
+// In cluster mode, FUNCTION applies to all shards that the node leads, even if their libraries differ.
 func TestLibrariesAreInAllShards(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
@@ -26,21 +26,21 @@ func TestLibrariesAreInAllShards(t *testing.T) {
 		return n
 	}
 	if got := load(); got != servertest.Bulk("lib") || counts() != [2]int{1, 1} {
-		t.Fatal(got, counts())
+		t.Fatalf("FUNCTION LOAD returned %q with library counts %v, want lib and [1 1]", got, counts())
 	}
-	for _, key := range []string{"a", "b"} { // of either shard
+	for _, key := range []string{"a", "b"} { // one key of each shard
 		if got := c.Do("FCALL", "get", "1", key, "{"+key+"}2"); got != "*2\r\n$-1\r\n$-1\r\n" {
-			t.Error(got)
+			t.Errorf("FCALL on %s returned %q, want two nulls", key, got)
 		}
 	}
 	if got := c.Do("FCALL", "get", "1", "b", "c"); !strings.HasPrefix(got, "-ERR Script attempted to access keys that do not hash to the same slot") {
-		t.Error(got)
+		t.Errorf("FCALL across slots returned %q, want a cross-slot error", got)
 	}
 	if err := x.shards[1].ProposeAndWait(t.Context(), only(t, "FUNCTION", "FLUSH")); err != nil {
 		t.Fatal(err)
 	}
 	if got := load(); got != "-ERR Library 'lib' already exists\r\n" || counts() != [2]int{1, 1} {
-		t.Error(got, counts())
+		t.Errorf("FUNCTION LOAD returned %q with library counts %v, want an error and [1 1]", got, counts())
 	}
 	if err := x.shards[0].ProposeAndWait(t.Context(), only(t, "FUNCTION", "FLUSH")); err != nil {
 		t.Fatal(err)
@@ -48,15 +48,15 @@ func TestLibrariesAreInAllShards(t *testing.T) {
 	c.Must("FUNCTION DELETE lib", "+OK\r\n")
 	c.Must("FUNCTION DELETE lib", "-ERR Library not found\r\n")
 	if got := load("REPLACE"); got != servertest.Bulk("lib") || counts() != [2]int{1, 1} {
-		t.Error(got, counts())
+		t.Errorf("FUNCTION LOAD REPLACE returned %q with library counts %v, want lib and [1 1]", got, counts())
 	}
 	c.Must("FUNCTION FLUSH", "+OK\r\n")
 	if counts() != [2]int{} {
-		t.Error(counts())
+		t.Errorf("library counts after FUNCTION FLUSH are %v, want [0 0]", counts())
 	}
 }
 
-// only is a batch of one write.
+// only returns a batch with a single write.
 func only(t *testing.T, words ...string) *engine.Batch {
 	t.Helper()
 	var args [][]byte

@@ -14,20 +14,20 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestKeysShowOnceWhileSlotsMove: between the moment from which the target owns a slot and that in which the source lets go of
-// it both have its keys, and a map that is behind makes no key vanish.
-func TestKeysShowOnceWhileSlotsMove(t *testing.T) {
+// Both shards have a slot's keys from when the target takes ownership until the source gives it up. Each key must be listed exactly once,
+// even with a stale slot map.
+func TestKeysAreListedOnceDuringMigration(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c := x.dial()
 	source, target := x.shards[0], x.shards[1]
 	c.Must("SET b 1", "+OK\r\n")
-	c.Must("SET c 1", "+OK\r\n") // the source's, too
-	c.Must("SET a 1", "+OK\r\n") // the target's
-	once := func(when string) {
+	c.Must("SET c 1", "+OK\r\n") // also in the source
+	c.Must("SET a 1", "+OK\r\n") // in the target
+	checkKeys := func(when string) {
 		t.Helper()
 		if got := c.Do("DBSIZE"); got != ":3\r\n" {
-			t.Errorf("%s: DBSIZE is %q", when, got)
+			t.Errorf("%s: DBSIZE returned %q, want 3", when, got)
 		}
 		keys := servertest.Elements(c.Do("KEYS", "*"))
 		slices.Sort(keys)
@@ -41,7 +41,7 @@ func TestKeysShowOnceWhileSlotsMove(t *testing.T) {
 		}
 		slices.Sort(scanned)
 		if want := []string{"a", "b", "c"}; !slices.Equal(keys, want) || !slices.Equal(scanned, want) {
-			t.Errorf("%s: KEYS has %q, SCAN %q", when, keys, scanned)
+			t.Errorf("%s: KEYS returned %q and SCAN %q, want %q", when, keys, scanned, want)
 		}
 	}
 	old := x.host.Node.Routing.Load()
@@ -50,35 +50,35 @@ func TestKeysShowOnceWhileSlotsMove(t *testing.T) {
 	next.Importers = []node.ImportingShard{{Slots: []cluster.Range{{From: slot, To: slot}}, Shard: target}}
 	x.host.Node.SetRouting(&next)
 	x.step(target, command.SlotsBeginImport, "b")
-	once("while it is copied")
+	checkKeys("importing")
 	x.step(source, command.SlotsFreeze, "b")
-	once("frozen")
+	checkKeys("frozen")
 	x.step(target, command.SlotsSeal, "b")
 	x.step(target, command.SlotsOwn, "b")
-	set := &engine.Batch{Replies: SingleReply{&resp.Writer{}}} // stands for the copied one
+	set := &engine.Batch{Replies: SingleReply{&resp.Writer{}}} // simulates the imported key
 	set.AddWrite(command.Lookup([]byte("SET")), 0, [][]byte{[]byte("SET"), []byte("b"), []byte("1")})
 	if err := target.ProposeAndWait(t.Context(), set); err != nil {
 		t.Fatal(err)
 	}
-	once("owned by the target")
+	checkKeys("owned by the target")
 	x.step(source, command.SlotsDisown, "b")
-	once("let go by the source")
+	checkKeys("disowned by the source")
 
-	f := &fanOutRun{host: x.host, routing: old, row: command.Lookup([]byte("SCAN"))} // it was begun before
+	f := &fanOutRun{host: x.host, routing: old, row: command.Lookup([]byte("SCAN"))} // uses the routing from before the migration
 	w := &resp.Writer{}
 	f.scan([][]byte{[]byte("SCAN"), []byte("0"), []byte("COUNT"), []byte("1000")}, w)
 	if !strings.Contains(string(w.Buf), servertest.Bulk("b")) {
-		t.Errorf("a SCAN that began before the slot went found %q", w.Buf)
+		t.Errorf("a SCAN that began before the migration returned %q, want it to include b", w.Buf)
 	}
 }
 
-// TestFlushMeetsSlotsOnTheMove: slots go from a shard that is still to be flushed to one that has been.
-func TestFlushMeetsSlotsOnTheMove(t *testing.T) {
+// Slots migrate from a shard that has not been flushed yet to one that has.
+func TestFlushAllDuringMigration(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c, flusher := x.dial(), x.dial()
-	c.Must("SET b 1", "+OK\r\n") // the first shard's
-	c.Must("SET d 1", "+OK\r\n") // the second's
+	c.Must("SET b 1", "+OK\r\n") // in the first shard
+	c.Must("SET d 1", "+OK\r\n") // in the second shard
 	x.step(x.shards[1], command.SlotsFreeze, "a")
 	flusher.Send(servertest.Line("FLUSHALL"))
 	servertest.Eventually(t, "the first shard is empty", func() bool { return c.Do("GET", "b") == "$-1\r\n" })
@@ -90,8 +90,8 @@ func TestFlushMeetsSlotsOnTheMove(t *testing.T) {
 	switch got := flusher.Reply(); got {
 	case "+OK\r\n":
 		c.Must("GET d", "$-1\r\n")
-	case string(IndeterminateReply): // it took too long
+	case string(IndeterminateReply): // the flush timed out
 	default:
-		t.Error(got)
+		t.Errorf("FLUSHALL returned %q, want OK or an indeterminate result", got)
 	}
 }

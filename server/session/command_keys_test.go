@@ -7,8 +7,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestKeysOfEachCommand: the parser uses the same memory for the arguments of the next commands, whose keys stand elsewhere.
-func TestKeysOfEachCommand(t *testing.T) {
+// The parser reuses the memory of arguments, so key positions must not carry over from one command to the next.
+func TestKeyPositionsAreRecomputedPerCommand(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c := x.dial()
@@ -16,7 +16,7 @@ func TestKeysOfEachCommand(t *testing.T) {
 		c.Must("MGET b b", "*2\r\n$-1\r\n$-1\r\n")
 		c.Send(servertest.Pipeline("MGET b b a\nMGET b b"))
 		if got := c.Reply(); !strings.HasPrefix(got, "-CROSSSLOT ") {
-			t.Errorf("keys of two slots: %q", got)
+			t.Errorf("keys of two slots: got %q, want CROSSSLOT", got)
 		}
 		c.Want("*2\r\n$-1\r\n$-1\r\n")
 	}

@@ -6,21 +6,21 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-func TestNamesInTheLog(t *testing.T) {
+func TestLoggedCommandNames(t *testing.T) {
 	table := NewTable(func(name string) (string, bool) { return "other", name == "get" }, nil)
-	for said, want := range map[string]string{"RESTORE-ASKING": "restore", "RESTORE": "RESTORE", "OTHER": "get", "SET": "SET"} {
-		args := servertest.Args(said, "key", "0", "payload")
+	for sent, want := range map[string]string{"RESTORE-ASKING": "restore", "RESTORE": "RESTORE", "OTHER": "get", "SET": "SET"} {
+		args := servertest.Args(sent, "key", "0", "payload")
 		if got := string(table.loggedArgs(table.Find(args[0]), args)[0]); got != want {
-			t.Errorf("%s is logged as %s, want %s", said, got, want)
+			t.Errorf("%s is logged as %s, want %s", sent, got, want)
 		}
 	}
 }
 
-// TestRenamedContainersInTheLog: a subcommand is logged under the name that its container has everywhere.
-func TestRenamedContainersInTheLog(t *testing.T) {
+// A subcommand of a renamed command is logged under the command's original name.
+func TestRenamedContainerIsLoggedUnderOriginalName(t *testing.T) {
 	table := NewTable(func(name string) (string, bool) { return "xg", name == "xgroup" }, nil)
 	args := servertest.Args("XG", "CREATE", "key", "group", "$")
 	if got := string(table.loggedArgs(table.Called(args), args)[0]); got != "xgroup" {
-		t.Errorf("XG CREATE is logged as %s", got)
+		t.Errorf("XG CREATE is logged as %s, want xgroup", got)
 	}
 }

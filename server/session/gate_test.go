@@ -76,20 +76,20 @@ func TestPipelinesDoNotAllocate(t *testing.T) {
 	c := start(t, "io-threads 1", "appendfsync no").dial()
 	for _, test := range []struct {
 		command, reply string
-		most           float64
+		maxAllocs      float64
 	}{{"SET k v", "+OK\r\n", 50}, {"GET k", servertest.Bulk("v"), 5}} {
 		request, replies := []byte(strings.Repeat(servertest.Line(test.command), commands)), make([]byte, commands*len(test.reply))
-		least := math.Inf(1) // the counts include background work
+		minAllocs := math.Inf(1) // the counts include background work
 		for range 20 {
-			least = min(least, testing.AllocsPerRun(1, func() {
+			minAllocs = min(minAllocs, testing.AllocsPerRun(1, func() {
 				_, err := c.Write(request)
 				if _, readErr := io.ReadFull(c.In, replies); err != nil || readErr != nil {
 					t.Fatal(err, readErr)
 				}
 			}))
 		}
-		if least > test.most {
-			t.Errorf("%d times %s allocate %.0f objects, want at most %.0f", commands, test.command, least, test.most)
+		if minAllocs > test.maxAllocs {
+			t.Errorf("%d times %s allocate %.0f objects, want at most %.0f", commands, test.command, minAllocs, test.maxAllocs)
 		}
 	}
 }

@@ -22,28 +22,29 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// testServer is a host on a folder of its own, with a Unix socket, and with no commands but the engine's and the sessions'.
+// testServer is a host with its own directory and a Unix socket. It has only the commands of the engine and of this package.
 type testServer struct {
 	host *Host
 	t    testing.TB
 	path string
 }
 
-// start starts a server that ends with the test. Directives are lines of redis.conf. Commands wait for slots and leaders as long as tests do.
+// start starts a server that stops when the test ends. Directives are lines of redis.conf. Commands wait for slots and leaders for up to
+// servertest.Timeout.
 func start(t testing.TB, directives ...string) *testServer {
 	t.Helper()
 	return startHost(t, servertest.Timeout, directives)
 }
 
-func startHost(t testing.TB, patience time.Duration, directives []string) *testServer {
+func startHost(t testing.TB, retryTimeout time.Duration, directives []string) *testServer {
 	t.Helper()
-	folder, err := os.MkdirTemp("", "larder") // a socket's path is short
+	dir, err := os.MkdirTemp("", "larder") // socket paths have a low length limit
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = os.RemoveAll(folder) }) // left over at worst
-	file := filepath.Join(folder, "larder.conf")
-	lines := append([]string{"dir " + folder, "maxmemory 256mb", "log-segment-size 4mb"}, directives...)
+	t.Cleanup(func() { _ = os.RemoveAll(dir) }) // best effort
+	file := filepath.Join(dir, "larder.conf")
+	lines := append([]string{"dir " + dir, "maxmemory 256mb", "log-segment-size 4mb"}, directives...)
 	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -55,9 +56,9 @@ func startHost(t testing.TB, patience time.Duration, directives []string) *testS
 	defer cancel()
 	log := slog.New(slog.DiscardHandler)
 	table := NewTable(func(string) (string, bool) { return "", false }, func() command.Thresholds { return Thresholds(c.Load()) })
-	ts := &testServer{host: NewHost(c, log, table), t: t, path: filepath.Join(folder, "s")}
+	ts := &testServer{host: NewHost(c, log, table), t: t, path: filepath.Join(dir, "s")}
 	h := ts.host
-	h.retryTimeout = patience
+	h.retryTimeout = retryTimeout
 	if h.Node, err = node.OpenWith(ctx, c, log, func(err error) { t.Error(err) }, node.Options{OneOfMany: true}); err != nil {
 		t.Fatal(err)
 	}

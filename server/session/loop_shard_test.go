@@ -8,8 +8,8 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// TestOutcomesInWords has only those errors invite to try again after which nothing was done.
-func TestOutcomesInWords(t *testing.T) {
+// An error may invite a retry only if the command was certainly not executed.
+func TestErrorRepliesInviteOnlySafeRetries(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		want string

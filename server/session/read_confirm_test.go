@@ -7,8 +7,8 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestProofBehindTheEndOfAShard: a proof that arrives when the shard has closed here answers nothing from what was its state.
-func TestProofBehindTheEndOfAShard(t *testing.T) {
+// A leadership confirmation that arrives after the shard has closed must not serve reads from the shard's old state.
+func TestReadConfirmationAfterShardClose(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	sh := servertest.OpenExtraShard(ts.t, ts.host.Node, 2)
@@ -31,8 +31,8 @@ func TestProofBehindTheEndOfAShard(t *testing.T) {
 	onLoop(func(*Loop) {
 		before := ls.inFlight
 		ls.afterReadBatchConfirmed(b, sh.Group.Uptime(), nil)
-		if b.owner != nil || ls.inFlight != before { // it was taken back at once, and is ready for its next use
-			t.Error("the reads are being answered")
+		if b.owner != nil || ls.inFlight != before { // the batch must have been recycled immediately
+			t.Error("the reads are being served from the closed shard")
 		}
 	})
 }

@@ -6,19 +6,19 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestNobodysRepliesAreNotKept: what the log deletes before a read is answered to nobody.
-func TestNobodysRepliesAreNotKept(t *testing.T) {
+// The replies to the internal commands that delete expired keys before a read are discarded.
+func TestExpiryRepliesAreDiscarded(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	ts.host.Node.ExpireOff.Store(true)
 	c := ts.dial()
 	for range 5 {
 		c.Must("SET k v PX 1", "+OK\r\n")
-		servertest.Eventually(t, "its time has come", func() bool { return c.Do("GET", "k") == "$-1\r\n" })
+		servertest.Eventually(t, "the key has expired", func() bool { return c.Do("GET", "k") == "$-1\r\n" })
 	}
 	ts.onLoop(func() {
 		if n := ts.host.loops[0].discard; n.early.count > 0 || n.finished > 0 {
-			t.Errorf("%d replies are kept, %d were counted", n.early.count, n.finished)
+			t.Errorf("%d replies are buffered and %d were counted, want 0 and 0", n.early.count, n.finished)
 		}
 	})
 }

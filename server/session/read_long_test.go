@@ -6,19 +6,19 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// onLoop runs look on the loop of the only session.
-func onLoop(ts *testServer, look func(s *session)) {
+// onLoop calls fn for the only session, on the session's loop.
+func onLoop(ts *testServer, fn func(s *session)) {
 	Ask(ts.host, func(l *Loop) struct{} {
 		for _, s := range l.sessions {
-			look(s)
+			fn(s)
 		}
 		return struct{}{}
 	})
 }
 
-// TestLongReadsDoNotRide looks at what a session does with a read after a write that is unfinished, and after keys whose
-// time has come: what rides in a batch holds the lock, so that a read which may be long has to wait.
-func TestLongReadsDoNotRide(t *testing.T) {
+// A read that follows an unfinished write, or finds expired keys, normally joins the batch. Batches run under the lock, so a potentially
+// long read must wait instead.
+func TestLongReadsDoNotJoinWriteBatches(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	c := ts.dial()
@@ -28,12 +28,12 @@ func TestLongReadsDoNotRide(t *testing.T) {
 	}
 	onLoop(ts, func(s *session) {
 		home := s.loop.shardState(ts.host.Node.Sole())
-		s.issued++ // a write that is not finished
+		s.issued++ // simulates an unfinished write
 		if s.read(newRequest(s, "LCS", "a", "b")) != retry || home.open != nil {
-			t.Error("LCS rides behind a write")
+			t.Error("LCS joined the batch after a write, want it to wait")
 		}
 		if s.read(newRequest(s, "GET", "a")) != inFlight || home.open == nil || len(home.open.commands.Calls()) != 1 {
-			t.Error("GET does not ride behind a write")
+			t.Error("GET did not join the batch after a write")
 		}
 		s.finished++
 	})
@@ -41,16 +41,16 @@ func TestLongReadsDoNotRide(t *testing.T) {
 	onLoop(ts, func(s *session) {
 		home := s.loop.shardState(ts.host.Node.Sole())
 		if s.readAfterExpiry(newRequest(s, "LCS", "a", "b"), home) != retry {
-			t.Error("LCS rides behind the deletion of its keys")
+			t.Error("LCS joined the batch that deletes its expired keys, want it to wait")
 		}
 		if calls := home.open.commands.Calls(); len(calls) != 1 || calls[0].Local {
-			t.Errorf("the batch has %v", calls)
+			t.Errorf("the batch has the calls %v, want only the deletion", calls)
 		}
 	})
 }
 
-// TestSettledReadEndsWithAPause: what ends during a pause is deleted before the read that waited goes on.
-func TestSettledReadEndsWithAPause(t *testing.T) {
+// Keys may expire during a pause, so a read that has waited for one must check expiry again.
+func TestReadRechecksExpiryAfterPause(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	c := ts.dial()
@@ -58,7 +58,7 @@ func TestSettledReadEndsWithAPause(t *testing.T) {
 	onLoop(ts, func(s *session) {
 		s.req.expiryApplied = true
 		if s.obey(&s.req, verdict{wait: forPause}); s.req.expiryApplied {
-			t.Error("after the pause it goes by the log's clock")
+			t.Error("expiryApplied is still set after the read began to wait for the pause")
 		}
 	})
 	ts.host.Unpause()

@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// TestEarlyRepliesAreTakenInOrder answers calls in an order of chance, of which some are issued meanwhile, and compares with a
-// map.
+// Completes calls in random order while new ones are issued, and compares the buffered replies with a map.
 func TestEarlyRepliesAreTakenInOrder(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(5, 6))
@@ -35,9 +34,9 @@ func TestEarlyRepliesAreTakenInOrder(t *testing.T) {
 				model[number] = e
 			} else {
 				for finished++; ; finished++ {
-					want, there := model[finished]
+					want, exists := model[finished]
 					got, ok := x.take(finished)
-					if ok != there || string(got.Bytes) != string(want.reply.Bytes) {
+					if ok != exists || string(got.Bytes) != string(want.reply.Bytes) {
 						t.Fatalf("call %d: got %q, %t, want %q", finished, got.Bytes, ok, want.reply.Bytes)
 					}
 					if !ok {
@@ -51,17 +50,17 @@ func TestEarlyRepliesAreTakenInOrder(t *testing.T) {
 				want = want || n > number && e.slot == slot
 			}
 			if got := x.hasLaterReply(number, slot); got != want || x.count != len(model) {
-				t.Fatalf("behind call %d: %t; %d of %d are there", number, got, x.count, len(model))
+				t.Fatalf("hasLaterReply(%d) = %t, want %t; count is %d, want %d", number, got, want, x.count, len(model))
 			}
 		}
 		if x.count != 0 || x.ring != nil {
-			t.Fatalf("%d are left", x.count)
+			t.Fatalf("%d replies are left (ring freed: %t), want 0 and a freed ring", x.count, x.ring == nil)
 		}
 	}
 }
 
-// BenchmarkEarlyReplies answers the calls of a pipeline over two shards of which one is sooner: the cost of a call does not grow
-// with their number.
+// BenchmarkEarlyReplies completes a pipeline over two shards, one of which replies first. The cost per call must not grow with the
+// pipeline's length.
 func BenchmarkEarlyReplies(b *testing.B) {
 	for _, n := range []uint64{1000, 10_000, 60_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
@@ -72,7 +71,7 @@ func BenchmarkEarlyReplies(b *testing.B) {
 				}
 				for i := uint64(1); i < n; i += 2 {
 					if _, ok := x.take(i); !ok {
-						b.Fatal(i)
+						b.Fatalf("reply %d is missing", i)
 					}
 				}
 			}

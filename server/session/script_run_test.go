@@ -11,42 +11,41 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestScriptsKeepToTheirShard: where slots decide, a script runs at the shard of its keys and reaches no other one's, and it waits for a
-// slot on the move as any command does.
-func TestScriptsKeepToTheirShard(t *testing.T) {
+// In cluster mode, a script runs on the shard of its keys, and cannot access the keys of other shards.
+func TestScriptsAreConfinedToTheirShard(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c := x.dial()
-	const mine, other = "b", "a" // the first shard's, and the second's
-	if got := c.Do("EVAL", "return redis.call('SET', KEYS[1], ARGV[1])", "1", mine, "v"); got != "+OK\r\n" {
-		t.Error(got)
+	const local, other = "b", "a" // in the first and the second shard
+	if got := c.Do("EVAL", "return redis.call('SET', KEYS[1], ARGV[1])", "1", local, "v"); got != "+OK\r\n" {
+		t.Errorf("SET in a script returned %q, want OK", got)
 	}
-	if got := c.Do("EVAL", "return redis.call('GET', ARGV[1])", "1", mine, mine); got != "$1\r\nv\r\n" {
-		t.Error(got)
+	if got := c.Do("EVAL", "return redis.call('GET', ARGV[1])", "1", local, local); got != "$1\r\nv\r\n" {
+		t.Errorf("GET in a script returned %q, want v", got)
 	}
 	for _, call := range []string{"redis.call('GET', ARGV[1])", "redis.call('SET', ARGV[1], 'v')"} {
-		got := c.Do("EVAL", "return "+call, "1", mine, other)
+		got := c.Do("EVAL", "return "+call, "1", local, other)
 		if !strings.HasPrefix(got, "-ERR Script attempted to access a non local key in a cluster node") {
-			t.Errorf("a script reaches another shard's key by %s: %s", call, got)
+			t.Errorf("%s on another shard's key returned %q, want an error", call, got)
 		}
 	}
 	c.Must("EXISTS "+other, ":0\r\n")
-	if got := c.Do("EVAL", "return 1", "2", mine, other); !strings.HasPrefix(got, "-CROSSSLOT") {
-		t.Error(got)
+	if got := c.Do("EVAL", "return 1", "2", local, other); !strings.HasPrefix(got, "-CROSSSLOT") {
+		t.Errorf("EVAL with keys of two slots returned %q, want CROSSSLOT", got)
 	}
 	for _, call := range []string{"'SELECT', 1", "'MOVE', 'b', 1", "'SWAPDB', 0, 1", "'SORT', 'b', 'GET', 'x'"} {
 		if got := c.Do("EVAL", "return redis.call("+call+")", "0"); !strings.Contains(strings.ToLower(got), "cluster mode") {
-			t.Errorf("redis.call(%s): %s", call, got)
+			t.Errorf("redis.call(%s) returned %q, want an error about cluster mode", call, got)
 		}
 	}
 	if got := c.Do("EVAL", "return 1", "0"); got != ":1\r\n" {
-		t.Error(got)
+		t.Errorf("EVAL without keys returned %q, want 1", got)
 	}
 }
 
-// TestTinyScriptsAreBounded: what is kept stays below the limit however short the scripts are.
-func TestTinyScriptsAreBounded(t *testing.T) {
-	long.Test(t, "fills the whole cache of scripts")
+// The script cache stays within its limit even if the scripts are very short.
+func TestScriptCacheIsBoundedWithTinyScripts(t *testing.T) {
+	long.Test(t, "fills the whole script cache")
 	var x Scripts
 	var before, after runtime.MemStats
 	runtime.GC()
@@ -58,17 +57,17 @@ func TestTinyScriptsAreBounded(t *testing.T) {
 	}
 	runtime.GC()
 	runtime.ReadMemStats(&after)
-	if took := after.HeapAlloc - before.HeapAlloc; took > 2*maxScriptCacheBytes { // with the compiled ones
-		t.Errorf("scripts take %d bytes", took)
+	if used := after.HeapAlloc - before.HeapAlloc; used > 2*maxScriptCacheBytes { // includes the compiled scripts
+		t.Errorf("the cache uses %d bytes, want at most %d", used, 2*maxScriptCacheBytes)
 	}
 	count, bytes := x.Figures()
 	if count >= maxScriptCacheBytes/cachedScriptOverhead || bytes > maxScriptCacheBytes || x.Knows([]byte(first.Hash)) {
-		t.Errorf("%d scripts of %d bytes, and the first one is still there", count, bytes)
+		t.Errorf("the cache has %d scripts of %d bytes, want it within its limit and without the first script", count, bytes)
 	}
 }
 
-// TestLongScriptsLeaveWorkersToReads: reads find a worker however many scripts do not end.
-func TestLongScriptsLeaveWorkersToReads(t *testing.T) {
+// Reads get a worker regardless of how many endless scripts are running.
+func TestLongScriptsDoNotStarveReads(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	w := ts.host.Workers
@@ -82,7 +81,7 @@ func TestLongScriptsLeaveWorkersToReads(t *testing.T) {
 	servertest.Eventually(t, "both scripts are killed", func() bool { return ts.host.Running.Kill(false) == 0 })
 	for _, c := range endless {
 		if got := c.Reply(); !strings.Contains(got, "Script killed") {
-			t.Error(got)
+			t.Errorf("got %q, want a Script killed error", got)
 		}
 	}
 }

@@ -8,23 +8,23 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// TestUntoldIsBounded: a loop that falls behind has its clients forget everything, instead of keeping what it has to tell.
-func TestUntoldIsBounded(t *testing.T) {
+// When a loop falls behind, its queued invalidations are replaced by one that invalidates everything.
+func TestInvalidationQueueIsBounded(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
-	ts.onLoop(func() { // which takes nothing out of its box meanwhile
+	ts.onLoop(func() { // the loop cannot drain its queue while this runs
 		table := ts.host.Tracking
 		for i := range maxQueuedInvalidations + 2 {
 			table.enqueue(0, invalidation{id: 1, key: strconv.Itoa(i)})
 		}
 		if list := table.queues[0].list; len(list) != 2 || list[0] != (invalidation{}) {
-			t.Errorf("%d are left to be told, the first one is %v", len(list), list[0])
+			t.Errorf("%d invalidations are queued and the first is %v, want 2 and a full invalidation", len(list), list[0])
 		}
 	})
 }
 
-// TestLoweredTrackingTable: after the bound was lowered, each new key has a few others given up.
-func TestLoweredTrackingTable(t *testing.T) {
+// After the limit has been lowered, each new key evicts several old ones.
+func TestTrackingTableShrinksToLoweredLimit(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	table := ts.host.Tracking
@@ -38,12 +38,12 @@ func TestLoweredTrackingTable(t *testing.T) {
 		table.trackKey([]byte("new"+strconv.Itoa(i)), trackingClient{id: 1})
 	}
 	if _, keys, _, _ := table.Figures(); keys > 1100 {
-		t.Errorf("there are %d keys", keys)
+		t.Errorf("the table has %d keys, want at most 1100", keys)
 	}
 }
 
-// TestLostEchosComeLate: where a follower cannot keep what it is to tell once more, clients forget everything, and not before that time.
-func TestLostEchosComeLate(t *testing.T) {
+// If a follower's list of invalidations to repeat overflows, it invalidates everything instead, but not before the repeat is due.
+func TestRepeatOverflowInvalidatesAllAfterDelay(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	ts.onLoop(func() {
@@ -53,30 +53,30 @@ func TestLostEchosComeLate(t *testing.T) {
 		}
 		table.repeats.list[0].at = time.Time{} // the first one is due
 		table.repeatLater(0, []byte("lost"))
-		if table.sendRepeats(begun.Add(repeatDelay)); len(table.queues[0].list) > 0 { // however long the above took
-			t.Error("clients are told before it is due")
+		if table.sendRepeats(begun.Add(repeatDelay)); len(table.queues[0].list) > 0 { // independent of how long the calls above took
+			t.Error("the invalidation was sent before it was due")
 		}
 		if table.sendRepeats(time.Now().Add(2 * repeatDelay)); len(table.queues[0].list) != 1 {
-			t.Error("clients are not told")
+			t.Errorf("%d invalidations were sent after the delay, want 1", len(table.queues[0].list))
 		}
 		if !table.repeats.due.IsZero() {
-			t.Error("they will be told for nothing")
+			t.Error("another full invalidation is still scheduled")
 		}
 	})
 }
 
-// TestFewLongReplies: those who read slowly leave the workers' other places to others.
-func TestFewLongReplies(t *testing.T) {
+// Streamed replies are limited, so that slow readers cannot occupy all workers.
+func TestStreamedRepliesAreLimited(t *testing.T) {
 	t.Parallel()
 	w := NewWorkers()
 	free := make(chan struct{})
 	for range maxFeeds {
 		if !w.tryStartFeed(func() { <-free }) {
-			t.Error("a long reply is refused")
+			t.Error("a streamed reply below the limit was refused")
 		}
 	}
 	if w.tryStartFeed(func() {}) {
-		t.Error("there are too many long replies")
+		t.Error("a streamed reply above the limit was started")
 	}
 	done := make(chan struct{})
 	w.Run(func() { close(done) })

@@ -8,18 +8,17 @@ import (
 	"github.com/larder-db/larder/server/waiting"
 )
 
-// TestWatchLooksAtItsOwnKeys: a WATCH looks at the slots of the keys that it adds. If it looked at all that the client watches, a pipeline of
-// thousands would take quadratic time.
-func TestWatchLooksAtItsOwnKeys(t *testing.T) {
+// WATCH checks only the slots of the keys that it adds. If it checked all watched keys, a pipeline of thousands would take quadratic time.
+func TestWatchChecksOnlyNewKeys(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
-	const mine, other = "b", "a" // the first shard's, and the second's
+	const local, other = "b", "a" // in the first and the second shard
 	for before, dirty := range []bool{true, false} {
-		s := &session{transactionState: transactionState{watcher: &node.Watcher{Shard: x.shards[0], Watcher: &waiting.Watcher{List: []*waiting.Watch{{Key: other}, {Key: mine}}}}}}
+		s := &session{transactionState: transactionState{watcher: &node.Watcher{Shard: x.shards[0], Watcher: &waiting.Watcher{List: []*waiting.Watch{{Key: other}, {Key: local}}}}}}
 		w := &resp.Writer{}
 		s.finishWatch(before, nil, w)
 		if got, marked := string(w.Buf), s.watcher.Dirty.Load(); got != "+OK\r\n" || marked != dirty {
-			t.Errorf("after %d keys: %q, and the client's transaction fails: %v", before, got, marked)
+			t.Errorf("with %d earlier keys: got %q and dirty = %v, want OK and %v", before, got, marked, dirty)
 		}
 	}
 }

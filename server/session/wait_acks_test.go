@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-func TestWritingsKeepTheLastOfEachShard(t *testing.T) {
+func TestWritePositionsKeepLatestPerShard(t *testing.T) {
 	t.Parallel()
 	var x writePositions
 	if x.all() != nil {
-		t.Error("of nothing:", x.all())
+		t.Errorf("all() = %v without writes, want nil", x.all())
 	}
 	want := map[uint32]uint64{}
 	random := rand.New(rand.NewPCG(1, 2))
@@ -28,14 +28,14 @@ func TestWritingsKeepTheLastOfEachShard(t *testing.T) {
 	}
 }
 
-// TestWaitAOFUnderWrites: the log is synced now and then, and at no moment all of it is, since others go on writing.
+// WAITAOF waits only for the client's own writes. Under continuous writes, the log is never completely synced.
 func TestWaitAOFUnderWrites(t *testing.T) {
 	t.Parallel()
 	x := &Acknowledgement{Synced: true, Local: true, logged: 500}
 	for _, at := range []struct{ synced, want int64 }{{499, 0}, {500, 1}} {
 		a := &ackSnapshot{logged: 600, synced: at.synced}
 		if local, _, enough := a.count(x); local != at.want || enough != (at.want == 1) {
-			t.Errorf("written up to %d, synced up to %d: %d, %t", a.logged, a.synced, local, enough)
+			t.Errorf("logged up to %d, synced up to %d: got %d, %t, want %d", a.logged, a.synced, local, enough, at.want)
 		}
 	}
 }

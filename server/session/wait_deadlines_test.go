@@ -7,35 +7,35 @@ import (
 	"time"
 )
 
-// TestDeadlinesAreInOrder adds and removes waits at random.
+// The heap returns deadlines in order after random insertions and removals.
 func TestDeadlinesAreInOrder(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
 	l, now := &Loop{}, time.Now()
-	var there []*session
+	var waiting []*session
 	for range 2000 {
-		if n := len(there); n > 0 && random.IntN(3) == 0 {
+		if n := len(waiting); n > 0 && random.IntN(3) == 0 {
 			i := random.IntN(n)
-			there[i].unblock()
-			there = append(there[:i], there[i+1:]...)
+			waiting[i].unblock()
+			waiting = append(waiting[:i], waiting[i+1:]...)
 			continue
 		}
 		s := &session{loop: l}
 		s.waits.until = now.Add(time.Duration(random.IntN(1000)))
 		heap.Push(&l.deadlines, s)
-		there = append(there, s)
+		waiting = append(waiting, s)
 	}
 	last := now
 	for len(l.deadlines) > 0 {
 		s := l.deadlines[0].session
 		if s.waits.until.Before(last) {
-			t.Fatal("one that comes later was first")
+			t.Fatalf("deadline %v came after the later deadline %v", s.waits.until, last)
 		}
 		last = s.waits.until
 		s.unblock()
-		there = there[1:]
+		waiting = waiting[1:]
 	}
-	if len(there) > 0 {
-		t.Errorf("%d were lost", len(there))
+	if len(waiting) > 0 {
+		t.Errorf("%d sessions are missing from the heap", len(waiting))
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/server/waiting"
 )
 
-// blocked has a client wait for key k, and then runs next on its loop.
+// blocked blocks a client on the key k, and then runs next on the client's loop.
 func blocked(t *testing.T, next func(x *keyWait)) (ts *testServer, c *servertest.Client) {
 	t.Helper()
 	ts = start(t, "io-threads 1")
@@ -22,8 +22,8 @@ func blocked(t *testing.T, next func(x *keyWait)) (ts *testServer, c *servertest
 	return ts, c
 }
 
-// TestWaitGoesOnAfterAnEmptyClaim: the loop wanted the wait to end, for a slot that moves, while a claim was under way that brought nothing.
-func TestWaitGoesOnAfterAnEmptyClaim(t *testing.T) {
+// The loop tries to end a wait because its slot is migrating, while a claim is in flight that finds nothing. The command must run again.
+func TestWaitResumesAfterEmptyClaim(t *testing.T) {
 	t.Parallel()
 	ts, c := blocked(t, func(x *keyWait) {
 		s := x.session
@@ -31,19 +31,19 @@ func TestWaitGoesOnAfterAnEmptyClaim(t *testing.T) {
 		x.handleEnd(waiting.Ending{})
 		next := s.keyWait
 		if next == nil || next == x {
-			t.Error("the command is not run anew")
+			t.Error("the command was not run again")
 			return
 		}
 		if x.handleEnd(waiting.Ending{}); s.keyWait != next {
-			t.Error("the end of one wait has ended the next")
+			t.Error("ending the old wait also ended the new one")
 		}
 	})
 	ts.dial().Must("RPUSH k 1", ":1\r\n")
 	c.Want("*2\r\n$1\r\nk\r\n$1\r\n1\r\n")
 }
 
-// TestServedBeforeItWaits: a worker has entered the waiter, and it is served before the loop learns that it waits.
-func TestServedBeforeItWaits(t *testing.T) {
+// A worker registers the waiter, which is then served before the loop learns of the registration.
+func TestWaiterIsServedBeforeRegistrationCompletes(t *testing.T) {
 	t.Parallel()
 	_, c := blocked(t, func(x *keyWait) {
 		x.shard.Waiters.Leave(&x.Waiter)
@@ -73,8 +73,8 @@ func TestLeadershipLostAtOnce(t *testing.T) {
 	c.Want("*2\r\n$1\r\nk\r\n$1\r\n1\r\n")
 }
 
-// TestNobodyComesBetween: what is pushed is the waiting client's before the next command, be it one of the same pipeline.
-func TestNobodyComesBetween(t *testing.T) {
+// A pushed element goes to the blocked client before the next command runs, even within a pipeline.
+func TestBlockedClientIsServedBeforeNextCommand(t *testing.T) {
 	t.Parallel()
 	for _, feed := range []struct{ commands, replies string }{
 		{"RPUSH k 1\nLPOP k", ":1\r\n$-1\r\n"},
@@ -88,7 +88,7 @@ func TestNobodyComesBetween(t *testing.T) {
 		for want := feed.replies; len(want) > 0; {
 			got := producer.Reply()
 			if !strings.HasPrefix(want, got) {
-				t.Fatalf("%q: the producer has %q instead of %q", feed.commands, got, want)
+				t.Fatalf("%q: the producer got %q, want a prefix of %q", feed.commands, got, want)
 			}
 			want = want[len(got):]
 		}
@@ -96,8 +96,8 @@ func TestNobodyComesBetween(t *testing.T) {
 	}
 }
 
-// TestBusyWorkersKeepNobodyWaiting: a client whose stream is still to be looked at has the same time, and can be unblocked.
-func TestBusyWorkersKeepNobodyWaiting(t *testing.T) {
+// A client whose stream read still waits for a worker times out normally, and can be unblocked.
+func TestBusyWorkersDoNotDelayUnblocking(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	reader, member := ts.dial(), ts.dial()
@@ -126,29 +126,29 @@ func TestBusyWorkersKeepNobodyWaiting(t *testing.T) {
 	member.Must("GET none", "$-1\r\n")
 }
 
-// TestNothingIsTakenForWhoHasGone: a client hangs up while the write that was to serve it waits to be proposed.
-func TestNothingIsTakenForWhoHasGone(t *testing.T) {
+// A client disconnects while the write that would serve it has not been proposed yet. The element must stay in the list.
+func TestDisconnectBeforeProposalConsumesNothing(t *testing.T) {
 	t.Parallel()
 	var ls *loopShard
 	ts, c := blocked(t, func(x *keyWait) {
 		ls = x.session.loop.findShardState(x.shard)
-		ls.inFlight += maxPipelinedBatches // so nothing is proposed
+		ls.inFlight += maxPipelinedBatches // prevents proposals
 	})
 	producer := ts.dial()
 	producer.Send(servertest.Line("RPUSH k 1"))
-	servertest.Eventually(t, "the client is to be served", func() (rides bool) {
-		ts.onLoop(func() { rides = ls.open != nil && ls.open.hasRides })
-		return rides
+	servertest.Eventually(t, "the blocked client's pop is in the batch", func() (batched bool) {
+		ts.onLoop(func() { batched = ls.open != nil && ls.open.hasRides })
+		return batched
 	})
 	c.Close()
-	servertest.Eventually(t, "the client has gone", func() (gone bool) {
+	servertest.Eventually(t, "the client has disconnected", func() (closed bool) {
 		ts.onLoop(func() {
-			gone = true
+			closed = true
 			for _, s := range ls.loop.sessions {
-				gone = gone && (s.keyWait == nil || s.keyWait.deferredClose)
+				closed = closed && (s.keyWait == nil || s.keyWait.deferredClose)
 			}
 		})
-		return gone
+		return closed
 	})
 	ts.onLoop(func() {
 		ls.inFlight -= maxPipelinedBatches
@@ -158,15 +158,15 @@ func TestNothingIsTakenForWhoHasGone(t *testing.T) {
 	producer.Must("LPOP k", "$1\r\n1\r\n")
 }
 
-// TestReaderIsShownBlockedAfterItsFirstRead: a program that sees the client blocked may add an entry, and expect the client to get it. Before
-// the first read, the client is in no queue and its $ is not resolved.
+// An application that sees the client as blocked may add an entry and expect the client to get it. Before its first read, the client is in
+// no queue, and its $ is not resolved.
 func TestReaderIsShownBlockedAfterItsFirstRead(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	reader, writer := ts.dial(), ts.dial()
-	places := ts.host.Workers.general
+	workers := ts.host.Workers.general
 	for range maxWorkers {
-		places <- struct{}{}
+		workers <- struct{}{}
 	}
 	reader.Send(servertest.Line("XREAD BLOCK 0 STREAMS s $"))
 	flags := ""
@@ -179,20 +179,20 @@ func TestReaderIsShownBlockedAfterItsFirstRead(t *testing.T) {
 		return flags != ""
 	})
 	if c := ts.host.Totals().Clients; c.Blocked != 0 || c.Waiting["keys"] != 0 || strings.Contains(flags, "b") {
-		t.Errorf("before the first read: %d blocked, waiting %v, flags %q", c.Blocked, c.Waiting, flags)
+		t.Errorf("before the first read: %d blocked, waiting %v, flags %q; want the client not shown as blocked", c.Blocked, c.Waiting, flags)
 	}
 	for range maxWorkers {
-		<-places
+		<-workers
 	}
 	servertest.Eventually(t, "the client is blocked", func() bool { return ts.host.Totals().Clients.Blocked == 1 })
 	writer.Must("XADD s 1-1 f v", "$3\r\n1-1\r\n")
 	if got := reader.Reply(); !strings.Contains(got, "1-1") {
-		t.Errorf("the client has %q", got)
+		t.Errorf("the reader got %q, want the entry 1-1", got)
 	}
 }
 
-// TestLooksDoNotPileUp: a client of XREAD leaves before a worker has looked.
-func TestLooksDoNotPileUp(t *testing.T) {
+// If XREAD is unblocked before a worker has read its stream, the queued read is cancelled.
+func TestUnblockCancelsQueuedStreamRead(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	c := ts.dial()
@@ -206,20 +206,20 @@ func TestLooksDoNotPileUp(t *testing.T) {
 		}
 	}()
 	c.Send(servertest.Line("XREAD BLOCK 0 STREAMS s $"))
-	var left chan struct{}
+	var cancelled chan struct{}
 	servertest.Eventually(t, "the client waits", func() bool {
 		onLoop(ts, func(s *session) {
 			if s.keyWait != nil {
-				left = s.keyWait.stream.cancelled
+				cancelled = s.keyWait.stream.cancelled
 				s.loop.Unblock(s.id(), false)
 			}
 		})
-		return left != nil
+		return cancelled != nil
 	})
 	c.Want("*-1\r\n")
 	select {
-	case <-left:
+	case <-cancelled:
 	default:
-		t.Error("the look still waits for a worker")
+		t.Error("the stream read is still queued for a worker")
 	}
 }

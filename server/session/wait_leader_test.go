@@ -8,25 +8,25 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// ledBy has the shard of key b led by this node again, by another one, or, with "", by nobody.
-func (x *twoShards) ledBy(who string) {
+// ledBy sets the leader of key b's shard: "here" for this node, the address of another node, or "" for no leader.
+func (x *twoShards) ledBy(leader string) {
 	r := x.routes()
-	if who != "here" { // in one step: who waits is run by the first leader that it finds
-		r = servertest.WithRemoteShard(r, x.shards[0], who)
+	if leader != "here" { // set in one step, because waiting commands use the first leader that they see
+		r = servertest.WithRemoteShard(r, x.shards[0], leader)
 	}
 	x.host.Node.SetRouting(r)
 }
 
 const movedB = "-MOVED 3300 there:2\r\n"
 
-// TestCommandsWaitForALeader: what is asked while nobody is known to lead is answered once somebody does.
+// Commands that arrive while no leader is known are answered once there is one.
 func TestCommandsWaitForALeader(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c := x.dial()
-	for _, question := range []struct {
-		commands   string
-		here, away []string
+	for _, test := range []struct {
+		commands      string
+		local, remote []string
 	}{
 		{"SET b 2", []string{"+OK\r\n"}, []string{movedB}},
 		{"GET b", []string{servertest.Bulk("2")}, []string{movedB}},
@@ -37,16 +37,16 @@ func TestCommandsWaitForALeader(t *testing.T) {
 	} {
 		for _, leader := range []string{"here", "there:2"} {
 			x.ledBy("")
-			c.Send(servertest.Pipeline(question.commands))
+			c.Send(servertest.Pipeline(test.commands))
 			x.waits()
 			x.ledBy(leader)
-			wants := question.here
+			wants := test.local
 			if leader != "here" {
-				wants = question.away
+				wants = test.remote
 			}
 			for _, want := range wants {
 				if got := c.Reply(); got != want {
-					t.Errorf("%s, led %s: %q, not %q", question.commands, leader, got, want)
+					t.Errorf("%s with leader %s: got %q, want %q", test.commands, leader, got, want)
 				}
 			}
 		}
@@ -61,11 +61,10 @@ func TestCommandsWaitForALeader(t *testing.T) {
 	c.Want("*1\r\n:5\r\n")
 }
 
-// TestTurnedBackCommandsAreRunAgain: a command in a batch that this node could not have applied, since it does not lead any more,
-// waits for the next leader.
-func TestTurnedBackCommandsAreRunAgain(t *testing.T) {
+// A batched command that was rejected because this node is no longer the leader waits for the next leader.
+func TestCommandsAreRetriedAfterErrNotLeader(t *testing.T) {
 	t.Parallel()
-	for _, turn := range []struct {
+	for _, test := range []struct {
 		leader string
 		wants  []string
 	}{
@@ -89,18 +88,17 @@ func TestTurnedBackCommandsAreRunAgain(t *testing.T) {
 		})
 		release() // not before: the loop's next tick would propose the batch
 		x.waits()
-		x.ledBy(turn.leader)
-		for _, want := range turn.wants {
+		x.ledBy(test.leader)
+		for _, want := range test.wants {
 			if got := c.Reply(); got != want {
-				t.Errorf("led %s: %q, not %q", turn.leader, got, want)
+				t.Errorf("leader %s: got %q, want %q", test.leader, got, want)
 			}
 		}
 	}
 }
 
-// TestLeaderlessShardIsTold: nobody waits forever, and of many one after the other all but the first are told at once.
-// Together they would wait for longer than the test has.
-func TestLeaderlessShardIsTold(t *testing.T) {
+// The wait for a leader times out. Later commands then fail immediately: if each waited, the test would time out.
+func TestLeaderlessShardFailsFastAfterTimeout(t *testing.T) {
 	t.Parallel()
 	x := startShards(t, defaultRetryTimeout, nil)
 	c := x.dial()
@@ -117,8 +115,8 @@ func TestLeaderlessShardIsTold(t *testing.T) {
 	c.Must("SET b 1", movedB)
 }
 
-// TestLeaderMayComeMeanwhile: whoever has found no leader waits, even if there is one when it begins to.
-func TestLeaderMayComeMeanwhile(t *testing.T) {
+// A command that found no leader waits and retries, even if a leader appears before the wait begins.
+func TestLeaderAppearsBeforeWaitBegins(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c := x.dial()
@@ -137,14 +135,14 @@ func TestLeaderMayComeMeanwhile(t *testing.T) {
 			waits += n
 		}
 		if waits == 0 {
-			t.Errorf("led %s: nobody waits", leader)
+			t.Errorf("leader %s: no session waits", leader)
 		}
 	}
 	c.Must("GET b", movedB)
 }
 
-// TestLeaderlessTimesAreApart: two times without a leader are not one, if there was a leader in between.
-func TestLeaderlessTimesAreApart(t *testing.T) {
+// The timeout starts again if there was a leader between two leaderless periods.
+func TestLeaderResetsLeaderlessTimeout(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c := x.dial()

@@ -9,8 +9,8 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// TestImportsAreBraked: what refuses clients' writes refuses records of a migration, and nothing else of it.
-func TestImportsAreBraked(t *testing.T) {
+// A condition that rejects clients' writes also rejects a migration's records, but none of its other entries.
+func TestBackpressureAppliesToImportedRecords(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	sh := x.shards[0]
@@ -26,9 +26,9 @@ func TestImportsAreBraked(t *testing.T) {
 	sh.Checkpoints.Failing.Store(true)
 	defer sh.Checkpoints.Failing.Store(false)
 	if err := m.Brake(sh, append(others, records)); !errors.Is(err, cluster.ErrBusy) {
-		t.Error(err)
+		t.Errorf("Brake with records returned %v, want ErrBusy", err)
 	}
 	if err := m.Brake(sh, others); err != nil {
-		t.Error(err)
+		t.Errorf("Brake without records returned %v, want nil", err)
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// twoShards is a server whose slots two shards share, and what moves them. It implements cluster.MigrationDocument.
+// twoShards is a server with two shards, between which slots can be migrated. It implements cluster.MigrationDocument.
 type twoShards struct {
 	*testServer
 	shards [2]*node.Shard
@@ -34,10 +34,10 @@ func startTwoShards(t *testing.T, directives ...string) *twoShards {
 	return startShards(t, servertest.Timeout, directives)
 }
 
-// startShards starts both, at which commands wait for slots and leaders for so long.
-func startShards(t *testing.T, patience time.Duration, directives []string) *twoShards {
+// startShards starts a server with two shards, whose commands wait up to retryTimeout for slots and leaders.
+func startShards(t *testing.T, retryTimeout time.Duration, directives []string) *twoShards {
 	t.Helper()
-	ts := startHost(t, patience, append([]string{"cluster-enabled yes", "enable-debug-command yes"}, directives...))
+	ts := startHost(t, retryTimeout, append([]string{"cluster-enabled yes", "enable-debug-command yes"}, directives...))
 	x := &twoShards{testServer: ts, shards: [2]*node.Shard{ts.host.Node.Sole(), servertest.OpenExtraShard(ts.t, ts.host.Node, 2)}}
 	self := cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "here:1", Peer: "here:2", FeatureLevel: 1, State: cluster.NodeUp}
 	d, err := cluster.Found(strings.Repeat("c", 40), 1, self, 2, 1)
@@ -55,10 +55,10 @@ func startShards(t *testing.T, patience time.Duration, directives []string) *two
 	return x
 }
 
-// route has commands run by the document's map.
+// route installs the routing for the current cluster metadata.
 func (x *twoShards) route() { x.host.Node.SetRouting(x.routes()) }
 
-// routes is the routing by the document's map.
+// routes returns the routing for the current cluster metadata.
 func (x *twoShards) routes() *node.Routing {
 	d := x.d.Clone()
 	r := node.ViewRouting(cluster.NewView(&d), x.shards[:], d.Nodes[0].ID)
@@ -86,7 +86,7 @@ func (x *twoShards) Do(_ context.Context, o cluster.Op) (*cluster.View, error) {
 	return x.View(), err
 }
 
-// step has a shard take a step with the slot of a key.
+// step applies a migration step to the slot of key in a shard.
 func (x *twoShards) step(sh *node.Shard, step, key string) {
 	x.t.Helper()
 	slot := keyspace.Slot([]byte(key))
@@ -113,7 +113,7 @@ func (x *twoShards) waits() {
 	})
 }
 
-// migrate takes slots from one shard to the other.
+// migrate moves slots from one shard to the other.
 func (x *twoShards) migrate(from int, slots cluster.Range) error {
 	v, err := x.Do(x.t.Context(), cluster.MigrateSlots{From: uint32(1 + from), To: uint32(2 - from), Slots: []cluster.Range{slots}})
 	if err != nil {
@@ -128,15 +128,15 @@ func (x *twoShards) migrate(from int, slots cluster.Range) error {
 	}).Run(x.t.Context(), v.Document.Migrations[0].ID)
 }
 
-// TestCommandsWaitForFrozenSlots: what is asked while a slot is frozen is answered once it is not.
+// Commands on a frozen slot are answered once it is thawed.
 func TestCommandsWaitForFrozenSlots(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c, watching := x.dial(), x.dial()
-	const key = "b" // slot 3300, the first shard's
+	const key = "b" // slot 3300, in the first shard
 	c.Must("SET b 1", "+OK\r\n")
 	watching.Must("WATCH b", "+OK\r\n")
-	for _, question := range []struct{ commands, want string }{
+	for _, test := range []struct{ commands, want string }{
 		{"SET b 2", "+OK\r\n"},
 		{"GET b", servertest.Bulk("2")},
 		{"INCR b\nGET b\nGET c", ":3\r\n" + servertest.Bulk("3") + "$-1\r\n"},
@@ -146,26 +146,26 @@ func TestCommandsWaitForFrozenSlots(t *testing.T) {
 		{"FLUSHALL", "+OK\r\n"},
 	} {
 		x.step(x.shards[0], command.SlotsFreeze, key)
-		c.Send(servertest.Pipeline(question.commands))
-		if question.commands != "FLUSHALL" { // which waits on a worker
+		c.Send(servertest.Pipeline(test.commands))
+		if test.commands != "FLUSHALL" { // FLUSHALL waits on a worker
 			x.waits()
 		}
 		x.step(x.shards[0], command.SlotsThaw, key)
 		var got strings.Builder
-		for range strings.Count(question.commands, "\n") + 1 {
+		for range strings.Count(test.commands, "\n") + 1 {
 			got.WriteString(c.Reply())
 		}
-		if got.String() != question.want {
-			t.Errorf("%s: %q, not %q", question.commands, got.String(), question.want)
+		if got.String() != test.want {
+			t.Errorf("%s: got %q, want %q", test.commands, got.String(), test.want)
 		}
 	}
 	watching.Must("MULTI", "+OK\r\n")
 	watching.Must("SET b 9", "+QUEUED\r\n")
-	watching.Must("EXEC", "*-1\r\n") // the slot was frozen since
+	watching.Must("EXEC", "*-1\r\n") // the slot was frozen after WATCH
 }
 
-// TestCommandsInFlightAreRunAgain: a command that was on its way when the slot was frozen is not given up.
-func TestCommandsInFlightAreRunAgain(t *testing.T) {
+// A command that was in flight when its slot was frozen is retried.
+func TestCommandsInFlightAreRetriedAfterThaw(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t)
 	c := x.dial()
@@ -192,7 +192,7 @@ func (x *twoShards) holdCommands(c *servertest.Client, sh *node.Shard) (release 
 	return func() { sh.Watches.Holding.Add(-1) }
 }
 
-// awaitOpen waits until a loop's open batch for the shard has so many calls.
+// awaitOpen waits until a loop's open batch for the shard has the given number of calls.
 func (x *twoShards) awaitOpen(sh *node.Shard, calls int) {
 	x.t.Helper()
 	servertest.Eventually(x.t, "the commands are in a batch", func() bool {
@@ -205,8 +205,8 @@ func (x *twoShards) awaitOpen(sh *node.Shard, calls int) {
 	})
 }
 
-// TestScriptsRunAgainBesideOthers: scripts that a frozen slot has refused go into a batch that has fewer scripts than their first one.
-func TestScriptsRunAgainBesideOthers(t *testing.T) {
+// Scripts that a frozen slot rejected are retried in a batch that has fewer scripts than their original one.
+func TestRejectedScriptsAreRetriedInAnotherBatch(t *testing.T) {
 	t.Parallel()
 	x := startTwoShards(t, "io-threads 1")
 	sh, refused, other := x.shards[0], x.dial(), x.dial()
@@ -235,8 +235,8 @@ func TestScriptsRunAgainBesideOthers(t *testing.T) {
 	refused.Want(":2\r\n")
 }
 
-// TestWaitingEnds: whoever waits in vain is told to try again.
-func TestWaitingEnds(t *testing.T) {
+// A command that times out while waiting for a frozen slot gets TRYAGAIN.
+func TestFrozenSlotWaitTimesOut(t *testing.T) {
 	t.Parallel()
 	x := startShards(t, defaultRetryTimeout, nil)
 	c := x.dial()
@@ -249,8 +249,8 @@ func TestWaitingEnds(t *testing.T) {
 	c.Must("FLUSHALL", "-"+TryAgain.Error()+"\r\n")
 }
 
-// TestFlushOfSomeShardsIsNotRefused: an error that says that nothing was done is no answer once one shard is empty.
-func TestFlushOfSomeShardsIsNotRefused(t *testing.T) {
+// Once one shard has been flushed, FLUSHALL must not return an error that implies that it had no effect.
+func TestPartialFlushIsIndeterminate(t *testing.T) {
 	t.Parallel()
 	x := startShards(t, defaultRetryTimeout, nil)
 	c := x.dial()
@@ -267,8 +267,7 @@ func TestFlushOfSomeShardsIsNotRefused(t *testing.T) {
 	c.Must("GET a", servertest.Bulk("1"))
 }
 
-// TestPipelinesWhileSlotsMove: slots go to and fro between shards under pipelines of counters. No reply is wrong, none is
-// out of its place, and nothing is done twice.
+// Slots migrate back and forth under pipelines of counters. Every reply is correct and in order, and no command runs twice.
 func TestPipelinesWhileSlotsMove(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"always", "everysec"} {
@@ -294,7 +293,7 @@ func TestPipelinesWhileSlotsMove(t *testing.T) {
 	}
 }
 
-// countUp counts counters up in pipelines and compares the replies.
+// countUp increments and reads counters in pipelines, and checks the replies.
 func countUp(ctx context.Context, c *servertest.Client, prefix string) error {
 	random := rand.New(rand.NewPCG(5, 6))
 	counts := map[string]int{}
@@ -310,10 +309,10 @@ func countUp(ctx context.Context, c *servertest.Client, prefix string) error {
 		if _, err := c.Write([]byte(text.String())); err != nil {
 			return err
 		}
-		for _, asked := range keys {
-			verb, key, _ := strings.Cut(asked, " ")
+		for _, sent := range keys {
+			verb, key, _ := strings.Cut(sent, " ")
 			got := c.Reply()
-			if strings.HasPrefix(got, "-TRYAGAIN") { // overtaken by a later one of the same pipeline
+			if strings.HasPrefix(got, "-TRYAGAIN") { // overtaken by a later command of the same pipeline
 				continue
 			}
 			want := servertest.Bulk(strconv.Itoa(counts[key]))
@@ -325,7 +324,7 @@ func countUp(ctx context.Context, c *servertest.Client, prefix string) error {
 				want = "$-1\r\n"
 			}
 			if got != want {
-				return errors.New(asked + ": got " + got + ", not " + want)
+				return errors.New(sent + ": got " + got + ", want " + want)
 			}
 		}
 	}

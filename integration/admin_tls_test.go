@@ -23,8 +23,8 @@ func TestToolsAndStandbysUseHTTPS(t *testing.T) {
 	keys := issuer.NewServer(t, issuer.KeySet(key.JWK))
 	token := key.Sign(issuer.Claims("web", time.Now().Add(time.Hour)))
 	port := strconv.Itoa(freePort(t))
-	own := []string{"--tls-cert-file", file("node.pem"), "--tls-key-file", file("node.key")}
-	source := startLarder(t, slices.Concat(own, []string{
+	nodeTLS := []string{"--tls-cert-file", file("node.pem"), "--tls-key-file", file("node.key")}
+	source := startLarder(t, slices.Concat(nodeTLS, []string{
 		"--tls-ca-cert-file", file("ca.pem"), "--tls-admin-port", port, "--admin-port", "-1", "--admin-token", "operator",
 		"--jwt-issuer", issuer.Name, "--jwt-audience", issuer.Audience, "--jwt-keys", keys.URL, "--jwt-keys-ca-file", keys.CAFile,
 		"--jwt-keys-token-file", issuer.WriteFile(t, file("token"), token),
@@ -54,12 +54,12 @@ func TestToolsAndStandbysUseHTTPS(t *testing.T) {
 	}
 
 	newStandby := func(caFile string) *server {
-		s := newLarder(t, t.TempDir(), slices.Concat(own, []string{"--follow-from", "larders://127.0.0.1:" + port, "--tls-ca-cert-file", file(caFile), "--admin-port", "-1"})...)
+		s := newLarder(t, t.TempDir(), slices.Concat(nodeTLS, []string{"--follow-from", "larders://127.0.0.1:" + port, "--tls-ca-cert-file", file(caFile), "--admin-port", "-1"})...)
 		s.env = append(s.env, "LARDER_ADMIN_TOKEN=operator")
 		return s
 	}
-	if said := newStandby("other.pem").refused(); !strings.Contains(said, "unknown authority") {
-		t.Errorf("a standby of a source with an untrusted certificate logged:\n%s", said)
+	if printed := newStandby("other.pem").refused(); !strings.Contains(printed, "unknown authority") {
+		t.Errorf("a standby of a source with an untrusted certificate logged:\n%s", printed)
 	}
 	standby := newStandby("ca.pem")
 	standby.start()

@@ -21,8 +21,8 @@ type alertRecorder struct {
 	cluster *nodes.Cluster
 	alert   string
 
-	series   map[string]map[int]string // the values of each series, by the number of the scrape
-	scrapes  int                       // they count as a second apart
+	series   map[string]map[int]string // the values of each series, by scrape number
+	scrapes  int                       // scrapes are treated as one second apart
 	last     time.Time
 	expected strings.Builder // promtool's tests
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// office is a program that gives tasks to asynq and does them.
+// office is an application that enqueues asynq tasks and processes them.
 type office struct {
 	t         *testing.T
 	client    *redis.Client
@@ -29,14 +29,14 @@ func newOffice(t *testing.T, nodes []*server) *office {
 	return &office{t: t, client: client, enqueuer: asynq.NewClientFromRedisClient(client), inspector: asynq.NewInspectorFromRedisClient(client)}
 }
 
-// ProcessTask does a task. Its payload is when it is to be done.
+// ProcessTask processes a task, whose payload is the time at which it is due.
 func (o *office) ProcessTask(ctx context.Context, task *asynq.Task) error {
 	retried, _ := asynq.GetRetryCount(ctx)
 	switch task.Type() {
 	case "late":
 		var due time.Time
-		if err := due.UnmarshalBinary(task.Payload()); err != nil || time.Now().Unix() < due.Unix() { // asynq counts seconds
-			o.t.Error("a task comes before its time: ", due, err)
+		if err := due.UnmarshalBinary(task.Payload()); err != nil || time.Now().Unix() < due.Unix() { // asynq has a resolution of one second
+			o.t.Errorf("a task ran before its due time %v (%v)", due, err)
 		}
 	case "stubborn":
 		if retried < 2 {
@@ -53,7 +53,7 @@ func (o *office) ProcessTask(ctx context.Context, task *asynq.Task) error {
 	return nil
 }
 
-// open has workers do tasks until the returned function is called, which waits for what they have begun.
+// open starts workers. The returned function stops them, and waits for their running tasks.
 func (o *office) open() (end func()) {
 	o.t.Helper()
 	workers := asynq.NewServerFromRedisClient(o.client, asynq.Config{
@@ -69,7 +69,7 @@ func (o *office) open() (end func()) {
 	return end
 }
 
-// give adds a task, again if it has to: its name keeps it from being there twice.
+// give enqueues a task, and retries on errors. The task's ID prevents duplicates.
 func (o *office) give(ctx context.Context, id, kind string, options ...asynq.Option) error {
 	due := time.Now()
 	if kind == "late" {
@@ -89,7 +89,7 @@ func (o *office) give(ctx context.Context, id, kind string, options ...asynq.Opt
 	})
 }
 
-// isDone waits until a task has its result.
+// isDone waits until a task has completed and its result is stored.
 func (o *office) isDone(id string) {
 	o.t.Helper()
 	eventually(o.t, "the task "+id+" is done", func() bool {
@@ -98,9 +98,8 @@ func (o *office) isDone(id string) {
 	})
 }
 
-// TestAsynqThroughAFailover: tasks come in, are done late or at the third attempt, and the leader is killed. Each is done, and has
-// its result.
-func TestAsynqThroughAFailover(t *testing.T) {
+// The leader is killed while plain, delayed and retried tasks are processed. Every task must complete and store its result.
+func TestAsynqAcrossFailover(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
 	nodes := startMembers(t, 3, failover)
@@ -109,7 +108,7 @@ func TestAsynqThroughAFailover(t *testing.T) {
 	defer cancel()
 	end := o.open()
 
-	// A task that is unique keeps others like it out, until it is done.
+	// A unique task blocks duplicates until it has completed.
 	unique := func(id string) error {
 		_, err := o.enqueuer.EnqueueContext(ctx, asynq.NewTask("unique", nil), asynq.TaskID(id), asynq.Unique(time.Hour),
 			asynq.ProcessIn(time.Hour), asynq.Retention(time.Hour))
@@ -119,10 +118,10 @@ func TestAsynqThroughAFailover(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	var given []string
-	var giving sync.WaitGroup
+	var enqueued []string
+	var producer sync.WaitGroup
 	stop := make(chan struct{})
-	giving.Go(func() {
+	producer.Go(func() {
 		for i := 0; ; i++ {
 			for _, kind := range []string{"plain", "late", "stubborn"} {
 				select {
@@ -132,25 +131,25 @@ func TestAsynqThroughAFailover(t *testing.T) {
 				}
 				id := fmt.Sprint(kind, i)
 				if err := o.give(ctx, id, kind); err != nil {
-					t.Error(id, " is not taken: ", err)
+					t.Errorf("enqueueing %s: %v", id, err)
 					return
 				}
-				given = append(given, id)
+				enqueued = append(enqueued, id)
 			}
 		}
 	})
-	stopGiving := sync.OnceFunc(func() { close(stop); giving.Wait() })
-	defer stopGiving()
-	more := func(when string) {
+	stopProducer := sync.OnceFunc(func() { close(stop); producer.Wait() })
+	defer stopProducer()
+	awaitProgress := func(when string) {
 		t.Helper()
 		before := o.done.Load()
-		eventually(t, "tasks are done "+when, func() bool { return o.done.Load() >= before+100 })
+		eventually(t, "tasks complete "+when, func() bool { return o.done.Load() >= before+100 })
 	}
-	more("at first")
+	awaitProgress("initially")
 	leader, _ := leaderOf(t, nodes)
 	leader.kill()
-	more("when the leader is gone")
-	stopGiving()
+	awaitProgress("after the leader was killed")
+	stopProducer()
 
 	eventually(t, "a second unique task is refused", func() bool { return errors.Is(unique("second"), asynq.ErrDuplicateTask) })
 	if err := o.inspector.RunTask("default", "first"); err != nil {
@@ -158,10 +157,10 @@ func TestAsynqThroughAFailover(t *testing.T) {
 	}
 	o.isDone("first")
 	if err := unique("second"); err != nil {
-		t.Error("a task like one that is done: ", err)
+		t.Errorf("enqueueing a unique task after its duplicate completed: %v", err)
 	}
 
-	// Workers hear of it on a channel.
+	// Workers receive cancellations through Pub/Sub.
 	if err := o.give(ctx, "endless", "endless", asynq.MaxRetry(0)); err != nil {
 		t.Fatal(err)
 	}
@@ -170,18 +169,18 @@ func TestAsynqThroughAFailover(t *testing.T) {
 		return o.inspector.CancelProcessing("endless") == nil && err == nil && info.State == asynq.TaskStateArchived
 	})
 
-	// What the leader had given out when it died, and no worker was told of, comes again when its time is over. That is now.
+	// Tasks that the old leader dequeued, but whose replies were lost, are retried when their leases expire. Expire the leases now.
 	end()
-	left, err := o.client.ZRange(ctx, "asynq:{default}:lease", 0, -1).Result()
+	leased, err := o.client.ZRange(ctx, "asynq:{default}:lease", 0, -1).Result()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, id := range left {
+	for _, id := range leased {
 		o.client.ZAddXX(ctx, "asynq:{default}:lease", redis.Z{Score: 1, Member: id})
 	}
 	o.open()
-	for _, id := range given {
+	for _, id := range enqueued {
 		o.isDone(id)
 	}
-	t.Logf("%d tasks, of which %d came again", len(given), len(left))
+	t.Logf("%d tasks, of which %d were retried after their lease expired", len(enqueued), len(leased))
 }

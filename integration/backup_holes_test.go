@@ -10,31 +10,31 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestHoleInTheLogHeals: the place is away for longer than a node keeps its log. Once it is there again, a backup is taken without anybody
-// asking for it, and what came since can be restored.
-func TestHoleInTheLogHeals(t *testing.T) {
-	long.Test(t, "waits until more is written than a node keeps of its log")
-	place := newComingAndGoing(t)
-	s := newMember(t, nil, "--backup-to", place.path, "--backup-log-interval", "1", "--maxdisk", "64mb") // an eighth of which is for the log
+// The backup location is unreachable for longer than the node retains its log. When it returns, the node takes a new backup automatically,
+// and later writes can be restored.
+func TestGapInArchivedLogTriggersBackup(t *testing.T) {
+	long.Test(t, "writes more than the node retains of its log")
+	location := newComingAndGoing(t)
+	s := newMember(t, nil, "--backup-to", location.path, "--backup-log-interval", "1", "--maxdisk", "64mb") // an eighth of maxdisk is for the log
 	s.start()
 	backups := func() int {
 		t.Helper()
-		list, err := filepath.Glob(filepath.Join(place.path, "*", "backups", "*", "manifest.json"))
+		list, err := filepath.Glob(filepath.Join(location.path, "*", "backups", "*", "manifest.json"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return len(list)
 	}
 	stored := func() bool {
-		said := asked(t, s, "INFO", "persistence")
-		return strings.Contains(said, "backup_log_behind_seconds:0\r\n") && strings.Contains(said, "backup_log_last_error:\r\n")
+		out := asked(t, s, "INFO", "persistence")
+		return strings.Contains(out, "backup_log_behind_seconds:0\r\n") && strings.Contains(out, "backup_log_last_error:\r\n")
 	}
-	eventually(t, "there is a first backup", func() bool { return backups() == 1 })
+	eventually(t, "the first backup is complete", func() bool { return backups() == 1 })
 	tell(t, s, "greeting", "hello")
-	s.kill() // for minutes after a backup, all of the log is kept
+	s.kill() // otherwise the whole log is retained for minutes after a backup
 	s.restart()
-	eventually(t, "the log is stored", stored)
-	place.is(".away")
+	eventually(t, "the log is archived", stored)
+	location.is(".away")
 	c := clientOf(t, s)
 	random, value := rand.NewChaCha8([32]byte{}), make([]byte, 100_000)
 	for range 5 {
@@ -46,18 +46,18 @@ func TestHoleInTheLogHeals(t *testing.T) {
 		}
 		connect(t, s).save(t)
 	}
-	place.is(".there")
-	eventually(t, "the log goes on", stored)
-	eventually(t, "there is a backup after the hole", func() bool { return backups() == 2 })
+	location.is(".there")
+	eventually(t, "archiving resumes", stored)
+	eventually(t, "there is a backup after the gap", func() bool { return backups() == 2 })
 	tell(t, s, "greeting", "again")
 	restored := newMember(t, nil)
 	eventually(t, "the last write can be restored", func() bool {
-		return stored() && strings.Contains(larderSays(t, "restore", place.path, "--dir", restored.dir, "--dry-run"), "objects")
+		return stored() && strings.Contains(larderSays(t, "restore", location.path, "--dir", restored.dir, "--dry-run"), "objects")
 	})
-	larderSays(t, "restore", place.path, "--dir", restored.dir)
+	larderSays(t, "restore", location.path, "--dir", restored.dir)
 	restored.start()
 	knows(t, restored, "greeting", "again")
 	if n := backups(); n != 2 {
-		t.Errorf("%d backups were taken", n)
+		t.Errorf("%d backups were taken, want 2", n)
 	}
 }

@@ -15,11 +15,11 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// pairWriters write pairs of keys over the shards of a cluster, the second key of a pair once the first is acknowledged.
+// pairWriters write pairs of keys across the shards of a cluster. The second key is written only after the first is acknowledged.
 type pairWriters struct {
 	t     *testing.T
-	pairs [8]atomic.Int64 // that are written, by writer
-	stop  func()          // returns when all have stopped
+	pairs [8]atomic.Int64 // the number of complete pairs, by writer
+	stop  func()          // waits for all writers to stop
 }
 
 func writePairs(t *testing.T, members []*server) *pairWriters {
@@ -35,8 +35,8 @@ func writePairs(t *testing.T, members []*server) *pairWriters {
 	for w := range p.pairs {
 		writing.Go(func() {
 			for n := int64(1); ctx.Err() == nil; n++ {
-				for _, which := range []string{"first", "second"} {
-					if !acknowledge(ctx, t, client, fmt.Sprintf("%s:%d", which, w), n) {
+				for _, prefix := range []string{"first", "second"} {
+					if !acknowledge(ctx, t, client, fmt.Sprintf("%s:%d", prefix, w), n) {
 						return
 					}
 				}
@@ -47,7 +47,7 @@ func writePairs(t *testing.T, members []*server) *pairWriters {
 	return p
 }
 
-// more waits until each writer has written some more pairs.
+// more waits until each writer has written n more pairs.
 func (p *pairWriters) more(n int64) {
 	p.t.Helper()
 	var before [len(p.pairs)]int64
@@ -59,11 +59,11 @@ func (p *pairWriters) more(n int64) {
 	}
 }
 
-// pairsAt counts the pairs that are there of each writer: the first key of a pair is written before the second one.
-func pairsAt(t *testing.T, c *redis.ClusterClient, writer int) (first, second int64) {
+// readPair returns the values of a writer's two keys.
+func readPair(t *testing.T, c *redis.ClusterClient, writer int) (first, second int64) {
 	t.Helper()
-	read := func(which string) int64 {
-		n, err := c.Get(context.Background(), fmt.Sprintf("%s:%d", which, writer)).Int64()
+	read := func(prefix string) int64 {
+		n, err := c.Get(context.Background(), fmt.Sprintf("%s:%d", prefix, writer)).Int64()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,12 +72,11 @@ func pairsAt(t *testing.T, c *redis.ClusterClient, writer int) (first, second in
 	return read("first"), read("second")
 }
 
-// TestBackupOfShardsUnderLoad: clients write pairs over three shards, the second key once the first is acknowledged. In a backup that
-// is taken meanwhile no second write is there without the first, nor at a mark.
+// A backup of three shards is taken under writes. It must not contain the second write of a pair without the first.
 func TestBackupOfShardsUnderLoad(t *testing.T) {
 	long.Test(t, "writes to a cluster and takes backups of it for many seconds")
-	kept := filepath.Join(t.TempDir(), "kept")
-	members := startMembers(t, 3, "--cluster-enabled", "yes", "--shards", "3", "--backup-to", kept, "--backup-log-interval", "1", "--backup-interval", "0")
+	archive := filepath.Join(t.TempDir(), "kept")
+	members := startMembers(t, 3, "--cluster-enabled", "yes", "--shards", "3", "--backup-to", archive, "--backup-log-interval", "1", "--backup-interval", "0")
 	larder := func(args ...string) string {
 		t.Helper()
 		out, err := runTool(t, nil, larderProgram, args...)
@@ -88,20 +87,20 @@ func TestBackupOfShardsUnderLoad(t *testing.T) {
 	}
 	writers := writePairs(t, members)
 	writers.more(100)
-	place := filepath.Join(t.TempDir(), "place")
+	location := filepath.Join(t.TempDir(), "backups")
 	var before [len(writers.pairs)]int64
 	for w := range before {
 		before[w] = writers.pairs[w].Load()
 	}
-	larder("backup", "now", "--addr", members[1].addr(), "--to", place)
+	larder("backup", "now", "--addr", members[1].addr(), "--to", location)
 	if out := larder("backup", "mark", "deploy", "--addr", members[2].addr()); !strings.Contains(out, "mark deploy: ") || !strings.Contains(out, "3 shards") {
-		t.Error(out)
+		t.Errorf("creating a restore point printed %q, want its name and 3 shards", out)
 	}
 	if out := larder("backup", "mark", "--addr", members[0].addr()); strings.Count(out, "deploy") != 1 {
-		t.Error(out)
+		t.Errorf("listing restore points printed %q, want deploy once", out)
 	}
 	if out, err := runTool(t, nil, larderProgram, "backup", "mark", "no/name", "--addr", members[0].addr()); err == nil || !strings.Contains(out, "a restore point's name must have") {
-		t.Error(out)
+		t.Errorf("an invalid restore point name: got %v and %q, want an error about the name", err, out)
 	}
 	writers.more(10)
 	writers.stop()
@@ -112,44 +111,44 @@ func TestBackupOfShardsUnderLoad(t *testing.T) {
 		}
 	}
 
-	if out := larder("backup", "check", "--read", "--from", place); !strings.Contains(out, "whole") {
-		t.Error(out)
+	if out := larder("backup", "check", "--read", "--from", location); !strings.Contains(out, "whole") {
+		t.Errorf("backup check printed %q, want a whole backup", out)
 	}
 	restored := newMember(t, nil, "--cluster-enabled", "yes")
-	if out := larder("restore", place, "--dir", restored.dir); !strings.Contains(out, "The shards agree exactly") {
-		t.Error(out)
+	if out := larder("restore", location, "--dir", restored.dir); !strings.Contains(out, "The shards agree exactly") {
+		t.Errorf("restore printed %q, want the shards to agree exactly", out)
 	}
 	restored.start()
-	again := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf([]*server{restored})})
-	defer func() { _ = again.Close() }()
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf([]*server{restored})})
+	defer func() { _ = client.Close() }()
 	for w := range before {
-		if first, second := pairsAt(t, again, w); second > first || second < first-1 || second < before[w] {
-			t.Errorf("writer %d: the first key is at %d, the second at %d; %d pairs were acknowledged before", w, first, second, before[w])
+		if first, second := readPair(t, client, w); second > first || second < first-1 || second < before[w] {
+			t.Errorf("writer %d: the first key is %d and the second %d; %d pairs were acknowledged before the backup", w, first, second, before[w])
 		}
 	}
 }
 
-// TestMarksWhileSlotsMove restores marks that were made while slots went to and fro between two shards. At none is the second write of a
-// pair there without the first, and each key is there.
-func TestMarksWhileSlotsMove(t *testing.T) {
+// Restore points are created while slots migrate between two shards. Each must contain all keys, and never the second write of a pair
+// without the first.
+func TestRestorePointsDuringMigration(t *testing.T) {
 	long.Test(t, "moves slots or replicas of a cluster under load for many seconds")
 	t.Parallel()
-	place := filepath.Join(t.TempDir(), "place")
-	s := newMember(t, nil, "--cluster-enabled", "yes", "--shards", "2", "--backup-to", place, "--backup-log-interval", "1", "--backup-interval", "0")
+	location := filepath.Join(t.TempDir(), "backups")
+	s := newMember(t, nil, "--cluster-enabled", "yes", "--shards", "2", "--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0")
 	s.start()
-	larderSays(t, "backup", "now", "--addr", s.addr(), "--to", place)
+	larderSays(t, "backup", "now", "--addr", s.addr(), "--to", location)
 	writers := writePairs(t, []*server{s})
 	writers.more(20)
 	var before [2][len(writers.pairs)]int64
 	for i, move := range [][]string{{"1", "2"}, {"2", "1"}} {
-		eventually(t, "slots begin to move", func() bool {
+		eventually(t, "the migration starts", func() bool {
 			_, err := onCluster(t, s, "migrate-slots", "--from", move[0], "--to", move[1], "--slots", "0-8000")
 			return err == nil
 		})
 		for w := range before[i] {
 			before[i][w] = writers.pairs[w].Load()
 		}
-		eventually(t, "a mark is made", func() bool {
+		eventually(t, "a restore point is created", func() bool {
 			_, err := runTool(t, nil, larderProgram, "backup", "mark", fmt.Sprint("mark", i), "--addr", s.addr())
 			return err == nil
 		})
@@ -158,19 +157,19 @@ func TestMarksWhileSlotsMove(t *testing.T) {
 	writers.stop()
 	for i := range before {
 		restored := newMember(t, nil, "--cluster-enabled", "yes")
-		restore := []string{"restore", place, "--dir", restored.dir, "--mark", fmt.Sprint("mark", i)}
-		eventually(t, "the log is stored up to the mark", func() bool {
+		restore := []string{"restore", location, "--dir", restored.dir, "--mark", fmt.Sprint("mark", i)}
+		eventually(t, "the log is archived up to the restore point", func() bool {
 			_, err := runTool(t, nil, larderProgram, append(restore, "--dry-run")...)
 			return err == nil
 		})
 		if out := larderSays(t, restore...); !strings.Contains(out, "The shards agree exactly") {
-			t.Error(out)
+			t.Errorf("restore printed %q, want the shards to agree exactly", out)
 		}
 		restored.start()
 		client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf([]*server{restored})})
 		for w := range before[i] {
-			if first, second := pairsAt(t, client, w); second > first || second < first-1 || second < before[i][w] {
-				t.Errorf("mark %d, writer %d: the first key is at %d, the second at %d; %d pairs were acknowledged before", i, w, first, second, before[i][w])
+			if first, second := readPair(t, client, w); second > first || second < first-1 || second < before[i][w] {
+				t.Errorf("restore point %d, writer %d: the first key is %d and the second %d; %d pairs were acknowledged before it", i, w, first, second, before[i][w])
 			}
 		}
 		_ = client.Close()

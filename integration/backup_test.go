@@ -25,11 +25,11 @@ import (
 
 // TestBackupAsWritten runs docs/backup.md.
 func TestBackupAsWritten(t *testing.T) {
-	long.Test(t, "runs a whole page of the documentation, with the waits that it tells the reader of")
+	long.Test(t, "runs a whole page of the manual, including its waits")
 	spawn.Program(t, "age")
 	out := runPage(t, "backup.md")
 	if !strings.Contains(out, "\nthree apples\n") || !strings.Contains(out, "matches the last backup") {
-		t.Errorf("the moment before FLUSHALL is not restored, or the backups are not compared:\n%s", out)
+		t.Errorf("the point before FLUSHALL was not restored, or the backups were not compared:\n%s", out)
 	}
 	if !strings.Contains(out, "\nlater than the backup\n") {
 		t.Errorf("a write after the backup is lost:\n%s", out)
@@ -39,7 +39,7 @@ func TestBackupAsWritten(t *testing.T) {
 	}
 }
 
-// TestBackupInObjectStore does it with a store in this process.
+// Backs up to an in-process S3 server, and restores from it.
 func TestBackupInObjectStore(t *testing.T) {
 	memory := s3mem.New()
 	if err := memory.CreateBucket("bucket"); err != nil {
@@ -49,7 +49,7 @@ func TestBackupInObjectStore(t *testing.T) {
 	defer store.Close()
 	t.Setenv("AWS_ACCESS_KEY_ID", "who")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "a secret")
-	place := "s3://bucket/some/prefix?region=us-east-1&path-style=yes&endpoint=" + url.QueryEscape(store.URL)
+	location := "s3://bucket/some/prefix?region=us-east-1&path-style=yes&endpoint=" + url.QueryEscape(store.URL)
 	larder := func(args ...string) string {
 		t.Helper()
 		out, err := runTool(t, nil, larderProgram, args...)
@@ -61,17 +61,17 @@ func TestBackupInObjectStore(t *testing.T) {
 	s := newMember(t, nil)
 	s.start()
 	tell(t, s, "greeting", "hello")
-	larder("backup", "now", "--addr", s.addr(), "--to", place)
-	if out := larder("backup", "check", "--read", "--from", place); !strings.Contains(out, "whole") {
-		t.Error(out)
+	larder("backup", "now", "--addr", s.addr(), "--to", location)
+	if out := larder("backup", "check", "--read", "--from", location); !strings.Contains(out, "whole") {
+		t.Errorf("backup check printed %q, want a whole backup", out)
 	}
 	restored := newMember(t, nil)
-	larder("restore", place, "--dir", restored.dir)
+	larder("restore", location, "--dir", restored.dir)
 	restored.start()
 	knows(t, restored, "greeting", "hello")
 }
 
-// acknowledge writes a key until that is acknowledged, or ctx ends. On a busy machine another node may come to lead meanwhile.
+// acknowledge retries a write until it is acknowledged or ctx ends. Retries are needed because leaders can change on a busy machine.
 func acknowledge(ctx context.Context, t *testing.T, client redis.Cmdable, key string, n int64) bool {
 	for deadline := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
 		err := client.Set(context.Background(), key, n, 0).Err()
@@ -81,18 +81,18 @@ func acknowledge(ctx context.Context, t *testing.T, client redis.Cmdable, key st
 		case ctx.Err() != nil:
 			return false
 		case time.Now().After(deadline):
-			t.Errorf("%s is not written: %v", key, err)
+			t.Errorf("SET %s: %v", key, err)
 			return false
 		}
 	}
 }
 
-// TestBackupUnderLoad takes a backup of three nodes that are written to, loses all of them, and begins again with the backup.
-// What was acknowledged before the backup is there, in the order in which each client wrote it, and on all nodes the same.
+// Backs up three nodes under writes, destroys all of them, and restores. The result must have every write that was acknowledged before the
+// backup, have no gaps in any client's writes, and be identical on all nodes.
 func TestBackupUnderLoad(t *testing.T) {
 	long.Test(t, "writes to three nodes for seconds")
 	members := startMembers(t, 3)
-	place := filepath.Join(t.TempDir(), "place")
+	location := filepath.Join(t.TempDir(), "backups")
 	const writers = 4
 	var acknowledged [writers]atomic.Int64
 	ctx, stop := context.WithCancel(context.Background())
@@ -113,7 +113,7 @@ func TestBackupUnderLoad(t *testing.T) {
 	for w := range writers {
 		before[w] = acknowledged[w].Load()
 	}
-	out, err := runTool(t, nil, larderProgram, "backup", "now", "--addr", members[1].addr(), "--to", place)
+	out, err := runTool(t, nil, larderProgram, "backup", "now", "--addr", members[1].addr(), "--to", location)
 	if err != nil {
 		t.Fatalf("%v:\n%s", err, out)
 	}
@@ -127,7 +127,7 @@ func TestBackupUnderLoad(t *testing.T) {
 	}
 
 	first := newMember(t, nil)
-	restoreKilled(t, place, first)
+	restoreKilled(t, location, first)
 	first.start()
 	client := clientOf(t, first)
 	for w := range writers {
@@ -138,14 +138,14 @@ func TestBackupUnderLoad(t *testing.T) {
 				break
 			}
 			if got != strconv.FormatInt(n, 10) {
-				t.Fatalf("writer %d: %q in the place of %d", w, got, n)
+				t.Fatalf("writer %d: got %q, want %d", w, got, n)
 			}
 		}
 		if n <= before[w] {
 			t.Errorf("writer %d: %d writes were acknowledged before the backup, which has %d", w, before[w], n-1)
 		}
 		if left := client.Exists(context.Background(), fmt.Sprintf("%d:%d", w, n+1)).Val(); left > 0 {
-			t.Errorf("writer %d: write %d is there without the one before", w, n+1)
+			t.Errorf("writer %d: write %d was restored without its predecessor", w, n+1)
 		}
 	}
 
@@ -165,13 +165,13 @@ func TestBackupUnderLoad(t *testing.T) {
 	}
 }
 
-// restoreKilled restores a backup, and kills that again and again, each time later. No server starts on what is left meanwhile.
-func restoreKilled(t *testing.T, place string, s *server) {
+// restoreKilled kills larder restore after increasing delays, until a run completes. A server must refuse to start on a partial restore.
+func restoreKilled(t *testing.T, location string, s *server) {
 	t.Helper()
 	for after := 10 * time.Millisecond; ; after += after / 2 {
-		cmd := exec.Command(larderProgram, "restore", place, "--dir", s.dir)
-		var said output
-		cmd.Stdout, cmd.Stderr = &said, &said
+		cmd := exec.Command(larderProgram, "restore", location, "--dir", s.dir)
+		var out output
+		cmd.Stdout, cmd.Stderr = &out, &out
 		if err := spawn.Start(cmd); err != nil {
 			t.Fatal(err)
 		}
@@ -179,22 +179,22 @@ func restoreKilled(t *testing.T, place string, s *server) {
 		err := cmd.Wait()
 		if timer.Stop() {
 			if err != nil {
-				t.Fatalf("%v:\n%s", err, said.String())
+				t.Fatalf("%v:\n%s", err, out.String())
 			}
 			return
 		}
 		if _, err := os.Stat(filepath.Join(s.dir, "node.json")); err != nil {
-			continue // it had not begun
+			continue // the restore had not started
 		}
 		b, err := os.ReadFile(filepath.Join(s.dir, "node.json"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !strings.Contains(string(b), "restoring") { // it had ended
+		if !strings.Contains(string(b), "restoring") { // the restore had finished
 			return
 		}
-		if said := s.refused(); !strings.Contains(said, "run larder restore again") {
-			t.Fatalf("killed after %v, a server says: %s", after, said)
+		if out := s.refused(); !strings.Contains(out, "run larder restore again") {
+			t.Fatalf("restore killed after %v: the server printed %s, want advice to restore again", after, out)
 		}
 	}
 }

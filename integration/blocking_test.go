@@ -14,15 +14,15 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// queue is what workers and those who feed them know of a list.
+// queue records the elements that were pushed to a list and popped from it.
 type queue struct {
 	sync.Mutex
-	fed     map[string]bool // true: it was acknowledged
-	taken   map[string]int
-	unknown int // answers that did not come, or that say so: each may have taken an element
+	pushed  map[string]bool // true if the push was acknowledged
+	popped  map[string]int
+	unknown int // pops with an unknown outcome, each of which may have removed an element
 }
 
-// work takes elements until stop is closed.
+// work pops elements until stop is closed.
 func (q *queue) work(c *redis.Client, stop <-chan struct{}) {
 	for {
 		select {
@@ -34,7 +34,7 @@ func (q *queue) work(c *redis.Client, stop <-chan struct{}) {
 		q.Lock()
 		switch {
 		case err == nil:
-			q.taken[got[1]]++
+			q.popped[got[1]]++
 		case errors.Is(err, redis.Nil), strings.HasPrefix(err.Error(), "UNBLOCKED "), strings.HasPrefix(err.Error(), "CLUSTERDOWN "), strings.Contains(err.Error(), "connection refused"):
 		default:
 			q.unknown++
@@ -46,7 +46,7 @@ func (q *queue) work(c *redis.Client, stop <-chan struct{}) {
 	}
 }
 
-// feed adds elements until stop is closed.
+// feed pushes elements until stop is closed.
 func (q *queue) feed(name string, c *redis.Client, stop <-chan struct{}) {
 	for i := 0; ; i++ {
 		select {
@@ -57,7 +57,7 @@ func (q *queue) feed(name string, c *redis.Client, stop <-chan struct{}) {
 		e := fmt.Sprint(name, ":", i)
 		err := c.RPush(context.Background(), "jobs", e).Err()
 		q.Lock()
-		q.fed[e] = err == nil
+		q.pushed[e] = err == nil
 		q.Unlock()
 		time.Sleep(time.Millisecond)
 	}
@@ -66,61 +66,61 @@ func (q *queue) feed(name string, c *redis.Client, stop <-chan struct{}) {
 func (q *queue) count() int {
 	q.Lock()
 	defer q.Unlock()
-	return len(q.taken)
+	return len(q.popped)
 }
 
-// TestWorkersThroughFailovers has workers wait at all nodes while leaders are killed: no element comes to two of them, and none is lost but
-// with an answer.
-func TestWorkersThroughFailovers(t *testing.T) {
+// Workers block on all nodes while leaders are killed. No element is delivered twice, and an element may be lost only together with its
+// reply.
+func TestBlockedWorkersAcrossFailovers(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	nodes := startMembers(t, 3, failover)
-	q := &queue{fed: map[string]bool{}, taken: map[string]int{}}
-	stopFeeding, stopWork := make(chan struct{}), make(chan struct{})
-	var feeding, work sync.WaitGroup
+	q := &queue{pushed: map[string]bool{}, popped: map[string]int{}}
+	stopProducers, stopWork := make(chan struct{}), make(chan struct{})
+	var producers, work sync.WaitGroup
 	for i, n := range nodes {
 		c := redis.NewClient(&redis.Options{Addr: n.addr(), MaxRetries: -1})
 		t.Cleanup(func() { _ = c.Close() })
-		feeding.Go(func() { q.feed(fmt.Sprint("n", i), c, stopFeeding) })
+		producers.Go(func() { q.feed(fmt.Sprint("n", i), c, stopProducers) })
 		for range 4 {
 			work.Go(func() { q.work(c, stopWork) })
 		}
 	}
-	more := func(when string) {
+	awaitProgress := func(when string) {
 		t.Helper()
 		before := q.count()
-		eventually(t, "work is done "+when, func() bool { return q.count() >= before+200 })
+		eventually(t, "elements are popped "+when, func() bool { return q.count() >= before+200 })
 	}
-	more("at first")
+	awaitProgress("initially")
 	for range 2 {
 		leader, others := leaderOf(t, nodes)
 		leader.kill()
-		more("when a leader is gone")
+		awaitProgress("after the leader was killed")
 		leader.restart()
 		settle(t, others[0], 3)
-		more("when it is back")
+		awaitProgress("after the old leader restarted")
 	}
-	close(stopFeeding)
-	feeding.Wait()
+	close(stopProducers)
+	producers.Wait()
 	c := clientOf(t, nodes[0])
-	eventually(t, "all is taken", func() bool {
+	eventually(t, "the list is empty", func() bool {
 		n, err := c.Exists(context.Background(), "jobs").Result()
 		return err == nil && n == 0
 	})
 	close(stopWork)
 	work.Wait()
 	lost := 0
-	for e, acknowledged := range q.fed {
-		if acknowledged && q.taken[e] == 0 {
+	for e, acknowledged := range q.pushed {
+		if acknowledged && q.popped[e] == 0 {
 			lost++
 		}
 	}
-	t.Logf("%d elements, %d taken, %d lost with %d unknown answers", len(q.fed), len(q.taken), lost, q.unknown)
+	t.Logf("%d elements pushed, %d popped, %d lost; %d pops had an unknown outcome", len(q.pushed), len(q.popped), lost, q.unknown)
 	if lost > q.unknown {
-		t.Errorf("%d elements are lost, and %d answers", lost, q.unknown)
+		t.Errorf("%d elements were lost, but only %d pops had an unknown outcome", lost, q.unknown)
 	}
-	for e, n := range q.taken {
-		if _, known := q.fed[e]; n > 1 || !known {
-			t.Errorf("%s was taken %d times", e, n)
+	for e, n := range q.popped {
+		if _, known := q.pushed[e]; n > 1 || !known {
+			t.Errorf("%s was popped %d times (pushed: %t), want once", e, n, known)
 		}
 	}
 }

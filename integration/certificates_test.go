@@ -53,7 +53,7 @@ func (a *authority) write(t testing.TB, dir, name string) {
 	writePEM(t, filepath.Join(dir, name), "CERTIFICATE", a.cert.Raw)
 }
 
-// issue writes a certificate for 127.0.0.1, of a server and of a client, to path.pem and its key to path.key.
+// issue writes a server and client certificate for 127.0.0.1 to path.pem, and its key to path.key.
 func (a *authority) issue(t testing.TB, path string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -69,10 +69,10 @@ func (a *authority) issue(t testing.TB, path string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	own, err := x509.MarshalECPrivateKey(key)
+	keyDER, err := x509.MarshalECPrivateKey(key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	writePEM(t, path+".pem", "CERTIFICATE", der)
-	writePEM(t, path+".key", "EC PRIVATE KEY", own)
+	writePEM(t, path+".key", "EC PRIVATE KEY", keyDER)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/redis/rueidis"
 )
 
-func judgeGoRedis(t *testing.T, topology string, pipeline int, nodes []string, say func(string, any)) error {
-	ctx, keys := context.Background(), judgedKeys()
+func runGoRedis(t *testing.T, topology string, pipeline int, nodes []string, report func(string, any)) error {
+	ctx, keys := context.Background(), libraryKeys()
 	connect := func(replicas bool) (c redis.UniversalClient) {
 		switch topology {
 		case "cluster":
@@ -26,8 +26,8 @@ func judgeGoRedis(t *testing.T, topology string, pipeline int, nodes []string, s
 		return c
 	}
 	client := connect(false)
-	// A client of a cluster leaves commands without keys to the program, which asks each master.
-	each := func(do func(ctx context.Context, c *redis.Client) error) error {
+	// With a cluster client, the application must send keyless commands to each master.
+	forEachMaster := func(do func(ctx context.Context, c *redis.Client) error) error {
 		switch c := client.(type) {
 		case *redis.ClusterClient:
 			return c.ForEachMaster(ctx, do)
@@ -37,7 +37,7 @@ func judgeGoRedis(t *testing.T, topology string, pipeline int, nodes []string, s
 		return nil
 	}
 	var found atomic.Int64
-	if err := each(func(ctx context.Context, c *redis.Client) error {
+	if err := forEachMaster(func(ctx context.Context, c *redis.Client) error {
 		list := c.Scan(ctx, 0, "", 50).Iterator()
 		for list.Next(ctx) {
 			found.Add(1)
@@ -46,9 +46,9 @@ func judgeGoRedis(t *testing.T, topology string, pipeline int, nodes []string, s
 	}); err != nil {
 		return err
 	}
-	say("scan", found.Load())
+	report("scan", found.Load())
 	size, err := client.DBSize(ctx).Result()
-	say("dbsize", size)
+	report("dbsize", size)
 	if err != nil {
 		return err
 	}
@@ -61,40 +61,40 @@ func judgeGoRedis(t *testing.T, topology string, pipeline int, nodes []string, s
 	if err != nil {
 		return err
 	}
-	say("pipeline", len(replies))
+	report("pipeline", len(replies))
 
-	replicas, there := connect(true), 0
-	for there < len(keys) {
-		there = 0
+	replicas, present := connect(true), 0
+	for present < len(keys) {
+		present = 0
 		for _, key := range keys {
 			if v, err := replicas.Get(ctx, key).Result(); err == nil && v == "v" {
-				there++
+				present++
 			}
 		}
 	}
-	say("replicas", there)
+	report("replicas", present)
 
 	listener := client.Subscribe(ctx, "news")
 	defer listener.Close()
-	say("subscribed", "")
+	report("subscribed", "")
 	message, err := listener.ReceiveMessage(ctx)
 	if err != nil {
 		return err
 	}
-	say("message", message.Payload)
+	report("message", message.Payload)
 
-	if err := each(func(ctx context.Context, c *redis.Client) error { return c.FlushAll(ctx).Err() }); err != nil {
+	if err := forEachMaster(func(ctx context.Context, c *redis.Client) error { return c.FlushAll(ctx).Err() }); err != nil {
 		return err
 	}
 	size, err = client.DBSize(ctx).Result()
-	say("flushall", size)
+	report("flushall", size)
 	return err
 }
 
-// rueidisMasters are the masters that a client of rueidis knows. Such a client leaves commands without keys to the program, which asks each master.
+// rueidisMasters are the masters that a rueidis client knows. The application must send keyless commands to each of them.
 type rueidisMasters []rueidis.Client
 
-// mastersOf tells masters from replicas by ROLE, since Nodes has both.
+// mastersOf selects the masters with ROLE, because Nodes also returns replicas.
 func mastersOf(ctx context.Context, client rueidis.Client) (list rueidisMasters, err error) {
 	for _, c := range client.Nodes() {
 		role, err := c.Do(ctx, c.B().Role().Build()).ToArray()
@@ -135,18 +135,18 @@ func (m rueidisMasters) scan(ctx context.Context) (found int, err error) {
 	return found, nil
 }
 
-// cached counts the keys that a client reads by way of its cache: rueidis asks for a value and its time to live in a transaction.
-func cached(ctx context.Context, c rueidis.Client, keys []string) (there int, err error) {
+// countCached counts the keys that can be read through the client-side cache. For that, rueidis reads the value and TTL in a transaction.
+func countCached(ctx context.Context, c rueidis.Client, keys []string) (present int, err error) {
 	for _, key := range keys {
 		v, err := c.DoCache(ctx, c.B().Get().Key(key).Cache(), time.Millisecond).ToString()
 		if err != nil && !rueidis.IsRedisNil(err) {
 			return 0, fmt.Errorf("a cached read: %w", err)
 		}
 		if v == "v" {
-			there++
+			present++
 		}
 	}
-	return there, nil
+	return present, nil
 }
 
 func connectRueidis(t *testing.T, topology string, nodes []string, replicas bool) (rueidis.Client, error) {
@@ -166,8 +166,8 @@ func connectRueidis(t *testing.T, topology string, nodes []string, replicas bool
 	return c, err
 }
 
-func judgeRueidis(t *testing.T, topology string, pipeline int, nodes []string, say func(string, any)) error {
-	ctx, keys := context.Background(), judgedKeys()
+func runRueidis(t *testing.T, topology string, pipeline int, nodes []string, report func(string, any)) error {
+	ctx, keys := context.Background(), libraryKeys()
 	client, err := connectRueidis(t, topology, nodes, false)
 	if err != nil {
 		return err
@@ -180,51 +180,51 @@ func judgeRueidis(t *testing.T, topology string, pipeline int, nodes []string, s
 	if err != nil {
 		return err
 	}
-	say("scan", found)
+	report("scan", found)
 	size, err := masters.size(ctx)
 	if err != nil {
 		return err
 	}
-	say("dbsize", size)
+	report("dbsize", size)
 
 	batch := make(rueidis.Commands, 0, pipeline)
 	for i := range pipeline {
 		batch = append(batch, client.B().Get().Key(keys[i%len(keys)]).Build())
 	}
-	right := 0
+	correct := 0
 	for _, reply := range client.DoMulti(ctx, batch...) {
 		if v, err := reply.ToString(); err == nil && v == "v" {
-			right++
+			correct++
 		}
 	}
-	say("pipeline", right)
+	report("pipeline", correct)
 
 	replicas, err := connectRueidis(t, topology, nodes, true)
 	if err != nil {
 		return err
 	}
-	there := 0
-	for there < len(keys) {
-		if there, err = cached(ctx, replicas, keys); err != nil {
+	present := 0
+	for present < len(keys) {
+		if present, err = countCached(ctx, replicas, keys); err != nil {
 			return err
 		}
 	}
-	say("replicas", there)
+	report("replicas", present)
 
 	listening, stop := context.WithCancel(ctx)
 	defer stop()
-	say("subscribed", "")
-	heard := make(chan string, 1)
+	report("subscribed", "")
+	received := make(chan string, 1)
 	err = client.Receive(listening, client.B().Subscribe().Channel("news").Build(), func(m rueidis.PubSubMessage) {
 		select {
-		case heard <- m.Message:
+		case received <- m.Message:
 			stop()
-		default: // it has been repeated
+		default: // a repeated message
 		}
 	})
 	select {
-	case text := <-heard:
-		say("message", text)
+	case text := <-received:
+		report("message", text)
 	default:
 		return err
 	}
@@ -235,6 +235,6 @@ func judgeRueidis(t *testing.T, topology string, pipeline int, nodes []string, s
 		}
 	}
 	size, err = masters.size(ctx)
-	say("flushall", size)
+	report("flushall", size)
 	return err
 }

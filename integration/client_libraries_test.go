@@ -16,18 +16,18 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// judge is a client library that uses a server or a cluster in which the test has stored 300 keys. The library's program prints a line for each
-// step: how many keys SCAN finds, what DBSIZE returns, how many replies of a pipeline are right that is sent whole before the first is read, how
-// many keys the replicas have, the message that a subscriber receives, and what DBSIZE returns after FLUSHALL.
-type judge struct {
+// clientLibrary is a program that uses one client library on a server or cluster with 300 keys. It prints one line per step: the number of
+// keys that SCAN finds, DBSIZE, the number of correct replies to a pipeline that is sent completely before any reply is read, the number of
+// keys on the replicas, the message that a subscriber receives, and DBSIZE after FLUSHALL.
+type clientLibrary struct {
 	name    string
-	command func(t *testing.T) []string // runs the library's program; nil: it is run
-	run     func(t *testing.T, topology string, pipeline int, nodes []string, say func(step string, result any)) error
+	command func(t *testing.T) []string // returns the program's command line; if nil, run is called instead
+	run     func(t *testing.T, topology string, pipeline int, nodes []string, report func(step string, result any)) error
 }
 
-var judges = []judge{
-	{name: "go-redis", run: judgeGoRedis},
-	{name: "rueidis", run: judgeRueidis},
+var clientLibraries = []clientLibrary{
+	{name: "go-redis", run: runGoRedis},
+	{name: "rueidis", run: runRueidis},
 	{name: "redis-py", command: func(t *testing.T) []string {
 		for _, python := range []string{"python3", "/usr/bin/python3"} {
 			if exec.Command(python, "-c", "import redis").Run() == nil {
@@ -62,24 +62,23 @@ func lacksLibrary(t *testing.T, name string) []string {
 	return nil
 }
 
-// nodeProgram runs a program where LARDER_IOREDIS says where the libraries for node are.
+// nodeProgram returns the command line of a Node.js program. LARDER_IOREDIS names the directory with its libraries.
 func nodeProgram(t *testing.T, name string) []string {
 	t.Helper()
 	modules := filepath.Join(os.Getenv("LARDER_IOREDIS"), "node_modules")
 	if _, err := os.Stat(filepath.Join(modules, "ioredis")); err != nil {
-		t.Skip("LARDER_IOREDIS does not say where the libraries for node are")
+		t.Skip("LARDER_IOREDIS does not name a directory with the Node.js libraries")
 	}
 	return []string{"env", "NODE_PATH=" + modules, "node", "testdata/libraries/" + name + ".js"}
 }
 
-// Commands of a pipeline: make test-all has so many that a server which waits for its replies to be read would hang.
+// Pipeline lengths. The long one, for make test-all, would deadlock a server that stops reading until its replies are read.
 const (
 	shortPipeline = 3000
 	longPipeline  = 100_000
 )
 
-// TestClientLibraries has every library that docs/clients.md names use one node, three nodes, three nodes with a shard each, and a cluster
-// whose one master has replicas.
+// Runs every library in docs/clients.md against one node, three nodes, a cluster of three shards, and a cluster of one replicated shard.
 func TestClientLibraries(t *testing.T) {
 	t.Parallel()
 	pipeline := shortPipeline
@@ -106,32 +105,32 @@ func TestClientLibraries(t *testing.T) {
 				addrs = []string{startLarder(t).addr()}
 			} else {
 				nodes := startMembers(t, c.nodes, c.directives...)
-				if c.name == "three shards" { // each library scans once, so the masters must not change meanwhile
+				if c.name == "three shards" { // each library scans only once, so the masters must be stable
 					awaitSpreadLeaders(t, nodes)
 				}
 				addrs = addrsOf(nodes)
 			}
-			for _, j := range judges {
-				t.Run(j.name, func(t *testing.T) { j.judges(t, c.topology, pipeline, addrs) })
+			for _, j := range clientLibraries {
+				t.Run(j.name, func(t *testing.T) { j.check(t, c.topology, pipeline, addrs) })
 			}
 		})
 	}
 }
 
-// judges runs the library's program, and checks what it says.
-func (j *judge) judges(t *testing.T, topology string, pipeline int, nodes []string) {
+// check runs the library's program, and compares its output.
+func (j *clientLibrary) check(t *testing.T, topology string, pipeline int, nodes []string) {
 	want := fmt.Sprintf("scan 300\ndbsize 300\npipeline %d\nreplicas 300\nsubscribed\nmessage hello\nflushall 0\n", pipeline)
 	storeKeys(t, topology, nodes)
 	var text func() string
 	var ended <-chan struct{}
 	var failed func() error
 	if j.command == nil {
-		said, done, err := &output{}, make(chan struct{}), error(nil)
+		out, done, err := &output{}, make(chan struct{}), error(nil)
 		go func() {
 			defer close(done)
-			err = j.run(t, topology, pipeline, nodes, func(step string, result any) { fmt.Fprintln(said, strings.TrimSpace(fmt.Sprint(step, " ", result))) })
+			err = j.run(t, topology, pipeline, nodes, func(step string, result any) { fmt.Fprintln(out, strings.TrimSpace(fmt.Sprint(step, " ", result))) })
 		}()
-		text, ended, failed = said.String, done, func() error { return err }
+		text, ended, failed = out.String, done, func() error { return err }
 	} else {
 		command := append(j.command(t), append([]string{topology, strconv.Itoa(pipeline)}, nodes...)...)
 		p := startProcess(t, exec.Command(command[0], command[1:]...))
@@ -143,21 +142,21 @@ func (j *judge) judges(t *testing.T, topology string, pipeline int, nodes []stri
 		select {
 		case <-ended:
 			if got := text(); failed() != nil || got != want {
-				t.Errorf("%v; it said\n%s\nand not\n%s", failed(), got, want)
+				t.Errorf("the program exited with %v and printed\n%s\nwant\n%s", failed(), got, want)
 			}
 			return
 		case <-time.After(10 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("it does not end; it said\n%s", text())
+			t.Fatalf("the program timed out after printing\n%s", text())
 		}
-		if said := text(); strings.Contains(said, "subscribed") && !strings.Contains(said, "message") { // some libraries do not say when they are
-			_ = publisher.Publish(context.Background(), "news", "hello").Err() // it is repeated until the subscriber has heard it
+		if out := text(); strings.Contains(out, "subscribed") && !strings.Contains(out, "message") { // some libraries do not report when the subscription is active
+			_ = publisher.Publish(context.Background(), "news", "hello").Err() // repeated until the subscriber receives it
 		}
 	}
 }
 
-// storeKeys stores the keys that the library is to find.
+// storeKeys stores the keys that the library must find.
 func storeKeys(t *testing.T, topology string, nodes []string) {
 	t.Helper()
 	var c redis.UniversalClient = redis.NewClient(&redis.Options{Addr: nodes[0], ReadTimeout: patience})
@@ -167,7 +166,7 @@ func storeKeys(t *testing.T, topology string, nodes []string) {
 	defer c.Close()
 	eventually(t, "the keys are stored", func() bool {
 		batch := c.Pipeline()
-		for _, key := range judgedKeys() {
+		for _, key := range libraryKeys() {
 			batch.Set(context.Background(), key, "v", 0)
 		}
 		_, err := batch.Exec(context.Background())
@@ -175,7 +174,7 @@ func storeKeys(t *testing.T, topology string, nodes []string) {
 	})
 }
 
-func judgedKeys() (keys []string) {
+func libraryKeys() (keys []string) {
 	for i := range 300 {
 		keys = append(keys, fmt.Sprint("key ", i))
 	}

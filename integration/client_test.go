@@ -12,8 +12,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A real client library's round through all families, in both protocols. What the library makes of the replies is the
-// test: their bytes are compared with a redis-server's elsewhere.
+// Runs commands of all families through go-redis, in both protocols, and checks the decoded results. Other tests compare the raw replies
+// with redis-server's.
 func TestClientLibrary(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
@@ -48,7 +48,7 @@ func (r *round) ok(err error) {
 	}
 }
 
-// same fails the test unless got is want and err nil.
+// same returns a function that fails the test unless got equals want and err is nil.
 func same[T comparable](t *testing.T, want T) func(got T, err error) {
 	return func(got T, err error) {
 		t.Helper()
@@ -63,7 +63,7 @@ func (r *round) strings(t *testing.T) {
 	same(t, "OK")(c.Set(ctx, "s", "hello", 0).Result())
 	same(t, "hello")(c.Get(ctx, "s").Result())
 	if err := c.Get(ctx, "missing").Err(); !errors.Is(err, redis.Nil) {
-		t.Errorf("a missing key: %v", err)
+		t.Errorf("GET of a missing key returned %v, want redis.Nil", err)
 	}
 	same(t, "hello")(c.SetArgs(ctx, "s", "world", redis.SetArgs{Mode: "XX", Get: true}).Result())
 	same[int64](t, 11)(c.Append(ctx, "s", " again").Result())
@@ -80,10 +80,10 @@ func (r *round) strings(t *testing.T) {
 	}
 	same(t, false)(c.MSetNX(ctx, "b", "3", "c", "3").Result())
 	same(t, "1")(c.GetDel(ctx, "a").Result())
-	begun := time.Now()
+	start := time.Now()
 	same(t, "2")(c.GetEx(ctx, "b", time.Hour).Result())
-	if left, err := c.TTL(ctx, "b").Result(); err != nil || left > time.Hour || left < time.Hour-time.Since(begun)-600*time.Millisecond { // it is rounded
-		t.Errorf("TTL: %v, %v", left, err)
+	if left, err := c.TTL(ctx, "b").Result(); err != nil || left > time.Hour || left < time.Hour-time.Since(start)-600*time.Millisecond { // TTL is rounded
+		t.Errorf("TTL = %v, %v, want about an hour", left, err)
 	}
 	same(t, true)(c.SetNX(ctx, "once", "x", time.Minute).Result())
 	lcs, err := c.LCS(ctx, &redis.LCSQuery{Key1: "s", Key2: "b"}).Result()
@@ -148,7 +148,7 @@ func (r *round) expiry(t *testing.T) {
 			break
 		}
 		if time.Now().After(deadline) {
-			t.Fatal("a key with 20 ms to live does not go")
+			t.Fatal("a key with a TTL of 20 ms did not expire")
 		}
 	}
 }
@@ -167,13 +167,13 @@ func (r *round) scan(t *testing.T) {
 	iter := c.ScanType(ctx, 0, "scan:*", 50, "string").Iterator()
 	for iter.Next(ctx) {
 		if !want[iter.Val()] {
-			t.Fatalf("SCAN returned %q, which is not there or was returned before", iter.Val())
+			t.Fatalf("SCAN returned %q, which is unknown or a duplicate", iter.Val())
 		}
 		delete(want, iter.Val())
 	}
 	r.ok(iter.Err())
 	if len(want) > 0 {
-		t.Errorf("SCAN left out %d keys", len(want))
+		t.Errorf("SCAN missed %d keys", len(want))
 	}
 }
 
@@ -185,7 +185,7 @@ func (r *round) dump(t *testing.T) {
 	same(t, "OK")(c.Restore(ctx, "restored", time.Hour, payload).Result())
 	same(t, strings.Repeat("abc", 1000))(c.Get(ctx, "restored").Result())
 	if err := c.Restore(ctx, "restored", 0, payload).Err(); err == nil || !strings.HasPrefix(err.Error(), "BUSYKEY") {
-		t.Errorf("RESTORE over a key: %v", err)
+		t.Errorf("RESTORE of an existing key returned %v, want BUSYKEY", err)
 	}
 }
 
@@ -201,7 +201,7 @@ func (r *round) pipeline(t *testing.T) {
 	r.ok(err)
 	for i, cmd := range cmds {
 		if cmd.Val() != int64(i+1) {
-			t.Fatalf("reply %d of the pipeline is %d", i, cmd.Val())
+			t.Fatalf("reply %d of the pipeline is %d, want %d", i, cmd.Val(), i+1)
 		}
 	}
 }
@@ -227,7 +227,7 @@ func (r *round) server(t *testing.T) {
 	if at, err := c.Time(ctx).Result(); err != nil || time.Since(at).Abs() > time.Hour {
 		t.Errorf("TIME: %v, %v", at, err)
 	}
-	for end := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) { // one may be under way
+	for end := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) { // a save may be in progress
 		err := c.BgSave(ctx).Err()
 		if err == nil || !strings.Contains(err.Error(), "already in progress") || time.Now().After(end) {
 			r.ok(err)

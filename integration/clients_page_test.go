@@ -11,28 +11,28 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// pageConstructor is the line of a program in docs/clients.md that the page's other blocks take the place of.
+// pageConstructor matches the line that creates the client in a program of docs/clients.md. The page's snippets replace that line.
 var pageConstructor = regexp.MustCompile(`(?m)^.*\bclient :?= .*\n`)
 
-// pageOutput is what a whole program says that it prints; the others print hello.
+// pageOutput matches the comment that states a program's output. Programs without one print hello.
 var pageOutput = regexp.MustCompile(`// prints (.*)`)
 
 // pagePorts are the ports that docs/clients.md names.
 var pagePorts = regexp.MustCompile(`\b(6379|700[123])\b`)
 
-// TestClientsPage runs the programs of docs/clients.md. A block that is no whole program takes the place of the statement in
-// the first one of its language that makes the client.
+// Runs the programs of docs/clients.md. A snippet that is not a complete program replaces the client's constructor in the first program of
+// its language.
 func TestClientsPage(t *testing.T) {
-	long.Test(t, "runs a whole page of the documentation, with the waits that it tells the reader of")
+	long.Test(t, "runs a whole page of the manual, including its waits")
 	t.Parallel()
 	page, err := os.ReadFile(filepath.Join("..", "docs", "clients.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	one, several := strconv.Itoa(startLarder(t).port), strconv.Itoa(startLarder(t, "--cluster-enabled", "yes", "--shards", "2").port)
+	standalonePort, clusterPort := strconv.Itoa(startLarder(t).port), strconv.Itoa(startLarder(t, "--cluster-enabled", "yes", "--shards", "2").port)
 	for _, language := range []struct {
-		name, ending string
-		run          func(t *testing.T, file string) (string, error)
+		name, extension string
+		run             func(t *testing.T, file string) (string, error)
 	}{
 		{"go", "go", func(t *testing.T, file string) (string, error) {
 			return runFor(t, docsPatience, nil, "go", "run", file)
@@ -44,37 +44,37 @@ func TestClientsPage(t *testing.T) {
 			t.Parallel()
 			blocks := strings.Split(string(page), "```"+language.name+"\n")[1:]
 			if len(blocks) < 3 {
-				t.Fatalf("the page has %d programs", len(blocks))
+				t.Fatalf("the page has %d programs, want at least 3", len(blocks))
 			}
 			first, _, _ := strings.Cut(blocks[0], "```")
 			if len(pageConstructor.FindAllString(first, -1)) != 1 {
-				t.Fatalf("not one line makes the client:\n%s", first)
+				t.Fatalf("want exactly one line that creates the client in:\n%s", first)
 			}
 			for i, block := range blocks {
 				code, _, _ := strings.Cut(block, "```")
 				want := "hello\n"
-				if said := pageOutput.FindStringSubmatch(code); said != nil {
-					want = said[1] + "\n"
+				if printed := pageOutput.FindStringSubmatch(code); printed != nil {
+					want = printed[1] + "\n"
 				} else if i > 0 {
 					code = pageConstructor.ReplaceAllLiteralString(first, code)
 				}
-				port := one
+				port := standalonePort
 				if strings.Contains(code, "Cluster") {
-					port = several
+					port = clusterPort
 				}
-				file := filepath.Join(t.TempDir(), "main."+language.ending)
+				file := filepath.Join(t.TempDir(), "main."+language.extension)
 				if err := os.WriteFile(file, []byte(pagePorts.ReplaceAllString(code, port)), 0o600); err != nil {
 					t.Fatal(err)
 				}
-				if out, err := language.run(t, file); err != nil || !strings.HasSuffix(out, want) { // libraries log, too
-					t.Errorf("program %d: %v; it said %q, want %q:\n%s", i+1, err, out, want, code)
+				if out, err := language.run(t, file); err != nil || !strings.HasSuffix(out, want) { // libraries may log before the output
+					t.Errorf("program %d exited with %v and printed %q, want %q:\n%s", i+1, err, out, want, code)
 				}
 			}
 		})
 	}
 }
 
-// runPython runs a program with a Python that has the library redis: the one in PATH, or the system's.
+// runPython runs a program with a Python that has redis-py: the one in PATH, or the system's.
 func runPython(t *testing.T, file string) (string, error) {
 	t.Helper()
 	for _, python := range []string{"python3", "/usr/bin/python3"} {
@@ -86,12 +86,12 @@ func runPython(t *testing.T, file string) (string, error) {
 	return "", nil
 }
 
-// runNode runs a program where LARDER_IOREDIS says where ioredis is.
+// runNode runs a Node.js program. LARDER_IOREDIS names the directory with ioredis.
 func runNode(t *testing.T, file string) (string, error) {
 	t.Helper()
-	folder := os.Getenv("LARDER_IOREDIS")
-	if folder == "" {
-		t.Skip("LARDER_IOREDIS does not say where ioredis is")
+	dir := os.Getenv("LARDER_IOREDIS")
+	if dir == "" {
+		t.Skip("LARDER_IOREDIS is not set")
 	}
-	return runTool(t, nil, "env", "NODE_PATH="+filepath.Join(folder, "node_modules"), "node", file)
+	return runTool(t, nil, "env", "NODE_PATH="+filepath.Join(dir, "node_modules"), "node", file)
 }

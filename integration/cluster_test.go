@@ -18,16 +18,16 @@ import (
 	"github.com/larder-db/larder/integration/nodes"
 )
 
-// Bounds of waits that end at once when all is well.
+// Timeouts that are reached only if something is wrong.
 const (
-	takesOrders = patience
-	settles     = patience
+	takesOrders   = patience
+	settleTimeout = patience
 )
 
-// errWrong: a writer did not read what it had written.
+// errWrong means that a writer did not read back the value that it wrote.
 var errWrong = errors.New("wrong value")
 
-// sharded is a cluster whose clients are redirected, and what is written to it meanwhile.
+// sharded is a cluster in cluster mode, together with its background writers.
 type sharded struct {
 	*nodes.Cluster
 	t      testing.TB
@@ -37,8 +37,8 @@ type sharded struct {
 
 	writers sync.WaitGroup
 	stop    context.CancelFunc
-	began   uint64       // terms at the beginning
-	pause   atomic.Int64 // the longest between two replies to one writer, nanoseconds
+	began   uint64       // the sum of all terms when the load started
+	pause   atomic.Int64 // the longest time between two replies to one writer, in nanoseconds
 	written []*written
 }
 
@@ -57,7 +57,7 @@ func startSharded(t testing.TB, o nodes.Options, shards int) *sharded {
 	return c
 }
 
-// order has larder cluster do something, by way of whichever node answers.
+// order runs a larder cluster command, and retries on all nodes until it succeeds.
 func (c *sharded) order(args ...string) (string, error) {
 	var errs error
 	for deadline := time.Now().Add(takesOrders); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
@@ -90,33 +90,33 @@ func (c *sharded) status() (r cluster.Report) {
 	return r
 }
 
-// await waits until the status is as wanted.
+// await waits until the cluster's status satisfies wanted.
 func (c *sharded) await(what string, wanted func(*cluster.Report) bool) cluster.Report {
 	c.t.Helper()
-	for deadline := time.Now().Add(settles); ; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(settleTimeout); ; time.Sleep(50 * time.Millisecond) {
 		r := c.status()
 		if wanted(&r) {
 			return r
 		}
 		if time.Now().After(deadline) {
-			c.t.Fatal(c.WithLogs(fmt.Errorf("not in time: %s: %+v", what, r)))
+			c.t.Fatal(c.WithLogs(fmt.Errorf("timed out waiting until %s: %+v", what, r)))
 		}
 	}
 }
 
 func (c *sharded) awaitSettled() cluster.Report {
 	c.t.Helper()
-	return c.await("all is as it should be", func(r *cluster.Report) bool { return r.Settled })
+	return c.await("the cluster has settled", func(r *cluster.Report) bool { return r.Settled })
 }
 
-// written is what one writer wrote: a string that counts up, and a set of all that it counted.
+// written tracks one writer's data: a counter, and a set of all values that the counter has had.
 type written struct {
 	key       string
-	sent, was int // the last one sent, and the last one acknowledged
+	sent, was int // the last value sent, and the last value acknowledged
 	errors    []error
 }
 
-// load writes until quiet. Where faults are made, errors are part of it.
+// load starts writers, which run until quiet is called. They record their errors for check.
 func (c *sharded) load(writers int) {
 	c.began = c.terms()
 	ctx, stop := context.WithCancel(context.Background())
@@ -143,7 +143,7 @@ func (c *sharded) load(writers int) {
 	c.t.Cleanup(c.quiet)
 }
 
-// write is one round of a writer: all of it may be done twice.
+// write performs one idempotent round of writes.
 func (c *sharded) write(w *written) error {
 	n := strconv.Itoa(w.sent)
 	switch w.sent % 4 {
@@ -170,24 +170,24 @@ func (c *sharded) write(w *written) error {
 	if err == nil {
 		var got int
 		if got, err = c.client.Get(c.ctx, w.key).Int(); err == nil && got != w.sent {
-			err = fmt.Errorf("%w: read %d, not %d", errWrong, got, w.sent)
+			err = fmt.Errorf("%w: read %d, want %d", errWrong, got, w.sent)
 		}
 	}
 	return err
 }
 
-// quiet ends the load.
+// quiet stops the writers.
 func (c *sharded) quiet() {
 	c.stop()
 	c.writers.Wait()
 }
 
-// fill writes keys that stay as they are; some end in an hour.
+// fill writes keys that are never modified. Half of them have a TTL of one hour.
 func (c *sharded) fill(keys int) {
 	c.t.Helper()
 	c.awaitSettled()
 	for from := 0; from < keys; from += 500 {
-		c.mustSee(func() error { // leaders may have yet to find their places
+		c.mustSee(func() error { // leaders may still be moving
 			_, err := c.client.Pipelined(c.ctx, func(p redis.Pipeliner) error {
 				for i := from; i < min(keys, from+500); i++ {
 					p.Set(c.ctx, "key"+strconv.Itoa(i), i, time.Duration(i%2)*time.Hour)
@@ -199,7 +199,7 @@ func (c *sharded) fill(keys int) {
 	}
 }
 
-// terms are the terms of all groups: where they grow, leaders have changed, if only since the machine is busy.
+// terms returns the sum of all groups' terms. It grows whenever a leader changes, which a busy machine can also cause.
 func (c *sharded) terms() (sum uint64) {
 	r := c.awaitSettled()
 	for _, g := range r.Groups {
@@ -208,12 +208,11 @@ func (c *sharded) terms() (sum uint64) {
 	return sum
 }
 
-// mustSee looks until nothing is wrong: a leader may have gone just now, and the client not know the next one yet. What is
-// lost does not come back by waiting.
-func (c *sharded) mustSee(look func() error) {
+// mustSee retries check until it succeeds, because the client may not know a new leader yet. Retrying cannot hide lost data.
+func (c *sharded) mustSee(check func() error) {
 	c.t.Helper()
 	for deadline := time.Now().Add(takesOrders); ; time.Sleep(100 * time.Millisecond) {
-		err := look()
+		err := check()
 		if err == nil {
 			return
 		}
@@ -223,13 +222,13 @@ func (c *sharded) mustSee(look func() error) {
 	}
 }
 
-// check makes sure that everything is there, once, and that what was to end still will; there are others keys besides. It
-// ends the load.
+// check stops the writers, and verifies that every key exists exactly once with its value and TTL. others is the number of additional keys
+// that the test has written.
 func (c *sharded) check(keys, others int, faults bool) {
 	c.t.Helper()
 	c.quiet()
 	if !faults && c.terms() != c.began {
-		c.t.Log("leaders have changed meanwhile: clients may have had errors")
+		c.t.Log("leaders changed during the test, so client errors are tolerated")
 		faults = true
 	}
 	total := int64(keys + others)
@@ -245,14 +244,14 @@ func (c *sharded) check(keys, others int, faults bool) {
 		c.mustSee(func() error {
 			got, err := c.client.Get(c.ctx, w.key).Int()
 			if err == nil && (got < w.was || got > w.sent) {
-				err = fmt.Errorf("%s is %d, not %d to %d", w.key, got, w.was, w.sent)
+				err = fmt.Errorf("%s is %d, want %d to %d", w.key, got, w.was, w.sent)
 			}
 			return err
 		})
 		c.mustSee(func() error {
 			size, err := c.client.SCard(c.ctx, w.key+"set").Result()
 			if err == nil && (size > int64(w.sent) || size < int64(w.sent-len(w.errors))) {
-				err = fmt.Errorf("%sset has %d members of %d", w.key, size, w.sent)
+				err = fmt.Errorf("%sset has %d members after %d writes", w.key, size, w.sent)
 			}
 			return err
 		})
@@ -262,23 +261,23 @@ func (c *sharded) check(keys, others int, faults bool) {
 		c.mustSee(func() error {
 			got, err := c.client.Get(c.ctx, key).Int()
 			if err == nil && got != i {
-				err = fmt.Errorf("%s is %d", key, got)
+				err = fmt.Errorf("%s is %d, want %d", key, got, i)
 			}
 			return err
 		})
 		c.mustSee(func() error {
 			ttl, err := c.client.TTL(c.ctx, key).Result()
 			if err == nil && ttl > 50*time.Minute != (i%2 == 1) {
-				err = fmt.Errorf("%s ends in %v", key, ttl)
+				err = fmt.Errorf("%s has TTL %v, want a TTL of over 50 minutes for odd keys only", key, ttl)
 			}
 			return err
 		})
 	}
 	c.mustSee(func() error {
-		c.client.ReloadState(c.ctx) // who leads what
+		c.client.ReloadState(c.ctx) // refreshes the slot map
 		n, err := c.client.DBSize(c.ctx).Result()
 		if err == nil && n != total {
-			err = fmt.Errorf("there are %d keys, not %d", n, total)
+			err = fmt.Errorf("there are %d keys, want %d", n, total)
 		}
 		return err
 	})

@@ -113,7 +113,7 @@ func TestCacheBesideQueueAndSessions(t *testing.T) {
 	}
 
 	endWorkers()
-	leased, err := queue.ZRange(ctx, "asynq:{default}:lease", 0, -1).Result() // handed out as the leader died
+	leased, err := queue.ZRange(ctx, "asynq:{default}:lease", 0, -1).Result() // dequeued just as the leader was killed
 	if err != nil {
 		t.Fatal(err)
 	}

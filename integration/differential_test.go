@@ -16,33 +16,33 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// The same commands go to a real redis-server and to larder, each in its own pipeline, and the bytes of the replies
-// must be the same. Where a reply depends on the moment or on chance, the kind of comparison says what must agree.
+// These tests send the same commands to redis-server and to Larder, and require identical replies. For replies that depend on time or
+// randomness, a comparison specifies which parts must match.
 
 type comparison int
 
 const (
 	exact    comparison = iota
-	near                // integers may differ by slack: the two servers read their clocks one after the other
+	near                // integers may differ by clockTolerance, because the servers read their clocks at different times
 	anyOrder            // elements of aggregates in any order
 	shape               // only the type of the reply, and whether it is null or an error
-	encoding            // exact, but small lists and sets are listpacks as in Redis 7.2, and SORT makes a skiplist of a small sorted set in redis-server
-	strict              // exact, but larder checks all arguments, as Redis 7.2 does: it may have an error instead of "no bit"
+	encoding            // exact, except that small lists and sets are listpacks as in Redis 7.2, and redis-server's SORT converts a small sorted set to a skiplist
+	strict              // exact, except that Larder validates all arguments, like Redis 7.2, and so may return an error instead of "no bit"
 )
 
-// slack is how far apart times may be, in milliseconds, or in seconds where a reply counts those.
-const slack = 20_000
+// clockTolerance is the allowed difference between times, in the unit of the reply: milliseconds or seconds.
+const clockTolerance = 20_000
 
-// twins are the two servers with a connection each.
+// twins is a redis-server and a Larder server, with one connection to each.
 type twins struct {
 	t             testing.TB
 	ours, theirs  *wire
 	larder, redis *server
 	proto         int
-	asked         []string // since the last comparison, for the report
+	asked         []string // the commands since the last comparison, for failure messages
 	how           []comparison
 	compared      int
-	disagreements int
+	mismatches    int
 }
 
 func newTwins(t testing.TB, directives ...string) *twins {
@@ -52,7 +52,7 @@ func newTwins(t testing.TB, directives ...string) *twins {
 	return w
 }
 
-// ask sends a command to both with the next compare.
+// ask queues a command for both servers. The next call to compare sends it.
 func (w *twins) ask(how comparison, args ...string) {
 	w.ours.put(args...)
 	w.theirs.put(args...)
@@ -60,7 +60,7 @@ func (w *twins) ask(how comparison, args ...string) {
 	w.how = append(w.how, how)
 }
 
-// compare sends what was asked and compares all replies.
+// compare sends the queued commands, and compares all replies.
 func (w *twins) compare() {
 	w.t.Helper()
 	for _, side := range []*wire{w.ours, w.theirs} {
@@ -75,7 +75,7 @@ func (w *twins) compare() {
 		}
 		ours, err := w.ours.reply()
 		if err != nil {
-			w.t.Fatalf("larder, %s: %v; it said:\n%s", command, err, w.larder.output.String())
+			w.t.Fatalf("larder, %s: %v; its output:\n%s", command, err, w.larder.output.String())
 		}
 		w.compared++
 		if w.agree(w.how[i], ours, theirs) {
@@ -83,8 +83,8 @@ func (w *twins) compare() {
 		}
 		before := strings.Join(w.asked[max(0, i-3):i], "\n    ")
 		w.t.Errorf("RESP%d %s\n  larder %s\n  redis  %s\n  before:\n    %s", w.proto, command, shorten(ours), shorten(theirs), before)
-		if w.disagreements++; w.disagreements == 20 {
-			w.t.Fatal("enough disagreements")
+		if w.mismatches++; w.mismatches == 20 {
+			w.t.Fatal("too many mismatches")
 		}
 	}
 	w.asked, w.how = w.asked[:0], w.how[:0]
@@ -113,7 +113,7 @@ func (w *twins) agree(how comparison, ours, theirs string) bool {
 
 var numberReply = regexp.MustCompile(`(\$\d+\r\n|,)(-?\d[\d.]*(?:e[+-]\d+)?)\r\n`)
 
-// shortNumbers has what redis-server 7.0 writes with 17 digits as 7.2 writes it.
+// shortNumbers rewrites the 17-digit floats of redis-server 7.0 in the shortest form, as 7.2 prints them.
 func shortNumbers(answer string) string {
 	return numberReply.ReplaceAllStringFunc(answer, func(found string) string {
 		parts := numberReply.FindStringSubmatch(found)
@@ -129,24 +129,24 @@ func shortNumbers(answer string) string {
 	})
 }
 
-// nearlyEqual: integers of the same sign may differ by slack.
+// nearlyEqual reports whether both replies are integers of the same sign that differ by at most clockTolerance.
 func nearlyEqual(ours, theirs string) bool {
 	if ours[0] != ':' || theirs[0] != ':' {
 		return false
 	}
 	a, err := strconv.ParseInt(strings.TrimSpace(ours[1:]), 10, 64)
 	b, err2 := strconv.ParseInt(strings.TrimSpace(theirs[1:]), 10, 64)
-	return err == nil && err2 == nil && (a < 0) == (b < 0) && max(a-b, b-a) <= slack
+	return err == nil && err2 == nil && (a < 0) == (b < 0) && max(a-b, b-a) <= clockTolerance
 }
 
-// do asks and compares one command.
+// do sends one command, and compares the replies.
 func (w *twins) do(args ...string) {
 	w.t.Helper()
 	w.ask(comparisonOf(args), args...)
 	w.compare()
 }
 
-// protocol empties both servers and begins afresh with a version of the protocol.
+// protocol flushes both servers, and switches to the given protocol version.
 func (w *twins) protocol(version int) {
 	w.t.Helper()
 	for _, side := range []*wire{w.ours, w.theirs} {
@@ -167,7 +167,7 @@ func (w *twins) sameData() {
 	}
 }
 
-// comparisonOf says how the replies of a command are compared.
+// comparisonOf returns the comparison for a command's replies.
 func comparisonOf(args []string) comparison {
 	switch strings.ToUpper(args[0]) {
 	case "TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME":
@@ -193,7 +193,7 @@ func comparisonOf(args []string) comparison {
 	return exact
 }
 
-// TestTablesOverTheWire runs the command families' own tables, and the server's, through both servers' sockets.
+// Sends the command tables of engine/command and of this package to both servers.
 func TestTablesOverTheWire(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("../engine/command/testdata/*.txt")
@@ -226,7 +226,7 @@ func TestTablesOverTheWire(t *testing.T) {
 	}
 }
 
-// line runs one line of a table. "%key k" looks at a key from all sides; "%list k" makes a list of k.
+// line runs one line of a table. "%key k" compares k's value, TTL, encoding and digest; "%list k" replaces k with a list.
 func (w *twins) line(line string) {
 	w.t.Helper()
 	word, key, _ := strings.Cut(line, " ")
@@ -244,12 +244,12 @@ func (w *twins) line(line string) {
 	}
 }
 
-// fromEnvironment is a number that the environment may set.
-func fromEnvironment(t *testing.T, name string, otherwise int) int {
+// fromEnvironment returns the integer in an environment variable, or fallback if the variable is not set.
+func fromEnvironment(t *testing.T, name string, fallback int) int {
 	t.Helper()
 	set := os.Getenv(name)
 	if set == "" {
-		return otherwise
+		return fallback
 	}
 	n, err := strconv.Atoi(set)
 	if err != nil {
@@ -258,8 +258,8 @@ func fromEnvironment(t *testing.T, name string, otherwise int) int {
 	return n
 }
 
-// TestRandomStreams runs streams of random commands, right and wrong ones; make test-all has long ones. LARDER_STEPS sets their length,
-// LARDER_SEED what they are drawn from.
+// Runs streams of random commands, valid and invalid. LARDER_STEPS sets their length, and LARDER_SEED their seed. The streams are longer in
+// make test-all.
 func TestRandomStreams(t *testing.T) {
 	steps, seed := fromEnvironment(t, "LARDER_STEPS", long.Or(100_000, 5_000)), fromEnvironment(t, "LARDER_SEED", 1)
 	for _, version := range []int{2, 3} {
@@ -271,21 +271,20 @@ func TestRandomStreams(t *testing.T) {
 	}
 }
 
-// TestRandomStreamSurvives is a stream during which larder checkpoints, forgets its memory, and is killed: none of it
-// may show.
+// Checkpoints, reloads and kills of Larder during a random stream must not change any reply.
 func TestRandomStreamSurvives(t *testing.T) {
 	t.Parallel()
 	w := newTwins(t, "--checkpoint-log-bytes", "1mb")
 	w.protocol(2)
-	chance := rand.New(rand.NewPCG(5, 5))
+	rng := rand.New(rand.NewPCG(5, 5))
 	w.stream(uint64(99+fromEnvironment(t, "LARDER_SEED", 1)), long.Or(20_000, 5_000), func(db int) {
-		switch chance.IntN(6) {
+		switch rng.IntN(6) {
 		case 0:
 			w.larder.kill()
 			w.larder.restart()
 			w.ours = connect(t, w.larder)
 			w.ours.want(t, "+OK\r\n", "SELECT", strconv.Itoa(db))
-			w.theirs.want(t, "+OK\r\n", "CLIENT", "SETNAME", "") // a name is the connection's
+			w.theirs.want(t, "+OK\r\n", "CLIENT", "SETNAME", "") // the name was lost with Larder's connection
 		case 1:
 			w.ours.want(t, "+OK\r\n", "DEBUG", "RELOAD")
 		case 2:
@@ -296,10 +295,10 @@ func TestRandomStreamSurvives(t *testing.T) {
 	})
 }
 
-// notInScripts are commands that mean another connection there, or none.
+// notInScripts are the commands that scripts cannot call, or that would affect a different connection there.
 var notInScripts = []string{"SELECT", "CLIENT", "DEBUG", "OBJECT"}
 
-// stream runs random commands in pipelines of random depth; disturb is called now and then between two.
+// stream runs random commands in pipelines of random depth. It occasionally calls disturb between two pipelines.
 func (w *twins) stream(seed uint64, steps int, disturb func(db int)) {
 	w.t.Helper()
 	g := newGenerator(seed)
@@ -329,7 +328,7 @@ func (w *twins) stream(seed uint64, steps int, disturb func(db int)) {
 	w.t.Logf("%d replies compared", w.compared)
 }
 
-// scanAll: what SCAN returns in its own order is what KEYS returns.
+// scanAll checks that Larder's SCAN returns exactly the keys of redis-server's KEYS.
 func (w *twins) scanAll() {
 	w.t.Helper()
 	keys := inAnyOrder(w.t, w.theirs.do(w.t, "KEYS", "*"))
@@ -348,12 +347,12 @@ func (w *twins) scanAll() {
 	}
 	for _, key := range redistest.Parts(w.t, keys) {
 		if !seen[key] {
-			w.t.Errorf("SCAN left out %s", key)
+			w.t.Errorf("SCAN missed %s", key)
 		}
 		delete(seen, key)
 	}
 	if len(seen) > 0 {
-		w.t.Errorf("SCAN returned %d keys that are not there", len(seen))
+		w.t.Errorf("SCAN returned %d keys that do not exist", len(seen))
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestFullDisk writes until the disk is full. From then on writes may be refused or the process may end, but what was
-// acknowledged stays, and the server comes up again with it once there is room.
+// Writes until the disk is full. The server may then reject writes or exit, but it must restart with all acknowledged writes once there is
+// space.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := t.TempDir()
@@ -21,7 +21,7 @@ func TestFullDisk(t *testing.T) {
 		if os.Getenv("CI") != "true" {
 			t.Skipf("no small disk can be mounted: %v", err)
 		}
-		t.Logf("no small disk can be mounted (%v): a bound on the size of files stands in for it", err)
+		t.Logf("cannot mount a small disk (%v); using a file size limit instead", err)
 		s := newLarder(t, disk, "--checkpoint-log-bytes", "1mb")
 		boundFiles(s, 900)
 		fillUp(t, s, func() { s.program, s.args = larderProgram, newLarder(t, disk).args })
@@ -36,7 +36,7 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// TestCacheOnASmallDisk: a server that may let keys go never refuses a write for want of room on its disk.
+// A server with an eviction policy never rejects a write for lack of disk space.
 func TestCacheOnASmallDisk(t *testing.T) {
 	long.Test(t, "fills a disk")
 	t.Parallel()
@@ -58,13 +58,13 @@ func TestCacheOnASmallDisk(t *testing.T) {
 	}
 }
 
-// TestFullDiskAtTheFirstStart gives a new server a disk with room for its log and for more and more pages beside it, until
-// they suffice. Wherever the disk was full, the next start works, once there is room.
+// Starts new servers on disks of increasing size, until one is large enough. Whichever write found the disk full, the next start must
+// succeed once there is space.
 func TestFullDiskAtTheFirstStart(t *testing.T) {
-	long.Test(t, "starts a process for each size of the disk")
+	long.Test(t, "starts a process for each disk size")
 	t.Parallel()
-	const log, most = 1 << 20, 200
-	for pages := 0; pages < most; pages++ {
+	const log, maxPages = 1 << 20, 200
+	for pages := 0; pages < maxPages; pages++ {
 		disk := t.TempDir()
 		if err := syscall.Mount("larder-test", disk, "tmpfs", 0, fmt.Sprintf("size=%d", log+pages*os.Getpagesize())); err != nil {
 			t.Skipf("no small disk can be mounted: %v", err)
@@ -94,11 +94,11 @@ func TestFullDiskAtTheFirstStart(t *testing.T) {
 			return
 		}
 	}
-	t.Fatalf("%d pages do not suffice", most)
+	t.Fatalf("%d pages do not suffice", maxPages)
 }
 
-// TestStartsOnAFullDisk: on a full disk a server starts as often as it is asked to, serves reads and refuses writes. It takes them again by
-// itself.
+// On a full disk, a server can restart repeatedly, serves reads and rejects writes. It accepts writes again automatically once there is
+// space.
 func TestStartsOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := t.TempDir()
@@ -120,7 +120,7 @@ func TestStartsOnAFullDisk(t *testing.T) {
 	}
 	full := func(want string) func() bool {
 		return func() bool {
-			_, _ = other.Write(block) // nobody else gets what is free for a moment
+			_, _ = other.Write(block) // takes any space that was freed temporarily
 			return strings.Contains(conn.do(t, "INFO", "persistence"), "larder_disk_full:"+want+"\r\n")
 		}
 	}
@@ -128,14 +128,14 @@ func TestStartsOnAFullDisk(t *testing.T) {
 		s.terminate()
 		s.restart()
 		conn = connect(t, s)
-		eventually(t, "the server knows that the disk is full", full("1"))
+		eventually(t, "the server reports a full disk", full("1"))
 		conn.want(t, bulk("value"), "GET", "kept")
 		if reply := conn.do(t, "SET", "new", "x"); !strings.HasPrefix(reply, "-MISCONF ") {
-			t.Errorf("a write on a full disk: %q", reply)
+			t.Errorf("SET on a full disk returned %q, want MISCONF", reply)
 		}
 	}
 	if err := other.Truncate(0); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "writes are taken again", func() bool { return conn.do(t, "SET", "new", "x") == "+OK\r\n" })
+	eventually(t, "writes are accepted again", func() bool { return conn.do(t, "SET", "new", "x") == "+OK\r\n" })
 }

@@ -79,11 +79,11 @@ func TestEncryptedExportIsImportedOnlyWholeAndWithItsKey(t *testing.T) {
 	large := strings.Repeat("secret", 50_000) // several blocks of age
 	conn.want(t, "+OK\r\n", "MSET", "small", "secret", "large", large)
 	file := filepath.Join(dir, "out.rdb.age")
-	if said, err := runTool(t, nil, larderProgram, "export", file, "--from", larder.addr(), "--encrypt-to", key.Recipient().String()); err != nil {
-		t.Fatalf("%v: %s", err, said)
+	if out, err := runTool(t, nil, larderProgram, "export", file, "--from", larder.addr(), "--encrypt-to", key.Recipient().String()); err != nil {
+		t.Fatalf("%v: %s", err, out)
 	}
-	if said, err := runTool(t, nil, larderProgram, "export", file, "--from", larder.addr(), "--encrypt-to", key.String()); err == nil || strings.Contains(said, key.String()) {
-		t.Errorf("a private key as the recipient: %v: %s", err, said)
+	if out, err := runTool(t, nil, larderProgram, "export", file, "--from", larder.addr(), "--encrypt-to", key.String()); err == nil || strings.Contains(out, key.String()) {
+		t.Errorf("a private key as the recipient: %v: %s", err, out)
 	}
 	sealed, err := os.ReadFile(file)
 	if err != nil || bytes.Contains(sealed, []byte("secret")) {
@@ -112,9 +112,9 @@ func TestEncryptedExportIsImportedOnlyWholeAndWithItsKey(t *testing.T) {
 		if err := os.WriteFile(file, c.content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		said, err := runTool(t, nil, larderProgram, "import", file, "--to", larder.addr(), "--identity="+c.identity)
-		if (err == nil) != (c.want == "") || !strings.Contains(said, c.want) {
-			t.Errorf("%s: got %v: %s", c.name, err, said)
+		out, err := runTool(t, nil, larderProgram, "import", file, "--to", larder.addr(), "--identity="+c.identity)
+		if (err == nil) != (c.want == "") || !strings.Contains(out, c.want) {
+			t.Errorf("%s: got %v: %s", c.name, err, out)
 		}
 		if c.want == "" {
 			conn.want(t, "*2\r\n"+bulk("secret")+bulk(large), "MGET", "small", "large")

@@ -12,16 +12,16 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// configure sets a directive of all nodes, which takes a leader.
+// configure sets a cluster-wide directive. It retries, because the change needs a leader.
 func configure(t testing.TB, n *nodes.Node, name, value string) {
 	t.Helper()
 	c := talk(t, n)
 	eventually(t, name+" is set", func() bool { return c.Do("CONFIG", "SET", name, value) == "+OK\r\n" })
 }
 
-// TestKeyEventsOutliveTheLeader: a program asks one node for events once, as Spring Session does at its start, and hears them from then on:
-// at any node, after the leader was killed, and from a node that has started since.
-func TestKeyEventsOutliveTheLeader(t *testing.T) {
+// An application enables keyspace events once on one node, as Spring Session does at startup. The setting must reach every node, and
+// survive a failover and a restart.
+func TestKeyspaceEventsSurviveFailover(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
 	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3, Failover: true})
@@ -33,7 +33,7 @@ func TestKeyEventsOutliveTheLeader(t *testing.T) {
 		}
 	}
 	configure(t, follower, "notify-keyspace-events", "Egx")
-	everywhere := func(value string) {
+	awaitConfig := func(value string) {
 		t.Helper()
 		eventually(t, "all nodes have "+value, func() bool {
 			for _, n := range c.Nodes {
@@ -44,15 +44,15 @@ func TestKeyEventsOutliveTheLeader(t *testing.T) {
 			return true
 		})
 	}
-	everywhere("gxE")
+	awaitConfig("gxE")
 	l := talk(t, follower)
 	l.Do("PSUBSCRIBE", "__keyevent@*__:*")
-	heard := func(via *nodes.Node, key string) {
+	awaitEvent := func(via *nodes.Node, key string) {
 		t.Helper()
 		ctx, stop := context.WithCancel(t.Context())
 		var writing sync.WaitGroup
 		writing.Go(func() {
-			for ctx.Err() == nil { // what is told while leaders change may be lost
+			for ctx.Err() == nil { // events may be lost during a leader change
 				_, _ = via.TryCommand("SET", key, "1")
 				_, _ = via.TryCommand("DEL", key)
 				time.Sleep(10 * time.Millisecond)
@@ -66,25 +66,25 @@ func TestKeyEventsOutliveTheLeader(t *testing.T) {
 				return
 			}
 			if got[3] == key {
-				t.Errorf("heard %q", got)
+				t.Errorf("got the event %q, want del", got)
 			}
 		}
 	}
-	heard(old, "one")
+	awaitEvent(old, "one")
 
 	old.Kill()
 	next := leadingNode(t, c, old)
 	w := talk(t, next)
-	eventually(t, "the next leader's events are heard", func() bool {
+	eventually(t, "the new leader's messages are delivered", func() bool {
 		w.Do("SET", "probe", "1")
 		w.Do("DEL", "probe")
 		return strings.HasPrefix(w.Do("PUBLISH", "__keyevent@0__:x", "probe"), ":1")
 	})
-	heard(next, "two")
+	awaitEvent(next, "two")
 	if err := old.Start(); err != nil {
 		t.Fatal(err)
 	}
-	everywhere("gxE")
+	awaitConfig("gxE")
 	configure(t, old, "notify-keyspace-events", "KA")
-	everywhere("AK")
+	awaitConfig("AK")
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/larder-db/larder/internal/test/spawn"
 )
 
-// loadedBy has a redis-server load a file, and connects to it.
+// loadedBy starts a redis-server that has loaded the file, and connects to it.
 func loadedBy(t *testing.T, file string) *wire {
 	t.Helper()
 	s := startRedis(t, "--databases", "128")
@@ -26,8 +26,7 @@ func loadedBy(t *testing.T, file string) *wire {
 	return conn
 }
 
-// TestExport: redis-server has every key, value and time to live of the file that larder export writes, or redis-cli --rdb, while clients
-// go on writing.
+// redis-server loads every key, value and TTL from the file that larder export or redis-cli --rdb writes, even under concurrent writes.
 func TestExport(t *testing.T) {
 	t.Parallel()
 	cli := spawn.Program(t, "redis-cli")
@@ -41,18 +40,18 @@ func TestExport(t *testing.T) {
 		"larder export":   {larderProgram, "export", file, "--from", larder.addr()},
 		"redis-cli --rdb": {cli, "-p", strings.TrimPrefix(larder.addr(), "127.0.0.1:"), "--rdb", file},
 	} {
-		said, err := runTool(t, nil, args[0], args[1:]...)
+		out, err := runTool(t, nil, args[0], args[1:]...)
 		if err != nil {
-			t.Fatalf("%s: %v: %s", name, err, said)
+			t.Fatalf("%s: %v: %s", name, err, out)
 		}
 		loaded := loadedBy(t, file)
 		if got := digestOf(t, loaded); got != digest {
-			t.Errorf("%s: redis-server has other data: %s, not %s", name, got, digest)
+			t.Errorf("%s: redis-server has digest %s, want %s", name, got, digest)
 		}
 		loaded.want(t, ":3\r\n", "FCALL", "add", "0", "1", "2")
 	}
 
-	// What is written meanwhile is in the file up to one moment, and not after it: the counters go up by turns.
+	// The file is a point-in-time snapshot. The two counters are incremented alternately, so they may differ by at most one.
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {
@@ -71,13 +70,13 @@ func TestExport(t *testing.T) {
 	for conn.do(t, "GET", "second") == "$-1\r\n" {
 		time.Sleep(time.Millisecond)
 	}
-	said, err := runTool(t, nil, larderProgram, "export", file, "--from", larder.addr())
+	out, err := runTool(t, nil, larderProgram, "export", file, "--from", larder.addr())
 	stop()
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
 	if err != nil {
-		t.Fatalf("%v: %s", err, said)
+		t.Fatalf("%v: %s", err, out)
 	}
 	loaded := loadedBy(t, file)
 	var first, second int
@@ -87,17 +86,17 @@ func TestExport(t *testing.T) {
 		}
 	}
 	if first != second && first != second+1 {
-		t.Errorf("the counters are %d and %d: they never were", first, second)
+		t.Errorf("the counters are %d and %d, want the first to equal the second or be one ahead", first, second)
 	}
 
 	other := connect(t, larder)
 	other.want(t, "+OK\r\n", "REPLCONF", "listening-port", "1234")
 	if got := other.do(t, "SYNC"); !strings.HasPrefix(got, "-ERR Redis replicas must use PSYNC") {
-		t.Errorf("SYNC of a replica: %q", got)
+		t.Errorf("SYNC from a replica returned %q, want an error that requires PSYNC", got)
 	}
 }
 
-// TestExportOfACluster: one file has what all nodes have.
+// A single file contains the data of all shards.
 func TestExportOfACluster(t *testing.T) {
 	long.Test(t, "fills and exports three nodes")
 	t.Parallel()
@@ -110,9 +109,9 @@ func TestExportOfACluster(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "out.rdb")
 	c.mustSee(func() error {
-		said, err := runTool(t, nil, larderProgram, "export", file, "--from", c.Nodes[1].Addr())
+		out, err := runTool(t, nil, larderProgram, "export", file, "--from", c.Nodes[1].Addr())
 		if err != nil {
-			return fmt.Errorf("%w: %s", err, said)
+			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
 	})
@@ -122,21 +121,21 @@ func TestExportOfACluster(t *testing.T) {
 	loaded.want(t, bulk("77"), "GET", "key77")
 }
 
-// TestFilesSayWhatTheyHave: a server before 7.0 refuses a file with streams at its first bytes, and reads one without.
-func TestFilesSayWhatTheyHave(t *testing.T) {
+// The RDB version depends on the contents: Redis before 7.0 rejects a file with streams at its header, and can read one without.
+func TestExportUsesLowestRDBVersion(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
-	says := func(want string) {
+	wantHeader := func(want string) {
 		t.Helper()
 		file := filepath.Join(t.TempDir(), "dump.rdb")
 		larderSays(t, "export", file, "--from", s.addr())
 		if b, err := os.ReadFile(file); err != nil || !strings.HasPrefix(string(b), want) {
-			t.Errorf("it begins with %.9q instead of %s, %v", b, want, err)
+			t.Errorf("the file starts with %.9q, want %s (%v)", b, want, err)
 		}
 	}
 	c := connect(t, s)
 	c.want(t, "+OK\r\n", "SET", "key", "value")
-	says("REDIS0009")
+	wantHeader("REDIS0009")
 	c.want(t, bulk("1-1"), "XADD", "stream", "1-1", "field", "value")
-	says("REDIS0010")
+	wantHeader("REDIS0010")
 }

@@ -17,25 +17,25 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// keeper is a client library that finds its way through failovers by itself.
+// keeper is a client library that follows failovers automatically.
 type keeper struct {
 	name string
 	set  func(key, value string) error
 	get  func(key string) (string, error)
 }
 
-// upkeep is one client at work: it writes key after key, and remembers what was acknowledged.
-type upkeep struct {
+// clientWorker writes keys through one client, and records the acknowledged ones.
+type clientWorker struct {
 	keeper
-	acked  atomic.Int64 // how many
-	streak atomic.Int64 // of writes that were acknowledged, one after the other
+	acked  atomic.Int64 // the number of acknowledged writes
+	streak atomic.Int64 // consecutive acknowledged writes
 	failed atomic.Int64
 	mu     sync.Mutex
 	keys   []string
-	faults map[string]int // by their text
+	faults map[string]int // counts by error text
 }
 
-func (u *upkeep) run(stop <-chan struct{}) {
+func (u *clientWorker) run(stop <-chan struct{}) {
 	for i := 0; ; i++ {
 		select {
 		case <-stop:
@@ -58,9 +58,8 @@ func (u *upkeep) run(stop <-chan struct{}) {
 	}
 }
 
-// isFailover says whether a client may be left with an error while another node comes to lead: who it spoke to is gone, or
-// nobody leads yet, or the write may or may not have been carried out. Who has used up its tries on a node that is gone is
-// left with the last redirection.
+// isFailover reports whether an error is acceptable during a failover: the node is down, there is no leader yet, or the write's outcome is
+// unknown. A client that exhausts its retries on a dead node returns the last redirection.
 func isFailover(text string) bool {
 	if strings.Contains(text, errWrong.Error()) {
 		return false
@@ -73,10 +72,10 @@ func isFailover(text string) bool {
 	return false
 }
 
-// shift is clients at work.
+// shift is a group of running client workers.
 type shift struct {
 	t       *testing.T
-	all     []*upkeep
+	all     []*clientWorker
 	stop    chan struct{}
 	running sync.WaitGroup
 }
@@ -84,7 +83,7 @@ type shift struct {
 func atWork(t *testing.T, clients ...keeper) *shift {
 	s := &shift{t: t, stop: make(chan struct{})}
 	for _, k := range clients {
-		u := &upkeep{keeper: k, faults: map[string]int{}}
+		u := &clientWorker{keeper: k, faults: map[string]int{}}
 		s.all = append(s.all, u)
 		s.running.Go(func() { u.run(s.stop) })
 	}
@@ -92,7 +91,7 @@ func atWork(t *testing.T, clients ...keeper) *shift {
 	return s
 }
 
-// more waits until each client has written some more, one after the other: so many keys are of all shards, in all likelihood.
+// more waits until each client has made 40 consecutive successful writes, which very likely cover all shards.
 func (s *shift) more(when string) {
 	s.t.Helper()
 	for _, u := range s.all {
@@ -101,7 +100,7 @@ func (s *shift) more(when string) {
 	}
 }
 
-// end has the clients stop.
+// end stops the clients.
 func (s *shift) end() {
 	select {
 	case <-s.stop:
@@ -111,48 +110,48 @@ func (s *shift) end() {
 	s.running.Wait()
 }
 
-// check ends the work. It fails if a client was told what it may not be, or if anything is gone that it was told is there.
-func (s *shift) check(may func(text string) bool) {
+// check stops the clients. It fails the test if a client got an error that allowed rejects, or if an acknowledged write is lost.
+func (s *shift) check(allowed func(text string) bool) {
 	s.t.Helper()
 	s.end()
 	for _, u := range s.all {
 		s.t.Logf("%s: %d writes were acknowledged, %d failed: %v", u.name, u.acked.Load(), u.failed.Load(), u.faults)
 		for text := range u.faults {
-			if !may(text) {
-				s.t.Errorf("%s was told %q", u.name, text)
+			if !allowed(text) {
+				s.t.Errorf("%s got the unexpected error %q", u.name, text)
 			}
 		}
 		for _, key := range u.keys {
 			var v string
 			var err error
-			eventually(s.t, u.name+" has an answer", func() bool {
+			eventually(s.t, u.name+" gets a reply", func() bool {
 				v, err = u.get(key)
 				return err == nil || !isFailover(err.Error())
 			})
 			if err != nil || v != key {
-				s.t.Fatalf("%s: %s was acknowledged, and is %q, %v", u.name, key, v, err)
+				s.t.Fatalf("%s: the acknowledged key %s has the value %q (%v), want its own name", u.name, key, v, err)
 			}
 		}
 	}
 }
 
-// throughFailovers has the clients write while leaders are killed and come back, and checks that they go on, and that
-// nothing is lost that they were told is there.
+// throughFailovers kills and restarts leaders while the clients write. The clients must keep making progress, and no acknowledged write may
+// be lost.
 func throughFailovers(t *testing.T, nodes []*server, clients ...keeper) {
 	all := atWork(t, clients...)
-	all.more("at first")
+	all.more("initially")
 	for range 2 {
 		leader, others := leaderOf(t, nodes)
 		leader.kill()
-		all.more("when a leader is gone")
+		all.more("after the leader was killed")
 		leader.restart()
 		settle(t, others[0], 3)
-		all.more("when it is back")
+		all.more("after the old leader restarted")
 	}
 	all.check(func(text string) bool { return isFailover(text) })
 }
 
-// ofGoRedis is go-redis, in whatever mode.
+// ofGoRedis adapts a go-redis client of any mode.
 func ofGoRedis(t *testing.T, name string, c redis.UniversalClient) keeper {
 	t.Cleanup(func() { _ = c.Close() })
 	ctx := context.Background()
@@ -170,7 +169,7 @@ func addrsOf(nodes []*server) (list []string) {
 	return list
 }
 
-// ofRueidis is rueidis, which keeps what it has read until it is told that it has changed.
+// ofRueidis adapts a rueidis client, which caches its reads until they are invalidated.
 func ofRueidis(t *testing.T, o rueidis.ClientOption) keeper {
 	t.Helper()
 	c, err := rueidis.NewClient(o)
@@ -188,8 +187,8 @@ func ofRueidis(t *testing.T, o rueidis.ClientOption) keeper {
 	}
 }
 
-// mapAge is how old go-redis lets its map become. It does not ask for another when a node cannot be reached, and would go on
-// dialling one that is gone for a minute.
+// mapAge is the interval at which go-redis reloads its slot map. It does not reload when a node is unreachable, and by default would keep
+// dialing a dead node for a minute.
 const mapAge = time.Second
 
 func clusterClients(t *testing.T, nodes []*server) []keeper {
@@ -215,7 +214,7 @@ func TestSentinelClientsThroughFailovers(t *testing.T) {
 		ofRueidis(t, rueidis.ClientOption{InitAddress: addrsOf(nodes), Sentinel: rueidis.SentinelOption{MasterSet: "mymaster"}}))...)
 }
 
-// TestClusterClientsThroughMigrations: slots go to and fro under clients of every kind, which notice nothing.
+// Slots migrate back and forth under clients of every kind, which must see no errors.
 func TestClusterClientsThroughMigrations(t *testing.T) {
 	long.Test(t, "moves slots or replicas of a cluster under load for many seconds")
 	t.Parallel()
@@ -228,18 +227,18 @@ func TestClusterClientsThroughMigrations(t *testing.T) {
 	}
 	before := terms()
 	all := atWork(t, clusterClients(t, nodes)...)
-	all.more("at first")
+	all.more("initially")
 	refusedBy(t, nodes[0], "no shard 9", "migrate-slots", "--from", "1", "--to", "9", "--slots", "0-9")
 	refusedBy(t, nodes[0], "does not own the slots", "migrate-slots", "--from", "1", "--to", "2", "--slots", "16000")
 	for _, move := range [][3]string{{"1", "2", "0-5000"}, {"2", "3", "0-5000,5461-9000"}, {"3", "1", "0-5000,10923-16383"}} {
 		mustCluster(t, nodes[0], "migrate-slots", "--from", move[0], "--to", move[1], "--slots", move[2], "--watch")
-		all.more("when slots have moved")
+		all.more("after a migration")
 	}
 	all.check(func(text string) bool { return terms() != before && isFailover(text) })
 }
 
-// A connection that says READONLY reads the node that it is connected to, which may be behind, also where nodes forward.
-func TestReadOnlyReadsTheNode(t *testing.T) {
+// After READONLY, a connection reads from its own node, which may be stale. This also applies when nodes forward commands.
+func TestReadOnlyReadsFromLocalReplica(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
 	nodes := startMembers(t, 3, failover)
@@ -251,21 +250,21 @@ func TestReadOnlyReadsTheNode(t *testing.T) {
 	if err := replica.ReadOnly(ctx).Err(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the replica has it", func() bool {
+	eventually(t, "the replica has the key", func() bool {
 		v, err := replica.Get(ctx, "k").Result()
 		return err == nil && v == "v"
 	})
-	eventually(t, "a write is still the leader's", func() bool { return replica.Set(ctx, "own", "v", 0).Err() == nil })
-	// Nobody else is left to ask.
+	eventually(t, "a write is still forwarded to the leader", func() bool { return replica.Set(ctx, "own", "v", 0).Err() == nil })
+	// Kill all other nodes, so that reads cannot be forwarded.
 	leader.kill()
 	others[1].kill()
 	if v, err := replica.Get(ctx, "k").Result(); v != "v" {
-		t.Errorf("%q, %v", v, err)
+		t.Errorf("GET after READONLY returned %q, %v, want v", v, err)
 	}
 	if err := replica.ReadWrite(ctx).Err(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := replica.Get(ctx, "k").Result(); err == nil || errors.Is(err, redis.Nil) {
-		t.Errorf("a read that may not see the past: %v", err)
+		t.Errorf("GET after READWRITE returned %v without a quorum, want an error", err)
 	}
 }

@@ -14,46 +14,46 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-func TestSecondServerOnTheSameFolderIsRefused(t *testing.T) {
+func TestSecondServerOnSameDirectoryIsRefused(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
 	conn := connect(t, s)
 	conn.want(t, "+OK\r\n", "SET", "k", "v")
-	said := newLarder(t, s.dir).refused()
-	if !strings.Contains(said, s.dir) {
-		t.Errorf("the folder is not named:\n%s", said)
+	out := newLarder(t, s.dir).refused()
+	if !strings.Contains(out, s.dir) {
+		t.Errorf("the error does not name the directory:\n%s", out)
 	}
 	conn.want(t, bulk("v"), "GET", "k")
 	s.kill()
-	s.restart() // what the second server did must not have hurt
+	s.restart() // the second server must not have damaged anything
 	connect(t, s).want(t, bulk("v"), "GET", "k")
 }
 
-// TestFileCalledLog: what a server prints may go to a file in its data folder, whatever the file's name, and the file may go again.
-func TestFileCalledLog(t *testing.T) {
+// The server's output may be redirected to a file named log in its data directory, and that file may later be deleted.
+func TestFileNamedLogInDataDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	printed := filepath.Join(dir, "log")
-	if err := os.WriteFile(printed, nil, 0o600); err != nil {
+	logFile := filepath.Join(dir, "log")
+	if err := os.WriteFile(logFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	s := startLarderIn(t, dir)
 	connect(t, s).want(t, "+OK\r\n", "SET", "k", "v")
 	s.kill()
-	if err := os.Remove(printed); err != nil {
+	if err := os.Remove(logFile); err != nil {
 		t.Fatal(err)
 	}
 	s.restart()
 	connect(t, s).want(t, bulk("v"), "GET", "k")
 }
 
-func TestFolderThatCannotBeUsedIsRefused(t *testing.T) {
+func TestUnusableDataDirectoryIsRefused(t *testing.T) {
 	t.Parallel()
 	t.Run("read-only", func(t *testing.T) {
 		dir := t.TempDir()
 		s := newLarder(t, dir)
 		if os.Geteuid() == 0 {
-			// Root may write anywhere; so another user, who may not, runs the server.
+			// Root can write anywhere, so run the server as an unprivileged user.
 			openParents(t, dir)
 			asNobody(t, s)
 		}
@@ -61,8 +61,8 @@ func TestFolderThatCannotBeUsedIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = os.Chmod(dir, 0o755) })
-		if said := s.refused(); !strings.Contains(said, "permission denied") {
-			t.Errorf("the reason is not named:\n%s", said)
+		if out := s.refused(); !strings.Contains(out, "permission denied") {
+			t.Errorf("the error does not mention permissions:\n%s", out)
 		}
 	})
 	t.Run("a file", func(t *testing.T) {
@@ -70,13 +70,13 @@ func TestFolderThatCannotBeUsedIsRefused(t *testing.T) {
 		if err := os.WriteFile(file, nil, 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if said := newLarder(t, file).refused(); !strings.Contains(said, file) {
-			t.Errorf("the path is not named:\n%s", said)
+		if out := newLarder(t, file).refused(); !strings.Contains(out, file) {
+			t.Errorf("the error does not name the path:\n%s", out)
 		}
 	})
 }
 
-// openParents lets everybody reach the folder.
+// openParents makes the parents of dir accessible to all users.
 func openParents(t *testing.T, dir string) {
 	t.Helper()
 	for at := filepath.Dir(dir); at != os.TempDir() && at != "/"; at = filepath.Dir(at) {
@@ -86,8 +86,8 @@ func openParents(t *testing.T, dir string) {
 	}
 }
 
-// asNobody has a user without rights run the server, by way of setpriv, which every Debian has. That user may not be allowed to reach the
-// program, so it gets a copy beside the server's folder.
+// asNobody makes the server run as an unprivileged user, with setpriv. That user may be unable to access the binary, so it is copied next
+// to the data directory.
 func asNobody(t *testing.T, s *server) {
 	t.Helper()
 	program, args := filepath.Join(filepath.Dir(s.dir), "larder"), s.args
@@ -100,10 +100,10 @@ func asNobody(t *testing.T, s *server) {
 	}
 }
 
-// boundFiles starts the server with a bound on the length of its files.
+// boundFiles makes the server start with a file size limit.
 func boundFiles(s *server, kib int) { bound(s, fmt.Sprint("-f ", kib)) }
 
-// bound starts the server with one of bash's ulimits, which it may not raise, whoever runs the test.
+// bound makes the server start with one of bash's ulimits, which it cannot raise even as root.
 func bound(s *server, limit string) {
 	program, args := s.program, s.args
 	s.program = "/bin/bash"
@@ -116,12 +116,13 @@ exec "$@"`
 	}
 }
 
-// fillUp writes until the server refuses or ends, makes room, and checks that every acknowledged write is there.
+// fillUp writes until the server rejects a write or exits. It then calls makeRoom, restarts the server, and checks every acknowledged
+// write.
 func fillUp(t *testing.T, s *server, makeRoom func()) {
 	t.Helper()
 	s.start()
 	conn := connect(t, s)
-	random := make([]byte, 3000) // so that nothing can be gained by compressing
+	random := make([]byte, 3000) // incompressible
 	rand.NewChaCha8([32]byte{}).Read(random)
 	value := string(random)
 	acknowledged := 0
@@ -143,38 +144,38 @@ func fillUp(t *testing.T, s *server, makeRoom func()) {
 			outcome = reply
 		}
 	}
-	acknowledged-- // the last one was not
+	acknowledged-- // the last write failed
 	t.Logf("after %d writes: %q", acknowledged, outcome)
 	if outcome == "the connection ended" {
 		_ = s.wait(t)
-		if said := s.output.String(); !strings.Contains(said, "no space left") && !strings.Contains(said, "too large") {
-			t.Errorf("the server ended without naming the full disk:\n%s", said)
+		if out := s.output.String(); !strings.Contains(out, "no space left") && !strings.Contains(out, "too large") {
+			t.Errorf("the server exited without reporting the full disk:\n%s", out)
 		}
 	} else {
 		if !strings.HasPrefix(outcome, "-MISCONF ") && !strings.HasPrefix(outcome, "-OOM ") {
-			t.Errorf("a full disk is answered with %q", outcome)
+			t.Errorf("SET on a full disk returned %q, want MISCONF or OOM", outcome)
 		}
 		if reply := conn.do(t, "GET", "full:0"); reply != bulk(value) {
-			t.Errorf("reads on a full disk: %s", shorten(reply))
+			t.Errorf("GET on a full disk returned %s, want the stored value", shorten(reply))
 		}
 		s.kill()
 	}
-	if said := s.output.String(); strings.Contains(said, "goroutine ") {
-		t.Errorf("a stack trace instead of a reason:\n%s", said)
+	if out := s.output.String(); strings.Contains(out, "goroutine ") {
+		t.Errorf("the server printed a stack trace instead of an error:\n%s", out)
 	}
 	makeRoom()
 	s.restart()
 	conn = connect(t, s)
 	for i := range acknowledged {
 		if reply := conn.do(t, "GET", fmt.Sprint("full:", i)); reply != bulk(value) {
-			t.Fatalf("acknowledged write %d of %d: %s", i, acknowledged, shorten(reply))
+			t.Fatalf("acknowledged write %d of %d reads as %s", i, acknowledged, shorten(reply))
 		}
 	}
 	conn.want(t, "+OK\r\n", "SET", "again", "writable")
 }
 
-// A damaged file may stop the start, or the process when it comes to read the damage, with the file's name; or it may
-// make a read an error. It may never change or hide data.
+// A damaged file may make the server exit with the file's name, at startup or on the first read, or it may make reads fail. It must never
+// change or hide data.
 func TestDamagedFilesAreReported(t *testing.T) {
 	long.Test(t, "starts a process for each damaged file")
 	t.Parallel()
@@ -184,7 +185,7 @@ func TestDamagedFilesAreReported(t *testing.T) {
 	fill(t, conn, keys)
 	conn.save(t)
 	conn.want(t, "+OK\r\n", "SET", "last", "written")
-	s.terminate() // in order: then the end of the log is vouched for, and nothing counts as torn
+	s.terminate() // a clean shutdown confirms the end of the log, so that damage cannot be taken for a torn write
 
 	var files []string
 	err := filepath.WalkDir(s.dir, func(path string, d fs.DirEntry, err error) error {
@@ -197,21 +198,21 @@ func TestDamagedFilesAreReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, file := range files {
-		whole, err := os.ReadFile(file)
+		original, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(whole) == 0 {
+		if len(original) == 0 {
 			continue
 		}
 		name, err := filepath.Rel(s.dir, file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		damages := map[string][]byte{"cut in half": whole[:len(whole)/2]}
-		used := len(bytes.TrimRight(whole, "\x00"))
+		damages := map[string][]byte{"cut in half": original[:len(original)/2]}
+		used := len(bytes.TrimRight(original, "\x00"))
 		for _, at := range []int{0, used / 2, used - 1} {
-			flipped := bytes.Clone(whole)
+			flipped := bytes.Clone(original)
 			if at >= 0 {
 				flipped[at] ^= 0x10
 				damages[fmt.Sprintf("byte %d flipped", at)] = flipped
@@ -223,7 +224,7 @@ func TestDamagedFilesAreReported(t *testing.T) {
 	}
 }
 
-// startDamaged starts a server on a copy of the folder in which one file has other content.
+// startDamaged starts a server on a copy of a data directory in which one file has been replaced with content.
 func startDamaged(t *testing.T, from, name string, content []byte, keys int) {
 	t.Helper()
 	dir := t.TempDir()
@@ -238,29 +239,29 @@ func startDamaged(t *testing.T, from, name string, content []byte, keys int) {
 	s.process = startProcess(t, exec.Command(s.program, s.args(port)...))
 	defer s.kill()
 	if err := s.await(port); err != nil {
-		endedNaming(t, s, name)
+		wantExitNamingFile(t, s, name)
 		return
 	}
 	s.port = port
 	readDamaged(t, s, name, keys)
 }
 
-// endedNaming checks that a process which ended said why and named the file, as an operator needs it.
-func endedNaming(t *testing.T, s *server, name string) {
+// wantExitNamingFile checks that the process failed with an error that names the file, and without a stack trace.
+func wantExitNamingFile(t *testing.T, s *server, name string) {
 	t.Helper()
 	if err := s.wait(t); err == nil {
-		t.Errorf("it ended with code 0")
+		t.Errorf("the server exited with code 0, want a failure")
 	}
-	said := s.output.String()
-	if !strings.Contains(said, filepath.Base(name)) {
-		t.Errorf("it ended without naming %s:\n%s", name, said)
+	out := s.output.String()
+	if !strings.Contains(out, filepath.Base(name)) {
+		t.Errorf("the server exited without naming %s:\n%s", name, out)
 	}
-	if strings.Contains(said, "panic:") || strings.Contains(said, "goroutine ") {
-		t.Errorf("it ended with a stack trace:\n%s", said)
+	if strings.Contains(out, "panic:") || strings.Contains(out, "goroutine ") {
+		t.Errorf("the server exited with a stack trace:\n%s", out)
 	}
 }
 
-// readDamaged reads all there was: each key is right or an error, or the process ends with the reason.
+// readDamaged reads all keys. Each read must return the correct value or an error, unless the process exits and names the file.
 func readDamaged(t *testing.T, s *server, name string, keys int) {
 	t.Helper()
 	conn := connect(t, s)
@@ -272,28 +273,28 @@ func readDamaged(t *testing.T, s *server, name string, keys int) {
 		}
 		conn.put("GET", key)
 		if err := conn.send(); err != nil {
-			endedNaming(t, s, name)
+			wantExitNamingFile(t, s, name)
 			return
 		}
 		reply, err := conn.reply()
 		switch {
 		case err != nil:
-			endedNaming(t, s, name)
+			wantExitNamingFile(t, s, name)
 			return
 		case reply == bulk(value):
 		case strings.HasPrefix(reply, "-CLUSTERDOWN"):
-			t.Fatalf("it serves without its shard, where it should have ended:\n%s", s.output.String())
+			t.Fatalf("the server runs without its shard, but should have exited:\n%s", s.output.String())
 		case reply[0] == '-':
 			reported++
 		default:
-			t.Fatalf("%s holds %s, should hold %s, and nothing was reported", key, shorten(reply), shorten(value))
+			t.Fatalf("%s is %s, want %s or an error", key, shorten(reply), shorten(value))
 		}
 	}
-	t.Logf("%d keys right, %d reported", keys+1-reported, reported)
+	t.Logf("%d keys were correct, and %d returned errors", keys+1-reported, reported)
 }
 
-// TestTornTail: a log that a kill tore in its last record starts without it. A record that a later one vouched for is
-// no tail; the log does that within a second when it falls idle, so the kill must be quick, and is tried again if not.
+// A server whose last log record is torn starts without that record. An idle log confirms its last record within a second, after which it
+// no longer counts as torn. So the kill must be quick, and the test retries if it was too late.
 func TestTornTail(t *testing.T) {
 	t.Parallel()
 	for range 5 {
@@ -307,10 +308,10 @@ func TestTornTail(t *testing.T) {
 			return
 		}
 	}
-	t.Error("a torn tail was refused each time")
+	t.Error("the server refused to start with a torn tail in all attempts")
 }
 
-// tornServer starts a server whose last write was torn; nil if it refuses.
+// tornServer starts a server whose last write is torn. It returns nil if the server refuses to start.
 func tornServer(t *testing.T) *server {
 	t.Helper()
 	s := startLarder(t)
@@ -323,7 +324,7 @@ func tornServer(t *testing.T) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	clear(content[bytes.LastIndex(content, tornMark):][:len(tornMark)]) // one wrong bit would be damage, not a tear
+	clear(content[bytes.LastIndex(content, tornMark):][:len(tornMark)]) // a single flipped bit would count as corruption, not as a torn write
 	if err := os.WriteFile(tail, content, 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -335,14 +336,14 @@ func tornServer(t *testing.T) *server {
 	return s
 }
 
-// tornMark is in the write that is torn, and nowhere else.
+// tornMark occurs only in the write that is torn.
 var tornMark = []byte("zzzzzzzz")
 
-// lastLogSegment is the file of the log that holds the newest writes: the one that was changed last.
+// lastLogSegment returns the most recently modified file that contains tornMark.
 func lastLogSegment(t *testing.T, dir string) string {
 	t.Helper()
 	var newest string
-	var when int64
+	var newestTime int64
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
@@ -352,13 +353,13 @@ func lastLogSegment(t *testing.T, dir string) string {
 			return err
 		}
 		info, err := d.Info()
-		if err == nil && info.ModTime().UnixNano() > when {
-			newest, when = path, info.ModTime().UnixNano()
+		if err == nil && info.ModTime().UnixNano() > newestTime {
+			newest, newestTime = path, info.ModTime().UnixNano()
 		}
 		return err
 	})
 	if err != nil || newest == "" {
-		t.Fatalf("the last write is in no file of %s: %v", dir, err)
+		t.Fatalf("no file in %s contains the last write: %v", dir, err)
 	}
 	return newest
 }

@@ -35,8 +35,8 @@ func setMany(t testing.TB, c *redis.Client, count, depth int, value string) {
 	}
 }
 
-// TestFeedOutgrowsMemory writes ten times maxmemory while the consumer is away, changes a million keys in one command,
-// and flushes them. The consumer then finds every record, and the server has stayed within its memory bound.
+// Writes ten times maxmemory while the consumer is offline, changes a million keys in one command, and flushes them. The consumer must then
+// find every record, and the server must have stayed within its memory bound.
 func TestFeedOutgrowsMemory(t *testing.T) {
 	long.Test(t, "writes and reads 400 MB")
 	const maxmemoryMB, sets, populated = 32, 10 * 32 << 10, 1_000_000

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestImportFinish: while clients write, larder import finish has the server take over, and no write is lost: what the source has done is
-// there, and it does no more.
+// larder import finish cuts over while a client writes. The target must have every write that the source acknowledged, and the source must
+// accept no more.
 func TestImportFinish(t *testing.T) {
 	t.Parallel()
 	old := startRedis(t, "--repl-diskless-sync-delay", "0")
@@ -16,11 +16,11 @@ func TestImportFinish(t *testing.T) {
 	larder := startLarder(t)
 	to := connect(t, larder)
 	finish := func(flags ...string) (string, error) {
-		said, err := exec.Command(larderProgram, append([]string{"import", "finish", "--to", larder.addr()}, flags...)...).CombinedOutput()
-		return string(said), err
+		out, err := exec.Command(larderProgram, append([]string{"import", "finish", "--to", larder.addr()}, flags...)...).CombinedOutput()
+		return string(out), err
 	}
-	if said, err := finish(); err == nil || !strings.Contains(said, "no import from a running server is in progress") {
-		t.Errorf("nothing to finish: %v, %s", err, said)
+	if out, err := finish(); err == nil || !strings.Contains(out, "no import from a running server is in progress") {
+		t.Errorf("import finish without an import: got %v and %s, want an error", err, out)
 	}
 	p := startFollow(t, old, larder)
 	p.awaitSaid(t, "following", func() { from.do(t, "INCR", "counter") })
@@ -46,24 +46,24 @@ func TestImportFinish(t *testing.T) {
 			}
 		}
 	}()
-	time.Sleep(100 * time.Millisecond) // so that there is something in flight
-	var said string
+	time.Sleep(100 * time.Millisecond) // lets some writes be in flight
+	var out string
 	var err error
-	eventually(t, "the import comes to its end", func() bool {
-		said, err = finish("--pause-source")
-		return err == nil || !strings.Contains(said, "did not catch up within") // then all goes on as before
+	eventually(t, "the import finishes", func() bool {
+		out, err = finish("--pause-source")
+		return err == nil || !strings.Contains(out, "did not catch up within") // after this timeout, the import continues unchanged
 	})
-	if err != nil || !strings.Contains(said, "has taken over") || !strings.Contains(said, "are paused until") {
-		t.Fatalf("%v: %s; the import said %s", err, said, p.output.String())
+	if err != nil || !strings.Contains(out, "has taken over") || !strings.Contains(out, "are paused until") {
+		t.Fatalf("import finish: %v: %s; the import printed %s", err, out, p.output.String())
 	}
 	if err := p.wait(t); err != nil {
-		t.Fatalf("the import ended with %v: %s", err, p.output.String())
+		t.Fatalf("the import exited with %v: %s", err, p.output.String())
 	}
-	old.kill() // the writer waits for an answer since the pause
+	old.kill() // releases the writer, which the pause has blocked
 	close(ended)
 	last := <-counted
 	if got := to.do(t, "INCRBY", "counter", "0"); got != last {
-		t.Errorf("the source had counted to %q, the server has %q", last, got)
+		t.Errorf("the source's counter is %q, but the target's is %q", last, got)
 	}
 	to.want(t, "+OK\r\n", "SET", "mine", "1")
 }

@@ -16,15 +16,15 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// redisCluster is servers of a Redis Cluster, whose first ones are its masters.
+// redisCluster is a Redis Cluster. Its first servers are the masters.
 type redisCluster struct {
-	t       *testing.T
-	servers []*server
-	conns   []*wire
-	busses  []string
+	t        *testing.T
+	servers  []*server
+	conns    []*wire
+	busPorts []string
 }
 
-// startRedisCluster starts masters that have equal parts of the slots.
+// startRedisCluster starts masters, and divides the slots equally among them.
 func startRedisCluster(t *testing.T, masters int, directives ...string) *redisCluster {
 	t.Helper()
 	c := &redisCluster{t: t}
@@ -38,9 +38,8 @@ func startRedisCluster(t *testing.T, masters int, directives ...string) *redisCl
 	return c
 }
 
-// failsOver has a server take the place of one that has been silent for some seconds. Others wait for a minute, as a busy machine may be silent
-// itself.
-var failsOver = []string{"--cluster-node-timeout", "3000"}
+// fastFailover makes a Redis Cluster fail over after three seconds. Other tests use a minute, because a busy machine can stall.
+var fastFailover = []string{"--cluster-node-timeout", "3000"}
 
 // join starts another server.
 func (c *redisCluster) join(directives ...string) {
@@ -48,14 +47,14 @@ func (c *redisCluster) join(directives ...string) {
 	args := []string{"--cluster-enabled", "yes", "--cluster-port", bus, "--cluster-node-timeout", "60000", "--repl-diskless-sync-delay", "0",
 		"--repl-backlog-size", "64mb"}
 	s := startRedis(c.t, append(args, directives...)...)
-	c.servers, c.conns, c.busses = append(c.servers, s), append(c.conns, connect(c.t, s)), append(c.busses, bus)
+	c.servers, c.conns, c.busPorts = append(c.servers, s), append(c.conns, connect(c.t, s)), append(c.busPorts, bus)
 }
 
-// meet makes all servers known to each other.
+// meet introduces all servers to each other, and waits until the cluster is up.
 func (c *redisCluster) meet() {
 	c.t.Helper()
 	for i, s := range c.servers[1:] {
-		c.conns[0].want(c.t, "+OK\r\n", "CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(s.port), c.busses[i+1])
+		c.conns[0].want(c.t, "+OK\r\n", "CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(s.port), c.busPorts[i+1])
 	}
 	for _, m := range c.conns {
 		eventually(c.t, "the cluster is up", func() bool {
@@ -66,7 +65,7 @@ func (c *redisCluster) meet() {
 	}
 }
 
-// do has the master of a key do a command.
+// do runs a command on the master of its key.
 func (c *redisCluster) do(args ...string) string {
 	c.t.Helper()
 	for _, m := range c.conns {
@@ -74,12 +73,12 @@ func (c *redisCluster) do(args ...string) string {
 			return reply
 		}
 	}
-	c.t.Fatalf("nobody does %q", args)
+	c.t.Fatalf("all servers redirected %q", args)
 	return ""
 }
 
-// counting keeps a cluster busy with commands that are wrong if they are done twice, not at all, too late, or at another master's keys.
-type counting struct {
+// counterWorkload runs commands whose results change if they are duplicated, lost, delayed, or applied to another master's keys.
+type counterWorkload struct {
 	*redisCluster
 	rng     *rand.Rand
 	masters int
@@ -87,7 +86,7 @@ type counting struct {
 
 const counters = 300
 
-func (c *counting) change(n int) {
+func (c *counterWorkload) change(n int) {
 	c.t.Helper()
 	name := func(kind string) string { return fmt.Sprint(kind, c.rng.IntN(counters)) }
 	for range n {
@@ -103,7 +102,7 @@ func (c *counting) change(n int) {
 		case 7:
 			commands = append(commands, []string{"EVAL", "redis.call('INCR', KEYS[1]) return redis.call('INCRBY', KEYS[2], 3)", "2", tag + "x", tag + "y"})
 		case 8:
-			if c.rng.IntN(4) == 0 { // at one master alone
+			if c.rng.IntN(4) == 0 { // flushes only one master
 				c.conns[c.rng.IntN(c.masters)].want(c.t, "+OK\r\n", []string{"FLUSHALL", "FLUSHDB"}[c.rng.IntN(2)])
 			}
 		case 9:
@@ -119,71 +118,71 @@ func (c *counting) change(n int) {
 	}
 }
 
-// mustBeIn fails the test unless a server has exactly what the cluster has.
-func (c *redisCluster) mustBeIn(to *wire) {
+// checkCopiedTo fails the test unless the target has exactly the cluster's data.
+func (c *redisCluster) checkCopiedTo(to *wire) {
 	c.t.Helper()
 	all := 0
 	for _, m := range c.conns {
-		m.want(c.t, "+OK\r\n", "CLIENT", "UNPAUSE") // until then nothing ends
-		eventually(c.t, "what has ended is removed", func() bool { return expiresOf(m.do(c.t, "INFO", "keyspace")) == 0 })
+		m.want(c.t, "+OK\r\n", "CLIENT", "UNPAUSE") // keys do not expire during a pause
+		eventually(c.t, "the expired keys are removed", func() bool { return countExpires(m.do(c.t, "INFO", "keyspace")) == 0 })
 		for _, key := range redistest.Parts(c.t, m.do(c.t, "KEYS", "*")) {
 			key = text(c.t, key)
 			all++
 			if a, b := m.do(c.t, "DEBUG", "DIGEST-VALUE", key), to.do(c.t, "DEBUG", "DIGEST-VALUE", key); a != b {
-				c.t.Errorf("%q is %s, not %s", key, shorten(b), shorten(a))
+				c.t.Errorf("%q has digest %s, want %s", key, shorten(b), shorten(a))
 			}
 		}
 	}
 	eventually(c.t, fmt.Sprintf("there are %d keys", all), func() bool { return to.do(c.t, "DBSIZE") == fmt.Sprintf(":%d\r\n", all) })
 }
 
-// expiresOf is how many keys of INFO keyspace have a time to live.
-func expiresOf(info string) (n int) {
+// countExpires returns the number of keys with a TTL from the output of INFO keyspace.
+func countExpires(info string) (n int) {
 	_, rest, _ := strings.Cut(info, "expires=")
 	_, _ = fmt.Sscanf(rest, "%d", &n)
 	return n
 }
 
-// TestFollowCluster: while the masters of a Redis Cluster are in use, the importer, the server that it fills, and the connections between them are
-// killed at random. In the end the server has what all masters had, and every counter is exact.
+// While a Redis Cluster receives writes, the importer, the target and their connections are killed at random. In the end the target must
+// have the data of all masters, with exact counters.
 func TestFollowCluster(t *testing.T) {
 	long.Test(t, "kills processes at random for many seconds")
 	t.Parallel()
-	for name, directives := range map[string][]string{"a lone server": nil, "a cluster": {"--cluster-enabled", "yes", "--shards", "2"}} {
+	for name, directives := range map[string][]string{"standalone": nil, "a cluster": {"--cluster-enabled", "yes", "--shards", "2"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			seed := newSeed(t)
-			c := &counting{startRedisCluster(t, 3), rand.New(rand.NewPCG(seed, 5)), 3}
+			c := &counterWorkload{startRedisCluster(t, 3), rand.New(rand.NewPCG(seed, 5)), 3}
 			c.change(500)
 			larder := startLarder(t, append(directives, "--checkpoint-log-bytes", "1mb")...)
 			p := &importing{t: t, from: c.servers[1], to: larder}
 			p.again()
 			p.goThrough(c.rng, 12, c.change)
 			p.takeOver()
-			c.mustBeIn(connect(t, larder))
+			c.checkCopiedTo(connect(t, larder))
 		})
 	}
 }
 
-// takeOver ends the import by larder import finish, while the source holds back writes.
+// takeOver ends the import with larder import finish, which pauses writes on the source.
 func (i *importing) takeOver() {
 	t := i.t
 	t.Helper()
 	for end := time.Now().Add(patience); !strings.Contains(i.output.String(), "following"); time.Sleep(10 * time.Millisecond) {
 		if i.keep(); time.Now().After(end) {
-			t.Fatalf("it does not follow, but says %s", i.output.String())
+			t.Fatalf("the import did not start following: %s", i.output.String())
 		}
 	}
-	var said []byte
+	var out []byte
 	var err error
-	eventually(t, "the import comes to its end", func() bool {
+	eventually(t, "the import finishes", func() bool {
 		finish := exec.Command(larderProgram, "import", "finish", "--pause-source", "--to", i.to.addr())
 		finish.Env = append(os.Environ(), "LARDER_FROM=redis://"+i.from.addr())
-		said, err = finish.CombinedOutput()
-		return err == nil || !strings.Contains(string(said), "did not catch up within") // then all goes on as before
+		out, err = finish.CombinedOutput()
+		return err == nil || !strings.Contains(string(out), "did not catch up within") // after this timeout, the import continues unchanged
 	})
-	if err != nil || !strings.Contains(string(said), "are paused until") {
-		t.Fatalf("%v: %s; the import said %s", err, said, i.output.String())
+	if err != nil || !strings.Contains(string(out), "are paused until") {
+		t.Fatalf("import finish: %v: %s; the import printed %s", err, out, i.output.String())
 	}
 	if err := i.wait(t); err != nil {
 		t.Fatalf("%v: %s", err, i.output.String())
@@ -194,13 +193,13 @@ func (i *importing) takeOver() {
 	to.want(t, ":1\r\n", "DEL", "mine")
 }
 
-// TestFollowClusterThatFailsOver: the master that the import was told dies, and its replica takes its place. The import goes on there.
-func TestFollowClusterThatFailsOver(t *testing.T) {
+// The master whose address the import was given is killed. The import continues from the promoted replica.
+func TestFollowClusterAcrossSourceFailover(t *testing.T) {
 	long.Test(t, "waits for a Redis Cluster to fail over")
 	t.Parallel()
 	seed := newSeed(t)
-	c := &counting{startRedisCluster(t, 3, failsOver...), rand.New(rand.NewPCG(seed, 6)), 3}
-	c.join(failsOver...)
+	c := &counterWorkload{startRedisCluster(t, 3, fastFailover...), rand.New(rand.NewPCG(seed, 6)), 3}
+	c.join(fastFailover...)
 	c.meet()
 	c.conns[3].want(t, "+OK\r\n", "CLUSTER", "REPLICATE", text(t, c.conns[0].do(t, "CLUSTER", "MYID")))
 	awaitRole(t, c.conns[3], "master_link_status:up")
@@ -209,10 +208,10 @@ func TestFollowClusterThatFailsOver(t *testing.T) {
 	larder := startLarder(t)
 	p := &importing{t: t, from: c.servers[0], to: larder}
 	p.again()
-	p.awaitSaid(t, "following", func() { c.do("INCR", "counter:1") }) // a FLUSHALL would end the copy
+	p.awaitSaid(t, "following", func() { c.do("INCR", "counter:1") }) // a FLUSHALL would abort the copy
 	c.change(300)
-	if got := c.conns[0].do(t, "WAIT", "1", "0"); got != ":1\r\n" && got != ":2\r\n" { // the importer counts as well
-		t.Fatal(got)
+	if got := c.conns[0].do(t, "WAIT", "1", "0"); got != ":1\r\n" && got != ":2\r\n" { // the importer also counts as a replica
+		t.Fatalf("WAIT returned %q, want 1 or 2", got)
 	}
 	c.servers[0].kill()
 	awaitRole(t, c.conns[3], "role:master")
@@ -224,38 +223,39 @@ func TestFollowClusterThatFailsOver(t *testing.T) {
 	p.from = c.servers[0]
 	p.takeOver()
 	if p.runs != 1 {
-		t.Errorf("the import has ended meanwhile, and was begun again: %d runs", p.runs)
+		t.Errorf("the import ran %d times, want once", p.runs)
 	}
-	c.mustBeIn(connect(t, larder))
+	c.checkCopiedTo(connect(t, larder))
 }
 
-// TestFollowClusterWhoseSlotsMove: the import ends and says so, since nobody can tell what the server has to have. It does not go on either.
-func TestFollowClusterWhoseSlotsMove(t *testing.T) {
+// If slots migrate in the source, the target's correct contents are unknown. The import must fail with an explanation, and refuse to
+// resume.
+func TestFollowClusterAbortsOnSlotMigration(t *testing.T) {
 	long.Test(t, "waits for a Redis Cluster to move slots")
 	t.Parallel()
-	t.Run("between two", func(t *testing.T) {
+	t.Run("between two masters", func(t *testing.T) {
 		t.Parallel()
 		c := startRedisCluster(t, 2)
 		slot := int(keyspace.Slot([]byte("key")))
-		c.mustEndMoves(slot*2/keyspace.SlotCount, c.servers[0])
+		c.checkMigrationAbortsImport(slot*2/keyspace.SlotCount, c.servers[0])
 	})
-	t.Run("to a new one, which the import was told", func(t *testing.T) {
+	t.Run("to a new master that is the import's seed", func(t *testing.T) {
 		t.Parallel()
 		c := startRedisCluster(t, 1)
 		c.join()
 		c.meet()
-		c.mustEndMoves(0, c.servers[1])
+		c.checkMigrationAbortsImport(0, c.servers[1])
 	})
 }
 
-// mustEndMoves moves a slot away from one of two masters, while the cluster is followed that a server belongs to.
-func (c *redisCluster) mustEndMoves(from int, told *server) {
+// checkMigrationAbortsImport starts an import from the seed server, and then migrates a slot away from one of two masters.
+func (c *redisCluster) checkMigrationAbortsImport(from int, seed *server) {
 	t := c.t
 	t.Helper()
 	slot := keyspace.Slot([]byte("key"))
 	c.conns[from].want(t, "+OK\r\n", "SET", "key", "1")
 	larder := startLarder(t)
-	p := startFollow(t, told, larder)
+	p := startFollow(t, seed, larder)
 	p.awaitSaid(t, "following", func() { time.Sleep(10 * time.Millisecond) })
 	ids := []string{text(t, c.conns[0].do(t, "CLUSTER", "MYID")), text(t, c.conns[1].do(t, "CLUSTER", "MYID"))}
 	n, to := strconv.Itoa(int(slot)), 1-from
@@ -266,17 +266,17 @@ func (c *redisCluster) mustEndMoves(from int, told *server) {
 		c.conns[i].want(t, "+OK\r\n", "CLUSTER", "SETSLOT", n, "NODE", ids[to])
 	}
 	if err := p.wait(t); err == nil || !strings.Contains(p.output.String(), "slots of the source have moved") || !strings.Contains(p.output.String(), "start over") {
-		t.Fatalf("%v: %s", err, p.output.String())
+		t.Fatalf("the import exited with %v, want an error about moved slots: %s", err, p.output.String())
 	}
-	if code, said := runImport(t, larder, "redis://"+told.addr()); code != 2 || !strings.Contains(said, "slots of the source have moved") {
-		t.Fatalf("%d: %s", code, said)
+	if code, out := runImport(t, larder, "redis://"+seed.addr()); code != 2 || !strings.Contains(out, "slots of the source have moved") {
+		t.Fatalf("resuming the import exited with code %d, want 2 and an error about moved slots: %s", code, out)
 	}
 	other := connect(t, larder)
 	if reply := other.do(t, "SET", "mine", "1"); !strings.HasPrefix(reply, "-READONLY") {
-		t.Error("others may write: ", reply)
+		t.Errorf("SET from another client returned %q, want READONLY", reply)
 	}
 	other.want(t, "+OK\r\n", "FLUSHALL")
-	p = startFollow(t, told, larder)
+	p = startFollow(t, seed, larder)
 	p.awaitSaid(t, "following", func() { time.Sleep(10 * time.Millisecond) })
 	if err := p.cmd.Process.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
@@ -287,26 +287,26 @@ func (c *redisCluster) mustEndMoves(from int, told *server) {
 	other.want(t, bulk("1"), "GET", "key")
 }
 
-// TestFollowClusterAfterPlannedFailover: the link then leads to the former master, which is a replica by now. The import can be finished
-// all the same, though nothing but a PING has come for a while.
+// After a planned failover, the import is connected to the former master, which is now a replica. It can still be finished, even if the
+// last thing that it received was a PING.
 func TestFollowClusterAfterPlannedFailover(t *testing.T) {
 	long.Test(t, "waits for a Redis Cluster to fail over")
 	t.Parallel()
-	const often = "--repl-ping-replica-period"
-	c := startRedisCluster(t, 2, often, "1")
-	c.join(often, "1")
+	const pingPeriod = "--repl-ping-replica-period"
+	c := startRedisCluster(t, 2, pingPeriod, "1")
+	c.join(pingPeriod, "1")
 	c.meet()
 	id := text(t, c.conns[0].do(t, "CLUSTER", "MYID"))
 	c.conns[2].want(t, "+OK\r\n", "CLUSTER", "REPLICATE", id)
 	awaitRole(t, c.conns[2], "master_link_status:up")
-	for _, m := range c.conns[:2] { // else it gets no vote, and asks for none again for minutes
+	for _, m := range c.conns[:2] { // otherwise the replica gets no vote, and does not retry for minutes
 		eventually(t, "the masters know their replica", func() bool { return strings.Contains(m.do(t, "CLUSTER", "NODES"), " slave "+id) })
 	}
 	larder := startLarder(t)
 	p := &importing{t: t, from: c.servers[1], to: larder}
 	p.again()
 	p.awaitSaid(t, "following", func() { c.do("INCR", "counter") })
-	eventually(t, "the replica takes over", func() bool { // redis-server gives that up after five seconds
+	eventually(t, "the replica takes over", func() bool { // redis-server abandons a manual failover after five seconds
 		c.conns[2].want(t, "+OK\r\n", "CLUSTER", "FAILOVER")
 		for end := time.Now().Add(6 * time.Second); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 			if info(t, c.conns[2], "role") == "master" {
@@ -316,7 +316,7 @@ func TestFollowClusterAfterPlannedFailover(t *testing.T) {
 		return false
 	})
 	awaitRole(t, c.conns[0], "master_link_status:up")
-	eventually(t, "the import goes on", func() bool {
+	eventually(t, "the import has reconnected", func() bool {
 		return strings.Contains(c.conns[0].do(t, "INFO", "replication")+c.conns[2].do(t, "INFO", "replication"), ",port=0,state=online")
 	})
 	c.conns = []*wire{c.conns[2], c.conns[1]}
@@ -329,7 +329,7 @@ func TestFollowClusterAfterPlannedFailover(t *testing.T) {
 		return at
 	}
 	written := offset()
-	eventually(t, "a PING comes", func() bool { return offset() != written })
+	eventually(t, "the master sends a PING", func() bool { return offset() != written })
 	p.takeOver()
-	c.mustBeIn(connect(t, larder))
+	c.checkCopiedTo(connect(t, larder))
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// importing is an import that is begun again whenever it has ended.
+// importing is an import that is restarted whenever its process exits.
 type importing struct {
 	t        *testing.T
 	from, to *server
@@ -20,27 +20,27 @@ type importing struct {
 	runs int
 }
 
-// again begins it, after its process was killed or could not reach the server.
+// again starts the import's process, for the first time or after it has exited.
 func (i *importing) again() {
 	i.t.Helper()
 	if i.process != nil {
-		i.mustGoOn()
+		i.checkResumable()
 	}
 	i.process = startFollow(i.t, i.from, i.to)
 	i.runs++
 }
 
-// mustGoOn fails the test if the import says that it cannot go on.
-func (i *importing) mustGoOn() {
+// checkResumable fails the test if the import has reported that it cannot resume.
+func (i *importing) checkResumable() {
 	i.t.Helper()
-	for _, lost := range []string{"must start over", "state on the target has changed", "rejected a command", "goroutine "} {
-		if said := i.output.String(); strings.Contains(said, lost) {
-			i.t.Fatalf("after %d runs: %s", i.runs, said)
+	for _, fatal := range []string{"must start over", "state on the target has changed", "rejected a command", "goroutine "} {
+		if out := i.output.String(); strings.Contains(out, fatal) {
+			i.t.Fatalf("the import failed permanently after %d runs: %s", i.runs, out)
 		}
 	}
 }
 
-// keep begins it again if it has ended.
+// keep restarts the import if its process has exited.
 func (i *importing) keep() {
 	i.t.Helper()
 	select {
@@ -50,17 +50,17 @@ func (i *importing) keep() {
 	}
 }
 
-// goThrough kills the importer, the server that it fills, and the connections between all of them at random, while do has the source used.
+// goThrough kills the importer, the target and their connections at random, while do writes to the source.
 func (i *importing) goThrough(rng *rand.Rand, rounds int, do func(commands int)) {
 	t := i.t
 	t.Helper()
 	from, followed := connect(t, i.from), 0
 	for range rounds {
 		do(rng.IntN(200))
-		if rng.IntN(3) > 0 { // else it may still copy
+		if rng.IntN(3) > 0 { // otherwise the kill may hit the initial copy
 			for end := time.Now().Add(patience); !strings.Contains(i.output.String(), "following"); do(5) {
 				if i.keep(); time.Now().After(end) {
-					t.Fatalf("it does not follow, but says %s", i.output.String())
+					t.Fatalf("the import did not start following: %s", i.output.String())
 				}
 			}
 			followed++
@@ -82,10 +82,10 @@ func (i *importing) goThrough(rng *rand.Rand, rounds int, do func(commands int))
 		}
 		i.keep()
 	}
-	t.Logf("%d runs; it was seen to follow %d times", i.runs, followed)
+	t.Logf("the import ran %d times, and reached the following state in %d rounds", i.runs, followed)
 }
 
-// finish waits until the last change has come, and ends the import.
+// finish waits until the last change has reached the target, and stops the import.
 func (i *importing) finish() {
 	t := i.t
 	t.Helper()
@@ -93,7 +93,7 @@ func (i *importing) finish() {
 	to := connect(t, i.to)
 	for end := time.Now().Add(patience); to.do(t, "GET", "last") != bulk("word"); time.Sleep(10 * time.Millisecond) {
 		if i.keep(); time.Now().After(end) {
-			t.Fatalf("the last change does not arrive: %s", i.output.String())
+			t.Fatalf("the last change did not reach the target: %s", i.output.String())
 		}
 	}
 	if err := i.cmd.Process.Signal(syscall.SIGINT); err != nil {
@@ -106,9 +106,9 @@ func (i *importing) finish() {
 	to.want(t, "$-1\r\n", "IMPORT.GET", keyspace.ProgressName(0))
 }
 
-// TestFollowIsKilled: while a redis-server is in use, everything that fills another server from it is killed at random. In the end both
-// hold the same, and every counter is exact.
-func TestFollowIsKilled(t *testing.T) {
+// While a redis-server receives writes, the importer, the target and their connections are killed at random. In the end both servers must
+// have the same data, with exact counters.
+func TestFollowSurvivesKills(t *testing.T) {
 	long.Test(t, "kills processes at random for many seconds")
 	t.Parallel()
 	old := startRedis(t, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
@@ -127,8 +127,7 @@ func TestFollowIsKilled(t *testing.T) {
 	awaitSame(t, from, to)
 }
 
-// TestFollowIntoShards is the same for a server whose slots are spread over shards. What no cluster can do in one command, it does in
-// several.
+// Like TestFollowSurvivesKills, for a target with several shards. The importer must split commands that span slots.
 func TestFollowIntoShards(t *testing.T) {
 	long.Test(t, "kills processes at random for many seconds")
 	t.Parallel()
@@ -150,7 +149,7 @@ func TestFollowIntoShards(t *testing.T) {
 				commands = append(commands, []string{"DEL", counter(), counter(), counter()})
 			case 4, 5, 6:
 				commands = append(commands, []string{"MSET", counter(), "100", counter(), "200"})
-			case 9, 10, 11: // soon too much for one transaction
+			case 9, 10, 11: // soon exceeds the size limit of a transaction
 				commands = append(commands, []string{"APPEND", "long", strings.Repeat("x", 100_000)})
 			case 7:
 				commands = append(commands, []string{"PEXPIRE", counter(), "20"})
@@ -169,7 +168,7 @@ func TestFollowIntoShards(t *testing.T) {
 	p.again()
 	moves := 0
 	p.goThrough(rng, 16, func(n int) {
-		if change(n); n > 50 { // where the server is there, and no other move is under way, slots move
+		if change(n); n > 50 { // migrate slots; this fails if the target is down or another migration is in progress
 			to := []string{"1", "2", "3", "4"}[rng.IntN(4)]
 			slots := fmt.Sprintf("%d-%d", moves*400, moves*400+399)
 			_, err := runTool(t, nil, larderProgram, "cluster", "migrate-slots", "--from", "1", "--to", to, "--slots", slots, "--addr", larder.addr())
@@ -178,7 +177,7 @@ func TestFollowIntoShards(t *testing.T) {
 			}
 		}
 	})
-	t.Logf("slots have moved %d times", moves)
+	t.Logf("%d slot migrations were started", moves)
 	p.finish()
 	to := connect(t, larder)
 	for i := range counters {
@@ -186,12 +185,12 @@ func TestFollowIntoShards(t *testing.T) {
 		to.want(t, from.do(t, "GET", name), "GET", name)
 	}
 	to.want(t, from.do(t, "STRLEN", "long"), "STRLEN", "long")
-	eventually(t, "both have as many keys", func() bool { return to.do(t, "DBSIZE") == from.do(t, "DBSIZE") })
+	eventually(t, "both servers have the same number of keys", func() bool { return to.do(t, "DBSIZE") == from.do(t, "DBSIZE") })
 }
 
-// TestImportsOutliveRestarts: a server that was started anew, by a file without import-mode, keeps all keys for an import that is not over.
-// Who gives the import up says so, and they end.
-func TestImportsOutliveRestarts(t *testing.T) {
+// A server that restarts without import-mode in its configuration still keeps expired keys for an unfinished import. Setting import-mode to
+// no abandons the import, and the keys are then removed.
+func TestUnfinishedImportSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	name := keyspace.ProgressName(0)
 	larder := startLarder(t, "--hz", "500")
@@ -208,12 +207,12 @@ func TestImportsOutliveRestarts(t *testing.T) {
 		larder.restart()
 		c = connect(t, larder)
 		c.want(t, "*2\r\n"+bulk("import-mode")+bulk("no"), "CONFIG", "GET", "import-mode")
-		time.Sleep(100 * time.Millisecond) // in which a good many searches could have found something
+		time.Sleep(100 * time.Millisecond) // long enough for many active expiry cycles
 		c.want(t, "$-1\r\n", "GET", "brief")
 		c.want(t, ":1\r\n", "DBSIZE")
 		c.want(t, bulk("half of it"), "IMPORT.GET", name)
 	}
 	c.want(t, "+OK\r\n", "CONFIG", "SET", "import-mode", "no")
-	eventually(t, "what has ended is removed", func() bool { return c.do(t, "DBSIZE") == ":0\r\n" })
+	eventually(t, "the expired key is removed", func() bool { return c.do(t, "DBSIZE") == ":0\r\n" })
 	c.want(t, "$-1\r\n", "IMPORT.GET", name)
 }

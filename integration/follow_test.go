@@ -14,7 +14,7 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// changes keep a server busy with random commands of all kinds, and with some that are wrong if they are done twice, not at all, or too late.
+// changes writes random commands of all kinds to a server, including some whose results change if they are duplicated, lost or delayed.
 type changes struct {
 	t    *testing.T
 	conn *wire // in database 0
@@ -22,12 +22,12 @@ type changes struct {
 	g    *generator
 	n    int
 
-	copied bool // a copy is under way, which redis-server ends when it does a FLUSHALL
+	copied bool // the initial copy is in progress, which a FLUSHALL on redis-server would abort
 }
 
 const briefKeys = 50
 
-// do makes some more.
+// do runs the given number of rounds of writes.
 func (c *changes) do(rounds int) {
 	c.t.Helper()
 	for range rounds {
@@ -52,54 +52,54 @@ func (c *changes) do(rounds int) {
 		}
 		for range commands {
 			if reply, err := c.conn.reply(); err != nil || reply[0] == '-' {
-				c.t.Fatalf("%q, %v", reply, err)
+				c.t.Fatalf("a write returned %q, %v", reply, err)
 			}
 		}
 		switch args := c.g.command(); {
 		case args[0] == "CONFIG" || args[0] == "QUIT":
-		case slices.ContainsFunc(args, func(word string) bool { return strings.EqualFold(word, "FAIL") }): // a BITFIELD that fails makes a key of zeros, which redis-server 7.0 tells nobody
-		case strings.HasPrefix(strings.ToUpper(args[0]), "FLUSH") && (c.n%50 != 0 || c.copied): // something is to be left
+		case slices.ContainsFunc(args, func(word string) bool { return strings.EqualFold(word, "FAIL") }): // a failing BITFIELD creates a key of zeros, which redis-server 7.0 does not replicate
+		case strings.HasPrefix(strings.ToUpper(args[0]), "FLUSH") && (c.n%50 != 0 || c.copied): // flush rarely, so that data accumulates
 		default:
 			c.any.do(c.t, args...)
 		}
 	}
 }
 
-// startFollow has a server follow another one.
+// startFollow starts larder import from a running server.
 func startFollow(t *testing.T, from, to *server, flags ...string) *process {
 	t.Helper()
 	args := []string{"import", "redis://" + from.addr(), "--to", to.addr(), "--spool", t.TempDir()}
 	return startProcess(t, exec.Command(larderProgram, append(args, flags...)...))
 }
 
-// awaitSaid waits until a process has said something, and has others do what they do meanwhile.
-func (p *process) awaitSaid(t *testing.T, words string, meanwhile func()) {
+// awaitSaid waits until the process has printed words. It calls between after each check.
+func (p *process) awaitSaid(t *testing.T, words string, between func()) {
 	t.Helper()
-	for end := time.Now().Add(patience); !strings.Contains(p.output.String(), words); meanwhile() {
+	for end := time.Now().Add(patience); !strings.Contains(p.output.String(), words); between() {
 		select {
 		case <-p.ended:
-			t.Fatalf("it ended, and said %s", p.output.String())
+			t.Fatalf("the process exited before printing %q: %s", words, p.output.String())
 		default:
 		}
 		if time.Now().After(end) {
-			t.Fatalf("it does not say %q, but %s", words, p.output.String())
+			t.Fatalf("timed out waiting for the process to print %q: %s", words, p.output.String())
 		}
 	}
 }
 
-// awaitWord waits until a server has done all that its source has: it sets a key there, to what was never there before.
+// awaitWord waits until the target has caught up. It writes word, which must be a new value, to the source and polls the target.
 func awaitWord(t *testing.T, from, to *wire, word string) {
 	t.Helper()
 	from.want(t, "+OK\r\n", "SET", "last", word)
 	for end := time.Now().Add(patience); to.do(t, "GET", "last") != bulk(word); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("%s does not arrive: %s", word, to.do(t, "INFO", "replication"))
+			t.Fatalf("%s did not reach the target: %s", word, to.do(t, "INFO", "replication"))
 		}
 	}
 }
 
-// TestFollow: while a redis-server is copied and followed, keys that live for a moment are counted up and renewed, and the connection to it
-// is lost. In the end both have the same.
+// While a redis-server is copied and followed, short-lived keys are incremented and renewed, and the replication link is killed. In the end
+// both servers must have the same data.
 func TestFollow(t *testing.T) {
 	t.Parallel()
 	old := startRedis(t, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
@@ -133,11 +133,11 @@ func TestFollow(t *testing.T) {
 	awaitSame(t, from, to)
 }
 
-// awaitSame waits until a server has what its source has.
+// awaitSame waits until the target has the same digest as the source.
 func awaitSame(t *testing.T, from, to *wire) {
 	t.Helper()
 	for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
-		for i := range briefKeys { // redis-server counts what has ended until somebody asks for it
+		for i := range briefKeys { // redis-server's digest includes expired keys until they are accessed
 			from.do(t, "EXISTS", fmt.Sprint("brief:", i))
 		}
 		if digestOf(t, to) == digestOf(t, from) {
@@ -149,7 +149,7 @@ func awaitSame(t *testing.T, from, to *wire) {
 	}
 }
 
-// tellDifferences names the keys that two servers do not have alike.
+// tellDifferences reports the keys that differ between two servers, and fails the test.
 func tellDifferences(t *testing.T, from, to *wire) {
 	t.Helper()
 	for db := range 16 {
@@ -163,9 +163,9 @@ func tellDifferences(t *testing.T, from, to *wire) {
 			}
 		}
 		for key := range keys {
-			for _, about := range [][]string{{"DEBUG", "DIGEST-VALUE", key}, {"PEXPIRETIME", key}} {
-				if a, b := from.do(t, about...), to.do(t, about...); a != b {
-					t.Errorf("database %d, %q: %s, not %s; %s", db, about, shorten(b), shorten(a), shorten(from.do(t, "TYPE", key)))
+			for _, query := range [][]string{{"DEBUG", "DIGEST-VALUE", key}, {"PEXPIRETIME", key}} {
+				if a, b := from.do(t, query...), to.do(t, query...); a != b {
+					t.Errorf("database %d, %q: got %s, want %s; the type is %s", db, query, shorten(b), shorten(a), shorten(from.do(t, "TYPE", key)))
 				}
 			}
 		}
@@ -173,8 +173,8 @@ func tellDifferences(t *testing.T, from, to *wire) {
 	t.Fatal("the digests differ")
 }
 
-// TestFollowRefuses: what cannot be followed is refused before anything is changed, with what one can do.
-func TestFollowRefuses(t *testing.T) {
+// An unusable source or target is rejected before anything is changed, with an error that names the remedy.
+func TestFollowRejectsInvalidSetup(t *testing.T) {
 	t.Parallel()
 	old := startRedis(t, "--repl-diskless-sync-delay", "0")
 	connect(t, old).want(t, "+OK\r\n", "CONFIG", "SET", "requirepass", "secret")
@@ -183,14 +183,14 @@ func TestFollowRefuses(t *testing.T) {
 	to := connect(t, larder)
 	full := startLarder(t)
 	connect(t, full).want(t, "+OK\r\n", "SET", "key", "value")
-	own := startRedis(t)
+	targetReplica := startRedis(t)
 	host, port, _ := strings.Cut(full.addr(), ":")
-	connect(t, own).want(t, "+OK\r\n", "REPLICAOF", host, port)
-	awaitRole(t, connect(t, own), "master_link_status:up")
+	connect(t, targetReplica).want(t, "+OK\r\n", "REPLICAOF", host, port)
+	awaitRole(t, connect(t, targetReplica), "master_link_status:up")
 	for _, c := range []struct {
 		source string
 		to     *server
-		says   string
+		want   string
 		flags  []string
 	}{
 		{old.addr(), larder, "requires a password", nil},
@@ -199,12 +199,12 @@ func TestFollowRefuses(t *testing.T) {
 		{":secret@" + old.addr(), full, "already has keys", nil},
 		{":secret@" + old.addr(), larder, "only for files", []string{"--existing", "keep"}},
 		{orphan.addr(), larder, "disconnected from its master", nil},
-		{own.addr(), full, "a replica of the target", []string{"--existing", "replace"}},
+		{targetReplica.addr(), full, "a replica of the target", []string{"--existing", "replace"}},
 		{"127.0.0.1:" + strconv.Itoa(freePort(t)), larder, "refused", nil},
 	} {
-		code, said := runImport(t, c.to, "redis://"+c.source, c.flags...)
-		if code != 2 || !strings.Contains(said, c.says) || !strings.Contains(said, "nothing has been changed") && c.says != "without a database" || strings.Contains(said, "secret") {
-			t.Errorf("%s ended with %d, and said\n%s", c.source, code, said)
+		code, out := runImport(t, c.to, "redis://"+c.source, c.flags...)
+		if code != 2 || !strings.Contains(out, c.want) || !strings.Contains(out, "nothing has been changed") && c.want != "without a database" || strings.Contains(out, "secret") {
+			t.Errorf("import from %s exited with code %d, want 2 and %q:\n%s", c.source, code, c.want, out)
 		}
 	}
 	to.want(t, "*2\r\n"+bulk("import-mode")+bulk("no"), "CONFIG", "GET", "import-mode")

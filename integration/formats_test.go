@@ -16,41 +16,40 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// Data that a released version has written is opened by every later one, whole, and goes on from there. testdata/format<N>
-// has what the first release with data format N left behind when it was killed, as packed folders:
+// Every release must open all data that an earlier one has written, and be able to modify it. testdata/format<N> contains archives of the
+// data directories that the first release with data format N left behind when it was killed:
 //
-//	node     a lone node's: every type and encoding, deadlines, several databases, transactions, functions, users, a checkpoint and a log after it
-//	member   a member's of a cluster of three, with three shards, one of which was given slots of the others
+//	node     a standalone node: every type and encoding, TTLs, several databases, transactions, functions, users, a checkpoint and a later log
+//	member   a member of a three-node cluster with three shards, one of which received slots from the others
 //
-// Beside each is the listing of all keys that it must be opened with. Both files never change. A release whose data older
-// ones cannot open is a new format: it gets a folder of its own here, written by its own binary (-released), and a line in
+// Each archive has a listing of its expected contents. Neither file ever changes. A release whose data older releases cannot open
+// introduces a new format. That format gets its own directory here, written by the release's binary (-released), and a line in
 // docs/upgrading.md.
 //
 // format11 also covers the value files of format 10. It has the definitions of search indexes but not their contents,
 // which every release must be able to rebuild.
 var formats = []string{"format1", "format6", "format11"}
 
-var released = flag.String("released", "", "write the data of the last format anew with this binary of a release")
+var released = flag.String("released", "", "regenerate the data of the latest format with this release binary")
 
 func formatFile(format, name string) string { return filepath.Join("testdata", format, name) }
 
-// TestDataOfReleases opens a lone node's folder.
+// Opens the data directory of a standalone node.
 func TestDataOfReleases(t *testing.T) {
 	for _, format := range formats {
 		t.Run(format, func(t *testing.T) {
 			t.Parallel()
-			keepData(t, format, "node", writeNode)
+			regenerateData(t, format, "node", writeNode)
 			dir := unpack(t, formatFile(format, "node.tar.gz"))
 			if out, err := runTool(t, nil, larderProgram, "aof", "check", dir); err != nil {
 				t.Errorf("aof check: %v\n%s", err, out)
 			}
-			goesOn(t, newLarder(t, dir), formatFile(format, "node.txt"))
+			checkReleaseData(t, newLarder(t, dir), formatFile(format, "node.txt"))
 		})
 	}
 }
 
-// TestMembersOfReleases opens the folder of a cluster's member. The other members are gone for good, so it begins a new
-// cluster with what it has.
+// Opens the data directory of a cluster member. The other members no longer exist, so it is recovered as a new cluster.
 func TestMembersOfReleases(t *testing.T) {
 	for _, format := range formats {
 		t.Run(format, func(t *testing.T) {
@@ -58,23 +57,23 @@ func TestMembersOfReleases(t *testing.T) {
 				long.Test(t, "recovers three shards of a format that TestDataOfReleases covers for one")
 			}
 			t.Parallel()
-			keepData(t, format, "member", writeMember)
+			regenerateData(t, format, "member", writeMember)
 			s := newMember(t, nil, "--cluster-enabled", "yes")
 			s.dir = unpack(t, formatFile(format, "member.tar.gz"))
-			rest := s.args
-			s.args = func(port int) []string { return append(rest(port), "--dir", s.dir) }
+			baseArgs := s.args
+			s.args = func(port int) []string { return append(baseArgs(port), "--dir", s.dir) }
 			if out, err := runTool(t, nil, larderProgram, "cluster", "recover", "--dir", s.dir, "--accept-data-loss"); err != nil {
 				t.Fatalf("larder cluster recover: %v\n%s", err, out)
 			}
-			goesOn(t, s, formatFile(format, "member.txt"))
+			checkReleaseData(t, s, formatFile(format, "member.txt"))
 			settle(t, s, 1)
 		})
 	}
 }
 
-// goesOn starts a server over a release's data, and wants all of it to be there: at once, after every key was written
-// anew, after a kill, and after a checkpoint and a stop in order.
-func goesOn(t *testing.T, s *server, file string) {
+// checkReleaseData starts a server on a release's data, and compares it with the listing in file: immediately, after every key has been
+// rewritten, after a kill, and after a checkpoint and a clean shutdown.
+func checkReleaseData(t *testing.T, s *server, file string) {
 	t.Helper()
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -83,13 +82,13 @@ func goesOn(t *testing.T, s *server, file string) {
 	opensWith(t, s, string(b))
 }
 
-// opensWith is goesOn for a listing that is not in a file.
+// opensWith is like checkReleaseData, but takes the listing itself.
 func opensWith(t *testing.T, s *server, want string) {
 	t.Helper()
 	s.start()
 	sameListing(t, "at the first start", want, formatListing(t, s))
 	rewrite(t, s)
-	sameListing(t, "written anew", want, formatListing(t, s))
+	sameListing(t, "after rewriting all keys", want, formatListing(t, s))
 	s.kill()
 	s.restart()
 	sameListing(t, "after a kill", want, formatListing(t, s))
@@ -123,7 +122,7 @@ func formatListing(t testing.TB, nodes ...*server) string {
 // indexQuery is valid for all indexes of the test data.
 const indexQuery = "@a:[1 3] | @a:[42 42] | @a:[88 +inf]"
 
-// rewrite changes every key and changes it back: what old data is made of is read, written and removed.
+// rewrite modifies every key and reverts the change, so that data in the old format is read, written and deleted.
 func rewrite(t testing.TB, s *server) {
 	t.Helper()
 	l := listingOf(t, s)
@@ -132,9 +131,9 @@ func rewrite(t testing.TB, s *server) {
 		const other = "not there yet"
 		switch kind {
 		case "string":
-			aside := "{" + slotTag(key) + "}" + other
-			conn.want(t, "+OK\r\n", "RENAME", key, aside)
-			conn.want(t, "+OK\r\n", "RENAME", aside, key)
+			tmp := "{" + slotTag(key) + "}" + other
+			conn.want(t, "+OK\r\n", "RENAME", key, tmp)
+			conn.want(t, "+OK\r\n", "RENAME", tmp, key)
 		case "hash":
 			conn.want(t, ":1\r\n", "HSET", key, other, "x")
 			conn.want(t, ":1\r\n", "HDEL", key, other)
@@ -155,18 +154,18 @@ func rewrite(t testing.TB, s *server) {
 	})
 }
 
-// slotTag is the part of a key that names its slot; keys of these tests have nothing odd in their braces.
+// slotTag returns the part of a key that determines its slot. It handles only the simple hash tags of these tests.
 func slotTag(key string) string {
-	if _, rest, ok := strings.Cut(key, "{"); ok {
-		if tag, _, ok := strings.Cut(rest, "}"); ok && tag != "" {
+	if _, baseArgs, ok := strings.Cut(key, "{"); ok {
+		if tag, _, ok := strings.Cut(baseArgs, "}"); ok && tag != "" {
 			return tag
 		}
 	}
 	return key
 }
 
-// keepData writes the last format's data anew, with its listing, if that is asked for.
-func keepData(t testing.TB, format, name string, write func(t testing.TB, program string) (dir, listing string)) {
+// regenerateData rewrites the latest format's archive and listing, if -released is set.
+func regenerateData(t testing.TB, format, name string, write func(t testing.TB, program string) (dir, listing string)) {
 	t.Helper()
 	if *released == "" || format != formats[len(formats)-1] {
 		return
@@ -181,8 +180,7 @@ func keepData(t testing.TB, format, name string, write func(t testing.TB, progra
 	}
 }
 
-// pack writes the files below a folder into an archive that names neither people nor times. It omits the contents of
-// search indexes, and the admin token.
+// pack archives the files under dir without owners or timestamps. It omits the contents of search indexes, and the admin token.
 func pack(t testing.TB, dir, archive string) {
 	t.Helper()
 	f, err := os.Create(archive)
@@ -220,7 +218,7 @@ func pack(t testing.TB, dir, archive string) {
 	}
 }
 
-// unpack puts an archive of pack's into a new folder.
+// unpack extracts an archive that pack wrote into a new directory.
 func unpack(t testing.TB, archive string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()

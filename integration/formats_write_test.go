@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// nodeCommands are run before the checkpoint. A number after a line repeats it, with # for the count.
+// nodeCommands run before the checkpoint. A line that contains # ends with a repeat count, and # is replaced with the iteration.
 const nodeCommands = `SET text "an embedded string"
 SET raw "a string that is too long to be embedded in its object, so Redis calls it raw"
 SET number -9223372036854775808
@@ -78,7 +78,7 @@ SET swapped 8
 SELECT 15
 RPUSH last a`
 
-// behindCheckpoint are run after it, so that they are in the log alone.
+// behindCheckpoint are the commands that run after the checkpoint, so that their effects are only in the log.
 const behindCheckpoint = `SELECT 0
 APPEND text ", longer since"
 INCR {tag}a
@@ -132,7 +132,7 @@ SELECT 5
 FLUSHDB
 SWAPDB 7 8`
 
-// send sends the lines, of which none may be answered by an error.
+// send runs each line as a command, and fails the test on an error reply.
 func send(t testing.TB, conn *wire, lines string) {
 	t.Helper()
 	for _, line := range strings.Split(lines, "\n") {
@@ -158,20 +158,20 @@ func send(t testing.TB, conn *wire, lines string) {
 	}
 }
 
-// writeNode has a released binary write a lone node's data, and kills it.
+// writeNode writes a standalone node's data with a release binary, and kills the node.
 func writeNode(t testing.TB, program string) (dir, listing string) {
 	t.Helper()
 	s := newLarder(t, t.TempDir(), "--cluster-port", "-1", "--admin-port", "-1")
 	s.program = program
 	s.start()
 	conn := connect(t, s)
-	conn.want(t, "+OK\r\n", "DEBUG", "SET-ACTIVE-EXPIRE", "0") // what has ended stays in the files
+	conn.want(t, "+OK\r\n", "DEBUG", "SET-ACTIVE-EXPIRE", "0") // keeps expired keys in the files
 	send(t, conn, nodeCommands)
 	conn.save(t)
 	send(t, conn, behindCheckpoint)
-	time.Sleep(10 * time.Millisecond) // gone:soon ends
+	time.Sleep(10 * time.Millisecond) // lets gone:soon expire
 	s.kill()
-	s.restart() // there are entries of two terms
+	s.restart() // gives the log entries of two terms
 	conn = connect(t, s)
 	conn.want(t, "+OK\r\n", "SET", "another start", "x")
 	s.kill()
@@ -181,7 +181,7 @@ func writeNode(t testing.TB, program string) (dir, listing string) {
 	return s.dir, listing
 }
 
-// writeMember has a released binary write a cluster's data: three members, two shards, and a third that gets slots of both.
+// writeMember writes a cluster's data with a release binary: three members, two shards, and a third shard that receives slots from both.
 func writeMember(t testing.TB, program string) (dir, listing string) {
 	t.Helper()
 	var nodes []*server

@@ -2,8 +2,8 @@ package integration
 
 import "testing"
 
-// TestFunctionsOutliveCrashes: a library is there again, from the log alone and from a checkpoint, until it is deleted.
-func TestFunctionsOutliveCrashes(t *testing.T) {
+// Loading and deleting a function library survive a crash, with recovery from the log or from a checkpoint.
+func TestFunctionsSurviveCrashes(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
 	conn := connect(t, s)

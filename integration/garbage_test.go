@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestBadInput sends what is no command, or only half of one, and ends its side. Both servers must answer with the same
-// bytes, close where the other closes, and go on serving.
+// Sends invalid or truncated requests, and half-closes the connection. Larder must send the same bytes as redis-server, close the
+// connection at the same point, and keep serving.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
 	larder, redis := startLarder(t), startRedis(t)
@@ -25,42 +25,42 @@ func TestBadInput(t *testing.T) {
 		"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n",
 		"SET k v\r\nGET k\r\n*x\r\nGET k\r\n", "QUIT\r\nPING\r\n", "*1\r\n$0\r\n\r\nPING\r\n",
 	} {
-		ours, theirs := answersTo(t, larder, input), answersTo(t, redis, input)
+		ours, theirs := rawReplies(t, larder, input), rawReplies(t, redis, input)
 		if ours != theirs {
 			t.Errorf("%s\n  larder %s\n  redis  %s", shorten(input), shorten(ours), shorten(theirs))
 		}
 	}
 	// An argument must end with CR LF. Redis skips any two bytes.
 	for _, input := range []string{"*1\r\n$4\r\nPINGxx", "*1\r\n$4\r\nPINGPING\r\n"} {
-		if got := answersTo(t, larder, input); got != "-ERR Protocol error: invalid CRLF in request\r\n" {
-			t.Errorf("%s: %s", shorten(input), shorten(got))
+		if got := rawReplies(t, larder, input); got != "-ERR Protocol error: invalid CRLF in request\r\n" {
+			t.Errorf("%s: got %s, want a CRLF protocol error", shorten(input), shorten(got))
 		}
 	}
-	// More arguments than the log can hold are refused at once, as up to Redis 6.2.
-	if got := answersTo(t, larder, "*1048577\r\n"); got != "-ERR Protocol error: invalid multibulk length\r\n" {
-		t.Errorf("1048577 arguments: %s", shorten(got))
+	// A request with more arguments than the log can hold is rejected immediately, as in Redis up to 6.2.
+	if got := rawReplies(t, larder, "*1048577\r\n"); got != "-ERR Protocol error: invalid multibulk length\r\n" {
+		t.Errorf("1048577 arguments: got %s, want a multibulk length error", shorten(got))
 	}
 	connect(t, larder).want(t, "+PONG\r\n", "PING")
 }
 
-// TestBrowserIsTurnedAway: a web page must not be able to have a browser talk to the server. What begins as an HTTP request
-// is closed before anything in it is run as a command.
-func TestBrowserIsTurnedAway(t *testing.T) {
+// A web page must not be able to send commands through a browser. A connection that starts with an HTTP request is closed before its body
+// runs as commands.
+func TestHTTPRequestIsRejected(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
 	for _, input := range []string{
 		"POST / HTTP/1.1\r\n\r\nSET k v\r\n",
 		"GET / HTTP/1.1\r\nHost: localhost\r\n\r\nSET k v\r\n",
 	} {
-		if answer := answersTo(t, s, input); strings.Contains(answer, "+OK") {
-			t.Errorf("%s was answered with %s", shorten(input), shorten(answer))
+		if reply := rawReplies(t, s, input); strings.Contains(reply, "+OK") {
+			t.Errorf("%s: got %s, want no command to run", shorten(input), shorten(reply))
 		}
 	}
 	connect(t, s).want(t, "$-1\r\n", "GET", "k")
 }
 
-// answersTo is all that a server answers to the input, until it closes the connection.
-func answersTo(t *testing.T, s *server, input string) string {
+// rawReplies sends input, and returns everything that the server sends until it closes the connection.
+func rawReplies(t *testing.T, s *server, input string) string {
 	t.Helper()
 	w, err := dial(s.addr())
 	if err != nil {
@@ -76,9 +76,9 @@ func answersTo(t *testing.T, s *server, input string) string {
 	if err := w.conn.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
 		return "closed while it was sent"
 	}
-	answer, err := io.ReadAll(bufio.NewReader(w.conn))
-	if err != nil && len(answer) == 0 {
-		return "closed" // with unread input, a close is a reset
+	reply, err := io.ReadAll(bufio.NewReader(w.conn))
+	if err != nil && len(reply) == 0 {
+		return "closed" // closing with unread input resets the connection
 	}
-	return string(answer)
+	return string(reply)
 }

@@ -2,7 +2,7 @@ package integration
 
 import "strconv"
 
-// element is often one that has been there before, so that LREM, LPOS and LINSERT find some.
+// element usually returns one of a few values, so that LREM, LPOS and LINSERT find matches.
 func (g *generator) element() string {
 	if g.rng.IntN(4) == 0 {
 		return g.value()
@@ -10,7 +10,7 @@ func (g *generator) element() string {
 	return strconv.Itoa(g.rng.IntN(40))
 }
 
-// index is a place in a list from either end.
+// index returns a positive or negative list index.
 func (g *generator) index() string {
 	if g.rng.IntN(15) == 0 {
 		return g.number()
@@ -60,8 +60,8 @@ func (g *generator) lists() []string {
 	}
 }
 
-// sorting sorts by bytes and stores the result: else the order of equals would hang on how each server keeps a set. It
-// sorts no numbers: once one was out of range, redis-server takes those that follow for wrong.
+// sorting returns a SORT with STORE, because the order of equal elements would otherwise depend on each server's set encoding. It never
+// sorts numerically: after one number is out of range, redis-server rejects the following ones too.
 func (g *generator) sorting() []string {
 	args := []string{"SORT", g.collection(g.of("l", "l", "s", "z")), "STORE", g.collection("l")}
 	if g.rng.IntN(2) == 0 {

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// generator makes random commands of all families: mostly sensible ones over few keys, so that they meet, with wrong
-// words, numbers and counts mixed in. Times to live are far away or long past, so that both servers agree on them.
+// generator produces random commands of all families. Most are valid and use few keys, so that they interact; some have invalid options,
+// numbers or arity. Expiry times are far in the future or the past, so that both servers agree on them.
 type generator struct {
 	rng *rand.Rand
-	db  int // selected
+	db  int // the selected database
 }
 
 func newGenerator(seed uint64) *generator {
@@ -19,7 +19,7 @@ func newGenerator(seed uint64) *generator {
 
 func (g *generator) of(words ...string) string { return words[g.rng.IntN(len(words))] }
 
-// sometimes adds words to a command with a chance of one in n.
+// sometimes appends words to a command with probability 1/n.
 func (g *generator) sometimes(n int, args []string, words ...string) []string {
 	if g.rng.IntN(n) == 0 {
 		return append(args, words...)
@@ -37,7 +37,7 @@ func (g *generator) key() string {
 	return "k" + strconv.Itoa(g.rng.IntN(30))
 }
 
-// collection is a key that mostly holds one of a kind, which its first letter names.
+// collection returns a key that usually holds the type that letter stands for.
 func (g *generator) collection(letter string) string {
 	if g.rng.IntN(30) == 0 {
 		return g.key()
@@ -70,13 +70,13 @@ func (g *generator) value() string {
 		}
 		return string(b)
 	case 5:
-		return strings.Repeat("z", 40+g.rng.IntN(8)) // around the bound between two of Redis's encodings
+		return strings.Repeat("z", 40+g.rng.IntN(8)) // around the limit between two of Redis's string encodings
 	default:
 		return strconv.FormatInt(int64(g.rng.IntN(20_000))-5_000, 10)
 	}
 }
 
-// number is an argument that should be one.
+// number returns an argument that is usually a valid integer.
 func (g *generator) number() string {
 	switch g.rng.IntN(15) {
 	case 0:
@@ -95,20 +95,20 @@ func (g *generator) offset() string {
 	return strconv.Itoa(g.rng.IntN(200))
 }
 
-// lasting is a time to live in seconds, far from now; scale 1000 makes it milliseconds.
-func (g *generator) lasting(scale int) string {
+// ttl returns a long TTL in seconds, or in milliseconds if scale is 1000.
+func (g *generator) ttl(scale int) string {
 	switch g.rng.IntN(20) {
 	case 0:
 		return g.of("0", "-1", "-100000", "x", "9223372036854775807", "99999999999999999999", "")
 	default:
-		// No two alike: which of two equal ones is later would depend on the millisecond of their arrival.
+		// Equal TTLs are avoided, because their order would depend on the millisecond in which each command arrived.
 		return strconv.Itoa((100_000 + g.rng.IntN(10_000_000)) * scale)
 	}
 }
 
-// moment is a point in time, in seconds since 1970. It is never past: redis-server keeps a key that was set with a past
-// one until it happens to find it.
-func (g *generator) moment(scale int) string {
+// timestamp returns a Unix time in seconds, multiplied by scale. It is never in the past, because redis-server keeps a key that was set
+// with such a time until it happens to find it.
+func (g *generator) timestamp(scale int) string {
 	switch g.rng.IntN(20) {
 	case 0:
 		return g.of("0", "-1", "x", "9223372036854775807")
@@ -117,15 +117,15 @@ func (g *generator) moment(scale int) string {
 	}
 }
 
-// anyMoment may be past, for commands that delete the key then.
-func (g *generator) anyMoment(scale int) string {
+// anyTimestamp may also return a time in the past, for commands that then delete the key.
+func (g *generator) anyTimestamp(scale int) string {
 	if g.rng.IntN(20) == 0 {
 		return strconv.Itoa(1_000_000_000 * scale)
 	}
-	return g.moment(scale)
+	return g.timestamp(scale)
 }
 
-// command is the next one.
+// command returns the next random command.
 func (g *generator) command() []string {
 	families := []func() []string{
 		g.strings, g.strings, g.strings, g.numbers, g.ranges, g.bits, g.bits, g.bitfield,
@@ -143,13 +143,13 @@ func (g *generator) command() []string {
 	return args
 }
 
-// mangle makes a command wrong: a word too few or too many, or one that is out of place.
+// mangle makes a command invalid by removing, adding or replacing an argument.
 func (g *generator) mangle(args []string) []string {
 	switch strings.ToUpper(args[0]) {
 	case "SELECT", "FLUSHALL", "FLUSHDB", "SWAPDB", "RANDOMKEY", "SPOP":
-		return args // these would change what the generator has to know, or need a comparison of their own
+		return args // these would invalidate the generator's state, or need a different comparison
 	case "BITCOUNT", "ZRANK", "ZREVRANK":
-		return args // later versions than the one beside us take a word less, or more
+		return args // their arity differs between Redis versions
 	}
 	switch at := 1 + g.rng.IntN(max(1, len(args)-1)); {
 	case g.rng.IntN(3) == 0 && len(args) > 1:
@@ -174,13 +174,13 @@ func (g *generator) strings() []string {
 		return []string{"GETDEL", g.key()}
 	case 9:
 		args := []string{"GETEX", g.key()}
-		return append(args, g.timing("PERSIST")...)
+		return append(args, g.expiryOption("PERSIST")...)
 	case 10:
 		return []string{"SETNX", g.key(), g.value()}
 	case 11:
-		return []string{"SETEX", g.key(), g.lasting(1), g.value()}
+		return []string{"SETEX", g.key(), g.ttl(1), g.value()}
 	case 12:
-		return []string{"PSETEX", g.key(), g.lasting(1000), g.value()}
+		return []string{"PSETEX", g.key(), g.ttl(1000), g.value()}
 	case 13:
 		return append([]string{"MGET"}, g.keys()...)
 	case 14:
@@ -198,17 +198,17 @@ func (g *generator) strings() []string {
 	}
 }
 
-// timing is one of the options that SET and GETEX share, or the given one, or none.
-func (g *generator) timing(other string) []string {
+// expiryOption returns an expiry option of SET and GETEX, the given other option, or nothing.
+func (g *generator) expiryOption(other string) []string {
 	switch g.rng.IntN(6) {
 	case 0:
-		return []string{"EX", g.lasting(1)}
+		return []string{"EX", g.ttl(1)}
 	case 1:
-		return []string{"px", g.lasting(1000)}
+		return []string{"px", g.ttl(1000)}
 	case 2:
-		return []string{"EXAT", g.moment(1)}
+		return []string{"EXAT", g.timestamp(1)}
 	case 3:
-		return []string{"PXAT", g.moment(1000)}
+		return []string{"PXAT", g.timestamp(1000)}
 	case 4:
 		return []string{other}
 	default:
@@ -217,7 +217,7 @@ func (g *generator) timing(other string) []string {
 }
 
 func (g *generator) set() []string {
-	args := append([]string{"SET", g.key(), g.value()}, g.timing("KEEPTTL")...)
+	args := append([]string{"SET", g.key(), g.value()}, g.expiryOption("KEEPTTL")...)
 	args = g.sometimes(4, args, g.of("NX", "XX", "nx"))
 	args = g.sometimes(4, args, "GET")
 	return g.sometimes(50, args, g.of("NX", "EX", "KEEPTTL", "bogus"))
@@ -277,20 +277,20 @@ func (g *generator) bits() []string {
 
 func (g *generator) bitfield() []string {
 	width := func() string { return g.of("u8", "i5", "u1", "i64", "u63", "i16", "u64", "i0", "x") }
-	place := func() string { return g.of("0", "#1", "3", "#7", "100", "-1", "#") }
+	offset := func() string { return g.of("0", "#1", "3", "#7", "100", "-1", "#") }
 	args := []string{"BITFIELD", g.key()}
 	if g.rng.IntN(4) == 0 {
 		args[0] = "BITFIELD_RO"
-		return append(args, "GET", width(), place())
+		return append(args, "GET", width(), offset())
 	}
 	for range g.rng.IntN(4) {
 		switch g.rng.IntN(4) {
 		case 0:
-			args = append(args, "GET", width(), place())
+			args = append(args, "GET", width(), offset())
 		case 1:
-			args = append(args, "SET", width(), place(), g.number())
+			args = append(args, "SET", width(), offset(), g.number())
 		case 2:
-			args = append(args, "INCRBY", width(), place(), g.number())
+			args = append(args, "INCRBY", width(), offset(), g.number())
 		default:
 			args = append(args, "OVERFLOW", g.of("WRAP", "SAT", "FAIL", "fail", "x"))
 		}
@@ -298,7 +298,7 @@ func (g *generator) bitfield() []string {
 	return args
 }
 
-// field is one of so few that a hash of them keeps the order in which they came, unless a long value makes it large.
+// field returns one of so few fields that a hash keeps its insertion order, unless a long value converts it to the large encoding.
 func (g *generator) field() string {
 	if g.rng.IntN(40) == 0 {
 		return g.of("", "a\x00b", "\r\n", "7")
@@ -339,14 +339,14 @@ func (g *generator) hashes() []string {
 		args := g.sometimes(3, []string{"HRANDFIELD", h}, g.number())
 		return g.sometimes(3, args, "WITHVALUES")
 	case 14:
-		return g.walk("HSCAN", h)
+		return g.scan("HSCAN", h)
 	default:
 		return []string{g.of("HGETALL", "HGETALL", "HKEYS", "HVALS"), h}
 	}
 }
 
-// walk is a step through the members of a key.
-func (g *generator) walk(command, key string) []string {
+// scan returns an HSCAN, SSCAN or ZSCAN command.
+func (g *generator) scan(command, key string) []string {
 	args := g.sometimes(2, []string{command, key, g.of("0", "0", "0", "", "x", "-")}, "MATCH", g.of("*", "f1*", "[1-3]*", ""))
 	return g.sometimes(2, args, "COUNT", g.of("1", "10", "1000", "0", "x"))
 }
@@ -383,11 +383,11 @@ func (g *generator) sets() []string {
 	case 9:
 		return []string{"SCARD", s}
 	case 10:
-		return []string{"SPOP", s, g.of("0", "-1", "x", "1000000")} // others would leave different sets
+		return []string{"SPOP", s, g.of("0", "-1", "x", "1000000")} // other counts would leave different sets on the two servers
 	case 11:
 		return g.sometimes(2, []string{"SRANDMEMBER", s}, g.number())
 	case 12:
-		return g.walk("SSCAN", s)
+		return g.scan("SSCAN", s)
 	default:
 		return []string{"SMEMBERS", s}
 	}
@@ -437,16 +437,16 @@ func (g *generator) keySpace() []string {
 func (g *generator) expiry() []string {
 	switch g.rng.IntN(8) {
 	case 0, 1:
-		args := []string{"EXPIRE", g.key(), g.lasting(1)}
+		args := []string{"EXPIRE", g.key(), g.ttl(1)}
 		return g.sometimes(2, args, g.of("NX", "XX", "GT", "LT", "gt", "bogus"))
 	case 2:
-		args := []string{"PEXPIRE", g.key(), g.lasting(1000)}
+		args := []string{"PEXPIRE", g.key(), g.ttl(1000)}
 		return g.sometimes(2, args, g.of("NX", "XX"))
 	case 3:
-		args := []string{"EXPIREAT", g.key(), g.anyMoment(1)}
+		args := []string{"EXPIREAT", g.key(), g.anyTimestamp(1)}
 		return g.sometimes(2, g.sometimes(2, args, g.of("NX", "XX", "GT", "LT")), g.of("GT", "LT"))
 	case 4:
-		args := []string{"PEXPIREAT", g.key(), g.anyMoment(1000)}
+		args := []string{"PEXPIREAT", g.key(), g.anyTimestamp(1000)}
 		return g.sometimes(2, args, g.of("NX", "XX", "GT", "LT"))
 	case 5:
 		return []string{"PERSIST", g.key()}

@@ -9,7 +9,7 @@ func (g *generator) zmember() string {
 	return "m" + strconv.Itoa(g.rng.IntN(200))
 }
 
-// score leaves out -0, which the commands' tables have: redis-server keeps it in a small sorted set that a SORT has read.
+// score never returns -0, which the command tables cover: redis-server keeps its sign in a small sorted set that SORT has read.
 func (g *generator) score() string {
 	if g.rng.IntN(12) == 0 {
 		return g.of("inf", "-inf", "nan", "x", "", "1e17", "0.1", "-0.0x", "0x1p-3", "1e400")
@@ -73,7 +73,7 @@ func (g *generator) sortedSets() []string {
 	case 9:
 		return g.zalgebra()
 	case 10:
-		return g.walk("ZSCAN", z)
+		return g.scan("ZSCAN", z)
 	case 11:
 		return g.sometimes(3, g.sometimes(2, []string{"ZRANDMEMBER", z}, g.number()), "WITHSCORES")
 	default:

@@ -20,17 +20,17 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// manyMembers is so many that a collection comes in parts.
+// manyMembers is large enough that a collection is imported in several parts.
 const manyMembers = 70_000
 
-// manyKinds fills a server with random data of all kinds, with a collection of so many members of each kind, functions, and keys that end.
+// manyKinds fills a server with random data, a function library, and one expiring collection of each type with the given size.
 func manyKinds(t *testing.T, s *server, seed uint64, members int) {
 	t.Helper()
 	conn := connect(t, s)
 	g := newGenerator(seed)
 	for range 4000 {
 		args := g.command()
-		huge := slices.Contains(args, "536870912") // as an offset of bits, it makes a string of 64 MB
+		huge := slices.Contains(args, "536870912") // as a bit offset, this creates a string of 64 MB
 		if args[0] != "SELECT" && args[0] != "CONFIG" && args[0] != "QUIT" && (!huge || long.All()) {
 			conn.do(t, args...)
 		}
@@ -53,21 +53,21 @@ func manyKinds(t *testing.T, s *server, seed uint64, members int) {
 	conn.want(t, "$5\r\nadder\r\n", "FUNCTION", "LOAD", "#!lua name=adder\nredis.register_function('add', function(k, a) return a[1] + a[2] end)")
 }
 
-// runImport runs larder import and returns its exit code and what it said.
-func runImport(t *testing.T, s *server, file string, flags ...string) (code int, said string) {
+// runImport runs larder import, and returns its exit code and output.
+func runImport(t *testing.T, s *server, file string, flags ...string) (code int, out string) {
 	t.Helper()
-	said, err := runTool(t, nil, larderProgram, append([]string{"import", file, "--to", s.addr()}, flags...)...)
+	out, err := runTool(t, nil, larderProgram, append([]string{"import", file, "--to", s.addr()}, flags...)...)
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
-		return exit.ExitCode(), said
+		return exit.ExitCode(), out
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	return 0, said
+	return 0, out
 }
 
-// TestImport: what redis-server has saved is there with every key, value and time to live, and nothing happens by halves.
+// Every key, value and TTL of an RDB file is imported. A damaged file changes nothing.
 func TestImport(t *testing.T) {
 	t.Parallel()
 	old := startRedis(t, "--databases", "128", "--hash-max-listpack-entries", "64")
@@ -87,20 +87,20 @@ func TestImport(t *testing.T) {
 	empty := digestOf(t, to)
 	run := func(want int, word string, file string, flags ...string) {
 		t.Helper()
-		if code, said := runImport(t, larder, file, flags...); code != want || !strings.Contains(said, word) {
-			t.Errorf("import %v ended with %d, not %d, and said\n%s", flags, code, want, said)
+		if code, out := runImport(t, larder, file, flags...); code != want || !strings.Contains(out, word) {
+			t.Errorf("import %v exited with code %d, want %d and %q:\n%s", flags, code, want, word, out)
 		}
 	}
 
 	damaged := filepath.Join(t.TempDir(), "damaged.rdb")
-	whole, err := os.ReadFile(file)
+	original, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, b := range map[string][]byte{
-		"cut off":       whole[:len(whole)-1000],
-		"the checksum":  append(append([]byte{}, whole[:len(whole)-1]...), whole[len(whole)-1]^1),
-		"after the end": append(append([]byte{}, whole...), 'x'),
+		"cut off":       original[:len(original)-1000],
+		"the checksum":  append(append([]byte{}, original[:len(original)-1]...), original[len(original)-1]^1),
+		"after the end": append(append([]byte{}, original...), 'x'),
 		"no RDB file":   []byte("hello, world\n"),
 	} {
 		if err := os.WriteFile(damaged, b, 0o644); err != nil {
@@ -118,8 +118,8 @@ func TestImport(t *testing.T) {
 	from.want(t, ":1\r\n", "EXISTS", "largehash")
 	to.want(t, ttl, "PEXPIRETIME", "largehash")
 	to.want(t, from.do(t, "PEXPIRETIME", "largestream"), "PEXPIRETIME", "largestream")
-	for _, about := range [][]string{{"XPENDING", "largestream", "readers"}, {"XINFO", "GROUPS", "largestream"}} {
-		to.want(t, from.do(t, about...), about...)
+	for _, query := range [][]string{{"XPENDING", "largestream", "readers"}, {"XINFO", "GROUPS", "largestream"}} {
+		to.want(t, from.do(t, query...), query...)
 	}
 
 	run(2, "adder", file)
@@ -148,26 +148,26 @@ func TestImport(t *testing.T) {
 
 // TestRedisFilesAsWritten runs docs/redis-files.md.
 func TestRedisFilesAsWritten(t *testing.T) {
-	long.Test(t, "runs a whole page of the documentation, with the waits that it tells the reader of")
+	long.Test(t, "runs a whole page of the manual, including its waits")
 	out := runPage(t, "redis-files.md")
 	if !strings.Contains(out, "2 keys imported") || !strings.Contains(out, "visits\n3") || !strings.Contains(out, "3 keys exported") {
-		t.Error(out)
+		t.Errorf("the page's imports and export did not report the expected keys:\n%s", out)
 	}
 }
 
 // TestMigrationAsWritten runs docs/migration.md: from redis-server to Larder, and back.
 func TestMigrationAsWritten(t *testing.T) {
-	long.Test(t, "runs a whole page of the documentation, with the waits that it tells the reader of")
+	long.Test(t, "runs a whole page of the manual, including its waits")
 	out := runPage(t, "migration.md")
 	for _, want := range []string{"has taken over", "are paused until", "master_link_status:up", "Mary"} {
 		if !strings.Contains(out, want) {
-			t.Errorf("%q is not in\n%s", want, out)
+			t.Errorf("the output does not contain %q:\n%s", want, out)
 		}
 	}
 }
 
-// TestImportLogsIn: with a password and TLS, and clear words where one of them is missing.
-func TestImportLogsIn(t *testing.T) {
+// The import supports passwords and TLS, and reports clearly which of them is missing.
+func TestImportWithPasswordAndTLS(t *testing.T) {
 	t.Parallel()
 	old := startRedis(t)
 	fill(t, connect(t, old), 100)
@@ -177,31 +177,31 @@ func TestImportLogsIn(t *testing.T) {
 	ca := newAuthority(t)
 	ca.write(t, dir, "ca.pem")
 	ca.issue(t, filepath.Join(dir, "node"))
-	secure := strconv.Itoa(freePort(t))
-	larder := startLarder(t, "--tls-port", secure, "--tls-cert-file", filepath.Join(dir, "node.pem"),
+	tlsPort := strconv.Itoa(freePort(t))
+	larder := startLarder(t, "--tls-port", tlsPort, "--tls-cert-file", filepath.Join(dir, "node.pem"),
 		"--tls-key-file", filepath.Join(dir, "node.key"), "--tls-ca-cert-file", filepath.Join(dir, "ca.pem"))
 	connect(t, larder).want(t, "+OK\r\n", "CONFIG", "SET", "requirepass", "secret")
 	for _, c := range []struct {
-		want  int
-		says  string
-		flags []string
+		want    int
+		message string
+		flags   []string
 	}{
 		{2, "NOAUTH", nil},
 		{2, "WRONGPASS", []string{"--pass", "wrong"}},
-		{2, "require TLS", []string{"--to", "127.0.0.1:" + secure, "--pass", "secret"}},
-		{2, "certificate", []string{"--to", "127.0.0.1:" + secure, "--pass", "secret", "--tls"}},
-		{0, "100 keys", []string{"--to", "127.0.0.1:" + secure, "--pass", "secret", "--tls", "--cacert", filepath.Join(dir, "ca.pem"),
+		{2, "require TLS", []string{"--to", "127.0.0.1:" + tlsPort, "--pass", "secret"}},
+		{2, "certificate", []string{"--to", "127.0.0.1:" + tlsPort, "--pass", "secret", "--tls"}},
+		{0, "100 keys", []string{"--to", "127.0.0.1:" + tlsPort, "--pass", "secret", "--tls", "--cacert", filepath.Join(dir, "ca.pem"),
 			"--cert", filepath.Join(dir, "node.pem"), "--key", filepath.Join(dir, "node.key")}},
 		{0, "100 keys", []string{"--pass", "secret", "--existing", "replace"}},
 	} {
-		if code, said := runImport(t, larder, file, c.flags...); code != c.want || !strings.Contains(said, c.says) {
-			t.Errorf("%v ended with %d, not %d, and said\n%s", c.flags, code, c.want, said)
+		if code, out := runImport(t, larder, file, c.flags...); code != c.want || !strings.Contains(out, c.message) {
+			t.Errorf("import %v exited with code %d, want %d and %q:\n%s", c.flags, code, c.want, c.message, out)
 		}
 	}
 }
 
-// TestImportWhileLeadersFall: each key goes to the node that has it, while nodes end and others take their places.
-func TestImportWhileLeadersFall(t *testing.T) {
+// Every key reaches its shard, even if a node is killed and restarted during the import.
+func TestImportAcrossFailover(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
 	old := startRedis(t)
@@ -217,7 +217,7 @@ func TestImportWhileLeadersFall(t *testing.T) {
 	p := startProcess(t, cmd)
 	for c.size() < keys/10 {
 		if ctx.Err() != nil {
-			t.Fatal(c.WithLogs(errors.New("no key arrives")))
+			t.Fatalf("no keys were imported")
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -226,26 +226,26 @@ func TestImportWhileLeadersFall(t *testing.T) {
 	if err := last.Start(); err != nil {
 		t.Fatal(err)
 	}
-	<-p.ended // at the end of ctx at the latest
+	<-p.ended // bounded by ctx
 	if p.err != nil {
 		t.Fatal(c.WithLogs(fmt.Errorf("%w: %s", p.err, p.output.String())))
 	}
 	if !strings.Contains(p.output.String(), fmt.Sprint(keys+1, " keys imported")) {
-		t.Error(p.output.String())
+		t.Errorf("the import printed %q, want %d keys imported", p.output.String(), keys+1)
 	}
 	c.mustSee(func() error {
 		if n := c.size(); n != keys+1 {
-			return fmt.Errorf("%d keys are there", n)
+			return fmt.Errorf("the cluster has %d keys, want %d", n, keys+1)
 		}
 		list, err := c.client.LRange(c.ctx, "list", 0, -1).Result()
 		if err == nil && strings.Join(list, "") != "abc" {
-			err = fmt.Errorf("the list is %q", list)
+			err = fmt.Errorf("the list is %q, want a, b, c", list)
 		}
 		return err
 	})
 }
 
-// size is how many keys the leaders have together; those that do not answer have none.
+// size returns the total number of keys on the leaders. Unreachable leaders count as empty.
 func (c *sharded) size() (n int64) {
 	var sum atomic.Int64
 	_ = c.client.ForEachMaster(c.ctx, func(ctx context.Context, one *redis.Client) error {

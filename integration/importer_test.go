@@ -7,19 +7,19 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestImportsOnAllNodes: import-mode is set at one node, and an importer works through a follower, whose leader may not have heard of the mode
-// yet. All replicas hold the same, also after the leader was killed, and the next one goes on. When the mode ends, so do the keys.
-func TestImportsOnAllNodes(t *testing.T) {
+// import-mode is set on one node, and an importer writes through a follower whose leader may not know the mode yet. All replicas must stay
+// identical, also across a failover. When the mode is turned off, the expired keys are removed.
+func TestImportModeAppliesToAllNodes(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
 	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3})
-	same := func() {
+	checkReplicas := func() {
 		t.Helper()
 		if _, err := c.AwaitSameData(); err != nil {
 			t.Fatal(c.WithLogs(err))
 		}
 	}
-	everywhere := func(mode string) {
+	awaitMode := func(mode string) {
 		t.Helper()
 		eventually(t, "all nodes have import-mode "+mode, func() bool {
 			for _, n := range c.Nodes {
@@ -45,32 +45,32 @@ func TestImportsOnAllNodes(t *testing.T) {
 	source.Must("RPUSH list a b c", ":3\r\n")
 	source.Must("PEXPIREAT list 1", ":1\r\n")
 	other := talk(t, old)
-	eventually(t, "the key has ended for others", func() bool { return other.Do("GET", "n") == "$-1\r\n" })
+	eventually(t, "the key has expired for other clients", func() bool { return other.Do("GET", "n") == "$-1\r\n" })
 	source.Must("INCR n", ":2\r\n")
 	other.Must("SET gone 2 NX", "+OK\r\n")
 	source.Must("MULTI", "+OK\r\n")
 	source.Must("INCR gone", "+QUEUED\r\n")
 	source.Must("LPOP list", "+QUEUED\r\n")
 	source.Must("EXEC", "*2\r\n:3\r\n$1\r\na\r\n")
-	everywhere("yes")
-	same()
+	awaitMode("yes")
+	checkReplicas()
 
 	old.Kill()
 	next := leadingNode(t, c, old)
 	source = talk(t, next)
-	eventually(t, "the next leader takes writes", func() bool { return source.Do("SET", "probe", "1") == "+OK\r\n" })
+	eventually(t, "the new leader accepts writes", func() bool { return source.Do("SET", "probe", "1") == "+OK\r\n" })
 	source.Must("CLIENT IMPORT-SOURCE ON", "+OK\r\n")
 	source.Must("INCR n", ":3\r\n")
 	source.Must("LRANGE list 0 -1", "*2\r\n$1\r\nb\r\n$1\r\nc\r\n")
 	if err := old.Start(); err != nil {
 		t.Fatal(err)
 	}
-	everywhere("yes")
-	same()
+	awaitMode("yes")
+	checkReplicas()
 	source.Must("DBSIZE", ":4\r\n")
 
 	configure(t, old, "import-mode", "no")
-	eventually(t, "what has ended is removed", func() bool { return source.Do("DBSIZE") == ":2\r\n" })
+	eventually(t, "the expired keys are removed", func() bool { return source.Do("DBSIZE") == ":2\r\n" })
 	source.Must("GET n", "$-1\r\n")
-	same()
+	checkReplicas()
 }

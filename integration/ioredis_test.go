@@ -14,22 +14,22 @@ import (
 	"github.com/larder-db/larder/internal/test/spawn"
 )
 
-// ofIoredis is ioredis in a process of its own, as a client of a cluster or of Sentinel. It is not there everywhere, and no
-// test may fetch it: LARDER_IOREDIS names a folder with a node_modules that has it; .ci/tools makes one.
-// Without that, what it makes of replies is left to ofRules, which goes by the same rules.
+// ofIoredis runs ioredis in a child process, as a cluster or Sentinel client. Tests must not download it, so LARDER_IOREDIS names a
+// directory whose node_modules contains it; .ci/tools creates one. Without it, only ofRules, which follows the same rules, covers its
+// handling of replies.
 func ofIoredis(t *testing.T, kind string, members []*server) []keeper {
 	t.Helper()
-	folder := os.Getenv("LARDER_IOREDIS")
-	if folder == "" {
-		t.Log("IOREDIS IS NOT TESTED: LARDER_IOREDIS does not say where it is")
+	dir := os.Getenv("LARDER_IOREDIS")
+	if dir == "" {
+		t.Log("IOREDIS IS NOT TESTED: LARDER_IOREDIS is not set")
 		return nil
 	}
 	cmd := exec.Command("node", append([]string{"testdata/ioredis.js", kind}, addrsOf(members)...)...)
-	cmd.Env = append(os.Environ(), "NODE_PATH="+filepath.Join(folder, "node_modules"))
+	cmd.Env = append(os.Environ(), "NODE_PATH="+filepath.Join(dir, "node_modules"))
 	return []keeper{driverKeeper("ioredis", startDriver(t, "ioredis", cmd))}
 }
 
-// startDriver starts a program that speaks the protocol of testdata/ioredis.js, and returns a function that has it run a command.
+// startDriver starts a program that speaks the protocol of testdata/ioredis.js, and returns a function that runs a command through it.
 func startDriver(t *testing.T, name string, cmd *exec.Cmd) (ask func(words ...string) (string, error)) {
 	t.Helper()
 	cmd.Stderr = os.Stderr
@@ -45,13 +45,13 @@ func startDriver(t *testing.T, name string, cmd *exec.Cmd) (ask func(words ...st
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = in.Close() // then it ends
+		_ = in.Close() // makes the driver exit
 		_, _ = io.Copy(io.Discard, out)
 		if err := cmd.Wait(); err != nil {
 			t.Error(name, ": ", err)
 		}
 	})
-	answers := bufio.NewReader(out)
+	replies := bufio.NewReader(out)
 	return func(words ...string) (string, error) {
 		text, err := json.Marshal(words)
 		if err != nil {
@@ -60,17 +60,17 @@ func startDriver(t *testing.T, name string, cmd *exec.Cmd) (ask func(words ...st
 		if _, err := in.Write(append(text, '\n')); err != nil {
 			return "", err
 		}
-		hang := time.AfterFunc(patience, func() { _ = cmd.Process.Kill() })
-		defer hang.Stop()
-		line, err := answers.ReadBytes('\n')
+		watchdog := time.AfterFunc(patience, func() { _ = cmd.Process.Kill() })
+		defer watchdog.Stop()
+		line, err := replies.ReadBytes('\n')
 		if err != nil {
 			return "", err
 		}
-		var answer struct{ Value, Error string }
-		if err := json.Unmarshal(line, &answer); err == nil && answer.Error != "" {
-			return "", errors.New(answer.Error)
+		var reply struct{ Value, Error string }
+		if err := json.Unmarshal(line, &reply); err == nil && reply.Error != "" {
+			return "", errors.New(reply.Error)
 		}
-		return answer.Value, err
+		return reply.Value, err
 	}
 }
 

@@ -17,9 +17,9 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// changesFiles says whether a thread is about to do something that may change a file.
+// changesFiles reports whether a thread is entering a system call that may modify a file.
 func changesFiles(r *syscall.PtraceRegs) bool {
-	if int64(r.Rax) != -int64(syscall.ENOSYS) { // it is at the end of the call
+	if int64(r.Rax) != -int64(syscall.ENOSYS) { // the thread is leaving the call
 		return false
 	}
 	switch r.Orig_rax {
@@ -36,16 +36,16 @@ func changesFiles(r *syscall.PtraceRegs) bool {
 
 const (
 	renameat2   = 316
-	traceThread = syscall.PTRACE_O_TRACECLONE | syscall.PTRACE_O_TRACESYSGOOD | 1<<20 // and the process ends with its tracer
-	systemCall  = syscall.SIGTRAP | 0x80                                              // how a thread stops at one
+	traceThread = syscall.PTRACE_O_TRACECLONE | syscall.PTRACE_O_TRACESYSGOOD | 1<<20 // 1<<20 is PTRACE_O_EXITKILL
+	systemCall  = syscall.SIGTRAP | 0x80                                              // the signal of a system call stop
 	allThreads  = 1 << 30                                                             // __WALL
 )
 
-// killAt runs a command and kills it just before it changes a file for the k-th time; 0: never. It returns how often it was about to, and
-// what the command said.
-func killAt(t *testing.T, k int, program string, args ...string) (times int, said string) {
+// killAt runs a command, and kills it just before its k-th file modification, or never if k is 0. It returns the number of attempted
+// modifications, and the command's output.
+func killAt(t *testing.T, k int, program string, args ...string) (times int, out string) {
 	t.Helper()
-	runtime.LockOSThread() // one thread traces
+	runtime.LockOSThread() // ptrace calls must come from one thread
 	defer runtime.UnlockOSThread()
 	output, err := os.Create(filepath.Join(t.TempDir(), "output"))
 	if err != nil {
@@ -56,13 +56,13 @@ func killAt(t *testing.T, k int, program string, args ...string) (times int, sai
 	cmd.Stdout, cmd.Stderr = output, output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Ptrace: true, Setpgid: true}
 	if err := cmd.Start(); err != nil {
-		t.Skip("no process can be traced here: ", err)
+		t.Skipf("cannot trace processes: %v", err)
 	}
 	pid := cmd.Process.Pid
-	begun := false
+	started := false
 	for {
 		var status syscall.WaitStatus
-		thread, err := syscall.Wait4(-pid, &status, allThreads, nil) // the group has this process alone
+		thread, err := syscall.Wait4(-pid, &status, allThreads, nil) // the group contains only this process
 		if err == syscall.EINTR {
 			continue
 		}
@@ -74,8 +74,8 @@ func killAt(t *testing.T, k int, program string, args ...string) (times int, sai
 		}
 		deliver := 0
 		switch sig := status.StopSignal(); {
-		case !begun: // at its first instruction
-			begun = true
+		case !started: // the stop at the first instruction
+			started = true
 			if err := syscall.PtraceSetOptions(pid, traceThread); err != nil {
 				t.Fatal(err)
 			}
@@ -86,10 +86,10 @@ func killAt(t *testing.T, k int, program string, args ...string) (times int, sai
 					_ = syscall.Kill(pid, syscall.SIGKILL)
 				}
 			}
-		case sig != syscall.SIGTRAP && sig != syscall.SIGSTOP: // those are of the tracing
+		case sig != syscall.SIGTRAP && sig != syscall.SIGSTOP: // these two signals are caused by tracing
 			deliver = int(sig)
 		}
-		_ = syscall.PtraceSyscall(thread, deliver) // it may have been killed
+		_ = syscall.PtraceSyscall(thread, deliver) // the thread may have been killed
 	}
 	_ = cmd.Process.Release()
 	text, err := os.ReadFile(output.Name())
@@ -99,13 +99,13 @@ func killAt(t *testing.T, k int, program string, args ...string) (times int, sai
 	return times, string(text)
 }
 
-// TestRestoreKilledAnywhere kills a restore before it changes a file, for some of these moments, or with LARDER_EVERY=1 for each. No server
-// starts with a part of the data, and a second restore goes on.
-func TestRestoreKilledAnywhere(t *testing.T) {
+// Kills a restore before a sample of its file modifications, or before each with LARDER_EVERY=1. A server must not start on partial data,
+// and a second restore must succeed.
+func TestRestoreKilledAtAnyWrite(t *testing.T) {
 	long.Test(t, "kills processes at random for many seconds")
 	t.Parallel()
 	const keys = 300
-	place := t.TempDir()
+	location := t.TempDir()
 	source := startMembers(t, 1, "--cluster-enabled", "yes", "--shards", "2")[0]
 	c := clientOf(t, source)
 	for i := range keys {
@@ -113,40 +113,40 @@ func TestRestoreKilledAnywhere(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	larderSays(t, "backup", "now", "--addr", source.addr(), "--to", place)
+	larderSays(t, "backup", "now", "--addr", source.addr(), "--to", location)
 	source.kill()
-	whole := func(s *server) {
+	checkData := func(s *server) {
 		t.Helper()
 		c := clientOf(t, s)
 		for i := range keys {
 			if got, err := c.Get(context.Background(), fmt.Sprint("key:", i)).Int(); got != i || err != nil {
-				t.Fatalf("key:%d is %d: %v", i, got, err)
+				t.Fatalf("key:%d is %d (%v), want %d", i, got, err, i)
 			}
 		}
 		s.kill()
 	}
-	folder := func() *server { return newMember(t, nil, "--cluster-enabled", "yes") }
-	s := folder()
-	all, said := killAt(t, 0, larderProgram, "restore", place, "--dir", s.dir)
-	if all < 50 || !strings.Contains(said, "Restored in") {
-		t.Fatalf("%d changes of files:\n%s", all, said)
+	newTarget := func() *server { return newMember(t, nil, "--cluster-enabled", "yes") }
+	s := newTarget()
+	total, out := killAt(t, 0, larderProgram, "restore", location, "--dir", s.dir)
+	if total < 50 || !strings.Contains(out, "Restored in") {
+		t.Fatalf("the restore made %d file modifications, want at least 50 and success:\n%s", total, out)
 	}
 	s.start()
-	whole(s)
-	step := max(fromEnvironment(t, "LARDER_EVERY", all/6), 1)
-	for k := 1 + rand.IntN(step); k <= all; k += step {
-		s := folder()
-		killAt(t, k, larderProgram, "restore", place, "--dir", s.dir)
-		t.Log("killed before change ", k, " of ", all)
+	checkData(s)
+	step := max(fromEnvironment(t, "LARDER_EVERY", total/6), 1)
+	for k := 1 + rand.IntN(step); k <= total; k += step {
+		s := newTarget()
+		killAt(t, k, larderProgram, "restore", location, "--dir", s.dir)
+		t.Log("killed before change ", k, " of ", total)
 		identity, err := os.ReadFile(filepath.Join(s.dir, "node.json"))
-		ended := err == nil && !strings.Contains(string(identity), "restoring") && !strings.Contains(string(identity), "recovering")
-		if err == nil && !ended {
+		finished := err == nil && !strings.Contains(string(identity), "restoring") && !strings.Contains(string(identity), "recovering")
+		if err == nil && !finished {
 			s.refused()
 		}
-		if !ended {
-			larderSays(t, "restore", place, "--dir", s.dir)
+		if !finished {
+			larderSays(t, "restore", location, "--dir", s.dir)
 		}
 		s.start()
-		whole(s)
+		checkData(s)
 	}
 }

@@ -17,24 +17,24 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// What was acknowledged is there after kill -9; what was not may be there or not, but nothing else may. Each writer has
-// keys of its own and never writes a value twice, so it knows for every key what it may hold.
+// Acknowledged writes must survive kill -9. Unacknowledged writes may survive, and no other value may appear. Each writer has its own keys
+// and never repeats a value, so it knows the allowed values of every key.
 
-// knowledge is what a writer knows of one key. "" stands for no value.
-type knowledge struct {
-	certain  string   // last acknowledged, or read
-	possible []string // asked for since, outcome unknown
+// keyState holds the allowed values of one key. The empty string stands for a missing key.
+type keyState struct {
+	certain  string   // the last value that was acknowledged or read
+	possible []string // values sent since then, with an unknown outcome
 }
 
-func (k *knowledge) allows(value string) bool {
+func (k *keyState) allows(value string) bool {
 	return value == k.certain || slices.Contains(k.possible, value)
 }
 
-// writer writes to its own keys until its server is gone.
+// writer writes to its own keys until the server is killed.
 type writer struct {
 	name  string
 	n     int // makes values unique
-	keys  map[string]*knowledge
+	keys  map[string]*keyState
 	acked *atomic.Int64
 	rng   *rand.Rand
 }
@@ -42,15 +42,15 @@ type writer struct {
 const keysPerWriter = 300
 
 func newWriter(name string, seed uint64, acked *atomic.Int64) *writer {
-	return &writer{name: name, keys: map[string]*knowledge{}, acked: acked, rng: rand.New(rand.NewPCG(seed, 1))}
+	return &writer{name: name, keys: map[string]*keyState{}, acked: acked, rng: rand.New(rand.NewPCG(seed, 1))}
 }
 
-// next chooses a key and what it shall hold; one in ten is a deletion. Large values now and then fill log and front.
+// next returns a key and its next value. One in ten is a deletion. Occasional large values fill the log and the front.
 func (w *writer) next() (key, value string) {
 	w.n++
 	key = fmt.Sprintf("%s:%d", w.name, w.rng.IntN(keysPerWriter))
 	if w.keys[key] == nil {
-		w.keys[key] = &knowledge{}
+		w.keys[key] = &keyState{}
 	}
 	switch w.rng.IntN(20) {
 	case 0, 1:
@@ -62,13 +62,13 @@ func (w *writer) next() (key, value string) {
 	}
 }
 
-func (w *writer) asked(key, value string) { w.keys[key].possible = append(w.keys[key].possible, value) }
+func (w *writer) sent(key, value string) { w.keys[key].possible = append(w.keys[key].possible, value) }
 
 func (w *writer) acknowledged(key, value string) {
 	w.acked.Add(1)
 	k := w.keys[key]
 	k.certain = value
-	// What was asked for before has been done, or is overwritten.
+	// Earlier writes have been applied or overwritten.
 	k.possible = k.possible[slices.Index(k.possible, value)+1:]
 }
 
@@ -89,10 +89,10 @@ func (w *writer) raw(addr string) error {
 			} else {
 				conn.put("SET", keys[i], values[i])
 			}
-			w.asked(keys[i], values[i])
+			w.sent(keys[i], values[i])
 		}
 		if err := conn.send(); err != nil {
-			return nil // the server is gone
+			return nil // the server was killed
 		}
 		for i := range depth {
 			reply, err := conn.reply()
@@ -107,26 +107,26 @@ func (w *writer) raw(addr string) error {
 	}
 }
 
-// client writes one by one through a client library.
+// client writes one command at a time through go-redis.
 func (w *writer) client(addr string) error {
 	client := redis.NewClient(&redis.Options{Addr: addr, MaxRetries: -1, ReadTimeout: patience})
 	defer client.Close()
 	ctx := context.Background()
 	for {
 		key, value := w.next()
-		w.asked(key, value)
+		w.sent(key, value)
 		var err error
 		if value == "" {
 			err = client.Del(ctx, key).Err()
 		} else {
 			err = client.Set(ctx, key, value, 0).Err()
 		}
-		var answered redis.Error
-		if errors.As(err, &answered) {
+		var serverErr redis.Error
+		if errors.As(err, &serverErr) {
 			return fmt.Errorf("%s: %w", key, err)
 		}
 		if err != nil {
-			return nil // the server is gone
+			return nil // the server was killed
 		}
 		w.acknowledged(key, value)
 	}
@@ -141,7 +141,7 @@ func (w *writer) check(t *testing.T, conn *wire) {
 			value = text(t, reply)
 		}
 		if !k.allows(value) {
-			t.Errorf("%s holds %s; acknowledged was %s; %d writes since were not answered",
+			t.Errorf("%s is %s, want the acknowledged %s or one of %d unanswered writes",
 				key, shorten(value), shorten(k.certain), len(k.possible))
 		}
 		k.certain, k.possible = value, nil
@@ -151,7 +151,7 @@ func (w *writer) check(t *testing.T, conn *wire) {
 func TestKillUnderLoad(t *testing.T) {
 	for _, policy := range []string{"always", "everysec"} {
 		t.Run(policy, func(t *testing.T) {
-			// Checkpoints follow each other closely, so that kills hit them too.
+			// Checkpoints are frequent, so that kills also interrupt them.
 			s := startLarder(t, "--appendfsync", policy, "--checkpoint-log-bytes", "1mb")
 			var acked atomic.Int64
 			var writers []*writer
@@ -167,7 +167,7 @@ func TestKillUnderLoad(t *testing.T) {
 					w.check(t, conn)
 				}
 				if t.Failed() {
-					t.Fatalf("in round %d", round)
+					t.Fatalf("failed in round %d", round)
 				}
 			}
 			t.Logf("%d acknowledged writes checked", acked.Load())
@@ -175,10 +175,10 @@ func TestKillUnderLoad(t *testing.T) {
 	}
 }
 
-// loadUntilKilled lets the writers write, and kills the server once enough more writes are acknowledged.
-func loadUntilKilled(t *testing.T, s *server, writers []*writer, acked *atomic.Int64, enough int64) {
+// loadUntilKilled runs the writers, and kills the server after count more writes have been acknowledged.
+func loadUntilKilled(t *testing.T, s *server, writers []*writer, acked *atomic.Int64, count int64) {
 	t.Helper()
-	target := acked.Load() + enough
+	target := acked.Load() + count
 	var group sync.WaitGroup
 	failed := make(chan error, len(writers))
 	for i, w := range writers {
@@ -198,7 +198,7 @@ func loadUntilKilled(t *testing.T, s *server, writers []*writer, acked *atomic.I
 		select {
 		case err = <-failed:
 		case <-s.ended:
-			err = fmt.Errorf("the server ended by itself: %v", s.err)
+			err = fmt.Errorf("the server exited unexpectedly: %v", s.err)
 		case <-time.After(time.Millisecond):
 			if time.Now().After(deadline) {
 				err = fmt.Errorf("only %d of %d writes acknowledged in %v", acked.Load(), target, patience)
@@ -208,15 +208,15 @@ func loadUntilKilled(t *testing.T, s *server, writers []*writer, acked *atomic.I
 	s.kill()
 	group.Wait()
 	if err != nil {
-		t.Fatalf("%v; the server said:\n%s", err, s.output.String())
+		t.Fatalf("%v; the server's output:\n%s", err, s.output.String())
 	}
 	close(failed)
 	for err := range failed {
-		t.Errorf("a write was answered with an error: %v", err)
+		t.Errorf("a write returned an error: %v", err)
 	}
 }
 
-// TestKillKeepsCounters: an increment that was acknowledged happened, and one that was not happened at most once.
+// An acknowledged increment is applied exactly once, and an unacknowledged one at most once.
 func TestKillKeepsCounters(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t, "--checkpoint-log-bytes", "1mb")
@@ -231,7 +231,7 @@ func TestKillKeepsCounters(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := lowest
-		for range sent / 2 { // the rest is unanswered when the kill comes
+		for range sent / 2 { // the remaining replies are unread at the kill
 			if _, err := conn.reply(); err != nil {
 				t.Fatal(err)
 			}

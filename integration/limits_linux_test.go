@@ -9,8 +9,8 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestFewOpenFiles has more clients come than a server with few file descriptors can take. Those that it takes are served, the
-// store among them, and the others are told.
+// More clients connect than the file descriptor limit allows. The accepted clients and the store must keep working, and the other clients
+// must get an error.
 func TestFewOpenFiles(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir(), "--cluster-port", "-1", "--admin-port", "-1")
@@ -25,7 +25,7 @@ func TestFewOpenFiles(t *testing.T) {
 	}
 	for range 150 {
 		if reply, err := connect(t, s).reply(); reply != "-ERR max number of clients reached\r\n" {
-			t.Fatalf("one too many is told %q, %v", reply, err)
+			t.Fatalf("an excess client got %q, %v, want the maxclients error", reply, err)
 		}
 	}
 	for range 3 {
@@ -38,27 +38,27 @@ func TestFewOpenFiles(t *testing.T) {
 	}
 }
 
-// TestLittleMemory loads more data than a server may use memory for, in small values and in some larger ones.
+// Loads more data than the process's memory limit, in small values and some large ones.
 func TestLittleMemory(t *testing.T) {
 	long.Test(t, "fills a server until the system refuses memory")
 	t.Parallel()
 	s := newLarder(t, t.TempDir(), "--appendfsync", "everysec")
-	bound(s, "-d 400000") // of which threads take up some, without using it
+	bound(s, "-d 400000") // threads reserve some of this without using it
 	s.start()
 	conn := connect(t, s)
 	random := rand.NewChaCha8([32]byte{})
 	small, large := make([]byte, 1000), make([]byte, 1<<20)
 	_, _ = random.Read(small)
 	_, _ = random.Read(large)
-	const rounds, each = 1000, 100
-	for i := range rounds { // 100 MB, and 50 more
-		for j := range each {
-			conn.put("SET", fmt.Sprint("key:", i*each+j), string(small))
+	const rounds, perRound = 1000, 100
+	for i := range rounds { // 100 MB of small values, and 50 MB of large ones
+		for j := range perRound {
+			conn.put("SET", fmt.Sprint("key:", i*perRound+j), string(small))
 		}
 		if err := conn.send(); err != nil {
 			t.Fatal(err)
 		}
-		for range each {
+		for range perRound {
 			if reply, err := conn.reply(); reply != "+OK\r\n" {
 				t.Fatalf("round %d: %q, %v", i, reply, err)
 			}
@@ -68,20 +68,20 @@ func TestLittleMemory(t *testing.T) {
 		}
 	}
 	for i := range rounds {
-		conn.want(t, bulk(string(small)), "GET", fmt.Sprint("key:", i*each))
+		conn.want(t, bulk(string(small)), "GET", fmt.Sprint("key:", i*perRound))
 	}
 	conn.want(t, bulk(string(large)), "GET", "large:0")
 	if mb := residentMB(t, s); mb > 130 {
-		t.Errorf("the server takes up %d MB", mb)
+		t.Errorf("the server uses %d MB, want at most 130", mb)
 	}
 }
 
-// TestBoundedAddresses: a server that could not get memory later on says so at the start.
-func TestBoundedAddresses(t *testing.T) {
+// A server whose address space limit is too low refuses to start, instead of failing later.
+func TestLowAddressSpaceLimitIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir())
 	bound(s, "-v 8000000")
-	if said := s.refused(); !strings.Contains(said, "this process may use 8000000 kB of address space (ulimit -v), but Larder needs 68719476736 kB") {
-		t.Errorf("it said:\n%s", said)
+	if out := s.refused(); !strings.Contains(out, "this process may use 8000000 kB of address space (ulimit -v), but Larder needs 68719476736 kB") {
+		t.Errorf("the error does not explain the address space limit:\n%s", out)
 	}
 }

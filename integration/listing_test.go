@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// listing reads all that servers hold: several are the nodes of one cluster with slots, and each key is asked of its leader.
+// listing reads all data of a server, or of the nodes of a sharded cluster. Each key is read from its leader.
 type listing struct {
 	t     testing.TB
 	nodes []*wire
@@ -43,12 +43,12 @@ func (l *listing) ask(args ...string) string {
 	return reply
 }
 
-// each visits the keys of all databases in order. The database stays selected meanwhile.
+// each visits the keys of all databases in order. The key's database is selected during the visit.
 func (l *listing) each(visit func(db int, key, kind string)) {
 	l.t.Helper()
 	for db := range 16 {
 		if len(l.nodes) == 1 && l.nodes[0].do(l.t, "SELECT", strconv.Itoa(db)) != "+OK\r\n" {
-			break // a cluster has one
+			break // a cluster has only one database
 		}
 		var keys []string
 		for _, n := range l.nodes {
@@ -64,14 +64,14 @@ func (l *listing) each(visit func(db int, key, kind string)) {
 	}
 }
 
-// String has a line for each key: database, key, type, when it ends (Unix milliseconds, -1: never), and what it holds.
-// Of what is long there is the number of elements and a digest.
+// String returns one line per key: database, key, type, expiry in Unix milliseconds or -1, and contents. Long contents are replaced with
+// their element count and digest.
 func (l *listing) String() string {
 	l.t.Helper()
 	var b strings.Builder
 	l.each(func(db int, key, kind string) {
-		ends := strings.Trim(l.ask("PEXPIRETIME", key), ":\r\n")
-		fmt.Fprintf(&b, "%d %q %s %s %s\n", db, key, kind, ends, brief(l.contents(key, kind)))
+		expiry := strings.Trim(l.ask("PEXPIRETIME", key), ":\r\n")
+		fmt.Fprintf(&b, "%d %q %s %s %s\n", db, key, kind, expiry, brief(l.contents(key, kind)))
 	})
 	if libraries := l.ask("FUNCTION", "LIST"); libraries != "*0\r\n" {
 		fmt.Fprintf(&b, "functions %q\n", libraries)
@@ -82,7 +82,7 @@ func (l *listing) String() string {
 	return b.String()
 }
 
-// contents are a key's elements: in its order where it has one, else sorted.
+// contents returns a key's elements, in their own order for ordered types and sorted otherwise.
 func (l *listing) contents(key, kind string) (elements []string) {
 	l.t.Helper()
 	switch kind {
@@ -91,11 +91,11 @@ func (l *listing) contents(key, kind string) (elements []string) {
 	case "hash":
 		elements = pairs(l.texts(l.ask("HGETALL", key)))
 		for i, field := range l.texts(l.ask("HKEYS", key)) {
-			if i == mostDeadlines {
+			if i == maxListedDeadlines {
 				break
 			}
-			if ends := l.ask("HPEXPIRETIME", key, "FIELDS", "1", field); ends != "*1\r\n:-1\r\n" {
-				elements = append(elements, strconv.Quote(field)+" ends "+strings.Trim(ends[4:], ":\r\n"))
+			if expiry := l.ask("HPEXPIRETIME", key, "FIELDS", "1", field); expiry != "*1\r\n:-1\r\n" {
+				elements = append(elements, strconv.Quote(field)+" ends "+strings.Trim(expiry[4:], ":\r\n"))
 			}
 		}
 	case "stream":
@@ -113,7 +113,7 @@ func (l *listing) contents(key, kind string) (elements []string) {
 		return elements
 	default:
 		if moduleReads[kind] == nil {
-			l.t.Fatalf("%q is a %s, which no listing knows yet", key, kind)
+			l.t.Fatalf("%q has the type %s, which listings do not support", key, kind)
 		}
 		for _, read := range moduleReads[kind] {
 			elements = append(elements, strconv.Quote(l.ask(slices.Insert(strings.Fields(read), 1, key)...)))
@@ -133,10 +133,10 @@ var moduleReads = map[string][]string{
 	"TDIS-TYPE": {"TDIGEST.QUANTILE 0 0.1 0.5 0.99 1"},
 }
 
-// mostDeadlines bounds the fields of a hash whose deadlines are listed.
-const mostDeadlines = 20
+// maxListedDeadlines limits the number of a hash's fields whose deadlines are listed.
+const maxListedDeadlines = 20
 
-// stream lists a stream's entries, its counters, and its groups with their consumers and pending entries. A later release may tell more.
+// stream lists a stream's entries, counters, groups, consumers and pending entries. It ignores fields that later releases may add.
 func (l *listing) stream(key string) (elements []string) {
 	l.t.Helper()
 	entries := l.nested("XRANGE", key, "-", "+")
@@ -160,7 +160,7 @@ func (l *listing) stream(key string) (elements []string) {
 	return elements
 }
 
-// nested is ask for replies of arrays in arrays.
+// nested is like ask, but parses nested arrays.
 func (l *listing) nested(args ...string) nodes.Reply {
 	l.t.Helper()
 	for _, addr := range l.addrs {
@@ -178,7 +178,7 @@ func (l *listing) nested(args ...string) nodes.Reply {
 			return replies[0]
 		}
 	}
-	l.t.Fatalf("no node answers %s", quoteArgs(args))
+	l.t.Fatalf("all nodes returned an error for %s", quoteArgs(args))
 	return nodes.Reply{}
 }
 
@@ -191,7 +191,7 @@ func fieldsOf(r nodes.Reply) map[string]nodes.Reply {
 	return fields
 }
 
-// plain writes a reply as text.
+// plain formats a reply as text.
 func plain(r nodes.Reply) string {
 	if len(r.Elements) == 0 {
 		return strconv.Quote(r.Text)
@@ -203,17 +203,17 @@ func plain(r nodes.Reply) string {
 	return "[" + strings.Join(parts, " ") + "]"
 }
 
-// texts are the strings of an aggregate reply.
+// texts returns the strings of an aggregate reply.
 func (l *listing) texts(reply string) (all []string) {
 	l.t.Helper()
 	if reply[0] != '*' {
-		l.t.Fatal(shorten(reply))
+		l.t.Fatalf("got %s, want an array", shorten(reply))
 	}
 	for rest := reply[strings.Index(reply, "\r\n")+2:]; rest != ""; {
 		length, _, _ := strings.Cut(rest[1:], "\r\n")
 		n, err := strconv.Atoi(length)
 		if err != nil || rest[0] != '$' {
-			l.t.Fatal(shorten(rest))
+			l.t.Fatalf("got %s, want a bulk string", shorten(rest))
 		}
 		rest = rest[1+len(length)+2:]
 		all, rest = append(all, rest[:n]), rest[n+2:]
@@ -236,25 +236,25 @@ func brief(elements []string) string {
 	return fmt.Sprintf("%d elements, sha256 %x", len(elements), sha256.Sum256([]byte(all)))
 }
 
-// sameListing names the first lines that differ.
+// sameListing reports the first lines that differ between two listings.
 func sameListing(t testing.TB, when, want, got string) {
 	t.Helper()
 	if want == got {
 		return
 	}
-	told := 0
-	tell := func(what string, lines, others string) {
+	reported := 0
+	report := func(what string, lines, others string) {
 		known := make(map[string]bool)
 		for line := range strings.Lines(others) {
 			known[line] = true
 		}
 		for line := range strings.Lines(lines) {
-			if !known[line] && told < 20 {
-				told++
+			if !known[line] && reported < 20 {
+				reported++
 				t.Errorf("%s: %s %s", when, what, line)
 			}
 		}
 	}
-	tell("lacks", want, got)
-	tell("has", got, want)
+	report("missing", want, got)
+	report("unexpected", got, want)
 }

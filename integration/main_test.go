@@ -1,8 +1,8 @@
-// Package integration tests the real binary as a real process: over its sockets, by its signals, on its files. Where
-// Redis is the measure, a real redis-server runs beside it and gets the same commands.
+// Package integration tests the real binary as a process, through its sockets, signals and files. Where Redis defines the expected
+// behavior, a real redis-server gets the same commands.
 //
-// Every process that a test starts is killed by its own process number when the test ends, and is tied to the test
-// program's life besides. Every wait has an end: nothing here sleeps and hopes.
+// Every process that a test starts is killed by its PID when the test ends, and also dies with the test binary. Every wait has a timeout,
+// and waits for a condition instead of a fixed time.
 package integration
 
 import (
@@ -20,14 +20,14 @@ import (
 var larderProgram string
 
 func TestMain(m *testing.M) {
-	redis.SetLogger(silence{})
+	redis.SetLogger(discardLogger{})
 	os.Exit(run(m))
 }
 
-// silence keeps the client library from reporting every server that a test has killed.
-type silence struct{}
+// discardLogger prevents go-redis from logging an error for every server that a test kills.
+type discardLogger struct{}
 
-func (silence) Printf(context.Context, string, ...any) {}
+func (discardLogger) Printf(context.Context, string, ...any) {}
 
 func run(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "larder-integration-")
@@ -41,8 +41,8 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	os.Setenv("LC_ALL", "C")               // redis-server's SORT ALPHA goes by it
-	os.Setenv("GORACE", "halt_on_error=1") // make race: the binary itself is under the race detector
+	os.Setenv("LC_ALL", "C")               // determines the order of redis-server's SORT ALPHA
+	os.Setenv("GORACE", "halt_on_error=1") // with make race, the server binary is also built with the race detector
 	if larderProgram, err = nodes.Build(dir); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1

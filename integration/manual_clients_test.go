@@ -20,7 +20,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// Distances of a test node's extra ports from its client port.
+// Offsets of a test node's extra ports from its client port.
 const (
 	sentinelPortOffset = 3
 	primaryPortOffset  = 6
@@ -175,7 +175,7 @@ func (m manualClient) command(t *testing.T, c *manualCluster) *exec.Cmd {
 	return cmd
 }
 
-// serverError matches an error reply. Each library has its own words for other failures.
+// serverError matches an error reply. The messages for other failures differ between libraries.
 var serverError = regexp.MustCompile(`^[A-Z]{3,} `)
 
 // TestManualsClientsThroughFailovers runs the Node, PHP and Ruby code of docs/clients.md through a scan and two failovers.

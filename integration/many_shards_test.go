@@ -19,7 +19,7 @@ func TestManyShards(t *testing.T) {
 	nodes := startMembers(t, 3, "--cluster-enabled", "yes", "--shards", strconv.Itoa(shards))
 	r := status(t, nodes[0])
 	if len(r.Groups) != shards+1 {
-		t.Fatalf("%d groups", len(r.Groups))
+		t.Fatalf("the cluster has %d groups, want %d", len(r.Groups), shards+1)
 	}
 	eventually(t, "each node leads its share", func() bool {
 		for _, n := range status(t, nodes[0]).Nodes {
@@ -33,7 +33,7 @@ func TestManyShards(t *testing.T) {
 	defer client.Close()
 	ctx := context.Background()
 	for i := range keys {
-		eventually(t, "a write is taken", func() bool { return client.Set(ctx, "key"+strconv.Itoa(i), i, 0).Err() == nil })
+		eventually(t, "a write is accepted", func() bool { return client.Set(ctx, "key"+strconv.Itoa(i), i, 0).Err() == nil })
 	}
 	nodes[1].kill()
 	for i := range keys {
@@ -41,7 +41,7 @@ func TestManyShards(t *testing.T) {
 		eventually(t, key+" is served", func() bool {
 			got, err := client.Get(ctx, key).Int()
 			if err == nil && got != i {
-				t.Fatalf("%s is %d", key, got)
+				t.Fatalf("%s is %d, want %d", key, got, i)
 			}
 			return err == nil && client.Set(ctx, key, i, 0).Err() == nil
 		})

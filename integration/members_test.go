@@ -22,28 +22,28 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// clusterSecret is what the nodes of these tests share.
+// clusterSecret is the secret that the nodes of these tests share.
 const clusterSecret = "only for tests"
 
-// newMember describes a node of a cluster, which joins the one that is given; nil: it founds one.
-func newMember(t testing.TB, joins *server, directives ...string) *server {
+// newMember configures a node that joins the cluster of seed, or bootstraps a new cluster if seed is nil.
+func newMember(t testing.TB, seed *server, directives ...string) *server {
 	t.Helper()
-	own := []string{"--cluster-secret", clusterSecret}
-	if joins != nil {
-		own = append(own, "--cluster-join", joins.addr())
+	clusterArgs := []string{"--cluster-secret", clusterSecret}
+	if seed != nil {
+		clusterArgs = append(clusterArgs, "--cluster-join", seed.addr())
 	}
-	s := newLarder(t, t.TempDir(), append(own, directives...)...)
-	rest, last, peers, admin := s.args, 0, 0, 0
+	s := newLarder(t, t.TempDir(), append(clusterArgs, directives...)...)
+	baseArgs, last, peers, admin := s.args, 0, 0, 0
 	s.args = func(port int) []string {
-		if port != last { // a start that tries another port has others for these, too
+		if port != last { // a start that retries on another client port also gets new cluster and admin ports
 			last, peers, admin = port, freePort(t), freePort(t)
 		}
-		return append(rest(port), "--cluster-port", strconv.Itoa(peers), "--admin-port", strconv.Itoa(admin))
+		return append(baseArgs(port), "--cluster-port", strconv.Itoa(peers), "--admin-port", strconv.Itoa(admin))
 	}
 	return s
 }
 
-// startMembers starts nodes of one cluster and waits until each group has three voters, or as many as there can be.
+// startMembers starts a cluster, and waits until each group has three voters, or count voters if that is fewer.
 func startMembers(t testing.TB, count int, directives ...string) []*server {
 	t.Helper()
 	var nodes []*server
@@ -60,13 +60,13 @@ func startMembers(t testing.TB, count int, directives ...string) []*server {
 	return nodes
 }
 
-// settle waits until a cluster is as it should be.
+// settle waits until the cluster has settled with the given number of voters per group.
 func settle(t testing.TB, n *server, voters int) {
 	t.Helper()
 	mustCluster(t, n, "wait", "--voters", strconv.Itoa(voters), "--settled", "--timeout", patience.String())
 }
 
-// onCluster runs larder cluster by way of a node.
+// onCluster runs a larder cluster command against a node.
 func onCluster(t testing.TB, n *server, args ...string) (string, error) {
 	t.Helper()
 	return runTool(t, nil, larderProgram, append([]string{"cluster", args[0], "--addr", n.addr()}, args[1:]...)...)
@@ -81,7 +81,7 @@ func mustCluster(t testing.TB, n *server, args ...string) string {
 	return out
 }
 
-// refusedBy runs larder cluster, which must be refused with the reason.
+// refusedBy runs a larder cluster command, which must fail with an error that contains want.
 func refusedBy(t testing.TB, n *server, want string, args ...string) {
 	t.Helper()
 	if out, err := onCluster(t, n, args...); err == nil || !strings.Contains(out, want) {
@@ -97,12 +97,12 @@ func status(t testing.TB, n *server) (r cluster.Report) {
 	return r
 }
 
-// eventually waits until something is so.
-func eventually(t testing.TB, what string, is func() bool) {
+// eventually polls cond until it is true, and fails the test on a timeout.
+func eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !is(); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(patience); !cond(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("never: ", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
@@ -131,30 +131,30 @@ func awaitSpreadLeaders(t testing.TB, nodes []*server) {
 	}
 }
 
-// tell writes a key by way of a node. On a busy machine another may come to lead meanwhile: then a client tries again.
+// tell sets a key through a node. It retries, because leaders can change on a busy machine.
 func tell(t testing.TB, n *server, key, value string) {
 	t.Helper()
-	eventually(t, "a write is taken", func() bool { return clientOf(t, n).Set(context.Background(), key, value, 0).Err() == nil })
+	eventually(t, "a write is accepted", func() bool { return clientOf(t, n).Set(context.Background(), key, value, 0).Err() == nil })
 }
 
-// knows wants a key to have the value, as a node tells, which may try several times to have an answer at all.
+// knows checks a key's value through a node. It retries errors, but not wrong values.
 func knows(t testing.TB, n *server, key, value string) {
 	t.Helper()
 	var got string
-	eventually(t, "a read is answered", func() (answered bool) {
+	eventually(t, "a read succeeds", func() (answered bool) {
 		var err error
 		got, err = clientOf(t, n).Get(context.Background(), key).Result()
 		return err == nil || errors.Is(err, redis.Nil)
 	})
 	if got != value {
-		t.Errorf("%s is %q, not %q", key, got, value)
+		t.Errorf("%s is %q, want %q", key, got, value)
 	}
 }
 
-// leaderOf is the node that leads the first shard.
+// leaderOf returns the leader of the first shard, and the other nodes.
 func leaderOf(t testing.TB, nodes []*server) (leader *server, others []*server) {
 	t.Helper()
-	eventually(t, "somebody leads", func() bool {
+	eventually(t, "there is a leader", func() bool {
 		leader, others = nil, nil
 		for _, n := range nodes {
 			role, err := clientOf(t, n).Do(context.Background(), "ROLE").Slice()
@@ -169,9 +169,8 @@ func leaderOf(t testing.TB, nodes []*server) (leader *server, others []*server) 
 	return leader, others
 }
 
-// TestJoinersThatCouldNotStart: the cluster took them in, but told them nothing yet when they ended, and they come back at other
-// addresses.
-func TestJoinersThatCouldNotStart(t *testing.T) {
+// Nodes that the cluster has admitted exit before they receive any data, and then restart at different addresses.
+func TestJoinedNodesRestartAtNewAddresses(t *testing.T) {
 	long.Test(t, "waits for the cluster to find nodes at new addresses")
 	t.Parallel()
 	first := newMember(t, nil)
@@ -185,8 +184,8 @@ func TestJoinersThatCouldNotStart(t *testing.T) {
 		n := newMember(t, first)
 		n.process = startProcess(t, exec.Command(n.program, n.args(port)...))
 		err = n.wait(t)
-		if said := n.output.String(); err == nil || !strings.Contains(said, "joined the cluster") || !strings.Contains(said, "address already in use") {
-			t.Fatalf("a node whose port is taken ends with %v and says:\n%s", err, said)
+		if out := n.output.String(); err == nil || !strings.Contains(out, "joined the cluster") || !strings.Contains(out, "address already in use") {
+			t.Fatalf("a node whose port is in use exited with %v, want it to join and then fail to listen:\n%s", err, out)
 		}
 		if err := taken.Close(); err != nil {
 			t.Fatal(err)
@@ -196,21 +195,21 @@ func TestJoinersThatCouldNotStart(t *testing.T) {
 	settle(t, first, 3)
 }
 
-func TestMembersComeAndGo(t *testing.T) {
+func TestMembershipChanges(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	nodes := startMembers(t, 3, failover, "--replace-after", "1")
 	if out := mustCluster(t, nodes[0], "add"); !strings.Contains(out, "--cluster-join "+nodes[0].addr()) {
-		t.Errorf("add does not tell how:\n%s", out)
+		t.Errorf("larder cluster add does not show the join directive:\n%s", out)
 	}
 	spare := newMember(t, nodes[1], "--replace-after", "1")
 	spare.start()
 	mustCluster(t, nodes[0], "add", spare.addr())
 	tell(t, spare, "k", "v")
 
-	// A node that is gone is replaced, and forgotten when told to.
+	// A dead node is replaced automatically, and can then be removed.
 	lost := nodes[2]
 	lost.kill()
-	holds := func(n *server) bool {
+	hasReplica := func(n *server) bool {
 		for _, r := range status(t, nodes[0]).Nodes {
 			if r.Client == n.addr() {
 				return r.Replicas > 0
@@ -218,26 +217,26 @@ func TestMembersComeAndGo(t *testing.T) {
 		}
 		return false
 	}
-	eventually(t, "the spare node has the replica", func() bool { return holds(spare) && !holds(lost) })
+	eventually(t, "the spare node has the replica", func() bool { return hasReplica(spare) && !hasReplica(lost) })
 	settle(t, nodes[0], 3)
 	mustCluster(t, nodes[0], "remove", lost.addr())
-	if said := lost.refusedLater(); !strings.Contains(said, "was removed from the cluster") {
-		t.Errorf("a node that was removed says:\n%s", said)
+	if printed := lost.runUntilFailure(); !strings.Contains(printed, "was removed from the cluster") {
+		t.Errorf("a removed node did not report its removal at startup:\n%s", printed)
 	}
 	if got := len(status(t, nodes[0]).Nodes); got != 3 {
-		t.Errorf("%d nodes are left", got)
+		t.Errorf("%d nodes are left, want 3", got)
 	}
 
 	// Another is drained and removed while it runs.
 	mustCluster(t, nodes[0], "replicas", "1")
 	settle(t, nodes[0], 1)
 	mustCluster(t, nodes[0], "drain", spare.addr())
-	eventually(t, "the drained node has nothing", func() bool { return !holds(spare) && status(t, nodes[0]).Settled })
+	eventually(t, "the drained node has no replicas", func() bool { return !hasReplica(spare) && status(t, nodes[0]).Settled })
 	mustCluster(t, nodes[0], "remove", spare.addr())
-	const exitRemoved = 77 // which larder.service knows
+	const exitRemoved = 77 // larder.service does not restart after this code
 	var end *exec.ExitError
 	if err := spare.wait(t); !errors.As(err, &end) || end.ExitCode() != exitRemoved || !strings.Contains(spare.output.String(), "was removed from the cluster") {
-		t.Errorf("a node that is removed ends with %v and says:\n%s", err, spare.output.String())
+		t.Errorf("a removed node exited with %v, want code 77 and an explanation:\n%s", err, spare.output.String())
 	}
 	knows(t, nodes[0], "k", "v")
 
@@ -256,16 +255,16 @@ func TestMembersComeAndGo(t *testing.T) {
 	}
 }
 
-// TestDeadMembersAreShownDead: whichever node is asked, one that leads nothing too, and the last that is left.
-func TestDeadMembersAreShownDead(t *testing.T) {
+// Every node reports dead members in its Sentinel replies, including a follower and the last surviving node.
+func TestSentinelReportsDeadMembers(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
 	nodes := startMembers(t, 3, failover)
 	_, others := leaderOf(t, nodes)
-	asked, killed := others[0], others[1]
+	observer, killed := others[0], others[1]
 	ctx := context.Background()
-	// sees says whether the node shows so many of the others as dead, by each of the commands.
-	sees := func(n *server, dead int) bool {
+	// reportsDead reports whether SENTINEL SENTINELS and SENTINEL CKQUORUM on n both show the given number of dead nodes.
+	reportsDead := func(n *server, dead int) bool {
 		c := redis.NewSentinelClient(&redis.Options{Addr: n.addr(), MaxRetries: -1, ReadTimeout: patience})
 		defer func() { _ = c.Close() }()
 		shown := 0
@@ -281,22 +280,21 @@ func TestDeadMembersAreShownDead(t *testing.T) {
 		}
 		return err == nil && shown == dead && strings.Contains(quorum, fmt.Sprint(" ", 3-dead, " usable"))
 	}
-	eventually(t, "all are shown alive", func() bool { return sees(asked, 0) })
+	eventually(t, "all nodes are reported alive", func() bool { return reportsDead(observer, 0) })
 	killed.kill()
-	eventually(t, "the dead one is shown", func() bool { return sees(asked, 1) })
+	eventually(t, "the dead node is reported", func() bool { return reportsDead(observer, 1) })
 	for _, n := range nodes {
-		if n != killed && n != asked {
-			eventually(t, "the dead one is shown by the other, too", func() bool { return sees(n, 1) })
+		if n != killed && n != observer {
+			eventually(t, "the other survivor also reports the dead node", func() bool { return reportsDead(n, 1) })
 			n.kill()
 		}
 	}
-	eventually(t, "both dead ones are shown", func() bool { return sees(asked, 2) })
+	eventually(t, "both dead nodes are reported", func() bool { return reportsDead(observer, 2) })
 	killed.restart()
-	eventually(t, "the one that is back is shown", func() bool { return sees(asked, 1) })
+	eventually(t, "the restarted node is reported alive", func() bool { return reportsDead(observer, 1) })
 }
 
-// TestGoneMemberIsRemoved: without a spare node, too, one that does not come back can be taken out of the cluster. That it
-// is gone nobody says before replace-after is set, while the nodes run.
+// A dead node can be removed even without a spare node. It is not declared gone until replace-after is set at run time.
 func TestGoneMemberIsRemoved(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	nodes := startMembers(t, 3, failover, "--replace-after", "0")
@@ -304,7 +302,7 @@ func TestGoneMemberIsRemoved(t *testing.T) {
 	nodes[2].kill()
 	mustCluster(t, nodes[0], "replicas", "1")
 	if s := status(t, nodes[0]).Nodes[2]; s.State != cluster.NodeUp || s.Answers {
-		t.Errorf("a node that was killed: %+v", s)
+		t.Errorf("the killed node is %+v, want it up but unresponsive", s)
 	}
 	for _, n := range nodes[:2] {
 		if err := clientOf(t, n).ConfigSet(context.Background(), "replace-after", "1").Err(); err != nil {
@@ -325,17 +323,17 @@ func TestGoneMemberIsRemoved(t *testing.T) {
 	knows(t, nodes[1], "k", "v")
 }
 
-// refusedLater starts a server that ends by itself, be it after it has answered, and returns what it said.
-func (s *server) refusedLater() string {
+// runUntilFailure starts a server that must exit with an error, possibly after it has begun serving. It returns the server's output.
+func (s *server) runUntilFailure() string {
 	s.t.Helper()
 	s.process = startProcess(s.t, s.command())
 	if err := s.wait(s.t); err == nil {
-		s.t.Errorf("the server ended with code 0, as if all were well")
+		s.t.Errorf("the server exited with code 0, want a failure")
 	}
 	return s.output.String()
 }
 
-func TestWhatMembersRefuse(t *testing.T) {
+func TestInvalidMembershipRequestsAreRefused(t *testing.T) {
 	long.Test(t, "starts a process for each refusal")
 	t.Parallel()
 	first := newMember(t, nil)
@@ -344,14 +342,14 @@ func TestWhatMembersRefuse(t *testing.T) {
 	refusedBy(t, first, "is the last one", "drain", first.addr())
 
 	stranger := newMember(t, first, "--cluster-secret", "another")
-	if said := stranger.refused(); !strings.Contains(said, "the peer failed authentication") {
-		t.Errorf("a node with a wrong secret says:\n%s", said)
+	if out := stranger.refused(); !strings.Contains(out, "the peer failed authentication") {
+		t.Errorf("a node with a wrong secret did not report failed authentication:\n%s", out)
 	}
 	first.awaitLog(t, "a peer was refused")
 
 	open := newMember(t, nil, "--admin-bind", "0.0.0.0")
-	if said := open.refused(); !strings.Contains(said, "needs an admin-token") {
-		t.Errorf("an admin API that is open to everybody says:\n%s", said)
+	if out := open.refused(); !strings.Contains(out, "needs an admin-token") {
+		t.Errorf("a node with a public admin API did not ask for an admin-token:\n%s", out)
 	}
 
 	second := newMember(t, first)
@@ -360,7 +358,7 @@ func TestWhatMembersRefuse(t *testing.T) {
 	third.start()
 	settle(t, first, 3)
 
-	// A folder that belongs to a cluster stays there, told to join its own again or another.
+	// A node with existing data stays in its cluster, whether cluster-join names that cluster or another one.
 	other := newMember(t, nil)
 	other.start()
 	for _, n := range []*server{second, other} {
@@ -371,7 +369,7 @@ func TestWhatMembersRefuse(t *testing.T) {
 		n.restart()
 		settle(t, n, min(len(before.Nodes), 3))
 		if after := status(t, n); after.ClusterID != before.ClusterID || len(after.Nodes) != len(before.Nodes) {
-			t.Errorf("it has come to %+v from %+v", after, before)
+			t.Errorf("the status after the restart is %+v, want the same cluster and nodes as in %+v", after, before)
 		}
 		n.awaitLog(t, "cluster-join has no effect")
 	}
@@ -397,7 +395,7 @@ func TestWhatMembersRefuse(t *testing.T) {
 	refusedBy(t, first, "is not a member", "remove", "127.0.0.1:1")
 	refusedBy(t, first, "invalid number of replicas 9", "replicas", "9")
 
-	// A move to a node that does not answer goes on for as long as nobody takes it back.
+	// A move to an unreachable node stays in progress until it is cancelled.
 	for _, n := range []*server{second, third, spare} {
 		if n.addr() == free {
 			n.kill()
@@ -407,10 +405,10 @@ func TestWhatMembersRefuse(t *testing.T) {
 	refusedBy(t, first, "is in progress", "move-shard", "--shard", "1", "--from", holder, "--to", free)
 	moves := status(t, first).Moves
 	if len(moves) != 1 {
-		t.Fatalf("moves: %+v", moves)
+		t.Fatalf("the moves are %+v, want exactly one", moves)
 	}
 	mustCluster(t, first, "cancel", "--move", strconv.FormatUint(moves[0].ID, 10))
-	eventually(t, "the move is taken back", func() bool { return len(status(t, first).Moves) == 0 })
+	eventually(t, "the move is cancelled", func() bool { return len(status(t, first).Moves) == 0 })
 }
 
 func TestLostMajority(t *testing.T) {
@@ -422,7 +420,7 @@ func TestLostMajority(t *testing.T) {
 	}
 	before := status(t, nodes[0])
 	survivor, lost := nodes[2], nodes[:2]
-	eventually(t, "the survivor has it all", func() bool {
+	eventually(t, "all replicas have caught up", func() bool {
 		for _, g := range status(t, nodes[0]).Groups {
 			for _, r := range g.Replicas {
 				if r.Lag > 0 {
@@ -450,27 +448,27 @@ func TestLostMajority(t *testing.T) {
 	settle(t, survivor, 1)
 	after := status(t, survivor)
 	if after.ClusterID == before.ClusterID || len(after.Nodes) != 1 || after.Epoch <= before.Epoch {
-		t.Errorf("it has come to %+v from %+v", after, before)
+		t.Errorf("the status after recovery is %+v, want one node, a new cluster ID and a later epoch than in %+v", after, before)
 	}
 	for i := range 100 {
 		knows(t, survivor, fmt.Sprint("k", i), fmt.Sprint(i))
 	}
 	tell(t, survivor, "k0", "new")
 
-	// The others come back, and are strangers.
+	// The lost nodes restart, but now belong to a different cluster.
 	for _, n := range lost {
 		n.restart()
 	}
-	const stranger = "belongs to another cluster"
-	eventually(t, "both sides tell that they are strangers", func() bool {
-		return strings.Contains(survivor.output.String(), stranger) &&
-			strings.Contains(lost[0].output.String()+lost[1].output.String(), stranger)
+	const otherCluster = "belongs to another cluster"
+	eventually(t, "both sides log that the other belongs to another cluster", func() bool {
+		return strings.Contains(survivor.output.String(), otherCluster) &&
+			strings.Contains(lost[0].output.String()+lost[1].output.String(), otherCluster)
 	})
 	knows(t, survivor, "k0", "new")
 	if got := len(status(t, survivor).Nodes); got != 1 {
-		t.Errorf("%d nodes", got)
+		t.Errorf("the recovered cluster has %d nodes, want 1", got)
 	}
-	// With an empty folder they are welcome.
+	// With empty directories, they can join.
 	for _, n := range lost {
 		n.kill()
 		if err := os.RemoveAll(n.dir); err != nil {
@@ -494,20 +492,20 @@ func TestMembersOverTLS(t *testing.T) {
 	leader, others := leaderOf(t, nodes)
 	tell(t, others[0], "k", "v")
 	leader.kill()
-	knows(t, others[1], "k", "v") // another leads, and has what was acknowledged
-	// Neither who has no certificate nor who speaks without TLS takes part, whatever he knows.
+	knows(t, others[1], "k", "v") // the new leader has the acknowledged write
+	// A node without TLS cannot join, even with the cluster secret.
 	plain := newMember(t, others[0])
 	plain.process = startProcess(t, exec.Command(plain.program, plain.args(freePort(t))...))
-	eventually(t, "a node without TLS tells why it does not join", func() bool {
+	eventually(t, "the node without TLS logs why it cannot join", func() bool {
 		return strings.Contains(plain.output.String(), "check that tls-cluster is the same")
 	})
 	if got := len(status(t, others[0]).Nodes); got != 3 {
-		t.Errorf("%d nodes", got)
+		t.Errorf("the cluster has %d nodes, want 3", got)
 	}
 }
 
-// A stranger on the cluster port hears a nonce at most, whatever it says.
-func TestClusterPortTellsStrangersNothing(t *testing.T) {
+// An unauthenticated peer on the cluster port receives at most a nonce, whatever it sends.
+func TestClusterPortRevealsNothingWithoutAuthentication(t *testing.T) {
 	t.Parallel()
 	n := newMember(t, nil)
 	n.start()
@@ -518,36 +516,36 @@ func TestClusterPortTellsStrangersNothing(t *testing.T) {
 			at = net.JoinHostPort("127.0.0.1", port[i+1])
 		}
 	}
-	for _, says := range []string{"", "PING\r\n", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01\x00", "LRDP\x01" + strings.Repeat("x", 200)} {
+	for _, input := range []string{"", "PING\r\n", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01\x00", "LRDP\x01" + strings.Repeat("x", 200)} {
 		conn, err := net.Dial("tcp", at)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, _ = conn.Write([]byte(says)) // it may be hung up on
-		if says == "" {
+		_, _ = conn.Write([]byte(input)) // the server may close the connection first
+		if input == "" {
 			_ = conn.(*net.TCPConn).CloseWrite()
 		}
 		_ = conn.SetDeadline(time.Now().Add(patience))
-		heard := 0
+		received := 0
 		buffer := make([]byte, 1024)
 		for {
 			k, err := conn.Read(buffer)
-			heard += k
+			received += k
 			if err != nil {
 				if e, ok := err.(net.Error); ok && e.Timeout() {
-					t.Errorf("%q: the connection is kept open", says)
+					t.Errorf("%q: the connection is kept open", input)
 				}
 				break
 			}
 		}
 		_ = conn.Close()
-		if heard > 32 {
-			t.Errorf("%q: it was told %d bytes", says, heard)
+		if received > 32 {
+			t.Errorf("%q: received %d bytes, want at most 32", input, received)
 		}
 	}
 }
 
-// certified is a folder with an authority and a certificate of a node, the directives that name them, and what a client needs.
+// certified creates a CA and a node certificate. It returns the directives that use them, and a matching client configuration.
 func certified(t *testing.T) (directives []string, client *tls.Config) {
 	t.Helper()
 	dir := t.TempDir()
@@ -564,8 +562,8 @@ func certified(t *testing.T) (directives []string, client *tls.Config) {
 		"--tls-ca-cert-file", filepath.Join(dir, "ca.pem")}, &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{cert}}
 }
 
-// TestRedirectionsByTLS: who has come with TLS is redirected to ports with TLS, and who has come without to the others.
-func TestRedirectionsByTLS(t *testing.T) {
+// TLS clients are redirected to TLS ports, and plaintext clients to plaintext ports.
+func TestRedirectionsMatchClientTransport(t *testing.T) {
 	t.Parallel()
 	directives, secure := certified(t)
 	directives = append(directives, "--cluster-enabled", "yes")
@@ -585,11 +583,11 @@ func TestRedirectionsByTLS(t *testing.T) {
 		c.client.MaxRetries, c.client.ReadTimeout = -1, patience
 		client := redis.NewClient(c.client)
 		defer client.Close()
-		eventually(t, "the node knows who leads", func() bool {
+		eventually(t, "the node redirects to the leader", func() bool {
 			if fmt.Sprint(client.Get(ctx, "a").Err()) == "MOVED 15495 "+c.want {
 				return true
 			}
-			asked(t, first, "CLUSTER", "FAILOVER") // a busy machine may have had the other one lead
+			asked(t, first, "CLUSTER", "FAILOVER") // on a busy machine, the second node may have become the leader
 			return false
 		})
 		//lint:ignore SA1019 most clients ask for slots
@@ -599,17 +597,16 @@ func TestRedirectionsByTLS(t *testing.T) {
 		}
 		cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{c.client.Addr}, TLSConfig: c.client.TLSConfig})
 		defer cluster.Close()
-		eventually(t, "a write is taken", func() bool { return cluster.Set(ctx, "a", "v", 0).Err() == nil })
+		eventually(t, "a write is accepted", func() bool { return cluster.Set(ctx, "a", "v", 0).Err() == nil })
 	}
 }
 
-// TestMembersOfTLSClientsOnly: no port of the members is open to clients without TLS, and those who want in have to show a
-// certificate, be they clients or nodes.
-func TestMembersOfTLSClientsOnly(t *testing.T) {
+// The members have no plaintext client port, and both clients and joining nodes must present a certificate.
+func TestMembersWithOnlyTLSPorts(t *testing.T) {
 	t.Parallel()
 	files, config := certified(t)
-	secure := func(joins *server) *server {
-		n := newMember(t, joins, files...)
+	secure := func(seed *server) *server {
+		n := newMember(t, seed, files...)
 		directives := n.args
 		n.args = func(port int) []string {
 			return append(directives(port), "--port", "0", "--tls-port", strconv.Itoa(port))
@@ -631,18 +628,18 @@ func TestMembersOfTLSClientsOnly(t *testing.T) {
 		n := secure(first)
 		n.port = freePort(t)
 		n.process = startProcess(t, n.command())
-		eventually(t, "it answers", func() bool {
+		eventually(t, "the node answers PING", func() bool {
 			select {
 			case <-n.ended:
-				t.Fatalf("it ended, and said:\n%s", n.output.String())
+				t.Fatalf("the node exited:\n%s", n.output.String())
 			default:
 			}
 			return client(n).Ping(ctx).Err() == nil
 		})
 		members = append(members, n)
 	}
-	eventually(t, "a write is taken", func() bool { return client(members[2]).Set(ctx, "k", "v", 0).Err() == nil })
-	eventually(t, "it can be read", func() bool { return client(members[1]).Get(ctx, "k").Val() == "v" })
+	eventually(t, "a write is accepted", func() bool { return client(members[2]).Set(ctx, "k", "v", 0).Err() == nil })
+	eventually(t, "the key is readable", func() bool { return client(members[1]).Get(ctx, "k").Val() == "v" })
 	if out, err := onCluster(t, members[0], "status"); err == nil || !strings.Contains(out, "certificate required") {
 		t.Errorf("larder cluster without a certificate: %v: %s", err, out)
 	}
@@ -653,7 +650,7 @@ func TestMembersOfTLSClientsOnly(t *testing.T) {
 	plain := newMember(t, members[0])
 	plain.port = freePort(t)
 	plain.process = startProcess(t, plain.command())
-	eventually(t, "who has no certificate is told why he does not come in", func() bool {
+	eventually(t, "the node without a certificate logs why it cannot join", func() bool {
 		return strings.Contains(plain.output.String(), "waiting to join") && strings.Contains(plain.output.String(), "certificate required")
 	})
 }

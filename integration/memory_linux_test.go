@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// residentMB is the memory that the server takes up.
+// residentMB returns the server's resident memory.
 func residentMB(t testing.TB, s *server) (mb int) {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.cmd.Process.Pid))
@@ -24,8 +24,8 @@ func residentMB(t testing.TB, s *server) (mb int) {
 	return mb / 1024
 }
 
-// TestMemoryGoesBack: what large values took up is the system's again soon after they are deleted.
-func TestMemoryGoesBack(t *testing.T) {
+// The memory of large values is returned to the operating system soon after they are deleted.
+func TestMemoryIsReturnedAfterDeletion(t *testing.T) {
 	long.Test(t, "waits until the runtime has returned memory")
 	t.Parallel()
 	s := startLarder(t)
@@ -36,14 +36,14 @@ func TestMemoryGoesBack(t *testing.T) {
 		conn.want(t, "+OK\r\n", "SET", fmt.Sprint("large:", i), value)
 	}
 	conn.want(t, "+OK\r\n", "FLUSHALL")
-	loaded, bound := residentMB(t, s), before+100 // one value may still be the last entry's
-	for begun := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+	loaded, bound := residentMB(t, s), before+100 // the last log entry may still hold one value
+	for start := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		if mb := residentMB(t, s); mb < bound {
-			t.Logf("%d MB, %d MB with data, %d MB after %v", before, loaded, mb, time.Since(begun).Round(time.Second))
+			t.Logf("%d MB, %d MB with data, %d MB after %v", before, loaded, mb, time.Since(start).Round(time.Second))
 			return
 		}
-		if time.Since(begun) > patience {
-			t.Fatalf("%d MB at the start, %d MB with no key left", before, residentMB(t, s))
+		if time.Since(start) > patience {
+			t.Fatalf("%d MB were resident at the start, and %d MB without keys; want at most 100 MB more", before, residentMB(t, s))
 		}
 	}
 }

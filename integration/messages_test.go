@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// talk connects a client that sees every byte.
+// talk connects a client that returns raw replies.
 func talk(t testing.TB, n *nodes.Node) *servertest.Client {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", n.Addr(), patience)
@@ -22,7 +22,7 @@ func talk(t testing.TB, n *nodes.Node) *servertest.Client {
 	return servertest.NewClient(t, conn)
 }
 
-// listeners are subscribed to news, to n* and to the shard channel news, one on each node.
+// listeners returns one client per node that is subscribed to the channel news and the pattern n?.
 func listeners(t testing.TB, c *nodes.Cluster) (list []*servertest.Client) {
 	t.Helper()
 	for _, n := range c.Nodes {
@@ -34,7 +34,7 @@ func listeners(t testing.TB, c *nodes.Cluster) (list []*servertest.Client) {
 	for i, n := range c.Nodes {
 		p := talk(t, n)
 		for _, l := range list {
-			eventually(t, "each node's clients hear each other", func() bool { // links between nodes may not be there yet
+			eventually(t, "messages are delivered between all nodes", func() bool { // the links between nodes may not be up yet
 				p.Do("PUBLISH", "n0", "early")
 				_ = l.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 				_, err := l.In.Peek(1)
@@ -52,8 +52,8 @@ func listeners(t testing.TB, c *nodes.Cluster) (list []*servertest.Client) {
 	return list
 }
 
-// TestMessagesReachAllNodes has clients of three nodes, of which one leads, hear each other, and goes on to after the leader was killed.
-// From the moment in which a client is told that it is subscribed, it misses nothing.
+// Messages published on any of three nodes reach the subscribers of all nodes, also after a failover. A client misses no message after its
+// subscription has been confirmed.
 func TestMessagesReachAllNodes(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
@@ -82,15 +82,15 @@ func TestMessagesReachAllNodes(t *testing.T) {
 		for i, l := range list {
 			for _, w := range want {
 				if got := strings.Join(servertest.Elements(l.Reply()), " "); got != w {
-					t.Fatalf("round %d, node %d: heard %q, want %q", round, i, got, w)
+					t.Fatalf("round %d, node %d: received %q, want %q", round, i, got, w)
 				}
 			}
 		}
 		fresh := talk(t, c.Nodes[round])
 		fresh.Do("SUBSCRIBE", fmt.Sprint("fresh", round))
-		eventually(t, "it is counted", func() bool { return talk(t, c.Nodes[2]).Do("PUBLISH", fmt.Sprint("fresh", round), "x") == ":1\r\n" })
+		eventually(t, "the new subscriber is counted", func() bool { return talk(t, c.Nodes[2]).Do("PUBLISH", fmt.Sprint("fresh", round), "x") == ":1\r\n" })
 		if got := servertest.Elements(fresh.Reply()); got[2] != "x" {
-			t.Errorf("heard %q", got)
+			t.Errorf("received %q, want the message x", got)
 		}
 	}
 
@@ -104,13 +104,13 @@ func TestMessagesReachAllNodes(t *testing.T) {
 			continue
 		}
 		for strings.Join(servertest.Elements(l.Reply()), " ") != "message news after" {
-			t.Errorf("node %d heard something else", i)
+			t.Errorf("node %d received an unexpected message", i)
 		}
 	}
 }
 
-// TestMessagesInACluster: a message reaches the clients of all nodes, of which those of its node are counted. Shard channels are their slot's
-// leader's, and clients are told when that is another node.
+// In cluster mode, a message reaches the subscribers of all nodes, but PUBLISH counts only the local ones. A shard channel belongs to its
+// slot's leader, and subscribers are unsubscribed when the leader changes.
 func TestMessagesInACluster(t *testing.T) {
 	t.Parallel()
 	c := startSharded(t, nodes.Options{Count: 3}, 1)
@@ -119,48 +119,48 @@ func TestMessagesInACluster(t *testing.T) {
 		talk(t, n).Must(fmt.Sprint("PUBLISH news from", i), ":1\r\n")
 		for at, l := range list {
 			if got := servertest.Elements(l.Reply()); got[2] != fmt.Sprint("from", i) {
-				t.Fatalf("node %d heard %q from %d", at, got, i)
+				t.Fatalf("node %d received %q, want the message from node %d", at, got, i)
 			}
 		}
 	}
 
 	var at *nodes.Node
 	var l *servertest.Client
-	eventually(t, "a node takes subscribers of a shard channel", func() bool {
+	eventually(t, "a node accepts SSUBSCRIBE", func() bool {
 		for _, n := range c.Nodes {
 			l = talk(t, n)
 			if reply := l.Do("SSUBSCRIBE", "orders"); strings.HasPrefix(reply, "*3") {
 				at = n
 				return true
 			} else if !strings.HasPrefix(reply, "-MOVED") {
-				t.Fatalf("%q", reply)
+				t.Fatalf("SSUBSCRIBE returned %q, want a confirmation or MOVED", reply)
 			}
 		}
 		return false
 	})
 	talk(t, at).Must("SPUBLISH orders 1", ":1\r\n")
 	if got := servertest.Elements(l.Reply()); got[0] != "smessage" || got[2] != "1" {
-		t.Errorf("heard %q", got)
+		t.Errorf("received %q, want the smessage 1", got)
 	}
 	next := c.Nodes[0]
 	if next == at {
 		next = c.Nodes[1]
 	}
-	eventually(t, "another node takes the channel", func() bool {
+	eventually(t, "another node leads the channel's slot", func() bool {
 		if reply, err := next.TryCommand("SPUBLISH", "orders", "2"); err == nil && reply.Text == "0" {
 			return true
 		}
-		_, _ = next.TryCommand("CLUSTER", "FAILOVER") // it may not be possible yet
+		_, _ = next.TryCommand("CLUSTER", "FAILOVER") // may fail until the node has caught up
 		return false
 	})
 	if err := l.SetReadDeadline(time.Now().Add(patience)); err != nil {
 		t.Fatal(err)
 	}
 	got := l.Reply()
-	for strings.HasPrefix(got, "*3\r\n"+servertest.Bulk("smessage")) { // messages of the next leader come as long as it is subscribed
+	for strings.HasPrefix(got, "*3\r\n"+servertest.Bulk("smessage")) { // the new leader's messages arrive until the client is unsubscribed
 		got = l.Reply()
 	}
 	if !strings.HasPrefix(got, "*3\r\n"+servertest.Bulk("sunsubscribe")+servertest.Bulk("orders")+":0\r\n") {
-		t.Errorf("heard %q", got)
+		t.Errorf("received %q, want sunsubscribe", got)
 	}
 }

@@ -19,18 +19,18 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// ended says that no migration is under way.
+// ended reports whether no migration is in progress.
 func ended(r *cluster.Report) bool { return len(r.Migrations) == 0 }
 
-// movedKeys is how many keys lie still in the tests that follow.
+// movedKeys is the number of unchanging keys in the migration tests.
 const movedKeys = 4000
 
-// tallies are what may be done once only: additions to counters that clients share, and transfers between accounts under
-// WATCH. Nothing but redirects may be in their way.
+// tallies is a workload of operations that must run exactly once: increments of shared counters, and transfers between accounts under
+// WATCH. It tolerates only redirections.
 type tallies struct {
 	c       *sharded
 	added   [16]atomic.Int64
-	unknown [16]atomic.Int64 // additions of which nobody knows
+	unknown [16]atomic.Int64 // increments with an unknown outcome
 	failed  []error          // guarded by mu
 	mu      sync.Mutex
 	aborted atomic.Int64
@@ -39,14 +39,14 @@ type tallies struct {
 	running sync.WaitGroup
 }
 
-const balance = 1000 // of each account at first
+const initialBalance = 1000 // of each account
 
 func (c *sharded) startTallies(clients int) *tallies {
 	x := &tallies{c: c}
 	x.ctx, x.stop = context.WithCancel(context.Background())
 	for i := range x.added {
 		for _, of := range []string{"from", "to"} {
-			c.mustSee(func() error { return c.client.Set(c.ctx, account(i, of), balance, 0).Err() })
+			c.mustSee(func() error { return c.client.Set(c.ctx, account(i, of), initialBalance, 0).Err() })
 		}
 	}
 	for n := range clients {
@@ -91,7 +91,7 @@ func (x *tallies) once(i int) error {
 		})
 		return err
 	}, from, to)
-	_, moved := redis.IsMovedError(err) // in the midst of a transaction, where the library leaves it to its caller
+	_, moved := redis.IsMovedError(err) // go-redis does not follow a redirection inside a transaction
 	if moved || errors.Is(err, redis.TxFailedErr) {
 		x.aborted.Add(1)
 		return nil
@@ -103,26 +103,26 @@ func (x *tallies) once(i int) error {
 	return nil
 }
 
-// check ends the load and compares. It returns how many keys there are of it.
+// check stops the workload and verifies its data. It returns the number of keys that the workload created.
 func (x *tallies) check() int {
 	x.stop()
 	x.running.Wait()
 	t, transfers, keys, total := x.c.t, 0, 0, int64(0)
 	t.Helper()
 	if len(x.failed) > 0 && x.c.terms() == x.c.began {
-		t.Error(x.failed)
+		t.Errorf("operations failed although no leader changed: %v", x.failed)
 	}
 	for i := range x.added {
-		least, to := x.added[i].Load(), 0
-		total += least
+		acked, to := x.added[i].Load(), 0
+		total += acked
 		keys += 2
 		x.c.mustSee(func() error {
 			n, err := x.c.client.Get(x.c.ctx, counterOf(i)).Int64()
-			if errors.Is(err, redis.Nil) && least == 0 {
+			if errors.Is(err, redis.Nil) && acked == 0 {
 				return nil
 			}
-			if err == nil && (n < least || n > least+x.unknown[i].Load()) {
-				err = fmt.Errorf("%s is %d, not %d and up to %d more", counterOf(i), n, least, x.unknown[i].Load())
+			if err == nil && (n < acked || n > acked+x.unknown[i].Load()) {
+				err = fmt.Errorf("%s is %d, want %d plus up to %d more", counterOf(i), n, acked, x.unknown[i].Load())
 			}
 			return err
 		})
@@ -132,25 +132,25 @@ func (x *tallies) check() int {
 		x.c.mustSee(func() error {
 			a, err := x.c.client.Get(x.c.ctx, account(i, "from")).Int()
 			b, err2 := x.c.client.Get(x.c.ctx, account(i, "to")).Int()
-			if err = errors.Join(err, err2); err == nil && a+b != 2*balance {
-				err = fmt.Errorf("the accounts %d have %d and %d", i, a, b)
+			if err = errors.Join(err, err2); err == nil && a+b != 2*initialBalance {
+				err = fmt.Errorf("the accounts %d have %d and %d, want a sum of 2000", i, a, b)
 			}
 			to = b
 			return err
 		})
-		transfers += to - balance
+		transfers += to - initialBalance
 	}
 	if done := total - x.aborted.Load(); len(x.failed) == 0 && int64(transfers) != done {
-		t.Errorf("%d was transferred in %d transfers", transfers, done)
+		t.Errorf("the balances show %d transfers, want %d", transfers, done)
 	}
-	t.Logf("%d transfers, of which %d were not to be", total, x.aborted.Load())
+	t.Logf("%d transfers, of which %d were aborted", total, x.aborted.Load())
 	return keys
 }
 
-// backAndForth are slots that are shard 1's or shard 2's.
-var backAndForth = cluster.Range{From: 0, To: 3999}
+// migratedSlots move back and forth between shards 1 and 2.
+var migratedSlots = cluster.Range{From: 0, To: 3999}
 
-// ownerOf is the shard that owns a slot.
+// ownerOf returns the shard that owns a slot.
 func ownerOf(r *cluster.Report, slot uint16) uint32 {
 	for _, g := range r.Groups {
 		if slices.ContainsFunc(g.Slots, func(s cluster.Range) bool { return s.From <= slot && slot <= s.To }) {
@@ -160,31 +160,30 @@ func ownerOf(r *cluster.Report, slot uint16) uint32 {
 	return 0
 }
 
-// migrateAnd has slots go from shard 1 to 2, or back, and says something of it while it is under way: it is refused where the
-// migration was faster, which then is done the other way.
-func (c *sharded) migrateAnd(order string) cluster.Migration {
+// migrateThen starts a migration between shards 1 and 2, and runs a subcommand on it while it is in progress. If the migration finishes
+// first, migrateThen tries again in the opposite direction.
+func (c *sharded) migrateThen(subcommand string) cluster.Migration {
 	c.t.Helper()
 	var err error
 	for range 50 {
-		r := c.await("no migration is under way", ended)
+		r := c.await("no migration is in progress", ended)
 		m := cluster.Migration{From: 1, To: 2}
-		if ownerOf(&r, backAndForth.From) == 2 {
+		if ownerOf(&r, migratedSlots.From) == 2 {
 			m.From, m.To = 2, 1
 		}
-		said := c.mustOrder("migrate-slots", "--from", fmt.Sprint(m.From), "--to", fmt.Sprint(m.To), "--slots", fmt.Sprintf("%d-%d", backAndForth.From, backAndForth.To))
-		if _, err = fmt.Sscanf(said, "migration %d", &m.ID); err != nil {
-			c.t.Fatalf("%q: %v", said, err)
+		out := c.mustOrder("migrate-slots", "--from", fmt.Sprint(m.From), "--to", fmt.Sprint(m.To), "--slots", fmt.Sprintf("%d-%d", migratedSlots.From, migratedSlots.To))
+		if _, err = fmt.Sscanf(out, "migration %d", &m.ID); err != nil {
+			c.t.Fatalf("migrate-slots printed %q, want a migration ID: %v", out, err)
 		}
-		if _, err = c.RunCLI(takesOrders, "cluster", order, "--migration", fmt.Sprint(m.ID), "--addr", c.Nodes[0].Addr()); err == nil {
+		if _, err = c.RunCLI(takesOrders, "cluster", subcommand, "--migration", fmt.Sprint(m.ID), "--addr", c.Nodes[0].Addr()); err == nil {
 			return m
 		}
 	}
-	c.t.Fatalf("every migration had ended before it could be told to %s: %v", order, err)
+	c.t.Fatalf("every migration finished before the %s command: %v", subcommand, err)
 	return cluster.Migration{}
 }
 
-// TestMigrationUnderLoad: slots go to and fro between shards, one migration is paused and goes on, another is taken back.
-// Clients of the usual library notice nothing.
+// Slots migrate between shards. One migration is paused and resumed, and another is cancelled. go-redis clients must see no errors.
 func TestMigrationUnderLoad(t *testing.T) {
 	long.Test(t, "moves slots or replicas of a cluster under load for many seconds")
 	t.Parallel()
@@ -198,25 +197,25 @@ func TestMigrationUnderLoad(t *testing.T) {
 		c.mustOrder("migrate-slots", "--from", move[0], "--to", move[1], "--slots", move[2])
 		c.await("the migration has ended", ended)
 	}
-	paused := c.migrateAnd("pause")
-	r := c.await("it rests", func(r *cluster.Report) bool { return len(r.Migrations) == 1 && !r.Migrations[0].Driven })
+	paused := c.migrateThen("pause")
+	r := c.await("the migration is paused", func(r *cluster.Report) bool { return len(r.Migrations) == 1 && !r.Migrations[0].Driven })
 	if m := r.Migrations[0]; m.ID != paused.ID || !m.Paused || m.State != cluster.MigrationCopying {
-		t.Errorf("migration %d was paused, and is %+v", paused.ID, m)
+		t.Errorf("migration %d is %+v, want it paused while copying", paused.ID, m)
 	}
 	c.mustOrder("resume", "--migration", fmt.Sprint(paused.ID))
-	r = c.await("it has ended", ended)
-	if got := ownerOf(&r, backAndForth.From); got != paused.To {
-		t.Errorf("a migration from shard %d to %d was paused and went on, and the slots are shard %d's", paused.From, paused.To, got)
+	r = c.await("the migration has ended", ended)
+	if got := ownerOf(&r, migratedSlots.From); got != paused.To {
+		t.Errorf("after a resumed migration from shard %d to %d, shard %d owns the slots", paused.From, paused.To, got)
 	}
-	canceled := c.migrateAnd("cancel")
-	r = c.await("it has been taken back", ended)
-	if got := ownerOf(&r, backAndForth.From); got != canceled.From {
-		t.Errorf("a migration from shard %d to %d was canceled, and the slots are shard %d's", canceled.From, canceled.To, got)
+	canceled := c.migrateThen("cancel")
+	r = c.await("the migration is cancelled", ended)
+	if got := ownerOf(&r, migratedSlots.From); got != canceled.From {
+		t.Errorf("after a cancelled migration from shard %d to %d, shard %d owns the slots", canceled.From, canceled.To, got)
 	}
 	c.check(movedKeys, tallies.check(), false)
 }
 
-// TestMigrationSurvivesKills: whoever takes part in migrations is killed at any time. In the end nothing is lost.
+// Random nodes are killed at random points of migrations. No data may be lost.
 func TestMigrationSurvivesKills(t *testing.T) {
 	long.Test(t, "kills processes at random for many seconds")
 	t.Parallel()
@@ -226,7 +225,7 @@ func TestMigrationSurvivesKills(t *testing.T) {
 	from, to := "1", "2"
 	for end := time.Now().Add(15 * time.Second); time.Now().Before(end); from, to = to, from {
 		c.mustOrder("migrate-slots", "--from", from, "--to", to, "--slots", "1000-7000")
-		time.Sleep(time.Duration(c.rng.IntN(150)) * time.Millisecond) // a step at random
+		time.Sleep(time.Duration(c.rng.IntN(150)) * time.Millisecond) // reaches a random step of the migration
 		victim := c.Nodes[c.rng.IntN(len(c.Nodes))]
 		victim.Kill()
 		time.Sleep(time.Duration(c.rng.IntN(1500)) * time.Millisecond) // with and without an election

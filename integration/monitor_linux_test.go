@@ -12,44 +12,43 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestMonitorIsRelaxed: the server's process is the one that was started, under the same name, and of its threads some have more
-// timer slack, but not the first.
-func TestMonitorIsRelaxed(t *testing.T) {
+// The server increases the timer slack of some threads, but not of its main thread. It keeps its PID, name and arguments.
+func TestMonitorThreadHasHigherTimerSlack(t *testing.T) {
 	t.Parallel()
 	const relaxed = 1_000_000
-	s, ours := newLarder(t, t.TempDir()), 0
+	s, inherited := newLarder(t, t.TempDir()), 0
 	s.around = func(start func() error) (err error) {
-		if ours, err = unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err != nil {
+		if inherited, err = unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err != nil {
 			return err
 		}
 		return start()
 	}
 	s.start()
 	first, others := timerSlacks(t, s)
-	if others[relaxed] == 0 || others[ours] <= others[relaxed] || first != ours {
-		t.Errorf("the first thread has %d ns, of the others that many have so many: %v", first, others)
+	if others[relaxed] == 0 || others[inherited] <= others[relaxed] || first != inherited {
+		t.Errorf("the main thread's slack is %d ns, and the other threads' counts by slack are %v; want only a minority relaxed", first, others)
 	}
-	of := func(file string) string {
-		said, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", s.cmd.Process.Pid, file))
+	readProc := func(file string) string {
+		out, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", s.cmd.Process.Pid, file))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return strings.TrimSpace(string(said))
+		return strings.TrimSpace(string(out))
 	}
-	if got, want := of("comm"), filepath.Base(s.program); got != want {
-		t.Errorf("it is called %s, not %s", got, want)
+	if got, want := readProc("comm"), filepath.Base(s.program); got != want {
+		t.Errorf("the process name is %s, want %s", got, want)
 	}
-	if got, want := of("cmdline"), strings.Join(s.cmd.Args, "\x00")+"\x00"; got != want {
-		t.Errorf("its arguments are %q, not %q", got, want)
+	if got, want := readProc("cmdline"), strings.Join(s.cmd.Args, "\x00")+"\x00"; got != want {
+		t.Errorf("the arguments are %q, want %q", got, want)
 	}
 	s.kill()
 	s.restart()
 	if _, others = timerSlacks(t, s); others[relaxed] == 0 {
-		t.Errorf("started again: %v", others)
+		t.Errorf("after a restart, the threads' counts by slack are %v, want a relaxed thread", others)
 	}
 }
 
-// TestChosenTimerSlackIsKept: who has started the server with much slack wants it so.
+// A server that is started with a high timer slack keeps it on all threads.
 func TestChosenTimerSlackIsKept(t *testing.T) {
 	t.Parallel()
 	const chosen = 3_000_000
@@ -58,15 +57,15 @@ func TestChosenTimerSlackIsKept(t *testing.T) {
 		if err := unix.Prctl(unix.PR_SET_TIMERSLACK, chosen, 0, 0, 0); err != nil {
 			return err
 		}
-		return errors.Join(start(), unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0)) // what it was is its default
+		return errors.Join(start(), unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0)) // 0 restores the default
 	}
 	s.start()
 	if first, others := timerSlacks(t, s); first != chosen || len(others) != 1 || others[chosen] == 0 {
-		t.Errorf("the first thread has %d ns, of the others that many have so many: %v", first, others)
+		t.Errorf("the main thread's slack is %d ns, and the other threads' counts by slack are %v; want %d for all", first, others, chosen)
 	}
 }
 
-// timerSlacks returns the timer slack of the server's first thread, and how many of the others have which, nanoseconds.
+// timerSlacks returns the timer slack of the server's main thread in nanoseconds, and the number of other threads with each slack.
 func timerSlacks(t *testing.T, s *server) (first int, others map[int]int) {
 	t.Helper()
 	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", s.cmd.Process.Pid))
@@ -76,11 +75,11 @@ func timerSlacks(t *testing.T, s *server) (first int, others map[int]int) {
 	others = map[int]int{}
 	for _, thread := range threads {
 		text, err := os.ReadFile("/proc/" + thread.Name() + "/timerslack_ns")
-		if os.IsNotExist(err) || errors.Is(err, unix.ESRCH) { // it has ended since
+		if os.IsNotExist(err) || errors.Is(err, unix.ESRCH) { // the thread has exited
 			continue
 		}
 		if os.IsPermission(err) {
-			t.Skip("it takes CAP_SYS_NICE to see the timer slack of others")
+			t.Skip("reading another process's timer slack needs CAP_SYS_NICE")
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -12,8 +12,8 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestNodePrograms runs applications for node over three nodes while the leader is killed; testdata has what each does and
-// checks. LARDER_IOREDIS names the folder with their libraries, as for ofIoredis.
+// Runs Node.js applications against three nodes while the leader is killed. Each script in testdata has its own checks. LARDER_IOREDIS
+// names the directory with their libraries.
 func TestNodePrograms(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	modules := filepath.Join(os.Getenv("LARDER_IOREDIS"), "node_modules")
@@ -26,7 +26,7 @@ func TestNodePrograms(t *testing.T) {
 	} {
 		t.Run(program.name+"/"+program.kind, func(t *testing.T) {
 			if _, err := os.Stat(filepath.Join(modules, "bullmq")); err != nil {
-				t.Skip("LARDER_IOREDIS does not say where the libraries are")
+				t.Skip("LARDER_IOREDIS does not name a directory with the Node.js libraries")
 			}
 			t.Parallel()
 			var directives []string
@@ -41,10 +41,10 @@ func TestNodePrograms(t *testing.T) {
 				t.Fatal(err)
 			}
 			p := startProcess(t, cmd)
-			eventually(t, "the program is at work", func() bool {
+			eventually(t, "the program asks for the leader to be killed", func() bool {
 				select {
 				case <-p.ended:
-					t.Fatal("it ended: ", p.err)
+					t.Fatalf("the program exited early: %v", p.err)
 				default:
 				}
 				return strings.Contains(p.output.String(), "kill the leader\n")

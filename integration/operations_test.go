@@ -19,25 +19,25 @@ import (
 	"github.com/larder-db/larder/internal/test/spawn"
 )
 
-// docsPatience bounds what a page tells the reader to do.
+// docsPatience is the timeout for the commands of one manual page.
 const docsPatience = 10 * time.Minute
 
 // TestOperationsAsWritten runs docs/operations.md.
 func TestOperationsAsWritten(t *testing.T) {
-	long.Test(t, "runs a whole page of the documentation, with the waits that it tells the reader of")
+	long.Test(t, "runs a whole page of the manual, including its waits")
 	out := runPage(t, "operations.md")
 	for _, want := range []string{"again", "MAY LOSE ACKNOWLEDGED WRITES", "nothing has been changed"} {
 		if !strings.Contains(out, want) {
-			t.Errorf("%q is nowhere in\n%s", want, out)
+			t.Errorf("the output does not contain %q:\n%s", want, out)
 		}
 	}
 	if strings.Contains(out, "+ echo 'not settled") {
-		t.Errorf("the upgrade was given up:\n%s", out)
+		t.Errorf("the upgrade was abandoned:\n%s", out)
 	}
 }
 
-// runPage runs every block for the shell of a page, in order, in one shell that ends with the first command that fails, and returns what
-// was said. Ports are others, so that it disturbs nobody.
+// runPage runs all sh blocks of a manual page in order, in one shell that exits at the first failure, and returns the output. The page's
+// ports are replaced with free ones.
 func runPage(t *testing.T, name string) string {
 	t.Helper()
 	spawn.Program(t, "redis-cli")
@@ -54,49 +54,49 @@ func runPage(t *testing.T, name string) string {
 	for i, block := range strings.Split(string(page), "```sh\n")[1:] {
 		code, _, ended := strings.Cut(block, "\n```")
 		if !ended {
-			t.Fatalf("block %d does not end", i)
+			t.Fatalf("block %d is not terminated", i)
 		}
 		script += code + "\n"
 	}
 	script = strings.ReplaceAll(script, "700", freePorts(t))
-	script = strings.ReplaceAll(script, "--settled\n", "--settled --timeout "+docsPatience.String()+"\n") // half a minute may be too little here
-	folder := t.TempDir()
+	script = strings.ReplaceAll(script, "--settled\n", "--settled --timeout "+docsPatience.String()+"\n") // the default of 30 seconds can be too short on a busy machine
+	dir := t.TempDir()
 	ctx, cancel := context.WithTimeout(context.Background(), docsPatience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, bash, "-c", script)
-	cmd.Dir = folder
+	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(larderProgram)+string(os.PathListSeparator)+os.Getenv("PATH"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	var said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &said, &said
+	var printed bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &printed, &printed
 	if err := spawn.Start(cmd); err != nil {
 		t.Fatal(err)
 	}
 	err = cmd.Wait()
-	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // whoever the page has left running
-	out := said.Bytes()
+	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // kills the processes that the page left running
+	out := printed.Bytes()
 	if err != nil {
 		t.Errorf("%v:\n%s", err, out[max(0, len(out)-8000):])
-		logs, _ := filepath.Glob(filepath.Join(folder, "*.log"))
+		logs, _ := filepath.Glob(filepath.Join(dir, "*.log"))
 		for _, name := range logs {
-			said, _ := os.ReadFile(name)
-			t.Logf("%s:\n%s", filepath.Base(name), said[max(0, len(said)-1500):])
+			printed, _ := os.ReadFile(name)
+			t.Logf("%s:\n%s", filepath.Base(name), printed[max(0, len(printed)-1500):])
 		}
 	}
 	return string(out)
 }
 
-// givenTens are what freePorts has returned: whoever has the ports may not have started yet.
-var givenTens sync.Map
+// reservedPortRanges holds the results of freePorts, because their users may not be listening yet.
+var reservedPortRanges sync.Map
 
-// freePorts is what ten ports begin with that are free now, and so are those for nodes and administrators beside them. nodes.FreePort gives
-// none of them.
+// freePorts returns the common prefix of ten consecutive free ports, whose cluster and admin ports are also free. nodes.FreePort never
+// returns any of them.
 func freePorts(t *testing.T) string {
 	t.Helper()
 	for range 100 {
 		base, free := 300+200*rand.IntN(3)+rand.IntN(100), true
-		if _, had := givenTens.LoadOrStore(base, true); had {
+		if _, taken := reservedPortRanges.LoadOrStore(base, true); taken {
 			continue
 		}
 		for i := 1; i < 10 && free; i++ {
@@ -111,6 +111,6 @@ func freePorts(t *testing.T) string {
 			return fmt.Sprint(base)
 		}
 	}
-	t.Fatal("no ten ports in a row are free")
+	t.Fatal("found no ten consecutive free ports")
 	return ""
 }

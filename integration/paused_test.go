@@ -11,9 +11,8 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestPausedLeader stops a leader in the middle of writes (SIGSTOP), as a machine that is frozen or swaps would. Another
-// leads meanwhile. When it goes on it does not know for a moment, and has requests in its sockets: none of them is answered
-// with what is not so any more, and what was acknowledged, before and after, is there.
+// Freezes a leader with SIGSTOP during writes, until another node has taken over. On resuming, the old leader has requests in its sockets
+// and briefly believes that it still leads. It must serve no stale read, and no acknowledged write may be lost.
 func TestPausedLeader(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
@@ -25,17 +24,17 @@ func TestPausedLeader(t *testing.T) {
 
 		written, writes := make(chan outcomes, 1), make(chan struct{})
 		go func() { written <- writeUntilRefused(old, key+"list", writes) }()
-		<-writes // some are through, the next one may be under way
+		<-writes // some writes are acknowledged, and another may be in flight
 		reader, err := old.Dial(time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}
 		old.Pause()
 		next := leadingNode(t, c, old)
-		eventually(t, "the next leader writes", func() bool { _, err := next.TryCommand("SET", key, "after"); return err == nil })
+		eventually(t, "the new leader accepts a write", func() bool { _, err := next.TryCommand("SET", key, "after"); return err == nil })
 
 		read := make(chan string, 1)
-		go func() { // it waits in the paused process's socket
+		go func() { // the request waits in the paused process's socket
 			replies, err := reader.Do(time.Minute, []string{"GET", key})
 			if err != nil {
 				read <- "-" + err.Error()
@@ -45,19 +44,19 @@ func TestPausedLeader(t *testing.T) {
 		}()
 		old.Resume()
 		if got := <-read; got == "before" {
-			t.Errorf("round %d: a read that came after a write was acknowledged does not see it", round)
+			t.Errorf("round %d: the old leader returned a stale value after a newer write was acknowledged", round)
 		}
 		_ = reader.Close()
 		w := <-written
-		for _, n := range w.taken {
+		for _, n := range w.accepted {
 			if reply := command(t, leadingNode(t, c, nil), "SISMEMBER", key+"list", strconv.Itoa(n)); reply.Text != "1" {
-				t.Errorf("round %d: %d was acknowledged and is gone", round, n)
+				t.Errorf("round %d: the acknowledged write %d is lost", round, n)
 			}
 		}
 		if w.refused >= 0 && command(t, leadingNode(t, c, nil), "SISMEMBER", key+"list", strconv.Itoa(w.refused)).Text != "0" {
-			t.Errorf("round %d: %d was refused and is there", round, w.refused)
+			t.Errorf("round %d: the rejected write %d was applied", round, w.refused)
 		}
-		eventually(t, "the old leader knows", func() bool { reply, err := old.TryCommand("GET", key); return err == nil && reply.Text == "after" })
+		eventually(t, "the old leader returns the new value", func() bool { reply, err := old.TryCommand("GET", key); return err == nil && reply.Text == "after" })
 	}
 	if _, err := c.AwaitSameData(); err != nil {
 		t.Fatal(c.WithLogs(err))
@@ -67,17 +66,17 @@ func TestPausedLeader(t *testing.T) {
 	}
 }
 
-// outcomes are what a writer was told.
+// outcomes records the replies that a writer got.
 type outcomes struct {
-	taken   []int
-	refused int // answered with an error that says that nothing was done; -1: none was
+	accepted []int
+	refused  int // the write that was definitely rejected, or -1
 }
 
-// writeUntilRefused adds numbers to a set over one connection until one is not taken. some is closed after a few.
-func writeUntilRefused(n *nodes.Node, key string, some chan<- struct{}) outcomes {
+// writeUntilRefused adds numbers to a set over one connection until a write fails. It closes started after 100 writes.
+func writeUntilRefused(n *nodes.Node, key string, started chan<- struct{}) outcomes {
 	o := outcomes{refused: -1}
-	told := sync.OnceFunc(func() { close(some) })
-	defer told()
+	signalStarted := sync.OnceFunc(func() { close(started) })
+	defer signalStarted()
 	conn, err := n.Dial(time.Minute)
 	if err != nil {
 		return o
@@ -86,7 +85,7 @@ func writeUntilRefused(n *nodes.Node, key string, some chan<- struct{}) outcomes
 	end := time.Now().Add(20 * time.Second)
 	for i := 0; time.Now().Before(end); i++ {
 		if i == 100 {
-			told()
+			signalStarted()
 		}
 		replies, err := conn.Do(time.Minute, []string{"SADD", key, strconv.Itoa(i)})
 		if err != nil {
@@ -98,14 +97,14 @@ func writeUntilRefused(n *nodes.Node, key string, some chan<- struct{}) outcomes
 			}
 			return o
 		}
-		o.taken = append(o.taken, i)
+		o.accepted = append(o.accepted, i)
 	}
 	return o
 }
 
 func command(t testing.TB, n *nodes.Node, args ...string) (reply nodes.Reply) {
 	t.Helper()
-	eventually(t, "an answer", func() bool {
+	eventually(t, "the command succeeds", func() bool {
 		var err error
 		reply, err = n.TryCommand(args...)
 		return err == nil
@@ -113,12 +112,12 @@ func command(t testing.TB, n *nodes.Node, args ...string) (reply nodes.Reply) {
 	return reply
 }
 
-// leadingNode is who leads, and is not the one given.
-func leadingNode(t testing.TB, c *nodes.Cluster, not *nodes.Node) (leader *nodes.Node) {
+// leadingNode waits for a leader other than exclude, and returns it.
+func leadingNode(t testing.TB, c *nodes.Cluster, exclude *nodes.Node) (leader *nodes.Node) {
 	t.Helper()
-	eventually(t, "a leader", func() bool {
+	eventually(t, "there is a leader", func() bool {
 		for _, n := range c.Nodes {
-			if n != not && n.IsLeader() {
+			if n != exclude && n.IsLeader() {
 				leader = n
 				return true
 			}

@@ -22,8 +22,8 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// patience bounds every wait for a process. It is long because machines that run tests are slow at times; nothing is
-// concluded from how long something took.
+// patience is the timeout of every wait for a process. It is long because test machines can be slow; no test draws conclusions from a
+// duration.
 const patience = 60 * time.Second
 
 // process is a program that a test has started.
@@ -31,10 +31,10 @@ type process struct {
 	cmd    *exec.Cmd
 	output output
 	ended  chan struct{}
-	err    error // of Wait, once ended is closed
+	err    error // the result of Wait, valid once ended is closed
 }
 
-// output keeps what a process says, up to a bound.
+// output records a process's output, up to a limit.
 type output struct {
 	mu struct {
 		sync.Mutex
@@ -57,13 +57,13 @@ func (o *output) String() string {
 	return o.mu.text.String()
 }
 
-// startProcess starts the command and sees to it that it does not outlive the test.
+// startProcess starts a command, and kills it when the test ends.
 func startProcess(t testing.TB, cmd *exec.Cmd) *process {
 	t.Helper()
 	return startWithin(t, cmd, nil)
 }
 
-// startWithin is startProcess with something around the start: see spawn.StartWithin.
+// startWithin is like startProcess, but wraps the start in around. See spawn.StartWithin.
 func startWithin(t testing.TB, cmd *exec.Cmd, around func(start func() error) error) *process {
 	t.Helper()
 	p := &process{cmd: cmd, ended: make(chan struct{})}
@@ -77,60 +77,60 @@ func startWithin(t testing.TB, cmd *exec.Cmd, around func(start func() error) er
 	}()
 	t.Cleanup(func() {
 		if t.Failed() {
-			p.tell(t)
+			p.dumpOutput(t)
 		}
 		p.kill()
-		if cmd.ProcessState.ExitCode() == lock.ExitStatus { // the test may not mind that a server ends
-			t.Errorf("%s took locks against their order; it said:\n%s", cmd, p.output.String())
+		if cmd.ProcessState.ExitCode() == lock.ExitStatus { // checked here, because the test may expect the server to exit
+			t.Errorf("%s violated the lock order:\n%s", cmd, p.output.String())
 		}
 	})
 	return p
 }
 
-// tell has a test that failed show what the process said, and keep what its goroutines were doing, if it still runs.
-func (p *process) tell(t testing.TB) {
-	said := p.output.String()
+// dumpOutput logs the process's output. If the process is still running, it also saves its goroutine stacks as a test artifact.
+func (p *process) dumpOutput(t testing.TB) {
+	out := p.output.String()
 	if err := p.cmd.Process.Signal(syscall.SIGQUIT); err == nil {
 		select {
 		case <-p.ended:
-		case <-time.After(patience / 10): // it may be stopped
+		case <-time.After(patience / 10): // the process may be stopped
 		}
 	}
-	t.Logf("%s said:\n%s", p.cmd, said)
-	if traces := strings.TrimPrefix(p.output.String(), said); strings.Contains(traces, "goroutine ") {
+	t.Logf("output of %s:\n%s", p.cmd, out)
+	if traces := strings.TrimPrefix(p.output.String(), out); strings.Contains(traces, "goroutine ") {
 		file := filepath.Join(t.ArtifactDir(), fmt.Sprint(p.cmd.Process.Pid, ".txt"))
 		if err := os.WriteFile(file, []byte(traces), 0o644); err != nil {
 			t.Log(err)
 		}
-		t.Log("its goroutines are in", file)
+		t.Logf("the goroutine stacks are in %s", file)
 	}
 }
 
-// awaitLog waits until the running process has logged the words. Its output comes through a pipe, and may be later than its replies.
+// awaitLog waits until the running process has logged words. Its output goes through a pipe, and can lag behind its replies.
 func (p *process) awaitLog(t *testing.T, words string) {
 	t.Helper()
 	p.awaitSaid(t, words, func() { time.Sleep(time.Millisecond) })
 }
 
-// kill ends the process as kill -9 does and waits until it is gone.
+// kill sends SIGKILL to the process, and waits for it to exit.
 func (p *process) kill() {
-	_ = p.cmd.Process.Kill() // it may have ended by itself
+	_ = p.cmd.Process.Kill() // the process may already have exited
 	<-p.ended
 }
 
-// wait returns what the process ended with; the test fails if it does not end.
+// wait returns the process's exit error. It fails the test on a timeout.
 func (p *process) wait(t testing.TB) error {
 	t.Helper()
 	select {
 	case <-p.ended:
 		return p.err
 	case <-time.After(patience):
-		t.Fatalf("%s did not end; it said:\n%s", p.cmd, p.output.String())
+		t.Fatalf("%s did not exit; its output:\n%s", p.cmd, p.output.String())
 		return nil
 	}
 }
 
-// server is a larder or a redis-server that listens on a port of its own.
+// server is a Larder or Redis server that listens on its own port.
 type server struct {
 	*process
 	t       testing.TB
@@ -138,24 +138,24 @@ type server struct {
 	args    func(port int) []string
 	port    int
 	dir     string
-	around  func(start func() error) error // its starts (spawn.StartWithin); nil: nothing is
-	env     []string                       // nil: this process's
+	around  func(start func() error) error // wraps each start (see spawn.StartWithin); may be nil
+	env     []string                       // if nil, the test's environment is inherited
 }
 
-// failover among the directives of a server has leaders be replaced as soon as in production. Tests that kill leaders need it. In all
-// others leaders stay when a busy machine does not run them for seconds.
+// failover is a pseudo-directive that selects the production election timeout, for tests that kill leaders. Without it, leaders survive
+// when a busy machine stalls them for seconds.
 const failover = "--failover"
 
 func (s *server) addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)) }
 
-// startLarder starts a server with its data in a new folder. It takes directives as on the command line; none of its
-// own save points and no bound of memory but what is given.
+// startLarder starts a server in a new data directory, with the given command-line directives. By default it has no save points and no
+// explicit memory limit.
 func startLarder(t testing.TB, directives ...string) *server {
 	t.Helper()
 	return startLarderIn(t, t.TempDir(), directives...)
 }
 
-// startLarderIn is startLarder for a given folder.
+// startLarderIn is like startLarder, but uses the given data directory.
 func startLarderIn(t testing.TB, dir string, directives ...string) *server {
 	t.Helper()
 	s := newLarder(t, dir, directives...)
@@ -163,7 +163,7 @@ func startLarderIn(t testing.TB, dir string, directives ...string) *server {
 	return s
 }
 
-// newLarder describes a server without starting it.
+// newLarder configures a server without starting it.
 func newLarder(t testing.TB, dir string, directives ...string) *server {
 	t.Helper()
 	env := nodes.StableLeaderEnv()
@@ -176,7 +176,7 @@ func newLarder(t testing.TB, dir string, directives ...string) *server {
 	}}
 }
 
-// startRedis starts a redis-server that keeps nothing.
+// startRedis starts a redis-server without persistence.
 func startRedis(t testing.TB, directives ...string) *server {
 	t.Helper()
 	dir := t.TempDir()
@@ -188,8 +188,8 @@ func startRedis(t testing.TB, directives ...string) *server {
 	return s
 }
 
-// start starts the server and waits until it answers. A port that was free may be taken a moment later, so the first
-// start tries a few; a restart keeps its port.
+// start starts the server, and waits until it answers. Another process may take a free port first, so the first start tries several. A
+// restart keeps its port.
 func (s *server) start() {
 	s.t.Helper()
 	var err error
@@ -204,14 +204,14 @@ func (s *server) start() {
 			return
 		}
 		s.kill()
-		if said := s.output.String(); s.port != 0 || !strings.Contains(strings.ToLower(said), "address already in use") {
+		if out := s.output.String(); s.port != 0 || !strings.Contains(strings.ToLower(out), "address already in use") {
 			break
 		}
 	}
-	s.t.Fatalf("%s does not start: %v; it said:\n%s", s.program, err, s.output.String())
+	s.t.Fatalf("%s did not start: %v; its output:\n%s", s.program, err, s.output.String())
 }
 
-// command is the server's command line, on the port that it has had.
+// command returns the server's command line, with its current port.
 func (s *server) command() *exec.Cmd { return s.commandOn(s.port) }
 
 func (s *server) commandOn(port int) *exec.Cmd {
@@ -220,26 +220,26 @@ func (s *server) commandOn(port int) *exec.Cmd {
 	return cmd
 }
 
-// refused starts the server, which must not come up, and returns what it said.
+// refused starts the server, which must refuse to start, and returns its output.
 func (s *server) refused() string {
 	s.t.Helper()
 	port := freePort(s.t)
 	s.process = startProcess(s.t, s.commandOn(port))
 	if err := s.await(port); err == nil {
 		s.kill()
-		s.t.Fatalf("the server started, but should have refused; it said:\n%s", s.output.String())
+		s.t.Fatalf("the server started, but should have refused; its output:\n%s", s.output.String())
 	}
 	if err := s.wait(s.t); err == nil {
-		s.t.Errorf("the server ended with code 0, as if all were well; it said:\n%s", s.output.String())
+		s.t.Errorf("the server exited with code 0, want a failure; its output:\n%s", s.output.String())
 	}
-	said := s.output.String()
-	if strings.Contains(said, "goroutine ") || strings.Contains(said, "panic:") {
-		s.t.Errorf("the server ended with a stack trace instead of a reason:\n%s", said)
+	out := s.output.String()
+	if strings.Contains(out, "goroutine ") || strings.Contains(out, "panic:") {
+		s.t.Errorf("the server exited with a stack trace instead of an error:\n%s", out)
 	}
-	return said
+	return out
 }
 
-// await waits until the server on the port answers PING, or has ended.
+// await waits until the server answers PING on the port, or has exited.
 func (s *server) await(port int) error {
 	addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	deadline := time.Now().Add(patience)
@@ -250,7 +250,7 @@ func (s *server) await(port int) error {
 		}
 		select {
 		case <-s.ended:
-			return errors.New("it ended")
+			return errors.New("the process exited")
 		case <-time.After(2 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
@@ -259,22 +259,22 @@ func (s *server) await(port int) error {
 	}
 }
 
-// restart starts a server that has ended again, on the same port and folder.
+// restart starts a stopped server again, with the same port and data directory.
 func (s *server) restart() {
 	s.t.Helper()
 	before := time.Now()
 	s.start()
-	s.t.Logf("answers again after %v", time.Since(before).Round(time.Millisecond))
+	s.t.Logf("restarted in %v", time.Since(before).Round(time.Millisecond))
 }
 
-// terminate asks the server to stop, which must end it with code 0.
+// terminate sends SIGTERM, after which the server must exit with code 0.
 func (s *server) terminate() {
 	s.t.Helper()
 	if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		s.t.Fatal(err)
 	}
 	if err := s.wait(s.t); err != nil {
-		s.t.Fatalf("SIGTERM: %v; it said:\n%s", err, s.output.String())
+		s.t.Fatalf("exit after SIGTERM: %v; the server's output:\n%s", err, s.output.String())
 	}
 }
 

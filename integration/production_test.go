@@ -21,7 +21,7 @@ import (
 type productionPage struct {
 	t        *testing.T
 	dir      string // has the certificates, and the buckets of both regions
-	base     string // the ports begin with it
+	base     string // the common prefix of the ports
 	text     string
 	commands []string // the blocks of steps 3, 5 and 6
 	nodes    []*server
@@ -34,7 +34,7 @@ func newProductionPage(t *testing.T, dir string) *productionPage {
 	p := &productionPage{t: t, dir: dir, base: freePorts(t)}
 	p.text = p.readPage("production.md")
 	if p.commands = p.blocks("sh"); len(p.commands) != 3 || len(p.blocks("conf")) != 1 {
-		t.Fatalf("the page has %d blocks of commands and %d of configuration", len(p.commands), len(p.blocks("conf")))
+		t.Fatalf("the page has %d sh blocks and %d conf blocks, want 3 and 1", len(p.commands), len(p.blocks("conf")))
 	}
 	return p
 }
@@ -93,7 +93,7 @@ func (p *productionPage) start(more string) {
 	member := " --addr " + p.addr()
 	out := p.run(strings.NewReplacer("cluster wait", "cluster wait"+member, "cluster status", "cluster status"+member).Replace(p.commands[1]))
 	if !strings.Contains(out, "3 replicas, settled") {
-		t.Errorf("the status is\n%s", out)
+		t.Errorf("the status is\n%s\nwant 3 replicas, settled", out)
 	}
 }
 
@@ -121,32 +121,32 @@ func (p *productionPage) kill() {
 // TestProductionAsWritten takes certificates, configuration and commands from docs/production.md, starts the three nodes, and kills
 // their leader under the application's client. They have loopback addresses and free ports; the backups go to a directory.
 func TestProductionAsWritten(t *testing.T) {
-	long.Test(t, "starts a cluster with the time-outs of production")
+	long.Test(t, "starts a cluster with production timeouts")
 	p := newProductionPage(t, t.TempDir())
 	p.run(p.commands[0])
 	p.start("")
 	p.addUser()
 	if out := p.asShop("SET shop:1 apple", "GET shop:1", "SET other 1", "CONFIG GET dir"); !strings.Contains(out, "apple") || strings.Count(out, "NOPERM") != 2 {
-		t.Errorf("the program's user is answered\n%s", out)
+		t.Errorf("the application's user got\n%s\nwant apple and two NOPERM errors", out)
 	}
 
 	sentinel, shop := p.connectShop()
 	switches := sentinel.Subscribe(t.Context(), "+switch-master")
 	defer switches.Close()
 	if _, err := switches.Receive(t.Context()); err != nil {
-		t.Fatal("the application's user cannot hear of failovers: ", err)
+		t.Fatalf("the application's user cannot subscribe to failovers: %v", err)
 	}
 	if role, err := shop.Do(t.Context(), "ROLE").Slice(); err != nil || role[0] != "master" {
-		t.Errorf("ROLE returns %v, %v", role, err)
+		t.Errorf("ROLE returned %v, %v, want master", role, err)
 	}
 	all := atWork(t, ofGoRedis(t, "shop", shop))
-	all.more("at first")
+	all.more("initially")
 	master, err := sentinel.GetMasterAddrByName(t.Context(), "mymaster").Result()
 	if err != nil {
 		t.Fatal(err)
 	}
 	p.nodes[master[0][len(master[0])-1]-'1'].kill() // the first drill of step 9
-	all.more("when the leader is gone")
+	all.more("after the leader was killed")
 	all.check(isFailover)
 	p.kill()
 }
@@ -174,11 +174,11 @@ func (p *productionPage) connectShop() (*redis.SentinelClient, *redis.Client) {
 // TestDisasterRecoveryAsWritten follows docs/production.md and then docs/standby.md. The application's user is created after the first backup, and the standby
 // is set up last. When the first region is lost, that user works on the promoted standby, with the same permissions.
 func TestDisasterRecoveryAsWritten(t *testing.T) {
-	long.Test(t, "starts two clusters with the time-outs of production")
+	long.Test(t, "starts two clusters with production timeouts")
 	first := newProductionPage(t, t.TempDir())
 	first.run(first.commands[0])
 	first.start("backup-log-interval 1\n")
-	eventually(t, "the first backup", func() bool {
+	eventually(t, "the first backup is complete", func() bool {
 		return strings.Contains(first.run("larder backup status --from backups && echo taken || true"), "taken")
 	})
 	first.addUser()
@@ -191,7 +191,7 @@ func TestDisasterRecoveryAsWritten(t *testing.T) {
 	first.kill()
 	section.printed("the cluster accepts writes", section.run("larder cluster promote", "promote", "promote --addr "+second.addr()))
 	if out := second.asShop("GET shop:1", "SET shop:2 pear", "SET other 1"); !strings.HasPrefix(out, "apple\nOK\nNOPERM") {
-		t.Errorf("the application's user is answered\n%s", out)
+		t.Errorf("the application's user got\n%s\nwant apple, OK and NOPERM", out)
 	}
 	second.kill()
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// TestReplicasOfACluster: after READONLY, a replica answers transactions of reads and what names no key, and takes subscribers of shard
-// channels. Without it, it sends clients to its master.
-func TestReplicasOfACluster(t *testing.T) {
+// After READONLY, a cluster replica serves read-only transactions and keyless reads, and accepts shard channel subscribers. Without
+// READONLY, it rejects or redirects reads.
+func TestReadOnlyOnClusterReplica(t *testing.T) {
 	t.Parallel()
 	c := startSharded(t, nodes.Options{Count: 3}, 1)
 	leader := leadingNode(t, c.Cluster, nil)
@@ -30,13 +30,13 @@ func TestReplicasOfACluster(t *testing.T) {
 
 	for _, command := range []string{"DBSIZE", "SCAN 0", "KEYS *", "RANDOMKEY"} {
 		if got := replica.Do(strings.Fields(command)...); !strings.HasPrefix(got, "-CLUSTERDOWN this node is a replica") {
-			t.Errorf("%s without READONLY: %q", command, got)
+			t.Errorf("%s without READONLY returned %q, want CLUSTERDOWN", command, got)
 		}
 	}
 	replica.Must("FLUSHALL", "-READONLY You can't write against a read only replica.\r\n")
 
 	replica.Must("READONLY", "+OK\r\n")
-	eventually(t, "the replica has all", func() bool { return replica.Do("GET", "last") == servertest.Bulk("v") })
+	eventually(t, "the replica has caught up", func() bool { return replica.Do("GET", "last") == servertest.Bulk("v") })
 	replica.Must("DBSIZE", ":102\r\n")
 	found := map[string]bool{}
 	for cursor := "0"; ; {
@@ -49,13 +49,13 @@ func TestReplicasOfACluster(t *testing.T) {
 		}
 	}
 	if len(found) != 102 {
-		t.Errorf("SCAN finds %d keys", len(found))
+		t.Errorf("SCAN found %d keys, want 102", len(found))
 	}
 	if got := len(servertest.Elements(replica.Do("KEYS", "key:*"))); got != 100 {
-		t.Errorf("KEYS finds %d keys", got)
+		t.Errorf("KEYS found %d keys, want 100", got)
 	}
 	if got := replica.Do("RANDOMKEY"); !strings.HasPrefix(got, "$") || strings.HasPrefix(got, "$-1") {
-		t.Errorf("RANDOMKEY: %q", got)
+		t.Errorf("RANDOMKEY returned %q, want a key", got)
 	}
 	replica.Must("FLUSHALL", "-READONLY You can't write against a read only replica.\r\n")
 
@@ -73,23 +73,23 @@ func TestReplicasOfACluster(t *testing.T) {
 	replica.Must("GET last", "+QUEUED\r\n")
 	replica.Must("EXEC", "*4\r\n:-1\r\n-WRONGTYPE Operation against a key holding the wrong kind of value\r\n+PONG\r\n$1\r\nv\r\n")
 
-	begun := time.Now()
+	start := time.Now()
 	replica.Do("SSUBSCRIBE", "orders")
-	late := time.Since(begun) >= time.Second // then it is confirmed although the master may not know of it
+	late := time.Since(start) >= time.Second // a late confirmation may precede the registration on the master
 	eventually(t, "the replica's subscriber receives a message", func() bool {
 		master.Must("SPUBLISH orders 1", ":0\r\n")
 		if !late {
 			return true
 		}
-		_ = replica.SetReadDeadline(time.Now().Add(50 * time.Millisecond)) // Reply sets another one
+		_ = replica.SetReadDeadline(time.Now().Add(50 * time.Millisecond)) // Reply sets a new deadline
 		_, err := replica.In.Peek(1)
 		return err == nil
 	})
 	if got := strings.Join(servertest.Elements(replica.Reply()), " "); got != "smessage orders 1" {
-		t.Errorf("the replica's subscriber heard %q", got)
+		t.Errorf("the replica's subscriber received %q, want smessage orders 1", got)
 	}
 
-	for _, n := range c.Nodes { // the client reads from any of them
+	for _, n := range c.Nodes { // the client may read from any node
 		other := talk(t, n)
 		other.Must("READONLY", "+OK\r\n")
 		eventually(t, "every replica has the key", func() bool { return other.Do("GET", "last") == servertest.Bulk("v") })
@@ -108,18 +108,18 @@ func TestReplicasOfACluster(t *testing.T) {
 		return got
 	}
 	if got := read(); got != "v" {
-		t.Errorf("a cached read from a replica: %q", got)
+		t.Errorf("a cached read from a replica returned %q, want v", got)
 	}
 	master.Must("SET last w", "+OK\r\n")
-	eventually(t, "the replica tells of the change", func() bool { return read() == "w" })
+	eventually(t, "the replica invalidates the cached value", func() bool { return read() == "w" })
 }
 
-// movedTo is what a node answers that does not lead the slot of a key.
+// movedTo returns the MOVED error of a node that does not lead the key's slot.
 func movedTo(t testing.TB, c *servertest.Client, key string) string {
 	t.Helper()
 	got := c.Do("SET", key, "v")
 	if !strings.HasPrefix(got, "-MOVED ") {
-		t.Fatalf("SET at a replica: %q", got)
+		t.Fatalf("SET on a replica returned %q, want MOVED", got)
 	}
 	return got
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestDataOfRedis: what lies in the data folder is named, and larder import brings it in.
-func TestDataOfRedis(t *testing.T) {
+// The server warns about Redis data files in its data directory, and larder import loads them.
+func TestImportRedisDataDirectory(t *testing.T) {
 	t.Parallel()
 	for name, appendOnly := range map[string]string{"dump.rdb": "no", "appendonlydir": "yes"} {
 		t.Run(name, func(t *testing.T) {
@@ -19,7 +19,7 @@ func TestDataOfRedis(t *testing.T) {
 			old := startRedis(t, "--appendonly", appendOnly, "--databases", "128")
 			from := connect(t, old)
 			fill(t, from, 3000)
-			if appendOnly == "yes" { // a part of it is in the base, and the log goes on
+			if appendOnly == "yes" { // puts some of the data in the base file, and the rest in the incremental log
 				from.want(t, "+Background append only file rewriting started\r\n", "BGREWRITEAOF")
 				for !strings.Contains(from.do(t, "INFO", "persistence"), "aof_rewrite_in_progress:0") {
 					time.Sleep(time.Millisecond)
@@ -27,9 +27,9 @@ func TestDataOfRedis(t *testing.T) {
 			}
 			seed := newSeed(t)
 			manyKinds(t, old, seed, long.Or(manyMembers, 5000))
-			// When the log is read, this key's time has come before the second addition.
+			// When the log is replayed, this key's TTL may have passed before the second INCR.
 			from.want(t, ":1\r\n", "INCR", "counter")
-			from.put("PEXPIRE", "counter", "5000") // in one pipeline, so that no write to a busy disk comes between them
+			from.put("PEXPIRE", "counter", "5000") // one pipeline, so that a slow disk cannot delay the commands in between
 			from.put("INCR", "counter")
 			from.put("PERSIST", "counter")
 			if err := from.send(); err != nil {
@@ -46,7 +46,7 @@ func TestDataOfRedis(t *testing.T) {
 			from.want(t, "*2\r\n:2\r\n+OK\r\n", "EXEC")
 			if appendOnly == "no" {
 				from.want(t, "+OK\r\n", "SAVE")
-			} else { // a BITFIELD that makes a key of zeros is not in the log of Redis 7.0: what counts is what the log says
+			} else { // Redis 7.0 does not log a BITFIELD that creates a key of zeros, so compare with the reloaded log
 				from.want(t, "+OK\r\n", "DEBUG", "LOADAOF")
 			}
 			digest := digestOf(t, from)
@@ -58,8 +58,8 @@ func TestDataOfRedis(t *testing.T) {
 			larder.terminate()
 
 			larder = startLarder(t, "--databases", "128")
-			if code, said := runImport(t, larder, filepath.Join(old.dir, name)); code != 0 {
-				t.Fatalf("%d: %s", code, said)
+			if code, out := runImport(t, larder, filepath.Join(old.dir, name)); code != 0 {
+				t.Fatalf("the import exited with code %d, want 0: %s", code, out)
 			}
 			to := connect(t, larder)
 			to.want(t, digest, "DEBUG", "DIGEST")
@@ -67,13 +67,13 @@ func TestDataOfRedis(t *testing.T) {
 				return
 			}
 
-			// Before 7.0 base and log were one file. A crash may have cut it off, and then the last command was never acknowledged.
-			one := filepath.Join(t.TempDir(), "appendonly.aof")
+			// Before Redis 7.0, the base and the log were one file. A crash may truncate it in a command that was never acknowledged.
+			singleFile := filepath.Join(t.TempDir(), "appendonly.aof")
 			var all []byte
 			for _, pattern := range []string{"*.base.rdb", "*.incr.aof"} {
 				found, err := filepath.Glob(filepath.Join(old.dir, name, pattern))
 				if err != nil || len(found) != 1 {
-					t.Fatal(found, err)
+					t.Fatalf("%s matches %v (%v), want one file", pattern, found, err)
 				}
 				b, err := os.ReadFile(found[0])
 				if err != nil {
@@ -81,11 +81,11 @@ func TestDataOfRedis(t *testing.T) {
 				}
 				all = append(all, b...)
 			}
-			if err := os.WriteFile(one, append(all, "*3\r\n$3\r\nSET\r\n$4\r\nha"...), 0o644); err != nil {
+			if err := os.WriteFile(singleFile, append(all, "*3\r\n$3\r\nSET\r\n$4\r\nha"...), 0o644); err != nil {
 				t.Fatal(err)
 			}
-			if code, said := runImport(t, larder, one, "--existing", "replace"); code != 0 || !strings.Contains(said, "was truncated") {
-				t.Fatalf("%d: %s", code, said)
+			if code, out := runImport(t, larder, singleFile, "--existing", "replace"); code != 0 || !strings.Contains(out, "was truncated") {
+				t.Fatalf("the import exited with code %d, want 0 and a truncation warning: %s", code, out)
 			}
 			to.want(t, digest, "DEBUG", "DIGEST")
 		})

@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// rateLimit is one of which nothing comes back while a test runs.
+// rateLimit refills so slowly that no capacity returns during a test.
 var rateLimit = redis_rate.Limit{Rate: 1, Period: time.Hour, Burst: 100}
 
 func newRateLimiter(t *testing.T, s *server) *redis_rate.Limiter {
@@ -21,18 +21,18 @@ func newRateLimiter(t *testing.T, s *server) *redis_rate.Limiter {
 	return redis_rate.NewLimiter(client)
 }
 
-// TestRedisRate: a limit lets exactly as many through as it allows, however many clients ask at once.
+// A limit allows exactly its burst, regardless of the number of concurrent clients.
 func TestRedisRate(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
-	const clients, each = 10, 30
-	var asking sync.WaitGroup
+	const clients, requestsPerClient = 10, 30
+	var wg sync.WaitGroup
 	var mu sync.Mutex
-	var left []int // as each request was told that was let through
+	var remaining []int // the remaining capacity that each allowed request reported
 	for range clients {
 		limiter := newRateLimiter(t, s)
-		asking.Go(func() {
-			for range each {
+		wg.Go(func() {
+			for range requestsPerClient {
 				r, err := limiter.Allow(context.Background(), "user:17", rateLimit)
 				if err != nil {
 					t.Error(err)
@@ -40,35 +40,35 @@ func TestRedisRate(t *testing.T) {
 				}
 				if r.Allowed == 0 {
 					if r.RetryAfter <= 0 || r.RetryAfter > rateLimit.Period {
-						t.Errorf("a request may come again after %v", r.RetryAfter)
+						t.Errorf("RetryAfter = %v, want a value in (0, %v]", r.RetryAfter, rateLimit.Period)
 					}
 					continue
 				}
 				mu.Lock()
-				left = append(left, r.Remaining)
+				remaining = append(remaining, r.Remaining)
 				mu.Unlock()
 			}
 		})
 	}
-	asking.Wait()
-	if len(left) != rateLimit.Burst {
-		t.Errorf("%d of %d requests were let through, want %d", len(left), clients*each, rateLimit.Burst)
+	wg.Wait()
+	if len(remaining) != rateLimit.Burst {
+		t.Errorf("%d of %d requests were allowed, want %d", len(remaining), clients*requestsPerClient, rateLimit.Burst)
 	}
-	slices.Sort(left)
-	for i, n := range left {
+	slices.Sort(remaining)
+	for i, n := range remaining {
 		if n != i {
-			t.Fatalf("the requests were told that so many are left: %v", left)
+			t.Fatalf("the remaining capacities are %v, want 0, 1, 2, ...", remaining)
 		}
 	}
 }
 
-// TestRedisRateOfSeveral: requests that count for several, all of them or as many as are left.
-func TestRedisRateOfSeveral(t *testing.T) {
+// A request may consume several units, either all or nothing, or as many as remain.
+func TestRedisRateWithWeights(t *testing.T) {
 	t.Parallel()
 	limiter, ctx := newRateLimiter(t, startLarder(t)), context.Background()
 	for i, step := range []struct {
-		ask              func(context.Context, string, redis_rate.Limit, int) (*redis_rate.Result, error)
-		n, allowed, left int
+		allow                 func(context.Context, string, redis_rate.Limit, int) (*redis_rate.Result, error)
+		n, allowed, remaining int
 	}{
 		{limiter.AllowN, 60, 60, 40},
 		{limiter.AllowN, 60, 0, 0},
@@ -76,18 +76,18 @@ func TestRedisRateOfSeveral(t *testing.T) {
 		{limiter.AllowAtMost, 60, 30, 0},
 		{limiter.AllowAtMost, 1, 0, 0},
 	} {
-		r, err := step.ask(ctx, "user:18", rateLimit, step.n)
+		r, err := step.allow(ctx, "user:18", rateLimit, step.n)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r.Allowed != step.allowed || r.Remaining != step.left {
-			t.Errorf("request %d, of %d: %d allowed, %d left; want %d and %d", i+1, step.n, r.Allowed, r.Remaining, step.allowed, step.left)
+		if r.Allowed != step.allowed || r.Remaining != step.remaining {
+			t.Errorf("request %d for %d units: %d allowed, %d remaining; want %d and %d", i+1, step.n, r.Allowed, r.Remaining, step.allowed, step.remaining)
 		}
 	}
 	if err := limiter.Reset(ctx, "user:18"); err != nil {
 		t.Fatal(err)
 	}
 	if r, err := limiter.AllowN(ctx, "user:18", rateLimit, rateLimit.Burst); err != nil || r.Allowed != rateLimit.Burst {
-		t.Errorf("after a reset: %+v, %v", r, err)
+		t.Errorf("after a reset: got %+v, %v, want the whole burst allowed", r, err)
 	}
 }

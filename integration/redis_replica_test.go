@@ -10,28 +10,28 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// followed is a larder that random commands change, and a redis-server that follows it.
-type followed struct {
+// redisReplica is a Larder server that receives random writes, and a redis-server that replicates it.
+type redisReplica struct {
 	t        *testing.T
 	from, to *wire
 	changes  *changes
 	consumer int
 }
 
-func newFollowed(t *testing.T, larder, redis *server, seed uint64) *followed {
-	f := &followed{t: t, from: connect(t, larder), to: connect(t, redis)}
+func newRedisReplica(t *testing.T, larder, redis *server, seed uint64) *redisReplica {
+	f := &redisReplica{t: t, from: connect(t, larder), to: connect(t, redis)}
 	f.changes = &changes{t: t, conn: connect(t, larder), any: connect(t, larder), g: newGenerator(seed)}
 	return f
 }
 
-// begin has the redis-server follow.
-func (f *followed) begin(larder *server) {
+// begin makes the redis-server a replica of larder.
+func (f *redisReplica) begin(larder *server) {
 	f.t.Helper()
 	f.to.want(f.t, "+OK\r\n", "REPLICAOF", "127.0.0.1", strconv.Itoa(larder.port))
 }
 
-// do makes some changes: random ones, and those that a replica can easily get wrong.
-func (f *followed) do(rounds int) {
+// do runs random writes, and writes that are easy to replicate incorrectly.
+func (f *redisReplica) do(rounds int) {
 	f.t.Helper()
 	for range rounds {
 		f.changes.do(5)
@@ -55,20 +55,20 @@ func (f *followed) do(rounds int) {
 	}
 }
 
-// agree waits until both have the same.
-func (f *followed) agree() {
+// awaitSameData waits until both servers have the same data.
+func (f *redisReplica) awaitSameData() {
 	f.t.Helper()
 	for end := time.Now().Add(patience); digestOf(f.t, f.to) != digestOf(f.t, f.from); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
 			tellDifferences(f.t, f.from, f.to)
 		}
 	}
-	for _, about := range [][]string{{"XINFO", "GROUPS", "events"}, {"XPENDING", "events", "readers"}, {"FUNCTION", "LIST", "WITHCODE"}} {
-		f.to.want(f.t, f.from.do(f.t, about...), about...)
+	for _, query := range [][]string{{"XINFO", "GROUPS", "events"}, {"XPENDING", "events", "readers"}, {"FUNCTION", "LIST", "WITHCODE"}} {
+		f.to.want(f.t, f.from.do(f.t, query...), query...)
 	}
 }
 
-// info is a field of INFO replication.
+// info returns a field of INFO replication.
 func info(t *testing.T, w *wire, field string) string {
 	t.Helper()
 	_, value, _ := strings.Cut(w.do(t, "INFO", "replication"), "\r\n"+field+":")
@@ -76,23 +76,23 @@ func info(t *testing.T, w *wire, field string) string {
 	return value
 }
 
-func await(t *testing.T, what string, come func() bool) {
+func await(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !come(); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(patience); !cond(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("in vain: %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-// TestRedisFollows: a redis-server has what Larder has, while random commands go on and its connection is lost at times.
-func TestRedisFollows(t *testing.T) {
-	long.Test(t, "waits for a redis-server that connects again at its own pace")
+// A redis-server replica stays identical to Larder under random writes and repeated disconnections.
+func TestRedisReplicaFollowsLarder(t *testing.T) {
+	long.Test(t, "waits for redis-server's reconnection delay")
 	t.Parallel()
 	larder, redis := startLarder(t), startRedis(t)
 	seed := newSeed(t)
 	manyKinds(t, larder, seed, long.Or(manyMembers, 5000))
-	f := newFollowed(t, larder, redis, seed+1)
+	f := newRedisReplica(t, larder, redis, seed+1)
 	f.from.want(t, "+OK\r\n", "XGROUP", "CREATE", "events", "readers", "0", "MKSTREAM")
 	f.do(50)
 	f.begin(larder)
@@ -102,85 +102,85 @@ func TestRedisFollows(t *testing.T) {
 	})
 	for range 3 {
 		f.do(50)
-		f.agree()
+		f.awaitSameData()
 		f.to.do(t, "CLIENT", "KILL", "TYPE", "master")
 	}
 	f.from.want(t, "+OK\r\n", "FUNCTION", "FLUSH")
 	f.from.want(t, "+OK\r\n", "SWAPDB", "0", "3")
 	f.do(20)
-	f.agree()
-	if said := larder.output.String(); strings.Count(said, "a Redis replica has connected") != 1 {
-		t.Errorf("a lost connection costs a copy: %s", said)
+	f.awaitSameData()
+	if out := larder.output.String(); strings.Count(out, "a Redis replica has connected") != 1 {
+		t.Errorf("a reconnection caused a full resynchronization: %s", out)
 	}
 	f.from.want(t, "+OK\r\n", "FLUSHALL")
 	f.from.want(t, "+OK\r\n", "XGROUP", "CREATE", "events", "readers", "0", "MKSTREAM")
 	f.do(20)
-	f.agree()
+	f.awaitSameData()
 
 	larder.kill()
 	larder.restart()
 	f.from = connect(t, larder)
 	f.changes.conn, f.changes.any = connect(t, larder), connect(t, larder)
 	f.do(20)
-	await(t, "it follows again", func() bool { return info(t, f.to, "master_link_status") == "up" })
+	await(t, "the replica has reconnected", func() bool { return info(t, f.to, "master_link_status") == "up" })
 	f.do(20)
-	f.agree()
+	f.awaitSameData()
 	f.to.want(t, "+OK\r\n", "REPLICAOF", "NO", "ONE")
 	f.to.want(t, "+OK\r\n", "SET", "back", "home")
-	if said := redis.output.String(); strings.Contains(said, "CRITICAL") {
-		t.Errorf("it was sent what it does not understand: %s", said)
+	if out := redis.output.String(); strings.Contains(out, "CRITICAL") {
+		t.Errorf("redis-server could not apply a replicated command: %s", out)
 	}
 }
 
-// TestRedisReplicasAreShown as Redis shows them.
+// INFO, ROLE and CLIENT LIST show a Redis replica as Redis does.
 func TestRedisReplicasAreShown(t *testing.T) {
 	t.Parallel()
 	larder, redis := startLarder(t), startRedis(t)
 	from, to := connect(t, larder), connect(t, redis)
 	from.want(t, "+OK\r\n", "SET", "k", "v")
 	to.want(t, "+OK\r\n", "REPLICAOF", "127.0.0.1", strconv.Itoa(larder.port))
-	await(t, "it is online", func() bool { return strings.Contains(info(t, from, "slave0"), "state=online") })
+	await(t, "the replica is online", func() bool { return strings.Contains(info(t, from, "slave0"), "state=online") })
 	from.want(t, "+OK\r\n", "SET", "k", "w")
-	await(t, "it has everything", func() bool {
+	await(t, "the replica has caught up", func() bool {
 		offset := info(t, from, "master_repl_offset")
 		return info(t, from, "slave0") == fmt.Sprintf("ip=127.0.0.1,port=%d,state=online,offset=%s,lag=0", redis.port, offset) &&
 			info(t, to, "slave_repl_offset") == offset
 	})
 	if id := info(t, from, "master_replid"); id != info(t, to, "master_replid") || info(t, from, "connected_slaves") != "1" {
-		t.Errorf("INFO says %s", from.do(t, "INFO", "replication"))
+		t.Errorf("INFO replication is %s, want one replica with the same replication ID", from.do(t, "INFO", "replication"))
 	}
 	if role := from.do(t, "ROLE"); !strings.Contains(role, "*3\r\n"+bulk("127.0.0.1")+bulk(strconv.Itoa(redis.port))) {
-		t.Errorf("ROLE says %q", role)
+		t.Errorf("ROLE returned %q, want it to list the replica", role)
 	}
 	if list := from.do(t, "CLIENT", "LIST"); !strings.Contains(list, " flags=S ") {
-		t.Errorf("CLIENT LIST says %s", list)
+		t.Errorf("CLIENT LIST returned %s, want a client with the flag S", list)
 	}
-	from.want(t, ":0\r\n", "WAIT", "0", "10") // about Larder's own replicas
+	from.want(t, ":0\r\n", "WAIT", "0", "10") // counts only Larder's own replicas
 	redis.kill()
-	await(t, "it is gone", func() bool { return info(t, from, "connected_slaves") == "0" })
+	await(t, "the replica is disconnected", func() bool { return info(t, from, "connected_slaves") == "0" })
 }
 
-// TestRedisReplicaThatDoesNotRead is cut off, and nobody waits for it.
-func TestRedisReplicaThatDoesNotRead(t *testing.T) {
+// A replica that does not read is disconnected, and does not block writes.
+func TestStalledRedisReplicaIsDisconnected(t *testing.T) {
 	t.Parallel()
 	larder := startLarder(t, "--client-output-buffer-limit", "replica 4mb 0 0")
-	from, lazy := connect(t, larder), connect(t, larder)
-	lazy.want(t, "+OK\r\n", "REPLCONF", "listening-port", "1", "capa", "eof")
-	lazy.put("PSYNC", "?", "-1")
-	if err := lazy.send(); err != nil {
+	from, stalled := connect(t, larder), connect(t, larder)
+	stalled.want(t, "+OK\r\n", "REPLCONF", "listening-port", "1", "capa", "eof")
+	stalled.put("PSYNC", "?", "-1")
+	if err := stalled.send(); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "it is sent its copy", func() bool { return info(t, from, "connected_slaves") == "1" })
+	await(t, "the full synchronization has started", func() bool { return info(t, from, "connected_slaves") == "1" })
 	value := strings.Repeat("v", 1<<20)
 	for i := range 8 {
 		from.want(t, "+OK\r\n", "SET", fmt.Sprint(i), value)
 	}
-	await(t, "it is cut off", func() bool { return info(t, from, "connected_slaves") == "0" })
+	await(t, "the replica is disconnected", func() bool { return info(t, from, "connected_slaves") == "0" })
 	larder.awaitLog(t, "too far behind")
 }
 
-// TestLarderIsASource: Larder follows another one as it follows a redis-server.
-func TestLarderIsASource(t *testing.T) {
+// larder import can follow another Larder server, like a redis-server.
+func TestImportFromLarder(t *testing.T) {
 	t.Parallel()
 	old, larder := startLarder(t), startLarder(t)
 	from, to := connect(t, old), connect(t, larder)
@@ -188,6 +188,6 @@ func TestLarderIsASource(t *testing.T) {
 	p := startFollow(t, old, larder)
 	p.awaitSaid(t, "following", func() { time.Sleep(10 * time.Millisecond) })
 	from.want(t, ":1\r\n", "INCR", "counter")
-	await(t, "they have the same", func() bool { return digestOf(t, to) == digestOf(t, from) })
+	await(t, "both servers have the same digest", func() bool { return digestOf(t, to) == digestOf(t, from) })
 	to.want(t, bulk("1"), "GET", "counter")
 }

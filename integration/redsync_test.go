@@ -16,7 +16,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// locker is a program that takes locks with redsync: one pool for the whole cluster, since any node speaks for all.
+// locker is an application that takes locks with redsync. It uses one pool for the whole cluster, because Larder replicates the locks.
 type locker struct {
 	*redsync.Redsync
 	client *redis.Client
@@ -28,8 +28,8 @@ func newLocker(t *testing.T, nodes []*server) locker {
 	return locker{redsync.New(goredis.NewPool(client)), client}
 }
 
-// sentinelClientOf is a client that follows the leader. It never gives a reply up, so that no write of a former holder is still
-// under way when the next one writes.
+// sentinelClientOf returns a client that follows the leader. Its long read timeout ensures that no write of a previous lock holder is still
+// in flight when the next holder writes.
 func sentinelClientOf(t *testing.T, nodes []*server) *redis.Client {
 	t.Helper()
 	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addrsOf(nodes),
@@ -38,12 +38,12 @@ func sentinelClientOf(t *testing.T, nodes []*server) *redis.Client {
 	return client
 }
 
-// lock is one that lasts for longer than any step of a test, and is waited for as long.
+// lock returns a mutex whose expiry and retries outlast any step of a test.
 func (l locker) lock(name string) *redsync.Mutex {
 	return l.NewMutex(name, redsync.WithExpiry(2*patience), redsync.WithTries(1<<30), redsync.WithRetryDelay(2*time.Millisecond))
 }
 
-// release gives a lock back. The library repeats what a broken connection left open, and then finds the lock gone.
+// release unlocks m. After a broken connection, the library retries the unlock, and may then find the lock already released.
 func release(ctx context.Context, m *redsync.Mutex) error {
 	return persist(ctx, func() error {
 		if ok, err := m.UnlockContext(ctx); !ok && !errors.Is(err, redsync.ErrLockAlreadyExpired) {
@@ -53,7 +53,7 @@ func release(ctx context.Context, m *redsync.Mutex) error {
 	})
 }
 
-// persist does something until it works or the time is over.
+// persist retries do until it succeeds or ctx ends.
 func persist(ctx context.Context, do func() error) error {
 	for {
 		err := do()
@@ -64,7 +64,7 @@ func persist(ctx context.Context, do func() error) error {
 	}
 }
 
-// addOne adds to the counter without INCR: what keeps others from writing between the two commands is the lock alone.
+// addOne increments the counter with GET and SET, so that only the lock prevents lost updates.
 func (l locker) addOne(ctx context.Context) error {
 	m := l.lock("lock")
 	if err := m.LockContext(ctx); err != nil {
@@ -85,8 +85,8 @@ func (l locker) addOne(ctx context.Context) error {
 	return release(ctx, m)
 }
 
-// TestRedsyncThroughFailovers: programs count behind a lock while leaders are killed, and no count is lost. A lock that
-// was taken before stays its holder's, who alone can extend and release it.
+// Workers increment a counter under a lock while leaders are killed, and no increment may be lost. A lock from before the failovers must
+// stay with its holder, who can extend and release it.
 func TestRedsyncThroughFailovers(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
@@ -112,7 +112,7 @@ func TestRedsyncThroughFailovers(t *testing.T) {
 				default:
 				}
 				if err := worker.addOne(ctx); err != nil {
-					t.Error("a worker gives up: ", err)
+					t.Errorf("a worker failed: %v", err)
 					return
 				}
 				counted.Add(1)
@@ -121,18 +121,18 @@ func TestRedsyncThroughFailovers(t *testing.T) {
 	}
 	end := sync.OnceFunc(func() { close(stop); working.Wait() })
 	defer end()
-	more := func(when string) {
+	awaitProgress := func(when string) {
 		t.Helper()
 		before := counted.Load()
-		eventually(t, "the workers count on "+when, func() bool { return counted.Load() >= before+40 })
+		eventually(t, "the workers make progress "+when, func() bool { return counted.Load() >= before+40 })
 	}
 
-	more("at first")
+	awaitProgress("initially")
 	for range 2 {
 		leader, others := leaderOf(t, nodes)
 		leader.kill()
-		more("when a leader is gone")
-		isTaken(t, other, "held")
+		awaitProgress("after the leader was killed")
+		wantLockHeld(t, other, "held")
 		eventually(t, "the holder extends its lock", func() bool { ok, _ := held.ExtendContext(ctx); return ok })
 		leader.restart()
 		settle(t, others[0], 3)
@@ -145,39 +145,39 @@ func TestRedsyncThroughFailovers(t *testing.T) {
 		t.Error("the holder cannot release its lock: ", err)
 	}
 	if err := other.lock("held").LockContext(ctx); err != nil {
-		t.Error("nobody gets a lock that was released: ", err)
+		t.Errorf("a released lock cannot be acquired: %v", err)
 	}
 }
 
-// isTaken wants a lock to be refused because somebody has it.
-func isTaken(t *testing.T, l locker, name string) {
+// wantLockHeld checks that a lock cannot be acquired, because another client holds it.
+func wantLockHeld(t *testing.T, l locker, name string) {
 	t.Helper()
-	eventually(t, "the lock is answered for", func() bool {
+	eventually(t, "the lock is reported as taken", func() bool {
 		err := l.lock(name).TryLock()
 		if err == nil {
-			t.Fatalf("two hold the lock %q", name)
+			t.Fatalf("two clients hold the lock %q", name)
 		}
 		var taken *redsync.ErrTaken
 		return errors.As(err, &taken)
 	})
 }
 
-// TestRedsyncLostLocks: who has lost a lock is told so, and harms nobody who has it now.
+// A client whose lock has expired gets errors, and cannot affect the lock's next holder.
 func TestRedsyncLostLocks(t *testing.T) {
 	t.Parallel()
 	nodes := []*server{startLarder(t)}
 	first, second := newLocker(t, nodes), newLocker(t, nodes)
 	lost := first.NewMutex("lock", redsync.WithExpiry(200*time.Millisecond), redsync.WithTimeoutFactor(1000))
-	eventually(t, "the lock is taken in time", func() bool { return lost.Lock() == nil })
+	eventually(t, "the lock is acquired before it expires", func() bool { return lost.Lock() == nil })
 	eventually(t, "the lock expires", func() bool {
 		n, err := first.client.Exists(context.Background(), "lock").Result()
 		return err == nil && n == 0
 	})
 	if ok, err := lost.Extend(); ok || err == nil {
-		t.Errorf("a lock that has expired is extended: %v, %v", ok, err)
+		t.Errorf("Extend of an expired lock returned %v, %v, want an error", ok, err)
 	}
 	if ok, err := lost.Unlock(); ok || !errors.Is(err, redsync.ErrLockAlreadyExpired) {
-		t.Errorf("a lock that has expired is released: %v, %v", ok, err)
+		t.Errorf("Unlock of an expired lock returned %v, %v, want ErrLockAlreadyExpired", ok, err)
 	}
 
 	next := second.lock("lock")
@@ -186,10 +186,10 @@ func TestRedsyncLostLocks(t *testing.T) {
 	}
 	var taken *redsync.ErrTaken
 	if ok, err := lost.Extend(); ok || !errors.As(err, &taken) {
-		t.Errorf("another's lock is extended: %v, %v", ok, err)
+		t.Errorf("Extend of another client's lock returned %v, %v, want ErrTaken", ok, err)
 	}
 	if ok, err := lost.Unlock(); ok || !errors.As(err, &taken) {
-		t.Errorf("another's lock is released: %v, %v", ok, err)
+		t.Errorf("Unlock of another client's lock returned %v, %v, want ErrTaken", ok, err)
 	}
 	same(t, true)(next.Extend())
 	same(t, true)(next.Unlock())

@@ -60,7 +60,7 @@ func TestDamagePage(t *testing.T) {
 
 // The log has acknowledged writes that read damaged keys, so the server cannot start. Dropping the keys must not leave
 // values that were computed from their absence.
-func TestRepairDropsLostKeysAndWhatDependsOnThem(t *testing.T) {
+func TestRepairDropsLostAndDependentKeys(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
 	conn := connect(t, s)
@@ -78,8 +78,8 @@ func TestRepairDropsLostKeysAndWhatDependsOnThem(t *testing.T) {
 	conn.want(t, "+OK\r\n", "SET", "replaced", "new")
 	s.kill()
 	flipIn(t, s.dir, noise(0, 400), noise(1, 400), noise(2, 400), noise(300, 400))
-	if said := s.refused(); !strings.Contains(said, "larder repair") || !strings.Contains(said, ".val") {
-		t.Errorf("the server names no file or no remedy:\n%s", said)
+	if out := s.refused(); !strings.Contains(out, "larder repair") || !strings.Contains(out, ".val") {
+		t.Errorf("the server names no file or no remedy:\n%s", out)
 	}
 	repair(t, s, false, "", `key "appended"`, `key "copied"`, `key "large"`, "--drop-lost")
 	repair(t, s, true, "--drop-lost", `dropped: database 0, key "copy"`)
@@ -91,7 +91,7 @@ func TestRepairDropsLostKeysAndWhatDependsOnThem(t *testing.T) {
 	conn.want(t, bulk(noise(3, 400)), "GET", "intact")
 	conn.want(t, bulk(noise(499, 400)), "HGET", "twin", "399")
 	if info := conn.do(t, "INFO", "keyspace"); !strings.Contains(info, "keys=3,expires=1,") {
-		t.Errorf("the counts are wrong: %s", info)
+		t.Errorf("INFO keyspace is %s, want keys=3,expires=1", info)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestRepairOfTables(t *testing.T) {
 			if reply := conn.do(t, "GET", strconv.Itoa(i)); reply == bulk(noise(i, 40)) {
 				left++
 			} else if restored || reply != "$-1\r\n" {
-				t.Fatalf("key %d: %q", i, reply)
+				t.Fatalf("key %d is %q, want its original value", i, reply)
 			}
 		}
 		if left < keys-200 {
@@ -144,8 +144,8 @@ func TestRepairFromBackups(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if said := s.refused(); !strings.Contains(said, "larder repair") {
-		t.Errorf("the server names no remedy:\n%s", said)
+	if printed := s.refused(); !strings.Contains(printed, "larder repair") {
+		t.Errorf("the server names no remedy:\n%s", printed)
 	}
 	repair(t, s, false, "--drop-lost", "larder restore")
 	repair(t, s, true, "--from "+backups, "no write is lost")
@@ -251,9 +251,9 @@ func TestFlippedBitsOnTheLeaderUnderLoad(t *testing.T) {
 	}
 }
 
-func awaitCondition(t *testing.T, c *nodes.Cluster, what string, is func() bool) {
+func awaitCondition(t *testing.T, c *nodes.Cluster, what string, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(3 * time.Minute); !is(); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(3 * time.Minute); !cond(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal(c.WithLogs(fmt.Errorf("timed out waiting until %s", what)))
 		}

@@ -119,7 +119,7 @@ func dotnetConnect(addr string) (*rawConn, error) {
 	return nil, errors.Join(err, c.Close())
 }
 
-var errNotMaster = errors.New("the node is no master")
+var errNotMaster = errors.New("the node is not a master")
 
 // dotnetDiscover finds the master as StackExchange.Redis does with serviceName, which accepts only true Sentinels.
 func dotnetDiscover(sentinel string) (master string, err error) {

@@ -11,20 +11,20 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// replicasOf is who is to hold each shard.
+// replicasOf returns the nodes that are assigned to each shard.
 func replicasOf(r *cluster.Report) map[uint32][]cluster.NodeID {
-	by := map[uint32][]cluster.NodeID{}
+	byShard := map[uint32][]cluster.NodeID{}
 	for _, g := range r.Groups {
-		for _, one := range g.Replicas {
-			if one.Wanted && g.Group != cluster.MetaGroup {
-				by[g.Group] = append(by[g.Group], one.Node)
+		for _, replica := range g.Replicas {
+			if replica.Wanted && g.Group != cluster.MetaGroup {
+				byShard[g.Group] = append(byShard[g.Group], replica.Node)
 			}
 		}
 	}
-	return by
+	return byShard
 }
 
-// TestReplicaMoveSurvivesKills: replicas move between four nodes, of which one or the other is killed meanwhile.
+// Replicas move between four nodes while random nodes are killed.
 func TestReplicaMoveSurvivesKills(t *testing.T) {
 	long.Test(t, "kills processes at random for many seconds")
 	t.Parallel()
@@ -41,7 +41,7 @@ func TestReplicaMoveSurvivesKills(t *testing.T) {
 		spare := slices.DeleteFunc(slices.Clone(all), func(id cluster.NodeID) bool { return slices.Contains(held, id) })[0]
 		from := held[c.rng.IntN(len(held))]
 		c.mustOrder("move-shard", "--shard", "1", "--from", string(from), "--to", string(spare))
-		time.Sleep(time.Duration(c.rng.IntN(300)) * time.Millisecond) // a step at random
+		time.Sleep(time.Duration(c.rng.IntN(300)) * time.Millisecond) // reaches a random step of the move
 		victim := c.Nodes[c.rng.IntN(len(c.Nodes))]
 		victim.Kill()
 		time.Sleep(time.Duration(c.rng.IntN(1500)) * time.Millisecond)
@@ -50,14 +50,14 @@ func TestReplicaMoveSurvivesKills(t *testing.T) {
 		}
 		r = c.awaitSettled()
 		if now := replicasOf(&r)[1]; slices.Contains(now, from) || !slices.Contains(now, spare) {
-			t.Errorf("the replica was to move from %s to %s, and they are at %v", from, spare, now)
+			t.Errorf("after a move from %s to %s, the replicas are on %v", from, spare, now)
 		}
 	}
 	c.check(movedKeys, 0, true)
 }
 
-// TestFourthNode: when a fourth node joins three, about a quarter of the replicas move, all of them to it.
-func TestFourthNode(t *testing.T) {
+// When a fourth node joins, about a quarter of the replicas move, all of them to the new node.
+func TestFourthNodeReceivesReplicas(t *testing.T) {
 	long.Test(t, "moves slots or replicas of a cluster under load for many seconds")
 	t.Parallel()
 	const shards = 16
@@ -67,31 +67,31 @@ func TestFourthNode(t *testing.T) {
 	r := c.awaitSettled()
 	before := replicasOf(&r)
 	c.Join(t)
-	c.await("the fourth node is known", func(r *cluster.Report) bool { return len(r.Nodes) == 4 })
+	c.await("the fourth node has joined", func(r *cluster.Report) bool { return len(r.Nodes) == 4 })
 	r = c.await("the replicas have moved", func(r *cluster.Report) bool { return r.Settled && r.Nodes[3].Replicas > 0 })
 	moved := 0
 	for shard, now := range replicasOf(&r) {
-		gone, come := 0, 0
+		removed, added := 0, 0
 		for _, id := range before[shard] {
 			if !slices.Contains(now, id) {
-				gone++
+				removed++
 			}
 		}
 		for _, id := range now {
 			if !slices.Contains(before[shard], id) {
-				come++
+				added++
 				if id != r.Nodes[3].ID {
-					t.Errorf("a replica of shard %d moved to another node than the new one", shard)
+					t.Errorf("a replica of shard %d moved to an old node", shard)
 				}
 			}
 		}
-		if moved += come; gone != come || come > 1 || len(now) != 3 {
-			t.Errorf("shard %d was at %v and is at %v", shard, before[shard], now)
+		if moved += added; removed != added || added > 1 || len(now) != 3 {
+			t.Errorf("shard %d moved from %v to %v, want three replicas and at most one move", shard, before[shard], now)
 		}
 	}
 	t.Log("replicas that moved: " + strconv.Itoa(moved) + " of " + strconv.Itoa(3*shards))
-	if moved == 0 || moved > 3*shards/2 { // the planner's own tests are strict
-		t.Errorf("%d of %d replicas have moved, and not about a quarter", moved, 3*shards)
+	if moved == 0 || moved > 3*shards/2 { // the planner's unit tests check the exact number
+		t.Errorf("%d of %d replicas moved, want about a quarter", moved, 3*shards)
 	}
 	c.check(movedKeys, 0, false)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestReplicaOf: the server follows a redis-server by itself, goes on with that after a kill, and takes over when it is told to.
+// With REPLICAOF, the server follows a redis-server, resumes after a kill, and takes over on REPLICAOF NO ONE.
 func TestReplicaOf(t *testing.T) {
 	t.Parallel()
 	old := startRedis(t, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
@@ -19,28 +19,28 @@ func TestReplicaOf(t *testing.T) {
 	host, port, _ := strings.Cut(old.addr(), ":")
 
 	var got string
-	eventually(t, "it is refused", func() bool { // it says OK if it does not know after some seconds
+	eventually(t, "REPLICAOF is refused", func() bool { // it returns OK if the outcome is still unknown after a few seconds
 		got = to.do(t, "REPLICAOF", host, port)
 		return got[0] == '-'
 	})
 	if !strings.HasPrefix(got, "-ERR") || !strings.Contains(got, "NOAUTH") {
-		t.Fatalf("without a password: %q", got)
+		t.Fatalf("REPLICAOF without a password returned %q, want NOAUTH", got)
 	}
 	to.want(t, "+OK\r\n", "CONFIG", "SET", "masterauth", "secret")
 	to.want(t, "+OK\r\n", "REPLICAOF", host, port)
 	to.want(t, "+OK Already connected to specified master\r\n", "REPLICAOF", host, port)
 	if got := to.do(t, "REPLICAOF", host, "1"); !strings.HasPrefix(got, "-ERR this server is replicating ") {
-		t.Errorf("another one: %q", got)
+		t.Errorf("REPLICAOF with a second source returned %q, want an error", got)
 	}
 	awaitWord(t, from, to, "first")
 	info := to.do(t, "INFO", "replication")
 	for _, want := range []string{"role:slave", "master_host:" + host, "master_port:" + port, "master_link_status:up", "master_sync_in_progress:0"} {
 		if !strings.Contains(info, "\r\n"+want+"\r\n") {
-			t.Errorf("%s is not in %s", want, info)
+			t.Errorf("INFO replication does not contain %s: %s", want, info)
 		}
 	}
 	if got := to.do(t, "SET", "mine", "1"); !strings.HasPrefix(got, "-READONLY") {
-		t.Errorf("a write of somebody else: %q", got)
+		t.Errorf("a client's write returned %q, want READONLY", got)
 	}
 
 	larder.kill()
@@ -58,8 +58,8 @@ func TestReplicaOf(t *testing.T) {
 	awaitSame(t, from, to)
 }
 
-// TestReplicaOfTheDead: the server takes over from one that is gone, though it was started anew itself meanwhile.
-func TestReplicaOfTheDead(t *testing.T) {
+// The server can take over from a dead source, even after it has itself been restarted.
+func TestReplicaOfNoOneWithDeadSource(t *testing.T) {
 	t.Parallel()
 	old := startRedis(t, "--repl-diskless-sync-delay", "0")
 	from := connect(t, old)
@@ -73,7 +73,7 @@ func TestReplicaOfTheDead(t *testing.T) {
 	larder.start()
 	to = connect(t, larder)
 	if got := to.do(t, "SET", "mine", "1"); !strings.HasPrefix(got, "-READONLY") {
-		t.Errorf("a write of somebody else: %q", got)
+		t.Errorf("a client's write returned %q, want READONLY", got)
 	}
 	to.want(t, "+OK\r\n", "REPLICAOF", "NO", "ONE")
 	to.want(t, "+OK\r\n", "SET", "mine", "1")
@@ -97,8 +97,8 @@ func startRetrying(t *testing.T) *wire {
 	return connect(t, larder)
 }
 
-// TestReplicaOfIsGivenUpBetweenRetries: the next retry finds an empty server. It begins no new import there, and keys expire again.
-func TestReplicaOfIsGivenUpBetweenRetries(t *testing.T) {
+// After FLUSHALL, the next retry finds an empty server. It starts no new import, and keys expire again.
+func TestFlushAllAbandonsReplicaOfBetweenRetries(t *testing.T) {
 	long.Test(t, "waits for a retry of REPLICAOF")
 	t.Parallel()
 	to := startRetrying(t)
@@ -110,8 +110,8 @@ func TestReplicaOfIsGivenUpBetweenRetries(t *testing.T) {
 	to.want(t, "+OK\r\n", "SET", "mine", "1")
 }
 
-// TestReplicaOfReplacesAnImportThatWasGivenUp: the first job has not noticed the FLUSHALL yet.
-func TestReplicaOfReplacesAnImportThatWasGivenUp(t *testing.T) {
+// A new REPLICAOF replaces an abandoned one, even if the old job has not yet noticed the FLUSHALL.
+func TestReplicaOfReplacesAbandonedImport(t *testing.T) {
 	t.Parallel()
 	other := startRedis(t, "--repl-diskless-sync-delay", "0")
 	host, port, _ := strings.Cut(other.addr(), ":")

@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// asked is what a node answers, as text: elements of arrays are joined by blanks.
+// asked runs a command on a node, and returns the reply as text. Array elements are joined by spaces.
 func asked(t testing.TB, n *server, args ...any) string {
 	t.Helper()
 	v, err := clientOf(t, n).Do(context.Background(), args...).Result()
@@ -33,8 +33,8 @@ func flat(v any) string {
 	return strings.Join(words, " ")
 }
 
-// TestReplicationTellsTheTruth: what ROLE, INFO, WAIT, WAITAOF, FAILOVER and SENTINEL say and do on real nodes.
-func TestReplicationTellsTheTruth(t *testing.T) {
+// Checks the replies and effects of ROLE, INFO, WAIT, WAITAOF, FAILOVER and SENTINEL on real nodes.
+func TestReplicationCommands(t *testing.T) {
 	t.Parallel()
 	nodes := startMembers(t, 3)
 	leader, others := leaderOf(t, nodes)
@@ -56,48 +56,48 @@ func TestReplicationTellsTheTruth(t *testing.T) {
 		return strings.HasPrefix(role, "master ") && strings.Contains(info, "role:master\r\n") &&
 			strings.Contains(info, fmt.Sprintf("connected_slaves:%d\r\n", len(others)))
 	}
-	eventually(t, "all know their places", func() bool {
+	eventually(t, "all nodes report their roles", func() bool {
 		return leads(leader, others...) && follows(others[0], leader) && follows(others[1], leader)
 	})
 
-	// On one connection, since a WAIT is about what came before it.
+	// Use one connection, because WAIT covers the earlier writes of its own connection.
 	conn := clientOf(t, leader).Conn()
 	defer conn.Close()
-	wants := func(want string, args ...any) {
+	wantReply := func(want string, args ...any) {
 		t.Helper()
 		v, err := conn.Do(ctx, args...).Result()
 		if err != nil || flat(v) != want {
 			t.Errorf("%v: %v, %v; want %s", args, v, err, want)
 		}
 	}
-	wants("OK", "SET", "k", "v")
-	wants("2", "WAIT", 2, 60_000)
-	wants("1 2", "WAITAOF", 1, 2, 60_000)
+	wantReply("OK", "SET", "k", "v")
+	wantReply("2", "WAIT", 2, 60_000)
+	wantReply("1 2", "WAITAOF", 1, 2, 60_000)
 	others[1].kill()
-	wants("OK", "SET", "k", "w")
-	wants("1", "WAIT", 2, 300)
-	wants("1 1", "WAITAOF", 1, 2, 300)
+	wantReply("OK", "SET", "k", "w")
+	wantReply("1", "WAIT", 2, 300)
+	wantReply("1 1", "WAITAOF", 1, 2, 300)
 	others[1].restart()
-	wants("2", "WAIT", 2, 60_000)
+	wantReply("2", "WAIT", 2, 60_000)
 	settle(t, leader, 3)
 
-	// The leadership goes where it is told to, and all hear of it.
-	told := redis.NewSentinelClient(&redis.Options{Addr: others[1].addr(), ReadTimeout: patience})
-	defer told.Close()
-	switched := told.Subscribe(ctx, "+switch-master")
+	// FAILOVER transfers leadership to the given node, and all nodes learn of it.
+	sentinel := redis.NewSentinelClient(&redis.Options{Addr: others[1].addr(), ReadTimeout: patience})
+	defer sentinel.Close()
+	switched := sentinel.Subscribe(ctx, "+switch-master")
 	defer switched.Close()
 	if _, err := switched.Receive(ctx); err != nil {
 		t.Fatal(err)
 	}
 	next := others[0]
-	eventually(t, "FAILOVER is accepted", func() bool { // not while the follower has been silent for 2 s, as on a busy machine
+	eventually(t, "FAILOVER is accepted", func() bool { // it is refused if the follower has been unresponsive for 2 s, as can happen on a busy machine
 		got := asked(t, leader, "FAILOVER", "TO", "127.0.0.1", next.port)
 		if got != "OK" && !strings.Contains(got, "PORT is not a replica") && !strings.Contains(got, "requires connected replicas") {
 			t.Fatal("FAILOVER: ", got)
 		}
 		return got == "OK"
 	})
-	eventually(t, "the next leads", func() bool {
+	eventually(t, "the target is the leader", func() bool {
 		return leads(next, leader, others[1]) && follows(leader, next) && follows(others[1], next)
 	})
 	want := "mymaster 127.0.0.1 " + port(leader) + " 127.0.0.1 " + port(next)
@@ -109,22 +109,22 @@ func TestReplicationTellsTheTruth(t *testing.T) {
 		defer s.Close()
 		addr, err := s.GetMasterAddrByName(ctx, "mymaster").Result()
 		if err != nil || !slices.Equal(addr, []string{"127.0.0.1", port(next)}) {
-			t.Errorf("the master is at %v, %v", addr, err)
+			t.Errorf("the master's address is %v (%v), want port %s", addr, err, port(next))
 		}
 		if list, err := s.Replicas(ctx, "mymaster").Result(); err != nil || len(list) != 2 {
-			t.Errorf("replicas: %v, %v", list, err)
+			t.Errorf("SENTINEL REPLICAS returned %v, %v, want 2 replicas", list, err)
 		}
 		if list, err := s.Sentinels(ctx, "mymaster").Result(); err != nil || len(list) != 2 {
-			t.Errorf("sentinels: %v, %v", list, err)
+			t.Errorf("SENTINEL SENTINELS returned %v, %v, want 2 Sentinels", list, err)
 		}
 		if got := asked(t, n, "GET", "k"); got != "w" {
-			t.Errorf("GET k: %s", got)
+			t.Errorf("GET k = %s, want w", got)
 		}
 	}
 }
 
-// TestClusterTellsTheTruth: what CLUSTER says and does on real nodes.
-func TestClusterTellsTheTruth(t *testing.T) {
+// Checks the replies and effects of the CLUSTER subcommands on real nodes.
+func TestClusterCommands(t *testing.T) {
 	t.Parallel()
 	members := startMembers(t, 3, "--cluster-enabled", "yes")
 	ctx := context.Background()
@@ -132,7 +132,7 @@ func TestClusterTellsTheTruth(t *testing.T) {
 	for _, n := range members {
 		byAddr[n.addr()] = n
 	}
-	// leads is who leads the slot of "a", as a node says.
+	// leads returns the leader and followers of the slot of "a", according to n.
 	const slot = 15495
 	leads := func(n *server) (leader *server, followers []*server) {
 		//lint:ignore SA1019 most clients ask for slots
@@ -147,8 +147,8 @@ func TestClusterTellsTheTruth(t *testing.T) {
 		}
 		return nil, nil
 	}
-	agree := func() (leader *server, followers []*server) {
-		eventually(t, "all agree who leads", func() bool {
+	awaitAgreedLeader := func() (leader *server, followers []*server) {
+		eventually(t, "all nodes agree on the leader", func() bool {
 			leader, followers = leads(members[0])
 			for _, n := range members[1:] {
 				if other, _ := leads(n); other != leader {
@@ -159,9 +159,9 @@ func TestClusterTellsTheTruth(t *testing.T) {
 		})
 		return leader, followers
 	}
-	leader, followers := agree()
+	leader, followers := awaitAgreedLeader()
 	if got := asked(t, leader, "SET", "a", "v"); got != "OK" {
-		t.Fatal(got)
+		t.Fatalf("SET on the leader returned %s, want OK", got)
 	}
 	moved := fmt.Sprintf("-MOVED %d %s", slot, leader.addr())
 	for _, n := range followers {
@@ -169,40 +169,40 @@ func TestClusterTellsTheTruth(t *testing.T) {
 			t.Errorf("GET of a follower: %s; want %s", got, moved)
 		}
 		if got := asked(t, n, "CLUSTER", "KEYSLOT", "a"); got != strconv.Itoa(slot) {
-			t.Error(got)
+			t.Errorf("CLUSTER KEYSLOT a = %s, want %d", got, slot)
 		}
 		if got := asked(t, n, "MSET", "a", "1", "b", "2"); !strings.HasPrefix(got, "-CROSSSLOT ") {
-			t.Error(got)
+			t.Errorf("MSET across slots returned %s, want CROSSSLOT", got)
 		}
 	}
 	if got := asked(t, leader, "CLUSTER", "COUNTKEYSINSLOT", slot) + asked(t, leader, "CLUSTER", "GETKEYSINSLOT", slot, 10); got != "1a" {
-		t.Error(got)
+		t.Errorf("COUNTKEYSINSLOT and GETKEYSINSLOT returned %s, want 1 and a", got)
 	}
 	for _, n := range members {
 		id := asked(t, n, "CLUSTER", "MYID")
 		info, nodes := asked(t, n, "CLUSTER", "INFO"), asked(t, n, "CLUSTER", "NODES")
 		for _, want := range []string{"cluster_state:ok\r\n", "cluster_slots_assigned:16384\r\n", "cluster_known_nodes:3\r\n"} {
 			if !strings.Contains(info, want) {
-				t.Errorf("CLUSTER INFO has no %q: %s", want, info)
+				t.Errorf("CLUSTER INFO does not contain %q: %s", want, info)
 			}
 		}
 		if !strings.Contains(nodes, id+" "+n.addr()+"@") || strings.Count(nodes, "myself") != 1 || strings.Count(nodes, "\n") != 3 {
 			t.Errorf("CLUSTER NODES of %s: %s", id, nodes)
 		}
 		if shards, err := clientOf(t, n).ClusterShards(ctx).Result(); err != nil || len(shards) != 1 || len(shards[0].Nodes) != 3 {
-			t.Errorf("CLUSTER SHARDS: %+v, %v", shards, err)
+			t.Errorf("CLUSTER SHARDS returned %+v, %v, want one shard with 3 nodes", shards, err)
 		}
 		if links, err := clientOf(t, n).ClusterLinks(ctx).Result(); err != nil || len(links) != 4 {
-			t.Errorf("CLUSTER LINKS: %+v, %v", links, err)
+			t.Errorf("CLUSTER LINKS returned %+v, %v, want 4 links", links, err)
 		}
 	}
 
 	if got := asked(t, leader, "CLUSTER", "FAILOVER"); !strings.Contains(got, "to a replica") {
-		t.Errorf("CLUSTER FAILOVER at the leader: %s", got)
+		t.Errorf("CLUSTER FAILOVER on the leader returned %s, want an error", got)
 	}
 	var next *server
-	eventually(t, "the leadership is handed over", func() bool { // not while it changes by itself, as on a busy machine
-		_, followers := agree()
+	eventually(t, "leadership is transferred", func() bool { // fails during a spontaneous election, as can happen on a busy machine
+		_, followers := awaitAgreedLeader()
 		next = followers[1]
 		got := asked(t, next, "CLUSTER", "FAILOVER")
 		if got != "OK" && !strings.Contains(got, "could not be transferred") && !strings.Contains(got, "to a replica") {
@@ -210,8 +210,8 @@ func TestClusterTellsTheTruth(t *testing.T) {
 		}
 		return got == "OK"
 	})
-	eventually(t, "the replica leads", func() bool { now, _ := agree(); return now == next })
+	eventually(t, "the replica leads", func() bool { now, _ := awaitAgreedLeader(); return now == next })
 	if got := asked(t, next, "GET", "a"); got != "v" {
-		t.Errorf("GET of the new leader: %s", got)
+		t.Errorf("GET on the new leader returned %s, want v", got)
 	}
 }

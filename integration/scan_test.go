@@ -17,8 +17,8 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// startService stands before a redis-server as services do: it answers some commands otherwise, by scripts that have the arguments. What they
-// return comes in its place, however many commands are sent at once.
+// startService starts a proxy that imitates a managed service in front of a redis-server. It replaces the given commands with scripts,
+// which get the command's arguments. Replies stay in order, even in pipelines.
 func startService(t *testing.T, s *server, scripts map[string]string) *server {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -32,14 +32,14 @@ func startService(t *testing.T, s *server, scripts map[string]string) *server {
 			if err != nil {
 				return
 			}
-			go pass(client, s.addr(), scripts)
+			go proxyCommands(client, s.addr(), scripts)
 		}
 	}()
 	return &server{t: t, port: l.Addr().(*net.TCPAddr).Port}
 }
 
-// pass hands a client's commands to a server, or the scripts that stand for them.
-func pass(client net.Conn, addr string, scripts map[string]string) {
+// proxyCommands forwards a client's commands to a server, and substitutes the scripts.
+func proxyCommands(client net.Conn, addr string, scripts map[string]string) {
 	defer client.Close()
 	to, err := dial(addr)
 	if err != nil {
@@ -72,8 +72,8 @@ func pass(client net.Conn, addr string, scripts map[string]string) {
 	}
 }
 
-// refusing are scripts that refuse commands with some words, in which %s is the command.
-func refusing(words string, commands ...string) map[string]string {
+// refusalScripts returns scripts that reject the commands with the error text words, in which %s stands for the command.
+func refusalScripts(words string, commands ...string) map[string]string {
 	scripts := map[string]string{}
 	for _, c := range commands {
 		scripts[c] = fmt.Sprintf("return redis.error_reply(%q)", strings.ReplaceAll(words, "%s", c))
@@ -81,7 +81,7 @@ func refusing(words string, commands ...string) map[string]string {
 	return scripts
 }
 
-// interrupt ends an import as Ctrl-C does, and returns its exit code.
+// interrupt stops an import with SIGINT, and returns its exit code.
 func (p *process) interrupt(t *testing.T) int {
 	t.Helper()
 	if err := p.cmd.Process.Signal(syscall.SIGINT); err != nil {
@@ -91,11 +91,11 @@ func (p *process) interrupt(t *testing.T) int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// mustBeAlike waits until what has ended is gone everywhere, and fails the test unless both servers have the same.
-func mustBeAlike(t *testing.T, from, to *wire) {
+// awaitSameDigest waits until both servers have removed their expired keys and have the same digest.
+func awaitSameDigest(t *testing.T, from, to *wire) {
 	t.Helper()
 	for end := time.Now().Add(patience); digestOf(t, to) != digestOf(t, from); time.Sleep(100 * time.Millisecond) {
-		for i := range briefKeys { // redis-server counts what has ended until somebody asks for it
+		for i := range briefKeys { // redis-server's digest includes expired keys until they are accessed
 			from.do(t, "EXISTS", fmt.Sprint("brief:", i))
 		}
 		if time.Now().After(end) {
@@ -104,9 +104,9 @@ func mustBeAlike(t *testing.T, from, to *wire) {
 	}
 }
 
-// TestScan: a redis-server that knows no PSYNC is copied while its keys change in all ways, and both kinds of connections to it are lost. In
-// the end both have the same.
-func TestScan(t *testing.T) {
+// A redis-server without PSYNC is imported by scanning, under random writes, while both kinds of connections to it are killed. In the end
+// both servers must have the same data.
+func TestImportByScan(t *testing.T) {
 	long.Test(t, "copies a redis-server whose connections are lost at random")
 	t.Parallel()
 	old := startRedis(t, "--rename-command", "PSYNC", "", "--notify-keyspace-events", "Ex")
@@ -120,7 +120,7 @@ func TestScan(t *testing.T) {
 	to := connect(t, larder)
 
 	c := &changes{t: t, conn: connect(t, old), any: connect(t, old), g: newGenerator(seed + 1)}
-	own := c.any.do(t, "CLIENT", "ID")
+	ownID := c.any.do(t, "CLIENT", "ID")
 	c.do(500)
 	p := startFollow(t, old, larder)
 	p.awaitSaid(t, "following", func() { c.do(10) })
@@ -129,7 +129,7 @@ func TestScan(t *testing.T) {
 		from.do(t, "CLIENT", "KILL", "TYPE", "pubsub")
 		for line := range strings.SplitSeq(from.do(t, "CLIENT", "LIST", "TYPE", "normal"), "\n") {
 			id, _, _ := strings.Cut(strings.TrimPrefix(line, "id="), " ")
-			if ":"+id+"\r\n" != own && (strings.Contains(line, "cmd=dump") || strings.Contains(line, "cmd=exists")) {
+			if ":"+id+"\r\n" != ownID && (strings.Contains(line, "cmd=dump") || strings.Contains(line, "cmd=exists")) {
 				from.do(t, "CLIENT", "KILL", "ID", id)
 			}
 		}
@@ -137,7 +137,7 @@ func TestScan(t *testing.T) {
 	from.want(t, "+OK\r\n", "SET", "last", "word")
 	for end := time.Now().Add(patience); to.do(t, "GET", "last") != bulk("word"); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("the last change does not arrive")
+			t.Fatal("the last change did not reach the target")
 		}
 	}
 	c.do(100)
@@ -147,9 +147,9 @@ func TestScan(t *testing.T) {
 	from.want(t, "+OK\r\n", "FLUSHDB")
 	from.want(t, "+OK\r\n", "SELECT", "0")
 	if code := p.interrupt(t); code != 0 || !strings.Contains(p.output.String(), "does not allow replication") {
-		t.Fatalf("%d: %s", code, p.output.String())
+		t.Fatalf("the import exited with code %d, want 0 and a note about replication: %s", code, p.output.String())
 	}
-	mustBeAlike(t, from, to)
+	awaitSameDigest(t, from, to)
 	to.want(t, from.do(t, "GET", "counter"), "GET", "counter")
 	to.want(t, ":3\r\n", "FCALL", "add", "0", "1", "2")
 	to.want(t, from.do(t, "PEXPIRETIME", "largehash"), "PEXPIRETIME", "largehash")
@@ -157,14 +157,14 @@ func TestScan(t *testing.T) {
 	from.want(t, "*2\r\n"+bulk("notify-keyspace-events")+bulk("xE"), "CONFIG", "GET", "notify-keyspace-events")
 }
 
-// TestScanOfServices: whatever a service refuses besides PSYNC, its data arrives, and the user hears what could be set otherwise.
-func TestScanOfServices(t *testing.T) {
+// The data of a managed service is imported whichever commands it rejects besides PSYNC, and the output suggests better settings.
+func TestImportByScanFromManagedServices(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		words   string
 		refuses []string
 		events  string
-		says    string
+		want    string
 	}{
 		"ElastiCache": {"ERR unknown command '%s', with args beginning with: ", []string{"PSYNC", "SYNC", "REPLCONF", "CONFIG", "DEBUG"}, "AKE", "service's settings"},
 		"Azure":       {"ERR Command disallowed", []string{"PSYNC", "REPLCONF", "CONFIG", "PEXPIRETIME", "FUNCTION", "CLUSTER"}, "", "service's settings"},
@@ -180,28 +180,28 @@ func TestScanOfServices(t *testing.T) {
 			seed := newSeed(t)
 			manyKinds(t, old, seed, long.Or(manyMembers, 5000))
 			connect(t, old).do(t, "EVAL", "for _, k in ipairs(redis.call('KEYS', 'fill:*')) do redis.call('DEL', k) end", "0")
-			service := startService(t, old, refusing(c.words, c.refuses...))
+			service := startService(t, old, refusalScripts(c.words, c.refuses...))
 			larder := startLarder(t)
 			all := &changes{t: t, conn: connect(t, old), any: connect(t, old), g: newGenerator(seed + 1)}
 			p := startFollow(t, service, larder)
 			p.awaitSaid(t, "following", func() { all.do(10) })
 			all.do(100)
-			if code := p.interrupt(t); code != 0 || !strings.Contains(p.output.String(), c.says) {
-				t.Fatalf("%d: %s", code, p.output.String())
+			if code := p.interrupt(t); code != 0 || !strings.Contains(p.output.String(), c.want) {
+				t.Fatalf("the import exited with code %d, want 0 and %q: %s", code, c.want, p.output.String())
 			}
-			mustBeAlike(t, connect(t, old), connect(t, larder))
+			awaitSameDigest(t, connect(t, old), connect(t, larder))
 		})
 	}
 }
 
-// TestScanRefuses: what cannot be copied so is said before anything is changed, or counted.
-func TestScanRefuses(t *testing.T) {
+// Data that cannot be imported by scanning is reported before anything is changed, or is skipped and counted.
+func TestImportByScanReportsUnsupportedData(t *testing.T) {
 	t.Parallel()
 	old := startRedis(t)
 	from := connect(t, old)
 	from.want(t, "+OK\r\n", "SET", "doc", "{}")
 	from.want(t, ":1\r\n", "RPUSH", "list", "a")
-	scripts := refusing("ERR unknown command '%s'", "PSYNC", "DUMP")
+	scripts := refusalScripts("ERR unknown command '%s'", "PSYNC", "DUMP")
 	scripts["SELECT"] = "if ARGV[1] == '0' then return redis.status_reply('OK') end return redis.error_reply('ERR DB index is out of range')"
 	scripts["TYPE"] = "if ARGV[1] == 'doc' then return redis.status_reply('TSDB-TYPE') end return redis.call('TYPE', ARGV[1])"
 	service := startService(t, old, scripts)
@@ -214,7 +214,7 @@ func TestScanRefuses(t *testing.T) {
 	for _, c := range []struct {
 		to    *server
 		code  int
-		says  string
+		want  string
 		flags []string
 	}{
 		{larder, 2, "does not allow replication", []string{"--by", "psync"}},
@@ -222,24 +222,24 @@ func TestScanRefuses(t *testing.T) {
 		{full, 2, "already has keys", []string{"--by", "scan"}},
 		{larder, 1, "TSDB-TYPE", nil},
 	} {
-		code, said := runImport(t, c.to, "redis://"+service.addr(), c.flags...)
-		if code != c.code || !strings.Contains(said, c.says) || code == 2 && !strings.Contains(said, "nothing has been changed") {
-			t.Errorf("%v ended with %d, and said\n%s", c.flags, code, said)
+		code, out := runImport(t, c.to, "redis://"+service.addr(), c.flags...)
+		if code != c.code || !strings.Contains(out, c.want) || code == 2 && !strings.Contains(out, "nothing has been changed") {
+			t.Errorf("import %v exited with code %d, want %d and %q:\n%s", c.flags, code, c.code, c.want, out)
 		}
 	}
 	p := startFollow(t, service, full, "--existing", "replace", "--skip-unsupported")
 	p.awaitSaid(t, "following", func() { time.Sleep(10 * time.Millisecond) })
 	if code := p.interrupt(t); code != 3 || !strings.Contains(p.output.String(), `1 × "TSDB-TYPE", the first is "doc"`) ||
 		!strings.Contains(p.output.String(), "2 keys exist only on the target") {
-		t.Errorf("%d: %s", code, p.output.String())
+		t.Errorf("the import exited with code %d, want 3 and counts of the skipped and extra keys: %s", code, p.output.String())
 	}
 	connect(t, full).want(t, "*1\r\n"+bulk("a"), "LRANGE", "list", "0", "-1")
 	connect(t, full).want(t, bulk("value"), "GET", "key")
 	other.want(t, bulk("value"), "GET", "key")
 }
 
-// TestScanIntoARestart: a server that was away gets what it has missed.
-func TestScanIntoARestart(t *testing.T) {
+// A target that restarts receives the changes that it missed.
+func TestImportByScanAcrossTargetRestart(t *testing.T) {
 	t.Parallel()
 	old := startRedis(t)
 	from := connect(t, old)
@@ -251,13 +251,13 @@ func TestScanIntoARestart(t *testing.T) {
 	from.want(t, ":2\r\n", "INCR", "counter")
 	larder.restart()
 	if code := p.interrupt(t); code != 0 {
-		t.Errorf("%d: %s", code, p.output.String())
+		t.Errorf("the import exited with code %d, want 0: %s", code, p.output.String())
 	}
 	connect(t, larder).want(t, bulk("2"), "GET", "counter")
 }
 
-// TestScanOfClusters: each master of a Redis Cluster gives what it has, to a cluster.
-func TestScanOfClusters(t *testing.T) {
+// All masters of a Redis Cluster are scanned into a Larder cluster.
+func TestImportByScanFromCluster(t *testing.T) {
 	t.Parallel()
 	var masters []*wire
 	var old *server
@@ -277,7 +277,7 @@ func TestScanOfClusters(t *testing.T) {
 				break
 			}
 			if time.Now().After(end) {
-				t.Fatal("the cluster does not come up")
+				t.Fatal("the Redis Cluster did not come up")
 			}
 		}
 	}
@@ -296,7 +296,7 @@ func TestScanOfClusters(t *testing.T) {
 	masters[0].want(t, "+OK\r\n", "FLUSHALL")
 	set("second", 200, 400)
 	if code := p.interrupt(t); code != 0 {
-		t.Fatalf("%d: %s", code, p.output.String())
+		t.Fatalf("the import exited with code %d, want 0: %s", code, p.output.String())
 	}
 	to, all := connect(t, larder), 0
 	for _, m := range masters {
@@ -308,6 +308,6 @@ func TestScanOfClusters(t *testing.T) {
 	}
 	to.want(t, fmt.Sprintf(":%d\r\n", all), "DBSIZE")
 	if all < 200 || all >= 400 {
-		t.Errorf("%d keys were there", all)
+		t.Errorf("the source has %d keys, want 200 to 399", all)
 	}
 }

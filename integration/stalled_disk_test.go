@@ -10,10 +10,9 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestLeaderWhoseDiskStalls: the log's disk stops answering under a leader whose process and network are well. It gives way,
-// another node writes, and clients of the one that is stuck are told what is so: what it had taken may or may not be done,
-// and everything else is the next leader's.
-func TestLeaderWhoseDiskStalls(t *testing.T) {
+// The log's disk stalls under a leader whose process and network are healthy. The leader steps down, and another node takes writes. Writes
+// that the old leader had accepted get INDETERMINATE, and later commands go to the new leader.
+func TestLeaderDiskStall(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Run("forwarding", func(t *testing.T) {
 		t.Parallel()
@@ -24,28 +23,28 @@ func TestLeaderWhoseDiskStalls(t *testing.T) {
 				reply = command(t, old, "SET", key, "certain")
 			}
 			if reply.Text != "OK" {
-				t.Errorf("SET %s: %+v", key, reply)
+				t.Errorf("SET %s returned %+v, want OK", key, reply)
 			}
 		}
 		replies, err := conn.Do(time.Minute, []string{"MGET", "there", "here"})
 		if err != nil || len(replies[0].Elements) != 2 || replies[0].Elements[0].Text != "certain" || replies[0].Elements[1].Text != "certain" {
-			t.Errorf("the connection that was answered INDETERMINATE goes on with %+v, %v", replies, err)
+			t.Errorf("MGET after INDETERMINATE on the same connection returned %+v, %v, want both values", replies, err)
 		}
 	})
 	t.Run("redirecting", func(t *testing.T) {
 		t.Parallel()
 		_, next, conn := stallLeader(t, "--cluster-enabled", "yes")
 		if reply := command(t, next, "SET", "there", "certain"); reply.Text != "OK" {
-			t.Errorf("%+v", reply)
+			t.Errorf("SET on the new leader returned %+v, want OK", reply)
 		}
-		for _, asked := range [][]string{{"SET", "k", "v"}, {"GET", "there"}} {
-			eventually(t, "it redirects", func() bool {
-				replies, err := conn.Do(time.Minute, asked)
+		for _, args := range [][]string{{"SET", "k", "v"}, {"GET", "there"}} {
+			eventually(t, "the stalled node redirects", func() bool {
+				replies, err := conn.Do(time.Minute, args)
 				if err != nil || !replies[0].IsError() {
-					t.Fatalf("%v: a node that is stuck answers %+v, %v", asked, replies, err)
+					t.Fatalf("%v on the stalled node returned %+v, %v, want an error reply", args, replies, err)
 				}
 				if !strings.HasPrefix(replies[0].Text, "MOVED ") && !strings.HasPrefix(replies[0].Text, "CLUSTERDOWN ") {
-					t.Fatalf("%v: %s", asked, replies[0].Text)
+					t.Fatalf("%v returned %s, want MOVED or CLUSTERDOWN", args, replies[0].Text)
 				}
 				return strings.HasPrefix(replies[0].Text, "MOVED ")
 			})
@@ -53,8 +52,8 @@ func TestLeaderWhoseDiskStalls(t *testing.T) {
 	})
 }
 
-// stallLeader starts three nodes and has the disk of the one that leads answer nothing, in the middle of a write over the
-// connection. It returns that node and the next that leads. When the test ends, the disk answers again, and all is well.
+// stallLeader starts three nodes, and stalls the leader's disk during a write on conn. It returns the old and the new leader. When the test
+// ends, the disk resumes, and the replicas must converge.
 func stallLeader(t *testing.T, directives ...string) (old, next *nodes.Node, conn *nodes.Conn) {
 	t.Helper()
 	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3, Failover: true, Directives: directives})
@@ -71,18 +70,18 @@ func stallLeader(t *testing.T, directives ...string) (old, next *nodes.Node, con
 		if strings.HasPrefix(replies[1].Text, "INDETERMINATE ") {
 			break
 		}
-		if was, err := old.Command("DEBUG", "LARDER-DISK", "0"); err != nil {
-			t.Fatal(was, err)
+		if reply, err := old.Command("DEBUG", "LARDER-DISK", "0"); err != nil {
+			t.Fatal(reply, err)
 		}
 		_ = conn.Close()
 		if replies[1].Text != "OK" && !strings.HasPrefix(replies[1].Text, "MOVED ") && !strings.HasPrefix(replies[1].Text, "CLUSTERDOWN ") {
-			t.Fatalf("a leader whose disk does not answer: %+v", replies)
+			t.Fatalf("the leader with a stalled disk replied %+v, want INDETERMINATE", replies)
 		}
-		t.Log("it did not lead any more: ", replies[1].Text)
+		t.Logf("retrying, because the node was no longer the leader: %s", replies[1].Text)
 	}
 	next = leadingNode(t, c, old)
-	if said, err := os.ReadFile(old.LogPath); err != nil || !strings.Contains(string(said), "the disk is unresponsive") {
-		t.Errorf("it does not tell of its disk: %v:\n%s", err, said)
+	if out, err := os.ReadFile(old.LogPath); err != nil || !strings.Contains(string(out), "the disk is unresponsive") {
+		t.Errorf("the log does not report the unresponsive disk (%v):\n%s", err, out)
 	}
 	t.Cleanup(func() {
 		_ = conn.Close()

@@ -16,21 +16,21 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// TestPIDFileThatCannotBeWritten: the stock redis.conf names one in /var/run, which is root's.
-func TestPIDFileThatCannotBeWritten(t *testing.T) {
+// An unwritable pid file is only a warning, because the stock redis.conf names one in /var/run, which belongs to root.
+func TestUnwritablePIDFile(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t, "--pidfile", "none/larder.pid")
 	s.awaitLog(t, "cannot write the pid file")
 }
 
-// TestLogHasTheAddresses: programs such as Testcontainers wait for the first line, with a capital R, and people look for the console's address.
+// Tools such as Testcontainers wait for the ready line, with a capital R, and users look for the console's address.
 func TestLogHasTheAddresses(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir())
-	rest, admin := s.args, 0
+	baseArgs, admin := s.args, 0
 	s.args = func(port int) []string {
 		admin = freePort(t)
-		return append(rest(port), "--admin-port", strconv.Itoa(admin))
+		return append(baseArgs(port), "--admin-port", strconv.Itoa(admin))
 	}
 	s.start()
 	for _, want := range []string{`msg="Ready to accept connections"`, "* Ready to accept connections", s.addr(), "serving the web console", fmt.Sprintf("http://127.0.0.1:%d/", admin)} {
@@ -38,19 +38,19 @@ func TestLogHasTheAddresses(t *testing.T) {
 	}
 }
 
-// TestHangUp: a terminal that closes ends nothing.
-func TestHangUp(t *testing.T) {
+// The server survives SIGHUP, for example from a closed terminal.
+func TestSIGHUPDoesNotStopServer(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
 	if err := s.cmd.Process.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	connect(t, s).want(t, "+PONG\r\n", "PING") // a signal that ends a process comes before all that it does later
+	connect(t, s).want(t, "+PONG\r\n", "PING") // a fatal signal would take effect before this reply
 	s.terminate()
 }
 
-// TestOutputNobodyReads: the server goes on when what reads its log has gone away.
-func TestOutputNobodyReads(t *testing.T) {
+// The server keeps running after the reader of its output has gone away.
+func TestClosedOutputPipe(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir(), "--loglevel", "debug")
 	s.port = freePort(t)
@@ -72,7 +72,7 @@ func TestOutputNobodyReads(t *testing.T) {
 	s.terminate()
 }
 
-// TestLogFileIsRenamed: the next line goes to a new file, and so does what is said of a crash.
+// After the log file is renamed, new lines and crash reports go to a new file.
 func TestLogFileIsRenamed(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t, "--logfile", "server.log")
@@ -86,23 +86,23 @@ func TestLogFileIsRenamed(t *testing.T) {
 	rename("1.log")
 	s.terminate()
 	if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), "stopped") {
-		t.Errorf("%v: %s", err, text)
+		t.Errorf("the new log file has no shutdown line (%v): %s", err, text)
 	}
 	s.restart()
 	rename("2.log")
-	eventually(t, "there is a new file", func() bool { _, err := os.Stat(file); return err == nil })
-	connect(t, s).want(t, "+OK\r\n", "DEBUG", "LOG", "here") // once a line is in it, so is what is said of a crash
+	eventually(t, "there is a new log file", func() bool { _, err := os.Stat(file); return err == nil })
+	connect(t, s).want(t, "+OK\r\n", "DEBUG", "LOG", "here") // crash reports follow once a line has been written to the new file
 	if err := s.cmd.Process.Signal(syscall.SIGQUIT); err != nil {
 		t.Fatal(err)
 	}
-	_ = s.wait(t) // with the code of a crash
+	_ = s.wait(t) // exits with a crash code
 	if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), "goroutine ") {
-		t.Errorf("%v: %s", err, text)
+		t.Errorf("the new log file has no stack trace (%v): %s", err, text)
 	}
 }
 
-// TestPathsBeginAtDir: wherever the server is started.
-func TestPathsBeginAtDir(t *testing.T) {
+// Relative paths are resolved against dir, not against the working directory.
+func TestPathsAreRelativeToDir(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t, "--logfile", "server.log", "--unixsocket", "larder.sock", "--pidfile", "larder.pid")
 	for _, name := range []string{"server.log", "larder.sock", "larder.pid"} {
@@ -111,34 +111,34 @@ func TestPathsBeginAtDir(t *testing.T) {
 		}
 	}
 	if pid, err := os.ReadFile(filepath.Join(s.dir, "larder.pid")); string(pid) != fmt.Sprintln(s.cmd.Process.Pid) {
-		t.Errorf("%s, %v", pid, err)
+		t.Errorf("the pid file contains %q (%v), want %d", pid, err, s.cmd.Process.Pid)
 	}
 	s.terminate()
 	if _, err := os.Stat(filepath.Join(s.dir, "larder.pid")); !os.IsNotExist(err) {
-		t.Error("the pid file is still there: ", err)
+		t.Errorf("the pid file still exists after shutdown: %v", err)
 	}
 }
 
-// TestStopWhileItStarts: whoever stops a server does not know how far its start has come.
-func TestStopWhileItStarts(t *testing.T) {
+// SIGTERM causes a clean shutdown at any point of the startup.
+func TestTerminateDuringStartup(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir(), "--pidfile", "larder.pid")
 	s.port = freePort(t)
 	s.process = startProcess(t, s.command())
-	eventually(t, "it starts", func() bool { return strings.Contains(s.output.String(), "starting larder") })
+	eventually(t, "the startup has begun", func() bool { return strings.Contains(s.output.String(), "starting larder") })
 	s.terminate()
 	if _, err := os.Stat(filepath.Join(s.dir, "larder.pid")); !os.IsNotExist(err) {
-		t.Error("the pid file is still there: ", err)
+		t.Errorf("the pid file still exists after shutdown: %v", err)
 	}
 }
 
-// TestNoAddresses: bind "" opens the server to nobody but those who use its socket.
-func TestNoAddresses(t *testing.T) {
+// With bind "", the server listens only on its Unix socket.
+func TestEmptyBind(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir(), "--bind", "", "--unixsocket", "larder.sock")
 	s.port = freePort(t)
 	s.process = startProcess(t, s.command())
-	eventually(t, "it listens", func() bool {
+	eventually(t, "the server listens on its socket", func() bool {
 		conn, err := net.Dial("unix", filepath.Join(s.dir, "larder.sock"))
 		if err == nil {
 			_ = conn.Close()
@@ -146,13 +146,13 @@ func TestNoAddresses(t *testing.T) {
 		return err == nil
 	})
 	if err := redistest.Ping("tcp", s.addr()); err == nil {
-		t.Error("it listens on a port")
+		t.Error("the server listens on a TCP port")
 	}
 	newLarder(t, t.TempDir(), "--bind", "").refused()
 }
 
-// TestSystemdIsTold: a unit of the type notify has to hear of a server, of each stage of its life.
-func TestSystemdIsTold(t *testing.T) {
+// A systemd unit of type notify is notified of each stage of the server's life cycle.
+func TestSystemdNotifications(t *testing.T) {
 	t.Parallel()
 	socket := filepath.Join(t.TempDir(), "notify")
 	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
@@ -163,40 +163,40 @@ func TestSystemdIsTold(t *testing.T) {
 	if err := manager.SetReadDeadline(time.Now().Add(patience)); err != nil {
 		t.Fatal(err)
 	}
-	hear := func(what string) {
+	awaitNotification := func(want string) {
 		t.Helper()
 		b := make([]byte, 4096)
-		for said := ""; !strings.Contains("\n"+said+"\n", "\n"+what+"\n"); {
+		for message := ""; !strings.Contains("\n"+message+"\n", "\n"+want+"\n"); {
 			n, err := manager.Read(b)
 			if err != nil {
-				t.Fatalf("nothing of %s: %v", what, err)
+				t.Fatalf("waiting for %s: %v", want, err)
 			}
-			said = string(b[:n])
+			message = string(b[:n])
 		}
 	}
-	s := newLarder(t, t.TempDir(), "--supervised", "systemd", "--daemonize", "yes") // the latter has no effect
+	s := newLarder(t, t.TempDir(), "--supervised", "systemd", "--daemonize", "yes") // daemonize has no effect under systemd
 	s.port = freePort(t)
 	cmd := s.command()
 	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+socket, "WATCHDOG_USEC=300000")
 	s.process = startProcess(t, cmd)
-	hear("EXTEND_TIMEOUT_USEC=30000000")
-	hear("READY=1")
+	awaitNotification("EXTEND_TIMEOUT_USEC=30000000")
+	awaitNotification("READY=1")
 	if err := redistest.Ping("tcp", s.addr()); err != nil {
-		t.Error("it is not ready: ", err)
+		t.Errorf("PING after READY=1: %v", err)
 	}
 	if info := connect(t, s).do(t, "INFO", "server"); !strings.Contains(info, "\r\nprocess_supervised:systemd\r\n") {
-		t.Errorf("INFO does not know of systemd: %s", info)
+		t.Errorf("INFO does not show process_supervised:systemd: %s", info)
 	}
-	hear("WATCHDOG=1")
-	hear("WATCHDOG=1")
+	awaitNotification("WATCHDOG=1")
+	awaitNotification("WATCHDOG=1")
 	go func() { _ = s.cmd.Process.Signal(syscall.SIGTERM) }()
-	hear("STOPPING=1")
+	awaitNotification("STOPPING=1")
 	if err := s.wait(t); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestDaemonize: the command returns when the server answers in the background, or says why there is none.
+// With daemonize, the command returns once the background server answers, or reports why it failed.
 func TestDaemonize(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir(), "--daemonize", "yes", "--pidfile", "larder.pid")
@@ -211,47 +211,47 @@ func TestDaemonize(t *testing.T) {
 	}
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
 	if err != nil || pid <= 1 {
-		t.Fatal(pid, err)
+		t.Fatalf("the pid file contains %d (%v), want a process ID", pid, err)
 	}
 	defer func() { _ = syscall.Kill(pid, syscall.SIGKILL) }()
 	if err := redistest.Ping("tcp", s.addr()); err != nil {
-		t.Error("it is not ready: ", err)
+		t.Errorf("PING after the command returned: %v", err)
 	}
 
 	second := newLarder(t, s.dir, "--daemonize", "yes", "--pidfile", "larder.pid")
 	second.port = freePort(t)
 	second.process = startProcess(t, second.command())
 	if err := second.wait(t); err == nil || !strings.Contains(second.output.String(), "before it was ready") {
-		t.Errorf("%v: %s", err, second.output.String())
+		t.Errorf("a second server exited with %v, want a startup failure: %s", err, second.output.String())
 	}
 	if now, err := os.ReadFile(filepath.Join(s.dir, "larder.pid")); err != nil || string(now) != string(text) {
-		t.Errorf("the first server cannot be found any more: %q, %v", now, err)
+		t.Errorf("the pid file contains %q (%v), want the first server's %q", now, err, text)
 	}
 	conn := connect(t, s)
 	conn.put("SHUTDOWN")
 	if err := conn.send(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it ends", func() bool { _, err := os.Stat(filepath.Join(s.dir, "larder.pid")); return os.IsNotExist(err) })
+	eventually(t, "the server has shut down", func() bool { _, err := os.Stat(filepath.Join(s.dir, "larder.pid")); return os.IsNotExist(err) })
 }
 
-// TestHugePages: the system is told to use none for the server, unless disable-thp is no.
+// The server disables transparent huge pages, unless disable-thp is no.
 func TestHugePages(t *testing.T) {
 	t.Parallel()
 	for value, want := range map[string]string{"yes": "0", "no": "1"} {
 		s := startLarder(t, "--disable-thp", value)
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.cmd.Process.Pid))
 		if err != nil || !strings.Contains(string(status), "THP_enabled:") {
-			t.Skip("the system does not tell")
+			t.Skip("the kernel does not report THP_enabled")
 		}
 		if !strings.Contains(string(status), "THP_enabled:\t"+want+"\n") {
-			t.Errorf("disable-thp %s: not %s in %s", value, want, status)
+			t.Errorf("disable-thp %s: want THP_enabled %s in %s", value, want, status)
 		}
 	}
 }
 
-// TestWithoutEffect: who asks for something that Larder does not do reads so in the log, at the start and later.
-func TestWithoutEffect(t *testing.T) {
+// Directives that have no effect in Larder are logged, both at startup and on CONFIG SET.
+func TestIgnoredDirectivesAreLogged(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t, "--dynamic-hz", "no", "--busy-reply-threshold", "100")
 	conn := connect(t, s)
@@ -259,13 +259,13 @@ func TestWithoutEffect(t *testing.T) {
 	for _, want := range []string{"command line: dynamic-hz: no effect", "command line: busy-reply-threshold: no effect", "CONFIG SET: activedefrag: no effect"} {
 		eventually(t, want, func() bool { return strings.Contains(s.output.String(), want) })
 	}
-	if said := s.output.String(); strings.Contains(said, ": hz: ") {
-		t.Errorf("hz has an effect: %s", said)
+	if out := s.output.String(); strings.Contains(out, ": hz: ") {
+		t.Errorf("hz is logged as ignored, although it has an effect: %s", out)
 	}
 }
 
-// TestUnit: systemd finds nothing wrong in the unit.
-func TestUnit(t *testing.T) {
+// systemd-analyze finds no problems in the unit file.
+func TestSystemdUnitIsValid(t *testing.T) {
 	t.Parallel()
 	verifier, err := exec.LookPath("systemd-analyze")
 	if err != nil || runtime.GOOS != "linux" {

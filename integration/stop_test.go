@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Every way to stop keeps what was acknowledged: the log has it, whatever becomes of the last checkpoint.
+// Every kind of shutdown keeps the acknowledged writes, because they are in the log even without a final checkpoint.
 func TestStopsKeepEverything(t *testing.T) {
 	stops := map[string]func(t *testing.T, s *server){
 		"SIGTERM":         func(_ *testing.T, s *server) { s.terminate() },
@@ -31,7 +31,7 @@ func TestStopsKeepEverything(t *testing.T) {
 	}
 }
 
-// shutdown sends the command, which has no reply, and waits for the end.
+// shutdown sends a shutdown command, which has no reply, and waits for the server to exit.
 func shutdown(t *testing.T, s *server, args ...string) {
 	t.Helper()
 	conn := connect(t, s)
@@ -40,10 +40,10 @@ func shutdown(t *testing.T, s *server, args ...string) {
 		t.Fatal(err)
 	}
 	if reply, err := conn.reply(); err == nil {
-		t.Fatalf("%s answered %s", quoteArgs(args), shorten(reply))
+		t.Fatalf("%s returned %s, want no reply", quoteArgs(args), shorten(reply))
 	}
 	if err := s.wait(t); err != nil {
-		t.Errorf("%s: %v; it said:\n%s", quoteArgs(args), err, s.output.String())
+		t.Errorf("%s: the server exited with %v:\n%s", quoteArgs(args), err, s.output.String())
 	}
 }
 
@@ -67,7 +67,7 @@ func fill(t testing.TB, conn *wire, n int) {
 	}
 }
 
-// filled is fill's i-th key with its value.
+// filled returns the i-th key that fill writes, and its value.
 func filled(i int) (key, value string) {
 	key = "fill:" + string(rune('a'+i%26)) + strings.Repeat("k", i%7) + ":" + strconv.Itoa(i)
 	return key, strings.Repeat(strconv.Itoa(i)+".", 1+i%300)
@@ -75,9 +75,9 @@ func filled(i int) (key, value string) {
 
 func TestUnknownDirectiveIsRefusedByName(t *testing.T) {
 	t.Parallel()
-	said := newLarder(t, t.TempDir(), "--no-such-directive", "1").refused()
-	if !strings.Contains(said, "no-such-directive") {
-		t.Errorf("the directive is not named:\n%s", said)
+	out := newLarder(t, t.TempDir(), "--no-such-directive", "1").refused()
+	if !strings.Contains(out, "no-such-directive") {
+		t.Errorf("the error does not name the directive:\n%s", out)
 	}
 }
 

@@ -8,34 +8,34 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestStreamsSurvive: each entry is delivered to one consumer, and acknowledged once, through kills and checkpoints; what is trimmed
-// meanwhile is gone, and all that is known of the stream is as it was.
-func TestStreamsSurvive(t *testing.T) {
+// Across kills and checkpoints, each entry is delivered to one consumer and acknowledged once. Trimmed entries stay deleted, and the
+// stream's metadata is unchanged.
+func TestStreamsSurviveKills(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
 	conn := connect(t, s)
 	conn.want(t, "+OK\r\n", "XGROUP", "CREATE", "jobs", "workers", "$", "MKSTREAM")
-	const each = 1500
+	const perRound = 1500
 	rounds := long.Or(4, 2)
-	seen := 0
+	delivered := 0
 	for round := range rounds {
-		for i := range each {
-			conn.do(t, "XADD", "jobs", "MAXLEN", "2000", "*", "number", strconv.Itoa(round*each+i), "kind", "job")
+		for i := range perRound {
+			conn.do(t, "XADD", "jobs", "MAXLEN", "2000", "*", "number", strconv.Itoa(round*perRound+i), "kind", "job")
 		}
 		for worker := range 3 {
 			conn.do(t, "XREADGROUP", "GROUP", "workers", fmt.Sprint("worker", worker), "COUNT", "400", "STREAMS", "jobs", ">")
-			seen += 400
+			delivered += 400
 		}
-		about := func() string { return conn.do(t, "XINFO", "STREAM", "jobs", "FULL", "COUNT", "0") }
-		before := about()
+		streamInfo := func() string { return conn.do(t, "XINFO", "STREAM", "jobs", "FULL", "COUNT", "0") }
+		before := streamInfo()
 		if round%2 == 0 {
 			conn.save(t)
 		}
 		s.kill()
 		s.restart()
 		conn = connect(t, s)
-		if after := about(); after != before {
-			t.Fatalf("round %d: a kill has changed the stream:\n%.2000s\n%.2000s", round, before, after)
+		if after := streamInfo(); after != before {
+			t.Fatalf("round %d: the stream changed across a kill:\nbefore: %.2000s\nafter: %.2000s", round, before, after)
 		}
 	}
 	conn.want(t, ":2000\r\n", "XLEN", "jobs")
@@ -54,8 +54,8 @@ func TestStreamsSurvive(t *testing.T) {
 			acknowledged += n
 		}
 	}
-	if acknowledged != seen {
-		t.Errorf("%d entries were delivered, %d acknowledged", seen, acknowledged)
+	if acknowledged != delivered {
+		t.Errorf("%d entries were delivered, %d acknowledged", delivered, acknowledged)
 	}
 	conn.want(t, "*4\r\n:0\r\n$-1\r\n$-1\r\n*-1\r\n", "XPENDING", "jobs", "workers")
 }

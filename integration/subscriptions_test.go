@@ -11,56 +11,55 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestSubscriptionsThroughAFailover: programs that have subscribed with go-redis in a cluster go on to hear what is published when a
-// node is gone, whichever it was. TestNodePrograms has the same of ioredis.
-func TestSubscriptionsThroughAFailover(t *testing.T) {
+// go-redis cluster subscribers keep receiving messages after a node is killed. TestNodePrograms checks the same for ioredis.
+func TestSubscriptionsAcrossFailover(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
 	nodes := startMembers(t, 3, failover, "--cluster-enabled", "yes", "--shards", "3")
 	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
 	defer cancel()
-	// Where a leader hands a shard on, go-redis does not subscribe to its channels anew, and new clusters do so at first.
+	// go-redis does not resubscribe to shard channels after a leadership transfer, and a new cluster starts with some transfers.
 	awaitSpreadLeaders(t, nodes)
 	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf(nodes), ClusterStateReloadInterval: mapAge})
 	defer client.Close()
 
-	shards := []string{"a", "b", "c"} // a channel of each shard
+	shards := []string{"a", "b", "c"} // one channel per shard
 	subscriptions := []*redis.PubSub{client.Subscribe(ctx, "news"), client.PSubscribe(ctx, "n?ws")}
 	for _, channel := range shards {
 		subscriptions = append(subscriptions, client.SSubscribe(ctx, channel))
 	}
-	heard := make([]atomic.Int64, len(subscriptions)) // the last message of each
+	received := make([]atomic.Int64, len(subscriptions)) // the last message of each subscription
 	for i, s := range subscriptions {
 		defer s.Close()
 		messages := s.Channel()
 		go func() {
 			for m := range messages {
 				n, _ := strconv.ParseInt(m.Payload, 10, 64)
-				heard[i].Store(n)
+				received[i].Store(n)
 			}
 		}()
 	}
 
-	said := int64(0)
-	works := func(when string) {
+	published := int64(0)
+	awaitDelivery := func(when string) {
 		t.Helper()
-		first := said
-		eventually(t, "all subscribers hear "+when, func() bool {
-			said++ // what is published in a failover may be lost
-			client.Publish(ctx, "news", said)
+		first := published
+		eventually(t, "all subscribers receive messages "+when, func() bool {
+			published++ // messages may be lost during a failover
+			client.Publish(ctx, "news", published)
 			for _, channel := range shards {
-				client.SPublish(ctx, channel, said)
+				client.SPublish(ctx, channel, published)
 			}
-			for i := range heard {
-				if heard[i].Load() <= first {
+			for i := range received {
+				if received[i].Load() <= first {
 					return false
 				}
 			}
 			return true
 		})
 	}
-	works("at first")
+	awaitDelivery("initially")
 	leader, _ := leaderOf(t, nodes)
 	leader.kill()
-	works("when a node is gone")
+	awaitDelivery("after the leader was killed")
 }

@@ -15,15 +15,15 @@ import (
 	"github.com/larder-db/larder/internal/test/spawn"
 )
 
-// runTool runs a program to its end and returns what it wrote, standard error included.
+// runTool runs a program to completion, and returns its combined output.
 func runTool(t testing.TB, stdin []byte, program string, args ...string) (string, error) {
 	t.Helper()
-	return runFor(t, 4*patience, stdin, program, args...) // a backup yields to all others, and some are told to be patient themselves
+	return runFor(t, 4*patience, stdin, program, args...) // backups run at low priority, and some commands have long timeouts of their own
 }
 
-func runFor(t testing.TB, most time.Duration, stdin []byte, program string, args ...string) (string, error) {
+func runFor(t testing.TB, timeout time.Duration, stdin []byte, program string, args ...string) (string, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), most)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Stdin = bytes.NewReader(stdin)
@@ -77,7 +77,7 @@ func TestRedisBenchmark(t *testing.T) {
 	connect(t, s).want(t, "+PONG\r\n", "PING")
 }
 
-// TestLogTools: the log of a killed server checks out, can be read by people, and makes a real redis-server the same.
+// The log of a killed server passes aof check, is readable with aof cat, and reproduces the data on a redis-server with aof export.
 func TestLogTools(t *testing.T) {
 	t.Parallel()
 	cli := spawn.Program(t, "redis-cli")
@@ -130,9 +130,9 @@ DEL chance`, "\n") {
 			t.Errorf("%s: %s", line, reply)
 		}
 	}
-	for tries := 0; conn.do(t, "EXISTS", "gone") != ":0\r\n"; tries++ { // which also has it deleted: a digest is about what is there
+	for tries := 0; conn.do(t, "EXISTS", "gone") != ":0\r\n"; tries++ { // EXISTS also deletes the expired key, which the digest would otherwise include
 		if time.Sleep(time.Millisecond); tries == 10_000 {
-			t.Fatal("a key with a millisecond to live stays")
+			t.Fatal("a key with a TTL of 1 ms did not expire")
 		}
 	}
 	digest := digestOf(t, conn)
@@ -158,13 +158,13 @@ DEL chance`, "\n") {
 		t.Errorf("redis-cli --pipe: %v\n%s", err, out)
 	}
 	theirs := connect(t, peer)
-	theirs.want(t, "$-1\r\n", "GET", "gone") // redis-server counts a key whose time is over until it looks for it
+	theirs.want(t, "$-1\r\n", "GET", "gone") // redis-server's digest includes an expired key until it is accessed
 	theirs.want(t, digest, "DEBUG", "DIGEST")
 	s.restart()
 	connect(t, s).want(t, digest, "DEBUG", "DIGEST")
 }
 
-// TestLogCheckNamesDamage: a byte that changed in a log that was closed in order is named, with its file.
+// aof check reports a flipped bit in a cleanly closed log, with the file's name.
 func TestLogCheckNamesDamage(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
@@ -172,7 +172,7 @@ func TestLogCheckNamesDamage(t *testing.T) {
 	conn.want(t, "+OK\r\n", "SET", "torn", strings.Repeat("z", 300))
 	fill(t, conn, 300)
 	s.terminate()
-	file := lastLogSegment(t, filepath.Join(s.dir, logFolder))
+	file := lastLogSegment(t, filepath.Join(s.dir, logDir))
 	content, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -183,9 +183,9 @@ func TestLogCheckNamesDamage(t *testing.T) {
 	}
 	out, err := runTool(t, nil, larderProgram, "aof", "check", s.dir)
 	if err == nil || !strings.Contains(out, filepath.Base(file)) {
-		t.Errorf("aof check: %v\n%s", err, out)
+		t.Errorf("aof check returned %v, want an error that names %s:\n%s", err, filepath.Base(file), out)
 	}
 }
 
-// logFolder is where the log lies in a server's folder.
-const logFolder = "log"
+// logDir is the log's directory within a server's data directory.
+const logDir = "log"

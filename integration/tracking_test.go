@@ -11,9 +11,9 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestKeptValuesFollowTheData has clients keep what they have read, at each node, while another one writes, the leader is killed and comes
-// back. A value that was written is what each of them has soon after, though nobody asks the server again for what is kept.
-func TestKeptValuesFollowTheData(t *testing.T) {
+// Clients on every node cache their reads while another client writes and the leader is killed and restarted. Each client must soon see
+// every new value, although it never refetches a cached one without an invalidation.
+func TestClientSideCachesAreInvalidatedAcrossFailover(t *testing.T) {
 	long.Test(t, "kills or stops leaders and waits for their successors in real time")
 	t.Parallel()
 	nodes := startMembers(t, 3, failover)
@@ -27,14 +27,14 @@ func TestKeptValuesFollowTheData(t *testing.T) {
 		t.Cleanup(c.Close)
 		readers = append(readers, c)
 	}
-	kept := 0
-	round := func(n int, without *server) {
+	cacheHits := 0
+	round := func(n int, down *server) {
 		t.Helper()
 		key, value := "k"+strconv.Itoa(n%3), strconv.Itoa(n)
 		for i, at := range nodes {
-			if at != without {
+			if at != down {
 				w := clientOf(t, nodes[(i+n)%3])
-				if nodes[(i+n)%3] == without {
+				if nodes[(i+n)%3] == down {
 					w = clientOf(t, at)
 				}
 				eventually(t, "the value is written", func() bool { return w.Set(ctx, key, value, 0).Err() == nil })
@@ -42,7 +42,7 @@ func TestKeptValuesFollowTheData(t *testing.T) {
 			}
 		}
 		for i, c := range readers {
-			if nodes[i] == without {
+			if nodes[i] == down {
 				continue
 			}
 			get := func() rueidis.RedisResult { return c.DoCache(ctx, c.B().Get().Key(key).Cache(), time.Hour) }
@@ -51,15 +51,15 @@ func TestKeptValuesFollowTheData(t *testing.T) {
 				return err == nil && got == value
 			})
 			if r := get(); r.IsCacheHit() {
-				kept++
+				cacheHits++
 			}
 		}
 	}
 	for n := range 30 {
 		round(n, nil)
 	}
-	if kept < 60 {
-		t.Errorf("%d reads of 90 were answered by what the clients keep", kept)
+	if cacheHits < 60 {
+		t.Errorf("%d of 90 reads were cache hits, want at least 60", cacheHits)
 	}
 	leader, _ := leaderOf(t, nodes)
 	leader.kill()

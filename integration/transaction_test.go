@@ -12,8 +12,8 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestKillKeepsTransactionsWhole: a transaction that was acknowledged is there after kill -9, one that was not is there whole
-// or not at all, and additions that were guarded by WATCH are counted once.
+// After kill -9, an acknowledged transaction is present, an unacknowledged one is applied completely or not at all, and increments under
+// WATCH are applied once.
 func TestKillKeepsTransactionsWhole(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"always", "everysec"} {
@@ -25,7 +25,7 @@ func TestKillKeepsTransactionsWhole(t *testing.T) {
 			rng := rand.New(rand.NewPCG(3, 4))
 			for range long.Or(4, 1) {
 				var acked [pairs]atomic.Int64
-				var guarded, asked, total atomic.Int64
+				var guarded, sent, total atomic.Int64
 				failed := make(chan error, pairs+counters)
 				var group sync.WaitGroup
 				for i := range pairs {
@@ -37,34 +37,34 @@ func TestKillKeepsTransactionsWhole(t *testing.T) {
 				}
 				for range counters {
 					group.Go(func() {
-						if err := addGuarded(s.addr(), &guarded, &asked, &total); err != nil {
+						if err := addGuarded(s.addr(), &guarded, &sent, &total); err != nil {
 							failed <- err
 						}
 					})
 				}
-				enough := int64(1000 + rng.IntN(3000))
-				for end := time.Now().Add(patience); total.Load() < enough && len(failed) == 0 && time.Now().Before(end); {
+				killAfter := int64(1000 + rng.IntN(3000))
+				for end := time.Now().Add(patience); total.Load() < killAfter && len(failed) == 0 && time.Now().Before(end); {
 					time.Sleep(time.Millisecond)
 				}
 				s.kill()
 				group.Wait()
 				close(failed)
 				for err := range failed {
-					t.Fatalf("%v; the server said:\n%s", err, s.output.String())
+					t.Fatalf("%v; the server's output:\n%s", err, s.output.String())
 				}
 				s.restart()
 				conn := connect(t, s)
 				for i := range pairs {
 					a, b := counter(t, conn, 0, fmt.Sprint("a", i)), counter(t, conn, 3, fmt.Sprint("b", i))
 					if lowest[i] += acked[i].Load(); a != b || a < lowest[i] {
-						t.Errorf("pair %d: %d and %d, acknowledged were %d", i, a, b, lowest[i])
+						t.Errorf("pair %d is %d and %d, want equal values of at least the acknowledged %d", i, a, b, lowest[i])
 					}
 					lowest[i] = a
 				}
 				added += guarded.Load()
-				unknown += asked.Load() - guarded.Load()
+				unknown += sent.Load() - guarded.Load()
 				if sum := counter(t, conn, 0, "sum"); sum < added || sum > added+unknown {
-					t.Errorf("the sum is %d; %d additions were acknowledged, of %d the outcome is not known", sum, added, unknown)
+					t.Errorf("the sum is %d, want %d acknowledged increments plus up to %d unknown ones", sum, added, unknown)
 				}
 			}
 			t.Logf("%d guarded additions, pairs %v", added, lowest)
@@ -72,7 +72,7 @@ func TestKillKeepsTransactionsWhole(t *testing.T) {
 	}
 }
 
-// counter reads a number of a database; 0 if it does not exist.
+// counter returns the integer in a key of the given database, or 0 if the key does not exist.
 func counter(t *testing.T, conn *wire, db int, key string) (n int64) {
 	t.Helper()
 	conn.want(t, "+OK\r\n", "SELECT", fmt.Sprint(db))
@@ -84,8 +84,7 @@ func counter(t *testing.T, conn *wire, db int, key string) (n int64) {
 	return n
 }
 
-// incrementPairs adds to two counters in two databases by one transaction, several of them in flight, until the server is
-// gone.
+// incrementPairs increments two counters in different databases in pipelined transactions, until the server is killed.
 func incrementPairs(addr string, i int, acked, total *atomic.Int64) error {
 	conn, err := dial(addr)
 	if err != nil {
@@ -103,7 +102,7 @@ func incrementPairs(addr string, i int, acked, total *atomic.Int64) error {
 			conn.put("EXEC")
 		}
 		if err := conn.send(); err != nil {
-			return nil // the server is gone
+			return nil // the server was killed
 		}
 		for range depth {
 			var reply string
@@ -121,8 +120,8 @@ func incrementPairs(addr string, i int, acked, total *atomic.Int64) error {
 	}
 }
 
-// addGuarded adds one to sum by WATCH, GET and EXEC until the server is gone.
-func addGuarded(addr string, acked, asked, total *atomic.Int64) error {
+// addGuarded increments sum with WATCH, GET and EXEC, until the server is killed.
+func addGuarded(addr string, acked, sent, total *atomic.Int64) error {
 	conn, err := dial(addr)
 	if err != nil {
 		return err
@@ -150,7 +149,7 @@ func addGuarded(addr string, acked, asked, total *atomic.Int64) error {
 		conn.put("MULTI")
 		conn.put("SET", "sum", fmt.Sprint(n+1))
 		conn.put("EXEC")
-		asked.Add(1)
+		sent.Add(1)
 		if conn.send() != nil {
 			return nil
 		}
@@ -164,7 +163,7 @@ func addGuarded(addr string, acked, asked, total *atomic.Int64) error {
 			acked.Add(1)
 			total.Add(1)
 		case "*-1\r\n":
-			asked.Add(-1)
+			sent.Add(-1)
 		default:
 			return fmt.Errorf("EXEC: %q", reply)
 		}

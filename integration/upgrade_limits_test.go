@@ -144,7 +144,7 @@ func TestRollingUpgradeKeepsLimits(t *testing.T) {
 	}
 }
 
-func TestDatabaseConfigNamesTheVersionThatItNeeds(t *testing.T) {
+func TestDatabaseConfigErrorNamesRequiredVersion(t *testing.T) {
 	long.Test(t, "builds an earlier release")
 	members := startReleasedCluster(t, releasesWithBackups["0.4.0"])
 	upgraded := members[2]
@@ -153,6 +153,6 @@ func TestDatabaseConfigNamesTheVersionThatItNeeds(t *testing.T) {
 	upgraded.restart()
 	settle(t, upgraded, 3)
 	if got := asked(t, upgraded, "DB.CONFIG", 0, "MAXBYTES", "1mb"); !strings.Contains(got, "need version "+firstReleaseWithLimits) {
-		t.Errorf("got %q", got)
+		t.Errorf("DB.CONFIG returned %q, want an error that names version %s", got, firstReleaseWithLimits)
 	}
 }

@@ -48,9 +48,8 @@ func newerRelease(t *testing.T) string {
 	return program
 }
 
-// TestReleasesThatDoNotMatch: an older release can neither join a cluster that has used a newer feature level, nor open its
-// log. Both errors name the reason.
-func TestReleasesThatDoNotMatch(t *testing.T) {
+// An older release can neither join a cluster that has used a newer feature level, nor open its log. Both errors name the reason.
+func TestIncompatibleReleases(t *testing.T) {
 	long.Test(t, "builds a second release of the server")
 	t.Parallel()
 	newer := newerRelease(t)
@@ -64,17 +63,17 @@ func TestReleasesThatDoNotMatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	behind := newMember(t, first)
-	if said := behind.refused(); !strings.Contains(said, fmt.Sprintf("has feature level %d, but the cluster already uses level %d", engine.FeatureLevel, engine.FeatureLevel+1)) {
-		t.Errorf("a node of an older release says:\n%s", said)
+	if out := behind.refused(); !strings.Contains(out, fmt.Sprintf("has feature level %d, but the cluster already uses level %d", engine.FeatureLevel, engine.FeatureLevel+1)) {
+		t.Errorf("an older node that tried to join did not report the feature levels:\n%s", out)
 	}
 	first.kill()
 	first.program = older
-	if said := first.refused(); !strings.Contains(said, "install that release") {
-		t.Errorf("an older release over a newer one's log says:\n%s", said)
+	if out := first.refused(); !strings.Contains(out, "install that release") {
+		t.Errorf("an older release that opened a newer log did not name the remedy:\n%s", out)
 	}
 	first.program = newer
 	first.restart()
 	if v, err := clientOf(t, first).Get(context.Background(), "k").Result(); v != "v" {
-		t.Errorf("%q, %v", v, err)
+		t.Errorf("GET k = %q, %v, want v", v, err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// wire is a connection that shows replies as the bytes that arrived.
+// wire is a connection that returns replies as raw bytes.
 type wire struct {
 	conn net.Conn
 	in   *bufio.Reader
@@ -29,7 +29,7 @@ func dial(addr string) (*wire, error) {
 	return &wire{conn: conn, in: bufio.NewReader(conn)}, nil
 }
 
-// connect is dial for the length of a test.
+// connect dials a server, and closes the connection when the test ends.
 func connect(t testing.TB, s *server) *wire {
 	t.Helper()
 	w, err := dial(s.addr())
@@ -40,7 +40,7 @@ func connect(t testing.TB, s *server) *wire {
 	return w
 }
 
-// put adds a command to what send sends.
+// put buffers a command until the next call to send.
 func (w *wire) put(args ...string) {
 	w.out = append(w.out, redistest.Encode(args...)...)
 }
@@ -70,7 +70,7 @@ func (w *wire) try(args ...string) (string, error) {
 	return w.reply()
 }
 
-// do is try where the connection must not be lost.
+// do is like try, but fails the test on a connection error.
 func (w *wire) do(t testing.TB, args ...string) string {
 	t.Helper()
 	reply, err := w.try(args...)
@@ -88,7 +88,7 @@ func (w *wire) want(t testing.TB, reply string, args ...string) {
 	}
 }
 
-// save takes a checkpoint. It is refused while the server takes one by itself, or knows of a change of members that it has yet to make.
+// save takes a checkpoint. It retries while an automatic checkpoint is running, or a membership change has not been applied yet.
 func (w *wire) save(t testing.TB) {
 	t.Helper()
 	for end := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
@@ -102,7 +102,7 @@ func (w *wire) save(t testing.TB) {
 	}
 }
 
-// digestOf is the reply of DEBUG DIGEST, which must not be an error.
+// digestOf returns the reply to DEBUG DIGEST, which must not be an error.
 func digestOf(t testing.TB, w *wire) string {
 	t.Helper()
 	reply := w.do(t, "DEBUG", "DIGEST")
@@ -112,10 +112,10 @@ func digestOf(t testing.TB, w *wire) string {
 	return reply
 }
 
-// bulk is the encoding of a string in a reply.
+// bulk returns s encoded as a bulk string.
 func bulk(s string) string { return fmt.Sprintf("$%d\r\n%s\r\n", len(s), s) }
 
-// inAnyOrder is the reply with the elements of its aggregates, at every depth, sorted.
+// inAnyOrder returns the reply with the elements of its aggregates sorted, at every depth.
 func inAnyOrder(t testing.TB, reply string) string {
 	t.Helper()
 	if !strings.ContainsRune("*~>%", rune(reply[0])) {
@@ -126,7 +126,7 @@ func inAnyOrder(t testing.TB, reply string) string {
 	for i := range parts {
 		parts[i] = inAnyOrder(t, parts[i])
 	}
-	if reply[0] == '%' { // a name stays with its value
+	if reply[0] == '%' { // keep each key with its value
 		pairs := parts[:0]
 		for i := 0; i+1 < len(parts); i += 2 {
 			pairs = append(pairs, parts[i]+parts[i+1])
@@ -137,12 +137,12 @@ func inAnyOrder(t testing.TB, reply string) string {
 	return head + "\r\n" + strings.Join(parts, "")
 }
 
-// text is the string that a bulk reply holds.
+// text returns the contents of a bulk string reply.
 func text(t testing.TB, reply string) string {
 	t.Helper()
 	_, body, ok := strings.Cut(reply, "\r\n")
 	if !ok || reply[0] != '$' || len(body) < 2 {
-		t.Fatalf("%s is no string", shorten(reply))
+		t.Fatalf("got %s, want a bulk string", shorten(reply))
 	}
 	return body[:len(body)-2]
 }
@@ -159,9 +159,9 @@ func quoteArgs(args []string) string {
 }
 
 func shorten(s string) string {
-	const most = 400
-	if len(s) > most {
-		return fmt.Sprintf("%q… (%d bytes)", s[:most], len(s))
+	const maxLen = 400
+	if len(s) > maxLen {
+		return fmt.Sprintf("%q… (%d bytes)", s[:maxLen], len(s))
 	}
 	return strconv.Quote(s)
 }

@@ -11,53 +11,53 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// persistent is a client of a cluster that goes on with another node when one is gone.
-type persistent struct {
+// failoverClient is a cluster client that switches to another node when its connection fails.
+type failoverClient struct {
 	t       *testing.T
 	rng     *rand.Rand
 	members []*server
 	conn    *wire
 	g       *generator
-	counted int // answered INCR of a counter
-	unsure  int // those whose answer was lost
+	counted int // acknowledged increments of the counter
+	unknown int // increments with an unknown outcome
 }
 
-// do sends a command once, and says whether it was answered.
-func (p *persistent) do(args ...string) (reply string, answered bool) {
+// do sends a command once, and reports whether it got a reply.
+func (p *failoverClient) do(args ...string) (reply string, answered bool) {
 	p.t.Helper()
 	if p.conn == nil {
-		eventually(p.t, "a node takes writes", func() bool {
+		eventually(p.t, "a node accepts writes", func() bool {
 			conn, err := dial(p.members[p.rng.IntN(len(p.members))].addr())
 			if err != nil {
 				return false
 			}
 			p.conn = conn
 			if reply, err := conn.try("SET", "probe", "1"); err != nil || reply != "+OK\r\n" {
-				p.leave()
+				p.disconnect()
 			}
 			return p.conn != nil
 		})
 	}
 	reply, err := p.conn.try(args...)
 	if err != nil {
-		p.leave()
+		p.disconnect()
 	}
 	return reply, err == nil
 }
 
-func (p *persistent) leave() {
+func (p *failoverClient) disconnect() {
 	_ = p.conn.conn.Close()
 	p.conn = nil
 }
 
-// change counts, and sends random commands of all kinds.
-func (p *persistent) change(rounds int) {
+// change increments the counter, and sends random commands of all kinds.
+func (p *failoverClient) change(rounds int) {
 	p.t.Helper()
 	for range rounds {
 		if reply, answered := p.do("INCR", "counter"); answered && reply[0] == ':' {
 			p.counted++
 		} else {
-			p.unsure++
+			p.unknown++
 		}
 		p.do("SET", "brief:1", "x", "PX", strconv.Itoa(1+p.rng.IntN(30)))
 		p.do("SPOP", "drawn")
@@ -79,16 +79,15 @@ func number(t *testing.T, text string) int {
 	return n
 }
 
-func countOf(t *testing.T, w *wire) int {
+func readCounter(t *testing.T, w *wire) int {
 	t.Helper()
 	_, text, _ := strings.Cut(w.do(t, "GET", "counter"), "\r\n")
 	return number(t, strings.TrimSuffix(text, "\r\n"))
 }
 
-// TestThereAndBack moves a redis-server's data to three nodes and back, while clients write, and while everything that takes part is killed
-// at random: the old server, the import, the nodes, and the connections between them. After each switch both hold the same, and counters are
-// exact.
-func TestThereAndBack(t *testing.T) {
+// Migrates a redis-server's data to three nodes and back, under writes. The old server, the import, the nodes and their connections are
+// killed at random. After each cutover both sides must have the same data, with exact counters.
+func TestMigrationToLarderAndBack(t *testing.T) {
 	long.Test(t, "kills processes at random for many seconds")
 	t.Parallel()
 	seed := newSeed(t)
@@ -100,17 +99,17 @@ func TestThereAndBack(t *testing.T) {
 	c := &changes{t: t, conn: connect(t, old), any: connect(t, old), g: newGenerator(seed)}
 	p := &importing{t: t, from: old, to: members[0]}
 	p.again()
-	during := func(n int) {
+	writeAndRetarget := func(n int) {
 		c.do(n)
-		p.to = members[rng.IntN(3)] // which is the next one to be killed, or to be told of
+		p.to = members[rng.IntN(3)] // the node that is killed next, or that the next import connects to
 	}
-	p.goThrough(rng, 6, during)
+	p.goThrough(rng, 6, writeAndRetarget)
 
 	old.kill()
 	old.restart()
 	from, c.conn, c.any = connect(t, old), connect(t, old), connect(t, old)
 	c.do(20)
-	eventually(t, "the import says that it cannot go on", func() bool {
+	eventually(t, "the import reports that it cannot resume", func() bool {
 		select {
 		case <-p.ended:
 		default:
@@ -119,43 +118,43 @@ func TestThereAndBack(t *testing.T) {
 		if strings.Contains(p.output.String(), "empty the target with FLUSHALL and FUNCTION FLUSH, then import again") {
 			return true
 		}
-		p.again() // it had met nobody
+		p.again() // the import had failed to connect
 		return false
 	})
-	emptied := connect(t, members[rng.IntN(3)])
-	eventually(t, "the nodes are emptied", func() bool {
-		return emptied.do(t, "FLUSHALL") == "+OK\r\n" && emptied.do(t, "FUNCTION", "FLUSH") == "+OK\r\n"
+	target := connect(t, members[rng.IntN(3)])
+	eventually(t, "the target is flushed", func() bool {
+		return target.do(t, "FLUSHALL") == "+OK\r\n" && target.do(t, "FUNCTION", "FLUSH") == "+OK\r\n"
 	})
 	p.process = nil
 	p.again()
-	p.goThrough(rng, 6, during)
+	p.goThrough(rng, 6, writeAndRetarget)
 
 	finished := ""
-	eventually(t, "the switch", func() bool {
+	eventually(t, "the cutover succeeds", func() bool {
 		p.keep()
-		said, err := exec.Command(larderProgram, "import", "finish", "--pause-source", "--to", p.to.addr()).CombinedOutput()
-		finished = string(said)
+		out, err := exec.Command(larderProgram, "import", "finish", "--pause-source", "--to", p.to.addr()).CombinedOutput()
+		finished = string(out)
 		return err == nil
 	})
 	t.Log(finished)
 	leader, _ := leaderOf(t, members)
 	to := connect(t, leader)
-	counted := countOf(t, from)
+	counted := readCounter(t, from)
 	to.want(t, bulk(strconv.Itoa(counted)), "GET", "counter")
 	awaitSame(t, from, to)
 
-	(&persistent{t: t, rng: rng, members: members, g: newGenerator(seed + 1), counted: counted}).goBack(old, leader)
+	(&failoverClient{t: t, rng: rng, members: members, g: newGenerator(seed + 1), counted: counted}).migrateBack(old, leader)
 }
 
-// goBack has the old server follow the nodes, under writes and kills, and then take over.
-func (p *persistent) goBack(old, leader *server) {
+// migrateBack makes the old server replicate the cluster, under writes and kills, and then cuts over to it.
+func (p *failoverClient) migrateBack(old, leader *server) {
 	t, members := p.t, p.members
 	t.Helper()
 	from := connect(t, old)
 	follow := func(n *server) {
 		t.Helper()
-		if reply := from.do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(n.port)); !strings.HasPrefix(reply, "+OK") { // it may do so already
-			t.Fatal(reply)
+		if reply := from.do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(n.port)); !strings.HasPrefix(reply, "+OK") { // the reply is longer if it already replicates n
+			t.Fatalf("REPLICAOF returned %q, want OK", reply)
 		}
 	}
 	follow(leader)
@@ -181,11 +180,11 @@ func (p *persistent) goBack(old, leader *server) {
 	}
 
 	var to *wire
-	eventually(t, "the old server has everything", func() bool {
+	eventually(t, "the old server has caught up", func() bool {
 		leader, _ = leaderOf(t, members)
 		to = connect(t, leader)
 		follow(leader)
-		eventually(t, "it follows", func() bool { return info(t, from, "master_link_status") == "up" })
+		eventually(t, "the replication link is up", func() bool { return info(t, from, "master_link_status") == "up" })
 		to.want(t, "+OK\r\n", "CLIENT", "PAUSE", "60000", "WRITE")
 		offset := number(t, info(t, to, "master_repl_offset"))
 		for end := time.Now().Add(patience / 4); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
@@ -197,7 +196,7 @@ func (p *persistent) goBack(old, leader *server) {
 	})
 	awaitSame(t, to, from)
 	from.want(t, "+OK\r\n", "REPLICAOF", "NO", "ONE")
-	if last := countOf(t, from); last < p.counted || last > p.counted+p.unsure {
-		t.Errorf("it has counted to %d; %d were answered, and %d lost", last, p.counted, p.unsure)
+	if last := readCounter(t, from); last < p.counted || last > p.counted+p.unknown {
+		t.Errorf("the counter is %d, want %d acknowledged increments plus up to %d unknown ones", last, p.counted, p.unknown)
 	}
 }

@@ -13,25 +13,24 @@ import (
 	"github.com/larder-db/larder/integration/nodes"
 )
 
-// rules is a client of a cluster that does what ioredis does, and no more, so that replies which only lenient clients
-// understand are noticed: it takes the map from CLUSTER SLOTS of whoever answers; it splits errors at their blanks, goes where
-// MOVED says, at once, and asks for the map again; after TRYAGAIN, CLUSTERDOWN and a connection that has closed it waits for
-// a tenth of a second; and it gives up after sixteen times. It asks with ASKING where it is told ASK.
-type rules struct {
-	known []string // all nodes that it has heard of
+// strictClient is a cluster client that behaves exactly like ioredis, to detect replies that only lenient clients understand. It takes the
+// slot map from CLUSTER SLOTS on the first node that answers, and splits errors at spaces. It follows MOVED immediately and reloads the
+// map, and follows ASK with ASKING. It waits 100 ms after TRYAGAIN, CLUSTERDOWN or a closed connection, and gives up after 16 attempts.
+type strictClient struct {
+	known []string // the addresses of all known nodes
 	slots [keyspace.SlotCount]string
 	conns map[string]*nodes.Conn
 }
 
 const (
-	rulesTries = 16
-	rulesPause = 100 * time.Millisecond
-	rulesTime  = 10 * time.Second
+	strictAttempts   = 16
+	strictRetryDelay = 100 * time.Millisecond
+	strictTimeout    = 10 * time.Second
 )
 
 func ofRules(t *testing.T, members []*server) keeper {
 	t.Helper()
-	r := &rules{known: addrsOf(members), conns: map[string]*nodes.Conn{}}
+	r := &strictClient{known: addrsOf(members), conns: map[string]*nodes.Conn{}}
 	t.Cleanup(func() {
 		for _, c := range r.conns {
 			_ = c.Close()
@@ -44,41 +43,41 @@ func ofRules(t *testing.T, members []*server) keeper {
 	}
 }
 
-// on asks one node. A connection that breaks is closed.
-func (r *rules) on(addr string, commands ...[]string) ([]nodes.Reply, error) {
+// on sends commands to one node. It closes the connection on an error.
+func (r *strictClient) on(addr string, commands ...[]string) ([]nodes.Reply, error) {
 	c := r.conns[addr]
 	if c == nil {
 		var err error
-		if c, err = nodes.Dial(addr, rulesTime); err != nil {
+		if c, err = nodes.Dial(addr, strictTimeout); err != nil {
 			return nil, err
 		}
 		r.conns[addr] = c
-		// As the library does before it takes a node for ready.
+		// ioredis makes these checks before it considers a node ready.
 		for _, ready := range [][2]string{{"INFO", "loading:0\r\n"}, {"CLUSTER INFO", "cluster_state:"}} {
-			replies, err := c.Do(rulesTime, strings.Fields(ready[0]))
+			replies, err := c.Do(strictTimeout, strings.Fields(ready[0]))
 			if err == nil && !strings.Contains(replies[0].Text, ready[1]) {
-				err = fmt.Errorf("%w: %s answers %q", errWrong, ready[0], replies[0].Text)
+				err = fmt.Errorf("%w: %s returned %q", errWrong, ready[0], replies[0].Text)
 			}
 			if err != nil {
-				r.hangUp(addr)
+				r.disconnect(addr)
 				return nil, err
 			}
 		}
 	}
-	replies, err := c.Do(rulesTime, commands...)
+	replies, err := c.Do(strictTimeout, commands...)
 	if err != nil {
-		r.hangUp(addr)
+		r.disconnect(addr)
 	}
 	return replies, err
 }
 
-func (r *rules) hangUp(addr string) {
+func (r *strictClient) disconnect(addr string) {
 	_ = r.conns[addr].Close()
 	delete(r.conns, addr)
 }
 
-// refresh takes the map from the first node that answers.
-func (r *rules) refresh() error {
+// refresh reloads the slot map from the first node that answers.
+func (r *strictClient) refresh() error {
 	var errs error
 	for _, addr := range r.known {
 		replies, err := r.on(addr, []string{"CLUSTER", "SLOTS"})
@@ -90,7 +89,7 @@ func (r *rules) refresh() error {
 			continue
 		}
 		for _, item := range replies[0].Elements {
-			if err := r.learn(item); err != nil {
+			if err := r.addSlotRange(item); err != nil {
 				return err
 			}
 		}
@@ -99,24 +98,24 @@ func (r *rules) refresh() error {
 	return errs
 }
 
-// learn takes in one item of CLUSTER SLOTS: from, to, then the nodes, the one that leads first.
-func (r *rules) learn(item nodes.Reply) error {
-	wrong := fmt.Errorf("%w: CLUSTER SLOTS has %+v", errWrong, item)
+// addSlotRange records one item of CLUSTER SLOTS: the first slot, the last slot, and the nodes, leader first.
+func (r *strictClient) addSlotRange(item nodes.Reply) error {
+	errMalformed := fmt.Errorf("%w: CLUSTER SLOTS has %+v", errWrong, item)
 	if len(item.Elements) < 3 || len(item.Elements[2].Elements) < 2 {
-		return wrong
+		return errMalformed
 	}
 	from, err := strconv.Atoi(item.Elements[0].Text)
 	if err != nil {
-		return wrong
+		return errMalformed
 	}
 	to, err := strconv.Atoi(item.Elements[1].Text)
 	if err != nil || from > to || from < 0 || to >= len(r.slots) {
-		return wrong
+		return errMalformed
 	}
 	for i, n := range item.Elements[2:] {
 		host, port := n.Elements[0].Text, n.Elements[1].Text
 		if net.ParseIP(host) == nil || n.Elements[1].Kind != ':' {
-			return wrong
+			return errMalformed
 		}
 		if i > 0 {
 			continue
@@ -128,11 +127,11 @@ func (r *rules) learn(item nodes.Reply) error {
 	return nil
 }
 
-func (r *rules) do(key string, args ...string) (string, error) {
+func (r *strictClient) do(key string, args ...string) (string, error) {
 	slot := keyspace.Slot([]byte(key))
 	asking := ""
 	var err error
-	for range rulesTries {
+	for range strictAttempts {
 		at, commands := r.slots[slot], [][]string{args}
 		if asking != "" {
 			at, commands, asking = asking, [][]string{{"ASKING"}, args}, ""
@@ -142,7 +141,7 @@ func (r *rules) do(key string, args ...string) (string, error) {
 				return "", err
 			}
 			if err != nil {
-				time.Sleep(rulesPause)
+				time.Sleep(strictRetryDelay)
 			}
 			continue
 		}
@@ -151,7 +150,7 @@ func (r *rules) do(key string, args ...string) (string, error) {
 			if errors.Is(err, errWrong) {
 				return "", err
 			}
-			time.Sleep(rulesPause)
+			time.Sleep(strictRetryDelay)
 			if e := r.refresh(); errors.Is(e, errWrong) {
 				return "", e
 			}
@@ -175,7 +174,7 @@ func (r *rules) do(key string, args ...string) (string, error) {
 		case "ASK":
 			asking = words[2]
 		case "TRYAGAIN", "CLUSTERDOWN":
-			time.Sleep(rulesPause)
+			time.Sleep(strictRetryDelay)
 		default:
 			return "", err
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// newFounders describes nodes that found a cluster together. All have the same addresses, but for their own ports.
+// newFounders configures nodes that bootstrap a cluster together. All get the same cluster-join list.
 func newFounders(t *testing.T, count int, directives ...string) (nodes []*server) {
 	t.Helper()
 	base := freePorts(t)
@@ -33,7 +33,7 @@ func newFounders(t *testing.T, count int, directives ...string) (nodes []*server
 	return nodes
 }
 
-// startTogether starts nodes that wait for one another.
+// startTogether starts nodes concurrently, because they wait for each other.
 func startTogether(nodes []*server) {
 	var all sync.WaitGroup
 	for _, n := range nodes {
@@ -42,9 +42,9 @@ func startTogether(nodes []*server) {
 	all.Wait()
 }
 
-// TestFoundingTogether: nodes with empty folders found one cluster, whoever comes first. One that has lost its disk joins it, and founds none
-// while it is alone.
-func TestFoundingTogether(t *testing.T) {
+// Nodes with empty directories bootstrap a single cluster, in any start order. A node that has lost its disk rejoins that cluster, and does
+// not bootstrap another.
+func TestBootstrapTogether(t *testing.T) {
 	t.Parallel()
 	nodes := newFounders(t, 3)
 	startTogether(nodes)
@@ -53,7 +53,7 @@ func TestFoundingTogether(t *testing.T) {
 	id := status(t, nodes[0]).ClusterID
 	for _, n := range nodes {
 		if r := status(t, n); r.ClusterID != id || len(r.Nodes) != 3 {
-			t.Fatalf("%s is of cluster %s with %d nodes, not of %s", n.addr(), r.ClusterID, len(r.Nodes), id)
+			t.Fatalf("%s is in cluster %s with %d nodes, want cluster %s with 3", n.addr(), r.ClusterID, len(r.Nodes), id)
 		}
 	}
 	lost := nodes[2]
@@ -63,12 +63,12 @@ func TestFoundingTogether(t *testing.T) {
 	}
 	lost.start()
 	if r := status(t, lost); r.ClusterID != id {
-		t.Errorf("a node without its disk is of cluster %s, not of %s", r.ClusterID, id)
+		t.Errorf("the wiped node is in cluster %s, want %s", r.ClusterID, id)
 	}
 }
 
-// TestAFolderWithAClusterOfOne: a node that was started before it was configured has founded a cluster of its own, and stays there. It warns.
-func TestAFolderWithAClusterOfOne(t *testing.T) {
+// A node that was started before it was configured has bootstrapped its own cluster. It stays in that cluster, and logs a warning.
+func TestExistingSingleNodeClusterIgnoresJoin(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
 	s.kill()
@@ -81,35 +81,35 @@ func TestAFolderWithAClusterOfOne(t *testing.T) {
 	later.awaitLog(t, s.dir)
 }
 
-// TestNamesOutliveAddresses: nodes that announce names find each other when all of them come back with other addresses.
-func TestNamesOutliveAddresses(t *testing.T) {
+// Nodes that announce host names find each other after all of them restart with new IP addresses.
+func TestHostNamesSurviveAddressChanges(t *testing.T) {
 	long.Test(t, "waits for nodes to find each other at new addresses")
 	t.Parallel()
 	if out, err := exec.Command("unshare", "--mount", "true").CombinedOutput(); err != nil {
-		t.Skipf("names cannot be made here: %v: %s", err, out)
+		t.Skipf("cannot create a mount namespace for /etc/hosts: %v: %s", err, out)
 	}
 	base := freePorts(t)
 	hosts := filepath.Join(t.TempDir(), "hosts")
-	at := "127.0.1." // where the nodes are now
-	name := func() {
+	subnet := "127.0.1." // the nodes' current subnet
+	writeHosts := func() {
 		text := "127.0.0.1 localhost\n"
 		for i := range 3 {
-			text += fmt.Sprintf("%s%d larder-%d larder\n", at, i+1, i+1)
+			text += fmt.Sprintf("%s%d larder-%d larder\n", subnet, i+1, i+1)
 		}
 		if err := os.WriteFile(hosts, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	name()
+	writeHosts()
 	var nodes []*server
 	for i := range 3 {
 		n := newLarder(t, t.TempDir())
-		own := n.args
+		baseArgs := n.args
 		n.port, _ = strconv.Atoi(base + strconv.Itoa(i+1))
 		n.program = "unshare"
 		n.args = func(port int) []string {
 			within := []string{"--mount", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, hosts, larderProgram}
-			return append(append(within, own(port)...), "--bind", "127.0.0.1", fmt.Sprint(at, i+1), "--cluster-secret", clusterSecret,
+			return append(append(within, baseArgs(port)...), "--bind", "127.0.0.1", fmt.Sprint(subnet, i+1), "--cluster-secret", clusterSecret,
 				"--cluster-join", fmt.Sprintf("larder-1:%s1,larder-2:%s2,larder-3:%s3", base, base, base), "--cluster-expect", "3",
 				"--cluster-announce-host", fmt.Sprintf("larder-%d", i+1))
 		}
@@ -121,29 +121,29 @@ func TestNamesOutliveAddresses(t *testing.T) {
 	for _, n := range nodes {
 		n.kill()
 	}
-	at = "127.0.2."
-	name()
+	subnet = "127.0.2."
+	writeHosts()
 	startTogether(nodes)
 	settle(t, nodes[1], 3)
-	eventually(t, "the value is there again", func() bool { return clientOf(t, nodes[1]).Get(context.Background(), "k").Val() == "v" })
+	eventually(t, "the key is readable again", func() bool { return clientOf(t, nodes[1]).Get(context.Background(), "k").Val() == "v" })
 }
 
-// TestFoundingOutOfABackup: nodes that found a cluster together begin with what restore-from names, and never without. While the backup cannot
-// be read there is no cluster; a founder that was interrupted goes on; and a cluster that exists is not restored again.
-func TestFoundingOutOfABackup(t *testing.T) {
-	long.Test(t, "waits for nodes that found a cluster twice")
+// Nodes that bootstrap with restore-from never start without the backup's data. No cluster forms while the backup is unreadable, an
+// interrupted restore resumes, and an existing cluster is not restored again.
+func TestBootstrapFromBackup(t *testing.T) {
+	long.Test(t, "waits for several attempts to bootstrap a cluster")
 	t.Parallel()
-	place := filepath.Join(t.TempDir(), "place")
+	location := filepath.Join(t.TempDir(), "backups")
 	old := startLarder(t)
 	tell(t, old, "k", "from before")
-	larderSays(t, "backup", "now", "--addr", old.addr(), "--to", place)
+	larderSays(t, "backup", "now", "--addr", old.addr(), "--to", location)
 	old.kill()
-	parts, err := filepath.Glob(filepath.Join(place, "*", "backups", "*", "shard-1", "*.part"))
+	parts, err := filepath.Glob(filepath.Join(location, "*", "backups", "*", "shard-1", "*.part"))
 	if err != nil || len(parts) == 0 {
-		t.Fatal(parts, err)
+		t.Fatalf("the backup has the parts %v (%v), want at least one", parts, err)
 	}
-	nodes := newFounders(t, 3, "--restore-from", place)
-	for _, missing := range []string{place, parts[0]} { // nothing is restored, or half
+	nodes := newFounders(t, 3, "--restore-from", location)
+	for _, missing := range []string{location, parts[0]} { // the restore fails at once, or halfway
 		if err := os.Rename(missing, missing+".away"); err != nil {
 			t.Fatal(err)
 		}
@@ -151,7 +151,7 @@ func TestFoundingOutOfABackup(t *testing.T) {
 		for _, n := range nodes {
 			started = append(started, startProcess(t, exec.Command(n.program, n.args(n.port)...)))
 		}
-		eventually(t, "the founder gives up", func() bool {
+		eventually(t, "the restore fails", func() bool {
 			for _, p := range started {
 				select {
 				case <-p.ended:
@@ -163,8 +163,8 @@ func TestFoundingOutOfABackup(t *testing.T) {
 		})
 		for _, p := range started {
 			p.kill()
-			if said := p.output.String(); strings.Contains(said, "Ready to accept") || strings.Contains(said, "joined the cluster") {
-				t.Errorf("there is a cluster without its data:\n%s", said)
+			if out := p.output.String(); strings.Contains(out, "Ready to accept") || strings.Contains(out, "joined the cluster") {
+				t.Errorf("a cluster formed without the backup's data:\n%s", out)
 			}
 		}
 		if err := os.Rename(missing+".away", missing); err != nil {
@@ -176,10 +176,10 @@ func TestFoundingOutOfABackup(t *testing.T) {
 	id := status(t, nodes[0]).ClusterID
 	for _, n := range nodes {
 		if r := status(t, n); r.ClusterID != id || len(r.Nodes) != 3 {
-			t.Fatalf("%s is of cluster %s with %d nodes, not of %s", n.addr(), r.ClusterID, len(r.Nodes), id)
+			t.Fatalf("%s is in cluster %s with %d nodes, want cluster %s with 3", n.addr(), r.ClusterID, len(r.Nodes), id)
 		}
 		if got := clientOf(t, n).Get(context.Background(), "k").Val(); got != "from before" {
-			t.Errorf("%s has %q", n.addr(), got)
+			t.Errorf("%s has %q, want the value from the backup", n.addr(), got)
 		}
 	}
 	tell(t, nodes[1], "k", "newer")
@@ -190,9 +190,9 @@ func TestFoundingOutOfABackup(t *testing.T) {
 	}
 	lost.start()
 	if r := status(t, lost); r.ClusterID != id {
-		t.Errorf("a node without its disk is of cluster %s, not of %s", r.ClusterID, id)
+		t.Errorf("the wiped node is in cluster %s, want %s", r.ClusterID, id)
 	}
 	if got := clientOf(t, lost).Get(context.Background(), "k").Val(); got != "newer" {
-		t.Errorf("a node without its disk has %q", got)
+		t.Errorf("the wiped node has %q, want newer", got)
 	}
 }

@@ -25,7 +25,7 @@ func TestAddresses(t *testing.T) {
 			continue
 		}
 		if strings.Join(got.hosts, " ") != strings.Join(want.hosts, " ") {
-			t.Errorf("%s: hosts %q", text, got.hosts)
+			t.Errorf("%s: got the hosts %q, want %q", text, got.hosts, want.hosts)
 		}
 		got.hosts, want.hosts = nil, nil
 		if got.user != want.user || got.password != want.password || got.database != want.database || got.timeout != want.timeout ||
@@ -38,8 +38,8 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-// TestAddressesThatAreWrong: the error says what is wrong, and not the password.
-func TestAddressesThatAreWrong(t *testing.T) {
+// The error names the problem, and never contains the password.
+func TestInvalidAddresses(t *testing.T) {
 	for text, want := range map[string]string{
 		"a:6379":                              "missing scheme",
 		"http://a":                            `unknown scheme "http"`,

@@ -5,19 +5,19 @@ import (
 	"time"
 )
 
-// TestAllocations: what a program does for each of its requests costs the garbage collector little. The figures include the library that speaks to
-// the server, and contexts with their timers. The race detector adds some.
+// Calls on the request path allocate little. The limits include the underlying Redis library, and contexts with their timers. The race
+// detector adds some allocations.
 func TestAllocations(t *testing.T) {
-	s := commonServer(t, 0)
+	s := sharedServer(t, 0)
 	db := connect(t, s)
 	remote := NewCache[string](db, "allocations:", Keep{Fresh: time.Hour})
 	near := NewCache[string](db, "allocations:near:", Keep{Fresh: time.Hour, Near: 10})
-	load := gives("value")
+	load := constLoader("value")
 	lock := db.Mutex("allocations:lock")
 	for _, x := range []struct {
-		what string
-		most float64
-		do   func() error
+		name      string
+		maxAllocs float64
+		do        func() error
 	}{
 		{"Get from the server", 20, func() error { _, err := remote.Get(t.Context(), "id", load); return err }},
 		{"Get of a near value", 0, func() error { _, err := near.Get(t.Context(), "id", load); return err }},
@@ -29,7 +29,7 @@ func TestAllocations(t *testing.T) {
 			return err
 		}},
 	} {
-		for range 10 { // the first ones build the value, and connect
+		for range 10 { // the first calls connect and load the value
 			if err := x.do(); err != nil {
 				t.Fatal(err)
 			}
@@ -39,9 +39,9 @@ func TestAllocations(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		t.Logf("%s: %v allocations", x.what, got)
-		if got > x.most {
-			t.Errorf("%s: %v allocations, and at most %v are expected", x.what, got, x.most)
+		t.Logf("%s: %v allocations", x.name, got)
+		if got > x.maxAllocs {
+			t.Errorf("%s: %v allocations, want at most %v", x.name, got, x.maxAllocs)
 		}
 	}
 }

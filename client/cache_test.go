@@ -17,8 +17,8 @@ type user struct {
 	Age  int
 }
 
-// never is a loader that must not be called.
-func never[T any](t testing.TB) Loader[T] {
+// failLoader returns a loader that fails the test if it is called.
+func failLoader[T any](t testing.TB) Loader[T] {
 	return func(_ context.Context, id string) (T, error) {
 		t.Errorf("%s was loaded again", id)
 		var none T
@@ -26,40 +26,40 @@ func never[T any](t testing.TB) Loader[T] {
 	}
 }
 
-func gives[T any](value T) Loader[T] {
+func constLoader[T any](value T) Loader[T] {
 	return func(context.Context, string) (T, error) { return value, nil }
 }
 
-func TestValuesAreKeptForAll(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+func TestValuesAreSharedBetweenClients(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		ctx := t.Context()
 		ada := user{"Ada", 36}
-		equal(t, ada)(NewCache[user](connect(t, s), prefix, Keep{}).Get(ctx, "1", gives(ada)))
-		equal(t, ada)(NewCache[user](connect(t, s), prefix, Keep{}).Get(ctx, "1", never[user](t)))
+		equal(t, ada)(NewCache[user](connect(t, s), prefix, Keep{}).Get(ctx, "1", constLoader(ada)))
+		equal(t, ada)(NewCache[user](connect(t, s), prefix, Keep{}).Get(ctx, "1", failLoader[user](t)))
 		if got := s.ask(t, "GET", prefix+"1"); got != `{"Name":"Ada","Age":36}` {
-			t.Errorf("other programs see %v", got)
+			t.Errorf("GET returned %v, want the value as JSON", got)
 		}
 	})
 }
 
-// TestTheFirstCallersShareToo: they come before it is known what the server can do.
-func TestTheFirstCallersShareToo(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+// The first calls are cached too, although they precede the detection of the server's capabilities.
+func TestFirstCallsAreCached(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		db := open(t, s.url())
 		defer db.Close()
 		cache := NewCache[string](db, prefix, Keep{})
-		equal(t, "v")(cache.Get(t.Context(), "k", gives("v")))
-		equal(t, "v")(cache.Get(t.Context(), "k", never[string](t)))
-		eventually(t, "the value is kept", func() bool { return s.ask(t, "GET", prefix+"k") == "v" })
+		equal(t, "v")(cache.Get(t.Context(), "k", constLoader("v")))
+		equal(t, "v")(cache.Get(t.Context(), "k", failLoader[string](t)))
+		eventually(t, "the value is stored", func() bool { return s.ask(t, "GET", prefix+"k") == "v" })
 	})
 }
 
-// TestOneBuildsForAll has many callers of several processes ask for a value at once that is not there.
-func TestOneBuildsForAll(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+// Many callers in several processes request a missing value at once. Only one loader may run.
+func TestConcurrentMissesRunOneLoader(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		var loads, started atomic.Int64
 		const callers = 300
-		keep := Keep{Load: time.Hour} // on a busy machine the callers may take their time to come
+		keep := Keep{Load: time.Hour} // callers can be slow to start on a busy machine
 		load := func(context.Context, string) (string, error) {
 			loads.Add(1)
 			for started.Load() < callers {
@@ -67,68 +67,68 @@ func TestOneBuildsForAll(t *testing.T) {
 			}
 			return "built", nil
 		}
-		var all sync.WaitGroup
+		var wg sync.WaitGroup
 		for range 3 {
 			cache := NewCache[string](connect(t, s), prefix, keep)
 			for range callers / 3 {
-				all.Go(func() {
+				wg.Go(func() {
 					started.Add(1)
 					equal(t, "built")(cache.Get(t.Context(), "k", load))
 				})
 			}
 		}
-		all.Wait()
+		wg.Wait()
 		if n := loads.Load(); n != 1 {
-			t.Errorf("%d loaders have run", n)
+			t.Errorf("%d loaders ran, want 1", n)
 		}
 	})
 }
 
-func TestWhatDoesNotExistIsRemembered(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+func TestNegativeResultsAreCached(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		ctx := t.Context()
 		cache := NewCache[string](connect(t, s), prefix, Keep{None: time.Hour})
 		_, err := cache.Get(ctx, "k", func(context.Context, string) (string, error) { return "", ErrNone })
-		fails(t, err, ErrNone)
-		_, err = cache.Get(ctx, "k", never[string](t))
-		fails(t, err, ErrNone)
+		wantErrorIs(t, err, ErrNone)
+		_, err = cache.Get(ctx, "k", failLoader[string](t))
+		wantErrorIs(t, err, ErrNone)
 		if got := s.ask(t, "EXISTS", prefix+"k"); got != int64(0) {
-			t.Error("other programs see a key")
+			t.Errorf("EXISTS returned %v, want 0 for a negative result", got)
 		}
-		invalidates(t, cache.Delete, "k")
-		equal(t, "there now")(cache.Get(ctx, "k", gives("there now")))
+		mustInvalidate(t, cache.Delete, "k")
+		equal(t, "there now")(cache.Get(ctx, "k", constLoader("there now")))
 	})
 }
 
-// TestFailuresAreNotKept: after an error, a panic or the end of its goroutine the next caller's loader runs at once.
-func TestFailuresAreNotKept(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+// After a loader returns an error, panics or calls Goexit, the next caller's loader runs immediately.
+func TestFailuresAreNotCached(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		ctx := t.Context()
 		cache := NewCache[string](connect(t, s), prefix, Keep{Load: time.Hour})
 		failure := errors.New("no database")
 		_, err := cache.Get(ctx, "k", func(context.Context, string) (string, error) { return "", failure })
-		fails(t, err, failure)
+		wantErrorIs(t, err, failure)
 		_, err = cache.Get(ctx, "k", func(context.Context, string) (string, error) { panic(failure) })
-		fails(t, err, failure)
+		wantErrorIs(t, err, failure)
 		if p, ok := errors.AsType[*PanicError](err); !ok || p.Value != failure || len(p.Stack) == 0 {
-			t.Errorf("a panic became %v", err)
+			t.Errorf("got %v, want a PanicError with the value and the stack", err)
 		}
 		_, err = cache.Get(ctx, "k", func(context.Context, string) (string, error) { runtime.Goexit(); return "", nil })
-		fails(t, err, errExited)
-		equal(t, "built")(cache.Get(ctx, "k", gives("built")))
+		wantErrorIs(t, err, errExited)
+		equal(t, "built")(cache.Get(ctx, "k", constLoader("built")))
 	})
 }
 
-// TestOldValuesAreNotServedAfterDelete deletes a key while its value is being built out of old data. Who has asked before may see it; who
-// asks afterwards may not, in this process or another.
+// A key is deleted while its value is being loaded from old data. Earlier callers may get that value, but later callers in any process must
+// not.
 func TestOldValuesAreNotServedAfterDelete(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		ctx := t.Context()
 		builder := NewCache[string](connect(t, s), prefix, Keep{Load: time.Hour})
 		other := NewCache[string](connect(t, s), prefix, Keep{Load: time.Hour})
 		reading, deleted := make(chan struct{}), make(chan struct{})
-		var all sync.WaitGroup
-		all.Go(func() {
+		var wg sync.WaitGroup
+		wg.Go(func() {
 			equal(t, "old")(builder.Get(ctx, "k", func(context.Context, string) (string, error) {
 				close(reading)
 				<-deleted
@@ -136,90 +136,90 @@ func TestOldValuesAreNotServedAfterDelete(t *testing.T) {
 			}))
 		})
 		<-reading
-		invalidates(t, other.Delete, "k")
+		mustInvalidate(t, other.Delete, "k")
 		for _, cache := range []*Cache[string]{builder, other} {
-			all.Go(func() { equal(t, "new")(cache.Get(ctx, "k", gives("new"))) })
+			wg.Go(func() { equal(t, "new")(cache.Get(ctx, "k", constLoader("new"))) })
 		}
 		if b, ok := builder.builds.Load(prefix + "k"); ok && b.(*build[string]).loading.Load() {
-			time.Sleep(10 * time.Millisecond) // the more of them wait for the old build, the better
+			time.Sleep(10 * time.Millisecond) // lets the callers join the old load
 		}
 		close(deleted)
-		all.Wait()
-		equal(t, "new")(builder.Get(ctx, "k", never[string](t)))
+		wg.Wait()
+		equal(t, "new")(builder.Get(ctx, "k", failLoader[string](t)))
 	})
 }
 
-// TestLoadersOutliveTheirCallers: whoever gives up leaves a value behind, and the loader sees the caller's values.
+// A loader completes and stores its value after its caller has cancelled. It sees the values of the caller's context.
 func TestLoadersOutliveTheirCallers(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		cache := NewCache[string](connect(t, s), prefix, Keep{})
 		type name struct{}
 		ctx, cancel := context.WithCancel(context.WithValue(t.Context(), name{}, "value"))
 		_, err := cache.Get(ctx, "k", func(ctx context.Context, _ string) (string, error) {
 			cancel()
 			if _, ok := ctx.Deadline(); !ok || ctx.Err() != nil {
-				t.Error("the loader's context has no end, or has ended")
+				t.Error("the loader's context has no deadline, or was cancelled with the caller's")
 			}
 			return ctx.Value(name{}).(string), nil
 		})
-		if err != nil { // the value may have been quicker
-			fails(t, err, context.Canceled)
+		if err != nil { // the value may arrive before the cancellation is noticed
+			wantErrorIs(t, err, context.Canceled)
 		}
-		equal(t, "value")(cache.Get(t.Context(), "k", never[string](t)))
+		equal(t, "value")(cache.Get(t.Context(), "k", failLoader[string](t)))
 	})
 }
 
-func TestLoadersChooseTheTime(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+func TestKeepForOverridesTTL(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		cache := NewCache[string](connect(t, s), prefix, Keep{Fresh: time.Hour})
 		equal(t, "v")(cache.Get(t.Context(), "short", func(ctx context.Context, _ string) (string, error) {
 			KeepFor(ctx, time.Minute)
 			return "v", nil
 		}))
-		within := func(key string, least, most int64) {
+		wantTTL := func(key string, minTTL, maxTTL int64) {
 			t.Helper()
-			eventually(t, key+" is there", func() bool { return s.ask(t, "EXISTS", prefix+key) == int64(1) })
-			if left := s.ask(t, "PTTL", prefix+key).(int64); left > most || left < least {
-				t.Errorf("it ends in %d ms", left)
+			eventually(t, key+" is stored", func() bool { return s.ask(t, "EXISTS", prefix+key) == int64(1) })
+			if left := s.ask(t, "PTTL", prefix+key).(int64); left > maxTTL || left < minTTL {
+				t.Errorf("%s has a TTL of %d ms, want %d to %d", key, left, minTTL, maxTTL)
 			}
 		}
-		within("short", 20_000, 60_000)
-		equal(t, "v")(cache.Get(t.Context(), "long", gives("v")))
-		within("long", 3_200_000, 3_600_000)
+		wantTTL("short", 20_000, 60_000)
+		equal(t, "v")(cache.Get(t.Context(), "long", constLoader("v")))
+		wantTTL("long", 3_200_000, 3_600_000)
 	})
 }
 
-// TestValuesOfAnotherTypeAreBuiltAnew is what happens while two versions of a program run.
-func TestValuesOfAnotherTypeAreBuiltAnew(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+// A stored value of another type is reloaded. This happens while two versions of an application run.
+func TestValueOfAnotherTypeIsReloaded(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		db := connect(t, s)
-		equal(t, "text")(NewCache[string](db, prefix, Keep{}).Get(t.Context(), "k", gives("text")))
+		equal(t, "text")(NewCache[string](db, prefix, Keep{}).Get(t.Context(), "k", constLoader("text")))
 		numbers := NewCache[int](db, prefix, Keep{})
-		equal(t, 7)(numbers.Get(t.Context(), "k", gives(7)))
-		equal(t, 7)(numbers.Get(t.Context(), "k", never[int](t)))
+		equal(t, 7)(numbers.Get(t.Context(), "k", constLoader(7)))
+		equal(t, 7)(numbers.Get(t.Context(), "k", failLoader[int](t)))
 	})
 }
 
-// TestWithoutTheServerTheLoaderIsCalled, few at a time, and the server is found again.
-func TestWithoutTheServerTheLoaderIsCalled(t *testing.T) {
-	onOwn(t, func(t *testing.T, s *server) {
+// Without the server, loaders are called directly with limited concurrency. Caching resumes when the server returns.
+func TestLoaderIsCalledWhileServerIsDown(t *testing.T) {
+	onDedicatedServers(t, func(t *testing.T, s *server) {
 		ctx := t.Context()
 		cache := NewCache[string](connect(t, s), "", Keep{Loads: 2, Load: time.Minute})
-		equal(t, "v")(cache.Get(ctx, "k", gives("v")))
+		equal(t, "v")(cache.Get(ctx, "k", constLoader("v")))
 		s.kill()
-		eventually(t, "the server's end is noticed", func() bool {
-			got, err := cache.Get(ctx, "k", gives("from the loader"))
+		eventually(t, "the client notices that the server is down", func() bool {
+			got, err := cache.Get(ctx, "k", constLoader("from the loader"))
 			return err == nil && got == "from the loader" && cache.db.link.state.Load().conn == nil
 		})
-		var started, now, most atomic.Int64
-		var all sync.WaitGroup
+		var started, running, peak atomic.Int64
+		var wg sync.WaitGroup
 		for i := range 200 {
-			all.Go(func() {
+			wg.Go(func() {
 				started.Add(1)
 				equal(t, "v")(cache.Get(ctx, strconv.Itoa(i%10), func(context.Context, string) (string, error) {
-					n := now.Add(1)
-					defer now.Add(-1)
-					for m := most.Load(); n > m && !most.CompareAndSwap(m, n); m = most.Load() {
+					n := running.Add(1)
+					defer running.Add(-1)
+					for m := peak.Load(); n > m && !peak.CompareAndSwap(m, n); m = peak.Load() {
 					}
 					for started.Load() < 200 {
 						time.Sleep(time.Millisecond)
@@ -228,66 +228,66 @@ func TestWithoutTheServerTheLoaderIsCalled(t *testing.T) {
 				}))
 			})
 		}
-		all.Wait()
-		if most.Load() > 2 {
-			t.Errorf("%d loaders ran at a time", most.Load())
+		wg.Wait()
+		if peak.Load() > 2 {
+			t.Errorf("%d loaders ran concurrently, want at most 2", peak.Load())
 		}
 		stop, cancel := context.WithTimeout(ctx, 10*time.Millisecond)
 		defer cancel()
 		err := cache.Delete(stop, "k")
-		fails(t, err, ErrAway)
-		fails(t, err, context.DeadlineExceeded)
+		wantErrorIs(t, err, ErrAway)
+		wantErrorIs(t, err, context.DeadlineExceeded)
 		s.start(t)
-		eventually(t, "values are kept again", func() bool {
-			equal(t, "v")(cache.Get(ctx, "again", gives("v")))
+		eventually(t, "values are stored again", func() bool {
+			equal(t, "v")(cache.Get(ctx, "again", constLoader("v")))
 			return s.ask(t, "EXISTS", "again") == int64(1)
 		})
 	})
 }
 
-// TestCloseEndsWhatRuns: loaders see the end of their context, those who wait for them get an answer, and later calls say what is wrong.
-func TestCloseEndsWhatRuns(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+// Close cancels the loaders' contexts and releases their waiters. Later calls return ErrClosed.
+func TestCloseCancelsLoaders(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		db := open(t, s.url())
 		cache := NewCache[string](db, prefix, Keep{Load: time.Hour})
 		loading := make(chan struct{})
-		var all sync.WaitGroup
-		all.Go(func() {
+		var wg sync.WaitGroup
+		wg.Go(func() {
 			_, err := cache.Get(t.Context(), "k", func(ctx context.Context, _ string) (string, error) {
 				close(loading)
 				<-ctx.Done()
 				return "", ctx.Err()
 			})
-			fails(t, err, context.Canceled)
+			wantErrorIs(t, err, context.Canceled)
 		})
 		<-loading
 		other := open(t, s.url())
-		all.Go(func() {
-			_, err := NewCache[string](other, prefix, Keep{Load: time.Hour}).Get(t.Context(), "k", gives("v"))
+		wg.Go(func() {
+			_, err := NewCache[string](other, prefix, Keep{Load: time.Hour}).Get(t.Context(), "k", constLoader("v"))
 			if err != nil && !errors.Is(err, ErrClosed) {
-				fails(t, err, context.Canceled)
+				wantErrorIs(t, err, context.Canceled)
 			}
 		})
 		other.Close()
 		db.Close()
-		all.Wait()
-		_, err := cache.Get(t.Context(), "k", never[string](t))
-		fails(t, err, ErrClosed)
-		fails(t, cache.Delete(t.Context(), "k"), ErrClosed)
+		wg.Wait()
+		_, err := cache.Get(t.Context(), "k", failLoader[string](t))
+		wantErrorIs(t, err, ErrClosed)
+		wantErrorIs(t, cache.Delete(t.Context(), "k"), ErrClosed)
 	})
 }
 
-// TestStaleValuesAreServedWhileOneBuilds needs Larder: other servers keep nothing stale.
-func TestStaleValuesAreServedWhileOneBuilds(t *testing.T) {
+// This test needs Larder, because other servers do not keep stale values.
+func TestStaleValueIsServedDuringReload(t *testing.T) {
 	onLarder(t, func(t *testing.T, s *server, prefix string) {
 		ctx := t.Context()
 		caches := []*Cache[string]{
 			NewCache[string](connect(t, s), prefix, Keep{Stale: time.Hour, Load: time.Hour}),
 			NewCache[string](connect(t, s), prefix, Keep{Stale: time.Hour, Load: time.Hour}),
 		}
-		equal(t, "old")(caches[0].Get(ctx, "k", gives("old")))
-		eventually(t, "the value is kept", func() bool { return s.ask(t, "EXISTS", prefix+"k") == int64(1) })
-		invalidates(t, caches[1].Expire, "k")
+		equal(t, "old")(caches[0].Get(ctx, "k", constLoader("old")))
+		eventually(t, "the value is stored", func() bool { return s.ask(t, "EXISTS", prefix+"k") == int64(1) })
+		mustInvalidate(t, caches[1].Expire, "k")
 		var loads atomic.Int64
 		served := make(chan struct{})
 		load := func(ctx context.Context, _ string) (string, error) {
@@ -299,26 +299,26 @@ func TestStaleValuesAreServedWhileOneBuilds(t *testing.T) {
 			for _, cache := range caches {
 				request, end := context.WithCancel(ctx)
 				equal(t, "old")(cache.Get(request, "k", load))
-				end() // the loader goes on
+				end() // the loader keeps running
 			}
 		}
 		close(served)
-		eventually(t, "the new value is kept", func() bool { return s.ask(t, "GET", prefix+"k") == "new" })
-		equal(t, "new")(caches[1].Get(ctx, "k", never[string](t)))
+		eventually(t, "the new value is stored", func() bool { return s.ask(t, "GET", prefix+"k") == "new" })
+		equal(t, "new")(caches[1].Get(ctx, "k", failLoader[string](t)))
 		if n := loads.Load(); n != 1 {
-			t.Errorf("%d loaders have run", n)
+			t.Errorf("%d loaders ran, want 1", n)
 		}
 	})
 }
 
-// TestADeletedRowIsNotServedStale: that there is none replaces the old value, also when it is not to be remembered.
-func TestADeletedRowIsNotServedStale(t *testing.T) {
+// ErrNone from the loader replaces a stale value, even if negative results are not cached.
+func TestErrNoneReplacesStaleValue(t *testing.T) {
 	onLarder(t, func(t *testing.T, s *server, prefix string) {
 		ctx := t.Context()
 		cache := NewCache[string](connect(t, s), prefix, Keep{Stale: time.Hour})
-		equal(t, "old")(cache.Get(ctx, "k", gives("old")))
-		eventually(t, "the value is kept", func() bool { return s.ask(t, "EXISTS", prefix+"k") == int64(1) })
-		invalidates(t, cache.Expire, "k")
+		equal(t, "old")(cache.Get(ctx, "k", constLoader("old")))
+		eventually(t, "the value is stored", func() bool { return s.ask(t, "EXISTS", prefix+"k") == int64(1) })
+		mustInvalidate(t, cache.Expire, "k")
 		eventually(t, "the old value is gone", func() bool {
 			_, err := cache.Get(ctx, "k", func(context.Context, string) (string, error) { return "", ErrNone })
 			return errors.Is(err, ErrNone)
@@ -326,43 +326,43 @@ func TestADeletedRowIsNotServedStale(t *testing.T) {
 	})
 }
 
-// TestAnyProgramsDeleteCounts: an old client that knows nothing of leases deletes the key while its value is being built.
-func TestAnyProgramsDeleteCounts(t *testing.T) {
+// A plain DEL from a client that does not use leases also revokes a load in progress.
+func TestPlainDelRevokesLoad(t *testing.T) {
 	onLarder(t, func(t *testing.T, s *server, prefix string) {
 		cache := NewCache[string](connect(t, s), prefix, Keep{})
 		equal(t, "old")(cache.Get(t.Context(), "k", func(context.Context, string) (string, error) {
 			s.ask(t, "DEL", prefix+"k")
 			return "old", nil
 		}))
-		equal(t, "new")(cache.Get(t.Context(), "k", gives("new")))
+		equal(t, "new")(cache.Get(t.Context(), "k", constLoader("new")))
 	})
 }
 
-// TestAServerThatHangsHoldsNobodyUp: it takes connections and commands, and does not answer.
-func TestAServerThatHangsHoldsNobodyUp(t *testing.T) {
-	onOwn(t, func(t *testing.T, s *server) {
+// Calls do not block on a server that accepts connections and commands, but never replies.
+func TestUnresponsiveServerDoesNotBlockCalls(t *testing.T) {
+	onDedicatedServers(t, func(t *testing.T, s *server) {
 		ctx := t.Context()
 		db := open(t, s.within(100*time.Millisecond))
 		cache := NewCache[string](db, "", Keep{Near: 10})
-		equal(t, "v")(cache.Get(ctx, "before", gives("v")))
+		equal(t, "v")(cache.Get(ctx, "before", constLoader("v")))
 		s.pause(t)
-		eventually(t, "its state is noticed", func() bool {
-			equal(t, "v")(cache.Get(ctx, "k", gives("v")))
+		eventually(t, "the client notices that the server is unresponsive", func() bool {
+			equal(t, "v")(cache.Get(ctx, "k", constLoader("v")))
 			return cache.link.state.Load().conn == nil
 		})
-		equal(t, "v")(cache.Get(ctx, "k", gives("v")))
+		equal(t, "v")(cache.Get(ctx, "k", constLoader("v")))
 		hung := open(t, s.within(100*time.Millisecond))
-		equal(t, "v")(NewCache[string](hung, "", Keep{}).Get(ctx, "k", gives("v")))
+		equal(t, "v")(NewCache[string](hung, "", Keep{}).Get(ctx, "k", constLoader("v")))
 		hung.Close()
 		if err := s.cmd.Process.Signal(syscall.SIGCONT); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "values are kept again", func() bool {
-			equal(t, "v")(cache.Get(ctx, "again", gives("v")))
+		eventually(t, "values are stored again", func() bool {
+			equal(t, "v")(cache.Get(ctx, "again", constLoader("v")))
 			return s.ask(t, "EXISTS", "again") == int64(1)
 		})
 		s.pause(t)
-		equal(t, "v")(cache.Get(ctx, "k2", gives("v")))
+		equal(t, "v")(cache.Get(ctx, "k2", constLoader("v")))
 		db.Close()
 	})
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/redis/rueidis"
 )
 
-// TestClustersAreRecognized: several hosts are a cluster with slots, or else nodes that each stand for a Sentinel.
-func TestClustersAreRecognized(t *testing.T) {
+// With several hosts, the client detects whether they are a sharded cluster, or nodes that act as Sentinels.
+func TestTopologyIsDetected(t *testing.T) {
 	for name, want := range map[string]struct {
 		directives []string
 		mode       rueidis.ClientMode
@@ -28,25 +28,25 @@ func TestClustersAreRecognized(t *testing.T) {
 			t.Parallel()
 			s := newLarder(t, want.directives...)
 			t.Cleanup(s.kill)
-			db := open(t, fmt.Sprintf("larder://127.0.0.1:%d,127.0.0.1:%[1]d?timeout=%v", s.port, patience))
+			db := open(t, fmt.Sprintf("larder://127.0.0.1:%d,127.0.0.1:%[1]d?timeout=%v", s.port, testTimeout))
 			defer db.Close()
 			c, err := db.link.getConn(t.Context(), true)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if mode := c.(*rueidisConn).client.Mode(); mode != want.mode {
-				t.Errorf("taken for %s", mode)
+				t.Errorf("the mode is %s, want %s", mode, want.mode)
 			}
 			cache := NewCache[string](db, "", Keep{Near: 10})
-			got, err := cache.GetMany(t.Context(), []string{"a", "b", "c", "d"}, shouts)
+			got, err := cache.GetMany(t.Context(), []string{"a", "b", "c", "d"}, upperLoader)
 			if err != nil || !maps.Equal(got, map[string]string{"a": "A", "b": "B", "c": "C", "d": "D"}) {
-				t.Errorf("got %v, %v", got, err)
+				t.Errorf("GetMany returned %v, %v, want the four ids in upper case", got, err)
 			}
 			for _, id := range []string{"a", "b", "c", "d"} {
-				if _, err := cache.Get(t.Context(), id, never[string](t)); err != nil {
+				if _, err := cache.Get(t.Context(), id, failLoader[string](t)); err != nil {
 					t.Error(err)
 				}
-				invalidates(t, cache.Delete, id)
+				mustInvalidate(t, cache.Delete, id)
 			}
 			lock, err := db.Mutex("lock").Lock(t.Context())
 			if err != nil {
@@ -59,32 +59,31 @@ func TestClustersAreRecognized(t *testing.T) {
 	}
 }
 
-// TestAFailoverIsSurvived kills the leader of three nodes: a lock stays, with its token, an invalidation arrives, and callers get values
-// all along.
-func TestAFailoverIsSurvived(t *testing.T) {
+// Kills the leader of three nodes. A lock and its token survive, an invalidation takes effect, and callers get values throughout.
+func TestFailover(t *testing.T) {
 	t.Parallel()
 	nodes := threeNodes(t)
 	ctx := t.Context()
 	db := open(t, nodes.url())
 	defer db.Close()
 	cache := NewCache[string](db, "", Keep{Near: 10})
-	equal(t, "old")(cache.Get(ctx, "k", gives("old")))
+	equal(t, "old")(cache.Get(ctx, "k", constLoader("old")))
 	mutex := db.Mutex("lock")
-	mutex.Life = time.Hour // the next leader may take its time
+	mutex.Life = time.Hour // the election may be slow
 	lock, err := mutex.Lock(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	nodes.killLeader(t)
-	equal(t, "v")(cache.Get(ctx, "another", gives("v")))
-	invalidates(t, cache.Delete, "k")
-	equal(t, "new")(cache.Get(ctx, "k", gives("new")))
+	equal(t, "v")(cache.Get(ctx, "another", constLoader("v")))
+	mustInvalidate(t, cache.Delete, "k")
+	equal(t, "new")(cache.Get(ctx, "k", constLoader("new")))
 	if _, err := db.Mutex("lock").TryLock(ctx); err != nil {
 		if _, held := errors.AsType[ErrHeld](err); !held {
 			t.Error(err)
 		}
 	} else {
-		t.Error("another one got the lock")
+		t.Error("a second client acquired the lock")
 	}
 	if cause := context.Cause(lock.Context()); cause != nil {
 		t.Error("the lock's context ended: ", cause)
@@ -94,11 +93,11 @@ func TestAFailoverIsSurvived(t *testing.T) {
 	}
 	next, err := db.Mutex("lock").Lock(ctx)
 	if err != nil || next.Token() <= lock.Token() {
-		t.Errorf("the next lock: %v, %v", next, err)
+		t.Errorf("the next Lock returned %v, %v, want a higher token", next, err)
 	}
 }
 
-// cluster is some nodes that belong together.
+// cluster is the nodes of one cluster.
 type cluster []*server
 
 func threeNodes(t *testing.T) cluster {
@@ -119,9 +118,9 @@ func threeNodes(t *testing.T) cluster {
 		})
 		nodes, hosts = append(nodes, n), append(hosts, net.JoinHostPort("127.0.0.1", strconv.Itoa(n.port)))
 	}
-	settled := exec.Command(nodes[0].args[0], "cluster", "wait", "--addr", hosts[0], "--voters", "3", "--settled", "--timeout", patience.String())
-	if said, err := settled.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, said)
+	settled := exec.Command(nodes[0].args[0], "cluster", "wait", "--addr", hosts[0], "--voters", "3", "--settled", "--timeout", testTimeout.String())
+	if output, err := settled.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
 	}
 	return nodes
 }
@@ -131,10 +130,10 @@ func (c cluster) url() string {
 	for _, n := range c {
 		hosts = append(hosts, net.JoinHostPort("127.0.0.1", strconv.Itoa(n.port)))
 	}
-	return fmt.Sprintf("larder://%s?timeout=%v", strings.Join(hosts, ","), patience)
+	return fmt.Sprintf("larder://%s?timeout=%v", strings.Join(hosts, ","), testTimeout)
 }
 
-// killLeader ends the node that leads.
+// killLeader kills the current leader.
 func (c cluster) killLeader(t *testing.T) {
 	t.Helper()
 	var master []any

@@ -13,16 +13,16 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// adapters are the libraries behind a conn, which have to give the same answers.
+// adapters are the libraries that implement conn. They must return the same results.
 var adapters = []struct {
 	name string
 	open func(t testing.TB, s *server) *DB
 }{
 	{"rueidis", func(t testing.TB, s *server) *DB { return open(t, s.url()) }},
 	{"go-redis", func(t testing.TB, s *server) *DB {
-		client := redis.NewClient(&redis.Options{Addr: net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)), ReadTimeout: patience})
+		client := redis.NewClient(&redis.Options{Addr: net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)), ReadTimeout: testTimeout})
 		t.Cleanup(func() { _ = client.Close() })
-		return fromGoRedis(client, patience)
+		return fromGoRedis(client, testTimeout)
 	}},
 }
 
@@ -31,7 +31,7 @@ func onEachAdapter(t *testing.T, test func(t *testing.T, db *DB, prefix string))
 	t.Helper()
 	for _, adapter := range adapters {
 		t.Run(adapter.name, func(t *testing.T) {
-			onEach(t, func(t *testing.T, s *server, prefix string) {
+			onEachServer(t, func(t *testing.T, s *server, prefix string) {
 				db := adapter.open(t, s)
 				t.Cleanup(db.Close)
 				if err := db.Ping(t.Context()); err != nil {
@@ -43,7 +43,7 @@ func onEachAdapter(t *testing.T, test func(t *testing.T, db *DB, prefix string))
 	}
 }
 
-func TestConnsGiveTheSameAnswers(t *testing.T) {
+func TestAdaptersReturnSameReplies(t *testing.T) {
 	onEachAdapter(t, func(t *testing.T, db *DB, prefix string) {
 		key := prefix + "k"
 		c, err := db.link.getConn(t.Context(), true)
@@ -67,7 +67,7 @@ func TestConnsGiveTheSameAnswers(t *testing.T) {
 				t.Errorf("%q: got %#v, %v; want %#v", commands[i].args, got.value, got.err, want[i])
 			}
 			if isUnknownCommand(got.err) != (i == 4) {
-				t.Errorf("%q: got %v", commands[i].args, got.err)
+				t.Errorf("%q: got %v, want an unknown command error only for NONESUCH", commands[i].args, got.err)
 			}
 		}
 		for i, cmd := range commands {
@@ -78,12 +78,12 @@ func TestConnsGiveTheSameAnswers(t *testing.T) {
 		}
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
-		fails(t, answers(ended, c, commands[1])[0].err, context.Canceled)
+		wantErrorIs(t, answers(ended, c, commands[1])[0].err, context.Canceled)
 	})
 }
 
-// TestAllWorksOverEachLibrary is the short form of what the other tests try over rueidis.
-func TestAllWorksOverEachLibrary(t *testing.T) {
+// A short check of each feature through each library. The other tests use only rueidis.
+func TestAllFeaturesWithEachAdapter(t *testing.T) {
 	onEachAdapter(t, func(t *testing.T, db *DB, prefix string) {
 		ctx := t.Context()
 		cache := NewCache[string](db, prefix, Keep{Near: 10})
@@ -92,21 +92,21 @@ func TestAllWorksOverEachLibrary(t *testing.T) {
 		var waiting sync.WaitGroup
 		waiting.Go(func() {
 			<-building
-			equal(t, "v")(other.Get(ctx, "k", never[string](t)))
+			equal(t, "v")(other.Get(ctx, "k", failLoader[string](t)))
 		})
 		equal(t, "v")(cache.Get(ctx, "k", func(context.Context, string) (string, error) {
 			close(building)
-			time.Sleep(10 * time.Millisecond) // so that the other waits, mostly
+			time.Sleep(10 * time.Millisecond) // usually lets the other caller start waiting
 			return "v", nil
 		}))
 		waiting.Wait()
-		equal(t, "v")(cache.Get(ctx, "k", never[string](t)))
-		invalidates(t, cache.Delete, "k")
-		equal(t, "new")(cache.Get(ctx, "k", gives("new")))
+		equal(t, "v")(cache.Get(ctx, "k", failLoader[string](t)))
+		mustInvalidate(t, cache.Delete, "k")
+		equal(t, "new")(cache.Get(ctx, "k", constLoader("new")))
 		limiter := NewLimiter(db, prefix+"limit:", Window(1, time.Hour))
 		for _, want := range []bool{true, false} {
 			if d, err := limiter.Allow(ctx, ""); err != nil || d.OK != want {
-				t.Error(d, err)
+				t.Errorf("Allow returned %+v, %v, want OK = %t", d, err, want)
 			}
 		}
 		mutex := db.Mutex(prefix + "lock")

@@ -9,12 +9,12 @@ import (
 	"github.com/larder-db/larder/client"
 )
 
-// NewAPI returns a service that answers each customer so many times an hour, whichever of its processes is asked. The customer is named by the
-// header Account.
+// NewAPI returns a service that allows each customer perHour requests per hour, across all of its processes. The Account header identifies
+// the customer.
 func NewAPI(db *client.DB, perHour int) http.Handler {
 	limits := client.NewLimiter(db, "requests:", client.Bucket(perHour, time.Hour, perHour))
 	if err := limits.Err(); err != nil {
-		panic(err) // the limits can never work
+		panic(err) // the limits are invalid
 	}
 	service := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, "hello,", r.Header.Get("Account"))
@@ -22,7 +22,7 @@ func NewAPI(db *client.DB, perHour int) http.Handler {
 	return limits.Handler(service, func(r *http.Request) string { return r.Header.Get("Account") })
 }
 
-// An interface with a limit for each customer.
+// An HTTP API with a rate limit per customer.
 func Example_api() {
 	db := client.OpenLarder() // client.Open("larder://cache-0") in a program
 	defer db.Close()

@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/client"
 )
 
-// Ledger stands for a database that several processes write. It keeps the token of its last writer, and refuses smaller ones.
+// Ledger simulates a database that several processes write. It stores the fencing token of its last writer, and rejects lower tokens.
 type Ledger struct {
 	mu    sync.Mutex
 	fence int64
@@ -35,7 +35,7 @@ func (l *Ledger) isPaid(invoice string) bool {
 	return l.Paid[invoice] > 0
 }
 
-// Payday pays all invoices that are not paid yet. It may run in many processes at once: one of them does the work, and the others find it done.
+// Payday pays all unpaid invoices. It may run in many processes at once: one does the work, and the others find it done.
 func Payday(ctx context.Context, db *client.DB, ledger *Ledger, invoices []string) error {
 	reports := client.NewCache[string](db, "report:", client.Keep{})
 	return db.Mutex("payday").Do(ctx, func(ctx context.Context, token int64) error {
@@ -43,14 +43,14 @@ func Payday(ctx context.Context, db *client.DB, ledger *Ledger, invoices []strin
 			if ledger.isPaid(invoice) {
 				continue
 			}
-			if err := context.Cause(ctx); err != nil { // the lock is lost, or the caller has left
+			if err := context.Cause(ctx); err != nil { // the lock is lost, or the caller has cancelled
 				return err
 			}
 			if err := ledger.pay(token, invoice); err != nil {
 				return err
 			}
 		}
-		// Also if all were paid before: that run may have failed to store its report.
+		// Store the report even if all invoices were already paid, because the earlier run may have failed to store it.
 		return reports.PutFenced(ctx, token, "payday", fmt.Sprint(len(invoices), " invoices were paid"))
 	})
 }

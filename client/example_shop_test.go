@@ -22,20 +22,20 @@ type Product struct {
 	Cents          int
 }
 
-// Table stands for a database.
+// Table simulates a database.
 type Table struct {
 	mu      sync.Mutex
 	rows    map[string]Product
 	Queries int
 }
 
-func (t *Table) find(fits func(Product) bool) []Product {
+func (t *Table) find(matches func(Product) bool) []Product {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.Queries++
 	var found []Product
 	for _, p := range t.rows {
-		if fits(p) {
+		if matches(p) {
 			found = append(found, p)
 		}
 	}
@@ -43,7 +43,7 @@ func (t *Table) find(fits func(Product) bool) []Product {
 	return found
 }
 
-// save returns the shop that had the product until now.
+// save stores a product, and returns its previous shop.
 func (t *Table) save(p Product) (shop string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -55,7 +55,7 @@ func (t *Table) save(p Product) (shop string) {
 	return shop
 }
 
-// Shop answers requests for single products and for all of a shop. Both come from the cache, and carry the shop's tag.
+// Shop serves single products and each shop's product list. Both are cached, with the shop's tag.
 type Shop struct {
 	db       *client.DB
 	table    *Table
@@ -88,34 +88,34 @@ func (s *Shop) productsOf(ctx context.Context, shop string) ([]Product, error) {
 func (s *Shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx := r.Context()
 	kind, id, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
-	var answer any
+	var result any
 	var err error
 	switch {
 	case r.Method == http.MethodPut:
 		var p Product
 		if err = json.NewDecoder(r.Body).Decode(&p); err == nil {
 			old := s.table.save(p)
-			err = s.products.Delete(ctx, p.ID) // it may be new, and then has no tag yet
+			err = s.products.Delete(ctx, p.ID) // a new product has a cached negative result without a tag
 			for _, shop := range slices.Compact([]string{old, p.Shop}) {
 				err = errors.Join(err, s.db.DeleteTag(ctx, "shop:"+shop))
 			}
 		}
 	case kind == "products":
-		answer, err = s.products.Get(ctx, id, s.product)
+		result, err = s.products.Get(ctx, id, s.product)
 	default:
-		answer, err = s.lists.Get(ctx, id, s.productsOf)
+		result, err = s.lists.Get(ctx, id, s.productsOf)
 	}
 	switch {
 	case errors.Is(err, client.ErrNone):
 		http.NotFound(w, r)
 	case err != nil:
 		http.Error(w, "try again", http.StatusServiceUnavailable)
-	case answer != nil:
-		_ = json.NewEncoder(w).Encode(answer) // the client may have gone
+	case result != nil:
+		_ = json.NewEncoder(w).Encode(result) // the client may have disconnected
 	}
 }
 
-// A shop whose pages come from a cache, and change as soon as a product does.
+// A shop whose pages are cached, and are invalidated as soon as a product changes.
 func Example_shop() {
 	db := client.OpenLarder() // client.Open("larder://cache-0") in a program
 	defer db.Close()

@@ -12,13 +12,13 @@ import (
 	"time"
 )
 
-// fakeServer answers as Larder does, in this process, so that tests run in simulated time. It can be away.
+// fakeServer imitates Larder in process, so that tests can run in simulated time. It can be made unreachable.
 type fakeServer struct {
-	t       *testing.T
-	away    atomic.Bool
-	plain   bool         // it is a Redis, which does not know Larder's commands
-	waiting atomic.Int64 // commands that wait for a lock
-	most    atomic.Int64 // of them at the same time
+	t           *testing.T
+	unreachable atomic.Bool
+	plain       bool         // imitates Redis, which lacks Larder's commands
+	waiting     atomic.Int64 // commands that wait for a lock
+	peak        atomic.Int64 // the highest value of waiting
 
 	mu     sync.Mutex
 	values map[string]*fakeValue
@@ -30,7 +30,7 @@ type fakeValue struct {
 	text         string
 	fresh, stale time.Time
 	lease        int64
-	until        time.Time // of the lease
+	until        time.Time // the lease's expiry
 }
 
 type fakeLock struct {
@@ -39,19 +39,19 @@ type fakeLock struct {
 	free  chan struct{} // closed when the lock is released
 }
 
-var errFakeAway = errors.New("the fake server is away")
+var errFakeUnreachable = errors.New("the fake server is unreachable")
 
-// open returns a DB of the server, with the usual time-out.
+// open resets the server, and returns a DB for it with the default timeout.
 func (s *fakeServer) open() *DB {
 	s.values, s.locks = map[string]*fakeValue{}, map[string]*fakeLock{}
 	return s.openAnother()
 }
 
-// openAnother returns another DB of the server, as another process has it.
+// openAnother returns another DB for the server, like that of another process.
 func (s *fakeServer) openAnother() *DB {
 	return newDB(time.Second, func(context.Context, func([]string)) (conn, error) {
-		if s.away.Load() {
-			return nil, errFakeAway
+		if s.unreachable.Load() {
+			return nil, errFakeUnreachable
 		}
 		return s, nil
 	})
@@ -63,11 +63,11 @@ func (s *fakeServer) close()                  {}
 
 func (s *fakeServer) do(ctx context.Context, commands []command, answers []answer) {
 	if len(commands) > 2*maxPipeline {
-		s.t.Errorf("%d commands at once", len(commands))
+		s.t.Errorf("a pipeline of %d commands, want at most %d", len(commands), 2*maxPipeline)
 	}
 	for i, c := range commands {
-		if s.away.Load() {
-			answers[i].err = errFakeAway
+		if s.unreachable.Load() {
+			answers[i].err = errFakeUnreachable
 			continue
 		}
 		answers[i].value, answers[i].err = s.one(ctx, c)
@@ -92,7 +92,7 @@ func (s *fakeServer) one(ctx context.Context, c command) (any, error) {
 	switch c.args[0] {
 	case "PING":
 		return "PONG", nil
-	case "SET": // of a tag
+	case "SET": // used for tags
 		if v := s.values[c.args[1]]; v == nil || !slices.Contains(c.args, "NX") {
 			s.values[c.args[1]] = &fakeValue{text: c.args[2], fresh: after(4)}
 		}
@@ -108,7 +108,7 @@ func (s *fakeServer) one(ctx context.Context, c command) (any, error) {
 		delete(s.values, c.args[1])
 		return int64(1), nil
 	case "CACHE.FETCH":
-		if i := slices.Index(c.args, "WAIT"); i > 0 { // nobody fills the value in these tests
+		if i := slices.Index(c.args, "WAIT"); i > 0 { // no test fills the value during the wait
 			s.mu.Unlock()
 			sleep(ctx, time.Duration(number(i+1))*time.Millisecond)
 			s.mu.Lock()
@@ -157,11 +157,11 @@ func (s *fakeServer) one(ctx context.Context, c command) (any, error) {
 		close(l.free)
 		return int64(1), nil
 	}
-	s.t.Errorf("the fake server does not know %q", c.args)
+	s.t.Errorf("the fake server does not support %q", c.args)
 	return nil, nil
 }
 
-// lock is called with mu held, and gives it up while it waits.
+// lock must be called with mu held, and releases it while waiting.
 func (s *fakeServer) lock(ctx context.Context, c command) (any, error) {
 	for {
 		l := s.locks[c.args[1]]
@@ -176,7 +176,7 @@ func (s *fakeServer) lock(ctx context.Context, c command) (any, error) {
 		if !c.blocking {
 			return []any{int64(0), int64(10_000), l.owner}, nil
 		}
-		s.most.Store(max(s.most.Load(), s.waiting.Add(1)))
+		s.peak.Store(max(s.peak.Load(), s.waiting.Add(1)))
 		s.mu.Unlock()
 		select {
 		case <-l.free:

@@ -16,16 +16,16 @@ import (
 )
 
 // Send runs a command, for the examples.
-func Send(args ...string) { commonServer(loud{}, 0).ask(loud{}, args...) }
+func Send(args ...string) { sharedServer(panicTB{}, 0).ask(panicTB{}, args...) }
 
 var errEnough = errors.New("enough changes")
 
 // consumeUntil consumes a feed up to the first batch with the key last, which stays uncommitted.
 func consumeUntil(t *testing.T, f *Feed, last string) (all []Change) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	fails(t, f.Consume(ctx, func(_ context.Context, changes []Change) error {
+	wantErrorIs(t, f.Consume(ctx, func(_ context.Context, changes []Change) error {
 		if all = append(all, changes...); slices.ContainsFunc(changes, func(c Change) bool { return c.Key == last }) {
 			return errEnough
 		}
@@ -42,7 +42,7 @@ func TestFeedResumesAndReportsGaps(t *testing.T) {
 	resp3 := redis.NewClient(&redis.Options{Addr: fmt.Sprint("127.0.0.1:", s.port)})
 	defer resp2.Close()
 	defer resp3.Close()
-	for i, db := range []*DB{open(t, s.url()), fromGoRedis(resp2, patience), fromGoRedis(resp3, patience)} {
+	for i, db := range []*DB{open(t, s.url()), fromGoRedis(resp2, testTimeout), fromGoRedis(resp3, testTimeout)} {
 		defer db.Close()
 		name, key := fmt.Sprint("feed", i), func(id string) string { return fmt.Sprint(i, ":", id) }
 		s.ask(t, "FEED.CREATE", name, "PREFIX", key(""), "VALUES", "BOTH", "MAXLEN", "3")
@@ -64,7 +64,7 @@ func TestFeedResumesAndReportsGaps(t *testing.T) {
 			s.ask(t, "INCR", key("counter"))
 		}
 		want := Gap{Stream: name, From: 4, To: 5}
-		fails(t, f.Consume(t.Context(), func(context.Context, []Change) error { return errEnough }), want)
+		wantErrorIs(t, f.Consume(t.Context(), func(context.Context, []Change) error { return errEnough }), want)
 		var gaps []Gap
 		f.OnGap = func(_ context.Context, gap Gap) error {
 			gaps = append(gaps, gap)
@@ -105,7 +105,7 @@ func TestFeedReportsResets(t *testing.T) {
 	}
 }
 
-// A counter's slot moves back and forth while the consumer is away, and takes the feed's first stream along.
+// A counter's slot migrates back and forth while the consumer is offline. The feed's first stream is in the same slot.
 func TestFeedKeepsOrderAcrossMigrations(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, "--cluster-enabled", "yes", "--shards", "2", "--admin-port", strconv.Itoa(freePort(t)))
@@ -121,7 +121,7 @@ func TestFeedKeepsOrderAcrossMigrations(t *testing.T) {
 	const counter, rounds, increments = "{changes}counter", 2, 20
 	slot := hashSlot(counter)
 	if got := s.ask(t, "CLUSTER", "KEYSLOT", counter); got != int64(slot) {
-		t.Fatalf("the slot is %v, not %d", got, slot)
+		t.Fatalf("CLUSTER KEYSLOT returned %v, want %d", got, slot)
 	}
 	for round, shard := uint64(0), slot/8192; round <= rounds; round, shard = round+1, 1-shard {
 		for range increments {

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// TestLimitsAsTheServerCountsThem has the same requests answered by CACHE.LIMIT and by the script that stands in for it.
-func TestLimitsAsTheServerCountsThem(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+// CACHE.LIMIT and the fallback script must make the same decisions.
+func TestLimiterDecisions(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		ctx, db := t.Context(), connect(t, s)
 		for _, test := range []struct {
 			name     string
@@ -23,7 +23,7 @@ func TestLimitsAsTheServerCountsThem(t *testing.T) {
 				{OK: true, Remaining: 2, Reset: time.Hour, Limit: 3},
 				{OK: true, Remaining: 0, Reset: 3 * time.Hour, Limit: 3},
 				{OK: false, Remaining: 0, RetryAfter: time.Hour, Reset: 3 * time.Hour, Limit: 3},
-				{OK: false, Remaining: 0, RetryAfter: time.Hour, Reset: 3 * time.Hour, Limit: 3}, // remembered
+				{OK: false, Remaining: 0, RetryAfter: time.Hour, Reset: 3 * time.Hour, Limit: 3}, // a cached refusal
 				{OK: false, Remaining: 0, RetryAfter: time.Hour, Reset: 3 * time.Hour, Limit: 3},
 				{OK: true, Remaining: 1, Reset: 2 * time.Hour, Limit: 3},
 				{OK: true, Remaining: 1, Reset: 2 * time.Hour, Limit: 3},
@@ -52,7 +52,7 @@ func TestLimitsAsTheServerCountsThem(t *testing.T) {
 					t.Fatal(test.name, err)
 				}
 				want := test.want[i]
-				if !about(got.RetryAfter, want.RetryAfter, test.limits) || !about(got.Reset, want.Reset, test.limits) {
+				if !roughlyEqual(got.RetryAfter, want.RetryAfter, test.limits) || !roughlyEqual(got.Reset, want.Reset, test.limits) {
 					t.Errorf("%s, request %d: got %+v, want about %+v", test.name, i+1, got, want)
 				}
 				got.RetryAfter, got.Reset, want.RetryAfter, want.Reset = 0, 0, 0, 0
@@ -64,8 +64,8 @@ func TestLimitsAsTheServerCountsThem(t *testing.T) {
 	})
 }
 
-// about allows for the time that has passed, and for the slice of a window in which a request falls.
-func about(got, want time.Duration, limits []Limit) bool {
+// roughlyEqual compares durations, allowing for elapsed time and for the granularity of a window.
+func roughlyEqual(got, want time.Duration, limits []Limit) bool {
 	slack := time.Minute
 	for _, l := range limits {
 		if l.kind == "WINDOW" {
@@ -75,8 +75,8 @@ func about(got, want time.Duration, limits []Limit) bool {
 	return got == want || want > 0 && got <= want && got > want-slack-time.Minute
 }
 
-func TestAFixedPeriodEnds(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+func TestFixedWindowResets(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		limiter := NewLimiter(connect(t, s), prefix, Fixed(2, 100*time.Millisecond))
 		for granted := 0; granted < 5; {
 			d, err := limiter.Allow(t.Context(), "")
@@ -92,9 +92,9 @@ func TestAFixedPeriodEnds(t *testing.T) {
 	})
 }
 
-// TestRefusalsAreRemembered: who asks too much does not make the server work.
-func TestRefusalsAreRemembered(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+// Refusals are cached locally, so that a client over its limit causes no load on the server.
+func TestRefusalsAreCached(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		limiter := NewLimiter(connect(t, s), prefix, Bucket(1, time.Hour, 1))
 		for i, want := range []bool{true, false} {
 			if d, err := limiter.Allow(t.Context(), "a"); err != nil || d.OK != want {
@@ -103,37 +103,37 @@ func TestRefusalsAreRemembered(t *testing.T) {
 		}
 		s.ask(t, "DEL", prefix+"a")
 		if d, err := limiter.Allow(t.Context(), "a"); err != nil || d.OK {
-			t.Error("the server was asked again:", d, err)
+			t.Errorf("got %+v, %v, want the cached refusal", d, err)
 		}
 		if d, err := limiter.Allow(t.Context(), "b"); err != nil || !d.OK {
-			t.Error("another id was refused:", d, err)
+			t.Errorf("got %+v, %v for another id, want it allowed", d, err)
 		}
 	})
 }
 
-func TestWithoutTheServerALimiterDoesAsTold(t *testing.T) {
-	onOwn(t, func(t *testing.T, s *server) {
+func TestLimiterFollowsOnErrorWithoutServer(t *testing.T) {
+	onDedicatedServers(t, func(t *testing.T, s *server) {
 		db := connect(t, s)
 		s.kill()
 		limiter := NewLimiter(db, "", Bucket(1, time.Hour, 1))
 		d, err := limiter.Allow(t.Context(), "")
 		if err == nil || !d.OK {
-			t.Errorf("got %v, %v", d, err)
+			t.Errorf("got %v, %v, want an error and the request allowed", d, err)
 		}
 		limiter.OnError = Deny
 		d, err = limiter.Allow(t.Context(), "")
 		if err == nil || d.OK {
-			t.Errorf("got %v, %v", d, err)
+			t.Errorf("got %v, %v, want an error and the request denied", d, err)
 		}
 		stopped, cancel := context.WithCancel(t.Context())
 		cancel()
 		_, err = limiter.Allow(stopped, "")
-		fails(t, err, context.Canceled)
+		wantErrorIs(t, err, context.Canceled)
 	})
 }
 
-func TestHandlerSaysWhenToComeAgain(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+func TestHandlerSetsRateLimitHeaders(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		limiter := NewLimiter(connect(t, s), prefix, Bucket(1, time.Hour, 2))
 		handler := limiter.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(http.StatusNoContent)
@@ -148,9 +148,9 @@ func TestHandlerSaysWhenToComeAgain(t *testing.T) {
 			if w.Code != want.status || h.Get("RateLimit-Limit") != "2" || h.Get("RateLimit-Remaining") != want.remaining {
 				t.Errorf("got %d, %v; want %+v", w.Code, h, want)
 			}
-			retry, _ := strconv.Atoi(h.Get("Retry-After")) // 0: there is none
-			if refused := w.Code == 429; refused != (retry > 0) || refused && (retry > 3600 || retry < 3600-int(patience.Seconds())) {
-				t.Errorf("%d is to come again after %q", w.Code, h.Get("Retry-After"))
+			retry, _ := strconv.Atoi(h.Get("Retry-After")) // 0 if the header is missing
+			if refused := w.Code == 429; refused != (retry > 0) || refused && (retry > 3600 || retry < 3600-int(testTimeout.Seconds())) {
+				t.Errorf("status %d has Retry-After %q, want about an hour for 429 only", w.Code, h.Get("Retry-After"))
 			}
 		}
 	})

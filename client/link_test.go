@@ -6,22 +6,22 @@ import (
 	"time"
 )
 
-// notReady is a server that knows all commands, and carries out none for now.
+// notReady is a server that supports all commands, but is still loading its data.
 type notReady struct{ conn }
 
 func (notReady) do(_ context.Context, commands []command, answers []answer) {
-	if len(commands) == 1 { // what the keeper asks comes together
+	if len(commands) == 1 { // the connection's own probes are sent as a pipeline
 		answers[0].err = newReplyError("LOADING the data is being read")
 	}
 }
 
 func (notReady) close() {}
 
-// TestTheEndOfAWaitIsReported as such, where the server has answered that it is not ready too.
-func TestTheEndOfAWaitIsReported(t *testing.T) {
-	db := newDB(patience, func(context.Context, func([]string)) (conn, error) { return notReady{}, nil })
+// An expired context is reported as such, even if the server's last reply was LOADING.
+func TestDeadlineIsReportedWhileServerLoads(t *testing.T) {
+	db := newDB(testTimeout, func(context.Context, func([]string)) (conn, error) { return notReady{}, nil })
 	defer db.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	fails(t, db.Ping(ctx), context.DeadlineExceeded)
+	wantErrorIs(t, db.Ping(ctx), context.DeadlineExceeded)
 }

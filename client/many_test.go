@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// shouts finds each id in capitals, but for "none".
-func shouts(_ context.Context, ids []string) (map[string]string, error) {
+// upperLoader returns each id in upper case, except that "none" does not exist.
+func upperLoader(_ context.Context, ids []string) (map[string]string, error) {
 	all := map[string]string{}
 	for _, id := range ids {
 		if id != "none" {
@@ -23,32 +23,32 @@ func shouts(_ context.Context, ids []string) (map[string]string, error) {
 	return all, nil
 }
 
-func TestManyAreLoadedAtOnce(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+func TestGetManyLoadsMissesInOneCall(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		ctx := t.Context()
 		cache := NewCache[string](connect(t, s), prefix, Keep{None: time.Hour, Near: 10})
-		equal(t, "A")(cache.Get(ctx, "a", gives("A")))
-		var asked [][]string
+		equal(t, "A")(cache.Get(ctx, "a", constLoader("A")))
+		var requested [][]string
 		load := func(ctx context.Context, ids []string) (map[string]string, error) {
-			asked = append(asked, ids)
-			return shouts(ctx, ids)
+			requested = append(requested, ids)
+			return upperLoader(ctx, ids)
 		}
 		for range 2 {
 			got, err := cache.GetMany(ctx, []string{"b", "a", "none", "c", "b"}, load)
 			if want := map[string]string{"a": "A", "b": "B", "c": "C"}; err != nil || !maps.Equal(got, want) {
-				t.Errorf("got %v, %v", got, err)
+				t.Errorf("got %v, %v, want %v", got, err, want)
 			}
 		}
-		if len(asked) != 1 || !slices.Equal(asked[0], []string{"b", "c", "none"}) {
-			t.Errorf("the loader was asked for %v", asked)
+		if len(requested) != 1 || !slices.Equal(requested[0], []string{"b", "c", "none"}) {
+			t.Errorf("the loader was called with %v, want one call with b, c and none", requested)
 		}
-		equal(t, "C")(cache.Get(ctx, "c", never[string](t)))
+		equal(t, "C")(cache.Get(ctx, "c", failLoader[string](t)))
 	})
 }
 
-// TestManyCallersShareWhatEachLoads has callers with overlapping ids, who hold leases that the others wait for.
-func TestManyCallersShareWhatEachLoads(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+// Callers with overlapping ids wait for each other's leases, so each value is loaded once.
+func TestGetManySharesOverlappingLoads(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		ids := strings.Split("abcdefghijklmnopqrstuvwxyz", "")
 		var loads atomic.Int64
 		var all sync.WaitGroup
@@ -57,59 +57,59 @@ func TestManyCallersShareWhatEachLoads(t *testing.T) {
 			all.Go(func() {
 				got, err := cache.GetMany(t.Context(), ids[i:i+18], func(ctx context.Context, ids []string) (map[string]string, error) {
 					loads.Add(int64(len(ids)))
-					return shouts(ctx, ids)
+					return upperLoader(ctx, ids)
 				})
-				if want, _ := shouts(t.Context(), ids[i:i+18]); err != nil || !maps.Equal(got, want) {
-					t.Errorf("got %v, %v", got, err)
+				if want, _ := upperLoader(t.Context(), ids[i:i+18]); err != nil || !maps.Equal(got, want) {
+					t.Errorf("got %v, %v, want %v", got, err, want)
 				}
 			})
 		}
 		all.Wait()
 		if n := loads.Load(); n != 25 {
-			t.Errorf("25 values were loaded %d times", n)
+			t.Errorf("%d values were loaded, want 25", n)
 		}
 	})
 }
 
-func TestManyFailTogether(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+func TestGetManyReturnsCachedValuesIfLoaderFails(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		ctx := t.Context()
 		cache := NewCache[string](connect(t, s), prefix, Keep{Load: time.Hour})
-		equal(t, "A")(cache.Get(ctx, "a", gives("A")))
-		eventually(t, "the value is kept", func() bool { return s.ask(t, "EXISTS", prefix+"a") == int64(1) })
+		equal(t, "A")(cache.Get(ctx, "a", constLoader("A")))
+		eventually(t, "the value is stored", func() bool { return s.ask(t, "EXISTS", prefix+"a") == int64(1) })
 		failure := errors.New("no database")
 		got, err := cache.GetMany(ctx, []string{"a", "b"}, func(context.Context, []string) (map[string]string, error) { panic(failure) })
-		fails(t, err, failure)
+		wantErrorIs(t, err, failure)
 		if !maps.Equal(got, map[string]string{"a": "A"}) {
-			t.Errorf("got %v", got)
+			t.Errorf("got %v, want only the cached value of a", got)
 		}
-		equal(t, "B")(cache.Get(ctx, "b", gives("B")))
+		equal(t, "B")(cache.Get(ctx, "b", constLoader("B")))
 	})
 }
 
-func TestManyWithoutTheServer(t *testing.T) {
-	onOwn(t, func(t *testing.T, s *server) {
+func TestGetManyWithoutServer(t *testing.T) {
+	onDedicatedServers(t, func(t *testing.T, s *server) {
 		cache := NewCache[string](connect(t, s), "", Keep{})
 		s.kill()
-		got, err := cache.GetMany(t.Context(), []string{"a", "none"}, shouts)
+		got, err := cache.GetMany(t.Context(), []string{"a", "none"}, upperLoader)
 		if err != nil || !maps.Equal(got, map[string]string{"a": "A"}) {
-			t.Errorf("got %v, %v", got, err)
+			t.Errorf("got %v, %v, want only a", got, err)
 		}
 	})
 }
 
-// TestManyStaleValuesAreBuiltBehindTheAnswer needs Larder, as other servers keep nothing stale.
-func TestManyStaleValuesAreBuiltBehindTheAnswer(t *testing.T) {
+// This test needs Larder, because other servers do not keep stale values.
+func TestGetManyReloadsStaleValuesInBackground(t *testing.T) {
 	onLarder(t, func(t *testing.T, s *server, prefix string) {
 		ctx := t.Context()
 		cache := NewCache[string](connect(t, s), prefix, Keep{Stale: time.Hour})
-		equal(t, "old")(cache.Get(ctx, "a", gives("old")))
-		eventually(t, "the value is kept", func() bool { return s.ask(t, "EXISTS", prefix+"a") == int64(1) })
-		invalidates(t, cache.Expire, "a")
-		got, err := cache.GetMany(ctx, []string{"a", "b"}, shouts)
+		equal(t, "old")(cache.Get(ctx, "a", constLoader("old")))
+		eventually(t, "the value is stored", func() bool { return s.ask(t, "EXISTS", prefix+"a") == int64(1) })
+		mustInvalidate(t, cache.Expire, "a")
+		got, err := cache.GetMany(ctx, []string{"a", "b"}, upperLoader)
 		if err != nil || !maps.Equal(got, map[string]string{"a": "old", "b": "B"}) {
-			t.Errorf("got %v, %v", got, err)
+			t.Errorf("got %v, %v, want the stale a and the loaded b", got, err)
 		}
-		eventually(t, "the new value is kept", func() bool { return s.ask(t, "GET", prefix+"a") == "A" })
+		eventually(t, "the new value is stored", func() bool { return s.ask(t, "GET", prefix+"a") == "A" })
 	})
 }

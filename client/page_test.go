@@ -8,20 +8,21 @@ import (
 	"testing"
 )
 
-// loud stands in for a test where there is none: what would fail the test ends the program.
-type loud struct{ testing.TB }
+// panicTB is a testing.TB for the examples, which have no test. It panics instead of failing.
+type panicTB struct{ testing.TB }
 
-func (loud) Helper()           {}
-func (loud) Fatal(args ...any) { panic(fmt.Sprint(args...)) }
-func (loud) Skip(args ...any)  { panic(fmt.Sprint(args...)) }
+func (panicTB) Helper()           {}
+func (panicTB) Fatal(args ...any) { panic(fmt.Sprint(args...)) }
+func (panicTB) Skip(args ...any)  { panic(fmt.Sprint(args...)) }
 
-// OpenLarder is what the examples use instead of an address.
-func OpenLarder() *DB { return open(loud{}, commonServer(loud{}, 0).url()) }
+// OpenLarder opens the shared test server. The examples use it in place of an address.
+func OpenLarder() *DB { return open(panicTB{}, sharedServer(panicTB{}, 0).url()) }
 
-// Eventually is eventually, for the tests outside the package.
+// Eventually exports eventually to the external tests.
 var Eventually = eventually
 
-// OnEachServer runs the test of a program on one node, on three, and on a redis-server. failover ends the leader of the three, and nothing elsewhere.
+// OnEachServer runs a test on one node, on three nodes and on a redis-server. failover kills the leader of the three nodes, and does
+// nothing elsewhere.
 func OnEachServer(t *testing.T, test func(t *testing.T, connect func() *DB, failover func())) {
 	t.Helper()
 	run := func(t *testing.T, url string, failover func()) {
@@ -35,7 +36,7 @@ func OnEachServer(t *testing.T, test func(t *testing.T, connect func() *DB, fail
 			return db
 		}, failover)
 	}
-	onOwn(t, func(t *testing.T, s *server) { run(t, s.url(), func() {}) })
+	onDedicatedServers(t, func(t *testing.T, s *server) { run(t, s.url(), func() {}) })
 	t.Run("three nodes", func(t *testing.T) {
 		t.Parallel()
 		nodes := threeNodes(t)
@@ -43,7 +44,7 @@ func OnEachServer(t *testing.T, test func(t *testing.T, connect func() *DB, fail
 	})
 }
 
-// TestPageShowsTheExamples: all Go code of the page stands in the examples, which run.
+// All Go code in the manual's pages must appear in the examples, which run as tests.
 func TestPageShowsTheExamples(t *testing.T) {
 	checkPageExamples(t, "go-client.md", "example_test.go", 5)
 	checkPageExamples(t, "feeds.md", "example_feed_test.go", 1)
@@ -64,11 +65,11 @@ func checkPageExamples(t *testing.T, name, file string, count int) {
 	plain := func(text string) string { return indent.ReplaceAllString(text, "") }
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) < count {
-		t.Fatalf("the page has only %d pieces of code", len(blocks))
+		t.Fatalf("%s has %d Go blocks, want at least %d", name, len(blocks), count)
 	}
 	for _, block := range blocks {
 		if !strings.Contains(plain(string(examples)), plain(block[1])) {
-			t.Errorf("no example has this:\n%s", block[1])
+			t.Errorf("no example contains this block:\n%s", block[1])
 		}
 	}
 }

@@ -16,9 +16,10 @@ import (
 	"github.com/larder-db/larder/client"
 )
 
-// The programs of the examples run in several processes, here several DBs, on one node, on three of which the leader dies, and on a redis-server.
+// These tests run the example applications with several DBs in place of several processes: on one node, on three nodes with a failover, and
+// on a redis-server.
 
-// persist repeats what may be repeated until it succeeds: a failover may take longer than a call tries.
+// persist retries an idempotent operation, because a failover may outlast the retries of a single call.
 func persist(t *testing.T, do func() error) {
 	t.Helper()
 	var err error
@@ -34,7 +35,7 @@ func TestShop(t *testing.T) {
 	client.OnEachServer(t, func(t *testing.T, connect func() *client.DB, failover func()) {
 		table := &Table{}
 		shops := []*Shop{NewShop(connect(), table), NewShop(connect(), table)}
-		ask := func(shop *Shop, method, path, body string) (answer string) {
+		request := func(shop *Shop, method, path, body string) (answer string) {
 			persist(t, func() error {
 				w := httptest.NewRecorder()
 				shop.ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader(body)))
@@ -47,7 +48,7 @@ func TestShop(t *testing.T) {
 		}
 		const products = 20
 		price := 0
-		round := func(meanwhile func()) (queries int) {
+		round := func(duringWrites func()) (queries int) {
 			price++
 			var all sync.WaitGroup
 			for i := range products {
@@ -56,15 +57,15 @@ func TestShop(t *testing.T) {
 					if err != nil {
 						t.Error(err)
 					}
-					ask(shops[i%2], http.MethodPut, "/products", string(body))
+					request(shops[i%2], http.MethodPut, "/products", string(body))
 				})
 			}
-			meanwhile()
+			duringWrites()
 			all.Wait()
 			before := table.Queries
 			for i := range 100 {
 				all.Go(func() {
-					text := ask(shops[i%2], http.MethodGet, "/shops/7", "")
+					text := request(shops[i%2], http.MethodGet, "/shops/7", "")
 					if n := strings.Count(text, fmt.Sprintf(`"Cents":%d}`, price)); n != products {
 						t.Errorf("%d of %d products cost %d: %s", n, products, price, text)
 					}
@@ -73,8 +74,8 @@ func TestShop(t *testing.T) {
 			all.Wait()
 			return table.Queries - before
 		}
-		// A tag that was deleted in the same millisecond costs another query. While a process has not found the next leader, it asks the table:
-		// a busy machine may cause an election in any round.
+		// A tag that was deleted in the same millisecond causes an extra query. A process also queries the table until it has found a new
+		// leader, and a busy machine may cause an election in any round.
 		cachedRound := func() {
 			client.Eventually(t, "100 requests lead to 10 queries at most", func() bool { return round(func() {}) <= 10 || t.Failed() })
 		}
@@ -115,7 +116,7 @@ func TestJob(t *testing.T) {
 			return err == nil || errors.Is(err, client.ErrMissing)
 		})
 		if !strings.HasSuffix(report, "invoices were paid") {
-			t.Errorf("the report is %q", report)
+			t.Errorf("the report is %q, want the number of paid invoices", report)
 		}
 	})
 }
@@ -124,8 +125,8 @@ func TestAPI(t *testing.T) {
 	client.OnEachServer(t, func(t *testing.T, connect func() *client.DB, failover func()) {
 		const perHour = 50
 		var served, undecided [2]atomic.Int64
-		ask := func(api http.Handler, account int) {
-			// A busy machine may cause an election. Then requests go through without the headers of a limit, and may or may not have counted.
+		request := func(api http.Handler, account int) {
+			// A busy machine may cause an election. Requests then pass without rate limit headers, and may or may not have been counted.
 			for range 200 {
 				w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
 				r.Header.Set("Account", fmt.Sprint(account))
@@ -143,7 +144,7 @@ func TestAPI(t *testing.T) {
 				}
 				return
 			}
-			t.Error("the server does not decide")
+			t.Error("the server made no decision in 200 attempts")
 		}
 		var all sync.WaitGroup
 		apis := []http.Handler{NewAPI(connect(), perHour), NewAPI(connect(), perHour)}
@@ -151,14 +152,14 @@ func TestAPI(t *testing.T) {
 			if i == 250 {
 				all.Wait()
 				failover()
-				apis = []http.Handler{NewAPI(connect(), perHour), NewAPI(connect(), perHour)} // the first two APIs remember the users that they have refused
+				apis = []http.Handler{NewAPI(connect(), perHour), NewAPI(connect(), perHour)} // the first two APIs have cached their refusals
 			}
-			all.Go(func() { ask(apis[i%2], i/2%2) })
+			all.Go(func() { request(apis[i%2], i/2%2) })
 		}
 		all.Wait()
 		for account := range served {
-			if n := served[account].Load(); n+undecided[account].Load() < perHour || n > perHour+1 { // one more may be due by now
-				t.Errorf("customer %d was served %d times", account, n)
+			if n := served[account].Load(); n+undecided[account].Load() < perHour || n > perHour+1 { // the bucket may have refilled by one
+				t.Errorf("customer %d was served %d times, want %d", account, n, perHour)
 			}
 		}
 	})

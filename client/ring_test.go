@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// ringOf is a ring of names that stand for themselves.
+// ringOf returns a ring whose servers are their own names.
 func ringOf(t *testing.T, names ...string) *Ring[string] {
 	t.Helper()
 	servers := map[string]string{}
@@ -21,8 +21,8 @@ func ringOf(t *testing.T, names ...string) *Ring[string] {
 	return r
 }
 
-// TestRingMovesLittle: keys are spread evenly, and a server more takes some from each other one and has no others move.
-func TestRingMovesLittle(t *testing.T) {
+// Keys are spread evenly. An added server takes some keys from each existing one, and no other key moves.
+func TestRingMovesFewKeys(t *testing.T) {
 	const keys = 20000
 	names := []string{"s0"}
 	old := ringOf(t, names...)
@@ -34,7 +34,7 @@ func TestRingMovesLittle(t *testing.T) {
 			key := fmt.Sprint("user:", i)
 			was, is := old.For(key), now.For(key)
 			if held[is]++; is != was && is != added {
-				t.Fatalf("%s went from %s to %s when %s came", key, was, is, added)
+				t.Fatalf("%s moved from %s to %s when %s was added", key, was, is, added)
 			}
 		}
 		for _, name := range names {
@@ -46,32 +46,32 @@ func TestRingMovesLittle(t *testing.T) {
 	}
 }
 
-// TestRingStays: where keys are must never change with a release.
-func TestRingStays(t *testing.T) {
+// The placement of keys must never change between releases.
+func TestRingPlacementIsStable(t *testing.T) {
 	r := ringOf(t, "a", "b", "c", "d")
 	var got string
 	for i := range 24 {
 		got += r.For(strconv.Itoa(i))
 	}
 	if want := "cbcdbcdadcaadcbadcbbccbc"; got != want {
-		t.Errorf("keys are at %s, and were at %s", got, want)
+		t.Errorf("the keys are on %s, want %s", got, want)
 	}
 }
 
 func TestRing(t *testing.T) {
 	if _, err := NewRing(map[string]*DB{}); err == nil {
-		t.Error("there is a ring of no server")
+		t.Error("NewRing accepted an empty map")
 	}
 	r := ringOf(t, "a", "b", "c", "d")
 	for i := range 100 {
 		key := strconv.Itoa(i)
 		if r.For("x{"+key+"}"+key) != r.For(key) || r.For("{"+key+"}") != r.For(key) {
-			t.Errorf("{%s} is not kept with %s", key, key)
+			t.Errorf("the hash tag {%s} is not on the same server as %s", key, key)
 		}
 	}
 	for _, key := range []string{"", "{", "{}", "}{", "{}a", "a{b"} {
 		if r.For(key) == "" {
-			t.Errorf("nobody has %q", key)
+			t.Errorf("no server has %q", key)
 		}
 	}
 	doubled := Each(r, func(name string) string { return name + name })
@@ -79,13 +79,13 @@ func TestRing(t *testing.T) {
 	for server, part := range doubled.Split(keys) {
 		for _, key := range part {
 			if want := r.For(key); server != want+want {
-				t.Errorf("%s is with %s instead of %s", key, server, want)
+				t.Errorf("Split put %s on %s, want the server for %s", key, server, want)
 			}
 		}
 		seen = append(seen, part...)
 	}
 	if slices.Sort(seen); !slices.Equal(seen, keys) {
-		t.Errorf("split into %q", seen)
+		t.Errorf("Split returned the keys %q, want %q", seen, keys)
 	}
 	for range doubled.Split(keys) {
 		break

@@ -18,33 +18,33 @@ import (
 	"time"
 )
 
-// patience bounds every wait. Nothing is concluded from how long something took.
-const patience = 90 * time.Second
+// testTimeout limits every wait. No test draws conclusions from a duration.
+const testTimeout = 90 * time.Second
 
-// data is a folder for the servers' data, and common the servers that most tests share.
+// dataDir contains the servers' data directories, and shared holds the servers that most tests use.
 var (
-	data     string
-	common   [2]*server // by their place in kinds
-	starting sync.Mutex
+	dataDir  string
+	shared   [2]*server // indexed like kinds
+	sharedMu sync.Mutex
 )
 
 func TestMain(m *testing.M) {
 	var err error
-	if data, err = os.MkdirTemp("", "larder-client-"); err != nil {
+	if dataDir, err = os.MkdirTemp("", "larder-client-"); err != nil {
 		panic(err)
 	}
 	code := m.Run()
-	for _, s := range common {
+	for _, s := range shared {
 		if s != nil {
 			s.kill()
 		}
 	}
-	_ = os.RemoveAll(data)
+	_ = os.RemoveAll(dataDir)
 	os.Exit(code)
 }
 
-// larderProgram is the server: LARDER_PROGRAM, or one that is built out of the tree that this module lies in, in the build whose mutexes check
-// their order. It stays in a folder that git ignores, so that the next run need not link it again.
+// larderProgram returns the server binary: LARDER_PROGRAM, or a lockorder build of the enclosing repository. The build is kept in a
+// directory that Git ignores, so that the next run need not link it again.
 var larderProgram = sync.OnceValues(func() (string, error) {
 	if program := os.Getenv("LARDER_PROGRAM"); program != "" {
 		return program, nil
@@ -55,24 +55,24 @@ var larderProgram = sync.OnceValues(func() (string, error) {
 	}
 	build := exec.Command("go", "build", "-tags", "lockorder", "-o", program, "./cmd/larder")
 	build.Dir = ".."
-	if said, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("larder does not build: %w\n%s", err, said)
+	if output, err := build.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("larder does not build: %w\n%s", err, output)
 	}
 	return program, nil
 })
 
-// server is a process that a test can end and start again on the same port.
+// server is a process that a test can kill and restart on the same port.
 type server struct {
-	args []string
-	port int
-	cmd  *exec.Cmd
-	said *bytes.Buffer
+	args   []string
+	port   int
+	cmd    *exec.Cmd
+	output *bytes.Buffer
 }
 
-// url is the server's address, for who gives it time: otherwise a cache would turn to its loader where the machine is busy.
-func (s *server) url() string { return s.within(patience) }
+// url returns the server's URL with a long timeout. Otherwise a cache would fall back to its loader on a busy machine.
+func (s *server) url() string { return s.within(testTimeout) }
 
-// within is the server's address, for who waits for an answer for so long.
+// within returns the server's URL with the given timeout.
 func (s *server) within(timeout time.Duration) string {
 	return fmt.Sprintf("larder://127.0.0.1:%d?timeout=%v", s.port, timeout)
 }
@@ -94,18 +94,18 @@ func newRedis(t testing.TB) *server {
 		t.Fatal(err)
 	}
 	if err != nil {
-		t.Skip("there is no redis-server")
+		t.Skip("redis-server is not installed")
 	}
 	return newServer(t, program, "--save", "", "--appendonly", "no")
 }
 
 func newServer(t testing.TB, args ...string) *server {
 	t.Helper()
-	dir, err := os.MkdirTemp(data, "")
+	dir, err := os.MkdirTemp(dataDir, "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &server{port: freePort(t), said: new(bytes.Buffer)}
+	s := &server{port: freePort(t), output: new(bytes.Buffer)}
 	s.args = append(args, "--bind", "127.0.0.1", "--port", strconv.Itoa(s.port), "--dir", dir)
 	s.start(t)
 	return s
@@ -117,40 +117,40 @@ var kinds = []struct {
 	start func(testing.TB) *server
 }{{"larder", func(t testing.TB) *server { return newLarder(t) }}, {"redis", newRedis}}
 
-// onEach runs the test on each kind of server, with a beginning for its keys, as other tests use the server too.
-func onEach(t *testing.T, test func(t *testing.T, s *server, prefix string)) {
+// onEachServer runs the test on each kind of server. The servers are shared, so the test gets a unique key prefix.
+func onEachServer(t *testing.T, test func(t *testing.T, s *server, prefix string)) {
 	t.Helper()
 	for i := range kinds {
-		onCommon(t, i, test)
+		onSharedServer(t, i, test)
 	}
 }
 
-// onLarder is onEach for what other servers cannot do.
+// onLarder is like onEachServer, for features that only Larder has.
 func onLarder(t *testing.T, test func(t *testing.T, s *server, prefix string)) {
 	t.Helper()
-	onCommon(t, 0, test)
+	onSharedServer(t, 0, test)
 }
 
-func onCommon(t *testing.T, kind int, test func(t *testing.T, s *server, prefix string)) {
+func onSharedServer(t *testing.T, kind int, test func(t *testing.T, s *server, prefix string)) {
 	t.Helper()
 	t.Run(kinds[kind].name, func(t *testing.T) {
 		t.Parallel()
-		test(t, commonServer(t, kind), t.Name()+":"+rand.Text()+":")
+		test(t, sharedServer(t, kind), t.Name()+":"+rand.Text()+":")
 	})
 }
 
-func commonServer(t testing.TB, kind int) *server {
+func sharedServer(t testing.TB, kind int) *server {
 	t.Helper()
-	starting.Lock()
-	defer starting.Unlock()
-	if common[kind] == nil {
-		common[kind] = kinds[kind].start(t)
+	sharedMu.Lock()
+	defer sharedMu.Unlock()
+	if shared[kind] == nil {
+		shared[kind] = kinds[kind].start(t)
 	}
-	return common[kind]
+	return shared[kind]
 }
 
-// onOwn runs the test on a server of each kind that it may end.
-func onOwn(t *testing.T, test func(t *testing.T, s *server)) {
+// onDedicatedServers runs the test on a new server of each kind, which the test may kill.
+func onDedicatedServers(t *testing.T, test func(t *testing.T, s *server)) {
 	t.Helper()
 	for _, kind := range kinds {
 		t.Run(kind.name, func(t *testing.T) {
@@ -161,7 +161,7 @@ func onOwn(t *testing.T, test func(t *testing.T, s *server)) {
 					s.kill()
 				}
 				if t.Failed() {
-					t.Logf("the server said:\n%s", s.said)
+					t.Logf("the server's output:\n%s", s.output)
 				}
 			})
 			test(t, s)
@@ -169,16 +169,16 @@ func onOwn(t *testing.T, test func(t *testing.T, s *server)) {
 	}
 }
 
-// given are the ports that freePort has returned.
-var given sync.Map
+// usedPorts holds the ports that freePort has returned.
+var usedPorts sync.Map
 
-// freePort finds a port that nobody listens on, another one each time: whoever has the last one may be down just now. Connections that go out
-// are given higher ones. The tests under integration, which run at the same time, use none from 10000 to 12999.
+// freePort returns a free port, and never the same one twice, because an earlier port's server may be temporarily down. Ephemeral ports are
+// higher. The tests under integration, which run concurrently, use none from 10000 to 12999.
 func freePort(t testing.TB) int {
 	t.Helper()
 	for range 100 {
 		port := 10_000 + mathrand.IntN(3_000)
-		if _, had := given.LoadOrStore(port, true); had {
+		if _, used := usedPorts.LoadOrStore(port, true); used {
 			continue
 		}
 		if listener, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port))); err == nil {
@@ -194,14 +194,14 @@ func freePort(t testing.TB) int {
 func (s *server) start(t testing.TB) {
 	t.Helper()
 	s.cmd = exec.Command(s.args[0], s.args[1:]...)
-	s.cmd.Stdout, s.cmd.Stderr = s.said, s.said
+	s.cmd.Stdout, s.cmd.Stderr = s.output, s.output
 	if err := s.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	s.ask(t, "PING")
 }
 
-// kill ends the server as kill -9 does.
+// kill sends SIGKILL to the server, and waits for it to exit.
 func (s *server) kill() {
 	_ = s.cmd.Process.Kill()
 	_ = s.cmd.Wait()
@@ -229,7 +229,7 @@ func open(t testing.TB, url string) *DB {
 	return db
 }
 
-// connect returns a DB that is closed at the test's end.
+// connect returns a DB that is closed when the test ends.
 func connect(t testing.TB, s *server) *DB {
 	t.Helper()
 	db := open(t, s.url())
@@ -240,12 +240,12 @@ func connect(t testing.TB, s *server) *DB {
 	return db
 }
 
-// ask sends a command as any other program might, and returns the answer.
+// ask sends a command over a separate connection, and returns the reply.
 func (s *server) ask(t testing.TB, args ...string) any {
 	t.Helper()
 	db := open(t, s.url())
 	defer db.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	a, _ := db.link.retry(ctx, func(ctx context.Context) answer {
 		return db.link.send(ctx, []command{{args: args, idempotent: true}})[0]
@@ -266,23 +266,23 @@ func (s *server) ask(t testing.TB, args ...string) any {
 	return value
 }
 
-// eventually waits until something is so.
-func eventually(t testing.TB, what string, so func() bool) {
+// eventually polls cond until it is true, and fails the test on a timeout.
+func eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !so(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testTimeout); !cond(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("it does not come about that ", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-// invalidates has a cache delete a value, or let it end: each call tries for some seconds only, and a busy server may take longer.
-func invalidates(t testing.TB, how func(ctx context.Context, id string) error, id string) {
+// mustInvalidate retries Delete or Expire until it succeeds. Each call retries for only a few seconds, and a busy server may take longer.
+func mustInvalidate(t testing.TB, invalidate func(ctx context.Context, id string) error, id string) {
 	t.Helper()
-	eventually(t, "the server takes the change", func() bool { return how(t.Context(), id) == nil })
+	eventually(t, "the server accepts the invalidation", func() bool { return invalidate(t.Context(), id) == nil })
 }
 
-// equal fails the test unless the value is as wanted, without an error.
+// equal returns a function that fails the test unless it gets want and no error.
 func equal[T comparable](t testing.TB, want T) func(T, error) {
 	t.Helper()
 	return func(got T, err error) {
@@ -293,8 +293,8 @@ func equal[T comparable](t testing.TB, want T) func(T, error) {
 	}
 }
 
-// fails fails the test unless the error is the one that is wanted.
-func fails(t testing.TB, err, want error) {
+// wantErrorIs fails the test unless errors.Is(err, want).
+func wantErrorIs(t testing.TB, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {
 		t.Errorf("got %v; want %v", err, want)

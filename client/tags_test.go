@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// loads is a loader that returns the value, with tags.
+// loads returns a loader that returns the value and sets the tags.
 func loads(value string, tags ...string) Loader[string] {
 	return func(ctx context.Context, _ string) (string, error) {
 		Tag(ctx, tags...)
@@ -17,9 +17,9 @@ func loads(value string, tags ...string) Loader[string] {
 	}
 }
 
-// TestDeletedTags: values with the tag are built anew in all processes, and no others.
+// DeleteTag invalidates the values with that tag in all processes, and no other values.
 func TestDeletedTags(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		ctx := t.Context()
 		db, other := connect(t, s), connect(t, s)
 		shop, customer, unused := prefix+"shop", prefix+"customer", prefix+"unused"
@@ -27,10 +27,10 @@ func TestDeletedTags(t *testing.T) {
 			cache, others := NewCache[string](db, prefix, keep), NewCache[string](other, prefix, keep)
 			equal(t, "both")(cache.Get(ctx, "a", loads("both", shop, customer)))
 			equal(t, "one")(cache.Get(ctx, "b", loads("one", customer)))
-			equal(t, "none")(cache.Get(ctx, "c", gives("none")))
+			equal(t, "none")(cache.Get(ctx, "c", constLoader("none")))
 			for _, c := range []*Cache[string]{cache, others} {
-				equal(t, "both")(c.Get(ctx, "a", never[string](t)))
-				equal(t, "one")(c.Get(ctx, "b", never[string](t))) // the server may have the value a moment later
+				equal(t, "both")(c.Get(ctx, "a", failLoader[string](t)))
+				equal(t, "one")(c.Get(ctx, "b", failLoader[string](t))) // the value may reach the server slightly later
 				equal(t, "one")(c.Peek(ctx, "b"))
 			}
 			for _, tag := range []string{unused, shop} {
@@ -38,10 +38,10 @@ func TestDeletedTags(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			equal(t, "one")(cache.Get(ctx, "b", never[string](t)))
-			equal(t, "none")(others.Get(ctx, "c", never[string](t)))
+			equal(t, "one")(cache.Get(ctx, "b", failLoader[string](t)))
+			equal(t, "none")(others.Get(ctx, "c", failLoader[string](t)))
 			if _, err := cache.Peek(ctx, "a"); !errors.Is(err, ErrMissing) {
-				t.Errorf("Peek of a deleted value: %v", err)
+				t.Errorf("Peek of a deleted value returned %v, want ErrMissing", err)
 			}
 			if keep.Near > 0 {
 				eventually(t, "the value is gone from the other process", func() bool {
@@ -49,7 +49,7 @@ func TestDeletedTags(t *testing.T) {
 					return errors.Is(err, ErrMissing)
 				})
 			}
-			eventually(t, "the new value is kept", func() bool { // what another process loads right after the deletion may be loaded again
+			eventually(t, "the new value is stored", func() bool { // a value that is loaded right after the deletion may be loaded once more
 				loaded := false
 				equal(t, "new")(others.Get(ctx, "a", func(ctx context.Context, id string) (string, error) {
 					loaded = true
@@ -57,7 +57,7 @@ func TestDeletedTags(t *testing.T) {
 				}))
 				return !loaded
 			})
-			equal(t, "new")(cache.Get(ctx, "a", never[string](t)))
+			equal(t, "new")(cache.Get(ctx, "a", failLoader[string](t)))
 			for _, id := range []string{"a", "b", "c"} {
 				if err := cache.Delete(ctx, id); err != nil {
 					t.Fatal(err)
@@ -67,20 +67,20 @@ func TestDeletedTags(t *testing.T) {
 	})
 }
 
-// TestTagDeletedDuringTheLoad: the loader's value is not kept, since the loader may have read its data before.
+// A value whose tag is deleted during its load is not cached, because the loader may have read old data.
 func TestTagDeletedDuringTheLoad(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		ctx := t.Context()
 		db := connect(t, s)
 		cache := NewCache[string](db, prefix, Keep{})
 		tag := prefix + "tag"
 		equal(t, "old")(cache.Get(ctx, "id", func(ctx context.Context, _ string) (string, error) {
 			Tag(ctx, tag)
-			time.Sleep(5 * time.Millisecond) // the server counts in milliseconds
+			time.Sleep(5 * time.Millisecond) // the server's timestamps are in milliseconds
 			return "old", db.DeleteTag(ctx, tag)
 		}))
 		equal(t, "new")(cache.Get(ctx, "id", loads("new", tag)))
-		equal(t, "new")(cache.Get(ctx, "id", never[string](t)))
+		equal(t, "new")(cache.Get(ctx, "id", failLoader[string](t)))
 
 		before := Tagged(ctx, tag)
 		time.Sleep(5 * time.Millisecond)
@@ -91,7 +91,7 @@ func TestTagDeletedDuringTheLoad(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := cache.Peek(ctx, "put"); !errors.Is(err, ErrMissing) {
-			t.Errorf("a value from before its tag was deleted: %v", err)
+			t.Errorf("Peek of a value from before its tag's deletion returned %v, want ErrMissing", err)
 		}
 		if err := cache.Put(Tagged(ctx, tag), "put", "new"); err != nil {
 			t.Fatal(err)
@@ -101,14 +101,14 @@ func TestTagDeletedDuringTheLoad(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := cache.Peek(ctx, "put"); !errors.Is(err, ErrMissing) {
-			t.Errorf("a value whose tag was deleted: %v", err)
+			t.Errorf("Peek of a value whose tag was deleted returned %v, want ErrMissing", err)
 		}
 	})
 }
 
-// TestTagDeletedElsewhereDuringTheLoad: a caller that comes after the deletion does not get what the loader returns that began before it.
+// A caller that starts after another process has deleted the tag does not get the result of a load that started before.
 func TestTagDeletedElsewhereDuringTheLoad(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		ctx := t.Context()
 		db, other := connect(t, s), connect(t, s)
 		cache := NewCache[string](db, prefix, Keep{})
@@ -124,73 +124,73 @@ func TestTagDeletedElsewhereDuringTheLoad(t *testing.T) {
 			}))
 		}()
 		<-begun
-		time.Sleep(5 * time.Millisecond) // the server counts in milliseconds
+		time.Sleep(5 * time.Millisecond) // the server's timestamps are in milliseconds
 		if err := other.DeleteTag(ctx, tag); err != nil {
 			t.Fatal(err)
 		}
-		time.AfterFunc(50*time.Millisecond, func() { close(free) }) // by then the next caller waits for the first one, as a rule
+		time.AfterFunc(50*time.Millisecond, func() { close(free) }) // by then, the second caller usually waits for the first
 		equal(t, "new")(cache.Get(ctx, "id", loads("new", tag)))
 		<-first
 	})
 }
 
-// TestTagsOfManyValues: they are read and written together.
-func TestTagsOfManyValues(t *testing.T) {
-	onEach(t, func(t *testing.T, s *server, prefix string) {
+// GetMany stores and checks the tags of all its values.
+func TestGetManyWithTags(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
 		ctx := t.Context()
 		db := connect(t, s)
 		cache := NewCache[string](db, prefix, Keep{})
-		asked := 0
+		loaded := 0
 		load := func(ctx context.Context, ids []string) (map[string]string, error) {
-			asked += len(ids)
+			loaded += len(ids)
 			Tag(ctx, prefix+"tag")
-			return shouts(ctx, ids)
+			return upperLoader(ctx, ids)
 		}
 		for range 2 {
 			for range 2 {
 				got, err := cache.GetMany(ctx, []string{"a", "b", "c"}, load)
 				if want := map[string]string{"a": "A", "b": "B", "c": "C"}; err != nil || !maps.Equal(got, want) {
-					t.Errorf("got %v, %v", got, err)
+					t.Errorf("got %v, %v, want %v", got, err, want)
 				}
 			}
 			if err := db.DeleteTag(ctx, prefix+"tag"); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if asked != 6 {
-			t.Errorf("%d values were loaded, want 6", asked)
+		if loaded != 6 {
+			t.Errorf("%d values were loaded, want 6", loaded)
 		}
 	})
 }
 
-// TestTextLikeTags: a text that begins as a value with tags does is read as it was written.
-func TestTextLikeTags(t *testing.T) {
-	onCommon(t, 0, func(t *testing.T, s *server, prefix string) {
+// A value that starts like a tag header is returned unchanged.
+func TestValueResemblingTagHeader(t *testing.T) {
+	onSharedServer(t, 0, func(t *testing.T, s *server, prefix string) {
 		cache := NewCache[string](connect(t, s), prefix, Keep{})
 		for _, text := range []string{tagMagic, tagMagic + "\x01", encodeTagHeader([]tag{{"a", "1"}}) + "x", tagMagic + strings.Repeat("\xff", 20)} {
-			equal(t, text)(cache.Get(t.Context(), text, gives(text)))
-			equal(t, text)(cache.Get(t.Context(), text, never[string](t)))
+			equal(t, text)(cache.Get(t.Context(), text, constLoader(text)))
+			equal(t, text)(cache.Get(t.Context(), text, failLoader[string](t)))
 		}
 	})
 }
 
-// TestFailedDeletesOfTagsAreMadeGood: once the server is back, nothing with the tag is read that was built before.
-func TestFailedDeletesOfTagsAreMadeGood(t *testing.T) {
+// After a failed DeleteTag, no older value with that tag is returned once the server is reachable again.
+func TestFailedDeleteTagIsRetried(t *testing.T) {
 	simulated(t, func(t *testing.T, s *fakeServer, db *DB) {
 		cache := NewCache[string](db, "", Keep{})
 		get := wants(t, "the value", "old")
 		get(cache.Get(t.Context(), "id", loads("old", "tag")))
-		s.away.Store(true)
+		s.unreachable.Store(true)
 		if err := db.DeleteTag(t.Context(), "tag"); !errors.Is(err, ErrAway) {
-			t.Errorf("the server is away, and DeleteTag returns %v", err)
+			t.Errorf("DeleteTag on an unreachable server returned %v, want ErrAway", err)
 		}
-		s.away.Store(false)
+		s.unreachable.Store(false)
 		time.Sleep(2 * maxBackoff)
 		wants(t, "the value after the tag was deleted", "new")(cache.Get(t.Context(), "id", loads("new", "tag")))
 	})
 }
 
-func FuzzBehead(f *testing.F) {
+func FuzzSplitTagHeader(f *testing.F) {
 	f.Add(encodeTagHeader([]tag{{"shop:7", "c1"}, {"a", "d2"}}) + "value")
 	f.Add(tagMagic + "\x02\x01a")
 	f.Fuzz(func(t *testing.T, text string) {
@@ -199,7 +199,7 @@ func FuzzBehead(f *testing.F) {
 			return
 		}
 		if again, same, ok := splitTagHeader(encodeTagHeader(tags) + value); !ok || same != value || len(again) != len(tags) {
-			t.Errorf("%q: %v and %q", text, tags, value)
+			t.Errorf("%q: the tags %v and the value %q do not round-trip", text, tags, value)
 		}
 	})
 }

@@ -12,49 +12,51 @@ import (
 	"go.opentelemetry.io/otel/metric/noop"
 )
 
-// told is a meter provider that counts what it is told, by the attributes that say what it was.
-type told struct {
+// recorder is a meter provider that counts measurements by their attributes.
+type recorder struct {
 	noop.MeterProvider
 	mu   sync.Mutex
 	seen map[string]int
 }
 
-type toldMeter struct {
+type recordingMeter struct {
 	noop.Meter
-	*told
+	*recorder
 }
 
-type toldCounter struct {
+type recordingCounter struct {
 	noop.Int64Counter
-	*told
+	*recorder
 }
 
-type toldHistogram struct {
+type recordingHistogram struct {
 	noop.Float64Histogram
-	*told
+	*recorder
 }
 
-func (p *told) Meter(string, ...metric.MeterOption) metric.Meter { return toldMeter{told: p} }
-
-func (m toldMeter) Int64Counter(string, ...metric.Int64CounterOption) (metric.Int64Counter, error) {
-	return toldCounter{told: m.told}, nil
+func (p *recorder) Meter(string, ...metric.MeterOption) metric.Meter {
+	return recordingMeter{recorder: p}
 }
 
-func (m toldMeter) Float64Histogram(string, ...metric.Float64HistogramOption) (metric.Float64Histogram, error) {
-	return toldHistogram{told: m.told}, nil
+func (m recordingMeter) Int64Counter(string, ...metric.Int64CounterOption) (metric.Int64Counter, error) {
+	return recordingCounter{recorder: m.recorder}, nil
 }
 
-func (c toldCounter) Add(_ context.Context, n int64, options ...metric.AddOption) {
+func (m recordingMeter) Float64Histogram(string, ...metric.Float64HistogramOption) (metric.Float64Histogram, error) {
+	return recordingHistogram{recorder: m.recorder}, nil
+}
+
+func (c recordingCounter) Add(_ context.Context, n int64, options ...metric.AddOption) {
 	set := metric.NewAddConfig(options).Attributes()
-	c.note(set, "larder.cache.prefix", "larder.cache.from", int(n))
+	c.record(set, "larder.cache.prefix", "larder.cache.from", int(n))
 }
 
-func (h toldHistogram) Record(_ context.Context, _ float64, options ...metric.RecordOption) {
+func (h recordingHistogram) Record(_ context.Context, _ float64, options ...metric.RecordOption) {
 	set := metric.NewRecordConfig(options).Attributes()
-	h.note(set, "db.operation.name", "error.type", 1)
+	h.record(set, "db.operation.name", "error.type", 1)
 }
 
-func (p *told) note(set attribute.Set, first, second attribute.Key, n int) {
+func (p *recorder) record(set attribute.Set, first, second attribute.Key, n int) {
 	a, _ := set.Value(first)
 	b, _ := set.Value(second)
 	p.mu.Lock()
@@ -62,44 +64,44 @@ func (p *told) note(set attribute.Set, first, second attribute.Key, n int) {
 	p.seen[a.AsString()+" "+b.AsString()] += n
 }
 
-func (p *told) of(what string) int {
+func (p *recorder) count(name string) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.seen[what]
+	return p.seen[name]
 }
 
-func TestWhatIsMeasured(t *testing.T) {
-	provider := &told{seen: map[string]int{}}
+func TestMetrics(t *testing.T) {
+	provider := &recorder{seen: map[string]int{}}
 	before := otel.GetMeterProvider()
 	otel.SetMeterProvider(provider)
-	s := commonServer(t, 0)
+	s := sharedServer(t, 0)
 	db := connect(t, s)
 	otel.SetMeterProvider(before)
 
 	prefix := t.Name() + ":"
 	cache := NewCache[string](db, prefix, Keep{})
-	equal(t, "v")(cache.Get(t.Context(), "k", gives("v")))
-	eventually(t, "the value is kept", func() bool {
+	equal(t, "v")(cache.Get(t.Context(), "k", constLoader("v")))
+	eventually(t, "the value is stored", func() bool {
 		_, building := cache.builds.Load(prefix + "k") // a Get that joins the build sends nothing
 		return !building && s.ask(t, "EXISTS", prefix+"k") == int64(1)
 	})
-	equal(t, "v")(cache.Get(t.Context(), "k", never[string](t)))
-	if _, err := cache.GetMany(t.Context(), []string{"k", "l"}, shouts); err != nil {
+	equal(t, "v")(cache.Get(t.Context(), "k", failLoader[string](t)))
+	if _, err := cache.GetMany(t.Context(), []string{"k", "l"}, upperLoader); err != nil {
 		t.Error(err)
 	}
 	s.ask(t, "RPUSH", prefix+"list", "x")
-	equal(t, "v")(cache.Get(t.Context(), "list", gives("v")))
-	for what, want := range map[string]int{
+	equal(t, "v")(cache.Get(t.Context(), "list", constLoader("v")))
+	for name, want := range map[string]int{
 		prefix + " built": 2, prefix + " fresh": 2, prefix + " without": 1,
 		"CACHE.FETCH ": 2, "PIPELINE CACHE.FETCH ": 1, "CACHE.FETCH WRONGTYPE": 1,
 	} {
-		if got := provider.of(what); got != want {
-			t.Errorf("%q: %d times, not %d", what, got, want)
+		if got := provider.count(name); got != want {
+			t.Errorf("%q was recorded %d times, want %d", name, got, want)
 		}
 	}
 }
 
-func TestErrorsHaveFewNames(t *testing.T) {
+func TestErrorTypeAttribute(t *testing.T) {
 	for want, err := range map[string]error{
 		"MISCONF":    newReplyError("MISCONF the disk is full"),
 		"ERR":        newReplyError("ERR syntax error"),
@@ -108,7 +110,7 @@ func TestErrorsHaveFewNames(t *testing.T) {
 		"connection": errors.New("broken pipe"),
 	} {
 		if got := errorType(err); got != want {
-			t.Errorf("%v is %q, not %q", err, got, want)
+			t.Errorf("errorType(%v) = %q, want %q", err, got, want)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func (c observedConn) do(_ context.Context, commands []command, _ []answer) {
 // TestInvalidationDuringSendStaysPending queues a key again while its first deletion is in flight. That deletion may
 // have been executed before the second invalidation, so another must follow.
 func TestInvalidationDuringSendStaysPending(t *testing.T) {
-	l := newLink(patience, newTelemetry(Options{MeterProvider: otel.GetMeterProvider(), TracerProvider: otel.GetTracerProvider()}), nil)
+	l := newLink(testTimeout, newTelemetry(Options{MeterProvider: otel.GetMeterProvider(), TracerProvider: otel.GetTracerProvider()}), nil)
 	deletions := 0
 	l.setState(&linkState{conn: observedConn{observe: func(command) {
 		deletions++

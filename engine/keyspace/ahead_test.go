@@ -11,9 +11,8 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// TestExpectedKeyThatMoves: a hash gets another place, and a checkpoint keeps the old one as it was. What was found there before is
-// not to be seen again.
-func TestExpectedKeyThatMoves(t *testing.T) {
+// A hash moves to a new block while a checkpoint retains the old one. A location that was looked up earlier must not be used.
+func TestPrefetchedKeyThatMoves(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	h.write(func(tx *Tx) {
@@ -33,16 +32,16 @@ func TestExpectedKeyThatMoves(t *testing.T) {
 		want := bytes.Repeat([]byte("new"), 10)
 		tx.Hash(0, []byte("h")).Set([]byte("f"), want)
 		if e, ok := tx.Get(0, []byte("other")); !ok || string(e.Value) != "v" {
-			t.Errorf("other is %q", e.Value)
+			t.Errorf("other is %q, want v", e.Value)
 		}
 		if v, _ := tx.Hash(0, []byte("h")).Get([]byte("f")); !bytes.Equal(v, want) {
-			t.Errorf("the field is %q", v)
+			t.Errorf("the field is %q, want %q", v, want)
 		}
 	})
 }
 
-// TestFoundKeyLeavesWithItsSlot: a key that was found before its slot went elsewhere shows no more.
-func TestFoundKeyLeavesWithItsSlot(t *testing.T) {
+// A key that was looked up before its slot was disowned is no longer visible.
+func TestCachedLookupIsDroppedWithItsSlot(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	h.set("k", "v", 0)
@@ -58,20 +57,20 @@ func TestFoundKeyLeavesWithItsSlot(t *testing.T) {
 		}
 		tx.Again(Writing, 0)
 		if _, ok := tx.Get(0, []byte("k")); ok || tx.Kind(0, []byte("k")) != value.None {
-			t.Error("the key shows in a slot that has left")
+			t.Error("the key is still visible after its slot was disowned")
 		}
 	})
 }
 
-// TestExpectedMembersAreTheirModel: members of sets of all sizes come, go and are asked for in windows, beside checkpoints.
-func TestExpectedMembersAreTheirModel(t *testing.T) {
+// Members of sets of all sizes are added, removed and looked up in prefetched windows, during checkpoints.
+func TestPrefetchedMembersMatchModel(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	r := rand.New(rand.NewPCG(7, 8))
 	keys := []string{"large", "{large}2", "middle", "small"}
-	spaces := []int{20_000, 5000, 600, 50}
+	sizes := []int{20_000, 5000, 600, 50}
 	model := make([]map[string]bool, len(keys))
-	for i, n := range spaces {
+	for i, n := range sizes {
 		model[i] = map[string]bool{}
 		h.write(func(tx *Tx) {
 			for j := range n / 2 {
@@ -96,7 +95,7 @@ func TestExpectedMembersAreTheirModel(t *testing.T) {
 				var members [Window][]byte
 				for i := range steps {
 					steps[i] = step{r.IntN(len(keys)), r.IntN(3)}
-					members[i] = fmt.Append(nil, "m", r.IntN(spaces[steps[i].set]))
+					members[i] = fmt.Append(nil, "m", r.IntN(sizes[steps[i].set]))
 					tx.Expect(0, []byte(keys[steps[i].set]), [][]byte{members[i]})
 				}
 				tx.Approach()
@@ -114,7 +113,7 @@ func TestExpectedMembersAreTheirModel(t *testing.T) {
 						got, want = x.Has(members[i]), model[s.set][m]
 					}
 					if got != want || x.Len() != len(model[s.set]) {
-						t.Fatalf("round %d: step %+v on %s: %v, and %d of %d members", round, s, m, got, x.Len(), len(model[s.set]))
+						t.Fatalf("round %d: step %+v on %s returned %v, want %v; the set has %d members, want %d", round, s, m, got, want, x.Len(), len(model[s.set]))
 					}
 				}
 			})

@@ -83,7 +83,7 @@ func TestEmptiedDatabaseNeedsNoRoomForTombstones(t *testing.T) {
 }
 
 // storedKeyNames returns the keys of all records in the store.
-func (h *house) storedKeyNames() (names []string) {
+func (h *testKeyspace) storedKeyNames() (names []string) {
 	h.t.Helper()
 	v, err := h.store.View()
 	if err != nil {

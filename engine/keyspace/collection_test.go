@@ -17,7 +17,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// object is what a key holds in the model: a list, or members with a value each.
+// object is the model of a key's value: a list, or a map of members to values.
 type object struct {
 	kind   value.Kind
 	list   []string
@@ -41,8 +41,8 @@ func (o *object) String() string {
 	return o.kind.String() + " " + strings.Join(parts, ",")
 }
 
-// show writes what a transaction sees of a key as object.String does.
-func show(tx *Tx, db int, key []byte) string {
+// formatKey formats a key's value, as tx sees it, like object.String.
+func formatKey(tx *Tx, db int, key []byte) string {
 	o := &object{kind: tx.Kind(db, key), fields: map[string]string{}}
 	switch o.kind {
 	case value.None:
@@ -70,17 +70,17 @@ func show(tx *Tx, db int, key []byte) string {
 	return o.String()
 }
 
-// world is a key space beside its model.
-type world struct {
-	*house
+// modelKeyspace is a keyspace together with its model.
+type modelKeyspace struct {
+	*testKeyspace
 	r      *rand.Rand
 	model  [2]map[string]*object
 	stored [2]map[string]*object // the model as of the last checkpoint
 }
 
-var worldKeys = []string{"{a}1", "{a}2", "{a}3", "b", "c", "d"}
+var modelKeys = []string{"{a}1", "{a}2", "{a}3", "b", "c", "d"}
 
-func (w *world) key() string { return worldKeys[w.r.IntN(len(worldKeys))] }
+func (w *modelKeyspace) key() string { return modelKeys[w.r.IntN(len(modelKeys))] }
 
 func cloneModel(m [2]map[string]*object) (out [2]map[string]*object) {
 	for db := range m {
@@ -92,8 +92,8 @@ func cloneModel(m [2]map[string]*object) (out [2]map[string]*object) {
 	return out
 }
 
-// change makes one change on both sides.
-func (w *world) change() {
+// change applies one random change to the keyspace and the model.
+func (w *modelKeyspace) change() {
 	r, db := w.r, w.r.IntN(2)
 	key := w.key()
 	switch op := r.IntN(100); {
@@ -118,7 +118,7 @@ func (w *world) change() {
 	}
 }
 
-func (w *world) relocate(db int, key string, duplicate bool) {
+func (w *modelKeyspace) relocate(db int, key string, duplicate bool) {
 	to, toDB := w.key(), w.r.IntN(2)
 	if w.model[db][key] == nil || to == key && toDB == db {
 		return
@@ -136,8 +136,8 @@ func (w *world) relocate(db int, key string, duplicate bool) {
 	}
 }
 
-// trim takes much of a list away at once, or makes it so long that there is much.
-func (w *world) trim(db int, key string) {
+// trim removes a large range from a long list, or extends a short list.
+func (w *modelKeyspace) trim(db int, key string) {
 	o := w.model[db][key]
 	if o == nil || o.kind != value.List {
 		return
@@ -164,8 +164,8 @@ func (w *world) trim(db int, key string) {
 	})
 }
 
-// edit adds to a collection or takes from it, some elements at a time.
-func (w *world) edit(db int, key string) {
+// edit adds several elements to a collection, or removes several.
+func (w *modelKeyspace) edit(db int, key string) {
 	r := w.r
 	o := w.model[db][key]
 	if o == nil {
@@ -226,27 +226,27 @@ func editMembers(tx *Tx, db int, key string, o *object, m, v string, grow bool) 
 	}
 }
 
-// compare looks at a key in a way that r picks.
-func (w *world) compare(db int, key string) {
+// compare reads a key in a random mode, and compares it with the model.
+func (w *modelKeyspace) compare(db int, key string) {
 	w.t.Helper()
 	want := w.model[db][key].String()
 	var got string
 	var tx Tx
-	how := w.r.IntN(3)
-	switch how {
+	readMode := w.r.IntN(3)
+	switch readMode {
 	case 0:
 		w.RLock()
 		tx.Begin(w.Keyspace, Reading, 0, w.now, 1)
-		got = show(&tx, db, []byte(key))
+		got = formatKey(&tx, db, []byte(key))
 		w.RUnlock()
 	case 1:
 		w.Lock()
 		tx.Begin(w.Keyspace, Riding, 0, w.now, 1)
-		got = show(&tx, db, []byte(key))
+		got = formatKey(&tx, db, []byte(key))
 		w.Unlock()
 	}
-	if how == 2 || tx.Cold() {
-		_, err := w.Detach([]Key{{db, []byte(key)}}, false, 0, w.now, 1, func(tx *Tx) { got = show(tx, db, []byte(key)) })
+	if readMode == 2 || tx.Cold() {
+		_, err := w.Detach([]Key{{db, []byte(key)}}, false, 0, w.now, 1, func(tx *Tx) { got = formatKey(tx, db, []byte(key)) })
 		if err != nil {
 			w.t.Fatal(err)
 		}
@@ -255,17 +255,17 @@ func (w *world) compare(db int, key string) {
 		w.t.Fatal(tx.Err())
 	}
 	if got != want {
-		w.t.Fatalf("database %d, key %s, read in way %d: got %.300s\nwant %.300s", db, key, how, got, want)
+		w.t.Fatalf("database %d, key %s, read mode %d: got %.300s\nwant %.300s", db, key, readMode, got, want)
 	}
 }
 
-// upkeep is one of the things that go on behind the commands' back.
-func (w *world) upkeep() {
+// upkeep runs a random background operation.
+func (w *modelKeyspace) upkeep() {
 	switch w.r.IntN(8) {
 	case 0:
 		w.checkpoint()
 		w.stored = cloneModel(w.model)
-	case 1: // changes while a checkpoint is under way
+	case 1: // changes during a checkpoint
 		c, err := w.BeginCheckpoint()
 		if err != nil {
 			w.t.Fatal(err)
@@ -276,7 +276,7 @@ func (w *world) upkeep() {
 		if err := c.Commit(w.index, 1, nil, 0); err != nil {
 			w.t.Fatal(err)
 		}
-	case 2: // a checkpoint that is given up
+	case 2: // a cancelled checkpoint
 		c, err := w.BeginCheckpoint()
 		if err != nil {
 			w.t.Fatal(err)
@@ -285,7 +285,7 @@ func (w *world) upkeep() {
 			w.change()
 		}
 		c.Cancel()
-	case 3: // what no checkpoint has is lost, as if the process had ended
+	case 3: // simulates a crash, which loses all changes since the last checkpoint
 		w.reopen()
 		w.model = cloneModel(w.stored)
 	case 4:
@@ -301,10 +301,10 @@ func (w *world) upkeep() {
 	}
 }
 
-func TestCollectionsAreTheirModel(t *testing.T) {
+func TestCollectionsMatchModel(t *testing.T) {
 	steps := long.Or(700, 350) / raceFactor
 	for seed := range uint64(long.Or(4, 1)) {
-		w := &world{house: open(t, vfs.NewMem()), r: rand.New(rand.NewPCG(seed, 77))}
+		w := &modelKeyspace{testKeyspace: open(t, vfs.NewMem()), r: rand.New(rand.NewPCG(seed, 77))}
 		w.model = cloneModel(w.model)
 		w.stored = cloneModel(w.model)
 		for range steps {
@@ -315,7 +315,7 @@ func TestCollectionsAreTheirModel(t *testing.T) {
 			w.compare(w.r.IntN(2), w.key())
 		}
 		for db := range w.model {
-			for _, key := range worldKeys {
+			for _, key := range modelKeys {
 				w.compare(db, key)
 			}
 		}
@@ -324,12 +324,12 @@ func TestCollectionsAreTheirModel(t *testing.T) {
 	}
 }
 
-// wantNodesFreed deletes everything and says whether front and store have forgotten every node.
-func (w *world) wantNodesFreed() {
+// wantNodesFreed deletes all keys, and checks that no node remains in the front or the store.
+func (w *modelKeyspace) wantNodesFreed() {
 	w.t.Helper()
 	w.write(func(tx *Tx) {
 		for db := range 2 {
-			for _, key := range worldKeys {
+			for _, key := range modelKeys {
 				tx.Delete(db, []byte(key))
 			}
 		}
@@ -339,14 +339,14 @@ func (w *world) wantNodesFreed() {
 	}
 	w.checkpoint()
 	if len(w.mu.dead)+len(w.mu.toDrop)+len(w.mu.toFree) != 0 {
-		w.t.Fatalf("%d collections are remembered as gone", len(w.mu.dead))
+		w.t.Fatalf("%d deleted collections are still tracked, want 0", len(w.mu.dead))
 	}
 	for _, sp := range w.front.Spaces() {
 		if sp.Len() != 0 {
-			w.t.Fatalf("name space %x has %d entries", sp.Number, sp.Len())
+			w.t.Fatalf("namespace %x has %d entries, want 0", sp.Number, sp.Len())
 		}
 		if !sp.OfNodes() {
-			continue // a key that was looked for in vain may have a clean tombstone
+			continue // the lookup of a missing key may have left a clean tombstone
 		}
 		for slot := uint16(0); slot < front.Slots; {
 			slot = w.front.Range(sp, slot, 0, 1, func(r front.Record) {
@@ -369,18 +369,18 @@ func wantNoRecords(t testing.TB, s *store.Store, sp *front.Space) {
 		t.Fatal(err)
 	}
 	for it.Next() {
-		t.Fatalf("name space %x still has the record %x", sp.Number, it.Key())
+		t.Fatalf("namespace %x still has the record %x", sp.Number, it.Key())
 	}
 	if err := it.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestNodesAreSeenAsOfOneMoment: a detached read goes on seeing a collection as it was, whatever becomes of it.
-func TestNodesAreSeenAsOfOneMoment(t *testing.T) {
+// A detached read sees a collection as of its start, regardless of later changes.
+func TestDetachedReadSeesSnapshotOfNodes(t *testing.T) {
 	for _, cold := range []bool{false, true} {
 		h := open(t, vfs.NewMem())
-		const n = 100_000 // so many that RemoveRange does not read them
+		const n = 100_000 // large enough that RemoveRange drops nodes without reading them
 		add := func(from, to int) {
 			h.write(func(tx *Tx) {
 				l := tx.List(0, []byte("k"))
@@ -392,13 +392,13 @@ func TestNodesAreSeenAsOfOneMoment(t *testing.T) {
 		add(0, n)
 		if cold {
 			h.checkpoint()
-			h.chill()
+			h.dropCleanEntries()
 		}
 		_, err := h.Detach([]Key{{0, []byte("k")}}, false, 0, h.now, 1, func(tx *Tx) {
 			next := 0
 			for i, v := range tx.List(0, []byte("k")).From(0) {
 				if i != next || string(v) != fmt.Sprint(i) {
-					t.Fatalf("place %d is %q", i, v)
+					t.Fatalf("element %d is %q, want element %d", i, v, next)
 				}
 				switch i {
 				case 10:
@@ -417,7 +417,7 @@ func TestNodesAreSeenAsOfOneMoment(t *testing.T) {
 				next++
 			}
 			if next != n {
-				t.Fatalf("the list ended at %d", next)
+				t.Fatalf("the list ended after %d elements, want %d", next, n)
 			}
 		})
 		if err != nil {
@@ -427,8 +427,8 @@ func TestNodesAreSeenAsOfOneMoment(t *testing.T) {
 	}
 }
 
-// TestOneFieldOfManyIsLittleWork: a change of one field of a large hash makes its path dirty and no more.
-func TestOneFieldOfManyIsLittleWork(t *testing.T) {
+// Changing one field of a large hash dirties only the nodes on its path.
+func TestFieldUpdateDirtiesOnlyItsPath(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	h.write(func(tx *Tx) {
@@ -440,23 +440,23 @@ func TestOneFieldOfManyIsLittleWork(t *testing.T) {
 	h.checkpoint()
 	h.write(func(tx *Tx) { tx.Hash(0, []byte("h")).Set([]byte("field77"), []byte("other")) })
 	if s := h.Stats(); s.DirtyKeys != 1 {
-		t.Fatalf("a replaced value makes %d entries dirty, want its leaf alone", s.DirtyKeys)
+		t.Fatalf("replacing a value dirtied %d entries, want only its leaf", s.DirtyKeys)
 	}
 	h.write(func(tx *Tx) { tx.Hash(0, []byte("h")).Set([]byte("new"), []byte("other")) })
 	if s := h.Stats(); s.DirtyKeys > 6 {
-		t.Fatalf("a new field makes %d entries dirty", s.DirtyKeys)
+		t.Fatalf("adding a field dirtied %d entries, want at most 6", s.DirtyKeys)
 	}
 	h.checkpoint()
-	h.chill()
+	h.dropCleanEntries()
 	h.write(func(tx *Tx) { tx.Hash(0, []byte("h")).Set([]byte("field78"), []byte("other")) })
 	if s := h.Stats(); s.Entries > SlotFill {
-		t.Fatalf("a change of a cold hash loads %d entries", s.Entries)
+		t.Fatalf("changing a cold hash loaded %d entries, want at most %d", s.Entries, SlotFill)
 	}
 }
 
-// TestLongReadsLeaveTheLoop: a read that goes through much of a large collection gives up under the shared lock, and is
-// answered without it; one of a few elements is answered at once.
-func TestLongReadsLeaveTheLoop(t *testing.T) {
+// A read of much of a large collection aborts under the shared lock, and runs detached instead. A read of a few elements completes
+// immediately.
+func TestLongReadsAreDetached(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	const n = 500_000
@@ -481,18 +481,17 @@ func TestLongReadsLeaveTheLoop(t *testing.T) {
 	at := string(tx.List(0, []byte("k")).At(n / 2))
 	h.RUnlock()
 	if !cold || read >= n/2 {
-		t.Fatalf("%d elements were read on the loop (given up: %t)", read, cold)
+		t.Fatalf("%d elements were read on the loop (aborted: %t), want an abort before half of them", read, cold)
 	}
 	if tx.Cold() || at != fmt.Sprint(n/2) {
-		t.Fatalf("one element: %q (given up: %t)", at, tx.Cold())
+		t.Fatalf("reading one element returned %q (aborted: %t), want %d", at, tx.Cold(), n/2)
 	}
 	if _, err := h.Detach([]Key{{0, []byte("k")}}, false, 0, h.now, 1, func(tx *Tx) { read = count(tx) }); err != nil || read != n {
-		t.Fatalf("%d elements were read on a worker, %v", read, err)
+		t.Fatalf("a detached read returned %d elements (%v), want %d", read, err, n)
 	}
 }
 
-// TestWarmForFetchesThePath: what a change of a cold collection reads first is in the front before the lock is taken, and
-// the trial has changed nothing.
+// WarmFor loads the nodes that a change of a cold collection reads first, before the lock is taken. Its trial runs change nothing.
 func TestWarmForFetchesThePath(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
@@ -503,31 +502,31 @@ func TestWarmForFetchesThePath(t *testing.T) {
 		}
 	})
 	h.checkpoint()
-	h.chill()
-	h.want("h", func() string { v, _ := h.get("h"); return v }()) // the root alone
+	h.dropCleanEntries()
+	h.want("h", func() string { v, _ := h.get("h"); return v }()) // loads only the root
 	change := func(tx *Tx) { tx.Hash(0, []byte("h")).Set([]byte("field77"), []byte("other")) }
 	var tx Tx
 	if err := h.runTrial(&tx, 0, 0, change); err != nil || len(tx.trialMisses) == 0 {
-		t.Fatalf("a trial misses %d nodes, %v", len(tx.trialMisses), err)
+		t.Fatalf("a trial missed %d nodes (%v), want at least 1", len(tx.trialMisses), err)
 	}
 	if err := h.WarmFor(0, 0, change); err != nil {
 		t.Fatal(err)
 	}
 	if err := h.runTrial(&tx, 0, 0, change); err != nil || len(tx.trialMisses) != 0 {
-		t.Fatalf("after WarmFor a trial misses %d nodes, %v", len(tx.trialMisses), err)
+		t.Fatalf("a trial after WarmFor missed %d nodes (%v), want 0", len(tx.trialMisses), err)
 	}
 	if s := h.Stats(); s.DirtyKeys != 0 {
-		t.Fatalf("trials have made %d entries dirty", s.DirtyKeys)
+		t.Fatalf("trials dirtied %d entries, want 0", s.DirtyKeys)
 	}
 	h.write(func(tx *Tx) {
 		if v, _ := tx.Hash(0, []byte("h")).Get([]byte("field77")); string(v) != "value" {
-			t.Fatalf("the field is %q", v)
+			t.Fatalf("the field is %q, want it unchanged", v)
 		}
 	})
 }
 
-// TestTrimmingLoadsLittle: what a cold list loses is not brought into memory for that, and is gone from the store after a checkpoint.
-func TestTrimmingLoadsLittle(t *testing.T) {
+// Trimming a cold list does not load the removed elements. The next checkpoint deletes them from the store.
+func TestTrimDoesNotLoadRemovedElements(t *testing.T) {
 	const n = 8000
 	trims := []func(l *collection.List){
 		func(l *collection.List) { l.RemoveRange(0, n/2) },
@@ -542,22 +541,22 @@ func TestTrimmingLoadsLittle(t *testing.T) {
 			}
 		})
 		h.checkpoint()
-		h.chill()
+		h.dropCleanEntries()
 		before := h.front.Stats().Live
 		h.write(func(tx *Tx) { trims[i](tx.List(0, []byte("k"))) })
 		if grown := h.front.Stats().Live - before; grown > n*800/20 {
-			t.Errorf("trimming to %d elements brings %d bytes into memory", left, grown)
+			t.Errorf("trimming to %d elements loaded %d bytes, want at most a twentieth of the list", left, grown)
 		}
 		h.checkpoint()
 		h.reopen()
 		h.write(func(tx *Tx) {
 			l := tx.List(0, []byte("k"))
 			if first, last := string(l.At(0)), string(l.At(left-1)); l.Len() != left || first != text(n-left) || last != text(n-1) {
-				t.Errorf("%d elements are left, from %.12q to %.12q", l.Len(), first, last)
+				t.Errorf("%d elements are left, from %.12q to %.12q; want the last %d", l.Len(), first, last, left)
 			}
 		})
 		if nodes := h.mu.dbs[0].Nodes.Len(); nodes > int64(left) {
-			t.Errorf("%d elements have %d nodes", left, nodes)
+			t.Errorf("%d elements occupy %d nodes, want at most one each", left, nodes)
 		}
 		h.del("k")
 		h.checkpoint()

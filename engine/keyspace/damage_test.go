@@ -11,15 +11,14 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// TestHolesAreNoNodes: a piece of a long string that was never written is none for a view either, when somebody has looked
-// for it before.
-func TestHolesAreNoNodes(t *testing.T) {
+// An unwritten piece of a long string is missing in a view too, even after an earlier lookup has left a tombstone for it.
+func TestHolesHaveNoNodes(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	k := []byte("k")
 	h.write(func(tx *Tx) { tx.Lengthen(0, k).Write(4<<20, []byte("end")) })
 	h.checkpoint()
-	h.chill()
+	h.dropCleanEntries()
 	h.write(func(tx *Tx) { tx.LongString(0, k).AppendTo(nil, 0, 100) }) // leaves a clean tombstone
 	_, err := h.Detach([]Key{{0, k}}, false, 0, h.now, 1, func(tx *Tx) {
 		x := &collectionHome{tx: tx, key: k, kind: value.String}
@@ -30,7 +29,7 @@ func TestHolesAreNoNodes(t *testing.T) {
 			t.Error("a view has a node where none was written")
 		}
 		if s := tx.LongString(0, k); string(s.AppendTo(nil, 4<<20-1, 4<<20+3)) != "\x00end" {
-			t.Error("the string's end is wrong")
+			t.Error("the end of the string has the wrong contents")
 		}
 	})
 	if err != nil {
@@ -38,24 +37,24 @@ func TestHolesAreNoNodes(t *testing.T) {
 	}
 }
 
-// TestLengthenOfADueKey: nothing of a string whose time has come is left in the one that takes its place.
-func TestLengthenOfADueKey(t *testing.T) {
+// Lengthen of an expired string starts from an empty value without a TTL.
+func TestLengthenOfExpiredKey(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	h.set("k", "old", h.now-1)
 	h.write(func(tx *Tx) {
 		s := tx.Lengthen(0, []byte("k"))
 		if n := s.Len(); n != 0 {
-			t.Errorf("%d bytes are left", n)
+			t.Errorf("the new string has %d bytes, want 0", n)
 		}
 		s.Write(0, []byte("new"))
 		if e, ok := tx.Get(0, []byte("k")); !ok || e.Expire != 0 {
-			t.Errorf("there: %t, time to live: %d", ok, e.Expire)
+			t.Errorf("exists: %t, expiry: %d; want true and 0", ok, e.Expire)
 		}
 	})
 }
 
-// TestDamagedNeighbour: a record that cannot be read does not keep the others of its slot from being read.
+// An unreadable record does not prevent reads of the other records in its slot.
 func TestDamagedNeighbour(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
@@ -76,15 +75,15 @@ func TestDamagedNeighbour(t *testing.T) {
 	if err := c.Commit(m); err != nil {
 		t.Fatal(err)
 	}
-	h.chill()
+	h.dropCleanEntries()
 	h.want("{a}1", "one")
 	_, err = h.Detach([]Key{{0, bad}}, false, 0, h.now, 1, func(*Tx) {})
 	if err == nil {
-		t.Fatal("a damaged record was read")
+		t.Fatal("reading a damaged record returned no error")
 	}
 }
 
-// TestTrialsAreBounded: a command that misses ever more, or reads much before its first change, is not tried to its end.
+// A trial run stops early if the command misses many nodes, or reads much before its first change.
 func TestTrialsAreBounded(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
@@ -104,17 +103,17 @@ func TestTrialsAreBounded(t *testing.T) {
 		}
 	}
 	if err := h.runTrial(&tx, 0, 0, read); err != nil || reached == n-1 {
-		t.Fatalf("a trial has read all of a long list, %v", err)
+		t.Fatalf("a trial read up to element %d (%v), want it to stop early", reached, err)
 	}
 	h.checkpoint()
-	h.chill()
-	h.want("l", func() string { v, _ := h.get("l"); return v }()) // the root alone
+	h.dropCleanEntries()
+	h.want("l", func() string { v, _ := h.get("l"); return v }()) // loads only the root
 	misses := func(tx *Tx) {
 		for i := range n {
 			tx.List(0, k).At(i)
 		}
 	}
 	if err := h.runTrial(&tx, 0, 0, misses); err != nil || len(tx.trialMisses) > maxFillsPerCall {
-		t.Fatalf("a trial notes %d nodes, %v", len(tx.trialMisses), err)
+		t.Fatalf("a trial recorded %d missing nodes (%v), want at most %d", len(tx.trialMisses), err, maxFillsPerCall)
 	}
 }

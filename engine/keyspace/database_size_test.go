@@ -13,7 +13,7 @@ import (
 )
 
 // fillDatabase writes n keys with values of the given size to a database.
-func (h *house) fillDatabase(db, n, size int) {
+func (h *testKeyspace) fillDatabase(db, n, size int) {
 	h.write(func(tx *Tx) {
 		for i := range n {
 			tx.Put(db, fmt.Append(nil, "key:", i), Entry{Kind: value.String, Value: make([]byte, size)})
@@ -27,7 +27,7 @@ func TestMeasuredSizeEqualsTrackedSize(t *testing.T) {
 	tracked, measured := open(t, vfs.NewMem()), open(t, vfs.NewMem())
 	defer tracked.close()
 	defer func() { measured.close() }()
-	both := func(do func(h *house)) {
+	both := func(do func(h *testKeyspace)) {
 		do(tracked)
 		do(measured)
 	}
@@ -44,7 +44,7 @@ func TestMeasuredSizeEqualsTrackedSize(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	both(func(h *house) {
+	both(func(h *testKeyspace) {
 		h.fillDatabase(0, 3*measureStep, 100)
 		h.fillDatabase(1, 10, 5000)
 		h.checkpoint()
@@ -60,7 +60,7 @@ func TestMeasuredSizeEqualsTrackedSize(t *testing.T) {
 		t.Errorf("an estimate of %d bytes would be enforced", got)
 	}
 
-	both(func(h *house) {
+	both(func(h *testKeyspace) {
 		h.set("large", strings.Repeat("v", 3<<20), 0)
 		h.set("timed", strings.Repeat("v", 5000), 1<<50)
 		h.checkpoint()
@@ -76,7 +76,7 @@ func TestMeasuredSizeEqualsTrackedSize(t *testing.T) {
 	size := 100
 	measure(front.Counted, func() {
 		size += 100
-		both(func(h *house) {
+		both(func(h *testKeyspace) {
 			h.fillDatabase(0, 3*measureStep, size)
 			h.checkpoint()
 		})

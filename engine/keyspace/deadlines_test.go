@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestAverageDeadline has both kinds of passes over the front find the average deadline, and the keys that are over it.
+// Both kinds of pass over the front compute the average deadline, and Survey counts the expired keys.
 func TestAverageDeadline(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
@@ -21,7 +21,7 @@ func TestAverageDeadline(t *testing.T) {
 		"Due":    func() { h.dueKeys() },
 		"Survey": func() { h.Survey(h.now, 1000) },
 	} {
-		for range 50 { // whole passes, with parts of the next one after them
+		for range 50 { // several complete passes, and part of another
 			pass()
 		}
 		s := h.Stats()
@@ -34,12 +34,12 @@ func TestAverageDeadline(t *testing.T) {
 		h.Survey(h.now, 1000)
 	}
 	if s := h.Stats(); s.Stale != n/2 || s.Looked != n || s.Due[0] < h.now {
-		t.Errorf("later %d keys of %d are stale, and the average is %d at %d", s.Stale, s.Looked, s.Due[0], h.now)
+		t.Errorf("%d of %d keys are stale and the average deadline is %d at %d, want half stale and a future average", s.Stale, s.Looked, s.Due[0], h.now)
 	}
 }
 
-// TestSavingTellsOfACheckpoint overwrites keys that a checkpoint has yet to write.
-func TestSavingTellsOfACheckpoint(t *testing.T) {
+// Saving reports a checkpoint's progress, and the memory for old versions of keys that are overwritten during it.
+func TestSavingReportsCheckpointProgress(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	const n = 8 * walkStep
@@ -50,26 +50,26 @@ func TestSavingTellsOfACheckpoint(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, most := int64(-1), int64(0)
+	before, peak := int64(-1), int64(0)
 	c.Pace = func() {
 		if m, _ := h.store.Meta(); m.Index != 0 {
 			return
 		}
 		s := h.Saving()
 		if !s.Running || s.Total != n || s.Done < before || s.Done > n {
-			t.Errorf("%+v, before %d", s, before)
+			t.Errorf("Saving() = %+v, want a running checkpoint with at least %d done", s, before)
 		}
 		if before < 0 {
 			for i := range n {
 				h.set(strconv.Itoa(i), "new", 0)
 			}
 		}
-		before, most = s.Done, max(most, s.Aside)
+		before, peak = s.Done, max(peak, s.Aside)
 	}
 	if err := c.Commit(1, 1, nil, 0); err != nil {
 		t.Fatal(err)
 	}
-	if s := h.Saving(); s.Running || s.Done != n || s.Aside != 0 || s.Most != most || most == 0 {
-		t.Errorf("afterwards %+v; at most %d bytes were put aside", s, most)
+	if s := h.Saving(); s.Running || s.Done != n || s.Aside != 0 || s.Most != peak || peak == 0 {
+		t.Errorf("Saving() = %+v after the checkpoint, want it finished with a nonzero peak of %d bytes", s, peak)
 	}
 }

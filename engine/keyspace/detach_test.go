@@ -19,7 +19,7 @@ func TestDetachedReadOfManyLargeValues(t *testing.T) {
 		h.set(string(keys[i].Key), old, 0)
 	}
 	h.checkpoint()
-	h.chill()
+	h.dropCleanEntries()
 	h.set("expiring", "v", h.now+1)
 	keys = append(keys, Key{0, []byte("expiring")})
 	due, err := h.Detach(keys, false, 0, h.now+2, 1, func(tx *Tx) {

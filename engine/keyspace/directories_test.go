@@ -19,7 +19,7 @@ func directoryField(i int) []byte { return fmt.Append(nil, "field", i) }
 func directoryValue(i int) string { return fmt.Sprint(i, strings.Repeat("v", 250)) }
 
 // fillHashWithDirectory creates the hash, reads it until it has a directory, and returns its fields.
-func fillHashWithDirectory(h *house) map[int]string {
+func fillHashWithDirectory(h *testKeyspace) map[int]string {
 	h.t.Helper()
 	model := map[int]string{}
 	h.write(func(tx *Tx) {
@@ -39,7 +39,7 @@ func fillHashWithDirectory(h *house) map[int]string {
 }
 
 // checkWindow reads a window of fields like an event loop, and compares those that are not cold with the model.
-func checkWindow(h *house, model map[int]string, from int) (cold int) {
+func checkWindow(h *testKeyspace, model map[int]string, from int) (cold int) {
 	h.t.Helper()
 	h.RLock()
 	defer h.RUnlock()
@@ -65,7 +65,7 @@ func checkWindow(h *house, model map[int]string, from int) (cold int) {
 }
 
 // Reads through a directory see the current fields while leaves are split, merged, checkpointed and dropped from memory.
-func TestDirectoryReadsAreTheirModel(t *testing.T) {
+func TestDirectoryReadsMatchModel(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	model := fillHashWithDirectory(h)
@@ -133,12 +133,12 @@ func TestDirectoryDoesNotChangeEffortOfScripts(t *testing.T) {
 }
 
 func TestDirectoriesAreCountedAndFreed(t *testing.T) {
-	for name, free := range map[string]func(h *house){
-		"delete":       func(h *house) { h.del(string(directoryKey)) },
-		"flush":        func(h *house) { h.write(func(tx *Tx) { tx.Flush(0) }) },
+	for name, free := range map[string]func(h *testKeyspace){
+		"delete":       func(h *testKeyspace) { h.del(string(directoryKey)) },
+		"flush":        func(h *testKeyspace) { h.write(func(tx *Tx) { tx.Flush(0) }) },
 		"reload":       reload,
-		"lower budget": func(h *house) { h.SetBudget(1000) },
-		"flush with a feed": func(h *house) {
+		"lower budget": func(h *testKeyspace) { h.SetBudget(1000) },
+		"flush with a feed": func(h *testKeyspace) {
 			h.write(func(tx *Tx) {
 				if _, err := tx.CreateFeed(FeedDefinition{Name: "feed", Prefixes: []string{""}, Classes: FeedClasses}); err != nil {
 					h.t.Fatal(err)

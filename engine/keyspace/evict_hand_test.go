@@ -13,7 +13,7 @@ import (
 )
 
 // sweep deletes the keys that a sweep chooses, and returns their numbers.
-func (h *house) sweep(rule EvictionRule, share float64) (numbers []int) {
+func (h *testKeyspace) sweep(rule EvictionRule, share float64) (numbers []int) {
 	h.t.Helper()
 	s, err := newVictims(h).NewSweep(rule, share)
 	for more := s != nil; more && err == nil; {
@@ -22,7 +22,7 @@ func (h *house) sweep(rule EvictionRule, share float64) (numbers []int) {
 		h.write(func(tx *Tx) {
 			for _, k := range keys {
 				if !tx.Delete(k.DB, k.Key) {
-					h.t.Fatalf("%q is chosen and is not there", k.Key)
+					h.t.Fatalf("the chosen key %q does not exist", k.Key)
 				}
 				numbers = append(numbers, numberOf(string(k.Key)))
 			}
@@ -35,7 +35,7 @@ func (h *house) sweep(rule EvictionRule, share float64) (numbers []int) {
 }
 
 // evictAll drops all clean entries as memory pressure does.
-func (h *house) evictAll() {
+func (h *testKeyspace) evictAll() {
 	h.SetBudget(1)
 	for h.Stats().Entries > 0 {
 		h.Upkeep()
@@ -138,7 +138,7 @@ func TestScanDoesNotFlushTheFront(t *testing.T) {
 }
 
 // evictByHand deletes n keys that the hand chooses, and returns them.
-func (h *house) evictByHand(hand *Hand, rule EvictionRule, n int) (evicted []Key) {
+func (h *testKeyspace) evictByHand(hand *Hand, rule EvictionRule, n int) (evicted []Key) {
 	h.t.Helper()
 	for calls := 0; len(evicted) < n; calls++ {
 		c, err := hand.Next(rule, 1.0/8, 1<<40, min(n-len(evicted), 100))
@@ -148,7 +148,7 @@ func (h *house) evictByHand(hand *Hand, rule EvictionRule, n int) (evicted []Key
 		h.write(func(tx *Tx) {
 			for _, k := range c.Keys {
 				if !tx.Delete(k.DB, k.Key) {
-					h.t.Fatalf("%q is chosen and does not exist", k.Key)
+					h.t.Fatalf("the chosen key %q does not exist", k.Key)
 				}
 			}
 		})
@@ -194,7 +194,7 @@ func TestHandEvictsOldKeysFromOneRange(t *testing.T) {
 	}
 }
 
-// The oldest keys go first, even if they are all in one database, or all have one hash tag.
+// The oldest keys are evicted first, even if they are all in one database, or all have one hash tag.
 func TestHandFindsClusteredVictims(t *testing.T) {
 	const old, recent = 3000, 15_000
 	for name, oldKey := range map[string]func(i int) Key{

@@ -14,21 +14,21 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// chosen asks for most victims until there are so many, deleting each, and returns their names in order.
-func (h *house) chosen(v *Victims, rule EvictionRule, n int) (names []string) {
+// chosen chooses and deletes victims until it has n, and returns their names in order.
+func (h *testKeyspace) chosen(v *Victims, rule EvictionRule, n int) (names []string) {
 	h.t.Helper()
 	for empty := 0; len(names) < n && empty < 1000; empty++ {
-		keys, barren, err := v.Choose(rule, 1<<40, n-len(names))
+		keys, exhausted, err := v.Choose(rule, 1<<40, n-len(names))
 		if err != nil {
 			h.t.Fatal(err)
 		}
-		if barren {
+		if exhausted {
 			break
 		}
 		h.write(func(tx *Tx) {
 			for _, k := range keys {
 				if !tx.Delete(k.DB, k.Key) {
-					h.t.Fatalf("%q is chosen and is not there", k.Key)
+					h.t.Fatalf("the chosen key %q does not exist", k.Key)
 				}
 			}
 		})
@@ -40,13 +40,13 @@ func (h *house) chosen(v *Victims, rule EvictionRule, n int) (names []string) {
 	return names
 }
 
-func newVictims(h *house) *Victims {
+func newVictims(h *testKeyspace) *Victims {
 	rng := rand.New(rand.NewPCG(5, 6))
 	return h.NewVictims(rng.Uint64)
 }
 
-// populate puts n keys, the i-th used at i seconds and due at expire(i).
-func (h *house) populate(n int, expire func(i int) int64) {
+// populate writes n keys. Key i is last used at second i, and expires at expire(i).
+func (h *testKeyspace) populate(n int, expire func(i int) int64) {
 	h.t.Helper()
 	for i := range n {
 		h.SetRecencyClock(uint32(i))
@@ -65,21 +65,21 @@ func numberOf(name string) (i int) {
 	return i
 }
 
-// TestVictimsFitTheRule: a tenth of the keys is chosen; most are among the fifth that fits best.
-func TestVictimsFitTheRule(t *testing.T) {
+// When a tenth of the keys is evicted, most victims are among the keys that best match the rule.
+func TestVictimsMatchRule(t *testing.T) {
 	const n = 4000
 	for _, c := range []struct {
-		name  string
-		rule  EvictionRule
-		among func(i int) bool
-		share float64
+		name     string
+		rule     EvictionRule
+		expected func(i int) bool
+		share    float64
 	}{
 		{"lru", EvictionRule{LeastRecent, false, 5}, func(i int) bool { return i < n/5 }, 0.8},
 		{"lru with 10 samples", EvictionRule{LeastRecent, false, 10}, func(i int) bool { return i < n/5 }, 0.95},
-		{"lru of those with a time to live", EvictionRule{LeastRecent, true, 5}, func(i int) bool { return i%4 == 0 && i < n/5*4 }, 0.8},
+		{"lru with a TTL", EvictionRule{LeastRecent, true, 5}, func(i int) bool { return i%4 == 0 && i < n/5*4 }, 0.8},
 		{"ttl", EvictionRule{SoonestDue, true, 5}, func(i int) bool { return i%4 == 0 && i > n/5 }, 0.8},
-		{"any with a time to live", EvictionRule{AnyKey, true, 5}, func(i int) bool { return i%4 == 0 }, 1},
-		{"any", EvictionRule{AnyKey, false, 5}, func(i int) bool { return i < n }, 1},
+		{"random with a TTL", EvictionRule{AnyKey, true, 5}, func(i int) bool { return i%4 == 0 }, 1},
+		{"random", EvictionRule{AnyKey, false, 5}, func(i int) bool { return i < n }, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := open(t, vfs.NewMem())
@@ -94,12 +94,12 @@ func TestVictimsFitTheRule(t *testing.T) {
 			names := h.chosen(newVictims(h), c.rule, n/10)
 			good := 0
 			for _, name := range names {
-				if c.among(numberOf(name)) {
+				if c.expected(numberOf(name)) {
 					good++
 				}
 			}
 			if len(names) != n/10 || float64(good) < c.share*float64(len(names)) {
-				t.Errorf("of %d keys chosen %d fit", len(names), good)
+				t.Errorf("%d keys were chosen and %d match the rule, want %d and a share of %v", len(names), good, n/10, c.share)
 			}
 		})
 	}
@@ -136,8 +136,8 @@ func TestTombstonesDoNotShrinkSamples(t *testing.T) {
 	}
 }
 
-// TestLeastFrequentGoesFirst: keys that were used often stay, however long ago within the minute.
-func TestLeastFrequentGoesFirst(t *testing.T) {
+// Frequently used keys are kept, even if other keys were used more recently.
+func TestLFUEvictsLeastFrequentFirst(t *testing.T) {
 	const n = 2000
 	h := open(t, vfs.NewMem())
 	defer h.close()
@@ -157,25 +157,25 @@ func TestLeastFrequentGoesFirst(t *testing.T) {
 			t.Errorf("k0 has the frequency %d (%t), want 10", freq, ok)
 		}
 	})
-	often := 0
+	frequent := 0
 	for _, name := range h.chosen(newVictims(h), EvictionRule{LeastFrequent, false, 5}, n/4) {
 		if numberOf(name) < n/2 {
-			often++
+			frequent++
 		}
 	}
-	if often > n/40 {
-		t.Errorf("%d keys that are used often go first", often)
+	if frequent > n/40 {
+		t.Errorf("%d frequently used keys were evicted, want at most %d", frequent, n/40)
 	}
 	h.SetRecencyClock(n + 20*60)
 	h.write(func(tx *Tx) {
 		if _, freq, ok := tx.Recency(0, []byte("k0")); ok && freq != 0 {
-			t.Errorf("20 minutes later the frequency is %d", freq)
+			t.Errorf("the frequency is %d after 20 minutes, want 0", freq)
 		}
 	})
 }
 
-// TestRareTimesToLiveAreFound among very many keys without one, and then there is none.
-func TestRareTimesToLiveAreFound(t *testing.T) {
+// The few keys with a TTL are found among many without one. Afterwards, Choose reports that none are left.
+func TestRareKeysWithTTLAreFound(t *testing.T) {
 	const n = 30_000 / raceFactor
 	h := open(t, vfs.NewMem())
 	defer h.close()
@@ -189,22 +189,22 @@ func TestRareTimesToLiveAreFound(t *testing.T) {
 	for _, p := range []Preference{LeastRecent, AnyKey, SoonestDue} {
 		names := h.chosen(v, EvictionRule{p, true, 5}, 1)
 		if len(names) != 1 || numberOf(names[0])%(n/5) != 7 {
-			t.Fatalf("chose %q", names)
+			t.Fatalf("chose %q, want one key with a TTL", names)
 		}
 	}
 	if names := h.chosen(v, EvictionRule{LeastFrequent, true, 5}, 10); len(names) != 2 {
-		t.Fatalf("chose %q of the last two", names)
+		t.Fatalf("chose %q, want the last two keys with a TTL", names)
 	}
-	if keys, barren, err := v.Choose(EvictionRule{LeastRecent, true, 5}, 1, 1); err != nil || len(keys) > 0 || !barren {
-		t.Errorf("chose %v, barren %t, %v", keys, barren, err)
+	if keys, exhausted, err := v.Choose(EvictionRule{LeastRecent, true, 5}, 1, 1); err != nil || len(keys) > 0 || !exhausted {
+		t.Errorf("Choose returned %v, %t, %v, want no keys and exhaustion", keys, exhausted, err)
 	}
-	if _, barren, err := v.Choose(EvictionRule{LeastRecent, false, 5}, 1, 1); err != nil || barren {
-		t.Errorf("without a rule on times to live it is barren, %v", err)
+	if _, exhausted, err := v.Choose(EvictionRule{LeastRecent, false, 5}, 1, 1); err != nil || exhausted {
+		t.Errorf("Choose without the TTL condition reported exhaustion or failed: %v", err)
 	}
 }
 
-// TestColdKeysGoFirst where use decides, and in proportion where chance does; every key can be evicted in the end.
-func TestColdKeysGoFirst(t *testing.T) {
+// With every preference, each key can eventually be evicted exactly once, whether it is resident or cold.
+func TestAllKeysCanBeEvicted(t *testing.T) {
 	const n = 2000
 	for _, p := range []Preference{LeastRecent, LeastFrequent, AnyKey, SoonestDue} {
 		h := open(t, vfs.NewMem())
@@ -217,7 +217,7 @@ func TestColdKeysGoFirst(t *testing.T) {
 		v := newVictims(h)
 		names := h.chosen(v, EvictionRule{p, p == SoonestDue, 5}, n/4)
 		if len(names) != n/4 {
-			t.Fatalf("rule %d: chose %d of %d", p, len(names), n/4)
+			t.Fatalf("preference %d: chose %d keys, want %d", p, len(names), n/4)
 		}
 		rest := h.chosen(v, EvictionRule{p, p == SoonestDue, 5}, 2*n)
 		all := map[string]bool{}
@@ -225,20 +225,20 @@ func TestColdKeysGoFirst(t *testing.T) {
 			all[name] = true
 		}
 		if len(all) != n || len(names)+len(rest) != n {
-			t.Errorf("rule %d: %d and %d choices of %d keys", p, len(names), len(rest), n)
+			t.Errorf("preference %d: chose %d and %d keys, want each of %d keys once", p, len(names), len(rest), n)
 		}
 		h.close()
 	}
 }
 
-// TestLoadSome brings everything into memory, whatever the slots hold, and however many do it at a time.
+// All data is loaded into memory, for any distribution over slots and any number of concurrent loaders.
 func TestLoadSome(t *testing.T) {
 	for _, loaders := range []int{1, 3} {
-		t.Run(fmt.Sprint(loaders), func(t *testing.T) { loadsAll(t, loaders) })
+		t.Run(fmt.Sprint(loaders), func(t *testing.T) { checkLoadAll(t, loaders) })
 	}
 }
 
-func loadsAll(t *testing.T, loaders int) {
+func checkLoadAll(t *testing.T, loaders int) {
 	t.Helper()
 	h := open(t, vfs.NewMem())
 	defer func() { h.close() }()
@@ -253,7 +253,7 @@ func loadsAll(t *testing.T, loaders int) {
 	h.set("k1", "new", 0)
 	h.del("{big}7")
 	if h.AllWarm() {
-		t.Fatal("nothing is cold behind a start")
+		t.Fatal("no data is cold after reopening")
 	}
 	var all sync.WaitGroup
 	for first := range loaders {
@@ -271,21 +271,21 @@ func loadsAll(t *testing.T, loaders int) {
 	}
 	all.Wait()
 	if !h.AllWarm() {
-		t.Error("some is cold still")
+		t.Error("some data is still cold")
 	}
 	h.want("k1", "new")
 	h.want("k2", "v")
 	h.want("{big}99", strings.Repeat("v", 99))
 	if _, ok := h.get("{big}7"); ok {
-		t.Error("what was deleted is there again")
+		t.Error("a deleted key has reappeared")
 	}
 	if s := h.Stats(); s.Keys[0] != 2*n-1 || s.Notes != 1 || s.Entries != 2*n+1 {
-		t.Errorf("%d keys, %d notes, %d entries", s.Keys[0], s.Notes, s.Entries)
+		t.Errorf("%d keys, %d notes and %d entries, want %d, 1 and %d", s.Keys[0], s.Notes, s.Entries, 2*n-1, 2*n+1)
 	}
 }
 
-// TestLoadSomeBesideFlush: a database may be dropped while it is loaded.
-func TestLoadSomeBesideFlush(t *testing.T) {
+// A database may be flushed while it is being loaded.
+func TestLoadSomeDuringFlush(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer func() { h.close() }()
 	for range 20 {
@@ -302,18 +302,18 @@ func TestLoadSomeBesideFlush(t *testing.T) {
 			}
 			ended <- err
 		}()
-		time.Sleep(5 * time.Millisecond) // nothing that would order the two for the race detector
+		time.Sleep(5 * time.Millisecond) // synchronizing instead would hide races from the race detector
 		h.write(func(tx *Tx) { tx.Flush(0) })
 		if err := <-ended; err != nil {
 			t.Fatal(err)
 		}
 		if _, ok := h.get("k1"); ok || h.Stats().Keys[0] != 0 {
-			t.Fatal("what was flushed is there again")
+			t.Fatal("a flushed key has reappeared")
 		}
 	}
 }
 
-// TestWholeKeepsCleanEntries: where all data is to be in memory, a little over the budget only tombstones go.
+// When all data must stay in memory, slightly exceeding the budget evicts only tombstones.
 func TestWholeKeepsCleanEntries(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
@@ -326,10 +326,10 @@ func TestWholeKeepsCleanEntries(t *testing.T) {
 		h.Upkeep()
 	}
 	if h.Stats().Entries != 2000 || !h.AllWarm() {
-		t.Errorf("%d entries are left", h.Stats().Entries)
+		t.Errorf("%d entries are left, want all 2000", h.Stats().Entries)
 	}
 	if used := h.Used(); used != live+live/12 {
-		t.Errorf("%d bytes are used, %d live", used, live)
+		t.Errorf("%d bytes are used for %d live bytes, want a twelfth more", used, live)
 	}
 	h.SetBudget(live / 2)
 	for h.Upkeep() {
@@ -345,9 +345,8 @@ func TestWholeKeepsCleanEntries(t *testing.T) {
 	}
 }
 
-// TestWholeKeepsCleanEntriesWhileACheckpointIsWritten: what was changed meanwhile takes up memory until it has ended, and
-// what was not is not dropped for that.
-func TestWholeKeepsCleanEntriesWhileACheckpointIsWritten(t *testing.T) {
+// Entries that change during a checkpoint use extra memory until it ends. Clean entries are not evicted to make up for that.
+func TestWholeKeepsCleanEntriesDuringCheckpoint(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	const n = 1000
@@ -375,7 +374,7 @@ func TestWholeKeepsCleanEntriesWhileACheckpointIsWritten(t *testing.T) {
 		h.Upkeep()
 	}
 	if s := h.Stats(); s.Entries != 2*n || !h.AllWarm() {
-		t.Errorf("%d entries are left", s.Entries)
+		t.Errorf("%d entries are left, want %d", s.Entries, 2*n)
 	}
 	h.index++
 	if err := c.Commit(h.index, 1, nil, 0); err != nil {

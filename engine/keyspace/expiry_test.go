@@ -11,7 +11,7 @@ import (
 )
 
 // setMany sets the keys k<from> to k<to-1>.
-func (h *house) setMany(db, from, to int, expire func(i int) int64) {
+func (h *testKeyspace) setMany(db, from, to int, expire func(i int) int64) {
 	h.t.Helper()
 	h.write(func(tx *Tx) {
 		for i := from; i < to; i++ {
@@ -23,7 +23,7 @@ func (h *house) setMany(db, from, to int, expire func(i int) int64) {
 func noTTL(int) int64 { return 0 }
 
 // expireBatch deletes the keys that one search finds, and returns their number.
-func (h *house) expireBatch(limit int) (n int, more bool) {
+func (h *testKeyspace) expireBatch(limit int) (n int, more bool) {
 	h.t.Helper()
 	keys, more, err := h.FindExpired(h.now, limit, 1<<16, func() {})
 	if err != nil {
@@ -37,7 +37,7 @@ func (h *house) expireBatch(limit int) (n int, more bool) {
 	return len(keys), more
 }
 
-func (h *house) indexRecords() int {
+func (h *testKeyspace) indexRecords() int {
 	h.t.Helper()
 	records, err := h.store.Due(1<<60, store.DueKey{}, 1<<20)
 	if err != nil {

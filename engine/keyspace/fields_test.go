@@ -11,71 +11,71 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// endingHash stores a hash with so many fields that end at 2000, and one that stays.
-func (h *house) endingHash(key string, ending int) {
+// putExpiringHash stores a hash with the given number of fields that expire at 2000, and one field without a TTL.
+func (h *testKeyspace) putExpiringHash(key string, expiring int) {
 	h.t.Helper()
 	h.write(func(tx *Tx) {
 		x := tx.Hash(0, []byte(key))
 		x.Set([]byte("stays"), []byte("value"))
-		for i := range ending {
+		for i := range expiring {
 			x.SetUntil(fmt.Append(nil, "field", i), []byte("value"), 2000)
 		}
 	})
 }
 
-// raw is how many fields a hash has with those that have ended.
-func (h *house) raw(key string) (n int) {
+// storedFields returns the number of a hash's fields, including expired ones.
+func (h *testKeyspace) storedFields(key string) (n int) {
 	h.t.Helper()
 	var tx Tx
 	h.RLock()
 	defer h.RUnlock()
-	tx.Begin(h.Keyspace, Reading, 0, 0, 1) // nothing ends
+	tx.Begin(h.Keyspace, Reading, 0, 0, 1) // at time 0, nothing has expired
 	return tx.Hash(0, []byte(key)).Len()
 }
 
-// TestFieldsGoInParts: an entry removes a bounded number of fields, however many have ended, and commands on the hash remove none.
-func TestFieldsGoInParts(t *testing.T) {
-	const ending = 5*maxFieldsPerEntry/2 + 1
+// One log entry removes a bounded number of expired fields, and commands on the hash remove none.
+func TestExpiredFieldsAreRemovedInBatches(t *testing.T) {
+	const expiring = 5*maxFieldsPerEntry/2 + 1
 	h := open(t, vfs.NewMem())
 	defer h.close()
-	h.endingHash("a", ending)
-	h.endingHash("b", 10)
+	h.putExpiringHash("a", expiring)
+	h.putExpiringHash("b", 10)
 	h.now = 2001
 	h.write(func(tx *Tx) {
 		x := tx.Hash(0, []byte("a"))
 		if x.Len() != 1 || !x.Set([]byte("field7"), []byte("new")) || x.Len() != 2 || !x.Delete([]byte("field7")) {
-			t.Error("fields that have ended show")
+			t.Error("expired fields are visible")
 		}
 	})
-	if n := h.raw("a"); n != ending {
-		t.Fatalf("a command on the hash has removed %d fields", ending-n)
+	if n := h.storedFields("a"); n != expiring {
+		t.Fatalf("a command on the hash removed %d fields, want 0", expiring-n)
 	}
 	keys := []Key{{0, []byte("a")}, {0, []byte("b")}, {0, []byte("missing")}}
 	for rounds := 1; ; rounds++ {
-		before := h.raw("a") + h.raw("b")
+		before := h.storedFields("a") + h.storedFields("b")
 		h.write(func(tx *Tx) {
 			for _, k := range keys {
 				tx.Expire(k.DB, k.Key)
 			}
 		})
-		if n := before - h.raw("a") - h.raw("b"); n == 0 || n > maxFieldsPerEntry {
-			t.Fatalf("one entry has removed %d fields", n)
+		if n := before - h.storedFields("a") - h.storedFields("b"); n == 0 || n > maxFieldsPerEntry {
+			t.Fatalf("one entry removed %d fields, want 1 to %d", n, maxFieldsPerEntry)
 		}
 		if keys = h.StillDue(keys, h.now); len(keys) == 0 {
-			if rounds != 3 || h.raw("a") != 1 || h.raw("b") != 1 {
-				t.Fatalf("after %d entries %d and %d fields are left", rounds, h.raw("a"), h.raw("b"))
+			if rounds != 3 || h.storedFields("a") != 1 || h.storedFields("b") != 1 {
+				t.Fatalf("after %d entries, %d and %d fields are left; want 3 entries and 1 field each", rounds, h.storedFields("a"), h.storedFields("b"))
 			}
 			return
 		}
 	}
 }
 
-// TestCopiesHaveWhatEnded: a hash goes elsewhere with the fields that have ended, and these end there.
-func TestCopiesHaveWhatEnded(t *testing.T) {
+// A copied or moved hash includes its expired fields, which are then removed at the destination.
+func TestCopiesIncludeExpiredFields(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
-	h.endingHash("small", 10)
-	h.endingHash("large", 2000)
+	h.putExpiringHash("small", 10)
+	h.putExpiringHash("large", 2000)
 	h.now = 2001
 	for _, key := range []string{"small", "large"} {
 		h.write(func(tx *Tx) {
@@ -84,7 +84,7 @@ func TestCopiesHaveWhatEnded(t *testing.T) {
 			tx.Move(0, []byte("{"+key+"}moved"), 0, []byte("elsewhere"))
 			for _, k := range []Key{{1, []byte("copy")}, {0, []byte("elsewhere")}} {
 				if x := tx.Hash(k.DB, k.Key); x.Len() != 1 {
-					t.Errorf("%s: %d fields show in %s", key, x.Len(), k.Key)
+					t.Errorf("%s: %d fields are visible in %s, want 1", key, x.Len(), k.Key)
 				}
 				for range 3 {
 					tx.fieldsRemoved = 0
@@ -92,48 +92,48 @@ func TestCopiesHaveWhatEnded(t *testing.T) {
 				}
 			}
 		})
-		if n := h.raw("elsewhere"); n != 1 {
-			t.Errorf("%s: %d fields are left", key, n)
+		if n := h.storedFields("elsewhere"); n != 1 {
+			t.Errorf("%s: %d fields are left, want 1", key, n)
 		}
 	}
 }
 
-// TestExpiryOfColdFieldsIsWarmed: the nodes that the removal of fields needs are in the front before the lock is taken.
+// The nodes that the removal of expired fields needs are loaded before the lock is taken.
 func TestExpiryOfColdFieldsIsWarmed(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
-	h.endingHash("h", 30*maxFieldsPerEntry)
+	h.putExpiringHash("h", 30*maxFieldsPerEntry)
 	h.checkpoint()
-	h.chill()
+	h.dropCleanEntries()
 	if err := h.Warm([]Key{{0, []byte("h")}}); err != nil {
 		t.Fatal(err)
 	}
 	expire := func(tx *Tx) { tx.Expire(0, []byte("h")) }
 	var tx Tx
 	if err := h.runTrial(&tx, 0, 2001, expire); err != nil || len(tx.trialMisses) == 0 {
-		t.Fatalf("a trial misses %d nodes, %v", len(tx.trialMisses), err)
+		t.Fatalf("a trial missed %d nodes (%v), want at least 1", len(tx.trialMisses), err)
 	}
 	if err := h.WarmFor(0, 2001, expire); err != nil {
 		t.Fatal(err)
 	}
 	if err := h.runTrial(&tx, 0, 2001, expire); err != nil || len(tx.trialMisses) != 0 {
-		t.Fatalf("after WarmFor a trial misses %d nodes, %v", len(tx.trialMisses), err)
+		t.Fatalf("a trial after WarmFor missed %d nodes (%v), want 0", len(tx.trialMisses), err)
 	}
-	if n := h.raw("h"); n != 1+30*maxFieldsPerEntry {
-		t.Fatalf("trials have removed %d fields", 1+30*maxFieldsPerEntry-n)
+	if n := h.storedFields("h"); n != 1+30*maxFieldsPerEntry {
+		t.Fatalf("trials removed %d fields, want 0", 1+30*maxFieldsPerEntry-n)
 	}
 }
 
-// TestRemovalIsWarmedByTheEntry: of many hashes, trials fetch what one entry removes, and no more.
-func TestRemovalIsWarmedByTheEntry(t *testing.T) {
+// Across several hashes, trials load only the nodes that one log entry will remove.
+func TestWarmingForExpiryIsLimitedPerEntry(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	keys := []Key{{0, []byte("a")}, {0, []byte("b")}}
 	for _, k := range keys {
-		h.endingHash(string(k.Key), 3*maxFieldsPerEntry)
+		h.putExpiringHash(string(k.Key), 3*maxFieldsPerEntry)
 	}
 	h.checkpoint()
-	h.chill()
+	h.dropCleanEntries()
 	h.SetBudget(1) // nodes are fetched one by one
 	if err := h.Warm(keys); err != nil {
 		t.Fatal(err)
@@ -143,24 +143,24 @@ func TestRemovalIsWarmedByTheEntry(t *testing.T) {
 			t.Fatal(err)
 		}
 		if h.fieldsToWarm != 0 {
-			t.Fatalf("after %s, nodes are fetched for %d more fields", k.Key, h.fieldsToWarm)
+			t.Fatalf("after %s, fieldsToWarm is %d, want 0", k.Key, h.fieldsToWarm)
 		}
 	}
 	h.fieldsToWarm = maxFieldsPerEntry
 	for i, k := range keys {
 		var tx Tx
 		if err := h.runTrial(&tx, 0, 2001, func(tx *Tx) { tx.Expire(k.DB, k.Key) }); err != nil || (len(tx.trialMisses) > 0) != (i > 0) {
-			t.Errorf("for %s, %d nodes are missing, %v", k.Key, len(tx.trialMisses), err)
+			t.Errorf("%s: a trial missed %d nodes (%v), want misses only for the second hash", k.Key, len(tx.trialMisses), err)
 		}
 	}
 }
 
-// TestEffortOfHashesWithEndedFields: what a script pays for a hash does not depend on who has looked at it before: replicas run no reads.
-func TestEffortOfHashesWithEndedFields(t *testing.T) {
+// A script's cost for a hash must not depend on earlier reads, because replicas do not run reads.
+func TestEffortOfHashWithExpiredFields(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
-	h.endingHash("small", 10)
-	h.endingHash("large", 2000)
+	h.putExpiringHash("small", 10)
+	h.putExpiringHash("large", 2000)
 	h.now = 2001
 	for _, key := range []string{"small", "large"} {
 		var efforts [2]int
@@ -177,17 +177,17 @@ func TestEffortOfHashesWithEndedFields(t *testing.T) {
 			})
 		}
 		if efforts[0] != efforts[1] {
-			t.Errorf("%s: an effort of %d, and of %d after a read", key, efforts[0], efforts[1])
+			t.Errorf("%s: the effort is %d, but %d after a read", key, efforts[0], efforts[1])
 		}
 	}
 }
 
-// TestColdHashThatIsOver: a large hash whose fields have all ended is absent though its nodes are on disk. Reads wait for these, and for an
-// entry where the log's clock is not past the deadlines.
-func TestColdHashThatIsOver(t *testing.T) {
+// A large hash whose fields have all expired is absent, even though its nodes are on disk. A read waits for those nodes, and for a log
+// entry if the log's clock has not passed the deadlines.
+func TestColdHashWithAllFieldsExpired(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
-	h.endingHash("h", 2000)
+	h.putExpiringHash("h", 2000)
 	h.write(func(tx *Tx) { tx.Hash(0, []byte("h")).Delete([]byte("stays")) })
 	h.checkpoint()
 	keys := []Key{{0, []byte("h")}}
@@ -196,7 +196,7 @@ func TestColdHashThatIsOver(t *testing.T) {
 			h.now = 2001
 			h.write(func(*Tx) {})
 		}
-		h.chill()
+		h.dropCleanEntries()
 		if err := h.Warm(keys); err != nil {
 			t.Fatal(err)
 		}
@@ -204,22 +204,22 @@ func TestColdHashThatIsOver(t *testing.T) {
 		h.RLock()
 		for range 2 {
 			tx.Begin(h.Keyspace, Reading, 0, 2001, 1)
-			if _, there := tx.Peek(0, keys[0].Key); there && !tx.Cold() {
-				t.Error("the hash is there")
+			if _, exists := tx.Peek(0, keys[0].Key); exists && !tx.Cold() {
+				t.Error("the expired hash is visible")
 			}
 		}
 		h.RUnlock()
-		there := false
-		due, err := h.Detach(keys, false, 0, 2001, 1, func(tx *Tx) { _, there = tx.Peek(0, keys[0].Key) })
-		if err != nil || there || due == settled {
-			t.Errorf("settled %t: due %t, there %t, %v", settled, due, there, err)
+		exists := false
+		due, err := h.Detach(keys, false, 0, 2001, 1, func(tx *Tx) { _, exists = tx.Peek(0, keys[0].Key) })
+		if err != nil || exists || due == settled {
+			t.Errorf("settled %t: got due %t, exists %t, %v; want due only if not settled, and no hash", settled, due, exists, err)
 		}
 	}
 }
 
-// TestFieldsEndWithoutMemory: where no memory can be had, the removal of fields ends with that error.
-func TestFieldsEndWithoutMemory(t *testing.T) {
-	h := &house{t: t, now: 1000}
+// If memory is exhausted, the removal of expired fields fails with an error.
+func TestFieldExpiryWithoutMemory(t *testing.T) {
+	h := &testKeyspace{t: t, now: 1000}
 	var err error
 	if h.store, err = store.Open(store.Options{FS: vfs.NewMem(), Dir: "db", Logger: slog.New(slog.DiscardHandler)}); err != nil {
 		t.Fatal(err)
@@ -228,9 +228,9 @@ func TestFieldsEndWithoutMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer h.close()
-	h.endingHash("small", 20)
-	h.endingHash("large", 2000)
-	c, err := h.BeginCheckpoint() // wants all entries as they are
+	h.putExpiringHash("small", 20)
+	h.putExpiringHash("large", 2000)
+	c, err := h.BeginCheckpoint() // forces changed entries to be copied
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +254,7 @@ func TestFieldsEndWithoutMemory(t *testing.T) {
 		tx.Expire(0, []byte(key))
 		h.Unlock()
 		if tx.Err() == nil {
-			t.Errorf("%s: fields were removed without memory", key)
+			t.Errorf("%s: Expire returned no error although memory is exhausted", key)
 		}
 	}
 }

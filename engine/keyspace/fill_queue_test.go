@@ -15,7 +15,7 @@ import (
 )
 
 // storeCold stores keys with values of the given sizes, and reopens the key space so that fills take single keys.
-func (h *house) storeCold(sizes []int) (keys []Key, values []string) {
+func (h *testKeyspace) storeCold(sizes []int) (keys []Key, values []string) {
 	for i, size := range sizes {
 		keys = append(keys, Key{0, fmt.Append(nil, "{tag}", i)})
 		values = append(values, fmt.Sprint(i, strings.Repeat("v", size)))
@@ -28,7 +28,7 @@ func (h *house) storeCold(sizes []int) (keys []Key, values []string) {
 	return keys, values
 }
 
-func (h *house) coldAmong(keys []Key) *ColdSet {
+func (h *testKeyspace) coldAmong(keys []Key) *ColdSet {
 	var set ColdSet
 	h.RLock()
 	defer h.RUnlock()
@@ -84,8 +84,8 @@ func TestBatchesFillEveryKey(t *testing.T) {
 	h.wantEntriesOnce()
 }
 
-// TestBatchNeverEntersStaleRecord changes, checkpoints and evicts a key between the read and the insertion of a batch.
-func TestBatchNeverEntersStaleRecord(t *testing.T) {
+// A key is changed, checkpointed and evicted between the read and the insertion of a batch.
+func TestBatchNeverInsertsStaleRecord(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	keys, _ := h.storeCold([]int{1})
@@ -96,7 +96,7 @@ func TestBatchNeverEntersStaleRecord(t *testing.T) {
 	}
 	h.set(string(keys[0].Key), "new", 0)
 	h.checkpoint()
-	h.chill()
+	h.dropCleanEntries()
 	if err := h.insertRecords(&b, true); err != nil || len(b.reads) != 1 {
 		t.Errorf("%d reads are to be repeated, want 1 (%v)", len(b.reads), err)
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // coldLookups returns how many of the keys prefix<0> to prefix<n-1> a read would have to look up in the store.
-func (h *house) coldLookups(prefix string, n int) int {
+func (h *testKeyspace) coldLookups(prefix string, n int) int {
 	var set ColdSet
 	h.RLock()
 	defer h.RUnlock()
@@ -18,7 +18,7 @@ func (h *house) coldLookups(prefix string, n int) int {
 	return set.Len()
 }
 
-func (h *house) buildFilters(proceed func() bool) {
+func (h *testKeyspace) buildFilters(proceed func() bool) {
 	h.t.Helper()
 	for more := true; more; {
 		var err error

@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// FuzzRecord: any bytes decode to an error or to what encodes to the same value, kind and deadline.
+// Any bytes either fail to decode, or decode to an item that round-trips.
 func FuzzRecord(f *testing.F) {
 	f.Add(appendRecord(nil, front.Item{Kind: value.String, Value: []byte("text")}))
 	f.Add(appendRecord(nil, front.Item{Kind: value.String, Expire: -1}))
@@ -19,13 +19,13 @@ func FuzzRecord(f *testing.F) {
 		it, err := decodeRecord(b)
 		if err != nil {
 			if !errors.Is(err, ErrState) {
-				t.Fatalf("an error without its sentinel: %v", err)
+				t.Fatalf("got %v, want an error that wraps ErrState", err)
 			}
 			return
 		}
 		again, err := decodeRecord(appendRecord(nil, it))
 		if err != nil || again.Kind != it.Kind || again.Enc != it.Enc || again.Expire != it.Expire || !bytes.Equal(again.Value, it.Value) {
-			t.Fatalf("%+v goes round as %+v, %v", it, again, err)
+			t.Fatalf("%+v round-trips as %+v, %v", it, again, err)
 		}
 	})
 }

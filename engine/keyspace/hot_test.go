@@ -12,18 +12,18 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-func goOn() bool { return true }
+func proceed() bool { return true }
 
-// resident says whether a key is in the front.
-func (h *house) resident(key string) bool {
+// resident reports whether a key is in the front.
+func (h *testKeyspace) resident(key string) bool {
 	h.RLock()
 	defer h.RUnlock()
 	l := h.front.Find(h.mu.dbs[0], Slot([]byte(key)), h.hash([]byte(key)), []byte(key))
 	return l.Known()
 }
 
-// used has keys 0 to hot-1 of n used in a few different seconds, and lists what is hot: a tenth.
-func (h *house) used(n, hot int) HotList {
+// populateHot writes n keys, reads the first hot of them in several seconds, and returns the list of the hottest tenth.
+func (h *testKeyspace) populateHot(n, hot int) HotList {
 	for i := range n {
 		h.set(fmt.Sprint("k", i), fmt.Sprint("v", i), 0)
 	}
@@ -33,23 +33,23 @@ func (h *house) used(n, hot int) HotList {
 			h.get(fmt.Sprint("k", i))
 		}
 	}
-	return h.HotKeys(0.1, 1<<20, goOn)
+	return h.HotKeys(0.1, 1<<20, proceed)
 }
 
-// TestHotKeysAreLoadedAgain, and few others.
+// After a restart, LoadHot loads the hot keys and few others.
 func TestHotKeysAreLoadedAgain(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer func() { h.close() }()
 	const n, hot = 20_000, 1000
 	h.set("long", strings.Repeat("long", 300_000), 0)
-	list := h.used(n, hot)
+	list := h.populateHot(n, hot)
 	h.checkpoint()
 	h.reopen()
 
 	h.set("k1", "new", 0)
 	h.del("k2")
-	looked := 0
-	if err := h.LoadHot(list, goOn, func(n int) { looked += n }); err != nil {
+	examined := 0
+	if err := h.LoadHot(list, proceed, func(n int) { examined += n }); err != nil {
 		t.Fatal(err)
 	}
 	found := 0
@@ -59,26 +59,26 @@ func TestHotKeysAreLoadedAgain(t *testing.T) {
 		}
 	}
 	s := h.Stats()
-	if found < hot*95/100 || s.Entries > n*12/100 || looked > n*12/100 {
-		t.Errorf("%d of %d hot keys are in memory, and %d entries in all; %d were looked at", found, hot, s.Entries, looked)
+	if found < hot*95/100 || s.Entries > n*12/100 || examined > n*12/100 {
+		t.Errorf("%d of %d hot keys are resident among %d entries, and %d were examined; want 95%% of them and few others", found, hot, s.Entries, examined)
 	}
 	h.want("k1", "new")
 	if _, ok := h.get("k2"); ok {
-		t.Error("what was deleted is there again")
+		t.Error("a deleted key has reappeared")
 	}
 	h.want("k3", "v3")
 	if s.Keys[0] != n {
-		t.Errorf("%d keys", s.Keys[0])
+		t.Errorf("%d keys, want %d", s.Keys[0], n)
 	}
 	if !list.Whole() {
-		t.Error("the list does not say that all was in memory")
+		t.Error("the list does not record that all data was resident")
 	}
 }
 
 // Hot keys are loaded by direct lookups, whether their values are in the tables or in value files. An iterator would read
 // ahead for each key.
 func TestHotKeysAreLoadedByDirectLookups(t *testing.T) {
-	h := &house{t: t, fs: vfs.NewMem(), now: 1000, cache: store.NewCache(1 << 20)}
+	h := &testKeyspace{t: t, fs: vfs.NewMem(), now: 1000, cache: store.NewCache(1 << 20)}
 	defer h.cache.Close()
 	h.open()
 	defer func() { h.close() }()
@@ -87,12 +87,12 @@ func TestHotKeysAreLoadedByDirectLookups(t *testing.T) {
 	for i := range keys {
 		h.set(fmt.Sprint("k", i), valueOf(i), 0)
 	}
-	list := h.HotKeys(1, 1<<20, goOn)
+	list := h.HotKeys(1, 1<<20, proceed)
 	h.checkpoint()
 	h.reopen()
 	h.store.SetIndexLimit(1 << 20)
 	before := h.cache.LookupCounts().Direct
-	if err := h.LoadHot(list, goOn, func(int) {}); err != nil {
+	if err := h.LoadHot(list, proceed, func(int) {}); err != nil {
 		t.Fatal(err)
 	}
 	if direct := h.cache.LookupCounts().Direct - before; direct < keys {
@@ -107,90 +107,90 @@ func TestHotKeysAreLoadedByDirectLookups(t *testing.T) {
 	}
 }
 
-// TestHotNodesAreLoadedAgain: what is used of a large value are its nodes.
+// The hot list includes the nodes of large values.
 func TestHotNodesAreLoadedAgain(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer func() { h.close() }()
 	h.set("long", strings.Repeat("long", 300_000), 0)
 	h.set("other", "v", 0)
-	list := h.HotKeys(1, 1<<20, goOn)
+	list := h.HotKeys(1, 1<<20, proceed)
 	h.checkpoint()
 	h.reopen()
-	if err := h.LoadHot(list, goOn, func(int) {}); err != nil {
+	if err := h.LoadHot(list, proceed, func(int) {}); err != nil {
 		t.Fatal(err)
 	}
 	if s := h.Stats(); s.Entries != s.Keys[0]+s.Nodes || s.Nodes == 0 {
-		t.Errorf("%d entries of %d keys and %d nodes", s.Entries, s.Keys[0], s.Nodes)
+		t.Errorf("%d entries for %d keys and %d nodes, want all of them resident", s.Entries, s.Keys[0], s.Nodes)
 	}
 }
 
-// TestHotKeysHaveTheirBounds: neither the list nor what is loaded grows beyond what was asked for.
-func TestHotKeysHaveTheirBounds(t *testing.T) {
+// The hot list and the loaded data stay within their limits.
+func TestHotKeysAreBounded(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer func() { h.close() }()
-	h.used(20_000, 20_000)
-	if n := h.HotKeys(1, 500, goOn).Len(); n > 600 || n < 400 {
-		t.Errorf("%d entries are listed, not about 500", n)
+	h.populateHot(20_000, 20_000)
+	if n := h.HotKeys(1, 500, proceed).Len(); n > 600 || n < 400 {
+		t.Errorf("%d entries are listed, want about 500", n)
 	}
 	if h.HotKeys(1, 500, func() bool { return false }) != nil {
-		t.Error("a list that was given up is there")
+		t.Error("HotKeys returned a list although it was cancelled")
 	}
-	list := h.HotKeys(1, 1<<20, goOn)
+	list := h.HotKeys(1, 1<<20, proceed)
 	h.checkpoint()
 	h.reopen()
 	h.SetBudget(512 << 10)
-	if err := h.LoadHot(list, goOn, func(int) {}); err != nil {
+	if err := h.LoadHot(list, proceed, func(int) {}); err != nil {
 		t.Fatal(err)
 	}
 	if n := h.front.Resident(); n > 512<<10 {
-		t.Errorf("%d bytes are in memory", n)
+		t.Errorf("%d bytes are resident, want at most 512 KiB", n)
 	}
 	steps := 0
 	h.SetBudget(0)
 	if err := h.LoadHot(list, func() bool { steps++; return steps < 3 }, func(int) {}); err != nil || steps != 3 {
-		t.Errorf("it went on for %d steps: %v", steps, err)
+		t.Errorf("LoadHot ran %d steps (%v), want it to stop at 3", steps, err)
 	}
 }
 
-// TestQuickRestartsKeepTheList: a front that has only just been warmed up again lists as much as a full one.
+// A front that has only just been warmed up lists as many entries as a full one.
 func TestQuickRestartsKeepTheList(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer func() { h.close() }()
-	list := h.used(20_000, 1000)
+	list := h.populateHot(20_000, 1000)
 	first := list.Len()
 	h.checkpoint()
 	for range 3 {
 		h.reopen()
-		if err := h.LoadHot(list, goOn, func(int) {}); err != nil {
+		if err := h.LoadHot(list, proceed, func(int) {}); err != nil {
 			t.Fatal(err)
 		}
-		list = h.HotKeys(0.1, 1<<20, goOn)
+		list = h.HotKeys(0.1, 1<<20, proceed)
 	}
 	if n := list.Len(); n < first*9/10 || n > first*11/10 {
-		t.Errorf("%d entries are listed, at first %d", n, first)
+		t.Errorf("%d entries are listed, want about the original %d", n, first)
 	}
 }
 
-// TestForeignHotLists are refused, or do no harm.
+// Foreign and damaged lists are rejected or harmless.
 func TestForeignHotLists(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer func() { h.close() }()
-	list := h.used(500, 100)
+	list := h.populateHot(500, 100)
 	h.checkpoint()
 	foreign := append(HotList(nil), list...)
 	foreign[0]++
-	if err := h.LoadHot(foreign, goOn, func(int) {}); !errors.Is(err, ErrHotList) {
-		t.Errorf("a list of another key space: %v", err)
+	if err := h.LoadHot(foreign, proceed, func(int) {}); !errors.Is(err, ErrHotList) {
+		t.Errorf("a list from another keyspace: got %v, want ErrHotList", err)
 	}
 	for i := range list {
-		h.chill()
-		if err := h.LoadHot(list[:i], goOn, func(int) {}); err != nil && !errors.Is(err, ErrHotList) {
-			t.Fatalf("%d bytes of a list: %v", i, err)
+		h.dropCleanEntries()
+		if err := h.LoadHot(list[:i], proceed, func(int) {}); err != nil && !errors.Is(err, ErrHotList) {
+			t.Fatalf("a list truncated to %d bytes: %v", i, err)
 		}
 		bad := append(HotList(nil), list...)
 		bad[i] ^= 0xff
-		if err := h.LoadHot(bad, goOn, func(int) {}); err != nil && !errors.Is(err, ErrHotList) {
-			t.Fatalf("byte %d of a list is another: %v", i, err)
+		if err := h.LoadHot(bad, proceed, func(int) {}); err != nil && !errors.Is(err, ErrHotList) {
+			t.Fatalf("a list with byte %d inverted: %v", i, err)
 		}
 	}
 	for i := range 500 {
@@ -198,33 +198,33 @@ func TestForeignHotLists(t *testing.T) {
 	}
 }
 
-// FuzzHotList: any bytes behind the seed are refused, or load what is there.
+// Any bytes after the seed are either rejected, or load only existing keys.
 func FuzzHotList(f *testing.F) {
 	h := open(f, vfs.NewMem())
 	f.Cleanup(func() { h.close() })
-	f.Add([]byte(h.used(500, 100)[8:]))
+	f.Add([]byte(h.populateHot(500, 100)[8:]))
 	f.Add([]byte{1, 0, 0, 0, 0, 5, 6, 0, 0, 0, 0, 64, 0, 0, 0, 0})
 	h.checkpoint()
 	f.Fuzz(func(t *testing.T, b []byte) {
-		h.chill()
-		if err := h.LoadHot(append(binary.LittleEndian.AppendUint64(nil, h.mu.seed), b...), goOn, func(int) {}); err != nil && !errors.Is(err, ErrHotList) {
+		h.dropCleanEntries()
+		if err := h.LoadHot(append(binary.LittleEndian.AppendUint64(nil, h.mu.seed), b...), proceed, func(int) {}); err != nil && !errors.Is(err, ErrHotList) {
 			t.Fatal(err)
 		}
 		if s := h.Stats(); s.Keys[0] != 500 || s.Entries > 500 {
-			t.Fatalf("%d keys, %d entries", s.Keys[0], s.Entries)
+			t.Fatalf("%d keys and %d entries, want 500 and at most 500", s.Keys[0], s.Entries)
 		}
 	})
 }
 
-// TestSlotsAreNotLoadedWholeWhereMemoryIsShort: the keys beside the one that is asked for would push out hotter ones.
-func TestSlotsAreNotLoadedWholeWhereMemoryIsShort(t *testing.T) {
+// Slots are not loaded whole if memory is short, because a key's neighbors would displace hotter keys.
+func TestSlotsAreNotLoadedWholeIfMemoryIsShort(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer func() { h.close() }()
 	const n = 3000
 	for i := range n {
 		h.set(fmt.Sprint("{slot}", i%900, i), strings.Repeat("v", 100), 0)
 	}
-	list := h.HotKeys(0.001, 1<<20, goOn)
+	list := h.HotKeys(0.001, 1<<20, proceed)
 	h.checkpoint()
 	for _, c := range []struct {
 		budget int64
@@ -232,28 +232,28 @@ func TestSlotsAreNotLoadedWholeWhereMemoryIsShort(t *testing.T) {
 	}{{n * 400, true}, {n * 50, false}} {
 		h.reopen()
 		h.SetBudget(c.budget)
-		if err := h.LoadHot(list, goOn, func(int) {}); err != nil {
+		if err := h.LoadHot(list, proceed, func(int) {}); err != nil {
 			t.Fatal(err)
 		}
 		h.memory.avgEntrySize.Store(150)
 		h.Measure()
 		if got := !h.memory.exceedsBudget.Load(); got != c.whole {
-			t.Errorf("with %d bytes: everything fits: %t", c.budget, got)
+			t.Errorf("budget %d: all data fits = %t, want %t", c.budget, got, c.whole)
 		}
 	}
 }
 
-// TestFollowersFrontHasWhatTheLeadersClientsUse, though it was full of other keys, and keeps it while others come.
-func TestFollowersFrontHasWhatTheLeadersClientsUse(t *testing.T) {
+// A follower loads the leader's hot keys, even if its front is full of other keys, and keeps them while others are loaded.
+func TestFollowerLoadsLeadersHotKeys(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer func() { h.close() }()
 	const n, hot, budget = 20_000, 1000, 512 << 10
-	list := h.used(n, hot)
+	list := h.populateHot(n, hot)
 	h.checkpoint()
-	h.chill()
+	h.dropCleanEntries()
 	h.SetBudget(budget)
 	h.memory.avgEntrySize.Store(80)
-	h.Measure() // not all data fits, so keys are loaded alone
+	h.Measure() // not all data fits, so keys are loaded individually
 	churn := func(second uint32, to int) {
 		h.SetRecencyClock(second)
 		for i := hot; i < to; i++ {
@@ -261,7 +261,7 @@ func TestFollowersFrontHasWhatTheLeadersClientsUse(t *testing.T) {
 			h.Upkeep()
 		}
 	}
-	here := func() (found int) {
+	residentHot := func() (found int) {
 		for i := range hot {
 			if h.resident(fmt.Sprint("k", i)) {
 				found++
@@ -270,74 +270,74 @@ func TestFollowersFrontHasWhatTheLeadersClientsUse(t *testing.T) {
 		return found
 	}
 	churn(2000, n)
-	if here() > 0 || h.Used() < budget*3/4 {
-		t.Fatalf("the front is not full of others: %d of %d bytes", h.Used(), budget)
+	if residentHot() > 0 || h.Used() < budget*3/4 {
+		t.Fatalf("the front is not full of other keys: %d of %d bytes are used", h.Used(), budget)
 	}
 	h.SetRecencyClock(2010)
-	for range 2 { // the second time they are there
-		if done, err := h.FollowHot(list, goOn, func(int) {}); !done || err != nil || here() < hot*95/100 {
-			t.Errorf("%d of %d are there: %t, %v", here(), hot, done, err)
+	for range 2 { // they are already resident in the second pass
+		if done, err := h.FollowHot(list, proceed, func(int) {}); !done || err != nil || residentHot() < hot*95/100 {
+			t.Errorf("%d of %d hot keys are resident after FollowHot returned %t, %v; want 95%%", residentHot(), hot, done, err)
 		}
 	}
 	if used := h.Used(); used > budget*11/10 {
-		t.Errorf("%d bytes are in use", used)
+		t.Errorf("%d bytes are used, want at most %d", used, budget*11/10)
 	}
 	churn(2011, 3*hot)
-	if here() < hot*9/10 {
-		t.Errorf("%d of %d stay", here(), hot)
+	if residentHot() < hot*9/10 {
+		t.Errorf("%d of %d hot keys stayed resident, want 90%%", residentHot(), hot)
 	}
 	h.SetBudget(64 << 10)
-	if _, err := h.FollowHot(list, goOn, func(int) {}); err != nil || h.Used() > 96<<10 {
-		t.Errorf("a small front takes up %d bytes: %v", h.Used(), err)
+	if _, err := h.FollowHot(list, proceed, func(int) {}); err != nil || h.Used() > 96<<10 {
+		t.Errorf("a front with a budget of 64 KiB uses %d bytes (%v), want at most 96 KiB", h.Used(), err)
 	}
 	for i := range n {
 		h.set(fmt.Sprint("k", i), "dirty", 0)
 	}
-	if done, err := h.FollowHot(list, goOn, func(int) {}); done || err != nil {
-		t.Errorf("there is no room before a checkpoint: %t, %v", done, err)
+	if done, err := h.FollowHot(list, proceed, func(int) {}); done || err != nil {
+		t.Errorf("FollowHot on a front full of dirty keys returned %t, %v, want false", done, err)
 	}
 }
 
-// TestWhatWasReadOfAnotherStateIsNotEntered: a follower may be sent a snapshot while it loads what is hot.
-func TestWhatWasReadOfAnotherStateIsNotEntered(t *testing.T) {
+// A follower may install a snapshot while it loads hot keys. Records that were read from the old state must not be inserted.
+func TestHotRecordsOfReplacedStateAreNotInserted(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer func() { h.close() }()
 	h.set("k", "old", 0)
 	h.checkpoint()
-	h.chill()
-	place := hotEntry{part: uint32(Slot([]byte("k"))), Position: store.Position{Slot: Slot([]byte("k")), Hash: h.hash([]byte("k"))}}
-	missing, _ := h.touchHot([]hotEntry{place}, 5)
+	h.dropCleanEntries()
+	entry := hotEntry{part: uint32(Slot([]byte("k"))), Position: store.Position{Slot: Slot([]byte("k")), Hash: h.hash([]byte("k"))}}
+	missing, _ := h.touchHot([]hotEntry{entry}, 5)
 	var read hotRecords
 	if err := h.store.KeysAt([]store.Position{missing[0].Position}, func(i int, key, record []byte) error {
 		read.add(i, key, record)
 		return nil
 	}); err != nil || len(read.ends) != 1 {
-		t.Fatal(len(read.ends), err)
+		t.Fatalf("read %d records (%v), want 1", len(read.ends), err)
 	}
 	if err := h.Reload(func() error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	h.set("k", "new", 0)
 	h.checkpoint()
-	h.chill()
+	h.dropCleanEntries()
 	if late, _, err := h.insertHotRecords(missing, &read, 5); err != nil || len(late) != 1 {
-		t.Fatalf("%d are to be read again: %v", len(late), err)
+		t.Fatalf("%d records must be read again (%v), want 1", len(late), err)
 	}
 	h.want("k", "new")
 }
 
-// TestWhatIsLoadedWholeIsHotAgain: of the entries that come with their slots, the hottest that the list names are known.
-func TestWhatIsLoadedWholeIsHotAgain(t *testing.T) {
+// After all data has been loaded, UseHot restores the ranking of the list's hottest entries.
+func TestUseHotRestoresRanking(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer func() { h.close() }()
 	const n, hot = 20_000, 1000
-	list := h.used(n, hot)
+	list := h.populateHot(n, hot)
 	h.checkpoint()
 	listed := func() (found int) {
-		again := h.HotKeys(0.05, 1<<20, goOn)
+		again := h.HotKeys(0.05, 1<<20, proceed)
 		h.checkpoint()
 		h.reopen()
-		if err := h.LoadHot(again, goOn, func(int) {}); err != nil {
+		if err := h.LoadHot(again, proceed, func(int) {}); err != nil {
 			t.Fatal(err)
 		}
 		for i := range hot {
@@ -347,7 +347,7 @@ func TestWhatIsLoadedWholeIsHotAgain(t *testing.T) {
 		}
 		return found
 	}
-	for _, told := range []bool{false, true} {
+	for _, useHot := range []bool{false, true} {
 		h.reopen()
 		h.SetRecencyClock(2000)
 		for at, more := 0, true; more; {
@@ -356,14 +356,14 @@ func TestWhatIsLoadedWholeIsHotAgain(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		h.SetRecencyClock(2100) // loading takes a while
-		if told {
-			if err := h.UseHot(list, goOn); err != nil {
+		h.SetRecencyClock(2100) // loading takes time
+		if useHot {
+			if err := h.UseHot(list, proceed); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if found := listed(); (found > hot/5) != told { // an eighth of the list is told apart from the rest
-			t.Errorf("told %t: %d of %d are hot again", told, found, hot)
+		if found := listed(); (found > hot/5) != useHot { // only the top eighth of the list is ranked above the rest
+			t.Errorf("UseHot called: %t; %d of %d keys are hot again", useHot, found, hot)
 		}
 	}
 }

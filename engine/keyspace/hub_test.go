@@ -9,32 +9,32 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// heard notes what it is told: as a listener names of events, as an observer changes.
-type heard struct{ list []string }
+// eventRecorder records the events that it receives as a listener, and the changes that it receives as an observer.
+type eventRecorder struct{ list []string }
 
-func (h *heard) Happened(_ int, key []byte, e Event) {
+func (h *eventRecorder) Happened(_ int, key []byte, e Event) {
 	h.list = append(h.list, e.Name+" "+string(key))
 }
-func (h *heard) Touched(_ int, key []byte) { h.list = append(h.list, "touched "+string(key)) }
-func (h *heard) Reaped(_ int, key []byte)  { h.list = append(h.list, "reaped "+string(key)) }
-func (h *heard) Flushing(int, Look)        { h.list = append(h.list, "flushing") }
-func (h *heard) Swapping(int, int, Look)   { h.list = append(h.list, "swapping") }
+func (h *eventRecorder) Touched(_ int, key []byte) { h.list = append(h.list, "touched "+string(key)) }
+func (h *eventRecorder) Reaped(_ int, key []byte)  { h.list = append(h.list, "reaped "+string(key)) }
+func (h *eventRecorder) Flushing(int, Look)        { h.list = append(h.list, "flushing") }
+func (h *eventRecorder) Swapping(int, int, Look)   { h.list = append(h.list, "swapping") }
 
-func (h *heard) want(t *testing.T, who string, want ...string) {
+func (h *eventRecorder) want(t *testing.T, name string, want ...string) {
 	t.Helper()
 	if !slices.Equal(h.list, want) {
-		t.Errorf("%s heard %q, want %q", who, h.list, want)
+		t.Errorf("%s received %q, want %q", name, h.list, want)
 	}
 	h.list = nil
 }
 
-// Several listen, each hears what it asked for, and who has stopped hears nothing.
-func TestEachListenerHearsWhatItAskedFor(t *testing.T) {
+// Each listener receives only its classes of events, and nothing after it has unsubscribed.
+func TestListenersReceiveTheirClasses(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
-	var all, gone, watch, second heard
+	var all, expiredOnly, watch, second eventRecorder
 	stopAll := h.Listen(ClassNew|ClassGeneric|ClassExpired, &all)
-	stopGone := h.Listen(ClassExpired, &gone)
+	stopExpiredOnly := h.Listen(ClassExpired, &expiredOnly)
 	stopWatch := h.Observe(&watch)
 	stopSecond := h.Observe(&second)
 	key := []byte("k")
@@ -51,35 +51,35 @@ func TestEachListenerHearsWhatItAskedFor(t *testing.T) {
 			tx.TellChange([]byte("other"), Event{ClassGeneric, "changed"})
 		}
 	})
-	all.want(t, "who wants three classes", "new k", "expired k", "new other", "changed other", "del other")
-	gone.want(t, "who wants one class", "expired k")
+	all.want(t, "the listener of three classes", "new k", "expired k", "new other", "changed other", "del other")
+	expiredOnly.want(t, "the listener of one class", "expired k")
 	changes := []string{"touched k", "touched k", "touched k", "reaped k", "touched other", "touched other"}
 	watch.want(t, "WATCH", changes...)
 	second.want(t, "a second observer", changes...)
 
-	stopGone()
+	stopExpiredOnly()
 	stopWatch()
 	h.write(func(tx *Tx) { tx.Swap(0, 1) })
 	h.set("k", "v", 0)
-	all.want(t, "who wants three classes", "new k")
+	all.want(t, "the listener of three classes", "new k")
 	second.want(t, "a second observer", "swapping", "touched k")
 	stopSecond()
 	stopAll()
 	stopAll()
 	if h.hub.subscribers.Load() != nil {
-		t.Error("there is an audience without members")
+		t.Error("the subscriber list is not nil after all have unsubscribed")
 	}
 	h.set("k", "v", 0)
-	for _, x := range []*heard{&all, &gone, &watch, &second} {
-		x.want(t, "who has stopped")
+	for _, x := range []*eventRecorder{&all, &expiredOnly, &watch, &second} {
+		x.want(t, "an unsubscribed recorder")
 	}
 }
 
-// What Reload applies again has been told, but keys that are watched change with it.
-func TestReloadTellsNoEventsAgain(t *testing.T) {
+// Entries that Reload replays do not repeat their events, but they do touch watched keys.
+func TestReloadDoesNotRepeatEvents(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
-	var events, watch heard
+	var events, watch eventRecorder
 	defer h.Listen(ClassNew, &events)()
 	defer h.Observe(&watch)()
 	err := h.Reload(func() error {
@@ -97,11 +97,11 @@ func TestReloadTellsNoEventsAgain(t *testing.T) {
 	events.want(t, "a listener", "new next")
 }
 
-// Observe(nil) ends what observers were told, and not what listeners are.
-func TestObserveNobody(t *testing.T) {
+// Observe(nil) removes the observers, but not the listeners.
+func TestObserveNilKeepsListeners(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
-	var watch, all heard
+	var watch, all eventRecorder
 	h.Observe(&watch)
 	stop := h.Listen(ClassGeneric, &all)
 	defer stop()

@@ -25,8 +25,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// house is a key space with its store, and a clock.
-type house struct {
+// testKeyspace is a keyspace with its store and a clock.
+type testKeyspace struct {
 	*Keyspace
 	t     testing.TB
 	fs    vfs.FS
@@ -36,14 +36,14 @@ type house struct {
 	index uint64
 }
 
-func open(t testing.TB, fs vfs.FS) *house {
+func open(t testing.TB, fs vfs.FS) *testKeyspace {
 	t.Helper()
-	h := &house{t: t, fs: fs, now: 1000}
+	h := &testKeyspace{t: t, fs: fs, now: 1000}
 	h.open()
 	return h
 }
 
-func (h *house) open() {
+func (h *testKeyspace) open() {
 	h.t.Helper()
 	var err error
 	h.store, err = store.Open(store.Options{FS: h.fs, Dir: "db", Cache: h.cache, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
@@ -58,21 +58,21 @@ func (h *house) open() {
 	h.index = m.Index
 }
 
-func (h *house) close() {
+func (h *testKeyspace) close() {
 	h.t.Helper()
 	if err := errors.Join(h.Keyspace.Close(), h.store.Close()); err != nil {
 		h.t.Fatal(err)
 	}
 }
 
-func (h *house) reopen() {
+func (h *testKeyspace) reopen() {
 	h.t.Helper()
 	h.close()
 	h.open()
 }
 
-// write runs do inside an entry.
-func (h *house) write(do func(tx *Tx)) {
+// write runs do as a log entry would.
+func (h *testKeyspace) write(do func(tx *Tx)) {
 	h.t.Helper()
 	h.Lock()
 	defer h.Unlock()
@@ -84,18 +84,18 @@ func (h *house) write(do func(tx *Tx)) {
 	}
 }
 
-func (h *house) set(key, val string, expire int64) {
+func (h *testKeyspace) set(key, val string, expire int64) {
 	h.t.Helper()
 	h.write(func(tx *Tx) { tx.Put(0, []byte(key), Entry{Kind: value.String, Value: []byte(val), Expire: expire}) })
 }
 
-func (h *house) del(key string) {
+func (h *testKeyspace) del(key string) {
 	h.t.Helper()
 	h.write(func(tx *Tx) { tx.Delete(0, []byte(key)) })
 }
 
-// get reads as a client does: at once, and detached where that does not do.
-func (h *house) get(key string) (val string, ok bool) {
+// get reads a key like a client: under the shared lock, or detached if the key is cold.
+func (h *testKeyspace) get(key string) (val string, ok bool) {
 	h.t.Helper()
 	var tx Tx
 	h.RLock()
@@ -116,14 +116,14 @@ func (h *house) get(key string) (val string, ok bool) {
 	return val, ok
 }
 
-func (h *house) want(key, want string) {
+func (h *testKeyspace) want(key, want string) {
 	h.t.Helper()
 	if got, ok := h.get(key); !ok || got != want {
 		h.t.Fatalf("%q is %.50q (%t), want %.50q", key, got, ok, want)
 	}
 }
 
-func (h *house) checkpoint() {
+func (h *testKeyspace) checkpoint() {
 	h.t.Helper()
 	c, err := h.BeginCheckpoint()
 	if err != nil {
@@ -135,59 +135,58 @@ func (h *house) checkpoint() {
 	}
 }
 
-func (h *house) chill() {
+func (h *testKeyspace) dropCleanEntries() {
 	h.SetBudget(1)
 	for h.Upkeep() {
 	}
 	h.SetBudget(0)
 }
 
-// stuck is a file system on which the next read of a table waits, once armed.
-type stuck struct {
+// blockingFS is a file system that, once armed, blocks the next read of a table.
+type blockingFS struct {
 	vfs.FS
 	armed   atomic.Bool
 	reached chan struct{}
-	goOn    chan struct{}
+	proceed chan struct{}
 }
 
-func newStuck() *stuck {
-	s := &stuck{reached: make(chan struct{}), goOn: make(chan struct{})}
+func newBlockingFS() *blockingFS {
+	s := &blockingFS{reached: make(chan struct{}), proceed: make(chan struct{})}
 	s.FS = errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") && s.armed.CompareAndSwap(true, false) {
 			s.reached <- struct{}{}
-			<-s.goOn
+			<-s.proceed
 		}
 		return nil
 	}))
 	return s
 }
 
-// A fill is under way and has read its key, when the key changes, is checkpointed and leaves the front: what the fill
-// has read is old news.
-func TestFillNeverEntersOldNews(t *testing.T) {
-	store := func(h *house) { h.checkpoint(); h.chill() }
-	flush := func(h *house) {
+// A fill has read its key, which then changes, is checkpointed and leaves the front. The fill must not insert its stale record.
+func TestFillNeverInsertsStaleRecord(t *testing.T) {
+	store := func(h *testKeyspace) { h.checkpoint(); h.dropCleanEntries() }
+	flush := func(h *testKeyspace) {
 		h.write(func(tx *Tx) { tx.Flush(0) })
-		for h.Upkeep() { // until it is freed
+		for h.Upkeep() { // until the namespace is freed
 		}
 	}
 	for name, test := range map[string]struct {
-		change func(h *house, key string)
-		gone   bool
+		change  func(h *testKeyspace, key string)
+		deleted bool
 	}{
-		"changed":            {func(h *house, key string) { h.set(key, "new", 0) }, false},
-		"changed, stored":    {func(h *house, key string) { h.set(key, "new", 0); h.checkpoint() }, false},
-		"changed, cold":      {func(h *house, key string) { h.set(key, "new", 0); store(h) }, false},
-		"deleted":            {func(h *house, key string) { h.del(key) }, true},
-		"deleted, stored":    {func(h *house, key string) { h.del(key); h.checkpoint() }, true},
-		"deleted, cold":      {func(h *house, key string) { h.del(key); store(h) }, true},
-		"flushed":            {func(h *house, _ string) { flush(h) }, true},
-		"flushed, set":       {func(h *house, key string) { flush(h); h.set(key, "new", 0) }, false},
-		"flushed, set, cold": {func(h *house, key string) { flush(h); h.set(key, "new", 0); store(h) }, false},
-		"reloaded, set":      {func(h *house, key string) { reload(h); h.set(key, "new", 0) }, false},
+		"changed":            {func(h *testKeyspace, key string) { h.set(key, "new", 0) }, false},
+		"changed, stored":    {func(h *testKeyspace, key string) { h.set(key, "new", 0); h.checkpoint() }, false},
+		"changed, cold":      {func(h *testKeyspace, key string) { h.set(key, "new", 0); store(h) }, false},
+		"deleted":            {func(h *testKeyspace, key string) { h.del(key) }, true},
+		"deleted, stored":    {func(h *testKeyspace, key string) { h.del(key); h.checkpoint() }, true},
+		"deleted, cold":      {func(h *testKeyspace, key string) { h.del(key); store(h) }, true},
+		"flushed":            {func(h *testKeyspace, _ string) { flush(h) }, true},
+		"flushed, set":       {func(h *testKeyspace, key string) { flush(h); h.set(key, "new", 0) }, false},
+		"flushed, set, cold": {func(h *testKeyspace, key string) { flush(h); h.set(key, "new", 0); store(h) }, false},
+		"reloaded, set":      {func(h *testKeyspace, key string) { reload(h); h.set(key, "new", 0) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			fs := newStuck()
+			fs := newBlockingFS()
 			h := open(t, fs)
 			defer h.close()
 			first := ""
@@ -199,58 +198,58 @@ func TestFillNeverEntersOldNews(t *testing.T) {
 				}
 			}
 			h.checkpoint()
-			h.reopen() // everything is cold, the block cache too, but for the first block
+			h.reopen() // empties the front and the block cache; the next line caches only the first block
 			if _, found, err := h.store.Get(h.position(h.mu.dbs[0], []byte(first)), []byte(first), nil); err != nil || !found {
-				t.Fatal(found, err)
+				t.Fatalf("Get returned %t, %v, want the record", found, err)
 			}
 			fs.armed.Store(true)
 			h.Prefetch([]Key{{0, []byte(first)}})
 			<-fs.reached
 			test.change(h, first)
-			close(fs.goOn)
+			close(fs.proceed)
 			h.fills.batches.Wait()
 			if err := h.Warm([]Key{{0, []byte(first)}}); err != nil {
 				t.Fatal(err)
 			}
 			h.wantEntriesOnce()
 			if strings.HasPrefix(name, "flushed") && h.Stats().Entries > 1 {
-				t.Fatalf("%d entries came into a dropped name space", h.Stats().Entries)
+				t.Fatalf("%d entries were inserted into a dropped namespace", h.Stats().Entries)
 			}
-			if got, ok := h.get(first); ok == test.gone || ok && got != "new" {
-				t.Fatalf("%q is %.10q (%t) after the fill", first, got, ok)
+			if got, ok := h.get(first); ok == test.deleted || ok && got != "new" {
+				t.Fatalf("%q is %.10q (exists: %t) after the fill, want the new state", first, got, ok)
 			}
 		})
 	}
 }
 
-// wantEntriesOnce looks for keys that the front has twice.
-func (h *house) wantEntriesOnce() {
+// wantEntriesOnce checks that no key is in the front twice.
+func (h *testKeyspace) wantEntriesOnce() {
 	h.t.Helper()
-	met := map[string]bool{}
+	visited := map[string]bool{}
 	err := h.Each(func(_ *Tx, db int, key []byte, _ Entry) error {
 		k := fmt.Sprint(db, string(key))
-		if met[k] {
-			return fmt.Errorf("%q is there twice", k)
+		if visited[k] {
+			return fmt.Errorf("%q was visited twice", k)
 		}
-		met[k] = true
+		visited[k] = true
 		return nil
 	})
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	if n := h.Stats().Keys[0]; int64(len(met)) != n {
-		h.t.Fatalf("%d keys are there, %d are counted", len(met), n)
+	if n := h.Stats().Keys[0]; int64(len(visited)) != n {
+		h.t.Fatalf("%d keys were visited, but Stats reports %d", len(visited), n)
 	}
 }
 
-func reload(h *house) {
+func reload(h *testKeyspace) {
 	h.t.Helper()
 	if err := h.Reload(func() error { return nil }); err != nil {
 		h.t.Fatal(err)
 	}
 }
 
-func TestReloadIsRefusedBesideACheckpoint(t *testing.T) {
+func TestReloadIsRefusedDuringCheckpoint(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	h.set("k", "v", 0)
@@ -259,22 +258,22 @@ func TestReloadIsRefusedBesideACheckpoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := h.Reload(func() error { return nil }); !errors.Is(err, ErrCheckpointing) {
-		t.Fatalf("Reload: %v", err)
+		t.Fatalf("Reload returned %v, want ErrCheckpointing", err)
 	}
 	if _, err := h.BeginCheckpoint(); !errors.Is(err, ErrCheckpointing) {
-		t.Fatalf("a second checkpoint: %v", err)
+		t.Fatalf("a second BeginCheckpoint returned %v, want ErrCheckpointing", err)
 	}
 	c.Cancel()
 	h.want("k", "v")
 	reload(h)
 	if _, ok := h.get("k"); ok {
-		t.Fatal("a key that no checkpoint has is there after Reload")
+		t.Fatal("a key that is in no checkpoint survived Reload")
 	}
 }
 
-// Once it is durable a checkpoint lets others run between the steps in which its entries become clean; they may change
-// what has not been settled yet.
-func TestCheckpointRestsWhileItSettles(t *testing.T) {
+// A durable checkpoint releases the lock between the steps that mark its entries clean. Writers may then change entries that it has not
+// reached yet.
+func TestCheckpointYieldsWhileCleaningEntries(t *testing.T) {
 	const n = 8 * settleStep
 	h := open(t, vfs.NewMem())
 	defer h.close()
@@ -285,33 +284,33 @@ func TestCheckpointRestsWhileItSettles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rests := 0
+	pauses := 0
 	c.Pace = func() {
 		if m, _ := h.store.Meta(); m.Index != 1 {
 			return
 		}
-		h.set(strconv.Itoa(rests*settleStep/2), "new", 0)
-		rests++
+		h.set(strconv.Itoa(pauses*settleStep/2), "new", 0)
+		pauses++
 	}
 	if err := c.Commit(1, 1, nil, 0); err != nil {
 		t.Fatal(err)
 	}
-	if rests < n/settleStep/2 {
-		t.Errorf("%d rests", rests)
+	if pauses < n/settleStep/2 {
+		t.Errorf("the checkpoint paused %d times, want at least %d", pauses, n/settleStep/2)
 	}
-	if got := h.Stats().DirtyKeys; got != int64(rests) {
-		t.Errorf("%d keys are dirty, %d were set", got, rests)
+	if got := h.Stats().DirtyKeys; got != int64(pauses) {
+		t.Errorf("%d keys are dirty, want the %d that were set", got, pauses)
 	}
 	h.checkpoint()
 	h.reopen()
-	for i := range rests {
+	for i := range pauses {
 		h.want(strconv.Itoa(i*settleStep/2), "new")
 	}
 	h.want(strconv.Itoa(n-1), "old")
 }
 
-// dueKeys goes on with Due until it has been everywhere.
-func (h *house) dueKeys() map[string]bool {
+// dueKeys calls Due often enough to cover all keys, and returns the expired ones.
+func (h *testKeyspace) dueKeys() map[string]bool {
 	h.t.Helper()
 	found := map[string]bool{}
 	for range 60 {
@@ -326,9 +325,9 @@ func (h *house) dueKeys() map[string]bool {
 	return found
 }
 
-func (h *house) expire() (n int) {
+func (h *testKeyspace) expire() (n int) {
 	for k := range h.dueKeys() {
-		h.write(func(tx *Tx) { tx.Peek(0, []byte(k)) }) // a key that is due is deleted when a write meets it
+		h.write(func(tx *Tx) { tx.Peek(0, []byte(k)) }) // a write transaction deletes an expired key when it accesses it
 		n++
 	}
 	return n
@@ -342,25 +341,25 @@ func TestDueFindsEveryKey(t *testing.T) {
 		h.set(fmt.Sprint("stays", i), "v", 0)
 	}
 	h.checkpoint()
-	h.chill()
+	h.dropCleanEntries()
 	for i := 300; i < 400; i++ {
-		h.set(fmt.Sprint("timed", i), "v", int64(2000+i)) // in the front alone
+		h.set(fmt.Sprint("timed", i), "v", int64(2000+i)) // only in the front
 	}
 	h.set("timed1", "no more", 0)
 	h.del("timed2")
 	h.set("timed3", "later", 9000)
-	h.now = 2200 // due: 0 to 199, but for three
+	h.now = 2200 // keys 0 to 199 are due, except for three
 	if n := h.expire(); n != 197 {
 		t.Fatalf("%d keys are due, want 197", n)
 	}
 	h.checkpoint()
-	h.chill()
+	h.dropCleanEntries()
 	h.now = 2400 // the key with the deadline at 2399 is the last
 	if n := h.expire(); n != 200 {
 		t.Fatalf("%d keys are due, want 200", n)
 	}
 	if s := h.Stats(); s.Keys[0] != 302 || s.Timed[0] != 1 {
-		t.Fatalf("%d keys, %d timed", s.Keys[0], s.Timed[0])
+		t.Fatalf("%d keys and %d with a TTL, want 302 and 1", s.Keys[0], s.Timed[0])
 	}
 	h.dueKeys()
 	h.checkpoint()
@@ -369,8 +368,8 @@ func TestDueFindsEveryKey(t *testing.T) {
 	}
 }
 
-// TestDueComesAtOnce: one look finds a key among many that live on, and the next one too, whatever has become of the first.
-func TestDueComesAtOnce(t *testing.T) {
+// A single search finds an expired key among many live ones, whatever happened to the previous expired key.
+func TestDueFindsKeyInOneSearch(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	for i := range 20000 {
@@ -382,7 +381,7 @@ func TestDueComesAtOnce(t *testing.T) {
 		h.now += 11
 		keys, err := h.Due(h.now, 100, 1<<16)
 		if err != nil || len(keys) != 1 || string(keys[0].Key) != key {
-			t.Fatalf("%v instead of %s, %v", keys, key, err)
+			t.Fatalf("Due returned %v, want %s (%v)", keys, key, err)
 		}
 		switch i {
 		case 0:
@@ -396,9 +395,8 @@ func TestDueComesAtOnce(t *testing.T) {
 	}
 }
 
-// The search for what is due reads the store and the front while checkpoints begin and end beside it. Neither may wait for
-// the other for good.
-func TestDueBesideCheckpoints(t *testing.T) {
+// The search for expired keys reads the store and the front during concurrent checkpoints, without a deadlock.
+func TestDueDuringCheckpoints(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	for i := range 2000 {
 		h.set(fmt.Sprint("timed", i), "v", int64(2000+i))
@@ -437,12 +435,12 @@ func TestDueBesideCheckpoints(t *testing.T) {
 	case <-done:
 		h.close()
 	case <-time.After(time.Minute):
-		t.Fatal("the search and a checkpoint wait for each other")
+		t.Fatal("the search and a checkpoint are deadlocked")
 	}
 }
 
-// A key that becomes due while it is dirty comes into the index after the pass that went beyond its deadline.
-func TestTrimLeavesWhatACheckpointBrings(t *testing.T) {
+// A key that expires while it is dirty enters the index after a pass has gone beyond its deadline. It must not be trimmed.
+func TestIndexTrimKeepsLateRecords(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	h.set("k", "v", 2000)
@@ -459,13 +457,13 @@ func TestTrimLeavesWhatACheckpointBrings(t *testing.T) {
 	h.checkpoint()
 	h.dueKeys()
 	h.checkpoint()
-	h.chill()
+	h.dropCleanEntries()
 	if due := h.dueKeys(); !due["k"] {
-		t.Fatal("the key is forgotten")
+		t.Fatal("the expired key was not found")
 	}
 }
 
-func (h *house) scan(cursor uint64, count int, mode Mode) (keys []string, next uint64) {
+func (h *testKeyspace) scan(cursor uint64, count int, mode Mode) (keys []string, next uint64) {
 	h.t.Helper()
 	var tx Tx
 	if mode == Riding {
@@ -487,8 +485,8 @@ func (h *house) scan(cursor uint64, count int, mode Mode) (keys []string, next u
 	return keys, next
 }
 
-// Every key that is there throughout comes exactly once, whatever happens between the calls.
-func TestScanMeetsEachKeyOnce(t *testing.T) {
+// A key that exists throughout a scan is returned exactly once, whatever happens between the calls.
+func TestScanReturnsEachKeyOnce(t *testing.T) {
 	for _, tag := range []string{"", "{one slot}"} {
 		h := open(t, vfs.NewMem())
 		r := rand.New(rand.NewPCG(5, 5))
@@ -498,12 +496,12 @@ func TestScanMeetsEachKeyOnce(t *testing.T) {
 			h.set(fmt.Sprint(tag, "comes and goes", i), "v", 0)
 		}
 		for round := range 3 {
-			met := map[string]int{}
+			visited := map[string]int{}
 			calls := 0
 			for cursor := uint64(0); ; calls++ {
 				keys, next := h.scan(cursor, 10, []Mode{Riding, Detached}[calls%2])
 				for _, k := range keys {
-					met[k]++
+					visited[k]++
 				}
 				if cursor = next; cursor == 0 {
 					break
@@ -513,7 +511,7 @@ func TestScanMeetsEachKeyOnce(t *testing.T) {
 				case 0:
 					h.checkpoint()
 				case 1:
-					h.chill()
+					h.dropCleanEntries()
 				case 2:
 					h.checkpoint()
 					h.reopen()
@@ -528,13 +526,13 @@ func TestScanMeetsEachKeyOnce(t *testing.T) {
 				}
 			}
 			for i := range n {
-				if k := fmt.Sprint(tag, "stays", i); met[k] != 1 {
-					t.Fatalf("round %d: %q was met %d times", round, k, met[k])
+				if k := fmt.Sprint(tag, "stays", i); visited[k] != 1 {
+					t.Fatalf("round %d: %q was returned %d times, want once", round, k, visited[k])
 				}
 			}
-			for k, times := range met {
+			for k, times := range visited {
 				if times > 1 && strings.Contains(k, "goes") && times > calls {
-					t.Fatalf("%q was met %d times", k, times)
+					t.Fatalf("%q was returned %d times", k, times)
 				}
 			}
 		}
@@ -542,7 +540,7 @@ func TestScanMeetsEachKeyOnce(t *testing.T) {
 	}
 }
 
-// A step of a scan is bounded, also where the store alone has the keys, and where one slot has them all.
+// A scan step is bounded even if all keys are cold, and even if they are all in one slot.
 func TestScanOfColdKeysIsBounded(t *testing.T) {
 	for _, tag := range []string{"", "{one slot}"} {
 		h := open(t, vfs.NewMem())
@@ -552,26 +550,26 @@ func TestScanOfColdKeysIsBounded(t *testing.T) {
 		}
 		h.checkpoint()
 		h.reopen()
-		met := 0
+		visited := 0
 		for cursor := uint64(0); ; {
 			keys, next := h.scan(cursor, 10, Detached)
 			if len(keys) > 12 {
-				t.Fatalf("%d keys at once", len(keys))
+				t.Fatalf("a step returned %d keys, want at most 12", len(keys))
 			}
-			met += len(keys)
+			visited += len(keys)
 			if cursor = next; cursor == 0 {
 				break
 			}
 		}
-		if met != n {
-			t.Fatalf("%d keys met, want %d", met, n)
+		if visited != n {
+			t.Fatalf("the scan returned %d keys, want %d", visited, n)
 		}
 		h.close()
 	}
 }
 
-// Each sees one moment, while everything changes.
-func TestEachIsOneMoment(t *testing.T) {
+// Each sees a snapshot, despite concurrent changes.
+func TestEachSeesSnapshot(t *testing.T) {
 	for _, tag := range []string{"", "{one slot}"} {
 		h := open(t, vfs.NewMem())
 		r := rand.New(rand.NewPCG(6, 6))
@@ -584,13 +582,13 @@ func TestEachIsOneMoment(t *testing.T) {
 			h.set(k, want[k], 0)
 			if i == n {
 				h.checkpoint()
-				h.chill()
+				h.dropCleanEntries()
 			}
 		}
 		got := map[string]string{}
 		err := h.Each(func(_ *Tx, _ int, key2 []byte, e Entry) error {
 			if _, again := got[string(key2)]; again {
-				t.Fatalf("%q again", key2)
+				t.Fatalf("%q was visited twice", key2)
 			}
 			got[string(key2)] = string(e.Value)
 			h.set(key(), "later", 0)
@@ -599,7 +597,7 @@ func TestEachIsOneMoment(t *testing.T) {
 			case 0:
 				h.checkpoint()
 			case 1:
-				h.chill()
+				h.dropCleanEntries()
 			case 2:
 				h.write(func(tx *Tx) { tx.Swap(0, 1) })
 			case 3:
@@ -615,7 +613,7 @@ func TestEachIsOneMoment(t *testing.T) {
 		}
 		for k, v := range want {
 			if got[k] != v {
-				t.Fatalf("%q is %q, was %q", k, got[k], v)
+				t.Fatalf("%q is %q, want %q", k, got[k], v)
 			}
 		}
 		h.close()
@@ -653,46 +651,46 @@ func TestRandomKeyIsRoughlyEven(t *testing.T) {
 				drawn[string(key)]++
 			}
 			h.Unlock()
-			most := 0
+			maxDraws := 0
 			for k, c := range drawn {
-				most = max(most, c)
+				maxDraws = max(maxDraws, c)
 				if strings.Contains(k, "gone") {
-					t.Fatalf("%q was drawn", k)
+					t.Fatalf("RandomKey returned the deleted key %q", k)
 				}
 			}
-			if len(drawn) < n*98/100 || most > 5*draws/n {
-				t.Errorf("%q, cold %t: %d of %d keys in %d draws, one of them %d times", tag, cold, len(drawn), n, draws, most)
+			if len(drawn) < n*98/100 || maxDraws > 5*draws/n {
+				t.Errorf("%q, cold %t: %d of %d keys in %d draws, one of them %d times", tag, cold, len(drawn), n, draws, maxDraws)
 			}
 			h.close()
 		}
 	}
 }
 
-// A key that is due is not shown, and the caller is told.
-func TestDetachReportsWhatIsDue(t *testing.T) {
+// Detach reports an expired key to the caller, and does not run the read.
+func TestDetachReportsExpiredKeys(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	h.set("k", "v", 2000)
 	h.checkpoint()
-	h.chill()
+	h.dropCleanEntries()
 	ran := false
 	for now, want := range map[int64]bool{2000: false, 2001: true} {
 		due, err := h.Detach([]Key{{0, []byte("k")}}, false, 0, now, 1, func(*Tx) { ran = true })
 		if err != nil || due != want || ran == want {
-			t.Errorf("at %d: due %t, %v, ran %t", now, due, err, ran)
+			t.Errorf("at %d: due %t, %v, ran %t; want due = %t, and a run only if not due", now, due, err, ran, want)
 		}
 		ran = false
 	}
 }
 
-// Where nobody can delete a key that is due, it counts as absent, and the others are read all the same: also when one of them
-// leaves the front again and again while they are copied.
-func TestDetachPastReadsWhatIsNotDue(t *testing.T) {
+// If an expired key cannot be deleted, DetachPast treats it as absent and still reads the other keys, even if they are repeatedly evicted
+// while being copied.
+func TestDetachPastSkipsExpiredKeys(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	h.set("live", "v", 0)
 	h.checkpoint()
-	h.set("due", "v", 2000) // dirty: it stays
+	h.set("due", "v", 2000) // dirty, so it cannot be evicted
 	h.SetBudget(1)
 	stop := make(chan struct{})
 	var joined sync.WaitGroup
@@ -715,12 +713,12 @@ func TestDetachPastReadsWhatIsNotDue(t *testing.T) {
 			_, live = tx.Get(0, []byte("live"))
 		})
 		if err != nil || due || !live {
-			t.Fatalf("due %t, live %t: %v", due, live, err)
+			t.Fatalf("found the expired key: %t, the live key: %t (%v); want only the live one", due, live, err)
 		}
 	}
 }
 
-// Eviction keeps the front within its budget, and everything can be read.
+// Eviction keeps the front within its budget, and all keys stay readable.
 func TestBudgetIsKept(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
@@ -732,7 +730,7 @@ func TestBudgetIsKept(t *testing.T) {
 	for h.Upkeep() {
 	}
 	if s := h.Stats(); s.Entries < n {
-		t.Fatalf("E3: dirty entries are gone: %d of %d left", s.Entries, n)
+		t.Fatalf("E3: dirty entries were evicted: %d of %d are left", s.Entries, n)
 	}
 	h.checkpoint()
 	for i := range n {
@@ -743,11 +741,11 @@ func TestBudgetIsKept(t *testing.T) {
 	for h.Upkeep() {
 	}
 	if s := h.Stats(); s.Live > budget || s.DirtyKeys != 0 || !s.Cold || s.Keys[0] != n {
-		t.Fatalf("%+v", s)
+		t.Fatalf("Stats() = %+v, want all %d keys, none dirty, within a budget of %d", s, n, budget)
 	}
 }
 
-// Everybody at once. What a reader has seen of a key never goes back.
+// Readers, a writer, eviction and checkpoints run concurrently. The values that a reader sees never go backward.
 func TestConcurrentUse(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
@@ -775,7 +773,7 @@ func TestConcurrentUse(t *testing.T) {
 				}
 				seen[k] = n
 			} else if seen[k] > 0 {
-				t.Errorf("%q was %d and is gone", k, seen[k])
+				t.Errorf("%q was %d and is now missing", k, seen[k])
 				done.Store(true)
 			}
 		})
@@ -820,7 +818,7 @@ func TestConcurrentUse(t *testing.T) {
 	all.Wait()
 }
 
-// A name space that was flushed leaves the store with the next checkpoint that succeeds.
+// The next successful checkpoint deletes a flushed namespace from the store.
 func TestFlushedNamespaceLeavesTheStore(t *testing.T) {
 	var full atomic.Bool
 	h := open(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -844,7 +842,7 @@ func TestFlushedNamespaceLeavesTheStore(t *testing.T) {
 		}
 		full.Store(true)
 		if err := c.Commit(2, 1, nil, 0); !errors.Is(err, errorfs.ErrInjected) {
-			t.Fatalf("Commit on a full disk: %v", err)
+			t.Fatalf("Commit on a full disk returned %v, want the injected error", err)
 		}
 		full.Store(false)
 	}

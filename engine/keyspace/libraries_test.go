@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// library makes one with functions of these names.
+// library returns a library with the given functions.
 func library(name string, functions ...string) *Library {
 	l := &Library{Name: name, Source: []byte("source of " + name)}
 	for i, f := range functions {
@@ -23,8 +23,8 @@ func library(name string, functions ...string) *Library {
 	return l
 }
 
-// TestLibrariesAreAMap compares random changes with a map of function names in lower case.
-func TestLibrariesAreAMap(t *testing.T) {
+// Compares random changes with a map of lower-case function names.
+func TestLibrariesMatchModel(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var x *Libraries
 	model := map[string]string{} // the library of each function
@@ -49,7 +49,7 @@ func TestLibrariesAreAMap(t *testing.T) {
 		y, err := x.With(library(name, functions...))
 		var exists *FunctionExistsError
 		if errors.As(err, &exists) != (taken != "") || err != nil && exists == nil {
-			t.Fatalf("%q: %v, taken: %q", functions, err, taken)
+			t.Fatalf("With(%q) returned %v; the conflicting function is %q", functions, err, taken)
 		}
 		if err != nil {
 			continue
@@ -67,7 +67,7 @@ func TestLibrariesAreAMap(t *testing.T) {
 		for i, l := range x.All() {
 			size += l.size()
 			if i > 0 && x.All()[i-1].Name >= l.Name || x.Find(l.Name) != l {
-				t.Fatalf("%s is not at its place", l.Name)
+				t.Fatalf("library %s is out of order, or Find does not return it", l.Name)
 			}
 		}
 		if libraries, n, bytes := x.Counts(); libraries != len(x.All()) || n != len(model) || bytes != size {
@@ -77,7 +77,7 @@ func TestLibrariesAreAMap(t *testing.T) {
 			f := fmt.Sprint("F", i)
 			l, found := x.Function([]byte(f))
 			if want := model[strings.ToLower(f)]; (found != nil) != (want != "") || found != nil && (l.Name != want || !strings.EqualFold(found.Name, f)) {
-				t.Fatalf("%s is not in %s", f, want)
+				t.Fatalf("the lookup of function %s does not match the model's library %q", f, want)
 			}
 		}
 	}
@@ -95,14 +95,14 @@ func TestLibrariesAreBounded(t *testing.T) {
 		}
 	}
 	if n := len(x.All()); !errors.Is(err, ErrLibrariesFull) || n != MostLibraries>>20-1 {
-		t.Errorf("%d libraries, %v", n, err)
+		t.Errorf("got %d libraries and %v, want %d and ErrLibrariesFull", n, err, MostLibraries>>20-1)
 	}
 	if y, err := x.With(library("lib0", "f0")); err != nil || len(y.All()) != len(x.All()) {
-		t.Errorf("a library does not take the place of a larger one: %v", err)
+		t.Errorf("a smaller library cannot replace a larger one: %v", err)
 	}
 }
 
-// TestStateHasLibraries: a checkpoint has them, and only where there are some is it of a version that older releases do not read.
+// A checkpoint includes the libraries. It uses a version that older releases cannot read only if there are any.
 func TestStateHasLibraries(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
@@ -120,24 +120,24 @@ func TestStateHasLibraries(t *testing.T) {
 	set(nil)
 	h.reopen()
 	if got := h.Libraries(); !reflect.DeepEqual(got, x) {
-		t.Errorf("a checkpoint has %+v", got)
+		t.Errorf("the checkpoint has the libraries %+v, want %+v", got, x)
 	}
 	m, _ := h.store.Meta()
 	if m.State[0] != stateWithoutStreams {
-		t.Errorf("the state is of version %d", m.State[0])
+		t.Errorf("the state has version %d, want %d", m.State[0], stateWithoutStreams)
 	}
-	// Without the last byte, the number of scripts, it is of the first form with libraries, which is still read.
+	// Without its last byte, the number of scripts, the state is in the first format with libraries, which must stay readable.
 	if err := CheckState(m.State[:len(m.State)-1]); err != nil {
 		t.Errorf("a state of the first form with libraries cannot be opened: %v", err)
 	}
 	for n := range len(m.State) - 1 {
 		if CheckState(m.State[:n]) == nil {
-			t.Fatalf("a state that ends after %d of %d bytes can be opened", n, len(m.State))
+			t.Fatalf("CheckState accepted a state truncated to %d of %d bytes", n, len(m.State))
 		}
 	}
 	set(nil)
 	h.checkpoint()
 	if m, _ := h.store.Meta(); m.State[0] != stateWithFirstDatabases || h.Libraries() != nil {
-		t.Errorf("without libraries the state is of version %d", m.State[0])
+		t.Errorf("without libraries, the state has version %d, want %d", m.State[0], stateWithFirstDatabases)
 	}
 }

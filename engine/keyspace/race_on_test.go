@@ -2,5 +2,5 @@
 
 package keyspace
 
-// The race detector makes everything some ten times slower: long random runs are cut by this factor under it.
+// The race detector is about ten times slower, so long random runs are shortened by this factor.
 const raceFactor = 10

@@ -9,7 +9,7 @@ import (
 )
 
 // collidingKeys returns pairs of keys of one slot whose positions are in the same group.
-func (h *house) collidingKeys(pairs int) (keys []string) {
+func (h *testKeyspace) collidingKeys(pairs int) (keys []string) {
 	byGroup := map[uint64]string{}
 	for i := 0; len(keys) < 2*pairs; i++ {
 		key := fmt.Sprint("{tag}", i)
@@ -23,7 +23,7 @@ func (h *house) collidingKeys(pairs int) (keys []string) {
 }
 
 // scanPage runs one SCAN with COUNT 1 and a client's cursor, as an entry of the given level would, or a worker.
-func (h *house) scanPage(mode Mode, level uint8, cursor uint64, keys *[]string) (next uint64) {
+func (h *testKeyspace) scanPage(mode Mode, level uint8, cursor uint64, keys *[]string) (next uint64) {
 	page := func(tx *Tx) {
 		tx.SetLevel(level)
 		next = tx.EncodeCursor(tx.Scan(0, tx.DecodeCursor(cursor), 1, func(key []byte, _ Entry) { *keys = append(*keys, string(key)) }))

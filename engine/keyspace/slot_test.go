@@ -7,10 +7,10 @@ import (
 	"github.com/larder-db/larder/engine/front"
 )
 
-// TestSlotIsCRC16 compares with the sum taken bit by bit, for keys of all lengths around those that are taken eight bytes at a time.
+// Compares Slot with a bitwise CRC, for key lengths around the multiples of the eight bytes that it processes at once.
 func TestSlotIsCRC16(t *testing.T) {
 	if s := Slot([]byte("123456789")); s != 0x31c3 { // the check value of CRC-16/XMODEM
-		t.Fatalf("slot %#x", s)
+		t.Fatalf("the slot is %#x, want 0x31c3", s)
 	}
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for n := range 2000 {
@@ -29,10 +29,10 @@ func TestSlotIsCRC16(t *testing.T) {
 			}
 		}
 		if s := Slot(key); s != crc%front.Slots {
-			t.Fatalf("key %q: slot %d, not %d", key, s, crc%front.Slots)
+			t.Fatalf("key %q: slot %d, want %d", key, s, crc%front.Slots)
 		}
 		if s := Slot(append(append([]byte("a{"), key...), "}b"...)); len(key) > 0 && key[0] != '}' && !hasBrace(key) && s != crc%front.Slots {
-			t.Fatalf("key with the tag %q: slot %d, not %d", key, s, crc%front.Slots)
+			t.Fatalf("key with the tag %q: slot %d, want %d", key, s, crc%front.Slots)
 		}
 	}
 }

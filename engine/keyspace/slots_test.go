@@ -11,7 +11,7 @@ import (
 	"github.com/larder-db/larder/engine/front"
 )
 
-// step does a step in a key space.
+// step applies a migration step.
 func (k *testSpace) step(step SlotStep, id, attempt uint64, ranges ...SlotRange) error {
 	k.Lock()
 	defer k.Unlock()
@@ -20,7 +20,7 @@ func (k *testSpace) step(step SlotStep, id, attempt uint64, ranges ...SlotRange)
 	return tx.StepSlots(step, id, attempt, ranges)
 }
 
-// testSpace is a key space with nothing in it.
+// testSpace is an empty keyspace.
 type testSpace struct{ *Keyspace }
 
 func newTestSpace(t *testing.T) *testSpace {
@@ -37,7 +37,7 @@ func (k *testSpace) encoded() []byte {
 	return t.encode(nil, nil)
 }
 
-// decoded is a key space that was read from the state.
+// decoded returns a new keyspace with the encoded state b.
 func (k *testSpace) decoded(t *testing.T, b []byte) *testSpace {
 	t.Helper()
 	other := newTestSpace(t)
@@ -74,13 +74,13 @@ func TestSlotStateSurvivesEncoding(t *testing.T) {
 	if !reflect.DeepEqual(k.Slots(), other.Slots()) || !reflect.DeepEqual(k.mu.migrations, other.mu.migrations) || other.mu.lastForgotten != 2 {
 		t.Errorf("decoded %+v, want %+v", other.mu.migrations, k.mu.migrations)
 	}
-	old := append([]byte{2}, plain[1:len(plain)-7]...) // one run of all slots takes five bytes; no migration forgotten, none known
+	old := append([]byte{2}, plain[1:len(plain)-7]...) // removes five bytes for the run of all slots, and two for the forgotten and known migrations
 	if k.decoded(t, old).Slots() != nil {
-		t.Error("a state of version 2 owns some slots only")
+		t.Error("a state of version 2 does not own all slots")
 	}
 }
 
-// Whatever comes late is refused, or changes nothing.
+// A late or repeated step is rejected, or changes nothing.
 func TestLateSteps(t *testing.T) {
 	k := newTestSpace(t)
 	all := SlotRange{0, front.Slots - 1}
@@ -92,7 +92,7 @@ func TestLateSteps(t *testing.T) {
 			t.Errorf("step %d of attempt %d of migration %d: %v, want %v", step, attempt, id, err, want)
 		}
 		if err != nil && k.Slots() != before {
-			t.Errorf("step %d was refused and changed something", step)
+			t.Errorf("step %d was rejected, but changed the slots", step)
 		}
 	}
 	check(nil, Freeze, 1, 2)
@@ -107,7 +107,7 @@ func TestLateSteps(t *testing.T) {
 	check(nil, BeginImport, 2, 1)
 	check(ErrSpoiled, Own, 2, 1)
 	check(nil, Seal, 2, 1)
-	check(nil, BeginImport, 2, 1) // once more: the import goes on
+	check(nil, BeginImport, 2, 1) // a repetition does not restart the import
 	check(nil, Own, 2, 1)
 	check(nil, Own, 2, 1)
 	check(ErrSlotState, BeginImport, 2, 1)
@@ -118,35 +118,35 @@ func TestLateSteps(t *testing.T) {
 		check(nil, Announce, id, 1)
 	}
 	if n := len(k.mu.migrations); n != RememberedMigrations {
-		t.Errorf("%d migrations are remembered", n)
+		t.Errorf("%d migrations are remembered, want %d", n, RememberedMigrations)
 	}
 	check(ErrStale, Announce, 2, 10)
 }
 
-// leavers notes what a watcher is told.
-type leavers struct{ keys []string }
+// flushObserver records the keys that a flush notification covers.
+type flushObserver struct{ keys []string }
 
-func (l *leavers) Touched(int, []byte)       {}
-func (l *leavers) Reaped(int, []byte)        {}
-func (l *leavers) Swapping(_, _ int, _ Look) {}
-func (l *leavers) Flushing(db int, look Look) {
+func (l *flushObserver) Touched(int, []byte)       {}
+func (l *flushObserver) Reaped(int, []byte)        {}
+func (l *flushObserver) Swapping(_, _ int, _ Look) {}
+func (l *flushObserver) Flushing(db int, look Look) {
 	for _, key := range []string{"{stays}", "{goes}"} {
-		if there, _ := look(db, []byte(key)); there && db == 0 {
+		if exists, _ := look(db, []byte(key)); exists && db == 0 {
 			l.keys = append(l.keys, key)
 		}
 	}
 }
 
-// Who watches a key whose slot is frozen is told: it may change where nobody here sees it.
+// Freezing a slot touches its watched keys, because they may then change on another shard.
 func TestLeavingSlotsTouchWatchedKeys(t *testing.T) {
 	k := newTestSpace(t)
-	var l leavers
+	var l flushObserver
 	k.Observe(&l)
-	goes := Slot([]byte("{goes}"))
-	if err := k.step(Freeze, 1, 1, SlotRange{goes, goes}); err != nil {
+	leavingSlot := Slot([]byte("{goes}"))
+	if err := k.step(Freeze, 1, 1, SlotRange{leavingSlot, leavingSlot}); err != nil {
 		t.Fatal(err)
 	}
 	if !slices.Equal(l.keys, []string{"{goes}"}) {
-		t.Errorf("told of %q", l.keys)
+		t.Errorf("the observer was notified of %q, want only {goes}", l.keys)
 	}
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// TestStateSaysThatThereAreStreams: as soon as there has been one, a checkpoint is of a version that older releases refuse.
-func TestStateSaysThatThereAreStreams(t *testing.T) {
+// Once a stream has existed, checkpoints use a version that older releases reject.
+func TestStateVersionWithStreams(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	version := func(want byte) {
 		t.Helper()
 		h.checkpoint()
 		if m, _ := h.store.Meta(); m.State[0] != want {
-			t.Errorf("the state is of version %d, want %d", m.State[0], want)
+			t.Errorf("the state has version %d, want %d", m.State[0], want)
 		}
 	}
 	version(stateWithFirstDatabases)
@@ -31,7 +31,7 @@ func TestStateSaysThatThereAreStreams(t *testing.T) {
 	h.write(func(tx *Tx) {
 		s := tx.Stream(0, []byte("s"))
 		if last, _ := s.Last(); s.Len() != 500 || last.Ms != 500 {
-			t.Errorf("%d entries, the last is %v", s.Len(), last)
+			t.Errorf("%d entries with the last ID %v, want 500 and 500-0", s.Len(), last)
 		}
 		tx.Delete(0, []byte("s"))
 	})

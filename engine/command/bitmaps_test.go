@@ -11,7 +11,7 @@ import (
 
 func TestBitmapsTable(t *testing.T) { newOracle(t).Table("bitmaps.txt") }
 
-// Every pair of places around the ends of short bitmaps, in bytes and in bits.
+// Covers every pair of offsets around the ends of short bitmaps, in bytes and in bits.
 func TestBitRanges(t *testing.T) {
 	o := newOracle(t)
 	bitmaps := map[string]string{"empty": "", "zero": "\x00\x00", "full": "\xff\xff", "mixed": "\x0f\x81\xf0"}
@@ -33,7 +33,7 @@ func TestBitRanges(t *testing.T) {
 	}
 }
 
-// A long random stream over a few keys, which are cold now and then.
+// Runs a long random stream over a few keys, which are periodically made cold.
 func TestBitmapsRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(7, 8))
@@ -45,7 +45,7 @@ func TestBitmapsRandom(t *testing.T) {
 			o.PutList("k0")
 		}
 		if i%500 == 0 {
-			o.space.chill()
+			o.space.makeCold()
 		}
 		if i%40 == 0 {
 			o.Do("SET", someKey(r), randomOf(r, "\x00\xff\x01\x80", r.IntN(200)))
@@ -62,15 +62,15 @@ func TestBitmapsRandom(t *testing.T) {
 
 func randomBitmapCommand(r *rand.Rand) []string {
 	k := someKey(r)
-	place := func() string { return strconv.Itoa(r.IntN(1700) - 50) }
+	offset := func() string { return strconv.Itoa(r.IntN(1700) - 50) }
 	signed := func() string { return strconv.Itoa(r.IntN(1700) - 850) }
 	bit := func() string { return strconv.Itoa(r.IntN(2)) }
 	unit := func() string { return []string{"BIT", "BYTE"}[r.IntN(2)] }
 	switch r.IntN(10) {
 	case 0, 1:
-		return []string{"SETBIT", k, place(), bit()}
+		return []string{"SETBIT", k, offset(), bit()}
 	case 2:
-		return []string{"GETBIT", k, place()}
+		return []string{"GETBIT", k, offset()}
 	case 3:
 		return []string{"BITCOUNT", k}
 	case 4:

@@ -2,4 +2,4 @@ package command
 
 import "testing"
 
-func TestBlockingCommandsAreRedis(t *testing.T) { newOracle(t).Table("blocking.txt") }
+func TestBlockingCommandsMatchRedis(t *testing.T) { newOracle(t).Table("blocking.txt") }

@@ -25,7 +25,7 @@ func TestTopItems(t *testing.T) { testDocumentedAt(t, "topk.txt", 1_700_000_000_
 
 func TestCuckooFilters(t *testing.T) { testDocumentedAt(t, "cuckoo.txt", 1_700_000_000_000) }
 
-// TestSketchPayloads: Redis 8.12 writes version 1 of the type, with the size of cells. Larder writes it only for cells that are not of 4 bytes.
+// Redis 8.12 writes version 1 of the type, which includes the cell size. Larder writes that version only if cells are not 4 bytes long.
 func TestSketchPayloads(t *testing.T) {
 	const name = "\x07\x81\x08\xc4\xa4\xf9\x36\x0f\x10" // a module's value, and "CMSk-TYPE"
 	const head = "\x02\x01\x02\x01\x02\x07"             // width 1, depth 1, sum 7
@@ -37,8 +37,8 @@ func TestSketchPayloads(t *testing.T) {
 		name + "\x01" + head + "\x02\x04\x05\x04\x07\x00\x00\x00\x00": old,
 		name + "\x01" + head + "\x02\x03\x05\x03\x07\x00\x00\x00":     "",
 	} {
-		o := alone(t, 2)
-		if got := o.Ours("RESTORE", "k", "0", sealed([]byte(payload))); (got == "+OK\r\n") != (dumped != "") {
+		o := newStandaloneOracle(t, 2)
+		if got := o.Ours("RESTORE", "k", "0", withFooter([]byte(payload))); (got == "+OK\r\n") != (dumped != "") {
 			t.Errorf("RESTORE %q: %q", payload, got)
 		}
 		if got := o.Ours("DUMP", "k"); !strings.Contains(got, dumped) {

@@ -10,8 +10,8 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// TestDigestsAreRedis compares the digests of values and of whole data sets in several databases.
-func TestDigestsAreRedis(t *testing.T) {
+// Compares the digests of values, and of whole data sets in several databases.
+func TestDigestsMatchRedis(t *testing.T) {
 	o := newOracle(t)
 	for _, db := range []int{3, 15, 0} { // in any order
 		o.Select(db)
@@ -46,7 +46,7 @@ func TestDigestsAreRedis(t *testing.T) {
 
 var objectLine = regexp.MustCompile(`^\+Value at:0x[0-9a-f]+ refcount:1 (encoding:\w+ serializedlength:\d+) lru:(\d+) lru_seconds_idle:(\d+)\r\n$`)
 
-func TestDebugObjectIsRedis(t *testing.T) {
+func TestDebugObjectMatchesRedis(t *testing.T) {
 	o := newOracle(t)
 	debugObject := func(key string) string {
 		w := &respWriter{proto: 2}
@@ -68,7 +68,7 @@ func TestDebugObjectIsRedis(t *testing.T) {
 	}
 }
 
-func TestPopulateIsRedis(t *testing.T) {
+func TestPopulateMatchesRedis(t *testing.T) {
 	o := newOracle(t)
 	for _, args := range [][]string{
 		{"5"}, {"7", "p"}, {"3", "long", "20"}, {"3", "short", "4"}, {"12", "none", "0"}, {"8", "p"}, {"0"},

@@ -17,8 +17,8 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// alone is an oracle without redis-server, which lacks what is tested here.
-func alone(t *testing.T, proto int) *oracle {
+// newStandaloneOracle returns an oracle without a redis-server, for commands that redis-server 7.0 lacks.
+func newStandaloneOracle(t *testing.T, proto int) *oracle {
 	o := &oracle{t: t, proto: proto, space: newSpace(t), began: time.Now().UnixMilli()}
 	o.space.keys.Listen(^(keyspace.ClassOverwritten | keyspace.ClassTypeChanged), &o.events)
 	return o
@@ -30,7 +30,7 @@ func missingInRedis70(c *Command) bool { return c.Since >= "7.4" || c.Since < "1
 // TestDocumentedStrings compares replies with the documented ones. Lines without a reply prepare the next ones.
 func TestDocumentedStrings(t *testing.T) { testDocumented(t, "strings.txt") }
 
-// TestDocumentedExamples runs the examples of Redis's documentation. The clock begins at the moment that the example of SPEXPIRETIME shows.
+// Runs the examples of Redis's documentation. The clock starts at the time that the example of SPEXPIRETIME shows.
 func TestDocumentedExamples(t *testing.T) {
 	for _, file := range []string{"examples_json.txt", "examples_sketches.txt", "examples_core.txt"} {
 		t.Run(file, func(t *testing.T) { testDocumentedAt(t, file, 1_792_684_127_589) })
@@ -42,7 +42,7 @@ func testDocumented(t *testing.T, file string) {
 	testDocumentedAt(t, file, 0)
 }
 
-// testDocumentedAt is testDocumented with a clock that begins at a given moment; 0: now.
+// testDocumentedAt is like testDocumented, but starts the clock at the given time, or at the current time for 0.
 func testDocumentedAt(t *testing.T, file string, clock int64) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", "documented", file))
@@ -50,7 +50,7 @@ func testDocumentedAt(t *testing.T, file string, clock int64) {
 		t.Fatal(err)
 	}
 	for proto := 2; proto <= 3; proto++ {
-		o := alone(t, proto)
+		o := newStandaloneOracle(t, proto)
 		o.clock = clock
 		for line := range strings.Lines(string(text)) {
 			switch line = strings.TrimSpace(line); {
@@ -70,8 +70,8 @@ func testDocumentedAt(t *testing.T, file string, clock int64) {
 	}
 }
 
-// laterEvents are commands with what their listeners are told.
-var laterEvents = []struct{ setup, command, events string }{
+// newerCommandEvents lists commands that Redis 7.0 lacks, with their keyspace events.
+var newerCommandEvents = []struct{ setup, command, events string }{
 	{"SET k v", "SET k w IFEQ v EX 100", "set k, expire k"},
 	{"SET k v", "SET k w IFEQ x", ""},
 	{"SET l v", "SET k w IFNE x", "new k, set k"},
@@ -197,14 +197,14 @@ var laterEvents = []struct{ setup, command, events string }{
 	{"SET l v", "BF.RESERVE k 0.1 10", "new k, bf.reserve k"},
 }
 
-// untold are commands of which listeners are not told, as in Redis, or since they are about no key.
-var untold = map[string]bool{"IMPORT.SET": true, "XCFGSET": true, "XNACK": true}
+// writesWithoutEvents are the writes that emit no event, either as in Redis or because they affect no key.
+var writesWithoutEvents = map[string]bool{"IMPORT.SET": true, "XCFGSET": true, "XNACK": true}
 
-// TestDocumentedStringEvents: what listeners are told, in the order of SET and INCRBY.
+// Checks the events of newer commands, whose order follows that of SET and INCRBY.
 func TestDocumentedStringEvents(t *testing.T) {
-	told := map[string]bool{}
-	for _, x := range laterEvents {
-		o := alone(t, 2)
+	emitted := map[string]bool{}
+	for _, x := range newerCommandEvents {
+		o := newStandaloneOracle(t, 2)
 		for line := range strings.SplitSeq(x.setup, "; ") {
 			o.Ours(strings.Fields(line)...)
 		}
@@ -214,18 +214,18 @@ func TestDocumentedStringEvents(t *testing.T) {
 		if got != x.events {
 			t.Errorf("%s, then %s: %q, want %q", x.setup, x.command, got, x.events)
 		}
-		told[args[0]] = told[args[0]] || got != ""
+		emitted[args[0]] = emitted[args[0]] || got != ""
 	}
 	for _, row := range Table() {
-		if missingInRedis70(&row) && row.Flags&Write != 0 && !row.Internal() && !told[row.Name] && !untold[row.Name] {
+		if missingInRedis70(&row) && row.Flags&Write != 0 && !row.Internal() && !emitted[row.Name] && !writesWithoutEvents[row.Name] {
 			t.Errorf("%s: no event", row.Name)
 		}
 	}
 }
 
-// TestLongStringsAreCompared: a string that is stored in pieces is compared and hashed like one that is not.
+// A string that is stored in pieces compares and hashes like a contiguous one.
 func TestLongStringsAreCompared(t *testing.T) {
-	o, r := alone(t, 2), rand.New(rand.NewPCG(1, 1))
+	o, r := newStandaloneOracle(t, 2), rand.New(rand.NewPCG(1, 1))
 	for _, size := range []int{collection.LargeString, collection.LargeString + 1, 2_000_003} {
 		long := randomOf(r, "ab", size)
 		for _, at := range []int{0, size / 2, size - 1} {
@@ -234,7 +234,7 @@ func TestLongStringsAreCompared(t *testing.T) {
 			o.Ours("APPEND", "k", long[:at])
 			o.Ours("APPEND", "k", long[at:])
 			o.Ours("SET", "same", long)
-			o.space.chill()
+			o.space.makeCold()
 			digest := o.Ours("DIGEST", "k")
 			if digest != o.Ours("DIGEST", "same") || digest == o.Ours("DIGEST", "missing") {
 				t.Errorf("%d bytes: digests differ", size)
@@ -245,15 +245,15 @@ func TestLongStringsAreCompared(t *testing.T) {
 				}
 			}
 			if got := o.Ours("DELEX", "same", "IFDEQ", digest[5:21]); got != ":1\r\n" {
-				t.Errorf("DELEX IFDEQ of %d bytes: %q", size, got)
+				t.Errorf("DELEX IFDEQ of %d bytes returned %q, want 1", size, got)
 			}
 		}
 	}
 }
 
-// TestIncrExAgainstIncrBy: without options, INCREX adds as INCRBY and INCRBYFLOAT do.
+// Without options, INCREX adds like INCRBY and INCRBYFLOAT.
 func TestIncrExAgainstIncrBy(t *testing.T) {
-	o, r := alone(t, 2), rand.New(rand.NewPCG(2, 2))
+	o, r := newStandaloneOracle(t, 2), rand.New(rand.NewPCG(2, 2))
 	for range 3000 {
 		start := randomFloat(r)
 		kind, name, by := "BYFLOAT", "INCRBYFLOAT", randomFloat(r)
@@ -263,19 +263,19 @@ func TestIncrExAgainstIncrBy(t *testing.T) {
 		}
 		o.Ours("SET", "a", start)
 		o.Ours("SET", "b", start)
-		wrong := o.Ours(name, "a", by)[0] == '-'
+		rejected := o.Ours(name, "a", by)[0] == '-'
 		reply := o.Ours("INCREX", "b", kind, by)
 		if a, b := o.Ours("GET", "a"), o.Ours("GET", "b"); a != b {
-			t.Fatalf("%s %s %s: %q and %q", start, kind, by, a, b)
+			t.Fatalf("%s %s %s: the classic command stored %q, and INCREX %q", start, kind, by, a, b)
 		}
-		if wrong && reply[0] != '-' && !strings.HasSuffix(reply, "\r\n0\r\n") && !strings.HasSuffix(reply, ":0\r\n") {
-			t.Fatalf("%s %s %s: %q", start, kind, by, reply)
+		if rejected && reply[0] != '-' && !strings.HasSuffix(reply, "\r\n0\r\n") && !strings.HasSuffix(reply, ":0\r\n") {
+			t.Fatalf("%s %s %s: INCREX returned %q, want an error or no change", start, kind, by, reply)
 		}
 	}
 }
 
-// TestRefusedSetsStayRefused: SET with a condition, as a log of an older release has it, was a syntax error and does nothing. A new
-// one has a name that such releases do not know, and scripts have the command of clients.
+// A conditional SET in an older release's log was a syntax error, and must still have no effect. New entries use a name that older releases
+// do not know. Scripts get the same command as clients.
 func TestRefusedSetsStayRefused(t *testing.T) {
 	s := newSpace(t)
 	run := func(args [][]byte) string {
@@ -287,17 +287,17 @@ func TestRefusedSetsStayRefused(t *testing.T) {
 	for _, line := range []string{"SET k v IFNE w", "set k v EX 5 ifdne 0123456789abcdef", "SET k v GET IFNE w"} {
 		args := splitBytes(line)
 		if got := run(args); got != "-"+reply.Syntax+"\r\n" {
-			t.Errorf("%s from an older log: %q", line, got)
+			t.Errorf("%s from an older log returned %q, want a syntax error", line, got)
 		}
 		logged := row.Logged(args)
 		if string(logged[0]) != "LARDER.SET" || row.Resolve(logged) != row || !slices.EqualFunc(args[1:], logged[1:], slices.Equal) {
 			t.Errorf("%s is logged as %q", line, logged)
 		}
 		if got := run(logged); got[0] == '-' {
-			t.Errorf("%q: %q", logged, got)
+			t.Errorf("%q returned %q, want success", logged, got)
 		}
 		if back := Unlogged(logged); Lookup(back[0]) != row {
-			t.Errorf("%s comes back as %s", line, back[0])
+			t.Errorf("%s is unlogged as %s", line, back[0])
 		}
 	}
 	for _, line := range []string{"SET k IFEQ", "SET IFEQ IFEQ", "SET k v EX 5", "SET k v EX IFEQ EX 5"} {
@@ -307,7 +307,7 @@ func TestRefusedSetsStayRefused(t *testing.T) {
 	}
 }
 
-// TestDocumentedDescriptors compares the rows with what COMMAND INFO of later versions is documented to say.
+// Compares command descriptors with the documented COMMAND INFO of later Redis versions.
 func TestDocumentedDescriptors(t *testing.T) {
 	for _, x := range []struct{ name, arity, flags, categories, keys, line, positions string }{
 		{"DELEX", "-2", "write fast", "write string fast", "RW delete", "DELEX k IFEQ v", "[1]"},
@@ -333,7 +333,7 @@ func TestDocumentedDescriptors(t *testing.T) {
 	}
 	for _, line := range []string{"MSETEX 2 a 1 b", "MSETEX x a 1", "MSETEX 9223372036854775807 a 1"} {
 		if at, err := Lookup([]byte("MSETEX")).KeyPositions(splitBytes(line), nil); err == nil {
-			t.Errorf("%s has keys at %v", line, at)
+			t.Errorf("%s has keys at %v, want an error", line, at)
 		}
 	}
 }

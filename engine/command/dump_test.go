@@ -16,19 +16,19 @@ import (
 
 var collectionKinds = []string{"list", "set", "hash", "zset"}
 
-// forms is how many forms elements have.
+// forms is the number of kinds of elements that Fill can generate.
 const forms = 5
 
-// Fill has redis-server make key a collection of n elements, and restores it on our side. form varies the elements.
+// Fill creates a collection of n elements on redis-server, and restores its dump on our side. form selects the kind of elements.
 func (o *oracle) Fill(key, kind string, n, form int) {
 	o.t.Helper()
 	o.FillTheirs(key, kind, n, form)
 	if got := o.Ours("RESTORE", key, "0", o.dumped(key), "REPLACE"); got != "+OK\r\n" {
-		o.t.Fatalf("%s of %d, form %d: RESTORE says %s", kind, n, form, shorten(got))
+		o.t.Fatalf("%s of %d, form %d: RESTORE returned %s, want OK", kind, n, form, shorten(got))
 	}
 }
 
-// FillTheirs is Fill for redis-server alone.
+// FillTheirs is like Fill, but only for redis-server.
 func (o *oracle) FillTheirs(key, kind string, n, form int) {
 	rng := rand.New(rand.NewPCG(uint64(n), uint64(form)))
 	element := func(i int) string {
@@ -65,22 +65,22 @@ func (o *oracle) FillTheirs(key, kind string, n, form int) {
 	}
 }
 
-// dumped is what DUMP of redis-server gives.
+// dumped returns redis-server's DUMP payload of a key.
 func (o *oracle) dumped(key string) string { return o.bulk(o.Theirs("DUMP", key)) }
 
-// bulk is the bytes of a bulk string reply.
+// bulk returns the contents of a bulk string reply.
 func (o *oracle) bulk(reply string) string {
 	o.t.Helper()
 	at := strings.Index(reply, "\r\n")
 	n, err := strconv.Atoi(reply[1:at])
 	if reply[0] != '$' || err != nil || n < 0 {
-		o.t.Fatalf("no bulk string: %s", shorten(reply))
+		o.t.Fatalf("got %s, want a bulk string", shorten(reply))
 	}
 	return reply[at+2 : at+2+n]
 }
 
-// TestDumpsCrossOver takes collections of all kinds and sizes from redis-server to our side and back.
-func TestDumpsCrossOver(t *testing.T) {
+// Collections of all kinds and sizes round-trip from redis-server to our side and back.
+func TestDumpsRoundTripThroughRedis(t *testing.T) {
 	o := newOracle(t)
 	for _, kind := range collectionKinds {
 		for _, n := range []int{1, 2, 127, 128, 129, 512, 513, 4000} {
@@ -90,21 +90,21 @@ func TestDumpsCrossOver(t *testing.T) {
 				o.CompareKey(name)
 				o.Do("OBJECT", "ENCODING", name)
 				if got := o.Theirs("RESTORE", "back", "0", o.bulk(o.Ours("DUMP", name)), "REPLACE"); got != "+OK\r\n" {
-					t.Fatalf("%s: redis-server's RESTORE says %s", name, shorten(got))
+					t.Fatalf("%s: redis-server's RESTORE returned %s, want OK", name, shorten(got))
 				}
 				was, is := o.Theirs("DEBUG", "DIGEST-VALUE", name), o.Theirs("DEBUG", "DIGEST-VALUE", "back")
 				if was != is {
-					t.Errorf("%s: comes back as something else", name)
+					t.Errorf("%s: the digest after the round trip is %q, want %q", name, is, was)
 				}
 				if was, is := o.Theirs("OBJECT", "ENCODING", name), o.Theirs("OBJECT", "ENCODING", "back"); was != is {
-					t.Errorf("%s: comes back as %q, was %q", name, is, was)
+					t.Errorf("%s: the encoding after the round trip is %q, want %q", name, is, was)
 				}
 			}
 		}
 	}
 }
 
-// TestRestoreOptionsOnCollections: options, and payloads that are refused and change nothing.
+// Covers the options of RESTORE, and invalid payloads, which must change nothing.
 func TestRestoreOptionsOnCollections(t *testing.T) {
 	o := newOracle(t)
 	for _, kind := range collectionKinds {
@@ -119,7 +119,7 @@ func TestRestoreOptionsOnCollections(t *testing.T) {
 		o.Do("EXISTS", "k")
 		o.Do("RESTORE", "k", "99999999999999", payload, "ABSTTL", "IDLETIME", "1000")
 		o.CompareKey("k")
-		o.DoNear(nearby/1000, "OBJECT", "IDLETIME", "k")
+		o.DoNear(clockTolerance/1000, "OBJECT", "IDLETIME", "k")
 		o.Do("RESTORE", "k", "0", payload, "REPLACE", "FREQ", "10")
 		o.CompareKey("k")
 		o.Do("SET", "k", "x")
@@ -173,22 +173,21 @@ func TestKeyCommandsOnCollections(t *testing.T) {
 				RENAME copy {a}taken`)
 			both("a", "{a}b", "{a}c", "{a}taken", "elsewhere", "there", "string", "gone", "copy")
 			if got := o.Ours("MEMORY", "USAGE", "elsewhere"); !strings.HasPrefix(got, ":") || got == ":0\r\n" {
-				t.Errorf("MEMORY USAGE of a %s: %q", kind, got)
+				t.Errorf("MEMORY USAGE of a %s returned %q, want a positive integer", kind, got)
 			}
 		}
 	}
 }
 
-// TestEncodingsByThreshold compares what is said under other thresholds than the stored ones with what redis-server says
-// of content that came under them.
+// With thresholds other than the stored ones, OBJECT ENCODING matches a redis-server whose data was written under those thresholds.
 func TestEncodingsByThreshold(t *testing.T) {
 	o := newOracle(t)
-	for _, most := range []int64{0, 1, 5, 200, 600} {
+	for _, limit := range []int64{0, 1, 5, 200, 600} {
 		set := func(name string, n int64) { o.Theirs("CONFIG", "SET", name, strconv.FormatInt(n, 10)) }
-		thresholds := Thresholds{HashEntries: most, HashValue: 10, ZSetEntries: most, ZSetValue: 10, SetIntegers: most}
-		set("hash-max-listpack-entries", most)
-		set("zset-max-listpack-entries", most)
-		set("set-max-intset-entries", most)
+		thresholds := Thresholds{HashEntries: limit, HashValue: 10, ZSetEntries: limit, ZSetValue: 10, SetIntegers: limit}
+		set("hash-max-listpack-entries", limit)
+		set("zset-max-listpack-entries", limit)
+		set("set-max-intset-entries", limit)
 		set("hash-max-listpack-value", 10)
 		set("zset-max-listpack-value", 10)
 		for _, kind := range collectionKinds {
@@ -202,7 +201,7 @@ func TestEncodingsByThreshold(t *testing.T) {
 						ObjectEncoding(func() Thresholds { return thresholds })(tx, [][]byte{nil, nil, []byte("k")}, w)
 					})
 					if theirs := o.Theirs("OBJECT", "ENCODING", "k"); string(w.out) != theirs {
-						t.Errorf("%s of %d, form %d, at most %d: ours %q, theirs %q", kind, n, form, most, w.out, theirs)
+						t.Errorf("%s of %d, form %d, at most %d: ours %q, theirs %q", kind, n, form, limit, w.out, theirs)
 					}
 				}
 			}
@@ -210,7 +209,7 @@ func TestEncodingsByThreshold(t *testing.T) {
 	}
 }
 
-// TestMiscountedStreams: redis-server restores a stream whose payload announces another number of entries than it has. Here the entries count.
+// redis-server restores a stream whose payload states a wrong number of entries. Larder does too, and counts the actual entries.
 func TestMiscountedStreams(t *testing.T) {
 	o := newOracle(t)
 	o.Theirs("CONFIG", "SET", "rdbcompression", "no")
@@ -221,33 +220,33 @@ func TestMiscountedStreams(t *testing.T) {
 	const node = 1 + 1 + 1 + 16 // type, number of nodes, and the node's first ID with its length
 	at := node + 1 + int(payload[node])
 	if payload[node] >= 1<<6 || payload[at] != 3 {
-		t.Fatalf("no number of entries at %d of %q", at, payload)
+		t.Fatalf("the entry count is not at offset %d of %q", at, payload)
 	}
 	for _, announced := range []byte{0, 2, 4} {
 		body := []byte(payload[:len(payload)-10])
 		body[at] = announced
-		miscounted := sealed(body)
+		miscounted := withFooter(body)
 		o.Do("RESTORE", "s", "0", miscounted, "REPLACE")
 		o.Do("XRANGE", "s", "-", "+")
 		if got := o.Ours("XLEN", "s"); got != ":3\r\n" {
-			t.Errorf("%d announced: XLEN is %q", announced, got)
+			t.Errorf("stated count %d: XLEN returned %q, want 3", announced, got)
 		}
 		o.space.level = 1
 		if got := o.Ours("RESTORE", "s", "0", miscounted, "REPLACE"); got != "-ERR Bad data format\r\n" {
-			t.Errorf("%d announced, in an entry of level 1: %q", announced, got)
+			t.Errorf("stated count %d at level 1: got %q, want a format error", announced, got)
 		}
 		o.space.level = 0
 	}
 	empty := append([]byte{payload[0], 0, 3}, payload[at+1:len(payload)-10]...)
-	o.Do("RESTORE", "s", "0", sealed(empty), "REPLACE")
+	o.Do("RESTORE", "s", "0", withFooter(empty), "REPLACE")
 }
 
-// TestRefusedRestoresStayRefused: RESTORE of what Redis 7.4 has written, be it a plain string, was refused by older releases and does
-// nothing where the log has it so. A new one has a name that such releases do not know.
+// Older releases rejected every Redis 7.4 payload, even a plain string, so such a RESTORE in their logs must have no effect. New entries
+// use a name that older releases do not know.
 func TestRefusedRestoresStayRefused(t *testing.T) {
 	s := newSpace(t)
 	value := []byte("\x00\x03new")
-	payload, later := sealed(value), sealedAs(rdb.TimedVersion, value)
+	payload, later := withFooter(value), withVersionFooter(rdb.TimedVersion, value)
 	run := func(args [][]byte) string {
 		w := &respWriter{proto: 2}
 		s.write(1, 0, func(tx *keyspace.Tx) { Lookup(args[0]).Resolve(args).Run(tx, args, w) })
@@ -258,52 +257,52 @@ func TestRefusedRestoresStayRefused(t *testing.T) {
 		row := Lookup([]byte(name))
 		args := rawArgs([]string{name, "k", "0", later, "REPLACE"})
 		if got := run(args); got != "-"+errBadPayload+"\r\n" {
-			t.Errorf("%s from an older log: %q", name, got)
+			t.Errorf("%s from an older log returned %q, want a payload error", name, got)
 		}
 		if got := run(rawArgs([]string{"GET", "k"})); got != "$3\r\nold\r\n" {
-			t.Errorf("%s from an older log has left %q", name, got)
+			t.Errorf("%s from an older log left %q, want the old value", name, got)
 		}
 		logged := row.Logged(args)
 		if string(logged[0]) != "LARDER."+row.Name || Lookup(Unlogged(logged)[0]) != row {
 			t.Errorf("%s is logged as %q", name, logged[0])
 		}
 		if got := run(logged); got != "+OK\r\n" {
-			t.Errorf("%s from a log of today: %q", name, got)
+			t.Errorf("%s from a current log returned %q, want OK", name, got)
 		}
 		if got := run(rawArgs([]string{"GETSET", "k", "old"})); got != "$3\r\nnew\r\n" {
-			t.Errorf("%s has stored %q", name, got)
+			t.Errorf("%s stored %q, want the new value", name, got)
 		}
 		if args = rawArgs([]string{name, "k", "0", payload, "REPLACE"}); !slices.EqualFunc(row.Logged(args), args, slices.Equal) || run(args) != "+OK\r\n" {
-			t.Errorf("%s of what an older Redis has written is logged under another name", name)
+			t.Errorf("%s of an older Redis payload is logged under another name, or fails", name)
 		}
 		run(rawArgs([]string{"SET", "k", "old"}))
 	}
 }
 
-// TestReleasedEntriesComeBack: DUMP and RESTORE know which entries a consumer has given back.
-func TestReleasedEntriesComeBack(t *testing.T) {
-	o := alone(t, 2)
+// DUMP and RESTORE preserve the entries that a consumer has released with XNACK.
+func TestDumpPreservesReleasedEntries(t *testing.T) {
+	o := newStandaloneOracle(t, 2)
 	for _, line := range []string{
 		"XADD s 1-0 f 1", "XADD s 2-0 f 2", "XGROUP CREATE s g 0", "XREADGROUP GROUP g me STREAMS s >", "XNACK s g FAIL IDS 1 1-0",
 	} {
 		o.Ours(strings.Fields(line)...)
 	}
 	if got := o.Ours("RESTORE", "back", "0", o.bulk(o.Ours("DUMP", "s"))); got != "+OK\r\n" {
-		t.Fatal(got)
+		t.Fatalf("RESTORE returned %q, want OK", got)
 	}
 	for _, line := range []string{"XPENDING s g", "XREADGROUP GROUP g me CLAIM 1000000 STREAMS s >"} {
 		words := strings.Fields(line)
 		want := o.Ours(words...)
 		words[slices.Index(words, "s")] = "back"
 		if got := strings.ReplaceAll(o.Ours(words...), "$4\r\nback", "$1\r\ns"); got != want {
-			t.Errorf("%s:\n%q\n%q", line, got, want)
+			t.Errorf("%s:\ngot  %q\nwant %q", line, got, want)
 		}
 	}
 }
 
-// TestRestoreOfRedis8 restores what DUMP of Redis 8.8 has given.
+// Restores payloads that Redis 8.8 dumped.
 func TestRestoreOfRedis8(t *testing.T) {
-	o := alone(t, 2)
+	o := newStandaloneOracle(t, 2)
 	for key, payload := range map[string]string{
 		"h": "190038d360ba0100001d1d00000006008161020101f40038d360ba0100000981620202010001ff0e005199efef62c32e62",
 		"s": "1b011000000000000000010000000000000001c3212610260000000f000201000101018161020001400a400c00042009000180090101ff02020101010000020101670201020200000000000000010000000000000001" +
@@ -314,7 +313,7 @@ func TestRestoreOfRedis8(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := o.Ours("RESTORE", key, "0", string(b)); got != "+OK\r\n" {
-			t.Errorf("%s: %s", key, got)
+			t.Errorf("RESTORE of %s returned %s, want OK", key, got)
 		}
 	}
 	for line, want := range map[string]string{
@@ -327,9 +326,9 @@ func TestRestoreOfRedis8(t *testing.T) {
 	}
 }
 
-// TestRestoreTakesBothBackLengths: after an element of 16383 bytes, a listpack of Redis 7 has a length of three bytes, and one of Redis 8.8
-// or Valkey 9.1 has a length of two bytes. Entries of earlier levels refuse the short one.
-func TestRestoreTakesBothBackLengths(t *testing.T) {
+// After an element of 16383 bytes, a listpack of Redis 7 has a back length of three bytes, and one of Redis 8.8 or Valkey 9.1 has two
+// bytes. Entries of earlier levels reject the short form.
+func TestRestoreAcceptsBothBackLengths(t *testing.T) {
 	element := strings.Repeat("y", 16383-5)
 	for _, c := range []struct {
 		back  string
@@ -347,10 +346,10 @@ func TestRestoreTakesBothBackLengths(t *testing.T) {
 		size := 6 + len(entries)
 		pack := string([]byte{0x80, 0, 0, byte(size >> 8), byte(size), byte(size), byte(size >> 8), 0, 0, 2, 0}) + entries
 		for _, head := range []string{"\x12\x01\x02", "\x10"} { // a list of one node, and a hash
-			o := alone(t, 2)
+			o := newStandaloneOracle(t, 2)
 			o.space.level = c.level
-			if got := o.Ours("RESTORE", "k", "0", sealed([]byte(head+pack))); got != c.want {
-				t.Errorf("type %d with the length %q at level %d: %q", head[0], c.back, c.level, got)
+			if got := o.Ours("RESTORE", "k", "0", withFooter([]byte(head+pack))); got != c.want {
+				t.Errorf("type %d with the length %q at level %d: got %q, want %q", head[0], c.back, c.level, got, c.want)
 			}
 			if got := o.Ours("HGET", "k", element) + o.Ours("LINDEX", "k", "1"); c.want[0] == '+' && !strings.Contains(got, "$1\r\n7\r\n") {
 				t.Errorf("type %d with the length %q: the next element is %q", head[0], c.back, got)
@@ -363,10 +362,10 @@ func TestRestoreTakesBothBackLengths(t *testing.T) {
 func TestRestoreRefusesBitmapsOfEarlyVersions(t *testing.T) {
 	const oneByteWithoutBits = "\x21\x01\x08\x00\x00\x00\x00\x00\x00\x00\x00"
 	for _, level := range []uint8{1, 2, 3} {
-		o := alone(t, 2)
+		o := newStandaloneOracle(t, 2)
 		o.space.level = level
-		if got := o.Ours("RESTORE", "k", "0", sealed([]byte(oneByteWithoutBits))); got != "-ERR Bad data format\r\n" {
-			t.Errorf("level %d: %q", level, got)
+		if got := o.Ours("RESTORE", "k", "0", withFooter([]byte(oneByteWithoutBits))); got != "-ERR Bad data format\r\n" {
+			t.Errorf("level %d: got %q, want a format error", level, got)
 		}
 	}
 }

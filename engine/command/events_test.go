@@ -17,12 +17,12 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// eventOracle compares the events of keys: every oracle has redis-server publish its own, and listens to ours. A message of
-// the oracle's follows each command, so that it is known which events the command has caused.
+// eventOracle compares keyspace events. It subscribes to redis-server's events, and listens to ours. A fence message follows each command,
+// which shows where that command's events end.
 type eventOracle struct {
-	redis        *redistest.Client // nil: nobody listens
-	ours, theirs []string          // of the last command on that side: database, name, key
-	told         map[string]bool   // names of commands that caused one of ours
+	redis        *redistest.Client // nil if there is no subscription
+	ours, theirs []string          // the last command's events on each side: database, name, key
+	emitted      map[string]bool   // the commands that have caused an event on our side
 	queuing      bool              // between MULTI and EXEC, where a message would become part of the transaction
 }
 
@@ -40,7 +40,7 @@ func (o *oracle) listen(redis *redistest.Client) {
 			o.t.Fatalf("%s: %q", line, reply)
 		}
 	}
-	e.told = map[string]bool{}
+	e.emitted = map[string]bool{}
 	o.space.keys.Listen(^(keyspace.ClassOverwritten | keyspace.ClassTypeChanged), e)
 }
 
@@ -49,10 +49,10 @@ func (e *eventOracle) Happened(db int, key []byte, event keyspace.Event) {
 	e.ours = append(e.ours, strconv.Itoa(db)+" "+event.Name+" "+string(key))
 }
 
-// fenced says whether messages follow the commands.
+// fenced reports whether a fence message follows each command.
 func (e *eventOracle) fenced() bool { return e.redis != nil && !e.queuing }
 
-// readFence reads the reply to the message after a command, and the events up to it.
+// readFence reads the reply to the fence, and the events that precede it.
 func (o *oracle) readFence() {
 	o.t.Helper()
 	if !o.events.fenced() {
@@ -70,33 +70,33 @@ func (o *oracle) readFence() {
 	}
 }
 
-// compareEvents compares what the last command caused. Expired keys may be removed at other moments.
+// compareEvents compares the events of the last command. It ignores expiry, whose timing may differ.
 func (o *oracle) compareEvents(args []string) {
 	o.t.Helper()
 	row := Lookup([]byte(args[0]))
-	reads := row != nil && row.Resolve(rawArgs(args)).Flags&Write == 0 // outside of a transaction: such reads do not come to Apply
-	if o.compareTold(quoteArgs(args), reads || isWord([]byte(args[0]), "SORT")) {
-		o.events.told[strings.ToUpper(args[0])] = true
+	reads := row != nil && row.Resolve(rawArgs(args)).Flags&Write == 0 // outside a transaction, such reads do not reach Apply
+	if o.compareEventLists(quoteArgs(args), reads || isWord([]byte(args[0]), "SORT")) {
+		o.events.emitted[strings.ToUpper(args[0])] = true
 	}
 }
 
-// compareTold says whether there were events. Without misses, keys that were not found are left out: SORT gives up at the first
-// score that is no number, redis-server looks the others up first.
-func (o *oracle) compareTold(command string, withoutMisses bool) bool {
+// compareEventLists compares both sides' events, and reports whether there were any. withoutMisses ignores keymiss events: our SORT stops
+// at the first invalid score, while redis-server looks up the others first.
+func (o *oracle) compareEventLists(command string, withoutMisses bool) bool {
 	o.t.Helper()
 	ours, theirs := withoutEvent(o.events.ours, " expired "), withoutEvent(o.events.theirs, " expired ")
 	if withoutMisses {
 		ours, theirs = withoutEvent(ours, " keymiss "), withoutEvent(theirs, " keymiss ")
 	}
-	ours, theirs = missedOnce(ours), missedOnce(theirs)
+	ours, theirs = compactMisses(ours), compactMisses(theirs)
 	if !slices.Equal(ours, theirs) {
 		o.t.Errorf("events of %s\n ours   %q\n theirs %q", command, ours, theirs)
 	}
 	return len(withoutEvent(ours, " keymiss ")) > 0
 }
 
-// missedOnce leaves out what is told again of a key that is not found several times in a row.
-func missedOnce(events []string) []string {
+// compactMisses removes consecutive duplicates of a keymiss event.
+func compactMisses(events []string) []string {
 	return slices.CompactFunc(events, func(a, b string) bool { return a == b && strings.Contains(a, " keymiss ") })
 }
 
@@ -104,8 +104,7 @@ func withoutEvent(events []string, name string) []string {
 	return slices.DeleteFunc(slices.Clone(events), func(e string) bool { return strings.Contains(e, name) })
 }
 
-// exec runs a transaction on both sides and compares the events. Lines that are no command with the right number of
-// arguments are left out.
+// exec runs a transaction on both sides, and compares the events. It skips unknown commands and those with a wrong arity.
 func (o *oracle) exec(lines ...[]string) {
 	o.t.Helper()
 	var commands [][]string
@@ -128,7 +127,7 @@ func (o *oracle) exec(lines ...[]string) {
 	o.events.ours = o.events.ours[:0]
 	o.space.write(time.Now().UnixMilli(), o.db, func(tx *keyspace.Tx) { execCommand.Run(tx, args, &respWriter{proto: o.proto}) })
 	sorts := slices.ContainsFunc(commands, func(c []string) bool { return c[0] == "SORT" })
-	o.compareTold(fmt.Sprintf("EXEC %q", commands), sorts)
+	o.compareEventLists(fmt.Sprintf("EXEC %q", commands), sorts)
 }
 
 func rawArgs(args []string) (raw [][]byte) {
@@ -138,7 +137,7 @@ func rawArgs(args []string) (raw [][]byte) {
 	return raw
 }
 
-// tables are the files of testdata.
+// tables returns the names of the command tables in testdata.
 func tables(t *testing.T) (names []string) {
 	t.Helper()
 	paths, err := filepath.Glob("testdata/*.txt")
@@ -151,7 +150,7 @@ func tables(t *testing.T) (names []string) {
 	return names
 }
 
-// Every command that writes causes events somewhere in the tables, where each is compared with redis-server's.
+// Every write command causes an event somewhere in the tables, where it is compared with redis-server's.
 func TestEveryWriteHasEvents(t *testing.T) {
 	o := newOracle(t)
 	for _, file := range tables(t) {
@@ -165,13 +164,13 @@ func TestEveryWriteHasEvents(t *testing.T) {
 	}
 	silent := []string{"RESTORE-ASKING", "PFDEBUG", "XACK"}
 	for _, row := range Table() {
-		if row.Flags&(Write|TouchesAll|RunsScript) == Write && !row.Internal() && !missingInRedis70(&row) && !o.events.told[row.Name] && !slices.Contains(silent, row.Name) {
+		if row.Flags&(Write|TouchesAll|RunsScript) == Write && !row.Internal() && !missingInRedis70(&row) && !o.events.emitted[row.Name] && !slices.Contains(silent, row.Name) {
 			t.Errorf("%s: no event; see the package comment for how to add one", row.Name)
 		}
 	}
 }
 
-// The lines of the tables as transactions, and then random ones.
+// Runs the lines of the tables as transactions, and then random transactions.
 func TestEventsOfTransactions(t *testing.T) {
 	o := newOracle(t)
 	o.space.level = 1 // as in Redis 7.0
@@ -184,7 +183,7 @@ func TestEventsOfTransactions(t *testing.T) {
 		var lines [][]string
 		for line := range strings.Lines(string(text)) {
 			line = strings.TrimSpace(line)
-			if line == "" || line[0] == '#' || line[0] == '%' || strings.HasPrefix(line, "SPOP") { // which draws at random
+			if line == "" || line[0] == '#' || line[0] == '%' || strings.HasPrefix(line, "SPOP") { // SPOP is random
 				continue
 			}
 			if lines = append(lines, redistest.Words(t, line)); len(lines) == 7 {
@@ -207,7 +206,7 @@ func TestEventsOfTransactions(t *testing.T) {
 	}
 }
 
-// randomWrite is a command on a few keys of all kinds, most of which changes something.
+// randomWrite returns a random command, usually a write, on a few keys of all kinds.
 func randomWrite(r *rand.Rand) []string {
 	switch r.IntN(4) {
 	case 0:
@@ -236,7 +235,7 @@ func randomWrite(r *rand.Rand) []string {
 	return args
 }
 
-// A key whose time has come: the moment differs, what is told does not.
+// Expiry and eviction cause the same events as in Redis, although at different times.
 func TestExpiredAndEvictedEvents(t *testing.T) {
 	o := newOracle(t)
 	var ours, theirs []string
@@ -264,31 +263,31 @@ func TestExpiredAndEvictedEvents(t *testing.T) {
 	o.Theirs("GET", "e")
 	o.Ours("LARDER.EVICT", "ALLKEYS", "e")
 	note()
-	theirs = withoutEvent(theirs, " keymiss ") // of the GETs
+	theirs = withoutEvent(theirs, " keymiss ") // caused by the GETs
 	if want := []string{"0 new k", "0 set k", "0 expire k", "0 expired k", "0 new e", "0 set e", "0 evicted e"}; !slices.Equal(ours, want) || !slices.Equal(theirs, want) {
 		t.Errorf("\n ours   %q\n theirs %q\n wanted %q", ours, theirs, want)
 	}
 }
 
-// watching is what WATCH is to the hub.
-type watching struct{ touched int }
+// countingObserver observes changes like WATCH.
+type countingObserver struct{ touched int }
 
-func (w *watching) Touched(int, []byte)              { w.touched++ }
-func (w *watching) Reaped(int, []byte)               {}
-func (w *watching) Flushing(int, keyspace.Look)      {}
-func (w *watching) Swapping(int, int, keyspace.Look) {}
+func (w *countingObserver) Touched(int, []byte)              { w.touched++ }
+func (w *countingObserver) Reaped(int, []byte)               {}
+func (w *countingObserver) Flushing(int, keyspace.Look)      {}
+func (w *countingObserver) Swapping(int, int, keyspace.Look) {}
 
-// Nothing is allocated for events while nobody listens, nor while only WATCH does.
+// Events cause no allocations without listeners, even if keys are watched.
 func TestEventsDoNotAllocate(t *testing.T) {
 	s := newSpace(t)
-	watch := &watching{}
+	watch := &countingObserver{}
 	lines := [][]string{
 		{"SET s 1 EX 100", "SET s 1", "INCR s", "SETBIT s 9 1", "PERSIST s", "EXPIRE s 100"},
 		{"LPUSH l v", "LMOVE l l LEFT RIGHT", "RPOP l"},
 		{"SADD c 1", "SREM c 1"}, {"HSET h f v", "HDEL h f"}, {"ZADD z 1 m", "ZREM z m"},
 	}
-	for _, who := range []string{"nobody", "WATCH"} {
-		if who == "WATCH" {
+	for _, observer := range []string{"none", "WATCH"} {
+		if observer == "WATCH" {
 			defer s.keys.Observe(watch)()
 		}
 		for _, group := range lines {
@@ -303,12 +302,12 @@ func TestEventsDoNotAllocate(t *testing.T) {
 						Lookup(a[0]).Run(tx, a, reply.Discard)
 					}
 				}); n > 0 {
-					t.Errorf("%s listens: %q allocate %v times", who, group, n)
+					t.Errorf("observer %s: %q allocate %v times, want 0", observer, group, n)
 				}
 			})
 		}
 	}
 	if watch.touched == 0 {
-		t.Error("WATCH was told nothing")
+		t.Error("the observer was never notified")
 	}
 }

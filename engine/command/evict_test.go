@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// TestEvict: named keys go whatever they hold, with VOLATILE only those that still have a time to live.
+// The named keys are evicted regardless of their type. With VOLATILE, only keys that still have a TTL are.
 func TestEvict(t *testing.T) {
 	s := newSpace(t)
 	const now = 1_000_000
@@ -31,11 +31,11 @@ func TestEvict(t *testing.T) {
 			args := append(EvictArgs(c.timed), []byte("timed"), []byte("plain"), []byte("due"), []byte("missing"), []byte("timed"))
 			Lookup(args[0]).Do(tx, args, w)
 			if n := tx.Len(0); n != c.left {
-				t.Errorf("%d keys are left, not %d", n, c.left)
+				t.Errorf("%d keys are left, want %d", n, c.left)
 			}
 		})
 		if string(w.out) != fmt.Sprintf(":%d\r\n", c.removed) {
-			t.Errorf("replied %q, not %d", w.out, c.removed)
+			t.Errorf("got the reply %q, want %d", w.out, c.removed)
 		}
 	}
 }

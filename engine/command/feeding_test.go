@@ -30,12 +30,12 @@ func TestFeedings(t *testing.T) {
 			got = append(got, fmt.Sprintf("%s:%d", f.Key, f.Most))
 		}
 		if strings.Join(got, " ") != want {
-			t.Errorf("%s feeds %q, not %q", line, got, want)
+			t.Errorf("%s feeds %q, want %q", line, got, want)
 		}
 	}
 }
 
-// TestFeedingsOfTransactions: nobody else is kept waiting for a write that surely brings something.
+// A transaction's push is marked as a guess unless it certainly adds elements.
 func TestFeedingsOfTransactions(t *testing.T) {
 	for _, c := range []struct {
 		lines, want string
@@ -60,7 +60,7 @@ func TestFeedingsOfTransactions(t *testing.T) {
 			got = append(got, fmt.Sprintf("%s:%d%s", f.Key, f.Most, map[bool]string{true: "?"}[f.Guess]))
 		}
 		if strings.Join(got, " ") != c.want {
-			t.Errorf("%q feeds %q, not %q", c.lines, got, c.want)
+			t.Errorf("%q feeds %q, want %q", c.lines, got, c.want)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 
 func TestHashesTable(t *testing.T) { newOracle(t).Table("hashes.txt") }
 
-// doPairs is Do for HGETALL and its kin, where Redis leaves the order of pairs open.
+// doPairs is like Do for HGETALL and similar commands, whose pairs may be in any order.
 func (o *oracle) doPairs(args ...string) {
 	o.t.Helper()
 	ours, theirs := o.Ours(args...), o.Theirs(args...)
@@ -36,7 +36,7 @@ func sortedPairs(leaves []string) (pairs []string) {
 	return pairs
 }
 
-// encoding compares what OBJECT ENCODING says where the thresholds are those that we store by, and returns it.
+// encoding compares OBJECT ENCODING under the stored thresholds, and returns the encoding.
 func (o *oracle) encoding(key string) (name string) {
 	o.t.Helper()
 	o.space.write(time.Now().UnixMilli(), o.db, func(tx *keyspace.Tx) {
@@ -51,7 +51,7 @@ func (o *oracle) encoding(key string) (name string) {
 	return name
 }
 
-// compareHash compares a hash: its layout, and its contents, which have an order only while they are few.
+// compareHash compares a hash's encoding and contents. The contents are ordered only in the small encoding.
 func (o *oracle) compareHash(key string) {
 	o.t.Helper()
 	o.Do("TYPE", key)
@@ -68,7 +68,7 @@ func (o *oracle) compareHash(key string) {
 	o.DoSet("HVALS", key)
 }
 
-// Both sides of every bound between Redis's layouts, and back: a hash that has grown stays what it has become.
+// Covers both sides of every threshold between Redis's encodings. A hash that shrinks again keeps the large encoding.
 func TestHashBounds(t *testing.T) {
 	o := newOracle(t)
 	long := strings.Repeat("x", 64)
@@ -98,7 +98,7 @@ func TestHashBounds(t *testing.T) {
 	}
 }
 
-// A long random stream over a few hashes of all sizes, which are cold now and then.
+// Runs a long random stream over a few hashes of all sizes, which are periodically made cold.
 func TestHashesRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(7, 8))
@@ -107,7 +107,7 @@ func TestHashesRandom(t *testing.T) {
 			o.RESP(2 + r.IntN(2))
 		}
 		if i%400 == 0 {
-			o.space.chill()
+			o.space.makeCold()
 		}
 		key := r.IntN(6)
 		randomHashStep(o, r, fmt.Sprintf("k%d", key), []int{5, 40, 140, 140, 600, 4000}[key])
@@ -120,7 +120,7 @@ func TestHashesRandom(t *testing.T) {
 	}
 }
 
-// randomHashStep does something with the hash k, whose fields are among so many.
+// randomHashStep runs a random operation on the hash k, which has up to the given number of distinct fields.
 func randomHashStep(o *oracle, r *rand.Rand, k string, fields int) {
 	field := func() string { return randomHashField(r, fields) }
 	several := func(args ...string) []string {
@@ -203,14 +203,13 @@ func randomFieldValue(r *rand.Rand) string {
 	}
 }
 
-// drawFields checks that HRANDFIELD draws as many as Redis does, fields with their values, and none twice unless that is
-// asked for.
+// drawFields checks that HRANDFIELD returns as many fields as in Redis, with their values, and with duplicates only for a negative count.
 func (o *oracle) drawFields(k string, count int, withValues bool) {
 	o.t.Helper()
 	args := []string{"HRANDFIELD", k, strconv.Itoa(count)}
-	each := 1
+	stride := 1
 	if withValues {
-		args, each = append(args, "WITHVALUES"), 2
+		args, stride = append(args, "WITHVALUES"), 2
 	}
 	ours, theirs := o.Ours(args...), o.Theirs(args...)
 	if frame(ours) != frame(theirs) {
@@ -224,17 +223,17 @@ func (o *oracle) drawFields(k string, count int, withValues bool) {
 	}
 	drawn := map[string]bool{}
 	leaves := redistest.Elements(ours)
-	for i := 0; i < len(leaves); i += each {
+	for i := 0; i < len(leaves); i += stride {
 		field := leaves[i]
 		val, ok := held[field]
 		if !ok || withValues && val != leaves[i+1] || count > 0 && drawn[field] {
-			o.t.Errorf("%s: %q is drawn wrongly: %s", quoteArgs(args), field, shorten(ours))
+			o.t.Errorf("%s: %q is unknown, duplicated or has the wrong value: %s", quoteArgs(args), field, shorten(ours))
 		}
 		drawn[field] = true
 	}
 }
 
-// frame is the beginning of a reply up to its first string.
+// frame returns the part of a reply before its first string.
 func frame(reply string) string {
 	if strings.HasPrefix(reply, "$-1") {
 		return reply
@@ -243,30 +242,29 @@ func frame(reply string) string {
 	return before
 }
 
-// scanAll walks a collection from end to end: what is there throughout comes exactly once, whatever else is added
-// meanwhile.
+// scanAll scans a collection completely while adding elements. Every original element must be returned exactly once.
 func (o *oracle) scanAll(r *rand.Rand, command, k string) {
 	o.t.Helper()
-	whole, each := []string{"SMEMBERS", k}, 1
+	readAll, stride := []string{"SMEMBERS", k}, 1
 	if command == "HSCAN" {
-		whole, each = []string{"HGETALL", k}, 2
+		readAll, stride = []string{"HGETALL", k}, 2
 	}
-	all := redistest.Elements(o.Theirs(whole...))
-	left := map[string]string{}
-	for i := 0; i < len(all); i += each {
-		left[all[i]] = all[i+each-1]
+	all := redistest.Elements(o.Theirs(readAll...))
+	remaining := map[string]string{}
+	for i := 0; i < len(all); i += stride {
+		remaining[all[i]] = all[i+stride-1]
 	}
 	count := strconv.Itoa(1 + r.IntN(50))
 	for cursor := "0"; ; {
 		leaves := redistest.Elements(o.Ours(command, k, cursor, "COUNT", count))
 		cursor = leaves[0]
-		for i := 1; i < len(leaves); i += each {
-			val, ok := left[leaves[i]]
+		for i := 1; i < len(leaves); i += stride {
+			val, ok := remaining[leaves[i]]
 			added := strings.HasPrefix(leaves[i], "added:")
-			if !added && (!ok || val != leaves[i+each-1]) {
-				o.t.Errorf("%s %s COUNT %s: %q came twice or is wrong", command, k, count, leaves[i])
+			if !added && (!ok || val != leaves[i+stride-1]) {
+				o.t.Errorf("%s %s COUNT %s: %q is duplicated or has the wrong value", command, k, count, leaves[i])
 			}
-			delete(left, leaves[i])
+			delete(remaining, leaves[i])
 		}
 		if cursor == "0" {
 			break
@@ -277,16 +275,16 @@ func (o *oracle) scanAll(r *rand.Rand, command, k string) {
 			o.Do("SADD", k, name)
 		}
 	}
-	for name := range left {
+	for name := range remaining {
 		if !strings.HasPrefix(name, "added:") {
-			o.t.Errorf("%s %s COUNT %s: %q did not come", command, k, count, name)
+			o.t.Errorf("%s %s COUNT %s: %q was not returned", command, k, count, name)
 		}
 	}
 }
 
-// TestDrawsAreEven draws many times from a small and from a large collection and looks at how often each came: the
-// chance that a fair draw strays so far is below one in a million, and the seeds are fixed.
-func TestDrawsAreEven(t *testing.T) {
+// Draws many random elements from a small and a large collection, and checks their frequencies. A uniform draw exceeds the bounds with a
+// probability below one in a million, and the seeds are fixed.
+func TestRandomElementsAreUniform(t *testing.T) {
 	o := newOracle(t)
 	for _, n := range []int{10, long.Or(300, 150)} {
 		for i := range n {
@@ -314,9 +312,9 @@ func TestDrawsAreEven(t *testing.T) {
 				}
 			}
 			expected := c.rounds * c.drawn / n
-			for name, came := range times {
-				if came < expected/2 || came > expected*3/2 {
-					t.Errorf("%d: %s drew %q %d times, expected about %d", n, quoteArgs(c.args), name, came, expected)
+			for name, count := range times {
+				if count < expected/2 || count > expected*3/2 {
+					t.Errorf("%d: %s drew %q %d times, expected about %d", n, quoteArgs(c.args), name, count, expected)
 				}
 			}
 			if len(times) != n {
@@ -326,16 +324,15 @@ func TestDrawsAreEven(t *testing.T) {
 	}
 }
 
-// TestDrawsPassOverEndedFields: HRANDFIELD draws evenly from the fields that are left, and looks at all that have ended only where hardly
-// any other is left.
-func TestDrawsPassOverEndedFields(t *testing.T) {
+// HRANDFIELD draws uniformly from the unexpired fields. It examines all expired fields only if almost no others are left.
+func TestHRandFieldSkipsExpiredFields(t *testing.T) {
 	const fields, rounds = 3000, 2000
-	for _, left := range []int{1, 40, fields / 2} {
+	for _, remaining := range []int{1, 40, fields / 2} {
 		s := newSpace(t)
 		s.write(1, 0, func(tx *keyspace.Tx) {
-			set, expire := "HSET h", fmt.Sprint("HPEXPIRE h 10 FIELDS ", fields-left)
+			set, expire := "HSET h", fmt.Sprint("HPEXPIRE h 10 FIELDS ", fields-remaining)
 			for i := range fields {
-				if set += fmt.Sprintf(" f%d v", i); i >= left {
+				if set += fmt.Sprintf(" f%d v", i); i >= remaining {
 					expire += fmt.Sprint(" f", i)
 				}
 			}
@@ -343,7 +340,7 @@ func TestDrawsPassOverEndedFields(t *testing.T) {
 			tx.Again(keyspace.Writing, 0)
 			hPExpire(tx, splitBytes(expire), reply.Discard)
 		})
-		for _, n := range []int{1, -5, left / 5, left / 2} {
+		for _, n := range []int{1, -5, remaining / 5, remaining / 2} {
 			times, effort, drawn := map[string]int{}, 0, max(n, -n)
 			for range rounds / max(drawn, 1) {
 				s.write(100, 0, func(tx *keyspace.Tx) {
@@ -351,49 +348,49 @@ func TestDrawsPassOverEndedFields(t *testing.T) {
 					tx.Effort()
 					hRandField(tx, splitBytes(fmt.Sprint("HRANDFIELD h ", n)), &w)
 					effort = max(effort, tx.Effort())
-					names := strings.Fields(string(w.out))[1:] // a length before each
+					names := strings.Fields(string(w.out))[1:] // each name is preceded by its length
 					once := map[string]bool{}
 					for i := 1; i < len(names); i += 2 {
 						times[names[i]]++
 						once[names[i]] = true
 					}
 					if len(names) != 2*drawn || n > 0 && len(once) != n {
-						t.Fatalf("%d of %d fields: %q", n, left, w.out)
+						t.Fatalf("count %d with %d unexpired fields: got %q", n, remaining, w.out)
 					}
 				})
 			}
-			for name, came := range times {
-				if i, err := strconv.Atoi(name[1:]); err != nil || i >= left || left <= 40 && (came < rounds/left/2 || came > rounds/left*3/2) {
-					t.Errorf("%d of %d fields: %s came %d times", n, left, name, came)
+			for name, count := range times {
+				if i, err := strconv.Atoi(name[1:]); err != nil || i >= remaining || remaining <= 40 && (count < rounds/remaining/2 || count > rounds/remaining*3/2) {
+					t.Errorf("count %d with %d unexpired fields: %s was drawn %d times", n, remaining, name, count)
 				}
 			}
-			if left <= 40 && drawn > 0 && len(times) != left {
-				t.Errorf("%d of %d fields: only %d came", n, left, len(times))
+			if remaining <= 40 && drawn > 0 && len(times) != remaining {
+				t.Errorf("count %d with %d unexpired fields: only %d distinct fields were drawn", n, remaining, len(times))
 			}
-			if drawn <= 5 && effort > 2<<20 { // with a look at each that has ended by itself it is ten times that
-				t.Errorf("%d of %d fields cost %d", n, left, effort)
+			if drawn <= 5 && effort > 2<<20 { // examining each expired field individually would cost ten times as much
+				t.Errorf("count %d with %d unexpired fields: the effort is %d, want at most 2 MiB", n, remaining, effort)
 			}
 		}
 	}
 }
 
-// TestRepeatsAreBounded: what may repeat is bounded by nothing but this.
+// A negative count allows repetition, so only maxRandomCount limits the reply.
 func TestRepeatsAreBounded(t *testing.T) {
 	o := newOracle(t)
 	o.Lines("HSET h f v\nSADD s m")
 	for _, args := range [][]string{{"HRANDFIELD", "h"}, {"SRANDMEMBER", "s"}} {
 		for _, count := range []string{strconv.Itoa(-maxRandomCount - 1), "-9223372036854775807"} {
 			if got := o.Ours(append(args, count)...); got != "-ERR value is out of range\r\n" {
-				t.Errorf("%s %s: %s", args, count, shorten(got))
+				t.Errorf("%s %s returned %s, want an out of range error", args, count, shorten(got))
 			}
 		}
 		if got := o.Ours(append(args, strconv.Itoa(-maxRandomCount))...); !strings.HasPrefix(got, "*"+strconv.Itoa(maxRandomCount)+"\r\n") {
-			t.Errorf("%s: %s", args, shorten(got))
+			t.Errorf("%s returned %s, want maxRandomCount elements", args, shorten(got))
 		}
 	}
 }
 
-// The hot commands on small collections, and the reading ones on large collections, must not allocate.
+// Common commands on small collections, and reads of large collections, must not allocate.
 func TestHotCollectionsDoNotAllocate(t *testing.T) {
 	s := newSpace(t)
 	s.write(1, 0, func(tx *keyspace.Tx) {

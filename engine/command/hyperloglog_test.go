@@ -10,8 +10,8 @@ import (
 
 func TestHyperLogLogAgainstRedis(t *testing.T) { newOracle(t).Table("hyperloglog.txt") }
 
-// TestHyperLogLogBytesAreRedis adds and merges at random: whatever was done, the stored string is redis-server's, byte by byte.
-func TestHyperLogLogBytesAreRedis(t *testing.T) {
+// After random adds and merges, the stored string is identical to redis-server's.
+func TestHyperLogLogBytesMatchRedis(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(3, 4))
 	keys := []string{"a", "b", "c", "d"}
@@ -32,7 +32,7 @@ func TestHyperLogLogBytesAreRedis(t *testing.T) {
 		o.CompareKey(key)
 		if step%50 == 0 {
 			o.Do("PFCOUNT", "a", "b", "c", "d")
-			o.Do("COPY", key, "copy") // since redis-server stores the estimate
+			o.Do("COPY", key, "copy") // count a copy, because redis-server caches the estimate in the key
 			o.Do("PFCOUNT", "copy")
 			o.Do("DEL", "copy")
 		}

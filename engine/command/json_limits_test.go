@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestSlowJSONIsRefused: commands that would hold up the log for seconds answer an error.
+// Commands that would block the log for seconds return an error.
 func TestSlowJSONIsRefused(t *testing.T) {
-	o := alone(t, 2)
+	o := newStandaloneOracle(t, 2)
 	array := func(elements string, n int) string { return "[" + strings.Repeat(elements+",", n-1) + elements + "]" }
 	for _, c := range []struct {
 		document string
@@ -21,7 +21,7 @@ func TestSlowJSONIsRefused(t *testing.T) {
 	} {
 		o.Ours("JSON.SET", "k", "$", c.document)
 		if got := o.Ours(c.command...); got[0] != '-' || !strings.Contains(got, c.want) {
-			t.Errorf("%.60q: %.100q", c.command, got)
+			t.Errorf("%.60q returned %.100q, want an error with %q", c.command, got, c.want)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package command
 import (
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -18,8 +17,8 @@ func TestKeysOfAllKindsTable(t *testing.T) { newOracle(t).Table("keys_kinds.txt"
 
 func TestExpireTable(t *testing.T) { newOracle(t).Table("expire.txt") }
 
-// TestMovedKeysKeepTheirLife looks at what MOVE, COPY and SWAPDB have put into another database.
-func TestMovedKeysKeepTheirLife(t *testing.T) {
+// MOVE, COPY and SWAPDB preserve values and TTLs in the other database.
+func TestMovedKeysKeepTheirTTL(t *testing.T) {
 	o := newOracle(t)
 	o.Lines("SET a v EX 1000\nSET b 1\nAPPEND c x\nAPPEND c y\nMOVE a 2\nCOPY b b DB 2\nMOVE c 2\nSWAPDB 2 5")
 	o.Select(5)
@@ -28,7 +27,7 @@ func TestMovedKeysKeepTheirLife(t *testing.T) {
 	o.Lines("%key a\n%key b\n%key c\nDBSIZE")
 }
 
-func TestWalksGiveTheSameKeys(t *testing.T) {
+func TestKeysAndScanReturnAllKeys(t *testing.T) {
 	o := newOracle(t)
 	for i := range 300 {
 		o.Do("SET", fmt.Sprintf("key:%d", i), "v")
@@ -54,18 +53,18 @@ func TestWalksGiveTheSameKeys(t *testing.T) {
 			}
 		}
 		if len(seen) != 300 {
-			t.Errorf("COUNT %s: %d of 300 keys", count, len(seen))
+			t.Errorf("COUNT %s: got %d keys, want 300", count, len(seen))
 		}
 		for key, n := range seen {
 			if n != 1 {
-				t.Errorf("COUNT %s: %s came %d times", count, key, n)
+				t.Errorf("COUNT %s: %s was returned %d times, want once", count, key, n)
 			}
 		}
 	}
 }
 
-// TestRestoreAndDumpMeet restores each side's payload in both.
-func TestRestoreAndDumpMeet(t *testing.T) {
+// DUMP returns the same payload on both sides, and both sides restore it.
+func TestDumpAndRestoreStrings(t *testing.T) {
 	o := newOracle(t)
 	for _, s := range []string{"", "0", "-7", "1234", "-99999999", "12345678901", "hello", strings.Repeat("ab", 500), "\x00\xff\r\n"} {
 		o.Do("SET", "from", s)
@@ -83,9 +82,9 @@ func TestRestoreAndDumpMeet(t *testing.T) {
 		o.Do("RESTORE", "past", "1", payload, "ABSTTL")
 		o.Do("RESTORE", "at", "1", payload, "ABSTTL", "REPLACE")
 		if got := o.Ours("RESTORE", "past", "9223372036854775807", payload); !strings.Contains(got, "invalid expire time") {
-			t.Errorf("a time to live beyond all numbers: %s", got)
+			t.Errorf("RESTORE with an overflowing TTL returned %s, want an invalid expire time error", got)
 		}
-		o.space.level = 1 // earlier entries do as Redis 7 does: the sum is in the past
+		o.space.level = 1 // earlier levels behave like Redis 7, where the sum overflows into the past
 		o.Do("RESTORE", "past", "9223372036854775807", payload)
 		o.space.level = 0
 		o.Do("EXISTS", "past", "at")
@@ -99,7 +98,7 @@ func TestRestoreAndDumpMeet(t *testing.T) {
 	o.CompareKey("to")
 }
 
-// TestExpireDue: only keys that are due go, and only once.
+// LARDER.EXPIRE deletes only expired keys, and counts each once.
 func TestExpireDue(t *testing.T) {
 	s := newSpace(t)
 	now := time.Now().UnixMilli()
@@ -117,11 +116,11 @@ func TestExpireDue(t *testing.T) {
 			args := [][]byte{[]byte("LARDER.EXPIRE"), []byte("due"), []byte("later"), []byte("never"), []byte("missing"), []byte("due")}
 			Lookup(args[0]).Do(tx, args, w)
 			if n := tx.Len(0); n != 2 {
-				t.Errorf("%d keys are left, not 2", n)
+				t.Errorf("%d keys are left, want 2", n)
 			}
 		})
 		if string(w.out) != fmt.Sprintf(":%d\r\n", want) {
-			t.Errorf("replied %q, not %d", w.out, want)
+			t.Errorf("got the reply %q, want %d", w.out, want)
 		}
 	}
 }
@@ -131,12 +130,12 @@ func TestCursorArg(t *testing.T) {
 		"": 0, "0": 0, "+7": 7, "-1": 1<<64 - 1, "007": 7, "18446744073709551615": 1<<64 - 1, "5\x00x": 5,
 	} {
 		if got, ok := cursorArg([]byte(arg)); !ok || got != want {
-			t.Errorf("%q reads as %d, %v", arg, got, ok)
+			t.Errorf("cursorArg(%q) = %d, %v, want %d", arg, got, ok, want)
 		}
 	}
 	for _, arg := range []string{"x", " 1", "1 ", "-", "+", "--1", "18446744073709551616", "99999999999999999999", "1x"} {
 		if got, ok := cursorArg([]byte(arg)); ok {
-			t.Errorf("%q reads as %d", arg, got)
+			t.Errorf("cursorArg(%q) = %d, want an error", arg, got)
 		}
 	}
 }
@@ -190,13 +189,13 @@ func TestKeyPositions(t *testing.T) {
 			}
 		}
 		if text != c.want {
-			t.Errorf("%s: %s, not %s", c.line, text, c.want)
+			t.Errorf("%s: got %s, want %s", c.line, text, c.want)
 		}
 	}
 }
 
 func TestQuotedIsOneLine(t *testing.T) {
 	if got := sanitizeForError([]byte("a\r\nb\x00c")); got != "a  b" {
-		t.Errorf("%s", strconv.Quote(got))
+		t.Errorf("got %q, want the line breaks replaced and the text cut at the NUL byte", got)
 	}
 }

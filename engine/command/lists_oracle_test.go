@@ -11,10 +11,10 @@ import (
 
 func TestListsAgainstRedis(t *testing.T) { newOracle(t).Table("lists.txt") }
 
-// listStream makes random commands on a few lists: l… are small, m… hold elements of all sizes, b… grow to thousands.
+// listStream generates random commands on a few lists: l… are small, m… have elements of all sizes, and b… grow to thousands.
 type listStream struct {
 	rng     *rand.Rand
-	lengths map[string]int // about what they hold, to aim at places that are there
+	lengths map[string]int // approximate lengths, used to choose valid indexes
 }
 
 func (g *listStream) of(words ...string) string { return words[g.rng.IntN(len(words))] }
@@ -34,7 +34,7 @@ func (g *listStream) element(key string) string {
 		}
 		return strings.Repeat(g.of("x", "yz"), size)
 	}
-	return strconv.Itoa(g.rng.IntN(30)) // few, so that they are found again
+	return strconv.Itoa(g.rng.IntN(30)) // few distinct values, so that searches find matches
 }
 
 func (g *listStream) elements(key string) (out []string) {
@@ -48,7 +48,7 @@ func (g *listStream) elements(key string) (out []string) {
 	return out
 }
 
-// at is a place in or around a list, from either end.
+// at returns a positive or negative index in or just outside a list.
 func (g *listStream) at(key string) string {
 	n := g.lengths[key]
 	switch i := g.rng.IntN(n + 3); g.rng.IntN(8) {
@@ -95,7 +95,7 @@ func (g *listStream) command() []string {
 	case 15:
 		return []string{"LREM", k, g.of("1", "2", "5", "-1", "-2", "-5", "0"), g.element(k)}
 	case 16:
-		if g.rng.IntN(3) > 0 { // else long ones would not last
+		if g.rng.IntN(3) > 0 { // mostly trim little, so that long lists survive
 			return []string{"LTRIM", k, g.of("0", "1", "2"), g.of("-1", "-2", "-3")}
 		}
 		return []string{"LTRIM", k, g.at(k), g.at(k)}
@@ -125,8 +125,7 @@ func (g *listStream) command() []string {
 	}
 }
 
-// TestRandomListsAgainstRedis runs a long stream of commands on both sides, compares all lists now and then, and makes
-// them cold.
+// Runs a long random stream on both sides. All lists are periodically compared, and made cold.
 func TestRandomListsAgainstRedis(t *testing.T) {
 	o := newOracle(t)
 	steps := long.Or(20_000, 1_500)
@@ -140,11 +139,11 @@ func TestRandomListsAgainstRedis(t *testing.T) {
 			if step%50 == 0 {
 				for _, key := range []string{"l0", "l1", "m0", "m1", "b0", "b1"} {
 					o.Do("LRANGE", key, "0", "-1")
-					g.lengths[key], _ = strconv.Atoi(strings.Trim(o.Do("LLEN", key), ":\r\n")) // it is a number
+					g.lengths[key], _ = strconv.Atoi(strings.Trim(o.Do("LLEN", key), ":\r\n")) // LLEN returns an integer
 				}
 			}
 			if step%997 == 0 {
-				o.space.chill()
+				o.space.makeCold()
 			}
 			if t.Failed() {
 				t.Fatalf("seed %d, step %d", seed, step)

@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// TestElementRange compares with a walk over all places.
+// Compares elementRange with a check of every index.
 func TestElementRange(t *testing.T) {
 	const n = 4
 	ends := []int64{math.MinInt64, -6, -5, -4, -3, -2, -1, 0, 1, 2, 3, 4, 5, math.MaxInt64}
@@ -25,12 +25,12 @@ func TestElementRange(t *testing.T) {
 			}
 			from, to := elementRange(first, last, n)
 			if to-from != len(want) || len(want) > 0 && from != want[0] {
-				t.Errorf("%d to %d is %d to %d, not %v", first, last, from, to, want)
+				t.Errorf("elementRange(%d, %d) = %d, %d, want the indexes %v", first, last, from, to, want)
 			}
 		}
 	}
 	if from, to := elementRange(0, -1, 0); from != to {
-		t.Errorf("an empty list has places %d to %d", from, to)
+		t.Errorf("the range of an empty list is %d to %d, want it empty", from, to)
 	}
 }
 
@@ -47,7 +47,7 @@ func TestPushAndPopDoNotAllocate(t *testing.T) {
 		lPush(&s.tx, push, reply.Discard)
 		rPop(&s.tx, pop, reply.Discard)
 	}); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want 0", n)
 	}
 }
 

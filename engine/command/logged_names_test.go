@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestLoggedDatabases: what older releases have logged and refused is refused again, and what names a database that they did not
-// have is logged under a name that they do not know.
+// A database number that older releases rejected is rejected again on replay. A command that names a database which they did not have is
+// logged under a name that they do not know.
 func TestLoggedDatabases(t *testing.T) {
 	for _, x := range []struct{ command, limited, logged string }{
 		{"MOVE a 15", "MOVE a 15", "MOVE a 15"},
@@ -29,7 +29,7 @@ func TestLoggedDatabases(t *testing.T) {
 			t.Errorf("%s in the log: %s, want %s", x.command, got, x.logged)
 		}
 		if back := Unlogged(args); Lookup(back[0]) != row {
-			t.Errorf("%s comes back as %s", x.command, back[0])
+			t.Errorf("%s is unlogged as %s", x.command, back[0])
 		}
 	}
 }

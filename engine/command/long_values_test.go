@@ -50,7 +50,7 @@ func TestLongDocumentsInPlace(t *testing.T) {
 		JSON.ARRTRIM k $.rows 10 -10
 		JSON.CLEAR k $.last.log
 		JSON.DEL k $.rows[?(@.id%90==0)]`, "\n")
-	joined, inPlace := alone(t, 2), alone(t, 2)
+	joined, inPlace := newStandaloneOracle(t, 2), newStandaloneOracle(t, 2)
 	joined.space.level = 3
 	r := rand.New(rand.NewPCG(1, 1))
 	for i := range 200 {
@@ -64,7 +64,7 @@ func TestLongDocumentsInPlace(t *testing.T) {
 			args = []string{"JSON.GET", "k"}
 		case i%20 == 8:
 			args = []string{"PTTL", "k"}
-			inPlace.space.chill()
+			inPlace.space.makeCold()
 		}
 		if got, want := inPlace.Ours(args...), joined.Ours(args...); got != want || got[0] == '-' && args[2] != "$..seen" || fmt.Sprint(inPlace.events.ours) != fmt.Sprint(joined.events.ours) {
 			t.Fatalf("%s: got %s and %v, want %s and %v", quoteArgs(args), shorten(got), inPlace.events.ours, shorten(want), joined.events.ours)
@@ -85,7 +85,7 @@ func fillLongValues(o *oracle, size int) {
 // TestLongValuesAreNotJoined checks that commands on a part of a long value touch few pieces, and that those on all of it do not copy it.
 func TestLongValuesAreNotJoined(t *testing.T) {
 	const size = 8 << 20
-	o := alone(t, 2)
+	o := newStandaloneOracle(t, 2)
 	fillLongValues(o, size)
 	o.Ours("SET", "short", "abc")
 	run := func(line string) (effort int, allocated uint64) {
@@ -169,14 +169,14 @@ func TestLongBitmapsAgainstRedis(t *testing.T) {
 			o.Do([]string{"INCR", "PFCOUNT", "PFADD"}[r.IntN(3)], target)
 		}
 		if i%40 == 0 {
-			o.space.chill()
+			o.space.makeCold()
 		}
 	}
 }
 
 // TestLongBitOpsOfRedis8 compares the operations that redis-server 7.0 lacks with the results for joined strings.
 func TestLongBitOpsOfRedis8(t *testing.T) {
-	o := alone(t, 2)
+	o := newStandaloneOracle(t, 2)
 	o.Ours("SETRANGE", "a", "1100000", "\x3c\x3c")
 	o.Ours("SET", "b", strings.Repeat("\x0f", 1100001))
 	o.Ours("SET", "c", strings.Repeat("\x55", 30000))
@@ -195,7 +195,7 @@ func TestLongBitOpsOfRedis8(t *testing.T) {
 
 // TestOldScriptsPayTheSame freezes what scripts in entries of level 3 are charged for long values: the charge decides where a script stops.
 func TestOldScriptsPayTheSame(t *testing.T) {
-	o := alone(t, 2)
+	o := newStandaloneOracle(t, 2)
 	o.space.level = 3
 	fillLongValues(o, 1200_000)
 	o.Ours("SETBIT", "sparse", "10000000", "1")

@@ -8,8 +8,8 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// TestMetaIsStoredByWhoSawTheLastVersion: others are told the version and change nothing, however long the document is.
-func TestMetaIsStoredByWhoSawTheLastVersion(t *testing.T) {
+// The metadata is stored only if the expected version is current. Otherwise the reply is the current version, for any document size.
+func TestMetaCompareAndSwap(t *testing.T) {
 	s := newSpace(t)
 	long := strings.Repeat("x", 3<<20)
 	for _, c := range []struct {
@@ -35,11 +35,11 @@ func TestMetaIsStoredByWhoSawTheLastVersion(t *testing.T) {
 				now = string(tx.Whole(0, []byte(MetaKey), e))
 			}
 			if now != c.stored {
-				t.Errorf("after %d %.10s: stored is %.20q, not %.20q", c.expected, c.document, now, c.stored)
+				t.Errorf("after %d %.10s: %.20q is stored, want %.20q", c.expected, c.document, now, c.stored)
 			}
 		})
 		if string(w.out) != c.replied {
-			t.Errorf("%d %.10s: replied %q, not %q", c.expected, c.document, w.out, c.replied)
+			t.Errorf("%d %.10s: got the reply %q, want %q", c.expected, c.document, w.out, c.replied)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func TestSplitMeta(t *testing.T) {
 	}{{"7 {}", "{}", 7, true}, {"7 a b", "a b", 7, true}, {"7", "", 0, false}, {"", "", 0, false}, {"x {}", "{}", 0, false}} {
 		version, document, ok := SplitMeta([]byte(c.stored))
 		if ok != c.ok || ok && (version != c.version || string(document) != c.document) {
-			t.Errorf("%q: %d, %q, %v", c.stored, version, document, ok)
+			t.Errorf("SplitMeta(%q) = %d, %q, %v, want %d, %q, %v", c.stored, version, document, ok, c.version, c.document, c.ok)
 		}
 	}
 }

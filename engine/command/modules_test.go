@@ -18,7 +18,7 @@ func TestSketchRepliesOfRedis8(t *testing.T) { testDocumented(t, "sketch_replies
 
 // TestModulesAtLevel3 checks that entries of release 0.3.0 keep their results.
 func TestModulesAtLevel3(t *testing.T) {
-	o := alone(t, 2)
+	o := newStandaloneOracle(t, 2)
 	o.space.level = 3
 	o.Lines(`%newer JSON.SET k $ {"a":[9223372036854775807]} => +OK
 		%newer JSON.SET k $.a[0] 1 NX => -ERR_array_index_out_of_range
@@ -41,7 +41,7 @@ func TestModulesAtLevel3(t *testing.T) {
 
 // TestImporterFollowsTheModules checks the results that only an importer gets.
 func TestImporterFollowsTheModules(t *testing.T) {
-	o := alone(t, 2)
+	o := newStandaloneOracle(t, 2)
 	for _, line := range []string{
 		`JSON.MERGE j $ {"a":null,"b":1}`, `JSON.MERGE j $.b null`, `JSON.MSET j $.no.x 1 j $.c {} j $.c.d 1`, "CF.INSERT c CAPACITY 64 BUCKETSIZE 4 EXPANSION 2 ITEMS x",
 	} {
@@ -91,7 +91,7 @@ func TestConditionsNeedReadPermission(t *testing.T) {
 
 // TestStreamedDumpsOfModules restores the payloads that are written piece by piece.
 func TestStreamedDumpsOfModules(t *testing.T) {
-	o := alone(t, 2)
+	o := newStandaloneOracle(t, 2)
 	fillLongValues(o, 1200_000)
 	for key, add := range map[string]string{"j": "JSON.TOGGLE j $..on", "bf": "BF.MADD bf a b", "cf": "CF.ADD cf a", "cms": "CMS.INCRBY cms a 3", "top": "TOPK.ADD top a b"} {
 		o.Ours(strings.Fields(add)...)

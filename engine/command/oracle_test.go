@@ -12,24 +12,23 @@ package command
 //	o.RESP(3)                   // both sides speak RESP3 from here on
 //	o.Select(1)                 // both sides use database 1 from here on
 //	o.PutList("k")              // k holds a list on both sides: for WRONGTYPE
-//	o.Newer("ZRANK z a WITHSCORE => *-1 | _") // what 7.0 does not know yet: our reply, in RESP2 and, if it differs, in RESP3;
-//	                            // a space is a line's end, _ a space of an error, and __ a _;
+//	o.Newer("ZRANK z a WITHSCORE => *-1 | _") // for commands that 7.0 lacks: our expected reply, in RESP2 and, if it differs, in RESP3;
+//	                            // a space stands for CRLF, _ for a space in an error, and __ for _;
 //	                            // a line that begins with ' has Go's escapes, and may be empty
-//	o.Old("XSETID s 1-1")       // Line, with our side at feature level 1: what the log of the first releases means stays as it is in 7.0
-//	o.CompareKey("k")           // value, encoding and rough time to live of one key
+//	o.Old("XSETID s 1-1")       // like Line, with our side at feature level 1, whose log entries must behave as in 7.0
+//	o.CompareKey("k")           // value, encoding and rough TTL of one key
 //	o.Theirs("DEBUG", …)        // redis-server alone; o.Ours(…) is our side alone
 //
 // Do compares the events that the command caused as well; see events_test.go.
 //
-// The clocks of the two sides are the real one and differ by the time between two calls. So replies that depend on it
-// need
+// Both sides use the real clock, but read it at different times. Replies that depend on the time therefore need
 //
 //	o.DoNear(2000, "PTTL", "k") // equal, but integers may differ by up to 2000
 //
-// and tests give times to live that are far away or long past, never near. Where Redis leaves the order open,
-// o.DoSet compares the elements of the top-level array as a multiset.
+// and tests use only TTLs far in the future or the past. Where Redis does not define an order, o.DoSet compares the elements of the
+// top-level array as a multiset.
 //
-// The key space of our side is in space_test.go.
+// Our side's keyspace is in space_test.go.
 
 import (
 	"bytes"
@@ -55,8 +54,8 @@ type oracle struct {
 	db    int
 
 	events eventOracle
-	clock  int64 // Unix milliseconds; 0: began, or else the real time
-	began  int64 // without a redis-server, the time stands still at this moment
+	clock  int64 // Unix milliseconds; if 0, began or the real time is used
+	began  int64 // without a redis-server, the clock is frozen at this time
 }
 
 func (o *oracle) now() int64 {
@@ -105,7 +104,7 @@ func (o *oracle) Line(line string) string {
 	return o.Do(redistest.Words(o.t, line)...)
 }
 
-// Lines is Line for every line that is neither empty nor a comment nor one of the two directives.
+// Lines runs each line with Line. It skips empty lines and comments, and interprets the % directives.
 func (o *oracle) Lines(text string) {
 	o.t.Helper()
 	for line := range strings.Lines(text) {
@@ -118,7 +117,7 @@ func (o *oracle) Lines(text string) {
 		case word == "%key":
 			o.CompareKey(key)
 		case word == "%near":
-			o.DoNear(nearby, redistest.Words(o.t, key)...)
+			o.DoNear(clockTolerance, redistest.Words(o.t, key)...)
 		case word == "%newer":
 			o.Newer(key)
 		case word == "%old":
@@ -129,10 +128,10 @@ func (o *oracle) Lines(text string) {
 	}
 }
 
-// nearby is by how much times may differ, milliseconds.
-const nearby = 60_000
+// clockTolerance is the allowed difference between times, in milliseconds.
+const clockTolerance = 60_000
 
-// Old is Line for an entry of feature level 1, which later levels answer otherwise.
+// Old is like Line for an entry of feature level 1, for commands whose reply changed at later levels.
 func (o *oracle) Old(line string) {
 	o.t.Helper()
 	o.space.level = 1
@@ -200,7 +199,7 @@ func (o *oracle) DoNear(slack int64, args ...string) string {
 	return ours
 }
 
-// DoSet is Do, but the elements of an array may stand in any order.
+// DoSet is like Do, but the elements of an array may be in any order.
 func (o *oracle) DoSet(args ...string) string {
 	o.t.Helper()
 	ours, theirs := o.Ours(args...), o.Theirs(args...)
@@ -233,8 +232,7 @@ func (o *oracle) PutList(key string) {
 	})
 }
 
-// CompareKey compares what can be seen of a key: its kind, the digest of its value, a string's value and encoding, and its
-// time to live to some seconds.
+// CompareKey compares a key's type and digest, a string's value and encoding, and the TTL to within a few seconds.
 func (o *oracle) CompareKey(key string) {
 	o.t.Helper()
 	var found bool
@@ -253,7 +251,7 @@ func (o *oracle) CompareKey(key string) {
 		ttl = -1
 	}
 	if theirs := o.Theirs("PTTL", key); !nearlyEqual(fmt.Sprintf(":%d\r\n", ttl), theirs, 5000) {
-		o.t.Errorf("%q: time to live %d, theirs %s", key, ttl, shorten(theirs))
+		o.t.Errorf("%q: TTL %d, theirs %s", key, ttl, shorten(theirs))
 	}
 	o.CompareDigest(key)
 	if !found || e.Kind != value.String {
@@ -283,7 +281,7 @@ func (o *oracle) CompareDigest(key string) {
 	}
 }
 
-// expectedEncoding is what OBJECT ENCODING has to answer for a string.
+// expectedEncoding returns the expected OBJECT ENCODING of a string.
 func expectedEncoding(e keyspace.Entry) string {
 	_, isInt := value.ParseInt(e.Value)
 	switch {
@@ -307,7 +305,7 @@ func (o *oracle) Ours(args ...string) string {
 		row, name = row.Subcommand([]byte(args[1])), name+"|"+args[1]
 	}
 	if row == nil {
-		o.t.Fatalf("no row for %s", name)
+		o.t.Fatalf("unknown command %s", name)
 	}
 	w := &respWriter{proto: o.proto}
 	if row.Arity > 0 && len(args) != row.Arity || len(args) < -row.Arity {
@@ -331,7 +329,7 @@ func (o *oracle) Ours(args ...string) string {
 		o.space.read(now, o.db, do)
 	}
 	if replies, err := redistest.Split(string(w.out)); err != nil || len(replies) != 1 {
-		o.t.Errorf("%s: the reply is not complete and alone: %s", quoteArgs(args), shorten(string(w.out)))
+		o.t.Errorf("%s: got %s, want exactly one complete reply", quoteArgs(args), shorten(string(w.out)))
 	}
 	return string(w.out)
 }
@@ -352,7 +350,7 @@ func (o *oracle) Theirs(args ...string) string {
 	return out.String()
 }
 
-// keysOf is the keys that the row declares among the arguments; none where those are wrong, which the handler finds too.
+// keysOf returns the keys that a command's descriptor declares. It returns none for invalid arguments, which the handler rejects too.
 func (o *oracle) keysOf(row *Command, args [][]byte) (keys []keyspace.Key) {
 	positions, err := row.KeyPositions(args, nil)
 	if err != nil {
@@ -386,7 +384,7 @@ func nearlyEqual(a, b string, slack int64) bool {
 	})
 }
 
-// sortedElements is the header of an aggregate followed by its elements, sorted; other replies stand alone.
+// sortedElements returns an aggregate's header followed by its sorted elements. It returns any other reply unchanged.
 func sortedElements(t testing.TB, reply string) []string {
 	if reply[0] != '*' && reply[0] != '~' {
 		return []string{reply}
@@ -412,9 +410,9 @@ func quoteArgs(args []string) string {
 }
 
 func shorten(s string) string {
-	const most = 600
-	if len(s) > most {
-		return fmt.Sprintf("%q… (%d bytes)", s[:most], len(s))
+	const maxLen = 600
+	if len(s) > maxLen {
+		return fmt.Sprintf("%q… (%d bytes)", s[:maxLen], len(s))
 	}
 	return strconv.Quote(s)
 }

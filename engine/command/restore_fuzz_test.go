@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// FuzzRestore: a body with a right footer is refused and changes nothing, or it is stored and comes out again the same.
+// A body with a valid footer is either rejected without any change, or is stored and round-trips through DUMP.
 func FuzzRestore(f *testing.F) {
 	o := &oracle{t: f, proto: 2, space: newSpace(f)}
 	if _, err := exec.LookPath("redis-server"); err == nil {
@@ -50,16 +50,16 @@ func FuzzRestore(f *testing.F) {
 		o.t = t
 		o.Ours("SET", "k", "before")
 		before := digest("k")
-		got := o.Ours("RESTORE", "k", "0", sealed(body), "REPLACE")
+		got := o.Ours("RESTORE", "k", "0", withFooter(body), "REPLACE")
 		if strings.HasPrefix(got, "-") {
 			if got != "-ERR Bad data format\r\n" || digest("k") != before {
-				t.Fatalf("%x: %q, and the key holds something else", body, got)
+				t.Fatalf("%x: got %q, want a format error and an unchanged key", body, got)
 			}
 			return
 		}
 		payload := o.bulk(o.Ours("DUMP", "k"))
 		if got := o.Ours("RESTORE", "k2", "0", payload, "REPLACE"); got != "+OK\r\n" || digest("k2") != digest("k") {
-			t.Fatalf("%x: %q, and it does not come out as it went in", body, got)
+			t.Fatalf("%x: restoring its dump returned %q, want OK and the same digest", body, got)
 		}
 	})
 }
@@ -67,12 +67,12 @@ func FuzzRestore(f *testing.F) {
 // footerSize is the length of a payload's version and checksum.
 const footerSize = 10
 
-// sealed puts a right footer after a body.
-func sealed(body []byte) string { return sealedAs(rdb.Version, body) }
+// withFooter appends a valid version and checksum to a payload's body.
+func withFooter(body []byte) string { return withVersionFooter(rdb.Version, body) }
 
-// sealedAs is sealed by another version of Redis.
-func sealedAs(version uint16, body []byte) string {
-	table := crc64.MakeTable(0x95ac9329ac4bc9b5) // the polynomial of Jones, reversed
+// withVersionFooter is like withFooter, for the given RDB version.
+func withVersionFooter(version uint16, body []byte) string {
+	table := crc64.MakeTable(0x95ac9329ac4bc9b5) // the Jones polynomial, reversed
 	b := binary.LittleEndian.AppendUint16(slices.Clone(body), version)
 	return string(binary.LittleEndian.AppendUint64(b, ^crc64.Update(^uint64(0), table, b)))
 }

@@ -10,7 +10,7 @@ import (
 
 var writeFirst = flag.Bool("write-first-generation", false, "write the list of the commands that scripts have always known")
 
-// TestCommandsHaveTheirGeneration: scripts in old logs know the commands in the list, and no others. So a new command has to be in generations.
+// Scripts in old logs may call only the commands in the list, so every new command must be listed in generations.
 func TestCommandsHaveTheirGeneration(t *testing.T) {
 	const file = "testdata/first_generation.list"
 	var names []string
@@ -44,7 +44,7 @@ func TestCommandsHaveTheirGeneration(t *testing.T) {
 	}
 	for _, name := range first {
 		if !slices.Contains(names, name) {
-			t.Errorf("%s was there: scripts in old logs need it", name)
+			t.Errorf("%s is no longer in the first generation, but scripts in old logs need it", name)
 		}
 	}
 	for g, names := range generations {
@@ -55,7 +55,7 @@ func TestCommandsHaveTheirGeneration(t *testing.T) {
 				c = c.Subcommand([]byte(sub))
 			}
 			if c == nil || c.generation != ScriptOptions(g) {
-				t.Errorf("%s of generation %d is no command of it", name, g)
+				t.Errorf("%s is listed in generation %d, but is not a command of that generation", name, g)
 			}
 		}
 	}

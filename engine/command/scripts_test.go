@@ -2,6 +2,6 @@ package command
 
 import "testing"
 
-func TestScriptsAreRedis(t *testing.T) {
+func TestScriptsMatchRedis(t *testing.T) {
 	newOracle(t).Table("scripts.txt")
 }

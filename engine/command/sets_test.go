@@ -15,7 +15,7 @@ import (
 
 func TestSetsTable(t *testing.T) { newOracle(t).Table("sets.txt") }
 
-// compareSet compares a set: its layout, and its members, which have an order if they are few integers.
+// compareSet compares a set's encoding and members. The members are ordered only in an intset.
 func (o *oracle) compareSet(key string) {
 	o.t.Helper()
 	o.Do("TYPE", key)
@@ -29,7 +29,7 @@ func (o *oracle) compareSet(key string) {
 	o.DoSet("SMEMBERS", key)
 }
 
-// Both sides of the bounds of a set of integers, and back: a set that has become one of anything stays so.
+// Covers both sides of the intset thresholds. A set that has left the intset encoding does not return to it.
 func TestSetBounds(t *testing.T) {
 	o := newOracle(t)
 	for _, n := range long.Or([]int{127, 128, 129, 511, 512, 513, 1000}, []int{128, 129, 512, 513}) {
@@ -58,8 +58,8 @@ func TestSetBounds(t *testing.T) {
 	}
 }
 
-// What SPOP leaves behind is the old set where most of it stays, a new one where most of it goes.
-func TestSetsThatSPopLeaves(t *testing.T) {
+// SPOP keeps the old set if most members remain, and builds a new one if most are removed.
+func TestEncodingAfterSPop(t *testing.T) {
 	o := newOracle(t)
 	for _, form := range []string{"%d", "m%d"} {
 		for _, n := range long.Or([]int{6, 12, 100, 513, 700, 1200}, []int{6, 100, 513}) {
@@ -76,8 +76,8 @@ func TestSetsThatSPopLeaves(t *testing.T) {
 	}
 }
 
-// popMembers pops on both sides, and then has theirs hold what ours still does, in the layout that it should have: that
-// of the old set, or, where at most one member stays for five that go, that of a new one.
+// popMembers pops on both sides, and then rebuilds redis-server's set from our remaining members, with the expected encoding. That is the
+// old set's, or a new set's if at most one member remains for every five that are popped.
 func (o *oracle) popMembers(k string, count int) {
 	o.t.Helper()
 	before, intset := redistest.Elements(o.Theirs("SMEMBERS", k)), strings.Contains(o.Theirs("OBJECT", "ENCODING", k), "intset")
@@ -93,14 +93,14 @@ func (o *oracle) popMembers(k string, count int) {
 	popped := redistest.Elements(ours)
 	rest := without(before, popped)
 	if len(rest) != len(before)-len(popped) {
-		o.t.Errorf("%s: popped twice, or what was not there: %s", quoteArgs(args), shorten(ours))
+		o.t.Errorf("%s popped a duplicate or a missing member: %s", quoteArgs(args), shorten(ours))
 	}
 	if len(rest) > 0 {
 		if 5*len(rest) <= count {
 			intset = allIntegers(rest) && len(rest) <= maxIntSetLen
 		}
 		if allIntegers(before) || !slices.ContainsFunc(before, func(m string) bool { return allIntegers([]string{m}) }) {
-			o.encoding(k) // no matter which have gone
+			o.encoding(k) // the encoding does not depend on which members were popped
 		}
 		ttl := o.intOf(o.Theirs("PTTL", k))
 		o.Theirs("DEL", k)
@@ -119,7 +119,7 @@ func (o *oracle) popMembers(k string, count int) {
 func (o *oracle) intOf(reply string) int {
 	n, err := strconv.Atoi(strings.TrimSpace(reply[1:]))
 	if err != nil {
-		o.t.Fatalf("no integer: %q", reply)
+		o.t.Fatalf("got %q, want an integer", reply)
 	}
 	return n
 }
@@ -131,7 +131,7 @@ func allIntegers(members []string) bool {
 	})
 }
 
-// without is the members of a that b has not, sorted.
+// without returns the sorted members of a that are not in b.
 func without(a, b []string) (rest []string) {
 	in := map[string]bool{}
 	for _, m := range b {
@@ -146,7 +146,7 @@ func without(a, b []string) (rest []string) {
 	return rest
 }
 
-// A long random stream over a few sets of all sizes, which are cold now and then.
+// Runs a long random stream over a few sets of all sizes, which are periodically made cold.
 func TestSetsRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(9, 10))
@@ -155,7 +155,7 @@ func TestSetsRandom(t *testing.T) {
 			o.RESP(2 + r.IntN(2))
 		}
 		if i%400 == 0 {
-			o.space.chill()
+			o.space.makeCold()
 		}
 		randomSetStep(o, r)
 		if t.Failed() {
@@ -169,7 +169,7 @@ func TestSetsRandom(t *testing.T) {
 
 const setKinds = 9
 
-// randomMember is a member for the set k0 … k8: few or many, integers, mixed with other members or none.
+// randomMember returns a member for one of the sets k0 to k8, which differ in size and in their share of integers.
 func randomMember(r *rand.Rand, k int) string {
 	n := r.IntN([]int{10, 100, 900}[k%3])
 	if r.IntN(3000) == 0 {
@@ -192,8 +192,8 @@ func randomSetStep(o *oracle, r *rand.Rand) {
 	n := r.IntN(setKinds)
 	k := fmt.Sprintf("k%d", n)
 	member := func() string { return randomMember(r, n) }
-	members := func(most int, args ...string) []string {
-		for range 1 + r.IntN(most) {
+	members := func(limit int, args ...string) []string {
+		for range 1 + r.IntN(limit) {
 			args = append(args, member())
 		}
 		return args
@@ -230,7 +230,7 @@ func randomSetStep(o *oracle, r *rand.Rand) {
 	case 11:
 		o.drawMembers(k, r.IntN(400)-200)
 	case 12, 13, 14:
-		o.calculate(sources([]string{"SINTER", "SUNION", "SDIFF"}[r.IntN(3)])...)
+		o.compareSetOperation(sources([]string{"SINTER", "SUNION", "SDIFF"}[r.IntN(3)])...)
 	case 15, 16:
 		o.Do(sources([]string{"SINTERSTORE", "SUNIONSTORE", "SDIFFSTORE"}[r.IntN(3)], k)...)
 		o.compareSet(k)
@@ -254,8 +254,8 @@ func randomSetStep(o *oracle, r *rand.Rand) {
 	}
 }
 
-// calculate compares SINTER, SUNION or SDIFF. What Redis makes of sets of integers alone is in order.
-func (o *oracle) calculate(args ...string) {
+// compareSetOperation compares SINTER, SUNION or SDIFF. Redis's result is ordered if all sources are intsets.
+func (o *oracle) compareSetOperation(args ...string) {
 	o.t.Helper()
 	ordered := true
 	for _, k := range args[1:] {
@@ -270,7 +270,7 @@ func (o *oracle) calculate(args ...string) {
 	}
 }
 
-// drawMembers checks that SRANDMEMBER draws as many as Redis does, and none twice unless that is asked for.
+// drawMembers checks that SRANDMEMBER returns as many members as in Redis, with duplicates only for a negative count.
 func (o *oracle) drawMembers(k string, count int) {
 	o.t.Helper()
 	args := []string{"SRANDMEMBER", k, strconv.Itoa(count)}
@@ -280,17 +280,16 @@ func (o *oracle) drawMembers(k string, count int) {
 		return
 	}
 	drawn := redistest.Elements(ours)
-	if alien := without(drawn, redistest.Elements(o.Theirs("SMEMBERS", k))); len(alien) > 0 {
-		o.t.Errorf("%s draws %q", quoteArgs(args), alien)
+	if unknown := without(drawn, redistest.Elements(o.Theirs("SMEMBERS", k))); len(unknown) > 0 {
+		o.t.Errorf("%s returned the unknown members %q", quoteArgs(args), unknown)
 	}
 	slices.Sort(drawn)
 	if count > 0 && len(slices.Compact(drawn)) != len(redistest.Elements(ours)) {
-		o.t.Errorf("%s draws one twice: %s", quoteArgs(args), shorten(ours))
+		o.t.Errorf("%s returned a duplicate: %s", quoteArgs(args), shorten(ours))
 	}
 }
 
-// Sets that are drawn from, with sizes and counts that bring the destination of SDIFFSTORE to subtract, and keys that are
-// named several times.
+// Covers source sizes and counts for which SDIFFSTORE subtracts from its destination, and keys that are named several times.
 func TestSDiffStoreLayouts(t *testing.T) {
 	o := newOracle(t)
 	o.Lines("SADD a 1 2 3 4 x\nSADD b x\nSADD c 9\nSADD d y")
@@ -316,7 +315,7 @@ func TestSDiffStoreLayouts(t *testing.T) {
 	}
 }
 
-// TestRepeatedSources: commands that name a key again and again answer as redis-server does, and cost no more than for its first times.
+// Commands that repeat a source key reply like redis-server, and each repetition costs almost nothing.
 func TestRepeatedSources(t *testing.T) {
 	o := newOracle(t)
 	o.Lines(`SADD a 1 2 3 x
@@ -372,8 +371,8 @@ func TestRepeatedSources(t *testing.T) {
 			key = " a"
 		}
 		few, many := effort(strings.Fields(verb+strings.Repeat(key, 4))...), effort(strings.Fields(verb+strings.Repeat(key, 4000))...)
-		if each := (many - few) / 4000; each > 200 {
-			t.Errorf("%s takes an effort of %d for a key that is named 4 times, and of %d for each further time", verb, few, each)
+		if perRepeat := (many - few) / 4000; perRepeat > 200 {
+			t.Errorf("%s costs %d with a key named 4 times, and %d per further repetition; want at most 200", verb, few, perRepeat)
 		}
 	}
 }

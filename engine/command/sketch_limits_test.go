@@ -14,7 +14,7 @@ import (
 
 // TestSlowCommandsAreRefused checks that a command beyond a limit gets an error that names the limit, and changes nothing.
 func TestSlowCommandsAreRefused(t *testing.T) {
-	o := alone(t, 2)
+	o := newStandaloneOracle(t, 2)
 	for _, line := range []string{
 		"CF.RESERVE cf 1000 MAXITERATIONS 500", "CMS.INITBYDIM cms 10 256", "CMS.INITBYDIM wide 50000000 2", "TOPK.RESERVE top 100000",
 		"TOPK.RESERVE slow 1 1 256 0.999999", "SETBIT s 4294967295 1", "SET one a", "SETBIT lcs 200000000 1", "JSON.SET j $ [[1,2,3]]",
@@ -52,7 +52,7 @@ func TestSlowCommandsAreRefused(t *testing.T) {
 
 // TestLargeCuckooFilterIsCompactedInPlace uses a filter that is too large to be copied.
 func TestLargeCuckooFilterIsCompactedInPlace(t *testing.T) {
-	o := alone(t, 2)
+	o := newStandaloneOracle(t, 2)
 	o.Ours("CF.RESERVE", "cf", strconv.Itoa(maxCompactedInMemory))
 	for range 6 { // two buckets hold four
 		o.Ours("CF.ADD", "cf", "a")
@@ -73,14 +73,14 @@ func TestLargeCuckooFilterIsCompactedInPlace(t *testing.T) {
 	}
 }
 
-// TestDigestsKeepFewNewNodes checks that a question does not have to sort all values of a t-digest with a high compression.
+// A query must not have to sort all values of a t-digest with a high compression.
 func TestDigestsKeepFewNewNodes(t *testing.T) {
 	add := []string{"TDIGEST.ADD", "d"}
 	for i := range maxNewNodes + 5 {
 		add = append(add, strconv.Itoa(i))
 	}
 	for level, want := range map[uint8]int{3: maxNewNodes + 5, 4: 5} {
-		o := alone(t, 2)
+		o := newStandaloneOracle(t, 2)
 		o.space.level = level
 		o.Ours("TDIGEST.CREATE", "d", "COMPRESSION", "100000")
 		o.Ours(add...)
@@ -93,7 +93,7 @@ func TestDigestsKeepFewNewNodes(t *testing.T) {
 
 // TestScriptsPayForSketchWork checks that a script cannot repeat a slow command for the price of its arguments.
 func TestScriptsPayForSketchWork(t *testing.T) {
-	o := alone(t, 2)
+	o := newStandaloneOracle(t, 2)
 	o.Ours("TOPK.RESERVE", "top", "1", "1", "4", "0.9999")
 	o.Ours("CMS.INITBYDIM", "cms", "5000000", "1")
 	o.Ours("JSON.SET", "j", "$", "["+strings.Repeat("0,", 2000)+"0]")
@@ -108,7 +108,7 @@ func TestScriptsPayForSketchWork(t *testing.T) {
 // TestWorkersDoNotCopyPiecesForLookups checks that a read with too many lookups for an event loop has the same reply on a worker, at a small cost for each.
 func TestWorkersDoNotCopyPiecesForLookups(t *testing.T) {
 	const n = 2000
-	o := alone(t, 2)
+	o := newStandaloneOracle(t, 2)
 	fillLongValues(o, 1200_000)
 	var items, pairs string
 	for i := range n {

@@ -12,8 +12,8 @@ func TestSortAgainstRedis(t *testing.T) { newOracle(t).Table("sort.txt") }
 
 func TestSortOfAllKindsAgainstRedis(t *testing.T) { newOracle(t).Table("sort_kinds.txt") }
 
-// TestRandomSortsAgainstRedis sorts random lists with random options. Equal texts under BY with ALPHA are avoided: what
-// order Redis gives them with LIMIT hangs on its way of sorting.
+// Sorts random lists with random options. It avoids equal keys under BY with ALPHA, because their order with LIMIT depends on Redis's
+// sorting algorithm.
 func TestRandomSortsAgainstRedis(t *testing.T) {
 	o := newOracle(t)
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -43,7 +43,7 @@ func TestRandomSortsAgainstRedis(t *testing.T) {
 			case 2:
 				args = append(args, "BY", "nosort")
 			case 3:
-				args = append(args, "ALPHA", "BY", "#*") // nothing is found, and LIMIT would show the way of sorting
+				args = append(args, "ALPHA", "BY", "#*") // all weights are missing, so LIMIT would expose the sorting algorithm
 			case 4:
 				args = append(args, "ALPHA")
 			}

@@ -10,8 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// space is the key space of our side of a differential test: the real one over a store in memory, used by one
-// goroutine, so that no lock is needed.
+// space is our side's keyspace in a differential test: a real keyspace over an in-memory store, used by one goroutine.
 type space struct {
 	t    testing.TB
 	keys *keyspace.Keyspace
@@ -19,7 +18,7 @@ type space struct {
 	seed uint64
 	at   uint64 // index of the last checkpoint
 
-	level uint8 // of the entries (keyspace.Tx.Level); 0: the newest
+	level uint8 // the entries' feature level (keyspace.Tx.Level), or 0 for the newest
 }
 
 func newSpace(t testing.TB) *space {
@@ -44,7 +43,7 @@ func newSpace(t testing.TB) *space {
 	return s
 }
 
-// random is mixed, since seeds that lie side by side have transactions draw nearly the same.
+// random returns a hashed counter, because transactions with adjacent seeds would draw similar numbers.
 func (s *space) random() uint64 {
 	s.seed++
 	return xxh3.HashSeed(nil, s.seed)
@@ -55,8 +54,7 @@ func (s *space) write(now int64, db int, do func(tx *keyspace.Tx)) {
 	s.run(keyspace.Writing, now, db, do)
 }
 
-// read runs do in a reading transaction. Where that meets a key that is cold or due, it runs again as a read in a
-// batch does.
+// read runs do in a reading transaction. If that finds a cold or expired key, do runs again like a read in a batch.
 func (s *space) read(now int64, db int, do func(tx *keyspace.Tx)) {
 	s.run(keyspace.Reading, now, db, do)
 	if s.tx.Cold() || s.tx.Due() {
@@ -64,7 +62,7 @@ func (s *space) read(now int64, db int, do func(tx *keyspace.Tx)) {
 	}
 }
 
-// detached runs do as a long read over the keys, or over all there are.
+// detached runs do as a long read of the given keys, or of all keys.
 func (s *space) detached(now int64, db int, keys []keyspace.Key, all bool, do func(tx *keyspace.Tx)) {
 	due, err := s.keys.Detach(keys, all, db, now, s.random(), do)
 	if err != nil {
@@ -75,8 +73,8 @@ func (s *space) detached(now int64, db int, keys []keyspace.Key, all bool, do fu
 	}
 }
 
-// chill makes every key cold: a checkpoint, and the front dropped.
-func (s *space) chill() {
+// makeCold makes every key cold, by taking a checkpoint and dropping the front.
+func (s *space) makeCold() {
 	c, err := s.keys.BeginCheckpoint()
 	if err == nil {
 		s.at++
@@ -91,7 +89,7 @@ func (s *space) chill() {
 }
 
 func (s *space) run(mode keyspace.Mode, now int64, db int, do func(tx *keyspace.Tx)) {
-	if mode == keyspace.Reading { // fills may be under way, as in the engine
+	if mode == keyspace.Reading { // fills may be in flight, as in the engine
 		s.keys.RLock()
 		defer s.keys.RUnlock()
 	} else {

@@ -17,10 +17,10 @@ func TestStreamGroupsAgainstRedis(t *testing.T) { newOracle(t).Table("streams_gr
 
 func TestDocumentedStreams(t *testing.T) { testDocumented(t, "streams.txt") }
 
-// streamSteps makes random commands on a few streams with a few groups. IDs are given, since the clocks of the two sides differ.
+// streamSteps generates random commands on a few streams and groups. It uses explicit IDs, because the two sides' clocks differ.
 type streamSteps struct {
 	rng  *rand.Rand
-	last uint64 // the greatest time given
+	last uint64 // the highest timestamp used so far
 }
 
 func (g *streamSteps) of(words ...string) string { return words[g.rng.IntN(len(words))] }
@@ -29,7 +29,7 @@ func (g *streamSteps) key() string      { return g.of("s", "s", "t", "u") }
 func (g *streamSteps) group() string    { return g.of("g", "g", "h", "i") }
 func (g *streamSteps) consumer() string { return g.of("alice", "bob", "carol", "dave", "") }
 
-// id is one that may be there.
+// id returns an ID that may exist.
 func (g *streamSteps) id() string {
 	switch g.rng.IntN(30) {
 	case 0:
@@ -108,7 +108,7 @@ func (g *streamSteps) command() []string {
 	return []string{"XLEN", k}
 }
 
-// TestRandomStreamsAgainstRedis runs a long stream of commands on both sides, and compares all that is known of the streams now and then.
+// Runs a long random stream of commands on both sides, and periodically compares the streams' complete state.
 func TestRandomStreamsAgainstRedis(t *testing.T) {
 	for seed := range uint64(2) {
 		o := newOracle(t)
@@ -122,7 +122,7 @@ func TestRandomStreamsAgainstRedis(t *testing.T) {
 				for _, key := range []string{"s", "t", "u"} {
 					o.CompareDigest(key)
 					o.compareInfo("XINFO", "STREAM", key, "FULL", "COUNT", "0")
-					o.crossOver(key)
+					o.exchangeDumps(key)
 				}
 			}
 		}
@@ -133,8 +133,8 @@ func TestRandomStreamsAgainstRedis(t *testing.T) {
 	}
 }
 
-// crossOver has each side restore what the other one dumps of a stream.
-func (o *oracle) crossOver(key string) {
+// exchangeDumps restores each side's dump of a stream on the other side.
+func (o *oracle) exchangeDumps(key string) {
 	o.t.Helper()
 	if o.Ours("EXISTS", key) == ":0\r\n" {
 		return
@@ -147,7 +147,7 @@ func (o *oracle) crossOver(key string) {
 	o.compareInfo("XINFO", "STREAM", "copy", "FULL", "COUNT", "0")
 }
 
-// compareInfo is Do for XINFO: what later versions add and how Redis's tree looks are left out, and times may differ.
+// compareInfo is like Do for XINFO. It ignores times, fields of later versions, and the layout of Redis's radix tree.
 func (o *oracle) compareInfo(args ...string) {
 	o.t.Helper()
 	ours, theirs := o.Ours(args...), o.Theirs(args...)
@@ -177,8 +177,8 @@ func plainInfo(v any) string {
 	return fmt.Sprintf("%.50v", v)
 }
 
-// TestTrimmingAsGroupsAllow: with ACKED and DELREF, trimming leaves what removing the same entries one by one does.
-func TestTrimmingAsGroupsAllow(t *testing.T) {
+// XTRIM with ACKED or DELREF has the same result as deleting the same entries individually.
+func TestTrimWithGroupPolicies(t *testing.T) {
 	o := newOracle(t)
 	rng := rand.New(rand.NewPCG(1, 8))
 	for round := range 60 {
@@ -195,12 +195,12 @@ func TestTrimmingAsGroupsAllow(t *testing.T) {
 				o.Ours("XACK", "s", g, id())
 			}
 		}
-		o.Ours("XDEL", "s", id(), id(), id()) // some are pending, and not there
+		o.Ours("XDEL", "s", id(), id(), id()) // leaves pending entries that no longer exist
 		o.Ours("COPY", "s", "t")
 		policy := []string{"ACKED", "DELREF"}[round%2]
 		length := rng.IntN(n)
-		most, removed := len(strings.Split(o.Ours("XRANGE", "t", "-", "+"), "-0\r\n"))-1-length, 0
-		for i := 1; i <= n && removed < most; i++ {
+		maxRemoved, removed := len(strings.Split(o.Ours("XRANGE", "t", "-", "+"), "-0\r\n"))-1-length, 0
+		for i := 1; i <= n && removed < maxRemoved; i++ {
 			at := fmt.Sprint(i, "-0")
 			if o.Ours("XRANGE", "t", at, at) != "*0\r\n" && o.Ours("XDELEX", "t", policy, "IDS", "1", at) == "*1\r\n:1\r\n" {
 				removed++

@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestLongStringsAgainstRedis: strings that grow beyond what one entry holds answer as they do in Redis, warm and cold.
+// Strings that outgrow a single entry behave as in Redis, whether they are resident or cold.
 func TestLongStringsAgainstRedis(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(5, 5))
@@ -56,7 +56,7 @@ func TestLongStringsAgainstRedis(t *testing.T) {
 			o.Do("EXPIRE", key, "100000")
 		}
 		if i%10 == 0 {
-			o.space.chill()
+			o.space.makeCold()
 		}
 		if i%25 == 0 {
 			o.Do("GET", key)

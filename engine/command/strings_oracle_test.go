@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// The rows of strings and bitmaps against redis-server's COMMAND: every field that it shows.
+// Compares the descriptors of string and bitmap commands with every field of redis-server's COMMAND.
 func TestStringRowsAgainstRedis(t *testing.T) {
 	server := newRedis(t)
 	for _, row := range slices.Concat(stringCommands, bitmapCommands, hyperLogLogCommands, geoCommands) {
@@ -28,12 +28,12 @@ func TestStringRowsAgainstRedis(t *testing.T) {
 			}
 		}
 		if row.Summary == "" || slices.Contains(docs, strings.TrimSuffix(row.Summary, ".")) {
-			t.Errorf("%s: the summary %q is none of our own", row.Name, row.Summary)
+			t.Errorf("%s: the summary %q is empty or copied from Redis", row.Name, row.Summary)
 		}
 	}
 }
 
-// since72 says whether a reply to COMMAND INFO is that of 7.2, where 7.0 has another one.
+// since72 reports whether our COMMAND INFO reply is that of Redis 7.2, for a command where 7.0 differs.
 func since72(t *testing.T, theirs, ours string) bool {
 	info := redistest.Parse(t, theirs).([]any)
 	before := fmt.Sprint(info)
@@ -42,7 +42,7 @@ func since72(t *testing.T, theirs, ours string) bool {
 	return after != before && after == fmt.Sprint(redistest.Parse(t, ours))
 }
 
-// commandInfo is a row in the shape of COMMAND INFO's reply, RESP2.
+// commandInfo formats a descriptor like the RESP2 reply of COMMAND INFO.
 func commandInfo(row Command) []byte {
 	w := &respWriter{proto: 2}
 	simples := func(words []string, prefix string) {
@@ -92,7 +92,7 @@ func commandInfo(row Command) []byte {
 		w.Map(3)
 		lastKey := k.Last
 		if lastKey > 0 {
-			lastKey -= k.First // Redis counts from the first
+			lastKey -= k.First // Redis counts from the first key
 		}
 		w.BulkString("lastkey")
 		w.Int(int64(lastKey))

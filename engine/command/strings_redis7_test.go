@@ -10,20 +10,20 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// TestForRedis7 gives redis-server 7.0 what ForRedis7 makes of random commands: it has the same data afterwards.
+// redis-server 7.0 runs the ForRedis7 translation of random commands, and must end up with the same data.
 func TestForRedis7(t *testing.T) {
 	o, r := newOracle(t), rand.New(rand.NewPCG(8, 8))
-	now, told := int64(2_000_000_000_000), 0
+	now, sent := int64(2_000_000_000_000), 0
 	steps := long.Or(4000, 1000)
 	for i := range steps {
 		args := randomLaterString(r)
 		if row := Lookup([]byte(args[0])); row.Name == "SET" && !row.RefusedAsLogged(rawArgs(args)) {
-			continue // a condition of one word
+			continue // the condition has only one word
 		}
 		refused := o.Ours(args...)[0] == '-'
 		commands, lacks := ForRedis7(Lookup([]byte(args[0])).Logged(rawArgs(args)), now)
 		if !lacks {
-			t.Fatalf("%q is for Redis 7.0 as it is", args)
+			t.Fatalf("ForRedis7 did not translate %q", args)
 		}
 		for _, c := range commands {
 			words := make([]string, len(c))
@@ -31,26 +31,26 @@ func TestForRedis7(t *testing.T) {
 				words[j] = string(c[j])
 			}
 			o.Theirs(words...)
-			told++
+			sent++
 		}
-		if refused && r.IntN(2) == 0 { // of a key that holds no number, perhaps
+		if refused && r.IntN(2) == 0 { // the key may hold a non-numeric value
 			o.Lines("DEL k0 k1")
 		}
 		for _, key := range []string{"k0", "k1", "k2"} {
 			if ours, theirs := o.Ours("GET", key), o.Theirs("GET", key); ours != theirs {
-				t.Fatalf("%d: after %q, told as %q: %s is %q, there %q", i, args, commands, key, ours, theirs)
+				t.Fatalf("%d: after %q, translated to %q: %s is %q, theirs %q", i, args, commands, key, ours, theirs)
 			}
 			if ours, theirs := o.Ours("PEXPIRETIME", key), o.Theirs("PEXPIRETIME", key); ours != theirs {
-				t.Fatalf("%d: after %q, told as %q: %s ends at %q, there %q", i, args, commands, key, ours, theirs)
+				t.Fatalf("%d: after %q, translated to %q: %s expires at %q, theirs %q", i, args, commands, key, ours, theirs)
 			}
 		}
 	}
-	if told < steps/2 {
-		t.Errorf("only %d commands were told", told)
+	if sent < steps/2 {
+		t.Errorf("only %d commands were sent, want at least %d", sent, steps/2)
 	}
 }
 
-// randomLaterString is a command that Redis 7.0 lacks and ForRedis7 has words for. Its times are absolute.
+// randomLaterString returns a command that Redis 7.0 lacks and ForRedis7 can translate. Its expiry times are absolute.
 func randomLaterString(r *rand.Rand) []string {
 	key := func() string { return "k" + strconv.Itoa(r.IntN(3)) }
 	number := func() string {

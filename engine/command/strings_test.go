@@ -15,7 +15,7 @@ import (
 
 func TestStringsTable(t *testing.T) { newOracle(t).Table("strings.txt") }
 
-// Every sequence of up to three options, on a key that is missing, a string that has a time to live, and a list.
+// Covers every sequence of up to three options, on a missing key, a string with a TTL, and a list.
 func TestSetOptions(t *testing.T) {
 	o := newOracle(t)
 	words := []string{
@@ -49,24 +49,24 @@ func TestSetOptions(t *testing.T) {
 	}
 }
 
-// Every pair of places around a string's ends.
-func TestGetRangePlaces(t *testing.T) {
+// Covers every pair of offsets around a string's ends.
+func TestGetRangeOffsets(t *testing.T) {
 	o := newOracle(t)
 	o.Lines("SET empty \"\"\nSET one 1\nSET five 12345")
-	places := []string{"-9223372036854775808", "9223372036854775807"}
+	offsets := []string{"-9223372036854775808", "9223372036854775807"}
 	for i := -8; i <= 8; i++ {
-		places = append(places, strconv.Itoa(i))
+		offsets = append(offsets, strconv.Itoa(i))
 	}
 	for _, key := range []string{"empty", "one", "five"} {
-		for _, from := range places {
-			for _, to := range places {
+		for _, from := range offsets {
+			for _, to := range offsets {
 				o.Do("GETRANGE", key, from, to)
 			}
 		}
 	}
 }
 
-// Random numbers in every notation, added up; what is stored must be the digits that x87 arithmetic gives.
+// Adds random numbers in every notation. The stored digits must be those of x87 arithmetic.
 func TestIncrByFloatRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(1, 2))
@@ -94,25 +94,25 @@ func randomFloat(r *rand.Rand) string {
 		return sign + strconv.FormatFloat(r.NormFloat64()*1e6, 'g', r.IntN(20), 64)
 	case 5:
 		return sign + fmt.Sprintf("%#x.%xp%d", r.Uint64()>>r.IntN(64), r.Uint32(), r.IntN(200)-100)
-	case 6: // many digits, and exact halves of the last one that counts
+	case 6: // many digits, with a tie at the last significant one
 		return sign + fmt.Sprintf("%d.%s5", r.IntN(10), randomOf(r, "0123456789", 10+r.IntN(40)))
 	default:
 		return sign + fmt.Sprintf("%de%d", 1+r.IntN(1000), r.IntN(9900)-4960)
 	}
 }
 
-// Random strings over small alphabets, so that much is in common.
+// Uses random strings over small alphabets, so that they have long common subsequences.
 func TestLCSRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(3, 4))
 	for i := range long.Or(1500, 400) {
 		alphabet := "abcdefgh"[:1+r.IntN(8)]
-		most := 12
+		maxLen := 12
 		if i%10 == 0 {
-			most = 300
+			maxLen = 300
 		}
 		o.RESP(2 + i%2)
-		o.Do("MSET", "a", randomOf(r, alphabet, r.IntN(most)), "b", randomOf(r, alphabet, r.IntN(most)))
+		o.Do("MSET", "a", randomOf(r, alphabet, r.IntN(maxLen)), "b", randomOf(r, alphabet, r.IntN(maxLen)))
 		o.Do("LCS", "a", "b")
 		o.Do("LCS", "a", "b", "LEN")
 		o.Do("LCS", "a", "b", "IDX")
@@ -133,7 +133,7 @@ func TestLCSMemoryLimit(t *testing.T) {
 	o.Do("LCS", "fits", "long", "FOO")
 }
 
-// A long random stream over a few keys, which are cold now and then.
+// Runs a long random stream over a few keys, which are periodically made cold.
 func TestStringsRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(5, 6))
@@ -145,7 +145,7 @@ func TestStringsRandom(t *testing.T) {
 			o.PutList("k0")
 		}
 		if i%500 == 0 {
-			o.space.chill()
+			o.space.makeCold()
 		}
 		o.Do(randomStringCommand(r)...)
 		if i%20 == 0 {
@@ -249,7 +249,7 @@ func randomStringCommand(r *rand.Rand) []string {
 	}
 }
 
-// GET and SET, and what works in place, must not allocate.
+// GET, SET and the in-place commands must not allocate.
 func TestHotStringsDoNotAllocate(t *testing.T) {
 	s := newSpace(t)
 	big := strings.Repeat("x", 100_000)

@@ -17,7 +17,7 @@ func TestTableIsSound(t *testing.T) {
 	check = func(c *Command, parent string) {
 		name := parent + c.Name
 		if names[name] {
-			t.Errorf("%s stands there twice", name)
+			t.Errorf("%s is in the table twice", name)
 		}
 		names[name] = true
 		if name != strings.ToUpper(name) {
@@ -28,12 +28,12 @@ func TestTableIsSound(t *testing.T) {
 		}
 		for _, word := range strings.Fields(c.Extra) {
 			if !slices.Contains(rights.Categories, strings.TrimPrefix(word, "-")) {
-				t.Errorf("%s: no category is named %s", name, word)
+				t.Errorf("%s: unknown category %s", name, word)
 			}
 		}
 		if c.Sub != nil {
 			if c.Do != nil || c.Flags&(Write|ReadOnly) != 0 {
-				t.Errorf("%s is a container and does something itself", name)
+				t.Errorf("%s is a container, but has a handler or access flags", name)
 			}
 			for i := range c.Sub {
 				check(&c.Sub[i], name+"|")
@@ -43,7 +43,7 @@ func TestTableIsSound(t *testing.T) {
 		if c.Do == nil {
 			t.Errorf("%s has no handler", name)
 		}
-		isHelp := parent != "" && c.Name == "HELP" // it looks at no key
+		isHelp := parent != "" && c.Name == "HELP" // HELP accesses no key
 		if rw := c.Flags & (Write | ReadOnly); rw == Write|ReadOnly && c.Flags&RunsScript == 0 || rw == 0 && !isHelp {
 			t.Errorf("%s must be either Write or ReadOnly", name)
 		}
@@ -58,12 +58,12 @@ func TestLookup(t *testing.T) {
 		c := &Table()[i]
 		for _, name := range []string{c.Name, strings.ToLower(c.Name), c.Name[:1] + strings.ToLower(c.Name[1:])} {
 			if Lookup([]byte(name)) != c {
-				t.Errorf("%s is not found", name)
+				t.Errorf("Lookup(%s) did not return the command", name)
 			}
 		}
 		for _, name := range []string{c.Name + "~", c.Name + "\x00", "\x00" + c.Name, c.Name + c.Name + c.Name} {
 			if Lookup([]byte(name)) != nil {
-				t.Errorf("%q is found", name)
+				t.Errorf("Lookup(%q) returned a command, want nil", name)
 			}
 		}
 		for at := range c.Name {
@@ -71,25 +71,25 @@ func TestLookup(t *testing.T) {
 				wrong := []byte(c.Name)
 				wrong[at] = byte(b)
 				if got := Lookup(wrong); got != nil && !strings.EqualFold(got.Name, string(wrong)) {
-					t.Fatalf("%q finds %s", wrong, got.Name)
+					t.Fatalf("Lookup(%q) returned %s, want nil", wrong, got.Name)
 				}
 			}
 		}
 	}
 	for _, name := range []string{"", "a", strings.Repeat("get", 1000)} {
 		if Lookup([]byte(name)) != nil {
-			t.Errorf("%.10q is found", name)
+			t.Errorf("Lookup(%.10q) returned a command, want nil", name)
 		}
 	}
 	if Lookup([]byte("object")).Subcommand([]byte("Encoding")).Name != "ENCODING" || Lookup([]byte("OBJECT")).Subcommand([]byte("x")) != nil {
-		t.Error("subcommands are not told apart")
+		t.Error("Subcommand does not match exactly the existing subcommands")
 	}
 	if !Lookup([]byte("larder.expire")).Internal() || Lookup([]byte("EXPIRE")).Internal() {
-		t.Error("internal rows are not told apart")
+		t.Error("Internal does not match exactly the internal commands")
 	}
 }
 
-// TestLongNamesAreCompared looks for names that agree in length and both ends.
+// Names with the same length, prefix and suffix are distinguished.
 func TestLongNamesAreCompared(t *testing.T) {
 	rows := []Command{{Name: "AAAAAAAA12BBBBBBBB"}, {Name: "AAAAAAAA34BBBBBBBB"}}
 	x := newNameIndex(rows)
@@ -99,7 +99,7 @@ func TestLongNamesAreCompared(t *testing.T) {
 		}
 	}
 	if x.find([]byte("AAAAAAAA56BBBBBBBB")) != nil {
-		t.Error("a name between is found")
+		t.Error("find matched a name that differs only in the middle")
 	}
 }
 
@@ -114,21 +114,21 @@ func TestLookupsDoNotAllocate(t *testing.T) {
 		}
 	})
 	if n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want 0", n)
 	}
 }
 
-// newRedis is an oracle without a side of ours.
+// newRedis returns an oracle with only the redis-server side.
 func newRedis(t *testing.T) *oracle {
 	t.Helper()
 	return &oracle{t: t, proto: 2, redis: startRedis(t).Dial()}
 }
 
-// notYet are the commands of redis-server 7.0 that our families will hold, but do not.
-var notYet = strings.Fields("migrate pfselftest restore-asking wait")
+// notInTable are the commands of redis-server 7.0 that may be missing from this package's table, despite their categories.
+var notInTable = strings.Fields("migrate pfselftest restore-asking wait")
 
-// TestTableIsRedis compares every row with what COMMAND INFO says of it, and looks for rows that are missing.
-func TestTableIsRedis(t *testing.T) {
+// Compares every descriptor with COMMAND INFO, and checks that no command is missing.
+func TestTableMatchesRedis(t *testing.T) {
 	o := newRedis(t)
 	theirs := map[string]tableInfo{}
 	for _, group := range redistest.Parse(t, o.Theirs("COMMAND")).([]any) {
@@ -152,7 +152,7 @@ func TestTableIsRedis(t *testing.T) {
 	}
 	categoriesHere := []string{"@keyspace", "@string", "@bitmap", "@hash", "@list", "@set", "@sortedset"}
 	for name, info := range theirs {
-		if seen[name] || slices.Contains(notYet, name) {
+		if seen[name] || slices.Contains(notInTable, name) {
 			continue
 		}
 		for _, c := range categoriesHere {
@@ -163,8 +163,8 @@ func TestTableIsRedis(t *testing.T) {
 	}
 }
 
-// TestDocumentationIsRedis compares groups and versions with COMMAND DOCS.
-func TestDocumentationIsRedis(t *testing.T) {
+// Compares groups and versions with COMMAND DOCS.
+func TestDocumentationMatchesRedis(t *testing.T) {
 	o := newRedis(t)
 	compare := func(c *Command, docs any) {
 		if fields := pairs(docs); fields["group"] != c.Group || fields["since"] != c.Since {
@@ -215,7 +215,7 @@ func parseInfo(v any) tableInfo {
 	return info
 }
 
-// describe is a key specification in one line.
+// describe formats a key specification on one line.
 func describe(v any) string {
 	f := pairs(v)
 	begin, find := pairs(f["begin_search"]), pairs(f["find_keys"])
@@ -249,7 +249,7 @@ func compareInfo(t *testing.T, c *Command, parent string, theirs tableInfo) {
 	t.Helper()
 	name := parent + strings.ToLower(c.Name)
 	if theirs.name != name {
-		t.Errorf("Redis knows no %s", name)
+		t.Errorf("Redis has no command %s", name)
 		return
 	}
 	first, last, step := c.KeyRange()
@@ -274,7 +274,7 @@ func compareInfo(t *testing.T, c *Command, parent string, theirs tableInfo) {
 	}
 }
 
-// texts is a list of strings.
+// texts converts a parsed array to strings.
 func texts(v any) []string {
 	var out []string
 	for _, s := range v.([]any) {
@@ -283,7 +283,7 @@ func texts(v any) []string {
 	return out
 }
 
-// pairs is a flat list of names and values.
+// pairs converts a flat array of names and values to a map.
 func pairs(v any) map[string]any {
 	list, _ := v.([]any)
 	m := map[string]any{}

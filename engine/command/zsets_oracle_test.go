@@ -29,7 +29,7 @@ func TestRandomZSetsAgainstRedis(t *testing.T) {
 				case step%500 == 499:
 					g.compareAll(o)
 				case step%97 == 0:
-					o.space.chill()
+					o.space.makeCold()
 				case step%83 == 0:
 					g.compareDraws(o)
 				}
@@ -38,8 +38,8 @@ func TestRandomZSetsAgainstRedis(t *testing.T) {
 	}
 }
 
-// zsetStream makes random commands on sorted sets z0 to z4, on l0 and l1, in which all scores are 0, and on the plain
-// sets s0 and s1.
+// zsetStream generates random commands on the sorted sets z0 to z4, on l0 and l1, in which all scores are 0, and on the plain sets s0 and
+// s1.
 type zsetStream struct{ rng *rand.Rand }
 
 func (g *zsetStream) of(words ...string) string { return words[g.rng.IntN(len(words))] }
@@ -61,7 +61,7 @@ func (g *zsetStream) source() string {
 func (g *zsetStream) member() string {
 	switch g.rng.IntN(40) {
 	case 0:
-		return strings.Repeat("m", 60+g.rng.IntN(8)) // around the longest that Redis keeps in its small layout
+		return strings.Repeat("m", 60+g.rng.IntN(8)) // around the length limit of Redis's small encoding
 	case 1:
 		return g.of("", "\x00", "\xff\xff", "-5", "007")
 	case 2, 3, 4:
@@ -287,7 +287,7 @@ func (g *zsetStream) plain() []string {
 	return []string{g.of("SADD", "SADD", "SREM"), g.of("s0", "s1"), g.member(), g.member()}
 }
 
-// compareAll compares every sorted set in full: its members in order, its length, and what ZSCAN returns in all.
+// compareAll compares every sorted set completely: its members in order, its length, and a full ZSCAN.
 func (g *zsetStream) compareAll(o *oracle) {
 	o.t.Helper()
 	for _, key := range []string{"z0", "z1", "z2", "z3", "z4", "l0", "l1"} {
@@ -295,7 +295,7 @@ func (g *zsetStream) compareAll(o *oracle) {
 		o.Do("ZREVRANGE", key, "0", "-1")
 		o.Do("ZCARD", key)
 		o.Do("ZRANDMEMBER", key, "100000", "WITHSCORES")
-		o.space.level = 1 // later entries have the scores in fewer digits
+		o.space.level = 1 // later levels print scores with fewer digits
 		ours := scanAll(o, o.Ours, key)
 		o.space.level = 0
 		theirs := scanAll(o, o.Theirs, key)
@@ -305,7 +305,7 @@ func (g *zsetStream) compareAll(o *oracle) {
 	}
 }
 
-// scanAll is everything that ZSCAN returns from the beginning to the end: members and scores in turn, sorted by pairs.
+// scanAll returns the sorted pairs of member and score from a complete ZSCAN.
 func scanAll(o *oracle, do func(args ...string) string, key string) []string {
 	var pairs []string
 	for cursor := "0"; ; {
@@ -322,7 +322,7 @@ func scanAll(o *oracle, do func(args ...string) string, key string) []string {
 	return slices.Compact(pairs) // redis-server may return a member twice while its table shrinks
 }
 
-// compareDraws draws members of our side and looks that they are there, and as many as they should be.
+// compareDraws checks that our ZRANDMEMBER returns the right number of existing members.
 func (g *zsetStream) compareDraws(o *oracle) {
 	o.t.Helper()
 	key, count := g.key(), g.rng.IntN(300)-60
@@ -333,15 +333,15 @@ func (g *zsetStream) compareDraws(o *oracle) {
 		want = -count
 	}
 	if len(members) != max(want, 0) {
-		o.t.Errorf("ZRANDMEMBER %s %d: %d members of %d", key, count, len(members), size)
+		o.t.Errorf("ZRANDMEMBER %s %d returned %d members of a set of %d", key, count, len(members), size)
 	}
 	slices.Sort(members)
 	if distinct := len(slices.Compact(slices.Clone(members))); count >= 0 && distinct != len(members) {
-		o.t.Errorf("ZRANDMEMBER %s %d: %d of the %d members are different", key, count, distinct, len(members))
+		o.t.Errorf("ZRANDMEMBER %s %d returned %d distinct members among %d", key, count, distinct, len(members))
 	}
 	for _, m := range members {
 		if score := o.Theirs("ZSCORE", key, m); score == "$-1\r\n" || score == "_\r\n" {
-			o.t.Errorf("ZRANDMEMBER %s %d: no member is %q", key, count, m)
+			o.t.Errorf("ZRANDMEMBER %s %d returned the unknown member %q", key, count, m)
 		}
 	}
 }

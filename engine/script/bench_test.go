@@ -10,10 +10,10 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// quick is a host that answers at once: with the token of a lock, or with the number of keys deleted.
-type quick struct{ token []byte }
+// stubHost replies to commands immediately, with fixed results such as a lock's token.
+type stubHost struct{ token []byte }
 
-func (q quick) Call(args [][]byte, to reply.Writer) {
+func (q stubHost) Call(args [][]byte, to reply.Writer) {
 	switch string(args[0]) {
 	case "GET":
 		to.Bulk(q.token)
@@ -29,8 +29,8 @@ func (q quick) Call(args [][]byte, to reply.Writer) {
 		to.Int(1)
 	}
 }
-func (quick) Log(int, string)              {}
-func (quick) Allows([][]byte) (bool, bool) { return true, true }
+func (stubHost) Log(int, string)              {}
+func (stubHost) Allows([][]byte) (bool, bool) { return true, true }
 
 const unlock = `if redis.call('GET',KEYS[1]) == ARGV[1] then return redis.call('DEL',KEYS[1]) end return 0`
 
@@ -62,10 +62,10 @@ var benchmarks = []struct{ name, source string }{
 		return n`},
 }
 
-// cpuTime is what the process has used of the processors: on a busy machine it says more than the clock.
+// cpuTime returns the process's CPU time, which is more meaningful than wall time on a busy machine.
 func cpuTime() time.Duration {
 	var u syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // it has no way to fail here
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // cannot fail with these arguments
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
@@ -78,11 +78,11 @@ func BenchmarkScripts(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			s := NewState(quick{token})
+			s := NewState(stubHost{token})
 			b.ReportAllocs()
 			from := cpuTime()
 			for b.Loop() {
-				if err := s.Run(p, "label", keys, args, enough, reply.Discard); err != nil {
+				if err := s.Run(p, "label", keys, args, generousLimits, reply.Discard); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -91,7 +91,7 @@ func BenchmarkScripts(b *testing.B) {
 	}
 }
 
-// BenchmarkRedis is the same in redis-server, by its own count of the time that a call takes.
+// BenchmarkRedis runs the same scripts in redis-server, and reports its own measurement of the time per call.
 func BenchmarkRedis(b *testing.B) {
 	r := startRedis(b)
 	perCall := regexp.MustCompile(`cmdstat_eval:.*usec_per_call=([0-9.]+)`)

@@ -22,7 +22,7 @@ func (s store) Call(args [][]byte, to reply.Writer) {
 func (store) Log(int, string)                        {}
 func (store) Allows([][]byte) (allowed, exists bool) { return true, true }
 
-// printer shows a reply that is an integer.
+// printer prints an integer reply.
 type printer struct{ reply.Writer }
 
 func (printer) Int(n int64) { fmt.Println(n) }
@@ -37,12 +37,12 @@ func Example() {
 		fmt.Println(err)
 		return
 	}
-	state := script.NewState(store{"lock": "mine"}) // it serves any number of scripts, one after the other
+	state := script.NewState(store{"lock": "mine"}) // a State can run any number of scripts, one at a time
 	limits := script.Limits{Budget: script.Budget{Steps: 1_000_000, Bytes: 64 << 20}}
 	for range 2 {
 		keys, args := [][]byte{[]byte("lock")}, [][]byte{[]byte("mine")}
 		if err := state.Run(program, "its hash", keys, args, limits, printer{reply.Discard}); err != nil {
-			fmt.Println(err) // the budget is used up
+			fmt.Println(err) // the budget is exhausted
 		}
 	}
 	// Output:

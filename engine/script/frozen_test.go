@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// numeric is a digest of the last bits of what the math library gives.
+// numeric returns a digest of the exact results of the math library.
 const numeric = `local s = ''
 for _, f in ipairs{'sin', 'cos', 'tan', 'exp', 'log', 'log10', 'atan', 'sinh', 'cosh', 'tanh', 'sqrt'} do
 	for i = 1, 300 do s = redis.sha1hex(s .. struct.pack('d', math[f](i * 0.37))) end
@@ -18,20 +18,19 @@ end
 for i = 1, 300 do s = redis.sha1hex(s .. struct.pack('ddd', i ^ 0.77, math.asin(i / 300), math.fmod(i * 1.1, 0.3))) end
 return s`
 
-// objects shows serial numbers, and the order of keys that are placed by them.
+// objects exposes the serial numbers of objects, and the iteration order of keys that are hashed by them.
 const objects = `local t, s = {}, tostring({}) .. tostring(function() end)
 for i = 1, 20 do t[{}] = i t[function() end] = i end
 for k, v in pairs(t) do s = s .. v .. ' ' end
 return s .. collectgarbage('count') .. os.clock()`
 
-// TestAnswersStayAsTheyAre compares what programs answer, and the steps and bytes that they take, with files in testdata: answers.txt for
-// entries of level 1, measured.txt for those since. Larder's log holds scripts, so a replica that replays it has to answer, and to use up its
-// budget, as the first one did, whatever the version of Go or of Larder. A change that this test shows needs a new feature level. New programs
-// are added with LARDER_FREEZE=1.
-func TestAnswersStayAsTheyAre(t *testing.T) {
-	measured := tight
+// Compares the replies of programs, and the steps and bytes that they use, with files in testdata: answers.txt for entries of level 1, and
+// measured.txt for later ones. The log contains scripts, so a replica that replays it must get the same replies and use the same budget,
+// with any version of Go or Larder. A change that fails this test needs a new feature level. LARDER_FREEZE=1 adds new programs.
+func TestScriptResultsAreFrozen(t *testing.T) {
+	measured := tightLimits
 	measured.Measured = true
-	compareFrozen(t, "testdata/answers.txt", tight)
+	compareFrozen(t, "testdata/answers.txt", tightLimits)
 	compareFrozen(t, "testdata/measured.txt", measured)
 }
 
@@ -53,10 +52,10 @@ func compareFrozen(t *testing.T, file string, limits Limits) {
 	for seed := range uint64(300) {
 		programs = append(programs, program(seed))
 	}
-	s := NewState(quick{[]byte("value")})
+	s := NewState(stubHost{[]byte("value")})
 	var lines []string
 	for _, source := range programs {
-		// The budget is part of it: for some programs it is too small.
+		// The budget is part of the result, because it is too small for some programs.
 		answer := eval(s, source, limits, []string{"key1", "key2"}, []string{"arg1", "2", "3.5", ""})
 		name, got := digest(source), digest(answer)
 		if !strings.HasPrefix(answer, "-ERR Error compiling") {
@@ -67,7 +66,7 @@ func compareFrozen(t *testing.T, file string, limits Limits) {
 		case !ok && os.Getenv("LARDER_FREEZE") == "":
 			t.Errorf("a new program: run the test with LARDER_FREEZE=1\n%.200s", source)
 		case ok && got != want:
-			t.Errorf("another answer, or other costs, than before: %s, not %s: %.300q\n%s", got, want, answer, source)
+			t.Errorf("the reply or the costs have changed: got %s, want %s; the reply is %.300q\n%s", got, want, answer, source)
 		}
 	}
 	if os.Getenv("LARDER_FREEZE") != "" && !t.Failed() {

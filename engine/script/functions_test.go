@@ -11,8 +11,8 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// TestLibrariesDoWhatRedisDoes loads each library of testdata and calls its function f, in both.
-func TestLibrariesDoWhatRedisDoes(t *testing.T) {
+// Loads each library of testdata and calls its function f, here and in redis-server.
+func TestLibrariesMatchRedis(t *testing.T) {
 	content, err := os.ReadFile("testdata/libraries.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -26,13 +26,13 @@ func TestLibrariesDoWhatRedisDoes(t *testing.T) {
 		p, err := Compile("\n"+source, "@user_function")
 		if err != nil {
 			got = "-ERR Error compiling function: " + err.Error() + "\r\n"
-		} else if _, err := s.Load(p, enough); err != nil {
+		} else if _, err := s.Load(p, generousLimits); err != nil {
 			got = "-ERR " + err.Error() + "\r\n"
 		}
 		if want == got && want[0] != '-' {
 			want += r.Do("FCALL", "f", "1", "key", "a", "b")
 			var w wire
-			if err := s.RunFunction(p, "f", [][]byte{[]byte("key")}, [][]byte{[]byte("a"), []byte("b")}, enough, &w); err != nil {
+			if err := s.RunFunction(p, "f", [][]byte{[]byte("key")}, [][]byte{[]byte("a"), []byte("b")}, generousLimits, &w); err != nil {
 				t.Fatal(err)
 			}
 			got += w.String()
@@ -43,8 +43,8 @@ func TestLibrariesDoWhatRedisDoes(t *testing.T) {
 	}
 }
 
-// TestFirstLinesAreReadAsRedisDoes compares what both make of the line in front of scripts and libraries.
-func TestFirstLinesAreReadAsRedisDoes(t *testing.T) {
+// Compares the parsing of the shebang line of scripts and libraries with redis-server's.
+func TestShebangParsingMatchesRedis(t *testing.T) {
 	r := startRedis(t)
 	s := NewState(r)
 	for _, line := range []string{
@@ -62,7 +62,7 @@ func TestFirstLinesAreReadAsRedisDoes(t *testing.T) {
 			if _, _, body, err := SplitScript(source); err != nil {
 				got = "-ERR " + err.Error() + "\r\n"
 			} else {
-				got = evalAs(s, body, hex.EncodeToString(sum[:]), enough, nil, nil)
+				got = evalAs(s, body, hex.EncodeToString(sum[:]), generousLimits, nil, nil)
 			}
 			if got != want {
 				t.Errorf("script %q:\n%s", source, difference(got, want))
@@ -83,17 +83,17 @@ func TestFirstLinesAreReadAsRedisDoes(t *testing.T) {
 	}
 }
 
-// TestFunctionsRememberNothing: a call sees the library as it was loaded.
-func TestFunctionsRememberNothing(t *testing.T) {
-	s := NewState(quick{})
+// Every call sees the library's state as it was after loading.
+func TestFunctionsKeepNoState(t *testing.T) {
+	s := NewState(stubHost{})
 	p := mustCompile(t, "local n = 0 redis.register_function('f', function() n = n + 1 return n end)")
 	for range 3 {
 		var w wire
-		if err := s.RunFunction(p, "f", nil, nil, enough, &w); err != nil || w.String() != ":1\r\n" {
-			t.Errorf("%q, %v", w.String(), err)
+		if err := s.RunFunction(p, "f", nil, nil, generousLimits, &w); err != nil || w.String() != ":1\r\n" {
+			t.Errorf("got %q, %v, want 1", w.String(), err)
 		}
 	}
-	if err := s.Run(mustCompile(t, "return redis.register_function"), "label", nil, nil, enough, reply.Discard); err != nil {
+	if err := s.Run(mustCompile(t, "return redis.register_function"), "label", nil, nil, generousLimits, reply.Discard); err != nil {
 		t.Error(err)
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// tight is a budget that any program uses up quickly.
-var tight = Limits{Budget: Budget{Steps: 50_000, Bytes: 4 << 20}}
+// tightLimits is a budget that any program exhausts quickly.
+var tightLimits = Limits{Budget: Budget{Steps: 50_000, Bytes: 4 << 20}}
 
-// programsOf are the programs of testdata, to start from.
+// programsOf returns the programs in testdata.
 func programsOf(t testing.TB) []string {
 	files, err := filepath.Glob("testdata/*.lua")
 	if err != nil {
@@ -33,8 +33,7 @@ func programsOf(t testing.TB) []string {
 	return all
 }
 
-// FuzzPrograms runs any text as a program: it is refused, ends, or is stopped by its budget, and the next one finds the
-// State as it was.
+// Runs any text as a program. It must fail to compile, finish, or exhaust its budget, and must leave the State unchanged.
 func FuzzPrograms(f *testing.F) {
 	for _, program := range programsOf(f) {
 		f.Add(program)
@@ -42,7 +41,7 @@ func FuzzPrograms(f *testing.F) {
 	for seed := range uint64(50) {
 		f.Add(program(seed))
 	}
-	s := NewState(quick{[]byte("value")})
+	s := NewState(stubHost{[]byte("value")})
 	probe, err := Compile("return {KEYS[1], ARGV[1], tostring({}), math.random(), #redis.call('GET', 'x'), type(print)}", "@user_script")
 	if err != nil {
 		f.Fatal(err)
@@ -50,7 +49,7 @@ func FuzzPrograms(f *testing.F) {
 	keys, args := [][]byte{[]byte("k")}, [][]byte{[]byte("a")}
 	run := func() string {
 		var w wire
-		if err := s.Run(probe, "probe", keys, args, tight, &w); err != nil {
+		if err := s.Run(probe, "probe", keys, args, tightLimits, &w); err != nil {
 			f.Fatal(err)
 		}
 		return w.String()
@@ -61,14 +60,14 @@ func FuzzPrograms(f *testing.F) {
 		if err != nil {
 			return
 		}
-		_ = s.Run(p, "label", keys, args, tight, reply.Discard) // an error is that the budget is used up
+		_ = s.Run(p, "label", keys, args, tightLimits, reply.Discard) // an error means that the budget is exhausted
 		if got := run(); got != want {
-			t.Errorf("after the program: %q, not %q", got, want)
+			t.Errorf("the probe returned %q after the program, want %q", got, want)
 		}
 	})
 }
 
-// FuzzLibrary gives any bytes to the functions that read a language of their own.
+// Gives any bytes to the library functions that parse a pattern or a format.
 func FuzzLibrary(f *testing.F) {
 	sources := []string{
 		"return {pcall(string.find, ARGV[1], ARGV[2])}",
@@ -93,9 +92,9 @@ func FuzzLibrary(f *testing.F) {
 		f.Add(byte(i), "%5.2f %-10s %q %c", "%b()%f[%a]")
 		f.Add(byte(i), "\x93\x01\xa1x\x81\x01\xc0\xcb\x00\x00\x00\x00\x00\x00\x00\x00", "16")
 	}
-	s := NewState(quick{})
+	s := NewState(stubHost{})
 	f.Fuzz(func(t *testing.T, which byte, a, b string) {
 		p := programs[int(which)%len(programs)]
-		_ = s.Run(p, "label", nil, [][]byte{[]byte(a), []byte(b)}, tight, reply.Discard) // or the budget is used up
+		_ = s.Run(p, "label", nil, [][]byte{[]byte(a), []byte(b)}, tightLimits, reply.Discard) // an error means that the budget is exhausted
 	})
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
-// generator writes random programs that end. Most operations are between values of any type, so that errors and their
-// texts are part of what is compared.
+// generator writes random terminating programs. Most operations have operands of any type, so that errors and their messages are compared
+// too.
 type generator struct {
 	*rand.Rand
 	strings.Builder
@@ -88,7 +88,7 @@ func (g *generator) expr() string {
 	return g.call()
 }
 
-// number is mostly one, so that programs get further than their first error.
+// number returns an expression that is usually numeric, so that programs get past their first operations.
 func (g *generator) number() string {
 	if g.depth++; g.depth > 7 {
 		g.depth--
@@ -112,7 +112,7 @@ func (g *generator) number() string {
 	return g.pick("n", "1", "2", "3", "0.5", "7", "10", "1e10", "-1", "255")
 }
 
-// text is mostly one, or a number.
+// text returns an expression that is usually a string or a number.
 func (g *generator) text() string {
 	switch g.IntN(16) {
 	case 0:
@@ -127,8 +127,8 @@ func (g *generator) text() string {
 	return g.pick("s", `"a"`, `"b"`, `"10"`, `""`, `"x y"`, "'long text'")
 }
 
-// key is for places that are written to. It is no table and no function: those would come in the order of their
-// addresses, which redis-server has at random.
+// key returns a table key for an assignment. It is never a table or a function, because redis-server iterates over those in the order of
+// their random addresses.
 func (g *generator) key() string {
 	if g.IntN(3) > 0 {
 		return g.literal()
@@ -136,8 +136,8 @@ func (g *generator) key() string {
 	return "key(" + g.expr() + ")"
 }
 
-func (g *generator) list(most int) string {
-	all := make([]string, g.IntN(most+1))
+func (g *generator) list(maxLen int) string {
+	all := make([]string, g.IntN(maxLen+1))
 	for i := range all {
 		all[i] = g.expr()
 	}
@@ -182,7 +182,7 @@ func (g *generator) block() {
 
 func (g *generator) line(format string, args ...any) { fmt.Fprintf(g, format+"\n", args...) }
 
-// value is for variables. It is no long string: one that doubles in a loop would fill the memory.
+// value returns a value for a variable. It is never a long string, because one that doubles in a loop would exhaust memory.
 func (g *generator) value() string {
 	e := g.expr()
 	if strings.Contains(e, "..") || strings.Contains(e, "rep(") {
@@ -280,7 +280,7 @@ func (g *generator) statement() {
 	}
 }
 
-// guarded is a statement whose errors do not end the program.
+// guarded writes a statement whose errors do not end the program.
 func (g *generator) guarded() {
 	names := len(g.names)
 	g.line("out(pcall(function()")
@@ -317,7 +317,7 @@ local o = setmetatable({1}, m)
 local ok, e = pcall(function()
 `
 
-// program is the random program of a seed.
+// program returns the random program for a seed.
 func program(seed uint64) string {
 	g := generator{Rand: rand.New(rand.NewPCG(seed, 0)), names: []string{"a", "b", "c", "s", "n", "o"}}
 	g.WriteString(preamble)
@@ -333,7 +333,7 @@ func program(seed uint64) string {
 	if seed%4 != 0 {
 		return source
 	}
-	// Some programs have line breaks anywhere: errors name the line.
+	// Some programs get random line breaks, because error messages include the line number.
 	b := []byte(source)
 	for i := len(preamble); i < len(b); i++ {
 		if b[i] == ' ' && b[i-1] != 'x' && g.IntN(8) == 0 {
@@ -343,19 +343,19 @@ func program(seed uint64) string {
 	return string(b)
 }
 
-// TestRandomProgramsDoWhatRedisDoes runs the same random programs in both.
-func TestRandomProgramsDoWhatRedisDoes(t *testing.T) {
+// Runs the same random programs here and in redis-server.
+func TestRandomProgramsMatchRedis(t *testing.T) {
 	race.SkipSequential(t)
 	r := startRedis(t)
 	s := NewState(r)
-	faults := 0
+	mismatches := 0
 	for seed := range uint64(programs()) {
 		source := program(seed)
 		want := r.Do("EVAL", source, "0")
-		got := eval(s, source, enough, nil, nil)
+		got := eval(s, source, generousLimits, nil, nil)
 		if got != want {
 			t.Errorf("seed %d: %s\n%s", seed, difference(got, want), strings.TrimPrefix(source, preamble))
-			if faults++; faults == 5 {
+			if mismatches++; mismatches == 5 {
 				break
 			}
 		}

@@ -22,7 +22,7 @@ var garbageMakers = []string{
 }
 
 func TestGarbageIsNotCounted(t *testing.T) {
-	s := NewState(quick{[]byte("x")})
+	s := NewState(stubHost{[]byte("x")})
 	for _, source := range garbageMakers {
 		var w wire
 		if err := s.Run(mustCompile(t, source+" return 1"), "label", nil, nil, reclaiming, &w); err != nil || w.String() != ":1\r\n" {
@@ -50,7 +50,7 @@ func TestHeldMemoryIsLimited(t *testing.T) {
 	} {
 		sources = append(sources, fmt.Sprintf("local t = {} for i = 1, 100 do local s = %s t[i] = %s end", big, keep))
 	}
-	s := NewState(quick{[]byte("x")})
+	s := NewState(stubHost{[]byte("x")})
 	for _, source := range sources {
 		var w wire
 		err := s.Run(mustCompile(t, source), "label", nil, nil, reclaiming, &w)
@@ -62,7 +62,7 @@ func TestHeldMemoryIsLimited(t *testing.T) {
 
 // TestCensusIsDeterministic compares a new State with one that earlier scripts have left values in. The steps include those of each census.
 func TestCensusIsDeterministic(t *testing.T) {
-	used := NewState(quick{[]byte("x")})
+	used := NewState(stubHost{[]byte("x")})
 	litter := mustCompile(t, "local function f(n) local a, b = {n, {}}, ('z'):rep(300) if n > 0 then f(n - 1) end end f(40)")
 	for _, source := range garbageMakers {
 		var w wire
@@ -70,7 +70,7 @@ func TestCensusIsDeterministic(t *testing.T) {
 			t.Fatal(err)
 		}
 		var results [2]string
-		for i, s := range []*State{used, NewState(quick{[]byte("x")})} {
+		for i, s := range []*State{used, NewState(stubHost{[]byte("x")})} {
 			err := s.Run(mustCompile(t, source), "label", nil, nil, reclaiming, &w)
 			results[i] = fmt.Sprint(s.Steps(), s.Left(), s.memory.epoch, err)
 		}

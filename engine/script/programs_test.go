@@ -11,7 +11,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// result keeps an integer.
+// result records an integer reply.
 type result struct {
 	reply.Writer
 	n int64
@@ -19,7 +19,7 @@ type result struct {
 
 func (r *result) Int(n int64) { r.n = n }
 
-// TestProgramsAreShared runs the same programs on many States at a time, while others are compiled and forgotten.
+// Runs the same programs on many States concurrently, while others are compiled and evicted.
 func TestProgramsAreShared(t *testing.T) {
 	t.Parallel()
 	var joined sync.WaitGroup
@@ -39,22 +39,22 @@ func TestProgramsAreShared(t *testing.T) {
 	joined.Wait()
 }
 
-// TestTinyProgramsAreBounded: what counts is what a compiled script takes, and not its source alone.
+// The cache counts the size of a compiled script, not only of its source.
 func TestTinyProgramsAreBounded(t *testing.T) {
 	const many = maxCacheBytes/programOverhead + 100
 	for i := range many {
 		if p := ProgramOf([]byte("=" + strconv.Itoa(i))); p.Wrong == "" {
-			t.Fatal("it is no program")
+			t.Fatal("an invalid program compiled")
 		}
 	}
 	compiledScripts.Lock()
 	defer compiledScripts.Unlock()
 	if n := compiledScripts.lru.Len(); n >= many-100 || n != len(compiledScripts.bySource) || compiledScripts.bytes > maxCacheBytes {
-		t.Errorf("%d programs of %d bytes are kept, %d of them known by their source", n, compiledScripts.bytes, len(compiledScripts.bySource))
+		t.Errorf("the cache has %d programs of %d bytes, with %d indexed by source; want it within its limit and fully indexed", n, compiledScripts.bytes, len(compiledScripts.bySource))
 	}
 }
 
-// TestSizesOfPrograms compares what a program is said to take with the memory that it takes.
+// Compares a program's estimated size with its actual memory use.
 func TestSizesOfPrograms(t *testing.T) {
 	for _, source := range []string{"return 1", unlock, strings.Repeat("f()", 1000), strings.Repeat("local a = {b = 1} a.c = a.b + 2 ", 100)} {
 		all := make([]*Program, 500)
@@ -66,9 +66,9 @@ func TestSizesOfPrograms(t *testing.T) {
 		}
 		runtime.GC()
 		runtime.ReadMemStats(&after)
-		takes := int(after.HeapAlloc-before.HeapAlloc) / len(all)
-		if said := all[0].size; said < takes || said > 3*takes+programOverhead {
-			t.Errorf("%.40q takes %d bytes, and is said to take %d", source, takes, said)
+		actual := int(after.HeapAlloc-before.HeapAlloc) / len(all)
+		if estimated := all[0].size; estimated < actual || estimated > 3*actual+programOverhead {
+			t.Errorf("%.40q uses %d bytes, but its estimate is %d", source, actual, estimated)
 		}
 	}
 }

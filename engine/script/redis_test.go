@@ -18,13 +18,13 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// redis is a connection to a redis-server 7.0 that lives as long as the test. It is the judge of what scripts do, and
-// the host of those that run here.
+// redis is a connection to a redis-server 7.0 that runs for the duration of the test. It is the reference for the behavior of scripts, and
+// also the Host of the scripts that run here.
 type redis struct {
 	*redistest.Client
-	server *redistest.Server
-	three  *redistest.Client // speaks the protocol's third version
-	state  *State            // that the host is for, to know which version its script has asked for
+	server      *redistest.Server
+	resp3Client *redistest.Client // uses RESP3
+	state       *State            // the State that uses this host, which knows its script's protocol version
 }
 
 func startRedis(t testing.TB) *redis {
@@ -41,20 +41,20 @@ func (r *redis) Call(args [][]byte, to reply.Writer) {
 	}
 	client := r.Client
 	if r.state != nil && r.state.resp3 {
-		if r.three == nil {
-			r.three = r.server.Dial()
-			r.three.Do("HELLO", "3")
+		if r.resp3Client == nil {
+			r.resp3Client = r.server.Dial()
+			r.resp3Client.Do("HELLO", "3")
 		}
-		client = r.three
+		client = r.resp3Client
 	}
-	answer := client.Do(words...)
+	response := client.Do(words...)
 	switch {
-	case strings.HasPrefix(answer, "-ERR unknown command"):
+	case strings.HasPrefix(response, "-ERR unknown command"):
 		to.Error("ERR Unknown Redis command called from script")
-	case strings.HasPrefix(answer, "-ERR wrong number of arguments"):
+	case strings.HasPrefix(response, "-ERR wrong number of arguments"):
 		to.Error("ERR Wrong number of args calling Redis command from script")
 	default:
-		copyReply(bufio.NewReader(strings.NewReader(answer)), to)
+		copyReply(bufio.NewReader(strings.NewReader(response)), to)
 	}
 }
 
@@ -64,9 +64,9 @@ func (r *redis) Allows(args [][]byte) (allowed, exists bool) {
 	return true, strings.HasPrefix(r.Do("COMMAND", "INFO", string(args[0])), "*1\r\n*1")
 }
 
-// copyReply reads a reply and writes it again.
+// copyReply parses a reply, and writes it to to.
 func copyReply(in *bufio.Reader, to reply.Writer) {
-	line, _ := in.ReadString('\n') // it is all there
+	line, _ := in.ReadString('\n') // the reply is complete
 	text := strings.TrimSpace(line[1:])
 	n, _ := strconv.Atoi(text)
 	switch line[0] {
@@ -100,7 +100,7 @@ func copyReply(in *bufio.Reader, to reply.Writer) {
 	case '#':
 		to.Bool(text == "t")
 	case ',':
-		f, _ := strconv.ParseFloat(text, 64) // redis-server has written it
+		f, _ := strconv.ParseFloat(text, 64) // redis-server writes valid numbers
 		to.Double(f)
 	case '=':
 		b := make([]byte, n+2)
@@ -114,7 +114,7 @@ func copyReply(in *bufio.Reader, to reply.Writer) {
 	}
 }
 
-// wire is a reply.Writer that writes the protocol's second version.
+// wire is a reply.Writer that writes RESP2.
 type wire struct{ bytes.Buffer }
 
 func (w *wire) Bulk(b []byte)           { fmt.Fprintf(w, "$%d\r\n%s\r\n", len(b), b) }
@@ -141,9 +141,9 @@ func (w *wire) Bool(b bool) {
 	}
 }
 
-var enough = Limits{Budget: Budget{Steps: 100_000_000, Bytes: 1 << 30}}
+var generousLimits = Limits{Budget: Budget{Steps: 100_000_000, Bytes: 1 << 30}}
 
-// eval does what EVAL does.
+// eval runs a script like EVAL.
 func eval(s *State, source string, limits Limits, keys, args []string) string {
 	sum := sha1.Sum([]byte(source))
 	return evalAs(s, source, hex.EncodeToString(sum[:]), limits, keys, args)
@@ -167,7 +167,7 @@ func evalAs(s *State, source, hash string, limits Limits, keys, args []string) s
 	return w.String()
 }
 
-// difference shows two replies from shortly before they part.
+// difference formats two replies from shortly before their first difference.
 func difference(ours, theirs string) string {
 	same := 0
 	for same < min(len(ours), len(theirs)) && ours[same] == theirs[same] {
@@ -177,7 +177,7 @@ func difference(ours, theirs string) string {
 	return fmt.Sprintf(" ours   %.300q\n theirs %.300q", ours[from:], theirs[from:])
 }
 
-// programs is how many random programs a test runs: LARDER_PROGRAMS, or few enough for every day.
+// programs returns the number of random programs per test: LARDER_PROGRAMS, or a small default.
 func programs() int {
 	if n, err := strconv.Atoi(os.Getenv("LARDER_PROGRAMS")); err == nil {
 		return n
@@ -185,28 +185,27 @@ func programs() int {
 	return long.Or(3000, 800) / race.Factor
 }
 
-// TestScriptsDoWhatRedisDoes runs every program of testdata in both. A line is a program; one that begins with a space
-// goes on with the line before.
-func TestScriptsDoWhatRedisDoes(t *testing.T) {
+// Runs every program of testdata here and in redis-server. Each line is a program; a line that starts with a space continues the previous
+// one.
+func TestScriptsMatchRedis(t *testing.T) {
 	race.SkipSequential(t)
 	r := startRedis(t)
 	s := NewState(r)
 	r.state = s
-	r.Do("EVAL", "local function f() f() end f()", "0") // from then on Lua's stack has its final size
+	r.Do("EVAL", "local function f() f() end f()", "0") // grows Lua's stack to its final size
 	keys, args := []string{"key1", "key2"}, []string{"arg1", "2", "3.5", ""}
 	for _, program := range programsOf(t) {
 		r.Do("FLUSHALL")
 		want := r.Do(append([]string{"EVAL", program, "2"}, append(keys, args...)...)...)
 		r.Do("FLUSHALL")
-		if got := eval(s, program, enough, keys, args); got != want {
+		if got := eval(s, program, generousLimits, keys, args); got != want {
 			t.Errorf("%s\n%s", program, difference(got, want))
 		}
 	}
 }
 
-// TestFunctionsTakeAnything calls each function of the library with every choice of up to three arguments from a list, and
-// compares what comes of it.
-func TestFunctionsTakeAnything(t *testing.T) {
+// Calls each library function with every combination of up to three arguments from a list, and compares the results with redis-server's.
+func TestLibraryFunctionsWithArbitraryArguments(t *testing.T) {
 	race.SkipSequential(t)
 	const program = `
 		local name, count = ARGV[1], tonumber(ARGV[2])
@@ -257,17 +256,17 @@ func TestFunctionsTakeAnything(t *testing.T) {
 			args := []string{name, strconv.Itoa(count)}
 			t.Log(name, count)
 			want := strings.Split(r.Do("EVAL", program, "0", args[0], args[1]), "\r\n")
-			got := strings.Split(eval(s, program, enough, nil, args), "\r\n")
-			faults := 0
+			got := strings.Split(eval(s, program, generousLimits, nil, args), "\r\n")
+			mismatches := 0
 			for i := range min(len(want), len(got)) {
 				if got[i] != want[i] && !strings.HasPrefix(got[i], "$") {
-					if faults++; faults <= 2 {
+					if mismatches++; mismatches <= 2 {
 						t.Errorf("%s, %d arguments, %d:\n ours   %.300q\n theirs %.300q", name, count, i/2, got[i], want[i])
 					}
 				}
 			}
 			if len(want) != len(got) {
-				t.Errorf("%s, %d arguments: %d lines, not %d", name, count, len(got), len(want))
+				t.Errorf("%s, %d arguments: got %d lines, want %d", name, count, len(got), len(want))
 			}
 		}
 	}

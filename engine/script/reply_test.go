@@ -8,14 +8,14 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// shape is a host with one answer.
-type shaped func(to reply.Writer)
+// replyFunc is a host that writes the same reply to every command.
+type replyFunc func(to reply.Writer)
 
-func (s shaped) Call(_ [][]byte, to reply.Writer) { s(to) }
-func (shaped) Log(int, string)                    {}
-func (shaped) Allows([][]byte) (bool, bool)       { return true, true }
+func (s replyFunc) Call(_ [][]byte, to reply.Writer) { s(to) }
+func (replyFunc) Log(int, string)                    {}
+func (replyFunc) Allows([][]byte) (bool, bool)       { return true, true }
 
-// TestRepliesBecomeValues: what redis.call makes of each shape, without and with redis.setresp(3).
+// Checks the Lua value that redis.call returns for each kind of reply, with and without redis.setresp(3).
 func TestRepliesBecomeValues(t *testing.T) {
 	const source = `
 		local function show(v)
@@ -29,8 +29,8 @@ func TestRepliesBecomeValues(t *testing.T) {
 		if ARGV[1] == "3" then redis.setresp(3) end
 		return show(redis.pcall("X"))`
 	for _, test := range []struct {
-		write      shaped
-		two, three string
+		write        replyFunc
+		resp2, resp3 string
 	}{
 		{func(to reply.Writer) { to.Bulk([]byte("b")) }, "string b", "string b"},
 		{func(to reply.Writer) { to.Simple("OK") }, "{ok=string OK}", "{ok=string OK}"},
@@ -55,9 +55,9 @@ func TestRepliesBecomeValues(t *testing.T) {
 		{func(to reply.Writer) { to.Verbatim("txt", "hi") }, "string hi", "{verbatim_string={format=string txt string=string hi}}"},
 	} {
 		s := NewState(test.write)
-		for version, want := range map[string]string{"2": test.two, "3": test.three} {
-			if got := eval(s, source, enough, nil, []string{version}); got != fmt.Sprintf("$%d\r\n%s\r\n", len(want), want) {
-				t.Errorf("version %s: %q, not %q", version, got, want)
+		for version, want := range map[string]string{"2": test.resp2, "3": test.resp3} {
+			if got := eval(s, source, generousLimits, nil, []string{version}); got != fmt.Sprintf("$%d\r\n%s\r\n", len(want), want) {
+				t.Errorf("RESP%s: got %q, want %q", version, got, want)
 			}
 		}
 	}
@@ -71,7 +71,7 @@ func TestNumbersBecomeArguments(t *testing.T) {
 		1700000000.123: "1700000000.123",
 	} {
 		if got := string(appendArgument(nil, f)); got != want {
-			t.Errorf("%g: %s, not %s", f, got, want)
+			t.Errorf("%g: got %s, want %s", f, got, want)
 		}
 	}
 }

@@ -17,9 +17,9 @@ func mustCompile(t testing.TB, source string) *Proto {
 	return p
 }
 
-// TestBudgetsStopAnything runs programs that never end, and that try to go on after they are stopped.
+// Runs endless programs, including ones that try to continue after they are stopped.
 func TestBudgetsStopAnything(t *testing.T) {
-	s := NewState(quick{[]byte("x")})
+	s := NewState(stubHost{[]byte("x")})
 	for _, test := range []struct{ source, what string }{
 		{"while true do end", "steps"},
 		{"while true do pcall(function() while true do end end) end", "steps"},
@@ -48,19 +48,19 @@ func TestBudgetsStopAnything(t *testing.T) {
 		if !errors.As(err, &stopped) || stopped.What != test.what || w.Len() > 0 {
 			t.Errorf("%s: %v, %.100q; want it to use up its %s", test.source, err, w.String(), test.what)
 		}
-		if got := eval(s, "return 1 + 1", enough, nil, nil); got != ":2\r\n" {
-			t.Errorf("after %s: %q", test.source, got)
+		if got := eval(s, "return 1 + 1", generousLimits, nil, nil); got != ":2\r\n" {
+			t.Errorf("the next script after %s returned %q, want 2", test.source, got)
 		}
 	}
 }
 
-// TestRepliesAreWhole returns a table with every budget up to the one that is enough: the answer is all or nothing.
+// Returns a table under budgets just below the required one. The reply must be complete or absent.
 func TestRepliesAreWhole(t *testing.T) {
 	const source = `redis.setresp(3) local t = {} for i = 1, 2000 do t[i .. ''] = i end
 		for i = 1, 2000 do if i % 500 > 0 then t[i .. ''] = nil end end return {{map = t}, {set = t}, {ok = 'x'}, 'text'}`
-	s, p := NewState(quick{}), mustCompile(t, source)
+	s, p := NewState(stubHost{}), mustCompile(t, source)
 	var whole wire
-	if err := s.Run(p, "label", nil, nil, enough, &whole); err != nil {
+	if err := s.Run(p, "label", nil, nil, generousLimits, &whole); err != nil {
 		t.Fatal(err)
 	}
 	steps, bytes := s.Steps(), s.allocated()
@@ -69,46 +69,46 @@ func TestRepliesAreWhole(t *testing.T) {
 			var w wire
 			err := s.Run(p, "label", nil, nil, Limits{Budget: budget}, &w)
 			if (err == nil) != (short == 0) || err == nil && w.String() != whole.String() || err != nil && w.Len() > 0 {
-				t.Fatalf("%d less than the budget: %v, and %d of %d bytes", short, err, w.Len(), whole.Len())
+				t.Fatalf("with a budget that is short by %d: got %v and %d of %d bytes, want all or nothing", short, err, w.Len(), whole.Len())
 			}
 		}
 	}
 }
 
 func TestPollStopsScripts(t *testing.T) {
-	s := NewState(quick{})
-	asked, killed := 0, errors.New("killed")
-	limits := enough
+	s := NewState(stubHost{})
+	polls, killed := 0, errors.New("killed")
+	limits := generousLimits
 	limits.Poll = func() error {
-		if asked++; asked == 3 {
+		if polls++; polls == 3 {
 			return killed
 		}
 		return nil
 	}
 	err := s.Run(mustCompile(t, "while true do pcall(error) end"), "label", nil, nil, limits, reply.Discard)
-	if !errors.Is(err, killed) || asked != 3 {
-		t.Errorf("%v after %d questions", err, asked)
+	if !errors.Is(err, killed) || polls != 3 {
+		t.Errorf("got %v after %d polls, want the kill after 3", err, polls)
 	}
 }
 
-// TestClockCountsSteps: time goes on with what a script does, by the same amount each time.
+// os.clock advances deterministically with the steps of a script.
 func TestClockCountsSteps(t *testing.T) {
-	s := NewState(quick{})
+	s := NewState(stubHost{})
 	source := "local from = os.clock() for i = 1, 1e6 do end return math.floor((os.clock() - from) * 1000 + 0.5)"
 	for range 2 {
-		if got := eval(s, source, enough, nil, nil); got != ":100\r\n" {
-			t.Errorf("%q, not 100 ms", got)
+		if got := eval(s, source, generousLimits, nil, nil); got != ":100\r\n" {
+			t.Errorf("got %q, want 100 ms", got)
 		}
 	}
 }
 
-// TestScriptsLeaveNothing: a script finds the State as the first one did, whatever those before it have tried.
-func TestScriptsLeaveNothing(t *testing.T) {
-	s := NewState(quick{[]byte("x")})
+// Whatever earlier scripts have done, a script finds the State unchanged.
+func TestScriptsLeaveNoState(t *testing.T) {
+	s := NewState(stubHost{[]byte("x")})
 	probe := `local m = getmetatable('') local t = {}
 		return {tostring({}), tostring(function() end), math.random(), cjson.encode(0.1), type(redis.call('GET', 'x')),
 			#KEYS, #ARGV, tostring(getmetatable(KEYS)), tostring(rawget(_G, 'x')), tostring(collectgarbage('count'))}`
-	want := eval(s, probe, enough, []string{"a"}, []string{"b", "c"})
+	want := eval(s, probe, generousLimits, []string{"a"}, []string{"b", "c"})
 	for _, source := range []string{
 		"math.randomseed(5)", "math.random()", "KEYS[5] = 1 ARGV.x = 2",
 		"for i = 1, 10 do KEYS[i] = {i} ARGV['a' .. i] = i end", "KEYS = nil", "ARGV[1] = nil ARGV[2] = nil", "setmetatable(KEYS, {__index = function() return 1 end})",
@@ -117,17 +117,17 @@ func TestScriptsLeaveNothing(t *testing.T) {
 		"local t = {} for i = 1, 700 do t[i] = i end return select('#', unpack(t))",
 		"coroutine.wrap(function() coroutine.yield() end)()", "pcall(setmetatable, _G, {})", "string.len = 1",
 	} {
-		eval(s, source, enough, []string{"k"}, []string{"v"})
-		if got := eval(s, probe, enough, []string{"a"}, []string{"b", "c"}); got != want {
-			t.Errorf("after %s:\n%q\n%q", source, got, want)
+		eval(s, source, generousLimits, []string{"k"}, []string{"v"})
+		if got := eval(s, probe, generousLimits, []string{"a"}, []string{"b", "c"}); got != want {
+			t.Errorf("after %s:\ngot  %q\nwant %q", source, got, want)
 		}
 	}
 }
 
-// TestExtremesAreRefused compiles and runs what would overflow a stack without limits.
+// Compiles and runs programs that would overflow the stack without limits.
 func TestExtremesAreRefused(t *testing.T) {
 	const many = 200_000
-	s := NewState(quick{[]byte("x")})
+	s := NewState(stubHost{[]byte("x")})
 	repeat := func(before, middle, after string) string {
 		return "local a = {} " + strings.Repeat(before, many) + middle + strings.Repeat(after, many)
 	}
@@ -152,9 +152,9 @@ func TestExtremesAreRefused(t *testing.T) {
 		"return cjson.decode(('['):rep(1e6))", "return cmsgpack.unpack(('\\145'):rep(1e6))",
 		"local t = {} for i = 1, 1e5 do t = {t} end return t", "local t = {} for i = 1, 1e5 do t = {t} end return cjson.encode(t)",
 	} {
-		got := eval(s, source, enough, nil, nil) // it is enough that it comes back
+		got := eval(s, source, generousLimits, nil, nil) // it only has to return
 		if got == "" {
-			t.Errorf("%.60s: no answer", source)
+			t.Errorf("%.60s: no reply", source)
 		}
 	}
 }

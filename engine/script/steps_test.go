@@ -11,7 +11,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// costly are endless programs that do as much as they can for a step.
+// costly are endless programs that do as much work per step as possible.
 var costly = strings.Split(strings.TrimSpace(`
 local x=0 while true do x=x+1 end
 local s=('x'):rep(1e6) local t={} while true do local y=t[s] end
@@ -146,7 +146,7 @@ while true do redis.setresp(3) redis.set_repl(3) redis.status_reply('x') redis.b
 while true do redis.acl_check_cmd('GET','x') redis.pcall('GET','x') end
 `), "\n")
 
-// hoarders are endless programs that keep what they make.
+// hoarders are endless programs that retain their allocations.
 var hoarders = strings.Split(strings.TrimSpace(`
 local t={} local s=('x'):rep(1e5) while true do t[#t+1]=redis.error_reply(s) end
 local t={} local s=('x'):rep(1e5) while true do t[#t+1]=select(2,pcall(error,s)) end
@@ -161,10 +161,10 @@ local function f(n) if n>0 then return 1+f(n-1) end coroutine.yield() end while 
 local t={} while true do t[#t+1]=struct.pack('bbb',1,2,3) end
 `), "\n")
 
-// TestBudgetsBoundMemory: what programs allocate follows from what they have used of their budgets, within a factor.
+// A program's allocations are proportional to the budget that it has used.
 func TestBudgetsBoundMemory(t *testing.T) {
 	const perByte, perStep = 4, 128
-	s := NewState(quick{[]byte("x")})
+	s := NewState(stubHost{[]byte("x")})
 	for _, source := range append(hoarders, costly...) {
 		p := mustCompile(t, source)
 		var before, after runtime.MemStats
@@ -172,20 +172,20 @@ func TestBudgetsBoundMemory(t *testing.T) {
 		err := s.Run(p, "label", nil, nil, Limits{Budget: Budget{50_000, 16 << 20}}, reply.Discard)
 		used, steps := s.allocated(), s.Steps()
 		runtime.ReadMemStats(&after)
-		took := int(after.TotalAlloc - before.TotalAlloc)
-		if err == nil || took > 1<<20+perByte*used+perStep*steps {
-			t.Errorf("%s: %v; %d bytes allocated, %d charged, in %d steps", source, err, took, used, steps)
+		allocated := int(after.TotalAlloc - before.TotalAlloc)
+		if err == nil || allocated > 1<<20+perByte*used+perStep*steps {
+			t.Errorf("%s: %v; %d bytes allocated, %d charged, in %d steps", source, err, allocated, used, steps)
 		}
 	}
 }
 
-// TestBudgetProgramsUseTheWholeLibrary: a function that no program above calls is one of which nobody knows what a step of it takes.
+// The programs above must call every library function, or its cost per step would be unchecked.
 func TestBudgetProgramsUseTheWholeLibrary(t *testing.T) {
 	all := strings.Join(append(hoarders, costly...), "\n")
-	s := NewState(quick{})
+	s := NewState(stubHost{})
 	seen := map[*table]bool{}
-	var look func(of *table)
-	look = func(of *table) {
+	var visit func(of *table)
+	visit = func(of *table) {
 		if seen[of] {
 			return
 		}
@@ -195,16 +195,16 @@ func TestBudgetProgramsUseTheWholeLibrary(t *testing.T) {
 				t.Errorf("no program calls %s", k.str())
 			}
 			if v.isTable() {
-				look(v.table())
+				visit(v.table())
 			}
 		}
 	}
-	look(s.globals)
+	visit(s.globals)
 }
 
-// TestWorkTakesSteps: nothing that grows with its operands comes for the price of a single instruction.
+// No operation whose cost grows with its operands is charged as a single instruction.
 func TestWorkTakesSteps(t *testing.T) {
-	s := NewState(quick{[]byte("x")})
+	s := NewState(stubHost{[]byte("x")})
 	misleading := "local l = {} for i = 1, 7000 do l[i] = 1 end local t = {"
 	for i := 7001; i <= math.MaxInt32; i *= 2 {
 		misleading += fmt.Sprintf("[%d] = 1, ", i)
@@ -212,31 +212,31 @@ func TestWorkTakesSteps(t *testing.T) {
 	misleading += "unpack(l)} "
 	long := "'" + strings.Repeat("x", 1e5) + "'"
 	for _, test := range []struct {
-		source string
-		least  int
+		source   string
+		minSteps int
 	}{
 		{misleading + "for i = 1, 100 do local n = #t end return #t", 80_000},
 		{"local s, u, t = ('x'):rep(1e6), ('x'):rep(1e6), {} t[s] = 1 return t[u] + t[u] + t[u] + t[u]", 70_000},
 		{"local s, u = ('x'):rep(1e6), ('x'):rep(1e6) for i = 1, 10 do rawequal(s, u) end", 40_000},
 		{"local s, n = ('x'):rep(1e5), 0 for i = 1, 100 do if s == " + long + " then n = n + 1 end end return n", 35_000},
 		{"local s, n = ('x'):rep(1e5), 0 local t = {[s] = 1} for i = 1, 100 do n = n + t[" + long + "] end return n", 35_000},
-		// Keys that all have the same place.
+		// All of these keys hash to the same bucket.
 		{`local t = {} for i = 1, 2000 do t[struct.unpack('<d', struct.pack('<I4I4', i, 0x40000000 - i))] = 1 end`, 250_000},
 		{"local x = 0 for i = 1, 100 do " + strings.Repeat("x = x + i ", 1e4) + "end return x", 60_000},
 		{"local function f(x) " + strings.Repeat("x = x + 1 ", 1e4) + "return x end for i = 1, 100 do f(i) end", 60_000},
 		{"local s = '0.1' local x " + strings.Repeat("x = s + s ", 1e4), 20_000},
 	} {
-		err := s.Run(mustCompile(t, test.source), "label", nil, nil, enough, reply.Discard)
-		if steps := s.Steps(); err != nil || steps < test.least {
-			t.Errorf("%.100s: %v after %d steps, want %d", test.source, err, steps, test.least)
+		err := s.Run(mustCompile(t, test.source), "label", nil, nil, generousLimits, reply.Discard)
+		if steps := s.Steps(); err != nil || steps < test.minSteps {
+			t.Errorf("%.100s: %v after %d steps, want success after at least %d", test.source, err, steps, test.minSteps)
 		}
 	}
 }
 
-// TestMeasuredWorkTakesSteps: what took ten seconds within the budget of the first releases takes many times as many steps since.
+// Work that could take ten seconds within the budget of the first releases now costs many times as many steps.
 func TestMeasuredWorkTakesSteps(t *testing.T) {
-	s := NewState(quick{[]byte("x")})
-	measured := enough
+	s := NewState(stubHost{[]byte("x")})
+	measured := generousLimits
 	measured.Measured = true
 	for _, test := range []struct {
 		source string
@@ -251,20 +251,20 @@ func TestMeasuredWorkTakesSteps(t *testing.T) {
 	} {
 		p := mustCompile(t, test.source)
 		var steps [2]int
-		for i, limits := range []Limits{enough, measured} {
+		for i, limits := range []Limits{generousLimits, measured} {
 			if err := s.Run(p, "label", nil, nil, limits, reply.Discard); err != nil {
 				t.Fatal(test.source, err)
 			}
 			steps[i] = s.Steps()
 		}
 		if steps[1] < steps[0]*test.times || test.times == 1 && steps[1] > steps[0] {
-			t.Errorf("%s took %d steps, and takes %d", test.source, steps[0], steps[1])
+			t.Errorf("%s took %d steps unmeasured and %d measured, want a factor of %d", test.source, steps[0], steps[1], test.times)
 		}
 	}
 }
 
-// BenchmarkBudget shows how long the budget of a script in the log lasts in the programs that stretch it most, in milliseconds of processor
-// time: it is one of time only while none takes much longer than the others. Each program is given a tenth of it.
+// BenchmarkBudget reports how long a logged script's budget lasts in the most expensive programs, in milliseconds of CPU time. The budget
+// limits time only if no program takes much longer than the others. Each program gets a tenth of the budget.
 func BenchmarkBudget(b *testing.B) {
 	const part = 10
 	limits := Limits{Budget: Budget{50_000_000 / part, 256 << 20 / part}, Measured: true}
@@ -274,11 +274,11 @@ func BenchmarkBudget(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			s := NewState(quick{[]byte("x")})
+			s := NewState(stubHost{[]byte("x")})
 			from := cpuTime()
 			for b.Loop() {
 				if err := s.Run(p, "label", nil, nil, limits, reply.Discard); err == nil {
-					b.Fatal("it has ended")
+					b.Fatal("the endless program finished")
 				}
 			}
 			b.ReportMetric(float64((cpuTime()-from)*part)/1e6/float64(b.N), "cpu-ms/budget")

@@ -9,9 +9,9 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Builders of the layouts that Redis has written over the years, entry by entry, for tests.
+// This file builds Redis's current and historical encodings for tests, entry by entry.
 
-// lp is a listpack of entries that are already encoded but for the lengths after them.
+// lp returns a listpack of encoded entries, and adds their back lengths.
 func lp(entries ...[]byte) []byte {
 	b := make([]byte, listpackHeader)
 	for _, e := range entries {
@@ -23,7 +23,7 @@ func lp(entries ...[]byte) []byte {
 	return b
 }
 
-// lpString is the entry of a string, of which integers have forms of their own; wide takes a longer form than needed.
+// lpString returns the listpack entry of a string or an integer. A nonzero wide selects a longer encoding than necessary.
 func lpString(s string, wide int) []byte {
 	if n, ok := value.ParseInt([]byte(s)); ok {
 		return lpNumber(n, wide)
@@ -58,8 +58,7 @@ func lpNumber(n int64, wide int) []byte {
 	return forms[max(first, min(wide, 3))]
 }
 
-// zl is a ziplist of entries that are already encoded but for the lengths before them. wide has those take five bytes
-// each.
+// zl returns a ziplist of encoded entries, and adds their previous-entry lengths. With wide, each such length takes five bytes.
 func zl(wide bool, entries ...[]byte) []byte {
 	b := make([]byte, ziplistHeader)
 	before, last := 0, ziplistHeader
@@ -107,7 +106,7 @@ func zlString(s string, wide int) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{0x80}, uint32(len(s))), s...)
 }
 
-// zm is a zipmap of fields and values, each value with some unused bytes after it.
+// zm returns a zipmap of fields and values, with the given number of unused bytes after each value.
 func zm(unused int, pairs ...string) []byte {
 	b := []byte{byte(min(len(pairs)/2, 254))}
 	for i, s := range pairs {
@@ -126,7 +125,7 @@ func zm(unused int, pairs ...string) []byte {
 	return append(b, packedEnd)
 }
 
-// is is an intset with numbers of so many bytes.
+// is returns an intset whose numbers have the given width in bytes.
 func is(width int, numbers ...int64) []byte {
 	b := binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, uint32(width)), uint32(len(numbers)))
 	for _, n := range numbers {
@@ -135,7 +134,7 @@ func is(width int, numbers ...int64) []byte {
 	return b
 }
 
-// body is an object of a type with its parts, strings among them being written as such.
+// body encodes an object of the given type from its parts.
 func body(typ byte, parts ...any) []byte {
 	b := []byte{typ}
 	for _, p := range parts {
@@ -155,7 +154,7 @@ func body(typ byte, parts ...any) []byte {
 	return b
 }
 
-// oldScore is a score in digits.
+// oldScore is a score that is encoded as text.
 type oldScore float64
 
 func (s oldScore) append(b []byte) []byte {
@@ -172,7 +171,7 @@ func (s oldScore) append(b []byte) []byte {
 	}
 }
 
-// bodies are objects of every type that is read, as Redis 2.6 to 7.2 wrote them or could have.
+// bodies returns objects of every supported type, as Redis 2.6 to 7.2 wrote them or could have.
 func bodies() map[string][]byte {
 	long, words := string(bytes.Repeat([]byte("z"), 5000)), ""
 	for i := range 3000 {

@@ -17,8 +17,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// contents is what a collection holds in a form that can be compared: the order of lists counts, that of others does not.
-// -0 becomes 0, as in small sorted sets of Redis's.
+// contents returns a collection's elements in a comparable form: in order for lists, and sorted otherwise. It converts -0 to 0, like
+// Redis's small sorted sets.
 func contents(o Object) []string {
 	var out []string
 	switch o.Kind {
@@ -43,7 +43,7 @@ func contents(o Object) []string {
 	return out
 }
 
-// theirContents is contents of a key of redis-server.
+// theirContents is like contents, for a key on redis-server.
 func theirContents(t *testing.T, c *redis.Client, key string) (kind string, out []string) {
 	t.Helper()
 	ctx := context.Background()
@@ -68,7 +68,7 @@ func theirContents(t *testing.T, c *redis.Client, key string) (kind string, out 
 	return kind, out
 }
 
-func TestAllTypesAreReadAsRedisDoes(t *testing.T) {
+func TestAllTypesAreReadLikeRedis(t *testing.T) {
 	c := startRedis(t)
 	for name, b := range bodies() {
 		p := seal(b, Version)
@@ -79,33 +79,33 @@ func TestAllTypesAreReadAsRedisDoes(t *testing.T) {
 		}
 		ours := contents(o)
 		if o.Len != len(ours) {
-			t.Errorf("%s: %d announced, %d there", name, o.Len, len(ours))
+			t.Errorf("%s: Len is %d, but there are %d elements", name, o.Len, len(ours))
 		}
 		back, err := AppendDump(nil, o)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if again, err := ParseDump(back); err != nil || !slices.Equal(contents(again), ours) {
-			t.Errorf("%s: does not go round: %v", name, err)
+			t.Errorf("%s: does not round-trip: %v", name, err)
 		}
 		payloads := map[string][]byte{"as it is": p, "rewritten": back}
 		if b[0] == typeSetListpack {
-			delete(payloads, "as it is") // Redis 7.0 does not know it
+			delete(payloads, "as it is") // Redis 7.0 lacks this type
 		}
-		for how, p := range payloads {
+		for variant, p := range payloads {
 			if err := c.RestoreReplace(context.Background(), "r", 0, string(p)).Err(); err != nil {
-				t.Errorf("%s, %s: redis-server says %v", name, how, err)
+				t.Errorf("%s, %s: redis-server's RESTORE failed: %v", name, variant, err)
 				continue
 			}
 			if kind, theirs := theirContents(t, c, "r"); kind != o.Kind.String() || !slices.Equal(ours, theirs) {
-				t.Errorf("%s, %s: ours %s %.200q\n theirs %s %.200q", name, how, o.Kind, ours, kind, theirs)
+				t.Errorf("%s, %s: ours %s %.200q\n theirs %s %.200q", name, variant, o.Kind, ours, kind, theirs)
 			}
 		}
 	}
 }
 
-// filled makes key a collection of n elements on redis-server. form varies what the elements look like.
-func filled(t *testing.T, c *redis.Client, key string, kind value.Kind, n, form int) {
+// fillCollection creates a collection of n elements on redis-server. form selects the kind of elements.
+func fillCollection(t *testing.T, c *redis.Client, key string, kind value.Kind, n, form int) {
 	t.Helper()
 	ctx := context.Background()
 	c.Del(ctx, key)
@@ -142,16 +142,15 @@ func filled(t *testing.T, c *redis.Client, key string, kind value.Kind, n, form 
 	}
 }
 
-// TestPayloadsGoRoundRedis takes collections out of redis-server and puts them back, rewritten: content and encoding
-// must be the same.
-func TestPayloadsGoRoundRedis(t *testing.T) {
+// Dumps collections from redis-server, re-encodes them, and restores them. Their contents and encodings must be unchanged.
+func TestPayloadsRoundTripThroughRedis(t *testing.T) {
 	c := startRedis(t)
 	ctx := context.Background()
 	for _, kind := range []value.Kind{value.List, value.Set, value.Hash, value.ZSet} {
 		for _, n := range []int{1, 2, 100, 128, 129, 512, 513, 3000} {
 			for form := range 5 {
 				name := fmt.Sprintf("%s of %d, form %d", kind, n, form)
-				filled(t, c, "k", kind, n, form)
+				fillCollection(t, c, "k", kind, n, form)
 				o, err := ParseDump([]byte(c.Dump(ctx, "k").Val()))
 				if err != nil {
 					t.Errorf("%s: %v", name, err)
@@ -166,24 +165,24 @@ func TestPayloadsGoRoundRedis(t *testing.T) {
 					t.Fatal(err)
 				}
 				if err := c.RestoreReplace(ctx, "r", 0, string(p)).Err(); err != nil {
-					t.Errorf("%s: redis-server says %v", name, err)
+					t.Errorf("%s: redis-server's RESTORE failed: %v", name, err)
 					continue
 				}
 				if _, back := theirContents(t, c, "r"); !slices.Equal(back, theirs) {
-					t.Errorf("%s: comes back as %.200q\n was %.200q", name, back, theirs)
+					t.Errorf("%s: restored as %.200q\n want %.200q", name, back, theirs)
 				}
 				if was, is := c.ObjectEncoding(ctx, "k").Val(), c.ObjectEncoding(ctx, "r").Val(); was != is {
-					t.Errorf("%s: comes back as %s, was %s", name, is, was)
+					t.Errorf("%s: restored with the encoding %s, want %s", name, is, was)
 				}
 			}
 		}
 	}
 }
 
-// broken are bodies that no collection reads from.
+// broken returns invalid collection bodies.
 func broken() map[string][]byte {
 	small := []byte{2, 0, 0, 0, 2, 0, 0, 0, 1, 0}
-	cut := func(b []byte, at int, to ...byte) []byte { // b with bytes replaced, from the end where at is negative
+	cut := func(b []byte, at int, to ...byte) []byte { // replaces bytes of b; a negative at counts from the end
 		b = slices.Clone(b)
 		if at < 0 {
 			at += len(b)
@@ -283,15 +282,15 @@ func TestBrokenCollectionsAreRefused(t *testing.T) {
 		_, err := ParseDump(p)
 		runtime.ReadMemStats(&after)
 		if !errors.Is(err, ErrFormat) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrFormat", name, err)
 		}
 		if n := after.TotalAlloc - before.TotalAlloc; n > 64<<10 {
-			t.Errorf("%s: %d bytes allocated", name, n)
+			t.Errorf("%s: allocated %d bytes, want at most 64 KiB", name, n)
 		}
 	}
 }
 
-// TestUnpackingIsBounded: compressed nodes that unpack to more and more.
+// The total decompressed size of a value's nodes is limited.
 func TestUnpackingIsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("unpacks a gigabyte")
@@ -302,12 +301,12 @@ func TestUnpackingIsBounded(t *testing.T) {
 		b = append(append(b, nodePlain), node...)
 	}
 	if _, err := ParseDump(seal(b, Version)); !errors.Is(err, ErrFormat) {
-		t.Errorf("17 nodes of 64 MB: %v", err)
+		t.Errorf("17 nodes of 64 MB: got %v, want ErrFormat", err)
 	}
 }
 
-// TestCollisionsAreNoDuplicates: what has the same hash is compared.
-func TestCollisionsAreNoDuplicates(t *testing.T) {
+// Elements with equal hashes are compared before they are reported as duplicates.
+func TestHashCollisionsAreNotDuplicates(t *testing.T) {
 	l := layouts[typeSet]
 	r := reader{b: body(typeSet, 3, "a", "b", "c")[1:]}
 	if err := l.checkUnique(r, []uint64{7, 7, 7}); err != nil {
@@ -315,8 +314,8 @@ func TestCollisionsAreNoDuplicates(t *testing.T) {
 	}
 }
 
-// TestVerdictsOnCollectionsAreRedis damages payloads with a right checksum, and compares acceptance and content.
-func TestVerdictsOnCollectionsAreRedis(t *testing.T) {
+// Damages payloads but keeps their checksums valid, and compares acceptance and contents with redis-server.
+func TestDamagedCollectionsMatchRedis(t *testing.T) {
 	c := startRedis(t)
 	rng := rand.New(rand.NewPCG(7, 8))
 	all := bodies()
@@ -325,7 +324,7 @@ func TestVerdictsOnCollectionsAreRedis(t *testing.T) {
 		if all[name][0] == typeSetListpack {
 			continue
 		}
-		verdict(t, c, name, all[name])
+		compareAcceptance(t, c, name, all[name])
 		for range 40 {
 			b := slices.Clone(all[name])
 			for range 1 + rng.IntN(2) {
@@ -338,12 +337,12 @@ func TestVerdictsOnCollectionsAreRedis(t *testing.T) {
 			if rng.IntN(10) == 0 {
 				b = b[:1+rng.IntN(len(b)-1)]
 			}
-			verdict(t, c, name, b)
+			compareAcceptance(t, c, name, b)
 		}
 	}
 }
 
-func verdict(t *testing.T, c *redis.Client, name string, b []byte) {
+func compareAcceptance(t *testing.T, c *redis.Client, name string, b []byte) {
 	t.Helper()
 	ctx := context.Background()
 	p := seal(b, Version)
@@ -352,7 +351,7 @@ func verdict(t *testing.T, c *redis.Client, name string, b []byte) {
 	if theirs != nil && !strings.Contains(theirs.Error(), "Bad data format") {
 		t.Fatalf("%s, %x: %v", name, b, theirs)
 	}
-	if ours != nil && theirs == nil && known(b, ours) {
+	if ours != nil && theirs == nil && isKnownLeniency(b, ours) {
 		return
 	}
 	if (ours == nil) != (theirs == nil) {
@@ -366,23 +365,23 @@ func verdict(t *testing.T, c *redis.Client, name string, b []byte) {
 	}
 }
 
-// known says whether what we refuse is a matter in which Redis is known to be lax: it takes any text for a score, ignores
-// what stands after a zipmap, takes longer forms of an entry's length, and reads an object on into the footer.
-func known(b []byte, ours error) bool {
+// isKnownLeniency reports whether we reject something that Redis is known to accept: any text as a score, trailing bytes after a zipmap,
+// longer forms of an entry's length, or an object that extends into the footer.
+func isKnownLeniency(b []byte, ours error) bool {
 	r := reader{b: seal(b, Version)[1:]}
 	_, err := r.readObject(b[0])
 	if err == nil {
 		return true
 	}
-	for _, matter := range []string{"trailing bytes in a zipmap", "wrong back length", "invalid score"} {
-		if strings.Contains(ours.Error(), matter) || strings.Contains(err.Error(), matter) {
+	for _, reason := range []string{"trailing bytes in a zipmap", "wrong back length", "invalid score"} {
+		if strings.Contains(ours.Error(), reason) || strings.Contains(err.Error(), reason) {
 			return true
 		}
 	}
 	return false
 }
 
-// FuzzParseDump: any bytes with a right footer are read or refused, and what was read goes round.
+// Any bytes with a valid footer are either rejected, or are parsed and round-trip.
 func FuzzParseDump(f *testing.F) {
 	for _, from := range []map[string][]byte{malformed, bodies(), broken()} {
 		for _, body := range from {
@@ -390,17 +389,17 @@ func FuzzParseDump(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		ParseDump(body) // the footer is wrong, almost surely
+		ParseDump(body) // the footer is almost certainly invalid
 		o, err := ParseDump(seal(body, Version))
 		if err != nil {
 			if !errors.Is(err, ErrFormat) {
-				t.Fatalf("an error without its sentinel: %v", err)
+				t.Fatalf("got %v, want an error that wraps ErrFormat", err)
 			}
 			return
 		}
 		held := contents(o)
 		if o.Kind != value.String && (len(held) == 0 || len(held) != o.Len) {
-			t.Fatalf("%d announced, %d there", o.Len, len(held))
+			t.Fatalf("Len is %d, but there are %d elements", o.Len, len(held))
 		}
 		if o.Kind != value.String && o.Kind != value.List {
 			if n := len(slices.Compact(slices.Clone(held))); n != len(held) {
@@ -413,7 +412,7 @@ func FuzzParseDump(f *testing.F) {
 		}
 		back, err := ParseDump(p)
 		if err != nil || back.Kind != o.Kind || !slices.Equal(contents(back), held) {
-			t.Fatalf("%s %q goes round as %q, %v", o.Kind, held, contents(back), err)
+			t.Fatalf("%s %q round-trips as %q, %v", o.Kind, held, contents(back), err)
 		}
 	})
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// read describes a file, a line for each item.
+// read parses a file, and returns one line of description per item.
 func read(in io.Reader) (lines []string, err error) {
 	f, err := NewFile(in)
 	if err != nil {
@@ -51,7 +51,7 @@ func read(in io.Reader) (lines []string, err error) {
 	}
 }
 
-// describe writes a value by way of its payload and by way of its object, which have to agree.
+// describe formats a value. It decodes the value both directly and through its DUMP payload, and checks that they agree.
 func describe(p Part) (string, error) {
 	direct, err := p.Object()
 	if err != nil {
@@ -104,21 +104,21 @@ func describeObject(o Object) string {
 	return b.String()
 }
 
-// sealed is a file of these bytes between header and end.
+// sealed returns a file with the given bytes between its header and its end.
 func sealed(version string, body ...[]byte) []byte {
 	b := append([]byte(version), bytes.Join(body, nil)...)
 	b = append(b, opcodeEOF)
 	return binary.LittleEndian.AppendUint64(b, checksum(b))
 }
 
-// str is a string as files have it.
+// str encodes a string as in a file.
 func str(s string) []byte { return appendString(nil, []byte(s)) }
 
 func record(typ byte, key string, rest ...[]byte) []byte {
 	return append(append([]byte{typ}, str(key)...), bytes.Join(rest, nil)...)
 }
 
-// everything has each opcode, and each type that comes in one part.
+// everything returns a file with every opcode, and every type that is read in one part.
 func everything() []byte {
 	id := appendRawID(nil, value.EntryID{Ms: 5, Seq: 1})
 	var node [][]byte
@@ -143,7 +143,7 @@ func everything() []byte {
 		}
 		return append(append(b, 1), id...)
 	}
-	module := []byte{0x81, 0x44, 0x91, 0xc3, 0x51, 0x38, 0x2f, 0x94, 1} // a number of 64 bits
+	module := []byte{0x81, 0x44, 0x91, 0xc3, 0x51, 0x38, 0x2f, 0x94, 1} // a 64-bit module ID
 	deadline := binary.LittleEndian.AppendUint64(nil, 5000)
 	return sealed("REDIS0012",
 		[]byte{opcodeAux}, str("redis-ver"), str("7.4.0"),
@@ -187,18 +187,18 @@ db3 "after" expire=0 list "x"`
 	}
 }
 
-// TestFileIsCheckedToItsLastByte cuts a file anywhere, and changes each of its bytes: nobody comes to its end.
+// A file that is truncated anywhere, or has any byte changed, cannot be read to its end.
 func TestFileIsCheckedToItsLastByte(t *testing.T) {
 	whole := everything()
 	for n := range whole {
 		if _, err := read(bytes.NewReader(whole[:n])); err == nil {
-			t.Errorf("%d of %d bytes are a file", n, len(whole))
+			t.Errorf("a file truncated to %d of %d bytes was accepted", n, len(whole))
 		}
 		damaged := bytes.Clone(whole)
 		damaged[n] ^= 1
 		_, err := read(bytes.NewReader(damaged))
-		if err == nil && n >= fileHeaderSize { // the version says what is known, and no more
-			t.Errorf("byte %d may change", n)
+		if err == nil && n >= fileHeaderSize { // the version only selects the known types
+			t.Errorf("a change of byte %d was not detected", n)
 		}
 	}
 }
@@ -210,7 +210,7 @@ func TestFilesOfLaterVersions(t *testing.T) {
 	} {
 		_, err := read(bytes.NewReader(sealed("REDIS0014", body)))
 		if !errors.Is(err, ErrUnknown) || !strings.Contains(err.Error(), name+" of version 14") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrUnknown with the type and version", name, err)
 		}
 	}
 	lines, err := read(bytes.NewReader(sealed("VALKEY080", record(typeHashTTLRC, "h", []byte{1}, str("f"), str("v"), make([]byte, 8)))))
@@ -219,13 +219,13 @@ func TestFilesOfLaterVersions(t *testing.T) {
 	}
 	for _, text := range []string{"", "REDIS", "REDIS00x9", "REDIS0000", "*1\r\n$4\r\nPING\r\n"} {
 		if _, err := read(strings.NewReader(text)); !errors.Is(err, ErrNoFile) {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("%q: got %v, want ErrNoFile", text, err)
 		}
 	}
 }
 
-// TestLargeCollectionsComeInParts: a part is a value in itself, and all of them are the whole.
-func TestLargeCollectionsComeInParts(t *testing.T) {
+// Each part of a large collection is a valid value, and the parts together contain all elements.
+func TestLargeCollectionsAreReadInParts(t *testing.T) {
 	const n = 300_000
 	var out bytes.Buffer
 	w := NewFileWriter(&out, FileVersion)
@@ -273,18 +273,18 @@ func TestLargeCollectionsComeInParts(t *testing.T) {
 		parts++
 	}
 	if err := copies.Close(); err != nil || !bytes.Equal(copied.Bytes(), whole) {
-		t.Errorf("the copy is another file: %v", err)
+		t.Errorf("the copy differs from the original file: %v", err)
 	}
 	if len(seen) != n || parts < 3 {
-		t.Errorf("%d members in %d parts", len(seen), parts)
+		t.Errorf("got %d members in %d parts, want %d in at least 3", len(seen), parts, n)
 	}
 	if n := len(f.w.buf); n > 8<<20 {
-		t.Errorf("the window holds %d bytes", n)
+		t.Errorf("the window holds %d bytes, want at most 8 MiB", n)
 	}
 }
 
-// TestFilesGoToRedisAndBack: redis-server loads what is written here, and what it saves then is the same.
-func TestFilesGoToRedisAndBack(t *testing.T) {
+// redis-server loads a file that this package wrote, and saves the same contents.
+func TestFilesRoundTripThroughRedis(t *testing.T) {
 	c := startRedis(t)
 	ctx := context.Background()
 	dir := c.ConfigGet(ctx, "dir").Val()["dir"]
@@ -322,7 +322,7 @@ func TestFilesGoToRedisAndBack(t *testing.T) {
 	same(t, want, path)
 }
 
-// same compares a file with what it should hold, in any order.
+// same compares a file's items with want, in any order.
 func same(t *testing.T, want []string, path string) {
 	t.Helper()
 	file, err := os.Open(path)
@@ -340,7 +340,7 @@ func same(t *testing.T, want []string, path string) {
 	}
 	for _, line := range lines {
 		if !missing[line] {
-			t.Errorf("too much: %.200s", line)
+			t.Errorf("unexpected: %.200s", line)
 		}
 		delete(missing, line)
 	}
@@ -349,7 +349,7 @@ func same(t *testing.T, want []string, path string) {
 	}
 }
 
-// TestFilesOfEveryEncoding has redis-server save collections in each form that it has for them.
+// Reads a file in which redis-server has saved collections in each of its encodings.
 func TestFilesOfEveryEncoding(t *testing.T) {
 	c := startRedis(t)
 	ctx := context.Background()
@@ -382,12 +382,12 @@ func TestFilesOfEveryEncoding(t *testing.T) {
 		}
 		theirs := c.Do(ctx, "DEBUG", "DIGEST-VALUE", "copy", it.Key).Val().([]any)
 		if theirs[0] != theirs[1] {
-			t.Errorf("%s is another value", it.Key)
+			t.Errorf("%s has a different digest after RESTORE", it.Key)
 		}
 	}
 	for _, typ := range []byte{typeSet, typeHash, typeZSet, typeIntset, typeHashListpack, typeZSetListpack, typeListListpacks} {
 		if !types[typ] {
-			t.Errorf("no value is of type %d", typ)
+			t.Errorf("the file has no value of type %d", typ)
 		}
 	}
 	if !f.Sealed {
@@ -412,7 +412,7 @@ func fill(t *testing.T, c *redis.Client, prefix string, n int) {
 	}
 }
 
-// FuzzFile: whatever bytes come, a file ends with an error or io.EOF, and its values can be opened or are refused.
+// For any bytes, reading ends with an error or io.EOF, and each value is either decoded or rejected.
 func FuzzFile(f *testing.F) {
 	f.Add(everything())
 	f.Add(fileOfRedis812())
@@ -445,13 +445,13 @@ func FuzzFile(f *testing.F) {
 			}
 			p, err := ParseAnyDump(it.Part.AppendDump(nil))
 			if err != nil || describeObject(o) != describeObject(p) {
-				t.Fatalf("the payload is another value: %v", err)
+				t.Fatalf("the DUMP payload differs from the value: %v", err)
 			}
 		}
 	})
 }
 
-// TestDocumentsInFiles: a JSON document is a module's value in a file and in a payload, and comes back from both.
+// A JSON document is stored as a module value, and round-trips through both files and payloads.
 func TestDocumentsInFiles(t *testing.T) {
 	tree, err := document.Parse(nil, []byte(`{"a":[1,2.5,"x"],"b":null}`))
 	if err != nil {
@@ -466,7 +466,7 @@ func TestDocumentsInFiles(t *testing.T) {
 		t.Errorf("the payload is read as %v, %v", back, err)
 	}
 	if name := moduleName(documentType); name != "ReJSON-RL" || documentType&1023 != 3 {
-		t.Errorf("the number %d is %s", documentType, name)
+		t.Errorf("the module ID %d is named %s, want ReJSON-RL in version 3", documentType, name)
 	}
 	var out bytes.Buffer
 	w := NewFileWriter(&out, FileVersion)
@@ -502,15 +502,15 @@ func TestDocumentsInFiles(t *testing.T) {
 		}
 	}
 	if _, err := f.Next(); err != io.EOF {
-		t.Error(err)
+		t.Errorf("got %v after the last item, want io.EOF", err)
 	}
 	if err := again.Close(); err != nil || !bytes.Equal(copied.Bytes(), written) {
-		t.Errorf("the file is copied as %q, not %q, %v", copied.Bytes(), written, err)
+		t.Errorf("the copy is %q, want %q (%v)", copied.Bytes(), written, err)
 	}
 }
 
-// TestHostileFilters: a short payload is refused before a filter is made that takes up much memory.
-func TestHostileFilters(t *testing.T) {
+// A short payload is rejected before a large filter is allocated for it.
+func TestOversizedFiltersAreRejected(t *testing.T) {
 	number := func(b []byte, list ...uint64) []byte {
 		for _, n := range list {
 			b = appendLength(appendLength(b, moduleUnsigned), n)

@@ -18,7 +18,7 @@ import (
 	"github.com/larder-db/larder/engine/value/tdigest"
 )
 
-// Tests of what Redis 8.8 to 8.12 and their modules write.
+// This file tests the formats that Redis 8.8 to 8.12 and their modules write.
 
 func unhex(digits string) []byte {
 	b, err := hex.DecodeString(strings.ReplaceAll(digits, " ", ""))
@@ -28,7 +28,7 @@ func unhex(digits string) []byte {
 	return b
 }
 
-// packedOf is a listpack of words, as a string.
+// packedOf returns a listpack of words, encoded as a string.
 func packedOf(words ...string) []byte {
 	var entries [][]byte
 	for _, word := range words {
@@ -37,7 +37,7 @@ func packedOf(words ...string) []byte {
 	return str(string(lp(entries...)))
 }
 
-// moduleOf is a module's value of numbers, doubles and strings, without its type.
+// moduleOf encodes a module value of integers, doubles and strings, without the leading type byte.
 func moduleOf(number uint64, parts ...any) []byte {
 	b := appendLength(nil, number)
 	for _, part := range parts {
@@ -58,11 +58,11 @@ func payloadOf(version uint16, typ byte, parts ...[]byte) []byte {
 }
 
 const (
-	// smallBitmap is how Redis has saved a bitmap with the bits 7, 100 and 101.
+	// smallBitmap is Redis's encoding of a bitmap with the bits 7, 100 and 101.
 	smallBitmap = "0d c31b22 010100e00100 043a30000001 600e 02020010 2007 05070064006500"
-	// realArray is how Redis 8.8 has saved an array of a string, two integers and a fraction.
+	// realArray is Redis 8.8's encoding of an array of a string, two integers and a fraction.
 	realArray = "04010000030179 01010500000000000000 02010c00000000000000 0302000000000000f83f"
-	// realFilter is how RedisBloom has saved a filter with "bar" and "baz".
+	// realFilter is RedisBloom's encoding of a filter with "bar" and "baz".
 	realFilter = "813016e5a289bef804 0202 0201 0205 0202 024064 047b14ae47e17a743f 0208 04e9862fb2350e2640 024480 0200 05c33d4090" +
 		"010000800000082006001020034007e00900c015c00702000001200320004032e00000c01d2007e0061e400e20156000c0072000c03d401e6000010000 0202 00"
 )
@@ -117,11 +117,11 @@ func TestFilesOfRedis812(t *testing.T) {
 		"a forgotten string":      append(sharedDocument("k", "01 00000000 c6 6178"), sharedDocument("l", "02 01000000 c700")...),
 	} {
 		if _, err := read(bytes.NewReader(sealed("REDIS0017", templateOf(0, "f", "g"), body))); !errors.Is(err, ErrFormat) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrFormat", name, err)
 		}
 	}
 	if _, err := read(bytes.NewReader(sealed("VALKEY081", templateOf(0, "f")))); !errors.Is(err, ErrUnknown) {
-		t.Errorf("opcode 242 of Valkey: %v", err)
+		t.Errorf("opcode 242 in a Valkey file: got %v, want ErrUnknown", err)
 	}
 	f, err := NewFile(bytes.NewReader(sealed("REDIS0017", templateOf(0, "f"), templateOf(1, "f"))))
 	if err != nil {
@@ -129,11 +129,11 @@ func TestFilesOfRedis812(t *testing.T) {
 	}
 	f.templateBudget = templateOverhead
 	if _, err := f.Next(); !errors.Is(err, ErrFormat) {
-		t.Errorf("more templates than there is room for: %v", err)
+		t.Errorf("templates beyond the budget: got %v, want ErrFormat", err)
 	}
 }
 
-// TestCompactHashesAreCopied: a large one comes in parts, and its copy needs no template and is still protected.
+// A large compact hash is read in parts. Its copy needs no template, and is still protected.
 func TestCompactHashesAreCopied(t *testing.T) {
 	long := str(strings.Repeat("v", partBytes))
 	file := sealed("REDIS0017", templateOf(0, "f", "g", "h"), []byte{opcodeProtected}, record(typeCompactPlainRef, "k", []byte{0}, str("1"), long, str("3")))
@@ -151,7 +151,7 @@ func TestCompactHashesAreCopied(t *testing.T) {
 			}
 		}
 		if want := []string{`hash "f"="1" "g"="vv true true`, `hash "h"="3" false true`}; err != io.EOF || !slices.Equal(got, want) {
-			t.Fatalf("%q, %v", got, err)
+			t.Fatalf("got %q, %v, want %q", got, err, want)
 		}
 		if err := w.Close(); err != nil {
 			t.Fatal(err)
@@ -160,7 +160,7 @@ func TestCompactHashesAreCopied(t *testing.T) {
 	}
 }
 
-// laterPayloads are payloads, and what they hold; "": they are refused.
+// laterPayloads returns payloads with their expected contents. An empty want means that the payload is rejected.
 func laterPayloads() map[string]struct {
 	payload []byte
 	want    string
@@ -219,13 +219,13 @@ func TestLaterPayloads(t *testing.T) {
 		o, err := ParseAnyDump(c.payload)
 		switch {
 		case c.want == "" && !errors.Is(err, ErrFormat), c.want != "" && err != nil:
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got the error %v, want %.200q (empty means ErrFormat)", name, err, c.want)
 		case err == nil && describeObject(o) != c.want:
 			t.Errorf("%s: %.200s, want %.200s", name, describeObject(o), c.want)
 		}
 	}
 	if n := BitmapBytes(payloadOf(17, opcodeProtected, []byte{typeBitmap}, unhex(smallBitmap))); n != 13 {
-		t.Errorf("a bitmap of 13 bytes has %d", n)
+		t.Errorf("BitmapBytes = %d, want 13", n)
 	}
 }
 
@@ -240,7 +240,7 @@ func FuzzLaterPayloads(f *testing.F) {
 		}
 		o, err := ParseAnyDump(payload)
 		if err != nil && !errors.Is(err, ErrFormat) && !errors.Is(err, ErrUnknown) {
-			t.Fatalf("an error without its sentinel: %v", err)
+			t.Fatalf("got %v, want an error that wraps ErrFormat or ErrUnknown", err)
 		}
 		if err == nil {
 			describeObject(o)
@@ -248,7 +248,7 @@ func FuzzLaterPayloads(f *testing.F) {
 	})
 }
 
-// TestListpacksOfRedis88: after an entry of 16383 bytes stands a length of two bytes, where earlier versions have three.
+// An entry of 16383 bytes has a back length of two bytes in Redis 8.8, and of three in earlier versions.
 func TestListpacksOfRedis88(t *testing.T) {
 	element := strings.Repeat("x", 16378)
 	old := lp(lpString(element, 0))
@@ -265,7 +265,7 @@ func TestListpacksOfRedis88(t *testing.T) {
 	}
 }
 
-// TestFilterOfRedisBloom: a filter that RedisBloom has saved has its items here, and is what the same commands make here.
+// A filter that RedisBloom saved is identical to the one that the same commands create here.
 func TestFilterOfRedisBloom(t *testing.T) {
 	theirs, err := ParseDump(payloadOf(12, typeModule, unhex(realFilter)))
 	if err != nil {
@@ -283,11 +283,11 @@ func TestFilterOfRedisBloom(t *testing.T) {
 	}
 	const beforeBits = 44
 	if written, err := AppendObject(nil, theirs); err != nil || !bytes.Equal(written[:beforeBits], unhex(realFilter)[:beforeBits]) {
-		t.Errorf("it is written as %x, %v", written, err)
+		t.Errorf("the filter is written as %x (%v), want RedisBloom's header", written, err)
 	}
 }
 
-// TestSketchesOfRedis812: a sketch keeps the size of its cells, also when it is written again.
+// A sketch keeps its cell size, also when it is written again.
 func TestSketchesOfRedis812(t *testing.T) {
 	const wide, large = "0100000000000000 0200000000000000", "0100000001000000 0200000000000000"
 	for name, c := range map[string]struct {
@@ -321,13 +321,13 @@ func TestSketchesOfRedis812(t *testing.T) {
 	}
 }
 
-// TestDigestOfOneValue: Redis saves it without a node.
+// Redis saves a t-digest of one value without any node.
 func TestDigestOfOneValue(t *testing.T) {
 	o, err := ParseDump(payloadOf(12, typeModule, moduleOf(tdigestType, 100.0, 2.5, 2.5, 610, 0, 1, 0, 0.0, 1.0)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if d, err := tdigest.Open((*bloom.Bytes)(&o.String)); err != nil || !slices.Equal(d.Nodes(), []tdigest.Node{{Mean: 2.5, Weight: 1}}) {
-		t.Errorf("%x, %v", o.String, err)
+		t.Errorf("got %x, %v, want one node with mean 2.5", o.String, err)
 	}
 }

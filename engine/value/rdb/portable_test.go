@@ -13,8 +13,8 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// streamBody is a stream as Redis 8.6 (type 26) and 8.8 (type 27) write it: two entries, both pending in one group. One is a consumer's. The
-// other one was released with type 27, and is the consumer's, too, with type 26.
+// streamBody returns a stream as Redis 8.6 (type 26) or 8.8 (type 27) writes it. It has two entries, both pending in one group. A consumer
+// owns the first. The second is released in type 27, and owned by the same consumer in type 26.
 func streamBody(typ byte) []byte {
 	first, second := appendRawID(nil, value.EntryID{Ms: 5, Seq: 1}), appendRawID(nil, value.EntryID{Ms: 5, Seq: 2})
 	var node [][]byte
@@ -29,10 +29,10 @@ func streamBody(typ byte) []byte {
 	} else {
 		b = bytes.Join([][]byte{b, {1}, first, {1}, second}, nil)
 	}
-	return bytes.Join([][]byte{b, {60, 50, 1}, str("producer"), {1}, str("message"), {5, 1, 1, 0}}, nil) // what was sent again
+	return bytes.Join([][]byte{b, {60, 50, 1}, str("producer"), {1}, str("message"), {5, 1, 1, 0}}, nil) // the state of idempotent producers
 }
 
-// notes are what a module notes about a key, before it.
+// notes returns a module's key metadata, which precedes the key.
 func notes() []byte {
 	return bytes.Join([][]byte{{opcodeKeyMetadata, 1}, []byte("spec"), {moduleUnsigned, 5, moduleString}, str("x"), {moduleEnd}}, nil)
 }
@@ -56,11 +56,11 @@ func TestFilesOfRedis8(t *testing.T) {
 		}
 		direct, err := it.Part.Object()
 		if err != nil || !strings.HasPrefix(describeObject(direct), want) {
-			t.Errorf("%q: %v\n%s, not\n%s", it.Key, err, describeObject(direct), want)
+			t.Errorf("%q: %v\n%s, want\n%s", it.Key, err, describeObject(direct), want)
 		}
-		taken, err := ParseDump(it.Part.AppendDump([]byte("before"))[len("before"):]) // as RESTORE does
-		if err != nil || taken.Kind != direct.Kind || taken.Len != direct.Len {
-			t.Errorf("%q: RESTORE would say %v", it.Key, err)
+		restored, err := ParseDump(it.Part.AppendDump([]byte("before"))[len("before"):]) // as RESTORE does
+		if err != nil || restored.Kind != direct.Kind || restored.Len != direct.Len {
+			t.Errorf("%q: the DUMP payload does not restore the value: %v", it.Key, err)
 		}
 	}
 }
@@ -72,10 +72,10 @@ func TestPortable(t *testing.T) {
 	}
 	deadline := func(at int64) []byte { return binary.LittleEndian.AppendUint64(nil, uint64(at)) }
 	for _, c := range []struct {
-		what    string
+		name    string
 		payload []byte
 		want    string
-		wrong   error
+		wantErr error
 	}{
 		{"a string of Redis 8", payload(13, []byte{typeString}, str("hello")), `string "hello"`, nil},
 		{"a string of Valkey 9", payload(80, []byte{typeString}, str("hello")), `string "hello"`, nil},
@@ -90,34 +90,34 @@ func TestPortable(t *testing.T) {
 		{"nothing", payload(13), "", ErrFooter},
 	} {
 		earlier, err := Portable(c.payload)
-		if !errors.Is(err, c.wrong) {
-			t.Errorf("%s: %v", c.what, err)
+		if !errors.Is(err, c.wantErr) {
+			t.Errorf("%s: got %v, want %v", c.name, err, c.wantErr)
 		}
 		if err != nil {
 			continue
 		}
 		if o, err := ParseDump(earlier); err != nil || !strings.HasPrefix(describeObject(o), c.want) {
-			t.Errorf("%s: %v", c.what, err)
+			t.Errorf("%s: %v", c.name, err)
 		}
 		if _, err := ParseDump(c.payload); err == nil {
-			t.Errorf("%s: RESTORE takes it, which it did not in logs that are replayed", c.what)
+			t.Errorf("%s: ParseDump accepts it, which would change the replay of old logs", c.name)
 		}
 	}
 	old := payload(MaxVersion, []byte{typeStream4}, streamBody(typeStream4))
 	if got, err := Portable(old); err != nil || !bytes.Equal(got, old) {
-		t.Errorf("a payload of a known version: %v", err)
+		t.Errorf("Portable changed a payload of a known version: %v", err)
 	}
 	if _, err := ParseDump(old); !errors.Is(err, ErrFormat) {
-		t.Errorf("RESTORE takes a later type: %v", err)
+		t.Errorf("a later type in an old version: got %v, want ErrFormat", err)
 	}
 }
 
-// TestFilesOfOthers reads files that Redis 2.6 to 7.4 and Valkey 9 wrote, and compares their keys with a list in JSON beside them.
-// LARDER_RDB_FILES names their folder, such as the cases of github.com/HDT3213/rdb.
-func TestFilesOfOthers(t *testing.T) {
+// Reads files that Redis 2.6 to 7.4 and Valkey 9 wrote, and compares their key counts with the JSON lists next to them. LARDER_RDB_FILES
+// names their directory, such as the cases of github.com/HDT3213/rdb.
+func TestExternalFiles(t *testing.T) {
 	dir := os.Getenv("LARDER_RDB_FILES")
 	if dir == "" {
-		t.Skip("LARDER_RDB_FILES names no folder")
+		t.Skip("LARDER_RDB_FILES is not set")
 	}
 	lists, err := filepath.Glob(filepath.Join(dir, "*.json"))
 	if err != nil || len(lists) == 0 {
@@ -162,7 +162,7 @@ func TestFilesOfOthers(t *testing.T) {
 			}
 		}
 		if got != keys {
-			t.Errorf("%s: %d keys, and %d in the list", in.Name(), got, keys)
+			t.Errorf("%s: got %d keys, want %d", in.Name(), got, keys)
 		}
 	}
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// seal puts a right footer after a body.
+// seal appends a valid footer to a body.
 func seal(body []byte, version uint16) []byte {
 	b := binary.LittleEndian.AppendUint16(append([]byte(nil), body...), version)
 	return binary.LittleEndian.AppendUint64(b, checksum(b))
 }
 
-func TestChecksumOfTheDigits(t *testing.T) {
+func TestChecksumCheckValue(t *testing.T) {
 	if got := checksum([]byte("123456789")); got != 0xe9c6d914c4b8d9ca {
-		t.Errorf("CRC-64 of the check string is %x", got)
+		t.Errorf("the CRC-64 of the check string is %x, want e9c6d914c4b8d9ca", got)
 	}
 }
 
@@ -48,12 +48,12 @@ func TestFooterIsChecked(t *testing.T) {
 	bad["flipped"] = flipped
 	for name, p := range bad {
 		if _, err := ParseDump(p); !errors.Is(err, ErrFooter) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrFooter", name, err)
 		}
 	}
 }
 
-// malformed are bodies that no object reads from.
+// malformed are invalid object bodies.
 var malformed = map[string][]byte{
 	"nothing":            {},
 	"type alone":         {typeString},
@@ -80,13 +80,13 @@ var malformed = map[string][]byte{
 func TestMalformedObjectsAreRefused(t *testing.T) {
 	for name, body := range malformed {
 		if _, err := ParseDump(seal(body, Version)); !errors.Is(err, ErrFormat) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrFormat", name, err)
 		}
 	}
 }
 
-// TestLiesAllocateNothing gives payloads that announce half a gigabyte and measures what they cost.
-func TestLiesAllocateNothing(t *testing.T) {
+// Payloads that claim a length of half a gigabyte must not cause large allocations.
+func TestFalseLengthsDoNotAllocate(t *testing.T) {
 	for name, body := range malformed {
 		p := seal(body, Version)
 		var before, after runtime.MemStats
@@ -94,18 +94,18 @@ func TestLiesAllocateNothing(t *testing.T) {
 		ParseDump(p)
 		runtime.ReadMemStats(&after)
 		if n := after.TotalAlloc - before.TotalAlloc; n > 64<<10 {
-			t.Errorf("%s: %d bytes allocated", name, n)
+			t.Errorf("%s: allocated %d bytes, want at most 64 KiB", name, n)
 		}
 	}
 }
 
 func TestOtherKindsAreRefused(t *testing.T) {
 	if _, err := AppendDump(nil, Object{Kind: value.None}); !errors.Is(err, ErrKind) {
-		t.Errorf("a value of no kind was written: %v", err)
+		t.Errorf("AppendDump of value.None returned %v, want ErrKind", err)
 	}
 }
 
-// TestCompressorIsRepeatable: what a pooled compressor has seen before must not show in its output.
+// A pooled compressor's output must not depend on its earlier inputs.
 func TestCompressorIsRepeatable(t *testing.T) {
 	used := new(compressor)
 	for _, s := range samples() {
@@ -119,7 +119,7 @@ func TestCompressorIsRepeatable(t *testing.T) {
 		}
 		if okA {
 			if n, ok := decompressedLen(a, len(s)); !ok || n != len(s) || string(decompress(a, n)) != s {
-				t.Fatalf("%.60q unpacks to something else", s)
+				t.Fatalf("%.60q does not round-trip", s)
 			}
 		}
 	}
@@ -131,11 +131,11 @@ func TestCompressorBaseWraps(t *testing.T) {
 	c.table[hashSlot(s)] = math.MaxUint32 - 10
 	packed, ok := c.compress(s, len(s)-minSaving)
 	if !ok || string(decompress(packed, len(s))) != string(s) {
-		t.Error("the run at the wrap is wrong")
+		t.Error("the data does not round-trip when the base wraps around")
 	}
 }
 
-// FuzzStringRoundTrip: every string survives, in the shortest way that the encoder finds.
+// Every string round-trips, with at most nine bytes of overhead.
 func FuzzStringRoundTrip(f *testing.F) {
 	f.Add([]byte("-2147483648"))
 	f.Add([]byte(strings.Repeat("abcabcab", 50)))
@@ -145,7 +145,7 @@ func FuzzStringRoundTrip(f *testing.F) {
 			t.Fatalf("%d bytes became %d", len(s), len(r.b))
 		}
 		if back, err := r.readString(); err != nil || string(back) != string(s) || len(r.b) != 0 {
-			t.Fatalf("%q goes round as %q, %v", s, back, err)
+			t.Fatalf("%q round-trips as %q, %v", s, back, err)
 		}
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// startRedis runs a redis-server for the test, or skips the test where there is none.
+// startRedis starts a redis-server for the test, or skips the test if it is not installed.
 func startRedis(t *testing.T) *redis.Client {
 	t.Helper()
 	server := redistest.Start(t, "--sanitize-dump-payload", "yes", "--enable-debug-command", "local")
@@ -20,7 +20,7 @@ func startRedis(t *testing.T) *redis.Client {
 	return c
 }
 
-// samples are strings of all forms and of all degrees of compressibility.
+// samples returns strings of all encodings and all degrees of compressibility.
 func samples() []string {
 	s := []string{
 		"", "0", "-0", "00", "7", "-1", "127", "128", "-128", "-129", "32767", "32768", "-32768", "-32769", "2147483647",
@@ -53,8 +53,8 @@ func samples() []string {
 	return s
 }
 
-// TestPayloadsAreRedisBytes compares payloads byte for byte, and restores each side's in the other.
-func TestPayloadsAreRedisBytes(t *testing.T) {
+// Compares payloads byte for byte, and restores each side's payload on the other.
+func TestPayloadsMatchRedis(t *testing.T) {
 	c := startRedis(t)
 	ctx := context.Background()
 	for _, s := range samples() {
@@ -85,8 +85,8 @@ func TestPayloadsAreRedisBytes(t *testing.T) {
 	}
 }
 
-// TestVerdictsAreRedis gives both sides damaged payloads with a right checksum, and compares acceptance and result.
-func TestVerdictsAreRedis(t *testing.T) {
+// Gives both sides damaged payloads with valid checksums, and compares acceptance and results.
+func TestDamagedStringsMatchRedis(t *testing.T) {
 	c := startRedis(t)
 	ctx := context.Background()
 	rng := rand.New(rand.NewPCG(3, 4))
@@ -110,10 +110,10 @@ func TestVerdictsAreRedis(t *testing.T) {
 		o, ours := ParseDump(p)
 		theirs := c.RestoreReplace(ctx, "r", 0, string(p)).Err()
 		if _, err := (&reader{b: p[1:]}).readObject(p[0]); ours != nil && err == nil {
-			continue // the object reaches into the footer, which only Redis takes for data
+			continue // the object extends into the footer, which only Redis reads as data
 		}
 		if n, _ := c.StrLen(ctx, "r").Result(); ours != nil && theirs == nil && n == 0 {
-			continue // Redis takes a failure to unpack for the length 0
+			continue // Redis treats a decompression failure as an empty string
 		}
 		if (ours == nil) != (theirs == nil) {
 			t.Fatalf("payload %x: ours %v, theirs %v", p, ours, theirs)

@@ -11,7 +11,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// timedObject is a hash of these fields.
+// timedObject returns a hash with the given fields.
 func timedObject(first int64, fields ...value.Field) Object {
 	o := Object{Kind: value.Hash, Len: len(fields), FirstDeadline: first, Timed: slices.Values(fields)}
 	o.Fields = func(yield func(f, v []byte) bool) {
@@ -34,7 +34,7 @@ func field(name, val string, at int64) value.Field {
 	return value.Field{Name: []byte(name), Value: []byte(val), Deadline: at}
 }
 
-func TestDeadlinesOfFieldsComeBack(t *testing.T) {
+func TestFieldDeadlinesRoundTrip(t *testing.T) {
 	o := timedObject(1_700_000_000_000,
 		field("a", "1", 0), field("b", "", 1_700_000_000_000), field("", strings.Repeat("long", 100), 1_700_000_000_001), field("d", "12", maxDeadline))
 	p, err := AppendDump(nil, o)
@@ -42,30 +42,30 @@ func TestDeadlinesOfFieldsComeBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	if v := binary.LittleEndian.Uint16(p[len(p)-footerSize:]); p[0] != typeHashTTL || v != 12 {
-		t.Errorf("type %d of version %d", p[0], v)
+		t.Errorf("got type %d in version %d, want type %d in version 12", p[0], v, typeHashTTL)
 	}
 	if old, err := AppendOldDump(nil, o); err != nil || string(old) != string(p) {
-		t.Errorf("there is an older form: %v", err)
+		t.Errorf("AppendOldDump differs from AppendDump: %v", err)
 	}
 	got, err := ParseDump(p)
 	if err != nil || got.Len != o.Len || got.Timed == nil || !sameFields(got.Timed, o.Timed) {
-		t.Fatalf("%d fields came back, %v", got.Len, err)
+		t.Fatalf("parsed %d fields (%v), want the original %d", got.Len, err, o.Len)
 	}
 	var names []string
 	for f := range got.Fields {
 		names = append(names, string(f))
 	}
 	if !slices.Equal(names, []string{"a", "b", "", "d"}) {
-		t.Errorf("the fields are %q", names)
+		t.Errorf("the fields are %q, want a, b, the empty name and d", names)
 	}
 	for i := range len(p) - footerSize {
 		if _, err := ParseDump(seal(p[:i], 12)); i > 0 && !errors.Is(err, ErrFormat) {
-			t.Errorf("%d bytes of it are read: %v", i, err)
+			t.Errorf("a payload truncated to %d bytes: got %v, want ErrFormat", i, err)
 		}
 	}
 }
 
-// packedHash is a listpack of short strings and of numbers of 64 bits, after each third one.
+// packedHash returns a listpack of triples: a short field, a short value and a 64-bit deadline.
 func packedHash(words []string, deadlines []int64) []byte {
 	b := make([]byte, listpackHeader)
 	add := func(e ...byte) { b = appendBackLength(append(b, e...), len(e)) }
@@ -81,7 +81,7 @@ func packedHash(words []string, deadlines []int64) []byte {
 	return b
 }
 
-// TestFormsOfFieldsWithDeadlines reads what Redis 7.4 writes, and its release candidates wrote.
+// Reads the formats of Redis 7.4 and of its release candidates.
 func TestFormsOfFieldsWithDeadlines(t *testing.T) {
 	const at = 1_700_000_000_000
 	want := slices.Values([]value.Field{field("a", "1", at), field("b", "2", 0), field("c", "3", at+5)})
@@ -106,7 +106,7 @@ func TestFormsOfFieldsWithDeadlines(t *testing.T) {
 			t.Errorf("type %d: %d fields, %v", typ, o.Len, err)
 		}
 		if _, err := ParseDump(seal(append([]byte{typ}, body...), TimedVersion-1)); !errors.Is(err, ErrFormat) {
-			t.Errorf("type %d in a payload of an earlier version: %v", typ, err)
+			t.Errorf("type %d in a payload of an earlier version: got %v, want ErrFormat", typ, err)
 		}
 	}
 	for name, body := range map[string][]byte{
@@ -117,7 +117,7 @@ func TestFormsOfFieldsWithDeadlines(t *testing.T) {
 		"no field":                append([]byte{typeHashListpackTTLRC}, appendString(nil, packedHash(nil, nil))...),
 	} {
 		if _, err := ParseDump(seal(body, 12)); !errors.Is(err, ErrFormat) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrFormat", name, err)
 		}
 	}
 }

@@ -118,3 +118,35 @@ func TestAdvanceEndsWaits(t *testing.T) {
 	s.Do("CACHE.LOCK", "lock", "first", 1_800_000)
 	want(t, element(wait("CACHE.LOCK", "lock", "second", 60_000, "WAIT", 36_000_000).Val(), 2), "second")
 }
+
+// TestAdvanceByTheExactTTL needs many rounds, because only those that end within the millisecond of their start can fail.
+func TestAdvanceByTheExactTTL(t *testing.T) {
+	t.Parallel()
+	s := lardertest.Start(t)
+	for name, c := range map[string]struct {
+		set, check []any
+		want       any
+	}{
+		"key":   {[]any{"SET", "key", 1, "EX", 60}, []any{"GET", "key"}, nil},
+		"field": {[]any{"HSETEX", "hash", "EX", 60, "FIELDS", 1, "f", 1}, []any{"HGET", "hash", "f"}, nil},
+		"sweep": {[]any{"SET", "unread", 1, "EX", 60}, []any{"DBSIZE"}, int64(0)},
+	} {
+		for round := range 200 {
+			s.Do(c.set...)
+			s.Advance(time.Minute)
+			if got := s.Do(c.check...); got != c.want {
+				t.Fatalf("%s, round %d: got %v, want %v", name, round, got, c.want)
+			}
+		}
+	}
+	for round := range 100 {
+		owner := fmt.Sprint("owner", round)
+		want(t, element(s.Do("CACHE.LOCK", "lock", owner, 60_000), 2), owner)
+		s.Advance(time.Minute)
+	}
+	done := make(chan error)
+	go func() { done <- newClient(t, s.Addr()).Do(t.Context(), "BLPOP", "queue", 3600).Err() }()
+	awaitBlockedClient(t, s)
+	s.Advance(time.Hour)
+	want(t, <-done, error(redis.Nil))
+}

@@ -13,18 +13,43 @@ import (
 	"github.com/larder-db/larder/internal/replyio"
 )
 
-// Do runs a command on the leader of its key, and returns its reply as [Server.Do] does. It waits for an election. Each
-// node has its own connection, so use a client for SELECT and MULTI in a cluster.
+// Do runs a command on the leader of its key, and returns its reply as [Server.Do] does. It waits for an election.
+//
+// DBSIZE, KEYS, SCAN, RANDOMKEY, FLUSHDB, FLUSHALL and the FUNCTION commands that write cover all shards; SCAN returns all
+// keys at once. CONFIG SET, CONFIG RESETSTAT, SCRIPT LOAD and SCRIPT FLUSH run on all nodes that are neither down nor
+// isolated. Other commands without keys run on one node, which [Node.Do] lets you choose.
+//
+// Each node has its own connection, so use a client for SELECT and MULTI in a cluster.
 func (c *Cluster) Do(args ...any) any {
 	c.t.Helper()
 	c.checkOpen("Do")
+	return c.checkReply(c.Try(args...))
+}
+
+// Try is like Do, but returns an error instead of failing the test. It wraps an error reply of the server.
+func (c *Cluster) Try(args ...any) (any, error) { return runCommand(args, c.dispatch) }
+
+// Do runs a command on this node, and returns its reply as [Server.Do] does. It follows no redirection.
+func (n *Node) Do(args ...any) any {
+	n.cluster.t.Helper()
+	n.cluster.checkOpen("Do")
+	return n.cluster.checkReply(n.Try(args...))
+}
+
+// Try is like Do, but returns an error instead of failing the test.
+func (n *Node) Try(args ...any) (any, error) { return runCommand(args, n.do) }
+
+// runCommand formats the arguments for send, and adds them to its error.
+func runCommand(args []any, send func(words []string) (any, error)) (any, error) {
 	words, err := formatArgs(args)
-	c.check(err)
-	reply, err := c.do(words)
 	if err != nil {
-		c.check(fmt.Errorf("Do(%.100q): %w", words, err))
+		return nil, err
 	}
-	return reply
+	reply, err := send(words)
+	if err != nil {
+		return nil, fmt.Errorf("Do(%.100q): %w", words, err)
+	}
+	return reply, nil
 }
 
 // do retries a command as long as the nodes refuse it without running it.
@@ -37,21 +62,28 @@ func (c *Cluster) do(words []string) (reply any, err error) {
 				return nil, err
 			}
 		}
-		reply, err = n.process.Load().client.do(n, words)
+		reply, err = n.do(words)
 		refusal, ok := errors.AsType[errorReply](err)
 		if !ok || time.Now().After(deadline) {
 			return reply, err
 		}
 		switch fields := strings.Fields(string(refusal)); {
 		case len(fields) == 3 && fields[0] == "MOVED":
-			if to, _ := c.findPort(fields[2]); to != nil && to.running() != nil && !to.isolated.Load() {
+			if to, _ := c.findPort(fields[2]); to != nil && to.isReachable() {
 				redirected = to
 			}
-		case len(c.nodes) > 1 && len(fields) > 0 && (fields[0] == "CLUSTERDOWN" || fields[0] == "TRYAGAIN"):
+		case len(c.nodes) > 1 && isTemporary(err):
 		default:
 			return nil, err
 		}
 	}
+}
+
+// isTemporary reports whether a node has refused a command because leadership or slots are moving.
+func isTemporary(err error) bool {
+	refusal, _ := errors.AsType[errorReply](err)
+	code, _, _ := strings.Cut(string(refusal), " ")
+	return code == "CLUSTERDOWN" || code == "TRYAGAIN"
 }
 
 func formatArgs(args []any) ([]string, error) {
@@ -85,23 +117,32 @@ type errorReply string
 
 func (e errorReply) Error() string { return string(e) }
 
-// client is the connection of Do to one process.
+// client is the connection of Do to one process. It is in-process, so it needs no login, and gets no injected errors.
 type client struct {
 	turn chan struct{} // has an element while a goroutine uses the connection
 	conn net.Conn      // nil before the first command and after a failure
 	in   *bufio.Reader
 }
 
-func (c *client) do(n *Node, words []string) (reply any, err error) {
+// do sends a command to the node once.
+func (n *Node) do(words []string) (reply any, err error) {
+	p := n.running()
+	if p == nil {
+		return nil, fmt.Errorf("%s is not running: call Restart first", n)
+	}
+	c := &p.client
 	c.turn <- struct{}{}
 	defer func() { <-c.turn }()
 	if c.conn == nil {
-		if c.conn, err = net.DialTimeout("tcp", n.Addr(), timeout); err != nil {
+		raw, err := p.Server.Dial()
+		if err != nil {
 			return nil, err
 		}
-		if c.in = bufio.NewReader(c.conn); n.cluster.password != "" {
-			_, _ = c.exchange([]string{"AUTH", n.cluster.password}) // the command reports a failure
+		tracked := &conn{raw, p.network} // a kill closes it
+		if err := p.network.track(tracked, nil); err != nil {
+			return nil, err
 		}
+		c.conn, c.in = tracked, bufio.NewReader(tracked)
 	}
 	reply, err = c.exchange(words)
 	if _, refused := errors.AsType[errorReply](err); err != nil && !refused {
@@ -109,15 +150,6 @@ func (c *client) do(n *Node, words []string) (reply any, err error) {
 		c.conn = nil
 	}
 	return reply, err
-}
-
-func (c *client) close() {
-	c.turn <- struct{}{}
-	defer func() { <-c.turn }()
-	if c.conn != nil {
-		_ = c.conn.Close() // the server is gone
-		c.conn = nil
-	}
 }
 
 func (c *client) exchange(words []string) (any, error) {

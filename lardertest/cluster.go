@@ -2,10 +2,12 @@ package lardertest
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/url"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,33 +23,40 @@ const (
 	timeout      = time.Minute
 	pollInterval = 5 * time.Millisecond
 	maxNodes     = 7
+	// balanceTimeout limits the wait for the leaders to spread, which an overloaded machine may prevent.
+	balanceTimeout = 15 * time.Second
 )
 
 // Cluster is a set of nodes that replicate the same data, and share one clock.
 type Cluster struct {
 	t          reporter
+	starter    string // the goroutine that has started the cluster
 	directives []string
-	password   string
+	features   features
+	tls        *tls.Config                  // of clients; nil without the directive TLS
+	login      atomic.Pointer[url.Userinfo] // set by RequireAuth and RequireUserAuth
 	dir        string
 	nodes      []*Node
 	clock      embedded.Clock
 
 	closed    atomic.Bool
 	closeOnce sync.Once
+	cleanup   runtime.Cleanup // releases the leftovers unless Close is called
 	mu        struct {
 		lock.Leaf
 		fatal []error // of the servers
 	}
 }
 
-// StartCluster starts a cluster of 1 to 7 nodes, and closes it when the test ends. It returns when the cluster can fail
-// over, which takes three nodes. Each node has a replica of all data, unless the directive replicas is given.
+// StartCluster starts a cluster of 1 to 7 nodes, and closes it when the test ends. It returns when the leaders are
+// spread over the nodes and the cluster can fail over, which takes three nodes. Each node has a replica of all data,
+// unless the directive replicas is given.
 //
 // Any node accepts any command. With the directives "cluster-enabled yes" and "shards N", the nodes speak the protocol of
 // Redis Cluster instead.
 func StartCluster(t testing.TB, nodes int, directives ...string) *Cluster {
 	t.Helper()
-	c := &Cluster{t: t, directives: directives}
+	c := &Cluster{t: t, starter: goroutineID(), directives: directives}
 	t.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			t.Errorf("%v", err)
@@ -78,14 +87,23 @@ func (c *Cluster) start(nodes int) (err error) {
 	if c.dir, err = os.MkdirTemp("", "lardertest"); err != nil {
 		return err
 	}
+	c.features, c.directives = extractFeatures(c.directives)
+	if c.features.tls {
+		if c.tls, err = generateCertificate(c.TLSFiles()); err != nil {
+			return fmt.Errorf("generating a certificate: %w", err)
+		}
+	}
+	left := leftovers{dir: c.dir}
 	for i := range nodes {
-		n, err := newNode(c, i, nodes > 1)
-		if err != nil {
+		n := &Node{cluster: c, index: i, disk: newDisk(), turn: make(chan struct{}, 1)}
+		c.nodes = append(c.nodes, n)
+		if err := n.openPorts(nodes > 1); err != nil {
 			return err
 		}
-		c.nodes = append(c.nodes, n)
+		left.ports = append(left.ports, n.ports...)
 	}
-	if c.password, err = c.nodes[0].checkDirectives(); err != nil {
+	c.cleanup = runtime.AddCleanup(c, leftovers.release, left)
+	if err := c.nodes[0].checkDirectives(); err != nil {
 		return err
 	}
 	if err := c.nodes[0].start(); err != nil {
@@ -100,7 +118,7 @@ func (c *Cluster) start(nodes int) (err error) {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	return c.poll(func() error {
+	err = c.poll(timeout, func() error {
 		for _, n := range c.nodes {
 			if err := n.process.Load().Server.CheckFormed(nodes); err != nil {
 				return fmt.Errorf("the cluster has not formed: %s: %w", n, err)
@@ -108,11 +126,42 @@ func (c *Cluster) start(nodes int) (err error) {
 		}
 		return nil
 	})
+	if err == nil && nodes > 1 {
+		c.awaitBalance()
+	}
+	return err
 }
 
-// poll calls attempt until it succeeds, a server has a fatal error, or the timeout passes.
-func (c *Cluster) poll(attempt func() error) error {
-	for deadline, delay := time.Now().Add(timeout), pollInterval/16; ; delay = min(2*delay, pollInterval) {
+// awaitBalance waits until no transfer of leadership is due. An unbalanced cluster still works, so a timeout is only logged.
+func (c *Cluster) awaitBalance() {
+	err := c.poll(balanceTimeout, func() error {
+		if slices.ContainsFunc(c.nodes, func(n *Node) bool { return !n.process.Load().Server.IsBalanced() }) {
+			return errors.New("the leaders are not balanced yet, and may move during the test")
+		}
+		return nil
+	})
+	if err != nil {
+		fmt.Fprintln(&c.nodes[0].log, "lardertest:", err)
+	}
+}
+
+// leftovers are the resources that killed nodes keep for their restart.
+type leftovers struct {
+	dir   string
+	ports []*port
+}
+
+// release runs when a cluster that was never closed is unreachable. A running node keeps its cluster reachable.
+func (l leftovers) release() {
+	for _, p := range l.ports {
+		p.close()
+	}
+	_ = os.RemoveAll(l.dir) // there is no test left to report to
+}
+
+// poll calls attempt until it succeeds, a server has a fatal error, or limit has passed.
+func (c *Cluster) poll(limit time.Duration, attempt func() error) error {
+	for deadline, delay := time.Now().Add(limit), pollInterval/16; ; delay = min(2*delay, pollInterval) {
 		err := attempt()
 		if err == nil || time.Now().After(deadline) || c.closed.Load() || c.fatalErrors() != nil {
 			return err
@@ -125,6 +174,7 @@ func (c *Cluster) poll(attempt func() error) error {
 func (c *Cluster) Close() (err error) {
 	c.closeOnce.Do(func() {
 		c.closed.Store(true)
+		c.cleanup.Stop()
 		for _, n := range c.nodes {
 			n.kill()
 		}
@@ -153,6 +203,12 @@ func (c *Cluster) addFatalError(err error) {
 // Addr returns the address of the first node, as host:port.
 func (c *Cluster) Addr() string { return c.nodes[0].Addr() }
 
+// Host returns the host of [Cluster.Addr].
+func (c *Cluster) Host() string { return loopback }
+
+// Port returns the port of [Cluster.Addr], in decimal.
+func (c *Cluster) Port() string { return c.nodes[0].Port() }
+
 // Addrs returns the addresses of all nodes.
 func (c *Cluster) Addrs() []string {
 	addrs := make([]string, len(c.nodes))
@@ -162,11 +218,15 @@ func (c *Cluster) Addrs() []string {
 	return addrs
 }
 
-// URL returns the address of the first node as a redis:// URL, with the password of a requirepass directive.
+// URL returns the address of the first node as a redis:// or rediss:// URL. It has the login of the latest RequireAuth or
+// RequireUserAuth, or else the current value of requirepass.
 func (c *Cluster) URL() string {
-	u := url.URL{Scheme: "redis", Host: c.Addr()}
-	if c.password != "" {
-		u.User = url.UserPassword("default", c.password)
+	u := url.URL{Scheme: "redis", Host: c.Addr(), User: c.login.Load()}
+	if c.features.tls {
+		u.Scheme = "rediss"
+	}
+	if password := c.nodes[0].process.Load().Server.Password(); u.User == nil && password != "" {
+		u.User = url.UserPassword("default", password)
 	}
 	return u.String()
 }
@@ -189,11 +249,13 @@ func (c *Cluster) Leader(key string) *Node {
 	return n
 }
 
+var errNotRunning = errors.New("no server is running: call Restart first")
+
 func (c *Cluster) awaitLeader(key string) (leader *Node, err error) {
 	if !slices.ContainsFunc(c.nodes, func(n *Node) bool { return n.running() != nil }) {
-		return nil, errors.New("no server is running: call Restart first")
+		return nil, errNotRunning
 	}
-	err = c.poll(func() error {
+	err = c.poll(timeout, func() error {
 		for _, n := range c.nodes {
 			if p := n.running(); p != nil && !n.isolated.Load() && p.Server.Leads(key) {
 				leader = n
@@ -214,7 +276,8 @@ func (c *Cluster) Heal() {
 	}
 }
 
-// Advance moves the clock of all nodes forward by d, in addition to the real time that keeps passing.
+// Advance moves the clock of all nodes forward by d, in addition to the real time that keeps passing. It adds one
+// millisecond, because a key lives through the millisecond of its deadline. A key with a TTL of d has thus always expired.
 //
 // The clock governs TIME, the TTLs of keys and fields, rate limits, locks, leases, grace periods, stream IDs, the idle
 // times of keys, consumers and pending entries, the retention of feeds, the expiry of tokens, and the timeouts of blocked

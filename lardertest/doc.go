@@ -12,14 +12,15 @@
 //
 // # Failures
 //
-// The methods return no errors. They fail the test that was passed to [Start] or [StartCluster], and so does a fatal error
-// of a server. The servers' logs are printed only if the test has failed. After [New] or [NewCluster], the methods panic
-// instead.
+// Only Try and Close return errors. The other methods fail the test that was passed to [Start] or [StartCluster], and so
+// does a fatal error of a server. The servers' logs are printed only if the test has failed. After [New] or [NewCluster],
+// the methods panic instead.
 //
 // # Directives
 //
 // A directive is one line of redis.conf, such as "maxmemory 8mb". The defaults differ from those of a real server in
 // "maxmemory 128mb" and "io-threads 1", and the admin port is closed. Addresses and the data directory cannot be set.
+// The directives [TLS] and [Sentinel] exist only in this package.
 //
 // The package runs on Linux and macOS. It compiles on other systems, where starting a server fails.
 package lardertest

@@ -3,6 +3,7 @@ package lardertest
 import (
 	"bytes"
 	"fmt"
+	"runtime"
 
 	"github.com/larder-db/larder/lock"
 )
@@ -10,14 +11,16 @@ import (
 // reporter is the part of testing.TB that reports failures.
 type reporter interface {
 	Helper()
+	Errorf(format string, args ...any)
 	Fatalf(format string, args ...any)
 }
 
 // panicReporter reports the failures of a cluster that belongs to no test.
 type panicReporter struct{}
 
-func (panicReporter) Helper()                           {}
-func (panicReporter) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
+func (panicReporter) Helper()                             {}
+func (r panicReporter) Errorf(format string, args ...any) { r.Fatalf(format, args...) }
+func (panicReporter) Fatalf(format string, args ...any)   { panic(fmt.Sprintf(format, args...)) }
 
 // check fails the test if err is not nil.
 func (c *Cluster) check(err error) {
@@ -25,6 +28,25 @@ func (c *Cluster) check(err error) {
 	if err != nil {
 		c.t.Fatalf("lardertest: %v", err)
 	}
+}
+
+// checkReply is check for Do. Only the goroutine of a test may stop it, so a failure in a subtest or another goroutine
+// marks the test as failed, and returns.
+func (c *Cluster) checkReply(reply any, err error) any {
+	c.t.Helper()
+	if err != nil && goroutineID() != c.starter {
+		c.t.Errorf("lardertest: %v", err)
+		return nil
+	}
+	c.check(err)
+	return reply
+}
+
+// goroutineID returns the calling goroutine's number, from the first line of its stack trace: "goroutine 7 [running]:".
+func goroutineID() string {
+	var trace [64]byte
+	id, _, _ := bytes.Cut(trace[:runtime.Stack(trace[:], false)], []byte(" ["))
+	return string(id)
 }
 
 // checkOpen fails the test if a method is called after Close.

@@ -79,8 +79,8 @@ func (w *network) closeWhere(match func(to *Node) bool) {
 // findPort returns the node and the port that have an address, or nil.
 func (c *Cluster) findPort(address string) (*Node, *port) {
 	for _, n := range c.nodes {
-		for _, p := range []*port{n.clientPort, n.peerPort} {
-			if p != nil && p.addr == address {
+		for _, p := range n.ports {
+			if p.addr == address {
 				return n, p
 			}
 		}

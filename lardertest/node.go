@@ -1,8 +1,10 @@
 package lardertest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -11,13 +13,17 @@ import (
 
 // Node is one machine of a cluster.
 type Node struct {
-	cluster    *Cluster
-	index      int
-	clientPort *port
-	peerPort   *port // nil for a single server
-	disk       disk
-	log        logBuffer
+	cluster      *Cluster
+	index        int
+	plainPort    *port
+	clientPort   *port   // the port of Addr: plainPort, or another with the directive TLS
+	sentinelPort *port   // nil without the directive Sentinel
+	peerPort     *port   // nil for a single server
+	ports        []*port // all of the above
+	disk         disk
+	log          logBuffer
 
+	fault    atomic.Pointer[embedded.Fault]
 	isolated atomic.Bool
 	process  atomic.Pointer[process] // the latest; nil before the first has started
 	turn     chan struct{}           // has an element while the node starts or closes
@@ -32,15 +38,19 @@ type process struct {
 	client  client
 }
 
-func newNode(c *Cluster, index int, hasPeers bool) (n *Node, err error) {
-	n = &Node{cluster: c, index: index, disk: newDisk(), turn: make(chan struct{}, 1)}
-	if n.clientPort, err = newPort(); err != nil || !hasPeers {
-		return n, err
+// openPorts chooses the node's ports. The node must be closed also after a failure.
+func (n *Node) openPorts(hasPeers bool) (err error) {
+	open := func(needed bool) (p *port) {
+		if needed && err == nil {
+			if p, err = newPort(); err == nil {
+				n.ports = append(n.ports, p)
+			}
+		}
+		return p
 	}
-	if n.peerPort, err = newPort(); err != nil {
-		n.clientPort.close()
-	}
-	return n, err
+	n.plainPort, n.peerPort, n.sentinelPort = open(true), open(hasPeers), open(n.cluster.features.sentinel)
+	n.clientPort = cmp.Or(open(n.cluster.features.tls), n.plainPort)
+	return err
 }
 
 // String returns the node's name in messages, such as "node 0".
@@ -49,6 +59,9 @@ func (n *Node) String() string { return fmt.Sprint("node ", n.index) }
 // Addr returns the node's address, as host:port. It stays the same across restarts.
 func (n *Node) Addr() string { return n.clientPort.addr }
 
+// Port returns the port of [Node.Addr], in decimal.
+func (n *Node) Port() string { return strconv.Itoa(n.clientPort.number) }
+
 // running returns the node's process, or nil if it is down.
 func (n *Node) running() *process {
 	if p := n.process.Load(); p != nil && !p.Killed() {
@@ -56,6 +69,9 @@ func (n *Node) running() *process {
 	}
 	return nil
 }
+
+// isReachable reports whether the node is running and not isolated.
+func (n *Node) isReachable() bool { return n.running() != nil && !n.isolated.Load() }
 
 // Kill crashes the node, as kill -9 does. All its connections break at once, new ones are refused, and commands in flight
 // get no reply. The node hands over no leadership and takes no checkpoint. Its acknowledged writes remain on its disk.
@@ -111,7 +127,7 @@ func (n *Node) start() error {
 		return errors.New("the server has been closed")
 	}
 	p := &process{network: newNetwork(n), exited: make(chan struct{})}
-	p.Clock, p.client.turn = &n.cluster.clock, make(chan struct{}, 1)
+	p.Clock, p.Fault, p.SentinelPorts, p.client.turn = &n.cluster.clock, &n.fault, n.cluster.sentinelPorts(), make(chan struct{}, 1)
 	if err := n.run(p); err != nil {
 		p.network.close()
 		return fmt.Errorf("%s cannot start: %w", n, err)
@@ -132,7 +148,6 @@ func (n *Node) awaitExit() error {
 	defer late.Stop()
 	select {
 	case <-p.exited:
-		p.client.close()
 		return nil
 	case <-late.C:
 		return fmt.Errorf("%s has not stopped within %v", n, timeout)
@@ -143,8 +158,8 @@ func (n *Node) close() error {
 	n.turn <- struct{}{}
 	defer func() { <-n.turn }()
 	err := n.awaitExit()
-	if n.clientPort.close(); n.peerPort != nil {
-		n.peerPort.close()
+	for _, p := range n.ports {
+		p.close()
 	}
 	n.disk = nil // the test may keep the Node
 	return err

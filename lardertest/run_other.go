@@ -13,6 +13,6 @@ type disk = *struct{}
 
 func newDisk() disk { return nil }
 
-func (*Node) checkDirectives() (password string, err error) { return "", errUnsupported }
+func (*Node) checkDirectives() error { return errUnsupported }
 
 func (*Node) run(*process) error { return errUnsupported }

@@ -35,32 +35,29 @@ const logSegmentSize = 128 << 10
 var reservedDirectives = []string{"bind", "port", "dir", "cluster-port", "cluster-join", "cluster-expect", "cluster-announce-ip",
 	"cluster-announce-host", "cluster-announce-port", "cluster-announce-bus-port"}
 
-// checkDirectives returns an error that names an invalid directive, or else the password of the default user.
-func (n *Node) checkDirectives() (password string, err error) {
+// checkDirectives returns an error that names an invalid directive.
+func (n *Node) checkDirectives() error {
 	for _, directive := range n.cluster.directives {
 		for line := range strings.Lines(directive) {
 			if words := strings.Fields(strings.ToLower(line)); len(words) > 0 && slices.Contains(reservedDirectives, words[0]) {
-				return "", fmt.Errorf("the directive %q is not allowed: each server gets its own addresses and directory; call Addr", line)
+				return fmt.Errorf("the directive %q is not allowed: each server gets its own addresses and directory; call Addr", line)
 			}
 		}
 	}
-	c, err := n.loadConfig()
+	_, err := n.loadConfig()
 	if failure, ok := errors.AsType[*config.LoadError](err); ok {
 		err = nil
 		for _, f := range failure.Faults {
 			err = errors.Join(err, fmt.Errorf("invalid directive %q: %s", f.Text, f.Reason))
 		}
 	}
-	if err != nil {
-		return "", err
-	}
-	return c.Load().RequirePass, nil
+	return err
 }
 
 func (n *Node) loadConfig() (*config.Config, error) {
 	nodes := n.cluster.nodes
 	lines := []string{"maxmemory 128mb", "io-threads 1", "admin-port -1"}
-	args := []string{"-", "--bind", loopback, "--port", strconv.Itoa(n.clientPort.number), "--dir", filepath.Join(n.cluster.dir, strconv.Itoa(n.index))}
+	args := []string{"-", "--bind", loopback, "--port", strconv.Itoa(n.plainPort.number), "--dir", filepath.Join(n.cluster.dir, strconv.Itoa(n.index))}
 	if len(nodes) == 1 {
 		args = append(args, "--cluster-port", "-1")
 	} else {
@@ -68,7 +65,17 @@ func (n *Node) loadConfig() (*config.Config, error) {
 		args = append(args, "--cluster-port", strconv.Itoa(n.peerPort.number), "--cluster-announce-ip", loopback)
 	}
 	if n.index > 0 {
-		args = append(args, "--cluster-join", nodes[0].Addr())
+		args = append(args, "--cluster-join", nodes[0].plainPort.addr)
+	}
+	sentinelDirective := "--sentinel-port"
+	if n.cluster.features.tls {
+		cert, key := n.cluster.TLSFiles()
+		lines = append(lines, "tls-auth-clients optional")
+		args = append(args, "--tls-port", n.Port(), "--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", cert)
+		sentinelDirective = "--tls-sentinel-port"
+	}
+	if n.sentinelPort != nil {
+		args = append(args, sentinelDirective, strconv.Itoa(n.sentinelPort.number))
 	}
 	text := strings.Join(append(lines, n.cluster.directives...), "\n")
 	c, warnings, err := config.Load(config.Options{Version: server.Version, Args: args, Stdin: strings.NewReader(text)})

@@ -1,6 +1,7 @@
 package lardertest
 
 import (
+	"crypto/tls"
 	"testing"
 	"time"
 )
@@ -26,10 +27,52 @@ func New(directives ...string) (*Server, error) {
 // Addr returns the server's address, as host:port. It stays the same across restarts.
 func (s *Server) Addr() string { return s.cluster.Addr() }
 
-// URL returns the server's address as a redis:// URL, with the password of a requirepass directive.
+// Host returns the host of [Server.Addr].
+func (s *Server) Host() string { return s.cluster.Host() }
+
+// Port returns the port of [Server.Addr], in decimal.
+func (s *Server) Port() string { return s.cluster.Port() }
+
+// URL returns the server's address and login as a URL; see [Cluster.URL].
 func (s *Server) URL() string { return s.cluster.URL() }
 
-// Do runs a command, and returns its reply as nil, a string, an int64 or a []any. An error reply fails the test.
+// TLSConfig returns a configuration for TLS clients; see [Cluster.TLSConfig].
+func (s *Server) TLSConfig() *tls.Config { return s.cluster.TLSConfig() }
+
+// TLSFiles returns the paths of the generated certificate and its key; see [Cluster.TLSFiles].
+func (s *Server) TLSFiles() (cert, key string) { return s.cluster.TLSFiles() }
+
+// SentinelAddr returns the address of the Sentinel that the directive [Sentinel] adds.
+func (s *Server) SentinelAddr() string {
+	s.cluster.t.Helper()
+	return s.cluster.SentinelAddrs()[0]
+}
+
+// RequireAuth sets the password of the default user; see [Cluster.RequireAuth].
+func (s *Server) RequireAuth(password string) {
+	s.cluster.t.Helper()
+	s.cluster.RequireAuth(password)
+}
+
+// RequireUserAuth adds a user with all permissions; see [Cluster.RequireUserAuth].
+func (s *Server) RequireUserAuth(user, password string) {
+	s.cluster.t.Helper()
+	s.cluster.RequireUserAuth(user, password)
+}
+
+// SetError makes the server answer commands with an error; see [Node.SetError].
+func (s *Server) SetError(text string, commands ...string) {
+	s.cluster.t.Helper()
+	s.cluster.SetError(text, commands...)
+}
+
+// Try is like Do, but returns an error instead of failing the test.
+func (s *Server) Try(args ...any) (any, error) { return s.cluster.Try(args...) }
+
+// Do runs a command with all permissions, and returns its reply as nil, a string, an int64 or a []any.
+//
+// An error reply fails the test that has started the server. On that test's goroutine, it also stops the test. In a subtest
+// or another goroutine, Do returns nil instead.
 //
 // Arguments are strings, byte slices, numbers or booleans. All calls share one connection until a restart, so SELECT and
 // MULTI affect the following ones.

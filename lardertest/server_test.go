@@ -173,6 +173,10 @@ func TestMistakesFailTheTestAndNameTheCause(t *testing.T) {
 		"unknown command":                        func(t testing.TB) { lardertest.Start(t).Do("GETT", "k") },
 		"argument 2 of Do is a time.Duration":    func(t testing.TB) { lardertest.Start(t).Do("EXPIRE", "k", time.Hour) },
 		"cannot go back":                         func(t testing.TB) { lardertest.Start(t).Advance(-time.Second) },
+		"lardertest.Sentinel":                    func(t testing.TB) { lardertest.Start(t).SentinelAddr() },
+		"cannot contain a line break":            func(t testing.TB) { lardertest.Start(t).SetError("ERR a\r\n+OK") },
+		"omit subcommands":                       func(t testing.TB) { lardertest.Start(t).SetError("ERR", "CONFIG SET") },
+		"needs a user and a password":            func(t testing.TB) { lardertest.Start(t).RequireUserAuth("app", "") },
 		"call Restart first": func(t testing.TB) {
 			s := lardertest.Start(t)
 			s.Kill()

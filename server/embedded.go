@@ -34,6 +34,38 @@ func (srv embeddedServer) Leads(key string) bool {
 	return sh != nil && sh.Group.CanRead()
 }
 
+func (srv embeddedServer) LedShards() (led []uint32, total int) {
+	n := srv.host.Node
+	view := n.Routing.Load().View
+	if view == nil { // the node has just restarted
+		return nil, 0
+	}
+	shards := view.Document.Shards
+	for _, s := range shards {
+		if sh := n.Shard(s.ID); sh != nil && sh.Group.CanRead() {
+			led = append(led, s.ID)
+		}
+	}
+	return led, len(shards)
+}
+
+func (srv embeddedServer) Password() string { return srv.host.Config.Load().RequirePass }
+
+// IsBalanced runs the planner, because the metadata's leader may not have chosen the final preferred leaders yet.
+func (srv embeddedServer) IsBalanced() bool {
+	n := srv.host.Node
+	if !srv.host.Config.Load().Cluster.LeaderBalancing {
+		return true
+	}
+	var planner cluster.Planner
+	planner.EnsureDefaults()
+	planned, err := planner.Plan(*n.Routing.Load().View.Document, nil, time.Now().UnixMilli())
+	return err == nil && !slices.ContainsFunc(planned.Shards, func(s cluster.Shard) bool {
+		sh, preferred := n.Shard(s.ID), s.Replicas[0]
+		return s.Leader != preferred || preferred == cluster.NodeID(n.Member.ID.Node) && (sh == nil || !sh.Group.CanRead())
+	})
+}
+
 func (srv embeddedServer) CheckFormed(nodes int) error {
 	n := srv.host.Node
 	view := n.Routing.Load().View

@@ -149,6 +149,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	srv.process = commands.NewProcess(srv.Stop)
 	srv.process.SkipShutdownDelay = srv.SkipShutdownDelay
 	srv.host = session.NewHost(c, log, newCommandTable(c, srv.process))
+	srv.host.Embedded = o.Embedded
 	if err := checkAddressSpace(addressSpaceLimit()); err != nil && o.Embedded == nil {
 		return nil, err
 	}

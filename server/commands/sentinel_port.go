@@ -13,6 +13,9 @@ import (
 // sentinelPortOf returns the port at which the client reaches the Sentinel of node n. The cluster metadata has only
 // client ports, so all nodes must have their Sentinel port at the same distance from those.
 func sentinelPortOf(c session.Client, n *node.ClusterNode) int {
+	if test := c.Host().Embedded; test.HasOpenSentinel() {
+		return test.SentinelPorts[n.ClientPort(c.IsSecure())]
+	}
 	v := c.Host().Config.Load()
 	own, sentinel := v.Port, v.ExtraPorts.Sentinel
 	if c.IsSecure() {

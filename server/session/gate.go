@@ -2,6 +2,7 @@ package session
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
@@ -37,6 +38,10 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 	}
 	if why == "" && !r.user.Rights.Unlimited {
 		why = s.checkPermissions(r.user, s.nextDB(), e, args)
+	}
+	if why == "" && s.host.Embedded != nil && s.origin == nil && s.login == nil {
+		name, _, _ := strings.Cut(e.Name, "|")
+		why = s.host.Embedded.InjectedError(name)
 	}
 	if why != "" {
 		return s.reject(r, why)

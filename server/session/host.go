@@ -7,6 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/embedded"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/hotkeys"
 	"github.com/larder-db/larder/server/internal/spool"
@@ -38,6 +39,9 @@ type Host struct {
 	Accounts   *Accounts
 	Tokens     *tokens.Verifier // may be nil; set before clients connect
 	Successor  Successor        // may be nil; set before clients connect
+
+	// Embedded is set if the server runs inside a test of package lardertest.
+	Embedded *embedded.Process
 
 	// Trace, if set, receives the executors and the kinds of wait that requests use, so that tests can prove their paths. Only
 	// builds with the tag lockorder call it.

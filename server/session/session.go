@@ -74,6 +74,8 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	}
 	if login, ok := c.User.(*Login); ok {
 		s.joinLogin(login)
+	} else if s.port == SentinelPort && h.Embedded.HasOpenSentinel() {
+		s.joinLogin(h.OwnLogin())
 	}
 	s.countAnonymous()
 	s.applyLimits(v)

@@ -9,7 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A node that finds its log damaged at startup continues with an empty one. Its replicas have then lost entries that
+// A damaged log is normally repaired entry by entry (repair_log.go). If a node cannot tell at startup which entries are
+// missing, as when the end of the log is lost, it continues with an empty log. Its replicas have then lost entries that
 // they acknowledged, possibly including configurations. Each abstains until it has caught up with a leader, by the rule
 // of vote_memory.go: it replicates, but neither votes nor campaigns. Unlike a suspect vote, an abstention also prevents
 // a unanimous election, because the entries were durable and clients were promised that they survive.

@@ -220,7 +220,7 @@ func TestMembershipChanges(t *testing.T) {
 	eventually(t, "the spare node has the replica", func() bool { return hasReplica(spare) && !hasReplica(lost) })
 	settle(t, nodes[0], 3)
 	mustCluster(t, nodes[0], "remove", lost.addr())
-	if printed := lost.runUntilFailure(); !strings.Contains(printed, "was removed from the cluster") {
+	if printed := lost.refusedLater(); !strings.Contains(printed, "was removed from the cluster") {
 		t.Errorf("a removed node did not report its removal at startup:\n%s", printed)
 	}
 	if got := len(status(t, nodes[0]).Nodes); got != 3 {
@@ -323,8 +323,8 @@ func TestGoneMemberIsRemoved(t *testing.T) {
 	knows(t, nodes[1], "k", "v")
 }
 
-// runUntilFailure starts a server that must exit with an error, possibly after it has begun serving. It returns the server's output.
-func (s *server) runUntilFailure() string {
+// refusedLater starts a server that must exit with an error, possibly after it has begun serving. It returns the server's output.
+func (s *server) refusedLater() string {
 	s.t.Helper()
 	s.process = startProcess(s.t, s.command())
 	if err := s.wait(s.t); err == nil {

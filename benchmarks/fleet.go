@@ -12,11 +12,12 @@ import (
 )
 
 // The fleet benchmark has the shape of a production deployment: three nodes with TLS on all ports and a CPU quota each, and
-// many go-redis pools with default timeouts and retries, which connect to random nodes. It has three parts:
+// many go-redis pools with default timeouts and retries, which connect to random nodes. It has four parts:
 //
 //	peak        a load of half the capacity, then five times the capacity, and half again; also on one Valkey
 //	failover    the time until all connections are served after FAILOVER
 //	forwarding  GET through a follower and on the leader, without TLS and quotas
+//	idle        memory and CPU time with 9,000 idle connections, without quotas (fleet_idle.go)
 
 const (
 	peakFactor = 5 // the peak's load over the capacity
@@ -33,7 +34,7 @@ const (
 	failoverIdlePeriod = 4 * time.Second
 )
 
-var fleetParts = []string{"peak", "failover", "forwarding"}
+var fleetParts = []string{"peak", "failover", "forwarding", "idle"}
 
 // fleetOptions are the flags of the fleet benchmark. Zero values are replaced by defaults.
 type fleetOptions struct {
@@ -46,7 +47,7 @@ type fleetOptions struct {
 }
 
 func (o *fleetOptions) register() {
-	flag.StringVar(&o.parts, "fleet-parts", strings.Join(fleetParts, ","), "fleet: comma-separated parts to run")
+	flag.StringVar(&o.parts, "fleet-parts", strings.Join(fleetParts, ","), "fleet: comma-separated parts to run; idle needs 10,000 open files")
 	flag.StringVar(&o.servers, "fleet-servers", "larder,valkey", "fleet: comma-separated servers for the part peak")
 	flag.IntVar(&o.pools, "fleet-pools", 0, "fleet: number of go-redis pools; default 50, or 5 with -quick")
 	flag.IntVar(&o.poolSize, "fleet-pool-size", 40, "fleet: connections per pool")
@@ -63,8 +64,8 @@ func (o *fleetOptions) complete(quick bool, rounds int) error {
 		o.pools, o.peak, o.rounds = cmp.Or(o.pools, 5), cmp.Or(o.peak, 2*time.Second), cmp.Or(o.rounds, 1)
 	}
 	o.pools, o.peak, o.rounds = cmp.Or(o.pools, 50), cmp.Or(o.peak, 8*time.Second), cmp.Or(o.rounds, 3)
-	if o.pools < 1 || o.poolSize < 1 || o.peak < time.Second || o.patience < time.Second || o.cpus != 0 && !(o.cpus >= 0.01) {
-		return errors.New("-fleet-pools and -fleet-pool-size must be at least 1, -fleet-peak and -fleet-patience at least 1s, and -fleet-cpus 0 or at least 0.01")
+	if o.pools < 1 || o.poolSize < 1 || o.peak < time.Second || o.patience <= maxPeakRecoverySeconds*time.Second || o.cpus != 0 && !(o.cpus >= 0.01) {
+		return errors.New("-fleet-pools and -fleet-pool-size must be at least 1, -fleet-peak at least 1s, -fleet-patience more than 10s, and -fleet-cpus 0 or at least 0.01")
 	}
 	for part := range strings.SplitSeq(o.parts, ",") {
 		if !slices.Contains(fleetParts, part) {
@@ -82,7 +83,7 @@ func (o *fleetOptions) complete(quick bool, rounds int) error {
 // fleet runs the fleet benchmark.
 func (b *bench) fleet() error {
 	o := &b.fleetOptions
-	parts := map[string]func() error{"peak": b.fleetPeak, "failover": b.fleetFailover, "forwarding": b.fleetForwarding}
+	parts := map[string]func() error{"peak": b.fleetPeak, "failover": b.fleetFailover, "forwarding": b.fleetForwarding, "idle": b.fleetIdle}
 	b.report.note("fleet: %d pools of %d connections, a quota of %v cores per server, %d rounds.", o.pools, o.poolSize, o.cpus, o.rounds)
 	for part := range strings.SplitSeq(o.parts, ",") {
 		if err := parts[part](); err != nil {
@@ -94,7 +95,7 @@ func (b *bench) fleet() error {
 
 // peakRound holds the results of one peak.
 type peakRound struct {
-	capacity  float64 // successful requests per second
+	capacity  float64 // successful requests per second; the higher of the samples before and after the peak
 	before    float64 // fraction of the requests that were served in time, while the pools connected at half the capacity
 	goodput   float64 // successful requests per second during the peak, over the capacity
 	recovery  float64 // seconds
@@ -173,8 +174,13 @@ func (b *bench) measurePeak(name string) (r peakRound, err error) {
 		load.printTimeline(name)
 	}
 	before, during := load.total(0, peakStart), load.total(peakStart, peakEnd)
-	r.before, r.goodput = float64(before.prompt)/float64(before.offered), float64(during.succeeded)/(peakEnd-peakStart).Seconds()/r.capacity
 	last, err := t.term()
+	if err == nil && recovered { // the machine's speed drifts, and a low sample would flatter the result
+		var again float64
+		again, err = t.measureCapacity()
+		r.capacity = max(r.capacity, again)
+	}
+	r.before, r.goodput = float64(before.prompt)/float64(before.offered), float64(during.succeeded)/(peakEnd-peakStart).Seconds()/r.capacity
 	r.elections = last - term
 	return r, err
 }

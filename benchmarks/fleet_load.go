@@ -98,7 +98,7 @@ func (f *fleet) connectAll() error {
 		})
 	}
 	workers.Wait()
-	return errors.Join(cmp.Or(errs...), t.limitCPUs(t.b.fleetOptions.cpus))
+	return errors.Join(cmp.Or(errs...), t.limitCPUs(t.cpus))
 }
 
 // saturate keeps one request per pool in flight, and returns the successful requests per second after a warm-up. It closes

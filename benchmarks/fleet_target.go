@@ -24,7 +24,10 @@ import (
 
 // fleetTarget is a Larder cluster or one Valkey, with TLS and CPU quotas.
 type fleetTarget struct {
-	b        *bench
+	b           *bench
+	cpus        float64 // the quota of each server, or 0
+	maxMemoryMB int
+
 	cluster  *cluster // nil for Valkey
 	servers  []*server
 	admins   []*redis.Client // on the plain port of each server
@@ -40,7 +43,7 @@ func (b *bench) findValkey() (string, error) {
 
 // startFleetTarget starts "larder" or "valkey", and writes the keys that fleets use.
 func (b *bench) startFleetTarget(name string) (*fleetTarget, error) {
-	t := &fleetTarget{b: b}
+	t := &fleetTarget{b: b, cpus: b.fleetOptions.cpus, maxMemoryMB: 1024}
 	if err := t.start(name); err != nil {
 		t.destroy()
 		return nil, err
@@ -63,7 +66,7 @@ func (t *fleetTarget) start(name string) error {
 	}
 	for _, port := range ports {
 		t.tlsAddrs = append(t.tlsAddrs, net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-		if err := t.addServer(slices.Concat(directives, []string{"--tls-port", strconv.Itoa(port), "--appendfsync", "always", "--maxmemory", "1gb"})); err != nil {
+		if err := t.addServer(slices.Concat(directives, []string{"--tls-port", strconv.Itoa(port), "--appendfsync", "always", "--maxmemory", fmt.Sprint(t.maxMemoryMB, "mb")})); err != nil {
 			return err
 		}
 	}
@@ -82,13 +85,13 @@ func (t *fleetTarget) start(name string) error {
 // addServer starts a server in a cgroup of its own. The quota applies from the start, because Go's runtime adapts to it.
 func (t *fleetTarget) addServer(directives []string) (err error) {
 	b := t.b
-	if cpus := b.fleetOptions.cpus; cpus > 0 {
+	if t.cpus > 0 {
 		if b.cgroup, err = newCgroup("cpu", "cpu"); err != nil {
 			return fmt.Errorf("cannot create a cgroup; run as root, or with -fleet-cpus 0: %w", err)
 		}
 		t.cgroups = append(t.cgroups, b.cgroup)
 		defer func() { b.cgroup = nil }()
-		if err := b.cgroup.limitCPUs(cpus); err != nil {
+		if err := b.cgroup.limitCPUs(t.cpus); err != nil {
 			return err
 		}
 	}

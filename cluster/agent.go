@@ -459,7 +459,7 @@ func (a *Agent) caughtUpReplicas(v *View, group uint32, r Replica, g *GroupView)
 			}
 			// Applied counts only command entries, and Committed is 0 until a leader has reported it.
 			lags := replica.Committed == 0 || replica.Committed+MaxBehind < here.Committed || replica.Applied+MaxBehind < here.Applied
-			if (replica.condition() | condition.Lagging.When(lags)).Available() {
+			if (replica.condition() | condition.Lagging.When(lags) | condition.Stuck.When(slices.Contains(here.Stuck, raft.ServerID(id)))).Available() {
 				mu.Lock()
 				defer mu.Unlock()
 				ready[id] = true

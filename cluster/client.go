@@ -62,6 +62,7 @@ func (e statusError) Error() string { return e.message }
 const (
 	codeRefused       = "refused"
 	codeRemoved       = "removed"
+	codeRunning       = "already-running"
 	codeNotLeader     = "not-leader"
 	codeIndeterminate = "indeterminate"
 	codeUnavailable   = "unavailable"
@@ -81,6 +82,9 @@ func encodeError(err error) (wireError, int) {
 	switch {
 	case errors.Is(err, ErrRemoved):
 		f.Code = codeRemoved
+		return f, http.StatusConflict
+	case errors.Is(err, ErrAlreadyRunning):
+		f.Code = codeRunning
 		return f, http.StatusConflict
 	case errors.Is(err, ErrRefused):
 		f.Code = codeRefused
@@ -110,6 +114,8 @@ func (f wireError) decode() error {
 		return refusal{f.Message}
 	case codeRemoved:
 		return removal{refusal{f.Message}}
+	case codeRunning:
+		return duplicate{refusal{f.Message}}
 	case codeBusy:
 		return busyError{f.Message}
 	case codeNotLeader:
@@ -176,6 +182,8 @@ func (c *Client) send(ctx context.Context, method, address, path string, changes
 type Pong struct {
 	Node      NodeID `json:"node"`
 	ClusterID string `json:"cluster_id,omitempty"`
+	// Incarnation is a random ID of the node's process. Releases up to 0.7.0 have none.
+	Incarnation string `json:"incarnation,omitempty"`
 	// Leads is true if the node leads the meta group. Silent then lists the unresponsive nodes.
 	Leads  bool     `json:"leads,omitempty"`
 	Silent []NodeID `json:"silent,omitempty"`

@@ -51,6 +51,7 @@ type ReplicaStatus struct {
 	Doubtful  bool         `json:"doubtful,omitempty"` // it may have lost entries, so its vote counts only if all agree
 	Members   []MemberInfo `json:"members"`
 	Condition string       `json:"condition,omitempty"` // a condition.Set; releases up to 0.7.0 report only the fields above
+	Stuck     []NodeID     `json:"stuck,omitempty"`     // followers that acknowledge no entries, if the replica leads
 
 	Damage        string `json:"damage,omitempty"`         // the error by which damage was found, until it is repaired
 	RepairFailure string `json:"repair_failure,omitempty"` // why the latest attempt to repair it failed
@@ -135,6 +136,9 @@ func StatusOf(group uint32, r Replica) ReplicaStatus {
 	if c := s.Copy; c.TotalKeys > 0 {
 		out.Copy = NewEstimate(float64(c.Keys)/float64(c.TotalKeys), c.Elapsed)
 	}
+	for _, id := range s.Stuck {
+		out.Stuck = append(out.Stuck, NodeID(id))
+	}
 	servers, _ := r.Configuration()
 	for _, m := range servers {
 		out.Members = append(out.Members, MemberInfo{NodeID(m.ID), m.Suffrage == raft.Voter})
@@ -146,6 +150,8 @@ func StatusOf(group uint32, r Replica) ReplicaStatus {
 // and interfaces may be nil.
 type ControlOptions struct {
 	Self NodeID
+	// Incarnation is Pong.Incarnation.
+	Incarnation string
 	// Meta returns the node's Meta, or nil if the node is not a member yet.
 	Meta     func() *Meta
 	Replicas Replicas
@@ -185,6 +191,8 @@ type ControlOptions struct {
 	Sizes SizesFunc
 	// Health returns the node's health, with its fitness to lead the given group, or AllGroups.
 	Health func(group uint32) Health
+	// Probed is called for each probe that another node sends.
+	Probed func(from NodeID)
 }
 
 // Control returns the HTTP handler of the control API. It can be served before the node has joined a cluster.
@@ -289,7 +297,7 @@ func (c control) meta() (*Meta, error) {
 
 // handlePing merges the caller's shared settings, if it sent any, and returns a Pong.
 func (c control) handlePing(r *http.Request) (any, error) {
-	p := Pong{Node: c.Self}
+	p := Pong{Node: c.Self, Incarnation: c.Incarnation}
 	if c.Hear != nil {
 		var settings []Setting
 		if b, err := readBody(r); err == nil && len(b) > 0 {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -58,7 +59,7 @@ func (f Fitness) MayReplace(leader Fitness, optional bool) bool {
 	return f.Condition().MayReplace(leader.Condition(), optional)
 }
 
-// Health is a node's report on its disk and its fitness to lead. A node gives it without waiting for its disk.
+// Health is a node's report on its disk, its links and its fitness to lead. A node gives it without waiting for its disk.
 type Health struct {
 	Disk    string  `json:"disk" enum:"healthy,slow,stalled" doc:"Slow means much slower than the disks of the other voters"`
 	Fitness Fitness `json:"fitness" doc:"fit, or why the node should not lead: recovering, indexing, slow-disk, starved, bad-links, starting, stalled-disk or stopping"`
@@ -66,9 +67,13 @@ type Health struct {
 	Peak    int64   `json:"peak_usec" doc:"Highest latency of the last two seconds, including operations in flight"`
 
 	Resigned *Resignation `json:"resigned,omitempty" doc:"Present if the node has recently given up leadership because of its disk"`
+
+	Starved bool        `json:"starved,omitempty" doc:"The process has recently been waiting for a CPU for a fifth of its time"`
+	Paused  int64       `json:"paused_usec,omitempty" doc:"Time since its start in which the process did not run"`
+	Links   *LinkReport `json:"links,omitempty" doc:"Absent if the node runs 0.7.0 or earlier"`
 }
 
-// Resignation describes when and why a node gave up leadership because of its disk.
+// Resignation describes when and why a node gave up leadership because of its disk or its links.
 type Resignation struct {
 	Age     int64 `json:"age_usec"`
 	Latency int64 `json:"latency_usec"`
@@ -83,8 +88,12 @@ const AllGroups = math.MaxUint32
 // Health returns the report of the node id at address, with its fitness to lead a group. For a node of 0.6.0 or earlier, it
 // returns nil and no error.
 func (c *Client) Health(ctx context.Context, address string, id NodeID, group uint32) (*Health, error) {
+	return c.requestHealth(ctx, address, fmt.Sprintf("node=%s&group=%d", id, group), "")
+}
+
+func (c *Client) requestHealth(ctx context.Context, address, query, padding string) (*Health, error) {
 	h := new(Health)
-	err := c.call(ctx, http.MethodGet, address, fmt.Sprintf("%s?node=%s&group=%d", pathHealth, id, group), false, nil, h)
+	err := c.send(ctx, http.MethodGet, address, pathHealth+"?"+query, false, bytes.NewReader([]byte(padding)), h)
 	if e, ok := errors.AsType[statusError](err); ok && e.status == http.StatusNotFound {
 		return nil, nil
 	}
@@ -105,11 +114,23 @@ func (c control) handleHealth(r *http.Request) (any, error) {
 	case c.Health == nil:
 		return nil, refuse("this node cannot report its health")
 	}
-	return c.Health(uint32(group)), nil
+	if from := query.Get("from"); from != "" && c.Probed != nil {
+		c.Probed(NodeID(from))
+	}
+	return padHealth(r, c.Health(uint32(group)))
 }
 
-// diskWarning returns sentences about the nodes whose disks are not healthy, or "".
-func (r *Report) diskWarning() (text string) {
+// nodeWarning returns sentences about the nodes that lack CPU time, or whose disks are not healthy, or "".
+func (r *Report) nodeWarning() (text string) {
+	var starved []string
+	for _, n := range r.Nodes {
+		if n.Health != nil && n.Health.Starved {
+			starved = append(starved, "node "+r.nameOf(n.ID))
+		}
+	}
+	if len(starved) > 0 {
+		text = sentenceFor(starved, "lacks CPU time: check its CPU limit and its machine's load. ", "lack CPU time: check their CPU limits and their machines' load. ")
+	}
 	for _, state := range []string{"stalled", "slow"} {
 		var nodes []string
 		for _, n := range r.Nodes {

@@ -375,10 +375,13 @@ func (m *Meta) leaderAddress() (string, error) {
 
 // Apply applies an Op on this node, which must lead the meta group.
 func (m *Meta) Apply(ctx context.Context, o Op) (done opDone, err error) {
-	switch j := o.(type) {
-	case *Join:
-		o = m.fillSuperseded(ctx, *j)
-	case Join:
+	if j, ok := o.(*Join); ok {
+		o = *j
+	}
+	if j, ok := o.(Join); ok {
+		if err := m.checkIncarnation(ctx, j.Node); err != nil {
+			return done, err
+		}
 		o = m.fillSuperseded(ctx, j)
 	}
 	var d *Document

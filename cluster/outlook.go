@@ -14,17 +14,17 @@ const MaxBehind = condition.MaxLag
 
 // Outlook describes, for operators, which nodes are unresponsive and what the loss of one more node would do.
 func (r *Report) Outlook() string {
-	o := r.outlook()
+	links := r.badLinks()
+	o := r.outlook(links)
 	var b strings.Builder
-	b.WriteString(r.damageWarning())
-	b.WriteString(r.diskWarning())
-	if missing := r.unresponsiveNodes(); len(missing) > 0 {
-		fmt.Fprintf(&b, "%s: start %s again, or replace %s. ", sentenceFor(missing, "does not answer", "do not answer"), pronounFor(missing), pronounFor(missing))
-	}
+	b.WriteString(r.damageWarning() + r.nodeWarning() + r.networkWarning(links) + r.absenceWarning(&o, links))
 	switch {
 	case len(o.oneShard) > 0:
 		fmt.Fprintf(&b, "%s, and so cannot serve commands while there are %d shards: merge them with larder cluster reshard 1.",
 			sentenceFor(o.oneShard, "has cluster-enabled no", "have cluster-enabled no"), len(r.Groups)-1)
+	case len(o.suspect) > 0:
+		b.WriteString(sentenceFor(o.suspect, "cannot serve commands until all of its voters answer", "cannot serve commands until all of their voters answer") +
+			", because some may have lost writes, as in a power failure.")
 	case len(o.stopped) > 0:
 		b.WriteString(sentenceFor(o.stopped, "cannot serve commands until a majority of its voters answers.", "cannot serve commands until a majority of their voters answers."))
 	case o.tolerated == 0 && o.soleVoter != "":
@@ -45,6 +45,7 @@ func (r *Report) Outlook() string {
 // outlook is the fault tolerance that follows from a Report.
 type outlook struct {
 	stopped        []string // shards without a leader
+	suspect        []string // those of them that need a unanimous election, and lack a voter
 	fragile        []string // the shards that tolerate the fewest failures
 	tolerated      int      // number of node failures that every shard tolerates
 	soleVoter      string   // the only voter of all fragile shards, if there is such a node
@@ -53,26 +54,34 @@ type outlook struct {
 }
 
 // outlook derives the fault tolerance from the report.
-func (r *Report) outlook() (o outlook) {
+func (r *Report) outlook(links map[[2]NodeID]string) (o outlook) {
 	o.tolerated = MaxReplicas
 	lone := map[NodeID]bool{}
 	for _, g := range r.Groups {
-		voters, ready := 0, 0
+		var voters, answering, trusted int
+		var ready []NodeID // that can reach each other
 		for _, v := range g.Replicas {
-			if v.Votes() {
-				voters++
+			if !v.Votes() {
+				continue
 			}
-			if v.Votes() && v.Available() {
-				ready++
+			if voters++; v.Answers {
+				if answering++; v.condition().MayVoteInMajority() {
+					trusted++
+				}
+			}
+			if v.Available() && !slices.ContainsFunc(ready, func(id NodeID) bool { return links[linkBetween(id, v.Node)] == "down" }) {
+				ready = append(ready, v.Node)
 			}
 		}
-		name, spare := fmt.Sprintf("shard %d", g.Group), max(ready-(voters/2+1), 0)
+		name, spare := groupName(g.Group), max(len(ready)-(voters/2+1), 0)
 		switch {
 		case g.Group == MetaGroup:
 			o.metaLeaderless = g.Leader == ""
 			continue
 		case g.Leader == "":
-			o.stopped = append(o.stopped, name)
+			if o.stopped = append(o.stopped, name); answering < voters && 2*answering > voters && 2*trusted <= voters {
+				o.suspect = append(o.suspect, name)
+			}
 			continue
 		case spare < o.tolerated:
 			o.tolerated, o.fragile = spare, nil
@@ -114,14 +123,35 @@ func (r *Report) nameOf(id NodeID) string {
 	return string(id)
 }
 
-// unresponsiveNodes returns display names for the nodes that did not answer.
-func (r *Report) unresponsiveNodes() (list []string) {
+// absenceWarning returns advice about the nodes that did not answer, or "". It omits those that a bad link explains.
+func (r *Report) absenceWarning(o *outlook, links map[[2]NodeID]string) string {
+	explained := map[NodeID]bool{}
+	for ends := range links {
+		explained[ends[0]], explained[ends[1]] = true, true
+	}
+	var missing []string
 	for _, n := range r.Nodes {
-		if !n.Answers {
-			list = append(list, "node "+r.nameOf(n.ID))
+		if !n.Answers && !explained[n.ID] {
+			missing = append(missing, "node "+r.nameOf(n.ID))
 		}
 	}
-	return list
+	if len(missing) == 0 {
+		return ""
+	}
+	subject, pronoun := sentenceFor(missing, "does not answer", "do not answer"), pronounFor(missing)
+	if len(o.stopped) == 0 && !o.metaLeaderless {
+		return fmt.Sprintf("%s: start %s again, or replace %[2]s. ", subject, pronoun)
+	}
+	return fmt.Sprintf("%s: start %s again with the same data, because a new node cannot take a voter's place now. "+
+		"Only if that data is lost for good, see larder cluster recover. ", subject, pronoun)
+}
+
+// groupName returns the name of a group in a sentence.
+func groupName(group uint32) string {
+	if group == MetaGroup {
+		return "the meta group"
+	}
+	return fmt.Sprintf("shard %d", group)
 }
 
 // maxListed is the maximum number of items that a message lists.

@@ -9,12 +9,8 @@ import (
 func (r *Report) damageWarning() string {
 	var repairable, alone []string
 	for _, g := range r.Groups {
-		group := fmt.Sprintf("shard %d", g.Group)
-		if g.Group == MetaGroup {
-			group = "the meta group"
-		}
 		for _, v := range g.Replicas {
-			name := fmt.Sprintf("the replica of %s on node %s", group, r.nameOf(v.Node))
+			name := fmt.Sprintf("the replica of %s on node %s", groupName(g.Group), r.nameOf(v.Node))
 			switch {
 			case v.Damage == "":
 			case slices.ContainsFunc(g.Replicas, func(other ReplicaReport) bool { return other.Node != v.Node && other.Role != "missing" }):

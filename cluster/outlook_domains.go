@@ -50,13 +50,9 @@ func (r *Report) criticalDomains(minVoters int, domainOf func(*NodeReport) strin
 				total++
 			}
 		}
-		name := fmt.Sprintf("shard %d", g.Group)
-		if g.Group == MetaGroup {
-			name = "the meta group"
-		}
 		for domain, n := range votes {
 			if domain != "" && n >= minVoters && total-n <= total/2 {
-				groups, critical[domain] = append(groups, name), true
+				groups, critical[domain] = append(groups, groupName(g.Group)), true
 			}
 		}
 	}

@@ -254,7 +254,7 @@ func (d *Document) reportGroup(group uint32, replicas map[NodeID]*ReplicaStatus)
 				one.Lag = leader.Committed - s.Committed
 			}
 		}
-		c := one.condition()
+		c := one.condition() | condition.Stuck.When(leader != nil && slices.Contains(leader.Stuck, id))
 		one.Condition, one.Reason = c.String(), c.Reason()
 		r.Replicas = append(r.Replicas, one)
 	}

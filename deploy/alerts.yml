@@ -24,6 +24,21 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} of the replicas of shard {{ $labels.shard }} are unresponsive. Another failure may stop its writes. Run larder cluster status."}
+      - alert: LarderLinkIsBad
+        expr: larder_bad_links > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} links of {{ $labels.instance }} to other nodes are down, lose packets or are congested. larder cluster status names them."}
+      - alert: LarderReplicaIsStuck
+        expr: larder_stuck_replicas > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} followers of {{ $labels.instance }} acknowledge no entries. Writes stop if a majority does not. Run larder cluster status."}
+      - alert: LarderLacksCPU
+        expr: larder_cpu_starved == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} often waits for a CPU, so requests and failovers are slow. Check its CPU limit and the machine's load."}
       - alert: LarderReadReplicaIsMissing
         expr: min by (cluster, shard) (larder_shard_read_replicas) < max by (cluster, shard) (larder_shard_read_replicas_wanted)
         for: 15m

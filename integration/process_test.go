@@ -216,7 +216,9 @@ func (s *server) command() *exec.Cmd { return s.commandOn(s.port) }
 
 func (s *server) commandOn(port int) *exec.Cmd {
 	cmd := exec.Command(s.program, s.args(port)...)
-	cmd.Env = s.env
+	if cmd.Env = s.env; strings.Contains(s.program, "/released/") {
+		cmd.Env = nodes.ForEarlierRelease(s.env)
+	}
 	return cmd
 }
 

@@ -12,10 +12,10 @@ import (
 const idleReapFactor = 4
 
 // runReaper periodically fails the proposals that the FSM will not complete: those that were refused, that Raft
-// dropped, or that timed out. It also checks for disk stalls and for the end of suspected log loss. Successful batches
-// never wake it. It runs until the group stops.
+// dropped, or that timed out. It also checks for disk stalls, for the loss of the quorum, and for the end of
+// suspected log loss. Successful batches never wake it. It runs until the group stops.
 func (g *Group) runReaper() {
-	interval := max(g.opts.Timeouts.Stuck/2, time.Millisecond)
+	interval := max(min(g.opts.Timeouts.Stuck/2, g.opts.Timeouts.Lease/8), time.Millisecond)
 	timer := time.NewTimer(interval)
 	defer timer.Stop()
 	stalled := false
@@ -28,6 +28,7 @@ func (g *Group) runReaper() {
 		}
 		stalled = g.checkDiskStall(stalled)
 		g.recheckSuspicion()
+		g.checkQuorum()
 		g.reapOnce(stalled)
 		if stalled || g.inFlight.len() > 0 || g.confirmer.hasWaiters() {
 			timer.Reset(interval)

@@ -5,7 +5,7 @@
 //	batch     proposing, tracking, applying and completing batches
 //	direct    committing batches without Raft, in a group with one member
 //	log       Raft's view of the log, and log retention
-//	leader    leadership confirmation for reads, and leadership transfer
+//	leader    leadership confirmation for reads, leadership transfer, timeouts, and the followers' progress
 //	lease     read leases, an optional substitute for the confirmation
 //	vote      persistent terms and votes, and voting after possible log loss
 //	net       messages between replicas
@@ -43,6 +43,7 @@
 //
 //	leader.go          watchLeadership; commitBarrier, for each term as leader; electSelfNow
 //	leader_proof.go    probe, for each voter that is being probed
+//	leader_timeout.go  stepDown
 //	batch_reaper.go    runReaper, awaitFutures
 //	repair.go          runRepairs, runHandovers
 //	repair_log.go      runLogRepairs

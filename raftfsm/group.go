@@ -38,7 +38,8 @@ type Group struct {
 	repairBytes    atomic.Int64 // see RepairBytes
 	repairSessions atomic.Int32 // repairs of other replicas for which this one is a source
 
-	lastLed atomic.Int64 // uptime at which the replica last stepped down to let another one lead
+	rolledBack atomic.Bool // checkLeaderEntry has called Fatal
+	elections  electionTimes
 
 	// barrierTerm is the latest term in which this replica, as leader, has applied a Barrier; 0 before the first.
 	barrierTerm  atomic.Uint64

@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/lock"
@@ -58,10 +57,4 @@ func (g *Group) IsCurrent() bool {
 	}
 	c := g.electionCondition()
 	return g.sentry.backlog.isCurrent.Load() && c.MayServe() && !c.MustHandOver()
-}
-
-// mayCampaign reports whether the replica may ask for pre-votes now.
-func (g *Group) mayCampaign() bool {
-	leaderless := g.opts.Uptime() - time.Duration(max(g.sentry.backlog.lastMessage.Load(), g.lastLed.Load()))
-	return g.electionCondition().MayCampaign(leaderless, g.opts.Timeouts.Heartbeat)
 }

@@ -147,6 +147,7 @@ type Follower struct {
 	raft.Server
 	Match  uint64        // last index that it acknowledged; as durable as appendfsync makes it
 	Silent time.Duration // age of the latest message that it acknowledged
+	Stuck  time.Duration // for how long it has been silent, or has lacked entries without acknowledging any
 }
 
 // Followers returns the other replicas, or nil if this replica does not lead.

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/internal/diskwatch"
+	"github.com/larder-db/larder/internal/patience"
 )
 
 // Timeouts configures a group's timing. It cannot be changed while the group runs.
@@ -106,6 +107,9 @@ type Options struct {
 	// Uptime returns monotonic time since an origin that all groups of the node share. The default is the time since
 	// Open, by Clock.
 	Uptime func() time.Duration
+	// Patience measures the pauses of the process, and extends Timeouts.Heartbeat and Timeouts.Lease (leader_timeout.go). The
+	// default sees no pauses, and extends nothing.
+	Patience *patience.Meter
 	// NewCopyPace returns the pacing function of one task that copies data to another replica, or catches up on the log.
 	// The task calls it after each step, and it may sleep. NewExportPace does the same for an Export. By default nothing
 	// is throttled.
@@ -183,7 +187,7 @@ const barrierSlots = 8
 // fifth of it after another acknowledged message (net_sentry.go). A follower therefore gets a message at least every
 // 160 ms, and a busy machine can add 240 ms of delay before a healthy leader is deposed.
 //
-// The lease has its maximum value, the heartbeat timeout. Reads do not rely on this lease of Raft's,
+// The lease has its maximum value, the heartbeat timeout. Reads do not rely on this lease,
 // which only makes a leader without a quorum step down. With a shorter lease a leader would step down after pauses that
 // its followers do not notice.
 const defaultHeartbeat = 400 * time.Millisecond
@@ -223,6 +227,9 @@ func (o *Options) EnsureDefaults() {
 		if *newPace == nil {
 			*newPace = func() func() { return func() {} }
 		}
+	}
+	if o.Patience == nil {
+		o.Patience = patience.New(o.Timeouts.Heartbeat, o.Uptime)
 	}
 	if o.LeaseClock == nil {
 		o.LeaseClock = o.Uptime

@@ -28,6 +28,7 @@ type Stats struct {
 	Damage    DamageStatus
 	Copy      CopyStatus
 	Condition condition.Set
+	Stuck     []raft.ServerID // see Group.StuckFollowers
 }
 
 // CopyStatus is the progress of the snapshot or the repaired store that a replica is receiving. It is zero if there is
@@ -60,6 +61,7 @@ func (g *Group) Stats() Stats {
 		Doubtful:  !g.electionCondition().MayVoteInMajority(),
 		Damage:    g.Damage(),
 		Condition: g.condition(),
+		Stuck:     g.StuckFollowers(),
 	}
 	if r := g.opts.Repair; r != nil && r.Engine != nil {
 		if keys, total := r.Engine.Store().Staged(); total > 0 {

@@ -50,14 +50,15 @@ type confirmer struct {
 	soleVoterTerm atomic.Uint64 // the term in which this replica is known to be the only voter, or 0
 	mu            struct {
 		lock.Mutex[confirmerLock]
-		term        uint64                     // the term to which heartbeat and contacts belong
-		heartbeat   *raft.AppendEntriesRequest // template for probes; nil until Raft sends a message in this term
-		contacts    map[raft.ServerID]*voterContact
-		voters      []raft.Server // excluding this replica
-		selfVotes   bool          // this replica is a voter
-		votersValid bool          // voters and selfVotes are up to date
-		waiters     []waiter
-		closed      bool
+		term         uint64                     // the term to which heartbeat and contacts belong
+		heartbeat    *raft.AppendEntriesRequest // template for probes; nil until Raft sends a message in this term
+		contacts     map[raft.ServerID]*voterContact
+		voters       []raft.Server // excluding this replica
+		selfVotes    bool          // this replica is a voter
+		votersValid  bool          // voters and selfVotes are up to date
+		sampledIndex uint64        // the last index of the log at the latest sampleProgress
+		waiters      []waiter
+		closed       bool
 	}
 	goroutines sync.WaitGroup
 }
@@ -87,7 +88,9 @@ type voterContact struct {
 	retryAt       time.Duration // no probe is sent before this time
 	matchIndex    uint64        // last acknowledged index; as durable as appendfsync makes it
 
-	shortOfSpace bool // see leader_space.go
+	shortOfSpace bool   // see leader_space.go
+	responses    uint64 // including rejections
+	progress     followerProgress
 }
 
 // waiter is a pending call of Prove. It completes once leadership is confirmed up to the time after.
@@ -142,18 +145,19 @@ func (p *confirmer) contactLocked(id raft.ServerID) *voterContact {
 	return c
 }
 
-// noteResponse records a successful response to a message sent at the given time in the current term, and completes the
-// waiters that it satisfies. Other responses are ignored.
+// noteResponse records the response to a message sent at the given time in the current term, and completes the waiters
+// that it satisfies. A rejection only counts as a sign of life.
 func (p *confirmer) noteResponse(id raft.ServerID, sent time.Duration, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) {
-	if !a.Success || a.Term != q.Term {
-		return
-	}
 	p.mu.Lock()
-	if q.Term != p.mu.term {
+	if a.Term != q.Term || q.Term != p.mu.term {
 		p.mu.Unlock()
 		return
 	}
 	c := p.contactLocked(id)
+	if c.responses++; !a.Success {
+		p.mu.Unlock()
+		return
+	}
 	c.lastAckedSend, c.shortOfSpace = max(c.lastAckedSend, sent), a.NoRetryBackoff
 	c.matchIndex = max(c.matchIndex, q.PrevLogEntry+uint64(len(q.Entries)))
 	p.invalidateVotersLocked()
@@ -271,7 +275,7 @@ func (p *confirmer) followers() (list []Follower) {
 		}
 		f := Follower{Server: s, Silent: math.MaxInt64}
 		if c := p.mu.contacts[s.ID]; c != nil && p.mu.term == term {
-			f.Match = c.matchIndex
+			f.Match, f.Stuck = c.matchIndex, c.progress.stuck
 			if c.lastAckedSend != unconfirmed {
 				f.Silent = p.now() - c.lastAckedSend
 			}

@@ -157,7 +157,7 @@ func threeVoters(t *testing.T, change ...func(n *node)) (net *network, leader *n
 		n.opts.Opening = uint64(1000 * (i + 1))
 		n.opts.Bootstrap = servers
 		n.opts.Timeouts = shortTimeouts
-		n.opts.Timeouts.Stuck = time.Hour // only the loss of leadership wakes the reaper
+		n.opts.Timeouts.Stuck = time.Hour // the reaper watches futures only after the loss of leadership
 		n.opts.Transport = wires[i]
 		n.opts.DialSnapshot = net.dial(s.Address)
 		for _, f := range change {

@@ -27,6 +27,7 @@ import (
 //     main goroutine.
 //   - Entries with a later term than their message are rejected. A deposed leader's goroutines may still send newer
 //     entries from its log, and a follower whose log is ahead of its term refuses to start (checkTerm).
+//   - A leader whose log contradicts this replica's checkpoint is fatal (log_divergence.go).
 //   - LeaderCommitIndex is capped at the last entry that the message verifies. A follower would otherwise apply it to
 //     its whole log, whose tail may come from an earlier leader.
 //   - The replica's condition decides whether it votes, campaigns and accepts TimeoutNow (group_condition.go). Votes that
@@ -46,13 +47,15 @@ type sentry struct {
 	fence     termFence
 	inbox     chan raft.RPC
 
-	lossGuard   *lossGuard           // nil before start
-	condition   func() condition.Set // Group.electionCondition
-	stepsAside  func() bool          // Group.stepsAside
-	mayCampaign func() bool          // Group.mayCampaign
-	damage      *damageState
-	promises    *promiseKeeper // nil unless lease reads are on, or were in the previous run
-	lease       *leaseHolder   // nil without lease reads
+	lossGuard     *lossGuard                     // nil before start
+	condition     func() condition.Set           // Group.electionCondition
+	stepsAside    func() bool                    // Group.stepsAside
+	mayCampaign   func() bool                    // Group.mayCampaign
+	onLeader      func(term uint64)              // Group.noteLeader
+	onVoteRequest func(*raft.RequestVoteRequest) // Group.noteVoteRequest
+	damage        *damageState
+	promises      *promiseKeeper // nil unless lease reads are on, or were in the previous run
+	lease         *leaseHolder   // nil without lease reads
 	// Timeouts.Beat
 	skipWindow time.Duration
 	lastIndex  func() uint64 // returns the last index of this replica's log
@@ -62,8 +65,8 @@ type sentry struct {
 	backlog    backlog
 	lastLeader atomic.Pointer[observedLeader]
 
-	shortOfSpace  func() bool             // Options.ShortOfSpace; see leader_space.go
-	beforeEntries func([]*raft.Log) error // Group.abstainIfReturning
+	shortOfSpace  func() bool                            // Options.ShortOfSpace; see leader_space.go
+	beforeEntries func(*raft.AppendEntriesRequest) error // may keep Raft from seeing a leader's message
 
 	stop       chan struct{}
 	goroutines sync.WaitGroup
@@ -94,7 +97,14 @@ type observedLeader struct {
 func (s *sentry) start(g *Group) {
 	s.lossGuard, s.damage = g.lossGuard, &g.damage
 	s.condition, s.stepsAside, s.mayCampaign = g.electionCondition, g.stepsAside, g.mayCampaign
-	s.shortOfSpace, s.beforeEntries = g.opts.ShortOfSpace, g.abstainIfReturning
+	s.onLeader, s.onVoteRequest = g.noteLeader, g.noteVoteRequest
+	s.shortOfSpace = g.opts.ShortOfSpace
+	s.beforeEntries = func(m *raft.AppendEntriesRequest) error {
+		if err := g.checkLeaderLog(m); err != nil {
+			return err
+		}
+		return g.abstainIfReturning(m.Entries)
+	}
 	s.lastIndex = func() uint64 {
 		index, _ := g.lossGuard.lastIndex()
 		return index
@@ -122,7 +132,8 @@ func newSentry(inner Transport, p *confirmer) *sentry {
 	s := &sentry{inner: inner, confirmer: p, inbox: make(chan raft.RPC), stop: make(chan struct{})}
 	s.condition = func() condition.Set { return 0 }
 	s.stepsAside, s.mayCampaign = func() bool { return false }, func() bool { return true }
-	s.beforeEntries = func([]*raft.Log) error { return nil }
+	s.onLeader, s.onVoteRequest = func(uint64) {}, func(*raft.RequestVoteRequest) {}
+	s.beforeEntries = func(*raft.AppendEntriesRequest) error { return nil }
 	s.backlog = backlog{opts: &Options{}, running: func() *instance { return nil }, uptime: func() time.Duration { return 0 }}
 	return s
 }
@@ -228,7 +239,7 @@ func (s *sentry) checkIncoming(command any) error {
 			m.LeaderCommitIndex = last
 		}
 		s.observeLeader(m)
-		if err := s.beforeEntries(m.Entries); err != nil {
+		if err := s.beforeEntries(m); err != nil {
 			return err
 		}
 		if s.damage.isHalted() {
@@ -244,6 +255,7 @@ func (s *sentry) checkIncoming(command any) error {
 		if !s.condition().MayVote() {
 			return errAbstains
 		}
+		s.onVoteRequest(m)
 		//lint:ignore SA1019 The unused field carries the released term.
 		if term, ok := decodeTerm(m.Candidate); ok {
 			s.promises.release(term)
@@ -263,6 +275,7 @@ func (s *sentry) checkIncoming(command any) error {
 // remembers the sender if its term is new.
 func (s *sentry) observeLeader(m *raft.AppendEntriesRequest) {
 	s.lossGuard.observeLeader(m)
+	s.onLeader(m.Term)
 	if known := s.lastLeader.Load(); known == nil || known.term < m.Term {
 		s.lastLeader.Store(&observedLeader{m.Term, raft.ServerID(m.ID), s.inner.DecodePeer(m.Addr)})
 	}
@@ -350,9 +363,13 @@ func (s *sentry) handleHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 
 // startElection delivers a TimeoutNow to the local Raft instance and waits for its response.
 func (s *sentry) startElection(self raft.ServerID) error {
+	return s.callRaft(&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self)}})
+}
+
+// callRaft delivers a request to the local Raft instance, without any check, and waits for its response.
+func (s *sentry) callRaft(command any) error {
 	answer := make(chan raft.RPCResponse, 1)
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self)}
-	if !s.deliver(raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: header}, RespChan: answer}) {
+	if !s.deliver(raft.RPC{Command: command, RespChan: answer}) {
 		return errStopped
 	}
 	select {
@@ -466,6 +483,7 @@ func (s *sentry) LocalAddr() raft.ServerAddress { return s.inner.LocalAddr() }
 // RequestVote requests a vote. If the voter or this replica may have lost entries, the vote is granted only in a
 // unanimous election.
 func (s *sentry) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
+	s.onVoteRequest(q)
 	b := s.ballots.join(&s.ballots.mu.votes, q.Term, id)
 	return s.collectVote(b, &a.RPCHeader, &a.Granted, func() error { return s.inner.RequestVote(id, to, s.promises.withRelease(q), a) })
 }

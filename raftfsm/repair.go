@@ -293,7 +293,7 @@ func (g *Group) runHandovers() {
 			if _, leads := g.leadingTerm(); !leads || g.IsSoleVoter() || g.TransferToFurthest() == nil {
 				failures = 0
 			} else if failures++; failures >= 2*haltedTenure && !c.MayServe() {
-				g.lastLed.Store(int64(g.opts.Uptime()))
+				g.restartTimeout()
 				g.replaceInstance(g.running.Load(), "no intact voter can take over from this halted replica; stepping down")
 			} else if failures >= 2*haltedTenure {
 				delay = handoverPause * g.opts.Timeouts.Heartbeat

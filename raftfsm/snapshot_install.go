@@ -196,6 +196,9 @@ func (g *Group) evaluateOffer(o offer) offerReply {
 	if o.term < term {
 		return offerReply{kind: replyStaleTerm, term: term}
 	}
+	if err := g.checkLeaderEntry(o.term, o.index, o.termAtIndex); err != nil {
+		return failedReply(err)
+	}
 	if durable, _, _, _, ok := g.opts.Engine.Durable(); ok && durable >= o.index {
 		return offerReply{kind: replyHave, term: o.term, index: durable}
 	}

@@ -299,7 +299,7 @@ func TestSnapshotOfferIsCheckedAgainstTermAndLog(t *testing.T) {
 		want  offerReply
 	}{
 		{offer{7, term - 1, 50, 1}, offerReply{kind: replyStaleTerm, term: term}},
-		{offer{7, 9, 2, 8}, offerReply{kind: replyHave, term: 9, index: n.disk.index}},
+		{offer{7, 9, 2, 2}, offerReply{kind: replyHave, term: 9, index: n.disk.index}},
 		{offer{7, 9, last, l.Term}, offerReply{kind: replyHave, term: 9, index: last}},
 		{offer{8, 9, 50, 8}, offerReply{kind: replyFailed}},
 	} {

@@ -85,7 +85,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	config := o.raftConfig()
 	config.NotifyCh = g.leaderChanges
 	if g.abstention.isActive() || waiting {
-		config.HeartbeatTimeout, config.ElectionTimeout = neverCampaign, neverCampaign
+		config.HeartbeatTimeout, config.ElectionTimeout = never, never
 	}
 	if err := bootstrap(o, config, store, snapshots); err != nil {
 		i.cancel()
@@ -101,6 +101,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 		_ = i.stop().Error() // it is always nil
 		return g.startInstance(applyFailed, pacer)
 	}
+	setLease(i.raft, never) // checkQuorum replaces it
 	// A follower forgets its leader, and so votes, only after its timeout. Others' votes are not requested (mayCampaign).
 	if waiting && !g.abstention.isActive() && !isSoleVoter(i.raft.GetConfiguration().Configuration(), o.ID) {
 		g.restoreTimeouts(i.raft)

@@ -48,8 +48,8 @@ const reasonLogLost = "the node's log was damaged, and the replica is fetching i
 
 var errAbstains = errors.New("the replica has lost its log and does not vote until it has caught up")
 
-// neverCampaign is the heartbeat and election timeout of a replica that abstains.
-const neverCampaign = 10 * 365 * 24 * time.Hour
+// never disables a timer of Raft's, such as the heartbeat and election timeout of a replica that abstains.
+const never = 10 * 365 * 24 * time.Hour
 
 // StoredMembership returns the membership that a group's stable store records.
 func StoredMembership(s raft.StableStore) Membership {
@@ -122,7 +122,7 @@ func (g *Group) abstainIfReturning(entries []*raft.Log) error {
 		return err
 	}
 	g.abstention.reason.Store(logDeleted)
-	setTimeouts(g.raft(), neverCampaign, neverCampaign)
+	g.setTimeouts(g.raft(), never, never)
 	wakeUp(g.damage.wakeRepair) // the suspicion may have ended in the meantime
 	return nil
 }
@@ -147,15 +147,9 @@ func (g *Group) endAbstention() {
 	wakeUp(g.damage.wakeRepair)
 }
 
-// restoreTimeouts replaces neverCampaign with the configured timeouts.
+// restoreTimeouts restarts the election timer with the configured timeouts.
 func (g *Group) restoreTimeouts(r *raft.Raft) {
-	setTimeouts(r, g.opts.Timeouts.Heartbeat, g.opts.Timeouts.Election)
-}
-
-func setTimeouts(r *raft.Raft, heartbeat, election time.Duration) {
-	c := r.ReloadableConfig()
-	c.HeartbeatTimeout, c.ElectionTimeout = heartbeat, election
-	_ = r.ReloadConfig(c) // Open has validated the timeouts
+	g.setTimeouts(r, g.opts.Timeouts.Heartbeat, g.opts.Timeouts.Election)
 }
 
 // storeMembership records the latest configuration's Membership, unless the replica may not know that configuration.

@@ -209,7 +209,7 @@ func TestStopArchivesTheRestOfTheLog(t *testing.T) {
 				list = append(list, start(t, lines...))
 			} else {
 				long.Test(t, "waits until leaders are missed")
-				t.Setenv(heartbeat, "500ms")
+				t.Setenv(electionTimeout, "500")
 				list = startThree(t, lines...)
 			}
 			leader := list[leaderIndex(t, list)]

@@ -19,7 +19,7 @@ const clusterDown = "-CLUSTERDOWN the shard has no leader\r\n"
 // to a former leader.
 func TestLostQuorumRepliesClusterDown(t *testing.T) {
 	long.Test(t, "waits until leaders are missed")
-	t.Setenv(heartbeat, "500ms")
+	t.Setenv(electionTimeout, "500")
 	list := startThree(t)
 	if got := follow(t, list, "SET a 1"); got != "+OK\r\n" {
 		t.Fatal(got)
@@ -45,7 +45,7 @@ type elected struct {
 
 func startElected(t *testing.T) *elected {
 	t.Helper()
-	t.Setenv(heartbeat, "1s") // a transfer to a stalled node takes this long
+	t.Setenv(electionTimeout, "1000") // a transfer to a stalled node takes this long
 	x := &elected{t: t, list: startThree(t)}
 	if got := follow(t, x.list, "SET a 1"); got != "+OK\r\n" {
 		t.Fatal(got)

@@ -18,12 +18,13 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	os.Setenv(heartbeat, "5s") // keeps leaders stable when a busy machine stalls them for seconds
+	os.Setenv(electionTimeout, "5000") // keeps leaders stable when a busy machine stalls them for seconds
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/larder-db/larder/internal/test/spawn.serveStarts"))
 }
 
-// heartbeat is the environment variable with Raft's heartbeat timeout. Tests that wait for the loss of a leader set a short one.
-const heartbeat = "LARDER_TEST_HEARTBEAT"
+// electionTimeout is the environment variable for election-timeout, which tryStartFile passes on. Tests that wait for the loss
+// of a leader set a short one.
+const electionTimeout = config.EnvironmentPrefix + "ELECTION_TIMEOUT"
 
 // testServer is a server in this process with its own data directory. It listens on a Unix socket, and on any ports in its directives.
 type testServer struct {
@@ -87,7 +88,7 @@ func startFile(t testing.TB, file string) *testServer {
 }
 
 func tryStartFile(t testing.TB, file, path string) (*testServer, error) {
-	c, _, err := config.Load(config.Options{Version: node.Version, Args: []string{file}})
+	c, _, err := config.Load(config.Options{Version: node.Version, Args: []string{file}, Environ: []string{electionTimeout + "=" + os.Getenv(electionTimeout)}})
 	if err != nil {
 		return nil, err
 	}

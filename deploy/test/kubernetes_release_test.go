@@ -31,13 +31,13 @@ type release struct {
 	written  []string    // keys whose writes were acknowledged
 }
 
-// baseValues are valid for the chart of 0.6.0 too. The CPU request lets several releases fit on a small machine. Leaders keep their
+// baseValues apply to all releases. The CPU request lets several of them fit on a small machine. Leaders keep their
 // role for five seconds, so that a busy machine causes no failover, and a leader that stops without a transfer causes a long pause.
 const baseValues = `
 image: {repository: registry.test/larder, tag: current}
 auth: {existingSecret: larder-password}
 resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 512Mi}}
-extraEnv: [{name: LARDER_TEST_HEARTBEAT, value: 5s}]`
+extraEnv: [{name: LARDER_CONF_ELECTION_TIMEOUT, value: "5000"}]`
 
 // newRelease prepares a release, without installing it.
 func newRelease(t *testing.T) *release {

@@ -84,6 +84,9 @@ func (r *release) install(values string) {
 	r.await(3)
 }
 
+// currentImage undoes the values of installEarlier.
+const currentImage = `{image: {tag: current}, extraEnv: [{name: LARDER_CONF_ELECTION_TIMEOUT, value: "5000"}]}`
+
 // installEarlier installs the chart and the server of 0.6.0.
 func (r *release) installEarlier() {
 	r.t.Helper()
@@ -91,6 +94,7 @@ func (r *release) installEarlier() {
 		r.t.Skip("the Git history lacks " + earlierCommit)
 	}
 	r.set(`image: {tag: "0.6.0"}`)
+	r.set(`extraEnv: [{name: LARDER_TEST_HEARTBEAT, value: 5s}]`) // that release rejects election-timeout
 	r.sh(`mkdir earlier
 		git -C deploy/.. archive ` + earlierCommit + ` deploy | tar -x -C earlier
 		helm install larder earlier/deploy/chart -f values.yaml`)
@@ -198,7 +202,7 @@ func upgradeFromEarlier(r *release) {
 			r.t.Errorf("the old pods' configuration has changed from\n%s\nto\n%s", conf, got)
 		}
 		r.await(3)
-		r.install("image: {tag: current}")
+		r.install(currentImage)
 	})
 	r.checkNoRestarts()
 }
@@ -211,7 +215,7 @@ func lostVolumeDuringUpgrade(r *release) {
 	}
 	partition(2)
 	r.underLoad(func() {
-		r.upgrade("image: {tag: current}")
+		r.upgrade(currentImage)
 		for _, upgradedFrom := range []int{2, 1} {
 			partition(upgradedFrom)
 			r.await(3)

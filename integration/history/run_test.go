@@ -223,18 +223,21 @@ func checkFaultsDocumented(t *testing.T, c *nodes.Cluster, faults []Fault) {
 	}
 }
 
-// TestLongHistory implements make jepsen. It runs one-minute rounds for LARDER_HISTORY_TIME: half on a single-shard cluster, and
-// half on one with moving slots and replicas. Each round adds its number to the seed, so that a failed round can be rerun alone.
+// TestLongHistory implements make jepsen. It runs one-minute rounds for LARDER_HISTORY_TIME: half on a single-shard cluster, with and
+// without lease reads, and half on one with moving slots and replicas. Each round adds its number to the seed, so that a failed round can be rerun alone.
 func TestLongHistory(t *testing.T) {
 	length, err := time.ParseDuration(os.Getenv("LARDER_HISTORY_TIME"))
 	if err != nil {
 		t.Skip("make jepsen T=30m runs it")
 	}
 	seed := envUint(t, "LARDER_HISTORY_SEED", uint64(time.Now().Unix()))
-	t.Run("one-shard", func(t *testing.T) {
-		c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 3, Failover: true, DiskSize: 4 * diskSize, Seed: seed, Damage: true})
-		runRounds(t, c, AvailableFaults(c), seed, length/2)
-	})
+	for _, setting := range [][2]string{{"one-shard", "no"}, {"lease-reads", "yes"}} {
+		t.Run(setting[0], func(t *testing.T) {
+			c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 3, Failover: true, DiskSize: 4 * diskSize, Seed: seed, Damage: true,
+				Directives: []string{"--lease-reads", setting[1]}})
+			runRounds(t, c, AvailableFaults(c), seed, length/4)
+		})
+	}
 	t.Run("moves", func(t *testing.T) {
 		c := startShardedCluster(t, nodes.Options{Seed: seed, DiskSize: 4 * diskSize, Failover: true, Damage: true})
 		runRounds(t, c, faultsWithMoves(c), seed, length/2)

@@ -43,7 +43,18 @@ type Options struct {
 
 // StableLeaderEnv returns an environment in which servers keep their leader even if a busy machine stalls it for seconds.
 // Replacing a crashed leader then takes 5 to 10 s, so failover tests should not use it.
-func StableLeaderEnv() []string { return append(os.Environ(), "LARDER_TEST_HEARTBEAT=5s") }
+func StableLeaderEnv() []string { return append(os.Environ(), stableLeader) }
+
+const stableLeader = "LARDER_CONF_ELECTION_TIMEOUT=5000"
+
+// ForEarlierRelease translates an environment for releases up to 0.7.0, which reject election-timeout.
+func ForEarlierRelease(env []string) []string {
+	env = slices.Clone(env)
+	if i := slices.Index(env, stableLeader); i >= 0 {
+		env[i] = "LARDER_TEST_HEARTBEAT=5s"
+	}
+	return env
+}
 
 // Cluster is a set of nodes and the network between them.
 type Cluster struct {

@@ -10,11 +10,12 @@
 //	plan.go         the schedule of faults and operations
 //	workload_*.go   clients and their checks
 //	settings.go     limits and policies, and the evictions that they justify
+//	outages.go      the check that the status and the alerts show lasting failures
 //	copies.go       standbys and restores
 //	faults*.go      faults and administrative operations
 //	cluster.go      simulated machines and their servers
 //	client.go       a client that follows redirects
-//	network.go      in-memory connections with delays and partitions
+//	network.go      in-memory connections with delays, losses, limits and partitions
 //	disk.go         in-memory disks that know which data was synced
 //	latency*.go     delays of syncs, event loops and the Raft library
 //	objectstore.go  a replicated bucket with late objects and failing requests

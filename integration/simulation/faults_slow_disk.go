@@ -60,7 +60,7 @@ func slowDisks(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 }
 
 const (
-	// reactionBound is the time within which a cluster must get around one slow disk.
+	// reactionBound is the time within which a cluster must get around one slow disk, or the bad links of one node.
 	reactionBound = 15 * time.Second
 	// progressWindow is how long latency and leadership are then observed. With reactionBound, it exceeds the time after
 	// which the watchdog reports a deadlock.
@@ -90,7 +90,7 @@ func (c *Cluster) checkOneSlowDisk(victim *Node, slow *slowness) error {
 	witness := c.Members[(victim.index+1)%len(c.Members)]
 	var slowClients error
 	var probes sync.WaitGroup
-	probes.Go(func() { slowClients = c.checkLatency() })
+	probes.Go(func() { slowClients = checkLatency(c.Members) })
 	restless := witness.awaitRest()
 	probes.Wait()
 	return errors.Join(slowClients, restless)
@@ -119,10 +119,10 @@ func (n *Node) makeKeysCold() {
 }
 
 // checkLatency returns an error unless the median write through each node takes less than normalLatency.
-func (c *Cluster) checkLatency() error {
-	errs := make([]error, len(c.Members))
+func checkLatency(through []*Node) error {
+	errs := make([]error, len(through))
 	var clients sync.WaitGroup
-	for i, n := range c.Members {
+	for i, n := range through {
 		clients.Go(func() {
 			for _, key := range []string{"{a}absent", "{b}absent"} { // in both halves of the slots
 				if median, err := n.medianWrite(key, progressWindow/2); median >= normalLatency {

@@ -118,6 +118,9 @@ var features = []feature{
 	{name: "late", percent: 25, replicated: true, weight: 2, targetsLeader: true, inject: inSource(delayInbound)},
 	{name: "slow", percent: 20, replicated: true, weight: 2, inject: inSource(slowLinks)},
 	{name: "reset-links", percent: 30, replicated: true, weight: 4, targetsLeader: true, inject: inSource(resetLinks)},
+	{name: "bad-links", percent: 30, replicated: true, weight: 3, targetsLeader: true, inject: inSource(badLinks)},
+	{name: "degraded-links", percent: 20, replicated: true, exclusive: true, early: true, targetsLeader: true, inject: inSource(degradeOneNodesLinks)},
+	{name: "degraded-network", percent: 12, replicated: true, exclusive: true, inject: inSource(degradeNetwork)},
 	{name: "clients", percent: 20, weight: 1, inject: inSource(clientLinks)},
 
 	// Faults of disks.
@@ -144,7 +147,7 @@ var otherLimits = []string{"db-limit", "feeds"}
 
 // conflicts lists the sets of features that no seed has together.
 var conflicts = func() [][]string {
-	sets := [][]string{{"no-overflow", "maxdisk"}, {"no-overflow", "huge-collection"}, {"shards", "forwarding"}}
+	sets := [][]string{{"no-overflow", "maxdisk"}, {"no-overflow", "huge-collection"}, {"shards", "forwarding"}, {"degraded-disk", "degraded-links"}}
 	// With several shards there is only one database, so these workloads would lose keys to the cache's limit.
 	for _, durable := range []string{"histories", "queues", "huge-collection"} {
 		for _, limit := range []string{"db-limit", "maxdisk", "no-overflow"} {

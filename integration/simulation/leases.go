@@ -107,13 +107,7 @@ func (n *Node) late(at node.Point) {
 func (n *Node) suspend(length time.Duration) (reconnect func()) {
 	c := n.cluster
 	n.suspension.raftUntil.Store(time.Now().Add(length).UnixNano())
-	var others []int
-	for _, other := range c.Members {
-		if other != n {
-			others = append(others, other.index)
-		}
-	}
-	return c.setLinks(LinkState{Cut: true}, c.links(n.index, others, true, true)...)
+	return c.setLinks(LinkState{Cut: true}, c.links(n.index, c.others(n), true, true)...)
 }
 
 // suspend suspends a node. Its event loops resume at a random time before Raft does.

@@ -20,11 +20,20 @@ type LinkState struct {
 	Cut    bool          // data is held until the link is restored, as with TCP retransmission
 	Delay  time.Duration // in addition to the base delay
 	Jitter time.Duration // the maximum of a further random delay for each write
+
+	Loss       float64 // the chance that a packet is lost. A write whose last packet is lost waits for retransmissions.
+	MaxPacket  int     // if not 0, a larger write is held like data on a cut link, along with all that follows it
+	Rate       int     // if not 0, the bytes per second of each connection
+	Firewalled bool    // only connections that the destination has opened work
 }
 
 const (
 	// keepAliveTimeout is how long a connection survives a cut link.
 	keepAliveTimeout = 10 * time.Second
+	// minRetransmission is TCP's shortest retransmission timeout.
+	minRetransmission = 200 * time.Millisecond
+	// rateQuantum is the number of bytes that arrive together on a link with a Rate.
+	rateQuantum = 16 << 10
 	// sendWindow is the number of bytes in flight at which a writer blocks.
 	sendWindow = 1 << 20
 )
@@ -98,6 +107,9 @@ func (n *Network) isCutLocked(from, to string) bool { return n.linkStates[[2]str
 func (n *Network) arrivalLocked(from, to string) time.Time {
 	w := n.linkStates[[2]string{from, to}]
 	delay := w.Delay + time.Duration(n.rng.Int64N(int64(n.baseDelay+w.Jitter)))
+	for timeout := minRetransmission; w.Loss > 0 && timeout < keepAliveTimeout && n.rng.Float64() < w.Loss; timeout *= 2 {
+		delay += timeout
+	}
 	return time.Now().Add(delay)
 }
 
@@ -190,7 +202,7 @@ func (h *Host) dial(to, address string) (net.Conn, error) {
 	if h.dead {
 		return nil, opError("dial", address, syscall.ENETDOWN)
 	}
-	if n.isCutLocked(h.ip, to) || n.isCutLocked(to, h.ip) {
+	if n.isCutLocked(h.ip, to) || n.isCutLocked(to, h.ip) || n.linkStates[[2]string{h.ip, to}].Firewalled {
 		return nil, nil
 	}
 	l := n.listeners[address]
@@ -219,7 +231,7 @@ func (h *Host) Pair() (a, b net.Conn, err error) {
 
 func (n *Network) connectLocked(from, to *Host, local, remote *net.TCPAddr) (here, there *conn) {
 	out, in := newStream(n), newStream(n)
-	here = &conn{local: local, remote: remote, host: from, peerHost: to.ip, in: in, out: out}
+	here = &conn{local: local, remote: remote, host: from, peerHost: to.ip, in: in, out: out, dialed: true}
 	there = &conn{local: remote, remote: local, host: to, peerHost: from.ip, in: out, out: in}
 	n.conns[here], n.conns[there] = struct{}{}, struct{}{}
 	return here, there
@@ -278,6 +290,7 @@ type stream struct {
 	changed       sync.Cond // signals every change that a reader or a writer may be waiting for
 	segments      []segment // written and not yet read
 	bytes         int
+	sentUntil     time.Time // when a link with a Rate will have sent the segments
 	writerClosed  bool
 	readerClosed  bool
 	err           error // returned to both ends
@@ -288,6 +301,7 @@ type stream struct {
 type segment struct {
 	data    []byte
 	arrives time.Time
+	size    int // as written
 }
 
 func newStream(n *Network) *stream {
@@ -319,6 +333,7 @@ type conn struct {
 	host          *Host
 	peerHost      string
 	in, out       *stream
+	dialed        bool // this end has opened the connection
 	closed        bool // guarded by Network.mu
 }
 
@@ -328,7 +343,8 @@ func (c *conn) Read(p []byte) (int, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for {
-		cut := n.isCutLocked(c.peerHost, c.host.ip)
+		link := n.linkStates[[2]string{c.peerHost, c.host.ip}]
+		cut := link.Cut || link.Firewalled && !c.dialed || len(s.segments) > 0 && link.drops(s.segments[0])
 		switch {
 		case c.closed:
 			return 0, c.opError("read", net.ErrClosed)
@@ -339,7 +355,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		case s.err != nil:
 			return 0, c.opError("read", s.err)
 		case !cut && len(s.segments) > 0 && hasPassed(s.segments[0].arrives):
-			return s.takeLocked(p), nil
+			return s.takeLocked(p, link), nil
 		case !cut && len(s.segments) == 0 && s.writerClosed:
 			return 0, io.EOF
 		}
@@ -351,9 +367,11 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 }
 
+func (w LinkState) drops(s segment) bool { return w.MaxPacket > 0 && s.size > w.MaxPacket }
+
 // takeLocked reads the data that has arrived.
-func (s *stream) takeLocked(p []byte) (read int) {
-	for len(s.segments) > 0 && read < len(p) && hasPassed(s.segments[0].arrives) {
+func (s *stream) takeLocked(p []byte, link LinkState) (read int) {
+	for len(s.segments) > 0 && read < len(p) && hasPassed(s.segments[0].arrives) && !link.drops(s.segments[0]) {
 		first := &s.segments[0]
 		k := copy(p[read:], first.data)
 		read += k
@@ -392,15 +410,30 @@ func (c *conn) Write(p []byte) (written int, err error) {
 		}
 		k := min(room, len(p))
 		arrives := n.arrivalLocked(c.host.ip, c.peerHost)
+		if rate := n.linkStates[[2]string{c.host.ip, c.peerHost}].Rate; rate > 0 {
+			k = min(k, rateQuantum)
+			queued := max(time.Until(s.sentUntil), 0) + time.Duration(k)*time.Second/time.Duration(rate)
+			s.sentUntil, arrives = time.Now().Add(queued), arrives.Add(queued)
+		}
 		if last := len(s.segments) - 1; last >= 0 && arrives.Before(s.segments[last].arrives) {
 			arrives = s.segments[last].arrives // data arrives in order
 		}
-		s.segments = append(s.segments, segment{slices.Clone(p[:k]), arrives})
+		s.segments = append(s.segments, segment{slices.Clone(p[:k]), arrives, k})
 		s.bytes += k
 		n.messages, n.bytes = n.messages+1, n.bytes+int64(k)
 		p, written = p[k:], written+k
 		s.changed.Broadcast()
 	}
+}
+
+// Unacknowledged returns the number of written bytes that the other end has not read yet.
+func (c *conn) Unacknowledged() int {
+	c.host.network.mu.Lock()
+	defer c.host.network.mu.Unlock()
+	if c.closed {
+		return 0
+	}
+	return c.out.bytes
 }
 
 func (c *conn) opError(op string, err error) error {

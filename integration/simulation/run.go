@@ -136,6 +136,7 @@ func (r *Run) run(steps []history.Step) error {
 	for _, w := range r.workloads {
 		clients.Go(func() { w.run(stop) })
 	}
+	clients.Go(func() { r.source.watchOutages(stop) })
 	r.executePlan(steps)
 	err := r.source.awaitRecovery()
 	close(stop)

@@ -74,7 +74,7 @@ func TestClusterGetsAroundTheLeadersDisk(t *testing.T) {
 				if metrics := r.scrape(victim); !strings.Contains(metrics, "larder_disk_"+c.state+" 1\n") {
 					t.Errorf("the metrics do not show a %s disk", c.state)
 				}
-				check(t, r.checkLatency())
+				check(t, checkLatency(r.Members))
 				status, err := witness.status()
 				check(t, err)
 				for _, n := range status.Nodes {

@@ -3,6 +3,7 @@ package peer
 import (
 	"net"
 	"sync"
+	"syscall"
 )
 
 // Conn is a mutually authenticated connection to another node.
@@ -25,6 +26,19 @@ func (c *Conn) RemoteCluster() string { return c.cluster }
 
 // Version returns the highest protocol version that both ends support.
 func (c *Conn) Version() uint16 { return c.version }
+
+// Unacknowledged returns the number of written bytes that have not reached the other machine yet, or 0 if it is unknown.
+func (c *Conn) Unacknowledged() (n int) {
+	switch raw := c.raw.(type) {
+	case interface{ Unacknowledged() int }:
+		return raw.Unacknowledged()
+	case syscall.Conn:
+		if socket, err := raw.SyscallConn(); err == nil {
+			_ = socket.Control(func(fd uintptr) { n = unacknowledged(fd) }) // it fails once the connection is closed
+		}
+	}
+	return n
+}
 
 // Close closes the connection and unregisters it from the endpoint. Later calls do nothing.
 func (c *Conn) Close() error {

@@ -175,6 +175,7 @@ type Cluster struct {
 	ReadReplicas       int    // of a new cluster
 	ReadReplicaNode    bool
 	LocalReads         bool
+	ElectionTimeout    time.Duration
 	LeaseReads         bool
 	LeaderBalancing    bool
 	EvictForReplicas   bool

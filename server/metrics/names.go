@@ -160,6 +160,11 @@ var larderNames = map[string]metric{
 	"larder_disk_latency_usec": gauge("disk_latency_seconds").in(micros).withHelp("Recent latency of log appends or of reads, whichever is higher, in seconds."),
 	"larder_disk_oldest_usec":  gauge("disk_oldest_operation_seconds").in(micros).withHelp("Age of the oldest operation in flight on the disk, in seconds."),
 
+	"larder_bad_links":             gauge("bad_links").withHelp("Links to running nodes that are down, lose packets or are congested."),
+	"larder_stuck_replicas":        gauge("stuck_replicas").withHelp("Followers of this node, on responsive nodes, that acknowledge no entries."),
+	"larder_cpu_starved":           gauge("cpu_starved").withHelp("Whether the process has recently been waiting for a CPU for a fifth of its time."),
+	"larder_election_timeout_msec": gauge("election_timeout_seconds").in(millis).withHelp("The election timeout, including its extension after pauses and needless elections, in seconds."),
+
 	"larder_paced_write_rate": gauge("paced_write_bytes_per_second").withHelp("Limit on background writes that spares the log's syncs on a limited disk; 0 if there is none."),
 	"larder_paced_sync_rate":  gauge("paced_syncs_per_second").withHelp("Limit on the log's syncs on a disk that allows few operations; 0 if there is none."),
 

@@ -26,11 +26,11 @@ func (n *Node) HandOver() {
 	}
 }
 
-// diskTimeout returns the raftfsm.Timeouts.Disk of the node's groups.
-func diskTimeout() time.Duration {
-	o := raftfsm.Options{Timeouts: raftTimeouts(false)}
+// newHealthTracker returns the tracker of a starting node.
+func (n *Node) newHealthTracker() *health.Tracker {
+	o := raftfsm.Options{Timeouts: n.raftTimeouts(false)}
 	o.EnsureDefaults()
-	return o.Timeouts.Disk
+	return health.New(healthHost{n}, n.log, o.Timeouts)
 }
 
 // healthHost implements health.Node, which documents its methods.

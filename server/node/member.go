@@ -84,6 +84,11 @@ func (n *Node) openMember(ctx context.Context) error {
 	m.Endpoint = m.core.Endpoint
 	n.services.events.Connect(eventlog.Peers{Self: cluster.NodeID(m.ID.Node), View: m.View, Exchange: m.core.Client.ExchangeEvents})
 	m.serveControl()
+	if raftfsm.StoredMembership(n.data.stable.Group(cluster.MetaGroup)) > raftfsm.Alone {
+		if err := m.core.CheckNotRunning(ctx); err != nil {
+			return err
+		}
+	}
 	if err := m.core.BootstrapOrJoin(ctx, v); err != nil {
 		return err
 	}
@@ -112,7 +117,7 @@ func (m *Member) serveControl() {
 	n, o := m.node, m.core.ControlOptions()
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
 	o.Backups, o.Standby, o.Scrubber, o.Usage = n.services.backups, n.services.standby, n.services.scrubber, n.evictor.ReportUsage
-	o.Health, o.Sizes = n.services.health.Report, m.reportSizes
+	o.Health, o.Probed, o.Sizes = n.services.health.Report, n.services.health.NoteProbe, m.reportSizes
 	o.Machine, o.MergeEvents = process.Machine(), n.services.events.Merge
 	m.control = &http.Server{Handler: cluster.Control(o), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})

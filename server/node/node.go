@@ -131,7 +131,7 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n.evictor = eviction.New(evictionHost{n}, eviction.Options{Config: c, Log: log, Space: n.space, Settings: n.databases, Evicted: &n.Evicted, EvictedIn: &n.EvictedIn})
 	n.memory = &memory.Manager{Node: memoryHost{n}, Config: c, Policy: n.evictor.Policy, QueryMemory: &n.QueryMemory, Log: log}
 	n.services.backups, n.services.standby = backups.New(serviceHost{n}, c, log, Version), standby.New(serviceHost{n}, c, log)
-	n.services.health = health.New(healthHost{n}, log, diskTimeout())
+	n.services.health = n.newHealthTracker()
 	n.services.events = recent
 	n.data.repaired, n.Expiry.searchNow = make(chan struct{}, 1), make(chan struct{}, 1)
 	n.Shards.Store(&[]*Shard{})

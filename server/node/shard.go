@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -202,6 +201,8 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Stalled:       n.services.health.StepsAside,
 		Resigning:     n.services.health.Resigning,
 		NodeCondition: n.services.health.Condition,
+		IsUnreachable: n.services.health.IsUnreachable,
+		Patience:      n.services.health.Patience,
 		Forgot:        n.AOF.MayHaveForgotten(),
 		OnRollback:    sh.rollbackReporter(o.takeOver),
 		Clock:         time.Now,
@@ -220,7 +221,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		OnLanded:      sh.wakeSessions,
 		OnApplied:     sh.entryApplied,
 		HoldCommands:  sh.holdCommands,
-		Timeouts:      raftTimeouts(o.isMeta),
+		Timeouts:      n.raftTimeouts(o.isMeta),
 		Logger:        n.log,
 
 		Files:             sh.fileOptions(o.isMeta),
@@ -297,8 +298,8 @@ func (n *Node) attachShard(sh *Shard, o *ShardOptions, last, opening uint64) {
 }
 
 // raftTimeouts returns the timeouts of a shard's Raft group, or of the meta group.
-func raftTimeouts(isMeta bool) raftfsm.Timeouts {
-	timeouts := raftfsm.Timeouts{Heartbeat: testHeartbeat()}
+func (n *Node) raftTimeouts(isMeta bool) raftfsm.Timeouts {
+	timeouts := raftfsm.Timeouts{Heartbeat: n.config.Load().Cluster.ElectionTimeout}
 	if isMeta {
 		timeouts.Commit = metaCommitTimeout
 	}
@@ -312,16 +313,6 @@ func (n *Node) logScript(level int, message string) {
 
 // scriptLevels maps the levels of redis.log to slog levels.
 var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}
-
-// testHeartbeat returns the Raft heartbeat timeout from LARDER_TEST_HEARTBEAT, or 0 for the default. Tests raise it
-// because an overloaded machine can starve a healthy leader for longer than the default.
-func testHeartbeat() time.Duration {
-	timeout, err := time.ParseDuration(os.Getenv("LARDER_TEST_HEARTBEAT"))
-	if err != nil || timeout < 0 {
-		return 0
-	}
-	return timeout
-}
 
 // applyBacklog applies the entries whose replay was deferred at startup. A client that needs a slot sooner applies that
 // slot's entries itself.

@@ -94,7 +94,7 @@ export function Cluster() {
     : n.client.includes(text) || n.zone?.includes(text) || n.id.startsWith(text))
   const found = new Set(foundNodes.map(n => n.id))
   const foundShards = numbered || [...shards, value.groups[0]].filter(g => !text || g.replicas.some(r => found.has(r.node)))
-  const trouble = g => !g.leader ? 3 : g.replicas.some(r => !r.answers) ? 2 : g.settled ? 0 : 1
+  const trouble = g => !g.leader ? 3 : g.replicas.some(r => !r.answers || r.reason) ? 2 : g.settled ? 0 : 1
   const node = id => {
     const n = nodes.get(id)
     return n ? n.client || id.slice(0, 8) : id ? id.slice(0, 8) : "–"
@@ -111,7 +111,7 @@ export function Cluster() {
         onClick=${does("POST", `/v1/nodes/${n.id}/undrain`, `${n.client} is back in service.`)}>Undrain</button>`] : [],
   ]
   const replica = r => html`<li><${State}
-    bad=${!r.answers || r.role === "missing"}>${node(r.node)}<//> <small>${r.reads && r.role === "learner" ? "read replica" : r.role}${!r.answers && ", unresponsive"}${
+    bad=${!r.answers || !!r.reason || r.role === "missing"}>${node(r.node)}<//> <small>${r.reads && r.role === "learner" ? "read replica" : r.role}${!r.answers ? ", unresponsive" : r.reason && `, ${r.reason}`}${
     r.lag > 0 && `, ${plural(r.lag, "entry", "entries")} behind`}</small></li>`
   const shardRow = g => [
     g.group || "meta", g.group ? count(slots(g.slots)) : "", g.group ? written(g.slots) : "",

@@ -29,6 +29,14 @@ export function alarms(info = {}, status = {}) {
   }
   list.push(...each((status.nodes ?? []).filter(n => n.health && n.health.disk !== "healthy"), n => `The disk of ${n.client} is ${n.health.disk}.`,
     n => `${n} nodes have slow or stalled disks.`))
+  list.push(...each((status.nodes ?? []).filter(n => n.health?.starved), n => `Node ${n.client} lacks CPU time.`, n => `${n} nodes lack CPU time.`))
+  const client = id => status.nodes.find(n => n.id === id)?.client ?? id
+  const links = (status.nodes ?? []).flatMap(n => (n.health?.links?.peers ?? []).filter(l => l.running && ["slow", "down"].includes(l.state))
+    .map(l => `The link from ${n.client} to ${client(l.node)} is ${l.state}.`))
+  list.push(...each(links, text => text, n => `${n} links between nodes are slow or down.`))
+  const stuck = groups.flatMap(g => g.replicas.filter(r => r.answers && r.condition?.split(",").includes("stuck"))
+    .map(r => `Node ${client(r.node)} acknowledges no entries of ${g.group ? `shard ${g.group}` : "the meta group"}.`))
+  list.push(...each(stuck, text => text, n => `${n} replicas acknowledge no entries.`))
   list.push(...each((status.nodes ?? []).filter(n => n.scrub?.mismatches), n => `Replicas on ${n.client} differed from others in the last scrub.`,
     n => `Replicas on ${n} nodes differed from others in the last scrub.`))
   list.push(...each((status.nodes ?? []).filter(n => n.scrub?.damaged_files), n => `The last scrub found damaged files on ${n.client}.`,

@@ -39,21 +39,6 @@ const (
 	latencyPeriods = 5                // all of which must be slow
 	latencyMaxAge  = 30 * time.Second // of a period
 	peakMaxAge     = 2 * time.Second
-
-	// A disk is trusted again once it has been healthy for minHoldDown. Each resignation multiplies that by four, because a
-	// disk may be fast only as long as its node does not lead.
-	minHoldDown       = 10 * time.Second
-	maxResignations   = 4                // that count: 43 minutes
-	resignationGap    = 30 * time.Second // within which two count as one
-	resignationMemory = 12 * time.Hour
-
-	// ResignationWindow is how soon after another node's resignation a new leader must become slow for the transfer to count as
-	// futile: the load is then the cause, and moving it again would not help. The leader backs off until it has been fast for
-	// backOffCalm, but at most for backOffLimit. Both double with each futile transfer in a row.
-	ResignationWindow = 15 * time.Second
-	backOffCalm       = 30 * time.Second
-	backOffLimit      = 10 * time.Minute
-	maxFutile         = 6 // five hours
 )
 
 // IOStats describes the operations of one kind.
@@ -86,42 +71,20 @@ type PeerDisk struct {
 	Resigned      Resignation // At is in this node's time
 }
 
-// Resignation records that a node began to give up leadership because of its disk. It is zero if the node never did.
-type Resignation struct {
-	At, Latency time.Duration
-	Futile      int // transfers in a row before this one that did not help
-}
-
 // DiskHealth is the judgement of a node's disk. The zero value is that of a new node.
 type DiskHealth struct {
 	State DiskState
-	// Resigns is true if other nodes would lead better. A node with a slow disk then transfers its leaderships, and one with a
-	// stalled disk lets itself be deposed.
-	Resigns bool
+	// A node that Resigns transfers its leaderships if its disk is slow, and lets itself be deposed if it is stalled.
+	Standing
 	// Suspect is true if the verdict depends on the other voters, or may soon.
 	Suspect bool
-	// HeldDown is true unless the disk has been healthy for long enough to get leadership for the sake of balance.
-	HeldDown bool
-	// BacksOff is true after a futile transfer to this node. It then gives no leadership away, unless its disk becomes much
-	// slower than its predecessor's was.
-	BacksOff bool
 
-	Latency  time.Duration // the median of the recent periods, of appends or of reads
-	Peak     time.Duration // the maximum of the latest periods and Oldest
-	Oldest   time.Duration // age of the oldest operation in flight
-	Resigned Resignation   // the latest
+	Latency time.Duration // the median of the recent periods, of appends or of reads
+	Peak    time.Duration // the maximum of the latest periods and Oldest
+	Oldest  time.Duration // age of the oldest operation in flight
 
 	appends, reads latencyHistory
 	stalledAt      time.Duration // when the latest stall was first seen
-	trustedAt      time.Duration
-	resignations   int
-	backOff        backOff
-}
-
-type backOff struct {
-	futile          int
-	tolerated       time.Duration // latency
-	began, lastSlow time.Duration
 }
 
 // JudgeDisk returns the next judgement. It must be called several times per latencyPeriod.
@@ -138,7 +101,15 @@ func JudgeDisk(before DiskHealth, o IOObservation) DiskHealth {
 		sustained = 0
 	}
 	h.Suspect = sustained > 0 || o.overdue(2) > 0
-	h.updateBackOff(&o, sustained, overdue)
+	troubledFor := overdue
+	if sustained > 0 {
+		troubledFor = max(overdue, (latencyPeriods-1)*latencyPeriod)
+	}
+	var resignations []Resignation
+	for _, p := range o.Peers {
+		resignations = append(resignations, p.Resigned)
+	}
+	h.updateBackOff(o.Now, troubledFor, o.Leads && o.Polled, resignations)
 
 	factor := time.Duration(slowFactor)
 	if before.State != DiskHealthy {
@@ -160,16 +131,7 @@ func JudgeDisk(before DiskHealth, o IOObservation) DiskHealth {
 	default:
 		h.State, h.Resigns = DiskHealthy, false
 	}
-	if h.Resigns && !before.Resigns && o.Leads {
-		h.recordResignation(o.Now, max(sustained, overdue))
-	}
-	if o.Now-h.Resigned.At > resignationMemory {
-		h.resignations = 0
-	}
-	if h.State != DiskHealthy {
-		h.trustedAt = o.Now + minHoldDown<<(2*h.resignations)
-	}
-	h.HeldDown = o.Now < h.trustedAt
+	h.settle(o.Now, max(sustained, overdue), h.Resigns && !before.Resigns && o.Leads, h.State == DiskHealthy)
 	return h
 }
 
@@ -194,42 +156,6 @@ func (o *IOObservation) mostPeers(is func(PeerDisk) bool) bool {
 		}
 	}
 	return o.Polled && 2*count > len(o.Peers)
-}
-
-func (h *DiskHealth) recordResignation(now, latency time.Duration) {
-	if h.resignations == 0 || now-h.Resigned.At > resignationGap {
-		h.resignations = min(h.resignations+1, maxResignations)
-	}
-	h.Resigned = Resignation{At: now, Latency: latency}
-	if now-h.backOff.lastSlow < resignationMemory {
-		h.Resigned.Futile = h.backOff.futile
-	}
-}
-
-// updateBackOff begins a back-off if this leader has become slow soon after another node's resignation, and ends it.
-func (h *DiskHealth) updateBackOff(o *IOObservation, sustained, overdue time.Duration) {
-	b, troubled := &h.backOff, sustained > 0 || overdue > 0
-	if h.BacksOff {
-		if troubled {
-			b.lastSlow = o.Now
-		}
-		h.BacksOff = o.Now-b.lastSlow < backOffCalm<<(b.futile-1) && o.Now-b.began < backOffLimit<<(b.futile-1)
-		return
-	}
-	if !troubled || !o.Leads || !o.Polled || h.Resigns {
-		return
-	}
-	// A disk that was already slow before the resignation has a fault of its own.
-	troubledFor := overdue
-	if sustained > 0 {
-		troubledFor = max(overdue, (latencyPeriods-1)*latencyPeriod)
-	}
-	for _, p := range o.Peers {
-		if age := o.Now - p.Resigned.At; p.Resigned.Latency > 0 && troubledFor <= age && age < ResignationWindow {
-			*b = backOff{futile: min(max(p.Resigned.Futile, 0), maxFutile-1) + 1, tolerated: slowFactor * p.Resigned.Latency, began: o.Now, lastSlow: o.Now}
-			h.BacksOff = true
-		}
-	}
 }
 
 // latencyHistory has the mean latency of one kind of operation in the latest periods in which any completed, or one

@@ -38,9 +38,9 @@ type answer struct {
 
 var errNoAddress = errors.New("the node's address is unknown")
 
-// ask requests the health of nodes concurrently. It waits for one heartbeat timeout.
+// ask requests the health of nodes concurrently. It waits for one election timeout.
 func (t *Tracker) ask(ctx context.Context, ids []cluster.NodeID, group uint32) []answer {
-	ctx, cancel := context.WithTimeout(ctx, t.timeout/2)
+	ctx, cancel := context.WithTimeout(ctx, t.electionTimeout)
 	defer cancel()
 	v, answers := t.node.View(), make([]answer, len(ids))
 	var calls sync.WaitGroup
@@ -65,7 +65,6 @@ type peerDisks struct {
 func (t *Tracker) pollPeers(ctx context.Context) {
 	answers := t.ask(ctx, t.otherVoters(), cluster.MetaGroup)
 	p := &peerDisks{at: t.now()}
-	micros := func(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
 	for _, a := range answers {
 		if a.err != nil {
 			continue
@@ -73,9 +72,7 @@ func (t *Tracker) pollPeers(ctx context.Context) {
 		disk := governor.PeerDisk{Unknown: a.health == nil}
 		if h := a.health; h != nil {
 			disk.Stalled, disk.Latency, disk.Peak = h.Disk == governor.DiskStalled.String(), micros(h.Latency), micros(h.Peak)
-			if r := h.Resigned; r != nil {
-				disk.Resigned = governor.Resignation{At: p.at - micros(r.Age), Latency: micros(r.Latency), Futile: r.Futile}
-			}
+			disk.Resigned = resignationAt(p.at, h.Resigned)
 		}
 		p.list = append(p.list, disk)
 	}
@@ -151,7 +148,7 @@ func (t *Tracker) rank(ctx context.Context, group uint32, candidates []cluster.N
 
 // Successor implements cluster.AgentOptions.Successor.
 func (t *Tracker) Successor(ctx context.Context, group uint32, candidates []cluster.NodeID, optional bool) cluster.NodeID {
-	if optional && t.disk.Load().BacksOff {
+	if optional && (t.disk.Load().BacksOff || t.network.Load().BacksOff) {
 		return ""
 	}
 	fit, err := t.rank(ctx, group, candidates, t.fitness(group), optional)

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/governor"
@@ -31,7 +33,7 @@ func (t *Tracker) Stopping() bool { return t.stopping.Load() }
 // Resigning implements raftfsm.Options.Resigning.
 func (t *Tracker) Resigning() bool {
 	h := t.disk.Load()
-	return t.Stopping() || h.Resigns && h.State == governor.DiskSlow
+	return t.Stopping() || h.Resigns && h.State == governor.DiskSlow || t.network.Load().Resigns
 }
 
 // HandOver calls MarkStopping, and transfers all leaderships. It retries until ctx ends, unless no voter could take over. An
@@ -49,10 +51,12 @@ func (t *Tracker) HandOver(ctx context.Context) error {
 // resign transfers leaderships for as long as the node has any and is resigning.
 func (t *Tracker) resign(ctx context.Context) {
 	for failures := 1; t.Resigning(); failures++ {
+		t.stepDownIfLinksAreBad(isStuck)
 		_, err := t.transferAll(ctx)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
+		t.stepDownIfLinksAreBad(func(raftfsm.Follower, time.Duration) bool { return true })
 		if failures == 1 && !t.Stopping() { // the caller of HandOver reports that
 			t.log.Warn("cannot give up leadership; retrying", "error", err)
 		}
@@ -61,6 +65,52 @@ func (t *Tracker) resign(ctx context.Context) {
 				return
 			}
 		}
+	}
+}
+
+// Bounds of the time between two steps down in one group. A node that is elected again may be the only one that can be.
+const (
+	minStepDownBackoff = 10 * time.Second
+	maxStepDownBackoff = 10 * time.Minute
+)
+
+// stepDowns records, by group, how often the node has stepped down recently, and when it last did. Only resign uses it.
+type stepDowns map[uint32]stepDown
+
+type stepDown struct {
+	count int
+	at    time.Duration
+}
+
+func isStuck(f raftfsm.Follower, electionTimeout time.Duration) bool {
+	return f.Stuck >= 2*electionTimeout
+}
+
+// stepDownIfLinksAreBad gives up the leaderships that cannot be transferred, because every follower is ruled out. It keeps
+// those of groups whose other voters could not elect a better leader among themselves.
+func (t *Tracker) stepDownIfLinksAreBad(ruledOut func(f raftfsm.Follower, electionTimeout time.Duration) bool) {
+	network, now := t.network.Load(), t.now()
+	if !network.Resigns {
+		return
+	}
+	maps.DeleteFunc(t.stepDowns, func(_ uint32, s stepDown) bool { return now-s.at > 2*maxStepDownBackoff })
+	for _, sh := range t.ledGroups() {
+		voters, electors, transferable := 1, 0, false
+		for _, f := range sh.Group.Followers() {
+			if f.Suffrage != raft.Voter {
+				continue
+			}
+			if voters++; f.Silent < t.hurryTime() && !slices.Contains(network.unfit, cluster.NodeID(f.ID)) {
+				electors++
+				transferable = transferable || !ruledOut(f, t.electionTimeout)
+			}
+		}
+		last := t.stepDowns[sh.ID]
+		if transferable || 2*electors <= voters || last.count > 0 && now-last.at < backoff.After(last.count, minStepDownBackoff, maxStepDownBackoff) {
+			continue
+		}
+		t.stepDowns[sh.ID] = stepDown{last.count + 1, now}
+		sh.Group.StepDown()
 	}
 }
 

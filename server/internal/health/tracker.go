@@ -1,8 +1,9 @@
-// Package health judges a node's disk and its fitness to lead, and acts on the verdict.
+// Package health judges a node's disk, its links and its fitness to lead, and acts on the verdict.
 //
 //	tracker.go  observes the disk with package diskwatch, has package governor judge it, and reports the result
+//	links.go    probes the links to other nodes, and has package governor judge them
 //	peers.go    asks other nodes for their reports, and chooses the successors of a leader by cluster.Fitness
-//	resign.go   gives leaderships away while the node is stopping, or its disk is slow
+//	resign.go   gives leaderships away while the node is stopping, its disk is slow, or its links are bad
 //
 // Nothing on the way to a verdict or a report waits for the disk, or for a lock whose holder may do so. That includes the
 // server's own log, which may be on the same disk.
@@ -20,7 +21,9 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/internal/diskwatch"
+	"github.com/larder-db/larder/internal/patience"
 	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/local"
@@ -38,6 +41,8 @@ type Node interface {
 
 const (
 	observeInterval = 100 * time.Millisecond
+	// pauseSampleInterval does not divide the 100 ms in which the kernel hands out CPU quotas. It applies to nodes with peers.
+	pauseSampleInterval = 37 * time.Millisecond
 	// restartHoldDown is how long a restarted node serves clients before shards return to it.
 	restartHoldDown = 5 * time.Second
 )
@@ -46,11 +51,14 @@ const (
 type Tracker struct {
 	// Disk times the node's I/O.
 	Disk *diskwatch.Monitor
+	// Patience measures the pauses of the process.
+	Patience *patience.Meter
 
-	node    Node
-	log     *slog.Logger
-	timeout time.Duration // raftfsm.Timeouts.Disk
-	created time.Time
+	node            Node
+	log             *slog.Logger
+	electionTimeout time.Duration
+	timeout         time.Duration // raftfsm.Timeouts.Disk
+	created         time.Time
 
 	// Start sets these.
 	client    *cluster.Client
@@ -58,6 +66,7 @@ type Tracker struct {
 	restarted bool
 
 	disk       atomic.Pointer[governor.DiskHealth]
+	network    atomic.Pointer[networkVerdict]
 	stepsAside atomic.Bool // follows from disk; every read checks it
 	stopping   atomic.Bool
 	trustedAt  atomic.Int64 // the end of restartHoldDown; 0 until the node serves clients
@@ -69,16 +78,27 @@ type Tracker struct {
 		at map[cluster.NodeID]time.Duration // when each node was last seen flagged as failed, within flagHoldDown
 	}
 
-	loops                         background.Group
-	wakePoll, wakeResign, wakeLog chan struct{}
-	resigning                     chan struct{} // semaphore; held during transferAll
+	links struct {
+		lock.Leaf
+		to         map[cluster.NodeID]*link
+		hurryUntil time.Duration
+	}
+	stepDowns stepDowns
+
+	loops                                    background.Group
+	wakePoll, wakeLinks, wakeResign, wakeLog chan struct{}
+	resigning                                chan struct{} // semaphore; held during transferAll
 }
 
-// New returns the Tracker of a starting node. timeout is how long an append to the log may take.
-func New(node Node, log *slog.Logger, timeout time.Duration) *Tracker {
-	t := &Tracker{node: node, log: log, timeout: timeout, created: time.Now(),
+// New returns the Tracker of a starting node. timeouts are those of its groups.
+func New(node Node, log *slog.Logger, timeouts raftfsm.Timeouts) *Tracker {
+	t := &Tracker{node: node, log: log, electionTimeout: timeouts.Heartbeat, timeout: timeouts.Disk, created: time.Now(), wakeLinks: make(chan struct{}, 1),
 		wakePoll: make(chan struct{}, 1), wakeResign: make(chan struct{}, 1), wakeLog: make(chan struct{}, 1), resigning: make(chan struct{}, 1)}
-	t.Disk = diskwatch.New(t.now)
+	t.Patience = patience.New(t.electionTimeout, t.now)
+	t.Disk = diskwatch.New(t.Patience.Running)
+	t.network.Store(new(networkVerdict))
+	t.stepDowns = stepDowns{}
+	t.links.to = map[cluster.NodeID]*link{}
 	t.disk.Store(new(governor.DiskHealth))
 	t.flagged.at = map[cluster.NodeID]time.Duration{}
 	return t
@@ -90,7 +110,7 @@ func (t *Tracker) now() time.Duration { return time.Since(t.created) + 1 }
 // Start starts the background work, before any group opens.
 func (t *Tracker) Start(client *cluster.Client, self cluster.NodeID, restarted bool) {
 	t.client, t.self, t.restarted = client, self, restarted
-	t.loops.Start(t.observe, onWake(t.wakePoll, t.pollPeers), onWake(t.wakeResign, t.resign), t.logChanges)
+	t.loops.Start(t.measurePauses, t.observe, t.watchLinks, onWake(t.wakePoll, t.pollPeers), onWake(t.wakeResign, t.resign), t.logChanges)
 }
 
 // onWake returns a loop that calls do after each signal.
@@ -122,16 +142,24 @@ func (t *Tracker) MarkServing() {
 	t.trustedAt.Store(int64(at))
 }
 
-// observe renews the verdict until ctx ends.
+// measurePauses drives Patience until ctx ends. It does nothing else, so that only the scheduler can delay it.
+func (t *Tracker) measurePauses(ctx context.Context) {
+	defer t.Patience.Stop()
+	background.Repeat(ctx, func() time.Duration {
+		sleep := observeInterval
+		if len(t.network.Load().links) > 0 {
+			sleep = pauseSampleInterval
+		}
+		t.Patience.Tick(sleep)
+		return sleep
+	})
+}
+
+// observe renews the verdict on the disk until ctx ends.
 func (t *Tracker) observe(ctx context.Context) {
-	last, skipped := t.now(), false
 	for range background.Every(ctx, observeInterval, nil) {
 		now := t.now()
-		// After a suspension of the process, operations seem old until their goroutines have run.
-		if skipped = !skipped && now-last > t.timeout/2; !skipped {
-			t.judge(now)
-		}
-		last = now
+		t.judge(now)
 		t.noteFlagged(now)
 	}
 }
@@ -169,12 +197,15 @@ const minLogInterval = time.Second
 // logChanges logs changes of the verdict until ctx ends.
 func (t *Tracker) logChanges(ctx context.Context) {
 	var logged governor.DiskHealth
+	var loggedNetwork governor.NetworkHealth
 	onWake(t.wakeLog, func(ctx context.Context) {
 		h := *t.disk.Load()
 		switch {
 		case h.State == logged.State:
 		case h.State == governor.DiskHealthy:
 			t.log.Info("the disk is healthy again", "event", "disk")
+		case h.State == governor.DiskSlow && t.Patience.Starved():
+			t.log.Warn("the process lacks CPU time; check its CPU limit and the machine's load", "latency", h.Latency.Round(time.Millisecond))
 		case h.State == governor.DiskSlow:
 			t.log.Warn("the disk is slow, compared with those of the other voters; check the disk", "event", "disk", "latency", h.Latency.Round(time.Millisecond))
 		default:
@@ -184,7 +215,16 @@ func (t *Tracker) logChanges(ctx context.Context) {
 			t.log.Warn("the disk became slow when this node took over from a slow leader, so the load is the likely cause; keeping leadership",
 				"event", "disk", "latency", h.Latency.Round(time.Millisecond))
 		}
-		logged = h
+		n := t.network.Load().NetworkHealth
+		switch {
+		case n.BacksOff && !loggedNetwork.BacksOff:
+			t.log.Warn("the links became slow when this node took over, so the load is the likely cause; keeping leadership", "event", "network")
+		case n.Bad && !loggedNetwork.Bad:
+			t.log.Warn("most links to the other voters are bad; check this node's network", "event", "network", "bad_links", n.BadLinks)
+		case !n.Bad && loggedNetwork.Bad:
+			t.log.Info("the links to the other voters are good again", "event", "network")
+		}
+		logged, loggedNetwork = h, n
 		<-background.Shortly(ctx, minLogInterval).Done()
 	})(ctx)
 }
@@ -197,12 +237,23 @@ func (t *Tracker) StepsAside() bool { return t.stepsAside.Load() }
 
 // Condition implements raftfsm.Options.NodeCondition.
 func (t *Tracker) Condition() condition.Set {
-	disk, trustedAt := t.disk.Load(), time.Duration(t.trustedAt.Load())
+	disk, network, trustedAt := t.disk.Load(), t.network.Load(), time.Duration(t.trustedAt.Load())
 	return condition.Stopping.When(t.Stopping()) |
 		condition.StalledDisk.When(disk.State == governor.DiskStalled) |
 		condition.Starting.When(trustedAt == 0) |
-		condition.SlowDisk.When(disk.State == governor.DiskSlow) |
-		condition.Recovering.When(disk.HeldDown || t.now() < trustedAt)
+		condition.BadLinks.When(network.Bad) |
+		condition.Starved.When(disk.State != t.diskState(disk)) |
+		condition.SlowDisk.When(t.diskState(disk) == governor.DiskSlow) |
+		condition.Recovering.When(disk.HeldDown || network.HeldDown || t.now() < trustedAt)
+}
+
+// diskState returns the state to report. Operations on the disk include the wait for a CPU, so a starved process cannot tell
+// that its disk is slow.
+func (t *Tracker) diskState(h *governor.DiskHealth) governor.DiskState {
+	if h.State == governor.DiskSlow && t.Patience.Starved() {
+		return governor.DiskHealthy
+	}
+	return h.State
 }
 
 // fitness returns the node's fitness to lead a group, or cluster.AllGroups.
@@ -218,19 +269,39 @@ func (t *Tracker) fitness(group uint32) cluster.Fitness {
 
 // Report implements cluster.ControlOptions.Health.
 func (t *Tracker) Report(group uint32) cluster.Health {
-	h := t.disk.Load()
-	r := cluster.Health{Disk: h.State.String(), Fitness: t.fitness(group), Latency: h.Latency.Microseconds(), Peak: h.Peak.Microseconds()}
-	if age := t.now() - h.Resigned.At; h.Resigned.At > 0 && age < governor.ResignationWindow {
-		r.Resigned = &cluster.Resignation{Age: age.Microseconds(), Latency: h.Resigned.Latency.Microseconds(), Futile: h.Resigned.Futile}
+	h, network := t.disk.Load(), t.network.Load()
+	return cluster.Health{
+		Disk: t.diskState(h).String(), Fitness: t.fitness(group), Latency: h.Latency.Microseconds(), Peak: h.Peak.Microseconds(), Resigned: t.reportResignation(h.Resigned),
+		Starved: t.Patience.Starved(), Paused: t.Patience.Paused().Microseconds(),
+		Links: &cluster.LinkReport{Peers: append([]cluster.Link{}, network.links...), Resigned: t.reportResignation(network.Resigned)},
 	}
-	return r
 }
+
+// reportResignation returns the form in which other nodes learn of a resignation, or nil if it is not recent.
+func (t *Tracker) reportResignation(r governor.Resignation) *cluster.Resignation {
+	if age := t.now() - r.At; r.At > 0 && age < governor.ResignationWindow {
+		return &cluster.Resignation{Age: age.Microseconds(), Latency: r.Latency.Microseconds(), Futile: r.Futile}
+	}
+	return nil
+}
+
+// resignationAt is the inverse of reportResignation, for a report that has arrived at the given time.
+func resignationAt(now time.Duration, r *cluster.Resignation) governor.Resignation {
+	if r == nil {
+		return governor.Resignation{}
+	}
+	return governor.Resignation{At: now - micros(r.Age), Latency: micros(r.Latency), Futile: r.Futile}
+}
+
+func micros(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
 
 // Info returns the lines of INFO about the node's health.
 func (t *Tracker) Info() string {
-	h, flags := t.disk.Load(), map[governor.DiskState]int{}
-	flags[h.State] = 1
+	h, network, flag := t.disk.Load(), t.network.Load(), map[bool]int{true: 1}
+	state := t.diskState(h)
 	return fmt.Sprintf("larder_disk_health:%s\r\nlarder_disk_slow:%d\r\nlarder_disk_stalled:%d\r\n"+
-		"larder_disk_latency_usec:%d\r\nlarder_disk_oldest_usec:%d\r\nlarder_fitness:%s\r\n",
-		h.State, flags[governor.DiskSlow], flags[governor.DiskStalled], h.Latency.Microseconds(), h.Oldest.Microseconds(), t.fitness(cluster.AllGroups))
+		"larder_disk_latency_usec:%d\r\nlarder_disk_oldest_usec:%d\r\nlarder_fitness:%s\r\n"+
+		"larder_bad_links:%d\r\nlarder_stuck_replicas:%d\r\nlarder_cpu_starved:%d\r\nlarder_election_timeout_msec:%d\r\n",
+		state, flag[state == governor.DiskSlow], flag[state == governor.DiskStalled], h.Latency.Microseconds(), h.Oldest.Microseconds(), t.fitness(cluster.AllGroups),
+		network.BadLinks, network.stuck, flag[t.Patience.Starved()], (t.electionTimeout + t.Patience.Extension()).Milliseconds())
 }

@@ -204,10 +204,10 @@ func (m *Member) WarnIfAlone() {
 }
 
 // announce updates this node's entry in the cluster metadata if its addresses, release or other attributes have
-// changed, and returns when the entry is current or ctx ends. It retries after a refusal, because the member that is
-// listed with the same address may be about to announce a new one, or to be removed. It is fatal if this node has been
-// removed.
-func (m *Member) announce(ctx context.Context) {
+// changed. It returns true when the entry is current, and false if ctx ends first. It retries after a refusal, because the
+// member that is listed with the same address may be about to announce a new one, or to be removed. It is fatal if this node
+// has been removed, or is already running.
+func (m *Member) announce(ctx context.Context) bool {
 	meta := m.Meta.Load()
 	lastErr := ""
 	for ctx.Err() == nil {
@@ -217,13 +217,17 @@ func (m *Member) announce(ctx context.Context) {
 			if there := v.Node(self.ID); there != nil {
 				self.State = there.State
 				if *there == self {
-					return
+					return true
 				}
 			}
 			_, err := meta.Do(background.Shortly(ctx, 10*time.Second), cluster.Join{ClusterID: m.ID.Cluster, Node: self})
 			if errors.Is(err, cluster.ErrRemoved) {
 				m.exitRemoved(err)
-				return
+				return false
+			}
+			if errors.Is(err, cluster.ErrAlreadyRunning) {
+				m.node.Fatal(err)
+				return false
 			}
 			if errors.Is(err, cluster.ErrRefused) && err.Error() != lastErr {
 				lastErr = err.Error()
@@ -235,4 +239,5 @@ func (m *Member) announce(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
+	return false
 }

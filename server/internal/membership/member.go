@@ -1,6 +1,7 @@
 // Package membership makes a node a member of its cluster, and keeps what the node knows about the others:
 //
 //	join, bootstrap  creating or joining a cluster, alone or together with other new nodes
+//	incarnation      refusing to run beside the node of which this one is a copy
 //	upgrade          joining a cluster whose meta group is led by an earlier release
 //	metadata         the node's copy of the cluster metadata
 //	liveness         which nodes are unresponsive
@@ -91,6 +92,8 @@ type Member struct {
 	network peer.Network // nil for the OS network
 	release string
 
+	incarnation string // see cluster.Pong
+
 	known     bool                   // the node had an identity before this start, so its addresses may have changed
 	isNew     bool                   // the node has to create or join a cluster in this start
 	clusterID atomic.Pointer[string] // copy of ID.Cluster for concurrent readers
@@ -119,7 +122,7 @@ const (
 
 // New returns a Member that has no identity yet. network may be nil. release is the node's version.
 func New(node Node, shared Shared, c *config.Config, log *slog.Logger, network peer.Network, release string) *Member {
-	m := &Member{Shared: shared, FeatureLevel: engine.FeatureLevel, node: node, config: c, log: log, network: network, release: release}
+	m := &Member{Shared: shared, FeatureLevel: engine.FeatureLevel, node: node, config: c, log: log, network: network, release: release, incarnation: datadir.RandomHex()}
 	m.migrations.member = m
 	return m
 }
@@ -175,7 +178,7 @@ func splitBinds(list []string) (hosts []string, port int) {
 // ControlOptions returns the parts of the control API that the Member implements.
 func (m *Member) ControlOptions() cluster.ControlOptions {
 	return cluster.ControlOptions{
-		Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load, Log: m.LocalLog, Drives: m.MigrationStatus, Silent: m.unresponsiveFollowers,
+		Self: cluster.NodeID(m.ID.Node), Incarnation: m.incarnation, Meta: m.Meta.Load, Log: m.LocalLog, Drives: m.MigrationStatus, Silent: m.unresponsiveFollowers,
 		Hear: m.mergeSettings, Meet: m.handleMeet, TakeUsers: m.loadLatestUsers, SyncLog: m.syncLog,
 	}
 }
@@ -188,9 +191,11 @@ func (m *Member) Run(ctx context.Context) {
 		running.Go(func() { m.watchLiveness(ctx) })
 		running.Go(func() { m.takeOverFromOldLeader(ctx) })
 	}
-	if m.known || m.understatedLevel {
-		running.Go(func() { m.announce(ctx) })
-	}
+	running.Go(func() {
+		if accepted := !m.known && !m.understatedLevel || m.announce(ctx); accepted && m.Endpoint != nil {
+			m.saveAddress()
+		}
+	})
 	m.driveMigrations(ctx)
 	running.Wait()
 }

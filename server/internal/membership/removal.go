@@ -32,7 +32,7 @@ func (m *Member) watchForRemoval(ctx context.Context) {
 }
 
 // checkRemoved asks the known members whether this node is still a member, if there is reason to doubt it. If the node
-// was removed, checkRemoved reports a fatal error and returns true. logLimit rate-limits the log messages per address.
+// was removed or is already running, checkRemoved reports a fatal error and returns true. logLimit rate-limits the log messages per address.
 func (m *Member) checkRemoved(ctx context.Context, logLimit *peer.Quiet) bool {
 	v := m.Meta.Load().View()
 	if _, leader := m.metaGroup.Load().Leader(); leader != "" && (v == nil || v.Node(cluster.NodeID(m.ID.Node)) != nil) {
@@ -47,6 +47,10 @@ func (m *Member) checkRemoved(ctx context.Context, logLimit *peer.Quiet) bool {
 		}
 		if errors.Is(err, cluster.ErrRemoved) {
 			m.exitRemoved(errors.Unwrap(err)) // the member's own message
+			return true
+		}
+		if errors.Is(err, cluster.ErrAlreadyRunning) {
+			m.node.Fatal(errors.Unwrap(err))
 			return true
 		}
 		if advice := rejectionAdvice(err); advice != "" && logLimit.May(address) {

@@ -1,0 +1,52 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// ErrAlreadyRunning is wrapped by the refusal of a node whose identity another running process has.
+var ErrAlreadyRunning = errors.New("the node is already running")
+
+// duplicate is a refusal that also matches ErrAlreadyRunning.
+type duplicate struct{ refusal }
+
+func (d duplicate) Is(target error) bool { return target == ErrAlreadyRunning || d.refusal.Is(target) }
+
+// AlreadyRunning returns the refusal of a second process with the identity of a node that answers at a cluster address.
+func AlreadyRunning(id NodeID, address string) error {
+	return duplicate{refusal{fmt.Sprintf("node %s is already running at %s, so this data directory is a copy, which must not join the same cluster. "+
+		"To move the node, stop the other process first. To clone the cluster, restore a backup, or run larder cluster recover on the copy", id, address)}}
+}
+
+// incarnationTimeout is how long a member that announces a new address waits for the pings of checkIncarnation. Its previous
+// address may no longer exist.
+const incarnationTimeout = 500 * time.Millisecond
+
+// checkIncarnation refuses a member's new cluster address while another process of that member answers at the old one.
+func (m *Meta) checkIncarnation(ctx context.Context, n Node) error {
+	v := m.View()
+	if v == nil || v.Node(n.ID) == nil || v.Address(n.ID) == n.Peer {
+		return nil
+	}
+	ping := func(address string) (Pong, bool) {
+		ctx, cancel := context.WithTimeout(ctx, incarnationTimeout)
+		defer cancel()
+		p, err := m.opts.Client.Ping(ctx, address)
+		return p, err == nil && p.Node == n.ID
+	}
+	old := v.Address(n.ID)
+	first, running := ping(old)
+	if !running {
+		return nil
+	}
+	switch second, answers := ping(n.Peer); {
+	case !answers: // it may be the same process, with a wrong address
+		return refuse("node %s answers at %s, and not at its new address %s", n.ID, old, n.Peer)
+	case second.Incarnation != first.Incarnation:
+		return AlreadyRunning(n.ID, old)
+	}
+	return nil
+}

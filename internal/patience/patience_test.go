@@ -1,0 +1,71 @@
+package patience
+
+import (
+	"testing"
+	"time"
+)
+
+const timeout, sleep = 400 * time.Millisecond, 40 * time.Millisecond
+
+type testMeter struct {
+	*Meter
+	clock time.Duration
+}
+
+func newTestMeter() *testMeter {
+	m := new(testMeter)
+	m.Meter = New(timeout, func() time.Duration { return m.clock })
+	m.Tick(sleep)
+	return m
+}
+
+// run ticks for the given time, each tick late by the same amount.
+func (m *testMeter) run(duration, late time.Duration) {
+	for end := m.clock + duration; m.clock < end; m.Tick(sleep) {
+		m.clock += sleep + late
+	}
+}
+
+func TestPunctualProcessKeepsItsTimeout(t *testing.T) {
+	m := newTestMeter()
+	m.run(time.Minute, 5*time.Millisecond)
+	if m.Running() != m.clock || m.Extension() != 0 || m.Starved() {
+		t.Errorf("after %v, the process has run for %v, the extension is %v, and starved is %t", m.clock, m.Running(), m.Extension(), m.Starved())
+	}
+}
+
+func TestSuspensionDoesNotCountEvenBeforeTheNextTick(t *testing.T) {
+	m := newTestMeter()
+	m.clock += time.Hour
+	before := m.Running()
+	m.Tick(sleep)
+	if before > timeout/4 || m.Running() != before || m.Paused()+before != time.Hour {
+		t.Errorf("the process has run for %v before the tick, and for %v after it; it was paused for %v", before, m.Running(), m.Paused())
+	}
+	if m.Extension() > 2*timeout || m.Starved() {
+		t.Errorf("after one suspension, the extension is %v, and starved is %t", m.Extension(), m.Starved())
+	}
+}
+
+func TestStarvationLengthensTheTimeoutForAWhile(t *testing.T) {
+	m := newTestMeter()
+	m.run(10*time.Second, 100*time.Millisecond)
+	if m.Extension() != maxExtension*timeout || !m.Starved() {
+		t.Errorf("the extension is %v, and starved is %t", m.Extension(), m.Starved())
+	}
+	m.run(3*time.Minute, 0)
+	if m.Extension() > timeout/20 || m.Starved() {
+		t.Errorf("minutes later, the extension is %v, and starved is %t", m.Extension(), m.Starved())
+	}
+}
+
+func TestSimultaneousElectionsCountOnce(t *testing.T) {
+	m := newTestMeter()
+	for range 64 {
+		m.NoteNeedlessElection()
+	}
+	m.run(time.Second, 0)
+	if got := m.Extension(); got < timeout*9/10 || got > timeout {
+		t.Errorf("the extension is %v, want about %v", got, timeout)
+	}
+}

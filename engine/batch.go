@@ -2,6 +2,7 @@ package engine
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
@@ -80,6 +81,9 @@ func (b *Batch) Add(c Call, args [][]byte) {
 	b.calls = append(b.calls, c)
 	b.writes++
 }
+
+// Grow makes room for commands with n more bytes, so that adding them copies no earlier ones.
+func (b *Batch) Grow(n int) { b.entry = slices.Grow(b.entry, entryHeader+n) }
 
 // Omit removes the calls for whose index omit returns true. The entry must not have been proposed yet.
 func (b *Batch) Omit(omit func(i int) bool) {

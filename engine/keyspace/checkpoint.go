@@ -19,6 +19,7 @@ type Checkpoint struct {
 	walk               *front.Walk
 	state              checkpointState
 	droppedSpaces      []uint32
+	drops              rangeDrops
 	emptiedSpaces      []uint32                  // see emptiedSpacesLocked
 	droppedCollections []deadCollection          // collections to remove from the store
 	deadCollections    map[collectionID]struct{} // deleted collections, whose nodes the walk skips
@@ -57,6 +58,7 @@ func (ks *Keyspace) BeginCheckpoint() (*Checkpoint, error) {
 	c.stored, c.earliestDeadline = ks.measureStoredLocked(), math.MaxInt64
 	c.droppedCollections, c.deadCollections = ks.mu.toDrop, maps.Clone(ks.mu.dead)
 	ks.mu.droppedSpaces, ks.mu.toDrop = nil, nil
+	c.drops, ks.mu.drops = ks.mu.drops, rangeDrops{all: ks.mu.drops.all}
 	c.emptiedSpaces = ks.emptiedSpacesLocked()
 	return c, nil
 }
@@ -127,6 +129,9 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 	for _, ns := range c.emptiedSpaces {
 		out.DropNamespace(ns)
 	}
+	for _, r := range c.drops.pending {
+		out.DropBetween(r.from, r.to)
+	}
 	for _, d := range c.droppedCollections {
 		out.DropRun(d.space.Number, d.slot, d.number<<value.NodeBits, (d.number+1)<<value.NodeBits)
 	}
@@ -183,6 +188,10 @@ func (c *Checkpoint) finish(durable bool) {
 			ks.mu.droppedSpaces = append(c.droppedSpaces, ks.mu.droppedSpaces...)
 			ks.mu.toDrop = append(c.droppedCollections, ks.mu.toDrop...)
 			c.droppedSpaces, c.droppedCollections = nil, nil
+		}
+		if c.drops.pending != nil {
+			ks.endRangeDropsLocked(c.drops, durable)
+			c.drops = rangeDrops{}
 		}
 		ks.mu.commitFailed = c.failed
 		ks.mu.settleSteps++

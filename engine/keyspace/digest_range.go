@@ -61,6 +61,7 @@ const (
 
 // RangeCapture is a range of records at one point in time. The caller must Close it.
 type RangeCapture struct {
+	dropped  droppedRanges
 	from     DigestPosition
 	start    store.Position
 	end      front.Position
@@ -90,7 +91,7 @@ func (ks *Keyspace) CaptureRange(from DigestPosition) (c *RangeCapture, err erro
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	sp := ks.spaceAtLocked(from)
-	c = &RangeCapture{from: from, start: store.Position{Namespace: sp.Number, Slot: from.Slot, Hash: from.Hash}, slots: ks.Slots()}
+	c = &RangeCapture{from: from, start: store.Position{Namespace: sp.Number, Slot: from.Slot, Hash: from.Hash}, slots: ks.Slots(), dropped: ks.mu.drops.all}
 	if from.Space%2 == 1 {
 		c.dead = maps.Clone(ks.mu.dead)
 	}
@@ -170,7 +171,7 @@ func (c *RangeCapture) Digest() (d RangeDigest, err error) {
 			}
 		}
 		if order > 0 {
-			next = residentSum{position: it.Position()}
+			next = residentSum{position: it.Position(), tombstone: c.dropped.contains(it.Position())}
 		}
 		if (records >= digestRecords || size >= digestBytes || stored && it.Reads() >= digestReads) && next.position != last {
 			d.End = DigestPosition{c.from.Space, next.position.Slot, next.position.Hash}

@@ -14,8 +14,9 @@ type emptyingCursor struct {
 	hash  uint64
 }
 
-// EmptySlots removes about limit keys and nodes from slots that are foreign, or importing for migration id. It returns
-// the number removed, which is 0 once the slots are empty. Which ones it removes depends only on the replicated state.
+// EmptySlots removes about limit keys and nodes from slots that are foreign, or importing for migration id. From
+// rangeDropLevel, it removes several times as many keys (emptying_ranges.go). It returns the number removed,
+// which is 0 once the slots are empty. Which ones it removes depends only on the replicated state.
 //
 // The large collections of a foreign slot are complete, so their nodes are reclaimed like those of any deleted
 // collection. Those of an importing slot may lack nodes, so each node is removed individually. An importing slot may
@@ -38,6 +39,11 @@ func (tx *Tx) EmptySlots(id, attempt uint64, ranges []SlotRange, limit int) (n i
 	for _, sp := range tx.ks.mu.dbs {
 		if sp.Len() > 0 || sp.Nodes.Len() > 0 {
 			used = append(used, sp)
+		}
+	}
+	if tx.level >= rangeDropLevel {
+		if n = tx.dropKeyRanges(used, ranges, rangeDropFactor*limit); n > 0 || tx.err != nil {
+			return n, nil
 		}
 	}
 	for slot := range slotsOf(ranges) {

@@ -77,7 +77,8 @@ type exportedNode struct {
 }
 
 const (
-	exportStep       = 256      // records read per step of the walk
+	exportStep       = 256      // resident records read per step of the walk
+	minRecordBytes   = 64       // limits the cold records that a step reads, given the size of a part
 	trackedKeyBytes  = 80       // approximate overhead of tracking a changed key
 	trackedNodeBytes = 48       // approximate cost of tracking a node or a deleted collection
 	maxTrackedBytes  = 64 << 20 // above this, the export becomes invalid
@@ -177,7 +178,7 @@ func (x *SlotExport) exportRange(size int) (parts [][]byte, err error) {
 			return x.ks.mu.dbs[db].Nodes
 		}
 		return x.ks.mu.dbs[db]
-	}, x.cursor.slot, x.cursor.hash, exportStep, exportStep, true)
+	}, x.cursor.slot, x.cursor.hash, exportStep, max(size/minRecordBytes, exportStep), true)
 	if err != nil {
 		return nil, err
 	}
@@ -191,7 +192,7 @@ func (x *SlotExport) exportRange(size int) (parts [][]byte, err error) {
 	if x.lost {
 		return nil, ErrExportLost
 	}
-	p := packer{size: size}
+	p := packer{size: size, presize: len(list) >= exportStep}
 	for i := range list {
 		if r := &list[i]; x.slots[r.position.Slot] && !r.absent {
 			x.pack(&p, db, nodes, r)
@@ -239,15 +240,20 @@ func (x *SlotExport) pack(p *packer, db int, nodes bool, r *scannedEntry) {
 
 // packer encodes records into parts of about size bytes.
 type packer struct {
-	size  int
-	parts [][]byte
+	size    int
+	presize bool // allocate each part at its full size
+	parts   [][]byte
 }
 
 // add appends a record to the last part, or starts a new part if the record does not fit.
 func (p *packer) add(s *slotRecord) {
 	n := len(p.parts)
 	if n == 0 || len(p.parts[n-1])+len(s.key)+len(s.item.Value) > p.size {
-		p.parts = append(p.parts, nil)
+		var part []byte
+		if p.presize {
+			part = make([]byte, 0, p.size+64) // with room for the header of the last record
+		}
+		p.parts = append(p.parts, part)
 		n++
 	}
 	p.parts[n-1] = s.append(p.parts[n-1])

@@ -154,9 +154,10 @@ func checkRecord(sp *front.Space, record []byte, found bool) (it front.Item, err
 	return it, err
 }
 
-// insertItemLocked inserts the result of checkRecord at l, or returns its error. Nodes of deleted collections are skipped.
+// insertItemLocked inserts the result of checkRecord at l, or returns its error. Nodes of deleted collections and keys
+// of dropped ranges are skipped.
 func (ks *Keyspace) insertItemLocked(l *front.Loc, it front.Item, checkErr error, use uint32) error {
-	if l.Space.OfNodes() && ks.isDeadNodeLocked(l.Space.Number, l.Slot, l.Hash) {
+	if l.Space.OfNodes() && ks.isDeadNodeLocked(l.Space.Number, l.Slot, l.Hash) || ks.mu.drops.all.contains(storePosition(l)) {
 		return nil
 	}
 	if checkErr != nil {

@@ -20,6 +20,7 @@ type fullView struct {
 	walk       *front.Walk
 	store      *store.View
 	slots      *SlotTable
+	dropped    droppedRanges
 
 	reportsDue bool // an expired key makes the transaction Due, in addition to being absent
 }
@@ -38,7 +39,7 @@ func (ks *Keyspace) newFullView(reportsDue bool) (*fullView, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &fullView{ks: ks, store: sv, slots: ks.Slots(), reportsDue: reportsDue}
+	w := &fullView{ks: ks, store: sv, slots: ks.Slots(), dropped: ks.mu.drops.all, reportsDue: reportsDue}
 	w.placements = ks.mu.placements
 	var spaces []*front.Space
 	for db, sp := range ks.mu.dbs {
@@ -107,7 +108,11 @@ func (w *fullView) readEntry(db int, key []byte) (Entry, error) {
 	if known {
 		return entryOf(it), nil
 	}
-	record, found, err := w.store.Get(store.Position{Namespace: sp.Number, Slot: slot, Hash: hash}, key, nil)
+	position := store.Position{Namespace: sp.Number, Slot: slot, Hash: hash}
+	if w.dropped.contains(position) {
+		return Entry{}, nil
+	}
+	record, found, err := w.store.Get(position, key, nil)
 	if err != nil || !found {
 		return Entry{}, err
 	}

@@ -144,7 +144,8 @@ type Keyspace struct {
 	mu struct {
 		stateLock
 		dbs           [totalDatabases]*front.Space
-		nextSpace     uint32   // number of the next new namespace
+		nextSpace     uint32 // number of the next new namespace
+		drops         rangeDrops
 		droppedSpaces []uint32 // namespaces that the next checkpoint removes from the store
 		commitFailed  bool     // the last checkpoint could not be written
 		seed          uint64
@@ -252,7 +253,7 @@ func (ks *Keyspace) bootstrap() error {
 // checkpoint, and it creates an empty state.
 func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
 	ks.mu.droppedSpaces, ks.mu.toDrop, ks.mu.toFree, ks.mu.placements = nil, nil, nil, nil
-	ks.mu.dead, ks.mu.indexes = map[collectionID]struct{}{}, nil
+	ks.mu.dead, ks.mu.indexes, ks.mu.drops = map[collectionID]struct{}{}, nil, rangeDrops{}
 	ks.feeds.Store(nil)
 	ks.settings.Store(nil)
 	ks.mu.migrations, ks.mu.lastForgotten, ks.mu.emptyingCursor = nil, 0, emptyingCursor{}

@@ -176,7 +176,8 @@ func (tx *Tx) readRange(space func() *front.Space, slot uint16, hash uint64, fro
 	}
 	sp := space()
 	from := front.Position{Space: sp.Number, Slot: slot, Hash: hash}
-	to = ks.front.Range(sp, slot, hash, frontLimit, func(r front.Record) { list = append(list, scannedOf(r, values)) })
+	var copies copyBuffer
+	to = ks.front.Range(sp, slot, hash, frontLimit, func(r front.Record) { list = append(list, scannedOf(r, values, &copies)) })
 	if ks.completeBetween(sp, from, to) {
 		return list, to, nil
 	}
@@ -189,21 +190,39 @@ func (tx *Tx) readRange(space func() *front.Space, slot uint16, hash uint64, fro
 		return nil, to, err
 	}
 	defer v.Close()
+	m := merger{dropped: ks.mu.drops.all, front: list, to: to}
 	unlock()
-	return mergeStore(v, list, from, to, mergeLimit, values)
+	return m.mergeRange(v, from, mergeLimit, values)
+}
+
+// copyBuffer makes copies of short byte strings with few allocations. A copy keeps the others of its block alive.
+type copyBuffer struct{ block []byte }
+
+const maxCopyBlock = 32 << 10
+
+// clone returns a copy of b, without spare capacity.
+func (c *copyBuffer) clone(b []byte) []byte {
+	if len(b) == 0 || len(b) > maxCopyBlock/4 {
+		return bytes.Clone(b)
+	}
+	if len(b) > cap(c.block)-len(c.block) {
+		c.block = make([]byte, 0, min(4*(cap(c.block)+len(b)), maxCopyBlock))
+	}
+	c.block = append(c.block, b...)
+	return slices.Clip(c.block[len(c.block)-len(b):])
 }
 
 // scannedOf returns a copy of a front entry, with its value if values is set.
-func scannedOf(r front.Record, values bool) scannedEntry {
+func scannedOf(r front.Record, values bool, copies *copyBuffer) scannedEntry {
 	s := scannedEntry{
 		position: store.Position{Namespace: r.Space, Slot: r.Slot, Hash: r.Hash},
-		key:      bytes.Clone(r.Key),
+		key:      copies.clone(r.Key),
 		entry:    Entry{Kind: r.Kind, Enc: r.Enc, Expire: r.Expire},
 		absent:   r.Tombstone,
 		use:      r.Use,
 	}
 	if values {
-		s.entry.Value = bytes.Clone(r.Value)
+		s.entry.Value = copies.clone(r.Value)
 	}
 	return s
 }
@@ -221,14 +240,15 @@ func (ks *Keyspace) completeBetween(sp *front.Space, from, to front.Position) bo
 	return true
 }
 
-// mergeStore merges the store's records in [from, to) with in, the front's entries of that range. It returns about
+// mergeRange merges the store's records in [from, m.to) with m.front, the front's entries of that range. It returns about
 // limit entries at most, and the position at which it stopped.
-func mergeStore(v *store.View, in []scannedEntry, from, to front.Position, limit int, values bool) ([]scannedEntry, front.Position, error) {
-	m := merger{}
+func (m *merger) mergeRange(v *store.View, from front.Position, limit int, values bool) ([]scannedEntry, front.Position, error) {
 	if err := m.open(v, from); err != nil {
-		return nil, to, err
+		return nil, m.to, err
 	}
-	m.front, m.to = in, to
+	if values { // bulk copies, which usually reach the limit
+		m.expected = limit + 1
+	}
 	out, err := m.merge(limit, values)
 	if cerr := m.it.Close(); err == nil {
 		err = cerr
@@ -240,6 +260,9 @@ func mergeStore(v *store.View, in []scannedEntry, from, to front.Position, limit
 type merger struct {
 	it        *store.Iter
 	iterValid bool
+	dropped   droppedRanges // the store's records in them are obsolete
+	expected  int           // the capacity with which merge begins its result
+	copies    copyBuffer
 	front     []scannedEntry // the unmerged rest of the front's range
 	to        front.Position // the end of the range
 	at        front.Position // all entries before this position have been returned
@@ -250,13 +273,21 @@ const maxMergeBytes = 1 << 20
 
 // open positions a new store iterator at from.
 func (m *merger) open(v *store.View, from front.Position) error {
-	it, err := v.Iter(store.InNamespace(from.Space).From(store.Position{Namespace: from.Space, Slot: from.Slot, Hash: from.Hash}))
+	it, err := v.Iter(store.InNamespace(from.Space).From(m.dropped.skip(store.Position{Namespace: from.Space, Slot: from.Slot, Hash: from.Hash})))
 	if err != nil {
 		return err
 	}
 	m.it = it
-	m.iterValid = it.Next()
+	m.advance()
 	return nil
+}
+
+// advance moves the iterator to the next record outside the dropped ranges.
+func (m *merger) advance() {
+	m.iterValid = m.it.Next()
+	for m.iterValid && len(m.dropped) > 0 && m.dropped.contains(m.it.Position()) {
+		m.iterValid = m.it.SkipTo(m.dropped.skip(m.it.Position()))
+	}
 }
 
 // merge returns the next entries of the range, with the front taking precedence over the store. After limit entries or
@@ -264,6 +295,7 @@ func (m *merger) open(v *store.View, from front.Position) error {
 // parts.
 func (m *merger) merge(limit int, values bool) (out []scannedEntry, err error) {
 	end := store.Position{Namespace: m.to.Space, Slot: m.to.Slot, Hash: m.to.Hash}
+	out = slices.Grow(out, m.expected)
 	for size := 0; ; {
 		c := 0 // negative: the front's entry is next; positive: the store's; 0: both have the key
 		switch stored := m.iterValid && m.it.Position().Compare(end) < 0; {
@@ -293,7 +325,7 @@ func (m *merger) merge(limit int, values bool) (out []scannedEntry, err error) {
 			return nil, err
 		}
 		if c >= 0 {
-			m.iterValid = m.it.Next()
+			m.advance()
 		}
 		size += len(s.key) + len(s.entry.Value)
 		out = append(out, s)
@@ -314,9 +346,9 @@ func (m *merger) copyStored(values bool) (s scannedEntry, err error) {
 	if err != nil {
 		return s, err
 	}
-	s = scannedEntry{position: m.it.Position(), key: bytes.Clone(m.it.Key()), entry: Entry{Kind: it.Kind, Enc: it.Enc, Expire: it.Expire}}
+	s = scannedEntry{position: m.it.Position(), key: m.copies.clone(m.it.Key()), entry: Entry{Kind: it.Kind, Enc: it.Enc, Expire: it.Expire}}
 	if values {
-		s.entry.Value = bytes.Clone(it.Value)
+		s.entry.Value = m.copies.clone(it.Value)
 	}
 	return s, nil
 }
@@ -352,7 +384,7 @@ func (ks *Keyspace) newViewLocked(spaces []*front.Space, values bool) (*scanView
 	if err != nil {
 		return nil, err
 	}
-	return &scanView{ks: ks, walk: ks.front.BeginView(spaces), store: sv, withValues: values, slots: ks.Slots()}, nil
+	return &scanView{ks: ks, walk: ks.front.BeginView(spaces), store: sv, merger: merger{dropped: ks.mu.drops.all}, withValues: values, slots: ks.Slots()}, nil
 }
 
 // next returns the next entries, about scanStep of them; more is false at the end.
@@ -379,7 +411,7 @@ func (v *scanView) next() (out []scannedEntry, more bool, err error) {
 func (v *scanView) readFrontRange() error {
 	var list []scannedEntry
 	v.ks.mu.RLock()
-	from, to, more := v.walk.Step(scanStep, func(r front.Record) { list = append(list, scannedOf(r, v.withValues)) })
+	from, to, more := v.walk.Step(scanStep, func(r front.Record) { list = append(list, scannedOf(r, v.withValues, &v.merger.copies)) })
 	err := v.walk.Err()
 	v.ks.mu.RUnlock()
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 )
 
 var errCheckpointClosed = errors.New("store: the checkpoint is closed")
@@ -95,20 +94,31 @@ func (c *Checkpoint) DropNamespace(ns uint32) {
 }
 
 // DropSlot is like DropNamespace, for one slot of a namespace.
-func (c *Checkpoint) DropSlot(ns uint32, slot uint16) { c.dropInSlot(ns, slot, InSlot(ns, slot)) }
+func (c *Checkpoint) DropSlot(ns uint32, slot uint16) {
+	c.dropInSlots(ns, slot, slot, InSlot(ns, slot))
+}
 
 // DropRun is like DropNamespace, for the records of one slot whose hashes are in [from, to).
 func (c *Checkpoint) DropRun(ns uint32, slot uint16, from, to uint64) {
-	c.dropInSlot(ns, slot, InRun(ns, slot, from, to))
+	c.dropInSlots(ns, slot, slot, InRun(ns, slot, from, to))
 }
 
-func (c *Checkpoint) dropInSlot(ns uint32, slot uint16, r Range) {
+// DropBetween is like DropNamespace, for the records from one position of a namespace up to another, exclusive.
+func (c *Checkpoint) DropBetween(from, to Position) {
+	c.dropInSlots(from.Namespace, from.Slot, min(to.Slot, slotCount-1), Between(from, to))
+}
+
+// dropInSlots drops a range that lies within the slots first to last.
+func (c *Checkpoint) dropInSlots(ns uint32, first, last uint16, r Range) {
 	c.drop(r)
-	if ns&Nodes == 0 {
-		if c.droppedSlots == nil {
-			c.droppedSlots = new(slotSet)
-		}
-		c.droppedSlots.add(slot)
+	if ns&Nodes != 0 {
+		return
+	}
+	if c.droppedSlots == nil {
+		c.droppedSlots = new(slotSet)
+	}
+	for slot := int(first); slot <= int(last); slot++ {
+		c.droppedSlots.add(uint16(slot))
 	}
 }
 
@@ -291,7 +301,7 @@ func (c *Checkpoint) writeDue() error {
 	if c.trim {
 		c.tables.drops.add(dueRange(c.trimTo))
 	}
-	slices.SortFunc(c.due, dueRecord.compare)
+	c.due = sortDue(c.due)
 	for i := 0; i < len(c.due); {
 		r := c.due[i]
 		for i++; i < len(c.due) && c.due[i].compare(r) == 0; i++ { // keys whose hashes collide share a record

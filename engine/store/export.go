@@ -9,7 +9,34 @@ import (
 // export calls fn for each record of a long range. Unlike Store.walk, it reads tables and value files in large units, and
 // leaves the block cache to clients. If the tables cannot be merged directly, or after any error in them, it continues
 // through Pebble, which reports damage. An error from fn is returned unwrapped.
-func (v *View) export(bounds Range, fn func(stored, value []byte) error) (err error) {
+func (v *View) export(bounds Range, fn func(stored, value []byte) error) error {
+	var values *valueReadAhead
+	return v.sweep(bounds, func(files *fileSet, stored, raw []byte) error {
+		if values == nil {
+			values = newValueReadAhead(files, maxReadAheadBytes)
+		}
+		value, err := values.resolve(stored, raw)
+		if err != nil {
+			return err
+		}
+		return fn(stored, value)
+	})
+}
+
+// SweepHeads is ScanHeads for thousands of records that are read once, and leaves the block cache to clients. An error from
+// fn ends it, and is returned unwrapped.
+func (v *View) SweepHeads(bounds Range, fn func(p Position, key []byte, head Head) error) error {
+	return v.sweep(bounds, func(files *fileSet, stored, raw []byte) error {
+		head, err := files.headOf(raw)
+		if err != nil {
+			return err
+		}
+		return fn(decodePosition(stored), keyOf(stored), head)
+	})
+}
+
+// sweep is export for inline values and pointers, which it passes with the files that they refer to.
+func (v *View) sweep(bounds Range, fn func(files *fileSet, stored, raw []byte) error) (err error) {
 	s := v.store
 	if err := s.usable(); err != nil {
 		return err
@@ -20,16 +47,11 @@ func (v *View) export(bounds Range, fn func(stored, value []byte) error) (err er
 		return err
 	}
 	defer r.close(&err)
-	values := newValueReadAhead(r.files, maxReadAheadBytes)
 	emit := func(stored, raw []byte) error {
 		if stored[0] == kindKeys && !wellFormed(stored) {
 			return fmt.Errorf("%w: %w: record key %x", ErrCorrupt, errKey, stored)
 		}
-		value, err := values.resolve(stored, raw)
-		if err != nil {
-			return err
-		}
-		return fn(stored, value)
+		return fn(r.files, stored, raw)
 	}
 
 	tables := tableMerger{usePageCache: true}

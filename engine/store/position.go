@@ -53,6 +53,11 @@ func InRun(ns uint32, slot uint16, from, to uint64) Range {
 	return Range{from: appendPosition(nil, Position{ns, slot, from}), to: appendPosition(nil, Position{ns, slot, to})}
 }
 
+// Between returns the range of the records from one position of a namespace up to another, exclusive.
+func Between(from, to Position) Range {
+	return Range{from: appendPosition(nil, from), to: appendPosition(nil, to)}
+}
+
 // From returns the part of r at or after p.
 func (r Range) From(p Position) Range {
 	from := appendPosition(nil, p)

@@ -141,6 +141,19 @@ func (it *Iter) Next() (ok bool) {
 	return it.it.First()
 }
 
+// SkipTo is like Next, but advances to the first record at or after p, which must follow the current record.
+func (it *Iter) SkipTo(p Position) (ok bool) {
+	if it.done {
+		return false
+	}
+	defer func() {
+		ok = ok && it.err == nil
+		it.done = !ok
+	}()
+	defer it.store.recovered("read", &it.err)
+	return it.it.SeekGE(appendPosition(nil, p))
+}
+
 // Position returns the position of the current record.
 func (it *Iter) Position() Position { return decodePosition(it.it.Key()) }
 

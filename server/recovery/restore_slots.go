@@ -203,7 +203,7 @@ func applyMigrationStep(e *engine.Engine, at backup.Position, args [][]byte, slo
 		result := &stepReply{Writer: reply.Discard}
 		b := &engine.Batch{Replies: result}
 		b.AddWrite(command.Lookup(args[0]), 0, args)
-		if err := e.Apply(at.Index, at.Term, b.Seal(engine.Header{Clock: e.Clock()}), b); err != nil {
+		if err := e.Apply(at.Index, at.Term, b.Seal(engine.Header{Level: engine.FeatureLevel, Clock: e.Clock()}), b); err != nil {
 			return err
 		}
 		if result.err != nil {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/backoff"
 )
 
 // The leader of the source shard drives a migration. The metadata records the decisions, and the states of the two
@@ -42,12 +44,19 @@ type MigratorOptions struct {
 	Target func(shard uint32) ShardLog
 
 	Part   int // bytes of records per command; default 64 KiB
-	Entry  int // bytes of records per entry, a few ms of apply time; default 128 KiB
+	Entry  int // bytes of records per entry, a few ms of apply time; default 512 KiB
 	Few    int // the slots are frozen once at most this many records remain; default 512
 	Little int // and they have at most this many bytes; default 512 KiB
-	Clock  func() time.Time
-	Busy   func() bool // reports whether this node has other background work; may be nil
+	// ReadAhead reads the next entry while one is in flight. Document and the target's log are then used concurrently.
+	ReadAhead bool
+	// Pace is called between bounded steps of work while no slot is frozen, and may sleep. It may be nil.
+	Pace   func()
 	Logger *slog.Logger
+
+	// Deprecated: Clock has no effect; use Pace.
+	Clock func() time.Time
+	// Deprecated: Busy has no effect; use Pace.
+	Busy func() bool
 }
 
 // EnsureDefaults sets default values for unset options.
@@ -56,7 +65,7 @@ func (o *MigratorOptions) EnsureDefaults() {
 		o.Part = 64 << 10
 	}
 	if o.Entry == 0 {
-		o.Entry = 128 << 10
+		o.Entry = 512 << 10
 	}
 	if o.Few == 0 {
 		o.Few = 512
@@ -64,11 +73,8 @@ func (o *MigratorOptions) EnsureDefaults() {
 	if o.Little == 0 {
 		o.Little = 512 << 10
 	}
-	if o.Busy == nil {
-		o.Busy = func() bool { return false }
-	}
-	if o.Clock == nil {
-		o.Clock = time.Now
+	if o.Pace == nil {
+		o.Pace = func() {}
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -131,9 +137,9 @@ type migrationRun struct {
 	m               Migration // as of this attempt's last metadata change
 	ranges          []keyspace.SlotRange
 	target          ShardLog
-	importSeq       uint64 // sequence number of the last import command
-	pendingRemovals int64  // collections that the target has yet to remove
-	pacer           pacer
+	importSeq       uint64       // sequence number of the last import command
+	pendingRemovals int64        // collections that the target has yet to remove
+	inFlight        *importEntry // or nil
 
 	frozen bool // clients are blocked, and failing the attempt would unblock them
 }
@@ -212,19 +218,19 @@ func (r *migrationRun) copyRecords(ctx context.Context) (x *keyspace.SlotExport,
 	r.importSeq, r.pendingRemovals = 0, 0
 	x = r.migrator.opts.Export(r.ranges)
 	defer func() {
-		if err != nil {
+		if err = cmp.Or(err, r.awaitEntry()); err != nil {
 			x.Close()
 		}
 	}()
+	var parts [][]byte
 	for more := true; more; {
 		if err := r.checkStillWanted(); err != nil {
 			return x, err
 		}
-		var parts [][]byte
 		if parts, more, err = r.readEntryParts(x); err != nil {
 			return x, err
 		}
-		if err := r.paced(ctx, func() error { return r.sendParts(ctx, parts) }); err != nil {
+		if err := r.startParts(ctx, parts); err != nil {
 			return x, err
 		}
 		changed, err := x.Changed()
@@ -232,7 +238,10 @@ func (r *migrationRun) copyRecords(ctx context.Context) (x *keyspace.SlotExport,
 			return x, err
 		}
 		if changed > r.migrator.opts.Few {
-			if err := r.sendChanges(ctx, x); err != nil {
+			if parts, err = x.Changes(maxChangesPerRead, r.migrator.opts.Part); err == nil {
+				err = r.startParts(ctx, parts)
+			}
+			if err != nil {
 				return x, err
 			}
 		}
@@ -252,6 +261,7 @@ func (r *migrationRun) readEntryParts(x *keyspace.SlotExport) (parts [][]byte, m
 			size += len(p)
 		}
 		parts = append(parts, some...)
+		r.pace()
 	}
 	return parts, more, nil
 }
@@ -417,19 +427,25 @@ func (r *migrationRun) runStep(ctx context.Context, log ShardLog, step string) e
 	return nil
 }
 
+// pace yields to clients, unless they are waiting for frozen slots.
+func (r *migrationRun) pace() {
+	if r.m.State != MigrationOwned {
+		r.migrator.opts.Pace()
+	}
+}
+
 // dropSlots makes a shard delete its data in the slots, in paced steps.
 func (r *migrationRun) dropSlots(ctx context.Context, log ShardLog) error {
-	for more := true; more; {
-		err := r.paced(ctx, func() error {
-			replies, err := r.propose(ctx, log, command.SlotsArgs(command.SlotsDrop, r.m.ID, r.m.Attempt, r.ranges))
-			more = err == nil && replies[0].firstNumber() > 0
-			return err
-		})
+	for {
+		replies, err := r.propose(ctx, log, command.SlotsArgs(command.SlotsDrop, r.m.ID, r.m.Attempt, r.ranges))
 		if err != nil {
 			return fmt.Errorf("%s: %w", command.SlotsDrop, err)
 		}
+		if replies[0].firstNumber() == 0 {
+			return nil
+		}
+		r.pace()
 	}
-	return nil
 }
 
 // sendChanges sends one batch of changed records, at most a few thousand or a few megabytes.
@@ -444,40 +460,40 @@ func (r *migrationRun) sendChanges(ctx context.Context, x *keyspace.SlotExport) 
 // maxChangesPerRead is how many changed records are read at a time.
 const maxChangesPerRead = 4096
 
+// sendParts is like startParts, but waits for the last entry, so that pendingRemovals is current.
+func (r *migrationRun) sendParts(ctx context.Context, parts [][]byte, trailing ...[][]byte) error {
+	if err := r.startParts(ctx, parts, trailing...); err != nil {
+		return err
+	}
+	return r.awaitEntry()
+}
+
 // frozenEntryFactor enlarges entries while the slots are frozen, when finishing quickly matters more than interleaving
 // with clients.
-const frozenEntryFactor = 4
+const frozenEntryFactor = 2
 
-// sendParts imports parts at the target in order, several per entry, and updates pendingRemovals from the replies. A
-// nil part imports nothing, but lets the target continue its removals. The commands in trailing are appended to the
-// last entry.
-func (r *migrationRun) sendParts(ctx context.Context, parts [][]byte, trailing ...[][]byte) error {
-	entry := r.migrator.opts.Entry
+// startParts begins to import parts at the target in order, several per entry. A nil part imports nothing, but lets the
+// target continue its removals. The commands in trailing are appended to the last entry. After
+// an error, no entry is in flight.
+func (r *migrationRun) startParts(ctx context.Context, parts [][]byte, trailing ...[][]byte) error {
+	limit := r.migrator.opts.Entry
 	if r.frozen {
-		entry *= frozenEntryFactor
+		limit *= frozenEntryFactor
 	}
 	for len(parts) > 0 || len(trailing) > 0 {
-		var commands [][][]byte
-		size := 0
-		for len(parts) > 0 && (size == 0 || size+len(parts[0]) <= entry) {
+		e := &importEntry{}
+		for len(parts) > 0 && (e.bytes == 0 || e.bytes+len(parts[0]) <= limit) {
 			r.importSeq++
 			h := keyspace.ImportHead{Migration: r.m.ID, Attempt: r.m.Attempt, Entry: r.importSeq, Seed: r.migrator.opts.Seed()}
-			commands = append(commands, command.ImportArgs(h, parts[0]))
-			size += len(parts[0])
-			parts = parts[1:]
+			e.commands = append(e.commands, command.ImportArgs(h, parts[0]))
+			e.imports, e.bytes, parts = e.imports+1, e.bytes+len(parts[0]), parts[1:]
 		}
-		imports := len(commands)
 		if len(parts) == 0 {
-			commands, trailing = append(commands, trailing...), nil
+			e.commands, trailing = append(e.commands, trailing...), nil
 		}
-		replies, err := r.propose(ctx, r.target, commands...)
-		if err != nil {
-			return fmt.Errorf("send records: %w", err)
+		if err := r.startEntry(ctx, e); err != nil {
+			return err
 		}
-		if imports > 0 {
-			r.pendingRemovals = replies[imports-1].firstNumber()
-		}
-		r.migrator.sent.Add(int64(size))
 	}
 	return nil
 }
@@ -489,6 +505,7 @@ const maxProposals = 3
 // propose proposes commands to a shard and returns their replies, or the first error reply as an error. It waits while
 // the shard is busy.
 func (r *migrationRun) propose(ctx context.Context, log ShardLog, commands ...[][]byte) (replies []LogReply, err error) {
+	delay := time.Duration(0)
 	for try := 0; ; try++ {
 		replies, err = log.Propose(ctx, commands)
 		if err == nil {
@@ -496,7 +513,8 @@ func (r *migrationRun) propose(ctx context.Context, log ShardLog, commands ...[]
 			break
 		}
 		if errors.Is(err, ErrBusy) {
-			if err := r.waitWhileBusy(ctx, err); err != nil {
+			delay = backoff.Next(delay, minBusyRetryDelay, busyRetryDelay)
+			if err := r.waitWhileBusy(ctx, err, delay); err != nil {
 				return nil, err
 			}
 			try = -1

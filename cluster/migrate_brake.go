@@ -42,8 +42,11 @@ func (d *Document) Receives(migration uint64, shard uint32, voters int) error {
 	return nil
 }
 
-// busyRetryDelay is the delay before a busy shard is tried again.
-const busyRetryDelay = 100 * time.Millisecond
+// The shortest and the longest delay before a busy shard is tried again.
+const (
+	minBusyRetryDelay = 5 * time.Millisecond
+	busyRetryDelay    = 100 * time.Millisecond
+)
 
 // Waits returns why the migration is currently waiting, or "" if it is not.
 func (g *Migrator) Waits() string {
@@ -55,13 +58,13 @@ func (g *Migrator) Waits() string {
 
 // waitWhileBusy sleeps before a busy shard is tried again. It returns an error instead if the slots are frozen or the
 // migration should stop.
-func (r *migrationRun) waitWhileBusy(ctx context.Context, cause error) error {
+func (r *migrationRun) waitWhileBusy(ctx context.Context, cause error, delay time.Duration) error {
 	if r.frozen {
 		return cause
 	}
 	why := strings.ToValidUTF8(cause.Error(), "")
 	r.migrator.waitReason.Store(&why)
-	timer := time.NewTimer(busyRetryDelay)
+	timer := time.NewTimer(delay)
 	defer timer.Stop()
 	select {
 	case <-timer.C:

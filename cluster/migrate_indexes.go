@@ -21,7 +21,7 @@ func (r *migrationRun) awaitIndexes(ctx context.Context, x *keyspace.SlotExport)
 			accepted++
 		case errors.Is(err, ErrBusy):
 			accepted, failed = 0, 0
-			if err := r.waitWhileBusy(ctx, err); err != nil {
+			if err := r.waitWhileBusy(ctx, err, busyRetryDelay); err != nil {
 				return err
 			}
 			if err := r.sendChanges(ctx, x); err != nil {

@@ -52,18 +52,19 @@ type GroupLog struct {
 // the settings of databases.
 func (g GroupLog) Propose(ctx context.Context, commands [][][]byte) ([]LogReply, error) {
 	replies := &logReplies{list: make([]LogReply, len(commands))}
+	if g.Brake != nil {
+		if err := g.Brake(commands); err != nil {
+			return nil, err
+		}
+	}
 	batch := &engine.Batch{Replies: replies}
+	batch.Grow(encodedBound(commands))
 	for _, args := range commands {
 		row, err := command.MigrationRow(args)
 		if err != nil {
 			return nil, err
 		}
 		batch.AddWrite(row, 0, args)
-	}
-	if g.Brake != nil {
-		if err := g.Brake(commands); err != nil {
-			return nil, err
-		}
 	}
 	answered := make(chan error, 1)
 	g.Group.Propose(&raftfsm.Proposal{

@@ -34,9 +34,8 @@ const maxLogArguments = 1 << 15
 // errMalformedCommands is returned for bytes that decodeCommands cannot decode.
 var errMalformedCommands = errors.New("malformed commands")
 
-// encodeCommands encodes the number of commands, then for each command the number of arguments, and for each argument
-// its length and bytes. All numbers are uvarints.
-func encodeCommands(commands [][][]byte) []byte {
+// encodedBound returns an upper bound of the size of the commands in a request or a log entry.
+func encodedBound(commands [][][]byte) int {
 	size := binary.MaxVarintLen64
 	for _, args := range commands {
 		size += binary.MaxVarintLen64
@@ -44,7 +43,13 @@ func encodeCommands(commands [][][]byte) []byte {
 			size += binary.MaxVarintLen64 + len(a)
 		}
 	}
-	b := binary.AppendUvarint(make([]byte, 0, size), uint64(len(commands)))
+	return size
+}
+
+// encodeCommands encodes the number of commands, then for each command the number of arguments, and for each argument
+// its length and bytes. All numbers are uvarints.
+func encodeCommands(commands [][][]byte) []byte {
+	b := binary.AppendUvarint(make([]byte, 0, encodedBound(commands)), uint64(len(commands)))
 	for _, args := range commands {
 		b = binary.AppendUvarint(b, uint64(len(args)))
 		for _, a := range args {

@@ -116,6 +116,8 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 		Scheduled:   saveDue(v.Save, s.DirtyKeys, now.Sub(last)),
 		PinsLog:     pinned,
 	}
+	o.Importing = keys.Slots().Any(keyspace.Importing)
+	o.DroppedKeys, o.SinceCheckpoint = keys.DroppedKeys(), now.Sub(last)
 	pressure := keys.Pressure()
 	o.OverBudget, o.FrontOverflows = pressure != keyspace.Easy, pressure == keyspace.Hard
 	o.ReplayTime, o.ColdReplayTime = sh.Engine.ReplayCost()
@@ -197,11 +199,6 @@ func (sh *Shard) beginAndRunCheckpoint(kind checkpointKind) error {
 func (n *Node) Checkpoint() (err error) {
 	n.Each(func(sh *Shard) { err = errors.Join(err, sh.checkpoint()) })
 	return err
-}
-
-// checkpointing reports whether any shard has a checkpoint in progress.
-func (n *Node) checkpointing() bool {
-	return slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Engine.Keys().Checkpointing() })
 }
 
 // StartCheckpoint reserves a client-requested checkpoint of every shard, and returns the function that takes them. It

@@ -317,6 +317,9 @@ func (n *Node) MovesAsLeader() bool {
 // Brake returns an error if a shard cannot accept a migration's commands now. Imported records are subject to the same
 // backpressure and refusals as client writes, and a shard starts importing slots only while it has all its voters.
 func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
+	if n := len(commands); n > 1 && command.Imports(commands[n-1]) { // a bulk entry, and not the last one of frozen slots
+		sh.yieldImport()
+	}
 	for _, args := range commands {
 		if command.Imports(args) {
 			if sh.HoldWrites() {

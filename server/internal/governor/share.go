@@ -17,7 +17,7 @@ type Priority int
 const (
 	Upkeep     Priority = iota // work that clients will wait for if it lags: checkpoints, compactions, eviction and expiry
 	Archiving                  // uploads of the log, which must keep up with the writes
-	Redundancy                 // snapshots for other replicas, and repairs
+	Redundancy                 // snapshots for other replicas, repairs and slot migrations
 	Backup                     // backups and exports
 	Warming                    // loading keys that no client has asked for
 	Priorities                 // the number of priorities
@@ -66,7 +66,7 @@ type ClientLoad struct {
 // CPUShare is the share of the CPUs that background work may use. Start with [IdleCPUShare].
 type CPUShare struct {
 	fraction float64 // 1 means unlimited
-	idle     bool    // unlimited, and the last interval had no clients
+	idle     bool    // unlimited, and the last interval had no clients; the entries of a move do not count
 	moving   bool
 	baseline baseline // of ClientLoad.Tail
 }
@@ -92,7 +92,7 @@ func (s CPUShare) Next(load ClientLoad) CPUShare {
 		fraction *= math.Pow(cpuGrowthFactor, intervals)
 	}
 	s.fraction = max(min(fraction, ceiling), minCPUShare)
-	s.idle, s.moving = s.fraction == 1 && load.Responses == 0 && load.Entries == 0, load.Moving
+	s.idle, s.moving = s.fraction == 1 && load.Responses == 0 && (load.Entries == 0 || load.Moving), load.Moving
 	return s
 }
 

@@ -44,8 +44,8 @@ type Node interface {
 	Shards() []*Shard
 	// SyncLog syncs the log.
 	SyncLog() error
-	// Checkpointing reports whether a checkpoint is running, to which migrations yield.
-	Checkpointing() bool
+	// NewMigrationPace returns a function that a migration calls frequently to stay within the node's CPU budget.
+	NewMigrationPace() func()
 	// SetBackupStatus receives the backup status of the meta group's leader.
 	SetBackupStatus(*cluster.BackupStatus)
 	// Restore closes the node's files, and restores the backup that restore-from names. It returns the identity of the

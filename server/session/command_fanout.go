@@ -348,7 +348,7 @@ func (f *fanOutRun) scan(args [][]byte, w *resp.Writer) {
 		return
 	}
 	var found []byte
-	n := 0
+	n, resumed := 0, string(args[at]) != "0"
 	for range maxScanRanges {
 		step := slices.Clone(args)
 		step[at] = strconv.AppendUint(nil, cursor, 10)
@@ -364,13 +364,16 @@ func (f *fanOutRun) scan(args [][]byte, w *resp.Writer) {
 		}
 		if f.leaderLost || sh.Engine.Keys().Slots() != table || !isListed(table.State(uint16(slot))) {
 			dropReply(w)
-			before, wasFollower := sh, sh == f.formerlyLed
+			before := sh
 			if sh = f.advanceCursor(&cursor); sh == nil {
 				break
 			}
-			if f.leaderLost && sh == before && wasFollower == (sh == f.formerlyLed) { // this node believes that it leads, but cannot confirm it
-				w.Error(NoLeader.Error())
-				return
+			if f.leaderLost && sh == before && sh != f.formerlyLed { // this node believes that it leads, but cannot confirm it
+				if !resumed || !f.scope.has(cursorSlot(cursor)) {
+					w.Error(NoLeader.Error())
+					return
+				}
+				f.formerlyLed = sh
 			}
 			continue
 		}

@@ -148,13 +148,19 @@ func (f *fanOutRun) replicaForSlot(slot int) (_ *node.Shard, why string) {
 	for _, sh := range candidates {
 		switch {
 		case sh == nil:
-		case sh.Unready() != "":
+		case !hasItsData(sh):
 			why = NoLeader.Error()
 		case isListed(sh.Engine.SlotState(uint16(slot))):
 			return sh, ""
 		}
 	}
 	return nil, why
+}
+
+// hasItsData reports whether a replica is neither being filled nor being repaired. A voter needs no leader for that.
+func hasItsData(sh *node.Shard) bool {
+	s := sh.Group.Stats()
+	return sh.Unready() == "" || sh.Group.Votes() && !s.Behind && !s.Damage.Damaged
 }
 
 // formerMasterTime is how long a node that has lost all its shards refuses to flush, while clients may still list it as a master.

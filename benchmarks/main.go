@@ -9,6 +9,7 @@
 // The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
 // The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go).
 // The part "bulk" measures backups and new replicas (bulk.go), and "scale" one large node (scale.go).
+// The part "reshard" measures the rate of slot migrations beside Kvrocks and Valkey (reshard.go).
 // These, "transfer" (rollout.go) and "disk" run only if -only names them.
 //
 // The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go), and "fleet" thousands of TLS clients under CPU quotas
@@ -58,6 +59,7 @@ type bench struct {
 	steadyOptions steadyOptions
 
 	slowDiskOptions slowDiskOptions
+	reshardOptions  reshardOptions
 }
 
 // sizes are the data sizes and durations of the benchmarks.
@@ -114,6 +116,7 @@ var measurements = []measurement{
 	{"invalidation", (*bench).invalidation},
 	{"search", (*bench).search},
 	{"bulk", (*bench).bulk},
+	{"reshard", (*bench).reshard},
 	{"disk", (*bench).disk},
 	{"scale", (*bench).largeNode},
 	{"slowdisk", (*bench).slowDisk},
@@ -125,7 +128,7 @@ var measurements = []measurement{
 var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady", "backup": "bulk", "replication": "writes", "catchup": "bulk"}
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "disk", "scale", "slowdisk", "steady", "fleet"}
+var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "reshard", "disk", "scale", "slowdisk", "steady", "fleet"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -160,6 +163,8 @@ func run() error {
 	steady.register()
 	var bulk bulkOptions
 	bulk.register()
+	var reshard reshardOptions
+	reshard.register()
 	var slowDisk slowDiskOptions
 	slowDisk.register()
 	var scale scaleOptions
@@ -196,7 +201,7 @@ func run() error {
 
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
 	b.coresOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions = cores, bulk, scale, fleet
-	b.slowDiskOptions = slowDisk.complete(*quick)
+	b.slowDiskOptions, b.reshardOptions = slowDisk.complete(*quick), reshard.complete(*quick)
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}

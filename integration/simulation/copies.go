@@ -63,14 +63,18 @@ func (r *Run) awaitArchive() error {
 	})
 }
 
+func (r *Run) openBackupLocation() (*backup.Place, error) {
+	bucket, err := backup.At(r.backupLocation(), func() uint64 { return 0 })
+	if err != nil {
+		return nil, err
+	}
+	return backup.Open(context.Background(), bucket)
+}
+
 // planRestore returns an error unless the backup location can be restored to a point in time.
 func (r *Run) planRestore(at time.Time) error {
 	ctx := context.Background()
-	bucket, err := backup.At(r.backupLocation(), func() uint64 { return 0 })
-	if err != nil {
-		return err
-	}
-	location, err := backup.Open(ctx, bucket)
+	location, err := r.openBackupLocation()
 	if err != nil {
 		return err
 	}
@@ -195,6 +199,9 @@ func (r *Run) verifyCopies(restoreAt time.Time) error {
 		if err != nil {
 			return fmt.Errorf("restored cluster: %w", err)
 		}
+	}
+	if r.ledger != nil && r.Features["archive"] {
+		return r.ledger.verifyRestores()
 	}
 	return nil
 }

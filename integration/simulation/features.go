@@ -140,6 +140,9 @@ var features = []feature{
 	{name: "damage-old-entries", percent: 25, replicated: true, weight: 2, inject: checkpointedEntries.inSource},
 	{name: "damage-new-entries", percent: 25, replicated: true, weight: 2, inject: recentEntries.inSource},
 	{name: "standby-damage", percent: 60, needs: []string{"standby"}, weight: 3, inject: damageStandby},
+
+	// Scans and restores to any time, across changes of topology. It comes last, so that it excludes no limit from a seed.
+	{name: "ledger", percent: 95, needs: []string{"shards"}, workload: newLedger, exclusive: true, inject: borrowShard},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.
@@ -149,7 +152,7 @@ var otherLimits = []string{"db-limit", "feeds"}
 var conflicts = func() [][]string {
 	sets := [][]string{{"no-overflow", "maxdisk"}, {"no-overflow", "huge-collection"}, {"shards", "forwarding"}, {"degraded-disk", "degraded-links"}}
 	// With several shards there is only one database, so these workloads would lose keys to the cache's limit.
-	for _, durable := range []string{"histories", "queues", "huge-collection"} {
+	for _, durable := range []string{"histories", "queues", "huge-collection", "ledger"} {
 		for _, limit := range []string{"db-limit", "maxdisk", "no-overflow"} {
 			sets = append(sets, []string{"shards", durable, limit})
 		}

@@ -35,7 +35,8 @@ type Run struct {
 	clusters        map[string]*Cluster // all that were created, by name
 	settings        *cacheSettings
 	cache           *cache
-	feed            *feed // nil without that feature
+	feed            *feed   // nil without that feature
+	ledger          *ledger // nil without that feature
 	workloads       []workload
 
 	mu        sync.Mutex
@@ -226,7 +227,7 @@ func (r *Run) newCluster(name string, nodes int, directives ...string) *Cluster 
 		shards = 2
 	}
 	c := newCluster(r.Seed, nodes, shards, filepath.Join(r.Dir, name))
-	c.reshards = r.Features.hasAny("reshard", "move-near-maxdisk", "move-near-maxmemory")
+	c.reshards = r.Features.hasAny("reshard", "ledger", "move-near-maxdisk", "move-near-maxmemory")
 	if r.Features["lease-reads"] {
 		c.useLeaseReads(r.Seed)
 	}

@@ -1,0 +1,252 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/integration/history"
+)
+
+const (
+	ledgerKeys     = 24
+	ledgerInterval = 100 * time.Millisecond
+	scanInterval   = 400 * time.Millisecond // between the pages of an iteration
+	scanPages      = 8
+	ledgerRestores = 3
+)
+
+// ledger is a set of keys in all shards that exist throughout a run, and whose values are the times of their writes. It
+// checks that a completed SCAN has missed none of them, and that a restore to any time has their values of that time.
+type ledger struct {
+	owner *Run
+
+	mu        sync.Mutex
+	acked     [ledgerKeys][]ledgerWrite
+	times     []time.Time // candidates for restores; changes of topology come first
+	violation error
+}
+
+// ledgerWrite is an acknowledged write, with its times in Unix milliseconds.
+type ledgerWrite struct{ sent, acked int64 }
+
+func newLedger(r *Run) workload {
+	r.ledger = &ledger{owner: r}
+	return r.ledger
+}
+
+func ledgerKey(i int) string { return "ledger:" + strconv.Itoa(i) }
+
+// write sets a key to the current time.
+func (l *ledger) write(key int, c *client) error {
+	sent := time.Now().UnixMilli()
+	// A delayed write must not replace a later one.
+	const script = `if tonumber(redis.call('GET', KEYS[1]) or 0) < tonumber(ARGV[1]) then redis.call('SET', KEYS[1], ARGV[1]) end`
+	_, err := c.do(eval(script, ledgerKey(key), strconv.FormatInt(sent, 10))...)
+	if err == nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.acked[key] = append(l.acked[key], ledgerWrite{sent, time.Now().UnixMilli()})
+	}
+	return err
+}
+
+func (l *ledger) setup() error {
+	c := l.owner.source.newClient(0)
+	defer c.close()
+	for key := range ledgerKeys {
+		if err := eventually("the ledger cannot be written", func() error { return l.write(key, c) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *ledger) run(stop <-chan struct{}) {
+	var scanners sync.WaitGroup
+	defer scanners.Wait()
+	for node := range l.owner.source.Members {
+		scanners.Go(func() {
+			c := l.owner.source.newClient(0)
+			defer c.close()
+			every(scanInterval, stop, func() { l.scan(c, node) })
+		})
+	}
+	c, rng, begun := l.owner.source.newClient(0), newRand(l.owner.Seed, "ledger"), time.Now()
+	defer c.close()
+	every(ledgerInterval, stop, func() { _ = l.write(rng.IntN(ledgerKeys), c) }) // faults make writes fail
+	for range ledgerRestores {
+		l.noteTime(begun.Add(time.Duration(rng.Int64N(int64(time.Since(begun)) + 1))))
+	}
+}
+
+func (l *ledger) noteTime(at time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.times = append(l.times, at)
+}
+
+// scan runs one slow iteration on a node. Unless it fails, it must return the keys that the node served at its start.
+func (l *ledger) scan(c *client, node int) {
+	var probes [][]string
+	for key := range ledgerKeys {
+		probes = append(probes, []string{"EXISTS", ledgerKey(key)})
+	}
+	replies, err := c.send(node, [][]string{{"DBSIZE"}})
+	if err != nil || replies[0].IsError() {
+		return
+	}
+	size, _ := strconv.Atoi(replies[0].Text)
+	page := func(cursor string) []string {
+		return []string{"SCAN", cursor, "MATCH", "ledger:*", "COUNT", strconv.Itoa(size/scanPages + 1)}
+	}
+	begun := time.Now()
+	if replies, err = c.send(node, slices.Concat(probes, [][]string{page("0")}, probes)); err != nil {
+		return
+	}
+	missing := map[string]bool{}
+	for key := range ledgerKeys {
+		if !replies[key].IsError() && !replies[ledgerKeys+1+key].IsError() {
+			missing[ledgerKey(key)] = true
+		}
+	}
+	for reply := replies[ledgerKeys]; !reply.IsError(); reply = replies[0] {
+		for _, key := range reply.Elements[1].Elements {
+			delete(missing, key.Text)
+		}
+		if reply.Elements[0].Text == "0" {
+			if len(missing) > 0 {
+				l.mu.Lock()
+				defer l.mu.Unlock()
+				l.violation = fmt.Errorf("a SCAN of %s from %s to %s has missed %v", c.Members[node].name(), begun.Format(time.StampMilli), time.Now().Format(time.StampMilli), missing)
+			}
+			return
+		}
+		time.Sleep(scanInterval)
+		if replies, err = c.send(node, [][]string{page(reply.Elements[0].Text)}); err != nil {
+			return
+		}
+	}
+}
+
+func (l *ledger) verify() error { return errors.Join(l.violation, l.verifyCopy(l.owner.source)) }
+
+func (l *ledger) checkLiveness() error { return nil }
+
+func (l *ledger) verifyCopy(c *Cluster) error { return l.verifyValues(c, time.Now(), time.Now()) }
+
+// verifyValues checks that a cluster has the writes that were acknowledged by from, and none that was sent after until.
+func (l *ledger) verifyValues(c *Cluster, from, until time.Time) error {
+	client := c.newClient(0)
+	defer client.close()
+	for key, writes := range l.acked {
+		reply, err := client.retry("GET", ledgerKey(key))
+		if err != nil {
+			return err
+		}
+		var oldest int64
+		for _, w := range writes {
+			if w.acked <= from.UnixMilli() {
+				oldest = w.sent
+			}
+		}
+		if got, _ := strconv.ParseInt(reply.Text, 10, 64); got < oldest || got > until.UnixMilli() {
+			return fmt.Errorf("%s is %q, want %d to %d", ledgerKey(key), reply.Text, oldest, until.UnixMilli())
+		}
+	}
+	return nil
+}
+
+// verifyRestores restores some of the noted times that larder backup list shows as restorable. The source has stopped.
+func (l *ledger) verifyRestores() error {
+	ctx, r := context.Background(), l.owner
+	location, err := r.openBackupLocation()
+	if err != nil {
+		return err
+	}
+	h, err := location.History(ctx, "", "")
+	if err != nil {
+		return err
+	}
+	margin := time.Millisecond
+	if r.Features["clock"] {
+		margin = clockMargin
+	}
+	times := slices.DeleteFunc(l.times, func(at time.Time) bool {
+		return !slices.ContainsFunc(h.Spans(), func(s backup.Span) bool { return s.From <= at.UnixMilli() && at.UnixMilli() <= s.To })
+	})
+	for i, at := range times[:min(len(times), ledgerRestores)] {
+		plan, err := h.Plan(ctx, backup.Target{At: at})
+		if err != nil {
+			return err
+		}
+		from := at
+		for _, s := range plan.Shards {
+			if s.EndsBefore != 0 && s.Clock < from.UnixMilli() { // a removed shard had not archived a handover
+				from = time.UnixMilli(s.Clock)
+			}
+		}
+		c := r.newCopy("restored-"+strconv.Itoa(i), 1, "--restore-from", r.backupLocation(), "--restore-at", at.UTC().Format(time.RFC3339Nano))
+		if err = c.start(); err == nil {
+			err = l.verifyValues(c, from.Add(-margin), at.Add(margin))
+		}
+		if c.close(); err != nil {
+			return fmt.Errorf("restore to %s: %w", at.Format(time.StampMilli), err)
+		}
+	}
+	return nil
+}
+
+// borrowShard adds a shard, migrates slots to it and back, and removes it. The ledger later restores random times in between.
+func borrowShard(r *Run, s history.Step, rng *rand.Rand) (string, func()) {
+	const description = "add and remove a shard"
+	if r.Features["reshard"] {
+		return "leave the topology to the reshard operations", noUndo
+	}
+	via, begun := r.source.adminNode(s), time.Now()
+	status, err := via.awaitMigrations(func(cluster.GroupReport) bool { return true })
+	if err == nil {
+		err = via.call(http.MethodPost, "/v1/shards", cluster.AddShards{Count: 1}, nil)
+	}
+	if err != nil {
+		return fmt.Sprintf("%s %s: %v", skipped, description, err), noUndo
+	}
+	from, slots := longestRange(status)
+	var added uint32
+	err = eventually("the added shard gets no slots", func() error {
+		status, err := via.status()
+		if err != nil || len(status.Groups) <= r.source.shards+1 {
+			return errors.Join(err, errors.New("it is not listed"))
+		}
+		added = status.Groups[len(status.Groups)-1].Group
+		if len(status.Groups[len(status.Groups)-1].Slots) > 0 {
+			return nil
+		}
+		from, slots = longestRange(status)
+		return via.migrateAndWait(from, added, slots)
+	})
+	time.Sleep(time.Duration(rng.IntN(4000)) * time.Millisecond)
+	err = errors.Join(err, eventually("the added shard cannot be removed", func() error {
+		status, err := via.awaitMigrations(func(cluster.GroupReport) bool { return true })
+		i := slices.IndexFunc(status.Groups, func(g cluster.GroupReport) bool { return g.Group == added })
+		if err != nil || i < 0 {
+			return err
+		}
+		for _, slots := range status.Groups[i].Slots {
+			err = errors.Join(err, via.migrateAndWait(added, from, slots))
+		}
+		return errors.Join(err, via.call(http.MethodDelete, fmt.Sprint("/v1/shards/", added), nil, nil))
+	}))
+	for range 2 {
+		r.ledger.noteTime(begun.Add(time.Duration(rng.Int64N(int64(time.Since(begun) + 2*time.Second)))))
+	}
+	return fmt.Sprintf("%s, with slots %d to %d: %v", description, slots.From, slots.To, err), noUndo
+}

@@ -42,7 +42,7 @@ var layers = []layer{
 	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
 	{dir: "server/hotkeys", imports: []string{"engine"}},
 	{dir: "server/waiting", imports: []string{"raftfsm", "engine"}},
-	{dir: "server/node", imports: []string{"server/internal/admin", "server/internal/events", "server/internal/health", "server/internal/dbconfig", "server/internal/diskpace", "server/internal/diskspace", "server/internal/eviction", "server/internal/memory", "server/internal/faults", "server/internal/local", "server/internal/process", "server/internal/warmup", "internal/search", "server/internal/governor", "server/internal/datadir", "server/internal/membership", "server/internal/scrub", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/node", imports: []string{"server/internal/admin", "server/internal/clock", "server/internal/events", "server/internal/health", "server/internal/dbconfig", "server/internal/diskpace", "server/internal/diskspace", "server/internal/eviction", "server/internal/memory", "server/internal/faults", "server/internal/local", "server/internal/process", "server/internal/warmup", "internal/search", "server/internal/governor", "server/internal/datadir", "server/internal/membership", "server/internal/scrub", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/recovery", imports: []string{"server/node", "server/internal/datadir", "server/internal/standby", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/internal/datadir", imports: []string{"server/config", "backup", "cluster", "raftfsm", "aof", "engine"}},
 	{dir: "server/internal/membership", imports: []string{"server/internal/background", "server/internal/datadir", "server/internal/local", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
@@ -54,6 +54,7 @@ var layers = []layer{
 	{dir: "server/internal/admin", imports: []string{"server/config", "cluster", "raftfsm/peer"}},
 	{dir: "server/internal/memory", imports: shardComponent("server/internal/eviction", "internal/search")},
 	{dir: "server/internal/eviction", imports: shardComponent("server/internal/diskspace", "server/internal/dbconfig")},
+	{dir: "server/internal/clock", imports: shardComponent("server/internal/process")},
 	{dir: "server/internal/diskspace", imports: shardComponent("server/internal/reserve", "server/internal/datadir", "aof")},
 	{dir: "server/internal/diskpace", imports: []string{"server/internal/governor", "server/internal/background", "server/internal/process", "engine/store"}},
 	{dir: "server/internal/reserve", imports: []string{"server/internal/governor", "server/internal/datadir", "aof", "engine/store"}},
@@ -278,7 +279,7 @@ func TestClocksAndChanceAreHandedIn(t *testing.T) {
 
 // unchecked lists the directories that may use the mutexes of package sync: package lock itself, the Go client (a separate
 // module that never nests locks), and code that only tests and benchmarks use.
-var unchecked = []string{"lock", "client", "engine/store/crashtest", "integration", "benchmarks"}
+var unchecked = []string{"lock", "client", "engine/store/crashtest", "internal/test/writeback", "integration", "benchmarks"}
 
 // TestMutexesAreOfPackageLock rejects the mutexes of package sync, because the lockorder build cannot check their order.
 func TestMutexesAreOfPackageLock(t *testing.T) {

@@ -13,6 +13,7 @@
 //	<cluster>/log/shard-<n>/<chunk>.log             a chunk of the shard's archived log (stretch.go)
 //	<cluster>/marks/<time>-<name>.json              a named restore point (marks.go)
 //	<cluster>/standby/<time>.json                   a complete restore point, with the ACL users (standby.go, users.go)
+//	<cluster>/clock/<description>                   entries that were stamped while a clock was wrong (clock_errors.go)
 //	<cluster>/writers/<node>/<sequence>             the claim of the data directory that writes as this node (writer.go)
 //	<cluster>/predecessor                           the cluster from which this one was restored (lineage.go)
 //
@@ -36,6 +37,7 @@
 //	listing.go            bounded listings
 //	search.go             reading the archived log across holes
 //	entries.go            reading consecutive log chunks
+//	dates.go              the order of backups, and which dates are plausible
 //	moment.go             formatting and parsing points in time
 //	seal.go               encryption
 //	place.go, check.go    opening a location, and listing and verifying its backups

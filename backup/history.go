@@ -28,8 +28,9 @@ type History struct {
 	shards  map[uint32][]run // oldest first; the last run ends at the newest stored entry
 	place   *Place
 
-	overlaps [][2]Stretch // chunks that share entries
-	partial  bool         // only part of the log has been listed, or none
+	overlaps    [][2]Stretch            // chunks that share entries
+	clockErrors map[uint32][]ClockError // by shard; listed for a restore to a point in time
+	partial     bool                    // only part of the log has been listed, or none
 }
 
 // Aside is a log chunk that is excluded from the history, with the reason.
@@ -325,7 +326,9 @@ func attachSnapshots(runs []run, states []Shard) []run {
 			r.startClock = s.Clock
 		}
 		r.numBackups++
-		r.endClock = max(r.endClock, s.Clock)
+		if at == r.last || s.Clock-r.endClock <= dateTolerance.Milliseconds() { // otherwise the clock was reset after the snapshot
+			r.endClock = max(r.endClock, s.Clock)
+		}
 	}
 	slices.SortFunc(runs, func(a, b run) int { return comparePositions(a.last, b.last) })
 	return runs
@@ -358,7 +361,12 @@ func (h *History) Spans() (list []Span) {
 			continue
 		}
 		s := h.spanOf(b, h.shardsFrom(b.Manifest))
-		if n := len(list); n > 0 && s.From <= list[n-1].To {
+		if until, limited := h.plausibleUntil(b); limited && until < s.From {
+			continue
+		} else if limited && until < s.To {
+			s.To, s.Newest = until, false
+		}
+		if n := len(list); n > 0 && list[n-1].From <= s.To && s.From <= list[n-1].To {
 			list[n-1].To, list[n-1].Newest = max(list[n-1].To, s.To), list[n-1].Newest || s.Newest
 			continue
 		}

@@ -90,7 +90,7 @@ func (p *Place) scanLog(ctx context.Context, clusterID string, shard uint32, fir
 	dir := archiveDir(clusterID, shard) + "/"
 	return p.bucket.scan(ctx, dir, fmt.Sprintf("%s%020d", dir, first), func(o Object) bool {
 		s, ok := parseChunkName(clusterID, shard, o.Name[len(dir):])
-		s.Size = o.Size
+		s.Size, s.postdated = o.Size, isPostdated(s.Clock, o)
 		return !ok || visit(s)
 	})
 }

@@ -187,7 +187,7 @@ func (b *Backup) findExpiredManifest() (name string, ended time.Time) {
 	return name, ended
 }
 
-// List returns the backups of the clusters whose IDs begin with clusterID, ordered by cluster and then oldest first. It
+// List returns the backups of the clusters whose IDs begin with clusterID, ordered by cluster and then by log position. It
 // includes unfinished, damaged and expired backups; see Backup.Fault.
 func (p *Place) List(ctx context.Context, clusterID string) ([]*Backup, error) {
 	objects, err := p.backupObjects(ctx, clusterID)
@@ -225,6 +225,14 @@ func (p *Place) backupsOf(ctx context.Context, objects map[string]int64) ([]*Bac
 	slices.SortFunc(list, func(a, b *Backup) int {
 		return cmp.Or(strings.Compare(a.Cluster, b.Cluster), a.startTime().Compare(b.startTime()), strings.Compare(a.Name, b.Name))
 	})
+	for rest := list; len(rest) > 0; {
+		n := 1
+		for n < len(rest) && rest[n].Cluster == rest[0].Cluster {
+			n++
+		}
+		sortByPosition(rest[:n])
+		rest = rest[n:]
+	}
 	return list, nil
 }
 

@@ -106,6 +106,12 @@ func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
 	if !t.Now.IsZero() && t.At.After(t.Now) {
 		return nil, fmt.Errorf("%s: %w: it is in the future", t, ErrNoMoment)
 	}
+	if !t.At.IsZero() {
+		var err error
+		if h.clockErrors, err = h.place.listClockErrors(ctx, h.Cluster); err != nil {
+			return nil, err
+		}
+	}
 	p, err := h.findPlan(ctx, t)
 	if err == nil {
 		err = p.checkKeys()
@@ -146,6 +152,8 @@ func (p *Plan) usersAt(t Target) int64 {
 		return p.markTime
 	case t.Index > 0 || slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return !s.Newest }):
 		return p.Clock()
+	case !t.Now.IsZero(): // restore points that a wrong clock has dated in the future are not the newest
+		return max(t.Now.UnixMilli(), p.Clock(), p.Backup.Manifest.Ended) + dateTolerance.Milliseconds()
 	}
 	return maxMarkTime // users may have changed after the last write
 }
@@ -245,6 +253,9 @@ func (h *History) findPlan(ctx context.Context, t Target) (*Plan, error) {
 		last := h.Backups[len(h.Backups)-1]
 		return nil, fmt.Errorf("%s: %w: no backup is complete, so a copy from elsewhere is needed; backup %s: %w", h.place.bucket.Describe(), ErrNoBackup, last.Name, last.Fault)
 	}
+	if errors.Is(why, errWrongClock) { // the spans would have the wrong dates
+		return nil, fmt.Errorf("%s: %w: %w", t, ErrNoMoment, why)
+	}
 	return nil, fmt.Errorf("%s: %w: %w%s", t, ErrNoMoment, why, h.restorableHint())
 }
 
@@ -341,6 +352,8 @@ func (h *History) anchorFor(ctx context.Context, b *Backup, t Target, mark *Mark
 		return h.findAnchor(ctx, b.Manifest, 0)
 	case !t.At.IsZero(): // a cut by a leader's clock must not precede the anchor
 		return h.findAnchor(ctx, b.Manifest, t.At.UnixMilli()-maxClockSkew)
+	case !t.Now.IsZero(): // see usersAt
+		return h.findAnchor(ctx, b.Manifest, max(t.Now.UnixMilli(), b.Manifest.Ended)+dateTolerance.Milliseconds())
 	}
 	return h.findAnchor(ctx, b.Manifest, maxMarkTime)
 }
@@ -371,7 +384,9 @@ func (h *History) planFrom(b *Backup, t Target, mark *Mark, a anchor) (*Plan, er
 		case r.sideBranch && t.Backup == "":
 			return nil, fmt.Errorf("backup %s, shard %d: %w", b.Name, shard, ErrBranch)
 		case !t.At.IsZero():
-			err = s.cutAtTime(t.At.UnixMilli(), r)
+			if err = s.cutAtTime(t.At.UnixMilli(), r); err == nil {
+				err = h.checkDates(s.State, r, t)
+			}
 		case t.Index > 0:
 			err = s.cutAtEntry(Position{Index: t.Index}, r)
 		case mark != nil:

@@ -18,6 +18,8 @@ import (
 //   - each named restore point, the newest backup before it and the log between them;
 //   - in any case, the newest intact backup.
 //
+// The order of backups is that of the log, and implausible dates do not make a backup old (dates.go).
+//
 // If a backup or restore point cannot be read, or needs a newer release, its dependencies are unknown and nothing is
 // deleted.
 //
@@ -32,6 +34,9 @@ type PruneOptions struct {
 	Now     time.Time
 	Marks   bool // also delete named restore points older than Keep
 	DryRun  bool // only report, without deleting
+	// MaxGap, unless it is 0, is the most that the time between two backups, or since the last one, counts toward Keep. A longer
+	// gap is an outage, or a jump of the clock.
+	MaxGap time.Duration
 }
 
 // Pruned lists the objects that Prune deleted, or would delete in a dry run.
@@ -41,6 +46,8 @@ type Pruned struct {
 	Marks   []string
 	Log     int   // number of log chunks
 	Bytes   int64 // space freed
+	// Skipped is the time that has not counted because of MaxGap.
+	Skipped time.Duration
 }
 
 // leftoverAge is how long the parts of an expired or unfinished backup are kept, since it may still be being restored
@@ -72,6 +79,7 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 	if err != nil {
 		return done, err
 	}
+	horizon, skipped := o.horizon(backups)
 	logs := map[uint32][]Stretch{}
 	for _, shard := range shards {
 		if logs[shard], err = p.logRange(ctx, o.Cluster, shard, 0, prunableUntil(o, backups, shard)); err != nil {
@@ -83,8 +91,10 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 		return done, err
 	}
 	if done, err = p.deleteSelected(ctx, o, c); err == nil && !o.DryRun {
-		err = p.PruneComplete(ctx, o.Cluster, o.Now, o.Now.Add(-o.Keep))
+		err = p.PruneComplete(ctx, o.Cluster, o.Now, time.UnixMilli(horizon))
+		err = errors.Join(err, p.pruneClockErrors(ctx, o.Cluster, backups))
 	}
+	done.Skipped = skipped
 	return done, err
 }
 
@@ -93,12 +103,23 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 // contains the shard, its whole log is listed.
 func prunableUntil(o PruneOptions, backups []*Backup, shard uint32) func(*Stretch) bool {
 	var index uint64
+	isOld := o.oldBackups(backups)
 	for _, b := range backups {
-		if b.Whole() && b.Manifest.shard(shard) != nil && (index == 0 || b.usableFrom() <= o.Now.Add(-o.Keep).UnixMilli()) {
+		if b.Whole() && b.Manifest.shard(shard) != nil && (index == 0 || isOld[b]) {
 			index = max(index, b.Manifest.shard(shard).Index)
 		}
 	}
 	return func(s *Stretch) bool { return index > 0 && s.First > index }
+}
+
+// oldBackups returns the set of intact backups that were completed before the horizon.
+func (o *PruneOptions) oldBackups(backups []*Backup) map[*Backup]bool {
+	horizon, _ := o.horizon(backups)
+	isOld := map[*Backup]bool{}
+	for b, date := range retentionDates(backups, o.Now) {
+		isOld[b] = date <= horizon
+	}
+	return isOld
 }
 
 // filterInactive returns the leftovers that are safe to delete: expired backups, and unfinished ones in which no object
@@ -207,15 +228,15 @@ type pruneSelection struct {
 // selectForPruning applies the retention rules at the top of this file. backups are the cluster's backups, oldest
 // first.
 func selectForPruning(o PruneOptions, backups []*Backup, marks []Mark, logs map[uint32][]Stretch) (c pruneSelection) {
-	horizon := o.Now.Add(-o.Keep).UnixMilli()
-	needed := map[*Backup]bool{}
+	horizon, _ := o.horizon(backups)
+	isOld, needed := o.oldBackups(backups), map[*Backup]bool{}
 	var base, last *Backup
 	for _, b := range backups {
 		if !b.Whole() {
 			continue
 		}
 		last = b
-		if b.usableFrom() <= horizon && !b.isOnSideBranch(logs) {
+		if isOld[b] && !b.isOnSideBranch(logs) {
 			base = b
 		}
 	}
@@ -236,20 +257,22 @@ func selectForPruning(o PruneOptions, backups []*Backup, marks []Mark, logs map[
 		}
 	}
 	var oldest *Manifest
+	after = base == nil
 	for _, b := range backups {
+		after = after || b == base
 		over := !b.Ended.IsZero()
 		since := b.startTime()
 		if over {
 			since = b.Ended
 		}
 		switch gone := over || errors.Is(b.Fault, ErrUnfinished); {
-		case gone && o.Now.Sub(since) >= leftoverAge:
+		case gone && o.Now.Sub(since).Abs() >= leftoverAge: // a date in the future must not keep it forever
 			c.leftovers = append(c.leftovers, b)
 			continue
 		case !gone && !needed[b]:
 			c.toExpire = append(c.toExpire, b)
 		}
-		if b.Manifest != nil && (over || !needed[b] || base == nil || !b.startTime().Before(base.startTime())) {
+		if b.Manifest != nil && (over || !needed[b] || after) {
 			if oldest == nil {
 				oldest = b.Manifest
 			}

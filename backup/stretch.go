@@ -47,6 +47,8 @@ type Stretch struct {
 	Piece   int    // number of this piece, from 1; 0 for whole entries
 	Pieces  int    // total number of pieces; 0 for whole entries
 	Size    int64  // of the stored object, if known
+
+	postdated bool // see isPostdated
 }
 
 const (

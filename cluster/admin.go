@@ -25,6 +25,7 @@ type AdminOptions struct {
 	Marks    Marks                   // nil if named restore points are not supported
 	Backups  Backups                 // may be nil
 	Standby  Standby                 // may be nil
+	Clocks   Clocks                  // may be nil
 	Scrubber Scrubber                // may be nil
 	Access
 	Release string
@@ -95,6 +96,7 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	a.registerEvents()
 	a.registerStandby()
 	a.registerScrub()
+	a.registerClocks()
 	if o.Debug != nil {
 		mux.Handle(debugPrefix, o.Debug)
 	}
@@ -185,7 +187,7 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 	}
 	local := func() NodeStatus {
 		s := localStatus(a.Self, a.Meta, a.Replicas, a.Drives, a.Backups, a.Standby)
-		s.Machine = a.Machine
+		s.Machine, s.Clock = a.Machine, clockStatusOf(a.Clocks)
 		s.OneShard, s.Scrub = a.OneShard, scrubStatusOf(a.Scrubber)
 		return s
 	}

@@ -82,6 +82,7 @@ type NodeStatus struct {
 	OneShard bool             `json:"one_shard,omitempty"` // the node has cluster-enabled no
 	Machine  string           `json:"machine,omitempty"`
 	Scrub    *ScrubStatus     `json:"scrub,omitempty"`
+	Clock    *ClockStatus     `json:"clock,omitempty"`
 }
 
 // Drive is the status of a migration on the node that leads its source.
@@ -185,6 +186,8 @@ type ControlOptions struct {
 	SyncLog func(shard uint32) (SyncedEntry, error)
 	// Scrubber starts scrubs, and takes part in comparisons of replicas.
 	Scrubber Scrubber
+	// Clocks reports and resets the clocks of the node and its shards.
+	Clocks Clocks
 	// Usage returns the node's limits and the sizes of its replicas.
 	Usage func() Usage
 	// Sizes measures the node for the planner.
@@ -205,6 +208,8 @@ func Control(o ControlOptions) http.Handler {
 		"GET " + pathUsage:     c.handleUsage,
 		"GET " + pathHealth:    c.handleHealth,
 		"POST " + pathSizes:    c.handleSizes,
+		"GET " + pathClock:     c.handleClock,
+		"POST " + pathClock:    c.handleResetClocks,
 		"POST " + pathOp:       c.handleOp,
 		"POST " + pathJoin:     c.handleJoin,
 		"POST " + pathTransfer: c.handleTransfer,
@@ -320,7 +325,7 @@ func (c control) handlePing(r *http.Request) (any, error) {
 // handleStatus returns this node's NodeStatus.
 func (c control) handleStatus(*http.Request) (any, error) {
 	s := localStatus(c.Self, c.Meta(), c.Replicas, c.Drives, c.Backups, c.Standby)
-	s.Machine = c.Machine
+	s.Machine, s.Clock = c.Machine, clockStatusOf(c.Clocks)
 	s.OneShard, s.Scrub = c.OneShard, scrubStatusOf(c.Scrubber)
 	return s, nil
 }

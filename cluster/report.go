@@ -46,6 +46,8 @@ type NodeReport struct {
 
 	Scrub *ScrubStatus `json:"scrub,omitempty" doc:"Absent if the node does not answer, or its release cannot scrub"`
 
+	Clock *ClockStatus `json:"clock,omitempty" doc:"Absent if the node does not answer, or runs 0.7.0 or earlier"`
+
 	Health *Health `json:"health,omitempty" doc:"Absent if the node is unreachable, or runs 0.6.0 or earlier. A node with a stalled disk may report nothing else"`
 }
 
@@ -151,7 +153,7 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 		statuses[n.ID] = answers[i]
 		r.Nodes = append(r.Nodes, NodeReport{Node: n, Answers: answers[i] != nil, OneShard: answers[i] != nil && answers[i].OneShard, Health: healths[i]})
 		if answers[i] != nil {
-			r.Nodes[i].Scrub = answers[i].Scrub
+			r.Nodes[i].Scrub, r.Nodes[i].Clock = answers[i].Scrub, answers[i].Clock
 			r.Nodes[i].Machine = answers[i].Machine
 			r.Logs = append(r.Logs, answers[i].Logs...)
 			r.Standby = append(r.Standby, answers[i].Standby...)

@@ -185,6 +185,16 @@ groups:
         for: 1h
         labels: {severity: critical}
         annotations: {summary: "The TLS certificate of {{ $labels.instance }} expires within a week. Replace its files; new connections use them within seconds."}
+      - alert: LarderShardClockIsOff
+        expr: abs(larder_shard_clock_offset_seconds) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The clock of a shard on {{ $labels.instance }} differs from the wall clock. Correct the machine's clock or, if that is right, run larder cluster reset-clock."}
+      - alert: LarderNodeClockIsOff
+        expr: larder_node_clock_disagrees == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The clock of {{ $labels.instance }} differs from those of other nodes. Check its time service."}
       - alert: LarderCertificateIsUnusable
         expr: larder_tls_files_unusable == 1
         for: 5m

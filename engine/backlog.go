@@ -140,7 +140,7 @@ func (e *Engine) tryDefer(index, term uint64, h Header, commands []byte) bool {
 		return false
 	}
 	b.lastNotDeferred.Store(false)
-	now := e.advance(h.Clock)
+	now := e.advance(h)
 	if len(b.offsets) == 0 { // the entry has no commands, so there is nothing to apply
 		e.applied.Store(index)
 		return true

@@ -121,7 +121,7 @@ func (e *Engine) Store() *store.Store { return e.store }
 // AppliedIndex returns the index of the last applied entry.
 func (e *Engine) AppliedIndex() uint64 { return e.applied.Load() }
 
-// Clock returns the highest timestamp applied so far, in Unix milliseconds.
+// Clock returns the highest timestamp applied since the last reset of the clock, in Unix milliseconds.
 func (e *Engine) Clock() int64 { return e.keys.Clock() }
 
 // Durable returns the log position and the Raft configuration of the last completed checkpoint. ok is false if there is no
@@ -216,7 +216,7 @@ func (e *Engine) applyLocked(index, term uint64, h Header, rest []byte, b *Batch
 	if h.followed {
 		return e.follow(index, h, rest, true)
 	}
-	if err = e.runEntry(entryID{localIndex: index, index: index, term: term}, e.advance(h.Clock), h, rest, b); err != nil {
+	if err = e.runEntry(entryID{localIndex: index, index: index, term: term}, e.advance(h), h, rest, b); err != nil {
 		return fmt.Errorf("entry %d of term %d: %w", index, term, err)
 	}
 	e.done.bytes.Add(int64(len(rest)))

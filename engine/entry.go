@@ -14,7 +14,7 @@ import (
 // Layout of an entry, which is the payload of one Raft log record. Integers are little-endian.
 //
 //	level   1 byte    feature level: how a replica applies the entry (keyspace/level.go); plus importerLevel if it has an importer's commands,
-//	                  or followedLevel if it has another cluster's entries
+//	                  or followedLevel if it has another cluster's entries; plus oddResetsLevel
 //	clock   8 bytes   the proposer's clock, Unix milliseconds
 //	seed    8 bytes   seed of the commands' random numbers
 //	origin 24 bytes   its proposer: node (8), loop (4), shard (4) and batch (8)
@@ -32,6 +32,9 @@ const (
 
 	// followedLevel marks an entry with another cluster's entries (follow.go).
 	followedLevel = 0x40
+
+	// oddResetsLevel marks an entry with Header.OddResets.
+	oddResetsLevel = 0x20
 
 	// importerDB leaves room for 8192 databases, and makes the number one byte longer.
 	importerDB = 1 << 13
@@ -64,12 +67,17 @@ type Header struct {
 	Clock  int64
 	Seed   uint64
 	Origin Origin
+	// OddResets is set if the proposer knew of an odd number of resets of the shard's clock. An entry that was stamped before a reset
+	// can follow it in the log, and its Clock is then ignored.
+	OddResets bool
 
 	followed bool // the entry wraps another cluster's entries (follow.go)
 }
 
 func putHeader(b []byte, h Header) {
-	b[0] = h.Level
+	if b[0] = h.Level; h.OddResets {
+		b[0] |= oddResetsLevel
+	}
 	binary.LittleEndian.PutUint64(b[1:], uint64(h.Clock))
 	binary.LittleEndian.PutUint64(b[9:], h.Seed)
 	binary.LittleEndian.PutUint64(b[17:], h.Origin.Node)
@@ -83,7 +91,8 @@ func DecodeHeader(entry []byte) (h Header, commands []byte, err error) {
 	if len(entry) < entryHeader {
 		return h, nil, fmt.Errorf("%w: %d bytes, the header alone has %d", ErrEntry, len(entry), entryHeader)
 	}
-	h.Level, h.followed = entry[0]&^(importerLevel|followedLevel), isFollowed(entry)
+	h.Level, h.followed = entry[0]&^(importerLevel|followedLevel|oddResetsLevel), isFollowed(entry)
+	h.OddResets = entry[0]&oddResetsLevel != 0
 	if h.Level == 0 || h.Level > FeatureLevel {
 		return h, nil, fmt.Errorf("%w: level %d, this build knows %d", ErrFeatureLevel, h.Level, FeatureLevel)
 	}

@@ -126,7 +126,7 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 		}
 		if err == nil {
 			lock()
-			err = e.runEntry(entryID{index, x.Index, x.Term, true}, e.keys.Advance(h.Clock), h, rest, nil)
+			err = e.runEntry(entryID{index, x.Index, x.Term, true}, e.keys.Advance(e.stampOf(h)), h, rest, nil)
 			unlock()
 		}
 		e.running.end()
@@ -141,7 +141,7 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 		e.tx.SetFollowed(f.to)
 	}
 	if applies && before != nil && f.to == nil && h.Level >= levelResetAtPromotion && e.keys.Feeds() != nil && e.tx.Err() == nil {
-		e.keys.Advance(h.Clock) // the record's ID must exceed those that consumers have seen on the source
+		e.keys.Advance(e.stampOf(h)) // the record's ID must exceed those that consumers have seen on the source
 		beginLocal()
 		e.tx.ResetFeeds(keyspace.ResetByPromotion)
 	}
@@ -155,11 +155,19 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 
 // advance moves the shard's clock forward to a local entry's timestamp, and returns the time that the entry's commands see. On a
 // standby it ignores the timestamp, because only the source's entries move the clock.
-func (e *Engine) advance(stamp int64) (now int64) {
+func (e *Engine) advance(h Header) (now int64) {
 	if e.keys.Following() != nil {
-		stamp = 0
+		return e.keys.Advance(0)
 	}
-	return e.keys.Advance(stamp)
+	return e.keys.Advance(e.stampOf(h))
+}
+
+// stampOf returns an entry's timestamp, or 0 if the clock has been reset since the entry was stamped.
+func (e *Engine) stampOf(h Header) int64 {
+	if h.OddResets != (e.keys.ClockResets()%2 == 1) {
+		return 0
+	}
+	return h.Clock
 }
 
 // ErrFollows reports that the source cluster was itself a standby when it logged an entry.

@@ -54,13 +54,13 @@ func (g *Group) ProposeJudged(p *Proposal, judge func(term uint64)) {
 // large, this replica does not lead or the registry rejects the batch, it arranges for Done to get the error instead.
 // The caller holds proposeMu, so that batches reach Raft in the order in which they enter the filter.
 func (g *Group) propose(p *Proposal, f engine.Footprint) {
-	now, since := g.clock.read(g.opts.Engine.Clock())
+	now := g.clock.read()
 	number, err := uint64(0), ErrNotLeader
 	switch {
 	case p.Batch.EntrySize() > g.opts.MaxEntry: // Raft would step down if the log rejected the entry
 		err = ErrTooLarge
 	case g.State() == raft.Leader:
-		number, err = g.inFlight.add(p, f, since)
+		number, err = g.inFlight.add(p, f, now.since)
 	}
 	if err != nil {
 		p.number = 0 // a stale number from another Group could make Recall match the wrong batch
@@ -73,9 +73,11 @@ func (g *Group) propose(p *Proposal, f engine.Footprint) {
 	g.filter.add(f)
 	entry := p.Batch.Seal(engine.Header{
 		Level:  g.opts.Level(),
-		Clock:  now,
+		Clock:  now.millis,
 		Seed:   g.opts.Random(),
 		Origin: engine.Origin{Node: g.opts.Opening, Loop: p.Loop, Group: g.opts.Group, Batch: number},
+
+		OddResets: now.resets%2 == 1,
 	})
 	p.number = number
 	g.gate.enqueue(sealedBatch{number, entry, p.jumpQueue}, p.Inline) // from here on p may already be done and reused

@@ -7,14 +7,16 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// slewedClock is the shard's clock. Entries are stamped with it, and reads check TTLs against it. It never goes
-// backward. Normally it equals the wall clock; when the wall clock jumps, it slews:
+// slewedClock is the shard's clock. Entries are stamped with it, and reads check TTLs against it. Normally it equals the wall
+// clock. When the wall clock jumps, it keeps running at about the rate of real time, so that TTLs and locks last their
+// durations whether the jump is a mistake or a correction:
 //
 //   - After a forward jump of up to a second, it follows immediately.
-//   - After a larger forward jump, it runs at 1.5 times real time until it has caught up, so that a jump of an hour
-//     does not expire an hour's worth of keys at once.
-//   - After a backward jump, or when an applied timestamp is ahead (an earlier leader's clock was fast), it runs at
-//     half of real time until the wall clock has caught up, so that TTLs keep counting down.
+//   - Within maxQuickGap of the wall clock, it gains or loses 50%.
+//   - While it is further behind, it gains 0.1%, because a gain ends locks early.
+//   - While it is further ahead, after a backward jump or because an earlier leader's clock was fast, it loses 5%.
+//
+// Only a reset through the log (keyspace/clock.go) or NodeClock.Set closes a large gap. The clock then starts over.
 //
 // Real time is the monotonic reading of the source. Without one, jumps cannot be distinguished from elapsed time.
 type slewedClock struct {
@@ -22,15 +24,54 @@ type slewedClock struct {
 	shift  func(time.Time) time.Duration // offset of the wall clock, not of real time; may be nil
 	node   *NodeClock
 	state  slewState
+	// applied returns the clock of the state machine in Unix milliseconds, below which this one never is. resets returns
+	// how often that has been reset.
+	applied func() int64
+	resets  func() uint64
 	// skipped, if set, is added to the results. The state does not include it.
 	skipped func() time.Duration
+
+	lowered atomic.Uint64 // how often this clock has lowered the node's
+
+	// These change under state.mu.
+	seenResets, seenSets atomic.Uint64 // the values of resets and NodeClock.sets on which the state is based
+	lastFloor            int64         // the highest result of applied since the last reset, in the unit of the state
 }
 
 // NodeClock is a node's wall clock, slewed like a shard's clock. The node's replicas share and advance it. A replica's
 // clock starts at the earlier of the NodeClock and the wall clock. Otherwise a replica opened after a forward jump
 // would take the whole jump at once, and impose it on its shard as leader. The zero value starts at the wall clock on
 // first use.
-type NodeClock struct{ state slewState }
+type NodeClock struct {
+	state slewState
+	sets  atomic.Uint64 // calls of Set
+}
+
+// Read returns the clock's time. t is a reading of Options.Clock, and wall the shifted wall clock at that reading.
+func (c *NodeClock) Read(t, wall time.Time) time.Time {
+	now, _ := c.state.advance(t, wall.UnixNano(), 0)
+	return time.Unix(0, now)
+}
+
+// Adjust changes the clock by d, for replicas that open later. Open ones follow only a forward change.
+func (c *NodeClock) Adjust(d time.Duration) {
+	c.state.mu.Lock()
+	defer c.state.mu.Unlock()
+	c.state.now += int64(d)
+}
+
+// lower sets the clock back to a time in Unix nanoseconds, unless it is earlier.
+func (c *NodeClock) lower(to int64) {
+	c.state.mu.Lock()
+	defer c.state.mu.Unlock()
+	c.state.now = min(c.state.now, to)
+}
+
+// Set is like Adjust, but the clocks of all replicas start over. It is for a node that has started with a wrong time.
+func (c *NodeClock) Set(d time.Duration) {
+	c.Adjust(d)
+	c.sets.Add(1)
+}
 
 // slewState is the state of a slewed clock.
 type slewState struct {
@@ -45,12 +86,19 @@ type slewState struct {
 	publishedElapsed atomic.Int64
 }
 
-// maxUnslewedJump is the largest forward jump that the clock follows immediately.
-const maxUnslewedJump = time.Second
+const (
+	// maxUnslewedJump is the largest forward jump that the clock follows immediately.
+	maxUnslewedJump = time.Second
+	// maxQuickGap is the largest gap that the clock closes quickly. A TTL is then off by at most that much.
+	maxQuickGap = 2 * time.Second
+	// Beyond maxQuickGap, the clock gains or loses the elapsed time divided by these.
+	gainDivisor, lossDivisor = 1000, 20
+)
 
 // newSlewedClock returns a clock that starts at the earlier of the node's clock and the wall clock. shift may be nil.
 func newSlewedClock(source func() time.Time, shift func(time.Time) time.Duration, node *NodeClock) *slewedClock {
-	c := &slewedClock{source: source, shift: shift, node: node}
+	c := &slewedClock{source: source, shift: shift, node: node, applied: func() int64 { return 0 }, resets: func() uint64 { return 0 }}
+	c.seenSets.Store(node.sets.Load())
 	t, wall := c.readSource()
 	c.state.advance(t, c.advanceNode(t, wall), 0)
 	return c
@@ -76,19 +124,62 @@ func (c *slewedClock) advanceNode(t time.Time, wall int64) int64 {
 // tick advances the shard's and the node's clock, and returns the monotonic time since the first reading. It must be
 // called often, because a jump is assumed to have happened right after the previous reading. It also lets a replica
 // that was opened while the wall clock was behind catch up with the node's clock.
-func (c *slewedClock) tick() (since time.Duration) {
-	t, wall := c.readSource()
-	_, since = c.state.advance(t, wall, c.advanceNode(t, wall))
-	return since
+func (c *slewedClock) tick() (since time.Duration) { return c.advance(true).since }
+
+// reading is a result of a slewedClock.
+type reading struct {
+	millis int64         // Unix milliseconds
+	resets uint64        // the resets of the state machine's clock that millis takes into account
+	since  time.Duration // monotonic time since the first reading
 }
 
-// read advances the clock to at least floor and returns it, both in Unix milliseconds, along with the monotonic time
-// since the first reading.
-func (c *slewedClock) read(floor int64) (now int64, since time.Duration) {
-	t, wall := c.readSource()
-	skipped := c.skippedMillis()
-	now, since = c.state.advance(t, wall, (floor-skipped)*int64(time.Millisecond))
-	return now/int64(time.Millisecond) + skipped, since
+// read advances the clock and returns it.
+func (c *slewedClock) read() reading { return c.advance(false) }
+
+// advance implements read and tick.
+func (c *slewedClock) advance(withNode bool) reading {
+	for {
+		resets, sets, lowered, skipped := c.resets(), c.node.sets.Load(), c.lowered.Load(), c.skippedMillis()
+		floor, start := (c.applied()-skipped)*int64(time.Millisecond), int64(0)
+		t, wall := c.readSource()
+		if withNode || resets != c.seenResets.Load() || sets != c.seenSets.Load() {
+			start = c.advanceNode(t, wall)
+		}
+		s := &c.state
+		s.mu.Lock()
+		if resets != c.resets() || sets != c.node.sets.Load() || lowered != c.lowered.Load() { // floor or start would bring back the abandoned time
+			s.mu.Unlock()
+			continue
+		}
+		switch {
+		case start == 0:
+		case resets != c.seenResets.Load() && floor < c.lastFloor && start-floor > max((c.lastFloor-floor)/2, int64(maxQuickGap)):
+			// This node's wall clock still has the abandoned time, which must not return if the replica becomes the leader.
+			s.mu.Unlock()
+			c.node.lower(floor)
+			c.lowered.Add(1)
+			continue
+		case resets != c.seenResets.Load() && floor < c.lastFloor:
+			s.advanceLocked(t, wall, 0)
+			s.now = start
+		case resets != c.seenResets.Load(): // applying the reset has taken time
+			s.advanceLocked(t, wall, 0)
+			s.now = max(start, min(wall, floor+s.now-c.lastFloor))
+		case sets != c.seenSets.Load():
+			s.advanceLocked(t, wall, 0)
+			s.now = start
+		}
+		now, since := s.advanceLocked(t, wall, max(floor, start))
+		if floor > c.lastFloor || start != 0 && resets != c.seenResets.Load() { // applied shows a reset before resets does
+			c.lastFloor = floor
+		}
+		if start != 0 {
+			c.seenResets.Store(resets)
+			c.seenSets.Store(sets)
+		}
+		s.mu.Unlock()
+		return reading{now/int64(time.Millisecond) + skipped, resets, since}
+	}
 }
 
 func (c *slewedClock) skippedMillis() int64 {
@@ -98,17 +189,16 @@ func (c *slewedClock) skippedMillis() int64 {
 	return c.skipped().Milliseconds()
 }
 
-// millis is like read without the monotonic time. Every event loop calls it for its reads, so it takes the lock only if
+// millis is like read, but returns only the time. Every event loop calls it for its reads, so it takes the lock only if
 // the result would differ from the last one, or the clock is slewing.
-func (c *slewedClock) millis(floor int64) int64 {
+func (c *slewedClock) millis() int64 {
 	t, wall := c.readSource()
 	s, skipped := &c.state, c.skippedMillis()
-	now, floor := s.publishedMillis.Load(), floor-skipped
-	if now == wall/int64(time.Millisecond) && now >= floor && t.Sub(s.firstReading)-time.Duration(s.publishedElapsed.Load()) < time.Millisecond {
+	now := s.publishedMillis.Load()
+	if now == wall/int64(time.Millisecond) && now+skipped >= c.applied() && t.Sub(s.firstReading)-time.Duration(s.publishedElapsed.Load()) < time.Millisecond {
 		return now + skipped
 	}
-	now, _ = s.advance(t, wall, floor*int64(time.Millisecond))
-	return now/int64(time.Millisecond) + skipped
+	return c.read().millis
 }
 
 // advance slews the clock for the time elapsed until reading t, and raises it to at least floor. It returns the new
@@ -116,6 +206,10 @@ func (c *slewedClock) millis(floor int64) int64 {
 func (s *slewState) advance(t time.Time, wall, floor int64) (now int64, since time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.advanceLocked(t, wall, floor)
+}
+
+func (s *slewState) advanceLocked(t time.Time, wall, floor int64) (now int64, since time.Duration) {
 	if !s.started {
 		s.started, s.firstReading, s.now = true, t, wall
 	}
@@ -132,12 +226,16 @@ func (s *slewState) advance(t time.Time, wall, floor int64) (now int64, since ti
 // slewedClock for the rules. now, wall and the result are Unix nanoseconds.
 func slew(now, wall int64, passed time.Duration) int64 {
 	passed = max(passed, 0)
-	switch ahead := wall - now - int64(passed); {
-	case ahead > int64(maxUnslewedJump):
-		return min(wall, now+int64(passed)+int64(passed)/2)
-	case ahead >= 0:
+	switch gap := time.Duration(wall-now) - passed; {
+	case gap > maxQuickGap:
+		return min(wall, now+int64(passed+passed/gainDivisor))
+	case gap > maxUnslewedJump:
+		return min(wall, now+int64(passed+passed/2))
+	case gap >= 0:
 		return wall
+	case gap >= -maxQuickGap:
+		return max(wall, now+int64(passed/2))
 	default:
-		return max(wall, now+int64(passed)/2)
+		return max(wall, now+int64(passed-passed/lossDivisor))
 	}
 }

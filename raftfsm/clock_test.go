@@ -9,8 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestSlewConvergesOnWallClock checks that the clock approaches the wall clock at between half and one and a half times
-// real speed.
+// TestSlewConvergesOnWallClock checks that the clock approaches the wall clock at nearly the speed of real time.
 func TestSlewConvergesOnWallClock(t *testing.T) {
 	const s = int64(time.Second)
 	for _, c := range []struct {
@@ -21,11 +20,11 @@ func TestSlewConvergesOnWallClock(t *testing.T) {
 	}{
 		{"undisturbed", 100 * s, 110 * s, 10 * time.Second, 110 * s},
 		{"a little ahead", 100 * s, 110*s + s/2, 10 * time.Second, 110*s + s/2},
-		{"an hour ahead", 100 * s, 3710 * s, 10 * time.Second, 115 * s},
+		{"an hour ahead", 100 * s, 3710 * s, 10 * time.Second, 110*s + s/100},
 		{"caught up", 100 * s, 103 * s, 4 * time.Second / 2, 103 * s},
 		{"catches up but does not overtake", 100 * s, 112 * s, 10 * time.Second, 112 * s},
-		{"an hour back", 4000 * s, 410 * s, 10 * time.Second, 4005 * s},
-		{"a little back", 100 * s, 107 * s, 10 * time.Second, 107 * s},
+		{"an hour back", 4000 * s, 410 * s, 10 * time.Second, 4009*s + s/2},
+		{"a little back", 100 * s, 109 * s, 10 * time.Second, 109 * s},
 		{"no time passed, wall went back", 100 * s, 50 * s, 0, 100 * s},
 		{"readings in the wrong order", 100 * s, 99 * s, -time.Second, 100 * s},
 	} {
@@ -43,11 +42,11 @@ func TestSlewIsMonotonicAndRateLimited(t *testing.T) {
 			passed := time.Duration(rapid.Int64Range(0, 1<<35).Draw(t, "passed"))
 			wall += int64(passed) + rapid.SampledFrom([]int64{0, 0, 0, -1 << 40, 1 << 40, 1 << 20}).Draw(t, "leap")
 			next := slew(now, wall, passed)
-			if next < now || next-now > int64(passed)+max(int64(passed)/2, int64(maxUnslewedJump)) {
+			if next < now || next-now > int64(passed)+max(int64(passed)/gainDivisor, int64(maxQuickGap)) {
 				t.Fatalf("from %d to %d in %d", now, next, passed)
 			}
-			if next > wall && next-now > int64(passed)/2+1 {
-				t.Fatalf("the clock is ahead of the wall clock but runs at more than half speed: %d to %d in %d", now, next, passed)
+			if loss := int64(passed) - (next - now); loss > max(int64(passed)/lossDivisor, int64(maxQuickGap)) || next > wall && loss < int64(passed)/lossDivisor {
+				t.Fatalf("the clock loses too much or too little time: %d to %d in %d", now, next, passed)
 			}
 			now = next
 		}
@@ -57,16 +56,62 @@ func TestSlewIsMonotonicAndRateLimited(t *testing.T) {
 func TestClockIsNeverBehindAppliedTimestamp(t *testing.T) {
 	at := time.UnixMilli(1_000_000)
 	c := newSlewedClock(func() time.Time { return at }, nil, new(NodeClock))
-	if now, _ := c.read(0); now != 1_000_000 {
-		t.Fatal(now)
+	if got := c.read(); got.millis != 1_000_000 {
+		t.Fatal(got)
 	}
-	if now, _ := c.read(5_000_000); now != 5_000_000 {
-		t.Fatal(now)
+	c.applied = func() int64 { return 5_000_000 }
+	if got := c.read(); got.millis != 5_000_000 {
+		t.Fatal(got)
 	}
 	at = at.Add(10 * time.Second)
-	now, since := c.read(0)
-	if now != 5_005_000 || since != 10*time.Second {
-		t.Fatal(now, since)
+	if got := c.read(); got.millis != 5_009_500 || got.since != 10*time.Second {
+		t.Fatal(got)
+	}
+}
+
+// TestClockStartsOver checks that the clock equals the wall clock after a reset in either direction, although applying
+// that takes time, and after the node's clock is set.
+func TestClockStartsOver(t *testing.T) {
+	for _, wrong := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
+		at, shift := time.UnixMilli(1_000_000_000), wrong
+		start := func() *slewedClock {
+			shift = wrong
+			c := newSlewedClock(func() time.Time { return at }, func(time.Time) time.Duration { return shift }, new(NodeClock))
+			shift = 0
+			return c
+		}
+		c := start()
+		applied, resets := c.read().millis, uint64(0)
+		c.applied, c.resets = func() int64 { return applied }, func() uint64 { return resets }
+		to := at.UnixMilli()
+		c.tick()
+		at = at.Add(time.Minute)
+		applied, resets = to, 1
+		if got := c.read(); got.millis != at.UnixMilli() || got.resets != 1 {
+			t.Errorf("%v off, after a reset: got %+v, want %d", wrong, got, at.UnixMilli())
+		}
+		c = start()
+		c.node.Set(-wrong)
+		if got := c.millis(); got != at.UnixMilli() {
+			t.Errorf("%v off, after Set: got %d, want %d", wrong, got, at.UnixMilli())
+		}
+	}
+}
+
+// TestAbandonedTimeDoesNotReturn checks that a replica whose wall clock is still ahead follows a reset all the same.
+func TestAbandonedTimeDoesNotReturn(t *testing.T) {
+	at := time.UnixMilli(1_000_000_000)
+	c := newSlewedClock(func() time.Time { return at }, func(time.Time) time.Duration { return time.Hour }, new(NodeClock))
+	applied, resets := c.read().millis, uint64(0)
+	c.applied, c.resets = func() int64 { return applied }, func() uint64 { return resets }
+	c.tick()
+	applied, resets = at.UnixMilli(), 1
+	for range 3 {
+		c.tick()
+		if got := c.millis() - at.UnixMilli(); got < 0 || got > 10 {
+			t.Fatalf("the clock is %d ms ahead", got)
+		}
+		at = at.Add(time.Second)
 	}
 }
 
@@ -124,8 +169,9 @@ func TestLockFreeClockMatchesLockedClock(t *testing.T) {
 			at = at.Add(rapid.SampledFrom([]time.Duration{0, 100 * time.Microsecond, time.Millisecond, 10 * time.Second}).Draw(t, "passed"))
 			shift += rapid.SampledFrom([]time.Duration{0, 0, 0, -10 * time.Second, time.Hour}).Draw(t, "jump")
 			floor := rapid.SampledFrom([]int64{0, 0, last + 1}).Draw(t, "floor")
-			got := fast.millis(floor)
-			want, _ := exact.read(floor)
+			fast.applied = func() int64 { return floor }
+			exact.applied = fast.applied
+			got, want := fast.millis(), exact.read().millis
 			// A skipped reading lets up to a millisecond before a jump be slewed too.
 			if got < max(last, floor) || got < want-int64(i) || got > want+int64(i) {
 				t.Fatalf("reading %d: got %d after %d with floor %d, want %d", i, got, last, floor, want)

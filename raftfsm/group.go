@@ -90,7 +90,11 @@ func Open(o Options) (*Group, error) {
 		closing:       make(chan struct{}),
 		stop:          make(chan struct{}),
 	}
-	g.clock.skipped = o.SkippedTime
+	g.clock.skipped, g.clock.applied = o.SkippedTime, o.Engine.Clock
+	if o.ClockResets != nil {
+		g.clock.resets = o.ClockResets
+		g.clock.seenResets.Store(o.ClockResets())
+	}
 	g.serving.changed = make(chan struct{})
 	g.damage.wakeRepair, g.damage.wakeHandover = make(chan struct{}, 1), make(chan struct{}, 1)
 	g.gate.submit, g.gate.now = g.submitToRaft, o.Uptime
@@ -141,9 +145,9 @@ func Open(o Options) (*Group, error) {
 	return g, nil
 }
 
-// Now returns the shard's clock in Unix milliseconds: the timestamp that an entry proposed now would get. It never goes
-// backward, is never behind an applied entry's timestamp, and smooths out jumps of the wall clock (clock.go).
-func (g *Group) Now() int64 { return g.clock.millis(g.opts.Engine.Clock()) }
+// Now returns the shard's clock in Unix milliseconds: the timestamp that an entry proposed now would get. Except for
+// resets it never goes backward, is never behind an applied entry's timestamp, and smooths out jumps of the wall clock (clock.go).
+func (g *Group) Now() int64 { return g.clock.millis() }
 
 // MaxInFlight returns the maximum number of batches in flight, across all event loops.
 func (g *Group) MaxInFlight() int { return g.opts.MaxInFlight }

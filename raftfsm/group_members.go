@@ -36,6 +36,11 @@ func (f *fsm) recordConfiguration(l *raft.Log) {
 	f.latestConfig.Store(&committedConfig{c.Servers, l.Index})
 }
 
+// LoggedServers returns the members in the last configuration of the log. Unlike Configuration, it is current at startup.
+func (g *Group) LoggedServers() []raft.Server {
+	return g.raft().GetConfiguration().Configuration().Servers
+}
+
 // Configuration returns the latest committed configuration known to this replica and its index, which is 0 if there is
 // none. Raft's GetConfiguration omits the index, which callers need to make a change conditional.
 func (g *Group) Configuration() (servers []raft.Server, index uint64) {

@@ -126,6 +126,8 @@ type Options struct {
 	// WallShift, if set, returns how far the wall clock is ahead of Clock at the given time. It lets the wall clock
 	// jump without affecting monotonic time, which a time.Time cannot express.
 	WallShift func(time.Time) time.Duration
+	// ClockResets, if set, returns how often the Engine's clock has been reset.
+	ClockResets func() uint64
 	// SkippedTime, if set, returns time that the shard's clock has skipped, without slewing. It must never decrease.
 	SkippedTime func() time.Duration
 	// NodeClock provides the initial value of the replica's clock, and is shared by all groups of the node. The default

@@ -171,6 +171,8 @@ func provokeAlerts(t *testing.T) []alertCase {
 		{alert: "LarderLinkIsBad", scrapes: []string{scrape(alone, "larder_bad_links:0", "larder_bad_links:1")}},
 		{alert: "LarderReplicaIsStuck", scrapes: []string{scrape(alone, "larder_stuck_replicas:0", "larder_stuck_replicas:1")}},
 		{alert: "LarderLacksCPU", scrapes: []string{scrape(alone, "larder_cpu_starved:0", "larder_cpu_starved:1")}},
+		{alert: "LarderShardClockIsOff", scrapes: []string{scrape(alone, "larder_shard_clock_offset_ms:0", "larder_shard_clock_offset_ms:-7200000")}},
+		{alert: "LarderNodeClockIsOff", scrapes: []string{scrape(alone, "larder_node_clock_disagrees:0", "larder_node_clock_disagrees:1")}},
 		{alert: "LarderDiskIsSlow", scrapes: []string{scrape(alone, "larder_disk_slow:0", "larder_disk_slow:1")}},
 		{alert: "LarderDiskIsStalled", scrapes: []string{scrape(alone, "larder_disk_stalled:0", "larder_disk_stalled:1")}},
 		{alert: "LarderWritesAreHeld", scrapes: []string{scrape(alone, "larder_writes_held:0", "larder_writes_held:1")}},

@@ -131,6 +131,8 @@ type Options struct {
 	WrapBucket func(backup.Bucket) backup.Bucket
 	// FeatureLevel, if set, replaces the feature level that the node announces. It is for simulations of upgrades.
 	FeatureLevel int
+	// ClockError is added to the machine's clock from the start. It is for simulations.
+	ClockError time.Duration
 }
 
 // Start opens the data directory and starts listening. The server runs until Wait returns.
@@ -169,7 +171,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	}()
 	options := node.Options{Network: peerNetwork(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, LeaseClock: o.LeaseClock,
 		OneOfMany: o.OneOfMany || o.Embedded != nil, Embedded: o.Embedded, SmallFiles: o.SmallFiles, WrapBucket: o.WrapBucket, OpensPortsLater: true}
-	options.Debug, options.FeatureLevel = srv.debugHandler(), o.FeatureLevel
+	options.Debug, options.FeatureLevel, options.ClockError = srv.debugHandler(), o.FeatureLevel, o.ClockError
 	if err := recovery.First(ctx, c, options, log); err != nil {
 		return nil, err
 	}

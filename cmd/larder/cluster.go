@@ -23,26 +23,27 @@ import (
 
 // clusterCmd groups the commands that use a node's admin API.
 type clusterCmd struct {
-	Status       clusterStatusCmd    `cmd:"" help:"Show nodes, shards, moves and migrations."`
-	Wait         clusterWaitCmd      `cmd:"" help:"Wait until every shard has a leader and enough voters."`
-	Add          clusterAddCmd       `cmd:"" help:"Show how to add a node, or wait until one has joined."`
-	Drain        clusterDrainCmd     `cmd:"" help:"Move a node's replicas to other nodes."`
-	Undrain      clusterUndrainCmd   `cmd:"" help:"Return a drained node to service."`
-	Remove       clusterRemoveCmd    `cmd:"" help:"Remove a drained node."`
-	Replicas     clusterReplicasCmd  `cmd:"" help:"Set the number of replicas per shard."`
-	ReadReplicas clusterReadersCmd   `cmd:"" help:"Set the number of additional, non-voting read replicas per shard."`
-	Reshard      clusterReshardCmd   `cmd:"" help:"Change the number of shards, and divide the slots equally among them."`
-	AddShards    clusterAddShardsCmd `cmd:"" help:"Add shards, which initially own no slots."`
-	RemoveShard  clusterRmShardCmd   `cmd:"" help:"Remove a shard that owns no slots."`
-	Rebalance    clusterRebalanceCmd `cmd:"" help:"Rebalance the replicas of all shards, including manually placed ones."`
-	MoveShard    clusterMoveCmd      `cmd:"" help:"Move a shard's replica to another node."`
-	MigrateSlots clusterMigrateCmd   `cmd:"" help:"Migrate slots from one shard to another."`
-	Pause        clusterPauseCmd     `cmd:"" help:"Pause a move, a migration or the reshard."`
-	Resume       clusterResumeCmd    `cmd:"" help:"Resume a move, a migration or the reshard."`
-	Cancel       clusterCancelCmd    `cmd:"" help:"Cancel a move, a migration or the reshard."`
-	Scrub        clusterScrubCmd     `cmd:"" help:"Verify the files of all nodes, and compare the replicas."`
-	Promote      clusterPromoteCmd   `cmd:"" help:"Promote a standby cluster so that it accepts writes."`
-	Recover      clusterRecoverCmd   `cmd:"" help:"Bootstrap a new cluster from one node after the permanent loss of a majority. Loses writes."`
+	Status       clusterStatusCmd     `cmd:"" help:"Show nodes, shards, moves and migrations."`
+	Wait         clusterWaitCmd       `cmd:"" help:"Wait until every shard has a leader and enough voters."`
+	Add          clusterAddCmd        `cmd:"" help:"Show how to add a node, or wait until one has joined."`
+	Drain        clusterDrainCmd      `cmd:"" help:"Move a node's replicas to other nodes."`
+	Undrain      clusterUndrainCmd    `cmd:"" help:"Return a drained node to service."`
+	Remove       clusterRemoveCmd     `cmd:"" help:"Remove a drained node."`
+	Replicas     clusterReplicasCmd   `cmd:"" help:"Set the number of replicas per shard."`
+	ReadReplicas clusterReadersCmd    `cmd:"" help:"Set the number of additional, non-voting read replicas per shard."`
+	Reshard      clusterReshardCmd    `cmd:"" help:"Change the number of shards, and divide the slots equally among them."`
+	AddShards    clusterAddShardsCmd  `cmd:"" help:"Add shards, which initially own no slots."`
+	RemoveShard  clusterRmShardCmd    `cmd:"" help:"Remove a shard that owns no slots."`
+	Rebalance    clusterRebalanceCmd  `cmd:"" help:"Rebalance the replicas of all shards, including manually placed ones."`
+	MoveShard    clusterMoveCmd       `cmd:"" help:"Move a shard's replica to another node."`
+	MigrateSlots clusterMigrateCmd    `cmd:"" help:"Migrate slots from one shard to another."`
+	Pause        clusterPauseCmd      `cmd:"" help:"Pause a move, a migration or the reshard."`
+	Resume       clusterResumeCmd     `cmd:"" help:"Resume a move, a migration or the reshard."`
+	Cancel       clusterCancelCmd     `cmd:"" help:"Cancel a move, a migration or the reshard."`
+	ResetClock   clusterResetClockCmd `cmd:"" name:"reset-clock" help:"Set the clocks of the shards to the right time, and keep the remaining TTLs."`
+	Scrub        clusterScrubCmd      `cmd:"" help:"Verify the files of all nodes, and compare the replicas."`
+	Promote      clusterPromoteCmd    `cmd:"" help:"Promote a standby cluster so that it accepts writes."`
+	Recover      clusterRecoverCmd    `cmd:"" help:"Bootstrap a new cluster from one node after the permanent loss of a majority. Loses writes."`
 }
 
 // adminTarget holds the flags for calling a node's admin API. Without credentials, cluster.AdminClient tries those that
@@ -201,7 +202,7 @@ func printReport(w io.Writer, r *cluster.Report) error {
 	if line := backupLine(&r.BackupsReport, time.Now()); line != "" {
 		p("%s\n", line)
 	}
-	for _, line := range scrubLines(r, time.Now()) {
+	for _, line := range append(scrubLines(r, time.Now()), r.ClockWarnings()...) {
 		p("%s\n", line)
 	}
 	for _, n := range r.Nodes {

@@ -14,12 +14,13 @@ import (
 // exporter writes log entries as RESP commands. It rewrites them so that a Redis that runs them later ends up with the
 // same data.
 type exporter struct {
-	w        io.Writer
-	selected int   // the selected database; -1 before the first SELECT
-	now      int64 // the latest entry timestamp so far
-	inexact  int   // number of commands whose effect the log does not fully determine
-	newer    int   // number of commands that Redis 7.0 does not support
-	search   int   // number of FT.* commands
+	w         io.Writer
+	selected  int   // the selected database; -1 before the first SELECT
+	now       int64 // the latest entry timestamp so far
+	oddResets bool  // of the latest entry
+	inexact   int   // number of commands whose effect the log does not fully determine
+	newer     int   // number of commands that Redis 7.0 does not support
+	search    int   // number of FT.* commands
 	// lastIndexChange has the last exported definition of each index and alias, or "" if it has been dropped.
 	lastIndexChange map[string]string
 }
@@ -29,6 +30,9 @@ func (x *exporter) writeEntry(l *raft.Log) error {
 	h, rest, err := engine.DecodeHeader(l.Data)
 	if err != nil {
 		return err
+	}
+	if h.OddResets != x.oddResets { // the shard's clock has been reset
+		x.now, x.oddResets = 0, h.OddResets
 	}
 	x.now = max(x.now, h.Clock)
 	for len(rest) > 0 {

@@ -76,4 +76,6 @@ const (
 	levelGeneration6 = 5
 	// levelGeneration7: commands of generation 7 may be logged, and scripts can call them.
 	levelGeneration7 = 6
+	// levelGeneration8: commands of generation 8 may be logged, and scripts can call them.
+	levelGeneration8 = 8
 )

@@ -34,11 +34,12 @@ var generations = [][]string{
 	5: {"BF.DEBUG", "CF.DEBUG", CreateIndex, DropIndex},
 	6: {AlterIndex, SetAlias, DropAlias, CreateFeed, DropFeed, TrimFeeds},
 	7: {AdoptFeed, AlterFeed, LimitFeeds, ResetFeeds, ShrinkFeed, setDatabases},
+	8: {ResetClock},
 }
 
 // generationLevels has the feature level that each generation needs. Older releases would stop at such a command in the
 // log, or return an error to a script. The commands are therefore unavailable until all nodes support their level.
-var generationLevels = [...]uint8{1, 1, 1, 1, levelGatedCommands, levelExactModules, levelGeneration6, levelGeneration7}
+var generationLevels = [...]uint8{1, 1, 1, 1, levelGatedCommands, levelExactModules, levelGeneration6, levelGeneration7, levelGeneration8}
 
 // Level returns the feature level that all nodes must support before the command may be logged.
 func (c *Command) Level() uint8 { return generationLevels[c.generation] }

@@ -23,7 +23,7 @@ func commandFamilies() [][]Command {
 		databaseCommands,
 		expireCommands,
 		evictCommands,
-		databaseSettingsCommands,
+		databaseSettingsCommands, clockCommands,
 		metaCommands,
 		importCommands,
 		slotCommands,

@@ -34,6 +34,7 @@ type SlotExport struct {
 
 	libraries  []*Library            // not sent yet; they precede all other records
 	indexes    []IndexDefinition     // likewise
+	tokenShift int64                 // likewise
 	sentFeeds  *FeedSet              // see packFeeds
 	numbers    map[slotNumber]uint64 // maps collection numbers to the numbers that are sent
 	lastNumber [front.Slots]uint64   // the highest number sent, for each slot
@@ -100,7 +101,7 @@ func (ks *Keyspace) ExportSlots(ranges []SlotRange) *SlotExport {
 			x.dead[id] = struct{}{}
 		}
 	}
-	x.libraries, x.indexes = ks.Libraries().All(), ks.mu.indexes
+	x.libraries, x.indexes, x.tokenShift = ks.Libraries().All(), ks.mu.indexes, ks.mu.tokenShift
 	ks.mu.exports = append(ks.mu.exports, x)
 	return x
 }
@@ -127,6 +128,12 @@ func (x *SlotExport) Next(size int) (parts [][]byte, more bool, err error) {
 		p := packer{size: size}
 		p.add(&slotRecord{kind: recordLibrary, library: x.libraries[0]})
 		x.libraries = x.libraries[1:]
+		return p.parts, true, nil
+	}
+	if x.tokenShift > 0 {
+		p := packer{size: size}
+		p.add(&slotRecord{kind: recordTokenShift, tokenShift: x.tokenShift})
+		x.tokenShift = 0
 		return p.parts, true, nil
 	}
 	if len(x.indexes) > 0 {

@@ -51,7 +51,7 @@ func (tx *Tx) Import(h ImportHead, records []byte) (left int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		if s.kind == recordLibrary || s.kind == recordIndex || s.kind == recordFeed {
+		if s.kind == recordLibrary || s.kind == recordIndex || s.kind == recordFeed || s.kind == recordTokenShift {
 			continue
 		}
 		if t.State(s.slot) != Importing || t.migration[s.slot] != h.Migration {
@@ -128,6 +128,8 @@ func (tx *Tx) importRecord(m *migration, s *slotRecord) {
 		tx.importIndex(s.index)
 	case recordFeed:
 		tx.importFeed(m.id, s.feed)
+	case recordTokenShift: // the tokens of the slots must keep increasing here
+		tx.ks.mu.tokenShift = max(tx.ks.mu.tokenShift, s.tokenShift)
 	case recordDeletedCollection:
 		m.pendingRemovals = append(m.pendingRemovals, deletedCollection{s.db, s.slot, s.number + m.numberOffset})
 	}

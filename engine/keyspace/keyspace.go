@@ -177,11 +177,13 @@ type Keyspace struct {
 		// scriptUses is the counter behind KeptScript.lastUse.
 		scriptUses       uint64
 		lastToken        uint64 // most recent fencing token; 0 if none has been issued
+		tokenShift       int64  // milliseconds by which the time in tokens is ahead of the clock, after resets
 		followNoteLifted bool   // a standby is in the middle of applying source entries (following.go)
 	}
 	slots atomic.Pointer[SlotTable] // written under the exclusive lock; nil if all slots are owned
 	clock atomic.Int64              // highest timestamp applied, Unix milliseconds
 
+	clockResets        atomic.Uint64          // see clock.go
 	expiredFieldSeenAt atomic.Int64           // log time at which an entry last met an expired field
 	lastImportAt       atomic.Int64           // see Imported
 	importCount        atomic.Int64           // upper bound on the progress notes; written under the exclusive lock
@@ -268,7 +270,8 @@ func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
 	ks.following.Store(nil)
 	ks.setShownProgress(nil)
 	ks.mu.nextSpace, ks.mu.lastCollection, ks.mu.hasStreams, ks.mu.lastToken = 0, 0, false, 0
-	ks.mu.maxKind = value.None
+	ks.mu.maxKind, ks.mu.tokenShift = value.None, 0
+	ks.clockResets.Store(0)
 	ks.slots.Store(nil)
 	ks.libraries.Store(nil)
 	ks.scripts.Store(nil)
@@ -426,7 +429,7 @@ var ErrViewed = errors.New("a long-running read is in progress")
 //
 //	version     1 byte
 //	seed        8 bytes, little-endian
-//	clock       Unix milliseconds
+//	clock       Unix milliseconds; then the number of its resets and the shift of tokens (from version 14)
 //	next        number of the next namespace
 //	collections number of the last large collection (from version 2)
 //	streams     1 if a stream has ever been stored, else 0 (from version 7)
@@ -461,8 +464,10 @@ var ErrViewed = errors.New("a long-running read is in progress")
 //	11  search indexes are defined
 //	12  change feeds are defined
 //	13  settings of databases have been logged
+//	14  the clock has been reset, or slots have come from a shard whose clock has
 const (
-	stateVersion            = 13
+	stateVersion            = 14
+	stateWithoutResets      = 13
 	stateWithoutSettings    = 12
 	stateWithoutFeeds       = 11
 	stateWithoutIndexes     = 10
@@ -479,6 +484,8 @@ const (
 type checkpointState struct {
 	seed        uint64
 	clock       int64
+	clockResets uint64
+	tokenShift  int64
 	nextSpace   uint32
 	dbs         [totalDatabases]*front.Space
 	usedDBs     int // number of databases to encode
@@ -510,6 +517,7 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 	t.slots, t.migrations, t.lastForgotten = ks.Slots(), cloneMigrations(ks.mu.migrations), ks.mu.lastForgotten
 	t.usedDBs, t.libraries, t.scripts = FirstDatabases, ks.Libraries(), ks.scripts.Load().list()
 	t.hasStreams, t.maxKind, t.lastToken, t.placements = ks.mu.hasStreams, ks.mu.maxKind, ks.mu.lastToken, ks.mu.placements
+	t.clockResets, t.tokenShift = ks.ClockResets(), ks.mu.tokenShift
 	t.indexes, t.feeds, t.settings = ks.mu.indexes, ks.Feeds(), ks.DatabaseSettings()
 	for db, sp := range t.dbs {
 		t.keysWithTTL[db], t.keysWithFieldTTLs[db] = sp.Timed(), sp.TimedFields()
@@ -529,8 +537,10 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byte {
 	b := []byte{stateWithFirstDatabases}
 	switch {
-	case len(t.settings.List) > 0 || t.feeds.hasByteLimits():
+	case t.clockResets > 0 || t.tokenShift > 0:
 		b[0] = stateVersion
+	case len(t.settings.List) > 0 || t.feeds.hasByteLimits():
+		b[0] = stateWithoutResets
 	case t.feeds != nil:
 		b[0] = stateWithoutSettings
 	case len(t.indexes) > 0:
@@ -552,6 +562,9 @@ func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byt
 	}
 	b = binary.LittleEndian.AppendUint64(b, t.seed)
 	b = binary.AppendUvarint(b, uint64(t.clock))
+	if b[0] > stateWithoutResets {
+		b = appendNumbers(b, t.clockResets, uint64(t.tokenShift))
+	}
 	b = binary.AppendUvarint(b, uint64(t.nextSpace))
 	b = binary.AppendUvarint(b, t.lastCollection)
 	if b[0] > stateWithoutFields {
@@ -671,6 +684,11 @@ func (ks *Keyspace) decodeState(b []byte) error {
 	ks.mu.seed = binary.LittleEndian.Uint64(b[1:])
 	r := &stateReader{b: b[9:], ok: true}
 	ks.clock.Store(int64(r.uvarint()))
+	resets := uint64(0)
+	if ks.mu.tokenShift = 0; b[0] > stateWithoutResets {
+		resets, ks.mu.tokenShift = r.uvarint(), int64(r.uvarint())
+	}
+	ks.clockResets.Store(resets)
 	ks.mu.nextSpace = uint32(r.uvarint())
 	if large {
 		ks.mu.lastCollection = r.uvarint()

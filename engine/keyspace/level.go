@@ -16,7 +16,7 @@ package keyspace
 //	5   the commands and behavior of 0.5.0; see command/levels.go
 //	6   the commands and behavior of 0.6.0; see command/levels.go
 //	7   feeds count an estimated size before their limits apply (feeds_streams.go)
-//	8   the cluster metadata may have the fields of 0.8.0; slots are emptied by ranges (emptying_ranges.go)
+//	8   the cluster metadata may have the fields of 0.8.0; slots are emptied by ranges (emptying_ranges.go); clocks may be reset (clock.go)
 const NewestLevel = 8
 
 // SetLevel sets the feature level of the entry being applied, until the next Begin.

@@ -314,7 +314,7 @@ const tokensPerMilli = 4096
 func (tx *Tx) NewToken() uint64 {
 	tx.beforeWrite()
 	tx.traceDraw()
-	now := max(tx.now-tokenEpoch, 0) * tokensPerMilli
+	now := max(tx.now+tx.ks.mu.tokenShift-tokenEpoch, 0) * tokensPerMilli
 	tx.ks.mu.lastToken = max(tx.ks.mu.lastToken+1, uint64(now))
 	return tx.ks.mu.lastToken
 }

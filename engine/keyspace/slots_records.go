@@ -37,6 +37,7 @@ import (
 //	  library             a byte string, encoded as in the state (libraries.go)
 //	  index               name, specification
 //	  feed                a byte string, encoded as in the state (feeds_state.go)
+//	  token shift         milliseconds; only after a reset of the clock (clock.go)
 const (
 	recordKey = 1 + iota
 	recordDeletedKey
@@ -46,6 +47,7 @@ const (
 	recordLibrary
 	recordIndex
 	recordFeed
+	recordTokenShift
 )
 
 // coldIdle is the idle time in seconds that is exported for a cold key.
@@ -63,9 +65,10 @@ type slotRecord struct {
 	hash   uint64 // of a node
 	number uint64 // of a collection
 
-	library *Library
-	index   IndexDefinition
-	feed    *feed
+	library    *Library
+	index      IndexDefinition
+	feed       *feed
+	tokenShift int64
 }
 
 // append appends the encoded record to b.
@@ -90,6 +93,8 @@ func (s *slotRecord) append(b []byte) []byte {
 		return appendText(appendText(b, s.index.Name), s.index.Spec)
 	case recordFeed:
 		return appendBytes(b, s.feed.append(nil))
+	case recordTokenShift:
+		return appendNumbers(b, uint64(s.tokenShift))
 	}
 	return appendNumbers(b, uint64(s.slot), s.number)
 }
@@ -188,6 +193,8 @@ func (r *recordReader) next() (s slotRecord, err error) {
 		f := stateReader{b: r.bytes(), ok: true}
 		s.feed = f.feed()
 		r.ok = r.ok && f.ok
+	case recordTokenShift:
+		s.tokenShift = int64(r.number())
 	default:
 		r.ok = false
 	}

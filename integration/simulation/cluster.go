@@ -78,6 +78,7 @@ type Node struct {
 	leaseClock driftingClock
 	suspension suspension
 
+	clockError   atomic.Int64 // time.Duration by which the next server's clock is ahead
 	featureLevel atomic.Int32 // that the next server announces; 0 for this release's
 
 	up      bool     // a server runs, or is about to
@@ -226,6 +227,7 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 	c.Load().LogSegmentSize = segmentSize // no server is reading the configuration yet
 	return server.StartWith(ctx, c, slog.New(suspendedLog{Handler: slog.NewTextHandler(&p.node.output, nil), suspension: &p.node.suspension}),
 		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.late, LeaseClock: p.node.leaseClock.now,
+			ClockError:   time.Duration(p.node.clockError.Load()),
 			FeatureLevel: int(p.node.featureLevel.Load()), OneOfMany: true, SmallFiles: true, WrapBucket: func(b backup.Bucket) backup.Bucket { return hostBucket{b, p.host} }})
 }
 

@@ -174,7 +174,7 @@ func TestPrintCoverage(t *testing.T) {
 
 func TestSeedsDrawEveryPairOfFeatures(t *testing.T) {
 	var sets []FeatureSet
-	for seed := range uint64(1000) {
+	for seed := range uint64(5000) {
 		set, err := DrawFeatures(seed, "")
 		check(t, err)
 		if set.hasConflict() || slices.ContainsFunc(set.list(), func(f feature) bool { return !set.hasAll(f.needs) }) {

@@ -38,6 +38,8 @@ const (
 	BadLinks // most links to the other voters are bad, and the links between those are not
 	Starved  // disk operations seem slow, because the process gets too little CPU time
 	SlowDisk
+	UncheckedClock // the node has not compared its clock with a peer's since it started
+	WrongClock     // the machine's clock disagrees with most peers, so the node uses their time
 	Indexing
 	Recovering // one of the node's other flags has ended only recently
 
@@ -98,12 +100,14 @@ var rules = [...]rule{
 	{flag: Lagging, name: "lagging", reason: "lacks over 1000 entries", forbids: available},
 	{flag: Abstaining, name: "abstaining", reason: "has lost its log, and has not caught up yet", forbids: vote | voteInMajority | campaign | takeOver | available},
 	{flag: Suspect, name: "suspect", reason: "may have lost entries, and has not caught up yet", forbids: voteInMajority | takeOver | available},
+	{flag: UncheckedClock, name: "unchecked-clock", reason: "has not compared its clock with another node's yet", forbids: campaign | takeOver | available},
 	{flag: Backlogged, name: "backlogged", reason: "has a backlog of entries to apply", forbids: takeOver, yield: 10, maxYield: 5 * time.Second},
 	{flag: Starting, name: "starting", reason: "does not accept clients yet", unfit: true},
 	{flag: Failed, name: "failed", reason: "is flagged as failed, or does not answer", unfit: true},
 	{flag: BadLinks, name: "bad-links", reason: "has bad links to the other voters", yield: 8, unfit: true},
 	{flag: Starved, name: "starved", reason: "lacks CPU time", unfit: true},
 	{flag: SlowDisk, name: "slow-disk", reason: "has a slow disk", unfit: true},
+	{flag: WrongClock, name: "wrong-clock", reason: "has a clock that differs from most nodes", unfit: true},
 	{flag: Resigning, name: "resigning", reason: "is giving up its leaderships", forbids: takeOver},
 	{flag: Indexing, name: "indexing", reason: "is building search indexes", unfit: true},
 	{flag: Recovering, name: "recovering", reason: "has been fit to lead only briefly", unfit: true},

@@ -447,6 +447,7 @@ func infoPersistence(f *infoSnapshot, b *infoText) {
 	b.int("larder_paced_write_rate", int64(writeLimit))
 	b.int("larder_paced_sync_rate", int64(syncLimit))
 	b.WriteString(n.Internal().Health().Info())
+	b.WriteString(n.Internal().Clocks().Info())
 	damage := n.DamageFigures()
 	b.int("larder_damaged_replicas", damage.Damaged)
 	b.int("larder_halted_replicas", damage.Halted)

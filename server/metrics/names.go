@@ -155,10 +155,13 @@ var larderNames = map[string]metric{
 	"larder_disk_size":            gauge("disk_size_bytes").withHelp("Size of the disk, or maxdisk, in bytes."),
 	"restart_msec":                gauge("restart_expected_seconds").in(millis).withHelp("Estimated duration of a restart, in seconds."),
 
-	"larder_disk_slow":         gauge("disk_slow").withHelp("Whether the disk is much slower than those of the other voters."),
-	"larder_disk_stalled":      gauge("disk_stalled").withHelp("Whether an operation on the disk is overdue."),
-	"larder_disk_latency_usec": gauge("disk_latency_seconds").in(micros).withHelp("Recent latency of log appends or of reads, whichever is higher, in seconds."),
-	"larder_disk_oldest_usec":  gauge("disk_oldest_operation_seconds").in(micros).withHelp("Age of the oldest operation in flight on the disk, in seconds."),
+	"larder_shard_clock_offset_ms": gauge("shard_clock_offset_seconds").in(millis).withHelp("By how much the clock of a shard that the node leads is ahead of the wall clock, in seconds; 0 within 2 seconds."),
+	"larder_node_clock_offset_ms":  gauge("node_clock_offset_seconds").in(millis).withHelp("By how much the machine's clock is ahead of most of its peers, in seconds."),
+	"larder_node_clock_disagrees":  gauge("node_clock_disagrees").withHelp("Whether the machine's clock differs from that of most nodes, or no time has a majority."),
+	"larder_disk_slow":             gauge("disk_slow").withHelp("Whether the disk is much slower than those of the other voters."),
+	"larder_disk_stalled":          gauge("disk_stalled").withHelp("Whether an operation on the disk is overdue."),
+	"larder_disk_latency_usec":     gauge("disk_latency_seconds").in(micros).withHelp("Recent latency of log appends or of reads, whichever is higher, in seconds."),
+	"larder_disk_oldest_usec":      gauge("disk_oldest_operation_seconds").in(micros).withHelp("Age of the oldest operation in flight on the disk, in seconds."),
 
 	"larder_bad_links":             gauge("bad_links").withHelp("Links to running nodes that are down, lose packets or are congested."),
 	"larder_stuck_replicas":        gauge("stuck_replicas").withHelp("Followers of this node, on responsive nodes, that acknowledge no entries."),

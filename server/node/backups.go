@@ -68,6 +68,7 @@ func (h serviceHost) ClusterID() string { return h.node.Member.ClusterID() }
 func (h serviceHost) Predecessor() string {
 	return datadir.LoadPredecessor(h.node.config.Load().Dir, h.ClusterID())
 }
+func (h serviceHost) Now() time.Time                       { return h.node.services.clock.Now() }
 func (h serviceHost) NewToken() string                     { return RandomHex() }
 func (h serviceHost) View() *cluster.View                  { return h.node.Member.View() }
 func (h serviceHost) Meta() *cluster.Meta                  { return h.node.Member.Meta.Load() }

@@ -46,7 +46,7 @@ type Member struct {
 	Stop     context.CancelFunc // stops the background goroutines
 	running  sync.WaitGroup
 
-	stopCertReload context.CancelFunc // stops the reloading of certificates
+	stopCertReload context.CancelFunc // stops the reloading of certificates, and the clock's monitor
 
 	Following sync.WaitGroup // the goroutines that open and close shards and update the routing
 
@@ -102,6 +102,8 @@ func (n *Node) openMember(ctx context.Context) error {
 	if err := n.services.standby.GuardFollowFrom(); err != nil {
 		return err
 	}
+	n.services.clock.CheckBriefly(ctx) // before a shard's only voter can stamp an entry
+	m.running.Go(func() { n.services.clock.Run(keeping) })
 	if err := background.LogIfSlow(n.log, "opening the shards and replaying their logs", func() error { return m.openInitialReplicas(ctx) }); err != nil {
 		return err
 	}
@@ -118,6 +120,7 @@ func (m *Member) serveControl() {
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
 	o.Backups, o.Standby, o.Scrubber, o.Usage = n.services.backups, n.services.standby, n.services.scrubber, n.evictor.ReportUsage
 	o.Health, o.Probed, o.Sizes = n.services.health.Report, n.services.health.NoteProbe, m.reportSizes
+	o.Clocks = n.services.clock
 	o.Machine, o.MergeEvents = process.Machine(), n.services.events.Merge
 	m.control = &http.Server{Handler: cluster.Control(o), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
@@ -267,8 +270,8 @@ func (m *Member) openAdmin() error {
 	err := m.admin.Open(n.config.Load(), cluster.AdminOptions{
 		Source: m.backupSource(), Drives: m.core.MigrationStatus, OneShard: !n.Clustered, Release: Version, Debug: n.options.Debug,
 		Marks: n.services.backups.RestorePoints(), Backups: n.services.backups, Standby: n.services.standby, Scrubber: n.services.scrubber,
-		Health: n.services.health.Report,
-		Sizes:  m.reportSizes, EvictForReplicas: m.evictsForReplicas,
+		Health: n.services.health.Report, Clocks: n.services.clock,
+		Sizes: m.reportSizes, EvictForReplicas: m.evictsForReplicas,
 		Machine: process.Machine(), Events: n.services.events.Collect,
 	})
 	if m.admin.Address != m.At.Admin {
@@ -284,7 +287,7 @@ func (n internalNode) ServeTLSAdmin(on net.Listener) {
 
 // backupSource returns the access to the cluster's shards and metadata that backups read from.
 func (m *Member) backupSource() cluster.Source {
-	return cluster.Source{Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load(), Client: m.core.Client, Replicas: m.replicas, Snapshots: m.openSnapshot, Markable: m.markable, Clock: time.Now}
+	return cluster.Source{Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load(), Client: m.core.Client, Replicas: m.replicas, Snapshots: m.openSnapshot, Markable: m.markable, Clock: m.node.services.clock.Now}
 }
 
 // close stops the member's goroutines and HTTP servers. The Node closes the shards.

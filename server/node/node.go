@@ -22,6 +22,7 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/backups"
+	"github.com/larder-db/larder/server/internal/clock"
 	"github.com/larder-db/larder/server/internal/datadir"
 	"github.com/larder-db/larder/server/internal/dbconfig"
 	"github.com/larder-db/larder/server/internal/diskspace"
@@ -103,6 +104,7 @@ type services struct {
 	backups  *backups.Service
 	standby  *standby.Service
 	scrubber *scrub.Scrubber
+	clock    *clock.Monitor
 	health   *health.Tracker
 	events   *eventlog.Log
 }
@@ -133,6 +135,8 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n.services.backups, n.services.standby = backups.New(serviceHost{n}, c, log, Version), standby.New(serviceHost{n}, c, log)
 	n.services.health = n.newHealthTracker()
 	n.services.events = recent
+	n.services.clock = clock.New(clockHost{n}, &n.clock, n.Wall.Offset, log)
+	n.services.health.WrongClock = n.services.clock.Disagrees
 	n.data.repaired, n.Expiry.searchNow = make(chan struct{}, 1), make(chan struct{}, 1)
 	n.Shards.Store(&[]*Shard{})
 	n.Serve(noSessions{})
@@ -170,6 +174,8 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	}
 	n.SetEviction(c.Load())
 	n.openScrubber()
+	n.Wall.Set(time.Now(), o.ClockError, 0)
+	n.services.clock.Resume(n.bootTimeFile())
 	if err := n.openMember(ctx); err != nil {
 		return nil, err
 	}

@@ -45,6 +45,8 @@ type Options struct {
 	WrapBucket func(backup.Bucket) backup.Bucket
 	// FeatureLevel, if set, replaces the feature level that the node announces. It is for simulations of upgrades.
 	FeatureLevel int
+	// ClockError is added to the machine's clock from the start. It is for simulations.
+	ClockError time.Duration
 	// OpensPortsLater indicates that the node is unfit to lead until its server reports that it accepts clients.
 	OpensPortsLater bool
 	// Debug, if set, serves the admin API's paths under /debug/.

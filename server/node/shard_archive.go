@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"time"
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm"
@@ -9,7 +10,11 @@ import (
 
 // openArchive sets up log archiving for a shard that is being opened.
 func (sh *Shard) openArchive() {
-	sh.archive = sh.Node.services.backups.OpenArchive(sh.Ctx, sh.Node.Member.ID.Cluster, sh.ID, sh.Group, func() (unuse func(), ok bool) { return sh.Unuse, sh.Use() })
+	sh.archive = sh.Node.services.backups.OpenArchive(sh.Ctx, sh.Node.Member.ID.Cluster, sh.ID, sh.Group,
+		func() (unuse func(), ok bool) { return sh.Unuse, sh.Use() },
+		func() (time.Duration, uint64) {
+			return sh.Node.services.clock.Offset(sh.Group), sh.Engine.Keys().ClockResets()
+		})
 }
 
 // unarchivedLogLimit returns how many bytes of each shard's log may be retained for archiving.

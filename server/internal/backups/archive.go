@@ -58,11 +58,14 @@ func (s *Service) ArchiveLogs(ctx context.Context) {
 // until it is known how much of it is already archived.
 //
 // ctx ends when the shard begins to close. use keeps the shard open until unuse is called, and fails if it is closing.
-func (s *Service) OpenArchive(ctx context.Context, clusterID string, shard uint32, log Log, use func() (unuse func(), ok bool)) *Archive {
+// clockOffset is Archive.clockOffset.
+func (s *Service) OpenArchive(ctx context.Context, clusterID string, shard uint32, log Log, use func() (unuse func(), ok bool),
+	clockOffset func() (time.Duration, uint64)) *Archive {
 	if archivingEnabled(&s.config.Load().Backup) {
 		log.KeepForArchive(0, s.node.UnarchivedLogLimit())
 	}
-	return &Archive{ctx: ctx, log: log, cluster: clusterID, shard: shard, logger: s.log, pace: s.node.NewPace(governor.Archiving), timeout: s.uploadTimeout, use: use}
+	return &Archive{ctx: ctx, log: log, cluster: clusterID, shard: shard, logger: s.log, pace: s.node.NewPace(governor.Archiving), timeout: s.uploadTimeout, use: use,
+		clockOffset: clockOffset}
 }
 
 // NoteRestorePoint starts the upload of a shard's log up to the entry of a restore point, without waiting for

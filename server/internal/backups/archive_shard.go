@@ -42,6 +42,8 @@ type Archive struct {
 	pace    func()                            // called after each entry is read
 	use     func() (unuse func(), ok bool)    // keeps the shard open while its log is read, but not during uploads
 	timeout func(bytes int) (d time.Duration) // returns the timeout for an upload of that size
+	// clockOffset, if set, returns by how much the shard's clock is ahead of the wall clock, and how often it has been reset.
+	clockOffset func() (time.Duration, uint64)
 
 	mu struct {
 		lock.Leaf
@@ -65,6 +67,8 @@ type archiveState struct {
 	uploadDeadline    time.Time // when that upload becomes overdue
 	nextUpload        time.Time // when the next upload may start
 	restorePointIndex uint64    // index of the latest restore point; entries up to it are uploaded at once
+
+	episode clockEpisode
 
 	failures int // consecutive failed uploads
 	// start of the first of them
@@ -218,11 +222,19 @@ func (a *Archive) upload(ctx context.Context, place *backup.Place) (more bool, e
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	a.update(s.generation, func(s *archiveState) { s.uploadDeadline = time.Now().Add(timeout) })
+	last := entries[len(entries)-1]
+	if err := a.recordClockError(ctx, place, &s, chunk, last.Index); err != nil {
+		return false, err
+	}
 	if _, err = place.PutLog(ctx, chunk, entries); err != nil {
 		return false, err
 	}
-	last := entries[len(entries)-1]
-	a.update(s.generation, func(s *archiveState) { s.last = archivedEntry{last.Index, last.Term, chunk.Clock} })
+	a.update(s.generation, func(s *archiveState) {
+		if s.last = (archivedEntry{last.Index, last.Term, chunk.Clock}); resetsClock(last.Data) {
+			s.last.clock = 0              // the next chunk may be dated earlier
+			s.minBackupIndex = last.Index // restores to a point in time need a backup after the reset
+		}
+	})
 	return more, nil
 }
 
@@ -382,7 +394,13 @@ func (a *Archive) readChunk(s *archiveState) (chunk backup.Stretch, entries []ba
 			e.Data = l.Data
 		}
 		entries = append(entries, e)
+		if first == 0 && stamp > 0 && chunk.Clock-stamp > maxClockOffset.Milliseconds() { // the clock has been reset
+			chunk.Clock = 0
+		}
 		first, chunk.Clock = cmp.Or(first, stamp), max(chunk.Clock, stamp)
+		if resetsClock(e.Data) { // it ends the chunk
+			break
+		}
 	}
 	switch {
 	case chunk.Clock > 0:

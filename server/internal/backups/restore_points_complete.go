@@ -92,7 +92,7 @@ func (s *Service) createRestorePoint(ctx context.Context, last *backup.Mark) (*b
 	if err != nil {
 		return nil, err
 	}
-	point := &backup.Mark{Time: time.Now().UnixMilli(), Shards: last.Shards}
+	point := &backup.Mark{Time: s.node.Now().UnixMilli(), Shards: last.Shards}
 	idle := s.isIdleSince(ctx, last)
 	if !idle {
 		source := s.node.Source()
@@ -117,7 +117,7 @@ func (s *Service) createRestorePoint(ctx context.Context, last *backup.Mark) (*b
 	return point, place.PutCompleteWithUsers(ctx, s.node.ClusterID(), mark, users.Lines())
 }
 
-// pruneRestorePoints deletes obsolete complete restore points, even if backups are kept forever. lastRun is the start
+// pruneRestorePoints thins out old complete restore points. They expire together with the backups. lastRun is the start
 // of the previous successful call, or zero.
 func (s *Service) pruneRestorePoints(ctx context.Context, lastRun time.Time) error {
 	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), restorePointTimeout)
@@ -126,11 +126,7 @@ func (s *Service) pruneRestorePoints(ctx context.Context, lastRun time.Time) err
 	if err != nil {
 		return err
 	}
-	now, before := time.Now(), time.Time{}
-	if keep := s.config.Load().Backup.Retention; keep > 0 {
-		before = now.Add(-keep)
-	}
-	return place.PruneCompleteSince(ctx, s.node.ClusterID(), lastRun, now, before)
+	return place.PruneCompleteSince(ctx, s.node.ClusterID(), lastRun, s.node.Now(), time.Time{})
 }
 
 // isIdleSince reports whether no shard has been written to since the restore point.

@@ -23,7 +23,8 @@ import (
 
 // The meta group's leader takes the cluster's backups. Once a second it checks for these conditions:
 //
-//	due        the newest complete backup, by any leader, started at least backup-interval ago
+//	due        the newest complete backup, by any leader, started at least backup-interval ago; one that is dated in the
+//	           future does not count
 //	gap        the archived log has a gap after that backup (scheduler_gaps.go)
 //	postponed  slots are migrating between shards, which a backup cannot capture
 //	unfinished a backup has failed, or a change of leader has interrupted it; it is retried with exponential backoff
@@ -42,6 +43,7 @@ const (
 	pruneIntervalOnFailure = time.Hour        // between prunings while backups fail, perhaps because the location is full
 	backupWarnInterval     = time.Hour        // between warnings that the backup is late
 	backupStartTimeout     = 10 * time.Second // how long a request waits for its backup to get a name
+	maxBackwardJump        = time.Minute      // of the clock, beyond which the scheduler starts over
 	maxBackupPartBytes     = 8 << 20          // two parts are held in memory
 	minBackupPartBytes     = 1 << 20
 	backupPartSeconds      = 4 // seconds of backup-bandwidth that one part may use
@@ -93,6 +95,8 @@ type schedulerState struct {
 	err         string         // error of the last round
 	lastPrune   time.Time
 	lastWarning time.Time
+	lastPoll    time.Time
+	misdated    string                  // name of the newest backup that is dated in the future, once it has been logged
 	cancelRound context.CancelCauseFunc // cancels the running round; nil if there is none
 	progress    *cluster.BackupProgress // the backup in progress, or nil
 }
@@ -131,7 +135,10 @@ func (b *scheduler) run(ctx context.Context) {
 	}
 }
 
-var errLostLeadership = errors.New("another node now leads the meta group and takes over backups")
+var (
+	errLostLeadership = errors.New("another node now leads the meta group and takes over backups")
+	errClockJumped    = errors.New("the clock has been set back")
+)
 
 // resetLocked cancels the running round with the given cause, fails the pending request, and clears the state.
 func (b *scheduler) resetLocked(cause error) {
@@ -156,14 +163,18 @@ func (b *scheduler) schedule(ctx context.Context, v *config.Backup, now time.Tim
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &b.mu.schedulerState
-	if s.location != "" && (!inCharge || s.location != v.To) {
+	if jumped := s.lastPoll.Sub(now) > maxBackwardJump; s.location != "" && (!inCharge || s.location != v.To || jumped) {
 		b.mu.handover = cluster.BackupStatus{To: redact.Location(s.location), Unfinished: s.unfinished}
-		b.resetLocked(errLostLeadership)
+		cause := errLostLeadership
+		if jumped { // all times in the state are in the future
+			cause = errClockJumped
+		}
+		b.resetLocked(cause)
 	}
 	if !inCharge {
 		return nil
 	}
-	if s.location == "" {
+	if s.lastPoll = now; s.location == "" {
 		s.location, s.since, s.lastPrune = v.To, now, now
 		if b.mu.handover.To == redact.Location(v.To) {
 			s.unfinished = b.mu.handover.Unfinished
@@ -290,10 +301,15 @@ func (b *scheduler) backUpAndPrune(ctx context.Context, v *config.Backup) error 
 		return err
 	}
 	take, prune, pruneOnFailure, now := false, false, false, b.clock()
+	misdated, isNew := "", false
 	if !b.update(ctx, func(s *schedulerState) {
 		s.hasListed, s.lastName, s.lastStart = true, "", time.Time{}
 		for _, found := range list {
-			if found.Whole() {
+			switch {
+			case !found.Whole():
+			case found.IsDatedAfter(now):
+				misdated = found.Name
+			default:
 				s.lastName, s.lastStart = found.Name, found.Manifest.Time()
 				s.gaps.setBackup(found.Manifest)
 			}
@@ -301,6 +317,7 @@ func (b *scheduler) backUpAndPrune(ctx context.Context, v *config.Backup) error 
 		if s.lastName >= s.unfinished { // names start with their time
 			s.unfinished = s.queued
 		}
+		isNew, s.misdated = misdated != s.misdated, misdated
 		s.gaps.add(needs)
 		s.gaps.scannedChanges = leaderChanges
 		if s.lastStart.After(now) { // clock skew between nodes
@@ -309,6 +326,9 @@ func (b *scheduler) backUpAndPrune(ctx context.Context, v *config.Backup) error 
 		take, prune, pruneOnFailure = s.request != nil || s.queued != "" || s.isDue(v, now), s.isPruneDue(v, now), now.Sub(s.lastPrune) >= pruneIntervalOnFailure
 	}) {
 		return context.Cause(ctx)
+	}
+	if misdated != "" && isNew {
+		b.log.Warn("a backup is dated in the future, so its date is ignored: a clock is or was wrong", "backup", misdated, "event", "backup")
 	}
 	if take {
 		if err = b.takeBackup(ctx, v, bucket); ctx.Err() != nil {
@@ -319,17 +339,26 @@ func (b *scheduler) backUpAndPrune(ctx context.Context, v *config.Backup) error 
 	if v.Retention <= 0 || !prune {
 		return err
 	}
-	return errors.Join(err, b.prune(ctx, v, place))
+	return errors.Join(err, b.prune(ctx, v, place, err != nil))
 }
 
-// prune deletes the data that backup-retention no longer requires.
-func (b *scheduler) prune(ctx context.Context, v *config.Backup, place *backup.Place) error {
-	done, err := place.Prune(ctx, backup.PruneOptions{Cluster: b.clusterID(), Keep: v.Retention, Now: b.clock()})
+// prune deletes the data that backup-retention no longer requires. A long time without backups hardly counts toward that, because
+// the clock may have jumped. It does if the backup has just failed, because the location may be full.
+func (b *scheduler) prune(ctx context.Context, v *config.Backup, place *backup.Place, failed bool) error {
+	o := backup.PruneOptions{Cluster: b.clusterID(), Keep: v.Retention, Now: b.clock()}
+	if v.Interval > 0 && !failed {
+		o.MaxGap = max(2*v.Interval, time.Hour)
+	}
+	done, err := place.Prune(ctx, o)
+	if done.Skipped > 0 {
+		b.log.Info("keeping backups for longer than backup-retention, because of a time without backups: an outage, or a jump of the clock",
+			"extra", done.Skipped.Round(time.Minute))
+	}
 	if len(done.Backups)+len(done.Parts) > 0 {
 		b.log.Info("pruned old backups", "ended", len(done.Backups), "deleted", len(done.Parts), "bytes", done.Bytes)
 	}
 	if err == nil {
-		b.update(ctx, func(s *schedulerState) { s.lastPrune = b.clock() })
+		b.update(ctx, func(s *schedulerState) { s.lastPrune = o.Now })
 	}
 	return err
 }
@@ -362,17 +391,19 @@ func (b *scheduler) takeBackup(ctx context.Context, v *config.Backup, to backup.
 			}
 		},
 		Progress: func(done float64) {
-			b.update(ctx, func(s *schedulerState) { s.progress.Estimate = cluster.NewEstimate(done, b.clock().Sub(start)) })
+			estimate := cluster.NewEstimate(done, b.clock().Sub(start))
+			b.update(ctx, func(s *schedulerState) { s.progress.Estimate = estimate })
 		},
 		Told: func(*backup.Shard) { b.update(ctx, func(s *schedulerState) { s.progress.Done++ }) },
 	})
 	if err != nil {
 		return err
 	}
-	b.log.Info("backup completed", "backup", m.Name, "keys", m.Keys(), "bytes", m.Size(), "took", b.clock().Sub(start).Round(time.Millisecond), "event", "backup")
+	end := b.clock()
+	b.log.Info("backup completed", "backup", m.Name, "keys", m.Keys(), "bytes", m.Size(), "took", end.Sub(start).Round(time.Millisecond), "event", "backup")
 	b.update(ctx, func(s *schedulerState) {
 		s.lastName, s.lastStart, s.progress, s.unfinished = m.Name, m.Time(), nil, s.queued
-		s.gaps.noteBackupTaken(m, b.clock())
+		s.gaps.noteBackupTaken(m, end)
 	})
 	return nil
 }
@@ -432,6 +463,7 @@ func (b *scheduler) requestBackup(ctx context.Context) (string, error) {
 	case !b.leads():
 		return "", raftfsm.ErrNotLeader
 	}
+	now := b.clock()
 	b.mu.Lock()
 	s := &b.mu.schedulerState
 	if s.location == "" { // the scheduler has not noticed the new leadership yet
@@ -442,7 +474,7 @@ func (b *scheduler) requestBackup(ctx context.Context) (string, error) {
 	if s.progress != nil || s.queued != "" {
 		defer b.mu.Unlock()
 		if s.queued == "" {
-			s.queued = backup.NewName(b.clock(), b.random())
+			s.queued = backup.NewName(now, b.random())
 			s.unfinished = s.queued
 		}
 		return s.queued, nil

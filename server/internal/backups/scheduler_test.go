@@ -412,3 +412,20 @@ func TestNewLeaderKnowsBackups(t *testing.T) {
 		t.Errorf("%v, and %q is the last one", err, b.status().Last)
 	}
 }
+
+// A backup that was taken while the clock was ahead stops neither this leader's backups nor the next one's.
+func TestBackupDatedInTheFutureDoesNotStopTheSchedule(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	w := newBackupWorld(t)
+	w.conf.Retention = 7 * 24 * time.Hour
+	b := w.leader()
+	w.after(0, b, 1)
+	w.after(24*time.Hour, b, 2)
+	w.after(year, b, 3)
+	w.after(time.Hour-year, b, 3)
+	w.after(23*time.Hour, b, 4)
+	w.after(24*time.Hour, w.leader(), 5)
+	if !strings.Contains(w.log.String(), "dated in the future") {
+		t.Errorf("the log does not mention the date:\n%s", &w.log)
+	}
+}

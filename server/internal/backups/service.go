@@ -21,6 +21,8 @@ type Node interface {
 	ClusterID() string
 	// Predecessor returns the ID of the cluster that this one was restored or recovered from, or "" if it is unknown.
 	Predecessor() string
+	// Now returns the time with which backups and restore points are dated. It has no monotonic reading.
+	Now() time.Time
 	// NewToken returns a random ID.
 	NewToken() string
 
@@ -78,7 +80,7 @@ func New(node Node, c *config.Config, log *slog.Logger, release string) *Service
 		},
 		source: func() backup.Source { return pacedSource{new(node.Source()), node.NewPace(governor.Backup)} },
 		leads:  node.LeadsMeta, clusterID: node.ClusterID, collectLogs: s.collectArchivedLogs,
-		clock: time.Now, random: rand.Uint64, release: release, log: log,
+		clock: node.Now, random: rand.Uint64, release: release, log: log,
 	})
 	return s
 }

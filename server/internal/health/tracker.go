@@ -53,6 +53,8 @@ type Tracker struct {
 	Disk *diskwatch.Monitor
 	// Patience measures the pauses of the process.
 	Patience *patience.Meter
+	// WrongClock, if set, reports whether the machine's clock disagrees with most peers.
+	WrongClock func() bool
 
 	node            Node
 	log             *slog.Logger
@@ -244,6 +246,7 @@ func (t *Tracker) Condition() condition.Set {
 		condition.BadLinks.When(network.Bad) |
 		condition.Starved.When(disk.State != t.diskState(disk)) |
 		condition.SlowDisk.When(t.diskState(disk) == governor.DiskSlow) |
+		condition.WrongClock.When(t.WrongClock != nil && t.WrongClock()) |
 		condition.Recovering.When(disk.HeldDown || network.HeldDown || t.now() < trustedAt)
 }
 

@@ -2,6 +2,8 @@ package process
 
 import (
 	"fmt"
+	"os"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -20,4 +22,14 @@ func LeaseClock() (func() time.Duration, error) {
 		}
 		return time.Duration(t.Nano())
 	}, nil
+}
+
+// Boot returns the ID of the machine's current boot, and the time since then. The ID is "" if either is unknown.
+func Boot() (id string, uptime time.Duration) {
+	text, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	clock, clockErr := LeaseClock()
+	if err != nil || clockErr != nil {
+		return "", 0
+	}
+	return strings.TrimSpace(string(text)), clock()
 }

@@ -11,3 +11,6 @@ import (
 func LeaseClock() (func() time.Duration, error) {
 	return nil, errors.New("it is supported only on Linux")
 }
+
+// Boot returns "", because the ID of the machine's current boot is unknown.
+func Boot() (id string, uptime time.Duration) { return "", 0 }

@@ -1,0 +1,172 @@
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+)
+
+// The dates of backups and log entries come from the clocks of nodes, which may have been wrong. Positions in the log cannot be,
+// so they decide the order, and a date counts only if it is plausible.
+
+// dateTolerance is by how much a date may contradict the order of the log, or another clock.
+const dateTolerance = 2 * time.Minute
+
+// sortByPosition reorders one cluster's backups, which are sorted by date, by their positions in the logs of the shards that all of
+// them have. Backups without a manifest keep their indexes in the list.
+func sortByPosition(list []*Backup) {
+	readable := slices.DeleteFunc(slices.Clone(list), func(b *Backup) bool { return b.Manifest == nil })
+	count := map[uint32]int{}
+	for _, b := range readable {
+		for _, s := range b.Manifest.Shards {
+			count[s.ID]++
+		}
+	}
+	position := func(b *Backup) (sum Position) {
+		for _, s := range b.Manifest.Shards {
+			if count[s.ID] == len(readable) {
+				sum.Term, sum.Index = sum.Term+s.Term, sum.Index+s.Index
+			}
+		}
+		return sum
+	}
+	slices.SortStableFunc(readable, func(a, b *Backup) int {
+		return cmp.Or(comparePositions(position(a), position(b)), cmp.Compare(a.Manifest.Document.Version, b.Manifest.Document.Version))
+	})
+	next := 0
+	for i, b := range list {
+		if b.Manifest != nil {
+			list[i] = readable[next]
+			next++
+		}
+	}
+}
+
+// IsDatedAfter reports whether the backup claims to have begun well after now, so that its clock or the caller's is wrong.
+func (b *Backup) IsDatedAfter(now time.Time) bool { return b.startTime().Sub(now) > dateTolerance }
+
+// retentionDates returns the time from which each intact backup counts as old, in Unix milliseconds. A backup is never older than
+// the ones before it. One that is dated in the future is left out, and is kept for as long as its successor is no base.
+func retentionDates(backups []*Backup, now time.Time) map[*Backup]int64 {
+	dates, latest := map[*Backup]int64{}, int64(0)
+	for _, b := range backups {
+		if !b.Whole() || b.IsDatedAfter(now) {
+			continue
+		}
+		date := b.usableFrom()
+		if time.UnixMilli(date).Sub(now) > dateTolerance { // a shard's clock was ahead
+			date = b.Manifest.Ended
+		}
+		latest = max(latest, date)
+		dates[b] = latest
+	}
+	return dates
+}
+
+// horizon returns the start of the retention period in Unix milliseconds, and how much time it has left out because of MaxGap.
+func (o *PruneOptions) horizon(backups []*Backup) (horizon int64, skipped time.Duration) {
+	dates, at, left := retentionDates(backups, o.Now), o.Now.UnixMilli(), o.Keep.Milliseconds()
+	for _, b := range slices.Backward(backups) {
+		date, ok := dates[b]
+		if !ok || o.MaxGap <= 0 || date >= at {
+			continue
+		}
+		counted := min(at-date, o.MaxGap.Milliseconds())
+		if counted > left {
+			break
+		}
+		skipped += time.Duration(at-date-counted) * time.Millisecond
+		at, left = date, left-counted
+	}
+	return at - left, skipped
+}
+
+// earliestStoreTime is before the first release. An earlier time of an object was lost in a copy.
+var earliestStoreTime = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// isPostdated reports whether a chunk with this clock was stored before its entries claim to have been written.
+func isPostdated(clock int64, o Object) bool {
+	return o.Stored.After(earliestStoreTime) && time.UnixMilli(clock).Sub(o.Stored) > dateTolerance
+}
+
+// errWrongClock means that the timestamps of log entries do not tell whether those precede the target.
+var errWrongClock = errors.New("the shard's clock was wrong")
+
+// checkDates returns an error if the log after a snapshot, cut at t.At by its timestamps, may not be the state of that time.
+func (h *History) checkDates(base *Shard, r *run, t Target) error {
+	at, trusted := t.At.UnixMilli(), base.Clock
+	for _, e := range h.clockErrors[base.ID] {
+		if e.Last > base.Index && e.From <= at && at < e.To {
+			return fmt.Errorf("%w: it differed from the wall clock by %v in entries %d to %d; specify a time before %s or after %s, an index or a restore point",
+				errWrongClock, (time.Duration(e.Offset) * time.Millisecond).Round(time.Second), e.First, e.Last, Moment(e.From), Moment(e.To))
+		}
+	}
+	for i, c := range r.log {
+		switch {
+		case c.Last <= base.Index:
+		case c.Clock <= at:
+			trusted = max(trusted, c.Clock)
+		case trusted == at:
+			return nil
+		default:
+			if why := h.contradiction(&c, r.log[i+1:], t.Now); why != "" {
+				return fmt.Errorf("%w: entries %d to %d are dated %s, %s; specify a time up to %s or after a later backup, an index or a restore point",
+					errWrongClock, c.First, c.Last, Moment(c.Clock), why, Moment(trusted))
+			}
+			return nil
+		}
+	}
+	return nil
+}
+
+// contradiction returns why a chunk's clock must have been ahead, or "". later has the listed chunks after it. now may be zero.
+func (h *History) contradiction(c *Stretch, later []Stretch, now time.Time) string {
+	earliest := c.Clock - dateTolerance.Milliseconds()
+	switch {
+	case !now.IsZero() && now.UnixMilli() < earliest:
+		return "which is in the future"
+	case c.postdated:
+		return "which is after they were stored"
+	case slices.ContainsFunc(later, func(l Stretch) bool { return l.Clock < earliest }),
+		slices.ContainsFunc(h.Backups, func(b *Backup) bool {
+			return b.Manifest != nil && slices.ContainsFunc(b.Manifest.Shards, func(s Shard) bool {
+				return s.ID == c.Shard && s.Index >= c.Last && s.Term >= c.Term && s.Clock < earliest
+			})
+		}):
+		return "which is after the dates of later entries"
+	}
+	return ""
+}
+
+// plausibleUntil returns the time after which the log of one of a backup's shards has dates that later entries or the bucket
+// contradict. It is 0 if the backup has such a date itself. limited is false if there are none.
+func (h *History) plausibleUntil(b *Backup) (until int64, limited bool) {
+	until = math.MaxInt64
+	for i := range b.Manifest.Shards {
+		base := &b.Manifest.Shards[i]
+		r, _ := h.runOf(base)
+		if r == nil {
+			continue
+		}
+		earliest, nextIsWrong := int64(math.MaxInt64), false
+		for _, c := range slices.Backward(r.log) {
+			if c.Last <= base.Index {
+				break
+			}
+			isWrong := c.postdated || c.Clock-dateTolerance.Milliseconds() > earliest
+			if nextIsWrong && !isWrong {
+				until = min(until, c.Clock)
+			}
+			earliest, nextIsWrong = min(earliest, c.Clock), isWrong
+		}
+		if base.Clock-dateTolerance.Milliseconds() > earliest {
+			return 0, true
+		} else if nextIsWrong {
+			until = min(until, base.Clock)
+		}
+	}
+	return until, until != math.MaxInt64
+}

@@ -1,0 +1,215 @@
+// Package clock keeps a wrong wall clock from harming a node's shards (see DESIGN.md).
+//
+//	monitor.go  tracks the node's own time, and reports how far the clocks are off
+//	peers.go    compares the machine's clock with those of other nodes, and follows the majority
+//	boot.go     carries the node's time over a restart of the process
+//	reset.go    sets the clocks of shards to the wall clock
+//
+// The wall clock is the machine's clock, corrected by the majority of its peers. The node's clock (raftfsm.NodeClock) and the
+// shards' clocks follow it without jumps.
+package clock
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/background"
+	"github.com/larder-db/larder/server/internal/local"
+)
+
+// Node is what a Monitor needs of its node.
+type Node interface {
+	ID() cluster.NodeID
+	// View returns the cluster metadata, or nil.
+	View() *cluster.View
+	// MetaMembers returns the IDs and cluster addresses in the meta group's latest Raft configuration.
+	MetaMembers() []cluster.Node
+	// EachShard calls visit for each open shard except the meta group, and keeps the shard open during the call.
+	EachShard(visit func(*local.Shard))
+	// ReadClock is cluster.Client.ReadClock.
+	ReadClock(ctx context.Context, address string, id cluster.NodeID) (*cluster.ClockReading, error)
+	// Skipped returns raftfsm.Options.SkippedTime.
+	Skipped() time.Duration
+}
+
+const (
+	tickInterval = time.Second
+	// checkInterval replaces tickInterval until the node's clock is checked.
+	checkInterval = 50 * time.Millisecond
+	// pollInterval is how often the peers are asked while the machine's clock agrees with them, and does not jump.
+	pollInterval = 10 * time.Second
+	// warnInterval is the time between warnings of the same shard's clock.
+	warnInterval = time.Hour
+)
+
+// Monitor watches the clocks of a node. It implements cluster.Clocks, and is safe for concurrent use.
+type Monitor struct {
+	node  Node
+	clock *raftfsm.NodeClock
+	fault func(time.Time) time.Duration // simulated error of the machine's clock
+	log   *slog.Logger
+
+	offset  atomic.Int64 // time.Duration by which the machine's clock is ahead of the majority
+	split   atomic.Bool  // cluster.ClockStatus.Split
+	checked atomic.Bool
+	polling chan struct{} // semaphore; held during Check
+	// splitSince is when the unchecked node first found no majority. Only Check uses it.
+	splitSince time.Time
+
+	// Only Resume and Run use the rest.
+	boot bootRecord
+	off  map[uint32]*episode // the led shards whose clocks are off
+}
+
+// episode is a period in which a shard's clock is off in one direction.
+type episode struct {
+	behind          bool
+	since, warnedAt time.Time
+}
+
+// New returns the Monitor of a node. fault returns an error that is added to the machine's clock, for tests.
+func New(node Node, clock *raftfsm.NodeClock, fault func(time.Time) time.Duration, log *slog.Logger) *Monitor {
+	return &Monitor{node: node, clock: clock, fault: fault, log: log, polling: make(chan struct{}, 1)}
+}
+
+// WallShift implements raftfsm.Options.WallShift.
+func (m *Monitor) WallShift(t time.Time) time.Duration {
+	return m.fault(t) - time.Duration(m.offset.Load())
+}
+
+// machine, wall and slewed return the machine's clock, the wall clock and the node's clock at t, a result of time.Now.
+func (m *Monitor) machine(t time.Time) time.Time { return t.Round(0).Add(m.fault(t)) }
+func (m *Monitor) wall(t time.Time) time.Time    { return t.Round(0).Add(m.WallShift(t)) }
+func (m *Monitor) slewed(t time.Time) time.Time  { return m.clock.Read(t, m.wall(t)) }
+
+// Now returns the time with which the node dates backups: the wall clock, unless that has jumped ahead.
+func (m *Monitor) Now() time.Time {
+	t := time.Now()
+	if slewed := m.slewed(t); slewed.Before(m.wall(t)) {
+		return slewed
+	}
+	return m.wall(t)
+}
+
+// Checked reports whether the node has compared its clock with that of a peer, or has no peers. Until then it must not
+// lead a shard that has other voters.
+func (m *Monitor) Checked() bool { return m.checked.Load() }
+
+// Disagrees reports whether the machine's clock differs from that of most peers.
+func (m *Monitor) Disagrees() bool { return m.offset.Load() != 0 }
+
+// Run watches the clocks until ctx ends.
+func (m *Monitor) Run(ctx context.Context) {
+	polledAt := time.Now()
+	machine := m.machine(polledAt)
+	for !m.Checked() && ctx.Err() == nil {
+		m.Check(ctx)
+		if !m.Checked() {
+			<-background.Shortly(ctx, checkInterval).Done()
+		}
+	}
+	for range background.Every(ctx, tickInterval, nil) {
+		now := time.Now()
+		jumped := (m.machine(now).Sub(machine) - now.Sub(polledAt)).Abs() > cluster.ClockTolerance/2
+		if jumped || m.Disagrees() || m.split.Load() || now.Sub(polledAt) >= pollInterval {
+			polledAt, machine = now, m.machine(now)
+			m.Check(ctx)
+		}
+		m.followShards()
+		m.saveBoot()
+		m.watchShards(ctx)
+	}
+}
+
+// Offset returns by how much a shard's clock is ahead of the wall clock.
+func (m *Monitor) Offset(g *raftfsm.Group) time.Duration { return m.timeOf(g).Sub(m.wall(time.Now())) }
+
+func (m *Monitor) timeOf(g *raftfsm.Group) time.Time {
+	return time.UnixMilli(g.Now()).Add(-m.node.Skipped())
+}
+
+// followShards moves the node's clock toward the wall clock, as far as the clocks of all its shards are. Those come closer by
+// resets, and by the timestamps of other leaders.
+func (m *Monitor) followShards() {
+	var lowest, highest time.Duration
+	t, shards := time.Now(), 0
+	wall := m.wall(t) // read once, because it may jump
+	own := m.clock.Read(t, wall).Sub(wall)
+	m.node.EachShard(func(sh *local.Shard) {
+		offset := m.timeOf(sh.Group).Sub(wall) - time.Since(t)
+		lowest, highest, shards = min(lowest, offset), max(highest, offset), shards+1
+	})
+	if d := min(max(own, lowest), highest) - own; shards > 0 && d.Abs() > cluster.ClockTolerance/2 {
+		m.clock.Adjust(d)
+	}
+}
+
+// eachWrongShard calls visit for the shards that this node leads and whose clocks are off. A standby has its source's clocks.
+func (m *Monitor) eachWrongShard(visit func(*local.Shard, cluster.ShardClock)) {
+	m.node.EachShard(func(sh *local.Shard) {
+		if offset := m.Offset(sh.Group); offset.Abs() > cluster.ClockTolerance && sh.Group.CanRead() && sh.Engine.Keys().Following() == nil {
+			visit(sh, cluster.ShardClock{Shard: sh.ID, Offset: offset.Milliseconds()})
+		}
+	})
+}
+
+// watchShards warns of the shards whose clocks are off, and resets those that need no operator.
+func (m *Monitor) watchShards(ctx context.Context) {
+	off, now := map[uint32]*episode{}, time.Now()
+	m.eachWrongShard(func(sh *local.Shard, c cluster.ShardClock) {
+		e := m.off[sh.ID]
+		if e == nil || e.behind != (c.Offset < 0) {
+			e = &episode{behind: c.Offset < 0, since: now}
+		}
+		off[sh.ID] = e
+		if e.warnedAt.IsZero() || now.Sub(e.warnedAt) >= warnInterval {
+			e.warnedAt = now
+			m.log.Warn("the shard's clock differs from the wall clock: TTLs last their durations, but absolute times are off. "+
+				"Correct the machine's clock or, if that is right, run larder cluster reset-clock", "event", "clock", "shard", sh.ID, "offset", c.Describe())
+		}
+		if e.behind && now.Sub(e.since) >= autoResetAfter {
+			e.since = now
+			if sh.Engine.Keys().ClockResetKeys() <= maxAutoResetKeys {
+				_ = m.reset(ctx, sh) // the warning stays, and the next attempt follows
+			}
+		}
+	})
+	m.off = off
+}
+
+// Reading implements cluster.Clocks.
+func (m *Monitor) Reading() cluster.ClockReading {
+	t := time.Now()
+	return cluster.ClockReading{Wall: m.machine(t).UnixMilli(), Slewed: m.slewed(t).UnixMilli(), Checked: m.Checked()}
+}
+
+// Status implements cluster.Clocks.
+func (m *Monitor) Status() cluster.ClockStatus {
+	s := cluster.ClockStatus{Offset: time.Duration(m.offset.Load()).Milliseconds(), Split: m.split.Load()}
+	m.eachWrongShard(func(sh *local.Shard, c cluster.ShardClock) {
+		c.Keys = sh.Engine.Keys().ClockResetKeys()
+		s.Shards = append(s.Shards, c)
+	})
+	return s
+}
+
+// Info returns the lines of INFO about the clocks.
+func (m *Monitor) Info() string {
+	var worst time.Duration
+	m.eachWrongShard(func(_ *local.Shard, c cluster.ShardClock) {
+		if offset := time.Duration(c.Offset) * time.Millisecond; offset.Abs() > worst.Abs() {
+			worst = offset
+		}
+	})
+	disagrees := 0
+	if m.Disagrees() || m.split.Load() {
+		disagrees = 1
+	}
+	return fmt.Sprintf("larder_shard_clock_offset_ms:%d\r\nlarder_node_clock_offset_ms:%d\r\nlarder_node_clock_disagrees:%d\r\n",
+		worst.Milliseconds(), time.Duration(m.offset.Load()).Milliseconds(), disagrees)
+}

@@ -1,0 +1,62 @@
+package node
+
+import (
+	"context"
+	"path/filepath"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/condition"
+	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/clock"
+	"github.com/larder-db/larder/server/internal/local"
+)
+
+// This file connects the node to package clock.
+
+// Clocks returns the component that watches the clocks of the node and its shards.
+func (n internalNode) Clocks() *clock.Monitor { return n.services.clock }
+
+// conditionFor returns the raftfsm.Options.NodeCondition of a group. The meta group does not wait for the check of the clock: it
+// has no TTLs, and the check needs the addresses that it stores.
+func (n *Node) conditionFor(isMeta bool) func() condition.Set {
+	return func() condition.Set {
+		return n.services.health.Condition() | condition.UncheckedClock.When(!isMeta && !n.services.clock.Checked())
+	}
+}
+
+// bootTimeFile returns the file for clock.Monitor.Resume. A node that shares its process has none, because its time may be
+// simulated.
+func (n *Node) bootTimeFile() string {
+	if n.options.OneOfMany {
+		return ""
+	}
+	return filepath.Join(n.config.Load().Dir, "boot-time")
+}
+
+// clockHost implements clock.Node, which documents its methods.
+type clockHost struct{ node *Node }
+
+func (h clockHost) ID() cluster.NodeID     { return cluster.NodeID(h.node.Member.ID.Node) }
+func (h clockHost) View() *cluster.View    { return h.node.Member.View() }
+func (h clockHost) Skipped() time.Duration { return h.node.options.Embedded.Skipped() }
+
+func (h clockHost) MetaMembers() (nodes []cluster.Node) {
+	meta := h.node.Member.metaShard.Load()
+	if meta == nil || !meta.Use() {
+		return nil
+	}
+	defer meta.Unuse()
+	for _, s := range meta.Group.LoggedServers() {
+		nodes = append(nodes, cluster.Node{ID: cluster.NodeID(s.ID), Peer: raftfsm.DialAddress(s.Address)})
+	}
+	return nodes
+}
+
+func (h clockHost) EachShard(visit func(*local.Shard)) {
+	h.node.Each(func(sh *Shard) { visit(&sh.core) })
+}
+
+func (h clockHost) ReadClock(ctx context.Context, address string, id cluster.NodeID) (*cluster.ClockReading, error) {
+	return h.node.Member.core.Client.ReadClock(ctx, address, id)
+}

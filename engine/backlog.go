@@ -235,7 +235,7 @@ func (e *Engine) SettleSome() (more bool, err error) {
 	slots, then := slots[:now], slots[now:]
 	ahead := b.firstKeys(then)
 	e.keys.RUnlock()
-	e.keys.Prefetch(ahead)
+	e.keys.PrefetchForLog(ahead)
 	return len(then) > 0, b.settleSlots(slots)
 }
 

@@ -82,6 +82,8 @@ type runner struct {
 	standby bool     // the shard follows another cluster and the entry is local, so writes are rejected
 	finder  keyFinder
 	needs   needs
+
+	coldScripts coldScripts
 }
 
 // Open opens the shard in o.Store.Dir, or creates an empty one.
@@ -374,7 +376,10 @@ func (e *runner) runCommand(c *queuedCommand, w reply.Writer) error {
 	} else if e.keys.NumbersUsedUp() && addsData(cmd, c.args) {
 		w.Error(command.NumbersUsedUp)
 	} else {
-		cmd.Run(&e.tx, c.args, w)
+		waits := e.tx.DiskWaits()
+		if cmd.Run(&e.tx, c.args, w); e.tx.DiskWaits() > waits {
+			e.coldScripts.noteWait(queuedCommand{cmd: cmd, db: c.db, args: c.args})
+		}
 	}
 	e.done.commands.Add(int64(commands + e.tx.Worked()))
 	return e.tx.Err()
@@ -448,8 +453,12 @@ func (e *Engine) warmFor(stamp int64, commands []byte, b *Batch) error {
 		}
 	}
 	keys := e.needs.values
-	if err := errors.Join(e.keys.Warm(keys), e.keys.WarmHeads(e.needs.heads)); err != nil || !e.keys.AnyCold(keys) && !e.keys.AnyCold(e.needs.heads) {
+	if err := errors.Join(e.keys.WarmForLog(keys), e.keys.WarmHeads(e.needs.heads)); err != nil {
 		return err
+	}
+	e.coldScripts.warm(e.keys, stamp, commands)
+	if !e.keys.AnyCold(keys) && !e.keys.AnyCold(e.needs.heads) {
+		return nil
 	}
 	return e.warmer.warm(e.keys, stamp, commands)
 }
@@ -466,7 +475,7 @@ func (e *Engine) Warm(entry []byte, step func()) {
 	}
 	e.needs.ofEntry(commands, e.keys.Feeds())
 	for i := range e.needs.values {
-		if e.keys.Warm(e.needs.values[i:i+1]) != nil {
+		if e.keys.WarmForLog(e.needs.values[i:i+1]) != nil {
 			return
 		}
 		step()
@@ -487,7 +496,7 @@ func (e *Engine) Prefetch(entry []byte) {
 	if _, commands, err := DecodeHeader(entry); err == nil {
 		var n needs
 		n.ofEntry(commands, e.keys.Feeds())
-		e.keys.Prefetch(n.values)
+		e.keys.PrefetchForLog(n.values)
 		e.keys.PrefetchHeads(n.heads)
 	}
 }

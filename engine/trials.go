@@ -53,35 +53,52 @@ func (w *nodeWarmer) repeats(c *queuedCommand) bool {
 	return false
 }
 
-// warm fetches the nodes for the encoded commands of an entry with the given timestamp. Apply reports malformed commands.
-func (w *nodeWarmer) warm(ks *keyspace.Keyspace, stamp int64, commands []byte) (err error) {
+// warm fetches the nodes for the encoded commands of an entry with the given timestamp.
+func (w *nodeWarmer) warm(ks *keyspace.Keyspace, stamp int64, commands []byte) error {
 	w.keyspace, w.stamp, w.pending, w.listEnds = ks, stamp, nil, w.listEnds[:0]
+	if err := eachCommand(commands, &w.args, w.add); err != nil {
+		return err
+	}
+	return w.finishPending()
+}
+
+// eachCommand calls eachStep for the encoded commands of an entry, which it decodes into buffer. It stops at a malformed
+// command, which Apply reports.
+func eachCommand(commands []byte, buffer *[][]byte, visit func(queuedCommand) error) (err error) {
 	for len(commands) > 0 {
 		c := queuedCommand{importer: isImporterCommand(commands)}
-		if c.db, w.args, commands, err = NextCommand(commands, w.args[:0]); err != nil {
+		if c.db, *buffer, commands, err = NextCommand(commands, (*buffer)[:0]); err != nil {
 			break
 		}
-		if c.cmd = command.Lookup(w.args[0]); c.cmd == nil || c.db >= keyspace.Databases {
+		c.args = *buffer
+		if c.cmd = command.Lookup(c.args[0]); c.cmd == nil || c.db >= keyspace.Databases {
 			break
 		}
-		if c.cmd, c.args = c.cmd.Resolve(w.args), w.args; !c.cmd.ArityOK(len(c.args)) {
+		if c.cmd = c.cmd.Resolve(c.args); !c.cmd.ArityOK(len(c.args)) {
 			continue
 		}
-		if c.cmd != command.Exec() {
-			err = w.add(c)
-		} else if err = command.EachNested(c.args, func(n command.Nested) error {
-			if n.Row == nil || n.Row == c.cmd || !n.Row.ArityOK(len(n.Args)) {
-				return nil
-			}
-			return w.add(queuedCommand{cmd: n.Row, db: n.DB, args: n.Args, importer: c.importer})
-		}); errors.Is(err, command.ErrExec) {
-			err = nil
-		}
-		if err != nil {
+		if err := eachStep(c, visit); err != nil {
 			return err
 		}
 	}
-	return w.finishPending()
+	return nil
+}
+
+// eachStep calls visit for a command or, if it is a transaction, for each of its valid commands.
+func eachStep(c queuedCommand, visit func(queuedCommand) error) error {
+	if c.cmd != command.Exec() {
+		return visit(c)
+	}
+	err := command.EachNested(c.args, func(n command.Nested) error {
+		if n.Row == nil || n.Row == c.cmd || !n.Row.ArityOK(len(n.Args)) {
+			return nil
+		}
+		return visit(queuedCommand{cmd: n.Row, db: n.DB, args: n.Args, importer: c.importer})
+	})
+	if errors.Is(err, command.ErrExec) {
+		return nil
+	}
+	return err
 }
 
 // add runs the first trial of a command.

@@ -39,6 +39,7 @@ type scriptRunner struct {
 	reclaims   bool          // see script.Limits
 	written    int           // total size of the arguments of write commands, in bytes
 	aborted    bool          // the script was aborted because it must run elsewhere
+	trial      *ScriptTrial  // set if the script continues past its writes, which change nothing
 
 	// See scripts_yield.go.
 	out        reply.Writer // receives the script's reply
@@ -59,6 +60,9 @@ func newScriptRunner(tx *keyspace.Tx, o scriptContext, f script.Flags, readOnly 
 	r.options, r.generation = o.split()
 	r.generation = min(r.generation, newestGeneration(tx.Level()))
 	r.out, r.allowance, r.audience = w, o.allowance, o.audience
+	if t, ok := w.(*trialWriter); ok {
+		r.trial, r.hasClient = t.trial, false
+	}
 	r.messages, _ = w.(reply.Publisher)
 	r.denials, _ = w.(reply.Denials)
 	r.calls, _ = w.(reply.Calls)
@@ -159,6 +163,11 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 	}
 	r.tx.Again(r.mode, r.db)
 	r.tx.SetCalled()
+	if r.trial != nil && cmd.Flags&(Write|LongRead) != 0 {
+		r.wrote = r.wrote || cmd.Flags&Write != 0
+		r.tryCall(cmd, args, to)
+		return
+	}
 	if cmd.Flags&Write != 0 {
 		if r.mode == keyspace.Reading || r.mode == keyspace.Detached {
 			r.tx.SetWouldChange()

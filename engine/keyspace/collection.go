@@ -428,7 +428,7 @@ func (h *collectionHome) loadNode(l *front.Loc) bool {
 		h.tx.recordMiss(l.Space, l.Key)
 		return false
 	}
-	if err := h.tx.ks.loadLocked(l); err != nil {
+	if err := h.tx.load(l); err != nil {
 		h.tx.fail(err)
 		return false
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
@@ -60,7 +61,12 @@ const maxFillsPerCall = 1024
 func (ks *Keyspace) AllWarm() bool { return ks.front.AllComplete() && ks.mu.backlog.Load() == nil }
 
 // Prefetch starts loading the cold keys among keys, without waiting.
-func (ks *Keyspace) Prefetch(keys []Key) {
+func (ks *Keyspace) Prefetch(keys []Key) { ks.prefetch(keys, false) }
+
+// PrefetchForLog is Prefetch for the keys of a log entry, which precede those of clients.
+func (ks *Keyspace) PrefetchForLog(keys []Key) { ks.prefetch(keys, true) }
+
+func (ks *Keyspace) prefetch(keys []Key, urgent bool) {
 	if ks.front.AllComplete() {
 		return
 	}
@@ -68,25 +74,32 @@ func (ks *Keyspace) Prefetch(keys []Key) {
 	ks.mu.rLockDuringEntry()
 	ks.CollectCold(&set, keys[:min(len(keys), maxFillsPerCall)])
 	ks.mu.RUnlock()
-	ks.StartFetch(&set, nil)
+	ks.startFetch(&set, classFor(&set, urgent), nil, nil)
 }
 
 // Warm applies the backlog of the keys' slots, loads the cold keys, and waits for them. They may be evicted again at
 // any time.
-func (ks *Keyspace) Warm(keys []Key) error {
+func (ks *Keyspace) Warm(keys []Key) error { return ks.warm(keys, false) }
+
+// WarmForLog is Warm for the keys of a log entry, which precede those of clients.
+func (ks *Keyspace) WarmForLog(keys []Key) error { return ks.warm(keys, true) }
+
+func (ks *Keyspace) warm(keys []Key, urgent bool) error {
 	if err := ks.applyBacklog(keys); err != nil {
 		return err
 	}
-	return ks.Fetch(keys)
+	return ks.fetch(keys, urgent)
 }
 
-// Fetch is like Warm, but does not apply the backlog. The backlog itself uses it.
-func (ks *Keyspace) Fetch(keys []Key) error {
+// Fetch is like WarmForLog, but does not apply the backlog. The backlog itself uses it.
+func (ks *Keyspace) Fetch(keys []Key) error { return ks.fetch(keys, true) }
+
+func (ks *Keyspace) fetch(keys []Key, urgent bool) error {
 	if ks.front.AllComplete() {
 		return nil
 	}
 	for chunk := range slices.Chunk(keys, maxFillsPerCall) {
-		if err := ks.fetchChunk(chunk); err != nil {
+		if err := ks.fetchChunk(chunk, urgent); err != nil {
 			return err
 		}
 	}
@@ -95,7 +108,7 @@ func (ks *Keyspace) Fetch(keys []Key) error {
 
 // fetchChunk loads the cold keys among keys, and retries as long as each attempt halves their number. It is not an
 // error if some keys stay cold.
-func (ks *Keyspace) fetchChunk(keys []Key) error {
+func (ks *Keyspace) fetchChunk(keys []Key, urgent bool) error {
 	var set ColdSet
 	for try, previous := 0, 0; try < maxFillAttempts; try++ {
 		ks.mu.rLockDuringEntry()
@@ -105,13 +118,33 @@ func (ks *Keyspace) fetchChunk(keys []Key) error {
 		if cold == 0 || try > 0 && cold > previous/2+1 { // done, or the keys evict each other
 			break
 		}
-		if err := ks.fetchAndWait(&set); err != nil {
+		if err := ks.fetchAndWait(&set, urgent); err != nil {
 			return err
 		}
 		previous = cold
 	}
 	return nil
 }
+
+// load is loadLocked for a transaction that may wait.
+func (tx *Tx) load(l *front.Loc) error {
+	defer tx.noteWait(tx.ks.fills.now())
+	return tx.ks.loadLocked(l)
+}
+
+// noteWait records that the transaction has waited for the store since the given time. After a slow read, Apply admits
+// readers before its next command, so that they wait for one command at most.
+func (tx *Tx) noteWait(began time.Duration) {
+	if !tx.ks.fills.wasSlow(began) {
+		return
+	}
+	if tx.diskWaits++; tx.admitsReaders {
+		tx.ks.admission.commands = admitInterval
+	}
+}
+
+// DiskWaits returns the number of slow reads for which the transaction has waited since Begin.
+func (tx *Tx) DiskWaits() int { return tx.diskWaits }
 
 // loadLocked synchronously loads the cold key or node at l, and updates l. The caller holds the exclusive lock.
 func (ks *Keyspace) loadLocked(l *front.Loc) error {

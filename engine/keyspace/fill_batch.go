@@ -39,6 +39,13 @@ func (s *ColdSet) Len() int { return len(s.entries) }
 // Truncate removes all but the first n entries.
 func (s *ColdSet) Truncate(n int) { s.entries = s.entries[:n] }
 
+// Cut removes all but the first n entries, and returns the removed ones as a set.
+func (s *ColdSet) Cut(n int) ColdSet {
+	rest := ColdSet{entries: slices.Clone(s.entries[n:])}
+	s.Truncate(n)
+	return rest
+}
+
 // coldSetKeys is the number of keys for which a ColdSet allocates space at a time.
 const coldSetKeys = 16
 
@@ -244,13 +251,13 @@ func (ks *Keyspace) insertRecords(b *fillBuffers, complete bool) (err error) {
 
 // fetchAndWait fills the entries of a set, waits for them, and empties the set. If a batch fails, it retries the
 // entries individually, so that it never returns the error of another caller's key.
-func (ks *Keyspace) fetchAndWait(set *ColdSet) error {
+func (ks *Keyspace) fetchAndWait(set *ColdSet, urgent bool) error {
 	if set.Len() == 0 {
 		return nil
 	}
 	own := slices.Clone(set.entries) // StartFetch overwrites them
 	result := make(chan error, 1)
-	ks.StartFetch(set, func(err error) { result <- err })
+	ks.startFetch(set, classFor(set, urgent), nil, func(err error) { result <- err })
 	if err := <-result; err == nil || errors.Is(err, errClosed) {
 		return err
 	}

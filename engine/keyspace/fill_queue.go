@@ -54,7 +54,7 @@ type fillScheduler struct {
 		lock.Leaf
 		wake     sync.Cond // signalled to wake idle workers
 		inFlight map[fillKey]*fillBatch
-		queue    []*fillBatch
+		queues   fillQueues
 		active   int // workers that are not idle
 		idle     int
 		closed   bool
@@ -86,6 +86,11 @@ type fillBatch struct {
 	entries  []coldEntry // those of one request are sorted by position
 	waiters  []*fillWaiter
 	queuedAt time.Duration // by fillScheduler.clock
+
+	class      fillClass
+	queued     bool // no worker has taken it yet
+	prefetched bool // a request without a waiter needs it
+	dropped    bool // it was abandoned, and is not read
 }
 
 // fillWaiter is a caller that waits for one or more batches. fillScheduler.mu guards its fields.
@@ -93,11 +98,15 @@ type fillWaiter struct {
 	batches int
 	err     error
 	done    func(err error)
+
+	abandoned func() bool // see FetchOptions; may be nil
 }
 
-// waitFor registers w as a waiter of b. It does nothing if w is nil.
+// waitFor registers w as a waiter of b. w is nil for a request without a waiter.
 func (w *fillWaiter) waitFor(b *fillBatch) {
-	if n := len(b.waiters); w != nil && (n == 0 || b.waiters[n-1] != w) {
+	if n := len(b.waiters); w == nil {
+		b.prefetched = true
+	} else if n == 0 || b.waiters[n-1] != w {
 		b.waiters = append(b.waiters, w)
 		w.batches++
 	}
@@ -127,6 +136,14 @@ func (f *fillScheduler) now() time.Duration {
 		return 0
 	}
 	return f.clock()
+}
+
+// slowRead is the duration from which a wait for a read is worth avoiding, at the price of CPU time.
+const slowRead = 250 * time.Microsecond
+
+// wasSlow reports whether a wait that began at the given time took at least slowRead. Without a clock, every wait does.
+func (f *fillScheduler) wasSlow(began time.Duration) bool {
+	return f.clock == nil || f.clock()-began >= slowRead
 }
 
 // observe adds a batch's latency and record size to the moving averages. Concurrent updates may overwrite each other.
@@ -187,6 +204,10 @@ func (ks *Keyspace) FetchWindow() int {
 // nil, it is called on an arbitrary goroutine when all fills have ended. Its error may belong to another key in the
 // same batch, and entries may already be cold again.
 func (ks *Keyspace) StartFetch(set *ColdSet, done func(err error)) {
+	ks.startFetch(set, classFor(set, false), nil, done)
+}
+
+func (ks *Keyspace) startFetch(set *ColdSet, class fillClass, abandoned func() bool, done func(err error)) {
 	entries := set.entries
 	*set = ColdSet{}
 	slices.SortFunc(entries, func(a, b coldEntry) int {
@@ -194,16 +215,16 @@ func (ks *Keyspace) StartFetch(set *ColdSet, done func(err error)) {
 	})
 	var w *fillWaiter
 	if done != nil {
-		w = &fillWaiter{done: done}
+		w = &fillWaiter{done: done, abandoned: abandoned}
 	}
-	if queued, err := ks.enqueueFills(entries, w); !queued && done != nil {
+	if queued, err := ks.enqueueFills(entries, class, w); !queued && done != nil {
 		done(err)
 	}
 }
 
 // enqueueFills divides the entries that are not already in flight into batches, and registers w with every batch that
 // has one of the entries. queued reports whether there is a batch to wait for.
-func (ks *Keyspace) enqueueFills(entries []coldEntry, w *fillWaiter) (queued bool, err error) {
+func (ks *Keyspace) enqueueFills(entries []coldEntry, class fillClass, w *fillWaiter) (queued bool, err error) {
 	f := &ks.fills
 	if len(entries) == 0 {
 		return false, nil
@@ -211,6 +232,9 @@ func (ks *Keyspace) enqueueFills(entries []coldEntry, w *fillWaiter) (queued boo
 	f.requests.Add(int64(len(entries)))
 	f.directIO.Store(ks.store.UsesDirectIO())
 	maxKeys, limit := f.batchKeys(), f.workerLimit()
+	if class == urgentFill {
+		limit += urgentWorkers
+	}
 	batches := (len(entries) + maxKeys - 1) / maxKeys
 	batchKeys := (len(entries) + batches - 1) / batches // batches of equal size
 	f.mu.Lock()
@@ -219,8 +243,8 @@ func (ks *Keyspace) enqueueFills(entries []coldEntry, w *fillWaiter) (queued boo
 		return false, errClosed
 	}
 	var open *fillBatch
-	if n := len(f.mu.queue); n > 0 && len(f.mu.queue[n-1].entries)+len(entries) <= maxKeys {
-		open, batchKeys = f.mu.queue[n-1], maxKeys // no worker has taken it yet
+	if last := f.mu.queues.last(class); last != nil && len(last.entries)+len(entries) <= maxKeys {
+		open, batchKeys = last, maxKeys // no worker has taken it yet
 	}
 	kept := 0
 	for _, e := range entries {
@@ -229,12 +253,14 @@ func (ks *Keyspace) enqueueFills(entries []coldEntry, w *fillWaiter) (queued boo
 			if open == nil || len(open.entries) == batchKeys || e.wholeSlot || open.entries[0].wholeSlot {
 				open = &fillBatch{entries: entries[kept:kept], queuedAt: f.now()}
 				f.batches.Add(1)
-				f.mu.queue = append(f.mu.queue, open)
+				f.mu.queues.push(open, class)
 				ks.addFillWorkerLocked(limit)
 			}
 			b, open.entries = open, append(open.entries, e) // compacts entries in place; kept never passes e
 			f.mu.inFlight[e.fillKey()] = b
 			kept++
+		} else if f.mu.queues.promote(b, class) {
+			ks.addFillWorkerLocked(limit)
 		}
 		w.waitFor(b)
 	}
@@ -263,7 +289,11 @@ func (ks *Keyspace) runFillWorker() {
 		if b == nil {
 			return
 		}
-		if f.finish(b, ks.fillBatch(b.entries, &buffers)) {
+		var err error
+		if !b.dropped {
+			err = ks.fillBatch(b.entries, &buffers)
+		}
+		if f.finish(b, err) {
 			runtime.Gosched() // let the waiters run on this CPU before the next batch
 		}
 	}
@@ -275,7 +305,8 @@ func (ks *Keyspace) nextFillBatch() *fillBatch {
 	limit := f.workerLimit()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for len(f.mu.queue) == 0 || f.mu.active > limit {
+	var b *fillBatch
+	for b = f.takeLocked(limit); b == nil; b = f.takeLocked(limit) {
 		if f.mu.active--; f.mu.closed || f.mu.idle >= maxIdleFillWorkers {
 			return nil
 		}
@@ -283,28 +314,49 @@ func (ks *Keyspace) nextFillBatch() *fillBatch {
 		f.mu.wake.Wait() // the waker counts the worker as active
 		limit = f.workerLimit()
 	}
-	b := f.mu.queue[0]
-	f.mu.queue[0], f.mu.queue = nil, f.mu.queue[1:]
-	if len(f.mu.queue) > 0 { // the limit may have risen
+	if !f.mu.queues.isEmpty() { // the limit may have risen
 		ks.addFillWorkerLocked(limit)
 	}
 	return b
+}
+
+// takeLocked returns the next batch for an active worker, or nil if there is none or too many workers are active.
+func (f *fillScheduler) takeLocked(limit int) (b *fillBatch) {
+	switch {
+	case f.mu.active <= limit:
+		b = f.mu.queues.pop(bulkFill)
+	case f.mu.active <= limit+urgentWorkers:
+		b = f.mu.queues.pop(urgentFill)
+	}
+	if b != nil && b.isAbandoned() {
+		b.dropped = true
+		f.forgetLocked(b) // a later request must not wait for it
+	}
+	return b
+}
+
+func (f *fillScheduler) forgetLocked(b *fillBatch) {
+	for i := range b.entries {
+		delete(f.mu.inFlight, b.entries[i].fillKey())
+	}
 }
 
 // finish notifies the waiters of a batch, and reports whether more batches are queued.
 func (f *fillScheduler) finish(b *fillBatch, err error) (more bool) {
 	latency := f.now() - b.queuedAt
 	f.mu.Lock()
-	f.mu.stats.record(b.entries, latency)
-	for i := range b.entries {
-		delete(f.mu.inFlight, b.entries[i].fillKey())
+	if b.dropped {
+		f.mu.stats.Abandoned += int64(len(b.entries))
+	} else {
+		f.mu.stats.record(b.entries, latency)
+		f.forgetLocked(b)
 	}
 	ready := slices.DeleteFunc(b.waiters, func(w *fillWaiter) bool {
 		w.err = cmp.Or(w.err, err)
 		w.batches--
 		return w.batches > 0
 	})
-	more = len(f.mu.queue) > 0
+	more = !f.mu.queues.isEmpty()
 	f.mu.Unlock()
 	for _, w := range ready {
 		w.done(w.err)

@@ -122,7 +122,7 @@ func TestDamagedRecordFailsOnlyItsOwnReader(t *testing.T) {
 	go func() { result <- h.Warm(keys) }()
 	for joined := false; !joined; runtime.Gosched() {
 		h.fills.mu.Lock()
-		if joined = len(h.fills.mu.queue[0].waiters) > 0; joined {
+		if joined = len(h.fills.mu.queues.last(smallFill).waiters) > 0; joined {
 			h.fills.mu.active = 0
 			h.addFillWorkerLocked(1)
 		}

@@ -13,6 +13,9 @@ type ColdReadStats struct {
 	Reads   int64         // fills of keys and of nodes of large collections
 	Latency time.Duration // sum over Reads
 
+	Blocking  int64 // the part of Reads that held the shard's exclusive lock
+	Abandoned int64 // fills that were dropped because their clients had left
+
 	// histogram has four buckets for each power of two of microseconds.
 	histogram [4 * 26]int64
 }
@@ -37,6 +40,7 @@ func (f *fillScheduler) recordLoad(sp *front.Space, began time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.stats.record([]coldEntry{{space: sp}}, latency)
+	f.mu.stats.Blocking++
 }
 
 // Add adds the counts of another keyspace.
@@ -44,6 +48,8 @@ func (s *ColdReadStats) Add(other *ColdReadStats) {
 	s.Keys += other.Keys
 	s.Reads += other.Reads
 	s.Latency += other.Latency
+	s.Blocking += other.Blocking
+	s.Abandoned += other.Abandoned
 	for i, n := range other.histogram {
 		s.histogram[i] += n
 	}

@@ -111,7 +111,7 @@ func (tx *Tx) fetchEntry(l *front.Loc) bool {
 		tx.recordMiss(l.Space, l.Key)
 		return false
 	}
-	if err := tx.ks.loadLocked(l); err != nil {
+	if err := tx.load(l); err != nil {
 		tx.fail(err)
 		return false
 	}

@@ -30,7 +30,7 @@ type trialEnd struct{}
 // beforeWrite must be called before every change to the state. It ends a trial, and does nothing in other modes.
 func (tx *Tx) beforeWrite() {
 	if tx.mode == Trying {
-		panic(trialEnd{}) // recovered in runTrial
+		panic(trialEnd{}) // recovered in untilTrialEnd
 	}
 }
 
@@ -43,7 +43,7 @@ func (tx *Tx) recordMiss(sp *front.Space, key []byte) {
 	}
 	if tx.mode == Trying {
 		if tx.trialMisses = append(tx.trialMisses, trialMiss{sp, bytes.Clone(key)}); len(tx.trialMisses) >= maxFillsPerCall {
-			panic(trialEnd{}) // recovered in runTrial
+			panic(trialEnd{}) // recovered in untilTrialEnd
 		}
 	}
 }
@@ -56,7 +56,11 @@ func (tx *Tx) mayWait() bool { return tx.mode != Reading && tx.mode != Trying }
 type Trials struct {
 	tx     Tx
 	misses []trialMiss
+	waited bool
 }
+
+// WaitedForDisk reports whether the last FetchMisses was slow.
+func (t *Trials) WaitedForDisk() bool { return t.waited }
 
 // Try runs the command handler run as a trial, and reports whether it missed keys or nodes. If so, the caller calls FetchMisses and
 // tries the command again. stamp is the timestamp of the command's log entry.
@@ -77,9 +81,51 @@ func (ks *Keyspace) Try(t *Trials, db int, stamp int64, run func(tx *Tx)) (misse
 
 // FetchMisses concurrently loads the keys and nodes that trials have missed since the last call, and waits for them.
 func (ks *Keyspace) FetchMisses(t *Trials) error {
-	misses := t.misses
+	misses, began := t.misses, ks.fills.now()
 	t.misses = nil
-	return ks.fetchMisses(misses)
+	err := ks.fetchMisses(misses)
+	t.waited = ks.fills.wasSlow(began)
+	return err
+}
+
+// TryScript is Try for a script that continues past its writes (see TryKeys). It only guesses, so it reports no errors.
+func (ks *Keyspace) TryScript(t *Trials, db int, stamp int64, run func(tx *Tx)) (missed bool) {
+	if ks.runTrial(&t.tx, db, stamp, run) != nil {
+		return false
+	}
+	if len(t.misses)+len(t.tx.trialMisses) > maxFillsPerCall {
+		_ = ks.FetchMisses(t) // Apply meets the error if the script needs that key
+	}
+	t.misses = append(t.misses, t.tx.trialMisses...)
+	return len(t.tx.trialMisses) > 0
+}
+
+// TryKeys records the misses of a write within a trial, without ending the trial. If one of the keys has cold nodes, it
+// also calls probe, up to the first change.
+func (tx *Tx) TryKeys(keys []Key, probe func()) {
+	for _, k := range keys {
+		tx.find(k.DB, k.Key)
+	}
+	if tx.ks.HasColdNodes(keys) {
+		tx.untilTrialEnd(probe)
+	}
+	if len(tx.trialMisses) >= maxFillsPerCall {
+		panic(trialEnd{}) // recovered in untilTrialEnd
+	}
+}
+
+// untilTrialEnd calls run, and returns when that does or ends the trial.
+func (tx *Tx) untilTrialEnd(run func()) (completed bool) {
+	defer tx.EndCommand()
+	defer func() {
+		if x := recover(); x != nil {
+			if _, over := x.(trialEnd); !over {
+				panic(x)
+			}
+		}
+	}()
+	run()
+	return true
 }
 
 // WarmFor alternates trials and fetches for a single command, up to maxFillAttempts times. It is not an error if data is still
@@ -107,15 +153,9 @@ func (ks *Keyspace) runTrial(tx *Tx, db int, stamp int64, run func(tx *Tx)) erro
 	ks.mu.shardLock.RLock()
 	defer ks.mu.RUnlock()
 	tx.Begin(ks, Trying, db, max(stamp, ks.clock.Load()), 0)
-	defer tx.EndCommand()
-	defer func() {
-		if x := recover(); x != nil {
-			if _, over := x.(trialEnd); !over {
-				panic(x)
-			}
-		}
-	}()
-	run(tx)
+	if !tx.untilTrialEnd(func() { run(tx) }) {
+		return nil
+	}
 	return tx.err
 }
 
@@ -127,7 +167,7 @@ func (ks *Keyspace) fetchMisses(list []trialMiss) error {
 		ks.addIfColdLocked(&set, m.space, m.key)
 	}
 	ks.mu.RUnlock()
-	return ks.fetchAndWait(&set)
+	return ks.fetchAndWait(&set, true)
 }
 
 // AnyCold reports whether any of the resident keys holds a large collection whose nodes may be cold.

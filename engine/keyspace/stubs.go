@@ -116,7 +116,7 @@ func (ks *Keyspace) CollectColdHeads(set *ColdSet, keys []Key) {
 	set.entries = kept
 }
 
-// PrefetchHeads is Prefetch for commands that do not need the values of the keys.
+// PrefetchHeads is PrefetchForLog for commands that do not need the values of the keys.
 func (ks *Keyspace) PrefetchHeads(keys []Key) {
 	if len(keys) == 0 || ks.front.AllComplete() {
 		return
@@ -125,10 +125,10 @@ func (ks *Keyspace) PrefetchHeads(keys []Key) {
 	ks.mu.rLockDuringEntry()
 	ks.CollectColdHeads(&set, keys[:min(len(keys), maxFillsPerCall, ks.stubLimit())])
 	ks.mu.RUnlock()
-	ks.StartFetch(&set, nil)
+	ks.startFetch(&set, urgentFill, nil, nil)
 }
 
-// WarmHeads is Warm for commands that do not need the values of the keys.
+// WarmHeads is WarmForLog for commands that do not need the values of the keys.
 func (ks *Keyspace) WarmHeads(keys []Key) error {
 	if err := ks.applyBacklog(keys); err != nil {
 		return err
@@ -150,7 +150,7 @@ func (ks *Keyspace) FetchHeads(keys []Key) error {
 		ks.mu.shardLock.RLock()
 		ks.CollectColdHeads(&set, chunk)
 		ks.mu.RUnlock()
-		if err := ks.fetchAndWait(&set); err != nil {
+		if err := ks.fetchAndWait(&set, true); err != nil {
 			return err
 		}
 	}

@@ -107,6 +107,7 @@ type Tx struct {
 	collected   *ColdSet    // Reading: see CollectMisses
 
 	nodesRead   int // by the current command
+	diskWaits   int // see DiskWaits
 	worked      int // see Work
 	effort      int // see Effort
 	effortLimit int // see Exhausted

@@ -24,6 +24,7 @@ func (tx *Tx) stubOf(db int, key []byte) (l front.Loc, s stub, ok bool) {
 		return l, s, false
 	}
 	if s, ok = ks.findStubLocked(&l); !ok && tx.mayWait() {
+		defer tx.noteWait(ks.fills.now())
 		if err := ks.loadHeadLocked(&l); err != nil {
 			return l, s, false // the usual lookup reports it
 		}

@@ -19,6 +19,8 @@ func infoDiskTier(f *infoSnapshot, b *infoText, stores *store.Metrics) {
 	b.int("cold_key_reads", cold.Keys)
 	b.text("memory_hit_ratio", fmt.Sprintf("%.4f", max(1-float64(cold.Reads)/float64(max(accesses, 1)), 0)))
 	b.int("cold_reads", cold.Reads)
+	b.int("cold_reads_blocking", cold.Blocking)
+	b.int("cold_reads_abandoned", cold.Abandoned)
 	b.int("cold_read_usec", cold.Latency.Microseconds())
 	b.int("cold_read_p50_usec", cold.Percentile(50).Microseconds())
 	b.int("cold_read_p99_usec", cold.Percentile(99).Microseconds())

@@ -25,6 +25,7 @@ type Values struct {
 	ClientQueryBufferLimit int64
 	DiskReadThreads        int
 	DirectReads            DirectReads
+	ColdReadTimeout        time.Duration
 	MaxReplySpill          int64
 	OutputLimits           [numClasses]OutputLimit // by ClientClass
 	IOThreads              int                     // event loops; 0: one per core

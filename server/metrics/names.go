@@ -217,6 +217,8 @@ var larderNames = map[string]metric{
 	"key_accesses":               counter("key_accesses_total").withHelp("Number of key accesses: keys read, plus write commands."),
 	"cold_key_reads":             counter("cold_key_reads_total").withHelp("Number of keys loaded from disk."),
 	"cold_reads":                 counter("cold_reads_total").withHelp("Number of keys and parts of collections loaded from disk."),
+	"cold_reads_blocking":        counter("cold_reads_blocking_total").withHelp("Number of cold reads for which all writes of a shard waited."),
+	"cold_reads_abandoned":       counter("cold_reads_abandoned_total").withHelp("Number of cold reads that were dropped because their clients had left."),
 	"cold_lookups":               counter("cold_lookups_total").withHelp("Number of lookups in the stores that used the indexes or value locations in memory."),
 	"cold_lookup_file_reads":     counter("cold_lookup_file_reads_total").withHelp("Number of reads from files by those lookups, including hits in the page cache."),
 	"reads_per_cold_lookup":      gauge("reads_per_cold_lookup").withHelp("Mean number of reads from files per recent lookup."),

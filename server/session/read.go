@@ -81,6 +81,8 @@ func (s *session) read(r *request) step {
 		return s.loadFirstKey(r, ls.shard)
 	case !row.Builds && s.awaitCold(r, ls):
 		return retry
+	case r.tooCold:
+		return s.failTooCold(r)
 	}
 	return s.readOnWorker(r, ls)
 }

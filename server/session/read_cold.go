@@ -1,6 +1,12 @@
 package session
 
-import "github.com/larder-db/larder/engine/command"
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+)
 
 // A read of a cold key waits until the key is in the front, and then runs again on the loop:
 //
@@ -10,6 +16,10 @@ import "github.com/larder-db/larder/engine/command"
 //
 // A fetch has no effect that a command can observe, so looking ahead needs no permission or leadership check. A read
 // that is still cold after maxColdRounds, or that needs more than a fetch, runs on a worker (readOnWorker).
+//
+// After a peak, the disk must not work for clients that have left. A client that closes its connection cannot be told from
+// one that half-closes it and still reads. Such a client's reads therefore get TRYAGAIN after cold-read-timeout, and a fetch
+// for which no session waits any more is dropped. A client that stays connected is never refused.
 
 const (
 	// maxColdRounds limits the fetches that one command waits for: one for its key, and one for each level of a
@@ -23,7 +33,19 @@ const (
 	earlyFetchKeys = 64
 )
 
+// diskOverloaded is the error for a read that is given up.
+const diskOverloaded = "TRYAGAIN the disk is overloaded, and the client has closed its side of the connection: keep it open, or raise cold-read-timeout"
+
+// forColdKeys is the kind of wait for a fetch. Its state is the shard's loopShard.
 var forColdKeys = &waitKind{name: "disk"}
+
+// coldState is a session's state for reads of cold keys.
+type coldState struct {
+	from    int           // index of the session's first key in loopShard.cold
+	waiting *atomic.Int32 // counts the sessions that still wait for the same fetch; nil until it starts
+	timedID uint64        // the last wait for which cold-read-timeout has been started
+	refused bool          // a wait has timed out, so the remaining reads of cold keys are refused at once
+}
 
 // awaitCold blocks the session until the cold keys or tree nodes of a read are loaded. It returns false, without
 // blocking, if a fetch would not help.
@@ -54,13 +76,22 @@ func (s *session) awaitColdTransaction(r *request, ls *loopShard) bool {
 // help or a limit is exceeded, it removes those items and returns false.
 func (s *session) awaitCollected(r *request, ls *loopShard, from int) bool {
 	e := ls.shard.Engine
-	if n := ls.cold.Len() - from; n == 0 || n > maxCommandWindows*e.Keys().FetchWindow() || r.coldRounds >= maxColdRounds || e.Behind() {
+	n := ls.cold.Len() - from
+	r.tooCold = n > 0 && s.cold.refused
+	if n == 0 || n > maxCommandWindows*e.Keys().FetchWindow() || r.coldRounds >= maxColdRounds || e.Behind() || r.tooCold {
 		ls.cold.Truncate(from)
 		return false
 	}
 	r.coldRounds++
+	s.cold.from, s.cold.waiting = from, nil
 	ls.awaitingCold = append(ls.awaitingCold, s.block(forColdKeys, ls))
 	return true
+}
+
+// failTooCold refuses a read for which awaitCollected has set tooCold.
+func (s *session) failTooCold(r *request) step {
+	s.loop.endRead()
+	return s.fail(r, diskOverloaded)
 }
 
 // lookAhead collects the cold keys of later reads in the pipeline while the first queued command waits for a fetch. It
@@ -86,7 +117,11 @@ func (s *session) lookAhead() {
 		}
 	}
 	s.loop.endRead()
-	if own.cold.Len() >= earlyFetchKeys {
+	if last := len(own.awaitingCold) - 1; last >= 0 && own.awaitingCold[last].session == s && own.cold.Len()-s.cold.from > keyspace.SmallFetch {
+		keys, w := own.cold.Cut(s.cold.from), own.awaitingCold[last]
+		own.awaitingCold = own.awaitingCold[:last]
+		own.startFetch(&keys, []wait{w}, true)
+	} else if own.cold.Len() >= earlyFetchKeys {
 		own.fetchCold()
 	}
 }
@@ -112,15 +147,54 @@ func (s *session) collectAhead(e *Entry, args [][]byte) int {
 	return n
 }
 
-// fetchCold starts loading the collected keys. The waiting sessions resume when the fetch ends, even if it fails.
+// fetchCold starts loading the collected keys.
 func (ls *loopShard) fetchCold() {
-	if ls.cold.Len() == 0 {
+	if ls.cold.Len() > 0 {
+		waits := ls.awaitingCold
+		ls.awaitingCold = nil
+		ls.startFetch(&ls.cold, waits, false)
+	}
+}
+
+// startFetch starts loading keys. The waiting sessions resume when the fetch ends, even if it fails.
+func (ls *loopShard) startFetch(keys *keyspace.ColdSet, waits []wait, bulk bool) {
+	if len(waits) == 0 {
+		ls.shard.Engine.Keys().StartFetch(keys, nil)
 		return
 	}
-	var done func(error)
-	if waits := ls.awaitingCold; len(waits) > 0 {
-		ls.awaitingCold = nil
-		done = func(error) { ls.loop.transport.Post(func() { endAll(waits) }) }
+	waiting := new(atomic.Int32)
+	for _, w := range waits {
+		if !w.ended() {
+			w.session.cold.waiting = waiting
+			waiting.Add(1)
+		}
 	}
-	ls.shard.Engine.Keys().StartFetch(&ls.cold, done)
+	o := keyspace.FetchOptions{Bulk: bulk, Abandoned: func() bool { return waiting.Load() == 0 }}
+	ls.shard.Engine.Keys().StartFetchWith(keys, o, func(error) { ls.loop.transport.Post(func() { endAll(waits) }) })
+}
+
+// abandonFetch withdraws the session from the fetch that it waits for, if any.
+func (s *session) abandonFetch() {
+	if s.waits.kind == forColdKeys && s.cold.waiting != nil {
+		s.cold.waiting.Add(-1)
+		s.cold.waiting = nil
+	}
+}
+
+// limitColdWait starts cold-read-timeout for the current wait of a client that has hung up.
+func (s *session) limitColdWait() {
+	w, timeout := wait{s, s.waits.id}, s.host.Config.Load().ColdReadTimeout
+	if timeout == 0 || s.cold.timedID == w.id {
+		return
+	}
+	s.cold.timedID = w.id
+	time.AfterFunc(timeout, func() {
+		s.loop.transport.Post(func() {
+			if !w.ended() {
+				s.abandonFetch()
+				s.cold.refused = true
+				w.end()
+			}
+		})
+	})
 }

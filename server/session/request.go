@@ -91,6 +91,7 @@ type retries struct {
 	counted       bool  // it is included in the request rate of a shard
 	foundDue      bool  // a worker has met an expired key
 	expiryApplied bool  // the read has waited for the deletion of expired keys
+	tooCold       bool  // it needs the disk, which has been too slow for its client (read_cold.go)
 	awaitedRelay  bool  // CLIENT TRACKING has waited for the relay of changes
 	awaitedEntry  bool  // it has waited for a long log entry
 	loaded        bool  // loadAndRetry has read its records

@@ -34,9 +34,19 @@ func (s *session) newWorkerRead(r *request, ls *loopShard, row *command.Command,
 
 // startWorkerRead blocks the session while a worker runs the read.
 func (s *session) startWorkerRead(j *workerRead) step {
-	s.runInPoolInto(s.host.Workers.general, nil, &j.out, j.run, j.complete)
+	timeout, queuedAt := s.host.Config.Load().ColdReadTimeout, node.Monotonic()
+	s.runInPoolInto(s.host.Workers.general, Client{s}.Gone(), &j.out, func() {
+		if timeout > 0 && node.Monotonic()-queuedAt > timeout && s.conn.HasHungUp() {
+			j.err = errClientLeft
+			return
+		}
+		j.run()
+	}, j.complete)
 	return inFlight
 }
+
+// errClientLeft ends a read that has waited for a worker for longer than cold-read-timeout, and whose client has hung up.
+var errClientLeft = errors.New("the client has hung up")
 
 // run runs the read on a worker, and replaces the results of an earlier run.
 func (j *workerRead) run() {
@@ -58,6 +68,9 @@ func (j *workerRead) complete() {
 	case refused:
 		st = s.awaitSlot(r, j.shard, refusal)
 	case j.err == node.ErrShardGone:
+	case j.err == errClientLeft:
+		s.cold.refused = true
+		st = s.fail(r, diskOverloaded)
 	case j.err != nil:
 		st = s.fail(r, s.host.readFailure(r.entry.Name, j.err))
 	case j.outcome == engine.Due:

@@ -67,6 +67,8 @@ func (s *session) runScript(r *request) step {
 		return s.addScriptToBatch(r, ls, logged, args)
 	case outcome == engine.Cold && s.awaitCold(r, ls):
 		return retry
+	case r.tooCold:
+		return s.failTooCold(r)
 	}
 	return s.runScriptOnWorker(r, ls, logged, args)
 }

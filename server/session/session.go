@@ -44,6 +44,7 @@ type session struct {
 	runningScript *RunningScript // the script on a worker, or nil
 	script        batchedScript  // the latest script in a batch
 	lastWrites    writePositions // the writes that WAIT covers
+	cold          coldState
 	response      responseTimer
 	client        Traits
 
@@ -182,6 +183,7 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	s.dropHeldReplies()
 	s.abandonKeyWait()
 	s.releaseLeases()
+	s.abandonFetch()
 	s.unblock()
 	if s.runningScript != nil {
 		s.runningScript.stopReason.Store(&errClientGone)
@@ -240,6 +242,8 @@ func (s *session) resumeCommands() {
 	case s.unfinished() > 0:
 	case s.inputEnded && !blocked:
 		s.conn.CloseAfterFlush()
+	case s.hungUp && s.waits.kind == forColdKeys:
+		s.limitColdWait()
 	case s.hungUp && s.cancelForClose():
 		s.closeBlocked()
 	}

@@ -312,6 +312,8 @@ func (s *session) execInBatch(r *request, ls *loopShard) (st step) {
 		return s.redirect(r, s.notLeaderError(r.slot))
 	case s.unfinished() == 0 && s.awaitColdTransaction(r, ls): // it would need a log entry, and Apply would wait for the disk
 		return retry
+	case r.tooCold:
+		return s.failTooCold(r)
 	default:
 		st = s.addReadToBatch(r, ls, w.row, w.args)
 	}

@@ -37,12 +37,14 @@ var reshardSlots = []slotRange{{From: 0, To: 8191}}
 type reshardOptions struct {
 	scale      float64
 	sets, runs string
+	settle     time.Duration
 }
 
 func (o *reshardOptions) register() {
 	flag.Float64Var(&o.scale, "reshard-scale", 0, "reshard: factor for the number of keys; default 1, or 0.05 with -quick")
 	flag.StringVar(&o.sets, "reshard-sets", "small,large", "reshard: the data sets, of small (4 million values of 100 bytes) and large (a million of 1 KB)")
 	flag.StringVar(&o.runs, "reshard-runs", "larder,kvrocks,valkey,replicas", "reshard: comma-separated selection of runs")
+	flag.DurationVar(&o.settle, "reshard-settle", 30*time.Second, "reshard: the longest wait for background work to end before each migration")
 }
 
 // complete returns the options with their defaults.
@@ -163,7 +165,7 @@ func (b *bench) reportPeakMemory(set *reshardSet, m slotMover) error {
 
 // measureMove migrates the slots once the servers are idle, and then reads a sample of their keys.
 func (b *bench) measureMove(m slotMover, set *reshardSet, back bool) (copied, dropped time.Duration, err error) {
-	if err := b.awaitAllIdle(m.servers()...); err != nil {
+	if err := b.awaitAllIdleFor(b.reshardOptions.settle, m.servers()...); err != nil {
 		return 0, 0, err
 	}
 	if copied, dropped, err = m.move(back); err != nil {
@@ -212,7 +214,7 @@ func (b *bench) reshardReplicas(set *reshardSet) error {
 
 // measureLoadedMove migrates the slots while clients read and write the keys, and returns their p99 in milliseconds too.
 func (b *bench) measureLoadedMove(m *larderMover, keys [][]byte, back bool) (copied time.Duration, p99 float64, err error) {
-	if err := b.awaitAllIdle(m.servers()...); err != nil {
+	if err := b.awaitAllIdleFor(b.reshardOptions.settle, m.servers()...); err != nil {
 		return 0, 0, err
 	}
 	watchers, load, stop := m.watch(keys)

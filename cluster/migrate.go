@@ -53,7 +53,6 @@ type MigratorOptions struct {
 	Pace   func()
 	Logger *slog.Logger
 
-	// Deprecated: Clock has no effect; use Pace.
 	Clock func() time.Time
 	// Deprecated: Busy has no effect; use Pace.
 	Busy func() bool
@@ -72,6 +71,9 @@ func (o *MigratorOptions) EnsureDefaults() {
 	}
 	if o.Little == 0 {
 		o.Little = 512 << 10
+	}
+	if o.Clock == nil {
+		o.Clock = time.Now
 	}
 	if o.Pace == nil {
 		o.Pace = func() {}
@@ -249,6 +251,9 @@ func (r *migrationRun) copyRecords(ctx context.Context) (x *keyspace.SlotExport,
 	return x, nil
 }
 
+// throttledPause is the length from which a call of Pace has slept, and not only yielded.
+const throttledPause = 10 * time.Millisecond
+
 // readEntryParts reads about one entry's worth of records. more is false at the end of the export.
 func (r *migrationRun) readEntryParts(x *keyspace.SlotExport) (parts [][]byte, more bool, err error) {
 	more = true
@@ -261,7 +266,10 @@ func (r *migrationRun) readEntryParts(x *keyspace.SlotExport) (parts [][]byte, m
 			size += len(p)
 		}
 		parts = append(parts, some...)
-		r.pace()
+		before := r.migrator.opts.Clock()
+		if r.pace(); r.migrator.opts.Clock().Sub(before) >= throttledPause { // clients wait less for small entries
+			break
+		}
 	}
 	return parts, more, nil
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/membership"
 )
 
@@ -175,7 +174,7 @@ func (m *Member) ReplicaFigures(shard *ShardFigures) ReplicaFigures {
 type memberHost struct{ node *Node }
 
 func (h memberHost) SyncLog() error           { return h.node.AOF.Sync() }
-func (h memberHost) NewMigrationPace() func() { return h.node.newPace(governor.Redundancy) }
+func (h memberHost) NewMigrationPace() func() { return h.node.newMigrationPace() }
 func (h memberHost) CloseFiles() error        { return h.node.closeFiles() }
 func (h memberHost) OpenFiles() error         { return h.node.openFiles() }
 func (h memberHost) Fatal(err error)          { h.node.Fatal(err) }

@@ -6,6 +6,21 @@ import (
 	"github.com/larder-db/larder/server/internal/governor"
 )
 
+// newMigrationPace is newPace for the driver of a migration, most of whose work is done by the replicas of two shards. It is
+// not safe for concurrent use.
+func (n *Node) newMigrationPace() func() {
+	yield, woken := n.newPace(governor.Redundancy), Monotonic()
+	return func() {
+		now := Monotonic()
+		if share := n.pacer.share(now, true); share.Unlimited() {
+			yield()
+		} else {
+			time.Sleep(share.MigrationSleep(now - woken))
+		}
+		woken = Monotonic()
+	}
+}
+
 // maxImportYield limits the wait of one entry, so that a migration advances even if clients alone keep the front dirty.
 const maxImportYield = 100 * time.Millisecond
 

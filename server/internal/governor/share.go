@@ -99,6 +99,17 @@ func (s CPUShare) Next(load ClientLoad) CPUShare {
 // Unlimited reports whether background work need not sleep.
 func (s CPUShare) Unlimited() bool { return s.fraction == 1 }
 
+// A step of a migration costs all replicas about migrationCostFactor times what it costs the driver.
+const (
+	migrationCostFactor = 4
+	maxMigrationSleep   = 200 * time.Millisecond
+)
+
+// MigrationSleep returns how long the driver of a migration sleeps after a step that took the given time.
+func (s CPUShare) MigrationSleep(step time.Duration) time.Duration {
+	return min(time.Duration(migrationCostFactor*float64(step)*(1/s.fraction-1)), maxMigrationSleep)
+}
+
 // Slice returns how long a task works before it pauses again. overrun is how much longer than intended its last pause
 // took. While all CPUs are busy, even a yield takes 10 ms or more, so a fixed slice would starve the task. Urgent work is
 // work that writes are waiting for.

@@ -1,6 +1,7 @@
 package transport
 
-// The heap memory and stacks that a link needs while it is idle, in bytes. The values are rounded up from measurements.
+// Estimates of the heap memory and stacks that a link needs while it is idle, in bytes. TestIdleConnectionsKeepNoBuffers
+// checks tlsBytes.
 const (
 	tlsBytes         = 4 << 10  // keys and ciphers
 	certificateBytes = 6 << 10  // the parsed certificates of a client

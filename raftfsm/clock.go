@@ -145,6 +145,9 @@ func (c *slewedClock) advance(withNode bool) reading {
 		if withNode || resets != c.seenResets.Load() || sets != c.seenSets.Load() {
 			start = c.advanceNode(t, wall)
 		}
+		if start != 0 && resets != c.seenResets.Load() {
+			c.node.lower(start) // otherwise the replica would follow the next forward jump up to the abandoned time
+		}
 		s := &c.state
 		s.mu.Lock()
 		if resets != c.resets() || sets != c.node.sets.Load() || lowered != c.lowered.Load() { // floor or start would bring back the abandoned time

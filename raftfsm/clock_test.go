@@ -90,6 +90,10 @@ func TestClockStartsOver(t *testing.T) {
 		if got := c.read(); got.millis != at.UnixMilli() || got.resets != 1 {
 			t.Errorf("%v off, after a reset: got %+v, want %d", wrong, got, at.UnixMilli())
 		}
+		shift = 2 * time.Hour
+		if c.tick(); c.millis() != at.UnixMilli() {
+			t.Errorf("%v off, a jump after the reset: got %d, want %d", wrong, c.millis(), at.UnixMilli())
+		}
 		c = start()
 		c.node.Set(-wrong)
 		if got := c.millis(); got != at.UnixMilli() {

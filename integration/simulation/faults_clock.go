@@ -52,6 +52,7 @@ func (c *Cluster) resetClocks() error {
 		if err := c.AwaitHealthy(); err != nil {
 			return err
 		}
+		each(c.Members, func(n *Node) { n.setClockError(time.Duration(n.clockError.Load())) }) // a starting server has missed it
 		if err := c.Members[0].call(http.MethodPost, "/v1/clock/reset", nil, nil); err != nil {
 			return err
 		}

@@ -26,9 +26,10 @@ func AlreadyRunning(id NodeID, address string) error {
 const incarnationTimeout = 500 * time.Millisecond
 
 // checkIncarnation refuses a member's new cluster address while another process of that member answers at the old one.
+// The copy of a single node is a cluster of its own.
 func (m *Meta) checkIncarnation(ctx context.Context, n Node) error {
 	v := m.View()
-	if v == nil || v.Node(n.ID) == nil || v.Address(n.ID) == n.Peer {
+	if v == nil || len(v.Document.Nodes) == 1 || v.Node(n.ID) == nil || v.Address(n.ID) == n.Peer {
 		return nil
 	}
 	ping := func(address string) (Pong, bool) {

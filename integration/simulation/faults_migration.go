@@ -33,7 +33,12 @@ func migrateNearLimit(r *Run, s history.Step, rng *rand.Rand) (string, func()) {
 	from, slots := longestRange(status)
 	slots.To = min(slots.To, slots.From+pick[uint16](rng, 2, 3)*slotsPerBlock-1)
 	to := otherShard(&status, from, rng)
-	metaLeader := max(c.NodeIndex(string(status.Groups[0].Leader)), 0)
+	metaLeader := 0
+	for _, n := range status.Nodes {
+		if n.ID == status.Groups[0].Leader {
+			metaLeader = max(c.NodeIndex(n.Client), 0)
+		}
+	}
 	others := slices.DeleteFunc(slices.Clone(s.Nodes), func(i int) bool { return i == metaLeader })
 	delay := time.Duration(50+rng.IntN(151)) * time.Millisecond
 	undo := c.setLinks(LinkState{Delay: delay}, c.links(metaLeader, others, true, true)...)

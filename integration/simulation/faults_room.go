@@ -3,6 +3,7 @@ package simulation
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -41,8 +42,9 @@ func otherShard(status *cluster.Report, shard uint32, rng *rand.Rand) uint32 {
 }
 
 const (
-	// roomyDiskBytes is a size of a node's data at which nothing is evicted, however large the log is.
-	roomyDiskBytes = maxDiskBytes / 2
+	// The bulk keys of each block with which the cache has about 85 % of a node's capacity.
+	nearMaxDiskKeys   = 9
+	nearMaxMemoryKeys = 5
 	// changeWindow is how long moveNearLimit watches each change. It exceeds replace-after.
 	changeWindow = 9 * time.Second
 )
@@ -51,15 +53,15 @@ const (
 // and reshards. The cluster may refuse any of that, but must evict no key and refuse no write.
 func moveNearLimit(r *Run, s history.Step, rng *rand.Rand) (string, func()) {
 	description, c := "moves near the nodes' limit", r.source
-	defer r.cache.maxBulkKeys.Store(nil)
-	if err := errors.Join(c.AwaitHealthy(), r.shrinkCache(c.adminNode(s))); err != nil {
+	defer r.cache.keptBulkKeys.Store(nil)
+	if err := errors.Join(c.AwaitHealthy(), r.fillNearLimit()); err != nil {
 		return fmt.Sprintf("%s %s: %v", skipped, description, err), noUndo
 	}
 	lost := c.Members[s.Nodes[0]]
 	changes := map[string]func() error{
 		"loss of " + lost.name(): func() error { lost.Kill(); return nil },
 		"move":                   func() error { return moveReplica(c, s, rng) },
-		"migration":              func() error { return migrateSlots(c, s, rng) },
+		"migration":              func() error { return migrateLongestRange(c.adminNode(s), rng) },
 		"reshard":                func() error { return c.startReshard(s, rng, false) },
 	}
 	for _, name := range []string{"migration", "move", "reshard", "loss of " + lost.name()} {
@@ -81,20 +83,28 @@ func moveNearLimit(r *Run, s history.Step, rng *rand.Rand) (string, func()) {
 	return description, lost.Start
 }
 
-// shrinkCache makes the clients delete bulk keys until every node has some room, and waits for the end of the evictions.
-func (r *Run) shrinkCache(via *Node) error {
-	isCrowded := func(n cluster.NodeReport) bool {
-		return n.Space == nil || n.Space.Used.Disk > roomyDiskBytes || n.Space.Capacity.Memory > 0 && n.Space.Used.Memory > n.Space.Capacity.Memory*3/4
+// migrateLongestRange starts a migration that is too large for a node that is nearly full.
+func migrateLongestRange(via *Node, rng *rand.Rand) error {
+	status, err := via.status()
+	if err != nil {
+		return err
 	}
-	for keep := bulkKeys.perBlock / 2; keep >= 0; keep-- {
-		r.cache.maxBulkKeys.Store(new(keep))
-		time.Sleep(4 * cacheInterval)
-		status, err := via.status()
-		if err != nil {
-			return err
-		}
-		if !slices.ContainsFunc(status.Nodes, isCrowded) {
-			time.Sleep(3*time.Second + r.cache.rewritePeriod())
+	from, slots := longestRange(status)
+	return via.call(http.MethodPost, "/v1/migrations", cluster.StartMigration{From: from, To: otherShard(&status, from, rng), Slots: []cluster.Range{slots}}, nil)
+}
+
+// fillNearLimit makes the clients keep so many bulk keys that a node with all shards is nearly full, and waits until nothing is
+// evicted or refused any more.
+func (r *Run) fillNearLimit() error {
+	keep := nearMaxDiskKeys
+	if r.Features["no-overflow"] {
+		keep = nearMaxMemoryKeys
+	}
+	r.cache.keptBulkKeys.Store(&keep)
+	for range 5 {
+		evicted, refused := r.source.evictedKeys(), r.cache.refusedWrites.Load()
+		time.Sleep(time.Duration(bulkKeys.perBlock) * cacheInterval)
+		if maps.Equal(evicted, r.source.evictedKeys()) && refused == r.cache.refusedWrites.Load() {
 			return nil
 		}
 	}

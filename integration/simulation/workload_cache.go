@@ -90,8 +90,8 @@ type cache struct {
 	db     int
 	blocks [blockCount][]*cachedKey
 
-	// maxBulkKeys, unless it is nil, makes the clients write no bulk key, and delete all but that many of each block.
-	maxBulkKeys   atomic.Pointer[int]
+	// keptBulkKeys, unless it is nil, is the number of bulk keys that the clients maintain in each block.
+	keptBulkKeys  atomic.Pointer[int]
 	refusedWrites atomic.Int64 // with OOM
 
 	mu       sync.Mutex
@@ -173,7 +173,7 @@ func (c *cache) runBlock(block int, stop <-chan struct{}) {
 		for i := range cacheBatchKeys {
 			batch = append(batch, small[(batches*cacheBatchKeys+i)%len(small)])
 		}
-		if batches++; c.deleteSurplus(client, bulk) {
+		if batches++; c.keepBulkKeys(client, bulk, batches) {
 			bulkWrites = max(bulkWrites, len(bulk))
 		} else if len(bulk) > 0 && (bulkWrites < len(bulk) || batches%4 == 0) {
 			batch, bulkWrites = append(batch, bulk[bulkWrites%len(bulk)]), bulkWrites+1
@@ -184,19 +184,21 @@ func (c *cache) runBlock(block int, stop <-chan struct{}) {
 	})
 }
 
-// deleteSurplus deletes the bulk keys of a block that exceed maxBulkKeys, and reports whether that is set.
-func (c *cache) deleteSurplus(client *client, bulk []*cachedKey) bool {
-	keep := c.maxBulkKeys.Load()
+// keepBulkKeys brings one bulk key of a block in line with keptBulkKeys, and reports whether that is set. It writes only the keys
+// that are missing, because overwrites create garbage.
+func (c *cache) keepBulkKeys(client *client, bulk []*cachedKey, turn int) bool {
+	keep := c.keptBulkKeys.Load()
 	if keep == nil {
 		return false
 	}
-	for _, k := range bulk[*keep:] {
-		if k.version != absent {
-			k.surplus = true
-			c.rewrite(client, []*cachedKey{k}, nil)
-			k.surplus = false
+	k := bulk[turn%len(bulk)]
+	if k.surplus = turn%len(bulk) >= *keep; !k.surplus {
+		if reply, err := client.do(k.kind.read(k.name)...); err == nil && !reply.Nil {
+			return true
 		}
 	}
+	c.rewrite(client, []*cachedKey{k}, nil)
+	k.surplus = false
 	return true
 }
 

@@ -42,8 +42,8 @@ func otherShard(status *cluster.Report, shard uint32, rng *rand.Rand) uint32 {
 }
 
 const (
-	// The bulk keys of each block with which the cache has about 85 % of a node's capacity.
-	nearMaxDiskKeys   = 9
+	// The bulk keys of each block with which the cache has 80 to 90 % of a node's capacity.
+	nearMaxDiskKeys   = 8
 	nearMaxMemoryKeys = 5
 	// changeWindow is how long moveNearLimit watches each change. It exceeds replace-after.
 	changeWindow = 9 * time.Second

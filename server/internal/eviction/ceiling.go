@@ -46,14 +46,14 @@ func (sh *Shard) sizeForCeiling(e *diskspace.Estimate) float64 {
 	return governor.PlausibleDiskSize(e.Project(keys.Growth()), keys.DatabaseSize(0).Bytes, e.SearchRatio)
 }
 
-// diskExcess returns the result of governor.Ceiling.DiskExcess for the shard.
-func (sh *Shard) diskExcess(e *diskspace.Estimate) (bytes, pressure float64) {
+// ceilingDebt returns the result of governor.Ceiling.DiskDebt for the shard.
+func (sh *Shard) ceilingDebt(e *diskEviction) (bytes, pressure float64) {
 	c := sh.ceiling()
 	if c.Disk == 0 || !sh.Use() {
 		return 0, 0
 	}
 	defer sh.Unuse()
-	return c.DiskExcess(sh.sizeForCeiling(e))
+	return c.DiskDebt(e.debt, sh.sizeForCeiling(e.estimate), e.added)
 }
 
 // ReportUsage implements cluster.ControlOptions.Usage. It omits the replicas whose size is in doubt.

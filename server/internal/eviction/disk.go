@@ -30,6 +30,7 @@ type diskEviction struct {
 	estimate *diskspace.Estimate
 	growth   front.Growth // at the last step
 	bytes    float64      // projected size at the last step
+	added    float64      // disk space that writes have added in the last step
 	debt     float64      // bytes of disk space that remain to be evicted
 	retryAt  time.Duration
 }
@@ -72,9 +73,10 @@ func (ev *Evictor) assignEvictions(p *Policy, bound int64, logBytes float64) (in
 			return
 		}
 		growth := sh.Engine.Keys().Growth()
-		if !first {
-			added += float64(growth.Added-e.growth.Added) * e.estimate.DiskPerByte()
+		if e.added = 0; !first {
+			e.added = float64(growth.Added-e.growth.Added) * e.estimate.DiskPerByte()
 		}
+		added += e.added
 		e.growth, e.bytes = growth, e.estimate.Project(growth)
 		total += e.bytes
 	})
@@ -82,7 +84,7 @@ func (ev *Evictor) assignEvictions(p *Policy, bound int64, logBytes float64) (in
 		e, pressure := &sh.disk, 0.0
 		if known && total > 0 && sh.mayEvict() && sh.Group.CanRead() {
 			share := e.bytes / total
-			excess, excessPressure := sh.diskExcess(e.estimate)
+			excess, excessPressure := sh.ceilingDebt(e)
 			if e.debt = governor.EvictionDebt(e.debt, share, total+logBytes, added, bound); excess > 0 {
 				e.debt = max(e.debt, excess)
 			}

@@ -8,7 +8,7 @@ import "cmp"
 // is known. bound is Decision.Bound, and used the node's current usage.
 func (s Space) Capacity(bound, used int64) (capacity int64) {
 	if bound = cmp.Or(s.MaxDisk, bound); bound > 0 {
-		capacity = diskLow(bound)
+		capacity = diskCeiling(bound)
 	}
 	if s.FreeKnown {
 		room := used + s.Free
@@ -19,4 +19,4 @@ func (s Space) Capacity(bound, used int64) (capacity int64) {
 }
 
 // MemoryCapacity returns the size of the data in memory up to which a node with a limit evicts no key. It is 0 if limit is.
-func MemoryCapacity(limit int64) int64 { return limit - max(limit/32, min(limit/8, 1<<20)) }
+func MemoryCapacity(limit int64) int64 { return limit - max(limit/16, min(limit/8, 1<<20)) }

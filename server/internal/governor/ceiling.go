@@ -73,6 +73,7 @@ func (n Neighbor) fairPart(capacity int64, shard Size) int64 {
 type Ceiling struct {
 	Memory   int64 // for the data, if all of it is in memory
 	Disk     int64 // for the live data of a shard that evicts
+	DiskMax  int64 // above it, that shard evicts even while it gets no writes
 	DiskFull bool  // a shard that cannot evict refuses writes
 }
 
@@ -88,9 +89,11 @@ func (c *Ceiling) FitMemory(shard Size, own int64, n Neighbor) {
 // FitDisk lowers the ceiling to fit a neighbor's disk. own is Decision.Bound on the leader.
 func (c *Ceiling) FitDisk(shard Size, own int64, n Neighbor) {
 	if bound := n.limit(own); bound > 0 {
-		part := n.fairPart(diskLow(bound)-bound/diskHeadroomDivisor-n.Log, shard)
+		part := n.fairPart(diskCeiling(bound)-n.Log, shard)
 		c.Disk = min(cmp.Or(c.Disk, part), part)
-		c.DiskFull = c.DiskFull || shard.Total > n.fairPart(diskCompact(bound)-n.Log, shard)
+		most := n.fairPart(diskCompact(bound)-n.Log, shard)
+		c.DiskMax = min(cmp.Or(c.DiskMax, most), most)
+		c.DiskFull = c.DiskFull || shard.Total > most
 	}
 }
 
@@ -102,10 +105,18 @@ func (c Ceiling) LimitMemory(m MemoryLimits) MemoryLimits {
 	return m
 }
 
-// DiskExcess returns the bytes to evict from a shard whose live data has the given size, and the resulting write pressure.
-func (c Ceiling) DiskExcess(size float64) (bytes, pressure float64) {
+// diskCeiling returns the size within which other leaders keep the live data and the log of a node.
+func diskCeiling(bound int64) int64 { return diskLow(bound) - bound/diskHeadroomDivisor }
+
+// DiskDebt returns the bytes to evict from a shard whose live data has the given size, and the resulting write pressure. debt is
+// what remains of the previous result, and added is what the shard has gained since.
+//
+// Up to DiskMax, only writes cause evictions. A full cache is within that range when a move or a new leader first subjects it
+// to a ceiling, and must lose no key for that alone.
+func (c Ceiling) DiskDebt(debt, size, added float64) (bytes, pressure float64) {
 	if c.Disk == 0 {
 		return 0, 0
 	}
-	return max(size-float64(c.Disk), 0), EvictionPressure(size, c.Disk+c.Disk/7) // the bound whose diskLow is c.Disk
+	bytes = max(min(debt+2*added, size-float64(c.Disk)), size-float64(c.DiskMax), 0)
+	return bytes, Ramp(size, float64(c.DiskMax), float64(c.DiskMax+c.DiskMax/10)) // up to the bound
 }

@@ -33,7 +33,7 @@ func TestCeilingWithUnequalLimits(t *testing.T) {
 	} {
 		var got Ceiling
 		got.FitDisk(Size{Total: 40 * mb}, c.own, Neighbor{Limit: c.neighbor, Others: []Size{{Total: 100 * mb}}})
-		if want := (Ceiling{Disk: c.want, DiskFull: c.want == 27*mb}); got != want {
+		if want := (Ceiling{Disk: c.want, DiskMax: c.want / 27 * 29, DiskFull: c.want == 27*mb}); got != want {
 			t.Errorf("limits of %d and %d MB: %+v, want %+v", c.own/mb, c.neighbor/mb, got, want)
 		}
 	}
@@ -64,6 +64,24 @@ func TestFollowedShardsLeaveMemoryForTheLedShard(t *testing.T) {
 					t.Fatalf("under a limit of %d, the shards have %v", limit, used)
 				}
 			}
+		}
+	}
+}
+
+func TestCeilingEvictsNothingFromIdleFullCache(t *testing.T) {
+	const bound = 64 << 20
+	size := diskTarget(bound) / 2 // two equal shards fill the neighbor
+	var c Ceiling
+	c.FitDisk(Size{Total: size}, bound, Neighbor{Limit: bound, Others: []Size{{Total: size}}})
+	for _, step := range []struct{ debt, size, added, want int64 }{
+		{0, size, 0, 0},
+		{0, size, 1000, 2000},
+		{500, size, 1000, 2500},
+		{0, c.Disk + 100, 1000, 100},
+		{0, c.DiskMax + 100, 0, 100},
+	} {
+		if got, _ := c.DiskDebt(float64(step.debt), float64(step.size), float64(step.added)); got != float64(step.want) {
+			t.Errorf("%+v: got %v", step, got)
 		}
 	}
 }

@@ -153,8 +153,8 @@ var otherLimits = []string{"db-limit", "feeds"}
 // conflicts lists the sets of features that no seed has together.
 var conflicts = func() [][]string {
 	sets := [][]string{{"no-overflow", "maxdisk"}, {"no-overflow", "huge-collection"}, {"shards", "forwarding"}, {"degraded-disk", "degraded-links"}}
-	sets = append(sets, []string{"reset-clock", "restore"}, []string{"reset-clock", "standby"})        // both go by the dates of entries
-	for _, name := range []string{"migrate", "reshard", "migrate-near-limit", "move-near-maxmemory"} { // deadlines could move between different clocks
+	sets = append(sets, []string{"reset-clock", "restore"}, []string{"reset-clock", "standby"})        // both use the dates of entries
+	for _, name := range []string{"migrate", "reshard", "migrate-near-limit", "move-near-maxdisk", "move-near-maxmemory"} { // deadlines could move between different clocks
 		sets = append(sets, []string{"reset-clock", name})
 	}
 	// With several shards there is only one database, so these workloads would lose keys to the cache's limit.

@@ -62,6 +62,14 @@ func restore(t *testing.T, b backup.Bucket, dir string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), servertest.Timeout)
 	defer cancel()
+	c, options := planRestore(t, b, dir)
+	return Restore(ctx, c, options, slog.New(slog.DiscardHandler))
+}
+
+// planRestore plans the restore of the newest state in a bucket into dir.
+func planRestore(t *testing.T, b backup.Bucket, dir string) (*config.Config, RestoreOptions) {
+	t.Helper()
+	ctx := t.Context()
 	location, err := backup.Open(ctx, b)
 	if err == nil {
 		err = location.Unlock(privateKey)
@@ -81,7 +89,7 @@ func restore(t *testing.T, b backup.Bucket, dir string) error {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Restore(ctx, c, RestoreOptions{Plan: plan, Out: io.Discard}, slog.New(slog.DiscardHandler))
+	return c, RestoreOptions{Plan: plan, Out: io.Discard}
 }
 
 // holds starts a server twice on a restored directory, and checks its digest each time.
@@ -139,7 +147,9 @@ func TestBackupsOfReleases(t *testing.T) {
 func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	objects, digest := kept(t, "format1"), keptBackups["format1"]
-	const lookups = 7 // operations that find the backup
+	counting := buckettest.Of(objects)
+	planRestore(t, counting, filepath.Join(t.TempDir(), "data"))
+	lookups := counting.Count() // operations that find the backup
 	for n := lookups; ; n++ {
 		failed, crashed := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "data")
 		fired := false

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -30,7 +31,7 @@ type reshardedCluster struct {
 var reshardedKeys = []string{"{a}1", "{a}2", "b"}
 
 func newReshardedCluster(t *testing.T) *reshardedCluster {
-	c := &reshardedCluster{lived: live(t, backup.OpenFolder(vfs.Default, filepath.Join(t.TempDir(), "place")), 1)}
+	c := &reshardedCluster{lived: live(t, buckettest.Of(map[string][]byte{}), 1)} // files would be dated by the real clock
 	for _, key := range reshardedKeys {
 		c.write(1, words("SET", key, "1"))
 	}

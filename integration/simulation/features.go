@@ -103,7 +103,7 @@ var features = []feature{
 	{name: "rolling", percent: 20, weight: 1, exclusive: true, inject: inSource(rollingRestart)},
 	{name: "clock", percent: 20, weight: 1, inject: inSource(skewClock)},
 	{name: "wrong-start", percent: 20, replicated: true, weight: 1, exclusive: true, inject: inSource(startWithWrongClock)},
-	{name: "reset-clock", percent: 12, weight: 1, exclusive: true, inject: inSource(resetToWrongClocks)},
+	{name: "reset-clock", percent: 30, weight: 1, exclusive: true, inject: inSource(resetToWrongClocks)},
 	{name: "suspend", percent: 25, replicated: true, weight: 3, targetsLeader: true, inject: inSource(suspend)},
 	{name: "hand-over", percent: 25, replicated: true, weight: 2, inject: inSource(handOver)},
 	{name: "torn", percent: 20, replicated: true, weight: 1, targetsLeader: true, inject: inSource(interruptHandOver)},
@@ -153,7 +153,7 @@ var otherLimits = []string{"db-limit", "feeds"}
 // conflicts lists the sets of features that no seed has together.
 var conflicts = func() [][]string {
 	sets := [][]string{{"no-overflow", "maxdisk"}, {"no-overflow", "huge-collection"}, {"shards", "forwarding"}, {"degraded-disk", "degraded-links"}}
-	sets = append(sets, []string{"reset-clock", "restore"}, []string{"reset-clock", "standby"})        // both use the dates of entries
+	sets = append(sets, []string{"reset-clock", "restore"}, []string{"reset-clock", "standby"})                             // both use the dates of entries
 	for _, name := range []string{"migrate", "reshard", "migrate-near-limit", "move-near-maxdisk", "move-near-maxmemory"} { // deadlines could move between different clocks
 		sets = append(sets, []string{"reset-clock", name})
 	}

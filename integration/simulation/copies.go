@@ -187,12 +187,12 @@ func (r *Run) chooseRestoreTime() (at time.Time, err error) {
 	return at, nil
 }
 
-// redateBackups dates the files in the backup location by the simulated clock. That may be minutes ahead of the file system's,
+// redateBackups dates the files of the archived log by the simulated clock. That may be minutes ahead of the file system's,
 // and a restore distrusts log entries that are dated after their files.
 func (r *Run) redateBackups() error {
 	now := time.Now()
 	return filepath.WalkDir(r.backupLocation(), func(path string, _ fs.DirEntry, err error) error {
-		if err == nil {
+		if err == nil && strings.Contains(path, "/log/") {
 			err = os.Chtimes(path, now, now)
 		}
 		if errors.Is(err, fs.ErrNotExist) { // a node has just renamed or deleted it

@@ -133,6 +133,7 @@ func (m *valkeyMover) move(back bool) (copied, dropped time.Duration, err error)
 		return 0, 0, err
 	}
 	err = m.b.poll(migrationTimeout, reshardPoll, func() (bool, error) {
+		//lint:ignore SA1019 CLUSTER SLOTS is the form that all peers support
 		slots, err := m.clients[to].ClusterSlots(m.b.ctx).Result()
 		for _, s := range slots {
 			if s.Start == 0 && s.Nodes[0].ID == m.ids[to] {

@@ -497,10 +497,11 @@ func (b *scheduler) requestBackup(ctx context.Context) (string, error) {
 
 // pending reports whether a backup is running or has been postponed. A postponed one is retried at once.
 func (b *scheduler) pending() bool {
+	now := b.clock() // takes a lock
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &b.mu.schedulerState
-	if s.postponed = s.postponed && (s.cancelRound != nil || s.isDue(b.config(), b.clock())); s.postponed {
+	if s.postponed = s.postponed && (s.cancelRound != nil || s.isDue(b.config(), now)); s.postponed {
 		s.retryAt = time.Time{}
 		b.wakeUp()
 	}

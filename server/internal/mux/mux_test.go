@@ -255,9 +255,11 @@ func TestLinkToAnUnresponsivePeerFails(t *testing.T) {
 		dialer := startEnd(t, near, false)
 		s := dialer.open()
 		time.Sleep(maxMissedChecks*checkInterval - time.Millisecond)
-		if dialer.run(func() {}); s.err != nil {
-			t.Fatalf("the link failed early: %v", s.err)
-		}
+		dialer.run(func() {
+			if s.err != nil {
+				t.Errorf("the link failed early: %v", s.err)
+			}
+		})
 		time.Sleep(2 * time.Millisecond)
 		if dialer.run(func() {}); !errors.Is(s.err, ErrUnresponsive) || !errors.Is(dialer.err, ErrUnresponsive) {
 			t.Errorf("the errors are %v and %v, want %v", s.err, dialer.err, ErrUnresponsive)

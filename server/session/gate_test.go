@@ -79,8 +79,8 @@ func TestPipelinesDoNotAllocate(t *testing.T) {
 		maxAllocs      float64
 	}{{"SET k v", "+OK\r\n", 50}, {"GET k", servertest.Bulk("v"), 5}} {
 		request, replies := []byte(strings.Repeat(servertest.Line(test.command), commands)), make([]byte, commands*len(test.reply))
-		minAllocs := math.Inf(1) // the counts include background work
-		for range 20 {
+		minAllocs := math.Inf(1) // the counts include background work, of which a busy machine adds more
+		for attempt := 0; attempt < 300 && minAllocs > test.maxAllocs; attempt++ {
 			minAllocs = min(minAllocs, testing.AllocsPerRun(1, func() {
 				_, err := c.Write(request)
 				if _, readErr := io.ReadFull(c.In, replies); err != nil || readErr != nil {

@@ -157,6 +157,7 @@ var conflicts = func() [][]string {
 	for _, name := range []string{"migrate", "reshard", "migrate-near-limit", "move-near-maxdisk", "move-near-maxmemory"} { // deadlines could move between different clocks
 		sets = append(sets, []string{"reset-clock", name})
 	}
+	sets = append(sets, []string{"reset-clock", "upgrade"}) // a reset needs feature level 8
 	// With several shards there is only one database, so these workloads would lose keys to the cache's limit.
 	for _, durable := range []string{"histories", "queues", "huge-collection", "ledger"} {
 		for _, limit := range []string{"db-limit", "maxdisk", "no-overflow"} {

@@ -69,7 +69,7 @@ func (x *forwardedWait) outlasts(now time.Time) bool {
 
 // encodeTimeout returns the argument for the rest of a timeout. It is never 0, which would mean no timeout.
 func encodeTimeout(left time.Duration, inSeconds bool) []byte {
-	if left = max(left, time.Millisecond); inSeconds {
+	if left = max(left.Truncate(time.Millisecond), time.Millisecond); inSeconds {
 		return strconv.AppendFloat(nil, left.Seconds(), 'f', 3, 64)
 	}
 	return strconv.AppendInt(nil, left.Milliseconds(), 10)

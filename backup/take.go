@@ -145,6 +145,22 @@ func fetchMetadata(ctx context.Context, from Source) (d cluster.Document, err er
 	return d, err
 }
 
+// ownsItsSlots reports whether a shard owns all slots that the metadata assigns to it.
+func ownsItsSlots(o *keyspace.Ownership, d *cluster.Document, shard uint32) bool {
+	for _, p := range d.AllPlacements() {
+		for _, g := range o.Groups(p.Databases) {
+			for _, slots := range p.Slots[shard] {
+				for slot := slots.From; slot <= slots.To; slot++ {
+					if g.Table.State(slot) != keyspace.Owned {
+						return false
+					}
+				}
+			}
+		}
+	}
+	return true
+}
+
 // backupJob is the state of one call of Take.
 type backupJob struct {
 	source     Source
@@ -196,7 +212,7 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 	}); err != nil {
 		return err
 	}
-	if !slices.EqualFunc(before.Shards, d.Shards, func(a, b cluster.Shard) bool { return a.ID == b.ID && slices.Equal(a.Slots, b.Slots) }) {
+	if !before.SamePlacements(&d) {
 		return ErrMoving
 	}
 	// The level of the cluster's entries only rises, so the one at the end covers the whole backup.
@@ -303,14 +319,7 @@ func (t *backupJob) storeSnapshot(ctx context.Context, s cluster.Shard, stream i
 	if h.Cluster != t.manifest.Cluster() || h.Shard != s.ID {
 		return nil, fmt.Errorf("the stream belongs to shard %d of cluster %s", h.Shard, h.Cluster)
 	}
-	for _, slots := range s.Slots {
-		for slot := int(slots.From); slot <= int(slots.To); slot++ {
-			if state.State(uint16(slot)) != keyspace.Owned {
-				return nil, ErrMoving
-			}
-		}
-	}
-	if state.OnTheMove() {
+	if state.OnTheMove() || !ownsItsSlots(state.Ownership(), &t.manifest.Document, s.ID) {
 		return nil, ErrMoving
 	}
 	keys := h.Keys()

@@ -90,6 +90,7 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	a.registerMoves()
 	a.registerMigrations()
 	a.registerReshard()
+	a.registerPlacement()
 	a.registerSnapshots()
 	a.registerMarks()
 	a.registerBackups()
@@ -278,8 +279,8 @@ func (a admin) registerNodes() {
 		about(func(id NodeID) Op { return &Remove{id} }))
 }
 
-// checkClusterMode returns an error if any node has cluster-enabled no. Operations that need several shards call it,
-// because such a node could not redirect its clients, and would serve none.
+// checkClusterMode returns an error if any node has cluster-enabled no. Operations that move slots of all databases call it,
+// because they would break the commands across slots of such a node's clients.
 func (a admin) checkClusterMode(ctx context.Context) error {
 	r, err := a.survey(ctx)
 	if err != nil {
@@ -294,8 +295,8 @@ func (a admin) checkClusterMode(ctx context.Context) error {
 	if len(nodes) == 0 {
 		return nil
 	}
-	return adminError(refuse("%s, and would stop serving clients if there were a second shard. "+
-		"Start all nodes with cluster-enabled yes first; applications then need a client for Redis Cluster", sentenceFor(nodes, "has cluster-enabled no", "have cluster-enabled no")))
+	return adminError(refuse("%s, so its clients may use commands across slots. Use larder cluster move-database or spread-database, "+
+		"or start all nodes with cluster-enabled yes first; applications then need a client for Redis Cluster", sentenceFor(nodes, "has cluster-enabled no", "have cluster-enabled no")))
 }
 
 type shardPath struct {

@@ -36,15 +36,24 @@ func (a admin) registerReshard() {
 		about(func() Op { return &CancelReshard{} }))
 }
 
-// startReshard checks the preconditions of a reshard, rehearses it, and starts it.
 func (a admin) startReshard(ctx context.Context, in *body[ReshardRequest]) (*body[ReshardPlan], error) {
+	op := &StartReshard{Shards: in.Body.Shards, Evict: in.Body.Evict, Now: a.Clock().UnixMilli()}
+	return a.runReshard(ctx, op, in.Body.DryRun, func(_ *Document, sizes *sizeTable) error {
+		if op.Shards == 1 {
+			return nil
+		}
+		return a.checkSeveralShards(ctx, sizes)
+	})
+}
+
+// runReshard rehearses an Op that starts a reshard, and applies it. check, which may be nil, gets the metadata after the Op.
+func (a admin) runReshard(ctx context.Context, op Op, dryRun bool, check func(after *Document, sizes *sizeTable) error) (*body[ReshardPlan], error) {
 	latest, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	v, err := a.Meta.Latest(latest)
 	if err != nil {
 		return nil, adminError(err)
 	}
-	op := &StartReshard{Shards: in.Body.Shards, Evict: in.Body.Evict, Now: a.Clock().UnixMilli()}
 	d, err := op.Apply(*v.Document)
 	if err != nil {
 		return nil, adminError(err)
@@ -52,9 +61,13 @@ func (a admin) startReshard(ctx context.Context, in *body[ReshardRequest]) (*bod
 	if a.Sizes == nil {
 		return nil, adminError(refuse("this node cannot measure the shards"))
 	}
-	sizes := a.collectSizes(ctx, v.Document, SizesRequest{SlotWeights: true})
-	if op.Shards > 1 {
-		if err := a.checkSeveralShards(ctx, sizes); err != nil {
+	q := SizesRequest{SlotWeights: true}
+	if d.Reshard != nil {
+		q.Databases = d.Reshard.Databases
+	}
+	sizes := a.collectSizes(ctx, v.Document, q)
+	if check != nil {
+		if err := check(&d, sizes); err != nil {
 			return nil, err
 		}
 	}
@@ -62,7 +75,7 @@ func (a admin) startReshard(ctx context.Context, in *body[ReshardRequest]) (*bod
 	if err != nil {
 		return nil, adminError(err)
 	}
-	if !in.Body.DryRun {
+	if !dryRun {
 		if _, err := a.apply(ctx, op); err != nil {
 			return nil, err
 		}

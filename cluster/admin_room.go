@@ -34,8 +34,8 @@ func (a admin) planner() *Planner {
 // checkSeveralShards returns an error if clients could not reach all keys in a cluster with several shards.
 func (a admin) checkSeveralShards(ctx context.Context, sizes *sizeTable) error {
 	if db := sizes.lastDatabase(); db > 0 {
-		return adminError(refuse("database %d has keys, and a cluster with several shards has only database 0. "+
-			"With cluster-enabled no, move the keys of the other databases to database 0 or to another cluster, or delete them", db))
+		return adminError(refuse("database %d has keys, and cluster mode has only database 0. "+
+			"With cluster-enabled no, use larder cluster move-database or spread-database instead", db))
 	}
 	return a.checkClusterMode(ctx)
 }
@@ -97,8 +97,8 @@ func (a admin) checkMove(ctx context.Context, o *MoveReplica, evict bool) error 
 
 // checkMigration returns a refusal if a node of a migration's target has no room for a second copy of the slots.
 func (a admin) checkMigration(ctx context.Context, o *MigrateSlots, evict bool) error {
-	return a.checkRoom(ctx, o, evictFlag, func(d, _ *Document, sizes *sizeTable) *shortage {
-		size, _ := sizes.slotSizes(d).of(union(o.Slots, nil))
+	return a.checkRoom(ctx, o, evictFlag, func(d, next *Document, sizes *sizeTable) *shortage {
+		size, _ := sizes.slotSizes(d, next.Migration(d.NextID).Databases).of(union(o.Slots, nil))
 		if size == (Size{}) {
 			return nil
 		}

@@ -35,7 +35,7 @@ func (a *Agent) guardPiece(d *Document) {
 
 // stepReshard measures all nodes, and takes the next step of the reshard if that is possible.
 func (a *Agent) stepReshard(seen *Document, idle time.Duration) {
-	in := reshardInputs{sizes: a.sizes.source.collect(a.ctx, seen, SizesRequest{SlotWeights: true}, sizesTimeout), idle: idle, now: a.opts.Clock().UnixMilli()}
+	in := reshardInputs{sizes: a.sizes.source.collect(a.ctx, seen, SizesRequest{SlotWeights: true, Databases: seen.Reshard.Databases}, sizesTimeout), idle: idle, now: a.opts.Clock().UnixMilli()}
 	in.backupPending = a.opts.BackupPending != nil && a.opts.BackupPending()
 	d, err := a.opts.Meta.Update(a.ctx, func(d Document) (Document, error) {
 		if d.Reshard == nil || d.Reshard.Piece != seen.Reshard.Piece { // the sizes are outdated

@@ -158,7 +158,7 @@ type ControlOptions struct {
 	Replicas Replicas
 	// Log returns the log of a shard for a migration's commands, or nil if this node does not lead the shard.
 	Log func(shard uint32) ShardLog
-	// OneShard is true if this node can serve clients only while there is a single shard (cluster-enabled no).
+	// OneShard is true if this node has cluster-enabled no.
 	OneShard bool
 	// Machine identifies the machine that this node runs on, or is "".
 	Machine string

@@ -61,6 +61,8 @@ type Document struct {
 	Shards     []Shard     `json:"shards"`
 	Moves      []Move      `json:"moves,omitempty"`
 	Migrations []Migration `json:"migrations,omitempty"`
+	// Placements has the slot maps that differ from that of database 0 (placement.go). It is never modified in place.
+	Placements []Placement `json:"placements,omitempty"`
 	// Reshard is nil unless a reshard is in progress. It is never modified in place.
 	Reshard *Reshard `json:"reshard,omitempty"`
 	// BalanceBytes makes the planner balance the sizes of the replicas instead of their numbers. The first new node, Rebalance
@@ -115,7 +117,7 @@ type Range = keyspace.SlotRange
 // Shard is a Raft group that owns slots.
 type Shard struct {
 	ID    uint32  `json:"id"`
-	Slots []Range `json:"slots"` // sorted and not adjacent
+	Slots []Range `json:"slots"` // of database 0; sorted and not adjacent
 	// Replicas are the nodes that should hold the shard. The first is the preferred leader, and the first
 	// Document.VotersIn of them vote.
 	Replicas []NodeID `json:"replicas"`
@@ -168,6 +170,8 @@ type Migration struct {
 	Attempt uint64 `json:"attempt"`
 	Paused  bool   `json:"paused,omitempty"`
 	Begun   int64  `json:"begun,omitempty"` // Unix milliseconds
+	// Databases is empty if the slots of all databases migrate.
+	Databases DatabaseSet `json:"databases,omitzero"`
 }
 
 // VotersOf returns how many of r replicas vote: the largest odd number not above r, or 0. An even number adds no fault
@@ -228,7 +232,7 @@ func strictJSON(b []byte, v any) error {
 	return nil
 }
 
-// Clone returns a copy that can be modified. Reshard, Databases, Users, Mark and Promoted remain shared.
+// Clone returns a copy that can be modified. Placements, Reshard, Databases, Users, Mark and Promoted remain shared.
 func (d Document) Clone() Document {
 	d.Voters = slices.Clone(d.Voters)
 	d.Nodes = slices.Clone(d.Nodes)

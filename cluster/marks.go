@@ -71,6 +71,8 @@ type Markable struct {
 	}
 	// Slots returns the shard's current slot table.
 	Slots func() *keyspace.SlotTable
+	// Ownership returns the slot tables of all databases. If it is set, Slots is not used.
+	Ownership func() *keyspace.Ownership
 	// Loop is the pseudo event loop ID in the origin of marker entries.
 	Loop uint32
 }
@@ -83,11 +85,12 @@ type markRequest struct {
 
 // markResult is the result of a step on one shard.
 type markResult struct {
-	Error  string       `json:"error,omitempty"`
-	Leader NodeID       `json:"leader,omitempty"` // after an error: the current leader, if known
-	Hold   raftfsm.Hold `json:"hold"`
-	At     Position     `json:"at"`
-	Owned  []Range      `json:"owned,omitempty"` // slots that the shard owns at the marker
+	Error  string          `json:"error,omitempty"`
+	Leader NodeID          `json:"leader,omitempty"` // after an error: the current leader, if known
+	Hold   raftfsm.Hold    `json:"hold"`
+	At     Position        `json:"at"`
+	Owned  []Range         `json:"owned,omitempty"`  // slots that the shard owns at the marker
+	Others []DatabaseSlots `json:"others,omitempty"` // likewise; see OwnedSlots
 }
 
 // markResults holds the results of a step by shard ID.
@@ -127,11 +130,7 @@ func (m *Markable) runStep(ctx context.Context, path string, h raftfsm.Hold) (a 
 	case pathRelease:
 		m.Group.Release(h)
 	case pathMark:
-		var slots *keyspace.SlotTable
-		a.At.Index, a.At.Term, err = m.Group.Mark(ctx, h, m.Loop, func() { slots = m.Slots() })
-		if err == nil {
-			a.Owned = ownedSlots(slots)
-		}
+		a, err = m.mark(ctx, h)
 	}
 	if err != nil {
 		a = markResult{Error: err.Error(), Leader: NodeID(m.Group.Stats().LeaderID)}
@@ -139,19 +138,20 @@ func (m *Markable) runStep(ctx context.Context, path string, h raftfsm.Hold) (a 
 	return a
 }
 
-// ownedSlots returns the slots that are owned according to the table.
-func ownedSlots(t *keyspace.SlotTable) (list []Range) {
-	for slot := range Slots {
-		if t.State(uint16(slot)) != keyspace.Owned {
-			continue
+// mark logs the marker entry, and reports the slots that the shard owns at that point.
+func (m *Markable) mark(ctx context.Context, h raftfsm.Hold) (a markResult, err error) {
+	if m.Ownership == nil {
+		var table *keyspace.SlotTable
+		if a.At.Index, a.At.Term, err = m.Group.Mark(ctx, h, m.Loop, func() { table = m.Slots() }); err == nil {
+			a.Owned = table.Ranges(keyspace.Owned, 0)
 		}
-		if n := len(list); n > 0 && int(list[n-1].To) == slot-1 {
-			list[n-1].To++
-		} else {
-			list = append(list, Range{From: uint16(slot), To: uint16(slot)})
-		}
+		return a, err
 	}
-	return list
+	var tables *keyspace.Ownership
+	if a.At.Index, a.At.Term, err = m.Group.Mark(ctx, h, m.Loop, func() { tables = m.Ownership() }); err == nil {
+		a.Owned, a.Others = OwnedSlots(tables)
+	}
+	return a, err
 }
 
 // markStepHandler returns the control API handler for the step that path names.
@@ -324,11 +324,26 @@ func (m *Marker) guessLeader(v *View, shard uint32) NodeID {
 
 var errTwoOwners = errors.New("a slot is owned by two shards")
 
-// checkOwners returns an error unless every slot has exactly one owner.
+// checkOwners returns an error unless every slot of every database has exactly one owner.
 func (all markResults) checkOwners() error {
+	var sets []DatabaseSet
+	for _, a := range all {
+		for _, s := range a.Others {
+			sets = append(sets, s.Databases)
+		}
+	}
+	for _, class := range keyspace.Partition(sets) {
+		if err := all.checkOwnersIn(class.First()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (all markResults) checkOwnersIn(db int) error {
 	var owners [Slots]int
 	for _, a := range all {
-		for _, r := range a.Owned {
+		for _, r := range ownedIn(db, a.Owned, a.Others) {
 			for slot := int(r.From); slot <= int(r.To) && slot < Slots; slot++ {
 				owners[slot]++
 			}

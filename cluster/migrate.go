@@ -40,6 +40,8 @@ type MigratorOptions struct {
 	Source ShardLog
 	Export func(ranges []keyspace.SlotRange) *keyspace.SlotExport
 	Seed   func() uint64
+	// ExportIn replaces Export if it is set. Migrations that name databases need it.
+	ExportIn func(databases DatabaseSet, ranges []keyspace.SlotRange) *keyspace.SlotExport
 	// Target returns the log of a target shard.
 	Target func(shard uint32) ShardLog
 
@@ -218,7 +220,14 @@ func (r *migrationRun) copyRecords(ctx context.Context) (x *keyspace.SlotExport,
 		return nil, err
 	}
 	r.importSeq, r.pendingRemovals = 0, 0
-	x = r.migrator.opts.Export(r.ranges)
+	switch o := &r.migrator.opts; {
+	case o.ExportIn != nil:
+		x = o.ExportIn(r.m.Databases.OrAll(), r.ranges)
+	case r.m.Databases.IsZero():
+		x = o.Export(r.ranges)
+	default:
+		return nil, errors.New("a migration of databases needs MigratorOptions.ExportIn")
+	}
 	defer func() {
 		if err = cmp.Or(err, r.awaitEntry()); err != nil {
 			x.Close()
@@ -327,7 +336,7 @@ func (r *migrationRun) freezeAndCommit(ctx context.Context, x *keyspace.SlotExpo
 // sendRestAndSeal sends the remaining changes of the frozen slots and seals the import. The seal shares an entry with
 // the last changes, because clients are waiting.
 func (r *migrationRun) sendRestAndSeal(ctx context.Context, x *keyspace.SlotExport) error {
-	seal := command.SlotsArgs(command.SlotsSeal, r.m.ID, r.m.Attempt, r.ranges)
+	seal := r.stepArgs(command.SlotsSeal)
 	for {
 		parts, err := x.Changes(maxChangesPerRead, r.migrator.opts.Part)
 		if err != nil {
@@ -418,6 +427,11 @@ func (r *migrationRun) applyOp(ctx context.Context, o Op) error {
 	return nil
 }
 
+// stepArgs returns a LARDER.SLOTS command of this attempt.
+func (r *migrationRun) stepArgs(step string) [][]byte {
+	return command.SlotsArgsIn(r.m.Databases, step, r.m.ID, r.m.Attempt, r.ranges)
+}
+
 // sourceStep runs a LARDER.SLOTS step on the source.
 func (r *migrationRun) sourceStep(ctx context.Context, step string) error {
 	if err := r.runStep(ctx, r.migrator.opts.Source, step); err != nil {
@@ -428,7 +442,7 @@ func (r *migrationRun) sourceStep(ctx context.Context, step string) error {
 
 // runStep runs a LARDER.SLOTS step on a shard.
 func (r *migrationRun) runStep(ctx context.Context, log ShardLog, step string) error {
-	_, err := r.propose(ctx, log, command.SlotsArgs(step, r.m.ID, r.m.Attempt, r.ranges))
+	_, err := r.propose(ctx, log, r.stepArgs(step))
 	if err != nil {
 		return fmt.Errorf("%s: %w", step, err)
 	}
@@ -445,7 +459,7 @@ func (r *migrationRun) pace() {
 // dropSlots makes a shard delete its data in the slots, in paced steps.
 func (r *migrationRun) dropSlots(ctx context.Context, log ShardLog) error {
 	for {
-		replies, err := r.propose(ctx, log, command.SlotsArgs(command.SlotsDrop, r.m.ID, r.m.Attempt, r.ranges))
+		replies, err := r.propose(ctx, log, r.stepArgs(command.SlotsDrop))
 		if err != nil {
 			return fmt.Errorf("%s: %w", command.SlotsDrop, err)
 		}

@@ -13,7 +13,7 @@ import (
 // The first STATE step tells the target that the walk has ended; see keyspace.Keyspace.ImportCatchesUp. The target is
 // busy for each further one while it scans. A target that restarts forgets the first, so two in a row must succeed.
 func (r *migrationRun) awaitIndexes(ctx context.Context, x *keyspace.SlotExport) error {
-	state := [][][]byte{command.SlotsArgs(command.SlotsState, r.m.ID, r.m.Attempt, r.ranges)}
+	state := [][][]byte{r.stepArgs(command.SlotsState)}
 	for accepted, failed := 0, 0; accepted < 2; {
 		_, err := r.target.Propose(ctx, state)
 		switch {

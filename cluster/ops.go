@@ -65,6 +65,8 @@ var ops = map[string]func() Op{
 	"flip-migration":         func() Op { return &FlipMigration{} },
 	"end-migration":          func() Op { return &EndMigration{} },
 	"start-reshard":          func() Op { return &StartReshard{} },
+	"move-databases":         func() Op { return &MoveDatabases{} },
+	"spread-databases":       func() Op { return &SpreadDatabases{} },
 	"pause-reshard":          func() Op { return &PauseReshard{} },
 	"resume-reshard":         func() Op { return &ResumeReshard{} },
 	"cancel-reshard":         func() Op { return &CancelReshard{} },
@@ -174,9 +176,11 @@ type (
 
 // clientVisible extracts the parts of the metadata whose change increments the epoch.
 func clientVisible(d *Document) (v struct {
-	nodes  []visibleNode
-	shards []visibleShard
+	nodes      []visibleNode
+	shards     []visibleShard
+	placements []Placement
 }) {
+	v.placements = d.Placements
 	for _, n := range d.Nodes {
 		v.nodes = append(v.nodes, visibleNode{n.ID, n.Client, n.Secure, n.State == NodeGone})
 	}
@@ -319,6 +323,8 @@ func (o RemoveShard) Apply(d Document) (Document, error) {
 		return d, refuse("there is no shard %d", o.Shard)
 	case len(s.Slots) > 0:
 		return d, refuse("shard %d owns %d slots: migrate them first", o.Shard, CountSlots(s.Slots))
+	case !d.DatabasesOn(s).IsZero():
+		return d, refuse("shard %d holds %s: use larder cluster move-database first", o.Shard, nameDatabases(d.DatabasesOn(s)))
 	case d.activeMove(o.Shard) != nil:
 		return d, refuse("move %d of shard %d is in progress", d.activeMove(o.Shard).ID, o.Shard)
 	}

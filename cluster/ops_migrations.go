@@ -13,7 +13,8 @@ import (
 
 // MigrateSlots starts a migration of slots from one shard to another. It is refused on a standby, and unless both
 // shards are bootstrapped, From owns the slots, and none of them is already migrating. It is also refused while there
-// are too many migrations, a very old one, or a reshard.
+// are too many migrations, a very old one, or a reshard. It moves the slots of all databases if they have one slot map, and
+// otherwise those of database 0.
 type MigrateSlots struct {
 	From  uint32  `json:"from"`
 	To    uint32  `json:"to"`
@@ -26,11 +27,14 @@ func (o MigrateSlots) Apply(d Document) (Document, error) {
 	if err := d.checkNoReshard(); err != nil {
 		return d, err
 	}
-	return o.start(d)
+	if len(d.Placements) > 0 {
+		return o.start(d, keyspace.DatabasesOf(0))
+	}
+	return o.start(d, DatabaseSet{})
 }
 
-// start is Apply for the pieces of a reshard too.
-func (o MigrateSlots) start(d Document) (Document, error) {
+// start is Apply for the pieces of a reshard too. See Migration.Databases.
+func (o MigrateSlots) start(d Document, databases DatabaseSet) (Document, error) {
 	from, to := d.Shard(o.From), d.Shard(o.To)
 	switch {
 	case d.Source != "":
@@ -62,15 +66,15 @@ func (o MigrateSlots) start(d Document) (Document, error) {
 		if m.ID+keyspace.RememberedMigrations/2 <= d.NextID {
 			return d, refuse("migration %d is too old: resume or cancel it before starting others", m.ID)
 		}
-		if overlap(m.Slots, slots) {
+		if overlap(m.Slots, slots) && m.Databases.OrAll().Overlaps(databases.OrAll()) {
 			return d, refuse("migration %d is already moving some of these slots", m.ID)
 		}
 	}
-	if foreign := without(slots, from.Slots); len(foreign) > 0 {
+	if foreign := d.unownedSlots(databases.OrAll(), o.From, slots); len(foreign) > 0 {
 		return d, refuse("shard %d does not own the slots %d to %d", o.From, foreign[0].From, foreign[0].To)
 	}
 	d = d.Clone()
-	d.Migrations = append(d.Migrations, Migration{ID: d.NextID, From: o.From, To: o.To, Slots: slots, State: MigrationCopying, Begun: o.Now})
+	d.Migrations = append(d.Migrations, Migration{ID: d.NextID, From: o.From, To: o.To, Slots: slots, State: MigrationCopying, Begun: o.Now, Databases: databases})
 	d.NextID++
 	return d, nil
 }
@@ -225,14 +229,6 @@ func (d Document) changeMigration(id uint64, change func(*Migration) error) (Doc
 		next.flipSlots(m)
 	}
 	return next, nil
-}
-
-// flipSlots moves a migration's slots to the target in the slot map, and marks the migration as flipped.
-func (d *Document) flipSlots(m *Migration) {
-	from, to := d.Shard(m.From), d.Shard(m.To)
-	from.Slots = append([]Range{}, without(from.Slots, m.Slots)...)
-	to.Slots = union(to.Slots, m.Slots)
-	m.State = MigrationFlipped
 }
 
 // checkAttempt returns a refusal unless attempt is the migration's current attempt.

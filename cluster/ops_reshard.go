@@ -2,17 +2,21 @@ package cluster
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 )
 
-// Reshard records a change of the number of shards that is in progress. The meta group's leader executes it as a series of
+// Reshard records a change of the number of shards, or of the shards of some databases, that is in progress.
+// The meta group's leader executes it as a series of
 // migrations, one piece at a time (reshard.go). The slot map shows how far it has come.
 type Reshard struct {
 	Shards int `json:"shards"`
+	// Databases is empty if the reshard concerns all. Otherwise Shards is the number of their shards.
+	Databases DatabaseSet `json:"databases,omitzero"`
 	// Transfers is the plan. A target is added when its turn comes, so those from FirstNew on may not exist yet.
 	Transfers []Transfer `json:"transfers,omitempty"`
 	FirstNew  uint32     `json:"first_new"`
-	// Remove lists the shards that are removed at the end.
+	// Remove lists the shards that give up all slots of the databases. They are removed at the end, unless they hold others.
 	Remove []uint32 `json:"remove,omitempty"`
 	// Evict allows pieces that do not fit, if eviction can make room for them.
 	Evict    bool `json:"evict,omitempty"`
@@ -39,10 +43,40 @@ type Transfer struct {
 	Slots []Range `json:"slots"`
 }
 
+// isWhole reports whether the transfer moves whole databases. It then has a single piece.
+func (t Transfer) isWhole() bool { return CountSlots(t.Slots) == Slots }
+
+// String describes the reshard, with an article.
+func (r *Reshard) String() string {
+	switch {
+	case r.Databases.IsZero():
+		return "a reshard to " + countOf(r.Shards, "shard")
+	case r.Shards == 1:
+		return fmt.Sprintf("a move of %s to shard %d", nameDatabases(r.Databases), r.Transfers[0].To)
+	}
+	return fmt.Sprintf("a spread of %s over %d shards", nameDatabases(r.Databases), r.Shards)
+}
+
+// command returns the command line that resumes the reshard.
+func (r *Reshard) command() string {
+	switch {
+	case r.Databases.IsZero():
+		return fmt.Sprintf("larder cluster reshard %d", r.Shards)
+	case r.Shards == 1:
+		return fmt.Sprintf("larder cluster move-database %v --to %d", r.Databases, r.Transfers[0].To)
+	}
+	return fmt.Sprintf("larder cluster spread-database %v --shards %d", r.Databases, r.Shards)
+}
+
+// continues reports whether the reshard, which may be nil, has a goal and is not canceled.
+func (r *Reshard) continues(shards int, databases DatabaseSet) bool {
+	return r != nil && r.Shards == shards && r.Databases == databases && !r.Canceled
+}
+
 // slotsLeft returns the slots of a transfer that its target does not own yet.
 func (d *Document) slotsLeft(t Transfer) []Range {
 	if to := d.Shard(t.To); to != nil {
-		return without(t.Slots, to.Slots)
+		return without(t.Slots, d.SlotsIn(d.Reshard.Databases.First(), to))
 	}
 	return t.Slots
 }
@@ -67,7 +101,7 @@ func (d Document) withReshard(change func(r *Reshard)) Document {
 // checkNoReshard refuses the manual changes that would interfere with a reshard.
 func (d *Document) checkNoReshard() error {
 	if d.Reshard != nil {
-		return refuse("a reshard to %s is in progress: wait for its end, or run larder cluster cancel --reshard", countOf(d.Reshard.Shards, "shard"))
+		return refuse("%v is in progress: wait for its end, or run larder cluster cancel --reshard", d.Reshard)
 	}
 	return nil
 }
@@ -84,25 +118,21 @@ type StartReshard struct {
 
 // Apply implements Op.
 func (o StartReshard) Apply(d Document) (Document, error) {
-	if r := d.Reshard; r != nil && r.Shards == o.Shards && !r.Canceled {
-		return ResumeReshard{o.Now}.Apply(d.withReshard(func(r *Reshard) { r.Evict, r.Caution = o.Evict, 0 }))
+	if d.Reshard.continues(o.Shards, DatabaseSet{}) {
+		return d.resumeReshard(o.Evict, o.Now)
 	}
-	old := d.nodeWithoutSizes()
-	switch {
-	case d.Source != "":
-		return d, errStandbyShards
-	case o.Shards < 1 || o.Shards > MaxShards:
+	if o.Shards < 1 || o.Shards > MaxShards {
 		return d, refuse("invalid number of shards %d: must be from 1 to %d", o.Shards, MaxShards)
-	case old != nil:
-		return d, refuse("resharding needs version 0.8.0 or later on all nodes: upgrade or remove node %s first", old.Client)
-	case d.Reshard != nil:
-		return d, d.checkNoReshard()
-	case len(d.Migrations) > 0:
-		return d, refuse("migration %d is in progress: wait for its end, or cancel it", d.Migrations[0].ID)
-	case d.LastShard > maxShardID:
-		return d, refuse("shard IDs are exhausted")
 	}
-	r := &Reshard{Shards: o.Shards, FirstNew: d.LastShard + 1, Remove: d.shardsToRemove(len(d.Shards) - o.Shards), Evict: o.Evict, Begun: o.Now, Resumed: o.Now}
+	if err := d.checkMayReshard(); err != nil {
+		return d, err
+	}
+	if len(d.Placements) > 0 {
+		return d, refuse("databases 0 and %d are not on the same shards, so a reshard cannot cover both: "+
+			"use larder cluster move-database or spread-database for each", d.Placements[0].Databases.First())
+	}
+	r := d.newReshard(o.Shards, DatabaseSet{}, o.Evict, o.Now)
+	r.Remove = d.shardsToVacate(r, len(d.Shards)-o.Shards)
 	r.Transfers = d.planTransfers(r)
 	if len(r.Transfers)+len(r.Remove) > 0 {
 		d.Reshard, d.BalanceBytes = r, true
@@ -110,9 +140,36 @@ func (o StartReshard) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// shardsToRemove chooses n shards with few slots. Among those of equal size it takes the ones on the nodes with the most replicas,
-// so that the others end up spread over the nodes.
-func (d *Document) shardsToRemove(n int) (remove []uint32) {
+// newReshard returns the record of a reshard that has no plan yet.
+func (d *Document) newReshard(shards int, databases DatabaseSet, evict bool, now int64) *Reshard {
+	return &Reshard{Shards: shards, Databases: databases, FirstNew: d.LastShard + 1, Evict: evict, Begun: now, Resumed: now}
+}
+
+// resumeReshard resumes the reshard with a new value of Evict.
+func (d Document) resumeReshard(evict bool, now int64) (Document, error) {
+	return ResumeReshard{now}.Apply(d.withReshard(func(r *Reshard) { r.Evict, r.Caution = evict, 0 }))
+}
+
+// checkMayReshard returns a refusal if no reshard can start now.
+func (d *Document) checkMayReshard() error {
+	switch old := d.nodeWithoutSizes(); {
+	case d.Source != "":
+		return errStandbyShards
+	case old != nil:
+		return refuse("resharding needs version 0.8.0 or later on all nodes: upgrade or remove node %s first", old.Client)
+	case d.Reshard != nil:
+		return d.checkNoReshard()
+	case len(d.Migrations) > 0:
+		return refuse("migration %d is in progress: wait for its end, or cancel it", d.Migrations[0].ID)
+	case d.LastShard > maxShardID:
+		return refuse("shard IDs are exhausted")
+	}
+	return nil
+}
+
+// shardsToVacate chooses n shards with few slots of a reshard's databases. Among those of equal size it takes the ones on the nodes
+// with the most replicas, so that the others end up spread over the nodes.
+func (d *Document) shardsToVacate(r *Reshard, n int) (remove []uint32) {
 	type candidate struct {
 		*Shard
 		slots int
@@ -120,7 +177,7 @@ func (d *Document) shardsToRemove(n int) (remove []uint32) {
 	var left []candidate
 	replicas := map[NodeID]int{}
 	for i := range d.Shards {
-		left = append(left, candidate{&d.Shards[i], CountSlots(d.Shards[i].Slots)})
+		left = append(left, candidate{&d.Shards[i], CountSlots(d.SlotsIn(r.Databases.First(), &d.Shards[i]))})
 		for _, id := range d.Shards[i].Replicas {
 			replicas[id]++
 		}
@@ -155,7 +212,7 @@ func (d *Document) planTransfers(r *Reshard) (transfers []Transfer) {
 	var kept []share
 	for i := range d.Shards {
 		if s := &d.Shards[i]; !slices.Contains(r.Remove, s.ID) {
-			kept = append(kept, share{id: s.ID, have: CountSlots(s.Slots)})
+			kept = append(kept, share{id: s.ID, have: CountSlots(d.SlotsIn(r.Databases.First(), s))})
 		}
 	}
 	for id := r.FirstNew; len(kept) < r.Shards; id++ {
@@ -171,7 +228,7 @@ func (d *Document) planTransfers(r *Reshard) (transfers []Transfer) {
 	}
 	var offers []Transfer
 	for i := range d.Shards {
-		if _, surplus := splitRanges(d.Shards[i].Slots, want[d.Shards[i].ID]); len(surplus) > 0 {
+		if _, surplus := splitRanges(d.SlotsIn(r.Databases.First(), &d.Shards[i]), want[d.Shards[i].ID]); len(surplus) > 0 {
 			offers = append(offers, Transfer{From: d.Shards[i].ID, Slots: surplus})
 		}
 	}
@@ -264,6 +321,7 @@ func (d *Document) validateReshard(f *problems) {
 		return
 	}
 	f.check(r.Shards >= 1 && r.Shards <= MaxShards && r.Caution >= 0 && r.Caution <= maxCaution, "the reshard has an invalid number of shards or caution")
+	f.check(r.Databases.IsZero() || len(r.Transfers) > 0, "the reshard moves nothing")
 	f.check(len(r.Transfers) <= 2*MaxShards && len(r.Remove) <= MaxShards && len(r.Nodes) <= MaxReplicas, "the reshard's plan is too long")
 	exists := make(map[uint32]bool, len(d.Shards))
 	for i := range d.Shards {

@@ -49,7 +49,7 @@ type outlook struct {
 	fragile        []string // the shards that tolerate the fewest failures
 	tolerated      int      // number of node failures that every shard tolerates
 	soleVoter      string   // the only voter of all fragile shards, if there is such a node
-	oneShard       []string // nodes with cluster-enabled no in a cluster with several shards
+	oneShard       []string // nodes before 0.8.0 with cluster-enabled no in a cluster with several shards
 	metaLeaderless bool     // the meta group has no leader
 }
 
@@ -99,7 +99,7 @@ func (r *Report) outlook(links map[[2]NodeID]string) (o outlook) {
 	}
 	if len(r.Groups) > 2 {
 		for _, n := range r.Nodes {
-			if n.OneShard {
+			if n.OneShard && n.FeatureLevel < sizesLevel {
 				o.oneShard = append(o.oneShard, "node "+r.nameOf(n.ID))
 			}
 		}

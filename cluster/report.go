@@ -25,6 +25,7 @@ type Report struct {
 	Groups            []GroupReport     `json:"groups" doc:"The meta group, which has number 0, and the shards"`
 	Moves             []MoveReport      `json:"moves"`
 	Migrations        []MigrationReport `json:"migrations"`
+	Placements        []Placement       `json:"placements,omitempty" doc:"The slot maps of all databases; absent if they have the same, which the groups show"`
 	Reshard           *ReshardReport    `json:"reshard,omitempty" doc:"Present while a reshard is in progress"`
 	Warnings          []string          `json:"warnings,omitempty" doc:"Sentences about missing room and unreachable databases; the verdict includes them"`
 	BackupsReport
@@ -36,7 +37,7 @@ type Report struct {
 type NodeReport struct {
 	Node
 	Answers  bool `json:"answers" doc:"The node answered this status request"`
-	OneShard bool `json:"one_shard,omitempty" doc:"The node has cluster-enabled no, and so serves clients only while there is one shard"`
+	OneShard bool `json:"one_shard,omitempty" doc:"The node has cluster-enabled no, and before 0.8.0 serves clients only while there is one shard"`
 	Replicas int  `json:"replicas" doc:"Number of shards that the node should hold"`
 	Leads    int  `json:"leads" doc:"Number of shards that the node leads"`
 
@@ -193,6 +194,9 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 			}
 		}
 		r.Migrations = append(r.Migrations, one)
+	}
+	if len(d.Placements) > 0 {
+		r.Placements = d.AllPlacements()
 	}
 	return r
 }

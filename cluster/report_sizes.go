@@ -23,15 +23,17 @@ type ShardLoad struct {
 
 // ReshardReport is the status of a reshard in progress.
 type ReshardReport struct {
-	Shards    int       `json:"shards" doc:"The number of shards at the end"`
-	State     string    `json:"state" enum:"running,waiting,paused,canceled"`
-	Slots     int       `json:"slots" doc:"Number of slots that the reshard moves"`
-	Moved     int       `json:"moved" doc:"Number of slots that it has moved"`
-	BytesLeft int64     `json:"bytes_left" doc:"Estimated size of the other slots"`
-	Estimate  *Estimate `json:"estimate"`
-	Evict     bool      `json:"evict,omitempty" doc:"Keys may be evicted to make room"`
-	Begun     int64     `json:"begun,omitempty" doc:"Unix milliseconds"`
-	Trouble   string    `json:"trouble,omitempty" doc:"Why the reshard is waiting"`
+	Shards    int         `json:"shards" doc:"The number of shards at the end"`
+	Databases DatabaseSet `json:"databases,omitzero" doc:"Present for a move or a spread of databases; shards then counts only theirs"`
+	Goal      string      `json:"goal" doc:"For operators: the change that is in progress"`
+	State     string      `json:"state" enum:"running,waiting,paused,canceled"`
+	Slots     int         `json:"slots" doc:"Number of slots that the reshard moves"`
+	Moved     int         `json:"moved" doc:"Number of slots that it has moved"`
+	BytesLeft int64       `json:"bytes_left" doc:"Estimated size of the other slots"`
+	Estimate  *Estimate   `json:"estimate"`
+	Evict     bool        `json:"evict,omitempty" doc:"Keys may be evicted to make room"`
+	Begun     int64       `json:"begun,omitempty" doc:"Unix milliseconds"`
+	Trouble   string      `json:"trouble,omitempty" doc:"Why the reshard is waiting"`
 }
 
 // addSizes completes a report with the sizes of nodes and shards, the progress of the reshard, and warnings about room.
@@ -50,9 +52,9 @@ func (r *Report) addSizes(d *Document, sizes *sizeTable, p *Planner, now time.Ti
 	if d.Reshard != nil {
 		r.Reshard = r.reportReshard(d, sizes, now)
 	}
-	if db := sizes.lastDatabase(); db > 0 && len(d.Shards) > 1 {
-		r.Warnings = append(r.Warnings, fmt.Sprintf("Database %d has keys that no client can reach with several shards: "+
-			"run larder cluster reshard 1, and then restart the nodes with cluster-enabled no.", db))
+	if db := sizes.lastDatabase(); db > 0 && len(d.Shards) > 1 && !slices.ContainsFunc(r.Nodes, func(n NodeReport) bool { return n.OneShard }) {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("Database %d has keys that no client can reach in cluster mode: "+
+			"restart the nodes with cluster-enabled no.", db))
 	}
 	if warning := d.roomWarning(sizes, p); warning != "" {
 		r.Warnings = append(r.Warnings, warning)
@@ -69,9 +71,9 @@ func (t *sizeTable) lastDatabase() (db int) {
 
 func (r *Report) reportReshard(d *Document, sizes *sizeTable, now time.Time) *ReshardReport {
 	record := d.Reshard
-	out := &ReshardReport{Shards: record.Shards, State: "running", Evict: record.Evict, Begun: record.Begun}
+	out := &ReshardReport{Shards: record.Shards, Databases: record.Databases, Goal: record.String(), State: "running", Evict: record.Evict, Begun: record.Begun}
 	out.Moved, out.Slots = d.reshardProgress()
-	slots := sizes.slotSizes(d)
+	slots := sizes.slotSizes(d, record.Databases)
 	for _, t := range record.Transfers {
 		left, _ := slots.of(d.slotsLeft(t))
 		out.BytesLeft += left.Disk

@@ -48,7 +48,7 @@ func (d Document) stepReshard(in reshardInputs) (next Document, wait string) {
 	if wait := d.missingReport(in.sizes); wait != "" {
 		return d, wait
 	}
-	slots, room := in.sizes.slotSizes(&d), newRoom(&d, in.sizes, r.Evict)
+	slots, room := in.sizes.slotSizes(&d, r.Databases), newRoom(&d, in.sizes, r.Evict)
 	var first *shortage
 	triedToAdd := false
 	for _, t := range r.Transfers {
@@ -67,7 +67,11 @@ func (d Document) stepReshard(in reshardInputs) (next Document, wait string) {
 		case !to.Born || d.activeMove(to.ID) != nil || !to.Pinned && len(to.Replicas) < min(d.ReplicationFactor, len(d.upNodes())):
 			return d, fmt.Sprintf("waits for the replicas of shard %d", to.ID)
 		default:
-			piece, size := slots.firstPiece(left, pieceLimit(in.sizes, to.Replicas), math.Ldexp(1, r.Caution))
+			limit := pieceLimit(in.sizes, to.Replicas)
+			if t.isWhole() {
+				limit = Size{math.MaxInt64, math.MaxInt64}
+			}
+			piece, size := slots.firstPiece(left, limit, math.Ldexp(1, r.Caution))
 			if short = room.shortageForSlots(t.From, t.To, func(NodeID) Size { return size }, forChoice); short == nil {
 				return d.startPiece(MigrateSlots{From: t.From, To: t.To, Slots: piece, Now: in.now})
 			}
@@ -77,7 +81,7 @@ func (d Document) stepReshard(in reshardInputs) (next Document, wait string) {
 	if first == nil {
 		return d, "waits for a node that can take a new shard"
 	}
-	return d, first.explain(&d, fmt.Sprintf("larder cluster reshard %d %s", r.Shards, evictFlag))
+	return d, first.explain(&d, r.command()+" "+evictFlag)
 }
 
 // missingReport describes a node or a shard whose size is not known, or returns "".
@@ -88,7 +92,7 @@ func (d *Document) missingReport(sizes *sizeTable) string {
 		}
 	}
 	for _, s := range d.Shards {
-		if s.Born && len(s.Slots) > 0 && !sizes.shards[s.ID].Leads {
+		if s.Born && !d.DatabasesOn(&s).IsZero() && !sizes.shards[s.ID].Leads {
 			return fmt.Sprintf("shard %d has no leader", s.ID)
 		}
 	}
@@ -97,7 +101,7 @@ func (d *Document) missingReport(sizes *sizeTable) string {
 
 // startPiece starts a migration of the reshard.
 func (d Document) startPiece(o MigrateSlots) (next Document, wait string) {
-	next, err := o.start(d)
+	next, err := o.start(d, d.Reshard.Databases)
 	if err != nil {
 		return d, err.Error()
 	}
@@ -128,7 +132,7 @@ func (d Document) endReshard(in reshardInputs) (next Document, wait string) {
 	r := d.Reshard
 	next = d.Clone()
 	for _, s := range d.Shards {
-		if len(s.Slots) > 0 || s.ID < r.FirstNew && (r.Canceled || !slices.Contains(r.Remove, s.ID)) {
+		if !d.DatabasesOn(&s).IsZero() || s.ID < r.FirstNew && (r.Canceled || !slices.Contains(r.Remove, s.ID)) {
 			continue
 		}
 		if size := in.sizes.shards[s.ID]; !r.Canceled && s.Born && (!size.Leads || time.Duration(size.ArchiveLag)*time.Second > in.idle) {
@@ -157,7 +161,7 @@ func (d Document) withNewShard(replicas []NodeID) Document {
 // chosenReplicas returns the nodes that the reshard has chosen for a shard that has only its founder so far, or nil.
 func (d *Document) chosenReplicas(s *Shard) []NodeID {
 	r := d.Reshard
-	if r == nil || s.ID != d.LastShard || s.ID < r.FirstNew || len(s.Replicas) > 1 || len(s.Slots) > 0 || len(r.Nodes) > d.totalReplicas() {
+	if r == nil || s.ID != d.LastShard || s.ID < r.FirstNew || len(s.Replicas) > 1 || !d.DatabasesOn(s).IsZero() || len(r.Nodes) > d.totalReplicas() {
 		return nil
 	}
 	if slices.ContainsFunc(r.Nodes, func(id NodeID) bool { n := d.Node(id); return n == nil || n.State != NodeUp }) {
@@ -206,7 +210,7 @@ func (r *room) peakOf(transfers []Transfer, slots slotSizes, node NodeID) Size {
 	var lasting, passing Size
 	for _, t := range transfers {
 		total, largest := slots.of(t.Slots)
-		if slices.Contains(r.holders[t.From], node) {
+		if slices.Contains(r.holders[t.From], node) && !t.isWhole() {
 			passing = passing.atLeast(total.atMost(pieceLimit(r.sizes, []NodeID{node}).atLeast(largest)))
 		} else {
 			lasting = lasting.plus(total)
@@ -242,6 +246,7 @@ func (s slotSizes) firstPiece(ranges []Range, limit Size, factor float64) (piece
 
 // ReshardPlan describes what a reshard will do, if the sizes stay as they are.
 type ReshardPlan struct {
+	Databases DatabaseSet       `json:"databases,omitzero" doc:"Absent if the slots of all databases move"`
 	Transfers []PlannedTransfer `json:"transfers" doc:"The slots that remain to be moved, in order"`
 	Add       []PlannedShard    `json:"add"`
 	Remove    []uint32          `json:"remove"`
@@ -275,11 +280,12 @@ func (d Document) rehearseReshard(sizes *sizeTable) (ReshardPlan, error) {
 	if d.Reshard == nil {
 		return plan, nil
 	}
+	plan.Databases = d.Reshard.Databases
 	if why := d.missingReport(sizes); why != "" {
 		return plan, refuse("%s, so the reshard cannot be planned: see larder cluster status", why)
 	}
 	d = d.Clone()
-	slots, before := sizes.slotSizes(&d), newRoom(&d, sizes, false)
+	slots, before := sizes.slotSizes(&d, d.Reshard.Databases), newRoom(&d, sizes, false)
 	d.Migrations = nil // a piece in progress is planned again
 	sizes = &sizeTable{nodes: sizes.nodes, shards: maps.Clone(sizes.shards)}
 	for progress := true; progress; {
@@ -301,9 +307,11 @@ func (d Document) rehearseReshard(sizes *sizeTable) (ReshardPlan, error) {
 			return plan, refuse("%s", first.explain(&d, evictFlag))
 		}
 	}
-	plan.Remove = append(plan.Remove, d.Reshard.Remove...)
-	for _, id := range plan.Remove {
-		delete(sizes.shards, id)
+	for _, id := range d.Reshard.Remove {
+		if s := d.Shard(id); s != nil && d.DatabasesOn(s).IsZero() {
+			plan.Remove = append(plan.Remove, id)
+			delete(sizes.shards, id)
+		}
 	}
 	after := newRoom(&d, sizes, false)
 	for _, n := range d.upNodes() {
@@ -333,7 +341,7 @@ func (d *Document) rehearseTransfer(t Transfer, sizes *sizeTable, slots slotSize
 	if short := room.shortageForSlots(t.From, t.To, func(node NodeID) Size { return room.peakOf([]Transfer{t}, slots, node) }, forChoice); short != nil {
 		return short, false
 	}
-	d.flipSlots(&Migration{From: t.From, To: t.To, Slots: t.Slots})
+	d.flipSlots(&Migration{From: t.From, To: t.To, Slots: t.Slots, Databases: d.Reshard.Databases})
 	size, _ := slots.of(t.Slots)
 	from, to := sizes.shards[t.From], sizes.shards[t.To]
 	from.Size, to.Size, to.Evictable = from.minus(size), to.plus(size), from.Evictable

@@ -47,14 +47,16 @@ func newRoom(d *Document, sizes *sizeTable, evict bool) *room {
 	}
 	r := &room{sizes: sizes, evict: evict, held: map[NodeID][]uint32{}, holders: map[uint32][]NodeID{}, inbound: map[uint32]Size{},
 		used: map[NodeID]Size{}, blocked: map[uint32]*shortage{}}
-	if len(d.Migrations) > 0 {
-		slots := sizes.slotSizes(d)
-		for _, m := range d.Migrations {
-			if m.State == MigrationCopying {
-				total, _ := slots.of(m.Slots)
-				r.inbound[m.To] = r.inbound[m.To].plus(total)
-			}
+	slots := map[DatabaseSet]slotSizes{}
+	for _, m := range d.Migrations {
+		if m.State != MigrationCopying {
+			continue
 		}
+		if slots[m.Databases] == nil {
+			slots[m.Databases] = sizes.slotSizes(d, m.Databases)
+		}
+		total, _ := slots[m.Databases].of(m.Slots)
+		r.inbound[m.To] = r.inbound[m.To].plus(total)
 	}
 	for i := range d.Shards {
 		r.holders[d.Shards[i].ID] = slices.Clone(d.Shards[i].Replicas)

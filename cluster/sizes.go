@@ -57,13 +57,16 @@ type ReplicaSize struct {
 	LastDatabase int   `json:"last_database,omitempty"` // the highest database that has keys
 	ArchiveLag   int64 `json:"archive_lag,omitempty"`   // see ArchivedLog.Behind
 
+	// DatabaseWeights is proportional to the sizes of the databases. It is absent if only database 0 has keys.
+	DatabaseWeights map[int]int64 `json:"database_weights,omitempty"`
+
 	Limited     LimitedDatabases `json:"limited,omitzero"`
 	SlotWeights map[uint16]int64 `json:"slot_weights,omitempty"` // see SizesRequest; proportional to the slots' sizes
 }
 
 // LimitedDatabases has the sizes that count against the limits of databases in one shard.
 type LimitedDatabases struct {
-	Slots int           `json:"slots,omitempty"` // the number of slots that the shard served at the time
+	Slots map[int]int   `json:"slots,omitempty"` // by database; the number of slots that the shard served at the time
 	Bytes map[int]int64 `json:"bytes,omitempty"` // by database; only sizes that are known exactly
 }
 
@@ -71,6 +74,8 @@ type LimitedDatabases struct {
 type SizesRequest struct {
 	// SlotWeights asks for the weights of the slots in the shards that the node leads.
 	SlotWeights bool `json:"slot_weights,omitempty"`
+	// Databases restricts those weights, unless it is empty.
+	Databases DatabaseSet `json:"databases,omitzero"`
 	// Limited has the latest reports of all shards. Only the meta group's leader sends it.
 	Limited map[uint32]LimitedDatabases `json:"limited,omitempty"`
 }
@@ -210,11 +215,30 @@ type replicaID struct {
 // slotSizes has the estimated size of each slot.
 type slotSizes []Size
 
-// slotSizes divides the size of each shard among its slots: by their weights if those were requested, and otherwise equally.
-func (t *sizeTable) slotSizes(d *Document) slotSizes {
+// shareOf returns the fraction of the replica's size that belongs to some databases.
+func (r *ReplicaSize) shareOf(databases DatabaseSet) float64 {
+	var part, total int64
+	for db, weight := range r.DatabaseWeights {
+		if total += weight; databases.Has(db) {
+			part += weight
+		}
+	}
+	switch {
+	case total > 0:
+		return float64(part) / float64(total)
+	case databases.Has(0):
+		return 1
+	}
+	return 0
+}
+
+// slotSizes divides the size of some databases in each shard among its slots: by their weights if those were requested, and
+// otherwise equally. The databases have one slot map. An empty set stands for all.
+func (t *sizeTable) slotSizes(d *Document, databases DatabaseSet) slotSizes {
 	sizes := make(slotSizes, Slots)
 	for i := range d.Shards {
-		shard, owned := t.shards[d.Shards[i].ID], d.Shards[i].Slots
+		shard, owned := t.shards[d.Shards[i].ID], d.SlotsIn(databases.First(), &d.Shards[i])
+		share := shard.shareOf(databases.OrAll())
 		weight := func(slot uint16) float64 {
 			if shard.SlotWeights == nil {
 				return 1
@@ -226,7 +250,7 @@ func (t *sizeTable) slotSizes(d *Document) slotSizes {
 			total += weight(slot)
 		}
 		for slot := range slotsIn(owned) {
-			sizes[slot] = shard.times(weight(slot) / max(total, 1))
+			sizes[slot] = shard.times(share * weight(slot) / max(total, 1))
 		}
 	}
 	return sizes

@@ -47,9 +47,10 @@ type StandbyShard struct {
 	Unreachable string `json:"unreachable,omitempty" doc:"The newest restore point, and the part of the log that is missing before it"`
 	UsersError  string `json:"users_error,omitempty" doc:"Why ACL users do not follow the source"`
 
-	Slots   []Range         `json:"slots" doc:"The slots that the shard owns"`
-	Imports []StandbyImport `json:"imports,omitempty" doc:"The slots that were migrating to the shard at the source"`
-	LastID  uint64          `json:"last_id,omitempty" doc:"The highest migration ID that the shard knows"`
+	Slots      []Range         `json:"slots" doc:"The slots that the shard owns"`
+	OtherSlots []DatabaseSlots `json:"other_slots,omitempty" doc:"The slots that it owns in the databases that differ from database 0"`
+	Imports    []StandbyImport `json:"imports,omitempty" doc:"The slots that were migrating to the shard at the source"`
+	LastID     uint64          `json:"last_id,omitempty" doc:"The highest migration ID that the shard knows"`
 }
 
 // Standby is a node's interface to its standby state.

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"math"
 	"slices"
+
+	"github.com/larder-db/larder/engine/keyspace"
 )
 
 // A standby cluster has the same shards as its source, with the same IDs. The meta group's leader advances them from
@@ -108,12 +110,16 @@ type StandbyImport struct {
 	Migration uint64  `json:"migration"`
 	Attempt   uint64  `json:"attempt"`
 	Slots     []Range `json:"slots"`
+	// Databases is empty if the import concerns all.
+	Databases DatabaseSet `json:"databases,omitzero"`
 }
 
 // FollowShards is the Op that updates a standby's slot map and shard list to match the states of its shards.
 type FollowShards struct {
 	Slots  map[uint32][]Range `json:"slots,omitempty"`
 	Remove []uint32           `json:"remove,omitempty"`
+	// Placements replaces Document.Placements.
+	Placements []Placement `json:"placements,omitempty"`
 	// End is set when all shards have stopped following, and completes the promotion. Ended lists unfinished imports as
 	// canceled migrations, so that their copies are dropped.
 	End    bool        `json:"end,omitempty"`
@@ -143,6 +149,7 @@ func (o FollowShards) Apply(d Document) (_ Document, err error) {
 			d.Shards[i].Slots = append([]Range{}, slots...)
 		}
 	}
+	d.Placements = o.Placements
 	for _, id := range o.Remove {
 		if d, err = (RemoveShard{Shard: id}).Apply(d); err != nil {
 			return d, err
@@ -165,97 +172,106 @@ func (d *Document) FollowShards(shards map[uint32]StandbyShard) *FollowShards {
 		return nil
 	}
 	o := &FollowShards{Slots: map[uint32][]Range{}}
-	for _, s := range d.Shards {
-		switch owned := shards[s.ID].Slots; {
-		case !promoted && d.Mark.Lacks(s.ID): // its log may end before it gave up its slots, but other shards own them by now
+	var placements []Placement
+	for _, class := range d.classesOf(shards) {
+		p := Placement{class, map[uint32][]Range{}}
+		for _, s := range d.Shards {
+			// The log of a removed shard may end before it gave up its slots, but other shards own them by now.
+			if at := shards[s.ID]; promoted || !d.Mark.Lacks(s.ID) {
+				p.Slots[s.ID] = ownedIn(class.First(), at.Slots, at.OtherSlots)
+			}
+		}
+		if promoted {
+			o.Orphans = append(o.Orphans, p.resolveOwners(d, shards)...)
+		}
+		placements = append(placements, p)
+	}
+	next := d.Clone()
+	next.SetPlacements(placements)
+	for i, s := range d.Shards {
+		switch owned := next.Shards[i].Slots; {
+		case !promoted && d.Mark.Lacks(s.ID):
 			o.Slots[s.ID], o.Remove = nil, append(o.Remove, s.ID)
 		case !slices.Equal(owned, s.Slots):
 			o.Slots[s.ID] = owned
 		}
 	}
-	if promoted {
-		if o.Orphans = o.resolveOwners(d, shards); len(o.Orphans) > 0 {
-			return o
-		}
-		o.endPromotion(d, shards)
+	if o.Placements = next.Placements; len(o.Orphans) > 0 {
+		return o
 	}
-	if len(o.Slots)+len(o.Remove) == 0 && !o.End {
+	if promoted {
+		o.endPromotion(shards)
+	}
+	if len(o.Slots)+len(o.Remove) == 0 && !o.End && equalPlacements(o.Placements, d.Placements) {
 		return nil
 	}
 	return o
 }
 
+// classesOf divides the databases into classes that are alike in the metadata and in the reports of all shards.
+func (d *Document) classesOf(shards map[uint32]StandbyShard) []DatabaseSet {
+	var sets []DatabaseSet
+	for _, p := range d.Placements {
+		sets = append(sets, p.Databases)
+	}
+	for _, at := range shards {
+		for _, s := range at.OtherSlots {
+			sets = append(sets, s.Databases)
+		}
+	}
+	return keyspace.Partition(sets)
+}
+
 // resolveOwners resolves slot ownership after a promotion. After a forced one, a slot that was migrating may have two
 // owners or none. Of two owners, the one in the metadata is kept. For slots without an owner, resolveOwners returns the
 // candidates in order of preference.
-func (o *FollowShards) resolveOwners(d *Document, shards map[uint32]StandbyShard) (orphans []Orphan) {
+func (p Placement) resolveOwners(d *Document, shards map[uint32]StandbyShard) (orphans []Orphan) {
 	var before, owner [Slots]uint32
-	disputed := false
 	for _, s := range d.Shards {
-		eachSlot(s.Slots, func(slot int) { before[slot] = s.ID })
+		for slot := range slotsIn(d.SlotsIn(p.Databases.First(), &s)) {
+			before[slot] = s.ID
+		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(shards)) {
-		eachSlot(shards[id].Slots, func(slot int) {
-			disputed = disputed || owner[slot] != 0
-			if owner[slot] == 0 || before[slot] == id {
+	for _, id := range p.Shards() {
+		for slot := range slotsIn(p.Slots[id]) {
+			if slot < Slots && (owner[slot] == 0 || before[slot] == id) {
 				owner[slot] = id
 			}
-		})
-	}
-	if disputed {
-		for _, s := range d.Shards {
-			o.Slots[s.ID] = slotsWhere(func(slot int) bool { return owner[slot] == s.ID })
 		}
 	}
-	owned := slotsWhere(func(slot int) bool { return owner[slot] != 0 })
+	for id := range p.Slots {
+		p.Slots[id] = keyspace.SlotsWhere(func(slot uint16) bool { return owner[slot] == id })
+	}
+	named := p.Databases
+	if named == keyspace.AllDatabases() {
+		named = DatabaseSet{}
+	}
+	owned := keyspace.SlotsWhere(func(slot uint16) bool { return owner[slot] != 0 })
 	for _, id := range slices.Sorted(maps.Keys(shards)) { // prefer a complete imported copy to starting the slots empty
 		for _, m := range shards[id].Imports {
-			if left := without(m.Slots, owned); len(left) > 0 {
-				orphans = append(orphans, Orphan{id, StandbyImport{Migration: m.Migration, Attempt: m.Attempt, Slots: left}})
+			if left := without(m.Slots, owned); len(left) > 0 && m.Databases.OrAll().Overlaps(p.Databases) {
+				orphans = append(orphans, Orphan{id, StandbyImport{m.Migration, m.Attempt, left, named}})
 			}
 		}
 	}
 	for _, s := range d.Shards {
-		if left := slotsWhere(func(slot int) bool { return owner[slot] == 0 && before[slot] == s.ID }); len(left) > 0 {
-			orphans = append(orphans, Orphan{s.ID, StandbyImport{Slots: left}})
+		if left := keyspace.SlotsWhere(func(slot uint16) bool { return owner[slot] == 0 && before[slot] == s.ID }); len(left) > 0 {
+			orphans = append(orphans, Orphan{s.ID, StandbyImport{Slots: left, Databases: named}})
 		}
 	}
 	return orphans
 }
 
-func eachSlot(list []Range, do func(slot int)) {
-	for _, r := range list {
-		for slot := int(r.From); slot <= int(r.To) && slot < Slots; slot++ {
-			do(slot)
-		}
-	}
-}
-
-// slotsWhere returns the ranges of the slots that satisfy is.
-func slotsWhere(is func(slot int) bool) []Range {
-	list := []Range{}
-	for slot := range Slots {
-		switch n := len(list); {
-		case !is(slot):
-		case n > 0 && int(list[n-1].To) == slot-1:
-			list[n-1].To++
-		default:
-			list = append(list, Range{From: uint16(slot), To: uint16(slot)})
-		}
-	}
-	return list
-}
-
 // endPromotion sets End, and records the source's unfinished migrations as canceled.
-func (o *FollowShards) endPromotion(d *Document, shards map[uint32]StandbyShard) {
+func (o *FollowShards) endPromotion(shards map[uint32]StandbyShard) {
 	o.End = true
 	for _, to := range slices.Sorted(maps.Keys(shards)) {
 		at := shards[to]
 		o.NextID = max(o.NextID, at.LastID+1)
 		for _, m := range at.Imports {
 			for _, from := range slices.Sorted(maps.Keys(shards)) { // an unfinished migration's slots have a single owner
-				if from != to && len(without(m.Slots, shards[from].Slots)) == 0 {
-					o.Ended = append(o.Ended, Migration{ID: m.Migration, From: from, To: to, Slots: m.Slots, State: MigrationCanceled, Attempt: m.Attempt})
+				if from != to && len(without(m.Slots, ownedIn(m.Databases.First(), shards[from].Slots, shards[from].OtherSlots))) == 0 {
+					o.Ended = append(o.Ended, Migration{ID: m.Migration, From: from, To: to, Slots: m.Slots, State: MigrationCanceled, Attempt: m.Attempt, Databases: m.Databases})
 					break
 				}
 			}

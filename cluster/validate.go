@@ -42,6 +42,7 @@ func (d *Document) Validate() error {
 	}
 	members := d.validateNodes(&f)
 	d.validateShards(&f, members)
+	d.validatePlacements(&f)
 	d.validateMoves(&f)
 	d.validateMigrations(&f)
 	d.validateReshard(&f)
@@ -184,8 +185,7 @@ func (d *Document) validateMigrations(f *problems) {
 		return
 	}
 	ids := map[uint64]bool{}
-	var taken [Slots]uint64
-	for _, m := range d.Migrations {
+	for i, m := range d.Migrations {
 		whose := fmt.Sprintf("migration %d", m.ID)
 		f.check(!ids[m.ID] && m.ID < d.NextID, "%s: its ID is used twice, or not assigned yet", whose)
 		ids[m.ID] = true
@@ -196,15 +196,12 @@ func (d *Document) validateMigrations(f *problems) {
 		owner, known := map[MigrationState]uint32{MigrationCopying: m.From, MigrationOwned: m.From,
 			MigrationFlipped: m.To, MigrationCanceled: m.From}[m.State]
 		f.check(known, "%s: unknown state %.50q", whose, m.State)
-		if s := d.Shard(owner); s != nil {
-			f.check(len(without(m.Slots, s.Slots)) == 0, "%s: shard %d does not own all of its slots", whose, owner)
+		if d.Shard(owner) != nil {
+			f.check(len(d.unownedSlots(m.Databases.OrAll(), owner, m.Slots)) == 0, "%s: shard %d does not own all of its slots", whose, owner)
 		}
-		for _, r := range m.Slots {
-			for slot := int(r.From); slot <= int(r.To) && slot < Slots; slot++ {
-				if taken[slot] != 0 {
-					f.add("slot %d is part of migration %d and of migration %d", slot, taken[slot], m.ID)
-				}
-				taken[slot] = m.ID
+		for _, other := range d.Migrations[:i] {
+			if shared := without(m.Slots, without(m.Slots, other.Slots)); len(shared) > 0 && other.Databases.OrAll().Overlaps(m.Databases.OrAll()) {
+				f.add("slot %d is part of migration %d and of migration %d", shared[0].From, other.ID, m.ID)
 			}
 		}
 	}

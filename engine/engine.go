@@ -367,7 +367,7 @@ func (e *runner) runCommand(c *queuedCommand, w reply.Writer) error {
 	e.tx.Again(c.mode, c.db)
 	e.tx.SetImporter(c.importer)
 	e.tx.SetNoTouch(c.noTouch)
-	if r, ok := e.finder.refused(e.keys.Slots(), cmd, c.args); ok {
+	if r, ok := e.finder.refused(e.keys.Ownership(), cmd, c.db, c.args); ok {
 		refusal := r // r itself stays off the heap
 		e.refusal = &refusal
 		w.Error(r.String())

@@ -97,7 +97,7 @@ func (r *Reader) do(cmd *command.Command, db int, args [][]byte, past bool, w re
 	r.tx.Again(keyspace.Reading, db)
 	cmd = cmd.Resolve(args)
 	var refused bool
-	if r.refusal, refused = r.finder.refused(r.engine.keys.Slots(), cmd, args); refused {
+	if r.refusal, refused = r.finder.refused(r.engine.keys.Ownership(), cmd, db, args); refused {
 		return NotOwned, nil
 	}
 	if r.engine.Behind() && r.behind(cmd, db, args) || r.engine.broken.Load() {
@@ -211,12 +211,12 @@ func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, e
 		view.Keys = finder.add(nil, cmd, c.DB, c.Args)
 	}
 	var refusal error
-	before := e.keys.Slots()
+	before := e.keys.Ownership()
 	due, err := e.keys.DetachWith(view, func(tx *keyspace.Tx) {
 		// A slot that is owned both before and after the keys are copied was owned in between.
-		r, refused := finder.refused(tx.Slots(), cmd, c.Args)
-		if !refused && !view.Whole && tx.Slots() != before {
-			r, refused = finder.refused(before, cmd, c.Args)
+		r, refused := finder.refused(tx.Ownership(), cmd, c.DB, c.Args)
+		if !refused && !view.Whole && tx.Ownership() != before {
+			r, refused = finder.refused(before, cmd, c.DB, c.Args)
 		}
 		if refused {
 			refusal = r

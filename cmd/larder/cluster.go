@@ -23,27 +23,29 @@ import (
 
 // clusterCmd groups the commands that use a node's admin API.
 type clusterCmd struct {
-	Status       clusterStatusCmd     `cmd:"" help:"Show nodes, shards, moves and migrations."`
-	Wait         clusterWaitCmd       `cmd:"" help:"Wait until every shard has a leader and enough voters."`
-	Add          clusterAddCmd        `cmd:"" help:"Show how to add a node, or wait until one has joined."`
-	Drain        clusterDrainCmd      `cmd:"" help:"Move a node's replicas to other nodes."`
-	Undrain      clusterUndrainCmd    `cmd:"" help:"Return a drained node to service."`
-	Remove       clusterRemoveCmd     `cmd:"" help:"Remove a drained node."`
-	Replicas     clusterReplicasCmd   `cmd:"" help:"Set the number of replicas per shard."`
-	ReadReplicas clusterReadersCmd    `cmd:"" help:"Set the number of additional, non-voting read replicas per shard."`
-	Reshard      clusterReshardCmd    `cmd:"" help:"Change the number of shards, and divide the slots equally among them."`
-	AddShards    clusterAddShardsCmd  `cmd:"" help:"Add shards, which initially own no slots."`
-	RemoveShard  clusterRmShardCmd    `cmd:"" help:"Remove a shard that owns no slots."`
-	Rebalance    clusterRebalanceCmd  `cmd:"" help:"Rebalance the replicas of all shards, including manually placed ones."`
-	MoveShard    clusterMoveCmd       `cmd:"" help:"Move a shard's replica to another node."`
-	MigrateSlots clusterMigrateCmd    `cmd:"" help:"Migrate slots from one shard to another."`
-	Pause        clusterPauseCmd      `cmd:"" help:"Pause a move, a migration or the reshard."`
-	Resume       clusterResumeCmd     `cmd:"" help:"Resume a move, a migration or the reshard."`
-	Cancel       clusterCancelCmd     `cmd:"" help:"Cancel a move, a migration or the reshard."`
-	ResetClock   clusterResetClockCmd `cmd:"" name:"reset-clock" help:"Set the clocks of the shards to the right time, and keep the remaining TTLs."`
-	Scrub        clusterScrubCmd      `cmd:"" help:"Verify the files of all nodes, and compare the replicas."`
-	Promote      clusterPromoteCmd    `cmd:"" help:"Promote a standby cluster so that it accepts writes."`
-	Recover      clusterRecoverCmd    `cmd:"" help:"Bootstrap a new cluster from one node after the permanent loss of a majority. Loses writes."`
+	Status         clusterStatusCmd         `cmd:"" help:"Show nodes, shards, moves and migrations."`
+	Wait           clusterWaitCmd           `cmd:"" help:"Wait until every shard has a leader and enough voters."`
+	Add            clusterAddCmd            `cmd:"" help:"Show how to add a node, or wait until one has joined."`
+	Drain          clusterDrainCmd          `cmd:"" help:"Move a node's replicas to other nodes."`
+	Undrain        clusterUndrainCmd        `cmd:"" help:"Return a drained node to service."`
+	Remove         clusterRemoveCmd         `cmd:"" help:"Remove a drained node."`
+	Replicas       clusterReplicasCmd       `cmd:"" help:"Set the number of replicas per shard."`
+	ReadReplicas   clusterReadersCmd        `cmd:"" help:"Set the number of additional, non-voting read replicas per shard."`
+	MoveDatabase   clusterMoveDatabaseCmd   `cmd:"" help:"Put a whole database on one shard, while its clients keep running."`
+	SpreadDatabase clusterSpreadDatabaseCmd `cmd:"" help:"Distribute the keys of a database over shards, while its clients keep running."`
+	Reshard        clusterReshardCmd        `cmd:"" help:"Change the number of shards, and divide the slots equally among them."`
+	AddShards      clusterAddShardsCmd      `cmd:"" help:"Add shards, which initially own no slots."`
+	RemoveShard    clusterRmShardCmd        `cmd:"" help:"Remove a shard that owns no slots."`
+	Rebalance      clusterRebalanceCmd      `cmd:"" help:"Rebalance the replicas of all shards, including manually placed ones."`
+	MoveShard      clusterMoveCmd           `cmd:"" help:"Move a shard's replica to another node."`
+	MigrateSlots   clusterMigrateCmd        `cmd:"" help:"Migrate slots from one shard to another."`
+	Pause          clusterPauseCmd          `cmd:"" help:"Pause a move, a migration or the reshard."`
+	Resume         clusterResumeCmd         `cmd:"" help:"Resume a move, a migration or the reshard."`
+	Cancel         clusterCancelCmd         `cmd:"" help:"Cancel a move, a migration or the reshard."`
+	ResetClock     clusterResetClockCmd     `cmd:"" name:"reset-clock" help:"Set the clocks of the shards to the right time, and keep the remaining TTLs."`
+	Scrub          clusterScrubCmd          `cmd:"" help:"Verify the files of all nodes, and compare the replicas."`
+	Promote        clusterPromoteCmd        `cmd:"" help:"Promote a standby cluster so that it accepts writes."`
+	Recover        clusterRecoverCmd        `cmd:"" help:"Bootstrap a new cluster from one node after the permanent loss of a majority. Loses writes."`
 }
 
 // adminTarget holds the flags for calling a node's admin API. Without credentials, cluster.AdminClient tries those that
@@ -221,7 +223,11 @@ func printReport(w io.Writer, r *cluster.Report) error {
 	for _, n := range r.Nodes {
 		p("%s\t%s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\n", shortID(n.ID), n.Client, orDash(n.Zone), n.State, yesNo(n.Answers), n.Replicas, n.Leads, orDash(n.Release), formatSpace(n.Space))
 	}
-	p("\nSHARD\tSLOTS\tTERM\tREPLICAS (* leads, + votes, - learns, ! missing)\n")
+	slotsTitle := "SLOTS"
+	if len(r.Placements) > 0 {
+		slotsTitle = "SLOTS OF DATABASE 0"
+	}
+	p("\nSHARD\t%s\tTERM\tREPLICAS (* leads, + votes, - learns, ! missing)\n", slotsTitle)
 	for _, g := range r.Groups {
 		name, slots := strconv.FormatUint(uint64(g.Group), 10), formatRanges(g.Slots)
 		if g.Group == cluster.MetaGroup {
@@ -233,7 +239,7 @@ func printReport(w io.Writer, r *cluster.Report) error {
 		}
 		p("%s\t%s\t%s\t%s\n", name, slots, term, formatReplicas(g.Replicas))
 	}
-	p("%s", formatLoads(r.Groups))
+	p("%s%s", formatPlacements(r.Placements), formatLoads(r.Groups))
 	for _, g := range r.Groups {
 		for _, v := range g.Replicas {
 			if v.Damage != "" {
@@ -264,7 +270,7 @@ func printReport(w io.Writer, r *cluster.Report) error {
 		if m.Paused {
 			state += ", paused"
 		}
-		p("%d\t%d\t%d\t%s\t%s\t%.1f MB\t%s\n", m.ID, m.From, m.To, formatRanges(m.Slots), state, float64(m.Sent)/1e6, orDash(m.Trouble))
+		p("%d\t%d\t%d\t%s\t%s\t%.1f MB\t%s\n", m.ID, m.From, m.To, formatSlotsOf(m.Databases, m.Slots), state, float64(m.Sent)/1e6, orDash(m.Trouble))
 	}
 	return t.Flush()
 }

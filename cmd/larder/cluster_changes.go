@@ -163,7 +163,7 @@ func (c *clusterMigrateCmd) Run() error {
 	}
 	has := false
 	err = c.watch(func(r *cluster.Report) string {
-		has = hasSlots(r, c.To, slots)
+		has = hasSlots(r, 0, c.To, slots)
 		for _, m := range r.Migrations {
 			if m.ID == done.ID {
 				return string(m.State)
@@ -177,14 +177,20 @@ func (c *clusterMigrateCmd) Run() error {
 	return err
 }
 
-// hasSlots reports whether a shard owns all the given slots.
-func hasSlots(r *cluster.Report, shard uint32, slots []cluster.Range) bool {
+// hasSlots reports whether a shard owns all the given slots of a database.
+func hasSlots(r *cluster.Report, db int, shard uint32, slots []cluster.Range) bool {
 	for _, g := range r.Groups {
-		if g.Group == shard {
-			return !slices.ContainsFunc(slots, func(s cluster.Range) bool {
-				return !slices.ContainsFunc(g.Slots, func(o cluster.Range) bool { return o.From <= s.From && s.To <= o.To })
-			})
+		if g.Group != shard {
+			continue
 		}
+		for _, p := range r.Placements {
+			if p.Databases.Has(db) {
+				g.Slots = p.Slots[shard]
+			}
+		}
+		return !slices.ContainsFunc(slots, func(s cluster.Range) bool {
+			return !slices.ContainsFunc(g.Slots, func(o cluster.Range) bool { return o.From <= s.From && s.To <= o.To })
+		})
 	}
 	return false
 }

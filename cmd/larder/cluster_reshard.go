@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -13,10 +14,15 @@ import (
 
 type clusterReshardCmd struct {
 	adminTarget
-	Count  int  `arg:"" help:"Number of shards at the end."`
+	Count int `arg:"" help:"Number of shards at the end."`
+	reshardFlags
+}
+
+// reshardFlags holds the flags of the commands that start a reshard.
+type reshardFlags struct {
 	DryRun bool `help:"Check and print the plan, but change nothing."`
 	Evict  bool `help:"Let a cache evict keys where the data does not fit."`
-	Watch  bool `help:"Wait for the reshard to finish, and print its progress. Fails if it is canceled."`
+	Watch  bool `help:"Wait for the change to finish, and print its progress. Fails if it is canceled."`
 }
 
 func (c *clusterReshardCmd) Run() error {
@@ -24,11 +30,17 @@ func (c *clusterReshardCmd) Run() error {
 	if err := c.call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: c.Count, Evict: c.Evict, DryRun: c.DryRun}, &plan); err != nil {
 		return err
 	}
+	return c.follow(c.adminTarget, &plan, "reshard", "the slots are already divided equally among that many shards")
+}
+
+// follow prints the plan of a change that has been requested, and waits for its end if the flags ask for that. whyEmpty explains
+// an empty plan.
+func (c *reshardFlags) follow(target adminTarget, plan *cluster.ReshardPlan, change, whyEmpty string) error {
 	if len(plan.Nodes) == 0 {
-		fmt.Println("Nothing to do: the slots are already divided equally among that many shards.")
+		fmt.Printf("Nothing to do: %s.\n", whyEmpty)
 		return nil
 	}
-	if err := printReshardPlan(os.Stdout, &plan); err != nil {
+	if err := printReshardPlan(os.Stdout, plan); err != nil {
 		return err
 	}
 	switch {
@@ -36,15 +48,15 @@ func (c *clusterReshardCmd) Run() error {
 		fmt.Println("\nThis was a dry run: nothing has changed.")
 		return nil
 	case !c.Watch:
-		fmt.Println("\nThe reshard has started. larder cluster status shows its progress.")
+		fmt.Printf("\nThe %s has started. larder cluster status shows its progress.\n", change)
 		return nil
 	}
 	fmt.Println()
 	var complete bool
 	var shown cluster.ReshardReport
-	err := c.watch(func(r *cluster.Report) string {
+	err := target.watch(func(r *cluster.Report) string {
 		if r.Reshard == nil {
-			complete = len(r.Groups)-1 == c.Count && hasTransferredAll(r, &plan)
+			complete = hasCompleted(r, plan)
 			return ""
 		}
 		if now := r.Reshard; now.State != shown.State || now.Moved != shown.Moved || now.Trouble != shown.Trouble {
@@ -53,15 +65,18 @@ func (c *clusterReshardCmd) Run() error {
 		return reshardLine(&shown)
 	})
 	if err == nil && !complete {
-		err = fmt.Errorf("the reshard was canceled: run larder cluster reshard %d again to continue", c.Count)
+		err = fmt.Errorf("the %s was canceled: run the command again to continue", change)
 	}
 	return err
 }
 
-// hasTransferredAll reports whether the targets of a plan own its slots.
-func hasTransferredAll(r *cluster.Report, plan *cluster.ReshardPlan) bool {
+// hasCompleted reports whether the targets of a plan own its slots, and the shards that it removes are gone.
+func hasCompleted(r *cluster.Report, plan *cluster.ReshardPlan) bool {
+	if slices.ContainsFunc(r.Groups, func(g cluster.GroupReport) bool { return slices.Contains(plan.Remove, g.Group) }) {
+		return false
+	}
 	for _, t := range plan.Transfers {
-		if !hasSlots(r, t.To, t.Slots) {
+		if !hasSlots(r, plan.Databases.First(), t.To, t.Slots) {
 			return false
 		}
 	}
@@ -75,7 +90,7 @@ func printReshardPlan(w io.Writer, plan *cluster.ReshardPlan) error {
 		p("add shard %d on %s\n", s.Shard, strings.Join(s.Nodes, ", "))
 	}
 	for _, x := range plan.Transfers {
-		p("migrate slots %s from shard %d to shard %d: about %s\n", formatRanges(x.Slots), x.From, x.To, formatSize(x.Bytes))
+		p("migrate slots %s from shard %d to shard %d: about %s\n", formatSlotsOf(plan.Databases, x.Slots), x.From, x.To, formatSize(x.Bytes))
 	}
 	for _, id := range plan.Remove {
 		p("remove shard %d\n", id)
@@ -87,6 +102,14 @@ func printReshardPlan(w io.Writer, plan *cluster.ReshardPlan) error {
 	return t.Flush()
 }
 
+// formatSlotsOf describes slots of some databases. An empty set stands for all.
+func formatSlotsOf(databases cluster.DatabaseSet, slots []cluster.Range) string {
+	if databases.IsZero() {
+		return formatRanges(slots)
+	}
+	return fmt.Sprintf("%s of database %v", formatRanges(slots), databases)
+}
+
 func formatCapacity(bytes int64) string {
 	if bytes == 0 {
 		return "-"
@@ -96,7 +119,11 @@ func formatCapacity(bytes int64) string {
 
 // reshardLine describes the progress of a reshard.
 func reshardLine(r *cluster.ReshardReport) string {
-	line := fmt.Sprintf("reshard to %d: %s, %d of %d slots moved, %s", r.Shards, r.State, r.Moved, r.Slots, r.Estimate)
+	goal := fmt.Sprintf("reshard to %d", r.Shards)
+	if !r.Databases.IsZero() {
+		goal = strings.TrimPrefix(r.Goal, "a ")
+	}
+	line := fmt.Sprintf("%s: %s, %d of %d slots moved, %s", goal, r.State, r.Moved, r.Slots, r.Estimate)
 	if r.Trouble != "" {
 		line += ": " + r.Trouble
 	}

@@ -176,6 +176,10 @@ func copyKey(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error(errSameObject)
 		return
 	}
+	if !tx.OwnsIn(to, destination) {
+		w.Error(CrossShard(tx.DB(), to))
+		return
+	}
 	tx.TellMisses(false)
 	_, taken := tx.Peek(to, destination)
 	tx.TellMisses(true)
@@ -197,6 +201,10 @@ func moveKey(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	if to == tx.DB() {
 		w.Error(errSameObject)
+		return
+	}
+	if !tx.OwnsIn(to, key) {
+		w.Error(CrossShard(tx.DB(), to))
 		return
 	}
 	_, taken := tx.Peek(to, key)

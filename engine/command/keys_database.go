@@ -79,6 +79,10 @@ func swapDB(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error(reply.DBOutOfRange)
 		return
 	}
+	if o := tx.Ownership(); a != b && o.ByDatabase() && (o.Of(int(a)) != nil || o.Of(int(b)) != nil) {
+		w.Error(CrossShard(int(a), int(b)))
+		return
+	}
 	if a != b && (tx.Feeds().InDatabase(int(a)) || tx.Feeds().InDatabase(int(b))) {
 		w.Error(errFeedSwap)
 		return

@@ -67,7 +67,7 @@ func (r *scriptRunner) spaceRefusal(cmd *Command, args [][]byte) (errMsg string)
 // renewsLock reports whether a command is a CACHE.LOCK, or a SET with options, that stores the value which its key
 // already has. Outside Apply the key may be cold, so the result is true, which sends the script through the log.
 func (r *scriptRunner) renewsLock(cmd *Command, args [][]byte) bool {
-	if locks := cmd.TakesLock() || cmd == Lookup([]byte("SET")) && len(args) >= 5; !locks || !r.tx.Owns(args[1]) {
+	if locks := cmd.TakesLock() || cmd == Lookup([]byte("SET")) && len(args) >= 5; !locks || !r.tx.OwnsIn(r.db, args[1]) {
 		return false
 	}
 	if r.mode != keyspace.Writing {

@@ -231,7 +231,7 @@ func (r *scriptRunner) checkState(cmd *Command, args [][]byte) string {
 	switch {
 	case r.readOnly && cmd.Flags&Write != 0:
 		return errWriteInReadOnlyScript
-	case cmd.Flags&TouchesAll != 0 && r.tx.Freezes():
+	case cmd.Flags&TouchesAll != 0 && r.tx.Freezes() && (!cmd.StaysInDatabase() || r.tx.Ownership().Of(r.db).Any(keyspace.Frozen)):
 		return errFrozenInScript
 	case cmd.Flags&DenyOOM != 0 && r.tx.NumbersUsedUp():
 		return NumbersUsedUp
@@ -259,8 +259,14 @@ func (r *scriptRunner) checkSlots(cmd *Command, args [][]byte) string {
 		return "" // the handler reports the error
 	}
 	for _, i := range at {
-		if !r.tx.Owns(args[i]) {
+		switch {
+		case r.tx.OwnsIn(r.db, args[i]):
+		case !r.tx.Ownership().ByDatabase():
 			return errNonLocalKey
+		case r.db != r.firstDB:
+			return CrossShard(r.firstDB, r.db)
+		default:
+			return SpreadError("a script can use only keys in the slot of its declared keys", r.db)
 		}
 		slot := int(keyspace.Slot(args[i]))
 		if r.oneSlot && r.slot >= 0 && r.slot != slot {

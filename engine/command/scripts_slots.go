@@ -17,12 +17,18 @@ import (
 const errSeveralShards = "ERR This command is not allowed from script while the node serves several shards. " +
 	"Send it outside the script, or use a pattern with a hash tag of the script's keys."
 
-// checkCoverage returns an error if a command on the whole keyspace would miss keys in the node's other shards, or "".
+// checkCoverage returns an error if a command on the whole keyspace would miss keys in other shards, or "".
 func (r *scriptRunner) checkCoverage(cmd *Command, args [][]byte) string {
-	if r.options&SeveralShards == 0 || !cmd.Has(coversKeyspace) || r.tx.Level() < ScriptNodeStateLevel {
+	o := r.tx.Ownership()
+	switch {
+	case !cmd.Has(coversKeyspace):
+		return ""
+	case o.ByDatabase() && cmd.StaysInDatabase() && o.Of(r.db) == nil:
+		return ""
+	case !o.ByDatabase() && (r.options&SeveralShards == 0 || r.tx.Level() < ScriptNodeStateLevel):
 		return ""
 	}
-	if key := patternKey(cmd, args); key != nil && r.tx.Owns(key) {
+	if key := patternKey(cmd, args); key != nil && r.tx.OwnsIn(r.db, key) {
 		return ""
 	}
 	return errSeveralShards

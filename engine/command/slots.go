@@ -13,10 +13,10 @@ import (
 // slotCommands are logged by the source and target shards of a slot migration; see keyspace.Tx.StepSlots. A range of
 // slots is written from-to, inclusive.
 //
-//	LARDER.SLOTS step migration attempt range [range ...]
+//	LARDER.SLOTS step migration attempt [DB:databases] range [range ...]
 //	LARDER.IMPORT migration attempt entry seed records
 //
-// LARDER.SLOTS replies OK, except for two steps. STATE replies with the numbers of slots that are owned, frozen by this
+// Without DB, a step changes all databases. LARDER.SLOTS replies OK, except for two steps. STATE replies with the numbers of slots that are owned, frozen by this
 // migration, importing for it, foreign, and in any other state. DROP replies with the number of keys and collection
 // nodes that it removed, which is 0 once none are left. LARDER.IMPORT replies with the number of collections that
 // remain to be removed.
@@ -48,9 +48,19 @@ var slotSteps = map[string]keyspace.SlotStep{
 	SlotsBeginImport: keyspace.BeginImport, SlotsSeal: keyspace.Seal, SlotsOwn: keyspace.Own, SlotsDisown: keyspace.Disown,
 }
 
-// SlotsArgs returns a LARDER.SLOTS command.
+// SlotsArgs returns a LARDER.SLOTS command for all databases.
 func SlotsArgs(step string, migration, attempt uint64, ranges []keyspace.SlotRange) [][]byte {
+	return SlotsArgsIn(keyspace.DatabaseSet{}, step, migration, attempt, ranges)
+}
+
+const databasesPrefix = "DB:"
+
+// SlotsArgsIn returns a LARDER.SLOTS command that names some databases, unless the set is empty. That needs feature level 8.
+func SlotsArgsIn(named keyspace.DatabaseSet, step string, migration, attempt uint64, ranges []keyspace.SlotRange) [][]byte {
 	args := [][]byte{[]byte(internalPrefix + "SLOTS"), []byte(step), formatUint(migration), formatUint(attempt)}
+	if !named.IsZero() {
+		args = append(args, []byte(databasesPrefix+named.String()))
+	}
 	for _, r := range ranges {
 		b := append(strconv.AppendUint(nil, uint64(r.From), 10), '-')
 		args = append(args, strconv.AppendUint(b, uint64(r.To), 10))
@@ -110,9 +120,16 @@ const dropBatchSize = 1024
 // runSlotStep implements LARDER.SLOTS.
 func runSlotStep(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	migration, attempt, ok := parseUintPair(args[2], args[3])
-	ranges := make([]keyspace.SlotRange, len(args)-4)
+	var named keyspace.DatabaseSet
+	rest := args[4:]
+	if text, found := strings.CutPrefix(string(rest[0]), databasesPrefix); found {
+		var err error
+		named, err = keyspace.ParseDatabaseSet(text)
+		rest, ok = rest[1:], ok && err == nil
+	}
+	ranges := make([]keyspace.SlotRange, len(rest))
 	for i := range ranges {
-		r, good := slotRangeArg(args[4+i])
+		r, good := slotRangeArg(rest[i])
 		ranges[i], ok = r, ok && good
 	}
 	name := strings.ToUpper(string(args[1]))
@@ -122,7 +139,7 @@ func runSlotStep(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if name == SlotsDrop {
-		n, err := tx.EmptySlots(migration, attempt, ranges, dropBatchSize)
+		n, err := tx.EmptySlotsIn(named.OrAll(), migration, attempt, ranges, dropBatchSize)
 		if err != nil {
 			replySlotError(w, err)
 			return
@@ -130,7 +147,7 @@ func runSlotStep(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Int(int64(n))
 		return
 	}
-	if err := tx.StepSlots(step, migration, attempt, ranges); err != nil {
+	if err := tx.StepSlotsIn(named, step, migration, attempt, ranges); err != nil {
 		replySlotError(w, err)
 		return
 	}
@@ -138,7 +155,7 @@ func runSlotStep(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Simple(reply.OK)
 		return
 	}
-	counts := tx.CountStates(migration, ranges)
+	counts := tx.CountStatesIn(named.First(), migration, ranges)
 	w.Array(len(counts))
 	for _, n := range counts {
 		w.Int(int64(n))

@@ -106,7 +106,7 @@ func (tx *Tx) getExpectedString(db int, key []byte, e *Entry) bool {
 		return false
 	}
 	l := &a.keys[a.next]
-	if !l.Known() || l.Space != ks.mu.dbs[db] || tx.hides(l.Slot) {
+	if !l.Known() || l.Space != ks.mu.dbs[db] || tx.hides(db, l.Slot) {
 		return false
 	}
 	var ok bool

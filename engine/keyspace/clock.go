@@ -52,10 +52,10 @@ const resetStep = 512
 func (tx *Tx) ResetClock(to int64, changed func()) error {
 	tx.beforeWrite()
 	ks, by := tx.ks, to-tx.now
-	if ks.Importing() || ks.Slots().Any(Frozen) || ks.Slots().Any(Importing) {
+	if ks.Importing() || ks.Ownership().Any(Frozen) || ks.Ownership().Any(Importing) {
 		return ErrClockInUse
 	}
-	ks.invalidateExports()
+	ks.invalidateExports(AllDatabases())
 	for db := range totalDatabases { // the notes come last, because the expiry of a key may leave one
 		if !ks.mayHaveTimesLocked(db) {
 			continue

@@ -137,7 +137,7 @@ func (ks *Keyspace) DatabaseLimit(db int) DatabaseLimit {
 		return DatabaseLimit{}
 	}
 	d := &s.List[i]
-	return DatabaseLimit{d.MaxBytes, ShareOfLimit(d.MaxBytes, ks.Slots().Served()), d.Policy != "noeviction" && (d.Policy != "" || s.DefaultEvicts)}
+	return DatabaseLimit{d.MaxBytes, ShareOfLimit(d.MaxBytes, ks.SlotsOf(db).Served()), d.Policy != "noeviction" && (d.Policy != "" || s.DefaultEvicts)}
 }
 
 // DatabaseLimit calls Keyspace.DatabaseLimit.

@@ -29,7 +29,7 @@ type watchedSizes struct {
 	databases []int // guarded by Keyspace.mu
 	bytes     [Databases]atomic.Int64
 
-	cleanSlots atomic.Pointer[SlotTable] // a table under which hasHiddenDataLocked has returned false
+	cleanSlots [Databases]atomic.Pointer[SlotTable] // a table under which hasHiddenDataLocked has returned false
 }
 
 // DatabaseSize returns the size of a database, excluding the backlog.
@@ -56,28 +56,27 @@ func (ks *Keyspace) DatabaseSizes() []DatabaseSize {
 
 func (ks *Keyspace) databaseSizeLocked(db int) DatabaseSize {
 	sp, notes := ks.mu.dbs[db], ks.mu.dbs[notesDB(db)]
-	s := DatabaseSize{Keys: sp.Len(), Timed: sp.Timed(), Remnants: notes.Timed(), Owned: 1, Slots: ks.Slots().Served()}
+	s := DatabaseSize{Keys: sp.Len(), Timed: sp.Timed(), Remnants: notes.Timed(), Owned: 1, Slots: ks.SlotsOf(db).Served()}
 	s.Bytes, s.Accuracy = ks.databaseBytesLocked(db)
-	if s.Migrating = ks.hasHiddenDataLocked(); s.Migrating && s.Keys > 0 {
-		s.Owned = float64(ks.visibleLen(sp)) / float64(s.Keys)
+	if s.Migrating = ks.hasHiddenDataLocked(db); s.Migrating && s.Keys > 0 {
+		s.Owned = float64(ks.visibleLen(db)) / float64(s.Keys)
 	}
 	return s
 }
 
-// hasHiddenDataLocked reports whether slots are being imported, or foreign ones still have keys or cached values. Once
-// that is false, it stays so until the slot table changes.
-func (ks *Keyspace) hasHiddenDataLocked() bool {
-	t := ks.Slots()
-	if t == nil || t == ks.watched.cleanSlots.Load() {
+// hasHiddenDataLocked reports whether slots of a database are being imported, or foreign ones still have keys or cached values.
+// Once that is false, it stays so until the slot table changes.
+func (ks *Keyspace) hasHiddenDataLocked(db int) bool {
+	t, clean := ks.SlotsOf(db), &ks.watched.cleanSlots[db]
+	if t == nil || t == clean.Load() {
 		return false
 	}
-	for db, sp := range ks.mu.dbs {
-		// Notes without a TTL are small, and those of imports and standbys may be in any slot.
-		if t.Any(Importing) || (db < Databases || sp.Timed() > 0) && ks.visibleLen(sp) < sp.Len() {
-			return true
-		}
+	// Notes without a TTL are small, and those of imports and standbys may be in any slot.
+	notes := ks.mu.dbs[notesDB(db)]
+	if t.Any(Importing) || ks.visibleLen(db) < ks.mu.dbs[db].Len() || notes.Timed() > 0 && ks.visibleLen(notesDB(db)) < notes.Len() {
+		return true
 	}
-	ks.watched.cleanSlots.Store(t)
+	clean.Store(t)
 	return false
 }
 

@@ -26,6 +26,7 @@ func (ks *Keyspace) MeasureDatabase(db int, want front.Accuracy, proceed func() 
 	ks.RLock()
 	spaces := []*front.Space{ks.mu.dbs[db], ks.mu.dbs[notesDB(db)]}
 	m := measurement{stored: ks.stored.Load(), want: want, proceed: proceed}
+	m.slots = m.stored.slots.Of(db)
 	ks.RUnlock()
 	if m.view, err = ks.store.View(); err == nil {
 		err = errors.Join(m.measure(ks, spaces), m.view.Close())
@@ -40,6 +41,7 @@ func (ks *Keyspace) MeasureDatabase(db int, want front.Accuracy, proceed func() 
 type measurement struct {
 	view    *store.View
 	stored  *StoredData // describes the view
+	slots   *SlotTable  // of the database, in the view
 	want    front.Accuracy
 	proceed func() bool
 }
@@ -84,14 +86,14 @@ func (m *measurement) sumKeys(sp *front.Space) (bytes, keys int64, complete bool
 		}
 		it, size, err := decodeHead(head)
 		keys, bytes = keys+1, bytes+front.DataBytes(len(key), size, it.Expire)
-		if err == nil && it.Enc == value.Large && m.stored.slots.State(p.Slot) != Importing {
+		if err == nil && it.Enc == value.Large && m.slots.State(p.Slot) != Importing {
 			var nodes int64
 			nodes, err = m.sumCollection(sp, p, key, head)
 			bytes += nodes
 		}
 		return true, err
 	})
-	if complete && err == nil && m.stored.slots.Any(Importing) {
+	if complete && err == nil && m.slots.Any(Importing) {
 		var nodes int64
 		nodes, err = m.sumImportedNodes(sp.Nodes.Number)
 		bytes += nodes
@@ -103,7 +105,7 @@ func (m *measurement) sumKeys(sp *front.Space) (bytes, keys int64, complete bool
 // One seek skips any number of empty slots.
 func (m *measurement) sumImportedNodes(namespace uint32) (bytes int64, err error) {
 	for at := (store.Position{Namespace: namespace}); at.Slot < SlotCount && err == nil; at.Slot++ {
-		if m.stored.slots.State(at.Slot) != Importing {
+		if m.slots.State(at.Slot) != Importing {
 			continue
 		}
 		found := false
@@ -114,7 +116,7 @@ func (m *measurement) sumImportedNodes(namespace uint32) (bytes int64, err error
 		if err != nil || !found {
 			break
 		}
-		if m.stored.slots.State(at.Slot) == Importing {
+		if m.slots.State(at.Slot) == Importing {
 			var nodes int64
 			nodes, err = m.sumNodes(at, maxCollection)
 			bytes += nodes

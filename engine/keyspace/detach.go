@@ -92,7 +92,7 @@ func (ks *Keyspace) newKeyView(db int) (*scanView, error) {
 		return nil, err
 	}
 	walk := ks.front.BeginSparseView([]*front.Space{ks.mu.dbs[db]}, ks.maxViewChanges())
-	return &scanView{ks: ks, walk: walk, store: sv, merger: merger{dropped: ks.mu.drops.all}, slots: ks.Slots()}, nil
+	return &scanView{ks: ks, walk: walk, store: sv, merger: merger{dropped: ks.mu.drops.all}, slots: ks.tablesOfLocked(ks.mu.dbs[db])}, nil
 }
 
 const (

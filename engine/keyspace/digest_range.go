@@ -91,7 +91,7 @@ func (ks *Keyspace) CaptureRange(from DigestPosition) (c *RangeCapture, err erro
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	sp := ks.spaceAtLocked(from)
-	c = &RangeCapture{from: from, start: store.Position{Namespace: sp.Number, Slot: from.Slot, Hash: from.Hash}, slots: ks.Slots(), dropped: ks.mu.drops.all}
+	c = &RangeCapture{from: from, start: store.Position{Namespace: sp.Number, Slot: from.Slot, Hash: from.Hash}, slots: ks.SlotsOf(from.Space / 2), dropped: ks.mu.drops.all}
 	if from.Space%2 == 1 {
 		c.dead = maps.Clone(ks.mu.dead)
 	}

@@ -14,31 +14,44 @@ type emptyingCursor struct {
 	hash  uint64
 }
 
-// EmptySlots removes about limit keys and nodes from slots that are foreign, or importing for migration id. From
+// EmptySlots is EmptySlotsIn for all databases.
+func (tx *Tx) EmptySlots(id, attempt uint64, ranges []SlotRange, limit int) (n int, err error) {
+	return tx.EmptySlotsIn(AllDatabases(), id, attempt, ranges, limit)
+}
+
+// usedSpace is a namespace of keys that is not empty, and its slot table.
+type usedSpace struct {
+	*front.Space
+	slots *SlotTable
+}
+
+// EmptySlotsIn removes about limit keys and nodes from slots that are foreign, or importing for migration id. From
 // rangeDropLevel, it removes several times as many keys (emptying_ranges.go). It returns the number removed,
 // which is 0 once the slots are empty. Which ones it removes depends only on the replicated state.
 //
 // The large collections of a foreign slot are complete, so their nodes are reclaimed like those of any deleted
 // collection. Those of an importing slot may lack nodes, so each node is removed individually. An importing slot may
 // only be emptied of an earlier attempt's data: a delayed request must not remove anything from the current import.
-func (tx *Tx) EmptySlots(id, attempt uint64, ranges []SlotRange, limit int) (n int, err error) {
+func (tx *Tx) EmptySlotsIn(databases DatabaseSet, id, attempt uint64, ranges []SlotRange, limit int) (n int, err error) {
 	tx.beforeWrite()
 	m, err := tx.ks.registerAttemptLocked(id, attempt)
 	if err != nil {
 		return 0, err
 	}
-	t := tx.ks.Slots()
-	for slot := range slotsOf(ranges) {
-		if s := t.State(slot); s != Foreign && (s != Importing || t.migration[slot] != id || m.importAttempt == attempt) {
-			return 0, fmt.Errorf("%w: slot %d is %v", ErrSlotState, slot, s)
+	o := tx.ks.Ownership()
+	for _, g := range o.Groups(databases) {
+		for slot := range slotsOf(ranges) {
+			if s := g.Table.State(slot); s != Foreign && (s != Importing || g.Table.migration[slot] != id || m.importAttempt == attempt) {
+				return 0, fmt.Errorf("%w: slot %d is %v", ErrSlotState, slot, s)
+			}
 		}
 	}
 	m.sealed = false
 	defer tx.ks.resetImportsIfEmptyLocked()
-	var used []*front.Space // usually only a few databases are in use
-	for _, sp := range tx.ks.mu.dbs {
-		if sp.Len() > 0 || sp.Nodes.Len() > 0 {
-			used = append(used, sp)
+	var used []usedSpace // usually only a few databases are in use
+	for db, sp := range tx.ks.mu.dbs {
+		if databases.Has(db) && sp.Len()+sp.Nodes.Len() > 0 {
+			used = append(used, usedSpace{sp, o.Of(db)})
 		}
 	}
 	if tx.level >= rangeDropLevel {
@@ -48,7 +61,7 @@ func (tx *Tx) EmptySlots(id, attempt uint64, ranges []SlotRange, limit int) (n i
 	}
 	for slot := range slotsOf(ranges) {
 		for _, sp := range used {
-			n += tx.removeFromSlot(sp, slot, limit-n, t.State(slot) == Foreign)
+			n += tx.removeFromSlot(sp.Space, slot, limit-n, sp.slots.State(slot) == Foreign)
 			n += tx.removeFromSlot(sp.Nodes, slot, limit-n, false)
 			if n >= limit || tx.err != nil {
 				return n, nil

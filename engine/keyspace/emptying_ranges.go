@@ -95,7 +95,7 @@ func (ks *Keyspace) endRangeDropsLocked(taken rangeDrops, durable bool) {
 }
 
 // dropKeyRanges removes about limit keys from the slots, and returns their number.
-func (tx *Tx) dropKeyRanges(spaces []*front.Space, ranges []SlotRange, limit int) (n int) {
+func (tx *Tx) dropKeyRanges(spaces []usedSpace, ranges []SlotRange, limit int) (n int) {
 	var dropped droppedRanges
 	defer func() {
 		d := &tx.ks.mu.drops
@@ -106,7 +106,7 @@ func (tx *Tx) dropKeyRanges(spaces []*front.Space, ranges []SlotRange, limit int
 			if n >= limit || tx.err != nil {
 				return n
 			}
-			if r, ok := tx.nextKeyRange(sp, slots, limit-n); ok {
+			if r, ok := tx.nextKeyRange(sp.Space, slots, limit-n); ok {
 				before := sp.Len()
 				tx.dropKeyRange(sp, r)
 				dropped, n = append(dropped, r), n+int(before-sp.Len())
@@ -159,8 +159,8 @@ func (tx *Tx) firstHash(sp *front.Space, slot uint16) uint64 {
 
 // dropKeyRange removes the keys of a range from the front and from the counts. The large collections of foreign slots are
 // abandoned with their keys.
-func (tx *Tx) dropKeyRange(sp *front.Space, r positionRange) {
-	ks, slots := tx.ks, tx.ks.Slots()
+func (tx *Tx) dropKeyRange(used usedSpace, r positionRange) {
+	ks, sp, slots := tx.ks, used.Space, used.slots
 	if !ks.completeBetween(sp, front.Position{Slot: r.from.Slot}, front.Position{Slot: r.to.Slot, Hash: r.to.Hash}) {
 		if err := ks.forgetColdKeysLocked(sp, r); err != nil {
 			tx.fail(err)

@@ -139,7 +139,7 @@ func (v *Victims) chooseResidentNotes(want int64, limit int) (keys []Key, left i
 		sp := v.ks.mu.dbs[notesDB(db)]
 		for miss := 0; v.covers(db) && sp.Timed() > 0 && miss < maxFruitlessSamples && want > 0 && len(keys) < limit; miss++ {
 			f.SampleFrom(sp, f.RandomPlace(sp, v.random(), v.random()), pickStep, maxSampleScan, true, func(s front.Sampled) {
-				if want > 0 && len(keys) < limit && v.ownsKey(s.Key) && v.markChosen(Key{db, s.Key}) {
+				if want > 0 && len(keys) < limit && v.ownsKey(db, s.Key) && v.markChosen(Key{db, s.Key}) {
 					keys, want, miss = append(keys, Key{db, bytes.Clone(s.Key)}), want-s.Bytes, -1
 				}
 			})
@@ -166,8 +166,8 @@ func nodeBytes(it front.Item) int64 {
 func (v *Victims) noCandidates() bool {
 	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
-	for db, sp := range v.ks.mu.dbs[:Databases] {
-		if v.candidateCount(db) > 0 && v.ks.visibleLen(sp) > 0 {
+	for db := range Databases {
+		if v.candidateCount(db) > 0 && v.ks.visibleLen(db) > 0 {
 			return false
 		}
 	}
@@ -175,8 +175,8 @@ func (v *Victims) noCandidates() bool {
 }
 
 // ownsKey reports whether the shard owns the key's slot. No other key may be evicted.
-func (v *Victims) ownsKey(key []byte) bool {
-	t := v.ks.Slots()
+func (v *Victims) ownsKey(db int, key []byte) bool {
+	t := v.ks.SlotsOf(db)
 	return t == nil || t.state[Slot(key)] == Owned
 }
 
@@ -315,7 +315,7 @@ func (v *Victims) sampleLocked(db, samples int) {
 
 // offerToPool adds an evictable key to the pool if the pool has room, or else in place of a key with a lower score.
 func (v *Victims) offerToPool(db int, s front.Sampled) {
-	if !v.ownsKey(s.Key) || v.isProtectedLocked(db, s.Key, false) || v.spares(isLimiter(&s.Item)) {
+	if !v.ownsKey(db, s.Key) || v.isProtectedLocked(db, s.Key, false) || v.spares(isLimiter(&s.Item)) {
 		return
 	}
 	score := v.score(s.Use, s.Expire)
@@ -400,7 +400,7 @@ func (v *Victims) chooseFromColdRun(keys []Key, want int64, limit int) (_ []Key,
 		}
 		l := v.ks.front.Find(sp, Slot(r.key), v.ks.hash(r.key), r.key)
 		switch {
-		case l.Known() || l.Final() || v.rule.Timed && r.expire == 0 || !v.ownsKey(r.key):
+		case l.Known() || l.Final() || v.rule.Timed && r.expire == 0 || !v.ownsKey(db, r.key):
 		case v.isProtectedLocked(db, r.key, r.protected) || v.spares(r.limiter):
 		case v.rule.Prefer == SoonestDue:
 			v.offerToPool(db, front.Sampled{Key: r.key, Item: front.Item{Expire: r.expire}, Bytes: r.bytes})

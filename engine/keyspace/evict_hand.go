@@ -296,7 +296,7 @@ func (h *Hand) appendScored(out []scoredRecord, db int, list []storedRecord) []s
 		// An inline value has no file. It borrows that of its neighbor in hash order, which is effectively a random key.
 		h.lastFile = cmp.Or(r.head.File, h.lastFile)
 		score := uint64(keepScore)
-		if (!v.rule.Timed || r.expire != 0) && v.ownsKey(r.key) && !v.isProtectedLocked(db, r.key, r.protected) && !v.spares(r.limiter) {
+		if (!v.rule.Timed || r.expire != 0) && v.ownsKey(db, r.key) && !v.isProtectedLocked(db, r.key, r.protected) && !v.spares(r.limiter) {
 			score = h.scoreLocked(&l, r.expire)
 		}
 		out = append(out, scoredRecord{r, db, score})

@@ -44,7 +44,7 @@ func (v *Victims) chooseColdNotes(db int, keys []Key, want int64, limit int) (_ 
 				break
 			}
 			l := v.ks.front.Find(sp, r.position.Slot, r.position.Hash, r.key)
-			if r.expire != 0 && !l.Known() && !l.Final() && v.ownsKey(r.key) && v.markChosen(Key{db, r.key}) {
+			if r.expire != 0 && !l.Known() && !l.Final() && v.ownsKey(db, r.key) && v.markChosen(Key{db, r.key}) {
 				keys, want = append(keys, Key{db, bytes.Clone(r.key)}), want-r.bytes
 			}
 		}

@@ -75,7 +75,7 @@ func (ks *Keyspace) findDueResident(db int, now int64, keys []Key) (_ []Key, mor
 		return keys, false
 	}
 	*next = ks.front.Due(sp, *next, now, dueStep, func(slot uint16, key []byte) bool {
-		owned := ks.Slots().State(slot) == Owned
+		owned := ks.SlotsOf(db).State(slot) == Owned
 		if owned {
 			keys = append(keys, Key{db % Databases, bytes.Clone(key)})
 		}

@@ -259,7 +259,7 @@ func (s *indexSearch) decideResidentLocked(c *dueCandidate, l *front.Loc) {
 // collect records that key has the deadline of the candidate.
 func (s *indexSearch) collect(c *dueCandidate, key []byte) {
 	c.live = true
-	if s.ks.Slots().State(c.Slot) == Owned {
+	if s.ks.SlotsOf(c.db).State(c.Slot) == Owned {
 		s.keys = append(s.keys, Key{c.db % Databases, key})
 	}
 }

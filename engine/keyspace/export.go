@@ -27,10 +27,11 @@ var ErrExportLost = errors.New("the export of slots is out of date")
 //
 // A SlotExport is not safe for concurrent use. The caller must Close it.
 type SlotExport struct {
-	ks     *Keyspace
-	slots  [front.Slots]bool
-	cursor exportPosition // where the walk resumes; private to the exporting goroutine
-	tx     Tx
+	ks        *Keyspace
+	databases DatabaseSet
+	slots     [front.Slots]bool
+	cursor    exportPosition // where the walk resumes; private to the exporting goroutine
+	tx        Tx
 
 	libraries  []*Library            // not sent yet; they precede all other records
 	indexes    []IndexDefinition     // likewise
@@ -87,9 +88,14 @@ const (
 	maxChangesBytes  = 4 << 20  // per call of Changes; a single record may exceed it
 )
 
-// ExportSlots starts an export of the given slots, and begins to track changes to them.
+// ExportSlots is ExportSlotsIn for all databases.
 func (ks *Keyspace) ExportSlots(ranges []SlotRange) *SlotExport {
-	x := &SlotExport{ks: ks, changedKeys: map[string]struct{}{}, changedNodes: map[exportedNode]struct{}{}, dead: map[collectionID]struct{}{}, numbers: map[slotNumber]uint64{}}
+	return ks.ExportSlotsIn(AllDatabases(), ranges)
+}
+
+// ExportSlotsIn starts an export of the given slots of some databases, and begins to track changes to them.
+func (ks *Keyspace) ExportSlotsIn(databases DatabaseSet, ranges []SlotRange) *SlotExport {
+	x := &SlotExport{ks: ks, databases: databases, changedKeys: map[string]struct{}{}, changedNodes: map[exportedNode]struct{}{}, dead: map[collectionID]struct{}{}, numbers: map[slotNumber]uint64{}}
 	for slot := range slotsOf(ranges) {
 		x.slots[slot] = true
 	}
@@ -101,7 +107,10 @@ func (ks *Keyspace) ExportSlots(ranges []SlotRange) *SlotExport {
 			x.dead[id] = struct{}{}
 		}
 	}
-	x.libraries, x.indexes, x.tokenShift = ks.Libraries().All(), ks.mu.indexes, ks.mu.tokenShift
+	x.libraries, x.tokenShift = ks.Libraries().All(), ks.mu.tokenShift
+	if databases.Has(IndexedDB) {
+		x.indexes = ks.mu.indexes
+	}
 	ks.mu.exports = append(ks.mu.exports, x)
 	return x
 }
@@ -145,6 +154,10 @@ func (x *SlotExport) Next(size int) (parts [][]byte, more bool, err error) {
 	for len(parts) == 0 {
 		if x.cursor.space == exportSpaces {
 			return nil, false, nil
+		}
+		if !x.databases.Has(x.cursor.space / 2) {
+			x.moveTo(exportPosition{space: x.cursor.space + 1})
+			continue
 		}
 		if !x.slots[x.cursor.slot] {
 			x.nextSlot()
@@ -480,6 +493,11 @@ func (x *SlotExport) packCurrent(p *packer, nodes bool, c changedRecord, r *scan
 	}
 }
 
+// tracks reports whether the export is valid, and includes a slot of a database.
+func (x *SlotExport) tracks(db int, slot uint16) bool {
+	return x.slots[slot] && x.databases.Has(db) && !x.lost
+}
+
 // trackKeyChange records a change of a key in every export whose walk has passed the key.
 func (ks *Keyspace) trackKeyChange(db int, key []byte) {
 	if len(ks.mu.exports) == 0 {
@@ -487,7 +505,7 @@ func (ks *Keyspace) trackKeyChange(db int, key []byte) {
 	}
 	slot := Slot(key)
 	for _, x := range ks.mu.exports {
-		if !x.slots[slot] || x.lost || (exportPosition{2 * db, slot, ks.hash(key)}).compare(x.trackBelow) >= 0 {
+		if !x.tracks(db, slot) || (exportPosition{2 * db, slot, ks.hash(key)}).compare(x.trackBelow) >= 0 {
 			continue
 		}
 		name := dbKeyString(db, key)
@@ -506,7 +524,7 @@ func (h *collectionHome) trackNodeChange(id uint32) {
 	}
 	n := exportedNode{h.db, h.slot, front.NodeHash(h.number, id)}
 	for _, x := range ks.mu.exports {
-		if !x.slots[n.slot] || x.lost || (exportPosition{2*n.db + 1, n.slot, n.hash}).compare(x.trackBelow) >= 0 {
+		if !x.tracks(n.db, n.slot) || (exportPosition{2*n.db + 1, n.slot, n.hash}).compare(x.trackBelow) >= 0 {
 			continue
 		}
 		if _, noted := x.changedNodes[n]; !noted {
@@ -519,11 +537,11 @@ func (h *collectionHome) trackNodeChange(id uint32) {
 // trackCollectionDelete records the deletion of a large collection in every export of its slot.
 func (ks *Keyspace) trackCollectionDelete(d deadCollection) {
 	for _, x := range ks.mu.exports {
-		if !x.slots[d.slot] || x.lost {
+		db := slices.IndexFunc(ks.mu.dbs[:], func(sp *front.Space) bool { return sp.Nodes == d.space })
+		if !x.tracks(db, d.slot) {
 			continue
 		}
 		x.dead[d.id()] = struct{}{}
-		db := slices.IndexFunc(ks.mu.dbs[:], func(sp *front.Space) bool { return sp.Nodes == d.space })
 		x.deletedCollections = append(x.deletedCollections, deletedCollection{db, d.slot, d.number})
 		x.addTrackedBytes(2 * trackedNodeBytes)
 	}
@@ -542,10 +560,11 @@ func (x *SlotExport) invalidate() {
 	x.changedKeys, x.changedNodes, x.deletedCollections, x.dead = nil, nil, nil, nil
 }
 
-// invalidateExports invalidates all exports. It is called when a database is flushed or swapped, or the state is
-// replaced.
-func (ks *Keyspace) invalidateExports() {
+// invalidateExports invalidates the exports that include any of the databases.
+func (ks *Keyspace) invalidateExports(databases DatabaseSet) {
 	for _, x := range ks.mu.exports {
-		x.invalidate()
+		if x.databases.Overlaps(databases) {
+			x.invalidate()
+		}
 	}
 }

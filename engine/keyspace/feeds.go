@@ -287,7 +287,7 @@ func (tx *Tx) CreateFeed(d FeedDefinition) (created bool, err error) {
 	if err := tx.adoptStream(f); err != nil {
 		return false, err
 	}
-	tx.ks.invalidateExports()
+	tx.ks.invalidateExports(DatabasesOf(d.DB))
 	tx.putFeed(f)
 	tx.activateStream(f, nil)
 	return true, nil
@@ -310,15 +310,14 @@ func (s *FeedSet) checkCreate(d *FeedDefinition) (existing *feed, err error) {
 // restart, so that none brings the feed back.
 func (tx *Tx) DropFeed(db int, name string) bool {
 	tx.beforeWrite()
-	tx.ks.invalidateExports()
-	tx.ks.spoilImports()
+	tx.ks.restartMigrations(db)
 	set := tx.Feeds()
 	i, exists := set.search(db, name)
 	if !exists {
 		return false
 	}
 	for _, key := range set.all[i].streams {
-		if key := []byte(key); tx.Owns(key) && tx.Delete(db, key) {
+		if key := []byte(key); tx.OwnsIn(db, key) && tx.Delete(db, key) {
 			tx.Tell(db, key, Deleted)
 		}
 	}

@@ -190,7 +190,7 @@ func (d *FeedDefinition) outdated(s *collection.Stream, now int64) int {
 func (t *feedTracker) visitStreams(f *feed, visit func(s *collection.Stream)) {
 	idle := slices.DeleteFunc(slices.Clone(f.streams), func(key string) bool { return key == f.active })
 	for _, key := range append(idle, f.active) {
-		if key != "" && t.tx.Owns([]byte(key)) {
+		if key != "" && t.tx.OwnsIn(f.DB, []byte(key)) {
 			visit(t.openStream(f.DB, key))
 			t.endSide(&t.writer)
 		}

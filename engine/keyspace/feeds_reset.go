@@ -35,7 +35,7 @@ func (tx *Tx) ResetFeeds(cause string) {
 
 func (tx *Tx) recordReset(f *feed, cause string) {
 	if f.active != "" {
-		tx.feeds.appendRecord(f, append(tx.slotsRecord("reset", tx.ownedRanges()), []byte("cause"), []byte(cause)))
+		tx.feeds.appendRecord(f, append(tx.slotsRecord("reset", tx.ownedRanges(f.DB)), []byte("cause"), []byte(cause)))
 	}
 }
 
@@ -82,7 +82,7 @@ func (ks *Keyspace) FeedStreamEnds(d *FeedDefinition, keys []string, now int64) 
 	}
 	for i, name := range candidates {
 		key, named := []byte(name), i < len(keys)
-		if ks.Slots().hidden(Slot(key)) {
+		if ks.SlotsOf(d.DB).hidden(Slot(key)) {
 			continue
 		}
 		var refused error
@@ -129,7 +129,7 @@ func (tx *Tx) AdoptFeed(d FeedDefinition, encodedEnds [][]byte) (changed bool, e
 		if ends = append(ends, end); groups == nil {
 			groups = end.groups
 		}
-		if key := []byte(end.stream); tx.Owns(key) && !f.hasStream(key) {
+		if key := []byte(end.stream); tx.OwnsIn(d.DB, key) && !f.hasStream(key) {
 			if e, _ := tx.Peek(d.DB, key); e.Kind != value.Stream || !hasFeedHistory(tx.Stream(d.DB, key)) {
 				return false, errNotAdoptable(end.stream)
 			}
@@ -142,12 +142,12 @@ func (tx *Tx) AdoptFeed(d FeedDefinition, encodedEnds [][]byte) (changed bool, e
 	for _, key := range adopted {
 		tx.claimStream(f, key)
 	}
-	tx.ks.invalidateExports()
+	tx.ks.invalidateExports(DatabasesOf(d.DB))
 	tx.putFeed(f)
 	f = tx.activateStream(f, groups)
 	for i := range ends {
 		if end := &ends[i]; f.active != "" && end.stream != f.active && end.seq > 0 {
-			tx.recordSlots(f, "slots_in", tx.ownedRanges(), end)
+			tx.recordSlots(f, "slots_in", tx.ownedRanges(f.DB), end)
 		}
 	}
 	tx.recordReset(f, resetByImport)

@@ -16,6 +16,7 @@ import (
 // when it freezes slots, and the export carries the position of that record to the target. Whichever stream continues
 // with the slots first gets slots_in, which names the position. A consumer keeps each key's order by waiting at slots_in
 // until it has passed the position. The position always lies in the past, so consumers cannot wait in a cycle.
+// A feed with one stream whose database moves as a whole needs neither record.
 
 // feedPosition identifies a record.
 type feedPosition struct {
@@ -47,20 +48,24 @@ func inheritedGroups(s *collection.Stream) (groups []string) {
 	return groups
 }
 
-// stepFeeds updates the feeds after a migration step has replaced the slot table before.
-func (tx *Tx) stepFeeds(step SlotStep, migration uint64, ranges []SlotRange, before *SlotTable) {
-	if tx.Feeds() == nil {
-		return
-	}
-	moved := false
-	for slot := range slotsOf(ranges) {
-		moved = moved || before.State(slot) != tx.Slots().State(slot)
-	}
+// stepFeeds updates the feeds after a migration step has replaced the slot tables before.
+func (tx *Tx) stepFeeds(databases DatabaseSet, step SlotStep, migration uint64, ranges []SlotRange, before *Ownership) {
+	after := tx.Ownership()
 	for _, f := range tx.Feeds().list() {
+		was, is := before.Of(f.DB), after.Of(f.DB)
+		moved := false
+		for slot := range slotsOf(ranges) {
+			moved = moved || was.State(slot) != is.State(slot)
+		}
 		switch {
+		case !databases.Has(f.DB):
 		case step == BeginImport || step == Disown:
 			tx.forgetSlots(f, migration, ranges)
 		case !moved:
+		case step == Freeze && after.ByDatabase() && was == nil && !is.OwnsAny() && len(f.streams) == 1:
+			f = f.clone()
+			f.active, f.departure = "", feedPosition{}
+			tx.putFeed(f)
 		case step == Freeze:
 			tx.releaseSlots(f, ranges)
 		case step == Thaw:
@@ -102,7 +107,7 @@ func (tx *Tx) releaseSlots(f *feed, ranges []SlotRange) {
 	f = f.clone()
 	f.departure = tx.recordSlots(f, "slots_out", ranges, nil)
 	f.departure.groups = inheritedGroups(tx.Stream(f.DB, []byte(f.active)))
-	if !tx.Owns([]byte(f.active)) {
+	if !tx.OwnsIn(f.DB, []byte(f.active)) {
 		f.active = ""
 	}
 	tx.putFeed(f)
@@ -113,7 +118,7 @@ func (tx *Tx) releaseSlots(f *feed, ranges []SlotRange) {
 func (tx *Tx) resumeFeed(f *feed, groups []string) *feed {
 	resumed := tx.activateStream(f, groups)
 	if resumed != f && f.departure.stream != "" {
-		tx.recordSlots(resumed, "slots_in", tx.ownedRanges(), &f.departure)
+		tx.recordSlots(resumed, "slots_in", tx.ownedRanges(f.DB), &f.departure)
 	}
 	return resumed
 }
@@ -144,20 +149,8 @@ func (tx *Tx) slotsRecord(event string, ranges []SlotRange) [][]byte {
 	return append(tx.feeds.beginRecord(event), []byte("slots"), slots[min(len(slots), 1):])
 }
 
-// ownedRanges returns the slots that the shard owns.
-func (tx *Tx) ownedRanges() (ranges []SlotRange) {
-	table := tx.Slots()
-	for slot := range uint16(SlotCount) {
-		switch n := len(ranges); {
-		case table.State(slot) != Owned:
-		case n > 0 && ranges[n-1].To == slot-1:
-			ranges[n-1].To = slot
-		default:
-			ranges = append(ranges, SlotRange{slot, slot})
-		}
-	}
-	return ranges
-}
+// ownedRanges returns the slots that the shard owns in a database.
+func (tx *Tx) ownedRanges(db int) []SlotRange { return tx.Ownership().Of(db).Ranges(Owned, 0) }
 
 // packFeeds adds the feeds to p if they have changed since the export last sent them. Each has only the streams of the
 // exported slots.
@@ -168,6 +161,9 @@ func (x *SlotExport) packFeeds(p *packer) {
 	}
 	x.sentFeeds = set
 	for _, f := range set.list() {
+		if !x.databases.Has(f.DB) {
+			continue
+		}
 		sent := &feed{FeedDefinition: f.FeedDefinition, departure: f.departure}
 		for _, key := range f.streams {
 			if x.slots[Slot([]byte(key))] {

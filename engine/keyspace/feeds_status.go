@@ -75,7 +75,7 @@ func (ks *Keyspace) FeedStatuses(now int64) (list []FeedStatus, err error) {
 		}
 		for _, name := range f.streams {
 			key := []byte(name)
-			if ks.Slots().hidden(Slot(key)) {
+			if ks.SlotsOf(f.DB).hidden(Slot(key)) {
 				continue
 			}
 			err := ks.DetachPast([]Key{{f.DB, key}}, false, f.DB, now, 0, func(tx *Tx) {

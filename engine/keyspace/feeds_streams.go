@@ -150,7 +150,7 @@ func (t *feedTracker) notifyStream(db int, key []byte, e Event) {
 // group with MKSTREAM before the feed exists.
 func (tx *Tx) adoptStream(f *feed) error {
 	key := []byte(f.Name)
-	if !tx.Owns(key) {
+	if !tx.OwnsIn(f.DB, key) {
 		return nil
 	}
 	e, exists := tx.Peek(f.DB, key)
@@ -184,12 +184,12 @@ func (tx *Tx) claimStream(f *feed, name string) {
 // activateStream gives a feed without an active stream one in an owned slot, and returns the updated feed. It prefers
 // a stream that the shard already has. A new stream gets the given consumer groups.
 func (tx *Tx) activateStream(f *feed, groups []string) *feed {
-	if table := tx.Slots(); f.active != "" || table != nil && !table.Any(Owned) {
+	if f.active != "" || !tx.Ownership().Of(f.DB).OwnsAny() {
 		return f
 	}
 	f = f.clone()
 	for _, key := range f.streams {
-		if tx.Owns([]byte(key)) {
+		if tx.OwnsIn(f.DB, []byte(key)) {
 			f.active = key
 			tx.putFeed(f)
 			return f
@@ -210,12 +210,12 @@ func (tx *Tx) activateStream(f *feed, groups []string) *feed {
 // unusedStreamKey returns a key in an owned slot for a new stream: the feed's name, or the name with a hash tag.
 func (tx *Tx) unusedStreamKey(f *feed) []byte {
 	key := []byte(f.Name)
-	if exists, _ := tx.inspectKey(f.DB, key); !exists && tx.Owns(key) {
+	if exists, _ := tx.inspectKey(f.DB, key); !exists && tx.OwnsIn(f.DB, key) {
 		return key
 	}
 	for tag := 0; ; tag++ { // the tags cover all slots evenly
 		key = fmt.Appendf(key[:len(f.Name)], "{%d}", tag)
-		if !tx.Owns(key) {
+		if !tx.OwnsIn(f.DB, key) {
 			continue
 		}
 		if exists, _ := tx.inspectKey(f.DB, key); !exists {
@@ -231,7 +231,7 @@ func (tx *Tx) flushExceptFeeds(db int) {
 	var streams [][]byte
 	for _, f := range tx.Feeds().list() {
 		for _, key := range f.streams {
-			if f.DB != db || !tx.Owns([]byte(key)) {
+			if f.DB != db || !tx.OwnsIn(f.DB, []byte(key)) {
 				continue
 			}
 			if exists, _ := tx.inspectKey(db, []byte(key)); exists { // a repair may have lost it
@@ -249,7 +249,7 @@ func (tx *Tx) flushExceptFeeds(db int) {
 		ks.mu.dbs[db], ks.mu.droppedSpaces = fresh, append(ks.mu.droppedSpaces, old.Number)
 		for _, f := range tx.Feeds().list() {
 			if f.DB == db && f.active != "" {
-				tx.recordSlots(f, "flush", tx.ownedRanges(), nil)
+				tx.recordSlots(f, "flush", tx.ownedRanges(db), nil)
 			}
 		}
 	}

@@ -207,7 +207,7 @@ func (ks *Keyspace) StillDue(keys []Key, now int64) (left []Key) {
 	for _, k := range keys {
 		slot := Slot(k.Key)
 		l := ks.front.Find(ks.mu.dbs[k.DB], slot, ks.hash(k.Key), k.Key)
-		if !l.Known() || ks.Slots().State(slot) != Owned {
+		if !l.Known() || ks.SlotsOf(k.DB).State(slot) != Owned {
 			continue
 		}
 		if it := ks.front.Item(&l); !it.Tombstone && it.Due() != 0 && now > it.Due() {

@@ -19,7 +19,7 @@ type fullView struct {
 	dbs        [totalDatabases]*front.Space // nil for databases that were empty
 	walk       *front.Walk
 	store      *store.View
-	slots      *SlotTable
+	slots      *Ownership
 	dropped    droppedRanges
 
 	reportsDue bool // an expired key makes the transaction Due, in addition to being absent
@@ -39,7 +39,7 @@ func (ks *Keyspace) newFullView(reportsDue bool) (*fullView, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &fullView{ks: ks, store: sv, slots: ks.Slots(), dropped: ks.mu.drops.all, reportsDue: reportsDue}
+	w := &fullView{ks: ks, store: sv, slots: ks.Ownership(), dropped: ks.mu.drops.all, reportsDue: reportsDue}
 	w.placements = ks.mu.placements
 	var spaces []*front.Space
 	for db, sp := range ks.mu.dbs {
@@ -92,7 +92,7 @@ func (w *fullView) copyKey(tx *Tx, db int, key []byte) (*keyCopy, error) {
 // exist.
 func (w *fullView) readEntry(db int, key []byte) (Entry, error) {
 	sp, slot := w.dbs[db], Slot(key)
-	if sp == nil || w.slots.hidden(slot) {
+	if sp == nil || w.slots.Of(db).hidden(slot) {
 		return Entry{}, nil
 	}
 	ks := w.ks

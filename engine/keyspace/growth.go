@@ -9,7 +9,7 @@ type StoredData struct {
 	Growth  front.Growth // as Keyspace.Growth returned it then
 
 	spaces     *[]spaceGrowth // the namespaces whose size had changed; a pointer, so that the struct is comparable
-	slots      *SlotTable
+	slots      *Ownership
 	placements *placements
 }
 
@@ -43,7 +43,7 @@ func (ks *Keyspace) Growth() front.Growth {
 
 // measureStoredLocked describes the current data, for a checkpoint that begins now.
 func (ks *Keyspace) measureStoredLocked() StoredData {
-	d := StoredData{Growth: ks.front.Growth(), spaces: new([]spaceGrowth), slots: ks.Slots(), placements: new(ks.mu.placements)}
+	d := StoredData{Growth: ks.front.Growth(), spaces: new([]spaceGrowth), slots: ks.Ownership(), placements: new(ks.mu.placements)}
 	for _, sp := range ks.mu.dbs {
 		d.Records += sp.Len() + sp.Nodes.Len()
 		if bytes := sp.Growth(); bytes != 0 || sp.Guesses() > 0 {

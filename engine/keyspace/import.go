@@ -26,7 +26,7 @@ const removeStep = 4096
 // is the number of deleted collections whose nodes later entries must still remove.
 //
 // Import adds an offset to the collection numbers in the records, so that they exceed all numbers that this shard had
-// assigned when the import began. Collections of other slots may get the same numbers. Collections created later get
+// assigned when the import began. Collections of other slots and databases may get the same numbers. Collections created later get
 // higher ones.
 func (tx *Tx) Import(h ImportHead, records []byte) (left int, err error) {
 	tx.beforeWrite()
@@ -45,7 +45,7 @@ func (tx *Tx) Import(h ImportHead, records []byte) (left int, err error) {
 	case h.Entry != m.appliedEntries+1:
 		return 0, fmt.Errorf("%w: %d came, %d comes next", ErrGap, h.Entry, m.appliedEntries+1)
 	}
-	t := tx.ks.Slots()
+	o := tx.ks.Ownership()
 	for r := (recordReader{records, true}); len(r.b) > 0; {
 		s, err := r.next()
 		if err != nil {
@@ -54,7 +54,7 @@ func (tx *Tx) Import(h ImportHead, records []byte) (left int, err error) {
 		if s.kind == recordLibrary || s.kind == recordIndex || s.kind == recordFeed || s.kind == recordTokenShift {
 			continue
 		}
-		if t.State(s.slot) != Importing || t.migration[s.slot] != h.Migration {
+		if t := o.Of(s.db); t.State(s.slot) != Importing || t.migration[s.slot] != h.Migration {
 			return 0, fmt.Errorf("%w: slot %d is %v", ErrSlotState, s.slot, t.State(s.slot))
 		}
 		if max(s.hash>>value.NodeBits, s.number, s.collectionNumber())+m.numberOffset > maxCollection {

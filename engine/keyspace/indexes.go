@@ -151,7 +151,7 @@ func ParseAlias(spec string) (alias, index string, ok bool) {
 // importIndex adds a definition that arrived with migrated slots, if the shard is new. Other shards have received the
 // commands that create and drop indexes themselves.
 func (tx *Tx) importIndex(d IndexDefinition) {
-	if t := tx.ks.Slots(); t != nil && !t.Any(Owned) {
+	if !tx.ks.SlotsOf(IndexedDB).OwnsAny() {
 		_ = tx.CreateIndex(d) // the shard's own definitions take precedence
 	}
 }
@@ -159,8 +159,8 @@ func (tx *Tx) importIndex(d IndexDefinition) {
 // dropUnusedIndexes removes the definitions of a shard without slots when migration id begins to import. They may stem
 // from an abandoned import, and the source sends the current ones.
 func (tx *Tx) dropUnusedIndexes(id uint64) {
-	t := tx.ks.Slots()
-	if t == nil || t.Any(Owned) || len(tx.ks.mu.indexes) == 0 {
+	t := tx.ks.SlotsOf(IndexedDB)
+	if t.OwnsAny() || len(tx.ks.mu.indexes) == 0 {
 		return
 	}
 	for _, other := range t.migration {
@@ -174,7 +174,7 @@ func (tx *Tx) dropUnusedIndexes(id uint64) {
 // setIndexes replaces the definitions. Running exports have sent the old ones, and must restart.
 func (tx *Tx) setIndexes(all []IndexDefinition) {
 	tx.ks.mu.indexes = all
-	tx.ks.invalidateExports()
+	tx.ks.invalidateExports(DatabasesOf(IndexedDB))
 	if l := tx.ks.indexListenerLocked(); l != nil {
 		l.DefinitionsChanged(tx.index, all)
 	}

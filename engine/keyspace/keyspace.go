@@ -180,7 +180,7 @@ type Keyspace struct {
 		tokenShift       int64  // milliseconds by which the time in tokens is ahead of the clock, after resets
 		followNoteLifted bool   // a standby is in the middle of applying source entries (following.go)
 	}
-	slots atomic.Pointer[SlotTable] // written under the exclusive lock; nil if all slots are owned
+	slots atomic.Pointer[Ownership] // written under the exclusive lock; nil if all slots are owned
 	clock atomic.Int64              // highest timestamp applied, Unix milliseconds
 
 	clockResets        atomic.Uint64          // see clock.go
@@ -408,7 +408,7 @@ func (ks *Keyspace) resetState(before, after func() error) error {
 	m, ok := ks.store.Meta()
 	ks.due.reset() // keys whose deletion will be replayed exist again
 	ks.clock.Store(0)
-	ks.invalidateExports()
+	ks.invalidateExports(AllDatabases())
 	ks.stubs = stubTable{}
 	ks.front.Clear()
 	if err := ks.rebuild(m, ok); err != nil {
@@ -465,8 +465,10 @@ var ErrViewed = errors.New("a long-running read is in progress")
 //	12  change feeds are defined
 //	13  settings of databases have been logged
 //	14  the clock has been reset, or slots have come from a shard whose clock has
+//	15  databases have migrated separately
 const (
-	stateVersion            = 14
+	stateVersion            = 15
+	stateWithOneSlotTable   = 14
 	stateWithoutResets      = 13
 	stateWithoutSettings    = 12
 	stateWithoutFeeds       = 11
@@ -502,7 +504,7 @@ type checkpointState struct {
 	feeds          *FeedSet
 	settings       DatabaseSettings
 
-	slots         *SlotTable
+	slots         *Ownership
 	migrations    []migration
 	lastForgotten uint64
 	libraries     *Libraries
@@ -514,7 +516,7 @@ type checkpointState struct {
 // captureStateLocked returns the parts of the current state that a checkpoint stores as metadata.
 func (ks *Keyspace) captureStateLocked() checkpointState {
 	t := checkpointState{seed: ks.mu.seed, clock: ks.clock.Load(), nextSpace: ks.mu.nextSpace, dbs: ks.mu.dbs, lastCollection: ks.mu.lastCollection}
-	t.slots, t.migrations, t.lastForgotten = ks.Slots(), cloneMigrations(ks.mu.migrations), ks.mu.lastForgotten
+	t.slots, t.migrations, t.lastForgotten = ks.Ownership(), cloneMigrations(ks.mu.migrations), ks.mu.lastForgotten
 	t.usedDBs, t.libraries, t.scripts = FirstDatabases, ks.Libraries(), ks.scripts.Load().list()
 	t.hasStreams, t.maxKind, t.lastToken, t.placements = ks.mu.hasStreams, ks.mu.maxKind, ks.mu.lastToken, ks.mu.placements
 	t.clockResets, t.tokenShift = ks.ClockResets(), ks.mu.tokenShift
@@ -537,8 +539,10 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byte {
 	b := []byte{stateWithFirstDatabases}
 	switch {
-	case t.clockResets > 0 || t.tokenShift > 0:
+	case t.slots.ByDatabase():
 		b[0] = stateVersion
+	case t.clockResets > 0 || t.tokenShift > 0:
+		b[0] = stateWithOneSlotTable
 	case len(t.settings.List) > 0 || t.feeds.hasByteLimits():
 		b[0] = stateWithoutResets
 	case t.feeds != nil:
@@ -597,7 +601,7 @@ func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byt
 			b = appendSlotCounts(b, slots)
 		}
 	}
-	b = t.appendSlots(b)
+	b = t.appendSlots(b, b[0])
 	if b[0] >= stateWithoutStreams {
 		b = appendScripts(t.libraries.append(b), t.scripts)
 	}
@@ -739,7 +743,7 @@ func (ks *Keyspace) decodeState(b []byte) error {
 	ks.addDefaultSpaces(int(used))
 	if b[0] <= 2 {
 		ks.slots.Store(nil)
-	} else if err := ks.decodeSlots(r); err != nil {
+	} else if err := ks.decodeSlots(r, b[0]); err != nil {
 		return err
 	}
 	return ks.decodeSections(r, b[0])
@@ -817,7 +821,7 @@ type Stats struct {
 func (ks *Keyspace) Len(db int) int64 {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
-	return ks.visibleLen(ks.mu.dbs[db])
+	return ks.visibleLen(db)
 }
 
 // Stats returns the keyspace's statistics. They do not include the backlog.
@@ -829,7 +833,7 @@ func (ks *Keyspace) Stats() Stats {
 		s.Notes += sp.Len()
 	}
 	for db, sp := range ks.mu.dbs[:Databases] {
-		s.Keys[db], s.Timed[db], s.Fields[db] = ks.visibleLen(sp), sp.Timed(), sp.TimedFields()
+		s.Keys[db], s.Timed[db], s.Fields[db] = ks.visibleLen(db), sp.Timed(), sp.TimedFields()
 		s.Nodes += sp.Nodes.Len()
 		d := &ks.due.ttlStats[db]
 		s.Due[db] = d.meanDeadline.Load()

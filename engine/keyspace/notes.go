@@ -363,7 +363,7 @@ func (tx *Tx) cached(db int, key []byte, join bool) (c Cached, ok bool) {
 	}
 	tx.traceRead(db, key)
 	l := tx.locateKey(tx.ks.mu.dbs[db], key)
-	if tx.ks.Slots().hidden(l.Slot) {
+	if tx.ks.SlotsOf(db).hidden(l.Slot) {
 		return c, true
 	}
 	it := front.Item{Tombstone: true}

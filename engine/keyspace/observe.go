@@ -25,6 +25,11 @@ type SlotObserver interface {
 	Leaving(leaves func(slot uint16) bool)
 }
 
+// DatabaseSlotObserver is like SlotObserver, but also learns the databases whose slots leave.
+type DatabaseSlotObserver interface {
+	LeavingIn(databases DatabaseSet, leaves func(slot uint16) bool)
+}
+
 // notifyReplaced notifies each ReplacementObserver that the state was replaced.
 func (h *hub) notifyReplaced() {
 	a := h.subscribers.Load()
@@ -122,10 +127,15 @@ func (tx *Tx) notifyExpired(db int, key []byte) {
 	}
 }
 
+// restartMigrations invalidates the running exports and imports of a database.
+func (ks *Keyspace) restartMigrations(db int) {
+	ks.invalidateExports(DatabasesOf(db))
+	ks.spoilImports(db)
+}
+
 // beforeFlush invalidates running exports and imports, and notifies observers that db is about to be flushed.
 func (tx *Tx) beforeFlush(db int) {
-	tx.ks.invalidateExports()
-	tx.ks.spoilImports()
+	tx.ks.restartMigrations(db)
 	if a := tx.notify.subscribers; a != nil {
 		for _, o := range a.observers {
 			o.Flushing(db, tx.inspectKey)
@@ -135,8 +145,8 @@ func (tx *Tx) beforeFlush(db int) {
 
 // beforeSwap invalidates running exports and imports, and notifies observers that a and b are about to be swapped.
 func (tx *Tx) beforeSwap(a, b int) {
-	tx.ks.invalidateExports()
-	tx.ks.spoilImports()
+	tx.ks.restartMigrations(a)
+	tx.ks.restartMigrations(b)
 	if audience := tx.notify.subscribers; audience != nil && a != b {
 		for _, o := range audience.observers {
 			o.Swapping(a, b, tx.inspectKey)

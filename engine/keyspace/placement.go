@@ -20,8 +20,7 @@ import (
 //
 // Two operations treat a range of nodes as a unit, so they first relocate displaced collections, which costs as much as
 // a COPY. FLUSHDB relocates those whose nodes are in the flushed database, and a slot migration relocates all. A shard
-// that has taken part in a migration never displaces a collection. Such a shard belongs to a sharded cluster, where
-// RENAME across slots is rejected.
+// that has taken part in a migration never displaces a collection. RENAME and MOVE then copy its nodes.
 
 // placement is where the nodes of a large collection are stored.
 type placement struct {
@@ -112,7 +111,7 @@ func (tx *Tx) canKeepNodes(l *front.Loc, root []byte, toDB int, to []byte) bool 
 	_, _, size := collection.Nodes(root)
 	_, displaced := ks.mu.placements[displacedKey{l.Space.Number, string(l.Key)}]
 	return tx.level >= displacingLevel && size >= minDisplacedBytes && len(to) <= maxDisplacedKey &&
-		(displaced || len(ks.mu.placements) < maxDisplaced) && ks.Slots() == nil && len(ks.mu.migrations) == 0
+		(displaced || len(ks.mu.placements) < maxDisplaced) && ks.Ownership() == nil && len(ks.mu.migrations) == 0
 }
 
 // findDisplaced loads the root of a displaced collection, even if its TTL has expired. If ok is false, the transaction

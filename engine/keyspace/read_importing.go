@@ -15,8 +15,8 @@ import (
 // nodes, so the listener gets the names of the keys.
 
 // hides reports whether the keys of a slot are invisible to the transaction.
-func (tx *Tx) hides(slot uint16) bool {
-	state := tx.ks.Slots().State(slot)
+func (tx *Tx) hides(db int, slot uint16) bool {
+	state := tx.ks.SlotsOf(db).State(slot)
 	return state == Foreign || state == Importing && !tx.seesImporting
 }
 

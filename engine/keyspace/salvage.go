@@ -234,7 +234,7 @@ func (w *salvageWriter) add(stored, record []byte) error {
 	}
 	if p.Namespace&store.Nodes != 0 {
 		// The nodes of a slot that is being imported may precede their root.
-		if c := w.large[collectionOfNode(p)]; c == nil && !w.ks.Slots().hidden(p.Slot) || c != nil && c.broken {
+		if c := w.large[collectionOfNode(p)]; c == nil && !w.ks.SlotsOf(w.dbs[p.Namespace&^store.Nodes]).hidden(p.Slot) || c != nil && c.broken {
 			return nil
 		}
 	} else if db, known := w.dbs[p.Namespace]; known {

@@ -139,7 +139,7 @@ func (tx *Tx) readVisibleRange(db int, slot uint16, hash uint64, frontLimit, mer
 	tx.traceListing(db)
 	var slots *SlotTable
 	list, to, err = tx.readRange(func() *front.Space {
-		slots = tx.ks.Slots()
+		slots = tx.ks.SlotsOf(db)
 		return tx.ks.mu.dbs[db]
 	}, slot, hash, frontLimit, mergeLimit, false)
 	if !tx.seesImporting {
@@ -375,7 +375,22 @@ type scanView struct {
 	midRange   bool // the current range of the front has not been merged completely
 	more       bool // the walk has more ranges
 	done       bool
-	slots      *SlotTable
+	slots      map[uint32]*SlotTable // by namespace
+}
+
+// tablesOfLocked returns the slot tables of namespaces of keys, by their numbers.
+func (ks *Keyspace) tablesOfLocked(spaces ...*front.Space) map[uint32]*SlotTable {
+	o := ks.Ownership()
+	if o == nil {
+		return nil
+	}
+	tables := make(map[uint32]*SlotTable, len(spaces))
+	for db, sp := range ks.mu.dbs {
+		if slices.Contains(spaces, sp) {
+			tables[sp.Number] = o.Of(db)
+		}
+	}
+	return tables
 }
 
 // newViewLocked returns a snapshot of the given namespaces. The caller holds the exclusive lock.
@@ -384,7 +399,7 @@ func (ks *Keyspace) newViewLocked(spaces []*front.Space, values bool) (*scanView
 	if err != nil {
 		return nil, err
 	}
-	return &scanView{ks: ks, walk: ks.front.BeginView(spaces), store: sv, merger: merger{dropped: ks.mu.drops.all}, withValues: values, slots: ks.Slots()}, nil
+	return &scanView{ks: ks, walk: ks.front.BeginView(spaces), store: sv, merger: merger{dropped: ks.mu.drops.all}, withValues: values, slots: ks.tablesOfLocked(spaces...)}, nil
 }
 
 // next returns the next entries, about scanStep of them; more is false at the end.
@@ -400,7 +415,7 @@ func (v *scanView) next() (out []scannedEntry, more bool, err error) {
 	if out, err = v.merger.merge(scanStep, v.withValues); err != nil {
 		return nil, false, err
 	}
-	v.slots.markHidden(out)
+	v.slots[v.space].markHidden(out)
 	v.midRange = v.merger.at != v.merger.to
 	v.done = !v.midRange && !v.more
 	return out, !v.done, nil
@@ -595,14 +610,14 @@ func (tx *Tx) randomSlotIndex(db int) (slot uint16, at int64, count uint32) {
 	}
 	tx.traceListing(db)
 	sp := ks.mu.dbs[db]
-	n := ks.visibleLen(sp)
+	n := ks.visibleLen(db)
 	if n == 0 {
 		return 0, 0, 0
 	}
-	if at = int64(tx.Rand() % uint64(n)); ks.Slots() == nil {
+	if at = int64(tx.Rand() % uint64(n)); ks.SlotsOf(db) == nil {
 		slot, at = sp.SlotAt(at)
 	} else {
-		slot, at = sp.SlotAtOf(at, ks.Slots().visible)
+		slot, at = sp.SlotAtOf(at, ks.SlotsOf(db).visible)
 	}
 	return slot, at, sp.SlotLen(slot)
 }

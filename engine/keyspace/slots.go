@@ -51,7 +51,7 @@ type SlotRange struct {
 	To   uint16 `json:"to"`
 }
 
-// SlotTable is an immutable snapshot of the states of all slots. A nil table means that all slots are owned.
+// SlotTable is an immutable snapshot of the states of all slots of a database. A nil table means that all slots are owned.
 type SlotTable struct {
 	state     [front.Slots]SlotState
 	migration map[uint16]uint64 // for each frozen or importing slot, the ID of its migration
@@ -74,30 +74,6 @@ func (t *SlotTable) hidden(slot uint16) bool { return t.State(slot) >= Importing
 
 // visible reports whether the keys of a slot are counted and listed.
 func (t *SlotTable) visible(slot uint16) bool { return !t.hidden(slot) }
-
-// Slots returns the current slot table, which is nil if the shard owns all slots. It needs no lock. The table is
-// replaced only under the exclusive lock.
-func (ks *Keyspace) Slots() *SlotTable { return ks.slots.Load() }
-
-// OwnsAll reports whether the shard owns every slot.
-func (tx *Tx) OwnsAll() bool { return tx.Slots() == nil }
-
-// Slots returns the slot table as the transaction sees it.
-func (tx *Tx) Slots() *SlotTable {
-	if tx.fullView != nil {
-		return tx.fullView.slots
-	}
-	return tx.ks.Slots()
-}
-
-// Owns reports whether the shard owns the key's slot.
-func (tx *Tx) Owns(key []byte) bool {
-	t := tx.Slots()
-	return t == nil || t.state[Slot(key)] == Owned
-}
-
-// Freezes reports whether any slot is frozen. If so, no database may be flushed or swapped.
-func (tx *Tx) Freezes() bool { return tx.ks.Slots().Any(Frozen) }
 
 // NumbersUsedUp calls Keyspace.NumbersUsedUp.
 func (tx *Tx) NumbersUsedUp() bool { return tx.ks.NumbersUsedUp() }
@@ -186,13 +162,20 @@ func (step SlotStep) nextState(s SlotState, sameMigration bool) (SlotState, bool
 	return s, false
 }
 
-// StepSlots applies a migration step to all of the slots, or to none. Steps are idempotent. Migration 0 is used to
+// StepSlots is StepSlotsIn for all databases.
+func (tx *Tx) StepSlots(step SlotStep, id, attempt uint64, ranges []SlotRange) error {
+	return tx.StepSlotsIn(DatabaseSet{}, step, id, attempt, ranges)
+}
+
+// StepSlotsIn applies a migration step to all of the slots, or to none. If named is not empty, it changes only those databases.
+// Steps are idempotent. Migration 0 is used to
 // bootstrap a shard: it is not fenced by attempts, and may own foreign slots and disown empty owned slots.
 //
 // The caller may not know the outcome of its previous request, which may still arrive late. So an attempt begins at
 // most one import, and never removes that import's data; see EmptySlots.
-func (tx *Tx) StepSlots(step SlotStep, id, attempt uint64, ranges []SlotRange) error {
+func (tx *Tx) StepSlotsIn(named DatabaseSet, step SlotStep, id, attempt uint64, ranges []SlotRange) error {
 	tx.beforeWrite()
+	databases := named.OrAll()
 	m, err := tx.ks.registerAttemptLocked(id, attempt)
 	if err == nil && id != 0 && tx.relocateSome() {
 		err = ErrRelocating
@@ -203,14 +186,16 @@ func (tx *Tx) StepSlots(step SlotStep, id, attempt uint64, ranges []SlotRange) e
 	if err != nil || step == Announce {
 		return err
 	}
-	next, imports, err := tx.ks.tableAfterStep(step, id, ranges)
+	next, imports, err := tx.ks.ownershipAfterStep(named, step, id, ranges)
 	switch {
 	case err != nil:
 		return err
 	case step == BeginImport && imports && m.importAttempt == attempt:
 		return nil
 	case step == BeginImport:
-		tx.dropUnusedIndexes(id)
+		if databases.Has(IndexedDB) {
+			tx.dropUnusedIndexes(id)
+		}
 		m.catchesUp = false
 		m.importAttempt, m.appliedEntries, m.numberOffset, m.spoiled, m.sealed, m.pendingRemovals = attempt, 0, tx.ks.mu.lastCollection, false, false, nil
 	case (step == Own && imports || step == Seal) && m.spoiled, step == Own && imports && !m.sealed && id != 0:
@@ -221,30 +206,46 @@ func (tx *Tx) StepSlots(step SlotStep, id, attempt uint64, ranges []SlotRange) e
 		m.sealed = true
 	}
 	if step == Freeze || step == Disown {
-		tx.notifyLeaving(ranges)
+		tx.notifyLeaving(databases, ranges)
 	}
-	if l := tx.ks.indexListenerLocked(); l != nil && step == Own && id != 0 {
+	switch l := tx.ks.indexListenerLocked(); {
+	case l == nil || !databases.Has(IndexedDB):
+	case step == Own && id != 0:
 		l.SlotsChanged(tx.index, nil) // the import has reported its records
-	} else if l != nil && (step == Own || step == Disown || step == BeginImport) {
+	case step == Own || step == Disown || step == BeginImport:
 		l.SlotsChanged(tx.index, ranges)
 	}
-	before := tx.ks.Slots()
-	tx.ks.setSlots(next)
-	tx.stepFeeds(step, id, ranges, before)
+	before := tx.ks.Ownership()
+	tx.ks.setOwnership(next)
+	tx.stepFeeds(databases, step, id, ranges, before)
 	tx.ks.mu.emptyingCursor = emptyingCursor{}
 	return nil
 }
 
-// tableAfterStep returns the slot table that results from a step, without installing it. imports reports whether any of
+// ownershipAfterStep returns the slot tables that result from a step, without installing them. imports reports whether any of
 // the slots was importing.
-func (ks *Keyspace) tableAfterStep(step SlotStep, id uint64, ranges []SlotRange) (next *SlotTable, imports bool, err error) {
-	t := ks.Slots()
+func (ks *Keyspace) ownershipAfterStep(named DatabaseSet, step SlotStep, id uint64, ranges []SlotRange) (_ *Ownership, imports bool, err error) {
+	o, databases := ks.Ownership(), named.OrAll()
+	groups := o.Groups(AllDatabases().Minus(databases))
+	for _, g := range o.Groups(databases) {
+		next, groupImports, err := ks.tableAfterStep(g, step, id, ranges)
+		if err != nil {
+			return nil, false, err
+		}
+		groups, imports = append(groups, SlotGroup{g.Databases, next}), imports || groupImports
+	}
+	return newOwnership(groups, o.ByDatabase() || !named.IsZero()), imports, nil
+}
+
+// tableAfterStep implements ownershipAfterStep for one table.
+func (ks *Keyspace) tableAfterStep(g SlotGroup, step SlotStep, id uint64, ranges []SlotRange) (next *SlotTable, imports bool, err error) {
+	t := g.Table
 	next = &SlotTable{}
 	if t != nil {
 		*next = *t
 	}
 	next.migration = maps.Clone(next.migration)
-	isEmpty := ks.slotEmptyFunc()
+	isEmpty := ks.slotEmptyFunc(g.Databases)
 	for slot := range slotsOf(ranges) {
 		s := t.State(slot)
 		became, ok := step.nextState(s, next.migration[slot] == id)
@@ -261,7 +262,7 @@ func (ks *Keyspace) tableAfterStep(step SlotStep, id uint64, ranges []SlotRange)
 		next.state[slot] = became
 		next.setMigration(slot, became, id)
 	}
-	return next, imports, nil
+	return next.counted(), imports, nil
 }
 
 // setMigration records id as the migration of a frozen or importing slot, and clears the record for other states.
@@ -274,20 +275,6 @@ func (t *SlotTable) setMigration(slot uint16, s SlotState, id uint64) {
 	default:
 		t.migration[slot] = id
 	}
-}
-
-// setSlots recounts the states of t and installs it as the slot table.
-func (ks *Keyspace) setSlots(t *SlotTable) {
-	t.count = [slotStates]int{}
-	for _, s := range t.state {
-		t.count[s]++
-	}
-	if t.count[Owned] == front.Slots {
-		t = nil
-	}
-	ks.slots.Store(t)
-	ks.front.NoteAllChanged()
-	ks.front.Unsettle() // invalidate cached key locations, which skip the check for hidden slots
 }
 
 // registerAttemptLocked records an attempt and returns the migration's record, creating it if necessary. It returns
@@ -327,8 +314,8 @@ func (ks *Keyspace) forgetMigrations(keep uint64) (before int) {
 		return 0
 	}
 	active := map[uint64]bool{keep: true}
-	if t := ks.Slots(); t != nil {
-		for _, id := range t.migration {
+	for _, g := range ks.Ownership().Groups(AllDatabases()) {
+		for _, id := range g.Table.Migrations() {
 			active[id] = true
 		}
 	}
@@ -345,10 +332,10 @@ func (ks *Keyspace) forgetMigrations(keep uint64) (before int) {
 	return 0
 }
 
-// spoilImports forces all running imports to restart. It is called when a database is flushed or swapped, which may
-// affect imported keys. Sparing those keys would require dropping the database slot by slot.
-func (ks *Keyspace) spoilImports() {
-	t := ks.Slots()
+// spoilImports forces the running imports of a database to restart. It is called when the database is flushed or swapped,
+// which may affect imported keys. Sparing those keys would require dropping the database slot by slot.
+func (ks *Keyspace) spoilImports(db int) {
+	t := ks.SlotsOf(db)
 	if !t.Any(Importing) {
 		return
 	}
@@ -366,32 +353,35 @@ func (ks *Keyspace) spoilImports() {
 
 // notifyLeaving notifies observers that the shard is about to give up slots, since they will not see further changes to
 // those keys.
-func (tx *Tx) notifyLeaving(ranges []SlotRange) {
+func (tx *Tx) notifyLeaving(databases DatabaseSet, ranges []SlotRange) {
 	a := tx.notify.subscribers
 	if a == nil || len(a.observers) == 0 {
 		return
 	}
-	left := map[uint16]bool{}
+	left := new([SlotCount]bool)
 	for slot := range slotsOf(ranges) {
 		left[slot] = true
 	}
 	for _, o := range a.observers {
-		if s, ok := o.(SlotObserver); ok {
+		switch s := o.(type) {
+		case DatabaseSlotObserver:
+			s.LeavingIn(databases, func(slot uint16) bool { return left[slot] })
+		case SlotObserver:
 			s.Leaving(func(slot uint16) bool { return left[slot] })
-			continue
-		}
-		for db := range Databases {
-			o.Flushing(db, func(_ int, key []byte) (exists, due bool) { return left[Slot(key)], false })
+		default:
+			for db := range databases.All() {
+				o.Flushing(db, func(_ int, key []byte) (exists, due bool) { return left[Slot(key)], false })
+			}
 		}
 	}
 }
 
-// slotEmptyFunc returns a function that reports whether a slot has no keys or nodes in any database. The function is
+// slotEmptyFunc returns a function that reports whether a slot has no keys or nodes in some databases. The function is
 // valid until keys are added. It skips empty databases, because a new shard checks nearly all slots.
-func (ks *Keyspace) slotEmptyFunc() func(slot uint16) bool {
+func (ks *Keyspace) slotEmptyFunc(databases DatabaseSet) func(slot uint16) bool {
 	var used []*front.Space
-	for _, sp := range ks.mu.dbs {
-		if sp.Len()+sp.Nodes.Len() > 0 {
+	for db, sp := range ks.mu.dbs {
+		if databases.Has(db) && sp.Len()+sp.Nodes.Len() > 0 {
 			used = append(used, sp, sp.Nodes)
 		}
 	}
@@ -419,7 +409,7 @@ func (tx *Tx) CountInSlot(db int, slot uint16) int64 {
 		tx.ks.mu.RLock()
 		defer tx.ks.mu.RUnlock()
 	}
-	if tx.ks.Slots().hidden(slot) {
+	if tx.ks.SlotsOf(db).hidden(slot) {
 		return 0
 	}
 	tx.traceListing(db)
@@ -442,10 +432,15 @@ func (tx *Tx) KeysInSlot(db int, slot uint16, limit int) (keys [][]byte) {
 	return keys
 }
 
-// CountStates counts the given slots by state. Slots that a migration other than id has frozen or is importing are
+// CountStates counts the given slots of database 0 by state. Slots that a migration other than id has frozen or is importing are
 // counted in the last element instead.
 func (tx *Tx) CountStates(id uint64, ranges []SlotRange) (n [slotStates + 1]int) {
-	t := tx.ks.Slots()
+	return tx.CountStatesIn(0, id, ranges)
+}
+
+// CountStatesIn is CountStates for any database.
+func (tx *Tx) CountStatesIn(db int, id uint64, ranges []SlotRange) (n [slotStates + 1]int) {
+	t := tx.ks.SlotsOf(db)
 	for slot := range slotsOf(ranges) {
 		if s := t.State(slot); (s == Frozen || s == Importing) && t.migration[slot] != id {
 			n[slotStates]++

@@ -1,5 +1,7 @@
 package keyspace
 
+import "slices"
+
 // This file has the accessors that a restore uses to finish migrations whose coordinator no longer exists.
 
 // Migration returns the ID of the migration that froze a slot or is importing it, or 0 if there is none.
@@ -8,6 +10,41 @@ func (t *SlotTable) Migration(slot uint16) uint64 {
 		return 0
 	}
 	return t.migration[slot]
+}
+
+// Migrations returns the IDs of the migrations that have frozen slots or are importing them, in order.
+func (t *SlotTable) Migrations() (ids []uint64) {
+	if t == nil {
+		return nil
+	}
+	for _, id := range t.migration {
+		if at, known := slices.BinarySearch(ids, id); !known {
+			ids = slices.Insert(ids, at, id)
+		}
+	}
+	return ids
+}
+
+// Ranges returns the slots in a state. If migration is not 0, it returns only the slots of that migration.
+func (t *SlotTable) Ranges(s SlotState, migration uint64) []SlotRange {
+	return SlotsWhere(func(slot uint16) bool {
+		return t.State(slot) == s && (migration == 0 || t.Migration(slot) == migration)
+	})
+}
+
+// SlotsWhere returns the slots for which match is true, as sorted ranges. The result is not nil.
+func SlotsWhere(match func(slot uint16) bool) []SlotRange {
+	list := []SlotRange{}
+	for slot := range uint16(SlotCount) {
+		switch n := len(list); {
+		case !match(slot):
+		case n > 0 && list[n-1].To+1 == slot:
+			list[n-1].To = slot
+		default:
+			list = append(list, SlotRange{From: slot, To: slot})
+		}
+	}
+	return list
 }
 
 // Attempt returns the highest attempt of a migration that the shard has seen, or 0 if it has seen none.
@@ -59,10 +96,12 @@ func (ks *Keyspace) Order() (rank [Databases]int) {
 func (ks *Keyspace) HasForeignKeys() bool {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
-	t, isEmpty := ks.Slots(), ks.slotEmptyFunc()
-	for slot := range uint16(SlotCount) {
-		if t.State(slot) == Foreign && !isEmpty(slot) {
-			return true
+	for _, g := range ks.Ownership().Groups(AllDatabases()) {
+		isEmpty := ks.slotEmptyFunc(g.Databases)
+		for slot := range uint16(SlotCount) {
+			if g.Table.State(slot) == Foreign && !isEmpty(slot) {
+				return true
+			}
 		}
 	}
 	return false

@@ -10,7 +10,8 @@ import (
 
 // The slots section of the encoded state consists of uvarints:
 //
-//	runs of slots with the same state and migration, covering all slots: length, state, migration
+//	the table of database 0, as runs of slots with the same state and migration: length, state, migration
+//	from version 15: Ownership.ByDatabase; the number of other tables, then for each: its databases as two masks, and its runs
 //	highest ID of a forgotten migration
 //	number of migrations, then for each:
 //	  id, attempt, importAttempt, appliedEntries, numberOffset, flags (1: spoiled, 2: sealed),
@@ -18,16 +19,33 @@ import (
 //
 // States before version 3 lack this section, and own all slots.
 
-// appendSlots encodes the slots section of the state.
-func (t *checkpointState) appendSlots(b []byte) []byte {
+// append encodes the table as runs.
+func (t *SlotTable) append(b []byte) []byte {
 	for from := 0; from < front.Slots; {
 		to := from + 1
-		s, id := t.slots.State(uint16(from)), t.slots.migrationOf(uint16(from))
-		for to < front.Slots && t.slots.State(uint16(to)) == s && t.slots.migrationOf(uint16(to)) == id {
+		s, id := t.State(uint16(from)), t.Migration(uint16(from))
+		for to < front.Slots && t.State(uint16(to)) == s && t.Migration(uint16(to)) == id {
 			to++
 		}
 		b = appendNumbers(b, uint64(to-from), uint64(s), id)
 		from = to
+	}
+	return b
+}
+
+// appendSlots encodes the slots section of the state.
+func (t *checkpointState) appendSlots(b []byte, version byte) []byte {
+	groups := t.slots.Groups(AllDatabases())
+	b = groups[0].Table.append(b)
+	if version > stateWithOneSlotTable {
+		byDatabase := uint64(0)
+		if t.slots.ByDatabase() {
+			byDatabase = 1
+		}
+		b = appendNumbers(b, byDatabase, uint64(len(groups)-1))
+		for _, g := range groups[1:] {
+			b = g.Table.append(appendNumbers(b, g.Databases.low, g.Databases.high))
+		}
 	}
 	b = appendNumbers(b, t.lastForgotten, uint64(len(t.migrations)))
 	for _, m := range t.migrations {
@@ -53,13 +71,6 @@ func appendNumbers(b []byte, list ...uint64) []byte {
 	return b
 }
 
-func (t *SlotTable) migrationOf(slot uint16) uint64 {
-	if t == nil {
-		return 0
-	}
-	return t.migration[slot]
-}
-
 // cloneMigrations returns a deep copy of list.
 func cloneMigrations(list []migration) []migration {
 	out := slices.Clone(list)
@@ -69,13 +80,13 @@ func cloneMigrations(list []migration) []migration {
 	return out
 }
 
-// decodeSlots decodes the output of appendSlots, and installs the slot table and the migrations.
-func (ks *Keyspace) decodeSlots(r *stateReader) error {
+// slotTable decodes the output of SlotTable.append.
+func (r *stateReader) slotTable() *SlotTable {
 	t := &SlotTable{}
 	for from := 0; from < front.Slots; {
 		n, s, id := r.uvarint(), r.uvarint(), r.uvarint()
-		if !r.ok || n == 0 || n > uint64(front.Slots-from) || s >= slotStates {
-			return fmt.Errorf("%w: bad states of slots", ErrState)
+		if r.ok = r.ok && n > 0 && n <= uint64(front.Slots-from) && s < slotStates; !r.ok {
+			return nil
 		}
 		for range n {
 			t.state[from] = SlotState(s)
@@ -83,7 +94,25 @@ func (ks *Keyspace) decodeSlots(r *stateReader) error {
 			from++
 		}
 	}
-	ks.setSlots(t)
+	return t.counted()
+}
+
+// decodeSlots decodes the output of appendSlots, and installs the slot tables and the migrations.
+func (ks *Keyspace) decodeSlots(r *stateReader, version byte) error {
+	groups, byDatabase := []SlotGroup{{AllDatabases(), r.slotTable()}}, false
+	if version > stateWithOneSlotTable {
+		byDatabase = r.uvarint() > 0
+		for n := r.uvarint(); n > 0 && r.ok; n-- {
+			databases := DatabaseSet{r.uvarint(), r.uvarint()}
+			r.ok = r.ok && !databases.IsZero() && !databases.Has(0) && databases.Minus(groups[0].Databases).IsZero()
+			groups[0].Databases = groups[0].Databases.Minus(databases)
+			groups = append(groups, SlotGroup{databases, r.slotTable()})
+		}
+	}
+	if !r.ok {
+		return fmt.Errorf("%w: bad states of slots", ErrState)
+	}
+	ks.setOwnership(newOwnership(groups, byDatabase))
 	ks.mu.lastForgotten = r.uvarint()
 	ks.mu.migrations = nil
 	for n := r.uvarint(); n > 0; n-- {

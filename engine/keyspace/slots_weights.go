@@ -3,16 +3,20 @@ package keyspace
 // nodeWeight is the typical size of a node of a large collection, in bytes.
 const nodeWeight = 3000
 
-// SlotWeights estimates the size of each slot before compression, from its numbers of keys and nodes. It assumes that all
+// SlotWeights is SlotWeightsIn for all databases.
+func (ks *Keyspace) SlotWeights() []int64 { return ks.SlotWeightsIn(AllDatabases()) }
+
+// SlotWeightsIn estimates the size of each slot of some databases before compression, from its numbers of keys and nodes. It assumes that all
 // keys have the same size. Importing and foreign slots have the weight 0. It does no I/O.
-func (ks *Keyspace) SlotWeights() []int64 {
+func (ks *Keyspace) SlotWeightsIn(databases DatabaseSet) []int64 {
 	ks.RLock()
 	defer ks.RUnlock()
-	weights, table := make([]int64, SlotCount), ks.Slots()
-	for _, sp := range ks.mu.dbs {
-		if sp.Len() == 0 {
+	weights := make([]int64, SlotCount)
+	for db, sp := range ks.mu.dbs {
+		if sp.Len() == 0 || !databases.Has(db) {
 			continue
 		}
+		table := ks.SlotsOf(db)
 		bytes, _ := sp.Size()
 		perNode := int64(nodeWeight)
 		if bytes > 0 {

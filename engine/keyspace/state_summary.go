@@ -16,11 +16,14 @@ type StateSummary struct {
 	Clock   int64         // highest timestamp applied, Unix milliseconds
 	Keys    map[int]int64 // key counts of the non-empty databases, excluding importing and foreign slots
 	Indexes []IndexDefinition
-	slots   *SlotTable
+	slots   *Ownership
 }
 
-// State returns the state of a slot.
-func (s *StateSummary) State(slot uint16) SlotState { return s.slots.State(slot) }
+// State returns the state of a slot of database 0.
+func (s *StateSummary) State(slot uint16) SlotState { return s.slots.Of(0).State(slot) }
+
+// Ownership returns the slot tables of all databases.
+func (s *StateSummary) Ownership() *Ownership { return s.slots }
 
 // OnTheMove reports whether any slot is being migrated from or to the shard.
 func (s *StateSummary) OnTheMove() bool { return s.slots.Any(Frozen) || s.slots.Any(Importing) }
@@ -35,9 +38,9 @@ func SummarizeState(state []byte) (s StateSummary, err error) {
 	if err := ks.decodeState(state); err != nil {
 		return s, err
 	}
-	s = StateSummary{Version: int(state[0]), Seed: ks.mu.seed, Clock: ks.clock.Load(), Keys: map[int]int64{}, Indexes: ks.mu.indexes, slots: ks.Slots()}
-	for db, sp := range ks.mu.dbs[:Databases] {
-		if n := ks.visibleLen(sp); n > 0 {
+	s = StateSummary{Version: int(state[0]), Seed: ks.mu.seed, Clock: ks.clock.Load(), Keys: map[int]int64{}, Indexes: ks.mu.indexes, slots: ks.Ownership()}
+	for db := range Databases {
+		if n := ks.visibleLen(db); n > 0 {
 			s.Keys[db] = n
 		}
 	}

@@ -301,7 +301,7 @@ func (tx *Tx) find(db int, key []byte) (l front.Loc, it front.Item, live bool) {
 		l = tx.lastFound.loc
 		l.Key = key
 		fieldsChecked = fieldsChecked || tx.lastFound.liveAt == tx.fieldsNow
-	} else if l = tx.locateKey(sp, key); tx.hides(l.Slot) {
+	} else if l = tx.locateKey(sp, key); tx.hides(db, l.Slot) {
 		return l, it, false // only an undeclared key can be in a hidden slot
 	} else if l.Known() {
 		tx.lastFound = lastFound{loc: l, moves: f.Moves()}
@@ -548,12 +548,12 @@ func (tx *Tx) Len(db int) int64 {
 		defer tx.ks.mu.RUnlock()
 	}
 	tx.traceListing(db)
-	return tx.ks.visibleLen(tx.ks.mu.dbs[db])
+	return tx.ks.visibleLen(db)
 }
 
-// visibleLen returns the number of keys in a namespace, excluding hidden slots.
-func (ks *Keyspace) visibleLen(sp *front.Space) int64 {
-	t := ks.Slots()
+// visibleLen returns the number of keys in a database, excluding hidden slots.
+func (ks *Keyspace) visibleLen(db int) int64 {
+	sp, t := ks.mu.dbs[db], ks.SlotsOf(db)
 	if t == nil {
 		return sp.Len()
 	}

@@ -13,7 +13,7 @@ func (tx *Tx) stubOf(db int, key []byte) (l front.Loc, s stub, ok bool) {
 		return l, s, false
 	}
 	l = tx.locateKey(sp, key)
-	if ks.Slots().hidden(l.Slot) {
+	if ks.SlotsOf(db).hidden(l.Slot) {
 		return l, s, false
 	}
 	if l.Known() {

@@ -116,7 +116,7 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 		Scheduled:   saveDue(v.Save, s.DirtyKeys, now.Sub(last)),
 		PinsLog:     pinned,
 	}
-	o.Importing = keys.Slots().Any(keyspace.Importing)
+	o.Importing = keys.Ownership().Any(keyspace.Importing)
 	o.DroppedKeys, o.SinceCheckpoint = keys.DroppedKeys(), now.Sub(last)
 	pressure := keys.Pressure()
 	o.OverBudget, o.FrontOverflows = pressure != keyspace.Easy, pressure == keyspace.Hard

@@ -355,13 +355,22 @@ func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
 // Endow makes a newly bootstrapped shard disown all slots that the metadata s does not assign to it. It is called
 // before the shard is reported as born, and is idempotent.
 func (m *Member) Endow(ctx context.Context, sh *Shard, s *cluster.Shard) error {
-	foreign := s.Foreign()
-	if len(foreign) == 0 {
+	var steps [][][]byte
+	if v := m.View(); v != nil && len(v.Document.Placements) > 0 && !v.Document.DatabasesOn(s).IsZero() { // a recovery has lost its data
+		for _, p := range v.Document.AllPlacements() {
+			if foreign := (&cluster.Shard{Slots: p.Slots[s.ID]}).Foreign(); len(foreign) > 0 {
+				steps = append(steps, command.SlotsArgsIn(p.Databases, command.SlotsDisown, 0, 0, foreign))
+			}
+		}
+	} else if foreign := s.Foreign(); len(foreign) > 0 {
+		steps = append(steps, command.SlotsArgs(command.SlotsDisown, 0, 0, foreign))
+	}
+	if len(steps) == 0 {
 		return nil
 	}
-	replies, err := cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop}.Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsDisown, 0, 0, foreign)})
-	if err != nil {
-		return err
+	replies, err := cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop}.Propose(ctx, steps)
+	for _, r := range replies {
+		err = errors.Join(err, r.Err())
 	}
-	return replies[0].Err()
+	return err
 }

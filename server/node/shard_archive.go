@@ -35,7 +35,7 @@ func (m *Member) markable(id uint32) *cluster.Markable {
 	if sh == nil {
 		return nil
 	}
-	return &cluster.Markable{Group: archivingGroup{sh.Group, sh}, Slots: sh.Engine.Keys().Slots, Loop: restorePointLoop}
+	return &cluster.Markable{Group: archivingGroup{sh.Group, sh}, Ownership: sh.Engine.Keys().Ownership, Loop: restorePointLoop}
 }
 
 // archivingGroup wraps a shard's Raft group so that a restore point triggers an immediate log upload.

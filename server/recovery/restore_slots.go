@@ -34,7 +34,7 @@ type slotOwners map[uint32]*shardSlots
 
 // shardSlots is a shard's slot state as of a checkpoint.
 type shardSlots struct {
-	slots         *keyspace.SlotTable
+	slots         *keyspace.Ownership
 	lastMigration uint64 // the highest migration ID that the shard has seen
 	index         uint64 // of the checkpoint
 	hasLeftovers  bool   // the shard had not finished dropping the slots that it has released
@@ -42,15 +42,15 @@ type shardSlots struct {
 
 func readShardSlots(e *engine.Engine) *shardSlots {
 	index, _, _, _, _ := e.Durable()
-	return &shardSlots{slots: e.Keys().Slots(), lastMigration: e.Keys().LastMigration(), index: index, hasLeftovers: e.Keys().HasForeignKeys()}
+	return &shardSlots{slots: e.Keys().Ownership(), lastMigration: e.Keys().LastMigration(), index: index, hasLeftovers: e.Keys().HasForeignKeys()}
 }
 
-// ownerOf returns the shard that owns the slot or else has it frozen, and the shard that is importing it. Either is 0
+// ownerOf returns the shard that owns a slot of a database or else has it frozen, and the shard that is importing it. Either is 0
 // if there is none. It fails if two shards own the slot.
-func (o slotOwners) ownerOf(slot uint16) (owner, importing uint32, err error) {
+func (o slotOwners) ownerOf(db int, slot uint16) (owner, importing uint32, err error) {
 	var frozen uint32
 	for shard, has := range o {
-		switch has.slots.State(slot) {
+		switch has.slots.Of(db).State(slot) {
 		case keyspace.Owned:
 			if owner != 0 {
 				return 0, 0, fmt.Errorf("%w: slot %d belongs to shard %d and to shard %d; choose another time", errSlotOwnership, slot, owner, shard)
@@ -68,28 +68,61 @@ func (o slotOwners) ownerOf(slot uint16) (owner, importing uint32, err error) {
 	return owner, importing, nil
 }
 
-// assignSlots gives each slot exactly one owner, persists the final cuts and ends all migrations. It returns the
-// backup's cluster metadata with the plan's shards and the resulting slot ranges.
-func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*cluster.Document, error) {
-	var has [keyspace.SlotCount]uint32
-	for slot := range has {
-		for has[slot] == 0 {
-			owner, importing, err := o.ownerOf(uint16(slot))
-			if err != nil {
-				return nil, err
+// slotMap has the owner of each slot of some databases.
+type slotMap struct {
+	databases keyspace.DatabaseSet
+	owners    *[keyspace.SlotCount]uint32
+}
+
+// classes divides a set of databases into those that have the same slot table in every shard.
+func (o slotOwners) classes(databases keyspace.DatabaseSet) []keyspace.DatabaseSet {
+	sets := []keyspace.DatabaseSet{databases}
+	for _, has := range o {
+		for _, g := range has.slots.Groups(databases) {
+			sets = append(sets, g.Databases)
+		}
+	}
+	return slices.DeleteFunc(keyspace.Partition(sets), func(class keyspace.DatabaseSet) bool { return !class.Overlaps(databases) })
+}
+
+// findOwners gives each slot of each database exactly one owner. It replays the logs that were cut too early.
+func (r *restoreJob) findOwners(ctx context.Context, o slotOwners) (list []slotMap, err error) {
+	for _, class := range o.classes(keyspace.AllDatabases()) {
+		db, has := class.First(), new([keyspace.SlotCount]uint32)
+		for slot := range has {
+			for has[slot] == 0 {
+				owner, importing, err := o.ownerOf(db, uint16(slot))
+				if err != nil {
+					return nil, err
+				}
+				if has[slot] = owner; owner != 0 {
+					continue
+				}
+				if err := r.replayUntilOwned(ctx, o, importing, db, uint16(slot)); err != nil {
+					return nil, err
+				}
 			}
-			if has[slot] = owner; owner != 0 {
-				continue
-			}
-			if err := r.replayUntilOwned(ctx, o, importing, uint16(slot)); err != nil {
-				return nil, err
+		}
+		list = append(list, slotMap{class, has})
+	}
+	for _, m := range list { // further replay may have moved a slot that was already assigned
+		for _, class := range o.classes(m.databases) {
+			for slot, want := range m.owners {
+				if owner, _, err := o.ownerOf(class.First(), uint16(slot)); err != nil || owner != want {
+					return nil, errors.Join(fmt.Errorf("%w: slot %d migrates again, to another shard; choose another time", errSlotOwnership, slot), err)
+				}
 			}
 		}
 	}
-	for slot := range has { // further replay may have moved a slot that was already assigned
-		if owner, _, err := o.ownerOf(uint16(slot)); err != nil || owner != has[slot] {
-			return nil, errors.Join(fmt.Errorf("%w: slot %d migrates again, to another shard; choose another time", errSlotOwnership, slot), err)
-		}
+	return list, nil
+}
+
+// assignSlots gives each slot exactly one owner, persists the final cuts and ends all migrations. It returns the
+// backup's cluster metadata with the plan's shards and the resulting slot maps.
+func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*cluster.Document, error) {
+	slotMaps, err := r.findOwners(ctx, o)
+	if err != nil {
+		return nil, err
 	}
 	if err := r.saveCuts(o); err != nil {
 		return nil, err
@@ -101,11 +134,20 @@ func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*cluster.Do
 	d.Migrations, d.Moves, d.Shards = nil, nil, nil // cluster.Restored places the shards
 	for i := range r.plan.Shards {
 		id := r.plan.Shards[i].State.ID
-		d.Shards = append(d.Shards, cluster.Shard{ID: id, Slots: slotRanges(func(slot uint16) bool { return has[slot] == id })})
+		d.Shards = append(d.Shards, cluster.Shard{ID: id})
 		d.LastShard, d.NextID = max(d.LastShard, id), max(d.NextID, o[id].lastMigration+1)
 	}
+	var placements []cluster.Placement
+	for _, m := range slotMaps {
+		p := cluster.Placement{Databases: m.databases, Slots: map[uint32][]cluster.Range{}}
+		for _, s := range d.Shards {
+			p.Slots[s.ID] = keyspace.SlotsWhere(func(slot uint16) bool { return m.owners[slot] == s.ID })
+		}
+		placements = append(placements, p)
+	}
+	d.SetPlacements(placements)
 	for i := range r.plan.Shards {
-		if err := r.endMigrations(&r.plan.Shards[i], o, &has); err != nil {
+		if err := r.endMigrations(&r.plan.Shards[i], o, slotMaps); err != nil {
 			return nil, err
 		}
 	}
@@ -113,14 +155,14 @@ func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*cluster.Do
 }
 
 // replayUntilOwned replays a shard's log beyond its cut until the shard owns the slot, and updates o.
-func (r *restoreJob) replayUntilOwned(ctx context.Context, o slotOwners, shard uint32, slot uint16) error {
+func (r *restoreJob) replayUntilOwned(ctx context.Context, o slotOwners, shard uint32, db int, slot uint16) error {
 	i := slices.IndexFunc(r.plan.Shards, func(s backup.ShardPlan) bool { return s.State.ID == shard })
 	if i < 0 {
 		return fmt.Errorf("%w: no shard has slot %d; choose another time, or a later backup", errSlotOwnership, slot)
 	}
 	s := &r.plan.Shards[i]
 	return r.withEngine(s, func(e *engine.Engine) error {
-		isOwned := func() bool { return e.Keys().Slots().State(slot) == keyspace.Owned }
+		isOwned := func() bool { return e.SlotStateIn(db, slot) == keyspace.Owned }
 		if err := applyEntries(e, r.plan.Beyond(ctx, s, o[shard].index), isOwned); err != nil {
 			return err
 		}
@@ -145,19 +187,13 @@ func (r *restoreJob) saveCuts(o slotOwners) error {
 	return r.id.Save(r.config.Load().Dir)
 }
 
-// endMigrations resolves a shard's frozen and importing slots. Afterwards the shard owns the slots that has assigns to
+// endMigrations resolves a shard's frozen and importing slots. Afterwards the shard owns the slots that slotMaps assigns to
 // it, and holds no data of the others.
-func (r *restoreJob) endMigrations(s *backup.ShardPlan, o slotOwners, has *[keyspace.SlotCount]uint32) error {
+func (r *restoreJob) endMigrations(s *backup.ShardPlan, o slotOwners, slotMaps []slotMap) error {
 	shard, cut := s.State.ID, r.id.Goal.Cuts[s.State.ID].Index
-	t := o[shard].slots
-	if o[shard].index > cut || !t.Any(keyspace.Frozen) && !t.Any(keyspace.Importing) && !o[shard].hasLeftovers {
+	tables := o[shard].slots
+	if o[shard].index > cut || !tables.Any(keyspace.Frozen) && !tables.Any(keyspace.Importing) && !o[shard].hasLeftovers {
 		return nil
-	}
-	var migrations []uint64
-	for slot := range has {
-		if id := t.Migration(uint16(slot)); id != 0 && !slices.Contains(migrations, id) {
-			migrations = append(migrations, id)
-		}
 	}
 	return r.withEngine(s, func(e *engine.Engine) error {
 		if _, err := r.clearSourcePosition(e); err != nil {
@@ -165,35 +201,51 @@ func (r *restoreJob) endMigrations(s *backup.ShardPlan, o slotOwners, has *[keys
 		}
 		_, term, _, _, _ := e.Durable()
 		at := backup.Position{Index: cut + slotAssignmentEntries, Term: term}
-		for _, id := range migrations {
-			mine := func(state keyspace.SlotState, stays bool) []keyspace.SlotRange {
-				return slotRanges(func(slot uint16) bool {
-					return t.Migration(slot) == id && t.State(slot) == state && (has[slot] == shard) == stays
-				})
-			}
-			steps := []struct {
-				step  string
-				slots []keyspace.SlotRange
-			}{
-				{command.SlotsThaw, mine(keyspace.Frozen, true)},
-				{command.SlotsDisown, mine(keyspace.Frozen, false)},
-				{command.SlotsDrop, mine(keyspace.Frozen, false)},
-				{command.SlotsDrop, mine(keyspace.Importing, false)},
-				{command.SlotsDisown, mine(keyspace.Importing, false)},
-			}
-			attempt := e.Keys().Attempt(id) + 1
-			for _, s := range steps {
-				if err := applyMigrationStep(e, at, command.SlotsArgs(s.step, id, attempt, s.slots), len(s.slots)); err != nil {
-					return fmt.Errorf("migration %d: %s: %w", id, s.step, err)
+		for _, m := range slotMaps {
+			for _, g := range tables.Groups(m.databases) {
+				if err := endMigrationsIn(e, at, g, func(slot uint16) bool { return m.owners[slot] == shard }); err != nil {
+					return err
 				}
 			}
 		}
-		foreign := slotRanges(func(slot uint16) bool { return t.State(slot) == keyspace.Foreign })
-		if err := applyMigrationStep(e, at, command.SlotsArgs(command.SlotsDrop, 0, 0, foreign), len(foreign)); err != nil {
-			return fmt.Errorf("drop migrated slots: %w", err)
-		}
 		return checkpointAt(e, at)
 	})
+}
+
+// endMigrationsIn implements endMigrations for one slot table. keeps reports whether the shard is to own a slot.
+func endMigrationsIn(e *engine.Engine, at backup.Position, g keyspace.SlotGroup, keeps func(slot uint16) bool) error {
+	t, named := g.Table, g.Databases
+	if named == keyspace.AllDatabases() {
+		named = keyspace.DatabaseSet{}
+	}
+	for _, id := range t.Migrations() {
+		mine := func(state keyspace.SlotState, stays bool) []keyspace.SlotRange {
+			return keyspace.SlotsWhere(func(slot uint16) bool {
+				return t.Migration(slot) == id && t.State(slot) == state && keeps(slot) == stays
+			})
+		}
+		steps := []struct {
+			step  string
+			slots []keyspace.SlotRange
+		}{
+			{command.SlotsThaw, mine(keyspace.Frozen, true)},
+			{command.SlotsDisown, mine(keyspace.Frozen, false)},
+			{command.SlotsDrop, mine(keyspace.Frozen, false)},
+			{command.SlotsDrop, mine(keyspace.Importing, false)},
+			{command.SlotsDisown, mine(keyspace.Importing, false)},
+		}
+		attempt := e.Keys().Attempt(id) + 1
+		for _, s := range steps {
+			if err := applyMigrationStep(e, at, command.SlotsArgsIn(named, s.step, id, attempt, s.slots), len(s.slots)); err != nil {
+				return fmt.Errorf("migration %d: %s: %w", id, s.step, err)
+			}
+		}
+	}
+	foreign := t.Ranges(keyspace.Foreign, 0)
+	if err := applyMigrationStep(e, at, command.SlotsArgsIn(named, command.SlotsDrop, 0, 0, foreign), len(foreign)); err != nil {
+		return fmt.Errorf("drop migrated slots: %w", err)
+	}
+	return nil
 }
 
 // applyMigrationStep applies a migration command repeatedly until its reply shows that no work remains. It does nothing
@@ -225,18 +277,3 @@ func (s *stepReply) Begin(int) reply.Writer { return s }
 func (s *stepReply) End(int)                {}
 func (s *stepReply) Int(n int64)            { s.left = n }
 func (s *stepReply) Error(text string)      { s.err = command.SlotError(text) }
-
-// slotRanges returns the slots for which match is true, as sorted ranges.
-func slotRanges(match func(slot uint16) bool) []keyspace.SlotRange {
-	list := []keyspace.SlotRange{}
-	for slot := range uint16(keyspace.SlotCount) {
-		switch n := len(list); {
-		case !match(slot):
-		case n > 0 && list[n-1].To+1 == slot:
-			list[n-1].To = slot
-		default:
-			list = append(list, keyspace.SlotRange{From: slot, To: slot})
-		}
-	}
-	return list
-}

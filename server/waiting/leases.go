@@ -472,10 +472,13 @@ func (r *Leases) Swapping(a, b int, _ keyspace.Look) {
 	}
 }
 
-// Leaving implements keyspace.SlotObserver. It ends all leases in the slots that leave the shard.
-func (r *Leases) Leaving(leaves func(slot uint16) bool) {
+// Leaving is LeavingIn for all databases.
+func (r *Leases) Leaving(leaves func(slot uint16) bool) { r.LeavingIn(keyspace.AllDatabases(), leaves) }
+
+// LeavingIn implements keyspace.DatabaseSlotObserver. It ends all leases in the slots that leave the shard.
+func (r *Leases) LeavingIn(databases keyspace.DatabaseSet, leaves func(slot uint16) bool) {
 	if r.Any() {
-		r.endWhere(func(x *build) bool { return leaves(keyspace.Slot([]byte(x.key))) })
+		r.endWhere(func(x *build) bool { return databases.Has(x.db) && leaves(keyspace.Slot([]byte(x.key))) })
 	}
 }
 

@@ -23,7 +23,7 @@ type shardCeiling struct {
 	// It lapses at an uptime, or earlier if the configuration or the shard's slots change.
 	expiresAt time.Duration
 	config    *config.Values
-	slots     *keyspace.SlotTable
+	slots     *keyspace.Ownership
 }
 
 var noCeiling shardCeiling
@@ -31,7 +31,7 @@ var noCeiling shardCeiling
 // ceiling returns the ceiling that is in force.
 func (sh *Shard) ceiling() *shardCeiling {
 	ev, c := sh.ev, sh.lastCeiling.Load()
-	if c == nil || c.config != ev.Config.Load() || c.slots != sh.Engine.Keys().Slots() || process.Uptime() > c.expiresAt {
+	if c == nil || c.config != ev.Config.Load() || c.slots != sh.Engine.Keys().Ownership() || process.Uptime() > c.expiresAt {
 		return &noCeiling
 	}
 	return c
@@ -40,10 +40,14 @@ func (sh *Shard) ceiling() *shardCeiling {
 // FeedNeighbors lists the shards of each other node on which the shard's feeds must stay within the node's quota.
 func (sh *Shard) FeedNeighbors() [][]uint32 { return sh.ceiling().feedNeighbors }
 
-// sizeForCeiling returns the disk space of the shard's live data. A cluster with several shards has only one database.
+// sizeForCeiling returns the disk space of the shard's live data.
 func (sh *Shard) sizeForCeiling(e *diskspace.Estimate) float64 {
 	keys := sh.Engine.Keys()
-	return governor.PlausibleDiskSize(e.Project(keys.Growth()), keys.DatabaseSize(0).Bytes, e.SearchRatio)
+	var data int64
+	for _, s := range keys.DatabaseSizes() {
+		data += s.Bytes
+	}
+	return governor.PlausibleDiskSize(e.Project(keys.Growth()), data, e.SearchRatio)
 }
 
 // ceilingDebt returns the result of governor.Ceiling.DiskDebt for the shard.
@@ -62,7 +66,7 @@ func (ev *Evictor) ReportUsage() cluster.Usage {
 	ev.Shards.Each(func(sh *Shard) {
 		keys := sh.Engine.Keys()
 		_, leader := sh.Group.Leader()
-		if leader == "" || !sh.Group.IsCurrent() || sh.Engine.Behind() || keys.Freeing() || keys.Slots().Any(keyspace.Importing) {
+		if leader == "" || !sh.Group.IsCurrent() || sh.Engine.Behind() || keys.Freeing() || keys.Ownership().Any(keyspace.Importing) {
 			return
 		}
 		r := cluster.ReplicaUsage{Memory: keys.Used()}
@@ -83,7 +87,7 @@ func (ev *Evictor) RenewCeilings(ctx context.Context) {
 		next := map[uint32]*shardCeiling{}
 		ev.Shards.Each(func(sh *Shard) {
 			if sh.Group.CanRead() && (sh.limits.Load().Node > 0 || ev.Space.Decision().Bound > 0) {
-				next[sh.ID] = &shardCeiling{expiresAt: process.Uptime() + governor.MaxCeilingAge, config: ev.Config.Load(), slots: sh.Engine.Keys().Slots()}
+				next[sh.ID] = &shardCeiling{expiresAt: process.Uptime() + governor.MaxCeilingAge, config: ev.Config.Load(), slots: sh.Engine.Keys().Ownership()}
 			}
 		})
 		request, cancel := context.WithTimeout(ctx, governor.CeilingTimeout)

@@ -116,11 +116,6 @@ func (ev *Evictor) ApplySettings(ctx context.Context) {
 	}
 }
 
-// slotShare returns the fraction of all slots that the shard serves.
-func (sh *Shard) slotShare() float64 {
-	return float64(sh.Engine.Keys().Slots().Served()) / keyspace.SlotCount
-}
-
 // updateDatabaseLimits publishes the shard's limits and the write pressure, and starts eviction if it is needed.
 func (sh *Shard) updateDatabaseLimits(p *Policy, uses *databaseUses) {
 	l, keys := &sh.databases, sh.Engine.Keys()
@@ -264,7 +259,7 @@ type DatabaseUsage struct {
 
 // DatabaseUsage returns the usage of all databases.
 func (ev *Evictor) DatabaseUsage() (usage [keyspace.Databases]DatabaseUsage) {
-	p, slots, local := ev.policy.Load(), 0, map[uint32]bool{}
+	p, slots, local := ev.policy.Load(), map[int]int{}, map[uint32]bool{}
 	ev.Shards.Each(func(sh *Shard) {
 		for db, s := range sh.Engine.Keys().DatabaseSizes() {
 			u := &usage[db]
@@ -273,11 +268,14 @@ func (ev *Evictor) DatabaseUsage() (usage [keyspace.Databases]DatabaseUsage) {
 			u.Estimated = u.Estimated || s.Accuracy != front.Counted
 			u.Full = u.Full || sh.IsDatabaseFull(db)
 		}
-		slots, local[sh.ID] = slots+sh.Engine.Keys().Slots().Served(), true
+		local[sh.ID] = true
+		for _, c := range p.databases {
+			slots[c.DB] += sh.Engine.Keys().SlotsOf(c.DB).Served()
+		}
 	})
 	uses := ev.databaseUses(p)
 	for _, c := range p.databases {
-		usage[c.DB].Limit = max(keyspace.ShareOfLimit(c.MaxBytes, slots), uses.leftFor(local, c.DB, c.MaxBytes))
+		usage[c.DB].Limit = max(keyspace.ShareOfLimit(c.MaxBytes, slots[c.DB]), uses.leftFor(local, c.DB, c.MaxBytes))
 	}
 	return usage
 }

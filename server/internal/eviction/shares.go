@@ -32,16 +32,16 @@ func (sh *Shard) limitedSizes(p *Policy) (l cluster.LimitedDatabases) {
 			continue
 		}
 		s := sh.Engine.Keys().DatabaseSize(c.DB)
-		if s.Accuracy != front.Counted || s.Migrating || l.Bytes != nil && s.Slots != l.Slots {
+		if s.Accuracy != front.Counted || s.Migrating {
 			continue
 		}
 		if l.Bytes == nil {
-			l = cluster.LimitedDatabases{Slots: s.Slots, Bytes: map[int]int64{}}
+			l = cluster.LimitedDatabases{Slots: map[int]int{}, Bytes: map[int]int64{}}
 		}
 		if p.database(c.DB).evicts {
 			s.Bytes = max(s.Bytes-sh.databases.feedSurplus[c.DB].Load(), 0)
 		}
-		l.Bytes[c.DB] = s.Bytes
+		l.Bytes[c.DB], l.Slots[c.DB] = s.Bytes, s.Slots
 	}
 	return l
 }
@@ -55,8 +55,8 @@ type shardUse struct {
 
 // databaseUses has the sizes of the limited databases in all shards. If it is nil, limits are divided by slots.
 type databaseUses struct {
-	slots map[uint32]int     // by shard, according to the metadata
-	byDB  map[int][]shardUse // ordered by the size per slot
+	doc  *cluster.Document  // nil if it is not known
+	byDB map[int][]shardUse // ordered by the size per slot
 }
 
 // databaseUses returns the current sizes, or nil if there is nothing to share.
@@ -87,21 +87,20 @@ func (ev *Evictor) databaseUses(p *Policy) *databaseUses {
 // newDatabaseUses combines the sizes of the local replicas with those of the others. It omits the shards whose slots have
 // changed since they were measured, or are changing.
 func newDatabaseUses(d *cluster.Document, local, remote map[uint32]cluster.LimitedDatabases) *databaseUses {
-	u := &databaseUses{slots: make(map[uint32]int, len(d.Shards)), byDB: map[int][]shardUse{}}
+	u := &databaseUses{doc: d, byDB: map[int][]shardUse{}}
 	for i := range d.Shards {
-		id, slots := d.Shards[i].ID, cluster.CountSlots(d.Shards[i].Slots)
-		u.slots[id] = slots
+		id := d.Shards[i].ID
 		sizes := local[id]
 		if sizes.Bytes == nil {
 			sizes = remote[id]
 		}
-		if slots == 0 || sizes.Slots != slots || slices.ContainsFunc(d.Migrations, func(m cluster.Migration) bool {
-			return m.State != cluster.MigrationCopying && (m.From == id || m.To == id)
-		}) {
-			continue
-		}
 		for db, bytes := range sizes.Bytes {
-			u.byDB[db] = append(u.byDB[db], shardUse{id, slots, bytes})
+			slots := cluster.CountSlots(d.SlotsIn(db, &d.Shards[i]))
+			if slots > 0 && sizes.Slots[db] == slots && !slices.ContainsFunc(d.Migrations, func(m cluster.Migration) bool {
+				return m.State != cluster.MigrationCopying && (m.From == id || m.To == id) && m.Databases.OrAll().Has(db)
+			}) {
+				u.byDB[db] = append(u.byDB[db], shardUse{id, slots, bytes})
+			}
 		}
 	}
 	for _, list := range u.byDB {
@@ -110,6 +109,14 @@ func newDatabaseUses(d *cluster.Document, local, remote map[uint32]cluster.Limit
 		})
 	}
 	return u
+}
+
+// slotsOf returns the number of slots that the metadata assigns to a shard in a database.
+func (u *databaseUses) slotsOf(shard uint32, db int) int {
+	if u.doc == nil || u.doc.Shard(shard) == nil {
+		return 0
+	}
+	return cluster.CountSlots(u.doc.SlotsIn(db, u.doc.Shard(shard)))
 }
 
 // limitPart is a shard's part of a database's limit. It is immutable.
@@ -131,7 +138,7 @@ func (u *databaseUses) partOf(shard uint32, db int, d databasePolicy, slots int)
 	switch {
 	case u == nil || slots == 0:
 		part.bytes = keyspace.ShareOfLimit(whole, slots)
-	case u.slots[shard] != slots: // the others' sizes may include keys that are here now
+	case u.slotsOf(shard, db) != slots: // the others' sizes may include keys that are here now
 	case !d.evicts:
 		part.bytes = max(u.leftFor(map[uint32]bool{shard: true}, db, whole), 1)
 	default:

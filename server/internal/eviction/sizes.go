@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/process"
 )
@@ -20,7 +21,7 @@ var errMeasureTimeout = errors.New("the node is too busy to measure its shards")
 
 // sizeRequest asks MeasureShards for a report.
 type sizeRequest struct {
-	slotWeights bool
+	slotWeights keyspace.DatabaseSet   // the databases whose slots are weighed
 	result      chan cluster.NodeSizes // has room for the result
 }
 
@@ -32,7 +33,10 @@ func (ev *Evictor) ReportSizes(ctx context.Context, q cluster.SizesRequest) (clu
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, measureTimeout, errMeasureTimeout)
 	defer cancel()
-	r := sizeRequest{q.SlotWeights, make(chan cluster.NodeSizes, 1)}
+	r := sizeRequest{result: make(chan cluster.NodeSizes, 1)}
+	if q.SlotWeights {
+		r.slotWeights = q.Databases.OrAll()
+	}
 	for requests := ev.sizeRequests; ; requests = nil {
 		select {
 		case requests <- r:
@@ -56,7 +60,7 @@ func (ev *Evictor) MeasureShards(ctx context.Context) {
 	}
 }
 
-func (ev *Evictor) measureNode(slotWeights bool) cluster.NodeSizes {
+func (ev *Evictor) measureNode(slotWeights keyspace.DatabaseSet) cluster.NodeSizes {
 	p, space := ev.policy.Load(), ev.Space.MeasureSpace(ev.Config.Load())
 	s := cluster.NodeSizes{Log: ev.logAllowance.Load(), Replicas: map[uint32]cluster.ReplicaSize{}}
 	s.Capacity.Disk = space.Capacity(ev.Space.Decision().Bound, ev.Space.Usage())
@@ -79,18 +83,22 @@ func (sh *Shard) isCurrent() bool {
 	return leader != "" && sh.Group.IsCurrent() && !sh.Engine.Behind()
 }
 
-func (sh *Shard) measure(p *Policy, slotWeights bool) cluster.ReplicaSize {
+func (sh *Shard) measure(p *Policy, slotWeights keyspace.DatabaseSet) cluster.ReplicaSize {
 	keys := sh.Engine.Keys()
 	r := cluster.ReplicaSize{Current: sh.isCurrent(), Requests: sh.requests.perSecond(process.Uptime()), Limited: sh.limitedSizes(p)}
 	r.Leads = r.Current && sh.Group.CanRead()
 	var data int64
 	measured := true
+	weights := map[int]int64{}
 	for db, s := range keys.DatabaseSizes() {
 		data, measured = data+s.Bytes, measured && s.Accuracy != front.Unmeasured
 		r.Keys += int64(float64(s.Keys)*s.Owned + 0.5)
 		if s.Keys > 0 {
-			r.LastDatabase = db
+			r.LastDatabase, weights[db] = db, max(s.Bytes, s.Keys) // the bytes may not be measured yet
 		}
+	}
+	if r.LastDatabase > 0 {
+		r.DatabaseWeights = weights
 	}
 	disk, searchRatio := sh.space.LiveBytes()
 	if measured {
@@ -101,9 +109,9 @@ func (sh *Shard) measure(p *Policy, slotWeights bool) cluster.ReplicaSize {
 	}
 	evicts, total, kept := sh.Evictable()
 	r.Evictable = evicts && kept <= total/4
-	if slotWeights && r.Leads {
+	if !slotWeights.IsZero() && r.Leads {
 		r.SlotWeights = map[uint16]int64{}
-		for slot, weight := range keys.SlotWeights() {
+		for slot, weight := range keys.SlotWeightsIn(slotWeights) {
 			if weight > 0 {
 				r.SlotWeights[uint16(slot)] = weight
 			}

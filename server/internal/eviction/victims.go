@@ -59,7 +59,7 @@ func (sh *Shard) chooseForNode(s *chooserSet, p *Policy, choose func(*chooser, k
 		return choice, p.rule.Timed, err
 	}
 	exhausted := true
-	for _, db := range evictionOrder(p, sh.Engine.Keys().DatabaseSizes(), sh.slotShare()) {
+	for _, db := range evictionOrder(p, sh.Engine.Keys().DatabaseSizes()) {
 		rule := p.database(db).rule
 		if choice, err = choose(s.of(sh, db), rule); err != nil || len(choice.Keys) > 0 {
 			return choice, rule.Timed, err
@@ -71,7 +71,7 @@ func (sh *Shard) chooseForNode(s *chooserSet, p *Policy, choose func(*chooser, k
 
 // evictionOrder returns the databases whose policies let them lose keys, starting with the one that is furthest above
 // its share. A database's share is its limit, or else the average size of the databases that have keys.
-func evictionOrder(p *Policy, sizes []keyspace.DatabaseSize, slotShare float64) (order []int) {
+func evictionOrder(p *Policy, sizes []keyspace.DatabaseSize) (order []int) {
 	var total, used float64
 	for db, s := range sizes {
 		if d := p.database(db); s.Keys+s.Remnants > 0 {
@@ -82,7 +82,7 @@ func evictionOrder(p *Policy, sizes []keyspace.DatabaseSize, slotShare float64) 
 		}
 	}
 	fill := func(db int) float64 {
-		return float64(sizes[db].Bytes) / cmp.Or(float64(p.database(db).maxBytes)*slotShare, total/used, 1)
+		return float64(sizes[db].Bytes) / cmp.Or(float64(p.database(db).maxBytes)*float64(sizes[db].Slots)/keyspace.SlotCount, total/used, 1)
 	}
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(fill(b), fill(a)) })
 	return order

@@ -111,7 +111,7 @@ func (g *migrations) newDriver(sh *Shard, one *cluster.Migration) *cluster.Migra
 	m := g.member
 	driver := cluster.NewMigrator(cluster.MigratorOptions{
 		Document: m.Meta.Load(), Source: cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop},
-		Export: sh.Engine.SlotExport, Seed: sh.Engine.Keys().Seed, Target: m.LeaderLog, Logger: m.log,
+		ExportIn: sh.Engine.SlotExportIn, Seed: sh.Engine.Keys().Seed, Target: m.LeaderLog, Logger: m.log,
 		ReadAhead: true, Pace: m.node.NewMigrationPace(),
 	})
 	if g.mu.drivers == nil {

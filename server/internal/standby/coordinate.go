@@ -115,7 +115,7 @@ func (s *Service) WatchMetadata(ctx context.Context) {
 // with those that preserve the slots' data, and stops at the first success. The next poll handles the remaining slots.
 func (s *Service) adoptOrphans(ctx context.Context, orphans []cluster.Orphan) {
 	for _, o := range orphans {
-		replies, err := s.node.LeaderLog(o.Shard).Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsOwn, o.Migration, o.Attempt, o.Slots)})
+		replies, err := s.node.LeaderLog(o.Shard).Propose(ctx, [][][]byte{command.SlotsArgsIn(o.Databases, command.SlotsOwn, o.Migration, o.Attempt, o.Slots)})
 		if err == nil {
 			err = replies[0].Err()
 		}
@@ -141,33 +141,16 @@ func (s *Service) collectShards(ctx context.Context, v *cluster.View) map[uint32
 	return shards
 }
 
-// slotsInState returns the slots of a table that are in the given state. If migration is not 0, it returns only that
-// migration's slots.
-func slotsInState(t *keyspace.SlotTable, state keyspace.SlotState, migration uint64) []cluster.Range {
-	list := []cluster.Range{}
-	for slot := range uint16(keyspace.SlotCount) {
-		if t.State(slot) != state || migration != 0 && t.Migration(slot) != migration {
-			continue
-		}
-		if n := len(list); n > 0 && list[n-1].To+1 == slot {
-			list[n-1].To = slot
-		} else {
-			list = append(list, cluster.Range{From: slot, To: slot})
-		}
-	}
-	return list
-}
-
 // unfinishedImports returns the slot imports that are in progress in a keyspace.
 func unfinishedImports(keys *keyspace.Keyspace) (list []cluster.StandbyImport) {
-	t := keys.Slots()
-	if !t.Any(keyspace.Importing) {
-		return nil
-	}
-	for slot := range uint16(keyspace.SlotCount) {
-		id := t.Migration(slot)
-		if t.State(slot) == keyspace.Importing && !slices.ContainsFunc(list, func(i cluster.StandbyImport) bool { return i.Migration == id }) {
-			list = append(list, cluster.StandbyImport{Migration: id, Attempt: keys.Attempt(id), Slots: slotsInState(t, keyspace.Importing, id)})
+	for _, g := range keys.Ownership().Groups(keyspace.AllDatabases()) {
+		if g.Databases == keyspace.AllDatabases() {
+			g.Databases = keyspace.DatabaseSet{}
+		}
+		for _, id := range g.Table.Migrations() {
+			if slots := g.Table.Ranges(keyspace.Importing, id); len(slots) > 0 {
+				list = append(list, cluster.StandbyImport{Migration: id, Attempt: keys.Attempt(id), Slots: slots, Databases: g.Databases})
+			}
 		}
 	}
 	return list

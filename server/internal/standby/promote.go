@@ -5,7 +5,6 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/background"
 )
 
@@ -23,7 +22,8 @@ func (s *Service) Shards() (list []cluster.StandbyShard) {
 		keys := sh.Keys()
 		at := keys.Following()
 		report := cluster.StandbyShard{Shard: sh.ID(), Source: source, Ended: at == nil,
-			Slots: slotsInState(keys.Slots(), keyspace.Owned, 0), Imports: unfinishedImports(keys), LastID: keys.LastMigration()}
+			Imports: unfinishedImports(keys), LastID: keys.LastMigration()}
+		report.Slots, report.OtherSlots = cluster.OwnedSlots(keys.Ownership())
 		s.describeSearch(&report, hold) // before reading the position, which is stable once the search is complete
 		if at = keys.Following(); at != nil {
 			report.Moment, report.Beyond = s.caughtUpTo(sh, at), at.Beyond || s.applying.Load()

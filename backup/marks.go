@@ -27,8 +27,9 @@ type Mark struct {
 	// stored object.
 	SHA256 string `json:"sha256"`
 
-	users     []byte                   // markTrailer.Users
-	databases []cluster.DatabaseConfig // markTrailer.Databases
+	users             []byte                   // markTrailer.Users
+	databases         []cluster.DatabaseConfig // markTrailer.Databases
+	splitTransactions cluster.DatabaseSet
 }
 
 // Position identifies an entry of a shard's log.
@@ -94,7 +95,7 @@ func (m Mark) encode() (text []byte, err error) {
 	if text, err = json.Marshal(m); err != nil || !m.HasUsers() {
 		return text, err
 	}
-	trailer, err := json.Marshal(markTrailer{m.users, m.databases})
+	trailer, err := json.Marshal(markTrailer{m.users, m.databases, m.splitTransactions})
 	return slices.Concat(text, []byte("\n"), trailer), err
 }
 
@@ -121,7 +122,7 @@ func decodeMark(text []byte) (*Mark, error) {
 		if err := json.Unmarshal(rest, &trailer); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
-		m.users, m.databases = trailer.Users, trailer.Databases
+		m.users, m.databases, m.splitTransactions = trailer.Users, trailer.Databases, trailer.SplitTransactions
 	}
 	if sum, err := m.checksum(); err != nil || sum != m.SHA256 {
 		return nil, fmt.Errorf("%w: its SHA-256 does not match", ErrDamaged)

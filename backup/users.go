@@ -23,6 +23,8 @@ type markTrailer struct {
 	Users []byte `json:"users"`
 	// Databases has the limits and policies of databases, which are cluster metadata too.
 	Databases []cluster.DatabaseConfig `json:"databases,omitempty"`
+	// SplitTransactions is cluster.Document.SplitTransactions.
+	SplitTransactions cluster.DatabaseSet `json:"split_transactions,omitzero"`
 }
 
 // maxUserBytes limits the decompressed size of a restore point's users. It exceeds the limit in the cluster metadata.
@@ -106,6 +108,15 @@ func (p *Plan) Databases(ctx context.Context) (list []cluster.DatabaseConfig, fo
 	return m.databases, true, nil
 }
 
+// SplitTransactions is like Users, for cluster.Document.SplitTransactions.
+func (p *Plan) SplitTransactions(ctx context.Context) (databases cluster.DatabaseSet, found bool, err error) {
+	m, err := p.markWithMetadata(ctx)
+	if m == nil {
+		return databases, false, err
+	}
+	return m.splitTransactions, true, nil
+}
+
 // markWithMetadata returns the last complete restore point between the backup and the restored point in time, or nil if
 // there is none with a markTrailer.
 func (p *Plan) markWithMetadata(ctx context.Context) (*Mark, error) {
@@ -125,3 +136,9 @@ func (m *Mark) SetDatabases(list []cluster.DatabaseConfig) { m.databases = list 
 
 // Databases returns the limits and policies of databases at a complete restore point.
 func (m *Mark) Databases() []cluster.DatabaseConfig { return m.databases }
+
+// SetSplitTransactions is like SetDatabases, for cluster.Document.SplitTransactions.
+func (m *Mark) SetSplitTransactions(databases cluster.DatabaseSet) { m.splitTransactions = databases }
+
+// SplitTransactions returns cluster.Document.SplitTransactions at a complete restore point.
+func (m *Mark) SplitTransactions() cluster.DatabaseSet { return m.splitTransactions }

@@ -14,7 +14,8 @@ type MoveDatabasesRequest struct {
 // SpreadDatabasesRequest is a request to distribute the keys of databases over shards.
 type SpreadDatabasesRequest struct {
 	PlacementRequest
-	Shards int `json:"shards" doc:"The number of shards; existing ones are used first"`
+	Shards            int  `json:"shards" doc:"The number of shards; existing ones are used first"`
+	SplitTransactions bool `json:"split_transactions,omitempty" doc:"Split simple transactions across slots, until the databases are whole again"`
 }
 
 // PlacementRequest has the fields that moves and spreads of databases share.
@@ -41,6 +42,6 @@ func (a admin) registerPlacement() {
 	register(a, http.MethodPost, "/v1/placement/spread", "spread-databases", "Distribute databases over shards; /v1/reshard has the progress",
 		func(ctx context.Context, in *body[SpreadDatabasesRequest]) (*body[ReshardPlan], error) {
 			q := &in.Body
-			return a.runReshard(ctx, &SpreadDatabases{q.Databases, q.Shards, q.Evict, a.Clock().UnixMilli()}, q.DryRun, nil)
+			return a.runReshard(ctx, &SpreadDatabases{q.Databases, q.Shards, q.Evict, a.Clock().UnixMilli(), q.SplitTransactions}, q.DryRun, nil)
 		})
 }

@@ -132,13 +132,17 @@ func (o SeedDatabases) Apply(d Document) (Document, error) { return d.WithDataba
 
 // FollowDatabases gives a standby cluster the settings of its source's databases.
 type FollowDatabases struct {
-	Databases []DatabaseConfig `json:"databases"`
+	Databases         []DatabaseConfig `json:"databases"`
+	SplitTransactions DatabaseSet      `json:"split_transactions,omitzero"`
 }
 
 // Apply implements Op.
 func (o FollowDatabases) Apply(d Document) (Document, error) {
 	if !d.isStandby() {
 		return d, errNoStandby
+	}
+	if d.nodeWithoutSizes() == nil {
+		d.SplitTransactions = o.SplitTransactions
 	}
 	return d.WithDatabases(o.Databases)
 }

@@ -63,6 +63,8 @@ type Document struct {
 	Migrations []Migration `json:"migrations,omitempty"`
 	// Placements has the slot maps that differ from that of database 0 (placement.go). It is never modified in place.
 	Placements []Placement `json:"placements,omitempty"`
+	// SplitTransactions has the databases in which simple transactions across slots are split while they are spread.
+	SplitTransactions DatabaseSet `json:"split_transactions,omitzero"`
 	// Reshard is nil unless a reshard is in progress. It is never modified in place.
 	Reshard *Reshard `json:"reshard,omitempty"`
 	// BalanceBytes makes the planner balance the sizes of the replicas instead of their numbers. The first new node, Rebalance

@@ -61,10 +61,20 @@ type SpreadDatabases struct {
 	Shards    int         `json:"shards"`
 	Evict     bool        `json:"evict,omitempty"`
 	Now       int64       `json:"now,omitempty"` // Unix milliseconds
+	// SplitTransactions, if set, adds the databases to Document.SplitTransactions.
+	SplitTransactions bool `json:"split_transactions,omitempty"`
 }
 
 // Apply implements Op.
 func (o SpreadDatabases) Apply(d Document) (Document, error) {
+	next, err := o.start(d)
+	if err == nil && o.SplitTransactions {
+		next.SplitTransactions = next.SplitTransactions.Union(o.Databases)
+	}
+	return next, err
+}
+
+func (o SpreadDatabases) start(d Document) (Document, error) {
 	if o.Shards < 2 || o.Shards > MaxShards {
 		return d, refuse("invalid number of shards %d: must be from 2 to %d; larder cluster move-database puts a database on one shard", o.Shards, MaxShards)
 	}
@@ -77,6 +87,9 @@ func (o SpreadDatabases) Apply(d Document) (Document, error) {
 	p, err := d.commonPlacement(o.Databases)
 	if err != nil {
 		return d, err
+	}
+	if _, whole := d.WholeShard(o.Databases.First()); whole { // the option of an earlier spread has lapsed
+		d.SplitTransactions = d.SplitTransactions.Minus(o.Databases)
 	}
 	r := d.newReshard(o.Shards, o.Databases, o.Evict, o.Now)
 	r.Remove = d.shardsToVacate(r, len(d.Shards)-o.Shards)

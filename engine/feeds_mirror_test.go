@@ -302,7 +302,7 @@ func TestFeedFollowsMigrations(t *testing.T) {
 		var mirrors []*mirror
 		for db, moves := range []bool{true, false} {
 			d := testFeed("feed")
-			for d.DB, d.OldValues = db, true; m.moves(keyspace.Slot([]byte(d.Name))) != moves; {
+			for d.DB, d.OldValues = db, true; m.moves(db, keyspace.Slot([]byte(d.Name))) != moves; {
 				d.Name += "x"
 			}
 			m.source.at(m.clock, 0, byteArgs(createFeed(d)...)) // the target gets it with the slots

@@ -19,9 +19,10 @@ import (
 // shard is an engine with a log that survives crashes.
 type shard struct {
 	*testEngine
-	name string
-	fs   *vfs.MemFS
-	log  [][]byte
+	name  string
+	fs    *vfs.MemFS
+	log   [][]byte
+	named keyspace.DatabaseSet // the databases that the steps of migrations name
 }
 
 func newShard(t testing.TB, name string) *shard {
@@ -45,7 +46,7 @@ func (s *shard) at(clock int64, db int, args [][]byte) string {
 }
 
 func (s *shard) slots(step string, migration, attempt uint64, ranges []keyspace.SlotRange) string {
-	return s.at(0, 0, command.SlotsArgs(step, migration, attempt, ranges))
+	return s.at(0, 0, command.SlotsArgsIn(s.named, step, migration, attempt, ranges))
 }
 
 // crash discards unsynced data, reopens the engine and replays the log. The sizes of the databases must be unchanged.
@@ -76,7 +77,7 @@ type migrationTest struct {
 	source, target *shard
 	model          *shard
 	ranges         []keyspace.SlotRange
-	moves          func(slot uint16) bool
+	moves          func(db int, slot uint16) bool // reports whether the target should own a slot
 	refused        map[keyspace.SlotState]int
 	restarts       int
 	flushes        bool
@@ -88,7 +89,7 @@ func newMigrationTest(t *testing.T, seed uint64) *migrationTest {
 		source: newShard(t, "source"), target: newShard(t, "target"), model: newShard(t, "model"),
 		ranges: []keyspace.SlotRange{{From: 100, To: 5000}, {From: 9000, To: 12000}}, refused: map[keyspace.SlotState]int{},
 	}
-	m.moves = func(slot uint16) bool { return slot >= 100 && slot <= 5000 || slot >= 9000 && slot <= 12000 }
+	m.moves = func(_ int, slot uint16) bool { return slot >= 100 && slot <= 5000 || slot >= 9000 && slot <= 12000 }
 	all := []keyspace.SlotRange{{From: 0, To: keyspace.SlotCount - 1}}
 	if got := m.target.slots(command.SlotsDisown, 0, 0, all); got != "+OK" {
 		t.Fatal(got)
@@ -156,6 +157,8 @@ func (m *migrationTest) command() []string {
 		return []string{"RENAME", key("other"), any}
 	case n < 96:
 		return []string{"COPY", any, key("other"), "REPLACE"}
+	case !m.source.named.IsZero(): // the other database may be on the other shard
+		return []string{"INCR", key("counter")}
 	case n < 98:
 		return []string{"COPY", any, any, "DB", m.number(3), "REPLACE"}
 	}
@@ -202,7 +205,7 @@ func (m *migrationTest) load(n int) {
 func (m *migrationTest) flush() {
 	db, args := m.r.IntN(3), byteArgs("FLUSHDB")
 	got := m.source.at(m.clock, db, args)
-	if _, refused := ParseRefusal(strings.TrimPrefix(got, "-")); refused {
+	if r, refused := ParseRefusal(strings.TrimPrefix(got, "-")); refused && r.State == keyspace.Frozen {
 		m.refused[keyspace.Frozen]++
 		return
 	}
@@ -232,7 +235,11 @@ func (m *migrationTest) trouble() (sourceCrashed bool) {
 
 // attempt makes one attempt at a migration, with random failures. It reports whether the target is known to own the slots.
 func (m *migrationTest) attempt(id, attempt uint64) (owned bool) {
-	if got := m.target.slots(command.SlotsState, id, attempt, m.ranges); strings.HasPrefix(got, fmt.Sprintf("*5\n:%d\n", 4901+3001)) {
+	count := 0
+	for _, r := range m.ranges {
+		count += int(r.To-r.From) + 1
+	}
+	if got := m.target.slots(command.SlotsState, id, attempt, m.ranges); strings.HasPrefix(got, fmt.Sprintf("*5\n:%d\n", count)) {
 		return true
 	}
 	for m.drop(m.target, id, attempt) {
@@ -241,7 +248,7 @@ func (m *migrationTest) attempt(id, attempt uint64) (owned bool) {
 		}
 	}
 	m.must(m.target.slots(command.SlotsBeginImport, id, attempt, m.ranges))
-	x := m.source.SlotExport(m.ranges)
+	x := m.source.SlotExportIn(m.source.named.OrAll(), m.ranges)
 	defer func() { x.Close() }()
 	head := keyspace.ImportHead{Migration: id, Attempt: attempt, Seed: m.source.Keys().Seed()}
 	left := ""
@@ -345,7 +352,7 @@ func (m *migrationTest) migrate(id uint64) {
 		m.restarts++
 		m.load(20)
 		m.stale(id, attempt)
-		if m.r.IntN(3) == 0 && m.source.SlotState(100) == keyspace.Frozen && m.target.SlotState(100) != keyspace.Owned {
+		if db := m.source.named.First(); m.r.IntN(3) == 0 && m.source.SlotStateIn(db, 100) == keyspace.Frozen && m.target.SlotStateIn(db, 100) != keyspace.Owned {
 			m.must(m.source.slots(command.SlotsThaw, id, attempt, m.ranges))
 		}
 	}
@@ -397,7 +404,7 @@ func (m *migrationTest) check() {
 			n := int64(0)
 			for slot := range uint16(keyspace.SlotCount) {
 				c := s.CountKeysInSlot(db, slot)
-				if n += c; c > 0 && m.moves(slot) != (s == m.target) {
+				if n += c; c > 0 && m.moves(db, slot) != (s == m.target) {
 					m.t.Fatalf("%s has %d keys in slot %d", s.name, c, slot)
 				}
 				if c == 0 || m.r.IntN(20) > 0 {
@@ -427,7 +434,7 @@ func TestSlotsMove(t *testing.T) {
 			m.load(200)
 			m.check()
 			m.source, m.target = m.target, m.source
-			m.moves = func(uint16) bool { return true }
+			m.moves = func(int, uint16) bool { return true }
 			m.migrate(2)
 			m.load(200)
 			m.check()

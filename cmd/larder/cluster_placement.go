@@ -48,7 +48,8 @@ func (c *clusterMoveDatabaseCmd) Run() error {
 
 type clusterSpreadDatabaseCmd struct {
 	placementFlags
-	Shards int `help:"Number of shards to use. Existing ones are used first." placeholder:"N"`
+	Shards            int  `help:"Number of shards to use. Existing ones are used first." placeholder:"N"`
+	SplitTransactions bool `help:"Run transactions that only set, expire or delete keys shard by shard, instead of refusing them."`
 }
 
 // spreadNotice summarizes docs/guarantees.md for the operator who spreads a database.
@@ -62,7 +63,8 @@ func (c *clusterSpreadDatabaseCmd) Run() error {
 		return err
 	}
 	var plan cluster.ReshardPlan
-	if err := c.call(http.MethodPost, "/v1/placement/spread", cluster.SpreadDatabasesRequest{PlacementRequest: q, Shards: c.Shards}, &plan); err != nil {
+	request := cluster.SpreadDatabasesRequest{PlacementRequest: q, Shards: c.Shards, SplitTransactions: c.SplitTransactions}
+	if err := c.call(http.MethodPost, "/v1/placement/spread", request, &plan); err != nil {
 		return err
 	}
 	fmt.Println(spreadNotice)

@@ -377,6 +377,9 @@ func (r *restoreJob) createMetaGroup(ctx context.Context, before *cluster.Docume
 // record is damaged, it keeps the backup's, and withRestoredUsers prints the warning.
 func (r *restoreJob) withRestoredDatabases(ctx context.Context, d cluster.Document) (cluster.Document, error) {
 	list, found, err := r.plan.Databases(ctx)
+	if found {
+		d.SplitTransactions, found, err = r.plan.SplitTransactions(ctx)
+	}
 	switch {
 	case found:
 		return d.WithDatabases(list)

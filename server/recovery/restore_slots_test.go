@@ -19,15 +19,20 @@ import (
 
 // TestSlotsHaveOneOwner restores to each moment of a migration, and with clocks that differ: every key is there once.
 func TestSlotsHaveOneOwner(t *testing.T) {
-	for _, ahead := range long.Or([]int64{0, 15, -35}, []int64{-35}) { // of the target's clock, where a step takes 10 ms
-		t.Run(fmt.Sprint(ahead), func(t *testing.T) {
+	type variant struct {
+		ahead int64 // of the target's clock, where a step takes 10 ms
+		named keyspace.DatabaseSet
+	}
+	all := []variant{{-35, keyspace.DatabasesOf(0)}, {15, keyspace.DatabasesOf(0)}, {ahead: 0}, {ahead: 15}, {ahead: -35}}
+	for _, v := range long.Or(all, all[:1]) {
+		t.Run(fmt.Sprint(v), func(t *testing.T) {
 			l := live(t, backup.OpenFolder(vfs.Default, filepath.Join(t.TempDir(), "place")), 2)
 			from, to := l.shards[1], l.shards[2]
 			begun := from.clock
 			at := func(s *livedShard, args ...[][]byte) {
 				begun += 10
 				if s.clock = begun; s == to {
-					s.clock += ahead
+					s.clock += v.ahead
 				}
 				l.do(s, args...)
 			}
@@ -52,9 +57,9 @@ func TestSlotsHaveOneOwner(t *testing.T) {
 			l.back()
 			first := begun + 20
 			moved := []keyspace.SlotRange{{From: slot, To: slot}}
-			step := func(s *livedShard, what string) { at(s, command.SlotsArgs(what, 1, 1, moved)) }
+			step := func(s *livedShard, what string) { at(s, command.SlotsArgsIn(v.named, what, 1, 1, moved)) }
 			step(to, command.SlotsBeginImport)
-			x := from.SlotExport(moved)
+			x := from.SlotExportIn(v.named.OrAll(), moved)
 			for more, n := true, uint64(0); more; {
 				parts, again, err := x.Next(1 << 20)
 				must(t, err)
@@ -79,8 +84,11 @@ func TestSlotsHaveOneOwner(t *testing.T) {
 				found := map[string]int{}
 				for shard := range l.shards {
 					e := restoredShard(t, dir, shard)
-					if slots := e.Keys().Slots(); slots.Any(keyspace.Frozen) || slots.Any(keyspace.Importing) {
+					if slots := e.Keys().Ownership(); slots.Any(keyspace.Frozen) || slots.Any(keyspace.Importing) {
 						t.Errorf("%d ms: shard %d has slots on the move", moment-first, shard)
+					}
+					if owns := e.SlotStateIn(1, slot) == keyspace.Owned; !v.named.IsZero() && owns != (l.shards[shard] == from) {
+						t.Errorf("%d ms: the slot of database 1 has moved from or to shard %d", moment-first, shard)
 					}
 					must(t, e.Keys().Each(func(_ *keyspace.Tx, _ int, key []byte, _ keyspace.Entry) error {
 						if e.Keys().Slots().State(keyspace.Slot(key)) == keyspace.Owned {

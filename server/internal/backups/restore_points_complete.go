@@ -113,7 +113,9 @@ func (s *Service) createRestorePoint(ctx context.Context, last *backup.Mark) (*b
 		return nil, err
 	}
 	mark := *point
-	mark.SetDatabases(s.node.View().Document.Databases) // at least as recent as the users
+	latest := s.node.View().Document // at least as recent as the users
+	mark.SetDatabases(latest.Databases)
+	mark.SetSplitTransactions(latest.SplitTransactions)
 	return point, place.PutCompleteWithUsers(ctx, s.node.ClusterID(), mark, users.Lines())
 }
 

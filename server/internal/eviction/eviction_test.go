@@ -14,9 +14,9 @@ func TestEvictionOrder(t *testing.T) {
 	}}
 	var sizes []keyspace.DatabaseSize
 	for _, bytes := range []int64{1000, 1000, 100, 1000, 2000, 0, 1000} {
-		sizes = append(sizes, keyspace.DatabaseSize{Bytes: bytes, Keys: bytes / 10})
+		sizes = append(sizes, keyspace.DatabaseSize{Bytes: bytes, Keys: bytes / 10, Slots: keyspace.SlotCount})
 	}
-	if got, want := evictionOrder(p, sizes, 1), []int{4, 2, 0}; !slices.Equal(got, want) {
+	if got, want := evictionOrder(p, sizes), []int{4, 2, 0}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

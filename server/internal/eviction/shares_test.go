@@ -25,7 +25,7 @@ func TestLimitIsSharedByUse(t *testing.T) {
 		{name: "all are full", evicts: true, others: [3]int64{limit, limit, limit}, want: limit / 4},
 		{name: "measured before a migration", others: [3]int64{600_000}, want: limit,
 			change: func(_ *cluster.Document, sizes map[uint32]cluster.LimitedDatabases) {
-				sizes[2] = cluster.LimitedDatabases{Slots: slots + 1, Bytes: sizes[2].Bytes}
+				sizes[2] = cluster.LimitedDatabases{Slots: map[int]int{0: slots + 1}, Bytes: sizes[2].Bytes}
 			}},
 		{name: "during a handover", others: [3]int64{600_000}, want: limit,
 			change: func(d *cluster.Document, _ map[uint32]cluster.LimitedDatabases) {
@@ -37,7 +37,7 @@ func TestLimitIsSharedByUse(t *testing.T) {
 		d, sizes := new(cluster.Document), map[uint32]cluster.LimitedDatabases{}
 		for i, bytes := range append([]int64{123_456}, c.others[:]...) {
 			d.Shards = append(d.Shards, cluster.Shard{ID: uint32(i + 1), Slots: []cluster.Range{{From: uint16(i * slots), To: uint16((i+1)*slots - 1)}}})
-			sizes[uint32(i+1)] = cluster.LimitedDatabases{Slots: slots, Bytes: map[int]int64{0: bytes}}
+			sizes[uint32(i+1)] = cluster.LimitedDatabases{Slots: map[int]int{0: slots}, Bytes: map[int]int64{0: bytes}}
 		}
 		if c.change != nil {
 			c.change(d, sizes)

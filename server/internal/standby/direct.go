@@ -74,7 +74,7 @@ func (s *Service) catchUpDirect(ctx context.Context, source string, api *cluster
 	if err := s.applyUsers(background.Shortly(ctx, directTimeout), users, problem); err != nil {
 		return fmt.Errorf("the users of the source: %w", err)
 	}
-	if err := s.followDatabases(background.Shortly(ctx, directTimeout), d.Databases); err != nil {
+	if err := s.followDatabases(background.Shortly(ctx, directTimeout), cluster.FollowDatabases{Databases: d.Databases}); err != nil {
 		return fmt.Errorf("the limits and policies of the source's databases: %w", err)
 	}
 	for {

@@ -1,0 +1,165 @@
+package engine
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
+)
+
+var allSlots = []keyspace.SlotRange{{From: 0, To: keyspace.SlotCount - 1}}
+
+// TestDatabasesMigrateSeparately is like TestSlotsMove. It moves database 1, spreads database 0, and moves database 1 back.
+func TestDatabasesMigrateSeparately(t *testing.T) {
+	for _, seed := range long.Or([]uint64{0, 1, 2, 3}, []uint64{1}) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			m := newMigrationTest(t, seed)
+			m.flushes = seed%2 == 1
+			someSlots, isSome := m.ranges, m.moves
+			migrate := func(id uint64, db int, ranges []keyspace.SlotRange, onTarget func(db int, slot uint16) bool) {
+				m.source.named, m.target.named = keyspace.DatabasesOf(db), keyspace.DatabasesOf(db)
+				m.ranges, m.moves = ranges, onTarget
+				m.migrate(id)
+				m.load(100)
+				m.source.commit()
+				m.source.crash(m.r)
+				m.target.crash(m.r)
+				m.check()
+			}
+			m.load(long.Or(4000, 1000) / race.Factor)
+			migrate(1, 1, allSlots, func(db int, _ uint16) bool { return db == 1 })
+			migrate(2, 0, someSlots, func(db int, slot uint16) bool { return db == 1 || db == 0 && isSome(db, slot) })
+			m.source, m.target = m.target, m.source
+			migrate(3, 1, allSlots, func(db int, slot uint16) bool { return db != 0 || !isSome(db, slot) })
+			for _, s := range []*shard{m.source, m.target, m.model} {
+				s.close()
+			}
+		})
+	}
+}
+
+// databaseMove moves a database as a whole between two shards, step by step.
+type databaseMove struct {
+	t        *testing.T
+	from, to *shard
+	id       uint64
+	export   *keyspace.SlotExport
+	entries  uint64
+}
+
+func newShardPair(t *testing.T) (first, second *shard) {
+	first, second = newShard(t, "first"), newShard(t, "second")
+	t.Cleanup(func() { first.close(); second.close() })
+	expectReply(t, second.slots(command.SlotsDisown, 0, 0, allSlots), "+OK")
+	return first, second
+}
+
+func expectReply(t *testing.T, got, wantPrefix string) {
+	t.Helper()
+	if !strings.HasPrefix(got, wantPrefix) {
+		t.Fatalf("got %q, want %q", got, wantPrefix)
+	}
+}
+
+func beginDatabaseMove(t *testing.T, from, to *shard, id uint64, db int) *databaseMove {
+	from.named, to.named = keyspace.DatabasesOf(db), keyspace.DatabasesOf(db)
+	m := &databaseMove{t: t, from: from, to: to, id: id}
+	m.step(to, command.SlotsBeginImport)
+	m.export = from.SlotExportIn(from.named, allSlots)
+	for more := true; more; {
+		parts, again, err := m.export.Next(1 << 20)
+		m.send(parts, err)
+		more = again
+	}
+	return m
+}
+
+func (m *databaseMove) step(s *shard, step string) {
+	m.t.Helper()
+	expectReply(m.t, s.slots(step, m.id, 1, allSlots), "+OK")
+}
+
+func (m *databaseMove) send(parts [][]byte, err error) {
+	m.t.Helper()
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	for _, p := range parts {
+		m.entries++
+		head := keyspace.ImportHead{Migration: m.id, Attempt: 1, Entry: m.entries, Seed: m.from.Keys().Seed()}
+		expectReply(m.t, m.to.at(1, 0, command.ImportArgs(head, p)), ":0")
+	}
+}
+
+func (m *databaseMove) finish() {
+	m.t.Helper()
+	m.step(m.from, command.SlotsFreeze)
+	m.send(m.export.Changes(1000, 1<<20))
+	m.export.Close()
+	m.step(m.to, command.SlotsSeal)
+	m.step(m.to, command.SlotsOwn)
+	m.step(m.from, command.SlotsDisown)
+	for m.from.slots(command.SlotsDrop, m.id, 1, allSlots) != ":0" {
+	}
+}
+
+func TestMoveOfADatabaseLeavesOthersAlone(t *testing.T) {
+	first, second := newShardPair(t)
+	for db := range 3 {
+		first.at(1, db, byteArgs("SET", "k", fmt.Sprint(db)))
+	}
+	beginDatabaseMove(t, first, second, 1, 2).finish()
+	m := beginDatabaseMove(t, first, second, 2, 1)
+	m.step(first, command.SlotsFreeze)
+	expectReply(t, first.at(1, 0, byteArgs("FLUSHDB")), "+OK")
+	expectReply(t, second.at(1, 2, byteArgs("EVAL", "return redis.call('FLUSHDB')", "0")), "+OK")
+	expectReply(t, first.at(1, 0, byteArgs("FLUSHALL")), "-"+RefusalCode)
+	m.finish() // the flushes have restarted neither the export nor the import
+	expectReply(t, second.at(1, 1, byteArgs("GET", "k")), "$1")
+}
+
+func TestShardRefusesCommandsOfDatabasesThatItLacks(t *testing.T) {
+	first, second := newShardPair(t)
+	first.at(1, 0, byteArgs("SET", "k", "0"))
+	beginDatabaseMove(t, first, second, 1, 1).finish()
+	first.commit()
+	first.crash(rand.New(rand.NewPCG(1, 1)))
+	for _, args := range [][]string{{"GET", "k"}, {"DBSIZE"}, {"KEYS", "*"}, {"SCAN", "0"}, {"RANDOMKEY"}, {"FLUSHDB"}, {"EVAL", "return 1", "0"}} {
+		expectReply(t, first.at(1, 1, byteArgs(args...)), "-"+RefusalCode)
+		if got := second.at(1, 1, byteArgs(args...)); strings.HasPrefix(got, "-") {
+			t.Errorf("%q on the database's shard: %s", args, got)
+		}
+	}
+	for _, args := range [][]string{
+		{"MOVE", "k", "1"}, {"COPY", "k", "k", "DB", "1"}, {"SWAPDB", "0", "1"},
+		{"EVAL", "redis.call('SELECT', 1) return redis.call('SET', 'k', 1)", "0"},
+	} {
+		expectReply(t, first.at(1, 0, byteArgs(args...)), "-CROSSSLOT Databases 0 and 1")
+	}
+	expectReply(t, first.at(1, 0, byteArgs("EVAL", "return redis.call('FLUSHALL')", "0")), "-ERR This command is not allowed from script")
+	expectReply(t, first.at(1, 0, byteArgs("SWAPDB", "0", "2")), "+OK")
+	expectReply(t, first.at(1, 2, byteArgs("GET", "k")), "$0")
+}
+
+func TestFeedKeepsItsStreamWhenItsDatabaseMoves(t *testing.T) {
+	first, second := newShardPair(t)
+	feed := keyspace.FeedDefinition{Name: "changes", DB: 1, Prefixes: []string{""}, Classes: keyspace.ClassString, MaxValue: 100, MaxLen: 100}
+	expectReply(t, first.at(1, 0, [][]byte{[]byte(command.CreateFeed), feed.Encode()}), ":1")
+	from, to := first, second
+	for i := range uint64(3) {
+		m := beginDatabaseMove(t, from, to, i+1, 1)
+		from.at(1, 1, byteArgs("INCR", "k"))
+		m.step(from, command.SlotsFreeze)
+		m.step(from, command.SlotsThaw)
+		m.finish()
+		to.at(1, 1, byteArgs("INCR", "k"))
+		expectReply(t, to.at(1, 1, byteArgs("XLEN", "changes")), fmt.Sprint(":", 2*(i+1)))
+		expectReply(t, to.at(1, 1, byteArgs("DBSIZE")), ":2")
+		from, to = to, from
+	}
+}

@@ -122,7 +122,7 @@ func TestAdminRefusesShardingWithClusterDisabled(t *testing.T) {
 	t.Cleanup(s.Close)
 	c := &AdminClient{Address: s.Listener.Addr().String()}
 	for path, body := range map[string]any{"/v1/shards": AddShards{1}, "/v1/migrations": StartMigration{1, 2, []Range{{From: 0, To: 99}}}} {
-		if err := c.Call(context.Background(), http.MethodPost, path, body, nil); err == nil || !strings.Contains(err.Error(), "Start all nodes with cluster-enabled yes first") {
+		if err := c.Call(context.Background(), http.MethodPost, path, body, nil); err == nil || !strings.Contains(err.Error(), "Use larder cluster move-database") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

@@ -319,10 +319,7 @@ func (a admin) registerShards() {
 		return &body[[]GroupReport]{r.Groups[1:]}, nil
 	})
 	register(a, http.MethodPost, "/v1/shards", "add-shards", "Add shards, without slots", a.addShards)
-	register(a, http.MethodDelete, "/v1/shards/{shard}", "remove-shard", "Remove a shard that owns no slots",
-		func(ctx context.Context, in *shardPath) (*body[Accepted], error) {
-			return a.apply(ctx, &RemoveShard{in.Shard})
-		})
+	register(a, http.MethodDelete, "/v1/shards/{shard}", "remove-shard", "Remove a shard that owns no slots", a.removeShard)
 	register(a, http.MethodPut, "/v1/shards/{shard}/leader", "prefer-leader", "Make a voter the leader of a shard",
 		func(ctx context.Context, in *leaderInput) (*body[Accepted], error) {
 			id, err := a.resolveNode(ctx, in.Body.Node)

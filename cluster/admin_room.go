@@ -55,6 +55,22 @@ func (a admin) addShards(ctx context.Context, in *body[AddShards]) (*body[Accept
 	return a.apply(ctx, &addShardsOn{d.chooseFounders(sizes, in.Body.Count)})
 }
 
+// removeShard removes a shard once its log is archived. The log is deleted with the shard, and a restore to the time in which
+// the shard had slots needs it.
+func (a admin) removeShard(ctx context.Context, in *shardPath) (*body[Accepted], error) {
+	o := &RemoveShard{in.Shard}
+	d, sizes, err := a.measure(ctx, SizesRequest{Archive: []uint32{in.Shard}})
+	if err != nil {
+		return nil, err
+	}
+	if s := d.Shard(in.Shard); s != nil && sizes.awaitsArchive(s) {
+		_, err := o.Apply(*d)
+		return nil, adminError(cmp.Or(err, refuse("shard %d has no leader that has archived its log, and restores would lack its last writes: "+
+			"see larder cluster status and try again, or set backup-log-interval to 0 on all nodes", in.Shard)))
+	}
+	return a.apply(ctx, o)
+}
+
 // chooseFounders returns a founder for each of n new shards: the least loaded of the nodes that report and may lead. It is "" if there is none.
 func (d *Document) chooseFounders(sizes *sizeTable, n int) []NodeID {
 	founders, used := make([]NodeID, n), newRoom(d, sizes, false).used

@@ -1,23 +1,15 @@
 package cluster
 
-import "time"
-
 // reshardLoop executes the reshard while this node leads the meta group.
 func (a *Agent) reshardLoop() {
-	var idleSince time.Time // zero while a piece is in progress
 	for v := range a.opts.Meta.Views(a.ctx, a.opts.Tick) {
 		d := v.Document
 		switch {
 		case d.Reshard == nil || d.Reshard.Paused || !a.opts.Meta.Leads():
-			idleSince = time.Time{}
 		case len(d.Migrations) > 0:
-			idleSince = time.Time{}
 			a.guardPiece(d)
 		default:
-			if idleSince.IsZero() {
-				idleSince = a.opts.Clock()
-			}
-			a.stepReshard(d, a.opts.Clock().Sub(idleSince))
+			a.stepReshard(d)
 		}
 	}
 }
@@ -34,8 +26,8 @@ func (a *Agent) guardPiece(d *Document) {
 }
 
 // stepReshard measures all nodes, and takes the next step of the reshard if that is possible.
-func (a *Agent) stepReshard(seen *Document, idle time.Duration) {
-	in := reshardInputs{sizes: a.sizes.source.collect(a.ctx, seen, SizesRequest{SlotWeights: true, Databases: seen.Reshard.Databases}, sizesTimeout), idle: idle, now: a.opts.Clock().UnixMilli()}
+func (a *Agent) stepReshard(seen *Document) {
+	in := reshardInputs{sizes: a.sizes.source.collect(a.ctx, seen, seen.reshardRequest(), sizesTimeout), now: a.opts.Clock().UnixMilli()}
 	in.backupPending = a.opts.BackupPending != nil && a.opts.BackupPending()
 	d, err := a.opts.Meta.Update(a.ctx, func(d Document) (Document, error) {
 		if d.Reshard == nil || d.Reshard.Piece != seen.Reshard.Piece { // the sizes are outdated

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"time"
 )
 
 // A reshard proceeds in steps that are pure functions of the metadata and of fresh reports, so any leader of the meta group can
@@ -26,10 +25,17 @@ const (
 
 // reshardInputs is what a step of a reshard observes.
 type reshardInputs struct {
-	sizes         *sizeTable // with the weights of slots, and measured since the last piece has ended
+	sizes         *sizeTable // for reshardRequest, and measured since the last piece has ended
 	backupPending bool
-	idle          time.Duration // since the last piece has ended, at least
-	now           int64         // Unix milliseconds
+	now           int64 // Unix milliseconds
+}
+
+// reshardRequest returns the request for the sizes that stepReshard needs.
+func (d *Document) reshardRequest() SizesRequest {
+	if moved, total := d.reshardProgress(); moved == total {
+		return SizesRequest{Archive: d.Reshard.Remove}
+	}
+	return SizesRequest{SlotWeights: true, Databases: d.Reshard.Databases}
 }
 
 // stepReshard returns the metadata after the next step of its reshard. If the step is not possible now, it returns d and the reason.
@@ -135,7 +141,7 @@ func (d Document) endReshard(in reshardInputs) (next Document, wait string) {
 		if !d.DatabasesOn(&s).IsZero() || s.ID < r.FirstNew && (r.Canceled || !slices.Contains(r.Remove, s.ID)) {
 			continue
 		}
-		if size := in.sizes.shards[s.ID]; !r.Canceled && s.Born && (!size.Leads || time.Duration(size.ArchiveLag)*time.Second > in.idle) {
+		if !r.Canceled && in.sizes.awaitsArchive(&s) {
 			return d, fmt.Sprintf("waits until shard %d has a leader that has archived its log", s.ID)
 		}
 		next.Shards = slices.DeleteFunc(next.Shards, func(o Shard) bool { return o.ID == s.ID })

@@ -203,11 +203,18 @@ func TestShardIsRemovedOnlyOnceItsLogIsArchived(t *testing.T) {
 	c.apply(StartReshard{Shards: 1})
 	c.startPiece()
 	c.finishMigrations()
-	sizes := c.sizes(true).withShard(2, shardSize{ReplicaSize{Leads: true, ArchiveLag: 3}, true})
-	if wait := c.step(reshardInputs{sizes: sizes, idle: 2 * time.Second}); !strings.Contains(wait, "archived") {
+	if q := c.d.reshardRequest(); !slices.Equal(q.Archive, []uint32{2}) {
+		t.Fatalf("the nodes are asked to archive the shards %v, want 2", q.Archive)
+	}
+	sizes := c.sizes(true)
+	for _, n := range sizes.nodes {
+		n.Archives = true
+	}
+	if wait := c.step(reshardInputs{sizes: sizes}); !strings.Contains(wait, "archived") {
 		t.Errorf("it waits for %q", wait)
 	}
-	if c.step(reshardInputs{sizes: sizes, idle: 3 * time.Second}); len(c.d.Shards) != 1 || c.d.Reshard != nil {
+	sizes.nodes[c.d.Shard(2).Replicas[0]].Replicas[2] = ReplicaSize{Archived: true}
+	if c.step(reshardInputs{sizes: sizes}); len(c.d.Shards) != 1 || c.d.Reshard != nil {
 		t.Errorf("%d shards and %+v remain", len(c.d.Shards), c.d.Reshard)
 	}
 }

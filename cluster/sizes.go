@@ -38,8 +38,9 @@ type NodeSizes struct {
 	Node NodeID `json:"node"`
 	// Capacity is the size of the data and the log up to which the node evicts no key and refuses no write. A part that is 0 has no limit.
 	Capacity Size                   `json:"capacity"`
-	Log      int64                  `json:"log,omitempty"`   // the recent peak of the log's size
-	Unfit    bool                   `json:"unfit,omitempty"` // the node is stopping, or its disk is not healthy
+	Log      int64                  `json:"log,omitempty"`      // the recent peak of the log's size
+	Unfit    bool                   `json:"unfit,omitempty"`    // the node is stopping, or its disk is not healthy
+	Archives bool                   `json:"archives,omitempty"` // the node archives the logs of the shards that it leads
 	Replicas map[uint32]ReplicaSize `json:"replicas"`
 
 	legacy bool // the node's release reports no sizes
@@ -55,7 +56,8 @@ type ReplicaSize struct {
 	Keys         int64 `json:"keys,omitempty"`
 	Requests     int64 `json:"requests,omitempty"`      // per second, on this node
 	LastDatabase int   `json:"last_database,omitempty"` // the highest database that has keys
-	ArchiveLag   int64 `json:"archive_lag,omitempty"`   // see ArchivedLog.Behind
+	// Archived confirms a shard of SizesRequest.Archive: the leader has released all slots, and has archived its log up to there.
+	Archived bool `json:"archived,omitempty"`
 
 	// DatabaseWeights is proportional to the sizes of the databases. It is absent if only database 0 has keys.
 	DatabaseWeights map[int]int64 `json:"database_weights,omitempty"`
@@ -76,6 +78,8 @@ type SizesRequest struct {
 	SlotWeights bool `json:"slot_weights,omitempty"`
 	// Databases restricts those weights, unless it is empty.
 	Databases DatabaseSet `json:"databases,omitzero"`
+	// Archive lists shards that are about to be removed. Their leaders first archive their logs, or try to for a short time.
+	Archive []uint32 `json:"archive,omitempty"`
 	// Limited has the latest reports of all shards. Only the meta group's leader sends it.
 	Limited map[uint32]LimitedDatabases `json:"limited,omitempty"`
 }
@@ -204,6 +208,19 @@ func newSizeTable(d *Document, reports []*NodeSizes) *sizeTable {
 		}
 	}
 	return t
+}
+
+// awaitsArchive reports whether the removal of a shard could lose writes that a restore needs. The table must have been
+// collected with the shard in SizesRequest.Archive. Nodes of earlier releases cannot confirm anything, and prevent no removal.
+func (t *sizeTable) awaitsArchive(s *Shard) bool {
+	archives := false
+	for id, n := range t.nodes {
+		if n.Replicas[s.ID].Archived || n.legacy && slices.Contains(s.Replicas, id) {
+			return false
+		}
+		archives = archives || n.Archives
+	}
+	return archives && s.Born
 }
 
 // replicaID names the replica of a shard on a node.

@@ -49,7 +49,7 @@ func (r *Run) awaitArchive() error {
 		if err != nil {
 			return err
 		}
-		if status.Backups == nil || status.Backups.LastOK == 0 || len(status.Logs) < r.source.shards {
+		if status.Backups == nil || status.Backups.LastOK == 0 || len(status.Logs) < len(status.Groups)-1 {
 			return fmt.Errorf("the backups are %+v, and the logs %+v", status.Backups, status.Logs)
 		}
 		for _, log := range status.Logs {
@@ -66,7 +66,7 @@ func (r *Run) awaitArchive() error {
 }
 
 func (r *Run) openBackupLocation() (*backup.Place, error) {
-	if err := r.redateBackups(); err != nil {
+	if err := redateLog(r.backupLocation()); err != nil {
 		return nil, err
 	}
 	bucket, err := backup.At(r.backupLocation(), func() uint64 { return 0 })
@@ -187,11 +187,11 @@ func (r *Run) chooseRestoreTime() (at time.Time, err error) {
 	return at, nil
 }
 
-// redateBackups dates the files of the archived log by the simulated clock. That may be minutes ahead of the file system's,
+// redateLog dates the files of the archived log by the simulated clock. That may be minutes ahead of the file system's,
 // and a restore distrusts log entries that are dated after their files.
-func (r *Run) redateBackups() error {
+func redateLog(location string) error {
 	now := time.Now()
-	return filepath.WalkDir(r.backupLocation(), func(path string, _ fs.DirEntry, err error) error {
+	return filepath.WalkDir(location, func(path string, _ fs.DirEntry, err error) error {
 		if err == nil && strings.Contains(path, "/log/") {
 			err = os.Chtimes(path, now, now)
 		}
@@ -211,7 +211,7 @@ func (r *Run) verifyCopies(restoreAt time.Time) error {
 		}
 	}
 	if r.Features["restore"] {
-		if err := r.redateBackups(); err != nil {
+		if err := redateLog(r.backupLocation()); err != nil {
 			return err
 		}
 		restored := r.newCopy("restored", 1, "--restore-from", r.backupLocation(), "--restore-at", restoreAt.UTC().Format(time.RFC3339Nano))

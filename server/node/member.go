@@ -238,11 +238,11 @@ func (m *Member) reportSizes(ctx context.Context, q cluster.SizesRequest) (clust
 	}
 	h := m.node.services.health.Report(cluster.AllGroups)
 	s.Node, s.Unfit = cluster.NodeID(m.ID.Node), h.Disk != "healthy" || h.Fitness == cluster.UnfitStopping
-	for _, l := range m.node.services.backups.Logs() {
-		if r, listed := s.Replicas[l.Shard]; listed {
-			r.ArchiveLag = l.Behind
-			s.Replicas[l.Shard] = r
-		}
+	s.Archives = m.node.services.backups.ArchivesLogs()
+	for _, id := range m.node.archiveReleasedShards(ctx, q.Archive) {
+		r := s.Replicas[id]
+		r.Archived = true
+		s.Replicas[id] = r
 	}
 	return s, nil
 }

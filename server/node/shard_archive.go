@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -24,6 +25,31 @@ func (n *Node) unarchivedLogLimit() int64 {
 		used = n.DiskUsage()
 	}
 	return n.space.MeasureSpace(n.config.Load()).UnarchivedLog(d, used, len(n.Local()))
+}
+
+// releasedArchiveTimeout limits archiveReleasedShards. It is less than the timeout of the request that waits for it.
+const releasedArchiveTimeout = 1500 * time.Millisecond
+
+// archiveReleasedShards archives the logs of those of some shards that this node leads and that serve no slots, and returns the
+// shards for which it has done so in time. Their later entries cannot change a key that a restore keeps.
+func (n *Node) archiveReleasedShards(ctx context.Context, shards []uint32) (archived []uint32) {
+	ctx, cancel := context.WithTimeout(ctx, releasedArchiveTimeout)
+	defer cancel()
+	waits := map[uint32]func(context.Context) bool{}
+	for _, id := range shards {
+		if sh := n.Shard(id); sh != nil && sh.Use() {
+			if t := sh.Engine.Keys().Slots(); sh.Group.CanRead() && t != nil && !t.Any(keyspace.Owned) && !t.Any(keyspace.Frozen) {
+				waits[id] = n.services.backups.ArchiveNow(sh.archive)
+			}
+			sh.Unuse()
+		}
+	}
+	for id, wait := range waits {
+		if !n.services.backups.ArchivesLogs() || wait(ctx) {
+			archived = append(archived, id)
+		}
+	}
+	return archived
 }
 
 // restorePointLoop is the pseudo event loop ID in the origin of entries that are proposed for restore points.

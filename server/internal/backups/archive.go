@@ -75,6 +75,17 @@ func (s *Service) NoteRestorePoint(a *Archive, index uint64) {
 	background.Signal(s.archives.wake)
 }
 
+// ArchivesLogs reports whether the node uploads the logs of the shards that it leads.
+func (s *Service) ArchivesLogs() bool { return archivingEnabled(&s.config.Load().Backup) }
+
+// ArchiveNow starts the upload of the entries that a shard has applied. The returned function waits for it, and reports whether
+// they are archived. It gives up when ctx ends.
+func (s *Service) ArchiveNow(a *Archive) (wait func(ctx context.Context) bool) {
+	index := a.log.Settled()
+	s.NoteRestorePoint(a, index)
+	return func(ctx context.Context) bool { return a.awaitArchived(ctx, index) }
+}
+
 // archivingEnabled reports whether logs are uploaded to backup-to.
 func archivingEnabled(v *config.Backup) bool { return v.To != "" && v.LogInterval > 0 }
 

@@ -48,7 +48,8 @@ type Archive struct {
 	mu struct {
 		lock.Leaf
 		archiveState
-		lastGapWarning time.Time // when a gap in the archived log was last logged
+		lastGapWarning time.Time     // when a gap in the archived log was last logged
+		uploadEnded    chan struct{} // closed at the end of the next upload; nil unless awaitArchived waits
 	}
 }
 
@@ -143,6 +144,10 @@ func (a *Archive) beginUpload(now time.Time) {
 func (a *Archive) endUpload(generation uint64, now time.Time, interval time.Duration, more bool, err error, jitter float64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if a.mu.uploadEnded != nil {
+		close(a.mu.uploadEnded)
+		a.mu.uploadEnded = nil
+	}
 	s := &a.mu.archiveState
 	if s.generation != generation {
 		return
@@ -165,6 +170,26 @@ func (a *Archive) endUpload(generation uint64, now time.Time, interval time.Dura
 	}
 	if s.nextUpload = start.Add(interval); more {
 		s.nextUpload = now
+	}
+}
+
+// awaitArchived reports whether the log is archived up to an index before ctx ends.
+func (a *Archive) awaitArchived(ctx context.Context, index uint64) bool {
+	for {
+		a.mu.Lock()
+		if a.mu.uploadEnded == nil {
+			a.mu.uploadEnded = make(chan struct{})
+		}
+		archived, uploadEnded := a.mu.last.index >= index, a.mu.uploadEnded
+		a.mu.Unlock()
+		if archived {
+			return true
+		}
+		select {
+		case <-uploadEnded:
+		case <-ctx.Done():
+			return false
+		}
 	}
 }
 

@@ -228,8 +228,9 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	if o.SpareProcessors {
 		srv.running.Go(func() { srv.SpareProcessors(background) })
 	}
-	if !srv.host.Node.Clustered {
-		topology := srv.host.Topology
+	if topology := srv.host.Topology; srv.host.Node.Clustered {
+		srv.running.Go(func() { srv.host.TrackServedSlots(background, topology) })
+	} else {
 		srv.running.Go(func() { srv.pollTopology(background, topology) })
 	}
 	return srv, nil

@@ -120,9 +120,6 @@ func (srv *Server) pollTopology(ctx context.Context, topology node.Topology) {
 	before := topology.Map()
 	for range node.Every(ctx, leaderPollInterval, nil) {
 		after := topology.Map()
-		if _, leads := after.Own(); leads {
-			srv.host.NoteLeading()
-		}
 		srv.topologyChanged(before, after)
 		before = after
 	}

@@ -537,6 +537,10 @@ func (f *fanOutRun) writeAllShards(args [][]byte, w *resp.Writer) {
 	if f.rejectIfUnwritable(w) {
 		return
 	}
+	if !f.empty && f.host.served.takeLoss(f.host.Topology.Map()) {
+		w.Error(flushInterrupted)
+		return
+	}
 	args = append([][]byte{f.name}, args[1:]...)
 	done := false
 	for range maxFanOutAttempts {
@@ -547,11 +551,11 @@ func (f *fanOutRun) writeAllShards(args [][]byte, w *resp.Writer) {
 		pending = slices.DeleteFunc(pending, func(sh *node.Shard) bool { return slices.Contains(f.flushed, sh) })
 		if before.equal(f.snapshotShards()) {
 			switch {
-			case done && len(pending) > 0: // this node has lost a shard before its turn
+			case done && (len(pending) > 0 || f.host.served.takeLoss(f.host.Topology.Map())): // slots may have left before their turn
 				w.Buf = w.Buf[:0]
 				writeEncodedError(w, IndeterminateReply)
 			case done:
-			case f.empty && f.host.ledRecently():
+			case f.empty && f.host.served.ledRecently(node.Monotonic()):
 				w.Error(command.ReadOnlyReplica)
 			case f.empty:
 				w.Simple(reply.OK)

@@ -162,15 +162,3 @@ func hasItsData(sh *node.Shard) bool {
 	s := sh.Group.Stats()
 	return sh.Unready() == "" || sh.Group.Votes() && !s.Behind && !s.Damage.Damaged
 }
-
-// formerMasterTime is how long a node that has lost all its shards refuses to flush, while clients may still list it as a master.
-const formerMasterTime = time.Minute
-
-// NoteLeading records that the node leads a shard now. It may be called from any goroutine.
-func (h *Host) NoteLeading() { h.lastLed.Store(int64(node.Monotonic()) + 1) }
-
-// ledRecently reports whether the node has led a shard within formerMasterTime.
-func (h *Host) ledRecently() bool {
-	at := time.Duration(h.lastLed.Load())
-	return at != 0 && node.Monotonic()-at < formerMasterTime
-}

@@ -56,7 +56,7 @@ type Host struct {
 
 	audit        *Audit // nil if auditing is off; set before clients connect
 	scanScopes   scanScopes
-	lastLed      atomic.Int64  // see NoteLeading
+	served       servedSlots
 	retryTimeout time.Duration // how long commands wait for a slot or a leader before they fail
 	relay        *pubsub.Relay // receives messages from other nodes; may be nil
 	loops        []*Loop

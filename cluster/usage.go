@@ -15,6 +15,8 @@ type Usage struct {
 	MemoryLimit int64 `json:"memory_limit,omitempty"` // 0 unless all data must fit into memory
 	DiskLimit   int64 `json:"disk_limit,omitempty"`   // 0 if there is none
 	Log         int64 `json:"log,omitempty"`          // the part of DiskLimit that the log needs
+	// MemoryHasRoom is set unless the data in memory has recently reached the watermark at which the node evicts keys.
+	MemoryHasRoom bool `json:"memory_has_room,omitempty"`
 
 	// Replicas has the replicas that are up to date, by shard.
 	Replicas map[uint32]ReplicaUsage `json:"replicas"`

@@ -3,6 +3,7 @@ package simulation
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -191,5 +192,67 @@ func TestShardsMergeWithoutClusterMode(t *testing.T) {
 			reply, err := r.Members[0].Command("KEYS", "*")
 			return err == nil && len(reply.Elements) == 10
 		})
+	})
+}
+
+// The log is archived once an hour, so the removal comes before the shard's next upload.
+func TestRemovedShardLeavesItsLogInTheArchive(t *testing.T) {
+	long.Test(t, "simulates a migration and a restore")
+	simulate(t, func(t *testing.T) {
+		source, location := newSource(t, 1, 2, "--backup-log-interval", "3600")
+		time.Sleep(5 * time.Second)
+		source.expect("OK", "SET", "a", "1") // in shard 2
+		time.Sleep(time.Second)
+		at := time.Now()
+		time.Sleep(time.Second)
+		source.expectRefusal("migrate them first", http.MethodDelete, "/v1/shards/2", nil)
+		source.migrate(2, 1, source.status().Groups[2].Slots...)
+		source.call(http.MethodDelete, "/v1/shards/2", nil, nil)
+		source.await("the shard is removed", func() bool { return len(source.status().Groups) == 2 })
+		time.Sleep(time.Second)
+		source.Members[0].Stop()
+
+		check(t, redateLog(location))
+		restored := newRegion(t, 1, 2, "--restore-from", location, "--restore-at", at.UTC().Format(time.RFC3339Nano))
+		restored.start()
+		restored.expect("1", "GET", "a")
+	})
+}
+
+func TestFlushFailsOnceAfterANodeHasLostSomeShards(t *testing.T) {
+	long.Test(t, "simulates changes of leaders")
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 2)
+		r.start()
+		lead := func(shard, node int) {
+			t.Helper()
+			status := r.status()
+			i := slices.IndexFunc(status.Nodes, func(n cluster.NodeReport) bool { return r.NodeIndex(n.Client) == node })
+			r.call(http.MethodPut, fmt.Sprintf("/v1/shards/%d/leader", shard), map[string]any{"node": status.Nodes[i].ID}, nil)
+			r.await("the leader has changed", func() bool { return r.status().Groups[shard].Leader == status.Nodes[i].ID })
+			time.Sleep(time.Second)
+		}
+		flush := func(want string) {
+			t.Helper()
+			reply, err := r.Members[0].Command("FLUSHALL")
+			if got := fmt.Sprint(reply.Text, err); !strings.Contains(got, want) {
+				t.Fatalf("FLUSHALL returned %q, want %q", got, want)
+			}
+		}
+		lead(1, 0)
+		lead(2, 0)
+		lead(2, 1)
+		flush("OK") // the lost shard was empty
+
+		lead(2, 0)
+		r.expect("OK", "SET", "a", "1") // in shard 2
+		lead(2, 1)
+		flush("get the list of masters again")
+		flush("OK")
+
+		lead(2, 0)
+		lead(2, 1)
+		time.Sleep(time.Minute)
+		flush("OK")
 	})
 }

@@ -1,6 +1,7 @@
 package eviction
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -18,7 +19,8 @@ import (
 // shardCeiling holds the limits that a leader enforces for the nodes of its followers. It is immutable.
 type shardCeiling struct {
 	governor.Ceiling
-	feedNeighbors [][]uint32 // see FeedNeighbors
+	feedNeighbors [][]uint32   // see FeedNeighbors
+	fullNeighbors []neighborID // see governor.Neighbor.HasRoom
 
 	// It lapses at an uptime, or earlier if the configuration or the shard's slots change.
 	expiresAt time.Duration
@@ -27,6 +29,12 @@ type shardCeiling struct {
 }
 
 var noCeiling shardCeiling
+
+// neighborID identifies a neighbor until it gains or loses a replica.
+type neighborID struct {
+	node     cluster.NodeID
+	replicas int
+}
 
 // ceiling returns the ceiling that is in force.
 func (sh *Shard) ceiling() *shardCeiling {
@@ -63,6 +71,7 @@ func (sh *Shard) ceilingDebt(e *diskEviction) (bytes, pressure float64) {
 // ReportUsage implements cluster.ControlOptions.Usage. It omits the replicas whose size is in doubt.
 func (ev *Evictor) ReportUsage() cluster.Usage {
 	u := cluster.Usage{DiskLimit: ev.Space.Decision().Bound, Log: ev.logAllowance.Load(), Replicas: map[uint32]cluster.ReplicaUsage{}}
+	u.MemoryHasRoom = process.Uptime() >= time.Duration(ev.memoryFullUntil.Load())
 	ev.Shards.Each(func(sh *Shard) {
 		keys := sh.Engine.Keys()
 		_, leader := sh.Group.Leader()
@@ -102,8 +111,9 @@ func (ev *Evictor) RenewCeilings(ctx context.Context) {
 				sh.lastCeiling.Store(nil)
 				continue
 			}
+			previous := cmp.Or(sh.lastCeiling.Load(), &noCeiling)
 			for _, neighbor := range reports[sh.ID] {
-				next[sh.ID].fit(sh.ID, own, neighbor)
+				next[sh.ID].fit(sh.ID, own, neighbor, previous)
 			}
 			sh.lastCeiling.Store(next[sh.ID])
 		}
@@ -111,7 +121,7 @@ func (ev *Evictor) RenewCeilings(ctx context.Context) {
 }
 
 // fit lowers a new ceiling to fit one neighbor.
-func (c *shardCeiling) fit(shard uint32, own, neighbor cluster.Usage) {
+func (c *shardCeiling) fit(shard uint32, own, neighbor cluster.Usage, previous *shardCeiling) {
 	memory, disk := governor.Neighbor{Limit: neighbor.MemoryLimit}, governor.Neighbor{Limit: neighbor.DiskLimit, Log: neighbor.Log}
 	for id, r := range neighbor.Replicas {
 		if id != shard {
@@ -120,8 +130,16 @@ func (c *shardCeiling) fit(shard uint32, own, neighbor cluster.Usage) {
 		}
 	}
 	r := own.Replicas[shard]
-	c.FitMemory(governor.Size{Total: r.Memory, Feeds: r.FeedMemory}, own.MemoryLimit, memory)
-	c.FitDisk(governor.Size{Total: r.Disk, Feeds: r.FeedDisk}, own.DiskLimit, disk)
+	inMemory, onDisk := governor.Size{Total: r.Memory, Feeds: r.FeedMemory}, governor.Size{Total: r.Disk, Feeds: r.FeedDisk}
+	id := neighborID{neighbor.Node, len(neighbor.Replicas)}
+	staysFull := slices.Contains(previous.fullNeighbors, id) && (memory.IsNearlyFull(inMemory) || disk.IsNearlyFull(onDisk))
+	if staysFull || memory.Limit > 0 && !neighbor.MemoryHasRoom || disk.DiskIsFull(onDisk) {
+		c.fullNeighbors = append(c.fullNeighbors, id)
+	} else {
+		memory.HasRoom, disk.HasRoom = true, true
+	}
+	c.FitMemory(inMemory, own.MemoryLimit, memory)
+	c.FitDisk(onDisk, own.DiskLimit, disk)
 	if memory.SharesFeedQuota(own.MemoryLimit) || own.MemoryLimit == 0 && disk.SharesFeedQuota(c.config.MaxDisk) {
 		c.feedNeighbors = append(c.feedNeighbors, slices.Collect(maps.Keys(neighbor.Replicas)))
 	}

@@ -80,6 +80,7 @@ type Evictor struct {
 	evictNow        chan struct{}      // wakes EvictForMemory
 	databaseChanges chan chan struct{} // asks LimitDatabases to apply new settings, and to close the channel then
 	logAllowance    atomic.Int64       // governor.LogAllowance of EvictForDisk
+	memoryFullUntil atomic.Int64       // the uptime until which the node reports that its memory is full
 	overLimit       overLimitTimer
 	sizeRequests    chan sizeRequest // for MeasureShards
 	remoteSizes     atomic.Pointer[remoteSizes]

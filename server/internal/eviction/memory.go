@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/process"
 )
 
 // With overflow no, all data is kept in memory and maxmemory limits its size (governor.MemoryLimits). The leader chooses
@@ -59,11 +60,26 @@ func (sh *Shard) BeyondLow() bool {
 	return sh.exceeds(m, m.Low)
 }
 
+// memoryIsFull reports whether a shard exceeds this node's own low watermark, and the others have no room to spare. A replica
+// that is being filled exceeds its watermark until the memory is divided again.
+func (ev *Evictor) memoryIsFull() bool {
+	exceeded, spare := false, int64(0)
+	for _, sh := range ev.Shards.Local() {
+		if m := sh.limits.Load(); m.Bound != 0 {
+			exceeded, spare = exceeded || sh.exceeds(*m, m.Low), spare+m.EvictionTarget()-sh.Engine.Keys().Used()
+		}
+	}
+	return exceeded && spare <= 0
+}
+
 // EvictForMemory starts eviction jobs for shards above their low watermark, until ctx ends. Each poll also updates
 // ExceededTime, and lets the event loops retry the batches that they hold, for whatever reason.
 func (ev *Evictor) EvictForMemory(ctx context.Context) {
 	for range background.Every(ctx, evictPollInterval, ev.evictNow) {
 		p, beyond := ev.policy.Load(), false
+		if ev.memoryIsFull() {
+			ev.memoryFullUntil.Store(int64(process.Uptime() + governor.MaxCeilingAge))
+		}
 		for _, sh := range ev.Shards.Local() {
 			beyond = beyond || sh.overMemoryLimit()
 			if sh.mayEvict() && sh.BeyondLow() {

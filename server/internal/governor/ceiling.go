@@ -10,8 +10,10 @@ import (
 // has room. The leader therefore keeps its shard below a ceiling: the shard's fair part of each such neighbor.
 //
 // A ceiling is a size, not an amount to evict, and it does not depend on the follower's copy of the shard. A lagging copy
-// or a repeated report therefore evicts nothing twice, and a missing report only raises the ceiling. Ceilings lie slightly
-// below the neighbor's own watermarks, because it would otherwise make all the room in the shards that it leads.
+// or a repeated report therefore evicts nothing twice, and a missing report only raises the ceiling.
+//
+// While a neighbor has room, ceilings match its own watermarks, so that a move or a new leader does not lower the size at which
+// keys are evicted. Once it is full, they lie slightly lower, because it would otherwise make all the room in the shards that it leads.
 
 const (
 	CeilingPoll    = time.Second            // between two requests to a neighbor
@@ -37,7 +39,26 @@ type Neighbor struct {
 	Limit  int64  // 0 if there is none
 	Log    int64  // see LogAllowance
 	Others []Size // its other shards
+	// HasRoom is set unless the neighbor has reached its own watermark, and has been nearly full ever since.
+	HasRoom bool
 }
+
+// used returns the size of the neighbor's log and shards, of which one has the given size.
+func (n Neighbor) used(shard Size) int64 {
+	used := n.Log + shard.Total
+	for _, s := range n.Others {
+		used += s.Total
+	}
+	return used
+}
+
+// DiskIsFull reports whether the neighbor has reached the watermark from which it evicts keys from its disk.
+func (n Neighbor) DiskIsFull(shard Size) bool {
+	return n.Limit > 0 && n.used(shard) >= diskLow(n.Limit)
+}
+
+// IsNearlyFull reports whether the neighbor is at least as full as ceilings keep a full one.
+func (n Neighbor) IsNearlyFull(shard Size) bool { return n.Limit > 0 && n.used(shard) >= n.Limit/4*3 }
 
 // limit returns the limit that a leader with the limit own enforces for the neighbor, or 0. A neighbor counts as at least
 // as large as the leader's node, so that one small or misconfigured node cannot empty a cache.
@@ -81,7 +102,11 @@ type Ceiling struct {
 func (c *Ceiling) FitMemory(shard Size, own int64, n Neighbor) {
 	if limit := n.limit(own); limit > 0 {
 		shards := int64(len(n.Others) + 1)
-		part := n.fairPart(limit-2*shards*smallMargin(limit/shards), shard)
+		margins := 2 * shards
+		if n.HasRoom {
+			margins = shards - 1 // LimitMemory leaves the shard's own
+		}
+		part := n.fairPart(limit-margins*smallMargin(limit/shards), shard)
 		c.Memory = min(cmp.Or(c.Memory, part), part)
 	}
 }
@@ -89,7 +114,11 @@ func (c *Ceiling) FitMemory(shard Size, own int64, n Neighbor) {
 // FitDisk lowers the ceiling to fit a neighbor's disk. own is Decision.Bound on the leader.
 func (c *Ceiling) FitDisk(shard Size, own int64, n Neighbor) {
 	if bound := n.limit(own); bound > 0 {
-		part := n.fairPart(diskCeiling(bound)-n.Log, shard)
+		capacity := diskCeiling(bound)
+		if n.HasRoom {
+			capacity = diskLow(bound)
+		}
+		part := n.fairPart(capacity-n.Log, shard)
 		c.Disk = min(cmp.Or(c.Disk, part), part)
 		most := n.fairPart(diskCompact(bound)-n.Log, shard)
 		c.DiskMax = min(cmp.Or(c.DiskMax, most), most)
@@ -105,7 +134,7 @@ func (c Ceiling) LimitMemory(m MemoryLimits) MemoryLimits {
 	return m
 }
 
-// diskCeiling returns the size within which other leaders keep the live data and the log of a node.
+// diskCeiling returns the size within which other leaders keep the live data and the log of a full node.
 func diskCeiling(bound int64) int64 { return diskLow(bound) - bound/diskHeadroomDivisor }
 
 // DiskDebt returns the bytes to evict from a shard whose live data has the given size, and the resulting write pressure. debt is

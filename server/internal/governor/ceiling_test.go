@@ -85,3 +85,27 @@ func TestCeilingEvictsNothingFromIdleFullCache(t *testing.T) {
 		}
 	}
 }
+
+// A move or a new leader subjects a shard to the ceiling of a node that has led it, and that has evicted nothing.
+func TestNeighborWithRoomDoesNotLowerTheWatermarks(t *testing.T) {
+	for _, limit := range []int64{2 * mb, 254 * mb, 16384 * mb} {
+		for _, eighths := range []int64{2, 4, 6} {
+			split := func(total int64) []int64 { return []int64{total / 8 * eighths, total - total/8*eighths} }
+			evicts := func(used []int64) bool {
+				shares := Shares(limit, used)
+				return used[0] > InMemoryLimits(shares[0]).Low || used[1] > InMemoryLimits(shares[1]).Low
+			}
+			total := limit
+			for evicts(split(total)) {
+				total -= limit / 1024
+			}
+			memory, disk := split(total), split(diskLow(limit))
+			var c Ceiling
+			c.FitMemory(Size{Total: memory[0]}, limit, Neighbor{Limit: limit, Others: []Size{{Total: memory[1]}}, HasRoom: true})
+			c.FitDisk(Size{Total: disk[0]}, limit, Neighbor{Limit: limit, Others: []Size{{Total: disk[1]}}, HasRoom: true})
+			if low := c.LimitMemory(InMemoryLimits(limit)).Low; low < memory[0] || c.Disk < disk[0] {
+				t.Errorf("under a limit of %d, shards of %v in memory and %v on disk get the ceilings %d and %d", limit, memory, disk, low, c.Disk)
+			}
+		}
+	}
+}

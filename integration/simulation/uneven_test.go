@@ -124,3 +124,18 @@ func TestLeaderRespectsLimitOfCrowdedFollower(t *testing.T) {
 		})
 	}
 }
+
+// The shard outgrows an equal share of the memory before the shares are next adapted, as a new replica does.
+func TestShardThatGrowsQuicklyUsesTheRoomOfOthers(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 1, 2, "--overflow", "no", "--maxmemory", "5mb", "--maxmemory-policy", "allkeys-lru")
+		r.start()
+		for i := range 80 { // about three quarters of the limit
+			k := cachedKey{name: fmt.Sprint(shardTags[1], i), kind: &bulkKeys}
+			r.expect("OK", "SET", k.name, k.value(1))
+		}
+		if got := r.info("evicted_keys"); got != "0" {
+			t.Errorf("%s keys were evicted, want 0", got)
+		}
+	})
+}

@@ -75,6 +75,7 @@ type evictionHost struct{ *Node }
 
 func (h evictionHost) ResumeProposals() bool                 { return h.resumeProposals() }
 func (h evictionHost) NewUrgentPace() func()                 { return h.newUrgentPace() }
+func (h evictionHost) DivideMemory()                         { h.memory.Divide() }
 func (h evictionHost) PolicyChanged(old, p *eviction.Policy) { h.memory.ApplyPolicy(old, p) }
 func (h evictionHost) Neighbors() eviction.Neighbors         { return h.Member.core }
 func (h evictionHost) ID() string                            { return h.Member.ID.Node }

@@ -41,6 +41,8 @@ type Node interface {
 	FailUnlessDamaged(error)
 	// PolicyChanged divides the memory again. old is nil at startup.
 	PolicyChanged(old, p *Policy)
+	// DivideMemory adapts the shards' shares of the memory to their sizes.
+	DivideMemory()
 	// Neighbors returns the access to other nodes.
 	Neighbors() Neighbors
 }
@@ -105,6 +107,7 @@ type Shard struct {
 	jobs    struct{ limitDatabase, measureDatabase, measureEvictable, logSettings local.Job }
 
 	limits               atomic.Pointer[governor.MemoryLimits] // nil for the meta group
+	usedAtDivision       atomic.Int64                          // the size of the data when limits was set
 	lastCeiling          atomic.Pointer[shardCeiling]
 	nothingToEvict       atomic.Bool // the last eviction for memory found no evictable key
 	nothingToEvictOnDisk atomic.Bool // the last eviction for disk space found no evictable key

@@ -35,7 +35,10 @@ func (sh *Shard) memoryLimits() governor.MemoryLimits {
 }
 
 // SetMemoryLimits sets the shard's limits for data in this node's memory.
-func (sh *Shard) SetMemoryLimits(m governor.MemoryLimits) { sh.limits.Store(&m) }
+func (sh *Shard) SetMemoryLimits(m governor.MemoryLimits) {
+	sh.limits.Store(&m)
+	sh.usedAtDivision.Store(sh.Engine.Keys().Used())
+}
 
 // exceeds reports whether the shard's data in memory exceeds mark. If some data could not be loaded for lack of memory,
 // exceeding the low watermark is sufficient.
@@ -60,29 +63,44 @@ func (sh *Shard) BeyondLow() bool {
 	return sh.exceeds(m, m.Low)
 }
 
-// memoryIsFull reports whether a shard exceeds this node's own low watermark, and the others have no room to spare. A replica
-// that is being filled exceeds its watermark until the memory is divided again.
-func (ev *Evictor) memoryIsFull() bool {
-	exceeded, spare := false, int64(0)
+// memoryBalance compares the data of all shards with their shares of this node's memory.
+type memoryBalance struct {
+	exceeded bool  // a shard is above its low watermark
+	spare    int64 // by how much the shards together are below their eviction targets
+	drifted  bool  // a shard has grown or shrunk considerably since it got its share
+}
+
+func (ev *Evictor) memoryBalance() (b memoryBalance) {
 	for _, sh := range ev.Shards.Local() {
-		if m := sh.limits.Load(); m.Bound != 0 {
-			exceeded, spare = exceeded || sh.exceeds(*m, m.Low), spare+m.EvictionTarget()-sh.Engine.Keys().Used()
+		if m, used := sh.limits.Load(), sh.Engine.Keys().Used(); m.Bound != 0 {
+			drift := used - sh.usedAtDivision.Load()
+			b.exceeded = b.exceeded || sh.exceeds(*m, m.Low)
+			b.spare += m.EvictionTarget() - used
+			b.drifted = b.drifted || max(drift, -drift) > (m.Bound-m.Low)/4
 		}
 	}
-	return exceeded && spare <= 0
+	return b
 }
+
+// isFull reports whether the node has reached the size at which it evicts keys.
+func (b memoryBalance) isFull() bool { return b.exceeded && b.spare <= 0 }
+
+// isStale reports whether a shard has outgrown its share while others have room, as when it receives a snapshot or slots.
+// The memory must then be divided again before a key is evicted.
+func (b memoryBalance) isStale() bool { return b.exceeded && b.spare > 0 && b.drifted }
 
 // EvictForMemory starts eviction jobs for shards above their low watermark, until ctx ends. Each poll also updates
 // ExceededTime, and lets the event loops retry the batches that they hold, for whatever reason.
 func (ev *Evictor) EvictForMemory(ctx context.Context) {
 	for range background.Every(ctx, evictPollInterval, ev.evictNow) {
 		p, beyond := ev.policy.Load(), false
-		if ev.memoryIsFull() {
+		balance := ev.memoryBalance()
+		if balance.isFull() {
 			ev.memoryFullUntil.Store(int64(process.Uptime() + governor.MaxCeilingAge))
 		}
 		for _, sh := range ev.Shards.Local() {
 			beyond = beyond || sh.overMemoryLimit()
-			if sh.mayEvict() && sh.BeyondLow() {
+			if (sh.mayEvict() || balance.isStale()) && sh.BeyondLow() {
 				sh.Start(&sh.MemoryJob, func(ctx context.Context) {
 					if err := sh.evictToLowWatermark(ctx, p); err != nil {
 						ev.node.FailUnlessDamaged(err)
@@ -99,10 +117,17 @@ func (ev *Evictor) EvictForMemory(ctx context.Context) {
 }
 
 // evictToLowWatermark evicts keys until the data is slightly below the low watermark or no evictable key is found. It
-// stops early if leadership is lost or the policy changes.
+// stops early if leadership is lost or the policy changes. If the shares are stale, it has them corrected instead.
 func (sh *Shard) evictToLowWatermark(ctx context.Context, p *Policy) error {
 	keys := sh.Engine.Keys()
-	for ctx.Err() == nil && sh.Group.CanRead() && !keys.Freeing() && sh.ev.policy.Load() == p && sh.mayEvict() {
+	for ctx.Err() == nil {
+		if sh.ev.memoryBalance().isStale() {
+			sh.ev.node.DivideMemory()
+			break
+		}
+		if !sh.Group.CanRead() || keys.Freeing() || sh.ev.policy.Load() != p || !sh.mayEvict() {
+			break
+		}
 		m := sh.memoryLimits()
 		want := keys.Used() - m.EvictionTarget()
 		if want <= 0 || m.Bound == 0 {

@@ -9,8 +9,8 @@ import (
 	"github.com/larder-db/larder/server/internal/governor"
 )
 
-// The memory budget is divided among the shards again when a shard opens or closes, when the configuration changes, and
-// once a second.
+// The memory budget is divided among the shards again when a shard opens or closes, when the configuration changes, when a
+// shard outgrows its share, and once a second.
 
 // applyShare divides a shard's share between its cold keys and its front, and returns the bytes that the former use.
 func (sh *Shard) applyShare(p *eviction.Policy, share int64) int64 {

@@ -97,7 +97,7 @@ func (r *room) usable(n *NodeSizes, h headroom) Size {
 	if h != forRepair {
 		log = max(log, busyLogBytes)
 	}
-	margin.Disk = max(margin.Disk, min(log, n.Capacity.Disk/4)+margin.Disk/4)
+	margin.Disk = max(margin.Disk, max(min(log, n.Capacity.Disk/4), n.Log)+margin.Disk/4)
 	return n.Capacity.minus(margin)
 }
 

@@ -339,3 +339,13 @@ func TestRoomCountsMigrationsAndMemory(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// On a small disk, the log may take a quarter of maxdisk, which is more than a quarter of the capacity.
+func TestRoomLeavesSpaceForTheWholeLog(t *testing.T) {
+	n := &NodeSizes{Capacity: Size{Disk: 84 << 20}, Log: 25 << 20}
+	for _, h := range []headroom{forRepair, forRunning, forChoice} {
+		if got, want := (&room{largeLog: n.Log}).usable(n, h).Disk, n.Capacity.Disk-n.Log; got > want {
+			t.Errorf("with headroom %d, %d bytes are usable, want at most %d", h, got, want)
+		}
+	}
+}

@@ -38,7 +38,7 @@ func (n *Node) archiveReleasedShards(ctx context.Context, shards []uint32) (arch
 	waits := map[uint32]func(context.Context) bool{}
 	for _, id := range shards {
 		if sh := n.Shard(id); sh != nil && sh.Use() {
-			if t := sh.Engine.Keys().Slots(); sh.Group.CanRead() && t != nil && !t.Any(keyspace.Owned) && !t.Any(keyspace.Frozen) {
+			if sh.Group.CanRead() && !sh.holdsSlots() {
 				waits[id] = n.services.backups.ArchiveNow(sh.archive)
 			}
 			sh.Unuse()
@@ -50,6 +50,16 @@ func (n *Node) archiveReleasedShards(ctx context.Context, shards []uint32) (arch
 		}
 	}
 	return archived
+}
+
+// holdsSlots reports whether the shard owns a slot of any database, or has one frozen.
+func (sh *Shard) holdsSlots() bool {
+	for db := range keyspace.Databases {
+		if t := sh.Engine.Keys().SlotsOf(db); t == nil || t.Any(keyspace.Owned) || t.Any(keyspace.Frozen) {
+			return true
+		}
+	}
+	return false
 }
 
 // restorePointLoop is the pseudo event loop ID in the origin of entries that are proposed for restore points.

@@ -16,7 +16,7 @@ import (
 // Routing maps slots to the shards that run their commands. It is immutable; the node replaces it atomically. Sessions
 // load it for every command, so a shard that has been removed from the routing receives no more commands.
 type Routing struct {
-	Sole      *Shard // the shard that serves all slots outside cluster mode; if nil, Slots decides
+	Sole      *Shard // the local replica of the only shard, outside cluster mode; see also Sharded
 	Owners    []Owner
 	Slots     [cluster.Slots]uint16   // index into Owners; Nobody for an unassigned slot
 	clients   map[raft.ServerID]Reach // client addresses of all nodes
@@ -27,7 +27,7 @@ type Routing struct {
 	// the value of Node.Shards that it was built from
 	List *[]*Shard
 
-	fault string // see Node.RoutingFault
+	databaseRoutes
 }
 
 // Owner is a shard's entry in a Routing.
@@ -35,6 +35,10 @@ type Owner struct {
 	Shard  uint32
 	Local  *Shard // the local replica, or nil
 	Leader Reach  // the last known leader; zero if none is known
+
+	leaderID string // of Leader
+	term     uint64 // in which the metadata has learned of that leader
+	listed   bool   // the metadata assigns this node a replica
 }
 
 // Reach holds a node's client addresses, as host:port.
@@ -69,25 +73,28 @@ func (n *Node) updateRouting(view func() *cluster.View, self cluster.NodeID) {
 			return
 		}
 		var r *Routing
-		if n.Clustered && v != nil {
+		switch {
+		case n.Clustered && v != nil:
 			r = ViewRouting(v, *list, self)
-		} else {
+		case n.Clustered:
 			r = soleRouting(nil)
-			if !n.Clustered {
-				r.fault = routingFault(v, len(*list))
-			}
-			if !n.Clustered && len(*list) == 1 && r.fault == "" {
-				r.Sole = (*list)[0]
-			}
+		default:
+			r = plainRouting(v, *list, self)
 		}
-		r.View, r.List = v, list
+		r.View, r.List, r.version = v, list, now.version+1
 		if n.Routing.CompareAndSwap(now, r) {
-			if r.fault != "" && now.fault == "" {
-				n.log.Error("all keys are unreachable", "reason", r.fault)
+			if w, ok := n.Serving().(routingWatcher); ok && (r.Sharded() || now.Sharded()) {
+				w.RoutingChanged()
 			}
 			return
 		}
 	}
+}
+
+// routingWatcher is implemented by Sessions whose waiting clients follow their databases to other shards.
+type routingWatcher interface {
+	// RoutingChanged is called after a Sharded routing was installed or replaced. It must not block.
+	RoutingChanged()
 }
 
 // featureLevel returns the feature level at which this node writes entries: the highest one that all nodes of the
@@ -129,16 +136,7 @@ func ViewRouting(v *cluster.View, local []*Shard, self cluster.NodeID) *Routing 
 	r.Self = r.clients[raft.ServerID(self)]
 	for i := range v.Document.Shards {
 		s := &v.Document.Shards[i]
-		o := Owner{Shard: s.ID}
-		if n := v.Leader(s); n != nil {
-			o.Leader = reachOf(n)
-		}
-		for _, sh := range local {
-			if sh.ID == s.ID {
-				o.Local = sh
-			}
-		}
-		r.Owners = append(r.Owners, o)
+		r.Owners = append(r.Owners, newOwner(v, s, local, self))
 		for _, span := range s.Slots {
 			for slot := int(span.From); slot <= int(span.To) && slot < cluster.Slots; slot++ {
 				r.Slots[slot] = uint16(len(r.Owners) - 1)
@@ -155,11 +153,24 @@ func ViewRouting(v *cluster.View, local []*Shard, self cluster.NodeID) *Routing 
 	return r
 }
 
+func newOwner(v *cluster.View, s *cluster.Shard, local []*Shard, self cluster.NodeID) Owner {
+	o := Owner{Shard: s.ID, term: s.Term, listed: slices.Contains(s.Replicas, self)}
+	if n := v.Leader(s); n != nil {
+		o.Leader, o.leaderID = reachOf(n), string(n.ID)
+	}
+	for _, sh := range local {
+		if sh.ID == s.ID {
+			o.Local = sh
+		}
+	}
+	return o
+}
+
 // Without returns a copy of the routing that does not refer to a shard that is about to close.
 func (r *Routing) Without(sh *Shard) *Routing {
 	next := *r
 	if next.Sole == sh {
-		next.Sole = nil
+		next.Sole, next.only.Local = nil, nil
 	}
 	next.Owners = append([]Owner(nil), r.Owners...)
 	next.Importers = slices.DeleteFunc(slices.Clone(r.Importers), func(t ImportingShard) bool { return t.Shard == sh })

@@ -130,7 +130,7 @@ func (srv *Server) readiness() []metrics.Check {
 		}
 	}
 	shards.Fault = strings.Join(faults, ", ")
-	keys := metrics.Check{Name: "keys", Fault: n.RoutingFault(), Warning: n.HiddenDatabases()}
+	keys := metrics.Check{Name: "keys", Warning: n.HiddenDatabases()}
 	return []metrics.Check{started, cluster, shards, keys}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/larder-db/larder/cluster"
@@ -23,10 +24,16 @@ func (srv *Server) startForwarding() error {
 	}
 	f := session.NewForwarding(m.ID.Node, srv.host.Log)
 	f.Leads = func() bool {
-		sh := srv.host.Node.Routing.Load().Sole
-		return sh != nil && sh.Group.CanRead()
+		r := srv.host.Node.Routing.Load()
+		if r.Sharded() {
+			return slices.ContainsFunc(r.Owners, func(o node.Owner) bool { return o.Local != nil && o.Local.Group.CanRead() })
+		}
+		return r.Sole != nil && r.Sole.Group.CanRead()
 	}
 	f.Leader = func() string {
+		if r := srv.host.Node.Routing.Load(); r.Sharded() {
+			return r.OwnerIn(0, 0).LeaderID()
+		}
 		v := m.View()
 		if v == nil || len(v.Document.Shards) == 0 {
 			return ""
@@ -40,17 +47,19 @@ func (srv *Server) startForwarding() error {
 	return srv.servePeers()
 }
 
-// otherVoters returns the other nodes that vote in the only shard.
+// otherVoters returns the other nodes that vote in any shard.
 func (srv *Server) otherVoters() (nodes []string) {
 	m := srv.host.Node.Member
 	v := m.View()
-	if v == nil || len(v.Document.Shards) == 0 {
+	if v == nil {
 		return nil
 	}
-	s := &v.Document.Shards[0]
-	for _, id := range s.Replicas[:v.Document.VotersIn(s)] {
-		if string(id) != m.ID.Node {
-			nodes = append(nodes, string(id))
+	for i := range v.Document.Shards {
+		s := &v.Document.Shards[i]
+		for _, id := range s.Replicas[:v.Document.VotersIn(s)] {
+			if string(id) != m.ID.Node && !slices.Contains(nodes, string(id)) {
+				nodes = append(nodes, string(id))
+			}
 		}
 	}
 	return nodes
@@ -112,7 +121,7 @@ func (srv *Server) dialService(ctx context.Context, node string, kind byte) (net
 	return m.Endpoint.DialNode(ctx, v.Address(cluster.NodeID(node)), node, peer.Service{Kind: kind})
 }
 
-// leaderPollInterval is how often the server checks whether its only shard has a new leader.
+// leaderPollInterval is how often the server checks whether a shard has a new leader.
 const leaderPollInterval = 50 * time.Millisecond
 
 // pollTopology polls the cluster map and notifies clients of changes until ctx is done.
@@ -139,7 +148,7 @@ func (srv *Server) topologyChanged(before, after *node.ClusterMap) {
 		}
 		srv.leaderChanged(from, to)
 	}
-	if a.Leader != b.Leader || a.Led != b.Led {
+	if !slices.EqualFunc(before.Shards, after.Shards, func(a, b node.ClusterShard) bool { return a.Leader == b.Leader && a.Led == b.Led }) {
 		srv.host.LeadershipMoved()
 	}
 }

@@ -17,25 +17,21 @@ func restartWith(t *testing.T, old *testServer, directives ...string) (ts *testS
 	return start(t, append(directives, "dir "+dir, "bind 127.0.0.1", fmt.Sprint("metrics-port ", port))...), port
 }
 
-// TestShardsWithoutClusterModeAreReported checks that a node that restarts without cluster mode on data with several shards rejects
-// commands with an explanation, and reports it in INFO and /readyz.
-func TestShardsWithoutClusterModeAreReported(t *testing.T) {
+// TestShardsAreServedWithoutClusterMode checks that a node that restarts without cluster mode on data with several shards serves
+// all keys, and is ready.
+func TestShardsAreServedWithoutClusterMode(t *testing.T) {
 	t.Parallel()
 	old := start(t, "cluster-enabled yes", "shards 2")
 	c := old.dial()
-	servertest.Eventually(t, "both shards serve", func() bool { return c.Do("SET", "a", "v")+c.Do("SET", "b", "v") == "+OK\r\n+OK\r\n" })
+	servertest.Eventually(t, "both shards serve", func() bool { return c.Do("SET", "a", "v")+c.Do("SET", "b", "w") == "+OK\r\n+OK\r\n" })
 	ts, port := restartWith(t, old)
-	const why = "the cluster has 2 shards, but this node has cluster-enabled no: restart it with cluster-enabled yes, or run larder cluster reshard 1"
 	c = ts.dial()
-	for _, line := range []string{"GET a", "SET b v", "PING", "DBSIZE", "SCAN 0", "BLPOP l 0", "EVAL return 0", "WATCH a", "PUBLISH c m", "FLUSHALL"} {
-		c.Must(line, "-CLUSTERDOWN "+why+"\r\n")
-	}
-	c.Send(servertest.Pipeline("MULTI\nGET a\nEXEC"))
-	wantInOrder(c, "+OK\r\n", "+QUEUED\r\n", "-CLUSTERDOWN "+why+"\r\n")
-	wantContains(t, c.Do("INFO"), "\nunreachable_keys:"+why)
-	if status, text := get(t, port, "/readyz"); status != http.StatusServiceUnavailable || !strings.Contains(text, why) {
-		t.Errorf("/readyz: %d %q", status, text)
-	}
+	c.Must("MGET a b", "*2\r\n$1\r\nv\r\n$1\r\nw\r\n")
+	c.Must("DBSIZE", ":2\r\n")
+	servertest.Eventually(t, "/readyz passes", func() bool {
+		status, _ := get(t, port, "/readyz")
+		return status == http.StatusOK
+	})
 }
 
 // TestHiddenDatabasesAreReported checks that keys in a database that the configuration makes unreachable cause a warning in INFO and

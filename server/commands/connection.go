@@ -15,7 +15,7 @@ import (
 
 var connectionRows = []session.Row{
 	{Command: command.Command{Name: "PING", Arity: -1, Flags: command.Fast | command.Tells, Group: "connection", Since: "1.0.0",
-		Summary: "Returns PONG, or the given message.", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"}}, Run: ping, Denied: session.Client.RoutingError, Anytime: true, Subscribed: true},
+		Summary: "Returns PONG, or the given message.", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"}}, Run: ping, Anytime: true, Subscribed: true},
 	{Command: command.Command{Name: "ECHO", Arity: 2, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Group: "connection", Since: "1.0.0",
 		Summary: "Returns the given message."}, Run: echo, Anytime: true},
 	{Command: command.Command{Name: "SELECT", Arity: 2, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Traits: command.SelectsDatabase, Group: "connection", Since: "1.0.0",

@@ -585,7 +585,7 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 	b.text("replica_imbalance", fmt.Sprintf("%.2f", document.Replicas))
 	b.text("slot_imbalance", fmt.Sprintf("%.2f", document.Slots))
 	b.int("unplaced_replicas", int64(f.host.Node.Internal().UnplacedReplicas()))
-	b.text("unreachable_keys", cmp.Or(f.host.Node.RoutingFault(), f.host.Node.HiddenDatabases()))
+	b.text("unreachable_keys", f.host.Node.HiddenDatabases())
 	b.int("shards", int64(len(f.shards)))
 	for i := range f.shards {
 		writeShardInfo(&f.shards[i], f.host.Node.Member.ReplicaFigures(&f.shards[i]), b)

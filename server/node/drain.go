@@ -11,8 +11,8 @@ type batchWaiter interface {
 	AwaitBatches(ctx context.Context, sh *Shard) error
 }
 
-// holdCommands implements raftfsm.Options.HoldCommands. In cluster mode nothing is held, because sessions redirect the calls
-// of a batch that the transfer has rejected.
+// holdCommands implements raftfsm.Options.HoldCommands. In cluster mode and with several shards nothing is held, because sessions
+// redirect or forward the calls of a batch that the transfer has rejected.
 func (sh *Shard) holdCommands(ctx context.Context) (release func()) {
 	n := sh.Node
 	sessions, ok := n.Serving().(batchWaiter)

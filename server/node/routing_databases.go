@@ -21,6 +21,7 @@ type databaseRoutes struct {
 type databaseRoute struct {
 	slots  *[cluster.Slots]uint16 // indexes into Routing.Owners; shared by the databases with the same map
 	owners []uint16               // the distinct values in slots
+	sums   []uint64               // the sum of scramble over the slots of each of Routing.Owners
 	whole  bool
 }
 
@@ -66,6 +67,10 @@ func (r *Routing) routeDatabases(d *cluster.Document) *[keyspace.Databases]datab
 		route.owners = slices.Compact(slices.Clone(route.slots[:]))
 		slices.Sort(route.owners)
 		route.owners = slices.Clone(slices.Compact(route.owners))
+		route.sums = make([]uint64, len(r.Owners))
+		for slot, i := range route.slots {
+			route.sums[i] += scramble(slot)
+		}
 		for db := range set.All() {
 			_, route.whole = d.WholeShard(db)
 			routes[db] = route
@@ -145,6 +150,48 @@ func (r *Routing) OwnerByID(shard uint32) *Owner {
 		}
 	}
 	return nil
+}
+
+// SplitsTransactions reports whether simple transactions in a spread database may run in parts.
+func (r *Routing) SplitsTransactions(db int) bool {
+	return r.Sharded() && r.View.Document.SplitTransactions.Has(db)
+}
+
+// SlotsDigest identifies the slots that a shard has in some databases. The routing must be Sharded.
+func (r *Routing) SlotsDigest(shard uint32, databases keyspace.DatabaseSet) (digest uint64) {
+	if i := slices.IndexFunc(r.Owners, func(o Owner) bool { return o.Shard == shard }); i > Nobody {
+		for db := range databases.All() {
+			digest += r.databases[db].sums[i] * (scramble(db) | 1)
+		}
+	}
+	return digest
+}
+
+// OwnedDigest is Routing.SlotsDigest for the slots that a shard really owns. stable is false if it also has frozen ones, whose
+// keys it still lists.
+func OwnedDigest(o *keyspace.Ownership, databases keyspace.DatabaseSet) (digest uint64, stable bool) {
+	for _, g := range o.Groups(databases) {
+		if g.Table.Any(keyspace.Frozen) {
+			return 0, false
+		}
+		sum := uint64(0)
+		for slot := range cluster.Slots {
+			if g.Table.State(uint16(slot)) == keyspace.Owned {
+				sum += scramble(slot)
+			}
+		}
+		for db := range g.Databases.All() {
+			digest += sum * (scramble(db) | 1)
+		}
+	}
+	return digest, true
+}
+
+// scramble maps a small number to one whose bits look random. Nodes compare the results, so it must not change.
+func scramble(n int) uint64 {
+	x := uint64(n+1) * 0x9e3779b97f4a7c15
+	x = (x ^ x>>31) * 0xbf58476d1ce4e5b9
+	return x ^ x>>29
 }
 
 // LeaderID returns the node ID of the shard's leader, which may be this node, or "" during an election. A local replica knows

@@ -257,9 +257,10 @@ func (s *session) endForbiddenWait() {
 		}
 		return
 	}
-	if c := s.upstream.blockedCall(); c != nil {
+	blocked := s.upstreams.blocked()
+	if c := blocked.blockedCall(); c != nil {
 		if why := s.checkPermissions(u, c.db, c.entry, c.args()); why != "" {
-			s.upstream.unblock(encodeError(why))
+			blocked.unblock(encodeError(why))
 		}
 	}
 }

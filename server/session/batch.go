@@ -168,7 +168,7 @@ func (b *batch) failCall(i int) {
 	c, reply := b.pending[i].call, ErrorReply(b.err)
 	if errors.Is(b.err, raftfsm.ErrNotLeader) { // the call was definitely not applied
 		why := c.session.notLeaderError(c.slot)
-		if c.session.origin == nil && c.session.shouldAwaitLeader(c.slot, why) {
+		if c.session.origin == nil && c.session.shouldAwaitLeader(c.slot, why) || b.loop.host.Node.Routing.Load().Sharded() {
 			b.handleRefusal(i, engine.Refusal{Slot: uint16(c.slot)})
 			return
 		}

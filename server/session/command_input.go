@@ -151,9 +151,10 @@ func (s *session) prefetchKeys(run []parsedCommand) {
 		return
 	}
 	s.loop.beginRead(ls)
+	oneShard := !s.inCluster() && s.host.Node.Routing.Load().IsWhole(s.db)
 	for i := range run {
 		c := &run[i]
-		if i == 0 || !s.inCluster() && c.entry != nil && c.entry.quickRead || s.routeQuickRead(c) == ls { // without cluster mode there is one shard
+		if i == 0 || oneShard && c.entry != nil && c.entry.quickRead || s.routeQuickRead(c) == ls {
 			ls.reader.Expect(c.entry.Row, s.db, c.args)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 const (
 	// NoCluster is the error text for a cluster command without cluster mode.
 	NoCluster = "ERR This instance has cluster support disabled"
-	// noSlot replaces the hash slot of a command that has no keys or runs without cluster mode.
+	// noSlot replaces the hash slot of a command that has no keys, or whose database is whole.
 	noSlot = -1
 )
 
@@ -19,12 +19,17 @@ func (s *session) inCluster() bool { return s.host.Node.Clustered }
 // route returns the local shard that runs a command, and the hash slot of its keys or noSlot. If the command cannot run
 // on this node, why is the error to reply with, such as MOVED.
 func (s *session) route(row *command.Command, args [][]byte) (ls *loopShard, slot int, why error) {
+	if s.home.shard != nil {
+		return s.loop.shardState(s.home.shard), s.home.slot, nil
+	}
 	r := s.host.Node.Routing.Load()
 	if r.Sole != nil {
 		return s.loop.shardState(r.Sole), noSlot, nil
 	}
 	if !s.inCluster() {
-		return nil, noSlot, NoLeader
+		at, _ := s.loop.keyIndexes.lookup(row, args)
+		ls, why = s.routeUnplaced(r, at, args)
+		return ls, noSlot, why
 	}
 	if next := s.loop.current; next != nil && next.routing == r && &next.args[0] == &args[0] {
 		return next.shard, next.slot, nil
@@ -91,9 +96,9 @@ func redirection(r *node.Routing, o *node.Owner, slot int, secure bool) error {
 }
 
 // notLeaderError returns the error for a command on slot whose shard this node does not lead: MOVED if the leader is
-// known, and otherwise CLUSTERDOWN. For noSlot it is always NoLeader.
+// known, and otherwise CLUSTERDOWN. For noSlot and without cluster mode it is always NoLeader.
 func (s *session) notLeaderError(slot int) error {
-	if slot == noSlot {
+	if slot == noSlot || !s.inCluster() {
 		return NoLeader
 	}
 	r := s.host.Node.Routing.Load()
@@ -103,10 +108,10 @@ func (s *session) notLeaderError(slot int) error {
 // redirect rejects a request with the routing error why. There are two exceptions if why is NoLeader: a forwarded client gets
 // notLeaderReply, and the request waits if its shard is only temporarily leaderless.
 func (s *session) redirect(r *request, why error) step {
-	if s.origin != nil && why == NoLeader {
+	if s.origin != nil && (why == NoLeader || why == TryAgain && !s.inCluster()) {
 		return s.refuseForwarded(r)
 	}
-	if s.awaitLeader(r.slot, why) {
+	if s.awaitLeader(r.slot, why) || why == NoLeader && s.awaitPlacement(r) {
 		return retry
 	}
 	if isMoved(why) {
@@ -116,14 +121,3 @@ func (s *session) redirect(r *request, why error) step {
 	s.markRefused(r)
 	return s.fail(r, why.Error())
 }
-
-// routingError returns the error reply for all data commands if the node's directives keep it from serving any key, or "".
-func (h *Host) routingError() string {
-	if why := h.Node.RoutingFault(); why != "" {
-		return "CLUSTERDOWN " + why
-	}
-	return ""
-}
-
-// RoutingError returns the error reply that all data commands get because of the node's directives, or "".
-func (c Client) RoutingError() string { return c.s.host.routingError() }

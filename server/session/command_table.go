@@ -49,6 +49,9 @@ type Row struct {
 	InMulti bool
 	// AtLeader makes a follower forward the command to the leader.
 	AtLeader bool
+	// Anywhere overrides AtLeader if the cluster has several shards: the command then runs on the client's node. Other commands
+	// run on the shard of their KeysOf, or else on the one that has slot 0 of the database.
+	Anywhere bool
 	// NoResend marks a read that changes state on the leader, such as the position of a cursor. A follower treats it like
 	// a write, and does not forward it again if its outcome is unknown.
 	NoResend bool
@@ -70,6 +73,10 @@ type Entry struct {
 	renamed bool     // clients use a different name than the log
 	// fanOut, if set, runs the command across shards in cluster mode.
 	fanOut func(f *fanOutRun, args [][]byte, w *resp.Writer)
+	// splitRule, if set, runs the command across shards without cluster mode.
+	splitRule *splitRule
+	// splitsInExec is set if the command does not keep a transaction from being split.
+	splitsInExec bool
 	// differsInCluster is set if the command behaves differently in cluster mode.
 	differsInCluster bool
 	// namesDatabases is set if the arguments can contain database indexes.
@@ -123,6 +130,7 @@ func NewTable(renames func(name string) (string, bool), thresholds func() comman
 		t.byRow[e.Row] = e
 		e.namesDatabases = e.Row.NamesDatabases()
 		e.rewritable = e.namesDatabases || e.Row.Builds || name == "himport|set"
+		e.splitRule, e.splitsInExec = splitRules[name], slices.Contains(simpleCommands, name)
 		e.channels = channelArgsByCommand[e.Row.Name]
 		e.access, e.oneKey = e.Row.OneKey()
 		if e.Own == nil {

@@ -44,3 +44,8 @@ type Told string
 
 // Error returns the text of the reply.
 func (t Told) Error() string { return string(t) }
+
+// RoutingError returns "".
+//
+// Deprecated: A node serves any number of shards, with or without cluster mode.
+func (c Client) RoutingError() string { return "" }

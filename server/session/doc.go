@@ -8,6 +8,7 @@
 //   - A call is a request that was added to a batch or forwarded to the leader. It is unfinished until its reply has
 //     returned.
 //   - A forwarded client is connected to another node, which sends its commands to this one.
+//   - A database is whole if one shard has all its keys, and otherwise spread.
 //   - A key is due if its TTL has passed but the log has not deleted it yet.
 //
 // # The path of a request
@@ -26,7 +27,8 @@
 //
 //	host, loop*, session*   the state of the process, of an event loop and of a client
 //	client*                 the API for handlers of server commands; per-client settings
-//	command_*               the command table; parsing and routing; commands on all shards
+//	command_*               the command table; parsing and routing; commands on several shards
+//	place*                  choosing among several shards without cluster mode
 //	batch*                  the commands of one event loop iteration as one log entry
 //	read*                   reads: leadership confirmation, cold keys, long log entries, reads on replicas
 //	reply_*                 reply order, large replies, output limits
@@ -35,7 +37,7 @@
 //	worker_*                work that must not run on an event loop
 //	transaction*            MULTI, EXEC and WATCH
 //	script_*                the script cache; where scripts run
-//	forward*                forwarding commands from a follower to the leader, over shared links
+//	forward*                forwarding commands to the leaders of shards, over shared links
 //	acl_*                   users, logins, permission checks, the audit log
 //	cache_*                 leases, locks and rate limits of the CACHE commands
 //	pubsub_*, tracking*     messages, keyspace notifications, client-side caching

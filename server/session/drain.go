@@ -106,7 +106,7 @@ func (l *Loop) closeDrainedSessions() {
 		s.conn.Linger()
 		idle := now.Sub(s.lastActive()) >= phase.idleGrace
 		switch {
-		case !now.Before(phase.deadline) || idle && (s.waits.isBlocked() || s.upstream.blockedCall() != nil || s.upstream.unsentWait() != nil):
+		case !now.Before(phase.deadline) || idle && (s.waits.isBlocked() || s.upstreams.blocked() != nil):
 			s.conn.PauseReading()
 			s.EOF(s.conn)
 		case (idle || s.conn.OutputBuffered() > 0) && s.isBetweenCommands():
@@ -118,5 +118,5 @@ func (l *Loop) closeDrainedSessions() {
 // isBetweenCommands reports whether all of the client's input has been answered, and it has no open transaction.
 func (s *session) isBetweenCommands() bool {
 	return s.unfinished() == 0 && s.waits.kind == nil && len(s.pendingCommands) == 0 && s.runningExec == nil &&
-		s.multi == nil && s.watcher == nil && !s.upstream.watches() && !s.conn.HasInput()
+		s.multi == nil && s.watcher == nil && !s.upstreams.watch() && !s.conn.HasInput()
 }

@@ -103,6 +103,9 @@ func (s *session) finish(c *call, o *outcome) {
 		s.lastWrites.record(at)
 	}
 	reply := o.reply
+	if s.origin != nil && s.origin.coverage != nil && !s.endCoverage(c) {
+		reply = encoded([]byte(notLeaderReply))
+	}
 	s.record(c, o, reply.Len())
 	if c.exec != nil {
 		reply = c.exec.complete(reply)

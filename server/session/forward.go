@@ -11,7 +11,8 @@ import (
 )
 
 // Without cluster mode (cluster-enabled no), a follower forwards its clients' commands to the leader. Each session has
-// its own uplink (forward_upstream.go, forward_link.go), which the leader serves with an ordinary session (forward_origin.go).
+// its own uplink for each shard (forward_upstream.go, forward_link.go), which the leader serves with an ordinary session
+// (forward_origin.go). With several shards, place.go chooses among them.
 // Invariants:
 //
 //   - The client gets its replies in command order. A forwarded call counts among the session's unfinished calls, like
@@ -32,8 +33,8 @@ import (
 
 // Forwarding holds the settings and callbacks with which a node's sessions reach the leader.
 type Forwarding struct {
-	Leads  func() bool   // reports whether this node is the leader and ready to serve
-	Leader func() string // returns the last known leader, or ""
+	Leads  func() bool   // reports whether this node leads a shard and is ready to serve
+	Leader func() string // returns the last known leader of the shard with slot 0 of database 0, or ""
 	// Candidates returns the other nodes that may become the leader. Links to them are kept open. It may be nil.
 	Candidates func() []string
 	// DialLink opens a shared link. If it is nil, or fails with peer.ErrUnknownService, each session connects with Dial.
@@ -79,45 +80,77 @@ func (f *Forwarding) close() {
 	f.goroutines.Wait()
 }
 
-// decideForwarding reports whether the session's next command must be forwarded, and starts or stops forwarding
-// accordingly. If wait is true, the decision must be repeated after the unfinished calls are answered.
-func (s *session) decideForwarding() (forward, wait bool) {
+// forwardUnlessLocal forwards a command for the leader, or returns proceed if it runs on this node.
+func (s *session) forwardUnlessLocal(r *request) step {
+	if rt := s.host.Node.Routing.Load(); s.mustPlace(rt) {
+		if st := s.place(r, rt); st != proceed || s.placed != nil || rt.Sharded() {
+			return st
+		}
+	}
+	if !s.mayForward() || s.readsFromLocalReplica(r.entry, r.args) {
+		return proceed
+	}
+	switch u, wait := s.decideForwarding(); {
+	case wait:
+		return retry
+	case u != nil:
+		return s.forward(r, u)
+	}
+	return proceed
+}
+
+// forwardExecUnlessLocal is forwardUnlessLocal for EXEC.
+func (s *session) forwardExecUnlessLocal(r *request) step {
+	if rt := s.host.Node.Routing.Load(); s.mustPlace(rt) {
+		if st := s.place(r, rt); st != proceed || s.placed != nil || rt.Sharded() {
+			return st
+		}
+	}
+	switch u, wait := s.decideForwarding(); {
+	case wait:
+		return retry
+	case u != nil && !s.watchLost:
+		return s.forwardExec(r, u)
+	}
+	return proceed
+}
+
+// decideForwarding returns the upstream if the session's next command must be forwarded to the leader of the only shard, and
+// starts or stops forwarding accordingly. If wait is true, the decision must be repeated after the unfinished calls are answered.
+func (s *session) decideForwarding() (u *upstream, wait bool) {
 	f := s.host.Forwarding
 	switch {
 	case f == nil || s.origin != nil:
-		return false, false
-	case s.upstream != nil && f.Leads():
-		if len(s.upstream.calls) > 0 {
-			return false, true
+		return nil, false
+	case len(s.upstreams) > 0 && f.Leads():
+		if len(s.upstreams[0].calls) > 0 {
+			return nil, true
 		}
 		s.stopForwarding()
-		return false, false
-	case s.upstream != nil:
-		return true, false
+		return nil, false
+	case len(s.upstreams) > 0:
+		return s.upstreams[0], false
 	case f.Leads():
-		return false, false
+		return nil, false
 	case s.unfinished() > 0: // local calls must be answered first
-		return false, true
+		return nil, true
 	}
 	if s.watcher != nil { // this node can no longer detect changes to the watched keys in time
-		s.unwatch()
-		s.watchLost = true
+		s.loseWatches()
 	}
-	s.upstream = newUpstream(s)
-	s.loop.forwarded[s.upstream] = struct{}{}
-	return true, false
+	return s.upstreamTo(s.host.Node.Routing.Load().OwnerIn(s.db, 0).Shard), false
 }
 
-// runsAtLeader reports whether the session's data commands run on another node.
+// runsAtLeader reports whether the cluster has one shard, and the session's data commands run on another node.
 func (s *session) runsAtLeader() bool {
 	f := s.host.Forwarding
-	return f != nil && s.origin == nil && !f.Leads()
+	return f != nil && s.origin == nil && !f.Leads() && !s.host.Node.Routing.Load().Sharded()
 }
 
 // mayForward reports whether decideForwarding must be called. Once this node has been found to lead, that holds for the commands
 // that the session runs in one go. They would share a batch, which is proposed later in any case.
 func (s *session) mayForward() bool {
-	s.leadsHere = s.upstream == nil && (s.leadsHere || !s.runsAtLeader())
+	s.leadsHere = len(s.upstreams) == 0 && (s.leadsHere || !s.runsAtLeader())
 	return !s.leadsHere
 }
 
@@ -127,66 +160,105 @@ func (s *session) readsFromLocalReplica(e *Entry, args [][]byte) bool {
 	return s.mayReadStale() && e.Own == nil && (e.Row.IsRead() || s.isReadOnlyScript(e.Row, args)) && s.host.Node.Routing.Load().Sole != nil
 }
 
-// stopForwarding closes the session's link, so that this node runs its commands again.
+// stopForwarding closes the session's links, so that this node runs its commands again.
 func (s *session) stopForwarding() {
-	s.upstream.close()
-	delete(s.loop.forwarded, s.upstream)
-	s.upstream = nil
+	for _, u := range s.upstreams {
+		s.closeUpstream(u)
+	}
 }
 
-// forward sends a request to the leader.
-func (s *session) forward(r *request) step {
+// forward sends a request to a leader, or splits it if u is nil.
+func (s *session) forward(r *request, u *upstream) step {
 	e := r.entry
 	if e.Own != nil && !e.Own.Publishes && s.unfinished() > 0 {
 		return retry
 	}
-	watch := e.Row.Name == watchName
-	if watch && s.watchLost { // EXEC will abort in any case
+	if e.Row.Name == watchName && s.watchLost { // EXEC will abort in any case
 		return s.runHandler(r)
 	}
 	if e.Row.Flags&command.Blocking != 0 || e.Row.Has(command.WaitsForReplicas) {
 		s.response = responseTimer{} // a wait at the leader is no latency
 	}
-	c := s.loop.newForwardedCall()
-	c.write, c.watch = hasSideEffects(e), watch
+	c := s.newForwardedCommand(e, r.args)
 	if e.Row.Flags&command.Blocking != 0 {
 		c.wait = newForwardedWait(r, s.loop.transport.Now())
 	}
-	c.request = appendCommand(c.request, s.host.Table.withOriginalName(e, r.args))
-	c.scripts.record(s, e, r.args)
-	return s.upstream.add(r, c)
+	s.sendCall(s.issue(r), c, u)
+	return inFlight
 }
 
-// forwardExec sends a whole transaction to the leader. Server commands that the leader need not answer run locally after the
-// other replies have arrived. SELECT and HELLO run on both nodes, since they affect the commands after them.
-func (s *session) forwardExec(r *request) step {
-	m, u := s.multi, s.upstream
-	watched := u.watches()
+// newForwardedCommand encodes a command for the leader.
+func (s *session) newForwardedCommand(e *Entry, args [][]byte) *forwardedCall {
+	c := s.loop.newForwardedCall()
+	c.write, c.watch = hasSideEffects(e), e.Row.Name == watchName
+	c.request = appendCommand(c.request, s.host.Table.withOriginalName(e, args))
+	c.scripts.record(s, e, args)
+	return c
+}
+
+// forwardExec sends a whole transaction to a leader, or splits it if u is nil.
+func (s *session) forwardExec(r *request, u *upstream) step {
+	m, watched := s.multi, u.watches()
 	if s.unfinished() > 0 && (m.hasServer || watched) {
 		return retry
 	}
-	x := s.newExecution(r, nil)
-	c := &forwardedCall{write: m.flags&(command.Write|command.MayReplicate) != 0, watched: watched}
-	c.request = appendCommand(nil, [][]byte{[]byte("MULTI")})
-	c.skippedReplies = 1
+	r.exec = s.newExecution(r, nil)
+	c := s.newForwardedExec(r.exec)
+	if c.watched = watched; watched {
+		u.watchesKeys = false
+	}
+	if m.hasServer {
+		s.block(forWork, nil)
+	}
+	s.multi = nil
+	s.forgetWatched()
+	s.sendCall(s.issue(r), c, u)
+	return inFlight
+}
+
+// newForwardedExec encodes a transaction for the leader. Server commands that the leader need not answer run locally after the
+// other replies have arrived. SELECT and HELLO run on both nodes, since they affect the commands after them.
+func (s *session) newForwardedExec(x *execution) *forwardedCall {
+	c := &forwardedCall{request: appendCommand(nil, [][]byte{[]byte("MULTI")}), skippedReplies: 1}
+	sharded := s.host.Node.Routing.Load().Sharded()
 	for i := range x.steps {
 		step := &x.steps[i]
+		c.write = c.write || hasSideEffects(step.entry)
 		moves := step.entry.Row.Has(command.SelectsDatabase) || step.entry.Row.Name == "HELLO" && len(step.args) == 2
-		if step.forwarded = !step.isData && step.entry.AtLeader(); !step.isData && !step.forwarded && !moves {
+		step.forwarded = !step.isData && step.entry.AtLeader() && !(sharded && step.entry.runsAnywhere())
+		if !step.isData && !step.forwarded && !moves {
 			continue
 		}
 		c.request = appendCommand(c.request, s.host.Table.withOriginalName(step.entry, step.args))
-		c.write = c.write || hasSideEffects(step.entry)
 		c.scripts.record(s, step.entry, step.args)
 		c.skippedReplies++
 		c.parts = append(c.parts, i)
 	}
 	c.request = appendCommand(c.request, [][]byte{[]byte(execName)})
-	if m.hasServer {
-		s.block(forWork, nil)
+	return c
+}
+
+// sendCall forwards an unfinished call, whose request is in c. If u is nil, the call is dispatched.
+func (s *session) sendCall(issued *call, c *forwardedCall, u *upstream) {
+	reads, state := issued.reads, issued.caller
+	c.reportsReads = reads != nil
+	s.host.trace("forward")
+	s.loop.endRead()
+	if c.call = *issued; c.exec != nil && !c.exec.serverSteps {
+		c.exec = nil // the leader's reply is complete
 	}
-	r.exec, s.multi, u.watchesKeys = x, nil, false
-	return u.add(r, c)
+	s.remoteCalls++
+	if u == nil {
+		u = s.dispatch(c)
+	} else {
+		if s.placed != nil {
+			c.generation = s.placed.generation
+		}
+		u.enqueue(c)
+	}
+	if reads != nil && u != nil && u.isOpen() {
+		u.askForReads(reads, state)
+	}
 }
 
 // hasSideEffects reports whether a command may write, publish or advance a cursor, so that it must not be repeated.
@@ -199,13 +271,23 @@ func (l *Loop) pollUpstreams() {
 	if len(l.forwarded) == 0 {
 		return
 	}
-	leader := l.host.Forwarding.Leader()
+	rt, leaders := l.host.Node.Routing.Load(), map[uint32]string{}
 	for u := range l.forwarded {
-		if u.needsPoll(leader) {
+		leader, known := leaders[u.shard]
+		if !known {
+			leader = l.host.leaderOf(rt, u.shard)
+			leaders[u.shard] = leader
+		}
+		if len(u.calls)+len(u.setAside) == 0 && rt.OwnerByID(u.shard) == nil {
+			u.session.closeUpstream(u)
+		} else if u.needsPoll(leader) {
 			u.poll()
 		}
 	}
 }
+
+// RoutingChanged lets waiting calls and blocked clients follow their keys. It may be called from any goroutine.
+func (d nodeSessions) RoutingChanged() { d[0].host.LeadershipMoved() }
 
 // LeadershipMoved makes all sessions check for a new leader immediately. It may be called from any goroutine.
 func (h *Host) LeadershipMoved() {

@@ -24,6 +24,7 @@ type introduction struct {
 	user       string // ACL user name; empty for the default user
 	limits     string // restrictions on scripts, in the format of rights.ReadLimits; empty if none
 	importer   bool   // see session.isImporter
+	shard      uint32 // the shard that must run the commands; 0 if the node knows of only one
 }
 
 // Introduce returns the OriginCommand for a connection on which another node runs commands for u, who has authenticated
@@ -40,11 +41,14 @@ func (t *Table) Introduce(u *acl.User, addr, name string, db int) [][]byte {
 func (x *introduction) encode() [][]byte {
 	values := [][]byte{[]byte(x.addr), []byte(x.name), strconv.AppendInt(nil, int64(x.db), 10), encodeFlag(x.resp3), encodeFlag(x.noTouch)}
 	words := [][]byte{[]byte(OriginCommand)}
-	if x.user == "" && x.limits == "" && !x.importer {
+	if x.user == "" && x.limits == "" && !x.importer && x.shard == 0 {
 		return append(words, values...)
 	}
 	for i, name := range introductionFields {
 		words = append(words, []byte(name), values[i])
+	}
+	if x.shard != 0 {
+		words = append(words, []byte("shard"), strconv.AppendUint(nil, uint64(x.shard), 10))
 	}
 	return append(words, []byte("user"), []byte(x.user), []byte("limits"), []byte(x.limits), []byte("importer"), encodeFlag(x.importer))
 }
@@ -90,6 +94,10 @@ func (x *introduction) setField(name, value string) bool {
 		db, err := strconv.Atoi(value)
 		x.db = db
 		return err == nil && db >= 0 && db < keyspace.Databases
+	case "shard":
+		id, err := strconv.ParseUint(value, 10, 32)
+		x.shard = uint32(id)
+		return err == nil
 	case "resp3":
 		x.resp3 = value == "1"
 	case "no-touch":

@@ -20,11 +20,28 @@ type remoteClient struct {
 	user       string // ACL user name; empty for the default user
 	limits     string // restrictions on the client's scripts
 	refused    bool   // a command was refused, so all later ones are too, which keeps their order on resending
+
+	shard         uint32      // see introduction.shard
+	returnedCalls bool        // calls have got movedReply
+	part          *partHeader // describes the next command or transaction, or nil
+	coverage      *coverage   // of the running part, or nil
 }
 
 // notLeaderReply tells the forwarding node that a command was definitely not run because this node is not the leader.
 // No command's reply starts like it.
 const notLeaderReply = "!9\r\nNOTLEADER\r\n"
+
+// movedReplyText is like notLeaderReply, but also tells that no later call on the same keys has run. The call can therefore be
+// resent even if calls on other keys have succeeded after it.
+const movedReplyText = "!5\r\nMOVED\r\n"
+
+// movedReply returns movedReplyText, or notLeaderReply for a node of a release before 0.8.0.
+func (s *session) movedReply() []byte {
+	if s.conn.Multiplexed() {
+		return []byte(movedReplyText)
+	}
+	return []byte(notLeaderReply)
+}
 
 // leftReply tells the forwarding node that a blocked session is closing because the link was half-closed. The blocked
 // command had no effect, and later commands were not run. No command's reply starts like it.
@@ -69,14 +86,14 @@ func (s *session) acceptIntroduction(args [][]byte, w *resp.Writer) {
 		return
 	}
 	o := s.origin
-	o.addr, o.introduced, o.user, o.limits = x.addr, true, x.user, x.limits
+	o.addr, o.introduced, o.user, o.limits, o.shard = x.addr, true, x.user, x.limits, x.shard
 	s.client.Name, s.client.NoTouch, s.client.ImportSource = x.name, x.noTouch, x.importer
 	s.db, s.resp3 = x.db, x.resp3
 	w.Simple(reply.OK)
 }
 
 // mustRefuseForwarded reports whether e is a forwarded command that needs the leader, and either this node is not the
-// leader or the session has already refused a command.
+// leader of any shard or the session has already refused a command.
 func (s *session) mustRefuseForwarded(e *Entry) bool {
 	if s.origin == nil || !e.AtLeader() && e.Row.Name != execName {
 		return false

@@ -13,9 +13,10 @@ import (
 	"github.com/larder-db/larder/server/resp"
 )
 
-// upstream forwards one session's calls to the leader and matches the replies to them. Only the session's loop uses it.
+// upstream forwards one session's calls to the leader of one shard and matches the replies to them. Only the session's loop uses it.
 type upstream struct {
 	session *session
+	shard   uint32
 
 	link             *uplink // the current connection, or nil
 	node             string  // the node that was dialed last
@@ -31,6 +32,8 @@ type upstream struct {
 
 	calls          []*forwardedCall  // unanswered, in order
 	firstCall      [1]*forwardedCall // backs calls while there is only one
+	setAside       []*forwardedCall  // refused calls that preceded calls, until the link is replaced
+	unordered      bool              // calls may not be in the order of their sequence numbers
 	nextAnswer     int               // no call before this index awaits a reply
 	pendingWatches int               // number of WATCH calls in calls
 	bytes          int               // total size of the requests in calls
@@ -38,6 +41,7 @@ type upstream struct {
 	readPaused     bool              // the link's reader waits because the client reads slowly
 
 	state         caller          // as last sent to the leader's session; zero if that is unknown
+	namedShard    uint32          // introduction.shard, as last sent
 	era           int64           // the Scripts.era of this link
 	loadedScripts map[string]bool // hashes of the scripts that loadScripts sent on this link
 	watchesKeys   bool            // the leader's session watches keys
@@ -61,6 +65,12 @@ type forwardedCall struct {
 	decidedReply   []byte         // the reply, if status is callDecided
 	wait           *forwardedWait // set if the command may block
 	until          time.Time      // deadline for waiting for a link; zero if the call is not waiting yet
+
+	generation   uint64    // of the routing under which it was placed
+	part         *part     // set if it is a part of another call
+	refusedSince time.Time // of its first refusal by one of several shards, or zero
+	moved        bool      // its last reply was movedReplyText
+	maybeApplied bool      // it is being repeated, although it may have had an effect
 }
 
 // Calls are reused, up to maxFreeCalls per loop, with request buffers of up to maxFreeRequest bytes.
@@ -87,15 +97,8 @@ func (l *Loop) freeForwardedCall(c *forwardedCall) {
 	}
 }
 
-// args parses the call's request and returns its first command.
-func (c *forwardedCall) args() [][]byte {
-	var p resp.Parser
-	limits := resp.DefaultLimits()
-	limits.MaxBulk, limits.MaxArgs, limits.Authenticated = len(c.request), len(c.request), true
-	p.Wrote(copy(p.Buffer(len(c.request)), c.request))
-	args, _, _ := p.Next(&limits) // this node encoded it, so it is valid
-	return args
-}
+// args returns the arguments of the call's first command.
+func (c *forwardedCall) args() [][]byte { return c.commands()[0] }
 
 // callStatus is the state of a forwarded call.
 type callStatus uint8
@@ -121,8 +124,6 @@ var errAnotherLeads = errors.New("another node is the leader")
 // maxForwardedBytes limits the size of a session's unanswered requests. Beyond it, further commands wait.
 const maxForwardedBytes = 1 << 20
 
-func newUpstream(s *session) *upstream { return &upstream{session: s} }
-
 // appendCommand appends the RESP encoding of a command.
 func appendCommand(b []byte, args [][]byte) []byte {
 	b = redcon.AppendArray(b, len(args))
@@ -132,8 +133,13 @@ func appendCommand(b []byte, args [][]byte) []byte {
 	return b
 }
 
-// full reports whether the unanswered requests exceed maxForwardedBytes. u may be nil.
-func (u *upstream) full() bool { return u != nil && u.bytes > maxForwardedBytes }
+// isOpen reports whether the upstream still belongs to its session.
+func (u *upstream) isOpen() bool { return u.session.upstreams.to(u.shard) == u }
+
+// leader returns the node that leads the upstream's shard, or "".
+func (u *upstream) leader() string {
+	return u.session.host.leaderOf(u.session.host.Node.Routing.Load(), u.shard)
+}
 
 // watches reports whether the leader's session watches keys, or has a WATCH pending. u may be nil.
 func (u *upstream) watches() bool {
@@ -144,7 +150,7 @@ func (u *upstream) watches() bool {
 func (u *upstream) enqueue(c *forwardedCall) {
 	s := u.session
 	if len(u.calls) == 0 {
-		u.calls = u.firstCall[:0]
+		u.calls, u.unordered = u.firstCall[:0], false
 	}
 	u.calls = append(u.calls, c)
 	u.bytes += len(c.request)
@@ -152,7 +158,7 @@ func (u *upstream) enqueue(c *forwardedCall) {
 		u.pendingWatches++
 	}
 	if u.link == nil {
-		u.dialLeader(s.host.Forwarding)
+		u.dialLeader()
 	}
 	u.advanceCall(c, s.loop.transport.Now()) // only this call: tens of thousands may precede it
 	u.answerDecided()
@@ -173,9 +179,11 @@ func (u *upstream) unwatch() {
 // advanceAll opens a link if one is needed, sends the calls that can be sent, and fails those that have waited too
 // long.
 func (u *upstream) advanceAll() {
-	f := u.session.host.Forwarding
+	if u.isOutdated(u.session.host.Node.Routing.Load()) {
+		u.reroute()
+	}
 	if u.link == nil && u.hasUnsent() {
-		u.dialLeader(f)
+		u.dialLeader()
 	}
 	now := u.session.loop.transport.Now()
 	u.nextAnswer = 0
@@ -189,8 +197,10 @@ func (u *upstream) advanceAll() {
 func (u *upstream) advanceCall(c *forwardedCall, now time.Time) {
 	switch {
 	case c.status != callUnsent:
-	case u.session.host.Node.RoutingFault() != "":
-		c.decide(encodeError(u.session.host.routingError()))
+	case !c.refusedSince.IsZero() && now.Sub(c.refusedSince) > u.session.host.Forwarding.Patience && !c.wait.outlasts(now):
+		if c.decide(encodeError(TryAgain.Error())); c.wait != nil && !c.wait.since.IsZero() {
+			c.decide(c.timeoutReply())
+		}
 	case u.connected && !u.refused && !u.halfClosed && u.wrongLeaderSince.IsZero():
 		if why := u.recheckPermissions(c); why != "" {
 			c.decide(encodeError(why))
@@ -228,9 +238,9 @@ func (u *upstream) hasUnsent() bool {
 }
 
 // dialLeader starts connecting to the leader, unless none is known or the same node was dialed too recently.
-func (u *upstream) dialLeader(f *Forwarding) {
+func (u *upstream) dialLeader() {
 	now := u.session.loop.transport.Now()
-	node := f.Leader()
+	node := u.leader()
 	if node == "" || node == u.node && now.Sub(u.lastDial) < u.redialDelay {
 		return
 	}
@@ -272,18 +282,26 @@ func (u *upstream) uplinkLost(err error) {
 
 // send sends a call, preceded by the client state and the scripts that the leader's session lacks.
 func (u *upstream) send(c *forwardedCall) {
-	c.status, c.until = callSent, time.Time{}
+	c.status, c.until, c.moved = callSent, time.Time{}, false
 	if c.wait != nil {
 		u.prepareWait(c)
 	}
-	if u.state != c.caller {
-		u.state = c.caller
-		u.sendCommand(u.session.introduce(c.caller)...)
+	named := uint32(0)
+	if c.generation != 0 || c.hidden && u.namedShard != 0 {
+		named = u.shard
+	}
+	if u.state != c.caller || u.namedShard != named {
+		u.state, u.namedShard = c.caller, named
+		u.sendCommand(u.session.introduce(c.caller, named)...)
 		c.skippedReplies++
 	}
 	u.loadScripts(c)
 	if c.reportsReads {
 		u.sendCommand([]byte(readsCommand), []byte("BEGIN"))
+		c.skippedReplies++
+	}
+	if c.part != nil {
+		u.sendCommand(c.part.encode()...)
 		c.skippedReplies++
 	}
 	u.link.send(c.request)
@@ -293,8 +311,8 @@ func (u *upstream) send(c *forwardedCall) {
 }
 
 // introduce returns the OriginCommand that describes the client in state st.
-func (s *session) introduce(st caller) [][]byte {
-	x := introduction{addr: s.clientAddr(), name: s.client.Name, db: st.db, resp3: st.resp3, noTouch: st.noTouch, limits: s.host.Table.ScriptLimits(st.user), importer: st.importer}
+func (s *session) introduce(st caller, shard uint32) [][]byte {
+	x := introduction{addr: s.clientAddr(), name: s.client.Name, db: st.db, resp3: st.resp3, noTouch: st.noTouch, limits: s.host.Table.ScriptLimits(st.user), importer: st.importer, shard: shard}
 	if st.user.Name != acl.DefaultName {
 		x.user = st.user.Name
 	}
@@ -329,12 +347,19 @@ func (u *upstream) onData(b []byte, ends []int) {
 	u.answerDecided()
 }
 
-// resumeReading lets the link's reader continue, unless the client has too much unread output. u may be nil.
+// resumeReading lets the link's reader continue, unless the client has too much unread output, or too many replies wait for
+// another upstream.
 func (u *upstream) resumeReading() {
-	if u != nil && u.readPaused && u.link != nil && u.session.withinUnreadShare(u.session.conn.OutputBuffered()) {
+	s := u.session
+	if u.readPaused && u.link != nil && s.withinUnreadShare(s.conn.OutputBuffered()) && (s.heldBytes <= maxHeldBytes || u.mayHaveOldestCall()) {
 		u.readPaused = false
 		u.link.resumeReading()
 	}
+}
+
+// mayHaveOldestCall reports whether the client's next reply may depend on this upstream.
+func (u *upstream) mayHaveOldestCall() bool {
+	return len(u.calls) == 0 || u.unordered || u.refused || u.calls[0].seq <= u.session.finished
 }
 
 // awaitsReply reports whether a sent call is still unanswered.
@@ -374,7 +399,8 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 		return
 	}
 	reply := encoded(b)
-	whole := c.exec != nil || c.onReply != nil || c.reply != nil || (b[0] == notLeaderReply[0] || b[0] == '-') && !u.partial
+	whole := c.exec != nil || c.onReply != nil || c.reply != nil || (b[0] == notLeaderReply[0] || b[0] == '-') && !u.partial ||
+		!last && !u.partial && (c.part != nil || c.seq != u.session.finished) // it cannot be streamed
 	if whole {
 		if c.reply == nil {
 			c.reply = u.session.host.newWriter(false)
@@ -390,8 +416,11 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 		}
 		reply = collected.Output()
 		switch string(reply.Prefix(len(notLeaderReply) + len(leftReply))) {
+		case movedReplyText:
+			c.moved = true
+			fallthrough
 		case notLeaderReply:
-			c.status, c.reply, u.refused = callRefused, nil, true
+			u.noteRefusal(c)
 			return
 		case leftReply:
 			u.handleLeftReply(at)
@@ -401,7 +430,13 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 			return
 		}
 	}
-	u.session.host.Scripts.markLoaded(c.scripts.loaded, u.era)
+	if c.hidden && u.refused && last && !u.partial { // it has changed no keys, so it is resent with the refused calls
+		u.noteRefusal(c)
+		return
+	}
+	if u.namedShard == 0 {
+		u.session.host.Scripts.markLoaded(c.scripts.loaded, u.era)
+	}
 	u.answerBefore(at)
 	isTail := u.partial
 	u.partial = !last
@@ -421,15 +456,26 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 	}
 }
 
-// answerBefore answers the calls before the one at the given index, which may have run. Those that were refused can no
-// longer be resent without reordering.
+// noteRefusal records that the leader's session has not run a call, and will run no further ones.
+func (u *upstream) noteRefusal(c *forwardedCall) {
+	c.status, c.reply, u.refused = callRefused, nil, true
+	if c.refusedSince.IsZero() && (c.generation != 0 || c.moved) {
+		c.refusedSince = u.session.loop.transport.Now()
+	}
+	c.maybeApplied = c.maybeApplied || c.write && c.part != nil && c.part.covers // see endCoverage
+}
+
+// answerBefore removes the calls before the one at the given index, which may have run. Those that were refused can no
+// longer be resent without reordering, unless the leader has ruled that out.
 func (u *upstream) answerBefore(at int) {
 	for _, c := range u.calls[:at] {
-		if c.status == callRefused {
+		if c.status == callRefused && !c.moved {
 			c.decide(leaderLostReply)
 		}
 	}
-	u.answerDecided()
+	for u.answerDecided(); len(u.calls) > 0 && u.calls[0].status == callRefused; u.answerDecided() {
+		u.setAside = append(u.setAside, u.popCall())
+	}
 }
 
 // decide sets the call's reply locally. It is sent once all earlier calls are answered.
@@ -445,21 +491,33 @@ func (u *upstream) answerDecided() {
 
 // answer completes a call that popCall has removed, and sends its reply, or the rest of it, to the client.
 func (u *upstream) answer(c *forwardedCall, o outcome) {
-	s, reply := u.session, o.reply
-	defer s.loop.freeForwardedCall(c)
 	if u.bytes -= len(c.request); len(u.calls) == 0 {
 		u.calls = nil
 	}
 	if c.watch {
 		u.pendingWatches--
 	}
+	u.session.finishForwarded(c, o)
+}
+
+// finishForwarded completes a call that is in no upstream.
+func (s *session) finishForwarded(c *forwardedCall, o outcome) {
+	defer s.loop.freeForwardedCall(c)
+	if c.maybeApplied && o.failed() {
+		o = outcomeOf(encoded(IndeterminateReply))
+	}
+	reply := o.reply
 	if c.onReply != nil && !s.closed {
 		c.onReply(reply.Prefix(reply.Len()))
 	}
 	if c.hidden || s.closed {
 		return
 	}
-	if c.exec != nil {
+	if c.part != nil {
+		c.part.split.collect(c.part, reply)
+		return
+	}
+	if s.remoteCalls--; c.exec != nil {
 		if s.unblock(); s.splitReply(c, reply) {
 			o.reply = resp.Reply{}
 		}
@@ -515,6 +573,9 @@ func (u *upstream) reconnect() { u.linkLost(errAnotherLeads) }
 // closed.
 func (u *upstream) linkLost(err error) {
 	s := u.session
+	if u.setAside != nil {
+		u.calls, u.setAside, u.nextAnswer = append(u.setAside, u.calls...), nil, 0
+	}
 	if u.connected && !errors.Is(err, errAnotherLeads) {
 		s.host.Forwarding.log.Debug("a connection to the leader was lost", "node", u.node, "client", s.conn.ID(), "unanswered", len(u.calls), "error", err)
 	}
@@ -548,9 +609,9 @@ func (u *upstream) linkLost(err error) {
 			unknownPop = i
 		case unknown && c.write:
 			c.decide(IndeterminateReply)
-		case mayResend && c.watched:
+		case (mayResend || c.moved) && c.watched:
 			c.decide(c.nullReply())
-		case mayResend:
+		case mayResend || c.moved:
 			c.status, c.skippedReplies = callUnsent, c.repliesBeforeOwn()
 			if c.until.IsZero() {
 				c.until = now.Add(s.host.Forwarding.Patience)
@@ -616,7 +677,7 @@ func (u *upstream) needsPoll(leader string) bool {
 // connections. It is called on each tick and on leadership changes.
 func (u *upstream) poll() {
 	f, now := u.session.host.Forwarding, u.session.loop.transport.Now()
-	if leader := f.Leader(); u.link != nil {
+	if leader := u.leader(); u.link != nil {
 		switch {
 		case leader == u.node:
 			u.wrongLeaderSince = time.Time{}

@@ -84,7 +84,7 @@ func (s *session) locate(r *request, row *command.Command, args [][]byte) (*loop
 	if r.slot = slot; why != nil {
 		return nil, s.redirect(r, why)
 	}
-	if refusal, lacks := ls.lacksSlot(slot); lacks {
+	if refusal, lacks := ls.lacksSlot(r.db, slot); lacks {
 		return nil, s.awaitSlot(r, ls.shard, refusal)
 	}
 	ls.countRequest(r)

@@ -40,7 +40,8 @@ type loopShard struct {
 	awaitingConfirmation []wait        // sessions whose confirmation has not been requested yet
 	confirmingBatch      *batch        // a read-only batch that waits for a confirmation, or nil
 
-	checkedTerm uint64 // the leadership term at the last checkKeyWaits, or termUnchecked
+	checkedTerm  uint64              // the leadership term at the last checkKeyWaits, or termUnchecked
+	checkedSlots *keyspace.Ownership // the slot tables at that time
 }
 
 // countRequest adds a request to the shard's request rate, unless an earlier attempt has.

@@ -42,7 +42,11 @@ func (h *heldReply) size() int {
 // runHeld runs a held command and sends its reply. The client may have disconnected.
 func (s *session) runHeld(r *request) {
 	w, begun := s.writer(), node.Monotonic()
-	r.entry.Own.Run(Client{s}, r.args, w)
+	if s.origin != nil && s.origin.returnedCalls { // it must follow the calls that are sent again
+		w.Raw(s.movedReply())
+	} else {
+		r.entry.Own.Run(Client{s}, r.args, w)
+	}
 	s.respond(r, w, node.Monotonic()-begun)
 	late := s.delayed // the client may be a subscriber itself; messages that are already held go first
 	s.delayed, s.delayedBytes = nil, 0

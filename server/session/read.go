@@ -44,7 +44,7 @@ func (s *session) read(r *request) step {
 	if st != proceed {
 		return st
 	}
-	if s.unfinished() > 0 {
+	if s.unfinished() > 0 && (s.home.shard == nil || row.Builds || s.localCalls() > 0) { // calls on other shards do not matter
 		return s.readBehindCalls(r, ls)
 	}
 	s.batchedReadBytes = 0

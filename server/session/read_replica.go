@@ -22,7 +22,7 @@ func (s *session) mayReadStale() bool {
 // readsLocally reports whether read-replica-local-reads applies to the session. Reads after WATCH go to the leader, or EXEC could act on a value
 // that was stale before the WATCH.
 func (s *session) readsLocally() bool {
-	return s.host.Node.ServesLocalReads() && s.origin == nil && !s.upstream.watches()
+	return s.host.Node.ServesLocalReads() && s.origin == nil && !s.upstreams.watch()
 }
 
 // execsLocally reports whether read-replica-local-reads applies to the session's transaction.

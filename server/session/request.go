@@ -73,6 +73,7 @@ type request struct {
 	args    [][]byte        // in the parser's buffer, unless ownsArgs is set
 	sent    *parsedCommand  // the command as the client sent it, if start has rewritten it
 	program *script.Program // the script that it runs, once that is known
+	part    *partHeader     // set if another node has split it off a command
 	begun   time.Duration   // when its execution began, if it ends with wait.reply
 
 	started, announced bool // see start.go
@@ -126,6 +127,7 @@ func (s *session) attempt() step {
 	}
 	if st == proceed {
 		st = s.run(r)
+		s.home.shard = nil
 	}
 	assert(st != proceed && (st == finished) == r.finished, "the result of an attempt contradicts its request")
 	if st == retry {

@@ -17,11 +17,9 @@ func (s *session) run(r *request) step {
 	if s.tracking != nil {
 		s.trackCommand(r)
 	}
-	if s.multi == nil && e.AtLeader() && s.mayForward() && !s.readsFromLocalReplica(e, r.args) {
-		if forward, wait := s.decideForwarding(); wait {
-			return retry
-		} else if forward {
-			return s.forward(r)
+	if s.multi == nil && e.AtLeader() {
+		if st := s.forwardUnlessLocal(r); st != proceed {
+			return st
 		}
 	}
 	if e.differsInCluster && s.inCluster() {

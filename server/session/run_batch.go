@@ -52,9 +52,11 @@ func (s *session) addReadToBatch(r *request, ls *loopShard, row *command.Command
 	return inFlight
 }
 
-// mayBatchReads reports whether the session's reads can join a batch. Forwarded calls are answered in their own order, so no
-// local call may come between them.
-func (s *session) mayBatchReads(ls *loopShard) bool { return s.upstream == nil && ls.shard.Leads() }
+// mayBatchReads reports whether the session's reads can join a batch. They would overtake forwarded calls on the same keys,
+// which only place rules out.
+func (s *session) mayBatchReads(ls *loopShard) bool {
+	return (len(s.upstreams) == 0 || s.home.shard != nil) && ls.shard.Leads()
+}
 
 // awaitBatchRoom blocks the session until a batch of the shard completes.
 func (s *session) awaitBatchRoom(ls *loopShard) step {

@@ -12,7 +12,7 @@ import (
 // to a different leader, it loads the script there. Scripts removed by SCRIPT FLUSH are not resent.
 //
 // Leaders are identified by an era: a counter (Scripts.era) that this node increments whenever the leader changes or a
-// link to it is lost.
+// link to it is lost. With several shards there are several leaders, so each link loads the scripts that it needs.
 
 // forwardedScripts lists the hashes of the scripts that a forwarded call involves.
 type forwardedScripts struct {
@@ -53,7 +53,7 @@ func (x *forwardedScripts) addSource(s *session, source []byte) {
 func (u *upstream) loadScripts(c *forwardedCall) {
 	for _, hash := range c.scripts.byHash {
 		source, era := u.session.host.Scripts.sourceAndEra(hash)
-		if source == "" || era >= u.era || u.loadedScripts[hash] {
+		if source == "" || era >= u.era && u.namedShard == 0 || u.loadedScripts[hash] {
 			continue
 		}
 		if u.loadedScripts == nil || len(u.loadedScripts) >= maxLoadedScripts {

@@ -37,7 +37,9 @@ type session struct {
 	messageState     // SUBSCRIBE, MONITOR, CLIENT TRACKING
 	outputState      // unread replies
 
-	upstream      *upstream      // forwards commands to the leader; nil if they run locally
+	upstreams     upstreams      // forward commands to the leaders; empty if they run locally
+	home          home           // set during an attempt
+	placed        *placement     // nil while the cluster has one shard
 	origin        *remoteClient  // the forwarded client; nil for a direct client
 	gone          chan struct{}  // closed on disconnect; nil until Client.Gone is called
 	replicaGone   chan struct{}  // non-nil for a Redis replica; closed on disconnect
@@ -152,14 +154,14 @@ func (s *session) Data(c *transport.Conn) {
 // EOF implements transport.EOFHandler. Commands that were already received are still answered.
 func (s *session) EOF(*transport.Conn) {
 	s.inputEnded, s.hungUp = true, true
-	s.upstream.halfCloseIfBlocked()
+	s.upstreams.blocked().halfCloseIfBlocked()
 	s.resumeCommands()
 }
 
 // HungUp implements transport.HangUpHandler.
 func (s *session) HungUp(*transport.Conn) {
 	s.hungUp = true
-	s.upstream.halfCloseIfBlocked()
+	s.upstreams.blocked().halfCloseIfBlocked()
 	s.resumeCommands()
 }
 
@@ -195,9 +197,7 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	s.untrack()
 	s.endMonitor()
 	s.endStream()
-	if s.upstream != nil {
-		s.stopForwarding()
-	}
+	s.stopForwarding()
 	if s.watcher != nil { // its transaction may be in the lane
 		if ls := s.loop.findShardState(s.watcher.Shard); ls != nil {
 			ls.lane.wake()
@@ -215,7 +215,9 @@ func (s *session) resumeCommands() {
 	}
 	s.resuming = true
 	s.deliverDelayed()
-	s.upstream.resumeReading()
+	for _, u := range s.upstreams {
+		u.resumeReading()
+	}
 	s.processInput()
 	s.confirmedShard, s.leadsHere = nil, false
 	s.deliverDelayed()
@@ -252,7 +254,7 @@ func (s *session) resumeCommands() {
 // mustWait reports whether the session may not start another command now: it is blocked, has calls to retry, waits
 // for a script that may yield, or has reached a limit on calls or output.
 func (s *session) mustWait() bool {
-	if s.waits.kind != nil || len(s.refusedCalls) > 0 || s.unfinished() >= maxUnfinished || s.upstream.full() || s.heldBytes > maxHeldBytes {
+	if s.waits.kind != nil || len(s.refusedCalls) > 0 || s.unfinished() >= maxUnfinished || s.upstreams.full() || s.heldBytes > maxHeldBytes {
 		return true
 	}
 	if s.finished < s.holdUntil {

@@ -36,6 +36,7 @@ type inputState struct {
 // callState tracks a session's unfinished calls and the replies that wait for them.
 type callState struct {
 	issued, finished uint64 // number of calls issued, and of calls answered
+	remoteCalls      int    // forwarded calls whose replies have not arrived
 	holdUntil        uint64 // further commands wait until finished has reached this value
 	held             []heldReply
 	early            earlyReplies

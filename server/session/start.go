@@ -25,6 +25,9 @@ func (s *session) start(r *request) step {
 			s.rewrite(r)
 		}
 	}
+	if s.origin != nil && s.origin.part != nil {
+		s.takePart(r)
+	}
 	if r.user.Quota != (acl.Quota{}) {
 		return s.enforceQuota(r)
 	}
@@ -54,7 +57,7 @@ func (s *session) rewrite(r *request) {
 func (s *session) announce(r *request, e *Entry, args [][]byte) {
 	r.announced = true
 	s.commandCount++
-	if e == nil {
+	if e == nil || r.part != nil { // the client's node has announced the whole command
 		return
 	}
 	switch r.status {

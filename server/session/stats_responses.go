@@ -66,7 +66,7 @@ func (s *session) stopResponseTimer() {
 	if t := &s.response; t.started && s.finished >= t.calls {
 		took := time.Since(t.began)
 		s.loop.metrics.responses.record(took)
-		if s.upstream == nil { // this node's background work does not delay the leader
+		if len(s.upstreams) == 0 { // this node's background work does not delay the leader
 			s.host.Node.Internal().NoteResponse(s.loop.id, took)
 		}
 		*t = responseTimer{}

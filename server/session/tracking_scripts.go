@@ -121,7 +121,7 @@ func (s *session) trackScript(e *Entry, args [][]byte) {
 		s.scriptReads = &scriptReads{client: s.trackingClient()}
 		s.scriptReads.client.keepAfterOwnWrite = true // the script may write a key before it reads it
 	}
-	if s.upstream == nil && !s.runsAtLeader() {
+	if len(s.upstreams) == 0 && !s.runsAtLeader() {
 		return
 	}
 	positions, _ := s.loop.keyIndexes.lookup(e.Row, args)
@@ -131,24 +131,13 @@ func (s *session) trackScript(e *Entry, args [][]byte) {
 	}
 }
 
-// add forwards a request as the call c. If its scripts are tracked, it also asks the leader for the keys that they have read.
-func (u *upstream) add(r *request, c *forwardedCall) step {
-	s := u.session
-	reads := s.scriptReads
-	c.reportsReads = reads != nil
+// askForReads asks the leader for the keys that the scripts of the upstream's last call have read.
+func (u *upstream) askForReads(reads *scriptReads, state caller) {
 	readTime := node.Monotonic() - repeatDelay // this node may have applied a change before the leader
-	s.host.trace("forward")
-	s.loop.endRead()
-	if c.call = *s.issue(r); c.exec != nil && !c.exec.serverSteps {
-		c.exec = nil // the leader's reply is complete
-	}
-	if u.enqueue(c); reads != nil && s.upstream == u {
-		u.enqueue(&forwardedCall{
-			call: call{caller: r.caller}, request: appendCommand(nil, [][]byte{[]byte(readsCommand), []byte("END")}), hidden: true,
-			onReply: func(answer []byte) { s.trackReported(reads, answer, readTime) },
-		})
-	}
-	return inFlight
+	u.enqueue(&forwardedCall{
+		call: call{caller: state}, request: appendCommand(nil, [][]byte{[]byte(readsCommand), []byte("END")}), hidden: true,
+		onReply: func(answer []byte) { u.session.trackReported(reads, answer, readTime) },
+	})
 }
 
 // trackReported tracks the keys in the leader's reply to readsCommand. If the list is incomplete, it flushes the

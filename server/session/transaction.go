@@ -142,6 +142,10 @@ func (s *session) routeQueued(r *request) (ls *loopShard, why error) {
 	case s.runsAtLeader():
 	case e.fanOut != nil && s.inCluster() && len(s.host.Node.Local()) > 1: // a transaction is confined to one shard
 		return nil, notInMulti
+	case s.host.Node.Routing.Load().Sharded(): // EXEC decides where the transaction runs
+		if ls, _, _ = s.route(e.Row, r.args); ls != nil && !ls.shard.Leads() {
+			ls = nil
+		}
 	default:
 		ls, r.slot, why = s.route(e.Row, r.args)
 		if isMoved(why) && s.watcher != nil && s.watcher.Spoilt(false) {
@@ -258,11 +262,9 @@ func execCommand(s *session, r *request) step {
 	case m.entrySize(0, 0) > node.MostEntry: // new permissions have made its scripts larger
 		return s.fail(r, tooLarge)
 	}
-	if m.needsLeader && !s.execsLocally() || s.upstream.watches() {
-		if forward, wait := s.decideForwarding(); wait {
-			return retry
-		} else if forward && !s.watchLost {
-			return s.forwardExec(r)
+	if m.needsLeader && !s.execsLocally() || s.upstreams.watch() {
+		if st := s.forwardExecUnlessLocal(r); st != proceed {
+			return st
 		}
 	}
 	ls, why := s.execShard()
@@ -272,8 +274,11 @@ func execCommand(s *session, r *request) step {
 	if r.slot = m.slot; why != nil {
 		return s.redirect(r, why)
 	}
+	if s.home.shard != nil {
+		r.slot = s.home.slot
+	}
 	if m.hasData {
-		if refusal, lacks := ls.lacksSlot(m.slot); lacks {
+		if refusal, lacks := ls.lacksSlot(r.db, m.slot); lacks {
 			return s.awaitSlot(r, ls.shard, refusal)
 		}
 	}
@@ -360,8 +365,12 @@ func (s *session) execShard() (ls *loopShard, why error) {
 		return nil, crossSlot
 	case !m.hasData:
 		return nil, nil
+	case s.home.shard != nil:
+		return s.loop.shardState(s.home.shard), nil
 	case r.Sole != nil:
 		return s.loop.shardState(r.Sole), nil
+	case !s.inCluster():
+		return nil, NoLeader
 	case m.slot == noSlot:
 		ls, _, why = s.shardForScripts(r, m.scriptRoute, s.mayExecOnReplica())
 	default:

@@ -70,13 +70,21 @@ func unwatchCommand(s *session, _ [][]byte, w *resp.Writer) {
 
 // unwatch stops watching all keys, locally and at the leader.
 func (s *session) unwatch() {
-	if s.upstream != nil {
-		s.upstream.unwatch()
+	for _, u := range s.upstreams {
+		u.unwatch()
 	}
+	s.forgetWatched()
 	s.watchLost = false
 	if s.watcher != nil {
 		s.watcher.Unwatch()
 		s.watcher = nil
+	}
+}
+
+// forgetWatched lets the next transaction run on any shard.
+func (s *session) forgetWatched() {
+	if s.placed != nil {
+		s.placed.watched = footprint{}
 	}
 }
 
@@ -101,8 +109,7 @@ func watchKeys(s *session, args [][]byte, w *resp.Writer) {
 	}
 	switch {
 	case term == 0: // the leadership was lost since the routing, so EXEC must abort
-		s.unwatch()
-		s.watchLost = true
+		s.loseWatches()
 		w.Simple(reply.OK)
 		return
 	case s.watcher != nil && s.watcher.Shard != ls.shard:
@@ -160,7 +167,7 @@ func watchKeys(s *session, args [][]byte, w *resp.Writer) {
 // the slot of a new key is not owned, because a slot that was frozen before the key was watched sends no notification.
 func (s *session) finishWatch(before int, err error, w *resp.Writer) {
 	for _, x := range s.watcher.List[before:] {
-		if s.watcher.Shard.Engine.SlotState(keyspace.Slot([]byte(x.Key))) != keyspace.Owned {
+		if s.watcher.Shard.Engine.SlotStateIn(s.db, keyspace.Slot([]byte(x.Key))) != keyspace.Owned {
 			s.watcher.Dirty.Store(true)
 		}
 	}

@@ -321,7 +321,7 @@ func (l *Loop) Unblock(id uint64, withError bool) bool {
 	if withError {
 		reply = []byte(unblockedByClient)
 	}
-	if s != nil && s.upstream.unblock(reply) {
+	if s != nil && s.upstreams.blocked().unblock(reply) {
 		return true
 	}
 	if s == nil || !s.waits.isBlocked() || s.waits.kind.timeout == nil {

@@ -10,7 +10,7 @@ import (
 
 // WAIT and WAITAOF cover the shards to which the connection has written. Their result is the minimum, over those
 // shards, of the number of replicas that have the writes. For a connection without writes, they cover the current state
-// of all shards that this node leads.
+// of all shards that this node leads. With several shards and without cluster mode, they are split (command_split.go).
 
 // logPosition is an index in a shard's log.
 type logPosition struct {
@@ -92,7 +92,11 @@ const unblockedByRoleChange = "UNBLOCKED force unblock from blocking operation, 
 // lead all of their shards. It then forgets the writes to those shards, so that a later WAIT for writes to other shards
 // can succeed.
 func (s *session) positionsToAwait(a *ackSnapshot) (positions []logPosition, ok bool) {
-	if positions = s.lastWrites.all(); positions == nil {
+	if sh := s.home.shard; sh != nil { // the client's keys may have come from another shard, or through another session
+		return []logPosition{writtenTo(sh)}, true
+	}
+	if positions = s.lastWrites.all(); positions == nil || s.placed != nil {
+		positions = nil
 		for i := range a.shards.Shards {
 			if sh := &a.shards.Shards[i]; sh.Leads(a.shards.Self) {
 				positions = append(positions, logPosition{sh.ID, a.shardProgress(sh.ID).Applied})

@@ -32,7 +32,6 @@ type keyWait struct {
 	bytes   []byte // backing array of args, if allocated by newKeyWait
 	shard   *node.Shard
 	term    uint64 // the leadership term in which the wait began
-	slot    int
 	until   time.Time
 	wait    wait
 
@@ -55,7 +54,7 @@ func (s *session) newKeyWait(r *request, sh *node.Shard, term uint64) *keyWait {
 	if s.spareKeyWait = nil; x == nil {
 		x = &keyWait{}
 	}
-	*x = keyWait{session: s, caller: r.caller, entry: r.entry, shard: sh, term: term, slot: r.slot, args: x.args[:0], bytes: x.bytes[:0], reply: resp.Writer{Buf: x.reply.Buf[:0], RESP3: s.resp3, Spool: s.host.Spool}}
+	*x = keyWait{session: s, caller: r.caller, entry: r.entry, shard: sh, term: term, args: x.args[:0], bytes: x.bytes[:0], reply: resp.Writer{Buf: x.reply.Buf[:0], RESP3: s.resp3, Spool: s.host.Spool}}
 	n := 0
 	for _, a := range args {
 		n += len(a)
@@ -196,7 +195,7 @@ func (x *keyWait) afterRegistered(how waiting.Entered, err error) {
 			s.loop.endShardWaits(x.shard)
 			return
 		}
-		if ls.checkedTerm != x.term {
+		if ls.checkedTerm != x.term || x.hasMoved() {
 			ls.checkedTerm = termUnchecked
 		}
 		x.shard.Waiters.Serve()
@@ -306,7 +305,7 @@ func (x *keyWait) handleEnd(how waiting.Ending) {
 // mustClose reports whether the client is closed because err leaves the outcome of its pop unknown. That happens on the
 // client's own node, and without cluster mode; see forward_blocked.go.
 func (x *keyWait) mustClose(err error) bool {
-	return errors.Is(err, raftfsm.ErrIndeterminate) && x.session.origin == nil && x.slot == noSlot && !x.Wanted.Gone
+	return errors.Is(err, raftfsm.ErrIndeterminate) && x.session.origin == nil && !x.session.inCluster() && !x.Wanted.Gone
 }
 
 // mayRunAgain reports whether err means that the pop was not applied because another node leads.
@@ -326,6 +325,12 @@ func (x *keyWait) leadershipLost() {
 	}
 }
 
+// hasMoved reports whether the shard no longer owns all of the keys.
+func (x *keyWait) hasMoved() bool {
+	table := x.shard.Engine.Keys().SlotsOf(x.DB)
+	return table != nil && slices.ContainsFunc(x.Wanted.Keys, func(key []byte) bool { return table.State(keyspace.Slot(key)) != keyspace.Owned })
+}
+
 // checkKeyWaits ends the waits for keys that this node can no longer serve, and the cache leases of past terms. Each
 // loop calls it about every 100 ms and on leadership changes.
 func (l *Loop) checkKeyWaits() {
@@ -340,8 +345,8 @@ func (l *Loop) checkKeyWaits() {
 		if !ls.shard.Waiters.Any() {
 			continue
 		}
-		if term := ls.shard.Group.LeaderTerm(); term != ls.checkedTerm {
-			ls.checkedTerm, checkAll = term, true
+		if term, slots := ls.shard.Group.LeaderTerm(), ls.shard.Engine.Keys().Ownership(); term != ls.checkedTerm || slots != ls.checkedSlots {
+			ls.checkedTerm, ls.checkedSlots, checkAll = term, slots, true
 		}
 		ls.shard.Waiters.Serve() // retry claims that could not be proposed earlier
 	}
@@ -355,7 +360,7 @@ func (l *Loop) checkKeyWaits() {
 		}
 		if x.shard.Group.LeaderTerm() != x.term {
 			x.leadershipLost()
-		} else if x.slot != noSlot && x.shard.Engine.SlotState(uint16(x.slot)) != keyspace.Owned && x.shard.Waiters.Leave(&x.Waiter) {
+		} else if x.hasMoved() && x.shard.Waiters.Leave(&x.Waiter) {
 			x.handleEnd(waiting.Ending{Moved: true})
 		}
 	}

@@ -36,7 +36,7 @@ func (l *Loop) leaderFound(shard uint32) {
 // shouldAwaitLeader reports whether a command on slot whose routing failed with why should wait for a leader. If a
 // leader has appeared since the routing, the wait ends at the first poll.
 func (s *session) shouldAwaitLeader(slot int, why error) bool {
-	if slot == noSlot || why != NoLeader {
+	if slot == noSlot || why != NoLeader || !s.inCluster() {
 		return false
 	}
 	r := s.host.Node.Routing.Load()

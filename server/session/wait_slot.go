@@ -19,7 +19,8 @@ import (
 //	after    A call that was in flight when the slot was frozen is refused by Apply. It keeps its position among the
 //	         session's calls and is retried in the same way.
 //
-// If the wait times out, the reply is TRYAGAIN, and the command has had no effect.
+// If the wait times out, the reply is TRYAGAIN, and the command has had no effect. Without cluster mode, a refused call is
+// forwarded instead (forward_reroute.go).
 
 // defaultRetryTimeout is how long commands wait for a migrating slot or for a leader before they fail.
 const defaultRetryTimeout = 2 * time.Second
@@ -28,6 +29,7 @@ const defaultRetryTimeout = 2 * time.Second
 // leader.
 type slotWait struct {
 	shard *node.Shard // nil when waiting for a leader; then only slot is set
+	db    int
 	slot  uint16
 	state keyspace.SlotState // when the wait began
 	leads bool               // whether this node led the shard when the wait began
@@ -44,7 +46,7 @@ func pollSlotWait(s *session, state any, now time.Time) bool {
 		return !s.lacksLeader(w.slot, now)
 	}
 	r := w.shard.Node.Routing.Load()
-	return w.shard.Engine.SlotState(w.slot) != w.state || r.Owners[r.Slots[w.slot]].Shard != w.shard.ID ||
+	return w.shard.Engine.SlotStateIn(w.db, w.slot) != w.state || r.OwnerIn(w.db, int(w.slot)).Shard != w.shard.ID ||
 		w.shard.Leads() != w.leads || w.shard.Ctx.Err() != nil || !now.Before(w.until)
 }
 
@@ -58,13 +60,13 @@ type refusedCall struct {
 	until   time.Time
 }
 
-// lacksSlot reports whether the shard does not currently own slot, and returns the slot's state. It is false for
+// lacksSlot reports whether the shard does not currently own a slot of db, and returns the slot's state. It is false for
 // noSlot.
-func (ls *loopShard) lacksSlot(slot int) (r engine.Refusal, lacks bool) {
+func (ls *loopShard) lacksSlot(db, slot int) (r engine.Refusal, lacks bool) {
 	if slot == noSlot {
 		return r, false
 	}
-	r = engine.Refusal{Slot: uint16(slot), State: ls.shard.Engine.SlotState(uint16(slot))}
+	r = engine.Refusal{Slot: uint16(slot), State: ls.shard.Engine.SlotStateIn(db, uint16(slot)), DB: db}
 	return r, r.State != keyspace.Owned
 }
 
@@ -72,22 +74,32 @@ func (ls *loopShard) lacksSlot(slot int) (r engine.Refusal, lacks bool) {
 // in total, it gets TRYAGAIN instead.
 func (s *session) awaitSlot(r *request, sh *node.Shard, refusal engine.Refusal) step {
 	s.loop.endRead()
+	left := s.origin != nil && !s.inCluster() && s.host.Node.Routing.Load().OwnerIn(refusal.DB, int(refusal.Slot)).Shard != sh.ID
+	if left || !s.mayWaitLonger(r) {
+		return s.redirect(r, TryAgain)
+	}
+	s.block(forSlot, &slotWait{shard: sh, db: refusal.DB, slot: refusal.Slot, state: refusal.State, leads: sh.Leads(), until: r.slotDeadline})
+	return retry
+}
+
+// mayWaitLonger reports whether less than Host.retryTimeout has passed since the request first waited for its slot.
+func (s *session) mayWaitLonger(r *request) bool {
 	now := time.Now()
 	if r.slotDeadline.IsZero() {
 		r.slotDeadline = now.Add(s.host.retryTimeout)
 	}
-	if !now.Before(r.slotDeadline) {
-		return s.redirect(r, TryAgain)
-	}
-	s.block(forSlot, &slotWait{shard: sh, slot: refusal.Slot, state: refusal.State, leads: sh.Leads(), until: r.slotDeadline})
-	return retry
+	return now.Before(r.slotDeadline)
 }
 
 // refusedCalls is a polledWait that retries a session's refused calls.
 type refusedCalls struct{ *session }
 
 func (c refusedCalls) poll(now time.Time) (done bool) {
-	c.retryRefusedCalls(now)
+	if c.host.Forwarding != nil {
+		c.passOnRefusedCalls()
+	} else {
+		c.retryRefusedCalls(now)
+	}
 	if len(c.refusedCalls) > 0 {
 		return false
 	}
@@ -105,7 +117,10 @@ func (b *batch) handleRefusal(i int, r engine.Refusal) {
 		return
 	}
 	c := &refusedCall{call: n, row: logged.Row, args: resp.CloneArgs(b.argsOf(i)), local: logged.Local, awaited: r.Slot, until: time.Now().Add(s.host.retryTimeout)}
-	if s.early.hasLaterReply(n.seq, int(r.Slot)) {
+	if s.origin != nil && !s.inCluster() {
+		s.origin.refused = true
+	}
+	if s.inCluster() && s.early.hasLaterReply(n.seq, int(r.Slot)) {
 		c.fail(TryAgain) // a later call on the slot has already completed
 		return
 	}
@@ -120,11 +135,15 @@ func (b *batch) handleRefusal(i int, r engine.Refusal) {
 	}
 }
 
-// failOvertakenCalls replies TRYAGAIN to the refused calls that precede the completed call by on the same slot.
-// Retrying them would reorder the commands.
+// failOvertakenCalls replies TRYAGAIN to the refused calls that precede the completed call by on the same slot or
+// whole database. Retrying them would reorder the commands.
 func (s *session) failOvertakenCalls(by *call) {
 	s.refusedCalls = slices.DeleteFunc(s.refusedCalls, func(c *refusedCall) bool {
-		if int(c.awaited) != by.slot || c.seq > by.seq {
+		overlaps := int(c.awaited) == by.slot
+		if !s.inCluster() {
+			overlaps = c.slot == by.slot || c.slot == noSlot || by.slot == noSlot
+		}
+		if !overlaps || c.seq > by.seq {
 			return false
 		}
 		c.fail(TryAgain)
@@ -162,7 +181,7 @@ func (s *session) retryRefusedCalls(now time.Time) {
 func (s *session) retryCall(c *refusedCall, now time.Time) bool {
 	ls, why := s.localShard(s.host.Node.Routing.Load(), int(c.awaited), c.local)
 	if why == nil {
-		if _, lacks := ls.lacksSlot(int(c.awaited)); lacks {
+		if _, lacks := ls.lacksSlot(c.db, int(c.awaited)); lacks {
 			why = TryAgain
 		}
 	}

@@ -262,7 +262,7 @@ func (x *keyWait) awaitStreamChange() {
 		s.loop.endShardWaits(x.shard)
 		return
 	}
-	if ls.checkedTerm != x.term {
+	if ls.checkedTerm != x.term || x.hasMoved() {
 		ls.checkedTerm = termUnchecked
 	}
 	if x.shard.Group.LeaderTerm() != x.term {

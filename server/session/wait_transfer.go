@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// Without cluster mode, a call that is in a batch cannot be forwarded any more, and fails if the leader changes before the
+// With one shard and without cluster mode, a call that is in a batch is not forwarded, and fails if the leader changes before the
 // batch is proposed. During a leadership transfer, commands therefore wait before they are routed, and the transfer waits
 // for the existing batches. The commands then run here if the transfer has failed, and are otherwise forwarded.
 
@@ -46,7 +46,7 @@ func (p *linkPoll) start(u *upstream, now time.Time) {
 
 func (p *linkPoll) poll(now time.Time) (done bool) {
 	u := p.upstream
-	if p.active = u.session.upstream == u && u.hasUnsent() && now.Before(p.until); p.active {
+	if p.active = u.isOpen() && u.hasUnsent() && now.Before(p.until); p.active {
 		u.poll()
 	}
 	return !p.active

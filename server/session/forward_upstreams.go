@@ -1,0 +1,71 @@
+package session
+
+import (
+	"slices"
+
+	"github.com/larder-db/larder/server/node"
+)
+
+// upstreams are the upstreams of a session, at most one for each shard.
+type upstreams []*upstream
+
+// to returns the upstream to a shard, or nil.
+func (list upstreams) to(shard uint32) *upstream {
+	for _, u := range list {
+		if u.shard == shard {
+			return u
+		}
+	}
+	return nil
+}
+
+// upstreamTo returns the session's upstream to a shard, and creates it if necessary.
+func (s *session) upstreamTo(shard uint32) *upstream {
+	u := s.upstreams.to(shard)
+	if u == nil {
+		u = &upstream{session: s, shard: shard}
+		s.upstreams = append(s.upstreams, u)
+		s.loop.forwarded[u] = struct{}{}
+	}
+	return u
+}
+
+// closeUpstream closes an upstream and removes it from the session. It may be called during an iteration over the upstreams.
+func (s *session) closeUpstream(u *upstream) {
+	u.close()
+	delete(s.loop.forwarded, u)
+	s.upstreams = slices.DeleteFunc(slices.Clone(s.upstreams), func(v *upstream) bool { return v == u })
+}
+
+// leaderOf returns the node that leads a shard, or "" if none is known or the shard is gone.
+func (h *Host) leaderOf(rt *node.Routing, shard uint32) string {
+	switch o := rt.OwnerByID(shard); {
+	case o == nil:
+		return ""
+	case rt.Sharded():
+		return o.LeaderID()
+	}
+	return h.Forwarding.Leader()
+}
+
+// full reports whether the unanswered requests exceed maxForwardedBytes.
+func (list upstreams) full() bool {
+	bytes := 0
+	for _, u := range list {
+		bytes += u.bytes
+	}
+	return bytes > maxForwardedBytes
+}
+
+// watch reports whether a leader watches keys for the session, or has a WATCH pending.
+func (list upstreams) watch() bool { return slices.ContainsFunc(list, (*upstream).watches) }
+
+// blocked returns the upstream with a call that is blocked at the leader or waits for one, or nil.
+func (list upstreams) blocked() *upstream {
+	for _, u := range list {
+		if u.blockedCall() != nil || u.unsentWait() != nil {
+			return u
+		}
+	}
+	return nil
+}

@@ -54,6 +54,8 @@ func (s *session) place(r *request, rt *node.Routing) step {
 		return s.stopPlacing(rt)
 	case s.watchLost && (isWatch || r.isExec()), !r.isExec() && r.entry.runsAnywhere():
 		return proceed
+	case s.origin != nil && r.part == nil && r.entry.Name == "script|load": // sent ahead of an EVALSHA; see upstream.loadScripts
+		return proceed
 	case s.placed == nil:
 		s.placed = &placement{lane: aloneLane}
 	}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"crypto/sha1"
 	"fmt"
 	"io"
 	"maps"
@@ -80,6 +81,13 @@ var steadyRounds = []struct {
 	}},
 	{"script", 1, func(c *steadyClient, n int) {
 		c.check(c.do("EVAL return(redis.call('INCR','@a')) 0;EVAL return(redis.call('INCR',KEYS[1])) 1 @b;EVAL_RO return(redis.call('GET','@b')) 0"), "%d %d %d", n, n, n)
+	}},
+	{"digest", 2, func(c *steadyClient, n int) {
+		const source = "return(redis.call('INCR',KEYS[1]))"
+		if n == 1 {
+			c.do("SCRIPT LOAD " + source)
+		}
+		c.check(c.do(fmt.Sprintf("EVALSHA %[1]x 1 @a;MULTI;EVALSHA %[1]x 1 @b;EXEC", sha1.Sum([]byte(source)))), "%d OK QUEUED %d", n, n)
 	}},
 	{"multi", 1, func(c *steadyClient, n int) {
 		c.check(c.do("MULTI;INCR @a;ECHO e;INCR @b;EXEC;MULTI;GET @a;EXEC"), "OK QUEUED QUEUED QUEUED %d e %d OK QUEUED %d", n, n, n)

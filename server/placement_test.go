@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -101,6 +102,7 @@ func TestCommandsOnSeveralShards(t *testing.T) {
 			SET a 4 > QUEUED; EXEC > OK 1 -ERR invalid expire time* 2 OK; MGET a b c > 4 nil 3
 			MULTI > OK; SET a 5 > QUEUED; INCR b > QUEUED; EXEC > -CROSSSLOT*; WATCH a > OK; MULTI > OK; SET a 5 > QUEUED; SET b 5 > QUEUED; EXEC > -CROSSSLOT*
 			GET a > 4`,
+		"permissions": `SELECT 3 > OK; ACL SETUSER u on nopass ~a +@all > OK; AUTH u x > OK; MSET a 1 b 2 > -NOPERM*; GET a > nil`,
 		"all shards": `SET a 1 > OK; SELECT 1 > OK; SET a 1 > OK; MULTI > OK; FLUSHALL > QUEUED; EXEC > -ERR a transaction runs on one shard*; DBSIZE > 1
 			FLUSHALL > OK; DBSIZE > 0; FUNCTION LOAD ` + library + ` > l; FCALL f 0 > 7; SELECT 0 > OK; DBSIZE > 0; FCALL f 0 > 7
 			FUNCTION LOAD ` + library + ` > -ERR Library 'l' already exists; FUNCTION DELETE l > OK; FUNCTION DELETE l > -ERR Library not found
@@ -189,5 +191,38 @@ func TestCommandsWaitForLateMetadata(t *testing.T) {
 				t.Fatalf("after %+v: got %q, want %q", op, got, want)
 			}
 		}
+	}
+}
+
+// TestReplicasOfSeveralShardsServeReads checks READONLY and read-replica-local-reads for a database that has moved.
+func TestReplicasOfSeveralShardsServeReads(t *testing.T) {
+	long.Test(t, "moves a database of two nodes")
+	t.Parallel()
+	var list []*testServer
+	for range 2 {
+		lines := []string{"cluster-secret only-for-tests", "admin-port -1", "replicas 1", "read-replicas 1",
+			fmt.Sprint("port ", servertest.FreePort(t)), fmt.Sprint("cluster-port ", servertest.FreePort(t))}
+		if len(list) > 0 {
+			lines = append(lines, fmt.Sprint("cluster-join 127.0.0.1:", list[0].host.Config.Load().Port))
+		}
+		list = append(list, start(t, lines...))
+	}
+	changePlacement(t, list, moveOf(0, 0))
+	list[0].dial().Must("SET a 1", "+OK\r\n")
+	for _, setting := range []string{"READONLY", "CONFIG SET read-replica-local-reads yes"} {
+		servertest.Eventually(t, "the replica answers after "+setting, func() bool {
+			at := slices.IndexFunc(list, func(ts *testServer) bool {
+				sh := ts.host.Node.Routing.Load().OwnerIn(0, 0).Local
+				return sh != nil && !sh.Leads()
+			})
+			if at < 0 {
+				return false
+			}
+			c := list[at].dial()
+			defer c.Close()
+			c.Must(setting, "+OK\r\n")
+			before := infoOf(c, "keyspace_hits")
+			return c.Do("GET", "a") == servertest.Bulk("1") && infoOf(c, "keyspace_hits") == before+1
+		})
 	}
 }

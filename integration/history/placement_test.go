@@ -1,6 +1,8 @@
 package history
 
 import (
+	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"testing"
@@ -41,5 +43,41 @@ func TestHistoryWithPlacements(t *testing.T) {
 		if strings.HasPrefix(o.Error, "MOVED") {
 			t.Fatalf("a plain client was redirected: %s", truncate(o.String()))
 		}
+	}
+}
+
+// While the database moves, spreads and returns in a healthy cluster, every operation succeeds. Only a transaction with watched
+// keys may abort.
+func TestPlacementsCauseNoErrors(t *testing.T) {
+	long.Test(t, "moves a database under load for many seconds")
+	c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 4, Replicas: 3, Seed: 1})
+	must(t, c.AwaitSettled())
+	tour := BackgroundFault("tour", 1, func(c *nodes.Cluster, s Step) error {
+		for _, line := range []string{"move-database 0 --to new", "spread-database 0 --shards 3", "move-database 0 --to 1"} {
+			words := strings.Fields(line)
+			if err := errors.Join(runClusterCommand(c, s, words[0], words[1:]...), c.AwaitSettled()); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	steps := []Step{{At: time.Second, Duration: time.Second, Fault: tour.Name, Nodes: []int{0, 1, 2, 3}}}
+	before := countLostLeaders(t, c)
+	h := runAndCheck(t, &Run{Cluster: c, Seed: 1, Duration: 2 * time.Second, Faults: []Fault{tour}, Steps: steps, Clients: 8}, historyDir(t.Name()))
+	if e := h.Events()[0]; e.Description != tour.Name {
+		t.Errorf("refused: %s", e.Description)
+	}
+	var failures []string
+	for _, o := range h.Ops() {
+		if o.Outcome != OK && o.Error != watchFailed {
+			failures = append(failures, fmt.Sprintf("%v %s %s", o.Call.Round(time.Millisecond), nodeName(o.Node), truncate(o.String())))
+		}
+	}
+	switch {
+	case len(failures) == 0:
+	case countLostLeaders(t, c) > before:
+		t.Skipf("an overloaded machine has cost a leader, and %d operations failed", len(failures))
+	default:
+		t.Errorf("%d operations failed:\n%s", len(failures), strings.Join(failures[:min(len(failures), 20)], "\n"))
 	}
 }

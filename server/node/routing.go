@@ -277,6 +277,11 @@ func (n *Node) ServesLocalReads() bool {
 	return r.Sole != nil && r.Sole.Engine.AppliedIndex() > 0 && r.Sole.isReadReplica(r.View)
 }
 
+// ServesLocalReads is Node.ServesLocalReads for one of several shards.
+func (sh internalShard) ServesLocalReads() bool {
+	return sh.Node.config.Load().Cluster.LocalReads && sh.Engine.AppliedIndex() > 0 && sh.isReadReplica(sh.Node.Routing.Load().View)
+}
+
 // isReadReplica reports whether v lists this replica as a read replica. v may be nil.
 func (sh *Shard) isReadReplica(v *cluster.View) bool {
 	if v == nil || v.Shard(sh.ID) == nil {

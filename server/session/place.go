@@ -170,7 +170,7 @@ func (s *session) chooseQueue(r *request, rt *node.Routing, p *plan) (*upstream,
 // readsOnReplica reports whether a follower answers the request, which is a read of a client that accepts stale data.
 func (s *session) readsOnReplica(r *request, sh *node.Shard) bool {
 	e := r.entry
-	return s.mayReadStale() && e.Own == nil && !e.Row.Builds && (e.Row.IsRead() || s.isReadOnlyScript(e.Row, r.args)) && sh.Engine.AppliedIndex() > 0
+	return s.mayReadStaleIn(sh) && e.Own == nil && !e.Row.Builds && (e.Row.IsRead() || s.isReadOnlyScript(e.Row, r.args)) && sh.Engine.AppliedIndex() > 0
 }
 
 // admitPlaced sets s.home for a forwarded request, or refuses it. A node that knows of several shards names the shard. If the

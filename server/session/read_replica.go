@@ -15,19 +15,23 @@ import (
 
 // mayReadStale reports whether a replica may answer the session's reads. A node with damage leaves them to the
 // leaders.
-func (s *session) mayReadStale() bool {
-	return (s.readOnly || s.readsLocally()) && !s.host.Node.HasDamage()
+func (s *session) mayReadStale() bool { return s.mayReadStaleIn(s.home.shard) }
+
+// mayReadStaleIn is mayReadStale for one of several shards, or for nil if there is one.
+func (s *session) mayReadStaleIn(sh *node.Shard) bool {
+	return (s.readOnly || s.readsLocally(sh)) && !s.host.Node.HasDamage()
 }
 
 // readsLocally reports whether read-replica-local-reads applies to the session. Reads after WATCH go to the leader, or EXEC could act on a value
-// that was stale before the WATCH.
-func (s *session) readsLocally() bool {
-	return s.host.Node.ServesLocalReads() && s.origin == nil && !s.upstreams.watch()
+// that was stale before the WATCH. sh is as for mayReadStaleIn.
+func (s *session) readsLocally(sh *node.Shard) bool {
+	serves := s.host.Node.ServesLocalReads() || sh != nil && sh.Internal().ServesLocalReads()
+	return serves && s.origin == nil && !s.upstreams.watch()
 }
 
 // execsLocally reports whether read-replica-local-reads applies to the session's transaction.
 func (s *session) execsLocally() bool {
-	return !s.multi.hasServer && s.readsLocally() && s.mayExecOnReplica()
+	return !s.multi.hasServer && s.readsLocally(nil) && s.mayExecOnReplica()
 }
 
 // mayExecOnReplica reports whether a replica may run the session's transaction.

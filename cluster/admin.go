@@ -34,6 +34,8 @@ type AdminOptions struct {
 	// Sizes and EvictForReplicas may be nil; see AgentOptions.
 	Sizes            SizesFunc
 	EvictForReplicas func() bool
+	// Traffic may be nil, and moves and spreads of databases are then not checked.
+	Traffic TrafficFunc
 	// Events, if set, returns the cluster's recent events, oldest first.
 	Events func(ctx context.Context) []Event
 	// Debug, if set, serves the paths under /debug/. They require the same permissions as changes.

@@ -1,8 +1,15 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/larder-db/larder/internal/backoff"
 )
 
 // MoveDatabasesRequest is a request to put databases on one shard.
@@ -20,10 +27,42 @@ type SpreadDatabasesRequest struct {
 
 // PlacementRequest has the fields that moves and spreads of databases share.
 type PlacementRequest struct {
-	Databases DatabaseSet `json:"databases" doc:"Numbers and ranges, such as 1 or 1,4-6"`
-	Evict     bool        `json:"evict,omitempty" doc:"Let a cache evict keys where the data does not fit"`
-	DryRun    bool        `json:"dry_run,omitempty" doc:"Check and return the plan, but change nothing"`
+	Databases   DatabaseSet `json:"databases" doc:"Numbers and ranges, such as 1 or 1,4-6"`
+	Evict       bool        `json:"evict,omitempty" doc:"Let a cache evict keys where the data does not fit"`
+	DryRun      bool        `json:"dry_run,omitempty" doc:"Return the plan and the findings of earlier watches, but change nothing"`
+	Check       bool        `json:"check,omitempty" doc:"Discard earlier findings, watch the traffic, and return the plan and the findings, but change nothing"`
+	WatchMillis int64       `json:"watch_ms,omitempty" minimum:"0" maximum:"86400000" doc:"How long to watch; by default a minute for a check, and three seconds before a change"`
+	Force       bool        `json:"force,omitempty" doc:"Make the change without watching, even if requests will fail"`
 }
+
+// The default durations of a watch.
+const (
+	checkWatchTime  = time.Minute
+	changeWatchTime = 3 * time.Second
+)
+
+// WatchTime returns how long the request watches the traffic before it returns.
+func (q *PlacementRequest) WatchTime() time.Duration {
+	asked := time.Duration(q.WatchMillis) * time.Millisecond
+	switch {
+	case q.Check:
+		return cmp.Or(asked, checkWatchTime)
+	case q.Force || q.DryRun:
+		return 0
+	}
+	return cmp.Or(asked, changeWatchTime)
+}
+
+// PlacementPlan is the response to a move or a spread of databases.
+type PlacementPlan struct {
+	ReshardPlan
+	Requests  int64     `json:"requests" doc:"Number of requests in the databases that the findings are based on"`
+	Findings  []Finding `json:"findings" doc:"The requests that would fail or lose atomicity; failures come first"`
+	Unwatched []string  `json:"unwatched,omitempty" doc:"Nodes that did not answer, so that the findings lack their clients"`
+}
+
+// Breaks reports whether requests would fail after the change.
+func (p *PlacementPlan) Breaks() bool { return len(p.Findings) > 0 && p.Findings[0].Fails }
 
 func (a admin) registerPlacement() {
 	register(a, http.MethodGet, "/v1/placement", "get-placement", "List the shards and slots of all databases",
@@ -34,14 +73,92 @@ func (a admin) registerPlacement() {
 			}
 			return &body[[]Placement]{v.Document.AllPlacements()}, nil
 		})
-	register(a, http.MethodPost, "/v1/placement/move", "move-databases", "Put databases on one shard; /v1/reshard has the progress",
-		func(ctx context.Context, in *body[MoveDatabasesRequest]) (*body[ReshardPlan], error) {
+	register(a, http.MethodPost, "/v1/placement/move", "move-databases", "Put databases on one shard, or check that; /v1/reshard has the progress",
+		func(ctx context.Context, in *body[MoveDatabasesRequest]) (*body[PlacementPlan], error) {
 			q := &in.Body
-			return a.runReshard(ctx, &MoveDatabases{q.Databases, q.To, q.Evict, a.Clock().UnixMilli()}, q.DryRun, nil)
+			return a.changePlacement(ctx, &q.PlacementRequest, func() Op { return &MoveDatabases{q.Databases, q.To, q.Evict, a.Clock().UnixMilli()} })
 		})
-	register(a, http.MethodPost, "/v1/placement/spread", "spread-databases", "Distribute databases over shards; /v1/reshard has the progress",
-		func(ctx context.Context, in *body[SpreadDatabasesRequest]) (*body[ReshardPlan], error) {
+	register(a, http.MethodPost, "/v1/placement/spread", "spread-databases", "Distribute databases over shards, or check that; /v1/reshard has the progress",
+		func(ctx context.Context, in *body[SpreadDatabasesRequest]) (*body[PlacementPlan], error) {
 			q := &in.Body
-			return a.runReshard(ctx, &SpreadDatabases{q.Databases, q.Shards, q.Evict, a.Clock().UnixMilli(), q.SplitTransactions}, q.DryRun, nil)
+			return a.changePlacement(ctx, &q.PlacementRequest, func() Op {
+				return &SpreadDatabases{q.Databases, q.Shards, q.Evict, a.Clock().UnixMilli(), q.SplitTransactions}
+			})
 		})
+}
+
+// changePlacement watches the traffic, and then rehearses or applies an Op that starts a move or a spread.
+func (a admin) changePlacement(ctx context.Context, q *PlacementRequest, newOp func() Op) (*body[PlacementPlan], error) {
+	out := PlacementPlan{Findings: []Finding{}}
+	if wait := q.WatchTime(); wait > 0 {
+		var err error
+		if out.Unwatched, err = a.watchTraffic(ctx, q, newOp(), wait); err != nil {
+			return nil, err
+		}
+	}
+	dryRun := q.DryRun || q.Check
+	plan, err := a.runReshard(ctx, newOp(), dryRun, func(before, after *Document, _ *sizeTable) error {
+		if !a.affectsClients(before, after) {
+			return nil
+		}
+		seen := a.askTraffic(ctx, before, TrafficRequest{Databases: q.Databases})
+		out.Requests, out.Findings = seen.requests, findings(before, after, q.Databases, seen.counts)
+		out.Unwatched = slices.Compact(slices.Sorted(slices.Values(append(out.Unwatched, seen.missing...))))
+		if out.Breaks() && !dryRun && !q.Force {
+			return adminError(refuseFindings(out.Findings))
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	out.ReshardPlan = plan.Body
+	return &body[PlacementPlan]{out}, nil
+}
+
+// affectsClients reports whether an Op starts a new reshard whose effect on clients this node can check.
+func (a admin) affectsClients(before, after *Document) bool {
+	return a.Traffic != nil && before.Reshard == nil && after.Reshard != nil
+}
+
+// watchTraffic makes all nodes watch, and waits until they have. It returns at once if the Op is refused or affects no client.
+// The nodes keep watching if ctx ends.
+func (a admin) watchTraffic(ctx context.Context, q *PlacementRequest, op Op, wait time.Duration) (unwatched []string, err error) {
+	watches := false
+	_, err = a.runReshard(ctx, op, true, func(before, after *Document, _ *sizeTable) error {
+		if watches = a.affectsClients(before, after); watches {
+			unwatched = a.askTraffic(ctx, before, TrafficRequest{Databases: q.Databases, Reset: q.Check, Watch: wait}).missing
+		}
+		return nil
+	})
+	if err == nil && watches {
+		if err := backoff.Sleep(ctx, wait); err != nil {
+			return nil, adminError(err)
+		}
+	}
+	return unwatched, err
+}
+
+// refuseFindings returns the refusal of a change that would make requests fail. It names the first few.
+func refuseFindings(list []Finding) error {
+	const maxNamed = 3
+	var named []string
+	for i, f := range list {
+		if !f.Fails {
+			break
+		}
+		if i == maxNamed {
+			named = append(named, "and more")
+			break
+		}
+		who := cmp.Or(f.Command, string(f.Dependency))
+		if f.User != "" {
+			who += " of user " + f.User
+		}
+		if !f.Dependency.NeedsOneShard() {
+			who += fmt.Sprint(" in database ", f.DB)
+		}
+		named = append(named, fmt.Sprintf("%s (%s)", who, f.Reason))
+	}
+	return refuse("the change would break clients: %s. --dry-run lists all. Change the clients and run --check again, or use --force", strings.Join(named, "; "))
 }

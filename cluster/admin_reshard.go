@@ -38,7 +38,7 @@ func (a admin) registerReshard() {
 
 func (a admin) startReshard(ctx context.Context, in *body[ReshardRequest]) (*body[ReshardPlan], error) {
 	op := &StartReshard{Shards: in.Body.Shards, Evict: in.Body.Evict, Now: a.Clock().UnixMilli()}
-	return a.runReshard(ctx, op, in.Body.DryRun, func(_ *Document, sizes *sizeTable) error {
+	return a.runReshard(ctx, op, in.Body.DryRun, func(_, _ *Document, sizes *sizeTable) error {
 		if op.Shards == 1 {
 			return nil
 		}
@@ -46,8 +46,8 @@ func (a admin) startReshard(ctx context.Context, in *body[ReshardRequest]) (*bod
 	})
 }
 
-// runReshard rehearses an Op that starts a reshard, and applies it. check, which may be nil, gets the metadata after the Op.
-func (a admin) runReshard(ctx context.Context, op Op, dryRun bool, check func(after *Document, sizes *sizeTable) error) (*body[ReshardPlan], error) {
+// runReshard rehearses an Op that starts a reshard, and applies it. check, which may be nil, gets the metadata before and after it.
+func (a admin) runReshard(ctx context.Context, op Op, dryRun bool, check func(before, after *Document, sizes *sizeTable) error) (*body[ReshardPlan], error) {
 	latest, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	v, err := a.Meta.Latest(latest)
@@ -67,7 +67,7 @@ func (a admin) runReshard(ctx context.Context, op Op, dryRun bool, check func(af
 	}
 	sizes := a.collectSizes(ctx, v.Document, q)
 	if check != nil {
-		if err := check(&d, sizes); err != nil {
+		if err := check(v.Document, &d, sizes); err != nil {
 			return nil, err
 		}
 	}

@@ -192,6 +192,8 @@ type ControlOptions struct {
 	Usage func() Usage
 	// Sizes measures the node for the planner.
 	Sizes SizesFunc
+	// Traffic watches the node's requests for the check before a move or a spread of databases.
+	Traffic TrafficFunc
 	// Health returns the node's health, with its fitness to lead the given group, or AllGroups.
 	Health func(group uint32) Health
 	// Probed is called for each probe that another node sends.
@@ -208,6 +210,7 @@ func Control(o ControlOptions) http.Handler {
 		"GET " + pathUsage:     c.handleUsage,
 		"GET " + pathHealth:    c.handleHealth,
 		"POST " + pathSizes:    c.handleSizes,
+		"POST " + pathTraffic:  c.handleTraffic,
 		"GET " + pathClock:     c.handleClock,
 		"POST " + pathClock:    c.handleResetClocks,
 		"POST " + pathOp:       c.handleOp,

@@ -52,8 +52,8 @@ type Cluster struct {
 // spread over the nodes and the cluster can fail over, which takes three nodes. Each node has a replica of all data,
 // unless the directive replicas is given.
 //
-// Any node accepts any command. With the directives "cluster-enabled yes" and "shards N", the nodes speak the protocol of
-// Redis Cluster instead.
+// Any node accepts any command, also after [Cluster.MoveDatabase] or [Cluster.SpreadDatabase] has added shards. The directive
+// "shards N" spreads all databases from the start. With "cluster-enabled yes", the nodes speak the protocol of Redis Cluster instead.
 func StartCluster(t testing.TB, nodes int, directives ...string) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t, starter: goroutineID(), directives: directives}
@@ -240,7 +240,7 @@ func (c *Cluster) Node(i int) *Node {
 	return c.nodes[i]
 }
 
-// Leader returns the node that leads the shard of a key. It waits for an election, and ignores isolated nodes.
+// Leader returns the node that leads the shard of a key in database 0. It waits for an election, and ignores isolated nodes.
 func (c *Cluster) Leader(key string) *Node {
 	c.t.Helper()
 	c.checkOpen("Leader")

@@ -114,10 +114,13 @@ func (c *Cluster) withLeaders(repeatable bool, visit func(leaders []*Node) error
 			return errors.New("a shard has no leader: a majority of its nodes must be running and not isolated")
 		}
 		leaders := slices.SortedFunc(maps.Values(before), func(a, b *Node) int { return a.index - b.index })
-		err = visit(slices.Compact(leaders))
+		forwards := !leaders[0].process.Load().Server.InClusterMode() // one node then covers all shards, and follows new leaders
+		if leaders = slices.Compact(leaders); forwards {
+			leaders = leaders[:1]
+		}
+		err = visit(leaders)
 		after, _ := c.leadersByShard()
-		// A node of a single shard forwards the command to the new leader.
-		if moved := len(before) > 1 && !maps.Equal(before, after); moved || isTemporary(err) {
+		if moved := !forwards && len(before) > 1 && !maps.Equal(before, after); moved || isTemporary(err) {
 			if err = cmp.Or(err, errors.New("a leader has changed while the command ran")); repeatable {
 				return err
 			}

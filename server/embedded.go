@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/embedded"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -26,11 +29,7 @@ func (srv embeddedServer) CatchUp(ctx context.Context, d time.Duration) error {
 }
 
 func (srv embeddedServer) Leads(key string) bool {
-	r := srv.host.Node.Routing.Load()
-	sh := r.Sole
-	if sh == nil {
-		sh = r.Owners[r.Slots[keyspace.Slot([]byte(key))]].Local
-	}
+	sh := srv.host.Node.Routing.Load().OwnerIn(0, int(keyspace.Slot([]byte(key)))).Local
 	return sh != nil && sh.Group.CanRead()
 }
 
@@ -47,6 +46,33 @@ func (srv embeddedServer) LedShards() (led []uint32, total int) {
 		}
 	}
 	return led, len(shards)
+}
+
+func (srv embeddedServer) InClusterMode() bool { return srv.host.Node.Clustered }
+
+func (srv embeddedServer) Place(ctx context.Context, p embedded.Placement) (shard int, version uint64, err error) {
+	if p.DB < 0 || p.DB >= srv.host.Config.Load().Databases || p.Shard < 0 || p.Shard > math.MaxInt32 {
+		return 0, 0, errors.New("there is no such database or shard")
+	}
+	databases, now := keyspace.DatabasesOf(p.DB), time.Now().UnixMilli()
+	var op cluster.Op = &cluster.MoveDatabases{Databases: databases, To: uint32(p.Shard), Now: now}
+	if p.Spread {
+		op = &cluster.SpreadDatabases{Databases: databases, Shards: p.Shards, Now: now, SplitTransactions: p.SplitTransactions}
+	}
+	v, err := srv.host.Node.Member.Meta.Load().Do(ctx, op)
+	if err != nil {
+		return 0, 0, err
+	}
+	to, _ := v.Document.WholeShard(p.DB)
+	if r := v.Document.Reshard; r != nil {
+		to = r.Transfers[0].To
+	}
+	return int(to), v.Document.Version, nil
+}
+
+func (srv embeddedServer) HasPlaced(version uint64) bool {
+	v := srv.host.Node.Routing.Load().View
+	return v != nil && v.Document.Version >= version && v.Document.Reshard == nil && len(v.Document.Migrations) == 0
 }
 
 func (srv embeddedServer) Password() string { return srv.host.Config.Load().RequirePass }

@@ -125,7 +125,7 @@ func (srv *Server) readiness() []metrics.Check {
 	}
 	var faults []string
 	for _, sh := range n.Local() {
-		if why := sh.Unready(); why != "" {
+		if why := sh.Unready(); why != "" && !n.Internal().IsUnused(sh) {
 			faults = append(faults, fmt.Sprintf("shard %d %s", sh.ID, why))
 		}
 	}

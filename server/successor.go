@@ -16,7 +16,7 @@ func (srv *Server) Dial() (net.Conn, error) {
 // this node is the leader, and therefore responsible for resuming the import.
 func (srv *Server) Import() (progress string, leads bool) {
 	sh := srv.host.Node.Sole()
-	if sh == nil || srv.host.Node.Clustered {
+	if sh == nil || srv.host.Node.Clustered || srv.host.Node.Routing.Load().Sharded() {
 		return "", false
 	}
 	return sh.Engine.Keys().ShownProgress(), sh.Group.CanRead()

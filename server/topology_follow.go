@@ -81,8 +81,8 @@ func (srv *Server) servePeers() error {
 }
 
 // startRelay relays messages published on other nodes to local subscribers. Outside cluster mode, clients publish at the
-// leader, so a subscription waits only for that node. The others are sources too, because they may be in cluster mode
-// during a rolling restart, or be about to lead.
+// leader, so a subscription waits only for that node, unless there are several shards. The others are sources too, because
+// they may be in cluster mode during a rolling restart, or be about to lead.
 func (srv *Server) startRelay() {
 	m := srv.host.Node.Member
 	o := pubsub.RelayOptions{Dial: srv.dialForward, Counts: !srv.host.Node.Clustered, Log: srv.host.Log}
@@ -97,7 +97,7 @@ func (srv *Server) startRelay() {
 		return list
 	}
 	if !srv.host.Node.Clustered {
-		o.Main = srv.host.Forwarding.Leader
+		o.Main, o.AwaitsAll = srv.host.Forwarding.Leader, func() bool { return srv.host.Node.Routing.Load().Sharded() }
 	}
 	srv.host.StartRelay(o)
 }
@@ -140,7 +140,10 @@ func (srv *Server) topologyChanged(before, after *node.ClusterMap) {
 	if len(before.Shards) == 0 || len(after.Shards) == 0 {
 		return
 	}
-	a, b := &before.Shards[0], &after.Shards[0]
+	if len(before.Shards) == 1 && len(after.Shards) > 1 {
+		srv.process.DropRedisReplicas()
+	}
+	a, b := before.Main(), after.Main()
 	if to := after.Node(b.Leader); b.Led && to != nil {
 		from := srv.announcedLeader.Swap(to)
 		if from == nil { // no leader has been announced yet

@@ -1,10 +1,17 @@
 package main
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"os"
 	"strconv"
 	"strings"
+	"text/tabwriter"
+	"time"
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -15,12 +22,80 @@ type placementFlags struct {
 	adminTarget
 	Database string `arg:"" help:"Number of the database, or several, such as 1,4-6."`
 	reshardFlags
+	Check     bool          `help:"Watch the traffic, and report the requests that would fail or lose atomicity. Changes nothing." xor:"check"`
+	CheckTime time.Duration `help:"How long to watch: by default 1m with --check, and 3s before a change." placeholder:"DURATION"`
+	Force     bool          `help:"Make the change without watching, even if requests will fail." xor:"check"`
 }
 
 func (c *placementFlags) request() (q cluster.PlacementRequest, err error) {
-	q.Evict, q.DryRun = c.Evict, c.DryRun
+	if c.CheckTime < 0 || c.CheckTime > 24*time.Hour {
+		return q, errors.New("--check-time must be between 0 and 24h")
+	}
+	q.Evict, q.DryRun, q.Check, q.Force = c.Evict, c.DryRun, c.Check, c.Force
+	q.WatchMillis = (c.CheckTime + time.Millisecond - 1).Milliseconds()
 	q.Databases, err = keyspace.ParseDatabaseSet(c.Database)
 	return q, err
+}
+
+// send sends a request that includes q, and prints the findings and the plan. notice follows them if the change starts.
+func (c *placementFlags) send(change string, q *cluster.PlacementRequest, request any, notice, whyEmpty string) error {
+	client, err := c.client()
+	if err != nil {
+		return err
+	}
+	if c.Check {
+		fmt.Printf("Watching the traffic of all nodes for %v.\n", q.WatchTime())
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), q.WatchTime()+2*adminTimeout)
+	defer cancel()
+	var plan cluster.PlacementPlan
+	if err := client.Call(ctx, http.MethodPost, "/v1/placement/"+change, request, &plan); err != nil {
+		return err
+	}
+	if err := printFindings(os.Stdout, &plan); err != nil {
+		return err
+	}
+	switch {
+	case len(plan.Nodes) == 0:
+	case c.Check && plan.Breaks():
+		return fmt.Errorf("the %s would break clients, and is refused without --force until a check passes", change)
+	case c.Check:
+		fmt.Printf("None of %d requests would fail. Nothing has changed.\n", plan.Requests)
+		return nil
+	case notice != "":
+		fmt.Println(notice)
+	}
+	return c.follow(c.adminTarget, &plan.ReshardPlan, change, whyEmpty)
+}
+
+func printFindings(w io.Writer, plan *cluster.PlacementPlan) error {
+	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
+	for _, node := range plan.Unwatched {
+		p("Node %s did not answer, so its clients were not watched.\n", node)
+	}
+	if len(plan.Findings) == 0 {
+		return t.Flush()
+	}
+	p("DATABASE\tCOMMAND\tUSER\tCOUNT\tRESULT\tREASON\n")
+	for _, f := range plan.Findings {
+		db, result := strconv.Itoa(f.DB), "not atomic"
+		if f.Dependency.NeedsOneShard() {
+			db = "all"
+		}
+		if f.Fails {
+			result = "fails"
+		}
+		p("%s\t%s\t%s\t%d\t%s\t%s\n", db, printable(f.Command), printable(f.User), f.Count, result, f.Reason)
+	}
+	p("\n")
+	return t.Flush()
+}
+
+// printable escapes the control characters in a name that a client has chosen.
+func printable(name string) string {
+	quoted := strconv.Quote(cmp.Or(name, "-"))
+	return quoted[1 : len(quoted)-1]
 }
 
 type clusterMoveDatabaseCmd struct {
@@ -39,11 +114,7 @@ func (c *clusterMoveDatabaseCmd) Run() error {
 			return fmt.Errorf("invalid shard %q: use a number that larder cluster status lists, or new", c.To)
 		}
 	}
-	var plan cluster.ReshardPlan
-	if err := c.call(http.MethodPost, "/v1/placement/move", cluster.MoveDatabasesRequest{PlacementRequest: q, To: uint32(to)}, &plan); err != nil {
-		return err
-	}
-	return c.follow(c.adminTarget, &plan, "move", "that shard has the database already")
+	return c.send("move", &q, cluster.MoveDatabasesRequest{PlacementRequest: q, To: uint32(to)}, "", "that shard has the database already")
 }
 
 type clusterSpreadDatabaseCmd struct {
@@ -62,13 +133,8 @@ func (c *clusterSpreadDatabaseCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	var plan cluster.ReshardPlan
 	request := cluster.SpreadDatabasesRequest{PlacementRequest: q, Shards: c.Shards, SplitTransactions: c.SplitTransactions}
-	if err := c.call(http.MethodPost, "/v1/placement/spread", request, &plan); err != nil {
-		return err
-	}
-	fmt.Println(spreadNotice)
-	return c.follow(c.adminTarget, &plan, "spread", "the database is already divided equally among that many shards")
+	return c.send("spread", &q, request, spreadNotice, "the database is already divided equally among that many shards")
 }
 
 // formatPlacements returns a table of the shards of all databases, or "" if they are the same for all.

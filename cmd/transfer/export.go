@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/larder-db/larder/engine/value/rdb"
@@ -31,7 +30,7 @@ type Export struct {
 type Exported struct {
 	Keys  int64
 	Bytes uint64
-	Nodes int // number of nodes read; each is a snapshot of a different point in time
+	Nodes int // number of nodes or shards read; each snapshot is of a different point in time
 	Took  time.Duration
 
 	// IndexCommands has the commands that create Larder's search indexes and aliases, in the syntax of redis-cli. Only
@@ -69,7 +68,7 @@ var errNodeDamaged = errors.New("the node has damaged files")
 
 // explainBreak returns the error for a snapshot that has broken off. The RDB format cannot carry the cause, so it asks
 // the node whether it has found damage.
-func (x *exporter) explainBreak(n *node, err error) error {
+func (x *exporter) explainBreak(n snapshotPart, err error) error {
 	c, dialErr := x.Dialer.dial(n.address)
 	if dialErr != nil {
 		return err
@@ -113,10 +112,13 @@ func (o Export) attempt() (*Exported, error) {
 	if err != nil {
 		return nil, err
 	}
-	if nodes := t.masters(); len(nodes) == 1 {
-		err = x.exportNode(out, nodes[0])
-	} else {
-		err = x.exportCluster(out, t, nodes)
+	parts, verify, err := t.snapshotParts()
+	switch {
+	case err != nil:
+	case len(parts) == 1 && parts[0].shard == "":
+		err = x.exportNode(out, parts[0])
+	default:
+		err = x.exportCluster(out, parts, verify)
 	}
 	if err == nil {
 		err = out.finish(x.result.Bytes)
@@ -142,20 +144,17 @@ func (o Export) attempt() (*Exported, error) {
 }
 
 // exportNode copies the RDB snapshot of a single node to file unchanged.
-func (x *exporter) exportNode(file *exportWriter, n *node) (err error) {
+func (x *exporter) exportNode(file *exportWriter, n snapshotPart) (err error) {
 	x.result.Nodes = 1
 	x.result.Bytes, err = x.readSnapshot(n, file, func(*rdb.File, *rdb.Item) error { return nil })
 	return err
 }
 
-// exportCluster merges the snapshots of a cluster's masters into one file. It fails if slots move during the export.
-func (x *exporter) exportCluster(file *exportWriter, t *Target, nodes []*node) error {
-	t.mu.Lock()
-	before := t.mu.slots
-	t.mu.Unlock()
+// exportCluster merges the snapshots of a cluster's masters or shards into one file; see Target.snapshotParts.
+func (x *exporter) exportCluster(file *exportWriter, parts []snapshotPart, verify func() error) error {
 	var out *rdb.FileWriter
 	libraries := map[string]bool{}
-	for _, n := range nodes {
+	for _, n := range parts {
 		x.result.Nodes++
 		_, err := x.readSnapshot(n, nil, func(f *rdb.File, it *rdb.Item) error {
 			if out == nil {
@@ -174,14 +173,8 @@ func (x *exporter) exportCluster(file *exportWriter, t *Target, nodes []*node) e
 			return err
 		}
 	}
-	if err := t.refreshSlots(); err != nil {
+	if err := verify(); err != nil {
 		return err
-	}
-	t.mu.Lock()
-	after := t.mu.slots
-	t.mu.Unlock()
-	if !slices.Equal(before, after) {
-		return errors.New("slots moved between nodes during the export, so keys may be missing: export again")
 	}
 	if out == nil {
 		out = rdb.NewFileWriter(file, rdb.FileVersion)
@@ -205,7 +198,7 @@ func (p timeoutReader) Read(b []byte) (int, error) {
 
 // readSnapshot requests a node's RDB snapshot with SYNC, validates it to the end, and calls visit for each item. If
 // copies is not nil, it receives all bytes read, of which the first size bytes are the RDB file.
-func (x *exporter) readSnapshot(n *node, copies io.Writer, visit func(f *rdb.File, it *rdb.Item) error) (size uint64, err error) {
+func (x *exporter) readSnapshot(n snapshotPart, copies io.Writer, visit func(f *rdb.File, it *rdb.Item) error) (size uint64, err error) {
 	c, err := x.Dialer.dial(n.address)
 	if err != nil {
 		return 0, err
@@ -214,6 +207,9 @@ func (x *exporter) readSnapshot(n *node, copies io.Writer, visit func(f *rdb.Fil
 	options := [][]string{{"REPLCONF", "capa", "eof"}, {"REPLCONF", "rdb-only", "1"}}
 	if x.withoutKeys {
 		options = append(options, []string{"REPLCONF", "rdb-filter-only", "functions"})
+	}
+	if n.shard != "" {
+		options = append(options, []string{"REPLCONF", "rdb-shard", n.shard})
 	}
 	for _, option := range options {
 		var refused ServerError

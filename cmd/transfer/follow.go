@@ -305,6 +305,9 @@ func (f *follower) stageSource() string {
 // checkPreconditions returns an error if the source cannot be imported into the target. It also loads the state of an
 // earlier run, or prepares f.stage for a new copy.
 func (f *follower) checkPreconditions() error {
+	if err := f.target.checkOneShard(); err != nil {
+		return err
+	}
 	if err := f.checkSource(); err != nil {
 		return err
 	}

@@ -304,7 +304,7 @@ func (f *follower) keepingIndexes(to *Target, flush func() error) error {
 		return flush()
 	}
 	x := &exporter{Export: &Export{Dialer: f.Dialer}, withoutKeys: true, indexes: newIndexTracker(nil)}
-	_, readErr := x.readSnapshot(to.nodeAt(to.addressOf(0)), nil, func(*rdb.File, *rdb.Item) error { return nil })
+	_, readErr := x.readSnapshot(snapshotPart{address: to.addressOf(0)}, nil, func(*rdb.File, *rdb.Item) error { return nil })
 	flushErr := flush() // some shards may have been flushed despite an error
 	if !errors.Is(flushErr, errImportLost) {
 		x.indexes.createPending(to)

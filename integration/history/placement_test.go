@@ -16,10 +16,10 @@ import (
 func placementFaults() []Fault {
 	move := func(c *nodes.Cluster, s Step) error {
 		to := []string{"new", "1"}[s.newRand().IntN(2)] // shard 1 keeps the other databases
-		return runClusterCommand(c, s, "move-database", "0", "--to", to)
+		return runClusterCommand(c, s, "move-database", "0", "--to", to, "--force")
 	}
 	spread := func(c *nodes.Cluster, s Step) error {
-		return runClusterCommand(c, s, "spread-database", "0", "--shards", strconv.Itoa(2+s.newRand().IntN(2)))
+		return runClusterCommand(c, s, "spread-database", "0", "--shards", strconv.Itoa(2+s.newRand().IntN(2)), "--force")
 	}
 	return []Fault{BackgroundFault("move-database", 30, move), BackgroundFault("spread-database", 30, spread)}
 }

@@ -101,4 +101,20 @@ type Server interface {
 	// CheckFormed returns an error until a cluster of so many nodes has placed all replicas, and those of this node could
 	// take part in a failover.
 	CheckFormed(nodes int) error
+	// InClusterMode reports whether the node has cluster-enabled yes.
+	InClusterMode() bool
+	// Place starts a move or a spread. It returns the target of a move, and the version of the metadata that has the change.
+	Place(ctx context.Context, p Placement) (shard int, version uint64, err error)
+	// HasPlaced reports whether the node has seen the end of the change that Place has started in a version.
+	HasPlaced(version uint64) bool
+}
+
+// Placement is the goal of a move or a spread of a database.
+type Placement struct {
+	DB    int
+	Shard int // the target of a move, or 0 for a new shard
+
+	Spread            bool
+	Shards            int
+	SplitTransactions bool
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
@@ -13,13 +14,15 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-var cacheRows = []session.Row{
-	{Command: command.Command{Name: "CACHE.LIST", Arity: -2, Flags: command.Admin | command.NoScript | command.Tells, Group: "cache", Since: "0.2.0",
-		Summary: "Lists held locks, values being built, or rate limits that are refusing requests."}, Run: cacheList, AtLeader: true},
-	{Command: command.Command{Name: "CACHE.PURGE", Arity: -3, Flags: command.Write | command.NoScript | command.NoMulti, Traits: command.FreesSpace,
-		Group: "cache", Since: "0.6.0", Summary: "Deletes the keys with a prefix, and their leases, stale values and negative entries, with a cursor.",
-		Syntax: "cursor prefix [COUNT count] [CLUSTER]", Complexity: "O(N)", Extra: "keyspace",
-		Tips: []string{"nondeterministic_output", "request_policy:special", "response_policy:special"}}, Run: cachePurge, AtLeader: true},
+func (p *Process) cacheRows() []session.Row {
+	return []session.Row{
+		{Command: command.Command{Name: "CACHE.LIST", Arity: -2, Flags: command.Admin | command.NoScript | command.Tells, Group: "cache", Since: "0.2.0",
+			Summary: "Lists held locks, values being built, or rate limits that are refusing requests."}, Run: p.cacheList, AtLeader: true},
+		{Command: command.Command{Name: "CACHE.PURGE", Arity: -3, Flags: command.Write | command.NoScript | command.NoMulti, Traits: command.FreesSpace,
+			Group: "cache", Since: "0.6.0", Summary: "Deletes the keys with a prefix, and their leases, stale values and negative entries, with a cursor.",
+			Syntax: "cursor prefix [COUNT count] [CLUSTER]", Complexity: "O(N)", Extra: "keyspace",
+			Tips: []string{"nondeterministic_output", "request_policy:special", "response_policy:special"}}, Run: cachePurge, AtLeader: true},
+	}
 }
 
 // The default and the maximum number of keys that one CACHE.PURGE examines.
@@ -76,10 +79,10 @@ func parsePurge(args [][]byte) (step session.PurgeStep, errText string) {
 const defaultCacheListCount = 100
 
 // cacheListItem is one item of CACHE.LIST: alternating field names and values, which are strings or int64s.
-type cacheListItem []any
+type cacheListItem = []any
 
-// cacheList implements CACHE.LIST LOCKS|BUILDS|LIMITS [COUNT count] for the shards that this node leads.
-func cacheList(c session.Client, args [][]byte, w *resp.Writer) {
+// cacheList implements CACHE.LIST LOCKS|BUILDS|LIMITS [COUNT count] for all shards, or in cluster mode for those that this node leads.
+func (p *Process) cacheList(c session.Client, args [][]byte, w *resp.Writer) {
 	limit := defaultCacheListCount
 	if len(args) > 2 {
 		var err error
@@ -92,24 +95,19 @@ func cacheList(c session.Client, args [][]byte, w *resp.Writer) {
 			return
 		}
 	}
-	var list func(h *session.Host, limit int) ([]cacheListItem, error)
-	switch {
-	case resp.IsWord(args[1], "LOCKS"):
-		list = listLocks
-	case resp.IsWord(args[1], "BUILDS"):
-		list = listBuilds
-	case resp.IsWord(args[1], "LIMITS"):
-		list = listLimits
-	default:
+	kind := strings.ToUpper(string(args[1]))
+	if cacheListers[kind] == nil {
 		w.Error(reply.Syntax)
 		return
 	}
-	h := c.Host()
+	list := p.search.CacheLister
+	if c.Host().Node.Routing.Load().Sharded() {
+		list = p.search.ListCache
+	}
 	c.Slowly(args, func(_ [][]byte, w *resp.Writer) {
-		lines, err := list(h, limit)
+		lines, err := list(kind, limit)
 		if err != nil {
-			h.Log.Error("CACHE.LIST failed: stored data is unreadable", "error", err)
-			w.Error(session.Unreadable)
+			w.Error(err.Error())
 			return
 		}
 		lines = lines[:min(len(lines), limit)]
@@ -126,6 +124,22 @@ func cacheList(c session.Client, args [][]byte, w *resp.Writer) {
 			}
 		}
 	})
+}
+
+var cacheListers = map[string]func(h *session.Host, limit int) ([]cacheListItem, error){"LOCKS": listLocks, "BUILDS": listBuilds, "LIMITS": listLimits}
+
+// listCache implements search.CacheLister. The text of its error is the reply.
+func listCache(h *session.Host, kind string, limit int) ([]cacheListItem, error) {
+	list := cacheListers[kind]
+	if list == nil { // a node of a later release has asked
+		return nil, nil
+	}
+	lines, err := list(h, limit)
+	if err != nil {
+		h.Log.Error("CACHE.LIST failed: stored data is unreadable", "error", err)
+		return nil, session.DenialText(session.Unreadable)
+	}
+	return lines[:min(len(lines), limit)], nil
 }
 
 // listLocks returns up to limit held locks of the shards that this node leads. It fails if stored data is unreadable.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -338,9 +339,13 @@ func (p *populate) run(w *resp.Writer) {
 			return
 		}
 		r := p.host.Node.Routing.Load()
+		if r.Sharded() && slices.ContainsFunc(r.OwnersOf(keyspace.DatabasesOf(p.db)), func(o *node.Owner) bool { return o.Local == nil || !o.Local.Leads() }) {
+			w.Error("ERR DEBUG POPULATE must run on a node that leads all shards of the database")
+			return
+		}
 		for sh, calls := range p.buildChunk(r, row, start, min(each, p.count-start)) {
 			why := p.propose(row, sh, calls)
-			if why == session.NoLeader && r.Sole == nil { // this node no longer serves those keys
+			if why == session.NoLeader && p.host.Node.Clustered { // this node no longer serves those keys
 				continue
 			}
 			if why != nil {
@@ -366,7 +371,7 @@ func (p *populate) buildChunk(r *node.Routing, row *command.Command, start, coun
 	}
 	for i := start; i < start+count; i++ {
 		slot := keyspace.Slot(fmt.Appendf(nil, "%s:%d", p.prefix, i))
-		if sh := r.Owners[r.Slots[slot]].Local; sh != nil && sh.Leads() {
+		if sh := r.OwnerIn(p.db, int(slot)).Local; sh != nil && (sh.Leads() || r.Sharded()) {
 			add(sh, i, 1)
 		}
 	}

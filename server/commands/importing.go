@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/psync"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
 )
@@ -19,6 +20,7 @@ import (
 
 // importSource describes the server from which data is being imported.
 type importSource struct {
+	shard   *node.Shard
 	host    string
 	port    int
 	copying bool   // the initial copy is still in progress
@@ -43,7 +45,7 @@ func currentImportSource(h *session.Host) *importSource {
 		return nil
 	}
 	port, _ := strconv.Atoi(at.Port())
-	old := &importSource{host: at.Hostname(), port: port, copying: stage.Copies()}
+	old := &importSource{shard: sh, host: at.Hostname(), port: port, copying: stage.Copies()}
 	if !old.copying {
 		old.offset = stage.Offset
 	}
@@ -70,7 +72,7 @@ func (o *importSource) writeInfo(f *infoSnapshot, b *infoText) {
 	b.text("role", "slave")
 	b.text("master_host", o.host)
 	b.int("master_port", int64(o.port))
-	sh := f.host.Node.Sole()
+	sh := o.shard
 	silent := max(sh.Group.Now()-sh.Engine.Keys().Imported(), 0) / 1000
 	link := "down"
 	if f.loops.Clients.Importers > 0 {
@@ -100,12 +102,16 @@ func replicaOf(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error("ERR REPLICAOF not allowed in cluster mode.")
 		return
 	}
-	if _, leads := c.Host().Topology.Map().Own(); !leads {
+	ends := resp.IsWord(args[1], "NO") && resp.IsWord(args[2], "ONE")
+	if !ends && c.Host().Node.Routing.Load().Sharded() {
+		w.Error("ERR REPLICAOF needs a cluster with one shard: use larder import with a file or --by scan, or put all databases on one shard with larder cluster move-database")
+		return
+	}
+	if _, leads := roleShard(c.Host(), c.Host().Topology.Map()); !leads {
 		w.Error("ERR this node is a follower: ask the leader, or use FAILOVER there to change the leader") // cmd/transfer matches "ask the leader"
 		return
 	}
 	next := c.Host().Successor
-	ends := resp.IsWord(args[1], "NO") && resp.IsWord(args[2], "ONE")
 	port, ok := value.ParseInt(args[2])
 	switch {
 	case ends && next == nil:

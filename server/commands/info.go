@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/search"
 	"github.com/larder-db/larder/server/internal/tokens"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -586,6 +587,7 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 	b.text("slot_imbalance", fmt.Sprintf("%.2f", document.Slots))
 	b.int("unplaced_replicas", int64(f.host.Node.Internal().UnplacedReplicas()))
 	b.text("unreachable_keys", f.host.Node.HiddenDatabases())
+	infoPlacement(f, b)
 	b.int("shards", int64(len(f.shards)))
 	for i := range f.shards {
 		writeShardInfo(&f.shards[i], f.host.Node.Member.ReplicaFigures(&f.shards[i]), b)
@@ -593,14 +595,16 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 }
 
 func infoKeyspace(f *infoSnapshot, b *infoText) {
-	for db, keys := range f.memory.Keys.Keys {
-		if keys > 0 {
-			timed, left := f.memory.Keys.Timed[db], int64(0)
-			if due := f.memory.Keys.Due[db]; timed > 0 && due > 0 {
-				left = max(due-f.now.UnixMilli(), 0)
-			}
-			fmt.Fprintf(b, "db%d:keys=%d,expires=%d,avg_ttl=%d,subexpiry=%d\r\n", db, keys, timed, left, f.memory.Keys.Fields[db])
+	counts := search.CountsOf(&f.memory.Keys)
+	if f.viewer.user != nil && f.host.Node.Routing.Load().Sharded() { // metrics describe only this node
+		counts = f.process.search.CountKeys()
+	}
+	for _, db := range slices.Sorted(maps.Keys(counts)) {
+		c, left := counts[db], int64(0)
+		if c.Sampled > 0 {
+			left = max(int64(c.Deadlines/float64(c.Sampled))-f.now.UnixMilli(), 0)
 		}
+		fmt.Fprintf(b, "db%d:keys=%d,expires=%d,avg_ttl=%d,subexpiry=%d\r\n", db, c.Keys, c.Timed, left, c.Fields)
 	}
 }
 

@@ -46,5 +46,5 @@ func (p *Process) Close() {
 // defines.
 func (p *Process) Families() [][]session.Row {
 	return [][]session.Row{connectionRows, aclRows, p.migrateRows(), clientRows, p.configRows(), commandRows, p.adminRows(), moduleRows, p.infoRows(), fieldsetRows(), debugRows,
-		scriptRows, functionRows, cacheRows, databaseRows, clusterRows, p.replicationRows(), p.syncRows(), waitRows, sentinelRows, pubsubRows, p.searchRows(), p.feedRows()}
+		scriptRows, functionRows, p.cacheRows(), databaseRows, clusterRows, p.replicationRows(), p.syncRows(), waitRows, sentinelRows, pubsubRows, p.searchRows(), p.feedRows()}
 }

@@ -61,7 +61,7 @@ func (p *Process) psync(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 	shards := n.Local()
 	switch {
-	case n.Clustered || len(shards) != 1:
+	case n.Clustered || len(shards) != 1 || n.Routing.Load().Sharded():
 		w.Error(replicaNeedsOneShard)
 		return
 	case shards[0].Engine.Keys().Importing():

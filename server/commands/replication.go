@@ -37,7 +37,7 @@ func (p *Process) role(c session.Client, _ [][]byte, w *resp.Writer) {
 		return
 	}
 	m := c.Host().Topology.Map()
-	own, leads := m.Own()
+	own, leads := roleShard(c.Host(), m)
 	if own == nil || c.Port() == session.PrimaryPort {
 		w.Array(3)
 		w.BulkString("master")
@@ -100,7 +100,7 @@ func (f *infoSnapshot) secondsSinceLeaderContact(shard uint32) int64 {
 func infoReplication(f *infoSnapshot, b *infoText) {
 	srv := f.host
 	m := srv.Topology.Map()
-	own, leads := m.Own()
+	own, leads := roleShard(srv, m)
 	if own == nil {
 		own, leads = &node.ClusterShard{}, true
 	}
@@ -241,7 +241,7 @@ func (p *Process) failoverCommand(c session.Client, args [][]byte, w *resp.Write
 		return
 	}
 	m := srv.Topology.Map()
-	own, leads := m.Own()
+	own, leads := roleShard(srv, m)
 	progress := node.ShardProgress{}
 	if own != nil {
 		progress = srv.Topology.Progress(own.ID)

@@ -13,6 +13,8 @@ import (
 // clients connect.
 func (p *Process) StartSearch(host *session.Host) *search.Service {
 	p.search = search.NewService(host)
+	p.search.CacheLister = func(kind string, limit int) ([]cacheListItem, error) { return listCache(host, kind, limit) }
+	host.PurgeOn = p.search.PurgeOn
 	p.search.WatchFeeds()
 	return p.search
 }

@@ -101,14 +101,14 @@ func isMasterName(h *session.Host, name []byte) bool {
 	return string(name) == h.Config.Load().Cluster.SentinelMasterName
 }
 
-// sentinelView returns the cluster map, its only shard and that shard's last known leader. ok is false if no leader is
+// sentinelView returns the cluster map, its main shard and that shard's last known leader. ok is false if no leader is
 // known yet.
 func sentinelView(c session.Client) (m *node.ClusterMap, shard *node.ClusterShard, leader *node.ClusterNode, ok bool) {
 	m = c.Host().Topology.Map()
 	if len(m.Shards) == 0 {
 		return m, nil, nil, false
 	}
-	shard = &m.Shards[0]
+	shard = m.Main()
 	leader = m.Node(shard.Leader)
 	return m, shard, leader, leader != nil
 }

@@ -51,7 +51,7 @@ func infoSentinel(f *infoSnapshot, b *infoText) {
 	if len(m.Shards) == 0 {
 		return
 	}
-	shard, status := &m.Shards[0], "ok"
+	shard, status := m.Main(), "ok"
 	if !shard.Led {
 		status = "odown"
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
@@ -60,6 +61,13 @@ func (p *Process) replConf(c session.Client, args [][]byte, w *resp.Writer) {
 				return
 			}
 			options.Port = int(port)
+		case resp.IsWord(name, "RDB-SHARD"):
+			shard, ok := value.ParseInt(arg)
+			if !ok || shard < 0 || shard > math.MaxUint32 {
+				w.Error(reply.NotInteger)
+				return
+			}
+			options.Shard = uint32(shard)
 		case resp.IsWord(name, "IP-ADDRESS"), resp.IsWord(name, "VERSION"):
 		case resp.IsWord(name, "ACK"):
 			if offset, ok := value.ParseInt(arg); ok {
@@ -97,24 +105,18 @@ func sendRDB(c session.Client, preamble string, w *resp.Writer) {
 		w.Error("ERR Redis replicas must use PSYNC; to get an RDB file, use redis-cli --rdb from Redis 7.0 or later, or larder export")
 		return
 	}
-	shards := n.Local()
-	if n.Clustered {
-		shards = n.Routing.Load().Led()
-	}
-	if len(shards) == 0 {
-		w.Error("ERR this node leads no shard: connect to a master")
+	shards, errText := shardsForRDB(n, options.Shard)
+	if errText != "" {
+		w.Error(errText)
 		return
 	}
-	owned := make([]*keyspace.SlotTable, len(shards))
-	for i, sh := range shards {
-		owned[i] = sh.Engine.Keys().Slots()
-	}
+	before, mustLead := slotTablesOf(shards), n.Clustered || options.Shard != 0
 	closes := func() bool {
 		return slices.ContainsFunc(shards, func(sh *node.Shard) bool { return sh.Ctx.Err() != nil })
 	}
 	stopped := c.Host().Workers.Stopped()
 	sends := c.Feed(closes, func(to io.Writer) error {
-		if !n.Clustered && !awaitCaughtUp(shards[0], stopped) {
+		if !mustLead && slices.ContainsFunc(shards, func(sh *node.Shard) bool { return !awaitCaughtUp(sh, stopped) }) {
 			_, err := io.WriteString(to, "-"+notCaughtUp+"\r\n")
 			return err
 		}
@@ -122,13 +124,11 @@ func sendRDB(c session.Client, preamble string, w *resp.Writer) {
 		if _, err := io.WriteString(to, preamble+"$EOF:"+mark+"\r\n"); err != nil {
 			return err
 		}
-		if err := writeRDB(to, shards, n.Clustered, options.Functions); err != nil {
+		if err := writeRDB(to, shards, mustLead, options.Functions); err != nil {
 			return err
 		}
-		for i, sh := range shards {
-			if sh.Engine.Keys().Slots() != owned[i] { // keys of moved slots may be missing or duplicated
-				return errSlotsMoved
-			}
+		if !slices.Equal(before, slotTablesOf(shards)) { // keys of moved slots may be missing or duplicated
+			return errSlotsMoved
 		}
 		_, err := io.WriteString(to, mark)
 		return err
@@ -136,6 +136,38 @@ func sendRDB(c session.Client, preamble string, w *resp.Writer) {
 	if !sends {
 		w.Error("ERR too many RDB transfers are running: try again when one has finished")
 	}
+}
+
+// shardsForRDB returns the shards that an RDB file covers, or an error text. only is session.FileWishes.Shard.
+func shardsForRDB(n *node.Node, only uint32) (shards []*node.Shard, errText string) {
+	switch shards = n.Local(); {
+	case only != 0:
+		if sh := n.Shard(only); sh != nil && sh.Leads() {
+			return []*node.Shard{sh}, ""
+		}
+		return nil, fmt.Sprintf("ERR this node does not lead shard %d: try again", only)
+	case n.Clustered:
+		shards = n.Routing.Load().Led()
+	case n.Routing.Load().Sharded():
+		d := n.Routing.Load().View.Document
+		if len(d.Migrations) > 0 {
+			return nil, "ERR a database is moving between shards: try again when larder cluster status shows no migration"
+		}
+		if slices.ContainsFunc(d.Shards, func(s cluster.Shard) bool { return n.Shard(s.ID) == nil }) {
+			return nil, "ERR this node lacks replicas of some shards: use larder export, which reads each shard from its leader"
+		}
+	}
+	if len(shards) == 0 {
+		return nil, "ERR this node leads no shard: connect to a master"
+	}
+	return shards, ""
+}
+
+func slotTablesOf(shards []*node.Shard) (tables []*keyspace.Ownership) {
+	for _, sh := range shards {
+		tables = append(tables, sh.Engine.Keys().Ownership())
+	}
+	return tables
 }
 
 const (
@@ -189,7 +221,11 @@ func writeRDB(to io.Writer, shards []*node.Shard, mustLead, functionsOnly bool) 
 	}
 	f := rdb.NewFileWriter(to, version)
 	err := f.Aux("larder-ver", node.Version)
-	for _, d := range search.Definitions(shards...) {
+	indexed := slices.DeleteFunc(slices.Clone(shards), func(sh *node.Shard) bool { // the definitions of the others may be outdated
+		o := sh.Engine.Keys().Ownership()
+		return o.ByDatabase() && !o.Of(keyspace.IndexedDB).OwnsAny()
+	})
+	for _, d := range search.Definitions(indexed...) {
 		err = errors.Join(err, f.Index(d.Spec))
 	}
 	for _, l := range libraries {

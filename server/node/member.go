@@ -120,7 +120,7 @@ func (m *Member) serveControl() {
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
 	o.Backups, o.Standby, o.Scrubber, o.Usage = n.services.backups, n.services.standby, n.services.scrubber, n.evictor.ReportUsage
 	o.Health, o.Probed, o.Sizes = n.services.health.Report, n.services.health.NoteProbe, m.reportSizes
-	o.Clocks = n.services.clock
+	o.Clocks, o.Traffic = n.services.clock, n.reportTraffic
 	o.Machine, o.MergeEvents = process.Machine(), n.services.events.Merge
 	m.control = &http.Server{Handler: cluster.Control(o), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
@@ -270,7 +270,7 @@ func (m *Member) openAdmin() error {
 	err := m.admin.Open(n.config.Load(), cluster.AdminOptions{
 		Source: m.backupSource(), Drives: m.core.MigrationStatus, OneShard: !n.Clustered, Release: Version, Debug: n.options.Debug,
 		Marks: n.services.backups.RestorePoints(), Backups: n.services.backups, Standby: n.services.standby, Scrubber: n.services.scrubber,
-		Health: n.services.health.Report, Clocks: n.services.clock,
+		Health: n.services.health.Report, Clocks: n.services.clock, Traffic: n.reportTraffic,
 		Sizes: m.reportSizes, EvictForReplicas: m.evictsForReplicas,
 		Machine: process.Machine(), Events: n.services.events.Collect,
 	})

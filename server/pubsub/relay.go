@@ -37,6 +37,7 @@ type Relay struct {
 		links     map[string]*link
 		sources   []string  // as of the last poll; they have no links while the relay is idle
 		main      string    // the result of RelayOptions.Main, as of the last poll
+		awaitsAll bool      // likewise for RelayOptions.AwaitsAll
 		idleSince time.Time // when a poll first found no subscriptions; zero while there are some
 		waiters   []waiter  // oldest first
 	}
@@ -46,9 +47,11 @@ type Relay struct {
 type RelayOptions struct {
 	Sources func() []string // returns the nodes that publish messages for this node's clients
 	Main    func() string   // if set, returns the only source for which subscriptions wait
-	Dial    func(ctx context.Context, node string) (net.Conn, error)
-	Counts  bool // whether the sources include this node's clients in their subscriber counts
-	Log     *slog.Logger
+	// AwaitsAll, if set, reports whether Main is to be ignored, because clients publish on several nodes.
+	AwaitsAll func() bool
+	Dial      func(ctx context.Context, node string) (net.Conn, error)
+	Counts    bool // whether the sources include this node's clients in their subscriber counts
+	Log       *slog.Logger
 }
 
 // waiter is a pending call of WhenKnown.
@@ -94,9 +97,9 @@ func (r *Relay) run() {
 	defer ticker.Stop()
 	for r.ctx.Err() == nil {
 		if r.opts.Main != nil {
-			main := r.opts.Main()
+			main, all := r.opts.Main(), r.opts.AwaitsAll != nil && r.opts.AwaitsAll()
 			r.mu.Lock()
-			r.mu.main = main
+			r.mu.main, r.mu.awaitsAll = main, all
 			r.mu.Unlock()
 		}
 		r.updateSources(r.opts.Sources(), r.hub.hasClientSubscriptions())
@@ -197,7 +200,7 @@ func (h *Hub) WhenKnown(then func()) (waits bool) {
 // ackedLocked reports whether all responsive sources have acknowledged the given number of changes.
 func (r *Relay) ackedLocked(changes uint64) bool {
 	for _, l := range r.mu.links {
-		if !l.unresponsive && l.ackedChanges < changes && (r.opts.Main == nil || l.node == r.mu.main) {
+		if !l.unresponsive && l.ackedChanges < changes && (r.opts.Main == nil || r.mu.awaitsAll || l.node == r.mu.main) {
 			return false
 		}
 	}

@@ -76,7 +76,7 @@ func (b *batch) Begin(i int) reply.Writer {
 	if n.ride != nil {
 		return n.ride.Reply()
 	}
-	b.out.RESP3, b.scriptCalls.reads = n.resp3, n.reads
+	b.out.RESP3, b.scriptCalls.reads, b.scriptCalls.probe = n.resp3, n.reads, n.probe
 	if i == 0 {
 		b.lastCallEnd = node.Monotonic()
 	}

@@ -63,8 +63,17 @@ func (c Client) Purge(args [][]byte, step PurgeStep) {
 // run executes the step. While the cursor's slot is migrating, it retries for Host.retryTimeout.
 func (p *purgeRun) run(w *resp.Writer) {
 	for until := time.Now().Add(p.host.retryTimeout); time.Now().Before(until); time.Sleep(minPollInterval) {
-		sh, why := p.locate()
+		sh, remote, why := p.locate()
 		switch {
+		case remote != 0:
+			if reply, done := p.host.PurgeOn(remote, p.db, p.importer, p.PurgeStep); done {
+				if reply[0] == '-' {
+					writeEncodedError(w, reply)
+				} else {
+					w.Buf = append(w.Buf, reply...)
+				}
+				return
+			}
 		case why != "":
 			w.Error(why)
 			return
@@ -81,27 +90,44 @@ func (p *purgeRun) run(w *resp.Writer) {
 	w.Error(TryAgain.Error())
 }
 
-// locate returns the shard for the cursor, which it may advance, or an error text. Both are zero if no slots are left.
-func (p *purgeRun) locate() (sh *node.Shard, why string) {
+// locate returns the local shard for the cursor, which it may advance, or the ID of a shard that another node leads, or an error
+// text. All are zero if no slots are left.
+func (p *purgeRun) locate() (sh *node.Shard, remote uint32, why string) {
 	p.routing = p.host.Node.Routing.Load()
 	slot := cursorSlot(p.Cursor)
 	switch r := p.routing; {
 	case slot >= cluster.Slots:
-		return nil, ""
-	case !p.host.Node.Clustered && r.Sole == nil:
-		return nil, NoLeader.Error()
+		return nil, 0, ""
+	case r.Sole != nil:
+		return r.Sole, 0, ""
 	case !p.host.Node.Clustered:
-		return r.Sole, ""
+		o := r.OwnerIn(p.db, slot)
+		if o.Local != nil && o.Local.Leads() {
+			return o.Local, 0, ""
+		}
+		if o.Shard == node.Nobody || p.host.PurgeOn == nil {
+			return nil, 0, NoLeader.Error()
+		}
+		return nil, o.Shard, ""
 	case p.AllNodes:
 		if sh = p.shardForSlot(slot); sh == nil {
 			why = redirection(r, &r.Owners[r.Slots[slot]], slot, p.secure).Error()
 		}
-		return sh, why
+		return sh, 0, why
 	}
 	if why = p.selectShards(false); why != "" {
-		return nil, why
+		return nil, 0, why
 	}
-	return p.advanceCursor(&p.Cursor), ""
+	return p.advanceCursor(&p.Cursor), 0, ""
+}
+
+// PurgeShard runs a step of CACHE.PURGE for another node, on a shard that the caller keeps open, and returns the encoded reply.
+// It returns false, without any effect, if the shard does not own the cursor's slot.
+func (h *Host) PurgeShard(sh *node.Shard, db int, importer bool, step PurgeStep) (reply []byte, done bool) {
+	p := &purgeRun{fanOutRun: fanOutRun{host: h, row: command.Lookup([]byte("DEL")), caller: caller{db: db, importer: importer}}, PurgeStep: step}
+	var w resp.Writer
+	done = p.purgeRange(sh, &w)
+	return w.Buf, done
 }
 
 // purgeRange runs the step on sh and writes the reply. It returns false, without any effect, if a migration interferes.
@@ -111,7 +137,7 @@ func (p *purgeRun) purgeRange(sh *node.Shard, w *resp.Writer) (done bool) {
 		w.Error(why)
 		return true
 	}
-	table := sh.Engine.Keys().Slots()
+	table := sh.Engine.Keys().SlotsOf(p.db)
 	first := cursorSlot(p.Cursor)
 	end := first
 	for end < cluster.Slots && table.State(uint16(end)) == keyspace.Owned {
@@ -130,7 +156,7 @@ func (p *purgeRun) purgeRange(sh *node.Shard, w *resp.Writer) (done bool) {
 		w.Error(p.host.readFailure("CACHE.PURGE", fmt.Errorf("shard %d: %w", sh.ID, err)))
 		return true
 	}
-	if sh.Engine.Keys().Slots() != table {
+	if sh.Engine.Keys().SlotsOf(p.db) != table {
 		return false
 	}
 	if next != 0 {

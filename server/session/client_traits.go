@@ -31,6 +31,8 @@ type FileWishes struct {
 	Alone     bool // "rdb-only": no command stream follows the file
 	Functions bool // "rdb-filter-only functions": the file has no keys
 
+	Shard uint32 // "rdb-shard": the file has only this shard, which the node must lead; 0 for all
+
 	Port int // "listening-port" of a Redis replica
 }
 

@@ -16,7 +16,7 @@ func (s *session) runUnlisted(r *request) step {
 	case s.origin != nil && string(name) == pubsub.HearCommand:
 		s.serveRelaySubscription(args, w)
 	case s.origin != nil && string(name) == changesCommand:
-		s.serveChanges(w)
+		s.serveChanges(args, w)
 	case s.origin != nil && string(name) == OriginCommand:
 		s.acceptIntroduction(args, w)
 	case s.origin != nil && !s.origin.introduced:

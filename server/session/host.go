@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/server/hotkeys"
 	"github.com/larder-db/larder/server/internal/spool"
 	"github.com/larder-db/larder/server/internal/tokens"
+	"github.com/larder-db/larder/server/internal/traffic"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/transport"
@@ -40,6 +41,9 @@ type Host struct {
 	Tokens     *tokens.Verifier // may be nil; set before clients connect
 	Successor  Successor        // may be nil; set before clients connect
 
+	// PurgeOn runs PurgeShard on the leader of a shard. It is set before clients connect.
+	PurgeOn func(shard uint32, db int, importer bool, step PurgeStep) (reply []byte, done bool)
+
 	// Embedded is set if the server runs inside a test of package lardertest.
 	Embedded *embedded.Process
 
@@ -55,6 +59,7 @@ type Host struct {
 	ReadPatience time.Duration // how long a throttled client may read nothing; set before clients connect
 
 	audit        *Audit // nil if auditing is off; set before clients connect
+	traffic      traffic.Recorder
 	scanScopes   scanScopes
 	served       servedSlots
 	retryTimeout time.Duration // how long commands wait for a slot or a leader before they fail

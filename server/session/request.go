@@ -34,11 +34,12 @@ func (c *caller) engineCall(row *command.Command, args [][]byte) engine.Call {
 type call struct {
 	caller
 	session  *session
-	entry    *Entry       // the command or subcommand; nil if the name is unknown
-	exec     *execution   // the transaction that it executes, or nil
-	reads    *scriptReads // tracks the keys that its scripts read in a batch, or nil
-	seq      uint64       // position among the session's calls, if delivery is inSequence
-	slot     int          // hash slot of its keys, or noSlot
+	entry    *Entry        // the command or subcommand; nil if the name is unknown
+	exec     *execution    // the transaction that it executes, or nil
+	reads    *scriptReads  // tracks the keys that its scripts read in a batch, or nil
+	probe    *trafficProbe // examines the calls of its scripts, or nil
+	seq      uint64        // position among the session's calls, if delivery is inSequence
+	slot     int           // hash slot of its keys, or noSlot
 	delivery delivery
 	status   status
 	silent   bool // the reply is suppressed by CLIENT REPLY
@@ -77,6 +78,7 @@ type request struct {
 	begun   time.Duration   // when its execution began, if it ends with wait.reply
 
 	started, announced bool // see start.go
+	observed           bool // see traffic.go
 	ownsArgs           bool
 	caching            bool // CLIENT CACHING applies to it
 	retries

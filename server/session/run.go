@@ -8,6 +8,9 @@ import "github.com/larder-db/larder/engine/command"
 // run sends an admitted request to the open transaction, to the leader, or to the function for its kind.
 func (s *session) run(r *request) step {
 	e, row := r.entry, r.entry.Row
+	if w := s.host.traffic.Watching(); w != nil {
+		s.observeTraffic(w, r)
+	}
 	if s.multi != nil && (e.Own == nil || !e.Own.InMulti) {
 		return s.enqueue(r)
 	}

@@ -73,7 +73,7 @@ func (s *session) runHandler(r *request) step {
 func (s *session) readOnLoop(r *request, ls *loopShard, row *command.Command, args [][]byte) (w *resp.Writer, outcome engine.Outcome, st step) {
 	s.host.trace("loop")
 	c := r.engineCall(row, args)
-	s.loop.scriptCalls.reads = s.scriptReads
+	s.loop.scriptCalls.reads, s.loop.scriptCalls.probe = s.scriptReads, r.probe
 	w = s.writer()
 	outcome, err := ls.read(&c, false, r.beginReply(w))
 	if outcome == engine.Due && r.skipsExpired(ls.shard) {

@@ -55,7 +55,7 @@ func (j *workerRead) run() {
 	begun := node.Monotonic()
 	j.out.Reset()
 	j.out.DropNotes()
-	j.out.Calls = &scriptCalls{host: host, reads: j.reads, viewTime: begun}
+	j.out.Calls = &scriptCalls{host: host, reads: j.reads, probe: j.request.probe, viewTime: begun}
 	j.outcome, j.err = j.shard.Internal().Read(j.call, j.options, j.request.beginReply(&j.out))
 	j.took = node.Monotonic() - begun
 }

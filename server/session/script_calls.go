@@ -14,6 +14,7 @@ type scriptCalls struct {
 	host      *Host
 	begun     time.Duration // start of the current command
 	reads     *scriptReads  // tracks the keys that are read, or nil
+	probe     *trafficProbe // examines the calls, or nil
 	viewTime  time.Duration // see scriptReads.add
 	stats     map[*Entry]*CommandStat
 	codes     []string // error codes
@@ -60,6 +61,9 @@ func (c *scriptCalls) Called(db int, args [][]byte, ran bool, failure string) {
 	if c.reads != nil {
 		c.reads.add(c.host.Tracking, e.Row, args, c.viewTime)
 	}
+	if c.probe != nil {
+		c.probe.examineScriptCall(e, db, args)
+	}
 	stat.Calls++
 	stat.record(took, failure != "")
 	if c.host.isSlow(took) {
@@ -94,7 +98,7 @@ func (c *scriptCalls) addMonitorLine(db int, e *Entry, args [][]byte) {
 // reset discards the collected commands.
 func (c *scriptCalls) reset() {
 	if len(c.stats)+len(c.codes) > 0 {
-		*c = scriptCalls{host: c.host, reads: c.reads}
+		*c = scriptCalls{host: c.host, reads: c.reads, probe: c.probe}
 	}
 }
 

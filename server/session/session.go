@@ -50,8 +50,9 @@ type session struct {
 	response      responseTimer
 	client        Traits
 
-	fieldsets *fieldsets // from HIMPORT PREPARE, or nil
-	limits    resp.Limits
+	trafficKeys *trafficKeys // see traffic.go; may be nil
+	fieldsets   *fieldsets   // from HIMPORT PREPARE, or nil
+	limits      resp.Limits
 }
 
 // maxUnfinished limits the unfinished calls of one connection.

@@ -23,6 +23,7 @@ import (
 type Tracking struct {
 	host  *Host
 	count atomic.Int64 // clients with tracking on
+	nodes atomic.Int64 // those of them that are other nodes; see tracking_relay.go
 	keys  atomic.Int64 // keys in all stripes
 	items atomic.Int64 // pairs of a key and a client
 
@@ -84,6 +85,8 @@ type invalidation struct {
 	broadcast bool   // caused by a BCAST subscription
 	db        int    // the key's database, if broadcast is set
 	own       bool   // caused by the client's own command
+	shard     uint32 // the local replica that has applied the change, if broadcast is set; otherwise 0
+	local     bool   // a flush that is not passed on to other nodes
 }
 
 func newTracking(h *Host, loops int) *Tracking {
@@ -209,8 +212,8 @@ func (t *Tracking) removeLocked(keys map[string][]trackingClient, key string, li
 
 // invalidateKey queues invalidations for the clients that track a changed key, and reports whether there were any. by
 // is the ID of the client that changed it, or 0 if that client is not connected to this node. As in Redis, a key
-// is tracked in all databases, except those that the client's user may not access.
-func (t *Tracking) invalidateKey(db int, key []byte, by uint64) (notified bool) {
+// is tracked in all databases, except those that the client's user may not access. shard is as in invalidation.
+func (t *Tracking) invalidateKey(shard uint32, db int, key []byte, by uint64) (notified bool) {
 	t.changeTimes.record(key)
 	s := &t.stripes[t.stripeIndex(key)]
 	s.Lock()
@@ -248,7 +251,7 @@ func (t *Tracking) invalidateKey(db int, key []byte, by uint64) (notified bool) 
 		}
 		for _, c := range p.clients[string(key[:n])] {
 			if !c.noLoop || c.id != by {
-				t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key), prefix: string(key[:n]), broadcast: true, db: db, own: c.id == by})
+				t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key), prefix: string(key[:n]), broadcast: true, db: db, shard: shard, own: c.id == by})
 				notified = true
 			}
 		}
@@ -305,15 +308,20 @@ func (t *Tracking) sendRepeats(now time.Time) {
 		return
 	}
 	for _, e := range due {
-		t.invalidateKey(e.db, []byte(e.key), 0)
+		t.invalidateKey(0, e.db, []byte(e.key), 0)
 	}
 }
 
 // invalidateAll empties the table and makes all tracking clients flush their caches.
-func (t *Tracking) invalidateAll() {
+func (t *Tracking) invalidateAll() { t.flush(invalidation{}) }
+
+// invalidateLocal is invalidateAll without the subscribed nodes. Those may in turn be subscribed to by this one.
+func (t *Tracking) invalidateLocal() { t.flush(invalidation{local: true}) }
+
+func (t *Tracking) flush(x invalidation) {
 	t.clear()
 	for loop := range t.queues {
-		t.enqueue(loop, invalidation{})
+		t.enqueue(loop, x)
 	}
 }
 
@@ -347,6 +355,7 @@ func (t *Tracking) enqueue(loop int, x invalidation) {
 	b := &t.queues[loop]
 	b.Lock()
 	if n := len(b.list); n > 0 && x.id == 0 && b.list[n-1].id == 0 {
+		b.list[n-1].local = b.list[n-1].local && x.local
 		b.Unlock()
 		return // a flush is already queued
 	}
@@ -396,13 +405,13 @@ type shardTracker struct {
 
 // Touched implements keyspace.Observer.
 func (x *shardTracker) Touched(db int, key []byte) {
-	if x.tracking.invalidateKey(db, key, x.shard.Writer.Load()) && !x.shard.Leads() {
+	if x.tracking.invalidateKey(x.shard.ID, db, key, x.shard.Writer.Load()) && !x.shard.Leads() {
 		x.tracking.repeatLater(db, key)
 	}
 }
 
 // Reaped implements keyspace.Observer.
-func (x *shardTracker) Reaped(db int, key []byte) { x.tracking.invalidateKey(db, key, 0) }
+func (x *shardTracker) Reaped(db int, key []byte) { x.tracking.invalidateKey(x.shard.ID, db, key, 0) }
 
 // Flushing implements keyspace.Observer.
 func (x *shardTracker) Flushing(int, keyspace.Look) { x.tracking.invalidateAll() }
@@ -440,10 +449,10 @@ func (l *Loop) sendInvalidations() {
 		x.own = false // a key appears once in a broadcast, whoever has changed it
 		switch {
 		case x.broadcast && s != nil && s.origin != nil:
-			s.relayChange(x.db, x.key)
+			s.relayChange(x)
 		case x.id == 0:
 			for _, s := range l.sessions {
-				if s.tracking != nil {
+				if s.tracking != nil && (!x.local || s.origin == nil) {
 					s.sendInvalidation(nil)
 				}
 			}
@@ -451,7 +460,7 @@ func (l *Loop) sendInvalidations() {
 			if s == nil || !s.mayKnowKey(x.db, x.key) {
 				continue
 			}
-			x.db = 0 // a message names a key once, even if it changed in several databases
+			x.db, x.shard = 0, 0 // a message names a key once, even if it changed in several databases
 			g := group{x.id, x.prefix}
 			if len(broad[g]) == 0 {
 				order = append(order, g)

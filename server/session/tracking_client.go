@@ -23,8 +23,9 @@ type TrackingOptions struct {
 // trackingState is the state of a client with tracking on.
 type trackingState struct {
 	TrackingOptions
-	caching        bool // CLIENT CACHING applies to the next command
-	redirectBroken bool // the REDIRECT target has disconnected
+	caching        bool   // CLIENT CACHING applies to the next command
+	redirectBroken bool   // the REDIRECT target has disconnected
+	shard          uint32 // for another node, the shard whose changes it gets; 0 for all
 }
 
 // Tracking returns the client's tracking options, whether CLIENT CACHING applies to its next command, and whether its
@@ -42,7 +43,9 @@ func (c Client) Track(o TrackingOptions) {
 	s, table := c.s, c.s.host.Tracking
 	if s.tracking == nil {
 		s.tracking = &trackingState{}
-		table.addClient()
+		if table.addClient(); s.origin != nil {
+			table.nodes.Add(1)
+		}
 	}
 	if o.Broadcast && len(o.Prefixes) == 0 {
 		o.Prefixes = []string{""}
@@ -93,7 +96,9 @@ func (s *session) untrack() {
 		})
 	}
 	s.tracking, s.scriptReads = nil, nil
-	s.host.Tracking.removeClient()
+	if s.host.Tracking.removeClient(); s.origin != nil {
+		s.host.Tracking.nodes.Add(-1)
+	}
 }
 
 // tracks reports whether the keys of a command must be tracked individually. caching is set if CLIENT CACHING applies to it.

@@ -2,23 +2,26 @@ package session
 
 import (
 	"errors"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/tidwall/redcon"
 
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
 
 // Without cluster mode, a node forwards reads even if it has no replica, or one that is being copied or repaired. It then
 // applies no recent changes, so while it has tracking clients, it subscribes to the names of all keys that change on the
-// leader. Changes that happen without a subscription are unknown, so clients flush their caches when it is lost, when it
-// begins again, and regularly in between.
+// leader of each such shard. Changes that happen without a subscription are unknown, so clients flush their caches when it is
+// lost, when it begins again, and regularly in between. Nodes may subscribe to each other, so none passes on what it receives.
 
-// changesCommand subscribes a node to the changed keys. After the reply OK, the leader sends an array with the database and
-// the name of each one, or a push that invalidates all keys.
+// changesCommand subscribes a node to the changed keys of the shard whose ID follows. After the reply OK, the leader sends an array
+// with the database and the name of each one, or a push that invalidates all keys.
 const changesCommand = "LARDER.CHANGES"
 
 const (
@@ -30,18 +33,25 @@ const (
 	replicaSettleTime = 2 * time.Second
 )
 
-// changeRelay is a node's subscription to the changed keys. It implements uplinkUser, and belongs to the first loop.
+// changeRelay holds a node's subscriptions. It belongs to the first loop.
 type changeRelay struct {
-	subscribed atomic.Bool  // any goroutine may read it
+	subscribed atomic.Bool  // all needed subscriptions are active; any goroutine may read it
 	wantedAt   atomic.Int64 // Unix time at which CLIENT TRACKING last waited; any goroutine may set it
 
+	shards    map[uint32]*shardChanges // empty while no client tracks keys
+	flushedAt time.Time
+}
+
+// shardChanges is the subscription to the changed keys of one shard. It implements uplinkUser.
+type shardChanges struct {
 	tracking    *Tracking
+	shard       uint32
+	active      bool      // the leader has confirmed the subscription
 	needed      bool      // the local replica does not report recent changes
 	confirmedAt time.Time // when the replica last agreed with needed
 	link        *uplink
 	node        string // dialed last
 	dialedAt    time.Time
-	flushedAt   time.Time
 	partial     []byte // the beginning of a message
 }
 
@@ -50,8 +60,10 @@ var forChangeRelay = &waitKind{name: "relay", poll: func(s *session, deadline an
 	return s.host.Tracking.relay.subscribed.Load() || now.After(deadline.(time.Time))
 }}
 
-// lacksReplica reports whether this node forwards commands, and applies no changes itself.
-func (h *Host) lacksReplica() bool { return h.Node.Routing.Load().Sole == nil && h.Forwarding != nil }
+// lacksReplica reports whether this node forwards commands to a shard whose changes it does not apply itself.
+func (h *Host) lacksReplica() bool {
+	return h.Forwarding != nil && slices.ContainsFunc(h.Node.Routing.Load().OwnersOf(keyspace.AllDatabases()), func(o *node.Owner) bool { return o.Local == nil })
+}
 
 // awaitChangeRelay blocks a request that turns tracking on until the node is subscribed, and reports whether it did.
 // Otherwise the first client would have to flush its cache right away.
@@ -71,67 +83,92 @@ func (s *session) awaitChangeRelay(r *request) bool {
 	return true
 }
 
-// pollChangeRelay starts, moves or ends the subscription. It is called on each tick and on leadership changes.
+// pollChangeRelay starts, moves or ends the subscriptions. It is called on each tick, and on changes of leaders or of the routing.
 func (l *Loop) pollChangeRelay() {
 	if l.id != 0 {
 		return
 	}
 	h, now := l.host, l.transport.Now()
-	x, hasClients := &h.Tracking.relay, h.Tracking.count.Load() > 0
-	if wanted := hasClients || now.Sub(time.Unix(x.wantedAt.Load(), 0)) < 3*relayTimeout; !wanted || h.Forwarding == nil {
-		x.needed, x.confirmedAt = false, now
-	} else {
-		x.observeReplica(h, now)
+	t, r := h.Tracking, h.Node.Routing.Load()
+	relay, hasClients := &t.relay, t.hasLocalClients()
+	var owners []*node.Owner
+	if wanted := hasClients || now.Sub(time.Unix(relay.wantedAt.Load(), 0)) < 3*relayTimeout; wanted && h.Forwarding != nil {
+		owners = r.OwnersOf(keyspace.AllDatabases())
 	}
-	if !x.needed {
-		x.unsubscribe()
-		return
+	flush := false
+	for id, x := range relay.shards {
+		if !slices.ContainsFunc(owners, func(o *node.Owner) bool { return o.Shard == id }) {
+			flush = flush || x.needed // the shard's last changes may not have arrived
+			x.unsubscribe()
+			delete(relay.shards, id)
+		}
 	}
-	x.tracking = h.Tracking
-	leader := h.Forwarding.Leader()
-	if x.link != nil && x.node != leader {
-		x.unsubscribe()
+	for _, o := range owners {
+		x := relay.shards[o.Shard]
+		if x == nil {
+			if x = (&shardChanges{tracking: t, shard: o.Shard, confirmedAt: now}); relay.shards == nil {
+				relay.shards = map[uint32]*shardChanges{}
+			}
+			relay.shards[o.Shard] = x
+		}
+		leader := h.Forwarding.Leader()
+		if r.Sharded() {
+			leader = o.LeaderID()
+		}
+		x.poll(l, o.Local, leader, now)
 	}
-	if x.link == nil && leader != "" && (leader != x.node || now.Sub(x.dialedAt) >= relayRetryDelay) {
-		x.link, x.node, x.dialedAt = l.openUplink(leader, x), leader, now
-	}
-	if hasClients && !x.subscribed.Load() && now.Sub(x.flushedAt) >= relayRetryDelay {
-		x.flushedAt = now
-		h.Tracking.invalidateAll()
+	relay.updateSubscribed()
+	if hasClients && h.Forwarding != nil && (flush || !relay.subscribed.Load() && now.Sub(relay.flushedAt) >= relayRetryDelay) {
+		relay.flushedAt = now
+		t.invalidateLocal()
 	}
 }
 
-// observeReplica updates needed.
-func (x *changeRelay) observeReplica(h *Host, now time.Time) {
-	sh, f := h.Node.Routing.Load().Sole, h.Forwarding
-	needed := sh == nil || !sh.Group.IsCurrent() && f.Leader() != f.self
+func (t *Tracking) hasLocalClients() bool { return t.count.Load() > t.nodes.Load() }
+
+func (relay *changeRelay) updateSubscribed() {
+	all := len(relay.shards) > 0
+	for _, x := range relay.shards {
+		all = all && (x.active || !x.needed)
+	}
+	relay.subscribed.Store(all)
+}
+
+// poll starts, moves or ends the subscription. sh is the local replica, or nil.
+func (x *shardChanges) poll(l *Loop, sh *node.Shard, leader string, now time.Time) {
+	needed := sh == nil || !sh.Group.IsCurrent() && leader != l.host.Forwarding.self
 	if needed == x.needed || sh == nil || now.Sub(x.confirmedAt) >= replicaSettleTime {
 		x.needed, x.confirmedAt = needed, now
 	}
+	if !x.needed || x.node != leader {
+		x.unsubscribe()
+	}
+	if x.needed && x.link == nil && leader != "" && (leader != x.node || now.Sub(x.dialedAt) >= relayRetryDelay) {
+		x.link, x.node, x.dialedAt = l.openUplink(leader, x), leader, now
+	}
 }
 
-func (x *changeRelay) unsubscribe() {
+func (x *shardChanges) unsubscribe() {
 	if x.link != nil {
 		x.link.close()
 	}
-	x.link, x.partial = nil, nil
-	x.subscribed.Store(false)
+	x.link, x.partial, x.active = nil, nil, false
 }
 
 // uplinkConnected implements uplinkUser.
-func (x *changeRelay) uplinkConnected() {
-	x.link.send(appendCommand(nil, [][]byte{[]byte(changesCommand)}))
+func (x *shardChanges) uplinkConnected() {
+	x.link.send(appendCommand(nil, [][]byte{[]byte(changesCommand), strconv.AppendUint(nil, uint64(x.shard), 10)}))
 }
 
 // uplinkLost implements uplinkUser. A leader of a release before 0.8.0 closes the uplink.
-func (x *changeRelay) uplinkLost(error) {
+func (x *shardChanges) uplinkLost(error) {
 	l := x.link.loop
 	x.unsubscribe()
 	l.pollChangeRelay()
 }
 
 // uplinkReceived implements uplinkUser.
-func (x *changeRelay) uplinkReceived(b []byte, ends []int) {
+func (x *shardChanges) uplinkReceived(b []byte, ends []int) {
 	start := 0
 	for _, end := range ends {
 		message := b[start:end]
@@ -148,15 +185,16 @@ func (x *changeRelay) uplinkReceived(b []byte, ends []int) {
 }
 
 // handleMessage handles one message of the leader, and reports whether it is valid.
-func (x *changeRelay) handleMessage(message []byte) bool {
+func (x *shardChanges) handleMessage(message []byte) bool {
 	switch message[0] {
 	case '+':
-		if x.tracking.count.Load() > 0 { // before subscribed is set, which releases new clients
-			x.tracking.invalidateAll()
+		if x.tracking.hasLocalClients() { // before subscribed is set, which releases new clients
+			x.tracking.invalidateLocal()
 		}
-		x.subscribed.Store(true)
+		x.active = true
+		x.tracking.relay.updateSubscribed()
 	case '>':
-		x.tracking.invalidateAll()
+		x.tracking.invalidateLocal()
 	case '*':
 		_, m := redcon.ReadNextRESP(message)
 		n, db := redcon.ReadNextRESP(m.Data)
@@ -164,7 +202,7 @@ func (x *changeRelay) handleMessage(message []byte) bool {
 		if db.Type != redcon.Integer || key.Type != redcon.Bulk {
 			return false
 		}
-		x.tracking.invalidateKey(int(db.Int()), key.Data, 0)
+		x.tracking.invalidateKey(0, int(db.Int()), key.Data, 0)
 	default:
 		return false
 	}
@@ -172,14 +210,20 @@ func (x *changeRelay) handleMessage(message []byte) bool {
 }
 
 // serveChanges runs changesCommand. The other node is a tracking client in BCAST mode.
-func (s *session) serveChanges(w *resp.Writer) {
+func (s *session) serveChanges(args [][]byte, w *resp.Writer) {
 	s.origin.introduced, s.resp3, s.subscribed.Node = true, true, true
 	Client{s}.Track(TrackingOptions{Broadcast: true})
+	if shard, err := strconv.ParseUint(string(args[len(args)-1]), 10, 32); err == nil {
+		s.tracking.shard = uint32(shard)
+	}
 	w.Simple(reply.OK)
 }
 
-// relayChange sends a changed key to the node that has subscribed with changesCommand.
-func (s *session) relayChange(db int, key string) {
-	head := append(strconv.AppendInt([]byte("*2\r\n:"), int64(db), 10), "\r\n"...)
-	subscriber{s}.Deliver(head, redcon.AppendBulkString(nil, key))
+// relayChange sends a changed key to the node that has subscribed with changesCommand, if it is in that node's shard.
+func (s *session) relayChange(x *invalidation) {
+	if x.shard == 0 || s.tracking == nil || s.tracking.shard != 0 && s.tracking.shard != x.shard {
+		return
+	}
+	head := append(strconv.AppendInt([]byte("*2\r\n:"), int64(x.db), 10), "\r\n"...)
+	subscriber{s}.Deliver(head, redcon.AppendBulkString(nil, x.key))
 }

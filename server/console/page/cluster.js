@@ -59,13 +59,26 @@ function Scrub({nodes, replicated}) {
 // Reshard shows the progress of a reshard, and has the buttons that pause and cancel it.
 function Reshard({of, changes, busy, does}) {
   const paused = of.state === "paused"
-  return html`<h2>Reshard</h2>
-    <p role="status">Changing to ${plural(of.shards, "shard")}: ${of.state}. ${count(of.moved)} of ${plural(of.slots, "slot")} have moved (${
+  const name = !of.databases ? "reshard" : of.shards > 1 ? "spread" : "move"
+  return html`<h2>${of.databases ? `Database ${name}` : "Reshard"}</h2>
+    <p role="status">${of.databases ? of.goal.replace(/^a/, "A") : `Changing to ${plural(of.shards, "shard")}`}: ${of.state}. ${count(of.moved)} of ${plural(of.slots, "slot")} have moved (${
       estimate(of.estimate)}), and about ${size(of.bytes_left)} remain.</p>
     ${of.trouble && html`<p class="fault">${of.trouble}</p>`}
     ${changes && of.state !== "canceled" && html`<p class="does">
       <button type="button" disabled=${busy} onClick=${does("POST", `/v1/reshard/${paused ? "resume" : "pause"}`)}>${paused ? "Resume" : "Pause"}</button>
-      <${Sure} label="Cancel" ask="Cancel the reshard? Slots that have moved stay where they are." yes="Yes" busy=${busy} act=${does("DELETE", "/v1/reshard")} /></p>`}`
+      <${Sure} label="Cancel" ask=${`Cancel the ${name}? Slots that have moved stay where they are.`} yes="Yes"
+        busy=${busy} act=${does("DELETE", "/v1/reshard")} /></p>`}`
+}
+
+// Placements shows which shards have the databases, if those differ.
+function Placements({of}) {
+  const row = p => {
+    const shards = Object.entries(p.slots), whole = shards.length === 1
+    return [p.databases.replaceAll(",", ", "), whole ? "whole" : "spread",
+      shards.map(([id, ranges]) => whole ? id : `${id} (${plural(slots(ranges), "slot")})`).join(", ")]
+  }
+  return html`<h2>Databases</h2>
+    <${Portions} caption="Databases" heads=${["Databases", "Placement", "Shards"]} items=${of} row=${row} />`
 }
 
 // space returns the size of a node's data and its capacity: in memory if that is the fuller one, and otherwise on disk.
@@ -137,20 +150,23 @@ export function Cluster() {
       <input type="search" value=${sought} autocapitalize="off" autocomplete="off" spellcheck=${false} onInput=${e => seek(e.target.value)} /></label></p>`}
     <h2>${plural(nodes.size, "node")}</h2>
     ${value.verdict && html`<p role="status">${value.verdict}</p>`}
-    ${nodes.size > 1 && shards.length > 1 && html`<p>The fullest node has <${Share} of=${value.imbalance.replicas} /> times its share of replicas,
+    ${nodes.size > 1 && shards.length > 1 && !value.placements && html`<p>The fullest node has <${Share} of=${value.imbalance.replicas} /> times its share of replicas,
       and <${Share} of=${value.imbalance.slots} /> times its share of slots.</p>`}
     <${Scrub} nodes=${value.nodes} replicated=${value.replication_factor + (value.read_replicas ?? 0) > 1} />
     <${Portions} caption="Nodes" none="No matching nodes." heads=${["Node", "State", "Leads ", "Shards ", "Data ", "Release", ...change]}
       items=${foundNodes} row=${nodeRow} urgency=${n => !n.answers ? 2 : n.state === "up" ? 0 : 1} />
     ${value.reshard && html`<${Reshard} of=${value.reshard} changes=${changes} busy=${state.busy} does=${does} />`}
+    ${value.placements && html`<${Placements} of=${value.placements} />`}
     <h2>${plural(shards.length, "shard")}</h2>
+    ${value.placements && html`<p>The slots are those of database 0.</p>`}
     ${value.read_replicas > 0 && html`<${Readers} each=${value.read_replicas} shards=${shards} />`}
     <${Portions} caption="Shards" none="No matching shards." heads=${["Shard", "Slots ", "Ranges", "Keys ", "Size ", "Requests/s ", "Replicas", "State"]}
       items=${foundShards} row=${shardRow} urgency=${trouble} />
     <h2>Slot migrations</h2>
     <${Portions} caption="Slot migrations" none="No slots are moving." heads=${["From", "To", "Slots ", "State", "Sent ",
       "Since", ...change]}
-      items=${value.migrations} urgency=${m => m.trouble ? 1 : 0} row=${m => [`shard ${m.from}`, `shard ${m.to}`, count(slots(m.slots)),
+      items=${value.migrations} urgency=${m => m.trouble ? 1 : 0} row=${m => [`shard ${m.from}`, `shard ${m.to}`,
+        count(slots(m.slots)) + (m.databases ? ` of database ${m.databases}` : ""),
         html`<${State} bad=${m.trouble}>${m.paused ? "paused" : m.state}${m.trouble && `: ${m.trouble}`}<//>`, size(m.sent),
           m.begun ? moment(m.begun) : "–",
         ...under("/v1/migrations", m)]} />

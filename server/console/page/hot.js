@@ -5,15 +5,17 @@ import {html} from "./dom.js"
 import {about} from "./figures.js"
 import {everywhere, onEach} from "./nodes.js"
 import {Bytes, Fault, Outcome, Table, Waiting, WithChanges, useAct, useLoad} from "./parts.js"
+import {shared} from "./shared.js"
 
 const directive = "hotkeys-top-k"
 const counting = ["CONFIG", "SET", directive, "16"]
 
 // load returns the keys, and whether counting is off on some node. Without permission for CONFIG it assumes that counting is off.
 async function load() {
-  const list = await everywhere(true, "HOTKEYS", "GET")
+  const leading = shared.me.clustered || shared.me.shards < 2 // otherwise any node may have counts
+  const list = await everywhere(leading, "HOTKEYS", "GET")
   if (list.length) return {list}
-  const settings = await onEach(true, "CONFIG", "GET", directive)
+  const settings = await onEach(leading, "CONFIG", "GET", directive)
   return {list, off: settings.some(({reply}) => reply instanceof Refused || object(reply)[directive] === "0")}
 }
 

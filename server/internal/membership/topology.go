@@ -94,6 +94,13 @@ func (m *ClusterMap) Own() (s *ClusterShard, leads bool) {
 	return s, s != nil && s.Leads(m.Self)
 }
 
+// Main returns the shard that stands for the cluster without cluster mode: the one with the first slot of database 0. There must be
+// a shard.
+func (m *ClusterMap) Main() *ClusterShard {
+	first := slices.IndexFunc(m.Shards, func(s ClusterShard) bool { return len(s.Slots) > 0 && s.Slots[0].From == 0 })
+	return &m.Shards[max(first, 0)]
+}
+
 // LeaderOf returns the ID of a shard's current or last known leader, or "" if none is known. It never returns this node
 // unless it currently leads.
 func (m *ClusterMap) LeaderOf(s *ClusterShard) string {

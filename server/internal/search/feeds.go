@@ -46,7 +46,7 @@ func (s *Service) CreateFeed(c Caller, d *keyspace.FeedDefinition, adopt []strin
 	req := c.request(opCreateFeed, "feed.create", nil)
 	req.Spec = d.Encode()
 	if s.RefuseUnsupported(command.AdoptFeed, "") == "" {
-		list, err := s.gather(c, request{Op: opFeedStreamEnds, Spec: req.Spec, Streams: adopt})
+		list, err := s.gather(c, request{Op: opFeedStreamEnds, DB: d.DB, Spec: req.Spec, Streams: adopt})
 		if err != nil {
 			return err
 		}
@@ -64,12 +64,17 @@ func (s *Service) CreateFeed(c Caller, d *keyspace.FeedDefinition, adopt []strin
 		return nil
 	}
 	// The shard that may have a key of the same name refuses before any other has changed.
-	if r := s.host.Node.Routing.Load(); r.Sole == nil && r.Slots[keyspace.Slot([]byte(d.Name))] != node.Nobody {
-		if err := create(r.Owners[r.Slots[keyspace.Slot([]byte(d.Name))]].Shard); err != nil {
+	if owner := s.host.Node.Routing.Load().OwnerIn(d.DB, int(keyspace.Slot([]byte(d.Name)))).Shard; s.usesSlots() && owner != node.Nobody {
+		if err := create(owner); err != nil {
 			return err
 		}
 	}
 	return s.eachShard(create)
+}
+
+// usesSlots reports whether the slot map decides which shard has a key.
+func (s *Service) usesSlots() bool {
+	return s.host.Node.Clustered || s.host.Node.Routing.Load().Sharded()
 }
 
 // RefuseUnsupported returns the error for a feature if some node cannot apply the logged command of the given name, or "".
@@ -81,7 +86,7 @@ func (s *Service) RefuseUnsupported(name, feature string) string {
 // in one of them.
 func (s *Service) writeBornShard(shard uint32, req request) (*response, error) {
 	err := s.retry(time.Now().Add(maxRetryTime), func() error {
-		if !s.host.Node.Clustered {
+		if !s.usesSlots() {
 			return nil
 		}
 		if v := s.host.Node.Member.View(); v != nil {
@@ -130,7 +135,7 @@ func (s *Service) changeFeed(req request) (changed bool, err error) {
 			}
 			return nil
 		})
-		if err != nil || !found || !s.host.Node.Clustered {
+		if err != nil || !found || !s.usesSlots() {
 			return changed, err
 		}
 	}
@@ -145,7 +150,7 @@ type Feed struct {
 
 // Feeds returns the feeds of the caller's database, sorted by name.
 func (s *Service) Feeds(c Caller) ([]Feed, error) {
-	list, err := s.gather(c, request{Op: opListFeeds})
+	list, err := s.gather(c, request{Op: opListFeeds, DB: c.DB})
 	if err != nil {
 		return nil, err
 	}

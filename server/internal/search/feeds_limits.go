@@ -82,7 +82,13 @@ func limitFeeds(list []keyspace.FeedStatus, quotas map[int]keyspace.FeedQuota, p
 // shrinkFeeds trims the feeds that exceed their share in a shard that this node leads, as far as their unacknowledged
 // records exceed a whole quota: that of the database in the cluster, or that of a node in its replicas.
 func (s *Service) shrinkFeeds(led map[*node.Shard][]keyspace.FeedStatus) {
-	inCluster, onNode := sync.OnceValue(s.clusterFeeds), sync.OnceValue(s.localFeeds)
+	onNode, listed := sync.OnceValue(s.localFeeds), map[int]parts{}
+	inCluster := func(db int) parts {
+		if _, asked := listed[db]; !asked {
+			listed[db] = s.clusterFeeds(db)
+		}
+		return listed[db]
+	}
 	freed := map[feedID]int64{}
 	for sh, list := range led {
 		for _, f := range list {
@@ -91,12 +97,12 @@ func (s *Service) shrinkFeeds(led map[*node.Shard][]keyspace.FeedStatus) {
 			}
 			id, excess := feedID{f.DB, f.Name}, int64(0)
 			if q := f.DatabaseQuota; q.Share < q.Whole {
-				excess = unreadBytes(inCluster().feeds(nil), id) - q.Whole
+				excess = unreadBytes(inCluster(f.DB).feeds(nil), id) - q.Whole
 			}
 			if q := f.NodeQuota; q.Share < q.Whole {
 				excess = max(excess, unreadBytes(onNode(), id)-q.Whole)
 				for _, shards := range sh.Internal().FeedNeighbors() {
-					excess = max(excess, unreadBytes(inCluster().feeds(shards), id)-q.Whole)
+					excess = max(excess, unreadBytes(inCluster(f.DB).feeds(shards), id)-q.Whole)
 				}
 			}
 			if excess > freed[id] && sh.Use() {
@@ -124,9 +130,9 @@ type feedID struct {
 	name string
 }
 
-// clusterFeeds returns the statuses of the feeds in all shards, or nothing if a shard does not answer.
-func (s *Service) clusterFeeds() parts {
-	list, err := s.scatter(time.Now().Add(feedPollInterval), func(int) request { return request{Op: opListFeeds} })
+// clusterFeeds returns the statuses of the feeds in the shards of a database, or nothing if one does not answer.
+func (s *Service) clusterFeeds(db int) parts {
+	list, err := s.scatter(db, time.Now().Add(feedPollInterval), func(int) request { return request{Op: opListFeeds} })
 	if err != nil {
 		return nil // the next poll tries again
 	}

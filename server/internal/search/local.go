@@ -44,16 +44,23 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 	if !sh.Leads() || !sh.WaitProven() {
 		return nil, nil, errNoLeader
 	}
-	slots := s.slots.of(sh)
+	slots := s.slots.of(sh, req.DB)
 	target := req.target(sh)
 	name := cmp.Or(target, req.Index)
 	switch op := req.Op; {
 	case req.SkipEmpty && slots != nil && slots.Len() == 0:
 		r = &response{}
+	case op == opCountKeys:
+		r = &response{Keys: countShard(sh)}
+	case op == opPurge && req.Purge != nil:
+		r, err = s.purge(sh, req)
+	case op == opListCache:
+		r = &response{}
+		r.Items, err = s.CacheLister(req.Command, req.Limit)
 	case op == opDeleteDocuments:
 		r, err = s.deleteDocuments(sh, req, name, deadline)
 	case op.isOnFeeds():
-		if r, err = s.executeFeedOp(sh, req); err == nil && !op.writes() && s.slots.of(sh) != slots {
+		if r, err = s.executeFeedOp(sh, req); err == nil && !op.writes() && s.slots.of(sh, req.DB) != slots {
 			err = errSlotsMoved // a migrating stream could be listed by both shards, or by neither
 		}
 		if op == opCreateFeed && err == nil && r.Count > 0 {
@@ -151,7 +158,12 @@ func shardError(sh *node.Shard, err error) error {
 // slotCache has the slots whose keys each shard lists, for the shard's latest slot table.
 type slotCache struct {
 	mu      lock.Leaf
-	byShard map[uint32]cachedSlots
+	byShard map[shardDatabase]cachedSlots
+}
+
+type shardDatabase struct {
+	shard uint32
+	db    int
 }
 
 type cachedSlots struct {
@@ -159,15 +171,15 @@ type cachedSlots struct {
 	slots *index.Slots
 }
 
-// of returns the owned and frozen slots of a shard, or nil if it owns all.
-func (c *slotCache) of(sh *node.Shard) *index.Slots {
-	table := sh.Engine.Keys().Slots()
+// of returns the owned and frozen slots of a shard in a database, or nil if it owns all.
+func (c *slotCache) of(sh *node.Shard, db int) *index.Slots {
+	table := sh.Engine.Keys().SlotsOf(db)
 	if table == nil {
 		return nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if cached := c.byShard[sh.ID]; cached.table == table {
+	if cached := c.byShard[shardDatabase{sh.ID, db}]; cached.table == table {
 		return cached.slots
 	}
 	slots := new(index.Slots)
@@ -176,9 +188,9 @@ func (c *slotCache) of(sh *node.Shard) *index.Slots {
 		slots.Set(slot, slot+1, state == keyspace.Owned || state == keyspace.Frozen)
 	}
 	if c.byShard == nil {
-		c.byShard = map[uint32]cachedSlots{}
+		c.byShard = map[shardDatabase]cachedSlots{}
 	}
-	c.byShard[sh.ID] = cachedSlots{table, slots}
+	c.byShard[shardDatabase{sh.ID, db}] = cachedSlots{table, slots}
 	return slots
 }
 
@@ -338,7 +350,7 @@ func (q *localQuery) page() (r *response, err error) {
 	if r.Hits, r.More, err = q.results.Next(); err != nil {
 		return nil, err
 	}
-	if now := q.service.slots.of(q.shard); now != q.slots && (now == nil || q.slots == nil || *now != *q.slots) {
+	if now := q.service.slots.of(q.shard, keyspace.IndexedDB); now != q.slots && (now == nil || q.slots == nil || *now != *q.slots) {
 		return nil, errSlotsMoved
 	}
 	return r, nil

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/search/index"
 )
 
@@ -18,7 +19,7 @@ func (s *Service) read(deadline time.Time, build func(shards int) request) (part
 	var global *index.Statistics
 	shared := false
 	for {
-		list, err := s.scatter(deadline, func(shards int) request {
+		list, err := s.scatter(keyspace.IndexedDB, deadline, func(shards int) request {
 			req := build(shards)
 			if req.Target = cmp.Or(req.Target, target); req.Query != nil && shards > 1 {
 				q := *req.Query
@@ -55,7 +56,7 @@ func (s *Service) checkTarget(deadline time.Time, build func(shards int) request
 	if target == "" {
 		return nil
 	}
-	list, err := s.scatter(deadline, func(shards int) request { return request{Op: opDefinition, Index: build(shards).Index} })
+	list, err := s.scatter(keyspace.IndexedDB, deadline, func(shards int) request { return request{Op: opDefinition, Index: build(shards).Index} })
 	if err == nil && len(list) > 0 && list[0].Target != target {
 		return errReplaced
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/internal/search/replica"
 	"github.com/larder-db/larder/internal/search/vector"
+	"github.com/larder-db/larder/server/session"
 )
 
 // operation is the kind of a request. Nodes of different releases exchange its values, and the fields of the messages.
@@ -33,6 +34,10 @@ const (
 	// These need feature level 6.
 	opAlterFeed
 	opFeedStreamEnds
+	// These need feature level 8.
+	opCountKeys
+	opPurge
+	opListCache // Command has the kind of the items
 )
 
 func (op operation) isOnFeeds() bool { return op >= opCreateFeed && op <= opFeedStreamEnds }
@@ -46,6 +51,7 @@ func (op operation) writes() bool {
 type request struct {
 	Op       operation
 	Shard    uint32
+	DB       int // the database whose slots the request covers
 	Timeout  time.Duration
 	Index    string // as the client has named it; may be an alias
 	Target   string // if set, the index for which Index stands, or is to stand
@@ -57,8 +63,10 @@ type request struct {
 	Query    *replica.Query // opQuery
 	// SkipEmpty makes a change of the definitions do nothing on a shard without slots.
 	SkipEmpty bool
-	Replace   bool // opSetAlias may change an existing alias
-	Cursor    bool // the query belongs to a cursor, so it is idle between pages
+	Replace   bool               // opSetAlias may change an existing alias
+	Cursor    bool               // the query belongs to a cursor, so it is idle between pages
+	Purge     *session.PurgeStep // opPurge
+	Limit     int                // opListCache
 
 	gone <-chan struct{} // Caller.Gone, which other nodes do not get
 }
@@ -78,6 +86,9 @@ type response struct {
 	Aliases map[string]string // opList
 	Info    replica.Info      // opDefinition sets only its Spec
 	Feeds   []keyspace.FeedStatus
+	Keys    KeyCounts
+	Reply   []byte  // opPurge: the encoded reply
+	Items   [][]any // opListCache
 
 	// The first page of a query has Total, K, ByDistance, Statistics and Metric; see replica.Results.
 	Total, K   int

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"math/bits"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/internal/search/index"
@@ -39,8 +39,12 @@ func (s *Service) retry(deadline time.Time, attempt func() error) error {
 	}
 }
 
-// shardIDs returns the shards of the cluster in ascending order, and the number of slots that are assigned to them.
-func (s *Service) shardIDs() (ids []uint32, slots int, err error) {
+// anyDatabase makes shardIDs return all shards.
+const anyDatabase = -1
+
+// shardIDs returns the shards that may have keys of a database in ascending order, and the number of its slots that are assigned
+// to them.
+func (s *Service) shardIDs(db int) (ids []uint32, slots int, err error) {
 	if sole := s.host.Node.Routing.Load().Sole; sole != nil {
 		return []uint32{sole.ID}, keyspace.SlotCount, nil
 	}
@@ -50,9 +54,12 @@ func (s *Service) shardIDs() (ids []uint32, slots int, err error) {
 	}
 	for i := range v.Document.Shards {
 		shard := &v.Document.Shards[i]
-		ids = append(ids, shard.ID)
-		for _, r := range shard.Slots {
-			slots += int(r.To) - int(r.From) + 1
+		owned := cluster.CountSlots(v.Document.SlotsIn(max(db, 0), shard))
+		migrates := func(m cluster.Migration) bool {
+			return (m.To == shard.ID || m.From == shard.ID) && m.Databases.OrAll().Has(db)
+		}
+		if owned > 0 || db == anyDatabase || s.host.Node.Clustered || slices.ContainsFunc(v.Document.Migrations, migrates) {
+			ids, slots = append(ids, shard.ID), slots+owned
 		}
 	}
 	slices.Sort(ids)
@@ -118,33 +125,20 @@ func (list parts) lackIndex() bool {
 	return slices.ContainsFunc(list, func(p part) bool { return p.NoIndex })
 }
 
-// scatter sends a read to all shards, and returns the results of those that have slots. Together they cover each slot
-// once. build returns the request, given the number of shards. The caller must close the result.
-func (s *Service) scatter(deadline time.Time, build func(shards int) request) (parts, error) {
-	ids, assigned, err := s.shardIDs()
+// scatter sends a read to the shards of a database, and returns the results of those that have slots. Together they cover
+// each slot once. build returns the request, given the number of shards. The caller must close the result.
+func (s *Service) scatter(db int, deadline time.Time, build func(shards int) request) (parts, error) {
+	ids, assigned, err := s.shardIDs(db)
 	if err != nil {
 		return nil, err
 	}
 	req := build(len(ids))
+	req.DB = db
 	list, errs := make(parts, len(ids)), make([]error, len(ids))
-	ask := func(i int) {
+	concurrently(len(ids), func(i int) {
 		list[i].shard = ids[i]
 		list[i].response, list[i].rest, errs[i] = s.call(ids[i], req, deadline)
-	}
-	if len(ids) == 1 {
-		ask(0)
-	} else {
-		var running sync.WaitGroup
-		turns := make(chan struct{}, maxConcurrentShards)
-		for i := range ids {
-			turns <- struct{}{}
-			running.Go(func() {
-				ask(i)
-				<-turns
-			})
-		}
-		running.Wait()
-	}
+	})
 	for _, e := range errs {
 		if e != nil && (err == nil || mayRetry(err)) {
 			err = e
@@ -193,7 +187,7 @@ func (list parts) cover(n int) bool {
 func (s *Service) gather(c Caller, req request) (list parts, err error) {
 	deadline := c.Arrived.Add(max(s.timeout(), maxRetryTime))
 	err = s.retry(deadline, func() (err error) {
-		list, err = s.scatter(deadline, func(int) request { return req })
+		list, err = s.scatter(req.DB, deadline, func(int) request { return req })
 		return err
 	})
 	return list, err
@@ -206,7 +200,7 @@ func (s *Service) eachShard(do func(shard uint32) error) error {
 	for {
 		var ids []uint32
 		err := s.retry(time.Now().Add(maxRetryTime), func() (err error) {
-			ids, _, err = s.shardIDs()
+			ids, _, err = s.shardIDs(anyDatabase)
 			return err
 		})
 		ids = slices.DeleteFunc(ids, func(id uint32) bool { return done[id] })

@@ -19,6 +19,8 @@
 //	hybrid*.go      FT.HYBRID
 //	cursors.go      FT.CURSOR
 //	feeds.go        creating, dropping and polling the change feeds of all shards
+//	key_counts.go   INFO keyspace for several shards
+//	cache.go        CACHE.PURGE and CACHE.LIST for several shards
 package search
 
 import (
@@ -45,9 +47,13 @@ type Service struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
+	// CacheLister must be set before the service is used.
+	CacheLister CacheLister
+
 	slots   slotCache
 	conns   connections
 	cursors cursorTable
+	silent  silentShards
 
 	ledFeeds atomic.Pointer[[]Feed]
 }

@@ -1,0 +1,224 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+)
+
+// While a watch lasts, each node counts the requests that depend on the placement of databases. It does not know the planned
+// change: the node that has received the admin request decides which counts matter. The counts stay in memory until a check
+// of their database resets them, so a change also considers what earlier watches have seen.
+
+const pathTraffic = "/v1/traffic"
+
+// Dependency is the way in which a request depends on the placement of databases.
+type Dependency string
+
+// These need a database to be whole.
+const (
+	SplitCommand       Dependency = "split-command"      // MGET, MSET or the like, across slots
+	SimpleTransaction  Dependency = "simple-transaction" // a transaction across slots that can be split
+	CrossSlotCommand   Dependency = "cross-slot-command"
+	CrossSlotExec      Dependency = "cross-slot-transaction" // includes the watched keys
+	UndeclaredKeys     Dependency = "undeclared-keys"        // a script uses a key outside the slot of its declared keys
+	KeyPatterns        Dependency = "key-patterns"           // BY and GET of SORT
+	NestedWholeCommand Dependency = "whole-database"         // KEYS, FLUSHDB or the like, in a transaction or script
+	ChangeFeed         Dependency = "feed"
+)
+
+// CrossDatabase needs two databases to be whole on the same shard.
+const CrossDatabase Dependency = "cross-database"
+
+// These need a cluster with one shard.
+const (
+	NestedGlobalCommand Dependency = "all-databases" // FLUSHALL or a change of functions, in a transaction or script
+	RedisReplica        Dependency = "redis-replica"
+	RunningImport       Dependency = "import"
+)
+
+// NeedsOneShard reports whether a second shard breaks the dependency, whichever databases it holds.
+func (k Dependency) NeedsOneShard() bool {
+	return k == NestedGlobalCommand || k == RedisReplica || k == RunningImport
+}
+
+// TrafficClass identifies the requests that share a counter.
+type TrafficClass struct {
+	Dependency Dependency `json:"dependency"`
+	DB         int        `json:"database"`
+	OtherDB    int        `json:"other_database,omitempty" doc:"For cross-database"`
+	Command    string     `json:"command,omitempty" doc:"For a feed, its name; absent if there were too many different ones"`
+	User       string     `json:"user,omitempty"`
+}
+
+// Concerns reports whether a change of some databases can affect the class.
+func (c TrafficClass) Concerns(databases DatabaseSet) bool {
+	return c.Dependency.NeedsOneShard() || databases.Has(c.DB) || c.Dependency == CrossDatabase && databases.Has(c.OtherDB)
+}
+
+// TrafficCount is the number of requests of a class.
+type TrafficCount struct {
+	TrafficClass
+	Count int64 `json:"count"`
+}
+
+// TrafficRequest asks a node for its counts that concern some databases.
+type TrafficRequest struct {
+	Databases DatabaseSet `json:"databases"`
+	// Reset first discards those counts.
+	Reset bool `json:"reset,omitempty"`
+	// Watch makes the node count for at least this long.
+	Watch time.Duration `json:"watch,omitempty"`
+}
+
+// NodeTraffic is the response to a TrafficRequest.
+type NodeTraffic struct {
+	Requests int64          `json:"requests"` // all that the node has watched in the databases
+	Counts   []TrafficCount `json:"counts"`
+}
+
+// TrafficFunc answers a TrafficRequest for this node.
+type TrafficFunc func(q TrafficRequest) (NodeTraffic, error)
+
+func (c control) handleTraffic(r *http.Request) (any, error) {
+	q, err := decodeBody[TrafficRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	if c.Traffic == nil {
+		return nil, refuse("this node cannot watch its traffic")
+	}
+	return c.Traffic(q)
+}
+
+// clusterTraffic is the sum of the nodes' counts.
+type clusterTraffic struct {
+	requests int64
+	counts   map[TrafficClass]int64
+	missing  []string // client addresses of the nodes that did not answer
+}
+
+// askTraffic sends a request to all nodes that are not gone.
+func (a admin) askTraffic(ctx context.Context, d *Document, q TrafficRequest) clusterTraffic {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	answers, errs := make([]NodeTraffic, len(d.Nodes)), make([]error, len(d.Nodes))
+	var calls sync.WaitGroup
+	for i, n := range d.Nodes {
+		switch {
+		case n.State == NodeGone:
+		case n.ID == a.Self:
+			calls.Go(func() { answers[i], errs[i] = a.Traffic(q) })
+		default:
+			calls.Go(func() { errs[i] = a.Client.call(ctx, http.MethodPost, n.Peer, pathTraffic, true, q, &answers[i]) })
+		}
+	}
+	calls.Wait()
+	sum := clusterTraffic{counts: map[TrafficClass]int64{}}
+	for i, answer := range answers {
+		if errs[i] != nil {
+			sum.missing = append(sum.missing, cmp.Or(d.Nodes[i].Client, string(d.Nodes[i].ID)))
+			continue
+		}
+		sum.requests += answer.Requests
+		for _, c := range answer.Counts {
+			sum.counts[c.TrafficClass] += c.Count
+		}
+	}
+	return sum
+}
+
+// Finding describes requests that a change would affect.
+type Finding struct {
+	TrafficCount
+	Fails  bool   `json:"fails" doc:"If false, the requests keep working, but are atomic only within each shard"`
+	Reason string `json:"reason" doc:"For operators"`
+}
+
+// findings returns the counts that a reshard of some databases would affect, with the failures first. before and after are the
+// metadata around the Op that starts it. Requests that fail already are omitted.
+func findings(before, after *Document, databases DatabaseSet, counts map[TrafficClass]int64) []Finding {
+	list := []Finding{}
+	for c := range maps.Keys(counts) {
+		if c.Concerns(databases) && isAffected(before, after, databases, c) {
+			f := Finding{TrafficCount: TrafficCount{c, counts[c]}}
+			f.Fails, f.Reason = consequence(c, after.SplitTransactions.Has(c.DB))
+			list = append(list, f)
+		}
+	}
+	rank := map[bool]int{false: 1}
+	slices.SortFunc(list, func(a, b Finding) int {
+		return cmp.Or(cmp.Compare(rank[a.Fails], rank[b.Fails]), cmp.Compare(a.DB, b.DB), cmp.Compare(b.Count, a.Count), cmp.Compare(a.Command, b.Command),
+			cmp.Compare(a.User, b.User), cmp.Compare(a.Dependency, b.Dependency), cmp.Compare(a.OtherDB, b.OtherDB))
+	})
+	return list
+}
+
+// isAffected reports whether a dependency is met before a reshard, and no longer after it.
+func isAffected(before, after *Document, databases DatabaseSet, c TrafficClass) bool {
+	r := after.Reshard
+	if r == nil {
+		return false
+	}
+	target := func(db int) (shard uint32, whole bool) {
+		switch {
+		case !databases.Has(db):
+			return before.WholeShard(db)
+		case r.Shards > 1:
+			return 0, false
+		}
+		return r.Transfers[0].To, true
+	}
+	from, wasWhole := before.WholeShard(c.DB)
+	to, isWhole := target(c.DB)
+	switch {
+	case c.Dependency.NeedsOneShard():
+		return len(before.Shards) == 1
+	case c.Dependency == CrossDatabase:
+		otherFrom, _ := before.WholeShard(c.OtherDB)
+		otherTo, _ := target(c.OtherDB)
+		return wasWhole && from == otherFrom && (!isWhole || to != otherTo)
+	case c.Dependency == UndeclaredKeys: // in a spread database, such a key may be on the script's shard by chance
+		return !isWhole
+	}
+	return wasWhole && !isWhole
+}
+
+// consequence describes what happens to a class of requests whose dependency is no longer met.
+func consequence(c TrafficClass, splitsTransactions bool) (fails bool, reason string) {
+	switch c.Dependency {
+	case SplitCommand:
+		return false, "is split by shard"
+	case SimpleTransaction:
+		if splitsTransactions {
+			return false, "the transaction is split by shard"
+		}
+		return true, "a simple transaction across slots, which --split-transactions would split"
+	case CrossSlotCommand:
+		return true, "its keys are in several slots"
+	case CrossSlotExec:
+		return true, "the keys of the transaction, with the watched ones, are in several slots"
+	case UndeclaredKeys:
+		return true, "the script uses a key outside the slot of its declared keys"
+	case KeyPatterns:
+		return true, "BY and GET patterns read keys of other slots"
+	case NestedWholeCommand:
+		return true, "covers the whole database, inside a transaction or script"
+	case ChangeFeed:
+		return true, "the feed gets one stream per shard, and its consumers must read all"
+	case CrossDatabase:
+		return true, fmt.Sprintf("uses databases %d and %d together", c.DB, c.OtherDB)
+	case NestedGlobalCommand:
+		return true, "covers all shards, inside a transaction or script"
+	case RedisReplica:
+		return true, "a Redis replica needs a cluster with one shard"
+	case RunningImport:
+		return true, "an import from a running server needs a cluster with one shard"
+	}
+	return true, string(c.Dependency) // from a node of a later release
+}

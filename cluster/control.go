@@ -141,6 +141,9 @@ func StatusOf(group uint32, r Replica) ReplicaStatus {
 		out.Stuck = append(out.Stuck, NodeID(id))
 	}
 	servers, _ := r.Configuration()
+	if s.LeaderID == "" && len(s.Servers) > 0 { // elections use the logged configuration, and a restart forgets that it is committed
+		servers = s.Servers
+	}
 	for _, m := range servers {
 		out.Members = append(out.Members, MemberInfo{NodeID(m.ID), m.Suffrage == raft.Voter})
 	}

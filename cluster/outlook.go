@@ -45,7 +45,7 @@ func (r *Report) Outlook() string {
 // outlook is the fault tolerance that follows from a Report.
 type outlook struct {
 	stopped        []string // shards without a leader
-	suspect        []string // those of them that need a unanimous election, and lack a voter
+	suspect        []string // those of them that lack a voter, and may need a unanimous election
 	fragile        []string // the shards that tolerate the fewest failures
 	tolerated      int      // number of node failures that every shard tolerates
 	soleVoter      string   // the only voter of all fragile shards, if there is such a node
@@ -79,7 +79,7 @@ func (r *Report) outlook(links map[[2]NodeID]string) (o outlook) {
 			o.metaLeaderless = g.Leader == ""
 			continue
 		case g.Leader == "":
-			if o.stopped = append(o.stopped, name); answering < voters && 2*answering > voters && 2*trusted <= voters {
+			if o.stopped = append(o.stopped, name); answering < voters && trusted < answering && 2*trusted <= voters {
 				o.suspect = append(o.suspect, name)
 			}
 			continue

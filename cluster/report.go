@@ -213,7 +213,7 @@ func (d *Document) reportGroup(group uint32, replicas map[NodeID]*ReplicaStatus)
 		if one.Serves && (leader == nil || one.Term > leader.Term) {
 			leader, r.Leader, r.Term = one, id, one.Term
 		}
-		if len(one.Members) > 0 && (best == nil || one.Committed > best.Committed) {
+		if len(one.Members) > 0 && (best == nil || cmp.Or(cmp.Compare(one.Committed, best.Committed), cmp.Compare(one.LastIndex, best.LastIndex)) > 0) {
 			best = one
 		}
 	}

@@ -133,6 +133,8 @@ type Options struct {
 	FeatureLevel int
 	// ClockError is added to the machine's clock from the start. It is for simulations.
 	ClockError time.Duration
+	// BootID, if set, replaces the ID of the machine's current boot. It is for simulations of power failures.
+	BootID string
 }
 
 // Start opens the data directory and starts listening. The server runs until Wait returns.
@@ -171,7 +173,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	}()
 	options := node.Options{Network: peerNetwork(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, LeaseClock: o.LeaseClock,
 		OneOfMany: o.OneOfMany || o.Embedded != nil, Embedded: o.Embedded, SmallFiles: o.SmallFiles, WrapBucket: o.WrapBucket, OpensPortsLater: true}
-	options.Debug, options.FeatureLevel, options.ClockError = srv.debugHandler(), o.FeatureLevel, o.ClockError
+	options.Debug, options.FeatureLevel, options.ClockError, options.BootID = srv.debugHandler(), o.FeatureLevel, o.ClockError, o.BootID
 	if err := recovery.First(ctx, c, options, log); err != nil {
 		return nil, err
 	}
@@ -339,6 +341,8 @@ func (srv *Server) listen(v *config.Values) error {
 		KeepAlive:     v.TCPKeepAlive,
 		Backlog:       &v.TCPBacklog,
 		OnAcceptError: func(err error) { srv.host.Log.Error("cannot accept connections", "error", err) },
+
+		ElectionTimeout: v.Cluster.ElectionTimeout,
 	})
 	if err != nil {
 		return err

@@ -227,7 +227,7 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 	c.Load().LogSegmentSize = segmentSize // no server is reading the configuration yet
 	return server.StartWith(ctx, c, slog.New(suspendedLog{Handler: slog.NewTextHandler(&p.node.output, nil), suspension: &p.node.suspension}),
 		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.late, LeaseClock: p.node.leaseClock.now,
-			ClockError:   time.Duration(p.node.clockError.Load()),
+			ClockError: time.Duration(p.node.clockError.Load()), BootID: strconv.Itoa(p.disk.boots),
 			FeatureLevel: int(p.node.featureLevel.Load()), OneOfMany: true, SmallFiles: true, WrapBucket: func(b backup.Bucket) backup.Bucket { return hostBucket{b, p.host} }})
 }
 

@@ -25,6 +25,7 @@ type disk struct {
 	vfs.FS
 	files        *vfs.MemFS
 	writeback    *writeback.FS // knows the pages that failed syncs have not written
+	boots        int           // the number of power failures so far
 	links        sync.Mutex
 	full         atomic.Bool  // no file can be created or grow
 	freedAt      atomic.Int64 // when it was last full, in Unix nanoseconds
@@ -146,10 +147,13 @@ func (d *disk) afterCrash(kept int, seed uint64) *disk {
 	d.links.Lock()
 	defer d.links.Unlock()
 	next := newDisk(crashtest.Left(d.files, kept, seed, 0), d.latency)
-	if kept == 100 {
+	if next.boots = d.boots; kept == 100 {
 		next.writeback.Inherit(d.writeback)
-	} else if err := d.writeback.Forget(next.files); err != nil {
-		panic(err) // the clone is in memory, and has no faults
+	} else {
+		next.boots++
+		if err := d.writeback.Forget(next.files); err != nil {
+			panic(err) // the clone is in memory, and has no faults
+		}
 	}
 	next.unreadable.Store(d.unreadable.Load())
 	return next

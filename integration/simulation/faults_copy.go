@@ -26,27 +26,36 @@ const (
 	movingStore     = "/gone-shard"
 )
 
-// tripwire fires at a chosen write of one step of a copy.
+// tripwire fires before a chosen operation on a disk.
 type tripwire struct {
-	step  string
-	left  atomic.Int64
-	pause time.Duration // of that write, so that the fault comes first
-	fired chan struct{}
+	counts func(errorfs.Op) bool
+	left   atomic.Int64
+	hold   func() // delays that operation, so that the fault comes first
+	fired  chan struct{}
+}
+
+// newTripwire returns a tripwire that fires at the nth operation that counts, beginning with 1.
+func newTripwire(nth int, counts func(errorfs.Op) bool, hold func()) *tripwire {
+	w := &tripwire{counts: counts, hold: hold, fired: make(chan struct{})}
+	w.left.Store(int64(nth))
+	return w
 }
 
 // observe counts an operation. w may be nil.
 func (w *tripwire) observe(op errorfs.Op) {
-	if w != nil && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, w.step) && w.left.Add(-1) == 0 {
+	if w != nil && w.counts(op) && w.left.Add(-1) == 0 {
 		close(w.fired)
-		time.Sleep(w.pause)
+		w.hold()
 	}
 }
 
 // wipeUntilWrite wipes a node and restarts it. It returns at the given write of a step of the copy, counting from 1, and reports
 // whether there has been one. That write is delayed by pause.
 func (n *Node) wipeUntilWrite(via *Node, step string, write int, pause time.Duration) bool {
-	w := &tripwire{step: step, pause: pause, fired: make(chan struct{})}
-	w.left.Store(int64(write))
+	isWrite := func(op errorfs.Op) bool {
+		return op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, step)
+	}
+	w := newTripwire(write, isWrite, func() { time.Sleep(pause) })
 	n.wipeAndRejoin(via)
 	for _, member := range n.cluster.Members {
 		member.disk.tripwire.Store(w)

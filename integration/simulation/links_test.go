@@ -95,23 +95,35 @@ func (r *region) countLogLines(text string) (count int) {
 	return count
 }
 
-func TestCongestionThatFollowsTheLeaderCausesOneTransfer(t *testing.T) {
+// Load looks like a fault that follows the leadership from node to node.
+func TestSlownessThatFollowsTheLeaderCausesOneTransfer(t *testing.T) {
 	long.Test(t, "simulates minutes")
-	simulate(t, func(t *testing.T) {
-		r := newRegion(t, 3, 1)
-		r.start()
-		time.Sleep(2 * time.Second)
-		term := r.shardTerm()
-		for range 120 {
-			leader := r.leader()
-			undo := r.setLinks(LinkState{Delay: 170 * time.Millisecond}, r.links(leader.index, r.others(leader), true, false)...)
-			time.Sleep(time.Second)
-			undo()
-		}
-		if got := r.shardTerm(); got != term+1 {
-			t.Errorf("the term has gone from %d to %d, want one transfer", term, got)
-		}
-	})
+	for name, slowDown := range map[string]func(r *region, n *Node) (undo func()){
+		"disk": func(_ *region, n *Node) func() {
+			return (&slowness{syncs: 100 * time.Millisecond}).apply([]*Node{n}, hang)
+		},
+		"links": func(r *region, n *Node) func() {
+			return r.setLinks(LinkState{Delay: 170 * time.Millisecond}, r.links(n.index, r.others(n), true, false)...)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				r := newRegion(t, 3, 1)
+				r.start()
+				time.Sleep(2 * time.Second) // the probes learn the links' usual round trip
+				term := r.shardTerm()
+				r.keepWriting()
+				for range 180 {
+					undo := slowDown(r, r.leader())
+					time.Sleep(time.Second)
+					undo()
+				}
+				if got := r.shardTerm(); got != term+1 {
+					t.Errorf("the term has gone from %d to %d, want one transfer", term, got)
+				}
+			})
+		})
+	}
 }
 
 func TestLargeValueCrossesSlowLinks(t *testing.T) {

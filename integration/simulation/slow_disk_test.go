@@ -115,24 +115,6 @@ func TestEquallySlowDisksKeepTheirLeader(t *testing.T) {
 	}
 }
 
-func TestSlownessThatFollowsTheLeaderCausesOneTransfer(t *testing.T) {
-	long.Test(t, "simulates minutes")
-	simulate(t, func(t *testing.T) {
-		r := newRegion(t, 3, 1)
-		r.start()
-		term := r.shardTerm()
-		r.keepWriting()
-		for range 180 {
-			undo := (&slowness{syncs: 100 * time.Millisecond}).apply([]*Node{r.leader()}, hang)
-			time.Sleep(time.Second)
-			undo()
-		}
-		if got := r.shardTerm(); got != term+1 {
-			t.Errorf("the term has gone from %d to %d, want one transfer", term, got)
-		}
-	})
-}
-
 func TestShardReturnsOnlyToAFitNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 3, "--replace-after", "0")

@@ -3,6 +3,15 @@
 // A replica's condition is a Set of flags, which is empty if nothing is wrong. The table in this file lists what each flag
 // forbids; a set forbids whatever any of its flags does. Other packages only raise flags and ask the methods of Set: package
 // raftfsm for Raft's messages, and package cluster for transfers, membership changes, probes, hooks and the status.
+//
+// A replica with no flag may do everything, within these rules of the protocol, which no flag changes:
+//
+//   - Only the voters of a group vote and campaign. Learners and read replicas do neither, but may be available.
+//   - A voter campaigns when it has had no leader for the election timeout, which package patience may extend. It wins
+//     only if its log is at least as recent as those of a majority.
+//   - With lease reads, a voter delays its vote until its promise to the previous leader has ended.
+//   - A leader serves once it has applied the entries of earlier terms, and steps down when it loses contact with a
+//     majority. While it serves, it passes the readiness probe whatever its flags.
 package condition
 
 import (
@@ -54,18 +63,18 @@ const (
 // MaxLag is how many entries a replica may lack without Lagging.
 const MaxLag = 1000
 
-// right is something that a flag can forbid. The methods of Set describe each.
+// right is something that a flag can forbid.
 type right uint8
 
 const (
-	vote right = 1 << iota
-	voteInMajority
-	campaign
-	takeOver
-	lead
-	serve
-	keepLeading
-	available
+	vote           right = 1 << iota // answer a request for a vote
+	voteInMajority                   // have a vote that counts although not all voters agree
+	campaign                         // ask for votes
+	takeOver                         // accept a transfer of leadership
+	lead                             // send entries and heartbeats, once elected
+	serve                            // accept reads and writes, once elected
+	keepLeading                      // stay the leader although another voter could take over
+	available                        // count as a substitute for a lost replica, and as ready for clients
 )
 
 // rule is the meaning of a flag.

@@ -47,6 +47,8 @@ type Options struct {
 	FeatureLevel int
 	// ClockError is added to the machine's clock from the start. It is for simulations.
 	ClockError time.Duration
+	// BootID, if set, replaces the ID of the machine's current boot. It is for simulations of power failures.
+	BootID string
 	// OpensPortsLater indicates that the node is unfit to lead until its server reports that it accepts clients.
 	OpensPortsLater bool
 	// Debug, if set, serves the admin API's paths under /debug/.

@@ -57,6 +57,7 @@ func (l *Loop) startLink(conn net.Conn, accept func(*mux.Channel) mux.Receiver, 
 		return nil
 	}
 	k = mux.Start(conn, mux.Options{Post: l.Post, AtTurnEnd: l.atTurnEnd, Go: s.goFunc, Spool: s.opts.Spool, Accept: accept,
+		CheckInterval: s.opts.ElectionTimeout,
 		Closed: func(err error) {
 			delete(l.sharedLinks, k)
 			s.sharedLinks.Add(-1)

@@ -118,6 +118,9 @@ type Options struct {
 	Backlog *int
 	// HandshakeTimeout bounds TLS handshakes. Default: 10 s.
 	HandshakeTimeout time.Duration
+	// ElectionTimeout is that of the cluster. A shared link tolerates an unresponsive peer for four times as long, which is
+	// longer than a failover takes, and for at least 4 s.
+	ElectionTimeout time.Duration
 	// Network provides the connections. Nil means the system's network.
 	Network Network
 	// Spool keeps the output of peers that read slowly. Default: a pool that uses memory only.

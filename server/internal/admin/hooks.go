@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -55,27 +56,27 @@ func (h Hooks) authorizeDefault(changes bool) *cluster.Refusal {
 // auditCalls wraps the admin API's handler so that each request is reported to AdminCalled.
 func (h Hooks) auditCalls(handler http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		report := h.AdminCalled.Load()
-		if report == nil {
-			handler.ServeHTTP(w, r)
-			return
-		}
-		s := &statusWriter{ResponseWriter: w, status: http.StatusOK}
+		s := &statusWriter{ResponseWriter: w}
 		handler.ServeHTTP(s, r)
-		(*report)(r, s.status)
+		if report := h.AdminCalled.Load(); report != nil {
+			(*report)(r, cmp.Or(s.status, http.StatusOK))
+		}
 	})
 }
 
 // statusWriter records the status code of an HTTP response.
 type statusWriter struct {
 	http.ResponseWriter
-	status int
+	status int // 0 until it is set
 }
 
-// WriteHeader implements http.ResponseWriter.
+// WriteHeader implements http.ResponseWriter. Only the first status counts. Huma sets a second one, 499, if the client
+// disconnects during the response, although the request has been executed.
 func (w *statusWriter) WriteHeader(status int) {
-	w.status = status
-	w.ResponseWriter.WriteHeader(status)
+	if w.status == 0 {
+		w.status = status
+		w.ResponseWriter.WriteHeader(status)
+	}
 }
 
 // Unwrap returns the underlying writer, for http.ResponseController.

@@ -194,12 +194,17 @@ func (m *Member) joinOnce(ctx context.Context, v *config.Values, member string) 
 }
 
 // WarnIfAlone warns if the configuration names other nodes but the data directory belongs to a single-node cluster.
-// This happens when a server is started before it is configured, as package managers do.
+// This happens when a server is started before it is configured, as package managers do, but also after a recovery.
+// LoadMetadata must have returned.
 func (m *Member) WarnIfAlone() {
+	if !m.metaGroup.Load().IsSoleVoter() { // any other node may still be replaying old versions of the metadata
+		return
+	}
 	v, view := m.config.Load(), m.View()
 	if m.known && !m.isNew && v.Cluster.Join != "" && v.Cluster.Expect != 1 && view != nil && len(view.Document.Nodes) == 1 {
-		m.log.Warn("not joining the nodes in cluster-join: this node's data directory belongs to a separate single-node cluster. "+
-			"To join them, stop the node, empty the directory (this deletes its data), and start it again", "dir", v.Dir)
+		m.log.Warn("not joining the nodes in cluster-join: this node is the only member of its own cluster, and has the only copy of that cluster's data. "+
+			"If other nodes are to join it, as after a recovery, do nothing. "+
+			"To join another cluster instead, stop the node, move its data directory aside, and start it again", "dir", v.Dir)
 	}
 }
 

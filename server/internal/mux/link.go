@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"time"
 
 	"github.com/larder-db/larder/server/internal/spool"
 )
@@ -22,6 +23,8 @@ type Options struct {
 	Accept func(*Channel) Receiver
 	// Closed is called once, when the link has failed or was closed, and before its channels fail.
 	Closed func(error)
+	// CheckInterval is a quarter of the time without input after which the link fails. It is raised to minCheckInterval.
+	CheckInterval time.Duration
 }
 
 const (
@@ -59,7 +62,7 @@ func Start(conn net.Conn, opts Options) *Link {
 	k.flushFn = k.flush
 	processInput, resumeCongested := k.processInput, k.resumeCongested
 	k.wire = newWire(conn, func() { opts.Post(processInput) }, func() { opts.Post(resumeCongested) })
-	opts.Go(k.wire.readLoop)
+	opts.Go(func() { k.wire.readLoop(max(opts.CheckInterval, minCheckInterval)) })
 	opts.Go(k.wire.writeLoop)
 	return k
 }

@@ -26,7 +26,7 @@ type testEnd struct {
 	onAccept   func(*testStream)
 }
 
-func startEnd(t testing.TB, conn net.Conn, accepts bool) *testEnd {
+func startEnd(t testing.TB, conn net.Conn, accepts bool, changes ...func(*Options)) *testEnd {
 	e, pool := &testEnd{posted: make(chan func(), 1<<12)}, spool.NewPool("")
 	opts := Options{
 		Post:      func(fn func()) bool { e.posted <- fn; return true },
@@ -41,6 +41,9 @@ func startEnd(t testing.TB, conn net.Conn, accepts bool) *testEnd {
 			}
 			return s
 		}
+	}
+	for _, change := range changes {
+		change(&opts)
 	}
 	e.link = Start(conn, opts)
 	stopped := make(chan struct{})
@@ -250,21 +253,23 @@ func TestLinkSurvivesIdlenessAndABusyLoop(t *testing.T) {
 }
 
 func TestLinkToAnUnresponsivePeerFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		near, _ := net.Pipe()
-		dialer := startEnd(t, near, false)
-		s := dialer.open()
-		time.Sleep(maxMissedChecks*checkInterval - time.Millisecond)
-		dialer.run(func() {
-			if s.err != nil {
-				t.Errorf("the link failed early: %v", s.err)
+	for interval, limit := range map[time.Duration]time.Duration{400 * time.Millisecond: 4 * time.Second, 5 * time.Second: 20 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			near, _ := net.Pipe()
+			dialer := startEnd(t, near, false, func(o *Options) { o.CheckInterval = interval })
+			s := dialer.open()
+			time.Sleep(limit - time.Millisecond)
+			dialer.run(func() {
+				if s.err != nil {
+					t.Errorf("the link failed before %v: %v", limit, s.err)
+				}
+			})
+			time.Sleep(2 * time.Millisecond)
+			if dialer.run(func() {}); !errors.Is(s.err, ErrUnresponsive) || !errors.Is(dialer.err, ErrUnresponsive) {
+				t.Errorf("after %v, the errors are %v and %v, want %v", limit, s.err, dialer.err, ErrUnresponsive)
 			}
 		})
-		time.Sleep(2 * time.Millisecond)
-		if dialer.run(func() {}); !errors.Is(s.err, ErrUnresponsive) || !errors.Is(dialer.err, ErrUnresponsive) {
-			t.Errorf("the errors are %v and %v, want %v", s.err, dialer.err, ErrUnresponsive)
-		}
-	})
+	}
 }
 
 // frames encodes headers, each data frame with a payload of zeros.

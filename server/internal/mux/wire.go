@@ -13,10 +13,10 @@ import (
 const (
 	// heartbeatInterval is how often a link sends a ping if it has sent nothing else.
 	heartbeatInterval = 500 * time.Millisecond
-	// A link fails after maxMissedChecks consecutive periods of checkInterval without input. Periods are counted, rather
-	// than time measured, so that a pause of this process is no evidence against the peer.
-	checkInterval   = time.Second
-	maxMissedChecks = 4
+	// A link fails after maxMissedChecks consecutive periods of Options.CheckInterval without input. Periods are counted,
+	// rather than time measured, so that a pause of this process is no evidence against the peer.
+	minCheckInterval = time.Second
+	maxMissedChecks  = 4
 	// shutdownTimeout limits how long a closing link sends its remaining frames and waits for the peer to close.
 	shutdownTimeout = time.Second
 
@@ -122,7 +122,7 @@ func (w *wire) abort(err error) {
 	}
 }
 
-func (w *wire) readLoop() {
+func (w *wire) readLoop(checkInterval time.Duration) {
 	buf := make([]byte, readSize)
 	for missed := 0; missed < maxMissedChecks; missed++ {
 		_ = w.conn.SetReadDeadline(time.Now().Add(checkInterval)) // if the connection is closed, Read fails too

@@ -1,0 +1,123 @@
+package simulation
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// These tests follow the advice that operators get, and check that it works.
+
+const (
+	adviceToRestart = "again with the same data"
+	needsMajority   = "Shard 1 cannot serve commands until a majority of its voters answers"
+	needsAllVoters  = "Shard 1 cannot serve commands until all of its voters answer"
+)
+
+// expectOutage checks that a node refuses commands for longer than an election takes, and that its status then names the
+// missing nodes, advises to restart them, and states what the shard needs.
+func (r *region) expectOutage(n *Node, needs string, missing ...*Node) {
+	r.t.Helper()
+	time.Sleep(5 * time.Second)
+	if _, err := n.Command("GET", "key"); err == nil || !strings.HasPrefix(err.Error(), "CLUSTERDOWN") {
+		r.t.Errorf("GET on %s: %v, want CLUSTERDOWN", n.name(), err)
+	}
+	parts := []string{adviceToRestart, needs}
+	for _, m := range missing {
+		parts = append(parts, m.addr(clientPort))
+	}
+	r.expectOutlook(n, parts...)
+}
+
+// expectResumedService checks that the cluster serves the key again, and then gives the advice.
+func (r *region) expectResumedService(advice string) {
+	r.t.Helper()
+	first := r.Members[0]
+	r.eventuallyOn(first, "SET", "after", "the outage")
+	r.expect("value", "GET", "key")
+	r.await("the status says: "+advice, func() bool {
+		status, err := first.status()
+		return err == nil && strings.Contains(status.Outlook(), advice)
+	})
+}
+
+func TestAdviceAfterAPowerFailureWorks(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1, "--appendfsync", "everysec")
+		r.start()
+		a, b, c := r.Members[0], r.Members[1], r.Members[2]
+		r.compact() // without a leader, the status knows only the nodes in the checkpoint of the metadata
+		r.expect("OK", "SET", "key", "value")
+		check(t, awaitSameData(r.Members))
+		r.on(c, "SAVE") // only the last node to return is sure to have the write
+		for _, n := range r.Members {
+			n.crash(0, 1)
+		}
+		a.Start()
+		r.expectOutage(a, needsAllVoters, b, c)
+		b.Start()
+		r.expectOutage(b, needsAllVoters, c)
+		c.Start()
+		r.expectResumedService("Any one node may be lost")
+	})
+}
+
+// With appendfsync always, a power failure is an ordinary loss of the quorum.
+func TestAdviceAfterALossOfQuorumWorks(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1, "--replace-after", "0")
+		r.start()
+		a, b, c := r.Members[0], r.Members[1], r.Members[2]
+		r.expect("OK", "SET", "key", "value")
+		b.crash(0, 1)
+		c.crash(0, 1)
+		r.expectOutage(a, needsMajority, b, c)
+		b.Start()
+		r.expectResumedService("Node " + c.addr(clientPort) + " does not answer: start it again, or replace it")
+		c.wipeAndRejoin(a)
+		r.expectResumedService("Any one node may be lost")
+	})
+}
+
+// A restarted member replays old versions of the cluster metadata, the first of which has one node.
+func TestOnlyASingleNodeIsWarnedThatItDoesNotJoin(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		const warning = "not joining the nodes in cluster-join"
+		r := newRegion(t, 3, 1, "--replace-after", "0")
+		first := r.Members[0]
+		first.Start()
+		r.eventuallyOn(first, "SET", "key", "value")
+		first.Stop()
+		first.joinVia = r.Members[1]
+		first.Start()
+		r.eventuallyOn(first, "PING")
+		if got := r.countLogLines(warning); got != 1 {
+			t.Fatalf("a single node has logged %d warnings, want 1", got)
+		}
+		r.compact()
+		r.start()
+		for _, n := range r.Members {
+			n.Kill()
+			r.start()
+		}
+		if got := r.countLogLines(warning) - 1; got > 0 {
+			t.Errorf("members of a cluster of three nodes are told %d times that they are alone", got)
+		}
+	})
+}
+
+// A restarted replica learns only from a leader which configuration is committed.
+func TestStatusKnowsTheVotersAfterAnOutage(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1)
+		r.start()
+		r.kill()
+		r.Members[0].Start()
+		r.eventuallyOn(r.Members[0], "PING")
+		for _, g := range r.status().Groups {
+			if g.Voters != 3 {
+				t.Errorf("group %d has %d voters, want 3", g.Group, g.Voters)
+			}
+		}
+	})
+}

@@ -84,12 +84,13 @@ deploy_digest() {
 case ${1:-} in
 packages)
   # Each package runs once, the concurrent ones with the race detector. The packages named below are too slow for that, or
-  # gain little from it, and are left to race-unit. Many tests mostly wait, so the parallelism exceeds the number of CPUs.
+  # gain little from it, and are left to race-unit. The history suite still runs their code in a server with the race
+  # detector. Many tests mostly wait, so the parallelism exceeds the number of CPUs.
   use_memory_tmpdir
   if [ "${LARDER_TEST_ALL:-}" != 1 ]; then # property tests draw fewer cases, and always the same
     export RAPID_SEED=${RAPID_SEED:-1} RAPID_CHECKS=${RAPID_CHECKS:-40}
   fi
-  unraced='server(/config|/recovery)?|cluster|backup|engine(/.*)?|internal/search/(vector|replica)|benchmarks|cmd/.*|internal/test/.*'
+  unraced='server(/certs|/config|/recovery)?|aof|cluster|backup|lardertest|snapshot|engine(/.*)?|internal/search/(vector|replica)|benchmarks|cmd/.*|internal/test/.*'
   raced=$(concurrent_packages | grep -vxE "$module/($unraced)")
   others=$(unit_packages | grep -vxF -e "$raced" -e "$module/server")
   go_test -tags lockorder -p 4 -parallel 16 -timeout 20m "$module/server" $others
@@ -127,7 +128,8 @@ client)
   ;;
 deploy)
   digest=$(deploy_digest) || digest= # outside a Git checkout, everything runs
-  if [ "${LARDER_TEST_ALL:-}" != 1 ] && [ -n "$digest" ] && grep -qsxF "$digest" deploy/test/passed.sum; then
+  # The digest omits the Go code, so it excuses no test in make test-all, or in the workflow of a release.
+  if [ "${LARDER_TEST_ALL:-}" != 1 ] && [ "${LARDER_TEST_RELEASE:-}" != 1 ] && [ -n "$digest" ] && grep -qsxF "$digest" deploy/test/passed.sum; then
     echo "deploy, server/console and Dockerfile match deploy/test/passed.sum: running only the quick tests of deploy/test"
     cd deploy/test
     go_test -tags quick -count=1 -timeout 15m ./...

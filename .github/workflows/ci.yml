@@ -32,6 +32,7 @@ jobs:
       - run: .ci/run
         env:
           LARDER_REQUIRE_TOOLS: "1" # Fail rather than skip the tests with Redis 8.8, Valkey, RedisVL and Node.js.
+          LARDER_TEST_RELEASE: ${{ github.ref_type == 'tag' && '1' || '' }} # Ignore deploy/test/passed.sum.
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

@@ -59,6 +59,9 @@ func runInKubernetes(t *testing.T) {
 	if os.Getenv("LARDER_TEST_ALL") != "1" {
 		t.Skip("a long test, which runs Kubernetes: set LARDER_TEST_ALL=1")
 	}
+	if os.Getenv("LARDER_SKIP_KUBERNETES") == "1" {
+		t.Skip("LARDER_SKIP_KUBERNETES is set")
+	}
 	earlier, err := exec.Command("../../scripts/build-released.sh", earlierCommit).Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() != 3 {
 		t.Fatalf("cannot build %s: %v\n%s", earlierCommit, err, exit.Stderr)
@@ -71,10 +74,19 @@ func runInKubernetes(t *testing.T) {
 	cluster.Stdout, cluster.Stderr = t.Output(), &stderr
 	cluster.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	if err := cluster.Run(); cluster.ProcessState.ExitCode() == 77 {
-		t.Skip(stderr.String())
+		skipUnlessRequired(t, stderr.String())
 	} else if err != nil {
 		t.Fatalf("%v\n%s", err, stderr.String())
 	}
+}
+
+// skipUnlessRequired skips a scenario that cannot run here. With LARDER_REQUIRE_TOOLS=1, it fails instead.
+func skipUnlessRequired(t *testing.T, reason string) {
+	t.Helper()
+	if os.Getenv("LARDER_REQUIRE_TOOLS") == "1" {
+		t.Fatal("LARDER_REQUIRE_TOOLS is set, but the test cannot run: ", reason)
+	}
+	t.Skip(reason)
 }
 
 // install installs three pods, and waits for them.
@@ -91,7 +103,7 @@ const currentImage = `{image: {tag: current}, extraEnv: [{name: LARDER_CONF_ELEC
 func (r *release) installEarlier() {
 	r.t.Helper()
 	if os.Getenv(earlierVariable) == "" {
-		r.t.Skip("the Git history lacks " + earlierCommit)
+		skipUnlessRequired(r.t, "the Git history lacks "+earlierCommit)
 	}
 	r.set(`image: {tag: "0.6.0"}`)
 	r.set(`extraEnv: [{name: LARDER_TEST_HEARTBEAT, value: 5s}]`) // that release rejects election-timeout
@@ -361,7 +373,7 @@ func lostQuorum(r *release) {
 // restore uses encrypted backups in a directory of the machine.
 func restore(r *release) {
 	if _, err := exec.LookPath("age-keygen"); err != nil {
-		r.t.Skip(err)
+		skipUnlessRequired(r.t, err.Error())
 	}
 	recipient := r.sh(`mkdir -m 777 backups; age-keygen -o key.txt; kubectl create secret generic identity --from-file key.txt >&2; age-keygen -y key.txt`)
 	r.install(fmt.Sprintf(`

@@ -210,7 +210,7 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 		}
 	}
 	r.addSizes(v.Document, sizes, a.planner(), a.Clock())
-	r.Verdict = r.Outlook()
+	r.addVerdict()
 	return &r, nil
 }
 

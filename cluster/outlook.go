@@ -14,32 +14,53 @@ const MaxBehind = condition.MaxLag
 
 // Outlook describes, for operators, which nodes are unresponsive and what the loss of one more node would do.
 func (r *Report) Outlook() string {
+	findings, _ := r.findings()
+	return strings.Join(findings, " ")
+}
+
+// addVerdict sets Verdict, and its parts Problems and Tolerance.
+func (r *Report) addVerdict() {
+	findings, tolerance := r.findings()
+	r.Verdict, r.Tolerance = strings.Join(findings, " "), tolerance
+	r.Problems = slices.DeleteFunc(findings, func(text string) bool { return text == tolerance })
+}
+
+// findings returns the parts of the Outlook. tolerance is the only one that is not a problem, or "" if a shard cannot serve.
+func (r *Report) findings() (all []string, tolerance string) {
+	add := func(texts ...string) {
+		for _, text := range texts {
+			if text = strings.TrimSpace(text); text != "" {
+				all = append(all, text)
+			}
+		}
+	}
 	links := r.badLinks()
 	o := r.outlook(links)
-	var b strings.Builder
-	b.WriteString(r.damageWarning() + r.nodeWarning() + r.networkWarning(links) + r.absenceWarning(&o, links))
+	add(r.damageWarning(), r.nodeWarning(), r.networkWarning(links), r.absenceWarning(&o, links))
 	switch {
 	case len(o.oneShard) > 0:
-		fmt.Fprintf(&b, "%s, and so cannot serve commands while there are %d shards: merge them with larder cluster reshard 1.",
-			sentenceFor(o.oneShard, "has cluster-enabled no", "have cluster-enabled no"), len(r.Groups)-1)
+		add(fmt.Sprintf("%s, and so cannot serve commands while there are %d shards: merge them with larder cluster reshard 1.",
+			sentenceFor(o.oneShard, "has cluster-enabled no", "have cluster-enabled no"), len(r.Groups)-1))
 	case len(o.suspect) > 0:
-		b.WriteString(sentenceFor(o.suspect, "cannot serve commands until all of its voters answer", "cannot serve commands until all of their voters answer") +
+		add(sentenceFor(o.suspect, "cannot serve commands until all of its voters answer", "cannot serve commands until all of their voters answer") +
 			", because some may have lost writes, as in a power failure.")
 	case len(o.stopped) > 0:
-		b.WriteString(sentenceFor(o.stopped, "cannot serve commands until a majority of its voters answers.", "cannot serve commands until a majority of their voters answers."))
+		add(sentenceFor(o.stopped, "cannot serve commands until a majority of its voters answers.", "cannot serve commands until a majority of their voters answers."))
 	case o.tolerated == 0 && o.soleVoter != "":
-		fmt.Fprintf(&b, "The loss of node %s stops %s, and its disk alone has all acknowledged writes: it is the only voter.", o.soleVoter, joinWords(o.fragile))
+		tolerance = fmt.Sprintf("The loss of node %s stops %s, and its disk alone has all acknowledged writes: it is the only voter.", o.soleVoter, joinWords(o.fragile))
 	case o.tolerated == 0:
-		fmt.Fprintf(&b, "The loss of one more node may stop %s.", joinWords(o.fragile))
+		tolerance = fmt.Sprintf("The loss of one more node may stop %s.", joinWords(o.fragile))
 	case o.tolerated == 1:
-		b.WriteString("Any one node may be lost: the others continue, with all data.")
+		tolerance = "Any one node may be lost: the others continue, with all data."
 	default:
-		fmt.Fprintf(&b, "Any %d nodes may be lost: the others continue, with all data.", o.tolerated)
+		tolerance = fmt.Sprintf("Any %d nodes may be lost: the others continue, with all data.", o.tolerated)
 	}
-	if o.metaLeaderless && len(o.stopped) == 0 {
-		b.WriteString(" The meta group has no leader: the cluster cannot be changed until one is elected.")
+	if add(tolerance); o.metaLeaderless && len(o.stopped) == 0 {
+		add("The meta group has no leader: the cluster cannot be changed until one is elected.")
 	}
-	return b.String() + r.machineWarning() + r.zoneWarning() + strings.Join(append([]string{""}, r.Warnings...), " ")
+	add(r.machineWarning(), r.zoneWarning())
+	add(r.Warnings...)
+	return all, tolerance
 }
 
 // outlook is the fault tolerance that follows from a Report.

@@ -64,6 +64,22 @@ func TestOutlookDescribesFaultTolerance(t *testing.T) {
 	}
 }
 
+func TestVerdictSeparatesProblemsFromTolerance(t *testing.T) {
+	for shard, want := range map[string]struct {
+		problems  int
+		tolerance string
+	}{
+		"1l 2v 3v": {0, "Any one node may be lost: the others continue, with all data."},
+		"1l 2v 3s": {1, "The loss of one more node may stop shard 1."},
+		"1v 2s 3s": {2, ""},
+	} {
+		r := makeReport(3, shard)
+		if r.addVerdict(); len(r.Problems) != want.problems || r.Tolerance != want.tolerance || r.Verdict != r.Outlook() {
+			t.Errorf("%s: the problems are %q, and the tolerance is %q; want %+v", shard, r.Problems, r.Tolerance, want)
+		}
+	}
+}
+
 func TestOutlookWarnsOfSharedMachines(t *testing.T) {
 	for _, c := range []struct{ shard, machines, want string }{
 		{"1l 2v 3v", "aaa", " The loss of one machine can stop shard 1: the nodes h:1, h:2 and h:3 share one."},

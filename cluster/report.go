@@ -20,6 +20,8 @@ type Report struct {
 	ReadReplicas      int               `json:"read_replicas,omitempty" doc:"Additional non-voting replicas per shard"`
 	Settled           bool              `json:"settled" doc:"Every group has its desired members, and no move, migration or reshard is in progress"`
 	Verdict           string            `json:"verdict,omitempty" doc:"For operators: how many more failures the cluster tolerates"`
+	Problems          []string          `json:"problems,omitempty" doc:"The parts of the verdict that need attention"`
+	Tolerance         string            `json:"tolerance,omitempty" doc:"The rest of the verdict; absent while a shard cannot serve commands"`
 	Imbalance         Imbalance         `json:"imbalance" doc:"Load of the fullest node, relative to a fair share"`
 	Nodes             []NodeReport      `json:"nodes"`
 	Groups            []GroupReport     `json:"groups" doc:"The meta group, which has number 0, and the shards"`

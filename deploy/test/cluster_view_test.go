@@ -31,7 +31,8 @@ func largeStatus() map[string]any {
 		groups = append(groups, group)
 	}
 	return object{"nodes": nodes, "groups": groups, "moves": []object{}, "migrations": []object{}, "read_replicas": 1, "imbalance": object{"replicas": 1, "slots": 1.75},
-		"standby": []object{{"shard": 1, "source": id(7), "moment": time.Now().Add(-time.Minute).UnixMilli()}}}
+		"problems": []string{"Shard 900 cannot serve commands."},
+		"standby":  []object{{"shard": 1, "source": id(7), "moment": time.Now().Add(-time.Minute).UnixMilli()}}}
 }
 
 // TestLargeClusterIsShownInPortions: troubles come first, the rest can be found, and the overview counts what it cannot list.
@@ -44,7 +45,7 @@ func TestLargeClusterIsShownInPortions(t *testing.T) {
 	b.until(`document.querySelector("main h1")`)
 	b.js(`(real => window.fetch = (path, ...more) => path !== "/v1/status" ? real(path, ...more)
 		: Promise.resolve(Response.json(` + string(status) + `)))(fetch.bind(window)), location.hash = "overview"`)
-	for _, alarm := range []string{"5 nodes are not responding.", "Shard 900 has no leader.", "25 shards are missing read replicas.", "1.75 times its share of slots"} {
+	for _, alarm := range []string{"Shard 900 cannot serve commands.", "25 shards are missing read replicas.", "1.75 times its share of slots"} {
 		b.sees(alarm)
 	}
 	b.sees("This is a standby of cluster 007a0000")

@@ -22,12 +22,27 @@ func TestOverviewShowsAFailover(t *testing.T) {
 	b := open(t, second, "overview", 1200)
 	b.sees("Node 127.0.0.1:" + second.port)
 	b.sees("Any one node may be lost")
+	b.sees("Commands that it forwards count on the leader.")
+	b.sees("The loss of one machine can stop shard 1")
+	if n := b.count("No problems detected"); n != 0 {
+		t.Error("the overview detects no problems, and warns of one")
+	}
 	if err := leader.process.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	b.sees("This node has replaced an unresponsive leader")
 	b.sees("The loss of one more node may stop shard 1.")
+	b.until(`document.querySelector(".alarms").innerText.includes("does not answer")`)
+	if n := b.count("Node 127.0.0.1:" + leader.port); n != 1 {
+		t.Errorf("the lost node is reported %d times, want once", n)
+	}
 	b.picture("failover")
+}
+
+// count returns how often a text occurs in the overview's alarms and verdict.
+func (b *tab) count(text string) int {
+	b.t.Helper()
+	return strings.Count(ask[string](b, `[...document.querySelectorAll(".alarms, p[role=status]")].map(e => e.innerText).join("\n")`), text)
 }
 
 func TestOverviewWarnsOfLimits(t *testing.T) {
@@ -36,7 +51,7 @@ func TestOverviewWarnsOfLimits(t *testing.T) {
 	if out, err := openssl.CombinedOutput(); err != nil {
 		t.Skipf("cannot create a certificate: %v\n%s", err, out)
 	}
-	s := start(t, "--tls-port", freePort(t), "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no",
+	s := start(t, "--tls-port", freePort(t), "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no", "--maxmemory", "200mb",
 		"--db-config", "3", "maxbytes", "1mb", "policy", "noeviction")
 	eventually(t, "database 3 is full", func() bool {
 		return strings.Contains(s.do([]string{"SELECT", "3"}, []string{"APPEND", "k", strings.Repeat("x", 100_000)}), "-OOM")
@@ -44,4 +59,7 @@ func TestOverviewWarnsOfLimits(t *testing.T) {
 	b := open(t, s, "overview", 1200)
 	b.sees("The TLS certificate of this node expires in 1 d 23 h")
 	b.sees("Database 3 is full")
+	b.sees("of 200 MiB")
+	b.press("Cluster")
+	b.sees("Scrub: files not verified yet")
 }

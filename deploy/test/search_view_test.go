@@ -102,7 +102,7 @@ func TestSearchView(t *testing.T) {
 	b.setField("Order", "DESC")
 	b.submit("Query", "@price:[2 +inf]")
 	b.sees("23 results in ")
-	b.hasRow("Results", "product:24", productMarkup, "24", "vector, 2 × FLOAT32", "binary, 2 kB", strings.Repeat("€", 33)+" … 3 kB")
+	b.hasRow("Results", "product:24", productMarkup, "24", "vector, 2 × FLOAT32", "binary, 2 KiB", strings.Repeat("€", 33)+" … 2.9 KiB")
 	if ask[bool](b, `!!document.querySelector("main img, main b")`) {
 		t.Error("a document's text has become markup")
 	}

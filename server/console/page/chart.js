@@ -1,31 +1,35 @@
 // A chart of the last hour. Its heading shows the values under the pointer, or else the latest ones.
 import uPlot from "./vendor/uPlot.esm.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
-import {clock} from "./figures.js"
+import {clock, clockWithSeconds} from "./figures.js"
 
 const colour = name => () => getComputedStyle(document.documentElement).getPropertyValue(name)
 const strokes = [colour("--first"), colour("--second")]
 
-function draw(place, series, write, top, point) {
+// timeLabels includes the seconds if the ticks are less than a minute apart.
+const timeLabels = (_, ticks, __, ___, step) => ticks.map(t => (step < 60 ? clockWithSeconds : clock)(t * 1000))
+
+function draw(place, series, write, top, steps, point) {
   const axis = {stroke: colour("--quiet"), font: "11px system-ui, sans-serif", grid: {stroke: colour("--rule"), width: 1},
     ticks: {show: false}}
   return new uPlot({
     width: place.clientWidth, height: 130, legend: {show: false}, padding: [8, 6, 0, 0],
     cursor: {sync: {key: "hour"}, drag: {x: false, y: false}, points: {size: 5}},
     scales: {y: {range: (_, __, most) => [0, top ?? (most > 0 ? most * 1.08 : 1)]}},
-    axes: [{...axis, size: 24, space: 60, values: (_, at) => at.map(t => clock(t * 1000))},
-      {...axis, size: 52, space: 28, values: (_, at) => at.map(write)}],
+    axes: [{...axis, size: 24, space: 60, values: timeLabels},
+      {...axis, size: 56, space: 28, values: (_, at) => at.map(write), ...steps && {incrs: steps}}],
     series: [{}, ...series.map((s, i) => ({label: s.name, stroke: strokes[i], width: 1.5, points: {show: false}}))],
     hooks: {setCursor: [u => point(u.cursor.idx)]},
   }, [[], ...series.map(() => [])], place)
 }
 
-export function Chart({title, times, series, write, top}) {
+// steps, if set, lists the possible distances between the ticks of the vertical axis.
+export function Chart({title, times, series, write, top, steps}) {
   const place = useRef(null), plot = useRef(null)
   const [at, point] = useState(null)
   useEffect(() => {
     const at = place.current
-    const made = plot.current = draw(at, series, write, top, point)
+    const made = plot.current = draw(at, series, write, top, steps, point)
     const watch = new ResizeObserver(() => made.setSize({width: at.clientWidth, height: 130}))
     watch.observe(at)
     const dark = matchMedia("(prefers-color-scheme: dark)")

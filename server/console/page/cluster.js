@@ -49,10 +49,10 @@ function Readers({each, shards}) {
 // Scrub shows when all nodes had last verified their files and compared their replicas, and what they found.
 function Scrub({nodes, replicated}) {
   const list = nodes.filter(n => n.scrub)
-  const ago = times => Math.min(...times) ? `${span(Math.max(Date.now() - Math.min(...times), 0))} ago` : "not yet"
+  const when = (done, times) => Math.min(...times) ? `${done} ${span(Math.max(Date.now() - Math.min(...times), 0))} ago` : `not ${done} yet`
   const compared = list.filter(n => n.replicas).map(n => n.scrub.compared ?? 0)
-  return list.length > 0 && html`<p>Scrub: files verified <${State} bad=${list.some(n => n.scrub.late)}>${ago(list.map(n => n.scrub.verified ?? 0))}<//>${
-    replicated && compared.length > 1 && `, replicas compared ${ago(compared)}`}.${list.some(n => n.scrub.running) && " One is running."}</p>
+  return list.length > 0 && html`<p>Scrub: files <${State} bad=${list.some(n => n.scrub.late)}>${when("verified", list.map(n => n.scrub.verified ?? 0))}<//>${
+    replicated && compared.length > 1 && `, replicas ${when("compared", compared)}`}.${list.some(n => n.scrub.running) && " One is running."}</p>
     ${list.filter(n => n.scrub.problem).slice(0, 5).map(n => html`<p class="fault">${n.client}: ${n.scrub.problem}</p>`)}`
 }
 
@@ -125,7 +125,7 @@ export function Cluster() {
   ]
   const replica = r => html`<li><${State}
     bad=${!r.answers || !!r.reason || r.role === "missing"}>${node(r.node)}<//> <small>${r.reads && r.role === "learner" ? "read replica" : r.role}${!r.answers ? ", unresponsive" : r.reason && `, ${r.reason}`}${
-    r.lag > 0 && `, ${plural(r.lag, "entry", "entries")} behind`}</small></li>`
+    r.lag > 0 && `, ${plural(r.lag, "entry", "entries")} behind`}${r.damage && `: ${r.damage}`}</small></li>`
   const shardRow = g => [
     g.group || "meta", g.group ? count(slots(g.slots)) : "", g.group ? written(g.slots) : "",
     ...g.load ? [count(g.load.keys), size(g.load.bytes), count(g.load.requests)] : ["", "", ""],

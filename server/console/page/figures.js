@@ -14,12 +14,13 @@ export function about(n) {
   return fixed(n, n < 10 ? 1 : 0)
 }
 
+// size formats a number of bytes in powers of 1024, which "mb" and "gb" mean in directives.
 export function size(bytes) {
   if (bytes == null) return "–"
   let n = Number(bytes), unit = 0
-  const units = ["B", "kB", "MB", "GB", "TB", "PB"]
-  while (n >= 999.5 && unit < units.length - 1) {
-    n /= 1000
+  const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]
+  while (n >= 1023.5 && unit < units.length - 1) {
+    n /= 1024
     unit++
   }
   return `${fixed(n, unit && n < 99.95 ? 1 : 0)}\u00a0${units[unit]}`
@@ -54,11 +55,12 @@ export const clock = ms => {
   const d = new Date(ms)
   return `${two(d.getHours())}:${two(d.getMinutes())}`
 }
+export const clockWithSeconds = ms => `${clock(ms)}:${two(new Date(ms).getSeconds())}`
 
 // moment formats a Unix time in milliseconds, omitting the date if it is today.
 export function moment(ms) {
   const d = new Date(Number(ms))
-  const time = `${clock(d)}:${two(d.getSeconds())}`
+  const time = clockWithSeconds(d)
   return day(d) === day(new Date()) ? time : `${day(d)} ${time}`
 }
 export const plural = (n, one, many = one + "s") => `${count(n)} ${Number(n) === 1 ? one : many}`

@@ -15,28 +15,17 @@ export const uneven = 1.5
 // each returns one sentence per item, or a summary if there are more than three.
 const each = (items, one, many) => items.length > 3 ? [many(count(items.length))] : items.map(one)
 
-// alarms lists the cluster's problems as sentences.
+// alarms lists the cluster's problems as sentences. It adds only those that the status does not state itself.
 export function alarms(info = {}, status = {}) {
   const groups = status.groups ?? []
   const unread = groups.filter(g => g.group && g.replicas.filter(r => r.reads && r.answers).length < (status.read_replicas ?? 0))
   const list = [
-    ...each((status.nodes ?? []).filter(n => !n.answers), n => `Node ${n.client} is not responding.`, n => `${n} nodes are not responding.`),
-    ...each(groups.filter(g => !g.leader), g => `${g.group ? `Shard ${g.group}` : "The meta group"} has no leader.`, n => `${n} shards have no leader.`),
+    ...status.problems ?? [],
     ...each(unread, g => `Shard ${g.group} is missing read replicas.`, n => `${n} shards are missing read replicas.`),
   ]
   for (const what of ["replicas", "slots"]) {
     if (status.imbalance?.[what] > uneven) list.push(`A node has ${status.imbalance[what].toFixed(2)} times its share of ${what}.`)
   }
-  list.push(...each((status.nodes ?? []).filter(n => n.health && n.health.disk !== "healthy"), n => `The disk of ${n.client} is ${n.health.disk}.`,
-    n => `${n} nodes have slow or stalled disks.`))
-  list.push(...each((status.nodes ?? []).filter(n => n.health?.starved), n => `Node ${n.client} lacks CPU time.`, n => `${n} nodes lack CPU time.`))
-  const client = id => status.nodes.find(n => n.id === id)?.client ?? id
-  const links = (status.nodes ?? []).flatMap(n => (n.health?.links?.peers ?? []).filter(l => l.running && ["slow", "down"].includes(l.state))
-    .map(l => `The link from ${n.client} to ${client(l.node)} is ${l.state}.`))
-  list.push(...each(links, text => text, n => `${n} links between nodes are slow or down.`))
-  const stuck = groups.flatMap(g => g.replicas.filter(r => r.answers && r.condition?.split(",").includes("stuck"))
-    .map(r => `Node ${client(r.node)} acknowledges no entries of ${g.group ? `shard ${g.group}` : "the meta group"}.`))
-  list.push(...each(stuck, text => text, n => `${n} replicas acknowledge no entries.`))
   list.push(...each((status.nodes ?? []).filter(n => n.scrub?.mismatches), n => `Replicas on ${n.client} differed from others in the last scrub.`,
     n => `Replicas on ${n} nodes differed from others in the last scrub.`))
   list.push(...each((status.nodes ?? []).filter(n => n.scrub?.damaged_files), n => `The last scrub found damaged files on ${n.client}.`,
@@ -52,18 +41,17 @@ export function alarms(info = {}, status = {}) {
   const unstored = (status.logs ?? []).filter(l => l.error)
   list.push(...each(unstored, l => `The log of shard ${l.shard} is not being archived: ${l.error}`,
     n => `The logs of ${n} shards are not being archived: ${unstored[0].error}`))
-  const damaged = groups.flatMap(g => g.replicas.filter(r => r.damage).map(r => ({...r, group: g.group})))
-  list.push(...each(damaged, r => `A replica of ${r.group ? `shard ${r.group}` : "the meta group"} on node ${r.node.slice(0, 8)} is damaged: ${r.damage}`,
-    n => `${n} replicas are damaged: ${damaged[0].damage}`))
   if (info.larder_repairs > 0) list.push(`Repairs of damage on this node since its start: ${info.larder_repairs}. Check its disk.`)
   if (info.larder_disk_full === "1") list.push("The disk is full: writes that add data are refused.")
   if (info.larder_writes_refused_cause === "maxmemory") list.push("maxmemory is reached: writes that add data are refused. Delete keys, or raise the limit.")
   if (info.larder_writes_refused_cause === "followers-disk-full") list.push("The disks of too many followers are full: writes that add data are refused.")
   if (info.larder_writes_held === "1") list.push("Writes are stalled, waiting for memory or disk space.")
   if (info.rdb_last_bgsave_status === "err") list.push("The last checkpoint failed: the log grows, and a restart takes longer.")
-  if (info.master_link_status === "down") list.push("This node is a follower, and its shard has no leader.")
+  if (info.master_link_status === "down" && !status.problems) list.push("This node is a follower, and its shard has no leader.")
   return list
 }
+
+const powersOfTwo = Array.from({length: 51}, (_, i) => 2 ** i)
 
 function Charts({history}) {
   const {times, of} = useMemo(() => {
@@ -80,11 +68,13 @@ function Charts({history}) {
   const percent = v => v == null ? "–" : `${v.toFixed(1).replace(".0", "")}\u00a0%`
   return html`<div class="charts">
     <${Chart} title="Commands per second" times=${times} series=${of.commands} write=${about} />
-    <${Chart} title="Hit rate" times=${times} series=${of.rate} write=${percent} top=${100} />
+    ${of.rate[0].values.some(v => v != null) ? html`<${Chart} title="Hit rate" times=${times} series=${of.rate} write=${percent} top=${100} />`
+      : html`<section class="chart"><h2>Hit rate</h2>
+        <p class="quiet">This node has looked up no keys in the last hour. Commands that it forwards count on the leader.</p></section>`}
     <${Chart} title="Latency, with waiting" times=${times} series=${of.latency} write=${micros} />
     <${Chart} title="Slowest reply" times=${times} series=${of.slowest} write=${micros} />
-    <${Chart} title="Memory" times=${times} series=${of.memory} write=${size} />
-    <${Chart} title="Disk" times=${times} series=${of.disk} write=${size} />
+    <${Chart} title="Memory" times=${times} series=${of.memory} write=${size} steps=${powersOfTwo} />
+    <${Chart} title="Disk" times=${times} series=${of.disk} write=${size} steps=${powersOfTwo} />
   </div>`
 }
 
@@ -117,7 +107,7 @@ export function Overview() {
       <a href="#cluster">Show replication lag</a></p>`}
     ${wrong.length > 0 && html`<ul class="alarms" role="alert">${wrong.map(w => html`<li>${w}</li>`)}</ul>`}
     ${known && !wrong.length && html`<p class="well" role="status">No problems detected.</p>`}
-    ${status.value?.verdict && html`<p role="status">${status.value.verdict}</p>`}
+    ${status.value?.tolerance && html`<p role="status">${status.value.tolerance}</p>`}
     ${figures.error && html`<p class="quiet">Some metrics are unavailable: ${reason(figures.error)}.</p>`}
     ${status.error && html`<p class="quiet">The cluster's status is unavailable: ${reason(status.error)}.</p>`}
     ${slow.error && html`<p class="quiet">The slow log is unavailable: ${reason(slow.error)}.</p>`}

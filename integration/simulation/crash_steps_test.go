@@ -217,6 +217,7 @@ func TestCrashAtEachStepOfAnInstallation(t *testing.T) {
 			victim := r.Members[2]
 			r.crashAtEachStep(procedure{
 				victim: victim,
+				path:   "shard-1",
 				logs:   "a snapshot has been installed",
 				begin: func(arm func()) {
 					defer r.cutOff(victim)()

@@ -113,12 +113,13 @@ func (d Dir) markLogLost() (err error) {
 	return nil
 }
 
-// RemoveSetAside deletes the damaged copies of a subdirectory. A failure is only logged, since it merely wastes space.
+// RemoveSetAside deletes the damaged copies of a subdirectory. It does so durably, so that takeBackStore does not find one
+// from an earlier repair. A failure is only logged, since it merely wastes space.
 func (d Dir) RemoveSetAside(name string) {
 	names, err := d.FS.List(d.Path)
 	for _, found := range names {
 		if found == damagedPrefix+name || strings.HasPrefix(found, damagedPrefix+name+".") {
-			err = errors.Join(err, d.FS.RemoveAll(filepath.Join(d.Path, found)))
+			err = errors.Join(err, d.FS.RemoveAll(filepath.Join(d.Path, found)), fsutil.SyncDir(d.FS.OpenDir, d.Path))
 		}
 	}
 	if err != nil {

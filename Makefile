@@ -37,12 +37,12 @@ SERVER_SUITES = test-packages test-processes test-simulation test-integration te
 SUITES = $(SERVER_SUITES) test-unit test-history test-race-unit test-race-processes test-race-history
 
 # Releases are built without cgo, so tests run that configuration too. scripts/test-suite.sh turns cgo on for the race detector.
-build build-test-server build-and-lint lint test test-all test-client-and-history jepsen simulate $(SUITES): export CGO_ENABLED = 0
+build build-test-server lint test test-all test-client-and-history jepsen simulate $(SUITES): export CGO_ENABLED = 0
 
 # Compilers, linters and tests collect garbage half as often as by default, as the server does.
 test test-all lint simulate: export GOGC ?= 200
 
-.PHONY: help run build package release tools lint vet-macos test test-all test-race test-client-and-history build-and-lint build-test-server $(SUITES) \
+.PHONY: help run build package release tools lint vet-macos test test-all test-race test-client-and-history build-test-server $(SUITES) \
 	bench fuzz jepsen simulate clean
 
 help:
@@ -76,8 +76,8 @@ vet-macos:
 # Downloads and tests of real processes spend much of their time waiting, so they run beside other work.
 test: STARTED := $(shell date +%s)
 test:
-	@$(MAKE) --no-print-directory -j2 tools build-and-lint
-	@$(MAKE) --no-print-directory test-packages
+	@$(MAKE) --no-print-directory -j2 tools build-test-server
+	@$(MAKE) --no-print-directory lint test-packages
 	@$(MAKE) --no-print-directory -j3 test-processes test-client-and-history test-simulation
 	@$(MAKE) --no-print-directory test-deploy
 	@echo "make test passed in $$(($$(date +%s) - $(STARTED))) s"
@@ -87,9 +87,6 @@ test-all:
 	@MAKE="$(MAKE)" scripts/run-stages.sh $(STAGES)
 
 test-race: test-race-unit test-race-client test-race-processes test-race-history
-
-build-and-lint: build-test-server
-	@scripts/lint.sh
 
 test-client-and-history: test-client
 	@scripts/test-suite.sh history

@@ -25,7 +25,7 @@ func TestBlessedKeysAreNotEvicted(t *testing.T) {
 		t.Errorf("%d of %d blessed keys are left, %d keys were evicted", got, kept, infoOf(c, "evicted_keys"))
 	}
 	c.Must("FLUSHALL", "+OK\r\n")
-	text, full := strings.Repeat("v", fillValue), false
+	text, full := strings.Repeat("v", 8*fillValue), false // each key takes two round trips
 	for i := 0; i < 40_000 && !full; i++ {
 		key := fmt.Sprint("all:", i)
 		if full = c.Do("SET", key, text) == oom; !full {

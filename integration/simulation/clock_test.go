@@ -10,6 +10,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // The new replica does not adopt the jump at once, so keys do not expire when it becomes the leader.
@@ -69,6 +70,9 @@ func (r *region) wantTTL(key string, want time.Duration) {
 func TestWrongClockOfAMinorityIsNotImposed(t *testing.T) {
 	for _, wrong := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
 		for index, first := range []bool{true, true, false} { // the first node's checkpoint knows no other node
+			if !long.All() && (wrong < 0) != (index == 2) { // each node gets one of the errors
+				continue
+			}
 			simulate(t, func(t *testing.T) {
 				r := newRegion(t, 3, 1)
 				r.start()

@@ -98,7 +98,7 @@ func (m *Member) initIdentity(v *config.Values) (known bool, err error) {
 		return known, errors.New("cluster-expect needs cluster-join: the addresses of the nodes that bootstrap the cluster together")
 	}
 	if (!joins || v.Cluster.Expect > 0) && v.Cluster.Shards > 1 && !v.Cluster.Enabled {
-		return known, errors.New("more than one shard needs cluster-enabled yes: clients must route commands by slot")
+		return known, errors.New("more than one shard needs cluster-enabled yes at the first start: otherwise begin with one, and add more with larder cluster move-database or spread-database")
 	}
 	*m.ID = Identity{Node: datadir.RandomHex()}
 	if !joins {

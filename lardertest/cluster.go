@@ -52,8 +52,8 @@ type Cluster struct {
 // spread over the nodes and the cluster can fail over, which takes three nodes. Each node has a replica of all data,
 // unless the directive replicas is given.
 //
-// Any node accepts any command, also after [Cluster.MoveDatabase] or [Cluster.SpreadDatabase] has added shards. The directive
-// "shards N" spreads all databases from the start. With "cluster-enabled yes", the nodes speak the protocol of Redis Cluster instead.
+// Any node accepts any command, also after [Cluster.MoveDatabase] or [Cluster.SpreadDatabase] has added shards. With the
+// directives "cluster-enabled yes" and "shards N", the nodes speak the protocol of Redis Cluster instead.
 func StartCluster(t testing.TB, nodes int, directives ...string) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t, starter: goroutineID(), directives: directives}

@@ -17,6 +17,7 @@ import (
 )
 
 func TestServerMovesAndSpreadsDatabases(t *testing.T) {
+	long.Test(t, "waits for three migrations")
 	t.Parallel()
 	s := lardertest.Start(t)
 	s.Do("MSET", "a", 1, "b", 2)

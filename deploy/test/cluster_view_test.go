@@ -5,6 +5,8 @@ package test
 import (
 	"encoding/json"
 	"fmt"
+	"os/exec"
+	"slices"
 	"testing"
 	"time"
 )
@@ -66,4 +68,33 @@ func TestLargeClusterIsShownInPortions(t *testing.T) {
 	rows("Shards", 1, "417")
 	rows("Nodes", 4, "10.0.0.17:6379")
 	b.picture("found")
+}
+
+// TestDatabasesOnSeveralShards opens the console of a node without cluster mode that lacks a replica of some shards.
+func TestDatabasesOnSeveralShards(t *testing.T) {
+	first := start(t, "--cluster-secret", "of-the-test", "--replicas", "1", "--cluster-port", freePort(t))
+	second := start(t, "--cluster-secret", "of-the-test", "--cluster-port", freePort(t), "--cluster-join", "127.0.0.1:"+first.port)
+	change := func(args ...string) {
+		t.Helper()
+		if out, err := exec.Command(program, slices.Concat([]string{"cluster"}, args, []string{"--addr", "127.0.0.1:" + first.port})...).CombinedOutput(); err != nil {
+			t.Fatalf("larder cluster %v: %v\n%s", args, err, out)
+		}
+	}
+	first.do(sessions(100)...)
+	first.do([]string{"SELECT", "1"}, []string{"SET", "job", "waiting"})
+	change("spread-database", "0", "--shards", "2", "--force", "--watch")
+	change("move-database", "1", "--to", "new", "--force", "--watch")
+
+	b := open(t, second, "cluster", 1200)
+	b.until(`[...document.querySelectorAll("[aria-label=Databases] tbody tr")].map(row => [...row.cells].map(cell => cell.textContent).join("|"))
+		.join(";").replace(/\s*\(.*?\)/g, "") === "0|spread|1, 2;1|whole|3;2-127|whole|1"`)
+	b.js(`(real => window.fetch = async (path, ...more) => path !== "/v1/status" ? real(path, ...more) : Response.json({...await (await real(path, ...more)).json(),
+		reshard: {shards: 1, databases: "2", goal: "a move of database 2 to shard 3", state: "running", slots: 16384, moved: 0, bytes_left: 1000, estimate: {percent: 0}}})
+		)(fetch.bind(window))`)
+	b.sees("A move of database 2 to shard 3: running.")
+	b.picture("cluster")
+	b.press("Keys")
+	b.until(`document.querySelector("[role=treeitem]")?.textContent === "session:100"`)
+	b.js(`location.hash = "keys/1/job"`)
+	b.until(`document.querySelector("main").textContent.includes("waiting") || document.querySelector("textarea")?.value === "waiting"`)
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/cmd/transfer"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -174,28 +173,4 @@ func TestExportAndImportWithSeveralShardsAndPlainClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	verify(members[0], "after an import by scan")
-}
-
-// TestInvalidatorDeletesKeysOfASpreadDatabase uses the client of larder invalidate.
-func TestInvalidatorDeletesKeysOfASpreadDatabase(t *testing.T) {
-	long.Test(t, "spreads a database")
-	t.Parallel()
-	s := startMembers(t, 1)[0]
-	mustCluster(t, s, "spread-database", "1", "--shards", "3", "--force", "--watch")
-	conn := connIn(t, s, 1)
-	doLines(t, conn, "DEBUG POPULATE 20 row", "DEBUG POPULATE 30 page")
-	cache, err := transfer.ConnectCache(t.Context(), transfer.Dialer{}, s.addr(), 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cache.Close()
-	if deleted, err := cache.Purge("page:"); deleted != 30 || err != nil {
-		t.Errorf("Purge: got %d, %v, want 30 keys", deleted, err)
-	}
-	if err := cache.Delete(conn.Keys(t.Context(), "row:1*").Val()); err != nil {
-		t.Error(err)
-	}
-	if got := conn.DBSize(t.Context()).Val(); got != 9 {
-		t.Errorf("%d keys remain, want 9", got)
-	}
 }

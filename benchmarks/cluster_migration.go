@@ -76,7 +76,7 @@ func (b *bench) reportWatchers(all []*keyWatcher, load *pacedLoad, from, to time
 	for _, w := range all {
 		wrong = append(wrong, w.wrong...)
 	}
-	b.report.wantZero("errors returned by go-redis's cluster client", failed)
+	b.report.wantZero("errors returned by go-redis", failed)
 	b.report.wantZero("wrong values read", len(wrong))
 	if failed > 0 {
 		b.report.note("The first error: %v", load.firstError())

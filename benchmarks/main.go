@@ -10,6 +10,7 @@
 // The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go).
 // The part "bulk" measures backups and new replicas (bulk.go), and "scale" one large node (scale.go).
 // The part "reshard" measures the rate of slot migrations beside Kvrocks and Valkey (reshard.go).
+// The part "growth" measures several shards with plain clients (growth.go).
 // These, "transfer" (rollout.go) and "disk" run only if -only names them.
 //
 // The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go), and "fleet" thousands of TLS clients under CPU quotas
@@ -117,6 +118,7 @@ var measurements = []measurement{
 	{"search", (*bench).search},
 	{"bulk", (*bench).bulk},
 	{"reshard", (*bench).reshard},
+	{"growth", (*bench).growth},
 	{"disk", (*bench).disk},
 	{"scale", (*bench).largeNode},
 	{"slowdisk", (*bench).slowDisk},
@@ -128,7 +130,7 @@ var measurements = []measurement{
 var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady", "backup": "bulk", "replication": "writes", "catchup": "bulk"}
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "reshard", "disk", "scale", "slowdisk", "steady", "fleet"}
+var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "steady", "fleet"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -33,6 +34,14 @@ func TestOperationsAsWritten(t *testing.T) {
 	}
 	if strings.Contains(out, "+ echo 'not settled") {
 		t.Errorf("the upgrade was abandoned:\n%s", out)
+	}
+}
+
+// TestGrowthAsWritten runs docs/growth.md.
+func TestGrowthAsWritten(t *testing.T) {
+	long.Test(t, "runs a whole page of the manual, including its waits")
+	if out, want := runPage(t, "growth.md"), regexp.MustCompile(`\n0 +spread +1, 2, 3, 4\n1 +whole +2\n2 +whole +3\n`); !want.MatchString(out) {
+		t.Errorf("the output does not match %q:\n%s", want, out)
 	}
 }
 

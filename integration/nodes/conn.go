@@ -69,6 +69,9 @@ func (c *Conn) Do(timeout time.Duration, commands ...[]string) ([]Reply, error) 
 	return replies, nil
 }
 
+// Receive reads a further reply, such as a published message, within the timeout of the last Do.
+func (c *Conn) Receive() (Reply, error) { return readReply(c.in, 0) }
+
 // Limits on the length of a string or array, and on the nesting of arrays.
 const (
 	maxReplyLength = 64 << 20

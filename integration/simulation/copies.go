@@ -93,7 +93,7 @@ func (r *Run) planRestore(at time.Time) error {
 // newCopy creates a cluster with the source's configuration. A copy of several shards has fewer nodes for the same data,
 // so it gets no limits on its nodes.
 func (r *Run) newCopy(name string, nodes int, directives ...string) *Cluster {
-	if !r.Features["shards"] {
+	if !r.isSharded() {
 		directives = append(directives, r.settings.nodeLimits()...)
 	}
 	return r.newCluster(name, nodes, directives...)

@@ -43,6 +43,7 @@ var features = []feature{
 	// Topology and configuration. The default is three nodes with one shard.
 	{name: "single-node", percent: 14},
 	{name: "shards", percent: 55, replicated: true},
+	{name: "databases", percent: 50, replicated: true}, // without cluster mode; shards come and go
 	{name: "lease-reads", percent: 35, replicated: true},
 	{name: "histories", percent: 35, workload: newHistories},
 
@@ -56,6 +57,8 @@ var features = []feature{
 	{name: "feeds", percent: 35, workload: newFeed},
 	{name: "queues", percent: 45, workload: newQueue},
 	{name: "forwarding", percent: 60, replicated: true, workload: newForwarding},
+	{name: "tracking", percent: 50, replicated: true, workload: newTracking},
+	{name: "database-ledger", percent: 70, needs: []string{"databases"}, workload: newLedger},
 	{name: "huge-collection", percent: 30, workload: newHugeCollection},
 	{name: "search", percent: 50, keys: &documentKeys},
 	{name: "collections", percent: 50, keys: &collectionKeys},
@@ -82,6 +85,8 @@ var features = []feature{
 	{name: "scrub", percent: 35, weight: 2, operation: onSource(startScrub)},
 	{name: "migrate", percent: 80, needs: []string{"shards"}, weight: 6, operation: onSource(migrateSlots)},
 	{name: "reshard", percent: 50, needs: []string{"shards"}, weight: 3, operation: reshard},
+	{name: "move-database", percent: 90, needs: []string{"databases"}, weight: 4, operation: moveDatabase},
+	{name: "spread-database", percent: 70, needs: []string{"databases"}, weight: 2, operation: spreadDatabase},
 	{name: "move", percent: 55, needs: []string{"shards"}, weight: 3, operation: onSource(moveReplica)},
 	{name: "drain", percent: 35, needs: []string{"shards"}, weight: 1, operation: onSource(drain)},
 	{name: "hold", percent: 35, needs: []string{"shards"}, weight: 2, operation: onSource(pauseAndResume)},
@@ -153,12 +158,13 @@ var otherLimits = []string{"db-limit", "feeds"}
 // conflicts lists the sets of features that no seed has together.
 var conflicts = func() [][]string {
 	sets := [][]string{{"no-overflow", "maxdisk"}, {"no-overflow", "huge-collection"}, {"shards", "forwarding"}, {"degraded-disk", "degraded-links"}}
+	sets = append(sets, []string{"shards", "databases"}, []string{"shards", "tracking"}, []string{"reset-clock", "databases"})
 	sets = append(sets, []string{"reset-clock", "restore"}, []string{"reset-clock", "standby"})                             // both use the dates of entries
 	for _, name := range []string{"migrate", "reshard", "migrate-near-limit", "move-near-maxdisk", "move-near-maxmemory"} { // deadlines could move between different clocks
 		sets = append(sets, []string{"reset-clock", name})
 	}
 	sets = append(sets, []string{"reset-clock", "upgrade"}) // a reset needs feature level 8
-	// With several shards there is only one database, so these workloads would lose keys to the cache's limit.
+	// In cluster mode there is only one database, so these workloads would lose keys to the cache's limit.
 	for _, durable := range []string{"histories", "queues", "huge-collection", "ledger"} {
 		for _, limit := range []string{"db-limit", "maxdisk", "no-overflow"} {
 			sets = append(sets, []string{"shards", durable, limit})

@@ -20,6 +20,8 @@ const (
 // alertingFields matches the fields of INFO that make a rule of deploy/alerts.yml fire when they last.
 var alertingFields = regexp.MustCompile(`(?m)^larder_(bad_links|stuck_replicas|cpu_starved|disk_slow|disk_stalled|disk_full|writes_held|damaged_replicas):[1-9]|,silent_replicas=[1-9]`)
 
+var shardLines = regexp.MustCompile(`(?m)^shard\d+:state=`)
+
 // watchOutages writes through each node until stop is closed. It records a failure if the writes through a node have failed
 // for maxSilentOutage, whatever the cause, while its status is reassuring or no alert would fire.
 func (c *Cluster) watchOutages(stop <-chan struct{}) {
@@ -83,8 +85,8 @@ func (n *Node) checkOutageIsReported() error {
 		}
 		info += reply.Text
 	}
-	leaderless := slices.ContainsFunc([]int{1, n.cluster.shards}, func(shard int) bool {
-		return !strings.Contains(info, fmt.Sprintf("shard%d:state=leader", shard))
+	leaderless := slices.ContainsFunc(shardLines.FindAllString(info, -1), func(prefix string) bool {
+		return !strings.Contains(info, prefix+"leader")
 	})
 	if !leaderless && !alertingFields.MatchString(info) {
 		return errors.New("no alert would fire")

@@ -210,11 +210,14 @@ func (r *Run) eachWorkload(do func(workload) error) error {
 	return nil
 }
 
+// isSharded reports whether the source may have several shards.
+func (r *Run) isSharded() bool { return r.Features.hasAny("shards", "databases") }
+
 func (r *Run) nodeCount() int {
 	switch {
 	case r.Features["single-node"]:
 		return 1
-	case r.Features["shards"]:
+	case r.isSharded():
 		return 4
 	}
 	return 3
@@ -227,7 +230,7 @@ func (r *Run) newCluster(name string, nodes int, directives ...string) *Cluster 
 		shards = 2
 	}
 	c := newCluster(r.Seed, nodes, shards, filepath.Join(r.Dir, name))
-	c.reshards = r.Features.hasAny("reshard", "ledger", "move-near-maxdisk", "move-near-maxmemory")
+	c.reshards = r.Features.hasAny("databases", "reshard", "ledger", "move-near-maxdisk", "move-near-maxmemory")
 	if r.Features["lease-reads"] {
 		c.useLeaseReads(r.Seed)
 	}

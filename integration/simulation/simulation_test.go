@@ -63,12 +63,13 @@ func runSeed(t *testing.T, r *Run, filter string) (exercised FeatureSet, passed 
 	return exercised, passed
 }
 
-// TestFixedSeeds simulates two seeds with many features each.
+// TestFixedSeeds simulates three seeds with many features each.
 func TestFixedSeeds(t *testing.T) {
 	requireSimulatedLocks(t)
 	for seed, features := range []string{
 		"histories lease-reads db-limit feeds queues search scripts expiry field-ttls grace power isolate damage-values forwarding reset-links",
 		"shards db-directive search collections locks rate-limits restore migrate db-config-outage",
+		"move-database spread-database database-ledger forwarding tracking feeds db-limit restore kill",
 	} {
 		runSeed(t, &Run{Seed: uint64(seed), MinDuration: 6 * time.Second, CopyObservation: 2 * time.Second}, "only "+features)
 	}

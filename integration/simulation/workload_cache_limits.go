@@ -100,7 +100,7 @@ func (c *cache) checkSize(limit, written int) error {
 		return err
 	}
 	limited := low
-	if !r.Features["shards"] { // otherwise a feed's bytes beyond a shard's share of its quota do not count
+	if !r.isSharded() { // otherwise a feed's bytes beyond a shard's share of its quota do not count
 		limited += feedLow
 	}
 	if float64(limited) > (1+sizeTolerance)*float64(limit) {

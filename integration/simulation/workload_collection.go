@@ -9,6 +9,7 @@ import (
 )
 
 const (
+	hugeDB  = 3
 	hugeKey = "huge"
 	// The fields exceed frontOnlyMemory together. They compress well, which keeps checkpoints and snapshots cheap.
 	hugeFields      = 1100
@@ -38,7 +39,7 @@ type hugeCollection struct {
 }
 
 func newHugeCollection(r *Run) workload {
-	return &hugeCollection{owner: r, db: r.durableDB(3), unknown: map[[2]string]bool{}}
+	return &hugeCollection{owner: r, db: r.durableDB(hugeDB), unknown: map[[2]string]bool{}}
 }
 
 func hugeWrite(first, last int, version string) []string {

@@ -38,7 +38,7 @@ func (f *feedCopy) clone(c *client) *feedCopy {
 }
 
 // isUnordered reports whether a gap may have hidden a handover between streams, after which records cannot be ordered.
-func (f *feedCopy) isUnordered() bool { return f.hasGap && f.client.shards > 1 }
+func (f *feedCopy) isUnordered() bool { return f.hasGap && (f.client.shards > 1 || f.client.reshards) }
 
 func (f *feedCopy) streams() (keys []string, err error) {
 	info, err := f.client.do("FEED.INFO", feedName)

@@ -17,6 +17,7 @@ import (
 )
 
 const (
+	ledgerDB       = 5
 	ledgerKeys     = 24
 	ledgerInterval = 100 * time.Millisecond
 	scanInterval   = 400 * time.Millisecond // between the pages of an iteration
@@ -28,6 +29,7 @@ const (
 // checks that a completed SCAN has missed none of them, and that a restore to any time has their values of that time.
 type ledger struct {
 	owner *Run
+	db    int
 
 	mu        sync.Mutex
 	acked     [ledgerKeys][]ledgerWrite
@@ -39,7 +41,7 @@ type ledger struct {
 type ledgerWrite struct{ sent, acked int64 }
 
 func newLedger(r *Run) workload {
-	r.ledger = &ledger{owner: r}
+	r.ledger = &ledger{owner: r, db: r.durableDB(ledgerDB)}
 	return r.ledger
 }
 
@@ -60,7 +62,12 @@ func (l *ledger) write(key int, c *client) error {
 }
 
 func (l *ledger) setup() error {
-	c := l.owner.source.newClient(0)
+	if l.db != 0 {
+		if err := l.owner.protect(l.db); err != nil {
+			return err
+		}
+	}
+	c := l.owner.source.newClient(l.db)
 	defer c.close()
 	for key := range ledgerKeys {
 		if err := eventually("the ledger cannot be written", func() error { return l.write(key, c) }); err != nil {
@@ -75,12 +82,12 @@ func (l *ledger) run(stop <-chan struct{}) {
 	defer scanners.Wait()
 	for node := range l.owner.source.Members {
 		scanners.Go(func() {
-			c := l.owner.source.newClient(0)
+			c := l.owner.source.newClient(l.db)
 			defer c.close()
 			every(scanInterval, stop, func() { l.scan(c, node) })
 		})
 	}
-	c, rng, begun := l.owner.source.newClient(0), newRand(l.owner.Seed, "ledger"), time.Now()
+	c, rng, begun := l.owner.source.newClient(l.db), newRand(l.owner.Seed, "ledger"), time.Now()
 	defer c.close()
 	every(ledgerInterval, stop, func() { _ = l.write(rng.IntN(ledgerKeys), c) }) // faults make writes fail
 	for range ledgerRestores {
@@ -145,7 +152,7 @@ func (l *ledger) verifyCopy(c *Cluster) error { return l.verifyValues(c, time.No
 
 // verifyValues checks that a cluster has the writes that were acknowledged by from, and none that was sent after until.
 func (l *ledger) verifyValues(c *Cluster, from, until time.Time) error {
-	client := c.newClient(0)
+	client := c.newClient(l.db)
 	defer client.close()
 	for key, writes := range l.acked {
 		reply, err := client.retry("GET", ledgerKey(key))

@@ -13,6 +13,7 @@ import (
 const (
 	waitingJobs, activeJobs = "jobs:{q}waiting", "jobs:{q}active"
 
+	queueDB       = 2
 	jobBytes      = 1000
 	queueLimit    = 64 << 10
 	queueInterval = 200 * time.Millisecond
@@ -49,7 +50,7 @@ func (r *Run) durableDB(db int) int {
 func (q *queue) isLimited() bool { return q.owner.Features["db-limit"] }
 
 func (q *queue) setup() error {
-	q.client = q.owner.source.newClient(q.owner.durableDB(2))
+	q.client = q.owner.source.newClient(q.owner.durableDB(queueDB))
 	if q.isLimited() {
 		return q.owner.configure(q.client.number, dbSettings{queueLimit, "noeviction"})
 	}

@@ -1,0 +1,234 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+const (
+	growthClients = 48 // divisible by the numbers of nodes
+	growthKeys    = 30_000
+
+	maxGrowthPauseMillis = 500
+	minPlainRate         = 0.6 // over that of cluster clients
+	maxBusiestNodeCPU    = 0.7 // with two shards on six nodes, over one shard on three
+)
+
+// growth measures several shards with clients that know nothing of them.
+func (b *bench) growth() error {
+	for _, part := range []func() error{b.growthPauses, b.plainClientRates, b.busiestNodeCPU} {
+		if err := part(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changePlacement runs move-database or spread-database for database 0, and waits for the end.
+func (c *cluster) changePlacement(command string, flags ...string) error {
+	_, err := c.command(append([]string{command, "0", "--addr", "ADDR", "--watch"}, flags...))
+	return err
+}
+
+// growthPauses moves, spreads and gathers a database, and measures the pauses of plain clients on all nodes.
+func (b *bench) growthPauses() error {
+	c, err := b.startCluster(voters, voters)
+	if err != nil {
+		return err
+	}
+	defer c.destroy()
+	if err := b.fill(c.nodes[0], b.sizes.keys, keyOf, valueBytes); err != nil {
+		return err
+	}
+	var watchers []*keyWatcher
+	var clients []*pacedClient
+	for i := range watchedMoving {
+		client := redis.NewClient(&redis.Options{Addr: c.nodes[i%len(c.nodes)].addr(), MaxRetries: -1})
+		defer client.Close()
+		w := &keyWatcher{ctx: b.ctx, client: client, key: string(watchedKey(i)), acked: -1, sent: -1}
+		watchers, clients = append(watchers, w), append(clients, &pacedClient{period: watchPeriod, skip: true, send: w.send})
+	}
+	load, begun := startPaced(b.ctx, clients), time.Now()
+	defer load.stop()
+	changes := []struct {
+		name, command string
+		flags         []string
+		pauses        []float64
+	}{
+		{name: "moves to a new shard", command: "move-database", flags: []string{"--to", "new"}},
+		{name: "is spread over three shards", command: "spread-database", flags: []string{"--shards", "3"}},
+		{name: "returns to one shard", command: "move-database", flags: []string{"--to", "1"}},
+	}
+	for range b.rounds {
+		for i := range changes {
+			x, from := &changes[i], time.Now()
+			if err := c.changePlacement(x.command, x.flags...); err != nil {
+				return err
+			}
+			var pause time.Duration
+			for _, p := range clients {
+				pause = max(pause, longestPause(p.events(), from, time.Now()))
+			}
+			x.pauses = append(x.pauses, pause.Seconds()*1000)
+		}
+	}
+	load.stop()
+	for _, x := range changes {
+		work := fmt.Sprintf("longest pause of a plain client while a database of %s keys %s", number(float64(b.sizes.keys)), x.name)
+		b.report.valueOfRounds(work, "ms", x.pauses, nil, maxGrowthPauseMillis)
+	}
+	b.reportWatchers(watchers, load, begun, time.Now())
+	return b.readAll(c.nodes[0], b.sizes.keys, keyOf, valueBytes)
+}
+
+// clientGroup describes the clients of one node, and the keys that they use.
+type clientGroup struct {
+	node *server
+	keys []int
+}
+
+// plainGroups returns clients on every node that use all keys.
+func (c *cluster) plainGroups() (groups []clientGroup) {
+	for _, s := range c.nodes {
+		groups = append(groups, clientGroup{s, keysIn([]slotRange{{0, slotCount - 1}}, growthKeys, keyOf)})
+	}
+	return groups
+}
+
+// directGroups returns clients that send each key to its shard's leader, as cluster clients do.
+func (c *cluster) directGroups() (groups []clientGroup, err error) {
+	status, err := c.status()
+	for _, sh := range status.Shards {
+		leader, err := c.leaderOf(sh.ID)
+		if err != nil {
+			return nil, err
+		}
+		groups = append(groups, clientGroup{leader, keysIn(sh.Slots, growthKeys/len(status.Shards), keyOf)})
+	}
+	return groups, err
+}
+
+// runGroups sends SET or GET from growthClients connections without pipelining, and returns the number of replies.
+func (b *bench) runGroups(groups []clientGroup, command string) (replies float64, err error) {
+	var count atomic.Int64
+	var running sync.WaitGroup
+	errs, value := make([]error, len(groups)), string(make([]byte, valueBytes))
+	deadline := time.Now().Add(b.sizes.seconds)
+	for i, g := range groups {
+		running.Go(func() {
+			conns, err := b.connect(g.node, growthClients/len(groups))
+			defer conns.close()
+			if err != nil {
+				errs[i] = err
+				return
+			}
+			errs[i] = conns.all(func(_ int, c *respConn) (err error) {
+				for err == nil && time.Now().Before(deadline) {
+					args := []string{command, string(keyOf(g.keys[rand.IntN(len(g.keys))]))}
+					if command == "SET" {
+						args = append(args, value)
+					}
+					err = c.do(args...)
+					count.Add(1)
+				}
+				return err
+			})
+		})
+	}
+	running.Wait()
+	return float64(count.Load()), errors.Join(errs...)
+}
+
+// startSettled starts a cluster, and waits until its replicas and leaders are balanced.
+func (b *bench) startSettled(nodes int, directives ...string) (*cluster, error) {
+	c, err := b.startCluster(nodes, voters, directives...)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := c.command([]string{"wait", "--addr", "ADDR", "--settled", "--timeout", clusterTimeout.String()}); err != nil {
+		c.destroy()
+		return nil, err
+	}
+	return c, nil
+}
+
+// plainClientRates compares plain clients with cluster clients, on three shards and three nodes.
+func (b *bench) plainClientRates() error {
+	plain, err := b.startSettled(voters, "--shards", "3")
+	if err != nil {
+		return err
+	}
+	defer plain.destroy()
+	sharded, err := b.startSettled(voters, "--shards", "3", "--cluster-enabled", "yes")
+	if err != nil {
+		return err
+	}
+	defer sharded.destroy()
+	for _, command := range []string{"SET", "GET"} {
+		var ratios, rates []float64
+		for range b.rounds {
+			groups, err := sharded.directGroups()
+			if err != nil {
+				return err
+			}
+			direct, directErr := b.runGroups(groups, command)
+			forwarded, err := b.runGroups(plain.plainGroups(), command)
+			if err = errors.Join(err, directErr); err != nil {
+				return err
+			}
+			ratios, rates = append(ratios, forwarded/direct), append(rates, forwarded/b.sizes.seconds.Seconds())
+		}
+		b.report.atLeastOfRounds(command+" on three shards: plain clients over cluster clients", ratios, minPlainRate)
+		b.report.note("Plain clients sent %s %s per second.", medianAndRange(rates), command)
+	}
+	return nil
+}
+
+// busiestNodeCPU compares the CPU time per SET of the busiest node, with plain clients on all nodes.
+func (b *bench) busiestNodeCPU() error {
+	small, err := b.startSettled(voters)
+	if err != nil {
+		return err
+	}
+	defer small.destroy()
+	large, err := b.startSettled(2 * voters)
+	if err != nil {
+		return err
+	}
+	defer large.destroy()
+	if err := large.changePlacement("spread-database", "--shards", "2"); err != nil {
+		return err
+	}
+	var ratios []float64
+	for range b.rounds {
+		before, smallErr := small.busiestCPUPerSet()
+		after, err := large.busiestCPUPerSet()
+		if err = errors.Join(err, smallErr); err != nil {
+			return err
+		}
+		ratios = append(ratios, after/before)
+	}
+	b.report.valueOfRounds("CPU time of the busiest node per SET: two shards on six nodes over one on three", "", ratios, nil, maxBusiestNodeCPU)
+	return nil
+}
+
+func (c *cluster) busiestCPUPerSet() (seconds float64, err error) {
+	used := make([]time.Duration, len(c.nodes))
+	sample := func() {
+		for i, s := range c.nodes {
+			total, sampleErr := s.cpuTime()
+			used[i], err = total-used[i], errors.Join(err, sampleErr)
+		}
+	}
+	sample()
+	sets, runErr := c.b.runGroups(c.plainGroups(), "SET")
+	sample()
+	return slices.Max(used).Seconds() / sets, errors.Join(err, runErr)
+}

@@ -161,11 +161,14 @@ func (b *bench) startSettled(nodes int, directives ...string) (*cluster, error) 
 
 // plainClientRates compares plain clients with cluster clients, on three shards and three nodes.
 func (b *bench) plainClientRates() error {
-	plain, err := b.startSettled(voters, "--shards", "3")
+	plain, err := b.startSettled(voters)
 	if err != nil {
 		return err
 	}
 	defer plain.destroy()
+	if err := plain.changePlacement("spread-database", "--shards", "3"); err != nil {
+		return err
+	}
 	sharded, err := b.startSettled(voters, "--shards", "3", "--cluster-enabled", "yes")
 	if err != nil {
 		return err

@@ -11,7 +11,7 @@ func (d *Document) Readers(s *Shard) []NodeID {
 // the average number of replicas, rounded up, so 1 is the best possible value.
 type Imbalance struct {
 	Replicas float64 `json:"replicas" doc:"The replicas of the fullest node, divided by the average rounded up"`
-	Slots    float64 `json:"slots" doc:"The slots of the fullest node, divided by a fair share of equally sized shards"`
+	Slots    float64 `json:"slots" doc:"The slots of the fullest node, divided by a fair share of equally sized shards; 1 if databases are placed separately"`
 }
 
 // Imbalance measures how evenly replicas and slots are spread over the nodes.
@@ -37,5 +37,8 @@ func (d *Document) Imbalance() Imbalance {
 		return Imbalance{1, 1}
 	}
 	share := float64((replicas + len(loads) - 1) / len(loads))
+	if len(d.Placements) > 0 { // the slots of different databases cannot be compared
+		most.slots = 0
+	}
 	return Imbalance{Replicas: float64(most.replicas) / share, Slots: max(float64(most.slots*len(d.Shards))/(share*Slots), 1)}
 }

@@ -37,7 +37,7 @@ func (l *loader) checkExtraPorts() {
 		case p.port == 0:
 			continue
 		case v.Cluster.Enabled:
-			at.Reason = p.name + " requires cluster-enabled no: with several shards, use a client for Redis Cluster"
+			at.Reason = p.name + " requires cluster-enabled no: in cluster mode, use a client for Redis Cluster"
 		case p.secure && v.TLS.Port == 0:
 			at.Reason = p.name + " requires tls-port"
 		case !p.secure && v.Port == 0:

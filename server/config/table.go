@@ -166,7 +166,7 @@ var dataTable = []Directive{
 }
 
 var clusterTable = []Directive{
-	{Name: "cluster-enabled", Default: "no", About: "Redirect clients as Redis Cluster does. With no, there is one shard, and every node serves every client.",
+	{Name: "cluster-enabled", Default: "no", About: "Redirect clients as Redis Cluster does. With no, every node serves every client, and forwards commands to the leaders of their shards.",
 		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.Cluster.Enabled })},
 	{Name: "cluster-join", Default: `""`, About: "Comma-separated client addresses (host:port) of members of the cluster to join. A data directory that already belongs to a cluster stays in it.",
 		setting: bindField(anyText{checkAddresses}, func(v *Values) *string { return &v.Cluster.Join })},
@@ -192,7 +192,7 @@ var clusterTable = []Directive{
 		setting: bindField(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.Cluster.AnnouncePort })},
 	{Name: "cluster-announce-bus-port", Default: "0", About: "Cluster port that this node announces to other nodes; 0 means the value of cluster-port.",
 		setting: bindField(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.Cluster.AnnounceBusPort })},
-	{Name: "shards", Default: "1", About: "Number of shards in a new cluster. More than one requires cluster-enabled yes.",
+	{Name: "shards", Default: "1", About: "Number of shards in a new cluster. More than one requires cluster-enabled yes; otherwise, move or spread databases later.",
 		setting: bindField(number[int]{1, 1024, 1}, func(v *Values) *int { return &v.Cluster.Shards })},
 	{Name: "replicas", Default: "3", About: "Number of replicas per shard in a new cluster, 1 to 7, not counting read replicas. They are added as nodes become available.",
 		setting: bindField(replicaCount{}, func(v *Values) *int { return &v.Cluster.Replicas })},

@@ -95,17 +95,13 @@ func withRetries(ctx context.Context, log *slog.Logger) context.Context {
 	})
 }
 
-// planInitialRestore calls findInitialPlan, checks that the configuration supports the backup's number of shards, and
-// logs the plan.
+// planInitialRestore calls findInitialPlan, and logs the plan.
 func planInitialRestore(ctx context.Context, c *config.Config, network peer.Network, log *slog.Logger) (*backup.Plan, error) {
 	p, err := findInitialPlan(ctx, c, network, log)
 	if err != nil {
 		return nil, err
 	}
 	b, m := p.Backup, p.Backup.Manifest
-	if len(p.Shards) > 1 && !c.Load().Cluster.Enabled {
-		return nil, fmt.Errorf("backup %s has %d shards, which need cluster-enabled yes", b.Name, len(p.Shards))
-	}
 	log.Info("restoring a backup", "backup", b.Name, "cluster", b.Cluster, "taken", m.Time(), "keys", m.Keys(), "bytes", p.Size(), "target", p.Goal.Target)
 	return p, nil
 }

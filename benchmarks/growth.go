@@ -33,7 +33,7 @@ func (b *bench) growth() error {
 
 // changePlacement runs move-database or spread-database for database 0, and waits for the end.
 func (c *cluster) changePlacement(command string, flags ...string) error {
-	_, err := c.command(append([]string{command, "0", "--addr", "ADDR", "--watch"}, flags...))
+	_, err := c.command(append([]string{command, "0", "--addr", "ADDR", "--force", "--watch"}, flags...))
 	return err
 }
 

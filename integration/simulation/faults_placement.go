@@ -67,7 +67,7 @@ func spreadDatabase(r *Run, s history.Step, rng *rand.Rand) error {
 // changePlacement starts the change that request returns, and sometimes cancels it.
 func (r *Run) changePlacement(s history.Step, rng *rand.Rand, path string, request func(*cluster.Report, cluster.PlacementRequest) any) (err error) {
 	via := r.source.adminNode(s)
-	common := cluster.PlacementRequest{Evict: r.settings.hasNodeLimit() && rng.IntN(2) == 0}
+	common := cluster.PlacementRequest{Force: true, Evict: r.settings.hasNodeLimit() && rng.IntN(2) == 0}
 	for range placementAttempts {
 		var status cluster.Report
 		if status, err = via.status(); err == nil {

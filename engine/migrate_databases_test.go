@@ -146,6 +146,17 @@ func TestShardRefusesCommandsOfDatabasesThatItLacks(t *testing.T) {
 	expectReply(t, first.at(1, 2, byteArgs("GET", "k")), "$0")
 }
 
+func TestScriptsOfASpreadDatabaseStayInOneSlot(t *testing.T) {
+	s, _ := newShardPair(t)
+	s.named = keyspace.DatabasesOf(1)
+	expectReply(t, s.slots(command.SlotsDisown, 0, 0, []keyspace.SlotRange{{From: 0, To: 0}}), "+OK")
+	const script = "return redis.call('INCR', ARGV[1])"
+	expectReply(t, s.at(1, 1, byteArgs("EVAL", script, "1", "a", "{a}b")), ":1")
+	expectReply(t, s.at(1, 1, byteArgs("EVAL", script, "1", "a", "b")), "-CROSSSLOT Database 1 is spread")
+	expectReply(t, s.at(1, 1, byteArgs("EVAL", script, "0", "b")), "-CROSSSLOT Database 1 is spread")
+	expectReply(t, s.at(1, 0, byteArgs("EVAL", script, "1", "a", "b")), ":1")
+}
+
 func TestFeedKeepsItsStreamWhenItsDatabaseMoves(t *testing.T) {
 	first, second := newShardPair(t)
 	feed := keyspace.FeedDefinition{Name: "changes", DB: 1, Prefixes: []string{""}, Classes: keyspace.ClassString, MaxValue: 100, MaxLen: 100}

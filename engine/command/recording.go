@@ -242,6 +242,9 @@ func (r *Recording) Swapping(a, b int, _ keyspace.Look) {
 // Replaced implements keyspace.ReplacementObserver.
 func (r *Recording) Replaced() { r.to.Lost(errReplaced) }
 
+// Leaving implements keyspace.SlotObserver. The keys still exist, so their departure must not be recorded as a flush.
+func (r *Recording) Leaving(func(slot uint16) bool) { r.to.Lost(errSlotsLeave) }
+
 // popCapture wraps the reply writer of SPOP to capture the members that it removes.
 type popCapture struct {
 	reply.Writer

@@ -11,7 +11,10 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-var errReplaced = errors.New("the data was replaced by a leader's")
+var (
+	errReplaced   = errors.New("the data was replaced by a leader's")
+	errSlotsLeave = errors.New("keys are moving to another shard")
+)
 
 // Names of frequently recorded commands.
 var (

@@ -258,17 +258,21 @@ func (r *scriptRunner) checkSlots(cmd *Command, args [][]byte) string {
 	if err != nil {
 		return "" // the handler reports the error
 	}
+	o := r.tx.Ownership()
+	isWhole := o.Of(r.db) == nil && o.Of(r.firstDB) == nil
 	for _, i := range at {
-		switch {
-		case r.tx.OwnsIn(r.db, args[i]):
-		case !r.tx.Ownership().ByDatabase():
-			return errNonLocalKey
+		slot := int(keyspace.Slot(args[i]))
+		switch owned := r.tx.OwnsIn(r.db, args[i]); {
+		case !o.ByDatabase() || r.options&InCluster != 0:
+			if !owned {
+				return errNonLocalKey
+			}
+		case isWhole:
 		case r.db != r.firstDB:
 			return CrossShard(r.firstDB, r.db)
-		default:
+		case !owned || slot != r.slot: // also if the shard has the key, so that a later migration breaks nothing new
 			return SpreadError("a script can use only keys in the slot of its declared keys", r.db)
 		}
-		slot := int(keyspace.Slot(args[i]))
 		if r.oneSlot && r.slot >= 0 && r.slot != slot {
 			return "ERR Script attempted to access keys that do not hash to the same slot"
 		}

@@ -3,12 +3,14 @@ package simulation
 import (
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -254,5 +256,32 @@ func TestFlushFailsOnceAfterANodeHasLostSomeShards(t *testing.T) {
 		lead(2, 1)
 		time.Sleep(time.Minute)
 		flush("OK")
+	})
+}
+
+// TestNewShardSurvivesARestartOfItsFounder crashes the node that bootstraps a shard, before it can report that. It restarts with
+// metadata that lacks the shard.
+func TestNewShardSurvivesARestartOfItsFounder(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1)
+		r.start()
+		move := cluster.MoveDatabasesRequest{PlacementRequest: cluster.PlacementRequest{Databases: keyspace.DatabasesOf(1), Force: true}}
+		check(t, r.Members[0].call(http.MethodPost, "/v1/placement/move", move, nil))
+		founder := -1
+		for deadline := time.Now().Add(10 * time.Second); founder < 0 && time.Now().Before(deadline); time.Sleep(time.Millisecond) {
+			founder = slices.IndexFunc(r.Members, func(n *Node) bool {
+				_, err := n.disk.Stat(filepath.Join(n.dataDir(), "shard-2"))
+				return err == nil
+			})
+		}
+		if founder < 0 {
+			t.Fatal("no node has created the shard")
+		}
+		heal := r.setLinks(LinkState{Cut: true}, r.links(founder, []int{(founder + 1) % 3, (founder + 2) % 3}, true, true)...)
+		time.Sleep(300 * time.Millisecond)
+		r.Members[founder].Kill()
+		heal()
+		r.Members[founder].Start()
+		r.awaitReshard(2)
 	})
 }

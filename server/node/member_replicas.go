@@ -54,13 +54,23 @@ func (m *Member) openInitialReplicas(ctx context.Context) error {
 func (m *Member) OpenAll(ctx context.Context, v *cluster.View) error {
 	for i := range v.Document.Shards {
 		s := &v.Document.Shards[i]
-		if !m.hasReplica(s) || m.node.Shard(s.ID) != nil {
+		open := m.node.Shard(s.ID)
+		_, founding := m.Founding.Load(s.ID)
+		if !m.hasReplica(s) || open != nil && (founding || !m.mustBootstrap(s)) {
 			continue
 		}
 		now := v
-		if m.mustBootstrap(v.Shard(s.ID)) {
+		if m.mustBootstrap(s) {
 			if now = m.latestView(ctx); now == nil || !m.hasReplica(now.Shard(s.ID)) {
 				continue // retried at the next poll
+			}
+		}
+		if open != nil { // a restart has interrupted the bootstrap, and has opened the shard before the metadata listed it
+			if !m.mustBootstrap(now.Shard(s.ID)) {
+				continue
+			}
+			if err := m.node.CloseShard(Shortly(ctx, closeShardTimeout), open); err != nil {
+				return fmt.Errorf("shard %d cannot be closed for its bootstrap: %w", s.ID, err)
 			}
 		}
 		if err := m.openReplica(now, s.ID); err != nil {
@@ -69,6 +79,9 @@ func (m *Member) OpenAll(ctx context.Context, v *cluster.View) error {
 	}
 	return m.openStoredShards(v)
 }
+
+// closeShardTimeout limits the wait for a Raft group that is closing.
+const closeShardTimeout = 30 * time.Second
 
 // latestViewTimeout is how long latestView waits for a meta group that has other voters.
 const latestViewTimeout = 500 * time.Millisecond
@@ -280,7 +293,7 @@ func (m *Member) removeReplica(ctx context.Context, sh *Shard) error {
 
 // removeReplicaIf is removeReplica with another condition, which is evaluated once the shard is closed.
 func (m *Member) removeReplicaIf(ctx context.Context, sh *Shard, confirm func() bool) error {
-	closing, cancel := context.WithTimeout(ctx, 30*time.Second)
+	closing, cancel := context.WithTimeout(ctx, closeShardTimeout)
 	defer cancel()
 	err := m.node.CloseShard(closing, sh)
 	if aof.IsNoSpace(err) { // the store is left as after a crash; deleting it frees space

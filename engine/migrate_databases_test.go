@@ -157,6 +157,27 @@ func TestScriptsOfASpreadDatabaseStayInOneSlot(t *testing.T) {
 	expectReply(t, s.at(1, 0, byteArgs("EVAL", script, "1", "a", "b")), ":1")
 }
 
+// effectLog implements command.Effects.
+type effectLog struct {
+	effects []string
+	lost    error
+}
+
+func (l *effectLog) Effect(_ int, args ...[]byte) { l.effects = append(l.effects, string(args[0])) }
+func (l *effectLog) Applied()                     {}
+func (l *effectLog) Lost(err error)               { l.lost = err }
+
+func TestMoveOfADatabaseDoesNotFlushARedisReplica(t *testing.T) {
+	first, second := newShardPair(t)
+	first.at(1, 1, byteArgs("SET", "k", "v"))
+	var log effectLog
+	defer first.Keys().Observe(command.NewRecording(first.Keys(), &log))()
+	beginDatabaseMove(t, first, second, 1, 1).finish()
+	if len(log.effects) > 0 || log.lost == nil {
+		t.Errorf("the replica gets %q and the error %v, want only an error", log.effects, log.lost)
+	}
+}
+
 func TestFeedKeepsItsStreamWhenItsDatabaseMoves(t *testing.T) {
 	first, second := newShardPair(t)
 	feed := keyspace.FeedDefinition{Name: "changes", DB: 1, Prefixes: []string{""}, Classes: keyspace.ClassString, MaxValue: 100, MaxLen: 100}

@@ -23,7 +23,7 @@ func TestOverviewShowsAFailover(t *testing.T) {
 	b.sees("Node 127.0.0.1:" + second.port)
 	b.sees("Any one node may be lost")
 	b.sees("Commands that it forwards count on the leader.")
-	b.sees("The loss of one machine can stop shard 1")
+	b.sees("The loss of one machine can stop the meta group and shard 1")
 	if n := b.count("No problems detected"); n != 0 {
 		t.Error("the overview detects no problems, and warns of one")
 	}

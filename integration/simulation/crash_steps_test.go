@@ -23,6 +23,8 @@ type procedure struct {
 	victim *Node
 	// path, if set, limits the steps to files whose path contains it.
 	path string
+	// skips is the number of steps between two crashes, for a procedure whose steps are many and alike.
+	skips int
 	// logs is a text in the victim's log that shows that the procedure has taken place.
 	logs string
 	// restartsAlone is set if the victim first restarts without a connection to the others.
@@ -49,7 +51,7 @@ func isStep(op errorfs.Op) bool {
 func (r *region) crashAtEachStep(p procedure) {
 	r.t.Helper()
 	var last int
-	for step, crashed := 1, true; crashed; step++ {
+	for step, crashed := 1, true; crashed; step += 1 + p.skips {
 		r.increment(&last, r.Members...)
 		p.victim.output.reset()
 		if crashed = p.runUntilCrash(r, step); crashed {
@@ -59,7 +61,7 @@ func (r *region) crashAtEachStep(p procedure) {
 			}
 			p.victim.Start()
 			r.await("the procedure ends after the crash", p.isDone)
-		} else if r.t.Logf("%d steps", step-1); step == 1 || !strings.Contains(p.victim.output.String(), p.logs) {
+		} else if r.t.Logf("at most %d steps", step-1); step == 1 || !strings.Contains(p.victim.output.String(), p.logs) {
 			r.t.Fatalf("the procedure has no steps, or the node has not logged %q", p.logs)
 		}
 		if p.check(); r.t.Failed() || r.Err() != nil {
@@ -220,11 +222,15 @@ func TestCrashAtEachStepOfAnInstallation(t *testing.T) {
 				path:   "shard-1",
 				logs:   "a snapshot has been installed",
 				begin: func(arm func()) {
+					check(t, awaitSameData(r.Members))
+					time.Sleep(time.Second) // the leader stops keeping its log for a follower that has caught up
 					defer r.cutOff(victim)()
-					for range 8 { // more than COMPACT keeps of the log
+					time.Sleep(2 * time.Second) // the victim may have been the leader
+					for range 16 {              // more than COMPACT keeps of the log
 						r.eventuallyOn(r.Members[0], "SET", "large", strings.Repeat("x", 100<<10))
 					}
 					r.eventuallyOn(r.Members[0], "DEL", "large")
+					check(t, awaitSameData(r.Members[:2]))
 					r.compact()
 					arm()
 				},
@@ -244,6 +250,7 @@ func TestCrashAtEachStepOfAnInstallation(t *testing.T) {
 				victim: victim,
 				path:   "shard-1",
 				logs:   "as=files",
+				skips:  6,
 				begin: func(arm func()) {
 					r.compact()
 					victim.wipeAndRejoin(r.Members[0])

@@ -13,8 +13,8 @@
 // The part "growth" measures several shards with plain clients (growth.go).
 // These, "transfer" (rollout.go) and "disk" run only if -only names them.
 //
-// The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go), and "fleet" thousands of TLS clients under CPU quotas
-// (fleet.go). They need root, and also run only if -only names them.
+// The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go), "netdisk" cold keys on a disk with latency (netdisk.go),
+// and "fleet" thousands of TLS clients under CPU quotas (fleet.go). They need root, and also run only if -only names them.
 //
 // The part "cores" measures one shard on 1, 2, 4 … CPUs, and its reads beside a slow script (cores.go).
 //
@@ -60,6 +60,7 @@ type bench struct {
 	steadyOptions steadyOptions
 
 	slowDiskOptions slowDiskOptions
+	netDiskOptions  netDiskOptions
 	reshardOptions  reshardOptions
 }
 
@@ -122,6 +123,7 @@ var measurements = []measurement{
 	{"disk", (*bench).disk},
 	{"scale", (*bench).largeNode},
 	{"slowdisk", (*bench).slowDisk},
+	{"netdisk", (*bench).netDisk},
 	{"steady", (*bench).steady},
 	{"fleet", (*bench).fleet},
 }
@@ -130,7 +132,7 @@ var measurements = []measurement{
 var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady", "backup": "bulk", "replication": "writes", "catchup": "bulk"}
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "steady", "fleet"}
+var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -142,11 +144,14 @@ func main() {
 }
 
 func run() error {
+	if dir := os.Getenv(imageDirVariable); dir != "" {
+		return serveImage(dir)
+	}
 	var names []string
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 12 for peers, 3 for bulk, disk, fleet, scale, slowdisk and steady, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 12 for peers, 3 for bulk, disk, fleet, netdisk, scale, slowdisk and steady, or 1 with -quick")
 	quick := flag.Bool("quick", false, "run one round with small sizes, as a smoke test")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file to write the results to, as JSON")
@@ -169,6 +174,8 @@ func run() error {
 	reshard.register()
 	var slowDisk slowDiskOptions
 	slowDisk.register()
+	var netDisk netDiskOptions
+	netDisk.register()
 	var scale scaleOptions
 	scale.register()
 	var fleet fleetOptions
@@ -203,14 +210,14 @@ func run() error {
 
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
 	b.coresOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions = cores, bulk, scale, fleet
-	b.slowDiskOptions, b.reshardOptions = slowDisk.complete(*quick), reshard.complete(*quick)
+	b.slowDiskOptions, b.netDiskOptions, b.reshardOptions = slowDisk.complete(*quick), netDisk.complete(*quick), reshard.complete(*quick)
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}
 	if *rounds > 0 {
 		b.rounds = *rounds
 	}
-	if *only == "bulk" || *only == "disk" || *only == "fleet" || *only == "scale" || *only == "slowdisk" || *only == "steady" {
+	if slices.Contains([]string{"bulk", "disk", "fleet", "netdisk", "scale", "slowdisk", "steady"}, *only) {
 		b.rounds = disk.rounds
 	}
 	chosen, err := choose(*only)

@@ -21,6 +21,8 @@ type report struct {
 	Scale  *scaleReport  `json:"scale,omitempty"`
 	Search *searchReport `json:"search,omitempty"`
 	Steady *steadyReport `json:"steady,omitempty"`
+
+	NetDisk *netDiskReport `json:"netdisk,omitempty"`
 }
 
 // row is one line of the table: Larder's result, redis-server's if it was measured, and the target.
@@ -142,6 +144,10 @@ func (r *report) print(w io.Writer) {
 	if r.Disk != nil {
 		fmt.Fprintln(w)
 		r.Disk.print(w)
+	}
+	if r.NetDisk != nil {
+		fmt.Fprintln(w)
+		r.NetDisk.print(w)
 	}
 	if r.Scale != nil {
 		fmt.Fprintln(w)

@@ -103,6 +103,7 @@ func Open(o Options) (*Engine, error) {
 	}
 	e := &Engine{options: o, store: s, pace: o.Pace, fatal: o.Store.Fatal, runner: runner{keys: ks, done: new(workCounter)}}
 	e.backlog.engine, e.backlog.runner = e, runner{keys: ks, done: e.done}
+	e.warmer.scripts = &e.coldScripts
 	index, _, _, _, _ := e.Durable()
 	e.applied.Store(index)
 	return e, nil
@@ -381,6 +382,9 @@ func (e *runner) runCommand(c *queuedCommand, w reply.Writer) error {
 			e.coldScripts.noteWait(queuedCommand{cmd: cmd, db: c.db, args: c.args})
 		}
 	}
+	if e.tx.HasWaited() {
+		e.tx.CountWaits(c.cmd.PlainName())
+	}
 	e.done.commands.Add(int64(commands + e.tx.Worked()))
 	return e.tx.Err()
 }
@@ -452,12 +456,16 @@ func (e *Engine) warmFor(stamp int64, commands []byte, b *Batch) error {
 			}
 		}
 	}
-	keys := e.needs.values
-	if err := errors.Join(e.keys.WarmForLog(keys), e.keys.WarmHeads(e.needs.heads)); err != nil {
+	if err := errors.Join(e.keys.WarmForLog(e.needs.values), e.keys.WarmHeads(e.needs.heads)); err != nil {
 		return err
 	}
+	return e.runTrials(stamp, commands)
+}
+
+// runTrials loads the keys and nodes that commands need beyond those in e.needs.
+func (e *Engine) runTrials(stamp int64, commands []byte) error {
 	e.coldScripts.warm(e.keys, stamp, commands)
-	if !e.keys.AnyCold(keys) && !e.keys.AnyCold(e.needs.heads) {
+	if !e.needs.hasPatterns && !e.keys.AnyCold(e.needs.values) && !e.keys.AnyCold(e.needs.heads) {
 		return nil
 	}
 	return e.warmer.warm(e.keys, stamp, commands)
@@ -490,7 +498,7 @@ func (e *Engine) Warm(entry []byte, step func()) {
 
 // Prefetch starts loading an entry's cold keys, and returns without waiting. It does not retain entry.
 func (e *Engine) Prefetch(entry []byte) {
-	if e.keys.AllWarm() || e.mayDefer(e.applied.Load()+1) && !e.backlog.lastNotDeferred.Load() {
+	if e.keys.AllWarm() || e.isDeferring() {
 		return
 	}
 	if _, commands, err := DecodeHeader(entry); err == nil {

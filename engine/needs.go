@@ -12,9 +12,11 @@ type needs struct {
 	values []keyspace.Key
 	heads  []keyspace.Key // of blind commands
 	finder keyFinder
+
+	hasPatterns bool // a command finds further keys by a pattern
 }
 
-func (n *needs) reset() { n.values, n.heads = n.values[:0], n.heads[:0] }
+func (n *needs) reset() { n.values, n.heads, n.hasPatterns = n.values[:0], n.heads[:0], false }
 
 // ofEntry replaces the keys with those of an entry's commands. It fetches the values that feeds record as old ones.
 func (n *needs) ofEntry(commands []byte, feeds *keyspace.FeedSet) {
@@ -57,6 +59,6 @@ func (n *needs) add(cmd *command.Command, db int, args [][]byte) {
 	case cmd.Blind(args):
 		n.heads = n.finder.add(n.heads, cmd, db, args)
 	default:
-		n.values = n.finder.add(n.values, cmd, db, args)
+		n.values, n.hasPatterns = n.finder.add(n.values, cmd, db, args), n.hasPatterns || cmd.HasKeyPatterns()
 	}
 }

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"errors"
+	"time"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -126,7 +127,7 @@ func (r *Reader) behind(cmd *command.Command, db int, args [][]byte) bool {
 	return r.engine.keys.Behind(r.finder.keys)
 }
 
-// CollectCold adds the cold keys that a read names to a set. If there are none, it adds the first cold nodes that a read of a few elements
+// CollectCold adds the cold keys that a read names to a set. If there are none, it adds the next cold nodes that the read
 // needs. It is called between Begin and End.
 func (r *Reader) CollectCold(set *keyspace.ColdSet, cmd *command.Command, db int, args [][]byte) {
 	before := set.Len()
@@ -135,7 +136,8 @@ func (r *Reader) CollectCold(set *keyspace.ColdSet, cmd *command.Command, db int
 	r.engine.keys.CollectCold(set, r.needs.values)
 	r.engine.keys.CollectColdHeads(set, r.needs.heads)
 	cmd = cmd.Resolve(args)
-	if set.Len() > before || cmd.Flags&(command.Fast|command.Write) != command.Fast || !r.engine.keys.HasColdNodes(r.needs.values) {
+	if set.Len() > before || cmd.Flags&(command.Write|command.LongRead|command.RunsScript) != 0 || cmd.Do == nil || cmd == command.Exec() ||
+		!r.engine.keys.HasColdNodes(r.needs.values) {
 		return
 	}
 	r.tx.Again(keyspace.Reading, db)
@@ -196,6 +198,8 @@ type ReadOptions struct {
 	// Whole shows the command all keys at one point in time, and implies Past. It always applies to scripts.
 	Whole bool
 	Stop  func() error // if set, it is polled periodically, and aborts a script by returning an error
+	// OnDiskWait, if set, receives the duration of each slow wait for cold keys or nodes.
+	OnDiskWait func(time.Duration)
 }
 
 // Read serves a slow read, or one with cold keys, without holding the lock while the command runs. It may block on disk I/O,
@@ -205,7 +209,7 @@ func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, e
 	cmd, finder := c.Row.Resolve(c.Args), &keyFinder{}
 	view := keyspace.DetachOptions{
 		Whole: o.Whole || command.RunsScripts(cmd, c.Args), Past: o.Past, ListsKeys: cmd.Flags&command.LongRead != 0 && len(cmd.Keys) == 0,
-		DB: c.DB, Now: o.Now, Seed: o.Seed, Importer: c.Importer, NoTouch: c.NoTouch, Stop: o.Stop,
+		DB: c.DB, Now: o.Now, Seed: o.Seed, Importer: c.Importer, NoTouch: c.NoTouch, Stop: o.Stop, OnDiskWait: o.OnDiskWait,
 	}
 	if !view.Whole {
 		view.Keys = finder.add(nil, cmd, c.DB, c.Args)

@@ -21,6 +21,7 @@ const (
 type nodeWarmer struct {
 	keyspace *keyspace.Keyspace
 	stamp    int64
+	scripts  *coldScripts // has tried the scripts that have credit
 	trials   keyspace.Trials
 	finder   keyFinder
 	args     [][]byte
@@ -103,7 +104,7 @@ func eachStep(c queuedCommand, visit func(queuedCommand) error) error {
 
 // add runs the first trial of a command.
 func (w *nodeWarmer) add(c queuedCommand) error {
-	if w.repeats(&c) {
+	if w.repeats(&c) || w.scripts.hasCredit(&c) {
 		return nil
 	}
 	if missed, err := w.try(&c); err != nil || !missed {
@@ -118,7 +119,7 @@ func (w *nodeWarmer) add(c queuedCommand) error {
 
 func (w *nodeWarmer) try(c *queuedCommand) (missed bool, err error) {
 	w.finder.keys = w.finder.add(w.finder.keys[:0], c.cmd, c.db, c.args)
-	if c.cmd.Do == nil || !w.keyspace.AnyCold(w.finder.keys) {
+	if c.cmd.Do == nil || !c.cmd.HasKeyPatterns() && !w.keyspace.AnyCold(w.finder.keys) {
 		return false, nil
 	}
 	return w.keyspace.Try(&w.trials, c.db, w.stamp, func(tx *keyspace.Tx) {
@@ -133,7 +134,13 @@ func (w *nodeWarmer) finishPending() error {
 	pending := w.pending
 	w.pending = nil
 	for round := 1; len(pending) > 0; round++ {
-		if err := w.keyspace.FetchMisses(&w.trials); err != nil || round == maxTrialRounds {
+		err := w.keyspace.FetchMisses(&w.trials)
+		if w.trials.WaitedForDisk() {
+			for _, c := range pending {
+				w.scripts.noteWait(c) // their trials also reach the nodes after a script's first write
+			}
+		}
+		if err != nil || round == maxTrialRounds {
 			return err
 		}
 		stillCold := pending[:0]

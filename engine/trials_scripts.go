@@ -61,6 +61,15 @@ func (s *coldScripts) noteWait(c queuedCommand) {
 	})
 }
 
+// hasCredit reports whether a command is a script that gets trials.
+func (s *coldScripts) hasCredit(c *queuedCommand) bool {
+	if len(s.credits) == 0 {
+		return false
+	}
+	id, ok := scriptID(c.cmd, c.args)
+	return ok && s.credits[id] > 0
+}
+
 func (s *coldScripts) renew(id uint64) {
 	if _, known := s.credits[id]; !known && (s.credits == nil || len(s.credits) >= maxColdScripts) {
 		s.credits = map[uint64]int{}

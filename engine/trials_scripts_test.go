@@ -106,3 +106,30 @@ func TestScriptsOnHotKeysLoseTheirTrials(t *testing.T) {
 		t.Error("the script still gets trials")
 	}
 }
+
+// A replay knows many entries in advance, so it need not fetch for each one separately.
+func TestEntriesAreWarmedTogether(t *testing.T) {
+	const source, calls = "return redis.call('HINCRBY', 'job:'..redis.call('LPOP', 'waiting'), 'n', 1)", 100
+	e := openColdJobs(t)
+	e.applyScripts(source, 0, 1)
+	var entries [][]byte
+	for range calls {
+		b := new(Batch)
+		cmd, args := command.ForLog(command.Lookup([]byte("EVAL")), byteArgs("EVAL", source, "0"))
+		b.AddWrite(cmd, 0, args)
+		entries = append(entries, b.Seal(Header{Clock: e.clock}))
+	}
+	if warmed := e.WarmTogether(entries); warmed != calls {
+		t.Fatalf("%d entries were warmed, want %d", warmed, calls)
+	}
+	e.Keys().ResetColdReads()
+	for _, entry := range entries {
+		if e.index++; e.Apply(e.index, 1, entry, nil) != nil {
+			t.Fatalf("entry %d has failed", e.index)
+		}
+	}
+	if reads := e.Keys().ColdReads().Reads; reads > 2 { // nodes of the queue that only its changes reach
+		t.Errorf("the entries needed %d more reads, want at most 2", reads)
+	}
+	e.want(fmt.Sprint(":", coldJobs-calls-1), "LLEN", "waiting")
+}

@@ -60,7 +60,7 @@ func coldCommand(text string, next *int) queuedCommand {
 // their own, so that all misses are fetched together. The commands then find all their nodes in memory.
 func TestTrialsFetchTogether(t *testing.T) {
 	e := openColdCollections(t)
-	w := &nodeWarmer{keyspace: e.Keys(), stamp: e.clock}
+	w := &nodeWarmer{keyspace: e.Keys(), stamp: e.clock, scripts: &e.coldScripts}
 	var commands []queuedCommand
 	next := 0
 	for _, text := range []string{
@@ -97,7 +97,7 @@ func TestTrialsFetchTogether(t *testing.T) {
 // TestTrialsOfWarmNodesDoNotAllocate checks that a prefetching dry run does not allocate if the command's nodes are already in memory.
 func TestTrialsOfWarmNodesDoNotAllocate(t *testing.T) {
 	e := openColdCollections(t)
-	w := &nodeWarmer{keyspace: e.Keys(), stamp: e.clock}
+	w := &nodeWarmer{keyspace: e.Keys(), stamp: e.clock, scripts: &e.coldScripts}
 	next := 0
 	for _, text := range []string{"HSET hash @ 2", "SADD set @", "ZADD zset 1 @", "RPUSH list x", "LPOP list"} {
 		c := coldCommand(text, &next)

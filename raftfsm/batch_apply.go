@@ -49,6 +49,7 @@ type fsm struct {
 
 	responses       []any    // all nil; reused as the result of every ApplyBatch
 	proposalNumbers []uint64 // result of findOwnProposals for the entries being applied
+	entriesAhead    [][]byte // buffer of warmTogether
 
 	onSnapshot   atomic.Pointer[func()] // if set, the next Snapshot calls it once the checkpoint has begun
 	latestConfig atomic.Pointer[committedConfig]
@@ -107,7 +108,11 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 func (f *fsm) applyDirect(logs []*raft.Log, round []sealedBatch) {
 	f.callCount.Add(1)
 	defer f.callCount.Add(1)
+	warmedUntil := 0
 	for i, l := range logs {
+		if i >= warmedUntil {
+			warmedUntil = i + f.warmTogether(logs[i:])
+		}
 		f.apply(l, round[i].number)
 	}
 }
@@ -130,7 +135,11 @@ func (f *fsm) applyCommitted(logs []*raft.Log) {
 		}
 		f.gate.noteCommitted(own) // let the next round be stored while this one is applied
 	}
+	warmedUntil := 0
 	for i, l := range logs {
+		if i >= warmedUntil {
+			warmedUntil = i + f.warmTogether(logs[i:])
+		}
 		if isPlaceholder(l) {
 			l, f.proposalNumbers[i] = f.loadEntry(l)
 		}
@@ -148,6 +157,32 @@ func (f *fsm) applyCommitted(logs []*raft.Log) {
 			f.onConfiguration()
 		}
 	}
+}
+
+// groupWarmer is an optional interface of an Engine; see engine.Engine.WarmTogether.
+type groupWarmer interface {
+	WarmTogether(entries [][]byte) (warmed int)
+}
+
+// warmTogether loads the cold data of the first entries, and returns their number, which is at least 1.
+func (f *fsm) warmTogether(logs []*raft.Log) int {
+	warmer, ok := f.engine.(groupWarmer)
+	if !ok || len(logs) < 2 || f.pacer.isActive() || f.applyFailed {
+		return 1
+	}
+	entries := f.entriesAhead[:0]
+	for _, l := range logs {
+		if l.Type != raft.LogCommand || l.Index <= f.appliedIndex || isPlaceholder(l) {
+			break
+		}
+		entries = append(entries, l.Data)
+	}
+	f.entriesAhead = entries
+	defer clear(entries)
+	if len(entries) < 2 {
+		return 1
+	}
+	return warmer.WarmTogether(entries)
 }
 
 // loadEntry returns the entry for a placeholder, and its proposal number. It returns the placeholder if apply will skip

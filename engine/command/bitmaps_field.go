@@ -50,6 +50,12 @@ func runBitField(tx *keyspace.Tx, args [][]byte, w reply.Writer, readOnly bool) 
 	if !ok {
 		return
 	}
+	if tx.Mode() == keyspace.Trying {
+		for _, op := range ops {
+			t.part(int(op.offset>>3), int(op.offset>>3)+1)
+		}
+		return
+	}
 	grows, changes := size > t.size(), false
 	if size > 0 {
 		t.write(size, nil) // the string grows even if OVERFLOW FAIL prevents every write

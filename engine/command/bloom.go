@@ -14,6 +14,7 @@ import (
 var bloomCommands = []Command{
 	{
 		Name: "BF.ADD", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: bfAdd, Event: "bf.add", record: verbatimIfLarge,
+		probe: probeItems(bfMExists, elementsFrom(2, 1)),
 		Group: "bloom", Since: "8.0.0", Summary: "Adds an item to a Bloom filter, creating the filter if needed.", Syntax: "key item", Complexity: "O(K)",
 	},
 	{
@@ -35,6 +36,7 @@ var bloomCommands = []Command{
 	},
 	{
 		Name: "BF.INSERT", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: bfInsert, Event: "bf.add", record: verbatimIfLarge,
+		probe: probeItems(bfMExists, itemsAfterKeyword),
 		Group: "bloom", Since: "8.0.0", Summary: "Adds items to a Bloom filter, creating the filter with the given options if needed.",
 		Syntax: "key [CAPACITY capacity:integer] [ERROR error:double] [EXPANSION expansion:integer] [NOCREATE] [NONSCALING] ITEMS item...", Complexity: "O(N*K)",
 	},
@@ -44,6 +46,7 @@ var bloomCommands = []Command{
 	},
 	{
 		Name: "BF.MADD", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: bfMAdd, Event: "bf.add", record: verbatimIfLarge,
+		probe: probeItems(bfMExists, elementsFrom(2, 1)),
 		Group: "bloom", Since: "8.0.0", Summary: "Adds multiple items to a Bloom filter, creating the filter if needed.", Syntax: "key item...", Complexity: "O(N*K)",
 	},
 	{

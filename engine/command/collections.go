@@ -45,8 +45,11 @@ func checkType(tx *keyspace.Tx, key []byte, kind value.Kind, w reply.Writer) boo
 const maxRandomCount = 1 << 20
 
 // randomIndex returns a random number in [0, n).
-func randomIndex(tx *keyspace.Tx, n int) int {
-	high, _ := bits.Mul64(tx.Rand(), uint64(n))
+func randomIndex(tx *keyspace.Tx, n int) int { return indexBelow(tx.Rand(), n) }
+
+// indexBelow maps a random number to [0, n).
+func indexBelow(random uint64, n int) int {
+	high, _ := bits.Mul64(random, uint64(n))
 	return int(high)
 }
 

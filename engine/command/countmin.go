@@ -16,6 +16,7 @@ import (
 var countMinCommands = []Command{
 	{
 		Name: "CMS.INCRBY", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Access | Update), Do: cmsIncrBy, Event: "cms.incrby", record: byCountsIfLarge,
+		probe: probeItems(cmsQuery, elementsFrom(2, 2)),
 		Group: "cms", Since: "8.0.0", Summary: "Increments the counts of items in a count-min sketch.", Syntax: "key pair(item increment:integer)...", Complexity: "O(N)",
 	},
 	{

@@ -47,11 +47,13 @@ var cuckooCommands = []Command{
 	},
 	{
 		Name: "CF.INSERT", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfInsert(false), Event: "cf.add", record: verbatimIfLarge,
+		probe: probeItems(membershipHandler(true, cuckooMembership), itemsAfterKeyword),
 		Group: "cuckoo", Since: "8.0.0", Summary: "Adds multiple items to a cuckoo filter, creating the filter if needed.",
 		Syntax: "key [CAPACITY capacity:integer] [NOCREATE] ITEMS item...", Complexity: "O(N*(K+I))",
 	},
 	{
 		Name: "CF.INSERTNX", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfInsert(true), Event: "cf.add", record: verbatimIfLarge,
+		probe: probeItems(membershipHandler(true, cuckooMembership), itemsAfterKeyword),
 		Group: "cuckoo", Since: "8.0.0", Summary: "Adds the items that a cuckoo filter does not appear to contain, creating the filter if needed.",
 		Syntax: "key [CAPACITY capacity:integer] [NOCREATE] ITEMS item...", Complexity: "O(N*(K+I))",
 	},

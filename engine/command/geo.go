@@ -106,6 +106,10 @@ options:
 	}
 	var added, changed int64
 	for i, score := range scores {
+		if tx.Mode() == keyspace.Trying {
+			probeScore(z, triples[3*i+2], score, false)
+			continue
+		}
 		isNew, isChanged := o.put(z, triples[3*i+2], score)
 		if isNew {
 			added++

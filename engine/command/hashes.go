@@ -10,7 +10,7 @@ import (
 // and hashes_random.go.
 var hashCommands = []Command{
 	{
-		Name: "HDEL", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: hDel, probe: probeFields, Event: "hdel",
+		Name: "HDEL", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: hDel, Event: "hdel",
 		Traits: FreesSpace, record: verbatimOrUnlink, elements: elementsFrom(2, 1),
 		Group: "hash", Since: "2.0.0", Summary: "Deletes fields from a hash. Deletes the key when the hash becomes empty.",
 		Syntax: "key field...", Complexity: "O(M*log(N))",
@@ -32,13 +32,13 @@ var hashCommands = []Command{
 		Tips: []string{"nondeterministic_output_order"},
 	},
 	{
-		Name: "HINCRBY", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: hIncrBy, probe: probeFieldPairs, Event: "hincrby",
+		Name: "HINCRBY", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: hIncrBy, Event: "hincrby",
 		record: byField, elements: elementsFrom(2, 2),
 		Group: "hash", Since: "2.0.0", Summary: "Increments the integer in a hash field by a given amount.",
 		Syntax: "key field increment", Complexity: "O(log(N))",
 	},
 	{
-		Name: "HINCRBYFLOAT", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: hIncrByFloat, probe: probeFieldPairs, Event: "hincrbyfloat",
+		Name: "HINCRBYFLOAT", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: hIncrByFloat, Event: "hincrbyfloat",
 		record: byField, elements: elementsFrom(2, 2),
 		Group: "hash", Since: "2.6.0", Summary: "Increments the number in a hash field by a floating-point amount.",
 		Syntax: "key field increment:double", Complexity: "O(log(N))",
@@ -60,7 +60,7 @@ var hashCommands = []Command{
 		Syntax: "key field...", Complexity: "O(M*log(N))",
 	},
 	{
-		Name: "HMSET", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: hMSet, probe: probeFieldPairs, Event: "hset",
+		Name: "HMSET", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: hMSet, Event: "hset",
 		record: verbatim, elements: elementsFrom(2, 2),
 		Group: "hash", Since: "2.0.0", Summary: "Sets multiple hash fields. Superseded by HSET.",
 		Syntax: "key field_value(field value)...", Complexity: "O(M*log(N))",
@@ -78,13 +78,13 @@ var hashCommands = []Command{
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
-		Name: "HSET", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: hSet, probe: probeFieldPairs, Event: "hset",
+		Name: "HSET", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: hSet, Event: "hset",
 		record: verbatim, elements: elementsFrom(2, 2),
 		Group: "hash", Since: "2.0.0", Summary: "Sets hash fields, creating the hash if needed.",
 		Syntax: "key field_value(field value)...", Complexity: "O(M*log(N))",
 	},
 	{
-		Name: "HSETNX", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: hSetNX, probe: probeFieldPairs, Event: "hset",
+		Name: "HSETNX", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: hSetNX, Event: "hset",
 		record: byField, elements: elementsFrom(2, 2),
 		Group: "hash", Since: "2.0.0", Summary: "Sets a hash field unless it already exists.",
 		Syntax: "key field value", Complexity: "O(log(N))",

@@ -186,6 +186,7 @@ func (e listEnd) popAndReply(l *collection.List, limit int64, w reply.Writer) {
 	if e == rightEnd {
 		elements = l.Backward(l.Len() - 1)
 	}
+	l.WillIterate(n)
 	rest := n
 	for _, v := range elements {
 		w.Bulk(v)

@@ -139,6 +139,7 @@ func lRange(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if from == to {
 		return
 	}
+	l.WillIterate(to - from)
 	for i, v := range l.From(from) {
 		w.Bulk(v)
 		if i+1 == to {

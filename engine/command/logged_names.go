@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
@@ -160,6 +161,14 @@ func Unlogged(args [][]byte) [][]byte {
 		return append([][]byte{args[0][len(internalPrefix):]}, args[1:]...)
 	}
 	return args
+}
+
+// PlainName returns the command's name without the prefix of a logged form.
+func (c *Command) PlainName() string {
+	if !c.Beyond() {
+		return c.Name
+	}
+	return strings.TrimPrefix(strings.TrimPrefix(c.Name, limitedPrefix), internalPrefix)
 }
 
 // isInternalName reports whether a command name has the prefix LARDER.

@@ -2,23 +2,31 @@ package command
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/collection"
 )
 
 // A probe stands in for a write's handler in a trial run (keyspace.Trials). It reads the nodes that the write will change, and
 // returns. A handler's own trial ends in a panic at its first change, which is slower, and reaches only the first element of a
-// command that names several.
+// command that names several. A command that declares its elements (Command.elements) needs no probe of its own.
 
 // Try runs the command in a trial transaction.
 func (c *Command) Try(tx *keyspace.Tx, args [][]byte) {
 	if c.probe != nil {
 		c.probe(tx, args)
-	} else {
-		c.Do(tx, args, reply.Discard)
+		return
 	}
+	if c.elements != nil {
+		if list, step := c.elements(args); len(list) > 0 {
+			probeElements(tx, args[1], list, step)
+			return
+		}
+	}
+	c.Do(tx, args, reply.Discard)
 }
 
 // ProbesListEnd reports whether the command's trial reads only one end of the list at args[1], and so depends on no other argument.
@@ -27,40 +35,62 @@ func (c *Command) ProbesListEnd(args [][]byte) bool {
 	return c.probe != nil && c.Group == "list" && (pushes || len(args) == 2)
 }
 
-// probeFieldPairs reads every other argument after the key as a field of a hash.
-func probeFieldPairs(tx *keyspace.Tx, args [][]byte) { probeFieldsByStep(tx, args, 2) }
-
-// probeFields reads every argument after the key as a field of a hash.
-func probeFields(tx *keyspace.Tx, args [][]byte) { probeFieldsByStep(tx, args, 1) }
-
-func probeFieldsByStep(tx *keyspace.Tx, args [][]byte, step int) {
-	if tx.Kind(tx.DB(), args[1]) != value.Hash {
-		return
+// probeElements finds every step-th field or member of a list in the collection at key.
+func probeElements(tx *keyspace.Tx, key []byte, list [][]byte, step int) {
+	db, kind := tx.DB(), tx.Kind(tx.DB(), key)
+	var hash *collection.Hash
+	var set *collection.Set
+	var sorted *collection.ZSet
+	switch kind {
+	case value.Hash:
+		hash = tx.Hash(db, key)
+	case value.Set:
+		set = tx.Set(db, key)
+		hash = set.Timed()
+	case value.ZSet:
+		sorted = tx.ZSet(db, key)
 	}
-	h := tx.Hash(tx.DB(), args[1])
-	for i := 2; i < len(args); i += step {
-		h.Get(args[i])
+	for i := 0; i < len(list); i += step {
+		switch {
+		case hash != nil:
+			hash.Locate(list[i])
+		case set != nil:
+			set.Has(list[i])
+		case sorted != nil:
+			sorted.Rank(list[i]) // in the order of hashes and in the order of scores
+		}
 	}
 }
 
-func probeSetMembers(tx *keyspace.Tx, args [][]byte) {
-	if tx.Kind(tx.DB(), args[1]) != value.Set {
-		return
-	}
-	s := tx.Set(tx.DB(), args[1])
-	for _, member := range args[2:] {
-		s.Has(member)
-	}
+func probeSMove(tx *keyspace.Tx, args [][]byte) {
+	probeElements(tx, args[1], args[3:], 1)
+	probeElements(tx, args[2], args[3:], 1)
 }
 
-// probeZSetMembers finds members in the order of hashes and in the order of scores.
-func probeZSetMembers(tx *keyspace.Tx, args [][]byte) {
-	if tx.Kind(tx.DB(), args[1]) != value.ZSet {
-		return
+// probedIDs reports whether the transaction is a trial. If so, it finds the entries with the given IDs if withEntries is set,
+// and their pending entries in the groups.
+func probedIDs(tx *keyspace.Tx, s *collection.Stream, ids []value.EntryID, withEntries bool, groups ...namedGroup) bool {
+	if tx.Mode() != keyspace.Trying {
+		return false
 	}
-	z := tx.ZSet(tx.DB(), args[1])
-	for _, member := range args[2:] {
-		z.Rank(member)
+	for _, id := range ids {
+		if withEntries {
+			s.Has(id)
+		}
+		for _, g := range groups {
+			s.LocatePending(g.Group, id)
+		}
+	}
+	return true
+}
+
+// probeAutoClaim finds the first limit pending entries from an ID on. The trial's limit on nodes bounds their number.
+func (x *claimer) probeAutoClaim(from value.EntryID, limit int64) {
+	for p := range x.s.PendingFrom(x.g, from) {
+		probedIDs(x.tx, x.s, []value.EntryID{p.ID}, true, namedGroup{Group: x.g})
+		if limit--; limit == 0 {
+			return
+		}
 	}
 }
 
@@ -82,12 +112,35 @@ func probeScores(tx *keyspace.Tx, key []byte, pairs [][]byte, increments bool) {
 		if !ok {
 			return
 		}
-		if _, found := z.Rank(pairs[1]); found && increments {
-			old, _ := z.Score(pairs[1])
-			score += old
-		}
-		z.Below(score, false)
+		probeScore(z, pairs[1], score, increments)
 	}
+}
+
+func probeScore(z *collection.ZSet, member []byte, score float64, increments bool) {
+	if _, found := z.Rank(member); found && increments {
+		old, _ := z.Score(member)
+		score += old
+	}
+	z.Below(score, false)
+}
+
+// probeItems returns the probe of a write to a filter or sketch. It passes the command's items to a read that looks them up.
+func probeItems(read Handler, items elementsFunc) func(*keyspace.Tx, [][]byte) {
+	return func(tx *keyspace.Tx, args [][]byte) {
+		readArgs := args[:2:2]
+		for list, step := items(args); len(list) > 0; list = list[min(step, len(list)):] {
+			readArgs = append(readArgs, list[0])
+		}
+		if len(readArgs) > 2 {
+			read(tx, readArgs, reply.Discard)
+		}
+	}
+}
+
+// itemsAfterKeyword returns the items of BF.INSERT and CF.INSERT.
+func itemsAfterKeyword(args [][]byte) (items [][]byte, step int) {
+	options := args[2:]
+	return options[slices.IndexFunc(options, func(a []byte) bool { return isWord(a, "ITEMS") })+1:], 1
 }
 
 func (e listEnd) probePush(tx *keyspace.Tx, args [][]byte) {

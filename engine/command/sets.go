@@ -12,7 +12,7 @@ import (
 // sets_algebra.go, sets_count.go and sets_random.go.
 var setCommands = []Command{
 	{
-		Name: "SADD", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: sAdd, probe: probeSetMembers, Event: "sadd",
+		Name: "SADD", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: sAdd, Event: "sadd",
 		record: verbatim, elements: elementsFrom(2, 1),
 		Group: "set", Since: "1.0.0", Summary: "Adds members to a set, creating the set if needed.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
@@ -68,7 +68,7 @@ var setCommands = []Command{
 	},
 	{
 		Name: "SMOVE", Arity: 4, Flags: Write | Fast, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: sMove,
-		record: verbatimThenUnlink, elements: elementsFrom(3, 1),
+		record: verbatimThenUnlink, elements: elementsFrom(3, 1), probe: probeSMove,
 		Group: "set", Since: "1.0.0", Summary: "Moves a member from a source set to a destination set.",
 		Syntax: "source destination member", Complexity: "O(log(N))",
 	},
@@ -85,7 +85,7 @@ var setCommands = []Command{
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
-		Name: "SREM", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: sRem, probe: probeSetMembers, Event: "srem",
+		Name: "SREM", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: sRem, Event: "srem",
 		Traits: FreesSpace, record: verbatimOrUnlink, elements: elementsFrom(2, 1),
 		Group: "set", Since: "1.0.0", Summary: "Removes members from a set. Deletes the key when the set becomes empty.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",

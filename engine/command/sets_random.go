@@ -46,10 +46,27 @@ func sPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		popAllBut(tx, args[1], s, int(size-count), w)
 	default:
 		w.Set(int(count))
-		for range count {
+		for popped := range int(count) {
+			if popped%popsAhead == 0 && tx.Mode() == keyspace.Writing {
+				announcePops(tx, s, int(size)-popped, min(int(count)-popped, popsAhead))
+			}
 			popOne(tx, s, w)
 		}
 	}
+}
+
+// popsAhead is the number of pops whose members are announced together. Each pop shifts the indexes of later members, so
+// more would often name the wrong leaf.
+const popsAhead = 32
+
+// announcePops tells a set of the given size where its next n pops will be.
+func announcePops(tx *keyspace.Tx, s *collection.Set, size, n int) {
+	indexes := make([]int, n)
+	for i := range indexes {
+		index := indexBelow(tx.PeekRand(i), size-i)
+		indexes[i] = index + i*index/size // about that many of the earlier pops precede it
+	}
+	s.WillRead(indexes)
 }
 
 // maxRebuiltMembers is the number of remaining members up to which SPOP rebuilds the set instead of removing the popped

@@ -243,7 +243,7 @@ func (s *sorter) sort(tx *keyspace.Tx) bool {
 	s.items, s.sorted = tx.Scratch().Sorted(s.compare), true
 	var length [4]byte
 	for element := range elements.Values() {
-		if s.overLimit() || tx.Cold() {
+		if s.overLimit() || tx.Cold() && tx.Mode() != keyspace.Trying { // a trial collects all cold keys
 			return true
 		}
 		by, found := element, true

@@ -209,7 +209,7 @@ func xDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	ids, ok := idArgs(w, args[2:])
-	if !ok {
+	if !ok || probedIDs(tx, s, ids, true) {
 		return
 	}
 	deleted := 0

@@ -147,7 +147,7 @@ func xClaim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		ids = append(ids, id)
 	}
 	force, last, ok := x.parseOptions(args[i:], tx.Now(), w)
-	if !ok {
+	if !ok || probedIDs(tx, x.s, ids, true, namedGroup{Group: x.g}) {
 		return
 	}
 	tx.Regroups(false)
@@ -208,6 +208,10 @@ func xAutoClaim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 	}
 	if x.s, x.g, ok = openGroup(tx, args[1], args[2], w); !ok {
+		return
+	}
+	if tx.Mode() == keyspace.Trying {
+		x.probeAutoClaim(span.from, limit)
 		return
 	}
 	tx.Regroups(false)

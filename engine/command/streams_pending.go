@@ -25,7 +25,7 @@ func xAck(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	ids, ok := idArgs(w, args[3:])
-	if !ok {
+	if !ok || probedIDs(tx, s, ids, false, namedGroup{Group: g}) {
 		return
 	}
 	tx.Regroups(false)

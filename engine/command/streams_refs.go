@@ -165,6 +165,9 @@ func xDelEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	refs, removed := newGroupRefs(s), false
 	refs.keepsMissing = tx.Level() >= levelRedis8Checks
+	if probedIDs(tx, s, ids, true, refs.groups...) {
+		return
+	}
 	w.Array(len(ids))
 	for _, id := range ids {
 		result := refs.remove(id, policy)
@@ -199,6 +202,9 @@ func xAckDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	refs, removed := newGroupRefs(s), false
 	refs.keepsMissing = tx.Level() >= levelRedis8Checks
+	if probedIDs(tx, s, ids, true, refs.groups...) {
+		return
+	}
 	w.Array(len(ids))
 	for _, id := range ids {
 		if !s.Acknowledge(g, id) {

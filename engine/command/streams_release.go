@@ -154,7 +154,7 @@ func xNack(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	s, g, ok := openGroup(tx, args[1], args[2], w)
-	if !ok || x.redis8 && !x.parse(args[3:], w) {
+	if !ok || x.redis8 && !x.parse(args[3:], w) || probedIDs(tx, s, x.ids, x.force, namedGroup{Group: g}) {
 		return
 	}
 	tx.StoresLater()

@@ -47,6 +47,11 @@ func (c *Command) NamesAll(args [][]byte) (all bool) {
 	return len(c.Keys) > 0 && c.Flags&(TouchesAll|RunsScript) == 0 && !slices.ContainsFunc(c.Keys, func(s KeySpec) bool { return s.hasNoPositions() })
 }
 
+// HasKeyPatterns reports whether the command may read keys that it derives from patterns, as SORT does.
+func (c *Command) HasKeyPatterns() bool {
+	return len(c.Keys) > 1 && slices.ContainsFunc(c.Keys[1:], func(s KeySpec) bool { return s.hasNoPositions() })
+}
+
 // FirstKey returns the position of the first key if it is fixed, and 0 otherwise.
 func (c *Command) FirstKey() int {
 	if len(c.Keys) > 0 && c.Keys[0].Numkeys == 0 && c.Keys[0].Keyword == "" && c.Keys[0].Use&NotKey == 0 {

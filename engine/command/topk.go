@@ -13,6 +13,7 @@ import (
 var topKCommands = []Command{
 	{
 		Name: "TOPK.ADD", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Access | Insert), Do: topKAdd, Event: "topk.add",
+		probe: probeItems(topKCount, elementsFrom(2, 1)),
 		Group: "topk", Since: "8.0.0", Summary: "Adds items to a Top-K sketch and returns the items that they expel from the top list.", Syntax: "key item...", Complexity: "O(N*K)",
 		Tips: []string{"nondeterministic_output"},
 	},
@@ -22,6 +23,7 @@ var topKCommands = []Command{
 	},
 	{
 		Name: "TOPK.INCRBY", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Access | Insert), Do: topKIncrBy, Event: "topk.incrby",
+		probe: probeItems(topKCount, elementsFrom(2, 2)),
 		Group: "topk", Since: "8.0.0", Summary: "Increments the counts of items in a Top-K sketch and returns the items that they expel from the top list.",
 		Syntax: "key pair(item increment:integer)...", Complexity: "O(N*K)", Tips: []string{"nondeterministic_output"},
 	},

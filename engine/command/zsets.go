@@ -46,7 +46,7 @@ var zsetCommands = []Command{
 		Syntax: "key member [WITHSCORE@7.2.0]", Complexity: "O(log(N))",
 	},
 	{
-		Name: "ZREM", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: zRem, probe: probeZSetMembers, Event: "zrem",
+		Name: "ZREM", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: zRem, Event: "zrem",
 		Traits: FreesSpace, record: verbatim, elements: elementsFrom(2, 1),
 		Group: "sorted-set", Since: "1.2.0", Summary: "Removes members from a sorted set and returns the number removed.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",

@@ -79,6 +79,7 @@ func zPopMany(z *collection.ZSet, n int, highest bool, beginPair func(), w reply
 	if highest {
 		from, to, members = z.Len()-n, z.Len(), z.Backward(z.Len()-1)
 	}
+	z.WillIterate(n)
 	left := n
 	for m, score := range members {
 		beginPair()

@@ -249,6 +249,7 @@ func replyRanks(z *collection.ZSet, from, to int, reverse, withScores bool, w re
 	if left == 0 {
 		return
 	}
+	z.WillIterate(left)
 	members := z.From(from)
 	if reverse {
 		members = z.Backward(to - 1)
@@ -279,6 +280,7 @@ func zRangeStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	from, to := q.ranks(z)
 	found := newListInOrder(tx)
 	if left := to - from; left > 0 {
+		z.WillIterate(left)
 		for m, score := range z.From(from) {
 			found.add(m, score)
 			if left--; left == 0 {

@@ -123,7 +123,7 @@ func (tx *Tx) readNodeBypassing(l *front.Loc) ([]byte, error) {
 			tx.bypassCache[i].node = nil
 		}
 	}
-	record, found, err := tx.ks.store.Get(position, l.Key, nil)
+	record, found, err := tx.storedRecord(l)
 	if err != nil || !found || tx.ks.isDeadNodeLocked(position.Namespace, l.Slot, l.Hash) {
 		return nil, err
 	}

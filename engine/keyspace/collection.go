@@ -425,7 +425,7 @@ func (h *collectionHome) loadNode(l *front.Loc) bool {
 		return false
 	}
 	if !h.tx.mayWait() {
-		h.tx.recordMiss(l.Space, l.Key)
+		h.tx.recordMiss(miss{space: l.Space, key: l.Key})
 		return false
 	}
 	if err := h.tx.load(l); err != nil {
@@ -577,7 +577,7 @@ func (h *collectionHome) RemoveUnreadNode(id uint32) (size int) {
 	case l.Known():
 		err = f.Remove(&l, h.tx.freshUse())
 	default:
-		if size, err = h.tx.ks.storedNodeSize(&l); err == nil {
+		if size, err = h.tx.storedNodeSize(&l); err == nil {
 			f.NoteRemoved(l.Space, front.NodeDataBytes(1, int64(size)))
 			err = f.RemoveStored(&l, h.tx.freshUse())
 		}

@@ -74,8 +74,16 @@ func (ks *Keyspace) nodeBytesLocked(at placement, number uint64) (size int64, er
 }
 
 // storedNodeSize returns the length of the cold node at l.
-func (ks *Keyspace) storedNodeSize(l *front.Loc) (size int, err error) {
-	err = ks.store.HeadsAt(store.Position{Namespace: l.Space.Number, Slot: l.Slot, Hash: l.Hash}, func(_ []byte, head store.Head) (err error) {
+func (tx *Tx) storedNodeSize(l *front.Loc) (size int, err error) {
+	if size, ok := tx.ahead.sizes[storePosition(l)]; ok {
+		return size, nil
+	}
+	if record, ok := tx.ahead.take(storePosition(l)); ok {
+		it, err := decodeRecord(record)
+		return len(it.Value), err
+	}
+	defer tx.noteWait(tx.ks.fills.now())
+	err = tx.ks.store.HeadsAt(storePosition(l), func(_ []byte, head store.Head) (err error) {
 		_, size, err = decodeHead(head)
 		return err
 	})

@@ -3,6 +3,7 @@ package keyspace
 import (
 	"bytes"
 	"errors"
+	"time"
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
@@ -25,6 +26,8 @@ type DetachOptions struct {
 	Seed              uint64
 	Importer, NoTouch bool         // see Tx.SetImporter and Tx.SetNoTouch
 	Stop              func() error // if set, long-running commands poll it, and stop when it returns an error
+
+	OnDiskWait func(time.Duration) // if set, it receives the duration of each slow wait for cold keys or nodes
 }
 
 // DetachWith runs a read on the caller's goroutine without holding the lock during run. It copies small values in advance,
@@ -33,14 +36,14 @@ type DetachOptions struct {
 func (ks *Keyspace) DetachWith(o DetachOptions, run func(tx *Tx)) (due bool, err error) {
 	tx := &Tx{}
 	tx.Begin(ks, Detached, o.DB, Moment(o.Now, o.Importer), o.Seed)
-	tx.noTouch, tx.stop = o.NoTouch, o.Stop
+	tx.noTouch, tx.stop, tx.diskTimer = o.NoTouch, o.Stop, diskTimer{&ks.fills, o.OnDiskWait}
 	defer func() { err = errors.Join(err, tx.closeViews()) }()
 	past, small := o.Past || o.Whole, false
 	if o.Whole {
 		tx.fullView, err = ks.newFullView(false)
 	} else if o.ListsKeys {
 		tx.scanView, err = ks.newKeyView(o.DB)
-	} else if small, err = ks.warmIfSmall(o.Keys); small {
+	} else if small, err = ks.warmIfSmall(tx, o.Keys); small {
 		due, err = ks.copyKeys(tx, o.Keys, past)
 	} else if err == nil {
 		tx.fullView, err = ks.newFullView(true)
@@ -102,9 +105,30 @@ const (
 	maxKeyViews = 16
 )
 
+// diskTimer implements DetachOptions.OnDiskWait. The zero value reports nothing.
+type diskTimer struct {
+	fills  *fillScheduler
+	report func(time.Duration)
+}
+
+// observe is called after a wait for the store that began at the given time.
+func (t diskTimer) observe(began time.Duration) {
+	if t.report != nil && t.fills.wasSlow(began) {
+		t.report(t.fills.now() - began)
+	}
+}
+
+// warm is Keyspace.Warm for a detached transaction.
+func (tx *Tx) warm(keys []Key) error {
+	if err := tx.ks.applyBacklog(keys); err != nil {
+		return err
+	}
+	return tx.ks.fetch(keys, false, tx.diskTimer)
+}
+
 // warmIfSmall reports whether the values of the keys are small enough to be copied in advance. It loads cold keys to
 // find out, and stops once the limit is exceeded.
-func (ks *Keyspace) warmIfSmall(keys []Key) (small bool, err error) {
+func (ks *Keyspace) warmIfSmall(tx *Tx, keys []Key) (small bool, err error) {
 	if len(keys) <= 1 {
 		return true, nil
 	}
@@ -112,7 +136,7 @@ func (ks *Keyspace) warmIfSmall(keys []Key) (small bool, err error) {
 	for rest := keys; len(rest) > 0; {
 		step := rest[:min(len(rest), ks.FetchWindow())]
 		rest = rest[len(step):]
-		if err := ks.Warm(step); err != nil {
+		if err := tx.warm(step); err != nil {
 			return false, err
 		}
 		if size += ks.Bytes(step); size > maxCopiedBytes || len(keys) > maxKeyViews && ks.AnyLarge(step) {
@@ -145,7 +169,7 @@ func (tx *Tx) closeViews() (err error) {
 // cold.
 func (ks *Keyspace) copyKeys(tx *Tx, keys []Key, ignoreExpired bool) (due bool, err error) {
 	for range maxFillAttempts {
-		if err := ks.Warm(keys); err != nil {
+		if err := tx.warm(keys); err != nil {
 			return false, err
 		}
 		read := Tx{}
@@ -231,6 +255,7 @@ func (ks *Keyspace) copyExclusive(tx *Tx, keys []Key) error {
 			if c.nodes, err = ks.newCollectionViewLocked(at.nodes, collection.Number(e.Value)); err != nil {
 				return err
 			}
+			c.nodes.diskTimer = tx.diskTimer
 		}
 		tx.copies = append(tx.copies, c)
 	}
@@ -248,6 +273,9 @@ type nodeView struct {
 	cache          [16]cachedNode // the last element is reserved for nodes above maxSmallNode
 	nextCacheIndex int
 	fillsLeft      int // cold nodes that may still be loaded into the front
+	ahead          nodesAhead
+	diskTimer      diskTimer
+	hasMissed      bool // a node has been read from the store
 
 	shared bool // walk and store belong to another view, which closes them
 }
@@ -258,6 +286,7 @@ type cachedNode struct {
 	slot uint16
 	hash uint64
 	node []byte
+	used bool // since the cache last considered replacing it, as the pages of a walk always are
 }
 
 // maxViewFills limits the nodes that one detached read loads into the front. Without it, iterating over a cold
@@ -293,6 +322,7 @@ func (ks *Keyspace) newCollectionViewLocked(sp *front.Space, number uint64) (*no
 func (v *nodeView) node(slot uint16, hash uint64, key []byte) ([]byte, error) {
 	for i := range v.cache {
 		if c := &v.cache[i]; c.node != nil && c.slot == slot && c.hash == hash {
+			c.used = true
 			return c.node, nil
 		}
 	}
@@ -315,17 +345,27 @@ func (v *nodeView) node(slot uint16, hash uint64, key []byte) ([]byte, error) {
 	}
 	index := len(v.cache) - 1
 	if len(node) <= maxSmallNode {
+		for ; v.cache[v.nextCacheIndex].used; v.nextCacheIndex = (v.nextCacheIndex + 1) % index {
+			v.cache[v.nextCacheIndex].used = false
+		}
 		index, v.nextCacheIndex = v.nextCacheIndex, (v.nextCacheIndex+1)%index
 	}
-	v.cache[index] = cachedNode{slot, hash, node}
+	v.cache[index] = cachedNode{slot: slot, hash: hash, node: node}
 	return node, nil
 }
 
 // readStored reads a node from the store snapshot. Within the view's limits, it also starts a fill of the node.
 func (v *nodeView) readStored(slot uint16, hash uint64, key []byte) ([]byte, error) {
-	record, found, err := v.store.Get(store.Position{Namespace: v.space.Number, Slot: slot, Hash: hash}, key, nil)
-	if err != nil {
-		return nil, err
+	position := store.Position{Namespace: v.space.Number, Slot: slot, Hash: hash}
+	record, announced := v.ahead.take(position)
+	found := announced
+	if v.hasMissed = true; !announced {
+		var err error
+		began := v.ks.fills.now()
+		record, found, err = v.store.Get(position, key, nil)
+		if v.diskTimer.observe(began); err != nil {
+			return nil, err
+		}
 	}
 	if !found {
 		return nil, errNodeMissing
@@ -337,9 +377,8 @@ func (v *nodeView) readStored(slot uint16, hash uint64, key []byte) ([]byte, err
 	if err != nil {
 		return nil, err
 	}
-	if v.fillsLeft > 0 && len(it.Value) <= maxFilledNode {
-		v.fillsLeft--
-		v.ks.prefetchNode(v.space, key)
+	if !announced && v.mayFill(len(it.Value)) {
+		v.ks.prefetchMisses([]miss{{space: v.space, key: key}})
 	}
 	return it.Value, nil
 }
@@ -353,15 +392,6 @@ func (v *nodeView) close() error {
 	v.walk.End()
 	v.ks.mu.Unlock()
 	return v.store.Close()
-}
-
-// prefetchNode starts loading a node into the front, without waiting.
-func (ks *Keyspace) prefetchNode(sp *front.Space, key []byte) {
-	var set ColdSet
-	ks.mu.shardLock.RLock()
-	ks.addIfColdLocked(&set, sp, key)
-	ks.mu.RUnlock()
-	ks.StartFetch(&set, nil)
 }
 
 // newSingleKeyTx returns a detached transaction over one key that was read from a view. nodes and slot locate the nodes

@@ -216,7 +216,7 @@ func (ks *Keyspace) forgetColdKeysLocked(sp *front.Space, r positionRange) (err 
 	}
 	for _, root := range roots {
 		l := ks.front.Find(sp, root.Slot, root.Hash, root.Key)
-		if err := ks.loadLocked(&l); err != nil {
+		if err := (&Tx{ks: ks}).load(&l); err != nil {
 			return err
 		}
 	}

@@ -88,18 +88,18 @@ func (ks *Keyspace) warm(keys []Key, urgent bool) error {
 	if err := ks.applyBacklog(keys); err != nil {
 		return err
 	}
-	return ks.fetch(keys, urgent)
+	return ks.fetch(keys, urgent, diskTimer{})
 }
 
 // Fetch is like WarmForLog, but does not apply the backlog. The backlog itself uses it.
-func (ks *Keyspace) Fetch(keys []Key) error { return ks.fetch(keys, true) }
+func (ks *Keyspace) Fetch(keys []Key) error { return ks.fetch(keys, true, diskTimer{}) }
 
-func (ks *Keyspace) fetch(keys []Key, urgent bool) error {
+func (ks *Keyspace) fetch(keys []Key, urgent bool, timer diskTimer) error {
 	if ks.front.AllComplete() {
 		return nil
 	}
 	for chunk := range slices.Chunk(keys, maxFillsPerCall) {
-		if err := ks.fetchChunk(chunk, urgent); err != nil {
+		if err := ks.fetchChunk(chunk, urgent, timer); err != nil {
 			return err
 		}
 	}
@@ -108,7 +108,7 @@ func (ks *Keyspace) fetch(keys []Key, urgent bool) error {
 
 // fetchChunk loads the cold keys among keys, and retries as long as each attempt halves their number. It is not an
 // error if some keys stay cold.
-func (ks *Keyspace) fetchChunk(keys []Key, urgent bool) error {
+func (ks *Keyspace) fetchChunk(keys []Key, urgent bool, timer diskTimer) error {
 	var set ColdSet
 	for try, previous := 0, 0; try < maxFillAttempts; try++ {
 		ks.mu.rLockDuringEntry()
@@ -118,7 +118,9 @@ func (ks *Keyspace) fetchChunk(keys []Key, urgent bool) error {
 		if cold == 0 || try > 0 && cold > previous/2+1 { // done, or the keys evict each other
 			break
 		}
-		if err := ks.fetchAndWait(&set, urgent); err != nil {
+		began := ks.fills.now()
+		err := ks.fetchAndWait(&set, urgent)
+		if timer.observe(began); err != nil {
 			return err
 		}
 		previous = cold
@@ -126,16 +128,22 @@ func (ks *Keyspace) fetchChunk(keys []Key, urgent bool) error {
 	return nil
 }
 
-// load is loadLocked for a transaction that may wait.
+// load synchronously loads the cold key or node at l, and updates l. The transaction holds the exclusive lock.
 func (tx *Tx) load(l *front.Loc) error {
-	defer tx.noteWait(tx.ks.fills.now())
-	return tx.ks.loadLocked(l)
+	record, found, err := tx.storedRecord(l)
+	if err == nil {
+		err = tx.ks.insertRecordLocked(l, record, found)
+	}
+	if err == nil {
+		*l = tx.ks.front.Find(l.Space, l.Slot, l.Hash, l.Key)
+	}
+	return err
 }
 
 // noteWait records that the transaction has waited for the store since the given time. After a slow read, Apply admits
 // readers before its next command, so that they wait for one command at most.
 func (tx *Tx) noteWait(began time.Duration) {
-	if !tx.ks.fills.wasSlow(began) {
+	if tx.storeWaits++; !tx.ks.fills.wasSlow(began) {
 		return
 	}
 	if tx.diskWaits++; tx.admitsReaders {
@@ -145,20 +153,6 @@ func (tx *Tx) noteWait(began time.Duration) {
 
 // DiskWaits returns the number of slow reads for which the transaction has waited since Begin.
 func (tx *Tx) DiskWaits() int { return tx.diskWaits }
-
-// loadLocked synchronously loads the cold key or node at l, and updates l. The caller holds the exclusive lock.
-func (ks *Keyspace) loadLocked(l *front.Loc) error {
-	defer ks.fills.recordLoad(l.Space, ks.fills.now())
-	v, found, err := ks.store.Get(store.Position{Namespace: l.Space.Number, Slot: l.Slot, Hash: l.Hash}, l.Key, nil)
-	if err != nil {
-		return err
-	}
-	if err := ks.insertRecordLocked(l, v, found); err != nil {
-		return err
-	}
-	*l = ks.front.Find(l.Space, l.Slot, l.Hash, l.Key)
-	return nil
-}
 
 // insertRecordLocked validates a store record and inserts it at l as a clean entry. If found is false, it inserts a
 // tombstone. Nodes of deleted collections are skipped.

@@ -23,6 +23,7 @@ type coldEntry struct {
 	slot      uint16
 	wholeSlot bool // fill the whole slot
 	headOnly  bool // a stub is sufficient
+	announced bool // see read_ahead.go
 }
 
 // fillKey returns the key under which concurrent requests for this fill are merged.
@@ -62,11 +63,37 @@ func (ks *Keyspace) addColdLocked(set *ColdSet, l *front.Loc) {
 	set.entries = append(set.entries, coldEntry{space: l.Space, key: set.keys[from:], hash: l.Hash, slot: l.Slot, wholeSlot: ks.shouldFillSlot(l.Space.Stored(l.Slot))})
 }
 
+// miss is a key or node that a transaction did not find in the front.
+type miss struct {
+	space     *front.Space
+	key       []byte
+	announced bool // see read_ahead.go
+}
+
 // addIfColdLocked adds a key or node to a set if it is cold. The caller holds the shared lock.
-func (ks *Keyspace) addIfColdLocked(set *ColdSet, sp *front.Space, key []byte) {
-	slot, hash := ks.front.Place(sp, key)
-	if l := ks.front.Find(sp, slot, hash, key); !l.Known() && !l.Final() {
+func (ks *Keyspace) addIfColdLocked(set *ColdSet, m miss) {
+	slot, hash := ks.front.Place(m.space, m.key)
+	if l := ks.front.Find(m.space, slot, hash, m.key); !l.Known() && !l.Final() {
 		ks.addColdLocked(set, &l)
+		set.entries[set.Len()-1].announced = m.announced
+	}
+}
+
+// collectMisses returns the misses that are still cold, up to maxFillsPerCall.
+func (ks *Keyspace) collectMisses(list []miss) (set ColdSet) {
+	ks.mu.shardLock.RLock()
+	defer ks.mu.RUnlock()
+	for _, m := range list[:min(len(list), maxFillsPerCall)] {
+		ks.addIfColdLocked(&set, m)
+	}
+	return set
+}
+
+// prefetchMisses starts loading misses into the front, without waiting.
+func (ks *Keyspace) prefetchMisses(list []miss) {
+	if len(list) > 0 {
+		set := ks.collectMisses(list)
+		ks.StartFetch(&set, nil)
 	}
 }
 
@@ -91,6 +118,7 @@ func (tx *Tx) CollectMisses(set *ColdSet, run func()) {
 	noTouch := tx.noTouch
 	tx.collected, tx.noTouch = set, true
 	run()
+	tx.EndCommand()
 	tx.collected, tx.noTouch = nil, noTouch
 }
 

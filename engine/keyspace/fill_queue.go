@@ -59,6 +59,8 @@ type fillScheduler struct {
 		idle     int
 		closed   bool
 		stats    ColdReadStats
+
+		waitsByCommand map[string]int64 // see BlockingReads
 	}
 	clock         func() time.Duration // if nil, all reads count as fast
 	maxWorkers    atomic.Int64
@@ -66,6 +68,7 @@ type fillScheduler struct {
 	budgetWorkers atomic.Int64 // the limit on workers that follows from the budget; 0 for none
 	recordSize    atomic.Int64 // moving average, bytes
 	directIO      atomic.Bool  // Store.UsesDirectIO at the last request
+	lastWasSlow   atomic.Bool  // the last batch took at least slowRead
 	requests      atomic.Int64 // fills requested, including duplicates
 
 	batches sync.WaitGroup // queued and running batches
@@ -146,6 +149,9 @@ func (f *fillScheduler) wasSlow(began time.Duration) bool {
 	return f.clock == nil || f.clock()-began >= slowRead
 }
 
+// ReadsAreSlow reports whether recent fills have waited for the disk. Without a clock, they all have.
+func (ks *Keyspace) ReadsAreSlow() bool { return ks.fills.clock == nil || ks.fills.lastWasSlow.Load() }
+
 // observe adds a batch's latency and record size to the moving averages. Concurrent updates may overwrite each other.
 func (f *fillScheduler) observe(keys, bytes int, elapsed time.Duration) {
 	f.observeLatency(keys, elapsed)
@@ -154,6 +160,7 @@ func (f *fillScheduler) observe(keys, bytes int, elapsed time.Duration) {
 }
 
 func (f *fillScheduler) observeLatency(keys int, elapsed time.Duration) {
+	f.lastWasSlow.Store(elapsed >= slowRead)
 	latency := f.keyLatency.Load()
 	// clamp outliers, such as a descheduled worker
 	sample := min(int64(elapsed)/int64(keys), 4*max(latency, int64(minDiskLatency)))
@@ -211,7 +218,14 @@ func (ks *Keyspace) startFetch(set *ColdSet, class fillClass, abandoned func() b
 	entries := set.entries
 	*set = ColdSet{}
 	slices.SortFunc(entries, func(a, b coldEntry) int {
-		return cmp.Or(cmp.Compare(a.space.Number, b.space.Number), cmp.Compare(a.slot, b.slot), cmp.Compare(a.hash, b.hash))
+		order := cmp.Or(cmp.Compare(a.space.Number, b.space.Number), cmp.Compare(a.slot, b.slot), cmp.Compare(a.hash, b.hash))
+		switch {
+		case order != 0 || a.announced == b.announced:
+			return order
+		case a.announced: // of duplicates, the first is kept
+			return -1
+		}
+		return 1
 	})
 	var w *fillWaiter
 	if done != nil {
@@ -250,7 +264,7 @@ func (ks *Keyspace) enqueueFills(entries []coldEntry, class fillClass, w *fillWa
 	for _, e := range entries {
 		b := f.mu.inFlight[e.fillKey()]
 		if b == nil {
-			if open == nil || len(open.entries) == batchKeys || e.wholeSlot || open.entries[0].wholeSlot {
+			if open == nil || !open.accepts(&e, batchKeys) {
 				open = &fillBatch{entries: entries[kept:kept], queuedAt: f.now()}
 				f.batches.Add(1)
 				f.mu.queues.push(open, class)

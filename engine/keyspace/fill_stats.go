@@ -1,6 +1,7 @@
 package keyspace
 
 import (
+	"maps"
 	"math/bits"
 	"time"
 
@@ -13,7 +14,7 @@ type ColdReadStats struct {
 	Reads   int64         // fills of keys and of nodes of large collections
 	Latency time.Duration // sum over Reads
 
-	Blocking  int64 // the part of Reads that held the shard's exclusive lock
+	Blocking  int64 // waits of Apply for the store; reads that are concurrent count as one
 	Abandoned int64 // fills that were dropped because their clients had left
 
 	// histogram has four buckets for each power of two of microseconds.
@@ -34,13 +35,37 @@ func (s *ColdReadStats) record(entries []coldEntry, latency time.Duration) {
 	s.histogram[min(4*shift+int(micros>>shift), len(s.histogram)-1)] += int64(len(entries))
 }
 
-// recordLoad counts a synchronous load inside Apply, which began at the given time.
-func (f *fillScheduler) recordLoad(sp *front.Space, began time.Duration) {
+// recordLoads counts n synchronous loads, which began together at the given time.
+func (f *fillScheduler) recordLoads(sp *front.Space, n int, began time.Duration) {
 	latency := f.now() - began
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mu.stats.record([]coldEntry{{space: sp}}, latency)
-	f.mu.stats.Blocking++
+	for range n {
+		f.mu.stats.record([]coldEntry{{space: sp}}, latency)
+	}
+}
+
+// HasWaited reports whether the transaction has waited for the store since the last CountWaits.
+func (tx *Tx) HasWaited() bool { return tx.storeWaits > 0 }
+
+// CountWaits adds those waits to the count of a command.
+func (tx *Tx) CountWaits(command string) {
+	f, n := &tx.ks.fills, int64(tx.storeWaits)
+	tx.storeWaits = 0
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.mu.waitsByCommand == nil {
+		f.mu.waitsByCommand = map[string]int64{}
+	}
+	f.mu.waitsByCommand[command] += n
+	f.mu.stats.Blocking += n
+}
+
+// BlockingReads returns the parts of ColdReadStats.Blocking by the name of the command.
+func (ks *Keyspace) BlockingReads() map[string]int64 {
+	ks.fills.mu.Lock()
+	defer ks.fills.mu.Unlock()
+	return maps.Clone(ks.fills.mu.waitsByCommand)
 }
 
 // Add adds the counts of another keyspace.
@@ -80,5 +105,5 @@ func (ks *Keyspace) ColdReads() ColdReadStats {
 func (ks *Keyspace) ResetColdReads() {
 	ks.fills.mu.Lock()
 	defer ks.fills.mu.Unlock()
-	ks.fills.mu.stats = ColdReadStats{}
+	ks.fills.mu.stats, ks.fills.mu.waitsByCommand = ColdReadStats{}, nil
 }

@@ -79,7 +79,7 @@ func (w *fullView) copyKey(tx *Tx, db int, key []byte) (*keyCopy, error) {
 	if c.exists && e.Enc == value.Large {
 		at := w.placements.lookup(w.dbs[db], Slot(key), key)
 		c.nodeSlot = at.slot
-		c.nodes = &nodeView{ks: w.ks, space: at.nodes, walk: w.walk, store: w.store, fillsLeft: maxViewFills, shared: true}
+		c.nodes = &nodeView{ks: w.ks, space: at.nodes, walk: w.walk, store: w.store, fillsLeft: maxViewFills, shared: true, diskTimer: tx.diskTimer}
 	}
 	tx.copies = append(tx.copies, c)
 	if last := len(tx.copies) - 1; tx.hasExpiredFields(c.entry.Kind, c.entry.Enc, c.entry.Value) && tx.allFieldsHaveExpired(db, key) {

@@ -138,7 +138,7 @@ func (tx *Tx) importRecord(m *migration, s *slotRecord) {
 // ensureLoaded synchronously loads the key or node at l if it is cold. The caller holds the exclusive lock.
 func (tx *Tx) ensureLoaded(l *front.Loc) {
 	if !l.Known() && !l.Final() {
-		if err := tx.ks.loadLocked(l); err != nil {
+		if err := tx.load(l); err != nil {
 			tx.fail(err)
 		}
 	}

@@ -108,7 +108,7 @@ func (tx *Tx) fetchEntry(l *front.Loc) bool {
 	case l.Final():
 		return false
 	case !tx.mayWait():
-		tx.recordMiss(l.Space, l.Key)
+		tx.recordMiss(miss{space: l.Space, key: l.Key})
 		return false
 	}
 	if err := tx.load(l); err != nil {

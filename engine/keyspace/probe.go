@@ -3,7 +3,6 @@ package keyspace
 import (
 	"bytes"
 
-	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/value"
 )
 
@@ -18,12 +17,6 @@ import (
 // maxTrialNodes is the number of nodes that a trial may visit.
 const maxTrialNodes = 16 * maxReadingNodes
 
-// trialMiss is a key or node that a trial did not find in the front.
-type trialMiss struct {
-	space *front.Space
-	key   []byte
-}
-
 // trialEnd is the panic value that ends a trial, at its first write or when it reaches a limit.
 type trialEnd struct{}
 
@@ -36,13 +29,13 @@ func (tx *Tx) beforeWrite() {
 
 // recordMiss marks a transaction that must not block as Cold, and records the key or node for fetching. It ends a trial
 // that has reached maxFillsPerCall misses.
-func (tx *Tx) recordMiss(sp *front.Space, key []byte) {
+func (tx *Tx) recordMiss(m miss) {
 	tx.cold = true
 	if tx.collected != nil && tx.collected.Len() < maxFillsPerCall {
-		tx.ks.addIfColdLocked(tx.collected, sp, key)
+		tx.ks.addIfColdLocked(tx.collected, m)
 	}
 	if tx.mode == Trying {
-		if tx.trialMisses = append(tx.trialMisses, trialMiss{sp, bytes.Clone(key)}); len(tx.trialMisses) >= maxFillsPerCall {
+		if tx.trialMisses = append(tx.trialMisses, miss{m.space, bytes.Clone(m.key), m.announced}); len(tx.trialMisses) >= maxFillsPerCall {
 			panic(trialEnd{}) // recovered in untilTrialEnd
 		}
 	}
@@ -55,7 +48,7 @@ func (tx *Tx) mayWait() bool { return tx.mode != Reading && tx.mode != Trying }
 // value is ready for use, by one goroutine.
 type Trials struct {
 	tx     Tx
-	misses []trialMiss
+	misses []miss
 	waited bool
 }
 
@@ -160,13 +153,8 @@ func (ks *Keyspace) runTrial(tx *Tx, db int, stamp int64, run func(tx *Tx)) erro
 }
 
 // fetchMisses loads the misses of a trial into the front, and waits for them.
-func (ks *Keyspace) fetchMisses(list []trialMiss) error {
-	var set ColdSet
-	ks.mu.shardLock.RLock()
-	for _, m := range list[:min(len(list), maxFillsPerCall)] {
-		ks.addIfColdLocked(&set, m.space, m.key)
-	}
-	ks.mu.RUnlock()
+func (ks *Keyspace) fetchMisses(list []miss) error {
+	set := ks.collectMisses(list)
 	return ks.fetchAndWait(&set, true)
 }
 

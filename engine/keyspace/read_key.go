@@ -35,7 +35,7 @@ func (ks *Keyspace) CopyKey(key []byte, now int64, touch bool, run func(tx *Tx))
 		run(&c.tx)
 		c.tx.EndCommand()
 		if c.tx.cold && c.cold.Len() == 0 {
-			ks.addIfColdLocked(&c.cold, ks.mu.dbs[IndexedDB], key)
+			ks.addIfColdLocked(&c.cold, miss{space: ks.mu.dbs[IndexedDB], key: key})
 		}
 		ks.mu.RUnlock()
 		if !c.tx.cold || c.tx.err != nil || c.cold.Len() == 0 {

@@ -236,7 +236,7 @@ func (ks *Keyspace) keepHeadLocked(l *front.Loc, head store.Head) {
 	}
 }
 
-// loadHeadLocked is like loadLocked, but never reads a value file, and does not update l. If the value is in a value
+// loadHeadLocked is like Tx.load, but never reads a value file, and does not update l. If the value is in a value
 // file, it adds a stub if possible, and otherwise does nothing.
 func (ks *Keyspace) loadHeadLocked(l *front.Loc) error {
 	found := false

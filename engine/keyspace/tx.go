@@ -86,6 +86,7 @@ type Tx struct {
 	scanView       *scanView // Detached: snapshot for scans
 	fullView       *fullView // Detached: snapshot for lookups by name
 	stop           func() error
+	diskTimer      diskTimer // Detached
 
 	admitsReaders bool  // see AllowReaders
 	yieldedModes  uint8 // see Yielded
@@ -95,6 +96,7 @@ type Tx struct {
 	pools       collectionPools // collection handles, for reuse
 	nodeCache   *nodeCache
 	bypassCache *bypassCache
+	ahead       nodesAhead
 	scratch     *scratch.Owner
 	lastFound   lastFound
 	lookahead   *lookahead
@@ -103,10 +105,11 @@ type Tx struct {
 	feeds   *feedTracker // nil unless the transaction began as Writing in a shard with feeds
 	noteBuf []byte       // buffer for encoding a note
 
-	trialMisses []trialMiss // Trying: the cold keys and nodes found so far
-	collected   *ColdSet    // Reading: see CollectMisses
+	trialMisses []miss   // Trying: the cold keys and nodes found so far
+	collected   *ColdSet // Reading: see CollectMisses
 
 	nodesRead   int // by the current command
+	storeWaits  int // see CountWaits
 	diskWaits   int // see DiskWaits
 	worked      int // see Work
 	effort      int // see Effort
@@ -169,7 +172,9 @@ func (tx *Tx) Again(mode Mode, db int) {
 	if (mode == Writing || mode == Riding) && tx.ks.frontFull() {
 		tx.ks.makeRoomLocked()
 	}
-	tx.nodesRead, tx.lookups = 0, lookupCounts{}
+	if tx.nodesRead, tx.lookups = 0, (lookupCounts{}); tx.ahead.records != nil {
+		tx.ahead = nodesAhead{}
+	}
 	tx.notify.streamChange = changesAnything
 	tx.notify.lastChange, tx.notify.replacing, tx.notify.reportMisses, tx.notify.missedKeys = keyUnchanged, false, false, nil
 	if tx.notify.classes != 0 {
@@ -278,9 +283,16 @@ func (tx *Tx) Rand() uint64 {
 	if tx.mode == Riding {
 		state = &tx.ridingRandState
 	}
-	*state += 0x9e3779b97f4a7c15
+	*state += randIncrement
 	return splitmix(*state)
 }
+
+// PeekRand returns the number that Rand will return after the given number of other calls, for a Writing transaction.
+func (tx *Tx) PeekRand(skipped int) uint64 {
+	return splitmix(tx.randState + uint64(skipped+1)*randIncrement)
+}
+
+const randIncrement = 0x9e3779b97f4a7c15
 
 // fail records err for Err, unless an earlier error has been recorded.
 func (tx *Tx) fail(err error) {

@@ -32,6 +32,7 @@ type batchReads struct {
 	queue     *aio.Queue // nil until the first direct read
 	direct    []fileRead // not submitted yet
 	buffered  []fileRead // on their way to the page cache
+	deferred  []fileRead // buffered reads that have not started, so that they can be merged (batch_merge.go)
 	hits      [fileKinds]hitCount
 }
 
@@ -40,6 +41,10 @@ func (b *batch) startRead(r fileRead) error {
 	b.counts.Reads++
 	if b.reads.useDirect[r.kind] && r.at.recordSize <= aio.MaxReadSize && b.acquireQueue() {
 		b.reads.direct = append(b.reads.direct, r)
+		return nil
+	}
+	if b.mergesReads() {
+		b.reads.deferred = append(b.reads.deferred, r)
 		return nil
 	}
 	return b.startBuffered(r)
@@ -110,7 +115,10 @@ func (b *batch) bufferFor(r fileRead) []byte {
 
 // awaitReads completes all reads, including those that completed reads start.
 func (b *batch) awaitReads() error {
-	for reads := &b.reads; len(reads.direct)+len(reads.buffered) > 0; {
+	for reads := &b.reads; len(reads.direct)+len(reads.buffered)+len(reads.deferred) > 0; {
+		if err := b.startDeferred(); err != nil {
+			return err
+		}
 		for i := 0; i < len(reads.buffered); i++ { // first, so that their successors join the round
 			if err := b.readBlocking(reads.buffered[i]); err != nil {
 				return err
@@ -129,56 +137,69 @@ func (b *batch) awaitReads() error {
 // notSubmitted is the index in the queue of a read whose file cannot be opened for direct I/O.
 const notSubmitted = -1
 
+// directRequest is one request of a round, which serves the next reads of batchReads.direct.
+type directRequest struct {
+	index int // in the queue, or notSubmitted
+	reads int
+}
+
 // runRound completes as many direct reads as the queue holds.
 func (b *batch) runRound() error {
-	var storage [aio.Depth]int
+	var storage [aio.Depth]directRequest
+	if b.mergesReads() {
+		sortReads(b.reads.direct)
+	}
 	round := b.store.options.Disk.Begin(diskwatch.Read, 0)
-	q, indexes := b.reads.queue, b.submitRound(storage[:0])
+	q, requests := b.reads.queue, b.submitRound(storage[:0])
 	q.Wait()
 	round.End()
 	defer q.Reset()
-	for i, index := range indexes {
-		var err error
-		r := b.reads.direct[i]
-		if data := b.directResult(index); data != nil {
-			err = b.completeRead(r, data, nil)
-		} else {
-			err = b.startBuffered(r)
-		}
-		if err != nil {
-			return err
+	done := 0
+	for _, request := range requests {
+		data, from := b.directResult(request.index), b.reads.direct[done].at.offset
+		for range request.reads {
+			var err error
+			if r := b.reads.direct[done]; data != nil {
+				err = b.completeRead(r, data[r.at.offset-from:][:r.at.recordSize], nil)
+			} else {
+				err = b.startBuffered(r)
+			}
+			if done++; err != nil {
+				return err
+			}
 		}
 	}
-	b.reads.direct = slices.Delete(b.reads.direct, 0, len(indexes))
+	b.reads.direct = slices.Delete(b.reads.direct, 0, done)
 	return nil
 }
 
-// submitRound submits the first direct reads, and appends the index in the queue of each one to indexes.
-func (b *batch) submitRound(indexes []int) []int {
+// submitRound submits the first direct reads, and appends their requests to the given slice.
+func (b *batch) submitRound(requests []directRequest) []directRequest {
 	s, q, submitted := b.store, b.reads.queue, int64(0)
 	var handles [aio.Depth]*handle
-	for i, r := range b.reads.direct[:min(len(b.reads.direct), aio.Depth)] {
+	for i, rest := 0, b.reads.direct; i < aio.Depth && len(rest) > 0; i++ {
+		at, index := rest[0].at, notSubmitted
+		n, size := mergeFirst(rest)
 		var err error
 		// s.fs would offer the descriptor to restores, which do not align their reads.
-		if handles[i], err = s.values.handles.open(s.options.FS, r.at.valueFile, directAccess); err != nil {
-			if errors.Is(err, errors.ErrUnsupported) {
-				s.disableDirectIO(err)
+		if handles[i], err = s.values.handles.open(s.options.FS, at.valueFile, directAccess); err == nil {
+			var ok bool
+			if index, ok = q.Add(handles[i].direct, int64(at.offset), int(size)); !ok {
+				break
 			}
-			indexes = append(indexes, notSubmitted)
-			continue
+			submitted++
+			b.counts.Reads -= int64(n - 1)
+		} else if errors.Is(err, errors.ErrUnsupported) {
+			s.disableDirectIO(err)
 		}
-		index, ok := q.Add(handles[i].direct, int64(r.at.offset), int(r.at.recordSize))
-		if !ok {
-			break
-		}
-		indexes, submitted = append(indexes, index), submitted+1
+		requests, rest = append(requests, directRequest{index, n}), rest[n:]
 	}
 	q.Submit()
 	for _, h := range handles {
 		h.release()
 	}
 	s.cache.modes.directReads.Add(submitted)
-	return indexes
+	return requests
 }
 
 // directResult returns the bytes of a direct read, or nil if it has failed.

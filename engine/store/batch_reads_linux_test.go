@@ -281,3 +281,39 @@ func denyOnThisThread(t *testing.T, call uint32) {
 		t.Skip(errno)
 	}
 }
+
+// The nodes of a collection share blocks and lie side by side in a value file, so a few reads serve them all.
+func TestReadsOfNodesAreMerged(t *testing.T) {
+	const nodes, maxReads = 64, 8
+	for name, mode := range map[string]ReadMode{"buffered": ReadBuffered, "direct": ReadDirect} {
+		t.Run(name, func(t *testing.T) {
+			f := newDirectFixture(t, Options{Dir: directIODir(t), HoldCompactions: true}, nodes)
+			f.store.cache.SetReadModes(mode, mode)
+			for i := range f.keys {
+				p := Position{Namespace: Nodes, Slot: 7, Hash: uint64(i)}
+				f.keys[i] = Lookup{p, keyOf(appendPosition(nil, p))}
+			}
+			noise := rand.NewChaCha8([32]byte{})
+			f.checkpoint(nil, func(i int) ([]byte, bool) {
+				value := make([]byte, []int{4000, 4000, 4000, 4000, 4000, 4000, 4000, 600}[i%8])
+				_, _ = noise.Read(value[1:]) // it never fails
+				return value, true
+			})
+			before := f.store.cache.LookupCounts()
+			if err := f.readAll(nil); err != nil {
+				t.Fatal(err)
+			}
+			if after := f.store.cache.LookupCounts(); after.Direct-before.Direct != nodes || after.Reads-before.Reads > maxReads {
+				t.Errorf("%d direct lookups took %d reads, want %d and at most %d", after.Direct-before.Direct, after.Reads-before.Reads, nodes, maxReads)
+			}
+			if err := f.store.GetHeadBatch(f.keys, func(i int, head Head) error {
+				if isSmall := head.Size < 1000; head.Complete() != isSmall {
+					t.Errorf("a node of %d bytes is in the table: %t, want %t", head.Size, head.Complete(), isSmall)
+				}
+				return nil
+			}); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+}

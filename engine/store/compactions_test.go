@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -49,4 +50,19 @@ func TestCompactionOfADamagedTableIsRetriedWithPauses(t *testing.T) {
 			t.Errorf("%d compactions failed within ten delays, want about 10", n)
 		}
 	})
+}
+
+// If Pebble renames the function, it would retry a damaged table's statistics without pauses.
+func TestPebbleStillHasTheStatsCollector(t *testing.T) {
+	found := make(chan bool, 1)
+	db, err := pebble.Open("db", &pebble.Options{FS: vfs.NewMem(), EventListener: &pebble.EventListener{
+		TableStatsLoaded: func(pebble.TableStatsInfo) { found <- func() bool { return isCalledBy(statsCollector) }() },
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if !<-found {
+		t.Errorf("Pebble no longer collects the statistics of tables in %s", statsCollector)
+	}
 }

@@ -49,7 +49,8 @@ type Options struct {
 	// BaseLevelSize is the size of the level into which level 0 is compacted, in bytes. It should be that of several
 	// checkpoints. The default is 4 MiB, or TableSize if that is less.
 	BaseLevelSize int64
-	// MinValueSize is the length from which a value is stored in a value file instead of a table, in bytes.
+	// MinValueSize is the length from which a value is stored in a value file instead of a table, in bytes. For the nodes
+	// of collections, that length is four times as large.
 	MinValueSize int
 	// ValueFileSize is the length at which a large store starts its next value file, in bytes. Small stores use as little as 1/32 of it.
 	ValueFileSize int64

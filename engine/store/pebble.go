@@ -92,6 +92,10 @@ func (s *Store) spanPolicy(start []byte) (policy pebble.SpanPolicy, end []byte, 
 	}, s.space.tableLimit(start), nil
 }
 
+// statsCollector is the private function in which Pebble collects the statistics of tables. Its errors can be told from those
+// of compactions only by the stack.
+const statsCollector = "collectTableStats"
+
 // eventListener returns a listener that tracks changes to the set of tables, and logs background errors and corruption, including
 // corruption that compactions find.
 func (s *Store) eventListener() *pebble.EventListener {
@@ -108,7 +112,7 @@ func (s *Store) eventListener() *pebble.EventListener {
 			if err = s.noteDamage(s.explain("compact", err)); !errors.Is(err, ErrCorrupt) || s.mayLogDamage() {
 				log.Error("compaction failed and will be retried", "error", err)
 			}
-			if isCalledBy("collectTableStats") {
+			if isCalledBy(statsCollector) {
 				time.Sleep(retryDelay)
 			} else {
 				s.compactions.noteFailure()

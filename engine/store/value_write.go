@@ -11,6 +11,10 @@ import (
 const (
 	valueBufferSize = 64 << 10 // bytes that a value file is written and scanned in
 
+	// inlineNodeFactor times Options.MinValueSize is the size up to which nodes stay in the tables. Nearly all such nodes are the
+	// only leaf of their collection, for which a value file would add a third read to those of the root and of the pointer.
+	inlineNodeFactor = 4
+
 	// maxCompressedValue is the size of the largest value that is compressed. Compression needs a second copy in memory.
 	maxCompressedValue = 4 << 20
 
@@ -45,7 +49,11 @@ type valueWriter struct {
 // separates reports whether a value goes to a value file. The key is stored a second time there, so a long key needs a longer
 // value. A value that begins with pointerTag always goes there, because it would be mistaken for a pointer in a table.
 func (s *Store) separates(stored, value []byte) bool {
-	return len(value) >= s.options.MinValueSize && len(stored) <= max(len(value), DefaultMinValueSize) || isPointer(value)
+	minSize := s.options.MinValueSize
+	if len(stored) == nodeSize && stored[0] == kindKeys && isNode(stored) {
+		minSize *= inlineNodeFactor
+	}
+	return len(value) >= minSize && len(stored) <= max(len(value), DefaultMinValueSize) || isPointer(value)
 }
 
 // add returns the bytes that the tables store for a value: the value itself, or a pointer that is valid until the next call.

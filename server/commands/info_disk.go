@@ -2,9 +2,13 @@ package commands
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/server/node"
 )
 
 // infoDiskTier writes the frequency and latency of cold reads, and the stores' space usage and write amplification.
@@ -20,6 +24,7 @@ func infoDiskTier(f *infoSnapshot, b *infoText, stores *store.Metrics) {
 	b.text("memory_hit_ratio", fmt.Sprintf("%.4f", max(1-float64(cold.Reads)/float64(max(accesses, 1)), 0)))
 	b.int("cold_reads", cold.Reads)
 	b.int("cold_reads_blocking", cold.Blocking)
+	b.text("cold_reads_blocking_by_command", blockingReads(f.host.Node))
 	b.int("cold_reads_abandoned", cold.Abandoned)
 	b.int("cold_read_usec", cold.Latency.Microseconds())
 	b.int("cold_read_p50_usec", cold.Percentile(50).Microseconds())
@@ -46,4 +51,19 @@ func infoDiskTier(f *infoSnapshot, b *infoText, stores *store.Metrics) {
 		amplification = float64(stores.BytesWritten) / float64(stores.CheckpointedBytes)
 	}
 	b.float("store_write_amplification", amplification)
+}
+
+// blockingReads lists the waits of Apply for the store, as command=count.
+func blockingReads(n *node.Node) string {
+	counts := map[string]int64{}
+	n.Each(func(sh *node.Shard) {
+		for name, count := range sh.Engine.Keys().BlockingReads() {
+			counts[strings.ToLower(name)] += count
+		}
+	})
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprint(name, "=", counts[name]))
+	}
+	return strings.Join(parts, ",")
 }

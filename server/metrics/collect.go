@@ -184,6 +184,13 @@ func (s *scrape) field(section, field, value string) {
 			s.send(m.name, m.helpText(field), m.kind, n, []label{{"cluster", s.fields["larder_cluster"]}})
 		}
 		return
+	case field == "cold_reads_blocking_by_command":
+		for name, n := range parts(value) {
+			if n, ok := number(n); ok {
+				s.send("larder_command_blocking_reads_total", "Number of cold reads for which all writes of a shard waited, by command.", prometheus.CounterValue, n, []label{{"cmd", name}})
+			}
+		}
+		return
 	case field == "larder_waiting_clients":
 		for what, n := range parts(value) {
 			if n, ok := number(n); ok {

@@ -23,7 +23,7 @@ func (sh *Shard) openSearch(dir string, lastIndex uint64, shards int) {
 		Engine:    sh.Engine,
 		Store:     o,
 		LastIndex: lastIndex,
-		Resume:    func() { n.resumeProposals() },
+		Resume:    n.releaseEndedHolds,
 		DiskFull:  n.space.Reserve.InUse,
 	})
 	sh.core.Search = sh.Search
@@ -71,6 +71,11 @@ func (e indexedEngine) Apply(index, term uint64, entry []byte, b *engine.Batch) 
 	}
 	e.shard.scrub.CaptureIfMarker(index, entry)
 	return nil
+}
+
+// WarmTogether passes on an optional method of the engine, which the embedded interface would hide.
+func (e indexedEngine) WarmTogether(entries [][]byte) int {
+	return e.shard.Engine.WarmTogether(entries)
 }
 
 func (e indexedEngine) BeginCheckpoint() (raftfsm.Checkpoint, error) {

@@ -2,6 +2,7 @@ package session
 
 import (
 	"testing"
+	"time"
 
 	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/transport"
@@ -30,29 +31,33 @@ func TestColdWaitEndsForAClientThatHasHungUp(t *testing.T) {
 	})
 }
 
+// A read that waits for a worker is refused only if the workers have waited for the disk.
 func TestWorkersSkipReadsOfClientsThatHaveHungUp(t *testing.T) {
 	t.Parallel()
-	ts := start(t, "io-threads 1", "cold-read-timeout 1")
-	leaving, staying := ts.dial(), ts.dial()
-	staying.Must("MSET a larder b ladder", "+OK\r\n")
-	for range maxWorkers {
-		ts.host.Workers.general <- struct{}{}
-	}
-	leaving.Send(servertest.Line("LCS a b LEN"))
-	staying.Send(servertest.Line("LCS a b LEN"))
-	transport.EndWriting(leaving.Conn)
-	servertest.Eventually(t, "both reads have waited for longer than the timeout", func() bool {
-		waiting := 0
-		onLoop(ts, func(s *session) {
-			if s.waits.kind == forWork && s.loop.transport.Now().Sub(s.conn.LastInteraction()) > 100*ts.host.Config.Load().ColdReadTimeout {
-				waiting++
-			}
+	for diskWait, want := range map[time.Duration]string{0: ":5\r\n", time.Second: "-" + diskOverloaded + "\r\n"} {
+		ts := start(t, "io-threads 1", "cold-read-timeout 1")
+		leaving, staying := ts.dial(), ts.dial()
+		staying.Must("MSET a larder b ladder", "+OK\r\n")
+		for range maxWorkers {
+			ts.host.Workers.general <- struct{}{}
+		}
+		leaving.Send(servertest.Line("LCS a b LEN"))
+		staying.Send(servertest.Line("LCS a b LEN"))
+		transport.EndWriting(leaving.Conn)
+		servertest.Eventually(t, "both reads have waited for longer than the timeout", func() bool {
+			waiting := 0
+			onLoop(ts, func(s *session) {
+				if s.waits.kind == forWork && s.loop.transport.Now().Sub(s.conn.LastInteraction()) > 100*ts.host.Config.Load().ColdReadTimeout {
+					waiting++
+				}
+			})
+			return waiting == 2
 		})
-		return waiting == 2
-	})
-	for range maxWorkers {
-		<-ts.host.Workers.general
+		ts.host.Workers.noteDiskWait(maxWorkers * diskWait)
+		for range maxWorkers {
+			<-ts.host.Workers.general
+		}
+		leaving.Want(want)
+		staying.Want(":5\r\n")
 	}
-	leaving.Want("-" + diskOverloaded + "\r\n")
-	staying.Want(":5\r\n")
 }

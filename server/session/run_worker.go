@@ -34,9 +34,11 @@ func (s *session) newWorkerRead(r *request, ls *loopShard, row *command.Command,
 
 // startWorkerRead blocks the session while a worker runs the read.
 func (s *session) startWorkerRead(j *workerRead) step {
-	timeout, queuedAt := s.host.Config.Load().ColdReadTimeout, node.Monotonic()
-	s.runInPoolInto(s.host.Workers.general, Client{s}.Gone(), &j.out, func() {
-		if timeout > 0 && node.Monotonic()-queuedAt > timeout && s.conn.HasHungUp() {
+	workers := s.host.Workers
+	timeout, before := s.host.Config.Load().ColdReadTimeout, workers.diskTime()
+	j.options.OnDiskWait = workers.noteDiskWait
+	s.runInPoolInto(workers.general, Client{s}.Gone(), &j.out, func() {
+		if timeout > 0 && workers.diskTime()-before > timeout && s.conn.HasHungUp() {
 			j.err = errClientLeft
 			return
 		}
@@ -45,7 +47,7 @@ func (s *session) startWorkerRead(j *workerRead) step {
 	return inFlight
 }
 
-// errClientLeft ends a read that has waited for a worker for longer than cold-read-timeout, and whose client has hung up.
+// errClientLeft ends a read whose client has hung up, if the disk has kept it from a worker for longer than cold-read-timeout.
 var errClientLeft = errors.New("the client has hung up")
 
 // run runs the read on a worker, and replaces the results of an earlier run.

@@ -3,6 +3,8 @@ package session
 import (
 	"runtime"
 	"sync"
+	"sync/atomic"
+	"time"
 )
 
 // Workers runs jobs that may wait for the disk or take long, off the event loops. Each channel is the semaphore of one
@@ -17,6 +19,7 @@ type Workers struct {
 	largeScript    chan struct{} // for the one script that may use all of script-max-memory
 	searches       chan struct{} // for searches, which may wait for an index or for other nodes
 	logins         chan struct{} // for verifying tokens, which anyone can request, so it gets half of the CPUs
+	diskWaits      atomic.Int64  // of the reads in the ordinary pool, as a time.Duration
 	jobs           sync.WaitGroup
 	stopped        chan struct{} // closed by Close; long jobs stop at their next step
 }
@@ -39,6 +42,12 @@ func NewWorkers() *Workers {
 		replicaStreams: make(chan struct{}, maxReplicaStreams), longScripts: make(chan struct{}, maxLongScripts), largeScript: make(chan struct{}, 1),
 		searches: make(chan struct{}, maxWorkers), logins: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), stopped: make(chan struct{})}
 }
+
+func (w *Workers) noteDiskWait(d time.Duration) { w.diskWaits.Add(int64(d)) }
+
+// diskTime returns for how long the average worker of the ordinary pool has waited for the disk. While a job is queued, all
+// workers are busy, so the increase is the part of its delay that the disk has caused.
+func (w *Workers) diskTime() time.Duration { return time.Duration(w.diskWaits.Load() / maxWorkers) }
 
 // Run runs job in the ordinary pool. It does not block.
 func (w *Workers) Run(job func()) { w.runInPool(w.general, nil, job) }

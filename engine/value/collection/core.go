@@ -160,6 +160,10 @@ type core struct {
 	root root   // as of the last load; for a small hash or set with deadlines, only due is set
 	elem []byte // buffer for encoding an element
 
+	// For reading ahead (read_ahead.go).
+	expected int // see WillIterate
+	streak   streak
+
 	leaf  []byte   // unpackLeaf's copy of a leaf
 	parts [][]byte // the elements of that copy
 }

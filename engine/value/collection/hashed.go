@@ -151,7 +151,7 @@ func (h *hashed) each(visit func(e []byte) bool) {
 	small, large := h.load()
 	if large {
 		t := h.tree()
-		t.walk(t.seekIndex(0), 1, visit)
+		t.walk(t.seekRange(0, 1, h.root.count), 1, visit)
 		return
 	}
 	for i := range small.count() {

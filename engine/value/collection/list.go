@@ -150,7 +150,7 @@ func (l *List) RemoveRange(from, to int) {
 		return
 	}
 	for left := to - from; left > 0; {
-		pos := t.seekIndex(from)
+		pos := t.seekRange(from, 1, left)
 		if !pos.ok {
 			return
 		}
@@ -196,12 +196,12 @@ func (l *List) iterate(i, d int) iter.Seq2[int, []byte] {
 // returns false. t is used if the collection is large.
 func (c *core) walkFrom(t tree, i, d int, visit func(i int, e []byte) bool) {
 	small, large := c.load()
-	n := small.countOr(c.root.count, large)
-	if i < 0 || i >= n {
+	n, expected := small.countOr(c.root.count, large), c.expected
+	if c.expected = 0; i < 0 || i >= n {
 		return
 	}
 	if large {
-		t.walk(t.seekIndex(i), d, func(e []byte) bool {
+		t.walk(t.seekRange(i, d, expected), d, func(e []byte) bool {
 			i += d
 			return visit(i-d, e)
 		})

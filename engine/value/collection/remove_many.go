@@ -137,10 +137,11 @@ func (v *survey) readAll() bool {
 	if v.budget < 0 {
 		return false
 	}
-	for _, id := range v.ids {
+	for i, id := range v.ids {
 		if v.size > maxMovedBytes {
 			return false
 		}
+		readAheadNodes(v.home, &v.root, len(v.ids)-i, func(next int) uint32 { return v.ids[i+next] })
 		b := v.home.Node(id)
 		v.size += int64(len(b))
 		v.failed = v.failed || b == nil
@@ -176,6 +177,9 @@ func (t *tree) prune(id uint32, height int, s span, discarded bool) (removed int
 		return 0
 	}
 	p, oldLen, at, kept := old.open(), len(old), 0, 0
+	if height == 2 && !discarded {
+		t.readAheadSizes(p.ids, func(i int) bool { return s.from <= old.before(i) && old.before(i+1) <= s.to })
+	}
 	for i, n := range p.counts {
 		part := span{max(s.from-at, 0), min(s.to-at, n)}
 		at += n
@@ -234,7 +238,9 @@ func (t *tree) removeBelow(id uint32, height int) {
 	for i := range ids {
 		ids[i] = p.id(i)
 	}
-	t.removeNode(id, len(p))
+	if t.removeNode(id, len(p)); height == 2 {
+		t.readAheadSizes(ids, func(int) bool { return true })
+	}
 	for _, below := range ids {
 		t.removeBelow(below, height-1)
 	}

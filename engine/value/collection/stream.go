@@ -353,7 +353,7 @@ func (s *Stream) removeRange(from, to int) (removed int) {
 		return to - from
 	}
 	for removed < to-from && s.root.heights[entryTree] > 0 {
-		pos := t.seekIndex(from)
+		pos := t.seekRange(from, 1, to-from-removed)
 		k := 0
 		if pos.ok {
 			k = s.remove(&t, &pos, to-from-removed)

@@ -183,7 +183,7 @@ func (s *Stream) clearGrouped(from, to uint64) {
 		return
 	}
 	for left > 0 {
-		pos := t.seekIndex(first)
+		pos := t.seekRange(first, 1, left)
 		if !pos.ok {
 			return
 		}

@@ -80,7 +80,7 @@ func (s *String) Write(from int, data []byte) {
 
 // piece returns a piece for writing, after creating or extending it to at least n bytes.
 func (s *String) piece(id uint32, n int) []byte {
-	if !s.home.HasNode(id) {
+	if s.notePiece(id); !s.home.HasNode(id) {
 		return s.addPiece(id, n)
 	}
 	old := len(s.home.Node(id))
@@ -106,6 +106,7 @@ func (s *String) Range(from, to int) iter.Seq[[]byte] {
 		for from < to {
 			id, at := uint32(from/pieceSize), from%pieceSize
 			n := min(to-from, pieceSize-at)
+			readAheadPieces(s.home, &s.root, id, to)
 			piece := s.peek(id, at, n)
 			if piece == nil && s.home.HasNode(id) {
 				if b := s.home.Node(id); len(b) > 1+at {
@@ -128,8 +129,9 @@ func (s *String) Range(from, to int) iter.Seq[[]byte] {
 // must lie within the string.
 func (s *String) HasBits(offsets []uint64) bool {
 	s.load()
-	for _, x := range offsets {
+	for i, x := range offsets {
 		id, at := uint32(x>>3/pieceSize), int(x>>3%pieceSize)
+		s.readAheadBits(offsets[i:])
 		if b := s.peek(id, at, 1); b != nil {
 			if b[0]>>(x&7)&1 == 0 {
 				return false
@@ -152,8 +154,9 @@ func (s *String) SetBits(offsets []uint64) {
 		return
 	}
 	before := s.root
-	for _, x := range offsets {
+	for i, x := range offsets {
 		id, at := uint32(x>>3/pieceSize), int(x>>3%pieceSize)
+		s.readAheadBits(offsets[i:])
 		s.piece(id, at+1)[at] |= 1 << (x & 7)
 	}
 	if s.root != before {
@@ -173,7 +176,7 @@ func (s *String) AppendTo(b []byte, from, to int) []byte {
 // and is nil if it was never written or is unavailable. The caller must have called Len since the key last changed.
 func (s *String) Piece(at int) (start int, piece []byte) {
 	id := uint32(at / pieceSize)
-	if s.home.HasNode(id) {
+	if s.notePiece(id); s.home.HasNode(id) {
 		if b := s.home.Node(id); len(b) > 0 {
 			piece = b[1:]
 		}
@@ -217,10 +220,10 @@ func (s *String) Truncate(n int) {
 }
 
 // copyPieces copies all pieces to a string of the same length.
-func copyPieces(source, destination Home, length int) {
-	for id := range uint32((length + pieceSize - 1) / pieceSize) {
-		if source.HasNode(id) {
-			copyNode(source, destination, id, 1)
+func copyPieces(source, destination Home, r *root) {
+	for id := range uint32((r.count + pieceSize - 1) / pieceSize) {
+		if readAheadPieces(source, r, id, r.count); source.HasNode(id) {
+			copyNode(source, destination, r, id, 1)
 		}
 	}
 }

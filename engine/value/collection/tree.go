@@ -28,6 +28,10 @@ type position struct {
 	ok    bool // false if a node was unavailable; the position must then not be used
 
 	minMajor, maxMajor uint64 // bounds of the majors in the leaf; set only by seek
+
+	// For reading ahead (read_ahead.go).
+	expected    int // elements that a walk will visit beyond the leaf
+	leavesAhead int // leaves that the next step announces at least
 }
 
 // pathStep is a page on a path, and the index of the child that the path takes.
@@ -82,7 +86,9 @@ func (t *tree) seek(q *searchKey) (pos position, found bool) {
 		}
 		minMajor, maxMajor = p.majorBounds(i, minMajor, maxMajor)
 		pos.push(id, i)
-		id = p.id(i)
+		if id = p.id(i); h == 2 {
+			t.noteSeek(p, i)
+		}
 	}
 	leaf := t.leafOf(id)
 	if leaf == nil {
@@ -156,7 +162,10 @@ func interpolate(major, minMajor, maxMajor uint64, n int) int {
 }
 
 // seekIndex returns the position of element i. If i is the number of elements, it returns the end of the last leaf.
-func (t *tree) seekIndex(i int) (pos position) {
+func (t *tree) seekIndex(i int) (pos position) { return t.seekRange(i, 1, 0) }
+
+// seekRange is seekIndex for a caller that expects to visit n elements from there on, in direction d.
+func (t *tree) seekRange(i, d, n int) (pos position) {
 	id := t.root.roots[t.treeID]
 	for h := t.root.heights[t.treeID]; h > 1; h-- {
 		p := t.pageOf(id)
@@ -165,7 +174,14 @@ func (t *tree) seekIndex(i int) (pos position) {
 		}
 		child, rest := p.findIndex(i)
 		pos.push(id, child)
-		id, i = p.id(child), rest
+		if id, i = p.id(child), rest; h == 2 && n > 1 {
+			skipped := i
+			if d < 0 {
+				skipped = p.count(child) - 1 - i
+			}
+			t.readAheadLeaves(p, child, d, 1, skipped+n)
+			pos.expected = skipped + n - p.count(child)
+		}
 	}
 	leaf := t.leafOf(id)
 	if leaf == nil {
@@ -229,6 +245,9 @@ func (t *tree) stepLeaf(pos *position, d int) bool {
 		pos.push(id, i)
 		id = p.id(i)
 	}
+	child := int(pos.pages[pages-1].at)
+	t.readAheadLeaves(p, child, d, pos.leavesAhead, pos.expected)
+	pos.expected, pos.leavesAhead = pos.expected-p.count(child), pos.leavesAhead+leavesAheadPerStep
 	leaf := t.leafOf(id)
 	if leaf == nil {
 		return false
@@ -568,18 +587,18 @@ func CopyLarge(source, destination Home) {
 		destination.Due(r.due)
 	}
 	if b[0] == rootVersion && r.heights[0] == 0 {
-		copyPieces(source, destination, r.count)
+		copyPieces(source, destination, &r)
 		return
 	}
 	for treeID, height := range r.heights {
 		if height > 0 {
-			copyNode(source, destination, r.roots[treeID], int(height))
+			copyNode(source, destination, &r, r.roots[treeID], int(height))
 		}
 	}
 }
 
 // copyNode copies a subtree. It descends at most height levels, because damaged pages may form a cycle.
-func copyNode(source, destination Home, id uint32, height int) {
+func copyNode(source, destination Home, r *root, id uint32, height int) {
 	node := slices.Clone(source.Node(id))
 	if node == nil {
 		return
@@ -588,7 +607,10 @@ func copyNode(source, destination Home, id uint32, height int) {
 	if node[0] == leafLevel || node[0] >= entryLevel || height == 1 {
 		return
 	}
-	for i := range page(node).children() {
-		copyNode(source, destination, page(node).id(i), height-1)
+	for p, i := page(node), 0; i < p.children(); i++ {
+		if height == 2 {
+			readAheadNodes(source, r, p.children()-i, func(next int) uint32 { return p.id(i + next) })
+		}
+		copyNode(source, destination, r, p.id(i), height-1)
 	}
 }

@@ -355,7 +355,7 @@ func (z *ZSet) RemoveRange(from, to int) {
 	}
 	t, scores := z.tree(), z.scores()
 	for remaining := to - from; remaining > 0; {
-		pos := scores.seekIndex(from)
+		pos := scores.seekRange(from, 1, remaining)
 		if !pos.ok {
 			return
 		}
@@ -404,8 +404,12 @@ func (z *ZSet) removeFromMemberTree(t *tree, leaf chunk, at, n int) int {
 	n = max(min(n, leaf.count()-at), 0)
 	part := make([]byte, leaf.rangeSize(at, at+n))
 	leaf.copyRange(part, at, at+n)
+	key := func(i int) searchKey { return z.hashKey(scored.keyOf(chunk(part).elem(i))) }
 	for i := range n {
-		q := z.hashKey(scored.keyOf(chunk(part).elem(i)))
+		if i%MaxNodesAhead == 0 {
+			t.readAheadPaths(n-i, func(next int, p page) int { q := key(i + next); return p.find(&q) })
+		}
+		q := key(i)
 		if pos, found := t.seek(&q); found {
 			t.remove(&pos, 1)
 		}

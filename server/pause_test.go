@@ -163,3 +163,21 @@ func TestPauseHoldsBackRunningMigrate(t *testing.T) {
 	c.Want("+OK\r\n")
 	admin.Must("EXISTS k", ":0\r\n")
 }
+
+func TestPauseSuspendsEviction(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "maxmemory 64mb", "overflow no", "maxmemory-policy allkeys-lru", "appendfsync no")
+	c, sh := ts.dial(), ts.host.Node.Sole()
+	fill(c, "k", 0, 10_000)
+	c.Must("CLIENT PAUSE 600000 WRITE", "+OK\r\n")
+	c.Must("CONFIG SET maxmemory 8mb", "+OK\r\n")
+	servertest.Eventually(t, "the evictor has polled ten times", func() bool { return infoOf(c, "current_eviction_exceeded_time") >= 100 })
+	if evicted := infoOf(c, "evicted_keys"); evicted != 0 || !sh.WritesStalled() {
+		t.Fatalf("%d keys were evicted during the pause, and writes are stalled: %t; want 0 and true", evicted, sh.WritesStalled())
+	}
+
+	// A write that was admitted before the pause may wait for evictions, and the pause waits for that write.
+	if err := sh.Internal().AwaitWrites(t.Context()); err != nil || infoOf(c, "evicted_keys") == 0 {
+		t.Errorf("a stalled writer continues with the error %v and after %d evictions, want none and some", err, infoOf(c, "evicted_keys"))
+	}
+}

@@ -93,7 +93,7 @@ type expiry struct {
 
 // expirySuspended reports whether an operator has suspended active expiry.
 func (n *Node) expirySuspended() bool {
-	return n.ExpireOff.Load() || n.Pause.mode.Load() != pausedNothing
+	return n.ExpireOff.Load() || n.Pause.isActive()
 }
 
 // expiryBacklog tracks how far a shard's expiry is behind.
@@ -187,7 +187,7 @@ func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, more bo
 			}
 			keys = sh.Engine.Keys().StillDue(keys, sh.Engine.Clock())
 		}
-		if !more || ctx.Err() != nil || n.Pause.mode.Load() != pausedNothing || !sh.Group.CanRead() {
+		if !more || ctx.Err() != nil || !sh.core.AdmitsBackgroundWrites() {
 			return
 		}
 		keys, more = sh.findExpired(pace)
@@ -203,7 +203,7 @@ func (sh *Shard) proposeExpiry(ctx context.Context, row *command.Command, keys [
 		b.AddWrite(row, k.DB, [][]byte{[]byte(ExpireCommand), k.Key})
 		removed.Databases = append(removed.Databases, k.DB)
 	}
-	err = sh.ProposeAndWait(ctx, b)
+	err = sh.core.ProposeInBackground(ctx, b)
 	sh.Node.Expired.Add(removed.Keys)
 	return err
 }

@@ -21,8 +21,8 @@ const (
 	applyYieldStep = time.Millisecond
 )
 
-// manageMemory runs Shard.manageMemory on all shards until ctx ends, and resumes held writes when no shard is short of
-// memory. Once a second it also advances the recency clock, divides the memory budget again, and checks for a full disk
+// manageMemory runs Shard.manageMemory on all shards until ctx ends, and releases the writes that no longer have to
+// wait. Once a second it also advances the recency clock, divides the memory budget again, and checks for a full disk
 // and for hidden databases.
 func (n *Node) manageMemory(ctx context.Context) {
 	poll := time.NewTicker(MemoryLook)
@@ -49,23 +49,24 @@ func (n *Node) manageMemory(ctx context.Context) {
 			continue
 		case <-poll.C:
 		}
-		hold, lagging := false, false
-		n.Each(func(sh *Shard) { hold, lagging = sh.manageMemory() || hold, lagging || sh.checkpointLags() })
+		lagging := false
+		n.Each(func(sh *Shard) {
+			sh.manageMemory()
+			lagging = lagging || sh.checkpointLags()
+		})
 		n.pacer.urgency.set(urgentCheckpoint, lagging)
 		if system := n.Member.metaShard.Load(); system != nil && system.Use() {
 			system.manageMemory()
 			system.Unuse()
 		}
-		if !hold {
-			n.resumeProposals()
-		}
+		n.releaseEndedHolds() // the fronts' pressure and the limits of memory are observed only here
 	}
 }
 
 // manageMemory does one step of the front's upkeep: dropping clean entries, freeing flushed data, and compacting. It
-// starts jobs for further upkeep, the startup backlog and the warm-up as needed, and reports whether writes must wait
+// starts jobs for further upkeep, the startup backlog and the warm-up as needed, and decides whether writes must wait
 // for memory.
-func (sh *Shard) manageMemory() (hold bool) {
+func (sh *Shard) manageMemory() {
 	n, keys := sh.Node, sh.Engine.Keys()
 	if !sh.Runs(jobMemory) && keys.Upkeep() {
 		sh.startJob(jobMemory, func(ctx context.Context) {
@@ -73,6 +74,7 @@ func (sh *Shard) manageMemory() (hold bool) {
 			for more := true; more && ctx.Err() == nil; more = keys.Upkeep() {
 				pace()
 			}
+			n.releaseEndedHolds()
 		})
 	}
 	switch {
@@ -87,7 +89,7 @@ func (sh *Shard) manageMemory() (hold bool) {
 	if keys.NeedsFilters() && !sh.Engine.Behind() {
 		sh.startJob(jobFilter, sh.buildFilters)
 	}
-	p := keys.Pressure()
+	p, hold := keys.Pressure(), false
 	if p != keyspace.Easy {
 		n.wakeCheckpointer()
 	}
@@ -96,7 +98,6 @@ func (sh *Shard) manageMemory() (hold bool) {
 		hold = s.DirtyBytes > governor.MinCheckpointBytes(s.Budget)
 	}
 	sh.heldForMemory.Store(hold)
-	return hold && !sh.Checkpoints.Failing.Load()
 }
 
 // yieldToCheckpoint delays an entry of another node, by at most maxApplyYield, while the front is far over its budget and

@@ -123,3 +123,5 @@ func (s standbyShard) ID() uint32                 { return s.Shard.ID }
 func (s standbyShard) Keys() *keyspace.Keyspace   { return s.Engine.Keys() }
 func (s standbyShard) Leadership() (uint64, bool) { return s.Group.Leadership() }
 func (s standbyShard) Context() context.Context   { return s.Ctx }
+
+func (s standbyShard) AwaitWrites(ctx context.Context) error { return s.Internal().AwaitWrites(ctx) }

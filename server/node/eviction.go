@@ -73,7 +73,7 @@ func (sh internalShard) FeedNeighbors() [][]uint32 { return sh.eviction.FeedNeig
 // evictionHost implements eviction.Node and dbconfig.Node, which document its methods.
 type evictionHost struct{ *Node }
 
-func (h evictionHost) ResumeProposals() bool                 { return h.resumeProposals() }
+func (h evictionHost) ReleaseEndedHolds()                    { h.releaseEndedHolds() }
 func (h evictionHost) NewUrgentPace() func()                 { return h.newUrgentPace() }
 func (h evictionHost) DivideMemory()                         { h.memory.Divide() }
 func (h evictionHost) PolicyChanged(old, p *eviction.Policy) { h.memory.ApplyPolicy(old, p) }

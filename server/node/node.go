@@ -128,7 +128,7 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	recent := eventlog.New()
 	log = recent.Logger(log)
 	n := &Node{config: c, log: log, Fatal: fatal, Threads: eventLoopCount(c.Load()), Clustered: c.Load().Cluster.Enabled, checkNow: make(chan struct{}, 1)}
-	n.space = diskspace.New(diskHost{n}, diskspace.Options{Config: c, Log: log, Full: &n.Disk.Full})
+	n.space = diskspace.New(diskHost{n}, diskspace.Options{Config: c, Log: log, Full: &n.Disk.Full, Planned: n.releaseEndedHolds})
 	n.databases = &dbconfig.Service{Node: evictionHost{n}, Config: c, Log: log}
 	n.evictor = eviction.New(evictionHost{n}, eviction.Options{Config: c, Log: log, Space: n.space, Settings: n.databases, Evicted: &n.Evicted, EvictedIn: &n.EvictedIn})
 	n.memory = &memory.Manager{Node: memoryHost{n}, Config: c, Policy: n.evictor.Policy, QueryMemory: &n.QueryMemory, Log: log}
@@ -339,8 +339,8 @@ type Sessions interface {
 // sessionLink is the node's connection to its Sessions.
 type sessionLink struct {
 	atomic.Pointer[Sessions]
-	held         atomic.Bool  // an event loop is holding back a batch; see resumeProposals
-	commandHolds atomic.Int32 // number of leadership transfers for which commands wait
+	resumed      atomic.Pointer[chan struct{}] // see nextResumption
+	commandHolds atomic.Int32                  // number of leadership transfers for which commands wait
 }
 
 // noSessions is the no-op Sessions that a node uses until the server calls Serve.

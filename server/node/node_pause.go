@@ -11,7 +11,7 @@ import (
 // Modes of CLIENT PAUSE. A higher mode includes the lower ones.
 const (
 	pausedNothing int32 = iota
-	PausedWrites        // also suspends active expiry
+	PausedWrites        // also suspends active expiry and eviction
 	PausedAll
 )
 
@@ -36,6 +36,9 @@ func (p *pause) Holds(row *command.Command) bool {
 	}
 	return true
 }
+
+// isActive reports whether writes are paused.
+func (p *pause) isActive() bool { return p.mode.Load() != pausedNothing }
 
 // HoldsAll reports whether read-only commands are paused too.
 func (p *pause) HoldsAll() bool { return p.mode.Load() == PausedAll }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/scrub"
 )
 
@@ -31,6 +32,7 @@ func (h scrubHost) ID() string             { return h.node.Member.ID.Node }
 func (h scrubHost) Shards() []*scrub.Shard { return scrubShards(h.node.Local()) }
 func (h scrubHost) Groups() []*scrub.Shard { return scrubShards(h.node.All()) }
 func (h scrubHost) DiskUsage() int64       { return h.node.DiskUsage() }
+func (h scrubHost) NewPace() func()        { return h.node.newPace(governor.Backup) }
 
 func (h scrubHost) Shard(id uint32) *scrub.Shard {
 	if sh := h.node.Shard(id); sh != nil {

@@ -86,6 +86,7 @@ type Shard struct {
 	compactionsHeld atomic.Bool // compactions are held until the backlog is applied (applyBacklog)
 	Checkpoints     checkpoints
 	lastCheck       lastCheck   // used only by scheduleCheckpoints
+	stalled         atomic.Bool // a writer waits for the end of a hold; see releaseEndedHolds
 	heldForMemory   atomic.Bool // writes wait until a checkpoint frees memory
 	throttle        writeThrottle
 	draining        draining
@@ -254,7 +255,7 @@ func (n *Node) storeOptions(o ShardOptions, pace, checkpointPace func()) store.O
 // createComponents creates each component's state for a shard whose engine has opened.
 func (sh *Shard) createComponents() {
 	n := sh.Node
-	sh.core = local.Shard{ID: sh.ID, Engine: sh.Engine, RaftLog: sh.raftLog, Ctx: sh.Ctx, Tasks: &n.tasks}
+	sh.core = local.Shard{ID: sh.ID, Engine: sh.Engine, RaftLog: sh.raftLog, Ctx: sh.Ctx, Tasks: &n.tasks, WritesPaused: sh.pausesBackgroundWrites}
 	sh.space = n.space.NewShard(&sh.core, shardHost{sh})
 	sh.eviction = n.evictor.NewShard(sh.space, shardHost{sh})
 	sh.memory = n.memory.NewShard(sh.eviction)

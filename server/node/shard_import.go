@@ -69,6 +69,6 @@ func (sh *Shard) deleteImportProgress(ctx context.Context) {
 		b.AddWrite(row, 0, [][]byte{[]byte(row.Name), name, {}})
 	}
 	if sh.importCancelled() { // a new import may have started
-		_ = sh.ProposeAndWait(ctx, b) // the next poll retries
+		_ = sh.core.ProposeInBackground(ctx, b) // the next poll retries
 	}
 }

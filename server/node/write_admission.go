@@ -1,6 +1,8 @@
 package node
 
 import (
+	"context"
+
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/governor"
@@ -65,19 +67,69 @@ func (sh *Shard) ScriptOptions() command.ScriptOptions {
 // HoldWrites reports whether batches must be held back instead of proposed: a checkpoint or evictions have to free
 // memory or disk space first, the write rate is limited (write_throttle.go), or search indexes lag. The node calls
 // Sessions.Room when they may be retried.
-func (sh *Shard) HoldWrites() bool { return sh.WritesStalled() || sh.isThrottled() }
+func (sh *Shard) HoldWrites() bool { return sh.stallsWriter() || sh.isThrottled() }
 
 // WritesStalled is HoldWrites without the short delays of the rate limit.
 func (sh *Shard) WritesStalled() bool {
-	d, s := sh.observe()
-	why, evict := d.Hold(&s, governor.Waits{Checkpoint: sh.heldForMemory.Load(), Search: sh.Search.HoldsWrites(), Eviction: sh.BeyondLow()})
-	if why != "" {
-		sh.Node.sessions.held.Store(true) // if a wake-up is missed, the evictor repeats it
-	}
+	why, _ := sh.holdReason()
+	return why != ""
+}
+
+// stallsWriter is WritesStalled for a caller that then waits for resumeProposals.
+func (sh *Shard) stallsWriter() bool {
+	why, evict := sh.holdReason()
 	if evict {
 		sh.Node.evictor.Wake()
 	}
+	if why == "" {
+		return false
+	}
+	sh.stalled.Store(true)
+	why, _ = sh.holdReason() // it may have ended before releaseEndedHolds could see the flag
 	return why != ""
+}
+
+func (sh *Shard) holdReason() (why governor.Reason, evict bool) {
+	d, s := sh.observe()
+	return d.Hold(&s, governor.Waits{Checkpoint: sh.heldForMemory.Load(), Search: sh.Search.HoldsWrites(), Eviction: sh.BeyondLow()})
+}
+
+// releaseEndedHolds resumes the writers if a shard that has stalled them no longer does. Whatever may have ended a hold
+// calls it, so a writer is woken once for each hold.
+func (n *Node) releaseEndedHolds() {
+	ended := false
+	for _, sh := range n.All() {
+		if sh.stalled.Load() && sh.Use() {
+			if why, _ := sh.holdReason(); why == "" && sh.stalled.Swap(false) {
+				ended = true
+			}
+			sh.Unuse()
+		}
+	}
+	if ended {
+		n.resumeProposals()
+	}
+}
+
+// pausesBackgroundWrites reports whether CLIENT PAUSE applies to background work. The pause begins only when the writes that
+// were admitted before it have been applied, and those may be waiting for evictions.
+func (sh *Shard) pausesBackgroundWrites() bool { return sh.Node.Pause.isActive() && !sh.stalled.Load() }
+
+// AwaitWrites waits until HoldWrites is false or the shard closes. It returns an error if ctx ends first.
+func (sh internalShard) AwaitWrites(ctx context.Context) error {
+	for {
+		resumed := sh.Node.sessions.nextResumption()
+		if !sh.HoldWrites() {
+			return nil
+		}
+		select {
+		case <-resumed:
+		case <-sh.Ctx.Done():
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
 }
 
 // ScriptOptionsIn is ScriptOptions for a script that starts in the given database.
@@ -89,11 +141,20 @@ func (sh *Shard) ScriptOptionsIn(db int) command.ScriptOptions {
 	return o
 }
 
-// resumeProposals wakes the event loops if any of them is holding back batches, and reports whether it has done so.
-func (n *Node) resumeProposals() bool {
-	held := n.sessions.held.Swap(false)
-	if held {
-		n.Serving().Room()
+// resumeProposals makes the event loops and the callers of AwaitWrites check again whether their writes are held.
+func (n *Node) resumeProposals() {
+	if resumed := n.sessions.resumed.Swap(nil); resumed != nil {
+		close(*resumed)
 	}
-	return held
+	n.Serving().Room()
+}
+
+// nextResumption returns a channel that the next call of resumeProposals closes.
+func (l *sessionLink) nextResumption() <-chan struct{} {
+	for {
+		if resumed := l.resumed.Load(); resumed != nil {
+			return *resumed
+		}
+		l.resumed.CompareAndSwap(nil, new(make(chan struct{})))
+	}
 }

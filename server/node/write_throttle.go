@@ -113,7 +113,7 @@ func (sh *Shard) isThrottled() bool {
 // HoldBatch is HoldWrites for an event loop that proposes a batch if the result is false. Loops that wait for the rate
 // limit take turns.
 func (sh *Shard) HoldBatch(loop int) bool {
-	if sh.WritesStalled() {
+	if sh.stallsWriter() {
 		return true
 	}
 	b := &sh.throttle
@@ -132,7 +132,6 @@ func (sh *Shard) HoldBatch(loop int) bool {
 // scheduleRetry wakes the event loops after the given time, or when the limit is next updated.
 func (sh *Shard) scheduleRetry(wait time.Duration) {
 	b := &sh.throttle
-	sh.Node.sessions.held.Store(true)
 	if !b.wakeScheduled.Swap(true) {
 		b.delayed.Store(true)
 		time.AfterFunc(min(max(wait, minThrottleDelay), governor.RateInterval), func() {

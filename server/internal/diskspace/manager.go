@@ -52,6 +52,8 @@ type Options struct {
 	Config *config.Config
 	Log    *slog.Logger
 	Full   *atomic.Bool // receives a copy of governor.Decision.Full
+	// Planned is called after each poll of the usage has published a decision.
+	Planned func()
 }
 
 // Manager manages the disk space of one node.

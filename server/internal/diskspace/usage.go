@@ -39,6 +39,7 @@ func (mgr *Manager) WatchUsage(ctx context.Context) {
 			background.Signal(mgr.wake)
 		}
 		background.Signal(mgr.Polled)
+		mgr.Planned()
 		return d.DiskPoll()
 	})
 }

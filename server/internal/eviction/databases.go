@@ -180,7 +180,7 @@ func (sh *Shard) canEvictForLimits() bool {
 // evictToLimits evicts batches of keys from the given databases in turn, until each is below its limit or yields none.
 func (sh *Shard) evictToLimits(ctx context.Context, p *Policy, databases []int) {
 	l, keys := &sh.databases, sh.Engine.Keys()
-	for more := true; more && ctx.Err() == nil && sh.canEvictForLimits(); {
+	for more := true; more && ctx.Err() == nil && sh.canEvictForLimits() && sh.AdmitsBackgroundWrites(); {
 		more = false
 		for _, db := range databases {
 			surplus := sh.measureFeedSurplus(db)

@@ -82,7 +82,7 @@ func (ev *Evictor) assignEvictions(p *Policy, bound int64, logBytes float64) (in
 	})
 	for _, sh := range shards {
 		e, pressure := &sh.disk, 0.0
-		if known && total > 0 && sh.mayEvict() && sh.Group.CanRead() {
+		if known && total > 0 && sh.mayEvict() && sh.AdmitsBackgroundWrites() {
 			share := e.bytes / total
 			excess, excessPressure := sh.ceilingDebt(e)
 			if e.debt = governor.EvictionDebt(e.debt, share, total+logBytes, added, bound); excess > 0 {

@@ -33,8 +33,8 @@ import (
 
 // Node is what an Evictor needs of its node.
 type Node interface {
-	// ResumeProposals lets the event loops retry the writes that they hold back, and reports whether there were any.
-	ResumeProposals() bool
+	// ReleaseEndedHolds resumes the writes that no longer have to wait.
+	ReleaseEndedHolds()
 	// NewUrgentPace returns the pacing function of a task that writes depend on.
 	NewUrgentPace() func()
 	// FailUnlessDamaged handles the error of a read.
@@ -177,7 +177,7 @@ func (sh *Shard) proposeEviction(ctx context.Context, p *Policy, timed bool, key
 		b.AddWrite(command.Lookup(a[0]), db, a)
 		removed.Databases = append(removed.Databases, db)
 	}
-	err = sh.ProposeAndWait(ctx, b)
+	err = sh.ProposeInBackground(ctx, b)
 	sh.ev.Evicted.Add(removed.Keys)
 	return err
 }

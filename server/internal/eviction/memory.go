@@ -90,7 +90,7 @@ func (b memoryBalance) isFull() bool { return b.exceeded && b.spare <= 0 }
 func (b memoryBalance) isStale() bool { return b.exceeded && b.spare > 0 && b.drifted }
 
 // EvictForMemory starts eviction jobs for shards above their low watermark, until ctx ends. Each poll also updates
-// ExceededTime, and lets the event loops retry the batches that they hold, for whatever reason.
+// ExceededTime.
 func (ev *Evictor) EvictForMemory(ctx context.Context) {
 	for range background.Every(ctx, evictPollInterval, ev.evictNow) {
 		p, beyond := ev.policy.Load(), false
@@ -100,24 +100,22 @@ func (ev *Evictor) EvictForMemory(ctx context.Context) {
 		}
 		for _, sh := range ev.Shards.Local() {
 			beyond = beyond || sh.overMemoryLimit()
-			if (sh.mayEvict() || balance.isStale()) && sh.BeyondLow() {
+			if (sh.mayEvict() && sh.AdmitsBackgroundWrites() || balance.isStale()) && sh.BeyondLow() {
 				sh.Start(&sh.MemoryJob, func(ctx context.Context) {
 					if err := sh.evictToLowWatermark(ctx, p); err != nil {
 						ev.node.FailUnlessDamaged(err)
 					}
-					ev.node.ResumeProposals()
+					ev.node.ReleaseEndedHolds()
 				})
 			}
 		}
 		ev.trackOverLimit(beyond)
-		if resumed := ev.node.ResumeProposals(); resumed || beyond { // a resumed loop that must still hold its batch wakes this goroutine again at once
-			time.Sleep(time.Millisecond)
-		}
 	}
 }
 
 // evictToLowWatermark evicts keys until the data is slightly below the low watermark or no evictable key is found. It
-// stops early if leadership is lost or the policy changes. If the shares are stale, it has them corrected instead.
+// stops early if leadership is lost, writes are paused or the policy changes. If the shares are stale, it has them
+// corrected instead.
 func (sh *Shard) evictToLowWatermark(ctx context.Context, p *Policy) error {
 	keys := sh.Engine.Keys()
 	for ctx.Err() == nil {
@@ -125,7 +123,7 @@ func (sh *Shard) evictToLowWatermark(ctx context.Context, p *Policy) error {
 			sh.ev.node.DivideMemory()
 			break
 		}
-		if !sh.Group.CanRead() || keys.Freeing() || sh.ev.policy.Load() != p || !sh.mayEvict() {
+		if !sh.AdmitsBackgroundWrites() || keys.Freeing() || sh.ev.policy.Load() != p || !sh.mayEvict() {
 			break
 		}
 		m := sh.memoryLimits()
@@ -147,7 +145,7 @@ func (sh *Shard) evictToLowWatermark(ctx context.Context, p *Policy) error {
 			break
 		}
 		if !sh.overMemoryLimit() {
-			sh.ev.node.ResumeProposals()
+			sh.ev.node.ReleaseEndedHolds()
 		}
 	}
 	return nil

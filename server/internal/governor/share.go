@@ -18,7 +18,7 @@ const (
 	Upkeep     Priority = iota // work that clients will wait for if it lags: checkpoints, compactions, eviction and expiry
 	Archiving                  // uploads of the log, which must keep up with the writes
 	Redundancy                 // snapshots for other replicas, repairs and slot migrations
-	Backup                     // backups and exports
+	Backup                     // backups, exports and requested scrubs
 	Warming                    // loading keys that no client has asked for
 	Priorities                 // the number of priorities
 )

@@ -27,6 +27,21 @@ func (sh *Shard) ProposeAndWait(ctx context.Context, b *engine.Batch) error {
 	}
 }
 
+// AdmitsBackgroundWrites reports whether work that changes keys on the node's own initiative, such as expiry and eviction,
+// may do so now. It is the one place for a rule that applies to all such work.
+func (sh *Shard) AdmitsBackgroundWrites() bool { return sh.Group.CanRead() && !sh.WritesPaused() }
+
+// ErrNotAdmitted reports that a batch was not proposed, because AdmitsBackgroundWrites is false.
+var ErrNotAdmitted = errors.New("the shard admits no background writes")
+
+// ProposeInBackground is ProposeAndWait for work that is subject to AdmitsBackgroundWrites.
+func (sh *Shard) ProposeInBackground(ctx context.Context, b *engine.Batch) error {
+	if !sh.AdmitsBackgroundWrites() {
+		return ErrNotAdmitted
+	}
+	return sh.ProposeAndWait(ctx, b)
+}
+
 // RemovedKeys counts keys that the server has deleted by itself, by database.
 type RemovedKeys [keyspace.Databases]atomic.Int64
 

@@ -31,6 +31,8 @@ type Shard struct {
 	Ctx     context.Context   // cancelled when the shard starts to close
 	Tasks   *background.Group // the node's, which owns the goroutines of jobs
 
+	WritesPaused func() bool // by CLIENT PAUSE
+
 	uses struct {
 		lock.RWMutex[usesLock]      // held shared by users of the shard, exclusive to close it
 		closed                 bool // Use fails from now on

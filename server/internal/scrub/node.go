@@ -28,6 +28,8 @@ type Node interface {
 	Shards() []*Shard
 	// Groups returns the open shards and the meta group.
 	Groups() []*Shard
+	// NewPace returns the pacing function of a requested scrub.
+	NewPace() func()
 	// DiskUsage returns the size of the node's files in bytes.
 	DiskUsage() int64
 	// ScrubNodeFiles verifies node.json and raft.db, and rewrites damaged ones from memory.

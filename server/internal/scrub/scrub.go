@@ -31,8 +31,6 @@ const (
 	// A scheduled scrub rests for this multiple of the CPU time that it has used, so that each of its two parts takes
 	// 0.5 % of a core, not counting garbage collection.
 	scrubRestFactor = 200
-	// A requested scrub rests for this multiple.
-	requestedRestFactor = 2
 	// minScheduledRest is the shortest sleep of a scheduled scrub. Shorter rests add up, because each wake-up costs CPU
 	// time on other threads, which the meter does not see.
 	minScheduledRest = time.Second
@@ -228,13 +226,14 @@ type scrubRun struct {
 	received  int64
 	requested bool
 	owedRest  time.Duration // less than minScheduledRest between calls of rest
+	pace      func()
 }
 
 // runScrubs calls scrub once per poll interval and after each request, until ctx ends.
 func (s *Scrubber) runScrubs(ctx context.Context, requests *scrubRequests, scrub func(context.Context, *scrubRun)) {
 	defer s.saveScrub()
 	for range background.Every(ctx, scrubPollInterval, requests.wake) {
-		r := &scrubRun{scrubber: s, requests: requests, received: requests.received.Load(), requested: requests.pending()}
+		r := &scrubRun{scrubber: s, requests: requests, received: requests.received.Load(), requested: requests.pending(), pace: s.node.NewPace()}
 		scrub(ctx, r)
 		s.saveScrub()
 		if requests.ended.Store(r.received); requests.pending() {
@@ -243,17 +242,19 @@ func (s *Scrubber) runScrubs(ctx context.Context, requests *scrubRequests, scrub
 	}
 }
 
-// rest sleeps in proportion to the CPU time used, and at least for minRest in a scheduled run.
+// rest sleeps as the background share of the CPUs demands. A scheduled run uses far less than even the smallest share: it
+// sleeps in proportion to the CPU time used, and at least for minRest.
 func (r *scrubRun) rest(ctx context.Context, cpu, minRest time.Duration) error {
-	delay := cpu * requestedRestFactor
-	if !r.requested {
+	if r.requested {
+		r.pace()
+	} else {
 		r.owedRest += max(cpu*scrubRestFactor, minRest)
-		if r.owedRest < minScheduledRest && !r.interrupted() {
-			return context.Cause(ctx)
-		}
-		delay, r.owedRest = r.owedRest, 0
 	}
-	timer := time.NewTimer(delay)
+	if r.owedRest < minScheduledRest && !r.interrupted() {
+		return context.Cause(ctx)
+	}
+	timer := time.NewTimer(r.owedRest)
+	r.owedRest = 0
 	defer timer.Stop()
 	for !r.interrupted() {
 		select {

@@ -22,12 +22,11 @@ import (
 const (
 	pollInterval        = time.Second
 	maxBackoff          = 30 * time.Second
-	maxBatchBytes       = 1 << 20               // bytes of source entries per local log entry
-	maxBatchEntries     = 10_000                // source entries per local log entry
-	maxConcurrentShards = 4                     // shards that advance concurrently
-	heldPollInterval    = 10 * time.Millisecond // between checks whether held writes may continue
-	roundTimeout        = 5 * time.Minute       // covers downloading and applying the entries of a round
-	sourceTimeout       = 5 * time.Minute       // time without a new restore point until an error is reported
+	maxBatchBytes       = 1 << 20         // bytes of source entries per local log entry
+	maxBatchEntries     = 10_000          // source entries per local log entry
+	maxConcurrentShards = 4               // shards that advance concurrently
+	roundTimeout        = 5 * time.Minute // covers downloading and applying the entries of a round
+	sourceTimeout       = 5 * time.Minute // time without a new restore point until an error is reported
 )
 
 // activeHold returns the number of the promotion hold that is active at the uptime now, or 0 if there is none.
@@ -314,12 +313,8 @@ func (s *Service) startFollowing(ctx context.Context, sh Shard) *keyspace.Follow
 // applySourceEntries proposes the source's entries that lead from the position after to the position to, and waits
 // until they are applied. It first waits while the shard holds back writes.
 func (s *Service) applySourceEntries(ctx context.Context, sh Shard, after *keyspace.Followed, entries []engine.Foreign, to keyspace.Followed) error {
-	for sh.HoldWrites() {
-		select {
-		case <-time.After(heldPollInterval):
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
+	if err := sh.AwaitWrites(ctx); err != nil {
+		return err
 	}
 	if !sh.Use() {
 		return nil // the shard is closing

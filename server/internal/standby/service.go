@@ -52,8 +52,8 @@ type Shard interface {
 	Leads() bool
 	// Leadership is raftfsm.Group.Leadership.
 	Leadership() (term uint64, ok bool)
-	// HoldWrites reports whether writes have to wait for background work.
-	HoldWrites() bool
+	// AwaitWrites waits until writes no longer have to wait for background work, the shard closes, or ctx ends.
+	AwaitWrites(ctx context.Context) error
 	// ProposeAndWait proposes a batch and waits for its outcome, even if ctx ends.
 	ProposeAndWait(ctx context.Context, b *engine.Batch) error
 

@@ -34,6 +34,7 @@ type disk struct {
 	syncFailed   atomic.Bool
 	latency      *latencies
 	slow         atomic.Pointer[slowness] // the latest; may be nil
+	readLatency  atomic.Int64             // of value files, as a time.Duration; it lasts, unlike slow
 
 	unreadable atomic.Pointer[[]string] // paths whose reads fail
 	tripwire   atomic.Pointer[tripwire]
@@ -94,6 +95,9 @@ func (d *disk) delay(op errorfs.Op) {
 	slow, delay := d.slow.Load(), time.Duration(0)
 	if (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) && mayWait() {
 		d.latency.sync()
+	}
+	if latency := d.readLatency.Load(); latency > 0 && op.Kind == errorfs.OpFileReadAt && filepath.Ext(op.Path) == ".val" {
+		<-time.After(time.Duration(latency)) // see slowness.wait
 	}
 	if slow == nil {
 		return
@@ -156,5 +160,6 @@ func (d *disk) afterCrash(kept int, seed uint64) *disk {
 		}
 	}
 	next.unreadable.Store(d.unreadable.Load())
+	next.readLatency.Store(d.readLatency.Load())
 	return next
 }

@@ -60,6 +60,7 @@ var features = []feature{
 	{name: "tracking", percent: 50, replicated: true, workload: newTracking},
 	{name: "database-ledger", percent: 70, needs: []string{"databases"}, workload: newLedger},
 	{name: "huge-collection", percent: 30, workload: newHugeCollection},
+	{name: "cold-scripts", percent: 30, workload: newColdScripts},
 	{name: "search", percent: 50, keys: &documentKeys},
 	{name: "collections", percent: 50, keys: &collectionKeys},
 	{name: "expiry", percent: 50, keys: &expiringKeys},
@@ -162,6 +163,9 @@ var conflicts = func() [][]string {
 	sets = append(sets, []string{"reset-clock", "restore"}, []string{"reset-clock", "standby"})                             // both use the dates of entries
 	for _, name := range []string{"migrate", "reshard", "migrate-near-limit", "move-near-maxdisk", "move-near-maxmemory"} { // deadlines could move between different clocks
 		sets = append(sets, []string{"reset-clock", name})
+	}
+	for _, name := range []string{"shards", "databases", "no-overflow"} { // its keys span slots, and must be cold
+		sets = append(sets, []string{"cold-scripts", name})
 	}
 	sets = append(sets, []string{"reset-clock", "upgrade"}) // a reset needs feature level 8
 	// In cluster mode there is only one database, so these workloads would lose keys to the cache's limit.

@@ -67,7 +67,7 @@ func runSeed(t *testing.T, r *Run, filter string) (exercised FeatureSet, passed 
 func TestFixedSeeds(t *testing.T) {
 	requireSimulatedLocks(t)
 	for seed, features := range []string{
-		"histories lease-reads db-limit feeds queues search scripts expiry field-ttls grace power isolate damage-values forwarding reset-links",
+		"histories lease-reads db-limit feeds queues search scripts cold-scripts expiry field-ttls grace power isolate damage-values forwarding reset-links",
 		"shards db-directive search collections locks rate-limits restore migrate db-config-outage",
 		"move-database spread-database database-ledger forwarding tracking feeds db-limit restore kill",
 	} {

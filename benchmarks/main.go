@@ -234,6 +234,11 @@ func run() error {
 	if err := b.describeMachine(); err != nil {
 		return err
 	}
+	return b.runAll(chosen, *jsonFile)
+}
+
+// runAll runs the measurements and prints their report. If jsonFile is not empty, it also writes the report there.
+func (b *bench) runAll(chosen []measurement, jsonFile string) error {
 	for _, m := range chosen {
 		fmt.Fprintf(os.Stderr, "== %s\n", m.name)
 		if err := m.run(b); err != nil {
@@ -242,8 +247,8 @@ func run() error {
 		}
 	}
 	b.report.print(os.Stdout)
-	if *jsonFile != "" {
-		return b.report.writeJSON(*jsonFile)
+	if jsonFile != "" {
+		return b.report.writeJSON(jsonFile)
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func (b *bench) arguments(setup coldSetup, synced bool) []string {
 		appendfsync, sync = "always", "yes"
 	}
 	if setup.kvrocks == "" {
-		return []string{b.larder, "server", "--loglevel", "warning", "--admin-port", "-1", "--cluster-secret", "benchmarks",
+		return []string{b.larder, "server", "--loglevel", "warning", "--cluster-secret", "benchmarks",
 			"--maxmemory", fmt.Sprint(setup.memoryMB, "mb"), "--appendfsync", appendfsync}
 	}
 	return []string{setup.kvrocks, "--log-level", "warning", "--workers", "16", "--rocksdb.write_options.sync", sync,
@@ -46,14 +46,14 @@ func (b *bench) arguments(setup coldSetup, synced bool) []string {
 
 // serverIn returns a server for a data directory, which has not been launched.
 func (b *bench) serverIn(dir string, setup coldSetup, synced bool) (*server, error) {
-	ports, err := nonEphemeralPorts(2)
+	ports, err := nonEphemeralPorts(3)
 	if err != nil {
 		return nil, err
 	}
 	s := &server{name: filepath.Base(b.arguments(setup, synced)[0]), dir: dir, port: ports[0]}
 	s.args = append(b.arguments(setup, synced), "--bind", "127.0.0.1", "--dir", dir, "--port", strconv.Itoa(s.port))
 	if setup.kvrocks == "" {
-		s.args = append(s.args, "--cluster-port", strconv.Itoa(ports[1]))
+		s.args = append(s.args, "--cluster-port", strconv.Itoa(ports[1]), "--admin-port", strconv.Itoa(ports[2]))
 	}
 	return s, os.MkdirAll(dir, 0o700)
 }

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+
+	"github.com/cockroachdb/pebble/v2/bloom"
 )
 
 var errCheckpointClosed = errors.New("store: the checkpoint is closed")
@@ -75,7 +77,7 @@ func (s *Store) NewCheckpoint() (*Checkpoint, error) {
 	}
 	c := &Checkpoint{change: s.newChange(s.ingestDir), deletions: s.prepareCheckpoint()}
 	c.changes.tracked, c.tables.limitOf = c.values.base >= s.minUnlockedPass(), s.space.tableLimit
-	c.values.yield = s.options.CheckpointYield
+	c.values.yield, c.tables.options.FilterPolicy = s.options.CheckpointYield, bloom.FilterPolicy(checkpointFilterBits)
 	s.locations.beginChange()
 	if err := s.fs.MkdirAll(s.ingestDir, 0o755); err != nil {
 		c.end()

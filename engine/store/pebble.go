@@ -21,6 +21,10 @@ const (
 	filterBits  = 10
 	tableShards = 2 // of the cache of open tables
 
+	// checkpointFilterBits applies to the tables of checkpoints. A lookup probes up to l0Sublevels of them, and with filterBits
+	// each would add a needless read to one lookup in a hundred.
+	checkpointFilterBits = 14
+
 	// l0Sublevels is the number of sublevels at which level 0 is compacted. Each compaction rewrites the whole level below, whereas
 	// a sublevel adds only one filter probe to a direct lookup.
 	l0Sublevels = 8

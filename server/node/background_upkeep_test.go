@@ -55,7 +55,8 @@ func TestWritesContinueWhenOverheadFillsTheFront(t *testing.T) {
 		if keys.Pressure() != keyspace.Hard {
 			t.Fatalf("the front is below its hard limit: %+v", keys.Stats().Stats)
 		}
-		if got := sh.manageMemory(); got != step.hold {
+		sh.manageMemory()
+		if got := sh.heldForMemory.Load(); got != step.hold {
 			t.Errorf("with %d dirty bytes, writes are held: %t, want %t", keys.Stats().DirtyBytes, got, step.hold)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 )
 
@@ -132,4 +133,19 @@ func TestEntriesAreWarmedTogether(t *testing.T) {
 		t.Errorf("the entries needed %d more reads, want at most 2", reads)
 	}
 	e.want(fmt.Sprint(":", coldJobs-calls-1), "LLEN", "waiting")
+}
+
+// The writes of a trial change nothing, so this loop would run until the script's budget is used up.
+func TestTrialOfALoopEnds(t *testing.T) {
+	e := openColdJobs(t)
+	cmd, args := command.ForLog(command.Lookup([]byte("EVAL")), byteArgs("EVAL", "while redis.call('LLEN', 'waiting') > 0 do redis.call('LPOP', 'waiting') end", "0"))
+	e.do("LRANGE", "waiting", "0", "-1") // misses would end the trial too
+	var work int
+	e.Keys().TryScript(new(keyspace.Trials), 0, e.clock, func(tx *keyspace.Tx) {
+		new(command.ScriptTrial).Run(tx, cmd, args, new(command.PopForecast))
+		work = tx.Worked()
+	})
+	if limit := 100_000; work == 0 || work > limit {
+		t.Errorf("the trial cost as much as %d commands, want 1 to %d", work, limit)
+	}
 }

@@ -74,7 +74,7 @@ func newScriptRunner(tx *keyspace.Tx, o scriptContext, f script.Flags, readOnly 
 }
 
 // finish returns the Lua state, restores the transaction's mode, and reports whether the caller must reply with err. A
-// trial run that ends at its first write never reaches finish, and leaves its Lua state to the garbage collector.
+// trial run that ends at a limit never reaches finish, and leaves its Lua state to the garbage collector.
 func (r *scriptRunner) finish(err error) (mustReply bool) {
 	r.tx.Work(r.state.Steps() / stepsPerCommand)
 	r.state.GiveBack()
@@ -163,6 +163,15 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 	}
 	r.tx.Again(r.mode, r.db)
 	r.tx.SetCalled()
+	if r.trial != nil && r.wrote {
+		if r.trial.guessedCalls++; r.trial.guessedCalls > maxGuessedCalls {
+			r.abortToRerun()
+		}
+	}
+	if r.trial == nil && r.mode == keyspace.Trying && cmd.Flags&Write != 0 {
+		r.probeCall(cmd, args)
+		r.abortToRerun() // unlike the panic of the write itself, this returns the Lua state to its pool
+	}
 	if r.trial != nil && cmd.Flags&(Write|LongRead) != 0 {
 		r.wrote = r.wrote || cmd.Flags&Write != 0
 		r.tryCall(cmd, args, to)

@@ -52,7 +52,12 @@ type ScriptTrial struct {
 	forecast *PopForecast
 	offsets  []int64 // of the script's pops, so that a repeated trial gets the same elements
 	pops     int     // in the current trial
+
+	guessedCalls int // since the first write of the current trial
 }
+
+// maxGuessedCalls ends a trial that waits for an effect of its writes, as a loop that empties a list does.
+const maxGuessedCalls = 2048
 
 // trialWriter is the writer with which a handler finds the trial. It discards the reply.
 type trialWriter struct {
@@ -62,7 +67,7 @@ type trialWriter struct {
 
 // Run runs a trial of a logged script or function. The transaction's mode must be Trying.
 func (t *ScriptTrial) Run(tx *keyspace.Tx, cmd *Command, args [][]byte, forecast *PopForecast) {
-	t.forecast, t.pops = forecast, 0
+	t.forecast, t.pops, t.guessedCalls = forecast, 0, 0
 	cmd.Do(tx, args, &trialWriter{reply.Discard, t})
 }
 
@@ -148,16 +153,21 @@ func forecastPop(tx *keyspace.Tx, pop *Command, read [][]byte, to reply.Writer) 
 	run(tx, read, to)
 }
 
-// tryCall stands in for a script's call of a write or a long read during a trial.
-func (r *scriptRunner) tryCall(cmd *Command, args [][]byte, to reply.Writer) {
-	tx := r.tx
+// probeCall records the misses of a script's write during a trial.
+func (r *scriptRunner) probeCall(cmd *Command, args [][]byte) {
 	var keys []keyspace.Key
 	positions, _ := cmd.KeyPositions(args, nil) // a command with invalid arguments uses no keys
 	for _, i := range positions {
 		keys = append(keys, keyspace.Key{DB: r.db, Key: args[i]})
 	}
+	r.tx.TryKeys(keys, func() { cmd.Try(r.tx, args) })
+}
+
+// tryCall stands in for a script's call of a write or a long read during a trial.
+func (r *scriptRunner) tryCall(cmd *Command, args [][]byte, to reply.Writer) {
+	tx := r.tx
 	if cmd.Flags&Write != 0 {
-		tx.TryKeys(keys, func() { cmd.Try(tx, args) })
+		r.probeCall(cmd, args)
 	}
 	switch read := r.trial.popAsRead(r.db, cmd, args); {
 	case read != nil:

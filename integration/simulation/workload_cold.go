@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	coldDB           = 6
+	coldDB           = 7
 	coldJobs         = 120
 	coldPipeline     = 8
 	coldInterval     = 250 * time.Millisecond

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -96,6 +97,14 @@ type process struct {
 	savesAtStop atomic.Bool // its shutdown takes a checkpoint
 	outOfSpace  atomic.Bool // it has exited with outOfSpaceExit
 	metDamage   atomic.Bool // it has exited because its log is unreadable, or a write during DEBUG RELOAD needs damaged data
+
+	votesAtCrash atomic.Pointer[realFile] // nil unless it was killed
+}
+
+// realFile is a copy of a file outside the simulated disk.
+type realFile struct {
+	path string
+	data []byte
 }
 
 // newCluster creates machines with directories below dir, without starting their servers.
@@ -191,6 +200,7 @@ func (n *Node) Start() {
 		}
 		if ctx.Err() == nil {
 			p.run(ctx)
+			p.restoreVotes()
 		}
 	}()
 }
@@ -273,7 +283,21 @@ func (n *Node) crash(kept int, seed uint64) {
 	n.up = false
 	n.process.host.Kill() // before the disk is cloned, so that the clone has all acknowledged writes
 	n.disk = n.disk.afterCrash(kept, seed)
+	path := filepath.Join(n.dataDir(), "raft.db")
+	if data, err := os.ReadFile(path); err == nil { // a first start may not have created it yet
+		n.process.votesAtCrash.Store(&realFile{path, data})
+	}
 	n.process.stop()
+}
+
+// restoreVotes undoes the terms and votes that a killed server has written while its goroutines were ending. Otherwise they
+// would be ahead of its log, which no real crash can cause.
+func (p *process) restoreVotes() {
+	if f := p.votesAtCrash.Load(); f != nil {
+		if err := os.WriteFile(f.path, f.data, 0o600); err != nil {
+			p.node.cluster.fail(err)
+		}
+	}
 }
 
 // Command sends a command to the node over a new connection. An error reply is returned as an error.

@@ -262,6 +262,11 @@ func TestFlushFailsOnceAfterANodeHasLostSomeShards(t *testing.T) {
 // TestNewShardSurvivesARestartOfItsFounder crashes the node that bootstraps a shard, before it can report that. It restarts with
 // metadata that lacks the shard.
 func TestNewShardSurvivesARestartOfItsFounder(t *testing.T) {
+	t.Run("before its first entry", func(t *testing.T) { testRestartOfFounder(t, 0) })
+	t.Run("after its election", func(t *testing.T) { testRestartOfFounder(t, 300*time.Millisecond) })
+}
+
+func testRestartOfFounder(t *testing.T, delay time.Duration) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 1)
 		r.start()
@@ -278,7 +283,7 @@ func TestNewShardSurvivesARestartOfItsFounder(t *testing.T) {
 			t.Fatal("no node has created the shard")
 		}
 		heal := r.setLinks(LinkState{Cut: true}, r.links(founder, []int{(founder + 1) % 3, (founder + 2) % 3}, true, true)...)
-		time.Sleep(300 * time.Millisecond)
+		time.Sleep(delay)
 		r.Members[founder].Kill()
 		heal()
 		r.Members[founder].Start()

@@ -174,7 +174,8 @@ func TestSecondShardNeedsEmptyDatabases(t *testing.T) {
 	})
 }
 
-// TestShardsMergeWithoutClusterMode follows the advice of a node that was restarted with cluster-enabled no.
+// TestShardsMergeWithoutClusterMode restarts a node of three shards with cluster-enabled no. It serves all keys, before and after a
+// reshard to one shard.
 func TestShardsMergeWithoutClusterMode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 1, 3)
@@ -183,17 +184,15 @@ func TestShardsMergeWithoutClusterMode(t *testing.T) {
 		r.Members[0].Stop()
 		r.Members[0].extraArgs = []string{"--cluster-enabled", "no", "--shards", "1"}
 		r.Members[0].Start()
-		r.await("the node gives no advice", func() bool {
-			_, err := r.Members[0].Command("GET", "key:0")
-			return err != nil && strings.Contains(err.Error(), "larder cluster reshard 1")
-		})
+		servesAll := func() bool {
+			reply, err := r.Members[0].Command("KEYS", "*")
+			return err == nil && len(reply.Elements) == 10
+		}
+		r.await("the node does not serve all shards", servesAll)
 		time.Sleep(time.Second) // all shards have a leader
 		r.call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 1}, nil)
 		r.awaitReshard(1)
-		r.await("the node does not serve all keys", func() bool {
-			reply, err := r.Members[0].Command("KEYS", "*")
-			return err == nil && len(reply.Elements) == 10
-		})
+		r.await("the node does not serve all keys", servesAll)
 	})
 }
 

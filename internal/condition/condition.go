@@ -113,7 +113,7 @@ var rules = [...]rule{
 	{flag: Backlogged, name: "backlogged", reason: "has a backlog of entries to apply", forbids: takeOver, yield: 10, maxYield: 5 * time.Second},
 	{flag: Starting, name: "starting", reason: "does not accept clients yet", unfit: true},
 	{flag: Failed, name: "failed", reason: "is flagged as failed, or does not answer", unfit: true},
-	{flag: BadLinks, name: "bad-links", reason: "has bad links to the other voters", yield: 8, unfit: true},
+	{flag: BadLinks, name: "bad-links", reason: "has bad links to the other voters", yield: 16, unfit: true}, // its old requests may arrive for seconds
 	{flag: Starved, name: "starved", reason: "lacks CPU time", unfit: true},
 	{flag: SlowDisk, name: "slow-disk", reason: "has a slow disk", unfit: true},
 	{flag: WrongClock, name: "wrong-clock", reason: "has a clock that differs from most nodes", unfit: true},

@@ -33,7 +33,6 @@ func TestRestoreFrom(t *testing.T) {
 	if err := os.CopyFS(location, os.DirFS(filepath.Join("..", "backup", "testdata", format))); err != nil {
 		t.Fatal(err)
 	}
-	fails("cluster-enabled yes", "dir "+dir, "restore-from "+location)
 	fails("there is no such backup", "dir "+dir, "restore-from "+location+"#0123")
 	parts, err := filepath.Glob(filepath.Join(location, "*", "backups", "*", "shard-2", "*.part"))
 	if err != nil || len(parts) == 0 {
@@ -55,6 +54,9 @@ func TestRestoreFrom(t *testing.T) {
 	s := start(t, directives...)
 	c := s.dial()
 	c.Must("DEBUG DIGEST", "+"+keptBackups[format]+"\r\n")
+	plain := start(t, "dir "+t.TempDir(), "restore-from "+location) // the backup has several shards
+	plain.dial().Must("DBSIZE", c.Do("DBSIZE"))
+	plain.end(false)
 	c.Must("SET later data", "+OK\r\n")
 	s.end(false)
 	if err := os.RemoveAll(location); err != nil {

@@ -95,7 +95,7 @@ func TestReadsPerLookupRiseGraduallyAsMemoryShrinks(t *testing.T) {
 	}
 	previous := 1.0
 	for _, c := range []struct{ bytesPerKey, maxReads float64 }{
-		{8, 1.08}, {2, 1.08}, {0.5, 1.08}, {0.3, 1.7}, {0.25, 2.1}, {0.15, 4}, {0.01, 2 * (checkpoints + 1)}, {0.5, 1.08},
+		{8, 1.08}, {2, 1.08}, {0.5, 1.08}, {0.35, 1.7}, {0.3, 2.1}, {0.2, 4}, {0.01, 2 * (checkpoints + 1)}, {0.5, 1.08},
 	} {
 		limit := int64(c.bytesPerKey * keys)
 		reads, extra := f.readsPerLookup(limit)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -146,30 +147,48 @@ func (b *bench) runGroups(groups []clientGroup, command string) (replies float64
 	return float64(count.Load()), errors.Join(errs...)
 }
 
-// startSettled starts a cluster, and waits until its replicas and leaders are balanced.
-func (b *bench) startSettled(nodes int, directives ...string) (*cluster, error) {
+// startBalanced starts a cluster, and spreads database 0 if spreadOver is more than one shard.
+func (b *bench) startBalanced(nodes, spreadOver int, directives ...string) (*cluster, error) {
 	c, err := b.startCluster(nodes, voters, directives...)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.command([]string{"wait", "--addr", "ADDR", "--settled", "--timeout", clusterTimeout.String()}); err != nil {
+	if spreadOver > 1 {
+		err = c.changePlacement("spread-database", "--shards", strconv.Itoa(spreadOver))
+	}
+	if err == nil {
+		err = c.awaitBalance()
+	}
+	if err != nil {
 		c.destroy()
 		return nil, err
 	}
 	return c, nil
 }
 
+// awaitBalance waits until no replica moves, and no node leads two shards.
+func (c *cluster) awaitBalance() error {
+	return c.b.poll(clusterTimeout, 200*time.Millisecond, func() (bool, error) {
+		if _, err := c.command([]string{"wait", "--addr", "ADDR", "--settled", "--timeout", clusterTimeout.String()}); err != nil {
+			return false, err
+		}
+		status, err := c.status()
+		leaders := map[string]bool{"": true}
+		for _, sh := range status.Shards {
+			leaders[sh.Leader] = true
+		}
+		return len(leaders) == len(status.Shards)+1, err
+	})
+}
+
 // plainClientRates compares plain clients with cluster clients, on three shards and three nodes.
 func (b *bench) plainClientRates() error {
-	plain, err := b.startSettled(voters)
+	plain, err := b.startBalanced(voters, 3)
 	if err != nil {
 		return err
 	}
 	defer plain.destroy()
-	if err := plain.changePlacement("spread-database", "--shards", "3"); err != nil {
-		return err
-	}
-	sharded, err := b.startSettled(voters, "--shards", "3", "--cluster-enabled", "yes")
+	sharded, err := b.startBalanced(voters, 1, "--shards", "3", "--cluster-enabled", "yes")
 	if err != nil {
 		return err
 	}
@@ -196,19 +215,16 @@ func (b *bench) plainClientRates() error {
 
 // busiestNodeCPU compares the CPU time per SET of the busiest node, with plain clients on all nodes.
 func (b *bench) busiestNodeCPU() error {
-	small, err := b.startSettled(voters)
+	small, err := b.startBalanced(voters, 1)
 	if err != nil {
 		return err
 	}
 	defer small.destroy()
-	large, err := b.startSettled(2 * voters)
+	large, err := b.startBalanced(2*voters, 2)
 	if err != nil {
 		return err
 	}
 	defer large.destroy()
-	if err := large.changePlacement("spread-database", "--shards", "2"); err != nil {
-		return err
-	}
 	var ratios []float64
 	for range b.rounds {
 		before, smallErr := small.busiestCPUPerSet()

@@ -14,7 +14,7 @@ func (sh *Shard) openArchive() {
 	sh.archive = sh.Node.services.backups.OpenArchive(sh.Ctx, sh.Node.Member.ID.Cluster, sh.ID, sh.Group,
 		func() (unuse func(), ok bool) { return sh.Unuse, sh.Use() },
 		func() (time.Duration, uint64) {
-			return sh.Node.services.clock.Offset(sh.Group), sh.Engine.Keys().ClockResets()
+			return sh.Node.services.clock.ConfirmedOffset(sh.Group), sh.Engine.Keys().ClockResets()
 		})
 }
 

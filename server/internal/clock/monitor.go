@@ -58,6 +58,8 @@ type Monitor struct {
 	split   atomic.Bool  // cluster.ClockStatus.Split
 	checked atomic.Bool
 	polling chan struct{} // semaphore; held during Check
+	// compared is the wall clock at the last comparison with peers, or nil if there are none.
+	compared atomic.Pointer[comparison]
 	// splitSince is when the unchecked node first found no majority. Only Check uses it.
 	splitSince time.Time
 
@@ -65,6 +67,9 @@ type Monitor struct {
 	boot bootRecord
 	off  map[uint32]*episode // the led shards whose clocks are off
 }
+
+// comparison is the wall clock at a result of time.Now.
+type comparison struct{ at, wall time.Time }
 
 // episode is a period in which a shard's clock is off in one direction.
 type episode struct {
@@ -128,6 +133,23 @@ func (m *Monitor) Run(ctx context.Context) {
 
 // Offset returns by how much a shard's clock is ahead of the wall clock.
 func (m *Monitor) Offset(g *raftfsm.Group) time.Duration { return m.timeOf(g).Sub(m.wall(time.Now())) }
+
+// ConfirmedOffset is like Offset, but ignores a jump of the machine's clock that the peers may yet overrule. Correcting a
+// wrong machine's clock is such a jump.
+func (m *Monitor) ConfirmedOffset(g *raftfsm.Group) time.Duration {
+	return m.confirmedOffset(m.timeOf(g))
+}
+
+func (m *Monitor) confirmedOffset(shardTime time.Time) time.Duration {
+	t := time.Now()
+	offset := shardTime.Sub(m.wall(t))
+	if c := m.compared.Load(); c != nil {
+		if before := shardTime.Sub(c.wall) - t.Sub(c.at); before.Abs() < offset.Abs() {
+			return before
+		}
+	}
+	return offset
+}
 
 func (m *Monitor) timeOf(g *raftfsm.Group) time.Time {
 	return time.UnixMilli(g.Now()).Add(-m.node.Skipped())

@@ -145,6 +145,11 @@ func (m *Monitor) followMajority(samples []sample) {
 		offset = before
 	}
 	m.offset.Store(int64(offset))
+	if t := time.Now(); len(samples) > 0 {
+		m.compared.Store(&comparison{t, m.wall(t)})
+	} else {
+		m.compared.Store(nil)
+	}
 	switch wasSplit := m.split.Swap(!ok); {
 	case !ok && !wasSplit:
 		m.log.Warn("the clocks of this node and its peers differ, and no time has a majority: correct the clocks", "event", "clock")

@@ -95,6 +95,10 @@ func TestNewClusterIsBalancedAndDoCoversAllShards(t *testing.T) {
 	page := c.Do("SCAN", 0, "MATCH", "1?", "COUNT", 2)
 	want(t, element(page, 0), "0")
 	want(t, len(element(page, 1).([]any)), 10)
+	for i := range 3 { // as a cluster client does
+		want(t, c.Node(i).Do("FLUSHALL"), "OK")
+	}
+	c.Do("SET", "k", "v")
 	c.Do("FLUSHALL")
 	c.Do("CONFIG", "SET", "maxmemory-policy", "allkeys-lfu")
 	want(t, c.Do("DBSIZE"), int64(0))

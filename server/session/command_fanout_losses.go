@@ -52,6 +52,9 @@ func (h *Host) TrackServedSlots(ctx context.Context, topology node.Topology) {
 	}
 }
 
+// ForgetFormerSlots drops the record of the slots that the node no longer serves.
+func (h *Host) ForgetFormerSlots() { h.served.takeLoss(h.Topology.Map()) }
+
 // isEmpty reports whether the node has a replica of the shard, and that has no keys. It may wait for a long log entry.
 func (h *Host) isEmpty(shard uint32) bool {
 	sh := h.Node.Shard(shard)

@@ -184,8 +184,7 @@ func TestRollingUpgrade(t *testing.T) {
 	})
 }
 
-// TestRollingUpgradeCopiesReplicas moves a shard's only replica between nodes of both versions. Only two nodes of this version
-// copy files.
+// TestRollingUpgradeCopiesReplicas moves a shard's only replica between nodes of both versions, which copy it as files.
 func TestRollingUpgradeCopiesReplicas(t *testing.T) {
 	long.Test(t, "builds the last release, and copies a store four times")
 	var members []*server
@@ -223,9 +222,8 @@ func TestRollingUpgradeCopiesReplicas(t *testing.T) {
 		eventually(t, "a snapshot is installed", func() bool {
 			return strings.Contains(to.output.String()[logged:], `a snapshot has been installed" shard=1`)
 		})
-		wantFiles := from.program == larderProgram && to.program == larderProgram
-		if gotFiles := strings.Contains(to.output.String()[logged:], "as=files"); gotFiles != wantFiles {
-			t.Fatalf("%s has received files from %s: %t, want %t", to.addr(), from.addr(), gotFiles, wantFiles)
+		if !strings.Contains(to.output.String()[logged:], "as=files") {
+			t.Fatalf("%s has received no files from %s", to.addr(), from.addr())
 		}
 		c := clientOf(t, to)
 		for i, want := range values {

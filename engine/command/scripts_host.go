@@ -268,11 +268,12 @@ func (r *scriptRunner) checkSlots(cmd *Command, args [][]byte) string {
 		return "" // the handler reports the error
 	}
 	o := r.tx.Ownership()
+	isPlaced := r.options&InCluster == 0 && (o.ByDatabase() || r.options&SeveralShards != 0)
 	isWhole := o.Of(r.db) == nil && o.Of(r.firstDB) == nil
 	for _, i := range at {
 		slot := int(keyspace.Slot(args[i]))
 		switch owned := r.tx.OwnsIn(r.db, args[i]); {
-		case !o.ByDatabase() || r.options&InCluster != 0:
+		case !isPlaced:
 			if !owned {
 				return errNonLocalKey
 			}
@@ -281,6 +282,8 @@ func (r *scriptRunner) checkSlots(cmd *Command, args [][]byte) string {
 			return CrossShard(r.firstDB, r.db)
 		case !owned || slot != r.slot: // also if the shard has the key, so that a later migration breaks nothing new
 			return SpreadError("a script can use only keys in the slot of its declared keys", r.db)
+		case cmd.Has(readsPatterns) && DeniedInCluster(cmd, args) != "":
+			return SpreadError("a command can use only the keys that it names", r.db)
 		}
 		if r.oneSlot && r.slot >= 0 && r.slot != slot {
 			return "ERR Script attempted to access keys that do not hash to the same slot"

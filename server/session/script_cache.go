@@ -125,6 +125,8 @@ func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args
 		if s.host.Node.Internal().Supports(command.ScriptNodeStateLevel) && s.servesOtherShards(ls.shard) {
 			o |= command.SeveralShards
 		}
+	} else if !s.host.Node.Routing.Load().IsWhole(db) && s.host.Node.Internal().Supports(command.SpreadLevel) {
+		o |= command.SeveralShards
 	}
 	loggedRow, logged := command.LoggedScript(row, args, p, o, s.scriptLimits())
 	v := s.host.Config.Load()

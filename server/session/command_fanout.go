@@ -222,7 +222,11 @@ func (f *fanOutRun) concatKeys(args [][]byte, w *resp.Writer) {
 			if ok = f.readShardInto(part, sh, args, w); !ok {
 				return false
 			}
-			n, err := copyKeys(keys, part.Output(), h.duplicateSlots(sh))
+			var omits func(slot uint16) bool
+			if duplicates := h.duplicateSlots(sh); len(duplicates) > 0 {
+				omits = func(slot uint16) bool { return duplicates[slot] }
+			}
+			n, err := copyKeys(keys, part.Output(), omits)
 			if ok = err == nil; !ok {
 				w.Error("ERR " + err.Error())
 			}
@@ -237,16 +241,16 @@ func (f *fanOutRun) concatKeys(args [][]byte, w *resp.Writer) {
 	}
 }
 
-// copyKeys copies the elements of an encoded array of keys, skipping keys in the omitted slots, and returns the number
-// copied.
-func copyKeys(to reply.Section, array resp.Reply, omitted map[uint16]bool) (n int, err error) {
+// copyKeys copies the elements of an encoded array of keys, and returns the number copied. It skips the keys in the slots
+// for which omits, which may be nil, returns true.
+func copyKeys(to reply.Section, array resp.Reply, omits func(slot uint16) bool) (n int, err error) {
 	head := array.Prefix(maxHeaderLine)
 	if !bytes.Contains(head, []byte("\r\n")) {
 		return 0, io.ErrUnexpectedEOF
 	}
 	n, rest := parseHeader(head)
 	elements := array.Slice(len(head)-len(rest), array.Len())
-	if len(omitted) == 0 {
+	if omits == nil {
 		return n, elements.Each(to.Raw)
 	}
 	var pending []byte // starts at an element boundary; the last element may be incomplete
@@ -257,7 +261,7 @@ func copyKeys(to reply.Section, array resp.Reply, omitted map[uint16]bool) (n in
 			if len(rest) < size+2 {
 				return
 			}
-			if key := rest[:size]; omitted[keyspace.Slot(key)] {
+			if key := rest[:size]; omits(keyspace.Slot(key)) {
 				n--
 			} else {
 				to.Bulk(key)

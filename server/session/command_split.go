@@ -18,12 +18,12 @@ import (
 type splitReach uint8
 
 const (
-	byKeys        splitReach = iota // in a spread database, one for each shard that has some of the keys
-	toDatabase                      // in a spread database, one for each of its shards
-	toCursor                        // in a spread database, one for the shard at the cursor
-	toAllShards                     // one for each shard; this and the following apply to whole databases too
-	toAllSlots                      // one for each shard that has slots
-	toWrittenKeys                   // one for each shard of the databases that the client has written to
+	byKeys          splitReach = iota // in a spread database, one for each shard that has some of the keys
+	toDatabase                        // in a spread database, one for each of its shards
+	toCursor                          // in a spread database, one for the shard at the cursor
+	toAllShards                       // one for each shard; this and the following apply to whole databases too
+	toAllSlots                        // one for each shard that has slots
+	toUsedDatabases                   // one for each shard of the selected database, and of those that the client has written to
 )
 
 // splitRule describes how a command is split and merged.
@@ -33,8 +33,8 @@ type splitRule struct {
 	stride int
 	// merge writes the reply, given the successful replies of the parts.
 	merge func(x *split, replies []resp.Reply, w *resp.Writer)
-	// ignored is the beginning of an error reply that does not count if another part has a different reply.
-	ignored string
+	// ignored has the beginnings of error replies that do not count if another part has a different reply.
+	ignored []string
 }
 
 // splitRules has the rules by Entry.Name.
@@ -54,19 +54,19 @@ var splitRules = map[string]*splitRule{
 	"bless|scan": {reach: toCursor, stride: 2, merge: mergeScan},
 	"flushall":   {reach: toAllSlots, merge: mergeFirst},
 
-	"function|delete":  {reach: toAllShards, merge: mergeFirst, ignored: "-ERR Library not found"},
+	"function|delete":  {reach: toAllShards, merge: mergeFirst, ignored: []string{"-ERR Library not found"}},
 	"function|flush":   {reach: toAllShards, merge: mergeFirst},
-	"function|kill":    {reach: toAllShards, merge: mergeFirst, ignored: "-NOTBUSY"},
+	"function|kill":    {reach: toAllShards, merge: mergeFirst, ignored: []string{"-NOTBUSY"}},
 	"function|load":    {reach: toAllShards, merge: mergeFirst},
 	"function|restore": {reach: toAllShards, merge: mergeFirst},
-	"script|exists":    {reach: toAllShards, merge: mergeMinima},
 	"script|flush":     {reach: toAllShards, merge: mergeFirst},
-	"script|kill":      {reach: toAllShards, merge: mergeFirst, ignored: "-NOTBUSY"},
-	"script|load":      {reach: toAllShards, merge: mergeFirst},
-	"script|show":      {reach: toAllShards, merge: mergeFirst, ignored: "-NOSCRIPT"},
+	"script|kill":      {reach: toAllShards, merge: mergeFirst, ignored: []string{"-NOTBUSY"}},
+	"script|load":      {reach: toAllShards, merge: mergeFirst, ignored: []string{"-CLUSTERDOWN", "-TRYAGAIN"}}, // a new leader lacks scripts in any case
+	"script|show":      {reach: toAllShards, merge: mergeFirst, ignored: []string{"-NOSCRIPT"}},
 
-	"wait":    {reach: toWrittenKeys, merge: mergeMinimum},
-	"waitaof": {reach: toWrittenKeys, merge: mergeMinima},
+	"script|exists": {reach: toUsedDatabases, merge: mergeMinima},
+	"wait":          {reach: toUsedDatabases, merge: mergeMinimum},
+	"waitaof":       {reach: toUsedDatabases, merge: mergeMinima},
 }
 
 // simpleCommands are those of which a transaction may be split. Each changes its keys independently of any other key.
@@ -102,6 +102,7 @@ type part struct {
 	commands []int      // indexes into split.commands
 	args     [][][]byte // of those commands, until the part is sent
 	reply    resp.Reply // empty if the part was dropped
+	late     bool       // see sendLateParts
 }
 
 // split sends the parts of a call. commands are the parsed request, without MULTI and EXEC.
@@ -112,10 +113,36 @@ func (s *session) split(c *forwardedCall, rt *node.Routing, commands []queuedCom
 	} else {
 		x.addressShards(rt, rule)
 	}
-	x.waiting = len(x.parts)
-	for _, p := range x.parts {
-		s.upstreamTo(p.shard).enqueue(x.newCall(p))
+	x.send(x.parts)
+}
+
+func (x *split) send(parts []*part) {
+	x.waiting = len(parts)
+	for _, p := range parts {
+		x.call.session.upstreamTo(p.shard).enqueue(x.newCall(p))
 	}
+}
+
+// sendLateParts sends a command for all shards to those that had no slots, once it has succeeded elsewhere, and reports whether
+// there are any. Such a shard gets the older libraries with its first slots, so it cannot tell whether the command must fail.
+func (x *split) sendLateParts() bool {
+	q, known := x.commands[0], len(x.parts)
+	if x.call.isExec() || q.entry.splitRule.reach != toAllShards || x.outdated ||
+		!slices.ContainsFunc(x.parts, func(p *part) bool { return p.reply.Len() > 0 && !isError(p.reply) }) {
+		return false
+	}
+	rt := x.call.session.host.Node.Routing.Load()
+	for _, o := range rt.Owners[node.Nobody+1:] {
+		if rt.View.Shard(o.Shard).Born {
+			x.partFor(o.Shard)
+		}
+	}
+	late := x.parts[known:]
+	for _, p := range late {
+		p.commands, p.args, p.forShard, p.late = []int{0}, [][][]byte{q.args}, true, true
+	}
+	x.send(late)
+	return len(late) > 0
 }
 
 // divideKeys creates one part for each shard that has keys of the commands.
@@ -154,13 +181,7 @@ func (x *split) addressShards(rt *node.Routing, rule *splitRule) {
 	switch placed := c.session.placed; {
 	case rule.reach == toCursor:
 		owners = append(owners, x.locateCursor(rt, args[rule.stride]))
-	case rule.reach == toAllShards:
-		for i := node.Nobody + 1; i < len(rt.Owners); i++ {
-			if rt.View.Shard(rt.Owners[i].Shard).Born { // the others get their functions with their first slots
-				owners = append(owners, &rt.Owners[i])
-			}
-		}
-	case rule.reach == toWrittenKeys && placed != nil:
+	case rule.reach == toUsedDatabases && placed != nil:
 		databases = databases.Union(placed.wroteIn)
 	}
 	if owners == nil {
@@ -169,7 +190,7 @@ func (x *split) addressShards(rt *node.Routing, rule *splitRule) {
 	for _, o := range owners {
 		p := x.partFor(o.Shard)
 		p.commands, p.args, p.forShard = []int{0}, [][][]byte{args}, true
-		if p.covers = rule.reach != toAllShards && rule.reach != toWrittenKeys; p.covers {
+		if p.covers = rule.reach != toAllShards && rule.reach != toUsedDatabases; p.covers {
 			p.digest = rt.SlotsDigest(o.Shard, databases)
 		}
 	}
@@ -225,14 +246,16 @@ func (x *split) collect(p *part, reply resp.Reply) {
 	if hasPrefix(reply, "-"+unblockedByRoleChange) { // the next leader continues a WAIT
 		x.outdated = true
 	}
-	p.reply = reply.Clone()
-	s.heldBytes += reply.Len()
-	if x.waiting--; x.waiting > 0 {
+	if !p.late || !hasPrefix(reply, "-ERR Library") { // the shard's import may have brought the change
+		p.reply = reply.Clone()
+		s.heldBytes += reply.Len()
+	}
+	if x.waiting--; x.waiting > 0 || x.sendLateParts() {
 		return
 	}
+	defer x.releaseReplies()
 	var replies []resp.Reply
 	for _, p := range x.parts {
-		defer p.reply.Release()
 		if s.heldBytes -= p.reply.Len(); p.reply.Len() > 0 {
 			replies = append(replies, p.reply)
 		}
@@ -240,7 +263,7 @@ func (x *split) collect(p *part, reply resp.Reply) {
 	if x.outdated || replies == nil {
 		c.maybeApplied = c.maybeApplied || c.write && slices.ContainsFunc(replies, mayHaveApplied)
 		if c.seq+1 == s.issued {
-			s.dispatch(c)
+			s.dispatch(c, s.host.Node.Routing.Load())
 		} else { // it would follow later calls
 			s.finishForwarded(c, outcomeOf(encoded(encodeError(TryAgain.Error()))))
 		}
@@ -251,4 +274,11 @@ func (x *split) collect(p *part, reply resp.Reply) {
 	x.merge(replies, w)
 	s.host.endReply(w)
 	s.finishForwarded(c, outcomeOf(w.Output()))
+}
+
+// releaseReplies frees the replies of the parts.
+func (x *split) releaseReplies() {
+	for _, p := range x.parts {
+		p.reply.Release()
+	}
 }

@@ -42,8 +42,8 @@ func (x *split) merge(replies []resp.Reply, w *resp.Writer) {
 
 // mergeCommand writes the reply to one command, given those of the shards.
 func (x *split) mergeCommand(rule *splitRule, replies []resp.Reply, w *resp.Writer) {
-	if rule.ignored != "" {
-		if others := slices.DeleteFunc(slices.Clone(replies), func(r resp.Reply) bool { return hasPrefix(r, rule.ignored) }); len(others) > 0 {
+	for _, ignored := range rule.ignored {
+		if others := slices.DeleteFunc(slices.Clone(replies), func(r resp.Reply) bool { return hasPrefix(r, ignored) }); len(others) > 0 {
 			replies = others
 		}
 	}
@@ -184,17 +184,30 @@ func mergeRandom(_ *split, replies []resp.Reply, w *resp.Writer) {
 
 // mergeScan cuts the reply of one shard off after split.lastSlot, where the slots of another shard begin.
 func mergeScan(x *split, replies []resp.Reply, w *resp.Writer) {
-	next, keys := parseScanReply(replies[0].Prefix(replies[0].Len()))
-	keys = slices.DeleteFunc(keys, func(key []byte) bool { return int(keyspace.Slot(key)) > x.lastSlot })
-	if next == 0 || cursorSlot(next) > x.lastSlot {
-		if next = keyspace.SlotCursor(x.lastSlot + 1); x.call.session.host.Node.ShortCursors() {
-			next = keyspace.ShortCursor(next)
-		}
+	_, rest := arrayOf(replies[0])
+	lines := bytes.SplitN(rest.Prefix(2*maxHeaderLine), []byte("\r\n"), 3) // the cursor's length and digits
+	if len(lines) < 3 {
+		w.Error(Unreadable)
+		return
+	}
+	next, _ := strconv.ParseUint(string(lines[1]), 10, 64) // a handler wrote it, so it is valid
+	if next != 0 && cursorSlot(next) <= x.lastSlot {
+		w.Append(replies[0])
+		return
+	}
+	if next = keyspace.SlotCursor(x.lastSlot + 1); x.call.session.host.Node.ShortCursors() {
+		next = keyspace.ShortCursor(next)
+	}
+	keys := w.NewSection()
+	defer keys.Reset()
+	array := rest.Slice(len(lines[0])+len(lines[1])+2*len("\r\n"), rest.Len())
+	n, err := copyKeys(keys, array, func(slot uint16) bool { return int(slot) > x.lastSlot })
+	if err != nil {
+		w.Error(Unreadable)
+		return
 	}
 	w.Array(2)
 	w.BulkString(strconv.FormatUint(next, 10))
-	w.Array(len(keys))
-	for _, key := range keys {
-		w.Bulk(key)
-	}
+	w.Array(n)
+	keys.Flush()
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/node"
 )
 
 // Without cluster mode (cluster-enabled no), a follower forwards its clients' commands to the leader. Each session has
@@ -82,7 +83,8 @@ func (f *Forwarding) close() {
 
 // forwardUnlessLocal forwards a command for the leader, or returns proceed if it runs on this node.
 func (s *session) forwardUnlessLocal(r *request) step {
-	if rt := s.host.Node.Routing.Load(); s.mustPlace(rt) {
+	rt := s.host.Node.Routing.Load()
+	if s.mustPlace(rt) {
 		if st := s.place(r, rt); st != proceed || s.placed != nil || rt.Sharded() {
 			return st
 		}
@@ -94,14 +96,15 @@ func (s *session) forwardUnlessLocal(r *request) step {
 	case wait:
 		return retry
 	case u != nil:
-		return s.forward(r, u)
+		return s.forward(r, rt, u)
 	}
 	return proceed
 }
 
 // forwardExecUnlessLocal is forwardUnlessLocal for EXEC.
 func (s *session) forwardExecUnlessLocal(r *request) step {
-	if rt := s.host.Node.Routing.Load(); s.mustPlace(rt) {
+	rt := s.host.Node.Routing.Load()
+	if s.mustPlace(rt) {
 		if st := s.place(r, rt); st != proceed || s.placed != nil || rt.Sharded() {
 			return st
 		}
@@ -110,7 +113,7 @@ func (s *session) forwardExecUnlessLocal(r *request) step {
 	case wait:
 		return retry
 	case u != nil && !s.watchLost:
-		return s.forwardExec(r, u)
+		return s.forwardExec(r, rt, u)
 	}
 	return proceed
 }
@@ -168,7 +171,7 @@ func (s *session) stopForwarding() {
 }
 
 // forward sends a request to a leader, or splits it if u is nil.
-func (s *session) forward(r *request, u *upstream) step {
+func (s *session) forward(r *request, rt *node.Routing, u *upstream) step {
 	e := r.entry
 	if e.Own != nil && !e.Own.Publishes && s.unfinished() > 0 {
 		return retry
@@ -183,7 +186,7 @@ func (s *session) forward(r *request, u *upstream) step {
 	if e.Row.Flags&command.Blocking != 0 {
 		c.wait = newForwardedWait(r, s.loop.transport.Now())
 	}
-	s.sendCall(s.issue(r), c, u)
+	s.sendCall(s.issue(r), c, rt, u)
 	return inFlight
 }
 
@@ -197,7 +200,7 @@ func (s *session) newForwardedCommand(e *Entry, args [][]byte) *forwardedCall {
 }
 
 // forwardExec sends a whole transaction to a leader, or splits it if u is nil.
-func (s *session) forwardExec(r *request, u *upstream) step {
+func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 	m, watched := s.multi, u.watches()
 	if s.unfinished() > 0 && (m.hasServer || watched) {
 		return retry
@@ -212,7 +215,7 @@ func (s *session) forwardExec(r *request, u *upstream) step {
 	}
 	s.multi = nil
 	s.forgetWatched()
-	s.sendCall(s.issue(r), c, u)
+	s.sendCall(s.issue(r), c, rt, u)
 	return inFlight
 }
 
@@ -238,8 +241,8 @@ func (s *session) newForwardedExec(x *execution) *forwardedCall {
 	return c
 }
 
-// sendCall forwards an unfinished call, whose request is in c. If u is nil, the call is dispatched.
-func (s *session) sendCall(issued *call, c *forwardedCall, u *upstream) {
+// sendCall forwards an unfinished call, whose request is in c. If u is nil, the call is dispatched under rt.
+func (s *session) sendCall(issued *call, c *forwardedCall, rt *node.Routing, u *upstream) {
 	reads, state := issued.reads, issued.caller
 	c.reportsReads = reads != nil
 	s.host.trace("forward")
@@ -249,7 +252,7 @@ func (s *session) sendCall(issued *call, c *forwardedCall, u *upstream) {
 	}
 	s.remoteCalls++
 	if u == nil {
-		u = s.dispatch(c)
+		u = s.dispatch(c, rt)
 	} else {
 		if s.placed != nil {
 			c.generation = s.placed.generation

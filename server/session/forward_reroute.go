@@ -11,8 +11,8 @@ import (
 // shard, be split, or fail with CROSSSLOT. A refused local call takes the same path, through a link to this node if necessary.
 
 // dispatch adds a call to the upstream of its shard, splits it, or answers it with an error. It returns the upstream, or nil.
-func (s *session) dispatch(c *forwardedCall) *upstream {
-	rt := s.host.Node.Routing.Load()
+// Calls that must keep their order need the same rt: under a newer one, a call would overtake those that still go to the old shard.
+func (s *session) dispatch(c *forwardedCall, rt *node.Routing) *upstream {
 	c.generation = rt.Generation()
 	if c.part != nil && c.part.forShard {
 		c.part.split.resend(c, rt)
@@ -82,7 +82,7 @@ func (u *upstream) isOutdated(rt *node.Routing) (outdated bool) {
 }
 
 // reroute dispatches the upstream's calls again, in order. A hidden call follows the one before it.
-func (u *upstream) reroute() {
+func (u *upstream) reroute(rt *node.Routing) {
 	s, calls := u.session, append([]*forwardedCall(nil), u.calls...)
 	u.calls, u.firstCall[0], u.nextAnswer, u.pendingWatches, u.bytes = nil, nil, 0, 0, 0
 	var last *upstream
@@ -91,7 +91,7 @@ func (u *upstream) reroute() {
 		case c.status == callDecided:
 			s.finishForwarded(c, outcomeOf(encoded(c.decidedReply)))
 		case !c.hidden:
-			last = s.dispatch(c)
+			last = s.dispatch(c, rt)
 		case last != nil:
 			last.enqueue(c)
 		default:
@@ -127,6 +127,7 @@ func (s *session) passOnRefusedCalls() {
 		}
 		return
 	}
+	rt := s.host.Node.Routing.Load()
 	for _, refused := range list {
 		var c *forwardedCall
 		if refused.exec != nil {
@@ -136,7 +137,7 @@ func (s *session) passOnRefusedCalls() {
 			c = s.newForwardedCommand(s.host.Table.FindOld(args[0]), args)
 			c.write = hasSideEffects(refused.entry)
 		}
-		s.sendCall(&refused.call, c, nil)
+		s.sendCall(&refused.call, c, rt, nil)
 	}
 	s.afterReroute()
 }

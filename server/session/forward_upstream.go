@@ -179,8 +179,8 @@ func (u *upstream) unwatch() {
 // advanceAll opens a link if one is needed, sends the calls that can be sent, and fails those that have waited too
 // long.
 func (u *upstream) advanceAll() {
-	if u.isOutdated(u.session.host.Node.Routing.Load()) {
-		u.reroute()
+	if rt := u.session.host.Node.Routing.Load(); u.isOutdated(rt) {
+		u.reroute(rt)
 	}
 	if u.link == nil && u.hasUnsent() {
 		u.dialLeader()
@@ -655,6 +655,9 @@ func (u *upstream) close() {
 	if u.link != nil {
 		u.link.close()
 		u.link = nil
+	}
+	if at := u.nextSentIndex(); at >= 0 && u.calls[at].reply != nil {
+		u.calls[at].reply.Reset()
 	}
 	u.connected, u.refused, u.halfClosed, u.readPaused, u.unblockReply = false, false, false, false, nil
 	u.state, u.wrongLeaderSince, u.silentSince = caller{}, time.Time{}, time.Time{}

@@ -33,6 +33,11 @@ func (s *session) upstreamTo(shard uint32) *upstream {
 // closeUpstream closes an upstream and removes it from the session. It may be called during an iteration over the upstreams.
 func (s *session) closeUpstream(u *upstream) {
 	u.close()
+	for _, c := range slices.Concat(u.setAside, u.calls) { // they remain only if the client is gone
+		for p := c.part; p != nil; p = p.split.call.part {
+			p.split.releaseReplies()
+		}
+	}
 	delete(s.loop.forwarded, u)
 	s.upstreams = slices.DeleteFunc(slices.Clone(s.upstreams), func(v *upstream) bool { return v == u })
 }

@@ -15,7 +15,7 @@ import (
 //
 //   - A session's unfinished calls were all placed under one routing, and belong to one lane, which is usually a database.
 //   - All those on one slot are in one queue: the batches of a local shard, or one upstream.
-//   - A queue that was refused is placed again as a whole, and the session waits for it (forward_reroute.go).
+//   - A queue that was refused is placed again as a whole, under one routing, and the session waits for it (forward_reroute.go).
 
 // placement is the state of a session whose requests are placed.
 type placement struct {
@@ -97,9 +97,9 @@ func (s *session) place(r *request, rt *node.Routing) step {
 		s.placed.localShards |= 1 << (s.home.shard.ID % 64)
 		return proceed
 	case r.isExec():
-		return s.forwardExec(r, u)
+		return s.forwardExec(r, rt, u)
 	}
-	return s.forward(r, u)
+	return s.forward(r, rt, u)
 }
 
 // stopPlacing returns a session to the path for a single shard, once its calls are answered.

@@ -66,6 +66,9 @@ func (s *session) dropHeldReplies() {
 		h.reply.Release()
 	}
 	if s.held = kept; len(kept) == 0 {
+		for _, e := range s.early.ring {
+			e.reply.Release()
+		}
 		s.early, s.heldBytes = earlyReplies{}, 0
 	}
 }

@@ -113,9 +113,14 @@ var anonymousLimit = config.OutputLimit{Hard: 256 << 10}
 
 // outputLimit returns the limit on the client's unread output. Monitors and receivers of broadcast or redirected
 // invalidations get unsolicited data, so they use the pubsub limit if their own class has none.
+//
+// A forwarded client's limit is enforced by its own node. That node would take a disconnection here for a lost link, and repeat the read.
 func (s *session) outputLimit(v *config.Values) config.OutputLimit {
 	if s.subscribed.Node {
 		return relayOutputLimit
+	}
+	if s.origin != nil {
+		return config.OutputLimit{}
 	}
 	if !s.limits.Authenticated && !s.loggedOut {
 		return anonymousLimit

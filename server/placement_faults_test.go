@@ -1,0 +1,188 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/server/servertest"
+)
+
+// TestSplitWriteKeepsItsOrderWhenTheRoutingChanges replaces the routing between the placement of a split write and the sending of
+// its parts. They must not overtake an earlier write, which the old shard is about to refuse.
+func TestSplitWriteKeepsItsOrderWhenTheRoutingChanges(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	n, list := ts.host.Node, []*testServer{ts}
+	changePlacement(t, list, spreadOf(1, 2, false))
+	outdated, target := *n.Routing.Load(), ts.ownerOf(1, "a").Shard
+	if ts.ownerOf(1, "b").Shard == target {
+		t.Fatal("the test needs a and b on different shards")
+	}
+	changePlacement(t, list, moveOf(1, target))
+	c := ts.dial()
+	c.Must("SELECT 1", "+OK\r\n")
+	current, forwarded := n.Routing.Load(), 0
+	outdated.View, outdated.List = current.View, current.List
+	ts.onTrace("forward", func() {
+		if forwarded++; forwarded == 2 {
+			n.Routing.CompareAndSwap(&outdated, current)
+		}
+	})
+	n.Routing.CompareAndSwap(current, &outdated)
+	c.Send(servertest.Pipeline("SET b first\nMSET a second b second"))
+	wantReplies(c, "+OK\r\n", "+OK\r\n")
+	c.Must("GET b", servertest.Bulk("second"))
+}
+
+// TestScriptsSeeNoPartOfASpreadDatabase checks that calls which would silently cover only the script's shard fail. Slots are also
+// spread if a cluster with several shards has left cluster mode.
+func TestScriptsSeeNoPartOfASpreadDatabase(t *testing.T) {
+	t.Parallel()
+	for name, op := range map[string]cluster.Op{"spread": spreadOf(0, 2, false), "resharded": cluster.StartReshard{Shards: 2}} {
+		ts := start(t)
+		changePlacement(t, []*testServer{ts}, op)
+		c := ts.dial()
+		c.Must("MSET a 1 b 2 c 3", "+OK\r\n")
+		c.Must("RPUSH {b}list a b", ":2\r\n")
+		for call, want := range map[string]string{
+			"'SORT', KEYS[1], 'ALPHA', 'GET', '*'": "CROSSSLOT",
+			"'SORT_RO', KEYS[1], 'BY', '*'":        "CROSSSLOT",
+			"'SORT', KEYS[1], 'ALPHA'":             "a b",
+			"'GET', 'a'":                           "CROSSSLOT",
+			"'GET', 'c'":                           "CROSSSLOT",
+			"'DBSIZE'":                             "several shards",
+			"'FLUSHDB'":                            "several shards",
+		} {
+			if got := flatReply(c.Do("EVAL", "return redis.call("+call+")", "1", "{b}list")); !strings.Contains(got, want) {
+				t.Errorf("%s: %s returned %q, want %q", name, call, got, want)
+			}
+		}
+	}
+}
+
+// TestRefusedLibraryReachesNoEmptyShard checks a shard that has not received its first slots yet, and therefore lacks the older libraries.
+func TestRefusedLibraryReachesNoEmptyShard(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	c, list := ts.dial(), []*testServer{ts}
+	load := func(name string, version int) string {
+		return flatReply(c.Do("FUNCTION", "LOAD", fmt.Sprintf("#!lua name=%[1]s\nredis.register_function('%[1]s', function() return %d end)", name, version)))
+	}
+	wantContains(t, load("old", 1), "old")
+	wantContains(t, load("deleted", 1), "deleted")
+	changePlacement(t, list, cluster.AddShards{Count: 1})
+	servertest.Eventually(t, "the new shard is bootstrapped", func() bool {
+		s := ts.host.Node.Routing.Load().View.Shard(2)
+		return s != nil && s.Born
+	})
+	if got := load("old", 2); got != "-ERR Library 'old' already exists" {
+		t.Errorf("the second FUNCTION LOAD returned %q, want a refusal", got)
+	}
+	c.Must("FUNCTION DELETE deleted", "+OK\r\n")
+	if got := load("new", 3); got != "new" || ts.host.Node.Shard(2).Engine.Keys().Libraries().Find("new") == nil {
+		t.Errorf("FUNCTION LOAD returned %q, or has missed the empty shard, whose copy of the libraries may have begun", got)
+	}
+	changePlacement(t, list, moveOf(0, 2))
+	c.Must("FCALL old 0", ":1\r\n")
+	c.Must("FCALL new 0", ":3\r\n")
+	wantContains(t, c.Do("FCALL", "deleted", "0"), "Function not found")
+}
+
+// TestTroubleOfOneShardDisturbsNoOtherClients has one node lead both shards, so that all clients of a follower share one link. Database
+// 0 is on the healthy shard, 1 on the troubled one, and 2 is spread over both.
+func TestTroubleOfOneShardDisturbsNoOtherClients(t *testing.T) {
+	long.Test(t, "moves databases and leaders of three nodes")
+	t.Parallel()
+	list := startThree(t, "cluster-enabled no", "io-threads 1")
+	changePlacement(t, list, moveOf(1, 0))
+	changePlacement(t, list, spreadOf(2, 2, false))
+	const healthy, troubled = 1, 2
+	if list[0].ownerOf(2, "b").Shard != healthy || list[0].ownerOf(2, "a").Shard != troubled {
+		t.Fatal("the test needs b on the healthy shard, and a on the other")
+	}
+	leader, follower := list[0], list[1]
+	lead := func(ts *testServer, shard uint32) {
+		self := ts.host.Node.Member.ID.Node
+		changePlacement(t, list, cluster.PreferLeader{Shard: shard, Node: cluster.NodeID(self)})
+		servertest.Eventually(t, "the preferred node leads", func() bool {
+			return ts.host.Node.Shard(shard).Group.CanRead() &&
+				!slices.ContainsFunc(list, func(x *testServer) bool { return x.host.Node.Routing.Load().OwnerByID(shard).LeaderID() != self })
+		})
+	}
+	for _, ts := range list {
+		ts.onLoop(func() { ts.host.Forwarding.Patience = servertest.Timeout })
+		servertest.Eventually(t, "the new shard has three voters", func() bool { sh := ts.host.Node.Shard(troubled); return sh != nil && voters(sh) == 3 })
+	}
+	lead(leader, healthy)
+	lead(leader, troubled)
+	dial := func(ts *testServer, db int) *servertest.Client {
+		c := ts.dial()
+		c.Must(fmt.Sprint("SELECT ", db), "+OK\r\n")
+		return c
+	}
+	for _, trouble := range []struct {
+		name  string
+		begin func() (end func())
+	}{
+		{"stalled", func() func() { return stallWrites(t, leader.host.Node.Shard(troubled)) }},
+		{"refusing", func() func() {
+			n := leader.host.Node
+			before := n.Routing.Load()
+			without := before.Without(n.Shard(troubled))
+			n.Routing.CompareAndSwap(before, without)
+			return func() { n.Routing.CompareAndSwap(without, before) }
+		}},
+		{"changing its leader", func() func() {
+			resume := stallWrites(t, leader.host.Node.Shard(troubled))
+			return func() { lead(list[2], troubled); resume() }
+		}},
+	} {
+		t.Log("the shard is", trouble.name)
+		dial(leader, 0).Must("FLUSHALL", "+OK\r\n")
+		watching, blocked := dial(follower, 0), dial(follower, 0)
+		watching.Must("WATCH watched", "+OK\r\n")
+		blocked.Send(servertest.Line("BLPOP jobs 0"))
+		affected := []*servertest.Client{dial(follower, 1), dial(follower, 2)}
+		others := []*servertest.Client{dial(follower, 0), dial(follower, 2), dial(leader, 0), dial(leader, 2)}
+		serveOthers := func() {
+			for _, c := range others {
+				large := strings.Repeat("v", 1<<20)
+				c.Send(servertest.Encode("SET", "b", large) + servertest.Pipeline("GET b\nDEL b c"))
+				c.Want("+OK\r\n")
+				wantLarge(t, "GET", c.Reply(), servertest.Bulk(large))
+				c.Want(":1\r\n")
+			}
+		}
+
+		end := trouble.begin()
+		const appends, size = 64, 64 << 10 // more than a channel and an upstream hold
+		sent := make(chan error, len(affected))
+		for _, c := range affected {
+			pipeline := strings.Repeat(servertest.Encode("APPEND", "a", strings.Repeat("x", size)), appends)
+			c.Send(pipeline[:len(pipeline)/8])
+			go func() { _, err := io.WriteString(c.Conn, pipeline[len(pipeline)/8:]); sent <- err }()
+		}
+		for range 5 {
+			serveOthers()
+		}
+		end()
+		serveOthers()
+		for _, c := range affected {
+			for i := range appends {
+				c.Want(fmt.Sprintf(":%d\r\n", (i+1)*size))
+			}
+		}
+		if err := errors.Join(<-sent, <-sent); err != nil {
+			t.Fatal(err)
+		}
+		watching.Send(servertest.Pipeline("MULTI\nRPUSH jobs first\nEXEC"))
+		wantReplies(watching, "+OK\r\n", queuedReply, "*1\r\n:1\r\n")
+		blocked.Want(servertest.Encode("jobs", "first"))
+	}
+}

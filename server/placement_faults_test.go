@@ -1,12 +1,14 @@
 package server
 
 import (
+	"crypto/sha1"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/test/long"
@@ -92,6 +94,18 @@ func TestRefusedLibraryReachesNoEmptyShard(t *testing.T) {
 	c.Must("FCALL old 0", ":1\r\n")
 	c.Must("FCALL new 0", ":3\r\n")
 	wantContains(t, c.Do("FCALL", "deleted", "0"), "Function not found")
+}
+
+func TestScriptsLoadWithoutTheShardOfAnotherDatabase(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	changePlacement(t, []*testServer{ts}, moveOf(1, 0))
+	ts.onLoop(func() { ts.host.Forwarding.Patience = 50 * time.Millisecond })
+	ts.host.Node.SetRouting(ts.host.Node.Routing.Load().Without(ts.ownerOf(1, "a").Local))
+	c, hash := ts.dial(), fmt.Sprintf("%x", sha1.Sum([]byte("return(1)")))
+	c.Must("SCRIPT LOAD return(1)", servertest.Bulk(hash))
+	ts.onLoop(func() { ts.host.Forwarding.Patience = servertest.Timeout })
+	c.Must("SCRIPT EXISTS "+hash, "*1\r\n:1\r\n")
 }
 
 // TestTroubleOfOneShardDisturbsNoOtherClients has one node lead both shards, so that all clients of a follower share one link. Database

@@ -160,11 +160,6 @@ func TestCommandsOnSeveralShards(t *testing.T) {
 			t.Errorf("MGET returned %q, want the error of the missing shard", got)
 		}
 	})
-	t.Run("scripts do not need the missing shard", func(t *testing.T) {
-		c := ts.dial()
-		wantContains(t, c.Do("SCRIPT", "LOAD", "return 1"), hash)
-		c.Must("SCRIPT EXISTS "+hash, "*1\r\n:1\r\n")
-	})
 }
 
 // TestCommandsWaitForLateMetadata checks that a pipeline which a node has sent under an outdated slot map is placed again, in order.
